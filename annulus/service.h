@@ -3,6 +3,10 @@
 // headers of annulus/, it leaves no macro behind.
 #pragma once
 
+#if __cplusplus < 202002L  // unlike #error, this ends the compilation: one error, not hundreds
+#include "Annulus needs C++20: compile with -std=c++20, by GCC 12, clang 14 or a later one"
+#endif
+
 #pragma push_macro("CHECK")
 #pragma push_macro("DCHECK")
 #undef CHECK

@@ -142,7 +142,12 @@ class Acceptor {
                          Nanos now);
   /// A replica has the outcome of every instance before `below` on its disk.
   void on_held(std::uint32_t learner, std::uint64_t epoch, Instance below, Nanos now);
-  /// Asks replicas to have more there, if the log is full to so many percent: in turn, or all.
+  /// One past what that is.
+  Instance held_below(std::uint32_t learner) const {
+    return held_by_[learner].known() ? held_by_[learner].below() : kFirstInstance;
+  }
+  /// Asks replicas to have more there, if the log is full to so many percent: in turn, or all. One
+  /// that was retired is asked at once.
   void ask_to_hold(std::uint32_t full, Nanos now, Effects& effects);
 
   /// For the coordinator on the same node: promise to its own ballot, accept its own proposal.
@@ -301,6 +306,7 @@ class Acceptor {
     }
   }
   bool change_accepted() const;
+  void raise_floor();
   void forget_missing();
   void schedule(Nanos at) { deadline_ = at < deadline_ ? at : deadline_; }
   void flush_votes(Effects& effects);

@@ -50,7 +50,10 @@ void Acceptor::shed() {
 }
 
 void Acceptor::on_held(std::uint32_t learner, std::uint64_t epoch, Instance below, Nanos now) {
-  if (!options_.durable || !held_by_[learner].tell(epoch, below, now)) return;
+  if (options_.durable && held_by_[learner].tell(epoch, below, now)) raise_floor();
+}
+
+void Acceptor::raise_floor() {
   const Instance floor = std::min(floor_of(configuration_, held_by_), chosen_below_);
   if (floor <= trimmed_below_) return;
   trimmed_below_ = floor;
@@ -61,22 +64,21 @@ void Acceptor::ask_to_hold(std::uint32_t full, Nanos now, Effects& effects) {
   constexpr std::uint32_t kTurn = 20;
   constexpr std::uint32_t kAll = 50;  // whose turn it is may be dead
   constexpr Nanos kAgain = 50 * kMillisecond;
-  if (full < kTurn || now < hold_at_) return;
+  if (now < hold_at_) return;
   hold_at_ = now + kAgain;
   const auto& learners = configuration_.learners;
-  const auto held = [&](std::size_t i) {
-    return held_by_[i].known() ? held_by_[i].below() : kFirstInstance;
-  };
-  for (std::size_t i = 0; i < learners.size() && effects.room() > 1; ++i) {
-    bool turn = learners[i].id != kNoNode;
-    for (std::size_t other = 0; other < learners.size() && full < kAll; ++other) {
-      if (learners[other].id == kNoNode || learners[other].partitions != learners[i].partitions) {
-        continue;
-      }
-      turn = turn && (held(i) < held(other) || (held(i) == held(other) && i <= other));
+  for (std::uint32_t i = 0; i < learners.size() && effects.room() > 1; ++i) {
+    const Instance held = held_below(i);
+    bool turn = learners[i].id != kNoNode && full >= kTurn;
+    for (std::uint32_t other = 0; other < learners.size() && full < kAll; ++other) {
+      const Instance others = held_below(other);
+      const bool like = learners[other].partitions == learners[i].partitions;
+      if (!like || !counts(learners[other], others)) continue;
+      turn = turn && (held < others || (held == others && i <= other));
     }
-    if (!turn) continue;
-    effects.send_now(learners[i].endpoint, MessageType::kHold, Hold{raw(held(i)) + 1});
+    const bool retired = learners[i].id != kNoNode && !counts(learners[i], held);
+    if (!turn && !retired) continue;
+    effects.send_now(learners[i].endpoint, MessageType::kHold, Hold{raw(held) + 1});
   }
 }
 

@@ -7,7 +7,7 @@ namespace annulus::consensus {
 namespace {
 
 constexpr Nanos kTellAgain = kSecond;
-constexpr Nanos kTryAgain = 5 * kSecond;  // after a failure of the disk
+constexpr Nanos kWriteAgain = 5 * kSecond;  // after a failure of the disk
 /// A copy may take that part of the time in which the log filled so far that one was wanted.
 constexpr Nanos kShare = 4;
 constexpr Nanos kWithinMin = 250 * kMillisecond;
@@ -95,10 +95,10 @@ void Checkpointer::end(CheckpointProgress how, Nanos now) {
   } else if (given_up) {
     counters_[CheckpointerCounter::kGivenUp].add();
     still_ = kStillCopies;
-    again_at_ = exchange_.still() ? now + kTryAgain : now;
+    again_at_ = exchange_.still() ? now + kWriteAgain : now;
   } else {
     counters_[CheckpointerCounter::kFailed].add();
-    again_at_ = now + kTryAgain;
+    again_at_ = now + kWriteAgain;
   }
 }
 

@@ -46,20 +46,21 @@ void Coordinator::observe(Ballot ballot) {
   highest_seen_ = std::max(highest_seen_, ballot);
   if (state_ == State::kIdle || ballot <= ballot_) return;
   counters_[CoordinatorCounter::kSteppedDown].add();
-  retire();
+  end_term();
 }
 
 /// It proposes, and a majority does not answer: perhaps it is heard and cannot hear. Once it is
 /// silent, somebody else is elected.
 void Coordinator::resign() {
   counters_[CoordinatorCounter::kResigned].add();
-  retire();
+  end_term();
 }
 
-void Coordinator::retire() {
+void Coordinator::end_term() {
   state_ = State::kIdle;
   deadline_ = kNever;
   blocked_ = false;
+  crowded_since_ = 0;
   streams_.clear();
   wanted_.reset();
   for (Slot& place : slots_) place.bytes.reset();
@@ -97,7 +98,9 @@ void Coordinator::propose_all(Nanos now, Effects& effects) {
       place = Recovered{};
       if (next_ == recovered_below_) credit = credit_below();  // commands follow
     } else {
-      if (!pace_.allows()) {
+      const bool room = leaves_room(ready->value);
+      if (!room && yields(now)) return resign();
+      if (!room || !pace_.allows()) {
         counters_[CoordinatorCounter::kLogPaced].add();
         schedule(now + LogPace::kAgain);
         break;
@@ -110,6 +113,31 @@ void Coordinator::propose_all(Nanos now, Effects& effects) {
   if (effects.room() < Effects::kPerStepMax) schedule(now);
   if (blocked && !blocked_) schedule(now);  // whoever has long stood still need not be waited for
   blocked_ = blocked;
+}
+
+/// Whether the log then takes all that is undecided once more, and a reserve. Whoever coordinates
+/// next proposes that anew, and only then can it retire a replica that holds up the log.
+bool Coordinator::leaves_room(const Value& value) {
+  std::uint64_t cost = log_cost(value.bytes) + log_reserve(pool_.capacity());
+  for (Instance i = decided_below_; pace_.short_of_room() && i < next_; ++i) {
+    cost += log_cost(slot(i).value.bytes);
+  }
+  const bool room = !pace_.short_of_room() || pace_.room() >= cost;
+  if (room) crowded_since_ = 0;
+  return room;
+}
+
+/// Others may have more room. If none has, each has its turn again, twice as late each time: by
+/// then it may retire who holds up the logs, or a replica has written its state.
+bool Coordinator::yields(Nanos now) {
+  const Nanos awake = own_time(now);
+  if (crowded_since_ == 0) crowded_since_ = awake;
+  const Nanos patience = 2 * options_.replica_gone * (stay_ / kStayFirst);
+  if (awake - crowded_since_ < patience) return false;
+  crowded_since_ = 0;
+  yields_until_ = now + patience;
+  stay_ = std::min(2 * stay_, kStayMax);
+  return true;
 }
 
 bool Coordinator::propose(const Value& value, const Slice& bytes, Nanos received, Nanos now,
@@ -453,6 +481,7 @@ const std::array<const char*, static_cast<std::size_t>(consensus::CoordinatorCou
                                                           "window_full",
                                                           "credit_blocked",
                                                           "log_paced",
+                                                          "replicas_retired",
                                                           "learners_left",
                                                           "learners_back",
                                                           "learners_awaited",

@@ -20,7 +20,8 @@
 //   comes back by state transfer; lest that happen over and over to one that its host makes wait,
 //   it is waited for longer for some time afterwards. Nobody is given up unless another one, that
 //   lives, has the same state to give.
-// - Commands wait while the log has too little room for their pace (log_pace.h).
+// - Commands wait while the log has too little room for their pace (log_pace.h). A replica that it
+//   is kept for, and that is gone, is retired (floor.h).
 // - A missing vote is pulled from the ring predecessor first, then the proposal is repeated.
 // - A ring member whose votes stay out is left out of the route of later proposals.
 // - A change of members is a value; nothing is proposed past it before all up to it is decided, and
@@ -50,6 +51,7 @@ struct CoordinatorOptions {
   std::uint64_t fingerprint = 0;
   SubmitOptions submit;
   Nanos heartbeat = 20 * kMillisecond;  // longest silence of an idle coordinator
+  Nanos replica_gone = kSecond;         // one that is silent for so long holds up no log
 };
 
 enum class CoordinatorCounter : std::uint8_t {
@@ -70,6 +72,7 @@ enum class CoordinatorCounter : std::uint8_t {
   kWindowFull,
   kCreditBlocked,
   kLogPaced,         // commands waited for room in the logs
+  kReplicasRetired,  // proposed, for room in the logs
   kLearnersLeft,     // the credit set
   kLearnersBack,     // in it
   kLearnersAwaited,  // moved again, and proposals with them, a little slower, until they are near
@@ -99,6 +102,8 @@ class Coordinator {
   bool active() const { return state_ == State::kActive; }
   bool idle() const { return state_ == State::kIdle; }
   Ballot ballot() const { return ballot_; }
+  /// Its log has no room for commands: until then others are to see whether theirs have.
+  Nanos yields_until() const { return yields_until_; }
   /// Of any coordinator, as far as heard.
   Ballot highest_seen() const { return highest_seen_; }
 
@@ -111,9 +116,7 @@ class Coordinator {
   /// Counts the promise and the votes of the node's own acceptor that have become durable.
   void on_durable(Nanos now, Effects& effects);
   /// With each turn of the log: how full it is.
-  void on_log(const LogProgress& progress, Nanos now) {
-    pace_.update(progress, acceptor_.trimmed_below(), now);
-  }
+  void on_log(const LogProgress& progress, Nanos now);
   void on_phase1b(const Received& in, Nanos now, Effects& effects);
   void on_phase2b(const Received& in, Nanos now);
   /// An acceptor has promised to another, or cannot accept.
@@ -200,7 +203,7 @@ class Coordinator {
   const Recovered& recovered(Instance instance) const {
     return recovered_[raw(instance) & (recovered_.size() - 1)];
   }
-  void retire();
+  void end_term();
   void begin_phase1(Nanos now, Effects& effects);
   bool propose_change(Nanos now, Effects& effects);
   void send_phase1a(Nanos now, Effects& effects);
@@ -236,7 +239,7 @@ class Coordinator {
   Instance credit_below(const Learner& learner) const;
   Instance credit_below() const;
   Instance change_below() const;
-  bool replica_goes() const;
+  static bool replica_goes(const Change& change);
   bool waits_for(std::size_t learner) const;
   void await_learners(Nanos now);
   void await(Learner& learner, Nanos now);
@@ -258,6 +261,9 @@ class Coordinator {
   bool replaceable(const Learner& learner, Nanos since, Nanos now) const;
   bool covered(const Learner& learner, Nanos since, Nanos now) const;
   bool may_go(const Change& change, Nanos now) const;
+  bool leaves_room(const Value& value);
+  bool yields(Nanos now);
+  bool holds_up_log(std::uint32_t learner, Nanos now) const;
   void note_near(Learner& learner);
   void note_debtors(Nanos now);
   void greet_learners(Nanos now);
@@ -283,7 +289,9 @@ class Coordinator {
   std::array<Nanos, kAcceptorsMax> refused_at_{};
   Nanos in_vain_since_ = 0;  // in this term
   static constexpr Nanos kStayFirst = kSecond;
-  Nanos stay_ = kStayFirst;                  // so long in vain at most, this time
+  Nanos stay_ = kStayFirst;  // so long in vain at most, this time
+  Nanos crowded_since_ = 0;  // its log has no room for commands
+  Nanos yields_until_ = 0;
   Instance from_ = kFirstInstance;           // first instance of this ballot
   Instance next_ = kFirstInstance;           // next to propose
   Instance decided_below_ = kFirstInstance;  // contiguous

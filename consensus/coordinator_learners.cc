@@ -52,11 +52,13 @@ Instance Coordinator::credit_below(const Learner& learner) const {
 /// (One that is to be taken out holds nobody up any more.)
 bool Coordinator::waits_for(std::size_t learner) const {
   return learners_[learner].standing != Standing::kGone &&
-         !(replica_goes() && configuration_.learners[learner].id == wanted_->member);
+         !(wanted_ && replica_goes(*wanted_) &&
+           configuration_.learners[learner].id == wanted_->member);
 }
 
-bool Coordinator::replica_goes() const {
-  return wanted_ && wanted_->kind == JoinKind::kReplica && wanted_->verb != ChangeVerb::kAdd;
+bool Coordinator::replica_goes(const Change& change) {
+  return change.kind == JoinKind::kReplica &&
+         (change.verb == ChangeVerb::kRemove || change.verb == ChangeVerb::kReplace);
 }
 
 Instance Coordinator::credit_below() const {
@@ -73,8 +75,8 @@ Instance Coordinator::credit_below() const {
 Instance Coordinator::change_below() const {
   Instance below{~std::uint64_t{0}};
   if (acceptor_.keeps_all()) return below;
-  const std::uint32_t left =
-      replica_goes() && wanted_->verb == ChangeVerb::kRemove ? 0 : kLearnersMax;
+  const bool removes = wanted_ && replica_goes(*wanted_) && wanted_->verb == ChangeVerb::kRemove;
+  const std::uint32_t left = removes ? 0 : kLearnersMax;
   for (std::size_t i = 0; i < configuration_.learners.size(); ++i) {
     if (!waits_for(i)) continue;
     const Instance kept = acceptor_.kept_for_changes(learners_[i].place.below());

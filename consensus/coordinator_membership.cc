@@ -1,6 +1,7 @@
 // The coordinator's part in changes of membership: proposes them, and goes on among the new
 // members; see membership.h.
 #include "consensus/coordinator.h"
+#include "consensus/floor.h"
 #include "dataplane/defect.h"
 #include "dataplane/hash.h"
 
@@ -9,7 +10,7 @@ namespace annulus::consensus {
 ChangeVerdict Coordinator::change(const Change& change, Nanos now) {
   const ChangeVerdict verdict = judge(configuration_, change);
   if (verdict != ChangeVerdict::kAllowed) return verdict;
-  const bool goes = change.kind == JoinKind::kReplica && change.verb != ChangeVerb::kAdd;
+  const bool goes = replica_goes(change);
   // One that waits for a replica gives way: that may be who goes. It will be asked for again.
   const bool waits = wanted_ && next_ >= change_below();
   const bool busy = state_ != State::kActive || barrier_ != kNoBarrier ||
@@ -18,6 +19,40 @@ ChangeVerdict Coordinator::change(const Change& change, Nanos now) {
   if (goes && !may_go(change, now)) return ChangeVerdict::kLastState;
   wanted_ = change;
   return verdict;
+}
+
+void Coordinator::on_log(const LogProgress& progress, Nanos now) {
+  pace_.update(progress, acceptor_.trimmed_below(), now);
+  if (state_ != State::kActive || !pace_.short_of_room() || wanted_ || barrier_ != kNoBarrier) {
+    return;
+  }
+  for (std::uint32_t i = 0; i < configuration_.learners.size(); ++i) {
+    if (!holds_up_log(i, now)) continue;
+    counters_[CoordinatorCounter::kReplicasRetired].add();
+    // (One in each term: the next begins when the members have changed.)
+    wanted_ = Change{.operation = raw(ballot_),
+                     .verb = ChangeVerb::kRetire,
+                     .kind = JoinKind::kReplica,
+                     .member = configuration_.learners[i].id};
+    return;
+  }
+}
+
+/// Whether the log is kept for a replica that is gone, or writes nothing, though another one that
+/// lives could give it its state.
+bool Coordinator::holds_up_log(std::uint32_t learner, Nanos now) const {
+  const auto& members = configuration_.learners;
+  const Instance held = acceptor_.held_below(learner);
+  const bool gone = silence(learners_[learner], now) >= options_.replica_gone;
+  if (!counts(members[learner], held) || held > acceptor_.trimmed_below()) return false;
+  if (!gone && !pace_.in_vain()) return false;
+  for (std::uint32_t i = 0; i < members.size(); ++i) {
+    const bool like = i != learner && members[i].partitions == members[learner].partitions;
+    const Instance others = acceptor_.held_below(i);
+    const bool lives = silence(learners_[i], now) < options_.replica_gone;
+    if (like && lives && others > held && counts(members[i], others)) return true;
+  }
+  return false;
 }
 
 /// (Configurations are the one thing that is allocated: members seldom change.)
@@ -52,7 +87,7 @@ void Coordinator::on_configuration(const Configuration& before, std::uint32_t se
   const bool member = self < configuration_.acceptors.size();
   const bool own = state_ == State::kActive && decided_below_ == configuration_.from;
   if (own) send_decision(true, now, effects);
-  if (!own || !member) return retire();
+  if (!own || !member) return end_term();
   if (DEFECT(kChangeKeepsBallot)) {
     barrier_ = kNoBarrier;
     return;

@@ -17,7 +17,7 @@ constexpr std::uint32_t kCollectRoundsMax = 20;
 }  // namespace
 
 void Coordinator::start(Nanos now, Effects& effects) {
-  if (state_ != State::kIdle) retire();  // an earlier term of its own
+  if (state_ != State::kIdle) end_term();  // an earlier term of its own
   begin_phase1(now, effects);
 }
 

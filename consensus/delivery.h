@@ -15,7 +15,8 @@ enum class DeliveryKind : std::uint8_t {
   kQuery,    // a client asks for replies it has not got: answer from the session table only
   kRead,     // commands that only read, and may be executed now. With an instance: all up to it was
              // delivered, and the answer is to say as of which one it is
-  kDirect,   // client-server mode: execute in order of arrival; `instance` counts them
+  kProposed,  // a value whose turn has not come, and perhaps never does: only reads may be executed
+  kDirect,    // client-server mode: execute in order of arrival; `instance` counts them
   // Of the state (state_exchange.h), and without a value:
   kCopyState,     // copy it, as of `instance` or later
   kSaveState,     // the same for the replica's own disk (part_exchange.h)

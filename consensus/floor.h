@@ -3,8 +3,12 @@
 // A replica holds what the newest checkpoint on its own disk contains. Of those that execute the
 // same partitions, and so can give each other their state, the second-highest that is held counts:
 // two can always go on from their disks and the log, and help whoever is below. Where there is one,
-// its own counts. The lowest of all that decides. A replica that is gone for good is taken out of
-// the cluster, for the log may be kept for it.
+// its own counts. The lowest of all that decides.
+//
+// A replica that is gone, or cannot write, would have the log kept until it is full, and nobody
+// could write any more. So once the log is half full, the coordinator retires it, by a change of
+// members: it counts no more, until it has on its disk what was ordered since. It comes back with
+// the state of another one. The last that has a state is never retired.
 #pragma once
 
 #include <algorithm>
@@ -16,6 +20,11 @@
 
 namespace annulus::consensus {
 
+/// Whether what a replica has on its disk counts; `below`: one past that.
+inline bool counts(const LearnerMember& learner, Instance below) {
+  return learner.id != kNoNode && (learner.retired == Instance{} || below > learner.retired);
+}
+
 /// Instances below are needed by no replica. `held` is by learner: one past what each holds.
 inline Instance floor_of(const Configuration& configuration, std::span<const LearnerPlace> held) {
   const auto& learners = configuration.learners;
@@ -26,9 +35,9 @@ inline Instance floor_of(const Configuration& configuration, std::span<const Lea
     Instance second = kFirstInstance;
     std::uint32_t replicas = 0;
     for (std::size_t i = 0; i < learners.size(); ++i) {
-      if (learners[i].id == kNoNode || learners[i].partitions != one.partitions) continue;
-      ++replicas;
       const Instance below = held[i].known() ? held[i].below() : kFirstInstance;
+      if (learners[i].partitions != one.partitions || !counts(learners[i], below)) continue;
+      ++replicas;
       second = std::max(second, std::min(highest, below));
       highest = std::max(highest, below);
     }

@@ -7,12 +7,14 @@ namespace annulus::consensus {
 namespace {
 
 Instance floor_with(const std::vector<std::uint64_t>& partitions,
-                    const std::vector<std::uint64_t>& held) {
+                    const std::vector<std::uint64_t>& held,
+                    const std::vector<std::uint64_t>& retired = {}) {
   Configuration configuration;
   std::vector<LearnerPlace> places(partitions.size());
   for (std::size_t i = 0; i < partitions.size(); ++i) {
     const NodeId id = partitions[i] == 0 ? kNoNode : NodeId{static_cast<std::uint32_t>(i + 1)};
     configuration.learners.push_back({id, {}, PartitionMask{partitions[i]}});
+    if (i < retired.size()) configuration.learners[i].retired = Instance{retired[i]};
     if (held[i] != 0) places[i].tell(1, Instance{held[i]}, kSecond);
   }
   return floor_of(configuration, places);
@@ -35,6 +37,14 @@ TEST(Floor, ReplicasOfOtherPartitionsCannotHelp) {
 TEST(Floor, AVacantPlaceIsNotWaitedFor) {
   EXPECT_EQ(floor_with({1, 0}, {50, 0}), Instance{50});
   EXPECT_EQ(floor_with({0}, {0}), kFirstInstance);
+}
+
+TEST(Floor, WhoWasRetiredCountsAgainOnceItHoldsWhatCameSince) {
+  EXPECT_EQ(floor_with({1, 1}, {90, 50}, {0, 70}), Instance{90});
+  EXPECT_EQ(floor_with({1, 1}, {90, 70}, {0, 70}), Instance{90});
+  EXPECT_EQ(floor_with({1, 1}, {90, 71}, {0, 70}), Instance{71});
+  EXPECT_EQ(floor_with({1, 1, 1}, {90, 50, 80}, {0, 70, 0}), Instance{80});
+  EXPECT_EQ(floor_with({1, 1}, {60, 50}, {70, 70}), kFirstInstance) << "nobody is left to count";
 }
 
 }  // namespace

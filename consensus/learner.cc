@@ -177,11 +177,26 @@ void Learner::on_trimmed(const Trimmed& trimmed) {
 
 void Learner::restart_at(Instance next) {
   counters_[LearnerCounter::kRestarts].add();
-  next_ = whole_below_ = next;
+  next_ = whole_below_ = proposed_ = next;
   for (Slot& place : slots_) {
     if (place.instance < next || place.instance >= next + slots_.size()) place = Slot{};
   }
   schedule(0);
+}
+
+bool Learner::next_proposed(Delivery& delivery) {
+  proposed_ = std::max(proposed_, next_);
+  while (true) {
+    const Slot& place = slot(proposed_);
+    if (place.instance != proposed_ || place.ballot == kNoBallot) return false;
+    const Value& value = place.assembly.value();
+    const bool concerns = !value.noop() && !value.membership() && needs_bytes(place);
+    if (concerns && !place.assembly.complete()) return false;
+    ++proposed_;
+    if (!concerns) continue;
+    delivery = {DeliveryKind::kProposed, {}, value, place.assembly.bytes(), place.first_seen};
+    return true;
+  }
 }
 
 bool Learner::next(Delivery& delivery) {

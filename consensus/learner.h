@@ -71,6 +71,8 @@ class Learner {
   /// The next value in order that concerns this learner, if it is ready. Instances that do not
   /// concern it are passed over.
   bool next(Delivery& delivery);
+  /// A value that is here in full, but not decided, or not its turn. Each is given once.
+  bool next_proposed(Delivery& delivery);
   void count_back_pressure() { counters_[LearnerCounter::kBackPressure].add(); }
 
   /// Forgets what it has not delivered below `next`, and goes on from there: the state as of the
@@ -142,6 +144,7 @@ class Learner {
   dataplane::BufferPool& pool_;
   std::vector<Slot> slots_;
   Instance next_ = kFirstInstance;
+  Instance proposed_ = kFirstInstance;  // the next that next_proposed() looks at
   // Below it nothing lacks: what waits for the worker is not looked through over and over.
   Instance whole_below_ = kFirstInstance;
   Instance seen_below_ = kFirstInstance;     // one past the highest instance heard of

@@ -109,6 +109,18 @@ TEST_F(LearnerTest, DeliversInInstanceOrderWhatIsDecidedAndHeld) {
   EXPECT_EQ(count(LearnerCounter::kDuplicates), 1u);
 }
 
+TEST_F(LearnerTest, TellsOnceOfWhatIsHeldButNotDecided) {
+  start();
+  propose(at(1), frames_.content(1));
+  Delivery delivery;
+  ASSERT_TRUE(learner_->next_proposed(delivery));
+  EXPECT_EQ(delivery.kind, DeliveryKind::kProposed);
+  EXPECT_EQ(delivery.value, frames_.content(1).value);
+  EXPECT_FALSE(learner_->next_proposed(delivery) || learner_->next(delivery));
+  decide(ballot(1), 1, 2);
+  EXPECT_EQ(delivered(), (Sequences{1}));
+}
+
 TEST_F(LearnerTest, DecisionMayComeBeforeTheValueOrOnALaterProposal) {
   start();
   decide(ballot(1), 1, 2);

@@ -102,5 +102,9 @@ class AcceptorLog {
 
 /// What keeping a value may take of LogProgress::space: the bytes, and what frames them.
 constexpr std::uint64_t log_cost(std::uint32_t bytes) { return 8'192 + bytes + bytes / 32; }
+/// What commands leave of it: for what coordinators have to propose when there is no other room.
+constexpr std::uint64_t log_reserve(std::uint32_t value_bytes_max) {
+  return 4 * log_cost(value_bytes_max);
+}
 
 }  // namespace annulus::consensus

@@ -31,12 +31,20 @@ class LogPace {
       wanted_since_ = 0;
     }
     if (progress.full >= kWanted && wanted_since_ == 0) wanted_since_ = now;
-    paced_ = progress.full >= kFree && now - wanted_since_ < kHope * took_;
+    short_ = progress.full >= kFree;
+    paced_ = short_ && now - wanted_since_ < kHope * took_;
+    in_vain_ = short_ && now - wanted_since_ >= kLate * took_;
     room_ = static_cast<std::int64_t>(progress.space);
     const double share = static_cast<double>(room_) / static_cast<double>(took_);
     kept_ = std::max(kept_ - static_cast<std::int64_t>(share * static_cast<double>(passed)),
                      room_ - static_cast<std::int64_t>(share * static_cast<double>(kAtOnce)));
   }
+
+  std::uint64_t room() const { return room_ > 0 ? static_cast<std::uint64_t>(room_) : 0; }
+  /// Half of the log is used, and more room is wanted.
+  bool short_of_room() const { return short_; }
+  /// Nobody made any for longer than that has lately taken, though there is some left.
+  bool in_vain() const { return in_vain_; }
 
   /// Whether a command may be proposed now; otherwise it is asked again in a while.
   bool allows() const { return !paced_ || room_ > kept_; }
@@ -48,11 +56,14 @@ class LogPace {
   static constexpr std::uint32_t kWanted = 20;  // percent: replicas are asked to write their state
   static constexpr std::uint32_t kFree = 50;    // percent
   static constexpr Nanos kHope = 8;
+  static constexpr Nanos kLate = 3;  // a twentieth of the log is left then
   static constexpr Nanos kTookMin = 250 * kMillisecond;
   static constexpr Nanos kTookMax = 60 * kSecond;
   static constexpr Nanos kAtOnce = 20 * kMillisecond;  // what was not used is lost after that
 
+  bool short_ = false;
   bool paced_ = false;
+  bool in_vain_ = false;
   std::int64_t room_ = 0;  // bytes of the log
   std::int64_t kept_ = 0;  // of them, for later
   Instance trimmed_below_{};

@@ -59,12 +59,15 @@ void add_learner(Configuration& next, const LearnerMember& comes) {
 bool valid_configuration(std::span<const std::byte> bytes) {
   if (bytes.size() < sizeof(WireConfiguration)) return false;
   const auto& m = *reinterpret_cast<const WireConfiguration*>(bytes.data());
-  if (m.epoch == 0 || m.epoch > kNodeIdMax - kFirstAssignedId - 1 || m.reserved != 0) return false;
+  if (m.epoch == 0 || m.epoch > kNodeIdMax - kFirstAssignedId - 1 || m.retired > 1) return false;
   if (m.base == 0 || m.from < m.base) return false;
   if (m.acceptors == 0 || m.acceptors > kAcceptorsMax) return false;
   if (m.learners == 0 || m.learners > kLearnersMax) return false;
   const std::size_t count = std::size_t{m.acceptors} + m.learners;
-  if (bytes.size() != sizeof(WireConfiguration) + count * sizeof(WireMember)) return false;
+  const std::size_t retired = m.retired * m.learners * sizeof(u64le);
+  if (bytes.size() != sizeof(WireConfiguration) + count * sizeof(WireMember) + retired) {
+    return false;
+  }
   const WireMember* member = members(bytes);
   for (std::size_t i = 0; i < count; ++i) {
     const bool empty = member[i].id == 0;
@@ -88,20 +91,24 @@ std::size_t encode(const Configuration& configuration, std::span<std::byte> out)
   m.from = raw(configuration.from);
   m.base = raw(configuration.base);
   std::copy(configuration.operations.begin(), configuration.operations.end(), m.operations.begin());
+  m.retired = std::any_of(configuration.learners.begin(), configuration.learners.end(),
+                          [](const LearnerMember& each) { return each.retired != Instance{}; });
   std::memcpy(out.data(), &m, sizeof m);
   std::size_t at = sizeof m;
-  const auto put = [&](const WireMember& member) {
+  const auto put = [&](const auto& member) {
     std::memcpy(out.data() + at, &member, sizeof member);
     at += sizeof member;
   };
   for (const Member& each : configuration.acceptors) {
-    put({raw(each.id), each.endpoint.address, each.endpoint.port, std::uint16_t{0},
-         each.incarnation, 0ull});
+    put(WireMember{raw(each.id), each.endpoint.address, each.endpoint.port, std::uint16_t{0},
+                   each.incarnation, 0ull});
   }
   for (const LearnerMember& each : configuration.learners) {
-    put({raw(each.id), each.endpoint.address, each.endpoint.port, std::uint16_t{0},
-         each.incarnation, raw(each.partitions)});
+    put(WireMember{raw(each.id), each.endpoint.address, each.endpoint.port, std::uint16_t{0},
+                   each.incarnation, raw(each.partitions)});
   }
+  if (m.retired == 0) return at;
+  for (const LearnerMember& each : configuration.learners) put(u64le{raw(each.retired)});
   return at;
 }
 
@@ -124,6 +131,10 @@ Configuration decode(std::span<const std::byte> bytes, const Configuration& curr
                              {member->address, member->port},
                              PartitionMask{member->partitions.get()},
                              member->incarnation});
+  }
+  const auto* retired = reinterpret_cast<const u64le*>(member);
+  for (std::uint32_t i = 0; i < m.learners && m.retired != 0; ++i) {
+    next.learners[i].retired = Instance{retired[i].get()};
   }
   return next;
 }
@@ -189,6 +200,7 @@ ChangeVerdict judge(const Configuration& current, const Change& change) {
                                  : current.learner_index(change.member).has_value();
     if (!member) return ChangeVerdict::kNoSuchMember;
   }
+  if (change.verb == ChangeVerb::kRetire) return ChangeVerdict::kAllowed;
   // The only one is not replaced: the new one would have nobody to ask for what was decided.
   const bool only = acceptor && current.acceptors.size() == 1;
   if (change.verb == ChangeVerb::kReplace && only) return ChangeVerdict::kTooFew;
@@ -219,6 +231,7 @@ Configuration changed(const Configuration& current, const Change& change, Instan
   }
   const LearnerMember learner{comes.id, comes.endpoint, change.partitions, comes.incarnation};
   const auto goes = current.learner_index(change.member);
+  if (change.verb == ChangeVerb::kRetire) next.learners[*goes].retired = instance;
   if (change.verb == ChangeVerb::kAdd) add_learner(next, learner);
   if (change.verb == ChangeVerb::kReplace) next.learners[*goes] = learner;
   if (change.verb == ChangeVerb::kRemove) next.learners[*goes] = LearnerMember{kNoNode, {}, {}, 0};

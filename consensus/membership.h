@@ -50,11 +50,11 @@ struct WireConfiguration {
   u32le epoch;
   std::uint8_t acceptors;
   std::uint8_t learners;
-  u16le reserved;
+  u16le retired;  // 1: at the end is, for each learner, where it was retired
   u64le from;
   u64le base;
   std::array<u64le, 8> operations;
-  // WireMember[acceptors + learners]
+  // WireMember[acceptors + learners], u64le[learners] if any is retired
 };
 struct WireMember {
   u32le id;
@@ -65,8 +65,9 @@ struct WireMember {
   u64le partitions;  // of a learner
 };
 /// As a message, and as the bytes of a value: it fits one frame.
-constexpr std::size_t kConfigurationBytesMax =
-    sizeof(WireConfiguration) + (kAcceptorsMax + kLearnersMax) * sizeof(WireMember);
+constexpr std::size_t kConfigurationBytesMax = sizeof(WireConfiguration) +
+                                               (kAcceptorsMax + kLearnersMax) * sizeof(WireMember) +
+                                               kLearnersMax * sizeof(u64le);
 static_assert(kConfigurationBytesMax <= dataplane::kMessageBytesMax);
 
 bool valid_configuration(std::span<const std::byte> bytes);

@@ -44,6 +44,23 @@ TEST(Membership, WrittenAndReadBackIsTheSame) {
   EXPECT_EQ(after.operations, before.operations);
 }
 
+TEST(Membership, ReplicaIsRetiredWhereTheChangeIsDecided) {
+  const Change retire{.operation = 8,
+                      .verb = ChangeVerb::kRetire,
+                      .kind = JoinKind::kReplica,
+                      .member = NodeId{12}};
+  ASSERT_EQ(judge(three(), retire), ChangeVerdict::kAllowed);
+  const Configuration before = changed(three(), retire, Instance{40}, Instance{5});
+  std::array<std::byte, kConfigurationBytesMax> bytes;
+  const std::size_t size = encode(before, bytes);
+  ASSERT_TRUE(valid_configuration(std::span(bytes).first(size)));
+  EXPECT_FALSE(valid_configuration(std::span(bytes).first(size - 1)));
+  const Configuration after = decode(std::span(bytes).first(size), three());
+  EXPECT_EQ(after.learners, before.learners);
+  EXPECT_EQ(after.learners[0].retired, Instance{});
+  EXPECT_EQ(after.learners[1].retired, Instance{40});
+}
+
 TEST(Membership, DamagedConfigurationIsRefused) {
   std::array<std::byte, kConfigurationBytesMax> bytes;
   const std::size_t size = encode(three(), bytes);

@@ -222,7 +222,12 @@ struct Join {
   std::array<std::uint8_t, 3> reserved;
 };
 
-enum class ChangeVerb : std::uint8_t { kAdd = 1, kRemove = 2, kReplace = 3 };
+enum class ChangeVerb : std::uint8_t {
+  kAdd = 1,
+  kRemove = 2,
+  kReplace = 3,
+  kRetire = 4,  // a replica that is gone: no log is kept for it. By coordinators only
+};
 /// One member comes, goes, or comes for another. Done at most once per operation id.
 struct ChangeRequest {
   u64le operation;
@@ -286,8 +291,8 @@ struct Hold {
 /// that answers with more than one stream numbers them; each can be read by itself.
 struct Reply {
   WireValueId value;
-  u64le content_hash;  // XXH3 of the whole stream. If that is one frame: the last instance executed
-                       // for it, or 0 where the release does not tell
+  u64le content_hash;  // the last instance executed for it, 0 where the release does not tell. Of
+                       // several frames: that, exclusive or XXH3 of the whole stream
   u16le replica;       // index of the replying learner
   u16le stream;
   u32le bytes;  // of the whole stream

@@ -17,7 +17,8 @@ std::uint32_t acceptor_assemblies(const AcceptorNodeOptions& options) {
 
 std::uint32_t learner_assemblies(const LearnerNodeOptions& options) {
   return 2 * options.learner.window  // undelivered, and with the worker
-         + 4 * options.submit.window + 16 + ReadIndex::kBatchesMax + ReadIndex::kStaleMax;
+         + 4 * options.submit.window + 16 + ReadIndex::kBatchesMax + ReadIndex::kStaleMax +
+         Relearning::kWantedMax;
 }
 
 AcceptorOptions durable(AcceptorOptions options, bool durable) {
@@ -327,6 +328,7 @@ dataplane::PollResult LearnerNode::poll(Nanos now, std::uint32_t budget) {
     drained = burst.size() < Port::kBurst;  // that was all
   }
   work += deliver(now);
+  if (rings_.looks_ahead != nullptr) tell_ahead();
   Nanos deadline = kNever;
   if (options_.client_server) {
     direct_.flush(make_ballot(0, options_.identity.node), now, effects_);
@@ -364,9 +366,10 @@ void LearnerNode::handle(const Received& in, Nanos now) {
       learner_.on_decision(in, now);
       break;
     case MessageType::kValue:
-      learner_.on_value(in, now);
+      if (!relearned(in, now)) learner_.on_value(in, now);
       break;
     case MessageType::kTrimmed:
+      relearned(in, now);
       learner_.on_trimmed(message<Trimmed>(in.frame));
       break;
     case MessageType::kQuery:
@@ -455,8 +458,9 @@ void LearnerNode::add_counters(dataplane::Registry& registry, const std::string&
 }
 
 std::string LearnerNode::memory_plan(const LearnerNodeOptions& options) {
-  return plan_line("assembly buffers (2 x window + 4 x submit window + 16 queries + 128 reads)",
-                   learner_assemblies(options), options.value_bytes_max) +
+  return plan_line(
+             "assembly buffers (2 x window + 4 x submit window + 16 queries + 128 reads + 32 old)",
+             learner_assemblies(options), options.value_bytes_max) +
          plan_line("effects", Effects::kCapacity, sizeof(Outgoing)) + transfer_memory_plan(options);
 }
 

@@ -18,6 +18,7 @@
 #include "consensus/membership.h"
 #include "consensus/port.h"
 #include "consensus/read_index.h"
+#include "consensus/relearner.h"
 #include "consensus/state_receiver.h"
 #include "consensus/state_source.h"
 #include "dataplane/clock.h"
@@ -261,6 +262,9 @@ class LearnerNode final : public dataplane::Stage {
     StateExchange* state = nullptr;  // null: state is neither given nor taken
     /// Null without a disk. What it holds is in the exchange when the node starts, if anything.
     CheckpointStore* checkpoints = nullptr;
+    /// Set by the worker while it wants to hear of values before their turn (kProposed). Null: it
+    /// never does.
+    const std::atomic<bool>* looks_ahead = nullptr;
   };
   LearnerNode(const LearnerNodeOptions& options, const Configuration& configuration,
               dataplane::Transport& transport, const Rings& rings);
@@ -287,6 +291,7 @@ class LearnerNode final : public dataplane::Stage {
     StateSource source;
     StateReceiver receiver;
     std::optional<Checkpointer> checkpointer;  // of a replica with a disk
+    std::optional<Relearner> relearner;        // of one whose worker wants older values
   };
 
   void handle(const Received& in, Nanos now);
@@ -295,11 +300,13 @@ class LearnerNode final : public dataplane::Stage {
   std::uint32_t send_replies(Nanos now, std::uint32_t budget);
   void send_proposals(Nanos now);
   std::uint32_t deliver(Nanos now);
+  void tell_ahead();
   void adopt(const Configuration& next);
   std::uint32_t poll_removed(Nanos now);
   bool next_learned(Delivery& delivery);
   std::uint32_t deliver_directly(std::uint32_t room);
   bool on_state_message(const Received& in, Nanos now);
+  bool relearned(const Received& in, Nanos now);
   std::unique_ptr<Transfer> make_transfer();
   Nanos tick_transfer(Nanos now, bool heard);
   void renew_figures(Nanos now);

@@ -20,11 +20,16 @@ std::unique_ptr<LearnerNode::Transfer> LearnerNode::make_transfer() {
       {options_.source, *rings_.state},
       {configuration_, self_, options_.receiver, learner_, *rings_.state},
       {},
+      {},
   });
   if (rings_.checkpoints != nullptr) {
     transfer->checkpointer.emplace(configuration_, rings_.state->parts(), *rings_.checkpoints);
-    const Instance held = rings_.checkpoints->held();
-    if (held != Instance{}) transfer->receiver.restored(held);
+    const Relearning& relearning = rings_.state->relearning();
+    const Instance known = std::max(rings_.checkpoints->held(), relearning.through);
+    if (known != Instance{}) transfer->receiver.restored(known);
+    if (relearning.through != Instance{}) {
+      transfer->relearner.emplace(configuration_, self_, rings_.state->relearning(), pool_);
+    }
   }
   return transfer;
 }
@@ -41,8 +46,21 @@ Nanos LearnerNode::tick_transfer(Nanos now, bool heard) {
     transfer_->checkpointer->tick(position, now, effects_);
     deadline = std::min(deadline, transfer_->checkpointer->deadline());
   }
+  if (transfer_->relearner) {
+    if (effects_.room() < 2) port_.send(now, effects_);
+    transfer_->relearner->tick(now, effects_);
+    deadline = std::min(deadline, transfer_->relearner->deadline());
+  }
   // What has just been asked of the receiver concerns the learner, too.
   return std::min({deadline, transfer_->receiver.deadline(), transfer_->source.deadline()});
+}
+
+/// Whether a message of an acceptor's concerns values that the worker wants once more, alone.
+bool LearnerNode::relearned(const Received& in, Nanos now) {
+  if (transfer_ == nullptr || !transfer_->relearner) return false;
+  if (in.type == MessageType::kValue) return transfer_->relearner->on_value(in, now);
+  transfer_->relearner->on_trimmed(message<Trimmed>(in.frame));
+  return false;
 }
 
 /// False if it is none, or from nobody that the configuration lists.
@@ -86,6 +104,14 @@ std::uint32_t LearnerNode::deliver(Nanos now) {
   }
   learner_.count_back_pressure();
   return delivered;
+}
+
+/// One at a time, and only while the worker has nothing else to do.
+void LearnerNode::tell_ahead() {
+  if (!rings_.looks_ahead->load(std::memory_order_relaxed)) return;
+  Delivery delivery;
+  if (!current() || rings_.deliveries.size() != 0 || !learner_.next_proposed(delivery)) return;
+  rings_.deliveries.push(std::move(delivery));
 }
 
 /// The next value for the worker. Changes of members are passed over: one that came to this place

@@ -70,7 +70,7 @@ bool AcceptorNode::log_full() const {
 }
 
 void AcceptorNode::elect(Nanos now) {
-  const bool able = !log_full() && acceptor_.settled();
+  const bool able = !log_full() && acceptor_.settled() && now >= coordinator_.yields_until();
   if (!able && !coordinator_.idle()) coordinator_.resign();
   const bool missed = election_.tick(!coordinator_.idle(), now, effects_, able);
   if ((!std::exchange(start_election_, false) && !missed) || !able) return;

@@ -28,7 +28,7 @@ constexpr std::uint32_t kSlowValuesMax = 5;
 constexpr Nanos kSlowValuesFor = kSecond;
 constexpr std::uint16_t kNobody = 0xffff;  // no learner's index
 // Timeouts in a row without a word from anybody before a single value goes on trying.
-constexpr std::uint32_t kSilentMax = 8;
+constexpr std::uint32_t kSilentTimeoutsMax = 8;
 /// After so many without an answer of the target, others may name one of a lower ballot.
 constexpr std::uint32_t kUnheardMax = 3;
 // As often a value is tried before the time between two attempts grows: a new coordinator is there
@@ -65,7 +65,7 @@ void Proposer::find_answerers() {
   answerers_.clear();
   for (std::uint16_t i = 0; i < configuration_.learners.size(); ++i) {
     const LearnerMember& learner = configuration_.learners[i];
-    const bool holds = (raw(learner.partitions) & wanted) == wanted;
+    const bool holds = options_.divided || (raw(learner.partitions) & wanted) == wanted;
     if (learner.id != kNoNode && holds) answerers_.push_back(i);
   }
   // Nobody holds all of them any more: replies come when somebody does.
@@ -234,7 +234,7 @@ void Proposer::forget_received(std::uint64_t sequence, Nanos now) {
   received_below_ = sequence;
 }
 
-bool Proposer::target_silent() const { return silent_ > kSilentMax; }
+bool Proposer::target_silent() const { return silent_ > kSilentTimeoutsMax; }
 
 void Proposer::on_heard() {
   resume_ |= target_silent();
@@ -437,7 +437,7 @@ void Proposer::on_time_up(Outstanding& slot, Nanos now, Effects& effects) {
 /// itself, it has the value already.
 void Proposer::probe(Outstanding& slot, Effects& effects) {
   ++unheard_;
-  if (++silent_ == kSilentMax + 1) counters_[ProposerCounter::kTargetSilent].add();
+  if (++silent_ == kSilentTimeoutsMax + 1) counters_[ProposerCounter::kTargetSilent].add();
   const auto count = static_cast<std::uint32_t>(configuration_.acceptors.size());
   if (count == 1) return;
   // Whatever became of the target meanwhile: each has its turn.

@@ -32,6 +32,8 @@ struct LearnerMember {
   Endpoint endpoint;
   PartitionMask partitions = kAllPartitions;
   std::uint64_t incarnation = 0;
+  /// It was retired there: what it has on its disk counts again once that is of later (floor.h).
+  Instance retired{};
   bool operator==(const LearnerMember&) const = default;
 };
 

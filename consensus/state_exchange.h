@@ -9,6 +9,7 @@
 
 #include "consensus/copy_memory.h"
 #include "consensus/part_exchange.h"
+#include "consensus/relearner.h"
 #include "dataplane/clock.h"
 
 namespace annulus::consensus {
@@ -44,11 +45,15 @@ class StateExchange final : public CopyMemory {
   /// Copies for the replica's own disk, which take turns of their own.
   PartExchange& parts() { return parts_; }
 
+  /// What the worker has to execute still of before its start, if anything.
+  Relearning& relearning() { return relearning_; }
+
   /// How long the worker executed nothing, for the copy's sake.
   Nanos& stood_still() { return stood_still_; }
 
  private:
   PartExchange parts_;
+  Relearning relearning_;
   Nanos stood_still_ = 0;
   std::atomic<Phase> phase_{Phase::kIdle};
   std::atomic<Standing> standing_{Standing::kWhole};

@@ -10,7 +10,7 @@ namespace {
 
 /// What others were asked for may still come: only then is a value gone.
 constexpr Nanos kBehindFor = 5 * kMillisecond;
-constexpr Nanos kAskAgain = 20 * kMillisecond;
+constexpr Nanos kAskStateAgain = 20 * kMillisecond;
 constexpr Nanos kAskSoon = 2 * kMillisecond;  // who said to wait
 constexpr Nanos kAskLater = 50 * kMillisecond;
 /// Asks in a row that nobody answered, before another peer is asked.
@@ -119,7 +119,7 @@ void StateReceiver::ask(Nanos now, Effects& effects) {
   ++asks_;
   counters_[StateReceiverCounter::kAsked].add();
   effects.send_now(peer(), MessageType::kStateAsk, StateAsk{raw(log_from_) - 1});
-  ask_at_ = now + kAskAgain;
+  ask_at_ = now + kAskStateAgain;
   schedule(ask_at_);
 }
 

@@ -13,7 +13,7 @@ namespace {
 constexpr Nanos kInUse = 200 * kMillisecond;
 /// The worker stands still for copies in at most one part in so many of the time.
 constexpr std::int64_t kCopyShare = 20;
-constexpr Nanos kTryAgain = 5 * kSecond;
+constexpr Nanos kCopyAgain = 5 * kSecond;
 /// As slow as no copy is: more says something of the host, or of a clock that jumped.
 constexpr Nanos kNanosPerByte = 4;
 constexpr std::uint32_t kChunksPerTurn = 16;
@@ -114,7 +114,7 @@ void StateSource::give_up() {
 /// A service could not say what its state is: it may, later. Trying that costs as much as a copy.
 void StateSource::copy_failed(Nanos now) {
   stage_ = Stage::kNone;
-  next_copy_at_ = now + std::max(kCopyShare * exchange_.stood_still(), kTryAgain);
+  next_copy_at_ = now + std::max(kCopyShare * exchange_.stood_still(), kCopyAgain);
   exchange_.pass(StateExchange::Phase::kIdle);
 }
 

@@ -13,11 +13,11 @@ namespace {
 using namespace support;
 using Phase = StateExchange::Phase;
 
-constexpr std::uint32_t kChunk = 1'000;
+constexpr std::uint32_t kSourceChunk = 1'000;
 
 class StateSourceTest : public testing::Test {
  protected:
-  StateSourceTest() : source_({.chunk_bytes = kChunk}, exchange_) {}
+  StateSourceTest() : source_({.chunk_bytes = kSourceChunk}, exchange_) {}
 
   StateOffer ask(std::uint64_t from, std::uint64_t position, bool current = true,
                  std::uint32_t who = 1) {
@@ -99,7 +99,7 @@ TEST_F(StateSourceTest, ServesTheCopyInPiecesByNumber) {
     frames_.carry(learner_id(0), *pieces[i]);
     EXPECT_EQ(message_of<StateChunk>(*pieces[i]).index, i);
     EXPECT_EQ(pieces[i]->payload.size(), i == 2 ? 500u : 1'000u);
-    EXPECT_EQ(std::memcmp(pieces[i]->payload.data(), exchange_.memory().data() + i * kChunk,
+    EXPECT_EQ(std::memcmp(pieces[i]->payload.data(), exchange_.memory().data() + i * kSourceChunk,
                           pieces[i]->payload.size()),
               0);
   }
@@ -197,8 +197,8 @@ TEST_F(StateSourceTest, WhatItSendsInATurnAndAMillisecondIsBounded) {
     most = std::max(most, chunks().size());
   }
   EXPECT_LE(most, 16u);
-  EXPECT_LE(all * kChunk, 12u * 100'000);  // ten milliseconds, and what could be made up for
-  EXPECT_GE(all * kChunk, 9u * 100'000);
+  EXPECT_LE(all * kSourceChunk, 12u * 100'000);  // ten milliseconds, and what could be made up for
+  EXPECT_GE(all * kSourceChunk, 9u * 100'000);
   EXPECT_GT(count(StateSourceCounter::kDropQueueFull), 0u);
 }
 

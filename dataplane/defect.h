@@ -78,6 +78,11 @@ enum class Defect : std::uint8_t {
   kStaleForgetsSeen,           // a stale read shows less than its stream has seen
   kClassServedEarly,           // a key class is used before what has waited for it is executed
   kPositionAhead,              // a copy of a key class is taken for later than it is
+  kOldOvertaken,               // a new command goes before an old one on the same key
+  kOldOutOfOrder,              // an old command is executed before an older one on the same key
+  kOrderLogUnchained,          // an order log goes on where something is missing
+  kMergeOfTwoInstances,        // answers of partitions as of different instances make up one
+  kEarlyAnswerKept,            // a read worked out early is answered though its key was written
   kCount,
 };
 
@@ -149,6 +154,11 @@ constexpr std::array<const char*, static_cast<std::size_t>(Defect::kCount)> kDef
     "stale-forgets-seen",
     "class-served-early",
     "position-ahead",
+    "old-overtaken",
+    "old-out-of-order",
+    "order-log-unchained",
+    "merge-of-two-instances",
+    "early-answer-kept",
 };
 
 #ifdef ANNULUS_SIMULATION

@@ -21,6 +21,7 @@ struct Endpoint {
   auto operator<=>(const Endpoint&) const = default;
   bool multicast() const { return (address >> 28) == 0xe; }
 };
+inline constexpr std::uint32_t kLoopback = 0x7f000001;
 /// "10.0.0.1:4000"
 std::string to_string(const Endpoint& endpoint);
 /// Parses "10.0.0.1:4000"; the error quotes the text and shows the form wanted.

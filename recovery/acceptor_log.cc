@@ -422,7 +422,7 @@ bool AcceptorLog::wants_room() const {
 void AcceptorLog::warn_of_space(Nanos now) {
   const std::uint64_t blocks = ring_.shape().blocks;
   const std::uint64_t left = end_block() - next_block_;
-  const bool full = space() < consensus::log_cost(options_.value_bytes_max);
+  const bool full = space() < 2 * consensus::log_reserve(options_.value_bytes_max);
   if (!full && left > blocks / 8) {
     nearly_since_ = kNever;
     if (left > blocks / 4) warned_ = warned_full_ = false;

@@ -75,9 +75,10 @@ Status CheckpointFile::restore(statemachine::StateSink& state) {
     }
     if (*found != HeadState::kValid) continue;
     if (head.cluster != identity_.cluster || head.node != raw(identity_.node)) {
-      return Error{disk_->name() + ": is the state of replica " + std::to_string(head.node) +
-                   " of another cluster, or of another replica of this one; give each replica a "
-                   "'directory' of its own"};
+      return Error{
+          disk_->name() + ": is the state of replica " + std::to_string(head.node) +
+          " of another cluster, of another replica of this one, or from when its state was "
+          "divided into other partitions; give each replica a 'directory' of its own"};
     }
     heads.push_back(head);
   }
@@ -153,6 +154,7 @@ Result<bool> CheckpointFile::load(const CheckpointHead& head, const CheckpointSe
 /// It is the newest one from now on: listed_ has its segments.
 void CheckpointFile::adopt(const CheckpointHead& head) {
   held_ = Instance{head.instance.get()};
+  held_board_->store(raw(held_), std::memory_order_relaxed);  // a number, and nothing goes with it
   answered_ = Instance{std::max(head.instance.get(), head.version == 1 ? 0 : head.answered.get())};
   revision_ = head.revision;
   extents_.clear();

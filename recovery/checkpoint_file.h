@@ -10,6 +10,7 @@
 #pragma once
 
 #include <array>
+#include <atomic>
 #include <memory>
 #include <string>
 #include <vector>
@@ -63,6 +64,8 @@ class CheckpointFile final : public consensus::CheckpointStore {
   void add(std::span<const std::byte> copy, const consensus::StatePart& part) override;
   void give_up() override { gives_up_ = true; }
   consensus::CheckpointProgress poll(Nanos now) override;
+  /// Where held() stands for others, on any core, as long as they like.
+  std::shared_ptr<const std::atomic<std::uint64_t>> held_board() const { return held_board_; }
   /// What open() has left on disk, to be read before another checkpoint is begun; null: nothing.
   Result<std::unique_ptr<statemachine::StoredSegments>> rest() const;
   void add_counters(dataplane::Registry& registry, const std::string& node) override;
@@ -105,6 +108,8 @@ class CheckpointFile final : public consensus::CheckpointStore {
 
   // The newest whole checkpoint.
   consensus::Instance held_{};
+  const std::shared_ptr<std::atomic<std::uint64_t>> held_board_ =
+      std::make_shared<std::atomic<std::uint64_t>>(0);
   consensus::Instance answered_{};
   std::uint64_t revision_ = 0;
   std::vector<CheckpointSegment> listed_;

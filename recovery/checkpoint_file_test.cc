@@ -20,7 +20,7 @@ using support::MemoryDisk;
 using support::Platter;
 using Bytes = std::vector<std::byte>;
 
-std::string told;
+std::string complaints;
 
 /// What a replica gets back before it executes.
 class Restored final : public statemachine::StateSink {
@@ -60,15 +60,16 @@ class CheckpointFileTest : public testing::Test {
   /// Opens what is on the platter; the error, if that fails.
   std::string open(const CheckpointIdentity& identity = kIdentity) {
     file_.reset();
-    told.clear();
+    complaints.clear();
     auto disk = std::make_unique<MemoryDisk>(platter_);
     disk_ = disk.get();
-    auto opened = CheckpointFile::open(std::move(disk), identity,
-                                       {.segment_bytes_max = kSegmentMax,
-                                        .segments_max = 64,
-                                        .verified = verified_,
-                                        .tell = [](const std::string& text) { told += text; }},
-                                       restored_);
+    auto opened =
+        CheckpointFile::open(std::move(disk), identity,
+                             {.segment_bytes_max = kSegmentMax,
+                              .segments_max = 64,
+                              .verified = verified_,
+                              .tell = [](const std::string& text) { complaints += text; }},
+                             restored_);
     if (!opened) return opened.error().message;
     file_ = std::move(opened).value();
     return "";
@@ -180,7 +181,7 @@ TEST_F(CheckpointFileTest, TheNewestComesBack) {
     if (i % 3 != 0) continue;
     ASSERT_EQ(open(), "");
     expect_restored(state_);
-    EXPECT_EQ(told, "");
+    EXPECT_EQ(complaints, "");
   }
 }
 
@@ -238,7 +239,7 @@ TEST_F(CheckpointFileTest, WhereNothingIsWholeAllIsWrittenAnew) {
   ASSERT_EQ(write(), CheckpointProgress::kDone);
   platter_->bytes[kSegmentsAt * kBlockBytes] ^= std::byte{1};
   ASSERT_EQ(open(), "");
-  EXPECT_NE(told.find("no checkpoint in it is whole"), std::string::npos) << told;
+  EXPECT_NE(complaints.find("no checkpoint in it is whole"), std::string::npos) << complaints;
   EXPECT_TRUE(restored_.first.empty());
   ASSERT_EQ(write(), CheckpointProgress::kDone);
   ASSERT_EQ(open(), "");
@@ -258,7 +259,8 @@ TEST_F(CheckpointFileTest, DamageIsToldAndTheOlderOneIsUsed) {
   platter_->bytes[at] ^= std::byte{1};
   ASSERT_EQ(open(), "");
   expect_restored(older);
-  EXPECT_NE(told.find("is damaged; an older one is looked for"), std::string::npos) << told;
+  EXPECT_NE(complaints.find("is damaged; an older one is looked for"), std::string::npos)
+      << complaints;
   change(5);
   ASSERT_EQ(write(), CheckpointProgress::kDone);
   ASSERT_EQ(open(), "");
@@ -296,8 +298,9 @@ TEST_F(CheckpointFileTest, AFullOrBrokenDiskCostsTheNewOneOnly) {
     EXPECT_EQ(poll(), CheckpointProgress::kFailed);
     disk_->hold = false;
   }
-  EXPECT_NE(told.find("No space left on device"), std::string::npos) << told;
-  EXPECT_EQ(told.find("Input/output error"), std::string::npos) << "told once, until one succeeds";
+  EXPECT_NE(complaints.find("No space left on device"), std::string::npos) << complaints;
+  EXPECT_EQ(complaints.find("Input/output error"), std::string::npos)
+      << "told once, until one succeeds";
   ASSERT_EQ(open(), "");
   expect_restored(last);
 }

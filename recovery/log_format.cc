@@ -9,7 +9,7 @@
 namespace annulus::recovery {
 namespace {
 
-std::uint64_t checksum_of(std::span<const std::byte> block) {
+std::uint64_t block_checksum(std::span<const std::byte> block) {
   return dataplane::hash_bytes(block.subspan(sizeof(BlockHeader::checksum)));
 }
 
@@ -30,7 +30,7 @@ BlockState check_block(std::span<const std::byte> block, BlockKind kind,
                                    [](std::byte byte) { return byte == std::byte{0}; });
     return zeros ? BlockState::kBlank : BlockState::kCorrupt;
   }
-  if (header.checksum != checksum_of(block) && !DEFECT(kLogChecksumIgnored))
+  if (header.checksum != block_checksum(block) && !DEFECT(kLogChecksumIgnored))
     return BlockState::kCorrupt;
   if (header.version == 0 || header.version > kLogVersion ||
       header.kind != static_cast<std::uint8_t>(kind) || header.cluster != identity.cluster ||
@@ -52,7 +52,7 @@ void seal_block(std::span<std::byte> block, BlockKind kind, const LogIdentity& i
   header.node = raw(identity.node);
   header.position = position;
   header.epoch = epoch;
-  header.checksum = checksum_of(block);
+  header.checksum = block_checksum(block);
 }
 
 void GroupWriter::open_block() {

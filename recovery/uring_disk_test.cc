@@ -25,7 +25,7 @@
 namespace annulus::recovery {
 namespace {
 
-constexpr LogIdentity kIdentity{77, consensus::NodeId{3}, 5};
+constexpr LogIdentity kLogIdentity{77, consensus::NodeId{3}, 5};
 
 class UringDiskTest : public testing::Test {
  protected:
@@ -47,10 +47,10 @@ TEST_F(UringDiskTest, LogOutlivesItsProcessOnARealFile) {
        {SyncMethod::kWriteThrough, SyncMethod::kLinkedSync, SyncMethod::kSharedSync}) {
     auto disk = UringDisk::create(path_, 1u << 20, sync);
     ASSERT_TRUE(disk.ok()) << disk.error().message;
-    ASSERT_TRUE(AcceptorLog::format(**disk, kIdentity).ok());
+    ASSERT_TRUE(AcceptorLog::format(**disk, kLogIdentity).ok());
     dataplane::BufferPool pool(64, 65'536);
     for (std::uint64_t life = 1; life <= 3; ++life) {
-      auto log = AcceptorLog::open(std::move(disk).value(), kIdentity, {});
+      auto log = AcceptorLog::open(std::move(disk).value(), kLogIdentity, {});
       ASSERT_TRUE(log.ok()) << log.error().message;
       EXPECT_EQ((*log)->epoch(), life);
       EXPECT_EQ((*log)->recovered().accepted.size(), 10 * (life - 1));

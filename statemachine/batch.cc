@@ -50,10 +50,18 @@ bool parse_atomic(std::span<const std::byte> body, std::span<AtomicCommand> part
 }
 
 const char* to_string(CommandStatus status) {
-  static constexpr const char* kNames[] = {
-      "ok",       "not_found",       "refused",        "malformed",     "too_large",
-      "no_space", "no_such_session", "stale_sequence", "reply_dropped", "sessions_full"};
-  static_assert(std::size(kNames) == static_cast<std::size_t>(CommandStatus::kSessionsFull) + 1);
+  static constexpr const char* kNames[] = {"ok",
+                                           "not_found",
+                                           "refused",
+                                           "malformed",
+                                           "too_large",
+                                           "no_space",
+                                           "no_such_session",
+                                           "stale_sequence",
+                                           "reply_dropped",
+                                           "sessions_full",
+                                           "other_partition"};
+  static_assert(std::size(kNames) == static_cast<std::size_t>(CommandStatus::kOtherPartition) + 1);
   if (status == CommandStatus::kOutcomeUnknown) return "outcome_unknown";
   if (status == CommandStatus::kNotSent) return "not_sent";
   const auto index = static_cast<std::size_t>(status);

@@ -91,15 +91,16 @@ bool parse_atomic(std::span<const std::byte> body, std::span<AtomicCommand> part
 /// How a command ended.
 enum class CommandStatus : std::uint8_t {
   kOk = 0,
-  kNotFound = 1,       // the key or entry does not exist
-  kRefused = 2,        // the service declined: condition not met, wrong type, overflow
-  kMalformed = 3,      // the body is not a command of this service
-  kTooLarge = 4,       // key, value or reply over the limit
-  kNoSpace = 5,        // the service's state is at its configured limit
-  kNoSuchSession = 6,  // expired or never opened: open a new one
-  kStaleSequence = 7,  // below the session's floor: was answered, or given up, before
-  kReplyDropped = 8,   // executed, once, but the reply is no longer cached
-  kSessionsFull = 9,   // the session table is full
+  kNotFound = 1,         // the key or entry does not exist
+  kRefused = 2,          // the service declined: condition not met, wrong type, overflow
+  kMalformed = 3,        // the body is not a command of this service
+  kTooLarge = 4,         // key, value or reply over the limit
+  kNoSpace = 5,          // the service's state is at its configured limit
+  kNoSuchSession = 6,    // expired or never opened: open a new one
+  kStaleSequence = 7,    // below the session's floor: was answered, or given up, before
+  kReplyDropped = 8,     // executed, once, but the reply is no longer cached
+  kSessionsFull = 9,     // the session table is full
+  kOtherPartition = 10,  // needs keys that the partition does not hold: nothing of it was executed
   kOutcomeUnknown =
       100,         // the deadline passed: may or may not have been executed. Client side only
   kNotSent = 101,  // refused before it was sent. Client side only

@@ -18,6 +18,12 @@ namespace {
 
 constexpr std::uint32_t kBlockBytes = 1u << 20;
 
+/// Whether each command is answered by replicas of several partitions.
+bool gathers(const ClientOptions& options) {
+  return options.map != nullptr && options.map->partitions() > 1 &&
+         options.partitions == consensus::kAllPartitions && !options.client_server;
+}
+
 /// Places for values. Half are for those that are ordered again: answered values keep theirs until
 /// the oldest is answered, which may be the very one that waits for a place.
 std::uint32_t windows(const ClientOptions& options) {
@@ -28,6 +34,8 @@ ClientOptions complete(ClientOptions options) {
   while (options.epoch == 0) {
     CHECK(getrandom(&options.epoch, sizeof options.epoch, 0) == sizeof options.epoch);
   }
+  // Answers of several partitions are put together by what was asked, as it stands in the batch.
+  if (gathers(options)) options.compress_from = 0;
   return options;
 }
 
@@ -52,6 +60,7 @@ Client::Impl::Impl(const ClientOptions& options, const consensus::Configuration&
       proposer_({.node = options_.node,
                  .epoch = options_.epoch,
                  .partitions = options_.partitions,
+                 .divided = gathers(options_),
                  .window = windows(options_),
                  .frame_bytes_max = transport.frame_bytes_max(),
                  .retransmit_after = options_.retransmit_after,
@@ -59,9 +68,11 @@ Client::Impl::Impl(const ClientOptions& options, const consensus::Configuration&
                 configuration_),
       sessions_(options_.sessions_max, options_.session_window_max),
       assembly_(16),
-      reads_(options_.client_server ? nullptr
-                                    : std::make_unique<ReadBatches>(options_, configuration_,
-                                                                    transport.frame_bytes_max())),
+      gathering_(gathers(options_) ? std::make_unique<Gathering>(*options_.map) : nullptr),
+      reads_(options_.client_server || gathering_ != nullptr
+                 ? nullptr
+                 : std::make_unique<ReadBatches>(options_, configuration_,
+                                                 transport.frame_bytes_max())),
       packer_(options_.compress_from != 0 ? std::make_unique<BatchPacker>(options_.compress_from)
                                           : nullptr),
       unpacker_(options_.compress_from != 0 ? std::make_unique<BatchUnpacker>(1) : nullptr),
@@ -177,8 +188,6 @@ SubmitOutcome Client::Impl::submit(SessionHandle handle, std::uint8_t service, s
     return SubmitOutcome::kWindowFull;
   }
   if (!whole) {
-    // Replicas of other partitions would not see the pieces, and have other room for the next.
-    if (options_.partitions != consensus::kAllPartitions) return SubmitOutcome::kTooLarge;
     return submit_long(index, service, body_bytes, tag, now, body, deadline, stream);
   }
   const std::uint32_t bytes = command_bytes(body_bytes);
@@ -200,7 +209,7 @@ SubmitOutcome Client::Impl::submit(SessionHandle handle, std::uint8_t service, s
     header.session = session.id;
     header.sequence = sequence = session.take_sequence();
     header.acked_distance = session.acked_distance(sequence);
-    session.last_write = now;
+    note_activity(session, now);
   }
   Batch& batch = by_index ? reads_->at(reads_->filling) : filling();
   Pending* pending =
@@ -233,8 +242,8 @@ void Client::Impl::propose_batch(Nanos now) {
       std::any_of(batch.commands.begin(), batch.commands.begin() + batch.count,
                   [](const Pending& each) { return each.kind != Kind::kCommand; });
   const consensus::PartitionMask mask = sessions ? consensus::kAllPartitions : options_.partitions;
-  *reinterpret_cast<BatchHeader*>(arena_.at()) =
-      batch_header(batch.sequence, batch.count, mask, replier);
+  *reinterpret_cast<BatchHeader*>(arena_.at()) = batch_header(
+      batch.sequence, batch.count, mask, gathering_ != nullptr ? kAnyReplica : replier);
   if (packer_ != nullptr) {
     const std::uint32_t whole = std::exchange(used_, packer_->pack({arena_.at(), used_}));
     counters_[ClientCounter::kBytesSaved].add(whole - used_);

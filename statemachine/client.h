@@ -28,6 +28,8 @@
 
 namespace annulus::statemachine {
 
+class PartitionMap;
+
 /// How commands that only read get to see the latest state.
 enum class Reads : std::uint8_t {
   kOrdered,  // each has its place among all commands
@@ -46,6 +48,9 @@ struct ClientOptions {
   std::uint64_t epoch = 0;                      // 0: 64 random bits from the system
   // What its commands concern; sessions concern all. A replica that holds all of it replies.
   consensus::PartitionMask partitions = consensus::kAllPartitions;
+  // How the cluster's state is divided, if it is. If the client's commands concern all partitions,
+  // it puts their answers together. Of this client alone.
+  std::shared_ptr<PartitionMap> map;
   std::uint32_t sessions_max = 64;
   std::uint32_t session_window_max = 1'024;  // a power of two, at most kSessionWindowMax
   std::uint32_t batch_commands = 50;         // a batch closes at this many commands,

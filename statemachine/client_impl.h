@@ -15,6 +15,7 @@
 #include "statemachine/block_arena.h"
 #include "statemachine/client.h"
 #include "statemachine/client_sessions.h"
+#include "statemachine/gathering.h"
 #include "statemachine/packed_batch.h"
 #include "statemachine/reply_assembly.h"
 
@@ -168,7 +169,7 @@ class Client::Impl {
   std::uint32_t piece_bytes() const;
   Nanos send_long(Nanos now);
   bool send_pieces(std::uint64_t id, Long& one, Nanos now);
-  bool send_gathered(const Long& one, Nanos now);
+  bool send_gathered(Long& one, Nanos now);
   void on_piece(const Pending& pending, CommandStatus status, Nanos now);
   void forget_long(std::map<std::uint64_t, Long>::iterator at);
   void end_long(std::map<std::uint64_t, Long>::iterator at, CommandStatus status, Nanos now);
@@ -177,6 +178,15 @@ class Client::Impl {
   void adopt(const consensus::Received& in, Nanos now);
   void on_reply(const consensus::Received& in, Nanos now);
   void take_stream(const consensus::Reply& message, std::span<const std::byte> stream, Nanos now);
+  /// Only what all partitions see keeps a session from being taken for idle.
+  void note_activity(ClientSession& session, Nanos now) const {
+    if (options_.partitions == consensus::kAllPartitions) session.last_write = now;
+  }
+  static std::uint32_t index_of(const Batch& batch, const Pending& pending) {
+    return static_cast<std::uint32_t>(&pending - batch.commands.data());
+  }
+  void gather(Batch& batch, const ReplyEntry& entry, std::span<const std::byte> reply,
+              std::uint16_t replica, consensus::Instance as_of, Nanos now);
   void finish(Batch& batch, Pending& pending, CommandStatus status,
               std::span<const std::byte> reply, Nanos now);
   void finish_own(const Pending& pending, CommandStatus status, std::span<const std::byte> reply);
@@ -204,7 +214,8 @@ class Client::Impl {
   consensus::Effects effects_;
   ClientSessions sessions_;
   ReplyAssembly assembly_;
-  const std::unique_ptr<ReadBatches> reads_;       // null: there is no replication
+  const std::unique_ptr<Gathering> gathering_;     // null: one replica answers
+  const std::unique_ptr<ReadBatches> reads_;       // null: all are ordered
   const std::unique_ptr<BatchPacker> packer_;      // null: nothing is compressed
   const std::unique_ptr<BatchUnpacker> unpacker_;  // the same
   std::vector<Batch> batches_;

@@ -52,7 +52,7 @@ SubmitOutcome Client::Impl::submit_long(std::uint32_t index, std::uint8_t servic
   body = {one.body.get(), body_bytes};
   long_bytes_ += body_bytes;
   session.gathering = true;
-  session.last_write = now;
+  note_activity(session, now);
   ++outstanding_;
   counters_[ClientCounter::kLongCommands].add();
   return SubmitOutcome::kAccepted;
@@ -125,7 +125,7 @@ bool Client::Impl::send_pieces(std::uint64_t id, Long& one, Nanos now) {
 }
 
 /// All pieces are kept: the command itself goes the way of every other.
-bool Client::Impl::send_gathered(const Long& one, Nanos now) {
+bool Client::Impl::send_gathered(Long& one, Nanos now) {
   if (!make_room(command_bytes(sizeof(LongHead)), now)) return false;
   ClientSession& session = sessions_[one.command.session];
   std::span<std::byte> body;
@@ -141,6 +141,10 @@ bool Client::Impl::send_gathered(const Long& one, Nanos now) {
   *pending = one.command;
   follow_reads(one.command.stream);
   Batch& batch = filling();
+  if (gathering_ != nullptr) {
+    gathering_->keep_body({batch.sequence, batch.count - 1}, one.service, std::move(one.body),
+                          one.bytes);
+  }
   batch.deadline = std::min(batch.deadline, pending->deadline);
   next_deadline_ = std::min(next_deadline_, pending->deadline);
   return true;

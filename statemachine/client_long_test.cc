@@ -125,11 +125,14 @@ TEST_P(ClientLongTest, WhatFitsAValueToTheLastByteGoesWhole) {
   }
 }
 
-TEST_P(ClientLongTest, WhoConcernsSomePartitionsHasNone) {
+TEST_P(ClientLongTest, GoToTheirPartitionOnly) {
   options_.partitions = consensus::PartitionMask{1};
   start();
   std::span<std::byte> body;
-  EXPECT_EQ(client_->submit(session_, kKv, 0, 100'000, 1, now_, body), SubmitOutcome::kTooLarge);
+  ASSERT_EQ(client_->submit(session_, kKv, 0, 100'000, ++tag_, now_, body),
+            SubmitOutcome::kAccepted);
+  std::fill(body.begin(), body.end(), std::byte{0});
+  EXPECT_EQ(end_of(tag_).status, CommandStatus::kMalformed) << "no command of the service";
 }
 
 }  // namespace

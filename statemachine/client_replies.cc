@@ -114,6 +114,7 @@ void Client::Impl::take_stream(const consensus::Reply& message, std::span<const 
   const std::uint64_t sequence = message.value.sequence;
   Batch& batch = Reader::reads(sequence) ? reads_->at(sequence) : at(sequence);
   counters_[ClientCounter::kReplyStreams].add();
+  const auto as_of = gathering_ != nullptr ? executed_for(message, stream) : consensus::Instance{};
   std::size_t next = 0;
   while (stream.size() - next >= sizeof(ReplyEntry)) {
     const auto& entry = *reinterpret_cast<const ReplyEntry*>(stream.data() + next);
@@ -133,6 +134,8 @@ void Client::Impl::take_stream(const consensus::Reply& message, std::span<const 
     if (elsewhere && batch.executed_at == 0) batch.executed_at = now;
     if (pending.done || elsewhere) {
       counters_[ClientCounter::kReplyDropUnwanted].add();
+    } else if (gathering_ != nullptr) {
+      gather(batch, entry, stream.subspan(next, bytes), message.replica, as_of, now);
     } else {
       finish(batch, pending, static_cast<CommandStatus>(entry.status), stream.subspan(next, bytes),
              now);
@@ -143,10 +146,34 @@ void Client::Impl::take_stream(const consensus::Reply& message, std::span<const 
   hand_over(now);
 }
 
+/// One partition has answered; with the last one, the command is. Of the client's own commands all
+/// answer the same, or one has no room.
+void Client::Impl::gather(Batch& batch, const ReplyEntry& entry, std::span<const std::byte> reply,
+                          std::uint16_t replica, consensus::Instance as_of, Nanos now) {
+  if (replica >= configuration_.learners.size()) return;
+  const std::uint32_t command = entry.command;
+  Pending& pending = batch.commands[command];
+  const std::byte* at = batch.bytes.data() + sizeof(BatchHeader);
+  for (std::uint32_t i = 0; i < command; ++i) {
+    at += command_bytes(reinterpret_cast<const CommandHeader*>(at)->bytes);
+  }
+  const auto& header = *reinterpret_cast<const CommandHeader*>(at);
+  const auto whole =
+      gathering_->add({batch.sequence, command}, header.service, {at + sizeof header, header.bytes},
+                      (header.flags & kReadOnly) != 0 ? as_of : consensus::Instance{},
+                      {configuration_.learners[replica].partitions,
+                       static_cast<CommandStatus>(entry.status),
+                       {reply.begin(), reply.end()}});
+  if (!whole) return;
+  finish(batch, pending, whole->status, whole->bytes, now);
+  hand_over(now);  // the next answer takes the place of this one
+}
+
 void Client::Impl::finish(Batch& batch, Pending& pending, CommandStatus status,
                           std::span<const std::byte> reply, Nanos now) {
   pending.done = true;
   --batch.left;
+  if (gathering_ != nullptr) gathering_->forget({batch.sequence, index_of(batch, pending)});
   if (pending.kind == Kind::kPiece) return on_piece(pending, status, now);
   // A command that was perhaps executed before, in an earlier value or in this one under another
   // coordinator: that its session is gone by now does not say that it was not; nor, of one in an
@@ -315,6 +342,9 @@ void Client::Impl::reorder(Batch& batch, Nanos now) {
       std::span<std::byte> body;
       *append(renew(header, batch.commands[i]), body) = batch.commands[i];
       std::memcpy(body.data(), from + sizeof header, body.size());
+      if (gathering_ != nullptr) {
+        gathering_->move({batch.sequence, i}, {filling().sequence, filling().count - 1});
+      }
     }
     from += command_bytes(header.bytes);
   }

@@ -34,6 +34,8 @@ class LongCommands {
   LongCommands(SegmentStore& store, std::uint32_t key_class, std::uint32_t segments_max);
 
   bool empty() const { return places_.empty(); }
+  /// So many of the store's segments hold bodies.
+  std::uint32_t segments() const { return static_cast<std::uint32_t>(places_.size()); }
 
   /// Keeps one piece. The first of a body takes the room for all of it, so that whoever has begun
   /// can finish. kOk, also when it was kept before; kNoSpace; kMalformed.

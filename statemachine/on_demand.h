@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "consensus/types.h"
+#include "dataplane/wire_int.h"
 #include "statemachine/owned_service.h"
 
 namespace annulus::statemachine {
@@ -24,6 +25,22 @@ struct Moment {
   std::uint64_t turn = 0;  // how often it has moved on
   bool operator==(const Moment&) const = default;
 };
+
+/// What a command has to do with: by that it is seen which others may be executed before it. Also
+/// as it lies on disk (order_log.h).
+struct Touch {
+  enum class Kind : std::uint8_t {
+    kKey = 1,      // one key of a class, and no clock
+    kClass = 2,    // the class, and the clock
+    kService = 3,  // all of the service
+  };
+  std::uint8_t service = 0;
+  Kind kind{};
+  u16le key_class{};
+  u32le key{};  // other keys may have the same
+  bool operator==(const Touch&) const = default;
+};
+static_assert(sizeof(Touch) == 8);
 
 /// Of an OwnedService.
 class OnDemandState {
@@ -61,6 +78,17 @@ class OnDemandState {
   /// counted already, and there was room for it.
   virtual void execute_again(std::span<const Command> commands, const KeyClasses& classes,
                              Replies& replies) = 0;
+
+  /// Adds what a command that changes state has to do with, but for `service`; and to `growth` by
+  /// how much it may shrink room(). False: with all, or it cannot be said; then commands behind it
+  /// are never executed before it. Of two that are told, and have nothing in common, either may be
+  /// executed first, though others are missing.
+  virtual bool touches_of(const Command& /*command*/, std::vector<Touch>& /*touches*/,
+                          std::uint64_t& /*growth*/) const {
+    return false;
+  }
+  /// Whether anything in a key class, which is here, ends by the clock.
+  virtual bool ends(std::uint32_t /*key_class*/) const { return true; }
 
   /// Whether a command lets the clock move on, and has no effect on a class but what tidy() does.
   virtual bool moves_on(const Command& /*command*/) const { return false; }

@@ -14,31 +14,38 @@ OnDemandRestore::OnDemandRestore(std::unique_ptr<StoredSegments> stored,
                                  bool whole)
     : stored_(std::move(stored)),
       answers_(std::move(answers)),
-      answered_(stored_->answered()),
+      answered_(stored_ == nullptr ? consensus::Instance{} : stored_->answered()),
+      services_(services),
       bytes_max_(bytes_max),
       whole_(whole),
       domains_(services.size()) {
+  if (stored_ == nullptr) return;
   const std::span<const StoredSegments::Segment> list = stored_->list();
   for (std::uint32_t i = 0; i < list.size(); ++i) {
-    std::unique_ptr<Domain>& domain = domains_[list[i].service];
-    if (domain == nullptr) {
-      OwnedService* const service = services[list[i].service]->owned();
-      domain = std::make_unique<Domain>();
-      domain->service = service;
-      domain->state = service->on_demand();
-      domain->classes.resize(service->key_classes());
-    }
+    Domain* domain = this->domain(list[i].service);
+    if (domain == nullptr) domain = &make_domain(list[i].service);
+    domain->by_class = true;
     KeyClass& key_class = domain->classes[list[i].key_class];
     key_class.position = list[i].position;
     if (list[i].bytes == 0) continue;
     key_class.stored.push_back(i);
     missing_ += key_class.missing ? 0 : 1;
-    key_class.missing = true;
+    unread_ += key_class.missing ? 0 : 1;
+    key_class.missing = key_class.unread = true;
   }
   for (std::size_t service = 0; service < domains_.size(); ++service) {
     if (domains_[service] == nullptr) continue;
     domains_[service]->state->begin_on_demand(answers_->weights[service]);
   }
+}
+
+OnDemandRestore::Domain& OnDemandRestore::make_domain(std::size_t service) {
+  auto domain = std::make_unique<Domain>();
+  domain->service = services_[service]->owned();
+  domain->state = domain->service->on_demand();
+  domain->classes.resize(domain->service->key_classes());
+  domains_[service] = std::move(domain);
+  return *domains_[service];
 }
 
 // --- Commands
@@ -102,6 +109,7 @@ void OnDemandRestore::move_on(const Command& command, consensus::Instance instan
   Domain& domain = *domains_[command.header->service];
   domain.state->execute_again({&command, 1}, kNone, replies);
   domain.ticks.push_back({instance, domain.state->moment()});
+  if (recalling_) return;
   for (std::uint32_t i = 0; i < domain.classes.size(); ++i) {
     const KeyClass& each = domain.classes[i];
     if (!each.missing && instance > each.position) domain.state->tidy({i, i}, again(instance));
@@ -109,10 +117,17 @@ void OnDemandRestore::move_on(const Command& command, consensus::Instance instan
 }
 
 bool OnDemandRestore::takes(const Command& command) {
-  Domain* const domain = this->domain(command.header->service);
+  const std::uint8_t service = command.header->service;
+  if (waits_for_old(service)) return false;
+  Domain* const domain = this->domain(service);
   if (domain == nullptr) return true;
   if (!find_classes(*domain, command)) return false;
-  const bool missing = any_missing(*domain);
+  bool missing = any_missing(*domain);
+  if (!missing && waits_for_old(*domain, service, command)) {
+    if (classes_.size() > 1) return want_classes(*domain);
+    close(domain->classes[classes_.front()], domain->ticks.size());
+    missing = true;
+  }
   if (missing && (classes_.size() > 1 || bytes_ + command.body.size() > bytes_max_)) {
     return want_classes(*domain);
   }
@@ -126,11 +141,14 @@ bool OnDemandRestore::takes(const Command& command) {
 }
 
 bool OnDemandRestore::takes(const AtomicCommand& part, std::uint64_t& growth) {
+  if (waits_for_old(part.service)) return false;
   Domain* const domain = this->domain(part.service);
   if (domain == nullptr) return true;
   const Command command{nullptr, part.body};
   if (!find_classes(*domain, command)) return false;
-  if (any_missing(*domain)) return want_classes(*domain);
+  if (any_missing(*domain) || waits_for_old(*domain, part.service, command)) {
+    return want_classes(*domain);
+  }
   const bool room = has_room(*domain, command, growth);
   growth += growth_;
   return room;
@@ -141,7 +159,8 @@ bool OnDemandRestore::has_room(const Domain& domain, const Command& command, std
   Route route;
   domain.service->route({&command, 1}, {&route, 1});
   growth_ = route.growth;
-  const std::uint64_t taken = domain.growth + taken_growth_ + growth;
+  const std::uint64_t old = old_ == nullptr ? 0 : old_->growth();
+  const std::uint64_t taken = old + domain.growth + taken_growth_ + growth;
   if (growth_ == 0 || domain.service->room() >= taken + growth_) return true;
   all_wanted_ = true;
   return false;
@@ -160,38 +179,44 @@ void OnDemandRestore::put_off(std::uint8_t service, const PutOff& item) {
 
 void OnDemandRestore::pop(std::uint32_t count) {
   std::array<const PutOff*, 64> items;
-  CHECK(count <= items.size() && waiting().front({items.data(), count}) == count);
+  PutOffQueue& queue = class_of(current_).waiting;
+  CHECK(count <= items.size() && queue.front({items.data(), count}) == count);
   for (std::uint32_t i = 0; i < count; ++i) {
     domains_[current_.service]->growth -= items[i]->growth;
   }
-  bytes_ -= waiting().pop(count);
+  bytes_ -= queue.pop(count);
 }
 
 // --- Segments
 
 OnDemandRestore::Step OnDemandRestore::step(consensus::Instance executed) {
   if (!status_) return Step::kFailed;
-  if (missing_ == 0) return executed >= answered_ ? Step::kWhole : Step::kResting;
-  if (stage_ == Stage::kExecuting) return follow();
-  if (stage_ == Stage::kIdle) choose();
-  return read();
+  if (whole()) return executed >= answered_ ? Step::kWhole : Step::kResting;
+  if (stage_ == Stage::kIdle && !choose()) return Step::kWorking;
+  return stage_ == Stage::kExecuting ? follow() : read();
 }
 
-/// The class that was asked for last; of those that nobody has asked for, the first.
-void OnDemandRestore::choose() {
+/// One that is here, and for which only commands wait; then the class that was asked for last; of
+/// those that nobody has asked for, the first. False: all wait for old commands.
+bool OnDemandRestore::choose() {
   const KeyClass* best = nullptr;
+  const auto before = [&best](const KeyClass& each) {
+    if (best == nullptr) return true;
+    return each.unread == best->unread ? each.asked > best->asked : best->unread;
+  };
   for (std::size_t service = 0; service < domains_.size(); ++service) {
     if (domains_[service] == nullptr) continue;
     const std::vector<KeyClass>& classes = domains_[service]->classes;
     for (std::size_t i = 0; i < classes.size(); ++i) {
-      if (!classes[i].missing || (best != nullptr && classes[i].asked <= best->asked)) continue;
+      if (!classes[i].missing || classes[i].held || !before(classes[i])) continue;
       best = &classes[i];
       current_ = {static_cast<std::uint8_t>(service), static_cast<std::uint32_t>(i)};
     }
   }
-  CHECK(best != nullptr);
+  if (best == nullptr) return false;
   begun_ = 0;
-  stage_ = Stage::kReading;
+  stage_ = best->unread ? Stage::kReading : Stage::kExecuting;
+  return true;
 }
 
 OnDemandRestore::Step OnDemandRestore::read() {
@@ -225,6 +250,10 @@ OnDemandRestore::Step OnDemandRestore::install(std::span<const std::byte> bytes)
   const Status fits =
       domain.state->on_class_installed(current_.key_class, std::exchange(key_class.installed, {}));
   if (!fits) return fail(fits.error().message);
+  key_class.unread = false;
+  --unread_;
+  key_class.clocked = old_left() != 0 && (old_->clocked(current_.service, current_.key_class) ||
+                                          domain.state->ends(current_.key_class));
   stage_ = Stage::kExecuting;
   if (DEFECT(kClassServedEarly)) key_class.missing = false;
   return Step::kWorking;
@@ -237,6 +266,11 @@ OnDemandRestore::Step OnDemandRestore::follow() {
   KeyClass& key_class = class_of(current_);
   const PutOff* next = nullptr;
   key_class.waiting.front({&next, 1});
+  if (held_by_old(next)) {
+    key_class.held = true;
+    stage_ = Stage::kIdle;
+    return Step::kWorking;
+  }
   const Moment present = domain.state->moment();
   const std::uint64_t turn = next == nullptr ? present.turn : next->moment.turn;
   for (std::uint32_t i = 0; i < kTicksPerStep; ++i, ++key_class.tick) {
@@ -264,7 +298,8 @@ OnDemandRestore::Step OnDemandRestore::finish() {
 }
 
 OnDemandRestore::Step OnDemandRestore::fail(const std::string& why) {
-  status_ = Error{stored_->name() + ": a part of this replica's state cannot be read back: " + why};
+  const std::string where = stored_ == nullptr ? "the order log" : stored_->name();
+  status_ = Error{where + ": a part of this replica's state cannot be read back: " + why};
   return Step::kFailed;
 }
 

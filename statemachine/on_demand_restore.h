@@ -12,6 +12,9 @@
 //   all of them. Otherwise all is read back first.
 // - A class is as of its position. Up to the last of these, commands are executed again, each on
 //   the classes that have not seen it. What they were answered is known.
+// - What an order log tells of (old_commands.h) is executed in its turn once all is here, or before
+//   that, if somebody waits for it. A new command waits for the old ones on its keys; in a class
+//   with which the clock has to do, for all of them there.
 // - Nothing of a class that turns out to be damaged is executed: the replica fetches the state of
 //   another one.
 //
@@ -19,12 +22,14 @@
 #pragma once
 
 #include <cstdint>
+#include <deque>
 #include <memory>
 #include <optional>
 #include <string>
 #include <vector>
 
 #include "consensus/types.h"
+#include "statemachine/old_commands.h"
 #include "statemachine/on_demand.h"
 #include "statemachine/owned_service.h"
 #include "statemachine/put_off.h"
@@ -34,16 +39,54 @@ namespace annulus::statemachine {
 
 class OnDemandRestore {
  public:
-  /// `bytes_max`: of commands that wait. `whole`: nothing is executed before all is here.
+  /// `bytes_max`: of commands that wait. `whole`: nothing is executed before all is here. `stored`
+  /// and `answers` are null where all of the state is here.
   OnDemandRestore(std::unique_ptr<StoredSegments> stored, std::unique_ptr<SavedAnswers> answers,
                   const std::vector<Service*>& services, std::uint64_t bytes_max, bool whole);
 
-  /// Whether nothing is to be executed now.
-  bool holds_all() const { return whole_ && missing_ != 0; }
+  /// Whether nothing new is to be executed now.
+  bool holds_all() const { return whole_ && (old_ == nullptr ? missing_ : unread_) != 0; }
 
   /// Whether commands of that instance are executed again: see effect_of().
   bool again(consensus::Instance instance) const { return instance <= answered_; }
   const SavedAnswers& answers() const { return *answers_; }
+
+  /// Goes over an order log: add_old() for each of its values, then the commands of it as they are
+  /// ordered, then end_old(). `pulls`: what new commands wait for is executed before its turn.
+  void begin_old(bool pulls);
+  void add_old(const OldCommands::Value& value);
+  void add_old(bool awaited, std::span<const Touch> touches);
+  void end_old();
+  /// How many old commands are still to be executed.
+  std::uint32_t old_left() const { return old_ == nullptr ? 0 : old_->left(); }
+  const OldCommands& old() const { return *old_; }
+  /// The next value with commands to be executed; null: there are `most` on their way, or those in
+  /// their turn that may be, or nothing can be done about others now. They come in this order.
+  const OldCommands::Value* ask_old(std::size_t in_turn_most, std::size_t most);
+  struct OldValue {
+    std::uint32_t index = 0;
+    bool in_turn = false;  // all that is older is executed before it
+  };
+  /// The one that has come.
+  const OldValue& asked_old() const { return asked_.front(); }
+  /// Whether an old command can be executed before its turn.
+  bool may_overtake(std::uint32_t number) { return may_be_pulled(number, nullptr); }
+  /// Between these, clocks are as of the old commands whose turn it is.
+  void enter_old();
+  void leave_old();
+  /// The classes that one touches are brought up to that, too.
+  void prepare_old(std::uint32_t number);
+  /// One was that lets a clock move on.
+  void pass_tick(std::uint8_t service) { ++domains_[service]->old_ticks; }
+  void old_executed(std::uint32_t number);
+  /// What could be executed of that one was.
+  void old_passed();
+  /// How often a clock has moved on since the state was written.
+  std::size_t ticks(std::uint8_t service) const { return domains_[service]->ticks.size(); }
+  /// The classes that a part of an old command is to be executed on; none: it has been on all.
+  std::optional<KeyClasses> unseen(const AtomicCommand& command, consensus::Instance instance);
+  /// Old values cannot be had any more.
+  void lose_old() { fail("the acceptors have given up what came after it"); }
   enum class Effect : std::uint8_t {
     kNone,   // all classes have seen it
     kNow,    // to be executed on `classes`
@@ -55,6 +98,11 @@ class OnDemandRestore {
   OnDemandState* state(std::uint8_t service) {
     Domain* const domain = this->domain(service);
     return domain == nullptr ? nullptr : domain->state;
+  }
+  /// The same, if its classes are as of different instances.
+  OnDemandState* uneven_state(std::uint8_t service) {
+    Domain* const domain = this->domain(service);
+    return domain == nullptr || !domain->by_class ? nullptr : domain->state;
   }
 
   /// Whether a command lets the clock of its service move on; it is executed by move_on().
@@ -90,8 +138,8 @@ class OnDemandRestore {
   };
   /// Reads or installs a segment, or finds what has waited for one. `executed`: the last instance.
   Step step(consensus::Instance executed);
-  /// Commands of one service, in order.
-  PutOffQueue& waiting() { return class_of(current_).waiting; }
+  /// Commands of one service that are to be executed now, in order.
+  std::uint32_t waiting(std::span<const PutOff*> into);
   std::uint8_t waiting_service() const { return current_.service; }
   KeyClasses waiting_class() const { return {current_.key_class, current_.key_class}; }
   void pop(std::uint32_t count);
@@ -99,6 +147,7 @@ class OnDemandRestore {
   /// Somebody waits for something that is not here, and everybody behind.
   bool blocks() const { return all_wanted_ || blocks_ || holds_all(); }
   std::uint32_t missing() const { return missing_; }
+  bool whole() const { return missing_ == 0 && old_left() == 0; }
   const Status& status() const { return status_; }
 
  private:
@@ -110,6 +159,9 @@ class OnDemandRestore {
     std::size_t tick = 0;     // the first that it has not seen
     std::uint64_t asked = 0;  // for it last, as a turn; 0: never
     bool missing = false;     // or commands of it still wait
+    bool unread = false;      // it is missing itself
+    bool held = false;        // what waits first waits for an old command
+    bool clocked = false;     // what is old there goes before all that is new
   };
   /// The clock moved on.
   struct Tick {
@@ -120,8 +172,12 @@ class OnDemandRestore {
     OwnedService* service = nullptr;
     OnDemandState* state = nullptr;
     std::vector<KeyClass> classes;
-    std::vector<Tick> ticks;   // since the start
-    std::uint64_t growth = 0;  // of the commands that wait
+    std::vector<Tick> ticks;    // since the start, or in the order log
+    std::size_t old_ticks = 0;  // so many were before the old commands whose turn it is
+    Moment begun;               // before them all
+    Moment present;             // while the clock is as of an old one
+    bool by_class = false;      // read back class by class
+    std::uint64_t growth = 0;   // of the commands that wait
   };
   struct Ref {
     std::uint8_t service = 0;
@@ -135,7 +191,15 @@ class OnDemandRestore {
   bool any_missing(const Domain& domain) const;
   bool want_classes(Domain& domain);
   bool has_room(const Domain& domain, const Command& command, std::uint64_t growth = 0);
-  void choose();
+  bool choose();
+  Domain& make_domain(std::size_t service);
+  void close(KeyClass& key_class, std::size_t tick);
+  bool waits_for_old(Domain& domain, std::uint8_t service, const Command& command);
+  bool waits_for_old(std::uint8_t service);
+  bool held_by_old(const PutOff* next);
+  void pull(const Touch& key, std::uint32_t first);
+  bool may_be_pulled(std::uint32_t number, const Touch* key);
+  void catch_up(Domain& domain, std::uint32_t key_class);
   Step read();
   Step install(std::span<const std::byte> bytes);
   Step follow();
@@ -145,10 +209,12 @@ class OnDemandRestore {
   const std::unique_ptr<StoredSegments> stored_;
   const std::unique_ptr<SavedAnswers> answers_;
   const consensus::Instance answered_;
+  const std::vector<Service*>& services_;
   const std::uint64_t bytes_max_;
   const bool whole_;
   std::vector<std::unique_ptr<Domain>> domains_;  // by service; null: all of it is here
   std::uint32_t missing_ = 0;                     // classes
+  std::uint32_t unread_ = 0;                      // of them
   std::uint64_t bytes_ = 0;                       // of what waits
 
   std::vector<std::uint32_t> classes_;  // of the command that was asked about last
@@ -159,6 +225,20 @@ class OnDemandRestore {
   std::uint64_t turn_ = 0;   // of commands that were put off
   bool blocks_ = false;      // a command waits for some classes, and everybody behind it
   bool all_wanted_ = false;  // the same, for all of them
+
+  std::unique_ptr<OldCommands> old_;  // null: there is no order log
+  bool recalling_ = false;            // it is being gone over
+  bool pulls_ = false;
+  bool in_turn_ = false;  // new commands wait for all old ones
+  struct Pull {
+    std::uint32_t value = 0;
+    bool told = false;  // by next_old()
+  };
+  std::vector<Pull> pulls_wanted_;  // values that are wanted before their turn
+  std::uint32_t next_value_ = 0;    // the first whose turn next_old() has not told
+  std::deque<OldValue> asked_;
+  std::size_t in_turn_asked_ = 0;  // of them
+  std::vector<Touch> touches_;     // of one command
 
   enum class Stage : std::uint8_t { kIdle, kReading, kExecuting };
   Stage stage_ = Stage::kIdle;

@@ -24,6 +24,7 @@ struct KeyClasses {
   std::uint32_t first = 0;
   std::uint32_t last = ~0u;
   bool has(std::uint32_t key_class) const { return first <= key_class && key_class <= last; }
+  bool has(const KeyClasses& other) const { return first <= other.first && other.last <= last; }
 };
 
 /// What a worker answered to its part of a command.
@@ -64,11 +65,29 @@ class OwnedService : public Service {
   virtual void merge(const Command& /*command*/, std::span<const PartAnswer> /*parts*/,
                      Replies& /*replies*/) const {}
 
+  // For clusters whose state is divided among replicas (partition_map.h).
+  /// From now on its state has keys of these classes only. A command is executed for these, if
+  /// spreads() says so; one that needs others is answered kOtherPartition, and changes nothing.
+  /// While it is empty. False: its state cannot be divided.
+  virtual bool hold(const KeyClasses& /*classes*/) { return false; }
+  /// The key classes that one who executes the command alone has to hold. Pure, once hold() was
+  /// called.
+  virtual KeyClasses needs(const Command& command) const;
+  /// Whether several can execute it, each for what it holds. merge() puts their answers together.
+  /// Pure.
+  virtual bool spreads(const Command& command) const { return divides(command); }
+
   /// Itself, if commands can be executed before all of its state has been read back from disk
   /// (on_demand.h).
   virtual OnDemandState* on_demand() { return nullptr; }
 
   OwnedService* owned() final { return this; }
 };
+
+inline KeyClasses OwnedService::needs(const Command& command) const {
+  Route its;
+  route({&command, 1}, {&its, 1});
+  return {its.first_class, its.last_class};
+}
 
 }  // namespace annulus::statemachine

@@ -6,12 +6,21 @@
 #include <array>
 #include <bitset>
 #include <cstdint>
+#include <span>
 #include <vector>
 
 #include "consensus/messages.h"
 #include "dataplane/buffer.h"
+#include "dataplane/hash.h"
 
 namespace annulus::statemachine {
+
+/// The last instance executed for a stream that is whole.
+inline consensus::Instance executed_for(const consensus::Reply& message,
+                                        std::span<const std::byte> stream) {
+  const std::uint64_t hash = message.fragment.count == 1 ? 0 : dataplane::hash_bytes(stream);
+  return consensus::Instance{message.content_hash ^ hash};
+}
 
 class ReplyAssembly {
  public:

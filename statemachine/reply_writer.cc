@@ -107,7 +107,7 @@ bool ReplyWriter::add(std::uint32_t command, CommandStatus status,
 void ReplyWriter::close_stream() {
   if (written_ == 0) return;
   Slice stream = arena_.commit(written_);
-  last_ = {arena_.generation(), stream.offset() - arena_.block().offset(), written_};
+  last_ = {arena_.generation(), stream.offset() - arena_.block().offset(), written_, executed_};
   queue(std::move(stream), value_, to_, number_);
   ++number_;
   written_ = 0;
@@ -119,11 +119,11 @@ ReplyWriter::Kept ReplyWriter::end() {
 }
 
 bool ReplyWriter::resend(const Kept& kept, const consensus::ValueId& value,
-                         const consensus::Endpoint& to, consensus::Instance executed) {
+                         const consensus::Endpoint& to) {
   const std::uint32_t age = arena_.generation() - kept.generation;
   if (kept.bytes == 0 || age >= kept_.size()) return false;
   const Slice& block = kept_[kept.generation % kept_.size()];
-  executed_ = executed;
+  executed_ = kept.executed;
   stale_ = false;
   queue(block.part(kept.offset, kept.bytes), value, to, 0);
   return true;
@@ -136,10 +136,11 @@ void ReplyWriter::queue(Slice stream, const consensus::ValueId& value,
   consensus::Reply& message = pending.frame.message;
   message.value = consensus::to_wire(value);
   if (stream.size() <= fragment_bytes_) {
-    message.content_hash = raw(executed_);
-  } else {
-    message.content_hash = hash != 0 ? hash : dataplane::hash_bytes(stream.bytes());
+    hash = 0;
+  } else if (hash == 0) {
+    hash = dataplane::hash_bytes(stream.bytes());
   }
+  message.content_hash = hash ^ raw(executed_);
   message.replica = options_.replica;
   message.stream = number;
   message.bytes = stream.size();

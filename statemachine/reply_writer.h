@@ -28,6 +28,7 @@ class ReplyWriter {
     std::uint32_t generation = 0;
     std::uint32_t offset = 0;
     std::uint32_t bytes = 0;
+    consensus::Instance executed{};  // as of which it answers
   };
 
   ReplyWriter(const ReplyWriterOptions& options, dataplane::SpscRing<consensus::ReplyFrame>& out);
@@ -46,8 +47,7 @@ class ReplyWriter {
   Kept end();
 
   /// Queues a kept stream again. False when it is gone.
-  bool resend(const Kept& kept, const consensus::ValueId& value, const consensus::Endpoint& to,
-              consensus::Instance executed = {});
+  bool resend(const Kept& kept, const consensus::ValueId& value, const consensus::Endpoint& to);
 
   /// Hands queued frames to the network stage; false when the ring is full and some wait.
   bool flush();

@@ -209,7 +209,7 @@ CommandStatus SessionTable::add_piece(const CommandHeader& command, const PieceH
   if (executed) return CommandStatus::kStaleSequence;
   const CommandStatus status = long_commands_.add(command.session, sequence, head, piece);
   if (status != CommandStatus::kOk) return status;
-  record->last_activity = raw(instance);
+  if (instance != consensus::Instance{}) record->last_activity = raw(instance);
   touch(*record);
   return status;
 }
@@ -282,6 +282,9 @@ bool SessionTable::has_room(SegmentId segment) {
 SessionRecord* SessionTable::allocate(std::uint32_t key_class, std::uint32_t bytes) {
   std::uint32_t& open = open_segment(key_class, bytes);
   if (open == kNone) {
+    const std::uint32_t apart = options_.partial ? options_.segments_max / 4 : 0;
+    const std::uint32_t of_sessions = store_.count() - long_commands_.segments();
+    if (of_sessions >= options_.segments_max - apart) return nullptr;
     const auto created = store_.create(key_class);
     if (!created) return nullptr;
     store_.header(*created).used_bytes = kSessionRecordsAt;

@@ -25,6 +25,8 @@ struct SessionTableOptions {
   std::uint32_t sessions_max = 131'072;    // at most kSessionSlotsMax
   std::uint32_t segment_bytes = 1u << 20;  // a session's record must fit
   std::uint32_t segments_max = 4'096;      // a quarter of them may hold bodies of long commands
+  bool partial = false;  // and nothing else: other partitions have other bodies, and are to open
+                         // the same sessions
 };
 
 /// Who asked for a session: a repeated request finds the session it opened.
@@ -79,7 +81,8 @@ class SessionTable {
     if (record != nullptr) __builtin_prefetch(&entry_of(*record, sequence), 1);
   }
 
-  /// Decides about one command, in delivery order. Raises the session's floor first.
+  /// Decides about one command, in delivery order. Raises the session's floor first. `instance`: of
+  /// its activity; 0: it does not count as one.
   Admitted admit(const CommandHeader& command, consensus::Instance instance) {
     return admit(command.session, command.sequence, command.acked_distance, instance);
   }
@@ -337,7 +340,7 @@ inline SessionTable::Admitted SessionTable::admit(std::uint64_t session, std::ui
   if (answered(state)) class_hashes_[class_of(session)].remove(entry.hash);
   entry.sequence = sequence;
   entry.state = static_cast<std::uint8_t>(EntryState::kPending);
-  record->last_activity = raw(instance);
+  if (instance != consensus::Instance{}) record->last_activity = raw(instance);
   touch(*record);
   result.admission = Admission::kExecute;
   result.place = {&entry, record->reply_bytes};

@@ -17,7 +17,20 @@ struct StateHashes {
   std::uint64_t kept = 0;          // as maintained while executing
   std::uint64_t recomputed = 0;    // from the segments' bytes alone (T19): what replicas compare
   std::uint32_t sessions = 0;
+  consensus::PartitionMask partitions = consensus::kAllPartitions;  // whose state it is
 };
+
+/// Whether replicas have the same state, as far as it is of the same partitions, and keep the right
+/// hashes. All of the same partitions have executed as much.
+inline bool agree(std::span<const StateHashes> replicas) {
+  for (const StateHashes& one : replicas) {
+    if (one.kept != one.recomputed) return false;
+    for (const StateHashes& other : replicas) {
+      if (one.partitions == other.partitions && one.recomputed != other.recomputed) return false;
+    }
+  }
+  return true;
+}
 
 /// Folds the class hashes of one service into `hash`.
 std::uint64_t fold_hashes(std::uint64_t hash, std::span<const ContentHash> classes);

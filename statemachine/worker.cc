@@ -4,6 +4,8 @@
 #include <string>
 #include <utility>
 
+#include "statemachine/on_demand_restore.h"
+
 namespace annulus::statemachine {
 
 using consensus::DeliveryKind;
@@ -18,9 +20,11 @@ constexpr std::uint64_t kCommandsPerTurn = 256;
 /// One in each section, those being taken and answered, and a query.
 constexpr std::uint32_t kValuesOpenMax = Section::kOpenMax + 3;
 
-/// For replies: of a call of a service, of an atomic group, and of each section.
-constexpr std::uint32_t pieces_of(std::uint32_t workers) {
-  return 2 + (workers > 1 ? Section::kOpenMax : 0);
+/// For replies: of a call of a service, of an atomic group, of each section, and of what is
+/// executed ahead.
+constexpr std::uint32_t pieces_of(const WorkerOptions& options) {
+  return 2 + (options.workers > 1 ? Section::kOpenMax : 0) +
+         (options.speculates ? Speculation::kValuesMax : 0);
 }
 
 std::uint32_t most_classes(const std::vector<Service*>& services) {
@@ -45,7 +49,7 @@ Worker::Worker(const WorkerOptions& options, std::vector<Service*> services, con
       unpacker_(kValuesOpenMax),
       commands_(kCommandsPerBatchMax),
       parts_(std::min<std::size_t>(kAtomicPartsMax, options.reply_bytes_max / sizeof(ReplyEntry))),
-      reply_memory_(pieces_of(options.workers), kGroupMax, options.reply_bytes_max),
+      reply_memory_(pieces_of(options), kGroupMax, options.reply_bytes_max),
       scratch_(reply_memory_.take()),
       atomic_scratch_(reply_memory_.take()),
       long_pool_(1, kBodyBytesMax),
@@ -64,6 +68,7 @@ Worker::Worker(const WorkerOptions& options, std::vector<Service*> services, con
 }
 
 dataplane::PollResult Worker::poll(Nanos now, std::uint32_t budget) {
+  if (order_ != nullptr) order_at_ = order_->poll(now);
   if (sections_ == nullptr) return turn(now, budget);
   const std::uint64_t before = sections_->steps();
   choice_.note(now, busy_, counters_[WorkerCounter::kCommands].get());
@@ -106,17 +111,21 @@ dataplane::PollResult Worker::turn(Nanos now, std::uint32_t budget) {
   if (restore_ != nullptr) go_on_restoring();
   const Nanos deadline = idle_.poll(now);
   publish_counters();
-  const bool restores = restore_ != nullptr && restore_->missing() != 0;
+  const bool restores = restore_ != nullptr && !restore_->whole();
   using Phase = consensus::PartExchange::Phase;
   const bool saves = saver_ != nullptr && rings_.state->parts().phase() == Phase::kWanted;
   if (giver_ != nullptr || saves || restores) return {work + 1, now};
   const bool waits =
       progress_.open || saver_ != nullptr || (sections_ != nullptr && !sections_->empty());
-  return {work, writer_.idle() && !waits ? deadline : now};
+  return {work, writer_.idle() && !waits ? std::min(deadline, order_at_) : now};
 }
 
 /// False: it has to wait until the other workers are done with what came before.
 bool Worker::take(consensus::Delivery& delivery, Nanos now) {
+  if (delivery.kind == DeliveryKind::kProposed) {
+    work_ahead(delivery);
+    return true;
+  }
   if (restore_ != nullptr && delivery.kind != DeliveryKind::kInstallState) {
     // What is damaged is replaced, and the values until then with it.
     if (!restore_->status()) return true;
@@ -164,12 +173,15 @@ bool Worker::take_value(consensus::Delivery& delivery) {
     return true;
   }
   idle_.on_delivered(delivery.value.id);
+  look_ahead(count != 0 && commands_[0].header->flags == kReadOnly);
   const std::uint16_t replier = header->replier;
   const bool replying = delivery.kind == DeliveryKind::kDirect
                             ? replier != kNoReplica
                             : replier == kAnyReplica || replier == options_.replies.replica;
+  const bool early =
+      alone && !speculation_.empty() && speculation_.find(delivery.value.id) != nullptr;
   const bool spread =
-      sections_ != nullptr && restore_ == nullptr &&
+      sections_ != nullptr && restore_ == nullptr && !early &&
       (options_.values_waiting == 0 ||
        (choice_.spreads() && (!alone || rings_.deliveries.size() > options_.values_waiting)));
   const Instance instance = delivery.instance;
@@ -177,6 +189,7 @@ bool Worker::take_value(consensus::Delivery& delivery) {
                .count = count,
                .alone_to = spread ? 0 : count,
                .open = true};
+  if (order_ != nullptr) note_order(progress_.value, count);
   return true;
 }
 
@@ -310,6 +323,7 @@ StateHashes Worker::compute_hashes() {
 void Worker::publish_counters() {
   const std::uint32_t missing = restore_ == nullptr ? 0 : restore_->missing();
   counters_[WorkerCounter::kClassesMissing].set(missing);
+  counters_[WorkerCounter::kOldCommands].set(restore_ == nullptr ? 0 : restore_->old_left());
   if (sections_ != nullptr) counters_[WorkerCounter::kSectionRuns].set(sections_->runs());
   if (sections_ != nullptr) counters_[WorkerCounter::kOwnersMoved].set(sections_->moves());
   counters_[WorkerCounter::kReplyFrames].set(writer_.frames());
@@ -336,7 +350,7 @@ std::string Worker::memory_plan(const WorkerOptions& options) {
               "index of sessions, hashes, idle times") +
          line(std::uint64_t{options.replies.block_bytes} * options.replies.blocks,
               "replies kept and in flight") +
-         line(ReplyMemory::bytes(pieces_of(options.workers), kGroupMax, options.reply_bytes_max),
+         line(ReplyMemory::bytes(pieces_of(options), kGroupMax, options.reply_bytes_max),
               "replies of what is executed together, touched as they grow") +
          line(options.put_off_bytes,
               "commands that wait for state on disk after a start, touched as they come") +
@@ -382,6 +396,8 @@ const std::array<const char*, static_cast<std::size_t>(statemachine::WorkerCount
                                                         "queries_answered",
                                                         "queries_unanswered",
                                                         "reads",
+                                                        "early",
+                                                        "answered_early",
                                                         "state_hashes",
                                                         "states_copied",
                                                         "states_installed",
@@ -395,6 +411,7 @@ const std::array<const char*, static_cast<std::size_t>(statemachine::WorkerCount
                                                         "put_off",
                                                         "classes_missing",
                                                         "again",
-                                                        "saves_given_up"};
+                                                        "saves_given_up",
+                                                        "old_commands"};
 
 }  // namespace annulus::dataplane

@@ -17,20 +17,26 @@
 #include "dataplane/spsc_ring.h"
 #include "dataplane/stage.h"
 #include "statemachine/idle_sessions.h"
-#include "statemachine/on_demand_restore.h"
+#include "statemachine/on_demand.h"
+#include "statemachine/order_log.h"
 #include "statemachine/packed_batch.h"
+#include "statemachine/put_off.h"
 #include "statemachine/recent_values.h"
+#include "statemachine/recovery_modes.h"
 #include "statemachine/reply_memory.h"
 #include "statemachine/reply_writer.h"
 #include "statemachine/sections.h"
 #include "statemachine/service.h"
 #include "statemachine/session_table.h"
+#include "statemachine/speculation.h"
 #include "statemachine/spread_choice.h"
 #include "statemachine/state_hash.h"
 #include "statemachine/state_image.h"
 #include "statemachine/state_saver.h"
 
 namespace annulus::statemachine {
+
+class OnDemandRestore;
 
 struct WorkerOptions {
   consensus::NodeId node{};
@@ -43,6 +49,7 @@ struct WorkerOptions {
   /// that one comes first.
   Nanos session_idle = 60 * kSecond;
   std::uint32_t recent_values = 4'096;  // whose ids are remembered; a power of two
+  bool partial = false;  // others hold the rest of the services' state: see partition_map.h
   /// How many execute, this one included; see executors(). The state never depends on it.
   std::uint32_t workers = 1;
   /// How they share the work: the name of one of the execution_modes(). The same holds for it.
@@ -64,6 +71,8 @@ struct WorkerOptions {
   /// Of a peer's state, verified or installed in one turn: what shares the core is to go on as if
   /// nothing were, for the cluster is served by others.
   std::uint64_t install_bytes_per_turn = 256u << 10;
+  /// There is memory for answers to reads that are executed before their turn.
+  bool speculates = false;
 };
 
 enum class WorkerCounter : std::uint8_t {
@@ -96,6 +105,8 @@ enum class WorkerCounter : std::uint8_t {
   kQueriesAnswered,    // answered from the session table
   kQueriesUnanswered,  // nothing known
   kReads,              // commands answered without a place in the order
+  kEarly,              // reads executed before their turn
+  kAnsweredEarly,      // and answered with what was worked out then
   kStateHashes,
   kStatesCopied,
   kStatesInstalled,
@@ -110,6 +121,7 @@ enum class WorkerCounter : std::uint8_t {
   kClassesMissing,  // key classes that are still only there
   kAgain,           // commands executed once more after a start, on what had not seen them
   kSavesGivenUp,    // copies for the disk that a command could not bear
+  kOldCommands,     // ordered before the start, and still to be executed beside new ones
   kCount,
 };
 
@@ -125,6 +137,7 @@ class Worker final : public dataplane::Stage {
   /// `services` by their id in the cluster's config; ids not in use are null. Index 0 is the
   /// engine's own and must be null. The services outlive the worker.
   Worker(const WorkerOptions& options, std::vector<Service*> services, const Rings& rings);
+  ~Worker() override;
 
   dataplane::PollResult poll(Nanos now, std::uint32_t budget) override;
   const char* name() const override { return "worker"; }
@@ -147,6 +160,10 @@ class Worker final : public dataplane::Stage {
   /// any is.
   void restore(std::unique_ptr<StoredSegments> rest, bool whole = false);
 
+  /// After these: what it keeps of the order on its disk. By that it knows what it has executed
+  /// since, and goes on behind it.
+  void keep_order(std::unique_ptr<OrderLog> log, const RecoveryMode& mode = kRecoveryModes[0]);
+
   /// Any one thread at a time: asks for hashes, and fetches the answer. See StateHashExchange.
   std::uint64_t ask_state_hashes(consensus::Instance at = consensus::Instance{0}) {
     return hash_exchange_.ask(at);
@@ -163,6 +180,10 @@ class Worker final : public dataplane::Stage {
   consensus::Instance installed() const {
     return consensus::Instance{installed_.load(std::memory_order_acquire)};
   }
+
+  /// For the network stage: whether values begin with reads, lately, so that it is of use to hear
+  /// of them before their turn.
+  const std::atomic<bool>& looks_ahead() const { return looks_ahead_; }
 
   SessionTable& sessions() { return sessions_; }
   const dataplane::Counters<WorkerCounter>& counters() const { return counters_; }
@@ -212,8 +233,8 @@ class Worker final : public dataplane::Stage {
   }
   bool ready(const Command& command);
   /// Whether the state has got as far as it had before it was read back.
-  bool caught_up() const { return !restore_->again(executed() + 1); }
-  bool here(const Command& command) { return caught_up() && ready(command) && !restore_->late(); }
+  bool caught_up() const;
+  bool here(const Command& command);
   void put_off(std::uint32_t index, PutOff::Kind kind);
   void put_off(std::uint32_t index, PutOff::Kind kind, const AtomicCommand& command);
   void go_on_restoring();
@@ -223,6 +244,25 @@ class Worker final : public dataplane::Stage {
   void answer_repeated(const PutOff& item, std::uint32_t executed);
   void answer_late(const PutOff& item, CommandStatus status, std::span<const std::byte> reply);
   void end_restoring();
+
+  std::optional<OrderedAs> ordered_as(const Command& command, std::uint64_t& growth);
+  OnDemandState* on_demand(std::uint8_t id) const;
+  void note_order(const OpenValue& value, std::uint32_t count);
+  void recall(bool pulls);
+  consensus::Instance recall(std::span<const std::byte> bytes);
+  void recall(std::uint32_t index);
+  /// Of one service, in run_.
+  struct OldGroup {
+    std::uint8_t service = 0;
+    std::uint32_t count = 0;
+    std::array<std::uint32_t, kGroupMax> numbers;
+  };
+  void go_on_with_old();
+  void execute_old(const consensus::Delivery& value);
+  void execute_old(const Command& command, std::uint32_t number, consensus::Instance instance,
+                   OldGroup& group);
+  void execute_old(OldGroup& group);
+  void end_old();
   /// What a command has services execute: the first `count` of parts_.
   struct Parts {
     std::uint32_t count = 0;
@@ -231,13 +271,9 @@ class Worker final : public dataplane::Stage {
   std::optional<Parts> parts_of(const Command& command);
   void move_on(std::uint32_t index);
   bool again(std::uint32_t index);
-  OnDemandRestore::Effect effect_again(const AtomicCommand& part, KeyClasses& classes);
   void execute_again(const AtomicCommand& part, const KeyClasses& classes);
   /// Whether all of the state is here; if not, it is wanted now.
-  bool whole() {
-    if (restore_ != nullptr) restore_->want_all();
-    return restore_ == nullptr;
-  }
+  bool whole();
 
   bool settled(Nanos now);
   bool hand_out();
@@ -272,6 +308,12 @@ class Worker final : public dataplane::Stage {
                      std::uint32_t parts_left, std::uint32_t& used);
   void refuse(std::uint32_t index, SessionTable::Admission admission);
 
+  void look_ahead(bool reads);
+  void work_ahead(consensus::Delivery& delivery);
+  std::uint32_t leading_reads(std::uint32_t count, Footprint& read);
+  void note_write(const Command& command);
+  std::uint32_t answer_early(std::uint32_t count);
+
   void answer_query(const consensus::Delivery& delivery, std::uint32_t count);
   void answer_reads(const consensus::Delivery& delivery, std::uint32_t count);
   bool answer_again(std::uint32_t index, bool executed);
@@ -292,6 +334,7 @@ class Worker final : public dataplane::Stage {
   SessionTable sessions_;
   ReplyWriter writer_;
   RecentValues recent_;
+  Speculation speculation_;
   IdleSessions idle_;
   StateHashExchange hash_exchange_;
   // What is being done with the state, if anything.
@@ -302,6 +345,11 @@ class Worker final : public dataplane::Stage {
   std::unique_ptr<OnDemandRestore> restore_;     // null: nothing is only on disk
   std::uint32_t turns_ = 0;                      // since it began
   std::vector<ContentHash> class_hashes_;        // of one service at a time
+  std::unique_ptr<OrderLog> order_;              // null: it keeps none
+  std::unique_ptr<std::byte[]> order_record_;
+  Nanos order_at_ = kNever;            // when it wants to be called again
+  std::vector<Touch> touches_;         // of one command
+  std::vector<Command> old_commands_;  // of a value that is executed once more
 
   BatchUnpacker unpacker_;
   OpenValue current_;                   // whose commands are being executed, or answered
@@ -330,6 +378,8 @@ class Worker final : public dataplane::Stage {
   std::atomic<std::uint64_t> installed_{0};  // release, before the executed_ that it sets
   dataplane::Counters<WorkerCounter> counters_;
   dataplane::Histogram executed_ns_;  // first frame received to executed
+  std::uint32_t since_reads_ = ~0u;   // values, since the last that began with a read
+  alignas(64) std::atomic<bool> looks_ahead_{false};  // read by another core all the time
 };
 
 }  // namespace annulus::statemachine

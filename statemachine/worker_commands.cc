@@ -2,6 +2,7 @@
 // groups, has the services run them, and keeps and sends what was answered.
 #include <algorithm>
 
+#include "statemachine/on_demand_restore.h"
 #include "statemachine/worker.h"
 
 namespace annulus::statemachine {
@@ -11,6 +12,9 @@ using Admission = SessionTable::Admission;
 /// Admits and executes commands from `first` on, up to the first that must wait for their outcome.
 /// Returns where to go on.
 std::uint32_t Worker::run_group(std::uint32_t first, std::uint32_t count) {
+  if (first == 0 && !speculation_.empty()) {
+    if (const std::uint32_t answered = answer_early(count); answered != 0) return answered;
+  }
   const std::uint32_t last = std::min(first + kGroupMax, count);
   prefetch(first, last);
   if (restore_ != nullptr) restore_->begin_group();
@@ -48,7 +52,7 @@ bool Worker::plan(std::uint32_t index, std::uint32_t& planned) {
     plan_read(index, planned);
     return true;
   }
-  const auto admitted = sessions_.admit(header, current_.instance);
+  const auto admitted = sessions_.admit(header, current_.activity());
   if (admitted.admission == Admission::kInProgress) return false;
   const bool late = restore_ != nullptr && restore_->late();
   if (admitted.admission == Admission::kExecute && late) {
@@ -56,6 +60,7 @@ bool Worker::plan(std::uint32_t index, std::uint32_t& planned) {
     put_off(index, PutOff::Kind::kWrite);
   } else if (admitted.admission == Admission::kExecute) {
     note_change({header.service, commands_[index].body});
+    note_write(commands_[index]);
     plans_[planned++] = {static_cast<std::uint16_t>(index), admitted.place};
   } else if (admitted.admission == Admission::kRepeat) {
     counters_[WorkerCounter::kRepeated].add();

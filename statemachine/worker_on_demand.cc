@@ -5,6 +5,7 @@
 #include <cstdio>
 #include <utility>
 
+#include "statemachine/on_demand_restore.h"
 #include "statemachine/worker.h"
 
 namespace annulus::statemachine {
@@ -16,11 +17,24 @@ namespace {
 constexpr std::uint32_t kTurnsBetween = 4;
 }  // namespace
 
+Worker::~Worker() = default;
+
 void Worker::restore(std::unique_ptr<StoredSegments> rest, bool whole) {
-  CHECK(rings_.state != nullptr && saved_answers_ != nullptr);
+  CHECK(rings_.state != nullptr && (rest == nullptr || saved_answers_ != nullptr));
   restore_ = std::make_unique<OnDemandRestore>(std::move(rest), std::move(saved_answers_),
                                                services_, options_.put_off_bytes, whole);
   rings_.state->stand(StateExchange::Standing::kOnDisk);
+}
+
+bool Worker::caught_up() const { return !restore_->again(executed() + 1); }
+
+bool Worker::here(const Command& command) {
+  return caught_up() && ready(command) && !restore_->late();
+}
+
+bool Worker::whole() {
+  if (restore_ != nullptr) restore_->want_all();
+  return restore_ == nullptr;
 }
 
 /// Whether a command can be executed or put off. If not, everybody behind it waits, too.
@@ -54,7 +68,7 @@ void Worker::put_off(std::uint32_t index, PutOff::Kind kind, const AtomicCommand
 /// The clock of a service moves on, for key classes that are here and such as are not.
 void Worker::move_on(std::uint32_t index) {
   const CommandHeader& header = *commands_[index].header;
-  const auto admitted = sessions_.admit(header, current_.instance);
+  const auto admitted = sessions_.admit(header, current_.activity());
   if (admitted.admission == SessionTable::Admission::kRepeat) {
     return reply(index, admitted.status, admitted.reply);
   }
@@ -74,6 +88,10 @@ bool Worker::again(std::uint32_t index) {
   using Effect = OnDemandRestore::Effect;
   const Command& command = commands_[index];
   const CommandHeader& header = *command.header;
+  if (restore_->old_left() != 0) {
+    restore_->want_all();
+    return false;
+  }
   if ((header.flags & kReadOnly) != 0) {
     // Nothing is as it was then. If its client still waits, it asks again.
     answer_lacks_ = true;
@@ -96,16 +114,20 @@ bool Worker::again(std::uint32_t index) {
       sessions_.admits(header) ? parts_of(command) : std::optional<Parts>();
   const std::span wanted = std::span(parts_).first(parts ? parts->count : 0);
   KeyClasses classes;
+  const auto effect_of = [&](const AtomicCommand& part) {
+    if (reads_only(part.service, part.body)) return Effect::kNone;
+    return restore_->effect_of(part, current_.instance, classes);
+  };
   Effect effect{};
   for (const AtomicCommand& part : wanted) {
-    effect = effect_again(part, classes);
+    effect = effect_of(part);
     if (effect == Effect::kLater && wanted.size() > 1) restore_->want(part.service);
     if (effect == Effect::kWaits || (effect == Effect::kLater && wanted.size() > 1)) return false;
   }
-  const auto admitted = sessions_.admit(header, current_.instance);
+  const auto admitted = sessions_.admit(header, current_.activity());
   if (admitted.admission == SessionTable::Admission::kExecute) {
     for (const AtomicCommand& part : wanted) {
-      if (wanted.size() > 1) effect = effect_again(part, classes);
+      if (wanted.size() > 1) effect = effect_of(part);
       if (effect == Effect::kNow) execute_again(part, classes);
       if (effect == Effect::kLater) put_off(index, PutOff::Kind::kAgain, part);
     }
@@ -120,21 +142,17 @@ bool Worker::again(std::uint32_t index) {
   return true;
 }
 
-OnDemandRestore::Effect Worker::effect_again(const AtomicCommand& part, KeyClasses& classes) {
-  if (reads_only(part.service, part.body)) return OnDemandRestore::Effect::kNone;
-  return restore_->effect_of(part, current_.instance, classes);
-}
-
 void Worker::execute_again(const AtomicCommand& part, const KeyClasses& classes) {
   run_[0] = {nullptr, part.body};
   replies_.clear();
-  OnDemandState* const state = restore_->state(part.service);
+  OnDemandState* const state = restore_->uneven_state(part.service);
   state == nullptr ? service(part.service)->execute({run_.data(), 1}, replies_)
                    : state->execute_again({run_.data(), 1}, classes, replies_);
   counters_[WorkerCounter::kAgain].add();
 }
 
 void Worker::go_on_restoring() {
+  if (restore_->old_left() != 0 && restore_->status()) go_on_with_old();
   const bool others = rings_.deliveries.front() != nullptr && !restore_->blocks();
   if (others && ++turns_ % kTurnsBetween != 0) return;
   if (!writer_.flush()) return;
@@ -174,7 +192,7 @@ void Worker::go_on_restoring() {
 void Worker::execute_put_off() {
   std::array<const PutOff*, kGroupMax> all;
   const std::uint32_t most = std::min(options_.put_off_per_turn, kGroupMax);
-  std::span items = std::span(all).first(restore_->waiting().front(std::span(all).first(most)));
+  std::span items = std::span(all).first(restore_->waiting(std::span(all).first(most)));
   // Those that are executed alike, and as of one moment.
   const PutOff& first = *items[0];
   const bool again = first.kind == PutOff::Kind::kAgain;
@@ -256,6 +274,7 @@ void Worker::answer_late(const PutOff& item, CommandStatus status,
 
 void Worker::end_restoring() {
   if (restore_ == nullptr) return;
+  end_old();
   restore_.reset();
   rings_.state->stand(StateExchange::Standing::kWhole);
 }

@@ -3,6 +3,7 @@
 // must see is executed. Nothing that changes state is executed here.
 #include <algorithm>
 
+#include "statemachine/on_demand_restore.h"
 #include "statemachine/worker.h"
 
 namespace annulus::statemachine {
@@ -13,7 +14,7 @@ void Worker::answer_query(const consensus::Delivery& delivery, std::uint32_t cou
   const consensus::ValueId& id = delivery.value.id;
   const consensus::Endpoint to{current_.header->reply_address, current_.header->reply_port};
   const RecentValues::Entry* known = recent_.find(id);
-  if (known != nullptr && writer_.resend(known->replies, id, to, executed())) {
+  if (known != nullptr && writer_.resend(known->replies, id, to)) {
     counters_[WorkerCounter::kQueriesResent].add();
     return;
   }
@@ -45,6 +46,9 @@ bool Worker::answer_again(std::uint32_t index, bool executed) {
   }
   if (system && kind != SystemCommand::kAtomic && kind != SystemCommand::kLong) return false;
   if ((header.flags & kReadOnly) != 0) {
+    // What several partitions answer must be as of one place in the order, and here it would not.
+    const bool of_all = current_.header->mask == raw(consensus::kAllPartitions);
+    if (options_.partial && of_all) return false;
     // The value is in its place in the order, so a read here and now is not too early. Later is
     // allowed: its client has no answer yet.
     if (!DEFECT(kReadAnsweredUnordered) && (!executed || !sessions_.in_order(header))) return false;

@@ -119,9 +119,10 @@ bool Worker::plan_beside(std::uint32_t index, const Route& route, std::uint32_t 
     return true;
   }
   if (header.flags != 0) return false;
-  const auto admitted = sessions_.admit(header, progress_.value.instance);
+  const auto admitted = sessions_.admit(header, progress_.value.activity());
   // Whoever is not let through is judged again, and answered, once what came before is executed.
   if (admitted.admission != Admission::kExecute) return false;
+  note_write(commands_[index]);
   if (route.first_class != route.last_class) {
     note_change({header.service, commands_[index].body});
   }

@@ -19,6 +19,7 @@ void Worker::begin_state(const consensus::Delivery& delivery) {
     CHECK(exchange.phase() == StateExchange::Phase::kInstalling &&
           exchange.image().instance == delivery.instance);
     if (saver_ != nullptr) saver_->give_up();
+    speculation_.forget();
     installer_ = std::make_unique<StateInstaller>(parts, exchange);
     return;
   }
@@ -26,6 +27,7 @@ void Worker::begin_state(const consensus::Delivery& delivery) {
   // What lies between concerned others, or nobody.
   executed_.store(raw(delivery.instance), std::memory_order_release);
   if (delivery.kind == DeliveryKind::kSaveState) {
+    if (order_ != nullptr) order_->begin(executed(), false);
     saver_ = std::make_unique<StateSaver>(parts, exchange.parts());
   } else {
     CHECK(exchange.phase() == StateExchange::Phase::kCopying);
@@ -97,6 +99,7 @@ void Worker::end_install(StateInstaller::Outcome outcome) {
   std::unique_ptr<StoredSegments> rest = installer_->take_rest();
   std::unique_ptr<SavedAnswers> answers = installer_->take_answers();
   installer_.reset();
+  if (order_ != nullptr) order_->stop();
   // What was still to be read back belonged to the state that is gone.
   if (emptied || outcome == StateInstaller::Outcome::kInstalled) end_restoring();
   if (outcome == StateInstaller::Outcome::kRefused) {

@@ -29,6 +29,7 @@ void Worker::run_system(std::uint32_t index) {
       static_cast<SystemCommand>(command.body.empty() ? std::byte{0} : command.body[0]);
   const bool copied = saver_ != nullptr || giver_ != nullptr;
   if (copied && command.header->flags == 0) note_saved(command);
+  if (command.header->flags == 0) speculation_.forget();
   if (kind == SystemCommand::kAtomic) return run_atomic(index);
   if (kind == SystemCommand::kLong && command.header->flags == 0) return run_long(index);
   CommandStatus status = CommandStatus::kMalformed;
@@ -120,7 +121,7 @@ template <typename Execute>
 void Worker::run_once(std::uint32_t index, Execute&& execute,
                       const std::span<const std::byte>& bytes) {
   const CommandHeader& header = *commands_[index].header;
-  const auto admitted = sessions_.admit(header, current_.instance);
+  const auto admitted = sessions_.admit(header, current_.activity());
   if (admitted.admission == Admission::kRepeat) {
     counters_[WorkerCounter::kRepeated].add();
     return reply(index, admitted.status, admitted.reply);
@@ -138,7 +139,7 @@ CommandStatus Worker::keep_piece(const Command& command) {
   if (head.zero != decltype(head.zero){}) return CommandStatus::kMalformed;
   counters_[WorkerCounter::kPieces].add();
   return sessions_.add_piece(*command.header, head, command.body.subspan(sizeof head),
-                             current_.instance);
+                             current_.activity());
 }
 
 void Worker::run_long(std::uint32_t index) {

@@ -179,23 +179,6 @@ TEST_F(WorkerTest, IdleSessionIsExpiredByAnOrderedProposal) {
   expect_same_state();
 }
 
-Bytes atomic_body(const std::vector<std::pair<std::uint8_t, Bytes>>& parts) {
-  Bytes bytes(sizeof(AtomicHead));
-  auto* head = reinterpret_cast<AtomicHead*>(bytes.data());
-  head->kind = static_cast<std::uint8_t>(SystemCommand::kAtomic);
-  head->count = static_cast<std::uint32_t>(parts.size());
-  for (const auto& [service, body] : parts) {
-    const std::size_t at = bytes.size();
-    bytes.resize(at + sizeof(AtomicPart) + padded(static_cast<std::uint32_t>(body.size())));
-    auto* part = reinterpret_cast<AtomicPart*>(bytes.data() + at);
-    part->service = service;
-    part->bytes = static_cast<std::uint32_t>(body.size());
-    std::copy(body.begin(), body.end(),
-              bytes.begin() + static_cast<std::ptrdiff_t>(at + sizeof(AtomicPart)));
-  }
-  return bytes;
-}
-
 TEST_F(WorkerTest, AtomicGroupIsOneCommandExecutedOnce) {
   const Bytes body = atomic_body({{kKv, kv_body(kv::KvOp::kIncrement, "n", "", 1)},
                                   {kKv, kv_body(kv::KvOp::kIncrement, "n", "", 1)},

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
-"""README.md and docs/: links lead somewhere, the README lists every page, the program knows the
-subcommand and the options of each `annulus` command in a code block, and a test types them.
+"""README.md and docs/: links lead somewhere, the README lists every page, a test types the commands
+of each code block, the program knows the subcommand and the options of those that run it, and
+docs/protocol.md has the rules that the code cites.
 
 usage: docs.py ANNULUS
 """
@@ -13,7 +14,22 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 TYPIST = ROOT / "tests/install/debian.py"
+FOLLOWED = ["embedding.md"]  # from its first command to its last, by tests/install/install.py
 COMMAND = r"^ {4}(?:build/)?annulus (.*)$"
+# By page and heading: code blocks that the former leave out, and what becomes of them instead.
+ELSEWHERE = {
+    ("architecture.md", "Architecture"): "a drawing",
+    ("install.md", "Installing"): "what is tested was built so",
+    ("install.md", "What is installed"): "by install.py, into a directory of its own",
+    ("machines.md", "Network cards"): "needs one that DPDK drives",
+    ("machines.md", "Ports"): "likewise",
+    ("machines.md", "Hugepages"): "likewise",
+    ("partitions.md", "Partitions"): "by the test redis_differential_partitions",
+    ("redis.md", "Applications"): "settings, which tests/apps/applications.py uses as they stand",
+    ("testing.md", "Testing"): "runs this test",
+    ("testing.md", "Simulator"): "by the tests sim_*",
+    ("testing.md", "Chaos"): "by the tests chaos_*, for seconds",
+}
 
 
 def anchors(page):
@@ -39,13 +55,17 @@ def commands(page):
 
 
 def untyped(page):
-    """Commands under a heading that the test on a fresh machine leaves out."""
-    if page.name == "testing.md":
-        return  # those take minutes: simulator and chaos have tests of their own
-    parts = re.split(r"^#+ (.*)\n", page.read_text(), flags=re.M)
-    for heading, text in zip(parts[1::2], parts[2::2]):
-        if re.search(COMMAND, text, re.M) and f'commands("{heading}")' not in TYPIST.read_text():
-            yield f"{page.relative_to(ROOT)}: no test types the commands of '{heading}'"
+    """Headings under which are commands that no test types; and what is said of others in vain."""
+    text = re.sub(r"^```.*?^```$", "", page.read_text(), flags=re.M | re.S)
+    parts = re.split(r"^#+ (.*)\n", text, flags=re.M)
+    left = {heading for heading, text in zip(parts[1::2], parts[2::2])
+            if re.search(r"^ {4}\S", text, re.M) and page.name not in FOLLOWED
+            and f'commands("{heading}")' not in TYPIST.read_text()}
+    known = {heading for name, heading in ELSEWHERE if name == page.name}
+    for heading in sorted(left - known):
+        yield f"{page.relative_to(ROOT)}: no test types the commands of '{heading}'"
+    for heading in sorted(known - left):
+        yield f"tests/docs.py: nothing is left out of '{heading}' of {page.relative_to(ROOT)}"
 
 
 @lru_cache(None)
@@ -66,6 +86,16 @@ def understood(annulus, words):
                for word in words if word.startswith("--"))
 
 
+def uncited(page):
+    """Rules that the code cites, as T5b, and the page of the protocol lacks; and the other way."""
+    cited = {rule for folder in ("consensus", "dataplane", "recovery", "statemachine", "tests")
+             for path in (ROOT / folder).rglob("*.[ch]*")
+             for rule in re.findall(r"\b(T\d+b?)\b", path.read_text())}
+    for rule in sorted(cited ^ set(re.findall(r"^\| (T\d+b?) ", page.read_text(), re.M))):
+        yield (f"{page.relative_to(ROOT)}: lacks {rule}, which the code cites" if rule in cited else
+               f"{page.relative_to(ROOT)}: has {rule}, which no code cites")
+
+
 def unknown(annulus, page):
     return [f"{page.relative_to(ROOT)}: no such command: annulus {' '.join(words)}"
             for words in commands(page) if not understood(annulus, words)]
@@ -78,6 +108,7 @@ def main():
              if f"(docs/{page.name})" not in readme.read_text()]
     for page in [readme, ROOT / "STYLE.md", *pages]:
         found += [*dead_links(page), *unknown(sys.argv[1], page), *untyped(page)]
+    found += uncited(ROOT / "docs/protocol.md")
     checked = sum(len(list(commands(page))) for page in [readme, *pages])
     print("\n".join(found))
     print(f"{len(pages) + 2} pages, {checked} commands, {len(found)} complaints")

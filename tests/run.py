@@ -6,23 +6,28 @@ its suites in meson.build:
 
   release  every suite but `fuzz`
   asan     `asan`: simulation and unit tests, but of what parses and prints for people, under
-           AddressSanitizer and UndefinedBehaviorSanitizer
+           AddressSanitizer and UndefinedBehaviorSanitizer; and `fuzz`, each target for a few
+           seconds, with clang's libFuzzer
   tsan     `tsan`: rings, stages on threads, the embedded cluster, under ThreadSanitizer
-  fuzz     `fuzz`: each target for a few seconds, with clang's libFuzzer
 
 Arguments choose tests by names such as 'release/bench_*' and '*/consensus'; none is all of them.
 
-The last line is `N passed, N failed, N skipped`; the exit status is non-zero if any failed.
+While the tests of one build run, the next is compiled with what processors they leave idle. A table
+says what took how long. The last line is `N passed, N failed, N skipped`; the exit status is
+non-zero if any failed.
 """
 
+import ctypes
 import json
 import os
 import signal
 import subprocess
 import sys
+import threading
 import time
 import xml.etree.ElementTree as xml
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import dataclass, field
 from fnmatch import fnmatch
 from pathlib import Path
@@ -34,6 +39,8 @@ SANITIZED = ["-Dwerror=false", "-Dbuildtype=plain", "-Doptimization=1",
              "-Db_lundef=false", "-Ddpdk=disabled"]
 JOBS = f"-j{len(os.sched_getaffinity(0))}"
 CONFIGURE = 'source tools/setup; setup_configure "$@"; ninja -C "$1" build.ninja'
+SHOWN = 25  # of the longest, in the table of times
+PR_SET_PDEATHSIG = 1
 
 
 @dataclass
@@ -52,12 +59,14 @@ class Counts:
     failed: int = 0
     skipped: int = 0
     notes: list = field(default_factory=list)
+    times: list = field(default_factory=list)  # (seconds, those of processors, of what)
 
     def add(self, other):
         self.passed += other.passed
         self.failed += other.failed
         self.skipped += other.skipped
         self.notes += other.notes
+        self.times += other.times
 
     def fail(self, what):
         self.failed += 1
@@ -66,13 +75,11 @@ class Counts:
 
 BUILDS = [
     Build("release", "build", [], []),
-    Build("asan", "build-asan", ["-Db_sanitize=address,undefined", *SANITIZED],
-          ["asan"], 4, {"UBSAN_OPTIONS": "halt_on_error=1:print_stacktrace=1"}),
+    Build("asan", "build-asan", ["-Dfuzz=true", "-Db_sanitize=address,undefined", *SANITIZED],
+          ["asan", "fuzz"], 4,
+          {"CXX": "clang++", "UBSAN_OPTIONS": "halt_on_error=1:print_stacktrace=1"}),
     Build("tsan", "build-tsan", ["-Db_sanitize=thread", *SANITIZED], ["tsan"], 8,
           {"TSAN_OPTIONS": "halt_on_error=1"}),
-    Build("fuzz", "build-fuzz",
-          ["-Dfuzz=true", "-Db_sanitize=address,undefined", *SANITIZED], ["fuzz"], 2,
-          {"CXX": "clang++", "UBSAN_OPTIONS": "halt_on_error=1:print_stacktrace=1"}),
 ]
 
 
@@ -89,13 +96,24 @@ def chosen(name):
 
 
 def tests_of(build):
-    """The tests that belong to this build, as meson describes them."""
+    """The tests that belong to this build, as meson describes them; those that may take longest
+    first, so that none of them is left for the end."""
     told = run(["meson", "introspect", build.directory, "--tests"], {}, check=True,
                capture_output=True).stdout
     suites = {f"annulus:{suite}" for suite in build.suites}
-    return [test for test in json.loads(told)
-            if (suites & set(test["suite"]) if suites else "annulus:fuzz" not in test["suite"])
-            and chosen(f"{build.name}/{test['name']}")]
+    tests = [test for test in json.loads(told)
+             if (suites & set(test["suite"]) if suites else "annulus:fuzz" not in test["suite"])
+             and chosen(f"{build.name}/{test['name']}")]
+    return sorted(tests, key=lambda test: -test["timeout"])
+
+
+def configure(build):
+    """As tools/demo does it, so that either may come first; but nothing that tests need is
+    optional. What went wrong, if anything did."""
+    setup = run(["bash", "-ec", CONFIGURE, "configure", build.directory, "-Dtests=enabled",
+                 *build.options], build.environment, stdout=subprocess.PIPE,
+                stderr=subprocess.STDOUT)
+    return "" if setup.returncode == 0 else setup.stdout.decode(errors="replace")
 
 
 def compile_targets(build, tests):
@@ -109,6 +127,55 @@ def compile_targets(build, tests):
                      for test in tests for id in test["depends"] for name in files[id]})
     ninja = ["ninja", "-C", build.directory, JOBS, *wanted]  # which builds all if none are wanted
     return not wanted or run(ninja, build.environment).returncode == 0
+
+
+class Ahead:
+    """Compiles further builds beside the tests, with what these leave of the processors. What is
+    not done when the tests are, or fails, is left for the builds' own turns."""
+
+    def __init__(self, builds):
+        self.begun, self.builds = time.monotonic(), builds
+        self.process = None
+        if not builds:
+            return
+        begun, tell = os.pipe()
+        self.process = os.fork()
+        if self.process == 0:
+            self.compile(tell)
+        os.close(tell)
+        os.read(begun, 1)  # it is a session of its own, and can be ended as one
+        os.close(begun)
+
+    def compile(self, tell):
+        try:
+            os.setsid()
+            os.close(tell)
+            os.nice(19)
+            # Each test is a session, too, and among sessions the kernel goes by this: see sched(7).
+            with suppress(OSError):  # where there is no such thing
+                Path("/proc/self/autogroup").write_text("19")
+            for stream in (1, 2):
+                os.dup2(os.open(os.devnull, os.O_WRONLY), stream)
+            signal.signal(signal.SIGTERM, self.end)
+            ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGTERM)
+            for build in self.builds:
+                if configure(build) or not compile_targets(build, tests_of(build)):
+                    break
+        finally:
+            os._exit(0)
+
+    def end(self, *_):
+        """Ninja, too, which removes what is half written: wait for that, then go no further."""
+        signal.signal(signal.SIGTERM, signal.SIG_IGN)
+        os.killpg(0, signal.SIGTERM)
+
+    def stop(self, counts):
+        if self.process:
+            os.killpg(self.process, signal.SIGTERM)
+            used = os.wait4(self.process, 0)[2]
+            counts.times.append((time.monotonic() - self.begun, used.ru_utime + used.ru_stime,
+                                 "compiled beside tests"))
+            self.process = None
 
 
 def gtest_cases(path, name, counts):
@@ -131,16 +198,27 @@ def gtest_cases(path, name, counts):
 
 
 def run_limited(command, directory, environment, seconds):
-    """Output and exit status of a command; it and all it started are killed when time is up."""
+    """Output and exit status of a command, and the processors' seconds that it took; it and all it
+    started are killed when time is up."""
     process = subprocess.Popen(command, cwd=directory, env={**os.environ, **environment},
                                stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
                                stderr=subprocess.STDOUT, start_new_session=True)
-    try:
-        output, code = process.communicate(timeout=seconds)[0], process.returncode
-    except subprocess.TimeoutExpired:
+    late = threading.Event()
+
+    def kill():
+        late.set()
         os.killpg(process.pid, signal.SIGKILL)
-        output, code = process.communicate()[0], f"killed after {seconds} s"
-    return output.decode(errors="replace"), code
+
+    limit = threading.Timer(seconds, kill)
+    limit.start()
+    output = process.stdout.read().decode(errors="replace")
+    os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOWAIT)  # its id is not given away yet
+    limit.cancel()
+    limit.join()
+    _, status, used = os.wait4(process.pid, 0)
+    process.returncode = os.waitstatus_to_exitcode(status)
+    code = f"killed after {seconds} s" if late.is_set() else process.returncode
+    return output, code, used.ru_utime + used.ru_stime
 
 
 def run_test(build, test):
@@ -151,13 +229,13 @@ def run_test(build, test):
     environment = {**build.environment, **test["env"], "GTEST_OUTPUT": f"xml:{results}"}
     begun = time.monotonic()
     # Where meson would run it: programs among its arguments are named from there.
-    output, code = run_limited(test["cmd"], ROOT / build.directory, environment,
-                               test["timeout"] * build.timeout_multiplier)
+    output, code, used = run_limited(test["cmd"], ROOT / build.directory, environment,
+                                     test["timeout"] * build.timeout_multiplier)
     seconds = time.monotonic() - begun
     verdict = "ok" if code == 0 else "skipped" if code == 77 else f"FAILED ({code})"
     print(f"  {name:<40} {seconds:7.1f} s  {verdict}", flush=True)
 
-    counts = Counts()
+    counts = Counts(times=[(seconds, used, name)])
     counted = test["protocol"] == "gtest" and gtest_cases(results, name, counts)
     if code == 77 and not counted:
         counts.skipped += 1
@@ -173,33 +251,57 @@ def run_test(build, test):
     return counts
 
 
-def run_build(build, counts):
+def compile_build(build, counts):
+    """Its tests, ready to run; none if it does not compile."""
     print(f"== {build.name} ({build.directory})", flush=True)
-    # As tools/demo does it, so that either may come first; but nothing that tests need is optional.
-    setup = run(["bash", "-ec", CONFIGURE, "configure", build.directory, "-Dtests=enabled",
-                 *build.options], build.environment, stdout=subprocess.PIPE,
-                stderr=subprocess.STDOUT)
-    if setup.returncode != 0:
-        print(setup.stdout.decode(errors="replace"))
+    begun, before = time.monotonic(), os.times()
+    wrong = configure(build)
+    if wrong:
+        print(wrong)
         counts.fail(f"{build.name}: meson setup")
-        return
+        return []
     tests = tests_of(build)
-    if tests and not compile_targets(build, tests):
+    compiled = not tests or compile_targets(build, tests)
+    used = os.times()
+    counts.times.append((time.monotonic() - begun, used.children_user - before.children_user +
+                         used.children_system - before.children_system, f"{build.name}: compiled"))
+    if not compiled:
         counts.fail(f"{build.name}: compilation")
-        return
-    # Two at a time; those that want the machine for themselves, at the end, one by one.
+        return []
+    return tests
+
+
+def run_tests(build, tests, counts):
+    """Two at a time, for many wait more than they compute, and clusters with too little time answer
+    late; those that want the machine for themselves, at the end, one by one."""
     for alone, workers in ((False, 2), (True, 1)):
-        chosen = [test for test in tests if test["is_parallel"] != alone]
+        those = [test for test in tests if test["is_parallel"] != alone]
         with ThreadPoolExecutor(workers) as pool:
-            for counted in pool.map(lambda test: run_test(build, test), chosen):
+            for counted in pool.map(lambda test: run_test(build, test), those):
                 counts.add(counted)
+
+
+def table(times):
+    """What took longest, with the sum of all."""
+    lines = ["  seconds  processors'"]
+    lines += [f"{seconds:9.1f}  {used:11.1f}  {name}"
+              for seconds, used, name in sorted(times, reverse=True)[:SHOWN]]
+    return "\n".join([*lines, f"{'':9}  {sum(used for _, used, _ in times):11.1f}  all"])
 
 
 def main():
     counts = Counts()
     begun = time.monotonic()
-    for build in (build for build in BUILDS if chosen(f"{build.name}/")):
-        run_build(build, counts)
+    builds = [build for build in BUILDS if chosen(f"{build.name}/")]
+    while builds:
+        build = builds.pop(0)
+        tests = compile_build(build, counts)
+        ahead = Ahead(builds if tests else [])
+        try:
+            run_tests(build, tests, counts)
+        finally:
+            ahead.stop(counts)
+    print(table(counts.times))
     for note in counts.notes:
         print(note)
     print(f"{time.monotonic() - begun:.0f} seconds")

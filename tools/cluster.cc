@@ -11,6 +11,7 @@
 #include "consensus/proposer.h"
 #include "recovery/uring_disk.h"
 #include "tools/log_file.h"
+#include "tools/partitions.h"
 
 namespace annulus::tools {
 namespace {
@@ -64,8 +65,12 @@ Cluster::Cluster(const ClusterOptions& options)
     node.log_mb = options.log_mb;
     config_.nodes.push_back(std::move(node));
   }
-  for (std::uint32_t i = 0; i < options.replicas; ++i) {
+  config_.partitions = smr ? options.partitions : 1;
+  for (std::uint32_t i = 0; i < options.replicas * config_.partitions; ++i) {
     NodeConfig node = node_config(NodeKind::kReplica, kFirstReplica + i, 1 + i);
+    if (config_.partitions > 1) {
+      node.partitions = consensus::PartitionMask{std::uint64_t{1} << i / options.replicas};
+    }
     if (config_.durability == Durability::kDisk)
       node.directory = options.directory + "/" + node.name;
     config_.nodes.push_back(std::move(node));
@@ -135,6 +140,7 @@ Result<std::unique_ptr<Node>> Cluster::make(std::uint32_t index, const ServiceFa
                     .workers = workers_ != 0 ? workers_ : workers_of(process_, node),
                     .execution = process_.execution,
                     .recovery = process_.recovery,
+                    .speculation = process_.speculation,
                     .compress = process_.compress,
                     .reads = process_.reads},
                    services);
@@ -174,8 +180,10 @@ Status Cluster::make_nodes() {
 Cluster::ClientPlace Cluster::next_client() {
   CHECK(clients_ < clients_max_);
   const std::uint32_t nodes = switch_->size() - clients_max_;
-  return {switch_->transport(nodes + clients_++),
-          client_options(config_, consensus::kNoNode, process_.compress, process_.reads)};
+  ClientPlace place{switch_->transport(nodes + clients_++),
+                    client_options(config_, consensus::kNoNode, process_.compress, process_.reads)};
+  if (place.options.map == nullptr) place.options.map = make_partition_map(config_, services_);
+  return place;
 }
 
 statemachine::Client& Cluster::make_client(
@@ -185,13 +193,23 @@ statemachine::Client& Cluster::make_client(
   if (adjust) adjust(place.options);
   stage_clients_.push_back(
       std::make_unique<statemachine::Client>(place.options, ring_, place.transport, sink));
-  statemachine::Client& client = *stage_clients_.back();
   const std::string name = "client" + std::to_string(clients_);
-  registry_.add(name, "client", client.counters());
-  registry_.add(name, "proposer", client.proposer_counters());
   registry_.add(name, "transport", place.transport.counters());
-  registry_.add(name, "client_ns", client.latency());
-  return client;
+  add_client_counters(registry_, name, *stage_clients_.back());
+  return *stage_clients_.back();
+}
+
+statemachine::PartitionedClient& Cluster::make_partitioned_client(
+    statemachine::CompletionSink& sink,
+    const std::function<void(statemachine::ClientOptions&)>& adjust) {
+  ClientPlace place = next_client();
+  if (adjust) adjust(place.options);
+  partitioned_clients_.push_back(std::make_unique<statemachine::PartitionedClient>(
+      place.options, ring_, place.transport, sink));
+  const std::string name = "client" + std::to_string(clients_);
+  registry_.add(name, "transport", place.transport.counters());
+  add_client_counters(registry_, name, *partitioned_clients_.back());
+  return *partitioned_clients_.back();
 }
 
 statemachine::BlockingClient& Cluster::make_blocking_client() {
@@ -289,27 +307,35 @@ std::uint64_t Cluster::replicas_apart() const {
 
 Result<std::vector<statemachine::StateHashes>> Cluster::state_hashes(Nanos patience) {
   const Nanos until = clock_.now() + patience;
-  std::vector<statemachine::Worker*> workers;
-  consensus::Instance furthest{0};
-  for (const std::unique_ptr<Node>& node : nodes_) {
-    if (node->worker() == nullptr) continue;
-    workers.push_back(node->worker());
-    furthest = std::max(furthest, node->worker()->executed());
+  struct Asked {
+    statemachine::Worker* worker;
+    consensus::PartitionMask partitions;
+    std::uint64_t ticket = 0;
+  };
+  std::vector<Asked> asked;
+  // Of each partition, for what concerns others is not executed.
+  std::map<consensus::PartitionMask, consensus::Instance> furthest;
+  for (std::size_t i = 0; i < nodes_.size(); ++i) {
+    statemachine::Worker* const worker = nodes_[i]->worker();
+    if (worker == nullptr) continue;
+    asked.push_back({worker, config_.nodes[i].partitions});
+    consensus::Instance& most = furthest[asked.back().partitions];
+    most = std::max(most, worker->executed());
   }
-  std::vector<std::uint64_t> tickets;
-  for (statemachine::Worker* worker : workers)
-    tickets.push_back(worker->ask_state_hashes(furthest));
-  std::vector<statemachine::StateHashes> hashes(workers.size());
-  for (std::size_t i = 0; i < workers.size(); ++i) {
-    while (!workers[i]->state_hashes(tickets[i], hashes[i])) {
+  for (Asked& one : asked) one.ticket = one.worker->ask_state_hashes(furthest[one.partitions]);
+  std::vector<statemachine::StateHashes> hashes(asked.size());
+  for (std::size_t i = 0; i < asked.size(); ++i) {
+    while (!asked[i].worker->state_hashes(asked[i].ticket, hashes[i])) {
       if (clock_.now() > until) {
         return Error{"replica " + std::to_string(i + 1) + " has executed " +
-                     std::to_string(raw(workers[i]->executed())) + " instances and not reached " +
-                     std::to_string(raw(furthest)) +
+                     std::to_string(raw(asked[i].worker->executed())) +
+                     " instances and not reached " +
+                     std::to_string(raw(furthest[asked[i].partitions])) +
                      " in time; see its 'learner' counters for what it waits for"};
       }
       std::this_thread::sleep_for(std::chrono::milliseconds(1));
     }
+    hashes[i].partitions = asked[i].partitions;
   }
   return hashes;
 }

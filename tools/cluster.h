@@ -27,6 +27,7 @@
 #include "dataplane/local/local_transport.h"
 #include "statemachine/blocking_client.h"
 #include "statemachine/client.h"
+#include "statemachine/partitioned_client.h"
 #include "statemachine/state_hash.h"
 #include "tools/gate.h"
 #include "tools/node.h"
@@ -36,6 +37,8 @@ namespace annulus::tools {
 struct ClusterOptions {
   std::uint32_t acceptors = 3;
   std::uint32_t replicas = 2;
+  /// The services' state is divided in so many, each held by `replicas` of its own.
+  std::uint32_t partitions = 1;
   std::uint32_t clients_max = 4;  // clients and proxies that may be added
   Mode mode = Mode::kSmr;
   consensus::Dissemination dissemination = consensus::Dissemination::kMulticast;
@@ -67,6 +70,11 @@ class Cluster {
   /// polled by itself. `sink` is called by whoever polls.
   /// `adjust` may change what the cluster's configuration proposes.
   statemachine::Client& make_client(
+      statemachine::CompletionSink& sink,
+      const std::function<void(statemachine::ClientOptions&)>& adjust = {});
+  /// The same, for who says of each command where it belongs if the state is divided: then it costs
+  /// the others nothing.
+  statemachine::PartitionedClient& make_partitioned_client(
       statemachine::CompletionSink& sink,
       const std::function<void(statemachine::ClientOptions&)>& adjust = {});
   /// A client for one calling thread at a time.
@@ -132,6 +140,7 @@ class Cluster {
   std::vector<std::unique_ptr<Node>> retired_;
   std::vector<std::unique_ptr<Cores>> retired_cores_;
   std::vector<std::unique_ptr<statemachine::Client>> stage_clients_;
+  std::vector<std::unique_ptr<statemachine::PartitionedClient>> partitioned_clients_;
   std::vector<std::unique_ptr<statemachine::BlockingClient>> blocking_clients_;
   std::vector<Cores::Entry> own_stages_;
   const bool gated_;

@@ -24,7 +24,7 @@ using consensus::Change;
 using consensus::ChangeVerb;
 using nlohmann::json;
 
-constexpr std::chrono::milliseconds kAskAgain{20};
+constexpr std::chrono::milliseconds kLookAgain{20};
 
 // Exit statuses, for scripts.
 constexpr int kUnanswered = 1;
@@ -32,7 +32,7 @@ constexpr int kNotDone = 3;     // yet: the change that was asked for
 constexpr int kIncomplete = 4;  // it serves, but something is waited for
 constexpr int kServesNot = 5;
 
-struct Arguments {
+struct ClusterArguments {
   std::string file;
   std::string node;  // who comes, or goes
   std::string instead;
@@ -70,7 +70,7 @@ Result<json> newest(const Config& config, const std::map<std::string, json>& ans
                "; run this where one of them runs, as the same user"};
 }
 
-int show_status(const Arguments& arguments, const Config& config) {
+int show_status(const ClusterArguments& arguments, const Config& config) {
   const json report = make_report(config, ask_cluster(config));
   const json& nodes = report["nodes"];
   const bool answered = std::any_of(nodes.begin(), nodes.end(), [](const json& node) {
@@ -138,7 +138,7 @@ Result<consensus::NodeId> member_at(const NodeConfig& node, const json& best) {
                program_name() + " cluster status"};
 }
 
-Result<Change> make_change(const Arguments& arguments, const Config& config, ChangeVerb verb,
+Result<Change> make_change(const ClusterArguments& arguments, const Config& config, ChangeVerb verb,
                            const json& best) {
   const auto node = find(config, arguments.node);
   if (!node) return node.error();
@@ -171,7 +171,7 @@ Result<Change> make_change(const Arguments& arguments, const Config& config, Cha
   return change;
 }
 
-int change_members(const Arguments& arguments, const Config& config, ChangeVerb verb) {
+int change_members(const ClusterArguments& arguments, const Config& config, ChangeVerb verb) {
   const auto best = newest(config, ask_all(config));
   if (!best) {
     print_error(best.error().message);
@@ -204,7 +204,7 @@ int change_members(const Arguments& arguments, const Config& config, ChangeVerb 
                   " --operation " + std::to_string(number));
       return kNotDone;
     }
-    std::this_thread::sleep_for(kAskAgain);
+    std::this_thread::sleep_for(kLookAgain);
   }
   if (arguments.json) {
     std::printf("%s\n", json{{"operation", number}, {"members", now}}.dump().c_str());
@@ -216,7 +216,8 @@ int change_members(const Arguments& arguments, const Config& config, ChangeVerb 
 }
 
 template <typename Run>
-void set_callback(CLI::App* command, std::shared_ptr<Arguments> arguments, int& status, Run run) {
+void set_callback(CLI::App* command, std::shared_ptr<ClusterArguments> arguments, int& status,
+                  Run run) {
   command->add_option("--config", arguments->file, "Configuration file")->required();
   command->add_flag("--json", arguments->json, "Print JSON");
   command->callback([arguments, &status, run] {
@@ -233,7 +234,7 @@ void set_callback(CLI::App* command, std::shared_ptr<Arguments> arguments, int& 
 }  // namespace
 
 void add_cluster_command(CLI::App& app, int& status) {
-  auto arguments = std::make_shared<Arguments>();
+  auto arguments = std::make_shared<ClusterArguments>();
   CLI::App* cluster = app.add_subcommand("cluster", "Show who the members are, and change them");
   cluster->require_subcommand(1);
   CLI::App* show = cluster->add_subcommand(
@@ -253,9 +254,10 @@ void add_cluster_command(CLI::App& app, int& status) {
                         "A number of your own for this change: repeated, it is done once");
     command->add_option("--seconds", arguments->seconds, "How long to wait for it")
         ->capture_default_str();
-    set_callback(command, arguments, status, [verb](const Arguments& given, const Config& config) {
-      return change_members(given, config, verb);
-    });
+    set_callback(command, arguments, status,
+                 [verb](const ClusterArguments& given, const Config& config) {
+                   return change_members(given, config, verb);
+                 });
   };
   changer("add", "Admit an acceptor or a replica that runs and has joins = true", ChangeVerb::kAdd);
   changer("remove", "Take an acceptor or a replica out", ChangeVerb::kRemove);

@@ -26,6 +26,16 @@ json member_id(const json& members, const std::string& address) {
   return nullptr;
 }
 
+/// Whether no log is kept for a replica, as it was gone while logs were full: see
+/// consensus/floor.h.
+bool retired(const json& members, const std::string& address, const json& told) {
+  for (const json& member : members["replicas"]) {
+    if (member["address"] != address || member.value("retired", std::uint64_t{0}) == 0) continue;
+    return !told.contains("checkpoint") || told["checkpoint"]["instance"] < member["retired"];
+  }
+  return false;
+}
+
 std::string acceptor_standing(const json& told, const json& members, bool member) {
   if (told.value("majority_lost", false)) return told["standing"].get<std::string>();
   if (!member || told["standing"] != "member") {
@@ -73,6 +83,7 @@ json make_nodes(const ClusterAnswers& answers, const json& members, std::uint64_
     node["lag"] = nullptr;
     if (each.told.contains("decided")) node["lag"] = decided - position(each.told);
     node["standing"] = standing(node, members);
+    node["retired"] = retired(members, each.address, each.told);
     node["silent_seconds"] =
         each.told.is_null() ? silent_seconds(answers, each.address) : json(nullptr);
     nodes.push_back(std::move(node));
@@ -108,7 +119,8 @@ std::string silence(const json& node) {
 std::string held_back_by(const json& nodes, std::uint64_t floor) {
   std::string names;
   for (const json& node : nodes) {
-    if (node["kind"] != "replica" || !node["member"].get<bool>()) continue;
+    const bool counts = node["member"].get<bool>() && !node["retired"].get<bool>();
+    if (node["kind"] != "replica" || !counts) continue;
     const json& told = node["told"];
     const bool holds = told.contains("checkpoint") && told["checkpoint"]["instance"] >= floor;
     if (!holds) names += (names.empty() ? "" : ", ") + node["name"].get<std::string>();
@@ -127,7 +139,10 @@ json make_waits(const json& nodes) {
     } else if (told.is_null() && (node["member"].get<bool>() || proxy)) {
       waits.push_back(
           silence(node) + ": start it again" +
-          (proxy ? "" : ", or take it out with " + program_name() + " cluster remove " + name));
+          (proxy ? "" : ", or take it out with " + program_name() + " cluster remove " + name) +
+          (node["retired"].get<bool>() ? "; it will need the state of another replica, for the "
+                                         "logs have gone on without it"
+                                       : ""));
     } else if (!told.is_null() && told["waits"] != "") {
       waits.push_back(name + " " + told["waits"].get<std::string>());
     }

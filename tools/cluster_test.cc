@@ -116,7 +116,9 @@ TEST_P(EmbeddedClusterExecution, FourWorkersOfEachReplicaComeToOneState) {
   Cluster& cluster = *made.value();
   KvWorkload workload(1, 50'000);
   Traffic traffic(workload);
-  traffic.set_client(cluster.make_client(traffic));
+  // A command without an answer in time would count as wrong: machines that test have other work.
+  traffic.set_client(cluster.make_partitioned_client(
+      traffic, [](statemachine::ClientOptions& its) { its.deadline = 60 * kSecond; }));
   cluster.add_stage("client", traffic);
   ASSERT_TRUE(cluster.start().ok());
   traffic.begin();

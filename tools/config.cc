@@ -84,7 +84,9 @@ class Writer {
          << to_string(cluster.durability) << "\"\n";
     out_ << "dissemination = \"" << to_string(cluster.dissemination) << "\"\n";
     if (cluster.group.port != 0) out_ << "group = \"" << to_string(cluster.group) << "\"\n";
-    out_ << "mtu = " << cluster.mtu << "\n\n[limits]\n";
+    out_ << "mtu = " << cluster.mtu << "\n";
+    if (cluster.partitions > 1) out_ << "partitions = " << cluster.partitions << "\n";
+    out_ << "\n[limits]\n";
     const Limits& limits = cluster.limits;
     out_ << "window = " << limits.window << "\nretain = " << limits.retain
          << "\nretain_mb = " << limits.retain_mb << "\nvalue_bytes = " << limits.value_bytes
@@ -94,6 +96,12 @@ class Writer {
       out_ << "\n[[services]]\nname = \"" << service.name << "\"\nmemory_mb = " << service.memory_mb
            << "\n";
       if (!service.skip.empty()) out_ << "skip = " << quoted(service.skip) << "\n";
+      if (service.partitions_begin.empty()) continue;
+      out_ << "partitions_begin = [";
+      for (const std::uint64_t key : service.partitions_begin) {
+        out_ << (key == service.partitions_begin.front() ? "" : ", ") << key;
+      }
+      out_ << "]\n";
     }
   }
 
@@ -138,7 +146,8 @@ class Writer {
     }
     out_ << "\n[process]\nexecution = \"" << process.execution << "\"\nrecovery = \""
          << process.recovery << "\"\nidle = \"" << process.idle
-         << "\"\ncompress = " << (process.compress ? "true" : "false") << "\nreads = \""
+         << "\"\nspeculation = " << (process.speculation ? "true" : "false")
+         << "\ncompress = " << (process.compress ? "true" : "false") << "\nreads = \""
          << process.reads << "\"\n";
     if (!process.runtime.empty()) out_ << "runtime = " << quoted(process.runtime) << "\n";
     if (process.metrics.port != 0) {

@@ -51,6 +51,9 @@ struct ServiceConfig {
   // Commands that are refused instead of executed, for they end whoever executes them; as
   // command_name() has them.
   std::vector<std::string> skip = {};
+  // Of a service with ordered keys: the first key of each partition but the first. Empty: they have
+  // as many key classes each.
+  std::vector<std::uint64_t> partitions_begin = {};
 };
 
 struct NodeConfig {
@@ -81,6 +84,7 @@ struct ClusterConfig {
   consensus::Dissemination dissemination = consensus::Dissemination::kMulticast;
   dataplane::Endpoint group;  // set iff dissemination is multicast
   std::uint32_t mtu = 1'500;
+  std::uint32_t partitions = 1;  // in which the services' state is divided among the replicas
   Limits limits;
   std::vector<ServiceConfig> services;
   std::vector<NodeConfig> nodes;  // acceptors, then replicas, then proxies; each in file order
@@ -100,9 +104,11 @@ struct ProcessConfig {
   std::map<std::string, std::string> cores;
   /// How the workers of a replica share the commands: see statemachine::execution_modes().
   std::string execution = "ranges";
-  /// When a replica that starts from its disk executes: at once, reading key classes back as they
-  /// are asked for ("ranges"), or once all is there ("classic").
+  /// When a replica that starts from its disk executes what is new: the name of one of
+  /// statemachine::kRecoveryModes.
   std::string recovery = "ranges";
+  /// Replicas execute reads before their turn, while they have nothing else to do.
+  bool speculation = true;
   bool compress = false;  // batches, where that pays, by proxies and clients
   /// How proxies and clients have commands executed that only read: "ordered", or "index", which is
   /// statemachine::Reads::kIndex.

@@ -6,12 +6,15 @@
 #include <algorithm>
 #include <bit>
 #include <fstream>
+#include <functional>
 #include <set>
 #include <sstream>
 
 #include "consensus/messages.h"
 #include "dataplane/core_map.h"
 #include "statemachine/parallelizer.h"
+#include "statemachine/partition_map.h"
+#include "statemachine/recovery_modes.h"
 #include "statemachine/session_table.h"
 #include "tools/command_line.h"
 #include "tools/guarded_service.h"
@@ -25,7 +28,6 @@ using consensus::NodeId;
 using dataplane::Endpoint;
 
 const std::vector<std::string> kWaysToRead = {"ordered", "index"};
-const std::vector<std::string> kWaysToRecover = {"ranges", "classic"};
 const std::vector<std::string> kIdlePolicies = {"auto", "spin", "yield", "sleep"};
 constexpr std::uint64_t kPartitionLast = 63;
 
@@ -80,6 +82,12 @@ class Loader {
     choose(reader, "dissemination", 3, out.dissemination);
     reader.number("mtu", dataplane::kMtuMin, dataplane::kMtuMax, out.mtu);
     choose(reader, "durability", 2, out.durability);
+    reader.number("partitions", 1, statemachine::kPartitionsMax, out.partitions);
+    if (out.partitions > 1 && out.mode == Mode::kClientServer) {
+      reader.note("partitions",
+                  "'partitions' has no meaning with mode = \"client-server\", where one replica "
+                  "serves alone; remove it");
+    }
     const bool multicast =
         out.mode == Mode::kSmr && out.dissemination == consensus::Dissemination::kMulticast;
     reader.endpoint("group", out.group);
@@ -150,6 +158,7 @@ class Loader {
           reader.note("skip", named.error().message);
         }
       }
+      partitions_begin(reader, service);
       if (!service.name.empty() && !seen.insert(service.name).second) {
         reader.note("name", "service " + quoted(service.name) + " is listed twice");
       }
@@ -158,6 +167,24 @@ class Loader {
     }
     if (tables.empty() && names_ == ServiceNames::kOffered) {
       for (const std::string& name : service_names()) config_.cluster.services.push_back({name});
+    }
+  }
+
+  void partitions_begin(TomlReader& reader, ServiceConfig& service) {
+    std::vector<std::uint64_t>& begin = service.partitions_begin;
+    if (!reader.numbers("partitions_begin", INT64_MAX, begin)) return;
+    const std::uint32_t wanted = config_.cluster.partitions - 1;
+    const std::string where = "'partitions_begin' of service " + quoted(service.name);
+    const auto& offered = service_names();
+    const bool known = std::ranges::count(offered, service.name) != 0;
+    if (known && !has_ordered_keys(service.name)) {
+      reader.note("partitions_begin",
+                  where + ": its keys have no order in which partitions could begin; remove it");
+    } else if (begin.size() != wanted || !std::ranges::is_sorted(begin, std::less_equal<>())) {
+      reader.note("partitions_begin",
+                  where + " lists " + std::to_string(begin.size()) + " keys; it must be " +
+                      std::to_string(wanted) +
+                      ", ascending: the first key of each partition but the first one");
     }
   }
 
@@ -213,6 +240,42 @@ class Loader {
                       " is empty: it would execute nothing; leave the key out for all partitions");
     }
     node.partitions = consensus::PartitionMask{mask};
+  }
+
+  /// Replicas that hold the same can replace each other, and answers of all others fit together.
+  void divided() {
+    const std::uint32_t count = config_.cluster.partitions;
+    if (count == 1) return;
+    const std::uint64_t all = raw(statemachine::first_partitions(count));
+    std::uint64_t held = 0;
+    for (NodeConfig& node : config_.cluster.nodes) {
+      if (node.kind != NodeKind::kReplica) continue;
+      const std::uint64_t its = raw(node.partitions) & all;
+      const std::string name = "'partitions' of " + quoted(node.name);
+      if (node.partitions != consensus::kAllPartitions && raw(node.partitions) != its) {
+        mistakes_.note(nullptr, name + " names one that there is not: [cluster] has partitions = " +
+                                    std::to_string(count) + ", which are 0 to " +
+                                    std::to_string(count - 1));
+      } else if (its != 0 && !std::has_single_bit((its >> std::countr_zero(its)) + 1) &&
+                 its != ~0ull) {
+        mistakes_.note(nullptr, name +
+                                    " leaves one out; a replica holds partitions that follow on "
+                                    "each other, as [0, 1]");
+      }
+      held |= its;
+      for (const NodeConfig& other : config_.cluster.nodes) {
+        const std::uint64_t others = raw(other.partitions) & all;
+        if (&other == &node) break;
+        if (other.kind != NodeKind::kReplica || others == its || (others & its) == 0) continue;
+        mistakes_.note(nullptr, name + " are some of those of " + quoted(other.name) +
+                                    ", and not the same; give both the same, or none in common");
+      }
+    }
+    if (held != all) {
+      mistakes_.note(nullptr, "no replica holds partition " +
+                                  std::to_string(std::countr_one(held)) +
+                                  "; list it in the 'partitions' of one, better two, [[replicas]]");
+    }
   }
 
   void storage(TomlReader& reader, NodeConfig& node) {
@@ -307,8 +370,10 @@ class Loader {
     reader.choice("execution", modes, mode);
     out.execution = modes[mode];
     std::size_t recovery = 0;
-    reader.choice("recovery", kWaysToRecover, recovery);
-    out.recovery = kWaysToRecover[recovery];
+    const std::vector<std::string> ways = statemachine::recovery_mode_names();
+    reader.choice("recovery", ways, recovery);
+    out.recovery = ways[recovery];
+    reader.boolean("speculation", out.speculation);
     reader.boolean("compress", out.compress);
     std::size_t reads = 0;
     const toml::table* const process = root_.table("process");
@@ -361,6 +426,7 @@ class Loader {
           "[[proxies]] serve 'kv' and 'btree' to Redis clients, and neither is among the "
           "[[services]]; remove them: other services have native clients");
     }
+    divided();
     if (config_.cluster.mode != Mode::kClientServer) ring(acceptors, founders(NodeKind::kAcceptor));
   }
 

@@ -85,7 +85,7 @@ TEST(Config, EffectiveTextReadsBackTheSame) {
       parse_config(with("transport = \"udp\"", "transport = \"udp\"\nmtu = 9000\nmode = \"smr\"") +
                        "[cores]\nworker = \"0\"\n\"r1.learner\" = \"0\"\n[process]\nruntime = "
                        "'/tmp/a\"b\\c'\nidle = \"yield\"\nexecution = \"graph\"\ncompress = true\n"
-                       "recovery = \"classic\"\n"
+                       "recovery = \"classic\"\nspeculation = false\n"
                        "reads = \"index\"\n",
                    "c.toml");
   ASSERT_TRUE(config.ok()) << config.error().message;
@@ -96,6 +96,7 @@ TEST(Config, EffectiveTextReadsBackTheSame) {
   EXPECT_EQ(again->process.runtime, "/tmp/a\"b\\c");
   EXPECT_EQ(again->process.execution, "graph");
   EXPECT_EQ(again->process.recovery, "classic");
+  EXPECT_FALSE(again->process.speculation);
   EXPECT_TRUE(again->process.compress);
   EXPECT_EQ(again->process.reads, "index");
   EXPECT_EQ(again->process.cores.at("worker"), "0");
@@ -191,6 +192,36 @@ TEST(ConfigMistakes, Duplicates) {
   expect_error(with("\"a2\"", "\"a1\""), "c.toml:12: ", "'a1' is used twice");
   expect_error(with("id = 2", "id = 1"), "c.toml:13: ", "already used by 'a1'");
   expect_error(with("127.0.0.1:4102", "127.0.0.1:4101"), "c.toml:14: ", "already used by 'a1'");
+}
+
+/// kThree in two partitions, of which the only replica and perhaps a second one hold these.
+std::string divided(const std::string& held, const std::string& others = "") {
+  std::string text = with("[0, 5]", held);
+  text.replace(text.find("id = 0x1234"), 11, "id = 0x1234\npartitions = 2");
+  if (others.empty()) return text;
+  return text + "[[replicas]]\nid = 12\naddress = \"127.0.0.1:4112\"\npartitions = " + others +
+         "\n";
+}
+
+TEST(Config, PartitionsAreHeldByGroupsOfReplicas) {
+  EXPECT_TRUE(parse_config(divided("[0, 1]"), "c.toml").ok());
+  EXPECT_TRUE(parse_config(divided("[0]", "[1]"), "c.toml").ok());
+  const std::string tree = "[[services]]\nname = \"btree\"\npartitions_begin = ";
+  EXPECT_TRUE(parse_config(divided("[0, 1]") + tree + "[7]\n", "c.toml").ok());
+}
+
+TEST(ConfigMistakes, PartitionsThatNobodyOrTooManyHold) {
+  const auto expect = [](const std::string& text, const std::string& part) {
+    EXPECT_NE(error_of(text).find(part), std::string::npos) << error_of(text);
+  };
+  expect(divided("[0]"), "no replica holds partition 1");
+  expect(divided("[0, 5]"), "names one that there is not");
+  expect(divided("[]", "[0, 1]"), "is empty");
+  expect(divided("[0, 1]", "[1]"), "are some of those of 'r1'");
+  const std::string tree = "[[services]]\nname = \"btree\"\npartitions_begin = ";
+  expect(divided("[0, 1]") + tree + "[7, 9]\n", "lists 2 keys; it must be 1");
+  expect(divided("[0, 1]") + "[[services]]\nname = \"kv\"\npartitions_begin = [7]\n",
+         "its keys have no order");
 }
 
 TEST(ConfigMistakes, NodeNameThatIsNoFileName) {

@@ -17,9 +17,9 @@ namespace annulus::tools {
 namespace {
 
 constexpr std::uint32_t kKeys = 1'000'000;
-constexpr std::uint32_t kLoopback = 0x7f000001;
+constexpr std::uint32_t kPartitions = 2;
 
-struct Arguments {
+struct DemoArguments {
   double seconds = 5;
   bool json = false;
 };
@@ -46,7 +46,7 @@ std::string worker_cpus() {
 
 class Demo {
  public:
-  explicit Demo(const Arguments& arguments) : arguments_(arguments) {}
+  explicit Demo(const DemoArguments& arguments) : arguments_(arguments) {}
 
   Status run() {
     if (Status started = start(); !started) return started;
@@ -56,11 +56,14 @@ class Demo {
     if (Status done = native("B-tree inserts, and ranges of 100", btree_traffic_); !done) {
       return done;
     }
+    btree_->only_read();
+    if (Status done = native("B-tree ranges of 100 alone", btree_traffic_); !done) return done;
     if (Status done = redis(); !done) return done;
     auto hashes = cluster_->state_hashes();
     if (!hashes) return hashes.error();
     const std::string after = snapshot_json(cluster_->registry(), "demo");
     cluster_->stop();
+    if (Status done = divided(); !done) return done;
     arguments_.json ? report_json(hashes.value(), after) : report(hashes.value(), after);
     return verdict(hashes.value());
   }
@@ -83,12 +86,12 @@ class Demo {
         workload = std::make_unique<Kind>(id);
       }
       traffic = std::make_unique<Traffic>(*workload);
-      traffic->set_client(cluster_->make_client(*traffic));
+      traffic->set_client(cluster_->make_partitioned_client(*traffic));
       cluster_->add_stage(std::string(service) + "-client", *traffic);
     };
     prepare("kv", kv_, kv_traffic_);
     prepare("btree", btree_, btree_traffic_);
-    listen_ = {kLoopback, free_tcp_port()};
+    listen_ = {dataplane::kLoopback, free_tcp_port()};
     if (Status added = cluster_->add_proxy(listen_); !added) return added;
     if (Status started = cluster_->start(); !started) return started;
     if (!arguments_.json) {
@@ -114,6 +117,45 @@ class Demo {
     done_.push_back({what, traffic->answered(), traffic->wrong(), now_seconds() - begun});
     if (traffic->answered() == 0) return Error{std::string(what) + ": nothing was answered"};
     return {};
+  }
+
+  /// Another cluster, each of whose replicas holds half of the keys.
+  Status divided() {
+    ClusterOptions options;
+    options.service_names = {{service_names().front()}};
+    options.services = service_factory(options.service_names);
+    options.replicas = 1;
+    options.partitions = kPartitions;
+    auto made = Cluster::create(options);
+    if (!made) return made.error();
+    const std::unique_ptr<Cluster> cluster = std::move(made).value();
+    KvWorkload workload(1, kKeys);
+    auto traffic = std::make_unique<Traffic>(workload);
+    traffic->set_client(cluster->make_partitioned_client(*traffic));
+    cluster->add_stage("kv-client", *traffic);
+    if (Status started = cluster->start(); !started) return started;
+    const Status done = native("the first again, keys divided over 2 replicas", traffic);
+    cluster->stop();
+    for (std::uint32_t i = 1; i <= kPartitions; ++i) {
+      executed_.push_back(count(cluster->registry(), "replica" + std::to_string(i), "executed"));
+    }
+    return done;
+  }
+
+  /// Of a replica's worker.
+  static std::uint64_t count(const dataplane::Registry& registry, const std::string& node,
+                             const std::string& name) {
+    for (const dataplane::Registry::Group& group : registry.groups()) {
+      if (group.node != node || group.stage != "worker") continue;
+      for (std::size_t i = 0; i < group.names.size(); ++i) {
+        if (name == group.names[i]) return group.values[i].get();
+      }
+    }
+    return 0;
+  }
+  std::uint64_t answered_early() const {
+    return count(cluster_->registry(), "replica1", "answered_early") +
+           count(cluster_->registry(), "replica2", "answered_early");
   }
 
   /// A Redis client, 50 commands at a time, then the commands that a reader would try first.
@@ -200,7 +242,12 @@ class Demo {
                   static_cast<unsigned long long>(done.commands), done.per_second(),
                   static_cast<unsigned long long>(done.wrong));
     }
-    std::printf("\n");
+    std::printf(
+        "\nreads executed before their turn, and answered at once in it: %llu\n"
+        "divided keys: the two replicas executed %llu and %llu commands\n\n",
+        static_cast<unsigned long long>(answered_early()),
+        static_cast<unsigned long long>(executed_[0]),
+        static_cast<unsigned long long>(executed_[1]));
     for (const std::string& line : render_top({before_}, {after})) {
       std::printf("%s\n", line.c_str());
     }
@@ -211,33 +258,27 @@ class Demo {
                   static_cast<unsigned long long>(hashes[i].recomputed),
                   static_cast<unsigned long long>(hashes[i].kept));
     }
-    std::printf("\nstate hashes %s\n", equal(hashes) ? "equal" : "DIFFER");
+    std::printf("\nstate hashes %s\n", agree(hashes) ? "equal" : "DIFFER");
   }
 
   void report_json(const std::vector<statemachine::StateHashes>& hashes,
                    const std::string& after) const {
-    nlohmann::json json = {{"state_hashes_equal", equal(hashes)},
-                           {"traffic", nlohmann::json::array()}};
+    nlohmann::json told = {{"state_hashes_equal", agree(hashes)},
+                           {"traffic", nlohmann::json::array()},
+                           {"answered_early", answered_early()},
+                           {"executed_by_partition", executed_}};
     for (const Done& done : done_) {
-      json["traffic"].push_back({{"what", done.what},
+      told["traffic"].push_back({{"what", done.what},
                                  {"commands", done.commands},
                                  {"commands_per_second", done.per_second()},
                                  {"wrong", done.wrong}});
     }
-    json["telemetry"] = nlohmann::json::parse(after);
-    std::printf("%s\n", json.dump(2).c_str());
-  }
-
-  static bool equal(const std::vector<statemachine::StateHashes>& hashes) {
-    for (const statemachine::StateHashes& one : hashes) {
-      if (one.recomputed != hashes.front().recomputed || one.recomputed != one.kept) return false;
-      if (one.executed != hashes.front().executed) return false;
-    }
-    return true;
+    told["telemetry"] = nlohmann::json::parse(after);
+    std::printf("%s\n", told.dump(2).c_str());
   }
 
   Status verdict(const std::vector<statemachine::StateHashes>& hashes) const {
-    if (!equal(hashes))
+    if (!agree(hashes))
       return Error{"the replicas' states differ: this is a bug, please report it"};
     for (const Done& done : done_) {
       if (done.wrong != 0) {
@@ -248,7 +289,7 @@ class Demo {
     return {};
   }
 
-  const Arguments arguments_;
+  const DemoArguments arguments_;
   const StopSignals signals_;  // before any thread
   std::unique_ptr<KvWorkload> kv_;
   std::unique_ptr<BtreeWorkload> btree_;
@@ -259,6 +300,7 @@ class Demo {
   std::unique_ptr<RedisLink> link_;
   std::string before_;
   std::vector<Done> done_;
+  std::vector<std::uint64_t> executed_;  // by partition
 };
 
 }  // namespace
@@ -268,7 +310,7 @@ void add_demo_command(CLI::App& app, int& status) {
       "demo",
       "An embedded cluster under client traffic, and a table of what it did; exit 1 if a "
       "reply was wrong or the replicas' states differ");
-  auto arguments = std::make_shared<Arguments>();
+  auto arguments = std::make_shared<DemoArguments>();
   demo->add_option("--seconds", arguments->seconds, "Length of each part")
       ->check(CLI::Range(0.1, 60.0))
       ->capture_default_str();

@@ -24,6 +24,7 @@ struct Arguments {
   std::string durability = "memory";
   std::uint32_t log_mb = 0;
   std::uint32_t memory_mb = 0;
+  std::uint32_t partitions = 0;  // 0: as they are, or one
   std::string workers;
   std::string execution;
   std::string recovery;
@@ -52,6 +53,7 @@ Status run_embedded(const Arguments& arguments, const StopSignals& signals) {
   options.durability = arguments.durability == "disk" ? Durability::kDisk : Durability::kMemory;
   options.directory = arguments.directory;
   options.process.runtime = arguments.runtime;
+  options.partitions = std::max(arguments.partitions, 1u);
   if (!arguments.workers.empty()) options.process.cores["worker"] = arguments.workers;
   if (!arguments.execution.empty()) options.process.execution = arguments.execution;
   if (!arguments.recovery.empty()) options.process.recovery = arguments.recovery;
@@ -73,10 +75,15 @@ Status run_embedded(const Arguments& arguments, const StopSignals& signals) {
                                           options.process.runtime, {});
   if (!telemetry) return telemetry.error();
   if (Status started = cluster.start(); !started) return started;
+  const std::string divided =
+      options.partitions == 1
+          ? ""
+          : " for each of " + std::to_string(options.partitions) + " partitions";
   std::printf(
-      "3 acceptors, 2 replicas and a proxy in this process; durability %s\n%s"
+      "3 acceptors, 2 replicas%s and a proxy in this process; durability %s\n%s"
       "telemetry %s\n",
-      arguments.durability.c_str(), cluster.plan().c_str(), telemetry.value()->path().c_str());
+      divided.c_str(), arguments.durability.c_str(), cluster.plan().c_str(),
+      telemetry.value()->path().c_str());
   if (Status served = wait_until_served(listen, signals, served_within_s(cluster.config()), {},
                                         arguments.password_file);
       !served) {
@@ -116,6 +123,7 @@ int run(const Arguments& arguments) {
                                 .recovery = arguments.recovery,
                                 .log_mb = arguments.log_mb,
                                 .memory_mb = arguments.memory_mb,
+                                .partitions = arguments.partitions,
                                 .hub_ports_more = offers_redis() ? 0u : 1u},
                                signals);
   }
@@ -206,6 +214,9 @@ void add_dev_command(CLI::App& app, int& status) {
                   "State that each service may hold, in MiB. Otherwise " +
                       std::to_string(ServiceConfig{}.memory_mb))
       ->check(CLI::Range(1u, 1u << 17));
+  dev->add_option("--partitions", arguments->partitions,
+                  "In which the state is divided, each with two replicas. Otherwise 1")
+      ->check(CLI::Range(1u, kDevPartitionsMax));
   dev->add_option("--workers", arguments->workers,
                   "CPUs on which each replica executes, a worker on each, as 0-3")
       ->check([](const std::string& text) {
@@ -215,8 +226,8 @@ void add_dev_command(CLI::App& app, int& status) {
   dev->add_option("--execution", arguments->execution, "How these workers share the commands")
       ->check(CLI::IsMember(statemachine::execution_mode_names()));
   dev->add_option("--recovery", arguments->recovery,
-                  "With disk: replicas answer while they read their state back, or once they have")
-      ->check(CLI::IsMember({"ranges", "classic"}));
+                  "With disk: when replicas that start again answer")
+      ->check(CLI::IsMember(statemachine::recovery_mode_names()));
   dev->callback([arguments, &status] { status = run(*arguments); });
 }
 

@@ -22,6 +22,9 @@ void add_dev_command(CLI::App& app, int& status);
 /// that the directory holds is started again.
 Status run_dev_processes(const ProcessClusterOptions& options, const StopSignals& signals);
 
+/// With two replicas each.
+constexpr std::uint32_t kDevPartitionsMax = consensus::kLearnersMax / 2;
+
 /// How long a cluster may take until it serves: longer with logs, which are made or executed again.
 constexpr int kServedWithinS = 60;
 int served_within_s(const ClusterConfig& cluster);

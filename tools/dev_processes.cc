@@ -59,14 +59,15 @@ Status run_dev_processes(const ProcessClusterOptions& options, const StopSignals
   std::printf("ready\n");
   std::fflush(stdout);
   Warnings warnings(family, cluster.config().cluster);
-  while (!signals.wait(200)) {
+  do {
     warnings.tell();
-    const std::string ended = family.reap();
-    if (ended.empty()) continue;
-    std::printf("%s has ended; start it again with: %s node --config %s --name %s\n", ended.c_str(),
-                program_name().c_str(), cluster.config().path.c_str(), ended.c_str());
+    for (std::string ended; !(ended = family.reap()).empty();) {
+      std::printf("%s has ended; start it again with: %s node --config %s --name %s\n",
+                  ended.c_str(), program_name().c_str(), cluster.config().path.c_str(),
+                  ended.c_str());
+    }
     std::fflush(stdout);
-  }
+  } while (!signals.wait(200));
   return {};
 }
 

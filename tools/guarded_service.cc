@@ -267,6 +267,32 @@ class GuardedOwned final : public Guarded<statemachine::OwnedService> {
       service_->owned()->execute_owned(owner, some, answers);
     });
   }
+  bool divides(const Command& command) const override {
+    return service_->owned()->divides(command);
+  }
+  void execute_part(std::uint32_t owner, const Command& command,
+                    const statemachine::KeyClasses& classes, Replies& replies) override {
+    guard_.run({&command, 1}, replies, [&](std::span<const Command> some, Replies& answers) {
+      service_->owned()->execute_part(owner, some[0], classes, answers);
+    });
+  }
+  /// Where it is passed over, no part has an answer to put together.
+  void merge(const Command& command, std::span<const statemachine::PartAnswer> parts,
+             Replies& replies) const override {
+    for (const statemachine::PartAnswer& part : parts) {
+      if (part.status != CommandStatus::kOk) return replies.done(part.status);
+    }
+    service_->owned()->merge(command, parts, replies);
+  }
+  bool hold(const statemachine::KeyClasses& classes) override {
+    return service_->owned()->hold(classes);
+  }
+  statemachine::KeyClasses needs(const Command& command) const override {
+    return service_->owned()->needs(command);
+  }
+  bool spreads(const Command& command) const override {
+    return service_->owned()->spreads(command);
+  }
   std::uint64_t room() const override { return service_->owned()->room(); }
   statemachine::OnDemandState* on_demand() override { return service_->owned()->on_demand(); }
 };

@@ -14,14 +14,14 @@
 namespace annulus::tools {
 namespace {
 
-struct Arguments {
+struct HubArguments {
   dataplane::SwitchConfig hub;
   std::vector<std::string> faults;  // commands carried out before traffic starts
   std::string tell;
   std::string idle = "yield";
 };
 
-int tell(const Arguments& arguments) {
+int tell(const HubArguments& arguments) {
   const Result<std::string> reply = tell_hub(arguments.hub.directory, arguments.tell);
   if (!reply) {
     print_error(reply.error().message);
@@ -31,7 +31,7 @@ int tell(const Arguments& arguments) {
   return 0;
 }
 
-int serve(const Arguments& arguments) {
+int serve(const HubArguments& arguments) {
   const auto idle = dataplane::parse_idle_policy(arguments.idle);
   if (!idle) {
     print_error("--idle: " + idle.error().message);
@@ -79,7 +79,7 @@ int serve(const Arguments& arguments) {
 void add_hub_command(CLI::App& app, int& status) {
   CLI::App* hub = app.add_subcommand(
       "hub", "A software switch that joins memif nodes on this machine, and breaks on request");
-  auto arguments = std::make_shared<Arguments>();
+  auto arguments = std::make_shared<HubArguments>();
   dataplane::SwitchConfig& config = arguments->hub;
   config.eal.file_prefix = "annulus_hub";
   hub->add_option("--dir", config.directory, "Directory of the ports' sockets")->required();

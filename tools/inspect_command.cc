@@ -18,7 +18,7 @@ using recovery::BlockState;
 using recovery::LogIdentity;
 using recovery::LogScan;
 
-struct Arguments {
+struct InspectArguments {
   std::string path;
   bool json = false;
 };
@@ -126,7 +126,7 @@ constexpr Kind kKinds[] = {
      "The file, or the directory it is in", inspect_checkpoint, print_checkpoint, "usable"},
 };
 
-int run(const Kind& kind, const Arguments& arguments) {
+int run(const Kind& kind, const InspectArguments& arguments) {
   const auto found = kind.inspect(arguments.path);
   if (!found) {
     if (arguments.json) {
@@ -151,7 +151,7 @@ void add_inspect_command(CLI::App& app, int& status) {
       app.add_subcommand("inspect", "Read a node's files and verify every checksum");
   inspect->require_subcommand(1);
   for (const Kind& kind : kKinds) {
-    auto arguments = std::make_shared<Arguments>();
+    auto arguments = std::make_shared<InspectArguments>();
     CLI::App* command = inspect->add_subcommand(kind.name, kind.description);
     command->add_option("path", arguments->path, kind.path)->required();
     command->add_flag("--json", arguments->json, "Report as one JSON object");

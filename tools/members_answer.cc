@@ -72,7 +72,8 @@ json to_json(const consensus::Configuration& configuration) {
     if (each.id == consensus::kNoNode) continue;
     told["replicas"].push_back({{"id", raw(each.id)},
                                 {"address", dataplane::to_string(each.endpoint)},
-                                {"partitions", raw(each.partitions)}});
+                                {"partitions", raw(each.partitions)},
+                                {"retired", raw(each.retired)}});
   }
   return told;
 }

@@ -72,7 +72,7 @@ const Metric* find(const std::string& stage, const std::string& figure) {
   return found == std::end(kMetrics) ? nullptr : found;
 }
 
-std::string quoted(const std::string& text) {
+std::string label_value(const std::string& text) {
   std::string out = "\"";
   for (const char c : text) {
     if (c == '"' || c == '\\') out += '\\';
@@ -98,7 +98,7 @@ class Page {
            std::uint64_t value) {
     if (const Metric* metric = find(stage, figure); metric != nullptr) {
       if (*metric->of != 0 && !stages_.contains({node, metric->of})) return;
-      sample(metric->name, metric->type, metric->help, "", "node=" + quoted(node),
+      sample(metric->name, metric->type, metric->help, "", "node=" + label_value(node),
              number(static_cast<double>(value) * metric->scale));
       return;
     }
@@ -121,7 +121,7 @@ class Page {
     const char* const help = time ? "How long things took since the node started, by what it was."
                                   : "How large things were since the node started, by what it was.";
     const double unit = time ? 1e-9 : 1;
-    const std::string label = "node=" + quoted(named.node) + ",what=" + quoted(what);
+    const std::string label = "node=" + label_value(named.node) + ",what=" + label_value(what);
     for (const char* quantile : {"0.5", "0.9", "0.99", "0.999"}) {
       const auto value = static_cast<double>(snapshot.at(std::strtod(quantile, nullptr)));
       sample(name, "summary", help, "", label + ",quantile=\"" + quantile + "\"",
@@ -146,7 +146,8 @@ class Page {
  private:
   static std::string labels(const std::string& node, const std::string& stage, const char* which,
                             const std::string& value) {
-    return "node=" + quoted(node) + ",stage=" + quoted(stage) + "," + which + "=" + quoted(value);
+    return "node=" + label_value(node) + ",stage=" + label_value(stage) + "," + which + "=" +
+           label_value(value);
   }
   void sample(const std::string& name, const std::string& type, const std::string& help,
               const std::string& suffix, const std::string& labels, const std::string& value) {

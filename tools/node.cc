@@ -11,9 +11,11 @@
 #include "dataplane/frame.h"
 #include "dataplane/local/local_transport.h"
 #include "dataplane/spsc_ring.h"
+#include "recovery/order_file.h"
 #include "tools/log_file.h"
 #include "tools/node_checkpoint.h"
 #include "tools/node_log.h"
+#include "tools/partitions.h"
 #include "tools/proxy/proxy.h"
 
 namespace annulus::tools {
@@ -121,6 +123,8 @@ WorkerOptions worker_options(const ClusterConfig& cluster, const NodeConfig& nod
                              std::uint32_t workers) {
   WorkerOptions options;
   options.workers = workers;
+  options.speculates = true;
+  options.partial = options.sessions.partial = cluster.partitions > 1;
   options.node = node.id;
   options.sessions.sessions_max = cluster.limits.sessions;
   options.sessions.segments_max = cluster.limits.session_memory_mb;
@@ -282,12 +286,13 @@ class ReplicaHost final : public Node {
     if (checkpoints_ != nullptr && checkpoints_->held() != consensus::Instance{}) {
       worker_.restored(checkpoints_->held());
     }
-    if (checkpoint.rest != nullptr) {
-      worker_.restore(std::move(checkpoint.rest), setup.recovery == "classic");
-    }
+    const statemachine::RecoveryMode& mode = *statemachine::find_recovery_mode(setup.recovery);
+    if (checkpoint.rest != nullptr) worker_.restore(std::move(checkpoint.rest), mode.whole);
+    if (checkpoint.order != nullptr) worker_.keep_order(std::move(checkpoint.order), mode);
     learner_.emplace(
         learner(setup), setup.ring, setup.transport,
-        LearnerNode::Rings{deliveries_, replies_, proposals_, &state_, checkpoints_.get()});
+        LearnerNode::Rings{deliveries_, replies_, proposals_, &state_, checkpoints_.get(),
+                           setup.speculation ? &worker_.looks_ahead() : nullptr});
   }
   LearnerNodeOptions learner(const NodeSetup& setup) const {
     LearnerNodeOptions options = learner_options(setup.cluster, setup.node);
@@ -301,6 +306,7 @@ class ReplicaHost final : public Node {
   WorkerOptions worker(const NodeSetup& setup) const {
     WorkerOptions options = worker_options(setup.cluster, setup.node, setup.workers);
     options.execution = setup.execution;
+    options.speculates = setup.speculation;
     options.epoch = epoch_;
     const auto replica = setup.ring.learner_index(setup.node.id);
     CHECK(replica.has_value());
@@ -335,11 +341,8 @@ class ProxyHost final : public Node {
   void add_counters(dataplane::Registry& registry) override {
     registry.add(name(), "stage.proxy", stage_->stage_counters());
     registry.add(name(), "proxy", stage_->counters());
-    registry.add(name(), "client", stage_->client().counters());
-    registry.add(name(), "proposer", stage_->client().proposer_counters());
-    registry.add(name(), "port", stage_->client().port_counters());
     registry.add(name(), "transport", transport_.counters());
-    registry.add(name(), "client_ns", stage_->client().latency());
+    add_client_counters(registry, name(), stage_->client());
   }
 
  private:
@@ -373,6 +376,25 @@ Result<std::unique_ptr<Node>> make_proxy(const NodeSetup& setup) {
 
 }  // namespace
 
+void add_client_counters(dataplane::Registry& registry, const std::string& node,
+                         const statemachine::Client& client) {
+  registry.add(node, "client", client.counters());
+  registry.add(node, "proposer", client.proposer_counters());
+  registry.add(node, "port", client.port_counters());
+  registry.add(node, "client_ns", client.latency());
+}
+
+void add_client_counters(dataplane::Registry& registry, const std::string& node,
+                         const statemachine::PartitionedClient& client) {
+  const auto& lanes = client.lanes();
+  for (std::size_t i = 0; i < lanes.size(); ++i) {
+    const std::string which = lanes.size() == 1       ? ""
+                              : i + 1 == lanes.size() ? ".several"
+                                                      : "." + std::to_string(i);
+    add_client_counters(registry, node + which, *lanes[i]);
+  }
+}
+
 statemachine::ClientOptions client_options(const ClusterConfig& cluster, consensus::NodeId node,
                                            bool compress, const std::string& reads) {
   statemachine::ClientOptions options;
@@ -383,6 +405,9 @@ statemachine::ClientOptions client_options(const ClusterConfig& cluster, consens
   options.client_server = cluster.mode == Mode::kClientServer;
   if (compress) options.compress_from = statemachine::kCompressFrom;
   if (reads == "index") options.reads = statemachine::Reads::kIndex;
+  if (cluster.partitions > 1 && !cluster.services.empty()) {
+    options.map = make_partition_map(cluster, service_factory(cluster.services));
+  }
   // In one process, what acceptors retain is what clients sent, in its place.
   if (cluster.transport == TransportKind::kLocal) {
     options.buffer_bytes = std::max(
@@ -397,7 +422,7 @@ Result<std::unique_ptr<Node>> make_node(const NodeSetup& setup, const ServiceFac
     case NodeKind::kAcceptor:
       return make_acceptor(setup);
     case NodeKind::kReplica:
-      return ReplicaHost::make(setup, services());
+      return ReplicaHost::make(setup, hold_partitions(setup.cluster, setup.node, services()));
     case NodeKind::kProxy:
       return make_proxy(setup);
   }
@@ -417,7 +442,11 @@ std::string replica_memory_plan(const ClusterConfig& cluster, const NodeConfig& 
   return LearnerNode::memory_plan(learner) +
          Worker::memory_plan(worker_options(cluster, node, workers)) +
          std::to_string(copy_bytes(cluster, services)) +
-         " bytes: a copy of the state, given or fetched (touched only then, and given back)\n";
+         " bytes: a copy of the state, given or fetched (touched only then, and given back)\n" +
+         (cluster.durability == Durability::kDisk
+              ? std::to_string(recovery::OrderFile::memory_bytes()) +
+                    " bytes: what its disk is to keep of the order\n"
+              : "");
 }
 
 }  // namespace

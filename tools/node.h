@@ -14,7 +14,7 @@
 #include "dataplane/counters.h"
 #include "dataplane/stage.h"
 #include "dataplane/transport.h"
-#include "statemachine/client.h"
+#include "statemachine/partitioned_client.h"
 #include "statemachine/worker.h"
 #include "tools/config.h"
 #include "tools/services.h"
@@ -39,6 +39,8 @@ struct NodeSetup {
   std::string execution = "ranges";
   /// Replicas: see ProcessConfig::recovery.
   std::string recovery = "ranges";
+  /// Replicas: see ProcessConfig::speculation.
+  bool speculation = true;
   /// Proxies: see ProcessConfig::compress.
   bool compress = false;
   /// Proxies: see ProcessConfig::reads.
@@ -78,6 +80,13 @@ std::uint32_t workers_of(const ProcessConfig& process, const NodeConfig& node);
 /// `services` is called for replicas only. Fails when a proxy cannot listen, or a log not be
 /// opened.
 Result<std::unique_ptr<Node>> make_node(const NodeSetup& setup, const ServiceFactory& services);
+
+/// What a client counts. Where the state is divided, for each partition and for what concerns
+/// several, as if "proxy1.0" and "proxy1.several" were nodes.
+void add_client_counters(dataplane::Registry& registry, const std::string& node,
+                         const statemachine::Client& client);
+void add_client_counters(dataplane::Registry& registry, const std::string& node,
+                         const statemachine::PartitionedClient& client);
 
 /// What a native client needs to know of the cluster.
 statemachine::ClientOptions client_options(const ClusterConfig& cluster, consensus::NodeId node,

@@ -1,7 +1,9 @@
 #include "tools/node_checkpoint.h"
 
 #include "recovery/directory.h"
+#include "recovery/order_file.h"
 #include "recovery/uring_disk.h"
+#include "tools/partitions.h"
 
 namespace annulus::tools {
 
@@ -20,11 +22,19 @@ Result<NodeCheckpoint> open_node_checkpoint(const ClusterConfig& cluster, const 
                                                 CheckpointFile::disk_bytes(options));
   if (!disk) return disk.error();
   if (Status named = recovery::sync_directory(node.directory); !named) return named.error();
-  auto file = CheckpointFile::open(std::move(disk).value(), {cluster.id, node.id}, options, state);
+  auto file = CheckpointFile::open(std::move(disk).value(), {state_id(cluster, node), node.id},
+                                   options, state);
   if (!file) return file.error();
   auto rest = file.value()->rest();
   if (!rest) return rest.error();
-  return NodeCheckpoint{std::move(file).value(), std::move(rest).value()};
+  using recovery::OrderFile;
+  auto order_disk = recovery::UringDisk::open_growing(node.directory + "/replica.order",
+                                                      OrderFile::kBytes, OrderFile::kBytes);
+  if (!order_disk) return order_disk.error();
+  auto order = OrderFile::open(std::move(order_disk).value(), {state_id(cluster, node), node.id},
+                               file.value()->held_board());
+  if (!order) return order.error();
+  return NodeCheckpoint{std::move(file).value(), std::move(rest).value(), std::move(order).value()};
 }
 
 }  // namespace annulus::tools

@@ -1,4 +1,4 @@
-// The file in which a replica of a disk cluster keeps its newest state.
+// The files in which a replica of a disk cluster keeps its newest state, and the order since.
 #pragma once
 
 #include <memory>
@@ -6,6 +6,7 @@
 
 #include "consensus/checkpoint.h"
 #include "recovery/checkpoint_file.h"
+#include "statemachine/order_log.h"
 #include "tools/config.h"
 
 namespace annulus::tools {
@@ -17,6 +18,7 @@ struct NodeCheckpoint {
   std::unique_ptr<consensus::CheckpointStore> store;  // null without a directory
   /// What was left on disk, to be read back later; null: `state` has all of it.
   std::unique_ptr<statemachine::StoredSegments> rest;
+  std::unique_ptr<statemachine::OrderLog> order;  // null where the store is
 };
 
 /// What the file of a replica holds, `state` has then, but for the rest.

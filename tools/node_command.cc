@@ -284,6 +284,7 @@ Status run(const Config& config, const NodeConfig& listed, const Arguments& argu
                       .workers = workers_of(config.process, node),
                       .execution = config.process.execution,
                       .recovery = config.process.recovery,
+                      .speculation = config.process.speculation,
                       .compress = config.process.compress,
                       .reads = config.process.reads,
                       .greeter = &greeter},

@@ -80,10 +80,12 @@ void NodeStatus::renew() {
   const Clock::time_point now = Clock::now();
   if (now < renew_at_) return;
   renew_at_ = now + kRenewEvery;
+  figures_.clear();
   for (const dataplane::Registry::Group& group : registry_.groups()) {
-    if (group.node != node_.name) continue;
+    // A proxy's client may count by partition, under "proxy1.0".
+    if (group.node.substr(0, group.node.find('.')) != node_.name) continue;
     for (std::size_t i = 0; i < group.values.size(); ++i) {
-      figures_[{group.stage, group.names[i]}] = group.values[i].get();
+      figures_[{group.stage, group.names[i]}] += group.values[i].get();
     }
   }
   waits_ = missing();

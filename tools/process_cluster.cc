@@ -21,7 +21,6 @@
 namespace annulus::tools {
 namespace {
 
-constexpr std::uint32_t kLoopback = 0x7f000001;
 constexpr std::uint32_t kMemifNetwork = 0x0a4d0000;  // 10.77.0.0
 constexpr std::uint32_t kAcceptors = 3;
 constexpr std::uint32_t kReplicas = 2;
@@ -33,7 +32,7 @@ void place_on_hub(NodeConfig& node, std::uint32_t number, const std::string& dir
   const std::string text = std::to_string(number);
   node.address = {kMemifNetwork + number, kMemifPort};
   node.device = "net_memif0,role=client,id=0,socket=" + directory + "/hub/" + text +
-                ".sock,socket-abstract=no,mac=02:00:00:00:00:0" + text;
+                ".sock,socket-abstract=no,mac=02:00:00:00:00:" + (number < 10 ? "0" : "") + text;
 }
 
 /// As long datagrams as loopback carries: one takes a whole batch, which then is neither cut up nor
@@ -61,7 +60,9 @@ Config make_config(const ProcessClusterOptions& options, const std::string& dire
   cluster.durability = options.disk ? Durability::kDisk : Durability::kMemory;
   cluster.transport = options.memif ? TransportKind::kDpdk : TransportKind::kUdp;
   if (!options.memif) cluster.mtu = loopback_mtu();
-  const std::vector<std::uint16_t> ports = free_ports(kAcceptors + kReplicas + 2);
+  cluster.partitions = std::max(options.partitions, 1u);
+  const std::uint32_t replicas = kReplicas * cluster.partitions;
+  const std::vector<std::uint16_t> ports = free_ports(kAcceptors + replicas + 2);
   const auto group = static_cast<std::uint32_t>(cluster.id & 0xffff);
   cluster.group = {0xefc00000u | group, ports.back()};  // 239.192.0.0/14 is for organisations
   if (options.memif) cluster.group.port = kMemifPort;
@@ -72,15 +73,19 @@ Config make_config(const ProcessClusterOptions& options, const std::string& dire
     const auto number = static_cast<std::uint32_t>(cluster.nodes.size() + 1);
     node.id = consensus::NodeId{number};
     node.name = to_string(kind) + std::to_string(cluster.count(kind) + 1);
-    node.address = {kLoopback, ports[number - 1]};
+    node.address = {dataplane::kLoopback, ports[number - 1]};
     if (options.memif) place_on_hub(node, number, directory);
-    if (kind == NodeKind::kProxy) node.listen = {kLoopback, options.port};
+    if (kind == NodeKind::kProxy) node.listen = {dataplane::kLoopback, options.port};
     if (kind != NodeKind::kProxy && options.disk) node.directory = directory + "/" + node.name;
     if (kind == NodeKind::kAcceptor && options.disk) node.log_mb = kDevLogMb;
     cluster.nodes.push_back(node);
   };
   for (std::uint32_t i = 0; i < kAcceptors; ++i) add(NodeKind::kAcceptor);
-  for (std::uint32_t i = 0; i < kReplicas; ++i) add(NodeKind::kReplica);
+  for (std::uint32_t i = 0; i < replicas; ++i) {
+    add(NodeKind::kReplica);
+    if (cluster.partitions == 1) continue;
+    cluster.nodes.back().partitions = consensus::PartitionMask{std::uint64_t{1} << i / kReplicas};
+  }
   if (offers_redis()) add(NodeKind::kProxy);
   config.process.runtime = directory;
   return config;
@@ -93,7 +98,7 @@ NodeConfig extra_client(const ClusterConfig& cluster, const std::string& directo
   node.kind = NodeKind::kProxy;
   node.id = consensus::kNoNode;
   node.name = "client";
-  node.address = {kLoopback, 0};
+  node.address = {dataplane::kLoopback, 0};
   if (cluster.transport == TransportKind::kDpdk) {
     place_on_hub(node, static_cast<std::uint32_t>(cluster.nodes.size()) + 1, directory);
   } else {
@@ -147,6 +152,12 @@ Status ProcessCluster::take_up() {
                  " over " + (memif ? "memif" : "udp") +
                  "; say so with --durability and --transport, or name another directory with "
                  "--dir"};
+  }
+  if (options_.partitions != 0 && options_.partitions != loaded->cluster.partitions) {
+    return Error{
+        path + ": is of a cluster with partitions = " + std::to_string(loaded->cluster.partitions) +
+        ", which its state on disk is divided by; leave --partitions out, or name another "
+        "directory with --dir"};
   }
   config_ = std::move(loaded).value();
   if (Status moved = move_here(config_, directory_); !moved) return moved;
@@ -212,7 +223,7 @@ Status ProcessCluster::expect_no_others() const {
                  "directory with --dir"};
   }
   const bool serves = config_.cluster.count(NodeKind::kProxy) != 0;
-  if (!serves || !RedisLink::connect({kLoopback, options_.port})) return {};
+  if (!serves || !RedisLink::connect({dataplane::kLoopback, options_.port})) return {};
   return Error{"127.0.0.1:" + std::to_string(options_.port) +
                ": another program listens there; stop it, or name another port with --port"};
 }

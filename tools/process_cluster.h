@@ -25,6 +25,7 @@ struct ProcessClusterOptions {
   std::string recovery;              // see ProcessConfig; "": as it was
   std::uint32_t log_mb = 0;          // of each acceptor, at least; 0: kDevLogMb, or what it has
   std::uint32_t memory_mb = 0;       // of each service; 0: as it was
+  std::uint32_t partitions = 0;      // each with two replicas; 0: as it was
   std::uint32_t hub_ports_more = 0;  // of the hub, beside those of the nodes
   int death_signal = SIGTERM;        // see ProcessFamily
 };
@@ -36,7 +37,8 @@ NodeConfig extra_client(const ClusterConfig& cluster, const std::string& directo
 /// without it: others are missed only when there are too few.
 Status watch_start(ProcessFamily& family, const ClusterConfig& cluster);
 
-/// Three acceptors, two replicas and, if this program has anything for Redis clients, a proxy.
+/// Three acceptors, two replicas for each partition and, if this program has anything for Redis
+/// clients, a proxy.
 class ProcessCluster {
  public:
   /// Makes the directory and writes DIR/cluster.toml; a disk cluster that is there is taken up

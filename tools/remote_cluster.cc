@@ -3,6 +3,7 @@
 #include <netinet/in.h>
 #include <sys/socket.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <cstring>
 
@@ -55,6 +56,14 @@ Result<std::unique_ptr<RemoteCluster>> RemoteCluster::open(const std::string& co
                  ": is of a cluster with transport dpdk: a client needs a device and an address of "
                  "its own there"};
   }
+  for (const ServiceConfig& service : config->cluster.services) {
+    const std::vector<std::string>& known = service_names();
+    if (config->cluster.partitions == 1 || std::ranges::count(known, service.name) != 0) continue;
+    return Error{config_path +
+                 ": its state is divided into partitions. To see where commands belong, a client "
+                 "needs the code of its services, and this program has no '" +
+                 service.name + "': give it to offer_services() first"};
+  }
   return std::unique_ptr<RemoteCluster>(new RemoteCluster(std::move(config).value(), options));
 }
 
@@ -77,7 +86,31 @@ Result<statemachine::BlockingClient::Reply> RemoteCluster::call(const std::strin
     if (!made) return made.error();
     caller_ = *made;
   }
+  if (reads_only(*id, command)) {
+    auto reply = caller_->call(*id, statemachine::kReadOnly, std::as_bytes(std::span(command)));
+    // The nodes may have other code, by which it writes: then it was not executed.
+    if (!reply || reply->status != statemachine::CommandStatus::kMalformed) return reply;
+  }
   return caller_->call(*id, command);
+}
+
+bool RemoteCluster::reads_only(std::uint8_t service, std::string_view command) {
+  const auto [asked, first] = asked_.try_emplace(service);
+  if (first) {
+    const ServiceConfig& config = config_.cluster.services[service - 1];
+    const std::vector<std::string>& known = service_names();
+    if (std::ranges::count(known, config.name) != 0) {
+      asked->second = std::move(service_factory({config})()[1]);
+    }
+  }
+  return asked->second != nullptr && only_reads(*asked->second, std::as_bytes(std::span(command)));
+}
+
+bool only_reads(const statemachine::Service& service, std::span<const std::byte> body) {
+  statemachine::Footprint footprint;
+  service.footprint(body, footprint);
+  const auto accesses = footprint.accesses();
+  return !accesses.empty() && std::ranges::none_of(accesses, &statemachine::Access::write);
 }
 
 Result<dataplane::Transport*> RemoteCluster::open_transport() {

@@ -14,7 +14,9 @@
 #pragma once
 
 #include <functional>
+#include <map>
 #include <memory>
+#include <span>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -23,6 +25,7 @@
 #include "dataplane/transport.h"
 #include "statemachine/blocking_client.h"
 #include "statemachine/client.h"
+#include "statemachine/service.h"
 #include "tools/config.h"
 
 namespace annulus::tools {
@@ -48,7 +51,9 @@ class RemoteCluster {
   /// What commands for this one of the [[services]] carry.
   Result<std::uint8_t> service(const std::string& name) const;
 
-  /// Has a service execute one command that is text, as a StateMachine's. One thread at a time.
+  /// Has a service execute one command that is text, as a StateMachine's. One thread at a time. If
+  /// this program has the service's code, which says that the command only reads, one replica
+  /// executes it, and again if its answer is lost: that may be longer than what is kept of others.
   Result<statemachine::BlockingClient::Reply> call(const std::string& service,
                                                    std::string_view command);
 
@@ -65,6 +70,7 @@ class RemoteCluster {
  private:
   RemoteCluster(Config config, RemoteOptions options);
   Result<dataplane::Transport*> open_transport();
+  bool reads_only(std::uint8_t service, std::string_view command);
 
   const Config config_;
   const RemoteOptions options_;
@@ -73,8 +79,14 @@ class RemoteCluster {
   std::vector<std::unique_ptr<dataplane::Transport>> transports_;  // the clients go first
   std::vector<std::unique_ptr<statemachine::BlockingClient>> blocking_clients_;
   std::vector<std::unique_ptr<statemachine::Client>> clients_;
-  statemachine::BlockingClient* caller_ = nullptr;  // of call()
+  // Of call(): what it sends by, and by id the services that it asks whether a command only reads.
+  statemachine::BlockingClient* caller_ = nullptr;
+  std::map<std::uint8_t, std::unique_ptr<statemachine::Service>> asked_;
 };
+
+/// Whether the service says that the command reads something, and writes nothing. One of which it
+/// says nothing may write.
+bool only_reads(const statemachine::Service& service, std::span<const std::byte> body);
 
 /// This machine's address on the way to `there`, and a port that is free at the moment.
 Result<dataplane::Endpoint> address_towards(const dataplane::Endpoint& there);

@@ -15,7 +15,7 @@
 namespace annulus::tools {
 namespace {
 
-struct Arguments {
+struct SampleArguments {
   std::string service;
   std::string workers;
   double seconds = 5;
@@ -54,7 +54,7 @@ struct Measured {
   dataplane::Histogram::Snapshot latency;
 };
 
-void print(const Arguments& arguments, const Measured& measured) {
+void print(const SampleArguments& arguments, const Measured& measured) {
   const auto us = [&](double share) {
     return static_cast<double>(measured.latency.at(share)) / 1e3;
   };
@@ -91,7 +91,7 @@ Status compare(Cluster& cluster) {
   return {};
 }
 
-Status measure(const Arguments& arguments, const ServiceMaker& maker) {
+Status measure(const SampleArguments& arguments, const ServiceMaker& maker) {
   const StopSignals signals;
   ClusterOptions options;
   options.service_names = {{arguments.service, arguments.memory_mb}};
@@ -102,7 +102,7 @@ Status measure(const Arguments& arguments, const ServiceMaker& maker) {
   auto made = Cluster::create(options);
   if (!made) return made.error();
   Cluster& cluster = *made.value();
-  statemachine::Client& client = cluster.make_client(traffic);
+  statemachine::PartitionedClient& client = cluster.make_partitioned_client(traffic);
   traffic.set_client(client);
   cluster.add_stage("client", traffic);
   if (Status started = cluster.start(); !started) return started;
@@ -122,12 +122,12 @@ Status measure(const Arguments& arguments, const ServiceMaker& maker) {
                  " samples were no command of '" + arguments.service + "', or were not answered"};
   }
   if (Status same = compare(cluster); !same) return same;
-  print(arguments,
-        {static_cast<double>(traffic.answered()) / seconds, client.latency().snapshot()});
+  print(arguments, {static_cast<double>(traffic.answered()) / seconds,
+                    client.lanes().front()->latency().snapshot()});
   return {};
 }
 
-int run(const Arguments& arguments) {
+int run(const SampleArguments& arguments) {
   for (const ServiceMaker& maker : offered_services()) {
     if (maker.name != arguments.service) continue;
     const Status done = measure(arguments, maker);
@@ -145,7 +145,7 @@ void add_sample_command(CLI::App& app, int& status) {
     if (maker.sample) names.push_back(maker.name);
   }
   if (names.empty()) return;
-  auto arguments = std::make_shared<Arguments>();
+  auto arguments = std::make_shared<SampleArguments>();
   arguments->service = names.front();
   CLI::App* bench = app.add_subcommand("bench", "Measure");
   bench->require_subcommand(1);

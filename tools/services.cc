@@ -4,6 +4,7 @@
 #include <cctype>
 
 #include "statemachine/btree/btree.h"
+#include "statemachine/btree/btree_classes.h"
 #include "statemachine/kv/kv.h"
 #include "tools/config.h"
 #include "tools/guarded_service.h"
@@ -72,6 +73,7 @@ ServiceMaker btree_service() {
                     statemachine::btree::BtreeOptions{.service = setup.id,
                                                       .limit_bytes = setup.memory_bytes});
               },
+          .class_at = statemachine::btree::class_of,
           .redis = true};
 }
 
@@ -89,6 +91,12 @@ const std::vector<ServiceMaker>& offered_services() { return offer().makers; }
 bool offers_redis() {
   const std::vector<ServiceMaker>& makers = offered_services();
   return std::any_of(makers.begin(), makers.end(), [](const auto& maker) { return maker.redis; });
+}
+
+bool has_ordered_keys(const std::string& name) {
+  return std::ranges::any_of(offered_services(), [&](const ServiceMaker& maker) {
+    return maker.name == name && maker.class_at != nullptr;
+  });
 }
 
 const std::vector<std::string>& service_names() { return offer().names; }

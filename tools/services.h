@@ -30,6 +30,9 @@ struct ServiceMaker {
   std::function<std::unique_ptr<statemachine::Service>(const ServiceSetup&)> make;
   /// The body of the number-th command that `bench workload` sends. None: it cannot be measured.
   std::function<std::vector<std::byte>(std::uint64_t number)> sample = {};
+  /// The key class of a key, if the service is an OwnedService whose keys have an order, so that a
+  /// configuration can say where partitions begin.
+  std::uint32_t (*class_at)(std::uint64_t key) = nullptr;
   bool redis = false;  // proxies serve it: kv_service() and btree_service() alone
 };
 /// Of a class that keeps its state in ordinary containers, made anew for each state it is to load.
@@ -58,6 +61,9 @@ using ServiceFactory = std::function<Services()>;
 /// For a cluster within this process: the first of `makers` has id 1, and so on.
 ServiceFactory services_of(std::vector<ServiceMaker> makers,
                            std::uint64_t memory_bytes = statemachine::kStateBytesMax);
+
+/// Whether `partitions_begin` means something for a service of that name.
+bool has_ordered_keys(const std::string& name);
 
 /// The names that [[services]] accepts.
 const std::vector<std::string>& service_names();

@@ -267,6 +267,7 @@ Result<std::string> fetch_telemetry(const std::string& socket_path, const std::s
   setsockopt(server, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit);
   setsockopt(server, SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof limit);
   std::string reply;
+  errno = 0;
   const bool asked = connect(server, reinterpret_cast<const sockaddr*>(&address.value()),
                              sizeof(sockaddr_un)) == 0 &&
                      send_all(server, "GET " + what + " HTTP/1.0\r\n\r\n");
@@ -274,7 +275,13 @@ Result<std::string> fetch_telemetry(const std::string& socket_path, const std::s
   for (ssize_t n = 0; asked && (n = recv(server, part, sizeof part, 0)) > 0;) {
     reply.append(part, static_cast<std::size_t>(n));
   }
+  const bool late = errno == EAGAIN;  // of a socket with a time limit
   close(server);
+  if (late) {
+    return Error{socket_path + ": its process has not answered within " +
+                 std::to_string(patience.count()) +
+                 " ms; it is stopped, or gets no processor: ask again"};
+  }
   const std::size_t body = reply.find("\r\n\r\n");
   if (reply.rfind("HTTP/1.0 200", 0) != 0 || body == std::string::npos) {
     return Error{socket_path +

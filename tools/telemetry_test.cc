@@ -171,5 +171,17 @@ TEST(Telemetry, NobodyThere) {
   EXPECT_NE(text.error().message.find("no process answers"), std::string::npos);
 }
 
+TEST_F(TelemetryTest, AProcessThatIsLateIsNotCalledGone) {
+  // Nobody takes its connections, as on a machine that has no processor to spare.
+  auto listening = TelemetryServer::start(registry_, "replica1", directory_, {});
+  ASSERT_TRUE(listening.ok()) << listening.error().message;
+  server_ = std::move(listening).value();
+  const Result<std::string> text =
+      fetch_telemetry(server_->path(), "/json", std::chrono::milliseconds(20));
+  ASSERT_FALSE(text.ok());
+  EXPECT_NE(text.error().message.find("has not answered within 20 ms"), std::string::npos)
+      << text.error().message;
+}
+
 }  // namespace
 }  // namespace annulus::tools

@@ -23,8 +23,8 @@ namespace {
 using dataplane::Histogram;
 using Json = nlohmann::json;
 
-template <typename... Arguments>
-std::string line(const char* format, Arguments... arguments) {
+template <typename... TopArguments>
+std::string line(const char* format, TopArguments... arguments) {
   char text[256];
   std::snprintf(text, sizeof text, format, arguments...);
   return text;
@@ -186,14 +186,14 @@ std::vector<std::string> fetch_all(const std::string& directory) {
   return snapshots;
 }
 
-struct Arguments {
+struct TopArguments {
   std::string directory;
   double interval = 1;
   bool once = false;
   bool json = false;
 };
 
-int show_live(const Arguments& arguments) {
+int show_live(const TopArguments& arguments) {
   initscr();
   noecho();
   curs_set(0);
@@ -214,7 +214,7 @@ int show_live(const Arguments& arguments) {
   return 0;
 }
 
-int show(const Arguments& arguments) {
+int show(const TopArguments& arguments) {
   std::vector<std::string> first = fetch_all(arguments.directory);
   if (first.empty()) {
     print_error(arguments.directory + ": no running process has its telemetry there; start one (" +
@@ -273,7 +273,7 @@ std::vector<std::string> render_top(const std::vector<std::string>& previous,
 
 void add_top_command(CLI::App& app, int& status) {
   CLI::App* command = app.add_subcommand("top", "Live counters of the processes on this machine");
-  auto arguments = std::make_shared<Arguments>();
+  auto arguments = std::make_shared<TopArguments>();
   arguments->directory = default_runtime_directory();
   command->add_option("--dir", arguments->directory, "Where the telemetry sockets lie")
       ->capture_default_str();

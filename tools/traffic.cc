@@ -45,9 +45,11 @@ std::uint32_t Traffic::submit(Nanos now, std::uint32_t budget) {
   std::uint32_t refused = 0;
   while (submitted < budget && refused < kSessions) {
     const Workload::Next next = workload_.next();
+    const statemachine::PartitionMap* const map = client_->map();
+    const std::uint32_t place = map == nullptr ? 0 : workload_.place(*map);
     std::span<std::byte> body;
-    const SubmitOutcome outcome = client_->submit(sessions_[session_], next.service, next.flags,
-                                                  next.body_bytes, next.tag, now, body);
+    const SubmitOutcome outcome = client_->submit(place, sessions_[session_], next.service,
+                                                  next.flags, next.body_bytes, next.tag, now, body);
     if (outcome == SubmitOutcome::kBusy) break;
     if (outcome != SubmitOutcome::kAccepted) {
       session_ = (session_ + 1) % kSessions;
@@ -95,6 +97,14 @@ Workload::Next KvWorkload::next() {
   const std::uint64_t tag = read ? kReadTag | std::uint64_t{versions_[key]} << 24 | key : key;
   return {service_, static_cast<std::uint8_t>(read ? statemachine::kReadOnly : 0),
           kv::body_bytes(request), tag};
+}
+
+std::uint32_t KvWorkload::place(const statemachine::PartitionMap& map) {
+  const u64le key = turn_ / 2 % versions_.size();
+  const kv::KvRequest request{.op = kv::KvOp::kRead, .key = bytes_of(key)};
+  placed_.resize(kv::body_bytes(request));
+  kv::encode(request, placed_);
+  return map.place(service_, placed_);
 }
 
 void KvWorkload::encode(std::span<std::byte> body) {

@@ -8,7 +8,7 @@
 #include <vector>
 
 #include "dataplane/stage.h"
-#include "statemachine/client.h"
+#include "statemachine/partitioned_client.h"
 
 namespace annulus::tools {
 
@@ -24,6 +24,10 @@ class Workload {
   };
   /// The next command. The same again until encode() was called for it.
   virtual Next next() = 0;
+  /// Where that one belongs. All partitions, if it is not known, for none of them is wrong there.
+  virtual std::uint32_t place(const statemachine::PartitionMap&) {
+    return statemachine::PartitionMap::kSeveral;
+  }
   virtual void encode(std::span<std::byte> body) = 0;
   /// Whether the reply is right.
   virtual bool check(const statemachine::Completion& completion) = 0;
@@ -36,7 +40,7 @@ class Traffic final : public dataplane::Stage, public statemachine::CompletionSi
 
   explicit Traffic(Workload& workload) : workload_(workload) {}
   /// Before the first poll.
-  void set_client(statemachine::Client& client) { client_ = &client; }
+  void set_client(statemachine::PartitionedClient& client) { client_ = &client; }
 
   // Any thread:
   void begin() { wanted_.store(true, std::memory_order_relaxed); }
@@ -55,7 +59,7 @@ class Traffic final : public dataplane::Stage, public statemachine::CompletionSi
   std::uint32_t submit(Nanos now, std::uint32_t budget);
 
   Workload& workload_;
-  statemachine::Client* client_ = nullptr;
+  statemachine::PartitionedClient* client_ = nullptr;
   std::vector<statemachine::SessionHandle> sessions_;
   std::uint32_t session_ = 0;  // the one to try first
   std::atomic<bool> wanted_{false};
@@ -70,6 +74,7 @@ class KvWorkload final : public Workload {
  public:
   KvWorkload(std::uint8_t service, std::uint32_t keys) : service_(service), versions_(keys) {}
   Next next() override;
+  std::uint32_t place(const statemachine::PartitionMap& map) override;
   void encode(std::span<std::byte> body) override;
   bool check(const statemachine::Completion& completion) override;
 
@@ -77,24 +82,31 @@ class KvWorkload final : public Workload {
   std::uint8_t service_;
   std::uint64_t turn_ = 0;
   std::vector<std::uint32_t> versions_;  // of each key, as submitted; 0: never written
+  std::vector<std::byte> placed_;        // a command, to see where it belongs
 };
 
-/// Inserts ascending keys; every 64th command reads a range of 100 keys, which must be those that
-/// were inserted.
+/// Inserts ascending keys, until it is told to stop; every 64th command reads a range of 100 keys,
+/// which must be those that were inserted.
 class BtreeWorkload final : public Workload {
  public:
   static constexpr std::uint32_t kRange = 100;
   explicit BtreeWorkload(std::uint8_t service) : service_(service) {}
+  /// From now on it inserts nothing more. While no traffic is wanted.
+  void only_read() { only_reads_.store(true, std::memory_order_relaxed); }
   Next next() override;
   void encode(std::span<std::byte> body) override;
   bool check(const statemachine::Completion& completion) override;
 
  private:
-  bool range_turn() const { return turn_ % 64 == 63 && inserted_ >= kRange; }
+  bool range_turn() const {
+    const bool due = turn_ % 64 == 63 || only_reads_.load(std::memory_order_relaxed);
+    return due && inserted_ >= kRange;
+  }
 
   std::uint8_t service_;
   std::uint64_t turn_ = 0;
   std::uint64_t inserted_ = 0;
+  std::atomic<bool> only_reads_{false};
 };
 
 }  // namespace annulus::tools

@@ -27,8 +27,8 @@ bool understates_mtu(const char* driver) {
 /// What rte_eth_dev_configure() accepts: drivers tell the longest frame, or the MTU, or both.
 std::uint32_t mtu_max(const rte_eth_dev_info& info) {
   if (info.max_mtu != UINT16_MAX && info.max_rx_pktlen > info.max_mtu) return info.max_mtu;
-  constexpr std::uint32_t kEthernetBytes = RTE_ETHER_HDR_LEN + RTE_ETHER_CRC_LEN;
-  return std::min<std::uint32_t>(info.max_mtu, info.max_rx_pktlen - kEthernetBytes);
+  constexpr std::uint32_t kOverheadBytes = RTE_ETHER_HDR_LEN + RTE_ETHER_CRC_LEN;
+  return std::min<std::uint32_t>(info.max_mtu, info.max_rx_pktlen - kOverheadBytes);
 }
 
 /// Whether the driver copies what it sends by the CPU of this process, so that it may lie anywhere.

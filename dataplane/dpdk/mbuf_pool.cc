@@ -37,6 +37,12 @@ Result<MbufPool> MbufPool::create(const std::string& name, std::uint32_t count,
   rte_mempool* pool = rte_pktmbuf_pool_create_by_ops(
       name.c_str(), count, kCache, sizeof(MbufPrivate),
       static_cast<std::uint16_t>(data_bytes + RTE_PKTMBUF_HEADROOM), SOCKET_ID_ANY, "ring_mt_rts");
+  if (pool == nullptr && rte_errno == EINVAL) {  // it knows no such kind of pool
+    return Error{
+        "dpdk: the driver of its memory pools is missing; apt-get install "
+        "librte-mempool-ring23" +
+        said.quoted()};
+  }
   if (pool == nullptr) {
     return Error{
         "dpdk: no memory for " + std::to_string(count) + " frames of " +

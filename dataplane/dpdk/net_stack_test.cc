@@ -9,11 +9,11 @@
 namespace annulus::dataplane {
 namespace {
 
-constexpr MacAddress kOurMac{{2, 0, 0, 0, 0, 1}};
-constexpr MacAddress kPeerMac{{2, 0, 0, 0, 0, 2}};
+constexpr MacAddress kStackMac{{2, 0, 0, 0, 0, 1}};
+constexpr MacAddress kNeighbourMac{{2, 0, 0, 0, 0, 2}};
 constexpr std::uint32_t kOurs = 0x0a4d0001;
-constexpr std::uint32_t kPeer = 0x0a4d0002;
-constexpr std::uint32_t kGroup = 0xef010203;
+constexpr std::uint32_t kNeighbour = 0x0a4d0002;
+constexpr std::uint32_t kJoinedGroup = 0xef010203;
 
 using Bytes = std::vector<std::byte>;
 
@@ -31,20 +31,20 @@ class NetStackTest : public testing::Test, public PacketSink {
 
  protected:
   PacketFault receive(Nanos now, const Bytes& bytes) {
-    PacketFilter filter{.mac = kOurMac, .own = {kOurs, 4000}};
-    filter.groups[filter.group_count++] = {kGroup, 6000};
+    PacketFilter filter{.mac = kStackMac, .own = {kOurs, 4000}};
+    filter.groups[filter.group_count++] = {kJoinedGroup, 6000};
     Packet packet;
     const PacketFault fault = parse_packet(bytes, filter, {}, packet);
     if (fault == PacketFault::kNone) stack.on_packet(now, packet);
     return fault;
   }
   Bytes arp(std::uint16_t operation, std::uint32_t sender, std::uint32_t target,
-            const MacAddress& sender_mac = kPeerMac) {
+            const MacAddress& sender_mac = kNeighbourMac) {
     struct {
       EthernetHeader ethernet;
       ArpMessage arp;
-    } packet{.ethernet = {.to = operation == 1 ? kBroadcastMac : kOurMac,
-                          .from = kPeerMac,
+    } packet{.ethernet = {.to = operation == 1 ? kBroadcastMac : kStackMac,
+                          .from = kNeighbourMac,
                           .type = kEtherTypeArp},
              .arp = {.hardware_type = std::uint16_t{1},
                      .protocol_type = kEtherTypeIpv4,
@@ -65,11 +65,11 @@ class NetStackTest : public testing::Test, public PacketSink {
     std::memcpy(message.data() + 2, &wire, 2);
     Bytes bytes(sizeof(EthernetHeader) + sizeof(Ipv4Header));
     auto& ethernet = *reinterpret_cast<EthernetHeader*>(bytes.data());
-    ethernet = {.to = Endpoint{to, 0}.multicast() ? multicast_mac(to) : kOurMac,
-                .from = kPeerMac,
+    ethernet = {.to = Endpoint{to, 0}.multicast() ? multicast_mac(to) : kStackMac,
+                .from = kNeighbourMac,
                 .type = kEtherTypeIpv4};
     auto& ip = *reinterpret_cast<Ipv4Header*>(&ethernet + 1);
-    build_ipv4(ip, protocol, kPeer, to, static_cast<std::uint32_t>(message.size()));
+    build_ipv4(ip, protocol, kNeighbour, to, static_cast<std::uint32_t>(message.size()));
     ip.checksum = ipv4_checksum(ip);
     bytes.insert(bytes.end(), message.begin(), message.end());
     return bytes;
@@ -77,7 +77,7 @@ class NetStackTest : public testing::Test, public PacketSink {
   std::uint64_t count(NetStackCounter which) { return stack.counters()[which].get(); }
 
   std::vector<Bytes> sent;
-  NetStack stack{kOurMac, kOurs, 1500, *this};
+  NetStack stack{kStackMac, kOurs, 1500, *this};
 };
 
 TEST_F(NetStackTest, AnnouncesItselfTwiceAtStart) {
@@ -92,9 +92,9 @@ TEST_F(NetStackTest, AnnouncesItselfTwiceAtStart) {
 }
 
 TEST_F(NetStackTest, AnswersArpRequestsForItsAddressOnly) {
-  EXPECT_EQ(receive(0, arp(1, kPeer, kOurs + 5)), PacketFault::kNone);
+  EXPECT_EQ(receive(0, arp(1, kNeighbour, kOurs + 5)), PacketFault::kNone);
   EXPECT_TRUE(sent.empty());
-  EXPECT_EQ(receive(0, arp(1, kPeer, kOurs)), PacketFault::kNone);
+  EXPECT_EQ(receive(0, arp(1, kNeighbour, kOurs)), PacketFault::kNone);
   ASSERT_EQ(sent.size(), 1u);
   EXPECT_EQ(sent[0], bytes_of({2, 0, 0, 0, 0, 2, 2,  0,  0, 0, 0, 1, 8, 6,  //
                                0, 1, 8, 0, 6, 4, 0,  2,                     //
@@ -109,39 +109,39 @@ TEST_F(NetStackTest, AnswersAProbeWithoutLearningFromIt) {
 }
 
 TEST_F(NetStackTest, ResolvesAPeerAndAsksNoMoreThanItMay) {
-  EXPECT_EQ(stack.resolve(0, kPeer), nullptr);
+  EXPECT_EQ(stack.resolve(0, kNeighbour), nullptr);
   ASSERT_EQ(sent.size(), 1u);
   EXPECT_EQ(sent[0], bytes_of({0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 2,  0,  0, 0, 0, 1, 8, 6,  //
                                0,    1,    8,    0,    6,    4,    0,  1,                     //
                                2,    0,    0,    0,    0,    1,    10, 77, 0, 1,              //
                                0,    0,    0,    0,    0,    0,    10, 77, 0, 2}));
   // 50, 100, 200, 400, 800 ms, then every second: 14 requests in the first ten seconds at most.
-  for (Nanos now = 0; now < 10 * kSecond; now += kMillisecond) stack.resolve(now, kPeer);
+  for (Nanos now = 0; now < 10 * kSecond; now += kMillisecond) stack.resolve(now, kNeighbour);
   EXPECT_GE(sent.size(), 10u);
   EXPECT_LE(sent.size(), 15u);
-  receive(10 * kSecond, arp(2, kPeer, kOurs));
-  const MacAddress* mac = stack.resolve(10 * kSecond, kPeer);
+  receive(10 * kSecond, arp(2, kNeighbour, kOurs));
+  const MacAddress* mac = stack.resolve(10 * kSecond, kNeighbour);
   ASSERT_NE(mac, nullptr);
-  EXPECT_EQ(*mac, kPeerMac);
+  EXPECT_EQ(*mac, kNeighbourMac);
 }
 
 TEST_F(NetStackTest, AVirtualRouterAnswersForAnAddressThatIsNotOfItsFrames) {
   const MacAddress shared{{0x00, 0x00, 0x5e, 0x00, 0x01, 0x07}};  // RFC 9568, 7.3
-  EXPECT_EQ(stack.resolve(0, kPeer), nullptr);
-  EXPECT_EQ(receive(0, arp(2, kPeer, kOurs, shared)), PacketFault::kNone);
-  const MacAddress* mac = stack.resolve(0, kPeer);
+  EXPECT_EQ(stack.resolve(0, kNeighbour), nullptr);
+  EXPECT_EQ(receive(0, arp(2, kNeighbour, kOurs, shared)), PacketFault::kNone);
+  const MacAddress* mac = stack.resolve(0, kNeighbour);
   ASSERT_NE(mac, nullptr);
   EXPECT_EQ(*mac, shared);
 }
 
 TEST_F(NetStackTest, RepliesNobodyAskedForTeachNothingNew) {
-  receive(0, arp(2, kPeer, kOurs));
-  EXPECT_EQ(stack.resolve(0, kPeer), nullptr);
+  receive(0, arp(2, kNeighbour, kOurs));
+  EXPECT_EQ(stack.resolve(0, kNeighbour), nullptr);
 }
 
 TEST_F(NetStackTest, WhoAsksForUsIsKnownAtOnce) {
-  receive(0, arp(1, kPeer, kOurs));
-  ASSERT_NE(stack.resolve(0, kPeer), nullptr);
+  receive(0, arp(1, kNeighbour, kOurs));
+  ASSERT_NE(stack.resolve(0, kNeighbour), nullptr);
 }
 
 TEST_F(NetStackTest, AnotherStationWithOurAddressIsCountedAndNotLearned) {
@@ -151,24 +151,24 @@ TEST_F(NetStackTest, AnotherStationWithOurAddressIsCountedAndNotLearned) {
 }
 
 TEST_F(NetStackTest, ASilentNeighbourIsAskedAgainAndThenForgotten) {
-  receive(0, arp(1, kPeer, kOurs));
+  receive(0, arp(1, kNeighbour, kOurs));
   sent.clear();
   Nanos now = NeighbourTable::kConfirmAfter;
-  ASSERT_NE(stack.resolve(now, kPeer), nullptr);
+  ASSERT_NE(stack.resolve(now, kNeighbour), nullptr);
   ASSERT_EQ(sent.size(), 1u);  // to the station itself, not to all
-  EXPECT_EQ(reinterpret_cast<const EthernetHeader*>(sent[0].data())->to, kPeerMac);
-  for (int i = 0; i < 3000 && stack.resolve(now, kPeer) != nullptr; ++i) now += kMillisecond;
-  EXPECT_EQ(stack.resolve(now, kPeer), nullptr);
+  EXPECT_EQ(reinterpret_cast<const EthernetHeader*>(sent[0].data())->to, kNeighbourMac);
+  for (int i = 0; i < 3000 && stack.resolve(now, kNeighbour) != nullptr; ++i) now += kMillisecond;
+  EXPECT_EQ(stack.resolve(now, kNeighbour), nullptr);
   EXPECT_EQ(reinterpret_cast<const EthernetHeader*>(sent.back().data())->to, kBroadcastMac);
 }
 
 TEST_F(NetStackTest, ManyNeighboursEvictOnlyTheLongestUnused) {
   NeighbourTable table;
   for (std::uint32_t i = 1; i <= NeighbourTable::kSets * NeighbourTable::kWays; ++i) {
-    table.learn(i, 0x0a000000 + i, kPeerMac, true);
+    table.learn(i, 0x0a000000 + i, kNeighbourMac, true);
   }
-  EXPECT_NE(table.find(5000, 0x0a000001).mac, nullptr);  // in use again
-  table.learn(6000, 0x0a000001 + 1024, kPeerMac, true);  // same set
+  EXPECT_NE(table.find(5000, 0x0a000001).mac, nullptr);       // in use again
+  table.learn(6000, 0x0a000001 + 1024, kNeighbourMac, true);  // same set
   EXPECT_NE(table.find(7000, 0x0a000001).mac, nullptr);
   EXPECT_NE(table.find(7000, 0x0a000001 + 1024).mac, nullptr);
   EXPECT_EQ(table.find(7000, 0x0a000001 + 128).mac, nullptr);
@@ -198,14 +198,14 @@ TEST_F(NetStackTest, EchoRepliesAreBoundedPerSecond) {
 
 TEST_F(NetStackTest, OtherIcmpIsDropped) {
   receive(0, ip_packet(kProtocolIcmp, kOurs, bytes_of({0, 0, 0, 0, 0, 1, 0, 1})));
-  receive(0, ip_packet(kProtocolIcmp, kGroup, bytes_of({8, 0, 0, 0, 0, 1, 0, 1})));
+  receive(0, ip_packet(kProtocolIcmp, kJoinedGroup, bytes_of({8, 0, 0, 0, 0, 1, 0, 1})));
   EXPECT_TRUE(sent.empty());
   EXPECT_EQ(count(NetStackCounter::kIcmpDropOther), 2u);
 }
 
 TEST_F(NetStackTest, ReportsAGroupTwiceAfterJoining) {
-  ASSERT_TRUE(stack.join(kGroup));
-  ASSERT_TRUE(stack.join(kGroup));  // a second port
+  ASSERT_TRUE(stack.join(kJoinedGroup));
+  ASSERT_TRUE(stack.join(kJoinedGroup));  // a second port
   for (Nanos now = 0; now < 5 * kSecond; now += 5 * kMillisecond) stack.tick(now);
   EXPECT_EQ(count(NetStackCounter::kIgmpReportsSent), 2u);
   const Bytes expected =
@@ -215,14 +215,14 @@ TEST_F(NetStackTest, ReportsAGroupTwiceAfterJoining) {
                 0x94, 4, 0,    0,     //
                 0x22, 0, 0xe8, 0xf9, 0, 0,    0,    1, 4, 0, 0,    0,    0xef, 1,  2, 3});
   EXPECT_EQ(sent[1], expected);  // after the gratuitous ARP
-  PacketFilter router{.mac = kPeerMac, .own = {0xe0000016, 0}};
+  PacketFilter router{.mac = kNeighbourMac, .own = {0xe0000016, 0}};
   Packet packet;
   EXPECT_EQ(parse_packet(sent[1], router, {}, packet), PacketFault::kNone);
   EXPECT_EQ(packet.kind, PacketKind::kIgmp);
 }
 
 TEST_F(NetStackTest, AnswersAVersion3QueryWithinItsResponseTime) {
-  stack.join(kGroup);
+  stack.join(kJoinedGroup);
   for (Nanos now = 0; now < 2 * kSecond; now += 5 * kMillisecond) stack.tick(now);
   sent.clear();
   const Nanos asked = 2 * kSecond;
@@ -237,7 +237,7 @@ TEST_F(NetStackTest, AnswersAVersion3QueryWithinItsResponseTime) {
 }
 
 TEST_F(NetStackTest, AnswersAVersion2QueryInVersion2ToTheGroup) {
-  stack.join(kGroup);
+  stack.join(kJoinedGroup);
   for (Nanos now = 0; now < 2 * kSecond; now += 5 * kMillisecond) stack.tick(now);
   sent.clear();
   receive(2 * kSecond,
@@ -246,13 +246,14 @@ TEST_F(NetStackTest, AnswersAVersion2QueryInVersion2ToTheGroup) {
   ASSERT_EQ(sent.size(), 1u);
   const Bytes& report = sent[0];
   ASSERT_EQ(report.size(), 14u + 24 + 8);
-  EXPECT_EQ(reinterpret_cast<const EthernetHeader*>(report.data())->to, multicast_mac(kGroup));
+  EXPECT_EQ(reinterpret_cast<const EthernetHeader*>(report.data())->to,
+            multicast_mac(kJoinedGroup));
   EXPECT_EQ(Bytes(report.begin() + 38, report.end()),
             bytes_of({0x16, 0, 0xf8, 0xfa, 0xef, 1, 2, 3}));
 }
 
 TEST_F(NetStackTest, AQueryForAnotherGroupIsNotAnswered) {
-  stack.join(kGroup);
+  stack.join(kJoinedGroup);
   for (Nanos now = 0; now < 2 * kSecond; now += 5 * kMillisecond) stack.tick(now);
   sent.clear();
   receive(2 * kSecond,

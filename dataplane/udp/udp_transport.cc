@@ -24,13 +24,13 @@ constexpr Nanos kDropCountPeriod = 100 * kMillisecond;
 /// Frames go one by one for so long after a path took them only so.
 constexpr Nanos kApartPeriod = kSecond;
 
+}  // namespace
+
 /// Room for the one control message that tells the size of segments.
 template <typename T>
 struct alignas(cmsghdr) SegmentControl {
   std::array<std::byte, CMSG_SPACE(sizeof(T))> bytes;
 };
-
-}  // namespace
 
 struct UdpTransport::RxBatch {
   std::array<mmsghdr, kBurst> messages;

@@ -62,7 +62,7 @@ void expect_silence(UdpTransport& transport) {
   EXPECT_EQ(poll(&wait, 1, 0), 0);
 }
 
-std::string text(const Slice& slice) {
+std::string text_of(const Slice& slice) {
   return {reinterpret_cast<const char*>(slice.data()), slice.size()};
 }
 
@@ -98,7 +98,7 @@ TEST(UdpTransport, CarriesHeadAndPayloadInOneDatagram) {
   const std::vector<RxFrame> got = receive(*b, 1);
   ASSERT_EQ(got.size(), 1u);
   EXPECT_EQ(got[0].from, node(1));
-  EXPECT_EQ(text(got[0].head), "head+value");
+  EXPECT_EQ(text_of(got[0].head), "head+value");
   EXPECT_FALSE(got[0].payload);
   EXPECT_EQ(count(*a, TransportCounter::kTxFrames), 1u);
   EXPECT_EQ(count(*a, TransportCounter::kTxBytes), 10u);
@@ -122,7 +122,7 @@ TEST(UdpTransport, MulticastReachesMembersButNotTheSender) {
     const std::vector<RxFrame> got = receive(*nodes[member], 3);
     ASSERT_EQ(got.size(), 3u);
     for (int i = 0; i < 3; ++i) {
-      EXPECT_EQ(text(got[i].head), "multicast" + std::to_string(i));
+      EXPECT_EQ(text_of(got[i].head), "multicast" + std::to_string(i));
       EXPECT_EQ(got[i].from, node(1));
     }
   }
@@ -145,7 +145,7 @@ TEST(UdpTransport, GroupsOnOnePortStayApartAndANonMemberMaySend) {
   send(*b, group(1), "one");
   const std::vector<RxFrame> got = receive(*a, 1);
   ASSERT_EQ(got.size(), 1u);
-  EXPECT_EQ(text(got[0].head), "one");
+  EXPECT_EQ(text_of(got[0].head), "one");
   expect_silence(*a);
   expect_silence(*b);
 }
@@ -161,7 +161,7 @@ TEST(UdpTransport, CrossesProcesses) {
     if (!opened || !opened.value()->join(members)) _exit(1);
     send(*opened.value(), members, "hello");
     const std::vector<RxFrame> got = receive(*opened.value(), 1);
-    _exit(got.size() == 1 && text(got[0].head) == "welcome" ? 0 : 2);
+    _exit(got.size() == 1 && text_of(got[0].head) == "welcome" ? 0 : 2);
   }
   const std::vector<RxFrame> got = receive(*a, 1);
   ASSERT_EQ(got.size(), 1u);
@@ -211,7 +211,7 @@ TEST(UdpTransport, KeepsABurstInOrderPerDestination) {
   std::size_t next_b = 0;
   std::size_t next_c = 0;
   for (int i = 0; i < 200; ++i) {
-    EXPECT_EQ(text((i % 3 == 0 ? at_c[next_c++] : at_b[next_b++]).head), heads[i]);
+    EXPECT_EQ(text_of((i % 3 == 0 ? at_c[next_c++] : at_b[next_b++]).head), heads[i]);
   }
   EXPECT_EQ(count(*a, TransportCounter::kTxFrames), 200u);
 }
@@ -243,7 +243,7 @@ TEST(UdpTransport, FragmentsOfValuesArriveAsSent) {
     ASSERT_EQ(got.size(), 120u);
     for (int i = 0; i < 120; ++i) {
       ASSERT_EQ(got[i].head.size(), 8 + sizes[i]) << i;
-      ASSERT_EQ(text(got[i].head.part(0, 8)), heads[i]);
+      ASSERT_EQ(text_of(got[i].head.part(0, 8)), heads[i]);
       ASSERT_EQ(std::memcmp(got[i].head.data() + 8, value.data() + i * 100, sizes[i]), 0);
       ASSERT_EQ(got[i].from, node(1));
     }
@@ -276,7 +276,7 @@ TEST(UdpTransport, HandsOnLessThanAMessageHoldsWithoutLosingTheRest) {
     ASSERT_EQ(some, 1u);
     filled += some;
   }
-  for (int i = 0; i < 40; ++i) EXPECT_EQ(text(got[i].head), heads[i]);
+  for (int i = 0; i < 40; ++i) EXPECT_EQ(text_of(got[i].head), heads[i]);
   expect_silence(*b);
 }
 
@@ -371,7 +371,7 @@ TEST(UdpTransport, DropsAndCountsDatagramsLongerThanItsMtu) {
   send(*big, node(1), "next");
   const std::vector<RxFrame> got = receive(*small, 1);
   ASSERT_EQ(got.size(), 1u);
-  EXPECT_EQ(text(got[0].head), "next");
+  EXPECT_EQ(text_of(got[0].head), "next");
   EXPECT_EQ(count(*small, TransportCounter::kRxDropTooLong), 1u);
 }
 
@@ -389,7 +389,7 @@ TEST(UdpTransport, AnExhaustedPoolLeavesDatagramsToTheKernel) {
   for (RxFrame& frame : held) frame = {};
   const std::vector<RxFrame> rest = receive(b, 35);
   ASSERT_EQ(rest.size(), 35u);
-  EXPECT_EQ(text(rest.back().head), "frame 99");
+  EXPECT_EQ(text_of(rest.back().head), "frame 99");
 }
 
 TEST(UdpTransport, CountsWhatTheKernelDropsForWantOfRoom) {

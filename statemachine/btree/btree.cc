@@ -194,6 +194,28 @@ void BtreeService::execute_owned(std::uint32_t owner, std::span<const Command> c
   owners_[owner].part.room -= kEnough;
 }
 
+bool BtreeService::hold(const KeyClasses& classes) {
+  held_ = classes;
+  return true;
+}
+
+/// Of what is here, for others have the rest.
+void BtreeService::keep_to_held(Staged& staged) const {
+  if (staged.status != CommandStatus::kOk || staged.request.op == BtreeOp::kClear) return;
+  if (staged.request.op == BtreeOp::kRange || staged.request.op == BtreeOp::kCount) {
+    cut(staged.request, held_);
+  } else if (!held_.has(class_of(staged.request.key))) {
+    staged.status = CommandStatus::kOtherPartition;
+  }
+}
+
+/// To the keys of some classes; an empty range if it has none of them.
+void BtreeService::cut(BtreeRequest& request, const KeyClasses& classes) {
+  request.key = std::max(request.key, class_first(classes.first));
+  request.last = std::min(request.last, class_last(std::min(classes.last, kKeyClasses - 1)));
+  if (request.key > request.last) request.key = 1, request.last = 0;
+}
+
 void BtreeService::execute(Owner& owner, std::span<const Command> commands, Replies& replies) {
   for (std::size_t begin = 0; begin < commands.size(); begin += kStaged) {
     const std::size_t size = std::min<std::size_t>(commands.size() - begin, kStaged);
@@ -203,6 +225,7 @@ void BtreeService::execute(Owner& owner, std::span<const Command> commands, Repl
     for (std::size_t i = 0; i < size; ++i) {
       Staged& staged = all[i];
       staged.status = decode(commands[begin + i].body, staged.request);
+      if (!held_.has({0, kKeyClasses - 1})) keep_to_held(staged);
       staged.cursor.key = staged.status == CommandStatus::kOk ? staged.request.key : 0;
       tree_.seek_segment(staged.cursor);
     }
@@ -269,12 +292,17 @@ bool BtreeService::divides(const Command& command) const {
          (request.op == BtreeOp::kRange || request.op == BtreeOp::kCount);
 }
 
+bool BtreeService::spreads(const Command& command) const {
+  BtreeRequest request;
+  return divides(command) ||
+         (decode(command.body, request) == CommandStatus::kOk && request.op == BtreeOp::kClear);
+}
+
 void BtreeService::execute_part(std::uint32_t owner, const Command& command,
                                 const KeyClasses& classes, Replies& replies) {
   Staged staged;
   CHECK(decode(command.body, staged.request) == CommandStatus::kOk);
-  staged.request.key = std::max(staged.request.key, class_first(classes.first));
-  staged.request.last = std::min(staged.request.last, class_last(classes.last));
+  cut(staged.request, classes);
   if (staged.request.key > staged.request.last) {  // none of it is this owner's
     if (staged.request.op == BtreeOp::kCount) return answer_integer(replies, 0);
     constexpr RangeHead kEmpty{};
@@ -289,6 +317,7 @@ void BtreeService::merge(const Command& command, std::span<const PartAnswer> par
                          Replies& replies) const {
   BtreeRequest request;
   CHECK(decode(command.body, request) == CommandStatus::kOk);
+  if (request.op == BtreeOp::kClear) return replies.done(CommandStatus::kOk);
   if (request.op == BtreeOp::kCount) {
     std::uint64_t sum = 0;
     for (const PartAnswer& part : parts) {

@@ -37,6 +37,8 @@ class BtreeService final : public OwnedService {
                     Replies& replies) override;
   void merge(const Command& command, std::span<const PartAnswer> parts,
              Replies& replies) const override;
+  bool hold(const KeyClasses& classes) override;
+  bool spreads(const Command& command) const override;
   std::uint64_t room() const override;
   SegmentChanges changes() const;
 
@@ -62,11 +64,14 @@ class BtreeService final : public OwnedService {
     std::array<Staged, kStaged> staged;
   };
 
+  static void cut(BtreeRequest& request, const KeyClasses& classes);
+  void keep_to_held(Staged& staged) const;
   void execute(Owner& owner, std::span<const Command> commands, Replies& replies);
   void run(Owner& owner, const Staged& staged, Replies& replies);
   void range(const Staged& staged, Replies& replies);
 
   const std::uint64_t limit_;
+  KeyClasses held_;
   BtreeTree tree_;
   std::vector<Owner> owners_;
 };

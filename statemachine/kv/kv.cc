@@ -9,23 +9,23 @@ namespace {
 /// Calls `visit(hash)` for each key. False if there are none to name, or too many: then the command
 /// touches everything.
 template <typename Visit>
-bool for_each_key(const KvCommand& command, Visit&& visit) {
+bool for_each_key(const KvTable& table, const KvCommand& command, Visit&& visit) {
   if (!command.key.empty()) {
-    visit(KvTable::hash_of(command.key));
+    visit(table.place_hash(command.key));
     return true;
   }
   if (!has_items(command.op) || command.item_count > Footprint::kAccessesMax) return false;
   Bytes key;
   Bytes value;
-  for (ItemReader items(command); items.next(key, value);) visit(KvTable::hash_of(key));
+  for (ItemReader items(command); items.next(key, value);) visit(table.place_hash(key));
   return true;
 }
 
-Route route_of(Bytes body) {
+Route route_of(const KvTable& table, Bytes body) {
   KvCommand command;
   if (decode(body, command) != CommandStatus::kOk) return {};
   Route route{kKeyClasses - 1, 0, growth_of(command)};
-  const bool named = for_each_key(command, [&route](std::uint64_t hash) {
+  const bool named = for_each_key(table, command, [&route](std::uint64_t hash) {
     route.first_class = std::min(route.first_class, class_of(hash));
     route.last_class = std::max(route.last_class, class_of(hash));
   });
@@ -43,13 +43,18 @@ void KvService::footprint(std::span<const std::byte> body, Footprint& footprint)
   KvCommand command;
   if (decode(body, command) != CommandStatus::kOk) return;
   const bool write = !read_only(command.op);
-  if (!for_each_key(command, [&](std::uint64_t hash) { footprint.add({hash, hash, write}); })) {
+  // A version counts the changes of all keys that lie near.
+  const bool versions = command.op == KvOp::kVersions || command.op == KvOp::kUnchanged;
+  const std::uint64_t near = versions ? ~std::uint64_t{0} >> KvClock::kCountBits : 0;
+  if (!for_each_key(table_, command, [&](std::uint64_t hash) {
+        footprint.add({hash & ~near, hash | near, write});
+      })) {
     footprint.add({0, ~std::uint64_t{0}, write});
   }
 }
 
 void KvService::route(std::span<const Command> commands, std::span<Route> routes) const {
-  for (std::size_t i = 0; i < commands.size(); ++i) routes[i] = route_of(commands[i].body);
+  for (std::size_t i = 0; i < commands.size(); ++i) routes[i] = route_of(table_, commands[i].body);
 }
 
 void KvService::set_owners(std::uint32_t owners) {
@@ -58,6 +63,7 @@ void KvService::set_owners(std::uint32_t owners) {
   owners_.resize(owners);
   for (auto& owner : owners_) {
     if (owner == nullptr) owner = std::make_unique<KvExecutor>(table_);
+    owner->hold(held_);
   }
   set_weight(weight);
 }

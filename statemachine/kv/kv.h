@@ -39,6 +39,9 @@ class KvService final : public OwnedService, public OnDemandState {
                     Replies& replies) override;
   void merge(const Command& command, std::span<const PartAnswer> parts,
              Replies& replies) const override;
+  bool hold(const KeyClasses& classes) override;
+  KeyClasses needs(const Command& command) const override;
+  bool spreads(const Command& command) const override;
   std::uint64_t room() const override {
     return static_cast<std::uint64_t>(table_.limit() - total_weight());
   }
@@ -53,6 +56,9 @@ class KvService final : public OwnedService, public OnDemandState {
   std::uint64_t refusals() const override;
   Status on_class_installed(std::uint32_t key_class, std::span<const SegmentId> segments) override;
   bool classes_of(const Command& command, std::vector<std::uint32_t>& classes) const override;
+  bool touches_of(const Command& command, std::vector<Touch>& touches,
+                  std::uint64_t& growth) const override;
+  bool ends(std::uint32_t key_class) const override { return table_.ends(key_class); }
   void begin_on_demand(std::uint64_t weight) override {
     set_weight(static_cast<std::int64_t>(weight));
   }
@@ -77,6 +83,7 @@ class KvService final : public OwnedService, public OnDemandState {
   void set_weight(std::int64_t weight);
 
   KvTable table_;
+  KeyClasses held_;
   bool watched_ = false;  // when it was copied last: changes were counted for all classes together
   std::vector<std::unique_ptr<KvExecutor>> owners_;
 };

@@ -25,6 +25,25 @@ struct KvCommand {
 /// its bytes.
 CommandStatus decode(Bytes body, KvCommand& command);
 
+/// A command with several keys is what commands with one each would be.
+inline bool keys_apart(KvOp op, std::uint8_t flags) {
+  switch (op) {
+    case KvOp::kExist:
+    case KvOp::kReadMany:
+    case KvOp::kRemoveMany:
+      return true;
+    case KvOp::kPutMany:
+      return (flags & kNotExists) == 0;
+    default:
+      return false;
+  }
+}
+
+/// A scan that does not end where one of several replicas has no more keys.
+inline bool of_all_keys(const KvCommand& scan) {
+  return scan.last == kAllKeys || (scan.flags & kAround) != 0;
+}
+
 /// Where an item's key and value lie in the bytes that begin with it.
 struct ItemLengths {
   std::size_t head_bytes;

@@ -78,13 +78,19 @@ std::uint32_t growth_of(const KvCommand& command) {
 void KvExecutor::execute(std::span<const Command> commands, Replies& replies,
                          std::int64_t weight_max) {
   owner_.weight_max = weight_max;
+  const bool whole = held_.has({0, kKeyClasses - 1});
   for (std::size_t begin = 0; begin < commands.size(); begin += kStaged) {
     const std::size_t size = std::min<std::size_t>(commands.size() - begin, kStaged);
     // Loop by loop over all commands, so that each loop's cache misses overlap.
     for (std::size_t i = 0; i < size; ++i) {
       Staged& staged = staged_[i];
       staged.status = decode(commands[begin + i].body, staged.command);
-      if (single_key(staged)) staged.probe.hash = KvTable::hash_of(staged.command.key);
+      if (!whole && staged.status == CommandStatus::kOk && !holds_all(staged.command)) {
+        staged.status = CommandStatus::kOtherPartition;
+      }
+      if (!single_key(staged)) continue;
+      staged.probe.hash = table_.place_hash(staged.command.key);
+      if (!held_.has(class_of(staged.probe.hash))) staged.status = CommandStatus::kOtherPartition;
     }
     for (std::size_t i = 0; i < size; ++i) {
       Staged& staged = staged_[i];
@@ -111,6 +117,17 @@ void KvExecutor::execute(std::span<const Command> commands, Replies& replies,
       run(staged.command, staged.probe, replies);
     }
   }
+}
+
+/// Or need not, for others execute the rest.
+bool KvExecutor::holds_all(const KvCommand& command) const {
+  if (!has_items(command.op) || keys_apart(command.op, command.flags)) return true;
+  Bytes key;
+  Bytes value;
+  for (ItemReader items(command); items.next(key, value);) {
+    if (!held_.has(class_of(table_.place_hash(key)))) return false;
+  }
+  return true;
 }
 
 void KvExecutor::run(const KvCommand& command, const KvTable::Probe& probe, Replies& replies) {

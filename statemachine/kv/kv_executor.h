@@ -2,6 +2,7 @@
 // to work in, and what its commands have changed in the weight of the state.
 #pragma once
 
+#include <algorithm>
 #include <array>
 #include <cstdint>
 #include <span>
@@ -16,6 +17,12 @@ namespace annulus::statemachine::kv {
 /// By how much a command lets the state weigh more at most, whatever that holds.
 std::uint32_t growth_of(const KvCommand& command);
 
+/// The key class at which a scan begins.
+inline std::uint32_t class_of_scan(const KvCommand& scan) {
+  return static_cast<std::uint32_t>(
+      std::min<std::uint64_t>(static_cast<std::uint64_t>(scan.first) >> 32, kKeyClasses - 1));
+}
+
 /// In cache lines of its own: others of the same table work at the same time.
 class alignas(64) KvExecutor {
  public:
@@ -27,10 +34,13 @@ class alignas(64) KvExecutor {
   /// The same, as if commands had no items but those of `classes`, and there were no limit.
   void execute_part(std::span<const Command> commands, const KeyClasses& classes,
                     Replies& replies) {
-    classes_ = classes;
+    classes_ = {std::max(classes.first, held_.first), std::min(classes.last, held_.last)};
     execute(commands, replies, KvTable::kNoLimit);
-    classes_ = {};
+    classes_ = held_;
   }
+
+  /// See OwnedService::hold().
+  void hold(const KeyClasses& classes) { held_ = classes_ = classes; }
 
   void tidy(const KeyClasses& classes) { table_.sweep(owner_, classes); }
 
@@ -96,11 +106,13 @@ class alignas(64) KvExecutor {
                   Expiry expiry);
   CommandStatus overwrite(const KvTable::Probe& probe, Bytes key, std::uint64_t offset, Bytes value,
                           std::size_t& bytes);
+  bool holds_all(const KvCommand& command) const;
   template <typename Visit>
   void for_each_item(const KvCommand& command, Visit&& visit);
 
   KvTable& table_;
   KvTable::Owner owner_;
+  KeyClasses held_;
   KeyClasses classes_;  // of the items that are there
   std::array<Staged, kStaged> staged_;
   std::array<std::byte, kValueBytesMax> scratch_;  // one value; touched as far as it is used

@@ -22,7 +22,7 @@ void KvExecutor::for_each_item(const KvCommand& command, Visit&& visit) {
   for (std::uint32_t size = kGroup; size == kGroup;) {
     size = 0;
     while (size < kGroup && reader.next(items[size].key, items[size].value)) {
-      const std::uint64_t hash = KvTable::hash_of(items[size].key);
+      const std::uint64_t hash = table_.place_hash(items[size].key);
       if (!classes_.has(class_of(hash))) continue;
       items[size].probe = table_.locate(hash);
       table_.prefetch_bucket(items[size].probe);

@@ -46,7 +46,14 @@ class KeysWriter {
 
 }  // namespace
 
+/// Where keys are divided among replicas, one that comes to the end of those here goes on at the
+/// next ones.
 void KvExecutor::scan(const KvCommand& command, Replies& replies) {
+  if (!of_all_keys(command) && held_.last < class_of_scan(command)) {
+    return replies.done(CommandStatus::kOtherPartition);
+  }
+  const std::uint64_t start = std::uint64_t{held_.first} << 32;
+  const std::uint64_t end = (std::uint64_t{std::min(held_.last, kKeyClasses - 1)} + 1) << 32;
   const bool all = command.last == kAllKeys;
   const std::uint64_t wanted = command.last < 1 ? 1 : static_cast<std::uint64_t>(command.last);
   const std::string_view pattern = text_of(command.value);
@@ -55,8 +62,9 @@ void KvExecutor::scan(const KvCommand& command, Replies& replies) {
   bool around = (command.flags & kAround) != 0;
   std::uint64_t looked_at = 0;
   std::uint64_t returned = 0;
-  auto at = static_cast<std::uint64_t>(command.first);
-  while (at < KvTable::kEnd && (all || (returned < wanted && looked_at < kLookedAtMax))) {
+  auto at = std::max(static_cast<std::uint64_t>(command.first), start);
+  if (around && at >= end) at = start;
+  while (at < end && (all || (returned < wanted && looked_at < kLookedAtMax))) {
     const std::uint64_t next = table_.list(at, most, found_);
     std::size_t begin = keys.used();  // of what lies in the same position, in the reply
     std::uint32_t position = 0;
@@ -74,9 +82,9 @@ void KvExecutor::scan(const KvCommand& command, Replies& replies) {
     }
     looked_at += found_.size();
     at = next;
-    if (at == KvTable::kEnd && around && returned == 0) {
+    if (at >= end && around && returned == 0) {
       around = false;
-      at = 0;
+      at = start;
     }
   }
   replies.done(CommandStatus::kOk, keys.finish(at < KvTable::kEnd ? at : 0));
@@ -90,7 +98,7 @@ void KvExecutor::move(const KvCommand& command, Replies& replies) {
   Bytes none;
   items.next(from, none);
   items.next(to, none);
-  const auto locate = [this](Bytes key) { return table_.locate(KvTable::hash_of(key)); };
+  const auto locate = [this](Bytes key) { return table_.locate(table_.place_hash(key)); };
   const KvEntry* const entry = table_.find(locate(from), from);
   if (entry == nullptr) return replies.done(CommandStatus::kNotFound);
   const bool taken = table_.find(locate(to), to) != nullptr;

@@ -63,15 +63,63 @@ bool KvService::classes_of(const Command& command, std::vector<std::uint32_t>& c
     default:
       break;
   }
+  const auto add = [this, &classes](Bytes key) {
+    const std::uint32_t key_class = class_of(table_.place_hash(key));
+    if (held_.has(key_class)) classes.push_back(key_class);
+  };
   if (!decoded.key.empty()) {
-    classes.push_back(class_of(KvTable::hash_of(decoded.key)));
+    add(decoded.key);
     return true;
   }
   Bytes key;
   Bytes value;
-  for (ItemReader items(decoded); items.next(key, value);) {
-    classes.push_back(class_of(KvTable::hash_of(key)));
+  for (ItemReader items(decoded); items.next(key, value);) add(key);
+  return true;
+}
+
+/// Where an entry comes to end, or what ends is asked for, the clock has to do with it; and what it
+/// removes follows from the whole class.
+bool KvService::touches_of(const Command& command, std::vector<Touch>& touches,
+                           std::uint64_t& growth) const {
+  KvCommand decoded;
+  if (decode(command.body, decoded) != CommandStatus::kOk) return true;
+  const auto touch = [this, &touches](Touch::Kind kind, Bytes key) {
+    const std::uint64_t hash = table_.place_hash(key);
+    if (!held_.has(class_of(hash))) return;
+    touches.push_back({0, kind, static_cast<std::uint16_t>(class_of(hash)),
+                       kind == Touch::Kind::kKey ? position_of(hash) : 0});
+  };
+  Touch::Kind kind = Touch::Kind::kKey;
+  switch (decoded.op) {
+    case KvOp::kCountExpiring:
+      return true;
+    case KvOp::kTime:
+    case KvOp::kCount:
+    case KvOp::kClear:
+    case KvOp::kScan:
+    case KvOp::kVersions:
+    case KvOp::kUnchanged:
+      return false;
+    case KvOp::kPutTimed:
+    case KvOp::kExpire:
+    case KvOp::kReadAndExpire:
+    case KvOp::kExpiry:
+    case KvOp::kMove:
+    case KvOp::kCopy:
+    case KvOp::kCompareAndExpire:
+      kind = Touch::Kind::kClass;
+      break;
+    default:
+      break;
   }
+  growth += growth_of(decoded);
+  if (!decoded.key.empty()) {
+    touch(kind, decoded.key);
+    return true;
+  }
+  Bytes key;
+  Bytes value;
+  for (ItemReader items(decoded); items.next(key, value);) touch(kind, key);
   return true;
 }
 

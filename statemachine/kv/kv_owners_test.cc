@@ -1,6 +1,7 @@
 #include <gtest/gtest.h>
 
 #include <algorithm>
+#include <array>
 #include <random>
 #include <string>
 #include <vector>
@@ -205,6 +206,34 @@ TEST(KvOwnersOnThreads, GrowAndShrinkTheirClasses) {
   all([](const std::string& key) { return key_body(KvOp::kRemove, key); });
   EXPECT_EQ(service.segments().count(), kKeyClasses);
   EXPECT_EQ(service.room(), std::uint64_t{1} << 30);
+}
+
+/// Workers share out all classes, of which a replica of some partitions holds only the first half.
+TEST(KvParts, HaveAnAnswerForWhatIsHeldAlone) {
+  KvService service(KvOptions{.limit_bytes = kAmple});
+  ASSERT_TRUE(service.hold({0, kKeyClasses / 2 - 1}));
+  service.set_owners(2);
+  ServiceHarness harness;
+  std::vector<std::string> keys;
+  for (int i = 0; i < 40; ++i) {
+    keys.push_back(std::to_string(i));
+    if (i % 3 != 0) harness.run(service, put_body(keys.back(), keys.back()));
+  }
+  const std::string body = items_body(KvOp::kReadMany, keys);
+  const Command command{nullptr, bytes(body)};
+  constexpr KeyClasses kOwned[] = {{0, kKeyClasses / 4}, {kKeyClasses / 4 + 1, kKeyClasses - 1}};
+  std::vector<std::byte> memory(3 * padded(kReplyBytesMax));
+  std::array<Replies::Entry, 3> entries;
+  Replies replies(memory, entries, kReplyBytesMax);
+  std::vector<PartAnswer> parts;
+  for (std::uint32_t owner = 0; owner < 2; ++owner) {
+    service.execute_part(owner, command, kOwned[owner], replies);
+    parts.push_back({kOwned[owner], entries[owner].status, replies.bytes(entries[owner])});
+  }
+  service.merge(command, parts, replies);
+  const Answer whole = harness.run(service, body);
+  EXPECT_EQ(entries[2].status, whole.status);
+  EXPECT_EQ(text(replies.bytes(entries[2])), whole.bytes);
 }
 
 TEST(KvLimit, TheFirstOfTwoInsertsTakesTheLastRoom) {

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "statemachine/kv/kv_clock.h"
+#include "statemachine/kv/kv_tag.h"
 
 namespace annulus::statemachine::kv {
 
@@ -107,7 +108,7 @@ void KvPieces::unlink(Room& room, std::uint32_t id) {
   if (gone.after != 0) segment(gone.after - 1).before = gone.before;
 }
 
-bool KvPieceSegment::sound() const {
+bool KvPieceSegment::sound(bool by_tag) const {
   if (kind != KvSegmentKind::kPieces || zero != decltype(zero){}) return false;
   std::uint32_t free_pieces = 0;
   for (const KvPiece& piece : pieces) {
@@ -116,7 +117,7 @@ bool KvPieceSegment::sound() const {
       continue;
     }
     if (piece.key_bytes > kKeyBytesMax || piece.zero != 0 ||
-        class_of(dataplane::hash_bytes(piece.key_span())) != common.key_class ||
+        class_of(place_hash(piece.key_span(), by_tag)) != common.key_class ||
         piece.hash != piece.computed_hash()) {
       return false;
     }
@@ -150,13 +151,13 @@ bool KvValue::operator==(Bytes other) const {
   return other.empty() || std::memcmp(entry_->tail(), other.data(), other.size()) == 0;
 }
 
-bool sound_segment(const std::byte* segment) {
+bool sound_segment(const std::byte* segment, bool by_tag) {
   const auto* entries = reinterpret_cast<const KvSegment*>(segment);
-  if (entries->kind == KvSegmentKind::kEntries) return entries->sound();
+  if (entries->kind == KvSegmentKind::kEntries) return entries->sound(by_tag);
   if (entries->kind == KvSegmentKind::kClock) {
     return reinterpret_cast<const KvClock*>(segment)->sound();
   }
-  return reinterpret_cast<const KvPieceSegment*>(segment)->sound();
+  return reinterpret_cast<const KvPieceSegment*>(segment)->sound(by_tag);
 }
 
 }  // namespace annulus::statemachine::kv

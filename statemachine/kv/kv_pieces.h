@@ -41,7 +41,7 @@ struct KvPieceSegment {
   std::array<KvPiece, 5> pieces;
 
   /// Whether foreign bytes are one: free pieces counted, keys of this class, every hash right.
-  bool sound() const;
+  bool sound(bool by_tag) const;
 };
 static_assert(sizeof(KvPieceSegment) <= kSegmentBytes);
 
@@ -128,6 +128,6 @@ class KvValue {
 
 /// Whether foreign bytes are a sound segment, of any kind. That entries and pieces belong
 /// together shows when all segments are there.
-bool sound_segment(const std::byte* segment);
+bool sound_segment(const std::byte* segment, bool by_tag = false);
 
 }  // namespace annulus::statemachine::kv

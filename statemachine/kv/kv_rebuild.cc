@@ -38,7 +38,7 @@ KvTable::Sum KvTable::sum_of(SegmentId id) const {
 }
 
 Status KvTable::check(SegmentId id) {
-  if (at(id).common.key_class >= kKeyClasses || !sound_segment(segments_.at(id))) {
+  if (at(id).common.key_class >= kKeyClasses || !sound_segment(segments_.at(id), by_tag_)) {
     return damaged(id);
   }
   const auto index = static_cast<std::uint32_t>(id);
@@ -149,8 +149,8 @@ bool KvTable::link_pieces(std::span<const SegmentId> of_long_values,
   std::vector<Found> found;
   for (const SegmentId id : of_pieces) {
     pieces_.adopt(directory_.state(at(id).common.key_class).pieces, id,
-                  [&found](PieceRef ref, const KvPiece& piece) {
-                    found.push_back({hash_of(piece.key_span()), piece.index, ref});
+                  [this, &found](PieceRef ref, const KvPiece& piece) {
+                    found.push_back({place_hash(piece.key_span()), piece.index, ref});
                   });
   }
   const auto before = [](const Found& a, const Found& b) {
@@ -159,7 +159,7 @@ bool KvTable::link_pieces(std::span<const SegmentId> of_long_values,
   std::sort(found.begin(), found.end(), before);
   const auto take = [&](const KvEntry& entry, std::uint32_t index) {
     const auto [first, last] = std::equal_range(
-        found.begin(), found.end(), Found{hash_of(entry.key_span()), index, kNoPiece}, before);
+        found.begin(), found.end(), Found{place_hash(entry.key_span()), index, kNoPiece}, before);
     for (auto at = first; at != last; ++at) {
       if (at->ref != kNoPiece && entry.has_key(pieces_.at(at->ref).key_span())) {
         return std::exchange(at->ref, kNoPiece);

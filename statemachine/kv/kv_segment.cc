@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <bit>
 
+#include "statemachine/kv/kv_tag.h"
+
 namespace annulus::statemachine::kv {
 
 namespace {
@@ -79,7 +81,7 @@ void KvSegment::adopt(const KvEntry& from, std::uint16_t tag) {
   common.used_bytes = heap.top * kGranuleBytes;
 }
 
-bool KvSegment::sound() const {
+bool KvSegment::sound(bool by_tag) const {
   SlabCheck check;
   if (common.used_bytes < sizeof(KvSegment) || kind != KvSegmentKind::kEntries ||
       expiry_first > kExpiryMax || first_position > last_position || bucket_count == 0 ||
@@ -106,7 +108,7 @@ bool KvSegment::sound() const {
       if (entry.extended() && (expiry_first == kNoExpiry || entry.expiry() < expiry_first)) {
         return false;
       }
-      const std::uint64_t key_hash = dataplane::hash_bytes(entry.key_span());
+      const std::uint64_t key_hash = place_hash(entry.key_span(), by_tag);
       if (class_of(key_hash) != common.key_class || position_of(key_hash) != entry.position ||
           tag_of(key_hash) != bucket.tag[i] || entry.position < first_position ||
           entry.position > last_position ||

@@ -152,7 +152,7 @@ struct alignas(64) KvSegment {
 
   /// Whether foreign bytes are a sound segment: every offset inside, every entry findable, no block
   /// twice, every hash right that can be told without pieces.
-  bool sound() const;
+  bool sound(bool by_tag) const;
 };
 static_assert(sizeof(KvSegment) % 64 == 0);
 constexpr std::uint32_t kBucketsMax =

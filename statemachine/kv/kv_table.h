@@ -25,6 +25,7 @@
 #include "statemachine/kv/kv_directory.h"
 #include "statemachine/kv/kv_pieces.h"
 #include "statemachine/kv/kv_segment.h"
+#include "statemachine/kv/kv_tag.h"
 #include "statemachine/on_demand.h"
 #include "statemachine/segment.h"
 #include "statemachine/segment_changes.h"
@@ -38,6 +39,10 @@ class KvTable {
   KvTable(std::uint8_t service, std::uint64_t limit_bytes);
 
   static std::uint64_t hash_of(Bytes key) { return dataplane::hash_bytes(key); }
+  /// By which a key has its place here.
+  std::uint64_t place_hash(Bytes key) const { return kv::place_hash(key, by_tag_); }
+  /// While the table is empty: keys with the same tag are of one key class from now on.
+  void place_by_tag() { by_tag_ = true; }
 
   /// What a worker keeps for itself beside its classes.
   struct Owner {
@@ -128,6 +133,8 @@ class KvTable {
   std::uint64_t count() const;
   /// How many of them end at some time.
   std::uint64_t count_expiring() const;
+  /// Whether any of a key class does.
+  bool ends(std::uint32_t key_class) const { return directory_.state(key_class).expiring != 0; }
   SegmentStore& segments() { return segments_; }
   /// Checks one segment that was installed, so that rebuild() need not.
   Status check(SegmentId id);
@@ -199,6 +206,7 @@ class KvTable {
   SegmentId create(std::uint32_t key_class, std::uint32_t first, std::uint32_t last,
                    std::uint32_t average_entry_bytes, std::uint32_t bucket_count_max);
 
+  bool by_tag_ = false;
   const std::int64_t limit_;
   SegmentStore segments_;
   KvPieces pieces_;

@@ -29,7 +29,7 @@ def raises(function, *arguments):
 
 
 def check_cache(_):
-    cache.set("a b", {"list": [1, "zwölf"]}, 1)
+    cache.set("a b", {"list": [1, "zwölf"]}, 60)
     cache.set("kept", 5, None)
     assert cache.get("a b") == {"list": [1, "zwölf"]}
     assert cache.add("new", "v", 1) and not cache.add("new", "w", 1)
@@ -39,6 +39,7 @@ def check_cache(_):
     cache.set_many({"one": 1, "two": [2]}, 60)
     assert cache.get_many(["one", "none", "two"]) == {"one": 1, "two": [2]}
     assert cache.get_or_set("computed", lambda: "once") == "once"
+    cache.set("a b", "brief", 1)
     time.sleep(1.2)
     assert cache.get("a b", "gone") == "gone"
     assert cache.get("new") == "v" and cache.get("kept") == 7

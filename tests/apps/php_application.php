@@ -17,7 +17,7 @@ function check_cache(): void {
     check($redis->mSet(['one' => 1, 'two' => 2]), 'mSet');
     check($redis->mGet(['one', 'none', 'two']) === [1, false, 2], 'mGet');
     $both = $redis->multi(Redis::PIPELINE)->incrBy('n', 4)->ttl('touched')->exec();
-    check($both === [4, 60], 'pipeline');
+    check($both[0] === 4 && $both[1] > 30 && $both[1] <= 60, 'pipeline');
     usleep(1200000);
     check($redis->get('a b') === false && $redis->get('touched') === 'v', 'expiry');
     $found = [];

@@ -2,6 +2,7 @@
 """`annulus chaos` in short: it ends well, finds what is planted, and leaves nothing behind.
 
 usage: chaos.py ANNULUS run|interrupted|killed|planted TRANSPORT DURABILITY SEED SECONDS
+                ... [FURTHER OPTIONS]
        chaos.py ANNULUS veth veth DURABILITY SEED SECONDS     (under netns.sh --kernel 6 6 1500)
 """
 
@@ -19,9 +20,9 @@ from namespaces import in_namespace
 from telemetry import show_logs
 
 
-def command(annulus, transport, durability, seed, seconds):
+def command(annulus, transport, durability, seed, seconds, *more):
     return [annulus, "chaos", "--transport", transport, "--durability", durability, "--seed", seed,
-            "--minutes", str(float(seconds) / 60)]
+            "--minutes", str(float(seconds) / 60), *more]
 
 
 def nothing_left(parent):

@@ -54,6 +54,24 @@ def read_all(port, written):
         assert found == wanted, f"keys from {first} on are not what was written last"
 
 
+def write_some(port, written):
+    """One key in three, and each twice."""
+    keys = range(0, KEYS, 3)
+    sets = [words(b"SET", b"key%05d" % key, value_of(key, written - 1)) for key in keys]
+    sets += [words(b"SET", b"key%05d" % key, value_of(key, written)) for key in keys]
+    assert pipeline(port, sets, 5 * len(sets)) == b"+OK\r\n" * len(sets)
+
+
+def expect_last(port, written):
+    """Keys from last to first, so that few are asked for in the order of writing; and new ones."""
+    for key in range(KEYS - 1, -1, -97):
+        value = value_of(key, written if key % 3 == 0 else written - 1)
+        found = pipeline(port, [words(b"GET", b"key%05d" % key)], len(value) + 9)
+        assert value in found, f"key {key} is not what was written last: {found[:30]}"
+        asked = [words(b"SET", b"new%05d" % key, b"1"), words(b"INCR", b"new%05d" % key)]
+        assert pipeline(port, asked, 9) == b"+OK\r\n:2\r\n"
+
+
 class Dev:
     """`annulus dev` with logs in `directory`, started, and killed without notice."""
 
@@ -122,17 +140,26 @@ def main():
             damage_heads(annulus, f"{directory}/replica1/replica.state")
             print(f"{KEYS * ROUNDS} values of {VALUE_BYTES} bytes, logs of 64 MiB: {took:.1f} s")
 
-            for recovery in "ranges", "classic":
+            written = ROUNDS - 1
+            for recovery in "ranges", "ondemand", "speedy", "classic":
                 dev = Dev(annulus, directory, port, "--recovery", recovery)
-                read_all(port, ROUNDS - 1)
+                read_all(port, written)
+                written += 1
+                write_some(port, written)
                 dev.kill()
-            print("all is there after a kill of everything")
+                dev = Dev(annulus, directory, port, "--recovery", recovery)
+                dev.kill()  # again before it is done
+                dev = Dev(annulus, directory, port, "--recovery", recovery)
+                expect_last(port, written)
+                write_all(port, written)
+                dev.kill()
+            print("all is there after a kill of everything, in every mode")
 
             damage(annulus, f"{directory}/replica1/replica.state")
             dev = Dev(annulus, directory, port)
-            read_all(port, ROUNDS - 1)
-            write_all(port, ROUNDS)
-            read_all(port, ROUNDS)
+            read_all(port, written)
+            write_all(port, written + 1)
+            read_all(port, written + 1)
             said = dev.kill()
             assert "is damaged" in said, said
             print("a replica whose state was damaged has it from the other one")

@@ -21,9 +21,15 @@ from telemetry import replicas_agree, show_logs, snapshots
 
 
 def free_port():
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
+    """Of TCP and of UDP: nodes of other tests may run."""
+    while True:
+        with socket.socket() as stream, socket.socket(type=socket.SOCK_DGRAM) as datagram:
+            stream.bind(("127.0.0.1", 0))
+            try:
+                datagram.bind(stream.getsockname())
+                return stream.getsockname()[1]
+            except OSError:
+                continue
 
 
 def survive_spare(annulus, directory, pids, clients):

@@ -5,6 +5,9 @@ import subprocess
 import sys
 
 SKIP = 77
+# These come to the same when they are executed twice.
+REPEATABLE = {"SET", "MSET", "GET", "MGET", "EXISTS", "STRLEN", "DBSIZE", "BT.RANGE", "BT.COUNT"}
+TRIES = 10  # each as long as the proxy waits, which is less than a disk may stall
 
 
 def require_clients():
@@ -32,8 +35,13 @@ class RedisClients:
         return done.stdout.strip()
 
     def cli(self, *words, stdin=None):
-        """The output of redis-cli for one command, or for commands from stdin."""
-        return self.run("redis-cli", *words, input=stdin, timeout=60)
+        """The output of redis-cli for one command, or for commands from stdin. As a careful
+        application does, it sends a command again whose outcome is unknown, if it may."""
+        for _ in range(TRIES if words and words[0] in REPEATABLE else 1):
+            told = self.run("redis-cli", *words, input=stdin, timeout=60)
+            if not told.startswith("ERR outcome unknown"):
+                break
+        return told
 
     def commands_work(self):
         expect(self.cli("SET", "k", "v"), "OK")

@@ -15,7 +15,7 @@ from pathlib import Path
 
 from nodes import start_dev
 from own_service import run
-from telemetry import show_logs, states_agree
+from telemetry import counter, show_logs, snapshots, states_agree
 
 NAME = "Ada Lovelace " * 8_000  # of who takes the seats: 100 kB each
 SEATS = 60
@@ -28,6 +28,8 @@ def ask(seats, directory, command):
 def take(seats, directory, numbers):
     for number in numbers:
         told = ask(seats, directory, f"{number} {number} {NAME}")
+        if told.startswith("reply_dropped"):  # executed, but so long an answer is not kept
+            told = ask(seats, directory, str(number))
         assert told == f"ok: {number} {NAME}\n", told[:200]
 
 
@@ -67,6 +69,10 @@ def main():
             assert saved > 10 * len(NAME), saved
             dev = start_dev(seats, directory, *options)
             are_taken(seats, directory, range(SEATS))
+            now = snapshots(seats, directory)
+            reads = sum(counter(now[name], "worker", "reads_skipped")
+                        for name in ("replica1", "replica2"))
+            assert reads >= SEATS, f"one replica alone executed {reads} of {SEATS} questions"
             assert states_agree(seats, directory, ("replica1", "replica2"))
             print(f"all is there after a kill of everything, {saved} bytes of it as saved")
             return 0

@@ -2,7 +2,7 @@
 """The Debian packages, made from this build, on a machine that has nothing else: they are installed
 and used by the commands that the documentation has, as they are typed there. A cluster from the
 example configuration runs as services, with a web application behind it; then those of
-docs/running.md; then a service of one's own on three machines.
+docs/running.md and docs/machines.md; then a service of one's own on three machines.
 
 usage: debian.py BUILD_DIRECTORY SOURCE_DIRECTORY
 """
@@ -122,20 +122,27 @@ def main():
     for command in Page(source, "docs/install.md").commands("Debian packages"):
         if command != "tools/package":
             machine.run(command)
-    machine.run("apt-get install python3-django-redis redis-tools")
+    machine.run("apt-get install python3-django-redis redis-tools librte-net-memif23")
 
-    running = Page(source, "docs/running.md")
-    several = running.file("On several machines")
+    running, servers = Page(source, "docs/running.md"), Page(source, "docs/machines.md")
+    several = Path(source, "docs/examples/servers-udp.toml").read_text()
     machine.boot(*sorted(set(re.findall(r'address = "(.*):', several))))
     follow(machine, running.commands("As services"))
     told = machine.run("systemd-analyze verify --man=no annulus@acceptor1.service")
     assert not told, told
     serve_application(machine, source)
+    follow(machine, servers.commands("Limits"))
+    told = machine.run("stat --format %U /proc/$(systemctl show --property MainPID --value "
+                       "annulus@acceptor1)")
+    assert told == "root\n", told
     machine.run("systemctl stop 'annulus@*'")
 
-    (machine.home / "cluster.toml").write_text(several)
     follow(machine, running.commands("On several machines"), several)
+    follow(machine, servers.commands("Is it ready?"))
     follow(machine, Page(source, "docs/monitoring.md").commands("How the cluster stands"))
+    ask(b"SET k v\r\n", b"+OK\r\n")
+    machine.stop()  # and once through a driver of DPDK that the package recommends
+    machine.start("annulus dev --processes --transport memif --dir /tmp/memif", SERVES)
     ask(b"SET k v\r\n", b"+OK\r\n")
     follow(machine, running.commands("On a laptop"))
     follow(machine, running.commands("Members"))

@@ -113,6 +113,16 @@ def headers_mix(installed):
     installed.run("cmake/headers")
 
 
+def older_standard_is_one_error(installed):
+    """Which says what is needed."""
+    for header in ("client", "cluster", "main", "service", "testing"):
+        Path(installed.home, "older.cc").write_text(f"#include <annulus/{header}.h>\n")
+        told = subprocess.run(
+            ["bash", "-c", "c++ -std=c++17 -fsyntax-only older.cc $(pkg-config --cflags annulus)"],
+            cwd=installed.home, env=installed.environment, capture_output=True, text=True)
+        assert told.stderr.count("error:") == 1 and "needs C++20" in told.stderr, told.stderr
+
+
 def main():
     build, source = sys.argv[1:3]
     with tempfile.TemporaryDirectory(prefix="annulus-install-") as place:
@@ -120,6 +130,7 @@ def main():
         page = Path(source, "docs/embedding.md")
         shows_examples(page, Path(source, "tools/example"))
         follow(page, installed)
+        older_standard_is_one_error(installed)
         if shutil.which("cmake"):
             headers_mix(installed)
         else:

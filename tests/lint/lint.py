@@ -9,6 +9,7 @@ usage: lint.py BUILD_DIRECTORY     whose compile commands clang-tidy uses
 """
 
 import hashlib
+import json
 import os
 import re
 import shutil
@@ -20,15 +21,15 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
 FOLDERS = ["dataplane", "consensus", "statemachine", "recovery", "tools", "tests", "perf", ".ci"]
-# Each finds bugs that compilers and sanitizers miss, and is cheap: a file takes a few seconds,
-# half of them to parse it.
-CLANG_TIDY = ["--quiet", "--extra-arg=-Wno-unknown-warning-option", "--checks=-*," + ",".join([
-    "bugprone-assert-side-effect", "bugprone-dangling-handle", "bugprone-infinite-loop",
-    "bugprone-integer-division", "bugprone-sizeof-expression", "bugprone-unused-raii",
-    "bugprone-use-after-move", "misc-unused-using-decls", "performance-for-range-copy",
-    "performance-unnecessary-copy-initialization"]),
-    "--config={CheckOptions: [{key: bugprone-assert-side-effect.AssertMacros, "
-    "value: 'assert,DCHECK'}]}"]
+# Each finds bugs that compilers and sanitizers miss, and is cheap: half the time goes to parsing.
+CHECKS = ["bugprone-assert-side-effect", "bugprone-dangling-handle", "bugprone-infinite-loop",
+          "bugprone-integer-division", "bugprone-sizeof-expression", "bugprone-unused-raii",
+          "bugprone-use-after-move", "performance-for-range-copy",
+          "performance-unnecessary-copy-initialization"]
+ALONE = "misc-unused-using-decls"
+CLANG_TIDY = ["--quiet", "--extra-arg=-Wno-unknown-warning-option",
+              "--config={CheckOptions: [{key: bugprone-assert-side-effect.AssertMacros, "
+              "value: 'assert,DCHECK'}]}"]
 
 
 def run(command):
@@ -72,34 +73,89 @@ def with_headers(name, seen):
     return seen
 
 
+def compile_commands(build):
+    """How each file is compiled. Meson has the files of a target included by one; those that are
+    compiled for the simulator, too, are looked at as there, with all of their checks."""
+    found = {}
+    for told in json.loads((build / "compile_commands.json").read_text()):
+        path = Path(told["directory"], told["file"])
+        included = re.findall(r"#include<(.+)>", path.read_text()) if "-unity" in path.name else []
+        for name in (os.path.relpath(each, ROOT) for each in included or [path]):
+            if name not in found or "-DANNULUS_SIMULATION" in told["command"]:
+                found[name] = told
+    return found
+
+
+def looks(roots, build, commands):
+    """(what clang-tidy is to look at, the files in it, for which checks). What is compiled together
+    is parsed together, but a `using` that only another file needs shows in one alone."""
+    compiled = compile_commands(build)
+    groups = {}
+    for name in roots:
+        groups.setdefault(compiled.get(name, {}).get("output", name), []).append(name)
+    listed = []
+    found = []
+
+    def look(path, names, checks):
+        found.append((path, names, checks))
+        if names[0] in compiled:
+            told = compiled[names[0]]
+            listed.append({"directory": told["directory"], "file": str(path), "command":
+                           told["command"].replace(f"-c {told['file']}", f"-c {path}")})
+
+    for number, names in enumerate(groups.values()):
+        if len(names) == 1:
+            look(ROOT / names[0], names, [*CHECKS, ALONE])
+            continue
+        together = commands / f"{number}.cc"
+        together.write_text("".join(f'#include "{ROOT / name}"\n' for name in names))
+        look(together, names, CHECKS)
+        for name in names:
+            if re.search(r"^\s*using\s[^=;]*;", (ROOT / name).read_text(), re.M):
+                look(ROOT / name, [name], [ALONE])
+    (commands / "compile_commands.json").write_text(json.dumps(listed))
+    return found
+
+
 def clang_tidy(names, build):
     """Complaints of clang-tidy; what it found clean it is not asked again while nothing changes."""
     if names and not (build / "compile_commands.json").exists():
         return [f"{build}: has no compile commands; run: meson setup {build}"]
     clean = build / "lint-clean"
-    clean.mkdir(exist_ok=True)
-    # A header is looked at with the file that is named like it.
-    headers = "|".join(re.escape(name) for name in names if name.endswith(".h"))
-    roots = [name for name in names if name.endswith(".cc") or name[:-1] + "cc" not in names]
+    commands = build / "lint-commands"
+    for directory in (clean, commands):
+        directory.mkdir(exist_ok=True)
+    # A header is looked at with the files that include it, by itself if none does.
+    roots = [name for name in names if name.endswith(".cc")]
+    included = set()
+    for name in roots:
+        with_headers(name, included)
+    roots += [name for name in names if name.endswith(".h") and name not in included]
+    shown = "|".join(re.escape(name) for name in names)
 
-    def check(name):
-        texts = [(ROOT / each).read_bytes() for each in sorted(with_headers(name, set()))]
-        key = hashlib.sha256(b"\0".join([repr((name, headers, CLANG_TIDY)).encode(), *texts]))
+    def check(look):
+        path, files, checks = look
+        read = set()
+        for name in files:
+            with_headers(name, read)
+        key = hashlib.sha256(b"\0".join([repr((files, shown, checks, CLANG_TIDY)).encode(),
+                                         *((ROOT / name).read_bytes() for name in sorted(read))]))
         stamp = clean / key.hexdigest()
         if stamp.exists():
             return []
-        told = run(["clang-tidy", "-p", str(build), *CLANG_TIDY, f"--header-filter=/({headers})$",
-                    name])
+        told = run(["clang-tidy", "-p", str(commands), *CLANG_TIDY, f"--header-filter=/({shown})$",
+                    "--checks=-*," + ",".join(checks), str(path)])
         places = re.findall(r"^(/.+?)(:\d+:\d+: (?:warning|error): .*)$", told.stdout, re.M)
         found = [os.path.relpath(path, ROOT) + what for path, what in places]
         if told.returncode != 0 and not found:
-            found = [f"{name}: clang-tidy ended with {told.returncode}: {told.stderr[-400:]}"]
+            found = [f"{files}: clang-tidy ended with {told.returncode}: {told.stderr[-400:]}"]
         if not found:
             stamp.touch()
         return found
 
     with ThreadPoolExecutor(2) as pool:
-        return sorted({line for found in pool.map(check, roots) for line in found})
+        found = pool.map(check, looks(roots, build, commands))
+        return sorted({line for lines in found for line in lines})
 
 
 def main():

@@ -370,7 +370,9 @@ def random_command(rng):
         lambda: ["STRLEN", key()], lambda: ["SETRANGE", key(), rng.choice("0159"), value()],
         lambda: ["GETRANGE", key(), number(), number()], lambda: ["DBSIZE"], lambda: ["PING"],
         lambda: ["EXPIRE", key(), rng.choice(["100", "200", "-1", "0"])] +
-                rng.sample(["NX", "XX", "GT", "LT"], rng.randrange(2)),
+                rng.sample(["NX", "XX"], rng.randrange(2)),
+        # Never the same as before: the later one is then greater by what passed in between.
+        lambda: ["EXPIRE", key(), rng.randrange(1_000, 1_000_000), rng.choice(["GT", "LT"])],
         lambda: ["SET", key(), value(), "EX", rng.choice(["100", "200"])],
         lambda: ["TTL", key()], lambda: ["TTL", key()], lambda: ["PERSIST", key()],
         lambda: ["GETEX", key()] + rng.choice([[], ["PERSIST"], ["EX", "300"], ["PXAT", "1"]]),
@@ -386,6 +388,26 @@ def random_command(rng):
     ])()
 
 
+def kept_together(commands):
+    """The same with a common tag in what may be a key, so that one partition has them all, and
+    without DBSIZE, which no transaction that depends on a key may ask all partitions for."""
+    def tagged(word):
+        short = isinstance(word, str) and re.fullmatch("[a-z]|sum|none", word)
+        return "{t}" + word if short else word
+    return [c if isinstance(c, bytes) else ["PING"] if c == ["DBSIZE"] else
+            c[:1] + [tagged(w) for w in c[1:]] for c in commands]
+
+
+def answers_of(proxy, redis, protocol, commands, pieces):
+    """Of both. What the proxy refuses because its cluster keeps keys apart is asked again with keys
+    that it keeps together."""
+    def both(asked):
+        return [conversation(server.port, protocol, asked, piece)
+                for server, piece in zip((proxy, redis), pieces)]
+    answers = both(commands)
+    return both(kept_together(commands)) if b"CROSSSLOT" in answers[0] else answers
+
+
 def scanned(connection, *options):
     """All keys that a whole scan returns, in the order of their names."""
     keys, cursor = [], b"0"
@@ -398,29 +420,30 @@ def scanned(connection, *options):
 
 
 def conversation_of_two(port):
-    """What one client sees of another's changes, of keys that expire, and of many keys."""
+    """What one client sees of another's changes, of keys that expire, and of many keys. Those that
+    one transaction concerns are kept in one partition, if there are several."""
     answers = []
     with Connection(port) as one, Connection(port) as other:
         one.call("FLUSHALL")
-        for change in (["SET", "k", "0"], ["DEL", "k"], ["EXPIRE", "k", "100"], ["GET", "k"],
-                       ["SET", "l", "0"], ["FLUSHDB"]):
-            one.call("SET", "k", "1")
-            one.call("WATCH", "k", "m")
+        for change in (["SET", "{t}k", "0"], ["DEL", "{t}k"], ["EXPIRE", "{t}k", "100"],
+                       ["GET", "{t}k"], ["SET", "{t}l", "0"], ["FLUSHDB"]):
+            one.call("SET", "{t}k", "1")
+            one.call("WATCH", "{t}k", "{t}m")
             other.call(*change)
             one.call("MULTI")
-            one.call("INCR", "k")
+            one.call("INCR", "{t}k")
             answers.append(one.call("EXEC"))
         for how in (["PX", "20"], ["PXAT", str(int(time.time() * 1000) + 20)]):
-            one.call("SET", "k", "v", *how)
-            one.call("SET", "watched", "v", "PX", "20")
-            one.call("WATCH", "watched")
+            one.call("SET", "{t}k", "v", *how)
+            one.call("SET", "{t}watched", "v", "PX", "20")
+            one.call("WATCH", "{t}watched")
             deadline = time.monotonic() + 20
-            while other.call("EXISTS", "k", "watched") != b":0\r\n":
+            while other.call("EXISTS", "{t}k", "{t}watched") != b":0\r\n":
                 if time.monotonic() > deadline:
                     return [b"a key does not expire"]
-            answers += [one.call(*words) for words in (["GET", "k"], ["TTL", "k"], ["DBSIZE"],
-                                                       ["SET", "k", "w", "NX"], ["TTL", "k"],
-                                                       ["MULTI"], ["GET", "k"], ["EXEC"])]
+            answers += [one.call(*words) for words in (["GET", "{t}k"], ["TTL", "{t}k"], ["DBSIZE"],
+                                                       ["SET", "{t}k", "w", "NX"], ["TTL", "{t}k"],
+                                                       ["MULTI"], ["GET", "{t}k"], ["EXEC"])]
         one.call("FLUSHALL")
         for at in range(0, 3000, 500):
             one.call("MSET", *[w for i in range(at, at + 500) for w in (f"key:{i}", "v")])
@@ -468,14 +491,13 @@ def main():
             for name, commands in CASES.items():
                 for piece in (0, 1, 7) if name != "large" else (0, 997):
                     checks += 1
-                    answers = [conversation(server.port, protocol, commands, piece)
-                               for server in (proxy, redis)]
+                    answers = answers_of(proxy, redis, protocol, commands, (piece, piece))
                     good += compare(f"{name} (RESP{protocol}, pieces of {piece})", *answers, "")
             for run in range(20):
                 commands = [random_command(rng) for _ in range(300)]
                 checks += 1
-                answers = [conversation(server.port, protocol, commands, rng.choice((0, 50, 1000)))
-                           for server in (proxy, redis)]
+                answers = answers_of(proxy, redis, protocol, commands,
+                                     rng.choices((0, 50, 1000), k=2))
                 good += compare(f"random pipeline {run} (RESP{protocol})", *answers, commands)
         checks += 1
         answers = [conversation_of_two(server.port) for server in (proxy, redis)]

@@ -20,7 +20,7 @@ std::string outcome_in_child(const RunOptions& options, Defect defect) {
     const std::string failure = run_seed(options).failure;
     const std::size_t line = std::min(failure.find('\n'), failure.size());
     if (write(ends[1], failure.data(), line) < 0) _exit(2);
-    _exit(0);
+    _exit(failure.empty() ? 0 : 1);
   }
   close(ends[1]);
   std::string text;
@@ -32,6 +32,7 @@ std::string outcome_in_child(const RunOptions& options, Defect defect) {
   int status = 0;
   waitpid(child, &status, 0);
   if (WIFSIGNALED(status)) text = "crash: " + text;
+  if (status == 0) text.clear();  // what nodes say is no failure
   std::replace(text.begin(), text.end(), '\n', ' ');
   return text;
 }

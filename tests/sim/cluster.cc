@@ -23,11 +23,6 @@ Endpoint endpoint_of(std::uint32_t kind, std::uint32_t index) {
 }
 NodeId learner_id(std::uint32_t index) { return NodeId{101 + index}; }
 
-template <typename T, std::size_t N>
-T pick(Rng& rng, const T (&from)[N]) {
-  return from[rng.below(N)];
-}
-
 consensus::Configuration configuration_of(const ClusterPlan& plan) {
   consensus::Configuration configuration;
   for (std::uint32_t i = 0; i < plan.acceptors; ++i) {
@@ -42,139 +37,6 @@ consensus::Configuration configuration_of(const ClusterPlan& plan) {
 }
 
 }  // namespace
-
-std::string ClusterPlan::execution_of(std::size_t learner) const {
-  return std::string(statemachine::execution_modes()[executions[learner % executions.size()]].name);
-}
-
-std::string ClusterPlan::describe() const {
-  static constexpr const char* kDissemination[] = {"multicast", "fanout", "ring"};
-  std::string text = std::to_string(acceptors) + " acceptors, learners";
-  for (const PartitionMask mask : learners) {
-    text += " " + (mask == consensus::kAllPartitions ? "all" : std::to_string(raw(mask)));
-  }
-  text += ", workers";
-  for (std::size_t i = 0; i < learners.size(); ++i) {
-    text += " " + std::to_string(workers[i % workers.size()]) + " " + execution_of(i);
-  }
-  return text + ", " + kDissemination[static_cast<std::size_t>(dissemination)] + ", frames " +
-         std::to_string(frame_bytes_max) + " B, values " + std::to_string(value_bytes_max) +
-         " B, window " + std::to_string(window) + "/" + std::to_string(learner_window) +
-         ", background loss " + std::to_string(base.loss_ppm) + " ppm" +
-         (crowded ? ", a crowded state" : "") + (compress_from != 0 ? ", compressed batches" : "") +
-         (reads == statemachine::Reads::kIndex ? ", reads by index" : "") +
-         (stale_ppm != 0 ? ", stale reads" : "") +
-         (durable ? ", disks of " + std::to_string(disk.latency_min / kMicrosecond) + " to " +
-                        std::to_string(disk.latency_max / kMicrosecond) + " us"
-                  : "");
-}
-
-namespace {
-
-/// One seed in three has disks.
-void draw_disks(Rng rng, ClusterPlan& plan) {
-  plan.durable = rng.chance(333'333);
-  plan.disk.latency_min = rng.between(5, 50) * kMicrosecond;
-  plan.disk.latency_max = plan.disk.latency_min + rng.between(1, 300) * kMicrosecond;
-  if (rng.coin()) plan.disk.slow_ppm = static_cast<std::uint32_t>(rng.below(20'000));
-  plan.disk_depth = pick(rng, {1u, 2u, 4u, 4u});
-  plan.damaged = static_cast<std::uint32_t>(rng.below(plan.acceptors));
-  if (!rng.chance(200'000)) return;
-  plan.small = static_cast<std::uint32_t>(rng.below(plan.acceptors));
-  // Of three only one may have lost something, or be unable to take it.
-  if (plan.acceptors == 3) plan.small = plan.damaged;
-  plan.small_blocks = static_cast<std::uint32_t>(rng.between(64, 1'024));
-}
-
-/// In two of three clusters with disks the replicas have some, too, and the logs go round.
-void draw_checkpoints(Rng rng, ClusterPlan& plan) {
-  if (!plan.durable || rng.chance(333'333)) return;
-  plan.checkpoints = true;
-  plan.on_demand = Rng(Rng(rng).next() ^ 0xde3a).chance(750'000);
-  // What is undecided may have to be written again under several ballots before any is given up.
-  // And a full log takes no change of members, such as one that takes out the replica it is kept
-  // for.
-  const std::uint32_t undecided = plan.window * (plan.value_bytes_max / recovery::kBlockBytes + 1);
-  plan.log_blocks = static_cast<std::uint32_t>(rng.between(3, 8) * undecided + rng.below(300));
-  if (plan.changes) plan.log_blocks = std::max(plan.log_blocks, 4'000u);
-}
-
-/// Half of the seeds have a crowded state.
-void draw_state(Rng rng, ClusterPlan& plan) {
-  plan.crowded = rng.coin();
-  // Replicas of different partitions hold different entries, and refuse different commands. Only
-  // whole ones tell when a session is idle, and free its place.
-  if (!plan.crowded || plan.partitioned()) return;
-  plan.limits.kv = static_cast<std::uint64_t>(rng.between(300'000, 1'200'000));
-  plan.limits.btree = static_cast<std::uint64_t>(rng.between(60'000, 250'000));
-  plan.session_idle = rng.between(20, 60) * kMillisecond;
-  plan.sessions = {pick(rng, {8u, 12u}), 128u << 10, 64};
-}
-
-}  // namespace
-
-ClusterPlan draw_plan(Rng& rng) {
-  ClusterPlan plan;
-  plan.acceptors = rng.chance(700'000) ? 3 : 5;
-  if (rng.chance(600'000)) {
-    plan.learners = {PartitionMask{1}, PartitionMask{2}, PartitionMask{3}, PartitionMask{3}};
-  } else {
-    plan.learners = {consensus::kAllPartitions, consensus::kAllPartitions};
-  }
-  plan.dissemination =
-      pick(rng, {consensus::Dissemination::kMulticast, consensus::Dissemination::kMulticast,
-                 consensus::Dissemination::kFanout, consensus::Dissemination::kRing});
-  plan.frame_bytes_max = pick(rng, {1'252u, 1'252u, 1'472u, 8'972u});
-  plan.window = pick(rng, {16u, 64u, 256u});
-  plan.learner_window = std::max(64u, plan.window * pick(rng, {2u, 4u}));
-  plan.ring_capacity = pick(rng, {2u, 8u, 64u});
-  plan.split_payloads = rng.coin();
-  // Replicas of different partitions see different activity: expiry is for whole ones.
-  if (!plan.partitioned() && rng.coin()) plan.session_idle = rng.between(20, 60) * kMillisecond;
-  plan.base.latency_min = rng.between(1, 5) * kMicrosecond;
-  plan.base.latency_max = plan.base.latency_min + rng.between(1, 40) * kMicrosecond;
-  if (rng.coin()) plan.base.loss_ppm = static_cast<std::uint32_t>(rng.below(20'000));
-  if (rng.coin()) plan.base.multicast_loss_ppm = static_cast<std::uint32_t>(rng.below(20'000));
-  if (rng.coin()) plan.base.duplicate_ppm = static_cast<std::uint32_t>(rng.below(20'000));
-  if (rng.coin()) plan.base.reorder_ppm = static_cast<std::uint32_t>(rng.below(30'000));
-  if (rng.coin()) plan.base.flip_ppm = static_cast<std::uint32_t>(rng.below(2'000));
-  plan.retain = pick(rng, {consensus::kUndecidedMax, 4'096u});
-  // From copies: nothing else that a seed decides shifts.
-  // Little enough, in some, for what is decided to be too much long before the instances are.
-  if (Rng(Rng(rng).next() ^ 0xb17e5).chance(250'000)) {
-    plan.window = 16;
-    plan.value_bytes_max = 8'192;
-    plan.retain_bytes = 2 * std::uint64_t{plan.window} * plan.value_bytes_max;
-  }
-  draw_disks(Rng(Rng(rng).next() ^ 0xd15c), plan);
-  Rng third(Rng(rng).next() ^ 0x57a7e);
-  Rng bystanders(Rng(rng).next() ^ 0xb757a);
-  plan.changes = bystanders.chance(300'000);
-  plan.foreign = bystanders.chance(300'000);
-  if (bystanders.chance(300'000)) plan.long_ppm = 15'000;
-  if (bystanders.chance(700'000)) {
-    for (std::uint32_t& workers : plan.workers) workers = pick(bystanders, {1u, 2u, 3u, 4u});
-  }
-  // Most replicas execute in the default mode, which is the first.
-  Rng modes(Rng(rng).next() ^ 0x30de5);
-  for (std::uint32_t& execution : plan.executions) {
-    const auto count = static_cast<std::uint32_t>(statemachine::execution_modes().size());
-    if (modes.coin()) execution = static_cast<std::uint32_t>(modes.below(count));
-  }
-  draw_state(Rng(Rng(rng).next() ^ 0xc0d), plan);
-  draw_checkpoints(Rng(Rng(rng).next() ^ 0xc4ec), plan);
-  if (Rng(Rng(rng).next() ^ 0x9acc).chance(300'000)) plan.compress_from = 1;
-  if (!plan.durable && Rng(Rng(rng).next() ^ 0x4ead).chance(400'000)) {
-    plan.reads = statemachine::Reads::kIndex;
-  }
-  if (Rng(Rng(rng).next() ^ 0x57c4a).chance(250'000)) plan.stale_ppm = 300'000;
-  const bool trimmed = !plan.durable || plan.checkpoints;
-  if (!plan.partitioned() && trimmed && third.chance(400'000)) {
-    plan.learners.push_back(consensus::kAllPartitions);
-    plan.retain = consensus::kUndecidedMax;  // so that a replica that returns finds the log gone
-  }
-  return plan;
-}
 
 void DeliveryTap::note_installed() {
   if (worker_.installed() == installed_) return;
@@ -271,6 +133,7 @@ consensus::AcceptorNodeOptions Cluster::acceptor_options(std::uint32_t acceptor)
   options.coordinator.fragment_bytes = options.acceptor.fragment_bytes;
   options.coordinator.fingerprint = kFingerprint;
   options.coordinator.submit = {32, 32};
+  options.coordinator.replica_gone = 4 * kMillisecond;  // runs are short
   options.coordinate = acceptor == 0;
   return options;
 }
@@ -337,8 +200,10 @@ void Cluster::start_learner(std::uint32_t learner, std::uint32_t node) {
   if (plan_.checkpoints) open_checkpoints(learner);
   machine.node = std::make_unique<consensus::LearnerNode>(
       options, configuration_, *machine.transport,
-      consensus::LearnerNode::Rings{*machine.deliveries, *machine.replies, *machine.proposals,
-                                    machine.state.get(), machine.checkpoints.get()});
+      consensus::LearnerNode::Rings{
+          *machine.deliveries, *machine.replies, *machine.proposals, machine.state.get(),
+          machine.checkpoints.get(),
+          plan_.speculates ? &machine.replica->worker.looks_ahead() : nullptr});
   machine.node->add_counters(registry_, "learner" + std::to_string(i));
   // From a copy: nothing else that a seed decides shifts.
   const auto fork = [&](std::uint64_t which) {
@@ -372,8 +237,10 @@ statemachine::WorkerOptions Cluster::worker_options(std::uint32_t learner,
   statemachine::WorkerOptions options;
   options.node = learner_id(learner);
   options.epoch = epoch;
+  options.partial = plan_.divided();
   options.sessions = plan_.sessions;
-  options.reply_bytes_max = kReplyBytesMax;
+  options.sessions.partial = options.partial;
+  options.reply_bytes_max = plan_.reply_bytes_max;
   options.replies.replica = static_cast<std::uint16_t>(learner);
   options.replies.frame_bytes_max = plan_.frame_bytes_max;
   if (plan_.crowded) {
@@ -388,13 +255,14 @@ statemachine::WorkerOptions Cluster::worker_options(std::uint32_t learner,
   options.workers = plan_.workers[learner % plan_.workers.size()];
   options.execution = plan_.execution_of(learner);
   options.values_waiting = 0;
+  options.speculates = plan_.speculates;
   options.sections_per_balance = 8;
   return options;
 }
 
 void Cluster::add_replica(std::uint32_t learner, LearnerMachine& machine) {
   machine.replica = std::make_unique<Replica>(
-      worker_options(learner, machine.incarnation), plan_.limits,
+      worker_options(learner, machine.incarnation), plan_, plan_.learners[learner],
       Replica::Rings{*machine.tapped, *machine.replies, *machine.proposals, machine.state.get()});
   machine.replica->worker.add_counters(registry_, "learner" + std::to_string(learner));
 }
@@ -419,6 +287,7 @@ SimClientOptions Cluster::client_options(std::uint32_t index, const LoadPlan& lo
   options.commands = load.commands / load.clients;
   options.think_max = 2 * load.duration / options.commands;
   options.stale_ppm = plan_.stale_ppm;
+  options.client.map = plan_.make_map();
   if (!plan_.partitioned()) return options;
   // Commands of one partition, of the other, across both, and of neither.
   const std::uint32_t which = index % 4;
@@ -441,6 +310,7 @@ void Cluster::add_clients(const LoadPlan& load) {
     options.workload.long_ppm = plan_.long_ppm;
     options.workload.long_bytes = plan_.value_bytes_max * 9 / 4;
     options.workload.whole = !plan_.partitioned();
+    if (plan_.divided()) options.workload.items_ppm = 400'000;
     if (plan_.crowded) {
       options.session_commands_max = 40;
       options.workload.crowded = true;
@@ -477,10 +347,11 @@ void Cluster::add_raw_clients(const LoadPlan& load) {
 }
 
 std::vector<std::uint32_t> Cluster::returning_nodes() const {
-  // The last replica stays, and with four of them only the third has its partitions.
+  // The last one of the same partitions stays.
   std::vector<std::uint32_t> nodes;
-  for (std::uint32_t i = plan_.partitioned() ? 2 : 0; i + 1 < plan_.learners.size(); ++i) {
-    nodes.push_back(acceptors() + i);
+  for (auto at = plan_.learners.begin(); at != plan_.learners.end(); ++at) {
+    if (std::find(at + 1, plan_.learners.end(), *at) == plan_.learners.end()) continue;
+    nodes.push_back(acceptors() + static_cast<std::uint32_t>(at - plan_.learners.begin()));
   }
   return nodes;
 }

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <array>
+#include <atomic>
 #include <cstdint>
 #include <deque>
 #include <map>
@@ -16,6 +17,7 @@
 #include "recovery/checkpoint_file.h"
 #include "statemachine/btree/btree.h"
 #include "statemachine/kv/kv.h"
+#include "statemachine/partition_map.h"
 #include "statemachine/worker.h"
 #include "tests/sim/client.h"
 #include "tests/sim/disk.h"
@@ -47,6 +49,7 @@ struct ClusterPlan {
   std::uint32_t compress_from = 0;  // bytes of a batch; 0: none is compressed
   statemachine::Reads reads{};      // how clients read
   std::uint32_t stale_ppm = 0;      // reads that may be stale
+  bool speculates = false;          // replicas execute reads before their turn
   std::uint32_t window = 64;
   std::uint32_t learner_window = 256;
   std::uint32_t retain = 4'096;
@@ -61,15 +64,22 @@ struct ClusterPlan {
   bool crowded = false;  // few segments hold all, and fill; replies and sessions have little memory
   Limits limits{256u << 20, 64u << 20};  // of both services
   statemachine::SessionTableOptions sessions{256, 1u << 20, 256};
+  std::uint32_t reply_bytes_max = kReplyBytesMax;
   bool checkpoints = false;           // replicas have disks
-  bool on_demand = false;             // and execute before they have read all back
+  std::uint32_t recovery = 0;         // and start in which of the kRecoveryModes
   std::uint32_t log_blocks = 32'768;  // of each acceptor's disk: never goes round
   DiskQuality disk;
   std::uint32_t disk_depth = 4;
   std::uint32_t damaged = 0;  // the one acceptor whose disk may be damaged
   std::uint32_t small = ~0u;  // the one whose disk will be full, if any
   std::uint32_t small_blocks = 0;
-  bool partitioned() const { return learners[0] != consensus::kAllPartitions; }
+  /// By service, where its partitions begin, if the services know of them; else empty.
+  std::vector<statemachine::PartitionStarts> starts;
+  bool divided() const { return !starts.empty(); }
+  /// Values are for some partitions only, and services, which do not know of these, execute them.
+  bool partitioned() const { return !divided() && learners[0] != consensus::kAllPartitions; }
+  /// For one client, or for whoever judges; null if the state is not divided.
+  std::shared_ptr<statemachine::PartitionMap> make_map() const;
   /// The learner's execution mode by name.
   std::string execution_of(std::size_t learner) const;
   std::string describe() const;
@@ -153,10 +163,14 @@ class ExecutorTurns final : public dataplane::Stage {
 /// What executes: the services and the worker that owns them.
 struct Replica {
   using Rings = statemachine::Worker::Rings;
-  Replica(const statemachine::WorkerOptions& options, const Limits& limits, const Rings& rings)
-      : kv({kKvService, limits.kv}),
-        btree({kBtreeService, limits.btree}),
-        worker(options, {nullptr, &kv, &btree}, rings) {}
+  /// `partitions`: what it holds, if the plan's cluster is divided.
+  Replica(const statemachine::WorkerOptions& options, const ClusterPlan& plan,
+          consensus::PartitionMask partitions, const Rings& rings)
+      : kv({kKvService, plan.limits.kv}),
+        btree({kBtreeService, plan.limits.btree}),
+        worker(options, services_of(plan, partitions), rings) {}
+  std::vector<statemachine::Service*> services_of(const ClusterPlan& plan,
+                                                  consensus::PartitionMask partitions);
 
   statemachine::kv::KvService kv;
   statemachine::btree::BtreeService btree;
@@ -188,7 +202,9 @@ struct LearnerMachine {
   std::unique_ptr<consensus::StateExchange> state;
   std::shared_ptr<Platter> platter;  // of its checkpoints; null: it has none
   std::unique_ptr<consensus::CheckpointStore> checkpoints;
-  SimDisk* disk = nullptr;  // theirs
+  SimDisk* disk = nullptr;                 // theirs
+  std::shared_ptr<Platter> order_platter;  // of its order log
+  SimDisk* order_disk = nullptr;
   std::unique_ptr<Replica> replica;
   std::unique_ptr<WorkerTurns> turns;                  // of the replica's first worker
   std::vector<std::unique_ptr<ExecutorTurns>> others;  // those of the other ones
@@ -304,6 +320,7 @@ class Cluster {
   void add_learners();
   void start_learner(std::uint32_t learner, std::uint32_t node);
   void open_checkpoints(std::uint32_t learner);
+  void open_order(std::uint32_t learner, std::shared_ptr<const std::atomic<std::uint64_t>> held);
   statemachine::WorkerOptions worker_options(std::uint32_t learner, std::uint64_t epoch) const;
   statemachine::StateHashes reference_hashes(consensus::PartitionMask partitions);
   void add_replica(std::uint32_t learner, LearnerMachine& machine);

@@ -91,6 +91,7 @@ std::optional<Change> Cluster::wanted_change(const Fault& fault, const Configura
     const auto nodes = returning_nodes();
     const std::uint32_t learner = nodes.empty() ? 0 : nodes[0] - acceptors();
     if (nodes.empty() || learners_[learner].removed) return std::nullopt;
+    if (!plan_.durable && !replaceable(learner)) return std::nullopt;
     change.verb = ChangeVerb::kRemove;
     change.kind = JoinKind::kReplica;
     change.member = members.learners[learner].id;
@@ -118,10 +119,21 @@ std::optional<Change> Cluster::wanted_change(const Fault& fault, const Configura
 }
 
 /// What was asked for cannot be any more: another change came first; or who is to be added is down,
-/// and nothing comes back.
+/// or all that hold what a replica does who is to go, and nothing comes back.
 bool Cluster::in_vain(const Configuration& members) const {
   if (consensus::judge(members, *changing_) != consensus::ChangeVerdict::kAllowed) return true;
-  if (!healed_ || changing_->verb != ChangeVerb::kAdd) return false;
+  if (!healed_) return false;
+  if (changing_->verb == ChangeVerb::kRemove) {
+    if (changing_->kind != JoinKind::kReplica) return false;
+    const auto its = [&](std::size_t i) { return members.learners[i].id == changing_->member; };
+    std::size_t leaves = 0;
+    while (leaves < learners_.size() && !its(leaves)) ++leaves;
+    for (std::size_t i = 0; i < learners_.size() && leaves < learners_.size(); ++i) {
+      const bool same = i != leaves && plan_.learners[i] == plan_.learners[leaves];
+      if (same && !learners_[i].crashed) return false;
+    }
+    return true;
+  }
   return std::any_of(acceptors_.begin(), acceptors_.end(), [&](const AcceptorMachine& machine) {
     return machine.crashed && machine.transport->endpoint() == changing_->comes.endpoint;
   });

@@ -1,6 +1,7 @@
 // How the machines of a cluster die and what they are when they come back: acceptors that lost what
 // they said as strangers who ask to be admitted, others as their disk has it, replicas with
 // nothing: they execute everything once more, or fetch the state of another one.
+#include "recovery/order_file.h"
 #include "tests/sim/cluster.h"
 
 namespace annulus::sim {
@@ -70,7 +71,8 @@ bool Cluster::may_crash(std::uint32_t node) const {
 }
 
 /// Whether another replica can give the state of this one to whoever lost it: not one that is cut
-/// off for longer than it is waited for, or that learns only now that it was not.
+/// off for longer than it is waited for, that learns only now that it was not, or that is being
+/// taken out.
 bool Cluster::replaceable(std::size_t learner) const {
   consensus::Instance trimmed{};
   for (const AcceptorMachine& machine : acceptors_) {
@@ -80,6 +82,7 @@ bool Cluster::replaceable(std::size_t learner) const {
     const LearnerMachine& other = learners_[i];
     if (i == learner || other.crashed || plan_.learners[i] != plan_.learners[learner]) continue;
     if (other.node->removed() || other.silent_until > world_.now()) continue;
+    if (changing_ && changing_->member == learner_id(static_cast<std::uint32_t>(i))) continue;
     if (!other.node->current()) continue;
     if (other.node->learner().delivered_below() >= trimmed) return true;
   }
@@ -183,9 +186,10 @@ void Cluster::open_checkpoints(std::uint32_t learner) {
   }
   auto disk = std::make_unique<SimDisk>(machine.platter, world_, world_.failure(), [] {});
   machine.disk = disk.get();
+  const statemachine::RecoveryMode& mode = statemachine::kRecoveryModes[plan_.recovery];
   auto opened = recovery::CheckpointFile::open(
       std::move(disk), {kCluster, configuration_.learners[learner].id},
-      {.segments_max = 4'096, .verified = !plan_.on_demand, .tell = [](const std::string&) {}},
+      {.segments_max = 4'096, .verified = !mode.recalls, .tell = [](const std::string&) {}},
       *machine.replica->worker.sink());
   if (!opened) {
     return world_.failure().set("recovery: the checkpoints of replica " + std::to_string(learner) +
@@ -193,12 +197,32 @@ void Cluster::open_checkpoints(std::uint32_t learner) {
   }
   auto rest = opened.value()->rest();
   CHECK(rest);
+  auto held_board = opened.value()->held_board();
   machine.checkpoints = std::move(opened).value();
   const consensus::Instance held = machine.checkpoints->held();
   if (held != consensus::Instance{}) machine.replica->worker.restored(held);
   if (*rest != nullptr) {
-    machine.replica->worker.restore(std::move(rest).value(), !plan_.on_demand);
+    machine.replica->worker.restore(std::move(rest).value(), mode.whole);
   }
+  open_order(learner, std::move(held_board));
+}
+
+void Cluster::open_order(std::uint32_t learner,
+                         std::shared_ptr<const std::atomic<std::uint64_t>> held) {
+  constexpr std::uint64_t kBlocks = 4'096;
+  LearnerMachine& machine = learners_[learner];
+  if (machine.order_platter == nullptr) {
+    machine.order_platter =
+        std::make_shared<Platter>(kBlocks, plan_.disk, Rng(Rng(rng_).next() ^ 0x04de4 ^ learner));
+  }
+  auto disk = std::make_unique<SimDisk>(machine.order_platter, world_, world_.failure(), [] {});
+  machine.order_disk = disk.get();
+  auto opened =
+      recovery::OrderFile::open(std::move(disk), {kCluster, configuration_.learners[learner].id},
+                                std::move(held), [](const std::string&) {});
+  CHECK(opened);
+  machine.replica->worker.keep_order(std::move(opened).value(),
+                                     statemachine::kRecoveryModes[plan_.recovery]);
 }
 
 /// False if its log cannot be read any more, which is right only of the one that was damaged.
@@ -266,6 +290,8 @@ void Cluster::restart_learner(std::uint32_t learner) {
   const std::uint32_t end = machine.transport->index();
   world_.bury(node);
   forget("learner" + std::to_string(learner));
+  if (machine.order_disk != nullptr) machine.order_disk->lose_power();  // its worker has it
+  machine.order_disk = nullptr;
   machine.tap.reset();
   machine.turns.reset();
   machine.others.clear();

@@ -33,6 +33,10 @@ bool Cluster::caught_up() const {
     if (machine.crashed || left_behind(i)) continue;
     if (machine.deliveries->size() != 0 || machine.tapped->size() != 0) return false;
     if (!machine.node->current()) return false;
+    // What is old its node has to fetch, and what is only on disk has to be read.
+    const auto& counters = machine.replica->worker.counters();
+    if (counters[statemachine::WorkerCounter::kOldCommands].get() != 0) return false;
+    if (counters[statemachine::WorkerCounter::kClassesMissing].get() != 0) return false;
   }
   // Whoever lost its memory is a member again, and holds what the others hold; who was taken out
   // or waits to be taken in is none. A log that is full cannot take what its acceptor lacks.
@@ -84,16 +88,20 @@ void Cluster::check_end() {
   if (!world_.failure().failed() && plan_.checkpoints && !plan_.changes) check_floor();
 }
 
-/// What acceptors gave up two replicas of the same partitions have on their disks, or the only one.
+/// What acceptors gave up two replicas of the same partitions have on their disks, or the only one;
+/// or one, if another was retired.
 void Cluster::check_floor() {
+  const consensus::Configuration& newest = members();
   for (std::size_t i = 0; i < learners_.size(); ++i) {
     std::vector<consensus::Instance> held;
+    bool retired = false;
     for (std::size_t other = 0; other < learners_.size(); ++other) {
       if (plan_.learners[other] != plan_.learners[i]) continue;
       held.push_back(learners_[other].checkpoints->held() + 1);
+      retired |= newest.learners[other].retired != consensus::Instance{};
     }
     std::ranges::sort(held, std::greater());
-    const consensus::Instance kept = held[held.size() == 1 ? 0 : 1];
+    const consensus::Instance kept = held[held.size() == 1 || retired ? 0 : 1];
     for (const AcceptorMachine& machine : acceptors_) {
       const consensus::Instance trimmed = machine.node->acceptor().trimmed_below();
       if (trimmed <= std::max(kept, consensus::kFirstInstance)) continue;
@@ -105,7 +113,8 @@ void Cluster::check_floor() {
 }
 
 void Cluster::check_linearizable() {
-  Replay replay(history_, client_of_epoch_, world_.failure());
+  const auto map = plan_.make_map();
+  Replay replay(history_, client_of_epoch_, map.get(), world_.failure());
   replay.run(checker_.order());
   counted_["history.duplicates_ordered"] = replay.duplicates();
   counted_["history.repeated_reads"] = replay.repeated_reads();
@@ -113,17 +122,20 @@ void Cluster::check_linearizable() {
   counted_["history.too_early"] = replay.too_early();
   counted_["history.after_close"] = replay.after_close();
   counted_["history.unjudged"] = replay.unjudged();
+  counted_["history.of_several_partitions"] = replay.of_several();
+  counted_["history.refused_by_partitions"] = replay.refused_by_partitions();
   if (world_.failure().failed()) return;
   const std::string wrong =
-      check_witness(replay.operations(), replay.placed(), kReplyBytesMax, plan_.limits);
+      check_witness(replay.operations(), replay.placed(), plan_.reply_bytes_max, plan_.limits);
   if (!wrong.empty()) return world_.failure().set("linearizability: " + wrong);
-  const std::string stale = check_stale_reads(history_, replay, kReplyBytesMax, plan_.limits);
+  const std::string stale =
+      check_stale_reads(history_, replay, plan_.reply_bytes_max, plan_.limits);
   if (!stale.empty()) return world_.failure().set("stale read: " + stale);
   if (plan_.crowded) return;  // keys that share little room are in no independent parts
   // A second opinion, which knows nothing of the order, on the parts short enough for it.
   for (const auto& part : independent_parts(replay.operations())) {
     if (part.size() > 40) continue;
-    const Verdict verdict = search_order(part, 20'000, kReplyBytesMax);
+    const Verdict verdict = search_order(part, 20'000, plan_.reply_bytes_max);
     ++counted_[verdict == Verdict::kGaveUp ? "history.searches_given_up" : "history.searches"];
     if (verdict == Verdict::kNotLinearizable) {
       world_.failure().set("linearizability: no order explains the history of " +
@@ -141,7 +153,7 @@ statemachine::StateHashes Cluster::reference_hashes(PartitionMask partitions) {
   options.replies.replica = kAbsentReplica;
   options.session_idle = kSecond * 1'000'000;
   options.workers = 1;
-  Replica replica(options, plan_.limits, {deliveries, replies, proposals});
+  Replica replica(options, plan_, partitions, {deliveries, replies, proposals});
   dataplane::BufferPool pool(4, plan_.value_bytes_max);
   const auto& order = checker_.order();
   for (std::uint64_t i = 0; i < order.size(); ++i) {
@@ -151,7 +163,11 @@ statemachine::StateHashes Cluster::reference_hashes(PartitionMask partitions) {
     bytes.truncate(static_cast<std::uint32_t>(order[i].bytes.size()));
     CHECK(deliveries.push({consensus::DeliveryKind::kDecided, consensus::Instance{i},
                            order[i].value, std::move(bytes), 0}));
-    replica.worker.poll(0, 1);
+    // Where each replica of a partition answers, this one does, too.
+    do {
+      replica.worker.poll(0, 1);
+      while (replies.front() != nullptr) replies.pop();
+    } while (deliveries.size() != 0);
   }
   statemachine::StateHashes hashes;
   const std::uint64_t ticket = replica.worker.ask_state_hashes();

@@ -372,8 +372,9 @@ void ProtocolChecker::check_proposer_order() {
   }
 }
 
+/// One that could not read back all of its own state takes another that may be as old.
 void ProtocolChecker::on_state_installed(std::uint32_t learner, Instance instance) {
-  if (instance <= last_delivered_[learner] || instance > perhaps_top_) {
+  if (instance < last_delivered_[learner] || instance > perhaps_top_) {
     failure_.set("state: learner " + std::to_string(learner) + " installed one as of " +
                  text(instance) + "; it had delivered up to " +
                  std::to_string(raw(last_delivered_[learner])) + ", and " +

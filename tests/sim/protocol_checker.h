@@ -148,6 +148,7 @@ class ProtocolChecker final : public NetworkObserver {
   Proposal* find(consensus::Instance instance, consensus::Ballot ballot);
   void on_submit(const consensus::Submit& submit);
   void on_phase1a(Nanos now, std::uint32_t acceptor, const consensus::Phase1A& asked);
+  void note_unheard(std::uint32_t acceptor, const consensus::RecoveredAcceptor::Accept& accept);
   void check_recovered(std::uint32_t acceptor, const consensus::RecoveredAcceptor& recovered);
   void check_promise(std::uint32_t acceptor, const consensus::Phase1B& promise);
   void check_votes_told(std::uint32_t acceptor, const std::string& who, consensus::Instance from,

@@ -132,6 +132,7 @@ void ProtocolChecker::check_recovered(std::uint32_t acceptor,
   Told told;
   for (const auto& accept : recovered.accepted) {
     told[accept.instance] = accept.ballot;
+    note_unheard(acceptor, accept);
     const Proposal* proposal = find(accept.instance, accept.ballot);
     if (proposal == nullptr || proposal->value != accept.value ||
         (!accept.value.noop() && !accept.bytes.empty() &&
@@ -149,6 +150,25 @@ void ProtocolChecker::check_recovered(std::uint32_t acceptor,
     return failure_.set(who + " and takes " + text(i) + " for decided");
   }
   check_votes_told(acceptor, who, recovered.chosen_below, recovered.unknown, told);
+}
+
+/// What it proposed itself may have reached its disk and, as it crashed, nobody else.
+void ProtocolChecker::note_unheard(std::uint32_t acceptor,
+                                   const consensus::RecoveredAcceptor::Accept& accept) {
+  const auto epoch = epoch_of_.find(accept.ballot);
+  if (consensus::coordinator_of(accept.ballot) != id_[acceptor] || epoch == epoch_of_.end() ||
+      find(accept.instance, accept.ballot) != nullptr) {
+    return;
+  }
+  if (accept.value.membership()) submitted_.emplace(accept.value.id, accept.value);
+  const auto submitted = submitted_.find(accept.value.id);
+  const bool known = submitted != submitted_.end() && submitted->second == accept.value;
+  if (!known && !accept.value.noop()) return;
+  if (proposals_.size() <= raw(accept.instance)) proposals_.resize(raw(accept.instance) + 1);
+  proposals_[raw(accept.instance)].push_back({.ballot = accept.ballot,
+                                              .value = accept.value,
+                                              .votes = consensus::just(acceptor),
+                                              .majority = members_of(epoch->second)->majority()});
 }
 
 void ProtocolChecker::on_phase1a(Nanos now, std::uint32_t acceptor,

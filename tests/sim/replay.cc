@@ -16,7 +16,8 @@ using statemachine::PieceHead;
 using statemachine::SystemCommand;
 
 Replay::Replay(const History& history,
-               const std::map<std::uint64_t, std::uint32_t>& client_of_epoch, Failure& failure)
+               const std::map<std::uint64_t, std::uint32_t>& client_of_epoch,
+               const statemachine::PartitionMap* map, Failure& failure)
     : history_(history), client_of_epoch_(client_of_epoch), failure_(failure) {
   for (const Recorded& recorded : history.operations) {
     Operation operation = recorded.operation;
@@ -30,8 +31,23 @@ Replay::Replay(const History& history,
       operation.returned = kNever;
     }
     if (recorded.stale_as_of != 0) operation.returned = kNever;  // judged by itself
+    if (map != nullptr)
+      judge_place(operation, map->place(operation.service, as_bytes(operation.body)));
     operations_.push_back(std::move(operation));
   }
+}
+
+/// What needs keys of several partitions at once is refused, and has no part in the order: whatever
+/// it changed would show in what others read.
+void Replay::judge_place(Operation& operation, std::uint32_t place) {
+  of_several_ += place == statemachine::PartitionMap::kSeveral;
+  if (place != statemachine::PartitionMap::kNowhere) return;
+  needs_several_.insert(operation.id);
+  const bool known = operation.returned != kNever && operation.reply_known;
+  if (known && operation.outcome != Outcome{CommandStatus::kOtherPartition, ""}) {
+    failure_.set("partitions: not refused, though it needs several: " + describe(operation));
+  }
+  operation.returned = kNever;
 }
 
 bool Replay::Command::system() const {
@@ -257,8 +273,10 @@ void Replay::run_command(std::uint32_t client, std::uint64_t instance, const Com
                    describe(operations_[id - 1]));
     }
     session.last_activity = instance;
-    placed_.push_back({id, delivered});
-    placed_at_.push_back(instance);
+    if (!needs_several_.contains(id)) {
+      placed_.push_back({id, delivered});
+      placed_at_.push_back(instance);
+    }
     go_on(session, command.sequence + 1, instance, delivered);
   }
 }

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "statemachine/packed_batch.h"
+#include "statemachine/partition_map.h"
 #include "tests/sim/client.h"
 #include "tests/sim/protocol_checker.h"
 #include "tools/history/linearizability.h"
@@ -19,9 +20,9 @@ namespace annulus::sim {
 /// after those before it in its session, unless that is closed or it lies below the floor.
 class Replay {
  public:
-  /// `client_of_epoch`: the clients' names as proposers.
+  /// `client_of_epoch`: the clients' names as proposers. `map`: null, or of a divided state.
   Replay(const History& history, const std::map<std::uint64_t, std::uint32_t>& client_of_epoch,
-         Failure& failure);
+         const statemachine::PartitionMap* map, Failure& failure);
 
   void run(const std::vector<ProtocolChecker::Chosen>& order);
   /// The history and its witness, for check_witness().
@@ -36,6 +37,8 @@ class Replay {
   std::uint64_t too_early() const { return too_early_; }
   std::uint64_t after_close() const { return after_close_; }
   std::uint64_t unjudged() const { return unjudged_; }
+  std::uint64_t of_several() const { return of_several_; }
+  std::uint64_t refused_by_partitions() const { return needs_several_.size(); }
 
  private:
   static constexpr std::uint64_t kUnknownLog = ~std::uint64_t{0};
@@ -60,6 +63,7 @@ class Replay {
   };
   using CommandName = std::pair<std::uint64_t, std::uint64_t>;  // session, sequence
 
+  void judge_place(Operation& operation, std::uint32_t place);
   void gather_long(const std::vector<ProtocolChecker::Chosen>& order);
   void run_value(std::uint64_t instance, const ProtocolChecker::Chosen& value);
   void raise_floor(Session& session, const Command& command, std::uint64_t instance,
@@ -83,6 +87,7 @@ class Replay {
   std::map<std::uint64_t, Session> sessions_;
   std::map<CommandName, std::string> long_bodies_;  // of their pieces
   std::set<std::uint64_t> reads_seen_;
+  std::set<std::uint64_t> needs_several_;  // ids of what no partition can execute
   statemachine::BatchUnpacker unpacker_{1};
   std::uint64_t duplicates_ = 0;
   std::uint64_t repeated_reads_ = 0;
@@ -90,6 +95,7 @@ class Replay {
   std::uint64_t too_early_ = 0;
   std::uint64_t after_close_ = 0;
   std::uint64_t unjudged_ = 0;
+  std::uint64_t of_several_ = 0;
 };
 
 }  // namespace annulus::sim

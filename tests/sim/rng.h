@@ -3,6 +3,7 @@
 
 #include <array>
 #include <bit>
+#include <cstddef>
 #include <cstdint>
 
 namespace annulus::sim {
@@ -53,5 +54,10 @@ class Rng {
  private:
   std::array<std::uint64_t, 4> state_;
 };
+
+template <typename T, std::size_t N>
+T pick(Rng& rng, const T (&from)[N]) {
+  return from[rng.below(N)];
+}
 
 }  // namespace annulus::sim

@@ -88,7 +88,7 @@ Draw Workload::draw(const KeySpace& space, const std::string& writer) {
   if (options_.crowded && rng_.chance(400'000)) return draw_crowded(space, writer);
   if (rng_.chance(options_.atomic_ppm)) return draw_atomic(&space, 1, writer);
   if (rng_.chance(options_.btree_ppm)) return draw_btree(space, writer);
-  if (rng_.chance(100'000)) return draw_kv_items(&space, 1, writer, rng_.coin());
+  if (rng_.chance(options_.items_ppm)) return draw_kv_items(&space, 1, writer, rng_.coin());
   return rng_.chance(options_.read_ppm) ? draw_kv_read(space) : draw_kv(space, writer);
 }
 

@@ -44,7 +44,8 @@ struct WorkloadOptions {
   std::uint32_t read_ppm = 400'000;
   std::uint32_t btree_ppm = 350'000;
   std::uint32_t atomic_ppm = 30'000;
-  std::uint32_t long_ppm = 0;  // groups of more than `long_bytes`, which no value holds
+  std::uint32_t items_ppm = 100'000;  // of the key-value store's: several keys in one command
+  std::uint32_t long_ppm = 0;         // groups of more than `long_bytes`, which no value holds
   std::uint32_t long_bytes = 40'000;
   bool crowded = false;  // keys in few segments, which they fill; see workload_crowded.cc
   bool whole = false;    // some commands concern all that a service holds

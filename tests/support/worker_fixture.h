@@ -13,6 +13,7 @@
 #include "dataplane/hash.h"
 #include "statemachine/kv/kv.h"
 #include "statemachine/kv/kv_codec.h"
+#include "statemachine/service_harness.h"
 #include "statemachine/worker.h"
 
 namespace annulus::statemachine {
@@ -43,6 +44,23 @@ Bytes system_body(const T& body) {
   return {bytes.begin(), bytes.end()};
 }
 
+inline Bytes atomic_body(const std::vector<std::pair<std::uint8_t, Bytes>>& parts) {
+  Bytes bytes(sizeof(AtomicHead));
+  auto* head = reinterpret_cast<AtomicHead*>(bytes.data());
+  head->kind = static_cast<std::uint8_t>(SystemCommand::kAtomic);
+  head->count = static_cast<std::uint32_t>(parts.size());
+  for (const auto& [service, body] : parts) {
+    const std::size_t at = bytes.size();
+    bytes.resize(at + sizeof(AtomicPart) + padded(static_cast<std::uint32_t>(body.size())));
+    auto* part = reinterpret_cast<AtomicPart*>(bytes.data() + at);
+    part->service = service;
+    part->bytes = static_cast<std::uint32_t>(body.size());
+    std::copy(body.begin(), body.end(),
+              bytes.begin() + static_cast<std::ptrdiff_t>(at + sizeof(AtomicPart)));
+  }
+  return bytes;
+}
+
 struct TestCommand {
   std::uint64_t session = 0;
   std::uint64_t sequence = 0;
@@ -50,12 +68,6 @@ struct TestCommand {
   std::uint8_t service = kKv;
   std::uint8_t flags = 0;
   std::uint64_t acked_below = 1;
-};
-
-struct Answer {
-  CommandStatus status{};
-  std::string bytes;
-  bool operator==(const Answer&) const = default;
 };
 
 struct ReplicaOptions {
@@ -90,6 +102,7 @@ class Replica {
     options.execution = wanted.execution;
     options.sections_per_balance = 8;
     options.values_waiting = wanted.values_waiting;
+    options.speculates = true;
     std::vector<Service*> services{nullptr, &kv_};
     if (wanted.second != nullptr) services.push_back(wanted.second);
     worker_ = std::make_unique<Worker>(

@@ -18,7 +18,7 @@ namespace {
 
 using std::chrono::milliseconds;
 
-struct Options {
+struct CatchupOptions {
   WorkloadOptions workload;
   std::uint32_t rounds = 5;
   std::uint32_t pauses = 20;
@@ -34,7 +34,7 @@ constexpr const char* kStays = "replica2";
 
 class Catchup {
  public:
-  Catchup(const Options& options, Rig& rig, Timeline& timeline, double rate)
+  Catchup(const CatchupOptions& options, Rig& rig, Timeline& timeline, double rate)
       : options_(options), rig_(rig), rate_(rate), timeline_(timeline) {}
 
   Status run(Report& report);
@@ -51,7 +51,7 @@ class Catchup {
   Nanos paused() const;
   double longest_turn_us(const char* stage) const;
 
-  const Options& options_;
+  const CatchupOptions& options_;
   Rig& rig_;
   const double rate_;
   Timeline& timeline_;
@@ -264,7 +264,7 @@ Status Catchup::run(Report& report) {
   return report.add(result);
 }
 
-Status run_catchup(const Options& options, Report& report) {
+Status run_catchup(const CatchupOptions& options, Report& report) {
   Timeline timeline(kSamples);  // outlives the load, however this ends
   auto made = Rig::create(options.workload);
   if (!made) return made.error();
@@ -283,7 +283,7 @@ Status run_catchup(const Options& options, Report& report) {
 }  // namespace
 
 Experiment catchup_experiment() {
-  auto options = std::make_shared<Options>();
+  auto options = std::make_shared<CatchupOptions>();
   options->workload.experiment = "catchup";
   options->workload.gated = true;
   options->workload.load.keys = 1'000'000;

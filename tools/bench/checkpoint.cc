@@ -13,14 +13,14 @@
 namespace annulus::bench {
 namespace {
 
-struct Options {
+struct CheckpointOptions {
   WorkloadOptions load;  // updates of 1 KiB, many at once
   std::vector<std::uint32_t> log_mb = {4'096, 2'048, 1'024, 512};
   std::uint32_t rounds = 3;
 };
 
 /// What one length of log came to.
-struct Seen {
+struct CheckpointSeen {
   std::vector<Result> results;  // by round
   std::vector<double> throughput_ratios;
   std::vector<double> p99_ratios;
@@ -37,7 +37,7 @@ Checkpoints checkpoints(const dataplane::Registry& registry) {
           sum_of(registry, "checkpoint_file", "bytes_written")};
 }
 
-Status run_one(const WorkloadOptions& options, Seen& seen) {
+Status run_one(const WorkloadOptions& options, CheckpointSeen& seen) {
   auto made = Rig::create(options);
   if (!made) return made.error();
   Rig& rig = *made.value();
@@ -55,14 +55,14 @@ Status run_one(const WorkloadOptions& options, Seen& seen) {
 }
 
 /// Beside the longest log of the same round.
-void compare(const Result& longest, Seen& seen) {
+void compare(const Result& longest, CheckpointSeen& seen) {
   const Result& result = seen.results.back();
   seen.throughput_ratios.push_back(result.per_second / longest.per_second);
   seen.p99_ratios.push_back(result.latency.p99_us / longest.latency.p99_us);
 }
 
 /// The round with the median rate, and what all of them say of checkpoints.
-Result result_of(const Seen& seen) {
+Result result_of(const CheckpointSeen& seen) {
   std::vector<const Result*> results;
   for (const Result& each : seen.results) results.push_back(&each);
   std::ranges::sort(results, {}, [](const Result* each) { return each->per_second; });
@@ -74,8 +74,8 @@ Result result_of(const Seen& seen) {
   return result;
 }
 
-Status run(const Options& options, Report& report) {
-  std::vector<Seen> seen(options.log_mb.size());
+Status run(const CheckpointOptions& options, Report& report) {
+  std::vector<CheckpointSeen> seen(options.log_mb.size());
   for (std::uint32_t round = 0; round < options.rounds; ++round) {
     for (std::size_t i = 0; i < seen.size(); ++i) {
       WorkloadOptions one = options.load;
@@ -102,7 +102,7 @@ Status run(const Options& options, Report& report) {
 }  // namespace
 
 Experiment checkpoint_experiment() {
-  const auto options = std::make_shared<Options>();
+  const auto options = std::make_shared<CheckpointOptions>();
   WorkloadOptions& load = options->load;
   load.experiment = "checkpoint";
   load.durability = tools::Durability::kDisk;

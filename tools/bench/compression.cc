@@ -15,12 +15,12 @@
 namespace annulus::bench {
 namespace {
 
-struct Options {
+struct CompressionOptions {
   WorkloadOptions load;
   std::uint32_t rounds = 5;
 };
 
-struct Round {
+struct CompressionRound {
   Result whole;
   Result packed;
   double throughput() const { return packed.per_second / whole.per_second; }
@@ -66,8 +66,8 @@ Costs costs_of(const WorkloadOptions& options) {
   return costs;
 }
 
-annulus::Result<Round> run_round(const WorkloadOptions& options, std::uint32_t number) {
-  Round round;
+annulus::Result<CompressionRound> run_packed(const WorkloadOptions& options, std::uint32_t number) {
+  CompressionRound round;
   for (const bool first : {true, false}) {
     WorkloadOptions one = options;
     one.compress = first == (number % 2 != 0);
@@ -78,36 +78,37 @@ annulus::Result<Round> run_round(const WorkloadOptions& options, std::uint32_t n
   return round;
 }
 
-Status run_content(const Options& options, ContentKind kind, tools::Durability durability,
-                   Report& report) {
+Status run_content(const CompressionOptions& options, ContentKind kind,
+                   tools::Durability durability, Report& report) {
   WorkloadOptions load = options.load;
   load.durability = durability;
   load.load.content = make_content(kind, load.load.seed);
-  std::vector<Round> rounds;
+  std::vector<CompressionRound> rounds;
   for (std::uint32_t i = 0; i < options.rounds; ++i) {
-    auto round = run_round(load, i);
+    auto round = run_packed(load, i);
     if (!round) return round.error();
     rounds.push_back(std::move(round).value());
   }
   const auto spread = [&](auto figure) {
     std::vector<double> values;
-    for (const Round& round : rounds) values.push_back(figure(round));
+    for (const CompressionRound& round : rounds) values.push_back(figure(round));
     return spread_of(std::move(values));
   };
   const std::string label =
       std::string(kContentNames[static_cast<std::size_t>(kind)]) + ", " + to_string(durability);
   Result whole = rounds.back().whole;
   whole.label = label + ", as it is";
-  whole.per_second = spread([](const Round& r) { return r.whole.per_second; }).median;
+  whole.per_second = spread([](const CompressionRound& r) { return r.whole.per_second; }).median;
   if (Status added = report.add(whole); !added) return added;
   Result packed = rounds.back().packed;
   packed.label = label + ", compressed";
-  packed.per_second = spread([](const Round& r) { return r.packed.per_second; }).median;
-  note(packed, "ratio_of_throughput", spread([](const Round& r) { return r.throughput(); }));
+  packed.per_second = spread([](const CompressionRound& r) { return r.packed.per_second; }).median;
+  note(packed, "ratio_of_throughput",
+       spread([](const CompressionRound& r) { return r.throughput(); }));
   note(packed, "ratio_of_wire_bytes",
-       spread([](const Round& r) { return r.of("wire_bytes_per_command"); }));
+       spread([](const CompressionRound& r) { return r.of("wire_bytes_per_command"); }));
   note(packed, "ratio_of_cpu_time",
-       spread([](const Round& r) { return r.of("process_cpu_ns_per_command"); }));
+       spread([](const CompressionRound& r) { return r.of("process_cpu_ns_per_command"); }));
   const Costs costs = costs_of(load);
   packed.extra["pack_ns_per_command"] = costs.pack_ns;
   packed.extra["unpack_ns_per_command"] = costs.unpack_ns;
@@ -122,7 +123,7 @@ Status run_content(const Options& options, ContentKind kind, tools::Durability d
 }  // namespace
 
 Experiment compression_experiment() {
-  const auto options = std::make_shared<Options>();
+  const auto options = std::make_shared<CompressionOptions>();
   WorkloadOptions& load = options->load;
   load.experiment = "compress";
   load.load.value_bytes = 1'024;

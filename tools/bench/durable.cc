@@ -13,14 +13,14 @@
 namespace annulus::bench {
 namespace {
 
-struct Options {
+struct DurableOptions {
   WorkloadOptions load;  // updates of 1 KiB, many at once
   WorkloadOptions idle;  // one at a time
   std::uint32_t rounds = 3;
 };
 
 /// What one round measured.
-struct Round {
+struct DurableRound {
   DiskFigures disk;
   Result memory;
   Result durable;
@@ -53,8 +53,8 @@ std::uint32_t log_mb(const WorkloadOptions& load, const DiskFigures& disk) {
   return 64 + static_cast<std::uint32_t>((static_cast<double>(records) + written) * 1.25 / 1e6);
 }
 
-annulus::Result<Round> run_round(const Options& options) {
-  Round round;
+annulus::Result<DurableRound> run_round(const DurableOptions& options) {
+  DurableRound round;
   auto disk = probe_disk(options.load.directory, options.load.acceptors);
   if (!disk) return disk.error();
   round.disk = disk.value();
@@ -76,49 +76,52 @@ annulus::Result<Round> run_round(const Options& options) {
 }
 
 template <typename Figure>
-Spread spread(const std::vector<Round>& rounds, Figure figure) {
+Spread spread(const std::vector<DurableRound>& rounds, Figure figure) {
   std::vector<double> values;
-  for (const Round& round : rounds) values.push_back(figure(round));
+  for (const DurableRound& round : rounds) values.push_back(figure(round));
   return spread_of(std::move(values));
 }
 
 /// Of the rounds' results that one whose rate is the median.
-Result median_of(const std::vector<Round>& rounds, Result Round::*which) {
+Result median_of(const std::vector<DurableRound>& rounds, Result DurableRound::*which) {
   std::vector<const Result*> results;
-  for (const Round& round : rounds) results.push_back(&(round.*which));
+  for (const DurableRound& round : rounds) results.push_back(&(round.*which));
   std::sort(results.begin(), results.end(),
             [](const Result* a, const Result* b) { return a->per_second < b->per_second; });
   return *results[results.size() / 2];
 }
 
-Status report_disk(const std::vector<Round>& rounds, Report& report) {
+Status report_disk(const std::vector<DurableRound>& rounds, Report& report) {
   Result result;
   result.experiment = "durable";
   result.label = "the disk by itself";
   result.unit = "B/s";
   result.has_latency = false;
-  const auto rate = spread(rounds, [](const Round& r) { return r.disk.bytes_per_second; });
+  const auto rate = spread(rounds, [](const DurableRound& r) { return r.disk.bytes_per_second; });
   result.per_second = rate.median;
   note(result, "bytes_per_second", rate);
-  note(result, "sync_p50_us", spread(rounds, [](const Round& r) { return r.disk.sync_p50_us; }));
-  note(result, "sync_p99_us", spread(rounds, [](const Round& r) { return r.disk.sync_p99_us; }));
+  note(result, "sync_p50_us",
+       spread(rounds, [](const DurableRound& r) { return r.disk.sync_p50_us; }));
+  note(result, "sync_p99_us",
+       spread(rounds, [](const DurableRound& r) { return r.disk.sync_p99_us; }));
   note(result, "logs_bytes_per_second",
-       spread(rounds, [](const Round& r) { return r.disk.group_bytes_per_second; }));
+       spread(rounds, [](const DurableRound& r) { return r.disk.group_bytes_per_second; }));
   note(result, "majority_p50_us",
-       spread(rounds, [](const Round& r) { return r.disk.majority_p50_us; }));
+       spread(rounds, [](const DurableRound& r) { return r.disk.majority_p50_us; }));
   return report.add(result);
 }
 
-Status report_load(const std::vector<Round>& rounds, Report& report) {
-  if (Status added = report.add(median_of(rounds, &Round::memory)); !added) return added;
-  Result result = median_of(rounds, &Round::durable);
-  const Spread ratio = spread(rounds, [](const Round& r) { return r.ratio(); });
-  const Spread share = spread(rounds, [](const Round& r) { return r.disk_share(); });
+Status report_load(const std::vector<DurableRound>& rounds, Report& report) {
+  if (Status added = report.add(median_of(rounds, &DurableRound::memory)); !added) return added;
+  Result result = median_of(rounds, &DurableRound::durable);
+  const Spread ratio = spread(rounds, [](const DurableRound& r) { return r.ratio(); });
+  const Spread share = spread(rounds, [](const DurableRound& r) { return r.disk_share(); });
   note(result, "ratio_to_memory", ratio);
   note(result, "share_of_disk", share);
   note(result, "share_of_logs_alone",
-       spread(rounds, [](const Round& r) { return r.logs_share(); }));
-  note(result, "log_bytes_per_second", spread(rounds, [](const Round& r) { return r.log_rate(); }));
+       spread(rounds, [](const DurableRound& r) { return r.logs_share(); }));
+  note(result, "log_bytes_per_second",
+       spread(rounds, [](const DurableRound& r) { return r.log_rate(); }));
   result.targets.push_back(
       {"70 % of memory or, over all logs, 80 % of the disk, whichever is lower",
        "a group of 4 batches is written while the next is gathered: the disk or the cores limit",
@@ -126,22 +129,23 @@ Status report_load(const std::vector<Round>& rounds, Report& report) {
   return report.add(result);
 }
 
-Status report_idle(const std::vector<Round>& rounds, Report& report) {
-  if (Status added = report.add(median_of(rounds, &Round::memory_idle)); !added) return added;
-  Result result = median_of(rounds, &Round::durable_idle);
-  const Spread syncs = spread(rounds, [](const Round& r) { return r.added_syncs(); });
-  note(result, "added_p50_us", spread(rounds, [](const Round& r) { return r.added_us(); }));
+Status report_idle(const std::vector<DurableRound>& rounds, Report& report) {
+  if (Status added = report.add(median_of(rounds, &DurableRound::memory_idle)); !added)
+    return added;
+  Result result = median_of(rounds, &DurableRound::durable_idle);
+  const Spread syncs = spread(rounds, [](const DurableRound& r) { return r.added_syncs(); });
+  note(result, "added_p50_us", spread(rounds, [](const DurableRound& r) { return r.added_us(); }));
   note(result, "added_in_syncs", syncs);
   note(result, "added_in_majorities",
-       spread(rounds, [](const Round& r) { return r.added_majorities(); }));
+       spread(rounds, [](const DurableRound& r) { return r.added_majorities(); }));
   result.targets.push_back({"median added latency at idle at most 1.5x one sync",
                             "all acceptors write when the proposal arrives, at once: 1.0-1.2",
                             syncs.median <= 1.5});
   return report.add(result);
 }
 
-Status run_durable(const Options& options, Report& report) {
-  std::vector<Round> rounds;
+Status run_durable(const DurableOptions& options, Report& report) {
+  std::vector<DurableRound> rounds;
   for (std::uint32_t i = 0; i < options.rounds; ++i) {
     auto round = run_round(options);
     if (!round) return round.error();
@@ -155,7 +159,7 @@ Status run_durable(const Options& options, Report& report) {
 }  // namespace
 
 Experiment durable_experiment() {
-  const auto options = std::make_shared<Options>();
+  const auto options = std::make_shared<DurableOptions>();
   WorkloadOptions& load = options->load;
   load.experiment = "durable";
   load.label = "batch 50 x 1 KiB, ";

@@ -17,9 +17,9 @@
 namespace annulus::bench {
 namespace {
 
-constexpr std::uint32_t kRangeEntries = 1'000;
+constexpr std::uint32_t kEntriesMax = 1'000;
 
-struct Options {
+struct Choices {
   ExecutionOptions run;
   std::string part = "all";
   std::uint64_t keys = 1'000'000;
@@ -32,7 +32,7 @@ std::vector<ExecutionWorkload> workloads(std::uint64_t keys) {
           {.label = "ranges of 1,000",
            .service = ServiceKind::kBtree,
            .keys = keys,
-           .range_entries = kRangeEntries},
+           .range_entries = kEntriesMax},
           {.label = "updates of one key", .keys = 1, .one_owner = true}};
 }
 
@@ -66,7 +66,7 @@ class Figures {
   std::vector<ExecutionRound> rounds_;
 };
 
-Result result_of(const Options& options, const Figures& figures, std::uint32_t workers) {
+Result result_of(const Choices& options, const Figures& figures, std::uint32_t workers) {
   const ExecutionWorkload& workload = figures.workload();
   const std::string count = std::to_string(workers);
   Result result;
@@ -86,7 +86,7 @@ Result result_of(const Options& options, const Figures& figures, std::uint32_t w
   return result;
 }
 
-Status report_on(const Options& options, const Figures& figures, Report& report) {
+Status report_on(const Choices& options, const Figures& figures, Report& report) {
   Result one = result_of(options, figures, 1);
   one.per_second = figures.one_per_second().median;
   if (Status added = report.add(one); !added) return added;
@@ -106,7 +106,7 @@ Status report_on(const Options& options, const Figures& figures, Report& report)
 }
 
 /// What was measured as points with their spread, the model as lines.
-Status draw(const Options& options, const std::vector<Figures>& all) {
+Status draw(const Choices& options, const std::vector<Figures>& all) {
   std::FILE* gnuplot = popen("gnuplot", "w");
   if (gnuplot == nullptr) return Error{"gnuplot cannot be started: install gnuplot-nox"};
   std::fprintf(gnuplot,
@@ -139,7 +139,7 @@ Status draw(const Options& options, const std::vector<Figures>& all) {
   return {};
 }
 
-Status run_workloads(const Options& options, Report& report) {
+Status run_workloads(const Choices& options, Report& report) {
   if (dataplane::this_host().cpus.size() < options.run.workers) {
     return Error{"there are fewer CPUs than workers: give --workers fewer"};
   }
@@ -156,7 +156,7 @@ Status run_workloads(const Options& options, Report& report) {
   return options.plot.empty() ? Status{} : draw(options, all);
 }
 
-Status run(const Options& options, Report& report) {
+Status run(const Choices& options, Report& report) {
   if (options.part != "scheduling") {
     if (Status done = run_workloads(options, report); !done) return done;
   }
@@ -172,7 +172,7 @@ Status run(const Options& options, Report& report) {
 }  // namespace
 
 Experiment execution_experiment() {
-  const auto options = std::make_shared<Options>();
+  const auto options = std::make_shared<Choices>();
   return {"execution",
           "one replica by itself, fed from memory: several workers beside one, and modes", "25 s",
           [options](CLI::App& app) {

@@ -142,8 +142,8 @@ double ExecutionRound::modelled(std::uint32_t workers, bool one_owner) const {
   return std::max(one_owner ? service : (service + rest) / workers, rest);
 }
 
-Result<std::vector<ExecutionRound>> run_execution(const ExecutionOptions& options,
-                                                  const ExecutionWorkload& workload) {
+annulus::Result<std::vector<ExecutionRound>> run_execution(const ExecutionOptions& options,
+                                                           const ExecutionWorkload& workload) {
   Comparison comparison(options, workload);
   comparison.load();
   comparison.warm_up();

@@ -41,7 +41,7 @@ struct ExecutionRound {
 };
 
 /// Fails if the replicas come to different states or answers.
-Result<std::vector<ExecutionRound>> run_execution(const ExecutionOptions& options,
-                                                  const ExecutionWorkload& workload);
+annulus::Result<std::vector<ExecutionRound>> run_execution(const ExecutionOptions& options,
+                                                           const ExecutionWorkload& workload);
 
 }  // namespace annulus::bench

@@ -192,7 +192,7 @@ class Way {
 };
 
 /// What the rounds came to: ns a command, by way, conflicts and round.
-using Figures = std::vector<std::array<std::vector<double>, kConflictPercents.size()>>;
+using SchedulingFigures = std::vector<std::array<std::vector<double>, kConflictPercents.size()>>;
 
 std::vector<std::unique_ptr<Way>> all_ways() {
   std::vector<std::unique_ptr<Way>> ways;
@@ -205,12 +205,13 @@ std::vector<std::unique_ptr<Way>> all_ways() {
   return ways;
 }
 
-Figures measure(const SchedulingOptions& options, std::vector<std::unique_ptr<Way>>& ways) {
+SchedulingFigures measure(const SchedulingOptions& options,
+                          std::vector<std::unique_ptr<Way>>& ways) {
   std::vector<std::unique_ptr<Order>> orders;
   for (const std::uint32_t percent : kConflictPercents) {
     orders.push_back(std::make_unique<Order>(percent));
   }
-  Figures all(ways.size());
+  SchedulingFigures all(ways.size());
   for (std::size_t j = 0; j < orders.size(); ++j) {
     const std::span<const Command> order = orders[j]->commands();
     for (std::uint32_t round = 0; round <= options.rounds; ++round) {
@@ -257,7 +258,7 @@ void add_targets(Result& result, const Way& way, double ns, double times_ranges)
 
 /// Points with their spread without conflicts; a dashed line with 5 % of them.
 Status draw(const std::string& plot, const std::vector<std::unique_ptr<Way>>& ways,
-            const Figures& all) {
+            const SchedulingFigures& all) {
   std::FILE* gnuplot = popen("gnuplot", "w");
   if (gnuplot == nullptr) return Error{"gnuplot cannot be started: install gnuplot-nox"};
   std::fprintf(gnuplot,
@@ -290,7 +291,7 @@ Status draw(const std::string& plot, const std::vector<std::unique_ptr<Way>>& wa
 
 Status run_scheduling(const SchedulingOptions& options, Report& report) {
   std::vector<std::unique_ptr<Way>> ways = all_ways();
-  const Figures all = measure(options, ways);
+  const SchedulingFigures all = measure(options, ways);
   const double per_nano = dataplane::TscClock::cycles_per_nano();
   for (std::size_t i = 0; i < ways.size(); ++i) {
     const Way& way = *ways[i];

@@ -40,6 +40,8 @@ Experiment recovery_experiment();
 Experiment checkpoint_experiment();
 Experiment compression_experiment();
 Experiment reads_experiment();
+Experiment partitions_experiment();
+Experiment speculation_experiment();
 /// Runs for as long as `minutes` says, which is an option of it.
 Experiment memory_experiment(std::shared_ptr<std::uint32_t> minutes);
 

@@ -22,8 +22,14 @@ void add_cluster_options(CLI::App& app, WorkloadOptions& options) {
       ->capture_default_str();
   app.add_option("--batch", options.batch, "commands a batch")->capture_default_str();
   app.add_option("--acceptors", options.acceptors, "2f+1")->capture_default_str();
-  app.add_option("--replicas", options.replicas, "that execute")->capture_default_str();
+  app.add_option("--replicas", options.replicas, "that execute, for each partition")
+      ->capture_default_str();
+  app.add_option("--partitions", options.partitions, "in which the state is divided")
+      ->check(CLI::Range(1u, statemachine::kPartitionsMax))
+      ->capture_default_str();
   app.add_option("--mtu", options.mtu, "of the in-process network")->capture_default_str();
+  app.add_option("--speculation", options.speculation, "reads are executed before their turn")
+      ->capture_default_str();
   app.add_option("--cores", options.cores, "CPUs used, load included; 0: all")
       ->capture_default_str();
   app.add_option_function<std::string>(

@@ -28,12 +28,12 @@ constexpr Nanos kLeadIn = 100 * kMillisecond;  // of the load, before the plot
 constexpr Nanos kWholeWithin = 20 * kSecond;
 constexpr Nanos kStoodStill = 4 * kMillisecond;  // the machine, or a part of it, around a fault
 constexpr std::uint64_t kApartMost = 512;        // instances, of replicas that follow
-constexpr std::uint32_t kSamples = 1 << 21;
+constexpr std::uint32_t kTimelineSamples = 1 << 21;
 // Of the plot, in steps of a millisecond.
-constexpr int kBefore = 50;
-constexpr int kAfter = 150;
+constexpr int kShownBefore = 50;
+constexpr int kShownAfter = 150;
 
-struct Options {
+struct FailoverOptions {
   WorkloadOptions workload;
   std::uint32_t faults = 200;      // of each kind
   std::string plot;                // prefix of the pictures' names; empty: none
@@ -61,14 +61,14 @@ T quantile(std::vector<T>& values, double at) {
 }
 
 /// What was seen around one fault, or around a moment without one.
-struct Seen {
+struct FailoverSeen {
   std::vector<Nanos> took;  // of the commands meant to start in the measured time
   Nanos gap = 0;            // longest time in it without a completion
 };
 
 /// Once all of them have completed, however late.
-Seen look(const Timeline& timeline, std::uint64_t first, Nanos begin) {
-  Seen seen;
+FailoverSeen look(const Timeline& timeline, std::uint64_t first, Nanos begin) {
+  FailoverSeen seen;
   Nanos last = begin;
   for (std::uint64_t i = first; i < timeline.count(); ++i) {
     const Timeline::Sample& sample = timeline.at(i);
@@ -83,29 +83,29 @@ Seen look(const Timeline& timeline, std::uint64_t first, Nanos begin) {
 }
 
 /// Of several faults.
-struct Figures {
+struct FailoverFigures {
   dataplane::Histogram took;  // all commands of all of them
   std::vector<Nanos> gaps;    // of each
   std::vector<Nanos> p99s;    // likewise
 
-  void add(Seen& seen) {
+  void add(FailoverSeen& seen) {
     for (const Nanos each : seen.took) took.record(static_cast<std::uint64_t>(each));
     gaps.push_back(seen.gap);
     p99s.push_back(quantile(seen.took, 0.99));
   }
 };
 
-/// Completions and their 99th percentile, by millisecond from kBefore before a fault on.
+/// Completions and their 99th percentile, by millisecond from kShownBefore before a fault on.
 struct Plot {
-  std::array<dataplane::Histogram, kBefore + kAfter> took;
+  std::array<dataplane::Histogram, kShownBefore + kShownAfter> took;
   std::uint32_t faults = 0;
 
   void add(const Timeline& timeline, std::uint64_t first, Nanos begin) {
     ++faults;
     for (std::uint64_t i = first; i < timeline.count(); ++i) {
       const Timeline::Sample& sample = timeline.at(i);
-      const Nanos at = sample.completed - begin + kBefore * kMillisecond;
-      if (at < 0 || at >= (kBefore + kAfter) * kMillisecond) continue;
+      const Nanos at = sample.completed - begin + kShownBefore * kMillisecond;
+      if (at < 0 || at >= (kShownBefore + kShownAfter) * kMillisecond) continue;
       took[static_cast<std::size_t>(at / kMillisecond)].record(
           static_cast<std::uint64_t>(sample.took));
     }
@@ -120,11 +120,11 @@ Status draw(const Plot& plot, const std::string& title, const std::string& path)
                "set terminal pngcairo size 900,600\nset output '%s'\n"
                "set multiplot layout 2,1 title 'fault at 0: %s, mean of %u'\n"
                "set grid\nunset key\nset xrange [%d:%d]\n",
-               path.c_str(), title.c_str(), plot.faults, -kBefore, kAfter);
+               path.c_str(), title.c_str(), plot.faults, -kShownBefore, kShownAfter);
   const auto series = [&](const char* label, auto&& value) {
     std::fprintf(gnuplot, "set ylabel '%s'\nset xlabel 'ms'\nplot '-' with lines lw 2\n", label);
-    for (int i = 0; i < kBefore + kAfter; ++i) {
-      std::fprintf(gnuplot, "%d %g\n", i - kBefore,
+    for (int i = 0; i < kShownBefore + kShownAfter; ++i) {
+      std::fprintf(gnuplot, "%d %g\n", i - kShownBefore,
                    value(plot.took[static_cast<std::size_t>(i)].snapshot()));
     }
     std::fprintf(gnuplot, "e\n");
@@ -144,15 +144,15 @@ Status draw(const Plot& plot, const std::string& title, const std::string& path)
 /// Faults of one kind; or times without any, if it has none.
 struct Series {
   const Kind* kind = nullptr;
-  Figures all;
-  Figures calm;  // those during which no core stood still
+  FailoverFigures all;
+  FailoverFigures calm;  // those during which no core stood still
   Reading counted;
   Plot plot;
 };
 
 class Failover {
  public:
-  Failover(const Options& options, Rig& rig, Timeline& timeline, double rate)
+  Failover(const FailoverOptions& options, Rig& rig, Timeline& timeline, double rate)
       : options_(options), rig_(rig), rate_(rate), timeline_(timeline) {}
 
   Status run(Report& report);
@@ -169,7 +169,7 @@ class Failover {
   void compare(const Kind& kind, const Result& healthy, Result& result) const;
   Status draw_plot(const Series& series) const;
 
-  const Options& options_;
+  const FailoverOptions& options_;
   Rig& rig_;
   const double rate_;
   Timeline& timeline_;
@@ -265,7 +265,7 @@ Status Failover::one_run(Series& series, std::uint32_t number) {
   tools::Gate* gate =
       kind == nullptr ? nullptr : &rig_.cluster().gate(victim(kind->victim, number));
   const std::uint64_t first = timeline_.count();
-  wait(kBefore * kMillisecond);
+  wait(kShownBefore * kMillisecond);
   const Nanos stood_before = stood_still();
   const Nanos begin = clock_.now();
   if (gate != nullptr) kind->victim == Victim::kSlowAcceptor ? gate->slow(10) : gate->stop();
@@ -275,10 +275,10 @@ Status Failover::one_run(Series& series, std::uint32_t number) {
   wait(kRecovery);
   if (Status all = await_measured(first, begin); !all) return all;
   if (Status rested = rig_.rest(); !rested) return rested;
-  if (timeline_.count() - first > kSamples) {
+  if (timeline_.count() - first > kTimelineSamples) {
     return Error{"more completed around a fault than there is room to note"};
   }
-  Seen seen = look(timeline_, first, begin);
+  FailoverSeen seen = look(timeline_, first, begin);
   if (seen.took.empty()) return Error{"nothing completed: the cluster does not work"};
   series.plot.add(timeline_, first, begin);
   series.all.add(seen);
@@ -289,7 +289,7 @@ Status Failover::one_run(Series& series, std::uint32_t number) {
 
 Result Failover::sum_up(Series& series) const {
   Result result = rig_.result_of(series.counted);
-  const auto note = [&](const std::string& prefix, Figures& figures) {
+  const auto note = [&](const std::string& prefix, FailoverFigures& figures) {
     const auto us = [](std::vector<Nanos>& times, double at) {
       return static_cast<double>(quantile(times, at)) / 1e3;
     };
@@ -345,14 +345,14 @@ void Failover::compare(const Kind& kind, const Result& healthy, Result& result) 
 }
 
 /// Where the picture of a kind of fault goes.
-std::string plot_path(const Options& options, const Kind& kind) {
+std::string plot_path(const FailoverOptions& options, const Kind& kind) {
   std::string name = kind.label;
   std::replace(name.begin(), name.end(), ' ', '-');
   return options.plot + name + ".png";
 }
 
 /// Known before the run, which takes minutes.
-Status expect_plots(const Options& options) {
+Status expect_plots(const FailoverOptions& options) {
   if (options.plot.empty()) return {};
   if (std::system("command -v gnuplot >/dev/null") != 0) {
     return Error{"--plot: gnuplot cannot be started: install gnuplot-nox"};
@@ -397,9 +397,9 @@ Status Failover::run(Report& report) {
   return {};
 }
 
-Status run_failover(const Options& options, Report& report) {
+Status run_failover(const FailoverOptions& options, Report& report) {
   if (Status plots = expect_plots(options); !plots) return plots;
-  Timeline timeline(kSamples);  // outlives the load, however this ends
+  Timeline timeline(kTimelineSamples);  // outlives the load, however this ends
   auto made = Rig::create(options.workload);
   if (!made) return made.error();
   Rig& rig = *made.value();
@@ -416,7 +416,7 @@ Status run_failover(const Options& options, Report& report) {
 }  // namespace
 
 Experiment failover_experiment() {
-  auto options = std::make_shared<Options>();
+  auto options = std::make_shared<FailoverOptions>();
   options->workload.experiment = "failover";
   options->workload.gated = true;
   options->workload.load.keys = 100'000;

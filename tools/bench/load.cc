@@ -46,7 +46,7 @@ Load::Load(const LoadOptions& options)
   }
 }
 
-void Load::attach(statemachine::Client& client) {
+void Load::attach(statemachine::PartitionedClient& client) {
   client_ = &client;
   for (std::uint32_t i = 0; i < options_.clients; ++i) {
     auto session = client_->open_session(std::bit_ceil(options_.window));
@@ -196,7 +196,9 @@ bool Load::submit(const InFlight& command, Nanos now) {
   if (command.op == Op::kScan) {
     request = {.op = BtreeOp::kRange,
                .key = command.from,
-               .last = ~std::uint64_t{0},
+               .last = options_.scans_near
+                           ? command.from + 2 * kBtreeKeysEnd / options_.keys * command.entries
+                           : ~std::uint64_t{0},
                .limit = command.entries};
   } else if (reads(command)) {
     request.op = BtreeOp::kRead;
@@ -210,14 +212,22 @@ bool Load::submit(const InFlight& command, Nanos now) {
 }
 
 template <typename Request>
+std::uint32_t Load::place_of(const Request& request) {
+  if (client_->map() == nullptr) return 0;
+  placed_.resize(body_bytes(request));
+  encode(request, placed_);
+  return client_->map()->place(static_cast<std::uint8_t>(options_.service), placed_);
+}
+
+template <typename Request>
 bool Load::submit_request(const Request& request, const InFlight& command, Nanos now) {
   const std::uint32_t place = free_.back();
   std::uint8_t flags = read_only(request.op) ? statemachine::kReadOnly : 0;
   if (flags != 0 && options_.stale_reads) flags = statemachine::kStaleRead;
   std::span<std::byte> body;
-  if (client_->submit(sessions_[command.session], static_cast<std::uint8_t>(options_.service),
-                      flags, body_bytes(request), place, now, body, 0,
-                      place) != SubmitOutcome::kAccepted) {
+  if (client_->submit(place_of(request), sessions_[command.session],
+                      static_cast<std::uint8_t>(options_.service), flags, body_bytes(request),
+                      place, now, body, 0, place) != SubmitOutcome::kAccepted) {
     return false;
   }
   encode(request, body);

@@ -14,7 +14,7 @@
 
 #include "dataplane/counters.h"
 #include "dataplane/stage.h"
-#include "statemachine/client.h"
+#include "statemachine/partitioned_client.h"
 #include "tools/bench/content.h"
 #include "tools/bench/key_chooser.h"
 
@@ -44,11 +44,12 @@ struct LoadOptions {
   std::uint32_t field_bytes = 0;   // updates write one such part of the value (kv); 0: all of it
   std::uint32_t scan_entries_max = 1'000;
   bool scan_length_uniform = false;  // YCSB: 1..max; else always max
-  std::uint32_t scans_max = 64;      // outstanding in all: their replies are long
-  std::uint32_t clients = 64;        // sessions
-  std::uint32_t window = 64;         // commands outstanding in each
-  bool stale_reads = false;          // what only reads may be stale
-  double rate = 0;                   // commands a second, open loop; 0: closed loop
+  bool scans_near = false;  // they end soon behind as many entries as they want: at a key of theirs
+  std::uint32_t scans_max = 64;  // outstanding in all: their replies are long
+  std::uint32_t clients = 64;    // sessions
+  std::uint32_t window = 64;     // commands outstanding in each
+  bool stale_reads = false;      // what only reads may be stale
+  double rate = 0;               // commands a second, open loop; 0: closed loop
   std::uint64_t seed = 1;
 };
 
@@ -56,6 +57,8 @@ struct LoadOptions {
 /// space in random insert order; and the record of a key.
 std::uint64_t btree_key(std::uint64_t record);
 std::uint64_t btree_record(std::uint64_t key);
+/// All keys lie below, evenly.
+constexpr std::uint64_t kBtreeKeysEnd = std::uint64_t{1} << 56;
 
 enum class LoadCounter : std::uint8_t {
   kCommands,  // completed and right
@@ -94,7 +97,7 @@ class Load final : public dataplane::Stage, private statemachine::CompletionSink
  public:
   explicit Load(const LoadOptions& options);
   /// Where the load goes: a client whose completions come here, and which has no other sessions.
-  void attach(statemachine::Client& client);
+  void attach(statemachine::PartitionedClient& client);
   CompletionSink& sink() { return *this; }
 
   dataplane::PollResult poll(Nanos now, std::uint32_t budget) override;
@@ -161,6 +164,8 @@ class Load final : public dataplane::Stage, private statemachine::CompletionSink
   void issue_due(Nanos now, std::uint32_t budget);
   bool submit(const InFlight& command, Nanos now);
   template <typename Request>
+  std::uint32_t place_of(const Request& request);
+  template <typename Request>
   bool submit_request(const Request& request, const InFlight& command, Nanos now);
   Op draw();
   InFlight draw_command();
@@ -174,7 +179,7 @@ class Load final : public dataplane::Stage, private statemachine::CompletionSink
   }
 
   LoadOptions options_;
-  statemachine::Client* client_ = nullptr;
+  statemachine::PartitionedClient* client_ = nullptr;
   KeyChooser chooser_;
   std::vector<statemachine::SessionHandle> sessions_;
   std::vector<std::uint32_t> tokens_;  // sessions with room, a ring: one entry a free place
@@ -189,6 +194,7 @@ class Load final : public dataplane::Stage, private statemachine::CompletionSink
   Nanos schedule_ = 0;       // open loop: when the next command is to start
   bool opened_ = false;
   std::vector<std::byte> key_;
+  std::vector<std::byte> placed_;  // a body, to see where it belongs
   std::vector<std::byte> value_;
   std::atomic<Phase> phase_{Phase::kIdle};    // written by the controlling thread, read by poll()
   std::atomic<Phase> settled_{Phase::kNone};  // written by poll(): the phase that is done

@@ -33,7 +33,7 @@ struct OrderingOptions {
 };
 
 constexpr std::uint64_t kCluster = 1;
-constexpr std::uint64_t kEpoch = 1;
+constexpr std::uint64_t kOrderingEpoch = 1;
 constexpr Endpoint kGroup{0xef000001, 4'000};
 constexpr std::uint32_t kAcceptors = 3;
 constexpr std::uint32_t kLearners = 2;
@@ -59,8 +59,9 @@ class Source final : public dataplane::Stage {
   Source(const OrderingOptions& options, const Configuration& ring, dataplane::Transport& transport)
       : options_(options),
         pool_(4 * options.window + 4'096, options.value_bytes),
-        port_(transport, PortIdentity{kCluster, 0, kNoNode, kEpoch}, ring, options.value_bytes),
-        proposer_({.epoch = kEpoch,
+        port_(transport, PortIdentity{kCluster, 0, kNoNode, kOrderingEpoch}, ring,
+              options.value_bytes),
+        proposer_({.epoch = kOrderingEpoch,
                    .window = options.window,
                    .frame_bytes_max = transport.frame_bytes_max()},
                   ring) {}
@@ -80,7 +81,7 @@ class Source final : public dataplane::Stage {
       const std::uint64_t sequence = proposer_.next_sequence();
       bytes.truncate(options_.value_bytes);
       std::memcpy(bytes.mutable_data(), &sequence, sizeof sequence);
-      const Value value{{kNoNode, kEpoch, sequence},
+      const Value value{{kNoNode, kOrderingEpoch, sequence},
                         dataplane::hash_bytes(bytes.bytes()),
                         kAllPartitions,
                         options_.value_bytes};

@@ -13,18 +13,18 @@
 namespace annulus::bench {
 namespace {
 
-enum Way : std::uint8_t { kOrdered, kByIndex, kStale, kAlone, kWays };
+enum ReadWay : std::uint8_t { kOrdered, kByIndex, kStale, kAlone, kWays };
 constexpr std::array<const char*, kWays> kNames = {"ordered", "by index", "stale",
                                                    "one replica by itself"};
 
-struct Options {
+struct ReadsOptions {
   WorkloadOptions load;
   std::uint32_t rounds = 5;
 };
-using Round = std::array<Result, kWays>;
+using ReadsRound = std::array<Result, kWays>;
 
-annulus::Result<Round> run_round(const WorkloadOptions& load, std::uint32_t number) {
-  Round round;
+annulus::Result<ReadsRound> run_reads(const WorkloadOptions& load, std::uint32_t number) {
+  ReadsRound round;
   for (std::uint32_t i = 0; i < kWays; ++i) {
     const std::uint32_t way = (i + number) % kWays;
     WorkloadOptions one = load;
@@ -38,32 +38,35 @@ annulus::Result<Round> run_round(const WorkloadOptions& load, std::uint32_t numb
   return round;
 }
 
-Status run_mix(const Options& options, const Mix& mix, std::uint32_t outstanding, Report& report) {
+Status run_mix(const ReadsOptions& options, const Mix& mix, std::uint32_t outstanding,
+               Report& report) {
   WorkloadOptions load = options.load;
   load.load.mix = mix;
   load.load.clients = std::min(outstanding, 64u);
   load.load.window = outstanding / load.load.clients;
-  std::vector<Round> rounds;
+  std::vector<ReadsRound> rounds;
   for (std::uint32_t i = 0; i < options.rounds; ++i) {
-    auto round = run_round(load, i);
+    auto round = run_reads(load, i);
     if (!round) return round.error();
     rounds.push_back(std::move(round).value());
   }
   const auto spread = [&](auto figure) {
     std::vector<double> values;
-    for (const Round& round : rounds) values.push_back(figure(round));
+    for (const ReadsRound& round : rounds) values.push_back(figure(round));
     return spread_of(std::move(values));
   };
   for (std::uint32_t way = 0; way < kWays; ++way) {
     Result result = rounds.back()[way];
     result.label = std::to_string(mix.read) + " % reads, " + std::to_string(outstanding) +
                    " at a time, " + kNames[way];
-    result.per_second = spread([&](const Round& r) { return r[way].per_second; }).median;
-    result.latency.p50_us = spread([&](const Round& r) { return r[way].latency.p50_us; }).median;
-    result.latency.p99_us = spread([&](const Round& r) { return r[way].latency.p99_us; }).median;
+    result.per_second = spread([&](const ReadsRound& r) { return r[way].per_second; }).median;
+    result.latency.p50_us =
+        spread([&](const ReadsRound& r) { return r[way].latency.p50_us; }).median;
+    result.latency.p99_us =
+        spread([&](const ReadsRound& r) { return r[way].latency.p99_us; }).median;
     if (way != kOrdered) {
       const auto ratio = [&](auto figure) {
-        return spread([&](const Round& r) { return figure(r[way]) / figure(r[kOrdered]); });
+        return spread([&](const ReadsRound& r) { return figure(r[way]) / figure(r[kOrdered]); });
       };
       note(result, "throughput_to_ordered", ratio([](const Result& r) { return r.per_second; }));
       note(result, "p50_to_ordered", ratio([](const Result& r) { return r.latency.p50_us; }));
@@ -78,7 +81,7 @@ Status run_mix(const Options& options, const Mix& mix, std::uint32_t outstanding
 }  // namespace
 
 Experiment reads_experiment() {
-  const auto options = std::make_shared<Options>();
+  const auto options = std::make_shared<ReadsOptions>();
   WorkloadOptions& load = options->load;
   load.experiment = "reads";
   load.load.keys = 100'000;

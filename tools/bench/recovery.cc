@@ -11,8 +11,10 @@
 #include <thread>
 #include <vector>
 
+#include "statemachine/recovery_modes.h"
 #include "tools/bench/child.h"
 #include "tools/bench/experiment.h"
+#include "tools/bench/recovery_modes.h"
 #include "tools/redis_link.h"
 
 namespace annulus::bench {
@@ -20,15 +22,16 @@ namespace {
 
 using Clock = std::chrono::steady_clock;
 
-constexpr std::uint32_t kLoopback = 0x7f000001;
 constexpr int kPatienceSeconds = 300;
 constexpr std::uint32_t kPipeline = 500;
 
-struct Options {
+struct RecoveryOptions {
+  std::string part = "all";
   std::uint32_t rounds = 3;
-  std::uint32_t state_mb = 400;
+  std::uint32_t state_mb = 512;
   std::uint32_t value_bytes = 1'024;
   std::uint32_t writes = 2;  // of each key: what a log holds, and a state does not
+  ModesOptions modes;
 };
 
 struct Server {
@@ -43,26 +46,27 @@ struct Server {
   }
 };
 
-struct Seen {
+struct RecoverySeen {
   double first_ms = 0;  // from the start of the process to the first right answer
   double whole_ms = 0;  // until every value has been read
 };
 
-std::string value_of(std::uint32_t key, std::uint32_t written, const Options& options) {
+std::string value_of(std::uint32_t key, std::uint32_t written, const RecoveryOptions& options) {
   std::string value = std::to_string(key) + "." + std::to_string(written) + ".";
   value.resize(options.value_bytes, 'v');
   return value;
 }
 
-std::uint32_t keys(const Options& options) {
+std::uint32_t keys(const RecoveryOptions& options) {
   const std::uint64_t bytes = std::uint64_t{options.state_mb} << 20;
   return std::max(kPipeline, static_cast<std::uint32_t>(bytes / options.value_bytes));
 }
 
 /// `command` for each key, and what each is to be answered.
 template <typename Command, typename Wanted>
-Status run_all(std::uint16_t port, const Options& options, Command&& command, Wanted&& wanted) {
-  auto link = tools::RedisLink::connect({kLoopback, port});
+Status run_all(std::uint16_t port, const RecoveryOptions& options, Command&& command,
+               Wanted&& wanted) {
+  auto link = tools::RedisLink::connect({dataplane::kLoopback, port});
   if (!link) return link.error();
   std::vector<std::vector<std::string>> commands;
   for (std::uint32_t first = 0; first < keys(options); first += kPipeline) {
@@ -80,7 +84,7 @@ Status run_all(std::uint16_t port, const Options& options, Command&& command, Wa
   return {};
 }
 
-Status write_all(std::uint16_t port, const Options& options) {
+Status write_all(std::uint16_t port, const RecoveryOptions& options) {
   for (std::uint32_t written = 1; written <= options.writes; ++written) {
     const Status done = run_all(
         port, options,
@@ -93,15 +97,15 @@ Status write_all(std::uint16_t port, const Options& options) {
   return {};
 }
 
-std::string last_value(std::uint32_t key, const Options& options) {
+std::string last_value(std::uint32_t key, const RecoveryOptions& options) {
   return "$" + std::to_string(options.value_bytes) + "\r\n" +
          value_of(key, options.writes, options);
 }
 
 /// Asks again and again, as a client does whose server is away.
-Status await_answer(std::uint16_t port, const Options& options, Clock::time_point end) {
+Status await_answer(std::uint16_t port, const RecoveryOptions& options, Clock::time_point end) {
   while (Clock::now() < end) {
-    if (auto link = tools::RedisLink::connect({kLoopback, port})) {
+    if (auto link = tools::RedisLink::connect({dataplane::kLoopback, port})) {
       const auto replies = link->call({{"GET", "key0"}});
       if (replies && replies.value()[0] == last_value(0, options)) return {};
       if (replies && replies.value()[0].front() == '$') {
@@ -113,7 +117,7 @@ Status await_answer(std::uint16_t port, const Options& options, Clock::time_poin
   return Error{"no answer within " + std::to_string(kPatienceSeconds) + " s"};
 }
 
-annulus::Result<Seen> cut_power(const Server& server, const Options& options) {
+annulus::Result<RecoverySeen> cut_power(const Server& server, const RecoveryOptions& options) {
   const ScratchDirectory directory;
   if (directory.path().empty()) return Error{"no directory can be made in $TMPDIR or /tmp"};
   const std::uint16_t port = tools::free_tcp_port();
@@ -121,7 +125,7 @@ annulus::Result<Seen> cut_power(const Server& server, const Options& options) {
   {
     Child first(server.arguments(port, directory.path()));
     // Both serve once they answer at all.
-    while (!tools::RedisLink::connect({kLoopback, port})) {
+    while (!tools::RedisLink::connect({dataplane::kLoopback, port})) {
       std::this_thread::sleep_for(std::chrono::milliseconds(10));
     }
     if (Status written = write_all(port, options); !written) return written.error();
@@ -131,7 +135,7 @@ annulus::Result<Seen> cut_power(const Server& server, const Options& options) {
   const auto ms = [&] {
     return std::chrono::duration<double, std::milli>(Clock::now() - begun).count();
   };
-  Seen seen;
+  RecoverySeen seen;
   Child second(server.arguments(port, directory.path()));
   if (Status answers = await_answer(port, options, begun + patience); !answers) {
     return answers.error();
@@ -155,7 +159,7 @@ struct Seens {
   std::vector<double> ratios;
 };
 
-Result result_of(const std::string& label, const Seens& seens, const Options& options) {
+Result result_of(const std::string& label, const Seens& seens, const RecoveryOptions& options) {
   Result result;
   result.experiment = "recovery";
   result.label = "power cut, " + std::to_string(options.state_mb) + " MB of values, " + label;
@@ -182,11 +186,12 @@ Server cluster(const std::string& recovery) {
           "--dir"};
 }
 
-Status run(const Options& options, Report& report) {
+Status beside_redis(const RecoveryOptions& options, Report& report) {
   if (Status found = require_program("redis-server", "redis-server"); !found) return found;
   const Server servers[] = {
       {"redis-server",
-       {"redis-server", "--bind", "127.0.0.1", "--save", "", "--appendonly", "yes"},
+       {"redis-server", "--bind", "127.0.0.1", "--save", "", "--appendonly", "yes", "--appendfsync",
+        "always"},  // as the cluster; else it may lose what it has answered
        "--port",
        "--dir"},
       cluster("ranges"),
@@ -208,27 +213,50 @@ Status run(const Options& options, Report& report) {
   return {};
 }
 
+Status run(const RecoveryOptions& options, Report& report) {
+  if (options.part != "modes") {
+    if (Status done = beside_redis(options, report); !done) return done;
+  }
+  if (options.part == "redis") return {};
+  ModesOptions modes = options.modes;
+  modes.state_mb = options.state_mb;
+  modes.old_mb = std::min(modes.old_mb, modes.state_mb);
+  modes.value_bytes = options.value_bytes;
+  return run_recovery_modes(modes, report);
+}
+
 }  // namespace
 
 Experiment recovery_experiment() {
-  const auto options = std::make_shared<Options>();
+  const auto options = std::make_shared<RecoveryOptions>();
   return {"recovery",
-          "kill -9 of a whole cluster with logs, and its start, in both ways to recover, in turn "
-          "with redis-server and its append-only file",
-          "180 s",
+          "kill -9 of a whole cluster with logs, and its start: in turn with redis-server and its "
+          "append-only file, and under load in every way to recover",
+          "15 min",
           [options](CLI::App& app) {
-            app.add_option("--rounds", options->rounds, "each of both servers")
+            app.add_option("--part", options->part, "beside redis-server, or all modes, or both")
+                ->check(CLI::IsMember({"all", "redis", "modes"}))
+                ->capture_default_str();
+            app.add_option("--rounds", options->rounds, "beside redis-server")
                 ->check(CLI::Range(1, 1'000))
                 ->capture_default_str();
-            app.add_option("--state-mb", options->state_mb, "of values")
-                ->check(CLI::Range(1, 3'000))
+            app.add_option("--state-mb,--mb", options->state_mb, "of values")
+                ->check(CLI::Range(1, 100'000))
                 ->capture_default_str();
             app.add_option("--value-bytes", options->value_bytes, "of each")
                 ->check(CLI::Range(32, 65'536))
                 ->capture_default_str();
-            app.add_option("--writes", options->writes, "of each key")
+            app.add_option("--writes", options->writes, "of each key, beside redis-server")
                 ->check(CLI::Range(1, 100))
                 ->capture_default_str();
+            app.add_option("--mode", options->modes.only, "only one of them; otherwise all")
+                ->check(CLI::IsMember(statemachine::recovery_mode_names()));
+            app.add_option("--old-mb", options->modes.old_mb,
+                           "of values written after the checkpoint, with all modes")
+                ->check(CLI::Range(1, 3'000))
+                ->capture_default_str();
+            app.add_option("--plot", options->modes.plot,
+                           "picture of the throughput in all modes, as a png");
           },
           [options](Report& report) { return run(*options, report); }};
 }

@@ -18,8 +18,7 @@
 namespace annulus::bench {
 namespace {
 
-constexpr std::uint32_t kLoopback = 0x7f000001;
-constexpr int kPatienceSeconds = 60;  // for a server to serve, and for one run
+constexpr int kServerPatienceSeconds = 60;  // for a server to serve, and for one run
 /// No round of a duel begins later than this, so that all of it takes less than three minutes even
 /// where starting servers and finding out the requests takes long.
 constexpr std::chrono::seconds kDuelMax{72};
@@ -42,12 +41,12 @@ struct Setting {
 };
 
 /// One line of redis-benchmark.
-struct Figures {
+struct RedisFigures {
   double per_second = 0;
   double p50_us = 0;
   double p99_us = 0;
 };
-using Tests = std::map<std::string, Figures>;  // "SET", "GET"
+using Tests = std::map<std::string, RedisFigures>;  // "SET", "GET"
 
 struct Contestant {
   std::string name;
@@ -79,7 +78,7 @@ annulus::Result<Tests> run_benchmark(const std::string& port, const Setting& set
                    "-P", std::to_string(setting.pipeline), "-d",
                    std::to_string(setting.value_bytes), "-n", std::to_string(setting.requests),
                    "--csv"});
-  auto output = benchmark.finish(kPatienceSeconds);
+  auto output = benchmark.finish(kServerPatienceSeconds);
   if (!output) return output.error();
   return parse_csv(output.value());
 }
@@ -87,7 +86,7 @@ annulus::Result<Tests> run_benchmark(const std::string& port, const Setting& set
 /// redis-benchmark counts replies and gives up at an error; this says that the value is there.
 Status check_value(const std::string& port, const Setting& setting) {
   auto link = tools::RedisLink::connect(
-      {kLoopback, static_cast<std::uint16_t>(std::strtoul(port.c_str(), nullptr, 10))});
+      {dataplane::kLoopback, static_cast<std::uint16_t>(std::strtoul(port.c_str(), nullptr, 10))});
   if (!link) return link.error();
   const auto replies = std::move(link).value().call({{"STRLEN", "key:__rand_int__"}});
   if (!replies) return replies.error();
@@ -101,7 +100,7 @@ Status check_value(const std::string& port, const Setting& setting) {
 annulus::Result<std::vector<Tests>> run_round(Contestant& contestant, const RedisOptions& options) {
   const std::string port = std::to_string(tools::free_tcp_port());
   Child server(contestant.command(port));
-  if (Status serves = server.await(contestant.ready, kPatienceSeconds); !serves) {
+  if (Status serves = server.await(contestant.ready, kServerPatienceSeconds); !serves) {
     return serves.error();
   }
   std::vector<Tests> round;
@@ -123,14 +122,14 @@ annulus::Result<std::vector<Tests>> run_round(Contestant& contestant, const Redi
   return round;
 }
 
-double median(std::vector<double> values) {
+double median_of(std::vector<double> values) {
   std::sort(values.begin(), values.end());
   const std::size_t half = values.size() / 2;
   return values.size() % 2 == 1 ? values[half] : (values[half - 1] + values[half]) / 2;
 }
 
 std::vector<double> collect(const std::vector<std::vector<Tests>>& rounds, std::size_t setting,
-                            const std::string& test, double Figures::*figure) {
+                            const std::string& test, double RedisFigures::*figure) {
   std::vector<double> values;
   for (const std::vector<Tests>& round : rounds) values.push_back(round[setting].at(test).*figure);
   return values;
@@ -175,8 +174,8 @@ Status run_duel(Contestant& redis, Contestant& ours, bool processes, const Redis
   for (std::size_t i = 0; i < ours.settings.size(); ++i) {
     for (const char* test : {"SET", "GET"}) {
       const Setting& setting = ours.settings[i];
-      const std::vector<double> rates = collect(our_rounds, i, test, &Figures::per_second);
-      const std::vector<double> others = collect(theirs_rounds, i, test, &Figures::per_second);
+      const std::vector<double> rates = collect(our_rounds, i, test, &RedisFigures::per_second);
+      const std::vector<double> others = collect(theirs_rounds, i, test, &RedisFigures::per_second);
       std::vector<double> ratios;
       for (std::size_t r = 0; r < rates.size(); ++r) ratios.push_back(rates[r] / others[r]);
       Result result;
@@ -197,16 +196,18 @@ Status run_duel(Contestant& redis, Contestant& ours, bool processes, const Redis
                        {"replicas", "2"},
                        {"durability", "memory"},
                        {"transport", processes ? "udp" : "local"}};
-      result.per_second = median(rates);
-      const double ratio = median(ratios);
+      result.per_second = median_of(rates);
+      const double ratio = median_of(ratios);
       result.extra["ratio"] = ratio;
       result.extra["ratio_least"] = *std::min_element(ratios.begin(), ratios.end());
       result.extra["ratio_most"] = *std::max_element(ratios.begin(), ratios.end());
-      result.extra["redis_requests_per_second"] = median(others);
+      result.extra["redis_requests_per_second"] = median_of(others);
       for (const auto& [name, rounds] : {std::pair{"", &our_rounds}, {"redis_", &theirs_rounds}}) {
         const std::string prefix = name;
-        result.extra[prefix + "p50_us"] = median(collect(*rounds, i, test, &Figures::p50_us));
-        result.extra[prefix + "p99_us"] = median(collect(*rounds, i, test, &Figures::p99_us));
+        result.extra[prefix + "p50_us"] =
+            median_of(collect(*rounds, i, test, &RedisFigures::p50_us));
+        result.extra[prefix + "p99_us"] =
+            median_of(collect(*rounds, i, test, &RedisFigures::p99_us));
       }
       result.targets.push_back(target_of(processes, setting.pipeline, options.neighbours, ratio));
       if (Status added = report.add(result); !added) return added;

@@ -32,22 +32,22 @@
 namespace annulus::bench {
 namespace {
 
-constexpr std::uint32_t kLoopback = 0x7f000001;
-constexpr std::uint32_t kAcceptors = 3;
-constexpr int kPatienceSeconds = 60;
+constexpr std::uint32_t kTakeoverAcceptors = 3;
+constexpr int kTakeoverPatienceSeconds = 60;
 constexpr std::uint32_t kKeys = 100;
 constexpr Nanos kBefore = kSecond;  // of load ahead of the fault
 constexpr Nanos kAfter = 2 * kSecond;
-constexpr Nanos kAnswered = 10 * kSecond;  // by then everything is
+constexpr Nanos kAnswered = 10 * kSecond;     // by then everything is
+constexpr std::chrono::seconds kTelling{20};  // for a node to tell what it has counted
 
-struct Options {
+struct TakeoverOptions {
   std::uint32_t faults = 20;  // of each transport
   std::uint32_t rate = 1'000;
   std::vector<std::string> transports = {"udp", "memif"};
 };
 
 /// By the nearest rank: of few values the 99th percentile is the greatest.
-double quantile(std::vector<double> values, double at) {
+double quantile_of(std::vector<double> values, double at) {
   if (values.empty()) return 0;
   std::sort(values.begin(), values.end());
   const double rank = std::ceil(at * static_cast<double>(values.size()));
@@ -88,8 +88,9 @@ class OpenLoop {
  public:
   OpenLoop(int connection, std::uint32_t rate) : connection_(connection), rate_(rate) {}
 
-  /// Goes on until `until`, and then until everything is answered.
-  Status run(Nanos until);
+  /// Goes on until `until`, which the caller may still bring forward, and then until everything is
+  /// answered.
+  Status run(const std::atomic<Nanos>& until);
   /// What each key must hold, once everything was answered.
   const std::map<std::string, std::string>& written() const { return written_; }
   const std::vector<Nanos>& completions() const { return completions_; }
@@ -147,9 +148,10 @@ Status OpenLoop::read_some() {
   return {};
 }
 
-Status OpenLoop::run(Nanos until) {
+Status OpenLoop::run(const std::atomic<Nanos>& end) {
   while (true) {
     const Nanos now = clock_.now();
+    const Nanos until = end.load(std::memory_order_relaxed);
     if (now < until) {
       if (Status sent = send_due(now); !sent) return sent;
     } else if (completions_.size() + 1 == intended_.size()) {
@@ -186,13 +188,30 @@ double longest_gap_ms(const std::vector<Nanos>& completions, Nanos from, Nanos b
   return static_cast<double>(longest) / 1e6;
 }
 
+/// A cluster serves as soon as most of them run; without the others it would not survive the fault.
+Status await_acceptors(const std::string& directory) {
+  Status last;
+  for (int tries = 0; tries < 20 * kTakeoverPatienceSeconds; ++tries) {
+    last = {};
+    for (std::uint32_t i = 1; i <= kTakeoverAcceptors && last; ++i) {
+      const std::string name = "acceptor" + std::to_string(i);
+      const auto told =
+          tools::fetch_telemetry(tools::telemetry_path(directory, name), "/json", kTelling);
+      if (!told) last = told.error();
+    }
+    if (last) return {};
+    std::this_thread::sleep_for(std::chrono::milliseconds(50));
+  }
+  return last;
+}
+
 /// The acceptor that has made the most proposals: each cluster has had one coordinator so far.
 annulus::Result<std::string> coordinator(const std::string& directory) {
   std::string best;
   std::uint64_t most = 0;
-  for (std::uint32_t i = 1; i <= kAcceptors; ++i) {
+  for (std::uint32_t i = 1; i <= kTakeoverAcceptors; ++i) {
     const std::string name = "acceptor" + std::to_string(i);
-    auto text = tools::fetch_telemetry(tools::telemetry_path(directory, name));
+    auto text = tools::fetch_telemetry(tools::telemetry_path(directory, name), "/json", kTelling);
     if (!text) return text.error();
     const auto json = nlohmann::json::parse(text.value(), nullptr, false);
     if (json.is_discarded()) return Error{name + ": its telemetry is not JSON"};
@@ -223,7 +242,7 @@ class Connection {
     sockaddr_in address{};
     address.sin_family = AF_INET;
     address.sin_port = htons(port);
-    address.sin_addr.s_addr = htonl(kLoopback);
+    address.sin_addr.s_addr = htonl(dataplane::kLoopback);
     const int on = 1;
     setsockopt(descriptor_, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
     open_ = connect(descriptor_, reinterpret_cast<sockaddr*>(&address), sizeof address) == 0;
@@ -241,7 +260,7 @@ class Connection {
 
 /// Every key holds what was last written to it: nothing acknowledged is lost, nothing came later.
 Status check_values(std::uint16_t port, const std::map<std::string, std::string>& written) {
-  auto link = tools::RedisLink::connect({kLoopback, port});
+  auto link = tools::RedisLink::connect({dataplane::kLoopback, port});
   if (!link) return link.error();
   std::vector<std::vector<std::string>> reads;
   for (const auto& [key, value] : written) reads.push_back({"GET", key});
@@ -258,7 +277,7 @@ Status check_values(std::uint16_t port, const std::map<std::string, std::string>
 }
 
 /// What was seen of one fault, or of the time before it.
-struct Seen {
+struct TakeoverSeen {
   std::vector<double> healthy_us;
   std::vector<double> took_us;  // of commands meant to start within kAfter of the fault
   double healthy_gap_ms = 0;
@@ -266,13 +285,16 @@ struct Seen {
   double stall_ms = 0;
 };
 
-annulus::Result<Seen> one_fault(const std::string& transport, const Options& options) {
+annulus::Result<TakeoverSeen> one_fault(const std::string& transport,
+                                        const TakeoverOptions& options) {
   const ScratchDirectory directory;
   if (directory.path().empty()) return Error{"no directory can be made in $TMPDIR or /tmp"};
   const std::uint16_t port = tools::free_tcp_port();
   Child cluster({"annulus", "dev", "--processes", "--transport", transport, "--dir",
                  directory.path(), "--port", std::to_string(port)});
-  if (Status serves = cluster.await("ready\n", kPatienceSeconds); !serves) return serves.error();
+  if (Status serves = cluster.await("ready\n", kTakeoverPatienceSeconds); !serves)
+    return serves.error();
+  if (Status run = await_acceptors(directory.path()); !run) return run.error();
   const Connection connection(port);
   if (!connection.open()) return Error{"the proxy does not take a connection"};
   OpenLoop load(connection.descriptor(), options.rate);
@@ -280,29 +302,33 @@ annulus::Result<Seen> one_fault(const std::string& transport, const Options& opt
   const StallWatch stalls;
   const Nanos begun = clock.now();
   Status ran;
-  std::thread client([&] { ran = load.run(begun + kBefore + kAfter); });
+  // Load goes on for as long as it takes to find out whom to kill.
+  std::atomic<Nanos> until{begun + kBefore + kTakeoverAcceptors * kSecond * kTelling.count() +
+                           kAfter};
+  std::thread client([&] { ran = load.run(until); });
   std::this_thread::sleep_for(std::chrono::nanoseconds(kBefore));
   const auto victim = coordinator(directory.path());
   const pid_t pid = victim ? pid_of(directory.path(), victim.value()) : 0;
   const Nanos fault = clock.now();
   if (pid > 0) kill(pid, SIGKILL);
+  until.store(fault + kAfter, std::memory_order_relaxed);
   client.join();
   if (!victim) return victim.error();
   if (pid <= 0) return Error{directory.path() + "/pids does not list " + victim.value()};
   if (!ran) return ran.error();
   if (Status kept = check_values(port, load.written()); !kept) return kept.error();
-  Seen seen;
+  TakeoverSeen seen;
   const Nanos settled = begun + kBefore / 4;
   seen.healthy_us = load.took_us(settled, fault);
-  seen.took_us = load.took_us(fault, begun + kBefore + kAfter);
+  seen.took_us = load.took_us(fault, fault + kAfter);
   seen.healthy_gap_ms = longest_gap_ms(load.completions(), settled, fault);
   seen.gap_ms = longest_gap_ms(load.completions(), fault, fault + kAnswered);
   seen.stall_ms = stalls.longest_ms();
   return seen;
 }
 
-Status run_transport(const std::string& transport, const Options& options, Report& report) {
-  Seen all;
+Status run_transport(const std::string& transport, const TakeoverOptions& options, Report& report) {
+  TakeoverSeen all;
   std::vector<double> gaps;
   std::vector<double> healthy_gaps;
   std::vector<double> stalls;
@@ -321,20 +347,20 @@ Status run_transport(const std::string& transport, const Options& options, Repor
   result.per_second = options.rate;
   result.config = {{"transport", transport},
                    {"durability", "memory"},
-                   {"acceptors", std::to_string(kAcceptors)},
+                   {"acceptors", std::to_string(kTakeoverAcceptors)},
                    {"replicas", "2"},
                    {"rate", std::to_string(options.rate)}};
-  result.latency = {quantile(all.took_us, 0.5), quantile(all.took_us, 0.99),
-                    quantile(all.took_us, 0.999), quantile(all.took_us, 1)};
+  result.latency = {quantile_of(all.took_us, 0.5), quantile_of(all.took_us, 0.99),
+                    quantile_of(all.took_us, 0.999), quantile_of(all.took_us, 1)};
   result.extra = {{"faults", options.faults},
-                  {"gap_p50_ms", quantile(gaps, 0.5)},
-                  {"gap_p99_ms", quantile(gaps, 0.99)},
-                  {"gap_max_ms", quantile(gaps, 1)},
-                  {"healthy_gap_p50_ms", quantile(healthy_gaps, 0.5)},
-                  {"healthy_gap_max_ms", quantile(healthy_gaps, 1)},
-                  {"healthy_p99_us", quantile(all.healthy_us, 0.99)},
-                  {"machine_stall_p50_ms", quantile(stalls, 0.5)},
-                  {"machine_stall_max_ms", quantile(stalls, 1)}};
+                  {"gap_p50_ms", quantile_of(gaps, 0.5)},
+                  {"gap_p99_ms", quantile_of(gaps, 0.99)},
+                  {"gap_max_ms", quantile_of(gaps, 1)},
+                  {"healthy_gap_p50_ms", quantile_of(healthy_gaps, 0.5)},
+                  {"healthy_gap_max_ms", quantile_of(healthy_gaps, 1)},
+                  {"healthy_p99_us", quantile_of(all.healthy_us, 0.99)},
+                  {"machine_stall_p50_ms", quantile_of(stalls, 0.5)},
+                  {"machine_stall_max_ms", quantile_of(stalls, 1)}};
   result.targets = {
       {"median gap at most 50 ms",
        "missed after the usual silence and twice its lateness, 10-20; elected in one round, each "
@@ -349,7 +375,7 @@ Status run_transport(const std::string& transport, const Options& options, Repor
 }  // namespace
 
 Experiment takeover_experiment() {
-  const auto options = std::make_shared<Options>();
+  const auto options = std::make_shared<TakeoverOptions>();
   return {
       "takeover",
       "the coordinator's process is killed under open-loop load through the proxy, over udp and "

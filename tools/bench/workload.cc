@@ -73,6 +73,7 @@ tools::ProcessConfig process_config(const WorkloadOptions& options) {
   process.idle = "yield";
   process.compress = options.compress;
   process.reads = options.reads;
+  process.speculation = options.speculation;
   return process;
 }
 
@@ -80,6 +81,7 @@ tools::ClusterOptions cluster_options(const WorkloadOptions& options) {
   tools::ClusterOptions cluster;
   cluster.acceptors = options.acceptors;
   cluster.replicas = options.replicas;
+  cluster.partitions = options.partitions;
   cluster.mode = options.mode;
   cluster.dissemination = options.dissemination;
   cluster.durability = options.durability;
@@ -90,6 +92,9 @@ tools::ClusterOptions cluster_options(const WorkloadOptions& options) {
   const std::uint32_t memory = service_memory_mb(options.load);
   const bool kv = options.load.service == ServiceKind::kKv;
   cluster.service_names = {{"kv", kv ? memory : 64}, {"btree", kv ? 64 : memory}};
+  for (std::uint32_t i = 1; i < options.partitions; ++i) {
+    cluster.service_names[1].partitions_begin.push_back(i * (kBtreeKeysEnd / options.partitions));
+  }
   cluster.services = tools::service_factory(cluster.service_names);
   return cluster;
 }
@@ -122,9 +127,11 @@ std::map<std::string, std::string> describe(const WorkloadOptions& options, cons
           {"transport", "local"},
           {"mtu", std::to_string(options.mtu)},
           {"compress", options.compress ? "true" : "false"},
+          {"speculation", options.speculation ? "true" : "false"},
           {"reads", options.load.stale_reads ? "stale" : options.reads},
           {"acceptors", std::to_string(options.acceptors)},
           {"replicas", std::to_string(options.replicas)},
+          {"partitions", std::to_string(options.partitions)},
           {"seconds", std::to_string(options.seconds)},
           {"cores", std::to_string(cpus_used(options).size()) + ", load generator included"}};
 }
@@ -199,8 +206,8 @@ annulus::Result<std::unique_ptr<Rig>> Rig::create(const WorkloadOptions& options
   if (!made) return made.error();
   rig->cluster_ = std::move(made).value();
   tools::Cluster& cluster = *rig->cluster_;
-  statemachine::Client& client =
-      cluster.make_client(rig->load_.sink(), [&](statemachine::ClientOptions& its) {
+  statemachine::PartitionedClient& client =
+      cluster.make_partitioned_client(rig->load_.sink(), [&](statemachine::ClientOptions& its) {
         its.sessions_max = options.load.clients;
         its.session_window_max = std::bit_ceil(options.load.window);
         its.streams = options.load.clients * options.load.window;
@@ -337,11 +344,7 @@ Status Rig::finish(Result& result) {
     const auto hashes = cluster_->state_hashes(60 * kSecond);
     if (!hashes) return hashes.error();
     result.hashes_compared = true;
-    result.state_hashes_equal = true;
-    for (const statemachine::StateHashes& each : hashes.value()) {
-      result.state_hashes_equal = result.state_hashes_equal && each.kept == each.recomputed &&
-                                  each.recomputed == hashes.value()[0].recomputed;
-    }
+    result.state_hashes_equal = agree(hashes.value());
   }
   cluster_->stop();
   return {};

@@ -23,9 +23,11 @@ struct WorkloadOptions {
   std::uint32_t batch = 50;
   std::uint32_t batch_bytes = 56'000;
   std::uint32_t acceptors = 3;
-  std::uint32_t replicas = 2;
+  std::uint32_t replicas = 2;  // of each partition
+  std::uint32_t partitions = 1;
   bool compress = false;  // batches
   std::string reads = "ordered";
+  bool speculation = true;
   std::uint32_t mtu = 65'535;
   tools::Mode mode = tools::Mode::kSmr;
   tools::Durability durability = tools::Durability::kMemory;

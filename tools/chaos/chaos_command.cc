@@ -12,6 +12,7 @@
 #include "tools/chaos/run.h"
 #include "tools/command_line.h"
 #include "tools/config_command.h"
+#include "tools/dev.h"
 #include "tools/signals.h"
 
 namespace annulus::chaos {
@@ -43,6 +44,10 @@ int run(Arguments arguments) {
   options.medium = arguments.transport == "udp"     ? Medium::kUdp
                    : arguments.transport == "memif" ? Medium::kMemif
                                                     : Medium::kVeth;
+  if (options.medium == Medium::kVeth && options.partitions > 1) {
+    tools::print_error("--partitions: the machines of --transport veth are two replicas only");
+    return 1;
+  }
   while (options.seed == 0) {
     std::uint32_t seed = 0;  // few digits, as it will be typed again
     CHECK(getrandom(&seed, sizeof seed, 0) == sizeof seed);
@@ -96,6 +101,11 @@ void add_chaos_command(CLI::App& app, int& status) {
       ->capture_default_str();
   chaos->add_option("--durability", arguments->durability, "what the acceptors' votes survive")
       ->check(CLI::IsMember({"memory", "disk"}))
+      ->capture_default_str();
+  chaos
+      ->add_option("--partitions", arguments->run.partitions,
+                   "in which the state is divided, each with two replicas; not over veth")
+      ->check(CLI::Range(1u, tools::kDevPartitionsMax))
       ->capture_default_str();
   chaos
       ->add_option("--seed", arguments->run.seed,

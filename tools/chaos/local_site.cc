@@ -74,6 +74,7 @@ Result<std::unique_ptr<Site>> make_local_site(const SiteOptions& options) {
                                                   .memif = options.medium == Medium::kMemif,
                                                   .port = options.port,
                                                   .log_mb = options.log_mb,
+                                                  .partitions = options.partitions,
                                                   .hub_ports_more = 1,
                                                   .death_signal = SIGKILL});
   if (!prepared) return prepared.error();

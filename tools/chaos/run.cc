@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <filesystem>
 #include <functional>
+#include <map>
 
 #include "tools/chaos/injector.h"
 #include "tools/chaos/load.h"
@@ -45,6 +46,7 @@ class Run {
   void wreak(Injector& injector);
   void recover(Injector& injector);
   void compare_replicas(const Injector& injector);
+  void compare_replicas(const std::vector<std::string>& names);
   void judge();
   void prove();
   /// Ticks until `done` or for `most`. True if it was the former. Notes when a tick came late.
@@ -88,6 +90,7 @@ Status Run::make_site() {
                             .namespaces = options_.namespaces,
                             .disk = options_.disk,
                             .log_mb = log_mb_,
+                            .partitions = options_.partitions,
                             .port = port_};
   auto made = options_.medium == Medium::kVeth ? make_veth_site(options) : make_local_site(options);
   if (!made) return made.error();
@@ -182,8 +185,16 @@ void Run::recover(Injector& injector) {
   }
 }
 
+/// Those that hold the same partitions.
 void Run::compare_replicas(const Injector& injector) {
-  const std::vector<std::string> names = injector.whole_replicas();
+  std::map<consensus::PartitionMask, std::vector<std::string>> groups;
+  for (const std::string& name : injector.whole_replicas()) {
+    groups[site_->config().cluster.find(name)->partitions].push_back(name);
+  }
+  for (const auto& [partitions, names] : groups) compare_replicas(names);
+}
+
+void Run::compare_replicas(const std::vector<std::string>& names) {
   std::vector<tools::StateTold> told(names.size());
   std::string missing;
   // All at one instance: at which the furthest is, as soon as the others get there.
@@ -201,14 +212,14 @@ void Run::compare_replicas(const Injector& injector) {
   });
   if (report_.interrupted || names.empty()) return;
   if (!agreed) return fail("replicas do not come to the same instance: " + missing);
-  report_.executed = told[0].executed;
-  report_.replicas_equal = static_cast<std::uint32_t>(names.size());
+  report_.executed = std::max(report_.executed, told[0].executed);
+  report_.replicas_equal += static_cast<std::uint32_t>(names.size());
   for (std::size_t i = 0; i < names.size(); ++i) {
     if (told[i].kept != told[i].recomputed) {
       fail(names[i] + ": the hash kept while executing is not that of its state");
     }
     if (told[i].recomputed != told[0].recomputed) {
-      fail("state differs after instance " + std::to_string(report_.executed) + ": " + names[0] +
+      fail("state differs after instance " + std::to_string(told[0].executed) + ": " + names[0] +
            " and " + names[i]);
     }
   }

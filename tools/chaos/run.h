@@ -19,6 +19,7 @@ struct RunOptions {
   double minutes = 1;
   Medium medium = Medium::kUdp;
   bool disk = false;
+  std::uint32_t partitions = 1;  // each with two replicas
   std::uint64_t seed = 0;
   double rate = 400;       // commands a second, half through the proxy
   std::string namespaces;  // Medium::kVeth

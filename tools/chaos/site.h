@@ -22,7 +22,8 @@ struct SiteOptions {
   std::string namespaces;  // kVeth: see VethSite
   bool disk = false;
   std::uint32_t log_mb = 0;  // of each acceptor
-  std::uint16_t port = 0;    // of the proxy
+  std::uint32_t partitions = 1;
+  std::uint16_t port = 0;  // of the proxy
 };
 
 class Site {

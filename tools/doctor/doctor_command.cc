@@ -14,7 +14,7 @@
 namespace annulus::doctor {
 namespace {
 
-struct Arguments {
+struct DoctorArguments {
   std::string file;
   std::string name;
   bool json = false;
@@ -58,7 +58,7 @@ void print(const std::vector<Finding>& findings) {
   }
 }
 
-int run(const Arguments& arguments) {
+int run(const DoctorArguments& arguments) {
   std::optional<tools::Config> config;
   if (!arguments.file.empty()) {
     auto loaded = tools::load_config(arguments.file, tools::ServiceNames::kAny);
@@ -96,7 +96,7 @@ int run(const Arguments& arguments) {
 }  // namespace
 
 void add_doctor_command(CLI::App& app, int& status) {
-  auto arguments = std::make_shared<Arguments>();
+  auto arguments = std::make_shared<DoctorArguments>();
   CLI::App* doctor = app.add_subcommand(
       "doctor",
       "Whether this machine is fit for nodes; what is not, why, and how to mend it. Changes "

@@ -2,10 +2,16 @@
 #include "tools/doctor/machine.h"
 
 #include <gtest/gtest.h>
+#include <netinet/in.h>
+#include <sys/socket.h>
 #include <unistd.h>
 
+#include <atomic>
 #include <filesystem>
 #include <fstream>
+#include <thread>
+
+#include "dataplane/udp/udp_socket.h"
 
 namespace annulus::doctor {
 namespace {
@@ -83,7 +89,7 @@ TEST_F(MachineTest, AnInterfaceIsThereForTheNodesOfThisMachine) {
 [cluster]
 id = 1
 transport = "udp"
-group = "239.10.0.1:4100"
+group = "239.10.0.90:7590"
 durability = "disk"
 [[acceptors]]
 id = 1
@@ -99,9 +105,46 @@ address = "192.0.2.1:4001"
   const std::vector<Finding> found = check_nodes(machine_, *config, "");
   ASSERT_EQ(found.size(), 2u);
   EXPECT_EQ(found[0].subject, "acceptor1: multicast");
-  EXPECT_EQ(found[0].health, Health::kGood);
+  EXPECT_EQ(found[0].health, Health::kWeak);
+  EXPECT_EQ(found[0].state, "239.10.0.90:7590 through lo, nobody heard");
   EXPECT_EQ(found[1].subject, "acceptor1: disk");
   EXPECT_EQ(found[1].health, Health::kBad) << found[1].state;
+}
+
+TEST_F(MachineTest, WhoeverSendsToTheGroupFromAnotherHostIsHeard) {
+  const auto config = tools::parse_config(R"(
+[cluster]
+id = 1
+transport = "udp"
+group = "239.10.0.91:7591"
+[[acceptors]]
+id = 1
+address = "127.0.0.1:4001"
+[[replicas]]
+id = 2
+address = "127.0.0.2:4001"
+)",
+                                          "test.toml");
+  ASSERT_TRUE(config) << config.error().message;
+  std::atomic<bool> done = false;  // pairs with the other thread's load; nothing hangs on the order
+  std::thread coordinator([&] {
+    const auto socket = dataplane::open_unicast_socket({0x7f000002, 0}, dataplane::kMtuMin);
+    ASSERT_TRUE(socket);
+    sockaddr_in group{};
+    group.sin_family = AF_INET;
+    group.sin_port = htons(7591);
+    group.sin_addr.s_addr = htonl(0xef0a005b);
+    while (!done) {
+      sendto(socket->get(), "x", 1, 0, reinterpret_cast<const sockaddr*>(&group), sizeof group);
+      std::this_thread::sleep_for(std::chrono::milliseconds(5));
+    }
+  });
+  const std::vector<Finding> found = check_nodes(machine_, *config, "acceptor1");
+  done = true;
+  coordinator.join();
+  ASSERT_EQ(found.size(), 1u);
+  EXPECT_EQ(found[0].health, Health::kGood);
+  EXPECT_EQ(found[0].state, "239.10.0.91:7591 through lo, heard from 127.0.0.2");
 }
 
 }  // namespace

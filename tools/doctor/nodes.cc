@@ -3,12 +3,17 @@
 #include <linux/magic.h>
 #include <net/if.h>
 #include <netinet/in.h>
+#include <poll.h>
+#include <sys/socket.h>
 #include <sys/vfs.h>
 
+#include <algorithm>
+#include <chrono>
 #include <filesystem>
 #include <fstream>
 
 #include "dataplane/dpdk/host_checks.h"
+#include "dataplane/udp/udp_socket.h"
 #include "tools/config_here.h"
 #include "tools/doctor/machine.h"
 #include "tools/log_file.h"
@@ -78,8 +83,54 @@ Finding check_device(const Machine& machine, const tools::ClusterConfig& cluster
           "look at the cable, and at the port of the switch"};
 }
 
+/// Whose datagrams come to the group; 0 if none do for many times as long as an idle coordinator is
+/// silent. One of another host rather than one of this.
+std::uint32_t heard_in(const dataplane::Endpoint& group, std::uint32_t own) {
+  using Clock = std::chrono::steady_clock;
+  constexpr std::chrono::milliseconds kListen{500};
+  const auto socket = dataplane::open_group_socket(group, {own, 0});
+  if (!socket) return 0;
+  std::uint32_t heard = 0;
+  const Clock::time_point until = Clock::now() + kListen;
+  while ((heard == 0 || heard == own) && Clock::now() < until) {
+    pollfd ready{socket->get(), POLLIN, 0};
+    poll(&ready, 1, kListen.count() / 10);
+    sockaddr_in from{};
+    socklen_t bytes = sizeof from;
+    char byte = 0;
+    if (recvfrom(socket->get(), &byte, 1, 0, reinterpret_cast<sockaddr*>(&from), &bytes) < 0) {
+      continue;
+    }
+    heard = ntohl(from.sin_addr.s_addr);
+  }
+  return heard;
+}
+
+/// Whether what other hosts send to the group arrives. Who coordinates sends there all the time.
+void listen_for_others(const NodeConfig& node, const tools::ClusterConfig& cluster,
+                       Finding& finding) {
+  const std::uint32_t own = node.address.address;
+  if (std::none_of(cluster.nodes.begin(), cluster.nodes.end(),
+                   [&](const NodeConfig& other) { return other.address.address != own; })) {
+    return;
+  }
+  const std::uint32_t heard = heard_in(cluster.group, own);
+  if (heard != 0) {
+    const std::string host = dataplane::to_string(dataplane::Endpoint{heard, 0});
+    finding.state += ", heard from " + host.substr(0, host.rfind(':'));
+    return;
+  }
+  finding.health = Health::kWeak;
+  finding.state += ", nobody heard";
+  finding.reason = "a coordinator would be: none runs, or the network keeps multicast back";
+  finding.fix =
+      "once `annulus cluster status` names a coordinator, ask again; if it is still not heard, see "
+      "to the switch (IGMP snooping needs a querier), or set dissemination = \"fanout\"";
+}
+
 /// By the interface that has the node's address; that of loopback works without saying so.
-Finding check_multicast(const NodeConfig& node, const dataplane::Endpoint& group) {
+Finding check_multicast(const NodeConfig& node, const tools::ClusterConfig& cluster) {
+  const dataplane::Endpoint& group = cluster.group;
   Finding finding{.subject = node.name + ": multicast", .state = dataplane::to_string(group)};
   ifaddrs* all = nullptr;
   if (getifaddrs(&all) != 0) return finding;
@@ -95,6 +146,7 @@ Finding check_multicast(const NodeConfig& node, const dataplane::Endpoint& group
                   " multicast on, or dissemination = \"fanout\" in [cluster]";
   }
   freeifaddrs(all);
+  if (finding.health == Health::kGood) listen_for_others(node, cluster, finding);
   return finding;
 }
 
@@ -111,7 +163,7 @@ std::vector<Finding> check_nodes(const Machine& machine, const tools::Config& co
   for (const NodeConfig* node : tools::nodes_here(config, name)) {
     if (dpdk) findings.push_back(check_device(machine, cluster, *node));
     if (!dpdk && cluster.group.port != 0) {
-      findings.push_back(check_multicast(*node, cluster.group));
+      findings.push_back(check_multicast(*node, cluster));
     }
     if (!node->directory.empty()) findings.push_back(check_disk(*node));
   }

@@ -85,6 +85,7 @@ struct Connection {
   std::uint32_t slots_first = kNone;
   std::uint32_t slots_last = kNone;
   std::uint32_t pending = 0;
+  bool several = false;                    // of those: each concerns several partitions
   statemachine::SessionHandle session{};   // of those: the cluster keeps their order in one session
   std::uint32_t pending_units = 0;         // sum of their reply_units
   std::uint32_t reply_bytes_expected = 0;  // decaying maximum, for what is pending

@@ -71,6 +71,7 @@ Proxy::Proxy(const ProxyOptions& options, const statemachine::ClientOptions& cli
       value_body_bytes_(statemachine::whole_body_bytes_max(client_options.value_bytes_max)),
       client_(with_sessions(client_options, options), configuration, transport, *this),
       transport_descriptor_(client_.wait_descriptor()),
+      told_(client_.lanes().size()),
       chunks_(options.output_chunks),
       // Every command outstanding, and as many that are answered but wait for an earlier one.
       slots_(2 * (options.sessions * options.session_window + kLongSessions * kLongWindow)),
@@ -236,8 +237,11 @@ void Proxy::retry_waiting(IndexQueue& waiting, Nanos now) {
     if (connection.open() && !connection.closing) {
       if (now - connection.waiting_since >= options_.deadline) connection.refuse_next = true;
       connection.in_waiting = false;
+      const std::uint64_t before = counters_[ProxyCounter::kCommandsReplicated].get();
       const Progress progress = serve(connection, now);
       if (progress == Progress::kWaiting) {
+        const bool taken = counters_[ProxyCounter::kCommandsReplicated].get() != before;
+        if (taken) connection.waiting_since = now;
         connection.in_waiting = true;
         IndexQueue& wanted = queue_of(connection);
         if (&wanted == &waiting) return;

@@ -17,7 +17,7 @@
 
 #include "dataplane/counters.h"
 #include "dataplane/stage.h"
-#include "statemachine/client.h"
+#include "statemachine/partitioned_client.h"
 #include "tools/proxy/connection.h"
 #include "tools/proxy/index_queue.h"
 #include "tools/proxy/local_commands.h"
@@ -60,7 +60,7 @@ class Proxy final : public dataplane::Stage, private statemachine::CompletionSin
   int wait_descriptor() const override;
 
   std::uint16_t port() const { return port_; }
-  const statemachine::Client& client() const { return client_; }
+  const statemachine::PartitionedClient& client() const { return client_; }
   /// See Client::touch_memory().
   void touch_memory() { client_.touch_memory(); }
   const dataplane::Counters<ProxyCounter>& counters() const { return counters_; }
@@ -140,10 +140,13 @@ class Proxy final : public dataplane::Stage, private statemachine::CompletionSin
   bool execute_known(Connection& connection, const CommandInfo& command, Nanos now);
   bool execute_local(Connection& connection, const CommandInfo& command, Nanos now);
   void choose_replies(Connection& connection, std::string_view mode);
+  template <typename Commands>
+  std::uint32_t place_of(std::uint8_t service, const Commands& commands);
   bool submit_request(Connection& connection, Nanos now);
   bool overtakes_read(Connection& connection, const CommandInfo* command);
   void note_read(Connection& connection, const CommandInfo* command);
   struct Submission {
+    std::uint32_t place;  // among partitions
     std::uint8_t service;
     std::uint8_t flags;
     std::uint32_t body_bytes;
@@ -162,7 +165,8 @@ class Proxy final : public dataplane::Stage, private statemachine::CompletionSin
   void forget_watched(Connection& connection);
 
   // proxy_time.cc: what makes keys expire.
-  void tell_time(const Connection& connection, std::uint32_t stream, Nanos now);
+  void tell_time(const Connection& connection, std::uint32_t place, std::uint32_t stream,
+                 Nanos now);
   void learn_time(const statemachine::Completion& completion);
 
   // proxy_replies.cc: replies of the proxy's own, and those of the cluster.
@@ -192,7 +196,7 @@ class Proxy final : public dataplane::Stage, private statemachine::CompletionSin
 
   const ProxyOptions options_;
   const std::uint32_t value_body_bytes_;  // what is longer goes to the cluster in pieces
-  statemachine::Client client_;
+  statemachine::PartitionedClient client_;
   const int transport_descriptor_;
   int epoll_ = -1;
   int listener_ = -1;
@@ -207,12 +211,15 @@ class Proxy final : public dataplane::Stage, private statemachine::CompletionSin
 
   ClusterTime time_;
   static constexpr Nanos kLongAgo = -3'600 * kSecond;
-  Nanos time_told_at_ = kLongAgo;     // to the cluster, last
+  struct Told {
+    Nanos time_at = kLongAgo;
+    Nanos watch_at = kLongAgo;
+  };
+  std::vector<Told> told_;            // last, to each partition, and to all
   Nanos expiry_set_at_ = kLongAgo;    // by a command of this proxy, last
   Nanos expiry_asked_at_ = kLongAgo;  // of the cluster, last
   bool expiry_in_use_ = false;        // as the cluster said last
   Nanos watch_wanted_at_ = kLongAgo;  // by a client, last
-  Nanos watch_told_at_ = kLongAgo;    // to the cluster, last
 
   ChunkPool chunks_;
   std::uint32_t longest_value_ = 0;  // ever sent or received, more or less
@@ -246,7 +253,8 @@ class Proxy final : public dataplane::Stage, private statemachine::CompletionSin
   ByteChain scratch_reply_;
   std::array<epoll_event, 256> events_;
   std::array<char, kCommandBytesMax> scratch_;
-  std::vector<char> notes_;  // of the transaction that is being answered
+  std::vector<char> notes_;        // of the transaction that is being answered
+  std::vector<std::byte> placed_;  // a body, to see where it belongs
   std::array<char, 4'096 + 65'536> receive_buffer_;
 };
 

@@ -5,10 +5,12 @@
 #include <utility>
 
 #include "tools/proxy/proxy.h"
+#include "tools/proxy/reply.h"
 
 namespace annulus::proxy {
 namespace {
 
+using statemachine::PartitionMap;
 using statemachine::SubmitOutcome;
 
 constexpr std::uint32_t kCommandsPerServe = 256;
@@ -231,6 +233,16 @@ void Proxy::choose_replies(Connection& connection, std::string_view mode) {
   }
 }
 
+/// Where a request or a transaction belongs, if the cluster's state is divided.
+template <typename Commands>
+std::uint32_t Proxy::place_of(std::uint8_t service, const Commands& commands) {
+  if (client_.map() == nullptr) return 0;
+  placed_.resize(commands.body_bytes());
+  commands.encode(placed_);
+  return client_.map()->place(service, placed_);
+}
+template std::uint32_t Proxy::place_of(std::uint8_t, const Transaction&);
+
 bool Proxy::submit_request(Connection& connection, Nanos now) {
   std::uint32_t index = kNone;
   std::span<std::byte> body;
@@ -238,8 +250,14 @@ bool Proxy::submit_request(Connection& connection, Nanos now) {
   // WATCH is to know the latest changes, for EXEC.
   const bool stale = connection.stale_reads && request_->flags() == statemachine::kReadOnly &&
                      request_->shape() != ReplyShape::kWatch;
-  const Submission what{request_->service(), stale ? statemachine::kStaleRead : request_->flags(),
-                        bytes, request_->reply_bytes_likely()};
+  const std::uint32_t place = place_of(request_->service(), *request_);
+  if (place == PartitionMap::kNowhere) {
+    answer_error(connection, kCrossSlot);
+    return true;
+  }
+  const Submission what{place, request_->service(),
+                        stale ? statemachine::kStaleRead : request_->flags(), bytes,
+                        request_->reply_bytes_likely()};
   switch (submit(connection, what, now, index, body)) {
     case SubmitOutcome::kAccepted:
       request_->encode(body);
@@ -263,11 +281,17 @@ SubmitOutcome Proxy::submit(Connection& connection, const Submission& what, Nano
   if (what.service == options_.services.kv || what.service == statemachine::kSystemService) {
     // A read that may be stale does not wait until the time is told.
     const bool stale = what.flags == statemachine::kStaleRead;
-    tell_time(connection, stale ? options_.clients_max : connection.index, now);
+    tell_time(connection, what.place, stale ? options_.clients_max : connection.index, now);
   }
   const bool in_pieces = what.body_bytes > value_body_bytes_;
   connection.wants_long = in_pieces;
   if (in_pieces && connection.pending != 0) {  // they are in another session
+    connection.settling = true;
+    return SubmitOutcome::kBusy;
+  }
+  // What concerns several partitions and what concerns one could overtake each other.
+  const bool several = what.place == PartitionMap::kSeveral;
+  if (connection.pending != 0 && several != connection.several) {
     connection.settling = true;
     return SubmitOutcome::kBusy;
   }
@@ -279,9 +303,11 @@ SubmitOutcome Proxy::submit(Connection& connection, const Submission& what, Nano
   const std::size_t choices = chosen ? 1 : sessions.handles.size();
   for (std::size_t tried = 0; tried < choices; ++tried) {
     if (!chosen) connection.session = sessions.handles[sessions.next];
-    outcome = client_.submit(connection.session, what.service, what.flags, what.body_bytes, index,
-                             now, body, options_.deadline, connection.index);
+    outcome =
+        client_.submit(what.place, connection.session, what.service, what.flags, what.body_bytes,
+                       index, now, body, options_.deadline, connection.index);
     if (outcome == SubmitOutcome::kAccepted) {
+      connection.several = several;
       slots_[index].reply_units = long_reply_units(connection, what.reply_bytes_likely);
       append_slot(connection, index);
       counters_[ProxyCounter::kCommandsReplicated].add();

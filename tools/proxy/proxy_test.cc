@@ -50,6 +50,19 @@ TEST_F(ProxyTest, WithoutAClusterSaysSoInTimeAndRecovers) {
   expect_answer(other, encode({"GET", "k"}), "$1\r\nv\r\n");
 }
 
+TEST_F(ProxyTest, WhoSendsForLongerThanTheDeadlineIsNotRefused) {
+  options_.deadline = kMillisecond;
+  start();
+  Socket socket(proxy_->port());
+  constexpr std::size_t kCount = 40'000;
+  for (std::size_t i = 0; i < kCount; ++i) socket.queue(encode({"SET", "k", "v"}));
+  const Nanos before = now_;
+  ASSERT_TRUE(run_until({&socket}, [&] { return socket.received.size() >= 5 * kCount; }));
+  EXPECT_GT(now_ - before, options_.deadline);
+  EXPECT_EQ(socket.received.find("-ERR"), std::string::npos);
+  EXPECT_EQ(count(ProxyCounter::kNotAcceptedInTime), 0u);
+}
+
 TEST_F(ProxyTest, AClusterThatStopsLeavesTheOutcomeUnknown) {
   start();
   Socket socket(proxy_->port());

@@ -172,8 +172,14 @@ SubmitOutcome Proxy::submit_transaction(Connection& connection, Transaction& tra
                                         ReplyShape shape, Nanos now) {
   std::uint32_t index = kNone;
   std::span<std::byte> body;
-  const Submission what{statemachine::kSystemService, transaction.flags(), transaction.body_bytes(),
-                        transaction.reply_bytes_likely()};
+  const std::uint32_t place = place_of(statemachine::kSystemService, transaction);
+  if (place == statemachine::PartitionMap::kNowhere) {
+    transaction.clear(chunks_);
+    answer_error(connection, kCrossSlot);
+    return SubmitOutcome::kAccepted;
+  }
+  const Submission what{place, statemachine::kSystemService, transaction.flags(),
+                        transaction.body_bytes(), transaction.reply_bytes_likely()};
   const SubmitOutcome outcome = submit(connection, what, now, index, body);
   if (outcome != SubmitOutcome::kAccepted) return outcome;
   transaction.encode(body);

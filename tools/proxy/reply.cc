@@ -166,6 +166,8 @@ std::string_view error_text(CommandStatus status) {
              "been executed";
     case CommandStatus::kReplyDropped:
       return "ERR executed, but its reply is no longer held: read the state to learn the outcome";
+    case CommandStatus::kOtherPartition:
+      return kCrossSlot;
     case CommandStatus::kNotSent:
       return "ERR not executed: the cluster did not take the command before its deadline";
     default:

@@ -15,6 +15,10 @@ namespace annulus::proxy {
 void render_reply(ReplyShape shape, statemachine::CommandStatus status,
                   std::span<const std::byte> reply, RespWriter& writer);
 
+/// What depends on keys of several partitions, as Redis Cluster's clients know it.
+constexpr std::string_view kCrossSlot =
+    "CROSSSLOT Keys in request don't hash to the same slot: names with the same {tag} do";
+
 /// The error text of a status that no shape has a better answer for.
 std::string_view error_text(statemachine::CommandStatus status);
 

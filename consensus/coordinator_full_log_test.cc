@@ -1,0 +1,89 @@
+// What a coordinator does about logs that fill: whom it retires, and what it leaves room for.
+#include <gtest/gtest.h>
+
+#include "consensus/membership.h"
+#include "tests/support/durable_coordinator_fixture.h"
+
+namespace annulus::consensus {
+namespace {
+
+using namespace support;
+
+/// Two replicas, of which the second has written less of its state; two values are decided since.
+class FullLogTest : public DurableCoordinatorTest {
+ protected:
+  void SetUp() override {
+    start_durable(3);
+    coordinator_->start(now_, effects_);
+    written(1);
+    promise(1, {});
+    submit(1, 4);
+    turn();
+    vote_for(1, 4);
+    written(5);
+    ASSERT_EQ(coordinator_->decided_below(), at(5));
+    holds(0, 4);
+    holds(1, 2);
+    report(0, at(5));
+    report(1, at(5));
+    effects_.clear();
+  }
+  void holds(std::uint32_t replica, std::uint64_t below) {
+    acceptor_->on_held(replica, kLearnerEpoch, at(below), now_);
+  }
+  /// For so long the replicas named are heard, and the log is full to so many percent.
+  void pass_with(std::uint32_t full, Nanos time, std::initializer_list<std::uint32_t> heard) {
+    for (const Nanos end = now_ + time; now_ < end;) {
+      now_ += 10 * kMillisecond;
+      for (const std::uint32_t replica : heard) report(replica, at(5));
+      coordinator_->on_log({.space = kPlenty, .full = full}, now_);
+      turn();
+      if (effects_.room() < 2 * Effects::kPerStepMax) keep();
+    }
+    keep();
+  }
+  std::uint64_t retired() { return count(CoordinatorCounter::kReplicasRetired); }
+};
+
+TEST_F(FullLogTest, ReplicaThatIsGoneIsRetiredOnceTheLogIsHalfFull) {
+  EXPECT_EQ(acceptor_->trimmed_below(), at(2));
+  pass_with(49, 2 * kSecond, {0});
+  EXPECT_EQ(retired(), 0u) << "there is room for what it lacks";
+  pass_with(50, 20 * kMillisecond, {0});
+  ASSERT_EQ(retired(), 1u);
+  const auto change = acceptor_->accepted(at(5));
+  ASSERT_TRUE(change.value != nullptr && change.value->membership());
+  const Configuration next = decode(change.bytes->bytes(), configuration_);
+  EXPECT_EQ(next.learners[0].retired, Instance{});
+  EXPECT_EQ(next.learners[1].retired, at(5));
+}
+
+TEST_F(FullLogTest, ReplicaThatLivesIsGivenTheTimeToWrite) {
+  pass_with(60, 2 * kSecond, {0, 1});
+  EXPECT_EQ(retired(), 0u);
+  pass_with(60, 60 * kSecond, {0, 1});
+  EXPECT_EQ(retired(), 1u) << "it seems that it cannot";
+}
+
+TEST_F(FullLogTest, CommandsLeaveRoomForWhatCoordinatorsMustPropose) {
+  const std::uint64_t least =
+      log_reserve(kValueBytesMax) + log_cost(frames_.content(5).value.bytes);
+  submit(5, 5);
+  for (const std::uint64_t space : {least - 1, least}) {
+    now_ += 100 * kSecond;  // nobody hopes for room any more
+    coordinator_->on_log({.space = space, .full = 99}, now_);
+    turn();
+    EXPECT_EQ(proposed().empty(), space != least);
+  }
+}
+
+TEST_F(FullLogTest, TheLastThatHasAStateIsNeverRetired) {
+  pass_with(90, 60 * kSecond, {1});  // who has written more is gone
+  EXPECT_EQ(retired(), 0u);
+  holds(1, 4);  // and as much as the other
+  pass_with(90, 60 * kSecond, {0});
+  EXPECT_EQ(retired(), 0u);
+}
+
+}  // namespace
+}  // namespace annulus::consensus

@@ -1,0 +1,100 @@
+#include "consensus/relearner.h"
+
+#include <algorithm>
+#include <bit>
+
+namespace annulus::consensus {
+namespace {
+
+/// An acceptor that has just started may have to find the value in its log first.
+constexpr Nanos kRelearnAgain = 20 * kMillisecond;
+constexpr Nanos kRelearnAgainMax = 100 * kMillisecond;
+/// The worker's wishes wake nobody.
+constexpr Nanos kLookAgain = 50 * kMicrosecond;
+static_assert(Relearning::kWantedMax <= kPullEntriesMax);
+
+}  // namespace
+
+bool Relearner::on_value(const Received& in, Nanos now) {
+  const auto& m = message<ValueMessage>(in.frame);
+  const Value value = from_wire(m.value);
+  for (std::uint64_t i = first_; i < next_; ++i) {
+    Place& each = place(i);
+    if (raw(each.wanted.instance) != m.instance) continue;
+    if (each.wanted.content_hash != value.content_hash || each.assembly.complete()) continue;
+    if (!each.assembly.started()) each.assembly.start(value);
+    const Fragment fragment = from_wire(m.fragment);
+    fragments_usual_ = std::max<std::uint32_t>(fragment.count, 1);
+    each.assembly.add(value, fragment, in.frame.payload, in.frame.header->payload_hash, pool_);
+    deadline_ = now;
+    return true;
+  }
+  return false;
+}
+
+void Relearner::on_trimmed(const Trimmed& trimmed) {
+  for (std::uint64_t i = first_; i < next_; ++i) {
+    const Place& each = place(i);
+    if (each.assembly.complete() || raw(each.wanted.instance) >= trimmed.trimmed_below) continue;
+    relearning_.lost.store(true, std::memory_order_release);  // pairs with the worker's acquire
+  }
+}
+
+void Relearner::tick(Nanos now, Effects& effects) {
+  if (relearning_.over.load(std::memory_order_acquire)) {  // pairs with the worker's release
+    for (; first_ < next_; ++first_) place(first_) = {};
+    deadline_ = kNever;
+    return;
+  }
+  while (next_ - first_ < places_.size()) {
+    Place& each = place(next_);
+    if (!relearning_.wanted.pop(each.wanted)) break;
+    ++next_;
+  }
+  for (; first_ < next_ && place(first_).assembly.complete(); ++first_) {
+    Place& each = place(first_);
+    const Delivery value{DeliveryKind::kDecided, each.wanted.instance, each.assembly.value(),
+                         each.assembly.bytes(), now};
+    CHECK(relearning_.values.push(Delivery(value)));
+    each = {};
+  }
+  deadline_ = now + kLookAgain;
+  pull(now, effects);
+}
+
+/// How many frames the answer takes, as far as is known.
+std::uint32_t Relearner::fragments_of(const Place& place) const {
+  const std::uint64_t missing = place.assembly.missing();
+  return missing == ~std::uint64_t{0} ? fragments_usual_
+                                      : static_cast<std::uint32_t>(std::popcount(missing));
+}
+
+/// The first ones first, and no more at once than receive buffers hold.
+void Relearner::pull(Nanos now, Effects& effects) {
+  std::array<PullEntry, Relearning::kWantedMax> list;
+  std::uint32_t count = 0;
+  std::uint32_t asked = 0;  // fragments
+  bool again = false;
+  for (std::uint64_t i = first_; i < next_; ++i) {
+    Place& each = place(i);
+    if (each.assembly.complete()) continue;
+    const std::uint32_t fragments = fragments_of(each);
+    if (asked != 0 && asked + fragments > kAskedMax) break;
+    asked += fragments;
+    if (each.pull_at > now) continue;
+    each.pull_at = now + std::min(kRelearnAgain << std::min(each.pulls, 4u), kRelearnAgainMax);
+    again |= each.pulls++ > 0;
+    list[count++] = {raw(each.wanted.instance), each.assembly.missing()};
+  }
+  if (count == 0 || effects.room() == 0) return;
+  if (again) ++acceptor_turn_;
+  const std::size_t acceptor = (self_ + acceptor_turn_) % configuration_.acceptors.size();
+  const std::span entries = std::span(list).first(count);
+  Outgoing& out = effects.send_now(configuration_.acceptors[acceptor].endpoint, MessageType::kPull,
+                                   sizeof(Pull) + entries.size_bytes());
+  auto& m = *reinterpret_cast<Pull*>(out.message());
+  m = {static_cast<std::uint8_t>(PullKind::kValue), 0, static_cast<std::uint16_t>(count), 0ull};
+  std::copy(entries.begin(), entries.end(), reinterpret_cast<PullEntry*>(&m + 1));
+}
+
+}  // namespace annulus::consensus

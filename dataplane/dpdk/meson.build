@@ -1,0 +1,49 @@
+# The only library that sees DPDK. Its package names a -march of its own: ours comes last and wins.
+dpdk = dependency('libdpdk', version: '>=22.11', include_type: 'system',
+                  required: get_option('tests').enabled() and get_option('dpdk').auto() ? true :
+                            get_option('dpdk'))
+dpdk_sources = files(
+  'host_checks.cc',
+  'memberships.cc',
+  'neighbour_table.cc',
+  'net_stack.cc',
+  'packet.cc',
+  'switch_address.cc',
+)
+if dpdk.found()
+  dpdk_sources += files(
+    'burst_guard.cc',
+    'dpdk_transport.cc',
+    'eal.cc',
+    'ethernet_device.cc',
+    'frame_memory.cc',
+    'mbuf_pool.cc',
+    'software_switch.cc',
+  )
+else
+  dpdk_sources += files('absent.cc')
+endif
+with_dpdk = library + {'cpp_args': library['cpp_args'] + march}
+# An object of its own: of programs that link the installed library, few need what it needs.
+dpdk_telemetry = dpdk.found() ? [static_library('dpdk_telemetry', 'telemetry.cc', dependencies: dpdk,
+                                                kwargs: with_dpdk)] : []
+dataplane_dpdk = static_library('dataplane_dpdk', dpdk_sources, dependencies: dpdk,
+                                link_whole: dpdk_telemetry, link_with: dataplane, kwargs: with_dpdk)
+
+unit_tests += {
+  'packet': [files(
+      'host_checks_test.cc',
+      'net_stack_test.cc',
+      'packet_test.cc',
+    ), [dataplane_dpdk]],
+}
+if dpdk.found() and alone
+  unit_tests += {
+    'dpdk_start': [files('start_errors_test.cc'), [dataplane_dpdk]],
+    'dpdk': [files(
+        'burst_guard_test.cc',
+        'dpdk_transport_test.cc',
+      ), [dataplane_dpdk],
+      [dpdk, compiler.find_library('rte_net_ring')], march],
+  }
+endif

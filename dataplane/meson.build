@@ -1,0 +1,71 @@
+dataplane_sources = {
+  'cores': files(
+    'buffer.cc',
+    'clock.cc',
+    'core_loop.cc',
+    'core_map.cc',
+    'counters.cc',
+    'cpu_quota.cc',
+    'crowd_watch.cc',
+    'mapping.cc',
+    'result.cc',
+    'stage.cc',
+  ),
+  'hash_wide': files(  # alone: nothing that others share may be compiled for the wide target
+    'hash_wide.cc',
+  ),
+  'transport': files(
+    'frame.cc',
+    'hash.cc',
+    'local/local_transport.cc',
+    'transport.cc',
+    'udp/udp_socket.cc',
+    'udp/udp_transport.cc',
+  ),
+}
+dataplane_parts = []
+foreach name, sources : dataplane_sources
+  dataplane_parts += static_library(name, sources, kwargs: library)
+endforeach
+dataplane = static_library('dataplane', link_whole: dataplane_parts, dependencies: threads,
+                           kwargs: library)
+subdir('dpdk')
+
+public_headers += {'dataplane': files(
+  'buffer.h',
+  'clock.h',
+  'core_loop.h',
+  'core_map.h',
+  'counters.h',
+  'crowd_watch.h',
+  'defect.h',
+  'frame.h',
+  'hash.h',
+  'local/local_transport.h',
+  'mapping.h',
+  'result.h',
+  'spsc_ring.h',
+  'stage.h',
+  'transport.h',
+  'wire_int.h',
+)}
+
+unit_tests += {
+  'dataplane': [files(
+      'buffer_test.cc',
+      'clock_test.cc',
+      'core_loop_test.cc',
+      'core_map_test.cc',
+      'counters_test.cc',
+      'cpu_quota_test.cc',
+      'crowd_watch_test.cc',
+      'frame_test.cc',
+      'hash_test.cc',
+      'local/local_transport_test.cc',
+      'result_test.cc',
+      'spsc_ring_test.cc',
+      'transport_test.cc',
+      'udp/udp_transport_test.cc',
+      'wire_int_test.cc',
+    ), [dataplane]],
+}

@@ -1,0 +1,44 @@
+# Experiments of `annulus bench`, tiny: that each ends with a result, never how good it is.
+experiments = {
+  'ordering': ['--seconds', '0.3', '--warmup', '0.1'],
+  'execution': ['--keys', '10000', '--rounds', '1', '--commands', '2000'],
+  'latency': ['--keys', '1000', '--seconds', '0.3', '--warmup', '0.1'],
+  'durable': ['--rounds', '1', '--keys', '2000', '--log-mb', '128', '--seconds', '0.1', '--warmup', '0.1'],
+  'compress': ['--rounds', '1', '--keys', '2000', '--log-mb', '128', '--seconds', '0.1', '--warmup', '0.1'],
+  'checkpoint': ['--rounds', '1', '--keys', '2000', '--log-mb', '640,512', '--seconds', '0.1'],
+  'reads': ['--rounds', '1', '--keys', '2000', '--seconds', '0.1', '--warmup', '0.1'],
+  'catchup': ['--keys', '20000', '--rounds', '1', '--warmup', '0.3', '--load', '0.2', '--pauses', '3'],
+  'failover': ['--keys', '2000', '--faults', '1', '--warmup', '0.3'],
+  'takeover': ['--faults', '1'] + (dpdk.found() ? [] : ['--transport', 'udp']),
+  'updates': ['--keys', '20000', '--seconds', '0.3', '--warmup', '0.1'],
+  'btree': ['--keys', '20000', '--seconds', '0.3', '--warmup', '0.1'],
+  'ycsb': ['--keys', '2000', '--seconds', '0.2', '--warmup', '0.1'],
+}
+if find_program('redis-server', required: get_option('tests')).found()
+  experiments += {'redis': ['--rounds', '1', '--run-seconds', '0.02'],
+                  'recovery': ['--rounds', '1', '--state-mb', '20']}
+endif
+foreach name, arguments : experiments
+  test('bench_' + name, annulus, args: ['bench', name] + arguments,
+       suite: 'perf', timeout: 300)
+endforeach
+
+# Microbenchmarks; each runs briefly as a test, against rot.
+google_benchmark = dependency('benchmark', required: get_option('tests'))
+foreach name, parts : {
+  'btree': [files('micro/btree_bench.cc'), [statemachine],
+            ['--benchmark_filter=keys:100000(/|$)']],
+  'kv': [files('micro/kv_bench.cc'), [statemachine], ['--benchmark_filter=keys:100000/']],
+  'disk': [files('micro/disk_bench.cc'), [recovery]],
+  'frame': [files('micro/frame_bench.cc'), [consensus]],
+  'local': [files('micro/local_bench.cc'), [dataplane]],
+  'ordering': [files('micro/ordering_bench.cc'), [consensus]],
+  'worker': [files('micro/worker_bench.cc'), [statemachine], ['--benchmark_filter=sessions:64|keys:10000/|client']],
+}
+  if google_benchmark.found() and absl[0].found() and absl[1].found()
+    micro = executable(name + '_bench', parts[0], link_with: parts[1],
+                       dependencies: [google_benchmark, threads, absl], kwargs: here)
+    test(name + '_bench', micro, args: ['--benchmark_min_time=0.001'] + parts.get(2, []),
+         suite: 'perf')
+  endif
+endforeach

@@ -1,0 +1,44 @@
+# Of the logs, only uring_disk.cc is production's alone: the simulator has a disk of its own.
+recovery_sources = {
+  'checkpoint': files(
+    'checkpoint_file.cc',
+    'checkpoint_format.cc',
+    'checkpoint_reader.cc',
+    'order_file.cc',
+  ),
+  'log': files(
+    'acceptor_log.cc',
+    'acceptor_log_reads.cc',
+    'log_format.cc',
+    'log_rest.cc',
+    'log_ring.cc',
+    'log_scan.cc',
+    'log_walk.cc',
+  ),
+}
+recovery_parts = []
+foreach name, sources : recovery_sources
+  recovery_parts += static_library(name, sources, kwargs: library)
+endforeach
+recovery = static_library('recovery', files(
+    'directory.cc',
+    'segment_image.cc',
+    'uring_disk.cc',
+  ), link_whole: recovery_parts, link_with: statemachine,
+  dependencies: dependency('liburing'), kwargs: library)
+
+unit_tests += {
+  'recovery': [files(
+      'acceptor_log_test.cc',
+      'checkpoint_file_test.cc',
+      'directory_test.cc',
+      'log_crash_test.cc',
+      'log_damage_test.cc',
+      'log_rest_test.cc',
+      'node_log_test.cc',
+      'order_file_test.cc',
+      'segment_image_test.cc',
+      'shared_sync_test.cc',
+      'uring_disk_test.cc',
+    ), [recovery]],
+}

@@ -1,0 +1,207 @@
+#include "statemachine/partition_map.h"
+
+#include <algorithm>
+#include <bit>
+#include <cstring>
+
+#include "statemachine/conditional_group.h"
+
+namespace annulus::statemachine {
+namespace {
+
+using consensus::PartitionMask;
+
+/// In place of a service whose state other partitions have: an empty one that refuses all commands.
+class Elsewhere final : public Service {
+ public:
+  explicit Elsewhere(std::unique_ptr<Service> service) : service_(std::move(service)) {}
+  const char* name() const override { return service_->name(); }
+  void footprint(std::span<const std::byte> body, Footprint& into) const override {
+    service_->footprint(body, into);
+  }
+  void execute(std::span<const Command> commands, Replies& replies) override {
+    for (std::size_t i = 0; i < commands.size(); ++i) replies.done(CommandStatus::kOtherPartition);
+  }
+  SegmentStore& segments() override { return service_->segments(); }
+  Status on_segment_installed(SegmentId id) override { return service_->on_segment_installed(id); }
+  Status on_segments_installed() override { return service_->on_segments_installed(); }
+  std::uint32_t key_classes() const override { return service_->key_classes(); }
+  void hashes(std::span<ContentHash> per_class) const override { service_->hashes(per_class); }
+  void recompute_hashes(std::span<ContentHash> per_class) const override {
+    service_->recompute_hashes(per_class);
+  }
+
+ private:
+  const std::unique_ptr<Service> service_;
+};
+
+/// The entries of the answer to an atomic group.
+class GroupReader {
+ public:
+  explicit GroupReader(std::span<const std::byte> reply) : rest_(reply) {}
+  /// kReplyDropped where there are no more.
+  PartAnswer next() {
+    if (rest_.size() < sizeof(ReplyEntry)) return {{}, CommandStatus::kReplyDropped, {}};
+    const auto& entry = *reinterpret_cast<const ReplyEntry*>(rest_.data());
+    const std::size_t bytes = std::min<std::size_t>(entry.bytes, rest_.size() - sizeof entry);
+    const PartAnswer answer{{}, CommandStatus{entry.status}, rest_.subspan(sizeof entry, bytes)};
+    rest_ = rest_.subspan(
+        std::min(sizeof entry + padded(static_cast<std::uint32_t>(bytes)), rest_.size()));
+    return answer;
+  }
+
+ private:
+  std::span<const std::byte> rest_;
+};
+
+}  // namespace
+
+PartitionStarts equal_partitions(std::uint32_t key_classes, std::uint32_t partitions) {
+  PartitionStarts starts;
+  for (std::uint64_t i = 0; i < partitions; ++i) {
+    starts.push_back(static_cast<std::uint32_t>(i * key_classes / partitions));
+  }
+  return starts;
+}
+
+KeyClasses classes_of(const PartitionStarts& starts, std::uint32_t key_classes,
+                      PartitionMask partitions) {
+  const std::uint64_t held =
+      raw(partitions) & raw(first_partitions(static_cast<std::uint32_t>(starts.size())));
+  if (held == 0) return {1, 0};
+  const auto first = static_cast<std::uint32_t>(std::countr_zero(held));
+  const auto end = static_cast<std::uint32_t>(std::bit_width(held));
+  const std::uint32_t behind = end == starts.size() ? key_classes : starts[end];
+  if (behind <= starts[first]) return {1, 0};
+  return {starts[first], behind - 1};
+}
+
+std::unique_ptr<Service> partition_of(std::unique_ptr<Service> service,
+                                      const PartitionStarts& starts, PartitionMask partitions) {
+  const KeyClasses held = classes_of(starts, service->key_classes(), partitions);
+  if (service->owned() != nullptr && service->owned()->hold(held)) return service;
+  if ((raw(partitions) & 1) != 0) return service;
+  return std::make_unique<Elsewhere>(std::move(service));
+}
+
+PartitionMap::PartitionMap(std::uint32_t partitions, std::vector<std::unique_ptr<Service>> services,
+                           std::vector<PartitionStarts> starts)
+    : partitions_(partitions),
+      services_(std::move(services)),
+      starts_(std::move(starts)),
+      scratch_(std::make_unique_for_overwrite<std::byte[]>(padded(kReplyBytesMax))) {
+  CHECK(partitions > 0 && partitions <= kPartitionsMax && services_.size() == starts_.size());
+  for (const auto& service : services_) {
+    OwnedService* const owned = service == nullptr ? nullptr : service->owned();
+    divides_.push_back(owned != nullptr && owned->hold({0, service->key_classes() - 1}));
+  }
+}
+
+std::uint32_t PartitionMap::place(std::uint8_t service, std::span<const std::byte> body) const {
+  if (service == kSystemService) return place_of_group(body);
+  const OwnedService* const owned = divided(service);
+  if (owned == nullptr) return 0;
+  const Command command{nullptr, body};
+  const KeyClasses needed = owned->needs(command);
+  const PartitionStarts& starts = starts_[service];
+  const auto partition_at = [&starts](std::uint32_t key_class) {
+    return static_cast<std::uint32_t>(std::ranges::upper_bound(starts, key_class) - starts.begin() -
+                                      1);
+  };
+  const std::uint32_t first = partition_at(needed.first);
+  if (first == partition_at(needed.last)) return first;
+  return owned->spreads(command) ? kSeveral : kNowhere;
+}
+
+/// Its parts need nothing of each other, unless the first is a condition of the others.
+std::uint32_t PartitionMap::place_of_group(std::span<const std::byte> body) const {
+  if (body.size() < sizeof(AtomicHead)) return 0;
+  const auto& head = *reinterpret_cast<const AtomicHead*>(body.data());
+  std::vector<AtomicCommand> parts(std::min<std::uint32_t>(head.count, kAtomicPartsMax));
+  std::uint32_t count = 0;
+  if (!parse_atomic(body, parts, count) || count == 0) return 0;
+  std::uint32_t all = place(parts[0].service, parts[0].body);
+  for (std::uint32_t i = 1; i < count && all != kNowhere; ++i) {
+    const std::uint32_t one = place(parts[i].service, parts[i].body);
+    if (one != all) all = one == kNowhere ? kNowhere : kSeveral;
+  }
+  return all == kSeveral && conditional(head) ? kNowhere : all;
+}
+
+PartitionMap::Answer PartitionMap::merge(std::uint8_t service, std::span<const std::byte> body,
+                                         std::span<const Part> parts) {
+  if (service == kSystemService) return merge_group(body, parts);
+  std::vector<PartAnswer> answers;
+  for (const Part& part : parts) {
+    const Service* const its = service < services_.size() ? services_[service].get() : nullptr;
+    const KeyClasses classes =
+        its == nullptr ? KeyClasses{}
+                       : classes_of(starts_[service], its->key_classes(), part.partitions);
+    answers.push_back({classes, part.status, part.bytes});
+  }
+  return merge_one(service, body, answers);
+}
+
+/// What some say that they have no part in is what the others say.
+PartitionMap::Answer PartitionMap::merge_one(std::uint8_t service, std::span<const std::byte> body,
+                                             std::span<const PartAnswer> parts) {
+  answers_.clear();
+  for (const PartAnswer& part : parts) {
+    if (part.status != CommandStatus::kOtherPartition) answers_.push_back(part);
+  }
+  if (answers_.empty()) return {CommandStatus::kOtherPartition, {}};
+  OwnedService* const owned = divided(service);
+  const Command command{nullptr, body};
+  if (answers_.size() == 1 || owned == nullptr) return {answers_[0].status, answers_[0].bytes};
+  // One that failed has no answer to put together.
+  for (const PartAnswer& part : answers_) {
+    if (part.status != CommandStatus::kOk) return {part.status, part.bytes};
+  }
+  std::array<Replies::Entry, 1> entries;
+  Replies replies({scratch_.get(), padded(kReplyBytesMax)}, entries, kReplyBytesMax);
+  owned->merge(command, answers_, replies);
+  CHECK(replies.count() == 1);
+  return {entries[0].status, replies.bytes(entries[0])};
+}
+
+PartitionMap::Answer PartitionMap::merge_group(std::span<const std::byte> body,
+                                               std::span<const Part> parts) {
+  for (const Part& part : parts) {
+    if (part.status != CommandStatus::kOk) return {part.status, {}};
+  }
+  // Of the engine's other commands, about sessions, all say the same.
+  const bool group = !body.empty() && body[0] == static_cast<std::byte>(SystemCommand::kAtomic);
+  if (parts.size() == 1 || !group) return {parts[0].status, parts[0].bytes};
+  const auto& head = *reinterpret_cast<const AtomicHead*>(body.data());
+  std::vector<AtomicCommand> commands(std::min<std::uint32_t>(head.count, kAtomicPartsMax));
+  std::uint32_t count = 0;
+  if (!parse_atomic(body, commands, count)) return {CommandStatus::kMalformed, {}};
+  std::vector<GroupReader> readers;
+  for (const Part& part : parts) readers.emplace_back(part.bytes);
+  group_.clear();
+  std::vector<PartAnswer> answers(parts.size());
+  for (std::uint32_t i = 0; i < count; ++i) {
+    const std::uint8_t service = commands[i].service;
+    const Service* const its = service < services_.size() ? services_[service].get() : nullptr;
+    for (std::size_t at = 0; at < parts.size(); ++at) {
+      answers[at] = readers[at].next();
+      if (its == nullptr) continue;
+      answers[at].classes = classes_of(starts_[service], its->key_classes(), parts[at].partitions);
+    }
+    const Answer answer = merge_one(service, commands[i].body, answers);
+    // As one replica would have answered: with what fits.
+    const std::size_t room = kReplyBytesMax - group_.size() - (count - i) * sizeof(ReplyEntry);
+    const bool fits = padded(static_cast<std::uint32_t>(answer.bytes.size())) <= room;
+    const std::span<const std::byte> bytes = fits ? answer.bytes : std::span<const std::byte>();
+    const ReplyEntry entry{
+        0, static_cast<std::uint8_t>(fits ? answer.status : CommandStatus::kReplyDropped), 0,
+        static_cast<std::uint32_t>(bytes.size())};
+    const std::size_t begin = group_.size();
+    group_.resize(begin + sizeof entry + padded(static_cast<std::uint32_t>(bytes.size())));
+    std::memcpy(&group_[begin], &entry, sizeof entry);
+    if (!bytes.empty()) std::memcpy(&group_[begin + sizeof entry], bytes.data(), bytes.size());
+  }
+  return {CommandStatus::kOk, group_};
+}
+
+}  // namespace annulus::statemachine

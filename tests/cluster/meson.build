@@ -1,0 +1,99 @@
+# As the README has it, where that command uses this build.
+typed = meson.project_build_root() == meson.project_source_root() / 'build'
+test('demo', typed ? find_program('../../tools/demo') : annulus,
+     args: [typed ? [] : 'demo', '--seconds', '1'], depends: annulus, suite: 'cluster',
+     is_parallel: false, timeout: 600)
+fragile = executable('fragile', 'fragile.cc', dependencies: annulus_dep)
+# Side by side with others: these wait more than they compute, and how long they take proves nothing.
+foreach name, command : {
+  'checkpoints': [files('checkpoints.py'), annulus],
+  'cluster_status': [files('status.py'), annulus],
+  'command_line': [files('command_line.py'), annulus],
+  'configuration': [files('configuration.py'), annulus],
+  'dev_directory': [files('dev_directory.py'), annulus],
+  'durable': [files('durable.py'), annulus],
+  'fragile_service': [files('fragile.py'), fragile],
+  'identity': [files('identity.py'), annulus],
+  'members_disk': [files('members.py'), annulus, 'disk'],
+  'members_memory': [files('members.py'), annulus, 'memory'],
+  'monitoring': [files('monitoring.py'), annulus],
+  'reads': [files('reads.py'), annulus],
+  'released_log': [files('released_log.py'), annulus],
+  'replica_gone': [files('replica_gone.py'), annulus],
+  'state_machine': [files('state_machine.py'), seats],
+  'state_transfer_udp': [files('state_transfer.py'), annulus, 'udp'],
+  'workers': [files('workers.py'), annulus],
+} + (dpdk.found() ? {'state_transfer_memif': [files('state_transfer.py'), annulus, 'memif']} : {})
+  test(name, python, args: command, suite: 'cluster', timeout: 300)
+endforeach
+
+# By themselves: how soon a cluster answers, or gets over faults.
+test('neighbours', python, args: [files('neighbours.py'), annulus], suite: 'cluster',
+     is_parallel: false, timeout: 300)
+test('dev_directory_processes', python,
+     args: [files('dev_directory.py'), annulus, '--processes'], suite: 'cluster',
+     is_parallel: false, timeout: 300)
+test('own_service', python, args: [files('own_service.py'), accounts], suite: 'cluster',
+     is_parallel: false, timeout: 120)
+foreach name, arguments : {
+  'processes_udp': ['udp'],
+  'processes_memif': ['memif'],
+  'processes_memif_faults': ['memif', 'loss 0.01', 'delay 100 200', 'reorder 0.05 300'],
+}
+  if arguments[0] == 'udp' or dpdk.found()
+    test(name, python, args: [files('processes.py'), annulus, arguments], suite: 'cluster',
+         is_parallel: false, timeout: 300)
+  endif
+endforeach
+foreach name, arguments : {
+  'failover_udp': ['udp'],
+  'failover_memif': ['memif'],
+  'failover_disk': ['udp', '3'],
+  'failover_paused': ['udp', '3', '12'],
+}
+  if arguments[0] == 'udp' or dpdk.found()
+    test(name, python, args: [files('failover.py'), annulus, arguments],
+         suite: 'cluster', is_parallel: false, timeout: 300)
+  endif
+endforeach
+foreach name, arguments : {
+  'chaos_udp': ['run', 'udp', 'memory', '1', '15'],
+  'chaos_udp_disk': ['run', 'udp', 'disk', '2', '15'],
+  'chaos_partitions': ['run', 'udp', 'disk', '7', '15', '--partitions', '2'],
+  'chaos_memif': ['run', 'memif', 'disk', '3', '15'],
+  'chaos_planted': ['planted', 'udp', 'disk', '4', '5'],
+  'chaos_interrupted': ['interrupted', 'memif', 'disk', '5', '60'],
+  'chaos_killed': ['killed', 'udp', 'disk', '6', '60'],
+}
+  if arguments[1] == 'udp' or dpdk.found()
+    test(name, python, args: [files('chaos.py'), annulus, arguments],
+         suite: 'cluster', is_parallel: false, timeout: 300)
+  endif
+endforeach
+
+# Real processes over real and virtual devices.
+if dpdk.found()
+  dpdk_peer = executable('dpdk_peer', 'dpdk_peer.cc', link_with: dataplane_dpdk,
+                         dependencies: [cli11, json], kwargs: here)
+  test('memif_hub', python, args: [files('memif_hub_test.py'), annulus, dpdk_peer],
+       suite: 'cluster', timeout: 180, is_parallel: false)
+  test('shared_memory', python, args: [files('shared_memory_test.py'), annulus,
+       dpdk_peer], suite: 'cluster', timeout: 180, is_parallel: false)
+  netns = find_program('netns.sh')
+  foreach device, mtu : {'af_packet': '1500', 'af_packet_jumbo': '9000', 'af_xdp': '1500'}
+    test('veth_' + device, netns,
+         args: ['--kernel', '3', '3', mtu, python.full_path(), files('veth_test.py'),
+                device.replace('_jumbo', ''), dpdk_peer, mtu],
+         suite: 'cluster', timeout: 120, is_parallel: false)
+  endforeach
+  foreach device : ['af_packet', 'af_xdp']
+    test('netns_cluster_' + device, netns,
+         args: ['--kernel', '7', '7', '1500', python.full_path(),
+                files('netns_cluster_test.py'), annulus, device],
+         suite: 'cluster', timeout: 300, is_parallel: false)
+  endforeach
+  test('chaos_veth', netns,
+       args: ['--kernel', '6', '6', '1500', python.full_path(), files('chaos.py'),
+              annulus, 'veth', 'veth', 'disk', '7', '15'],
+       suite: 'cluster', timeout: 300, is_parallel: false)
+endif

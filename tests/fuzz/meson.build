@@ -1,0 +1,19 @@
+# Fuzz targets, one a parser: each runs for a few seconds as a test.
+if get_option('fuzz')
+  foreach name, parts : {
+    'batch': [files('batch_fuzz.cc'), [statemachine]],
+    'frame': [files('frame_fuzz.cc'), [consensus]],
+    'btree': [files('btree_fuzz.cc'), [statemachine]],
+    'packet': [files('packet_fuzz.cc'), [dataplane_dpdk]],
+    'kv': [files('kv_fuzz.cc'), [statemachine]],
+    'log': [files('log_fuzz.cc'), [recovery]],
+    'resp': [files('resp_fuzz.cc'), [proxy, dataplane]],
+  }
+    target = executable(name + '_fuzz', parts[0], link_with: parts[1],
+                        link_args: '-fsanitize=fuzzer', kwargs: here + {
+                          'cpp_args': '-fsanitize=fuzzer'})
+    # Its own exit status for a crash, 77, would count as skipped.
+    test(name + '_fuzz', target,
+         args: ['-max_total_time=8', '-verbosity=0', '-error_exitcode=1'], suite: 'fuzz')
+  endforeach
+endif

@@ -1,0 +1,52 @@
+# The suites say in which builds a test runs; see run.py.
+python = find_program('python3')
+test('tidy', python, args: files('tidy.py'), suite: 'tidy')
+test('lint', python, args: [files('lint/lint.py'), meson.project_build_root()], suite: 'tidy',
+     timeout: 2400)
+test('docs', python, args: [files('docs.py'), annulus], suite: 'tidy')
+
+# Unit tests stand beside the code, whose folders name them.
+# `embedded` wants the machine for itself, as its clusters are to answer soon.
+on_threads = ['dataplane', 'embedded', 'owners', 'parallel']  # also run under ThreadSanitizer
+# Not under AddressSanitizer: what parses and prints for people takes longest to compile.
+for_people = ['bench', 'chaos', 'tools']
+foreach name, parts : unit_tests
+  if gtest.found() and parts[0].length() > 0
+    test(name, executable(name + '_test', parts[0], link_with: parts[1],
+                          dependencies: [gtest, parts.get(2, [])],
+                          kwargs: here + {
+                            'override_options': together + ['unity_size=12',
+                              'optimization=0'],  # of the tests themselves
+                            'cpp_args': parts.get(3, [])}),
+         suite: ['unit'] + (name in for_people ? [] : ['asan']) +
+                (name in on_threads ? ['tsan'] : []),
+         protocol: 'gtest', is_parallel: name != 'embedded', timeout: 300)
+  endif
+endforeach
+
+# As docs/testing.md has it, but for sanitizers, with which `annulus` is not built.
+test('sim_seeds', sanitized ? annulus_sim : annulus,
+     args: sanitized ? ['--seeds', '1..20'] : ['sim', '--seeds', '1..40'], depends: annulus_sim,
+     suite: ['sim', 'asan'], timeout: 600)
+foreach part : ['1', '2']
+  test('sim_planted_' + part, annulus_sim, args: ['--replay-planted', part + '/2'], suite: 'sim',
+       timeout: 1800)
+endforeach
+test('sim_determinism', annulus_sim, args: ['--twice', '7'], suite: 'sim', timeout: 300)
+
+subdir('cluster')
+foreach name : ['redis_connections', 'redis_differential']
+  test(name, python, args: [files('proxy' / name + '.py'), annulus, 'dev', '--port', '{port}'],
+       suite: 'cluster', is_parallel: name != 'redis_connections', timeout: 300)
+endforeach
+test('redis_differential_partitions', python,
+     args: [files('proxy/redis_differential.py'), annulus, 'dev', '--port', '{port}',
+            '--partitions', '4'],
+     suite: 'cluster', timeout: 300)
+foreach name : ['django', 'node', 'php']
+  test('application_' + name, python,
+       args: [files('apps/applications.py'), annulus, name], suite: 'cluster', timeout: 120)
+endforeach
+
+subdir('install')
+subdir('fuzz')

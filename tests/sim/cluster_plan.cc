@@ -1,0 +1,193 @@
+// What a seed decides about its cluster. Whatever is added draws from a copy of the generator, so
+// that nothing else shifts.
+#include "tests/sim/cluster.h"
+
+#include <algorithm>
+
+#include "statemachine/btree/btree_classes.h"
+
+namespace annulus::sim {
+
+using consensus::PartitionMask;
+
+std::string ClusterPlan::execution_of(std::size_t learner) const {
+  return std::string(statemachine::execution_modes()[executions[learner % executions.size()]].name);
+}
+
+std::string ClusterPlan::describe() const {
+  static constexpr const char* kDissemination[] = {"multicast", "fanout", "ring"};
+  std::string text = std::to_string(acceptors) + " acceptors, learners";
+  for (const PartitionMask mask : learners) {
+    text += " " + (mask == consensus::kAllPartitions ? "all" : std::to_string(raw(mask)));
+  }
+  text += ", workers";
+  for (std::size_t i = 0; i < learners.size(); ++i) {
+    text += " " + std::to_string(workers[i % workers.size()]) + " " + execution_of(i);
+  }
+  return text + ", " + kDissemination[static_cast<std::size_t>(dissemination)] + ", frames " +
+         std::to_string(frame_bytes_max) + " B, values " + std::to_string(value_bytes_max) +
+         " B, window " + std::to_string(window) + "/" + std::to_string(learner_window) +
+         ", background loss " + std::to_string(base.loss_ppm) + " ppm" +
+         (crowded ? ", a crowded state" : "") + (divided() ? ", divided" : "") +
+         (compress_from != 0 ? ", compressed batches" : "") +
+         (reads == statemachine::Reads::kIndex ? ", reads by index" : "") +
+         (stale_ppm != 0 ? ", stale reads" : "") + (speculates ? ", speculation" : "") +
+         (durable ? ", disks of " + std::to_string(disk.latency_min / kMicrosecond) + " to " +
+                        std::to_string(disk.latency_max / kMicrosecond) + " us"
+                  : "");
+}
+
+std::shared_ptr<statemachine::PartitionMap> ClusterPlan::make_map() const {
+  if (!divided()) return nullptr;
+  std::vector<std::unique_ptr<statemachine::Service>> services(starts.size());
+  services[kKvService] = std::make_unique<statemachine::kv::KvService>(
+      statemachine::kv::KvOptions{kKvService, limits.kv});
+  services[kBtreeService] = std::make_unique<statemachine::btree::BtreeService>(
+      statemachine::btree::BtreeOptions{kBtreeService, limits.btree});
+  const auto partitions = static_cast<std::uint32_t>(starts[kKvService].size());
+  return std::make_shared<statemachine::PartitionMap>(partitions, std::move(services), starts);
+}
+
+std::vector<statemachine::Service*> Replica::services_of(const ClusterPlan& plan,
+                                                         PartitionMask partitions) {
+  const auto hold = [&](auto& service, std::uint8_t id) {
+    CHECK(
+        service.hold(statemachine::classes_of(plan.starts[id], service.key_classes(), partitions)));
+  };
+  if (plan.divided()) {
+    hold(kv, kKvService);
+    hold(btree, kBtreeService);
+  }
+  return {nullptr, &kv, &btree};
+}
+
+namespace {
+
+/// One seed in three has disks.
+void draw_disks(Rng rng, ClusterPlan& plan) {
+  plan.durable = rng.chance(333'333);
+  plan.disk.latency_min = rng.between(5, 50) * kMicrosecond;
+  plan.disk.latency_max = plan.disk.latency_min + rng.between(1, 300) * kMicrosecond;
+  if (rng.coin()) plan.disk.slow_ppm = static_cast<std::uint32_t>(rng.below(20'000));
+  plan.disk_depth = pick(rng, {1u, 2u, 4u, 4u});
+  plan.damaged = static_cast<std::uint32_t>(rng.below(plan.acceptors));
+  if (!rng.chance(200'000)) return;
+  plan.small = static_cast<std::uint32_t>(rng.below(plan.acceptors));
+  // Of three only one may have lost something, or be unable to take it.
+  if (plan.acceptors == 3) plan.small = plan.damaged;
+  plan.small_blocks = static_cast<std::uint32_t>(rng.between(64, 1'024));
+}
+
+/// In two of three clusters with disks the replicas have some, too, and the logs go round.
+void draw_checkpoints(Rng rng, ClusterPlan& plan) {
+  if (!plan.durable || rng.chance(333'333)) return;
+  plan.checkpoints = true;
+  plan.recovery = static_cast<std::uint32_t>(
+      Rng(Rng(rng).next() ^ 0xde3a).below(statemachine::kRecoveryModes.size()));
+  // What is undecided may have to be written again under several ballots before any is given up.
+  // And a full log takes no change of members, such as one that takes out the replica it is kept
+  // for.
+  const std::uint32_t undecided = plan.window * (plan.value_bytes_max / recovery::kBlockBytes + 1);
+  plan.log_blocks = static_cast<std::uint32_t>(rng.between(3, 8) * undecided + rng.below(300));
+  if (plan.changes) plan.log_blocks = std::max(plan.log_blocks, 4'000u);
+}
+
+/// Half of the seeds have a crowded state.
+void draw_state(Rng rng, ClusterPlan& plan) {
+  plan.crowded = rng.coin();
+  // Replicas of different partitions hold different entries, and refuse different commands. Only
+  // whole ones tell when a session is idle, and free its place.
+  if (!plan.crowded || plan.partitioned()) return;
+  plan.limits.kv = static_cast<std::uint64_t>(rng.between(300'000, 1'200'000));
+  plan.limits.btree = static_cast<std::uint64_t>(rng.between(60'000, 250'000));
+  plan.session_idle = rng.between(20, 60) * kMillisecond;
+  plan.sessions = {pick(rng, {8u, 12u}), 128u << 10, 64};
+}
+
+/// One seed in seven has two partitions, each of them held by two replicas.
+void draw_division(Rng rng, ClusterPlan& plan) {
+  if (!rng.chance(150'000)) return;
+  plan.learners = {PartitionMask{1}, PartitionMask{1}, PartitionMask{2}, PartitionMask{2}};
+  // Of the B-tree's keys that are drawn, some are in either partition.
+  const std::uint64_t behind = plan.crowded ? 1u << 20 : 64;
+  plan.starts.resize(3);
+  plan.starts[kKvService] = statemachine::equal_partitions(statemachine::kv::kKeyClasses, 2);
+  plan.starts[kBtreeService] = {0, statemachine::btree::class_of(behind) + 1};
+  // Each partition has room of its own, and refuses other commands than one that holds all.
+  plan.limits = ClusterPlan{}.limits;
+  // What several answer is as long as clients allow, who put it together.
+  plan.reply_bytes_max = statemachine::kReplyBytesMax;
+  if (rng.chance(600'000)) plan.session_idle = rng.between(20, 60) * kMillisecond;
+  if ((!plan.durable || plan.checkpoints) && rng.chance(400'000)) {
+    plan.retain = consensus::kUndecidedMax;  // a replica that returns finds the log gone
+  }
+}
+
+}  // namespace
+
+ClusterPlan draw_plan(Rng& rng) {
+  ClusterPlan plan;
+  plan.acceptors = rng.chance(700'000) ? 3 : 5;
+  if (rng.chance(600'000)) {
+    plan.learners = {PartitionMask{1}, PartitionMask{2}, PartitionMask{3}, PartitionMask{3}};
+  } else {
+    plan.learners = {consensus::kAllPartitions, consensus::kAllPartitions};
+  }
+  plan.dissemination =
+      pick(rng, {consensus::Dissemination::kMulticast, consensus::Dissemination::kMulticast,
+                 consensus::Dissemination::kFanout, consensus::Dissemination::kRing});
+  plan.frame_bytes_max = pick(rng, {1'252u, 1'252u, 1'472u, 8'972u});
+  plan.window = pick(rng, {16u, 64u, 256u});
+  plan.learner_window = std::max(64u, plan.window * pick(rng, {2u, 4u}));
+  plan.ring_capacity = pick(rng, {2u, 8u, 64u});
+  plan.split_payloads = rng.coin();
+  // Replicas of different partitions see different activity: expiry is for whole ones.
+  if (!plan.partitioned() && rng.coin()) plan.session_idle = rng.between(20, 60) * kMillisecond;
+  plan.base.latency_min = rng.between(1, 5) * kMicrosecond;
+  plan.base.latency_max = plan.base.latency_min + rng.between(1, 40) * kMicrosecond;
+  if (rng.coin()) plan.base.loss_ppm = static_cast<std::uint32_t>(rng.below(20'000));
+  if (rng.coin()) plan.base.multicast_loss_ppm = static_cast<std::uint32_t>(rng.below(20'000));
+  if (rng.coin()) plan.base.duplicate_ppm = static_cast<std::uint32_t>(rng.below(20'000));
+  if (rng.coin()) plan.base.reorder_ppm = static_cast<std::uint32_t>(rng.below(30'000));
+  if (rng.coin()) plan.base.flip_ppm = static_cast<std::uint32_t>(rng.below(2'000));
+  plan.retain = pick(rng, {consensus::kUndecidedMax, 4'096u});
+  // From copies: nothing else that a seed decides shifts.
+  // Little enough, in some, for what is decided to be too much long before the instances are.
+  if (Rng(Rng(rng).next() ^ 0xb17e5).chance(250'000)) {
+    plan.window = 16;
+    plan.value_bytes_max = 8'192;
+    plan.retain_bytes = 2 * std::uint64_t{plan.window} * plan.value_bytes_max;
+  }
+  draw_disks(Rng(Rng(rng).next() ^ 0xd15c), plan);
+  Rng third(Rng(rng).next() ^ 0x57a7e);
+  Rng bystanders(Rng(rng).next() ^ 0xb757a);
+  plan.changes = bystanders.chance(300'000);
+  plan.foreign = bystanders.chance(300'000);
+  if (bystanders.chance(300'000)) plan.long_ppm = 15'000;
+  if (bystanders.chance(700'000)) {
+    for (std::uint32_t& workers : plan.workers) workers = pick(bystanders, {1u, 2u, 3u, 4u});
+  }
+  // Most replicas execute in the default mode, which is the first.
+  Rng modes(Rng(rng).next() ^ 0x30de5);
+  for (std::uint32_t& execution : plan.executions) {
+    const auto count = static_cast<std::uint32_t>(statemachine::execution_modes().size());
+    if (modes.coin()) execution = static_cast<std::uint32_t>(modes.below(count));
+  }
+  draw_state(Rng(Rng(rng).next() ^ 0xc0d), plan);
+  draw_checkpoints(Rng(Rng(rng).next() ^ 0xc4ec), plan);
+  if (Rng(Rng(rng).next() ^ 0x9acc).chance(300'000)) plan.compress_from = 1;
+  if (!plan.durable && Rng(Rng(rng).next() ^ 0x4ead).chance(400'000)) {
+    plan.reads = statemachine::Reads::kIndex;
+  }
+  if (Rng(Rng(rng).next() ^ 0x57c4a).chance(250'000)) plan.stale_ppm = 300'000;
+  plan.speculates = Rng(Rng(rng).next() ^ 0x5bec).coin();
+  const bool trimmed = !plan.durable || plan.checkpoints;
+  if (!plan.partitioned() && trimmed && third.chance(400'000)) {
+    plan.learners.push_back(consensus::kAllPartitions);
+    plan.retain = consensus::kUndecidedMax;  // so that a replica that returns finds the log gone
+  }
+  draw_division(Rng(Rng(rng).next() ^ 0xd10f4), plan);
+  return plan;
+}
+
+}  // namespace annulus::sim

@@ -1,0 +1,58 @@
+# The simulator runs the same sources, compiled once more with the DEFECT seam (dataplane/defect.h)
+# and with DCHECK on; production objects never see either. In sanitizer builds all objects do.
+simulated = library + {'cpp_args': library['cpp_args'] + sim_args}
+simulation_parts = []
+if not sanitized
+  foreach name, sources : dataplane_sources + consensus_sources + statemachine_sources + recovery_sources
+    simulation_parts += static_library(name, sources, kwargs: simulated)
+  endforeach
+endif
+foreach name, sources : {
+  'clusters': files(
+    'child.cc',
+    'client.cc',
+    'cluster.cc',
+    'cluster_changes.cc',
+    'cluster_crash.cc',
+    'cluster_end.cc',
+    'cluster_plan.cc',
+    'disk.cc',
+    'faults.cc',
+    'faults_apply.cc',
+    'foreigner.cc',
+    'network.cc',
+    'raw_client.cc',
+    'transfer_watch.cc',
+    'world.cc',
+  ),
+  'runs': files(
+    'light.cc',
+    'names.cc',
+    'planted.cc',
+    'protocol_checker.cc',
+    'protocol_checker_phase1.cc',
+    'replay.cc',
+    'run.cc',
+    'search.cc',
+    'sim.cc',
+    'stale_reads.cc',
+    'workload.cc',
+    'workload_crowded.cc',
+  ),
+  'seen': history_sources,
+}
+  simulation_parts += static_library(name, sources, kwargs: simulated)
+endforeach
+simulation = static_library('annulus_sim', link_whole: simulation_parts,
+                            link_with: sanitized ? [recovery] : [], dependencies: [codecs, threads],
+                            kwargs: simulated)
+
+unit_tests += {
+  'sim': [files(
+      'cluster_test.cc',
+      'disk_test.cc',
+      'faults_test.cc',
+      'linearizability_test.cc',
+      'network_test.cc',
+    ), [simulation], [], sim_args],
+}

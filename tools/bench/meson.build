@@ -1,0 +1,55 @@
+# What others do with the same keys.
+absl = [dependency('absl_flat_hash_map', required: get_option('tests')),
+        dependency('absl_btree', required: get_option('tests'))]
+bench_parts = []
+foreach name, sources : {
+  'experiments': files(
+    'bench_command.cc',
+    'btree.cc',
+    'checkpoint.cc',
+    'compression.cc',
+    'durable.cc',
+    'experiments.cc',
+    'reads.cc',
+    'ycsb.cc',
+  ),
+  'faults': files(
+    'catchup.cc',
+    'failover.cc',
+    'recovery.cc',
+    'recovery_modes.cc',
+    'takeover.cc',
+  ),
+  'load': files(
+    'child.cc',
+    'content.cc',
+    'disk_probe.cc',
+    'key_chooser.cc',
+    'load.cc',
+    'lone_replica.cc',
+    'ordered_batches.cc',
+    'ordering.cc',
+    'redis.cc',
+    'report.cc',
+    'workload.cc',
+  ),
+  'workers': files(
+    'execution.cc',
+    'execution_run.cc',
+    'execution_scheduling.cc',
+    'partitions.cc',
+    'speculation.cc',
+  ),
+}
+  bench_parts += static_library(name, sources, version, dependencies: [absl, cli11, json],
+                                kwargs: here + {
+                                  'cpp_args': absl[1].found() ? ['-DANNULUS_ABSL'] : []})
+endforeach
+bench = static_library('bench', link_whole: bench_parts, link_with: tools,
+                       dependencies: [absl, threads], kwargs: here)
+
+unit_tests += {
+  'bench': [files(
+      'key_chooser_test.cc',
+    ), [bench]],
+}

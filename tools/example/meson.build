@@ -1,0 +1,3 @@
+# A service of one's own, as its author builds it.
+accounts = executable('accounts', 'accounts.cc', dependencies: annulus_dep)
+seats = executable('seats', 'seats.cc', dependencies: annulus_dep)

@@ -1,0 +1,6 @@
+# Checkers of what clients saw, for the simulator and for `annulus chaos`.
+history_sources = files(
+  'linearizability.cc',
+  'model.cc',
+)
+history = static_library('history', history_sources, link_with: statemachine, kwargs: library)

@@ -1,0 +1,45 @@
+# The Redis protocol front end.
+proxy_parts = []
+foreach name, sources : {
+  'connections': files(
+    'byte_chain.cc',
+    'cluster_time.cc',
+    'local_commands.cc',
+    'password.cc',
+    'proxy.cc',
+    'proxy_commands.cc',
+    'proxy_connections.cc',
+    'proxy_replies.cc',
+    'proxy_room.cc',
+    'proxy_time.cc',
+    'proxy_transactions.cc',
+    'proxy_watch.cc',
+    'server_info.cc',
+    'transaction.cc',
+  ),
+  'requests': files(
+    'command_introspection.cc',
+    'command_table.cc',
+    'reply.cc',
+    'request.cc',
+    'request_expiry.cc',
+    'request_keys.cc',
+    'request_scripts.cc',
+    'resp_parser.cc',
+    'resp_writer.cc',
+    'scripts.cc',
+  ),
+}
+  proxy_parts += static_library(name, sources, kwargs: library)
+endforeach
+proxy = static_library('proxy', link_whole: proxy_parts, link_with: statemachine, kwargs: library)
+
+unit_tests += {
+  'proxy': [files(
+      'commands_test.cc',
+      'password_test.cc',
+      'proxy_test.cc',
+      'proxy_time_test.cc',
+      'resp_parser_test.cc',
+    ), [proxy]],
+}
