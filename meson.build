@@ -41,6 +41,8 @@ version = vcs_tag(command: ['git', 'describe', '--always', '--dirty'], fallback:
 # Headers take longer to compile than what includes them, so the files of a target share them, and names
 # in their anonymous namespaces differ. Libraries that would take long are made of parts.
 together = ['unity=on', 'unity_size=1000']
+# For what reads and prints for people, on which more optimization would only take longer.
+talking = ['optimization=1']
 # What all targets have in common: they include by path from here. Libraries do without more.
 here = {'include_directories': include_directories('.'), 'implicit_include_directories': false,
         'override_options': together}
@@ -56,17 +58,19 @@ public_headers = {'': files(
 )}
 unit_tests = {}
 
-# Layers, each one library or a few: dataplane <- consensus <- statemachine <- recovery <- tools.
+# Layers, each one library or a few, and each built on those before it.
 subdir('dataplane')
 subdir('consensus')
 subdir('statemachine')
 subdir('recovery')
+subdir('proxy')
+subdir('node')
 subdir('tools')
 
 # What others build with: headers and one archive, found by meson (as a subproject, too), pkg-config
 # and CMake.
 libannulus = static_library('annulus', link_whole: [dataplane, dataplane_dpdk, consensus, statemachine,
-                                                    recovery, proxy, embed, tools, program],
+                                                    recovery, proxy, embed, remote, tools, program],
                             install: alone)
 annulus_dep = declare_dependency(include_directories: here['include_directories'],
                                  link_with: libannulus, dependencies: threads)
@@ -88,9 +92,9 @@ import('pkgconfig').generate(
 install_data('tools/annulus-config.cmake', install_dir: get_option('libdir') / 'cmake/annulus')
 
 # The programs, and what they have beside the library.
-subdir('tools/history')
-subdir('tools/bench')
-subdir('tools/chaos')
+subdir('tests/history')
+subdir('perf/bench')
+subdir('tests/chaos')
 subdir('tests/sim')
 annulus = executable('annulus', 'tools/main.cc', link_with: [program, bench, chaos],
                      dependencies: absl, install: true, kwargs: here)

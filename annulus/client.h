@@ -3,7 +3,7 @@
 #pragma once
 
 #include "annulus/service.h"
-#include "tools/remote_cluster.h"
+#include "node/remote_cluster.h"
 
 namespace annulus {
 

@@ -2,7 +2,7 @@
 #pragma once
 
 #include "annulus/main.h"
-#include "tools/cluster.h"
+#include "node/cluster.h"
 
 namespace annulus {
 

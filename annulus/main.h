@@ -16,7 +16,7 @@
 #pragma once
 
 #include "annulus/service.h"
-#include "tools/services.h"
+#include "node/services.h"
 
 namespace CLI {
 class App;

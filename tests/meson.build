@@ -9,7 +9,7 @@ test('docs', python, args: [files('docs.py'), annulus], suite: 'tidy')
 # `embedded` wants the machine for itself, as its clusters are to answer soon.
 on_threads = ['dataplane', 'embedded', 'owners', 'parallel']  # also run under ThreadSanitizer
 # Not under AddressSanitizer: what parses and prints for people takes longest to compile.
-for_people = ['bench', 'chaos', 'tools']
+for_people = ['bench', 'chaos', 'node', 'tools']
 foreach name, parts : unit_tests
   if gtest.found() and parts[0].length() > 0
     test(name, executable(name + '_test', parts[0], link_with: parts[1],

@@ -18,13 +18,14 @@ LAYERS = {
     "consensus": ["dataplane", "consensus"],
     "statemachine": ["dataplane", "consensus", "statemachine"],
     "recovery": ["dataplane", "consensus", "statemachine", "recovery"],
+    "proxy": ["dataplane", "consensus", "statemachine", "proxy"],
+    "node": ["dataplane", "consensus", "statemachine", "recovery", "proxy", "node"],
 }
 BANNED = re.compile(r"\b(TODO|FIXME|XXX|HACK|for now|temporar(?:y|ily)|work in progress)\b", re.I)
 
 
 def sources():
-    folders = ["annulus", "dataplane", "consensus", "statemachine", "recovery", "tools", "tests",
-               "perf", "docs"]
+    folders = ["annulus", *LAYERS, "tools", "tests", "perf", "docs"]
     files = [path for folder in folders for path in (ROOT / folder).rglob("*")
              if path.suffix in (".h", ".cc", ".py")]
     return sorted(files)

@@ -9,8 +9,8 @@
 #include "consensus/greeter.h"
 #include "consensus/membership.h"
 #include "dataplane/udp/udp_transport.h"
+#include "node/remote_cluster.h"
 #include "tools/members_answer.h"
-#include "tools/remote_cluster.h"
 #include "tools/telemetry.h"
 
 namespace annulus::tools {

@@ -8,7 +8,7 @@
 #include <string>
 #include <vector>
 
-#include "tools/config.h"
+#include "node/config.h"
 
 namespace annulus::tools {
 

@@ -9,10 +9,10 @@
 #include <nlohmann/json.hpp>
 #include <thread>
 
+#include "node/config.h"
 #include "tools/cluster_answers.h"
 #include "tools/cluster_report.h"
 #include "tools/command_line.h"
-#include "tools/config.h"
 #include "tools/config_command.h"
 #include "tools/members_answer.h"
 #include "tools/telemetry.h"

@@ -4,8 +4,8 @@
 
 #include <nlohmann/json_fwd.hpp>
 
+#include "node/config.h"
 #include "tools/cluster_answers.h"
-#include "tools/config.h"
 
 namespace annulus::tools {
 

@@ -11,7 +11,7 @@
 #include <string>
 #include <vector>
 
-#include "tools/config.h"
+#include "node/config.h"
 #include "tools/config_command.h"
 
 namespace annulus::tools {
@@ -56,19 +56,7 @@ std::string unexpected(const CLI::App& app) {
   return text + (hint.empty() ? "; see " : hint + " See ") + "--help";
 }
 
-std::string& called() {
-  static std::string name = "annulus";
-  return name;
-}
-
 }  // namespace
-
-const std::string& program_name() { return called(); }
-
-void name_program(const std::string& path) {
-  const std::string name = std::filesystem::path(path).filename();
-  if (!name.empty()) called() = name;
-}
 
 Status expect_writable(const std::string& path, const std::string& option) {
   if (path.empty()) return {};

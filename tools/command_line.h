@@ -5,16 +5,13 @@
 #include <string>
 
 #include "dataplane/result.h"
+#include "node/program_name.h"
 
 namespace CLI {
 class App;
 }
 
 namespace annulus::tools {
-
-/// What the program was started as, in its messages: "annulus", unless name_program() was called.
-const std::string& program_name();
-void name_program(const std::string& path);
 
 /// Parses, and thereby runs the subcommand, whose exit status is `status`. Returns that of the
 /// process.

@@ -4,10 +4,10 @@
 #include <cstdio>
 #include <nlohmann/json.hpp>
 
-#include "tools/config.h"
+#include "node/config.h"
+#include "node/node.h"
+#include "node/transports.h"
 #include "tools/config_here.h"
-#include "tools/node.h"
-#include "tools/transports.h"
 
 namespace annulus::tools {
 namespace {

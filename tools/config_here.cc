@@ -6,7 +6,7 @@
 #include <filesystem>
 
 #include "dataplane/udp/udp_socket.h"
-#include "tools/proxy/password.h"
+#include "proxy/password.h"
 #include "tools/telemetry.h"
 
 namespace annulus::tools {

@@ -5,7 +5,7 @@
 #include <string>
 #include <vector>
 
-#include "tools/config.h"
+#include "node/config.h"
 
 namespace annulus::tools {
 

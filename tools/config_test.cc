@@ -1,11 +1,11 @@
-#include "tools/config.h"
+#include "node/config.h"
 
 #include <gtest/gtest.h>
 
 #include "consensus/membership.h"
+#include "node/services.h"
+#include "node/transports.h"
 #include "tools/config_here.h"
-#include "tools/services.h"
-#include "tools/transports.h"
 
 namespace annulus::tools {
 namespace {

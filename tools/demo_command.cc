@@ -5,7 +5,7 @@
 #include <cstdio>
 #include <nlohmann/json.hpp>
 
-#include "tools/cluster.h"
+#include "node/cluster.h"
 #include "tools/config_command.h"
 #include "tools/redis_link.h"
 #include "tools/signals.h"

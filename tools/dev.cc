@@ -4,7 +4,7 @@
 #include <algorithm>
 #include <cstdio>
 
-#include "tools/cluster.h"
+#include "node/cluster.h"
 #include "tools/command_line.h"
 #include "tools/config_command.h"
 #include "tools/redis_link.h"

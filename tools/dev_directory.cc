@@ -11,9 +11,9 @@
 #include <optional>
 #include <thread>
 
+#include "node/log_file.h"
 #include "recovery/log_format.h"
 #include "recovery/uring_disk.h"
-#include "tools/log_file.h"
 
 namespace annulus::tools {
 namespace {

@@ -4,7 +4,7 @@
 
 #include <string>
 
-#include "tools/config.h"
+#include "node/config.h"
 
 namespace annulus::tools {
 

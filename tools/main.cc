@@ -2,8 +2,8 @@
 // measure and test Annulus itself.
 #include "annulus/main.h"
 
-#include "tools/bench/bench_command.h"
-#include "tools/chaos/chaos_command.h"
+#include "perf/bench/bench_command.h"
+#include "tests/chaos/chaos_command.h"
 #include "tools/demo_command.h"
 #include "tools/sim_command.h"
 

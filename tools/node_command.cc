@@ -7,17 +7,17 @@
 #include <cstdio>
 
 #include "consensus/candidate.h"
+#include "node/config.h"
+#include "node/node.h"
+#include "node/transports.h"
 #include "tools/command_line.h"
-#include "tools/config.h"
 #include "tools/config_command.h"
 #include "tools/members_answer.h"
-#include "tools/node.h"
 #include "tools/node_peers.h"
 #include "tools/node_status.h"
 #include "tools/signals.h"
 #include "tools/state_answer.h"
 #include "tools/telemetry.h"
-#include "tools/transports.h"
 
 namespace annulus::tools {
 namespace {

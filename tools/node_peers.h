@@ -9,7 +9,7 @@
 #include <string>
 
 #include "consensus/greeter.h"
-#include "tools/config.h"
+#include "node/config.h"
 
 namespace annulus::tools {
 

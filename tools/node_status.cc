@@ -5,8 +5,8 @@
 #include <nlohmann/json.hpp>
 
 #include "consensus/membership.h"
+#include "node/node_checkpoint.h"
 #include "tools/members_answer.h"
-#include "tools/node_checkpoint.h"
 #include "tools/signals.h"
 
 namespace annulus::tools {

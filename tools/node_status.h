@@ -10,8 +10,8 @@
 
 #include "consensus/greeter.h"
 #include "dataplane/counters.h"
-#include "tools/config.h"
-#include "tools/node.h"
+#include "node/config.h"
+#include "node/node.h"
 #include "tools/node_peers.h"
 
 namespace annulus::tools {

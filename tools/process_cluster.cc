@@ -10,12 +10,12 @@
 #include <filesystem>
 #include <fstream>
 
+#include "node/log_file.h"
+#include "node/services.h"
 #include "recovery/directory.h"
 #include "tools/config_command.h"
 #include "tools/dev.h"
-#include "tools/log_file.h"
 #include "tools/redis_link.h"
-#include "tools/services.h"
 #include "tools/signals.h"
 
 namespace annulus::tools {

@@ -6,7 +6,7 @@
 #include <functional>
 #include <string>
 
-#include "tools/config.h"
+#include "node/config.h"
 #include "tools/dev_directory.h"
 #include "tools/process_family.h"
 

@@ -8,7 +8,7 @@
 
 #include "dataplane/result.h"
 #include "dataplane/transport.h"
-#include "tools/proxy/password.h"
+#include "proxy/password.h"
 
 namespace annulus::tools {
 

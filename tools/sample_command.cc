@@ -6,9 +6,9 @@
 #include <memory>
 #include <nlohmann/json.hpp>
 
-#include "tools/cluster.h"
+#include "node/cluster.h"
+#include "node/services.h"
 #include "tools/config_command.h"
-#include "tools/services.h"
 #include "tools/signals.h"
 #include "tools/traffic.h"
 

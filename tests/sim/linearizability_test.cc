@@ -1,5 +1,5 @@
 // Known good and bad histories for both checkers, and random ones on which they must agree.
-#include "tools/history/linearizability.h"
+#include "tests/history/linearizability.h"
 
 #include <gtest/gtest.h>
 

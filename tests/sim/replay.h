@@ -10,9 +10,9 @@
 
 #include "statemachine/packed_batch.h"
 #include "statemachine/partition_map.h"
+#include "tests/history/linearizability.h"
 #include "tests/sim/client.h"
 #include "tests/sim/protocol_checker.h"
-#include "tools/history/linearizability.h"
 
 namespace annulus::sim {
 

@@ -7,8 +7,8 @@
 
 #include "statemachine/btree/btree_codec.h"
 #include "statemachine/kv/kv_codec.h"
+#include "tests/history/model.h"
 #include "tests/sim/rng.h"
-#include "tools/history/model.h"
 
 namespace annulus::sim {
 

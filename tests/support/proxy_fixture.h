@@ -13,10 +13,10 @@
 #include <string>
 #include <vector>
 
+#include "proxy/proxy.h"
 #include "statemachine/kv/kv.h"
 #include "statemachine/worker.h"
 #include "tests/support/local_ring.h"
-#include "tools/proxy/proxy.h"
 
 namespace annulus::proxy {
 

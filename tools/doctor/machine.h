@@ -6,7 +6,7 @@
 #include <vector>
 
 #include "dataplane/core_map.h"
-#include "tools/config.h"
+#include "node/config.h"
 
 namespace annulus::doctor {
 

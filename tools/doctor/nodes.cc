@@ -14,9 +14,9 @@
 
 #include "dataplane/dpdk/host_checks.h"
 #include "dataplane/udp/udp_socket.h"
+#include "node/log_file.h"
 #include "tools/config_here.h"
 #include "tools/doctor/machine.h"
-#include "tools/log_file.h"
 
 namespace annulus::doctor {
 namespace {

@@ -1,0 +1,87 @@
+// A service that ends its process says on which command; passed over, that command is refused, and
+// nothing else changes.
+#include "node/guarded_service.h"
+
+#include <gtest/gtest.h>
+
+#include <array>
+
+#include "statemachine/service_harness.h"
+#include "tests/support/fragile_service.h"
+#include "tests/support/tally_service.h"
+
+namespace annulus::tools {
+namespace {
+
+using statemachine::Command;
+using statemachine::CommandHeader;
+using statemachine::CommandStatus;
+using statemachine::Replies;
+
+/// Commands 81:1, 81:2 and so on with such bodies, executed by a guarded service.
+std::vector<CommandStatus> execute(const std::vector<std::byte>& bodies,
+                                   const std::vector<std::string>& skip = {}) {
+  const auto service = guard_service(std::make_unique<FragileService>(1), "fragile", skip);
+  std::vector<CommandHeader> headers(bodies.size());
+  std::vector<Command> commands;
+  for (std::size_t i = 0; i < bodies.size(); ++i) {
+    headers[i].session = 81;
+    headers[i].sequence = i + 1;
+    commands.push_back({&headers[i], {&bodies[i], 1}});
+  }
+  std::vector<std::byte> memory(4'096);
+  std::array<Replies::Entry, 8> entries{};
+  Replies replies(memory, entries, statemachine::kReplyBytesLeast);
+  service->execute(commands, replies);
+  std::vector<CommandStatus> statuses;
+  for (const Replies::Entry& entry : replies.entries()) statuses.push_back(entry.status);
+  return statuses;
+}
+
+TEST(GuardedServiceDeathTest, SaysWhichCommandEndedTheProcess) {
+  EXPECT_DEATH(execute({FragileService::kGood, FragileService::kGood, FragileService::kThrows}),
+               "'fragile' ended this process \\(it threw: .*\\) on command 81:3, 1 "
+               "bytes: 01");
+  EXPECT_DEATH(execute({FragileService::kGood, FragileService::kAborts}),
+               "\\(abort\\) on command 81:2, .*skip = "
+               "\\[\"81:2\"\\]");
+}
+
+TEST(GuardedService, RefusesWhatIsToBePassedOver) {
+  using enum CommandStatus;
+  EXPECT_EQ(execute({FragileService::kGood, FragileService::kThrows, FragileService::kGood,
+                     FragileService::kAborts},
+                    {"81:2", "81:4"}),
+            (std::vector{kOk, kRefused, kOk, kRefused}));
+  EXPECT_EQ(execute({FragileService::kAborts, FragileService::kGood}, {"81:1"}),
+            (std::vector{kRefused, kOk}));
+}
+
+TEST(GuardedService, HasNoStateCopiedThatWouldLackSomething) {
+  using Fault = TallyService::Fault;
+  const auto copy = [](Fault fault) {
+    const auto make = [fault] { return std::make_unique<TallyService>(fault); };
+    const auto service = guard_service(make(), "tally", {}, make);
+    statemachine::ServiceHarness().run(*service, "once");
+    EXPECT_TRUE(service->prepare_segments(1));
+    const Status first = service->before_segments_copied();
+    EXPECT_EQ(first.ok(), service->before_segments_copied().ok()) << "the next copy is no better";
+    return first.ok() ? "" : first.error().message;
+  };
+  EXPECT_EQ(copy(Fault::kNone), "");
+  EXPECT_NE(copy(Fault::kBeside).find("'tally' would lose state"), std::string::npos);
+  EXPECT_NE(copy(Fault::kNoUsedBytes).find("segments are empty"), std::string::npos);
+}
+
+TEST(GuardedService, NamesCommandsWithoutASessionByTheirBytes) {
+  const std::byte body{7};
+  const std::string name = command_name({nullptr, {&body, 1}});
+  EXPECT_EQ(name.size(), 21u);
+  EXPECT_TRUE(check_command_name(name).ok());
+  for (const char* wrong : {"", "81", "81:", ":17", "81:x", "body:12", "body:"}) {
+    EXPECT_FALSE(check_command_name(wrong).ok()) << wrong;
+  }
+}
+
+}  // namespace
+}  // namespace annulus::tools

@@ -1,0 +1,47 @@
+# A cluster in one process: what embedders link.
+embed = static_library('embed', files(
+    'cluster.cc',
+    'config.cc',
+    'guarded_service.cc',
+    'log_file.cc',
+    'node.cc',
+    'node_cores.cc',
+    'node_checkpoint.cc',
+    'node_log.cc',
+    'partitions.cc',
+    'services.cc',
+  ), link_with: [proxy, recovery], kwargs: here)
+
+# Clusters of several processes: their configuration file, their transports, their clients.
+remote = static_library('remote', files(
+    'config_load.cc',
+    'program_name.cc',
+    'remote_cluster.cc',
+    'toml_reader.cc',
+    'transports.cc',
+  ), link_with: [embed, dataplane_dpdk], dependencies: dependency('tomlplusplus'),
+  kwargs: here + {'override_options': together + talking})
+
+public_headers += {'node': files(
+  'cluster.h',
+  'config.h',
+  'gate.h',
+  'node.h',
+  'remote_cluster.h',
+  'services.h',
+)}
+
+unit_tests += {
+  'embedded': [files(
+      'cluster_test.cc',
+      'partitions_test.cc',
+      '../tools/traffic.cc',
+    ), [embed]],
+  'sessions': [files(
+      'sessions_test.cc',
+    ), [embed]],
+  'node': [files(
+      'guarded_service_test.cc',
+      'remote_cluster_test.cc',
+    ), [remote]],
+}

@@ -1,0 +1,40 @@
+#include "node/node_checkpoint.h"
+
+#include "node/partitions.h"
+#include "recovery/directory.h"
+#include "recovery/order_file.h"
+#include "recovery/uring_disk.h"
+
+namespace annulus::tools {
+
+std::string checkpoint_path(const NodeConfig& node) { return node.directory + "/replica.state"; }
+
+Result<NodeCheckpoint> open_node_checkpoint(const ClusterConfig& cluster, const NodeConfig& node,
+                                            const recovery::CheckpointOptions& options,
+                                            statemachine::StateSink& state) {
+  using recovery::CheckpointFile;
+  if (cluster.durability != Durability::kDisk || node.directory.empty()) {
+    return NodeCheckpoint{};
+  }
+  if (Status made = recovery::make_directory(node.directory); !made) return made.error();
+  auto disk = recovery::UringDisk::open_growing(checkpoint_path(node),
+                                                recovery::kSegmentsAt * recovery::kBlockBytes,
+                                                CheckpointFile::disk_bytes(options));
+  if (!disk) return disk.error();
+  if (Status named = recovery::sync_directory(node.directory); !named) return named.error();
+  auto file = CheckpointFile::open(std::move(disk).value(), {state_id(cluster, node), node.id},
+                                   options, state);
+  if (!file) return file.error();
+  auto rest = file.value()->rest();
+  if (!rest) return rest.error();
+  using recovery::OrderFile;
+  auto order_disk = recovery::UringDisk::open_growing(node.directory + "/replica.order",
+                                                      OrderFile::kBytes, OrderFile::kBytes);
+  if (!order_disk) return order_disk.error();
+  auto order = OrderFile::open(std::move(order_disk).value(), {state_id(cluster, node), node.id},
+                               file.value()->held_board());
+  if (!order) return order.error();
+  return NodeCheckpoint{std::move(file).value(), std::move(rest).value(), std::move(order).value()};
+}
+
+}  // namespace annulus::tools

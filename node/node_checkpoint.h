@@ -1,0 +1,29 @@
+// The files in which a replica of a disk cluster keeps its newest state, and the order since.
+#pragma once
+
+#include <memory>
+#include <string>
+
+#include "consensus/checkpoint.h"
+#include "node/config.h"
+#include "recovery/checkpoint_file.h"
+#include "statemachine/order_log.h"
+
+namespace annulus::tools {
+
+/// "DIRECTORY/replica.state".
+std::string checkpoint_path(const NodeConfig& node);
+
+struct NodeCheckpoint {
+  std::unique_ptr<consensus::CheckpointStore> store;  // null without a directory
+  /// What was left on disk, to be read back later; null: `state` has all of it.
+  std::unique_ptr<statemachine::StoredSegments> rest;
+  std::unique_ptr<statemachine::OrderLog> order;  // null where the store is
+};
+
+/// What the file of a replica holds, `state` has then, but for the rest.
+Result<NodeCheckpoint> open_node_checkpoint(const ClusterConfig& cluster, const NodeConfig& node,
+                                            const recovery::CheckpointOptions& options,
+                                            statemachine::StateSink& state);
+
+}  // namespace annulus::tools

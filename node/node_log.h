@@ -1,0 +1,15 @@
+// The log that an acceptor starts with: its own, a new one, or a new one in the place of that of a
+// member that was taken out.
+#pragma once
+
+#include <memory>
+
+#include "node/node.h"
+#include "recovery/acceptor_log.h"
+
+namespace annulus::tools {
+
+/// Of a disk cluster's acceptor.
+Result<std::unique_ptr<recovery::AcceptorLog>> open_node_log(const NodeSetup& setup);
+
+}  // namespace annulus::tools

@@ -1,0 +1,164 @@
+#include "node/remote_cluster.h"
+
+#include <netinet/in.h>
+#include <sys/socket.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <cstring>
+
+#include "dataplane/udp/udp_socket.h"
+#include "node/node.h"
+#include "node/services.h"
+#include "node/transports.h"
+
+namespace annulus::tools {
+namespace {
+
+using dataplane::Endpoint;
+
+/// Another process may take a port between its choice and its use.
+constexpr int kPortTries = 5;
+
+}  // namespace
+
+Result<Endpoint> address_towards(const Endpoint& there) {
+  const dataplane::Descriptor probe(socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0));
+  sockaddr_in address{};
+  address.sin_family = AF_INET;
+  address.sin_port = htons(there.port);
+  address.sin_addr.s_addr = htonl(there.address);
+  socklen_t length = sizeof address;
+  // Of a datagram socket, this sends nothing.
+  if (connect(probe.get(), reinterpret_cast<const sockaddr*>(&address), length) != 0 ||
+      getsockname(probe.get(), reinterpret_cast<sockaddr*>(&address), &length) != 0) {
+    return Error{"no way to " + dataplane::to_string(there) +
+                 " from here: " + std::strerror(errno) +
+                 "; name this client's own address in the cluster's network"};
+  }
+  return Endpoint{ntohl(address.sin_addr.s_addr), ntohs(address.sin_port)};
+}
+
+RemoteCluster::RemoteCluster(Config config, RemoteOptions options)
+    : config_(std::move(config)),
+      options_(std::move(options)),
+      ring_(client_configuration(config_.cluster)) {}
+
+RemoteCluster::~RemoteCluster() = default;
+
+Result<std::unique_ptr<RemoteCluster>> RemoteCluster::open(const std::string& config_path,
+                                                           const RemoteOptions& options) {
+  auto config = load_config(config_path, ServiceNames::kAny);
+  if (!config) return config.error();
+  if (config->cluster.transport == TransportKind::kDpdk &&
+      (options.device.empty() || options.address.empty())) {
+    return Error{config_path +
+                 ": is of a cluster with transport dpdk: a client needs a device and an address of "
+                 "its own there"};
+  }
+  for (const ServiceConfig& service : config->cluster.services) {
+    const std::vector<std::string>& known = service_names();
+    if (config->cluster.partitions == 1 || std::ranges::count(known, service.name) != 0) continue;
+    return Error{config_path +
+                 ": its state is divided into partitions. To see where commands belong, a client "
+                 "needs the code of its services, and this program has no '" +
+                 service.name + "': give it to offer_services() first"};
+  }
+  return std::unique_ptr<RemoteCluster>(new RemoteCluster(std::move(config).value(), options));
+}
+
+Result<std::uint8_t> RemoteCluster::service(const std::string& name) const {
+  if (const std::uint8_t id = service_id(config_.cluster.services, name); id != 0) return id;
+  std::string names;
+  for (const ServiceConfig& service : config_.cluster.services) {
+    names += (names.empty() ? "" : ", ") + service.name;
+  }
+  return Error{config_.path + ": has no service '" + name + "'; " +
+               (names.empty() ? "list in [[services]] what its nodes run" : "it has: " + names)};
+}
+
+Result<statemachine::BlockingClient::Reply> RemoteCluster::call(const std::string& service,
+                                                                std::string_view command) {
+  const auto id = this->service(service);
+  if (!id) return id.error();
+  if (caller_ == nullptr) {
+    const auto made = make_blocking_client();
+    if (!made) return made.error();
+    caller_ = *made;
+  }
+  if (reads_only(*id, command)) {
+    auto reply = caller_->call(*id, statemachine::kReadOnly, std::as_bytes(std::span(command)));
+    // The nodes may have other code, by which it writes: then it was not executed.
+    if (!reply || reply->status != statemachine::CommandStatus::kMalformed) return reply;
+  }
+  return caller_->call(*id, command);
+}
+
+bool RemoteCluster::reads_only(std::uint8_t service, std::string_view command) {
+  const auto [asked, first] = asked_.try_emplace(service);
+  if (first) {
+    const ServiceConfig& config = config_.cluster.services[service - 1];
+    const std::vector<std::string>& known = service_names();
+    if (std::ranges::count(known, config.name) != 0) {
+      asked->second = std::move(service_factory({config})()[1]);
+    }
+  }
+  return asked->second != nullptr && only_reads(*asked->second, std::as_bytes(std::span(command)));
+}
+
+bool only_reads(const statemachine::Service& service, std::span<const std::byte> body) {
+  statemachine::Footprint footprint;
+  service.footprint(body, footprint);
+  const auto accesses = footprint.accesses();
+  return !accesses.empty() && std::ranges::none_of(accesses, &statemachine::Access::write);
+}
+
+Result<dataplane::Transport*> RemoteCluster::open_transport() {
+  NodeConfig node;
+  node.kind = NodeKind::kProxy;  // no member
+  node.name = "client";
+  node.device = options_.device;
+  node.eal = options_.eal;
+  if (!options_.address.empty()) {
+    const auto address = dataplane::parse_endpoint(options_.address);
+    if (!address) return address.error();
+    node.address = *address;
+  }
+  const bool chosen = options_.address.empty();
+  for (int tries = 1;; ++tries) {
+    if (chosen) {
+      const auto address = address_towards(config_.cluster.nodes.front().address);
+      if (!address) return address.error();
+      node.address = *address;
+    }
+    auto opened = tools::open_transport(config_.cluster, node);
+    if (!opened && (!chosen || tries == kPortTries)) return opened.error();
+    if (!opened) continue;
+    transports_.push_back(std::move(opened).value());
+    return transports_.back().get();
+  }
+}
+
+Result<statemachine::BlockingClient*> RemoteCluster::make_blocking_client() {
+  const auto transport = open_transport();
+  if (!transport) return transport.error();
+  blocking_clients_.push_back(std::make_unique<statemachine::BlockingClient>(
+      client_options(config_.cluster, consensus::kNoNode, config_.process.compress,
+                     config_.process.reads),
+      ring_, **transport, clock_));
+  return blocking_clients_.back().get();
+}
+
+Result<statemachine::Client*> RemoteCluster::make_client(
+    statemachine::CompletionSink& sink,
+    const std::function<void(statemachine::ClientOptions&)>& adjust) {
+  const auto transport = open_transport();
+  if (!transport) return transport.error();
+  statemachine::ClientOptions options = client_options(
+      config_.cluster, consensus::kNoNode, config_.process.compress, config_.process.reads);
+  if (adjust) adjust(options);
+  clients_.push_back(std::make_unique<statemachine::Client>(options, ring_, **transport, sink));
+  return clients_.back().get();
+}
+
+}  // namespace annulus::tools

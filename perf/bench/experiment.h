@@ -1,0 +1,48 @@
+// What `annulus bench` offers: each experiment with its options and a run that hands over results
+// as they come.
+#pragma once
+
+#include <functional>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "dataplane/result.h"
+#include "perf/bench/report.h"
+
+namespace CLI {
+class App;
+}
+
+namespace annulus::bench {
+
+struct Experiment {
+  std::string name;
+  std::string summary;
+  std::string duration;  // with its defaults, for `annulus bench list`
+  std::function<void(CLI::App&)> add_options;
+  std::function<Status(Report&)> run;
+};
+
+Experiment ordering_experiment();
+Experiment workload_experiment();
+Experiment execution_experiment();
+Experiment updates_experiment();
+Experiment latency_experiment();
+Experiment btree_experiment();
+Experiment redis_experiment();
+Experiment ycsb_experiment();
+Experiment failover_experiment();
+Experiment takeover_experiment();
+Experiment durable_experiment();
+Experiment catchup_experiment();
+Experiment recovery_experiment();
+Experiment checkpoint_experiment();
+Experiment compression_experiment();
+Experiment reads_experiment();
+Experiment partitions_experiment();
+Experiment speculation_experiment();
+/// Runs for as long as `minutes` says, which is an option of it.
+Experiment memory_experiment(std::shared_ptr<std::uint32_t> minutes);
+
+}  // namespace annulus::bench

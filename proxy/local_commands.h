@@ -1,0 +1,86 @@
+// The commands that the proxy answers itself: connection, introspection, statistics.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <span>
+#include <string>
+#include <string_view>
+
+#include "dataplane/counters.h"
+#include "proxy/connection.h"
+#include "proxy/resp_writer.h"
+#include "proxy/scripts.h"
+
+namespace annulus::proxy {
+
+/// The Redis release whose replies and error texts these are.
+constexpr std::string_view kRedisVersion = "7.0.15";
+constexpr std::string_view kVersion = "0.1.0";
+
+/// What the commands report about the proxy.
+struct ProxyFacts {
+  std::string address;
+  std::uint16_t port = 0;
+  std::uint32_t clients_max = 0;
+  std::string mode;                   // "replicated" or "client-server"
+  std::uint64_t reply_bytes_max = 0;  // of all clients together
+  std::string password;               // empty: none
+};
+
+class LocalCommands {
+ public:
+  /// All are the proxy's and outlive this.
+  LocalCommands(std::span<const Connection> connections,
+                const dataplane::Counters<ProxyCounter>& counters, Scripts& scripts);
+
+  /// Known once the proxy listens.
+  void set_facts(ProxyFacts facts) { facts_ = std::move(facts); }
+  void set_started(Nanos now) { started_ = now; }
+  /// How many keys expire some time, as was heard last.
+  void set_expiring(std::uint64_t keys) { expiring_ = keys; }
+  /// How many acceptors the cluster has; 0 if that is not known.
+  void set_acceptors(std::uint32_t acceptors) { acceptors_ = acceptors; }
+
+  /// Answers one command whose name and arity were checked. kQuit and kClientReply are the proxy's
+  /// own. `keys`: how many there are, where INFO reports them (see reports_keys()).
+  void execute(const CommandInfo& command, std::span<const std::string_view> arguments,
+               Connection& connection, Nanos now, RespWriter& writer,
+               std::optional<std::uint64_t> keys = {}) const;
+
+  /// True if this INFO has a section with the number of keys.
+  static bool reports_keys(std::span<const std::string_view> arguments);
+
+ private:
+  using Strings = std::span<const std::string_view>;
+
+  /// Whether a client may log in like that.
+  bool knows(std::string_view user, std::string_view password) const;
+  void auth(Strings arguments, Connection& connection, RespWriter& writer) const;
+  void script(const CommandInfo& command, Strings arguments, RespWriter& writer) const;
+  void wait(Strings arguments, RespWriter& writer) const;
+  void hello(Strings arguments, Connection& connection, RespWriter& writer) const;
+  void client(const CommandInfo& command, Strings arguments, Connection& connection, Nanos now,
+              RespWriter& writer) const;
+  void client_list(Strings arguments, Nanos now, RespWriter& writer) const;
+  void config_get(Strings arguments, RespWriter& writer) const;
+  void info(Strings arguments, Nanos now, std::optional<std::uint64_t> keys,
+            RespWriter& writer) const;
+  std::string client_line(const Connection& connection, Nanos now) const;
+
+  std::span<const Connection> connections_;
+  const dataplane::Counters<ProxyCounter>& counters_;
+  Scripts& scripts_;
+  ProxyFacts facts_;
+  Nanos started_ = 0;
+  std::uint64_t expiring_ = 0;
+  std::uint32_t acceptors_ = 0;
+};
+
+/// COMMAND and its subcommands, from the command table.
+void command_introspection(const CommandInfo& command, std::span<const std::string_view> arguments,
+                           RespWriter& writer);
+/// HELP of a command with subcommands.
+void command_help(std::string_view container, RespWriter& writer);
+
+}  // namespace annulus::proxy
