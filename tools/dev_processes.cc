@@ -11,14 +11,16 @@
 namespace annulus::tools {
 namespace {
 
-/// What nodes write to their logs once the cluster serves, and a person should hear of.
+/// What nodes write to their logs, and a person should hear of: warnings once the cluster serves,
+/// and errors from the start, for a node may fail while the others get ready without it.
 class Warnings {
  public:
   Warnings(const ProcessFamily& family, const ClusterConfig& cluster) {
     for (const NodeConfig& node : cluster.nodes) {
       Log& log = logs_[node.name];
       log.path = family.log_path(node.name);
-      log.told = std::ifstream(log.path, std::ios::ate | std::ios::binary).tellg();
+      log.served = std::ifstream(log.path, std::ios::ate | std::ios::binary).tellg();
+      if (family.pid(node.name) == 0) log.told = log.served;  // watch_start() has said why
     }
   }
 
@@ -28,7 +30,8 @@ class Warnings {
       file.seekg(log.told);
       // A line that does not end yet is for the next time.
       for (std::string line; std::getline(file, line) && !file.eof(); log.told = file.tellg()) {
-        if (line.rfind("warning: ", 0) != 0 && line.rfind("error: ", 0) != 0) continue;
+        const bool warns = line.starts_with("warning: ") && log.told >= log.served;
+        if (!warns && !line.starts_with("error: ")) continue;
         std::printf("%s: %s\n", name.c_str(), line.c_str());
         std::fflush(stdout);
       }
@@ -38,6 +41,7 @@ class Warnings {
  private:
   struct Log {
     std::string path;
+    std::streamoff served = 0;
     std::streamoff told = 0;
   };
   std::map<std::string, Log> logs_;
@@ -62,6 +66,7 @@ Status run_dev_processes(const ProcessClusterOptions& options, const StopSignals
   do {
     warnings.tell();
     for (std::string ended; !(ended = family.reap()).empty();) {
+      warnings.tell();
       std::printf("%s has ended; start it again with: %s node --config %s --name %s\n",
                   ended.c_str(), program_name().c_str(), cluster.config().path.c_str(),
                   ended.c_str());
