@@ -147,7 +147,7 @@ class Acceptor {
     return held_by_[learner].known() ? held_by_[learner].below() : kFirstInstance;
   }
   /// Asks replicas to have more there, if the log is full to so many percent: in turn, or all. One
-  /// that was retired is asked at once.
+  /// that was retired, or whose partitions move, is asked at once.
   void ask_to_hold(std::uint32_t full, Nanos now, Effects& effects);
 
   /// For the coordinator on the same node: promise to its own ballot, accept its own proposal.

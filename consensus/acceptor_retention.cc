@@ -72,12 +72,13 @@ void Acceptor::ask_to_hold(std::uint32_t full, Nanos now, Effects& effects) {
     bool turn = learners[i].id != kNoNode && full >= kTurn;
     for (std::uint32_t other = 0; other < learners.size() && full < kAll; ++other) {
       const Instance others = held_below(other);
-      const bool like = learners[other].partitions == learners[i].partitions;
+      const bool like = learners[other].side() == learners[i].side();
       if (!like || !counts(learners[other], others)) continue;
       turn = turn && (held < others || (held == others && i <= other));
     }
     const bool retired = learners[i].id != kNoNode && !counts(learners[i], held);
-    if (!turn && !retired) continue;
+    const bool moves = learners[i].moves() && held < configuration_.from;
+    if (!turn && !retired && !moves) continue;
     effects.send_now(learners[i].endpoint, MessageType::kHold, Hold{raw(held) + 1});
   }
 }

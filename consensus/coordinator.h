@@ -125,6 +125,9 @@ class Coordinator {
   /// Proposes the change, if it is allowed. It may still come to nothing when another coordinator
   /// takes over: whoever wants it asks again, by the same operation id.
   ChangeVerdict change(const Change& change, Nanos now);
+  /// A replica has reported: hands over partitions that move, once neither side needs the other
+  /// (partitions.h).
+  void finish_move(Nanos now);
   /// The node's configuration has changed from `before`, and this acceptor's place to `self`.
   /// Whoever decided that goes on under the new one; needs room for Effects::kPerStepMax frames.
   void on_configuration(const Configuration& before, std::uint32_t self, Nanos now,

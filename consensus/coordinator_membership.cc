@@ -55,6 +55,22 @@ bool Coordinator::holds_up_log(std::uint32_t learner, Nanos now) const {
   return false;
 }
 
+void Coordinator::finish_move(Nanos now) {
+  if (state_ != State::kActive || wanted_ || barrier_ != kNoBarrier) return;
+  bool any = false;
+  for (std::uint32_t i = 0; i < configuration_.learners.size(); ++i) {
+    if (!configuration_.learners[i].moves()) continue;
+    any = true;
+    const Instance place = learners_[i].place.below();
+    const bool executes =
+        has_state(learners_[i], 0, now) && place >= configuration_.from && !lost(place);
+    // No acceptor has given up more than that while it counted the group as one.
+    const bool holds = !acceptor_.keeps_all() || acceptor_.held_below(i) >= configuration_.from;
+    if (!executes || !holds) return;
+  }
+  if (any) wanted_ = Change{raw(ballot_), ChangeVerb::kMoved, JoinKind::kReplica};
+}
+
 /// (Configurations are the one thing that is allocated: members seldom change.)
 bool Coordinator::propose_change(Nanos now, Effects& effects) {
   Slice bytes = pool_.allocate();

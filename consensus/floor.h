@@ -36,7 +36,7 @@ inline Instance floor_of(const Configuration& configuration, std::span<const Lea
     std::uint32_t replicas = 0;
     for (std::size_t i = 0; i < learners.size(); ++i) {
       const Instance below = held[i].known() ? held[i].below() : kFirstInstance;
-      if (learners[i].partitions != one.partitions || !counts(learners[i], below)) continue;
+      if (learners[i].side() != one.side() || !counts(learners[i], below)) continue;
       ++replicas;
       second = std::max(second, std::min(highest, below));
       highest = std::max(highest, below);

@@ -215,7 +215,7 @@ bool Learner::next(Delivery& delivery) {
     }
     if (place.instance != next_ || !place.chosen) return false;
     const Value& value = place.assembly.value();
-    const bool concerns = intersects(value.mask, options_.partitions);
+    const bool concerns = needs_bytes(place);
     if (concerns && !place.assembly.complete()) return false;
     const Instance instance = next_;
     ++next_;

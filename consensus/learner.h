@@ -19,6 +19,7 @@
 #include "consensus/delivery.h"
 #include "consensus/effects.h"
 #include "consensus/latency.h"
+#include "consensus/partitions.h"
 #include "consensus/port.h"
 #include "consensus/ring.h"
 #include "dataplane/defect.h"
@@ -75,6 +76,12 @@ class Learner {
   bool next_proposed(Delivery& delivery);
   void count_back_pressure() { counters_[LearnerCounter::kBackPressure].add(); }
 
+  /// Its replica has let go of partitions. Earlier values go on concerning it, for it may come to
+  /// execute them on an older state.
+  void narrow(const PartitionBoard::Held& held) {
+    if (held.since > held_.since) held_ = held;
+  }
+
   /// Forgets what it has not delivered below `next`, and goes on from there: the state as of the
   /// instance before is to be had elsewhere. May go back.
   void restart_at(Instance next);
@@ -121,7 +128,8 @@ class Learner {
   void on_decided(const Decided& decided, Nanos now);
   void mark_chosen(Slot& slot, Nanos now);
   bool needs_bytes(const Slot& slot) const {
-    return intersects(slot.assembly.value().mask, options_.partitions);
+    return intersects(slot.assembly.value().mask,
+                      slot.instance > held_.since ? held_.partitions : options_.partitions);
   }
   void report(Nanos now, Effects& effects);
   void repair(Nanos now, Effects& effects);
@@ -141,6 +149,7 @@ class Learner {
   const Configuration& configuration_;
   const std::uint32_t self_;
   const LearnerOptions options_;
+  PartitionBoard::Held held_{options_.partitions};
   dataplane::BufferPool& pool_;
   std::vector<Slot> slots_;
   Instance next_ = kFirstInstance;

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <cstring>
 
+#include "consensus/partitions.h"
 #include "dataplane/hash.h"
 
 namespace annulus::consensus {
@@ -54,6 +55,36 @@ void add_learner(Configuration& next, const LearnerMember& comes) {
   }
 }
 
+ChangeVerdict judge_move(const Configuration& current, const Change& change) {
+  const auto& learners = current.learners;
+  if (change.kind != JoinKind::kReplica || change.takers == 0 ||
+      change.takers >> learners.size() != 0)
+    return ChangeVerdict::kNoSuchMember;
+  const PartitionMask group = learners[std::countr_zero(change.takers)].partitions;
+  if (!contains(group, change.partitions)) return ChangeVerdict::kNotHeld;
+  bool any_stays = false;
+  for (std::uint32_t i = 0; i < learners.size(); ++i) {
+    const bool takes = (change.takers >> i & 1) != 0;
+    if (takes && learners[i].partitions != group) return ChangeVerdict::kNotHeld;
+    any_stays |= !takes && learners[i].partitions == group;
+  }
+  const PartitionMask rest{raw(group) & ~raw(change.partitions)};
+  if (!is_run(change.partitions) || !is_run(rest)) return ChangeVerdict::kNotAnEnd;
+  return any_stays ? ChangeVerdict::kAllowed : ChangeVerdict::kTooFew;
+}
+
+void begin_move(Configuration& next, const Change& change) {
+  const PartitionMask group = next.learners[std::countr_zero(change.takers)].partitions;
+  const PartitionMask rest{raw(group) & ~raw(change.partitions)};
+  for (std::uint32_t i = 0; i < next.learners.size(); ++i) {
+    LearnerMember& each = next.learners[i];
+    if (each.partitions != group) continue;
+    each.keeps = (change.takers >> i & 1) != 0 ? change.partitions : rest;
+    // Should it still be gone, the coordinator retires it anew, which calls the move off.
+    each.retired = {};
+  }
+}
+
 }  // namespace
 
 bool valid_configuration(std::span<const std::byte> bytes) {
@@ -71,7 +102,7 @@ bool valid_configuration(std::span<const std::byte> bytes) {
   const WireMember* member = members(bytes);
   for (std::size_t i = 0; i < count; ++i) {
     const bool empty = member[i].id == 0;
-    if (member[i].id >= kNodeIdMax || member[i].reserved != 0) return false;
+    if (member[i].id >= kNodeIdMax || (member[i].keeps & ~member[i].partitions) != 0) return false;
     if (empty && i < m.acceptors) return false;
     for (std::size_t k = 0; k < i && !empty; ++k) {
       if (member[k].id.get() == member[i].id.get()) return false;
@@ -104,8 +135,8 @@ std::size_t encode(const Configuration& configuration, std::span<std::byte> out)
                    each.incarnation, 0ull});
   }
   for (const LearnerMember& each : configuration.learners) {
-    put(WireMember{raw(each.id), each.endpoint.address, each.endpoint.port, std::uint16_t{0},
-                   each.incarnation, raw(each.partitions)});
+    put(WireMember{raw(each.id), each.endpoint.address, each.endpoint.port,
+                   static_cast<std::uint16_t>(each.keeps), each.incarnation, raw(each.partitions)});
   }
   if (m.retired == 0) return at;
   for (const LearnerMember& each : configuration.learners) put(u64le{raw(each.retired)});
@@ -130,7 +161,9 @@ Configuration decode(std::span<const std::byte> bytes, const Configuration& curr
     next.learners.push_back({NodeId{member->id.get()},
                              {member->address, member->port},
                              PartitionMask{member->partitions.get()},
-                             member->incarnation});
+                             member->incarnation,
+                             Instance{},
+                             PartitionMask{member->keeps.get()}});
   }
   const auto* retired = reinterpret_cast<const u64le*>(member);
   for (std::uint32_t i = 0; i < m.learners && m.retired != 0; ++i) {
@@ -155,6 +188,7 @@ ChangeRequest to_wire(const Change& change) {
   wire.port = change.comes.endpoint.port;
   wire.verb = static_cast<std::uint8_t>(change.verb);
   wire.kind = static_cast<std::uint8_t>(change.kind);
+  wire.takers = change.takers;
   return wire;
 }
 
@@ -164,7 +198,8 @@ Change from_wire(const ChangeRequest& wire) {
           static_cast<JoinKind>(wire.kind),
           NodeId{wire.member.get()},
           {kNoNode, {wire.address, wire.port}, wire.incarnation},
-          PartitionMask{wire.partitions.get()}};
+          PartitionMask{wire.partitions.get()},
+          wire.takers};
 }
 
 const char* to_string(ChangeVerdict verdict) {
@@ -185,6 +220,10 @@ const char* to_string(ChangeVerdict verdict) {
       return "another change is under way";
     case ChangeVerdict::kLastState:
       return "no other replica has its state yet";
+    case ChangeVerdict::kNotHeld:
+      return "a replica that is to take the partitions over holds other ones";
+    case ChangeVerdict::kNotAnEnd:
+      return "only the first or the last ones of what replicas hold together can move";
   }
   return "unknown";
 }
@@ -194,6 +233,8 @@ ChangeVerdict judge(const Configuration& current, const Change& change) {
   if (std::find(done.begin(), done.end(), change.operation) != done.end()) {
     return ChangeVerdict::kDone;
   }
+  if (change.verb == ChangeVerb::kMove) return judge_move(current, change);
+  if (change.verb == ChangeVerb::kMoved) return ChangeVerdict::kAllowed;
   const bool acceptor = change.kind == JoinKind::kAcceptor;
   if (change.verb != ChangeVerb::kAdd) {
     const bool member = acceptor ? current.acceptor_index(change.member).has_value()
@@ -229,6 +270,11 @@ Configuration changed(const Configuration& current, const Change& change, Instan
     if (change.verb == ChangeVerb::kRemove) next.acceptors.erase(next.acceptors.begin() + *goes);
     return next;
   }
+  for (LearnerMember& each : next.learners) {
+    if (change.verb == ChangeVerb::kMoved) each.partitions = each.side();
+    each.keeps = {};
+  }
+  if (change.verb == ChangeVerb::kMove) begin_move(next, change);
   const LearnerMember learner{comes.id, comes.endpoint, change.partitions, comes.incarnation};
   const auto goes = current.learner_index(change.member);
   if (change.verb == ChangeVerb::kRetire) next.learners[*goes].retired = instance;
@@ -271,15 +317,20 @@ void ConfigurationNews::on_frame(const Received& in, const Configuration& own, b
   const std::uint32_t epoch = in.frame.header->config_epoch;
   if (epoch == own.epoch || now < quiet_until_) return;
   if (epoch > own.epoch) {
-    quiet_until_ = now + kNewsInterval;
-    Outgoing& out = effects.send_now(in.from, MessageType::kPull, sizeof(Pull) + sizeof(PullEntry));
-    auto& m = *reinterpret_cast<Pull*>(out.message());
-    m = {static_cast<std::uint8_t>(PullKind::kConfiguration), 0, std::uint16_t{1}, 0ull};
-    *reinterpret_cast<PullEntry*>(&m + 1) = {0ull, 0ull};
+    ask(in.from, now, effects);
   } else if (teach) {
     quiet_until_ = now + kNewsInterval;
     tell(in.from, own, effects);
   }
+}
+
+void ConfigurationNews::ask(const Endpoint& whom, Nanos now, Effects& effects) {
+  if (now < quiet_until_) return;
+  quiet_until_ = now + kNewsInterval;
+  Outgoing& out = effects.send_now(whom, MessageType::kPull, sizeof(Pull) + sizeof(PullEntry));
+  auto& m = *reinterpret_cast<Pull*>(out.message());
+  m = {static_cast<std::uint8_t>(PullKind::kConfiguration), 0, std::uint16_t{1}, 0ull};
+  *reinterpret_cast<PullEntry*>(&m + 1) = {0ull, 0ull};
 }
 
 void ConfigurationNews::tell(const Endpoint& to, const Configuration& configuration,

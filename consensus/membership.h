@@ -60,7 +60,7 @@ struct WireMember {
   u32le id;
   u32le address;
   u16le port;
-  u16le reserved;
+  u16le keeps;  // of a learner
   u64le incarnation;
   u64le partitions;  // of a learner
 };
@@ -83,6 +83,7 @@ struct Change {
   NodeId member{};  // who goes
   Member comes{};   // its id is given to it
   PartitionMask partitions = kAllPartitions;
+  std::uint32_t takers = 0;  // kMove: a bit for each learner's index
 };
 ChangeRequest to_wire(const Change& change);
 Change from_wire(const ChangeRequest& wire);
@@ -96,6 +97,8 @@ enum class ChangeVerdict : std::uint8_t {
   kTooFew,     // a cluster keeps an acceptor and a replica
   kBusy,       // another change is under way
   kLastState,  // no other replica has the state yet of the one that is to go
+  kNotHeld,    // who is to take partitions over is not of their group
+  kNotAnEnd,   // what moves is not the first or the last of a group's partitions
 };
 const char* to_string(ChangeVerdict verdict);
 
@@ -131,6 +134,7 @@ class ConfigurationNews {
   /// `teach`: this kind of node tells others. Needs room for one frame.
   void on_frame(const Received& in, const Configuration& own, bool teach, Nanos now,
                 Effects& effects);
+  void ask(const Endpoint& whom, Nanos now, Effects& effects);
   static void tell(const Endpoint& to, const Configuration& configuration, Effects& effects);
 
  private:

@@ -101,7 +101,9 @@ bool valid_join(const Join& m) {
 }
 
 bool valid_change(const ChangeRequest& m) {
-  return m.operation != 0 && m.verb >= 1 && m.verb <= 3 && valid_kind(m.kind) && m.reserved == 0;
+  const bool moves = m.verb == static_cast<std::uint8_t>(ChangeVerb::kMove);
+  return m.operation != 0 && valid_kind(m.kind) &&
+         (moves || (m.verb >= 1 && m.verb <= 3 && m.takers == 0));
 }
 
 bool valid_manifest(const StateManifest& m) {

@@ -227,18 +227,20 @@ enum class ChangeVerb : std::uint8_t {
   kRemove = 2,
   kReplace = 3,
   kRetire = 4,  // a replica that is gone: no log is kept for it. By coordinators only
+  kMove = 5,    // some replicas are to take partitions over from their group: see partitions.h
+  kMoved = 6,   // they do. By coordinators only
 };
 /// One member comes, goes, or comes for another. Done at most once per operation id.
 struct ChangeRequest {
   u64le operation;
   u64le incarnation;  // of who comes
-  u64le partitions;   // of a replica that comes
+  u64le partitions;   // of a replica that comes, or that move
   u32le member;       // who goes
   u32le address;      // of who comes
   u16le port;
   std::uint8_t verb;
   std::uint8_t kind;  // JoinKind
-  u32le reserved;
+  u32le takers;       // of partitions that move: a bit for each learner's index
 };
 
 struct Reject {
@@ -293,10 +295,15 @@ struct Reply {
   WireValueId value;
   u64le content_hash;  // the last instance executed for it, 0 where the release does not tell. Of
                        // several frames: that, exclusive or XXH3 of the whole stream
-  u16le replica;       // index of the replying learner
+  u16le replica;       // learner() and partitions()
   u16le stream;
   u32le bytes;  // of the whole stream
   WireFragment fragment;
+
+  /// Index of who replies.
+  std::uint16_t learner() const { return replica & 0xff; }
+  /// For which it answers, by pack_run(); 0: the state is not divided.
+  std::uint8_t partitions() const { return static_cast<std::uint8_t>(replica >> 8); }
 };
 
 struct Query {

@@ -327,6 +327,7 @@ dataplane::PollResult LearnerNode::poll(Nanos now, std::uint32_t budget) {
     Port::release(burst);
     drained = burst.size() < Port::kBurst;  // that was all
   }
+  if (options_.divided && work != 0) follow_partitions(now);
   work += deliver(now);
   if (rings_.looks_ahead != nullptr) tell_ahead();
   Nanos deadline = kNever;
@@ -357,7 +358,7 @@ void LearnerNode::handle(const Received& in, Nanos now) {
   news_.on_frame(in, configuration_, false, now, effects_);
   switch (in.type) {
     case MessageType::kConfiguration:
-      adopt(decode(in.frame.message, configuration_));
+      adopt(in);
       break;
     case MessageType::kPhase2A:
       learner_.on_phase2a(in, now);
@@ -422,15 +423,6 @@ void LearnerNode::send_proposals(Nanos now) {
     counters_[NodeCounter::kDropProposal].add();
   }
   rings_.proposals.pop();
-}
-
-void LearnerNode::adopt(const Configuration& next) {
-  if (next.epoch <= configuration_.epoch) return;
-  counters_[NodeCounter::kConfigurations].add();
-  configuration_ = next;
-  reads_.on_configuration();
-  const auto self = configuration_.learner_index(options_.identity.node);
-  removed_.store(self != self_, std::memory_order_relaxed);
 }
 
 std::uint32_t LearnerNode::poll_removed(Nanos now) {

@@ -250,6 +250,8 @@ struct LearnerNodeOptions {
   bool client_server = false;
   StateSourceOptions source;
   StateReceiverOptions receiver;
+  /// The worker's state says which partitions concern it (partitions.h).
+  bool divided = false;
 };
 
 class LearnerNode final : public dataplane::Stage {
@@ -301,7 +303,8 @@ class LearnerNode final : public dataplane::Stage {
   void send_proposals(Nanos now);
   std::uint32_t deliver(Nanos now);
   void tell_ahead();
-  void adopt(const Configuration& next);
+  void adopt(const Received& in);
+  void follow_partitions(Nanos now);
   std::uint32_t poll_removed(Nanos now);
   bool next_learned(Delivery& delivery);
   std::uint32_t deliver_directly(std::uint32_t room);

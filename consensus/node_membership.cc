@@ -1,5 +1,5 @@
-// An acceptor node's part in changes of membership: how it gets a place, adopts a configuration,
-// and has others admitted. See membership.h.
+// The nodes' part in changes of membership: how an acceptor gets a place, adopts a configuration,
+// and has others admitted; how a replica follows. See membership.h.
 #include <algorithm>
 
 #include "consensus/node.h"
@@ -293,7 +293,7 @@ void AcceptorNode::note_candidate(const Received& in, Nanos now) {
 
 void AcceptorNode::on_change(Change change, Nanos now) {
   if (!coordinator_.active()) return;  // it will be asked for again, of whoever is
-  if (change.verb != ChangeVerb::kRemove) {
+  if (change.verb == ChangeVerb::kAdd || change.verb == ChangeVerb::kReplace) {
     const auto found =
         std::find_if(candidates_.begin(), candidates_.end(), [&](const Candidate& each) {
           return each.endpoint == change.comes.endpoint && each.kind == change.kind &&
@@ -328,6 +328,35 @@ void AcceptorNode::forward_change(Nanos now) {
   if (!coordinator || *coordinator == self_) return;
   effects_.send_now(configuration_.acceptors[*coordinator].endpoint, MessageType::kChange,
                     to_wire(*change));
+}
+
+// --- LearnerNode
+
+/// Replicas let go of keys by what the members hold, so a mistake in one machine's file must not
+/// pass for that: the first configuration counts once the coordinator, whose majority has the same,
+/// tells it, too.
+void LearnerNode::adopt(const Received& in) {
+  const Configuration next = decode(in.frame.message, configuration_);
+  if (next.epoch > configuration_.epoch) {
+    counters_[NodeCounter::kConfigurations].add();
+    configuration_ = next;
+    reads_.on_configuration();
+    const auto self = configuration_.learner_index(options_.identity.node);
+    removed_.store(self != self_, std::memory_order_relaxed);
+  } else if (NodeId{in.frame.header->sender.get()} != coordinator_of(learner_.ballot()) ||
+             next.learners != configuration_.learners) {
+    return;
+  }
+  if (!options_.divided || removed()) return;
+  rings_.state->partitions().assign({next.learners[self_].partitions, borders_of(next)});
+}
+
+void LearnerNode::follow_partitions(Nanos now) {
+  const PartitionBoard& board = rings_.state->partitions();
+  learner_.narrow(board.held());
+  if (board.assigned().own != PartitionMask{} || effects_.room() == 0) return;
+  const auto coordinator = configuration_.acceptor_index(coordinator_of(learner_.ballot()));
+  if (coordinator) news_.ask(configuration_.acceptors[*coordinator].endpoint, now, effects_);
 }
 
 }  // namespace annulus::consensus

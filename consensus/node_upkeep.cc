@@ -89,6 +89,7 @@ void AcceptorNode::on_learner_status(const Received& in, Nanos now) {
   const std::uint64_t epoch = in.frame.header->sender_epoch;
   acceptor_.on_learner_status(*learner, epoch, below, now);
   coordinator_.on_learner_status(*learner, epoch, below, m.lacks_state == 0, now);
+  coordinator_.finish_move(now);
 }
 
 void AcceptorNode::on_held(const Received& in, Nanos now) {

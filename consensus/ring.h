@@ -34,6 +34,12 @@ struct LearnerMember {
   std::uint64_t incarnation = 0;
   /// It was retired there: what it has on its disk counts again once that is of later (floor.h).
   Instance retired{};
+  /// While partitions move (partitions.h): those of its own that it will be left with.
+  PartitionMask keeps{};
+
+  bool moves() const { return keeps != PartitionMask{}; }
+  /// Replicas of which this is the same can give each other their state, also after a move.
+  PartitionMask side() const { return moves() ? keeps : partitions; }
   bool operator==(const LearnerMember&) const = default;
 };
 

@@ -9,6 +9,7 @@
 
 #include "consensus/copy_memory.h"
 #include "consensus/part_exchange.h"
+#include "consensus/partitions.h"
 #include "consensus/relearner.h"
 #include "dataplane/clock.h"
 
@@ -48,12 +49,16 @@ class StateExchange final : public CopyMemory {
   /// What the worker has to execute still of before its start, if anything.
   Relearning& relearning() { return relearning_; }
 
+  /// Of a divided state.
+  PartitionBoard& partitions() { return partitions_; }
+
   /// How long the worker executed nothing, for the copy's sake.
   Nanos& stood_still() { return stood_still_; }
 
  private:
   PartExchange parts_;
   Relearning relearning_;
+  PartitionBoard partitions_;
   Nanos stood_still_ = 0;
   std::atomic<Phase> phase_{Phase::kIdle};
   std::atomic<Standing> standing_{Standing::kWhole};

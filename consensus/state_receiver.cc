@@ -35,7 +35,7 @@ StateReceiver::StateReceiver(const Configuration& configuration, std::uint32_t s
       exchange_(exchange),
       log_(options.log_bytes, options.value_bytes_max),
       self_(configuration.learners[self].id),
-      partitions_(configuration.learners[self].partitions),
+      place_(self),
       piece_delay_(5 * kMillisecond, kMillisecond, 100 * kMillisecond) {
   peers_.reserve(kLearnersMax);
   find_peers();
@@ -46,9 +46,10 @@ void StateReceiver::find_peers() {
   peers_.clear();
   peer_ = 0;
   const auto& learners = configuration_.learners;
+  const PartitionMask partitions = learners[place_].partitions;
   for (std::uint32_t i = 0; i < learners.size(); ++i) {
     const bool vacant = learners[i].id == kNoNode;
-    if (vacant || learners[i].id == self_ || learners[i].partitions != partitions_) continue;
+    if (vacant || learners[i].id == self_ || learners[i].partitions != partitions) continue;
     peers_.push_back(i);
   }
   if (stage_ == Stage::kFetching) stage_ = Stage::kAsking;  // whoever it was may be gone

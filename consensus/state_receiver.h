@@ -137,7 +137,7 @@ class StateReceiver {
   StateExchange& exchange_;
   ValueLog log_;
   const NodeId self_;
-  const PartitionMask partitions_;
+  const std::uint32_t place_;         // among the learners
   std::uint32_t peers_epoch_ = 0;     // of the configuration that peers_ are learners of
   std::vector<std::uint32_t> peers_;  // by index there
   std::size_t peer_ = 0;

@@ -53,6 +53,9 @@ constexpr bool intersects(PartitionMask a, PartitionMask b) {
   return (static_cast<std::uint64_t>(a) & static_cast<std::uint64_t>(b)) != 0;
 }
 constexpr std::uint64_t raw(PartitionMask a) { return static_cast<std::uint64_t>(a); }
+constexpr bool contains(PartitionMask all, PartitionMask some) {
+  return (raw(some) & ~raw(all)) == 0;
+}
 
 /// A value's name, apart from any ballot (T1). A proposer never uses an (epoch, sequence) twice,
 /// and an epoch outlives restarts (durable counter, or 64 random bits where nothing is durable).

@@ -83,6 +83,10 @@ enum class Defect : std::uint8_t {
   kOrderLogUnchained,          // an order log goes on where something is missing
   kMergeOfTwoInstances,        // answers of partitions as of different instances make up one
   kEarlyAnswerKept,            // a read worked out early is answered though its key was written
+  kRangeHeldTwice,             // a replica goes on holding what has moved to others
+  kRangeHeldByNobody,          // it lets go of more than that
+  kOldAnswerDivided,           // an answer of before a move passes for one of each side
+  kActivityOfOnePartition,     // a write that one partition admits keeps a session alive there
   kCount,
 };
 
@@ -159,6 +163,10 @@ constexpr std::array<const char*, static_cast<std::size_t>(Defect::kCount)> kDef
     "order-log-unchained",
     "merge-of-two-instances",
     "early-answer-kept",
+    "range-held-twice",
+    "range-held-by-nobody",
+    "old-answer-divided",
+    "activity-of-one-partition",
 };
 
 #ifdef ANNULUS_SIMULATION

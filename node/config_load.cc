@@ -13,11 +13,11 @@
 #include "consensus/messages.h"
 #include "dataplane/core_map.h"
 #include "node/guarded_service.h"
+#include "node/partitions.h"
 #include "node/program_name.h"
 #include "node/services.h"
 #include "node/toml_reader.h"
 #include "statemachine/parallelizer.h"
-#include "statemachine/partition_map.h"
 #include "statemachine/recovery_modes.h"
 #include "statemachine/session_table.h"
 
@@ -242,42 +242,6 @@ class Loader {
     node.partitions = consensus::PartitionMask{mask};
   }
 
-  /// Replicas that hold the same can replace each other, and answers of all others fit together.
-  void divided() {
-    const std::uint32_t count = config_.cluster.partitions;
-    if (count == 1) return;
-    const std::uint64_t all = raw(statemachine::first_partitions(count));
-    std::uint64_t held = 0;
-    for (NodeConfig& node : config_.cluster.nodes) {
-      if (node.kind != NodeKind::kReplica) continue;
-      const std::uint64_t its = raw(node.partitions) & all;
-      const std::string name = "'partitions' of " + quoted(node.name);
-      if (node.partitions != consensus::kAllPartitions && raw(node.partitions) != its) {
-        mistakes_.note(nullptr, name + " names one that there is not: [cluster] has partitions = " +
-                                    std::to_string(count) + ", which are 0 to " +
-                                    std::to_string(count - 1));
-      } else if (its != 0 && !std::has_single_bit((its >> std::countr_zero(its)) + 1) &&
-                 its != ~0ull) {
-        mistakes_.note(nullptr, name +
-                                    " leaves one out; a replica holds partitions that follow on "
-                                    "each other, as [0, 1]");
-      }
-      held |= its;
-      for (const NodeConfig& other : config_.cluster.nodes) {
-        const std::uint64_t others = raw(other.partitions) & all;
-        if (&other == &node) break;
-        if (other.kind != NodeKind::kReplica || others == its || (others & its) == 0) continue;
-        mistakes_.note(nullptr, name + " are some of those of " + quoted(other.name) +
-                                    ", and not the same; give both the same, or none in common");
-      }
-    }
-    if (held != all) {
-      mistakes_.note(nullptr, "no replica holds partition " +
-                                  std::to_string(std::countr_one(held)) +
-                                  "; list it in the 'partitions' of one, better two, [[replicas]]");
-    }
-  }
-
   void storage(TomlReader& reader, NodeConfig& node) {
     const bool disk = config_.cluster.durability == Durability::kDisk;
     const bool log = node.kind == NodeKind::kAcceptor;
@@ -426,7 +390,9 @@ class Loader {
           "[[proxies]] serve 'kv' and 'btree' to Redis clients, and neither is among the "
           "[[services]]; remove them: other services have native clients");
     }
-    divided();
+    for (const std::string& each : settle_partitions(config_.cluster)) {
+      mistakes_.note(nullptr, each);
+    }
     if (config_.cluster.mode != Mode::kClientServer) ring(acceptors, founders(NodeKind::kAcceptor));
   }
 

@@ -112,7 +112,8 @@ LearnerNodeOptions learner_options(const ClusterConfig& cluster, const NodeConfi
   options.identity = identity(cluster, node, 0);
   options.value_bytes_max = cluster.limits.value_bytes;
   options.learner.window = learner_window(cluster.limits);
-  options.learner.partitions = node.partitions;
+  options.divided = cluster.partitions > 1;
+  if (!options.divided) options.learner.partitions = node.partitions;
   options.client_server = cluster.mode == Mode::kClientServer;
   options.source.chunk_bytes = consensus::fragment_bytes(frame_bytes(cluster));
   options.receiver.value_bytes_max = cluster.limits.value_bytes;
@@ -124,7 +125,8 @@ WorkerOptions worker_options(const ClusterConfig& cluster, const NodeConfig& nod
   WorkerOptions options;
   options.workers = workers;
   options.speculates = true;
-  options.partial = options.sessions.partial = cluster.partitions > 1;
+  options.partitions = cluster.partitions;
+  options.sessions.partial = cluster.partitions > 1;
   options.node = node.id;
   options.sessions.sessions_max = cluster.limits.sessions;
   options.sessions.segments_max = cluster.limits.session_memory_mb;
@@ -305,6 +307,7 @@ class ReplicaHost final : public Node {
   }
   WorkerOptions worker(const NodeSetup& setup) const {
     WorkerOptions options = worker_options(setup.cluster, setup.node, setup.workers);
+    options.starts = partition_starts(setup.cluster, services_);
     options.execution = setup.execution;
     options.speculates = setup.speculation;
     options.epoch = epoch_;
@@ -422,7 +425,7 @@ Result<std::unique_ptr<Node>> make_node(const NodeSetup& setup, const ServiceFac
     case NodeKind::kAcceptor:
       return make_acceptor(setup);
     case NodeKind::kReplica:
-      return ReplicaHost::make(setup, hold_partitions(setup.cluster, setup.node, services()));
+      return ReplicaHost::make(setup, services());
     case NodeKind::kProxy:
       return make_proxy(setup);
   }

@@ -22,8 +22,8 @@ Result<NodeCheckpoint> open_node_checkpoint(const ClusterConfig& cluster, const 
                                                 CheckpointFile::disk_bytes(options));
   if (!disk) return disk.error();
   if (Status named = recovery::sync_directory(node.directory); !named) return named.error();
-  auto file = CheckpointFile::open(std::move(disk).value(), {state_id(cluster, node), node.id},
-                                   options, state);
+  auto file =
+      CheckpointFile::open(std::move(disk).value(), {state_id(cluster), node.id}, options, state);
   if (!file) return file.error();
   auto rest = file.value()->rest();
   if (!rest) return rest.error();
@@ -31,7 +31,7 @@ Result<NodeCheckpoint> open_node_checkpoint(const ClusterConfig& cluster, const 
   auto order_disk = recovery::UringDisk::open_growing(node.directory + "/replica.order",
                                                       OrderFile::kBytes, OrderFile::kBytes);
   if (!order_disk) return order_disk.error();
-  auto order = OrderFile::open(std::move(order_disk).value(), {state_id(cluster, node), node.id},
+  auto order = OrderFile::open(std::move(order_disk).value(), {state_id(cluster), node.id},
                                file.value()->held_board());
   if (!order) return order.error();
   return NodeCheckpoint{std::move(file).value(), std::move(rest).value(), std::move(order).value()};

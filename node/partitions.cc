@@ -27,19 +27,62 @@ PartitionStarts starts_of(const ClusterConfig& cluster, std::size_t id,
 
 }  // namespace
 
-Services hold_partitions(const ClusterConfig& cluster, const NodeConfig& node, Services services) {
-  if (cluster.partitions == 1) return services;
+std::vector<PartitionStarts> partition_starts(const ClusterConfig& cluster,
+                                              const Services& services) {
+  std::vector<PartitionStarts> starts(services.size());
   for (std::size_t id = 1; id < services.size(); ++id) {
-    if (services[id] == nullptr) continue;
-    const PartitionStarts starts = starts_of(cluster, id, *services[id]);
-    services[id] = statemachine::partition_of(std::move(services[id]), starts, node.partitions);
+    if (services[id] != nullptr) starts[id] = starts_of(cluster, id, *services[id]);
   }
-  return services;
+  return starts;
 }
 
-std::uint64_t state_id(const ClusterConfig& cluster, const NodeConfig& node) {
+std::vector<std::string> settle_partitions(ClusterConfig& cluster) {
+  const std::uint32_t count = cluster.partitions;
+  if (count == 1) return {};
+  std::vector<std::string> mistakes;
+  const std::uint64_t all = raw(statemachine::first_partitions(count));
+  std::uint64_t held = 0;
+  for (NodeConfig& node : cluster.nodes) {
+    if (node.kind != NodeKind::kReplica) continue;
+    const std::uint64_t its = raw(node.partitions) & all;
+    const std::string name = "'partitions' of '" + node.name + "'";
+    if (node.partitions != consensus::kAllPartitions && raw(node.partitions) != its) {
+      mistakes.push_back(name + " names one that there is not: [cluster] has partitions = " +
+                         std::to_string(count) + ", which are 0 to " + std::to_string(count - 1));
+    } else if (its != 0 && !is_run(consensus::PartitionMask{its})) {
+      mistakes.push_back(name +
+                         " leaves one out; a replica holds partitions that follow on "
+                         "each other, as [0, 1]");
+    }
+    node.partitions = consensus::PartitionMask{its};
+    if (node.joins) continue;  // it comes to whoever holds its partitions by then
+    held |= its;
+    for (const NodeConfig& other : cluster.nodes) {
+      const std::uint64_t others = raw(other.partitions) & all;
+      if (&other == &node) break;
+      if (other.kind != NodeKind::kReplica || other.joins || others == its || (others & its) == 0)
+        continue;
+      mistakes.push_back(name + " are some of those of '" + other.name +
+                         "', and not the same; give both the same, or none in common");
+    }
+  }
+  if (held != all) {
+    mistakes.push_back("no replica holds partition " + std::to_string(std::countr_one(held)) +
+                       "; list it in the 'partitions' of one, better two, of the "
+                       "[[replicas]] that the cluster is created with");
+  }
+  return mistakes;
+}
+
+std::string partitions_text(consensus::PartitionMask partitions) {
+  const std::string first = std::to_string(std::countr_zero(raw(partitions)));
+  const std::string last = std::to_string(std::bit_width(raw(partitions)) - 1);
+  return first == last ? first : first + "-" + last;
+}
+
+std::uint64_t state_id(const ClusterConfig& cluster) {
   if (cluster.partitions == 1) return cluster.id;
-  std::vector<std::uint64_t> settings{cluster.id, cluster.partitions, raw(node.partitions)};
+  std::vector<std::uint64_t> settings{cluster.id, cluster.partitions};
   for (const ServiceConfig& service : cluster.services) {
     settings.push_back(service.partitions_begin.size());
     settings.insert(settings.end(), service.partitions_begin.begin(),
@@ -52,10 +95,7 @@ std::shared_ptr<statemachine::PartitionMap> make_partition_map(const ClusterConf
                                                                const ServiceFactory& services) {
   if (cluster.partitions == 1) return nullptr;
   Services asked = services();
-  std::vector<PartitionStarts> starts(asked.size());
-  for (std::size_t id = 1; id < asked.size(); ++id) {
-    if (asked[id] != nullptr) starts[id] = starts_of(cluster, id, *asked[id]);
-  }
+  std::vector<PartitionStarts> starts = partition_starts(cluster, asked);
   return std::make_shared<statemachine::PartitionMap>(cluster.partitions, std::move(asked),
                                                       std::move(starts));
 }

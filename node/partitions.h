@@ -9,11 +9,19 @@
 
 namespace annulus::tools {
 
-/// A replica's services, which from now on have what the node holds of each.
-Services hold_partitions(const ClusterConfig& cluster, const NodeConfig& node, Services services);
+/// Gives all partitions to replicas that name none. Returns what is wrong: replicas that hold the
+/// same are to replace each other, and answers of all others to fit together.
+std::vector<std::string> settle_partitions(ClusterConfig& cluster);
 
-/// What names the state that a replica keeps on its disk: with other partitions it is another one.
-std::uint64_t state_id(const ClusterConfig& cluster, const NodeConfig& node);
+/// By service.
+std::vector<statemachine::PartitionStarts> partition_starts(const ClusterConfig& cluster,
+                                                            const Services& services);
+
+/// What names the states that replicas keep on their disks: divided otherwise, they are other ones.
+std::uint64_t state_id(const ClusterConfig& cluster);
+
+/// "2", or "0-3": of partitions that follow on each other.
+std::string partitions_text(consensus::PartitionMask partitions);
 
 /// For one client; null if the cluster is not divided. `services`: made for it.
 std::shared_ptr<statemachine::PartitionMap> make_partition_map(const ClusterConfig& cluster,

@@ -48,6 +48,17 @@ class Partitions : public ::testing::TestWithParam<std::uint32_t> {
     client_ = &cluster_->make_blocking_client();
     other_ = &cluster_->make_blocking_client();
     ASSERT_TRUE(cluster_->start().ok());
+    while (options.partitions > 1 && divisions() < options.partitions) std::this_thread::yield();
+  }
+
+  /// Replicas begin with all partitions, and each lets go of the others' by one ordered command.
+  std::uint64_t divisions() const {
+    std::uint64_t sum = 0;
+    for (const auto& group : cluster_->registry().groups()) {
+      if (group.stage != "worker") continue;
+      sum += group.values[static_cast<std::size_t>(statemachine::WorkerCounter::kDivisions)].get();
+    }
+    return sum;
   }
 
   template <typename Request>

@@ -113,7 +113,8 @@ const char* to_string(CommandStatus status);
 struct ReplyEntry {
   u16le command;  // index in the batch
   std::uint8_t status;
-  std::uint8_t reserved;
+  std::uint8_t
+      reserved;  // not 0: in place of Reply::partitions(), as the answer is older than these
   u32le bytes;
 };
 static_assert(sizeof(ReplyEntry) == 8);
@@ -135,6 +136,8 @@ enum class SystemCommand : std::uint8_t {
                        // kStaleSequence: that command was executed, or given up
   kLong = 7,           // LongHead: executes the body whose pieces were kept under this session and
                        // sequence, as one command, and forgets them. kMalformed if any is missing
+  kDivide = 8,  // DivideState: each replica lets go of what lies beyond the borders around its own
+                // partitions; see division.h
 };
 
 struct SystemHead {
@@ -151,6 +154,11 @@ struct CloseSession {
   SystemHead head;
   u64le session;
   u64le last_activity;  // kExpireSession; else zero
+};
+struct DivideState {
+  std::uint8_t kind;
+  std::array<std::uint8_t, 5> zero;
+  u16le borders;  // see consensus::borders_of()
 };
 struct AtomicHead {
   std::uint8_t kind;

@@ -178,15 +178,16 @@ class Client::Impl {
   void adopt(const consensus::Received& in, Nanos now);
   void on_reply(const consensus::Received& in, Nanos now);
   void take_stream(const consensus::Reply& message, std::span<const std::byte> stream, Nanos now);
-  /// Only what all partitions see keeps a session from being taken for idle.
+  /// Whether a write keeps a session from being taken for idle: see Worker::activity().
   void note_activity(ClientSession& session, Nanos now) const {
-    if (options_.partitions == consensus::kAllPartitions) session.last_write = now;
+    if (options_.map == nullptr && options_.partitions == consensus::kAllPartitions)
+      session.last_write = now;
   }
   static std::uint32_t index_of(const Batch& batch, const Pending& pending) {
     return static_cast<std::uint32_t>(&pending - batch.commands.data());
   }
   void gather(Batch& batch, const ReplyEntry& entry, std::span<const std::byte> reply,
-              std::uint16_t replica, consensus::Instance as_of, Nanos now);
+              std::uint8_t partitions, consensus::Instance as_of, Nanos now);
   void finish(Batch& batch, Pending& pending, CommandStatus status,
               std::span<const std::byte> reply, Nanos now);
   void finish_own(const Pending& pending, CommandStatus status, std::span<const std::byte> reply);

@@ -79,13 +79,19 @@ void Client::Impl::on_reply(const Received& in, Nanos now) {
   const std::uint64_t sequence = message.value.sequence;
   const bool own =
       message.value.epoch == options_.epoch && message.value.proposer == raw(options_.node);
+  // The partition has moved since the replica was asked: others execute what it refuses.
+  if (options_.map != nullptr && gathering_ == nullptr &&
+      !contains(consensus::unpack_run(message.partitions()), options_.partitions)) {
+    counters_[ClientCounter::kReplyDropUnwanted].add();
+    return;
+  }
   const bool read = own && reads_ != nullptr && Reader::reads(sequence);
   const bool awaited =
       read ? reads_->reader.holds(sequence) : own && proposer_.outstanding(sequence);
   if (read) {
-    reads_->reader.on_reply(message.replica);
+    reads_->reader.on_reply(message.learner());
   } else if (own) {
-    proposer_.on_reply(sequence, message.replica, now);
+    proposer_.on_reply(sequence, message.learner(), now);
   }
   if (!awaited) {
     counters_[ClientCounter::kReplyDropUnknown].add();
@@ -130,12 +136,12 @@ void Client::Impl::take_stream(const consensus::Reply& message, std::span<const 
     // be late. If it is dead, the batch is ordered again, and whoever answers then is believed.
     const bool elsewhere =
         static_cast<CommandStatus>(entry.status) == CommandStatus::kReplyDropped &&
-        !batch.reordered && message.replica != replier_of(batch.bytes, message.replica);
+        !batch.reordered && message.learner() != replier_of(batch.bytes, message.learner());
     if (elsewhere && batch.executed_at == 0) batch.executed_at = now;
     if (pending.done || elsewhere) {
       counters_[ClientCounter::kReplyDropUnwanted].add();
     } else if (gathering_ != nullptr) {
-      gather(batch, entry, stream.subspan(next, bytes), message.replica, as_of, now);
+      gather(batch, entry, stream.subspan(next, bytes), message.partitions(), as_of, now);
     } else {
       finish(batch, pending, static_cast<CommandStatus>(entry.status), stream.subspan(next, bytes),
              now);
@@ -149,8 +155,7 @@ void Client::Impl::take_stream(const consensus::Reply& message, std::span<const 
 /// One partition has answered; with the last one, the command is. Of the client's own commands all
 /// answer the same, or one has no room.
 void Client::Impl::gather(Batch& batch, const ReplyEntry& entry, std::span<const std::byte> reply,
-                          std::uint16_t replica, consensus::Instance as_of, Nanos now) {
-  if (replica >= configuration_.learners.size()) return;
+                          std::uint8_t partitions, consensus::Instance as_of, Nanos now) {
   const std::uint32_t command = entry.command;
   Pending& pending = batch.commands[command];
   const std::byte* at = batch.bytes.data() + sizeof(BatchHeader);
@@ -161,7 +166,7 @@ void Client::Impl::gather(Batch& batch, const ReplyEntry& entry, std::span<const
   const auto whole =
       gathering_->add({batch.sequence, command}, header.service, {at + sizeof header, header.bytes},
                       (header.flags & kReadOnly) != 0 ? as_of : consensus::Instance{},
-                      {configuration_.learners[replica].partitions,
+                      {consensus::unpack_run(entry.reserved != 0 ? entry.reserved : partitions),
                        static_cast<CommandStatus>(entry.status),
                        {reply.begin(), reply.end()}});
   if (!whole) return;

@@ -10,6 +10,7 @@
 #include "consensus/latency.h"
 #include "dataplane/buffer.h"
 #include "dataplane/spsc_ring.h"
+#include "statemachine/own_value.h"
 #include "statemachine/session_table.h"
 
 namespace annulus::statemachine {
@@ -32,17 +33,17 @@ class IdleSessions {
 
   /// Every delivered value: one's own proposal is done with.
   void on_delivered(const consensus::ValueId& id) {
-    if (id.proposer == options_.node && id.epoch == options_.epoch && id.sequence == sequence_) {
-      forget_proposal();
-    }
+    if (proposal_.is(id)) forget_proposal();
   }
   /// The state was replaced: whether one's own proposal was decided will not be heard.
   void forget_proposal() {
-    proposal_.reset();
+    proposal_.forget();
     if (waiting_) scan_at_ = 0;
     waiting_ = false;
   }
   std::uint64_t proposals() const { return proposals_; }
+  /// For what else the replica proposes: poll() sends that, too.
+  OwnValue& proposal() { return proposal_; }
 
  private:
   struct Seen {
@@ -54,22 +55,16 @@ class IdleSessions {
   static constexpr std::uint32_t kExpiriesMax = 16;  // of one proposal: it must fit one frame
 
   void scan(Nanos now);
-  void propose(Nanos now);
 
   const IdleSessionsOptions options_;
   const SessionTable& table_;
-  dataplane::SpscRing<consensus::Proposal>& out_;
-  dataplane::BufferPool pool_;
+  OwnValue proposal_;
   std::vector<Seen> seen_;  // by slot
   std::uint32_t next_slot_ = 0;
   Nanos scan_at_ = 0;
   consensus::Attention attention_;
   bool waiting_ = false;  // there are more, to be proposed once proposal_ is decided
-  std::vector<const SessionRecord*> idle_;
-  std::uint64_t sequence_ = 0;
-  dataplane::Slice proposal_;  // undecided
-  consensus::Value value_;
-  Nanos propose_at_ = kNever;
+  std::vector<CloseSession> idle_;
   std::uint64_t proposals_ = 0;
 };
 

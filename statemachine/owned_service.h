@@ -68,7 +68,8 @@ class OwnedService : public Service {
   // For clusters whose state is divided among replicas (partition_map.h).
   /// From now on its state has keys of these classes only. A command is executed for these, if
   /// spreads() says so; one that needs others is answered kOtherPartition, and changes nothing.
-  /// While it is empty. False: its state cannot be divided.
+  /// Called first while it is empty, then whenever nothing is executed: it removes what it has of
+  /// other classes. False: its state cannot be divided.
   virtual bool hold(const KeyClasses& /*classes*/) { return false; }
   /// The key classes that one who executes the command alone has to hold. Pure, once hold() was
   /// called.

@@ -11,30 +11,6 @@ namespace {
 
 using consensus::PartitionMask;
 
-/// In place of a service whose state other partitions have: an empty one that refuses all commands.
-class Elsewhere final : public Service {
- public:
-  explicit Elsewhere(std::unique_ptr<Service> service) : service_(std::move(service)) {}
-  const char* name() const override { return service_->name(); }
-  void footprint(std::span<const std::byte> body, Footprint& into) const override {
-    service_->footprint(body, into);
-  }
-  void execute(std::span<const Command> commands, Replies& replies) override {
-    for (std::size_t i = 0; i < commands.size(); ++i) replies.done(CommandStatus::kOtherPartition);
-  }
-  SegmentStore& segments() override { return service_->segments(); }
-  Status on_segment_installed(SegmentId id) override { return service_->on_segment_installed(id); }
-  Status on_segments_installed() override { return service_->on_segments_installed(); }
-  std::uint32_t key_classes() const override { return service_->key_classes(); }
-  void hashes(std::span<ContentHash> per_class) const override { service_->hashes(per_class); }
-  void recompute_hashes(std::span<ContentHash> per_class) const override {
-    service_->recompute_hashes(per_class);
-  }
-
- private:
-  const std::unique_ptr<Service> service_;
-};
-
 /// The entries of the answer to an atomic group.
 class GroupReader {
  public:
@@ -74,14 +50,6 @@ KeyClasses classes_of(const PartitionStarts& starts, std::uint32_t key_classes,
   const std::uint32_t behind = end == starts.size() ? key_classes : starts[end];
   if (behind <= starts[first]) return {1, 0};
   return {starts[first], behind - 1};
-}
-
-std::unique_ptr<Service> partition_of(std::unique_ptr<Service> service,
-                                      const PartitionStarts& starts, PartitionMask partitions) {
-  const KeyClasses held = classes_of(starts, service->key_classes(), partitions);
-  if (service->owned() != nullptr && service->owned()->hold(held)) return service;
-  if ((raw(partitions) & 1) != 0) return service;
-  return std::make_unique<Elsewhere>(std::move(service));
 }
 
 PartitionMap::PartitionMap(std::uint32_t partitions, std::vector<std::unique_ptr<Service>> services,

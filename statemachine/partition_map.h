@@ -11,31 +11,21 @@
 #include <span>
 #include <vector>
 
-#include "consensus/types.h"
+#include "consensus/partitions.h"
 #include "statemachine/owned_service.h"
 
 namespace annulus::statemachine {
 
-constexpr std::uint32_t kPartitionsMax = 64;
+using consensus::first_partitions;
+using consensus::kPartitionsMax;
 
 /// Where the partitions of one service begin: the first key class of each, ascending.
 using PartitionStarts = std::vector<std::uint32_t>;
 PartitionStarts equal_partitions(std::uint32_t key_classes, std::uint32_t partitions);
 
-/// The first `partitions` bits.
-constexpr consensus::PartitionMask first_partitions(std::uint32_t partitions) {
-  return consensus::PartitionMask{partitions >= 64 ? ~std::uint64_t{0}
-                                                   : (std::uint64_t{1} << partitions) - 1};
-}
-
 /// The key classes of some partitions that lie next to each other; none if it has none there.
 KeyClasses classes_of(const PartitionStarts& starts, std::uint32_t key_classes,
                       consensus::PartitionMask partitions);
-
-/// `service` as replicas have it that hold only some partitions.
-std::unique_ptr<Service> partition_of(std::unique_ptr<Service> service,
-                                      const PartitionStarts& starts,
-                                      consensus::PartitionMask partitions);
 
 /// For clients: where commands belong, and what several partitions answer together. One core owns
 /// it.

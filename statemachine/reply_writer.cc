@@ -28,6 +28,7 @@ ReplyWriter::ReplyWriter(const ReplyWriterOptions& options,
 
 void ReplyWriter::begin(const consensus::ValueId& value, const consensus::Endpoint& to,
                         consensus::Instance executed, bool stale) {
+  partitions_ = held_;
   value_ = value;
   to_ = to;
   executed_ = executed;
@@ -87,14 +88,14 @@ bool ReplyWriter::add(const Slice& answers, bool stays, std::uint64_t hash) {
   return true;
 }
 
-bool ReplyWriter::add(std::uint32_t command, CommandStatus status,
-                      std::span<const std::byte> reply) {
+bool ReplyWriter::add(std::uint32_t command, CommandStatus status, std::span<const std::byte> reply,
+                      std::uint8_t partitions) {
   const auto bytes = static_cast<std::uint32_t>(reply.size());
   const std::uint32_t needed = static_cast<std::uint32_t>(sizeof(ReplyEntry)) + padded(bytes);
   if (!make_room(needed)) return false;
   std::byte* place = arena_.at() + written_;
-  const ReplyEntry entry{static_cast<std::uint16_t>(command), static_cast<std::uint8_t>(status), 0,
-                         bytes};
+  const ReplyEntry entry{static_cast<std::uint16_t>(command), static_cast<std::uint8_t>(status),
+                         partitions, bytes};
   std::memcpy(place, &entry, sizeof entry);
   if (bytes != 0) {
     std::memset(place + needed - 8, 0, 8);
@@ -107,7 +108,8 @@ bool ReplyWriter::add(std::uint32_t command, CommandStatus status,
 void ReplyWriter::close_stream() {
   if (written_ == 0) return;
   Slice stream = arena_.commit(written_);
-  last_ = {arena_.generation(), stream.offset() - arena_.block().offset(), written_, executed_};
+  last_ = {arena_.generation(), stream.offset() - arena_.block().offset(), written_, partitions_,
+           executed_};
   queue(std::move(stream), value_, to_, number_);
   ++number_;
   written_ = 0;
@@ -123,6 +125,7 @@ bool ReplyWriter::resend(const Kept& kept, const consensus::ValueId& value,
   const std::uint32_t age = arena_.generation() - kept.generation;
   if (kept.bytes == 0 || age >= kept_.size()) return false;
   const Slice& block = kept_[kept.generation % kept_.size()];
+  partitions_ = kept.partitions;
   executed_ = kept.executed;
   stale_ = false;
   queue(block.part(kept.offset, kept.bytes), value, to, 0);
@@ -141,7 +144,7 @@ void ReplyWriter::queue(Slice stream, const consensus::ValueId& value,
     hash = dataplane::hash_bytes(stream.bytes());
   }
   message.content_hash = hash ^ raw(executed_);
-  message.replica = options_.replica;
+  message.replica = static_cast<std::uint16_t>(partitions_ << 8 | options_.replica);
   message.stream = number;
   message.bytes = stream.size();
   pending.frame.to = to;

@@ -28,18 +28,22 @@ class ReplyWriter {
     std::uint32_t generation = 0;
     std::uint32_t offset = 0;
     std::uint32_t bytes = 0;
-    consensus::Instance executed{};  // as of which it answers
+    std::uint8_t partitions = 0;     // for which,
+    consensus::Instance executed{};  // and as of which it answers
   };
 
   ReplyWriter(const ReplyWriterOptions& options, dataplane::SpscRing<consensus::ReplyFrame>& out);
 
+  /// For which partitions answers are from now on, as consensus::Reply has it.
+  void answer_for(std::uint8_t partitions) { held_ = partitions; }
   /// Starts answering a value, as of the last instance executed for it. `stale`: it was asked for
   /// like that, and the answer is to say so.
   void begin(const consensus::ValueId& value, const consensus::Endpoint& to,
              consensus::Instance executed = {}, bool stale = false);
   /// Adds one command's reply. False when memory is exhausted: the reply is dropped, and its client
-  /// will ask for it.
-  bool add(std::uint32_t command, CommandStatus status, std::span<const std::byte> reply);
+  /// will ask for it. `partitions`: if it is for others than those.
+  bool add(std::uint32_t command, CommandStatus status, std::span<const std::byte> reply,
+           std::uint8_t partitions = 0);
   /// Adds what a worker has answered, which lies in `answers`; the same. What `stays` there is sent
   /// as a stream of its own, and not kept.
   bool add(const dataplane::Slice& answers, bool stays, std::uint64_t hash);
@@ -79,7 +83,9 @@ class ReplyWriter {
   std::uint32_t pending_count_ = 0;
   std::uint64_t frames_ = 0;
   std::uint64_t streams_ = 0;
+  std::uint8_t held_ = 0;
   // The answer being written.
+  std::uint8_t partitions_ = 0;
   consensus::ValueId value_;
   consensus::Endpoint to_;
   consensus::Instance executed_{};

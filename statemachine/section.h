@@ -21,13 +21,6 @@ struct OpenValue {
   const BatchHeader* header = nullptr;
   consensus::Instance instance{};
   bool replying = false;
-
-  /// For its sessions: what only some partitions see says nothing to the others, and a session is
-  /// to end in all of them or in none.
-  consensus::Instance activity() const {
-    const bool seen_by_all = header->mask == raw(consensus::kAllPartitions);
-    return seen_by_all ? instance : consensus::Instance{};
-  }
 };
 
 class Section {

@@ -28,6 +28,12 @@ struct SessionRoot {
   u64le opened;  // sessions ever opened: makes every id unique
 };
 
+/// Follows the SessionRoot, once a replica has let go of partitions (division.h).
+struct HeldPartitions {
+  u64le partitions;
+  u64le since;  // instance
+};
+
 /// Followed by `window` entries.
 struct SessionRecord {
   u64le id;
@@ -58,8 +64,9 @@ struct WindowEntry {
   u64le hash;  // of the entry's content
   u16le bytes;
   std::uint8_t status;
-  std::uint8_t state;  // EntryState
-  u32le zero;
+  std::uint8_t state;       // EntryState
+  std::uint8_t partitions;  // that it answers for, by pack_run(); 0: those that are held now
+  std::uint8_t zero[3];
 };
 static_assert(sizeof(WindowEntry) == 24);
 

@@ -41,7 +41,7 @@ void SessionTable::reset() {
   root_ = *store_.create(kSessionRootClass);
   have_root_ = true;
   store_.header(root_).used_bytes = sizeof(SegmentHeader) + sizeof(SessionRoot);
-  class_hashes_[kSessionRootClass].add(hash_root(0));
+  class_hashes_[kSessionRootClass].add(hash_root());
 }
 
 void SessionTable::reset_index() {
@@ -71,8 +71,6 @@ std::uint64_t SessionTable::hash_record(const SessionRecord& record) {
       mix(mix(record.id, record.floor), mix(mix(record.last_activity, shape), opener));
   return record.next == 0 ? hash : mix(hash, record.next);
 }
-
-std::uint64_t SessionTable::hash_root(std::uint64_t opened) { return mix(opened, ~opened); }
 
 SessionTable::Admitted SessionTable::look_up(std::uint64_t session, std::uint64_t sequence) const {
   SessionRecord* record = find(session);
@@ -141,9 +139,9 @@ CommandStatus SessionTable::open(const SessionOpener& opener, std::uint32_t wind
     free_hint_ = std::min(free_hint_, slot / 64);
     return CommandStatus::kSessionsFull;
   }
-  class_hashes_[kSessionRootClass].remove(hash_root(root().opened));
+  class_hashes_[kSessionRootClass].remove(hash_root());
   root().opened = root().opened + 1;
-  class_hashes_[kSessionRootClass].add(hash_root(root().opened));
+  class_hashes_[kSessionRootClass].add(hash_root());
   id = (root().opened << kSlotBits) | slot;
 
   record->id = id;
@@ -380,7 +378,7 @@ void SessionTable::recompute_hashes(std::span<ContentHash> per_class) const {
     ContentHash& hash = per_class[header.key_class];
     const std::byte* base = store_.at(segment);
     if (header.key_class == kSessionRootClass) {
-      hash.add(hash_root(reinterpret_cast<const SessionRoot*>(base + sizeof(header))->opened));
+      hash.add(hash_root());
       continue;
     }
     if (header.key_class == kLongCommandClass) {
@@ -401,17 +399,6 @@ void SessionTable::recompute_hashes(std::span<ContentHash> per_class) const {
 }
 
 void SessionTable::before_segments_installed() { reset_index(); }
-
-Status SessionTable::adopt_root(SegmentId segment) {
-  const std::uint32_t used = store_.header(segment).used_bytes;
-  if (have_root_ || used != sizeof(SegmentHeader) + sizeof(SessionRoot)) {
-    return Error{"session segments: the root segment is there twice or has a wrong length"};
-  }
-  have_root_ = true;
-  root_ = segment;
-  class_hashes_[kSessionRootClass].add(hash_root(root().opened));
-  return {};
-}
 
 Status SessionTable::on_segment_installed(SegmentId segment) {
   const SegmentHeader& header = store_.header(segment);

@@ -11,6 +11,7 @@
 #include <span>
 #include <vector>
 
+#include "consensus/partitions.h"
 #include "consensus/types.h"
 #include "dataplane/defect.h"
 #include "dataplane/hash.h"
@@ -62,6 +63,7 @@ class SessionTable {
   struct Admitted {
     Admission admission{};
     CommandStatus status{};
+    std::uint8_t partitions = 0;  // see WindowEntry
     std::span<const std::byte> reply;
     AnswerPlace place;  // kExecute: for record()
   };
@@ -78,7 +80,11 @@ class SessionTable {
   }
   void prefetch_entry(std::uint64_t session, std::uint64_t sequence) const {
     SessionRecord* record = find(session);
-    if (record != nullptr) __builtin_prefetch(&entry_of(*record, sequence), 1);
+    if (record == nullptr) return;
+    // Entries lie at any multiple of 8: its state and a short reply may be in the next line.
+    const WindowEntry* const entry = &entry_of(*record, sequence);
+    __builtin_prefetch(entry, 1);
+    __builtin_prefetch(entry + 1, 1);
   }
 
   /// Decides about one command, in delivery order. Raises the session's floor first. `instance`: of
@@ -147,6 +153,14 @@ class SessionTable {
   /// Bodies that were gathered. They go when their session does, or its floor passes them.
   LongCommands& long_commands() { return long_commands_; }
 
+  /// Of which partitions the replica's state is: all, until narrow() says otherwise.
+  using Held = consensus::PartitionBoard::Held;
+  Held held() const { return held_in(store_.bytes(root_)); }
+  /// The same, as far as a segment of any table tells.
+  static Held held_in(std::span<const std::byte> segment);
+  /// What was answered until now stays an answer for `before`. While nothing is executed.
+  void narrow(consensus::PartitionMask before, const Held& held);
+
   /// As if nothing had ever been opened.
   void reset();
 
@@ -200,7 +214,7 @@ class SessionTable {
     return EntryState{std::atomic_ref(entry.state).load(std::memory_order_acquire)};
   }
   static std::uint64_t hash_record(const SessionRecord& record);
-  static std::uint64_t hash_root(std::uint64_t opened);
+  std::uint64_t hash_root() const;
   void touch(SessionRecord& record) {
     const std::uint32_t slot = slot_of(record.id);
     if (touched_[slot] != 0) return;
@@ -284,8 +298,9 @@ inline std::uint64_t SessionTable::hash_entry(std::uint64_t session, const Windo
   } else {
     content = dataplane::hash_bytes(reply);
   }
-  const std::uint64_t shape =
-      (std::uint64_t{entry.status} << 24) | (static_cast<std::uint64_t>(state) << 16) | entry.bytes;
+  const std::uint64_t shape = (std::uint64_t{entry.partitions} << 32) |
+                              (std::uint64_t{entry.status} << 24) |
+                              (static_cast<std::uint64_t>(state) << 16) | entry.bytes;
   return mix(mix(session, entry.sequence), mix(shape, content));
 }
 
@@ -294,6 +309,7 @@ inline SessionTable::Admitted SessionTable::answer(const WindowEntry& entry) {
   result.admission = Admission::kRepeat;
   const bool kept = static_cast<EntryState>(entry.state) == EntryState::kKept;
   result.status = kept ? static_cast<CommandStatus>(entry.status) : CommandStatus::kReplyDropped;
+  result.partitions = entry.partitions;
   if (kept) result.reply = reply_of(entry);
   return result;
 }
@@ -353,6 +369,7 @@ inline void SessionTable::record(const AnswerPlace& place, std::uint64_t session
   WindowEntry& entry = *place.entry;
   const bool kept = reply.size() <= place.reply_bytes;
   entry.status = static_cast<std::uint8_t>(status);
+  entry.partitions = 0;
   entry.bytes = static_cast<std::uint16_t>(kept ? reply.size() : 0);
   if (kept && !reply.empty()) {
     auto* bytes = reinterpret_cast<std::byte*>(&entry + 1);

@@ -298,8 +298,17 @@ bool StateInstaller::verify(const ImageSegment& head) {
   if (store == nullptr) return false;
   if (part_.kind == kAnswersPart && head.service != kSystemService) return head.bytes == 8;
   if (part_.kind == kAnswersPart) return store->verify({content, head.bytes.get()}).ok();
+  if (head.service == kSystemService && !of_own_partitions({content, head.bytes.get()}))
+    return false;
   if (++counts_[head.service] > store->count_max()) return false;
   return store->verify({content, head.bytes.get()}).ok();
+}
+
+/// The peer may have let go of them since it was asked.
+bool StateInstaller::of_own_partitions(std::span<const std::byte> segment) const {
+  const consensus::PartitionMask held = SessionTable::held_in(segment).partitions;
+  const consensus::PartitionMask own = exchange_.partitions().assigned().own;
+  return held == consensus::kAllPartitions || (intersects(held, own) && contains(held, own));
 }
 
 /// Whether there is a key class to which the segments behind it can belong.

@@ -175,6 +175,7 @@ class StateInstaller {
   const ImageSegment* next_segment();
   bool verify(const ImageSegment& segment);
   bool verified() const;
+  bool of_own_partitions(std::span<const std::byte> segment) const;
   bool verify(const PartMark& mark);
   Status install(const ImageSegment& segment);
   void refuse(Status why);

@@ -65,6 +65,11 @@ Worker::Worker(const WorkerOptions& options, std::vector<Service*> services, con
         mode->parallelizer({options.workers, options.sections_per_balance}), options.workers,
         options.reply_bytes_max, services_, sessions_, reply_memory_);
   }
+  if (options.partitions == 1) return;
+  CHECK(rings.state != nullptr);
+  division_ = std::make_unique<Division>(options.partitions, options.starts, services_, sessions_,
+                                         rings.state->partitions());
+  tell_partitions();
 }
 
 dataplane::PollResult Worker::poll(Nanos now, std::uint32_t budget) {
@@ -109,6 +114,7 @@ dataplane::PollResult Worker::turn(Nanos now, std::uint32_t budget) {
   if (sections_ != nullptr) collect(now);
   writer_.flush();
   if (restore_ != nullptr) go_on_restoring();
+  if (division_ != nullptr) division_->poll(idle_.proposal(), now);
   const Nanos deadline = idle_.poll(now);
   publish_counters();
   const bool restores = restore_ != nullptr && !restore_->whole();
@@ -160,6 +166,8 @@ bool Worker::take(consensus::Delivery& delivery, Nanos now) {
 }
 
 bool Worker::take_value(consensus::Delivery& delivery) {
+  // The learner is ahead, and hears only later what does not concern the replica any more.
+  if (division_ != nullptr && !intersects(delivery.value.mask, division_->held())) return true;
   const bool alone = sections_ == nullptr || sections_->empty();
   std::uint32_t count = 0;
   const BatchHeader* const header = parse(delivery, count);
@@ -242,6 +250,11 @@ bool Worker::go_on(Nanos now) {
       if (!writer_.flush()) return false;
       begin(std::move(progress.value));
       progress.begun = true;
+    }
+    if (division_ != nullptr && division_->divides(commands_[progress.next])) {
+      if (!divide(commands_[progress.next])) return false;
+      ++progress.next;
+      continue;
     }
     if (restore_ != nullptr && restore_->moves_on(commands_[progress.next])) {
       move_on(progress.next++);
@@ -412,6 +425,8 @@ const std::array<const char*, static_cast<std::size_t>(statemachine::WorkerCount
                                                         "classes_missing",
                                                         "again",
                                                         "saves_given_up",
-                                                        "old_commands"};
+                                                        "old_commands",
+                                                        "divisions",
+                                                        "partitions_held"};
 
 }  // namespace annulus::dataplane

@@ -16,6 +16,7 @@
 #include "dataplane/counters.h"
 #include "dataplane/spsc_ring.h"
 #include "dataplane/stage.h"
+#include "statemachine/division.h"
 #include "statemachine/idle_sessions.h"
 #include "statemachine/on_demand.h"
 #include "statemachine/order_log.h"
@@ -49,7 +50,10 @@ struct WorkerOptions {
   /// that one comes first.
   Nanos session_idle = 60 * kSecond;
   std::uint32_t recent_values = 4'096;  // whose ids are remembered; a power of two
-  bool partial = false;  // others hold the rest of the services' state: see partition_map.h
+  /// Of the services' state, and by service where they begin: see division.h. More than one need
+  /// Rings::state.
+  std::uint32_t partitions = 1;
+  std::vector<PartitionStarts> starts = {};
   /// How many execute, this one included; see executors(). The state never depends on it.
   std::uint32_t workers = 1;
   /// How they share the work: the name of one of the execution_modes(). The same holds for it.
@@ -122,6 +126,8 @@ enum class WorkerCounter : std::uint8_t {
   kAgain,           // commands executed once more after a start, on what had not seen them
   kSavesGivenUp,    // copies for the disk that a command could not bear
   kOldCommands,     // ordered before the start, and still to be executed beside new ones
+  kDivisions,       // times that it let go of partitions
+  kPartitionsHeld,  // a bit for each; 0: the state is not divided
   kCount,
 };
 
@@ -153,8 +159,8 @@ class Worker final : public dataplane::Stage {
     return make_state_sink({sessions_, services_}, saved_answers_);
   }
   void restored(consensus::Instance instance) {
-    installed_.store(raw(instance), std::memory_order_release);
-    executed_.store(raw(instance), std::memory_order_release);
+    follow_partitions();
+    go_on_from(instance);
   }
   /// With it: the rest of that state, to be read back while commands are executed. `whole`: before
   /// any is.
@@ -215,6 +221,11 @@ class Worker final : public dataplane::Stage {
     if (giver_ != nullptr) giver_->note(command, part);
   }
   void note_saved(const Command& command);
+  void give_up_copies();
+  void go_on_from(consensus::Instance instance) {
+    installed_.store(raw(instance), std::memory_order_release);
+    executed_.store(raw(instance), std::memory_order_release);
+  }
   void begin_state(const consensus::Delivery& delivery);
   void end_install(StateInstaller::Outcome outcome);
   bool take(consensus::Delivery& delivery, Nanos now);
@@ -225,6 +236,15 @@ class Worker final : public dataplane::Stage {
   void begin(OpenValue&& value);
   void end(Nanos now);
   std::uint32_t run_group(std::uint32_t first, std::uint32_t count);
+
+  /// What a value's commands are to their sessions: a sign of life at that instance, or none. A
+  /// session is to end in all partitions or in none, and these see and admit different commands of
+  /// it, so where the state is divided only keep-alives count.
+  consensus::Instance activity(const OpenValue& value) const {
+    const bool alike = (division_ == nullptr || DEFECT(kActivityOfOnePartition)) &&
+                       value.header->mask == raw(consensus::kAllPartitions);
+    return alike ? value.instance : consensus::Instance{};
+  }
 
   /// By a value, until its last command.
   void begin_answer(const Recipient& recipient) {
@@ -308,6 +328,10 @@ class Worker final : public dataplane::Stage {
                      std::uint32_t parts_left, std::uint32_t& used);
   void refuse(std::uint32_t index, SessionTable::Admission admission);
 
+  bool divide(const Command& command);
+  void follow_partitions();
+  void tell_partitions();
+
   void look_ahead(bool reads);
   void work_ahead(consensus::Delivery& delivery);
   std::uint32_t leading_reads(std::uint32_t count, Footprint& read);
@@ -319,7 +343,11 @@ class Worker final : public dataplane::Stage {
   bool answer_again(std::uint32_t index, bool executed);
   void answer_read(std::uint32_t index);
 
-  void reply(std::uint32_t command, CommandStatus status, std::span<const std::byte> bytes);
+  void reply(std::uint32_t command, CommandStatus status, std::span<const std::byte> bytes,
+             std::uint8_t partitions = 0);
+  void reply(std::uint32_t command, const SessionTable::Admitted& known) {
+    reply(command, known.status, known.reply, known.partitions);
+  }
   void reply(const dataplane::Slice& memory, std::uint32_t at, const Answers& answers);
   Service* service(std::uint8_t id) const {
     return id < services_.size() ? services_[id] : nullptr;
@@ -329,13 +357,14 @@ class Worker final : public dataplane::Stage {
   void publish_counters();
 
   const WorkerOptions options_;
-  const std::vector<Service*> services_;
+  std::vector<Service*> services_;
   const Rings rings_;
   SessionTable sessions_;
   ReplyWriter writer_;
   RecentValues recent_;
   Speculation speculation_;
   IdleSessions idle_;
+  std::unique_ptr<Division> division_;  // null: the state is not divided
   StateHashExchange hash_exchange_;
   // What is being done with the state, if anything.
   std::unique_ptr<StateSaver> saver_;  // for the disk

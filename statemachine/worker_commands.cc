@@ -52,7 +52,7 @@ bool Worker::plan(std::uint32_t index, std::uint32_t& planned) {
     plan_read(index, planned);
     return true;
   }
-  const auto admitted = sessions_.admit(header, current_.activity());
+  const auto admitted = sessions_.admit(header, activity(current_));
   if (admitted.admission == Admission::kInProgress) return false;
   const bool late = restore_ != nullptr && restore_->late();
   if (admitted.admission == Admission::kExecute && late) {
@@ -64,7 +64,7 @@ bool Worker::plan(std::uint32_t index, std::uint32_t& planned) {
     plans_[planned++] = {static_cast<std::uint16_t>(index), admitted.place};
   } else if (admitted.admission == Admission::kRepeat) {
     counters_[WorkerCounter::kRepeated].add();
-    reply(index, admitted.status, admitted.reply);
+    reply(index, admitted);
   } else if (admitted.admission == Admission::kPutOff && late) {
     put_off(index, PutOff::Kind::kRepeat);
   } else {
@@ -166,9 +166,10 @@ void Worker::reply(const dataplane::Slice& memory, std::uint32_t at, const Answe
   }
 }
 
-void Worker::reply(std::uint32_t command, CommandStatus status, std::span<const std::byte> bytes) {
+void Worker::reply(std::uint32_t command, CommandStatus status, std::span<const std::byte> bytes,
+                   std::uint8_t partitions) {
   if (!current_.replying) return;
-  if (!writer_.add(command, status, bytes)) {
+  if (!writer_.add(command, status, bytes, partitions)) {
     counters_[WorkerCounter::kReplyDropNoBuffer].add();
   }
 }

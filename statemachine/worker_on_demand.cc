@@ -68,9 +68,9 @@ void Worker::put_off(std::uint32_t index, PutOff::Kind kind, const AtomicCommand
 /// The clock of a service moves on, for key classes that are here and such as are not.
 void Worker::move_on(std::uint32_t index) {
   const CommandHeader& header = *commands_[index].header;
-  const auto admitted = sessions_.admit(header, current_.activity());
+  const auto admitted = sessions_.admit(header, activity(current_));
   if (admitted.admission == SessionTable::Admission::kRepeat) {
-    return reply(index, admitted.status, admitted.reply);
+    return reply(index, admitted);
   }
   if (admitted.admission != SessionTable::Admission::kExecute) {
     return refuse(index, admitted.admission);
@@ -124,7 +124,7 @@ bool Worker::again(std::uint32_t index) {
     if (effect == Effect::kLater && wanted.size() > 1) restore_->want(part.service);
     if (effect == Effect::kWaits || (effect == Effect::kLater && wanted.size() > 1)) return false;
   }
-  const auto admitted = sessions_.admit(header, current_.activity());
+  const auto admitted = sessions_.admit(header, activity(current_));
   if (admitted.admission == SessionTable::Admission::kExecute) {
     for (const AtomicCommand& part : wanted) {
       if (wanted.size() > 1) effect = effect_of(part);
@@ -132,9 +132,9 @@ bool Worker::again(std::uint32_t index) {
       if (effect == Effect::kLater) put_off(index, PutOff::Kind::kAgain, part);
     }
     const auto known = sessions_.record_as(header, admitted.place, restore_->answers().sessions);
-    reply(index, known.status, known.reply);
+    reply(index, known);
   } else if (admitted.admission == SessionTable::Admission::kRepeat) {
-    reply(index, admitted.status, admitted.reply);
+    reply(index, admitted);
   } else {
     refuse(index, admitted.admission);
   }
@@ -162,7 +162,9 @@ void Worker::go_on_restoring() {
     answer_lacks_ = true;
   }
   const Recipient recipient = recipient_;
-  switch (restore_->step(executed())) {
+  // Instances before the value in progress may have concerned others only.
+  const bool within = progress_.open && progress_.begun;
+  switch (restore_->step(within ? current_.instance - 1 : executed())) {
     case OnDemandRestore::Step::kWorking:
       break;
     case OnDemandRestore::Step::kResting:

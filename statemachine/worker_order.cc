@@ -37,6 +37,8 @@ std::optional<OrderedAs> Worker::ordered_as(const Command& command, std::uint64_
     const auto kind =
         static_cast<SystemCommand>(command.body.empty() ? std::byte{0} : command.body[0]);
     if (command.body.empty()) return OrderedAs::kNothing;
+    const bool divides = division_ != nullptr && division_->divides(command);
+    if (kind == SystemCommand::kDivide && !divides) return OrderedAs::kNothing;
     if (kind != SystemCommand::kAtomic) {
       const bool of_sessions =
           kind >= SystemCommand::kOpenSession && kind <= SystemCommand::kKeepAlive;
@@ -116,7 +118,7 @@ void Worker::recall(bool pulls) {
       order_->stop();
       break;
     }
-    restored(instance);
+    go_on_from(instance);
     rings_.state->relearning().through = instance;
   }
   current_ = {};
@@ -150,7 +152,7 @@ void Worker::recall(std::uint32_t index) {
   const auto as = static_cast<OrderedAs>(std::exchange(header.flags, std::uint8_t{0}));
   commands_[index].header = &header;
   if (as == OrderedAs::kTouches) {
-    const auto admitted = sessions_.admit(header, current_.activity());
+    const auto admitted = sessions_.admit(header, activity(current_));
     const bool executed = admitted.admission == SessionTable::Admission::kExecute;
     if (executed && restore_->again(current_.instance)) {
       sessions_.record_as(header, admitted.place, restore_->answers().sessions);

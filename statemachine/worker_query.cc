@@ -48,7 +48,7 @@ bool Worker::answer_again(std::uint32_t index, bool executed) {
   if ((header.flags & kReadOnly) != 0) {
     // What several partitions answer must be as of one place in the order, and here it would not.
     const bool of_all = current_.header->mask == raw(consensus::kAllPartitions);
-    if (options_.partial && of_all) return false;
+    if (division_ != nullptr && of_all) return false;
     // The value is in its place in the order, so a read here and now is not too early. Later is
     // allowed: its client has no answer yet.
     if (!DEFECT(kReadAnsweredUnordered) && (!executed || !sessions_.in_order(header))) return false;
@@ -62,7 +62,7 @@ bool Worker::answer_again(std::uint32_t index, bool executed) {
     return true;
   }
   if (admitted.admission != Admission::kRepeat) return false;
-  reply(index, admitted.status, admitted.reply);
+  reply(index, admitted);
   return true;
 }
 

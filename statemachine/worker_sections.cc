@@ -37,7 +37,8 @@ bool Worker::hand_out() {
   if (section == nullptr) return false;
   const std::uint32_t first = progress_.next;
   const std::uint8_t service = commands_[first].header->service;
-  Domain* const domain = sections_->domain(service);
+  Domain* domain = sections_->domain(service);
+  if (domain != nullptr && services_[service]->owned() == nullptr) domain = nullptr;  // division.h
   std::uint32_t end = first + 1;
   const std::uint32_t end_max = std::min(first + sections_->commands_max(), progress_.count);
   while (end < end_max && commands_[end].header->service == service) ++end;
@@ -119,7 +120,7 @@ bool Worker::plan_beside(std::uint32_t index, const Route& route, std::uint32_t 
     return true;
   }
   if (header.flags != 0) return false;
-  const auto admitted = sessions_.admit(header, progress_.value.activity());
+  const auto admitted = sessions_.admit(header, activity(progress_.value));
   // Whoever is not let through is judged again, and answered, once what came before is executed.
   if (admitted.admission != Admission::kExecute) return false;
   note_write(commands_[index]);

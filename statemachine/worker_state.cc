@@ -82,11 +82,16 @@ bool Worker::give_state(Nanos now) {
 void Worker::note_saved(const Command& command) {
   const std::optional<Parts> parts = parts_of(command);
   if (!parts) return;
-  for (StateSaver* saver : {saver_.get(), giver_.get()}) {
-    if (parts->conditional && saver != nullptr && !saver->still()) saver->give_up();
-  }
+  if (parts->conditional) give_up_copies();
   for (std::uint32_t i = 0; i < parts->count; ++i) {
     if (!reads_only(parts_[i].service, parts_[i].body)) note_change(parts_[i], true);
+  }
+}
+
+/// Those that are made while commands are executed.
+void Worker::give_up_copies() {
+  for (StateSaver* saver : {saver_.get(), giver_.get()}) {
+    if (saver != nullptr && !saver->still()) saver->give_up();
   }
 }
 
@@ -101,7 +106,10 @@ void Worker::end_install(StateInstaller::Outcome outcome) {
   installer_.reset();
   if (order_ != nullptr) order_->stop();
   // What was still to be read back belonged to the state that is gone.
-  if (emptied || outcome == StateInstaller::Outcome::kInstalled) end_restoring();
+  if (emptied || outcome == StateInstaller::Outcome::kInstalled) {
+    end_restoring();
+    follow_partitions();
+  }
   if (outcome == StateInstaller::Outcome::kRefused) {
     if (emptied) executed_.store(0, std::memory_order_release);
     counters_[WorkerCounter::kStatesRefused].add();
@@ -109,9 +117,7 @@ void Worker::end_install(StateInstaller::Outcome outcome) {
   }
   counters_[WorkerCounter::kStatesInstalled].add();
   idle_.forget_proposal();
-  const std::uint64_t instance = raw(rings_.state->image().instance);
-  installed_.store(instance, std::memory_order_release);
-  executed_.store(instance, std::memory_order_release);
+  go_on_from(rings_.state->image().instance);
   if (rest != nullptr) {
     saved_answers_ = std::move(answers);
     restore(std::move(rest));

@@ -52,6 +52,8 @@ void Worker::run_system(std::uint32_t index) {
     }
   } else if (kind == SystemCommand::kPiece) {
     status = keep_piece(command);
+  } else if (kind == SystemCommand::kDivide && command.header->session == 0) {
+    status = CommandStatus::kOk;  // of other replicas' partitions, or done before
   }
   if (status == CommandStatus::kMalformed) counters_[WorkerCounter::kMalformedCommands].add();
   reply(index, status, bytes);
@@ -121,10 +123,10 @@ template <typename Execute>
 void Worker::run_once(std::uint32_t index, Execute&& execute,
                       const std::span<const std::byte>& bytes) {
   const CommandHeader& header = *commands_[index].header;
-  const auto admitted = sessions_.admit(header, current_.activity());
+  const auto admitted = sessions_.admit(header, activity(current_));
   if (admitted.admission == Admission::kRepeat) {
     counters_[WorkerCounter::kRepeated].add();
-    return reply(index, admitted.status, admitted.reply);
+    return reply(index, admitted);
   }
   if (admitted.admission != Admission::kExecute) return refuse(index, admitted.admission);
   const CommandStatus status = execute();
@@ -139,7 +141,7 @@ CommandStatus Worker::keep_piece(const Command& command) {
   if (head.zero != decltype(head.zero){}) return CommandStatus::kMalformed;
   counters_[WorkerCounter::kPieces].add();
   return sessions_.add_piece(*command.header, head, command.body.subspan(sizeof head),
-                             current_.activity());
+                             activity(current_));
 }
 
 void Worker::run_long(std::uint32_t index) {

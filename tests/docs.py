@@ -25,6 +25,7 @@ ELSEWHERE = {
     ("machines.md", "Ports"): "likewise",
     ("machines.md", "Hugepages"): "likewise",
     ("partitions.md", "Partitions"): "by the test redis_differential_partitions",
+    ("partitions.md", "Moving partitions"): "by tests/cluster/move.py, as it stands",
     ("redis.md", "Applications"): "settings, which tests/apps/applications.py uses as they stand",
     ("testing.md", "Testing"): "runs this test",
     ("testing.md", "Simulator"): "by the tests sim_*",

@@ -1,20 +1,17 @@
 #include "tools/cluster_command.h"
 
-#include <sys/random.h>
-
 #include <CLI/CLI.hpp>
 #include <algorithm>
-#include <chrono>
 #include <cstdio>
 #include <nlohmann/json.hpp>
-#include <thread>
 
 #include "node/config.h"
 #include "tools/cluster_answers.h"
 #include "tools/cluster_report.h"
 #include "tools/command_line.h"
 #include "tools/config_command.h"
-#include "tools/members_answer.h"
+#include "tools/member_changes.h"
+#include "tools/move_command.h"
 #include "tools/telemetry.h"
 
 namespace annulus::tools {
@@ -24,11 +21,8 @@ using consensus::Change;
 using consensus::ChangeVerb;
 using nlohmann::json;
 
-constexpr std::chrono::milliseconds kLookAgain{20};
-
 // Exit statuses, for scripts.
 constexpr int kUnanswered = 1;
-constexpr int kNotDone = 3;     // yet: the change that was asked for
 constexpr int kIncomplete = 4;  // it serves, but something is waited for
 constexpr int kServesNot = 5;
 
@@ -41,34 +35,6 @@ struct ClusterArguments {
   bool json = false;
   bool check = false;
 };
-
-/// What each acceptor of this machine that answers says, by its name.
-std::map<std::string, json> ask_all(const Config& config, const std::string& query = "") {
-  std::map<std::string, json> answers;
-  for (const NodeConfig& node : config.cluster.nodes) {
-    if (node.kind != NodeKind::kAcceptor) continue;
-    const auto text = fetch_telemetry(telemetry_path(config.process.runtime, node.name),
-                                      query.empty() ? "/members" : "/members?" + query);
-    if (!text) continue;
-    const json answer = json::parse(*text, nullptr, false);
-    if (answer.is_object()) answers[node.name] = answer;
-    // One is enough to pass a change on to whoever coordinates.
-    if (!query.empty() && answer.value("standing", "") == "member") break;
-  }
-  return answers;
-}
-
-/// The one that knows most; fails if none answers.
-Result<json> newest(const Config& config, const std::map<std::string, json>& answers) {
-  const json* best = nullptr;
-  for (const auto& [name, answer] : answers) {
-    if (best == nullptr || answer["epoch"] > (*best)["epoch"]) best = &answer;
-  }
-  if (best != nullptr) return *best;
-  return Error{config.path + ": none of its acceptors answers on this machine, at " +
-               telemetry_path(config.process.runtime, "NAME") +
-               "; run this where one of them runs, as the same user"};
-}
 
 int show_status(const ClusterArguments& arguments, const Config& config) {
   const json report = make_report(config, ask_cluster(config));
@@ -101,64 +67,26 @@ int show_status(const ClusterArguments& arguments, const Config& config) {
   return report["serves"].get<bool>() ? kIncomplete : kServesNot;
 }
 
-/// A majority of the acceptors acts under a configuration that has the operation.
-bool in_force(const Config& config, std::uint64_t operation, json& best) {
-  const auto answers = ask_all(config);
-  const auto known = newest(config, answers);
-  if (!known) return false;
-  best = *known;
-  const auto& done = best["operations"];
-  if (std::find(done.begin(), done.end(), operation) == done.end()) return false;
-  std::size_t settled = 0;
-  for (const auto& [name, answer] : answers) {
-    settled +=
-        answer["epoch"] == best["epoch"] && answer["settled"] && answer["standing"] == "member";
-  }
-  return 2 * settled > best["acceptors"].size();
-}
-
-Result<const NodeConfig*> find(const Config& config, const std::string& name) {
-  if (const NodeConfig* node = config.cluster.find(name)) {
-    if (node->kind == NodeKind::kAcceptor || node->kind == NodeKind::kReplica) return node;
-    return Error{name + " is " + with_article(node->kind) +
-                 ", which is no member: proxies come and go"};
-  }
-  return Error{config.path + ": has no node '" + name +
-               "'; its nodes are: " + config.cluster.names()};
-}
-
-/// The member that stands at the node's address now.
-Result<consensus::NodeId> member_at(const NodeConfig& node, const json& best) {
-  for (const json& member : best[node.kind == NodeKind::kAcceptor ? "acceptors" : "replicas"]) {
-    if (member["address"] == dataplane::to_string(node.address)) {
-      return consensus::NodeId{member["id"].get<std::uint32_t>()};
-    }
-  }
-  return Error{node.name + ", at " + dataplane::to_string(node.address) + ", is no member; see " +
-               program_name() + " cluster status"};
-}
-
 Result<Change> make_change(const ClusterArguments& arguments, const Config& config, ChangeVerb verb,
                            const json& best) {
-  const auto node = find(config, arguments.node);
+  const auto node = find_member(config, arguments.node);
   if (!node) return node.error();
   Change change;
   change.verb = verb;
   change.kind = (*node)->kind == NodeKind::kAcceptor ? consensus::JoinKind::kAcceptor
                                                      : consensus::JoinKind::kReplica;
-  change.operation = arguments.operation;
-  while (change.operation == 0) {
-    CHECK(getrandom(&change.operation, sizeof change.operation, 0) == sizeof change.operation);
-    change.operation >>= 1;
-  }
+  change.operation = arguments.operation != 0 ? arguments.operation : new_operation();
   if (verb != ChangeVerb::kAdd) {
-    const auto member = member_at(**node, best);
-    if (!member) return member.error();
-    change.member = *member;
+    const json* const member = member_at(**node, best);
+    if (member == nullptr) {
+      return Error{arguments.node + ", at " + dataplane::to_string((*node)->address) +
+                   ", is no member; see " + program_name() + " cluster status"};
+    }
+    change.member = consensus::NodeId{(*member)["id"].get<std::uint32_t>()};
   }
   const NodeConfig* comes = *node;
   if (verb == ChangeVerb::kReplace) {
-    const auto other = find(config, arguments.instead);
+    const auto other = find_member(config, arguments.instead);
     if (!other) return other.error();
     if ((*other)->kind != (*node)->kind) {
       return Error{arguments.instead + " is " + with_article((*other)->kind) + ", " +
@@ -167,12 +95,15 @@ Result<Change> make_change(const ClusterArguments& arguments, const Config& conf
     comes = *other;
   }
   change.comes.endpoint = comes->address;
-  change.partitions = comes->partitions;
+  if (verb == ChangeVerb::kRemove) return change;
+  const auto group = group_for(config, *comes, best);
+  if (!group) return group.error();
+  change.partitions = *group;
   return change;
 }
 
 int change_members(const ClusterArguments& arguments, const Config& config, ChangeVerb verb) {
-  const auto best = newest(config, ask_all(config));
+  const auto best = members_now(config);
   if (!best) {
     print_error(best.error().message);
     return 1;
@@ -182,30 +113,10 @@ int change_members(const ClusterArguments& arguments, const Config& config, Chan
     print_error(change.error().message);
     return 1;
   }
-  const auto until =
-      std::chrono::steady_clock::now() + std::chrono::duration<double>(arguments.seconds);
-  std::string verdict = "no acceptor that is a member answers here";
-  for (const auto& [name, answer] : ask_all(config, to_query(*change))) {
-    if (answer["standing"] == "member") verdict = answer["verdict"];
-  }
-  const auto number = static_cast<unsigned long long>(change->operation);
-  if (verdict != "allowed" && verdict != "done") {
-    print_error("refused: " + verdict);
-    return 1;
-  }
   json now;
-  while (!in_force(config, change->operation, now)) {
-    if (std::chrono::steady_clock::now() > until) {
-      print_error("operation " + std::to_string(number) + " is not done yet" +
-                  (verb == ChangeVerb::kRemove
-                       ? ""
-                       : "; who is to come must be running, and ask to be admitted") +
-                  ". Ask again: " + program_name() + " cluster status --config " + config.path +
-                  " --operation " + std::to_string(number));
-      return kNotDone;
-    }
-    std::this_thread::sleep_for(kLookAgain);
-  }
+  if (const int status = carry_out(config, *change, Patience(arguments.seconds), now))
+    return status;
+  const auto number = static_cast<unsigned long long>(change->operation);
   if (arguments.json) {
     std::printf("%s\n", json{{"operation", number}, {"members", now}}.dump().c_str());
   } else {
@@ -263,6 +174,7 @@ void add_cluster_command(CLI::App& app, int& status) {
   changer("remove", "Take an acceptor or a replica out", ChangeVerb::kRemove);
   changer("replace", "Take an acceptor or a replica out and admit another in its place",
           ChangeVerb::kReplace);
+  add_move_command(*cluster, status);
 }
 
 }  // namespace annulus::tools

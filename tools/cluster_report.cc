@@ -4,6 +4,7 @@
 #include <cstdio>
 #include <ctime>
 
+#include "node/partitions.h"
 #include "tools/command_line.h"
 #include "tools/members_answer.h"
 
@@ -154,6 +155,38 @@ json make_waits(const json& nodes) {
   return waits;
 }
 
+/// Of a divided state: what each replica holds, and where that is not what it should.
+void add_partitions(json& report, std::uint32_t partitions) {
+  using consensus::PartitionMask;
+  std::uint64_t served = 0;
+  for (json& node : report["nodes"]) {
+    for (const json& member : report["members"]["replicas"]) {
+      if (member["address"] != node["address"]) continue;
+      const std::string name = node["name"];
+      const PartitionMask assigned = member["partitions"];
+      node["partitions"] = partitions_text(assigned);
+      report["partitions"][partitions_text(assigned)].push_back(name);
+      if (member["keeps"] != 0) {
+        report["waits"].push_back(name + " is to keep partitions " +
+                                  partitions_text(member["keeps"]) +
+                                  ", once all like it have the state safe");
+      }
+      if (node["standing"] != "executes" && node["standing"] != "catches up") continue;
+      const PartitionMask held = node["told"].value("partitions", assigned);
+      served |= raw(held) & raw(assigned);
+      if (contains(held, assigned)) continue;
+      report["waits"].push_back(
+          name + " has a state of partitions " + partitions_text(held) + ", not of " +
+          partitions_text(assigned) +
+          ": give [[replicas]] the 'partitions' that the cluster was created with");
+    }
+  }
+  const auto first = static_cast<std::uint32_t>(std::countr_one(served));
+  if (first >= partitions) return;
+  report["serves"] = false;
+  report["partition_missing"] = first;
+}
+
 std::string size_text(const json& bytes) {
   char text[32];
   std::snprintf(text, sizeof text, "%.1f MiB", bytes.get<double>() / (1 << 20));
@@ -165,13 +198,11 @@ std::string disk_text(const json& told) {
     return "log " + told["log"]["full_percent"].dump() + " % full, " +
            size_text(told["log"]["free_bytes"]) + " free";
   }
-  if (!told.contains("checkpoint")) return "";
-  const std::uint64_t missing = told.value("key_classes_missing", std::uint64_t{0});
-  const std::string reads =
-      missing == 0 ? "" : "reads back " + std::to_string(missing) + " key classes; ";
-  return reads + "checkpoint of " + size_text(told["checkpoint"]["bytes"]) + ", " +
-         told["checkpoint"]["age_seconds"].dump() + " s old, to instance " +
-         told["checkpoint"]["instance"].dump();
+  const std::string reads = told.contains("reads_back") ? told["reads_back"] : "";
+  if (!told.contains("checkpoint")) return reads;
+  return reads + (reads.empty() ? "" : "; ") + "checkpoint of " +
+         size_text(told["checkpoint"]["bytes"]) + ", " + told["checkpoint"]["age_seconds"].dump() +
+         " s old, to instance " + told["checkpoint"]["instance"].dump();
 }
 
 void print_summary(const json& report) {
@@ -190,10 +221,13 @@ void print_summary(const json& report) {
                 run.c_str(), report["decided"].dump().c_str());
     return;
   }
-  const char* lacks = !report["majority"].get<bool>() ? "there is no majority of acceptors"
+  std::string lacks = !report["majority"].get<bool>() ? "there is no majority of acceptors"
                       : replicas_run(nodes) == 0      ? "there is no replica"
                                                       : "no acceptor coordinates";
-  std::printf("does not serve: %s; %s\n", lacks, run.c_str());
+  if (report["majority"].get<bool>() && report.contains("partition_missing")) {
+    lacks = "there is no replica for partition " + report["partition_missing"].dump();
+  }
+  std::printf("does not serve: %s; %s\n", lacks.c_str(), run.c_str());
 }
 
 }  // namespace
@@ -230,6 +264,7 @@ json make_report(const Config& config, const ClusterAnswers& answers) {
   report["serves"] = report["majority"].get<bool>() && replicas_run(nodes) != 0 &&
                      (!ordered || !report["coordinator"].is_null());
   report["waits"] = make_waits(nodes);
+  if (config.cluster.partitions > 1) add_partitions(report, config.cluster.partitions);
   report["healthy"] = report["serves"].get<bool>() && report["waits"].empty();
   return report;
 }
@@ -250,6 +285,12 @@ void print_report(const json& report) {
                 node["standing"].get<std::string>().c_str(),
                 told.contains("decided") ? std::to_string(position(told)).c_str() : "-",
                 text(node["lag"]).c_str(), disk_text(told).c_str());
+  }
+  const json groups = report.value("partitions", json::object());
+  for (const auto& [partitions, names] : groups.items()) {
+    std::printf("partitions %s:", partitions.c_str());
+    for (const json& name : names) std::printf(" %s", name.get<std::string>().c_str());
+    std::printf("\n");
   }
   for (const json& wait : report["waits"]) std::printf("%s\n", wait.get<std::string>().c_str());
   for (const auto& [name, answer] : report["by_node"].items()) {

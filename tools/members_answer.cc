@@ -28,7 +28,9 @@ bool parse(const std::string& query, Change& change) {
   auto all = numbers(query);
   const std::uint64_t verb = all["verb"];
   const std::uint64_t kind = all["kind"];
-  if (all["operation"] == 0 || verb < 1 || verb > 3 || kind < 1 || kind > 2) return false;
+  const bool moves = verb == static_cast<std::uint64_t>(consensus::ChangeVerb::kMove);
+  if (all["operation"] == 0 || verb < 1 || (verb > 3 && !moves) || kind < 1 || kind > 2)
+    return false;
   change.operation = all["operation"];
   change.verb = static_cast<consensus::ChangeVerb>(verb);
   change.kind = static_cast<consensus::JoinKind>(kind);
@@ -36,6 +38,7 @@ bool parse(const std::string& query, Change& change) {
   change.comes.endpoint = {static_cast<std::uint32_t>(all["address"]),
                            static_cast<std::uint16_t>(all["port"])};
   change.partitions = consensus::PartitionMask{all["partitions"]};
+  if (moves) change.takers = static_cast<std::uint32_t>(all["takers"]);
   return true;
 }
 
@@ -73,6 +76,8 @@ json to_json(const consensus::Configuration& configuration) {
     told["replicas"].push_back({{"id", raw(each.id)},
                                 {"address", dataplane::to_string(each.endpoint)},
                                 {"partitions", raw(each.partitions)},
+                                {"keeps", raw(each.keeps)},
+                                {"index", &each - configuration.learners.data()},
                                 {"retired", raw(each.retired)}});
   }
   return told;
@@ -85,7 +90,8 @@ std::string to_query(const Change& change) {
          "&member=" + std::to_string(raw(change.member)) +
          "&address=" + std::to_string(change.comes.endpoint.address) +
          "&port=" + std::to_string(change.comes.endpoint.port) +
-         "&partitions=" + std::to_string(raw(change.partitions));
+         "&partitions=" + std::to_string(raw(change.partitions)) +
+         "&takers=" + std::to_string(change.takers);
 }
 
 std::string MembersAnswer::operator()(const std::string& query) {

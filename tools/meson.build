@@ -13,8 +13,10 @@ foreach name, sources : {
     'cluster_command.cc',
     'cluster_report.cc',
     'demo_command.cc',
+    'member_changes.cc',
     'members_answer.cc',
     'metrics.cc',
+    'move_command.cc',
     'process_cluster.cc',
   ),
   'development': files(

@@ -40,6 +40,8 @@ constexpr Metric kMetrics[] = {
      "1 while the replica lacks its state and answers nothing."},
     {"worker", "classes_missing", "", "key_classes_missing", "gauge", 1,
      "Key classes that a replica has only on disk yet: commands for these wait a little."},
+    {"worker", "old_commands", "", "old_commands", "gauge", 1,
+     "Commands of before a replica's start that it has still to execute, beside new ones."},
     {"order", "floor_instance", "log", "log_floor_instance", "gauge", 1,
      "The acceptor's log keeps instances from this one on."},
     {"order", "log_free_bytes", "log", "log_free_bytes", "gauge", 1,

@@ -1,11 +1,13 @@
 #include "tools/node_status.h"
 
+#include <cmath>
 #include <cstdio>
 #include <filesystem>
 #include <nlohmann/json.hpp>
 
 #include "consensus/membership.h"
 #include "node/node_checkpoint.h"
+#include "node/partitions.h"
 #include "tools/members_answer.h"
 #include "tools/signals.h"
 
@@ -114,6 +116,8 @@ void NodeStatus::renew() {
     told["position"] = figure("order", "delivered_instance");
     told["recovering"] = figure("order", "recovering") != 0;
     told["key_classes_missing"] = figure("worker", "classes_missing");
+    if (const std::string left = follow_recovery(now); !left.empty()) told["reads_back"] = left;
+    if (config_.cluster.partitions > 1) told["partitions"] = follow_partitions();
     if (checkpoint_ != 0) {
       told["checkpoint"] = {{"instance", checkpoint_},
                             {"bytes", figure("checkpoint_file", "room_used")},
@@ -122,6 +126,48 @@ void NodeStatus::renew() {
   }
   text_ = fitting(std::move(told));
   greeter_.publish(text_);
+}
+
+/// What a replica that answers already has still to do; empty: nothing. Its log hears of that now
+/// and then.
+std::string NodeStatus::follow_recovery(Clock::time_point now) {
+  constexpr std::chrono::seconds kTellEvery{5};
+  const std::uint64_t classes = figure("worker", "classes_missing");
+  const std::uint64_t commands = figure("worker", "old_commands");
+  if (!recovery_ && classes + commands == 0) return "";
+  if (!recovery_) recovery_ = {now, now, classes, commands};
+  const double seconds = std::chrono::duration<double>(now - recovery_->begun).count();
+  if (classes + commands == 0) {
+    std::printf("%s: has all of its state back, after %.1f s\n", node_.name.c_str(), seconds);
+    std::fflush(stdout);
+    recovery_.reset();
+    return "";
+  }
+  std::string text = "reads back " + std::to_string(classes) + " key classes and " +
+                     std::to_string(commands) + " commands";
+  // Either takes about half of the time, where there are both.
+  const auto share = [](double left, double all) { return all == 0 ? 0 : left / all; };
+  const double left = (share(classes, recovery_->classes) + share(commands, recovery_->commands)) /
+                      (recovery_->classes != 0 && recovery_->commands != 0 ? 2 : 1);
+  if (left < 0.99)
+    text += ", about " + std::to_string(std::lround(seconds * left / (1 - left))) + " s left";
+  if (now >= recovery_->tell_at) {
+    recovery_->tell_at = now + kTellEvery;
+    std::printf("%s: %s\n", node_.name.c_str(), text.c_str());
+    std::fflush(stdout);
+  }
+  return text;
+}
+
+/// What the replica's state is of. Its log hears when that changes.
+std::uint64_t NodeStatus::follow_partitions() {
+  const consensus::PartitionMask held{figure("worker", "partitions_held")};
+  if (held != std::exchange(partitions_, held) &&
+      held != consensus::first_partitions(config_.cluster.partitions)) {
+    std::printf("%s: holds partitions %s\n", node_.name.c_str(), partitions_text(held).c_str());
+    std::fflush(stdout);
+  }
+  return raw(held);
 }
 
 /// Of the one that was there at the start, its file knows when it was written.

@@ -5,6 +5,7 @@
 #include <chrono>
 #include <cstdint>
 #include <map>
+#include <optional>
 #include <string>
 #include <utility>
 
@@ -53,6 +54,8 @@ class NodeStatus {
   std::string missing() const;
   std::string acceptor_misses() const;
   std::string replica_misses() const;
+  std::string follow_recovery(Clock::time_point now);
+  std::uint64_t follow_partitions();
   void note_checkpoint();
   std::uint64_t checkpoint_age() const;
 
@@ -66,6 +69,14 @@ class NodeStatus {
   std::string waits_;
   std::string text_;
   Clock::time_point renew_at_;
+  struct Recovery {
+    Clock::time_point begun;
+    Clock::time_point tell_at;
+    std::uint64_t classes = 0;  // that were left then
+    std::uint64_t commands = 0;
+  };
+  std::optional<Recovery> recovery_;
+  consensus::PartitionMask partitions_{};
   std::uint64_t checkpoint_ = 0;  // its instance
   std::chrono::system_clock::time_point checkpoint_at_;
 };

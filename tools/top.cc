@@ -127,6 +127,36 @@ void render_cores(const Interval& interval, std::vector<std::string>& out) {
   }
 }
 
+/// What nodes have on their disks, and what replicas have still to read back.
+void render_disks(const Interval& interval, std::vector<std::string>& out) {
+  std::map<GroupKey, std::uint64_t> all = counters_of(interval.now);
+  for (const Json& gauge : interval.now["gauges"]) {
+    all[{gauge["node"], gauge["stage"], gauge["name"]}] = gauge["value"];
+  }
+  for (const auto& [key, value] : all) {
+    const std::string& node = std::get<0>(key);
+    const auto of = [&](const char* stage, const char* name) {
+      const auto found = all.find({node, stage, name});
+      return found == all.end() ? 0.0 : static_cast<double>(found->second);
+    };
+    if (key == GroupKey{node, "log", "trims"}) {
+      out.push_back(line("%-14s log %.0f %% full, kept from instance %.0f", node.c_str(),
+                         of("order", "log_full_percent"), of("order", "floor_instance")));
+    }
+    if (key != GroupKey{node, "checkpoint", "held_instance"}) continue;
+    std::string text =
+        line("%-14s checkpoint to instance %.0f, %.1f MiB", node.c_str(),
+             static_cast<double>(value), of("checkpoint_file", "room_used") / (1 << 20));
+    if (const double age = of("cluster", "checkpoint_age_seconds"); age != 0)
+      text += line(", %.0f s old", age);
+    const double classes = of("worker", "classes_missing");
+    const double commands = of("worker", "old_commands");
+    if (classes + commands != 0)
+      text += line("; reads back %.0f key classes and %.0f commands", classes, commands);
+    out.push_back(text);
+  }
+}
+
 void render_drops(const Interval& interval, std::vector<std::string>& out) {
   const std::map<GroupKey, std::uint64_t> whole = counters_of(interval.now);
   for (const auto& [key, increase] : growth(interval)) {
@@ -266,6 +296,8 @@ std::vector<std::string> render_top(const std::vector<std::string>& previous,
                      "p99.9 us", "max us"));
   for (const Interval& interval : intervals) render_latencies(interval, out);
   out.push_back("");
+  for (const Interval& interval : intervals) render_disks(interval, out);
+  if (!out.back().empty()) out.push_back("");
   out.push_back(line("%-14s %-10s %-28s %12s", "NODE", "STAGE", "DROPPED", "FRAMES"));
   for (const Interval& interval : intervals) render_drops(interval, out);
   return out;

@@ -46,6 +46,15 @@ TEST(Top, ShowsWhatHappenedBetweenTwoSnapshots) {
   EXPECT_TRUE(any_line_has(lines, {"replica1", "core", "1"}));
 }
 
+TEST(Top, ShowsACheckpointAndWhatIsStillToBeReadBack) {
+  dataplane::Registry registry;
+  registry.add({"replica1", "checkpoint", "held_instance", [] { return std::uint64_t{70}; }});
+  registry.add({"replica1", "checkpoint_file", "room_used", [] { return std::uint64_t{3} << 20; }});
+  registry.add({"replica1", "worker", "classes_missing", [] { return std::uint64_t{12}; }});
+  EXPECT_TRUE(any_line_has(render_top({}, {snapshot_json(registry, "replica1")}),
+                           {"replica1", "instance 70", "3.0 MiB", "12 key classes"}));
+}
+
 TEST(Top, AProcessStartedAgainCountsFromZero) {
   dataplane::Registry registry;
   dataplane::Counters<StageCounter> stage;

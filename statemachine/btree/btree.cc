@@ -196,6 +196,9 @@ void BtreeService::execute_owned(std::uint32_t owner, std::span<const Command> c
 
 bool BtreeService::hold(const KeyClasses& classes) {
   held_ = classes;
+  for (std::uint32_t c = 0; c < kKeyClasses; ++c) {
+    if (!classes.has(c)) tree_.clear(owners_[0].part, c);
+  }
   return true;
 }
 

@@ -168,6 +168,14 @@ void BtreeTree::clear(Owner& owner) {
   forget();
 }
 
+void BtreeTree::clear(Owner& owner, std::uint32_t key_class) {
+  KeyClass& of = classes_[key_class];
+  owner.room += static_cast<std::int64_t>(of.weight);
+  for (std::uint32_t i = 0; i < of.size; ++i) segments_.destroy(of.ids[i]);
+  of.clear(places_);
+  used_[key_class / 64].fetch_and(~(std::uint64_t{1} << key_class % 64), std::memory_order_relaxed);
+}
+
 std::uint64_t BtreeTree::weight() const {
   std::uint64_t sum = 0;
   for (const KeyClass& of : classes()) sum += of.weight;

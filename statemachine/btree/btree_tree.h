@@ -78,8 +78,9 @@ class BtreeTree {
   Stored store(Owner& owner, Cursor cursor, Bytes value);
   /// False if the key is absent.
   bool remove(Owner& owner, const Cursor& cursor);
-  /// Removes every key.
+  /// Removes every key, or those of one class, while nobody else uses the tree.
   void clear(Owner& owner);
+  void clear(Owner& owner, std::uint32_t key_class);
 
   /// Calls `visit(segment, leaf, first, last)` for the runs of entries [first, last) with keys from
   /// the cursor's to `last_key`, in order, until it returns false. Prefetches leaves ahead.
@@ -128,7 +129,7 @@ class BtreeTree {
   PlaceMemory places_;
   std::unique_ptr<KeyClass[]> classes_;
   // A bit for each class: whether it has segments. Owners share the words, but write a bit only
-  // with a class's first segment: those stay until all are cleared.
+  // with a class's first segment: those stay until it is cleared.
   std::vector<std::atomic<std::uint64_t>> used_;
 };
 

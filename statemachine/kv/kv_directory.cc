@@ -84,13 +84,16 @@ void KvDirectory::erase(std::uint32_t key_class, std::uint32_t index) {
   all[size - 1] = kNoPlace;
 }
 
+void KvDirectory::clear(std::uint32_t key_class) {
+  if (state(key_class) == KvClass{}) return;  // its memory may never have been touched
+  std::fill_n(rows_[key_class]->places(), state(key_class).places, kNoPlace);
+  rows_[key_class] = near_row(key_class);
+  state(key_class) = {};
+  weight(key_class) = 0;
+}
+
 void KvDirectory::clear() {
-  for (std::uint32_t c = 0; c < kKeyClasses; ++c) {
-    if (state(c) == KvClass{}) continue;  // its memory may never have been touched
-    std::fill_n(rows_[c]->places(), state(c).places, kNoPlace);
-    rows_[c] = near_row(c);
-    state(c) = {};
-  }
+  for (std::uint32_t c = 0; c < kKeyClasses; ++c) clear(c);
   steps_.store(0, std::memory_order_relaxed);
 }
 

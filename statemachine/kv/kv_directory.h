@@ -76,8 +76,11 @@ class KvDirectory {
   /// Stays where it is for ever.
   KvClass& state(std::uint32_t key_class) { return near_row(key_class)->state; }
   const KvClass& state(std::uint32_t key_class) const { return near_row(key_class)->state; }
-  /// Empties all classes; nobody else uses the directory meanwhile.
+  /// Of its entries.
+  std::int64_t& weight(std::uint32_t key_class) { return weights_[key_class].bytes; }
+  /// Empties all classes, or one; nobody else uses the directory meanwhile.
   void clear();
+  void clear(std::uint32_t key_class);
 
  private:
   /// Before the places of a class. They share a cache line: who looks for a segment is about to
@@ -113,6 +116,11 @@ class KvDirectory {
   std::byte* const far_;  // rows that each hold all segments there can be
   // Of each class the row that is in use. Changes once in a class's life, if at all.
   std::array<Row*, kKeyClasses> rows_;
+  // Not in the rows, whose first cache line is for what every command needs.
+  struct alignas(64) Weight {
+    std::int64_t bytes = 0;
+  };
+  std::array<Weight, kKeyClasses> weights_;
   // No class in a near row has or had 2^steps segments. Only grows, and rarely: every owner may
   // read it. Relaxed: who takes over a class has seen all that was done with it.
   std::atomic<std::uint32_t> steps_{0};

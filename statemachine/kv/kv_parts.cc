@@ -80,6 +80,7 @@ bool KvService::divides(const Command& command) const {
 bool KvService::hold(const KeyClasses& classes) {
   table_.place_by_tag();
   held_ = classes;
+  set_weight(total_weight() - table_.keep_only(classes));
   for (const auto& owner : owners_) owner->hold(classes);
   return true;
 }

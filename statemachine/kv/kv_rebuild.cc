@@ -135,6 +135,7 @@ bool KvTable::append(SegmentId id, const Sum& sum) {
   state.entries += segment.entry_count;
   state.expiring += sum.expiring;
   state.hash += sum.hash;
+  directory_.weight(key_class) += sum.weight;
   return true;
 }
 

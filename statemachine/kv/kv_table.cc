@@ -155,6 +155,7 @@ bool KvTable::store(Owner& owner, Probe probe, Bytes key, Bytes value, Expiry ex
     return false;
   }
   owner.weight += growth;
+  directory_.weight(class_index) += growth;
   note_change(probe.hash);
   key_class.expiring += expiry != kNoExpiry ? 1 : 0;
   key_class.expiring -= present != nullptr && present->extended() ? 1 : 0;
@@ -218,6 +219,7 @@ void KvTable::take_out(Owner& owner, std::uint32_t class_index, KvSegment& segme
   const KvEntry& entry = *segment.entry(slot);
   key_class.hash.remove(entry.hash);
   owner.weight -= weight_of(entry);
+  directory_.weight(class_index) -= weight_of(entry);
   --key_class.entries;
   key_class.expiring -= entry.extended() ? 1 : 0;
   PieceRef first_piece = entry.first_piece();
@@ -315,6 +317,22 @@ bool KvTable::merge(std::uint32_t key_class, std::uint32_t index) {
   segments_.destroy(left);
   segments_.destroy(right);
   return true;
+}
+
+std::int64_t KvTable::keep_only(const KeyClasses& classes) {
+  for (std::uint32_t i = 0; i < segments_.id_end(); ++i) {
+    const SegmentId id{i};
+    if (!segments_.live(id) || classes.has(segments_.key_class(id))) continue;
+    if (segments_.key_class(id) != kClockClass || !is_clock(id)) segments_.destroy(id);
+  }
+  std::int64_t weight = 0;
+  for (std::uint32_t c = 0; c < kKeyClasses; ++c) {
+    if (classes.has(c)) continue;
+    weight += directory_.weight(c);
+    directory_.clear(c);
+    if (c == kClockClass && clock_ != nullptr) directory_.state(c).hash += clock_->hash();
+  }
+  return weight;
 }
 
 std::uint64_t KvTable::count() const {

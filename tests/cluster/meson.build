@@ -27,6 +27,12 @@ foreach name, command : {
   test(name, python, args: command, suite: 'cluster', timeout: 300)
 endforeach
 
+# With Debian's Python, whose Redis client it uses.
+foreach durability : ['memory', 'disk']
+  test('move_' + durability, find_program('/usr/bin/python3', 'python3'),
+       args: [files('move.py'), annulus, durability], suite: 'cluster', timeout: 600)
+endforeach
+
 # By themselves: how soon a cluster answers, or gets over faults.
 test('neighbours', python, args: [files('neighbours.py'), annulus], suite: 'cluster',
      is_parallel: false, timeout: 300)

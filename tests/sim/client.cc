@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <cstring>
 
+#include "statemachine/partition_map.h"
+
 namespace annulus::sim {
 
 using statemachine::Completion;
@@ -55,6 +57,12 @@ void SimClient::retire(Session& session, Nanos now) {
   open_sessions();
 }
 
+bool SimClient::of_own_partition(const Draw& draw) const {
+  const statemachine::ClientOptions& client = options_.client;
+  if (client.map == nullptr || client.partitions == consensus::kAllPartitions) return true;
+  return raw(client.partitions) == 1u << client.map->place(draw.service, as_bytes(draw.body));
+}
+
 void SimClient::draw_next() {
   history_.writers.push_back(0);
   next_writer_ = history_.writers.size();
@@ -65,8 +73,9 @@ void SimClient::draw_next() {
   do {
     next_ =
         options_.across ? workload_.draw_across(writer) : workload_.draw(options_.space, writer);
-  } while (!sessions_[next_session_].used &&
-           (next_.read_only || next_.body.find(writer) == std::string::npos));
+  } while (!of_own_partition(next_) ||
+           (!sessions_[next_session_].used &&
+            (next_.read_only || next_.body.find(writer) == std::string::npos)));
   has_next_ = true;
 }
 

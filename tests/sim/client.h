@@ -107,6 +107,7 @@ class SimClient final : public dataplane::Stage, public statemachine::Completion
 
   void open_sessions();
   bool submit_one(Nanos now);
+  bool of_own_partition(const Draw& draw) const;
   void draw_next();
   void retire(Session& session, Nanos now);
 

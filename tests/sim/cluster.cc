@@ -29,7 +29,8 @@ consensus::Configuration configuration_of(const ClusterPlan& plan) {
     configuration.acceptors.push_back({acceptor_id(i), endpoint_of(0, i)});
   }
   for (std::uint32_t i = 0; i < plan.learners.size(); ++i) {
-    configuration.learners.push_back({learner_id(i), endpoint_of(1, i), plan.learners[i]});
+    const PartitionMask held = plan.moves_at != 0 ? PartitionMask{3} : plan.learners[i];
+    configuration.learners.push_back({learner_id(i), endpoint_of(1, i), held});
   }
   configuration.group = kGroup;
   configuration.dissemination = plan.dissemination;
@@ -105,6 +106,7 @@ Cluster::Cluster(World& world, const ClusterPlan& plan, const LoadPlan& load, Rn
   add_clients(load);
   add_raw_clients(load);
   world_.network().observe(&checker_);
+  if (plan.divided()) checker_.set_divided(plan.learners);
   add_bystanders();
   set_links();
   checker_.set_settled(
@@ -190,7 +192,8 @@ void Cluster::start_learner(std::uint32_t learner, std::uint32_t node) {
   options.identity = {kCluster, 0, learner_id(i), machine.incarnation};
   options.value_bytes_max = plan_.value_bytes_max;
   options.learner.window = plan_.learner_window;
-  options.learner.partitions = plan_.learners[i];
+  options.divided = plan_.divided();
+  if (!options.divided) options.learner.partitions = plan_.learners[i];
   options.source.chunk_bytes = consensus::fragment_bytes(plan_.frame_bytes_max);
   options.source.first_image = (machine.incarnation << 32) + 1;
   options.receiver = {kValueLogBytes, plan_.value_bytes_max};
@@ -237,9 +240,10 @@ statemachine::WorkerOptions Cluster::worker_options(std::uint32_t learner,
   statemachine::WorkerOptions options;
   options.node = learner_id(learner);
   options.epoch = epoch;
-  options.partial = plan_.divided();
+  options.partitions = plan_.divided() ? 2 : 1;
+  options.starts = plan_.starts;
   options.sessions = plan_.sessions;
-  options.sessions.partial = options.partial;
+  options.sessions.partial = plan_.divided();
   options.reply_bytes_max = plan_.reply_bytes_max;
   options.replies.replica = static_cast<std::uint16_t>(learner);
   options.replies.frame_bytes_max = plan_.frame_bytes_max;
@@ -262,7 +266,7 @@ statemachine::WorkerOptions Cluster::worker_options(std::uint32_t learner,
 
 void Cluster::add_replica(std::uint32_t learner, LearnerMachine& machine) {
   machine.replica = std::make_unique<Replica>(
-      worker_options(learner, machine.incarnation), plan_, plan_.learners[learner],
+      worker_options(learner, machine.incarnation), plan_,
       Replica::Rings{*machine.tapped, *machine.replies, *machine.proposals, machine.state.get()});
   machine.replica->worker.add_counters(registry_, "learner" + std::to_string(learner));
 }
@@ -288,6 +292,8 @@ SimClientOptions Cluster::client_options(std::uint32_t index, const LoadPlan& lo
   options.think_max = 2 * load.duration / options.commands;
   options.stale_ppm = plan_.stale_ppm;
   options.client.map = plan_.make_map();
+  // As a proxy's clients are: one for each partition, beside those for what concerns several.
+  if (plan_.moves_at != 0 && index < 2) options.client.partitions = PartitionMask{index + 1};
   if (!plan_.partitioned()) return options;
   // Commands of one partition, of the other, across both, and of neither.
   const std::uint32_t which = index % 4;

@@ -75,6 +75,9 @@ struct ClusterPlan {
   std::uint32_t small_blocks = 0;
   /// By service, where its partitions begin, if the services know of them; else empty.
   std::vector<statemachine::PartitionStarts> starts;
+  /// Not 0: all replicas begin with both partitions, and from then on an operator wants the second
+  /// moved, so that they hold what `learners` says.
+  Nanos moves_at = 0;
   bool divided() const { return !starts.empty(); }
   /// Values are for some partitions only, and services, which do not know of these, execute them.
   bool partitioned() const { return !divided() && learners[0] != consensus::kAllPartitions; }
@@ -163,14 +166,10 @@ class ExecutorTurns final : public dataplane::Stage {
 /// What executes: the services and the worker that owns them.
 struct Replica {
   using Rings = statemachine::Worker::Rings;
-  /// `partitions`: what it holds, if the plan's cluster is divided.
-  Replica(const statemachine::WorkerOptions& options, const ClusterPlan& plan,
-          consensus::PartitionMask partitions, const Rings& rings)
+  Replica(const statemachine::WorkerOptions& options, const ClusterPlan& plan, const Rings& rings)
       : kv({kKvService, plan.limits.kv}),
         btree({kBtreeService, plan.limits.btree}),
-        worker(options, services_of(plan, partitions), rings) {}
-  std::vector<statemachine::Service*> services_of(const ClusterPlan& plan,
-                                                  consensus::PartitionMask partitions);
+        worker(options, {nullptr, &kv, &btree}, rings) {}
 
   statemachine::kv::KvService kv;
   statemachine::btree::BtreeService btree;
@@ -294,6 +293,8 @@ class Cluster {
                                                  const consensus::Configuration& members);
   bool in_vain(const consensus::Configuration& members) const;
   void operate(Rng& rng, Nanos now);
+  void move_partition(Rng& rng, Nanos now);
+  bool partitions_settled() const;
   void finish_change(const consensus::Configuration& members);
   void lose_source(const Fault& fault, consensus::NodeId asked, std::uint32_t asking);
   void add_bystanders();
@@ -322,7 +323,12 @@ class Cluster {
   void open_checkpoints(std::uint32_t learner);
   void open_order(std::uint32_t learner, std::shared_ptr<const std::atomic<std::uint64_t>> held);
   statemachine::WorkerOptions worker_options(std::uint32_t learner, std::uint64_t epoch) const;
-  statemachine::StateHashes reference_hashes(consensus::PartitionMask partitions);
+  struct Reference {
+    std::uint64_t hash = 0;
+    std::vector<std::uint32_t> sessions;  // open, after each value
+  };
+  const Reference& reference(consensus::PartitionMask partitions);
+  void check_sessions();
   void add_replica(std::uint32_t learner, LearnerMachine& machine);
   void add_clients(const LoadPlan& load);
   SimClientOptions client_options(std::uint32_t index, const LoadPlan& load);
@@ -347,6 +353,7 @@ class Cluster {
   std::vector<ClientMachine> clients_;
   std::vector<RawMachine> raw_clients_;
   History history_;
+  std::map<consensus::PartitionMask, Reference> references_;
   std::map<std::uint64_t, std::uint32_t> client_of_epoch_;
   std::map<std::string, std::uint64_t> counted_;
   TransferWatch transfers_;
@@ -357,6 +364,7 @@ class Cluster {
   std::optional<consensus::Change> changing_;  // asked for, and not known to be made
   std::uint64_t comes_incarnation_ = 0;        // of whom it is to add, when it was asked for
   Nanos ask_at_ = 0;
+  Nanos ask_move_at_ = 0;
   bool healed_ = false;
   mutable consensus::Configuration members_;  // the newest that anybody acts under
   std::uint32_t stages_ = 0;

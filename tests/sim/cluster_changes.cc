@@ -22,6 +22,7 @@ dataplane::PollResult Cluster::Operator::poll(Nanos now, std::uint32_t) {
   if (now < next_) return {0, next_};
   next_ = now + rng_.between(1, 2) * kMillisecond;
   cluster_.operate(rng_, now);
+  cluster_.move_partition(rng_, now);
   return {0, next_};
 }
 
@@ -163,6 +164,36 @@ void Cluster::operate(Rng& rng, Nanos now) {
   if (!asked.crashed) (void)asked.node->ask_change(*changing_);
 }
 
+/// Whoever is down, and anew whenever the move was called off.
+void Cluster::move_partition(Rng& rng, Nanos now) {
+  if (plan_.moves_at == 0 || now < std::max(plan_.moves_at, ask_move_at_)) return;
+  const Configuration& newest = members();
+  const consensus::LearnerMember& taker = newest.learners.back();
+  counted_["order.partitions_moved"] = taker.partitions == plan_.learners.back();
+  if (taker.side() == plan_.learners.back()) return;
+  ask_move_at_ = now + kAskAgain;
+  AcceptorMachine& asked = acceptors_[rng.below(acceptors_.size())];
+  if (asked.crashed) return;
+  (void)asked.node->ask_change({.operation = ~std::uint64_t{newest.epoch},
+                                .verb = ChangeVerb::kMove,
+                                .kind = JoinKind::kReplica,
+                                .partitions = plan_.learners.back(),
+                                .takers = 0b1100});
+}
+
+/// Whether replicas hold what the plan says; but a move waits for one that is down.
+bool Cluster::partitions_settled() const {
+  const bool down = std::ranges::any_of(
+      learners_, [](const LearnerMachine& each) { return each.crashed && !each.removed; });
+  if (!plan_.divided() || (down && members().learners.back().moves())) return true;
+  for (std::size_t i = 0; i < learners_.size(); ++i) {
+    const LearnerMachine& machine = learners_[i];
+    if (!machine.crashed && machine.state->partitions().held().partitions != plan_.learners[i])
+      return false;
+  }
+  return true;
+}
+
 void Cluster::finish_change(const Configuration& members) {
   const bool added = changing_->verb == ChangeVerb::kAdd;
   ++counted_[added                                    ? "order.acceptors_added"
@@ -215,7 +246,7 @@ void Cluster::add_bystanders() {
     world_.network().observe(foreigner_.get());
     world_.add_stage(foreigner_.get(), nodes_, foreign_transport_->index());
   }
-  if (plan_.changes) {
+  if (plan_.changes || plan_.moves_at != 0) {
     operator_ = std::make_unique<Operator>(*this, rng_.fork());
     world_.add_stage(operator_.get(), nodes_ + 1, kNoEnd);
   }

@@ -40,7 +40,7 @@ bool Cluster::caught_up() const {
   }
   // Whoever lost its memory is a member again, and holds what the others hold; who was taken out
   // or waits to be taken in is none. A log that is full cannot take what its acceptor lacks.
-  if (changing_) return false;
+  if (changing_ || !partitions_settled()) return false;
   const consensus::Configuration& newest = members();
   for (std::uint32_t i = 0; i < acceptors_.size(); ++i) {
     const AcceptorMachine& machine = acceptors_[i];
@@ -82,6 +82,7 @@ void Cluster::check_end() {
     if (!learners_[i].crashed) learners_[i].tap->note_installed();
   }
   checker_.check_complete();
+  if (!world_.failure().failed() && plan_.divided()) check_sessions();
   if (!world_.failure().failed()) check_linearizable();
   if (!world_.failure().failed()) check_states();
   if (!world_.failure().failed()) check_memory();
@@ -145,7 +146,10 @@ void Cluster::check_linearizable() {
 }
 
 /// What a replica of these partitions holds that is fed the decided order without a cluster.
-statemachine::StateHashes Cluster::reference_hashes(PartitionMask partitions) {
+const Cluster::Reference& Cluster::reference(PartitionMask partitions) {
+  const auto [known, fresh] = references_.try_emplace(partitions);
+  Reference& result = known->second;
+  if (!fresh) return result;
   DeliveryTap::Ring deliveries(2);
   dataplane::SpscRing<consensus::ReplyFrame> replies(2);
   dataplane::SpscRing<consensus::Proposal> proposals(1);
@@ -153,11 +157,14 @@ statemachine::StateHashes Cluster::reference_hashes(PartitionMask partitions) {
   options.replies.replica = kAbsentReplica;
   options.session_idle = kSecond * 1'000'000;
   options.workers = 1;
-  Replica replica(options, plan_, partitions, {deliveries, replies, proposals});
+  consensus::StateExchange state(4'096);
+  state.partitions().assign({partitions});
+  Replica replica(options, plan_, {deliveries, replies, proposals, &state});
   dataplane::BufferPool pool(4, plan_.value_bytes_max);
   const auto& order = checker_.order();
   for (std::uint64_t i = 0; i < order.size(); ++i) {
-    if (!order[i].known || !intersects(order[i].value.mask, partitions)) continue;
+    const bool concerns = plan_.divided() || intersects(order[i].value.mask, partitions);
+    if (!order[i].known || !concerns) continue;
     dataplane::Slice bytes = pool.allocate();
     std::memcpy(bytes.mutable_data(), order[i].bytes.data(), order[i].bytes.size());
     bytes.truncate(static_cast<std::uint32_t>(order[i].bytes.size()));
@@ -168,22 +175,26 @@ statemachine::StateHashes Cluster::reference_hashes(PartitionMask partitions) {
       replica.worker.poll(0, 1);
       while (replies.front() != nullptr) replies.pop();
     } while (deliveries.size() != 0);
+    result.sessions.push_back(replica.worker.sessions().count());
   }
   statemachine::StateHashes hashes;
   const std::uint64_t ticket = replica.worker.ask_state_hashes();
   replica.worker.poll(0, 1);
   CHECK(replica.worker.state_hashes(ticket, hashes));
-  return hashes;
+  result.hash = hashes.recomputed;
+  return result;
+}
+
+/// Else they would give the next ones different ids.
+void Cluster::check_sessions() {
+  if (reference(plan_.learners.front()).sessions != reference(plan_.learners.back()).sessions) {
+    world_.failure().set("sessions: not the same ones were open in all partitions");
+  }
 }
 
 void Cluster::check_states() {
-  std::map<PartitionMask, std::uint64_t> expected;
   for (std::uint32_t i = 0; i < learners_.size(); ++i) {
     if (learners_[i].crashed || left_behind(i)) continue;
-    const PartitionMask partitions = plan_.learners[i];
-    if (!expected.contains(partitions)) {
-      expected[partitions] = reference_hashes(partitions).recomputed;
-    }
     statemachine::Worker& worker = learners_[i].replica->worker;
     statemachine::StateHashes hashes;
     const std::uint64_t ticket = worker.ask_state_hashes();
@@ -208,7 +219,7 @@ void Cluster::check_states() {
       world_.failure().set("state: replica " + std::to_string(i) +
                            " keeps other hashes than its segments have");
     }
-    if (hashes.recomputed != expected[partitions]) {
+    if (hashes.recomputed != reference(plan_.learners[i]).hash) {
       world_.failure().set("state: replica " + std::to_string(i) +
                            " differs from one that was fed the same order");
     }

@@ -29,7 +29,7 @@ std::string ClusterPlan::describe() const {
          " B, window " + std::to_string(window) + "/" + std::to_string(learner_window) +
          ", background loss " + std::to_string(base.loss_ppm) + " ppm" +
          (crowded ? ", a crowded state" : "") + (divided() ? ", divided" : "") +
-         (compress_from != 0 ? ", compressed batches" : "") +
+         (moves_at != 0 ? " by a move" : "") + (compress_from != 0 ? ", compressed batches" : "") +
          (reads == statemachine::Reads::kIndex ? ", reads by index" : "") +
          (stale_ppm != 0 ? ", stale reads" : "") + (speculates ? ", speculation" : "") +
          (durable ? ", disks of " + std::to_string(disk.latency_min / kMicrosecond) + " to " +
@@ -46,19 +46,6 @@ std::shared_ptr<statemachine::PartitionMap> ClusterPlan::make_map() const {
       statemachine::btree::BtreeOptions{kBtreeService, limits.btree});
   const auto partitions = static_cast<std::uint32_t>(starts[kKvService].size());
   return std::make_shared<statemachine::PartitionMap>(partitions, std::move(services), starts);
-}
-
-std::vector<statemachine::Service*> Replica::services_of(const ClusterPlan& plan,
-                                                         PartitionMask partitions) {
-  const auto hold = [&](auto& service, std::uint8_t id) {
-    CHECK(
-        service.hold(statemachine::classes_of(plan.starts[id], service.key_classes(), partitions)));
-  };
-  if (plan.divided()) {
-    hold(kv, kKvService);
-    hold(btree, kBtreeService);
-  }
-  return {nullptr, &kv, &btree};
 }
 
 namespace {
@@ -120,6 +107,9 @@ void draw_division(Rng rng, ClusterPlan& plan) {
   if (rng.chance(600'000)) plan.session_idle = rng.between(20, 60) * kMillisecond;
   if ((!plan.durable || plan.checkpoints) && rng.chance(400'000)) {
     plan.retain = consensus::kUndecidedMax;  // a replica that returns finds the log gone
+  }
+  if ((!plan.durable || plan.checkpoints) && rng.chance(700'000)) {
+    plan.moves_at = rng.between(1, 100) * kMillisecond;
   }
 }
 

@@ -96,6 +96,10 @@ constexpr Found kRecorded[] = {
     {Defect::kOrderLogUnchained, 14},
     {Defect::kMergeOfTwoInstances, 38},
     {Defect::kEarlyAnswerKept, 7},
+    {Defect::kRangeHeldTwice, 29},
+    {Defect::kRangeHeldByNobody, 29},
+    {Defect::kOldAnswerDivided, 731},
+    {Defect::kActivityOfOnePartition, 29},
 };
 
 void print(Defect defect, std::uint64_t seed, const std::string& how) {

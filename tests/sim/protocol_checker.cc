@@ -397,7 +397,8 @@ void ProtocolChecker::on_delivery(Nanos now, std::uint32_t learner,
                  " after instance " + std::to_string(raw(last_delivered_[learner])));
   }
   last_delivered_[learner] = instance;
-  if (!intersects(delivery.value.mask, configuration_.learners[learner].partitions)) {
+  if (divided_.empty() &&
+      !intersects(delivery.value.mask, configuration_.learners[learner].partitions)) {
     failure_.set("partition: learner " + std::to_string(learner) + " delivered " + text(instance) +
                  ", which does not concern it");
   }
@@ -424,10 +425,10 @@ void ProtocolChecker::check_complete() {
   for (std::uint32_t learner = 0; learner < delivered_by_.size(); ++learner) {
     if (absent_learner_[learner]) continue;
     delivered_by_[learner].resize(order_.size());
+    const consensus::PartitionMask partitions =
+        divided_.empty() ? configuration_.learners[learner].partitions : divided_[learner];
     for (std::uint64_t i = 0; i < order_.size(); ++i) {
-      const bool wanted =
-          order_[i].known &&
-          intersects(order_[i].value.mask, configuration_.learners[learner].partitions);
+      const bool wanted = order_[i].known && intersects(order_[i].value.mask, partitions);
       if (wanted && !delivered_by_[learner][i]) {
         failure_.set("order: learner " + std::to_string(learner) + " passed over instance " +
                      std::to_string(i) + ", " + text(order_[i].value.id));

@@ -82,6 +82,8 @@ class ProtocolChecker final : public NetworkObserver {
   /// At the end: every learner delivered every chosen value that concerns it, up to the last one
   /// that any learner delivered.
   void check_complete();
+  /// What each learner is left with in the end. It delivers more until its worker has let go.
+  void set_divided(const std::vector<consensus::PartitionMask>& held) { divided_ = held; }
 
   /// Indexed by instance; those of no-ops, and of values that no learner wanted, are not known.
   const std::vector<Chosen>& order() const { return order_; }
@@ -218,6 +220,7 @@ class ProtocolChecker final : public NetworkObserver {
   consensus::Ballot decided_top_ballot_{};
   consensus::Instance perhaps_top_{};  // and the highest if each proposer's own vote counts
   std::array<Reported, consensus::kAcceptorsMax> reported_;
+  std::vector<consensus::PartitionMask> divided_;
   std::vector<Chosen> order_;
   std::vector<std::vector<bool>> delivered_by_;      // by learner and instance
   std::vector<consensus::Instance> last_delivered_;  // by learner

@@ -18,7 +18,10 @@ using statemachine::SystemCommand;
 Replay::Replay(const History& history,
                const std::map<std::uint64_t, std::uint32_t>& client_of_epoch,
                const statemachine::PartitionMap* map, Failure& failure)
-    : history_(history), client_of_epoch_(client_of_epoch), failure_(failure) {
+    : history_(history),
+      client_of_epoch_(client_of_epoch),
+      failure_(failure),
+      writes_keep_alive_(map == nullptr) {
   for (const Recorded& recorded : history.operations) {
     Operation operation = recorded.operation;
     // Its session was gone: it must not be executed, which run_command() sees to.
@@ -31,18 +34,19 @@ Replay::Replay(const History& history,
       operation.returned = kNever;
     }
     if (recorded.stale_as_of != 0) operation.returned = kNever;  // judged by itself
-    if (map != nullptr)
-      judge_place(operation, map->place(operation.service, as_bytes(operation.body)));
+    using statemachine::PartitionMap;
+    const std::uint32_t place =
+        map == nullptr ? 0 : map->place(operation.service, as_bytes(operation.body));
+    of_several_ += place == PartitionMap::kSeveral;
+    if (place == PartitionMap::kNowhere) needs_several_.insert(operation.id);
     operations_.push_back(std::move(operation));
   }
 }
 
-/// What needs keys of several partitions at once is refused, and has no part in the order: whatever
-/// it changed would show in what others read.
-void Replay::judge_place(Operation& operation, std::uint32_t place) {
-  of_several_ += place == statemachine::PartitionMap::kSeveral;
-  if (place != statemachine::PartitionMap::kNowhere) return;
-  needs_several_.insert(operation.id);
+/// What needs keys of several partitions that lie apart is refused, and has no part in the order:
+/// whatever it changed would show in what others read.
+void Replay::expect_refused(Operation& operation) {
+  ++refused_by_partitions_;
   const bool known = operation.returned != kNever && operation.reply_known;
   if (known && operation.outcome != Outcome{CommandStatus::kOtherPartition, ""}) {
     failure_.set("partitions: not refused, though it needs several: " + describe(operation));
@@ -153,12 +157,14 @@ void Replay::go_on(Session& session, std::uint64_t next, std::uint64_t instance,
 
 void Replay::run_system(std::uint64_t instance, const Command& command, Nanos delivered) {
   const auto kind = static_cast<SystemCommand>(command.body[0]);
+  divided_ |= kind == SystemCommand::kDivide;
   if (kind == SystemCommand::kKeepAlive || kind == SystemCommand::kPiece) {
     Session& session = sessions_[command.session];
     raise_floor(session, command, instance, delivered);
     const bool refused =
         command.sequence < session.floor || session.executed.contains(command.sequence);
-    if (kind == SystemCommand::kPiece && refused) return;  // no sign of life
+    if (kind == SystemCommand::kPiece && (refused || !writes_keep_alive_))
+      return;  // no sign of life
     session.last_activity = instance;
   } else if (kind == SystemCommand::kCloseSession || kind == SystemCommand::kExpireSession) {
     CloseSession close;
@@ -272,8 +278,10 @@ void Replay::run_command(std::uint32_t client, std::uint64_t instance, const Com
                    ", though its client was told that the session was gone: " +
                    describe(operations_[id - 1]));
     }
-    session.last_activity = instance;
-    if (!needs_several_.contains(id)) {
+    if (writes_keep_alive_) session.last_activity = instance;
+    if (divided_ && needs_several_.contains(id)) {
+      expect_refused(operations_[id - 1]);
+    } else {
       placed_.push_back({id, delivered});
       placed_at_.push_back(instance);
     }

@@ -38,7 +38,7 @@ class Replay {
   std::uint64_t after_close() const { return after_close_; }
   std::uint64_t unjudged() const { return unjudged_; }
   std::uint64_t of_several() const { return of_several_; }
-  std::uint64_t refused_by_partitions() const { return needs_several_.size(); }
+  std::uint64_t refused_by_partitions() const { return refused_by_partitions_; }
 
  private:
   static constexpr std::uint64_t kUnknownLog = ~std::uint64_t{0};
@@ -63,7 +63,7 @@ class Replay {
   };
   using CommandName = std::pair<std::uint64_t, std::uint64_t>;  // session, sequence
 
-  void judge_place(Operation& operation, std::uint32_t place);
+  void expect_refused(Operation& operation);
   void gather_long(const std::vector<ProtocolChecker::Chosen>& order);
   void run_value(std::uint64_t instance, const ProtocolChecker::Chosen& value);
   void raise_floor(Session& session, const Command& command, std::uint64_t instance,
@@ -81,6 +81,7 @@ class Replay {
   const History& history_;
   const std::map<std::uint64_t, std::uint32_t>& client_of_epoch_;
   Failure& failure_;
+  const bool writes_keep_alive_;
   std::vector<Operation> operations_;
   std::vector<Placed> placed_;
   std::vector<std::uint64_t> placed_at_;
@@ -96,6 +97,8 @@ class Replay {
   std::uint64_t after_close_ = 0;
   std::uint64_t unjudged_ = 0;
   std::uint64_t of_several_ = 0;
+  std::uint64_t refused_by_partitions_ = 0;
+  bool divided_ = false;  // by now, no replica holds both partitions
 };
 
 }  // namespace annulus::sim

@@ -77,6 +77,7 @@ struct ReplicaOptions {
   std::uint32_t values_waiting = 0;
   Service* second = nullptr;  // beside the key-value service
   std::uint64_t limit_bytes = 64u << 20;
+  std::uint32_t partitions = 1;
 };
 
 /// A worker with its rings and services, and what its clients got.
@@ -105,6 +106,8 @@ class Replica {
     options.speculates = true;
     std::vector<Service*> services{nullptr, &kv_};
     if (wanted.second != nullptr) services.push_back(wanted.second);
+    options.partitions = wanted.partitions;
+    options.starts.assign(services.size(), equal_partitions(kv::kKeyClasses, wanted.partitions));
     worker_ = std::make_unique<Worker>(
         options, services, Worker::Rings{deliveries_, replies_, proposals_, &exchange_});
   }
@@ -145,6 +148,8 @@ class Replica {
         answers[{frame.message.value.sequence, entry.command}] = {
             static_cast<CommandStatus>(entry.status),
             stream.substr(at + sizeof entry, entry.bytes)};
+        answered_for = consensus::unpack_run(entry.reserved != 0 ? entry.reserved
+                                                                 : frame.message.partitions());
         at += sizeof entry + padded(entry.bytes);
       }
       stream.clear();
@@ -163,6 +168,7 @@ class Replica {
 
   std::map<std::pair<std::uint64_t, std::uint32_t>, Answer> answers;
   std::map<std::uint64_t, std::set<std::uint64_t>> names;  // of the streams, by value
+  consensus::PartitionMask answered_for{};                 // last
   int frames = 0;
   kv::KvService kv_;
   dataplane::SpscRing<Delivery> deliveries_;

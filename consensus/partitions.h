@@ -1,0 +1,99 @@
+// Which replicas hold which partitions of a divided state, and how partitions move. Replicas that
+// hold the same are a group; a move makes two groups of one, and nothing stops for it:
+//
+// 1. Who is to take partitions over joins their group like any replica: it fetches a copy of the
+//    state, and executes all that comes later.
+// 2. A change of members (kMove) says what each of the group is to keep. From there on logs are
+//    kept for either side by itself (floor.h). Any other change of replicas calls the move off.
+// 3. Once all of the group have the state, and where there are logs have it on their disks, the
+//    coordinator makes what they keep their partitions (kMoved). Clients turn to those replicas.
+// 4. Replicas hear of members at different places in the order, so they agree on one more value,
+//    at whose instance each lets go of what is not its own (statemachine/division.h).
+#pragma once
+
+#include <atomic>
+#include <bit>
+#include <cstdint>
+
+#include "consensus/ring.h"
+
+namespace annulus::consensus {
+
+/// As many as there may be replicas.
+constexpr std::uint32_t kPartitionsMax = 16;
+
+/// The first `partitions` bits.
+constexpr PartitionMask first_partitions(std::uint32_t partitions) {
+  return PartitionMask{(std::uint64_t{1} << partitions) - 1};
+}
+
+/// Whether these are partitions that follow on each other, one at least.
+constexpr bool is_run(PartitionMask partitions) {
+  const std::uint64_t bits = raw(partitions);
+  return bits != 0 && contains(first_partitions(kPartitionsMax), partitions) &&
+         std::has_single_bit((bits >> std::countr_zero(bits)) + 1);
+}
+
+/// Such a run in one byte, which is never 0.
+constexpr std::uint8_t pack_run(PartitionMask run) {
+  return static_cast<std::uint8_t>(std::countr_zero(raw(run)) * kPartitionsMax +
+                                   std::popcount(raw(run)));
+}
+/// Of 0: all.
+constexpr PartitionMask unpack_run(std::uint8_t packed) {
+  if (packed == 0) return kAllPartitions;
+  const std::uint32_t index = packed - 1u;
+  return PartitionMask{raw(first_partitions(index % kPartitionsMax + 1)) << index / kPartitionsMax};
+}
+
+/// Bit p: one group ends or begins between partitions p - 1 and p, and no replica holds both.
+inline std::uint16_t borders_of(const Configuration& configuration) {
+  std::uint64_t ends = 0;
+  std::uint64_t within = 0;
+  for (const LearnerMember& each : configuration.learners) {
+    const std::uint64_t bits = raw(each.partitions);
+    ends |= bits ^ bits << 1;
+    within |= bits & bits << 1;
+  }
+  return static_cast<std::uint16_t>(ends & ~within);
+}
+
+/// What a replica's network stage and its worker tell each other of partitions.
+class PartitionBoard {
+ public:
+  /// By the members, as the cluster has them; `own` is empty until the network stage has heard.
+  struct Assigned {
+    PartitionMask own{};
+    std::uint16_t borders = 0;
+  };
+  void assign(const Assigned& assigned) { store(assigned_, assigned.own, assigned.borders); }
+  Assigned assigned() const {
+    const std::uint64_t word = assigned_.load(std::memory_order_relaxed);
+    return {mask_of(word), static_cast<std::uint16_t>(word >> kPartitionsMax)};
+  }
+
+  /// By the worker's state: no value after `since` concerns it but those of `partitions`.
+  struct Held {
+    PartitionMask partitions{};
+    Instance since{};  // 0: it has let go of nothing
+  };
+  void hold(const Held& held) { store(held_, held.partitions, raw(held.since)); }
+  Held held() const {
+    const std::uint64_t word = held_.load(std::memory_order_relaxed);
+    return {mask_of(word), Instance{word >> kPartitionsMax}};
+  }
+
+ private:
+  static PartitionMask mask_of(std::uint64_t word) {
+    return PartitionMask{word & raw(first_partitions(kPartitionsMax))};
+  }
+  static void store(std::atomic<std::uint64_t>& word, PartitionMask mask, std::uint64_t rest) {
+    word.store(rest << kPartitionsMax | raw(mask_of(raw(mask))), std::memory_order_relaxed);
+  }
+
+  // Each word says all by itself: nothing is published through it.
+  std::atomic<std::uint64_t> assigned_{0};
+  std::atomic<std::uint64_t> held_{0};
+};
+
+}  // namespace annulus::consensus

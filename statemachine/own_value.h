@@ -1,0 +1,45 @@
+// A value that a replica proposes itself, of the engine's commands. One is undecided at a time, and
+// repeated until it is delivered. Part of the worker.
+#pragma once
+
+#include <cstdint>
+#include <span>
+
+#include "consensus/delivery.h"
+#include "dataplane/buffer.h"
+#include "dataplane/spsc_ring.h"
+#include "statemachine/batch.h"
+
+namespace annulus::statemachine {
+
+class OwnValue {
+ public:
+  static constexpr std::uint32_t kBytesMax = 1'024;  // it must fit the smallest frame
+
+  OwnValue(consensus::NodeId node, std::uint64_t epoch,
+           dataplane::SpscRing<consensus::Proposal>& out);
+
+  bool undecided() const { return static_cast<bool>(bytes_); }
+  /// A command for each of `bodies`, while none is undecided. False: there is no memory now.
+  template <typename Body>
+  bool propose(std::span<const Body> bodies, Nanos now) {
+    static_assert(sizeof(Body) == padded(sizeof(Body)));
+    return propose(std::as_bytes(bodies), sizeof(Body), now);
+  }
+  /// Sends it when that is due; returns when to be called again.
+  Nanos poll(Nanos now);
+  /// Whether that is the last one proposed.
+  bool is(const consensus::ValueId& id) const { return id == value_.id; }
+  void forget() { bytes_.reset(); }
+
+ private:
+  bool propose(std::span<const std::byte> bodies, std::uint32_t body_bytes, Nanos now);
+
+  dataplane::SpscRing<consensus::Proposal>& out_;
+  dataplane::BufferPool pool_;
+  dataplane::Slice bytes_;
+  consensus::Value value_;
+  Nanos send_at_ = kNever;
+};
+
+}  // namespace annulus::statemachine

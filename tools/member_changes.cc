@@ -1,0 +1,145 @@
+#include "tools/member_changes.h"
+
+#include <sys/random.h>
+
+#include <algorithm>
+#include <map>
+#include <nlohmann/json.hpp>
+#include <thread>
+
+#include "node/partitions.h"
+#include "node/program_name.h"
+#include "tools/cluster_report.h"
+#include "tools/config_command.h"
+#include "tools/members_answer.h"
+#include "tools/telemetry.h"
+
+namespace annulus::tools {
+namespace {
+
+using nlohmann::json;
+
+/// What each acceptor of this machine that answers says, by its name.
+std::map<std::string, json> ask_all(const Config& config, const std::string& query = "") {
+  std::map<std::string, json> answers;
+  for (const NodeConfig& node : config.cluster.nodes) {
+    if (node.kind != NodeKind::kAcceptor) continue;
+    const auto text = fetch_telemetry(telemetry_path(config.process.runtime, node.name),
+                                      query.empty() ? "/members" : "/members?" + query);
+    if (!text) continue;
+    const json answer = json::parse(*text, nullptr, false);
+    if (answer.is_object()) answers[node.name] = answer;
+    // One is enough to pass a change on to whoever coordinates.
+    if (!query.empty() && answer.value("standing", "") == "member") break;
+  }
+  return answers;
+}
+
+/// The one that knows most; fails if none answers.
+Result<json> newest(const Config& config, const std::map<std::string, json>& answers) {
+  const json* best = nullptr;
+  for (const auto& [name, answer] : answers) {
+    if (best == nullptr || answer["epoch"] > (*best)["epoch"]) best = &answer;
+  }
+  if (best != nullptr) return *best;
+  return Error{config.path + ": none of its acceptors answers on this machine, at " +
+               telemetry_path(config.process.runtime, "NAME") +
+               "; run this where one of them runs, as the same user"};
+}
+
+/// A majority of the acceptors acts under a configuration that has the operation.
+bool in_force(const Config& config, std::uint64_t operation, json& best) {
+  const auto answers = ask_all(config);
+  const auto known = newest(config, answers);
+  if (!known) return false;
+  best = *known;
+  const auto& done = best["operations"];
+  if (std::find(done.begin(), done.end(), operation) == done.end()) return false;
+  const auto is_majority = [&best](const json& acceptors) {
+    std::size_t settled = 0;
+    for (const json& each : acceptors) {
+      settled += each["epoch"] == best["epoch"] && each["settled"] && each["standing"] == "member";
+    }
+    return 2 * settled > best["acceptors"].size();
+  };
+  if (is_majority(answers)) return true;
+  // Asking those of other machines takes a second whenever any node is silent.
+  return answers.size() < best["acceptors"].size() &&
+         is_majority(make_report(config, ask_cluster(config))["by_node"]);
+}
+
+}  // namespace
+
+bool Patience::wait() const {
+  if (std::chrono::steady_clock::now() - begun_ > seconds_) return false;
+  std::this_thread::sleep_for(std::chrono::milliseconds(20));
+  return true;
+}
+
+Result<json> members_now(const Config& config) { return newest(config, ask_all(config)); }
+
+Result<const NodeConfig*> find_member(const Config& config, const std::string& name) {
+  if (const NodeConfig* node = config.cluster.find(name)) {
+    if (node->kind == NodeKind::kAcceptor || node->kind == NodeKind::kReplica) return node;
+    return Error{name + " is " + with_article(node->kind) +
+                 ", which is no member: proxies come and go"};
+  }
+  return Error{config.path + ": has no node '" + name +
+               "'; its nodes are: " + config.cluster.names()};
+}
+
+const json* member_at(const NodeConfig& node, const json& members) {
+  for (const json& member : members[node.kind == NodeKind::kAcceptor ? "acceptors" : "replicas"]) {
+    if (member["address"] == dataplane::to_string(node.address)) return &member;
+  }
+  return nullptr;
+}
+
+Result<consensus::PartitionMask> group_for(const Config& config, const NodeConfig& node,
+                                           const json& members) {
+  if (config.cluster.partitions == 1 || node.kind != NodeKind::kReplica) return node.partitions;
+  for (const json& member : members["replicas"]) {
+    const auto held = member["partitions"].get<consensus::PartitionMask>();
+    if (contains(held, node.partitions)) return held;
+    if (!intersects(held, node.partitions)) continue;
+    return Error{node.name + " is to hold partitions " + partitions_text(node.partitions) +
+                 ", which no replica has together to give them: one holds " +
+                 partitions_text(held) + ". Name only such as one replica holds; see " +
+                 program_name() + " cluster status"};
+  }
+  return node.partitions;
+}
+
+std::uint64_t new_operation() {
+  std::uint64_t operation = 0;
+  while (operation == 0) {
+    CHECK(getrandom(&operation, sizeof operation, 0) == sizeof operation);
+    operation >>= 1;
+  }
+  return operation;
+}
+
+int carry_out(const Config& config, const consensus::Change& change, const Patience& patience,
+              json& members) {
+  std::string verdict = "no acceptor that is a member answers here";
+  for (const auto& [name, answer] : ask_all(config, to_query(change))) {
+    if (answer["standing"] == "member") verdict = answer["verdict"];
+  }
+  if (verdict != "allowed" && verdict != "done") {
+    print_error("refused: " + verdict);
+    return 1;
+  }
+  do {
+    if (in_force(config, change.operation, members)) return 0;
+  } while (patience.wait());
+  using consensus::ChangeVerb;
+  const bool comes = change.verb == ChangeVerb::kAdd || change.verb == ChangeVerb::kReplace;
+  const std::string number = std::to_string(change.operation);
+  print_error("operation " + number + " is not done yet" +
+              (comes ? "; who is to come must be running, and ask to be admitted" : "") +
+              ". Ask again: " + program_name() + " cluster status --config " + config.path +
+              " --operation " + number);
+  return kNotDone;
+}
+
+}  // namespace annulus::tools

@@ -1,0 +1,46 @@
+// Has a cluster's members changed, through the acceptors that run on this machine. For the
+// subcommands of `annulus cluster`; members are as members_answer.h tells them.
+#pragma once
+
+#include <chrono>
+#include <nlohmann/json_fwd.hpp>
+#include <string>
+
+#include "consensus/membership.h"
+#include "node/config.h"
+
+namespace annulus::tools {
+
+/// Exit status: what was asked for is not done yet.
+constexpr int kNotDone = 3;
+
+/// How long an operator waits.
+class Patience {
+ public:
+  explicit Patience(double seconds) : seconds_(seconds) {}
+  /// Sleeps until it is worth looking again. False: the time is up.
+  bool wait() const;
+
+ private:
+  std::chrono::steady_clock::time_point begun_ = std::chrono::steady_clock::now();
+  std::chrono::duration<double> seconds_;
+};
+
+/// As the acceptor has them that knows most; fails if none answers.
+Result<nlohmann::json> members_now(const Config& config);
+/// The file's acceptor or replica of that name.
+Result<const NodeConfig*> find_member(const Config& config, const std::string& name);
+/// Who stands at the node's address; null: nobody.
+const nlohmann::json* member_at(const NodeConfig& node, const nlohmann::json& members);
+/// The partitions with which a replica is admitted: all of the group that holds its own, for it
+/// gets their state.
+Result<consensus::PartitionMask> group_for(const Config& config, const NodeConfig& node,
+                                           const nlohmann::json& members);
+
+std::uint64_t new_operation();
+/// Asks for a change, and waits until it is in force with `members`. Returns the exit status, and
+/// has printed what is wrong.
+int carry_out(const Config& config, const consensus::Change& change, const Patience& patience,
+              nlohmann::json& members);
+
+}  // namespace annulus::tools
