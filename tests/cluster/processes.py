@@ -9,7 +9,6 @@ usage: processes.py ANNULUS udp|memif [FAULT ...]     FAULT as `annulus hub --he
 import os
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
@@ -19,17 +18,8 @@ from pathlib import Path
 from redis_clients import RedisClients, expect, require_clients
 from telemetry import replicas_agree, show_logs, snapshots
 
-
-def free_port():
-    """Of TCP and of UDP: nodes of other tests may run."""
-    while True:
-        with socket.socket() as stream, socket.socket(type=socket.SOCK_DGRAM) as datagram:
-            stream.bind(("127.0.0.1", 0))
-            try:
-                datagram.bind(stream.getsockname())
-                return stream.getsockname()[1]
-            except OSError:
-                continue
+sys.path.append(str(Path(__file__).resolve().parent.parent / "proxy"))
+from servers import free_port  # noqa: E402
 
 
 def survive_spare(annulus, directory, pids, clients):

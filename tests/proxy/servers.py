@@ -1,6 +1,7 @@
 """Servers and raw connections for the tests of the Redis front end: nothing here interprets a reply
 beyond finding where it ends."""
 
+import random
 import shutil
 import socket
 import subprocess
@@ -8,12 +9,27 @@ import sys
 import time
 
 SKIPPED = 77
+# Below those that the kernel gives to whoever asks for any. Nodes that share a port for their
+# metrics take up to 15 after it.
+PORTS = range(10_000, 32_000, 16)
+CLAIMS = []  # sockets whose names keep other tests from the ports of this one
 
 
 def free_port():
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
+    """Of TCP and of UDP. Until this test ends no test gets it again, even while it is not bound."""
+    for port in random.SystemRandom().sample(PORTS, len(PORTS)):
+        claim = socket.socket(socket.AF_UNIX)
+        try:
+            claim.bind(f"\0annulus-test-port-{port}")
+            for kind in (socket.SOCK_STREAM, socket.SOCK_DGRAM):
+                with socket.socket(type=kind) as probe:
+                    probe.bind(("127.0.0.1", port))
+        except OSError:
+            claim.close()
+            continue
+        CLAIMS.append(claim)
+        return port
+    raise AssertionError(f"no port of {PORTS} is free")
 
 
 class Server:
