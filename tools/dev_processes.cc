@@ -60,9 +60,9 @@ Status run_dev_processes(const ProcessClusterOptions& options, const StopSignals
     std::printf("a client may have address %s and device %s\n",
                 dataplane::to_string(client.address).c_str(), client.device.c_str());
   }
+  Warnings warnings(family, cluster.config().cluster);
   std::printf("ready\n");
   std::fflush(stdout);
-  Warnings warnings(family, cluster.config().cluster);
   do {
     warnings.tell();
     for (std::string ended; !(ended = family.reap()).empty();) {

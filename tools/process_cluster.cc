@@ -257,20 +257,23 @@ Status ProcessCluster::start_hub(ProcessFamily& family, const StopSignals& signa
   return Error{"the hub is not ready after 30 s; see " + family.log_path("hub")};
 }
 
-/// Of a cluster without a proxy: every node that runs has said so.
+/// Every node that runs has said so.
 Status ProcessCluster::wait_until_ready(const ProcessFamily& family, const StopSignals& signals,
                                         int within_s, const std::function<Status()>& watch) const {
   const auto starts = [&](const NodeConfig& node) {
     return family.pid(node.name) != 0 && !has_line(family.log_path(node.name), "ready");
   };
   const std::vector<NodeConfig>& nodes = config_.cluster.nodes;
-  for (int attempt = 0; attempt < 10 * within_s; ++attempt) {
+  for (int attempt = 0;; ++attempt) {
     if (Status goes_on = watch(); !goes_on) return goes_on;
-    if (std::none_of(nodes.begin(), nodes.end(), starts)) return {};
+    const auto late = std::find_if(nodes.begin(), nodes.end(), starts);
+    if (late == nodes.end()) return {};
+    if (attempt == 10 * within_s) {
+      return Error{late->name + " is not ready after " + std::to_string(within_s) +
+                   " s; see the nodes' logs in " + directory_};
+    }
     if (signals.wait(100)) return Error{"interrupted before the cluster served"};
   }
-  return Error{std::find_if(nodes.begin(), nodes.end(), starts)->name + " is not ready after " +
-               std::to_string(within_s) + " s; see the nodes' logs in " + directory_};
 }
 
 std::vector<std::string> ProcessCluster::arguments(const NodeConfig& node, bool bootstrap) const {
@@ -293,7 +296,9 @@ Status ProcessCluster::start(ProcessFamily& family, const StopSignals& signals) 
   const auto watch = [&] { return watch_start(family, config_.cluster); };
   for (const NodeConfig& node : config_.cluster.nodes) {
     if (node.kind != NodeKind::kProxy) continue;
-    return wait_until_served(node.listen, signals, within_s, watch, node.password_file);
+    Status served = wait_until_served(node.listen, signals, within_s, watch, node.password_file);
+    // A majority serves, but a new cluster bears no loss before the rest have begun, too.
+    if (!served || again_) return served;
   }
   return wait_until_ready(family, signals, within_s, watch);
 }
