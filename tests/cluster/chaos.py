@@ -18,6 +18,7 @@ from pathlib import Path
 
 from namespaces import in_namespace
 from telemetry import show_logs
+from waiting import eventually
 
 
 def command(annulus, transport, durability, seed, seconds, *more):
@@ -25,15 +26,22 @@ def command(annulus, transport, durability, seed, seconds, *more):
             "--minutes", str(float(seconds) / 60), *more]
 
 
-def nothing_left(parent):
-    """No process that was started in a run's directory, and no mount there."""
+def processes_in(parent):
+    """The command lines of those that were started in a run's directory."""
     for entry in Path("/proc").iterdir():
         if entry.name.isdigit():
             try:
                 words = (entry / "cmdline").read_bytes().decode(errors="replace")
             except OSError:
                 continue
-            assert parent not in words or int(entry.name) == os.getpid(), words
+            if parent in words and int(entry.name) != os.getpid():
+                yield words
+
+
+def nothing_left(parent):
+    """No process of the run, and no mount in its directory."""
+    left = list(processes_in(parent))
+    assert not left, left
     assert parent not in Path("/proc/mounts").read_text(), "something is still mounted"
 
 
@@ -77,7 +85,7 @@ def killed(words, parent):
     time.sleep(4)
     chaos.kill()
     chaos.communicate(timeout=60)
-    time.sleep(1)
+    eventually("the nodes end", lambda: not any(processes_in(parent)))
 
 
 def planted(words, parent):

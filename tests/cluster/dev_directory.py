@@ -20,6 +20,7 @@ from pathlib import Path
 
 from processes import free_port
 from redis_clients import RedisClients, expect, require_clients
+from waiting import kill_and_wait
 
 LOG_MB = 16
 VALUE = "v" * 40_000
@@ -43,13 +44,13 @@ class Dev:
         for line in self.process.stdout:
             self.said.append(line.strip())
 
-    def says(self, words, seconds=100):
+    def says(self, words, seconds=100, whole=False):
         end = time.monotonic() + seconds
         while time.monotonic() < end:
             ended = self.process.poll() is not None
             if ended:
                 self.listener.join()
-            if any(words in line for line in list(self.said)):
+            if any(words == line if whole else words in line for line in list(self.said)):
                 return True
             if ended:
                 break
@@ -57,7 +58,7 @@ class Dev:
         return False
 
     def serving(self):
-        assert self.says("ready"), self.said
+        assert self.says("ready", whole=True), self.said
         return self
 
     def cli(self, *words):
@@ -89,8 +90,7 @@ def kill(dev, directory):
     pids = Path(directory, "pids")
     nodes = [int(line.split()[1]) for line in pids.read_text().splitlines()] \
         if pids.exists() else []
-    for pid in [*nodes, dev.process.pid]:
-        os.kill(pid, signal.SIGKILL)
+    kill_and_wait(*nodes, dev.process.pid)
     dev.process.wait(timeout=60)
 
 

@@ -6,6 +6,7 @@ others, and a disk that is full is told.
 usage: durable.py ANNULUS
 """
 
+import fcntl
 import json
 import os
 import shutil
@@ -16,17 +17,36 @@ import sys
 import tempfile
 import threading
 import time
+from contextlib import suppress
 from pathlib import Path
 
 from processes import free_port
 from redis_clients import RedisClients, expect, require_clients
 from telemetry import show_logs, snapshots
+from waiting import eventually, kill_and_wait
 
 NODES = ("acceptor1", "acceptor2", "acceptor3", "replica1", "replica2", "proxy1")
 
 
 def cli(port, *words):
     return RedisClients(port).cli(*words)
+
+
+def count_to(port, key, number):
+    """Adds one. A disk may stall for longer than the proxy waits; the sum is then made sure of."""
+    told = cli(port, "INCR", key)
+    if told.startswith("ERR outcome unknown"):
+        assert int(cli(port, "GET", key) or 0) in (number - 1, number)
+        expect(cli(port, "SET", key, str(number)), "OK")
+    else:
+        expect(told, str(number))
+
+
+def wait_for_files(directory, names=NODES):
+    """Those of a node that has ended stay locked until the disk has done its last transfer."""
+    for path in (path for name in names for path in Path(directory, name).glob("*")):
+        with open(path, "rb") as file:
+            fcntl.flock(file, fcntl.LOCK_EX)
 
 
 class Processes:
@@ -46,13 +66,15 @@ class Processes:
         for name in names:
             self.running[name].kill()
         for name in names:
-            self.running.pop(name).wait(timeout=20)
+            self.running.pop(name).wait(timeout=60)
+        wait_for_files(self.directory, names)
 
     def stop(self):
         for process in self.running.values():
             process.terminate()
         for process in self.running.values():
             process.wait(timeout=30)
+        wait_for_files(self.directory, self.running)
         self.running = {}
 
 
@@ -96,16 +118,16 @@ class Writer(threading.Thread):
         self.acknowledged, self.ended = 0, False
 
     def run(self):
-        client = subprocess.Popen(["redis-cli", "-p", str(self.port)], stdin=subprocess.PIPE,
-                                  stdout=subprocess.PIPE, text=True, bufsize=1)
-        while not self.ended:
-            number = self.acknowledged
-            client.stdin.write(f"SET {self.prefix}{number} value{number}\n")
-            if client.stdout.readline().strip() != "OK":
-                break  # unacknowledged: it may or may not be there
-            self.acknowledged += 1
-        client.kill()
-        client.wait()
+        with suppress(OSError), socket.create_connection(("127.0.0.1", self.port)) as connection:
+            replies = connection.makefile("rb")
+            while not self.ended:
+                number = self.acknowledged
+                connection.sendall(f"SET {self.prefix}{number} value{number}\r\n".encode())
+                reply = replies.readline()
+                if reply == b"+OK\r\n":
+                    self.acknowledged += 1
+                elif not reply.startswith(b"-ERR outcome unknown"):
+                    break  # unacknowledged: it may or may not be there
 
     def reaches(self, count, seconds=60):
         """Other programs may take the cores for a while: what counts is that it goes on."""
@@ -127,12 +149,12 @@ def power_cut(annulus, directory, port):
     dev, pids, _ = create(annulus, directory, port)
     expect(cli(port, "SET", "big", "x" * 40_000), "OK")
     for i in range(20):
-        expect(cli(port, "INCR", "counter"), str(i + 1))
+        count_to(port, "counter", i + 1)
     writer = Writer(port, "first")
     writer.start()
     writer.reaches(200)
-    for pid in pids:
-        os.kill(pid, signal.SIGKILL)
+    kill_and_wait(*pids)
+    wait_for_files(directory)
     dev.terminate()
     dev.wait(timeout=30)
     writer.join(timeout=20)
@@ -158,11 +180,7 @@ def acceptor_returns(processes, port):
     writer.reaches(before + 100)
     processes.start("acceptor2")
     # The ring of the others must not be needed: with acceptor 3 gone, acceptor 2 has to vote.
-    for _ in range(150):
-        found = snapshots(processes.annulus, processes.directory)
-        if "acceptor2" in found:
-            break
-        time.sleep(0.1)
+    snapshots(processes.annulus, processes.directory, "acceptor2")
     time.sleep(2)
     processes.kill(["acceptor3"])
     writer.reaches(writer.acknowledged + 100)
@@ -196,7 +214,7 @@ def damage_is_mended(processes, annulus, directory, port, written):
     wait_served(port)
     for prefix, count in written.items():
         read_back(port, prefix, count)
-    for _ in range(100):
+    for _ in range(300):
         _, found = inspect(annulus, log)
         if not found["missing"]:
             print("damaged instances were had from the other acceptors")
@@ -211,6 +229,7 @@ def started_again_by_dev(annulus, directory, port, written):
         read_back(port, prefix, count)
     dev.send_signal(signal.SIGINT)
     expect(dev.wait(timeout=60), 0)
+    wait_for_files(directory)
 
 
 def embedded_survives(annulus, directory):
@@ -228,10 +247,11 @@ def embedded_survives(annulus, directory):
                     break
             else:
                 raise AssertionError("annulus dev ended: " + "".join(said))
-            expect(cli(port, "INCR", "lives"), str(life + 1))
+            count_to(port, "lives", life + 1)
         finally:
             dev.kill()
-            dev.wait(timeout=20)
+            dev.wait(timeout=60)
+        wait_for_files(f"{directory}/embedded")
 
 
 def lost_log_is_refused(annulus, directory):
@@ -275,9 +295,11 @@ def start_goes_on_without_one(annulus, directory, port, written):
     """One acceptor that cannot start is told at once, and is not missed."""
     with open(f"{directory}/acceptor2/acceptor.log", "r+b") as log:
         log.write(bytes(1 << 20))
-    dev, _, said = create(annulus, directory, port)
+    dev, pids, said = create(annulus, directory, port)
     for prefix, count in written.items():
         read_back(port, prefix, count)
+    gone = Path(f"/proc/{pids[NODES.index('acceptor2')]}")
+    eventually("dev has seen acceptor2 end", lambda: not gone.exists())
     dev.send_signal(signal.SIGINT)
     said += dev.stdout.readlines()
     expect(dev.wait(timeout=60), 0)

@@ -25,6 +25,7 @@ from pathlib import Path
 from processes import free_port
 from redis_clients import RedisClients, expect, require_clients
 from telemetry import counter, replicas_agree, show_logs, snapshots
+from waiting import kill_and_wait
 
 WRITERS = 4
 
@@ -45,7 +46,9 @@ class Writer(threading.Thread):
                     connection.sendall(command)
                     reply = b""
                     while not reply.endswith(b"\r\n"):
-                        reply += connection.recv(100)
+                        received = connection.recv(100)
+                        assert received, "the connection was closed"
+                        reply += received
                     wanted = f":{len(self.completed) + 1}\r\n".encode()
                     assert reply == wanted, f"{reply!r} for {wanted!r}"
                     self.completed.append(time.monotonic())
@@ -99,7 +102,7 @@ def kill_one(annulus, directory, pids, writers, pause):
     begin = time.monotonic()
     # Other work on the machine makes a healthy cluster wait as well, and a takeover many times.
     longest = max(1, 20 * longest_gap(writers, begin - 0.5, begin), pause / 2)
-    os.kill(pids[name], signal.SIGKILL)
+    kill_and_wait(pids[name])
     while not answered_again(writers, begin) and time.monotonic() - begin < longest:
         time.sleep(0.05)
     time.sleep(0.5)

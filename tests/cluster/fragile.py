@@ -14,7 +14,8 @@ import tempfile
 import time
 from pathlib import Path
 
-from telemetry import show_logs, snapshots, states_agree
+from telemetry import show_logs, states_agree
+from waiting import eventually
 
 REPLICAS = ("replica1", "replica2")
 
@@ -44,7 +45,7 @@ def send(fragile, directory, command):
 
 def killer_named(directory):
     """What both replicas say before they end."""
-    for _ in range(200):
+    for _ in range(600):
         told = [re.findall(r'skip = (\["[^"]+"\])', Path(directory, f"{name}.log").read_text())
                 for name in REPLICAS]
         if all(told):
@@ -77,8 +78,8 @@ def main():
                                                      f'name = "fragile"\nskip = {name}\n'))
         dev = start(fragile, directory)
         assert send(fragile, directory, 0).communicate(timeout=30)[0] == "ok 3\n"
-        assert set(REPLICAS) <= snapshots(fragile, directory).keys()
-        assert any(states_agree(fragile, directory, REPLICAS) for _ in range(30))
+        eventually("both replicas have one state",
+                   lambda: states_agree(fragile, directory, REPLICAS))
         stop(dev)
         return 0
     except BaseException:

@@ -20,7 +20,12 @@ GREETING_ANSWER = 25
 def other_settings(nodes):
     """One acceptor's limits differ: it, and those it disagrees with, say which and how."""
     nodes.configure("acceptor3", limits="window = 512")
-    nodes.bootstrap()
+    # The others first: one that nobody answers takes itself for the first, and is ready.
+    others = [name for name in nodes.ports if name != "acceptor3"]
+    nodes.bootstrap(*others)
+    for name in others:
+        nodes.said(name, "\nready\n")
+    nodes.bootstrap("acceptor3")
     told = nodes.said("acceptor3", "[limits] window is 256 there, and 512 here",
                       "is not ready before another node can work with it")
     assert "\nready\n" not in told, told
@@ -43,6 +48,7 @@ def other_settings(nodes):
 
 def bootstrap_again(nodes):
     """--bootstrap that was left in a unit file: the acceptor does not speak as who it was."""
+    nodes.settle()
     nodes.kill("acceptor2")
     nodes.start("acceptor2", "--bootstrap")
     nodes.said("acceptor2", "took part in this cluster before, so --bootstrap is passed over",

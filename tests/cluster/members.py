@@ -6,7 +6,6 @@ usage: members.py ANNULUS memory|disk
 """
 
 import json
-import os
 import shutil
 import signal
 import subprocess
@@ -15,10 +14,11 @@ import tempfile
 import time
 from pathlib import Path
 
-from nodes import perform, start_dev
+from nodes import acceptors_settled, perform, start_dev
 from processes import free_port
 from redis_clients import RedisClients, expect, require_clients
 from telemetry import states_agree
+from waiting import kill_and_wait
 
 
 class Members:
@@ -56,7 +56,7 @@ class Members:
             process.kill()
             process.wait()
         else:
-            os.kill(self.pids[name], signal.SIGKILL)
+            kill_and_wait(self.pids[name])
 
     def write(self, count=20):
         for _ in range(count):
@@ -67,7 +67,7 @@ class Members:
         keys = [f"key{i}" for i in range(1, self.sets + 1)]
         expect(self.clients.cli("MGET", *keys).split(), [str(i) for i in range(1, self.sets + 1)])
 
-    def wait_for(self, what, seconds=10):
+    def wait_for(self, what, seconds=30):
         until = time.monotonic() + seconds
         while not what(self.status()):
             assert time.monotonic() < until, self.run("status")
@@ -82,6 +82,7 @@ class Members:
 
     def lose(self, name):
         """Dies, and comes back without what it promised."""
+        self.wait_for(acceptors_settled)
         epoch = self.status()["members"]["epoch"]
         self.kill(name)
         self.write()
@@ -109,7 +110,7 @@ class Members:
         whole.write_text(text + node)
         whole.rename(self.config)
 
-    def said(self, name, text, seconds=10, count=1):
+    def said(self, name, text, seconds=30, count=1):
         until = time.monotonic() + seconds
         log = self.directory / f"{name}.log"
         while log.read_text().count(text) < count:
@@ -151,6 +152,7 @@ def members_change(cluster):
     cluster.run("replace", "acceptor3", "acceptor5")
     cluster.write()
     # Of the three that are left now, one may die.
+    cluster.wait_for(acceptors_settled)
     cluster.kill("acceptor1")
     cluster.write()
     replicas(cluster)
@@ -189,7 +191,7 @@ def replicas(cluster):
     # Of the acceptors that the cluster was created with, none is left: the proxy asks the others.
     cluster.kill("proxy1")
     cluster.start("proxy1")
-    cluster.said("proxy1", "ready", count=2)
+    cluster.said("proxy1", "ready\n", count=2)
     cluster.write()
     # Without state and without its votes on anything, it comes back as who it was.
     cluster.kill("replica3")

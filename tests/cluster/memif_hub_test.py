@@ -54,9 +54,11 @@ class Cluster:
             process.end()
 
 
-def gained(peer, sender, action):
+def gained(peer, sender, action, least=0):
     before = settled(peer, sender)
     action()
+    eventually(f"{least} frames arrive",
+               lambda: peer.from_peer(sender)["received"] >= before["received"] + least)
     after = settled(peer, sender)
     return {key: after[key] - before[key] for key in after}
 
@@ -80,7 +82,9 @@ def whole_frames(cluster):
     before = settled(c, a)
     got = deliver(a, b, GROUP, 500, 1000)
     assert got["received"] == 500 and got["corrupt"] == 0, got
-    assert settled(c, a)["received"] == before["received"] + 500, "multicast reaches every member"
+    wanted = before["received"] + 500
+    eventually("multicast reaches every member", lambda: c.from_peer(a)["received"] >= wanted)
+    assert settled(c, a)["received"] == wanted, "each frame once"
     assert a.report()["from"].get(a.address) is None, "multicast does not come back to its sender"
 
 
@@ -115,12 +119,12 @@ def partitions(cluster):
     hub = cluster.hub
     hub.tell("cut 1 2")
     assert gained(b, a, lambda: a.send(b.address, 50, 10))["received"] == 0
-    assert gained(a, b, lambda: b.send(a.address, 50, 10))["received"] == 50, "one way only"
+    assert gained(a, b, lambda: b.send(a.address, 50, 10), 50)["received"] == 50, "one way only"
     hub.tell("heal")
     hub.tell("isolate 3")
     assert gained(c, a, lambda: a.send(GROUP, 50, 10))["received"] == 0
     hub.tell("heal")
-    assert gained(c, a, lambda: a.send(GROUP, 50, 10))["received"] == 50
+    assert gained(c, a, lambda: a.send(GROUP, 50, 10), 50)["received"] == 50
 
 
 def stock_telemetry_client(cluster):

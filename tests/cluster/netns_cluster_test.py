@@ -116,7 +116,7 @@ def exercise(cluster):
     print("redis-cli through the proxy with kernel sockets: ok", flush=True)
 
     replicas_agree(cluster.annulus, str(cluster.directory))
-    found = snapshots(cluster.annulus, str(cluster.directory))
+    found = snapshots(cluster.annulus, str(cluster.directory), *NODES)
     assert set(found) == set(NODES), found.keys()
     cluster.kill("acceptor2")
     started = time.monotonic()

@@ -2,6 +2,7 @@
 how a test's scenarios are run on them.
 """
 
+import json
 import shutil
 import subprocess
 import tempfile
@@ -10,6 +11,7 @@ from pathlib import Path
 
 from processes import free_port
 from telemetry import show_logs
+from waiting import eventually
 
 CLUSTER = 0x1234
 
@@ -25,6 +27,15 @@ def start_dev(program, directory, *options):
             return dev
     dev.wait()
     raise AssertionError(f"{program} dev ended: {''.join(said)}")
+
+
+def acceptors_settled(status):
+    """Whether all members hold what they must, by `cluster status --json`. Only then may one be
+    lost: an acceptor is ready, and a change of members done, before that."""
+    members = status["members"]
+    return bool(members) and len(members["acceptors"]) == sum(
+        own["standing"] == "member" and own["settled"] and own["epoch"] == members["epoch"]
+        for own in status["by_node"].values())
 
 
 def perform(cluster, *scenarios):
@@ -76,8 +87,8 @@ class Nodes:
                 [self.annulus, "node", "--config", str(self.path(name)), "--name", name, *options],
                 stdout=log, stderr=log)
 
-    def bootstrap(self):
-        for name in self.ports:
+    def bootstrap(self, *names):
+        for name in names or self.ports:
             self.start(name, *(["--bootstrap"] if name.startswith("acceptor") else []))
 
     def kill(self, *names):
@@ -101,6 +112,10 @@ class Nodes:
                               capture_output=True, text=True, timeout=60)
         assert told.returncode == 0, told
         return told.stdout
+
+    def settle(self):
+        eventually("all acceptors are settled",
+                   lambda: acceptors_settled(json.loads(self.status("--json"))))
 
     def status_says(self, *texts, seconds=30):
         until = time.monotonic() + seconds

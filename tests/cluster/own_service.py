@@ -6,17 +6,16 @@ usage: own_service.py ACCOUNTS
 """
 
 import json
-import os
 import shutil
 import signal
 import subprocess
 import sys
 import tempfile
-import time
 from pathlib import Path
 
 from nodes import start_dev
 from telemetry import show_logs, snapshots, states_agree
+from waiting import eventually, kill_and_wait
 
 
 def run(*words, code=0):
@@ -36,22 +35,16 @@ def survives(accounts, directory):
     pids = dict(line.split() for line in Path(directory, "pids").read_text().splitlines())
     assert set(pids) == {"acceptor1", "acceptor2", "acceptor3", "replica1", "replica2"}, pids
     transfer(accounts, directory, 20, (80, 120))
-    for name in ("acceptor1", "replica1"):
-        os.kill(int(pids[name]), signal.SIGKILL)
+    kill_and_wait(int(pids["acceptor1"]), int(pids["replica1"]))
     transfer(accounts, directory, 20, (60, 140))
     with open(f"{directory}/replica1.log", "a") as log:
         again = subprocess.Popen([accounts, "node", "--config", f"{directory}/cluster.toml",
                                   "--name", "replica1"], stdout=log, stderr=log)
     try:
-        for _ in range(300):
-            if "replica1" in snapshots(accounts, directory):
-                break
-            time.sleep(0.1)
+        snapshots(accounts, directory, "replica1")
         transfer(accounts, directory, 20, (40, 160))
-        for _ in range(30):
-            if states_agree(accounts, directory, ("replica1", "replica2")):
-                return
-        raise AssertionError("the replica that came again does not get the state")
+        eventually("the replica that came again gets the state",
+                   lambda: states_agree(accounts, directory, ("replica1", "replica2")))
     finally:
         again.terminate()
         again.wait(timeout=20)

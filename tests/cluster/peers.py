@@ -8,20 +8,15 @@ import subprocess
 import sys
 import time
 
+import waiting
 
 # A test that is stopped still ends what it started.
 signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
 
 
 def eventually(what, condition, seconds=20):
-    """Polls until the condition holds and returns its value; fails the test otherwise."""
-    deadline = time.monotonic() + seconds
-    while True:
-        value = condition()
-        if value:
-            return value
-        assert time.monotonic() < deadline, f"not within {seconds} s: {what}"
-        time.sleep(0.05)
+    """Frames wait for no disk."""
+    return waiting.eventually(what, condition, seconds)
 
 
 class Process:
@@ -90,6 +85,7 @@ class Peer(Process):
             self.tell(f"send {other.address} 1 10")
             return other.from_peer(self)["received"] > before
         eventually(f"{self.address} reaches {other.address}", arrived)
+        settled(other, self)  # the last ones are not to be counted with what is sent next
 
 
 class Hub(Process):

@@ -6,17 +6,16 @@ delayed and swapped.
 usage: processes.py ANNULUS udp|memif [FAULT ...]     FAULT as `annulus hub --help` has them
 """
 
-import os
 import shutil
 import signal
 import subprocess
 import sys
 import tempfile
-import time
 from pathlib import Path
 
 from redis_clients import RedisClients, expect, require_clients
 from telemetry import replicas_agree, show_logs, snapshots
+from waiting import kill_and_wait
 
 sys.path.append(str(Path(__file__).resolve().parent.parent / "proxy"))
 from servers import free_port  # noqa: E402
@@ -24,18 +23,14 @@ from servers import free_port  # noqa: E402
 
 def survive_spare(annulus, directory, pids, clients):
     """A killed acceptor that is no coordinator is not missed; started again it is admitted anew."""
-    os.kill(pids["acceptor2"], signal.SIGKILL)
+    kill_and_wait(pids["acceptor2"])
     for i in range(20):
         expect(clients.cli("SET", f"after{i}", str(i)), "OK")
     log = open(f"{directory}/acceptor2.log", "a")
     again = subprocess.Popen([annulus, "node", "--config", f"{directory}/cluster.toml", "--name",
                               "acceptor2"], stdout=log, stderr=log)
     try:
-        for _ in range(100):
-            if "acceptor2" in snapshots(annulus, directory):
-                break
-            time.sleep(0.1)
-        assert "acceptor2" in snapshots(annulus, directory), "the node did not start again"
+        snapshots(annulus, directory, "acceptor2")
         expect(clients.cli("GET", "after19"), "19")
     finally:
         again.terminate()

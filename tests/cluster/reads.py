@@ -6,6 +6,7 @@ what connections in READONLY see, at last without a majority of the acceptors.
 usage: reads.py ANNULUS
 """
 
+import math
 import socket
 import sys
 import threading
@@ -13,7 +14,8 @@ import time
 
 from nodes import Nodes, perform
 from processes import free_port
-from telemetry import counter, snapshots
+from telemetry import counter, snapshots, states_agree
+from waiting import eventually
 from workers import Client, words
 
 
@@ -38,16 +40,23 @@ class Cluster(Nodes):
                                    f'listen = "127.0.0.1:{self.redis}"\n')
 
 
-def kill_beside(clients, cluster, names):
-    """Kills and restarts one after the other under busy clients, to whom it must not show."""
+def kill_beside(clients, cluster, names, seconds):
+    """Kills and restarts one after the other under busy clients, to whom it must not show. These
+    go on until all are back, and for `seconds` at least."""
+    until = time.monotonic() + seconds
     for client in clients:
         client.start()
-    for name in names:
-        time.sleep(0.6)
-        cluster.kill(name)
-        time.sleep(0.6)
-        cluster.start(name)
-        cluster.said(name, "\nready\n")
+    try:
+        for name in names:
+            time.sleep(0.6)
+            cluster.settle()
+            cluster.kill(name)
+            time.sleep(0.6)
+            cluster.start(name)
+            cluster.said(name, "\nready\n")
+    finally:
+        for client in clients:
+            client.until = until
     for client in clients:
         client.join()
         assert client.problem is None, f"{client.name}: {client.problem}"
@@ -58,15 +67,16 @@ def kill_in_turn(cluster, names, seconds):
     with socket.create_connection(("127.0.0.1", cluster.redis)) as connection:
         connection.sendall(words(b"FLUSHALL"))
         assert connection.recv(99) == b"+OK\r\n"
-    clients = [Client(number, cluster.redis, time.monotonic() + seconds) for number in range(4)]
-    kill_beside(clients, cluster, names)
+    clients = [Client(number, cluster.redis, math.inf) for number in range(4)]
+    kill_beside(clients, cluster, names, seconds)
     return sum(client.commands for client in clients)
 
 
 def pipelines_keep_their_order(cluster):
     """Through the death of each coordinator, every reply is the one that Redis would give."""
     cluster.bootstrap()
-    cluster.said("proxy1", "\nready\n")
+    for name in cluster.ports:
+        cluster.said(name, "\nready\n")
     commands = kill_in_turn(cluster, ["acceptor1", "acceptor2", "acceptor3"], 6)
     print(f"{commands} commands")
 
@@ -74,7 +84,7 @@ def pipelines_keep_their_order(cluster):
 def reads_see_what_was_written(cluster):
     """Through the death of each replica, every reply is the one that Redis would give."""
     commands = kill_in_turn(cluster, ["replica1", "replica2"], 5)
-    proxy = snapshots(cluster.annulus, str(cluster.directory))["proxy1"]
+    proxy = snapshots(cluster.annulus, str(cluster.directory), "proxy1")["proxy1"]
     by_index = counter(proxy, "client", "reads_by_index")
     assert by_index > 0, "all reads were ordered"
     print(f"{commands} commands, {by_index} reads by index")
@@ -128,11 +138,10 @@ class Counter(threading.Thread):
 
 def stale_reads_do_not_go_back(cluster):
     """Each connection sees its own writes and no older state, through the death of each replica."""
-    until = time.monotonic() + 6
-    clients = [Counter(cluster.redis, b"count%d" % i, b"count%d" % (1 - i % 2), until)
+    clients = [Counter(cluster.redis, b"count%d" % i, b"count%d" % (1 - i % 2), math.inf)
                for i in range(4)]
-    kill_beside(clients, cluster, ["replica1", "replica2"])
-    proxy = snapshots(cluster.annulus, str(cluster.directory))["proxy1"]
+    kill_beside(clients, cluster, ["replica1", "replica2"], 6)
+    proxy = snapshots(cluster.annulus, str(cluster.directory), "proxy1")["proxy1"]
     stale = counter(proxy, "client", "stale_reads")
     assert stale > 0, "no read was one that may be stale"
     print(f"{sum(client.reads for client in clients)} writes, {stale} reads that may be stale")
@@ -143,6 +152,8 @@ def stale_reads_need_no_majority(cluster):
     connections = [Stale(cluster.redis) for _ in range(4)]
     for number, connection in enumerate(connections):
         connection.ask(b"SET", b"last%d" % number, b"%d" % number)
+    eventually("the replica that will be left has these writes, too",
+               lambda: states_agree(cluster.annulus, cluster.directory, ("replica1", "replica2")))
     up_to_date = Stale(cluster.redis, readonly=False)
     cluster.kill("acceptor2", "acceptor3")
     up_to_date.socket.sendall(words(b"GET", b"last0"))

@@ -3,8 +3,6 @@
 back with the state of another one, which can then be lost."""
 
 import json
-import os
-import signal
 import subprocess
 import sys
 import tempfile
@@ -12,6 +10,7 @@ import time
 
 from checkpoints import read_all, write_all
 from processes import free_port
+from waiting import kill_and_wait
 
 ROUNDS = 6  # 64 MiB of log take two of them
 
@@ -32,7 +31,7 @@ class Cluster:
             self.pids = {name: int(pid) for name, pid in map(str.split, pids)}
 
     def kill(self, name):
-        os.kill(self.pids.pop(name), signal.SIGKILL)
+        kill_and_wait(self.pids.pop(name))
 
     def start(self, name):
         with open(f"{self.directory}/{name}.again", "w", encoding="utf-8") as log:

@@ -6,8 +6,6 @@ usage: state_machine.py SEATS
 """
 
 import json
-import os
-import signal
 import sys
 import tempfile
 import time
@@ -16,20 +14,28 @@ from pathlib import Path
 from nodes import start_dev
 from own_service import run
 from telemetry import counter, show_logs, snapshots, states_agree
+from waiting import eventually, kill_and_wait
 
 NAME = "Ada Lovelace " * 8_000  # of who takes the seats: 100 kB each
 SEATS = 60
+REPLICAS = ("replica1", "replica2")
 
 
 def ask(seats, directory, command):
     return run(seats, "ask", f"{directory}/cluster.toml", command)
 
 
+def claim(seats, directory, number, name):
+    """Whose the seat is afterwards."""
+    told = ask(seats, directory, f"{number} {name}")
+    if told.startswith("reply_dropped"):  # executed, but so long an answer is not kept
+        told = ask(seats, directory, str(number))
+    return told
+
+
 def take(seats, directory, numbers):
     for number in numbers:
-        told = ask(seats, directory, f"{number} {number} {NAME}")
-        if told.startswith("reply_dropped"):  # executed, but so long an answer is not kept
-            told = ask(seats, directory, str(number))
+        told = claim(seats, directory, number, f"{number} {NAME}")
         assert told == f"ok: {number} {NAME}\n", told[:200]
 
 
@@ -40,9 +46,8 @@ def are_taken(seats, directory, numbers):
 
 
 def kill_all(dev, directory):
-    for line in Path(directory, "pids").read_text().splitlines():
-        os.kill(int(line.split()[1]), signal.SIGKILL)
-    dev.kill()
+    pids = [int(line.split()[1]) for line in Path(directory, "pids").read_text().splitlines()]
+    kill_and_wait(*pids, dev.pid)
     dev.communicate(timeout=30)
 
 
@@ -63,17 +68,16 @@ def main():
             begun = time.monotonic()
             take(seats, directory, range(SEATS))
             print(f"{SEATS} seats taken in {time.monotonic() - begun:.1f} s", flush=True)
-            assert ask(seats, directory, f"7 {NAME}") == f"ok: 7 {NAME}\n", "the first has it"
+            assert claim(seats, directory, 7, NAME) == f"ok: 7 {NAME}\n", "the first has it"
             kill_all(dev, directory)
             saved = saved_bytes(seats, directory, "replica1")
             assert saved > 10 * len(NAME), saved
             dev = start_dev(seats, directory, *options)
             are_taken(seats, directory, range(SEATS))
-            now = snapshots(seats, directory)
-            reads = sum(counter(now[name], "worker", "reads_skipped")
-                        for name in ("replica1", "replica2"))
+            eventually("both have one state", lambda: states_agree(seats, directory, REPLICAS))
+            now = snapshots(seats, directory, *REPLICAS)
+            reads = sum(counter(now[name], "worker", "reads_skipped") for name in REPLICAS)
             assert reads >= SEATS, f"one replica alone executed {reads} of {SEATS} questions"
-            assert states_agree(seats, directory, ("replica1", "replica2"))
             print(f"all is there after a kill of everything, {saved} bytes of it as saved")
             return 0
         except BaseException:

@@ -7,9 +7,7 @@ read back from the one that returned.
 usage: state_transfer.py ANNULUS udp|memif
 """
 
-import os
 import shutil
-import signal
 import subprocess
 import sys
 import tempfile
@@ -19,7 +17,8 @@ from pathlib import Path
 from failover import Writer
 from processes import free_port, start
 from redis_clients import RedisClients, expect, require_clients
-from telemetry import counter, gauge, show_logs, snapshots, states_agree
+from telemetry import counter, show_logs, snapshots, states_agree
+from waiting import kill_and_wait
 
 WRITERS = 8
 KEYS = 2_000
@@ -28,7 +27,7 @@ RETAIN = 2_048  # instances that the acceptors keep: the default of [limits]
 
 def ordered(annulus, directory):
     """Instances that were decided, by the replica that lives."""
-    return counter(snapshots(annulus, directory)["replica2"], "learner", "delivered")
+    return counter(snapshots(annulus, directory, "replica2")["replica2"], "learner", "delivered")
 
 
 def wait_for(what, condition, seconds=90):
@@ -58,7 +57,7 @@ def rate(writers, begin, end):
 
 def kill_and_return(annulus, directory, pids, writers, log):
     """Kills replica1 and starts it again once the log from its end on is gone."""
-    os.kill(pids["replica1"], signal.SIGKILL)
+    kill_and_wait(pids["replica1"])
     before = ordered(annulus, directory)
     wait_for("as many instances as the acceptors retain",
              lambda: ordered(annulus, directory) > before + 2 * RETAIN)
@@ -94,11 +93,11 @@ def run(annulus, directory, port, pids, started):
     for writer in writers:
         writer.join(timeout=30)
         assert writer.error is None, writer.error
-    found = snapshots(annulus, directory)
+    found = snapshots(annulus, directory, "replica2")
     assert counter(found["replica2"], "worker", "states_copied") == 1
     wait_for("both replicas to tell their states",
              lambda: states_agree(annulus, directory, ("replica1", "replica2")))
-    os.kill(pids["replica2"], signal.SIGKILL)
+    kill_and_wait(pids["replica2"])
     for writer in writers:
         expect(clients.cli("GET", writer.name), str(len(writer.completed)))
     for i in range(0, KEYS, 7):

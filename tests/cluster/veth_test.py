@@ -145,8 +145,10 @@ def main():
         answers_ping(mtu)
         a.meet(b)
         b.meet(a)
+        wanted = b.from_peer(a)["received"] + 200
         a.send(b.address, 200, mtu - 28 - 24)
-        eventually("frames of the full MTU arrive whole", lambda: b.from_peer(a)["received"] >= 200)
+        eventually("frames of the full MTU arrive whole",
+                   lambda: b.from_peer(a)["received"] >= wanted)
         assert b.from_peer(a)["corrupt"] == 0
         sends_first(a)
         multicast(a, b, mtu)
