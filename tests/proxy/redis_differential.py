@@ -344,6 +344,16 @@ def conversation(port, protocol, commands, piece):
         return masked(data)
 
 
+def prompt_conversation(port, protocol, commands, piece):
+    """TTL rounds to seconds: a conversation that asks for one is held again if it took half."""
+    for _ in range(10 if any(command[:1] == ["TTL"] for command in commands) else 1):
+        begun = time.monotonic()
+        replies = conversation(port, protocol, commands, piece)
+        if time.monotonic() - begun < 0.45:
+            break
+    return replies
+
+
 def broken_conversation(port, stream):
     with Connection(port) as connection:
         connection.send(stream)
@@ -402,7 +412,7 @@ def answers_of(proxy, redis, protocol, commands, pieces):
     """Of both. What the proxy refuses because its cluster keeps keys apart is asked again with keys
     that it keeps together."""
     def both(asked):
-        return [conversation(server.port, protocol, asked, piece)
+        return [prompt_conversation(server.port, protocol, asked, piece)
                 for server, piece in zip((proxy, redis), pieces)]
     answers = both(commands)
     return both(kept_together(commands)) if b"CROSSSLOT" in answers[0] else answers
@@ -435,8 +445,12 @@ def conversation_of_two(port):
             answers.append(one.call("EXEC"))
         for how in (["PX", "20"], ["PXAT", str(int(time.time() * 1000) + 20)]):
             one.call("SET", "{t}k", "v", *how)
-            one.call("SET", "{t}watched", "v", "PX", "20")
-            one.call("WATCH", "{t}watched")
+            for lasts_ms in (20, 200, 2_000, 10_000):  # it is to expire while it is watched
+                one.call("SET", "{t}watched", "v", "PX", lasts_ms)
+                one.call("WATCH", "{t}watched")
+                if one.call("EXISTS", "{t}watched") == b":1\r\n":
+                    break
+                one.call("UNWATCH")
             deadline = time.monotonic() + 20
             while other.call("EXISTS", "{t}k", "{t}watched") != b":0\r\n":
                 if time.monotonic() > deadline:
