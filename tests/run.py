@@ -23,11 +23,12 @@ import os
 import signal
 import subprocess
 import sys
+import tempfile
 import threading
 import time
 import xml.etree.ElementTree as xml
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from fnmatch import fnmatch
 from pathlib import Path
@@ -41,6 +42,10 @@ JOBS = f"-j{len(os.sched_getaffinity(0))}"
 CONFIGURE = 'source tools/setup; setup_configure "$@"; ninja -C "$1" build.ninja'
 SHOWN = 25  # of the longest, in the table of times
 PR_SET_PDEATHSIG = 1
+MEMORY = "/dev/shm"
+MEMORY_BYTES_MIN = 6 << 30  # for the logs of two tests, and their nodes
+# Of the tests with real processes, those that bear a disk that stalls, or need one.
+ON_DISK = {"durable", "chaos_udp_disk", "debian", "packages"}
 
 
 @dataclass
@@ -215,10 +220,38 @@ def run_limited(command, directory, environment, seconds):
     os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOWAIT)  # its id is not given away yet
     limit.cancel()
     limit.join()
+    os.killpg(process.pid, signal.SIGKILL)  # what a failure left would slow all further tests
     _, status, used = os.wait4(process.pid, 0)
     process.returncode = os.waitstatus_to_exitcode(status)
     code = f"killed after {seconds} s" if late.is_set() else process.returncode
     return output, code, used.ru_utime + used.ru_stime
+
+
+def memory_takes_files():
+    """Whether there is room, programs run from there, and O_DIRECT works, as since Linux 6.6."""
+    try:
+        with tempfile.NamedTemporaryFile(dir=MEMORY) as probe:
+            os.close(os.open(probe.name, os.O_RDWR | os.O_DIRECT))
+    except OSError:
+        return False
+    system = os.statvfs(MEMORY)
+    available = int(Path("/proc/meminfo").read_text().split("MemAvailable:")[1].split()[0]) << 10
+    return (min(system.f_bavail * system.f_frsize, available) >= MEMORY_BYTES_MIN
+            and not system.f_flag & os.ST_NOEXEC)
+
+
+@contextmanager
+def place_for_files(test):
+    """The environment by which a test with real processes has its files in memory. A shared disk
+    may stall for longer than a command may take, and what is killed loses the same on both."""
+    processes = {"annulus:cluster", "annulus:perf", "annulus:install"} & set(test["suite"])
+    if (not processes or test["name"] in ON_DISK or "ANNULUS_TESTS_ON_DISK" in os.environ
+            or not memory_takes_files()):
+        yield {}
+        return
+    with tempfile.TemporaryDirectory(dir=MEMORY, ignore_cleanup_errors=True) as directory:
+        os.chmod(directory, 0o755)  # some run their nodes as nobody
+        yield {"TMPDIR": directory}
 
 
 def run_test(build, test):
@@ -228,9 +261,10 @@ def run_test(build, test):
     results.unlink(missing_ok=True)
     environment = {**build.environment, **test["env"], "GTEST_OUTPUT": f"xml:{results}"}
     begun = time.monotonic()
-    # Where meson would run it: programs among its arguments are named from there.
-    output, code, used = run_limited(test["cmd"], ROOT / build.directory, environment,
-                                     test["timeout"] * build.timeout_multiplier)
+    with place_for_files(test) as place:
+        # Where meson would run it: programs among its arguments are named from there.
+        output, code, used = run_limited(test["cmd"], ROOT / build.directory, environment | place,
+                                         test["timeout"] * build.timeout_multiplier)
     seconds = time.monotonic() - begun
     verdict = "ok" if code == 0 else "skipped" if code == 77 else f"FAILED ({code})"
     print(f"  {name:<40} {seconds:7.1f} s  {verdict}", flush=True)
