@@ -78,9 +78,7 @@ std::uint32_t SimTransport::receive(Nanos, std::span<RxFrame> frames) {
   std::uint32_t count = 0;
   while (count < frames.size() && !end.queue.empty() && end.queue.top().arrival <= now) {
     const SimNetwork::Arrival arrival = end.queue.top();
-    end.queue.pop();
-    --network_.in_flight_;
-    --network_.links_[arrival.from * network_.ends_.size() + index_].in_flight;
+    network_.dequeue(index_);
     SimNetwork::Packet& packet = network_.packets_[arrival.packet];
     RxFrame& frame = frames[count];
     frame = {};
@@ -160,6 +158,7 @@ std::unique_ptr<SimTransport> SimNetwork::attach(const Endpoint& endpoint, bool 
                                                  std::uint32_t buffers) {
   const auto index = static_cast<std::uint32_t>(ends_.size());
   CHECK(by_endpoint_.emplace(endpoint, index).second);
+  next_arrival_.push_back(kNever);
   ends_.push_back({endpoint, {}});
   links_.assign(ends_.size() * ends_.size(), Link{});
   return transport_of(index, split, buffers);
@@ -181,12 +180,17 @@ void SimNetwork::revive(std::uint32_t end) { ends_[end].dead = false; }
 
 void SimNetwork::drop_queued(std::uint32_t end) {
   while (!ends_[end].queue.empty()) {
-    const Arrival& arrival = ends_[end].queue.top();
-    --links_[arrival.from * ends_.size() + end].in_flight;
-    --in_flight_;
-    release(arrival.packet);
-    ends_[end].queue.pop();
+    release(ends_[end].queue.top().packet);
+    dequeue(end);
   }
+}
+
+void SimNetwork::dequeue(std::uint32_t end) {
+  auto& queue = ends_[end].queue;
+  --links_[queue.top().from * ends_.size() + end].in_flight;
+  --in_flight_;
+  queue.pop();
+  next_arrival_[end] = queue.empty() ? kNever : queue.top().arrival;
 }
 
 bool SimNetwork::send(Nanos now, std::uint32_t from, std::uint32_t to, bool multicast,
@@ -239,6 +243,7 @@ void SimNetwork::enqueue(Nanos arrival, std::uint32_t from, std::uint32_t to,
   ++link.in_flight;
   ++in_flight_;
   ends_[to].queue.push({arrival, order_++, packet, from, flipped});
+  next_arrival_[to] = ends_[to].queue.top().arrival;
 }
 
 std::uint32_t SimNetwork::new_packet(std::span<const std::byte> head,

@@ -123,9 +123,7 @@ class SimNetwork {
   std::uint32_t ends() const { return static_cast<std::uint32_t>(ends_.size()); }
 
   /// When the next frame reaches `end`, or kNever.
-  Nanos next_arrival(std::uint32_t end) const {
-    return ends_[end].queue.empty() ? kNever : ends_[end].queue.top().arrival;
-  }
+  Nanos next_arrival(std::uint32_t end) const { return next_arrival_[end]; }
   /// The machine of `end` is gone: it sends `frames_left` more frames of the turn that it is in,
   /// and what is on its way to it reaches nobody, until revive().
   void kill(std::uint32_t end, std::uint32_t frames_left);
@@ -145,6 +143,7 @@ class SimNetwork {
  private:
   friend class SimTransport;
   void drop_queued(std::uint32_t end);
+  void dequeue(std::uint32_t end);
 
   /// The bytes of one datagram, shared by all receivers that it is on its way to.
   struct Packet {
@@ -185,6 +184,7 @@ class SimNetwork {
   Trace& trace_;
   std::vector<NetworkObserver*> observers_;
   std::vector<End> ends_;
+  std::vector<Nanos> next_arrival_;  // by end: the world asks for all of them after each turn
   std::vector<Link> links_;
   std::map<Endpoint, std::uint32_t> by_endpoint_;
   std::map<Endpoint, std::vector<std::uint32_t>> groups_;

@@ -25,9 +25,9 @@ void World::set_base(std::vector<LinkQuality> base) {
   apply_faults(network_, base_, {}, now_);
 }
 
-Nanos World::due(const Scheduled& stage) const {
+inline Nanos World::due(const Scheduled& stage) const {
   if (stage.stage == nullptr) return kNever;
-  Nanos at = stage.ready ? now_ : stage.wake;
+  Nanos at = stage.wake;
   if (stage.end != kNoEnd) at = std::min(at, network_.next_arrival(stage.end));
   return std::max(at, stage.stalled_until);
 }
@@ -41,14 +41,13 @@ void World::poll(Scheduled& stage) {
   network_.set_now(now_);
   const dataplane::PollResult result = stage.stage->poll(now_ + ahead, budget);
   if (stage.last_turn) return bury(stage.node);
-  stage.ready = result.work != 0;
   // A stage whose deadline has passed is polled again, but time goes on meanwhile.
   stage.wake = result.deadline == kNever ? kNever : std::max(result.deadline - ahead, now_ + 1);
   if (stage.disk && stage.wake == now_ + 1) stage.wake += rng_.between(200, 6'000);
   if (result.work != 0) {
     trace_.mix(TraceEvent::kPoll, static_cast<std::uint64_t>(now_), stage.node, result.work);
     for (Scheduled& sibling : stages_) {
-      if (sibling.node == stage.node) sibling.ready = true;
+      sibling.wake = sibling.node == stage.node ? 0 : sibling.wake;
     }
   }
   // One thread stands for many cores: a turn takes little of everybody's time.
@@ -56,23 +55,27 @@ void World::poll(Scheduled& stage) {
 }
 
 bool World::pick_and_poll() {
+  const Nanos now = now_;
   if (!std::exchange(due_known_, false)) {
     due_.resize(stages_.size());
-    for (std::uint32_t i = 0; i < stages_.size(); ++i) due_[i] = due(stages_[i]);
+    candidates_.resize(stages_.size());
+    std::ranges::transform(stages_, due_.begin(), [this](const auto& stage) { return due(stage); });
   }
-  candidates_.clear();
+  // Without a branch: which stages are due is as good as random.
+  std::size_t count = 0;
   Nanos next = next_change_;
-  for (std::uint32_t i = 0; i < due_.size(); ++i) {
-    if (due_[i] <= now_) candidates_.push_back(i);
-    next = std::min(next, due_[i]);
+  for (std::uint32_t i = 0; const Nanos at : due_) {
+    candidates_[count] = i++;
+    count += at <= now;
+    next = std::min(next, at);
   }
-  if (candidates_.empty()) {
+  if (count == 0) {
     if (next == kNever) return false;
     now_ = std::max(now_, next);
     due_known_ = true;  // unless a fault begins or ends now, which says so
     return true;
   }
-  std::uint32_t pick = candidates_[rng_.below(candidates_.size())];
+  std::uint32_t pick = candidates_[rng_.below(count)];
   // Now and then a turn that nothing asked for.
   if (rng_.chance(20'000)) {
     const auto any = static_cast<std::uint32_t>(rng_.below(stages_.size()));
@@ -87,7 +90,7 @@ void World::crash(std::uint32_t node, std::uint32_t frames_left) {
     if (stage.node != node || stage.stage == nullptr) continue;
     stage.last_turn = true;
     stage.stalled_until = 0;
-    stage.ready = true;
+    stage.wake = 0;
     if (stage.end != kNoEnd) network_.kill(stage.end, frames_left);
   }
 }
@@ -110,7 +113,9 @@ void World::begin_fault(const Fault& fault) {
       return;
     case FaultKind::kClockJump:
       clock_ahead_[fault.a] += fault.amount * kMicrosecond;
-      for (Scheduled& stage : stages_) stage.ready |= stage.node == fault.a;
+      for (Scheduled& stage : stages_) {
+        if (stage.node == fault.a) stage.wake = 0;
+      }
       return;
     default:
       if (on_fault_) on_fault_(fault);

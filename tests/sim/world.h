@@ -68,8 +68,7 @@ class World {
     dataplane::Stage* stage = nullptr;
     std::uint32_t node = 0;
     std::uint32_t end = kNoEnd;
-    bool ready = true;  // did work last time, or a sibling did
-    Nanos wake = 0;
+    Nanos wake = 0;  // 0 if it did work last time, or a sibling did
     Nanos stalled_until = 0;
     bool last_turn = false;  // its node crashes in it
     bool disk = false;       // asks to be polled at once while its disk works
@@ -90,10 +89,10 @@ class World {
   std::vector<Fault> faults_;
   std::function<void(const Fault&)> on_fault_;
   std::vector<Scheduled> stages_;
-  std::vector<Nanos> clock_ahead_;  // by node
-  std::vector<Nanos> due_;          // by stage
-  bool due_known_ = false;          // nothing was done since they were found
-  std::vector<std::uint32_t> candidates_;
+  std::vector<Nanos> clock_ahead_;         // by node
+  std::vector<Nanos> due_;                 // by stage
+  bool due_known_ = false;                 // nothing was done since they were found
+  std::vector<std::uint32_t> candidates_;  // room for all stages
   std::size_t next_fault_ = 0;
   Nanos active_until_ = 0;
   Nanos next_change_ = kNever;  // when a fault begins or ends
