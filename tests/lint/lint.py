@@ -28,6 +28,7 @@ CHECKS = ["bugprone-assert-side-effect", "bugprone-dangling-handle", "bugprone-i
           "bugprone-use-after-move", "performance-for-range-copy",
           "performance-unnecessary-copy-initialization"]
 ALONE = "misc-unused-using-decls"
+NOT_CODE = r"""//.*|(?s:/\*.*?\*/)|(?s:R"(\w*)\(.*?\)\1")|'\\?"'|"(?:\\.|[^"\\\n])*"|#include.*"""
 CLANG_TIDY = ["--quiet", "--extra-arg=-Wno-unknown-warning-option",
               "--config={CheckOptions: [{key: bugprone-assert-side-effect.AssertMacros, "
               "value: 'assert,DCHECK'}]}"]
@@ -87,6 +88,18 @@ def compile_commands(build):
     return found
 
 
+def may_have_unused_using(name):
+    """False if each `using` names a type or a constant that the code after it, within the same
+    outermost braces, names without a qualifier: that is seen without parsing all its headers."""
+    code = re.sub(NOT_CODE, "", (ROOT / name).read_text())
+    for using in re.finditer(r"\busing\s+(?!namespace\b|enum\b)[^=;]*?(\w*);", code):
+        within = code[using.start() - 1] != "\n"
+        after = code[using.end():].partition("\n}")[0] if within else code[using.end():]
+        if not re.match("k?[A-Z]", using[1]) or not re.search(rf"(?<![\w:.>]){using[1]}\b", after):
+            return True
+    return False
+
+
 def looks(roots, build, commands):
     """(what clang-tidy is to look at, the files in it, for which checks). What is compiled together
     is parsed together, but a `using` that only another file needs shows in one alone."""
@@ -112,7 +125,7 @@ def looks(roots, build, commands):
         together.write_text("".join(f'#include "{ROOT / name}"\n' for name in names))
         look(together, names, CHECKS)
         for name in names:
-            if re.search(r"^\s*using\s[^=;]*;", (ROOT / name).read_text(), re.M):
+            if may_have_unused_using(name):
                 look(ROOT / name, [name], [ALONE])
     (commands / "compile_commands.json").write_text(json.dumps(listed))
     return found
@@ -139,7 +152,8 @@ def clang_tidy(names, build):
         read = set()
         for name in files:
             with_headers(name, read)
-        key = hashlib.sha256(b"\0".join([repr((files, shown, checks, CLANG_TIDY)).encode(),
+        own = sorted(read.intersection(names))  # a new file elsewhere changes nothing here
+        key = hashlib.sha256(b"\0".join([repr((files, own, checks, CLANG_TIDY)).encode(),
                                          *((ROOT / name).read_bytes() for name in sorted(read))]))
         stamp = clean / key.hexdigest()
         if stamp.exists():
