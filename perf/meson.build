@@ -5,7 +5,9 @@ experiments = {
   'latency': ['--keys', '1000', '--seconds', '0.3', '--warmup', '0.1'],
   'durable': ['--rounds', '1', '--keys', '2000', '--log-mb', '128', '--seconds', '0.1', '--warmup', '0.1'],
   'compress': ['--rounds', '1', '--keys', '2000', '--log-mb', '128', '--seconds', '0.1', '--warmup', '0.1'],
-  'checkpoint': ['--rounds', '1', '--keys', '2000', '--log-mb', '640,512', '--seconds', '0.1'],
+  'checkpoint': ['--rounds', '1', '--keys', '2000', '--log-mb', '640,512', '--seconds', '0.1',
+                 '--sizes-mb', '4', '--sizes-log-mb', '128'],
+  'endurance': ['--minutes', '0.1', '--state-mb', '16', '--log-mb', '128'],
   'reads': ['--rounds', '1', '--keys', '2000', '--seconds', '0.1', '--warmup', '0.1'],
   'catchup': ['--keys', '20000', '--rounds', '1', '--warmup', '0.3', '--load', '0.2', '--pauses', '3'],
   'failover': ['--keys', '2000', '--faults', '1', '--warmup', '0.3'],
@@ -16,7 +18,8 @@ experiments = {
 }
 if find_program('redis-server', required: get_option('tests')).found()
   experiments += {'redis': ['--rounds', '1', '--run-seconds', '0.02'],
-                  'recovery': ['--rounds', '1', '--state-mb', '20']}
+                  'recovery': ['--rounds', '1', '--state-mb', '20', '--log-mb', '128',
+                               '--old-batches', '200', '--dependent', '5']}
 endif
 foreach name, arguments : experiments
   test('bench_' + name, annulus, args: ['bench', name] + arguments,

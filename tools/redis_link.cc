@@ -37,9 +37,7 @@ Result<RedisLink> RedisLink::connect(const dataplane::Endpoint& server,
   }
   const int on = 1;
   setsockopt(link.descriptor_, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
-  const timeval patience{5, 0};
-  setsockopt(link.descriptor_, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof patience);
-  setsockopt(link.descriptor_, SOL_SOCKET, SO_SNDTIMEO, &patience, sizeof patience);
+  link.set_patience(link.patience_seconds_);
   if (!password.empty() && !link.call({{"AUTH", password}})) {
     return Error{dataplane::to_string(server) + ": the proxy does not answer"};
   }
@@ -47,7 +45,9 @@ Result<RedisLink> RedisLink::connect(const dataplane::Endpoint& server,
 }
 
 RedisLink::RedisLink(RedisLink&& other) noexcept
-    : descriptor_(std::exchange(other.descriptor_, -1)), input_(std::move(other.input_)) {}
+    : descriptor_(std::exchange(other.descriptor_, -1)),
+      patience_seconds_(other.patience_seconds_),
+      input_(std::move(other.input_)) {}
 
 RedisLink::~RedisLink() {
   if (descriptor_ >= 0) close(descriptor_);
@@ -62,18 +62,43 @@ Result<std::vector<std::string>> RedisLink::call(
       request += "$" + std::to_string(word.size()) + "\r\n" + word + "\r\n";
     }
   }
-  const Error lost{"the proxy closed the connection, or did not answer for 5 s"};
-  for (std::size_t sent = 0; sent < request.size();) {
-    const ssize_t n = send(descriptor_, request.data() + sent, request.size() - sent, MSG_NOSIGNAL);
-    if (n <= 0) return lost;
-    sent += static_cast<std::size_t>(n);
-  }
+  if (Status sent = send(request); !sent) return sent.error();
   std::vector<std::string> replies(commands.size());
   for (std::string& reply : replies) {
-    if (!read_reply(reply)) return lost;
+    if (!read_reply(reply)) return lost();
   }
   input_.erase(0, std::exchange(at_, 0));
   return replies;
+}
+
+void RedisLink::set_patience(int seconds) {
+  patience_seconds_ = seconds;
+  const timeval patience{seconds, 0};
+  setsockopt(descriptor_, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof patience);
+  setsockopt(descriptor_, SOL_SOCKET, SO_SNDTIMEO, &patience, sizeof patience);
+}
+
+Status RedisLink::send(const std::string& request) {
+  for (std::size_t at = 0; at < request.size();) {
+    const ssize_t n = ::send(descriptor_, request.data() + at, request.size() - at, MSG_NOSIGNAL);
+    if (n <= 0) return lost();
+    at += static_cast<std::size_t>(n);
+  }
+  return {};
+}
+
+Result<std::vector<std::string>> RedisLink::receive() {
+  std::vector<std::string> replies;
+  do {
+    if (!read_reply(replies.emplace_back())) return lost();
+  } while (at_ < input_.size());
+  input_.erase(0, std::exchange(at_, 0));
+  return replies;
+}
+
+Error RedisLink::lost() const {
+  return Error{"the proxy closed the connection, or did not answer for " +
+               std::to_string(patience_seconds_) + " s"};
 }
 
 bool RedisLink::read_more() {

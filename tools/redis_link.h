@@ -1,5 +1,5 @@
-// A blocking connection to a Redis port, as little as the demo's traffic and the readiness check of
-// `annulus dev` need.
+// A blocking connection to a Redis port, as little as the demo's traffic, experiments and the
+// readiness check of `annulus dev` need.
 #pragma once
 
 #include <cstdint>
@@ -27,14 +27,24 @@ class RedisLink {
   /// Sends commands in one go and reads a reply each: simple strings, integers, bulk strings and
   /// arrays, in wire form ("+OK", "$2\r\nhi"). Fails after 5 s without a byte.
   Result<std::vector<std::string>> call(const std::vector<std::vector<std::string>>& commands);
+  /// Instead of those 5 s.
+  void set_patience(int seconds);
+
+  /// For one who waits for several links: sends commands that are in wire form, and reads the
+  /// replies that have begun to come, at least one.
+  Status send(const std::string& request);
+  Result<std::vector<std::string>> receive();
+  int descriptor() const { return descriptor_; }
 
  private:
   explicit RedisLink(int descriptor) : descriptor_(descriptor) {}
+  Error lost() const;
   bool read_more();
   bool read_line(std::string& reply);
   bool read_reply(std::string& reply);
 
   int descriptor_ = -1;
+  int patience_seconds_ = 5;
   std::string input_;
   std::size_t at_ = 0;
 };

@@ -99,17 +99,18 @@ annulus::Result<std::string> Child::finish(int timeout_seconds) {
   return Error{name_ + " failed: " + text_};
 }
 
+bool Child::ended() {
+  if (pid_ >= 0 && waitpid(pid_, nullptr, WNOHANG) == pid_) pid_ = -1;
+  while (read_more(std::chrono::steady_clock::now())) {
+  }
+  return pid_ < 0;
+}
+
 void Child::stop() {
   if (pid_ < 0) return;
   kill(pid_, SIGTERM);
   for (int i = 0; i < 1'000; ++i) {
-    // Its output is read on, lest it wait for room to write.
-    while (read_more({})) {
-    }
-    if (waitpid(pid_, nullptr, WNOHANG) == pid_) {
-      pid_ = -1;
-      return;
-    }
+    if (ended()) return;  // which reads on, lest it wait for room to write
     std::this_thread::sleep_for(std::chrono::milliseconds(10));
   }
   end_at_once();

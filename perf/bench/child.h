@@ -43,6 +43,9 @@ class Child {
   /// All output until the program ends; fails with it if the exit status is not 0. A program that
   /// takes longer is stopped.
   annulus::Result<std::string> finish(int timeout_seconds);
+  /// Whether it has, without waiting for it; and what it had written when that was asked.
+  bool ended();
+  const std::string& output() const { return text_; }
   /// SIGKILL, at once.
   void end_at_once();
   /// SIGTERM, and SIGKILL if that does not help for 10 s. Without effect once ended.

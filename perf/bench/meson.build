@@ -16,8 +16,6 @@ foreach name, sources : {
   'faults': files(
     'catchup.cc',
     'failover.cc',
-    'recovery.cc',
-    'recovery_modes.cc',
     'takeover.cc',
   ),
   'load': files(
@@ -32,6 +30,14 @@ foreach name, sources : {
     'redis.cc',
     'report.cc',
     'workload.cc',
+  ),
+  'restarts': files(
+    'durable_server.cc',
+    'endurance.cc',
+    'plot.cc',
+    'recovery.cc',
+    'recovery_modes.cc',
+    'redis_load.cc',
   ),
   'workers': files(
     'execution.cc',

@@ -1,0 +1,56 @@
+#include "perf/bench/plot.h"
+
+#include <cstdio>
+
+#include "perf/bench/child.h"
+#include "tools/command_line.h"
+
+namespace annulus::bench {
+namespace {
+
+std::string gnuplot_string(const std::string& text) {
+  std::string quoted = "'";
+  for (const char each : text) quoted.append(each == '\'' ? 2 : 1, each);
+  return quoted + "'";
+}
+
+std::string script_of(const Panel& panel) {
+  std::string script = "set title " + gnuplot_string(panel.title) + "\nset xlabel " +
+                       gnuplot_string(panel.x_label) + "\nset ylabel " +
+                       gnuplot_string(panel.y_label) + "\nplot [0:][0:]";
+  for (const Curve& curve : panel.curves) {
+    script += " '-' with linespoints lw 2 ps 0.5 title " + gnuplot_string(curve.name) + ",";
+  }
+  script.back() = '\n';
+  for (const Curve& curve : panel.curves) {
+    for (const auto& [x, y] : curve.points) {
+      script += std::to_string(x) + " " + std::to_string(y) + "\n";
+    }
+    script += "e\n";
+  }
+  return script;
+}
+
+}  // namespace
+
+Status expect_plot(const std::string& path) {
+  if (path.empty()) return {};
+  if (Status found = require_program("gnuplot", "gnuplot-nox"); !found) return found;
+  return tools::expect_writable(path, "--plot");
+}
+
+Status plot(const std::string& path, const std::vector<Panel>& panels) {
+  if (path.empty()) return {};
+  std::FILE* gnuplot = popen("gnuplot", "w");
+  if (gnuplot == nullptr) return Error{"gnuplot cannot be started: install gnuplot-nox"};
+  std::fprintf(gnuplot,
+               "set terminal pngcairo size 900,%zu\nset output %s\nset grid\nset key outside\n"
+               "set multiplot layout %zu,1\n",
+               360 * panels.size(), gnuplot_string(path).c_str(), panels.size());
+  for (const Panel& panel : panels) std::fputs(script_of(panel).c_str(), gnuplot);
+  std::fputs("unset multiplot\n", gnuplot);
+  if (pclose(gnuplot) != 0) return Error{path + ": gnuplot failed; is gnuplot-nox installed?"};
+  return {};
+}
+
+}  // namespace annulus::bench
