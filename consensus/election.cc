@@ -7,6 +7,9 @@ namespace {
 
 /// How long Phase 1 may take, and how long a node that starts waits to hear of a coordinator.
 constexpr Nanos kPhase1Time = 10 * kMillisecond;
+/// So many in a row are given that: two that meet say nothing of how long one takes.
+constexpr std::uint32_t kAttemptsQuick = 2;
+constexpr std::uint32_t kPhase1DoublingsMax = 6;
 constexpr Nanos kSlackMin = kMillisecond;
 constexpr Nanos kSlackMax = 500 * kMillisecond;
 /// Before anything was measured.
@@ -47,6 +50,11 @@ std::uint32_t Election::rank() const {
   return coordinator ? (self_ + count - *coordinator - 1) % count : self_;
 }
 
+Nanos Election::phase1_time() const {
+  const std::uint32_t slow = attempts_ - std::min(attempts_, kAttemptsQuick);
+  return kPhase1Time << std::min(slow, kPhase1DoublingsMax);
+}
+
 /// What was awaited until now, or whose turn it was to ask, does not matter any more.
 void Election::expect(Nanos within, Nanos now) {
   heard_ = own_time(now);
@@ -68,6 +76,7 @@ void Election::on_coordinator(NodeId sender, Ballot ballot, Nanos within, Nanos 
   if (ballot < ballot_) return;
   if (ballot == ballot_ && taking_over_) note_takeover(own_time(now) - heard_);
   taking_over_ = false;
+  attempts_ = 0;
   ballot_ = ballot;
   expect(within, now);
   spoke_ = heard_;
@@ -88,8 +97,9 @@ void Election::on_promised(Ballot ballot, Nanos now) {
   // One that comes to nothing says that it takes longer than it was given.
   if (taking_over_) takeover_ = std::min(2 * takeover_, kSlackMax / kTakeoversWaited);
   taking_over_ = true;
+  ++attempts_;
   ballot_ = ballot;
-  expect(kPhase1Time, now);
+  expect(phase1_time(), now);
 }
 
 /// Its coordinator may have taken over long ago: nothing is measured by it.
@@ -97,7 +107,7 @@ void Election::on_told(Ballot ballot, Nanos now) {
   if (ballot <= ballot_) return;
   taking_over_ = false;
   ballot_ = ballot;
-  expect(kPhase1Time, now);
+  expect(phase1_time(), now);
 }
 
 bool Election::tick(bool leads, Nanos now, Effects& effects, bool able) {
@@ -114,7 +124,7 @@ bool Election::tick(bool leads, Nanos now, Effects& effects, bool able) {
   const Nanos late = std::exchange(deadline_, now);
   const bool first = late == 0;
   if (!first && attention_.on_timer(late, now)) counters_[ElectionCounter::kAbsences].add();
-  if (first || leads) expect(kPhase1Time, now);
+  if (first || leads) expect(phase1_time(), now);
   if (leads || !able) {
     deadline_ = now + kLeadingStep;
     return false;

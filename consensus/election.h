@@ -18,6 +18,7 @@
 // - Nodes that follow the coordinator in the configuration's circular order suspect it one after
 //   another, a slack apart: the first has settled it before the second would begin.
 // - Who asks for promises is waited for once, as long as an idle coordinator may be silent.
+//   Where several in a row come to nothing, each is given twice as long: promises wait for disks.
 #pragma once
 
 #include <cstdint>
@@ -73,6 +74,7 @@ class Election {
     return deadline_ == 0 ? now : attention_.awake(now, deadline_);
   }
   std::uint32_t rank() const;
+  Nanos phase1_time() const;
   void on_told(Ballot ballot, Nanos now);
   void expect(Nanos within, Nanos now);
   void note_takeover(Nanos took);
@@ -93,6 +95,7 @@ class Election {
   WorstDelay lateness_;       // of the coordinator's words
   Nanos takeover_;            // running mean: from a promise to the first word of who asked for it
   bool taking_over_ = false;  // that word is to come
+  std::uint32_t attempts_ = 0;  // ballots promised since a coordinator was heard
   Nanos ask_from_ = 0;
   std::uint32_t questions_ = 0;  // asked in a row
   std::uint32_t question_ = 0;   // the last

@@ -381,6 +381,19 @@ TEST_F(ElectionTest, OneThatWasIdleIsMissedAsSoonAsItWorksAgain) {
   EXPECT_FALSE(questions().empty());
 }
 
+TEST_F(ElectionTest, TakeoversThatComeToNothingAreGivenLongerUntilOneSucceeds) {
+  start(3, 1);
+  settle();
+  for (std::uint32_t round = 2; round <= 6; ++round) election_->on_promised(ballot(round), now_);
+  pass(70 * kMillisecond);
+  EXPECT_TRUE(questions().empty());
+  EXPECT_FALSE(grants(2, ballot(6)));
+  alive(ballot(6));
+  election_->on_promised(ballot(7), now_);
+  pass(15 * kMillisecond);
+  EXPECT_TRUE(grants(2, ballot(7)));
+}
+
 TEST_F(ElectionTest, WhoIsBelievedByNobodyAsksOnceASecondAtLeast) {
   start(3, 2);
   settle();
@@ -388,7 +401,7 @@ TEST_F(ElectionTest, WhoIsBelievedByNobodyAsksOnceASecondAtLeast) {
     election_->on_promised(ballot(round, 0), now_);
     pass(5 * kMillisecond);
   }
-  pass(150 * kMillisecond);
+  pass((640 + 150) * kMillisecond);  // what the last is given, and more
   alive(ballot(9, 0));
   ASSERT_GT(election_->slack(), 200 * kMillisecond);
   pass(60 * kSecond);
