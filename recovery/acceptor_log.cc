@@ -229,7 +229,7 @@ void AcceptorLog::submit(Nanos now) {
   while (waiting_head_ != waiting_tail_ && start_group(now)) {
   }
   start_superblock(now);
-  if (rest_ != nullptr) rest_->start(ring_, kRestToken);
+  if (rest_ != nullptr) rest_->start(ring_, kRestToken, rest_depth());
   start_reads();
   disk_->submit();
 }

@@ -125,6 +125,9 @@ class AcceptorLog final : public consensus::AcceptorLog {
   bool start_group(Nanos now);
   void start_superblock(Nanos now);
   void superblock_done();
+  bool is_short() const;
+  std::uint32_t rest_depth() const;
+  bool worth_reading_ahead(const RecordPlace& place) const;
   void start_reads();
   std::int64_t read_done(std::uint32_t token);
   void read_on();

@@ -33,6 +33,19 @@ std::int64_t AcceptorLog::read_done(std::uint32_t token) {
   return std::int64_t{stretch.blocks} * kBlockBytes;
 }
 
+/// All of it is read in about the time that an election takes: it keeps no disk busy.
+bool AcceptorLog::is_short() const {
+  constexpr std::uint64_t kShortBytes = 16u << 20;
+  return (next_block_ - begin_) * kBlockBytes <= kShortBytes;
+}
+
+/// A write waits for the reads that the disk has before it. An election that waits too long for its
+/// promises is begun again.
+std::uint32_t AcceptorLog::rest_depth() const {
+  if (is_short()) return LogRest::kReadsMax;
+  return promise_number_ > promise_durable_ ? 0 : 1;
+}
+
 /// Goes on with what the start left out. The acceptor is told what is missing there.
 void AcceptorLog::read_on() {
   if (rest_ == nullptr || rest_->go_on()) return;
@@ -63,6 +76,21 @@ void AcceptorLog::note_damage(const std::vector<DamagedBlocks>& damage, std::uin
   counters_[LogCounter::kMissingInstances].add(missing);
 }
 
+/// Whether somebody reads in order there: the record follows what was read, or one that follows it
+/// is wanted as well.
+bool AcceptorLog::worth_reading_ahead(const RecordPlace& place) const {
+  const auto before = [&](const Stretch& each) {
+    return each.blocks != 0 && each.block <= place.block && place.block <= each.block + each.blocks;
+  };
+  const auto behind = [&](const LogRead& each) {
+    const RecordPlace other = place_of(each);
+    return other.blocks != 0 && other.block > place.block &&
+           other.block < place.block + read_bytes_ / kBlockBytes;
+  };
+  return is_short() || std::ranges::any_of(stretches_, before) ||
+         std::ranges::any_of(wanted_, behind);
+}
+
 /// Fetches the stretches that are wanted. Only those give way in which nothing is: else, with more
 /// wanted than fits, each would be given up for the next before anybody had read from it.
 void AcceptorLog::start_reads() {
@@ -86,7 +114,9 @@ void AcceptorLog::start_reads() {
     }
     if (oldest == nullptr) return;
     const std::uint64_t blocks =
-        std::min<std::uint64_t>(read_bytes_ / kBlockBytes, durable_block_ - place.block);
+        worth_reading_ahead(place)
+            ? std::min<std::uint64_t>(read_bytes_ / kBlockBytes, durable_block_ - place.block)
+            : place.blocks;
     *oldest = {place.block, static_cast<std::uint32_t>(blocks), true, ++read_turn_};
     counters_[LogCounter::kDiskReads].add();
     const auto index = static_cast<std::uint32_t>(oldest - stretches_.data());

@@ -4,8 +4,9 @@
 
 namespace annulus::recovery {
 
-void LogRest::start(LogRing& ring, std::uint32_t token) {
-  for (; tail_ - head_ < kReadsMax && next_ < end_ && !over_; ++tail_) {
+void LogRest::start(LogRing& ring, std::uint32_t token, std::uint32_t depth) {
+  CHECK(depth <= kReadsMax);
+  for (; tail_ - head_ < depth && next_ < end_ && !over_; ++tail_) {
     const auto index = static_cast<std::uint32_t>(tail_ % kReadsMax);
     const auto blocks =
         static_cast<std::uint32_t>(std::min<std::uint64_t>(kReadBlocks, end_ - next_));

@@ -30,8 +30,8 @@ class LogRest {
         end_(scan.tail),
         below_(scan.known_from) {}
 
-  /// Starts what it wants read, with tokens from `token` on.
-  void start(LogRing& ring, std::uint32_t token);
+  /// Starts what it wants read, with tokens from `token` on, until `depth` are under way.
+  void start(LogRing& ring, std::uint32_t token, std::uint32_t depth);
   /// One is done; returns its bytes.
   std::int64_t done(std::uint32_t index);
   /// Goes through what has come. False once that was all.

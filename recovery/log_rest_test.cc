@@ -19,8 +19,10 @@ class LogRestTest : public LogTest {
 
   std::string open_end() {
     log_.reset();
+    auto disk = std::make_unique<MemoryDisk>(platter_);
+    disk_ = disk.get();
     auto opened = AcceptorLog::open(
-        std::make_unique<MemoryDisk>(platter_), kIdentity,
+        std::move(disk), kIdentity,
         {.undecided_max = kUndecided, .tell = [](const std::string& text) { told_ += text; }});
     if (!opened) return opened.error().message;
     log_ = std::move(opened).value();
@@ -88,6 +90,27 @@ TEST_F(LogRestTest, StartReadsLittleAndEveryValueIsThere) {
   ASSERT_EQ(found.size(), 3'000u);
   for (const auto& [instance, ballot] : found) EXPECT_EQ(ballot, 50u) << instance;
   EXPECT_EQ(told_, "");
+}
+
+TEST_F(LogRestTest, ALongOneIsNotReadOnWhileAPromiseIsWritten) {
+  fill(7'000);
+  ASSERT_EQ(open_end(), "");
+  disk_->hold = true;
+  promise(60);
+  for (int i = 0; i < 100; ++i) poll();
+  EXPECT_EQ(log_->counters()[LogCounter::kBlocksReadLater].get(), 0u);
+  disk_->hold = false;
+  disk_->complete(0);
+  EXPECT_EQ(read_all(7'001).size(), 7'000u);
+}
+
+TEST_F(LogRestTest, ALongOneIsReadAheadOnlyForWhoReadsInOrder) {
+  fill(7'000);
+  const auto disk_reads = [&] { return log_->counters()[LogCounter::kDiskReads].get(); };
+  for (const std::uint64_t i : {100, 150, 200}) EXPECT_EQ(read(i), 50u);
+  EXPECT_EQ(disk_reads(), 3u);
+  for (std::uint64_t i = 201; i < 400; ++i) EXPECT_EQ(read(i), 50u);
+  EXPECT_EQ(disk_reads(), 4u);
 }
 
 /// It had more undecided at once, and more blocks past what the superblock covers.
