@@ -10,6 +10,13 @@ namespace annulus::statemachine {
 namespace {
 /// Values that are wanted before their turn at a time. One sequential pass is faster for many.
 constexpr std::size_t kPullsMax = 16;
+/// And in all: some at once, and more as classes are read and values have their turn. Most come
+/// again, for only some of their commands can be executed early.
+constexpr std::uint32_t kPullsFree = 64;
+constexpr std::uint32_t kPullsPerClass = 1;
+constexpr std::uint32_t kTurnsPerPull = 16;
+/// Of a class. Each takes a chunk of memory.
+constexpr std::size_t kKeysAsideMax = 64;
 }  // namespace
 
 // --- The order log
@@ -101,6 +108,33 @@ bool OnDemandRestore::held_by_old(const PutOff* next) {
          waits_for_old(*domains_[current_.service], current_.service, next->command);
 }
 
+/// `next` is first in its class, and held by old commands. False: it has to stay there.
+bool OnDemandRestore::step_aside(const PutOff& next) {
+  touches_.clear();
+  std::uint64_t growth = 0;
+  const bool told = domains_[current_.service]->state->touches_of(next.command, touches_, growth);
+  if (!told || touches_.size() != 1 || touches_[0].kind != Touch::Kind::kKey) return false;
+  Touch key = touches_[0];
+  key.service = current_.service;
+  KeyClass& key_class = class_of(current_);
+  if (key_class.aside.size() == kKeysAsideMax && !key_class.aside.contains(key.key)) return false;
+  PutOffQueue& aside = key_class.aside[key.key];
+  if (pulls_ && next.replying) keys_aside_.emplace(next.recipient.instance, key);
+  aside.push(next);
+  key_class.waiting.pop(1);
+  return true;
+}
+
+/// An old command on the key was executed.
+void OnDemandRestore::step_back(Domain& domain, const Touch& key) {
+  KeyClass& key_class = domain.classes[key.key_class];
+  const auto aside = key_class.aside.find(key.key);
+  if (aside == key_class.aside.end() || old_->first_on(key) != OldCommands::kNone) return;
+  if (!key_class.missing) close(key_class, domain.ticks.size());
+  key_class.waiting.prepend(std::move(aside->second));
+  key_class.aside.erase(aside);
+}
+
 std::uint32_t OnDemandRestore::waiting(std::span<const PutOff*> into) {
   const std::uint32_t count = class_of(current_).waiting.front(into);
   for (std::uint32_t i = 1; i < count; ++i) {
@@ -126,7 +160,9 @@ bool OnDemandRestore::may_be_pulled(std::uint32_t number, const Touch* key) {
 /// Wants the values of those that touch a key, from the first on, unless their turn comes anyway,
 /// or has to.
 void OnDemandRestore::pull(const Touch& key, std::uint32_t first) {
-  if (!pulls_ || in_turn_) return;
+  const std::uint32_t allowed =
+      kPullsFree + classes_read_ * kPullsPerClass + next_value_ / kTurnsPerPull;
+  if (!pulls_ || in_turn_ || pulled_ >= allowed) return;
   for (std::uint32_t number = first;
        number != OldCommands::kNone && pulls_wanted_.size() < kPullsMax &&
        may_be_pulled(number, &key);
@@ -135,6 +171,18 @@ void OnDemandRestore::pull(const Touch& key, std::uint32_t first) {
     if (value < next_value_) continue;
     if (std::ranges::find(pulls_wanted_, value, &Pull::value) != pulls_wanted_.end()) continue;
     pulls_wanted_.push_back({value});
+    ++pulled_;
+  }
+}
+
+/// Of those that stand aside. The oldest were ordered before the start: their clients may be gone.
+void OnDemandRestore::pull_for_newest() {
+  while (!keys_aside_.empty()) {
+    const auto newest = std::prev(keys_aside_.end());
+    const Touch& key = newest->second;
+    const std::uint32_t first = old_->first_on(key);
+    if (first != OldCommands::kNone && may_be_pulled(first, &key)) return pull(key, first);
+    keys_aside_.erase(newest);
   }
 }
 
@@ -145,6 +193,7 @@ const OldCommands::Value* OnDemandRestore::ask_old(std::size_t in_turn_most, std
     return &old_->value(value);
   };
   if (asked_.size() >= most) return nullptr;
+  pull_for_newest();
   for (Pull& each : pulls_wanted_) {
     if (!std::exchange(each.told, true)) return ask(each.value, false);
   }
@@ -194,12 +243,13 @@ void OnDemandRestore::catch_up(Domain& domain, std::uint32_t index) {
 }
 
 void OnDemandRestore::old_executed(std::uint32_t number) {
+  old_->executed(number);
   for (const Touch& each : old_->touches_of(number)) {
     Domain* const domain = this->domain(each.service);
     if (domain == nullptr || each.kind == Touch::Kind::kService) continue;
     domain->classes[each.key_class].held = false;
+    if (each.kind == Touch::Kind::kKey) step_back(*domain, each);
   }
-  old_->executed(number);
 }
 
 void OnDemandRestore::old_passed() {

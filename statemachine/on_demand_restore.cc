@@ -43,7 +43,7 @@ OnDemandRestore::Domain& OnDemandRestore::make_domain(std::size_t service) {
   auto domain = std::make_unique<Domain>();
   domain->service = services_[service]->owned();
   domain->state = domain->service->on_demand();
-  domain->classes.resize(domain->service->key_classes());
+  domain->classes = std::vector<KeyClass>(domain->service->key_classes());
   domains_[service] = std::move(domain);
   return *domains_[service];
 }
@@ -252,6 +252,7 @@ OnDemandRestore::Step OnDemandRestore::install(std::span<const std::byte> bytes)
   if (!fits) return fail(fits.error().message);
   key_class.unread = false;
   --unread_;
+  ++classes_read_;
   key_class.clocked = old_left() != 0 && (old_->clocked(current_.service, current_.key_class) ||
                                           domain.state->ends(current_.key_class));
   stage_ = Stage::kExecuting;
@@ -267,6 +268,7 @@ OnDemandRestore::Step OnDemandRestore::follow() {
   const PutOff* next = nullptr;
   key_class.waiting.front({&next, 1});
   if (held_by_old(next)) {
+    if (!key_class.clocked && step_aside(*next)) return Step::kWorking;
     key_class.held = true;
     stage_ = Stage::kIdle;
     return Step::kWorking;

@@ -15,6 +15,8 @@
 // - What an order log tells of (old_commands.h) is executed in its turn once all is here, or before
 //   that, if somebody waits for it. A new command waits for the old ones on its keys; in a class
 //   with which the clock has to do, for all of them there.
+// - One that waits for old ones on its only key steps aside, and its class goes on: whatever has to
+//   come after it waits for the same old ones. With the last of these it is first in line again.
 // - Nothing of a class that turns out to be damaged is executed: the replica fetches the state of
 //   another one.
 //
@@ -23,6 +25,7 @@
 
 #include <cstdint>
 #include <deque>
+#include <map>
 #include <memory>
 #include <optional>
 #include <string>
@@ -156,12 +159,13 @@ class OnDemandRestore {
     std::vector<std::uint32_t> stored;  // places in the list of stored segments
     std::vector<SegmentId> installed;
     PutOffQueue waiting;
-    std::size_t tick = 0;     // the first that it has not seen
-    std::uint64_t asked = 0;  // for it last, as a turn; 0: never
-    bool missing = false;     // or commands of it still wait
-    bool unread = false;      // it is missing itself
-    bool held = false;        // what waits first waits for an old command
-    bool clocked = false;     // what is old there goes before all that is new
+    std::map<std::uint32_t, PutOffQueue> aside;  // by key
+    std::size_t tick = 0;                        // the first that it has not seen
+    std::uint64_t asked = 0;                     // for it last, as a turn; 0: never
+    bool missing = false;                        // or commands of it still wait
+    bool unread = false;                         // it is missing itself
+    bool held = false;                           // what waits first waits for an old command
+    bool clocked = false;                        // what is old there goes before all that is new
   };
   /// The clock moved on.
   struct Tick {
@@ -197,6 +201,9 @@ class OnDemandRestore {
   bool waits_for_old(Domain& domain, std::uint8_t service, const Command& command);
   bool waits_for_old(std::uint8_t service);
   bool held_by_old(const PutOff* next);
+  bool step_aside(const PutOff& next);
+  void step_back(Domain& domain, const Touch& key);
+  void pull_for_newest();
   void pull(const Touch& key, std::uint32_t first);
   bool may_be_pulled(std::uint32_t number, const Touch* key);
   void catch_up(Domain& domain, std::uint32_t key_class);
@@ -215,7 +222,8 @@ class OnDemandRestore {
   std::vector<std::unique_ptr<Domain>> domains_;  // by service; null: all of it is here
   std::uint32_t missing_ = 0;                     // classes
   std::uint32_t unread_ = 0;                      // of them
-  std::uint64_t bytes_ = 0;                       // of what waits
+  std::uint32_t classes_read_ = 0;
+  std::uint64_t bytes_ = 0;  // of what waits
 
   std::vector<std::uint32_t> classes_;  // of the command that was asked about last
   std::optional<std::uint32_t> late_;
@@ -235,7 +243,9 @@ class OnDemandRestore {
     bool told = false;  // by next_old()
   };
   std::vector<Pull> pulls_wanted_;  // values that are wanted before their turn
-  std::uint32_t next_value_ = 0;    // the first whose turn next_old() has not told
+  std::uint32_t pulled_ = 0;        // how many were, in all
+  std::multimap<consensus::Instance, Touch> keys_aside_;  // by the command that waits
+  std::uint32_t next_value_ = 0;  // the first whose turn next_old() has not told
   std::deque<OldValue> asked_;
   std::size_t in_turn_asked_ = 0;  // of them
   std::vector<Touch> touches_;     // of one command

@@ -39,9 +39,22 @@ std::uint64_t PutOffQueue::push(const PutOff& item) {
   return bytes;
 }
 
+void PutOffQueue::prepend(PutOffQueue earlier) {
+  if (earlier.empty()) return;
+  if (!empty()) {
+    at(first_);
+    chunks_[first_.chunk].begin = first_.offset;
+    for (Chunk& each : std::span(chunks_).subspan(first_.chunk)) {
+      earlier.chunks_.push_back(std::move(each));
+    }
+    earlier.count_ += count_;
+  }
+  *this = std::move(earlier);
+}
+
 /// The item there; moves on to the next chunk if this one has no more.
 const PutOff& PutOffQueue::at(Place& place) const {
-  if (place.offset == chunks_[place.chunk].used) place = {place.chunk + 1, 0};
+  if (place.offset == chunks_[place.chunk].used) place.offset = chunks_[++place.chunk].begin;
   return *std::launder(
       reinterpret_cast<const PutOff*>(chunks_[place.chunk].memory.get() + place.offset));
 }

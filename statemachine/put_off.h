@@ -43,6 +43,8 @@ class PutOffQueue {
   bool empty() const { return count_ == 0; }
   /// Copies the command. Returns the bytes that it takes.
   std::uint64_t push(const PutOff& item);
+  /// Those of `earlier` go before all that are here.
+  void prepend(PutOffQueue earlier);
   /// The first ones, as many as there are and fit. They stay until pop().
   std::uint32_t front(std::span<const PutOff*> into) const;
   /// Drops the first ones. Returns the bytes that they took.
@@ -53,6 +55,7 @@ class PutOffQueue {
     std::unique_ptr<std::byte[]> memory;
     std::uint32_t size = 0;
     std::uint32_t used = 0;
+    std::uint32_t begin = 0;  // of its first item, where others were put before it
   };
   struct Place {
     std::size_t chunk = 0;

@@ -4,6 +4,7 @@
 
 #include <random>
 
+#include "statemachine/put_off.h"
 #include "tests/support/on_demand_fixture.h"
 
 namespace annulus::statemachine {
@@ -158,6 +159,48 @@ TEST_F(WorkerOldTest, WithoutPullingANewCommandWaitsUntilItsOldOnesHadTheirTurn)
   expect_answered(value);
   expect_end();
   EXPECT_TRUE(std::ranges::is_sorted(fetched_));
+}
+
+TEST_F(WorkerOldTest, WhatWaitsForOldOnesOnItsKeyHoldsUpNoOtherKeyAndKeepsItsOrder) {
+  mode_ = find_recovery_mode("ondemand");
+  fill(10);
+  ASSERT_TRUE(save());
+  decide({increment(++last_, "n")});
+  start_saved();
+  const auto second = order({increment(++last_, "n")});
+  release(kAll);
+  const auto third = order({increment(++last_, "n")});
+  for (int i = 0; i < 100; ++i) {  // some are of its class
+    std::vector<TestCommand> reads;
+    for (int k = 0; k < 20; ++k) reads.push_back(read("other" + std::to_string(20 * i + k)));
+    const auto value = order(reads);
+    for (std::uint16_t k = 0; k < 20; ++k) ASSERT_TRUE(started_.answers.contains({value, k}));
+  }
+  EXPECT_FALSE(started_.answers.contains({second, 0}));
+  expect_end();
+  expect_answered(second);
+  expect_answered(third);
+}
+
+TEST(PutOffQueueTest, EarlierOnesGoBeforeWhatIsLeft) {
+  const CommandHeader header{};
+  const Bytes body(1'000);
+  const auto queue_of = [&](std::uint16_t from, std::uint16_t below) {
+    PutOffQueue queue;
+    for (auto i = from; i < below; ++i) queue.push({.index = i, .command = {&header, body}});
+    return queue;
+  };
+  for (std::uint16_t gone = 0; gone <= 12; ++gone) {
+    PutOffQueue queue = queue_of(0, 12);
+    queue.pop(gone);
+    queue.prepend(queue_of(0, gone));
+    for (std::uint16_t i = 0; i < 12; ++i, queue.pop(1)) {
+      const PutOff* first = nullptr;
+      ASSERT_EQ(queue.front({&first, 1}), 1u);
+      EXPECT_EQ(first->index, i);
+    }
+    EXPECT_TRUE(queue.empty());
+  }
 }
 
 TEST_F(WorkerOldTest, SpeedyExecutesNothingNewBeforeAllOfTheStateIsHere) {
