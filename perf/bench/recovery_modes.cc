@@ -44,9 +44,10 @@ std::uint32_t log_mb_for(std::uint64_t batches, std::uint32_t value_bytes) {
 struct ModeSeen {
   std::string mode;
   std::uint32_t share = 0;
-  double old_batches = 0;  // after the newest checkpoint of any replica
-  double port = 0;         // seconds from the start of the process
-  double last_old = 0;     // seconds from the port
+  double old_batches = 0;       // after the newest checkpoint of any replica
+  double old_batches_most = 0;  // of the one whose turn is next
+  double port = 0;              // seconds from the start of the process
+  double last_old = 0;          // seconds from the port
   Noticed noticed;
 
   double first_new() const { return noticed.answers.front().at; }
@@ -124,9 +125,10 @@ annulus::Result<ModeSeen> Modes::recover(const std::string& mode, std::uint32_t 
   const auto after = server_.standing();
   if (!after) return after.error();
   decided_ = after->decided;
-  const double old_batches = options_.old_batches *
-                             static_cast<double>(decided_ - std::min(decided_, after->held_most)) /
-                             static_cast<double>(decided_ - before->decided);
+  const auto batches_after = [&](std::uint64_t held) {
+    return options_.old_batches * static_cast<double>(decided_ - std::min(decided_, held)) /
+           static_cast<double>(decided_ - before->decided);
+  };
 
   cluster_.recovery = mode;
   const auto port = server_.start(cluster_.command(), load_);
@@ -140,7 +142,9 @@ annulus::Result<ModeSeen> Modes::recover(const std::string& mode, std::uint32_t 
   if (!last_old) return last_old.error();
   if (!noticed) return noticed.error();
   if (const auto right = load_.read_all(); !right) return right.error();
-  return ModeSeen{mode, share, old_batches, *port, *last_old, *noticed};
+  return ModeSeen{
+      mode,      share,   batches_after(after->held_most), batches_after(after->held_least), *port,
+      *last_old, *noticed};
 }
 
 Result Modes::result_of(const ModeSeen& seen) const {
@@ -158,7 +162,8 @@ Result Modes::result_of(const ModeSeen& seen) const {
                   {"errors", seen.noticed.errors},
                   {"load_per_second", rate_},
                   {"throughput_ratio", kept},
-                  {"old_batches", seen.old_batches}};
+                  {"old_batches", seen.old_batches},
+                  {"old_batches_most", seen.old_batches_most}};
   for (const PaperFigures& paper : kPaper) {
     if (seen.mode != paper.mode || (seen.share != 0 && seen.share != 5)) continue;
     const std::size_t column = seen.share == 0 ? 0 : 1;
