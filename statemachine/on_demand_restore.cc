@@ -185,6 +185,9 @@ void OnDemandRestore::pop(std::uint32_t count) {
     domains_[current_.service]->growth -= items[i]->growth;
   }
   bytes_ -= queue.pop(count);
+  // Under load there would be more by the next step, and so for ever.
+  if (queue.empty() && class_of(current_).tick == domains_[current_.service]->ticks.size())
+    finish();
 }
 
 // --- Segments
@@ -198,11 +201,13 @@ OnDemandRestore::Step OnDemandRestore::step(consensus::Instance executed) {
 
 /// One that is here, and for which only commands wait; then the class that was asked for last; of
 /// those that nobody has asked for, the first. False: all wait for old commands.
+/// Under load there is always one that is here: every other turn is for one that is not.
 bool OnDemandRestore::choose() {
   const KeyClass* best = nullptr;
-  const auto before = [&best](const KeyClass& each) {
+  const bool unread_first = crowded() && !chose_unread_;
+  const auto before = [&](const KeyClass& each) {
     if (best == nullptr) return true;
-    return each.unread == best->unread ? each.asked > best->asked : best->unread;
+    return each.unread == best->unread ? each.asked > best->asked : each.unread == unread_first;
   };
   for (std::size_t service = 0; service < domains_.size(); ++service) {
     if (domains_[service] == nullptr) continue;
@@ -215,6 +220,7 @@ bool OnDemandRestore::choose() {
   }
   if (best == nullptr) return false;
   begun_ = 0;
+  chose_unread_ = best->unread;
   stage_ = best->unread ? Stage::kReading : Stage::kExecuting;
   return true;
 }
@@ -263,15 +269,19 @@ OnDemandRestore::Step OnDemandRestore::install(std::span<const std::byte> bytes)
 /// What has waited for the class is executed, and in between the clock moves on as it did then.
 OnDemandRestore::Step OnDemandRestore::follow() {
   constexpr std::uint32_t kTicksPerStep = 256;
+  constexpr std::uint32_t kAsidePerStep = 256;
   Domain& domain = *domains_[current_.service];
   KeyClass& key_class = class_of(current_);
   const PutOff* next = nullptr;
   key_class.waiting.front({&next, 1});
-  if (held_by_old(next)) {
-    if (!key_class.clocked && step_aside(*next)) return Step::kWorking;
-    key_class.held = true;
-    stage_ = Stage::kIdle;
-    return Step::kWorking;
+  for (std::uint32_t i = 0; held_by_old(next); ++i) {
+    if (i == kAsidePerStep) return Step::kWorking;
+    if (key_class.clocked || !step_aside(*next)) {
+      key_class.held = true;
+      stage_ = Stage::kIdle;
+      return Step::kWorking;
+    }
+    if (key_class.waiting.front({&next, 1}) == 0) next = nullptr;
   }
   const Moment present = domain.state->moment();
   const std::uint64_t turn = next == nullptr ? present.turn : next->moment.turn;

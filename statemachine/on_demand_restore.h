@@ -149,6 +149,8 @@ class OnDemandRestore {
 
   /// Somebody waits for something that is not here, and everybody behind.
   bool blocks() const { return all_wanted_ || blocks_ || holds_all(); }
+  /// So much waits that it is a load, and will grow unless restoring gets ahead of it.
+  bool crowded() const { return bytes_ >= 1u << 20; }
   std::uint32_t missing() const { return missing_; }
   bool whole() const { return missing_ == 0 && old_left() == 0; }
   const Status& status() const { return status_; }
@@ -252,8 +254,9 @@ class OnDemandRestore {
 
   enum class Stage : std::uint8_t { kIdle, kReading, kExecuting };
   Stage stage_ = Stage::kIdle;
-  Ref current_;              // the class that is being read, or whose commands are executed
-  std::uint32_t begun_ = 0;  // of its segments
+  Ref current_;                // the class that is being read, or whose commands are executed
+  std::uint32_t begun_ = 0;    // of its segments
+  bool chose_unread_ = false;  // the last time
   Status status_;
 };
 
