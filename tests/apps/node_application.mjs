@@ -13,12 +13,12 @@ const app = express()
 // Here stand the settings of docs/redis.md.
 
 async function checkKeyv() {
-  await keyv.set('a b', {list: [1, 'two']}, 300)
+  await keyv.set('a b', {list: [1, 'two']}, 1_500)
   await keyv.set('kept', 'ü', 60_000)
   assert.deepEqual(await keyv.get('a b'), {list: [1, 'two']})
   await keyv.setMany([{key: 'one', value: 1}, {key: 'two', value: 2}])
   assert.deepEqual(await keyv.getMany(['one', 'none', 'two']), [1, undefined, 2])
-  await sleep(400)
+  await sleep(1_600)
   assert.equal(await keyv.get('a b'), undefined)
   assert.equal(await keyv.has('kept'), true)
   assert.equal(await keyv.delete('one'), true)
@@ -30,14 +30,14 @@ async function checkKeyv() {
 }
 
 async function checkCacheManager() {
-  await cache.set('short', [1], 300)
+  await cache.set('short', [1], 1_500)
   await cache.set('long', 'value', 60_000)
   assert.deepEqual(await cache.get('short'), [1])
   await cache.mset([{key: 'one', value: 1}, {key: 'two', value: 2, ttl: 60_000}])
   assert.deepEqual(await cache.mget(['one', 'two']), [1, 2])
   let computed = 0
   for (let i = 0; i < 3; ++i) assert.equal(await cache.wrap('sum', async () => ++computed), 1)
-  await sleep(400)
+  await sleep(1_600)
   assert.equal(await cache.get('short'), undefined)
   assert.equal(await cache.get('long'), 'value')
   await cache.del('long')

@@ -32,11 +32,8 @@ class Growing(Nodes):
     def __init__(self, annulus, durability):
         self.annulus, self.disk, self.running = annulus, durability == "disk", {}
         self.directory = Path(tempfile.mkdtemp(prefix="annulus-"))
-        ports = set()
-        while len(ports) <= len(FOUNDERS) + len(JOINERS):
-            ports.add(free_port())
-        self.redis = redis.Redis(port=(listen := ports.pop()), socket_timeout=60)
-        self.ports = dict(zip([*FOUNDERS, *JOINERS], ports))
+        self.redis = redis.Redis(port=(listen := free_port()), socket_timeout=60)
+        self.ports = {name: free_port() for name in [*FOUNDERS, *JOINERS]}
         text = (f'[cluster]\nid = 77\ntransport = "udp"\ndissemination = "fanout"\n'
                 f'durability = "{durability}"\npartitions = 4\n[[services]]\nname = "kv"\n'
                 '[[services]]\nname = "btree"\npartitions_begin = [256, 512, 768]\n')

@@ -89,9 +89,9 @@ constexpr Found kRecorded[] = {
     {Defect::kIndexBeforeRead, 12},
     {Defect::kReadBeforeIndex, 6},
     {Defect::kStaleForgetsSeen, 9},
-    {Defect::kClassServedEarly, 8},
+    {Defect::kClassServedEarly, 3},
     {Defect::kPositionAhead, 8},
-    {Defect::kOldOvertaken, 35},
+    {Defect::kOldOvertaken, 73},
     {Defect::kOldOutOfOrder, 89},
     {Defect::kOrderLogUnchained, 14},
     {Defect::kMergeOfTwoInstances, 38},
@@ -208,7 +208,8 @@ bool replay_planted(std::uint64_t part, std::uint64_t parts) {
   bool good = true;
   CleanRuns clean;
   for (const Found& one : kRecorded) {
-    if (static_cast<std::uint64_t>(one.defect) % parts != part % parts) continue;
+    // By seed, so that no two parts make the same run without a defect.
+    if (one.seed % parts != part % parts) continue;
     good &= replay_one(one, clean);
   }
   // A defect without a recorded seed is one that nobody has shown to be found.
