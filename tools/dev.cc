@@ -25,6 +25,7 @@ struct Arguments {
   std::uint32_t log_mb = 0;
   std::uint32_t memory_mb = 0;
   std::uint32_t partitions = 0;  // 0: as they are, or one
+  std::uint32_t replicas = 2;
   std::string workers;
   std::string execution;
   std::string recovery;
@@ -53,6 +54,7 @@ Status run_embedded(const Arguments& arguments, const StopSignals& signals) {
   options.durability = arguments.durability == "disk" ? Durability::kDisk : Durability::kMemory;
   options.directory = arguments.directory;
   options.process.runtime = arguments.runtime;
+  options.replicas = arguments.replicas;
   options.partitions = std::max(arguments.partitions, 1u);
   if (!arguments.workers.empty()) options.process.cores["worker"] = arguments.workers;
   if (!arguments.execution.empty()) options.process.execution = arguments.execution;
@@ -80,10 +82,10 @@ Status run_embedded(const Arguments& arguments, const StopSignals& signals) {
           ? ""
           : " for each of " + std::to_string(options.partitions) + " partitions";
   std::printf(
-      "3 acceptors, 2 replicas%s and a proxy in this process; durability %s\n%s"
+      "3 acceptors, %u replica%s%s and a proxy in this process; durability %s\n%s"
       "telemetry %s\n",
-      divided.c_str(), arguments.durability.c_str(), cluster.plan().c_str(),
-      telemetry.value()->path().c_str());
+      options.replicas, options.replicas == 1 ? "" : "s", divided.c_str(),
+      arguments.durability.c_str(), cluster.plan().c_str(), telemetry.value()->path().c_str());
   if (Status served = wait_until_served(listen, signals, served_within_s(cluster.config()), {},
                                         arguments.password_file);
       !served) {
@@ -145,6 +147,10 @@ void add_redis_options(CLI::App& dev, Arguments& arguments, CLI::Option* process
       dev.add_option("--runtime", arguments.runtime,
                      "Directory of the socket that `annulus top` asks; with --processes it is DIR");
   runtime->excludes(processes);
+  dev.add_option("--replicas", arguments.replicas, "Of each partition; one takes half the memory")
+      ->check(CLI::Range(1, 2))
+      ->capture_default_str()
+      ->excludes(processes);
 }
 
 }  // namespace
