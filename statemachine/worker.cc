@@ -16,6 +16,8 @@ namespace {
 /// A turn of the worker takes no longer than this many commands do, batches however large: what
 /// shares its core is what keeps it fed.
 constexpr std::uint64_t kCommandsPerTurn = 256;
+/// In a turn, while much is put off: they execute more of it than a turn adds.
+constexpr std::uint32_t kRestoreStepsMax = 16;
 
 /// One in each section, those being taken and answered, and a query.
 constexpr std::uint32_t kValuesOpenMax = Section::kOpenMax + 3;
@@ -113,7 +115,10 @@ dataplane::PollResult Worker::turn(Nanos now, std::uint32_t budget) {
   }
   if (sections_ != nullptr) collect(now);
   writer_.flush();
-  if (restore_ != nullptr) go_on_restoring();
+  for (std::uint32_t i = 0; restore_ != nullptr && i < kRestoreStepsMax; ++i) {
+    if (i != 0 && !restore_->crowded()) break;
+    go_on_restoring();
+  }
   if (division_ != nullptr) division_->poll(idle_.proposal(), now);
   const Nanos deadline = idle_.poll(now);
   publish_counters();

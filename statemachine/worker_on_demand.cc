@@ -153,7 +153,8 @@ void Worker::execute_again(const AtomicCommand& part, const KeyClasses& classes)
 
 void Worker::go_on_restoring() {
   if (restore_->old_left() != 0 && restore_->status()) go_on_with_old();
-  const bool others = rings_.deliveries.front() != nullptr && !restore_->blocks();
+  const bool others =
+      rings_.deliveries.front() != nullptr && !restore_->blocks() && !restore_->crowded();
   if (others && ++turns_ % kTurnsBetween != 0) return;
   if (!writer_.flush()) return;
   // Answers to what has waited come between those to the value in progress.
