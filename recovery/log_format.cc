@@ -26,8 +26,8 @@ BlockState check_block(std::span<const std::byte> block, BlockKind kind,
   CHECK(block.size() == kBlockBytes);
   const auto& header = *reinterpret_cast<const BlockHeader*>(block.data());
   if (header.magic != kLogMagic) {
-    const bool zeros = std::all_of(block.begin(), block.end(),
-                                   [](std::byte byte) { return byte == std::byte{0}; });
+    static constexpr std::array<std::byte, kBlockBytes> kBlank{};
+    const bool zeros = std::memcmp(block.data(), kBlank.data(), kBlockBytes) == 0;
     return zeros ? BlockState::kBlank : BlockState::kCorrupt;
   }
   if (header.checksum != block_checksum(block) && !DEFECT(kLogChecksumIgnored))
