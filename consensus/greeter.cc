@@ -72,14 +72,17 @@ bool Greeter::tell_standing(const Endpoint& to, Port& port, Nanos now) {
 /// Replicas and proxies greet the acceptors, so that each of these hears of all.
 void Greeter::tick(Port& port, Nanos now) {
   if (now < greet_at_ || settings_bytes_ == 0) return;
-  greet_at_ = now + (serves_ ? kInterval : kEagerInterval);
+  // One without an id may wait to be admitted for hours, and nobody remembers it. Were it eager,
+  // acceptors would have no room left for what they hear of others.
+  const bool eager = !serves_ && port.identity().node != kNoNode;
+  greet_at_ = now + (eager ? kEagerInterval : kInterval);
   const Configuration& members = port.configuration();
   for (const Member& each : members.acceptors) {
     if (each.id == port.identity().node) continue;
     greet(each.endpoint, MessageType::kGreeting, false, port, now);
   }
   // They may be the only ones that remember.
-  if (serves_ && !members.acceptors.empty()) return;
+  if (!eager && !members.acceptors.empty()) return;
   for (const LearnerMember& each : members.learners) {
     if (each.id == port.identity().node || each.id == kNoNode) continue;
     greet(each.endpoint, MessageType::kGreeting, false, port, now);

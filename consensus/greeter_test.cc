@@ -92,6 +92,16 @@ TEST_F(GreeterTest, OtherSettingsAreHeardOfByBoth) {
   for (const Heard& each : other) EXPECT_EQ(each.discord, Discord::kSettings);
 }
 
+TEST_F(GreeterTest, WhoWaitsToBeAdmittedCrowdsNobodyOut) {
+  start(0, "a = 1\n");
+  Greeter& greeter = start(3, "a = 1\n", 1, false);
+  nodes_[3].port = std::make_unique<Port>(
+      switch_->transport(3), PortIdentity{.cluster = kCluster, .epoch = 1, .greeter = &greeter},
+      configuration_, kValueBytesMax);
+  run(500);
+  EXPECT_EQ(heard(0).size(), 1u);
+}
+
 TEST_F(GreeterTest, AFrameOfAnotherWireVersionIsAnsweredAndAnAnswerIsNot) {
   start(0, "a = 1\n");
   run(1);

@@ -78,7 +78,8 @@ Status CheckpointFile::restore(statemachine::StateSink& state) {
       return Error{
           disk_->name() + ": is the state of replica " + std::to_string(head.node) +
           " of another cluster, of another replica of this one, or from when its state was "
-          "divided into other partitions; give each replica a 'directory' of its own"};
+          "divided into other partitions; give each replica a 'directory' of its own, and leave "
+          "'joins' as it was when that was written"};
     }
     heads.push_back(head);
   }

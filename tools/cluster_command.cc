@@ -6,6 +6,7 @@
 #include <nlohmann/json.hpp>
 
 #include "node/config.h"
+#include "node/partitions.h"
 #include "tools/cluster_answers.h"
 #include "tools/cluster_report.h"
 #include "tools/command_line.h"
@@ -67,6 +68,28 @@ int show_status(const ClusterArguments& arguments, const Config& config) {
   return report["serves"].get<bool>() ? kIncomplete : kServesNot;
 }
 
+/// Of a divided state: a replica goes only while another one executes its partitions, and who comes
+/// in its place has the same. Else the change would wait, and be made once the last one is down.
+Status expect_spare(const Config& config, const NodeConfig& goes, const Change& change,
+                    const json& best) {
+  if (config.cluster.partitions == 1 || goes.kind != NodeKind::kReplica ||
+      change.verb == ChangeVerb::kAdd)
+    return {};
+  const std::string held = partitions_text((*member_at(goes, best))["partitions"]);
+  if (change.verb == ChangeVerb::kReplace && partitions_text(change.partitions) != held) {
+    return Error{goes.name + " holds partitions " + held +
+                 "; name these in the 'partitions' of who comes in its place"};
+  }
+  const json report = make_report(config, ask_cluster(config));
+  for (const json& node : report["nodes"]) {
+    const bool like = node["name"] != goes.name && node.value("partitions", "") == held;
+    if (like && node["standing"] == "executes") return {};
+  }
+  return Error{goes.name + " cannot go: no other replica executes partitions " + held +
+               ". Start one, or add one, and wait until " + program_name() +
+               " cluster status says that it executes"};
+}
+
 Result<Change> make_change(const ClusterArguments& arguments, const Config& config, ChangeVerb verb,
                            const json& best) {
   const auto node = find_member(config, arguments.node);
@@ -95,10 +118,12 @@ Result<Change> make_change(const ClusterArguments& arguments, const Config& conf
     comes = *other;
   }
   change.comes.endpoint = comes->address;
-  if (verb == ChangeVerb::kRemove) return change;
-  const auto group = group_for(config, *comes, best);
-  if (!group) return group.error();
-  change.partitions = *group;
+  if (verb != ChangeVerb::kRemove) {
+    const auto group = group_for(config, *comes, best);
+    if (!group) return group.error();
+    change.partitions = *group;
+  }
+  if (const Status spare = expect_spare(config, **node, change, best); !spare) return spare.error();
   return change;
 }
 
@@ -114,8 +139,9 @@ int change_members(const ClusterArguments& arguments, const Config& config, Chan
     return 1;
   }
   json now;
-  if (const int status = carry_out(config, *change, Patience(arguments.seconds), now))
+  if (const int status = carry_out(config, *change, Patience(arguments.seconds), now)) {
     return status;
+  }
   const auto number = static_cast<unsigned long long>(change->operation);
   if (arguments.json) {
     std::printf("%s\n", json{{"operation", number}, {"members", now}}.dump().c_str());

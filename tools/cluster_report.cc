@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <cstdio>
 #include <ctime>
+#include <map>
 
 #include "node/partitions.h"
 #include "tools/command_line.h"
@@ -269,6 +270,17 @@ json make_report(const Config& config, const ClusterAnswers& answers) {
   return report;
 }
 
+void print_groups(const json& groups) {
+  std::multimap<int, std::string> lines;  // by the first partition
+  for (const auto& [partitions, names] : groups.items()) {
+    std::string line = "partitions " + partitions + ":";
+    for (const json& name : names) line += " " + name.get<std::string>();
+    if (names.size() == 1) line += " alone; add another, or they are not served while it is down";
+    lines.emplace(std::stoi(partitions), line);
+  }
+  for (const auto& each : lines) std::printf("%s\n", each.second.c_str());
+}
+
 void print_report(const json& report) {
   print_summary(report);
   std::printf("configuration %u, in force from instance %llu\n",
@@ -286,12 +298,7 @@ void print_report(const json& report) {
                 told.contains("decided") ? std::to_string(position(told)).c_str() : "-",
                 text(node["lag"]).c_str(), disk_text(told).c_str());
   }
-  const json groups = report.value("partitions", json::object());
-  for (const auto& [partitions, names] : groups.items()) {
-    std::printf("partitions %s:", partitions.c_str());
-    for (const json& name : names) std::printf(" %s", name.get<std::string>().c_str());
-    std::printf("\n");
-  }
+  if (report.contains("partitions")) print_groups(report["partitions"]);
   for (const json& wait : report["waits"]) std::printf("%s\n", wait.get<std::string>().c_str());
   for (const auto& [name, answer] : report["by_node"].items()) {
     if (!answer.value("majority_lost", false)) continue;

@@ -17,5 +17,7 @@ namespace annulus::tools {
 nlohmann::json make_report(const Config& config, const ClusterAnswers& answers);
 
 void print_report(const nlohmann::json& report);
+/// Its "partitions": who holds which.
+void print_groups(const nlohmann::json& groups);
 
 }  // namespace annulus::tools

@@ -102,10 +102,11 @@ Result<consensus::PartitionMask> group_for(const Config& config, const NodeConfi
     const auto held = member["partitions"].get<consensus::PartitionMask>();
     if (contains(held, node.partitions)) return held;
     if (!intersects(held, node.partitions)) continue;
-    return Error{node.name + " is to hold partitions " + partitions_text(node.partitions) +
-                 ", which no replica has together to give them: one holds " +
-                 partitions_text(held) + ". Name only such as one replica holds; see " +
-                 program_name() + " cluster status"};
+    return Error{
+        node.name + " is to hold partitions " + partitions_text(node.partitions) +
+        ", which no replica has together to give them: one holds " + partitions_text(held) +
+        ". Name only such as one replica holds, in the 'partitions' of its table, too; see " +
+        program_name() + " cluster status"};
   }
   return node.partitions;
 }

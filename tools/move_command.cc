@@ -80,10 +80,12 @@ class Move {
       if (!node) return node.error();
       if ((*node)->kind != NodeKind::kReplica)
         return Error{name + " is an acceptor; partitions move to replicas"};
+      if (takes(dataplane::to_string((*node)->address)))
+        return Error{"--to names " + name + " twice"};
       takers_.push_back(**node);
       takers_.back().partitions = moved_;
     }
-    return {};
+    return takers_.empty() ? Error{"--to names no replica"} : Status();
   }
 
   bool takes(const json& address) const {
@@ -138,7 +140,16 @@ class Move {
     const auto group = group_for(config_, takers_.front(), members_);
     if (!group) return refuse(group.error());
     if (const Status possible = expect_possible(*group); !possible) return refuse(possible.error());
-    const json nodes = make_report(config_, ask_cluster(config_))["nodes"];
+    const json report = make_report(config_, ask_cluster(config_));
+    for (const json& refused : report["refusals"]) {
+      for (const json& each : refused) {
+        if (each["name"] != "") return tell("waits: " + each["refusal"].get<std::string>());
+      }
+    }
+    // Each change of replicas would call it off.
+    if (another_moves(*group))
+      return tell("waits for another move; see " + program_name() + " cluster status");
+    const json& nodes = report["nodes"];
     for (const json& node : nodes) {
       if (!takes(node["address"]) || node["member"].get<bool>()) continue;
       if (node["standing"] == "waits to be admitted") continue;
@@ -153,7 +164,7 @@ class Move {
       begun = begun && (*member)["keeps"] == raw(moved_);
     }
     if (const std::string waits = awaited(nodes, *group); !waits.empty()) return tell(waits);
-    if (*group == moved_) return done();
+    if (*group == moved_) return done(report["partitions"]);
     tell(config_.cluster.durability == Durability::kDisk
              ? "all have the state, and write it to their disks"
              : "all have the state");
@@ -161,6 +172,13 @@ class Move {
     change.verb = consensus::ChangeVerb::kMove;
     change.partitions = moved_;
     return ask(change);
+  }
+
+  bool another_moves(PartitionMask group) const {
+    return std::ranges::any_of(members_["replicas"], [&](const json& each) {
+      const std::uint64_t wanted = takes(each["address"]) ? raw(moved_) : raw(group) & ~raw(moved_);
+      return each["keeps"] != 0 && each["keeps"] != wanted;
+    });
   }
 
   /// Whoever of the group does not execute just what that holds; empty: nobody.
@@ -197,11 +215,10 @@ class Move {
     return {};
   }
 
-  int done() {
+  int done(const json& groups) {
     if (arguments_.json) std::printf("%s\n", json{{"members", members_}}.dump().c_str());
-    std::string names;
-    for (const NodeConfig& each : takers_) names += (names.empty() ? "" : ", ") + each.name;
-    tell("done: partitions " + partitions_text(moved_) + " are with " + names);
+    tell("done");
+    if (!arguments_.json) print_groups(groups);
     return 0;
   }
 

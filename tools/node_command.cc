@@ -204,6 +204,7 @@ bool find_place(const Start& start, NodeConfig& node, consensus::Configuration& 
     const Nanos now = clock.now();
     candidate.poll(now);
     start.peers.hear();
+    if (!start.peers.expect_same_partitions()) break;
     if (const auto place = candidate.admitted()) {
       ring = candidate.configuration();
       node.id = ring.learners[*place].id;
@@ -239,6 +240,7 @@ Status serve(const Start& start, Node& node, Cores& cores, TelemetryServer& tele
     stopped =
         telemetry.serve(start.signals.descriptor(), ready.told() ? kFailureCheckMs : kReadyCheckMs);
     start.peers.hear();
+    if (!start.peers.expect_same_partitions()) break;
     status.renew();
     ready.look();
     tell_standing(node.name(), node.standing(), standing);
@@ -252,6 +254,7 @@ Status serve(const Start& start, Node& node, Cores& cores, TelemetryServer& tele
     stopped = telemetry.serve(start.signals.descriptor(), kFailureCheckMs);
   }
   cores.stop();
+  if (Status same = start.peers.expect_same_partitions(); !same) return same;
   if (stopped || standing == consensus::Standing::kRemoved) return {};
   if (!forgotten) return Error{node.name() + " has stopped: its log failed, see above"};
   return Error{node.name() +
@@ -272,7 +275,9 @@ Status run(const Config& config, const NodeConfig& listed, const Arguments& argu
   consensus::Greeter greeter(shared_settings(config.cluster));
   Peers peers(config, node, greeter);
   const Start start{config, node, signals, *transport.value(), greeter, peers};
-  if (node.kind == NodeKind::kReplica && node.joins && !find_place(start, node, ring)) return {};
+  if (node.kind == NodeKind::kReplica && node.joins && !find_place(start, node, ring)) {
+    return peers.expect_same_partitions();
+  }
   bool bootstrap = arguments.bootstrap;
   const auto make = [&] {
     return make_node({.cluster = config.cluster,

@@ -4,6 +4,7 @@
 #include <cstdio>
 #include <ctime>
 #include <nlohmann/json.hpp>
+#include <sstream>
 
 #include "tools/config_command.h"
 
@@ -29,6 +30,17 @@ std::string time_text() {
 
 std::string seconds_text(std::chrono::steady_clock::duration time) {
   return std::to_string(std::chrono::duration_cast<std::chrono::seconds>(time).count()) + " s";
+}
+
+/// Of shared_settings(), those that say which partition a key is of.
+std::string division_in(std::string_view settings) {
+  std::istringstream lines{std::string(settings)};
+  std::string found;
+  for (std::string line; std::getline(lines, line);) {
+    const std::string key = line.substr(0, line.find(" = "));
+    if (key.ends_with(" partitions") || key.ends_with(" partitions_begin")) found += line;
+  }
+  return found;
 }
 
 }  // namespace
@@ -89,6 +101,8 @@ void Peers::hear() {
     peer.heard = now;
     peer.answered |= heard.answer;
     peer.role = heard.role;
+    peer.divides_otherwise =
+        heard.discord == Discord::kSettings && division_in(heard.text()) != division_in(ours_);
     if (heard.acceptors != 0) {
       acceptors_ = heard.acceptors;
       votes_ = heard.votes;
@@ -107,6 +121,16 @@ void Peers::hear() {
   std::erase_if(peers_, [&](const auto& each) {
     return now - each.second.heard > kNewsAgainAfter && !listed(each.first);
   });
+}
+
+Status Peers::expect_same_partitions() const {
+  const auto others = std::ranges::count_if(peers_, [](const auto& each) {
+    return each.second.role == consensus::JoinKind::kAcceptor && each.second.divides_otherwise;
+  });
+  if (node_.kind == NodeKind::kAcceptor || 2 * others <= acceptors_) return {};
+  return Error{node_.name + " has stopped: " + config_.path +
+               " divides the state otherwise than the cluster does. Give it the acceptors' "
+               "'partitions' of [cluster] and 'partitions_begin' of [[services]], see above"};
 }
 
 void Peers::say(const std::string& text) const {

@@ -27,6 +27,9 @@ class Peers {
   bool agree() const { return count(false) != 0; }
   /// Some cannot.
   bool refuse() const { return count(true) != 0; }
+  /// Fails once most acceptors have said that they divide the state otherwise than this replica or
+  /// proxy does: it would look for keys where they are not, and let go of what nobody else has.
+  Status expect_same_partitions() const;
   /// Acceptors, or other members, that have answered this node.
   std::uint32_t answered(bool acceptors) const;
   /// Acceptors that this node hears and can work with, itself among them if it is one; and how many
@@ -47,6 +50,7 @@ class Peers {
   struct Peer {
     std::string refusal;  // empty: none
     bool answered = false;
+    bool divides_otherwise = false;
     Clock::time_point heard;
     std::optional<consensus::JoinKind> role;  // as a member
     bool silent = false;

@@ -47,14 +47,14 @@ async function checkCacheManager() {
 }
 
 async function checkStore() {
-  const store = new RedisStore({client, prefix: 'other:', ttl: 1})
+  const store = new RedisStore({client, prefix: 'other:', ttl: 3})
   await store.set('id', {cookie: {}, cart: ['tea']})
   assert.deepEqual(await store.get('id'), {cookie: {}, cart: ['tea']})
-  await sleep(700)
+  await sleep(1_600)
   await store.touch('id', {cookie: {}})
-  await sleep(700)
+  await sleep(1_600)
   assert.equal(await store.length(), 1)
-  await sleep(500)
+  await sleep(1_600)
   assert.deepEqual(await store.all(), [])
 }
 

@@ -130,11 +130,21 @@ def mistakes_change_nothing(cluster):
     for words, named in {"4 --to replica3": "from 0 to 3", "2-x --to replica3": "FIRST-LAST",
                          "1-2 --to replica3": "the first ones or the last",
                          "0-3 --to replica3": "cluster add", "3 --to acceptor2": "an acceptor",
-                         "3 --to replica9": "has no node",
+                         "3 --to replica9": "has no node", "3 --to replica3,replica3": "twice",
                          "3 --to replica1,replica2": "no replica would be left"}.items():
         assert named in cluster.move(words, 1), words
     assert "waits for replica3 to run" in cluster.move("3 --to replica3 --seconds 0", 3)
     assert cluster.groups() == {"0-3": ["replica1", "replica2"]}
+
+
+def other_partitions_are_refused(cluster):
+    """A replica whose file divides the state otherwise would let go of the wrong keys."""
+    right = cluster.path("replica3").read_text()
+    cluster.path("replica3").write_text(right.replace("512, 768", "768, 1024"))
+    cluster.start("replica3")
+    assert cluster.running.pop("replica3").wait(timeout=60) == 1
+    cluster.said("replica3", "divides the state otherwise")
+    cluster.path("replica3").write_text(right)
 
 
 def grows(cluster):
@@ -145,9 +155,12 @@ def grows(cluster):
     cluster.under_load(lambda: cluster.type(typed))
     assert "done" in cluster.type(typed), "typed again"
     assert "cannot take others" in cluster.move("1 --to replica3", 1)
+    assert "replica1 holds partitions 0-1" in cluster.type(
+        "annulus cluster replace replica1 replica5 --config cluster.toml", 1)
     cluster.under_load(lambda: cluster.move("3 --to replica5"))
     assert cluster.groups() == {"0-1": ["replica1", "replica2"], "2": ["replica3", "replica4"],
                                 "3": ["replica5"]}
+    assert "cannot go" in cluster.type("annulus cluster remove replica5 --config cluster.toml", 1)
     cluster.said("replica1", "holds partitions 0-1\n")
 
 
@@ -168,4 +181,5 @@ def comes_back(cluster):
 
 
 if __name__ == "__main__":
-    sys.exit(perform(Growing(*sys.argv[1:]), is_filled, mistakes_change_nothing, grows, comes_back))
+    sys.exit(perform(Growing(*sys.argv[1:]), is_filled, mistakes_change_nothing,
+                     other_partitions_are_refused, grows, comes_back))
