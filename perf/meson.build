@@ -9,7 +9,7 @@ experiments = {
                  '--sizes-mb', '4', '--sizes-log-mb', '128'],
   'endurance': ['--minutes', '0.1', '--state-mb', '16', '--log-mb', '128'],
   'reads': ['--rounds', '1', '--keys', '2000', '--seconds', '0.1', '--warmup', '0.1'],
-  'partitions': ['--rounds', '1', '--keys', '2000', '--seconds', '0.1'],
+  'partitions': ['--rounds', '1', '--keys', '2000', '--seconds', '0.1', '--plot', 'partitions.png'],
   'catchup': ['--keys', '20000', '--rounds', '1', '--warmup', '0.3', '--load', '0.2', '--pauses', '3'],
   'failover': ['--keys', '2000', '--faults', '1', '--warmup', '0.3'],
   'takeover': ['--faults', '1'] + (dpdk.found() ? [] : ['--transport', 'udp']),

@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "perf/bench/experiment.h"
+#include "perf/bench/plot.h"
 #include "perf/bench/workload.h"
 
 namespace annulus::bench {
@@ -19,6 +20,7 @@ constexpr std::array<std::uint32_t, 3> kModelled = {4, 8, 16};
 struct Options {
   WorkloadOptions load;
   std::uint32_t rounds = 3;
+  std::shared_ptr<std::vector<Panel>> panels = std::make_shared<std::vector<Panel>>();
 };
 using Round = std::array<Result, kMeasured.size()>;
 
@@ -76,13 +78,21 @@ Status run_workload_divided(const Options& options, const WorkloadOptions& load,
     result.per_second = spread([&](const Round& r) { return r[at].per_second; }).median;
     result.latency.p50_us = spread([&](const Round& r) { return r[at].latency.p50_us; }).median;
     result.latency.p99_us = spread([&](const Round& r) { return r[at].latency.p99_us; }).median;
+    const Panel panel{load.label, "partitions", "commands a second"};
+    add_point(*options.panels, panel, "measured, same cores", kMeasured[at], result.per_second);
     if (at == 1) {
       note(result, "throughput_to_one_partition",
            spread([](const Round& r) { return r[1].per_second / r[0].per_second; }));
       for (const std::uint32_t partitions : kModelled) {
-        note(result, "modelled_" + std::to_string(partitions) + "_partitions_per_second",
-             spread([&](const Round& r) { return modelled(r, partitions); }));
+        const Spread model = spread([&](const Round& r) { return modelled(r, partitions); });
+        add_point(*options.panels, panel, "model, own cores", partitions, model.median);
+        note(result, "modelled_" + std::to_string(partitions) + "_partitions_per_second", model);
       }
+    }
+    if (load.load.service == ServiceKind::kBtree && load.load.mix.scan == 0) {
+      result.targets.push_back({"over 750,000 B-tree commands a second, in less than 4 ms",
+                                "the largest set-up of DSN'11",
+                                result.per_second > 750'000 && result.latency.p50_us < 4'000});
     }
     if (Status added = report.add(result); !added) return added;
   }
@@ -100,7 +110,7 @@ Experiment partitions_experiment() {
   load.seconds = 2;
   load.warmup = 0.5;
   load.deadline = 30 * kSecond;
-  return {
+  const Experiment experiment{
       "partitions",
       "the same load on one partition and on two, each with one replica, on the same cores; and "
       "a model of up to 16, with cores of their own",
@@ -121,6 +131,7 @@ Experiment partitions_experiment() {
         }
         return {};
       }};
+  return with_plot(experiment, options->panels);
 }
 
 }  // namespace annulus::bench

@@ -1,5 +1,7 @@
 #include "perf/bench/plot.h"
 
+#include <CLI/CLI.hpp>
+#include <algorithm>
 #include <cstdio>
 
 #include "perf/bench/child.h"
@@ -51,6 +53,29 @@ Status plot(const std::string& path, const std::vector<Panel>& panels) {
   std::fputs("unset multiplot\n", gnuplot);
   if (pclose(gnuplot) != 0) return Error{path + ": gnuplot failed; is gnuplot-nox installed?"};
   return {};
+}
+
+void add_point(std::vector<Panel>& panels, const Panel& where, const std::string& curve, double x,
+               double y) {
+  auto panel = std::ranges::find(panels, where.title, &Panel::title);
+  if (panel == panels.end()) panel = panels.insert(panel, where);
+  auto its = std::ranges::find(panel->curves, curve, &Curve::name);
+  if (its == panel->curves.end()) its = panel->curves.insert(its, Curve{curve});
+  its->points.emplace_back(x, y);
+}
+
+Experiment with_plot(Experiment experiment, std::shared_ptr<const std::vector<Panel>> panels) {
+  const auto path = std::make_shared<std::string>();
+  experiment.add_options = [path, others = experiment.add_options](CLI::App& app) {
+    others(app);
+    app.add_option("--plot", *path, "draw the figures into this png");
+  };
+  experiment.run = [path, panels, run = experiment.run](Report& report) {
+    Status done = expect_plot(*path);
+    if (done) done = run(report);
+    return done ? plot(*path, *panels) : done;
+  };
+  return experiment;
 }
 
 }  // namespace annulus::bench

@@ -1,11 +1,13 @@
 // Curves as a picture, drawn by gnuplot.
 #pragma once
 
+#include <memory>
 #include <string>
 #include <utility>
 #include <vector>
 
 #include "dataplane/result.h"
+#include "perf/bench/experiment.h"
 
 namespace annulus::bench {
 
@@ -25,5 +27,12 @@ struct Panel {
 Status expect_plot(const std::string& path);
 /// One panel below the other, as a png. Nothing if `path` is empty.
 Status plot(const std::string& path, const std::vector<Panel>& panels);
+
+/// Adds a point to the curve of that name, in the panel with the title of `where`; both begin with
+/// their first.
+void add_point(std::vector<Panel>& panels, const Panel& where, const std::string& curve, double x,
+               double y);
+/// The same experiment with `--plot`, which draws what its run has put into `panels`.
+Experiment with_plot(Experiment experiment, std::shared_ptr<const std::vector<Panel>> panels);
 
 }  // namespace annulus::bench

@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "perf/bench/experiment.h"
+#include "perf/bench/plot.h"
 #include "perf/bench/workload.h"
 
 namespace annulus::bench {
@@ -20,6 +21,7 @@ constexpr std::array<const char*, kWays> kNames = {"ordered", "by index", "stale
 struct ReadsOptions {
   WorkloadOptions load;
   std::uint32_t rounds = 5;
+  std::shared_ptr<std::vector<Panel>> panels = std::make_shared<std::vector<Panel>>();
 };
 using ReadsRound = std::array<Result, kWays>;
 
@@ -73,6 +75,9 @@ Status run_mix(const ReadsOptions& options, const Mix& mix, std::uint32_t outsta
       note(result, "cpu_time_to_ordered",
            ratio([](const Result& r) { return r.extra.at("process_cpu_ns_per_command"); }));
     }
+    add_point(*options.panels,
+              {std::to_string(mix.read) + " % reads", "at a time", "commands a second"},
+              kNames[way], outstanding, result.per_second);
     if (Status added = report.add(result); !added) return added;
   }
   return {};
@@ -88,30 +93,32 @@ Experiment reads_experiment() {
   load.seconds = 1;
   load.warmup = 0.3;
   load.deadline = 30 * kSecond;
-  return {"reads",
-          "reads that take no place in the order, by index and stale, beside ordered ones and one "
-          "replica by itself: reads only, and 95 %",
-          "2 min",
-          [options](CLI::App& app) {
-            WorkloadOptions& its = options->load;
-            app.add_option("--rounds", options->rounds, "each of all")
-                ->check(CLI::Range(1, 1'000))
-                ->capture_default_str();
-            app.add_option("--keys", its.load.keys, "records")
-                ->check(CLI::Range(2, 100'000'000))
-                ->capture_default_str();
-            app.add_option("--seconds", its.seconds, "measured, each time")->capture_default_str();
-            app.add_option("--warmup", its.warmup, "seconds before")->capture_default_str();
-          },
-          [options](Report& report) -> Status {
-            for (const Mix& mix : {Mix{.read = 100, .update = 0}, Mix{.read = 95, .update = 5}}) {
-              for (const std::uint32_t outstanding : {4'096u, 8u}) {
-                const Status done = run_mix(*options, mix, outstanding, report);
-                if (!done) return done;
-              }
-            }
-            return {};
-          }};
+  const Experiment experiment{
+      "reads",
+      "reads that take no place in the order, by index and stale, beside ordered ones and one "
+      "replica by itself: reads only, and 95 %",
+      "2 min",
+      [options](CLI::App& app) {
+        WorkloadOptions& its = options->load;
+        app.add_option("--rounds", options->rounds, "each of all")
+            ->check(CLI::Range(1, 1'000))
+            ->capture_default_str();
+        app.add_option("--keys", its.load.keys, "records")
+            ->check(CLI::Range(2, 100'000'000))
+            ->capture_default_str();
+        app.add_option("--seconds", its.seconds, "measured, each time")->capture_default_str();
+        app.add_option("--warmup", its.warmup, "seconds before")->capture_default_str();
+      },
+      [options](Report& report) -> Status {
+        for (const Mix& mix : {Mix{.read = 100, .update = 0}, Mix{.read = 95, .update = 5}}) {
+          for (const std::uint32_t outstanding : {4'096u, 8u}) {
+            const Status done = run_mix(*options, mix, outstanding, report);
+            if (!done) return done;
+          }
+        }
+        return {};
+      }};
+  return with_plot(experiment, options->panels);
 }
 
 }  // namespace annulus::bench

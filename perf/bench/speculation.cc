@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "perf/bench/experiment.h"
+#include "perf/bench/plot.h"
 #include "perf/bench/workload.h"
 
 namespace annulus::bench {
@@ -33,6 +34,7 @@ constexpr double kLossAllowed = 0.01;    // of throughput
 struct SpeculationOptions {
   WorkloadOptions load;
   std::uint32_t rounds = 5;
+  std::shared_ptr<std::vector<Panel>> panels = std::make_shared<std::vector<Panel>>();
 };
 using SpeculationRound = std::array<Result, kSpeculationWays.size()>;
 
@@ -93,6 +95,8 @@ Status run_clients(const SpeculationOptions& options, const WorkloadOptions& loa
       result.targets.push_back({"throughput lost by it at most 1 %", "only idle time is used",
                                 throughput.median >= 1 - kLossAllowed});
     }
+    add_point(*options.panels, {load.label, "clients", "median response time, us"},
+              kSpeculationWays[at].name, clients, result.latency.p50_us);
     if (Status added = report.add(result); !added) return added;
   }
   return {};
@@ -111,35 +115,37 @@ Experiment speculation_experiment() {
   load.seconds = 0.5;
   load.warmup = 0.2;
   load.deadline = 30 * kSecond;
-  return {"speculation",
-          "response time against the number of clients, with reads executed before their turn and "
-          "without, beside one replica by itself: ranges of 1,000, inserts and deletes",
-          "3 min",
-          [options](CLI::App& app) {
-            WorkloadOptions& its = options->load;
-            app.add_option("--rounds", options->rounds, "each of all")
-                ->check(CLI::Range(1, 1'000))
-                ->capture_default_str();
-            app.add_option("--keys", its.load.keys, "records")
-                ->check(CLI::Range(2'000, 100'000'000))
-                ->capture_default_str();
-            app.add_option("--seconds", its.seconds, "measured, each time")->capture_default_str();
-          },
-          [options](Report& report) -> Status {
-            WorkloadOptions ranges = options->load;
-            ranges.label = "ranges of 1,000";
-            ranges.load.mix = {.update = 0, .scan = 100};
-            WorkloadOptions writes = options->load;
-            writes.label = "inserts and deletes";
-            writes.load.mix = {.update = 50, .remove = 50};
-            for (const WorkloadOptions& each : {ranges, writes}) {
-              for (const std::uint32_t clients : {1u, 4u, 16u}) {
-                const Status done = run_clients(*options, each, clients, report);
-                if (!done) return done;
-              }
-            }
-            return {};
-          }};
+  const Experiment experiment{
+      "speculation",
+      "response time against the number of clients, with reads executed before their turn and "
+      "without, beside one replica by itself: ranges of 1,000, inserts and deletes",
+      "3 min",
+      [options](CLI::App& app) {
+        WorkloadOptions& its = options->load;
+        app.add_option("--rounds", options->rounds, "each of all")
+            ->check(CLI::Range(1, 1'000))
+            ->capture_default_str();
+        app.add_option("--keys", its.load.keys, "records")
+            ->check(CLI::Range(2'000, 100'000'000))
+            ->capture_default_str();
+        app.add_option("--seconds", its.seconds, "measured, each time")->capture_default_str();
+      },
+      [options](Report& report) -> Status {
+        WorkloadOptions ranges = options->load;
+        ranges.label = "ranges of 1,000";
+        ranges.load.mix = {.update = 0, .scan = 100};
+        WorkloadOptions writes = options->load;
+        writes.label = "inserts and deletes";
+        writes.load.mix = {.update = 50, .remove = 50};
+        for (const WorkloadOptions& each : {ranges, writes}) {
+          for (const std::uint32_t clients : {1u, 4u, 16u}) {
+            const Status done = run_clients(*options, each, clients, report);
+            if (!done) return done;
+          }
+        }
+        return {};
+      }};
+  return with_plot(experiment, options->panels);
 }
 
 }  // namespace annulus::bench
