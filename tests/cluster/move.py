@@ -7,6 +7,7 @@ usage: move.py ANNULUS memory|disk
 
 import json
 import re
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -164,6 +165,21 @@ def grows(cluster):
     cluster.said("replica1", "holds partitions 0-1\n")
 
 
+def is_restored(cluster):
+    """From a backup, as docs/running.md has it."""
+    names = list(cluster.running)
+    copied = ["acceptor1", "acceptor2", "replica1", "replica3", "replica5"]
+    cluster.stop()
+    for name in names:
+        if name not in copied:
+            shutil.rmtree(cluster.directory / name, ignore_errors=True)
+        cluster.start(name, *(["--join"] if name == "acceptor3" else []))
+    for name in names:
+        cluster.said(name, "ready\n", seconds=120)
+    cluster.redis.connection_pool.disconnect()
+    cluster.has_all()
+
+
 def comes_back(cluster):
     """With the files as they were: all nodes from their disks, or replicas from their peers."""
     names = list(cluster.running) if cluster.disk else ["replica1", "replica3", "proxy1"]
@@ -181,5 +197,6 @@ def comes_back(cluster):
 
 
 if __name__ == "__main__":
-    sys.exit(perform(Growing(*sys.argv[1:]), is_filled, mistakes_change_nothing,
-                     other_partitions_are_refused, grows, comes_back))
+    growing = Growing(*sys.argv[1:])
+    sys.exit(perform(growing, is_filled, mistakes_change_nothing, other_partitions_are_refused,
+                     grows, *([is_restored] if growing.disk else []), comes_back))
