@@ -18,7 +18,8 @@ class IdleSessionsTest : public ::testing::Test {
   void open(std::uint32_t count) {
     std::uint64_t id = 0;
     for (std::uint32_t i = 0; i < count; ++i) {
-      ASSERT_EQ(table_.open({NodeId{1}, 1, ++opened_}, 1, 8, Instance{opened_}, id),
+      ++opened_;
+      ASSERT_EQ(table_.open({NodeId{1}, 1, opened_}, 1, 8, Instance{opened_}, id),
                 CommandStatus::kOk);
     }
   }

@@ -197,6 +197,6 @@ def comes_back(cluster):
 
 
 if __name__ == "__main__":
-    growing = Growing(*sys.argv[1:])
+    growing = Growing(Path(sys.argv[1]).resolve(), sys.argv[2])
     sys.exit(perform(growing, is_filled, mistakes_change_nothing, other_partitions_are_refused,
                      grows, *([is_restored] if growing.disk else []), comes_back))
