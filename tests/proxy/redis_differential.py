@@ -100,7 +100,7 @@ CASES = {
                 ["COMMAND", "LIST", "filterby", "pattern", "GE?"],
                 ["COMMAND", "LIST", "FILTERBY", "PATTERN", "client|i[d]"]],
     "unknown": [["NOPE"], ["NOPE", "a", "b"], ["NOPE", "x" * 200, "y"], ["N" * 200, "a"],
-                ["nope", "a\r\nb", "c"], ["", "a"], ["GET\0", "a"], ["NOPE", "a\0b", "c"],
+                ["nope", "a\r\nb", "c"], ["", "a"], ["GE\0T", "a"], ["NOPE", "a\0b", "c"],
                 ["NOPE"] + ["arg%d" % i for i in range(40)]],
     "arity": [["GET"], ["GET", "a", "b"], ["SET", "a"], ["MSET", "a"], ["MSET", "a", "1", "b"],
               ["MSETNX", "a", "1", "b"], ["INCRBY", "a"], ["DEL"], ["EXEC", "x"], ["MULTI", "x"],
