@@ -2,6 +2,7 @@
 #pragma once
 
 #include <array>
+#include <bitset>
 #include <cstdint>
 #include <map>
 #include <memory>
@@ -196,6 +197,7 @@ class Client::Impl {
   void check_deadlines(Nanos now);
   void expire(Batch& batch, bool stood, Nanos now);
   void check_unanswered(Nanos now);
+  bool awaits_replier(const Batch& batch, Nanos now);
   void reorder(Batch& batch, Nanos now);
   CommandHeader renew(const CommandHeader& header, const Pending& pending);
   void send_session_commands(Nanos now);
@@ -231,6 +233,8 @@ class Client::Impl {
   Nanos wake_by_ = kNever;  // as poll() said last
   bool stood_ = false;      // it was called long after that, and deadlines were not looked at since
   Nanos check_unanswered_at_ = 0;
+  // Repliers that were waited for in vain, and have said nothing since.
+  std::bitset<consensus::kLearnersMax> gone_;
   Nanos keep_alive_at_ = 0;
   std::uint32_t keep_alive_next_ = 0;  // session to look at
   dataplane::Counters<ClientCounter> counters_;

@@ -85,6 +85,7 @@ void Client::Impl::on_reply(const Received& in, Nanos now) {
     counters_[ClientCounter::kReplyDropUnwanted].add();
     return;
   }
+  if (message.learner() < gone_.size()) gone_[message.learner()] = false;
   const bool read = own && reads_ != nullptr && Reader::reads(sequence);
   const bool awaited =
       read ? reads_->reader.holds(sequence) : own && proposer_.outstanding(sequence);
@@ -304,8 +305,7 @@ void Client::Impl::check_unanswered(Nanos now) {
   for (std::uint64_t sequence = oldest; sequence < next; ++sequence) {
     if (!proposer_.outstanding(sequence)) continue;
     if (proposer_.queries(sequence) <= asked) return;
-    const Nanos executed_at = at(sequence).executed_at;
-    if (executed_at != 0 && now - executed_at < kReplierPatience) continue;
+    if (awaits_replier(at(sequence), now)) continue;
     if (used_ != 0) {
       if (!may_propose()) return;
       propose_batch(now);
@@ -314,6 +314,15 @@ void Client::Impl::check_unanswered(Nanos now) {
     if (!proposer_.can_propose() || !begin_batch(places, now)) return;
     reorder(at(sequence), now);
   }
+}
+
+/// Whether a reply that others did not keep may still come. A dead replica is tried now and then,
+/// and is to hold the client up only once.
+bool Client::Impl::awaits_replier(const Batch& batch, Nanos now) {
+  if (batch.executed_at == 0) return false;
+  const std::uint16_t replier = replier_of(batch.bytes, 0);
+  if (now - batch.executed_at >= kReplierPatience) gone_[replier] = true;
+  return !gone_[replier];
 }
 
 /// What was answered or given up since a command was sent does not hold it up any more. Perhaps it

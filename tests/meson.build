@@ -32,6 +32,8 @@ foreach part : ['1', '2']
   test('sim_planted_' + part, annulus_sim, args: ['--replay-planted', part + '/2'], suite: 'sim',
        timeout: 1800)
 endforeach
+test('sim_dead_replier', annulus_sim, args: ['--mix', '--seed', '100212830'], suite: 'sim',
+     timeout: 300)
 test('sim_determinism', annulus_sim, args: ['--twice', '7'], suite: 'sim', timeout: 300)
 
 subdir('cluster')
