@@ -18,9 +18,11 @@ enum class DeliveryKind : std::uint8_t {
   kProposed,  // a value whose turn has not come, and perhaps never does: only reads may be executed
   kDirect,    // client-server mode: execute in order of arrival; `instance` counts them
   // Of the state (state_exchange.h), and without a value:
-  kCopyState,     // copy it, as of `instance` or later
-  kSaveState,     // the same for the replica's own disk (part_exchange.h)
-  kInstallState,  // replace it by the copy, which is as of `instance`
+  kCopyState,      // copy it, as of `instance` or later
+  kSaveState,      // the same for the replica's own disk (part_exchange.h)
+  kInstallState,   // replace it by the copy, which is as of `instance`
+  kCopyDirectory,  // as kCopyState, without what can be copied by range (range_exchange.h)
+  kPosition,       // nothing more up to `instance` concerns the replica
 };
 
 /// Network stage to worker. In order, without gaps among what concerns the replica.

@@ -106,14 +106,14 @@ TEST_F(GreeterTest, AFrameOfAnotherWireVersionIsAnsweredAndAnAnswerIsNot) {
   start(0, "a = 1\n");
   run(1);
   const std::uint64_t before = sent(0);
-  send_of_version(7, MessageType::kSubmit);
+  send_of_version(99, MessageType::kSubmit);
   run(1);
   const auto told = heard(0);
   ASSERT_EQ(told.size(), 1u);
   EXPECT_EQ(told[0].discord, Discord::kWireVersion);
   EXPECT_EQ(told[0].from, endpoint_of(id(1)));
   EXPECT_EQ(to_string(told[0], kCluster),
-            "speaks wire version 7, and this release " + std::to_string(dataplane::kWireVersion));
+            "speaks wire version 99, and this release " + std::to_string(dataplane::kWireVersion));
   EXPECT_EQ(sent(0), before + 1);
   std::array<dataplane::RxFrame, 4> frames;
   ASSERT_GE(switch_->transport(1).receive(now_, frames), 1u);
@@ -121,7 +121,7 @@ TEST_F(GreeterTest, AFrameOfAnotherWireVersionIsAnsweredAndAnAnswerIsNot) {
   now_ += 2 * Greeter::kInterval;
   run(1);  // greets again
   const std::uint64_t later = sent(0);
-  send_of_version(7, MessageType::kGreetingAnswer);
+  send_of_version(99, MessageType::kGreetingAnswer);
   run(1);
   EXPECT_EQ(heard(0).size(), 1u);
   EXPECT_EQ(sent(0), later);

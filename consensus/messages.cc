@@ -118,6 +118,18 @@ bool valid_manifest(const StateManifest& m) {
          (m.bytes - 1) / m.chunk_bytes < ~std::uint32_t{0};
 }
 
+bool valid_range(const RangeAsk& m) {
+  return (m.image & kRangeImage) != 0 && m.first_class <= m.last_class && m.place < kRangePlaces &&
+         m.reserved == decltype(m.reserved){};
+}
+
+bool valid_range(const RangeOffer& m) {
+  const auto offer = static_cast<StateOffer>(m.offer);
+  return offer >= StateOffer::kHere && offer <= StateOffer::kNone && m.chunk_bytes != 0 &&
+         m.chunk_bytes <= kStateChunkBytesMax && m.bytes / m.chunk_bytes < ~std::uint32_t{0} &&
+         m.reserved == decltype(m.reserved){};
+}
+
 bool valid_state_pull(const Frame& frame) {
   if (frame.message.size() < sizeof(StatePull) || frame.payload) return false;
   const auto& m = message<StatePull>(frame);
@@ -176,6 +188,11 @@ bool valid_index_message(const Frame& frame) {
 /// Of state transfer.
 bool valid_state_message(const Frame& frame) {
   switch (static_cast<MessageType>(frame.header->type)) {
+    case MessageType::kRangeAsk:
+      return bare<RangeAsk>(frame) && valid_range(message<RangeAsk>(frame));
+    case MessageType::kRangeOffer:
+      return bare<RangeOffer>(frame) && valid_range(message<RangeOffer>(frame));
+    case MessageType::kDirectoryAsk:
     case MessageType::kStateAsk:
       return bare<StateAsk>(frame);
     case MessageType::kStateManifest:
@@ -232,7 +249,10 @@ const char* to_string(MessageType type) {
                                            "index_ask",
                                            "index_answer",
                                            "stale_read",
-                                           "stale_reply"};
+                                           "stale_reply",
+                                           "directory_ask",
+                                           "range_ask",
+                                           "range_offer"};
   static_assert(std::size(kNames) == kMessageTypeLast + 1);
   const auto index = static_cast<std::size_t>(type);
   return index <= kMessageTypeLast ? kNames[index] : "unknown";

@@ -91,6 +91,12 @@ class MessagesTest : public testing::Test {
     add(MessageType::kStaleRead, StaleRead{to_wire(content.value), to_wire(fragment), 7ull},
         content.bytes.part(0, fragment.bytes));
     add(MessageType::kStaleReply, StaleReply{reply.message, 7ull}, reply.payload);
+    add_ranges();
+  }
+  void add_ranges() {
+    add(MessageType::kDirectoryAsk, StateAsk{7ull});
+    add(MessageType::kRangeAsk, RangeAsk{kRangeImage, 7ull, 2u, 3u, 1, 0, {}});
+    add(MessageType::kRangeOffer, RangeOffer{kRangeImage, 8ull, 900ull, 5ull, 6ull, 100u, 1, {}});
   }
   static StateManifest manifest() {
     return {3ull, 7ull, 5'000ull, 9ull, 2u, 1'000u, static_cast<std::uint8_t>(StateOffer::kHere),

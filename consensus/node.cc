@@ -336,7 +336,7 @@ dataplane::PollResult LearnerNode::poll(Nanos now, std::uint32_t budget) {
   } else {
     const Upkeep upkeep(now >= learner_.deadline(), counters_);
     const bool heard = backlog_.heard(drained);
-    learner_.set_lacks_state(learner_.behind_log() ||
+    learner_.set_lacks_state(learner_.behind_log() || needs_peers() ||
                              (transfer_ != nullptr && transfer_->receiver.lacks_state()));
     learner_.tick(now, effects_, heard);
     deadline = std::min(learner_.deadline(), tick_transfer(now, heard));
@@ -367,10 +367,10 @@ void LearnerNode::handle(const Received& in, Nanos now) {
       learner_.on_decision(in, now);
       break;
     case MessageType::kValue:
-      if (!relearned(in, now)) learner_.on_value(in, now);
+      if (!for_recovery(in, now)) learner_.on_value(in, now);
       break;
     case MessageType::kTrimmed:
-      relearned(in, now);
+      for_recovery(in, now);
       learner_.on_trimmed(message<Trimmed>(in.frame));
       break;
     case MessageType::kQuery:
@@ -392,6 +392,7 @@ std::uint32_t LearnerNode::send_replies(Nanos now, std::uint32_t budget) {
     ReplyFrame* reply = rings_.replies.front();
     if (reply == nullptr) break;
     if (effects_.room() == 0) port_.send(now, effects_);
+    if (needs_peers()) reply->message.replica = reply->message.replica | Reply::kFetches;
     Outgoing& out = reply->stale == Instance{}
                         ? effects_.send_now(reply->to, MessageType::kReply, reply->message)
                         : effects_.send_now(reply->to, MessageType::kStaleReply,

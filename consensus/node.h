@@ -10,7 +10,6 @@
 #include <vector>
 
 #include "consensus/acceptor.h"
-#include "consensus/checkpointer.h"
 #include "consensus/coordinator.h"
 #include "consensus/delivery.h"
 #include "consensus/election.h"
@@ -18,7 +17,7 @@
 #include "consensus/membership.h"
 #include "consensus/port.h"
 #include "consensus/read_index.h"
-#include "consensus/relearner.h"
+#include "consensus/replica_recovery.h"
 #include "consensus/state_receiver.h"
 #include "consensus/state_source.h"
 #include "dataplane/clock.h"
@@ -262,8 +261,8 @@ class LearnerNode final : public dataplane::Stage {
     dataplane::SpscRing<ReplyFrame>& replies;
     dataplane::SpscRing<Proposal>& proposals;
     StateExchange* state = nullptr;  // null: state is neither given nor taken
-    /// Null without a disk. What it holds is in the exchange when the node starts, if anything.
-    CheckpointStore* checkpoints = nullptr;
+    /// None: the replica has no disk, and fetches states whole.
+    ReplicaRecovery::Maker recovery = {};
     /// Set by the worker while it wants to hear of values before their turn (kProposed). Null: it
     /// never does.
     const std::atomic<bool>* looks_ahead = nullptr;
@@ -278,6 +277,8 @@ class LearnerNode final : public dataplane::Stage {
   const Learner& learner() const { return learner_; }
   /// All that it has learned is with the worker, or on its way there.
   bool current() const { return transfer_ == nullptr || transfer_->receiver.current(); }
+  /// And no part of its state is only with its peers.
+  bool holds_state() const { return current() && !needs_peers(); }
   /// The members do not list it any more: it says nothing, and executes nothing. Any thread.
   bool removed() const { return removed_.load(std::memory_order_relaxed); }
   void add_counters(dataplane::Registry& registry, const std::string& node);
@@ -292,8 +293,7 @@ class LearnerNode final : public dataplane::Stage {
   struct Transfer {
     StateSource source;
     StateReceiver receiver;
-    std::optional<Checkpointer> checkpointer;  // of a replica with a disk
-    std::optional<Relearner> relearner;        // of one whose worker wants older values
+    std::unique_ptr<ReplicaRecovery> recovery;
   };
 
   void handle(const Received& in, Nanos now);
@@ -303,13 +303,14 @@ class LearnerNode final : public dataplane::Stage {
   void send_proposals(Nanos now);
   std::uint32_t deliver(Nanos now);
   void tell_ahead();
+  bool needs_peers() const { return transfer_ != nullptr && rings_.state->needs_peers(); }
   void adopt(const Received& in);
   void follow_partitions(Nanos now);
   std::uint32_t poll_removed(Nanos now);
   bool next_learned(Delivery& delivery);
   std::uint32_t deliver_directly(std::uint32_t room);
   bool on_state_message(const Received& in, Nanos now);
-  bool relearned(const Received& in, Nanos now);
+  bool for_recovery(const Received& in, Nanos now);
   std::unique_ptr<Transfer> make_transfer();
   Nanos tick_transfer(Nanos now, bool heard);
   void renew_figures(Nanos now);

@@ -20,17 +20,13 @@ std::unique_ptr<LearnerNode::Transfer> LearnerNode::make_transfer() {
       {options_.source, *rings_.state},
       {configuration_, self_, options_.receiver, learner_, *rings_.state},
       {},
-      {},
   });
-  if (rings_.checkpoints != nullptr) {
-    transfer->checkpointer.emplace(configuration_, rings_.state->parts(), *rings_.checkpoints);
-    const Relearning& relearning = rings_.state->relearning();
-    const Instance known = std::max(rings_.checkpoints->held(), relearning.through);
-    if (known != Instance{}) transfer->receiver.restored(known);
-    if (relearning.through != Instance{}) {
-      transfer->relearner.emplace(configuration_, self_, rings_.state->relearning(), pool_);
-    }
-  }
+  if (!rings_.recovery) return transfer;
+  transfer->recovery =
+      rings_.recovery({configuration_, self_, pool_, *rings_.state, options_.source});
+  transfer->receiver.take_directories();
+  const Instance known = transfer->recovery->restored();
+  if (known != Instance{}) transfer->receiver.restored(known);
   return transfer;
 }
 
@@ -41,42 +37,33 @@ Nanos LearnerNode::tick_transfer(Nanos now, bool heard) {
   transfer_->source.lend(transfer_->receiver.needs_memory());
   transfer_->source.tick(now, effects_);
   Nanos deadline = learner_.deadline();
-  if (transfer_->checkpointer) {
-    const Instance position = current() ? learner_.delivered_below() - 1 : Instance{};
-    transfer_->checkpointer->tick(position, now, effects_);
-    deadline = std::min(deadline, transfer_->checkpointer->deadline());
-  }
-  if (transfer_->relearner) {
-    if (effects_.room() < 2) port_.send(now, effects_);
-    transfer_->relearner->tick(now, effects_);
-    deadline = std::min(deadline, transfer_->relearner->deadline());
+  if (transfer_->recovery != nullptr) {
+    if (effects_.room() < Effects::kPerStepMax) port_.send(now, effects_);
+    const auto position = current() ? std::optional(learner_.delivered_below() - 1) : std::nullopt;
+    deadline = std::min(deadline, transfer_->recovery->tick(position, now, effects_, heard));
   }
   // What has just been asked of the receiver concerns the learner, too.
   return std::min({deadline, transfer_->receiver.deadline(), transfer_->source.deadline()});
 }
 
-/// Whether a message of an acceptor's concerns values that the worker wants once more, alone.
-bool LearnerNode::relearned(const Received& in, Nanos now) {
-  if (transfer_ == nullptr || !transfer_->relearner) return false;
-  if (in.type == MessageType::kValue) return transfer_->relearner->on_value(in, now);
-  transfer_->relearner->on_trimmed(message<Trimmed>(in.frame));
-  return false;
+/// Whether the message was for that alone.
+bool LearnerNode::for_recovery(const Received& in, Nanos now) {
+  return transfer_ != nullptr && transfer_->recovery != nullptr &&
+         transfer_->recovery->on_message(in, now);
 }
 
 /// False if it is none, or from nobody that the configuration lists.
 bool LearnerNode::on_state_message(const Received& in, Nanos now) {
-  if (in.type == MessageType::kHold && transfer_ != nullptr) {
-    if (transfer_->checkpointer) transfer_->checkpointer->on_hold(message<Hold>(in.frame), now);
-    return true;
-  }
+  if (for_recovery(in, now)) return true;
   if (transfer_ == nullptr ||
       !configuration_.learner_index(NodeId{in.frame.header->sender.get()})) {
     return false;
   }
   if (effects_.room() < Effects::kPerStepMax) port_.send(now, effects_);
   switch (in.type) {
+    case MessageType::kDirectoryAsk:
     case MessageType::kStateAsk:
-      transfer_->source.on_ask(in, current(), learner_.delivered_below() - 1, now, effects_);
+      transfer_->source.on_ask(in, holds_state(), learner_.delivered_below() - 1, now, effects_);
       return true;
     case MessageType::kStatePull:
       transfer_->source.on_pull(in, now, effects_);
@@ -146,15 +133,15 @@ std::uint32_t LearnerNode::ask_worker(Nanos now) {
   if (source.wants_copy() && receiver.current() && whole && rings_.deliveries.room() > 0) {
     const Instance position = learner_.delivered_below() - 1;
     source.copy_begun(position, now);
-    CHECK(rings_.deliveries.push({DeliveryKind::kCopyState, position}));
+    const auto kind = source.directory() ? DeliveryKind::kCopyDirectory : DeliveryKind::kCopyState;
+    CHECK(rings_.deliveries.push({kind, position}));
     ++asked;
   }
-  auto& checkpointer = transfer_->checkpointer;
-  if (checkpointer && checkpointer->wants_copy() && receiver.current() && whole &&
-      rings_.deliveries.room() > 0) {
-    checkpointer->begun(now);
-    CHECK(rings_.deliveries.push({DeliveryKind::kSaveState, learner_.delivered_below() - 1}));
-    ++asked;
+  if (transfer_->recovery != nullptr && receiver.current() && !rings_.deliveries.full()) {
+    if (const std::optional<DeliveryKind> kind = transfer_->recovery->for_worker(now)) {
+      CHECK(rings_.deliveries.push({*kind, learner_.delivered_below() - 1}));
+      ++asked;
+    }
   }
   if (receiver.wants_install() && rings_.deliveries.room() > 0) {
     receiver.install_begun();
@@ -187,9 +174,7 @@ void LearnerNode::add_transfer_counters(dataplane::Registry& registry, const std
   registry.add(node, "state_receiver", transfer_->receiver.counters());
   registry.add(node, "state_copy_ns", transfer_->source.pause_ns());
   registry.add(node, "state_absent_ns", transfer_->receiver.absent_ns());
-  if (!transfer_->checkpointer) return;
-  registry.add(node, "checkpoint", transfer_->checkpointer->counters());
-  rings_.checkpoints->add_counters(registry, node);
+  if (transfer_->recovery != nullptr) transfer_->recovery->add_counters(registry, node);
 }
 
 std::string LearnerNode::transfer_memory_plan(const LearnerNodeOptions& options) {
@@ -199,7 +184,7 @@ std::string LearnerNode::transfer_memory_plan(const LearnerNodeOptions& options)
   };
   return line(options.receiver.log_bytes,
               "values that wait for a state being fetched (touched only then, and given back)") +
-         line(StateSource::memory_bytes(options.source),
+         line(2 * StateSource::memory_bytes(options.source),
               "pieces of a state on their way to another replica (touched only then)");
 }
 

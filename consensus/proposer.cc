@@ -256,14 +256,14 @@ void Proposer::switch_target(std::uint32_t acceptor, Nanos now) {
   }
 }
 
-void Proposer::on_reply(std::uint64_t sequence, std::uint16_t replica, Nanos now) {
+void Proposer::on_reply(std::uint64_t sequence, std::uint16_t replica, Nanos now, bool fetches) {
   const bool known = sequence != 0 && sequence < next_ && next_ - sequence <= values_.size();
   if (!known || replica >= suspected_until_.size()) return;
   Outstanding& slot = at(sequence);
-  heard_at_[replica] = now;
+  if (!fetches) heard_at_[replica] = now;
   if (replica == slot.replier) on_own_reply(slot, now);
   if (slot.done) return;
-  suspected_until_[replica] = 0;
+  if (!fetches) suspected_until_[replica] = 0;
   received_below_ = std::max(received_below_, sequence + 1);
   // One sent twice may have been answered the first time.
   if (!slot.repeated && !options_.client_server) {

@@ -69,7 +69,8 @@ class Proposer {
 
   /// Something of the value was answered by `replica`, perhaps once it was done: the replica is
   /// alive, and the value was ordered, as were those before it, unless a new coordinator lost them.
-  void on_reply(std::uint64_t sequence, std::uint16_t replica, Nanos now);
+  /// `fetches`: it may not be able to answer the next value, and is avoided as before.
+  void on_reply(std::uint64_t sequence, std::uint16_t replica, Nanos now, bool fetches = false);
 
   /// The value is answered in full.
   void on_replied(std::uint64_t sequence, Nanos now);

@@ -10,6 +10,7 @@
 #include "consensus/copy_memory.h"
 #include "consensus/part_exchange.h"
 #include "consensus/partitions.h"
+#include "consensus/range_exchange.h"
 #include "consensus/relearner.h"
 #include "dataplane/clock.h"
 
@@ -35,17 +36,24 @@ class StateExchange final : public CopyMemory {
   /// What the worker has of the state that it goes on from.
   enum class Standing : std::uint8_t {
     kWhole,
-    kOnDisk,   // some of it only there yet, or in the copy of a peer's: no other can be made
-    kDamaged,  // and cannot be read: another replica's is needed
-    kUneven,   // all is here, but not as of one instance yet
+    kOnDisk,      // some of it only there yet: no copy can be made
+    kDamaged,     // and cannot be read: another replica's is needed
+    kUneven,      // all is here, but not as of one instance yet
+    kFetching,    // some ranges are only with its peers
+    kWantsWhole,  // and will not come one by one: a whole copy is needed
   };
   Standing standing() const { return standing_.load(std::memory_order_acquire); }
+  bool needs_peers() const {
+    const Standing now = standing();
+    return now == Standing::kFetching || now == Standing::kWantsWhole;
+  }
   /// By the worker.
   void stand(Standing standing) { standing_.store(standing, std::memory_order_release); }
 
   /// Copies for the replica's own disk, which take turns of their own.
   PartExchange& parts() { return parts_; }
 
+  RangeExchange& ranges() { return ranges_; }
   /// What the worker has to execute still of before its start, if anything.
   Relearning& relearning() { return relearning_; }
 
@@ -57,6 +65,7 @@ class StateExchange final : public CopyMemory {
 
  private:
   PartExchange parts_;
+  RangeExchange ranges_;
   Relearning relearning_;
   PartitionBoard partitions_;
   Nanos stood_still_ = 0;

@@ -18,9 +18,6 @@ constexpr std::uint32_t kAsksMax = 5;
 /// For so long an answer that asks for patience is good, and at most so long others are made wait.
 constexpr Nanos kPromise = 50 * kMillisecond;
 constexpr Nanos kBlockMax = 500 * kMillisecond;
-constexpr Nanos kPeerSilent = 500 * kMillisecond;
-constexpr std::uint64_t kOnTheirWayMax = 512 * 1'024;
-constexpr std::uint32_t kWindowMin = 4;
 /// Of the values executed from the log, this share comes off what the log may hold.
 constexpr std::uint64_t kShrinkShare = 10;
 
@@ -35,8 +32,7 @@ StateReceiver::StateReceiver(const Configuration& configuration, std::uint32_t s
       exchange_(exchange),
       log_(options.log_bytes, options.value_bytes_max),
       self_(configuration.learners[self].id),
-      place_(self),
-      piece_delay_(5 * kMillisecond, kMillisecond, 100 * kMillisecond) {
+      place_(self) {
   peers_.reserve(kLearnersMax);
   find_peers();
 }
@@ -59,8 +55,10 @@ void StateReceiver::find_peers() {
 
 void StateReceiver::watch(Nanos now) {
   if (stage_ == Stage::kFetched || stage_ == Stage::kInstalling) return;
-  const bool damaged = exchange_.standing() == StateExchange::Standing::kDamaged;
-  if (damaged && (stage_ == Stage::kCurrent || stage_ == Stage::kReplaying)) return begin(now);
+  using Standing = StateExchange::Standing;
+  const Standing standing = exchange_.standing();
+  const bool useless = standing == Standing::kDamaged || standing == Standing::kWantsWhole;
+  if (useless && !lacks_state()) return begin(now);
   if (!learner_.behind_log() || learner_.delivered_below() != stuck_at_) {
     stuck_at_ = learner_.delivered_below();
     stuck_since_ = now;
@@ -74,11 +72,12 @@ void StateReceiver::watch(Nanos now) {
 void StateReceiver::begin(Nanos now) {
   counters_[StateReceiverCounter::kBegun].add();
   if (stage_ == Stage::kCurrent) begun_at_ = now;
+  if (!lacks_state()) reached_ = learner_.delivered_below();
   stage_ = Stage::kAsking;
   image_ = 0;
   asks_ = 0;
   ask_at_ = now;
-  reposition(std::max(learner_.decided_below(), learner_.trimmed_below()));
+  reposition(std::max({learner_.decided_below(), learner_.trimmed_below(), reached_}));
 }
 
 void StateReceiver::reposition(Instance next) {
@@ -91,7 +90,7 @@ void StateReceiver::reposition(Instance next) {
 std::uint64_t StateReceiver::allowed() const {
   const std::uint64_t half = log_.capacity() / 2;
   if (stage_ == Stage::kAsking) return half;
-  if (stage_ == Stage::kFetching) return half + half * base_ / count_;
+  if (stage_ == Stage::kFetching) return half + half * puller_.here() / puller_.count();
   if (stage_ != Stage::kReplaying) return log_.capacity();
   const std::uint64_t shrunk = replayed_ / kShrinkShare;
   return replayed_from_ - std::min(replayed_from_, shrunk);
@@ -119,7 +118,9 @@ void StateReceiver::ask(Nanos now, Effects& effects) {
   if (asks_ == kAsksMax) next_peer(now, 0);
   ++asks_;
   counters_[StateReceiverCounter::kAsked].add();
-  effects.send_now(peer(), MessageType::kStateAsk, StateAsk{raw(log_from_) - 1});
+  const bool whole = !directories_ || exchange_.standing() == StateExchange::Standing::kWantsWhole;
+  effects.send_now(peer(), whole ? MessageType::kStateAsk : MessageType::kDirectoryAsk,
+                   StateAsk{raw(log_from_) - 1});
   ask_at_ = now + kAskStateAgain;
   schedule(ask_at_);
 }
@@ -128,7 +129,7 @@ void StateReceiver::next_peer(Nanos now, Nanos pause) {
   stage_ = Stage::kAsking;
   if (peers_.empty()) return;
   counters_[StateReceiverCounter::kPeersChanged].add();
-  if (image_ != 0 && base_ != 0 && base_ != count_ && peers_.size() > 1) {
+  if (image_ != 0 && puller_.here() != 0 && !puller_.done() && peers_.size() > 1) {
     counters_[StateReceiverCounter::kChangedMidway].add();
   }
   peer_ = (peer_ + 1) % peers_.size();
@@ -166,7 +167,7 @@ void StateReceiver::take_offer(const StateManifest& m, Nanos now) {
     return next_peer(now, kAskLater);
   }
   const Instance next = offered.instance + 1;
-  if (next < log_from_ && next < learner_.trimmed_below()) {
+  if (next < log_from_ && next < std::max(learner_.trimmed_below(), reached_)) {
     // Others are fetching it: too old for this replica, which has to wait until they are done.
     ask_at_ = now + kAskLater;
     return schedule(ask_at_);
@@ -179,9 +180,7 @@ void StateReceiver::take_offer(const StateManifest& m, Nanos now) {
     image_peer_ = peer_;
     manifest_ = offered;
     exchange_.uses(offered.bytes);
-    chunk_bytes_ = m.chunk_bytes;
-    count_ = static_cast<std::uint32_t>((offered.bytes - 1) / chunk_bytes_ + 1);
-    base_ = end_ = 0;
+    puller_.begin(image_, {exchange_.memory().data(), offered.bytes}, m.chunk_bytes);
   }
   stage_ = Stage::kFetching;
   heard_at_ = now;
@@ -196,70 +195,27 @@ void StateReceiver::on_chunk(const Received& in, Nanos now) {
     counters_[StateReceiverCounter::kDropUnknownImage].add();
     return;
   }
-  const std::uint32_t index = m.index;
-  if (index < base_ || index >= end_ || piece(index).have) {
-    counters_[StateReceiverCounter::kDropUnaskedChunk].add();
-    return;
+  switch (puller_.on_chunk(in, now)) {
+    case ChunkPuller::Taken::kUnasked:
+      return counters_[StateReceiverCounter::kDropUnaskedChunk].add();
+    case ChunkPuller::Taken::kBad:
+      return counters_[StateReceiverCounter::kDropBadChunk].add();
+    case ChunkPuller::Taken::kYes:
+      counters_[StateReceiverCounter::kChunks].add();
   }
-  const std::uint64_t at = std::uint64_t{index} * chunk_bytes_;
-  if (m.bytes != std::min<std::uint64_t>(chunk_bytes_, manifest_.bytes - at)) {
-    counters_[StateReceiverCounter::kDropBadChunk].add();
-    return;
-  }
-  std::memcpy(exchange_.memory().data() + at, in.frame.payload.data(), m.bytes);
-  counters_[StateReceiverCounter::kChunks].add();
-  Piece& got = piece(index);
-  got.have = true;
-  if (got.pulls == 1) piece_delay_.record(now - got.asked_at);
-  if (got.pulls > 1) piece_delay_.record_late();
   heard_at_ = now;
   schedule(now);
-  while (base_ < end_ && piece(base_).have) ++base_;
-  if (base_ != count_ && !(DEFECT(kHalfImageInstalled) && base_ > count_ / 2)) return;
+  const bool half = DEFECT(kHalfImageInstalled) && puller_.here() > puller_.count() / 2;
+  if (!puller_.done() && !half) return;
   counters_[StateReceiverCounter::kFetched].add();
   stage_ = Stage::kFetched;
 }
 
 void StateReceiver::fetch(Nanos now, Effects& effects, bool heard) {
-  if (heard && now - heard_at_ >= kPeerSilent) return next_peer(now, 0);
-  std::array<u32le, kAskedMax> list;
-  std::size_t wanted = 0;
-  const Nanos patience = std::max<Nanos>(2 * piece_delay_.p99(), 2 * kMillisecond);
-  for (std::uint32_t i = base_; heard && i < end_; ++i) {
-    Piece& missing = piece(i);
-    if (missing.have) continue;
-    const Nanos again = missing.asked_at + (patience << std::min(missing.pulls - 1, 4u));
-    if (again > now) {
-      schedule(again);
-      continue;
-    }
-    counters_[StateReceiverCounter::kChunksPulledAgain].add();
-    missing.asked_at = now;
-    ++missing.pulls;
-    list[wanted++] = i;
-    schedule(now + patience);
-  }
-  const auto window = static_cast<std::uint32_t>(
-      std::clamp<std::uint64_t>(kOnTheirWayMax / chunk_bytes_, kWindowMin, kAskedMax));
-  // Not for every piece that comes, but for a few at once.
-  const std::uint32_t room = window - std::min(window, end_ - base_);
-  if (room >= window / 4 || end_ == base_) {
-    for (const std::uint32_t last = std::min(count_, base_ + window); end_ < last; ++end_) {
-      piece(end_) = {now, 1, false};
-      list[wanted++] = end_;
-    }
-    schedule(now + patience);
-  }
-  schedule(heard_at_ + kPeerSilent);
-  if (wanted > 0) pull({list.data(), wanted}, effects);
-}
-
-void StateReceiver::pull(std::span<const u32le> list, Effects& effects) {
-  Outgoing& out =
-      effects.send_now(peer(), MessageType::kStatePull, sizeof(StatePull) + list.size_bytes());
-  auto& m = *reinterpret_cast<StatePull*>(out.message());
-  m = {image_, static_cast<std::uint32_t>(list.size()), 0u};
-  std::copy(list.begin(), list.end(), reinterpret_cast<u32le*>(&m + 1));
+  if (heard && now - heard_at_ >= ChunkPuller::kPeerSilent) return next_peer(now, 0);
+  const std::uint32_t again = puller_.pull(peer(), now, effects, heard);
+  counters_[StateReceiverCounter::kChunksPulledAgain].add(again);
+  schedule(std::min(puller_.deadline(), heard_at_ + ChunkPuller::kPeerSilent));
 }
 
 // --- Installing
@@ -315,9 +271,7 @@ void StateReceiver::tick(Nanos now, Effects& effects, bool heard) {
   if (stage_ == Stage::kFetched || stage_ == Stage::kInstalling || stage_ == Stage::kReplaying) {
     schedule(now);
   }
-  // What the worker has not taken from the copy yet it still reads there.
-  if (stage_ != Stage::kInstalling && exchange_.phase() == StateExchange::Phase::kInstalled &&
-      exchange_.standing() != StateExchange::Standing::kOnDisk) {
+  if (stage_ != Stage::kInstalling && exchange_.phase() == StateExchange::Phase::kInstalled) {
     schedule(now);
     if (exchange_.give_back()) exchange_.pass(StateExchange::Phase::kIdle);
   }

@@ -17,14 +17,16 @@
 // - Nothing is executed, and no query answered, before a whole copy was verified and installed; one
 //   that is refused leaves the replica asking. Then the log is executed, and replaced by deliveries
 //   as ever once it is empty.
-// - At most kAskedMax pieces, and half a megabyte, are on their way; what does not come is asked
-//   for again, and of another peer once one is silent.
+// - Once a peer is silent, another one is asked.
+// - Where ranges can follow (range_exchange.h) the copy is a directory only, unless the worker has
+//   found that this does not do. No copy takes a replica back behind what it has executed.
 #pragma once
 
 #include <array>
 #include <cstdint>
 #include <vector>
 
+#include "consensus/chunks.h"
 #include "consensus/effects.h"
 #include "consensus/latency.h"
 #include "consensus/learner.h"
@@ -65,6 +67,8 @@ class StateReceiver {
   /// Before anything else: the worker has this replica's state after `instance`, from its own disk.
   void restored(Instance instance) { reposition(instance + 1); }
 
+  /// Before anything else: somebody fetches the ranges that the worker wants.
+  void take_directories() { directories_ = true; }
   void on_manifest(const Received& in, Nanos now);
   void on_chunk(const Received& in, Nanos now);
 
@@ -108,11 +112,6 @@ class StateReceiver {
     kInstalling,
     kReplaying,
   };
-  struct Piece {
-    Nanos asked_at = 0;
-    std::uint32_t pulls = 0;
-    bool have = false;
-  };
 
   void watch(Nanos now);
   void begin(Nanos now);
@@ -122,13 +121,11 @@ class StateReceiver {
   void next_peer(Nanos now, Nanos pause);
   void take_offer(const StateManifest& offer, Nanos now);
   void fetch(Nanos now, Effects& effects, bool heard);
-  void pull(std::span<const u32le> list, Effects& effects);
   void on_installed(Nanos now);
   std::uint64_t allowed() const;
   void find_peers();
   const Endpoint& peer() const { return configuration_.learners[peers_[peer_]].endpoint; }
   bool from_peer(const Received& in) const;
-  Piece& piece(std::uint32_t index) { return pieces_[index % pieces_.size()]; }
   void schedule(Nanos at) { deadline_ = at < deadline_ ? at : deadline_; }
 
   const Configuration& configuration_;
@@ -146,6 +143,8 @@ class StateReceiver {
   Instance stuck_at_{};  // behind the log, and not moving
   Nanos stuck_since_ = 0;
   Nanos begun_at_ = 0;
+  bool directories_ = false;
+  Instance reached_{};   // the worker may have executed all below
   Instance log_from_{};  // the log has, or will have, all from here on
   Nanos ask_at_ = 0;
   Nanos promised_at_ = 0;  // a peer said to wait
@@ -159,13 +158,8 @@ class StateReceiver {
   StateImage manifest_;
   std::uint64_t image_ = 0;  // 0: none
   std::size_t image_peer_ = 0;
-  std::uint32_t chunk_bytes_ = 0;
-  std::uint32_t count_ = 0;
-  std::uint32_t base_ = 0;  // pieces below are here
-  std::uint32_t end_ = 0;   // pieces below were asked for
-  std::array<Piece, kAskedMax> pieces_;
+  ChunkPuller puller_;
   Nanos heard_at_ = 0;
-  QuantileEstimate piece_delay_;
 
   Nanos deadline_ = kNever;
   dataplane::Counters<StateReceiverCounter> counters_;

@@ -176,24 +176,23 @@ TEST_F(StateReceiverTest, WhatFollowsTheCopyIsExecutedFromTheLogOnceTheCopyIsIns
   EXPECT_EQ(exchange_.memory().data()[0], std::byte{0});  // given back
 }
 
-TEST_F(StateReceiverTest, CopyStaysWhereItIsAsLongAsTheWorkerTakesFromItAndNoLonger) {
-  using Standing = StateExchange::Standing;
+TEST_F(StateReceiverTest, WorkerThatGivesUpRangesGetsAWholeCopyAndNoneOlderThanWhatItExecuted) {
   start();
+  receiver_->take_directories();
   fall_behind(500, 1'000);
   offer(1'000, 900);
   tick();
   chunk(0, 900);
-  exchange_.stand(Standing::kOnDisk);
   install();
   EXPECT_TRUE(executed().empty());
-  EXPECT_TRUE(receiver_->current());
+  exchange_.stand(StateExchange::Standing::kWantsWhole);
+  tick();
+  EXPECT_TRUE(receiver_->lacks_state());
+  EXPECT_EQ(sent(effects_, MessageType::kStateAsk).size(), 1u);
   pass(kMillisecond);
-  EXPECT_EQ(exchange_.phase(), Phase::kInstalled);
-  EXPECT_EQ(exchange_.memory().data()[1], std::byte{1});
-  // What is missing to be whole may only come with another copy.
-  exchange_.stand(Standing::kUneven);
-  pass(kMillisecond);
-  EXPECT_EQ(exchange_.phase(), Phase::kIdle);
+  offer(900, 900);
+  tick();
+  EXPECT_TRUE(sent(effects_, MessageType::kStatePull).empty());
 }
 
 TEST_F(StateReceiverTest, CopyThatIsAheadOfTheLogMovesTheLearner) {

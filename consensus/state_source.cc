@@ -16,23 +16,15 @@ constexpr std::int64_t kCopyShare = 20;
 constexpr Nanos kCopyAgain = 5 * kSecond;
 /// As slow as no copy is: more says something of the host, or of a clock that jumped.
 constexpr Nanos kNanosPerByte = 4;
-constexpr std::uint32_t kChunksPerTurn = 16;
-/// What was not sent while nothing was asked for may be made up for, up to this.
-constexpr Nanos kAllowanceMax = 2 * kMillisecond;
 
 }  // namespace
 
 StateSource::StateSource(const StateSourceOptions& options, StateExchange& exchange)
     : options_(options),
       exchange_(exchange),
-      pool_(kChunkBuffers, options.chunk_bytes),
+      sender_(options.chunk_bytes, options.bytes_per_ms),
       image_(options.first_image) {
   CHECK(options.chunk_bytes <= kStateChunkBytesMax && options.first_image != 0);
-}
-
-std::uint32_t StateSource::chunks() const {
-  return static_cast<std::uint32_t>((exchange_.image().bytes + options_.chunk_bytes - 1) /
-                                    options_.chunk_bytes);
 }
 
 void StateSource::answer(const Endpoint& to, StateOffer offer, Effects& effects) {
@@ -63,6 +55,8 @@ void StateSource::on_ask(const Received& in, bool current, Instance position, Na
   counters_[StateSourceCounter::kAsked].add();
   const Instance from{message<StateAsk>(in.frame).from.get()};
   if (!current) return answer(in.from, StateOffer::kNone, effects);
+  const bool directory = in.type == MessageType::kDirectoryAsk;
+  if (directory_ && !directory) give_up();
   if (stage_ == Stage::kServing) {
     const bool late_enough = exchange_.image().instance >= from;
     if (late_enough || now - used_at_ < kInUse) return offer(in.from, effects);
@@ -71,6 +65,7 @@ void StateSource::on_ask(const Received& in, bool current, Instance position, Na
   if (stage_ == Stage::kNone && exchange_.phase() == StateExchange::Phase::kIdle &&
       position >= from && now >= next_copy_at_) {
     stage_ = Stage::kWanted;
+    directory_ = directory;
   }
   answer(in.from, StateOffer::kWait, effects);
 }
@@ -82,13 +77,8 @@ void StateSource::on_pull(const Received& in, Nanos now, Effects& effects) {
     return answer(in.from, StateOffer::kWait, effects);
   }
   used_at_ = now;
-  for (const u32le index : entries<u32le>(m, m.count)) {
-    if (index >= chunks()) continue;
-    if (queue_tail_ - queue_head_ == kQueueMax) {
-      counters_[StateSourceCounter::kDropQueueFull].add();
-      break;
-    }
-    queue_[queue_tail_++ % kQueueMax] = {in.from, index};
+  if (!sender_.on_pull(in, {exchange_.memory().data(), exchange_.image().bytes})) {
+    counters_[StateSourceCounter::kDropQueueFull].add();
   }
   deadline_ = now;
 }
@@ -107,7 +97,7 @@ void StateSource::give_up() {
   if (stage_ == Stage::kWanted) stage_ = Stage::kNone;
   if (stage_ != Stage::kServing) return;
   counters_[StateSourceCounter::kCopiesGivenUp].add();
-  queue_head_ = queue_tail_;
+  sender_.forget(image_);
   stage_ = Stage::kGivingBack;
 }
 
@@ -127,24 +117,6 @@ void StateSource::give_back(Nanos now) {
   deadline_ = kNever;
 }
 
-/// False when nothing more can be sent now.
-bool StateSource::send_chunk(const Wanted& wanted, Effects& effects) {
-  const std::uint64_t at = std::uint64_t{wanted.index} * options_.chunk_bytes;
-  const auto bytes = static_cast<std::uint32_t>(
-      std::min<std::uint64_t>(options_.chunk_bytes, exchange_.image().bytes - at));
-  if (bytes > allowance_ || effects.room() < 2) return false;
-  dataplane::Slice piece = pool_.allocate();
-  if (!piece) return false;
-  piece.truncate(bytes);
-  std::memcpy(piece.mutable_data(), exchange_.memory().data() + at, bytes);
-  Outgoing& out = effects.send_now(wanted.to, MessageType::kStateChunk,
-                                   StateChunk{image_, wanted.index, bytes});
-  out.payload = std::move(piece);
-  allowance_ -= bytes;
-  counters_[StateSourceCounter::kChunksSent].add();
-  return true;
-}
-
 void StateSource::tick(Nanos now, Effects& effects) {
   // Whoever fetches the copy may have stood still as well.
   if (stood_still(deadline_, now)) used_at_ = begun_at_ = now;
@@ -162,19 +134,8 @@ void StateSource::tick(Nanos now, Effects& effects) {
     pause_ns_.record(static_cast<std::uint64_t>(still));
   }
   if (stage_ == Stage::kServing) {
-    const Nanos passed = std::min(now - allowed_at_, kAllowanceMax);
-    const std::uint64_t most = std::max<std::uint64_t>(
-        options_.bytes_per_ms * kAllowanceMax / kMillisecond, options_.chunk_bytes);
-    allowance_ = std::min(
-        allowance_ + options_.bytes_per_ms * static_cast<std::uint64_t>(passed) / kMillisecond,
-        most);
-    allowed_at_ = now;
-    for (std::uint32_t sent = 0; sent < kChunksPerTurn && queue_head_ != queue_tail_; ++sent) {
-      if (!send_chunk(queue_[queue_head_ % kQueueMax], effects)) break;
-      ++queue_head_;
-    }
-    deadline_ =
-        queue_head_ != queue_tail_ ? now + 20 * kMicrosecond : used_at_ + options_.keep_unused;
+    counters_[StateSourceCounter::kChunksSent].add(sender_.send(now, effects));
+    deadline_ = std::min(sender_.deadline(), used_at_ + options_.keep_unused);
     if (now - used_at_ >= options_.keep_unused) give_up();
   }
   give_back(now);

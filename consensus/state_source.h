@@ -8,13 +8,13 @@
 // - Execution stands still while the state is copied, so that takes at most a twentieth of a
 //   replica's time, however many ask; and half of it at most passes while it makes copies at all.
 //   A stall of the host in between is not counted: it would put the next copy off for long.
-// - What is sent is bounded for each turn and each millisecond, over all who ask: the order comes
-//   first. What is asked for beyond a bound is forgotten, and asked for again.
+// - For who asks for a directory, what can follow by range is left out (range_exchange.h).
 #pragma once
 
 #include <array>
 #include <cstdint>
 
+#include "consensus/chunks.h"
 #include "consensus/effects.h"
 #include "consensus/port.h"
 #include "consensus/state_exchange.h"
@@ -53,6 +53,7 @@ class StateSource {
   /// A copy is wanted: to be asked of the worker behind what was delivered so far, once this was
   /// told by copy_begun(). It will be that of this position or a later one.
   bool wants_copy() const { return stage_ == Stage::kWanted; }
+  bool directory() const { return directory_; }
   void copy_begun(Instance position, Nanos now);
 
   /// Whether this replica needs the memory for itself. It has it at once, unless the worker is
@@ -69,39 +70,27 @@ class StateSource {
   /// How long execution stood still for each copy.
   const dataplane::Histogram& pause_ns() const { return pause_ns_; }
   static std::uint64_t memory_bytes(const StateSourceOptions& options) {
-    return std::uint64_t{kChunkBuffers} * options.chunk_bytes;
+    return std::uint64_t{ChunkSender::kBuffers} * options.chunk_bytes;
   }
 
  private:
   enum class Stage : std::uint8_t { kNone, kWanted, kCopying, kServing, kGivingBack };
-  struct Wanted {
-    Endpoint to;
-    std::uint32_t index = 0;
-  };
-  static constexpr std::uint32_t kQueueMax = 256;
-  static constexpr std::uint32_t kChunkBuffers = 256;
 
   void give_up();
   void copy_failed(Nanos now);
   void give_back(Nanos now);
   void answer(const Endpoint& to, StateOffer offer, Effects& effects);
   void offer(const Endpoint& to, Effects& effects);
-  bool send_chunk(const Wanted& wanted, Effects& effects);
-  std::uint32_t chunks() const;
 
   const StateSourceOptions options_;
   StateExchange& exchange_;
-  dataplane::BufferPool pool_;  // pieces on their way
+  ChunkSender sender_;
+  bool directory_ = false;
   Stage stage_ = Stage::kNone;
   std::uint64_t image_;  // the name of the copy
   Nanos begun_at_ = 0;
   Nanos used_at_ = 0;
   Nanos next_copy_at_ = 0;
-  std::array<Wanted, kQueueMax> queue_;  // a ring by count
-  std::uint64_t queue_head_ = 0;
-  std::uint64_t queue_tail_ = 0;
-  std::uint64_t allowance_ = 0;  // bytes that may be sent now
-  Nanos allowed_at_ = 0;
   Nanos deadline_ = kNever;
   dataplane::Counters<StateSourceCounter> counters_;
   dataplane::Histogram pause_ns_;

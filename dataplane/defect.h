@@ -87,6 +87,10 @@ enum class Defect : std::uint8_t {
   kRangeHeldByNobody,          // it lets go of more than that
   kOldAnswerDivided,           // an answer of before a move passes for one of each side
   kActivityOfOnePartition,     // a write that one partition admits keeps a session alive there
+  kRangeServedEarly,           // a range that is only asked for is taken to be here
+  kRangeCopiedEarly,           // a peer's copy may be of before the commands that are kept for it
+  kKeptExecutedTwice,          // what was kept for a range is executed though its copy has seen it
+  kAnswersNotFetched,          // what peers answered while ranges were missing stays unknown
   kCount,
 };
 
@@ -167,6 +171,10 @@ constexpr std::array<const char*, static_cast<std::size_t>(Defect::kCount)> kDef
     "range-held-by-nobody",
     "old-answer-divided",
     "activity-of-one-partition",
+    "range-served-early",
+    "range-copied-early",
+    "kept-executed-twice",
+    "answers-not-fetched",
 };
 
 #ifdef ANNULUS_SIMULATION

@@ -17,6 +17,7 @@
 #include "node/partitions.h"
 #include "proxy/proxy.h"
 #include "recovery/order_file.h"
+#include "recovery/recovery_roles.h"
 
 namespace annulus::tools {
 namespace {
@@ -291,10 +292,10 @@ class ReplicaHost final : public Node {
     const statemachine::RecoveryMode& mode = *statemachine::find_recovery_mode(setup.recovery);
     if (checkpoint.rest != nullptr) worker_.restore(std::move(checkpoint.rest), mode.whole);
     if (checkpoint.order != nullptr) worker_.keep_order(std::move(checkpoint.order), mode);
-    learner_.emplace(
-        learner(setup), setup.ring, setup.transport,
-        LearnerNode::Rings{deliveries_, replies_, proposals_, &state_, checkpoints_.get(),
-                           setup.speculation ? &worker_.looks_ahead() : nullptr});
+    learner_.emplace(learner(setup), setup.ring, setup.transport,
+                     LearnerNode::Rings{deliveries_, replies_, proposals_, &state_,
+                                        recovery::recovery_roles(checkpoints_.get()),
+                                        setup.speculation ? &worker_.looks_ahead() : nullptr});
   }
   LearnerNodeOptions learner(const NodeSetup& setup) const {
     LearnerNodeOptions options = learner_options(setup.cluster, setup.node);

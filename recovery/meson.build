@@ -15,6 +15,11 @@ recovery_sources = {
     'log_scan.cc',
     'log_walk.cc',
   ),
+  'roles': files(
+    'range_fetcher.cc',
+    'range_source.cc',
+    'recovery_roles.cc',
+  ),
 }
 recovery_parts = []
 foreach name, sources : recovery_sources
@@ -37,6 +42,7 @@ unit_tests += {
       'log_rest_test.cc',
       'node_log_test.cc',
       'order_file_test.cc',
+      'range_test.cc',
       'segment_image_test.cc',
       'shared_sync_test.cc',
       'uring_disk_test.cc',

@@ -85,14 +85,14 @@ void Client::Impl::on_reply(const Received& in, Nanos now) {
     counters_[ClientCounter::kReplyDropUnwanted].add();
     return;
   }
-  if (message.learner() < gone_.size()) gone_[message.learner()] = false;
+  if (message.learner() < gone_.size()) gone_[message.learner()] = message.fetches();
   const bool read = own && reads_ != nullptr && Reader::reads(sequence);
   const bool awaited =
       read ? reads_->reader.holds(sequence) : own && proposer_.outstanding(sequence);
   if (read) {
-    reads_->reader.on_reply(message.learner());
+    if (!message.fetches()) reads_->reader.on_reply(message.learner());
   } else if (own) {
-    proposer_.on_reply(sequence, message.learner(), now);
+    proposer_.on_reply(sequence, message.learner(), now, message.fetches());
   }
   if (!awaited) {
     counters_[ClientCounter::kReplyDropUnknown].add();

@@ -97,6 +97,12 @@ class OnDemandState {
   /// Does for classes what the clock's having come to the present moment entails. `again`: what
   /// that changes in weight is counted already.
   virtual void tidy(const KeyClasses& /*classes*/, bool /*again*/) {}
+
+  // --- While it is fetched from other replicas (range_recovery.h).
+  /// As on_class_installed(), but what the class weighs is not counted yet.
+  virtual Status on_class_fetched(std::uint32_t key_class, std::span<const SegmentId> segments) = 0;
+  /// Removes all that is here of these classes, but what is needed first.
+  virtual void forget(const KeyClasses& classes) = 0;
 };
 
 /// Segments that are on disk only. Read in the order in which they are asked for, a few at a time.

@@ -55,7 +55,7 @@ enum class EntryState : std::uint8_t {
   kKept = 1,     // executed; the reply follows
   kDropped = 2,  // executed; the reply was too long to keep
   kPending = 3,  // being executed: never in a segment between two values
-  kPutOff = 4,   // to be executed later (on_demand_restore.h): never in a copy of the state
+  kPutOff = 4,   // its answer comes later, while a replica recovers: never in a copy of the state
 };
 
 /// What became of the command whose sequence modulo the window leads here. Followed by the reply.
@@ -64,9 +64,12 @@ struct WindowEntry {
   u64le hash;  // of the entry's content
   u16le bytes;
   std::uint8_t status;
-  std::uint8_t state;       // EntryState
-  std::uint8_t partitions;  // that it answers for, by pack_run(); 0: those that are held now
-  std::uint8_t zero[3];
+  std::uint8_t state;  // EntryState
+  u32le zero;          // unless the state was divided since
+
+  /// That it answers for, by pack_run(); 0: those that are held now.
+  std::uint8_t partitions() const { return static_cast<std::uint8_t>(zero.get()); }
+  void set_partitions(std::uint8_t run) { zero = run; }
 };
 static_assert(sizeof(WindowEntry) == 24);
 

@@ -97,31 +97,6 @@ bool SessionTable::admits(const CommandHeader& command) const {
   return record->next == 0 || sequence <= std::max<std::uint64_t>(record->next, acked_below);
 }
 
-AnswerPlace SessionTable::place_of(const CommandHeader& command) const {
-  SessionRecord* record = find(command.session);
-  if (record == nullptr) return {};
-  WindowEntry& entry = entry_of(*record, command.sequence);
-  const bool waits = entry.sequence == command.sequence &&
-                     static_cast<EntryState>(entry.state) == EntryState::kPutOff;
-  return waits ? AnswerPlace{&entry, record->reply_bytes} : AnswerPlace{};
-}
-
-SessionTable::Admitted SessionTable::record_as(const CommandHeader& command,
-                                               const AnswerPlace& place,
-                                               const SessionTable& later) {
-  SessionRecord* record = later.find(command.session);
-  const WindowEntry* known = record == nullptr ? nullptr : &entry_of(*record, command.sequence);
-  if (known == nullptr || known->sequence != command.sequence ||
-      !answered(static_cast<EntryState>(known->state))) {
-    this->record(place, command.session, CommandStatus::kReplyDropped, {});
-    return answer(*place.entry);
-  }
-  WindowEntry& entry = *place.entry;
-  std::memcpy(static_cast<void*>(&entry), known, sizeof entry + padded(known->bytes));
-  recorded_[0].hashes[class_of(command.session)].add(entry.hash);
-  return answer(entry);
-}
-
 CommandStatus SessionTable::open(const SessionOpener& opener, std::uint32_t window,
                                  std::uint32_t reply_bytes, consensus::Instance instance,
                                  std::uint64_t& id, bool ordered) {

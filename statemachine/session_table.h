@@ -63,9 +63,11 @@ class SessionTable {
   struct Admitted {
     Admission admission{};
     CommandStatus status{};
-    std::uint8_t partitions = 0;  // see WindowEntry
     std::span<const std::byte> reply;
-    AnswerPlace place;  // kExecute: for record()
+    SessionRecord* session = nullptr;  // kExecute: whose it is,
+    WindowEntry* entry = nullptr;      // and where it lies there
+    AnswerPlace place;                 // kExecute: for record()
+    std::uint8_t partitions = 0;       // see WindowEntry
   };
 
   explicit SessionTable(const SessionTableOptions& options);
@@ -89,11 +91,11 @@ class SessionTable {
 
   /// Decides about one command, in delivery order. Raises the session's floor first. `instance`: of
   /// its activity; 0: it does not count as one.
-  Admitted admit(const CommandHeader& command, consensus::Instance instance) {
+  Admitted admit(const CommandHeader& command, consensus::Instance instance = {}) {
     return admit(command.session, command.sequence, command.acked_distance, instance);
   }
   Admitted admit(std::uint64_t session, std::uint64_t sequence, std::uint16_t acked_distance,
-                 consensus::Instance instance);
+                 consensus::Instance instance = {});
 
   /// Whether admit() would let it through.
   bool admits(const CommandHeader& command) const;
@@ -102,6 +104,12 @@ class SessionTable {
   /// set_recorders() said; all may at a time.
   void record(const AnswerPlace& place, std::uint64_t session, CommandStatus status,
               std::span<const std::byte> reply, std::uint32_t recorder = 0);
+  /// The same by who owns the table, with the instance of the session's activity.
+  void record(const Admitted& admitted, CommandStatus status, std::span<const std::byte> reply,
+              consensus::Instance instance) {
+    record(admitted.place, admitted.session->id, status, reply);
+    keep_alive(admitted.session->id, instance);
+  }
   /// The command that was just admitted is to be executed later.
   void put_off(const AnswerPlace& place) {
     place.entry->state = static_cast<std::uint8_t>(EntryState::kPutOff);
@@ -112,6 +120,8 @@ class SessionTable {
   /// with the same sessions that has got further. If it has nothing, nobody will ask.
   Admitted record_as(const CommandHeader& command, const AnswerPlace& place,
                      const SessionTable& later);
+  /// Of commands that were put off, keeps the answers that a segment of a peer's table has.
+  Status take_answers(std::span<const std::byte> segment);
 
   /// While nothing is executed.
   void set_recorders(std::uint32_t count) { recorded_.resize(count); }
@@ -298,7 +308,7 @@ inline std::uint64_t SessionTable::hash_entry(std::uint64_t session, const Windo
   } else {
     content = dataplane::hash_bytes(reply);
   }
-  const std::uint64_t shape = (std::uint64_t{entry.partitions} << 32) |
+  const std::uint64_t shape = (std::uint64_t{entry.partitions()} << 32) |
                               (std::uint64_t{entry.status} << 24) |
                               (static_cast<std::uint64_t>(state) << 16) | entry.bytes;
   return mix(mix(session, entry.sequence), mix(shape, content));
@@ -309,7 +319,7 @@ inline SessionTable::Admitted SessionTable::answer(const WindowEntry& entry) {
   result.admission = Admission::kRepeat;
   const bool kept = static_cast<EntryState>(entry.state) == EntryState::kKept;
   result.status = kept ? static_cast<CommandStatus>(entry.status) : CommandStatus::kReplyDropped;
-  result.partitions = entry.partitions;
+  result.partitions = entry.partitions();
   if (kept) result.reply = reply_of(entry);
   return result;
 }
@@ -359,6 +369,8 @@ inline SessionTable::Admitted SessionTable::admit(std::uint64_t session, std::ui
   if (instance != consensus::Instance{}) record->last_activity = raw(instance);
   touch(*record);
   result.admission = Admission::kExecute;
+  result.session = record;
+  result.entry = &entry;
   result.place = {&entry, record->reply_bytes};
   return result;
 }
@@ -369,7 +381,7 @@ inline void SessionTable::record(const AnswerPlace& place, std::uint64_t session
   WindowEntry& entry = *place.entry;
   const bool kept = reply.size() <= place.reply_bytes;
   entry.status = static_cast<std::uint8_t>(status);
-  entry.partitions = 0;
+  entry.set_partitions(0);
   entry.bytes = static_cast<std::uint16_t>(kept ? reply.size() : 0);
   if (kept && !reply.empty()) {
     auto* bytes = reinterpret_cast<std::byte*>(&entry + 1);

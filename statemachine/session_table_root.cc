@@ -47,10 +47,10 @@ void SessionTable::narrow(consensus::PartitionMask before, const Held& held) {
   for (SessionRecord* const record : records_) {
     for (std::uint32_t i = 0; record != nullptr && i < record->window; ++i) {
       WindowEntry& entry = entry_of(*record, i);
-      if (!answered(state_of(entry)) || entry.partitions != 0) continue;
+      if (!answered(state_of(entry)) || entry.partitions() != 0) continue;
       ContentHash& hash = class_hashes_[class_of(record->id)];
       hash.remove(entry.hash);
-      entry.partitions = pack_run(before);
+      entry.set_partitions(pack_run(before));
       entry.hash = hash_entry(record->id, entry);
       hash.add(entry.hash);
     }

@@ -12,11 +12,6 @@
 
 namespace annulus::statemachine {
 
-namespace {
-constexpr auto kClassPart = static_cast<std::uint8_t>(consensus::StatePart::Kind::kClass);
-constexpr auto kAnswersPart = static_cast<std::uint8_t>(consensus::StatePart::Kind::kAnswers);
-}  // namespace
-
 std::uint64_t hash_of(const ImageSegment& head, std::uint64_t before) {
   const auto* start = reinterpret_cast<const std::byte*>(&head);
   const std::uint64_t seed = dataplane::hash_bytes({start, offsetof(ImageSegment, hash)}, before);
@@ -62,13 +57,24 @@ void StateParts::empty() const {
   }
 }
 
-OnDemandState* StateParts::by_class(std::uint32_t service) const {
-  if (service == kSystemService || service >= services.size() || services[service] == nullptr) {
-    return nullptr;
+std::uint64_t StateParts::used_bytes(std::uint32_t service) const {
+  const SegmentStore& store = *this->store(service);
+  std::uint64_t sum = 0;
+  for (std::uint32_t i = 0; i < store.id_end(); ++i) {
+    if (store.live(SegmentId{i})) sum += store.bytes(SegmentId{i}).size();
   }
+  return sum;
+}
+
+OwnedService* StateParts::on_demand(std::uint32_t service) const {
+  if (service >= services.size() || services[service] == nullptr) return nullptr;
   OwnedService* const owned = services[service]->owned();
-  OnDemandState* const state = owned == nullptr ? nullptr : owned->on_demand();
-  return state != nullptr && state->by_class() ? state : nullptr;
+  return owned != nullptr && owned->on_demand() != nullptr ? owned : nullptr;
+}
+
+OnDemandState* StateParts::by_class(std::uint32_t service) const {
+  OwnedService* const owned = on_demand(service);
+  return owned != nullptr && owned->on_demand()->by_class() ? owned->on_demand() : nullptr;
 }
 
 bool StateParts::prepare_copy(std::uint64_t bytes) const {
@@ -290,14 +296,13 @@ bool StateInstaller::verify(const ImageSegment& head) {
   hash_ = hash_of(head, seen_ == 1 ? raw(exchange_.image().instance) : hash_);
   if (hash_ != head.hash && !DEFECT(kHalfImageInstalled)) return false;
   const auto* const content = reinterpret_cast<const std::byte*>(&head + 1);
-  if (head.service == kPartMark) {
-    part_ = *reinterpret_cast<const PartMark*>(content);
-    return head.bytes == sizeof part_ && verify(part_);
+  if (head.service == kLeftOut) {
+    if (head.bytes != sizeof(LeftOut)) return false;
+    left_out_.push_back(*reinterpret_cast<const LeftOut*>(content));
+    return parts_.on_demand(left_out_.back().service) != nullptr;
   }
   const SegmentStore* store = parts_.store(head.service);
   if (store == nullptr) return false;
-  if (part_.kind == kAnswersPart && head.service != kSystemService) return head.bytes == 8;
-  if (part_.kind == kAnswersPart) return store->verify({content, head.bytes.get()}).ok();
   if (head.service == kSystemService && !of_own_partitions({content, head.bytes.get()}))
     return false;
   if (++counts_[head.service] > store->count_max()) return false;
@@ -311,16 +316,6 @@ bool StateInstaller::of_own_partitions(std::span<const std::byte> segment) const
   return held == consensus::kAllPartitions || (intersects(held, own) && contains(held, own));
 }
 
-/// Whether there is a key class to which the segments behind it can belong.
-bool StateInstaller::verify(const PartMark& mark) {
-  if (mark.kind == kAnswersPart) return true;
-  Service* const service =
-      mark.service < parts_.services.size() ? parts_.services[mark.service] : nullptr;
-  OwnedService* const owned = service == nullptr ? nullptr : service->owned();
-  return mark.kind == kClassPart && owned != nullptr && owned->on_demand() != nullptr &&
-         mark.key_class < owned->key_classes();
-}
-
 bool StateInstaller::verified() const {
   const consensus::StateImage& image = exchange_.image();
   if (DEFECT(kHalfImageInstalled)) return true;
@@ -329,24 +324,7 @@ bool StateInstaller::verified() const {
 
 Status StateInstaller::install(const ImageSegment& head) {
   const std::span content{reinterpret_cast<const std::byte*>(&head + 1), head.bytes.get()};
-  if (head.service == kPartMark) {
-    part_ = *reinterpret_cast<const PartMark*>(content.data());
-    if (rest_ == nullptr) rest_ = std::make_unique<FetchedSegments>();
-    const consensus::Instance position{part_.position.get()};
-    rest_->set_answered(position);
-    if (part_.kind == kAnswersPart) {
-      answers_ = parts_.make_answers();
-    } else {
-      rest_->add({part_.service, part_.key_class, 0, position}, {});
-    }
-    return {};
-  }
-  if (part_.kind == kAnswersPart) return answers_->add(head.service, content);
-  if (part_.kind != kClassPart) return parts_.install(head.service, content);
-  rest_->add(
-      {part_.service, part_.key_class, head.bytes, consensus::Instance{part_.position.get()}},
-      content);
-  return {};
+  return head.service == kLeftOut ? Status() : parts_.install(head.service, content);
 }
 
 void StateInstaller::refuse(Status why) {
@@ -357,12 +335,6 @@ void StateInstaller::refuse(Status why) {
 
 StateInstaller::Outcome StateInstaller::step(std::uint64_t bytes) {
   if (pass_ == Pass::kAdopt) {
-    if (adopted_ == 0 && answers_ != nullptr) {
-      if (Status whole = answers_->end(); !whole) {
-        refuse(std::move(whole));
-        return Outcome::kRefused;
-      }
-    }
     if (Status adopted = parts_.adopt(adopted_); !adopted) {
       refuse(std::move(adopted));
       return Outcome::kRefused;
@@ -392,7 +364,6 @@ StateInstaller::Outcome StateInstaller::step(std::uint64_t bytes) {
     parts_.clear();
     pass_ = Pass::kInstall;
     at_ = 0;
-    part_ = {};
   }
   return Outcome::kWorking;
 }

@@ -17,7 +17,6 @@
 
 #include "consensus/state_exchange.h"
 #include "dataplane/wire_int.h"
-#include "statemachine/fetched_segments.h"
 #include "statemachine/on_demand.h"
 #include "statemachine/saved_answers.h"
 #include "statemachine/service.h"
@@ -37,18 +36,16 @@ static_assert(sizeof(ImageSegment) == 16);
 /// The segment's hash; its bytes follow the head, padded. `before`: see there.
 std::uint64_t hash_of(const ImageSegment& head, std::uint64_t before);
 
-/// In place of a service's number: not a segment, but what those after it are (PartMark). Those
-/// before the first mark have to be there before any command is executed, and are as of the image's
-/// instance.
-constexpr std::uint8_t kPartMark = 0xff;
-struct PartMark {
-  u64le position;  // as consensus::StatePart has it, and the rest
-  std::uint8_t kind;
+/// In place of a service's number: not a segment, but a LeftOut.
+constexpr std::uint8_t kLeftOut = 0xff;
+/// The key classes of a service are not in the copy: they are to be fetched by range.
+struct LeftOut {
+  u64le bytes;  // of all of them
+  u64le room;   // OwnedService::room()
   std::uint8_t service;
-  u16le key_class;
-  u32le zero;
+  std::array<std::uint8_t, 7> zero;
 };
-static_assert(sizeof(PartMark) == 16);
+static_assert(sizeof(LeftOut) == 24);
 
 /// Appends a segment to a copy, as it is in the image.
 void append_segment(consensus::CopyMemory& copy, std::uint8_t service,
@@ -89,6 +86,10 @@ struct StateParts {
   Status adopt(std::uint32_t service) const;
   /// As if nothing had ever been executed.
   void empty() const;
+  /// Of its segments.
+  std::uint64_t used_bytes(std::uint32_t service) const;
+  /// The service, if it has an OnDemandState.
+  OwnedService* on_demand(std::uint32_t service) const;
   /// The service's, if its state can be copied by class now.
   OnDemandState* by_class(std::uint32_t service) const;
   /// Around copying; see Service. After a failure there is nothing to end.
@@ -162,10 +163,8 @@ class StateInstaller {
   /// changed; should a service still find its segments unsound, everything is empty.
   Outcome step(std::uint64_t bytes);
   bool emptied() const { return emptied_; }
-  /// Once installed: the key classes that are still only in the copy, if there are any, and what is
-  /// known of answers.
-  std::unique_ptr<FetchedSegments> take_rest() { return std::move(rest_); }
-  std::unique_ptr<SavedAnswers> take_answers() { return std::move(answers_); }
+  /// Once installed: what is still to be fetched.
+  const std::vector<LeftOut>& left_out() const { return left_out_; }
   /// Emptied: what the service found.
   const Status& status() const { return status_; }
 
@@ -176,7 +175,6 @@ class StateInstaller {
   bool verify(const ImageSegment& segment);
   bool verified() const;
   bool of_own_partitions(std::span<const std::byte> segment) const;
-  bool verify(const PartMark& mark);
   Status install(const ImageSegment& segment);
   void refuse(Status why);
 
@@ -190,9 +188,7 @@ class StateInstaller {
   Status status_;
   std::uint64_t hash_ = 0;
   std::vector<std::uint32_t> counts_;  // of segments, by service
-  PartMark part_{};                    // of the segments that follow
-  std::unique_ptr<FetchedSegments> rest_;
-  std::unique_ptr<SavedAnswers> answers_;
+  std::vector<LeftOut> left_out_;
 };
 
 }  // namespace annulus::statemachine

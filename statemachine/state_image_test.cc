@@ -58,9 +58,9 @@ struct State {
     return id;
   }
   void execute(std::uint64_t session, std::uint64_t sequence, const std::string& reply) {
-    const auto admitted = table.admit(session, sequence, 0, Instance{9});
+    const auto admitted = table.admit(session, sequence, 0);
     ASSERT_EQ(admitted.admission, SessionTable::Admission::kExecute);
-    table.record(admitted.place, session, CommandStatus::kOk, std::as_bytes(std::span{reply}));
+    table.record(admitted, CommandStatus::kOk, std::as_bytes(std::span{reply}), Instance{9});
     table.end_batch();
   }
   void fill(int keys, const std::string& value = "value") {

@@ -33,7 +33,6 @@ std::uint64_t StateSaver::needed() const {
     const std::uint64_t segments = store.count() / each.owned->key_classes() + 1;
     most = std::max(most, 2 * segments * store.segment_bytes());
   }
-  if (exchange_ == nullptr) most += memory_.image().bytes;
   return std::min<std::uint64_t>(most, memory_.memory().size());
 }
 
@@ -76,9 +75,6 @@ void StateSaver::copy(Instance executed, const Bytes& bytes, Nanos now) {
     position_ = executed;
     still_since_ = now;
     if (stage_ == Stage::kFirst) memory_.image().instance = executed;
-    if (stage_ == Stage::kAnswers) {
-      begin({.kind = StatePart::Kind::kAnswers, .last = true, .position = position_});
-    }
   }
   copier_->step(copier_->pass() == Pass::kTouch ? bytes.touched : bytes.copied);
   const Pass pass = copier_->pass();
@@ -102,9 +98,8 @@ void StateSaver::end_first() {
     domains_.push_back({static_cast<std::uint8_t>(service), parts_.services[service]->owned(),
                         state, state->refusals()});
   }
-  stage_ = Stage::kClasses;
-  const bool hashed = still_ && exchange_ == nullptr;
-  if (domains_.empty()) stage_ = hashed ? Stage::kDone : Stage::kHash;
+  if (exchange_ == nullptr) return end_directory();
+  stage_ = domains_.empty() ? Stage::kDone : Stage::kClasses;
   end({.kind = StatePart::Kind::kFirst,
        .last = domains_.empty(),
        .position = position_,
@@ -119,8 +114,7 @@ void StateSaver::copy_class(Instance executed) {
                        .key_class = static_cast<std::uint16_t>(key_class_),
                        .position = executed + (DEFECT(kPositionAhead) ? 1 : 0)};
   if (domain.state->refusals() != domain.refusals) return give_up();
-  if (exchange_ != nullptr) memory_.image() = {};
-  begin(part);
+  memory_.image() = {};
   for (std::uint32_t i = 0; i < store.id_end(); ++i) {
     const SegmentId id{i};
     if (!store.live(id) || store.key_class(id) != key_class_ || domain.state->needed_first(id)) {
@@ -144,20 +138,18 @@ void StateSaver::end_answers() {
     const u64le weight = each.state->weight();
     append_segment(memory_, each.service, std::as_bytes(std::span{&weight, 1}));
   }
-  if (exchange_ == nullptr) stage_ = Stage::kHash;
   end({.kind = StatePart::Kind::kAnswers, .last = true, .position = position_});
 }
 
-/// In one copy, what follows is told apart by a mark.
-void StateSaver::begin(const StatePart& part) {
-  if (exchange_ != nullptr) return;
-  const PartMark mark{raw(part.position), static_cast<std::uint8_t>(part.kind), part.service,
-                      part.key_class, 0u};
-  append_segment(memory_, kPartMark, std::as_bytes(std::span{&mark, 1}));
+void StateSaver::end_directory() {
+  for (const Domain& each : domains_) {
+    const LeftOut left{parts_.used_bytes(each.service), each.owned->room(), each.service, {}};
+    append_segment(memory_, kLeftOut, std::as_bytes(std::span{&left, 1}));
+  }
+  stage_ = still_ ? Stage::kDone : Stage::kHash;
 }
 
 void StateSaver::end(const StatePart& part) {
-  if (exchange_ == nullptr) return;
   exchange_->part() = part;
   exchange_->stood_still() = stood_still_;
   exchange_->pass(PartExchange::Phase::kCopied);

@@ -1,7 +1,8 @@
 // Copies a replica's state part by part, while commands are executed in between: first all that
 // does not belong to a key class of a service that can be copied by class, then one such class
 // after another, and at last what commands were answered meanwhile. For the replica's own disk each
-// part takes the place of the last one; for another replica all come into one copy.
+// part takes the place of the last one; another replica gets the first one, its directory, and
+// fetches the classes by itself (range_recovery.h).
 //
 // Whoever takes over the state executes again what came after the first part, on the classes that
 // have not seen it. So each command has to be one that can be executed on some of its classes, or
@@ -27,7 +28,7 @@ class StateSaver {
   /// Part by part. step() is called while one is wanted.
   StateSaver(const StateParts& parts, consensus::PartExchange& exchange)
       : parts_(parts), memory_(exchange), exchange_(&exchange), still_(exchange.still()) {}
-  /// All in one copy, with its hash.
+  /// One copy, with its hash: of all if `still`, otherwise the directory.
   StateSaver(const StateParts& parts, consensus::CopyMemory& copy, bool still)
       : parts_(parts), memory_(copy), still_(still) {}
 
@@ -75,7 +76,7 @@ class StateSaver {
   }
   std::uint64_t needed() const;
   std::uint64_t state_bytes() const;
-  void begin(const consensus::StatePart& part);
+  void end_directory();
   void end(const consensus::StatePart& part);
 
   const StateParts parts_;

@@ -96,6 +96,7 @@ dataplane::PollResult Worker::turn(Nanos now, std::uint32_t budget) {
     if (outcome != StateInstaller::Outcome::kWorking) end_install(outcome);
     return {1, now};
   }
+  if (rings_.state != nullptr && !give_range(now, work)) return {1, now};
   answer_state_hashes(now);
   const std::uint64_t enough = counters_[WorkerCounter::kCommands].get() + kCommandsPerTurn;
   while (work < budget && counters_[WorkerCounter::kCommands].get() < enough) {
@@ -119,8 +120,9 @@ dataplane::PollResult Worker::turn(Nanos now, std::uint32_t budget) {
     if (i != 0 && !restore_->crowded()) break;
     go_on_restoring();
   }
+  if (fetch_ != nullptr && go_on_fetching()) ++work;
   if (division_ != nullptr) division_->poll(idle_.proposal(), now);
-  const Nanos deadline = idle_.poll(now);
+  const Nanos deadline = std::min(idle_.poll(now), fetch_ == nullptr ? kNever : now + kMillisecond);
   publish_counters();
   const bool restores = restore_ != nullptr && !restore_->whole();
   using Phase = consensus::PartExchange::Phase;
@@ -142,6 +144,9 @@ bool Worker::take(consensus::Delivery& delivery, Nanos now) {
     if (!restore_->status()) return true;
     if (restore_->holds_all()) return false;
   }
+  if (fetch_ != nullptr && !fetch_->status() && delivery.kind != DeliveryKind::kInstallState) {
+    return true;  // likewise
+  }
   if (delivery.kind == DeliveryKind::kQuery || delivery.kind == DeliveryKind::kRead) {
     if (!settled(now)) return false;
     std::uint32_t count = 0;
@@ -152,8 +157,7 @@ bool Worker::take(consensus::Delivery& delivery, Nanos now) {
     reads ? answer_reads(delivery, count) : answer_query(delivery, count);
     return true;
   }
-  if (delivery.kind == DeliveryKind::kCopyState || delivery.kind == DeliveryKind::kSaveState ||
-      delivery.kind == DeliveryKind::kInstallState) {
+  if (delivery.kind != DeliveryKind::kDecided && delivery.kind != DeliveryKind::kDirect) {
     const bool replaces = delivery.kind == DeliveryKind::kInstallState;
     if (!settled(now) || (!replaces && !whole())) return false;
     begin_state(delivery);
@@ -194,7 +198,7 @@ bool Worker::take_value(consensus::Delivery& delivery) {
   const bool early =
       alone && !speculation_.empty() && speculation_.find(delivery.value.id) != nullptr;
   const bool spread =
-      sections_ != nullptr && restore_ == nullptr && !early &&
+      sections_ != nullptr && restore_ == nullptr && fetch_ == nullptr && !early &&
       (options_.values_waiting == 0 ||
        (choice_.spreads() && (!alone || rings_.deliveries.size() > options_.values_waiting)));
   const Instance instance = delivery.instance;
@@ -256,6 +260,11 @@ bool Worker::go_on(Nanos now) {
       begin(std::move(progress.value));
       progress.begun = true;
     }
+    if (fetch_ != nullptr && pass_over(progress.next)) {
+      answer_lacks_ = true;
+      ++progress.next;
+      continue;
+    }
     if (division_ != nullptr && division_->divides(commands_[progress.next])) {
       if (!divide(commands_[progress.next])) return false;
       ++progress.next;
@@ -311,7 +320,7 @@ void Worker::end(Nanos now) {
 
 void Worker::answer_state_hashes(Nanos now) {
   Instance at;
-  if (!hash_exchange_.pending(at)) return;
+  if (!hash_exchange_.pending(at) || fetch_ != nullptr) return;
   consensus::Delivery* next = rings_.deliveries.front();
   const bool past = next != nullptr && next->kind != DeliveryKind::kQuery &&
                     next->kind != DeliveryKind::kInstallState && next->instance > at;
@@ -339,8 +348,18 @@ StateHashes Worker::compute_hashes() {
 }
 
 void Worker::publish_counters() {
-  const std::uint32_t missing = restore_ == nullptr ? 0 : restore_->missing();
-  counters_[WorkerCounter::kClassesMissing].set(missing);
+  const auto lacks = [this](std::uint64_t classes, std::uint64_t bytes, std::uint64_t commands) {
+    counters_[WorkerCounter::kClassesMissing].set(classes);
+    counters_[WorkerCounter::kBytesMissing].set(bytes);
+    counters_[WorkerCounter::kCommandsWaiting].set(commands);
+  };
+  if (fetch_ != nullptr) {
+    lacks(fetch_->classes_missing(), fetch_->bytes_missing(), fetch_->commands_kept());
+  } else if (restore_ != nullptr) {
+    lacks(restore_->missing(), 0, 0);
+  } else {
+    lacks(0, 0, 0);
+  }
   counters_[WorkerCounter::kOldCommands].set(restore_ == nullptr ? 0 : restore_->old_left());
   if (sections_ != nullptr) counters_[WorkerCounter::kSectionRuns].set(sections_->runs());
   if (sections_ != nullptr) counters_[WorkerCounter::kOwnersMoved].set(sections_->moves());
@@ -432,6 +451,12 @@ const std::array<const char*, static_cast<std::size_t>(statemachine::WorkerCount
                                                         "saves_given_up",
                                                         "old_commands",
                                                         "divisions",
-                                                        "partitions_held"};
+                                                        "partitions_held",
+                                                        "bytes_missing",
+                                                        "commands_waiting",
+                                                        "left_to_peers",
+                                                        "ranges_lost",
+                                                        "fetched_by_range",
+                                                        "ranges_given_up"};
 
 }  // namespace annulus::dataplane

@@ -22,6 +22,7 @@
 #include "statemachine/order_log.h"
 #include "statemachine/packed_batch.h"
 #include "statemachine/put_off.h"
+#include "statemachine/range_recovery.h"
 #include "statemachine/recent_values.h"
 #include "statemachine/recovery_modes.h"
 #include "statemachine/reply_memory.h"
@@ -77,6 +78,9 @@ struct WorkerOptions {
   std::uint64_t install_bytes_per_turn = 256u << 10;
   /// There is memory for answers to reads that are executed before their turn.
   bool speculates = false;
+  /// Of a range that is fetched from a peer, about; but one key class at least.
+  std::uint64_t range_bytes = 1u << 20;
+  bool tells = true;  // on stderr, why it fetches a whole copy instead
 };
 
 enum class WorkerCounter : std::uint8_t {
@@ -115,19 +119,25 @@ enum class WorkerCounter : std::uint8_t {
   kStatesCopied,
   kStatesInstalled,
   kStatesRefused,
-  kPieces,          // of long commands, kept
-  kLongCommands,    // executed
-  kSections,        // stretches of commands spread over the workers
-  kSectionRuns,     // into so many runs
-  kAwaited,         // times that something had to wait until all workers were done
-  kOwnersMoved,     // times that key classes changed hands
-  kPutOff,          // commands that waited for a key class to be read back from disk
-  kClassesMissing,  // key classes that are still only there
-  kAgain,           // commands executed once more after a start, on what had not seen them
-  kSavesGivenUp,    // copies for the disk that a command could not bear
-  kOldCommands,     // ordered before the start, and still to be executed beside new ones
-  kDivisions,       // times that it let go of partitions
-  kPartitionsHeld,  // a bit for each; 0: the state is not divided
+  kPieces,           // of long commands, kept
+  kLongCommands,     // executed
+  kSections,         // stretches of commands spread over the workers
+  kSectionRuns,      // into so many runs
+  kAwaited,          // times that something had to wait until all workers were done
+  kOwnersMoved,      // times that key classes changed hands
+  kPutOff,           // commands that waited for a key class to be read back from disk
+  kClassesMissing,   // key classes that are still only there, or with peers
+  kAgain,            // commands executed once more after a start, on what had not seen them
+  kSavesGivenUp,     // copies for the disk that a command could not bear
+  kOldCommands,      // ordered before the start, and still to be executed beside new ones
+  kDivisions,        // times that it let go of partitions
+  kPartitionsHeld,   // a bit for each; 0: the state is not divided
+  kBytesMissing,     // in the key classes that are missing, about
+  kCommandsWaiting,  // for these
+  kLeftToPeers,      // writes that were not answered, for their ranges were missing
+  kRangesLost,       // to commands that needed others as well, and fetched anew
+  kFetchedByRange,   // states, to their end
+  kRangesGivenUp,    // for a whole copy
   kCount,
 };
 
@@ -218,7 +228,6 @@ class Worker final : public dataplane::Stage {
   bool go_on(StateSaver& saver, Nanos now);
   void note_change(const AtomicCommand& command, bool part = false) {
     if (saver_ != nullptr) saver_->note(command, part);
-    if (giver_ != nullptr) giver_->note(command, part);
   }
   void note_saved(const Command& command);
   void give_up_copies();
@@ -264,6 +273,12 @@ class Worker final : public dataplane::Stage {
   void answer_repeated(const PutOff& item, std::uint32_t executed);
   void answer_late(const PutOff& item, CommandStatus status, std::span<const std::byte> reply);
   void end_restoring();
+  void begin_fetching(std::span<const LeftOut> left_out);
+  bool go_on_fetching();
+  void end_fetching();
+  bool lacks_ranges(const Command& command);
+  bool pass_over(std::uint32_t index);
+  bool give_range(Nanos now, std::uint32_t& work);
 
   std::optional<OrderedAs> ordered_as(const Command& command, std::uint64_t& growth);
   OnDemandState* on_demand(std::uint8_t id) const;
@@ -370,6 +385,7 @@ class Worker final : public dataplane::Stage {
   std::unique_ptr<StateSaver> saver_;  // for the disk
   std::unique_ptr<StateSaver> giver_;  // for another replica
   std::unique_ptr<StateInstaller> installer_;
+  std::unique_ptr<RangeRecovery> fetch_;         // null: nothing is only with peers
   std::unique_ptr<SavedAnswers> saved_answers_;  // until restore()
   std::unique_ptr<OnDemandRestore> restore_;     // null: nothing is only on disk
   std::uint32_t turns_ = 0;                      // since it began

@@ -15,7 +15,8 @@ std::uint32_t Worker::run_group(std::uint32_t first, std::uint32_t count) {
   if (first == 0 && !speculation_.empty()) {
     if (const std::uint32_t answered = answer_early(count); answered != 0) return answered;
   }
-  const std::uint32_t last = std::min(first + kGroupMax, count);
+  // While ranges are missing, the caller looks at each command first.
+  const std::uint32_t last = std::min(first + (fetch_ == nullptr ? kGroupMax : 1), count);
   prefetch(first, last);
   if (restore_ != nullptr) restore_->begin_group();
   std::uint32_t planned = 0;
@@ -108,7 +109,9 @@ bool Worker::reads_only(std::uint8_t service_id, std::span<const std::byte> body
 /// One that comes too early gets no answer: its client sends it again, as all that was lost.
 void Worker::refuse(std::uint32_t index, Admission admission) {
   switch (admission) {
-    case Admission::kPutOff:  // under another body, so that it is not known what it waits for
+    case Admission::kPutOff:  // its answer is with peers; or it waits under another body
+      answer_lacks_ = true;
+      [[fallthrough]];
     case Admission::kTooEarly:
       return counters_[WorkerCounter::kTooEarly].add();
     case Admission::kStale:

@@ -52,7 +52,7 @@ bool Worker::answer_again(std::uint32_t index, bool executed) {
     // The value is in its place in the order, so a read here and now is not too early. Later is
     // allowed: its client has no answer yet.
     if (!DEFECT(kReadAnsweredUnordered) && (!executed || !sessions_.in_order(header))) return false;
-    if (restore_ != nullptr && !here(command)) return false;
+    if (lacks_ranges(command) || (restore_ != nullptr && !here(command))) return false;
     answer_read(index);
     return true;
   }
@@ -82,7 +82,8 @@ void Worker::answer_reads(const consensus::Delivery& delivery, std::uint32_t cou
     if (!pure) {
       counters_[WorkerCounter::kMalformedCommands].add();
       reply(next++, CommandStatus::kMalformed, {});
-    } else if (restore_ != nullptr && (!caught_up() || !ready(commands_[next]))) {
+    } else if (lacks_ranges(commands_[next]) ||
+               (restore_ != nullptr && (!caught_up() || !ready(commands_[next])))) {
       ++next;  // its client asks again
     } else if (commands_[next].header->service == kSystemService) {
       answer_read(next++);

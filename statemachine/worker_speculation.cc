@@ -36,7 +36,7 @@ void Worker::look_ahead(bool reads) {
 /// nothing else to do.
 void Worker::work_ahead(consensus::Delivery& delivery) {
   const bool idle = !progress_.open && (sections_ == nullptr || sections_->empty()) &&
-                    restore_ == nullptr && rings_.deliveries.readable() == 1;
+                    restore_ == nullptr && fetch_ == nullptr && rings_.deliveries.readable() == 1;
   if (!idle || !begins_with_read(delivery.bytes.bytes())) return;
   std::uint32_t count = 0;
   const BatchHeader* const header = parse(delivery, count);

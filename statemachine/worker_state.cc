@@ -29,9 +29,10 @@ void Worker::begin_state(const consensus::Delivery& delivery) {
   if (delivery.kind == DeliveryKind::kSaveState) {
     if (order_ != nullptr) order_->begin(executed(), false);
     saver_ = std::make_unique<StateSaver>(parts, exchange.parts());
-  } else {
+  } else if (delivery.kind != DeliveryKind::kPosition) {
     CHECK(exchange.phase() == StateExchange::Phase::kCopying);
-    giver_ = std::make_unique<StateSaver>(parts, exchange, false);
+    giver_ =
+        std::make_unique<StateSaver>(parts, exchange, delivery.kind == DeliveryKind::kCopyState);
   }
 }
 
@@ -59,22 +60,12 @@ bool Worker::save_state(Nanos now) {
 bool Worker::give_state(Nanos now) {
   StateExchange& exchange = *rings_.state;
   if (!go_on(*giver_, now)) return false;
-  if (giver_->given_up()) {
-    const bool failed = giver_->still();
-    exchange.image() = {.instance = executed()};
-    exchange.stood_still() = giver_->stood_still();
-    giver_.reset();
-    if (failed) {
-      exchange.pass(StateExchange::Phase::kRefused);
-    } else {
-      giver_ = std::make_unique<StateSaver>(StateParts{sessions_, services_}, exchange, true);
-    }
-  } else if (giver_->done()) {
-    exchange.stood_still() = giver_->stood_still();
-    giver_.reset();
-    counters_[WorkerCounter::kStatesCopied].add();
-    exchange.pass(StateExchange::Phase::kCopied);
-  }
+  const bool done = giver_->done();
+  if (!done && !giver_->given_up()) return true;
+  exchange.stood_still() = giver_->stood_still();
+  giver_.reset();
+  counters_[WorkerCounter::kStatesCopied].add(done ? 1 : 0);
+  exchange.pass(done ? StateExchange::Phase::kCopied : StateExchange::Phase::kRefused);
   return true;
 }
 
@@ -90,9 +81,7 @@ void Worker::note_saved(const Command& command) {
 
 /// Those that are made while commands are executed.
 void Worker::give_up_copies() {
-  for (StateSaver* saver : {saver_.get(), giver_.get()}) {
-    if (saver != nullptr && !saver->still()) saver->give_up();
-  }
+  if (saver_ != nullptr && !saver_->still()) saver_->give_up();
 }
 
 void Worker::end_install(StateInstaller::Outcome outcome) {
@@ -101,13 +90,13 @@ void Worker::end_install(StateInstaller::Outcome outcome) {
     std::fprintf(stderr, "error: the state of another replica is of no use here: %s\n",
                  installer_->status().error().message.c_str());
   }
-  std::unique_ptr<StoredSegments> rest = installer_->take_rest();
-  std::unique_ptr<SavedAnswers> answers = installer_->take_answers();
+  const std::vector<LeftOut> left_out = installer_->left_out();
   installer_.reset();
   if (order_ != nullptr) order_->stop();
   // What was still to be read back belonged to the state that is gone.
   if (emptied || outcome == StateInstaller::Outcome::kInstalled) {
     end_restoring();
+    end_fetching();
     follow_partitions();
   }
   if (outcome == StateInstaller::Outcome::kRefused) {
@@ -118,10 +107,7 @@ void Worker::end_install(StateInstaller::Outcome outcome) {
   counters_[WorkerCounter::kStatesInstalled].add();
   idle_.forget_proposal();
   go_on_from(rings_.state->image().instance);
-  if (rest != nullptr) {
-    saved_answers_ = std::move(answers);
-    restore(std::move(rest));
-  }
+  if (!left_out.empty()) begin_fetching(left_out);
   rings_.state->pass(StateExchange::Phase::kInstalled);
 }
 

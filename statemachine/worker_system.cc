@@ -27,8 +27,7 @@ void Worker::run_system(std::uint32_t index) {
   const Command& command = commands_[index];
   const auto kind =
       static_cast<SystemCommand>(command.body.empty() ? std::byte{0} : command.body[0]);
-  const bool copied = saver_ != nullptr || giver_ != nullptr;
-  if (copied && command.header->flags == 0) note_saved(command);
+  if (saver_ != nullptr && command.header->flags == 0) note_saved(command);
   if (command.header->flags == 0) speculation_.forget();
   if (kind == SystemCommand::kAtomic) return run_atomic(index);
   if (kind == SystemCommand::kLong && command.header->flags == 0) return run_long(index);

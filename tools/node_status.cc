@@ -11,6 +11,8 @@
 #include "tools/members_answer.h"
 #include "tools/signals.h"
 
+#include "tools/recovery_text.h"
+
 namespace annulus::tools {
 namespace {
 
@@ -143,8 +145,8 @@ std::string NodeStatus::follow_recovery(Clock::time_point now) {
     recovery_.reset();
     return "";
   }
-  std::string text = "reads back " + std::to_string(classes) + " key classes and " +
-                     std::to_string(commands) + " commands";
+  std::string text =
+      recovery_text([this](const char* stage, const char* name) { return figure(stage, name); });
   // Either takes about half of the time, where there are both.
   const auto share = [](double left, double all) { return all == 0 ? 0 : left / all; };
   const double left = (share(classes, recovery_->classes) + share(commands, recovery_->commands)) /

@@ -17,6 +17,8 @@
 #include "tools/config_command.h"
 #include "tools/telemetry.h"
 
+#include "tools/recovery_text.h"
+
 namespace annulus::tools {
 namespace {
 
@@ -143,16 +145,16 @@ void render_disks(const Interval& interval, std::vector<std::string>& out) {
       out.push_back(line("%-14s log %.0f %% full, kept from instance %.0f", node.c_str(),
                          of("order", "log_full_percent"), of("order", "floor_instance")));
     }
+    if (key == GroupKey{node, "worker", "classes_missing"} &&
+        (value != 0 || of("worker", "old_commands") != 0)) {
+      out.push_back(line("%-14s ", node.c_str()) + recovery_text(of));
+    }
     if (key != GroupKey{node, "checkpoint", "held_instance"}) continue;
     std::string text =
         line("%-14s checkpoint to instance %.0f, %.1f MiB", node.c_str(),
              static_cast<double>(value), of("checkpoint_file", "room_used") / (1 << 20));
     if (const double age = of("cluster", "checkpoint_age_seconds"); age != 0)
       text += line(", %.0f s old", age);
-    const double classes = of("worker", "classes_missing");
-    const double commands = of("worker", "old_commands");
-    if (classes + commands != 0)
-      text += line("; reads back %.0f key classes and %.0f commands", classes, commands);
     out.push_back(text);
   }
 }

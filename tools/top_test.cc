@@ -51,8 +51,10 @@ TEST(Top, ShowsACheckpointAndWhatIsStillToBeReadBack) {
   registry.add({"replica1", "checkpoint", "held_instance", [] { return std::uint64_t{70}; }});
   registry.add({"replica1", "checkpoint_file", "room_used", [] { return std::uint64_t{3} << 20; }});
   registry.add({"replica1", "worker", "classes_missing", [] { return std::uint64_t{12}; }});
-  EXPECT_TRUE(any_line_has(render_top({}, {snapshot_json(registry, "replica1")}),
-                           {"replica1", "instance 70", "3.0 MiB", "12 key classes"}));
+  registry.add({"replica1", "worker", "bytes_missing", [] { return std::uint64_t{2} << 20; }});
+  const std::vector<std::string> lines = render_top({}, {snapshot_json(registry, "replica1")});
+  EXPECT_TRUE(any_line_has(lines, {"replica1", "instance 70", "3.0 MiB"}));
+  EXPECT_TRUE(any_line_has(lines, {"replica1", "reads back 12 key classes (2 MiB)"}));
 }
 
 TEST(Top, AProcessStartedAgainCountsFromZero) {

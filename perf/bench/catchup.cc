@@ -188,10 +188,10 @@ Status Catchup::round() {
   back_ = rig_.reading();
   const Nanos begin = clock_.now();
   const std::uint64_t first = timeline_.count();
-  // Until it executes what is ordered now.
+  // Until it has all of its state.
   const auto back = [&] {
     return counted(kVictim, "state_receiver", "installed") != 0 &&
-           counted(kVictim, "worker", "values") != 0;
+           counted(kVictim, "worker", "fetched_by_range") != 0;
   };
   if (Status done = wait_for("the replica to come back", back); !done) return done;
   const Nanos took = clock_.now() - begin;
@@ -201,9 +201,7 @@ Status Catchup::round() {
   took_ms_.push_back(static_cast<double>(took) / 1e6);
   worker_turn_us_.push_back(longest_turn_us("stage.worker"));
   learner_turn_us_.push_back(longest_turn_us("stage.learner"));
-  megabytes_.push_back(
-      static_cast<double>(counted(kStays, "state_source", "chunks_sent")) *
-      consensus::fragment_bytes(rig_.cluster().config().mtu - dataplane::kIpUdpHeaderBytes) / 1e6);
+  megabytes_.push_back(static_cast<double>(counted(kVictim, "range_fetcher", "bytes")) / 1e6);
   paused_ms_.push_back(static_cast<double>(paused()) / 1e6);
   std::this_thread::sleep_for(milliseconds(500));
   return {};

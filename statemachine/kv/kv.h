@@ -68,6 +68,10 @@ class KvService final : public OwnedService, public OnDemandState {
   Moment moment() const override { return table_.moment(); }
   void go_to(const Moment& moment) override { table_.go_to(moment); }
   void tidy(const KeyClasses& classes, bool again) override;
+  Status on_class_fetched(std::uint32_t key_class, std::span<const SegmentId> segments) override;
+  void forget(const KeyClasses& classes) override {
+    set_weight(total_weight() - table_.remove(classes));
+  }
 
   SegmentStore& segments() override { return table_.segments(); }
   Status on_segment_installed(SegmentId id) override { return table_.check(id); }

@@ -80,7 +80,8 @@ bool KvService::divides(const Command& command) const {
 bool KvService::hold(const KeyClasses& classes) {
   table_.place_by_tag();
   held_ = classes;
-  set_weight(total_weight() - table_.keep_only(classes));
+  if (classes.first != 0) forget({0, classes.first - 1});
+  if (classes.last < kKeyClasses) forget({classes.last + 1, kKeyClasses});
   for (const auto& owner : owners_) owner->hold(classes);
   return true;
 }

@@ -319,15 +319,16 @@ bool KvTable::merge(std::uint32_t key_class, std::uint32_t index) {
   return true;
 }
 
-std::int64_t KvTable::keep_only(const KeyClasses& classes) {
+std::int64_t KvTable::remove(const KeyClasses& classes) {
   for (std::uint32_t i = 0; i < segments_.id_end(); ++i) {
     const SegmentId id{i};
-    if (!segments_.live(id) || classes.has(segments_.key_class(id))) continue;
+    if (!segments_.live(id) || !classes.has(segments_.key_class(id))) continue;
+    if (i < checked_.size()) checked_[i].reset();
     if (segments_.key_class(id) != kClockClass || !is_clock(id)) segments_.destroy(id);
   }
   std::int64_t weight = 0;
   for (std::uint32_t c = 0; c < kKeyClasses; ++c) {
-    if (classes.has(c)) continue;
+    if (!classes.has(c)) continue;
     weight += directory_.weight(c);
     directory_.clear(c);
     if (c == kClockClass && clock_ != nullptr) directory_.state(c).hash += clock_->hash();

@@ -106,8 +106,8 @@ class KvTable {
   /// Removes all, while nobody else uses the table. All owners' weights are zero then. The clock
   /// stays.
   void clear();
-  /// Likewise all but the entries of some classes. Returns what the others weighed.
-  std::int64_t keep_only(const KeyClasses& classes);
+  /// Likewise the entries of some classes. Returns what they weighed.
+  std::int64_t remove(const KeyClasses& classes);
 
   /// The ordered clock, in ms; 0 before the first advance().
   std::uint64_t now() const { return moment_.time; }

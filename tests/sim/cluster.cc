@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "recovery/recovery_roles.h"
+
 namespace annulus::sim {
 
 using consensus::Instance;
@@ -205,7 +207,7 @@ void Cluster::start_learner(std::uint32_t learner, std::uint32_t node) {
       options, configuration_, *machine.transport,
       consensus::LearnerNode::Rings{
           *machine.deliveries, *machine.replies, *machine.proposals, machine.state.get(),
-          machine.checkpoints.get(),
+          recovery::recovery_roles(machine.checkpoints.get()),
           plan_.speculates ? &machine.replica->worker.looks_ahead() : nullptr});
   machine.node->add_counters(registry_, "learner" + std::to_string(i));
   // From a copy: nothing else that a seed decides shifts.
@@ -256,6 +258,8 @@ statemachine::WorkerOptions Cluster::worker_options(std::uint32_t learner,
   options.session_idle = plan_.session_idle + learner * kMillisecond;
   options.state_bytes_per_turn = 1;  // a segment a turn
   options.put_off_per_turn = 1;
+  options.range_bytes = 2'048u << 3 * ((learner + epoch) % 3);
+  options.tells = false;
   options.workers = plan_.workers[learner % plan_.workers.size()];
   options.execution = plan_.execution_of(learner);
   options.values_waiting = 0;

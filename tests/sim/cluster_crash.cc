@@ -83,7 +83,7 @@ bool Cluster::replaceable(std::size_t learner) const {
     if (i == learner || other.crashed || plan_.learners[i] != plan_.learners[learner]) continue;
     if (other.node->removed() || other.silent_until > world_.now()) continue;
     if (changing_ && changing_->member == learner_id(static_cast<std::uint32_t>(i))) continue;
-    if (!other.node->current()) continue;
+    if (!other.node->holds_state()) continue;
     if (other.node->learner().delivered_below() >= trimmed) return true;
   }
   return false;

@@ -32,7 +32,7 @@ bool Cluster::caught_up() const {
     top = std::max(top, machine.node->learner().decided_below());
     if (machine.crashed || left_behind(i)) continue;
     if (machine.deliveries->size() != 0 || machine.tapped->size() != 0) return false;
-    if (!machine.node->current()) return false;
+    if (!machine.node->holds_state()) return false;
     // What is old its node has to fetch, and what is only on disk has to be read.
     const auto& counters = machine.replica->worker.counters();
     if (counters[statemachine::WorkerCounter::kOldCommands].get() != 0) return false;
@@ -65,7 +65,7 @@ bool Cluster::left_behind(std::uint32_t learner) const {
     if (i == learner || learners_[i].crashed) continue;
     if (plan_.learners[i] == partitions) return false;
     const consensus::LearnerNode& node = *learners_[i].node;
-    if (node.current() && !node.learner().behind_log()) left &= ~raw(plan_.learners[i]);
+    if (node.holds_state() && !node.learner().behind_log()) left &= ~raw(plan_.learners[i]);
   }
   return left == 0;
 }
@@ -379,7 +379,7 @@ std::string Cluster::describe_unfinished() const {
             std::to_string(raw(learner.delivered_below())) + ", decided below " +
             std::to_string(raw(learner.decided_below())) +
             (learner.behind_log() ? ", behind the log" : "") +
-            (learners_[i].node->current() ? "" : ", fetches its state");
+            (learners_[i].node->holds_state() ? "" : ", fetches its state");
   }
   for (const ClientMachine& machine : clients_) {
     text += (machine.crashed ? "\n  crashed: " : "\n  ") + machine.client->describe();

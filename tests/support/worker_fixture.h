@@ -78,6 +78,7 @@ struct ReplicaOptions {
   Service* second = nullptr;  // beside the key-value service
   std::uint64_t limit_bytes = 64u << 20;
   std::uint32_t partitions = 1;
+  std::uint64_t range_bytes = 1u << 20;
 };
 
 /// A worker with its rings and services, and what its clients got.
@@ -104,6 +105,7 @@ class Replica {
     options.sections_per_balance = 8;
     options.values_waiting = wanted.values_waiting;
     options.speculates = true;
+    options.range_bytes = wanted.range_bytes;
     std::vector<Service*> services{nullptr, &kv_};
     if (wanted.second != nullptr) services.push_back(wanted.second);
     options.partitions = wanted.partitions;
