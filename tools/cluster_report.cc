@@ -254,6 +254,11 @@ json make_report(const Config& config, const ClusterAnswers& answers) {
     // Those of other machines say less of the members, but the same of themselves.
     const json& told = node["told"];
     if (node["kind"] != "acceptor" || told.is_null()) continue;
+    if (node["standing"] == "coordinates" && told.contains("log")) {
+      const std::string names = held_back_by(nodes, told["floor"]);
+      report["floor"] = told["floor"];
+      report["floor_held_by"] = names.empty() ? "nobody" : names;
+    }
     json& own = report["by_node"][node["name"].get<std::string>()];
     for (const char* key : {"epoch", "settled", "standing", "majority_lost"}) {
       if (!own.contains(key)) own[key] = told[key];
@@ -297,6 +302,10 @@ void print_report(const json& report) {
                 node["standing"].get<std::string>().c_str(),
                 told.contains("decided") ? std::to_string(position(told)).c_str() : "-",
                 text(node["lag"]).c_str(), disk_text(told).c_str());
+  }
+  if (report.contains("floor")) {
+    std::printf("logs are kept from instance %s on, for %s\n", report["floor"].dump().c_str(),
+                report["floor_held_by"].get<std::string>().c_str());
   }
   if (report.contains("partitions")) print_groups(report["partitions"]);
   for (const json& wait : report["waits"]) std::printf("%s\n", wait.get<std::string>().c_str());

@@ -120,10 +120,11 @@ void add_chaos_command(CLI::App& app, int& status) {
   chaos->add_flag("--keep", arguments->keep,
                   "keep the directory also of a run that went well: logs, faults, history");
   chaos->footer(
-      "Kills (-9), stops and restarts nodes, one or more at a time, but never more than the\n"
-      "cluster is to bear; over memif it also cuts, delays, loses, swaps and repeats frames, over\n"
-      "veth it takes links down; with durability disk, and as root, one acceptor finds its disk\n"
-      "full. A native client and a Redis client write and read the same keys all the while. Then\n"
+      "Kills (-9), stops and restarts nodes, one or more at a time, and each replica in turn, but\n"
+      "never more than the cluster is to bear; over memif it also cuts, delays, loses, swaps and\n"
+      "repeats frames, over veth it takes links down. With durability disk it kills everything\n"
+      "at once, and as root one acceptor finds its disk full.\n"
+      "A native client and a Redis client write and read the same keys all the while. Then\n"
       "all heals, every object is read through both, replicas are compared, and the history is\n"
       "checked: linearizable, nothing acknowledged lost, nothing executed twice. Exits with 1 if\n"
       "not, and keeps its directory.");

@@ -21,6 +21,8 @@ constexpr FaultRow kRows[] = {
     {Fault::kKill, Victim::kAcceptor, "acceptor killed", 20, kAll, 50, 2000},
     {Fault::kKill, Victim::kReplica, "replica killed", 12, kAll, 50, 2000},
     {Fault::kKill, Victim::kProxy, "proxy killed", 6, kAll, 50, 500},
+    {Fault::kKill, Victim::kEachReplica, "replicas killed in turn", 6, kAll, 50, 1000},
+    {Fault::kKill, Victim::kEverybody, "everything killed", 8, kAll, 50, 1000},
     {Fault::kStop, Victim::kAcceptor, "acceptor stopped", 16, kAll, 10, 1500},
     {Fault::kStop, Victim::kReplica, "replica stopped", 12, kAll, 10, 1500},
     {Fault::kStop, Victim::kProxy, "proxy stopped", 6, kAll, 10, 1500},
@@ -38,9 +40,9 @@ constexpr FaultRow kRows[] = {
 // clang-format on
 
 NodeKind kind_of(Victim victim) {
-  return victim == Victim::kAcceptor  ? NodeKind::kAcceptor
-         : victim == Victim::kReplica ? NodeKind::kReplica
-                                      : NodeKind::kProxy;
+  return victim == Victim::kAcceptor ? NodeKind::kAcceptor
+         : victim == Victim::kProxy  ? NodeKind::kProxy
+                                     : NodeKind::kReplica;
 }
 
 }  // namespace
@@ -50,6 +52,10 @@ std::span<const FaultRow> fault_rows() { return kRows; }
 bool Plan::bearable(const Situation& situation, const FaultRow& row, std::uint32_t node) const {
   const ClusterConfig& cluster = situation.cluster;
   const NodeKind kind = cluster.nodes[node].kind;
+  if (row.victim == Victim::kEverybody) {
+    return cluster.durability == tools::Durability::kDisk &&
+           std::ranges::count(situation.health, Health::kFaulty) == 0;
+  }
   if (kind != kind_of(row.victim) || situation.health[node] != Health::kWhole) return false;
   if (row.fault == Fault::kDiskFull && situation.small_disk != node) return false;
   std::uint32_t out_of_order = 0;
@@ -102,6 +108,18 @@ std::optional<Drawn> Plan::draw(const Situation& situation) {
   drawn.lasts = static_cast<Nanos>(kMillisecond * least_ms * std::pow(ratio, random_.unit()));
   drawn.strength = random_.unit();
   return drawn;
+}
+
+std::vector<Drawn> followers(const Drawn& drawn, const ClusterConfig& cluster) {
+  std::vector<Drawn> others;
+  for (std::uint32_t i = 0; i < cluster.nodes.size(); ++i) {
+    const Victim victim = drawn.row->victim;
+    const bool hit = victim == Victim::kEverybody || (victim == Victim::kEachReplica &&
+                                                      cluster.nodes[i].kind == NodeKind::kReplica);
+    if (!hit || i == drawn.node) continue;
+    others.push_back({.row = drawn.row, .node = i, .lasts = drawn.lasts, .follows = true});
+  }
+  return others;
 }
 
 Nanos Plan::pause() {

@@ -29,7 +29,14 @@ enum class Fault : std::uint8_t {
 };
 
 /// Whom a fault is about.
-enum class Victim : std::uint8_t { kAcceptor, kReplica, kProxy, kNetwork };
+enum class Victim : std::uint8_t {
+  kAcceptor,
+  kReplica,
+  kProxy,
+  kNetwork,
+  kEachReplica,  // one after another, each as soon as the one before is whole
+  kEverybody,    // at once: only a cluster with logs bears that
+};
 
 struct FaultRow {
   Fault fault;
@@ -55,8 +62,11 @@ struct Drawn {
   std::uint32_t node = 0;   // index into the configuration's nodes; the victim
   std::uint32_t other = 0;  // kOneWay: to whom nothing comes
   Nanos lasts = 0;
-  double strength = 0;  // of network faults, 0 to 1
+  double strength = 0;   // of network faults, 0 to 1
+  bool follows = false;  // it is one of followers()
 };
+/// What else belongs to a fault with several victims: the same for each of the others.
+std::vector<Drawn> followers(const Drawn& drawn, const tools::ClusterConfig& cluster);
 std::string describe(const Drawn& drawn, const tools::ClusterConfig& cluster);
 
 /// What the plan must know.

@@ -73,6 +73,22 @@ TEST(ChaosPlan, KillsEveryKindOfNodeWithoutDisks) {
   }
 }
 
+TEST(ChaosPlan, KillsReplicasInTurnAndOnlyWithLogsEverythingAtOnce) {
+  for (const Durability durability : {Durability::kMemory, Durability::kDisk}) {
+    const ClusterConfig config = cluster(durability);
+    const std::vector<Health> health(config.nodes.size(), Health::kWhole);
+    std::map<Victim, std::size_t> hit;
+    Plan plan(1);
+    for (int i = 0; i < 300; ++i) {
+      const auto drawn = plan.draw({.cluster = config, .medium = Medium::kUdp, .health = health});
+      hit[drawn->row->victim] = 1 + followers(*drawn, config).size();
+    }
+    EXPECT_EQ(hit[Victim::kReplica], 1u);
+    EXPECT_EQ(hit[Victim::kEachReplica], 2u);
+    EXPECT_EQ(hit[Victim::kEverybody], durability == Durability::kDisk ? 6u : 0u);
+  }
+}
+
 TEST(ChaosPlan, TheSameSeedDrawsTheSame) {
   const ClusterConfig config = cluster(Durability::kDisk);
   const std::vector<Health> health(config.nodes.size(), Health::kWhole);

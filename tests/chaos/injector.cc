@@ -71,7 +71,8 @@ void Injector::tick(Nanos now, bool inject) {
     next_count_ = now + kCountEvery;
     count_elections();
   }
-  if (!inject || now < next_fault_) return;
+  if (inject) begin_followers(now);
+  if (!inject || now < next_fault_ || !followers_.empty()) return;
   next_fault_ = now + plan_.pause();
   std::vector<Health> health;
   for (const Node& node : nodes_) health.push_back(node.health);
@@ -82,7 +83,21 @@ void Injector::tick(Nanos now, bool inject) {
                                  .health = health,
                                  .network_faulty = network_faulty_,
                                  .small_disk = small_disk});
-  if (drawn) begin(*drawn, now);
+  if (!drawn) return;
+  begin(*drawn, now);
+  followers_ = followers(*drawn, site_.config().cluster);
+  begin_followers(now);
+}
+
+void Injector::begin_followers(Nanos now) {
+  const auto away = [](const Node& node) {
+    return node.config->kind == NodeKind::kReplica && node.health != Health::kWhole;
+  };
+  for (; !followers_.empty(); followers_.pop_back()) {
+    const bool in_turn = followers_.back().row->victim == Victim::kEachReplica;
+    if (in_turn && std::ranges::any_of(nodes_, away)) return;
+    begin(followers_.back(), now);
+  }
 }
 
 void Injector::begin(const Drawn& drawn, Nanos now) {
@@ -210,8 +225,8 @@ void Injector::has_ended(Node& node, Nanos now) {
   full_by_ = now + kFullWithin;
 }
 
-/// An acceptor accepts again, a replica has executed what another had when it was looked at first,
-/// a proxy serves.
+/// An acceptor accepts again, a replica has all of its state, and has executed what another had
+/// when it was looked at first, a proxy serves.
 bool Injector::has_returned(Node& node, const Reading& reading) {
   if (node.config->kind == NodeKind::kProxy) return true;
   const bool acceptor = node.config->kind == NodeKind::kAcceptor;
@@ -228,7 +243,8 @@ bool Injector::has_returned(Node& node, const Reading& reading) {
     }
     node.has_baseline = true;
   }
-  return acceptor ? reading.accepted > node.baseline : reading.executed >= node.baseline;
+  return acceptor ? reading.accepted > node.baseline
+                  : reading.executed >= node.baseline && reading.lacks == 0;
 }
 
 void Injector::look_for_returns(Nanos now) {

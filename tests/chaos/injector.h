@@ -57,6 +57,7 @@ class Injector {
   };
 
   void begin(const Drawn& drawn, Nanos now);
+  void begin_followers(Nanos now);
   void kill(Node& node);
   /// `done` has lasted for its time, and cannot end yet.
   bool waits(const Done& done, Nanos now);
@@ -79,6 +80,7 @@ class Injector {
   RunReport& report_;
   Plan plan_;
   std::vector<Node> nodes_;
+  std::vector<Drawn> followers_;  // of the last fault that was drawn, still to begin
   bool network_faulty_ = false;
   bool disk_was_full_ = false;
   std::string may_end_;  // who is expected to end by itself, as its disk is full,

@@ -72,7 +72,7 @@ std::vector<Row> rows_of(const RunReport& report) {
     Row row{.name = fault.name};
     for (const Done& done : report.faults) {
       if (done.drawn.row != &fault) continue;
-      ++row.faults;
+      row.faults += done.drawn.follows ? 0 : 1;
       const Nanos end = std::min(std::max(done.over, done.returned) + kAfterwards, report.ended);
       row.native_gap = std::max(row.native_gap, longest_gap(native, done.begun, end));
       row.proxy_gap = std::max(row.proxy_gap, longest_gap(proxy, done.begun, end));

@@ -28,8 +28,8 @@ constexpr Nanos kProgressFor = 2 * kSecond;  // all goes well for so long before
 constexpr Nanos kProgressWithin = 15 * kSecond;
 constexpr Nanos kSettleWithin = 30 * kSecond;
 constexpr Nanos kAgreeWithin = 30 * kSecond;
-/// Of a log, a minute at the default rate; each command is a write of its own when little is sent.
-constexpr double kLogMbPerMinute = 150;
+/// At the default rate. It is gone through in half a minute, so that faults meet checkpoints.
+constexpr double kLogMb = 64;
 constexpr std::uint32_t kSmallDiskRoomMb = 24;
 
 class Run {
@@ -81,8 +81,7 @@ Status Run::add_small_disk() {
 }
 
 Status Run::make_site() {
-  log_mb_ = static_cast<std::uint32_t>(64 + kLogMbPerMinute * (options_.minutes + 0.5) *
-                                                options_.rate / 400);
+  log_mb_ = static_cast<std::uint32_t>(kLogMb * std::max(1.0, options_.rate / 400));
   port_ = tools::free_tcp_port();
   if (Status added = add_small_disk(); !added) return added;
   const SiteOptions options{.medium = options_.medium,

@@ -14,6 +14,7 @@ struct Reading {
   std::uint64_t accepted = 0;       // proposals, by an acceptor
   std::uint64_t elections_won = 0;  // by an acceptor
   std::uint64_t executed = 0;       // the last instance, by a replica
+  std::uint64_t lacks = 0;          // not 0: a replica has not all of its state
 };
 /// Nothing when the node does not answer.
 std::optional<Reading> read_node(const std::string& directory, const std::string& name);
