@@ -22,7 +22,7 @@ constexpr FaultRow kRows[] = {
     {Fault::kKill, Victim::kReplica, "replica killed", 12, kAll, 50, 2000},
     {Fault::kKill, Victim::kProxy, "proxy killed", 6, kAll, 50, 500},
     {Fault::kKill, Victim::kEachReplica, "replicas killed in turn", 6, kAll, 50, 1000},
-    {Fault::kKill, Victim::kEverybody, "everything killed", 8, kAll, 50, 1000},
+    {Fault::kKill, Victim::kEverybody, "everything killed", 5, kAll, 50, 1000},
     {Fault::kStop, Victim::kAcceptor, "acceptor stopped", 16, kAll, 10, 1500},
     {Fault::kStop, Victim::kReplica, "replica stopped", 12, kAll, 10, 1500},
     {Fault::kStop, Victim::kProxy, "proxy stopped", 6, kAll, 10, 1500},
@@ -53,8 +53,13 @@ bool Plan::bearable(const Situation& situation, const FaultRow& row, std::uint32
   const ClusterConfig& cluster = situation.cluster;
   const NodeKind kind = cluster.nodes[node].kind;
   if (row.victim == Victim::kEverybody) {
-    return cluster.durability == tools::Durability::kDisk &&
-           std::ranges::count(situation.health, Health::kFaulty) == 0;
+    // Also while replicas recover; but the others have run in between.
+    for (std::uint32_t i = 0; i < cluster.nodes.size(); ++i) {
+      const bool replica = cluster.nodes[i].kind == NodeKind::kReplica;
+      const Health health = situation.health[i];
+      if (health != Health::kWhole && !(replica && health == Health::kReturning)) return false;
+    }
+    return cluster.durability == tools::Durability::kDisk;
   }
   if (kind != kind_of(row.victim) || situation.health[node] != Health::kWhole) return false;
   if (row.fault == Fault::kDiskFull && situation.small_disk != node) return false;
