@@ -17,6 +17,7 @@ foreach name, command : {
   'members_disk': [files('members.py'), annulus, 'disk'],
   'members_memory': [files('members.py'), annulus, 'memory'],
   'monitoring': [files('monitoring.py'), annulus],
+  'ranges': [files('ranges.py'), annulus],
   'reads': [files('reads.py'), annulus],
   'released_log': [files('released_log.py'), annulus],
   'replica_gone': [files('replica_gone.py'), annulus],

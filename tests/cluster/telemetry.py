@@ -43,19 +43,23 @@ def replicas_agree(annulus, directory):
     raise AssertionError(f"replicas executed {executed} commands")
 
 
-def state(directory, name, at):
-    """What a replica tells of its state once it has executed instance `at`. Nothing if the
-    question came later than it waits for one."""
+def ask(directory, name, path):
+    """What one process tells. Nothing if the question came later than it waits for one."""
     with socket.socket(socket.AF_UNIX) as connection:
         connection.settimeout(20)
         connection.connect(f"{directory}/{name}.sock")
         answer = b""
         with suppress(ConnectionError):
-            connection.sendall(f"GET /state?at={at} HTTP/1.0\r\n\r\n".encode())
+            connection.sendall(f"GET {path} HTTP/1.0\r\n\r\n".encode())
             while part := connection.recv(65_536):
                 answer += part
     head, _, body = answer.partition(b"\r\n\r\n")
     return json.loads(body) if head.startswith(b"HTTP/1.0 200") else {}
+
+
+def state(directory, name, at):
+    """What a replica tells of its state once it has executed instance `at`."""
+    return ask(directory, name, f"/state?at={at}")
 
 
 def states_agree(annulus, directory, names):
