@@ -105,6 +105,7 @@ std::uint16_t Proposer::next_replier(Nanos now) {
     if (suspected_until_[replica] != 0) {
       suspected_for_[replica] = std::min(kSuspicionGrowth * suspected_for_[replica], kSuspicionMax);
       suspected_until_[replica] = now + suspected_for_[replica];
+      trials_[replica] = {next_, now + patience()};
     }
     return replica;
   }
@@ -257,8 +258,11 @@ void Proposer::switch_target(std::uint32_t acceptor, Nanos now) {
 }
 
 void Proposer::on_reply(std::uint64_t sequence, std::uint16_t replica, Nanos now, bool fetches) {
+  if (replica >= trials_.size()) return;
+  const bool passed = sequence == trials_[replica].sequence && now <= trials_[replica].until;
+  if (passed && !fetches) suspected_until_[replica] = 0;
   const bool known = sequence != 0 && sequence < next_ && next_ - sequence <= values_.size();
-  if (!known || replica >= suspected_until_.size()) return;
+  if (!known) return;
   Outstanding& slot = at(sequence);
   if (!fetches) heard_at_[replica] = now;
   if (replica == slot.replier) on_own_reply(slot, now);

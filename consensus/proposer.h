@@ -56,6 +56,9 @@ class Proposer {
   std::uint64_t next_sequence() const { return next_; }
   /// The learner that should answer the next value: in turn, those that have not been late.
   std::uint16_t next_replier(Nanos now);
+  /// That one was late, and is only tried: all are to answer, for nobody keeps a long reply that it
+  /// was not to send.
+  bool suspects(std::uint16_t replier) const { return suspected_until_[replier] != 0; }
 
   /// Sends a value: `value.id` is (node, epoch, next_sequence()). Needs can_propose() and room for
   /// Effects::kPerStepMax frames.
@@ -163,6 +166,11 @@ class Proposer {
   std::uint32_t replier_ = 0;
   std::array<Nanos, kLearnersMax> suspected_until_{};  // by learner; 0: it is not
   std::array<Nanos, kLearnersMax> suspected_for_{};    // each time, until it is tried
+  struct Trial {
+    std::uint64_t sequence = 0;
+    Nanos until = 0;  // an answer clears the replica, though another one's came first
+  };
+  std::array<Trial, kLearnersMax> trials_{};
   std::array<Nanos, kLearnersMax> heard_at_{};
   std::vector<std::uint16_t> answerers_;  // learners that hold every partition concerned
   QuantileEstimate reply_delay_;

@@ -13,6 +13,7 @@ constexpr Nanos kAskAgain = 10 * kMillisecond;
 constexpr Nanos kAskedSilent = 100 * kMillisecond;
 /// For a peer that says to wait: the worker keeps the range's commands meanwhile.
 constexpr Nanos kAskedMost = 2 * kSecond;
+constexpr Nanos kPatienceMax = 32;
 constexpr Nanos kAvoided = kSecond;
 /// Before one is asked that is avoided, as all are.
 constexpr Nanos kPause = 20 * kMillisecond;
@@ -45,7 +46,9 @@ void RangeFetcher::begin(Place& place, Nanos now) {
   }
   place.stage = Stage::kAsking;
   place.image = ++image_ | consensus::kRangeImage;
-  place.ask_at = avoided_until_[place.peer] > now ? now + kPause : now;
+  const bool avoided = avoided_until_[place.peer] > now;
+  if (avoided) patience_ = std::min(patience_ + 1, kPatienceMax);
+  place.ask_at = avoided ? now + kPause : now;
   place.begun_at = place.heard_at = place.ask_at;
   counters_[RangeFetcherCounter::kAsked].add();
 }
@@ -58,7 +61,8 @@ void RangeFetcher::fail(Place& place, Nanos now) {
 
 void RangeFetcher::ask(Place& place, Nanos now, consensus::Effects& effects, bool heard) {
   if (now >= place.ask_at) {
-    const bool late = now - place.heard_at >= kAskedSilent || now - place.begun_at >= kAskedMost;
+    const bool late = now - place.heard_at >= patience_ * kAskedSilent ||
+                      now - place.begun_at >= patience_ * kAskedMost;
     if (!is_peer(place.peer) || (heard && late)) return fail(place, now);
     const consensus::RangeCopy& copy = place.copy;
     const auto index = static_cast<std::uint8_t>(&place - places_.data());
@@ -80,7 +84,8 @@ void RangeFetcher::pull(Place& place, Nanos now, consensus::Effects& effects, bo
     counters_[RangeFetcherCounter::kFetched].add();
     return counters_[RangeFetcherCounter::kBytes].add(place.copy.bytes.size());
   }
-  const bool silent = heard && now - place.heard_at >= ChunkPuller::kPeerSilent;
+  const bool silent =
+      heard && now - place.heard_at >= std::max(ChunkPuller::kPeerSilent, patience_ * kAskedSilent);
   if (silent || !is_peer(place.peer)) return fail(place, now);
   const consensus::Endpoint& peer = configuration_.learners[place.peer].endpoint;
   const std::uint32_t again = place.puller.pull(peer, now, effects, heard);
@@ -125,6 +130,7 @@ bool RangeFetcher::tick(std::optional<consensus::Instance> position, Nanos now,
   if (!fetches && deadline_ == kNever) return false;
   const bool stood = consensus::stood_still(deadline_, now);  // so may its peers have
   deadline_ = fetches ? now + kMillisecond : kNever;
+  if (!fetches) patience_ = 1;
   bool given = false;
   for (Place& place : places_) {
     if (!fetches) {

@@ -5,8 +5,8 @@
 // - A few are on their way at a time, each from the peer that has the fewest to send: so a slow one
 //   sends less.
 // - Each is asked of one peer, once. If that has none or falls silent, the worker hears so and
-// wants
-//   the range anew, as of then; the peer is avoided for a while. What has come of others stays.
+//   wants the range anew, as of then; the peer is avoided for a while. What has come stays.
+// - Where even the best peer is one that failed, it may be far away: it gets more time.
 // - The worker gets a copy once all up to its position is on its way there.
 #pragma once
 
@@ -65,6 +65,7 @@ class RangeFetcher {
   std::uint64_t image_;  // the last one that was named
   std::array<Place, consensus::kRangePlaces> places_;
   std::array<Nanos, consensus::kLearnersMax> avoided_until_{};
+  Nanos patience_ = 1;  // times the usual
   Nanos deadline_ = kNever;
   dataplane::Counters<RangeFetcherCounter> counters_;
 };

@@ -3,8 +3,7 @@
 //
 // Rules:
 // - The worker copies a range once it has come as far as the asker had, between two values, and
-// goes
-//   on. There is never a copy of more than is on its way.
+//   goes on. There is never a copy of more than is on its way.
 // - A replica that lacks anything itself says so at once.
 // - A copy goes when its asker wants another in its place, or has been silent for a while.
 #pragma once

@@ -1,5 +1,6 @@
 // Recovery by range: a replica that has lost its state, and two peers, each a worker with the roles
 // of its network stage. The test orders commands, and carries frames.
+#include <deque>
 #include <random>
 
 #include "recovery/recovery_roles.h"
@@ -48,7 +49,10 @@ class RangeTest : public WorkerOnDemandTest {
         ++chunks_[from];
         if (std::exchange(flips_, false)) out.payload.mutable_data()[0] ^= std::byte{1};
       }
-      EXPECT_TRUE(roles_[to]->on_message(frames_.carry(support::learner_id(from), out), now_));
+      under_way_.push_back({now_ + delay_, to, frames_.carry(support::learner_id(from), out)});
+    }
+    for (; !under_way_.empty() && under_way_.front().at <= now_; under_way_.pop_front()) {
+      EXPECT_TRUE(roles_[under_way_.front().to]->on_message(under_way_.front().frame, now_));
     }
     effects_.clear();
   }
@@ -94,6 +98,13 @@ class RangeTest : public WorkerOnDemandTest {
   const std::array<Replica*, 3> replicas_{&first_, &second_, &started_};
   std::array<std::unique_ptr<consensus::ReplicaRecovery>, 3> roles_;
   support::Frames frames_;
+  struct Carried {
+    Nanos at = 0;
+    std::uint32_t to = 0;
+    consensus::Received frame;
+  };
+  std::deque<Carried> under_way_;
+  Nanos delay_ = 0;
   consensus::Effects effects_;
   std::array<std::uint32_t, 3> loss_{};    // percent
   std::array<std::uint32_t, 3> chunks_{};  // that came from each
@@ -143,6 +154,11 @@ TEST_F(RangeTest, SlowPeerSendsLess) {
   loss_[0] = 60;
   expect_whole();
   EXPECT_LT(chunks_[0], chunks_[1] / 2);
+}
+
+TEST_F(RangeTest, PeersThatAreAllFarAwayAreWaitedFor) {
+  delay_ = 150 * kMillisecond;
+  expect_whole();
 }
 
 TEST_F(RangeTest, PeerThatLacksAnythingGivesNothing) {

@@ -242,8 +242,9 @@ void Client::Impl::propose_batch(Nanos now) {
       std::any_of(batch.commands.begin(), batch.commands.begin() + batch.count,
                   [](const Pending& each) { return each.kind != Kind::kCommand; });
   const consensus::PartitionMask mask = sessions ? consensus::kAllPartitions : options_.partitions;
-  *reinterpret_cast<BatchHeader*>(arena_.at()) = batch_header(
-      batch.sequence, batch.count, mask, gathering_ != nullptr ? kAnyReplica : replier);
+  *reinterpret_cast<BatchHeader*>(arena_.at()) =
+      batch_header(batch.sequence, batch.count, mask,
+                   gathering_ != nullptr || proposer_.suspects(replier) ? kAnyReplica : replier);
   if (packer_ != nullptr) {
     const std::uint32_t whole = std::exchange(used_, packer_->pack({arena_.at(), used_}));
     counters_[ClientCounter::kBytesSaved].add(whole - used_);

@@ -148,6 +148,22 @@ TEST_P(ClientTest, DeadReplicaCostsNoOutcome) {
   expect_replicas_equal();
 }
 
+TEST_P(ClientTest, TryingADeadReplicaAgainCostsNoLongReply) {
+  if (GetParam()) GTEST_SKIP() << "client-server mode has one replica";
+  start();
+  replicas_[1]->stopped = true;
+  while (count(consensus::ProposerCounter::kSuspected) == 0) end_of(increment("n"));
+  const std::string value(2'000, 'v');
+  const auto take = [&] { return submit({.op = kv::KvOp::kReadAndRemove, .key = bytes("k")}); };
+  for (int i = 0; i < 20; ++i) {
+    end_of(put("k", value));
+    const Nanos tried = now_ + 100 * kMillisecond;
+    run_until([&] { return now_ >= tried; });
+    EXPECT_EQ(end_of(take()).reply, value);
+  }
+  replicas_[1]->stopped = false;
+}
+
 TEST_P(ClientTest, ClosedSessionEndsAndItsPlaceIsUsedAgain) {
   options_.sessions_max = 1;
   start();

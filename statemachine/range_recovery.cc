@@ -103,7 +103,8 @@ void RangeRecovery::apply(const AtomicCommand& command, Instance instance) {
   }
   OwnedService& service = *domains_[command.service].service;
   if (service.on_demand()->moves_on(whole)) return move_on(command, instance);
-  if (!find_ranges(command)) return give_up("a command concerns all of them");
+  if (!find_ranges(command))
+    return give_up("a command concerns all of them, as FLUSHALL and WATCH do");
   const bool apart = found_.size() == 1 || service.divides(whole);
   for (const std::uint32_t each : found_) {
     Range& range = ranges_[each];

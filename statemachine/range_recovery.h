@@ -4,8 +4,7 @@
 //
 // Rules:
 // - A command whose ranges are all here is executed and answered. Another is answered by a peer,
-// and
-//   the range that it lacks is asked for next.
+//   and the range that it lacks is asked for next.
 // - From the moment a range is asked for, its commands are kept; its copy is no earlier than that.
 //   Those after the copy's position are executed on it, each at the moment of its turn.
 // - Where the keys of a command need each other, and some are missing, nobody here knows its

@@ -219,6 +219,23 @@ bool find_place(const Start& start, NodeConfig& node, consensus::Configuration& 
   return false;
 }
 
+/// A replica that is to stop may be the last with the state that another one is fetching.
+void finish_giving(Node& node, TelemetryServer& telemetry, NodeStatus& status) {
+  constexpr int kLookMs = 50;
+  constexpr int kMostMs = 60'000;  // less than a service manager waits
+  if (node.worker() == nullptr) return;
+  telemetry.serve(-1, kLookMs);  // until the status is worth renewing
+  status.renew();
+  if (!status.gives_state()) return;
+  std::printf("%s: stops once another replica has fetched its state, in a minute at most\n",
+              node.name().c_str());
+  std::fflush(stdout);
+  for (int left = kMostMs; left > 0 && status.gives_state(); left -= kLookMs) {
+    telemetry.serve(-1, kLookMs);
+    status.renew();
+  }
+}
+
 /// Runs the node's stages until it is to stop, or has stopped by itself.
 Status serve(const Start& start, Node& node, Cores& cores, TelemetryServer& telemetry,
              NodeStatus& status, bool bootstrap) {
@@ -253,6 +270,7 @@ Status serve(const Start& start, Node& node, Cores& cores, TelemetryServer& tele
   for (int left = kTellsMs; tells && !stopped && left > 0; left -= kFailureCheckMs) {
     stopped = telemetry.serve(start.signals.descriptor(), kFailureCheckMs);
   }
+  if (stopped) finish_giving(node, telemetry, status);
   cores.stop();
   if (Status same = start.peers.expect_same_partitions(); !same) return same;
   if (stopped || standing == consensus::Standing::kRemoved) return {};

@@ -114,6 +114,9 @@ void NodeStatus::renew() {
     }
   } else if (node_.kind == NodeKind::kReplica) {
     note_checkpoint();
+    given_.note(figure("range_source", "chunks_sent") + figure("state_source", "chunks_sent"));
+    fetched_.note(figure("range_fetcher", "fetched") + figure("state_receiver", "chunks") +
+                  figure("state_receiver", "begun"));
     told["decided"] = figure("order", "decided_instance");
     told["position"] = figure("order", "delivered_instance");
     told["recovering"] = figure("order", "recovering") != 0;
@@ -151,8 +154,11 @@ std::string NodeStatus::follow_recovery(Clock::time_point now) {
   const auto share = [](double left, double all) { return all == 0 ? 0 : left / all; };
   const double left = (share(classes, recovery_->classes) + share(commands, recovery_->commands)) /
                       (recovery_->classes != 0 && recovery_->commands != 0 ? 2 : 1);
-  if (left < 0.99)
+  if (figure("order", "recovering") != 0 && !fetched_.within(kTellEvery)) {
+    text += ", and gets none: start a replica that has the state";
+  } else if (left < 0.99) {
     text += ", about " + std::to_string(std::lround(seconds * left / (1 - left))) + " s left";
+  }
   if (now >= recovery_->tell_at) {
     recovery_->tell_at = now + kTellEvery;
     std::printf("%s: %s\n", node_.name.c_str(), text.c_str());

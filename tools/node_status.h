@@ -39,6 +39,8 @@ class NodeStatus {
   const std::string& waits() const { return waits_; }
   /// Whether it does its part. An acceptor does as soon as it votes, whoever else is there.
   bool serves() const;
+  /// Another replica is fetching its state from this one.
+  bool gives_state() const { return given_.within(std::chrono::seconds(2)); }
 
   /// {"name", "kind", "address", "release", "waits", "silent": {address: seconds}}, and
   /// of an acceptor {"standing", "epoch", "settled", "majority_lost", "coordinator", "coordinates",
@@ -49,6 +51,16 @@ class NodeStatus {
 
  private:
   using Clock = std::chrono::steady_clock;
+
+  /// When a counter was last seen to move.
+  struct Motion {
+    std::uint64_t value = 0;
+    Clock::time_point at;
+    void note(std::uint64_t now) {
+      if (now != value) *this = {now, Clock::now()};
+    }
+    bool within(Clock::duration time) const { return Clock::now() - at < time; }
+  };
 
   std::uint64_t figure(const char* stage, const char* name) const;
   std::string missing() const;
@@ -69,6 +81,8 @@ class NodeStatus {
   std::string waits_;
   std::string text_;
   Clock::time_point renew_at_;
+  Motion given_;
+  Motion fetched_;
   struct Recovery {
     Clock::time_point begun;
     Clock::time_point tell_at;

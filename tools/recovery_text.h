@@ -12,7 +12,8 @@ std::string recovery_text(const Figure& figure) {
   const auto of = [&](const char* name) {
     return static_cast<std::uint64_t>(figure("worker", name));
   };
-  std::string text = figure("order", "recovering") != 0 ? "fetches " : "reads back ";
+  const bool fetches = figure("order", "recovering") != 0 && of("old_commands") == 0;
+  std::string text = fetches ? "fetches " : "reads back ";
   text += std::to_string(of("classes_missing")) + " key classes (" +
           std::to_string(of("bytes_missing") >> 20) + " MiB)";
   if (of("old_commands") != 0) text += " and " + std::to_string(of("old_commands")) + " commands";

@@ -213,9 +213,18 @@ def dying_peer(cluster):
     cluster.agree("replica3")
 
 
+def stopping_peer(cluster):
+    """The last peer, told to stop, first gives the rest."""
+    leave_behind(cluster)
+    cluster.start("replica1")
+    eventually("a range is here", lambda: cluster.count("replica1", "range_fetcher", "fetched") > 0)
+    cluster.running["replica3"].terminate()
+    eventually("all ranges", cluster.whole)
+    expect(cluster.running["replica3"].wait(timeout=70), 0)
+
+
 def alone(cluster):
     """The replica that came back has every write."""
-    cluster.kill("replica3")
     with cluster.connect() as client:
         for number in range(KEYS):
             expect(client.call("GET", f"key{number}"), bulk(value(number)))
@@ -229,4 +238,5 @@ def alone(cluster):
 
 
 if __name__ == "__main__":
-    sys.exit(perform(Cluster(sys.argv[1]), fill, both_peers, slow_peer, dying_peer, alone))
+    sys.exit(perform(Cluster(sys.argv[1]), fill, both_peers, slow_peer, dying_peer,
+                     stopping_peer, alone))
