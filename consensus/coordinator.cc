@@ -204,9 +204,9 @@ bool Coordinator::ring_whole(Nanos now) const {
   for (std::uint32_t i = 0; i < configuration_.acceptors.size(); ++i) {
     if (i != self_ && voted_below_[i] + kSilentMax < decided_below_) return false;
   }
-  for (std::size_t i = 0; i < configuration_.learners.size(); ++i) {
+  for (std::uint32_t i = 0; i < configuration_.learners.size(); ++i) {
     if (configuration_.learners[i].id == kNoNode) continue;
-    if (learners_[i].standing != Standing::kInSet) return false;
+    if (!credit_.near(i)) return false;
   }
   return true;
 }
@@ -321,7 +321,7 @@ void Coordinator::reroute() {
 }
 
 void Coordinator::advance_decided(Nanos now) {
-  note_debtors(now);
+  credit_.on_decided(decided_below_, own_time(now));
   while (decided_below_ < next_ && slot(decided_below_).decided) ++decided_below_;
   acceptor_.on_decided(decided(), now);
 }

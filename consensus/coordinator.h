@@ -8,18 +8,7 @@
 //   accepted instance becomes a no-op, and nothing else ever fills one (T7).
 // - Any majority of distinct acceptors that accepted the same (instance, ballot, value) decides.
 // - Decisions ride on later proposals; when none is to be expected soon they are told at once.
-// - At most `window` instances are undecided, and none is more than `learner_window` past the
-//   slowest learner in the credit set. A slow learner slows; one that blocks the window without
-//   progress for some milliseconds leaves the set, and comes back when it is within half a window
-//   of the fastest. One that is further back when a term begins is not in it.
-// - Whoever has left the set and moves again comes near, however much there is to do: proposals go
-//   on at nine tenths of its pace at most, until it is. If it stops, nobody waits for it to move.
-// - But it is still waited for before the acceptors forget what it needs, as long as it is heard
-//   of: only a learner that is silent for several times as long as it usually is,
-//   and at most for as long as coming back takes, or stands still for long, loses its place. It
-//   comes back by state transfer; lest that happen over and over to one that its host makes wait,
-//   it is waited for longer for some time afterwards. Nobody is given up unless another one, that
-//   lives, has the same state to give.
+// - At most `window` instances are undecided, and none is further than replicas allow (credit.h).
 // - Commands wait while the log has too little room for their pace (log_pace.h). A replica that it
 //   is kept for, and that is gone, is retired (floor.h).
 // - A missing vote is pulled from the ring predecessor first, then the proposal is repeated.
@@ -38,6 +27,7 @@
 #include <vector>
 
 #include "consensus/acceptor.h"
+#include "consensus/credit.h"
 #include "consensus/log_pace.h"
 #include "consensus/membership.h"
 #include "consensus/submit_streams.h"
@@ -73,8 +63,8 @@ enum class CoordinatorCounter : std::uint8_t {
   kCreditBlocked,
   kLogPaced,         // commands waited for room in the logs
   kReplicasRetired,  // proposed, for room in the logs
-  kLearnersLeft,     // the credit set
-  kLearnersBack,     // in it
+  kLearnersLeft,     // fell further back than their window
+  kLearnersBack,     // are within it again
   kLearnersAwaited,  // moved again, and proposals with them, a little slower, until they are near
   kLearnersGone,     // nobody waits for them any more
   kValuesRecovered,
@@ -174,30 +164,6 @@ class Coordinator {
     std::uint32_t holder = 0;  // an acceptor that reported it
     AcceptorSet listed{};      // all that reported an accept
   };
-  enum class Standing : std::uint8_t {
-    kGone,      // not waited for
-    kTrailing,  // waited for before the acceptors forget what it needs, and to come near
-    kInSet,     // waited for before its window overflows
-  };
-  /// Whether a learner has the state of before `delivered_below`: as it said itself last.
-  enum class StateOf : std::uint8_t { kUnknown, kHeld, kLacking };
-  static constexpr std::uint64_t kUnbounded = ~std::uint64_t{0};
-  /// Times are by own_time().
-  struct Learner {
-    LearnerPlace place;
-    StateOf state = StateOf::kUnknown;
-    Standing standing = Standing::kGone;
-    std::uint64_t reach = kUnbounded;  // trailing: how far ahead of it proposals may get
-    std::uint64_t steps = 0;           // that it took since reach became less
-    Nanos progressed = 0;              // or since when it has something to deliver
-    Nanos heard = 0;                   // of it, by whomever
-    Nanos stated = 0;                  // `state`, by itself
-    WorstDelay silences{0, kSecond};   // but for those it was given up for
-    bool given_up = false;             // and has not come near since
-    Nanos returned = 0;                // when it was heard again
-    Nanos spared_until = 0;            // that long it is not given up for a mere silence
-    Nanos hopeless = 0;                // since when it would be given up; 0: it is not to be
-  };
 
   Slot& slot(Instance instance) { return slots_[raw(instance) & (slots_.size() - 1)]; }
   Recovered& recovered(Instance instance) {
@@ -236,40 +202,16 @@ class Coordinator {
   void repeat_undecided(Nanos now, Effects& effects);
   bool stays(const Slot& slot, Nanos now);
   void pull_votes(Nanos now, Effects& effects);
-  void note_heard(Learner& learner, Nanos now);
-  void note_moved(Learner& learner, const LearnerPlace& before, Nanos now);
-  void wait_again();
-  Instance credit_below(const Learner& learner) const;
-  Instance credit_below() const;
+  Credit::Front front() const { return {next_, decided_below_, next_ < recovered_below_}; }
+  Instance credit_below() const { return credit_.below(front(), leaving()); }
   Instance change_below() const;
-  static bool replica_goes(const Change& change);
-  bool waits_for(std::size_t learner) const;
+  NodeId leaving() const;
   void await_learners(Nanos now);
-  void await(Learner& learner, Nanos now);
-  void leave_behind(Learner& learner, Instance front);
-  bool within_memory(const Learner& learner) const;
-  bool lost(Instance delivered_below) const;
-  bool hopeless(Learner& learner, Nanos now) const;
-  Nanos idle_time(const Learner& learner, Nanos now) const;
-  void trail(Learner& learner);
-  void pace(Learner& learner, std::uint64_t progress);
   Decided decided() const { return {ballot_, from_, decided_below_}; }
-  Nanos learner_stall() const;
-  Nanos silence(const Learner& learner, Nanos now) const;
-  Nanos patience(const Learner& learner, Nanos now) const;
-  std::size_t place_of(const Learner& learner) const {
-    return static_cast<std::size_t>(&learner - learners_.data());
-  }
-  bool has_state(const Learner& learner, Nanos since, Nanos now) const;
-  bool replaceable(const Learner& learner, Nanos since, Nanos now) const;
-  bool covered(const Learner& learner, Nanos since, Nanos now) const;
   bool may_go(const Change& change, Nanos now) const;
   bool leaves_room(const Value& value);
   bool yields(Nanos now);
   bool holds_up_log(std::uint32_t learner, Nanos now) const;
-  void note_near(Learner& learner);
-  void note_debtors(Nanos now);
-  void greet_learners(Nanos now);
   bool own_promise_counted() const { return (raw(promises_) >> self_ & 1) != 0; }
   void schedule(Nanos at) { deadline_ = at < deadline_ ? at : deadline_; }
   Nanos own_time(Nanos now) const { return attention_.awake(now, deadline_); }
@@ -333,10 +275,15 @@ class Coordinator {
   bool blocked_ = false;  // a learner's credit keeps values from being proposed
   bool proposed_this_burst_ = false;
 
-  std::array<Learner, kLearnersMax> learners_{};
-  Nanos return_time_ = 160 * kMillisecond;  // of learners that were given up; running mean
   dataplane::Counters<CoordinatorCounter> counters_;
   dataplane::Histogram ordered_ns_;
+  Credit credit_{configuration_,
+                 acceptor_,
+                 options_.learner_window,
+                 {.left = counters_[CoordinatorCounter::kLearnersLeft],
+                  .back = counters_[CoordinatorCounter::kLearnersBack],
+                  .awaited = counters_[CoordinatorCounter::kLearnersAwaited],
+                  .gone = counters_[CoordinatorCounter::kLearnersGone]}};
 };
 
 }  // namespace annulus::consensus

@@ -1,11 +1,60 @@
-// The coordinator's part in changes of membership: proposes them, and goes on among the new
-// members; see membership.h.
+// The coordinator's dealings with members: hears replicas (credit.h), proposes changes, and goes on
+// among the new members (membership.h).
+#include <algorithm>
+
 #include "consensus/coordinator.h"
 #include "consensus/floor.h"
 #include "dataplane/defect.h"
 #include "dataplane/hash.h"
 
 namespace annulus::consensus {
+namespace {
+
+bool replica_goes(const Change& change) {
+  return change.kind == JoinKind::kReplica &&
+         (change.verb == ChangeVerb::kRemove || change.verb == ChangeVerb::kReplace);
+}
+
+}  // namespace
+
+void Coordinator::on_learner_status(std::uint32_t learner, std::uint64_t epoch,
+                                    Instance delivered_below, bool holds_state, Nanos now) {
+  if (learner >= configuration_.learners.size()) return;
+  credit_.on_report(learner, epoch, delivered_below, holds_state, next_, own_time(now));
+  if (blocked_) schedule(now);  // its word may be what is waited for, to go on without another
+}
+
+void Coordinator::on_credit(std::uint32_t learner, std::uint64_t epoch, Instance delivered_below,
+                            Nanos now) {
+  if (learner >= configuration_.learners.size()) return;
+  credit_.on_passed_on(learner, epoch, delivered_below, next_, own_time(now));
+}
+
+void Coordinator::await_learners(Nanos now) {
+  if (!blocked_) return;
+  const Nanos stall = std::clamp(8 * vote_delay_.p99(), 2 * kMillisecond, 200 * kMillisecond);
+  schedule(now + credit_.release(front(), stall, own_time(now)));
+}
+
+NodeId Coordinator::leaving() const {
+  return wanted_ && replica_goes(*wanted_) ? wanted_->member : kNoNode;
+}
+
+/// The last places are for changes that take a replica out, or two that are dead would keep each
+/// other in.
+Instance Coordinator::change_below() const {
+  const bool removes = wanted_ && replica_goes(*wanted_) && wanted_->verb == ChangeVerb::kRemove;
+  return Instance{raw(credit_.changes_below(leaving())) - (removes ? 0 : kLearnersMax)};
+}
+
+/// Not the last holder of a state, unless it is silent for so long that nobody gets it from there.
+/// Who comes in its place is to be given that state.
+bool Coordinator::may_go(const Change& change, Nanos now) const {
+  const auto learner = configuration_.learner_index(change.member);
+  if (!learner || credit_.silence(*learner, own_time(now)) > kSecond) return true;
+  const bool alike = change.verb == ChangeVerb::kReplace;
+  return credit_.held_elsewhere(*learner, alike, front(), own_time(now));
+}
 
 ChangeVerdict Coordinator::change(const Change& change, Nanos now) {
   const ChangeVerdict verdict = judge(configuration_, change);
@@ -43,13 +92,13 @@ void Coordinator::on_log(const LogProgress& progress, Nanos now) {
 bool Coordinator::holds_up_log(std::uint32_t learner, Nanos now) const {
   const auto& members = configuration_.learners;
   const Instance held = acceptor_.held_below(learner);
-  const bool gone = silence(learners_[learner], now) >= options_.replica_gone;
+  const bool gone = credit_.silence(learner, own_time(now)) >= options_.replica_gone;
   if (!counts(members[learner], held) || held > acceptor_.trimmed_below()) return false;
   if (!gone && !pace_.in_vain()) return false;
   for (std::uint32_t i = 0; i < members.size(); ++i) {
     const bool like = i != learner && members[i].partitions == members[learner].partitions;
     const Instance others = acceptor_.held_below(i);
-    const bool lives = silence(learners_[i], now) < options_.replica_gone;
+    const bool lives = credit_.silence(i, own_time(now)) < options_.replica_gone;
     if (like && lives && others > held && counts(members[i], others)) return true;
   }
   return false;
@@ -61,9 +110,8 @@ void Coordinator::finish_move(Nanos now) {
   for (std::uint32_t i = 0; i < configuration_.learners.size(); ++i) {
     if (!configuration_.learners[i].moves()) continue;
     any = true;
-    const Instance place = learners_[i].place.below();
     const bool executes =
-        has_state(learners_[i], 0, now) && place >= configuration_.from && !lost(place);
+        credit_.holds(i, front(), own_time(now)) && credit_.place(i) >= configuration_.from;
     // No acceptor has given up more than that while it counted the group as one.
     const bool holds = !acceptor_.keeps_all() || acceptor_.held_below(i) >= configuration_.from;
     if (!executes || !holds) return;
@@ -94,7 +142,7 @@ void Coordinator::on_configuration(const Configuration& before, std::uint32_t se
   for (std::uint32_t i = 0; i < kLearnersMax; ++i) {
     const bool same = i < before.learners.size() && i < configuration_.learners.size() &&
                       before.learners[i].id == configuration_.learners[i].id;
-    if (!same) learners_[i] = Learner{};
+    if (!same) credit_.forget(i);
   }
   voted_below_.fill(configuration_.from);
   wanted_.reset();

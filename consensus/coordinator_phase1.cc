@@ -219,7 +219,7 @@ void Coordinator::collect(Nanos now, Effects& effects) {
   state_ = State::kActive;
   next_ = decided_below_ = told_below_ = own_next_ = from_;
   phase1_retry_at_ = kNever;
-  greet_learners(now);
+  credit_.begin_term(next_, own_time(now));
   heartbeat_gap_ = kBusySilence / 2;
   heartbeat_at_ = now;
   schedule(now);

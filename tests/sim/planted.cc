@@ -59,7 +59,7 @@ constexpr Found kRecorded[] = {
     {Defect::kUnsettledVotes, 1},
     {Defect::kChangeKeepsBallot, 1},
     {Defect::kConfigurationNotKept, 3},
-    {Defect::kTrailingOutrun, 352},
+    {Defect::kTrailingOutrun, 146},
     {Defect::kVoteBeforeWrite, 3},
     {Defect::kPromiseNotKept, 1},
     {Defect::kLogChecksumIgnored, 1},

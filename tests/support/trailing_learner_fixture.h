@@ -5,7 +5,7 @@
 
 namespace annulus::support {
 
-// The learner that stopped lost its place in the set; what it lacks must not be lost to it as well.
+// The learner that stopped has no lead any more; what it lacks must not be lost to it as well.
 class TrailingLearnerTest : public CoordinatorTest {
  protected:
   // Of what the acceptors keep, what commands use.
@@ -30,7 +30,7 @@ class TrailingLearnerTest : public CoordinatorTest {
       feed(1);
       if (next() != before) continue;
       alive();
-      pass(25 * kMillisecond);  // as long as it takes to leave the set
+      pass(25 * kMillisecond);  // as long as it takes to stand still
       alive();
       ASSERT_EQ(count(CoordinatorCounter::kLearnersLeft), 1u);
     }
@@ -57,7 +57,7 @@ class TrailingLearnerTest : public CoordinatorTest {
             .comes = {}};
   }
   void alive() { report(1, at(kFirst)); }
-  /// Both learners follow, and report in every 2 ms, until nothing else is remembered of them.
+  /// Both learners follow, and report in every 2 ms, until acceptors have forgotten the start.
   void be_usual() {
     CoordinatorOptions options;
     options.learner_window = 16;
