@@ -68,13 +68,28 @@ int show_status(const ClusterArguments& arguments, const Config& config) {
   return report["serves"].get<bool>() ? kIncomplete : kServesNot;
 }
 
+/// A replica that is down may have the only state on its disk, once logs do not reach back to the
+/// start. For one that runs the coordinator waits by itself.
+Status expect_other_holder(const Config& config, const NodeConfig& goes) {
+  if (config.cluster.durability != Durability::kDisk) return {};
+  const json report = make_report(config, ask_cluster(config));
+  if (report.value("floor", std::uint64_t{0}) == raw(consensus::kFirstInstance)) return {};
+  for (const json& node : report["nodes"]) {
+    if (node["kind"] != "replica") continue;
+    if (node["standing"] == "executes" || node["standing"] == "catches up") return {};
+  }
+  return Error{goes.name +
+               " cannot go: no replica that runs has the state, so its disk may have the only one. "
+               "Start it, and wait until " +
+               program_name() + " cluster status says that another one executes"};
+}
+
 /// Of a divided state: a replica goes only while another one executes its partitions, and who comes
 /// in its place has the same. Else the change would wait, and be made once the last one is down.
 Status expect_spare(const Config& config, const NodeConfig& goes, const Change& change,
                     const json& best) {
-  if (config.cluster.partitions == 1 || goes.kind != NodeKind::kReplica ||
-      change.verb == ChangeVerb::kAdd)
-    return {};
+  if (goes.kind != NodeKind::kReplica || change.verb == ChangeVerb::kAdd) return {};
+  if (config.cluster.partitions == 1) return expect_other_holder(config, goes);
   const std::string held = partitions_text((*member_at(goes, best))["partitions"]);
   if (change.verb == ChangeVerb::kReplace && partitions_text(change.partitions) != held) {
     return Error{goes.name + " holds partitions " + held +

@@ -73,6 +73,24 @@ def lose(cluster, port, name, first):
     print(f"{name}: was gone while {ROUNDS * 32} MB were written, and is back", flush=True)
 
 
+def last_holder_stays(cluster, port, first):
+    """It is down, and the one that runs is below the floor: it is not taken out."""
+    cluster.kill("replica2")
+    for written in range(first, first + ROUNDS):
+        write_all(port, written)
+    cluster.kill("replica1")
+    cluster.start("replica2")
+    cluster.reports(lambda report, nodes: nodes["replica2"]["standing"] == "recovers"
+                    and report.get("floor_held_by") == "replica1")
+    told = subprocess.run([cluster.annulus, "cluster", "remove", "replica1", "--config",
+                           f"{cluster.directory}/cluster.toml"], capture_output=True, text=True,
+                          timeout=60, check=False)
+    assert told.returncode == 1 and "its disk may have the only one" in told.stderr, told
+    cluster.start("replica1")
+    cluster.reports(lambda report, _: report["healthy"])
+    read_all(port, first + ROUNDS - 1)
+
+
 def main():
     port = free_port()
     with tempfile.TemporaryDirectory() as directory:
@@ -80,6 +98,7 @@ def main():
         try:
             lose(cluster, port, "replica2", 0)
             lose(cluster, port, "replica1", ROUNDS)  # replica2 has all from it
+            last_holder_stays(cluster, port, 2 * ROUNDS)
         finally:
             cluster.stop()
 
