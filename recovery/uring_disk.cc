@@ -13,6 +13,7 @@
 #include <cstdio>
 #include <cstdlib>
 #include <cstring>
+#include <optional>
 #include <utility>
 
 #include "recovery/shared_sync.h"
@@ -21,7 +22,9 @@ namespace annulus::recovery {
 namespace {
 
 constexpr std::size_t kFillBytes = 1u << 20;
-constexpr int kLockTries = 200;  // 10 ms apart
+/// A growing file of this length and more is kept up to an eighth longer than what was written.
+constexpr std::uint64_t kGrowAheadFrom = 32u << 20;
+constexpr int kLockTries = 1'000;  // 10 ms apart
 
 Error failed(const std::string& path, const std::string& what, int error,
              const std::string& remedy) {
@@ -68,13 +71,18 @@ class FileDisk final : public Disk {
   }
   std::uint64_t bytes() const override { return bytes_; }
   const std::string& name() const override { return path_; }
+  /// The file is shorter than bytes(). Its memory is not registered: most of it is rarely used,
+  /// and the little that a user may lock is better left to logs.
+  void grow_from(std::uint64_t length) { length_ = length; }
   /// Both hold the lock.
   Result<std::unique_ptr<Disk>> again() const override {
     const int file = fcntl(file_, F_DUPFD_CLOEXEC, 0);
     if (file < 0) {
       return failed(path_, "cannot be opened again", errno, "raise 'ulimit -n'");
     }
-    return std::unique_ptr<Disk>(std::make_unique<FileDisk>(path_, file, bytes_, sync_));
+    auto disk = std::make_unique<FileDisk>(path_, file, bytes_, sync_);
+    disk->length_ = length_;
+    return std::unique_ptr<Disk>(std::move(disk));
   }
 
   Status read(std::uint64_t offset, std::span<std::byte> into) override {
@@ -117,6 +125,7 @@ class FileDisk final : public Disk {
     if (error != 0) {
       return failed(path_, "cannot be registered with io_uring", error, ring_remedy(error));
     }
+    if (length_) return {};
     const iovec range{memory.data(), memory.size()};
     registered_ = io_uring_register_buffers(&ring_, &range, 1) == 0;
     if (!registered_) {
@@ -129,6 +138,7 @@ class FileDisk final : public Disk {
   }
 
   void start(const Transfer& transfer) override {
+    if (transfer.write && length_) grow_ahead(transfer.offset + transfer.bytes);
     io_uring_sqe* entry = next_entry();
     if (transfer.write && registered_) {
       io_uring_prep_write_fixed(entry, 0, transfer.data, transfer.bytes, transfer.offset, 0);
@@ -176,7 +186,9 @@ class FileDisk final : public Disk {
       const TransferDone whole{static_cast<std::uint32_t>(data & 0xffff),
                                static_cast<std::int64_t>(data >> 32)};
       const std::int64_t result = entry->res;
-      if ((data & kSharedFsync) != 0) {
+      if ((data & kGrowth) != 0) {
+        growing_ = false;  // if it has failed, the write that finds no room tells
+      } else if ((data & kSharedFsync) != 0) {
         if (into.size() - count < shared_.covered()) break;
         count += shared_.end(result, into.subspan(count));
       } else if ((data & kLinkedFsync) != 0) {
@@ -197,11 +209,24 @@ class FileDisk final : public Disk {
   static constexpr std::uint64_t kLinkedFsync = 1u << 17;
   static constexpr std::uint64_t kWrite = 1u << 18;  // durable with the next shared sync
   static constexpr std::uint64_t kSharedFsync = 1u << 19;
+  static constexpr std::uint64_t kGrowth = 1u << 20;
 
   io_uring_sqe* next_entry() {
     io_uring_sqe* entry = io_uring_get_sqe(&ring_);
     CHECK(entry != nullptr);
     return entry;
+  }
+  /// File systems do writes that lengthen a file one at a time, each to its end.
+  void grow_ahead(std::uint64_t end) {
+    if (growing_ || end < kGrowAheadFrom || std::min(end + end / 16, bytes_) <= *length_) return;
+    const std::uint64_t from = *length_;
+    length_ = std::min((end + end / 8) / kBlockBytes * kBlockBytes, bytes_);
+    io_uring_sqe* entry = next_entry();
+    io_uring_prep_fallocate(entry, 0, 0, static_cast<off_t>(from),
+                            static_cast<off_t>(*length_ - from));
+    entry->flags |= IOSQE_FIXED_FILE;
+    io_uring_sqe_set_data64(entry, kGrowth);
+    growing_ = true;
   }
   void start_sync(std::uint64_t about) {
     io_uring_sqe* entry = next_entry();
@@ -219,6 +244,8 @@ class FileDisk final : public Disk {
   bool registered_ = false;
   std::uint32_t linked_ = 0;  // writes under way, each with a sync of its own
   SharedSync shared_;
+  std::optional<std::uint64_t> length_;  // of a file that grows, as last asked for
+  bool growing_ = false;
 };
 
 Result<int> open_file(const std::string& path, int flags) {
@@ -262,7 +289,7 @@ Status fill(const std::string& path, int file, std::uint64_t from, std::uint64_t
 
 /// The lock belongs to the file that was registered with the ring, which outlives its process until
 /// the last transfer is done: who gets the lock reads what the one before it wrote. So a lock that
-/// is held is waited for a little.
+/// is held is waited for, as long as a busy disk may take.
 Status lock(const std::string& path, int file) {
   for (int i = 0; i < kLockTries; ++i) {
     if (flock(file, LOCK_EX | LOCK_NB) == 0) return {};
@@ -313,6 +340,7 @@ Result<std::unique_ptr<Disk>> UringDisk::open_growing(const std::string& path, s
       ftruncate(*file, static_cast<off_t>(least)) != 0) {
     return failed(path, "cannot be made", errno, "make room there, or raise 'ulimit -f'");
   }
+  disk->grow_from(std::max(least, static_cast<std::uint64_t>(about.st_size)));
   return std::unique_ptr<Disk>(std::move(disk));
 }
 

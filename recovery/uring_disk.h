@@ -26,7 +26,7 @@ class UringDisk {
                                               SyncMethod sync = SyncMethod::kSharedSync);
   /// An existing one; no other process has it open for writing. One shorter than `bytes` grows.
   static Result<std::unique_ptr<Disk>> open(const std::string& path, std::uint64_t bytes);
-  /// One that is as long as was written to it, and at least `least`; made if it does not exist. A
+  /// One about as long as was written to it, and at least `least`; made if it does not exist. A
   /// write fails when its file system has no room. What was never written cannot be read.
   static Result<std::unique_ptr<Disk>> open_growing(const std::string& path, std::uint64_t least,
                                                     std::uint64_t most);

@@ -128,6 +128,29 @@ TEST_F(UringDiskTest, FileGrowsAndNeverShrinks) {
   { EXPECT_EQ((*UringDisk::open(path_, 1u << 20))->bytes(), 2u << 20); }
 }
 
+TEST_F(UringDiskTest, LongGrowingFileIsLengthenedAheadOfItsWrites) {
+  constexpr std::uint64_t kAt = 32u << 20;
+  const Aligned block = aligned(kBlockBytes);
+  std::memset(block.get(), 7, kBlockBytes);
+  const auto disk = UringDisk::open_growing(path_, kAt, 2 * kAt).value();
+  ASSERT_TRUE(disk->attach({block.get(), kBlockBytes}).ok());
+  disk->start({true, 5, kAt, block.get(), kBlockBytes});
+  std::array<TransferDone, Disk::kTransfersMax> done;
+  std::uint32_t count = 0;
+  dataplane::TscClock clock;
+  const Nanos end = clock.now() + 30 * kSecond;
+  while (count == 0 || std::filesystem::file_size(path_) < kAt + kAt / 8) {
+    ASSERT_LT(clock.now(), end);
+    disk->submit();
+    count += disk->done(done);
+  }
+  EXPECT_EQ(count, 1u);
+  EXPECT_EQ(done[0].result, kBlockBytes);
+  std::vector<std::byte> read(kBlockBytes);
+  ASSERT_TRUE(disk->read(kAt, read).ok());
+  EXPECT_EQ(read.back(), std::byte{7});
+}
+
 /// What `body` says in a process of its own, which may take rights away from itself.
 std::string in_child(const std::function<std::string()>& body) {
   int ends[2];
