@@ -60,9 +60,13 @@ void Acceptor::raise_floor() {
   forget_missing();
 }
 
+/// Replicas take turns for as long as they can: two that share a disk and write at once need a
+/// third more of the log. Each is asked for one instance more than it holds for each percent of the
+/// log that is used, by which it knows how urgent that is.
 void Acceptor::ask_to_hold(std::uint32_t full, Nanos now, Effects& effects) {
   constexpr std::uint32_t kTurn = 20;
-  constexpr std::uint32_t kAll = 50;  // whose turn it is may be dead
+  constexpr std::uint32_t kAllAtFloor = 50;  // whose turn it is may be dead
+  constexpr std::uint32_t kAll = 75;
   constexpr Nanos kAgain = 50 * kMillisecond;
   if (now < hold_at_) return;
   hold_at_ = now + kAgain;
@@ -70,7 +74,8 @@ void Acceptor::ask_to_hold(std::uint32_t full, Nanos now, Effects& effects) {
   for (std::uint32_t i = 0; i < learners.size() && effects.room() > 1; ++i) {
     const Instance held = held_below(i);
     bool turn = learners[i].id != kNoNode && full >= kTurn;
-    for (std::uint32_t other = 0; other < learners.size() && full < kAll; ++other) {
+    const bool anyway = full >= (held <= trimmed_below_ ? kAllAtFloor : kAll);
+    for (std::uint32_t other = 0; other < learners.size() && !anyway; ++other) {
       const Instance others = held_below(other);
       const bool like = learners[other].side() == learners[i].side();
       if (!like || !counts(learners[other], others)) continue;
@@ -79,7 +84,7 @@ void Acceptor::ask_to_hold(std::uint32_t full, Nanos now, Effects& effects) {
     const bool retired = learners[i].id != kNoNode && !counts(learners[i], held);
     const bool moves = learners[i].moves() && held < configuration_.from;
     if (!turn && !retired && !moves) continue;
-    effects.send_now(learners[i].endpoint, MessageType::kHold, Hold{raw(held) + 1});
+    effects.send_now(learners[i].endpoint, MessageType::kHold, Hold{raw(held) + (turn ? full : 1)});
   }
 }
 

@@ -31,6 +31,9 @@ class CheckpointStore {
   virtual void begin(Nanos within) = 0;
   /// The next part of it, as ImageSegment (statemachine/state_image.h) lays it out.
   virtual void add(std::span<const std::byte> copy, const StatePart& part) = 0;
+  /// So many percent of it should be written by now, as the logs fill. One that is behind takes
+  /// more of the disk.
+  virtual void urge(std::uint32_t percent) = 0;
   /// The copy is of no use any more: poll() tells that it failed as soon as it can.
   virtual void give_up() = 0;
   virtual CheckpointProgress poll(Nanos now) = 0;

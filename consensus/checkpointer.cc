@@ -11,6 +11,9 @@ constexpr Nanos kWriteAgain = 5 * kSecond;  // after a failure of the disk
 /// A copy may take that part of the time in which the log filled so far that one was wanted.
 constexpr Nanos kShare = 4;
 constexpr Nanos kWithinMin = 250 * kMillisecond;
+/// Percent of a log: what may fill while a copy is written, and from where on all of it is due.
+constexpr std::uint32_t kFillPerCopy = 20;
+constexpr std::uint32_t kFullOverdue = 66;
 /// The worker stands still for copies in at most one part in so many of the time.
 constexpr std::int64_t kStillShare = 5;
 /// After one that had to be given up.
@@ -30,11 +33,21 @@ Checkpointer::Checkpointer(const Configuration& configuration, PartExchange& exc
 }
 
 void Checkpointer::on_hold(const Hold& wanted, Nanos now) {
-  if (raw(store_.held()) + 1 >= wanted.below) {
-    tell_at_ = std::min(tell_at_, now);  // whoever asks has not heard of it
-  } else if (!writing_ && now >= again_at_) {
-    if (!std::exchange(wanted_, true)) asked_at_ = now;
-  }
+  const std::uint64_t below = raw(store_.held()) + 1;
+  // Whoever asks may not have heard of it.
+  if (below >= wanted.below || !writing_) tell_at_ = std::min(tell_at_, now);
+  if (below >= wanted.below) return;
+  // See Acceptor::ask_to_hold().
+  const auto full = static_cast<std::uint32_t>(std::min<std::uint64_t>(wanted.below - below, 100));
+  if (writing_) return keep_step(full);
+  full_ = full_begun_ = full;
+  if (now >= again_at_ && !std::exchange(wanted_, true)) asked_at_ = now;
+}
+
+void Checkpointer::keep_step(std::uint32_t full) {
+  full_ = std::max(full_, full);
+  const std::uint32_t due = (full_ - full_begun_) * 100 / kFillPerCopy;
+  store_.urge(full_ >= kFullOverdue ? std::max(due, 100u) : due);
 }
 
 void Checkpointer::tick(Instance position, Nanos now, Effects& effects) {

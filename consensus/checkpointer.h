@@ -6,7 +6,8 @@
 // - What is told is on disk, whole: acceptors give up the log by it (floor.h).
 // - It is told when it changes, and again and again: acceptors start anew, and messages are lost.
 // - How fast a copy is written follows how fast the log fills: the sooner acceptors ask again after
-//   the last one, the sooner the next has to be there.
+//   the last one, the sooner the next has to be there. And it keeps step with the log: whole by
+//   the time another fifth of that is used. Two replicas that take turns then need three fifths.
 // - Execution goes on meanwhile. Where a command cannot bear that, the copy is given up, and the
 //   next ones are made while execution stands still: at most a fifth of the time.
 #pragma once
@@ -47,6 +48,7 @@ class Checkpointer {
   dataplane::Counters<CheckpointerCounter>& counters() { return counters_; }
 
  private:
+  void keep_step(std::uint32_t full);
   void write(Nanos now);
   void end(CheckpointProgress how, Nanos now);
   void give_back(Nanos now);
@@ -60,10 +62,12 @@ class Checkpointer {
   bool writing_ = false;
   bool has_part_ = false;  // the store does
   CheckpointProgress outcome_ = CheckpointProgress::kWriting;
-  std::uint32_t still_ = 0;  // so many more copies are made while execution stands still
-  bool gives_back_ = false;  // the memory of the last copy
-  Nanos done_at_ = 0;        // the last one
-  Nanos asked_at_ = 0;       // for the next
+  std::uint32_t still_ = 0;       // so many more copies are made while execution stands still
+  bool gives_back_ = false;       // the memory of the last copy
+  Nanos done_at_ = 0;             // the last one
+  Nanos asked_at_ = 0;            // for the next
+  std::uint32_t full_ = 0;        // percent of a log, the most since this copy was wanted
+  std::uint32_t full_begun_ = 0;  // the same, when it was begun
   Nanos again_at_ = 0;
   Nanos tell_at_ = 0;
   Nanos deadline_ = kNever;

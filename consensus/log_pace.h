@@ -2,9 +2,13 @@
 // disk, which makes room (floor.h). Without it a load that is faster than that would run into a
 // full log, and be answered by errors instead of a little later.
 //
-// Rule: while the log is more than half full, what is left of it is shared out over the time that
-// making room has lately taken, and so it does not run full. If none is made for several times as
-// long, nobody is to wait any more: perhaps no replica has a disk.
+// Rules:
+// - Replicas that keep step with the log (checkpointer.h) leave its last fifth alone, and nobody
+//   waits. That fifth is shared out over the time that making room has lately taken, and so the log
+//   does not run full.
+// - Where they have fallen far behind, the same goes for its second half, until they keep step.
+// - If no room is made for several times as long, nobody is to wait any more: perhaps no replica
+//   has a disk.
 //
 // What counts is the room that the log says it has: how much a value takes of it depends on what
 // it is written with.
@@ -29,13 +33,20 @@ class LogPace {
       took_ = std::clamp(took_, kTookMin, kTookMax);
       trimmed_below_ = trimmed_below;
       wanted_since_ = 0;
+      behind_ = std::exchange(fullest_, 0) >= (behind_ ? kInStep : kFarBehind);
+    } else {
+      fullest_ = std::max(fullest_, progress.full);
     }
     if (progress.full >= kWanted && wanted_since_ == 0) wanted_since_ = now;
-    short_ = progress.full >= kFree;
-    paced_ = short_ && now - wanted_since_ < kHope * took_;
-    in_vain_ = short_ && now - wanted_since_ >= kLate * took_;
+    const Nanos waited = wanted_since_ == 0 ? 0 : now - wanted_since_;
+    short_ = progress.full >= kShort;
+    const bool tight = progress.full >= kTight;
+    paced_ = (behind_ ? short_ : tight) && waited < kHope * took_;
+    in_vain_ = short_ && waited >= (tight ? kLate : kHope) * took_;
     room_ = static_cast<std::int64_t>(progress.space);
-    const double share = static_cast<double>(room_) / static_cast<double>(took_);
+    const double share =
+        static_cast<double>(room_) / static_cast<double>(std::max(took_, waited / 2));
+    if (!paced_) kept_ = 0;  // nobody waits later for what was taken freely
     kept_ = std::max(kept_ - static_cast<std::int64_t>(share * static_cast<double>(passed)),
                      room_ - static_cast<std::int64_t>(share * static_cast<double>(kAtOnce)));
   }
@@ -54,9 +65,12 @@ class LogPace {
 
  private:
   static constexpr std::uint32_t kWanted = 20;  // percent: replicas are asked to write their state
-  static constexpr std::uint32_t kFree = 50;    // percent
+  static constexpr std::uint32_t kShort = 50;
+  static constexpr std::uint32_t kInStep = 70;
+  static constexpr std::uint32_t kTight = 80;
+  static constexpr std::uint32_t kFarBehind = 90;
   static constexpr Nanos kHope = 8;
-  static constexpr Nanos kLate = 3;  // a twentieth of the log is left then
+  static constexpr Nanos kLate = 3;
   static constexpr Nanos kTookMin = 250 * kMillisecond;
   static constexpr Nanos kTookMax = 60 * kSecond;
   static constexpr Nanos kAtOnce = 20 * kMillisecond;  // what was not used is lost after that
@@ -64,8 +78,10 @@ class LogPace {
   bool short_ = false;
   bool paced_ = false;
   bool in_vain_ = false;
-  std::int64_t room_ = 0;  // bytes of the log
-  std::int64_t kept_ = 0;  // of them, for later
+  bool behind_ = false;
+  std::uint32_t fullest_ = 0;  // percent, since room was made
+  std::int64_t room_ = 0;      // bytes of the log
+  std::int64_t kept_ = 0;      // of them, for later
   Instance trimmed_below_{};
   Nanos at_ = 0;
   Nanos wanted_since_ = 0;

@@ -71,6 +71,24 @@ TEST(LogPace, NobodyWaitsWhereNobodyMakesRoom) {
   EXPECT_LT(paced.longest_wait, kSecond);
 }
 
+TEST(LogPace, TheSecondHalfIsSharedOutOnlyWhileReplicasAreFarBehind) {
+  LogPace pace;
+  Nanos now = 0;
+  const auto allows_burst = [&](std::uint32_t full, std::uint64_t begin) {
+    now += kSecond;
+    pace.update({.space = kLogBytes * (100 - full) / 100, .full = full}, Instance{begin}, now);
+    pace.spend(kLogBytes / 20);
+    return pace.allows();
+  };
+  for (int i = 0; i < 5; ++i) EXPECT_TRUE(allows_burst(79, 1));
+  EXPECT_FALSE(pace.in_vain()) << "whoever writes has time left";
+  EXPECT_FALSE(allows_burst(95, 1));
+  EXPECT_TRUE(pace.in_vain());
+  EXPECT_FALSE(allows_burst(60, 2));
+  EXPECT_FALSE(allows_burst(65, 2));
+  EXPECT_TRUE(allows_burst(60, 3));
+}
+
 TEST(LogPace, SmallValuesMayFillWhatTheyTake) {
   // Room for what is in the log at a fifth is made once a second: no more can go through.
   const Outcome small = run(100, kSecond, 40 * kSecond);

@@ -1,13 +1,11 @@
 #include "recovery/checkpoint_file.h"
 
-#include <sys/mman.h>
-
 #include <algorithm>
 #include <cstring>
+#include <numeric>
 #include <utility>
 
 #include "dataplane/hash.h"
-#include "dataplane/mapping.h"
 #include "recovery/checkpoint_reader.h"
 
 namespace annulus::recovery {
@@ -16,6 +14,10 @@ namespace {
 using consensus::CheckpointProgress;
 using consensus::StatePart;
 using statemachine::ImageSegment;
+
+/// Of a checkpoint that is in time. A write of the log may have to wait for all that is under way.
+constexpr std::uint64_t kUnderWayBytes = 2u << 20;
+constexpr std::uint32_t kSegmentsPerTurn = 8;
 
 constexpr std::uint8_t raw(StatePart::Kind kind) { return static_cast<std::uint8_t>(kind); }
 
@@ -41,13 +43,11 @@ CheckpointFile::CheckpointFile(std::unique_ptr<Disk> disk, const CheckpointIdent
     : disk_(std::move(disk)),
       identity_(identity),
       options_(options),
-      buffer_bytes_(blocks_of(options.segment_bytes_max) * kBlockBytes) {
-  memory_ = dataplane::map_memory(kDepth * buffer_bytes_);
-}
+      buffer_bytes_(blocks_of(options.segment_bytes_max) * kBlockBytes),
+      memory_(kDepth * buffer_bytes_) {}
 
 CheckpointFile::~CheckpointFile() {
   disk_.reset();  // which still has transfers from the memory
-  munmap(memory_, kDepth * buffer_bytes_);
 }
 
 // --- Start
@@ -58,7 +58,7 @@ Result<std::unique_ptr<CheckpointFile>> CheckpointFile::open(std::unique_ptr<Dis
                                                              statemachine::StateSink& state) {
   std::unique_ptr<CheckpointFile> file(new CheckpointFile(std::move(disk), identity, options));
   if (Status restored = file->restore(state); !restored) return restored.error();
-  const Status attached = file->disk_->attach({file->memory_, kDepth * file->buffer_bytes_});
+  const Status attached = file->disk_->attach({file->memory_.data(), kDepth * file->buffer_bytes_});
   if (!attached) return attached.error();
   return file;
 }
@@ -141,7 +141,7 @@ Result<bool> CheckpointFile::load(const CheckpointHead& head, const CheckpointSe
                                   statemachine::StateSink& state) {
   const bool waits = segment.kind == raw(StatePart::Kind::kClass);
   if (segment.bytes == 0 || (waits && !options_.verified)) return true;
-  const std::span<std::byte> into(memory_, buffer_bytes_);
+  const std::span<std::byte> into(memory_.data(), buffer_bytes_);
   if (!read_segment(*disk_, segment, into)) return false;
   if (waits) return true;
   const auto bytes = into.first(segment.bytes);
@@ -193,6 +193,7 @@ void CheckpointFile::begin(Nanos within) {
   extent_ = 0;
   begun_at_ = 0;
   written_ = 0;
+  due_percent_ = 0;
   within_ = std::max(within, kMillisecond);
   gives_up_ = failed_ = taken_ = false;
   stage_ = Stage::kWaiting;
@@ -206,6 +207,7 @@ void CheckpointFile::add(std::span<const std::byte> copy, const StatePart& part)
   stage_ = Stage::kSegments;
   if (part.kind == StatePart::Kind::kFirst) {
     head_.instance = raw(part.position);
+    state_bytes_ = part.state_bytes;
     const auto ms = static_cast<std::uint64_t>(within_ / kMillisecond);
     bytes_per_ms_ = std::max(options_.bytes_per_ms, part.state_bytes / ms);
   }
@@ -242,11 +244,12 @@ bool CheckpointFile::allocate(std::uint64_t blocks, std::uint64_t& block) {
 
 std::byte* CheckpointFile::free_buffer() {
   const auto free = std::ranges::find(writing_, 0u);
-  return free == writing_.end() ? nullptr : memory_ + (free - writing_.begin()) * buffer_bytes_;
+  return free == writing_.end() ? nullptr
+                                : memory_.data() + (free - writing_.begin()) * buffer_bytes_;
 }
 
 void CheckpointFile::write(std::byte* buffer, std::uint64_t block, std::uint64_t blocks) {
-  const auto index = static_cast<std::uint32_t>((buffer - memory_) / buffer_bytes_);
+  const auto index = static_cast<std::uint32_t>((buffer - memory_.data()) / buffer_bytes_);
   writing_[index] = static_cast<std::uint32_t>(blocks * kBlockBytes);
   written_ += writing_[index];
   counters_[CheckpointFileCounter::kBytesWritten].add(writing_[index]);
@@ -257,10 +260,26 @@ void CheckpointFile::write(std::byte* buffer, std::uint64_t block, std::uint64_t
                 .bytes = writing_[index]});
 }
 
+void CheckpointFile::start_gathered() {
+  if (gathered_.blocks != 0) write(free_buffer(), gathered_.block, gathered_.blocks);
+  gathered_ = {};
+}
+
+std::uint64_t CheckpointFile::bytes_behind() const {
+  const std::uint64_t due = state_bytes_ * due_percent_ / 100;
+  return due - std::min<std::uint64_t>(due, head_.bytes);
+}
+
+/// A disk is shared by how much each has under way: so that grows as the checkpoint falls behind.
 bool CheckpointFile::may_write(Nanos now) const {
+  // The next segment may not fit to what is gathered.
+  if (failed_ || std::ranges::count(writing_, 0u) < 2) return false;
+  const std::uint64_t gathered = gathered_.blocks * kBlockBytes;
+  const std::uint64_t under_way = std::accumulate(writing_.begin(), writing_.end(), gathered);
+  if (under_way >= std::max(kUnderWayBytes, 2 * buffer_bytes_) + bytes_behind() / 4) return false;
   const auto passed = static_cast<std::uint64_t>((now - begun_at_) / kMicrosecond);
-  return !failed_ && std::ranges::find(writing_, 0u) != writing_.end() &&
-         written_ <= buffer_bytes_ + passed * bytes_per_ms_ / 1'000;
+  return bytes_behind() != 0 ||
+         written_ + gathered <= buffer_bytes_ + passed * bytes_per_ms_ / 1'000;
 }
 
 /// Whether the newest checkpoint has the same segment. Then it stays where it is.
@@ -287,14 +306,19 @@ void CheckpointFile::write_segment() {
   if (unchanged(entry)) {
     counters_[CheckpointFileCounter::kSegmentsUnchanged].add();
   } else {
-    std::byte* buffer = free_buffer();
     const std::uint64_t blocks = blocks_of(whole);
     std::uint64_t block = 0;
     if (whole > buffer_bytes_ || !allocate(blocks, block)) return fail("it has no room left");
+    const bool follows = block == gathered_.block + gathered_.blocks;
+    if (!follows || (gathered_.blocks + blocks) * kBlockBytes > buffer_bytes_) {
+      start_gathered();
+      gathered_.block = block;
+    }
+    std::byte* buffer = free_buffer() + gathered_.blocks * kBlockBytes;
     std::memcpy(buffer, bytes.data(), whole);
     std::memset(buffer + whole, 0, blocks * kBlockBytes - whole);
     entry.block = block;
-    write(buffer, block, blocks);
+    gathered_.blocks += blocks;
     counters_[CheckpointFileCounter::kSegmentsWritten].add();
   }
   list_.push_back(entry);
@@ -377,9 +401,11 @@ CheckpointProgress CheckpointFile::poll(Nanos now) {
     return CheckpointProgress::kDone;
   }
   // The network stage has more to do; but where its turns come rarely, more is due in each.
-  for (std::uint32_t i = 0; i < kDepth && stage_ == Stage::kSegments && may_write(now); ++i) {
+  const std::uint32_t most = kSegmentsPerTurn * (bytes_behind() == 0 ? 1 : 4);
+  for (std::uint32_t i = 0; i < most && stage_ == Stage::kSegments && may_write(now); ++i) {
     write_segment();
   }
+  start_gathered();
   if (stage_ == Stage::kList) write_list();
   disk_->submit();
   return std::exchange(taken_, false) ? CheckpointProgress::kTaken : CheckpointProgress::kWriting;

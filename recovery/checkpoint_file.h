@@ -16,6 +16,7 @@
 #include <vector>
 
 #include "consensus/checkpoint.h"
+#include "dataplane/mapping.h"
 #include "recovery/acceptor_log.h"
 #include "recovery/checkpoint_format.h"
 #include "recovery/disk.h"
@@ -62,6 +63,7 @@ class CheckpointFile final : public consensus::CheckpointStore {
   consensus::Instance held() const override { return held_; }
   void begin(Nanos within) override;
   void add(std::span<const std::byte> copy, const consensus::StatePart& part) override;
+  void urge(std::uint32_t percent) override { due_percent_ = percent; }
   void give_up() override { gives_up_ = true; }
   consensus::CheckpointProgress poll(Nanos now) override;
   /// Where held() stands for others, on any core, as long as they like.
@@ -72,7 +74,7 @@ class CheckpointFile final : public consensus::CheckpointStore {
   const dataplane::Counters<CheckpointFileCounter>& counters() const { return counters_; }
 
  private:
-  static constexpr std::uint32_t kDepth = 8;
+  static constexpr std::uint32_t kDepth = 32;
 
   enum class Stage : std::uint8_t { kIdle, kWaiting, kSegments, kList, kHead };
   struct Extent {
@@ -91,6 +93,8 @@ class CheckpointFile final : public consensus::CheckpointStore {
   bool allocate(std::uint64_t blocks, std::uint64_t& block);
   std::byte* free_buffer();
   void write(std::byte* buffer, std::uint64_t block, std::uint64_t blocks);
+  void start_gathered();
+  std::uint64_t bytes_behind() const;
   bool may_write(Nanos now) const;
   void write_segment();
   bool unchanged(CheckpointSegment& segment);
@@ -104,7 +108,7 @@ class CheckpointFile final : public consensus::CheckpointStore {
   const CheckpointIdentity identity_;
   const CheckpointOptions options_;
   std::uint64_t buffer_bytes_;
-  std::byte* memory_ = nullptr;  // kDepth buffers
+  dataplane::Mapping memory_;  // kDepth buffers, of which the later ones are rarely touched
 
   // The newest whole checkpoint.
   consensus::Instance held_{};
@@ -127,6 +131,9 @@ class CheckpointFile final : public consensus::CheckpointStore {
   std::uint64_t free_from_ = 0;                  // blocks below are taken
   std::size_t extent_ = 0;                       // the first of extents_ that lies after that
   std::array<std::uint32_t, kDepth> writing_{};  // by buffer: bytes, 0 if it is free
+  Extent gathered_;  // neighbours in the first free buffer, for one write
+  std::uint64_t state_bytes_ = 0;
+  std::uint32_t due_percent_ = 0;
   Nanos begun_at_ = 0;
   std::uint64_t written_ = 0;  // bytes since begun_at_
   Nanos within_ = 0;

@@ -6,6 +6,9 @@
 #include <cstring>
 #include <random>
 
+#include "consensus/acceptor.h"
+#include "consensus/checkpointer.h"
+#include "consensus/log_pace.h"
 #include "tests/support/memory_disk.h"
 
 namespace annulus::recovery {
@@ -327,6 +330,102 @@ TEST_F(CheckpointFileTest, AnothersStateIsRefused) {
   ASSERT_EQ(write(), CheckpointProgress::kDone);
   EXPECT_NE(open({77, NodeId{4}}).find("a 'directory' of its own"), std::string::npos);
   EXPECT_NE(open({78, NodeId{3}}).find("another cluster"), std::string::npos);
+}
+
+/// A replica all of whose 64 MiB have changed whenever it writes them.
+class BusyReplica {
+ public:
+  explicit BusyReplica(const consensus::Configuration& configuration)
+      : disk_(new MemoryDisk(std::make_shared<Platter>(3 * kStateBytes / kBlockBytes))),
+        file_(CheckpointFile::open(std::unique_ptr<Disk>(disk_), {}, {}, restored_).value()),
+        checkpointer_(configuration, exchange_, *file_) {
+    disk_->hold = true;
+  }
+  consensus::Checkpointer& checkpointer() { return checkpointer_; }
+  Instance held() const { return file_->held(); }
+
+  /// Begins all the writes that it likes; then the disk does them. Returns their bytes.
+  std::uint64_t round(Instance position, Nanos now) {
+    for (std::uint32_t turn = 0; turn < kParts; ++turn) {
+      checkpointer_.tick(position, now, effects_);
+      effects_.clear();
+      if (checkpointer_.wants_copy()) checkpointer_.begun(now);
+      if (exchange_.phase() == Phase::kWanted) copy(position);
+    }
+    std::uint64_t bytes = 0;
+    for (; !disk_->writes().empty(); disk_->complete(0)) bytes += disk_->writes()[0].data.size();
+    return bytes;
+  }
+
+ private:
+  using Phase = consensus::PartExchange::Phase;
+  static constexpr std::uint32_t kParts = 256;
+  static constexpr std::uint64_t kStateBytes = 64u << 20;
+
+  void copy(Instance position) {
+    Bytes segment(kStateBytes / kParts);
+    std::memcpy(segment.data(), &position, sizeof position);
+    exchange_.image() = {};
+    statemachine::append_segment(exchange_, 1, segment);
+    exchange_.part() = {.kind = part_ == 0 ? StatePart::Kind::kFirst : StatePart::Kind::kClass,
+                        .last = part_ == kParts - 1,
+                        .key_class = static_cast<std::uint16_t>(part_),
+                        .position = position,
+                        .state_bytes = kStateBytes};
+    part_ = (part_ + 1) % kParts;
+    exchange_.pass(Phase::kCopied);
+  }
+
+  Restored restored_;
+  MemoryDisk* disk_;
+  std::unique_ptr<CheckpointFile> file_;
+  consensus::PartExchange exchange_{1u << 20};
+  consensus::Checkpointer checkpointer_;
+  consensus::Effects effects_;
+  std::uint32_t part_ = 0;
+};
+
+/// Two of them, and a log of twice their state that gets so many instances of 1 KiB with each round
+/// of their disk. Returns the most that they had under way.
+std::uint64_t expect_no_back_pressure(std::uint64_t per_round) {
+  constexpr std::uint64_t kLog = 128u << 10;  // instances
+  consensus::Configuration members;
+  members.acceptors.push_back({NodeId{1}, {}});
+  members.learners = {{NodeId{2}, {0, 0}}, {NodeId{3}, {0, 1}}};
+  dataplane::BufferPool pool(16, 65'536);
+  consensus::Acceptor acceptor(members, 0, {.durable = true}, pool);
+  acceptor.restore({.chosen_below = Instance{100 * kLog}, .accepted = {}});
+  std::array<BusyReplica, 2> replicas{BusyReplica(members), BusyReplica(members)};
+  consensus::LogPace pace;
+  consensus::Effects effects;
+  std::uint64_t most = 0;
+  for (std::uint64_t round = 1; round <= 400 && !testing::Test::HasFailure(); ++round) {
+    const Nanos now = static_cast<Nanos>(round) * 50 * kMillisecond;
+    const Instance position{round * per_round};
+    const std::uint64_t used = position - acceptor.trimmed_below();
+    const auto full = static_cast<std::uint32_t>(100 * used / kLog);
+    pace.update({.space = (kLog - used) << 10, .full = full}, acceptor.trimmed_below(), now);
+    pace.spend(static_cast<std::uint32_t>(per_round << 10));
+    EXPECT_TRUE(pace.allows() && !pace.in_vain()) << full << " % in round " << round;
+    acceptor.ask_to_hold(full, now, effects);
+    for (consensus::Outgoing& out : effects.frames()) {
+      const auto& hold = *reinterpret_cast<const consensus::Hold*>(out.message());
+      replicas[out.to.port].checkpointer().on_hold(hold, now);
+    }
+    effects.clear();
+    most = std::max(most, replicas[0].round(position, now) + replicas[1].round(position, now));
+    for (const std::uint32_t i : {0, 1}) acceptor.on_held(i, 1, replicas[i].held() + 1, now);
+  }
+  EXPECT_GT(acceptor.trimmed_below(), consensus::kFirstInstance);
+  return most;
+}
+
+TEST(CheckpointsUnderLoad, TakeAsMuchOfTheDiskAsKeepsCommandsFromWaiting) {
+  EXPECT_GT(expect_no_back_pressure(1'400), 3u << 20);
+}
+
+TEST(CheckpointsUnderLoad, TakeLittleOfItWhereThereIsTime) {
+  EXPECT_LE(expect_no_back_pressure(200), 3u << 20);
 }
 
 }  // namespace
