@@ -29,6 +29,7 @@ OnDemandRestore::OnDemandRestore(std::unique_ptr<StoredSegments> stored,
     key_class.position = list[i].position;
     if (list[i].bytes == 0) continue;
     key_class.stored.push_back(i);
+    bytes_missing_ += list[i].bytes;
     missing_ += key_class.missing ? 0 : 1;
     unread_ += key_class.missing ? 0 : 1;
     key_class.missing = key_class.unread = true;
@@ -175,6 +176,7 @@ void OnDemandRestore::put_off(std::uint8_t service, const PutOff& item) {
   copy.moment = domain.state->moment();
   domain.growth += copy.growth;
   bytes_ += key_class.waiting.push(copy);
+  ++commands_waiting_;
 }
 
 void OnDemandRestore::pop(std::uint32_t count) {
@@ -185,6 +187,7 @@ void OnDemandRestore::pop(std::uint32_t count) {
     domains_[current_.service]->growth -= items[i]->growth;
   }
   bytes_ -= queue.pop(count);
+  commands_waiting_ -= count;
   // Under load there would be more by the next step, and so for ever.
   if (queue.empty() && class_of(current_).tick == domains_[current_.service]->ticks.size())
     finish();
@@ -246,6 +249,7 @@ OnDemandRestore::Step OnDemandRestore::install(std::span<const std::byte> bytes)
   SegmentStore& store = domain.service->segments();
   if (const Status sound = store.verify(bytes); !sound) return fail(sound.error().message);
   const std::optional<SegmentId> id = store.install(bytes);
+  bytes_missing_ -= bytes.size();
   stored_->pop();
   if (!id) return fail("service " + std::to_string(current_.service) + " has no room for it");
   if (const Status sound = domain.service->on_segment_installed(*id); !sound) {

@@ -152,6 +152,10 @@ class OnDemandRestore {
   /// So much waits that it is a load, and will grow unless restoring gets ahead of it.
   bool crowded() const { return bytes_ >= 1u << 20; }
   std::uint32_t missing() const { return missing_; }
+  /// Of segments that are not installed yet.
+  std::uint64_t bytes_missing() const { return bytes_missing_; }
+  /// That were put off, and are not executed yet.
+  std::uint64_t commands_waiting() const { return commands_waiting_; }
   bool whole() const { return missing_ == 0 && old_left() == 0; }
   const Status& status() const { return status_; }
 
@@ -226,6 +230,8 @@ class OnDemandRestore {
   std::uint32_t unread_ = 0;                      // of them
   std::uint32_t classes_read_ = 0;
   std::uint64_t bytes_ = 0;  // of what waits
+  std::uint64_t commands_waiting_ = 0;
+  std::uint64_t bytes_missing_ = 0;
 
   std::vector<std::uint32_t> classes_;  // of the command that was asked about last
   std::optional<std::uint32_t> late_;
