@@ -51,15 +51,21 @@ void Relearner::tick(Nanos now, Effects& effects) {
     if (!relearning_.wanted.pop(each.wanted)) break;
     ++next_;
   }
-  for (; first_ < next_ && place(first_).assembly.complete(); ++first_) {
-    Place& each = place(first_);
-    const Delivery value{DeliveryKind::kDecided, each.wanted.instance, each.assembly.value(),
-                         each.assembly.bytes(), now};
-    CHECK(relearning_.values.push(Delivery(value)));
-    each = {};
-  }
+  tell(now);
   deadline_ = now + kLookAgain;
   pull(now, effects);
+}
+
+void Relearner::tell(Nanos now) {
+  for (std::uint64_t i = first_; i < next_; ++i) {
+    const Place& each = place(i);
+    if (each.wanted.early && (i != first_ || !each.assembly.complete())) continue;
+    if (!each.assembly.complete()) return;
+    CHECK(relearning_.values.push({DeliveryKind::kDecided, each.wanted.instance,
+                                   each.assembly.value(), each.assembly.bytes(), now}));
+    for (std::uint64_t to = i; to > first_; --to) place(to) = std::move(place(to - 1));
+    place(first_++) = {};
+  }
 }
 
 /// How many frames the answer takes, as far as is known.

@@ -1,7 +1,7 @@
 // Decided values that the worker of a replica wants once more: it knows that they were ordered, and
 // has not executed them since its start. Acceptors are asked for them, beside whatever the learner
-// learns, and they are told in the order in which they were wanted. Pure; on the core of the
-// network stage.
+// learns, and they are told in the order in which they were wanted, but for early ones. Pure; on
+// the core of the network stage.
 #pragma once
 
 #include <array>
@@ -20,11 +20,14 @@ namespace annulus::consensus {
 struct WantedValue {
   Instance instance{};
   std::uint64_t content_hash = 0;  // by which it is known, whoever has it
+  /// Before its turn. A log that is still being read back may take long to find it, so values in
+  /// their turn do not wait behind it.
+  bool early = false;
 };
 
 /// Between a worker and its network stage.
 struct Relearning {
-  static constexpr std::uint32_t kWantedMax = 32;
+  static constexpr std::uint32_t kWantedMax = 64;
 
   /// Before the network stage is made: what is ordered up to there is to be had here only, and the
   /// learner goes on behind it. 0: nothing will be wanted.
@@ -61,6 +64,7 @@ class Relearner {
   };
   Place& place(std::uint64_t number) { return places_[number % places_.size()]; }
   std::uint32_t fragments_of(const Place& place) const;
+  void tell(Nanos now);
   void pull(Nanos now, Effects& effects);
 
   const Configuration& configuration_;

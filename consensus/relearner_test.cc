@@ -64,6 +64,19 @@ TEST_F(RelearnerTest, TellsValuesInTheOrderInWhichTheyWereWanted) {
   EXPECT_FALSE(answer(3, third)) << "nobody wants it any more";
 }
 
+TEST_F(RelearnerTest, ValuesInTheirTurnDoNotWaitForAnEarlyOne) {
+  const Content early = frames_.content(900, 100);
+  ASSERT_TRUE(relearning_.wanted.push({at(900), early.value.content_hash, true}));
+  for (std::uint64_t i = 1; i < 200; ++i) {
+    const Content next = want(i);
+    asked();
+    EXPECT_TRUE(answer(i, next));
+    EXPECT_EQ(told(), Instances{i});
+  }
+  EXPECT_TRUE(answer(900, early));
+  EXPECT_EQ(told(), Instances{900});
+}
+
 TEST_F(RelearnerTest, TakesNoOtherValueThanTheOneThatWasOrdered) {
   const Content wanted = want(3);
   asked();

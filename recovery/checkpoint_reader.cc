@@ -1,12 +1,9 @@
 #include "recovery/checkpoint_reader.h"
 
-#include <sys/mman.h>
-
 #include <algorithm>
 #include <utility>
 
 #include "dataplane/hash.h"
-#include "dataplane/mapping.h"
 #include "statemachine/batch.h"
 
 namespace annulus::recovery {
@@ -15,23 +12,30 @@ namespace {
 std::uint64_t whole_blocks(const CheckpointSegment& segment) {
   return blocks_of(statemachine::padded(segment.bytes)) * kBlockBytes;
 }
+
+std::uint64_t longest(const std::vector<CheckpointSegment>& segments) {
+  std::uint64_t bytes = kBlockBytes;
+  for (const CheckpointSegment& each : segments) bytes = std::max(bytes, whole_blocks(each));
+  return bytes;
+}
 }  // namespace
 
 CheckpointReader::CheckpointReader(std::unique_ptr<Disk> disk,
                                    std::vector<CheckpointSegment> segments,
                                    consensus::Instance answered)
-    : disk_(std::move(disk)), segments_(std::move(segments)), answered_(answered) {
+    : disk_(std::move(disk)),
+      segments_(std::move(segments)),
+      answered_(answered),
+      buffer_bytes_(longest(segments_)),
+      memory_(kDepth * buffer_bytes_) {
   for (const CheckpointSegment& each : segments_) {
     list_.push_back(
         {each.service, each.key_class, each.bytes, consensus::Instance{each.position.get()}});
-    buffer_bytes_ = std::max(buffer_bytes_, whole_blocks(each));
   }
-  memory_ = dataplane::map_memory(kDepth * buffer_bytes_);
 }
 
 CheckpointReader::~CheckpointReader() {
   disk_.reset();  // which may still have transfers to the memory
-  munmap(memory_, kDepth * buffer_bytes_);
 }
 
 Result<std::unique_ptr<CheckpointReader>> CheckpointReader::make(
@@ -39,7 +43,7 @@ Result<std::unique_ptr<CheckpointReader>> CheckpointReader::make(
     consensus::Instance answered) {
   std::unique_ptr<CheckpointReader> reader(
       new CheckpointReader(std::move(disk), std::move(segments), answered));
-  const std::span<std::byte> memory{reader->memory_, kDepth * reader->buffer_bytes_};
+  const std::span<std::byte> memory{reader->memory_.data(), kDepth * reader->buffer_bytes_};
   if (const Status attached = reader->disk_->attach(memory); !attached) return attached.error();
   return reader;
 }

@@ -6,6 +6,7 @@
 #include <memory>
 #include <vector>
 
+#include "dataplane/mapping.h"
 #include "recovery/checkpoint_format.h"
 #include "recovery/disk.h"
 #include "statemachine/on_demand.h"
@@ -28,7 +29,7 @@ class CheckpointReader final : public statemachine::StoredSegments {
   void pop() override;
 
  private:
-  static constexpr std::uint32_t kDepth = 4;
+  static constexpr std::uint32_t kDepth = 16;
   /// One segment under way, in a buffer of its own.
   struct Read {
     std::uint32_t index = 0;
@@ -39,15 +40,17 @@ class CheckpointReader final : public statemachine::StoredSegments {
 
   CheckpointReader(std::unique_ptr<Disk> disk, std::vector<CheckpointSegment> segments,
                    consensus::Instance answered);
-  std::byte* buffer(std::uint64_t number) { return memory_ + number % kDepth * buffer_bytes_; }
+  std::byte* buffer(std::uint64_t number) {
+    return memory_.data() + number % kDepth * buffer_bytes_;
+  }
 
   std::unique_ptr<Disk> disk_;
   const std::vector<CheckpointSegment> segments_;
   const consensus::Instance answered_;
   std::vector<Segment> list_;
-  std::uint64_t buffer_bytes_ = kBlockBytes;  // of the longest segment
-  std::byte* memory_ = nullptr;               // kDepth buffers
-  std::array<Read, kDepth> reads_;            // a ring: by number, modulo its size
+  const std::uint64_t buffer_bytes_;  // of the longest segment
+  dataplane::Mapping memory_;         // kDepth buffers
+  std::array<Read, kDepth> reads_;    // a ring: by number, modulo its size
   std::uint64_t first_ = 0;
   std::uint64_t next_ = 0;
 };

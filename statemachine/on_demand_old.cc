@@ -252,9 +252,22 @@ void OnDemandRestore::old_executed(std::uint32_t number) {
   }
 }
 
-void OnDemandRestore::old_passed() {
-  const OldValue value = asked_.front();
-  asked_.pop_front();
+/// One that was asked for both before its turn and in it comes twice, and either serves for either.
+OnDemandRestore::OldValue OnDemandRestore::take_old(consensus::Instance instance) {
+  const auto came = [&](const OldValue& each) {
+    return old_->value(each.index).instance == instance;
+  };
+  auto found = std::ranges::find_if(asked_, &OldValue::in_turn);
+  if (found == asked_.end() || !came(*found)) {
+    found = std::ranges::find_if(asked_, came);
+    CHECK(found != asked_.end() && !found->in_turn);
+  }
+  const OldValue value = *found;
+  asked_.erase(found);
+  return value;
+}
+
+void OnDemandRestore::old_passed(const OldValue& value) {
   if (value.in_turn) {
     --in_turn_asked_;
     return old_->passed(value.index);

@@ -203,11 +203,11 @@ OnDemandRestore::Step OnDemandRestore::step(consensus::Instance executed) {
 }
 
 /// One that is here, and for which only commands wait; then the class that was asked for last; of
-/// those that nobody has asked for, the first. False: all wait for old commands.
-/// Under load there is always one that is here: every other turn is for one that is not.
-bool OnDemandRestore::choose() {
+/// those that nobody has asked for, the first. None: all wait for old commands, or are being read.
+std::optional<OnDemandRestore::Ref> OnDemandRestore::most_wanted(bool unread_first) {
+  const KeyClass* const taken = stage_ == Stage::kReading ? &class_of(current_) : nullptr;
+  std::optional<Ref> found;
   const KeyClass* best = nullptr;
-  const bool unread_first = crowded() && !chose_unread_;
   const auto before = [&](const KeyClass& each) {
     if (best == nullptr) return true;
     return each.unread == best->unread ? each.asked > best->asked : each.unread == unread_first;
@@ -217,20 +217,43 @@ bool OnDemandRestore::choose() {
     const std::vector<KeyClass>& classes = domains_[service]->classes;
     for (std::size_t i = 0; i < classes.size(); ++i) {
       if (!classes[i].missing || classes[i].held || !before(classes[i])) continue;
+      if (&classes[i] == taken) continue;
       best = &classes[i];
-      current_ = {static_cast<std::uint8_t>(service), static_cast<std::uint32_t>(i)};
+      found = {static_cast<std::uint8_t>(service), static_cast<std::uint32_t>(i)};
     }
   }
-  if (best == nullptr) return false;
-  begun_ = 0;
-  chose_unread_ = best->unread;
-  stage_ = best->unread ? Stage::kReading : Stage::kExecuting;
+  return found;
+}
+
+/// Under load there is always one that is here: every other turn is for one that is not.
+bool OnDemandRestore::choose() {
+  if (missing_ == 0) return false;
+  const std::optional<Ref> best = most_wanted(crowded() && !chose_unread_);
+  if (!best) return false;
+  current_ = *best;
+  chose_unread_ = class_of(current_).unread;
+  stage_ = chose_unread_ ? Stage::kReading : Stage::kExecuting;
+  if (!chose_unread_) return true;
+  current_ = std::exchange(ahead_, std::nullopt).value_or(current_);
+  begun_ = std::exchange(begun_ahead_, 0);
   return true;
+}
+
+/// The disk goes on with another class while this one is installed. Only where many wait: a single
+/// command would wait for one class more.
+void OnDemandRestore::read_ahead() {
+  if (!ahead_ && unread_ > 1 && (crowded() || all_wanted_ || holds_all())) {
+    ahead_ = most_wanted(true);
+  }
+  if (!ahead_) return;
+  const std::vector<std::uint32_t>& stored = class_of(*ahead_).stored;
+  while (begun_ahead_ < stored.size() && stored_->begin(stored[begun_ahead_])) ++begun_ahead_;
 }
 
 OnDemandRestore::Step OnDemandRestore::read() {
   const KeyClass& key_class = class_of(current_);
   while (begun_ < key_class.stored.size() && stored_->begin(key_class.stored[begun_])) ++begun_;
+  if (begun_ == key_class.stored.size()) read_ahead();
   std::span<const std::byte> bytes;
   switch (stored_->front(bytes)) {
     case StoredSegments::Reading::kUnderWay:

@@ -64,14 +64,15 @@ class OnDemandRestore {
   std::uint32_t old_left() const { return old_ == nullptr ? 0 : old_->left(); }
   const OldCommands& old() const { return *old_; }
   /// The next value with commands to be executed; null: there are `most` on their way, or those in
-  /// their turn that may be, or nothing can be done about others now. They come in this order.
+  /// their turn that may be, or nothing can be done about others now.
   const OldCommands::Value* ask_old(std::size_t in_turn_most, std::size_t most);
   struct OldValue {
     std::uint32_t index = 0;
     bool in_turn = false;  // all that is older is executed before it
   };
-  /// The one that has come.
-  const OldValue& asked_old() const { return asked_.front(); }
+  const OldValue& asked_last() const { return asked_.back(); }
+  /// One has come; those in their turn come in the order of asking.
+  OldValue take_old(consensus::Instance instance);
   /// Whether an old command can be executed before its turn.
   bool may_overtake(std::uint32_t number) { return may_be_pulled(number, nullptr); }
   /// Between these, clocks are as of the old commands whose turn it is.
@@ -83,7 +84,7 @@ class OnDemandRestore {
   void pass_tick(std::uint8_t service) { ++domains_[service]->old_ticks; }
   void old_executed(std::uint32_t number);
   /// What could be executed of that one was.
-  void old_passed();
+  void old_passed(const OldValue& value);
   /// How often a clock has moved on since the state was written.
   std::size_t ticks(std::uint8_t service) const { return domains_[service]->ticks.size(); }
   /// The classes that a part of an old command is to be executed on; none: it has been on all.
@@ -201,6 +202,7 @@ class OnDemandRestore {
   bool any_missing(const Domain& domain) const;
   bool want_classes(Domain& domain);
   bool has_room(const Domain& domain, const Command& command, std::uint64_t growth = 0);
+  std::optional<Ref> most_wanted(bool unread_first);
   bool choose();
   Domain& make_domain(std::size_t service);
   void close(KeyClass& key_class, std::size_t tick);
@@ -213,6 +215,7 @@ class OnDemandRestore {
   void pull(const Touch& key, std::uint32_t first);
   bool may_be_pulled(std::uint32_t number, const Touch* key);
   void catch_up(Domain& domain, std::uint32_t key_class);
+  void read_ahead();
   Step read();
   Step install(std::span<const std::byte> bytes);
   Step follow();
@@ -260,9 +263,11 @@ class OnDemandRestore {
 
   enum class Stage : std::uint8_t { kIdle, kReading, kExecuting };
   Stage stage_ = Stage::kIdle;
-  Ref current_;                // the class that is being read, or whose commands are executed
-  std::uint32_t begun_ = 0;    // of its segments
-  bool chose_unread_ = false;  // the last time
+  Ref current_;                    // the class that is being read, or whose commands are executed
+  std::uint32_t begun_ = 0;        // of its segments
+  std::optional<Ref> ahead_;       // the class that is read next
+  std::uint32_t begun_ahead_ = 0;  // of its segments
+  bool chose_unread_ = false;      // the last time
   Status status_;
 };
 

@@ -11,6 +11,9 @@ namespace annulus::statemachine {
 namespace {
 /// Values that are to come in their turn. Few, for those that somebody waits for come behind them.
 constexpr std::size_t kInTurnMax = 12;
+/// Where many wait, more than a log reads at once: or its disk and this core would work in turns.
+constexpr std::size_t kInTurnUrgentMax = 48;
+constexpr std::uint64_t kManyWait = 16;
 constexpr std::size_t kWantedMax = consensus::Relearning::kWantedMax;
 }  // namespace
 
@@ -20,8 +23,11 @@ void Worker::go_on_with_old() {
   if (relearning.lost.load(std::memory_order_acquire)) {  // pairs with the network stage's release
     return restore_->lose_old();
   }
-  while (const OldCommands::Value* const next = restore_->ask_old(kInTurnMax, kWantedMax)) {
-    CHECK(relearning.wanted.push({next->instance, next->content_hash}));
+  const bool urgent = restore_->blocks() || restore_->commands_waiting() >= kManyWait;
+  const std::size_t in_turn = urgent ? kInTurnUrgentMax : kInTurnMax;
+  while (const OldCommands::Value* const next = restore_->ask_old(in_turn, kWantedMax)) {
+    const bool early = !restore_->asked_last().in_turn;
+    CHECK(relearning.wanted.push({next->instance, next->content_hash, early}));
   }
   const consensus::Delivery* const value = relearning.values.front();
   if (value == nullptr) return;
@@ -32,7 +38,7 @@ void Worker::go_on_with_old() {
 }
 
 void Worker::execute_old(const consensus::Delivery& value) {
-  const OnDemandRestore::OldValue which = restore_->asked_old();
+  const OnDemandRestore::OldValue which = restore_->take_old(value.instance);
   dataplane::Slice bytes = value.bytes;
   std::uint32_t count = 0;
   CHECK(parse_commands(bytes, count));  // the order log has it by its hash
@@ -51,7 +57,7 @@ void Worker::execute_old(const consensus::Delivery& value) {
   }
   execute_old(group);
   restore_->leave_old();
-  restore_->old_passed();
+  restore_->old_passed(which);
 }
 
 /// Plain ones are gathered for one call of their service.
