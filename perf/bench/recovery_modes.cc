@@ -152,7 +152,7 @@ Result Modes::result_of(const ModeSeen& seen) const {
                                   std::to_string(seen.share) + " % dependent");
   result.config["load"] = "70 % of the peak";
   result.per_second = seen.noticed.per_second(0, seen.last_old);
-  result.unit = "new commands/s until the last old one";
+  result.unit = "commands/s, new ones until the last old one";
   result.latency = seen.noticed.latency();
   const double kept = result.per_second / rate_;
   result.extra = {{"port_ms", seen.port * 1e3},
