@@ -61,8 +61,7 @@ void Acceptor::raise_floor() {
 }
 
 /// Replicas take turns for as long as they can: two that share a disk and write at once need a
-/// third more of the log. Each is asked for one instance more than it holds for each percent of the
-/// log that is used, by which it knows how urgent that is.
+/// third more of the log.
 void Acceptor::ask_to_hold(std::uint32_t full, Nanos now, Effects& effects) {
   constexpr std::uint32_t kTurn = 20;
   constexpr std::uint32_t kAllAtFloor = 50;  // whose turn it is may be dead
@@ -84,7 +83,8 @@ void Acceptor::ask_to_hold(std::uint32_t full, Nanos now, Effects& effects) {
     const bool retired = learners[i].id != kNoNode && !counts(learners[i], held);
     const bool moves = learners[i].moves() && held < configuration_.from;
     if (!turn && !retired && !moves) continue;
-    effects.send_now(learners[i].endpoint, MessageType::kHold, Hold{raw(held) + (turn ? full : 1)});
+    effects.send_now(learners[i].endpoint, MessageType::kHold,
+                     Hold{raw(held) + 1, turn ? std::min(full, 100u) : 0});
   }
 }
 

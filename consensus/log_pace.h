@@ -3,8 +3,8 @@
 // full log, and be answered by errors instead of a little later.
 //
 // Rules:
-// - Replicas that keep step with the log (checkpointer.h) leave its last fifth alone, and nobody
-//   waits. That fifth is shared out over the time that making room has lately taken, and so the log
+// - Replicas that keep step with the log (recovery/checkpointer.h) leave its last fifth alone.
+//   That fifth is shared out over the time that making room has lately taken, and so the log
 //   does not run full.
 // - Where they have fallen far behind, the same goes for its second half, until they keep step.
 // - If no room is made for several times as long, nobody is to wait any more: perhaps no replica

@@ -202,7 +202,8 @@ bool valid_state_message(const Frame& frame) {
     case MessageType::kHeld:
       return bare<Held>(frame) && message<Held>(frame).below != 0;
     case MessageType::kHold:
-      return bare<Hold>(frame) && message<Hold>(frame).below != 0;
+      return bare<Hold>(frame) && message<Hold>(frame).below != 0 &&
+             message<Hold>(frame).full <= 100;
     case MessageType::kStateChunk: {
       if (frame.message.size() != sizeof(StateChunk)) return false;
       const auto& m = message<StateChunk>(frame);

@@ -290,6 +290,7 @@ struct Held {
 };
 struct Hold {
   u64le below;  // Held::below is to be at least this
+  u64le full;   // percent of the log that is used, if that is why
 };
 
 /// One fragment of a reply stream of a value; see statemachine/batch.h for the stream. A replica

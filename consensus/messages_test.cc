@@ -83,7 +83,7 @@ class MessagesTest : public testing::Test {
       add(frames_.list(learner_id(0), type, Greeting{1, 0, std::uint16_t{4}, 0u}, settings));
     }
     add(MessageType::kHeld, Held{7ull});
-    add(MessageType::kHold, Hold{7ull});
+    add(MessageType::kHold, Hold{7ull, 20ull});
     add(MessageType::kRead, Query{to_wire(content.value), to_wire(fragment)},
         content.bytes.part(0, fragment.bytes));
     add(MessageType::kIndexAsk, IndexAsk{9ull, 1ull});

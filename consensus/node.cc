@@ -452,7 +452,7 @@ void LearnerNode::add_counters(dataplane::Registry& registry, const std::string&
 
 std::string LearnerNode::memory_plan(const LearnerNodeOptions& options) {
   return plan_line(
-             "assembly buffers (2 x window + 4 x submit window + 16 queries + 128 reads + 32 old)",
+             "assembly buffers (2 x window + 4 x submit window + 16 queries + 128 reads + 64 old)",
              learner_assemblies(options), options.value_bytes_max) +
          plan_line("effects", Effects::kCapacity, sizeof(Outgoing)) + transfer_memory_plan(options);
 }

@@ -11,7 +11,7 @@
 #include "consensus/part_exchange.h"
 #include "consensus/partitions.h"
 #include "consensus/range_exchange.h"
-#include "consensus/relearner.h"
+#include "consensus/relearning.h"
 #include "dataplane/clock.h"
 
 namespace annulus::consensus {
@@ -36,9 +36,8 @@ class StateExchange final : public CopyMemory {
   /// What the worker has of the state that it goes on from.
   enum class Standing : std::uint8_t {
     kWhole,
-    kOnDisk,      // some of it only there yet: no copy can be made
+    kOnDisk,      // some of it only there yet, or not as of one instance: no copy can be made
     kDamaged,     // and cannot be read: another replica's is needed
-    kUneven,      // all is here, but not as of one instance yet
     kFetching,    // some ranges are only with its peers
     kWantsWhole,  // and will not come one by one: a whole copy is needed
   };

@@ -328,7 +328,7 @@ class ReplicaHost final : public Node {
 
   Services services_;
   consensus::StateExchange state_;
-  std::unique_ptr<consensus::CheckpointStore> checkpoints_;  // null without a disk
+  std::unique_ptr<recovery::CheckpointStore> checkpoints_;  // null without a disk
   dataplane::SpscRing<consensus::Delivery> deliveries_;
   dataplane::SpscRing<consensus::ReplyFrame> replies_;
   dataplane::SpscRing<consensus::Proposal> proposals_;

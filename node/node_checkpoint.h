@@ -4,8 +4,8 @@
 #include <memory>
 #include <string>
 
-#include "consensus/checkpoint.h"
 #include "node/config.h"
+#include "recovery/checkpoint.h"
 #include "recovery/checkpoint_file.h"
 #include "statemachine/order_log.h"
 
@@ -15,7 +15,7 @@ namespace annulus::tools {
 std::string checkpoint_path(const NodeConfig& node);
 
 struct NodeCheckpoint {
-  std::unique_ptr<consensus::CheckpointStore> store;  // null without a directory
+  std::unique_ptr<recovery::CheckpointStore> store;  // null without a directory
   /// What was left on disk, to be read back later; null: `state` has all of it.
   std::unique_ptr<statemachine::StoredSegments> rest;
   std::unique_ptr<statemachine::OrderLog> order;  // null where the store is

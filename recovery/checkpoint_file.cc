@@ -11,7 +11,6 @@
 namespace annulus::recovery {
 namespace {
 
-using consensus::CheckpointProgress;
 using consensus::StatePart;
 using statemachine::ImageSegment;
 

@@ -1,4 +1,4 @@
-// The newest state of one replica, on its disk: see consensus/checkpoint.h for who asks for it.
+// The newest state of one replica, on its disk: see recovery/checkpoint.h for who asks for it.
 //
 // Its segments are as of different instances: they were copied while commands were executed. What
 // came between is executed again, on those that had not seen it yet (statemachine/on_demand.h).
@@ -15,9 +15,9 @@
 #include <string>
 #include <vector>
 
-#include "consensus/checkpoint.h"
 #include "dataplane/mapping.h"
 #include "recovery/acceptor_log.h"
+#include "recovery/checkpoint.h"
 #include "recovery/checkpoint_format.h"
 #include "recovery/disk.h"
 #include "statemachine/on_demand.h"
@@ -45,7 +45,7 @@ enum class CheckpointFileCounter : std::uint8_t {
   kCount,
 };
 
-class CheckpointFile final : public consensus::CheckpointStore {
+class CheckpointFile final : public CheckpointStore {
  public:
   /// What a file needs so that there is always room beside the newest checkpoint. Blocks take room
   /// on the file system only once they are written.
@@ -65,7 +65,7 @@ class CheckpointFile final : public consensus::CheckpointStore {
   void add(std::span<const std::byte> copy, const consensus::StatePart& part) override;
   void urge(std::uint32_t percent) override { due_percent_ = percent; }
   void give_up() override { gives_up_ = true; }
-  consensus::CheckpointProgress poll(Nanos now) override;
+  CheckpointProgress poll(Nanos now) override;
   /// Where held() stands for others, on any core, as long as they like.
   std::shared_ptr<const std::atomic<std::uint64_t>> held_board() const { return held_board_; }
   /// What open() has left on disk, to be read before another checkpoint is begun; null: nothing.

@@ -7,14 +7,13 @@
 #include <random>
 
 #include "consensus/acceptor.h"
-#include "consensus/checkpointer.h"
 #include "consensus/log_pace.h"
+#include "recovery/checkpointer.h"
 #include "tests/support/memory_disk.h"
 
 namespace annulus::recovery {
 namespace {
 
-using consensus::CheckpointProgress;
 using consensus::Instance;
 using consensus::NodeId;
 using consensus::StatePart;
@@ -341,7 +340,7 @@ class BusyReplica {
         checkpointer_(configuration, exchange_, *file_) {
     disk_->hold = true;
   }
-  consensus::Checkpointer& checkpointer() { return checkpointer_; }
+  Checkpointer& checkpointer() { return checkpointer_; }
   Instance held() const { return file_->held(); }
 
   /// Begins all the writes that it likes; then the disk does them. Returns their bytes.
@@ -380,7 +379,7 @@ class BusyReplica {
   MemoryDisk* disk_;
   std::unique_ptr<CheckpointFile> file_;
   consensus::PartExchange exchange_{1u << 20};
-  consensus::Checkpointer checkpointer_;
+  Checkpointer checkpointer_;
   consensus::Effects effects_;
   std::uint32_t part_ = 0;
 };

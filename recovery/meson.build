@@ -16,9 +16,11 @@ recovery_sources = {
     'log_walk.cc',
   ),
   'roles': files(
+    'checkpointer.cc',
     'range_fetcher.cc',
     'range_source.cc',
     'recovery_roles.cc',
+    'relearner.cc',
   ),
 }
 recovery_parts = []
@@ -43,6 +45,7 @@ unit_tests += {
       'node_log_test.cc',
       'order_file_test.cc',
       'range_test.cc',
+      'relearner_test.cc',
       'segment_image_test.cc',
       'shared_sync_test.cc',
       'uring_disk_test.cc',

@@ -3,10 +3,10 @@
 #include <algorithm>
 #include <utility>
 
-#include "consensus/checkpointer.h"
-#include "consensus/relearner.h"
+#include "recovery/checkpointer.h"
 #include "recovery/range_fetcher.h"
 #include "recovery/range_source.h"
+#include "recovery/relearner.h"
 
 namespace annulus::recovery {
 namespace {
@@ -18,7 +18,7 @@ using consensus::MessageType;
 
 class RecoveryRoles final : public consensus::ReplicaRecovery {
  public:
-  RecoveryRoles(const Setting& setting, consensus::CheckpointStore* store)
+  RecoveryRoles(const Setting& setting, CheckpointStore* store)
       : setting_(setting), store_(store), source_(setting), fetcher_(setting) {
     if (store == nullptr) return;
     checkpointer_.emplace(setting.configuration, setting.exchange.parts(), *store);
@@ -101,17 +101,17 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
   }
 
   const Setting setting_;
-  consensus::CheckpointStore* const store_;
+  CheckpointStore* const store_;
   RangeSource source_;
   RangeFetcher fetcher_;
-  std::optional<consensus::Checkpointer> checkpointer_;  // of a replica with a disk
-  std::optional<consensus::Relearner> relearner_;        // of one whose worker wants older values
-  bool owes_position_ = false;                           // the worker waits to be as far as a range
+  std::optional<Checkpointer> checkpointer_;  // of a replica with a disk
+  std::optional<Relearner> relearner_;        // of one whose worker wants older values
+  bool owes_position_ = false;                // the worker waits to be as far as a range
 };
 
 }  // namespace
 
-consensus::ReplicaRecovery::Maker recovery_roles(consensus::CheckpointStore* checkpoints) {
+consensus::ReplicaRecovery::Maker recovery_roles(CheckpointStore* checkpoints) {
   return [checkpoints](const consensus::ReplicaRecovery::Setting& setting) {
     return std::make_unique<RecoveryRoles>(setting, checkpoints);
   };

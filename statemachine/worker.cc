@@ -356,7 +356,7 @@ void Worker::publish_counters() {
   if (fetch_ != nullptr) {
     lacks(fetch_->classes_missing(), fetch_->bytes_missing(), fetch_->commands_kept());
   } else if (restore_ != nullptr) {
-    lacks(restore_->missing(), 0, 0);
+    lacks(restore_->missing(), restore_->bytes_missing(), restore_->commands_waiting());
   } else {
     lacks(0, 0, 0);
   }

@@ -167,9 +167,7 @@ void Worker::go_on_restoring() {
   const bool within = progress_.open && progress_.begun;
   switch (restore_->step(within ? current_.instance - 1 : executed())) {
     case OnDemandRestore::Step::kWorking:
-      break;
     case OnDemandRestore::Step::kResting:
-      rings_.state->stand(StateExchange::Standing::kUneven);
       break;
     case OnDemandRestore::Step::kExecute:
       execute_put_off();

@@ -200,7 +200,7 @@ struct LearnerMachine {
   std::unique_ptr<DeliveryTap::Ring> tapped;  // from the tap to the worker
   std::unique_ptr<consensus::StateExchange> state;
   std::shared_ptr<Platter> platter;  // of its checkpoints; null: it has none
-  std::unique_ptr<consensus::CheckpointStore> checkpoints;
+  std::unique_ptr<recovery::CheckpointStore> checkpoints;
   SimDisk* disk = nullptr;                 // theirs
   std::shared_ptr<Platter> order_platter;  // of its order log
   SimDisk* order_disk = nullptr;

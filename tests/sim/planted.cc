@@ -100,6 +100,10 @@ constexpr Found kRecorded[] = {
     {Defect::kRangeHeldByNobody, 29},
     {Defect::kOldAnswerDivided, 731},
     {Defect::kActivityOfOnePartition, 29},
+    {Defect::kRangeServedEarly, 6},
+    {Defect::kRangeCopiedEarly, 6},
+    {Defect::kKeptExecutedTwice, 6},
+    {Defect::kAnswersNotFetched, 6},
 };
 
 void print(Defect defect, std::uint64_t seed, const std::string& how) {

@@ -3,7 +3,7 @@
 // them. Pure but for the copy; on the core of the network stage.
 //
 // Rules:
-// - What is told is on disk, whole: acceptors give up the log by it (floor.h).
+// - What is told is on disk, whole: acceptors give up the log by it (consensus/floor.h).
 // - It is told when it changes, and again and again: acceptors start anew, and messages are lost.
 // - How fast a copy is written follows how fast the log fills: the sooner acceptors ask again after
 //   the last one, the sooner the next has to be there. And it keeps step with the log: whole by
@@ -12,12 +12,12 @@
 //   next ones are made while execution stands still: at most a fifth of the time.
 #pragma once
 
-#include "consensus/checkpoint.h"
 #include "consensus/effects.h"
 #include "consensus/part_exchange.h"
 #include "consensus/ring.h"
+#include "recovery/checkpoint.h"
 
-namespace annulus::consensus {
+namespace annulus::recovery {
 
 enum class CheckpointerCounter : std::uint8_t {
   kBegun,
@@ -31,13 +31,14 @@ enum class CheckpointerCounter : std::uint8_t {
 
 class Checkpointer {
  public:
-  Checkpointer(const Configuration& configuration, PartExchange& exchange, CheckpointStore& store);
+  Checkpointer(const consensus::Configuration& configuration, consensus::PartExchange& exchange,
+               CheckpointStore& store);
 
-  void on_hold(const Hold& wanted, Nanos now);
+  void on_hold(const consensus::Hold& wanted, Nanos now);
 
   /// Once a turn. `position`: all up to there is with the worker, or on its way; 0 while this
   /// replica does not execute what it learns.
-  void tick(Instance position, Nanos now, Effects& effects);
+  void tick(consensus::Instance position, Nanos now, consensus::Effects& effects);
   Nanos deadline() const { return deadline_; }
 
   /// A copy is wanted: to be asked of the worker behind what was delivered so far, once this was
@@ -52,10 +53,10 @@ class Checkpointer {
   void write(Nanos now);
   void end(CheckpointProgress how, Nanos now);
   void give_back(Nanos now);
-  void tell(Nanos now, Effects& effects);
+  void tell(Nanos now, consensus::Effects& effects);
 
-  const Configuration& configuration_;
-  PartExchange& exchange_;
+  const consensus::Configuration& configuration_;
+  consensus::PartExchange& exchange_;
   CheckpointStore& store_;
   bool wanted_ = false;
   bool wants_copy_ = false;
@@ -74,4 +75,4 @@ class Checkpointer {
   dataplane::Counters<CheckpointerCounter> counters_;
 };
 
-}  // namespace annulus::consensus
+}  // namespace annulus::recovery

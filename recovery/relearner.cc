@@ -1,9 +1,9 @@
-#include "consensus/relearner.h"
+#include "recovery/relearner.h"
 
 #include <algorithm>
 #include <bit>
 
-namespace annulus::consensus {
+namespace annulus::recovery {
 namespace {
 
 /// An acceptor that has just started may have to find the value in its log first.
@@ -11,19 +11,19 @@ constexpr Nanos kRelearnAgain = 20 * kMillisecond;
 constexpr Nanos kRelearnAgainMax = 100 * kMillisecond;
 /// The worker's wishes wake nobody.
 constexpr Nanos kLookAgain = 50 * kMicrosecond;
-static_assert(Relearning::kWantedMax <= kPullEntriesMax);
+static_assert(consensus::Relearning::kWantedMax <= consensus::kPullEntriesMax);
 
 }  // namespace
 
-bool Relearner::on_value(const Received& in, Nanos now) {
-  const auto& m = message<ValueMessage>(in.frame);
-  const Value value = from_wire(m.value);
+bool Relearner::on_value(const consensus::Received& in, Nanos now) {
+  const auto& m = consensus::message<consensus::ValueMessage>(in.frame);
+  const consensus::Value value = from_wire(m.value);
   for (std::uint64_t i = first_; i < next_; ++i) {
     Place& each = place(i);
     if (raw(each.wanted.instance) != m.instance) continue;
     if (each.wanted.content_hash != value.content_hash || each.assembly.complete()) continue;
     if (!each.assembly.started()) each.assembly.start(value);
-    const Fragment fragment = from_wire(m.fragment);
+    const consensus::Fragment fragment = from_wire(m.fragment);
     fragments_usual_ = std::max<std::uint32_t>(fragment.count, 1);
     each.assembly.add(value, fragment, in.frame.payload, in.frame.header->payload_hash, pool_);
     deadline_ = now;
@@ -32,7 +32,7 @@ bool Relearner::on_value(const Received& in, Nanos now) {
   return false;
 }
 
-void Relearner::on_trimmed(const Trimmed& trimmed) {
+void Relearner::on_trimmed(const consensus::Trimmed& trimmed) {
   for (std::uint64_t i = first_; i < next_; ++i) {
     const Place& each = place(i);
     if (each.assembly.complete() || raw(each.wanted.instance) >= trimmed.trimmed_below) continue;
@@ -40,7 +40,7 @@ void Relearner::on_trimmed(const Trimmed& trimmed) {
   }
 }
 
-void Relearner::tick(Nanos now, Effects& effects) {
+void Relearner::tick(Nanos now, consensus::Effects& effects) {
   if (relearning_.over.load(std::memory_order_acquire)) {  // pairs with the worker's release
     for (; first_ < next_; ++first_) place(first_) = {};
     deadline_ = kNever;
@@ -61,7 +61,7 @@ void Relearner::tell(Nanos now) {
     const Place& each = place(i);
     if (each.wanted.early && (i != first_ || !each.assembly.complete())) continue;
     if (!each.assembly.complete()) return;
-    CHECK(relearning_.values.push({DeliveryKind::kDecided, each.wanted.instance,
+    CHECK(relearning_.values.push({consensus::DeliveryKind::kDecided, each.wanted.instance,
                                    each.assembly.value(), each.assembly.bytes(), now}));
     for (std::uint64_t to = i; to > first_; --to) place(to) = std::move(place(to - 1));
     place(first_++) = {};
@@ -76,8 +76,8 @@ std::uint32_t Relearner::fragments_of(const Place& place) const {
 }
 
 /// The first ones first, and no more at once than receive buffers hold.
-void Relearner::pull(Nanos now, Effects& effects) {
-  std::array<PullEntry, Relearning::kWantedMax> list;
+void Relearner::pull(Nanos now, consensus::Effects& effects) {
+  std::array<consensus::PullEntry, consensus::Relearning::kWantedMax> list;
   std::uint32_t count = 0;
   std::uint32_t asked = 0;  // fragments
   bool again = false;
@@ -85,7 +85,7 @@ void Relearner::pull(Nanos now, Effects& effects) {
     Place& each = place(i);
     if (each.assembly.complete()) continue;
     const std::uint32_t fragments = fragments_of(each);
-    if (asked != 0 && asked + fragments > kAskedMax) break;
+    if (asked != 0 && asked + fragments > consensus::kAskedMax) break;
     asked += fragments;
     if (each.pull_at > now) continue;
     each.pull_at = now + std::min(kRelearnAgain << std::min(each.pulls, 4u), kRelearnAgainMax);
@@ -96,11 +96,13 @@ void Relearner::pull(Nanos now, Effects& effects) {
   if (again) ++acceptor_turn_;
   const std::size_t acceptor = (self_ + acceptor_turn_) % configuration_.acceptors.size();
   const std::span entries = std::span(list).first(count);
-  Outgoing& out = effects.send_now(configuration_.acceptors[acceptor].endpoint, MessageType::kPull,
-                                   sizeof(Pull) + entries.size_bytes());
-  auto& m = *reinterpret_cast<Pull*>(out.message());
-  m = {static_cast<std::uint8_t>(PullKind::kValue), 0, static_cast<std::uint16_t>(count), 0ull};
-  std::copy(entries.begin(), entries.end(), reinterpret_cast<PullEntry*>(&m + 1));
+  consensus::Outgoing& out =
+      effects.send_now(configuration_.acceptors[acceptor].endpoint, consensus::MessageType::kPull,
+                       sizeof(consensus::Pull) + entries.size_bytes());
+  auto& m = *reinterpret_cast<consensus::Pull*>(out.message());
+  m = {static_cast<std::uint8_t>(consensus::PullKind::kValue), 0, static_cast<std::uint16_t>(count),
+       0ull};
+  std::copy(entries.begin(), entries.end(), reinterpret_cast<consensus::PullEntry*>(&m + 1));
 }
 
-}  // namespace annulus::consensus
+}  // namespace annulus::recovery

@@ -9,7 +9,7 @@
 #include "consensus/part_exchange.h"
 #include "dataplane/counters.h"
 
-namespace annulus::consensus {
+namespace annulus::recovery {
 
 enum class CheckpointProgress : std::uint8_t {
   kIdle,
@@ -25,12 +25,12 @@ class CheckpointStore {
 
   /// With the newest whole copy on disk, and all instances after this one, a replica comes to its
   /// state again. 0: there is none.
-  virtual Instance held() const = 0;
+  virtual consensus::Instance held() const = 0;
 
   /// Begins to write another copy. It is wanted `within` a time, if the disk can do that.
   virtual void begin(Nanos within) = 0;
   /// The next part of it, as ImageSegment (statemachine/state_image.h) lays it out.
-  virtual void add(std::span<const std::byte> copy, const StatePart& part) = 0;
+  virtual void add(std::span<const std::byte> copy, const consensus::StatePart& part) = 0;
   /// So many percent of it should be written by now, as the logs fill. One that is behind takes
   /// more of the disk.
   virtual void urge(std::uint32_t percent) = 0;
@@ -41,4 +41,4 @@ class CheckpointStore {
   virtual void add_counters(dataplane::Registry& registry, const std::string& node) = 0;
 };
 
-}  // namespace annulus::consensus
+}  // namespace annulus::recovery

@@ -1,11 +1,11 @@
 // Values that a worker wants once more: they come in the order of wanting, from whoever has them.
-#include "consensus/relearner.h"
+#include "recovery/relearner.h"
 
 #include <gtest/gtest.h>
 
 #include "tests/support/frames.h"
 
-namespace annulus::consensus {
+namespace annulus::recovery {
 namespace {
 
 using namespace support;
@@ -117,4 +117,4 @@ TEST_F(RelearnerTest, AsksForNothingOnceThatIsOver) {
 }
 
 }  // namespace
-}  // namespace annulus::consensus
+}  // namespace annulus::recovery

@@ -1,9 +1,9 @@
-#include "consensus/checkpointer.h"
+#include "recovery/checkpointer.h"
 
 #include <algorithm>
 #include <utility>
 
-namespace annulus::consensus {
+namespace annulus::recovery {
 namespace {
 
 constexpr Nanos kTellAgain = kSecond;
@@ -22,23 +22,22 @@ constexpr std::uint32_t kStillCopies = 8;
 /// host for the memory each time, which takes longer than copying.
 constexpr Nanos kKeepMemory = 10 * kSecond;
 
-using Phase = PartExchange::Phase;
+using Phase = consensus::PartExchange::Phase;
 
 }  // namespace
 
-Checkpointer::Checkpointer(const Configuration& configuration, PartExchange& exchange,
-                           CheckpointStore& store)
+Checkpointer::Checkpointer(const consensus::Configuration& configuration,
+                           consensus::PartExchange& exchange, CheckpointStore& store)
     : configuration_(configuration), exchange_(exchange), store_(store) {
   counters_[CheckpointerCounter::kHeldInstance].set(raw(store_.held()));
 }
 
-void Checkpointer::on_hold(const Hold& wanted, Nanos now) {
-  const std::uint64_t below = raw(store_.held()) + 1;
-  // Whoever asks may not have heard of it.
-  if (below >= wanted.below || !writing_) tell_at_ = std::min(tell_at_, now);
-  if (below >= wanted.below) return;
-  // See Acceptor::ask_to_hold().
-  const auto full = static_cast<std::uint32_t>(std::min<std::uint64_t>(wanted.below - below, 100));
+void Checkpointer::on_hold(const consensus::Hold& wanted, Nanos now) {
+  if (raw(store_.held()) + 1 >= wanted.below) {
+    tell_at_ = std::min(tell_at_, now);  // whoever asks has not heard of it
+    return;
+  }
+  const auto full = static_cast<std::uint32_t>(wanted.full.get());
   if (writing_) return keep_step(full);
   full_ = full_begun_ = full;
   if (now >= again_at_ && !std::exchange(wanted_, true)) asked_at_ = now;
@@ -50,7 +49,7 @@ void Checkpointer::keep_step(std::uint32_t full) {
   store_.urge(full_ >= kFullOverdue ? std::max(due, 100u) : due);
 }
 
-void Checkpointer::tick(Instance position, Nanos now, Effects& effects) {
+void Checkpointer::tick(consensus::Instance position, Nanos now, consensus::Effects& effects) {
   if (now >= tell_at_) tell(now, effects);
   deadline_ = tell_at_;
   if (writing_) return write(now);
@@ -125,21 +124,22 @@ void Checkpointer::give_back(Nanos now) {
   gives_back_ = !exchange_.give_back();
 }
 
-void Checkpointer::tell(Nanos now, Effects& effects) {
-  for (const Member& acceptor : configuration_.acceptors) {
+void Checkpointer::tell(Nanos now, consensus::Effects& effects) {
+  for (const consensus::Member& acceptor : configuration_.acceptors) {
     if (effects.room() < 2) break;  // it is told again
-    effects.send_now(acceptor.endpoint, MessageType::kHeld, Held{raw(store_.held()) + 1});
+    effects.send_now(acceptor.endpoint, consensus::MessageType::kHeld,
+                     consensus::Held{raw(store_.held()) + 1});
   }
   tell_at_ = now + kTellAgain;
 }
 
-}  // namespace annulus::consensus
+}  // namespace annulus::recovery
 
 namespace annulus::dataplane {
 
 template <>
-const std::array<const char*, static_cast<std::size_t>(consensus::CheckpointerCounter::kCount)>
-    CounterNames<consensus::CheckpointerCounter>::names = {"begun",    "done",  "failed",
-                                                           "given_up", "parts", "held_instance"};
+const std::array<const char*, static_cast<std::size_t>(recovery::CheckpointerCounter::kCount)>
+    CounterNames<recovery::CheckpointerCounter>::names = {"begun",    "done",  "failed",
+                                                          "given_up", "parts", "held_instance"};
 
 }  // namespace annulus::dataplane
