@@ -242,9 +242,16 @@ void Client::Impl::propose_batch(Nanos now) {
       std::any_of(batch.commands.begin(), batch.commands.begin() + batch.count,
                   [](const Pending& each) { return each.kind != Kind::kCommand; });
   const consensus::PartitionMask mask = sessions ? consensus::kAllPartitions : options_.partitions;
+  // Without a map, the answer of one that has other partitions would not be known for that.
+  const auto executes = [this](const consensus::LearnerMember& each) {
+    return options_.map != nullptr || each.id == consensus::kNoNode ||
+           contains(each.partitions, options_.partitions);
+  };
+  const bool everybody =
+      gathering_ != nullptr ||
+      (proposer_.suspects(replier) && std::ranges::all_of(configuration_.learners, executes));
   *reinterpret_cast<BatchHeader*>(arena_.at()) =
-      batch_header(batch.sequence, batch.count, mask,
-                   gathering_ != nullptr || proposer_.suspects(replier) ? kAnyReplica : replier);
+      batch_header(batch.sequence, batch.count, mask, everybody ? kAnyReplica : replier);
   if (packer_ != nullptr) {
     const std::uint32_t whole = std::exchange(used_, packer_->pack({arena_.at(), used_}));
     counters_[ClientCounter::kBytesSaved].add(whole - used_);

@@ -172,7 +172,7 @@ ClusterPlan draw_plan(Rng& rng) {
   if (Rng(Rng(rng).next() ^ 0x57c4a).chance(250'000)) plan.stale_ppm = 300'000;
   plan.speculates = Rng(Rng(rng).next() ^ 0x5bec).coin();
   const bool trimmed = !plan.durable || plan.checkpoints;
-  if (!plan.partitioned() && trimmed && third.chance(400'000)) {
+  if (!plan.partitioned() && trimmed && third.chance(850'000)) {
     plan.learners.push_back(consensus::kAllPartitions);
     plan.retain = consensus::kUndecidedMax;  // so that a replica that returns finds the log gone
   }
