@@ -61,7 +61,8 @@ void OnDemandRestore::end_old() {
       if (each.unread) continue;
       const auto id = static_cast<std::uint8_t>(service);
       each.clocked = old_->clocked(id, i) || domain.state->ends(i);
-      if (!domain.ticks.empty() || (each.clocked && old_->left(id, i) != 0)) close(each, 0);
+      if (!domain.ticks.empty() || (each.clocked && (in_turn_ || old_->left(id, i) != 0)))
+        close(each, 0);
     }
   }
 }
@@ -102,6 +103,7 @@ bool OnDemandRestore::waits_for_old(Domain& domain, std::uint8_t service, const 
 
 /// The same of the class whose commands are to be executed next, and of the first of them.
 bool OnDemandRestore::held_by_old(const PutOff* next) {
+  if (old_left() != 0 && in_turn_ && class_of(current_).clocked) return true;
   if (old_left() == 0 || old_->left(current_.service, current_.key_class) == 0) return false;
   if (class_of(current_).clocked) return !DEFECT(kOldOvertaken);
   return next != nullptr &&
@@ -228,6 +230,14 @@ void OnDemandRestore::prepare_old(std::uint32_t number) {
   }
 }
 
+void OnDemandRestore::pass_tick(std::uint8_t service) {
+  Domain& domain = *domains_[service];
+  ++domain.old_ticks;
+  for (std::uint32_t i = 0; in_turn_ && i < domain.classes.size(); ++i) {
+    if (domain.classes[i].clocked) catch_up(domain, i);
+  }
+}
+
 /// The class follows the clock as far as old commands have got.
 void OnDemandRestore::catch_up(Domain& domain, std::uint32_t index) {
   KeyClass& key_class = domain.classes[index];
@@ -249,6 +259,11 @@ void OnDemandRestore::old_executed(std::uint32_t number) {
     if (domain == nullptr || each.kind == Touch::Kind::kService) continue;
     domain->classes[each.key_class].held = false;
     if (each.kind == Touch::Kind::kKey) step_back(*domain, each);
+  }
+  if (old_left() != 0) return;
+  for (const auto& domain : domains_) {
+    if (domain == nullptr) continue;
+    for (KeyClass& each : domain->classes) each.held = false;
   }
 }
 

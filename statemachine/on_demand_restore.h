@@ -15,6 +15,8 @@
 // - What an order log tells of (old_commands.h) is executed in its turn once all is here, or before
 //   that, if somebody waits for it. A new command waits for the old ones on its keys; in a class
 //   with which the clock has to do, for all of them there.
+// - Where old commands may lack room, all classes follow the clock in step with them: what ends
+//   makes room.
 // - One that waits for old ones on its only key steps aside, and its class goes on: whatever has to
 //   come after it waits for the same old ones. With the last of these it is first in line again.
 // - Nothing of a class that turns out to be damaged is executed: the replica fetches the state of
@@ -81,7 +83,7 @@ class OnDemandRestore {
   /// The classes that one touches are brought up to that, too.
   void prepare_old(std::uint32_t number);
   /// One was that lets a clock move on.
-  void pass_tick(std::uint8_t service) { ++domains_[service]->old_ticks; }
+  void pass_tick(std::uint8_t service);
   void old_executed(std::uint32_t number);
   /// What could be executed of that one was.
   void old_passed(const OldValue& value);

@@ -359,5 +359,25 @@ std::vector<OldSeed> old_seeds() {
 
 INSTANTIATE_TEST_SUITE_P(Seeds, WorkerOldRandomTest, testing::ValuesIn(old_seeds()));
 
+class WorkerOldNearLimitTest : public WorkerOldTest {
+ protected:
+  WorkerOldNearLimitTest() : WorkerOldTest({.limit_bytes = 20'000}) {}
+};
+
+TEST_F(WorkerOldNearLimitTest, WhatEndsMakesRoomForOldCommandsAfterItsTimeAndNotBefore) {
+  const std::string most(12'000, 'v');
+  decide({time(1'000), timed("brief", 1'000, 50)});
+  decide({{session_, ++last_, kv_body(kv::KvOp::kAppend, "brief", most)}});
+  ASSERT_TRUE(save());
+  const std::uint64_t before = decide({put(++last_, "before", most)});
+  decide({time(2'000)});
+  const std::uint64_t after = decide({put(++last_, "after", most)});
+  ASSERT_EQ((first_.answers[{before, 0}].status), CommandStatus::kNoSpace);
+  ASSERT_EQ((first_.answers[{after, 0}].status), CommandStatus::kOk);
+  start_saved();
+  release(kAll);
+  expect_end();
+}
+
 }  // namespace
 }  // namespace annulus::statemachine
