@@ -33,7 +33,13 @@ json member_id(const json& members, const std::string& address) {
 bool retired(const json& members, const std::string& address, const json& told) {
   for (const json& member : members["replicas"]) {
     if (member["address"] != address || member.value("retired", std::uint64_t{0}) == 0) continue;
-    return !told.contains("checkpoint") || told["checkpoint"]["instance"] < member["retired"];
+    if (told.contains("checkpoint")) return told["checkpoint"]["instance"] < member["retired"];
+    // One that does not tell has come back if all like it were retired after it: the last never is.
+    const json& all = members["replicas"];
+    return std::any_of(all.begin(), all.end(), [&member](const json& other) {
+      return other["partitions"] == member["partitions"] &&
+             other.value("retired", std::uint64_t{0}) < member["retired"].get<std::uint64_t>();
+    });
   }
   return false;
 }
