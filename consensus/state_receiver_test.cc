@@ -188,11 +188,12 @@ TEST_F(StateReceiverTest, WorkerThatGivesUpRangesGetsAWholeCopyAndNoneOlderThanW
   exchange_.stand(StateExchange::Standing::kWantsWhole);
   tick();
   EXPECT_TRUE(receiver_->lacks_state());
-  EXPECT_EQ(sent(effects_, MessageType::kStateAsk).size(), 1u);
+  EXPECT_EQ(asks_.size(), 1u) << "the first was for a directory";
+  pulled_.clear();
   pass(kMillisecond);
   offer(900, 900);
   tick();
-  EXPECT_TRUE(sent(effects_, MessageType::kStatePull).empty());
+  EXPECT_TRUE(pulled_.empty());
 }
 
 TEST_F(StateReceiverTest, CopyThatIsAheadOfTheLogMovesTheLearner) {

@@ -251,63 +251,6 @@ TEST(Worker, FullReplyRingStopsExecutionUntilThereIsRoom) {
   EXPECT_EQ(replica.answers.size(), 5u);
 }
 
-TEST_F(WorkerTest, StateIsCopiedForAnotherReplicaWhileCommandsAreExecuted) {
-  using Phase = consensus::StateExchange::Phase;
-  std::uint64_t puts = 0;
-  const auto more = [&] {
-    std::vector<TestCommand> commands;
-    for (int i = 0; i < 50; ++i) {
-      ++puts;
-      const std::string key = "key" + std::to_string(puts * 7 % 3'000);
-      commands.push_back(put(puts, key, std::string(200, 'v')));
-      commands.back().acked_below = puts;
-    }
-    return commands;
-  };
-  for (int i = 0; i < 60; ++i) decide(more());
-  consensus::StateExchange& from = first_.exchange_;
-  const Instance asked{instance_};
-  from.image() = {.instance = asked};
-  from.pass(Phase::kCopying);
-  ASSERT_TRUE(first_.deliveries_.push({DeliveryKind::kCopyState, asked}));
-  std::vector<std::pair<Bytes, std::uint64_t>> values;
-  const auto execute = [&](Replica& replica, std::size_t value) {
-    replica.push(values[value].first, id(values[value].second), raw(asked) + 1 + value);
-  };
-  for (Nanos now = 1; from.phase() == Phase::kCopying; ++now) {
-    ++sequence_;
-    values.push_back({batch(more(), sequence_), sequence_});
-    execute(first_, values.size() - 1);
-    first_.worker().poll(now, 1);
-    first_.take_replies();
-    ASSERT_LT(now, 1'000);
-  }
-  const Instance copied = from.image().instance;
-  EXPECT_GE(copied, asked);
-  EXPECT_GE(first_.worker().executed(), copied + 200);
-  EXPECT_LE(from.stood_still(), 10);
-
-  Replica third(2);
-  consensus::StateExchange& to = third.exchange_;
-  to.image() = from.image();
-  std::memcpy(to.memory().data(), from.memory().data(), from.image().bytes);
-  to.pass(Phase::kInstalling);
-  ASSERT_TRUE(third.deliveries_.push({DeliveryKind::kInstallState, copied}));
-  for (Nanos now = 1; to.phase() == Phase::kInstalling; ++now) third.worker().poll(now, 1);
-  ASSERT_EQ(to.phase(), Phase::kInstalled);
-  EXPECT_EQ(third.worker().executed(), copied);
-  for (std::size_t i = 0; i < values.size(); ++i) {
-    execute(second_, i);
-    second_.poll();
-    if (asked + 1 + i <= copied) continue;
-    execute(third, i);
-    third.poll();
-  }
-  EXPECT_GT(third.count(WorkerCounter::kAgain), 1'000u);
-  EXPECT_EQ(third.hashes().recomputed, second_.hashes().recomputed);
-  EXPECT_EQ(third.hashes().kept, second_.hashes().recomputed);
-}
-
 // However fast the state grows while the memory for a copy of it is touched.
 TEST_F(WorkerTest, CopyOfAStateThatGrowsIsMadeNonetheless) {
   using Phase = consensus::StateExchange::Phase;

@@ -171,6 +171,18 @@ void Cluster::move_partition(Rng& rng, Nanos now) {
   const consensus::LearnerMember& taker = newest.learners.back();
   counted_["order.partitions_moved"] = taker.partitions == plan_.learners.back();
   if (taker.side() == plan_.learners.back()) return;
+  if (ask_move_at_ == 0 && !healed_ && plan_.moves_at / kMillisecond % 2 == 0) {
+    // Answers of before the move are lost, and are asked for again after it.
+    Fault deaf{.kind = FaultKind::kPartition,
+               .start = now,
+               .end = now + 150 * kMillisecond,
+               .amount = kAllFrames};
+    for (const auto& each : learners_) deaf.from |= EndSet{1} << each.transport->index();
+    for (const auto& each : clients_) deaf.to |= EndSet{1} << each.transport->index();
+    world_.plan(deaf);
+    ask_move_at_ = now + 2 * kMillisecond;
+    return;
+  }
   ask_move_at_ = now + kAskAgain;
   AcceptorMachine& asked = acceptors_[rng.below(acceptors_.size())];
   if (asked.crashed) return;

@@ -98,7 +98,7 @@ constexpr Found kRecorded[] = {
     {Defect::kEarlyAnswerKept, 7},
     {Defect::kRangeHeldTwice, 29},
     {Defect::kRangeHeldByNobody, 29},
-    {Defect::kOldAnswerDivided, 731},
+    {Defect::kOldAnswerDivided, 128},
     {Defect::kActivityOfOnePartition, 29},
     {Defect::kRangeServedEarly, 27},
     {Defect::kRangeCopiedEarly, 69},
@@ -145,9 +145,17 @@ bool find_neighbour(RunOptions& run, Defect defect, CleanRuns& clean, std::strin
   return false;
 }
 
+/// Few clusters move partitions, and no other is worth a run for a defect of moves.
+bool may_show(Defect defect, std::uint64_t seed) {
+  Rng rng(seed);
+  return defect != Defect::kOldAnswerDivided || draw_plan(rng).moves_at != 0;
+}
+
 /// The first seed that finds the defect, and has a neighbour that does; 0 if there is none.
 std::uint64_t search(Defect defect, std::uint64_t seeds_max, CleanRuns& clean, std::string& how) {
-  for (std::uint64_t seed = 1; seed <= seeds_max; ++seed) {
+  for (std::uint64_t seed = 1, tried = 0; tried < seeds_max; ++seed) {
+    if (!may_show(defect, seed)) continue;
+    ++tried;
     RunOptions run{.seed = seed};
     std::string again;
     if (finds(run, defect, clean, how) && find_neighbour(run, defect, clean, again)) return seed;
