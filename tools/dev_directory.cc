@@ -71,15 +71,6 @@ sockaddr_in to_sockaddr(const dataplane::Endpoint& endpoint) {
   return address;
 }
 
-bool taken(const dataplane::Endpoint& endpoint) {
-  const int probe = socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0);
-  const sockaddr_in address = to_sockaddr(endpoint);
-  const int failed = bind(probe, reinterpret_cast<const sockaddr*>(&address), sizeof address);
-  const bool in_use = failed != 0 && errno == EADDRINUSE;
-  close(probe);
-  return in_use;
-}
-
 }  // namespace
 
 Status expect_no_processes(const std::string& directory) {
@@ -143,6 +134,15 @@ void size_logs(ClusterConfig& cluster, std::uint32_t log_mb) {
   }
 }
 
+bool port_taken(const dataplane::Endpoint& endpoint) {
+  const int probe = socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+  const sockaddr_in address = to_sockaddr(endpoint);
+  const int failed = bind(probe, reinterpret_cast<const sockaddr*>(&address), sizeof address);
+  const bool in_use = failed != 0 && errno == EADDRINUSE;
+  close(probe);
+  return in_use;
+}
+
 std::vector<std::uint16_t> free_ports(std::size_t count) {
   std::vector<std::uint16_t> ports;
   std::vector<int> held;  // until all are chosen, so that they differ
@@ -162,7 +162,7 @@ std::vector<std::uint16_t> free_ports(std::size_t count) {
 Status renew_ports(ClusterConfig& cluster) {
   const auto blocked = [&]() -> const NodeConfig* {
     for (const NodeConfig& node : cluster.nodes) {
-      if (taken(node.address)) return &node;
+      if (port_taken(node.address)) return &node;
     }
     return nullptr;
   };

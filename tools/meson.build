@@ -17,6 +17,7 @@ foreach name, sources : {
     'members_answer.cc',
     'metrics.cc',
     'move_command.cc',
+    'predecessor.cc',
     'process_cluster.cc',
   ),
   'development': files(

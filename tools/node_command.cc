@@ -15,6 +15,7 @@
 #include "tools/members_answer.h"
 #include "tools/node_peers.h"
 #include "tools/node_status.h"
+#include "tools/predecessor.h"
 #include "tools/signals.h"
 #include "tools/state_answer.h"
 #include "tools/telemetry.h"
@@ -283,6 +284,7 @@ Status serve(const Start& start, Node& node, Cores& cores, TelemetryServer& tele
 
 Status run(const Config& config, const NodeConfig& listed, const Arguments& arguments) {
   NodeConfig node = listed;
+  await_predecessor(config, node);
   // Before the transport: DPDK starts threads, which must inherit the mask.
   const StopSignals signals;
   auto transport = open_transport(config.cluster, node);

@@ -152,14 +152,22 @@ TelemetryServer::~TelemetryServer() {
   if (bound_) unlink(path_.c_str());
 }
 
+/// Without waiting: the queue of a process that stands still may be full.
+bool telemetry_served(const std::string& path) {
+  const Result<sockaddr_un> address = unix_address(path);
+  if (!address) return false;
+  const auto* generic = reinterpret_cast<const sockaddr*>(&address.value());
+  const int probe = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+  const bool served = connect(probe, generic, sizeof(sockaddr_un)) == 0 || errno == EAGAIN;
+  close(probe);
+  return served;
+}
+
 Status TelemetryServer::listen_unix() {
   const Result<sockaddr_un> address = unix_address(path_);
   if (!address) return address.error();
   const auto* generic = reinterpret_cast<const sockaddr*>(&address.value());
-  const int probe = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
-  const bool served = connect(probe, generic, sizeof(sockaddr_un)) == 0;
-  close(probe);
-  if (served) {
+  if (telemetry_served(path_)) {
     return Error{path_ +
                  ": a process of this name is already running; stop it first, or give "
                  "this cluster its own 'runtime' directory in [process]"};

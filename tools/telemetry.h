@@ -29,6 +29,8 @@ std::string prometheus_text(const dataplane::Registry& registry);
 /// Where a process's socket lies: "DIRECTORY/PROCESS.sock". `directory` "" is
 /// default_runtime_directory().
 std::string telemetry_path(const std::string& directory, const std::string& process);
+/// Whether a process listens there.
+bool telemetry_served(const std::string& path);
 /// What systemd makes for a service, $RUNTIME_DIRECTORY; else $XDG_RUNTIME_DIR/annulus, if that is
 /// this user's own; else /tmp/annulus-UID.
 std::string default_runtime_directory();

@@ -10,6 +10,7 @@ foreach name, command : {
   'cluster_status': [files('status.py'), annulus],
   'command_line': [files('command_line.py'), annulus],
   'configuration': [files('configuration.py'), annulus],
+  'restart': [files('restart.py'), annulus],
   'dev_directory': [files('dev_directory.py'), annulus],
   'durable': [files('durable.py'), annulus],
   'fragile_service': [files('fragile.py'), fragile],
