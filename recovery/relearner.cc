@@ -78,9 +78,11 @@ std::uint32_t Relearner::fragments_of(const Place& place) const {
 /// The first ones first, and no more at once than receive buffers hold.
 void Relearner::pull(Nanos now, consensus::Effects& effects) {
   std::array<consensus::PullEntry, consensus::Relearning::kWantedMax> list;
+  std::array<Place*, consensus::Relearning::kWantedMax> pulled;
   std::uint32_t count = 0;
   std::uint32_t asked = 0;  // fragments
-  bool again = false;
+  if (effects.room() == 0) return;
+  const std::uint32_t turn = acceptor_turn_;
   for (std::uint64_t i = first_; i < next_; ++i) {
     Place& each = place(i);
     if (each.assembly.complete()) continue;
@@ -89,11 +91,13 @@ void Relearner::pull(Nanos now, consensus::Effects& effects) {
     asked += fragments;
     if (each.pull_at > now) continue;
     each.pull_at = now + std::min(kRelearnAgain << std::min(each.pulls, 4u), kRelearnAgainMax);
-    again |= each.pulls++ > 0;
+    // What an earlier acceptor left unanswered says nothing against the present one.
+    if (each.pulls++ > 0 && each.acceptor_turn == turn) acceptor_turn_ = turn + 1;
+    pulled[count] = &each;
     list[count++] = {raw(each.wanted.instance), each.assembly.missing()};
   }
-  if (count == 0 || effects.room() == 0) return;
-  if (again) ++acceptor_turn_;
+  if (count == 0) return;
+  for (Place* each : std::span(pulled).first(count)) each->acceptor_turn = acceptor_turn_;
   const std::size_t acceptor = (self_ + acceptor_turn_) % configuration_.acceptors.size();
   const std::span entries = std::span(list).first(count);
   consensus::Outgoing& out =

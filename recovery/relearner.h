@@ -36,6 +36,7 @@ class Relearner {
     consensus::Assembly assembly;
     Nanos pull_at = 0;
     std::uint32_t pulls = 0;
+    std::uint32_t acceptor_turn = 0;  // of its last pull
   };
   Place& place(std::uint64_t number) { return places_[number % places_.size()]; }
   std::uint32_t fragments_of(const Place& place) const;

@@ -99,6 +99,19 @@ TEST_F(RelearnerTest, AsksAnotherAcceptorForWhatDidNotCome) {
   EXPECT_EQ(told(), Instances{3});
 }
 
+TEST_F(RelearnerTest, LeavesASilentAcceptorOnceHoweverManyValuesItOwes) {
+  for (std::uint64_t i = 1; i <= 3; ++i) {
+    want(i);
+    asked(kMillisecond);
+  }
+  const Endpoint silent = to_;
+  EXPECT_EQ(asked(17 * kMillisecond), Instances{});
+  for (std::uint64_t i = 1; i <= 3; ++i) {
+    EXPECT_EQ(asked(kMillisecond), Instances{i});
+    EXPECT_NE(to_, silent);
+  }
+}
+
 TEST_F(RelearnerTest, SaysWhenAcceptorsHaveGivenOneUp) {
   want(3);
   asked();
