@@ -2,6 +2,7 @@
 // that reads it. Read once, at start-up; every mistake is reported with its line.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <map>
 #include <string>
@@ -43,6 +44,12 @@ struct Limits {
   std::uint32_t sessions = 131'072;         // client sessions open at once
   std::uint32_t session_memory_mb = 1'024;  // their windows and the replies kept for them
 };
+
+/// Instances that a learner may hold undelivered. The coordinator stops proposing beyond it, and
+/// whoever is further behind finds the rest in the acceptors' log.
+inline std::uint32_t learner_window(const Limits& limits) {
+  return std::min(4 * limits.window, limits.retain);
+}
 
 /// One replicated service. Its id is its place in the list, from 1.
 struct ServiceConfig {

@@ -51,12 +51,6 @@ std::uint32_t frame_bytes(const ClusterConfig& cluster) {
   return cluster.mtu - dataplane::kIpUdpHeaderBytes;
 }
 
-/// Instances that a learner may hold undelivered. The coordinator stops proposing beyond it, and
-/// whoever is further behind finds the rest in the acceptors' log.
-std::uint32_t learner_window(const Limits& limits) {
-  return std::min(4 * limits.window, limits.retain);
-}
-
 std::uint64_t retained_bytes(const Limits& limits) {
   return std::min(std::uint64_t{limits.retain} * limits.value_bytes,
                   std::uint64_t{limits.retain_mb} << 20);
@@ -290,7 +284,7 @@ class ReplicaHost final : public Node {
       worker_.restored(checkpoints_->held());
     }
     const statemachine::RecoveryMode& mode = *statemachine::find_recovery_mode(setup.recovery);
-    if (checkpoint.rest != nullptr) worker_.restore(std::move(checkpoint.rest), mode.whole);
+    if (checkpoint.rest != nullptr) worker_.restore(std::move(checkpoint.rest), mode);
     if (checkpoint.order != nullptr) worker_.keep_order(std::move(checkpoint.order), mode);
     learner_.emplace(learner(setup), setup.ring, setup.transport,
                      LearnerNode::Rings{deliveries_, replies_, proposals_, &state_,

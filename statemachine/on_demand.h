@@ -87,6 +87,9 @@ class OnDemandState {
                           std::uint64_t& /*growth*/) const {
     return false;
   }
+  /// Whether a command is a blind write: given room, it is answered kOk and nothing else, whatever
+  /// the state is. Its client need not wait until it is executed.
+  virtual bool blind(const Command& /*command*/) const { return false; }
   /// Whether anything in a key class, which is here, ends by the clock.
   virtual bool ends(std::uint32_t /*key_class*/) const { return true; }
 

@@ -16,14 +16,13 @@ constexpr std::uint32_t kPullsFree = 64;
 constexpr std::uint32_t kPullsPerClass = 1;
 constexpr std::uint32_t kTurnsPerPull = 16;
 /// Of a class. Each takes a chunk of memory.
-constexpr std::size_t kKeysAsideMax = 64;
+constexpr std::size_t kKeysAsideMax = 1'024;
 }  // namespace
 
 // --- The order log
 
-void OnDemandRestore::begin_old(bool pulls) {
+void OnDemandRestore::begin_old() {
   old_ = std::make_unique<OldCommands>();
-  pulls_ = pulls;
   recalling_ = true;
   for (std::size_t i = 0; i < services_.size(); ++i) {
     OwnedService* const owned = services_[i] == nullptr ? nullptr : services_[i]->owned();
@@ -84,8 +83,10 @@ bool OnDemandRestore::waits_for_old(std::uint8_t service) {
   return true;
 }
 
-/// Whether a new command has to wait for an old one, which is wanted then.
-bool OnDemandRestore::waits_for_old(Domain& domain, std::uint8_t service, const Command& command) {
+/// Whether a new command has to wait for an old one, which is wanted then if somebody awaits
+/// the answer.
+bool OnDemandRestore::waits_for_old(Domain& domain, std::uint8_t service, const Command& command,
+                                    bool awaited) {
   if (old_left() == 0 || DEFECT(kOldOvertaken)) return false;
   touches_.clear();
   std::uint64_t growth = 0;
@@ -95,7 +96,7 @@ bool OnDemandRestore::waits_for_old(Domain& domain, std::uint8_t service, const 
     if (old_->left(service, each.key_class) == 0) continue;
     const bool all = each.kind != Touch::Kind::kKey || domain.classes[each.key_class].clocked;
     const std::uint32_t first = all ? OldCommands::kNone : old_->first_on(each);
-    if (first != OldCommands::kNone) pull(each, first);
+    if (awaited && first != OldCommands::kNone) pull(each, first);
     waits |= all || first != OldCommands::kNone;
   }
   return waits;
@@ -106,8 +107,8 @@ bool OnDemandRestore::held_by_old(const PutOff* next) {
   if (old_left() != 0 && in_turn_ && class_of(current_).clocked) return true;
   if (old_left() == 0 || old_->left(current_.service, current_.key_class) == 0) return false;
   if (class_of(current_).clocked) return !DEFECT(kOldOvertaken);
-  return next != nullptr &&
-         waits_for_old(*domains_[current_.service], current_.service, next->command);
+  return next != nullptr && waits_for_old(*domains_[current_.service], current_.service,
+                                          next->command, next->kind != PutOff::Kind::kBlind);
 }
 
 /// `next` is first in its class, and held by old commands. False: it has to stay there.
@@ -121,7 +122,7 @@ bool OnDemandRestore::step_aside(const PutOff& next) {
   KeyClass& key_class = class_of(current_);
   if (key_class.aside.size() == kKeysAsideMax && !key_class.aside.contains(key.key)) return false;
   PutOffQueue& aside = key_class.aside[key.key];
-  if (pulls_ && next.replying) keys_aside_.emplace(next.recipient.instance, key);
+  if (mode_.pulls && next.replying) keys_aside_.emplace(next.recipient.instance, key);
   aside.push(next);
   key_class.waiting.pop(1);
   return true;
@@ -164,7 +165,7 @@ bool OnDemandRestore::may_be_pulled(std::uint32_t number, const Touch* key) {
 void OnDemandRestore::pull(const Touch& key, std::uint32_t first) {
   const std::uint32_t allowed =
       kPullsFree + classes_read_ * kPullsPerClass + next_value_ / kTurnsPerPull;
-  if (!pulls_ || in_turn_ || pulled_ >= allowed) return;
+  if (!mode_.pulls || in_turn_ || pulled_ >= allowed) return;
   for (std::uint32_t number = first;
        number != OldCommands::kNone && pulls_wanted_.size() < kPullsMax &&
        may_be_pulled(number, &key);

@@ -8,16 +8,21 @@
 
 namespace annulus::statemachine {
 
+namespace {
+/// Blind writes are answered at once until one part in so many of what may wait does.
+constexpr std::uint64_t kAcknowledgedShare = 4;
+}  // namespace
+
 OnDemandRestore::OnDemandRestore(std::unique_ptr<StoredSegments> stored,
                                  std::unique_ptr<SavedAnswers> answers,
                                  const std::vector<Service*>& services, std::uint64_t bytes_max,
-                                 bool whole)
+                                 const RecoveryMode& mode)
     : stored_(std::move(stored)),
       answers_(std::move(answers)),
       answered_(stored_ == nullptr ? consensus::Instance{} : stored_->answered()),
       services_(services),
       bytes_max_(bytes_max),
-      whole_(whole),
+      mode_(mode),
       domains_(services.size()) {
   if (stored_ == nullptr) return;
   const std::span<const StoredSegments::Segment> list = stored_->list();
@@ -123,8 +128,10 @@ bool OnDemandRestore::takes(const Command& command) {
   Domain* const domain = this->domain(service);
   if (domain == nullptr) return true;
   if (!find_classes(*domain, command)) return false;
+  acknowledges_ = mode_.acknowledges && bytes_ < bytes_max_ / kAcknowledgedShare &&
+                  domain->state->blind(command);
   bool missing = any_missing(*domain);
-  if (!missing && waits_for_old(*domain, service, command)) {
+  if (!missing && waits_for_old(*domain, service, command, !acknowledges_)) {
     if (classes_.size() > 1) return want_classes(*domain);
     close(domain->classes[classes_.front()], domain->ticks.size());
     missing = true;
@@ -147,7 +154,7 @@ bool OnDemandRestore::takes(const AtomicCommand& part, std::uint64_t& growth) {
   if (domain == nullptr) return true;
   const Command command{nullptr, part.body};
   if (!find_classes(*domain, command)) return false;
-  if (any_missing(*domain) || waits_for_old(*domain, part.service, command)) {
+  if (any_missing(*domain) || waits_for_old(*domain, part.service, command, true)) {
     return want_classes(*domain);
   }
   const bool room = has_room(*domain, command, growth);
@@ -170,9 +177,10 @@ bool OnDemandRestore::has_room(const Domain& domain, const Command& command, std
 void OnDemandRestore::put_off(std::uint8_t service, const PutOff& item) {
   Domain& domain = *domains_[service];
   KeyClass& key_class = domain.classes[*late_];
-  key_class.asked = ++turn_;
+  const bool blind = item.kind == PutOff::Kind::kBlind;
+  if (!blind && item.kind != PutOff::Kind::kAgain) key_class.asked = ++turn_;
   PutOff copy = item;
-  copy.growth = item.kind == PutOff::Kind::kWrite ? growth_ : 0;
+  copy.growth = blind || item.kind == PutOff::Kind::kWrite ? growth_ : 0;
   copy.moment = domain.state->moment();
   domain.growth += copy.growth;
   bytes_ += key_class.waiting.push(copy);

@@ -19,6 +19,9 @@
 //   makes room.
 // - One that waits for old ones on its only key steps aside, and its class goes on: whatever has to
 //   come after it waits for the same old ones. With the last of these it is first in line again.
+// - A blind write is answered when it is put off: it is ordered, there is room for it, and whoever
+//   could see that it is not executed yet waits behind it. Nothing is read sooner for its sake.
+//   That ends while much waits, so that clients cannot outrun the restore.
 // - Nothing of a class that turns out to be damaged is executed: the replica fetches the state of
 //   another one.
 //
@@ -38,27 +41,29 @@
 #include "statemachine/on_demand.h"
 #include "statemachine/owned_service.h"
 #include "statemachine/put_off.h"
+#include "statemachine/recovery_modes.h"
 #include "statemachine/saved_answers.h"
 
 namespace annulus::statemachine {
 
 class OnDemandRestore {
  public:
-  /// `bytes_max`: of commands that wait. `whole`: nothing is executed before all is here. `stored`
-  /// and `answers` are null where all of the state is here.
+  /// `bytes_max`: of commands that wait. `stored` and `answers` are null where all of the state is
+  /// here.
   OnDemandRestore(std::unique_ptr<StoredSegments> stored, std::unique_ptr<SavedAnswers> answers,
-                  const std::vector<Service*>& services, std::uint64_t bytes_max, bool whole);
+                  const std::vector<Service*>& services, std::uint64_t bytes_max,
+                  const RecoveryMode& mode);
 
   /// Whether nothing new is to be executed now.
-  bool holds_all() const { return whole_ && (old_ == nullptr ? missing_ : unread_) != 0; }
+  bool holds_all() const { return mode_.whole && (old_ == nullptr ? missing_ : unread_) != 0; }
 
   /// Whether commands of that instance are executed again: see effect_of().
   bool again(consensus::Instance instance) const { return instance <= answered_; }
   const SavedAnswers& answers() const { return *answers_; }
 
   /// Goes over an order log: add_old() for each of its values, then the commands of it as they are
-  /// ordered, then end_old(). `pulls`: what new commands wait for is executed before its turn.
-  void begin_old(bool pulls);
+  /// ordered, then end_old().
+  void begin_old();
   void add_old(const OldCommands::Value& value);
   void add_old(bool awaited, std::span<const Touch> touches);
   void end_old();
@@ -129,6 +134,8 @@ class OnDemandRestore {
   /// The class for which the command has to be put off that takes() or effect_of() was asked about
   /// last.
   std::optional<std::uint32_t> late() const { return late_; }
+  /// Whether that one, which is late, is to be answered at once.
+  bool acknowledges() const { return acknowledges_; }
   void forget_late() { late_.reset(); }
   void put_off(std::uint8_t service, const PutOff& item);
   void want_all() { all_wanted_ = true; }
@@ -208,7 +215,7 @@ class OnDemandRestore {
   bool choose();
   Domain& make_domain(std::size_t service);
   void close(KeyClass& key_class, std::size_t tick);
-  bool waits_for_old(Domain& domain, std::uint8_t service, const Command& command);
+  bool waits_for_old(Domain& domain, std::uint8_t service, const Command& command, bool awaited);
   bool waits_for_old(std::uint8_t service);
   bool held_by_old(const PutOff* next);
   bool step_aside(const PutOff& next);
@@ -229,7 +236,7 @@ class OnDemandRestore {
   const consensus::Instance answered_;
   const std::vector<Service*>& services_;
   const std::uint64_t bytes_max_;
-  const bool whole_;
+  const RecoveryMode mode_;
   std::vector<std::unique_ptr<Domain>> domains_;  // by service; null: all of it is here
   std::uint32_t missing_ = 0;                     // classes
   std::uint32_t unread_ = 0;                      // of them
@@ -241,6 +248,7 @@ class OnDemandRestore {
   std::vector<std::uint32_t> classes_;  // of the command that was asked about last
   std::optional<std::uint32_t> late_;
   std::uint32_t growth_ = 0;        // of the same
+  bool acknowledges_ = false;       // the same
   std::uint64_t taken_growth_ = 0;  // of those that are to be executed now
 
   std::uint64_t turn_ = 0;   // of commands that were put off
@@ -249,8 +257,7 @@ class OnDemandRestore {
 
   std::unique_ptr<OldCommands> old_;  // null: there is no order log
   bool recalling_ = false;            // it is being gone over
-  bool pulls_ = false;
-  bool in_turn_ = false;  // new commands wait for all old ones
+  bool in_turn_ = false;              // new commands wait for all old ones
   struct Pull {
     std::uint32_t value = 0;
     bool told = false;  // by next_old()

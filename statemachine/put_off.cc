@@ -8,7 +8,7 @@ namespace annulus::statemachine {
 
 namespace {
 /// Of a queue's chunks: most classes have few commands waiting, or very many.
-constexpr std::uint32_t kChunkMin = 4u << 10;
+constexpr std::uint32_t kChunkMin = 256;
 constexpr std::uint32_t kChunkMax = 256u << 10;
 }  // namespace
 

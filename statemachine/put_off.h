@@ -26,6 +26,7 @@ struct PutOff {
   enum class Kind : std::uint8_t {
     kRead,
     kWrite,   // admitted by the session table
+    kBlind,   // likewise, and answered already
     kRepeat,  // of one that waits as well: to get the same answer
     kAgain,   // executed before the state was read back: its answer is known
   };

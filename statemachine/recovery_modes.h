@@ -14,10 +14,11 @@ struct RecoveryMode {
   bool whole = false;    // nothing is executed before all of the state is read back
   bool recalls = false;  // new commands may be executed before old ones, as an order log allows
   bool pulls = false;    // and those that have to wait have the old ones executed before their turn
+  bool acknowledges = false;  // a blind write that has to wait is answered at once
 };
 
 constexpr std::array<RecoveryMode, 4> kRecoveryModes = {{
-    {"ranges", false, true, true},
+    {"ranges", false, true, true, true},
     {"ondemand", false, true, false},
     {"speedy", true, true, false},
     {"classic", true, false, false},

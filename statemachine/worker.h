@@ -172,9 +172,8 @@ class Worker final : public dataplane::Stage {
     follow_partitions();
     go_on_from(instance);
   }
-  /// With it: the rest of that state, to be read back while commands are executed. `whole`: before
-  /// any is.
-  void restore(std::unique_ptr<StoredSegments> rest, bool whole = false);
+  /// With it: the rest of that state, to be read back while commands are executed.
+  void restore(std::unique_ptr<StoredSegments> rest, const RecoveryMode& mode = kRecoveryModes[0]);
 
   /// After these: what it keeps of the order on its disk. By that it knows what it has executed
   /// since, and goes on behind it.
@@ -283,7 +282,7 @@ class Worker final : public dataplane::Stage {
   std::optional<OrderedAs> ordered_as(const Command& command, std::uint64_t& growth);
   OnDemandState* on_demand(std::uint8_t id) const;
   void note_order(const OpenValue& value, std::uint32_t count);
-  void recall(bool pulls);
+  void recall(const RecoveryMode& mode);
   consensus::Instance recall(std::span<const std::byte> bytes);
   void recall(std::uint32_t index);
   /// Of one service, in run_.

@@ -56,7 +56,11 @@ bool Worker::plan(std::uint32_t index, std::uint32_t& planned) {
   const auto admitted = sessions_.admit(header, activity(current_));
   if (admitted.admission == Admission::kInProgress) return false;
   const bool late = restore_ != nullptr && restore_->late();
-  if (admitted.admission == Admission::kExecute && late) {
+  if (admitted.admission == Admission::kExecute && late && restore_->acknowledges()) {
+    sessions_.record(admitted.place, header.session, CommandStatus::kOk, {});
+    reply(index, CommandStatus::kOk, {});
+    put_off(index, PutOff::Kind::kBlind);
+  } else if (admitted.admission == Admission::kExecute && late) {
     sessions_.put_off(admitted.place);
     put_off(index, PutOff::Kind::kWrite);
   } else if (admitted.admission == Admission::kExecute) {

@@ -88,8 +88,7 @@ class WorkerOldTest : public WorkerOnDemandTest {
   }
 
   KeptOrder kept_;
-  KeptOrder old_;  // of the replica that starts
-  const RecoveryMode* mode_ = &kRecoveryModes[0];
+  KeptOrder old_;         // of the replica that starts
   std::size_t lost_ = 0;  // records at the end that did not get to the disk
   std::uint64_t served_ = 0;
   std::vector<std::uint64_t> fetched_;
@@ -182,6 +181,60 @@ TEST_F(WorkerOldTest, WhatWaitsForOldOnesOnItsKeyHoldsUpNoOtherKeyAndKeepsItsOrd
   expect_answered(third);
 }
 
+TEST_F(WorkerOldTest, BlindWriteIsAnsweredBeforeItsClassAndOldCommandsAndExecutedAfterThem) {
+  fill(10);
+  ASSERT_TRUE(save());
+  decide({put(++last_, "key1", "newer")});
+  start_saved();
+  const TestCommand blind = put(++last_, "key1", "newest");
+  expect_answered(order({blind}));
+  expect_answered(order({blind}));
+  expect_answered(order({timed("key2", 1'000, 50)}));
+  const auto behind = order({read("key1")});
+  release(kAll);
+  EXPECT_FALSE(started_.answers.contains({behind, 0}));
+  expect_end();
+  EXPECT_EQ((started_.answers[{behind, 0}].bytes), "newest");
+}
+
+TEST_F(WorkerOldTest, WriteWhoseAnswerDependsOnTheStateIsNotBlind) {
+  fill(10);
+  start();
+  std::vector<std::uint64_t> values;
+  for (const std::uint8_t flag : {kv::kNotExists, kv::kExists, kv::kReturnOld}) {
+    TestCommand command = put(++last_, "key1", "new");
+    reinterpret_cast<kv::KvHead*>(command.body.data())->flags = flag;
+    values.push_back(order({command}));
+    EXPECT_FALSE(started_.answers.contains({values.back(), 0}));
+  }
+  expect_end();
+  for (const std::uint64_t value : values) expect_answered(value);
+}
+
+class WorkerOldNarrowTest : public WorkerOldTest {
+ protected:
+  WorkerOldNarrowTest() : WorkerOldTest({.limit_bytes = 30'000, .put_off_bytes = 40'000}) {
+    fill(10);
+    start();
+  }
+  void expect_waits(std::size_t value_bytes) {
+    const auto value = order({put(++last_, "key1", std::string(value_bytes, 'v'))});
+    EXPECT_FALSE(started_.answers.contains({value, 0}));
+    expect_end();
+    expect_answered(value);
+  }
+};
+
+TEST_F(WorkerOldNarrowTest, BlindWriteThatMayLackRoomWaits) {
+  expect_answered(order({put(++last_, "key2", std::string(8'000, 'v'))}));
+  expect_waits(25'000);
+}
+
+TEST_F(WorkerOldNarrowTest, BlindWriteWaitsWhileMuchDoes) {
+  expect_answered(order({put(++last_, "key2", std::string(11'000, 'v'))}));
+  expect_waits(1);
+}
+
 TEST(PutOffQueueTest, EarlierOnesGoBeforeWhatIsLeft) {
   const CommandHeader header{};
   const Bytes body(1'000);
@@ -205,7 +258,6 @@ TEST(PutOffQueueTest, EarlierOnesGoBeforeWhatIsLeft) {
 
 TEST_F(WorkerOldTest, SpeedyExecutesNothingNewBeforeAllOfTheStateIsHere) {
   mode_ = find_recovery_mode("speedy");
-  whole_ = mode_->whole;
   fill(50);
   ASSERT_TRUE(save());
   decide({put(++last_, "key1", "newer")});
@@ -286,7 +338,6 @@ class WorkerOldRandomTest : public WorkerOldTest, public testing::WithParamInter
 
 TEST_P(WorkerOldRandomTest, ComesToTheSameEndInWhateverOrderOldAndNewAreExecuted) {
   mode_ = find_recovery_mode(GetParam().mode);
-  whole_ = mode_->whole;
   std::mt19937_64 random(static_cast<std::uint64_t>(GetParam().seed));
   const bool clocks = GetParam().seed % 2 == 0;
   const auto key = [&] { return "key" + std::to_string(random() % 70); };
@@ -311,6 +362,9 @@ TEST_P(WorkerOldRandomTest, ComesToTheSameEndInWhateverOrderOldAndNewAreExecuted
       case 7:
         if (!clocks) return read(key());
         return timed(key(), now, static_cast<std::int64_t>(1 + random() % 100));
+      case 8:
+      case 9:
+        return written = put(++last_, key(), std::string(random() % 600, 'b'));
       default:
         return written = {session_, ++last_, kv_body(kv::KvOp::kAppend, key(), "more")};
     }

@@ -19,10 +19,10 @@ constexpr std::uint32_t kTurnsBetween = 4;
 
 Worker::~Worker() = default;
 
-void Worker::restore(std::unique_ptr<StoredSegments> rest, bool whole) {
+void Worker::restore(std::unique_ptr<StoredSegments> rest, const RecoveryMode& mode) {
   CHECK(rings_.state != nullptr && (rest == nullptr || saved_answers_ != nullptr));
   restore_ = std::make_unique<OnDemandRestore>(std::move(rest), std::move(saved_answers_),
-                                               services_, options_.put_off_bytes, whole);
+                                               services_, options_.put_off_bytes, mode);
   rings_.state->stand(StateExchange::Standing::kOnDisk);
 }
 
@@ -53,12 +53,13 @@ bool Worker::ready(const Command& command) {
 
 void Worker::put_off(std::uint32_t index, PutOff::Kind kind) {
   put_off(index, kind, {commands_[index].header->service, commands_[index].body});
-  answer_lacks_ = true;
+  answer_lacks_ |= kind != PutOff::Kind::kBlind;
 }
 
 void Worker::put_off(std::uint32_t index, PutOff::Kind kind, const AtomicCommand& command) {
+  const bool replying = current_.replying && kind != PutOff::Kind::kBlind;
   restore_->put_off(command.service, {.kind = kind,
-                                      .replying = current_.replying,
+                                      .replying = replying,
                                       .index = static_cast<std::uint16_t>(index),
                                       .recipient = recipient_,
                                       .command = {commands_[index].header, command.body}});
@@ -226,6 +227,7 @@ void Worker::execute_put_off(std::span<const PutOff*> items) {
       continue;
     }
     const Replies::Entry& entry = replies_.entries()[executed++];
+    CHECK(item->kind != PutOff::Kind::kBlind || entry.status == CommandStatus::kOk);
     const CommandHeader& header = *item->command.header;
     const AnswerPlace place =
         item->kind == PutOff::Kind::kWrite ? sessions_.place_of(header) : AnswerPlace{};

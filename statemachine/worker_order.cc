@@ -20,7 +20,7 @@ void Worker::keep_order(std::unique_ptr<OrderLog> log, const RecoveryMode& mode)
   order_record_.reset(new std::byte[kRecordBytesMax]);
   old_commands_.resize(kCommandsPerBatchMax);
   if (mode.recalls) {
-    recall(mode.pulls);
+    recall(mode);
   } else {
     order_->begin(executed(), true);
   }
@@ -107,11 +107,11 @@ void Worker::note_order(const OpenValue& value, std::uint32_t count) {
 
 /// What it tells of is old from now on: known to have been ordered, and executed beside what is
 /// new.
-void Worker::recall(bool pulls) {
+void Worker::recall(const RecoveryMode& mode) {
   std::span<const std::byte> record = order_->next();
   if (record.empty()) return;
-  if (restore_ == nullptr) restore(nullptr);
-  restore_->begin_old(pulls);
+  if (restore_ == nullptr) restore(nullptr, mode);
+  restore_->begin_old();
   for (; !record.empty(); record = order_->next()) {
     const Instance instance = recall(record);
     if (instance == Instance{}) {

@@ -58,6 +58,7 @@ class KvService final : public OwnedService, public OnDemandState {
   bool classes_of(const Command& command, std::vector<std::uint32_t>& classes) const override;
   bool touches_of(const Command& command, std::vector<Touch>& touches,
                   std::uint64_t& growth) const override;
+  bool blind(const Command& command) const override;
   bool ends(std::uint32_t key_class) const override { return table_.ends(key_class); }
   void begin_on_demand(std::uint64_t weight) override {
     set_weight(static_cast<std::int64_t>(weight));

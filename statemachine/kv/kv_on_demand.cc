@@ -84,6 +84,14 @@ bool KvService::classes_of(const Command& command, std::vector<std::uint32_t>& c
   return true;
 }
 
+bool KvService::blind(const Command& command) const {
+  KvCommand decoded;
+  if (decode(command.body, decoded) != CommandStatus::kOk) return false;
+  const bool puts = decoded.op == KvOp::kPut || decoded.op == KvOp::kPutTimed;
+  return puts && (decoded.flags & (kNotExists | kExists | kReturnOld)) == 0 &&
+         held_.has(class_of(table_.place_hash(decoded.key)));
+}
+
 /// Where an entry comes to end, or what ends is asked for, the clock has to do with it; and what it
 /// removes follows from the whole class.
 bool KvService::touches_of(const Command& command, std::vector<Touch>& touches,

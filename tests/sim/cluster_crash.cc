@@ -202,7 +202,7 @@ void Cluster::open_checkpoints(std::uint32_t learner) {
   const consensus::Instance held = machine.checkpoints->held();
   if (held != consensus::Instance{}) machine.replica->worker.restored(held);
   if (*rest != nullptr) {
-    machine.replica->worker.restore(std::move(rest).value(), mode.whole);
+    machine.replica->worker.restore(std::move(rest).value(), mode);
   }
   open_order(learner, std::move(held_board));
 }

@@ -116,7 +116,7 @@ class WorkerOnDemandTest : public WorkerFixture {
     const Instance first = saved_.front().first.position;
     held->set_answered(saved_.back().first.position);
     started_.worker().restored(first);
-    if (!held->list().empty()) started_.worker().restore(std::move(held), whole_);
+    if (!held->list().empty()) started_.worker().restore(std::move(held), *mode_);
     recall();
     for (std::uint64_t i = raw(started_.worker().executed()); i < instance_; ++i) {
       while (started_.deliveries_.size() > 30) release(1);
@@ -202,7 +202,7 @@ class WorkerOnDemandTest : public WorkerFixture {
   HeldSegments* held_ = nullptr;
   std::uint64_t released_ = 0;
   std::uint64_t last_ = 0;  // sequence
-  bool whole_ = false;      // it executes nothing before all of its state is here
+  const RecoveryMode* mode_ = &kRecoveryModes[0];
 };
 
 }  // namespace annulus::statemachine

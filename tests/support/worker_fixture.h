@@ -79,6 +79,7 @@ struct ReplicaOptions {
   std::uint64_t limit_bytes = 64u << 20;
   std::uint32_t partitions = 1;
   std::uint64_t range_bytes = 1u << 20;
+  std::uint64_t put_off_bytes = WorkerOptions{}.put_off_bytes;
 };
 
 /// A worker with its rings and services, and what its clients got.
@@ -100,6 +101,7 @@ class Replica {
     options.session_idle = kSecond;
     options.touch_bytes_per_turn = 64u << 10;
     options.state_bytes_per_turn = 256u << 10;
+    options.put_off_bytes = wanted.put_off_bytes;
     options.workers = wanted.workers;
     options.execution = wanted.execution;
     options.sections_per_balance = 8;
