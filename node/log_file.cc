@@ -9,7 +9,9 @@
 #include <cstring>
 #include <filesystem>
 
+#include "consensus/relearning.h"
 #include "dataplane/hash.h"
+#include "dataplane/local/local_transport.h"
 #include "recovery/directory.h"
 #include "recovery/uring_disk.h"
 
@@ -32,11 +34,24 @@ recovery::LogIdentity identity(const ClusterConfig& cluster, const consensus::Co
 
 std::uint64_t log_bytes(const NodeConfig& node) { return std::uint64_t{node.log_mb} << 20; }
 
+/// Nodes of one process keep a value where a log has read it: an acceptor while it retains it, a
+/// replica until it has executed it, and the link to one that stands still.
+std::uint32_t values_lent(const ClusterConfig& cluster) {
+  if (cluster.transport != TransportKind::kLocal) return 0;
+  const std::uint32_t link = dataplane::LocalOptions{}.link_depth;
+  const std::uint32_t acceptor = cluster.limits.retain + 2 * consensus::kUndecidedMax + link;
+  const std::uint32_t replica =
+      2 * learner_window(cluster.limits) + consensus::Relearning::kWantedMax + link;
+  return (cluster.count(NodeKind::kAcceptor) - 1) * acceptor +
+         cluster.count(NodeKind::kReplica) * replica;
+}
+
 recovery::AcceptorLogOptions options(const ClusterConfig& cluster) {
   recovery::AcceptorLogOptions options;
   options.value_bytes_max = cluster.limits.value_bytes;
   options.keeps_max = cluster.limits.retain;
   options.undecided_max = cluster.limits.window;
+  options.values_lent = values_lent(cluster);
   return options;
 }
 

@@ -98,7 +98,7 @@ AcceptorLog::AcceptorLog(std::unique_ptr<Disk> disk, const LogIdentity& identity
       superblock_(scan->superblock),
       configuration_(recovered_.configuration),
       covered_(scan->tail),
-      values_(kValuesMax, options.value_bytes_max) {
+      values_(kValuesMax + options.values_lent, options.value_bytes_max) {
   CHECK(std::has_single_bit(options.keeps_max) && options.depth <= kDepthMax);
   ring_.set_shape(scan->shape);
   memory_ = dataplane::map_memory(memory_bytes_);
@@ -459,7 +459,8 @@ std::string AcceptorLog::memory_plan(const AcceptorLogOptions& options, std::uin
   const std::uint64_t blocks = disk_bytes / kBlockBytes;
   return line("log: write buffers, one a group under way", options.depth, group_bytes(options)) +
          line("log: read-ahead", kReadsMax, read_bytes(options)) +
-         line("log: values read, until sent", kValuesMax, options.value_bytes_max) +
+         line("log: values read, until sent", kValuesMax + options.values_lent,
+              options.value_bytes_max) +
          line("log: places of instances, touched as they are logged (blocks x records)",
               LogIndex::bytes_max(blocks) / sizeof(std::uint64_t), sizeof(std::uint64_t));
 }

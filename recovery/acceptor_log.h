@@ -54,6 +54,9 @@ struct AcceptorLogOptions {
   std::uint32_t undecided_max = consensus::kUndecidedMax;  // instances at once, of the cluster
   /// Told what an operator should know: why it stopped, that it will soon be full.
   void (*tell)(const std::string& text) = tell_on_stderr;
+  /// How many of the values that it has read others may hold at once: a transport that copies
+  /// nothing lends them. Whoever holds some may be waiting for one more.
+  std::uint32_t values_lent = 0;
 };
 
 class AcceptorLog final : public consensus::AcceptorLog {
@@ -89,9 +92,7 @@ class AcceptorLog final : public consensus::AcceptorLog {
   static constexpr std::uint32_t kDepthMax = 16;
   static constexpr std::uint32_t kReadsMax = 4;
   static constexpr std::uint32_t kWantedMax = 256;
-  /// In one process a replica holds values where they were read until it has executed them, as many
-  /// as 1,024 of three acceptors: the other one needs some, too.
-  static constexpr std::uint32_t kValuesMax = 512;
+  static constexpr std::uint32_t kValuesMax = 512;  // read, and not sent yet
   static constexpr std::uint32_t kReadToken = 200;  // of a stretch's transfer, and its index
   static constexpr std::uint32_t kRestToken = 210;  // of LogRest's
 

@@ -75,10 +75,10 @@ def expect_last(port, written):
 class Dev:
     """`annulus dev` with logs in `directory`, started, and killed without notice."""
 
-    def __init__(self, annulus, directory, port, *options):
+    def __init__(self, annulus, directory, port, *options, log_mb=64):
         self.process = subprocess.Popen(
             [annulus, "dev", "--durability", "disk", "--dir", directory, "--port", str(port),
-             "--log-mb", "64", *options], stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+             "--log-mb", str(log_mb), *options], stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
             text=True)
         self.said = []
         for line in self.process.stdout:
@@ -125,8 +125,28 @@ def damage(annulus, path):
     assert code == 1 and not found["usable"], found
 
 
+def start_behind_old_commands(annulus, port):
+    """After FLUSHALL, replicas learn thousands of values that they cannot execute before the older
+    ones, which the same logs have yet to read. Logs so long that no checkpoint comes between."""
+    with tempfile.TemporaryDirectory() as directory:
+        dev = Dev(annulus, directory, port, log_mb=256)
+        try:
+            sets = [words(b"SET", b"key%05d" % key, b"v") for key in range(3_000)]
+            with socket.create_connection(("127.0.0.1", port), timeout=60) as connection:
+                for command in [*sets, *sets, words(b"FLUSHALL"), *sets]:  # a value each
+                    connection.sendall(command)
+                    assert connection.recv(100) == b"+OK\r\n"
+            dev.kill()
+            dev = Dev(annulus, directory, port, log_mb=256)
+            assert pipeline(port, [words(b"DBSIZE")], 7) == b":3000\r\n"
+            print("values that wait for old ones do not keep these from being read")
+        finally:
+            dev.kill()
+
+
 def main():
     annulus, port = sys.argv[1], free_port()
+    start_behind_old_commands(annulus, port)
     with tempfile.TemporaryDirectory() as directory:
         dev = Dev(annulus, directory, port)
         try:
