@@ -3,6 +3,7 @@
 #include <CLI/CLI.hpp>
 #include <algorithm>
 #include <cstdio>
+#include <future>
 
 #include "node/cluster.h"
 #include "tools/command_line.h"
@@ -86,11 +87,16 @@ Status run_embedded(const Arguments& arguments, const StopSignals& signals) {
       "telemetry %s\n",
       options.replicas, options.replicas == 1 ? "" : "s", divided.c_str(),
       arguments.durability.c_str(), cluster.plan().c_str(), telemetry.value()->path().c_str());
-  if (Status served = wait_until_served(listen, signals, served_within_s(cluster.config()), {},
-                                        arguments.password_file);
-      !served) {
-    return served;
+  std::fflush(stdout);
+  // `annulus top` shows meanwhile how far a recovery is.
+  auto awaited = std::async(std::launch::async, [&] {
+    return wait_until_served(listen, signals, served_within_s(cluster.config()), {},
+                             arguments.password_file);
+  });
+  while (awaited.wait_for(std::chrono::seconds(0)) != std::future_status::ready) {
+    telemetry.value()->serve(-1, 2);
   }
+  if (Status served = awaited.get(); !served) return served;
   std::printf("ready\n");
   std::fflush(stdout);
   telemetry.value()->serve(signals.descriptor(), -1);

@@ -56,7 +56,19 @@ annulus::Result<double> DurableServer::start(std::vector<std::string> command, R
   return watch.seconds();
 }
 
-annulus::Result<ClusterStanding> DurableServer::standing() const {
+annulus::Result<std::string> DurableServer::call(const std::vector<std::string>& command) const {
+  auto link = tools::RedisLink::connect({dataplane::kLoopback, port_});
+  if (!link) return link.error();
+  link->set_patience(RedisLoad::kPatienceSeconds);
+  for (const Stopwatch watch;; std::this_thread::sleep_for(std::chrono::milliseconds(1))) {
+    const auto replies = link->call({command});
+    if (!replies) return replies.error();
+    if (!replies->front().starts_with('-')) return replies->front();
+    if (watch.seconds() > RedisLoad::kPatienceSeconds) return Error{replies->front()};
+  }
+}
+
+annulus::Result<std::string> DurableServer::telemetry() const {
   const std::string path = tools::telemetry_path("", "dev-" + std::to_string(port_));
   const Stopwatch watch;
   annulus::Result<std::string> text = Error{};
@@ -65,6 +77,27 @@ annulus::Result<ClusterStanding> DurableServer::standing() const {
     if (watch.seconds() > RedisLoad::kPatienceSeconds) return text.error();
     std::this_thread::sleep_for(std::chrono::milliseconds(10));
   }
+  return text;
+}
+
+std::string DurableServer::account() const {
+  const auto text = telemetry();
+  if (process_->ended() || !text) return process_->output();
+  std::string told = process_->output();
+  const auto snapshot = nlohmann::json::parse(*text);
+  for (const nlohmann::json& group : snapshot["groups"]) {
+    told += group["node"].get<std::string>() + " " + group["stage"].get<std::string>() + ":";
+    for (const auto& each : group["values"].items()) {
+      if (each.value() != 0) told += " " + each.key() + "=" + each.value().dump();
+    }
+    told += "\n";
+  }
+  return told;
+}
+
+annulus::Result<ClusterStanding> DurableServer::standing() const {
+  const auto text = telemetry();
+  if (!text) return text.error();
   const auto snapshot = nlohmann::json::parse(*text);
   ClusterStanding found;
   for (const nlohmann::json& group : snapshot["groups"]) {

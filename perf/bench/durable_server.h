@@ -46,10 +46,16 @@ class DurableServer {
   /// Kills the one that runs, starts `command` with `--port` and `--dir`, and connects the load.
   /// Returns the seconds from the start until that is done.
   annulus::Result<double> start(std::vector<std::string> command, RedisLoad& load);
-  /// Of a cluster; waits until it serves.
+  /// Of a cluster.
   annulus::Result<ClusterStanding> standing() const;
+  /// For an error: what the cluster has said, and its counters that are not 0.
+  std::string account() const;
+  /// The reply to a command, on a connection of its own. After an error it is sent again.
+  annulus::Result<std::string> call(const std::vector<std::string>& command) const;
 
  private:
+  annulus::Result<std::string> telemetry() const;
+
   const ScratchDirectory directory_;
   const std::uint16_t port_ = tools::free_tcp_port();
   std::unique_ptr<Child> process_;

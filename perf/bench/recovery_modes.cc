@@ -18,6 +18,8 @@ constexpr double kLoad = 0.7;  // of the peak
 constexpr std::chrono::milliseconds kLookEvery{50};
 /// The load goes on for so long after the last old command.
 constexpr std::chrono::milliseconds kAfterwards{500};
+/// Is read beside the load, which writes: only checkpoints have it.
+constexpr const char* kReadKey = "read";
 
 /// ICDCS'17, Table II, a state of 512 MB: seconds until the first new command and the last old one,
 /// and new commands a second meanwhile, where none and where 5 % of them depend on old ones.
@@ -48,6 +50,7 @@ struct ModeSeen {
   double old_batches_most = 0;  // of the one whose turn is next
   double port = 0;              // seconds from the start of the process
   double last_old = 0;          // seconds from the port
+  double first_read = 0;        // likewise
   Noticed noticed;
 
   double first_new() const { return noticed.answers.front().at; }
@@ -68,6 +71,7 @@ class Modes {
  private:
   annulus::Result<ClusterStanding> checkpoint();
   annulus::Result<double> await_old() const;
+  annulus::Result<double> read() const;
 
   DurableCluster cluster_;
   const ModesOptions& options_;
@@ -79,6 +83,7 @@ class Modes {
 
 Status Modes::fill() {
   if (const auto port = server_.start(cluster_.command(), load_); !port) return port.error();
+  if (const auto set = server_.call({"SET", kReadKey, "kept"}); !set) return set.error();
   if (const auto filled = load_.write_all(); !filled) return filled.error();
   return {};
 }
@@ -108,12 +113,23 @@ annulus::Result<double> Modes::await_old() const {
     std::this_thread::sleep_for(kLookEvery);
     const auto standing = server_.standing();
     if (!standing) return standing.error();
-    if (standing->unrestored != 0 || standing->executed < decided_) continue;
+    // Beyond, for a worker that has not had a turn yet has not told what it lacks either.
+    if (standing->unrestored != 0 || standing->executed <= decided_) continue;
     const double seconds = watch.seconds();
     std::this_thread::sleep_for(kAfterwards);
     return seconds;
   }
-  return Error{"old commands are still not executed"};
+  return Error{"old commands are still not executed; the cluster:\n" + server_.account()};
+}
+
+/// The seconds until a read is answered: unlike a write, it cannot be without its part of the
+/// state.
+annulus::Result<double> Modes::read() const {
+  const Stopwatch watch;
+  const auto reply = server_.call({"GET", kReadKey});
+  if (!reply) return reply.error();
+  if (*reply != "$4\r\nkept") return Error{"a write is lost, which is a bug: " + *reply};
+  return watch.seconds();
 }
 
 annulus::Result<ModeSeen> Modes::recover(const std::string& mode, std::uint32_t share) {
@@ -134,6 +150,7 @@ annulus::Result<ModeSeen> Modes::recover(const std::string& mode, std::uint32_t 
   const auto port = server_.start(cluster_.command(), load_);
   if (!port) return port.error();
   auto awaited = std::async(std::launch::async, [this] { return await_old(); });
+  auto reading = std::async(std::launch::async, [this] { return read(); });
   const auto over = [&](const Noticed&) {
     return awaited.wait_for(std::chrono::seconds(0)) == std::future_status::ready;
   };
@@ -141,10 +158,17 @@ annulus::Result<ModeSeen> Modes::recover(const std::string& mode, std::uint32_t 
   const auto last_old = awaited.get();
   if (!last_old) return last_old.error();
   if (!noticed) return noticed.error();
+  const auto first_read = reading.get();
+  if (!first_read) return first_read.error();
   if (const auto right = load_.read_all(); !right) return right.error();
-  return ModeSeen{
-      mode,      share,   batches_after(after->held_most), batches_after(after->held_least), *port,
-      *last_old, *noticed};
+  return ModeSeen{mode,
+                  share,
+                  batches_after(after->held_most),
+                  batches_after(after->held_least),
+                  *port,
+                  *last_old,
+                  *first_read,
+                  *noticed};
 }
 
 Result Modes::result_of(const ModeSeen& seen) const {
@@ -157,6 +181,7 @@ Result Modes::result_of(const ModeSeen& seen) const {
   const double kept = result.per_second / rate_;
   result.extra = {{"port_ms", seen.port * 1e3},
                   {"first_new_after_port_ms", seen.first_new() * 1e3},
+                  {"first_read_after_port_ms", seen.first_read * 1e3},
                   {"last_old_after_port_ms", seen.last_old * 1e3},
                   {"longest_gap_ms", seen.noticed.longest_gap() * 1e3},
                   {"errors", seen.noticed.errors},
@@ -174,8 +199,9 @@ Result Modes::result_of(const ModeSeen& seen) const {
   }
   if (seen.mode != "ranges") return result;
   result.targets = {
-      {"first new command within 10 ms of the port", "one key class, read",
+      {"first new command within 10 ms of the port", "an election and two writes to the logs",
        seen.first_new() <= 0.01},
+      {"first read within 10 ms of the port", "one key class, read", seen.first_read <= 0.01},
       {"everything within 1.5 s", "1 GB at what a core copies", seen.last_old <= 1.5},
       {"at least 80 % of the load meanwhile", "a fifth of a core is for old ones", kept >= 0.8}};
   return result;
@@ -222,7 +248,7 @@ Status run_recovery_modes(const DurableCluster& cluster, const ModesOptions& opt
 Status run_recovery_sizes(DurableCluster cluster, std::uint32_t large_mb,
                           const ModesOptions& options, Report& report) {
   cluster.replicas = 1;
-  std::optional<double> small;
+  std::optional<ModeSeen> small;
   for (const std::uint32_t state_mb : {cluster.state_mb, large_mb}) {
     cluster.state_mb = state_mb;
     Modes modes(cluster, options);
@@ -231,12 +257,16 @@ Status run_recovery_sizes(DurableCluster cluster, std::uint32_t large_mb,
     if (!seen) return seen.error();
     Result result = modes.result_of(*seen);
     if (small) {
-      const double ratio = seen->first_new() / *small;
+      const double ratio = seen->first_new() / small->first_new();
+      const double read_ratio = seen->first_read / small->first_read;
+      result.extra["first_read_beside_small_state"] = read_ratio;
       result.extra["first_new_beside_small_state"] = ratio;
       result.targets = {{"first new command within 20 % of that with the small state",
-                         "one key class, read", ratio <= 1.2}};
+                         "a blind write needs no state", ratio <= 1.2},
+                        {"first read within 20 % of that with the small state",
+                         "one key class, read", read_ratio <= 1.2}};
     }
-    small = seen->first_new();
+    small = *seen;
     if (Status added = report.add(result); !added) return added;
   }
   return {};
