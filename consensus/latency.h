@@ -94,6 +94,8 @@ class Attention {
   Nanos awake(Nanos now, Nanos deadline) const {
     return (late(deadline, now) ? deadline : now) - absent_;
   }
+  /// For an owner that has called on_timer() for all deadlines up to `now`.
+  Nanos awake(Nanos now) const { return awake(now, now); }
 
  private:
   static bool late(Nanos deadline, Nanos now) { return now - deadline > kMillisecond; }

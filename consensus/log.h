@@ -62,19 +62,19 @@ struct RecoveredAcceptor {
     std::vector<std::byte> bytes;  // may be missing of a chosen one: the log gives it when asked
   };
   Ballot promised{};
-  Instance trimmed_below = kFirstInstance;  // given up: decided, and needed by nobody from here
   Instance chosen_below = kFirstInstance;
   std::vector<Accept> accepted;   // from chosen_below on, and the last ones before; ascending
   InstanceRange unknown;          // of these, what `accepted` does not list may have been accepted
   std::vector<Instance> missing;  // below chosen_below: chosen, but not readable here
+  Instance trimmed_below = kFirstInstance;  // given up: decided, and needed by nobody from here
 };
 
 struct LogProgress {
   std::uint64_t durable = 0;  // everything numbered up to here is on stable storage
   std::uint64_t space = 0;    // bytes that may still be kept
-  std::uint32_t full = 0;     // of the whole log, in percent, what was not given up
   bool busy = false;          // transfers are under way: poll again soon
   bool failed = false;        // nothing that was not durable will ever be
+  std::uint32_t full = 0;     // of the whole log, in percent, what was not given up
 };
 
 class AcceptorLog {
@@ -90,8 +90,8 @@ class AcceptorLog {
   virtual void submit(Nanos now) = 0;
   virtual LogProgress poll(Nanos now) = 0;
 
-  /// What is below is not asked for any more: its room is for what comes.
-  virtual void trim(Instance below) = 0;
+  /// What is below is not asked for any more: its room is for what comes. A log may keep it.
+  virtual void trim(Instance /*below*/) {}
 
   /// Asks for a value. False if too much was asked for already: whoever wants it will ask again.
   virtual bool read(const LogRead& wanted) = 0;

@@ -18,12 +18,12 @@ struct ProposerOptions {
   NodeId node = kNoNode;
   std::uint64_t epoch = 0;
   PartitionMask partitions = kAllPartitions;  // learners that hold all of these may answer
-  bool divided = false;       // no learner holds them all: each answers for those that it holds
-  std::uint32_t window = 64;  // values outstanding; a power of two
+  std::uint32_t window = 64;                  // values outstanding; a power of two
   std::uint32_t credit_first = 16;        // values past the last answered one that need no credit
   std::uint32_t frame_bytes_max = 1'252;  // of the transport
   Nanos retransmit_after = 20 * kMillisecond;  // until delays have been measured
   bool client_server = false;                  // values go to the first learner, which replies
+  bool divided = false;  // no learner holds all `partitions`: each answers for those it holds
 };
 
 enum class ProposerCounter : std::uint8_t {

@@ -61,6 +61,7 @@ class StateSource {
   void lend(bool lent) {
     if (lent) give_up();
   }
+  void give_up();
 
   /// Sends what may be sent, and looks after the copy. Once a turn.
   void tick(Nanos now, Effects& effects);
@@ -76,7 +77,6 @@ class StateSource {
  private:
   enum class Stage : std::uint8_t { kNone, kWanted, kCopying, kServing, kGivingBack };
 
-  void give_up();
   void copy_failed(Nanos now);
   void give_back(Nanos now);
   void answer(const Endpoint& to, StateOffer offer, Effects& effects);

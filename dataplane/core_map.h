@@ -56,9 +56,9 @@ struct CoreMap {
 struct CorePlan {
   struct Core {
     std::uint32_t cpu = 0;
-    bool stays = false;  // its thread never leaves the CPU; otherwise it only starts there
     IdlePolicy idle = IdlePolicy::kYield;
     std::vector<std::uint32_t> placements;  // indices into what was planned, in polling order
+    bool stays = false;  // its thread never leaves the CPU; otherwise it only starts there
   };
   std::vector<Core> cores;  // ascending by CPU; none is empty
 };

@@ -37,8 +37,6 @@ namespace annulus::tools {
 struct ClusterOptions {
   std::uint32_t acceptors = 3;
   std::uint32_t replicas = 2;
-  /// The services' state is divided in so many, each held by `replicas` of its own.
-  std::uint32_t partitions = 1;
   std::uint32_t clients_max = 4;  // clients and proxies that may be added
   Mode mode = Mode::kSmr;
   consensus::Dissemination dissemination = consensus::Dissemination::kMulticast;
@@ -52,9 +50,11 @@ struct ClusterOptions {
   std::vector<ServiceConfig> service_names = {};  // for proxies: which service is which
   ServiceFactory services;
   ProcessConfig process;  // cores, execution mode and idle policy
+  bool gated = false;     // nodes can be made to fail: see gate()
+  /// The services' state is divided in so many, each held by `replicas` of its own.
+  std::uint32_t partitions = 1;
   /// Of each replica; 0: one for each CPU that process.cores names for them.
   std::uint32_t workers = 0;
-  bool gated = false;  // nodes can be made to fail: see gate()
 };
 
 class Cluster {

@@ -70,8 +70,6 @@ struct NodeConfig {
   dataplane::Endpoint address;
   consensus::PartitionMask partitions = consensus::kAllPartitions;  // replicas only
   dataplane::Endpoint listen;                                       // proxies only: Redis clients
-  // Proxies only: the file with the password of their clients; "": see password.h.
-  std::string password_file;
   bool joins = false;  // acceptors and replicas: none of those that the cluster was created with
   // With durability disk: where an acceptor has its log, and how much of that disk the log takes
   // at start; where a replica keeps its newest state ("": it keeps none, and no log is trimmed).
@@ -80,6 +78,8 @@ struct NodeConfig {
   // With the dpdk transport: which device, and what else the EAL is told.
   std::string device;
   std::vector<std::string> eal;
+  // Proxies only: the file with the password of their clients; "": see password.h.
+  std::string password_file = {};
 };
 
 /// The same in every process of a cluster; its fingerprint travels in Phase 1.
@@ -91,10 +91,10 @@ struct ClusterConfig {
   consensus::Dissemination dissemination = consensus::Dissemination::kMulticast;
   dataplane::Endpoint group;  // set iff dissemination is multicast
   std::uint32_t mtu = 1'500;
-  std::uint32_t partitions = 1;  // in which the services' state is divided among the replicas
   Limits limits;
   std::vector<ServiceConfig> services;
   std::vector<NodeConfig> nodes;  // acceptors, then replicas, then proxies; each in file order
+  std::uint32_t partitions = 1;   // in which the services' state is divided among the replicas
 
   std::uint32_t count(NodeKind kind) const;
   const NodeConfig* find(const std::string& name) const;
@@ -109,6 +109,9 @@ constexpr const char* kCoreRoles[] = {"acceptor", "learner", "worker", "proxy", 
 struct ProcessConfig {
   /// Role to CPU list ("2-5,9") or "auto"; roles not named are "auto".
   std::map<std::string, std::string> cores;
+  std::string idle = "auto";    // spin, yield, sleep; or auto: chosen from the core plan
+  std::string runtime = "";     // directory of the telemetry sockets; "" is chosen from $TMPDIR
+  dataplane::Endpoint metrics;  // Prometheus text over HTTP; port 0 is none
   /// How the workers of a replica share the commands: see statemachine::execution_modes().
   std::string execution = "ranges";
   /// When a replica that starts from its disk executes what is new: the name of one of
@@ -120,9 +123,6 @@ struct ProcessConfig {
   /// How proxies and clients have commands executed that only read: "ordered", or "index", which is
   /// statemachine::Reads::kIndex.
   std::string reads = "ordered";
-  std::string idle = "auto";    // spin, yield, sleep; or auto: chosen from the core plan
-  std::string runtime = "";     // directory of the telemetry sockets; "" is chosen from $TMPDIR
-  dataplane::Endpoint metrics;  // Prometheus text over HTTP; port 0 is none
 };
 
 struct Config {

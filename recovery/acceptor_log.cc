@@ -371,10 +371,10 @@ LogProgress AcceptorLog::poll(Nanos now) {
                                    [](const Stretch& each) { return each.reading; });
   return {.durable = durable_number(),
           .space = space(),
-          .full = static_cast<std::uint32_t>(100 * (next_block_ - begin_) / ring_.shape().blocks),
           .busy = groups_head_ != groups_tail_ || superblock_copies_left_ != 0 || reading ||
                   rest_ != nullptr || !wanted_.empty() || covered_ != next_block_,
-          .failed = false};
+          .failed = false,
+          .full = static_cast<std::uint32_t>(100 * (next_block_ - begin_) / ring_.shape().blocks)};
 }
 
 std::uint64_t AcceptorLog::durable_number() const {

@@ -48,9 +48,6 @@ struct ClientOptions {
   std::uint64_t epoch = 0;                      // 0: 64 random bits from the system
   // What its commands concern; sessions concern all. A replica that holds all of it replies.
   consensus::PartitionMask partitions = consensus::kAllPartitions;
-  // How the cluster's state is divided, if it is. If the client's commands concern all partitions,
-  // it puts their answers together. Of this client alone.
-  std::shared_ptr<PartitionMap> map;
   std::uint32_t sessions_max = 64;
   std::uint32_t session_window_max = 1'024;  // a power of two, at most kSessionWindowMax
   std::uint32_t batch_commands = 50;         // a batch closes at this many commands,
@@ -64,11 +61,14 @@ struct ClientOptions {
                                                // reference until every node has let go of them
   std::uint64_t pinned_bytes = 0;              // and more, for what nodes that do not run any more
                                                // never let go of
-  std::uint64_t long_bytes = 256u << 20;       // of commands that fit no value, at a time
   Nanos retransmit_after = 20 * kMillisecond;  // first; then adaptive (about twice the p99)
   Nanos deadline = 5 * kSecond;                // default for commands that set none
   Nanos keepalive = 20 * kSecond;              // a session without writes for so long is kept open
   bool client_server = false;  // no replication: batches go to the first learner itself
+  // How the cluster's state is divided, if it is. If the client's commands concern all partitions,
+  // it puts their answers together. Of this client alone.
+  std::shared_ptr<PartitionMap> map = {};
+  std::uint64_t long_bytes = 256u << 20;  // of commands that fit no value, at a time
   // What others say of themselves, for a process that listens to it; null: see Client::refusal().
   consensus::Greeter* greeter = nullptr;
   // Batches of this many bytes or more are compressed, where that pays. 0: none; else, a good

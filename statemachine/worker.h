@@ -51,6 +51,14 @@ struct WorkerOptions {
   /// that one comes first.
   Nanos session_idle = 60 * kSecond;
   std::uint32_t recent_values = 4'096;  // whose ids are remembered; a power of two
+  /// Of its state, copied or hashed in one turn: less than half a millisecond's worth. Execution
+  /// stands still until all is copied.
+  std::uint64_t state_bytes_per_turn = 2u << 20;
+  /// Of the memory for a copy, touched in one turn, while execution goes on.
+  std::uint64_t touch_bytes_per_turn = 64u << 10;
+  /// Of a peer's state, verified or installed in one turn: what shares the core is to go on as if
+  /// nothing were, for the cluster is served by others.
+  std::uint64_t install_bytes_per_turn = 256u << 10;
   /// Of the services' state, and by service where they begin: see division.h. More than one need
   /// Rings::state.
   std::uint32_t partitions = 1;
@@ -65,17 +73,9 @@ struct WorkerOptions {
   /// After so many stretches of commands that were spread over the workers, it is looked whether
   /// key classes should change hands.
   std::uint32_t sections_per_balance = 128;
-  /// Of its state, copied or hashed in one turn: less than half a millisecond's worth. Execution
-  /// stands still until all is copied.
-  std::uint64_t state_bytes_per_turn = 2u << 20;
-  /// Of the memory for a copy, touched in one turn, while execution goes on.
-  std::uint64_t touch_bytes_per_turn = 64u << 10;
   /// Of commands that wait for a part of the state that is still on disk.
   std::uint64_t put_off_bytes = std::uint64_t{1} << 30;
   std::uint32_t put_off_per_turn = 64;  // executed once it is there; at most that
-  /// Of a peer's state, verified or installed in one turn: what shares the core is to go on as if
-  /// nothing were, for the cluster is served by others.
-  std::uint64_t install_bytes_per_turn = 256u << 10;
   /// There is memory for answers to reads that are executed before their turn.
   bool speculates = false;
   /// Of a range that is fetched from a peer, about; but one key class at least.

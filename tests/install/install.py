@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """Installs the build into an empty directory, and does there what docs/embedding.md says: every
 command of that page, in its order. Also, that its code is that of the examples, that the public
-headers mix with all others and with macros of one's own, and that CMake finds them.
+headers mix with all others and with macros of one's own, and that CMake finds them; and that
+compatible.cc compiles.
 
 usage: install.py BUILD_DIRECTORY SOURCE_DIRECTORY
 """
@@ -123,6 +124,13 @@ def older_standard_is_one_error(installed):
         assert told.stderr.count("error:") == 1 and "needs C++20" in told.stderr, told.stderr
 
 
+def programs_keep_compiling(source, installed):
+    """Also those that take warnings for errors."""
+    shutil.copy(Path(source, "tests/install/compatible.cc"), installed.home)
+    installed.run("c++ -std=c++20 -Wall -Wextra -Werror -fsyntax-only compatible.cc "
+                  "$(pkg-config --cflags annulus)")
+
+
 def main():
     build, source = sys.argv[1:3]
     with tempfile.TemporaryDirectory(prefix="annulus-install-") as place:
@@ -131,6 +139,7 @@ def main():
         shows_examples(page, Path(source, "tools/example"))
         follow(page, installed)
         older_standard_is_one_error(installed)
+        programs_keep_compiling(source, installed)
         if shutil.which("cmake"):
             headers_mix(installed)
         else:
