@@ -270,6 +270,7 @@ class Acceptor {
     return place.number <= durable_ && (promise_durable() || place.ballot != promised_);
   }
   void raise_promise(Ballot ballot, Effects& effects);
+  void keep_chosen(Effects& effects);
   bool log_has_room(const Value& value) const;
   bool log_takes(const Value& value);
   void refuse(Ballot ballot, const Route& route, Nanos now, Effects& effects);
@@ -363,7 +364,8 @@ class Acceptor {
   std::uint64_t durable_ = 0;         // on stable storage up to here
   std::uint64_t promise_number_ = 0;  // of the promise made last
   std::uint64_t log_space_ = 0;
-  std::vector<Waiting> waiting_;  // accepts to vote for, a ring by count
+  Instance chosen_kept_ = kFirstInstance;  // by keep_chosen()
+  std::vector<Waiting> waiting_;           // accepts to vote for, a ring by count
   std::uint64_t waiting_head_ = 0;
   std::uint64_t waiting_tail_ = 0;
   Answer answer_;        // the Phase1A to answer once the promise is durable; ballot 0: none

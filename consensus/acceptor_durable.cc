@@ -26,6 +26,7 @@ namespace {
 
 /// Who proposes in vain says it again and again.
 constexpr Nanos kRefuseAgain = 10 * kMillisecond;
+constexpr std::uint32_t kNearlyFull = 95;  // percent of a log
 
 }  // namespace
 
@@ -148,6 +149,18 @@ void Acceptor::on_durable(const LogProgress& progress, Nanos, Effects& effects) 
     }
     ++waiting_head_;
   }
+  const bool full = progress.full >= kNearlyFull || log_space_ < 2 * log_reserve(pool_.capacity());
+  if (full) keep_chosen(effects);
+}
+
+/// A log learns what is chosen with the next accept, and a full one gets none. After each start its
+/// last values would be proposed and logged anew, until the reserve is gone. A promise takes no
+/// room.
+void Acceptor::keep_chosen(Effects& effects) {
+  if (chosen_kept_ >= chosen_below_ || durable_ != number_ || promised_ == kNoBallot) return;
+  if (effects.room() < Effects::kPerStepMax) return;
+  chosen_kept_ = chosen_below_;
+  effects.keep({.number = ++number_, .ballot = promised_, .chosen_below = chosen_below_});
 }
 
 // --- Values that are not in memory

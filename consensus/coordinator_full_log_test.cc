@@ -77,6 +77,22 @@ TEST_F(FullLogTest, CommandsLeaveRoomForWhatCoordinatorsMustPropose) {
   }
 }
 
+TEST_F(FullLogTest, WhatIsChosenIsKeptOnceSoThatNoStartProposesItAgain) {
+  for (const std::uint64_t durable : {5, 5, 6}) {
+    acceptor_->on_durable({.durable = durable, .space = log_reserve(kValueBytesMax)}, now_,
+                          effects_);
+  }
+  ASSERT_EQ(effects_.keeps().size(), 1u);
+  EXPECT_EQ(effects_.keeps()[0].instance, Instance{});
+  EXPECT_EQ(effects_.keeps()[0].chosen_below, at(5));
+}
+
+TEST_F(FullLogTest, NobodyIsRetiredForOneThatIsBelowTheFloor) {
+  acceptor_->on_trimmed({5ull}, now_);
+  pass_with(90, 2 * kSecond, {0});
+  EXPECT_EQ(retired(), 0u);
+}
+
 TEST_F(FullLogTest, TheLastThatHasAStateIsNeverRetired) {
   pass_with(90, 60 * kSecond, {1});  // who has written more is gone
   EXPECT_EQ(retired(), 0u);
