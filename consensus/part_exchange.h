@@ -40,15 +40,26 @@ class PartExchange final : public CopyMemory {
   /// By whose turn it is; what was written before is the other's to read.
   void pass(Phase next) { phase_.store(next, std::memory_order_release); }
 
+  /// The first part of another copy is wanted. `still`: execution stands still until all is copied,
+  /// in one part.
+  void begin(bool still) {
+    ++copy_;
+    still_ = still;
+    stood_still_ = 0;
+    pass(Phase::kWanted);
+  }
+
   /// By whose turn it is only.
   StatePart& part() { return part_; }
-  /// Set before the first part is wanted: execution stands still until all is copied, in one part.
-  bool& still() { return still_; }
+  bool still() const { return still_; }
+  /// Tells one copy from the next: a busy worker does not see kIdle between them.
+  std::uint64_t copy() const { return copy_; }
   /// How long the worker executed nothing, for this copy's sake.
   Nanos& stood_still() { return stood_still_; }
 
  private:
   StatePart part_;
+  std::uint64_t copy_ = 0;
   bool still_ = false;
   Nanos stood_still_ = 0;
   std::atomic<Phase> phase_{Phase::kIdle};

@@ -200,6 +200,8 @@ void CheckpointFile::begin(Nanos within) {
 
 void CheckpointFile::add(std::span<const std::byte> copy, const StatePart& part) {
   CHECK(stage_ == Stage::kWaiting);
+  // Anything but a whole, later state would take the place of the one that the logs rely on.
+  CHECK((part.kind == StatePart::Kind::kFirst) == list_.empty() && part.position >= held());
   copy_ = copy;
   part_ = part;
   at_ = 0;

@@ -334,10 +334,11 @@ TEST_F(CheckpointFileTest, AnothersStateIsRefused) {
 /// A replica all of whose 64 MiB have changed whenever it writes them.
 class BusyReplica {
  public:
-  explicit BusyReplica(const consensus::Configuration& configuration)
+  BusyReplica(const consensus::Configuration& configuration, Nanos stands_still)
       : disk_(new MemoryDisk(std::make_shared<Platter>(3 * kStateBytes / kBlockBytes))),
         file_(CheckpointFile::open(std::unique_ptr<Disk>(disk_), {}, {}, restored_).value()),
-        checkpointer_(configuration, exchange_, *file_) {
+        checkpointer_(configuration, exchange_, *file_),
+        stands_still_(stands_still) {
     disk_->hold = true;
   }
   Checkpointer& checkpointer() { return checkpointer_; }
@@ -372,6 +373,7 @@ class BusyReplica {
                         .position = position,
                         .state_bytes = kStateBytes};
     part_ = (part_ + 1) % kParts;
+    exchange_.stood_still() = stands_still_;
     exchange_.pass(Phase::kCopied);
   }
 
@@ -380,13 +382,14 @@ class BusyReplica {
   std::unique_ptr<CheckpointFile> file_;
   consensus::PartExchange exchange_{1u << 20};
   Checkpointer checkpointer_;
+  const Nanos stands_still_;  // for each copy
   consensus::Effects effects_;
   std::uint32_t part_ = 0;
 };
 
 /// Two of them, and a log of twice their state that gets so many instances of 1 KiB with each round
 /// of their disk. Returns the most that they had under way.
-std::uint64_t expect_no_back_pressure(std::uint64_t per_round) {
+std::uint64_t expect_no_back_pressure(std::uint64_t per_round, Nanos stands_still = 0) {
   constexpr std::uint64_t kLog = 128u << 10;  // instances
   consensus::Configuration members;
   members.acceptors.push_back({NodeId{1}, {}});
@@ -394,7 +397,8 @@ std::uint64_t expect_no_back_pressure(std::uint64_t per_round) {
   dataplane::BufferPool pool(16, 65'536);
   consensus::Acceptor acceptor(members, 0, {.durable = true}, pool);
   acceptor.restore({.chosen_below = Instance{100 * kLog}, .accepted = {}});
-  std::array<BusyReplica, 2> replicas{BusyReplica(members), BusyReplica(members)};
+  std::array<BusyReplica, 2> replicas{BusyReplica(members, stands_still),
+                                      BusyReplica(members, stands_still)};
   consensus::LogPace pace;
   consensus::Effects effects;
   std::uint64_t most = 0;
@@ -421,6 +425,10 @@ std::uint64_t expect_no_back_pressure(std::uint64_t per_round) {
 
 TEST(CheckpointsUnderLoad, TakeAsMuchOfTheDiskAsKeepsCommandsFromWaiting) {
   EXPECT_GT(expect_no_back_pressure(1'400), 3u << 20);
+}
+
+TEST(CheckpointsUnderLoad, GoOnAfterAWorkerStoodStillForLong) {
+  EXPECT_GT(expect_no_back_pressure(600, 60 * kSecond), 0u);
 }
 
 TEST(CheckpointsUnderLoad, TakeLittleOfItWhereThereIsTime) {

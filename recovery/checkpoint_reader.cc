@@ -72,7 +72,10 @@ CheckpointReader::Reading CheckpointReader::front(std::span<const std::byte>& by
     reads_[done.token].done = true;
   }
   const Read& read = reads_[first_ % kDepth];
-  if (!read.done) return Reading::kUnderWay;
+  if (!read.done) {
+    disk_->submit();  // the kernel may have lacked the memory to take it
+    return Reading::kUnderWay;
+  }
   const CheckpointSegment& segment = segments_[read.index];
   const std::span<const std::byte> content{buffer(first_), statemachine::padded(segment.bytes)};
   if (read.result != read.wanted || dataplane::hash_bytes(content) != segment.hash) {

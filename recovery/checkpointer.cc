@@ -14,7 +14,8 @@ constexpr Nanos kWithinMin = 250 * kMillisecond;
 /// Percent of a log: what may fill while a copy is written, and from where on all of it is due.
 constexpr std::uint32_t kFillPerCopy = 20;
 constexpr std::uint32_t kFullOverdue = 66;
-/// The worker stands still for copies in at most one part in so many of the time.
+/// The worker stands still for copies in at most one part in so many of the time, unless commands
+/// would then stand still for a full log.
 constexpr std::int64_t kStillShare = 5;
 /// After one that had to be given up.
 constexpr std::uint32_t kStillCopies = 8;
@@ -40,7 +41,8 @@ void Checkpointer::on_hold(const consensus::Hold& wanted, Nanos now) {
   const auto full = static_cast<std::uint32_t>(wanted.full.get());
   if (writing_) return keep_step(full);
   full_ = full_begun_ = full;
-  if (now >= again_at_ && !std::exchange(wanted_, true)) asked_at_ = now;
+  const bool rests = now < rest_until_ && full < kFullOverdue;
+  if (now >= again_at_ && !rests && !std::exchange(wanted_, true)) asked_at_ = now;
 }
 
 void Checkpointer::keep_step(std::uint32_t full) {
@@ -66,9 +68,7 @@ void Checkpointer::begun(Nanos now) {
   writing_ = true;
   outcome_ = CheckpointProgress::kWriting;
   store_.begin(std::max((asked_at_ - done_at_) / kShare, kWithinMin));
-  exchange_.still() = still_ != 0;
-  exchange_.stood_still() = 0;
-  exchange_.pass(Phase::kWanted);
+  exchange_.begin(still_ != 0);
   deadline_ = now;
 }
 
@@ -102,7 +102,7 @@ void Checkpointer::end(CheckpointProgress how, Nanos now) {
     counters_[CheckpointerCounter::kDone].add();
     counters_[CheckpointerCounter::kHeldInstance].set(raw(store_.held()));
     if (still_ != 0) --still_;
-    again_at_ = now + kStillShare * stood_still;
+    rest_until_ = now + kStillShare * stood_still;
     tell_at_ = now;
   } else if (given_up) {
     counters_[CheckpointerCounter::kGivenUp].add();

@@ -69,7 +69,8 @@ class Checkpointer {
   Nanos asked_at_ = 0;            // for the next
   std::uint32_t full_ = 0;        // percent of a log, the most since this copy was wanted
   std::uint32_t full_begun_ = 0;  // the same, when it was begun
-  Nanos again_at_ = 0;
+  Nanos again_at_ = 0;            // after a failure
+  Nanos rest_until_ = 0;          // after the worker stood still
   Nanos tell_at_ = 0;
   Nanos deadline_ = kNever;
   dataplane::Counters<CheckpointerCounter> counters_;

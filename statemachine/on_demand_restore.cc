@@ -62,7 +62,10 @@ bool OnDemandRestore::find_classes(Domain& domain, const Command& command) {
   growth_ = 0;
   blocks_ = false;
   classes_.clear();
-  if (!domain.state->classes_of(command, classes_)) {
+  touches_.clear();
+  std::uint64_t growth = 0;
+  if (!domain.state->classes_of(command, classes_) ||
+      (classes_.empty() && !domain.state->touches_of(command, touches_, growth))) {
     all_wanted_ = true;
     return false;
   }

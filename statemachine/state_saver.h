@@ -27,7 +27,11 @@ class StateSaver {
  public:
   /// Part by part. step() is called while one is wanted.
   StateSaver(const StateParts& parts, consensus::PartExchange& exchange)
-      : parts_(parts), memory_(exchange), exchange_(&exchange), still_(exchange.still()) {}
+      : parts_(parts),
+        memory_(exchange),
+        exchange_(&exchange),
+        copy_(exchange.copy()),
+        still_(exchange.still()) {}
   /// One copy, with its hash: of all if `still`, otherwise the directory.
   StateSaver(const StateParts& parts, consensus::CopyMemory& copy, bool still)
       : parts_(parts), memory_(copy), still_(still) {}
@@ -43,6 +47,8 @@ class StateSaver {
   void step(consensus::Instance executed, const Bytes& bytes, Nanos now);
   /// Whether nothing may be executed until the next step.
   bool stands_still() const { return still_since_.has_value() && !DEFECT(kImageTorn); }
+  /// While a part is wanted: it is one of a later copy.
+  bool outdated() const { return copy_ != exchange_->copy(); }
   /// The one copy is whole.
   bool done() const { return stage_ == Stage::kDone; }
 
@@ -82,6 +88,7 @@ class StateSaver {
   const StateParts parts_;
   consensus::CopyMemory& memory_;
   consensus::PartExchange* const exchange_ = nullptr;  // null: all goes into one copy
+  const std::uint64_t copy_ = 0;                       // of the exchange
   const bool still_;
   std::optional<StateCopier> copier_;  // of the first part, or the last
   consensus::Instance position_{};     // of that

@@ -164,7 +164,9 @@ bool Worker::take(consensus::Delivery& delivery, Nanos now) {
     return true;
   }
   Instance asked;
-  if (hash_exchange_.pending(asked) && delivery.instance > asked) {
+  // A state on disk becomes whole only by the values that were ordered while it was written.
+  const bool uneven = restore_ != nullptr && !caught_up();
+  if (hash_exchange_.pending(asked) && delivery.instance > asked && !uneven) {
     if (!settled(now) || !whole()) return false;
     answer_state_hashes(now);
   }

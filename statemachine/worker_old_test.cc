@@ -73,6 +73,10 @@ class WorkerOldTest : public WorkerOnDemandTest {
           relearning.values.push({DeliveryKind::kDecided, wanted.instance, value, slice, 0}));
     }
   }
+  void give_some() override {
+    release(5);
+    serve_old(5);
+  }
   void serve_old(std::uint64_t values) {
     served_ = values;
     turns(2'000);
@@ -391,10 +395,7 @@ TEST_P(WorkerOldRandomTest, ComesToTheSameEndInWhateverOrderOldAndNewAreExecuted
     order(some());
     if (random() % 3 == 0) release(random() % 30);
     if (random() % 3 == 0) serve_old(random() % 12);
-    while (started_.deliveries_.size() > 30) {
-      release(5);
-      serve_old(5);
-    }
+    while (started_.deliveries_.size() > 30) give_some();
   }
   released_ = kAll;
   serve_old(kAll);

@@ -13,13 +13,13 @@ TEST_F(WorkerOnDemandTest, CommandWaitsForItsKeyClassAndIsAnsweredOnceThatIsHere
   start();
   turns(1);
   EXPECT_GT(missing(), 30u);
-  const auto write = order({put(++last_, "key7", "new")});
+  const auto write = order({{session_, ++last_, kv_body(kv::KvOp::kAppend, "key7", "er")}});
   const auto read_after = order({read("key7")});
   EXPECT_FALSE(started_.answers.contains({write, 0}));
   release(2);  // another one was under way
   expect_answered(write);
   expect_answered(read_after);
-  EXPECT_EQ((started_.answers[{read_after, 0}].bytes), "new");
+  EXPECT_EQ((started_.answers[{read_after, 0}].bytes), "older");
   EXPECT_GT(missing(), 30u) << "the class asked for last comes first";
   release(kAll);
   EXPECT_EQ(missing(), 0u);
@@ -63,6 +63,40 @@ TEST_F(WorkerOnDemandTest, CountOfAllEntriesWaitsForAll) {
   EXPECT_FALSE(started_.answers.contains({count, 0}));
   release(kAll);
   expect_answered(count);
+}
+
+TEST_F(WorkerOnDemandTest, CountOfWhatEndsIsExactWhereASessionKeepsIt) {
+  decide({timed("key", 1'000, 50)});
+  start();
+  const auto count = order({{session_, ++last_, kv_body(kv::KvOp::kCountExpiring, "")}});
+  release(kAll);
+  expect_answered(count);
+  expect_state_of_the_others();
+}
+
+TEST_F(WorkerOnDemandTest, CopyBeginsWithItsFirstPartThoughTheWorkerMissedTheEndOfTheLast) {
+  fill(50);
+  ASSERT_TRUE(save());
+  consensus::PartExchange& parts = first_.exchange_.parts();
+  parts.begin(false);
+  for (int i = 0; i < 1'000; ++i) first_.worker().poll(0, 8);
+  ASSERT_EQ(parts.phase(), Phase::kWanted) << "its place among the values has not come yet";
+  start();
+  release(kAll);
+  expect_state_of_the_others();
+}
+
+TEST_F(WorkerOnDemandTest, AskingForHashesDoesNotHoldUpTheValuesThatMakeTheStateWhole) {
+  fill(10);
+  ASSERT_TRUE(save([&] {
+    if (last_ < 20) decide({increment(++last_, "n")});
+  }));
+  const auto ticket = started_.worker().ask_state_hashes();
+  start_saved();
+  release(kAll);
+  StateHashes hashes;
+  ASSERT_TRUE(started_.worker().state_hashes(ticket, hashes));
+  EXPECT_EQ(hashes.recomputed, first_.hashes().recomputed);
 }
 
 TEST_F(WorkerOnDemandTest, StateWhoseKeysAreWatchedIsReadBackBeforeAnythingIsExecuted) {

@@ -49,7 +49,7 @@ bool Worker::go_on(StateSaver& saver, Nanos now) {
 bool Worker::save_state(Nanos now) {
   using Phase = consensus::PartExchange::Phase;
   const Phase phase = rings_.state->parts().phase();
-  if (phase == Phase::kIdle) {
+  if (phase == Phase::kIdle || (phase == Phase::kWanted && saver_->outdated())) {
     counters_[WorkerCounter::kSavesGivenUp].add(saver_->given_up() ? 1 : 0);
     saver_.reset();
     return true;

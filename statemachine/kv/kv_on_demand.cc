@@ -106,8 +106,8 @@ bool KvService::touches_of(const Command& command, std::vector<Touch>& touches,
   };
   Touch::Kind kind = Touch::Kind::kKey;
   switch (decoded.op) {
-    case KvOp::kCountExpiring:
-      return true;
+    case KvOp::kCountExpiring:  // an answer that sessions keep has to be the same everywhere
+      return command.header != nullptr && (command.header->flags & kReadOnly) != 0;
     case KvOp::kTime:
     case KvOp::kCount:
     case KvOp::kClear:

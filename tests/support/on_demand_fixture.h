@@ -72,8 +72,7 @@ class WorkerOnDemandTest : public WorkerFixture {
       const std::function<void()>& meanwhile = [] {}, bool still = false) {
     consensus::PartExchange& parts = first_.exchange_.parts();
     saved_.clear();
-    parts.still() = still;
-    parts.pass(Phase::kWanted);
+    parts.begin(still);
     EXPECT_TRUE(first_.deliveries_.push({DeliveryKind::kSaveState, Instance{instance_}}));
     for (bool last = false; !last; meanwhile()) {
       while (parts.phase() == Phase::kWanted) {
@@ -119,7 +118,7 @@ class WorkerOnDemandTest : public WorkerFixture {
     if (!held->list().empty()) started_.worker().restore(std::move(held), *mode_);
     recall();
     for (std::uint64_t i = raw(started_.worker().executed()); i < instance_; ++i) {
-      while (started_.deliveries_.size() > 30) release(1);
+      while (started_.deliveries_.size() > 30) give_some();
       started_.push(decided_[i], id(i + 1), i + 1);
       turns(3);
     }
@@ -146,6 +145,8 @@ class WorkerOnDemandTest : public WorkerFixture {
   }
   /// Between its state and its first turn.
   virtual void recall() {}
+  /// Of what it waits for.
+  virtual void give_some() { release(1); }
   /// After each of its turns.
   virtual void serve() {}
   void release(std::uint64_t segments) {
