@@ -35,7 +35,7 @@ void Acceptor::restore(const RecoveredAcceptor& recovered) {
   promised_ = recovered.promised;
   unknown_ = recovered.unknown;
   missing_ = recovered.missing;
-  chosen_below_ = recovered.chosen_below;
+  chosen_kept_ = chosen_below_ = recovered.chosen_below;
   trimmed_below_ = recovered.trimmed_below;
   held_from_ = accepted_below_ = seen_below_ = chosen_below_;
   forget_recent(recovered);
