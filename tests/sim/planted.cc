@@ -92,7 +92,7 @@ constexpr Found kRecorded[] = {
     {Defect::kClassServedEarly, 8},
     {Defect::kPositionAhead, 25},
     {Defect::kOldOvertaken, 73},
-    {Defect::kOldOutOfOrder, 90},
+    {Defect::kOldOutOfOrder, 160},
     {Defect::kOrderLogUnchained, 14},
     {Defect::kMergeOfTwoInstances, 38},
     {Defect::kEarlyAnswerKept, 7},
