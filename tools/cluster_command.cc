@@ -2,8 +2,10 @@
 
 #include <CLI/CLI.hpp>
 #include <algorithm>
+#include <chrono>
 #include <cstdio>
 #include <nlohmann/json.hpp>
+#include <thread>
 
 #include "node/config.h"
 #include "node/partitions.h"
@@ -37,8 +39,21 @@ struct ClusterArguments {
   bool check = false;
 };
 
+/// What nodes tell is up to 200 ms old: just after a start or a change of members, acceptors that
+/// vote already may say that they do not. Nobody is to be alarmed by that.
+json current_report(const Config& config) {
+  json report = make_report(config, ask_cluster(config));
+  const json& nodes = report["nodes"];
+  const bool changing = std::any_of(nodes.begin(), nodes.end(), [](const json& node) {
+    return node["standing"] == "member, catching up";
+  });
+  if (report["serves"].get<bool>() || !changing) return report;
+  std::this_thread::sleep_for(std::chrono::milliseconds(250));
+  return make_report(config, ask_cluster(config));
+}
+
 int show_status(const ClusterArguments& arguments, const Config& config) {
-  const json report = make_report(config, ask_cluster(config));
+  const json report = current_report(config);
   const json& nodes = report["nodes"];
   const bool answered = std::any_of(nodes.begin(), nodes.end(), [](const json& node) {
     return node["kind"] == "acceptor" && !node["told"].is_null();

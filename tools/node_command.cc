@@ -27,8 +27,6 @@ constexpr int kFailureCheckMs = 200;
 constexpr int kTellsMs = 2'000;
 constexpr int kCandidatePollMs = 1;
 constexpr int kReadyCheckMs = 2;
-/// While the status of an acceptor says that it does not vote, the cluster may seem not to serve.
-constexpr int kSettledCheckMs = 25;
 /// Others that run answer within it.
 constexpr Nanos kAnswersWithin = 100 * kMillisecond;
 /// For so long a bootstrap waits for others that are being started, too.
@@ -254,13 +252,11 @@ Status serve(const Start& start, Node& node, Cores& cores, TelemetryServer& tele
   print_start(start.node, start.config, cores, telemetry, bootstrap);
   Readiness ready(start.node, start.peers, status);
   bool stopped = false;
-  bool settled = false;
   bool in_vain = false;
   bool forgotten = false;
   while (!stopped && !forgotten && !node.failed() && standing != consensus::Standing::kRemoved) {
-    const int wait_ms = !ready.told() ? kReadyCheckMs : settled ? kFailureCheckMs : kSettledCheckMs;
-    stopped = telemetry.serve(start.signals.descriptor(), wait_ms);
-    settled = acceptor == nullptr || (wait_ms != kReadyCheckMs && acceptor->settled());
+    stopped =
+        telemetry.serve(start.signals.descriptor(), ready.told() ? kFailureCheckMs : kReadyCheckMs);
     start.peers.hear();
     if (!start.peers.expect_same_partitions()) break;
     status.renew();
