@@ -92,6 +92,9 @@ class AcceptorLog {
 
   /// What is below is not asked for any more: its room is for what comes. A log may keep it.
   virtual void trim(Instance /*below*/) {}
+  /// Likewise, but the acceptor never learned what was chosen there. That has to be durable before
+  /// any later accept: its `chosen_below` would vouch for whatever the log has of these instances.
+  virtual void skip(Instance below) { trim(below); }
 
   /// Asks for a value. False if too much was asked for already: whoever wants it will ask again.
   virtual bool read(const LogRead& wanted) = 0;

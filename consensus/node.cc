@@ -218,7 +218,7 @@ void AcceptorNode::take(const Received& in, Nanos now) {
       coordinator_.observe(acceptor_.promised());  // it may have stood for a proposal that was lost
       break;
     case MessageType::kTrimmed:
-      acceptor_.on_trimmed(message<Trimmed>(in.frame), now);
+      on_trimmed(message<Trimmed>(in.frame), now);
       break;
     case MessageType::kLearnerStatus:
       on_learner_status(in, now);
@@ -248,6 +248,12 @@ void AcceptorNode::on_decision(const Received& in, Nanos now) {
   election_.on_coordinator(NodeId{in.frame.header->sender.get()}, decided.ballot,
                            m.within_us * kMicrosecond, now);
   acceptor_.on_decided(decided, now);
+}
+
+void AcceptorNode::on_trimmed(const Trimmed& trimmed, Nanos now) {
+  const Instance below{trimmed.trimmed_below.get()};
+  if (log_ != nullptr && below > acceptor_.chosen_below()) log_->skip(below);
+  acceptor_.on_trimmed(trimmed, now);
 }
 
 void AcceptorNode::on_pull(const Received& in, Nanos now) {

@@ -189,6 +189,7 @@ class AcceptorNode final : public dataplane::Stage {
   void elect(Nanos now);
   void on_phase1a(const Received& in, Nanos now);
   void on_decision(const Received& in, Nanos now);
+  void on_trimmed(const Trimmed& trimmed, Nanos now);
   void on_pull(const Received& in, Nanos now);
   void on_submit(const Received& in, Nanos now);
   void on_learner_status(const Received& in, Nanos now);

@@ -226,7 +226,7 @@ void AcceptorLog::append(std::span<Keep> keeps) {
 
 void AcceptorLog::submit(Nanos now) {
   if (!failure_.empty()) return;
-  while (waiting_head_ != waiting_tail_ && start_group(now)) {
+  while (skip_revision_ == 0 && waiting_head_ != waiting_tail_ && start_group(now)) {
   }
   start_superblock(now);
   if (rest_ != nullptr) rest_->start(ring_, kRestToken, rest_depth());
@@ -283,7 +283,7 @@ void AcceptorLog::start_superblock(Nanos now) {
   const bool at_rest = durable_block_ == next_block_ && durable_block_ != covered_ &&
                        now - last_write_ >= kCoverAtRest;
   const bool covers = at_rest || durable_block_ - covered_ >= kCoverEvery;
-  if (!promised && !covers && !wants_room()) return;
+  if (!promised && !covers && !wants_room() && skip_revision_ == 0) return;
   superblock_number_ = promise_number_;
   superblock_covers_ = durable_block_;
   seal_superblock();
@@ -308,6 +308,7 @@ void AcceptorLog::superblock_done() {
     return;
   }
   covered_ = superblock_covers_;
+  if (superblock_.revision >= skip_revision_) skip_revision_ = 0;
   if (superblock_begin_ != begin_durable_) counters_[LogCounter::kTrims].add();
   begin_durable_ = superblock_begin_;
   promise_durable_ = superblock_number_;
@@ -407,6 +408,11 @@ void AcceptorLog::trim(Instance below) {
   index_.trim(below, begin_);
   std::erase_if(wanted_, [&](const LogRead& each) { return each.instance < below; });
   counters_[LogCounter::kTrimmedBelow].set(raw(below));
+}
+
+void AcceptorLog::skip(Instance below) {
+  trim(below);
+  skip_revision_ = superblock_.revision + 1;
 }
 
 /// A superblock is written for the sake of what was given up: a part of the log, or all that can be

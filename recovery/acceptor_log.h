@@ -83,6 +83,7 @@ class AcceptorLog final : public consensus::AcceptorLog {
   void submit(Nanos now) override;
   consensus::LogProgress poll(Nanos now) override;
   void trim(Instance below) override;
+  void skip(Instance below) override;
   bool read(const consensus::LogRead& wanted) override;
   bool next_read(consensus::LogValue& value) override;
   void add_counters(dataplane::Registry& registry, const std::string& node) override;
@@ -190,6 +191,7 @@ class AcceptorLog final : public consensus::AcceptorLog {
   Instance trimmed_below_{};
   std::uint64_t begin_ = 0;
   std::uint64_t begin_durable_ = 0;
+  std::uint64_t skip_revision_ = 0;  // of the superblock that accepts wait for; 0: none
 
   // The superblock: what the next one says, and the write of one.
   Superblock superblock_{};

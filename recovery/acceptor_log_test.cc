@@ -63,6 +63,23 @@ TEST_F(LogTest, LastAcceptOfAnInstanceCounts) {
   ASSERT_EQ(log_->recovered().accepted.size(), 1u);
 }
 
+TEST_F(LogTest, NoAcceptVouchesForWhatWasSkipped) {
+  for (int turns = 0; turns < 8; ++turns) {  // until the power fails
+    format(256);
+    ASSERT_EQ(open(), "");
+    accept(1, 50, 1, 100);  // another value was chosen
+    rest();
+    log_->skip(Instance{3});
+    accept(3, 60, 3, 100);
+    bool durable = false;
+    for (int i = 0; i < turns; ++i) durable = poll().durable == 2;
+    EXPECT_TRUE(durable || turns < 7);
+    ASSERT_EQ(open(), "");
+    EXPECT_EQ(log_->recovered().chosen_below, log_->recovered().trimmed_below) << turns;
+    EXPECT_TRUE(!durable || read(3) == 60u);
+  }
+}
+
 TEST_F(LogTest, NothingIsDurableBeforeItsWriteIsDone) {
   format(256);
   ASSERT_EQ(open(), "");
