@@ -355,6 +355,9 @@ Result<std::unique_ptr<Node>> make_proxy(const NodeSetup& setup) {
   options.port = setup.node.listen.port;
   options.services = {.kv = service_id(setup.cluster.services, "kv"),
                       .btree = service_id(setup.cluster.services, "btree")};
+  for (const ServiceConfig& service : setup.cluster.services) {
+    if (service.name == "kv") options.state_bytes_max = std::uint64_t{service.memory_mb} << 20;
+  }
   if (!setup.node.password_file.empty()) {
     auto password = proxy::password_of_file(setup.node.password_file);
     if (!password) return password.error();

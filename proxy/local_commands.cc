@@ -340,6 +340,7 @@ void LocalCommands::config_get(Strings arguments, RespWriter& writer) const {
       {"client-query-buffer-limit", std::to_string(kCommandBytesMax)},
       {"databases", "1"},
       {"maxclients", std::to_string(facts_.clients_max)},
+      {"maxmemory", std::to_string(facts_.state_bytes_max)},
       {"maxmemory-clients", std::to_string(facts_.reply_bytes_max)},
       {"maxmemory-policy", "noeviction"},
       {"port", std::to_string(facts_.port)},

@@ -26,6 +26,7 @@ struct ProxyFacts {
   std::string mode;                   // "replicated" or "client-server"
   std::uint64_t reply_bytes_max = 0;  // of all clients together
   std::string password;               // empty: none
+  std::uint64_t state_bytes_max = 0;  // of the key-value store; 0: not known
 };
 
 class LocalCommands {

@@ -102,7 +102,7 @@ Result<std::unique_ptr<Proxy>> Proxy::create(const ProxyOptions& options,
   proxy->local_.set_facts({options.address, proxy->port_, proxy->options_.clients_max,
                            client_options.client_server ? "client-server" : "replicated",
                            std::uint64_t{proxy->chunks_.count()} * Chunk::kBytes,
-                           proxy->options_.password});
+                           proxy->options_.password, options.state_bytes_max});
   return proxy;
 }
 

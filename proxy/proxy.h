@@ -44,6 +44,7 @@ struct ProxyOptions {
   ServiceIds services;
   /// What AUTH wants; empty: anybody may do everything.
   std::string password = password_of_environment();
+  std::uint64_t state_bytes_max = 0;  // of the key-value store, to tell who asks; 0: not known
 };
 
 class Proxy final : public dataplane::Stage, private statemachine::CompletionSink {

@@ -372,6 +372,13 @@ def limits_in_config_are_those_that_hold(port):
 
 
 @check
+def maxmemory_is_the_limit_of_the_store(port):
+    with Connection(port) as connection:
+        expect(connection.call("CONFIG", "GET", "maxmemory").split(b"\r\n")[2::2],
+               [b"maxmemory", b"%d" % (512 << 20)])
+
+
+@check
 def redis_cli_shows_statistics(port):
     """What --stat prints of fields it does not find is the least integer there is."""
     with Connection(port) as connection:
