@@ -32,8 +32,9 @@ foreach part : ['1', '2']
   test('sim_planted_' + part, annulus_sim, args: ['--replay-planted', part + '/2'], suite: 'sim',
        timeout: 1800)
 endforeach
-test('sim_dead_replier', annulus_sim, args: ['--mix', '--seed', '100212830'], suite: 'sim',
-     timeout: 300)
+foreach name, seed : {'dead_replier': '100212830', 'power_cut_after_skip': '2059134887'}
+  test('sim_' + name, annulus_sim, args: ['--mix', '--seed', seed], suite: 'sim', timeout: 300)
+endforeach
 test('sim_determinism', annulus_sim, args: ['--twice', '7'], suite: 'sim', timeout: 300)
 
 subdir('cluster')

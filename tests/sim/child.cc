@@ -7,6 +7,14 @@
 #include <cstdio>
 
 namespace annulus::sim {
+namespace {
+
+std::string last_line(std::string text) {
+  while (text.ends_with('\n')) text.pop_back();
+  return text.substr(text.rfind('\n') + 1);
+}
+
+}  // namespace
 
 std::string outcome_in_child(const RunOptions& options, Defect defect) {
   int ends[2];
@@ -31,10 +39,11 @@ std::string outcome_in_child(const RunOptions& options, Defect defect) {
   close(ends[0]);
   int status = 0;
   waitpid(child, &status, 0);
-  if (WIFSIGNALED(status)) text = "crash: " + text;
-  if (status == 0) text.clear();  // what nodes say is no failure
-  std::replace(text.begin(), text.end(), '\n', ' ');
-  return text;
+  if (status == 0) return "";
+  if (text.empty()) text = "ended with status " + std::to_string(status);
+  // The verdict of a checker, or of a CHECK, comes last: what nodes said before is no failure.
+  const std::string verdict = last_line(text);
+  return WIFSIGNALED(status) ? "crash: " + verdict : verdict;
 }
 
 }  // namespace annulus::sim
