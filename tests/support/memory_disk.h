@@ -60,8 +60,9 @@ class MemoryDisk final : public recovery::Disk {
         {transfer.offset, {transfer.data, transfer.data + transfer.bytes}, transfer.token});
     if (!hold) complete(writes_.size() - 1);
   }
-  void submit() override {}
+  void submit() override { submits_needed -= submits_needed != 0 ? 1 : 0; }
   std::uint32_t done(std::span<recovery::TransferDone> into) override {
+    if (submits_needed != 0) return 0;
     const auto count = std::min(into.size(), done_.size());
     std::copy_n(done_.begin(), count, into.begin());
     done_.erase(done_.begin(), done_.begin() + static_cast<std::ptrdiff_t>(count));
@@ -91,7 +92,8 @@ class MemoryDisk final : public recovery::Disk {
     writes_.clear();
   }
 
-  bool hold = false;  // writes stay under way until complete()
+  bool hold = false;                 // writes stay under way until complete()
+  std::uint32_t submits_needed = 0;  // before anything is done
 
  private:
   std::shared_ptr<Platter> platter_;
