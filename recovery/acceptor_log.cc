@@ -366,6 +366,7 @@ LogProgress AcceptorLog::poll(Nanos now) {
   }
   if (failure_.empty()) read_on();
   if (!failure_.empty()) return {.failed = true};
+  make_room();
   submit(now);
   warn_of_space(now);
   const bool reading = std::any_of(stretches_.begin(), stretches_.end(),
@@ -404,10 +405,17 @@ void AcceptorLog::trim(Instance below) {
   chosen_below_ = std::max(chosen_below_, below);
   accepted_below_ = std::max(accepted_below_, below);
   if (rest_ != nullptr) rest_->trim(below);
-  begin_ = reach_.needed(begin_, rest_ != nullptr ? rest_->noted_below() : durable_block_, below);
-  index_.trim(below, begin_);
+  make_room();
   std::erase_if(wanted_, [&](const LogRead& each) { return each.instance < below; });
   counters_[LogCounter::kTrimmedBelow].set(raw(below));
+}
+
+/// With every turn: blocks may be read or written only after their instances were given up, and a
+/// full log gets no further instance that would have it trimmed again.
+void AcceptorLog::make_room() {
+  const std::uint64_t noted = rest_ != nullptr ? rest_->noted_below() : durable_block_;
+  begin_ = reach_.needed(begin_, noted, trimmed_below_);
+  index_.trim(trimmed_below_, begin_);
 }
 
 void AcceptorLog::skip(Instance below) {

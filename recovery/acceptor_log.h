@@ -146,6 +146,7 @@ class AcceptorLog final : public consensus::AcceptorLog {
   std::uint64_t space() const;
   /// Where the next writes must end.
   std::uint64_t end_block() const { return begin_durable_ + ring_.shape().blocks; }
+  void make_room();
   bool wants_room() const;
   bool decode(const consensus::LogRead& wanted, const Stretch& stretch, const RecordPlace& place,
               consensus::LogValue& value);

@@ -149,19 +149,44 @@ TEST_F(LogRestTest, DamageThatIsFoundLaterIsToldOf) {
   EXPECT_EQ(log_->counters()[LogCounter::kMissingInstances].get(), missing);
 }
 
-TEST_F(LogRestTest, NothingIsGivenUpBeforeItWasRead) {
+TEST_F(LogRestTest, RoomIsMadeOnceWhatWasGivenUpWasRead) {
   fill(3'000);
-  ASSERT_EQ(open_end(), "");
   const std::uint64_t full = poll().full;
+  ASSERT_EQ(open_end(), "");
   log_->trim(Instance{2'900});
   EXPECT_EQ(poll().full, full);
   while (poll().busy) {
   }
-  log_->trim(Instance{2'901});
   EXPECT_LT(poll().full, full / 4);
-  EXPECT_EQ(read(2'901), 50u);
+  EXPECT_EQ(read(2'900), 50u);
   ASSERT_EQ(open_end(), "");
   EXPECT_TRUE(log_->recovered().missing.empty());
+}
+
+/// A full log gets no further instance, and so no further trim.
+TEST_F(LogRestTest, RoomIsMadeOfWhatWasGivenUpBeforeTheStart) {
+  fill(7'000);
+  const std::uint64_t space = poll().space;
+  ASSERT_EQ(open_end(), "");
+  log_->trim(Instance{6'900});
+  promise(60);  // its superblock says what was given up, and that the log begins where it did
+  while (poll().durable == 0) {
+  }
+  ASSERT_EQ(open_end(), "");
+  ASSERT_EQ(log_->recovered().trimmed_below, Instance{6'900});
+  while (poll().busy) {
+  }
+  EXPECT_GT(poll().space, 2 * space);
+  EXPECT_EQ(read(6'900), 50u);
+}
+
+TEST_F(LogRestTest, RoomIsMadeOfWhatWasGivenUpWhileItWasWritten) {
+  format(256);
+  ASSERT_EQ(open_end(), "");
+  for (std::uint64_t i = 1; i <= 60; ++i) accept(i, 50, i, 10'000);
+  log_->trim(Instance{61});
+  rest();
+  EXPECT_LT(poll().full, 10u);
 }
 
 /// Instances rise, some are accepted again, with another value as long as they are not chosen;
