@@ -201,6 +201,7 @@ void AcceptorNode::begin_membership(Nanos now) {
   }
   self_ = static_cast<std::uint32_t>(self - members.begin());
   port_.set_node(self->id);
+  if (log_ != nullptr && configuration_.base > kFirstInstance) log_->skip(configuration_.base);
   acceptor_.begin(now);
   acceptor_.on_configuration(configuration_, self_, now);
   coordinator_.on_configuration(configuration_, self_, now, effects_);

@@ -19,17 +19,8 @@ class DurableRingTest : public support::RingTest {
   DurableRingTest() {
     start(Dissemination::kMulticast);
     for (std::uint32_t i = 0; i < LocalRing::kAcceptors; ++i) {
-      const LogIdentity identity{LocalRing::kCluster, LocalRing::identity(i).node, 7};
-      // The first coordinator's is full soon.
-      auto disk = std::make_unique<support::MemoryDisk>(
-          std::make_shared<support::Platter>(kLogBlocksAt + (i == 0 ? 100 : 4'096)));
-      EXPECT_TRUE(AcceptorLog::format(*disk, identity).ok());
-      disks_.push_back(disk.get());
-      auto opened =
-          AcceptorLog::open(std::move(disk), identity, {.tell = [](const std::string&) {}});
-      EXPECT_TRUE(opened.ok());
-      logs_.push_back(std::move(opened).value());
-      ring_->acceptors[i] = ring_->make_acceptor(i, {.coordinate = i == 0}, 1, logs_[i].get());
+      new_log(i, i == 0 ? 100 : 4'096);  // the first coordinator's is full soon
+      start_acceptor(i);
     }
     run(50);
     EXPECT_TRUE(ring_->acceptors[0]->coordinator().active());
@@ -48,8 +39,32 @@ class DurableRingTest : public support::RingTest {
     while (!disks_[acceptor]->writes().empty()) disks_[acceptor]->complete(0);
   }
 
-  std::vector<support::MemoryDisk*> disks_;
-  std::vector<std::unique_ptr<AcceptorLog>> logs_;
+  static LogIdentity log_identity(std::uint32_t acceptor) {
+    return {LocalRing::kCluster, LocalRing::identity(acceptor).node, 7};
+  }
+  void open_log(std::uint32_t acceptor) {
+    auto disk = std::make_unique<support::MemoryDisk>(platters_[acceptor]);
+    disks_[acceptor] = disk.get();
+    logs_[acceptor] = AcceptorLog::open(std::move(disk), log_identity(acceptor),
+                                        {.tell = [](const std::string&) {}})
+                          .value();
+  }
+  /// Ends the acceptor. With an incarnation, the next one asks to be admitted.
+  void new_log(std::uint32_t acceptor, std::uint64_t blocks, std::uint64_t incarnation = 0) {
+    ring_->fabric.clear();
+    ring_->acceptors[acceptor].reset();
+    platters_[acceptor] = std::make_shared<support::Platter>(kLogBlocksAt + blocks);
+    support::MemoryDisk disk(platters_[acceptor]);
+    EXPECT_TRUE(AcceptorLog::format(disk, log_identity(acceptor), incarnation).ok());
+    open_log(acceptor);
+  }
+  void start_acceptor(std::uint32_t i) {
+    ring_->acceptors[i] = ring_->make_acceptor(i, {.coordinate = i == 0}, 1, logs_[i].get());
+  }
+
+  std::array<std::shared_ptr<support::Platter>, LocalRing::kAcceptors> platters_;
+  std::array<support::MemoryDisk*, LocalRing::kAcceptors> disks_{};
+  std::array<std::unique_ptr<AcceptorLog>, LocalRing::kAcceptors> logs_;
 };
 
 TEST_F(DurableRingTest, DecidesOnceAMajorityHasWritten) {
@@ -143,6 +158,28 @@ TEST_F(DurableRingTest, ACoordinatorWhoseLogIsFullGivesUpAndDoesNotTryAgain) {
   ring_->acceptors[0]->start_election();
   run(2'000);
   EXPECT_TRUE(ring_->acceptors[now_leads]->coordinator().active());
+}
+
+TEST_F(DurableRingTest, ALogVouchesForNothingOfBeforeItsAcceptorJoined) {
+  for (const std::uint32_t i : {0, 1}) {
+    new_log(i, 256);
+    logs_[i]->skip(Instance{100});
+    while (logs_[i]->poll(now_).busy) {
+    }
+    open_log(i);
+    start_acceptor(i);
+  }
+  new_log(2, 256, 55);
+  start_acceptor(2);
+  consensus::RecoveredAcceptor after_power_cut;
+  for (int i = 0; i < 20'000 && after_power_cut.accepted.empty(); ++i) {
+    run(1, 100 * kMicrosecond);
+    support::MemoryDisk disk(platters_[2]);
+    after_power_cut = scan_log(disk, log_identity(2), ScanExtent::kWhole).value()->recovered;
+    ASSERT_EQ(after_power_cut.missing.size(), 0u);
+  }
+  EXPECT_FALSE(after_power_cut.accepted.empty());
+  EXPECT_EQ(after_power_cut.trimmed_below, Instance{100});
 }
 
 TEST_F(DurableRingTest, APromiseIsToldOnceItIsWritten) {
