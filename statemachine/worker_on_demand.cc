@@ -178,10 +178,17 @@ void Worker::go_on_restoring() {
       break;
     case OnDemandRestore::Step::kFailed:
       if (rings_.state->standing() == StateExchange::Standing::kDamaged) break;
-      std::fprintf(stderr,
-                   "error: %s. It fetches the state of another replica; if none has a whole one, "
-                   "start it with recovery = \"classic\", which looks for an older checkpoint\n",
-                   restore_->status().error().message.c_str());
+      if (rings_.state->relearning().lost.load(std::memory_order_relaxed)) {
+        std::fputs(
+            "warning: the logs have gone on past this replica's checkpoint; it fetches the state "
+            "of another replica\n",
+            stderr);
+      } else {
+        std::fprintf(stderr,
+                     "error: %s. It fetches the state of another replica; if none has a whole one, "
+                     "start it with recovery = \"classic\", which looks for an older checkpoint\n",
+                     restore_->status().error().message.c_str());
+      }
       rings_.state->stand(StateExchange::Standing::kDamaged);
       progress_ = {};
       current_ = {};
