@@ -91,6 +91,7 @@ enum class Defect : std::uint8_t {
   kRangeCopiedEarly,           // a peer's copy may be of before the commands that are kept for it
   kKeptExecutedTwice,          // what was kept for a range is executed though its copy has seen it
   kAnswersNotFetched,          // what peers answered while ranges were missing stays unknown
+  kTrimNotKept,                // a log does not say which instances it has given up
   kCount,
 };
 
@@ -175,6 +176,7 @@ constexpr std::array<const char*, static_cast<std::size_t>(Defect::kCount)> kDef
     "range-copied-early",
     "kept-executed-twice",
     "answers-not-fetched",
+    "trim-not-kept",
 };
 
 #ifdef ANNULUS_SIMULATION

@@ -190,7 +190,8 @@ void AcceptorLog::seal_superblock() {
   superblock_.configuration_bytes = static_cast<std::uint32_t>(configuration_.size());
   std::memcpy(memory_, &superblock_, sizeof superblock_);
   superblock_begin_ = begin_;
-  const LogBegin begin{begin_, raw(trimmed_below_), ring_.shape().origin};
+  const Instance trimmed = DEFECT(kTrimNotKept) ? consensus::kFirstInstance : trimmed_below_;
+  const LogBegin begin{begin_, raw(trimmed), ring_.shape().origin};
   std::memcpy(memory_ + sizeof superblock_, &begin, sizeof begin);
   std::copy(configuration_.begin(), configuration_.end(),
             memory_ + sizeof superblock_ + sizeof begin);

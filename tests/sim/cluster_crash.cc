@@ -240,6 +240,12 @@ bool Cluster::open_log(std::uint32_t acceptor) {
                                              .tell = [](const std::string&) {}});
   if (opened) {
     machine.log = std::move(opened).value();
+    const auto& missing = machine.log->recovered().missing;
+    if (!missing.empty() && acceptor != plan_.damaged) {
+      world_.failure().set("recovery: acceptor " + std::to_string(acceptor) +
+                           ", whose disk was not damaged, lacks instance " +
+                           std::to_string(raw(missing.front())) + " that its log vouches for");
+    }
     return true;
   }
   machine.disk = nullptr;

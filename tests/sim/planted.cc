@@ -104,6 +104,7 @@ constexpr Found kRecorded[] = {
     {Defect::kRangeCopiedEarly, 69},
     {Defect::kKeptExecutedTwice, 27},
     {Defect::kAnswersNotFetched, 15},
+    {Defect::kTrimNotKept, 3},
 };
 
 void print(Defect defect, std::uint64_t seed, const std::string& how) {
