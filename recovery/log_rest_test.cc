@@ -149,6 +149,44 @@ TEST_F(LogRestTest, DamageThatIsFoundLaterIsToldOf) {
   EXPECT_EQ(log_->counters()[LogCounter::kMissingInstances].get(), missing);
 }
 
+/// Phase 1 would take the others for never accepted.
+TEST_F(LogRestTest, AllThatIsNotKnownChosenComesBackThoughTheLastRecordIsCut) {
+  fill(1'100);
+  for (std::uint64_t i = 1'102; i <= 1'600; ++i) accept(i, 50, 1'101, 3'000);
+  accept(1'101, 50, 1'101, 3'000);  // came late, and with it all of these are known chosen
+  rest();
+  disk_->hold = true;
+  accept(1'601, 50, 1'601, 10'000);
+  log_->submit(now_);
+  const MemoryDisk::Write write = disk_->writes().at(0);
+  std::memcpy(platter_->bytes.data() + write.offset, write.data.data(), kBlockBytes);
+  ASSERT_EQ(open_end(), "");
+  const consensus::RecoveredAcceptor& recovered = log_->recovered();
+  std::set<Instance> listed;
+  for (const auto& accepted : recovered.accepted) listed.insert(accepted.instance);
+  for (Instance i = recovered.chosen_below; i <= Instance{1'600}; ++i) {
+    ASSERT_TRUE(listed.contains(i)) << raw(i);
+  }
+}
+
+/// The acceptor goes on from before what it lost, and has to tell Phase 1 of all that follows.
+TEST_F(LogRestTest, AllThatFollowsWhatWasLostLatelyComesBack) {
+  fill(1'100);
+  for (std::uint64_t i = 1'101; i <= 1'400; ++i) {  // in a few blocks, all read at a start
+    accept(i, 50, i, 100);
+    if (i % 16 == 0) poll();
+  }
+  rest();
+  corrupt(scan(ScanExtent::kWhole)->index.at(Instance{1'200}).block);
+  for (const ScanExtent extent : {ScanExtent::kEnd, ScanExtent::kWhole}) {
+    const consensus::RecoveredAcceptor recovered = scan(extent)->recovered;
+    ASSERT_FALSE(recovered.missing.empty());
+    ASSERT_LT(recovered.missing.back() + 1 + kUndecided, recovered.chosen_below);
+    EXPECT_EQ(recovered.accepted.front().instance, recovered.missing.back() + 1);
+    EXPECT_EQ(recovered.accepted.front().bytes.size(), 100u);
+  }
+}
+
 TEST_F(LogRestTest, RoomIsMadeOnceWhatWasGivenUpWasRead) {
   fill(3'000);
   const std::uint64_t full = poll().full;

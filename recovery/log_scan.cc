@@ -111,7 +111,8 @@ class Scanner {
       if (DEFECT(kLogCutAtDamage) && walk.forget_damage()) scan_.tail = p;
     }
     walk.end(scan_.tail);
-    chosen_ = std::max(chosen_, walk.chosen());
+    // find_end() went by the last block's word, though no record of its group may be whole.
+    chosen_ = std::max({chosen_, walk.chosen(), walk.chosen_before()});
     judge();
     return load_accepted();
   }
@@ -274,9 +275,9 @@ class Scanner {
   Status load_accepted() {
     consensus::RecoveredAcceptor& out = scan_.recovered;
     Instance first = out.missing.empty() ? first_ : out.missing.back() + 1;
-    if (raw(chosen_) > undecided_max_) {
-      first = std::max(first, Instance{raw(chosen_) - undecided_max_});
-    }
+    // So far back the acceptor goes to before what was lost, and then speaks for all that follows.
+    const std::uint64_t back = out.missing.empty() ? undecided_max_ : consensus::kUndecidedMax;
+    if (raw(chosen_) > back) first = std::max(first, Instance{raw(chosen_) - back});
     const Instance below = std::min(scan_.accepted_below, chosen_ + consensus::kUndecidedMax);
     for (Instance i = first; i < below; ++i) {
       const RecordPlace place = scan_.index.at(i);
