@@ -67,9 +67,10 @@ Result<std::unique_ptr<AcceptorLog>> AcceptorLog::open(std::unique_ptr<Disk> dis
                                                        const AcceptorLogOptions& options) {
   auto scan = scan_log(*disk, identity, ScanExtent::kEnd);
   if (!scan) return scan.error();
+  const std::uint64_t copy_first = (*scan)->superblocks[1] == BlockState::kValid ? 0 : 1;
   std::unique_ptr<AcceptorLog> log(
       new AcceptorLog(std::move(disk), identity, options, std::move(scan).value()));
-  if (Status begun = log->begin_epoch(); !begun) return begun.error();
+  if (Status begun = log->begin_epoch(copy_first); !begun) return begun.error();
   return log;
 }
 
@@ -127,15 +128,16 @@ AcceptorLog::~AcceptorLog() {
 }
 
 /// Durable before anything is said under the new epoch. Covers all that was read back: what was
-/// torn, or left over past the tail, will be taken for stale from now on.
-Status AcceptorLog::begin_epoch() {
+/// torn, or left over past the tail, will be taken for stale from now on. While `copy_first`
+/// of the superblock is written, the other one has to be whole.
+Status AcceptorLog::begin_epoch(std::uint64_t copy_first) {
   if (Status shaped = take_shape(); !shaped) return shaped;
   superblock_.header.epoch = superblock_.header.epoch + 1;
   superblock_.epoch_start = next_block_;
   superblock_covers_ = durable_block_;
   seal_superblock();
-  for (const std::uint64_t at : kSuperblockAt) {
-    const std::uint64_t copy = at == kSuperblockAt[0] ? 0 : 1;
+  for (const std::uint64_t copy : {copy_first, 1 - copy_first}) {
+    const std::uint64_t at = kSuperblockAt[copy];
     seal_block({memory_, kBlockBytes}, BlockKind::kSuperblock, identity_, copy, epoch());
     if (Status written = disk_->write(at * kBlockBytes, {memory_, kBlockBytes}); !written) {
       return written;

@@ -121,7 +121,7 @@ class AcceptorLog final : public consensus::AcceptorLog {
 
   AcceptorLog(std::unique_ptr<Disk> disk, const LogIdentity& identity,
               const AcceptorLogOptions& options, std::unique_ptr<LogScan> scan);
-  Status begin_epoch();
+  Status begin_epoch(std::uint64_t copy_first);
   Status take_shape();
   void seal_superblock();
   bool start_group(Nanos now);

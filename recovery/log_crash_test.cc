@@ -10,6 +10,29 @@ namespace {
 using support::LogTest;
 using support::MemoryDisk;
 
+/// Loses power in the first write of a start, which leaves that block unreadable.
+class DiskOfACutStart final : public Disk {
+ public:
+  explicit DiskOfACutStart(std::shared_ptr<support::Platter> platter) : disk_(std::move(platter)) {}
+  std::uint64_t bytes() const override { return disk_.bytes(); }
+  const std::string& name() const override { return disk_.name(); }
+  Result<std::unique_ptr<Disk>> again() const override { return disk_.again(); }
+  Status read(std::uint64_t offset, std::span<std::byte> into) override {
+    return disk_.read(offset, into);
+  }
+  Status write(std::uint64_t offset, std::span<const std::byte> from) override {
+    CHECK(disk_.write(offset, from.first(MemoryDisk::kSectorBytes / 16)).ok());
+    return Error{"no power"};
+  }
+  Status attach(std::span<std::byte>) override { return {}; }
+  void start(const Transfer&) override {}
+  void submit() override {}
+  std::uint32_t done(std::span<TransferDone>) override { return 0; }
+
+ private:
+  MemoryDisk disk_;
+};
+
 class LogCrashTest : public LogTest {
  protected:
   struct Kept {
@@ -193,6 +216,20 @@ TEST_F(LogCrashTest, TornGroupTellsNothingOfWhatItLost) {
   EXPECT_EQ(read(1), 1u);
   EXPECT_EQ(log_->recovered().chosen_below, Instance{1});
   EXPECT_TRUE(log_->recovered().missing.empty());
+}
+
+TEST_F(LogCrashTest, AStartWritesTheOnlyWholeSuperblockLast) {
+  for (const std::uint64_t torn : kSuperblockAt) {
+    format(256);
+    ASSERT_EQ(open(), "");
+    promise(60);
+    rest();
+    platter_->block(torn)[100] ^= std::byte{1};
+    ASSERT_FALSE(
+        AcceptorLog::open(std::make_unique<DiskOfACutStart>(platter_), kIdentity, {}).ok());
+    ASSERT_EQ(open(), "") << torn;
+    EXPECT_EQ(log_->recovered().promised, consensus::Ballot{60});
+  }
 }
 
 /// Every prefix of the blocks written, in order, the last one whole or torn at any sector.
