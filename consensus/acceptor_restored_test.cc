@@ -78,5 +78,21 @@ TEST_F(RestoredAcceptorTest, ValueThatTheLogLostIsHadFromTheOthers) {
   EXPECT_EQ(count(AcceptorCounter::kValuesMended), 1u);
 }
 
+/// A full log gets no further instance, and so the replicas never hold more.
+TEST_F(RestoredAcceptorTest, WhatReplicasHeldBeforeItWasKnownChosenIsGivenUp) {
+  const auto replicas_tell = [&] {
+    for (std::uint32_t i = 0; i < configuration_.learners.size(); ++i) {
+      acceptor_->on_held(i, 1, at(11), now_);
+    }
+  };
+  propose(at(10), content_, ballot(5));
+  replicas_tell();
+  EXPECT_EQ(acceptor_->trimmed_below(), at(10));
+  acceptor_->on_decided({ballot(5), at(10), at(11)}, now_);
+  ASSERT_EQ(acceptor_->chosen_below(), at(11));
+  replicas_tell();
+  EXPECT_EQ(acceptor_->trimmed_below(), at(11));
+}
+
 }  // namespace
 }  // namespace annulus::consensus

@@ -49,8 +49,12 @@ void Acceptor::shed() {
   }
 }
 
+/// Also if that is no news: this acceptor may know only by now that all of it is chosen, and while
+/// its log is full no replica may ever hold more.
 void Acceptor::on_held(std::uint32_t learner, std::uint64_t epoch, Instance below, Nanos now) {
-  if (options_.durable && held_by_[learner].tell(epoch, below, now)) raise_floor();
+  if (!options_.durable) return;
+  held_by_[learner].tell(epoch, below, now);
+  raise_floor();
 }
 
 void Acceptor::raise_floor() {
