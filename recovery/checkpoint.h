@@ -27,6 +27,8 @@ class CheckpointStore {
   /// state again. 0: there is none.
   virtual consensus::Instance held() const = 0;
 
+  /// Between copies: the next one relies on nothing that is on disk.
+  virtual void distrust() = 0;
   /// Begins to write another copy. It is wanted `within` a time, if the disk can do that.
   virtual void begin(Nanos within) = 0;
   /// The next part of it, as ImageSegment (statemachine/state_image.h) lays it out.

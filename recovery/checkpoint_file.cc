@@ -62,24 +62,32 @@ Result<std::unique_ptr<CheckpointFile>> CheckpointFile::open(std::unique_ptr<Dis
   return file;
 }
 
+Status CheckpointFile::expect_own(const CheckpointHead& head) const {
+  if (head.cluster == identity_.cluster && head.node == raw(identity_.node)) return {};
+  const std::string whose =
+      head.cluster != identity_.cluster
+          ? " of another cluster, or from when the state was divided into other partitions"
+          : ", and this is replica " + std::to_string(raw(identity_.node));
+  return Error{disk_->name() + ": is the state of replica " + std::to_string(head.node) + whose +
+               "; give each replica a 'directory' of its own, and leave 'joins' as it was when "
+               "that was written. If another replica has the state, move the file away: this one "
+               "fetches it"};
+}
+
 Status CheckpointFile::restore(statemachine::StateSink& state) {
   std::vector<CheckpointHead> heads;
+  bool used = false;
   for (std::uint32_t copy = 0; copy < 2; ++copy) {
     CheckpointHead head;
     const auto found = read_head(*disk_, copy, head);
     if (!found) return found.error();
     if (*found == HeadState::kDamaged) {
       options_.tell("warning: " + disk_->name() +
-                    ": the head of a checkpoint is torn or damaged; the other one is used");
+                    ": the head of a checkpoint is torn or damaged, and is passed over");
     }
+    used |= *found != HeadState::kUnused;
     if (*found != HeadState::kValid) continue;
-    if (head.cluster != identity_.cluster || head.node != raw(identity_.node)) {
-      return Error{
-          disk_->name() + ": is the state of replica " + std::to_string(head.node) +
-          " of another cluster, of another replica of this one, or from when its state was "
-          "divided into other partitions; give each replica a 'directory' of its own, and leave "
-          "'joins' as it was when that was written"};
-    }
+    if (Status own = expect_own(head); !own) return own;
     heads.push_back(head);
   }
   std::ranges::sort(heads, std::greater(),
@@ -93,8 +101,8 @@ Status CheckpointFile::restore(statemachine::StateSink& state) {
     return {};
   }
   listed_.clear();  // nothing of what was passed over may be listed again
-  if (!heads.empty()) {
-    state.give_up();
+  if (!heads.empty()) state.give_up();
+  if (used) {
     options_.tell(
         "warning: " + disk_->name() +
         ": no checkpoint in it is whole. The replica starts without one: it executes what "
@@ -111,25 +119,29 @@ Status CheckpointFile::fits(const CheckpointHead& head, const Status& status) co
                ". Start it with the services and sizes in its config that it had"};
 }
 
+void CheckpointFile::tell_damage(const CheckpointHead& head, const std::string& what,
+                                 const std::string& how) const {
+  options_.tell("warning: " + disk_->name() + ": " + what + " of the checkpoint of instance " +
+                std::to_string(head.instance) + " is damaged; an older one is looked for (" + how +
+                ")");
+}
+
 /// False if any of it is damaged.
 Result<bool> CheckpointFile::load(const CheckpointHead& head, statemachine::StateSink& state) {
-  const auto damaged = [&](const std::string& what) {
-    options_.tell("warning: " + disk_->name() + ": " + what + " of the checkpoint of instance " +
-                  std::to_string(head.instance) + " is damaged; an older one is looked for");
-    return false;
-  };
   if (head.bytes > options_.state_bytes_max) {
     return Error{disk_->name() + ": holds a state of " + std::to_string(head.bytes >> 20) +
                  " MiB, and this replica has room for " +
                  std::to_string(options_.state_bytes_max >> 20) +
                  " MiB: raise 'memory_mb' of its services to what it was"};
   }
-  if (!read_list(*disk_, head, listed_)) return damaged("the list");
+  if (!read_list(*disk_, head, listed_)) {
+    tell_damage(head, "the list", "it cannot be read, or does not match its checksum");
+    return false;
+  }
   state.begin();
   for (const CheckpointSegment& segment : listed_) {
     const auto whole = load(head, segment, state);
-    if (!whole) return whole.error();
-    if (!*whole) return damaged("a segment");
+    if (!whole || !*whole) return whole;
   }
   if (const Status taken = fits(head, state.end()); !taken) return taken.error();
   return true;
@@ -141,7 +153,10 @@ Result<bool> CheckpointFile::load(const CheckpointHead& head, const CheckpointSe
   const bool waits = segment.kind == raw(StatePart::Kind::kClass);
   if (segment.bytes == 0 || (waits && !options_.verified)) return true;
   const std::span<std::byte> into(memory_.data(), buffer_bytes_);
-  if (!read_segment(*disk_, segment, into)) return false;
+  if (const Status whole = read_segment(*disk_, segment, into); !whole) {
+    tell_damage(head, "a segment", whole.error().message);
+    return false;
+  }
   if (waits) return true;
   const auto bytes = into.first(segment.bytes);
   const Status taken = segment.kind == raw(StatePart::Kind::kAnswers)
@@ -289,6 +304,7 @@ bool CheckpointFile::unchanged(CheckpointSegment& segment) {
   if (older_ == listed_.size() || rank(listed_[older_]) != rank(segment)) return false;
   const CheckpointSegment& older = listed_[older_++];
   if (older.hash != segment.hash || older.bytes != segment.bytes) return false;
+  if ((segment.hash + revision_) % options_.renewed_every == 0) return false;
   segment.block = older.block;
   return true;
 }
@@ -317,6 +333,7 @@ void CheckpointFile::write_segment() {
     }
     std::byte* buffer = free_buffer() + gathered_.blocks * kBlockBytes;
     std::memcpy(buffer, bytes.data(), whole);
+    seal(entry, {buffer, whole});
     std::memset(buffer + whole, 0, blocks * kBlockBytes - whole);
     entry.block = block;
     gathered_.blocks += blocks;

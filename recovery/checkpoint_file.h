@@ -34,6 +34,9 @@ struct CheckpointOptions {
   /// open() reads all that a checkpoint has, before it says that it is whole.
   bool verified = false;
   void (*tell)(const std::string& text) = tell_on_stderr;
+  /// A segment that does not change is written anew with one checkpoint in so many. Nobody reads it
+  /// before a start, so what rots meanwhile would add up.
+  std::uint64_t renewed_every = 64;
 };
 
 enum class CheckpointFileCounter : std::uint8_t {
@@ -61,6 +64,7 @@ class CheckpointFile final : public CheckpointStore {
   ~CheckpointFile() override;
 
   consensus::Instance held() const override { return held_; }
+  void distrust() override { listed_.clear(); }
   void begin(Nanos within) override;
   void add(std::span<const std::byte> copy, const consensus::StatePart& part) override;
   void urge(std::uint32_t percent) override { due_percent_ = percent; }
@@ -84,10 +88,13 @@ class CheckpointFile final : public CheckpointStore {
 
   CheckpointFile(std::unique_ptr<Disk> disk, const CheckpointIdentity& identity,
                  const CheckpointOptions& options);
+  Status expect_own(const CheckpointHead& head) const;
   Status restore(statemachine::StateSink& state);
   Result<bool> load(const CheckpointHead& head, statemachine::StateSink& state);
   Result<bool> load(const CheckpointHead& head, const CheckpointSegment& segment,
                     statemachine::StateSink& state);
+  void tell_damage(const CheckpointHead& head, const std::string& what,
+                   const std::string& how) const;
   Status fits(const CheckpointHead& head, const Status& status) const;
   void adopt(const CheckpointHead& head);
   bool allocate(std::uint64_t blocks, std::uint64_t& block);

@@ -1,10 +1,12 @@
 #include "recovery/checkpoint_format.h"
 
+#include <bit>
 #include <cstring>
 #include <string>
 
 #include "dataplane/hash.h"
 #include "statemachine/batch.h"
+#include "statemachine/segment.h"
 
 namespace annulus::recovery {
 
@@ -18,6 +20,14 @@ struct FirstVersionSegment {
   u16le key_class;
 };
 static_assert(sizeof(FirstVersionSegment) == 24);
+
+constexpr std::size_t kSealAt = sizeof(statemachine::SegmentHeader) - sizeof(u64le);
+/// A seal that differs in so few bits has rotted itself: hashes differ in about 32.
+constexpr int kRottenBitsMax = 8;
+
+u64le& seal_of(std::span<std::byte> content) {
+  return *reinterpret_cast<u64le*>(content.data() + kSealAt);
+}
 }  // namespace
 
 std::uint64_t checksum_of(std::span<const std::byte> block) {
@@ -67,13 +77,32 @@ bool read_list(Disk& disk, const CheckpointHead& head, std::vector<CheckpointSeg
   return true;
 }
 
-bool read_segment(Disk& disk, const CheckpointSegment& segment, std::span<std::byte> into) {
-  const std::uint64_t whole = statemachine::padded(segment.bytes);
-  if (blocks_of(whole) * kBlockBytes > into.size()) return false;
-  if (!disk.read(segment.block * kBlockBytes, into.first(blocks_of(whole) * kBlockBytes))) {
-    return false;
+void seal(const CheckpointSegment& segment, std::span<std::byte> content) {
+  CHECK(content.size() >= sizeof(statemachine::SegmentHeader));
+  if (seal_of(content) == 0) seal_of(content) = segment.hash;
+}
+
+Status unseal(const CheckpointSegment& segment, std::span<std::byte> content) {
+  if (content.size() < sizeof(statemachine::SegmentHeader)) return Error{"it is no segment"};
+  const std::uint64_t found = seal_of(content);
+  if (found == segment.hash) seal_of(content) = 0ull;
+  if (dataplane::hash_bytes(content) == segment.hash) return {};
+  if (std::popcount(found ^ segment.hash) <= kRottenBitsMax) {
+    return Error{"bits of it have changed since it was written"};
   }
-  return dataplane::hash_bytes(into.first(whole)) == segment.hash;
+  const auto& header = *reinterpret_cast<const statemachine::SegmentHeader*>(content.data());
+  if (found == 0 && header.magic == statemachine::kSegmentMagic) {
+    return Error{"it does not match its checksum"};  // of a format without seals
+  }
+  return Error{"its slot is stale or was written over: the disk lost or misplaced a write"};
+}
+
+Status read_segment(Disk& disk, const CheckpointSegment& segment, std::span<std::byte> into) {
+  const std::uint64_t whole = statemachine::padded(segment.bytes);
+  const std::uint64_t bytes = blocks_of(whole) * kBlockBytes;
+  if (bytes > into.size()) return Error{"it is longer than any of this replica's services"};
+  if (!disk.read(segment.block * kBlockBytes, into.first(bytes))) return Error{kUnreadable};
+  return unseal(segment, into.first(whole));
 }
 
 }  // namespace annulus::recovery

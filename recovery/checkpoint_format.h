@@ -14,8 +14,8 @@ namespace annulus::recovery {
 
 constexpr std::uint32_t kCheckpointMagic = 0x4b484341;  // "ACHK"
 /// Of version 1 the list's entries are shorter (read_list()), and all segments are as of one
-/// instance. It is read as well.
-constexpr std::uint8_t kCheckpointVersion = 2;
+/// instance. Of versions 1 and 2 segments have no seal. Both are read as well.
+constexpr std::uint8_t kCheckpointVersion = 3;
 /// Where the two heads lie, and the first block of lists and segments.
 constexpr std::uint64_t kHeadAt[] = {0, 8};
 constexpr std::uint64_t kSegmentsAt = 16;
@@ -71,8 +71,14 @@ std::uint64_t hash_of(std::span<const CheckpointSegment> list);
 Result<HeadState> read_head(Disk& disk, std::uint32_t copy, CheckpointHead& head);
 /// False if it is damaged. One of an older version comes as this one has it.
 bool read_list(Disk& disk, const CheckpointHead& head, std::vector<CheckpointSegment>& list);
-/// False if it is damaged, or longer than `into`, which is aligned to kBlockBytes and holds whole
-/// blocks.
-bool read_segment(Disk& disk, const CheckpointSegment& segment, std::span<std::byte> into);
+
+/// On disk a segment bears its hash, in a word of its header that is otherwise zero. By that one
+/// that has rotted is told from a slot that was never given it.
+void seal(const CheckpointSegment& segment, std::span<std::byte> content);
+/// Makes of what was read what was in memory. Fails with what has become of it, in a few words.
+Status unseal(const CheckpointSegment& segment, std::span<std::byte> content);
+constexpr const char* kUnreadable = "the disk fails to read it, or the file was cut short";
+/// Likewise. `into` is aligned to kBlockBytes and holds whole blocks.
+Status read_segment(Disk& disk, const CheckpointSegment& segment, std::span<std::byte> into);
 
 }  // namespace annulus::recovery

@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "dataplane/hash.h"
 #include "statemachine/batch.h"
 
 namespace annulus::recovery {
@@ -77,8 +76,10 @@ CheckpointReader::Reading CheckpointReader::front(std::span<const std::byte>& by
     return Reading::kUnderWay;
   }
   const CheckpointSegment& segment = segments_[read.index];
-  const std::span<const std::byte> content{buffer(first_), statemachine::padded(segment.bytes)};
-  if (read.result != read.wanted || dataplane::hash_bytes(content) != segment.hash) {
+  const std::span<std::byte> content{buffer(first_), statemachine::padded(segment.bytes)};
+  const Status whole = read.result == read.wanted ? unseal(segment, content) : Error{kUnreadable};
+  if (!whole) {
+    damage_ = whole.error().message;
     return Reading::kDamaged;
   }
   bytes = content.first(segment.bytes);

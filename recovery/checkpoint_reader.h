@@ -26,6 +26,7 @@ class CheckpointReader final : public statemachine::StoredSegments {
   consensus::Instance answered() const override { return answered_; }
   bool begin(std::uint32_t index) override;
   Reading front(std::span<const std::byte>& bytes) override;
+  std::string damage() const override { return damage_; }
   void pop() override;
 
  private:
@@ -53,6 +54,7 @@ class CheckpointReader final : public statemachine::StoredSegments {
   std::array<Read, kDepth> reads_;    // a ring: by number, modulo its size
   std::uint64_t first_ = 0;
   std::uint64_t next_ = 0;
+  std::string damage_;
 };
 
 }  // namespace annulus::recovery

@@ -130,6 +130,8 @@ class StoredSegments {
   /// How it stands with the one that was begun first, and its bytes once they are here. These stay
   /// until pop().
   virtual Reading front(std::span<const std::byte>& bytes) = 0;
+  /// After kDamaged, for messages: what has become of it.
+  virtual std::string damage() const = 0;
   virtual void pop() = 0;
 };
 

@@ -270,7 +270,7 @@ OnDemandRestore::Step OnDemandRestore::read() {
     case StoredSegments::Reading::kUnderWay:
       return Step::kWorking;
     case StoredSegments::Reading::kDamaged:
-      return fail("a segment is damaged");
+      return fail("a segment is damaged: " + stored_->damage());
     case StoredSegments::Reading::kHere:
       break;
   }

@@ -44,6 +44,7 @@ class HeldSegments final : public StoredSegments {
     bytes = segments_[begun_.front()];
     return damaged_ ? Reading::kDamaged : Reading::kHere;
   }
+  std::string damage() const override { return "the test says so"; }
   void pop() override {
     begun_.erase(begun_.begin());
     --released_;
