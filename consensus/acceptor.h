@@ -146,8 +146,11 @@ class Acceptor {
   Instance held_below(std::uint32_t learner) const {
     return held_by_[learner].known() ? held_by_[learner].below() : kFirstInstance;
   }
+  /// Whether the log has all that comes after that, and is kept for it.
+  bool goes_on_from_disk(std::uint32_t learner) const;
   /// Asks replicas to have more there, if the log is full to so many percent: in turn, or all. One
-  /// that was retired, or whose partitions move, is asked at once.
+  /// that was retired, or whose partitions move, is asked at once; so is one below the floor while
+  /// fewer than two like it are not.
   void ask_to_hold(std::uint32_t full, Nanos now, Effects& effects);
 
   /// For the coordinator on the same node: promise to its own ballot, accept its own proposal.

@@ -64,6 +64,11 @@ void Acceptor::raise_floor() {
   forget_missing();
 }
 
+bool Acceptor::goes_on_from_disk(std::uint32_t learner) const {
+  const Instance held = held_below(learner);
+  return held >= trimmed_below_ && counts(configuration_.learners[learner], held);
+}
+
 /// Replicas take turns for as long as they can: two that share a disk and write at once need a
 /// third more of the log.
 void Acceptor::ask_to_hold(std::uint32_t full, Nanos now, Effects& effects) {
@@ -75,18 +80,21 @@ void Acceptor::ask_to_hold(std::uint32_t full, Nanos now, Effects& effects) {
   hold_at_ = now + kAgain;
   const auto& learners = configuration_.learners;
   for (std::uint32_t i = 0; i < learners.size() && effects.room() > 1; ++i) {
+    if (learners[i].id == kNoNode) continue;
     const Instance held = held_below(i);
-    bool turn = learners[i].id != kNoNode && full >= kTurn;
+    bool turn = full >= kTurn;
     const bool anyway = full >= (held <= trimmed_below_ ? kAllAtFloor : kAll);
-    for (std::uint32_t other = 0; other < learners.size() && !anyway; ++other) {
+    std::uint32_t copies = 0;  // of its state, on disks
+    for (std::uint32_t other = 0; other < learners.size(); ++other) {
       const Instance others = held_below(other);
       const bool like = learners[other].side() == learners[i].side();
       if (!like || !counts(learners[other], others)) continue;
-      turn = turn && (held < others || (held == others && i <= other));
+      turn = turn && (anyway || held < others || (held == others && i <= other));
+      copies += goes_on_from_disk(other) ? 1 : 0;
     }
-    const bool retired = learners[i].id != kNoNode && !counts(learners[i], held);
+    const bool needed = !counts(learners[i], held) || (held < trimmed_below_ && copies < 2);
     const bool moves = learners[i].moves() && held < configuration_.from;
-    if (!turn && !retired && !moves) continue;
+    if (!turn && !needed && !moves) continue;
     effects.send_now(learners[i].endpoint, MessageType::kHold,
                      Hold{raw(held) + 1, turn ? std::min(full, 100u) : 0});
   }

@@ -93,6 +93,37 @@ TEST_F(FullLogTest, NobodyIsRetiredForOneThatIsBelowTheFloor) {
   EXPECT_EQ(retired(), 0u);
 }
 
+TEST_F(FullLogTest, TheLastWhoseDiskReachesTheFloorStaysUntilAnotherHasWritten) {
+  const Change removal{.operation = 9,
+                       .verb = ChangeVerb::kRemove,
+                       .kind = JoinKind::kReplica,
+                       .member = learner_id(0)};
+  const auto asked = [&] {
+    effects_.clear();
+    acceptor_->ask_to_hold(0, now_ += 50 * kMillisecond, effects_);
+    for (const std::uint32_t replica : {0, 1}) report(replica, at(5));
+    return sent(effects_, MessageType::kHold).size();
+  };
+  EXPECT_EQ(asked(), 0u);
+  acceptor_->on_trimmed({4ull}, now_);  // for a third one, which is gone since
+  ASSERT_EQ(asked(), 1u);
+  EXPECT_EQ(effects_.frames()[0].to, configuration_.learners[1].endpoint);
+  EXPECT_EQ(coordinator_->change(removal, now_), ChangeVerdict::kLastState);
+  holds(1, 5);
+  EXPECT_EQ(asked(), 0u);
+  EXPECT_EQ(coordinator_->change(removal, now_), ChangeVerdict::kAllowed);
+}
+
+/// Else each checkpoint would raise the floor above another one, without end.
+TEST_F(FullLogTest, AThirdReplicaBelowTheFloorWaitsForItsTurn) {
+  configuration_.learners.push_back(
+      {learner_id(2), endpoint_of(learner_id(2)), configuration_.learners[0].partitions});
+  holds(2, 4);
+  ASSERT_EQ(acceptor_->trimmed_below(), at(4));
+  acceptor_->ask_to_hold(0, now_, effects_);
+  EXPECT_TRUE(sent(effects_, MessageType::kHold).empty());
+}
+
 TEST_F(FullLogTest, TheLastThatHasAStateIsNeverRetired) {
   pass_with(90, 60 * kSecond, {1});  // who has written more is gone
   EXPECT_EQ(retired(), 0u);

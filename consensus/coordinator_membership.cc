@@ -99,8 +99,7 @@ bool Coordinator::holds_up_log(std::uint32_t learner, Nanos now) const {
     const bool like = i != learner && members[i].partitions == members[learner].partitions;
     const Instance others = acceptor_.held_below(i);
     const bool lives = credit_.silence(i, own_time(now)) < options_.replica_gone;
-    const bool goes_on = others > held && others >= acceptor_.trimmed_below();
-    if (like && lives && goes_on && counts(members[i], others)) return true;
+    if (like && lives && others > held && acceptor_.goes_on_from_disk(i)) return true;
   }
   return false;
 }

@@ -152,8 +152,9 @@ bool Credit::holds(std::uint32_t learner, const Front& front, Nanos now) const {
 
 bool Credit::held_elsewhere(std::uint32_t learner, bool alike, const Front& front,
                             Nanos now) const {
-  return others_have(configuration_, learner, alike,
-                     [&](std::uint32_t i) { return holds(i, front, now); });
+  return others_have(configuration_, learner, alike, [&](std::uint32_t i) {
+    return holds(i, front, now) && (!acceptor_.keeps_all() || acceptor_.goes_on_from_disk(i));
+  });
 }
 
 Instance Credit::limit(const Replica& replica, const Front& front) const {

@@ -68,7 +68,8 @@ class Credit {
   Nanos silence(std::uint32_t learner, Nanos now) const { return now - replicas_[learner].heard; }
   /// It has said in this term that it holds its state, can go on from there, and still reports.
   bool holds(std::uint32_t learner, const Front& front, Nanos now) const;
-  /// Whether others hold all its partitions. `alike`: and just these, so that they can give them.
+  /// Whether others hold all its partitions, and with logs would after a loss of power. `alike`:
+  /// and just these, so that they can give them.
   bool held_elsewhere(std::uint32_t learner, bool alike, const Front& front, Nanos now) const;
 
  private:

@@ -280,7 +280,7 @@ struct Trimmed {
 
 struct LearnerStatus {
   u64le delivered_below;     // contiguous; handed to execution, unless the state is still lacking
-  std::uint8_t lacks_state;  // 1: cannot give anybody the state of before `delivered_below`
+  std::uint8_t lacks_state;  // 1: nobody may rely on it for the state of before `delivered_below`
   std::array<std::uint8_t, 7> reserved;
 };
 

@@ -342,7 +342,7 @@ dataplane::PollResult LearnerNode::poll(Nanos now, std::uint32_t budget) {
   } else {
     const Upkeep upkeep(now >= learner_.deadline(), counters_);
     const bool heard = backlog_.heard(drained);
-    learner_.set_lacks_state(learner_.behind_log() || needs_peers() ||
+    learner_.set_lacks_state(learner_.behind_log() || needs_peers() || owes_checkpoint() ||
                              (transfer_ != nullptr && transfer_->receiver.lacks_state()));
     learner_.tick(now, effects_, heard);
     deadline = std::min(learner_.deadline(), tick_transfer(now, heard));

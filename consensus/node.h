@@ -54,7 +54,7 @@ enum class OrderFigure : std::uint8_t {
   kCoordinates,        // 1: this node does
   kDecidedInstance,    // all up to here are decided
   kDeliveredInstance,  // of a replica: and with its worker
-  kRecovering,         // of a replica, 1: what it delivers waits for a state, or follows one
+  kRecovering,         // of a replica, 1: it fetches a state, or has yet to write that to its disk
   kFloorInstance,      // of an acceptor: what is before is given up
   kLogFreeBytes,       // of its log
   kLogFullPercent,
@@ -305,6 +305,11 @@ class LearnerNode final : public dataplane::Stage {
   std::uint32_t deliver(Nanos now);
   void tell_ahead();
   bool needs_peers() const { return transfer_ != nullptr && rings_.state->needs_peers(); }
+  /// Until it does not, nobody is to take it for a holder of its state.
+  bool owes_checkpoint() const {
+    return transfer_ != nullptr && transfer_->recovery != nullptr &&
+           transfer_->recovery->owes_checkpoint();
+  }
   void adopt(const Received& in);
   void follow_partitions(Nanos now);
   std::uint32_t poll_removed(Nanos now);

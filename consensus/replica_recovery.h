@@ -27,6 +27,8 @@ class ReplicaRecovery {
   virtual ~ReplicaRecovery() = default;
   /// The learner begins behind it.
   virtual Instance restored() const = 0;
+  /// The replica has a disk, and a state from another one that is not there yet.
+  virtual bool owes_checkpoint() const = 0;
   /// False: the message is for others.
   virtual bool on_message(const Received& in, Nanos now) = 0;
   /// Once a turn; returns when to be called again. `position`: all up to there is with the worker,

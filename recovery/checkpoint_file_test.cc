@@ -65,13 +65,13 @@ class CheckpointFileTest : public testing::Test {
     complaints.clear();
     auto disk = std::make_unique<MemoryDisk>(platter_);
     disk_ = disk.get();
-    auto opened =
-        CheckpointFile::open(std::move(disk), identity,
-                             {.segment_bytes_max = kSegmentMax,
-                              .segments_max = 64,
-                              .verified = verified_,
-                              .tell = [](const std::string& text) { complaints += text; }},
-                             restored_);
+    auto opened = CheckpointFile::open(std::move(disk), identity,
+                                       {.segment_bytes_max = kSegmentMax,
+                                        .segments_max = 64,
+                                        .verified = verified_,
+                                        .tell = [](const std::string& text) { complaints += text; },
+                                        .renewed_every = renewed_every_},
+                                       restored_);
     if (!opened) return opened.error().message;
     file_ = std::move(opened).value();
     return "";
@@ -83,6 +83,7 @@ class CheckpointFileTest : public testing::Test {
       Bytes& segment = state_.segments[random_() % state_.segments.size()];
       segment.resize(64 + random_() % (kSegmentMax - 64));
       for (std::byte& each : segment) each = static_cast<std::byte>(random_());
+      std::ranges::fill(reinterpret_cast<statemachine::SegmentHeader*>(segment.data())->pad, 0);
     }
     state_.instance = state_.instance + 1 + random_() % 100;
   }
@@ -160,11 +161,23 @@ class CheckpointFileTest : public testing::Test {
     }
   }
 
+  /// Where the newest checkpoint has a segment.
+  std::span<std::byte> slot_of(std::size_t segment) {
+    MemoryDisk disk(platter_);
+    std::array<CheckpointHead, 2> heads{};
+    for (const std::uint32_t copy : {0, 1}) EXPECT_TRUE(read_head(disk, copy, heads[copy]));
+    std::vector<CheckpointSegment> list;
+    EXPECT_TRUE(read_list(disk, heads[heads[0].revision < heads[1].revision], list));
+    return std::span(platter_->bytes)
+        .subspan(list.at(segment).block * kBlockBytes, list[segment].bytes);
+  }
+
   std::shared_ptr<Platter> platter_ = std::make_shared<Platter>(1'024);
   MemoryDisk* disk_ = nullptr;
   std::unique_ptr<CheckpointFile> file_;
   Restored restored_;
   bool verified_ = true;
+  std::uint64_t renewed_every_ = ~std::uint64_t{0};
   std::mt19937_64 random_{1};
   State state_;
   Bytes copy_;  // of the part that is being written
@@ -285,6 +298,77 @@ TEST_F(CheckpointFileTest, DamagedKeyClassIsFoundOnceItIsRead) {
   EXPECT_EQ((*rest)->front(bytes), Reading::kDamaged);
 }
 
+TEST_F(CheckpointFileTest, AFlippedBitIsToldFromAStaleSlot) {
+  constexpr std::size_t kSegment = State::kFirst + 2;
+  ASSERT_EQ(open(), "");
+  change(200);
+  ASSERT_EQ(write(), CheckpointProgress::kDone);
+  const Bytes older(slot_of(kSegment).begin(), slot_of(kSegment).end());
+  state_.segments[kSegment].back() ^= std::byte{1};
+  ASSERT_EQ(write(), CheckpointProgress::kDone);
+  const std::span<std::byte> slot = slot_of(kSegment);
+  const auto expect_told = [&](const char* how) {
+    ASSERT_EQ(open(), "");
+    EXPECT_NE(complaints.find(how), std::string::npos) << complaints;
+  };
+  for (const std::size_t at : {std::size_t{0}, std::size_t{60}, slot.size() - 1}) {  // 60: the seal
+    slot[at] ^= std::byte{4};
+    expect_told("bits of it have changed");
+    slot[at] ^= std::byte{4};
+  }
+  std::ranges::copy(older, slot.begin());
+  expect_told("its slot is stale");
+  std::ranges::fill(slot, std::byte{0});
+  expect_told("its slot is stale");
+}
+
+TEST_F(CheckpointFileTest, SegmentsWithoutSealsAreRead) {
+  ASSERT_EQ(open(), "");
+  change(200);
+  ASSERT_EQ(write(), CheckpointProgress::kDone);
+  for (std::size_t i = 0; i < state_.segments.size(); ++i) {
+    ASSERT_FALSE(std::ranges::equal(slot_of(i), state_.segments[i]));
+    std::ranges::copy(state_.segments[i], slot_of(i).begin());
+  }
+  ASSERT_EQ(open(), "");
+  expect_restored(state_);
+}
+
+TEST_F(CheckpointFileTest, WhatRotsIsNotListedAgainOnceTheDiskIsDistrusted) {
+  ASSERT_EQ(open(), "");
+  change(200);
+  ASSERT_EQ(write(), CheckpointProgress::kDone);
+  slot_of(State::kFirst).back() ^= std::byte{1};
+  file_->distrust();
+  ASSERT_EQ(write(), CheckpointProgress::kDone);
+  ASSERT_EQ(open(), "");
+  EXPECT_EQ(complaints, "");
+  expect_restored(state_);
+}
+
+TEST_F(CheckpointFileTest, WhatRotsUnseenIsWrittenAnewInTime) {
+  renewed_every_ = 8;
+  ASSERT_EQ(open(), "");
+  change(200);
+  ASSERT_EQ(write(), CheckpointProgress::kDone);
+  for (std::size_t i = 0; i < state_.segments.size(); ++i) slot_of(i).back() ^= std::byte{1};
+  for (int i = 0; i < 8; ++i) ASSERT_EQ(write(), CheckpointProgress::kDone);
+  EXPECT_EQ(file_->counters()[CheckpointFileCounter::kSegmentsWritten].get(),
+            2 * state_.segments.size());
+  ASSERT_EQ(open(), "");
+  EXPECT_EQ(complaints, "");
+  expect_restored(state_);
+}
+
+TEST_F(CheckpointFileTest, BothHeadsTornIsToldAsNoCheckpoint) {
+  ASSERT_EQ(open(), "");
+  change(200);
+  for (int i = 0; i < 2; ++i) ASSERT_EQ(write(), CheckpointProgress::kDone);
+  for (const std::uint64_t head : kHeadAt) platter_->bytes[head * kBlockBytes] ^= std::byte{1};
+  ASSERT_EQ(open(), "");
+  EXPECT_NE(complaints.find("no checkpoint in it is whole"), std::string::npos) << complaints;
+}
+
 TEST_F(CheckpointFileTest, AFullOrBrokenDiskCostsTheNewOneOnly) {
   ASSERT_EQ(open(), "");
   change(200);
@@ -343,6 +427,7 @@ class BusyReplica {
   }
   Checkpointer& checkpointer() { return checkpointer_; }
   Instance held() const { return file_->held(); }
+  std::uint64_t count(CheckpointerCounter which) { return checkpointer_.counters()[which].get(); }
 
   /// Begins all the writes that it likes; then the disk does them. Returns their bytes.
   std::uint64_t round(Instance position, Nanos now) {
@@ -386,6 +471,47 @@ class BusyReplica {
   consensus::Effects effects_;
   std::uint32_t part_ = 0;
 };
+
+class FetchedStateTest : public testing::Test {
+ protected:
+  /// Until a further copy is on the disk; returns the bytes that were written.
+  std::uint64_t write(Instance position) {
+    std::uint64_t bytes = 0;
+    const std::uint64_t done = replica_.count(CheckpointerCounter::kDone);
+    for (int i = 0; i < 1'000 && replica_.count(CheckpointerCounter::kDone) == done; ++i) {
+      bytes += replica_.round(position, now_ += 10 * kMillisecond);
+    }
+    return bytes;
+  }
+
+  const consensus::Configuration members_;
+  BusyReplica replica_{members_, 0};
+  Checkpointer& checkpointer_ = replica_.checkpointer();
+  Nanos now_ = kSecond;
+};
+
+TEST_F(FetchedStateTest, IsWrittenThoughNobodyAsksAndAllOfIt) {
+  EXPECT_EQ(write(Instance{7}), 0u);
+  for (int i = 0; i < 2; ++i) {  // then in the place of a damaged copy of the same instance
+    checkpointer_.on_fetching();
+    EXPECT_EQ(write(Instance{}), 0u) << "it is not here yet";
+    EXPECT_TRUE(checkpointer_.owed());
+    EXPECT_GE(write(Instance{7}), 64u << 20);
+    EXPECT_EQ(replica_.held(), Instance{7});
+    EXPECT_FALSE(checkpointer_.owed());
+  }
+  EXPECT_EQ(write(Instance{9}), 0u);
+}
+
+TEST_F(FetchedStateTest, IsNotOnDiskByACopyThatWasBegunBefore) {
+  checkpointer_.on_fetching();
+  ASSERT_GT(replica_.round(Instance{7}, now_), 0u);
+  checkpointer_.on_fetching();
+  write(Instance{7});
+  EXPECT_TRUE(checkpointer_.owed());
+  write(Instance{9});
+  EXPECT_FALSE(checkpointer_.owed());
+}
 
 /// Two of them, and a log of twice their state that gets so many instances of 1 KiB with each round
 /// of their disk. Returns the most that they had under way.

@@ -45,6 +45,13 @@ void Checkpointer::on_hold(const consensus::Hold& wanted, Nanos now) {
   if (now >= again_at_ && !rests && !std::exchange(wanted_, true)) asked_at_ = now;
 }
 
+void Checkpointer::on_fetching() { set_debt(Debt::kOwed); }
+
+void Checkpointer::set_debt(Debt debt) {
+  debt_ = debt;
+  counters_[CheckpointerCounter::kOwed].set(owed());
+}
+
 void Checkpointer::keep_step(std::uint32_t full) {
   full_ = std::max(full_, full);
   const std::uint32_t due = (full_ - full_begun_) * 100 / kFillPerCopy;
@@ -56,7 +63,10 @@ void Checkpointer::tick(consensus::Instance position, Nanos now, consensus::Effe
   deadline_ = tell_at_;
   if (writing_) return write(now);
   give_back(now);
-  wanted_ = wanted_ && position > store_.held();
+  if (owed() && now >= again_at_ && !std::exchange(wanted_, true)) asked_at_ = now;
+  // In the place of one that is damaged, a copy as of the same instance will do.
+  const bool same = owed() && position == store_.held() && position != consensus::Instance{};
+  wanted_ = wanted_ && (position > store_.held() || same);
   wants_copy_ = wanted_ && !gives_back_;
   if (wanted_) deadline_ = std::min(deadline_, now + kMillisecond);
 }
@@ -67,6 +77,11 @@ void Checkpointer::begun(Nanos now) {
   wanted_ = wants_copy_ = has_part_ = false;
   writing_ = true;
   outcome_ = CheckpointProgress::kWriting;
+  full_begun_ = full_;
+  if (owed()) {
+    set_debt(Debt::kBeingPaid);
+    store_.distrust();
+  }
   store_.begin(std::max((asked_at_ - done_at_) / kShare, kWithinMin));
   exchange_.begin(still_ != 0);
   deadline_ = now;
@@ -101,6 +116,7 @@ void Checkpointer::end(CheckpointProgress how, Nanos now) {
   if (how == CheckpointProgress::kDone) {
     counters_[CheckpointerCounter::kDone].add();
     counters_[CheckpointerCounter::kHeldInstance].set(raw(store_.held()));
+    if (debt_ == Debt::kBeingPaid) set_debt(Debt::kNone);
     if (still_ != 0) --still_;
     rest_until_ = now + kStillShare * stood_still;
     tell_at_ = now;
@@ -139,7 +155,7 @@ namespace annulus::dataplane {
 
 template <>
 const std::array<const char*, static_cast<std::size_t>(recovery::CheckpointerCounter::kCount)>
-    CounterNames<recovery::CheckpointerCounter>::names = {"begun",    "done",  "failed",
-                                                          "given_up", "parts", "held_instance"};
+    CounterNames<recovery::CheckpointerCounter>::names = {
+        "begun", "done", "failed", "given_up", "parts", "held_instance", "owed"};
 
 }  // namespace annulus::dataplane

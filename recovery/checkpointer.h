@@ -4,6 +4,8 @@
 //
 // Rules:
 // - What is told is on disk, whole: acceptors give up the log by it (consensus/floor.h).
+// - A state that came from another replica is written at once, and all of it: disk and logs did not
+//   lead to it, and what is on the disk may be damaged.
 // - It is told when it changes, and again and again: acceptors start anew, and messages are lost.
 // - How fast a copy is written follows how fast the log fills: the sooner acceptors ask again after
 //   the last one, the sooner the next has to be there. And it keeps step with the log: whole by
@@ -26,6 +28,7 @@ enum class CheckpointerCounter : std::uint8_t {
   kGivenUp,       // by the worker
   kParts,         // written
   kHeldInstance,  // the last one whose outcome is on disk
+  kOwed,          // 1: see Checkpointer::owed()
   kCount,
 };
 
@@ -35,6 +38,11 @@ class Checkpointer {
                CheckpointStore& store);
 
   void on_hold(const consensus::Hold& wanted, Nanos now);
+
+  /// With each turn in which the replica goes over to another one's state.
+  void on_fetching();
+  /// That state is in memory only.
+  bool owed() const { return debt_ != Debt::kNone; }
 
   /// Once a turn. `position`: all up to there is with the worker, or on its way; 0 while this
   /// replica does not execute what it learns.
@@ -49,6 +57,10 @@ class Checkpointer {
   dataplane::Counters<CheckpointerCounter>& counters() { return counters_; }
 
  private:
+  /// A copy that was begun before the state came does not pay for it.
+  enum class Debt : std::uint8_t { kNone, kOwed, kBeingPaid };
+
+  void set_debt(Debt debt);
   void keep_step(std::uint32_t full);
   void write(Nanos now);
   void end(CheckpointProgress how, Nanos now);
@@ -58,6 +70,7 @@ class Checkpointer {
   const consensus::Configuration& configuration_;
   consensus::PartExchange& exchange_;
   CheckpointStore& store_;
+  Debt debt_ = Debt::kNone;
   bool wanted_ = false;
   bool wants_copy_ = false;
   bool writing_ = false;

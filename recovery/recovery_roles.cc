@@ -32,6 +32,8 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
     return std::max(store_->held(), setting_.exchange.relearning().through);
   }
 
+  bool owes_checkpoint() const override { return checkpointer_ && checkpointer_->owed(); }
+
   bool on_message(const consensus::Received& in, Nanos now) override {
     switch (in.type) {
       case MessageType::kHold:
@@ -53,6 +55,7 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
     // These two first: they count on room for what they send.
     if (relearner_) relearner_->tick(now, effects);
     const bool fetched = fetcher_.tick(position, now, effects, heard);
+    if (checkpointer_ && !position) checkpointer_->on_fetching();
     if (checkpointer_) checkpointer_->tick(position.value_or(Instance{}), now, effects);
     if (source_.tick(position, now, effects) || fetched) {
       owes_position_ = true;
