@@ -298,6 +298,13 @@ Status lock(const std::string& path, int file) {
   return Error{path + ": is in use by another process; a node runs once. Stop the other one"};
 }
 
+/// What a killed process wrote last may be only in the drive's cache. Who starts after it vouches
+/// for all that it reads.
+Status sync_found(const std::string& path, int file) {
+  if (fdatasync(file) == 0) return {};
+  return failed(path, "cannot be synced", errno, "see the kernel's log for the disk's state");
+}
+
 }  // namespace
 
 Result<std::unique_ptr<Disk>> UringDisk::create(const std::string& path, std::uint64_t bytes,
@@ -322,6 +329,7 @@ Result<std::unique_ptr<Disk>> UringDisk::open(const std::string& path, std::uint
   auto disk =
       std::make_unique<FileDisk>(path, *file, std::max(size, bytes), SyncMethod::kSharedSync);
   if (Status locked = lock(path, *file); !locked) return locked.error();
+  if (Status synced = sync_found(path, *file); !synced) return synced.error();
   if (size < bytes) {
     if (Status grown = fill(path, *file, size, bytes); !grown) return grown.error();
   }
@@ -336,6 +344,7 @@ Result<std::unique_ptr<Disk>> UringDisk::open_growing(const std::string& path, s
   CHECK(fstat(*file, &about) == 0);
   auto disk = std::make_unique<FileDisk>(path, *file, most, SyncMethod::kSharedSync);
   if (Status locked = lock(path, *file); !locked) return locked.error();
+  if (Status synced = sync_found(path, *file); !synced) return synced.error();
   if (static_cast<std::uint64_t>(about.st_size) < least &&
       ftruncate(*file, static_cast<off_t>(least)) != 0) {
     return failed(path, "cannot be made", errno, "make room there, or raise 'ulimit -f'");
