@@ -72,6 +72,7 @@ class Client::Impl {
     bool reordered = false;       // its commands may have been ordered before, in another value
     Nanos deadline = kNever;      // the earliest of its commands'
     Nanos executed_at = 0;        // first heard of from a replica that did not keep the replies
+    Nanos reorder_at = 0;         // it is not ordered again before
     bool asked_again = false;     // reads that no replica answered in time
     bool stale = false;           // reads that may be,
     consensus::Instance from{};   // and what they must show at least
@@ -83,7 +84,7 @@ class Client::Impl {
       sequence = its_sequence;
       count = left = 0;
       reordered = false;
-      executed_at = 0;
+      executed_at = reorder_at = 0;
       stale = asked_again = false;
       from = as_of = {};
       deadline = kNever;

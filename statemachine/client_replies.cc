@@ -23,6 +23,11 @@ constexpr Nanos kSparedFor = kSecond;
 // not kept a reply: long ones of commands that take long.
 constexpr Nanos kReplierPatience = 2 * kSecond;
 
+// What is ordered again waits as long as it has until then before that happens once more, but so
+// long at most. Its replica may only be far behind: with each time at a fixed pace, it would stay
+// so, and answer nothing but batches that were given up.
+constexpr Nanos kReorderWaitMax = kSecond;
+
 // Looked at in one turn, whether they are to be kept alive.
 constexpr std::uint32_t kSessionsPerTurn = 1'024;
 // When no batch could be started for that: the rest soon, for they may be many.
@@ -304,7 +309,7 @@ void Client::Impl::check_unanswered(Nanos now) {
   const std::uint64_t oldest = next - proposer_.outstanding();
   for (std::uint64_t sequence = oldest; sequence < next; ++sequence) {
     if (!proposer_.outstanding(sequence)) continue;
-    if (proposer_.queries(sequence) <= asked) return;
+    if (proposer_.queries(sequence) <= asked || now < at(sequence).reorder_at) return;
     if (awaits_replier(at(sequence), now)) continue;
     if (used_ != 0) {
       if (!may_propose()) return;
@@ -363,6 +368,7 @@ void Client::Impl::reorder(Batch& batch, Nanos now) {
     from += command_bytes(header.bytes);
   }
   filling().reordered = true;
+  filling().reorder_at = now + std::min(now - batch.commands[0].submitted, kReorderWaitMax);
   filling().deadline = batch.deadline;
   batch.left = 0;
   drop_batch(batch);

@@ -287,6 +287,17 @@ TEST_P(ClientTest, RefusalOfAValueSentTwiceLeavesTheOutcomeUnknown) {
   EXPECT_EQ(client_->session_state(session_), SessionState::kExpired);
 }
 
+TEST_P(ClientTest, WhatNobodyAnswersIsOrderedAgainLessAndLessOften) {
+  start();
+  for (auto& replica : replicas_) replica->stopped = true;
+  const auto tag = increment("n");
+  ASSERT_FALSE(all_ended(2 * kSecond));
+  EXPECT_GT(count(ClientCounter::kReordered), 2u);
+  EXPECT_LT(count(ClientCounter::kReordered), 12u);
+  for (auto& replica : replicas_) replica->stopped = false;
+  EXPECT_EQ(end_of(tag).status, CommandStatus::kOk);
+}
+
 TEST_P(ClientTest, AnswersThatAStandstillOfEverybodyHeldUpAreWaitedFor) {
   start();
   const auto first = increment("n");
