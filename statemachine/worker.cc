@@ -4,6 +4,7 @@
 #include <string>
 #include <utility>
 
+#include "consensus/messages.h"
 #include "statemachine/on_demand_restore.h"
 
 namespace annulus::statemachine {
@@ -392,7 +393,9 @@ std::string Worker::memory_plan(const WorkerOptions& options) {
          line(ReplyMemory::bytes(pieces_of(options), kGroupMax, options.reply_bytes_max),
               "replies of what is executed together, touched as they grow") +
          line(options.put_off_bytes,
-              "commands that wait for state on disk after a start, touched as they come") +
+              "commands that wait for state from disk or peers, touched as they come") +
+         line(2 * consensus::kRangePlaces * options.range_bytes,
+              "ranges from and for a peer, on their way only; more where a key class is larger") +
          line(kBodyBytesMax, "a command that came in pieces, touched as they grow") +
          line(std::uint64_t{kValuesOpenMax} * kUnpackedBytesMax,
               "batches that came compressed, touched as they do") +
