@@ -322,6 +322,15 @@ TEST_F(CheckpointFileTest, AFlippedBitIsToldFromAStaleSlot) {
   expect_told("its slot is stale");
 }
 
+TEST_F(CheckpointFileTest, WhatIsShorterThanAHeaderComesBack) {
+  ASSERT_EQ(open(), "");
+  change(200);
+  state_.segments[State::kAnswers].resize(8);
+  ASSERT_EQ(write(), CheckpointProgress::kDone);
+  ASSERT_EQ(open(), "");
+  expect_restored(state_);
+}
+
 TEST_F(CheckpointFileTest, SegmentsWithoutSealsAreRead) {
   ASSERT_EQ(open(), "");
   change(200);

@@ -25,6 +25,11 @@ constexpr std::size_t kSealAt = sizeof(statemachine::SegmentHeader) - sizeof(u64
 /// A seal that differs in so few bits has rotted itself: hashes differ in about 32.
 constexpr int kRottenBitsMax = 8;
 
+/// A service's weight lies in a slot of its own, without one.
+bool has_header(std::span<const std::byte> content) {
+  return content.size() >= sizeof(statemachine::SegmentHeader);
+}
+
 u64le& seal_of(std::span<std::byte> content) {
   return *reinterpret_cast<u64le*>(content.data() + kSealAt);
 }
@@ -78,22 +83,25 @@ bool read_list(Disk& disk, const CheckpointHead& head, std::vector<CheckpointSeg
 }
 
 void seal(const CheckpointSegment& segment, std::span<std::byte> content) {
-  CHECK(content.size() >= sizeof(statemachine::SegmentHeader));
-  if (seal_of(content) == 0) seal_of(content) = segment.hash;
+  if (has_header(content) && seal_of(content) == 0) seal_of(content) = segment.hash;
 }
 
 Status unseal(const CheckpointSegment& segment, std::span<std::byte> content) {
-  if (content.size() < sizeof(statemachine::SegmentHeader)) return Error{"it is no segment"};
+  constexpr const char* kWithoutSeal = "it does not match its checksum";
+  if (has_header(content) && seal_of(content) == segment.hash) {
+    seal_of(content) = 0ull;
+    if (dataplane::hash_bytes(content) == segment.hash) return {};
+    seal_of(content) = segment.hash;
+  } else if (dataplane::hash_bytes(content) == segment.hash) {
+    return {};
+  }
+  if (!has_header(content)) return Error{kWithoutSeal};
   const std::uint64_t found = seal_of(content);
-  if (found == segment.hash) seal_of(content) = 0ull;
-  if (dataplane::hash_bytes(content) == segment.hash) return {};
   if (std::popcount(found ^ segment.hash) <= kRottenBitsMax) {
     return Error{"bits of it have changed since it was written"};
   }
   const auto& header = *reinterpret_cast<const statemachine::SegmentHeader*>(content.data());
-  if (found == 0 && header.magic == statemachine::kSegmentMagic) {
-    return Error{"it does not match its checksum"};  // of a format without seals
-  }
+  if (found == 0 && header.magic == statemachine::kSegmentMagic) return Error{kWithoutSeal};
   return Error{"its slot is stale or was written over: the disk lost or misplaced a write"};
 }
 
