@@ -17,11 +17,37 @@ using recovery::CheckpointSegment;
 using recovery::HeadState;
 using recovery::kBlockBytes;
 
+constexpr std::size_t kSegmentsNamed = 8;
+
+/// Whether the file ends before so many bytes from that block on.
+bool beyond(const recovery::Disk& disk, std::uint64_t block, std::uint64_t bytes) {
+  return block + recovery::blocks_of(bytes) > disk.bytes() / kBlockBytes;
+}
+
+/// What the replica does with it, and what is to be done.
+std::string verdict(const nlohmann::json& found) {
+  const nlohmann::json& copies = found["checkpoints"];
+  if (!found["usable"].get<bool>()) {
+    return "NOT USABLE: the replica fetches its state from another one, or from logs that have all "
+           "instances. If there is neither, restore a backup of the cluster. Look after the disk";
+  }
+  const bool head = copies.back()["state"] == "head damaged";
+  if (copies[0]["state"] == "whole" && !head) {
+    return "usable: the replica starts from the newest that is whole";
+  }
+  const nlohmann::json& whole = copies[0]["state"] == "whole" ? copies[0] : copies[1];
+  return std::string("DAMAGED: the one that is whole ") + (head ? "may be" : "is") +
+         " the older. It is usable only while the logs have instance " +
+         std::to_string(whole["instance"].get<std::uint64_t>() + 1) +
+         "; else the replica needs the state of another one";
+}
+
 /// Reads all that a head lists. What a replica that is running writes meanwhile may overtake this.
 void verify(recovery::Disk& disk, const CheckpointHead& head, nlohmann::json& copy) {
   std::vector<CheckpointSegment> list;
   if (!read_list(disk, head, list)) {
-    copy["state"] = "list damaged";
+    const bool cut = beyond(disk, head.list, head.segments * sizeof(CheckpointSegment));
+    copy["state"] = cut ? "cut short" : "list damaged";
     return;
   }
   std::uint32_t longest = 0;
@@ -29,16 +55,25 @@ void verify(recovery::Disk& disk, const CheckpointHead& head, nlohmann::json& co
   const std::size_t room = (recovery::blocks_of(longest) + 1) * kBlockBytes;
   const recovery::Aligned memory = recovery::aligned(room);
   std::map<std::uint32_t, std::pair<std::uint64_t, std::uint64_t>> services;
-  std::uint64_t damaged = 0;
+  nlohmann::json damage = nlohmann::json::array();
+  bool cut = false;
   for (const CheckpointSegment& each : list) {
     if (each.bytes == 0) continue;
-    damaged += read_segment(disk, each, {memory.get(), room}) ? 0 : 1;
+    if (const Status read = read_segment(disk, each, {memory.get(), room}); !read) {
+      const bool lacks = beyond(disk, each.block, each.bytes);
+      damage.push_back({{"at", each.block * kBlockBytes},
+                        {"bytes", each.bytes.get()},
+                        {"service", each.service},
+                        {"fault", lacks ? "the file ends before it" : read.error().message}});
+      cut |= lacks;
+    }
     auto& [segments, bytes] = services[each.service];
     ++segments;
     bytes += each.bytes;
   }
-  copy["damaged_segments"] = damaged;
-  if (damaged != 0) copy["state"] = "segments damaged";
+  copy["damaged_segments"] = damage.size();
+  if (!damage.empty()) copy["state"] = cut ? "cut short" : "segments damaged";
+  copy["damage"] = std::move(damage);
   copy["services"] = nlohmann::json::array();
   for (const auto& [service, sum] : services) {
     copy["services"].push_back(
@@ -66,20 +101,31 @@ void print_checkpoint(const nlohmann::json& found) {
       std::printf("    service %llu: %llu segments, %llu bytes\n", number(service, "service"),
                   number(service, "segments"), number(service, "bytes"));
     }
-    if (copy["damaged_segments"] != 0) {
-      std::printf("    %llu segments do not match their checksums\n",
-                  number(copy, "damaged_segments"));
+    const nlohmann::json& damage = copy["damage"];
+    for (std::size_t i = 0; i < std::min(damage.size(), kSegmentsNamed); ++i) {
+      std::printf("    the segment at byte %llu, of %llu bytes: %s\n", number(damage[i], "at"),
+                  number(damage[i], "bytes"), damage[i]["fault"].get<std::string>().c_str());
+    }
+    if (damage.size() > kSegmentsNamed) {
+      std::printf("    and %zu more are damaged\n", damage.size() - kSegmentsNamed);
     }
   }
-  std::printf("%s\n", found["usable"].get<bool>()
-                          ? "usable: the replica starts from the newest that is whole"
-                          : "NOT USABLE: the replica starts without a state of its own");
+  std::printf("%s\n", verdict(found).c_str());
 }
 
 Result<nlohmann::json> inspect_checkpoint(const std::string& path) {
   const std::string file = std::filesystem::is_directory(path) ? path + "/replica.state" : path;
+  std::error_code failure;
+  if (!std::filesystem::exists(file, failure) && !failure) {
+    return Error{file + ": is not there; name the 'directory' of a replica, or its replica.state"};
+  }
   auto disk = recovery::UringDisk::open_to_read(file);
   if (!disk) return disk.error();
+  if (beyond(**disk, recovery::kSegmentsAt, 0)) {
+    return Error{file +
+                 ": is too short for a checkpoint: it was cut short, or is another file. A replica "
+                 "that has it starts without a state of its own"};
+  }
   nlohmann::json copies = nlohmann::json::array();
   bool usable = false;
   for (std::uint32_t which = 0; which < 2; ++which) {
