@@ -162,6 +162,29 @@ json make_waits(const json& nodes) {
   return waits;
 }
 
+/// Replicas that cannot write their state, and a state that no disk has any more.
+void add_disks(json& report) {
+  const std::uint64_t floor = report.value("floor", std::uint64_t{0});
+  std::size_t without = 0;
+  for (const json& node : report["nodes"]) {
+    if (node["kind"] != "replica" || !node["member"].get<bool>()) continue;
+    const std::string name = node["name"];
+    const json& told = node["told"];
+    if (told.contains("cannot_write")) {
+      report["waits"].push_back(name +
+                                " cannot write its state: make room on its disk, or mend that; its "
+                                "log says why");
+    }
+    without += told.contains("gets_nothing") ? 1 : 0;
+  }
+  if (floor <= 1 || without != report["members"]["replicas"].size()) return;
+  report["waits"].push_back(
+      "no replica has a state from which the logs go on: put back the directory of one with a "
+      "whole checkpoint to instance " +
+      std::to_string(floor - 1) + " or later (" + program_name() +
+      " inspect checkpoint), and start it again; or restore a backup of the cluster");
+}
+
 /// Of a divided state: what each replica holds, and where that is not what it should.
 void add_partitions(json& report, std::uint32_t partitions) {
   using consensus::PartitionMask;
@@ -276,6 +299,7 @@ json make_report(const Config& config, const ClusterAnswers& answers) {
   report["serves"] = report["majority"].get<bool>() && replicas_run(nodes) != 0 &&
                      (!ordered || !report["coordinator"].is_null());
   report["waits"] = make_waits(nodes);
+  add_disks(report);
   if (config.cluster.partitions > 1) add_partitions(report, config.cluster.partitions);
   report["healthy"] = report["serves"].get<bool>() && report["waits"].empty();
   return report;

@@ -46,6 +46,8 @@ constexpr Metric kMetrics[] = {
      "Commands that a replica keeps until their key classes are there."},
     {"worker", "old_commands", "", "old_commands", "gauge", 1,
      "Commands of before a replica's start that it has still to execute, beside new ones."},
+    {"cluster", "recovery_seconds_left", "", "recovery_seconds_left", "gauge", 1,
+     "How long a replica still takes to have all of its state, about; 0 if that is not known."},
     {"order", "floor_instance", "log", "log_floor_instance", "gauge", 1,
      "The acceptor's log keeps instances from this one on."},
     {"order", "log_free_bytes", "log", "log_free_bytes", "gauge", 1,

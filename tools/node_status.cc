@@ -26,6 +26,8 @@ constexpr Nanos kAnswersWithin = 100 * kMillisecond;
 constexpr Nanos kServesWithin = kSecond;
 /// So many instances behind, a replica that is fed all the time answers as fast as any.
 constexpr std::uint64_t kNear = 1'024;
+/// A replica that lacks its state asks all others within it.
+constexpr std::chrono::seconds kGivenWithin{5};
 
 std::string& release() {
   static std::string name = "of an unknown release";
@@ -71,7 +73,9 @@ NodeStatus::NodeStatus(const Config& config, const NodeConfig& node, Node& runs,
   add("serves", [this] { return std::uint64_t{waits_.empty()}; });
   add("majority", [this] { return std::uint64_t{peers_.majority()}; });
   add("silent_nodes", [this] { return std::uint64_t{peers_.silent().size()}; });
-  if (node.kind != NodeKind::kReplica || node.directory.empty()) return;
+  if (node.kind != NodeKind::kReplica) return;
+  add("recovery_seconds_left", [this] { return seconds_left_; });
+  if (node.directory.empty()) return;
   add("checkpoint_age_seconds", [this] { return checkpoint_age(); });
 }
 
@@ -92,6 +96,7 @@ void NodeStatus::renew() {
       figures_[{group.stage, group.names[i]}] += group.values[i].get();
     }
   }
+  note_motions();
   waits_ = missing();
   json told = {{"name", node_.name},
                {"kind", to_string(node_.kind)},
@@ -114,12 +119,11 @@ void NodeStatus::renew() {
     }
   } else if (node_.kind == NodeKind::kReplica) {
     note_checkpoint();
-    given_.note(figure("range_source", "chunks_sent") + figure("state_source", "chunks_sent"));
-    fetched_.note(figure("range_fetcher", "fetched") + figure("state_receiver", "chunks") +
-                  figure("state_receiver", "begun"));
     told["decided"] = figure("order", "decided_instance");
     told["position"] = figure("order", "delivered_instance");
-    told["recovering"] = figure("order", "recovering") != 0;
+    told["recovering"] = lacks_state();
+    if (gets_nothing()) told["gets_nothing"] = true;
+    if (cannot_write_) told["cannot_write"] = true;
     told["key_classes_missing"] = figure("worker", "classes_missing");
     if (const std::string left = follow_recovery(now); !left.empty()) told["reads_back"] = left;
     if (config_.cluster.partitions > 1) told["partitions"] = follow_partitions();
@@ -133,37 +137,71 @@ void NodeStatus::renew() {
   greeter_.publish(text_);
 }
 
+void NodeStatus::note_motions() {
+  given_.note(figure("range_source", "chunks_sent") + figure("state_source", "chunks_sent"));
+  fetched_.note(figure("range_fetcher", "fetched") + figure("state_receiver", "chunks"));
+  left_.note(figure("worker", "classes_missing") + figure("worker", "old_commands"));
+  // In the order in which they can follow each other between two looks.
+  if (written_.note(figure("checkpoint", "done"))) cannot_write_ = false;
+  if (failed_.note(figure("checkpoint", "failed"))) cannot_write_ = true;
+  lacking_.note(lacks_state() ? 1 : 0);
+}
+
+bool NodeStatus::writes_fetched() const {
+  constexpr std::chrono::seconds kTriesWithin{10};
+  const std::uint64_t ended = written_.value + failed_.value + figure("checkpoint", "given_up");
+  return figure("checkpoint", "owed") != 0 &&
+         (figure("checkpoint", "begun") > ended || failed_.within(kTriesWithin));
+}
+
+bool NodeStatus::lacks_state() const {
+  return figure("order", "recovering") != 0 && !writes_fetched();
+}
+
+bool NodeStatus::gets_nothing() const {
+  return lacking_.value != 0 && !lacking_.within(kGivenWithin) && !fetched_.within(kGivenWithin);
+}
+
 /// What a replica that answers already has still to do; empty: nothing. Its log hears of that now
-/// and then.
+/// and then, and of a state that does not come.
 std::string NodeStatus::follow_recovery(Clock::time_point now) {
   constexpr std::chrono::seconds kTellEvery{5};
+  constexpr std::chrono::seconds kMovesWithin{2};
   const std::uint64_t classes = figure("worker", "classes_missing");
   const std::uint64_t commands = figure("worker", "old_commands");
-  if (!recovery_ && classes + commands == 0) return "";
+  const auto tell = [&](const std::string& text) {
+    if (now < recovery_->tell_at) return;
+    recovery_->tell_at = now + kTellEvery;
+    std::printf("%s: %s\n", node_.name.c_str(), text.c_str());
+    std::fflush(stdout);
+  };
+  seconds_left_ = 0;
+  if (!recovery_ && classes + commands == 0 && !gets_nothing()) return "";
   if (!recovery_) recovery_ = {now, now, classes, commands};
+  if (gets_nothing()) {
+    tell(waits_);
+    return "";
+  }
   const double seconds = std::chrono::duration<double>(now - recovery_->begun).count();
   if (classes + commands == 0) {
+    if (lacks_state()) return "";  // what it has read back is too old
     std::printf("%s: has all of its state back, after %.1f s\n", node_.name.c_str(), seconds);
     std::fflush(stdout);
     recovery_.reset();
     return "";
   }
-  std::string text =
-      recovery_text([this](const char* stage, const char* name) { return figure(stage, name); });
+  // More than before: another state comes in the place of that.
+  if (classes > recovery_->classes) recovery_ = {now, recovery_->tell_at, classes, commands};
   // Either takes about half of the time, where there are both.
   const auto share = [](double left, double all) { return all == 0 ? 0 : left / all; };
   const double left = (share(classes, recovery_->classes) + share(commands, recovery_->commands)) /
                       (recovery_->classes != 0 && recovery_->commands != 0 ? 2 : 1);
-  if (figure("order", "recovering") != 0 && !fetched_.within(kTellEvery)) {
-    text += ", and gets none: start a replica that has the state";
-  } else if (left < 0.99) {
-    text += ", about " + std::to_string(std::lround(seconds * left / (1 - left))) + " s left";
+  if (left < 0.99 && left_.within(kMovesWithin)) {
+    seconds_left_ = static_cast<std::uint64_t>(std::ceil(seconds * left / (1 - left)));
   }
-  if (now >= recovery_->tell_at) {
-    recovery_->tell_at = now + kTellEvery;
-    std::printf("%s: %s\n", node_.name.c_str(), text.c_str());
-    std::fflush(stdout);
-  }
+  std::string text = recovery_text(
+      [this](const char* stage, const char* name) { return figure(stage, name); }, seconds_left_);
+  tell(text);
   return text;
 }
 
@@ -230,7 +268,12 @@ std::string NodeStatus::acceptor_misses() const {
 
 std::string NodeStatus::replica_misses() const {
   if (figure("order", "coordinator") == 0) return "waits for an acceptor that coordinates";
-  if (figure("order", "recovering") != 0) return "recovers its state";
+  if (gets_nothing()) return "lacks its state, and gets none: start a replica that has it";
+  if (lacks_state()) return "recovers its state";
+  if (writes_fetched()) {
+    return "has its state in memory only: leave the disks of the other replicas as they are until "
+           "it has written it";
+  }
   const std::uint64_t decided = figure("order", "decided_instance");
   const std::uint64_t position = figure("order", "delivered_instance");
   return decided > position + kNear

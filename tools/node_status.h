@@ -45,8 +45,8 @@ class NodeStatus {
   /// {"name", "kind", "address", "release", "waits", "silent": {address: seconds}}, and
   /// of an acceptor {"standing", "epoch", "settled", "majority_lost", "coordinator", "coordinates",
   /// "decided", "floor", "log": {"free_bytes", "full_percent"}},
-  /// of a replica {"decided", "position", "recovering",
-  /// "checkpoint": {"instance", "bytes", "age_seconds"}}.
+  /// of a replica {"decided", "position", "recovering", "gets_nothing", "reads_back",
+  /// "cannot_write", "checkpoint": {"instance", "bytes", "age_seconds"}}.
   const std::string& text() const { return text_; }
 
  private:
@@ -56,8 +56,11 @@ class NodeStatus {
   struct Motion {
     std::uint64_t value = 0;
     Clock::time_point at;
-    void note(std::uint64_t now) {
-      if (now != value) *this = {now, Clock::now()};
+    /// Whether it has moved.
+    bool note(std::uint64_t now) {
+      if (now == value) return false;
+      *this = {now, Clock::now()};
+      return true;
     }
     bool within(Clock::duration time) const { return Clock::now() - at < time; }
   };
@@ -66,8 +69,13 @@ class NodeStatus {
   std::string missing() const;
   std::string acceptor_misses() const;
   std::string replica_misses() const;
+  /// It has all of a state from others, and is writing that to its disk, or trying to.
+  bool writes_fetched() const;
+  bool lacks_state() const;
+  bool gets_nothing() const;
   std::string follow_recovery(Clock::time_point now);
   std::uint64_t follow_partitions();
+  void note_motions();
   void note_checkpoint();
   std::uint64_t checkpoint_age() const;
 
@@ -83,6 +91,11 @@ class NodeStatus {
   Clock::time_point renew_at_;
   Motion given_;
   Motion fetched_;
+  Motion lacking_;
+  Motion left_;  // key classes and old commands
+  Motion written_;
+  Motion failed_;
+  bool cannot_write_ = false;  // its last try has failed
   struct Recovery {
     Clock::time_point begun;
     Clock::time_point tell_at;
@@ -90,6 +103,7 @@ class NodeStatus {
     std::uint64_t commands = 0;
   };
   std::optional<Recovery> recovery_;
+  std::uint64_t seconds_left_ = 0;  // of that; 0: not known
   consensus::PartitionMask partitions_{};
   std::uint64_t checkpoint_ = 0;  // its instance
   std::chrono::system_clock::time_point checkpoint_at_;

@@ -147,14 +147,18 @@ void render_disks(const Interval& interval, std::vector<std::string>& out) {
     }
     if (key == GroupKey{node, "worker", "classes_missing"} &&
         (value != 0 || of("worker", "old_commands") != 0)) {
-      out.push_back(line("%-14s ", node.c_str()) + recovery_text(of));
+      const auto seconds = static_cast<std::uint64_t>(of("cluster", "recovery_seconds_left"));
+      out.push_back(line("%-14s ", node.c_str()) + recovery_text(of, seconds));
     }
     if (key != GroupKey{node, "checkpoint", "held_instance"}) continue;
     std::string text =
         line("%-14s checkpoint to instance %.0f, %.1f MiB", node.c_str(),
              static_cast<double>(value), of("checkpoint_file", "room_used") / (1 << 20));
+    if (value == 0) text = line("%-14s no checkpoint", node.c_str());
     if (const double age = of("cluster", "checkpoint_age_seconds"); age != 0)
       text += line(", %.0f s old", age);
+    if (const double failed = of("checkpoint", "failed"); failed != 0)
+      text += line("; %.0f could not be written", failed);
     out.push_back(text);
   }
 }

@@ -57,6 +57,18 @@ TEST(Top, ShowsACheckpointAndWhatIsStillToBeReadBack) {
   EXPECT_TRUE(any_line_has(lines, {"replica1", "reads back 12 key classes (2 MiB)"}));
 }
 
+TEST(Top, ShowsCheckpointsThatFailAndTheTimeThatAFetchStillTakes) {
+  dataplane::Registry registry;
+  registry.add({"replica1", "checkpoint", "held_instance", [] { return std::uint64_t{0}; }});
+  registry.add({"replica1", "checkpoint", "failed", [] { return std::uint64_t{3}; }});
+  registry.add({"replica1", "state_receiver", "installed", [] { return std::uint64_t{1}; }});
+  registry.add({"replica1", "worker", "classes_missing", [] { return std::uint64_t{12}; }});
+  registry.add({"replica1", "cluster", "recovery_seconds_left", [] { return std::uint64_t{7}; }});
+  const std::vector<std::string> lines = render_top({}, {snapshot_json(registry, "replica1")});
+  EXPECT_TRUE(any_line_has(lines, {"replica1", "no checkpoint; 3 could not be written"}));
+  EXPECT_TRUE(any_line_has(lines, {"replica1", "fetches 12 key classes", "about 7 s left"}));
+}
+
 TEST(Top, AProcessStartedAgainCountsFromZero) {
   dataplane::Registry registry;
   dataplane::Counters<StageCounter> stage;

@@ -21,6 +21,7 @@ foreach name, command : {
   'ranges': [files('ranges.py'), annulus],
   'reads': [files('reads.py'), annulus],
   'released_log': [files('released_log.py'), annulus],
+  'replica_disks': [files('replica_disks.py'), annulus],
   'replica_gone': [files('replica_gone.py'), annulus],
   'state_machine': [files('state_machine.py'), seats],
   'state_transfer_udp': [files('state_transfer.py'), annulus, 'udp'],
