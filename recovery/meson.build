@@ -39,6 +39,7 @@ unit_tests += {
       'acceptor_log_test.cc',
       'checkpoint_file_test.cc',
       'checkpoint_reader_test.cc',
+      'checkpointer_test.cc',
       'directory_test.cc',
       'log_crash_test.cc',
       'log_damage_test.cc',
