@@ -148,9 +148,11 @@ class Acceptor {
   }
   /// Whether the log has all that comes after that, and is kept for it.
   bool goes_on_from_disk(std::uint32_t learner) const;
+  /// For people: the replica whose next checkpoint the floor waits for; kNoNode: none.
+  NodeId floor_held_by() const;
   /// Asks replicas to have more there, if the log is full to so many percent: in turn, or all. One
   /// that was retired, or whose partitions move, is asked at once; so is one below the floor while
-  /// fewer than two like it are not.
+  /// fewer than two like it are heard that are not.
   void ask_to_hold(std::uint32_t full, Nanos now, Effects& effects);
 
   /// For the coordinator on the same node: promise to its own ballot, accept its own proposal.

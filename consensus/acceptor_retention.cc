@@ -69,6 +69,18 @@ bool Acceptor::goes_on_from_disk(std::uint32_t learner) const {
   return held >= trimmed_below_ && counts(configuration_.learners[learner], held);
 }
 
+NodeId Acceptor::floor_held_by() const {
+  NodeId found = kNoNode;
+  Instance highest{};
+  for (std::uint32_t i = 0; options_.durable && i < configuration_.learners.size(); ++i) {
+    const Instance held = held_below(i);
+    if (!counts(configuration_.learners[i], held) || held > trimmed_below_) continue;
+    if (held > highest) found = configuration_.learners[i].id;
+    highest = std::max(highest, held);
+  }
+  return found;
+}
+
 /// Replicas take turns for as long as they can: two that share a disk and write at once need a
 /// third more of the log.
 void Acceptor::ask_to_hold(std::uint32_t full, Nanos now, Effects& effects) {
@@ -76,6 +88,7 @@ void Acceptor::ask_to_hold(std::uint32_t full, Nanos now, Effects& effects) {
   constexpr std::uint32_t kAllAtFloor = 50;  // whose turn it is may be dead
   constexpr std::uint32_t kAll = 75;
   constexpr Nanos kAgain = 50 * kMillisecond;
+  constexpr Nanos kGone = 3 * kSecond;  // replicas tell what they hold once a second
   if (now < hold_at_) return;
   hold_at_ = now + kAgain;
   const auto& learners = configuration_.learners;
@@ -90,7 +103,7 @@ void Acceptor::ask_to_hold(std::uint32_t full, Nanos now, Effects& effects) {
       const bool like = learners[other].side() == learners[i].side();
       if (!like || !counts(learners[other], others)) continue;
       turn = turn && (anyway || held < others || (held == others && i <= other));
-      copies += goes_on_from_disk(other) ? 1 : 0;
+      copies += goes_on_from_disk(other) && held_by_[other].silence(now) < kGone ? 1 : 0;
     }
     const bool needed = !counts(learners[i], held) || (held < trimmed_below_ && copies < 2);
     const bool moves = learners[i].moves() && held < configuration_.from;

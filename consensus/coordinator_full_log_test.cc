@@ -47,6 +47,7 @@ class FullLogTest : public DurableCoordinatorTest {
 
 TEST_F(FullLogTest, ReplicaThatIsGoneIsRetiredOnceTheLogIsHalfFull) {
   EXPECT_EQ(acceptor_->trimmed_below(), at(2));
+  EXPECT_EQ(acceptor_->floor_held_by(), learner_id(1));
   pass_with(49, 2 * kSecond, {0});
   EXPECT_EQ(retired(), 0u) << "there is room for what it lacks";
   pass_with(50, 20 * kMillisecond, {0});
@@ -114,14 +115,19 @@ TEST_F(FullLogTest, TheLastWhoseDiskReachesTheFloorStaysUntilAnotherHasWritten) 
   EXPECT_EQ(coordinator_->change(removal, now_), ChangeVerdict::kAllowed);
 }
 
-/// Else each checkpoint would raise the floor above another one, without end.
-TEST_F(FullLogTest, AThirdReplicaBelowTheFloorWaitsForItsTurn) {
+/// Were it always asked, each checkpoint would raise the floor above another one, without end.
+TEST_F(FullLogTest, AThirdReplicaBelowTheFloorIsAskedOnlyOnceAnotherIsGone) {
   configuration_.learners.push_back(
       {learner_id(2), endpoint_of(learner_id(2)), configuration_.learners[0].partitions});
   holds(2, 4);
   ASSERT_EQ(acceptor_->trimmed_below(), at(4));
   acceptor_->ask_to_hold(0, now_, effects_);
   EXPECT_TRUE(sent(effects_, MessageType::kHold).empty());
+  now_ += 5 * kSecond;
+  holds(0, 4);
+  acceptor_->ask_to_hold(0, now_, effects_);
+  ASSERT_EQ(sent(effects_, MessageType::kHold).size(), 1u);
+  EXPECT_EQ(effects_.frames()[0].to, configuration_.learners[1].endpoint);
 }
 
 TEST_F(FullLogTest, TheLastThatHasAStateIsNeverRetired) {

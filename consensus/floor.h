@@ -3,8 +3,8 @@
 // A replica holds what the newest checkpoint on its own disk contains. Of those that execute the
 // same partitions, and so can give each other their state, the second-highest that is held counts:
 // two can always go on from their disks and the log, and help whoever is below. Where there is one,
-// its own counts. The lowest of all that decides. Where fewer than two are left at the floor, the
-// others write their state at once, and the last one is not taken out before.
+// its own counts. The lowest of all that decides. Where fewer than two that run are at the floor,
+// the others write their state at once, and the last one is not taken out before.
 //
 // A replica that is gone, or cannot write, would have the log kept until it is full, and nobody
 // could write any more. So once the log is half full, the coordinator retires it, by a change of

@@ -24,6 +24,7 @@ class LearnerPlace {
   /// It has delivered, or passed over, every instance below.
   Instance below() const { return below_; }
   std::uint64_t epoch() const { return epoch_; }
+  Nanos silence(Nanos now) const { return now - heard_; }
 
   /// Whether what the learner itself says under `epoch` is of its latest start.
   bool heeds(std::uint64_t epoch, Nanos now) const {

@@ -83,15 +83,34 @@ int show_status(const ClusterArguments& arguments, const Config& config) {
   return report["serves"].get<bool>() ? kIncomplete : kServesNot;
 }
 
-/// A replica that is down may have the only state on its disk, once logs do not reach back to the
-/// start. For one that runs the coordinator waits by itself.
-Status expect_other_holder(const Config& config, const NodeConfig& goes) {
+/// Once logs do not reach back to the start, a replica's disk may have the only state. Another one
+/// has to have it, or to be about to: for that the coordinator waits by itself.
+Status expect_other_disk(const Config& config, const NodeConfig& goes, const json& report) {
   if (config.cluster.durability != Durability::kDisk) return {};
-  const json report = make_report(config, ask_cluster(config));
   if (report.value("floor", std::uint64_t{0}) == raw(consensus::kFirstInstance)) return {};
-  for (const json& node : report["nodes"]) {
+  const json& nodes = report["nodes"];
+  const auto own = std::find_if(nodes.begin(), nodes.end(),
+                                [&](const json& node) { return node["name"] == goes.name; });
+  const auto partitions = [](const json& node) { return node.value("partitions", ""); };
+  bool runs = false;
+  bool writes = false;
+  for (const json& node : nodes) {
     if (node["kind"] != "replica") continue;
-    if (node["standing"] == "executes" || node["standing"] == "catches up") return {};
+    if (own != nodes.end() && partitions(node) != partitions(*own)) continue;
+    const bool has = node["standing"] == "executes" || node["standing"] == "catches up";
+    runs |= has;
+    if (node["name"] == goes.name || (!has && node["standing"] != "recovers")) continue;
+    const NodeConfig* const listed = config.cluster.find(node["name"].get<std::string>());
+    const bool diskless = listed != nullptr && listed->directory.empty();
+    writes |= !diskless && !node["told"].contains("cannot_write");
+  }
+  if (runs && writes) return {};
+  if (runs) {
+    return Error{
+        goes.name +
+        " cannot go: no other replica that runs can write the state to a disk. First start "
+        "or add one with a 'directory' that has room, and wait until " +
+        program_name() + " cluster status says that it executes"};
   }
   return Error{goes.name +
                " cannot go: no replica that runs has the state, so its disk may have the only one. "
@@ -104,16 +123,18 @@ Status expect_other_holder(const Config& config, const NodeConfig& goes) {
 Status expect_spare(const Config& config, const NodeConfig& goes, const Change& change,
                     const json& best) {
   if (goes.kind != NodeKind::kReplica || change.verb == ChangeVerb::kAdd) return {};
-  if (config.cluster.partitions == 1) return expect_other_holder(config, goes);
+  const bool divided = config.cluster.partitions > 1;
+  if (!divided && config.cluster.durability != Durability::kDisk) return {};
+  const json report = make_report(config, ask_cluster(config));
+  if (!divided) return expect_other_disk(config, goes, report);
   const std::string held = partitions_text((*member_at(goes, best))["partitions"]);
   if (change.verb == ChangeVerb::kReplace && partitions_text(change.partitions) != held) {
     return Error{goes.name + " holds partitions " + held +
                  "; name these in the 'partitions' of who comes in its place"};
   }
-  const json report = make_report(config, ask_cluster(config));
   for (const json& node : report["nodes"]) {
     const bool like = node["name"] != goes.name && node.value("partitions", "") == held;
-    if (like && node["standing"] == "executes") return {};
+    if (like && node["standing"] == "executes") return expect_other_disk(config, goes, report);
   }
   return Error{goes.name + " cannot go: no other replica executes partitions " + held +
                ". Start one, or add one, and wait until " + program_name() +
