@@ -58,6 +58,7 @@ enum class OrderFigure : std::uint8_t {
   kFloorInstance,      // of an acceptor: what is before is given up
   kLogFreeBytes,       // of its log
   kLogFullPercent,
+  kFloorHeldBy,  // the id of the replica that the log is kept for; 0: none
   kCount,
 };
 constexpr Nanos kOrderFiguresEvery = 10 * kMillisecond;

@@ -28,6 +28,7 @@ void AcceptorNode::renew_figures(Nanos now) {
   figures_[OrderFigure::kFloorInstance].set(raw(acceptor_.trimmed_below()));
   figures_[OrderFigure::kLogFreeBytes].set(progress_.space);
   figures_[OrderFigure::kLogFullPercent].set(progress_.full);
+  figures_[OrderFigure::kFloorHeldBy].set(raw(acceptor_.floor_held_by()));
 }
 
 void LearnerNode::renew_figures(Nanos now) {
@@ -109,7 +110,7 @@ namespace annulus::dataplane {
 template <>
 const std::array<const char*, static_cast<std::size_t>(consensus::OrderFigure::kCount)>
     CounterNames<consensus::OrderFigure>::names = {
-        "coordinator", "coordinates",    "decided_instance", "delivered_instance",
-        "recovering",  "floor_instance", "log_free_bytes",   "log_full_percent"};
+        "coordinator",    "coordinates",    "decided_instance", "delivered_instance", "recovering",
+        "floor_instance", "log_free_bytes", "log_full_percent", "floor_held_by"};
 
 }  // namespace annulus::dataplane

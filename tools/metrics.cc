@@ -50,6 +50,8 @@ constexpr Metric kMetrics[] = {
      "How long a replica still takes to have all of its state, about; 0 if that is not known."},
     {"order", "floor_instance", "log", "log_floor_instance", "gauge", 1,
      "The acceptor's log keeps instances from this one on."},
+    {"order", "floor_held_by", "log", "log_floor_held_by", "gauge", 1,
+     "Id of the replica whose next checkpoint lets the acceptor give up more of its log; 0: none."},
     {"order", "log_free_bytes", "log", "log_free_bytes", "gauge", 1,
      "Bytes that the acceptor's log still takes; at 0 it accepts nothing."},
     {"order", "log_full_percent", "log", "log_used_ratio", "gauge", 0.01,

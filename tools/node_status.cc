@@ -1,5 +1,6 @@
 #include "tools/node_status.h"
 
+#include <algorithm>
 #include <cmath>
 #include <cstdio>
 #include <filesystem>
@@ -28,6 +29,8 @@ constexpr Nanos kServesWithin = kSecond;
 constexpr std::uint64_t kNear = 1'024;
 /// A replica that lacks its state asks all others within it.
 constexpr std::chrono::seconds kGivenWithin{5};
+/// Under load checkpoints follow each other within seconds, which no reader of a log wants to know.
+constexpr std::chrono::minutes kDiskToldEvery{1};
 
 std::string& release() {
   static std::string name = "of an unknown release";
@@ -106,7 +109,9 @@ void NodeStatus::renew() {
                {"silent", peers_.silent()}};
   if (consensus::AcceptorNode* const acceptor = runs_.acceptor(); acceptor != nullptr) {
     told["standing"] = to_string(acceptor->standing());
-    told["epoch"] = consensus::decode(acceptor->board().read(), {}).epoch;
+    const consensus::Configuration members = consensus::decode(acceptor->board().read(), {});
+    tell_floor(members, now);
+    told["epoch"] = members.epoch;
     told["settled"] = acceptor->settled();
     told["majority_lost"] = acceptor->majority_lost();
     told["coordinator"] = figure("order", "coordinator");
@@ -119,6 +124,7 @@ void NodeStatus::renew() {
     }
   } else if (node_.kind == NodeKind::kReplica) {
     note_checkpoint();
+    tell_checkpoint(now);
     told["decided"] = figure("order", "decided_instance");
     told["position"] = figure("order", "delivered_instance");
     told["recovering"] = lacks_state();
@@ -135,6 +141,35 @@ void NodeStatus::renew() {
   }
   text_ = fitting(std::move(told));
   greeter_.publish(text_);
+}
+
+/// Only of a log that is half full: below that, replicas keep step.
+void NodeStatus::tell_floor(const consensus::Configuration& members, Clock::time_point now) {
+  const std::uint64_t full = figure("order", "log_full_percent");
+  const auto id = static_cast<std::uint32_t>(figure("order", "floor_held_by"));
+  const auto replica = members.learner_index(consensus::NodeId{id});
+  if (full < 50 || id == 0 || !replica || now < tell_disk_at_) return;
+  tell_disk_at_ = now + kDiskToldEvery;
+  const dataplane::Endpoint address = members.learners[*replica].endpoint;
+  const auto listed = std::ranges::find(config_.cluster.nodes, address, &NodeConfig::address);
+  const std::string name =
+      listed != config_.cluster.nodes.end() ? listed->name : dataplane::to_string(address);
+  std::printf("%s: its log is %llu %% full, and kept from instance %llu on, for %s\n",
+              node_.name.c_str(), static_cast<unsigned long long>(full),
+              static_cast<unsigned long long>(figure("order", "floor_instance")), name.c_str());
+  std::fflush(stdout);
+}
+
+void NodeStatus::tell_checkpoint(Clock::time_point now) {
+  if (checkpoint_ == checkpoint_told_ || now < tell_disk_at_) return;
+  checkpoint_told_ = checkpoint_;
+  tell_disk_at_ = now + kDiskToldEvery;
+  std::printf("%s: has a checkpoint of %.1f MiB, %llu s old, to instance %llu\n",
+              node_.name.c_str(),
+              static_cast<double>(figure("checkpoint_file", "room_used")) / (1 << 20),
+              static_cast<unsigned long long>(checkpoint_age()),
+              static_cast<unsigned long long>(checkpoint_));
+  std::fflush(stdout);
 }
 
 void NodeStatus::note_motions() {

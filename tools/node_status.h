@@ -75,6 +75,8 @@ class NodeStatus {
   bool gets_nothing() const;
   std::string follow_recovery(Clock::time_point now);
   std::uint64_t follow_partitions();
+  void tell_floor(const consensus::Configuration& members, Clock::time_point now);
+  void tell_checkpoint(Clock::time_point now);
   void note_motions();
   void note_checkpoint();
   std::uint64_t checkpoint_age() const;
@@ -107,6 +109,8 @@ class NodeStatus {
   consensus::PartitionMask partitions_{};
   std::uint64_t checkpoint_ = 0;  // its instance
   std::chrono::system_clock::time_point checkpoint_at_;
+  std::uint64_t checkpoint_told_ = 0;
+  Clock::time_point tell_disk_at_;  // of that, or of the floor
 };
 
 /// Says `ready` when the node serves, and what it waits for. A service manager hears it earlier of

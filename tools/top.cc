@@ -144,6 +144,8 @@ void render_disks(const Interval& interval, std::vector<std::string>& out) {
     if (key == GroupKey{node, "log", "trims"}) {
       out.push_back(line("%-14s log %.0f %% full, kept from instance %.0f", node.c_str(),
                          of("order", "log_full_percent"), of("order", "floor_instance")));
+      const double replica = of("order", "floor_held_by");
+      if (replica != 0) out.back() += line(" for the replica with id %.0f", replica);
     }
     if (key == GroupKey{node, "worker", "classes_missing"} &&
         (value != 0 || of("worker", "old_commands") != 0)) {

@@ -55,8 +55,8 @@ def waits_for(cluster, words):
     cluster.reports(lambda report, _: not report["healthy"] and words in str(report["waits"]))
 
 
-def has_said(cluster, name, words):
-    log = Path(cluster.directory, f"{name}.again")
+def has_said(cluster, name, words, start="again"):
+    log = Path(cluster.directory, f"{name}.{start}")
     eventually(f"{name} says '{words}'", lambda: words in log.read_text(encoding="utf-8"))
 
 
@@ -65,6 +65,13 @@ def disk_takes_nothing(cluster, port):
     for written in range(3):
         write_all(port, written)
     waits_for(cluster, "replica1 cannot write its state")
+    cluster.reports(lambda report, _: report["floor"] > 1)
+    has_said(cluster, "acceptor1", "kept from instance 1 on, for replica1", "log")
+    has_said(cluster, "replica2", "has a checkpoint of", "log")
+    told = subprocess.run([cluster.annulus, "cluster", "remove", "replica2", "--config",
+                           f"{cluster.directory}/cluster.toml"], capture_output=True, text=True,
+                          timeout=60, check=False)
+    assert told.returncode == 1 and "can write the state to a disk" in told.stderr, told
     limit_files(cluster, "replica1", None)
     cluster.reports(lambda report, nodes: report["healthy"] and not nodes["replica1"]["retired"])
 
