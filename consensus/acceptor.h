@@ -151,8 +151,8 @@ class Acceptor {
   /// For people: the replica whose next checkpoint the floor waits for; kNoNode: none.
   NodeId floor_held_by() const;
   /// Asks replicas to have more there, if the log is full to so many percent: in turn, or all. One
-  /// that was retired, or whose partitions move, is asked at once; so is one below the floor while
-  /// fewer than two like it are heard that are not.
+  /// that was retired, or whose partitions move, is asked at once; so is one below the floor,
+  /// unless two like it run that could go on from their disks.
   void ask_to_hold(std::uint32_t full, Nanos now, Effects& effects);
 
   /// For the coordinator on the same node: promise to its own ballot, accept its own proposal.

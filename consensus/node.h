@@ -306,7 +306,7 @@ class LearnerNode final : public dataplane::Stage {
   std::uint32_t deliver(Nanos now);
   void tell_ahead();
   bool needs_peers() const { return transfer_ != nullptr && rings_.state->needs_peers(); }
-  /// Until it does not, nobody is to take it for a holder of its state.
+  /// A fetched state is in memory only: nobody is to take this replica for its holder.
   bool owes_checkpoint() const {
     return transfer_ != nullptr && transfer_->recovery != nullptr &&
            transfer_->recovery->owes_checkpoint();
