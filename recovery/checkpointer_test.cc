@@ -90,7 +90,7 @@ class FetchedStateTest : public testing::Test {
     return bytes;
   }
 
-  const consensus::Configuration members_;
+  const consensus::Configuration members_{};
   BusyReplica replica_{members_, 0};
   Checkpointer& checkpointer_ = replica_.checkpointer();
   Nanos now_ = kSecond;
