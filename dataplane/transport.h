@@ -6,6 +6,7 @@
 #include <cstdint>
 #include <span>
 #include <string>
+#include <vector>
 
 #include "dataplane/buffer.h"
 #include "dataplane/clock.h"
@@ -27,12 +28,22 @@ std::string to_string(const Endpoint& endpoint);
 /// Parses "10.0.0.1:4000"; the error quotes the text and shows the form wanted.
 Result<Endpoint> parse_endpoint(const std::string& text);
 
+/// How a transport with links (dataplane/link/) treats a frame. Other transports ignore it.
+enum class Priority : std::uint8_t {
+  kNormal,    // Repaired when lost; waits for the congestion window.
+  kControl,   // Repaired when lost; bypasses the window. For votes, heartbeats and the like.
+  kReply,     // Like kNormal, but copied, so that a slow client never pins its sender's memory.
+  kBulk,      // Like kNormal, but yields to it. For catching up and for state transfer.
+  kDatagram,  // Sent once, in a packet of its own, and never acknowledged.
+};
+
 /// One frame to send. `head` (frame header and message) must stay valid during transmit() only;
 /// `payload` is referenced for as long as the transport needs it.
 struct TxFrame {
   Endpoint to;
   std::span<const std::byte> head;
   Slice payload;
+  Priority priority = Priority::kNormal;
 };
 
 /// One received datagram. Transports that receive into one block leave `payload` empty and put all
@@ -62,7 +73,35 @@ enum class TransportCounter : std::uint8_t {
   kCount,
 };
 
-/// Everything is best effort: what cannot be sent at once is dropped and counted, as on a network.
+/// What a transport knows about the link to one peer or group. The defaults describe a transport
+/// without links, on which nothing ever waits.
+struct LinkState {
+  /// Bytes that may be sent before the sender should wait. One more frame is always accepted.
+  std::uint64_t room_bytes = ~std::uint64_t{0};
+  /// Frames to the peer are queued or unacknowledged, and the link is still delivering them.
+  bool sending = false;
+  /// The peer has stopped acknowledging.
+  bool silent = false;
+  /// When a part of a frame last arrived from the peer; 0 if none has.
+  Nanos received_at = 0;
+};
+
+/// The receivers of the frames that a node sends to a group.
+struct ReceiverGroup {
+  struct Receiver {
+    Endpoint endpoint;
+    bool votes = false;
+  };
+  /// The destination that names the group in transmit().
+  Endpoint name;
+  /// Whether `name` is a multicast address. Otherwise each receiver gets its own copy.
+  bool multicast = true;
+  std::vector<Receiver> receivers;
+  /// The link never leaves so many voting receivers behind that fewer than this remain.
+  std::uint32_t voters_needed = 0;
+};
+
+/// Delivery is best effort: a frame may be lost, duplicated or reordered, as on a network.
 class Transport {
  public:
   virtual ~Transport() = default;
@@ -75,6 +114,24 @@ class Transport {
   /// (slices are left empty). A multicast endpoint reaches every member of the group but the
   /// sender itself.
   virtual void transmit(Nanos now, std::span<TxFrame> frames) = 0;
+
+  /// Ends a turn of the owning stage: sends what was held back so that it could share a packet.
+  /// Returns when the transport needs its next turn if nothing arrives.
+  virtual Nanos flush(Nanos /*now*/) { return kNever; }
+
+  /// Whether the device's transmit queue is full. transmit() still accepts a burst or two, which
+  /// waits in software, but a sender that can wait should do so.
+  virtual bool transmit_queue_full() const { return false; }
+
+  /// How many full frames may wait to be received before the device or the kernel drops any.
+  virtual std::uint32_t receive_queue_frames() const { return 1'024; }
+
+  /// The state of the link to a peer, or to the group that set_group() named.
+  virtual LinkState link_state(const Endpoint& /*peer*/) const { return {}; }
+
+  /// Says who receives what is sent to a group, so that links can pace and repair it. Returns false
+  /// if the transport has no links; the caller then makes unicast copies itself where it needs any.
+  virtual bool set_group(const ReceiverGroup& /*group*/) { return false; }
 
   /// Becomes a member of a multicast group. Start-up only.
   virtual Status join(const Endpoint& group) = 0;
