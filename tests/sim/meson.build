@@ -47,6 +47,19 @@ simulation = static_library('annulus_sim', link_whole: simulation_parts,
                             link_with: sanitized ? [recovery] : [], dependencies: [codecs, threads],
                             kwargs: simulated)
 
+# The throughput gates run production's own objects, and are optimized like them.
+if gtest.found() and not sanitized
+  throughput_test = executable('throughput_test', files(
+      'faults.cc',
+      'faults_apply.cc',
+      'load_client.cc',
+      'network.cc',
+      'testbed.cc',
+      'throughput_test.cc',
+      'world.cc',
+    ), link_with: recovery, dependencies: gtest, kwargs: here)
+endif
+
 unit_tests += {
   'sim': [files(
       'cluster_test.cc',

@@ -15,9 +15,12 @@ using dataplane::TransportCounter;
 using dataplane::TxFrame;
 
 const char* to_string(NetworkEvent event) {
-  static constexpr const char* kNames[] = {"delivered",  "lost",      "lost_in_multicast",
-                                           "duplicated", "reordered", "bit_flipped",
-                                           "link_full",  "link_cut"};
+  static constexpr const char* kNames[] = {"delivered",           "lost",
+                                           "lost_in_multicast",   "duplicated",
+                                           "reordered",           "bit_flipped",
+                                           "link_full",           "link_cut",
+                                           "transmit_queue_full", "switch_queue_full",
+                                           "receive_queue_full"};
   static_assert(std::size(kNames) == static_cast<std::size_t>(NetworkEvent::kCount));
   return kNames[static_cast<std::size_t>(event)];
 }
@@ -76,9 +79,10 @@ std::uint32_t SimTransport::receive(Nanos, std::span<RxFrame> frames) {
   const Nanos now = network_.now_;
   SimNetwork::End& end = network_.ends_[index_];
   std::uint32_t count = 0;
-  while (count < frames.size() && !end.queue.empty() && end.queue.top().arrival <= now) {
-    const SimNetwork::Arrival arrival = end.queue.top();
-    network_.dequeue(index_);
+  if (network_.next_arrival_[index_] > now) return 0;
+  network_.advance(index_, now);
+  while (count < frames.size() && end.incoming.has_received()) {
+    const Arrival arrival = network_.take(index_);
     SimNetwork::Packet& packet = network_.packets_[arrival.packet];
     RxFrame& frame = frames[count];
     frame = {};
@@ -94,13 +98,17 @@ std::uint32_t SimTransport::receive(Nanos, std::span<RxFrame> frames) {
         if (arrival.flipped_bit < 0) observer->on_deliver(now, index_, packet.head);
       }
       std::uint64_t checksum = 0;
-      std::memcpy(&checksum, packet.head.data() + offsetof(dataplane::FrameHeader, checksum), 8);
+      constexpr std::size_t kChecksumAt = offsetof(dataplane::FrameHeader, checksum);
+      if (packet.head.size() >= kChecksumAt + sizeof checksum) {
+        std::memcpy(&checksum, packet.head.data() + kChecksumAt, sizeof checksum);
+      }
       network_.trace_.mix(TraceEvent::kFrame, static_cast<std::uint64_t>(now),
                           (std::uint64_t{arrival.from} << 32) | index_,
                           checksum + static_cast<std::uint64_t>(arrival.flipped_bit + 1));
       counters_[TransportCounter::kRxFrames].add();
       counters_[TransportCounter::kRxBytes].add(packet.head.size() + packet.payload.size());
       network_.add(NetworkEvent::kDelivered);
+      network_.links_[arrival.from * network_.ends() + index_].received_bytes += arrival.bytes;
       ++count;
     }
     network_.release(arrival.packet);
@@ -117,7 +125,8 @@ void SimTransport::transmit(Nanos, std::span<TxFrame> frames) {
       frame.payload.reset();
       continue;
     }
-    if (frame.head.size() + frame.payload.size() > frame_bytes_max_) {
+    const std::size_t bytes = frame.head.size() + frame.payload.size();
+    if (bytes > frame_bytes_max_) {
       counters_[TransportCounter::kTxDropTooLong].add();
       frame.payload.reset();
       continue;
@@ -125,24 +134,48 @@ void SimTransport::transmit(Nanos, std::span<TxFrame> frames) {
     for (NetworkObserver* observer : network_.observers_) {
       observer->on_transmit(now, index_, frame.to, frame.head, frame.payload.bytes());
     }
+    const Nanos departure = end.outgoing.push(end.quality, now, bytes);
+    if (departure == kNever) {
+      counters_[TransportCounter::kTxDropFull].add();
+      network_.add(NetworkEvent::kTransmitQueueFull);
+      frame.payload.reset();
+      continue;
+    }
+    network_.wire_bytes_ += bytes + kPacketOverheadBytes;
     const std::uint32_t packet = network_.new_packet(frame.head, frame.payload.bytes());
     bool full = false;
     if (frame.to.multicast()) {
       for (const std::uint32_t to : network_.groups_[frame.to]) {
-        if (to != index_) full |= !network_.send(now, index_, to, true, packet);
+        if (to != index_) full |= !network_.send(departure, index_, to, true, packet);
       }
     } else if (const auto to = network_.by_endpoint_.find(frame.to);
                to != network_.by_endpoint_.end()) {
-      full = !network_.send(now, index_, to->second, false, packet);
+      full = !network_.send(departure, index_, to->second, false, packet);
     } else {
       counters_[TransportCounter::kTxDropNoRoute].add();
     }
     if (full) counters_[TransportCounter::kTxDropFull].add();
     counters_[TransportCounter::kTxFrames].add();
-    counters_[TransportCounter::kTxBytes].add(frame.head.size() + frame.payload.size());
+    counters_[TransportCounter::kTxBytes].add(bytes);
     network_.release(packet);
     frame.payload.reset();
   }
+}
+
+Nanos SimTransport::flush(Nanos now) {
+  const SimNetwork::End& end = network_.ends_[index_];
+  const Nanos wait = end.outgoing.room_at(end.quality) - network_.now_;
+  return wait > 0 ? now + wait : kNever;  // `now` is the node's clock, which may be wrong
+}
+
+bool SimTransport::transmit_queue_full() const {
+  const SimNetwork::End& end = network_.ends_[index_];
+  return end.outgoing.room_at(end.quality) > network_.now_;
+}
+
+std::uint32_t SimTransport::receive_queue_frames() const {
+  const std::uint32_t frames = network_.ends_[index_].quality.receive_frames;
+  return frames == HostQuality::kUnlimited ? Transport::receive_queue_frames() : frames;
 }
 
 Status SimTransport::join(const Endpoint& group) {
@@ -159,7 +192,7 @@ std::unique_ptr<SimTransport> SimNetwork::attach(const Endpoint& endpoint, bool 
   const auto index = static_cast<std::uint32_t>(ends_.size());
   CHECK(by_endpoint_.emplace(endpoint, index).second);
   next_arrival_.push_back(kNever);
-  ends_.push_back({endpoint, {}});
+  ends_.push_back({endpoint});
   links_.assign(ends_.size() * ends_.size(), Link{});
   return transport_of(index, split, buffers);
 }
@@ -179,21 +212,31 @@ void SimNetwork::kill(std::uint32_t end, std::uint32_t frames_left) {
 void SimNetwork::revive(std::uint32_t end) { ends_[end].dead = false; }
 
 void SimNetwork::drop_queued(std::uint32_t end) {
-  while (!ends_[end].queue.empty()) {
-    release(ends_[end].queue.top().packet);
-    dequeue(end);
-  }
+  ends_[end].incoming.advance({}, kNever, [](const Arrival&, ReceivePath::Drop) { CHECK(false); });
+  while (ends_[end].incoming.has_received()) release(take(end).packet);
 }
 
-void SimNetwork::dequeue(std::uint32_t end) {
-  auto& queue = ends_[end].queue;
-  --links_[queue.top().from * ends_.size() + end].in_flight;
+void SimNetwork::advance(std::uint32_t end, Nanos now) {
+  const auto drop = [&](const Arrival& arrival, ReceivePath::Drop where) {
+    add(where == ReceivePath::Drop::kSwitchFull ? NetworkEvent::kSwitchQueueFull
+                                                : NetworkEvent::kReceiveQueueFull);
+    --links_[arrival.from * ends_.size() + end].in_flight;
+    --in_flight_;
+    release(arrival.packet);
+  };
+  ends_[end].incoming.advance(ends_[end].quality, now, drop);
+  next_arrival_[end] = ends_[end].incoming.next_arrival(ends_[end].quality);
+}
+
+Arrival SimNetwork::take(std::uint32_t end) {
+  const Arrival arrival = ends_[end].incoming.take();
+  --links_[arrival.from * ends_.size() + end].in_flight;
   --in_flight_;
-  queue.pop();
-  next_arrival_[end] = queue.empty() ? kNever : queue.top().arrival;
+  next_arrival_[end] = ends_[end].incoming.next_arrival(ends_[end].quality);
+  return arrival;
 }
 
-bool SimNetwork::send(Nanos now, std::uint32_t from, std::uint32_t to, bool multicast,
+bool SimNetwork::send(Nanos departure, std::uint32_t from, std::uint32_t to, bool multicast,
                       std::uint32_t packet) {
   Link& link = links_[from * ends_.size() + to];
   const LinkQuality& quality = link.quality;
@@ -201,6 +244,8 @@ bool SimNetwork::send(Nanos now, std::uint32_t from, std::uint32_t to, bool mult
     add(NetworkEvent::kDroppedCut);
     return true;
   }
+  // What a queue has dropped by now is no longer in flight.
+  if (link.in_flight >= quality.frames_max) advance(to, now_);
   if (link.in_flight >= quality.frames_max) {
     add(NetworkEvent::kDroppedFull);
     return false;
@@ -215,7 +260,7 @@ bool SimNetwork::send(Nanos now, std::uint32_t from, std::uint32_t to, bool mult
   }
   const Nanos latency =
       rng_.between(quality.latency_min, quality.latency_max) * static_cast<Nanos>(quality.slow);
-  Nanos arrival = std::max(now + latency, link.last_arrival);
+  Nanos arrival = std::max(departure + latency, link.last_arrival);
   if (rng_.chance(quality.reorder_ppm)) {
     add(NetworkEvent::kReordered);
     arrival += rng_.between(1, 20) * latency;  // last_arrival stays: later frames overtake this
@@ -233,17 +278,18 @@ bool SimNetwork::send(Nanos now, std::uint32_t from, std::uint32_t to, bool mult
 void SimNetwork::enqueue(Nanos arrival, std::uint32_t from, std::uint32_t to,
                          std::uint32_t packet) {
   Link& link = links_[from * ends_.size() + to];
-  Packet& bytes = packets_[packet];
-  std::int64_t flipped = -1;
+  Packet& shared = packets_[packet];
+  const auto bytes = static_cast<std::uint32_t>(shared.head.size() + shared.payload.size());
+  std::int32_t flipped = -1;
   if (rng_.chance(link.quality.flip_ppm)) {
     add(NetworkEvent::kFlipped);
-    flipped = static_cast<std::int64_t>(rng_.below((bytes.head.size() + bytes.payload.size()) * 8));
+    flipped = static_cast<std::int32_t>(rng_.below(std::uint64_t{bytes} * 8));
   }
-  ++bytes.references;
+  ++shared.references;
   ++link.in_flight;
   ++in_flight_;
-  ends_[to].queue.push({arrival, order_++, packet, from, flipped});
-  next_arrival_[to] = ends_[to].queue.top().arrival;
+  ends_[to].incoming.push({arrival, order_++, packet, from, bytes, flipped});
+  next_arrival_[to] = ends_[to].incoming.next_arrival(ends_[to].quality);
 }
 
 std::uint32_t SimNetwork::new_packet(std::span<const std::byte> head,

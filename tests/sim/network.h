@@ -1,17 +1,18 @@
 // The simulated network: a dataplane::Transport for each node and client, and between each two a
-// link that loses, doubles, delays, reorders and damages frames as the seed says.
+// link that loses, doubles, delays, reorders and damages frames as the seed says. All hosts
+// hang on one switch, with the bandwidth and the queues of host_queues.h.
 #pragma once
 
 #include <array>
 #include <cstdint>
 #include <map>
 #include <memory>
-#include <queue>
 #include <span>
 #include <string>
 #include <vector>
 
 #include "dataplane/transport.h"
+#include "tests/sim/host_queues.h"
 #include "tests/sim/rng.h"
 #include "tests/sim/trace.h"
 
@@ -43,6 +44,9 @@ enum class NetworkEvent : std::uint8_t {
   kFlipped,
   kDroppedFull,
   kDroppedCut,
+  kTransmitQueueFull,
+  kSwitchQueueFull,
+  kReceiveQueueFull,
   kCount,
 };
 
@@ -88,6 +92,9 @@ class SimTransport final : public dataplane::Transport {
 
   std::uint32_t receive(Nanos now, std::span<dataplane::RxFrame> frames) override;
   void transmit(Nanos now, std::span<dataplane::TxFrame> frames) override;
+  Nanos flush(Nanos now) override;
+  bool transmit_queue_full() const override;
+  std::uint32_t receive_queue_frames() const override;
   Status join(const Endpoint& group) override;
   Endpoint endpoint() const override { return endpoint_; }
   std::uint32_t frame_bytes_max() const override { return frame_bytes_max_; }
@@ -111,6 +118,7 @@ class SimTransport final : public dataplane::Transport {
 
 class SimNetwork {
  public:
+  /// `frame_bytes_max` is the MTU less the IPv4 and UDP headers.
   SimNetwork(Rng rng, std::uint32_t frame_bytes_max, Trace& trace)
       : rng_(rng), frame_bytes_max_(frame_bytes_max), trace_(trace) {}
 
@@ -120,6 +128,7 @@ class SimNetwork {
   LinkQuality& link(std::uint32_t from, std::uint32_t to) {
     return links_[from * ends_.size() + to].quality;
   }
+  HostQuality& host(std::uint32_t end) { return ends_[end].quality; }
   std::uint32_t ends() const { return static_cast<std::uint32_t>(ends_.size()); }
 
   /// When the next frame reaches `end`, or kNever.
@@ -139,11 +148,18 @@ class SimNetwork {
   void observe(NetworkObserver* observer) { observers_.push_back(observer); }
   void forget_observers() { observers_.clear(); }
   std::uint64_t count(NetworkEvent event) const { return events_[static_cast<std::size_t>(event)]; }
+  /// Bytes that all hosts have put on their cables, with the overhead of each packet.
+  std::uint64_t wire_bytes() const { return wire_bytes_; }
+  /// Bytes of the datagrams that `to` has received from `from`.
+  std::uint64_t received_bytes(std::uint32_t from, std::uint32_t to) const {
+    return links_[from * ends_.size() + to].received_bytes;
+  }
 
  private:
   friend class SimTransport;
   void drop_queued(std::uint32_t end);
-  void dequeue(std::uint32_t end);
+  void advance(std::uint32_t end, Nanos now);
+  Arrival take(std::uint32_t end);
 
   /// The bytes of one datagram, shared by all receivers that it is on its way to.
   struct Packet {
@@ -151,19 +167,11 @@ class SimNetwork {
     std::vector<std::byte> payload;
     std::uint32_t references = 0;
   };
-  struct Arrival {
-    Nanos arrival;
-    std::uint64_t order;
-    std::uint32_t packet;
-    std::uint32_t from;
-    std::int64_t flipped_bit;  // -1: none
-    bool operator>(const Arrival& other) const {
-      return arrival != other.arrival ? arrival > other.arrival : order > other.order;
-    }
-  };
   struct End {
     Endpoint endpoint;
-    std::priority_queue<Arrival, std::vector<Arrival>, std::greater<>> queue;
+    HostQuality quality;
+    TransmitQueue outgoing;
+    ReceivePath incoming;
     bool dead = false;
     std::uint32_t frames_left = 0;  // that a dead one still gets out
   };
@@ -171,9 +179,11 @@ class SimNetwork {
     LinkQuality quality;
     Nanos last_arrival = 0;
     std::uint32_t in_flight = 0;
+    std::uint64_t received_bytes = 0;
   };
 
-  bool send(Nanos now, std::uint32_t from, std::uint32_t to, bool multicast, std::uint32_t packet);
+  bool send(Nanos departure, std::uint32_t from, std::uint32_t to, bool multicast,
+            std::uint32_t packet);
   void enqueue(Nanos arrival, std::uint32_t from, std::uint32_t to, std::uint32_t packet);
   std::uint32_t new_packet(std::span<const std::byte> head, std::span<const std::byte> payload);
   void release(std::uint32_t packet);
@@ -193,6 +203,7 @@ class SimNetwork {
   Nanos now_ = 0;
   std::uint64_t order_ = 0;
   std::uint64_t in_flight_ = 0;
+  std::uint64_t wire_bytes_ = 0;
   std::array<std::uint64_t, static_cast<std::size_t>(NetworkEvent::kCount)> events_{};
 };
 

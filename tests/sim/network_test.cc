@@ -114,6 +114,70 @@ TEST_F(NetworkTest, DropsWhatAFullOrCutLinkCannotTake) {
   EXPECT_EQ(network_.count(NetworkEvent::kDroppedCut), 9u);
 }
 
+// A datagram of 180 bytes is 246 on the wire, which takes 1,968 ns at 1 Gbit/s.
+constexpr Nanos kWireTime = 1'968;
+constexpr Nanos kLatency = 5 * kMicrosecond;
+
+class BandwidthTest : public NetworkTest {
+ protected:
+  BandwidthTest() {
+    for (std::uint32_t from = 0; from < 3; ++from) {
+      network_.host(from).megabits_per_second = 1'000;
+      for (std::uint32_t to = 0; to < 3; ++to) network_.link(from, to) = {kLatency, kLatency};
+    }
+  }
+};
+
+TEST_F(BandwidthTest, APacketOccupiesBothCablesAndAMulticastLeavesItsSenderOnce) {
+  network_.host(2).megabits_per_second = 100;
+  for (int i = 0; i < 10; ++i) send(0, kGroup, std::byte(i));
+  EXPECT_EQ(network_.wire_bytes(), 2'460u);
+  EXPECT_EQ(network_.next_arrival(1), 2 * kWireTime + kLatency);
+  now_ = 11 * kWireTime + kLatency - 1;
+  EXPECT_EQ(receive(1).size(), 9u);
+  EXPECT_EQ(network_.next_arrival(1), now_ + 1);
+  now_ = 51 * kWireTime + kLatency;
+  EXPECT_EQ(receive(2).size(), 5u);
+}
+
+TEST_F(BandwidthTest, AFullTransmitQueueSaysWhenItHasRoomAndDropsBeyondItsBacklog) {
+  network_.host(0).transmit_frames = 4;
+  for (int i = 0; i < 3; ++i) send(0, end(1), std::byte{1});
+  EXPECT_FALSE(ends_[0]->transmit_queue_full());
+  EXPECT_EQ(ends_[0]->flush(now_), kNever);
+  for (std::uint32_t i = 0; i < kTransmitBacklogFrames + 3; ++i) send(0, end(1), std::byte{1});
+  EXPECT_TRUE(ends_[0]->transmit_queue_full());
+  EXPECT_EQ(network_.count(NetworkEvent::kTransmitQueueFull), 2u);
+  const Nanos room_at = (kTransmitBacklogFrames + 1) * kWireTime;
+  EXPECT_EQ(ends_[0]->flush(kSecond), kSecond + room_at) << "by the node's own clock";
+  network_.set_now(room_at - 1);
+  EXPECT_TRUE(ends_[0]->transmit_queue_full());
+  network_.set_now(room_at);
+  EXPECT_FALSE(ends_[0]->transmit_queue_full());
+}
+
+TEST_F(BandwidthTest, TwoSendersOverflowTheSwitchQueueOfTheirReceiver) {
+  network_.host(2).switch_frames = 4;
+  for (int i = 0; i < 20; ++i) {
+    send(0, end(2), std::byte(i));
+    send(1, end(2), std::byte(i));
+  }
+  now_ = kMillisecond;
+  // One leaves for each pair after the first, and the queue is full at the end.
+  EXPECT_EQ(receive(2).size(), 19u + 4);
+  EXPECT_EQ(network_.count(NetworkEvent::kSwitchQueueFull), 17u);
+  EXPECT_EQ(network_.in_flight(), 0u);
+}
+
+TEST_F(BandwidthTest, AHostThatDoesNotReadKeepsOnlyWhatFitsItsReceiveQueue) {
+  network_.host(1).receive_frames = 3;
+  EXPECT_EQ(ends_[1]->receive_queue_frames(), 3u);
+  for (int i = 0; i < 10; ++i) send(0, end(1), std::byte(i));
+  now_ = kMillisecond;
+  EXPECT_EQ(receive(1), (std::vector<int>{0, 1, 2}));
+  EXPECT_EQ(network_.count(NetworkEvent::kReceiveQueueFull), 7u);
+}
+
 TEST_F(NetworkTest, ADeadEndSendsTheRestOfItsTurnAndHearsNothing) {
   send(0, end(1), std::byte{1});
   network_.kill(1, 2);

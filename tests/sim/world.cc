@@ -3,10 +3,12 @@
 #include <algorithm>
 #include <utility>
 
+#include "dataplane/core_loop.h"
+
 namespace annulus::sim {
 
-World::World(std::uint64_t seed, std::uint32_t frame_bytes_max)
-    : rng_(seed), network_(rng_.fork(), frame_bytes_max, trace_) {}
+World::World(std::uint64_t seed, std::uint32_t frame_bytes_max, Cores cores)
+    : cores_(cores), rng_(seed), network_(rng_.fork(), frame_bytes_max, trace_) {}
 
 std::uint32_t World::add_stage(dataplane::Stage* stage, std::uint32_t node, std::uint32_t end) {
   for (std::uint32_t i = 0; i < stages_.size(); ++i) {
@@ -35,7 +37,8 @@ inline Nanos World::due(const Scheduled& stage) const {
 void World::poll(Scheduled& stage) {
   // Small budgets expose what a stage leaves half done.
   static constexpr std::uint32_t kBudgets[] = {1, 2, 4, 8, 16, 32, 64, 256};
-  const std::uint32_t budget = kBudgets[rng_.below(std::size(kBudgets))];
+  const std::uint32_t budget = cores_ == Cores::kOwn ? dataplane::LoopOptions{}.budget
+                                                     : kBudgets[rng_.below(std::size(kBudgets))];
   ++polls_;
   const Nanos ahead = clock_ahead_[stage.node];
   network_.set_now(now_);
@@ -50,8 +53,12 @@ void World::poll(Scheduled& stage) {
       sibling.wake = sibling.node == stage.node ? 0 : sibling.wake;
     }
   }
-  // One thread stands for many cores: a turn takes little of everybody's time.
-  now_ += rng_.between(20, 400);
+  const Nanos turn = rng_.between(20, 400);
+  if (cores_ == Cores::kOwn) {
+    stage.stalled_until = std::max(stage.stalled_until, now_ + turn);
+  } else {
+    now_ += turn;
+  }
 }
 
 bool World::pick_and_poll() {
@@ -95,6 +102,13 @@ void World::crash(std::uint32_t node, std::uint32_t frames_left) {
   }
 }
 
+void World::wake(std::uint32_t node) {
+  due_known_ = false;
+  for (Scheduled& stage : stages_) {
+    if (stage.node == node) stage.wake = 0;
+  }
+}
+
 void World::bury(std::uint32_t node) {
   for (Scheduled& stage : stages_) {
     if (stage.node == node && stage.last_turn) stage.stage = nullptr;
@@ -113,10 +127,7 @@ void World::begin_fault(const Fault& fault) {
       return;
     case FaultKind::kClockJump:
       clock_ahead_[fault.a] += fault.amount * kMicrosecond;
-      for (Scheduled& stage : stages_) {
-        if (stage.node == fault.a) stage.wake = 0;
-      }
-      return;
+      return wake(fault.a);
     default:
       if (on_fault_) on_fault_(fault);
   }

@@ -23,7 +23,11 @@ constexpr std::uint32_t kNoEnd = ~std::uint32_t{0};
 /// Runs stages. Knows nothing of what they do: the cluster adds them, and says when it is done.
 class World {
  public:
-  World(std::uint64_t seed, std::uint32_t frame_bytes_max);
+  enum class Cores : std::uint8_t {
+    kShared,  // every turn takes everybody's time, and has a budget drawn from the seed
+    kOwn,     // every stage has a core of its own, and production's budget
+  };
+  World(std::uint64_t seed, std::uint32_t frame_bytes_max, Cores cores = Cores::kShared);
 
   /// Stages of one node share rings: what one does wakes the others. `end` is the network end that
   /// the stage receives from, or kNoEnd. Takes the place of one that was buried, if there is one.
@@ -35,6 +39,8 @@ class World {
   /// The node's stages are polled once more at most, and of what that turn sends only
   /// `frames_left` frames leave. Nobody is told.
   void crash(std::uint32_t node, std::uint32_t frames_left);
+  /// Gives the node's stages a turn, because something was changed from outside.
+  void wake(std::uint32_t node);
   /// A crashed node's stages are gone for good; others may take its place.
   void bury(std::uint32_t node);
   void set_base(std::vector<LinkQuality> base);
@@ -81,6 +87,7 @@ class World {
   void begin_faults();
   bool pick_and_poll();
 
+  const Cores cores_;
   Rng rng_;
   Trace trace_;
   Failure failure_;
