@@ -96,8 +96,9 @@ subdir('tests/history')
 subdir('perf/bench')
 subdir('tests/chaos')
 subdir('tests/sim')
-annulus = executable('annulus', 'tools/main.cc', link_with: [program, bench, chaos],
-                     dependencies: absl, install: true, kwargs: here)
+annulus = executable('annulus', 'tools/main.cc', link_with: program, install: true, kwargs: here)
+annulus_bench = executable('annulus-bench', 'perf/bench/main.cc', link_with: [program, bench, chaos],
+                           dependencies: absl, install: true, kwargs: here)
 annulus_sim = executable('annulus-sim', 'tests/sim/main.cc', link_with: simulation, install: true,
                          kwargs: here + {'cpp_args': sim_args})
 

@@ -23,7 +23,7 @@ if find_program('redis-server', required: get_option('tests')).found()
                                '--old-batches', '200', '--dependent', '5']}
 endif
 foreach name, arguments : experiments
-  test('bench_' + name, annulus, args: ['bench', name] + arguments,
+  test('bench_' + name, annulus, args: ['bench', name] + arguments, depends: annulus_bench,
        suite: 'perf', timeout: 300)
 endforeach
 

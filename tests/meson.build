@@ -3,7 +3,8 @@ python = find_program('python3')
 test('tidy', python, args: files('tidy.py'), suite: 'tidy')
 test('lint', python, args: [files('lint/lint.py'), meson.project_build_root()], suite: 'tidy',
      timeout: 2400)
-test('docs', python, args: [files('docs.py'), annulus], suite: 'tidy')
+test('docs', python, args: [files('docs.py'), annulus], depends: [annulus_bench, annulus_sim],
+     suite: 'tidy')
 
 # Unit tests stand beside the code, whose folders name them.
 # `embedded` wants the machine for itself, as its clusters are to answer soon.

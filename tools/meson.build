@@ -40,7 +40,6 @@ foreach name, sources : {
     'redis_link.cc',
     'sample_command.cc',
     'signals.cc',
-    'sim_command.cc',
     'state_answer.cc',
     'telemetry.cc',
     'top.cc',

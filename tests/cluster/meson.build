@@ -8,7 +8,6 @@ fragile = executable('fragile', 'fragile.cc', dependencies: annulus_dep)
 foreach name, command : {
   'checkpoints': [files('checkpoints.py'), annulus],
   'cluster_status': [files('status.py'), annulus],
-  'command_line': [files('command_line.py'), annulus],
   'configuration': [files('configuration.py'), annulus],
   'restart': [files('restart.py'), annulus],
   'dev_directory': [files('dev_directory.py'), annulus],
@@ -29,6 +28,9 @@ foreach name, command : {
 } + (dpdk.found() ? {'state_transfer_memif': [files('state_transfer.py'), annulus, 'memif']} : {})
   test(name, python, args: command, suite: 'cluster', timeout: 300)
 endforeach
+
+test('command_line', python, args: [files('command_line.py'), annulus],
+     depends: [annulus_bench, annulus_sim], suite: 'cluster', timeout: 300)
 
 # With Debian's Python, whose Redis client it uses.
 foreach durability : ['memory', 'disk']
@@ -75,7 +77,7 @@ foreach name, arguments : {
   'chaos_killed': ['killed', 'udp', 'disk', '6', '60'],
 }
   if arguments[1] == 'udp' or dpdk.found()
-    test(name, python, args: [files('chaos.py'), annulus, arguments],
+    test(name, python, args: [files('chaos.py'), annulus, arguments], depends: annulus_bench,
          suite: 'cluster', is_parallel: false, timeout: 300)
   endif
 endforeach
@@ -103,6 +105,6 @@ if dpdk.found()
   endforeach
   test('chaos_veth', netns,
        args: ['--kernel', '6', '6', '1500', python.full_path(), files('chaos.py'),
-              annulus, 'veth', 'veth', 'disk', '7', '15'],
+              annulus, 'veth', 'veth', 'disk', '7', '15'], depends: annulus_bench,
        suite: 'cluster', timeout: 300, is_parallel: false)
 endif

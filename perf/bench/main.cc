@@ -1,0 +1,11 @@
+// The executable annulus-bench, which `annulus bench` and `annulus chaos` start. It also has the
+// subcommands `node`, `dev` and `hub`, because both start their clusters by executing it again.
+#include "annulus/main.h"
+
+#include "perf/bench/bench_command.h"
+#include "tests/chaos/chaos_command.h"
+
+int main(int argc, char** argv) {
+  return annulus::main(argc, argv, {annulus::kv_service(), annulus::btree_service()},
+                       {annulus::bench::add_bench_command, annulus::chaos::add_chaos_command});
+}
