@@ -33,6 +33,47 @@ std::uint64_t number_in(const std::filesystem::path& file) {
   return number;
 }
 
+std::string first_word(const std::filesystem::path& file) {
+  std::string word;
+  std::ifstream(file) >> word;
+  return word;
+}
+
+/// The kernel driver that the PCI device at `entry` is bound to; empty if there is none.
+std::string driver_of(const std::filesystem::path& entry) {
+  std::error_code failure;
+  return std::filesystem::read_symlink(entry / "driver", failure).filename().string();
+}
+
+/// The kernel opens an IOMMU group to a process only if none of its devices has a driver that does
+/// DMA. Bridges and the drivers that only reserve a device do none.
+Status check_iommu_group(const std::filesystem::path& entry, const std::string& device) {
+  std::error_code failure;
+  for (const auto& other :
+       std::filesystem::directory_iterator(entry / "iommu_group/devices", failure)) {
+    const std::string driver = driver_of(other.path());
+    const bool bridge = first_word(other.path() / "class").starts_with("0x0604");
+    if (bridge || driver.empty() || driver == "pci-stub") continue;
+    if (driver.find("vfio") != std::string::npos) continue;
+    const std::string address = other.path().filename().string();
+    return Error{"device '" + device + "': it shares its IOMMU group with " + address +
+                 ", which is bound to the kernel's driver '" + driver +
+                 "'; 'dpdk-devbind.py --bind=vfio-pci " + address +
+                 "' takes that device from the kernel too, or move the card to another slot"};
+  }
+  return {};
+}
+
+/// Under uio a device is given physical addresses, which an IOMMU that translates rejects. The port
+/// would start, and then neither send nor receive.
+Status check_untranslated(const std::filesystem::path& entry, const std::string& device) {
+  if (!first_word(entry / "iommu_group/type").starts_with("DMA")) return {};
+  return Error{"device '" + device + "': it is bound to " + driver_of(entry) +
+               ", which does not work while the IOMMU translates its addresses; 'modprobe vfio-pci "
+               "&& dpdk-devbind.py --bind=vfio-pci " +
+               entry.filename().string() + "' uses the IOMMU, or boot with iommu=pt"};
+}
+
 /// Pages that a process can still get, as DPDK counts them: others may have been promised what is
 /// free, and the kernel may be allowed to find more when asked.
 std::uint64_t free_pages(const std::filesystem::path& size) {
@@ -118,16 +159,23 @@ Status check_pci_device(const std::string& sys, const std::string& device) {
     return Error{"device '" + device + "': this machine has no such PCI device; " +
                  "'dpdk-devbind.py --status-dev net' lists the network ports it has"};
   }
-  const fs::path link = fs::read_symlink(entry / "driver", failure);
-  const std::string driver = failure ? "" : link.filename().string();
+  const std::string driver = driver_of(entry);
+  if (driver == "vfio-pci") return check_iommu_group(entry, device);
+  if (driver == "uio_pci_generic" || driver == "igb_uio") return check_untranslated(entry, device);
   // These let DPDK and the kernel share the port; all others must be bound to a user-space driver.
-  for (const char* usable : {"vfio-pci", "uio_pci_generic", "igb_uio", "mlx4_core", "mlx5_core"}) {
-    if (driver == usable) return {};
-  }
+  if (driver == "mlx4_core" || driver == "mlx5_core") return {};
   return Error{"device '" + device + "': it is bound to " +
                (driver.empty() ? "no driver" : "the kernel's driver '" + driver + "'") +
                ", and DPDK needs vfio-pci; 'modprobe vfio-pci && dpdk-devbind.py --bind=vfio-pci " +
                address + "' takes it away from the kernel"};
+}
+
+std::string driver_directory() {
+#ifdef RTE_EAL_PMD_PATH  // DPDK's compiler flags include the header that defines it
+  return RTE_EAL_PMD_PATH;
+#else
+  return "";
+#endif
 }
 
 Status check_hugepages(const std::string& sys, std::uint64_t mib) {

@@ -30,8 +30,12 @@ bool shares_memory(const std::string& device);
 std::string complete_device(const std::string& device, std::uint32_t own_address,
                             std::uint32_t mtu);
 
-/// Refuses a PCI device that is not there or belongs to a kernel driver. `sys` is /sys.
+/// Refuses a PCI device that is not there, belongs to a kernel driver, shares its IOMMU group with
+/// a device that does, or is bound to uio behind an IOMMU that translates. `sys` is /sys.
 Status check_pci_device(const std::string& sys, const std::string& device);
+
+/// The directory from which DPDK loads its drivers; empty in a build without DPDK.
+std::string driver_directory();
 
 /// Refuses when less than `mib` of hugepages is to be had. `sys` is /sys.
 Status check_hugepages(const std::string& sys, std::uint64_t mib);

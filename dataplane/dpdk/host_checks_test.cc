@@ -35,6 +35,14 @@ class HostChecks : public testing::Test {
     fs::create_directories(sys_ / "bus/pci/drivers" / driver);
     fs::create_directory_symlink(sys_ / "bus/pci/drivers" / driver, device / "driver");
   }
+  void add_to_group(const std::string& address, const std::string& type) {
+    const fs::path group = sys_ / "kernel/iommu_groups/7";
+    const fs::path device = sys_ / "bus/pci/devices" / address;
+    fs::create_directories(group / "devices");
+    std::ofstream(group / "type") << type << "\n";
+    fs::create_directory_symlink(device, group / "devices" / address);
+    fs::create_directory_symlink(group, device / "iommu_group");
+  }
   void add_hugepages(const std::string& size, const std::string& figure, int pages) {
     const fs::path directory = sys_ / "kernel/mm/hugepages" / ("hugepages-" + size);
     fs::create_directories(directory);
@@ -96,6 +104,34 @@ TEST_F(HostChecks, PciDevicesThatDpdkMayUse) {
   add_pci("0000:02:00.0", "mlx5_core");
   EXPECT_TRUE(check_pci_device(sys_, "0000:01:00.0").ok());
   EXPECT_TRUE(check_pci_device(sys_, "0000:02:00.0,mprq_en=1").ok());
+}
+
+TEST_F(HostChecks, AnIommuGroupWithADeviceOfTheKernelIsRefused) {
+  add_pci("0000:00:01.0", "pcieport");
+  std::ofstream(sys_ / "bus/pci/devices/0000:00:01.0/class") << "0x060400\n";
+  add_pci("0000:01:00.0", "vfio-pci");
+  add_pci("0000:01:00.1", "vfio-pci");
+  add_pci("0000:01:00.2", "");
+  add_pci("0000:01:00.3", "pci-stub");
+  for (const auto& entry : fs::directory_iterator(sys_ / "bus/pci/devices")) {
+    add_to_group(entry.path().filename(), "DMA");
+  }
+  EXPECT_TRUE(check_pci_device(sys_, "0000:01:00.0").ok());
+  add_pci("0000:01:00.4", "ixgbe");
+  add_to_group("0000:01:00.4", "DMA");
+  expect_error(check_pci_device(sys_, "0000:01:00.0"),
+               {"IOMMU group with 0000:01:00.4", "'ixgbe'", "--bind=vfio-pci 0000:01:00.4"});
+}
+
+TEST_F(HostChecks, UioIsRefusedOnlyWhileTheIommuTranslates) {
+  add_pci("0000:01:00.0", "uio_pci_generic");
+  EXPECT_TRUE(check_pci_device(sys_, "0000:01:00.0").ok());
+  add_to_group("0000:01:00.0", "identity");
+  EXPECT_TRUE(check_pci_device(sys_, "0000:01:00.0").ok());
+  add_pci("0000:02:00.0", "igb_uio");
+  add_to_group("0000:02:00.0", "DMA-FQ");
+  expect_error(check_pci_device(sys_, "0000:01:00.0"), {"uio_pci_generic", "iommu=pt"});
+  expect_error(check_pci_device(sys_, "0000:02:00.0"), {"igb_uio", "--bind=vfio-pci 0000:02:00.0"});
 }
 
 TEST_F(HostChecks, Hugepages) {
