@@ -1,8 +1,8 @@
-# The suites say in which builds a test runs; see run.py.
+# The suites say in which builds a test runs; run.py has those and the tiers.
 python = find_program('python3')
 test('tidy', python, args: files('tidy.py'), suite: 'tidy')
-test('lint', python, args: [files('lint/lint.py'), meson.project_build_root()], suite: 'tidy',
-     timeout: 2400)
+test('lint', python, args: [files('lint/lint.py'), meson.project_build_root()], depends: version,
+     suite: 'tidy', timeout: 2400)
 test('docs', python, args: [files('docs.py'), annulus], depends: [annulus_bench, annulus_sim],
      suite: 'tidy')
 
@@ -28,6 +28,8 @@ endforeach
 # As docs/testing.md has it, but for sanitizers, with which `annulus` is not built.
 test('sim_seeds', sanitized ? annulus_sim : annulus,
      args: sanitized ? ['--seeds', '1..20'] : ['sim', '--seeds', '1..40'], depends: annulus_sim,
+     suite: ['sim', 'asan'], timeout: 600)
+test('sim_few_seeds', annulus_sim, args: ['--seeds', sanitized ? '41..43' : '41..48'],
      suite: ['sim', 'asan'], timeout: 600)
 foreach part : ['1', '2']
   test('sim_planted_' + part, annulus_sim, args: ['--replay-planted', part + '/2'], suite: 'sim',

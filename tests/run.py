@@ -1,8 +1,11 @@
 #!/usr/bin/env python3
-"""Builds and runs every test, in every build that applies, and counts test cases.
+"""Builds and runs one tier of the tests, and counts test cases.
 
-Which tests run in which build follows from their meson suites, so a new test is picked up by naming
-its suites in meson.build:
+The tier `full` has every test. A test is in `quick` or in the default tier only if TIERS lists it.
+Patterns such as 'release/bench_*' and '*/consensus' choose among all tests, or among those of a
+tier if one is named. Only what the chosen tests need is compiled.
+
+The meson suites of a test say in which builds it can run:
 
   release  every suite but `fuzz`
   asan     `asan`: simulation and unit tests, but of what parses and prints for people, under
@@ -10,13 +13,12 @@ its suites in meson.build:
            seconds, with clang's libFuzzer
   tsan     `tsan`: rings, stages on threads, the embedded cluster, under ThreadSanitizer
 
-Arguments choose tests by names such as 'release/bench_*' and '*/consensus'; none is all of them.
-
 While the tests of one build run, the next is compiled with what processors they leave idle. A table
 says what took how long. The last line is `N passed, N failed, N skipped`; the exit status is
 non-zero if any failed.
 """
 
+import argparse
 import ctypes
 import json
 import os
@@ -46,6 +48,24 @@ MEMORY = "/dev/shm"
 MEMORY_BYTES_MIN = 6 << 30  # for the logs of two tests, and their nodes
 # Of the tests with real processes, those that bear a disk that stalls, or need one.
 ON_DISK = {"durable", "chaos_udp_disk", "debian", "packages"}
+# One line "passed NAME" or "failed NAME" for each test that has run; read by --resume.
+VERDICTS = ROOT / "build" / "test-verdicts.txt"
+
+# The tests of each tier, as patterns of BUILD/NAME or BUILD/suite:SUITE.
+QUICK = ["release/suite:unit", "release/tidy", "release/sim_few_seeds",
+         "release/redis_differential"]
+TIERS = {
+    "quick": QUICK,
+    "default": [
+        *QUICK, "release/lint", "release/docs",
+        # One test each of failover, chaos, restart from disk, old data and DPDK.
+        "release/failover_udp", "release/chaos_memif", "release/durable", "release/released_log",
+        "release/processes_memif",
+        # The simulator covers every layer up to recovery. The others handle bytes from the network.
+        "asan/sim_few_seeds", "asan/dataplane", "asan/packet", "asan/proxy",
+    ],
+    "full": ["*/*"],
+}
 
 
 @dataclass
@@ -92,23 +112,92 @@ def run(command, environment, **arguments):
     return subprocess.run(command, cwd=ROOT, env={**os.environ, **environment}, **arguments)
 
 
-def chosen(name):
-    """Whether the command line asks for a test, or with BUILD/ for any of that build."""
-    patterns = sys.argv[1:]
-    if name.endswith("/"):
-        patterns = [pattern.split("/")[0] + "/" for pattern in patterns]
-    return not patterns or any(fnmatch(name, pattern) for pattern in patterns)
+def names_of(build, test):
+    """BUILD/NAME, followed by BUILD/suite:SUITE for each suite of the test."""
+    suites = [suite.replace("annulus:", "suite:") for suite in test["suite"]]
+    return [f"{build.name}/{name}" for name in [test["name"], *suites]]
 
 
-def tests_of(build):
-    """The tests that belong to this build, as meson describes them; those that may take longest
-    first, so that none of them is left for the end."""
+def matches(names, patterns):
+    """Only a pattern that spells out "suite:" can match a suite: 'release/s*' matches none."""
+    return any(fnmatch(name, pattern) and ("suite:" in name) == ("suite:" in pattern)
+               for name in names for pattern in patterns)
+
+
+class Selection:
+    """The tests that the command line asks for."""
+
+    def __init__(self, arguments):
+        parser = argparse.ArgumentParser(
+            prog="tools/test", description=__doc__, allow_abbrev=False,
+            usage="%(prog)s [quick | full] [PATTERN ...] [--skip PATTERN] [--resume] [--list]",
+            formatter_class=argparse.RawDescriptionHelpFormatter)
+        parser.add_argument("patterns", nargs="*", help=argparse.SUPPRESS)
+        parser.add_argument("--skip", action="append", default=[], metavar="PATTERN",
+                            help="leave these tests out; may be repeated")
+        parser.add_argument("--resume", action="store_true",
+                            help="leave out the tests that have passed since a tier was last "
+                                 "started without this option")
+        parser.add_argument("--list", action="store_true", help="print the tests and run none")
+        options = parser.parse_intermixed_args(arguments)
+        self.patterns, self.skipped, self.lists = options.patterns, options.skip, options.list
+        if self.patterns and self.patterns[0] in TIERS:
+            self.tier = TIERS[self.patterns.pop(0)]
+        else:
+            self.tier = TIERS["full" if self.patterns else "default"]
+        for pattern in self.patterns + self.skipped:
+            if "/" not in pattern and pattern != "*":
+                parser.error(f"'{pattern}' is neither quick, full nor a pattern of BUILD/NAME; "
+                             f"for a test of that name, write '*/{pattern}'")
+        self.starts_over = not (self.patterns or options.resume or options.list)
+        self.passed_before = passed_tests() if options.resume else set()
+
+    def is_everything(self):
+        return self.tier is TIERS["full"] and not self.patterns and not self.skipped
+
+    def has_build(self, build):
+        return all(matches([build.name], [pattern.split("/")[0] for pattern in patterns])
+                   for patterns in (self.tier, self.patterns or ["*"]))
+
+    def has_test(self, build, test):
+        names = names_of(build, test)
+        return (matches(names, self.tier) and matches(names, self.patterns or ["*"])
+                and not matches(names, self.skipped) and names[0] not in self.passed_before)
+
+    def unmatched(self, build, tests):
+        """The tier's entries for this build that match none of its tests. Without this check, a
+        renamed test would drop out of its tier unnoticed."""
+        names = [name for test in tests for name in names_of(build, test)]
+        return [pattern for pattern in self.tier
+                if pattern.startswith(f"{build.name}/") and not matches(names, [pattern])]
+
+
+def passed_tests():
+    """The tests whose latest recorded run passed."""
+    lines = VERDICTS.read_text().splitlines() if VERDICTS.exists() else []
+    latest = {name: verdict for verdict, name in (line.split(" ", 1) for line in lines)}
+    return {name for name, verdict in latest.items() if verdict == "passed"}
+
+
+def record_verdict(name, passed):
+    VERDICTS.parent.mkdir(exist_ok=True)
+    with VERDICTS.open("a") as file:
+        file.write(f"{'passed' if passed else 'failed'} {name}\n")
+
+
+def all_tests_of(build):
+    """The tests that can run in this build, as meson describes them."""
     told = run(["meson", "introspect", build.directory, "--tests"], {}, check=True,
                capture_output=True).stdout
     suites = {f"annulus:{suite}" for suite in build.suites}
-    tests = [test for test in json.loads(told)
-             if (suites & set(test["suite"]) if suites else "annulus:fuzz" not in test["suite"])
-             and chosen(f"{build.name}/{test['name']}")]
+    return [test for test in json.loads(told)
+            if (suites & set(test["suite"]) if suites else "annulus:fuzz" not in test["suite"])]
+
+
+def tests_of(build, selection):
+    """The chosen tests of this build. Those that may take longest come first, so that none of them
+    is left for the end."""
+    tests = [test for test in all_tests_of(build) if selection.has_test(build, test)]
     return sorted(tests, key=lambda test: -test["timeout"])
 
 
@@ -121,9 +210,9 @@ def configure(build):
     return "" if setup.returncode == 0 else setup.stdout.decode(errors="replace")
 
 
-def compile_targets(build, tests):
+def compile_targets(build, tests, selection):
     """Builds what the tests need; for all tests of the release build, all of the project."""
-    if not build.suites and not sys.argv[1:]:
+    if not build.suites and selection.is_everything():
         return run(["ninja", "-C", build.directory, JOBS], build.environment).returncode == 0
     told = run(["meson", "introspect", build.directory, "--targets"], {}, check=True,
                capture_output=True).stdout
@@ -138,8 +227,8 @@ class Ahead:
     """Compiles further builds beside the tests, with what these leave of the processors. What is
     not done when the tests are, or fails, is left for the builds' own turns."""
 
-    def __init__(self, builds):
-        self.begun, self.builds = time.monotonic(), builds
+    def __init__(self, builds, selection):
+        self.begun, self.builds, self.selection = time.monotonic(), builds, selection
         self.process = None
         if not builds:
             return
@@ -164,7 +253,8 @@ class Ahead:
             signal.signal(signal.SIGTERM, self.end)
             ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGTERM)
             for build in self.builds:
-                if configure(build) or not compile_targets(build, tests_of(build)):
+                if configure(build) or not compile_targets(build, tests_of(build, self.selection),
+                                                           self.selection):
                     break
         finally:
             os._exit(0)
@@ -282,10 +372,12 @@ def run_test(build, test):
         if not counts.failed:
             counts.fail("\n".join([f"{name}: ended with {code}", *said[-8:]]))
         print("\n".join(said[-60:]), flush=True)
+    if code != 77:
+        record_verdict(name, not counts.failed)
     return counts
 
 
-def compile_build(build, counts):
+def compile_build(build, selection, counts):
     """Its tests, ready to run; none if it does not compile."""
     print(f"== {build.name} ({build.directory})", flush=True)
     begun, before = time.monotonic(), os.times()
@@ -294,8 +386,10 @@ def compile_build(build, counts):
         print(wrong)
         counts.fail(f"{build.name}: meson setup")
         return []
-    tests = tests_of(build)
-    compiled = not tests or compile_targets(build, tests)
+    for pattern in selection.unmatched(build, all_tests_of(build)):
+        counts.fail(f"{pattern}: TIERS in tests/run.py lists it, but there is no such test")
+    tests = tests_of(build, selection)
+    compiled = not tests or compile_targets(build, tests, selection)
     used = os.times()
     counts.times.append((time.monotonic() - begun, used.children_user - before.children_user +
                          used.children_system - before.children_system, f"{build.name}: compiled"))
@@ -323,14 +417,29 @@ def table(times):
     return "\n".join([*lines, f"{'':9}  {sum(used for _, used, _ in times):11.1f}  all"])
 
 
+def list_tests(builds, selection):
+    for build in builds:
+        if wrong := configure(build):
+            print(wrong)
+            return 1
+        for name in sorted(test["name"] for test in tests_of(build, selection)):
+            print(f"{build.name}/{name}")
+    return 0
+
+
 def main():
+    selection = Selection(sys.argv[1:])
+    builds = [build for build in BUILDS if selection.has_build(build)]
+    if selection.lists:
+        return list_tests(builds, selection)
+    if selection.starts_over:
+        VERDICTS.unlink(missing_ok=True)
     counts = Counts()
     begun = time.monotonic()
-    builds = [build for build in BUILDS if chosen(f"{build.name}/")]
     while builds:
         build = builds.pop(0)
-        tests = compile_build(build, counts)
-        ahead = Ahead(builds if tests else [])
+        tests = compile_build(build, selection, counts)
+        ahead = Ahead(builds if tests else [], selection)
         try:
             run_tests(build, tests, counts)
         finally:
@@ -338,9 +447,11 @@ def main():
     print(table(counts.times))
     for note in counts.notes:
         print(note)
+    if selection.passed_before:
+        print(f"resumed: {len(selection.passed_before)} tests had passed and are not counted")
     print(f"{time.monotonic() - begun:.0f} seconds")
     print(f"{counts.passed} passed, {counts.failed} failed, {counts.skipped} skipped", flush=True)
-    return 1 if counts.failed or not counts.passed else 0
+    return 1 if counts.failed or not (counts.passed or selection.passed_before) else 0
 
 
 if __name__ == "__main__":
