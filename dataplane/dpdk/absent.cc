@@ -16,8 +16,11 @@ Error absent() {
 
 std::uint64_t MemoryPlan::bytes() const { return 0; }
 std::string MemoryPlan::to_string() const { return {}; }
-MemoryPlan plan_dpdk_memory(const DpdkConfig&) { return {}; }
-Result<std::unique_ptr<Transport>> open_dpdk_transport(const DpdkConfig&) { return absent(); }
+MemoryPlan plan_dpdk_memory(const DpdkConfig&, std::uint32_t) { return {}; }
+Result<std::vector<std::unique_ptr<Transport>>> open_dpdk_transports(const DpdkConfig&,
+                                                                     std::span<const Endpoint>) {
+  return absent();
+}
 void register_dpdk_thread() {}
 Status serve_registry_on_telemetry(const Registry&) { return absent(); }
 Result<std::unique_ptr<SoftwareSwitch>> SoftwareSwitch::open(const SwitchConfig&) {

@@ -7,19 +7,15 @@
 
 namespace annulus::dataplane {
 
-std::array<BurstGuard::Turn, BurstGuard::kPortsMax> BurstGuard::turns_{};
+std::array<BurstGuard::Turn, BurstGuard::kPortsMax * BurstGuard::kQueuesMax> BurstGuard::turns_{};
 
 void BurstGuard::await_bursts() {
+  if (held_by_thread_ > 0) return;
   std::atomic_thread_fence(std::memory_order_seq_cst);
-  std::array<std::uint64_t, kPortsMax> counts;
-  for (std::size_t i = 0; i < kPortsMax; ++i) {
-    counts[i] = turns_[i].count.load(std::memory_order_acquire);
-    const bool own = turns_[i].thread.load(std::memory_order_relaxed) == pthread_self();
-    if (counts[i] % 2 != 0 && own) return;
-  }
-  for (std::size_t i = 0; i < kPortsMax; ++i) {
-    if (counts[i] % 2 == 0) continue;
-    while (turns_[i].count.load(std::memory_order_acquire) == counts[i]) sched_yield();
+  for (const Turn& turn : turns_) {
+    const std::uint64_t count = turn.count.load();
+    if (count % 2 == 0) continue;
+    while (turn.count.load(std::memory_order_acquire) == count) sched_yield();
   }
 }
 

@@ -1,13 +1,9 @@
-// Keeps memory that is shared with a peer mapped while a burst uses it.
+// Gives one thread at a time the use of a device queue, and lets others wait for bursts to end.
 //
-// When the peer of a memif port dies, DPDK's interrupt thread marks the port as disconnected and
-// unmaps what they shared, without a look at the thread that polls it (drivers/net/memif,
-// memif_disconnect(), in 22.11): a burst that is copying there ends the process with SIGSEGV, a
-// whole hub for one dead node. So the process gets a munmap() that first waits for the bursts which
-// are under way. Those that begin later find the port disconnected.
+// When the peer of a memif port dies, DPDK's interrupt thread unmaps the shared memory without
+// regard to running bursts (memif_disconnect() in 22.11), and a burst that is copying there dies of
+// SIGSEGV. So the process gets a munmap() that first waits for the bursts that are under way.
 #pragma once
-
-#include <pthread.h>
 
 #include <array>
 #include <atomic>
@@ -15,34 +11,47 @@
 
 namespace annulus::dataplane {
 
-/// Lives as long as one burst of a port. A port is polled by one thread at a time.
+/// A try-lock that lives as long as one burst. It never waits: test it before using the queue.
 class BurstGuard {
  public:
   static constexpr std::size_t kPortsMax = 32;
+  /// The receive queue of a port is number 0; its transmit queues follow.
+  static constexpr std::size_t kQueuesMax = 17;
 
-  explicit BurstGuard(std::uint16_t port) : turn_(turns_[port]) {
-    turn_.thread.store(pthread_self(), std::memory_order_relaxed);
-    turn_.count.store(turn_.count.load(std::memory_order_relaxed) + 1, std::memory_order_relaxed);
-    // Either await_bursts() sees this, or the burst sees what was written before that was called.
-    std::atomic_thread_fence(std::memory_order_seq_cst);
+  explicit BurstGuard(std::uint16_t port, std::uint16_t queue = 0)
+      : turn_(turns_[port * kQueuesMax + queue].count),
+        before_(turn_.load(std::memory_order_relaxed)),
+        // Sequentially consistent: either await_bursts() sees this burst, or the burst sees what
+        // was written before that call.
+        held_(before_ % 2 == 0 && turn_.compare_exchange_strong(before_, before_ + 1)) {
+    if (held_) ++held_by_thread_;
   }
   BurstGuard(const BurstGuard&) = delete;
   BurstGuard& operator=(const BurstGuard&) = delete;
   ~BurstGuard() {
-    turn_.count.store(turn_.count.load(std::memory_order_relaxed) + 1, std::memory_order_release);
+    if (!held_) return;
+    --held_by_thread_;
+    // Pairs with the next guard's exchange and with the loads in await_bursts().
+    turn_.store(before_ + 2, std::memory_order_release);
   }
 
-  /// Returns once every burst has ended that was under way when it was called: at once if one of
-  /// them is the caller's.
+  /// False if another thread is using the queue.
+  explicit operator bool() const { return held_; }
+
+  /// Returns once every burst has ended that was under way when it was called, or at once if the
+  /// caller is in a burst itself.
   static void await_bursts();
 
  private:
   struct alignas(64) Turn {
-    std::atomic<std::uint64_t> count;  // odd: under way
-    std::atomic<pthread_t> thread;
+    std::atomic<std::uint64_t> count;  // Odd while a burst is under way.
   };
-  static std::array<Turn, kPortsMax> turns_;
-  Turn& turn_;
+  static std::array<Turn, kPortsMax * kQueuesMax> turns_;
+  static inline thread_local std::uint32_t held_by_thread_ = 0;
+
+  std::atomic<std::uint64_t>& turn_;
+  std::uint64_t before_;
+  const bool held_;
 };
 
 }  // namespace annulus::dataplane

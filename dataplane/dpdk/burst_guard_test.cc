@@ -52,6 +52,18 @@ TEST_F(BurstGuardTest, WhoeverIsInABurstDoesNotWaitForItself) {
   unmap();
 }
 
+TEST_F(BurstGuardTest, AQueueHasOneUserAtATime) {
+  {
+    const BurstGuard first(3, 1);
+    EXPECT_TRUE(first);
+    EXPECT_FALSE(BurstGuard(3, 1));
+    EXPECT_FALSE(BurstGuard(3, 1)) << "a failed claim releases nothing";
+    EXPECT_TRUE(BurstGuard(3, 2));
+  }
+  EXPECT_TRUE(BurstGuard(3, 1));
+  unmap();
+}
+
 TEST_F(BurstGuardTest, LaterBurstsAreNotWaitedFor) {
   std::atomic<bool> stop{false};
   std::atomic<int> bursts{0};

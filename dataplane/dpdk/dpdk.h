@@ -4,6 +4,7 @@
 
 #include <cstdint>
 #include <memory>
+#include <span>
 #include <string>
 #include <vector>
 
@@ -42,21 +43,26 @@ struct DpdkConfig {
   ///   net_af_xdp0,iface=eth1
   std::string device;
   /// Our address on the port's segment, and the UDP port of the transport. All peers are on the
-  /// same segment, or a router there answers ARP for them.
+  /// same segment, or a router there answers ARP for them. open_dpdk_transports() ignores it.
   Endpoint endpoint;
   /// What an IPv4 packet may hold, kMtuMin .. 9000 on networks, up to kMtuMax on memif.
   std::uint32_t mtu = 1500;
-  /// Frames that the device queues may hold; rounded to what the device offers.
+  /// Frames that each device queue may hold; rounded to what the device offers. The roles of a
+  /// port share its receive queue.
   std::uint32_t rx_queue_frames = 1024;
   std::uint32_t tx_queue_frames = 1024;
-  /// Received frames that the node may hold at once: windows, assembly, queues to its workers.
-  /// When they are used up the device drops (rx_drop_no_buffer).
+  /// Received frames that all roles of the port together may hold at once: windows, assembly,
+  /// queues to workers. When they are used up the device drops (rx_drop_no_buffer).
   std::uint32_t rx_frames_held = 4096;
-  /// Threads that release frames; each keeps a cache of free ones.
+  /// Threads that release frames without polling a transport; each keeps a cache of free ones.
   std::uint32_t threads = 4;
   /// How long to wait for the link at start before that is an error; 0 starts without one.
-  std::uint32_t link_wait_ms = 5000;
+  /// The driver of Intel's 10GBASE-T ports (ixgbe) allows 9 s for negotiation.
+  std::uint32_t link_wait_ms = 15'000;
 };
+
+/// How many roles may share one port.
+constexpr std::uint32_t kDpdkRolesMax = 16;
 
 /// What a port allocates, once, as a sum with a reason a term.
 struct MemoryPlan {
@@ -69,12 +75,22 @@ struct MemoryPlan {
   std::uint64_t bytes() const;
   std::string to_string() const;
 };
-MemoryPlan plan_dpdk_memory(const DpdkConfig& config);
+MemoryPlan plan_dpdk_memory(const DpdkConfig& config, std::uint32_t roles = 1);
 
-/// Starts DPDK if need be, opens and starts the port. The error says what, where, how to mend it.
-/// The transport must outlive every slice it hands out, or be destroyed after all threads that
-/// hold any have stopped.
-Result<std::unique_ptr<Transport>> open_dpdk_transport(const DpdkConfig& config);
+/// Starts DPDK if need be, opens the port and returns one transport for each endpoint, in order.
+/// The endpoints have one IP address and different UDP ports. Each transport may be polled by a
+/// different thread, often, rarely or never, and may be destroyed while the others are in use.
+/// The last of them must outlive every slice that any of them handed out. The counters of the port
+/// as a whole are registered with the first.
+Result<std::vector<std::unique_ptr<Transport>>> open_dpdk_transports(
+    const DpdkConfig& config, std::span<const Endpoint> endpoints);
+
+/// Opens a port that serves only `config.endpoint`.
+inline Result<std::unique_ptr<Transport>> open_dpdk_transport(const DpdkConfig& config) {
+  auto opened = open_dpdk_transports(config, {&config.endpoint, 1});
+  if (!opened) return opened.error();
+  return std::move(opened->front());
+}
 
 /// For threads other than the transport's that drop received frames (workers): lets them keep a
 /// cache of free frames. Without it they still may, only slower. Undone when the thread ends.

@@ -1,60 +1,49 @@
-// The transport over a DPDK port. A received mbuf is referenced up to the worker; a sent payload is
-// referenced where the device can follow, and copied where it cannot. Made by open_dpdk_transport()
-// (dpdk.h), owned and polled by one core.
+// One role's transport on a DPDK port. A received mbuf is referenced up to the worker; a sent
+// payload is referenced where the device can follow, and copied where it cannot. Frames to other
+// roles of the port go through their inboxes. Made by open_dpdk_transports(), polled by one thread.
 #pragma once
 
-#include <array>
 #include <memory>
 
-#include "dataplane/dpdk/dpdk.h"
-#include "dataplane/dpdk/ethernet_device.h"
-#include "dataplane/dpdk/mbuf_pool.h"
-#include "dataplane/dpdk/net_stack.h"
+#include "dataplane/dpdk/dpdk_port.h"
+#include "dataplane/dpdk/transmit_queue.h"
 
 namespace annulus::dataplane {
 
 class DpdkTransport final : public Transport, private PacketSink {
  public:
-  static constexpr std::uint32_t kBurst = 32;
   /// A payload up to this long is copied behind its head: cheaper than a second mbuf.
   static constexpr std::uint32_t kCopiedPayloadMax = 256;
 
-  static Result<std::unique_ptr<Transport>> open(const DpdkConfig& config);
-  ~DpdkTransport() override = default;
+  DpdkTransport(std::shared_ptr<DpdkPort> port, std::uint32_t role);
+  ~DpdkTransport() override;
 
   std::uint32_t receive(Nanos now, std::span<RxFrame> frames) override;
   void transmit(Nanos now, std::span<TxFrame> frames) override;
-  Status join(const Endpoint& group) override;
-  Endpoint endpoint() const override { return filter_.own; }
-  std::uint32_t frame_bytes_max() const override { return mtu_ - kHeadersInMtu; }
+  Nanos flush(Nanos now) override;
+  bool transmit_queue_full() const override { return !queue_.empty(); }
+  std::uint32_t receive_queue_frames() const override { return port_->role_queue_frames(); }
+  Status join(const Endpoint& group) override { return port_->join(role_, group); }
+  Endpoint endpoint() const override { return inbox_.endpoint(); }
+  std::uint32_t frame_bytes_max() const override { return port_->frame_bytes_max(); }
   void register_counters(Registry& registry, const std::string& node) const override;
 
  private:
-  static constexpr std::uint32_t kHeadersInMtu = sizeof(Ipv4Header) + sizeof(UdpHeader);
-
-  DpdkTransport(const DpdkConfig& config, MbufPool rx_pool, MbufPool tx_pool,
-                MbufPool reference_pool, EthernetDevice device);
-  bool admit(Nanos now, rte_mbuf* mbuf, RxFrame& frame);
-  rte_mbuf* in_one_piece(rte_mbuf* mbuf);
-  DeviceVerified verified(const rte_mbuf& mbuf) const;
-  rte_mbuf* build(Nanos now, TxFrame& frame);
-  rte_mbuf* fill(const TxFrame& frame, const MacAddress& to, bool by_reference);
-  void complete_checksums(rte_mbuf* mbuf, UdpHeaders& headers, const TxFrame& frame);
-  std::uint32_t send(std::span<rte_mbuf*> burst);
+  void route(Nanos now, TxFrame& frame);
+  bool send_to_siblings(const TxFrame& frame);
+  void send_to_device(TxFrame& frame, const MacAddress& to);
+  void complete_checksums(rte_mbuf* mbuf, UdpHeaders& headers) const;
   void send_packet(std::span<const std::byte> packet) override;
-  void look_at_device(Nanos now);
+  void enqueue(rte_mbuf* mbuf, TransmitQueue::Amount amount);
+  void drain();
 
-  // In order of construction: the device goes before the pools that it receives into.
-  MbufPool rx_pool_;
-  MbufPool tx_pool_;
-  MbufPool reference_pool_;
-  EthernetDevice device_;
-  const std::uint32_t mtu_;
-  PacketFilter filter_;
-  NetStack stack_;
-  Nanos next_look_at_device_ = INT64_MIN;
-  EthernetDevice::Drops device_drops_;  // counted so far
-  Counters<PacketFault> faults_;
+  const std::shared_ptr<DpdkPort> port_;
+  const std::uint32_t role_;
+  const std::uint32_t roles_;
+  RoleInbox& inbox_;
+  TransmitQueue queue_;
+  std::uint32_t first_source_ = 0;  // Rotates, so that no busy source starves the others.
+  RouteCache routes_;
 };
 
 }  // namespace annulus::dataplane

@@ -1,10 +1,7 @@
-// Transports on DPDK's own virtual devices inside one process: rings that join two ports. Includes
-// DPDK headers to make the rings.
+// Transports on DPDK's own virtual devices inside one process: rings that join two ports.
 #include "dataplane/dpdk/dpdk_transport.h"
 
 #include <gtest/gtest.h>
-#include <rte_eth_ring.h>
-#include <rte_ring.h>
 
 #include <cstring>
 #include <optional>
@@ -12,6 +9,7 @@
 
 #include "dataplane/dpdk/eal.h"
 #include "dataplane/dpdk/frame_memory.h"
+#include "dataplane/dpdk/test_ports.h"
 
 namespace annulus::dataplane {
 namespace {
@@ -20,40 +18,14 @@ constexpr Endpoint kA{0x0a4d0001, 4000};
 constexpr Endpoint kB{0x0a4d0002, 4001};
 constexpr Endpoint kGroup{0xef4d0001, 4100};
 
-DpdkConfig config(const std::string& device, const Endpoint& endpoint, std::uint32_t mtu = 1500) {
-  return {.eal = {.file_prefix = "annulus_test", .memory_mib = 256},
-          .device = device,
-          .endpoint = endpoint,
-          .mtu = mtu,
-          .rx_queue_frames = 256,
-          .tx_queue_frames = 256,
-          .rx_frames_held = 256,
-          .threads = 2};
-}
-
-/// Two ports, each receiving what the other sends. Rings outlive their ports, so each pair is new.
-std::pair<std::string, std::string> joined_ports() {
-  static int pairs = 0;
-  const std::string name = std::string("j").append(std::to_string(pairs++));
-  rte_ring* there = rte_ring_create((name + "t").c_str(), 1024, 0, RING_F_SP_ENQ | RING_F_SC_DEQ);
-  rte_ring* back = rte_ring_create((name + "b").c_str(), 1024, 0, RING_F_SP_ENQ | RING_F_SC_DEQ);
-  CHECK(there != nullptr && back != nullptr);
-  CHECK(rte_eth_from_rings((name + "a").c_str(), &back, 1, &there, 1, 0) >= 0);
-  CHECK(rte_eth_from_rings((name + "z").c_str(), &there, 1, &back, 1, 0) >= 0);
-  return {"net_ring_" + name + "a", "net_ring_" + name + "z"};
-}
-
 class DpdkTransportTest : public testing::Test {
  protected:
-  static void SetUpTestSuite() {
-    const Status status = start_eal(config("", kA).eal, 256);
-    ASSERT_TRUE(status.ok()) << status.error().message;
-  }
+  static void SetUpTestSuite() { start_test_eal(); }
   void open(std::uint32_t mtu = 1500) {
     const auto [first, second] = joined_ports();
-    auto opened_a = DpdkTransport::open(config(first, kA, mtu));
+    auto opened_a = open_dpdk_transport(test_config(first, kA, mtu));
     ASSERT_TRUE(opened_a) << opened_a.error().message;
-    auto opened_b = DpdkTransport::open(config(second, kB, mtu));
+    auto opened_b = open_dpdk_transport(test_config(second, kB, mtu));
     ASSERT_TRUE(opened_b) << opened_b.error().message;
     a = std::move(opened_a).value();
     b = std::move(opened_b).value();
@@ -180,7 +152,8 @@ TEST_F(DpdkTransportTest, ReceivedFramesAreReferredToUntilDropped) {
   const auto head = pattern(100, 1);
   std::vector<Slice> kept;
   std::uint64_t received = 0;
-  for (int i = 0; i < 2000; ++i) {
+  const std::uint32_t frames = frame_counts(test_config("", kA)).tx + 100;
+  for (std::uint32_t i = 0; i < frames; ++i) {
     send(*a, kB, head, {});
     for (RxFrame& frame : poll(*b)) {
       ++received;
@@ -188,8 +161,8 @@ TEST_F(DpdkTransportTest, ReceivedFramesAreReferredToUntilDropped) {
     }
   }
   // The pool bounds what can be held; the rest was dropped and counted, not lost track of.
-  EXPECT_LT(received, 2000u);
-  EXPECT_EQ(received + count(*a, TransportCounter::kTxDropNoBuffer), 2000u);
+  EXPECT_LT(received, frames);
+  EXPECT_EQ(received + count(*a, TransportCounter::kTxDropNoBuffer), frames);
   for (const Slice& slice : kept) EXPECT_TRUE(std::ranges::equal(slice.bytes(), head));
   std::thread([&] {  // another core drops them
     register_dpdk_thread();
@@ -213,7 +186,7 @@ TEST_F(DpdkTransportTest, MulticastReachesMembersOnly) {
   EXPECT_FALSE(b->join({kGroup.address, 0}).ok());
 }
 
-TEST_F(DpdkTransportTest, AFullLinkDropsAndCounts) {
+TEST_F(DpdkTransportTest, AFullLinkQueuesInSoftwareThenDropsAndCounts) {
   open();
   introduce();
   const auto head = pattern(50, 2);
@@ -224,22 +197,27 @@ TEST_F(DpdkTransportTest, AFullLinkDropsAndCounts) {
        ++sent) {
     send(*a, kB, head, {});
   }
-  EXPECT_LT(sent, 4000u);
+  EXPECT_EQ(sent, kTestRingFrames + kBacklogFrames + 1);
+  EXPECT_TRUE(a->transmit_queue_full());
+  EXPECT_NE(a->flush(now), kNever);
   std::uint64_t received = 0;
   while (true) {
     const auto frames = poll(*b);
     if (frames.empty()) break;
     received += frames.size();
+    a->flush(now);
   }
+  EXPECT_FALSE(a->transmit_queue_full());
+  EXPECT_EQ(a->flush(now), kNever);
   EXPECT_EQ(received, sent - 1);
 }
 
 // As with mlx4, whose ports are not named after their PCI address.
 TEST_F(DpdkTransportTest, PortsAreFoundByTheirDeviceWhateverTheirName) {
-  const auto opened = DpdkTransport::open(config("net_ring7,nodeaction=other:0:CREATE", kA));
+  const auto opened = open_dpdk_transport(test_config("net_ring7,nodeaction=other:0:CREATE", kA));
   EXPECT_TRUE(opened) << opened.error().message;
-  const auto several =
-      DpdkTransport::open(config("net_ring8,nodeaction=one:0:CREATE,nodeaction=two:0:CREATE", kA));
+  const auto several = open_dpdk_transport(
+      test_config("net_ring8,nodeaction=one:0:CREATE,nodeaction=two:0:CREATE", kA));
   ASSERT_FALSE(several);
   EXPECT_NE(several.error().message.find("it has 2 ports ('one', 'two'); choose one"),
             std::string::npos)
@@ -263,18 +241,19 @@ TEST_F(DpdkTransportTest, EveryCounterGroupIsRegistered) {
   a->register_counters(registry, "n1");
   std::vector<std::string> stages;
   for (const Registry::Group& group : registry.groups()) stages.push_back(group.stage);
-  EXPECT_EQ(stages, (std::vector<std::string>{"transport", "packet", "net_stack"}));
+  EXPECT_EQ(stages,
+            (std::vector<std::string>{"transport", "packet", "port", "net_stack", "device"}));
 }
 
 TEST_F(DpdkTransportTest, TheMemoryPlanIsASumThatHolds) {
-  const MemoryPlan plan = plan_dpdk_memory(config("net_null0", kA, 9000));
+  const MemoryPlan plan = plan_dpdk_memory(test_config("net_null0", kA, 9000));
   std::uint64_t sum = 0;
   for (const MemoryPlan::Term& term : plan.terms) sum += term.count * term.bytes_each;
   EXPECT_EQ(plan.bytes(), sum);
   for (const char* device : {"net_null0", "net_af_xdp0", "net_memif0,zero-copy=yes"}) {
-    const FrameCounts counts = frame_counts(config(device, kA));
+    const FrameCounts counts = frame_counts(test_config(device, kA));
     std::uint64_t frames = 0;
-    for (const MemoryPlan::Term& term : plan_dpdk_memory(config(device, kA)).terms) {
+    for (const MemoryPlan::Term& term : plan_dpdk_memory(test_config(device, kA)).terms) {
       frames += term.count;
     }
     EXPECT_EQ(frames, counts.rx + 2 * counts.tx);

@@ -6,12 +6,14 @@
 #include <rte_errno.h>
 #include <rte_lcore.h>
 #include <rte_log.h>
+#include <rte_version.h>
 #include <sched.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <cstdio>
 #include <cstdlib>
+#include <fstream>
 #include <mutex>
 #include <sstream>
 
@@ -27,6 +29,7 @@ struct Log {
   std::mutex mutex;
   std::uint32_t capturing = 0;
   std::string text;
+  std::string complaints;  // The warnings and errors among `text`.
 };
 
 Log& log() {
@@ -37,10 +40,11 @@ Log& log() {
 ssize_t write_log(void*, const char* bytes, std::size_t count) {
   Log& sink = log();
   const std::lock_guard lock(sink.mutex);
+  const bool complaint = rte_log_cur_msg_loglevel() <= static_cast<int>(RTE_LOG_WARNING);
   if (sink.capturing > 0) {
-    sink.text.append(bytes,
-                     std::min(count, kLogBytesMax - std::min(kLogBytesMax, sink.text.size())));
-  } else if (rte_log_cur_msg_loglevel() <= static_cast<int>(RTE_LOG_WARNING)) {
+    if (sink.text.size() < kLogBytesMax) sink.text.append(bytes, count);
+    if (complaint && sink.complaints.size() < kLogBytesMax) sink.complaints.append(bytes, count);
+  } else if (complaint) {
     std::fwrite(bytes, 1, count, stderr);
   }
   return static_cast<ssize_t>(count);
@@ -90,20 +94,52 @@ int first_allowed_cpu() {
   return 0;
 }
 
-std::vector<std::string> arguments_of(const EalConfig& config, std::uint32_t memory_mib) {
-  std::vector<std::string> arguments = {
-      "annulus", "--lcores=0@" + std::to_string(first_allowed_cpu()),
-      "--file-prefix=" + config.file_prefix, "-m", std::to_string(memory_mib)};
-  // One file of all segments is what memif needs to share them without a copy.
-  if (config.in_memory || !config.hugepages) arguments.push_back("--single-file-segments");
-  if (!config.hugepages) arguments.push_back("--no-huge");  // which refuses --in-memory
-  if (config.in_memory) arguments.push_back(config.hugepages ? "--in-memory" : "--no-shconf");
-  if (config.pci_devices.empty()) arguments.push_back("--no-pci");
-  for (const std::string& device : config.pci_devices) {
-    arguments.insert(arguments.end(), {"-a", device});
+std::mutex& control_mutex() {
+  static auto* mutex = new std::mutex;  // Never destroyed: threads may outlive main().
+  return *mutex;
+}
+bool eal_shut_down = false;  // Guarded by control_mutex().
+
+bool sets_memory(const std::string& argument) {
+  return argument.starts_with("-m") || argument.starts_with("--memory-size") ||
+         argument.starts_with("--socket-mem") || argument.starts_with("--numa-mem");
+}
+
+std::int64_t number_in_file(const std::string& path, std::int64_t otherwise) {
+  std::ifstream in(path);
+  std::int64_t number = 0;
+  return in >> number ? number : otherwise;
+}
+
+/// Reserves the memory on the NUMA node of the first port if that node has enough free hugepages.
+/// With -m, DPDK would take it from the node of the first CPU.
+std::vector<std::string> memory_arguments(const EalConfig& config, std::uint32_t memory_mib,
+                                          const std::string& sys) {
+  if (std::any_of(config.arguments.begin(), config.arguments.end(), sets_memory)) return {};
+  const std::string amount = std::to_string(memory_mib);
+  if (!config.hugepages || config.pci_devices.empty()) return {"-m", amount};
+  const std::string address = device_name(canonical_device(config.pci_devices.front()));
+  const std::int64_t node = number_in_file(sys + "/bus/pci/devices/" + address + "/numa_node", -1);
+  if (node < 0 || node >= RTE_MAX_NUMA_NODES) return {"-m", amount};
+  const std::string sizes = sys + "/devices/system/node/node" + std::to_string(node) + "/hugepages";
+  const std::int64_t free_mib =
+      2 * number_in_file(sizes + "/hugepages-2048kB/free_hugepages", 0) +
+      1024 * number_in_file(sizes + "/hugepages-1048576kB/free_hugepages", 0);
+  if (free_mib < memory_mib) return {"-m", amount};
+  std::string option = "--socket-mem=";
+  for (std::int64_t earlier = 0; earlier < node; ++earlier) option += "0,";
+  return {option + amount};
+}
+
+std::vector<std::string> distinct_lines(const std::string& text) {
+  std::istringstream in(text);
+  std::vector<std::string> lines;
+  for (std::string line; std::getline(in, line);) {
+    if (!line.empty() && std::find(lines.begin(), lines.end(), line) == lines.end()) {
+      lines.push_back(line);
+    }
   }
-  arguments.insert(arguments.end(), config.arguments.begin(), config.arguments.end());
-  return arguments;
+  return lines;
 }
 
 Error explain(const EalConfig& config, const std::vector<std::string>& arguments,
@@ -112,11 +148,11 @@ Error explain(const EalConfig& config, const std::vector<std::string>& arguments
   const auto mentions = [&](const char* words) { return text.find(words) != std::string::npos; };
   if (mentions("Cannot create lock on") || mentions("another primary process")) {
     return {"dpdk: another process runs with file prefix '" + config.file_prefix +
-            "'; give this one a file_prefix of its own, or set in_memory = true, which shares no "
-            "files"};
+            "'; stop it, or give this one another with the EAL argument --file-prefix"};
   }
   if (mentions("unrecognized option") || mentions("invalid option") ||
-      mentions("Invalid 'command line' arguments") || mentions("invalid parameters")) {
+      mentions("Invalid 'command line' arguments") || mentions("invalid parameters") ||
+      mentions("unknown argument")) {
     std::string all;
     for (const std::string& argument : config.arguments) all += " " + argument;
     return {"dpdk: an EAL argument of" +
@@ -131,10 +167,43 @@ Error explain(const EalConfig& config, const std::vector<std::string>& arguments
 
 }  // namespace
 
+std::vector<std::string> eal_arguments(const EalConfig& config, std::uint32_t memory_mib,
+                                       const std::string& sys) {
+  std::vector<std::string> arguments = {"annulus",
+                                        "--lcores=0@" + std::to_string(first_allowed_cpu())};
+  const auto sets_prefix = [](const std::string& given) {
+    return given.starts_with("--file-prefix");
+  };
+  if (std::none_of(config.arguments.begin(), config.arguments.end(), sets_prefix)) {
+    arguments.push_back("--file-prefix=" + config.file_prefix);
+  }
+  const std::vector<std::string> memory = memory_arguments(config, memory_mib, sys);
+  arguments.insert(arguments.end(), memory.begin(), memory.end());
+  // Zero-copy memif needs all segments in one file. DPDK 25.11 refuses that without hugepages.
+  constexpr bool kSingleFileWithoutHugepages = RTE_VERSION < RTE_VERSION_NUM(25, 11, 0, 0);
+  if (config.hugepages ? config.in_memory : kSingleFileWithoutHugepages) {
+    arguments.push_back("--single-file-segments");
+  }
+  if (!config.hugepages) arguments.push_back("--no-huge");  // which refuses --in-memory
+  if (config.in_memory) arguments.push_back(config.hugepages ? "--in-memory" : "--no-shconf");
+  if (config.pci_devices.empty()) arguments.push_back("--no-pci");
+  for (const std::string& device : config.pci_devices) {
+    arguments.insert(arguments.end(), {"-a", device});
+  }
+  arguments.insert(arguments.end(), config.arguments.begin(), config.arguments.end());
+  return arguments;
+}
+
+ControlLock::ControlLock() : lock_(control_mutex()) {}
+
+bool ControlLock::eal_running() const { return !eal_shut_down; }
+
 EalLog::EalLog() {
   capture_log();
   const std::lock_guard lock(log().mutex);
-  if (log().capturing++ == 0) log().text.clear();
+  if (log().capturing++ > 0) return;
+  log().text.clear();
+  log().complaints.clear();
 }
 
 EalLog::~EalLog() {
@@ -148,18 +217,18 @@ std::string EalLog::text() const {
 }
 
 std::string EalLog::quoted() const {
-  std::istringstream in(text());
-  std::vector<std::string> lines;
-  for (std::string line; std::getline(in, line);) {
-    if (!line.empty()) lines.push_back(line);
-  }
-  if (lines.empty()) return {};
-  std::string quote = " (DPDK:";
-  constexpr std::size_t kLinesQuoted = 4;
-  for (std::size_t i = lines.size() - std::min(lines.size(), kLinesQuoted); i < lines.size(); ++i) {
-    quote += " " + lines[i] + (i + 1 < lines.size() ? ";" : "");
-  }
-  return quote + ")";
+  constexpr std::size_t kComplaintsQuoted = 8;
+  constexpr std::size_t kLastLinesQuoted = 4;
+  const std::lock_guard lock(log().mutex);
+  const std::vector<std::string> complaints = distinct_lines(log().complaints);
+  const std::vector<std::string> all = distinct_lines(log().text);
+  const auto lines =
+      complaints.empty()
+          ? std::span{all}.last(std::min(all.size(), kLastLinesQuoted))
+          : std::span{complaints}.first(std::min(complaints.size(), kComplaintsQuoted));
+  std::string quote;
+  for (const std::string& line : lines) quote += (quote.empty() ? " (DPDK: " : "; ") + line;
+  return quote.empty() ? quote : quote + ")";
 }
 
 Status start_eal(const EalConfig& config, std::uint32_t memory_mib) {
@@ -177,7 +246,7 @@ Status start_eal(const EalConfig& config, std::uint32_t memory_mib) {
   }
   // rte_eal_init() reorders the pointers and keeps the strings.
   static std::vector<std::string> arguments;
-  arguments = arguments_of(config, memory_mib);
+  arguments = eal_arguments(config, memory_mib, "/sys");
   std::vector<char*> argv;
   for (std::string& argument : arguments) argv.push_back(argument.data());
   cpu_set_t affinity;
@@ -194,7 +263,11 @@ Status start_eal(const EalConfig& config, std::uint32_t memory_mib) {
     return explain(config, arguments, said);
   }
   started = true;
-  std::atexit([] { rte_eal_cleanup(); });
+  std::atexit([] {
+    const ControlLock control;
+    eal_shut_down = true;
+    rte_eal_cleanup();
+  });
   return {};
 }
 

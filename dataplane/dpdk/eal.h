@@ -1,6 +1,7 @@
 // DPDK's environment layer: started once a process, its log captured so that errors can quote it.
 #pragma once
 
+#include <mutex>
 #include <string>
 
 #include "dataplane/dpdk/dpdk.h"
@@ -12,6 +13,22 @@ namespace annulus::dataplane {
 /// caller's CPU affinity. The EAL is shut down when the process exits.
 Status start_eal(const EalConfig& config, std::uint32_t memory_mib);
 
+/// The arguments that start_eal() gives to DPDK. `sys` is /sys.
+std::vector<std::string> eal_arguments(const EalConfig& config, std::uint32_t memory_mib,
+                                       const std::string& sys);
+
+/// Serializes calls to DPDK's control plane, which is not thread-safe, and keeps the EAL from being
+/// shut down meanwhile. Never taken on a polling core, except at start-up.
+class ControlLock {
+ public:
+  ControlLock();
+  /// False once the exiting process has shut the EAL down; DPDK must not be called then.
+  bool eal_running() const;
+
+ private:
+  std::unique_lock<std::mutex> lock_;
+};
+
 /// While one exists, DPDK's log is kept instead of printed, and text() is what it said. Otherwise
 /// warnings and errors go to stderr.
 class EalLog {
@@ -20,8 +37,9 @@ class EalLog {
   ~EalLog();
   EalLog(const EalLog&) = delete;
   EalLog& operator=(const EalLog&) = delete;
-  /// All lines, or " (DPDK: last lines)" for an error message; empty when DPDK said nothing.
   std::string text() const;
+  /// " (DPDK: ...)" for an error message: the first warnings and errors, which name the cause, or
+  /// the last lines if there were none. Empty when DPDK said nothing.
   std::string quoted() const;
 };
 

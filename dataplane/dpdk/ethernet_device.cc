@@ -2,11 +2,15 @@
 
 #include <rte_dev.h>
 #include <rte_errno.h>
-#include <time.h>
+#include <sched.h>
 
 #include <algorithm>
 #include <array>
+#include <bit>
+#include <chrono>
 #include <cstring>
+#include <string_view>
+#include <thread>
 #include <vector>
 
 #include "dataplane/dpdk/eal.h"
@@ -42,6 +46,27 @@ bool copies_what_it_sends(const char* driver, const std::string& device) {
                      [&](const char* name) { return std::strcmp(driver, name) == 0; });
 }
 
+/// How many transmit queues to set up beside the one receive queue. Other drivers than these pair
+/// their queues (virtio, memif, tap, af_xdp, netvsc), and would deliver frames to receive queues
+/// that nobody polls.
+std::uint16_t tx_queues_for(const rte_eth_dev_info& info, std::uint32_t wanted) {
+  constexpr std::array kIndependent = {
+      "mlx5_",   "net_bnxt",  "net_e1000_igb", "net_ena",  "net_i40e", "net_iavf", "net_ice",
+      "net_igc", "net_ixgbe", "net_mlx4",      "net_null", "net_ring", "net_sfc",  "net_vmxnet3"};
+  const std::string_view driver = info.driver_name;
+  const bool independent = std::any_of(kIndependent.begin(), kIndependent.end(),
+                                       [&](const char* name) { return driver.starts_with(name); });
+  if (!independent) return 1;
+  if (driver == "net_vmxnet3") wanted = std::bit_ceil(wanted);  // ESXi wants a power of two.
+  return static_cast<std::uint16_t>(
+      std::max(std::min<std::uint32_t>(wanted, info.max_tx_queues), 1u));
+}
+
+int note_reset_request(std::uint16_t, rte_eth_event_type, void* requested, void*) {
+  static_cast<std::atomic<bool>*>(requested)->store(true, std::memory_order_relaxed);
+  return 0;
+}
+
 /// The ports of a device. Most are named after it, but not all: those of mlx4 are "mlx4_0 port 1"
 /// and so on, whatever the PCI address.
 std::vector<std::uint16_t> ports_of(const std::string& device) {
@@ -58,8 +83,12 @@ std::vector<std::uint16_t> ports_of(const std::string& device) {
 }
 
 Error step_error(const DeviceConfig& config, const char* step, int result, const EalLog& said) {
-  return {"device '" + config.device + "': " + step + " failed (" + reason(result) +
-          "); lower mtu or the queue sizes, or see what the driver says" + said.quoted()};
+  const char* remedy =
+      result == -ENOMEM   ? "; raise memory_mib, or lower rx_queue_frames and tx_queue_frames"
+      : result == -EINVAL ? "; check that it supports mtu, rx_queue_frames and tx_queue_frames"
+                          : "; 'annulus doctor' checks this machine";
+  return {"device '" + config.device + "': " + step + " failed (" + reason(result) + ")" + remedy +
+          said.quoted()};
 }
 
 Error link_error(const DeviceConfig& config) {
@@ -71,48 +100,45 @@ Error link_error(const DeviceConfig& config) {
             "; start 'annulus hub' on that directory first"};
   }
   return {waited +
-          "; check cable, switch port and the other end, or set link_wait_ms = 0 to start "
-          "without a link"};
+          "; check cable, switch port and the other end, raise link_wait_ms, or set it to 0 to "
+          "start without a link"};
 }
 
 }  // namespace
 
-Result<EthernetDevice> EthernetDevice::open(const DeviceConfig& config, rte_mempool* rx_pool) {
+Result<std::unique_ptr<EthernetDevice>> EthernetDevice::probe(const DeviceConfig& config) {
   const std::string interface = device_argument(config.device, "iface");
   const std::string name = device_name(config.device);
   if (name.starts_with("net_af_")) {
     if (Status status = check_interface(interface, config.mtu); !status) return status.error();
   }
   if (Status status = check_frame_room(config.device, config.mtu); !status) return status.error();
-  EthernetDevice device;
-  if (Status status = device.find(config.device); !status) return status.error();
-  if (Status status = device.configure(config, rx_pool); !status) return status.error();
-  if (Status status = device.start(config); !status) return status.error();
+  std::unique_ptr<EthernetDevice> device(new EthernetDevice(config));
+  if (Status status = device->find(); !status) return status.error();
+  rte_eth_dev_callback_register(device->id_, RTE_ETH_EVENT_INTR_RESET, &note_reset_request,
+                                &device->reset_requested_);
   return device;
 }
 
-EthernetDevice::EthernetDevice(EthernetDevice&& other) noexcept
-    : id_(std::exchange(other.id_, RTE_MAX_ETHPORTS)),
-      probed_here_(other.probed_here_),
-      copies_sent_(other.copies_sent_),
-      memif_(other.memif_),
-      memif_client_(other.memif_client_),
-      running_(other.running_),
-      rx_offloads_(other.rx_offloads_),
-      tx_offloads_(other.tx_offloads_),
-      mac_(other.mac_) {}
-
 EthernetDevice::~EthernetDevice() {
   if (id_ == RTE_MAX_ETHPORTS) return;
+  const ControlLock control;
+  if (!control.eal_running()) return;
+  while (rte_eth_dev_callback_unregister(id_, RTE_ETH_EVENT_INTR_RESET, &note_reset_request,
+                                         &reset_requested_) == -EAGAIN) {
+    sched_yield();  // The callback is running.
+  }
   const EalLog quiet;
   rte_eth_dev_info info;
   const bool known = rte_eth_dev_info_get(id_, &info) == 0;
-  if (running_) rte_eth_dev_stop(id_);
+  stop();
   rte_eth_dev_close(id_);
   if (known && probed_here_ && info.device != nullptr) rte_dev_remove(info.device);
 }
 
-Status EthernetDevice::find(const std::string& device) {
+Status EthernetDevice::find() {
+  const std::string& device = config_.device;
+  const ControlLock control;
   const EalLog said;
   std::vector<std::uint16_t> ports = ports_of(device);
   int result = 0;
@@ -133,9 +159,9 @@ Status EthernetDevice::find(const std::string& device) {
   }
   if (result < 0 || ports.empty()) {
     if (is_pci_device(device)) {
-      return Error{"device '" + device +
-                   "': DPDK has no driver for it, or it was not in "
-                   "pci_devices when the first port opened" +
+      return Error{"device '" + device + "': DPDK could not take it over (" +
+                   (result < 0 ? reason(result) : "no driver made a port of it") +
+                   "); 'annulus doctor' checks its driver package, firmware and IOMMU group" +
                    said.quoted()};
     }
     return Error{"device '" + device + "': no such port (" + reason(result) +
@@ -148,74 +174,129 @@ Status EthernetDevice::find(const std::string& device) {
   return {};
 }
 
-Status EthernetDevice::configure(const DeviceConfig& config, rte_mempool* rx_pool) {
-  const auto failed = [&](const char* step, int result, const EalLog& said) {
-    return step_error(config, step, result, said);
-  };
+Status EthernetDevice::configure(rte_mempool* rx_pool) {
+  const ControlLock control;
   const EalLog said;
   rte_eth_dev_info info;
-  if (int r = rte_eth_dev_info_get(id_, &info); r != 0)
-    return failed("asking its abilities", r, said);
-  memif_ = std::strcmp(info.driver_name, "net_memif") == 0;
-  memif_client_ = memif_ && device_argument(config.device, "role") != "server";
-  copies_sent_ = copies_what_it_sends(info.driver_name, config.device);
+  if (int r = rte_eth_dev_info_get(id_, &info); r != 0) {
+    return step_error(config_, "asking its abilities", r, said);
+  }
+  if (!understates_mtu(info.driver_name) && config_.mtu > mtu_max(info)) {
+    return Error{"device '" + config_.device + "': it carries an MTU of " +
+                 std::to_string(mtu_max(info)) + " at most and the config says " +
+                 std::to_string(config_.mtu) + "; lower mtu"};
+  }
+  rx_pool_ = rx_pool;
+  driver_ = info.driver_name;
+  memif_client_ = driver_ == "net_memif" && device_argument(config_.device, "role") != "server";
   rx_offloads_ =
       info.rx_offload_capa & (RTE_ETH_RX_OFFLOAD_IPV4_CKSUM | RTE_ETH_RX_OFFLOAD_UDP_CKSUM);
-  tx_offloads_ = info.tx_offload_capa & (kTxChecksums | RTE_ETH_TX_OFFLOAD_MULTI_SEGS);
-  rte_eth_conf conf{};
-  conf.rxmode.offloads = rx_offloads_;
-  conf.txmode.offloads = tx_offloads_;
-  if (!understates_mtu(info.driver_name)) {
-    if (config.mtu > mtu_max(info)) {
-      return Error{"device '" + config.device + "': it carries an MTU of " +
-                   std::to_string(mtu_max(info)) + " at most and the config says " +
-                   std::to_string(config.mtu) + "; lower mtu"};
-    }
-    conf.rxmode.mtu = config.mtu;
+  // An offload that is enabled but unused can cost a driver its vector path.
+  if ((info.tx_offload_capa & kTxChecksums) == kTxChecksums) tx_offloads_ |= kTxChecksums;
+  if (copies_what_it_sends(info.driver_name, config_.device)) {
+    tx_offloads_ |= info.tx_offload_capa & RTE_ETH_TX_OFFLOAD_MULTI_SEGS;
   }
-  if (int r = rte_eth_dev_configure(id_, 1, 1, &conf); r != 0)
-    return failed("configuring it", r, said);
-  auto rx_frames = static_cast<std::uint16_t>(config.rx_queue_frames);
-  auto tx_frames = static_cast<std::uint16_t>(config.tx_queue_frames);
-  if (int r = rte_eth_dev_adjust_nb_rx_tx_desc(id_, &rx_frames, &tx_frames); r != 0) {
-    return failed("sizing its queues", r, said);
+  rx_descriptors_ = static_cast<std::uint16_t>(config_.rx_queue_frames);
+  tx_descriptors_ = static_cast<std::uint16_t>(config_.tx_queue_frames);
+  if (int r = rte_eth_dev_adjust_nb_rx_tx_desc(id_, &rx_descriptors_, &tx_descriptors_); r != 0) {
+    return step_error(config_, "sizing its queues", r, said);
   }
-  const unsigned socket = static_cast<unsigned>(std::max(rte_eth_dev_socket_id(id_), 0));
-  if (int r = rte_eth_rx_queue_setup(id_, 0, rx_frames, socket, nullptr, rx_pool); r != 0) {
-    return failed("setting up its receive queue", r, said);
+  tx_queues_ = tx_queues_for(info, config_.tx_queues_wanted);
+  Status status = set_up_queues();
+  if (!status && tx_queues_ > 1) {  // A virtual function may grant fewer queues than it reports.
+    tx_queues_ = 1;
+    status = set_up_queues();
   }
-  if (int r = rte_eth_tx_queue_setup(id_, 0, tx_frames, socket, nullptr); r != 0) {
-    return failed("setting up its transmit queue", r, said);
-  }
+  if (!status) return status;
   rte_ether_addr mac;
-  if (int r = rte_eth_macaddr_get(id_, &mac); r != 0) return failed("reading its address", r, said);
+  if (int r = rte_eth_macaddr_get(id_, &mac); r != 0) {
+    return step_error(config_, "reading its address", r, said);
+  }
   std::memcpy(mac_.bytes.data(), mac.addr_bytes, mac_.bytes.size());
   return {};
 }
 
-Status EthernetDevice::start(const DeviceConfig& config) {
-  constexpr std::uint32_t kStepMs = 5;
+Status EthernetDevice::set_up_queues() {
   const EalLog said;
-  int result = rte_eth_dev_start(id_);
-  const bool patient = config.link_wait_ms > 0;
-  for (std::uint32_t waited = 0; patient && (result != 0 || !link_up()); waited += kStepMs) {
-    // A memif client starts only once its peer listens; for all others failing once is failing.
-    if (result != 0 && !memif_client_) break;
-    if (waited >= config.link_wait_ms) return link_error(config);
-    const timespec step{.tv_sec = 0, .tv_nsec = kStepMs * kMillisecond};
-    nanosleep(&step, nullptr);
-    if (result != 0) result = rte_eth_dev_start(id_);
+  rte_eth_conf conf{};
+  conf.rxmode.offloads = rx_offloads_;
+  conf.txmode.offloads = tx_offloads_;
+  if (!understates_mtu(driver_.c_str())) conf.rxmode.mtu = config_.mtu;
+  if (int r = rte_eth_dev_configure(id_, 1, tx_queues_, &conf); r != 0) {
+    return step_error(config_, "configuring it", r, said);
   }
+  // Unlike other drivers, ena does not pass the configured MTU on to its device.
+  if (driver_ == "net_ena") {
+    if (int r = rte_eth_dev_set_mtu(id_, static_cast<std::uint16_t>(config_.mtu)); r != 0) {
+      return step_error(config_, "setting its MTU", r, said);
+    }
+  }
+  // The descriptors go where the frames are, which is the port's NUMA node if that had memory.
+  const auto node = static_cast<unsigned>(std::max(rx_pool_->mz->socket_id, 0));
+  if (int r = rte_eth_rx_queue_setup(id_, 0, rx_descriptors_, node, nullptr, rx_pool_); r != 0) {
+    return step_error(config_, "setting up its receive queue", r, said);
+  }
+  for (std::uint16_t queue = 0; queue < tx_queues_; ++queue) {
+    if (int r = rte_eth_tx_queue_setup(id_, queue, tx_descriptors_, node, nullptr); r != 0) {
+      return step_error(config_, "setting up its transmit queue", r, said);
+    }
+  }
+  return {};
+}
+
+Status EthernetDevice::start() {
+  constexpr std::chrono::milliseconds kStep{5};
+  const auto deadline =
+      std::chrono::steady_clock::now() + std::chrono::milliseconds(config_.link_wait_ms);
+  const EalLog said;
+  for (;; std::this_thread::sleep_for(kStep)) {
+    const ControlLock control;
+    const int result = running_ ? 0 : try_start();
+    // A memif client starts only once its peer listens; for all others, one failure is final.
+    if (result != 0 && !memif_client_) return step_error(config_, "starting it", result, said);
+    if (result == 0 && (config_.link_wait_ms == 0 || link_up())) return {};
+    if (std::chrono::steady_clock::now() >= deadline) return link_error(config_);
+  }
+}
+
+int EthernetDevice::try_start() {
+  const int result = rte_eth_dev_start(id_);
   running_ = result == 0;
-  if (running_) return {};
-  return memif_client_ ? link_error(config) : step_error(config, "starting it", result, said);
+  return result;
+}
+
+void EthernetDevice::stop() {
+  if (!running_.exchange(false)) return;
+  BurstGuard::await_bursts();
+  rte_eth_dev_stop(id_);
 }
 
 void EthernetDevice::reconnect() {
-  if (!memif_client_ || link_up()) return;
+  if (!memif_client_) return;
   const EalLog quiet;  // nobody listens yet, most of the time
-  if (running_) rte_eth_dev_stop(id_);
-  running_ = rte_eth_dev_start(id_) == 0;
+  stop();
+  try_start();
+}
+
+Status EthernetDevice::reset() {
+  const EalLog said;
+  stop();
+  // A driver that has no reset is only configured and started again.
+  if (int r = rte_eth_dev_reset(id_); r != 0 && r != -ENOTSUP) {
+    return step_error(config_, "resetting it", r, said);
+  }
+  if (Status status = set_up_queues(); !status) return status;
+  // A virtual function without an assigned address draws a new one, which peers do not know.
+  rte_ether_addr mac;
+  if (rte_eth_macaddr_get(id_, &mac) == 0 &&
+      std::memcmp(mac.addr_bytes, mac_.bytes.data(), mac_.bytes.size()) != 0) {
+    std::memcpy(mac.addr_bytes, mac_.bytes.data(), mac_.bytes.size());
+    if (int r = rte_eth_dev_default_mac_addr_set(id_, &mac); r != 0) {
+      return step_error(config_, "restoring its address", r, said);
+    }
+  }
+  if (int r = try_start(); r != 0) return step_error(config_, "starting it", r, said);
+  return groups_.empty() ? Status{} : set_multicast_filter();
 }
 
 bool EthernetDevice::link_up() const {
@@ -223,11 +304,18 @@ bool EthernetDevice::link_up() const {
   return rte_eth_link_get_nowait(id_, &link) == 0 && link.link_status == RTE_ETH_LINK_UP;
 }
 
-Status EthernetDevice::admit_multicast(std::span<const MacAddress> groups) {
-  const EalLog quiet;
-  std::vector<rte_ether_addr> addresses(groups.size());
-  for (std::size_t i = 0; i < groups.size(); ++i) {
-    std::memcpy(addresses[i].addr_bytes, groups[i].bytes.data(), groups[i].bytes.size());
+Status EthernetDevice::admit_multicast(const MacAddress& group) {
+  const ControlLock control;
+  if (std::find(groups_.begin(), groups_.end(), group) != groups_.end()) return {};
+  groups_.push_back(group);
+  return set_multicast_filter();
+}
+
+Status EthernetDevice::set_multicast_filter() {
+  const EalLog said;
+  std::vector<rte_ether_addr> addresses(groups_.size());
+  for (std::size_t i = 0; i < groups_.size(); ++i) {
+    std::memcpy(addresses[i].addr_bytes, groups_[i].bytes.data(), groups_[i].bytes.size());
   }
   int result = rte_eth_dev_set_mc_addr_list(id_, addresses.data(),
                                             static_cast<std::uint32_t>(addresses.size()));
@@ -235,14 +323,15 @@ Status EthernetDevice::admit_multicast(std::span<const MacAddress> groups) {
   if (result != 0) result = rte_eth_promiscuous_enable(id_);
   // A device without any filter (memif, ring) lets everything in.
   if (result == 0 || result == -ENOTSUP) return {};
-  return Error{"its multicast filter cannot be set (" + reason(result) +
-               "); use dissemination = \"fanout\" or \"ring\", which need no multicast"};
+  return Error{
+      "device '" + config_.device + "': its multicast filter cannot be set (" + reason(result) +
+      "); use dissemination = \"fanout\" or \"ring\", which need no multicast" + said.quoted()};
 }
 
-EthernetDevice::Drops EthernetDevice::drops() const {
+std::optional<EthernetDevice::Drops> EthernetDevice::drops() const {
   rte_eth_stats stats;
-  if (rte_eth_stats_get(id_, &stats) != 0) return {};
-  return {.no_buffer = stats.imissed + stats.rx_nombuf, .tx_errors = stats.oerrors};
+  if (rte_eth_stats_get(id_, &stats) != 0) return std::nullopt;
+  return Drops{.no_buffer = stats.imissed + stats.rx_nombuf, .tx_errors = stats.oerrors};
 }
 
 }  // namespace annulus::dataplane

@@ -1,12 +1,17 @@
-// One DPDK port: found or created from its device string, configured, started, and stopped again.
-// Includes DPDK headers; for dataplane/dpdk only.
+// One DPDK port: found or created from its device string, configured, started, reset and stopped.
+// receive() and transmit() never block and may be called by any thread. All other calls may take
+// milliseconds and stay off polling cores. Includes DPDK headers; for dataplane/dpdk only.
 #pragma once
 
 #include <rte_ethdev.h>
 
+#include <atomic>
 #include <cstdint>
+#include <memory>
+#include <optional>
 #include <span>
 #include <string>
+#include <vector>
 
 #include "dataplane/dpdk/burst_guard.h"
 #include "dataplane/dpdk/packet.h"
@@ -19,6 +24,7 @@ struct DeviceConfig {
   std::uint32_t mtu = 1500;
   std::uint32_t rx_queue_frames = 1024;
   std::uint32_t tx_queue_frames = 1024;
+  std::uint32_t tx_queues_wanted = 1;
   std::uint32_t link_wait_ms = 0;
 };
 
@@ -29,48 +35,60 @@ class EthernetDevice {
   /// frames.
   static constexpr std::uint32_t kFramingBytes = 14 + 2 * 4 + 12;
 
-  /// After start_eal(). `rx_pool` receives; it must outlive the device.
-  static Result<EthernetDevice> open(const DeviceConfig& config, rte_mempool* rx_pool);
-  EthernetDevice(EthernetDevice&& other) noexcept;
-  EthernetDevice& operator=(EthernetDevice&&) = delete;
+  /// Finds or creates the port. Call start_eal() before, and configure() and start() after.
+  static Result<std::unique_ptr<EthernetDevice>> probe(const DeviceConfig& config);
+  EthernetDevice(const EthernetDevice&) = delete;
+  EthernetDevice& operator=(const EthernetDevice&) = delete;
   ~EthernetDevice();
 
-  std::uint16_t receive(std::span<rte_mbuf*> burst) {
-    if (!running_) return 0;
-    const auto frames = static_cast<std::uint16_t>(burst.size());
-    if (!memif_) return rte_eth_rx_burst(id_, 0, burst.data(), frames);
-    const BurstGuard guard(id_);
-    return rte_eth_rx_burst(id_, 0, burst.data(), frames);
+  /// The device receives into `rx_pool`, which must outlive it.
+  Status configure(rte_mempool* rx_pool);
+  /// Starts the device and waits for its link.
+  Status start();
+  /// Lets frames to a multicast address in, by the finest filter that the device has.
+  Status admit_multicast(const MacAddress& group);
+
+  BurstGuard claim_receive_queue() const { return BurstGuard(id_); }
+  /// Returns nothing if the claim failed or the device is being restarted.
+  std::uint16_t receive(const BurstGuard& claim, std::span<rte_mbuf*> burst) {
+    if (!claim || !running_) return 0;
+    return rte_eth_rx_burst(id_, 0, burst.data(), static_cast<std::uint16_t>(burst.size()));
   }
-  /// Sends what the device takes; returns how many. The rest stays the caller's.
-  std::uint16_t transmit(std::span<rte_mbuf*> burst) {
-    if (!running_) return 0;
-    const auto frames = static_cast<std::uint16_t>(burst.size());
-    if (!memif_) return rte_eth_tx_burst(id_, 0, burst.data(), frames);
-    const BurstGuard guard(id_);
-    return rte_eth_tx_burst(id_, 0, burst.data(), frames);
+  /// Sends what the queue takes and returns how many; the rest stays the caller's. Takes nothing
+  /// while another thread uses the queue or the device is being restarted.
+  std::uint16_t transmit(std::uint16_t queue, std::span<rte_mbuf*> burst) {
+    const BurstGuard claim(id_, queue + 1);
+    if (!claim || !running_) return 0;
+    return rte_eth_tx_burst(id_, queue, burst.data(), static_cast<std::uint16_t>(burst.size()));
   }
 
-  /// Lets frames of these multicast addresses in, by the finest filter that the device has.
-  Status admit_multicast(std::span<const MacAddress> groups);
-
+  const std::string& name() const { return config_.device; }
+  /// The NUMA node that the device is attached to, or SOCKET_ID_ANY.
+  int numa_node() const { return rte_eth_dev_socket_id(id_); }
   const MacAddress& mac() const { return mac_; }
+  std::uint16_t tx_queues() const { return tx_queues_; }
+  std::uint16_t rx_descriptors() const { return rx_descriptors_; }
   bool rx_verifies_ip() const { return (rx_offloads_ & RTE_ETH_RX_OFFLOAD_IPV4_CKSUM) != 0; }
   bool rx_verifies_udp() const { return (rx_offloads_ & RTE_ETH_RX_OFFLOAD_UDP_CKSUM) != 0; }
-  bool tx_completes_checksums() const { return (tx_offloads_ & kTxChecksums) == kTxChecksums; }
+  bool tx_completes_checksums() const { return (tx_offloads_ & kTxChecksums) != 0; }
   /// Whether a frame may refer to payload memory that DPDK does not know.
-  bool tx_refers_to_memory() const {
-    return copies_sent_ && (tx_offloads_ & RTE_ETH_TX_OFFLOAD_MULTI_SEGS) != 0;
-  }
+  bool tx_refers_to_memory() const { return (tx_offloads_ & RTE_ETH_TX_OFFLOAD_MULTI_SEGS) != 0; }
+
+  // The caller of the following holds a ControlLock if other threads control the device too.
+
   bool link_up() const;
-  /// A memif client does not look for its peer again by itself: tries once, if the link is down.
+  /// Tries once to find the peer of a memif client, which does not do that by itself.
   void reconnect();
+  /// Whether the driver has asked for a reset since the last call.
+  bool take_reset_request() { return reset_requested_.exchange(false, std::memory_order_relaxed); }
+  /// Resets the device and restores its queues, address and multicast filter.
+  Status reset();
   /// Frames that the device could not receive for want of memory, and could not send.
   struct Drops {
     std::uint64_t no_buffer = 0;
     std::uint64_t tx_errors = 0;
   };
-  Drops drops() const;
+  std::optional<Drops> drops() const;
 
  private:
   static constexpr std::uint64_t kTxChecksums =
@@ -78,20 +96,30 @@ class EthernetDevice {
 
   static_assert(RTE_MAX_ETHPORTS <= BurstGuard::kPortsMax);
 
-  EthernetDevice() = default;
-  Status find(const std::string& device);
-  Status configure(const DeviceConfig& config, rte_mempool* rx_pool);
-  Status start(const DeviceConfig& config);
+  explicit EthernetDevice(DeviceConfig config) : config_(std::move(config)) {}
+  Status find();
+  Status set_up_queues();
+  Status set_multicast_filter();
+  int try_start();
+  void stop();
 
   std::uint16_t id_ = RTE_MAX_ETHPORTS;
+  // Sequentially consistent: a burst reads it after claiming its queue, and stop() clears it before
+  // it waits for the bursts, so no burst runs on a stopped device.
+  std::atomic<bool> running_{false};
+  std::atomic<bool> reset_requested_{false};  // Set by the driver's callback; publishes no data.
   bool probed_here_ = false;
-  bool copies_sent_ = false;  // by the CPU, from anywhere
-  bool memif_ = false;
   bool memif_client_ = false;
-  bool running_ = false;
+  std::uint16_t tx_queues_ = 1;
+  std::uint16_t rx_descriptors_ = 0;
+  std::uint16_t tx_descriptors_ = 0;
   std::uint64_t rx_offloads_ = 0;
   std::uint64_t tx_offloads_ = 0;
   MacAddress mac_;
+  const DeviceConfig config_;
+  std::string driver_;
+  rte_mempool* rx_pool_ = nullptr;
+  std::vector<MacAddress> groups_;
 };
 
 }  // namespace annulus::dataplane

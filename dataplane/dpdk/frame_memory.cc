@@ -1,17 +1,28 @@
 #include "dataplane/dpdk/frame_memory.h"
 
 #include <algorithm>
+#include <bit>
 #include <cstdlib>
 
-#include "dataplane/dpdk/dpdk_transport.h"
+#include "dataplane/dpdk/ethernet_device.h"
 #include "dataplane/dpdk/host_checks.h"
+#include "dataplane/dpdk/mbuf_pool.h"
 
 namespace annulus::dataplane {
 namespace {
 
-std::uint32_t cached(const DpdkConfig& config) {
-  // Plus the thread that opened the port: it has a cache as well.
-  return (config.threads + 1) * MbufPool::kCachedMax;
+bool is_memif(const DpdkConfig& config) { return config.device.starts_with("net_memif"); }
+
+std::uint32_t cached(const DpdkConfig& config, std::uint32_t roles) {
+  // The thread that opened the port and the device monitor have caches too.
+  return (config.threads + roles + 2) * MbufPool::kCachedMax;
+}
+
+constexpr std::uint32_t kMemifRingLog2Max = 14;
+
+std::uint32_t memif_ring_frames(const DpdkConfig& config) {
+  const std::string log2 = device_argument(device_to_open(config), "rsize");
+  return 1u << std::min<std::uint64_t>(std::strtoul(log2.c_str(), nullptr, 10), kMemifRingLog2Max);
 }
 
 /// What devices keep in rings of their own, whatever queue sizes were asked for.
@@ -22,20 +33,48 @@ FrameCounts device_rings(const DpdkConfig& config) {
   if (name.starts_with("net_af_xdp")) return {.rx = 2 * 2048};
   // With zero-copy, both rings refer to frames; those sent come back when the next ones are.
   if (!name.starts_with("net_memif") || !shares_memory(config.device)) return {};
-  constexpr std::uint32_t kRingDefault = 1024;
-  const std::string given = device_argument(config.device, "rsize");  // a power of two
-  const std::uint32_t ring =
-      given.empty() ? kRingDefault : 1u << std::min(std::strtoul(given.c_str(), nullptr, 10), 14ul);
-  return {.rx = ring, .tx = ring};
+  return {.rx = memif_ring_frames(config), .tx = memif_ring_frames(config)};
 }
 
 }  // namespace
 
-FrameCounts frame_counts(const DpdkConfig& config) {
+std::string device_to_open(const DpdkConfig& config) {
+  std::string device = complete_device(config.device, config.endpoint.address, config.mtu);
+  if (!is_memif(config) || !device_argument(device, "rsize").empty()) return device;
+  const std::uint32_t frames = std::max(config.rx_queue_frames, config.tx_queue_frames);
+  return device + ",rsize=" +
+         std::to_string(std::min<std::uint32_t>(std::bit_width(frames - 1), kMemifRingLog2Max));
+}
+
+std::uint32_t port_queue_frames(const DpdkConfig& config, std::uint32_t descriptors) {
+  if (is_memif(config)) {
+    const bool behind_hub = device_argument(config.device, "role") != "server";
+    return memif_ring_frames(config) + (behind_hub ? switch_queue_frames(config.mtu) : 0);
+  }
+  if (config.device.starts_with("net_af_packet")) {
+    constexpr std::uint32_t kRingDefault = 512;
+    const std::string given = device_argument(config.device, "framecnt");
+    const std::uint64_t frames = std::strtoul(given.c_str(), nullptr, 10);
+    return frames == 0 ? kRingDefault : std::min<std::uint64_t>(frames, 32'768);
+  }
+  return descriptors;
+}
+
+std::uint32_t inbox_frames(const DpdkConfig& config, std::uint32_t roles) {
+  // A lone role queues only the part of a burst that its caller had no room for.
+  if (roles == 1) return kBurstFrames;
+  // Twice the role's share, so that a role that falls behind for a moment loses no frames that the
+  // device's queue would have kept.
+  return std::bit_ceil(
+      std::max(2 * port_queue_frames(config, config.rx_queue_frames) / roles, kBurstFrames));
+}
+
+FrameCounts frame_counts(const DpdkConfig& config, std::uint32_t roles) {
   const FrameCounts rings = device_rings(config);
-  return {.rx = rings.rx + config.rx_queue_frames + config.rx_frames_held + DpdkTransport::kBurst +
-                cached(config),
-          .tx = rings.tx + config.tx_queue_frames + 2 * DpdkTransport::kBurst + cached(config)};
+  return {.rx = rings.rx + config.rx_queue_frames + config.rx_frames_held + kBurstFrames +
+                roles * inbox_frames(config, roles) + cached(config, roles),
+          .tx = rings.tx + roles * (config.tx_queue_frames + kBacklogFrames + 1) +
+                cached(config, roles)};
 }
 
 std::uint32_t frame_data_bytes(const std::string& device, std::uint32_t mtu) {
@@ -59,21 +98,24 @@ std::uint32_t eal_memory_mib(std::uint64_t bytes) {
   return static_cast<std::uint32_t>((bytes + bytes / 16 + kMib - 1) / kMib + 24);
 }
 
-MemoryPlan plan_dpdk_memory(const DpdkConfig& config) {
+MemoryPlan plan_dpdk_memory(const DpdkConfig& config, std::uint32_t roles) {
   const std::uint64_t frame =
       MbufPool::mbuf_bytes(frame_data_bytes(config.device, config.mtu), config.eal.hugepages);
   const std::uint64_t reference = MbufPool::mbuf_bytes(0, config.eal.hugepages);
-  const std::uint64_t caches = cached(config);
+  const std::uint64_t caches = cached(config, roles);
+  const std::uint64_t each_role = roles;
   const FrameCounts rings = device_rings(config);
-  return {{{"frames in the receive queue", config.rx_queue_frames, frame},
-           {"frames in rings of the device's own", rings.rx + rings.tx, frame},
-           {"received frames that the node holds", config.rx_frames_held, frame},
-           {"the burst in hand, received", DpdkTransport::kBurst, frame},
-           {"free frames in the threads' caches, received", caches, frame},
-           {"frames in the transmit queue", config.tx_queue_frames, frame},
-           {"the burst in hand, and answers to it, sent", 2 * DpdkTransport::kBurst, frame},
-           {"free frames in the threads' caches, sent", caches, frame},
-           {"references to payloads of all frames sent", frame_counts(config).tx, reference}}};
+  return {
+      {{"frames in the receive queue", config.rx_queue_frames, frame},
+       {"frames in rings of the device's own", rings.rx + rings.tx, frame},
+       {"received frames that the node holds", config.rx_frames_held, frame},
+       {"the burst in hand, received", kBurstFrames, frame},
+       {"received frames that wait for their role", each_role * inbox_frames(config, roles), frame},
+       {"free frames in the threads' caches, received", caches, frame},
+       {"frames in the transmit queues", each_role * config.tx_queue_frames, frame},
+       {"frames that wait for a transmit queue", each_role * (kBacklogFrames + 1), frame},
+       {"free frames in the threads' caches, sent", caches, frame},
+       {"references to payloads of all frames sent", frame_counts(config, roles).tx, reference}}};
 }
 
 std::uint64_t MemoryPlan::bytes() const {

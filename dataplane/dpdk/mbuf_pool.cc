@@ -3,6 +3,7 @@
 #include <rte_errno.h>
 #include <rte_lcore.h>
 
+#include <cstdio>
 #include <new>
 
 #include "dataplane/dpdk/eal.h"
@@ -30,24 +31,40 @@ void construct(rte_mempool*, void*, void* object, unsigned) {
 }  // namespace
 
 Result<MbufPool> MbufPool::create(const std::string& name, std::uint32_t count,
-                                  std::uint32_t data_bytes) {
+                                  std::uint32_t data_bytes, int numa_node) {
   const EalLog said;
-  // Threads that release frames may share a core and be preempted in the middle of it: "rts" lets
-  // the others finish meanwhile, where the default ring makes them wait for their turn on the CPU.
-  rte_mempool* pool = rte_pktmbuf_pool_create_by_ops(
-      name.c_str(), count, kCache, sizeof(MbufPrivate),
-      static_cast<std::uint16_t>(data_bytes + RTE_PKTMBUF_HEADROOM), SOCKET_ID_ANY, "ring_mt_rts");
+  const auto create_on = [&](int node) {
+    // Threads that release frames may share a core and be preempted in the middle of it: "rts" lets
+    // the others finish meanwhile, where the default ring makes them wait for their turn on the
+    // CPU.
+    return rte_pktmbuf_pool_create_by_ops(
+        name.c_str(), count, kCache, sizeof(MbufPrivate),
+        static_cast<std::uint16_t>(data_bytes + RTE_PKTMBUF_HEADROOM), node, "ring_mt_rts");
+  };
+  rte_mempool* pool = create_on(numa_node);
+  if (pool == nullptr && numa_node != SOCKET_ID_ANY) {
+    pool = create_on(SOCKET_ID_ANY);
+    if (pool != nullptr) {
+      std::fprintf(stderr,
+                   "warning: dpdk: the port's NUMA node has too few hugepages for pool %s, so it "
+                   "uses slower remote memory; raise /sys/devices/system/node/node%d/hugepages/"
+                   "hugepages-2048kB/nr_hugepages\n",
+                   name.c_str(), numa_node);
+    }
+  }
   if (pool == nullptr && rte_errno == EINVAL) {  // it knows no such kind of pool
+    // Debian names its packages after the ABI, which changes with each November release.
+    const int abi = RTE_VER_YEAR + (RTE_VER_MONTH == 11 ? 1 : 0);
     return Error{
         "dpdk: the driver of its memory pools is missing; apt-get install "
-        "librte-mempool-ring23" +
-        said.quoted()};
+        "librte-mempool-ring" +
+        std::to_string(abi) + said.quoted()};
   }
   if (pool == nullptr) {
     return Error{
         "dpdk: no memory for " + std::to_string(count) + " frames of " +
         std::to_string(data_bytes) + " bytes (pool " + name + ": " + rte_strerror(rte_errno) +
-        "); raise memory_mib, or lower rx_frames_held and the queue sizes" + said.quoted()};
+        "); raise memory_mib, or lower rx_queue_frames and tx_queue_frames" + said.quoted()};
   }
   rte_mempool_obj_iter(pool, &construct, nullptr);
   return MbufPool(pool);

@@ -27,9 +27,10 @@ class MbufPool {
   static constexpr std::uint32_t kCache = 128;
   static constexpr std::uint32_t kCachedMax = kCache * 3 / 2;
 
-  /// `count` mbufs that hold `data_bytes` each behind the headroom.
+  /// `count` mbufs that hold `data_bytes` each behind the headroom. They are placed on the NUMA
+  /// node `numa_node` if it has the memory, and otherwise anywhere, with a warning.
   static Result<MbufPool> create(const std::string& name, std::uint32_t count,
-                                 std::uint32_t data_bytes);
+                                 std::uint32_t data_bytes, int numa_node = SOCKET_ID_ANY);
   MbufPool(MbufPool&& other) noexcept : pool_(std::exchange(other.pool_, nullptr)) {}
   MbufPool& operator=(MbufPool&& other) noexcept {
     std::swap(pool_, other.pool_);

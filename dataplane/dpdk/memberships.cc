@@ -65,6 +65,12 @@ bool Memberships::join(std::uint32_t group) {
   return true;
 }
 
+void Memberships::announce_again() {
+  for (Group& group : std::span{groups_}.first(count_)) {
+    group = {.address = group.address, .announcements = kAnnouncements};
+  }
+}
+
 bool Memberships::on_message(Nanos now, std::span<const std::byte> message,
                              std::uint32_t delay_seed) {
   const auto& query = *reinterpret_cast<const IgmpMessage*>(message.data());

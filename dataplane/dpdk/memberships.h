@@ -20,6 +20,9 @@ class Memberships {
   /// Remembers the group; reports are due at once. False when there is no room.
   bool join(std::uint32_t group);
 
+  /// Makes the reports of all groups due again, as after join().
+  void announce_again();
+
   /// Takes in a query; other IGMP messages are none of a host's business. `delay_seed` differs
   /// between hosts, so that they do not all answer in the same moment. False if it is no query.
   bool on_message(Nanos now, std::span<const std::byte> message, std::uint32_t delay_seed);

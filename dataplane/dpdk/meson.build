@@ -13,11 +13,15 @@ dpdk_sources = files(
 if dpdk.found()
   dpdk_sources += files(
     'burst_guard.cc',
+    'device_monitor.cc',
+    'dpdk_port.cc',
     'dpdk_transport.cc',
     'eal.cc',
     'ethernet_device.cc',
     'frame_memory.cc',
     'mbuf_pool.cc',
+    'packet_distributor.cc',
+    'shared_net_stack.cc',
     'software_switch.cc',
   )
 else
@@ -42,7 +46,10 @@ if dpdk.found() and alone
     'dpdk_start': [files('start_errors_test.cc'), [dataplane_dpdk]],
     'dpdk': [files(
         'burst_guard_test.cc',
+        'device_monitor_test.cc',
+        'dpdk_port_test.cc',
         'dpdk_transport_test.cc',
+        'eal_test.cc',
       ), [dataplane_dpdk],
       [dpdk, compiler.find_library('rte_net_ring')], march],
   }

@@ -37,6 +37,12 @@ NetStack::NetStack(const MacAddress& mac, std::uint32_t address, std::uint32_t m
                    PacketSink& sink)
     : mac_(mac), address_(address), sink_(sink), scratch_(sizeof(EthernetHeader) + mtu) {}
 
+void NetStack::announce_again() {
+  announcements_ = kAnnouncements;
+  announce_at_ = INT64_MIN;
+  memberships_.announce_again();
+}
+
 void NetStack::on_packet(Nanos now, const Packet& packet) {
   switch (packet.kind) {
     case PacketKind::kArp:

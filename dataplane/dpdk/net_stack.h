@@ -1,5 +1,5 @@
 // What a host on an Ethernet segment owes its neighbours and the kernel would otherwise do: ARP
-// answered and asked, ICMP echo answered, group memberships reported. Owned by one transport.
+// answered and asked, ICMP echo answered, group memberships reported. One for each port.
 #pragma once
 
 #include <array>
@@ -47,6 +47,10 @@ class NetStack {
   /// Reports the group from the next tick on. False when there is no room.
   bool join(std::uint32_t group) { return memberships_.join(group); }
 
+  /// Announces the address and the groups again from the next tick on. A switch forgets both when
+  /// the link goes down.
+  void announce_again();
+
   /// An ARP, ICMP or IGMP packet that parse_packet() found valid.
   void on_packet(Nanos now, const Packet& packet);
 
@@ -63,6 +67,8 @@ class NetStack {
   const Counters<NetStackCounter>& counters() const { return counters_; }
 
  private:
+  static constexpr std::uint32_t kAnnouncements = 2;
+
   void on_arp(Nanos now, const ArpMessage& arp);
   void on_icmp(Nanos now, const Packet& packet);
   void run_timers(Nanos now);
@@ -76,7 +82,7 @@ class NetStack {
   Memberships memberships_;
   std::vector<std::byte> scratch_;  // one outgoing packet
   Nanos next_tick_ = INT64_MIN;
-  std::uint32_t announcements_ = 2;
+  std::uint32_t announcements_ = kAnnouncements;
   Nanos announce_at_ = INT64_MIN;
   Nanos echo_second_ = INT64_MIN;  // start of the second that echo_replies_ counts
   std::uint32_t echo_replies_ = 0;

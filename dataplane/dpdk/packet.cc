@@ -62,7 +62,9 @@ PacketFault parse_udp(std::span<const std::byte> datagram, const PacketFilter& f
   }
   const Endpoint to{packet.ip->to, udp->to_port};
   const auto groups = std::span{filter.groups}.first(filter.group_count);
-  if (to != filter.own && std::find(groups.begin(), groups.end(), to) == groups.end()) {
+  const bool own =
+      to.address == filter.own.address && (filter.own.port == 0 || to.port == filter.own.port);
+  if (!own && std::find(groups.begin(), groups.end(), to) == groups.end()) {
     return PacketFault::kForeignPort;
   }
   datagram = datagram.first(udp->bytes);
@@ -75,6 +77,7 @@ PacketFault parse_udp(std::span<const std::byte> datagram, const PacketFilter& f
   }
   packet.kind = PacketKind::kUdp;
   packet.from.port = udp->from_port;
+  packet.to = to;
   packet.body = datagram.subspan(sizeof(UdpHeader));
   return PacketFault::kNone;
 }

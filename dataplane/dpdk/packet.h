@@ -165,7 +165,7 @@ constexpr std::uint32_t kGroupsMax = 16;
 /// What a receiver admits.
 struct PacketFilter {
   MacAddress mac;
-  Endpoint own;
+  Endpoint own;  // Port 0 admits every UDP port of the address.
   std::array<Endpoint, kGroupsMax> groups{};
   std::uint32_t group_count = 0;
   bool joined(std::uint32_t address) const;
@@ -185,6 +185,7 @@ struct Packet {
   const EthernetHeader* ethernet = nullptr;
   const Ipv4Header* ip = nullptr;   // not for ARP
   Endpoint from;                    // UDP; the port is 0 otherwise
+  Endpoint to;                      // UDP only
   std::span<const std::byte> body;  // UDP payload; or the ARP, ICMP or IGMP message
 };
 

@@ -15,15 +15,18 @@
 #include "dataplane/dpdk/ethernet_device.h"
 #include "dataplane/dpdk/frame_memory.h"
 #include "dataplane/dpdk/mbuf_pool.h"
+#include "dataplane/dpdk/transmit_queue.h"
 
 namespace annulus::dataplane {
 namespace {
 
 static_assert(kSwitchPortsMax <= RTE_MAX_ETHPORTS);
 
-constexpr std::uint32_t kBurst = 32;
-/// Frames waiting for the end of a turn, a port: a burst of each other port, twice.
-constexpr std::uint32_t kTxPending = 256;
+/// Bursts that are taken from one port in a turn. The hub carries the traffic of all its processes
+/// but gets no more turns on a shared core than each of them, so it does more in each.
+constexpr std::uint32_t kBurstsPerTurn = 8;
+/// How soon a port whose ring was full is tried again if the hub sleeps.
+constexpr Nanos kRetryFullRingAfter = 50 * kMicrosecond;
 
 /// xorshift64*: a sequence that a seed repeats on every machine.
 class Dice {
@@ -67,10 +70,11 @@ class StationTable {
 };
 
 struct SwitchPort {
-  EthernetDevice device;
-  std::array<rte_mbuf*, kTxPending> pending{};
-  std::uint32_t pending_count = 0;
+  SwitchPort(std::unique_ptr<EthernetDevice> opened, std::uint32_t queue_frames)
+      : device(std::move(opened)), queue(*device, 0, queue_frames) {}
   Counters<SwitchCounter> counters;
+  std::unique_ptr<EthernetDevice> device;
+  TransmitQueue queue;
 };
 
 struct Delayed {
@@ -111,6 +115,7 @@ class MemifSwitch final : public SoftwareSwitch {
   LinkFaults& between(std::uint32_t from, std::uint32_t to) {
     return faults_[from * ports_.size() + to];
   }
+  std::uint32_t forward_burst(Nanos now, std::uint32_t from, std::uint32_t most);
   void forward(Nanos now, std::uint32_t from, rte_mbuf* mbuf);
   void pass(Nanos now, std::uint32_t from, std::uint32_t to, rte_mbuf* mbuf);
   void deliver(Nanos now, Nanos due, std::uint32_t to, rte_mbuf* mbuf);
@@ -130,23 +135,39 @@ class MemifSwitch final : public SoftwareSwitch {
 Status MemifSwitch::add_port(const SwitchConfig& config, std::uint32_t port) {
   const std::string socket = switch_socket(config.directory, port);
   auto device =
-      EthernetDevice::open({.device = "net_memif" + std::to_string(port) +
-                                      ",role=server,id=0,socket=" + socket + ",socket-abstract=no",
-                            .mtu = config.mtu},
-                           pool_.get());
+      EthernetDevice::probe({.device = "net_memif" + std::to_string(port) +
+                                       ",role=server,id=0,socket=" + socket + ",socket-abstract=no",
+                             .mtu = config.mtu});
   if (!device) return device.error();
-  ports_.push_back(std::unique_ptr<SwitchPort>(new SwitchPort{std::move(device).value()}));
+  if (Status status = device.value()->configure(pool_.get()); !status) return status;
+  if (Status status = device.value()->start(); !status) return status;
+  ports_.push_back(
+      std::make_unique<SwitchPort>(std::move(device).value(), switch_queue_frames(config.mtu)));
   return {};
+}
+
+/// Forwards one burst of a port and returns its length.
+std::uint32_t MemifSwitch::forward_burst(Nanos now, std::uint32_t from, std::uint32_t most) {
+  std::array<rte_mbuf*, kBurstFrames> burst;
+  EthernetDevice& device = *ports_[from]->device;
+  const std::uint16_t count =
+      device.receive(device.claim_receive_queue(), std::span{burst}.first(most));
+  if (count == 0) return 0;
+  for (std::uint16_t i = 0; i < count; ++i) forward(now, from, burst[i]);
+  // The frames are copied out while they are still in the cache.
+  for (const auto& port : ports_) flush(*port);
+  return count;
 }
 
 PollResult MemifSwitch::poll(Nanos now, std::uint32_t budget) {
   std::uint32_t work = 0;
-  std::array<rte_mbuf*, kBurst> burst;
-  const std::size_t most = std::min(budget, kBurst);
+  const std::uint32_t most = std::min(budget, kBurstFrames);
   for (std::uint32_t port = 0; port < ports_.size(); ++port) {
-    const std::uint16_t count = ports_[port]->device.receive(std::span{burst}.first(most));
-    for (std::uint16_t i = 0; i < count; ++i) forward(now, port, burst[i]);
-    work += count;
+    for (std::uint32_t bursts = 0; bursts < kBurstsPerTurn; ++bursts) {
+      const std::uint32_t count = forward_burst(now, port, most);
+      work += count;
+      if (count < most) break;
+    }
   }
   while (!delayed_.empty() && delayed_.front().due <= now) {
     std::pop_heap(delayed_.begin(), delayed_.end(), std::greater<>{});
@@ -155,8 +176,12 @@ PollResult MemifSwitch::poll(Nanos now, std::uint32_t budget) {
     enqueue(frame.to, frame.mbuf);
     ++work;
   }
-  for (const auto& port : ports_) flush(*port);
-  return {.work = work, .deadline = delayed_.empty() ? kNever : delayed_.front().due};
+  Nanos deadline = delayed_.empty() ? kNever : delayed_.front().due;
+  for (const auto& port : ports_) {
+    flush(*port);
+    if (!port->queue.empty()) deadline = std::min(deadline, now + kRetryFullRingAfter);
+  }
+  return {.work = work, .deadline = deadline};
 }
 
 /// Takes the mbuf over; every receiver gets a reference of its own.
@@ -217,22 +242,21 @@ void MemifSwitch::deliver(Nanos now, Nanos due, std::uint32_t to, rte_mbuf* mbuf
 
 void MemifSwitch::enqueue(std::uint32_t to, rte_mbuf* mbuf) {
   SwitchPort& port = *ports_[to];
-  port.pending[port.pending_count++] = mbuf;
-  if (port.pending_count == kTxPending) flush(port);
+  if (port.queue.full()) flush(port);
+  if (!port.queue.push(mbuf, {.frames = 1, .bytes = mbuf->pkt_len})) {
+    port.counters[SwitchCounter::kTxDropFull].add();
+  }
 }
 
 void MemifSwitch::flush(SwitchPort& port) {
-  if (port.pending_count == 0) return;
-  const auto pending = std::span{port.pending}.first(std::exchange(port.pending_count, 0));
-  std::array<std::uint32_t, kTxPending> bytes;
-  for (std::size_t i = 0; i < pending.size(); ++i) bytes[i] = pending[i]->pkt_len;
-  const std::uint16_t sent = port.device.transmit(pending);
-  for (std::uint16_t i = 0; i < sent; ++i) port.counters[SwitchCounter::kTxBytes].add(bytes[i]);
-  port.counters[SwitchCounter::kTxFrames].add(sent);
-  const auto left = pending.subspan(sent);
-  if (left.empty()) return;
-  port.counters[SwitchCounter::kTxDropFull].add(left.size());
-  rte_pktmbuf_free_bulk(left.data(), static_cast<unsigned>(left.size()));
+  if (port.queue.empty()) return;
+  const TransmitQueue::Amount sent = port.queue.drain();
+  port.counters[SwitchCounter::kTxFrames].add(sent.frames);
+  port.counters[SwitchCounter::kTxBytes].add(sent.bytes);
+  // memif answers link_up() from a flag. Frames for a process that is gone must not reach the next.
+  if (!port.queue.empty() && !port.device->link_up()) {
+    port.counters[SwitchCounter::kTxDropFull].add(port.queue.discard());
+  }
 }
 
 /// Removes the socket of a switch that was killed; refuses one that answers.
@@ -279,10 +303,10 @@ Result<std::unique_ptr<SoftwareSwitch>> SoftwareSwitch::open(const SwitchConfig&
     }
   }
   const std::uint32_t data_bytes = frame_data_bytes("net_memif0", config.mtu);
-  // A burst in hand, what waits for each port at the end of a turn, what is held back, and the
+  // A burst in hand, the queue of each port, what is held back, and the
   // free frames that this thread keeps.
-  const std::uint32_t frames =
-      kBurst + config.ports * kTxPending + config.delayed_frames_max + 2 * MbufPool::kCachedMax;
+  const std::uint32_t frames = kBurstFrames + config.ports * switch_queue_frames(config.mtu) +
+                               config.delayed_frames_max + 2 * MbufPool::kCachedMax;
   const std::uint64_t bytes = frames * MbufPool::mbuf_bytes(data_bytes, config.eal.hugepages);
   if (Status status = start_eal(
           config.eal, config.eal.memory_mib != 0 ? config.eal.memory_mib : eal_memory_mib(bytes));

@@ -142,8 +142,7 @@ TEST(StartErrors, SecondProcessWithTheSamePrefix) {
     pclose(second);
     return said;
   });
-  expect_parts(text, {"another process runs with file prefix", "file_prefix of its own",
-                      "in_memory = true"});
+  expect_parts(text, {"another process runs with file prefix", "--file-prefix"});
 }
 
 /// The other process of the test above.
@@ -169,6 +168,16 @@ TEST(StartErrors, BadNumbers) {
   wanted.eal.memory_mib = 32;
   wanted.rx_frames_held = 100'000;
   expect_parts(open_in_child(wanted), {"no memory for", "raise memory_mib"});
+}
+
+TEST(StartErrors, EndpointsThatCannotShareAPort) {
+  const auto open = [](const std::vector<Endpoint>& endpoints) {
+    auto opened = open_dpdk_transports(config("net_null0"), endpoints);
+    return opened ? std::string("opened") : opened.error().message;
+  };
+  expect_parts(open({}), {"between 1 and 16 endpoints"});
+  expect_parts(open({{0x0a4d0001, 1}, {0x0a4d0002, 2}}), {"10.77.0.2:2", "same IP address"});
+  expect_parts(open({{0x0a4d0001, 1}, {0x0a4d0001, 1}}), {"10.77.0.1:1", "used twice"});
 }
 
 TEST(StartErrors, Hub) {

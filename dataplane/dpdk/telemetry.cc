@@ -1,6 +1,7 @@
 // The counter registry on DPDK's telemetry socket, for the stock client: dpdk-telemetry.py -f
 // PREFIX.
 #include <rte_telemetry.h>
+#include <rte_version.h>
 
 #include <atomic>
 #include <cerrno>
@@ -12,6 +13,14 @@ namespace {
 
 // Set once, before the commands that read it are registered; telemetry's thread reads.
 std::atomic<const Registry*> served{nullptr};
+
+void add_number(rte_tel_data* reply, const char* name, std::uint64_t value) {
+#if RTE_VERSION >= RTE_VERSION_NUM(23, 3, 0, 0)
+  rte_tel_data_add_dict_uint(reply, name, value);
+#else
+  rte_tel_data_add_dict_u64(reply, name, value);
+#endif
+}
 
 std::string label(const Registry::Group& group) { return group.node + "/" + group.stage; }
 std::string label(const Registry::NamedHistogram& named) { return named.node + "/" + named.name; }
@@ -32,7 +41,7 @@ int answer_counters(const char*, const char* wanted, rte_tel_data* reply) {
     if (label(group) != wanted) continue;
     rte_tel_data_start_dict(reply);
     for (std::size_t i = 0; i < group.values.size(); ++i) {
-      rte_tel_data_add_dict_u64(reply, group.names[i], group.values[i].get());
+      add_number(reply, group.names[i], group.values[i].get());
     }
     return 0;
   }
@@ -46,11 +55,11 @@ int answer_latency(const char*, const char* wanted, rte_tel_data* reply) {
     if (label(named) != wanted) continue;
     const Histogram::Snapshot snapshot = named.histogram->snapshot();
     rte_tel_data_start_dict(reply);
-    rte_tel_data_add_dict_u64(reply, "count", snapshot.count);
-    rte_tel_data_add_dict_u64(reply, "p50", snapshot.at(0.50));
-    rte_tel_data_add_dict_u64(reply, "p99", snapshot.at(0.99));
-    rte_tel_data_add_dict_u64(reply, "p999", snapshot.at(0.999));
-    rte_tel_data_add_dict_u64(reply, "max", snapshot.max);
+    add_number(reply, "count", snapshot.count);
+    add_number(reply, "p50", snapshot.at(0.50));
+    add_number(reply, "p99", snapshot.at(0.99));
+    add_number(reply, "p999", snapshot.at(0.999));
+    add_number(reply, "max", snapshot.max);
     return 0;
   }
   return -ENOENT;

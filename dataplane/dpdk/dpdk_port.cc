@@ -1,0 +1,184 @@
+#include "dataplane/dpdk/dpdk_port.h"
+
+#include <algorithm>
+
+#include "dataplane/dpdk/eal.h"
+#include "dataplane/dpdk/frame_memory.h"
+#include "dataplane/dpdk/host_checks.h"
+#include "dataplane/frame.h"
+
+namespace annulus::dataplane {
+namespace {
+
+static_assert(kDpdkRolesMax < BurstGuard::kQueuesMax);
+
+Status check_config(const DpdkConfig& config) {
+  if (config.mtu < kMtuMin || config.mtu > kDpdkMtuMax) {
+    return Error{"device '" + config.device + "': mtu = " + std::to_string(config.mtu) +
+                 " is not between " + std::to_string(kMtuMin) + " and " +
+                 std::to_string(kDpdkMtuMax) + "; networks carry 1500, or 9000 as jumbo frames"};
+  }
+  const std::pair<const char*, std::uint32_t> queues[] = {
+      {"rx_queue_frames", config.rx_queue_frames}, {"tx_queue_frames", config.tx_queue_frames}};
+  for (const auto& [name, frames] : queues) {
+    if (frames >= 64 && frames <= 32'768) continue;
+    return Error{"device '" + config.device + "': " + name + " = " + std::to_string(frames) +
+                 " is not between 64 and 32768; 1024 suits most devices"};
+  }
+  return {};
+}
+
+Status check_endpoints(const std::string& device, std::span<const Endpoint> endpoints) {
+  const std::string where = "device '" + device + "': ";
+  if (endpoints.empty() || endpoints.size() > kDpdkRolesMax) {
+    return Error{where + "a port serves between 1 and " + std::to_string(kDpdkRolesMax) +
+                 " endpoints, and " + std::to_string(endpoints.size()) + " were asked for"};
+  }
+  for (const Endpoint& endpoint : endpoints) {
+    const std::string named = where + "'" + to_string(endpoint) + "' ";
+    if (endpoint.address == 0 || endpoint.port == 0 || endpoint.multicast()) {
+      return Error{named +
+                   "is not an endpoint of a host; write its own address and port, such as "
+                   "10.77.0.1:4000"};
+    }
+    if (endpoint.address != endpoints.front().address) {
+      return Error{named + "and '" + to_string(endpoints.front()) +
+                   "' share the port; give them the same IP address and different UDP ports"};
+    }
+    if (std::count(endpoints.begin(), endpoints.end(), endpoint) > 1) {
+      return Error{named + "is used twice; give each node its own UDP port"};
+    }
+  }
+  return {};
+}
+
+/// Starts DPDK and finds the device. One log covers both, because the EAL probes PCI devices while
+/// it starts and reports their failures only there.
+Result<std::unique_ptr<EthernetDevice>> probe_device(const DpdkConfig& config,
+                                                     std::uint32_t roles) {
+  const EalLog said;
+  EalConfig eal = config.eal;
+  if (is_pci_device(config.device)) eal.pci_devices.insert(eal.pci_devices.begin(), config.device);
+  const std::uint32_t memory_mib = eal.memory_mib != 0
+                                       ? eal.memory_mib
+                                       : eal_memory_mib(plan_dpdk_memory(config, roles).bytes());
+  if (Status status = start_eal(eal, memory_mib); !status) return status.error();
+  return EthernetDevice::probe({.device = device_to_open(config),
+                                .mtu = config.mtu,
+                                .rx_queue_frames = config.rx_queue_frames,
+                                .tx_queue_frames = config.tx_queue_frames,
+                                .tx_queues_wanted = roles,
+                                .link_wait_ms = config.link_wait_ms});
+}
+
+/// The device's own, or for one that has none (ring) a locally administered one of our address.
+MacAddress own_mac(const MacAddress& of_device, std::uint32_t address) {
+  if (of_device != MacAddress{}) return of_device;
+  return {{0x02, 0x00, static_cast<std::uint8_t>(address >> 24),
+           static_cast<std::uint8_t>(address >> 16), static_cast<std::uint8_t>(address >> 8),
+           static_cast<std::uint8_t>(address)}};
+}
+
+RoleInboxes make_inboxes(const DpdkConfig& config, std::span<const Endpoint> endpoints) {
+  const auto roles = static_cast<std::uint32_t>(endpoints.size());
+  RoleInboxes inboxes;
+  for (std::uint32_t role = 0; role < roles; ++role) {
+    inboxes.push_back(
+        std::make_unique<RoleInbox>(endpoints[role], role, roles, inbox_frames(config, roles)));
+  }
+  return inboxes;
+}
+
+std::uint32_t queue_share(const DpdkConfig& config, std::uint32_t descriptors,
+                          std::uint32_t roles) {
+  const std::uint32_t whole = port_queue_frames(config, descriptors);
+  return roles == 1 ? whole : std::clamp(whole / roles, 1u, inbox_frames(config, roles));
+}
+
+}  // namespace
+
+Result<std::shared_ptr<DpdkPort>> DpdkPort::open(DpdkConfig config,
+                                                 std::span<const Endpoint> endpoints) {
+  if (Status status = check_config(config); !status) return status.error();
+  if (Status status = check_endpoints(config.device, endpoints); !status) return status.error();
+  config.endpoint = endpoints.front();
+  const auto roles = static_cast<std::uint32_t>(endpoints.size());
+  auto device = probe_device(config, roles);
+  if (!device) return device.error();
+  auto pools = create_pools(config, roles, device.value()->numa_node());
+  if (!pools) return pools.error();
+  if (Status status = device.value()->configure(pools->rx.get()); !status) {
+    device.value().reset();  // It may refer to the pools.
+    return status.error();
+  }
+  std::shared_ptr<DpdkPort> port(
+      new DpdkPort(config, endpoints, std::move(pools).value(), std::move(device).value()));
+  if (Status status = port->monitor_.start(); !status) return status.error();
+  // memif offers its peer no buffers before the first poll; what arrives that early is lost, as
+  // anything sent to a host that is not up yet.
+  std::array<rte_mbuf*, kBurstFrames> early;
+  rte_pktmbuf_free_bulk(early.data(),
+                        port->device_->receive(port->device_->claim_receive_queue(), early));
+  return port;
+}
+
+Result<DpdkPort::Pools> DpdkPort::create_pools(const DpdkConfig& config, std::uint32_t roles,
+                                               int numa_node) {
+  const FrameCounts counts = frame_counts(config, roles);
+  const std::uint32_t data_bytes = frame_data_bytes(config.device, config.mtu);
+  const std::string name = device_name(config.device);
+  auto rx = MbufPool::create(name + "_rx", counts.rx, data_bytes, numa_node);
+  if (!rx) return rx.error();
+  auto tx = MbufPool::create(name + "_tx", counts.tx, data_bytes, numa_node);
+  if (!tx) return tx.error();
+  auto references = MbufPool::create(name + "_ref", counts.tx, 0, numa_node);
+  if (!references) return references.error();
+  return Pools{std::move(rx).value(), std::move(tx).value(), std::move(references).value()};
+}
+
+DpdkPort::DpdkPort(const DpdkConfig& config, std::span<const Endpoint> endpoints, Pools pools,
+                   std::unique_ptr<EthernetDevice> device)
+    : pools_(std::move(pools)),
+      device_(std::move(device)),
+      mac_(own_mac(device_->mac(), config.endpoint.address)),
+      frame_bytes_max_(config.mtu - kIpUdpHeaderBytes),
+      role_queue_frames_(queue_share(config, device_->rx_descriptors(),
+                                     static_cast<std::uint32_t>(endpoints.size()))),
+      inboxes_(make_inboxes(config, endpoints)),
+      monitor_(*device_),
+      stack_(mac_, config.endpoint.address, config.mtu),
+      distributor_(*device_, monitor_, pools_.rx.get(), stack_, inboxes_, mac_) {
+  const auto roles = static_cast<std::uint32_t>(endpoints.size());
+  // Enough for a full ring to each other role and for all that the roles hold. This is ordinary
+  // memory, and only the buffers that get used are ever touched.
+  const std::uint32_t buffers =
+      (roles - 1) * inbox_frames(config, roles) + config.rx_frames_held + 1;
+  for (std::uint32_t role = 0; roles > 1 && role < roles; ++role) {
+    sibling_pools_.push_back(std::make_unique<BufferPool>(buffers, frame_bytes_max_));
+  }
+}
+
+Status DpdkPort::join(std::uint32_t role, const Endpoint& group) {
+  if (!group.multicast() || group.port == 0) {
+    return Error{std::string("group '").append(to_string(group)) +
+                 "' is not a multicast group with a port; write one of 224.0.0.0/4, such as "
+                 "239.77.0.1:4100"};
+  }
+  if (inboxes_[role]->accepts(group)) return {};
+  if (!distributor_.admit(group)) {
+    return Error{"group " + to_string(group) + ": a port joins at most " +
+                 std::to_string(kGroupsMax) + " groups; let partitions share some"};
+  }
+  inboxes_[role]->join(group);
+  constexpr std::uint32_t kAllHosts = 0xe0000001;  // IGMP queries are sent to this group.
+  if (Status status = device_->admit_multicast(multicast_mac(kAllHosts)); !status) return status;
+  return device_->admit_multicast(multicast_mac(group.address));
+}
+
+void DpdkPort::register_counters(Registry& registry, const std::string& node) const {
+  distributor_.register_counters(registry, node);
+  registry.add(node, "net_stack", stack_.counters());
+  registry.add(node, "device", monitor_.counters());
+}
+
+}  // namespace annulus::dataplane

@@ -1,0 +1,208 @@
+// Three roles that share one port, and a remote peer with a port of its own.
+#include "dataplane/dpdk/dpdk_port.h"
+
+#include <gtest/gtest.h>
+
+#include <cstring>
+#include <map>
+#include <thread>
+
+#include "dataplane/dpdk/frame_memory.h"
+#include "dataplane/dpdk/test_ports.h"
+
+namespace annulus::dataplane {
+namespace {
+
+class SharedPortTest : public testing::Test {
+ protected:
+  static constexpr std::array<Endpoint, 3> kRoles{
+      {{0x0a4d0001, 4000}, {0x0a4d0001, 4001}, {0x0a4d0001, 4002}}};
+  static constexpr Endpoint kRemote{0x0a4d0002, 4000};
+  static constexpr Endpoint kAll{0xef4d0001, 4100};
+
+  /// Opens both ports and lets them learn each other's hardware address.
+  void open(unsigned tx_queues = 1) {
+    start_test_eal();
+    const auto [first, second] = joined_ports(tx_queues);
+    auto shared = open_dpdk_transports(test_config(first, {}), kRoles);
+    ASSERT_TRUE(shared) << shared.error().message;
+    auto alone = open_dpdk_transport(test_config(second, kRemote));
+    ASSERT_TRUE(alone) << alone.error().message;
+    roles = std::move(shared).value();
+    remote = std::move(alone).value();
+    ASSERT_EQ(rte_eth_dev_get_port_by_name(first.c_str(), &port_id), 0);
+    roles[0]->register_counters(registry, "server");
+    send(*roles[0], kRemote, 0);
+    poll(*remote);
+    poll(*roles[0]);
+    poll(*remote);
+  }
+  static void send(Transport& from, const Endpoint& to, std::uint32_t number) {
+    TxFrame frame{.to = to, .head = std::as_bytes(std::span{&number, 1})};
+    from.transmit(0, {&frame, 1});
+  }
+  static std::vector<RxFrame> poll(Transport& transport, std::size_t most = 64) {
+    std::vector<RxFrame> frames(most);
+    frames.resize(transport.receive(0, frames));
+    return frames;
+  }
+  static std::uint32_t number_of(const RxFrame& frame) {
+    std::uint32_t number = 0;
+    std::memcpy(&number, frame.head.data(), sizeof number);
+    return number;
+  }
+  std::uint64_t counted(const std::string& name) const {
+    for (const Registry::Group& group : registry.groups()) {
+      for (std::size_t i = 0; i < group.names.size(); ++i) {
+        if (group.names[i] == name) return group.values[i].get();
+      }
+    }
+    ADD_FAILURE() << name;
+    return 0;
+  }
+  std::uint64_t device_frames_sent() const {
+    rte_eth_stats stats;
+    const ControlLock control;
+    CHECK(rte_eth_stats_get(port_id, &stats) == 0);
+    return stats.opackets;
+  }
+  static void exchange_with_all(Transport& self, const std::vector<Endpoint>& peers);
+
+  std::vector<std::unique_ptr<Transport>> roles;
+  std::unique_ptr<Transport> remote;
+  std::uint16_t port_id = 0;
+  Registry registry;
+};
+
+TEST_F(SharedPortTest, FramesReachTheRoleOfTheirUdpPortInOrderWhoeverPolls) {
+  open();
+  for (std::uint32_t i = 0; i < 40; ++i) send(*remote, kRoles[1], i);
+  send(*remote, {kRoles[0].address, 9}, 0);
+  EXPECT_TRUE(poll(*roles[0]).empty());
+  for (std::uint32_t i = 40; i < 80; ++i) send(*remote, kRoles[1], i);
+  for (std::uint32_t i = 0; i < 80; ++i) {
+    const auto frames = poll(*roles[1], 1);
+    ASSERT_EQ(frames.size(), 1u);
+    EXPECT_EQ(number_of(frames[0]), i);
+    EXPECT_EQ(frames[0].from, kRemote);
+  }
+  EXPECT_TRUE(poll(*roles[2]).empty());
+  EXPECT_EQ(counted("rx_drop_foreign_port"), 1u);
+}
+
+TEST_F(SharedPortTest, OneArpExchangeServesAllRoles) {
+  open();
+  const std::uint64_t requests = counted("arp_requests_sent");
+  send(*roles[2], kRemote, 7);
+  const auto frames = poll(*remote);
+  ASSERT_EQ(frames.size(), 1u);
+  EXPECT_EQ(frames[0].from, kRoles[2]);
+  EXPECT_EQ(counted("arp_requests_sent"), requests);
+}
+
+TEST_F(SharedPortTest, FramesBetweenRolesBypassTheDevice) {
+  open();
+  const std::uint64_t before = device_frames_sent();
+  BufferPool pool(1, 1'000);
+  const std::uint32_t head = 5;
+  TxFrame frame{
+      .to = kRoles[2], .head = std::as_bytes(std::span{&head, 1}), .payload = pool.allocate()};
+  frame.payload.truncate(1'000);
+  std::memset(frame.payload.mutable_data(), 0x5a, 1'000);
+  roles[1]->transmit(0, {&frame, 1});
+  EXPECT_TRUE(pool.allocate()) << "a frame that waits does not pin its sender's payload";
+  const auto frames = poll(*roles[2]);
+  ASSERT_EQ(frames.size(), 1u);
+  EXPECT_EQ(frames[0].from, kRoles[1]);
+  EXPECT_EQ(number_of(frames[0]), head);
+  ASSERT_EQ(frames[0].head.size(), 1'004u);
+  EXPECT_EQ(frames[0].head.bytes().back(), std::byte{0x5a});
+  EXPECT_EQ(device_frames_sent(), before);
+}
+
+TEST_F(SharedPortTest, MulticastIsSharedByTheRolesThatJoined) {
+  open();
+  for (Transport* member : {roles[0].get(), roles[1].get(), remote.get()}) {
+    ASSERT_TRUE(member->join(kAll).ok());
+  }
+  for (Transport* sender : {remote.get(), roles[2].get()}) {
+    send(*sender, kAll, 1);
+    const auto first = poll(*roles[0]);
+    const auto second = poll(*roles[1]);
+    ASSERT_EQ(first.size(), 1u);
+    ASSERT_EQ(second.size(), 1u);
+    EXPECT_EQ(first[0].head.data(), second[0].head.data());
+    EXPECT_TRUE(poll(*roles[2]).empty());
+  }
+  EXPECT_EQ(poll(*remote).size(), 1u);
+  send(*roles[0], kAll, 2);
+  EXPECT_TRUE(poll(*roles[0]).empty()) << "multicast does not come back to its sender";
+  EXPECT_EQ(poll(*roles[1]).size(), 1u);
+  EXPECT_EQ(poll(*remote).size(), 1u);
+}
+
+TEST_F(SharedPortTest, StalledAndDestroyedRolesHoldUpNobody) {
+  open();
+  for (const auto& role : roles) ASSERT_TRUE(role->join(kAll).ok());
+  roles[2].reset();
+  constexpr std::uint32_t kFrames = 10'000;  // Several times what any pool holds.
+  for (std::uint32_t i = 0; i < kFrames; ++i) {
+    send(*remote, kAll, i);
+    send(*remote, kRoles[2], i);
+    send(*roles[0], kRoles[1], i);
+    send(*roles[0], kRoles[2], i);
+    ASSERT_EQ(poll(*roles[0]).size(), 1u) << i;
+  }
+  const std::uint32_t ring = inbox_frames(test_config("", {}), 3);
+  EXPECT_EQ(counted("rx_drop_inbox_full"), kFrames - ring);
+  EXPECT_EQ(counted("tx_drop_full"), kFrames - ring);
+  EXPECT_EQ(counted("tx_drop_no_buffer"), 0u);
+  EXPECT_EQ(poll(*roles[1], kFrames).size(), 2 * ring);
+}
+
+TEST_F(SharedPortTest, RolesShareTheReceiveQueueThatTheyAdvertise) {
+  open();
+  EXPECT_EQ(remote->receive_queue_frames(), 256u);
+  EXPECT_EQ(roles[1]->receive_queue_frames(), 256u / 3);
+  DpdkConfig memif = test_config("net_memif0,role=client", kRemote);
+  EXPECT_TRUE(device_to_open(memif).ends_with(",rsize=8")) << device_to_open(memif);
+  EXPECT_EQ(port_queue_frames(memif, 4'096), 256 + switch_queue_frames(1'500));
+  EXPECT_EQ(port_queue_frames(test_config("net_af_packet0,framecnt=128", {}), 4'096), 128u);
+}
+
+/// Sends numbered frames to all peers, at most 16 ahead of each, and expects theirs in order.
+void SharedPortTest::exchange_with_all(Transport& self, const std::vector<Endpoint>& peers) {
+  constexpr std::uint32_t kFrames = 3'000;
+  std::map<Endpoint, std::uint32_t> sent;
+  std::map<Endpoint, std::uint32_t> received;
+  const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(60);
+  for (bool done = false; !done; std::this_thread::yield()) {
+    ASSERT_LT(std::chrono::steady_clock::now(), deadline);
+    for (const RxFrame& frame : poll(self)) ASSERT_EQ(number_of(frame), received[frame.from]++);
+    done = true;
+    for (const Endpoint& peer : peers) {
+      if (peer == self.endpoint()) continue;
+      while (sent[peer] < std::min(received[peer] + 16, kFrames)) send(self, peer, sent[peer]++);
+      done = done && received[peer] == kFrames;
+    }
+    done = self.flush(0) == kNever && done;
+  }
+}
+
+TEST_F(SharedPortTest, ThreadsLoseNothingWithOwnOrSharedTransmitQueues) {
+  for (const unsigned tx_queues : {1u, 3u}) {
+    registry.remove("server");
+    open(tx_queues);
+    rte_eth_dev_info info;
+    ASSERT_EQ(rte_eth_dev_info_get(port_id, &info), 0);
+    EXPECT_EQ(info.nb_tx_queues, tx_queues);
+    const std::vector<Endpoint> everybody{kRoles[0], kRoles[1], kRoles[2], kRemote};
+    std::vector<std::jthread> threads;
+    for (const auto& role : roles)
+      threads.emplace_back([&] { exchange_with_all(*role, everybody); });
+    exchange_with_all(*remote, everybody);
+  }
+}
+
+}  // namespace
+}  // namespace annulus::dataplane

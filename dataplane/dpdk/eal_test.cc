@@ -1,0 +1,48 @@
+#include "dataplane/dpdk/eal.h"
+
+#include <gtest/gtest.h>
+#include <unistd.h>
+
+#include <filesystem>
+#include <fstream>
+
+namespace annulus::dataplane {
+namespace {
+
+/// A machine whose port hangs on the second NUMA node, which has 200 MiB of free hugepages.
+class EalArgumentsTest : public testing::Test {
+ protected:
+  EalArgumentsTest() {
+    write("bus/pci/devices/0000:81:00.0/numa_node", 1);
+    write("devices/system/node/node1/hugepages/hugepages-2048kB/free_hugepages", 100);
+  }
+  ~EalArgumentsTest() override { std::filesystem::remove_all(sys); }
+  void write(const std::string& file, int number) const {
+    std::filesystem::create_directories((sys / file).parent_path());
+    std::ofstream(sys / file) << number << "\n";
+  }
+  bool has(std::uint32_t memory_mib, const std::string& argument) const {
+    const std::vector<std::string> all = eal_arguments(eal, memory_mib, sys);
+    return std::find(all.begin(), all.end(), argument) != all.end();
+  }
+
+  const std::filesystem::path sys =
+      std::filesystem::temp_directory_path() / ("annulus_eal_" + std::to_string(getpid()));
+  EalConfig eal{.hugepages = true, .pci_devices = {"81:00.0"}};
+};
+
+TEST_F(EalArgumentsTest, MemoryIsReservedOnThePortsNumaNodeIfItFitsThere) {
+  EXPECT_TRUE(has(200, "--socket-mem=0,200"));
+  EXPECT_FALSE(has(200, "-m"));
+  EXPECT_TRUE(has(201, "-m"));
+}
+
+TEST_F(EalArgumentsTest, TheUsersMemoryOptionReplacesOurs) {
+  eal.arguments = {"--socket-mem", "0,512"};
+  EXPECT_FALSE(has(200, "--socket-mem=0,200"));
+  EXPECT_FALSE(has(201, "-m"));
+  EXPECT_TRUE(has(200, "0,512"));
+}
+
+}  // namespace
+}  // namespace annulus::dataplane

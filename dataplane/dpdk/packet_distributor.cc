@@ -1,0 +1,168 @@
+#include "dataplane/dpdk/packet_distributor.h"
+
+#include <rte_prefetch.h>
+#include <sched.h>
+
+#include <cstring>
+
+#include "dataplane/dpdk/frame_memory.h"
+#include "dataplane/dpdk/mbuf_pool.h"
+
+namespace annulus::dataplane {
+
+template <>
+const std::array<const char*, static_cast<std::size_t>(PortCounter::kCount)>
+    CounterNames<PortCounter>::names = {"rx_handed_over", "rx_drop_inbox_full"};
+
+PacketDistributor::PacketDistributor(EthernetDevice& device, const DeviceMonitor& monitor,
+                                     rte_mempool* rx_pool, SharedNetStack& stack,
+                                     const RoleInboxes& inboxes, const MacAddress& mac)
+    : device_(device),
+      monitor_(monitor),
+      rx_pool_(rx_pool),
+      stack_(stack),
+      inboxes_(inboxes),
+      filter_{.mac = mac, .own = {inboxes.front()->endpoint().address, 0}} {}
+
+std::uint32_t PacketDistributor::receive(Nanos now, const Poller& poller,
+                                         std::span<RxFrame> frames) {
+  const BurstGuard claim = device_.claim_receive_queue();
+  // With the claim held, nobody adds to the inbox, so what it holds is older than what follows.
+  std::uint32_t count = RoleInbox::take(poller.inbox.from_device(), frames);
+  if (!claim) return count;
+  if (now >= timers_at_) run_timers(now, poller);
+  // Always a whole burst: the vector paths of many drivers return nothing for a smaller request.
+  std::array<rte_mbuf*, kBurstFrames> burst;
+  for (std::size_t read = count; read < frames.size(); read += burst.size()) {
+    const auto received = std::span{burst}.first(device_.receive(claim, burst));
+    for (rte_mbuf* mbuf : received) rte_prefetch0(rte_pktmbuf_mtod(mbuf, void*));
+    for (rte_mbuf* mbuf : received) {
+      if (distribute(now, poller, mbuf, count < frames.size() ? &frames[count] : nullptr)) ++count;
+    }
+    if (received.size() < burst.size()) break;
+  }
+  return count;
+}
+
+void PacketDistributor::run_timers(Nanos now, const Poller& poller) {
+  constexpr Nanos kTimersEvery = 10 * kMillisecond;
+  timers_at_ = now + kTimersEvery;
+  const std::uint64_t recoveries = monitor_.counters()[DeviceCounter::kLinkRecoveries].get();
+  if (std::exchange(recoveries_announced_, recoveries) != recoveries) stack_.announce_again();
+  stack_.tick(now, poller.sink);
+  const EthernetDevice::Drops drops = monitor_.drops();
+  poller.counters[TransportCounter::kRxDropNoBuffer].add(drops.no_buffer -
+                                                         drops_counted_.no_buffer);
+  poller.counters[TransportCounter::kTxDropError].add(drops.tx_errors - drops_counted_.tx_errors);
+  drops_counted_ = drops;
+}
+
+/// Takes the mbuf over. Returns whether it has filled `own`, which is null if the poller has no
+/// room left.
+bool PacketDistributor::distribute(Nanos now, const Poller& poller, rte_mbuf* mbuf, RxFrame* own) {
+  if (mbuf->nb_segs > 1) mbuf = in_one_piece(poller, mbuf);
+  if (mbuf == nullptr) return false;
+  const std::byte* data = rte_pktmbuf_mtod(mbuf, const std::byte*);
+  Packet packet;
+  const PacketFault fault =
+      parse_packet({data, rte_pktmbuf_data_len(mbuf)}, filter_, verified(*mbuf), packet);
+  if (fault == PacketFault::kNone && packet.kind == PacketKind::kUdp) {
+    return deliver(poller, packet,
+                   adopt_mbuf(mbuf, static_cast<std::uint32_t>(packet.body.data() - data),
+                              static_cast<std::uint32_t>(packet.body.size())),
+                   own);
+  }
+  if (fault == PacketFault::kNone) {
+    stack_.on_packet(now, packet, poller.sink);
+  } else {
+    count_fault(poller, fault);
+  }
+  rte_pktmbuf_free(mbuf);
+  return false;
+}
+
+bool PacketDistributor::deliver(const Poller& poller, const Packet& packet, Slice&& body,
+                                RxFrame* own) {
+  const bool keeps = own != nullptr && poller.inbox.accepts(packet.to);
+  const bool shared = packet.to.multicast();
+  bool accepted = keeps;
+  for (const auto& inbox : inboxes_) {
+    if (accepted && !shared) break;
+    const bool polling = inbox.get() == &poller.inbox;
+    if ((polling && keeps) || !inbox->accepts(packet.to)) continue;
+    accepted = true;
+    RxFrame frame{.from = packet.from};
+    if (shared) {
+      frame.head = body;
+    } else {
+      std::swap(frame.head, body);
+    }
+    if (!inbox->from_device().push(std::move(frame))) {
+      counters_[PortCounter::kRxDropInboxFull].add();
+    } else if (!polling) {
+      counters_[PortCounter::kRxHandedOver].add();
+    }
+  }
+  if (!accepted) count_fault(poller, PacketFault::kForeignPort);
+  if (!keeps) return false;
+  own->from = packet.from;
+  own->head = std::move(body);
+  own->payload.reset();
+  return true;
+}
+
+void PacketDistributor::count_fault(const Poller& poller, PacketFault fault) {
+  faults_[fault].add();
+  const TransportCounter kind =
+      not_ours(fault) ? TransportCounter::kRxDropNotOurs : TransportCounter::kRxDropBadHeader;
+  poller.counters[kind].add();
+}
+
+rte_mbuf* PacketDistributor::in_one_piece(const Poller& poller, rte_mbuf* mbuf) {
+  rte_mbuf* whole = rte_pktmbuf_alloc(rx_pool_);
+  const std::uint32_t bytes = rte_pktmbuf_pkt_len(mbuf);
+  if (whole == nullptr || bytes > rte_pktmbuf_tailroom(whole)) {
+    const TransportCounter kind =
+        whole == nullptr ? TransportCounter::kRxDropNoBuffer : TransportCounter::kRxDropBadHeader;
+    poller.counters[kind].add();
+    rte_pktmbuf_free(whole);
+    rte_pktmbuf_free(mbuf);
+    return nullptr;
+  }
+  for (const rte_mbuf* part = mbuf; part != nullptr; part = part->next) {
+    std::memcpy(rte_pktmbuf_append(whole, part->data_len), rte_pktmbuf_mtod(part, const void*),
+                part->data_len);
+  }
+  whole->ol_flags |= mbuf->ol_flags & (RTE_MBUF_F_RX_IP_CKSUM_MASK | RTE_MBUF_F_RX_L4_CKSUM_MASK);
+  rte_pktmbuf_free(mbuf);
+  return whole;
+}
+
+DeviceVerified PacketDistributor::verified(const rte_mbuf& mbuf) const {
+  const std::uint64_t ip = mbuf.ol_flags & RTE_MBUF_F_RX_IP_CKSUM_MASK;
+  const std::uint64_t udp = mbuf.ol_flags & RTE_MBUF_F_RX_L4_CKSUM_MASK;
+  // "None" says that the field is not filled in yet, but the data never left this machine. What is
+  // found bad is summed again, which finds the fault and names it.
+  return {.ip = device_.rx_verifies_ip() && ip == RTE_MBUF_F_RX_IP_CKSUM_GOOD,
+          .udp = device_.rx_verifies_udp() &&
+                 (udp == RTE_MBUF_F_RX_L4_CKSUM_GOOD || udp == RTE_MBUF_F_RX_L4_CKSUM_NONE)};
+}
+
+bool PacketDistributor::admit(const Endpoint& group) {
+  for (;; sched_yield()) {
+    const BurstGuard claim = device_.claim_receive_queue();
+    if (!claim) continue;
+    const auto admitted = std::span{filter_.groups}.first(filter_.group_count);
+    if (std::find(admitted.begin(), admitted.end(), group) != admitted.end()) return true;
+    if (admitted.size() == kGroupsMax || !stack_.join(group.address)) return false;
+    filter_.groups[filter_.group_count++] = group;
+    return true;
+  }
+}
+
+void PacketDistributor::register_counters(Registry& registry, const std::string& node) const {
+  registry.add(node, "packet", faults_);
+  registry.add(node, "port", counters_);
+}
+
+}  // namespace annulus::dataplane

@@ -1,0 +1,63 @@
+// The receive side of a port. Whichever role polls and finds the device's receive queue free reads
+// it for all roles: it keeps its own frames, puts the others into their inboxes, and gives ARP,
+// ICMP and IGMP to the net stack. The claim on that queue guards everything in this class.
+#pragma once
+
+#include <span>
+
+#include "dataplane/dpdk/device_monitor.h"
+#include "dataplane/dpdk/ethernet_device.h"
+#include "dataplane/dpdk/role_inbox.h"
+#include "dataplane/dpdk/shared_net_stack.h"
+
+namespace annulus::dataplane {
+
+enum class PortCounter : std::uint8_t {
+  kRxHandedOver,     // Frames that one role read from the device for another.
+  kRxDropInboxFull,  // Frames for a role that is not polled often enough.
+  kCount,
+};
+
+class PacketDistributor {
+ public:
+  /// The role that is polling. Its transport counts the frames that are for no role.
+  struct Poller {
+    RoleInbox& inbox;
+    PacketSink& sink;
+    Counters<TransportCounter>& counters;
+  };
+
+  PacketDistributor(EthernetDevice& device, const DeviceMonitor& monitor, rte_mempool* rx_pool,
+                    SharedNetStack& stack, const RoleInboxes& inboxes, const MacAddress& mac);
+
+  /// Fills `frames` with the poller's frames from the device, in order, and returns how many.
+  std::uint32_t receive(Nanos now, const Poller& poller, std::span<RxFrame> frames);
+
+  /// Admits a group's frames to the port. Returns false if the port has kGroupsMax groups already.
+  /// Waits for the receive queue, so it is for start-up.
+  bool admit(const Endpoint& group);
+
+  void register_counters(Registry& registry, const std::string& node) const;
+
+ private:
+  void run_timers(Nanos now, const Poller& poller);
+  bool distribute(Nanos now, const Poller& poller, rte_mbuf* mbuf, RxFrame* own);
+  bool deliver(const Poller& poller, const Packet& packet, Slice&& body, RxFrame* own);
+  void count_fault(const Poller& poller, PacketFault fault);
+  rte_mbuf* in_one_piece(const Poller& poller, rte_mbuf* mbuf);
+  DeviceVerified verified(const rte_mbuf& mbuf) const;
+
+  Counters<PacketFault> faults_;
+  Counters<PortCounter> counters_;
+  EthernetDevice& device_;
+  const DeviceMonitor& monitor_;
+  rte_mempool* const rx_pool_;
+  SharedNetStack& stack_;
+  const RoleInboxes& inboxes_;
+  PacketFilter filter_;
+  Nanos timers_at_ = INT64_MIN;
+  EthernetDevice::Drops drops_counted_;
+  std::uint64_t recoveries_announced_ = 0;
+};
+
+}  // namespace annulus::dataplane
