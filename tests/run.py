@@ -99,7 +99,7 @@ class Counts:
 
 
 BUILDS = [
-    Build("release", "build", [], []),
+    Build("release", "build", ["-Dwerror=true"], []),
     Build("asan", "build-asan", ["-Dfuzz=true", "-Db_sanitize=address,undefined", *SANITIZED],
           ["asan", "fuzz"], 4,
           {"CXX": "clang++", "UBSAN_OPTIONS": "halt_on_error=1:print_stacktrace=1"}),
