@@ -48,7 +48,8 @@ struct DpdkConfig {
   /// What an IPv4 packet may hold, kMtuMin .. 9000 on networks, up to kMtuMax on memif.
   std::uint32_t mtu = 1500;
   /// Frames that each device queue may hold; rounded to what the device offers. The roles of a
-  /// port share its receive queue.
+  /// port share its receive queue. Unless its `rsize` is given, memif's rings take a quarter of the
+  /// larger figure, and software queues hold the rest.
   std::uint32_t rx_queue_frames = 1024;
   std::uint32_t tx_queue_frames = 1024;
   /// Received frames that all roles of the port together may hold at once: windows, assembly,

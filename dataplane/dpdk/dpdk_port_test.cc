@@ -165,8 +165,8 @@ TEST_F(SharedPortTest, RolesShareTheReceiveQueueThatTheyAdvertise) {
   EXPECT_EQ(remote->receive_queue_frames(), 256u);
   EXPECT_EQ(roles[1]->receive_queue_frames(), 256u / 3);
   DpdkConfig memif = test_config("net_memif0,role=client", kRemote);
-  EXPECT_TRUE(device_to_open(memif).ends_with(",rsize=8")) << device_to_open(memif);
-  EXPECT_EQ(port_queue_frames(memif, 4'096), 256 + switch_queue_frames(1'500));
+  EXPECT_TRUE(device_to_open(memif).ends_with(",rsize=6,bsize=1536")) << device_to_open(memif);
+  EXPECT_EQ(port_queue_frames(memif, 4'096), 64 + switch_queue_frames(1'500));
   EXPECT_EQ(port_queue_frames(test_config("net_af_packet0,framecnt=128", {}), 4'096), 128u);
 }
 

@@ -40,10 +40,19 @@ FrameCounts device_rings(const DpdkConfig& config) {
 
 std::string device_to_open(const DpdkConfig& config) {
   std::string device = complete_device(config.device, config.endpoint.address, config.mtu);
-  if (!is_memif(config) || !device_argument(device, "rsize").empty()) return device;
-  const std::uint32_t frames = std::max(config.rx_queue_frames, config.tx_queue_frames);
-  return device + ",rsize=" +
-         std::to_string(std::min<std::uint32_t>(std::bit_width(frames - 1), kMemifRingLog2Max));
+  if (!is_memif(config)) return device;
+  // A ring cycles through all its buffers however few frames wait, so a large one pushes everything
+  // else out of the CPU's caches. The software queues on both sides hold what does not fit.
+  if (device_argument(device, "rsize").empty()) {
+    const std::uint32_t frames =
+        std::max(std::max(config.rx_queue_frames, config.tx_queue_frames) / 4, 2 * kBurstFrames);
+    device += ",rsize=" + std::to_string(std::bit_width(frames - 1));
+  }
+  if (device_argument(device, "bsize").empty() && !shares_memory(device)) {
+    device +=
+        ",bsize=" + std::to_string((config.mtu + EthernetDevice::kFramingBytes + 63) / 64 * 64);
+  }
+  return device;
 }
 
 std::uint32_t port_queue_frames(const DpdkConfig& config, std::uint32_t descriptors) {

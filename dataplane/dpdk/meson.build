@@ -3,6 +3,7 @@ dpdk = dependency('libdpdk', version: '>=22.11', include_type: 'system',
                   required: get_option('tests').enabled() and get_option('dpdk').auto() ? true :
                             get_option('dpdk'))
 dpdk_sources = files(
+  'group_table.cc',
   'host_checks.cc',
   'memberships.cc',
   'neighbour_table.cc',
@@ -36,6 +37,7 @@ dataplane_dpdk = static_library('dataplane_dpdk', dpdk_sources, dependencies: dp
 
 unit_tests += {
   'packet': [files(
+      'group_table_test.cc',
       'host_checks_test.cc',
       'net_stack_test.cc',
       'packet_test.cc',

@@ -22,6 +22,23 @@ void add_pseudo_header(InternetChecksum& checksum, const Ipv4Header& ip, std::ui
   checksum.add(udp_bytes);
 }
 
+/// The sum of an IPv4 header without options, as InternetChecksum::sum() gives it. Every packet
+/// needs one, and the fixed length makes it several times cheaper.
+std::uint16_t header_sum(const Ipv4Header& ip) {
+  std::uint64_t sum = 0;
+  for (const std::uint32_t word : std::bit_cast<std::array<std::uint32_t, 5>>(ip)) sum += word;
+  for (int fold = 0; fold < 3; ++fold) sum = (sum & 0xffff) + (sum >> 16);
+  return __builtin_bswap16(static_cast<std::uint16_t>(sum));
+}
+
+bool header_intact(std::span<const std::byte> header) {
+  if (header.size() == sizeof(Ipv4Header))
+    return header_sum(*header_at<Ipv4Header>(header)) == 0xffff;
+  InternetChecksum checksum;
+  checksum.add(header);
+  return checksum.sum() == 0xffff;
+}
+
 bool message_intact(std::span<const std::byte> message) {
   InternetChecksum checksum;
   checksum.add(message);
@@ -94,11 +111,7 @@ PacketFault parse_ipv4(std::span<const std::byte> bytes, const PacketFilter& fil
   if (ip->total_bytes < header_bytes || ip->total_bytes > bytes.size()) {
     return PacketFault::kBadLength;
   }
-  if (!verified.ip) {
-    InternetChecksum checksum;
-    checksum.add(bytes.first(header_bytes));
-    if (checksum.sum() != 0xffff) return PacketFault::kBadIpChecksum;
-  }
+  if (!verified.ip && !header_intact(bytes.first(header_bytes))) return PacketFault::kBadIpChecksum;
   if (ip->to != filter.own.address && !filter.joined(ip->to)) return PacketFault::kForeignAddress;
   // All but "may fragment", "do not fragment" and the reserved bit: more fragments, or an offset.
   if ((ip->fragment & 0x3fff) != 0) return PacketFault::kFragment;
@@ -236,9 +249,7 @@ void build_ipv4(Ipv4Header& ip, std::uint8_t protocol, std::uint32_t from, std::
 }
 
 std::uint16_t ipv4_checksum(const Ipv4Header& ip) {
-  InternetChecksum checksum;
-  checksum.add(std::as_bytes(std::span{&ip, 1}));
-  return checksum.checksum();
+  return static_cast<std::uint16_t>(~header_sum(ip));
 }
 
 void build_udp(UdpHeaders& headers, const MacAddress& from_mac, const MacAddress& to_mac,
@@ -248,17 +259,6 @@ void build_udp(UdpHeaders& headers, const MacAddress& from_mac, const MacAddress
   build_ipv4(headers.ip, kProtocolUdp, from.address, to.address, udp_bytes);
   headers.udp = {
       .from_port = from.port, .to_port = to.port, .bytes = udp_bytes, .checksum = std::uint16_t{0}};
-}
-
-std::uint16_t udp_checksum(const UdpHeaders& headers, std::span<const std::byte> head,
-                           std::span<const std::byte> payload) {
-  InternetChecksum checksum;
-  add_pseudo_header(checksum, headers.ip, headers.udp.bytes);
-  checksum.add(std::as_bytes(std::span{&headers.udp, 1}));
-  checksum.add(head);
-  checksum.add(payload);
-  // Zero would mean "none" (RFC 768); its ones' complement twin says the same number.
-  return checksum.checksum() == 0 ? 0xffff : checksum.checksum();
 }
 
 std::uint16_t udp_pseudo_sum(const UdpHeaders& headers) {

@@ -9,6 +9,7 @@
 #include <concepts>
 #include <cstddef>
 #include <cstdint>
+#include <cstring>
 #include <span>
 #include <string>
 
@@ -40,7 +41,10 @@ using u32be = NetInt<std::uint32_t>;
 
 struct MacAddress {
   std::array<std::uint8_t, 6> bytes{};
-  bool operator==(const MacAddress&) const = default;
+  bool operator==(const MacAddress& other) const {
+    // GCC inlines this form, but not the comparison of two arrays.
+    return std::memcmp(bytes.data(), other.bytes.data(), sizeof bytes) == 0;
+  }
   bool multicast() const { return (bytes[0] & 1) != 0; }
 };
 constexpr MacAddress kBroadcastMac{{0xff, 0xff, 0xff, 0xff, 0xff, 0xff}};
@@ -201,9 +205,6 @@ std::uint16_t ipv4_checksum(const Ipv4Header& ip);
 /// Fills all headers of one datagram; both checksums are left zero.
 void build_udp(UdpHeaders& headers, const MacAddress& from_mac, const MacAddress& to_mac,
                const Endpoint& from, const Endpoint& to, std::uint32_t body_bytes);
-/// The UDP checksum of the datagram `head` + `payload` behind `headers`, whose own field is zero.
-std::uint16_t udp_checksum(const UdpHeaders& headers, std::span<const std::byte> head,
-                           std::span<const std::byte> payload);
 /// What a device that completes checksums wants in the field: the pseudo header's sum.
 std::uint16_t udp_pseudo_sum(const UdpHeaders& headers);
 

@@ -33,7 +33,9 @@ std::uint32_t PacketDistributor::receive(Nanos now, const Poller& poller,
   if (now >= timers_at_) run_timers(now, poller);
   // Always a whole burst: the vector paths of many drivers return nothing for a smaller request.
   std::array<rte_mbuf*, kBurstFrames> burst;
-  for (std::size_t read = count; read < frames.size(); read += burst.size()) {
+  // Frames for other roles leave `frames` empty, and the poller must get back to its own work.
+  constexpr std::uint32_t kBurstsMax = 8;
+  for (std::uint32_t bursts = 0; bursts < kBurstsMax && count < frames.size(); ++bursts) {
     const auto received = std::span{burst}.first(device_.receive(claim, burst));
     for (rte_mbuf* mbuf : received) rte_prefetch0(rte_pktmbuf_mtod(mbuf, void*));
     for (rte_mbuf* mbuf : received) {

@@ -32,7 +32,13 @@ std::vector<std::byte> datagram(const Endpoint& to, const MacAddress& to_mac,
   const auto body = std::span<const std::byte>(bytes).subspan(sizeof(UdpHeaders));
   // An odd split: head and payload need not meet at a word.
   const std::size_t split = body_bytes / 3;
-  headers.udp.checksum = udp_checksum(headers, body.first(split), body.subspan(split));
+  // As a device completes it, and as other hosts send it.
+  headers.udp.checksum = udp_pseudo_sum(headers);
+  InternetChecksum checksum;
+  checksum.add(std::as_bytes(std::span{&headers.udp, 1}));
+  checksum.add(body.first(split));
+  checksum.add(body.subspan(split));
+  headers.udp.checksum = checksum.checksum() == 0 ? std::uint16_t{0xffff} : checksum.checksum();
   return bytes;
 }
 

@@ -14,6 +14,7 @@
 #include "dataplane/dpdk/eal.h"
 #include "dataplane/dpdk/ethernet_device.h"
 #include "dataplane/dpdk/frame_memory.h"
+#include "dataplane/dpdk/group_table.h"
 #include "dataplane/dpdk/mbuf_pool.h"
 #include "dataplane/dpdk/transmit_queue.h"
 
@@ -21,6 +22,7 @@ namespace annulus::dataplane {
 namespace {
 
 static_assert(kSwitchPortsMax <= RTE_MAX_ETHPORTS);
+static_assert(kSwitchPortsMax <= 8 * sizeof(GroupTable::Ports));
 
 /// Bursts that are taken from one port in a turn. The hub carries the traffic of all its processes
 /// but gets no more turns on a shared core than each of them, so it does more in each.
@@ -126,6 +128,7 @@ class MemifSwitch final : public SoftwareSwitch {
   std::vector<std::unique_ptr<SwitchPort>> ports_;
   Dice dice_;
   StationTable stations_;
+  GroupTable groups_;
   const std::uint32_t delayed_max_;
   std::vector<Delayed> delayed_;  // heap, earliest first
   std::uint64_t arrivals_ = 0;
@@ -202,8 +205,10 @@ void MemifSwitch::forward(Nanos now, std::uint32_t from, rte_mbuf* mbuf) {
     if (*known != from) pass(now, from, *known, mbuf);
   } else {
     counters[SwitchCounter::kRxFlooded].add();
+    groups_.snoop({rte_pktmbuf_mtod(mbuf, const std::byte*), mbuf->data_len}, from);
+    const GroupTable::Ports members = groups_.members(ethernet.to);
     for (std::uint32_t to = 0; to < ports_.size(); ++to) {
-      if (to != from) pass(now, from, to, mbuf);
+      if (to != from && (members >> to & 1) != 0) pass(now, from, to, mbuf);
     }
   }
   rte_pktmbuf_free(mbuf);

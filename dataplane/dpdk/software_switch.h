@@ -1,5 +1,6 @@
 // The switch behind `annulus hub`: joins memif ports of processes on one machine, forwards by
-// hardware address, floods multicast by reference count, and does to frames what bad networks do.
+// hardware address, sends multicast to the ports that reported the group, queues frames for a port
+// whose ring is full, and does to frames what bad networks do.
 // Includes no DPDK header; in a build without DPDK open() refuses.
 #pragma once
 

@@ -6,6 +6,7 @@
 #include <cstring>
 #include <vector>
 
+#include "dataplane/dpdk/group_table.h"
 #include "dataplane/dpdk/net_stack.h"
 
 namespace {
@@ -79,6 +80,7 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   // Its own block of exactly that size: AddressSanitizer sees a read of one byte too many.
   std::vector<std::byte> bytes(input.begin() + 2, input.end());
   correct(data[0], bytes);
+  GroupTable().snoop(bytes, 0);
   PacketFilter filter{.mac = kMac, .own = kOwn};
   filter.groups[filter.group_count++] = kGroup;
   Packet packet;
