@@ -67,13 +67,20 @@ Result<IdlePolicy> parse_idle_policy(const std::string& text) {
 }
 
 CoreLoop::CoreLoop(std::vector<Stage*> stages, const LoopOptions& options, Clock& clock)
-    : stages_(std::move(stages)), options_(options), clock_(clock) {
+    : options_(options), clock_(clock) {
+  CHECK(options.budget > 0 && options.stall_threshold > 0);
+  set_stages(std::move(stages));
+}
+
+void CoreLoop::set_stages(std::vector<Stage*> stages) {
+  stages_ = std::move(stages);
   woken_ = std::any_of(stages_.begin(), stages_.end(),
                        [](const Stage* stage) { return stage->wait_descriptor() >= 0; });
-  CHECK(!stages_.empty() && options.budget > 0 && options.stall_threshold > 0);
+  stopped_.store(false, std::memory_order_relaxed);
 }
 
 void CoreLoop::run() {
+  CHECK(!stages_.empty());
   // Timers of this thread may otherwise fire 50 us late.
   if (options_.idle != IdlePolicy::kSpin) prctl(PR_SET_TIMERSLACK, 1);
   const RunDelay delay;

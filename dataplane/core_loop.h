@@ -63,6 +63,9 @@ class CoreLoop {
   /// Any thread. run() returns after the turn it is in, at most 10 ms later.
   void stop() { stopped_.store(true, std::memory_order_relaxed); }
 
+  /// Replaces the stages and undoes stop(), so that run() can be called again. Not during run().
+  void set_stages(std::vector<Stage*> stages);
+
   const std::vector<Stage*>& stages() const { return stages_; }
   const LoopOptions& options() const { return options_; }
   const Counters<LoopCounter>& counters() const { return counters_; }
