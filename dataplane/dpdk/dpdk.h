@@ -99,7 +99,8 @@ void register_dpdk_thread();
 
 /// Serves the registry on DPDK's telemetry socket: /annulus/counters lists "node/stage" names,
 /// /annulus/counters,NODE/STAGE gives one group, likewise /annulus/latency. After the first port
-/// has opened. The registry must live as long as the process.
+/// has opened. The registry must live until another one is served. A further call returns once no
+/// request reads counters that were removed before it.
 Status serve_registry_on_telemetry(const Registry& registry);
 
 }  // namespace annulus::dataplane

@@ -3,16 +3,18 @@
 #include <rte_telemetry.h>
 #include <rte_version.h>
 
-#include <atomic>
 #include <cerrno>
+#include <mutex>
+#include <utility>
 
 #include "dataplane/dpdk/dpdk.h"
 
 namespace annulus::dataplane {
 namespace {
 
-// Set once, before the commands that read it are registered; telemetry's thread reads.
-std::atomic<const Registry*> served{nullptr};
+// Telemetry's threads hold the mutex for as long as they read the registry or its counters.
+std::mutex serving;
+const Registry* served = nullptr;
 
 void add_number(rte_tel_data* reply, const char* name, std::uint64_t value) {
 #if RTE_VERSION >= RTE_VERSION_NUM(23, 3, 0, 0)
@@ -35,7 +37,8 @@ int list_labels(const Entries& entries, rte_tel_data* reply) {
 }
 
 int answer_counters(const char*, const char* wanted, rte_tel_data* reply) {
-  const auto groups = served.load()->groups();
+  const std::lock_guard lock(serving);
+  const auto groups = served->groups();
   if (wanted == nullptr || *wanted == '\0') return list_labels(groups, reply);
   for (const Registry::Group& group : groups) {
     if (label(group) != wanted) continue;
@@ -49,7 +52,8 @@ int answer_counters(const char*, const char* wanted, rte_tel_data* reply) {
 }
 
 int answer_latency(const char*, const char* wanted, rte_tel_data* reply) {
-  const auto histograms = served.load()->histograms();
+  const std::lock_guard lock(serving);
+  const auto histograms = served->histograms();
   if (wanted == nullptr || *wanted == '\0') return list_labels(histograms, reply);
   for (const Registry::NamedHistogram& named : histograms) {
     if (label(named) != wanted) continue;
@@ -68,7 +72,8 @@ int answer_latency(const char*, const char* wanted, rte_tel_data* reply) {
 }  // namespace
 
 Status serve_registry_on_telemetry(const Registry& registry) {
-  if (served.exchange(&registry) != nullptr) return {};  // the commands stand already
+  const std::lock_guard lock(serving);
+  if (std::exchange(served, &registry) != nullptr) return {};  // the commands stand already
   if (rte_telemetry_register_cmd("/annulus/counters", &answer_counters,
                                  "Lists NODE/STAGE names; with one, its counters") != 0 ||
       rte_telemetry_register_cmd("/annulus/latency", &answer_latency,
