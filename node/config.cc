@@ -127,6 +127,7 @@ class Writer {
     if (node.joins) out_ << "joins = true\n";
     if (node.kind == NodeKind::kProxy) {
       out_ << "listen = \"" << to_string(node.listen) << "\"\n";
+      out_ << "command_deadline_ms = " << node.command_deadline_ms << "\n";
       if (!node.password_file.empty()) {
         out_ << "password_file = " << quoted(node.password_file) << "\n";
       }
@@ -135,8 +136,22 @@ class Writer {
       out_ << "directory = " << quoted(node.directory) << "\n";
       if (node.kind == NodeKind::kAcceptor) out_ << "log_mb = " << node.log_mb << "\n";
     }
+  }
+
+  void port(const NodeConfig& node) {
     if (node.device.empty()) return;
     out_ << "device = " << quoted(node.device) << "\neal = " << quoted(node.eal) << "\n";
+    const DpdkOptions& dpdk = node.dpdk;
+    if (dpdk.hugepages) out_ << "hugepages = " << (*dpdk.hugepages ? "true" : "false") << "\n";
+    if (dpdk.memory_mib) out_ << "memory_mib = " << *dpdk.memory_mib << "\n";
+    if (dpdk.link_wait_ms) out_ << "link_wait_ms = " << *dpdk.link_wait_ms << "\n";
+    if (dpdk.rx_queue_frames) out_ << "rx_queue_frames = " << *dpdk.rx_queue_frames << "\n";
+    if (dpdk.tx_queue_frames) out_ << "tx_queue_frames = " << *dpdk.tx_queue_frames << "\n";
+  }
+
+  void server(const ServerConfig& server) {
+    out_ << "\n[[servers]]\nname = " << quoted(server.name) << "\nnodes = " << quoted(server.nodes)
+         << "\n";
   }
 
   void process(const ProcessConfig& process) {
@@ -184,6 +199,13 @@ std::uint32_t ClusterConfig::count(NodeKind kind) const {
 const NodeConfig* ClusterConfig::find(const std::string& name) const {
   for (const NodeConfig& node : nodes) {
     if (node.name == name) return &node;
+  }
+  return nullptr;
+}
+
+const ServerConfig* ClusterConfig::server_of(const std::string& node) const {
+  for (const ServerConfig& server : servers) {
+    if (std::ranges::count(server.nodes, node) != 0) return &server;
   }
   return nullptr;
 }
@@ -240,6 +262,12 @@ std::string to_toml(const Config& config) {
   for (const NodeConfig& node : config.cluster.nodes) {
     writer.node(node);
     writer.placement(node);
+    if (config.cluster.server_of(node.name) == nullptr) writer.port(node);
+  }
+  for (const ServerConfig& server : config.cluster.servers) {
+    writer.server(server);
+    const NodeConfig* first = server.nodes.empty() ? nullptr : config.cluster.find(server.nodes[0]);
+    if (first != nullptr) writer.port(*first);
   }
   writer.process(config.process);
   return writer.text();

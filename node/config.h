@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <cstdint>
 #include <map>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -63,6 +64,16 @@ struct ServiceConfig {
   std::vector<std::uint64_t> partitions_begin = {};
 };
 
+/// How a DPDK port is set up. What is not set takes its default from dataplane::DpdkConfig.
+struct DpdkOptions {
+  std::optional<bool> hugepages = {};  // by default, for physical devices only
+  std::optional<std::uint32_t> memory_mib = {};
+  std::optional<std::uint32_t> link_wait_ms = {};
+  std::optional<std::uint32_t> rx_queue_frames = {};
+  std::optional<std::uint32_t> tx_queue_frames = {};
+  bool operator==(const DpdkOptions&) const = default;
+};
+
 struct NodeConfig {
   NodeKind kind{};
   consensus::NodeId id{};
@@ -75,11 +86,21 @@ struct NodeConfig {
   // at start; where a replica keeps its newest state ("": it keeps none, and no log is trimmed).
   std::string directory;
   std::uint32_t log_mb = 1'024;
-  // With the dpdk transport: which device, and what else the EAL is told.
+  // With the dpdk transport: which device, and what else the EAL is told. A node that is listed by
+  // a server has that server's `device`, `eal` and `dpdk`.
   std::string device;
   std::vector<std::string> eal;
   // Proxies only: the file with the password of their clients; "": see password.h.
   std::string password_file = {};
+  DpdkOptions dpdk = {};
+  // Proxies only: how long a command may wait for its reply.
+  std::uint32_t command_deadline_ms = 5'000;
+};
+
+/// Nodes that run in one process and, with the dpdk transport, share one port.
+struct ServerConfig {
+  std::string name;
+  std::vector<std::string> nodes;  // by name
 };
 
 /// The same in every process of a cluster; its fingerprint travels in Phase 1.
@@ -95,9 +116,12 @@ struct ClusterConfig {
   std::vector<ServiceConfig> services;
   std::vector<NodeConfig> nodes;  // acceptors, then replicas, then proxies; each in file order
   std::uint32_t partitions = 1;   // in which the services' state is divided among the replicas
+  std::vector<ServerConfig> servers = {};
 
   std::uint32_t count(NodeKind kind) const;
   const NodeConfig* find(const std::string& name) const;
+  /// The server that lists the node; null if none does.
+  const ServerConfig* server_of(const std::string& node) const;
   /// The nodes' names, for messages: "acceptor1, acceptor2, replica1".
   std::string names() const;
 };

@@ -15,6 +15,7 @@
 #include "node/guarded_service.h"
 #include "node/partitions.h"
 #include "node/program_name.h"
+#include "node/server_tables.h"
 #include "node/services.h"
 #include "node/toml_reader.h"
 #include "statemachine/parallelizer.h"
@@ -33,10 +34,14 @@ constexpr std::uint64_t kPartitionLast = 63;
 
 std::string quoted(const std::string& text, char mark = '\'') { return mark + text + mark; }
 
-bool plain_name(const std::string& name) {
-  return !name.empty() && name.size() <= 64 &&
-         std::all_of(name.begin(), name.end(),
-                     [](unsigned char c) { return std::isalnum(c) != 0 || c == '-' || c == '_'; });
+/// Proxies of different machines may all listen on their own loopback or wildcard address.
+bool share_listen_address(const NodeConfig& a, const NodeConfig& b) {
+  if (a.kind != NodeKind::kProxy || b.kind != NodeKind::kProxy) return false;
+  if (a.listen != b.listen || a.listen.port == 0) return false;
+  const auto loopback = [](const Endpoint& endpoint) { return endpoint.address >> 24 == 127; };
+  const bool one_machine =
+      a.address.address == b.address.address || (loopback(a.address) && loopback(b.address));
+  return one_machine || (a.listen.address != 0 && !loopback(a.listen));
 }
 
 /// Reads one file's tables into a Config. Order of the calls is the order of the file's sections.
@@ -55,6 +60,7 @@ class Loader {
     nodes("acceptors", NodeKind::kAcceptor);
     nodes("replicas", NodeKind::kReplica);
     nodes("proxies", NodeKind::kProxy);
+    read_servers(mistakes_, root_.tables("servers"), node_tables_, config_.cluster);
     process();
     root_.finish();
     whole();
@@ -196,7 +202,7 @@ class Loader {
       node.kind = kind;
       node.name = std::string(to_string(kind)) + std::to_string(count(kind) + 1);
       reader.text("name", node.name);
-      if (!plain_name(node.name)) {
+      if (!is_plain_name(node.name)) {
         reader.note("name", quoted(node.name) +
                                 " is not a node name: use letters, digits, '-' and '_'; it becomes "
                                 "part of file names");
@@ -219,13 +225,15 @@ class Loader {
         reader.require("listen", "\"127.0.0.1:6379\"");
         reader.endpoint("listen", node.listen);
         reader.text("password_file", node.password_file);
+        reader.number("command_deadline_ms", 100, 600'000, node.command_deadline_ms);
       }
       if (kind != NodeKind::kProxy) storage(reader, node);
       if (kind != NodeKind::kProxy) reader.boolean("joins", node.joins);
-      device(reader, node);
+      read_port_keys(reader, config_.cluster, node);
       distinct(reader, node);
       reader.finish();
       config_.cluster.nodes.push_back(node);
+      node_tables_.push_back(table);
     }
   }
 
@@ -255,21 +263,6 @@ class Loader {
     }
   }
 
-  void device(TomlReader& reader, NodeConfig& node) {
-    const bool dpdk = config_.cluster.transport == TransportKind::kDpdk;
-    reader.text("device", node.device);
-    reader.texts("eal", node.eal);
-    if (dpdk) {
-      reader.require("device",
-                     "\"0000:01:00.0\" or \"net_memif0,role=client,socket=/run/a1.sock\"");
-    }
-    for (const char* key : {"device", "eal"}) {
-      if (!dpdk && reader.has(key)) {
-        reader.note(key, quoted(key) + " has no meaning without transport = \"dpdk\"; remove it");
-      }
-    }
-  }
-
   void distinct(TomlReader& reader, const NodeConfig& node) {
     for (const NodeConfig& other : config_.cluster.nodes) {
       const std::string by = " is already used by " + quoted(other.name) + "; ";
@@ -289,8 +282,7 @@ class Loader {
         reader.note("directory",
                     "directory " + quoted(node.directory) + by + "what a node keeps is its own");
       }
-      if (node.kind == NodeKind::kProxy && other.kind == NodeKind::kProxy &&
-          other.listen == node.listen && node.listen.port != 0) {
+      if (share_listen_address(node, other)) {
         reader.note("listen", "address " + dataplane::to_string(node.listen) + by +
                                   "give each proxy its own");
       }
@@ -427,6 +419,7 @@ class Loader {
   TomlReader root_;
   Config& config_;
   const ServiceNames names_;
+  std::vector<const toml::table*> node_tables_;  // one for each of config_.cluster.nodes
 };
 
 }  // namespace

@@ -17,6 +17,8 @@ remote = static_library('remote', files(
     'config_load.cc',
     'program_name.cc',
     'remote_cluster.cc',
+    'server.cc',
+    'server_tables.cc',
     'toml_reader.cc',
     'transports.cc',
   ), link_with: [embed, dataplane_dpdk], dependencies: dependency('tomlplusplus'),
@@ -43,5 +45,6 @@ unit_tests += {
   'node': [files(
       'guarded_service_test.cc',
       'remote_cluster_test.cc',
+      'server_test.cc',
     ), [remote]],
 }

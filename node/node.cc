@@ -353,6 +353,7 @@ Result<std::unique_ptr<Node>> make_proxy(const NodeSetup& setup) {
   const std::string listen = dataplane::to_string(setup.node.listen);
   options.address = listen.substr(0, listen.rfind(':'));
   options.port = setup.node.listen.port;
+  options.deadline = setup.node.command_deadline_ms * kMillisecond;
   options.services = {.kv = service_id(setup.cluster.services, "kv"),
                       .btree = service_id(setup.cluster.services, "btree")};
   for (const ServiceConfig& service : setup.cluster.services) {

@@ -110,9 +110,13 @@ class Cores {
   static Result<std::unique_ptr<Cores>> plan(std::vector<Entry> entries,
                                              const ProcessConfig& process,
                                              const dataplane::Host& host);
+  /// Places the stages that these nodes will have. Each node is attached once it has been made.
+  static Result<std::unique_ptr<Cores>> plan_nodes(const std::vector<NodeConfig>& nodes,
+                                                   const ProcessConfig& process,
+                                                   const dataplane::Host& host);
   Cores(const Cores&) = delete;
   Cores& operator=(const Cores&) = delete;
-  ~Cores() { stop(); }
+  ~Cores();
 
   /// The plan, a line a core.
   const std::string& text() const { return text_; }
@@ -122,22 +126,25 @@ class Cores {
   /// Waits until every loop has ended its turn. The stages may then be destroyed.
   void stop();
 
+  /// Has the node's stages polled on the cores that plan_nodes() chose for them.
+  void attach(Node& node);
+  /// Returns when no core polls the node's stages any more. The other nodes keep running.
+  void detach(const std::string& node);
+
  private:
-  struct Core {
-    std::uint32_t cpu;
-    bool stays;  // the thread is bound to it
-    std::unique_ptr<dataplane::CoreLoop> loop;
-    std::vector<Entry> entries;
-  };
-  Cores() = default;
+  class Core;
+  Cores();
+  static Result<std::unique_ptr<Cores>> place(const std::vector<dataplane::Placement>& placements,
+                                              const std::vector<dataplane::Stage*>& stages,
+                                              const ProcessConfig& process,
+                                              const dataplane::Host& host);
 
   dataplane::TscClock clock_;
-  std::vector<Core> cores_;
-  std::vector<std::thread> threads_;
+  std::vector<std::unique_ptr<Core>> cores_;
   std::string text_;
 };
 
-/// The same without stages: the plan of a process that runs only `node` on `host`.
+/// The plan of a process that runs only `node` on `host`.
 Result<std::string> core_plan_text(const ProcessConfig& process, const NodeConfig& node,
                                    const dataplane::Host& host);
 

@@ -1,6 +1,8 @@
 // Where the stages of nodes run: the core plan of a process, and its threads.
 #include <algorithm>
+#include <condition_variable>
 #include <cstdio>
+#include <mutex>
 
 #include "node/node.h"
 
@@ -33,6 +35,16 @@ Result<dataplane::CorePlan> plan_stages(const ProcessConfig& process,
   return dataplane::plan_cores(map, placements, host);
 }
 
+/// The names of the stages that make_node() gives the node, in polling order.
+std::vector<std::string> stage_names(const ProcessConfig& process, const NodeConfig& node) {
+  if (node.kind != NodeKind::kReplica) return {to_string(node.kind)};
+  std::vector<std::string> names = {"learner", "worker"};
+  for (std::uint32_t i = 2; i <= workers_of(process, node); ++i) {
+    names.push_back("worker" + std::to_string(i));
+  }
+  return names;
+}
+
 }  // namespace
 
 std::uint32_t workers_of(const ProcessConfig& process, const NodeConfig& node) {
@@ -57,85 +69,176 @@ std::vector<Cores::Entry> Cores::entries(const std::vector<std::unique_ptr<Node>
   return entries;
 }
 
-Result<std::unique_ptr<Cores>> Cores::plan(std::vector<Entry> entries, const ProcessConfig& process,
-                                           const dataplane::Host& host) {
-  std::vector<dataplane::Placement> placements;
-  for (const Entry& entry : entries) {
-    placements.push_back({entry.node, entry.stage->name(), weight(entry.stage->name())});
+/// One thread and its loop. The thread stays when its stages change, because the kernel cancels the
+/// io_uring requests of a thread that exits.
+class Cores::Core {
+ public:
+  /// A planned stage; `stage` is null while its node is not attached.
+  struct Slot {
+    dataplane::Placement placement;
+    Stage* stage;
+  };
+
+  Core(const dataplane::CorePlan::Core& planned, std::vector<Slot> slots, dataplane::Clock& clock)
+      : cpu_(planned.cpu),
+        pinned_(planned.stays),
+        slots_(std::move(slots)),
+        loop_({}, {.idle = planned.idle}, clock) {}
+
+  std::string name() const { return "cpu" + std::to_string(cpu_); }
+
+  void add_counters(dataplane::Registry& registry) const {
+    registry.add(name(), "core", loop_.counters());
+    registry.add(name(), "stall_ns", loop_.stalls());
+    for (const Slot& slot : slots_) {
+      registry.add({slot.placement.node, "stage." + slot.placement.stage, "cpu",
+                    [cpu = cpu_] { return std::uint64_t{cpu}; }});
+    }
   }
+
+  /// Gives the node's slots those of `stages` that are planned here, and returns how many they are.
+  std::size_t assign(const std::string& node, const std::vector<Stage*>& stages) {
+    std::unique_lock lock(mutex_);
+    std::size_t assigned = 0;
+    for (Slot& slot : slots_) {
+      if (slot.placement.node != node) continue;
+      const auto found = std::ranges::find(stages, slot.placement.stage, &Stage::name);
+      slot.stage = found == stages.end() ? nullptr : *found;
+      assigned += slot.stage != nullptr ? 1 : 0;
+      outdated_ = true;
+    }
+    if (!outdated_ || !thread_.joinable()) return assigned;
+    loop_.stop();
+    changed_.notify_all();
+    changed_.wait(lock, [this] { return !outdated_; });
+    return assigned;
+  }
+
+  void start() {
+    ending_ = false;
+    thread_ = std::thread([this] { run(); });
+  }
+  void request_stop() {
+    const std::lock_guard lock(mutex_);
+    ending_ = true;
+    loop_.stop();
+    changed_.notify_all();
+  }
+  void join() {
+    if (thread_.joinable()) thread_.join();
+  }
+
+ private:
+  void run() {
+    // Without its own CPU a core still works, only slower: say so and go on.
+    const Status placed =
+        pinned_ ? dataplane::pin_this_thread(cpu_) : dataplane::place_this_thread(cpu_);
+    if (!placed) std::fprintf(stderr, "warning: %s\n", placed.error().message.c_str());
+    std::unique_lock lock(mutex_);
+    while (!ending_) {
+      std::vector<Stage*> stages;
+      for (const Slot& slot : slots_) {
+        if (slot.stage != nullptr) stages.push_back(slot.stage);
+      }
+      loop_.set_stages(std::move(stages));
+      outdated_ = false;
+      changed_.notify_all();
+      if (loop_.stages().empty()) {
+        changed_.wait(lock, [this] { return outdated_ || ending_; });
+        continue;
+      }
+      lock.unlock();
+      loop_.run();
+      lock.lock();
+    }
+  }
+
+  const std::uint32_t cpu_;
+  const bool pinned_;
+  std::mutex mutex_;  // guards the slots' stages and the two flags
+  std::condition_variable changed_;
+  std::vector<Slot> slots_;
+  bool outdated_ = false;  // the loop's stages are not those of the slots
+  bool ending_ = false;
+  dataplane::CoreLoop loop_;
+  std::thread thread_;
+};
+
+Cores::Cores() = default;
+Cores::~Cores() { stop(); }
+
+Result<std::unique_ptr<Cores>> Cores::place(const std::vector<dataplane::Placement>& placements,
+                                            const std::vector<Stage*>& stages,
+                                            const ProcessConfig& process,
+                                            const dataplane::Host& host) {
   const Result<dataplane::CorePlan> plan = plan_stages(process, placements, host);
   if (!plan) return plan.error();
   std::unique_ptr<Cores> cores(new Cores);
   cores->text_ = dataplane::to_string(plan.value(), placements);
   for (const dataplane::CorePlan::Core& planned : plan.value().cores) {
-    Core core{planned.cpu, planned.stays, nullptr, {}};
-    std::vector<Stage*> stages;
-    for (const std::uint32_t index : planned.placements) {
-      core.entries.push_back(entries[index]);
-      stages.push_back(entries[index].stage);
-    }
-    core.loop = std::make_unique<dataplane::CoreLoop>(
-        std::move(stages), dataplane::LoopOptions{.idle = planned.idle}, cores->clock_);
-    cores->cores_.push_back(std::move(core));
+    std::vector<Core::Slot> slots;
+    for (const std::uint32_t i : planned.placements) slots.push_back({placements[i], stages[i]});
+    cores->cores_.push_back(std::make_unique<Core>(planned, std::move(slots), cores->clock_));
   }
   return cores;
 }
 
-void Cores::add_counters(dataplane::Registry& registry) {
-  for (const Core& core : cores_) {
-    const std::string name = "cpu" + std::to_string(core.cpu);
-    registry.add(name, "core", core.loop->counters());
-    registry.add(name, "stall_ns", core.loop->stalls());
-    for (const Entry& entry : core.entries) {
-      registry.add({entry.node, std::string("stage.") + entry.stage->name(), "cpu",
-                    [cpu = core.cpu] { return std::uint64_t{cpu}; }});
+Result<std::unique_ptr<Cores>> Cores::plan(std::vector<Entry> entries, const ProcessConfig& process,
+                                           const dataplane::Host& host) {
+  std::vector<dataplane::Placement> placements;
+  std::vector<Stage*> stages;
+  for (Entry& entry : entries) {
+    placements.push_back({std::move(entry.node), entry.stage->name(), weight(entry.stage->name())});
+    stages.push_back(entry.stage);
+  }
+  return place(placements, stages, process, host);
+}
+
+Result<std::unique_ptr<Cores>> Cores::plan_nodes(const std::vector<NodeConfig>& nodes,
+                                                 const ProcessConfig& process,
+                                                 const dataplane::Host& host) {
+  std::vector<dataplane::Placement> placements;
+  for (const NodeConfig& node : nodes) {
+    for (const std::string& stage : stage_names(process, node)) {
+      placements.push_back({node.name, stage, weight(stage)});
     }
   }
+  return place(placements, std::vector<Stage*>(placements.size()), process, host);
+}
+
+void Cores::add_counters(dataplane::Registry& registry) {
+  for (const auto& core : cores_) core->add_counters(registry);
 }
 
 void Cores::remove_counters(dataplane::Registry& registry) {
-  for (const Core& core : cores_) registry.remove("cpu" + std::to_string(core.cpu));
+  for (const auto& core : cores_) registry.remove(core->name());
 }
 
 void Cores::start() {
-  for (const Core& core : cores_) {
-    threads_.emplace_back([&core] {
-      // Without its own CPU a core still works, only slower: say so and go on.
-      const Status placed = core.stays ? dataplane::pin_this_thread(core.cpu)
-                                       : dataplane::place_this_thread(core.cpu);
-      if (!placed) std::fprintf(stderr, "warning: %s\n", placed.error().message.c_str());
-      core.loop->run();
-    });
-  }
+  for (const auto& core : cores_) core->start();
 }
 
 void Cores::stop() {
-  for (const Core& core : cores_) core.loop->stop();
-  for (std::thread& thread : threads_) thread.join();
-  threads_.clear();
+  for (const auto& core : cores_) core->request_stop();
+  for (const auto& core : cores_) core->join();
+}
+
+void Cores::attach(Node& node) {
+  const std::vector<Stage*> stages = node.stages();
+  std::size_t assigned = 0;
+  for (const auto& core : cores_) assigned += core->assign(node.name(), stages);
+  CHECK(assigned == stages.size());
+}
+
+void Cores::detach(const std::string& node) {
+  for (const auto& core : cores_) core->assign(node, {});
 }
 
 Result<std::string> core_plan_text(const ProcessConfig& process, const NodeConfig& node,
                                    const dataplane::Host& host) {
-  std::vector<dataplane::Placement> placements;
-  switch (node.kind) {
-    case NodeKind::kAcceptor:
-      placements = {{node.name, "acceptor", weight("acceptor")}};
-      break;
-    case NodeKind::kReplica:
-      placements = {{node.name, "learner", weight("learner")},
-                    {node.name, "worker", weight("worker")}};
-      for (std::uint32_t i = 2; i <= workers_of(process, node); ++i) {
-        placements.push_back({node.name, "worker" + std::to_string(i), weight("worker")});
-      }
-      break;
-    case NodeKind::kProxy:
-      placements = {{node.name, "proxy", weight("proxy")}};
-      break;
-  }
-  const Result<dataplane::CorePlan> plan = plan_stages(process, placements, host);
-  if (!plan) return plan.error();
-  return dataplane::to_string(plan.value(), placements);
+  const auto cores = Cores::plan_nodes({node}, process, host);
+  if (!cores) return cores.error();
+  return cores.value()->text();
 }
 
 }  // namespace annulus::tools

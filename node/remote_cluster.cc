@@ -20,6 +20,17 @@ using dataplane::Endpoint;
 /// Another process may take a port between its choice and its use.
 constexpr int kPortTries = 5;
 
+NodeConfig client_node(const RemoteOptions& options, const Endpoint& address) {
+  NodeConfig node;
+  node.kind = NodeKind::kProxy;  // no member
+  node.name = "client";
+  node.address = address;
+  node.device = options.device;
+  node.eal = options.eal;
+  node.dpdk = options.dpdk;
+  return node;
+}
+
 }  // namespace
 
 Result<Endpoint> address_towards(const Endpoint& there) {
@@ -114,29 +125,41 @@ bool only_reads(const statemachine::Service& service, std::span<const std::byte>
 }
 
 Result<dataplane::Transport*> RemoteCluster::open_transport() {
-  NodeConfig node;
-  node.kind = NodeKind::kProxy;  // no member
-  node.name = "client";
-  node.device = options_.device;
-  node.eal = options_.eal;
-  if (!options_.address.empty()) {
-    const auto address = dataplane::parse_endpoint(options_.address);
-    if (!address) return address.error();
-    node.address = *address;
-  }
-  const bool chosen = options_.address.empty();
+  if (!options_.address.empty()) return next_at_address();
   for (int tries = 1;; ++tries) {
-    if (chosen) {
-      const auto address = address_towards(config_.cluster.nodes.front().address);
-      if (!address) return address.error();
-      node.address = *address;
-    }
-    auto opened = tools::open_transport(config_.cluster, node);
-    if (!opened && (!chosen || tries == kPortTries)) return opened.error();
+    const auto address = address_towards(config_.cluster.nodes.front().address);
+    if (!address) return address.error();
+    auto opened = tools::open_transport(config_.cluster, client_node(options_, *address));
+    if (!opened && tries == kPortTries) return opened.error();
     if (!opened) continue;
     transports_.push_back(std::move(opened).value());
     return transports_.back().get();
   }
+}
+
+/// A DPDK port's queues are fixed when it starts, so the first client opens the transports of all.
+Result<dataplane::Transport*> RemoteCluster::next_at_address() {
+  if (transports_used_ == options_.clients_max) {
+    return Error{"all " + std::to_string(options_.clients_max) + " clients at " + options_.address +
+                 " have been made; raise 'clients_max' of the RemoteOptions"};
+  }
+  if (transports_.empty()) {
+    const auto first = dataplane::parse_endpoint(options_.address);
+    if (!first) return first.error();
+    if (first->port + std::uint64_t{options_.clients_max} > 65'536) {
+      return Error{options_.address + ": leaves no room for " +
+                   std::to_string(options_.clients_max) +
+                   " clients with consecutive ports; choose a lower port"};
+    }
+    Server clients{"client", {}};
+    for (Endpoint address = *first; clients.nodes.size() < options_.clients_max; ++address.port) {
+      clients.nodes.push_back(client_node(options_, address));
+    }
+    auto opened = open_transports(config_.cluster, clients);
+    if (!opened) return opened.error();
+    transports_ = std::move(opened).value();
+  }
+  return transports_[transports_used_++].get();
 }
 
 Result<statemachine::BlockingClient*> RemoteCluster::make_blocking_client() {

@@ -34,9 +34,14 @@ namespace annulus::tools {
 struct RemoteOptions {
   /// "10.0.0.9:4100"; "" over udp: this machine's, with any free port.
   std::string address = {};
-  /// Over dpdk, as `device` and `eal` of a node; one client only, for it has the device.
+  /// Over dpdk: the port that this process drives, as a server's `device`, `eal` and other DPDK
+  /// keys describe it.
   std::string device = {};
   std::vector<std::string> eal = {};
+  DpdkOptions dpdk = {};
+  /// With an `address`: how many clients may be made, including the one that call() uses. They take
+  /// consecutive UDP ports from that of `address` on, and over dpdk share the device.
+  std::uint32_t clients_max = 1;
 };
 
 class RemoteCluster {
@@ -70,6 +75,7 @@ class RemoteCluster {
  private:
   RemoteCluster(Config config, RemoteOptions options);
   Result<dataplane::Transport*> open_transport();
+  Result<dataplane::Transport*> next_at_address();
   bool reads_only(std::uint8_t service, std::string_view command);
 
   const Config config_;
@@ -77,6 +83,7 @@ class RemoteCluster {
   const consensus::Configuration ring_;
   dataplane::TscClock clock_;
   std::vector<std::unique_ptr<dataplane::Transport>> transports_;  // the clients go first
+  std::size_t transports_used_ = 0;  // of those that were opened together, at options_.address
   std::vector<std::unique_ptr<statemachine::BlockingClient>> blocking_clients_;
   std::vector<std::unique_ptr<statemachine::Client>> clients_;
   // Of call(): what it sends by, and by id the services that it asks whether a command only reads.

@@ -1,5 +1,6 @@
 #include "node/transports.h"
 
+#include <algorithm>
 #include <cstdio>
 
 #include "dataplane/dpdk/dpdk.h"
@@ -19,11 +20,15 @@ std::uint32_t frames_held(const ClusterConfig& cluster, const NodeConfig& node) 
   return (retains ? limits.retain + 2 * limits.window : 10 * limits.window) + 2'048;
 }
 
-TransportResult open_udp(const ClusterConfig& cluster, const NodeConfig& node) {
+/// Frames that a tool's endpoint may hold at once.
+constexpr std::uint32_t kToolFrames = 256;
+
+TransportResult open_udp(const ClusterConfig& cluster, const dataplane::Endpoint& local,
+                         std::uint32_t frames) {
   dataplane::UdpOptions options;
-  options.local = node.address;
+  options.local = local;
   options.mtu = cluster.mtu;
-  options.receive_buffers = frames_held(cluster, node);
+  options.receive_buffers = frames;
   auto opened = dataplane::UdpTransport::open(options);
   if (!opened) return opened.error();
   for (const std::string& warning : opened.value()->warnings()) {
@@ -32,49 +37,105 @@ TransportResult open_udp(const ClusterConfig& cluster, const NodeConfig& node) {
   return std::unique_ptr<dataplane::Transport>(std::move(opened).value());
 }
 
-TransportResult open_dpdk(const ClusterConfig& cluster, const NodeConfig& node) {
+Result<Transports> open_sockets(const ClusterConfig& cluster,
+                                const std::vector<dataplane::Endpoint>& endpoints,
+                                const std::vector<std::uint32_t>& frames) {
+  Transports transports;
+  for (std::size_t i = 0; i < endpoints.size(); ++i) {
+    TransportResult opened = open_udp(cluster, endpoints[i], frames[i]);
+    if (!opened) return opened.error();
+    transports.push_back(std::move(opened).value());
+  }
+  return transports;
+}
+
+Result<Transports> open_port(const ClusterConfig& cluster, const NodeConfig& first,
+                             const std::vector<dataplane::Endpoint>& endpoints,
+                             const std::vector<std::uint32_t>& frames) {
+  const DpdkOptions options = effective_dpdk_options(first);
+  const ServerConfig* const server = cluster.server_of(first.name);
   dataplane::DpdkConfig config;
-  // A virtual device runs without hugepages, a physical one does not.
-  config.eal.hugepages = node.device.rfind("net_", 0) != 0;
-  config.eal.file_prefix = "annulus-" + node.name;
-  config.eal.arguments = node.eal;
-  config.device = node.device;
-  config.endpoint = node.address;
+  config.eal.hugepages = *options.hugepages;
+  config.eal.memory_mib = *options.memory_mib;
+  config.eal.file_prefix = "annulus-" + (server != nullptr ? server->name : first.name);
+  config.eal.arguments = first.eal;
+  config.device = first.device;
   config.mtu = cluster.mtu;
-  config.rx_frames_held = frames_held(cluster, node);
-  return dataplane::open_dpdk_transport(config);
+  config.link_wait_ms = *options.link_wait_ms;
+  config.rx_queue_frames = *options.rx_queue_frames;
+  config.tx_queue_frames = *options.tx_queue_frames;
+  config.rx_frames_held = 0;
+  for (const std::uint32_t held : frames) config.rx_frames_held += held;
+  return dataplane::open_dpdk_transports(config, endpoints);
 }
 
 }  // namespace
 
-TransportResult open_transport(const ClusterConfig& cluster, const NodeConfig& node) {
+DpdkOptions effective_dpdk_options(const NodeConfig& node) {
+  const dataplane::DpdkConfig defaults;
+  const DpdkOptions& given = node.dpdk;
+  // A virtual device runs without hugepages, a physical one does not.
+  return {.hugepages = given.hugepages.value_or(!node.device.starts_with("net_")),
+          .memory_mib = given.memory_mib.value_or(defaults.eal.memory_mib),
+          .link_wait_ms = given.link_wait_ms.value_or(defaults.link_wait_ms),
+          .rx_queue_frames = given.rx_queue_frames.value_or(defaults.rx_queue_frames),
+          .tx_queue_frames = given.tx_queue_frames.value_or(defaults.tx_queue_frames)};
+}
+
+Result<Transports> open_transports(const ClusterConfig& cluster, const Server& server,
+                                   std::span<const dataplane::Endpoint> tools) {
   if (cluster.transport == TransportKind::kLocal) {
-    return Error{"transport 'local' joins nodes of one process only; for " + node.name +
+    return Error{"transport 'local' joins nodes of one process only; for " + server.name +
                  " as a process of its own, set transport = \"udp\" or \"dpdk\" in [cluster]"};
   }
-  TransportResult opened =
-      cluster.transport == TransportKind::kUdp ? open_udp(cluster, node) : open_dpdk(cluster, node);
-  if (opened && node.kind != NodeKind::kProxy && cluster.group.port != 0) {
-    if (Status joined = opened.value()->join(cluster.group); !joined) return joined.error();
+  std::vector<dataplane::Endpoint> endpoints;
+  std::vector<std::uint32_t> frames;
+  for (const NodeConfig& node : server.nodes) {
+    endpoints.push_back(node.address);
+    frames.push_back(frames_held(cluster, node));
+  }
+  endpoints.insert(endpoints.end(), tools.begin(), tools.end());
+  frames.resize(endpoints.size(), kToolFrames);
+  Result<Transports> opened = cluster.transport == TransportKind::kUdp
+                                  ? open_sockets(cluster, endpoints, frames)
+                                  : open_port(cluster, server.nodes.front(), endpoints, frames);
+  if (!opened) return opened;
+  for (std::size_t i = 0; i < server.nodes.size(); ++i) {
+    if (server.nodes[i].kind == NodeKind::kProxy || cluster.group.port == 0) continue;
+    if (Status joined = opened.value()[i]->join(cluster.group); !joined) return joined.error();
   }
   return opened;
 }
 
-dataplane::Host host_of(const ClusterConfig& cluster, const NodeConfig& node) {
+TransportResult open_transport(const ClusterConfig& cluster, const NodeConfig& node) {
+  Result<Transports> opened = open_transports(cluster, {node.name, {node}});
+  if (!opened) return opened.error();
+  return std::move(opened.value().front());
+}
+
+dataplane::Host host_of(const ClusterConfig& cluster, const Server& server) {
   dataplane::Host host = dataplane::this_host();
   host.processes = 0;
   // What a log has written wakes nobody; and who yields gets little beside those who never do, so
   // that all nodes do the same.
   host.wakes =
       cluster.transport == TransportKind::kUdp && cluster.durability == Durability::kMemory;
-  for (const NodeConfig& other : cluster.nodes) {
-    const bool here =
-        other.address.address == node.address.address || (is_memif(other) && is_memif(node));
-    if (!here) continue;
-    if (other.name == node.name) host.process = host.processes;
-    ++host.processes;
+  const NodeConfig& own = server.nodes.front();
+  for (const Server& other : servers_of(cluster)) {
+    const bool runs_other_nodes = std::ranges::any_of(other.nodes, [&](const NodeConfig& node) {
+      const bool here =
+          node.address.address == own.address.address || (is_memif(node) && is_memif(own));
+      return here && !server.has(node.name);
+    });
+    if (other.has(own.name)) host.process = host.processes++;
+    if (runs_other_nodes) ++host.processes;
   }
+  host.processes = std::max(host.processes, 1u);  // a client is not among the cluster's nodes
   return host;
+}
+
+dataplane::Host host_of(const ClusterConfig& cluster, const NodeConfig& node) {
+  return host_of(cluster, Server{node.name, {node}});
 }
 
 }  // namespace annulus::tools

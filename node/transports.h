@@ -1,22 +1,38 @@
-// Opens the transport that a configuration names for a node.
+// Opens the transports that a configuration names for the nodes of a process.
 #pragma once
 
 #include <memory>
+#include <span>
+#include <vector>
 
 #include "dataplane/core_map.h"
 #include "dataplane/result.h"
 #include "dataplane/transport.h"
 #include "node/config.h"
+#include "node/server.h"
 
 namespace annulus::tools {
 
-/// For `udp` and `dpdk`; `local` is for embedded clusters, whose switch makes the transports
-/// (cluster.h). Members of the ring join its multicast group.
+using Transports = std::vector<std::unique_ptr<dataplane::Transport>>;
+
+/// One transport for each node of the server, followed by one for each of `tools`, which are
+/// endpoints with the server's IP address that exchange a few frames only. With `udp` each has a
+/// socket; with `dpdk` they share one port. Acceptors and replicas join the multicast group.
+/// `local` is for embedded clusters, whose switch makes the transports (cluster.h).
+Result<Transports> open_transports(const ClusterConfig& cluster, const Server& server,
+                                   std::span<const dataplane::Endpoint> tools = {});
+
+/// The transport of a node or client that is alone in its process, or over `udp`.
 Result<std::unique_ptr<dataplane::Transport>> open_transport(const ClusterConfig& cluster,
                                                              const NodeConfig& node);
 
-/// This machine as `node` finds it: shared with the nodes that have its IPv4 address, or, on memif
-/// devices, with all that have such a device.
+/// The node's DPDK options, with the default in place of each that the file leaves out.
+DpdkOptions effective_dpdk_options(const NodeConfig& node);
+
+/// This machine as the server's process finds it: shared with the processes that have its IPv4
+/// address, or, on memif devices, with all that have such a device.
+dataplane::Host host_of(const ClusterConfig& cluster, const Server& server);
+/// This machine as a process finds it that runs only `node`.
 dataplane::Host host_of(const ClusterConfig& cluster, const NodeConfig& node);
 
 }  // namespace annulus::tools

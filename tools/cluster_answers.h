@@ -1,5 +1,5 @@
-// Asks all nodes of a cluster how they stand: over the cluster's own network, from any machine, and
-// those of this machine over their telemetry sockets, which is the only way to nodes on memif.
+// Asks all nodes of a cluster how they stand: those of this machine over their telemetry sockets,
+// and all over the cluster's own network, from a kernel socket or through a local DPDK server.
 #pragma once
 
 #include <chrono>
@@ -30,9 +30,13 @@ struct ClusterAnswers {
   /// only on this machine.
   std::map<std::string, nlohmann::json> by_node;
   std::map<std::string, nlohmann::json> refusals;
+  /// Whether the questions got onto the cluster's network. If not, a node that did not answer may
+  /// well be running.
+  bool network_reached = false;
 };
 
-/// Takes little longer than `patience`, whoever is silent.
+/// Takes little longer than `patience` whoever is silent, or twice that if a DPDK server of this
+/// machine is stalled.
 ClusterAnswers ask_cluster(const Config& config,
                            std::chrono::milliseconds patience = std::chrono::seconds(1));
 

@@ -52,16 +52,33 @@ json current_report(const Config& config) {
   return make_report(config, ask_cluster(config));
 }
 
+std::string no_answer_text(const Config& config) {
+  return config.path +
+         ": the state of the cluster is unknown: none of its acceptors answers, nor any other "
+         "node, neither at its address nor on this machine at " +
+         telemetry_path(config.process.runtime, "NAME") +
+         (config.cluster.transport == TransportKind::kDpdk
+              ? "; run this on a server whose nodes run, as their user or as root, with 'runtime' "
+                "in [process] naming the directory of their sockets"
+              : "; see that they run, and that this machine reaches their network");
+}
+
 int show_status(const ClusterArguments& arguments, const Config& config) {
   const json report = current_report(config);
   const json& nodes = report["nodes"];
   const bool answered = std::any_of(nodes.begin(), nodes.end(), [](const json& node) {
     return node["kind"] == "acceptor" && !node["told"].is_null();
   });
+  const bool nothing_known =
+      std::ranges::all_of(nodes, [](const json& node) { return node["standing"] == "unknown"; });
   if (arguments.json) {
     std::printf("%s\n", report.dump().c_str());
-  } else {
+  } else if (!nothing_known) {
     print_report(report);
+  }
+  if (nothing_known) {
+    print_error(no_answer_text(config));
+    return kUnanswered;
   }
   if (!answered && config.cluster.mode != Mode::kClientServer) {
     print_error(config.path +

@@ -90,7 +90,8 @@ json make_nodes(const ClusterAnswers& answers, const json& members, std::uint64_
     node["member"] = !node["id"].is_null();
     node["lag"] = nullptr;
     if (each.told.contains("decided")) node["lag"] = decided - position(each.told);
-    node["standing"] = standing(node, members);
+    const bool unknown = each.told.is_null() && !answers.network_reached;
+    node["standing"] = unknown ? "unknown" : standing(node, members);
     node["retired"] = retired(members, each.address, each.told);
     node["silent_seconds"] =
         each.told.is_null() ? silent_seconds(answers, each.address) : json(nullptr);
@@ -136,18 +137,23 @@ std::string held_back_by(const json& nodes, std::uint64_t floor) {
   return names;
 }
 
-json make_waits(const json& nodes) {
+/// Members can be removed only by a majority.
+json make_waits(const json& nodes, bool majority) {
   json waits = json::array();
   for (const json& node : nodes) {
     const std::string name = node["name"];
     const json& told = node["told"];
     const bool proxy = node["kind"] == "proxy";
-    if (told.is_null() && node["refusal"] != "") {
+    if (node["standing"] == "unknown") {
+      waits.push_back(name + " could not be asked from this machine; it may well be running");
+    } else if (told.is_null() && node["refusal"] != "") {
       waits.push_back(name + " " + node["refusal"].get<std::string>());
     } else if (told.is_null() && (node["member"].get<bool>() || proxy)) {
       waits.push_back(
           silence(node) + ": start it again" +
-          (proxy ? "" : ", or take it out with " + program_name() + " cluster remove " + name) +
+          (proxy || !majority
+               ? ""
+               : ", or take it out with " + program_name() + " cluster remove " + name) +
           (node["retired"].get<bool>() ? "; it will need the state of another replica, for the "
                                          "logs have gone on without it"
                                        : ""));
@@ -251,6 +257,11 @@ void print_summary(const json& report) {
                 run.c_str(), report["decided"].dump().c_str());
     return;
   }
+  if (!report["network_reached"].get<bool>()) {
+    std::printf("unknown: this machine does not reach the cluster's network; here, %s\n",
+                run.c_str());
+    return;
+  }
   std::string lacks = !report["majority"].get<bool>() ? "there is no majority of acceptors"
                       : replicas_run(nodes) == 0      ? "there is no replica"
                                                       : "no acceptor coordinates";
@@ -275,6 +286,7 @@ json make_report(const Config& config, const ClusterAnswers& answers) {
                  {"by_node", answers.by_node},
                  {"refusals", answers.refusals},
                  {"decided", decided},
+                 {"network_reached", answers.network_reached},
                  {"coordinator", nullptr}};
   report["nodes"] = make_nodes(answers, members, decided);
   const json& nodes = report["nodes"];
@@ -298,7 +310,7 @@ json make_report(const Config& config, const ClusterAnswers& answers) {
   report["majority"] = !ordered || 2 * acceptors_run(nodes) > acceptors;
   report["serves"] = report["majority"].get<bool>() && replicas_run(nodes) != 0 &&
                      (!ordered || !report["coordinator"].is_null());
-  report["waits"] = make_waits(nodes);
+  report["waits"] = make_waits(nodes, ordered && report["majority"].get<bool>());
   add_disks(report);
   if (config.cluster.partitions > 1) add_partitions(report, config.cluster.partitions);
   report["healthy"] = report["serves"].get<bool>() && report["waits"].empty();

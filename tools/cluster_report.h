@@ -9,7 +9,8 @@
 
 namespace annulus::tools {
 
-/// {"serves", "healthy", "majority": booleans, "coordinator": name or null, "decided",
+/// {"serves", "healthy", "majority", "network_reached": booleans,
+///  "coordinator": name or null, "decided",
 ///  "nodes": [{"name", "kind", "address", "id", "member", "standing", "lag", "silent_seconds",
 ///             "told": NodeStatus::text()}],
 ///  "waits": [sentence...], "members": as to_json(Configuration),

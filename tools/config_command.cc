@@ -1,6 +1,7 @@
 #include "tools/config_command.h"
 
 #include <CLI/CLI.hpp>
+#include <algorithm>
 #include <cstdio>
 #include <nlohmann/json.hpp>
 
@@ -46,8 +47,8 @@ std::string commented(const std::string& text) {
 /// What is wrong with the file, or with this machine for it; empty if nothing is.
 std::string faults(const Result<Config>& config, const std::string& name) {
   if (!config) return config.error().message;
-  if (!name.empty() && config->cluster.find(name) == nullptr) {
-    return config->path + ": has no node '" + name + "'; its nodes are: " + config->cluster.names();
+  if (const Result<Server> server = find_server(*config, name); !name.empty() && !server) {
+    return server.error().message;
   }
   std::string text;
   for (const std::string& fault : faults_here(*config, name)) {
@@ -82,32 +83,46 @@ int check(const Arguments& arguments) {
   return 0;
 }
 
-/// The effective configuration; for one node also where it runs and what memory it takes.
+/// The configuration with only the nodes of these servers, and with DPDK's defaults filled in.
+Config narrowed(const Config& config, const std::vector<Server>& servers) {
+  const auto left_out = [&](const std::string& node) {
+    return std::ranges::none_of(servers, [&](const Server& server) { return server.has(node); });
+  };
+  Config shown = config;
+  std::erase_if(shown.cluster.nodes, [&](const NodeConfig& node) { return left_out(node.name); });
+  for (NodeConfig& node : shown.cluster.nodes) node.dpdk = effective_dpdk_options(node);
+  for (ServerConfig& server : shown.cluster.servers) std::erase_if(server.nodes, left_out);
+  std::erase_if(shown.cluster.servers, [](const ServerConfig& each) { return each.nodes.empty(); });
+  return shown;
+}
+
+/// The effective configuration, each process's core plan, and each node's memory.
 int show(const Arguments& arguments) {
   const std::optional<Config> config = load(arguments.file);
   if (!config) return 1;
-  Config shown = *config;
+  std::vector<Server> servers = servers_of(config->cluster);
   if (!arguments.name.empty()) {
-    std::erase_if(shown.cluster.nodes,
-                  [&](const NodeConfig& node) { return node.name != arguments.name; });
-  }
-  if (shown.cluster.nodes.empty()) {
-    print_error(arguments.file + ": has no node '" + arguments.name +
-                "'; its nodes are: " + config->cluster.names());
-    return 1;
-  }
-  std::printf("%s", to_toml(shown).c_str());
-  for (const NodeConfig& node : shown.cluster.nodes) {
-    const Result<std::string> plan =
-        core_plan_text(config->process, node, host_of(config->cluster, node));
-    if (!plan) {
-      print_error(arguments.file + ": " + plan.error().message);
+    const Result<Server> named = find_server(*config, arguments.name);
+    if (!named) {
+      print_error(named.error().message);
       return 1;
     }
-    std::printf(
-        "\n# %s: cores\n%s# %s: memory\n%s", node.name.c_str(), commented(*plan).c_str(),
-        node.name.c_str(),
-        commented(memory_plan(config->cluster, node, workers_of(config->process, node))).c_str());
+    servers = {*named};
+  }
+  std::printf("%s", to_toml(narrowed(*config, servers)).c_str());
+  for (const Server& server : servers) {
+    const auto cores =
+        Cores::plan_nodes(server.nodes, config->process, host_of(config->cluster, server));
+    if (!cores) {
+      print_error(arguments.file + ": " + cores.error().message);
+      return 1;
+    }
+    std::printf("\n# %s: cores\n%s", server.name.c_str(), commented(cores.value()->text()).c_str());
+    for (const NodeConfig& node : server.nodes) {
+      const std::string memory =
+          memory_plan(config->cluster, node, workers_of(config->process, node));
+      std::printf("# %s: memory\n%s", node.name.c_str(), commented(memory).c_str());
+    }
   }
   return 0;
 }
@@ -128,12 +143,13 @@ void add_config_command(CLI::App& app, int& status) {
                              "Report every mistake with its line, and what keeps its nodes from "
                              "starting on this machine; exit 1 if there is anything");
   check_command->add_option("file", arguments->file, "Configuration file")->required();
-  check_command->add_option("--name", arguments->name, "Whether this node can start here");
+  check_command->add_option("--name", arguments->name,
+                            "Whether this server or node can start here");
   check_command->add_flag("--json", arguments->json, "Report as one JSON object");
   CLI::App* show_command = config->add_subcommand(
-      "show", "Print the effective configuration, and each node's core plan and memory");
+      "show", "Print the effective configuration, with core plans and memory");
   show_command->add_option("file", arguments->file, "Configuration file")->required();
-  show_command->add_option("--name", arguments->name, "Of this node only");
+  show_command->add_option("--name", arguments->name, "Of this server or node only");
   show_command->callback([arguments, &status] { status = show(*arguments); });
   check_command->callback([arguments, &status] { status = check(*arguments); });
 }

@@ -6,6 +6,7 @@
 #include <filesystem>
 
 #include "dataplane/udp/udp_socket.h"
+#include "node/server.h"
 #include "proxy/password.h"
 #include "tools/telemetry.h"
 
@@ -62,10 +63,11 @@ std::vector<std::string> faults_of(const Config& config, const NodeConfig& node)
 
 std::vector<const NodeConfig*> nodes_here(const Config& config, const std::string& name) {
   std::vector<const NodeConfig*> nodes;
+  const Result<Server> named = find_server(config, name);
   for (const NodeConfig& node : config.cluster.nodes) {
     const bool here = config.cluster.transport == TransportKind::kDpdk ||
                       open_unicast_socket({node.address.address, 0}, dataplane::kMtuMin).ok();
-    if (name.empty() ? here : node.name == name) nodes.push_back(&node);
+    if (name.empty() ? here : named && named->has(node.name)) nodes.push_back(&node);
   }
   return nodes;
 }

@@ -9,8 +9,9 @@
 
 namespace annulus::tools {
 
-/// The nodes whose address is one of this machine's; or node `name`, which then is meant to run
-/// here. On dpdk the address is the device's, and nothing tells whose that is: all of them.
+/// The nodes whose address is one of this machine's; or those that `name` stands for (see
+/// find_server()), which then are meant to run here. On dpdk the address is the device's, and
+/// nothing tells whose that is: all of them.
 std::vector<const NodeConfig*> nodes_here(const Config& config, const std::string& name = "");
 
 /// One line for each fault, of those nodes; over dpdk only of `name`. Changes nothing.

@@ -20,6 +20,8 @@ constexpr std::uint32_t kLoopback = 0x7f000001;
 struct Arguments {
   std::uint16_t port = 6379;
   bool processes = false;
+  bool per_node = false;
+  std::uint32_t mtu = 0;
   std::string transport = "udp";
   std::string directory;
   std::string durability = "memory";
@@ -132,7 +134,9 @@ int run(const Arguments& arguments) {
                                 .log_mb = arguments.log_mb,
                                 .memory_mb = arguments.memory_mb,
                                 .partitions = arguments.partitions,
-                                .hub_ports_more = offers_redis() ? 0u : 1u},
+                                .hub_ports_more = offers_redis() ? 0u : 1u,
+                                .servers = !arguments.per_node,
+                                .mtu = arguments.mtu},
                                signals);
   }
   if (status) return 0;
@@ -157,6 +161,28 @@ void add_redis_options(CLI::App& dev, Arguments& arguments, CLI::Option* process
       ->check(CLI::Range(1, 2))
       ->capture_default_str()
       ->excludes(processes);
+}
+
+void add_process_options(CLI::App& dev, Arguments& arguments) {
+  CLI::Option* processes = dev.add_flag(
+      "--processes", arguments.processes,
+      (offers_redis() ? "" : "Always: nothing else could reach the nodes of one process. ") +
+          std::string("Three servers, a process each. Writes DIR/cluster.toml, DIR/pids and logs; "
+                      "a process that was killed is started again by: ") +
+          program_name() + " node --config DIR/cluster.toml --name NAME");
+  CLI::Option* per_node =
+      dev.add_flag("--per-node", arguments.per_node,
+                   "A process for each node, so that single ones can be killed");
+  CLI::Option* transport = dev.add_option("--transport", arguments.transport, "Between processes")
+                               ->check(CLI::IsMember({"udp", "memif"}))
+                               ->capture_default_str();
+  CLI::Option* mtu =
+      dev.add_option("--mtu", arguments.mtu,
+                     "Between processes. Otherwise 1500 over memif, and the loopback's over udp")
+          ->check(CLI::Range(dataplane::kMtuMin, dataplane::kMtuMax));
+  if (!offers_redis()) return;
+  add_redis_options(dev, arguments, processes);
+  for (CLI::Option* option : {per_node, transport, mtu}) option->needs(processes);
 }
 
 }  // namespace
@@ -197,19 +223,7 @@ void add_dev_command(CLI::App& app, int& status) {
   auto arguments = std::make_shared<Arguments>();
   CLI::App* dev = app.add_subcommand(
       "dev", "A cluster on this machine until interrupted; prints `ready` when it serves");
-  CLI::Option* processes = dev->add_flag(
-      "--processes", arguments->processes,
-      (offers_redis() ? "" : "Always: nothing else could reach the nodes of one process. ") +
-          std::string("One process a node. Writes DIR/cluster.toml, DIR/pids and logs; a node that "
-                      "was killed is started again by: ") +
-          program_name() + " node --config DIR/cluster.toml --name NAME");
-  CLI::Option* transport = dev->add_option("--transport", arguments->transport, "Between processes")
-                               ->check(CLI::IsMember({"udp", "memif"}))
-                               ->capture_default_str();
-  if (offers_redis()) {
-    add_redis_options(*dev, *arguments, processes);
-    transport->needs(processes);
-  }
+  add_process_options(*dev, *arguments);
   dev->add_option("--dir", arguments->directory,
                   "Where --processes and --durability disk keep their files");
   dev->add_option("--durability", arguments->durability,

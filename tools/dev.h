@@ -1,5 +1,5 @@
 // `annulus dev`: a cluster on this machine until interrupted, for trying things out: in one
-// process, or one process a node.
+// process, as three servers, or with a process for each node.
 #pragma once
 
 #include <functional>

@@ -79,7 +79,7 @@ Status expect_no_processes(const std::string& directory) {
   const auto config = load_config(path);
   if (config && config->cluster.durability != Durability::kDisk) return {};
   return Error{path +
-               ": is of a cluster that runs as a process a node; start it with --processes, or "
+               ": is of a cluster that runs as several processes; start it with --processes, or "
                "name another directory with --dir"};
 }
 

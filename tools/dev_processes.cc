@@ -1,4 +1,4 @@
-// `annulus dev --processes`: starts a process a node, says which have ended and what the others
+// `annulus dev --processes`: starts the processes, says which have ended and what the others
 // warn of, stops them all.
 #include <cstdio>
 #include <fstream>
@@ -16,11 +16,11 @@ namespace {
 class Warnings {
  public:
   Warnings(const ProcessFamily& family, const ClusterConfig& cluster) {
-    for (const NodeConfig& node : cluster.nodes) {
-      Log& log = logs_[node.name];
-      log.path = family.log_path(node.name);
+    for (const Server& server : servers_of(cluster)) {
+      Log& log = logs_[server.name];
+      log.path = family.log_path(server.name);
       log.served = std::ifstream(log.path, std::ios::ate | std::ios::binary).tellg();
-      if (family.pid(node.name) == 0) log.told = log.served;  // watch_start() has said why
+      if (family.pid(server.name) == 0) log.told = log.served;  // watch_start() has said why
     }
   }
 

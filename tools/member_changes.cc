@@ -19,6 +19,10 @@ namespace {
 
 using nlohmann::json;
 
+/// An acceptor that was removed ends two seconds later, and on a DPDK server it may be the only way
+/// to ask the others. Several rounds of questions must fit into that time.
+constexpr std::chrono::milliseconds kAskBriefly{200};
+
 /// What each acceptor of this machine that answers says, by its name.
 std::map<std::string, json> ask_all(const Config& config, const std::string& query = "") {
   std::map<std::string, json> answers;
@@ -51,8 +55,9 @@ Result<json> newest(const Config& config, const std::map<std::string, json>& ans
 bool in_force(const Config& config, std::uint64_t operation, json& best) {
   const auto answers = ask_all(config);
   const auto known = newest(config, answers);
-  if (!known) return false;
-  best = *known;
+  // The change may have removed the only acceptor of this machine.
+  best = known ? *known : ask_cluster(config, kAskBriefly).members;
+  if (best.is_null()) return false;
   const auto& done = best["operations"];
   if (std::find(done.begin(), done.end(), operation) == done.end()) return false;
   const auto is_majority = [&best](const json& acceptors) {
@@ -63,9 +68,9 @@ bool in_force(const Config& config, std::uint64_t operation, json& best) {
     return 2 * settled > best["acceptors"].size();
   };
   if (is_majority(answers)) return true;
-  // Asking those of other machines takes a second whenever any node is silent.
+  // Asking those of other machines takes all of the time whenever any node is silent.
   return answers.size() < best["acceptors"].size() &&
-         is_majority(make_report(config, ask_cluster(config))["by_node"]);
+         is_majority(make_report(config, ask_cluster(config, kAskBriefly))["by_node"]);
 }
 
 }  // namespace

@@ -9,7 +9,6 @@ foreach name, sources : {
     'config_here.cc',
     'config_command.cc',
     'command_line.cc',
-    'cluster_answers.cc',
     'cluster_command.cc',
     'cluster_report.cc',
     'demo_command.cc',
@@ -17,7 +16,6 @@ foreach name, sources : {
     'members_answer.cc',
     'metrics.cc',
     'move_command.cc',
-    'predecessor.cc',
     'process_cluster.cc',
   ),
   'development': files(
@@ -33,10 +31,19 @@ foreach name, sources : {
     'node_status.cc',
     'process_family.cc',
   ),
-  'nodes': files(
-    'dev_directory.cc',
+  'server': files(
+    'cluster_answers.cc',
     'node_command.cc',
     'node_peers.cc',
+    'node_runner.cc',
+    'node_start.cc',
+    'predecessor.cc',
+    'server_process.cc',
+    'survey.cc',
+    'survey_relay.cc',
+  ),
+  'nodes': files(
+    'dev_directory.cc',
     'redis_link.cc',
     'sample_command.cc',
     'signals.cc',

@@ -112,7 +112,8 @@ class Page {
              number(static_cast<double>(value) * metric->scale));
       return;
     }
-    if (figure.rfind("drop", 0) == 0) {
+    if (figure.starts_with("drop") || figure.starts_with("rx_drop_") ||
+        figure.starts_with("tx_drop_")) {
       sample("dropped_total", "counter",
              "Frames and messages that were dropped, by reason; a few are usual at every start.",
              "", labels(node, stage, "reason", figure), std::to_string(value));

@@ -1,4 +1,4 @@
-// `annulus node` and `annulus proxy`: one node of a configuration as a process.
+// `annulus node` and `annulus proxy`: the command line of a process that runs nodes.
 #pragma once
 
 namespace CLI {

@@ -10,9 +10,8 @@
 #include "node/node_checkpoint.h"
 #include "node/partitions.h"
 #include "tools/members_answer.h"
-#include "tools/signals.h"
-
 #include "tools/recovery_text.h"
+#include "tools/telemetry.h"
 
 namespace annulus::tools {
 namespace {
@@ -93,8 +92,7 @@ void NodeStatus::renew() {
   renew_at_ = now + kRenewEvery;
   figures_.clear();
   for (const dataplane::Registry::Group& group : registry_.groups()) {
-    // A proxy's client may count by partition, under "proxy1.0".
-    if (group.node.substr(0, group.node.find('.')) != node_.name) continue;
+    if (node_of_label(group.node) != node_.name) continue;
     for (std::size_t i = 0; i < group.values.size(); ++i) {
       figures_[{group.stage, group.names[i]}] += group.values[i].get();
     }
@@ -327,17 +325,14 @@ void Readiness::look() {
   // Alone, it may be the first that is started.
   const bool agrees = peers_.agree() || (passed > kAnswersWithin && !peers_.refuse());
   const bool serves = agrees && status_.serves();
-  if (agrees && (serves || node_.kind != NodeKind::kProxy) && !std::exchange(notified_, true)) {
-    notify_ready();
-  }
+  if (agrees && (serves || kind_ != NodeKind::kProxy)) started_ = true;
   if (serves && !ready_) {
-    std::printf("ready\n");
     ready_ = true;
   } else if (!agrees && peers_.refuse() && !std::exchange(refused_, true)) {
-    std::printf("%s: is not ready before another node can work with it\n", node_.name.c_str());
+    std::printf("%s: is not ready before another node can work with it\n", name_.c_str());
   } else if (agrees && passed > kServesWithin && !std::exchange(judged_, true)) {
     const std::string& waits = status_.waits();
-    if (!waits.empty()) std::printf("%s: %s\n", node_.name.c_str(), waits.c_str());
+    if (!waits.empty()) std::printf("%s: %s\n", name_.c_str(), waits.c_str());
   } else {
     return;
   }

@@ -113,23 +113,26 @@ class NodeStatus {
   Clock::time_point tell_disk_at_;  // of that, or of the floor
 };
 
-/// Says `ready` when the node serves, and what it waits for. A service manager hears it earlier of
-/// a replica: it waits for others, and whoever starts one after another must not be held up.
+/// Finds out when the node serves, and prints what it waits for until then.
 class Readiness {
  public:
-  Readiness(const NodeConfig& node, const Peers& peers, const NodeStatus& status)
-      : node_(node), peers_(peers), status_(status) {}
-  bool told() const { return ready_; }
+  Readiness(std::string name, NodeKind kind, const Peers& peers, const NodeStatus& status)
+      : name_(std::move(name)), kind_(kind), peers_(peers), status_(status) {}
   void look();
+  bool ready() const { return ready_; }
+  /// Whether a service manager may go on. For an acceptor or a replica that is before ready(): it
+  /// waits for other nodes, and whoever starts one after another must not be held up.
+  bool started() const { return started_; }
 
  private:
-  const NodeConfig& node_;
+  const std::string name_;
+  const NodeKind kind_;
   const Peers& peers_;
   const NodeStatus& status_;
   dataplane::TscClock clock_;
   const Nanos begun_ = clock_.now();
   bool ready_ = false;
-  bool notified_ = false;
+  bool started_ = false;
   bool refused_ = false;
   bool judged_ = false;  // whether it waits for long
 };

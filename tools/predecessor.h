@@ -2,12 +2,18 @@
 // and its name still taken.
 #pragma once
 
-#include "node/config.h"
+#include "dataplane/udp/udp_socket.h"
+#include "node/server.h"
 
 namespace annulus::tools {
 
-/// Gives whoever has the node's port or telemetry socket five seconds to end. If they are taken
-/// even then, opening them says so.
-void await_predecessor(const Config& config, const NodeConfig& node);
+/// Gives whoever has the port or telemetry socket of one of the nodes five seconds to end. If they
+/// are taken even then, opening them says so.
+void await_predecessor(const Config& config, const Server& server);
+
+/// Keeps other processes from driving the server's DPDK device under the same IP address for as
+/// long as the result lives; virtual devices would allow that, and lose frames. Gives a process
+/// that has the device five seconds to end. Over udp there is nothing to claim.
+Result<dataplane::Descriptor> claim_device(const Config& config, const Server& server);
 
 }  // namespace annulus::tools

@@ -25,9 +25,10 @@ constexpr std::uint32_t kMemifNetwork = 0x0a4d0000;  // 10.77.0.0
 constexpr std::uint32_t kAcceptors = 3;
 constexpr std::uint32_t kReplicas = 2;
 constexpr std::uint16_t kMemifPort = 4'000;
+constexpr std::uint16_t kMemifGroupPort = 4'100;
 constexpr std::size_t kDirectoryBytesMax = 80;  // sockets in it have paths of at most 107
 
-/// The node's port of the hub in `directory`, and its address there.
+/// Gives the node the hub's port `number` in `directory`, and that port's IP address.
 void place_on_hub(NodeConfig& node, std::uint32_t number, const std::string& directory) {
   const std::string text = std::to_string(number);
   node.address = {kMemifNetwork + number, kMemifPort};
@@ -51,6 +52,32 @@ bool has_line(const std::string& path, const std::string& wanted) {
   return false;
 }
 
+void group_into_servers(ClusterConfig& cluster) {
+  for (std::uint32_t i = 1; i <= kAcceptors; ++i) {
+    cluster.servers.push_back({"server" + std::to_string(i), {}});
+  }
+  std::uint32_t members = 0;
+  for (const NodeConfig& node : cluster.nodes) {
+    const std::uint32_t at =
+        node.kind == NodeKind::kProxy ? kAcceptors - 1 : members++ % kAcceptors;
+    cluster.servers[at].nodes.push_back(node.name);
+  }
+}
+
+/// One port of the hub for each process, whose nodes differ in their UDP ports.
+void connect_to_hub(ClusterConfig& cluster, const std::string& directory) {
+  std::uint32_t hub_port = 0;
+  for (const Server& server : servers_of(cluster)) {
+    ++hub_port;
+    std::uint16_t udp_port = kMemifPort;
+    for (NodeConfig& node : cluster.nodes) {
+      if (!server.has(node.name)) continue;
+      place_on_hub(node, hub_port, directory);
+      node.address.port = udp_port++;
+    }
+  }
+}
+
 Config make_config(const ProcessClusterOptions& options, const std::string& directory) {
   Config config;
   config.path = directory + "/cluster.toml";
@@ -60,12 +87,13 @@ Config make_config(const ProcessClusterOptions& options, const std::string& dire
   cluster.durability = options.disk ? Durability::kDisk : Durability::kMemory;
   cluster.transport = options.memif ? TransportKind::kDpdk : TransportKind::kUdp;
   if (!options.memif) cluster.mtu = loopback_mtu();
+  if (options.mtu != 0) cluster.mtu = options.mtu;
   cluster.partitions = std::max(options.partitions, 1u);
   const std::uint32_t replicas = kReplicas * cluster.partitions;
   const std::vector<std::uint16_t> ports = free_ports(kAcceptors + replicas + 2);
   const auto group = static_cast<std::uint32_t>(cluster.id & 0xffff);
   cluster.group = {0xefc00000u | group, ports.back()};  // 239.192.0.0/14 is for organisations
-  if (options.memif) cluster.group.port = kMemifPort;
+  if (options.memif) cluster.group.port = kMemifGroupPort;
   for (const std::string& name : service_names()) cluster.services.push_back({name});
   const auto add = [&](NodeKind kind) {
     NodeConfig node;
@@ -74,7 +102,6 @@ Config make_config(const ProcessClusterOptions& options, const std::string& dire
     node.id = consensus::NodeId{number};
     node.name = to_string(kind) + std::to_string(cluster.count(kind) + 1);
     node.address = {dataplane::kLoopback, ports[number - 1]};
-    if (options.memif) place_on_hub(node, number, directory);
     if (kind == NodeKind::kProxy) node.listen = {dataplane::kLoopback, options.port};
     if (kind != NodeKind::kProxy && options.disk) node.directory = directory + "/" + node.name;
     if (kind == NodeKind::kAcceptor && options.disk) node.log_mb = kDevLogMb;
@@ -87,6 +114,8 @@ Config make_config(const ProcessClusterOptions& options, const std::string& dire
     cluster.nodes.back().partitions = consensus::PartitionMask{std::uint64_t{1} << i / kReplicas};
   }
   if (offers_redis()) add(NodeKind::kProxy);
+  if (options.servers) group_into_servers(cluster);
+  if (options.memif) connect_to_hub(cluster, directory);
   config.process.runtime = directory;
   return config;
 }
@@ -100,7 +129,7 @@ NodeConfig extra_client(const ClusterConfig& cluster, const std::string& directo
   node.name = "client";
   node.address = {dataplane::kLoopback, 0};
   if (cluster.transport == TransportKind::kDpdk) {
-    place_on_hub(node, static_cast<std::uint32_t>(cluster.nodes.size()) + 1, directory);
+    place_on_hub(node, static_cast<std::uint32_t>(servers_of(cluster).size()) + 1, directory);
   } else {
     node.address.port = free_ports(1).front();
   }
@@ -111,12 +140,12 @@ Status watch_start(ProcessFamily& family, const ClusterConfig& cluster) {
   const std::string name = family.reap();
   if (name.empty()) return {};
   const Error ended{"'" + name + "' has ended: " + last_line(family.log_path(name))};
-  const NodeConfig* node = cluster.find(name);
-  if (node == nullptr || node->kind == NodeKind::kProxy) return ended;
-  const auto lost =
-      std::count_if(cluster.nodes.begin(), cluster.nodes.end(), [&](const NodeConfig& each) {
-        return each.kind == NodeKind::kAcceptor && family.pid(each.name) == 0;
-      });
+  const std::vector<Server> servers = servers_of(cluster);
+  const auto server = std::ranges::find(servers, name, &Server::name);
+  if (server == servers.end() || server->has(NodeKind::kProxy)) return ended;
+  const auto lost = std::ranges::count_if(servers, [&](const Server& each) {
+    return each.has(NodeKind::kAcceptor) && family.pid(each.name) == 0;
+  });
   if (2 * lost >= cluster.count(NodeKind::kAcceptor)) return ended;  // the rest decides nothing
   print_error(ended.message);
   return {};
@@ -159,6 +188,7 @@ Status ProcessCluster::take_up() {
         ", which its state on disk is divided by; leave --partitions out, or name another "
         "directory with --dir"};
   }
+  if (Status same = expect_same_shape(*loaded); !same) return same;
   config_ = std::move(loaded).value();
   if (Status moved = move_here(config_, directory_); !moved) return moved;
   again_ = true;
@@ -166,6 +196,17 @@ Status ProcessCluster::take_up() {
     if (node.kind == NodeKind::kProxy) node.listen.port = options_.port;
   }
   return {};
+}
+
+Status ProcessCluster::expect_same_shape(const Config& found) const {
+  if (!options_.servers && !found.cluster.servers.empty()) {
+    return Error{found.path +
+                 ": is of a cluster whose nodes share servers; leave --per-node out, or name "
+                 "another directory with --dir"};
+  }
+  if (options_.mtu == 0 || options_.mtu == found.cluster.mtu) return {};
+  return Error{found.path + ": is of a cluster with mtu = " + std::to_string(found.cluster.mtu) +
+               "; leave --mtu out, or name another directory with --dir"};
 }
 
 /// Logs that belong to no cluster.toml are of a cluster within one process.
@@ -245,7 +286,7 @@ Status ProcessCluster::write_config() const {
 }
 
 Status ProcessCluster::start_hub(ProcessFamily& family, const StopSignals& signals) const {
-  const std::size_t ports = config_.cluster.nodes.size() + options_.hub_ports_more;
+  const std::size_t ports = servers_of(config_.cluster).size() + options_.hub_ports_more;
   family.start("hub", {"hub", "--dir", directory_ + "/hub", "--ports", std::to_string(ports),
                        "--mtu", std::to_string(config_.cluster.mtu)});
   for (int i = 0; i < 300; ++i) {
@@ -257,17 +298,17 @@ Status ProcessCluster::start_hub(ProcessFamily& family, const StopSignals& signa
   return Error{"the hub is not ready after 30 s; see " + family.log_path("hub")};
 }
 
-/// Every node that runs has said so.
+/// Every process that runs has said so.
 Status ProcessCluster::wait_until_ready(const ProcessFamily& family, const StopSignals& signals,
                                         int within_s, const std::function<Status()>& watch) const {
-  const auto starts = [&](const NodeConfig& node) {
-    return family.pid(node.name) != 0 && !has_line(family.log_path(node.name), "ready");
+  const auto starts = [&](const Server& server) {
+    return family.pid(server.name) != 0 && !has_line(family.log_path(server.name), "ready");
   };
-  const std::vector<NodeConfig>& nodes = config_.cluster.nodes;
+  const std::vector<Server> servers = servers_of(config_.cluster);
   for (int attempt = 0;; ++attempt) {
     if (Status goes_on = watch(); !goes_on) return goes_on;
-    const auto late = std::find_if(nodes.begin(), nodes.end(), starts);
-    if (late == nodes.end()) return {};
+    const auto late = std::ranges::find_if(servers, starts);
+    if (late == servers.end()) return {};
     if (attempt == 10 * within_s) {
       return Error{late->name + " is not ready after " + std::to_string(within_s) +
                    " s; see the nodes' logs in " + directory_};
@@ -276,20 +317,29 @@ Status ProcessCluster::wait_until_ready(const ProcessFamily& family, const StopS
   }
 }
 
-std::vector<std::string> ProcessCluster::arguments(const NodeConfig& node, bool bootstrap) const {
-  std::vector<std::string> arguments = {node.kind == NodeKind::kProxy ? "proxy" : "node",
-                                        "--config", config_.path, "--name", node.name};
-  if (node.kind == NodeKind::kAcceptor && bootstrap) arguments.push_back("--bootstrap");
+std::vector<std::string> ProcessCluster::arguments(const Server& server, bool bootstrap) const {
+  const bool members = server.has(NodeKind::kAcceptor) || server.has(NodeKind::kReplica);
+  std::vector<std::string> arguments = {members ? "node" : "proxy", "--config", config_.path,
+                                        "--name", server.name};
+  if (server.has(NodeKind::kAcceptor) && bootstrap) arguments.push_back("--bootstrap");
   return arguments;
+}
+
+std::vector<std::string> ProcessCluster::arguments(const NodeConfig& node, bool bootstrap) const {
+  return arguments(Server{node.name, {node}}, bootstrap);
 }
 
 Status ProcessCluster::start(ProcessFamily& family, const StopSignals& signals) const {
   if (options_.memif) {
     if (Status hub = start_hub(family, signals); !hub) return hub;
   }
-  for (const NodeConfig& node : config_.cluster.nodes) {
-    const bool first = options_.disk ? log_expected(node) : !again_;
-    family.start(node.name, arguments(node, first));
+  for (const Server& server : servers_of(config_.cluster)) {
+    const bool first =
+        !options_.disk || std::ranges::any_of(server.nodes, [](const NodeConfig& node) {
+          return node.kind == NodeKind::kAcceptor && log_expected(node);
+        });
+    family.start(server.name, arguments(server, first));
+    for (const NodeConfig& node : server.nodes) family.add_node(node.name);
   }
   if (Status written = family.write_pids(); !written) return written;
   const int within_s = served_within_s(config_.cluster);

@@ -1,5 +1,6 @@
-// A cluster of processes on this machine, one a node: its configuration, its directory, its hub,
-// and the start of them all. For `annulus dev --processes` and `annulus chaos`.
+// A cluster of processes on this machine, three servers or one process a node: its configuration,
+// its directory, its hub, and the start of them all. For `annulus dev --processes`, `annulus chaos`
+// and benchmarks.
 #pragma once
 
 #include <cstdint>
@@ -7,6 +8,7 @@
 #include <string>
 
 #include "node/config.h"
+#include "node/server.h"
 #include "tools/dev_directory.h"
 #include "tools/process_family.h"
 
@@ -26,8 +28,13 @@ struct ProcessClusterOptions {
   std::uint32_t log_mb = 0;          // of each acceptor, at least; 0: kDevLogMb, or what it has
   std::uint32_t memory_mb = 0;       // of each service; 0: as it was
   std::uint32_t partitions = 0;      // each with two replicas; 0: as it was
-  std::uint32_t hub_ports_more = 0;  // of the hub, beside those of the nodes
+  std::uint32_t hub_ports_more = 0;  // of the hub, beside those of the processes
   int death_signal = SIGTERM;        // see ProcessFamily
+  /// Three processes, server1 to server3, with one hub port each; otherwise a process a node. A
+  /// disk cluster that was created with a process a node stays that way.
+  bool servers = false;
+  /// 0: as it was; for a new cluster 1,500 over memif, and over UDP what the loopback carries.
+  std::uint32_t mtu = 0;
 };
 
 /// The addresses of a native client that is none of the nodes, on the hub's next port.
@@ -38,7 +45,8 @@ NodeConfig extra_client(const ClusterConfig& cluster, const std::string& directo
 Status watch_start(ProcessFamily& family, const ClusterConfig& cluster);
 
 /// Three acceptors, two replicas for each partition and, if this program has anything for Redis
-/// clients, a proxy.
+/// clients, a proxy. As servers, each has an acceptor; replicas are dealt out in turn, and the
+/// proxy is on the third.
 class ProcessCluster {
  public:
   /// Makes the directory and writes DIR/cluster.toml; a disk cluster that is there is taken up
@@ -48,7 +56,9 @@ class ProcessCluster {
   /// Starts the hub and all nodes in `family`, and waits until the proxy serves; without one, until
   /// all nodes are ready.
   Status start(ProcessFamily& family, const StopSignals& signals) const;
-  /// What a node is started with.
+  /// What a process is started with. In `family` it has the server's name.
+  std::vector<std::string> arguments(const Server& server, bool bootstrap) const;
+  /// What a node is started with that has a process of its own.
   std::vector<std::string> arguments(const NodeConfig& node, bool bootstrap) const;
 
   const std::string& directory() const { return directory_; }
@@ -58,6 +68,7 @@ class ProcessCluster {
   explicit ProcessCluster(const ProcessClusterOptions& options) : options_(options) {}
   Status make_directory();
   Status take_up();
+  Status expect_same_shape(const Config& found) const;
   Status expect_no_logs() const;
   Status expect_no_others() const;
   Status write_config() const;

@@ -12,6 +12,7 @@
 #include <filesystem>
 #include <fstream>
 #include <nlohmann/json.hpp>
+#include <set>
 #include <thread>
 
 #include "tools/command_line.h"
@@ -102,15 +103,22 @@ std::string ProcessFamily::reap() {
 }
 
 void ProcessFamily::stop() {
-  std::vector<pid_t> strangers;
+  std::set<std::string> names(nodes_.begin(), nodes_.end());
   for (const Child& child : children_) {
     if (child.runs) {
       kill(child.pid, SIGTERM);
       kill(child.pid, SIGCONT);  // one that is stopped would not hear the first
-    } else if (const pid_t pid = telemetry_pid(directory_, child.name); pid > 0) {
-      strangers.push_back(pid);
-      kill(pid, SIGTERM);
+      names.erase(child.name);
+    } else {
+      names.insert(child.name);
     }
+  }
+  std::set<pid_t> strangers;
+  for (const std::string& name : names) {
+    const pid_t pid = telemetry_pid(directory_, name);
+    const bool own = std::ranges::any_of(
+        children_, [pid](const Child& child) { return child.runs && child.pid == pid; });
+    if (pid > 0 && !own && strangers.insert(pid).second) kill(pid, SIGTERM);
   }
   const auto running = [&] {
     while (!reap().empty()) {
@@ -127,6 +135,7 @@ void ProcessFamily::stop() {
     if (child.runs && kill(child.pid, SIGKILL) == 0) waitpid(child.pid, nullptr, 0);
   }
   children_.clear();
+  nodes_.clear();
 }
 
 void ProcessFamily::exec(const char* program, char** arguments, const char* log, pid_t parent,

@@ -35,6 +35,9 @@ class ProcessFamily {
   /// starts it.
   void start(const std::string& name, std::vector<std::string> arguments,
              std::vector<std::string> prefix = {});
+  /// Names a node that runs in one of the processes, so that stop() finds it if it is started again
+  /// by hand.
+  void add_node(const std::string& node) { nodes_.push_back(node); }
   /// Of a name that runs; 0 if it does not.
   pid_t pid(const std::string& name) const;
   void signal(const std::string& name, int signal) const;
@@ -61,6 +64,7 @@ class ProcessFamily {
   std::string directory_;
   int death_signal_;
   std::vector<Child> children_;
+  std::vector<std::string> nodes_;
   // Threads that wait for the kernel; they may outlive the family.
   std::shared_ptr<std::atomic<int>> being_freed_ = std::make_shared<std::atomic<int>>(0);
 };

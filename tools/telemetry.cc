@@ -83,7 +83,8 @@ Json histogram_json(const Registry::NamedHistogram& named) {
 
 }  // namespace
 
-std::string snapshot_json(const Registry& registry, const std::string& process) {
+std::string snapshot_json(const Registry& registry, const std::string& process,
+                          const std::set<std::string>& hidden) {
   timespec now{};
   clock_gettime(CLOCK_MONOTONIC, &now);
   Json json = {{"process", process},
@@ -94,6 +95,7 @@ std::string snapshot_json(const Registry& registry, const std::string& process) 
                {"gauges", Json::array()},
                {"histograms", Json::array()}};
   for (const Registry::Group& group : registry.groups()) {
+    if (hidden.contains(node_of_label(group.node))) continue;
     Json values = Json::object();
     for (std::size_t i = 0; i < group.values.size(); ++i) {
       values[group.names[i]] = group.values[i].get();
@@ -102,12 +104,14 @@ std::string snapshot_json(const Registry& registry, const std::string& process) 
         {{"node", group.node}, {"stage", group.stage}, {"values", std::move(values)}});
   }
   for (const Registry::Gauge& gauge : registry.gauges()) {
+    if (hidden.contains(node_of_label(gauge.node))) continue;
     json["gauges"].push_back({{"node", gauge.node},
                               {"stage", gauge.stage},
                               {"name", gauge.name},
                               {"value", gauge.read()}});
   }
   for (const Registry::NamedHistogram& named : registry.histograms()) {
+    if (hidden.contains(node_of_label(named.node))) continue;
     json["histograms"].push_back(histogram_json(named));
   }
   return json.dump();
@@ -128,28 +132,39 @@ std::string telemetry_path(const std::string& directory, const std::string& proc
   return (directory.empty() ? default_runtime_directory() : directory) + "/" + process + ".sock";
 }
 
-Result<std::unique_ptr<TelemetryServer>> TelemetryServer::start(
-    const Registry& registry, const std::string& process, const std::string& directory,
-    const dataplane::Endpoint& metrics) {
-  const std::string path = telemetry_path(directory, process);
-  std::unique_ptr<TelemetryServer> server(new TelemetryServer(registry, process, path));
-  std::error_code failure;
-  const std::filesystem::path parent = std::filesystem::path(path).parent_path();
-  std::filesystem::create_directories(parent, failure);
-  if (failure) {
-    return Error{parent.string() + ": cannot be created (" + failure.message() + "); " +
-                 kRuntimeRemedy};
-  }
-  if (Status status = server->listen_unix(); !status) return status.error();
+void TelemetryReply::send(const std::string& body, const std::string& type,
+                          const std::string& status) {
+  const dataplane::Descriptor client = std::move(client_);
+  send_all(client.get(), "HTTP/1.0 " + status + "\r\nContent-Type: " + type +
+                             "\r\nContent-Length: " + std::to_string(body.size()) +
+                             "\r\nConnection: close\r\n\r\n" + body);
+}
+
+Result<std::unique_ptr<TelemetryServer>> TelemetryServer::open(const Registry& registry,
+                                                               const std::string& process,
+                                                               const std::string& directory,
+                                                               const dataplane::Endpoint& metrics) {
+  std::unique_ptr<TelemetryServer> server(new TelemetryServer(registry, process, directory));
   if (metrics.port != 0) {
     if (Status status = server->listen_tcp(metrics); !status) return status.error();
   }
   return server;
 }
 
+Result<std::unique_ptr<TelemetryServer>> TelemetryServer::start(const Registry& registry,
+                                                                const std::string& process,
+                                                                const std::string& directory,
+                                                                const dataplane::Endpoint& metrics,
+                                                                Answers answers) {
+  auto server = open(registry, process, directory, metrics);
+  if (!server) return server;
+  if (Status added = server.value()->add_socket(process, std::move(answers)); !added)
+    return added.error();
+  return server;
+}
+
 TelemetryServer::~TelemetryServer() {
-  for (const int listener : listeners_) close(listener);
-  if (bound_) unlink(path_.c_str());
+  for (const auto& each : sockets_) unlink(telemetry_path(directory_, each.first).c_str());
 }
 
 /// Without waiting: the queue of a process that stands still may be full.
@@ -163,29 +178,43 @@ bool telemetry_served(const std::string& path) {
   return served;
 }
 
-Status TelemetryServer::listen_unix() {
-  const Result<sockaddr_un> address = unix_address(path_);
+Status TelemetryServer::add_socket(const std::string& node, Answers answers) {
+  const std::string path = telemetry_path(directory_, node);
+  std::error_code failure;
+  const std::filesystem::path parent = std::filesystem::path(path).parent_path();
+  std::filesystem::create_directories(parent, failure);
+  if (failure) {
+    return Error{parent.string() + ": cannot be created (" + failure.message() + "); " +
+                 kRuntimeRemedy};
+  }
+  const Result<sockaddr_un> address = unix_address(path);
   if (!address) return address.error();
   const auto* generic = reinterpret_cast<const sockaddr*>(&address.value());
-  if (telemetry_served(path_)) {
-    return Error{path_ +
+  if (telemetry_served(path)) {
+    return Error{path +
                  ": a process of this name is already running; stop it first, or give "
                  "this cluster its own 'runtime' directory in [process]"};
   }
-  unlink(path_.c_str());
-  const int listener = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-  listeners_.push_back(listener);
-  if (bind(listener, generic, sizeof(sockaddr_un)) != 0 || listen(listener, 16) != 0) {
-    return Error{path_ + ": cannot listen (" + std::strerror(errno) + "); " + kRuntimeRemedy};
+  unlink(path.c_str());
+  dataplane::Descriptor listener(socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
+  if (bind(listener.get(), generic, sizeof(sockaddr_un)) != 0 || listen(listener.get(), 16) != 0) {
+    return Error{path + ": cannot listen (" + std::strerror(errno) + "); " + kRuntimeRemedy};
   }
-  bound_ = true;
-  chmod(path_.c_str(), 0600);
+  chmod(path.c_str(), 0600);
+  sockets_.emplace(node, Socket{std::move(listener), std::move(answers)});
+  nodes_.insert(node);
   return {};
+}
+
+void TelemetryServer::remove_socket(const std::string& node) {
+  if (!sockets_.contains(node)) return;
+  unlink(telemetry_path(directory_, node).c_str());
+  sockets_.erase(node);
 }
 
 Status TelemetryServer::listen_tcp(const dataplane::Endpoint& metrics) {
   const int listener = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-  listeners_.push_back(listener);
+  tcp_listener_ = dataplane::Descriptor(listener);
   const int on = 1;
   setsockopt(listener, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
   sockaddr_in address{};
@@ -223,19 +252,36 @@ bool TelemetryServer::serve(int stop_descriptor, int timeout_ms) {
       left = static_cast<int>(timeout_ms - gone / kMillisecond);
       if (left < 0) return false;
     }
-    std::vector<pollfd> waiting = {{stop_descriptor, POLLIN, 0}};
-    for (const int listener : listeners_) waiting.push_back({listener, POLLIN, 0});
+    std::vector<pollfd> waiting = {{stop_descriptor, POLLIN, 0}, {tcp_listener_.get(), POLLIN, 0}};
+    std::vector<std::string> nodes(waiting.size());
+    for (const auto& [node, each] : sockets_) {
+      waiting.push_back({each.listener.get(), POLLIN, 0});
+      nodes.push_back(node);
+    }
     if (poll(waiting.data(), waiting.size(), left) == 0) return false;
     if ((waiting[0].revents & POLLIN) != 0) return true;
+    bool handed_over = false;
     for (std::size_t i = 1; i < waiting.size(); ++i) {
-      if ((waiting[i].revents & POLLIN) != 0) answer_one(waiting[i].fd);
+      if ((waiting[i].revents & POLLIN) != 0) handed_over |= answer_one(waiting[i].fd, nodes[i]);
     }
+    if (handed_over) return false;
   }
 }
 
-void TelemetryServer::answer_one(int listener) {
+/// Over TCP, the first node answers that knows the path.
+const TelemetryServer::Answer* TelemetryServer::find_answer(const std::string& node,
+                                                            const std::string& path) const {
+  for (const auto& [name, each] : sockets_) {
+    const auto found = each.answers.find(path);
+    if ((node.empty() || node == name) && found != each.answers.end()) return &found->second;
+  }
+  return nullptr;
+}
+
+bool TelemetryServer::answer_one(int listener, const std::string& node) {
   const int client = accept4(listener, nullptr, nullptr, SOCK_CLOEXEC);
-  if (client < 0) return;
+  if (client < 0) return false;
+  TelemetryReply reply{dataplane::Descriptor(client)};
   limit_waiting(client);
   std::string request;
   char part[1'024];
@@ -244,26 +290,28 @@ void TelemetryServer::answer_one(int listener) {
     if (n <= 0) break;
     request.append(part, static_cast<std::size_t>(n));
   }
-  std::string status = "200 OK";
-  std::string type = "application/json";
-  std::string body;
-  if (request.rfind("GET /json ", 0) == 0) {
-    body = snapshot_json(registry_, process_);
-  } else if (request.rfind("GET /metrics ", 0) == 0) {
-    type = "text/plain; version=0.0.4";
-    body = prometheus_text(registry_);
-  } else if (const auto own = answers_.find(path_of(request)); own != answers_.end()) {
-    body = own->second(query_of(request));
-  } else {
-    status = "404 Not Found";
-    type = "text/plain";
-    body =
-        "ask for /metrics (Prometheus) or /json, a replica for /state?at=0, an acceptor for "
-        "/members\n";
+  const auto later = later_answers_.find(path_of(request));
+  if (!node.empty() && later != later_answers_.end()) {
+    later->second(query_of(request), std::move(reply));
+    return true;
   }
-  send_all(client, "HTTP/1.0 " + status + "\r\nContent-Type: " + type + "\r\nContent-Length: " +
-                       std::to_string(body.size()) + "\r\nConnection: close\r\n\r\n" + body);
-  close(client);
+  if (request.starts_with("GET /json ") && node.empty()) {
+    reply.send(snapshot_json(registry_, process_));
+  } else if (request.starts_with("GET /json ")) {
+    std::set<std::string> others = nodes_;
+    others.erase(node);
+    reply.send(snapshot_json(registry_, node, others));
+  } else if (request.starts_with("GET /metrics ")) {
+    reply.send(prometheus_text(registry_), "text/plain; version=0.0.4");
+  } else if (const Answer* const answer = find_answer(node, path_of(request))) {
+    reply.send((*answer)(query_of(request)));
+  } else {
+    reply.send(
+        "ask for /metrics (Prometheus) or /json, a replica for /state?at=0, an acceptor for "
+        "/members\n",
+        "text/plain", "404 Not Found");
+  }
+  return false;
 }
 
 Result<std::string> fetch_telemetry(const std::string& socket_path, const std::string& what,

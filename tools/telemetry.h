@@ -1,5 +1,5 @@
 // The registry as others see it: JSON for `annulus top` and tests, text for Prometheus, served on a
-// unix socket per process, and over HTTP on request. Runs on the process's main thread, which has
+// unix socket per node, and over HTTP on request. Runs on the process's main thread, which has
 // nothing else to do but wait for signals; no core of the data path takes part.
 #pragma once
 
@@ -7,12 +7,14 @@
 #include <functional>
 #include <map>
 #include <memory>
+#include <set>
 #include <string>
 #include <vector>
 
 #include "dataplane/counters.h"
 #include "dataplane/result.h"
 #include "dataplane/transport.h"
+#include "dataplane/udp/udp_socket.h"
 
 namespace annulus::tools {
 
@@ -21,7 +23,15 @@ namespace annulus::tools {
 ///  "gauges": [{"node", "stage", "name", "value"}],
 ///  "histograms": [{"node", "name", "count", "max", "p50", "p90", "p99", "p999",
 ///                  "buckets": [[index, count]...]}]}
-std::string snapshot_json(const dataplane::Registry& registry, const std::string& process);
+/// What belongs to the nodes in `hidden` is left out.
+std::string snapshot_json(const dataplane::Registry& registry, const std::string& process,
+                          const std::set<std::string>& hidden = {});
+
+/// The node that an entry of the registry belongs to. A proxy's client may count by partition,
+/// under "proxy1.0".
+inline std::string node_of_label(const std::string& label) {
+  return label.substr(0, label.find('.'));
+}
 
 /// The text format 0.0.4, with help and types; docs/monitoring.md has the names. See metrics.cc.
 std::string prometheus_text(const dataplane::Registry& registry);
@@ -35,49 +45,84 @@ bool telemetry_served(const std::string& path);
 /// this user's own; else /tmp/annulus-UID.
 std::string default_runtime_directory();
 
+/// The connection of a request that has not been answered yet.
+class TelemetryReply {
+ public:
+  explicit TelemetryReply(dataplane::Descriptor client) : client_(std::move(client)) {}
+  /// Answers, and closes the connection.
+  void send(const std::string& body, const std::string& type = "application/json",
+            const std::string& status = "200 OK");
+
+ private:
+  dataplane::Descriptor client_;
+};
+
 /// Answers `GET /json` and `GET /metrics`, and what a node answers for itself, one request a
 /// connection. A client that dawdles is cut off after 200 ms, so that serve() never waits long for
-/// anyone.
+/// anyone. `/json` on a node's socket leaves the other nodes out; `/metrics` has all of them.
 class TelemetryServer {
  public:
-  /// Creates the directory if need be. A socket that a dead process left behind is replaced, one
-  /// that is served is an error. `metrics` with port 0: no TCP; else the first free port from there
-  /// on, for the nodes of a machine share their configuration.
+  /// Answers `GET PATH?QUERY` by what it returns for QUERY, on the thread that serves.
+  using Answer = std::function<std::string(const std::string& query)>;
+  using Answers = std::map<std::string, Answer>;  // by PATH
+  using LaterAnswer = std::function<void(const std::string& query, TelemetryReply reply)>;
+
+  /// A server without unix sockets so far. `metrics` with port 0: no TCP; else the first free port
+  /// from there on, for the processes of a machine share their configuration.
+  static Result<std::unique_ptr<TelemetryServer>> open(const dataplane::Registry& registry,
+                                                       const std::string& process,
+                                                       const std::string& directory,
+                                                       const dataplane::Endpoint& metrics);
+  /// A server with one unix socket, which is named after the process.
   static Result<std::unique_ptr<TelemetryServer>> start(const dataplane::Registry& registry,
                                                         const std::string& process,
                                                         const std::string& directory,
-                                                        const dataplane::Endpoint& metrics);
+                                                        const dataplane::Endpoint& metrics,
+                                                        Answers answers = {});
   TelemetryServer(const TelemetryServer&) = delete;
   TelemetryServer& operator=(const TelemetryServer&) = delete;
   ~TelemetryServer();
 
-  /// Answers requests until `stop_descriptor` is readable or `timeout_ms` is over (-1: never).
-  /// True if it was the former.
+  /// Listens at telemetry_path() of the node, and creates the directory if need be. A socket that a
+  /// dead process left behind is replaced; one that is served is an error.
+  Status add_socket(const std::string& node, Answers answers);
+  /// Closes the node's socket, if it has one.
+  void remove_socket(const std::string& node);
+  /// Hands requests for `path` over to be answered later; on the unix sockets only.
+  void answer_later(const std::string& path, LaterAnswer answer) {
+    later_answers_[path] = std::move(answer);
+  }
+
+  /// Answers requests until `stop_descriptor` is readable, `timeout_ms` is over (-1: never), or a
+  /// request has been handed over to be answered later. True if it was the first.
   bool serve(int stop_descriptor, int timeout_ms);
 
-  /// Answers `GET PATH?QUERY` by what this returns of QUERY, on the thread that serves.
-  using Answer = std::function<std::string(const std::string& query)>;
-  /// Before serve().
-  void answer(const std::string& path, Answer answer) { answers_[path] = std::move(answer); }
-
-  const std::string& path() const { return path_; }
+  /// Where the socket lies that is named after the process.
+  std::string path() const { return telemetry_path(directory_, process_); }
   /// Where `GET /metrics` is answered over TCP; port 0: nowhere.
   const dataplane::Endpoint& metrics() const { return metrics_; }
 
  private:
-  TelemetryServer(const dataplane::Registry& registry, std::string process, std::string path)
-      : registry_(registry), process_(std::move(process)), path_(std::move(path)) {}
-  Status listen_unix();
+  struct Socket {
+    dataplane::Descriptor listener;
+    Answers answers;
+  };
+
+  TelemetryServer(const dataplane::Registry& registry, std::string process, std::string directory)
+      : registry_(registry), process_(std::move(process)), directory_(std::move(directory)) {}
   Status listen_tcp(const dataplane::Endpoint& metrics);
-  void answer_one(int listener);
+  /// `node` is empty for TCP. Returns whether the request was handed over.
+  bool answer_one(int listener, const std::string& node);
+  const Answer* find_answer(const std::string& node, const std::string& path) const;
 
   const dataplane::Registry& registry_;
-  std::string process_;
-  std::string path_;
+  const std::string process_;
+  const std::string directory_;
   dataplane::Endpoint metrics_;
-  std::vector<int> listeners_;
-  std::map<std::string, Answer> answers_;
-  bool bound_ = false;
+  dataplane::Descriptor tcp_listener_;
+  std::map<std::string, Socket> sockets_;  // by node
+  std::set<std::string> nodes_;            // that have or had a socket
+  std::map<std::string, LaterAnswer> later_answers_;
 };
 
 /// The JSON snapshot of the process behind a socket, or what else it is asked for.

@@ -48,10 +48,11 @@ class TelemetryTest : public ::testing::Test {
     std::filesystem::remove_all(directory_);
   }
   void start(const dataplane::Endpoint& metrics = {}, TelemetryServer::Answer state = {}) {
-    auto started = TelemetryServer::start(registry_, "replica1", directory_, metrics);
+    TelemetryServer::Answers answers;
+    if (state) answers["/state"] = std::move(state);
+    auto started = TelemetryServer::start(registry_, "replica1", directory_, metrics, answers);
     ASSERT_TRUE(started.ok()) << started.error().message;
     server_ = std::move(started).value();
-    if (state) server_->answer("/state", std::move(state));
     thread_ = std::thread([this] { EXPECT_TRUE(server_->serve(stop_, -1)); });
   }
 

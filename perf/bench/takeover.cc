@@ -290,7 +290,7 @@ annulus::Result<TakeoverSeen> one_fault(const std::string& transport,
   const ScratchDirectory directory;
   if (directory.path().empty()) return Error{"no directory can be made in $TMPDIR or /tmp"};
   const std::uint16_t port = tools::free_tcp_port();
-  Child cluster({"annulus", "dev", "--processes", "--transport", transport, "--dir",
+  Child cluster({"annulus", "dev", "--processes", "--per-node", "--transport", transport, "--dir",
                  directory.path(), "--port", std::to_string(port)});
   if (Status serves = cluster.await("ready\n", kTakeoverPatienceSeconds); !serves)
     return serves.error();

@@ -20,7 +20,7 @@ DOCS = Path(__file__).resolve().parents[2] / "docs"
 
 
 TABLES = ["[cluster]", "[limits]", "[[services]]", "[[acceptors]]", "[[replicas]]", "[[proxies]]",
-          "[process]"]
+          "[[servers]]", "[process]"]
 SMALL = """
 [cluster]
 id = 1
@@ -45,6 +45,13 @@ id = 3
 address = "127.0.0.1:4003"
 device = "net_tap2"
 listen = "127.0.0.1:5000"
+[[replicas]]
+id = 4
+address = "127.0.0.2:4002"
+directory = "c"
+[[servers]]
+nodes = ["replica2"]
+device = "net_tap3"
 [process]
 """
 
@@ -60,7 +67,7 @@ def documented():
     """Of each table the keys, and their defaults as they are written."""
     found = {table: {} for table in TABLES}
     page = (DOCS / "configuration.md").read_text()
-    for heading, text in re.findall(r"^## (`\[.*)\n((?:(?!## ).*\n)*)", page, re.M):
+    for heading, text in re.findall(r"^## (.*`\[.*)\n((?:(?!## ).*\n)*)", page, re.M):
         for line in re.findall(r"^\| `\w+` \|.*$", text, re.M):
             key, *cells = [cell.strip() for cell in line.strip("|").split(" |")]
             tables = re.findall(r"`(\[+\w+\]+)`", heading)

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """What `annulus dev --durability disk` makes of the directory it is given, in one process or, with
---processes, one a node: a first start that failed is made again, logs hold less
+--processes, in three: a first start that failed is made again, logs hold less
 than is written and lose nothing when all is killed, a copy is a cluster of its own, and neither way
 of running takes the other's directory.
 

@@ -80,8 +80,8 @@ class Processes:
 
 def create(annulus, directory, port):
     """Makes a disk cluster with `annulus dev`, writes to it, and kills it all at once."""
-    dev = subprocess.Popen([annulus, "dev", "--processes", "--transport", "udp", "--durability",
-                            "disk", "--port", str(port), "--dir", directory],
+    dev = subprocess.Popen([annulus, "dev", "--processes", "--per-node", "--transport", "udp",
+                            "--durability", "disk", "--port", str(port), "--dir", directory],
                            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
     said = []
     for line in dev.stdout:

@@ -182,7 +182,7 @@ def main():
     require_clients()
     directory = tempfile.mkdtemp(prefix="annulus-")
     port = free_port()
-    dev = subprocess.Popen([annulus, "dev", "--processes", "--transport", transport,
+    dev = subprocess.Popen([annulus, "dev", "--processes", "--per-node", "--transport", transport,
                             "--durability", "disk" if rounds else "memory", "--port", str(port),
                             "--dir", directory], stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
                            text=True)

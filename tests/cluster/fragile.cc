@@ -1,6 +1,9 @@
-// The nodes and the client of a service that ends its process on some commands; see fragile.py.
+// The nodes and the client of a service that ends its process on some commands; see fragile.py
+// and dpdk_client.py.
+#include <algorithm>
 #include <cstdio>
 #include <cstdlib>
+#include <future>
 #include <memory>
 
 #include "annulus/client.h"
@@ -9,12 +12,41 @@
 
 namespace {
 
+int fail(const annulus::Error& error) {
+  std::fprintf(stderr, "error: %s\n", error.message.c_str());
+  return 1;
+}
+
+/// CONFIG ADDRESS DEVICE: two clients on one DPDK port count up, each on a thread of its own.
+/// Prints the last count, and why there is no third client.
+int share_port(const std::vector<std::string>& arguments) {
+  constexpr int kCommandsEach = 50;
+  const auto cluster = annulus::RemoteCluster::open(
+      arguments.at(0), {.address = arguments.at(1), .device = arguments.at(2), .clients_max = 2});
+  if (!cluster) return fail(cluster.error());
+  std::vector<std::future<int>> counts;
+  for (int i = 0; i < 2; ++i) {
+    const auto client = cluster.value()->make_blocking_client();
+    if (!client) return fail(client.error());
+    counts.push_back(std::async(std::launch::async, [client = client.value()] {
+      int count = 0;
+      for (int sent = 0; sent < kCommandsEach; ++sent) {
+        const std::byte command{0};
+        const auto reply = client->call(1, 0, {&command, 1}, 30 * annulus::kSecond);
+        if (!reply || reply->bytes.empty()) return 0;
+        count = std::to_integer<int>(reply->bytes[0]);
+      }
+      return count;
+    }));
+  }
+  const int first = counts[0].get();
+  std::printf("%d\n", std::max(first, counts[1].get()));
+  std::puts(cluster.value()->make_blocking_client().error().message.c_str());
+  return 0;
+}
+
 /// CONFIG COMMAND: sends it, and prints how it ended.
 int send(const std::vector<std::string>& arguments) {
-  const auto fail = [](const annulus::Error& error) {
-    std::fprintf(stderr, "error: %s\n", error.message.c_str());
-    return 1;
-  };
   const auto cluster = annulus::RemoteCluster::open(arguments.at(0));
   if (!cluster) return fail(cluster.error());
   const auto client = cluster.value()->make_blocking_client();
@@ -36,5 +68,6 @@ int main(int argc, char** argv) {
                          [](const annulus::ServiceSetup& setup) {
                            return std::make_unique<annulus::FragileService>(setup.id);
                          }}},
-                       {annulus::command("send", "CONFIG COMMAND", send)});
+                       {annulus::command("send", "CONFIG COMMAND", send),
+                        annulus::command("share-port", "CONFIG ADDRESS DEVICE", share_port)});
 }

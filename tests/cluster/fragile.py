@@ -22,8 +22,8 @@ REPLICAS = ("replica1", "replica2")
 
 def start(fragile, directory):
     dev = subprocess.Popen([fragile, "dev", "--dir", directory, "--durability", "disk",
-                            "--log-mb", "32"], stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-                           text=True)
+                            "--log-mb", "32", "--per-node"], stdout=subprocess.PIPE,
+                           stderr=subprocess.STDOUT, text=True)
     said = []
     for line in dev.stdout:
         said.append(line)

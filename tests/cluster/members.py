@@ -29,8 +29,8 @@ class Members:
         self.port = free_port()
         self.started = {}
         self.sets = 0
-        self.dev = start_dev(annulus, self.directory, "--processes", "--transport", "udp",
-                             "--durability", durability, "--port", str(self.port))
+        self.dev = start_dev(annulus, self.directory, "--processes", "--per-node", "--transport",
+                             "udp", "--durability", durability, "--port", str(self.port))
         self.pids = {name: int(pid) for name, pid in
                      (line.split() for line in (self.directory / "pids").read_text().splitlines())}
         self.clients = RedisClients(self.port)

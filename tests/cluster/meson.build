@@ -22,10 +22,15 @@ foreach name, command : {
   'released_log': [files('released_log.py'), annulus],
   'replica_disks': [files('replica_disks.py'), annulus],
   'replica_gone': [files('replica_gone.py'), annulus],
+  'servers_udp': [files('three_servers.py'), annulus, 'udp'],
   'state_machine': [files('state_machine.py'), seats],
   'state_transfer_udp': [files('state_transfer.py'), annulus, 'udp'],
   'workers': [files('workers.py'), annulus],
-} + (dpdk.found() ? {'state_transfer_memif': [files('state_transfer.py'), annulus, 'memif']} : {})
+} + (dpdk.found() ? {
+  'dpdk_client': [files('dpdk_client.py'), fragile],
+  'servers_memif': [files('three_servers.py'), annulus, 'memif'],
+  'state_transfer_memif': [files('state_transfer.py'), annulus, 'memif'],
+} : {})
   test(name, python, args: command, suite: 'cluster', timeout: 300)
 endforeach
 

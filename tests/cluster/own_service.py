@@ -71,7 +71,7 @@ def main():
     directory = tempfile.mkdtemp(prefix="annulus-accounts-")
     dev = None
     try:
-        dev = start_dev(accounts, directory)
+        dev = start_dev(accounts, directory, "--per-node")
         survives(accounts, directory)
         commands_know_the_service(accounts, directory)
         dev.send_signal(signal.SIGINT)

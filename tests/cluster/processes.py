@@ -38,8 +38,8 @@ def survive_spare(annulus, directory, pids, clients):
 
 
 def start(annulus, directory, transport, port):
-    dev = subprocess.Popen([annulus, "dev", "--processes", "--transport", transport, "--port",
-                            str(port), "--dir", directory], stdout=subprocess.PIPE,
+    dev = subprocess.Popen([annulus, "dev", "--processes", "--per-node", "--transport", transport,
+                            "--port", str(port), "--dir", directory], stdout=subprocess.PIPE,
                            stderr=subprocess.STDOUT, text=True)
     said = []
     for line in dev.stdout:

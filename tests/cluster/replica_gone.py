@@ -21,8 +21,8 @@ class Cluster:
     def __init__(self, annulus, directory, port):
         self.annulus, self.directory, self.again = annulus, directory, []
         self.dev = subprocess.Popen(
-            [annulus, "dev", "--processes", "--transport", "udp", "--durability", "disk",
-             "--log-mb", "64", "--dir", directory, "--port", str(port)],
+            [annulus, "dev", "--processes", "--per-node", "--transport", "udp", "--durability",
+             "disk", "--log-mb", "64", "--dir", directory, "--port", str(port)],
             stdout=subprocess.PIPE, text=True)
         for line in self.dev.stdout:
             if line == "ready\n":

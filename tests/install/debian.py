@@ -41,10 +41,9 @@ class Page:
 
 
 def everywhere(command, config):
-    """A command that starts a node, as it is typed for each node of its kind."""
-    kind = re.search(r"--name (acceptor|replica|proxy)1", command)[1]
-    nodes = tomllib.loads(config)["proxies" if kind == "proxy" else f"{kind}s"]
-    return [command.replace(f"{kind}1", f"{kind}{k}") for k in range(1, len(nodes) + 1)]
+    """A command that starts a server, as it is typed for each server."""
+    return [command.replace("server1", server["name"])
+            for server in tomllib.loads(config)["servers"]]
 
 
 def follow(machine, commands, config=""):
@@ -152,7 +151,8 @@ def main():
     machine.stop()
 
     page = Page(source, "docs/embedding.md")
-    own = re.sub(r"\[\[proxies\]\][^[]*", "", several) + page.file("On several machines")
+    own = re.sub(r"\[\[proxies\]\][^[]*", "", several).replace(', "proxy1"', "")
+    own += page.file("On several machines")
     (machine.home / "cluster.toml").write_text(own)
     machine.run("cp /usr/share/doc/libannulus-dev/examples/seats.cc .")
     follow(machine, page.commands("A service of your own"))

@@ -1,0 +1,198 @@
+#include "tools/server_process.h"
+
+#include <algorithm>
+#include <cstdio>
+#include <set>
+
+#include "dataplane/dpdk/dpdk.h"
+#include "node/transports.h"
+#include "tools/config_command.h"
+#include "tools/node_runner.h"
+#include "tools/predecessor.h"
+#include "tools/signals.h"
+#include "tools/survey_relay.h"
+
+namespace annulus::tools {
+namespace {
+
+class ServerProcess {
+ public:
+  ServerProcess(const Config& config, const Server& server, StartFlags flags)
+      : config_(config), server_(server), flags_(flags) {}
+  ServerProcess(const ServerProcess&) = delete;
+  ServerProcess& operator=(const ServerProcess&) = delete;
+  ~ServerProcess() {
+    // DPDK's telemetry thread runs until the process exits.
+    static const auto* const kEmpty = new dataplane::Registry;
+    if (relay_ != nullptr) (void)dataplane::serve_registry_on_telemetry(*kEmpty);
+  }
+
+  Status open();
+  /// Returns whether no node has failed.
+  bool run();
+
+ private:
+  bool over_dpdk() const { return config_.cluster.transport == TransportKind::kDpdk; }
+  Status open_network();
+  void start_nodes(bool proxies);
+  void step();
+  void step(NodeRunner& runner);
+  void announce();
+  void stop();
+
+  const Config& config_;
+  const Server& server_;
+  const StartFlags flags_;
+  // Made before the transports: DPDK starts threads, which must inherit the signal mask.
+  const StopSignals signals_;
+  dataplane::Registry registry_;
+  Transports transports_;  // by node, until it is started
+  std::unique_ptr<SurveyRelay> relay_;
+  std::unique_ptr<Cores> cores_;
+  std::unique_ptr<TelemetryServer> telemetry_;
+  std::vector<std::unique_ptr<NodeRunner>> runners_;
+  std::set<std::string> told_ready_;
+  bool told_plan_ = false;
+  bool told_all_ready_ = false;
+  bool notified_ = false;
+  bool stopping_ = false;
+  bool failed_ = false;
+};
+
+Status ServerProcess::open_network() {
+  std::vector<dataplane::Endpoint> tools;
+  if (over_dpdk()) tools.push_back(relay_endpoint(config_.cluster, server_));
+  auto opened = open_transports(config_.cluster, server_, tools);
+  if (!opened) return opened.error();
+  transports_ = std::move(opened).value();
+  if (!over_dpdk()) return {};
+  relay_ = std::make_unique<SurveyRelay>(config_.cluster, std::move(transports_.back()));
+  return dataplane::serve_registry_on_telemetry(registry_);
+}
+
+Status ServerProcess::open() {
+  if (Status opened = open_network(); !opened) return opened;
+  const ProcessConfig& process = config_.process;
+  auto cores = Cores::plan_nodes(server_.nodes, process, host_of(config_.cluster, server_));
+  if (!cores) return Error{config_.path + ": " + cores.error().message};
+  cores_ = std::move(cores).value();
+  cores_->add_counters(registry_);
+  auto telemetry = TelemetryServer::open(registry_, server_.name, process.runtime, process.metrics);
+  if (!telemetry) return telemetry.error();
+  telemetry_ = std::move(telemetry).value();
+  if (relay_ != nullptr) {
+    telemetry_->answer_later(kSurveyPath, [this](const std::string& query, TelemetryReply reply) {
+      relay_->ask(query, std::move(reply));
+    });
+  }
+  for (const std::string& warning : config_.warnings) {
+    std::fprintf(stderr, "warning: %s\n", warning.c_str());
+  }
+  return {};
+}
+
+void ServerProcess::start_nodes(bool proxies) {
+  for (std::size_t i = 0; i < server_.nodes.size(); ++i) {
+    const NodeConfig& node = server_.nodes[i];
+    if ((node.kind == NodeKind::kProxy) != proxies) continue;
+    runners_.push_back(std::make_unique<NodeRunner>(
+        std::make_unique<NodeContext>(config_, node, std::move(transports_[i]), flags_),
+        SharedByNodes{*cores_, registry_, *telemetry_}));
+  }
+}
+
+bool ServerProcess::run() {
+  const auto any_in = [this](NodeRunner::Phase phase) {
+    return std::ranges::count(runners_, phase, &NodeRunner::phase) != 0;
+  };
+  const auto all_ended = [this] {
+    return std::ranges::all_of(
+        runners_, [](const auto& runner) { return runner->phase() == NodeRunner::Phase::kEnded; });
+  };
+  cores_->start();
+  // Proxies come first: if one cannot listen, no acceptor has taken part in a bootstrap yet.
+  start_nodes(true);
+  while (any_in(NodeRunner::Phase::kStarting)) step();
+  if (!stopping_) start_nodes(false);
+  while (!all_ended()) step();
+  return !failed_;
+}
+
+void ServerProcess::step() {
+  std::chrono::milliseconds wait = std::chrono::seconds(1);
+  for (const auto& runner : runners_) wait = std::min(wait, runner->next_step_in());
+  if (relay_ != nullptr && relay_->busy()) wait = std::chrono::milliseconds(1);
+  const int signal_descriptor = stopping_ ? -1 : signals_.descriptor();
+  if (telemetry_->serve(signal_descriptor, static_cast<int>(wait.count()))) stop();
+  if (relay_ != nullptr) relay_->poll();
+  for (const auto& runner : runners_) step(*runner);
+  if (!stopping_ && runners_.size() == server_.nodes.size()) announce();
+  std::fflush(stdout);
+}
+
+void ServerProcess::step(NodeRunner& runner) {
+  if (runner.phase() == NodeRunner::Phase::kEnded) return;
+  runner.step();
+  if (runner.phase() == NodeRunner::Phase::kServing && !std::exchange(told_plan_, true)) {
+    std::printf("%s", cores_->text().c_str());
+    if (telemetry_->metrics().port != 0) {
+      std::printf("metrics http://%s/metrics\n", to_string(telemetry_->metrics()).c_str());
+    }
+  }
+  if (runner.ready() && server_.nodes.size() > 1 && told_ready_.insert(runner.name()).second) {
+    std::printf("%s: serves\n", runner.name().c_str());
+  }
+  if (runner.phase() != NodeRunner::Phase::kEnded) return;
+  if (!runner.outcome()) {
+    failed_ = true;
+    std::fflush(stdout);
+    print_error(runner.outcome().error().message);
+  }
+  if (runner.failed_to_start()) stop();
+  const bool others_run = std::ranges::any_of(
+      runners_, [](const auto& each) { return each->phase() != NodeRunner::Phase::kEnded; });
+  if (stopping_ || !others_run) return;
+  std::printf("%s: has ended; the other nodes of this process keep running\n",
+              runner.name().c_str());
+}
+
+/// A proxy serves only once other servers run. A service manager waits for that only if the process
+/// has no other node, so that servers can be started one after another.
+void ServerProcess::announce() {
+  const bool has_members = server_.has(NodeKind::kAcceptor) || server_.has(NodeKind::kReplica);
+  bool running = false;
+  bool ready = true;
+  bool started = true;
+  for (const auto& runner : runners_) {
+    if (runner->phase() == NodeRunner::Phase::kEnded) continue;
+    running = true;
+    ready = ready && runner->ready();
+    started = started && (runner->started() || (has_members && runner->kind() == NodeKind::kProxy));
+  }
+  if (running && started && !std::exchange(notified_, true)) notify_ready();
+  if (running && ready && !std::exchange(told_all_ready_, true)) std::printf("ready\n");
+}
+
+void ServerProcess::stop() {
+  if (std::exchange(stopping_, true)) return;
+  for (const auto& runner : runners_) runner->stop();
+}
+
+}  // namespace
+
+int run_server(const Config& config, const Server& server, StartFlags flags) {
+  await_predecessor(config, server);
+  const Result<dataplane::Descriptor> claim = claim_device(config, server);
+  if (!claim) {
+    print_error(claim.error().message);
+    return 1;
+  }
+  ServerProcess process(config, server, flags);
+  if (const Status opened = process.open(); !opened) {
+    print_error(opened.error().message);
+    return 1;
+  }
+  return process.run() ? 0 : 1;
+}
+
+}  // namespace annulus::tools

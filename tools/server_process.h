@@ -1,0 +1,14 @@
+// The process of `annulus node`: runs the nodes of one server on shared cores, with one network
+// port and one metrics port.
+#pragma once
+
+#include "node/server.h"
+#include "tools/node_start.h"
+
+namespace annulus::tools {
+
+/// Returns the exit status once a signal has stopped the nodes or all of them have ended, and has
+/// printed every error. A node that cannot start stops the others; one that fails later does not.
+int run_server(const Config& config, const Server& server, StartFlags flags);
+
+}  // namespace annulus::tools
