@@ -2,6 +2,7 @@
 
 #include <fcntl.h>
 #include <pthread.h>
+#include <rte_alarm.h>
 #include <rte_eal.h>
 #include <rte_errno.h>
 #include <rte_lcore.h>
@@ -14,6 +15,7 @@
 #include <cstdio>
 #include <cstdlib>
 #include <fstream>
+#include <future>
 #include <mutex>
 #include <sstream>
 
@@ -198,6 +200,16 @@ ControlLock::ControlLock() : lock_(control_mutex()) {}
 
 bool ControlLock::eal_running() const { return !eal_shut_down; }
 
+void run_on_interrupt_thread(const std::function<void()>& work) {
+  using Task = std::packaged_task<void()>;
+  Task task(work);
+  const std::future<void> done = task.get_future();
+  // The task is moved out, because the caller's copy may be gone as soon as the work is done.
+  const auto run = [](void* waiting) { Task(std::move(*static_cast<Task*>(waiting)))(); };
+  if (rte_eal_alarm_set(1, run, &task) != 0) task();
+  done.wait();
+}
+
 EalLog::EalLog() {
   capture_log();
   const std::lock_guard lock(log().mutex);
@@ -263,10 +275,13 @@ Status start_eal(const EalConfig& config, std::uint32_t memory_mib) {
     return explain(config, arguments, said);
   }
   started = true;
+  // rte_eal_cleanup() unmaps memory that the interrupt thread may still read (SIGSEGV in 22.11), so
+  // it runs only if there are files to release. Ports are closed by their owners.
+  static const bool has_files = !config.in_memory;
   std::atexit([] {
     const ControlLock control;
     eal_shut_down = true;
-    rte_eal_cleanup();
+    if (has_files) rte_eal_cleanup();
   });
   return {};
 }

@@ -1,6 +1,7 @@
 // DPDK's environment layer: started once a process, its log captured so that errors can quote it.
 #pragma once
 
+#include <functional>
 #include <mutex>
 #include <string>
 
@@ -10,7 +11,7 @@
 namespace annulus::dataplane {
 
 /// Starts the EAL with `memory_mib` for everything, or does nothing if it runs already. Keeps the
-/// caller's CPU affinity. The EAL is shut down when the process exits.
+/// caller's CPU affinity. The EAL runs until the process exits.
 Status start_eal(const EalConfig& config, std::uint32_t memory_mib);
 
 /// The arguments that start_eal() gives to DPDK. `sys` is /sys.
@@ -28,6 +29,10 @@ class ControlLock {
  private:
   std::unique_lock<std::mutex> lock_;
 };
+
+/// Runs `work` on DPDK's interrupt thread, where it cannot overlap a driver's event handlers, and
+/// waits for it.
+void run_on_interrupt_thread(const std::function<void()>& work);
 
 /// While one exists, DPDK's log is kept instead of printed, and text() is what it said. Otherwise
 /// warnings and errors go to stderr.

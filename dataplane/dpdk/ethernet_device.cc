@@ -132,8 +132,10 @@ EthernetDevice::~EthernetDevice() {
   rte_eth_dev_info info;
   const bool known = rte_eth_dev_info_get(id_, &info) == 0;
   stop();
-  rte_eth_dev_close(id_);
-  if (known && probed_here_ && info.device != nullptr) rte_dev_remove(info.device);
+  tear_down([&] {
+    rte_eth_dev_close(id_);
+    if (known && probed_here_ && info.device != nullptr) rte_dev_remove(info.device);
+  });
 }
 
 Status EthernetDevice::find() {
@@ -268,7 +270,14 @@ int EthernetDevice::try_start() {
 void EthernetDevice::stop() {
   if (!running_.exchange(false)) return;
   BurstGuard::await_bursts();
-  rte_eth_dev_stop(id_);
+  tear_down([&] { rte_eth_dev_stop(id_); });
+}
+
+/// When its peer leaves, memif frees the connection on the interrupt thread without a lock.
+/// Stopping or closing the port on another thread at that moment would free it twice.
+void EthernetDevice::tear_down(const std::function<void()>& step) const {
+  if (config_.device.starts_with("net_memif")) return run_on_interrupt_thread(step);
+  step();
 }
 
 void EthernetDevice::reconnect() {

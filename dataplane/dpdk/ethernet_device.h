@@ -7,6 +7,7 @@
 
 #include <atomic>
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <span>
@@ -102,6 +103,7 @@ class EthernetDevice {
   Status set_multicast_filter();
   int try_start();
   void stop();
+  void tear_down(const std::function<void()>& step) const;
 
   std::uint16_t id_ = RTE_MAX_ETHPORTS;
   // Sequentially consistent: a burst reads it after claiming its queue, and stop() clears it before

@@ -52,6 +52,7 @@ if dpdk.found() and alone
         'dpdk_port_test.cc',
         'dpdk_transport_test.cc',
         'eal_test.cc',
+        'software_switch_test.cc',
       ), [dataplane_dpdk],
       [dpdk, compiler.find_library('rte_net_ring')], march],
   }
