@@ -119,6 +119,8 @@ std::string snapshot_json(const Registry& registry, const std::string& process,
 
 std::string default_runtime_directory() {
   if (const char* service = std::getenv("RUNTIME_DIRECTORY")) return service;
+  // Tools reach a DPDK cluster only through the sockets of the service that has the port.
+  if (geteuid() == 0 && access("/run/annulus", W_OK) == 0) return "/run/annulus";
   const char* runtime = std::getenv("XDG_RUNTIME_DIR");
   // After `su` it may still be that of the user before.
   struct stat about {};

@@ -41,8 +41,8 @@ std::string prometheus_text(const dataplane::Registry& registry);
 std::string telemetry_path(const std::string& directory, const std::string& process);
 /// Whether a process listens there.
 bool telemetry_served(const std::string& path);
-/// What systemd makes for a service, $RUNTIME_DIRECTORY; else $XDG_RUNTIME_DIR/annulus, if that is
-/// this user's own; else /tmp/annulus-UID.
+/// What systemd makes for a service, $RUNTIME_DIRECTORY; else for root /run/annulus, if it exists;
+/// else $XDG_RUNTIME_DIR/annulus, if that is this user's own; else /tmp/annulus-UID.
 std::string default_runtime_directory();
 
 /// The connection of a request that has not been answered yet.
