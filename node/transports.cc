@@ -13,15 +13,15 @@ using TransportResult = Result<std::unique_ptr<dataplane::Transport>>;
 
 bool is_memif(const NodeConfig& node) { return node.device.rfind("net_memif", 0) == 0; }
 
-/// Frames that a node's window, log and assembly may hold at once.
+}  // namespace
+
 std::uint32_t frames_held(const ClusterConfig& cluster, const NodeConfig& node) {
   const Limits& limits = cluster.limits;
   const bool retains = node.kind == NodeKind::kAcceptor;
   return (retains ? limits.retain + 2 * limits.window : 10 * limits.window) + 2'048;
 }
 
-/// Frames that a tool's endpoint may hold at once.
-constexpr std::uint32_t kToolFrames = 256;
+namespace {
 
 TransportResult open_udp(const ClusterConfig& cluster, const dataplane::Endpoint& local,
                          std::uint32_t frames) {

@@ -26,6 +26,11 @@ Result<Transports> open_transports(const ClusterConfig& cluster, const Server& s
 Result<std::unique_ptr<dataplane::Transport>> open_transport(const ClusterConfig& cluster,
                                                              const NodeConfig& node);
 
+/// Frames that a node's window, log and assembly may hold at once.
+std::uint32_t frames_held(const ClusterConfig& cluster, const NodeConfig& node);
+/// Frames that a tool's endpoint may hold at once.
+constexpr std::uint32_t kToolFrames = 256;
+
 /// The node's DPDK options, with the default in place of each that the file leaves out.
 DpdkOptions effective_dpdk_options(const NodeConfig& node);
 

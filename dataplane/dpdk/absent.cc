@@ -1,5 +1,6 @@
 // dpdk.h and software_switch.h in a build without DPDK: everything says so.
 #include "dataplane/dpdk/dpdk.h"
+#include "dataplane/dpdk/frame_memory.h"
 #include "dataplane/dpdk/software_switch.h"
 
 namespace annulus::dataplane {
@@ -16,6 +17,7 @@ Error absent() {
 
 std::uint64_t MemoryPlan::bytes() const { return 0; }
 std::string MemoryPlan::to_string() const { return {}; }
+std::uint32_t eal_memory_mib(std::uint64_t) { return 0; }
 MemoryPlan plan_dpdk_memory(const DpdkConfig&, std::uint32_t) { return {}; }
 Result<std::vector<std::unique_ptr<Transport>>> open_dpdk_transports(const DpdkConfig&,
                                                                      std::span<const Endpoint>) {

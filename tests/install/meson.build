@@ -7,3 +7,9 @@ test('install', python, args: [files('install.py'), meson.project_build_root(),
 test('debian', python, args: [files('debian.py'), meson.project_build_root(),
                               meson.project_source_root()],
      depends: [annulus, annulus_bench, annulus_sim, libannulus], suite: 'install', timeout: 900)
+netns = find_program('../cluster/netns.sh')
+foreach transport, kernel : {'udp': '1 2 3'} + (dpdk.found() ? {'dpdk': '4'} : {})
+  test('doctor_multicast_' + transport, netns,
+       args: ['--kernel', kernel, '4', '1500', python.full_path(), files('doctor_multicast.py'),
+              annulus, transport], suite: 'cluster', timeout: 300)
+endforeach

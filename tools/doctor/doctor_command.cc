@@ -7,9 +7,10 @@
 #include <cstdio>
 #include <nlohmann/json.hpp>
 
-#include "dataplane/dpdk/host_checks.h"
+#include "node/server.h"
 #include "tools/config_command.h"
 #include "tools/doctor/machine.h"
+#include "tools/doctor/nodes.h"
 
 namespace annulus::doctor {
 namespace {
@@ -23,14 +24,7 @@ struct DoctorArguments {
 /// With a configuration, what only some nodes need is missed only if these are among them.
 std::vector<Finding> examine(const tools::Config* config, const std::string& name) {
   const Machine machine;
-  bool disk = false;
-  bool physical = false;
-  if (config != nullptr) {
-    disk = config->cluster.durability == tools::Durability::kDisk;
-    for (const tools::NodeConfig& node : config->cluster.nodes) {
-      physical = physical || dataplane::is_pci_device(node.device);
-    }
-  }
+  const bool disk = config != nullptr && config->cluster.durability == tools::Durability::kDisk;
   utsname system{};
   uname(&system);
   std::vector<Finding> findings = {check_kernel(system.release),
@@ -44,7 +38,8 @@ std::vector<Finding> examine(const tools::Config* config, const std::string& nam
   const auto add = [&](std::vector<Finding> more) {
     findings.insert(findings.end(), more.begin(), more.end());
   };
-  add(check_hugepages(machine, physical));
+  add(check_hugepages(
+      machine, config != nullptr ? hugepage_needs(machine, *config, name) : HugepageNeeds{}));
   if (config != nullptr) add(check_nodes(machine, *config, name));
   return findings;
 }
@@ -67,9 +62,10 @@ int run(const DoctorArguments& arguments) {
       return 1;
     }
     config = std::move(loaded).value();
-    if (!arguments.name.empty() && config->cluster.find(arguments.name) == nullptr) {
-      tools::print_error(arguments.file + ": has no node '" + arguments.name +
-                         "'; its nodes are: " + config->cluster.names());
+  }
+  if (config && !arguments.name.empty()) {
+    if (const auto server = tools::find_server(*config, arguments.name); !server) {
+      tools::print_error(server.error().message);
       return 1;
     }
   }
@@ -99,11 +95,11 @@ void add_doctor_command(CLI::App& app, int& status) {
   auto arguments = std::make_shared<DoctorArguments>();
   CLI::App* doctor = app.add_subcommand(
       "doctor",
-      "Whether this machine is fit for nodes; what is not, why, and how to mend it. Changes "
+      "Whether this machine is fit for nodes; what is not, why, and how to fix it. Changes "
       "nothing; exit 1 if something would not run");
   CLI::Option* file =
       doctor->add_option("--config", arguments->file, "Examine what its nodes here need, too");
-  doctor->add_option("--name", arguments->name, "Only this one of them")->needs(file);
+  doctor->add_option("--name", arguments->name, "Only this server, or these nodes")->needs(file);
   doctor->add_flag("--json", arguments->json, "Report as JSON");
   doctor->callback([arguments, &status] { status = run(*arguments); });
 }

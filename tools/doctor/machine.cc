@@ -8,41 +8,41 @@
 #include <algorithm>
 #include <cerrno>
 #include <cstdio>
+#include <cstdlib>
 #include <cstring>
 #include <filesystem>
 #include <fstream>
 #include <map>
 
 #include "dataplane/udp/udp_transport.h"
+#include "tools/doctor/system_files.h"
 
 namespace annulus::doctor {
 namespace {
 
 namespace fs = std::filesystem;
 
-std::string first_line(const fs::path& file) {
-  std::ifstream in(file);
-  std::string line;
-  std::getline(in, line);
-  return line;
-}
+/// The hugepages of one NUMA node.
+struct HugepagePool {
+  fs::path directory;
+  int node = 0;
+  std::uint64_t free_mib = 0;
+  std::string state;
+};
 
-std::uint64_t number_in(const fs::path& file) {
-  std::ifstream in(file);
-  std::uint64_t number = 0;
-  in >> number;
-  return number;
-}
-
-/// Of a directory that may not be there, in the order of their names.
-std::vector<fs::path> entries(const fs::path& directory, const std::string& prefix) {
-  std::vector<fs::path> found;
-  std::error_code failure;
-  for (const auto& entry : fs::directory_iterator(directory, failure)) {
-    if (entry.path().filename().string().starts_with(prefix)) found.push_back(entry.path());
+HugepagePool read_pool(const fs::path& node) {
+  HugepagePool pool{node, std::atoi(node.filename().string().substr(4).c_str())};
+  for (const fs::path& size : entries(node / "hugepages", "hugepages-")) {
+    const std::uint64_t pages = number_in(size / "nr_hugepages");
+    if (pages == 0) continue;
+    const std::string page = size.filename().string().substr(10);  // "2048kB"
+    const std::uint64_t free = number_in(size / "free_hugepages");
+    pool.free_mib += free * std::strtoull(page.c_str(), nullptr, 10) / 1024;
+    pool.state += (pool.state.empty() ? "" : ", ") + std::to_string(pages) + " of " + page + ", " +
+                  std::to_string(free) + " free";
   }
-  std::sort(found.begin(), found.end());
-  return found;
+  if (pool.state.empty()) pool.state = "none";
+  return pool;
 }
 
 }  // namespace
@@ -50,6 +50,14 @@ std::vector<fs::path> entries(const fs::path& directory, const std::string& pref
 const char* to_string(Health health) {
   constexpr const char* kNames[] = {"good", "weak", "bad"};
   return kNames[static_cast<std::size_t>(health)];
+}
+
+Finding finding_of(std::string subject, const Status& status, std::string good) {
+  if (status) return {std::move(subject), Health::kGood, std::move(good), "", ""};
+  const std::string text = status.error().message;
+  const std::size_t cut = text.find("; ");
+  return {std::move(subject), Health::kBad, text.substr(0, cut), "the node does not start",
+          cut == std::string::npos ? "" : text.substr(cut + 2)};
 }
 
 Finding check_kernel(const std::string& release) {
@@ -169,28 +177,33 @@ Finding check_frequency(const Machine& machine) {
   return finding;
 }
 
-std::vector<Finding> check_hugepages(const Machine& machine, bool needed) {
-  std::vector<Finding> findings;
+std::vector<Finding> check_hugepages(const Machine& machine, const HugepageNeeds& needs) {
+  std::vector<HugepagePool> pools;
+  std::uint64_t all_free_mib = 0;
   for (const fs::path& node : entries(machine.sys + "/devices/system/node", "node")) {
-    Finding finding{.subject = "hugepages of node " + node.filename().string().substr(4)};
-    std::uint64_t all = 0;
-    for (const fs::path& size : entries(node / "hugepages", "hugepages-")) {
-      const std::uint64_t pages = number_in(size / "nr_hugepages");
-      all += pages;
-      if (pages == 0) continue;
-      finding.state += (finding.state.empty() ? "" : ", ") + std::to_string(pages) + " of " +
-                       size.filename().string().substr(10) + ", " +
-                       std::to_string(number_in(size / "free_hugepages")) + " free";
+    all_free_mib += pools.emplace_back(read_pool(node)).free_mib;
+  }
+  std::uint64_t all_needed_mib = 0;
+  for (const auto& [node, mib] : needs) all_needed_mib += mib;
+  std::vector<Finding> findings;
+  for (const HugepagePool& pool : pools) {
+    Finding& finding = findings.emplace_back(
+        Finding{.subject = "hugepages of node " + std::to_string(pool.node), .state = pool.state});
+    std::uint64_t needed_mib = needs.contains(pool.node) ? needs.at(pool.node) : 0;
+    // A port at no particular node takes pages from any, so the first is asked for what is missing.
+    if (needs.contains(kAnyNumaNode) && all_needed_mib > all_free_mib && &pool == pools.data()) {
+      needed_mib = std::max(needed_mib, pool.free_mib + all_needed_mib - all_free_mib);
     }
-    if (all == 0) {
-      finding.state = "none";
-      finding.health = needed ? Health::kBad : Health::kGood;
-    }
-    if (all == 0 && needed) {
-      finding.reason = "physical ports with DPDK take their memory from there";
-      finding.fix = "echo 1024 > " + (node / "hugepages/hugepages-2048kB/nr_hugepages").string();
-    }
-    findings.push_back(std::move(finding));
+    if (needed_mib <= pool.free_mib) continue;
+    const fs::path count = pool.directory / "hugepages/hugepages-2048kB/nr_hugepages";
+    const std::uint64_t pages = number_in(count) + (needed_mib - pool.free_mib + 1) / 2;
+    const bool starts = all_needed_mib <= all_free_mib;
+    finding.health = starts ? Health::kWeak : Health::kBad;
+    finding.reason = "the ports here need " + std::to_string(needed_mib) + " MiB, and " +
+                     std::to_string(pool.free_mib) + " MiB are free" +
+                     (starts ? "; the memory of another node is slower" : "");
+    finding.fix = "echo " + std::to_string(pages) + " > " + count.string() +
+                  ", and raise NR_2M_PAGES in /etc/dpdk/dpdk.conf for the next boot";
   }
   return findings;
 }

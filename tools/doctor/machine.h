@@ -2,11 +2,12 @@
 // only.
 #pragma once
 
+#include <map>
 #include <string>
 #include <vector>
 
 #include "dataplane/core_map.h"
-#include "node/config.h"
+#include "dataplane/dpdk/host_checks.h"
 
 namespace annulus::doctor {
 
@@ -25,11 +26,20 @@ struct Finding {
   std::string fix;
 };
 
-/// Where the kernel tells of itself.
+/// Good with the state `good`, or bad with the error, whose text is "what is wrong; how to fix it".
+Finding finding_of(std::string subject, const Status& status, std::string good);
+
+/// The directories that describe the machine.
 struct Machine {
   std::string sys = "/sys";
   std::string proc = "/proc";
+  std::string firmware = "/lib/firmware";
+  std::string drivers = dataplane::driver_directory();
 };
+
+/// The MiB of hugepages that ports have yet to take, by the NUMA node of the ports.
+using HugepageNeeds = std::map<int, std::uint64_t>;
+inline constexpr int kAnyNumaNode = -1;
 
 // One subject each. Some have a finding for each part of the machine.
 Finding check_kernel(const std::string& release);
@@ -40,11 +50,6 @@ Finding check_memory(const Machine& machine);
 Finding check_socket_buffers(const Machine& machine);
 Finding check_cpus(const dataplane::Host& host);
 Finding check_frequency(const Machine& machine);
-std::vector<Finding> check_hugepages(const Machine& machine, bool needed);
-
-/// Of the nodes that `config` has here, or only of `name`: address, device and link, multicast,
-/// disk.
-std::vector<Finding> check_nodes(const Machine& machine, const tools::Config& config,
-                                 const std::string& name);
+std::vector<Finding> check_hugepages(const Machine& machine, const HugepageNeeds& needs);
 
 }  // namespace annulus::doctor

@@ -7,28 +7,14 @@
 #include <unistd.h>
 
 #include <atomic>
-#include <filesystem>
-#include <fstream>
 #include <thread>
 
 #include "dataplane/udp/udp_socket.h"
+#include "tools/doctor/fake_machine.h"
+#include "tools/doctor/nodes.h"
 
 namespace annulus::doctor {
 namespace {
-
-class MachineTest : public testing::Test {
- protected:
-  MachineTest() { std::filesystem::create_directories(root_); }
-  ~MachineTest() override { std::filesystem::remove_all(root_); }
-  void put(const std::string& file, const std::string& text) const {
-    const std::filesystem::path path = root_ + file;
-    std::filesystem::create_directories(path.parent_path());
-    std::ofstream(path) << text << "\n";
-  }
-
-  const std::string root_ = testing::TempDir() + "annulus-machine-" + std::to_string(getpid());
-  const Machine machine_{root_ + "/sys", root_ + "/proc"};
-};
 
 TEST_F(MachineTest, KernelsBeforeTheFirstThatDoesAreBad) {
   EXPECT_EQ(check_kernel("6.1.0-25-amd64").health, Health::kGood);
@@ -41,13 +27,27 @@ TEST_F(MachineTest, HugepagesAreToldByNode) {
   put("/sys/devices/system/node/node0" + pages + "nr_hugepages", "512");
   put("/sys/devices/system/node/node0" + pages + "free_hugepages", "500");
   put("/sys/devices/system/node/node1" + pages + "nr_hugepages", "0");
-  const std::vector<Finding> found = check_hugepages(machine_, true);
+  const std::vector<Finding> found = check_hugepages(machine_, {{1, 1001}});
   ASSERT_EQ(found.size(), 2u);
   EXPECT_EQ(found[0].state, "512 of 2048kB, 500 free");
   EXPECT_EQ(found[0].health, Health::kGood);
   EXPECT_EQ(found[1].health, Health::kBad);
   EXPECT_NE(found[1].fix.find("node1/hugepages"), std::string::npos);
-  EXPECT_EQ(check_hugepages(machine_, false)[1].health, Health::kGood);
+  EXPECT_EQ(check_hugepages(machine_, {})[1].health, Health::kGood);
+  EXPECT_EQ(check_hugepages(machine_, {{1, 1000}})[1].health, Health::kWeak);
+}
+
+TEST_F(MachineTest, TooFewFreeHugepagesAreBad) {
+  const std::string pages = "/sys/devices/system/node/node0/hugepages/hugepages-2048kB/";
+  put(pages + "nr_hugepages", "512");
+  put(pages + "free_hugepages", "20");
+  for (const int node : {0, kAnyNumaNode}) {
+    EXPECT_EQ(check_hugepages(machine_, {{node, 40}}).at(0).health, Health::kGood);
+    const Finding found = check_hugepages(machine_, {{node, 51}}).at(0);
+    EXPECT_EQ(found.health, Health::kBad);
+    EXPECT_EQ(found.reason, "the ports here need 51 MiB, and 40 MiB are free");
+    EXPECT_TRUE(found.fix.starts_with("echo 518 > ")) << found.fix;
+  }
 }
 
 TEST_F(MachineTest, SmallSocketBuffersAreNamedWithTheirRemedy) {
@@ -98,17 +98,22 @@ directory = ")" + root_ + R"("
 log_mb = 1048576
 [[replicas]]
 id = 2
+address = "127.0.0.1:4002"
+[[proxies]]
+id = 3
 address = "192.0.2.1:4001"
+listen = "127.0.0.1:6379"
 )",
                                           "test.toml");
   ASSERT_TRUE(config) << config.error().message;
   const std::vector<Finding> found = check_nodes(machine_, *config, "");
-  ASSERT_EQ(found.size(), 2u);
+  ASSERT_EQ(found.size(), 3u);
   EXPECT_EQ(found[0].subject, "acceptor1: multicast");
   EXPECT_EQ(found[0].health, Health::kWeak);
   EXPECT_EQ(found[0].state, "239.10.0.90:7590 through lo, nobody heard");
   EXPECT_EQ(found[1].subject, "acceptor1: disk");
   EXPECT_EQ(found[1].health, Health::kBad) << found[1].state;
+  EXPECT_EQ(found[2].subject, "replica1: multicast");
 }
 
 TEST_F(MachineTest, WhoeverSendsToTheGroupFromAnotherHostIsHeard) {

@@ -1,37 +1,26 @@
-// What the nodes of a configuration need of the machine that they run on: check_nodes().
-#include <ifaddrs.h>
+#include "tools/doctor/nodes.h"
+
 #include <linux/magic.h>
-#include <net/if.h>
-#include <netinet/in.h>
-#include <poll.h>
-#include <sys/socket.h>
 #include <sys/vfs.h>
 
 #include <algorithm>
-#include <chrono>
 #include <filesystem>
-#include <fstream>
 
-#include "dataplane/dpdk/host_checks.h"
-#include "dataplane/udp/udp_socket.h"
+#include "dataplane/dpdk/frame_memory.h"
 #include "node/log_file.h"
+#include "node/server.h"
+#include "node/transports.h"
 #include "tools/config_here.h"
-#include "tools/doctor/machine.h"
+#include "tools/doctor/multicast.h"
+#include "tools/doctor/pci_port.h"
+#include "tools/doctor/system_files.h"
 
 namespace annulus::doctor {
 namespace {
 
 using tools::NodeConfig;
+using tools::Server;
 namespace fs = std::filesystem;
-
-/// An error's text is "what is wrong; how to mend it".
-Finding finding_of(std::string subject, const Status& status, std::string good) {
-  if (status) return {std::move(subject), Health::kGood, std::move(good), "", ""};
-  const std::string text = status.error().message;
-  const std::size_t cut = text.find("; ");
-  return {std::move(subject), Health::kBad, text.substr(0, cut), "the node does not start",
-          cut == std::string::npos ? "" : text.substr(cut + 2)};
-}
 
 /// The last part of a path that exists.
 fs::path existing(fs::path path) {
@@ -61,93 +50,75 @@ Finding check_disk(const NodeConfig& node) {
   return finding;
 }
 
-/// Physical ports: driver and NUMA node; devices over a kernel interface: that one's state.
-Finding check_device(const Machine& machine, const tools::ClusterConfig& cluster,
-                     const NodeConfig& node) {
-  const std::string subject = node.name + ": device";
-  if (dataplane::is_pci_device(node.device)) {
-    const std::string address = dataplane::device_name(dataplane::canonical_device(node.device));
-    std::string numa;
-    std::ifstream(machine.sys + "/bus/pci/devices/" + address + "/numa_node") >> numa;
-    return finding_of(subject, dataplane::check_pci_device(machine.sys, node.device),
-                      address + (numa.empty() || numa == "-1" ? "" : " at NUMA node " + numa));
+/// The process that `name` describes; without a name, all that may run on this machine.
+std::vector<Server> servers_here(const tools::Config& config, const std::string& name) {
+  if (!name.empty()) {
+    Result<Server> server = tools::find_server(config, name);
+    return server ? std::vector{std::move(server).value()} : std::vector<Server>{};
   }
-  const std::string interface = dataplane::device_argument(node.device, "iface");
-  if (interface.empty()) return {subject, Health::kGood, node.device, "", ""};
+  const std::vector<const NodeConfig*> nodes = tools::nodes_here(config);
+  std::vector<Server> servers = tools::servers_of(config.cluster);
+  std::erase_if(servers, [&](const Server& server) {
+    return std::ranges::none_of(nodes, [&](const auto* node) { return server.has(node->name); });
+  });
+  return servers;
+}
+
+std::string port_name(const Server& server) {
+  return dataplane::device_name(dataplane::canonical_device(server.nodes.front().device));
+}
+
+/// Servers on different machines often have their ports at the same PCI address. Without --name any
+/// of `candidates` may be the one that runs here.
+PciPort port_of(const tools::ClusterConfig& cluster, const Server& server,
+                const std::vector<Server>& candidates) {
+  PciPort port{server.name, server.nodes.front().device, server.nodes.front().eal, {}};
+  for (const Server& candidate : candidates) {
+    if (port_name(candidate) != port_name(server)) continue;
+    for (const NodeConfig& node : candidate.nodes) {
+      port.own_names.insert(node.name);
+      if (const auto* table = cluster.server_of(node.name)) port.own_names.insert(table->name);
+    }
+  }
+  return port;
+}
+
+/// The memory that the server's process reserves for its port. It has one more role than nodes,
+/// which asks the cluster for local tools and holds few frames.
+std::uint64_t port_memory_mib(const tools::ClusterConfig& cluster, const Server& server) {
+  const tools::DpdkOptions options = tools::effective_dpdk_options(server.nodes.front());
+  if (*options.memory_mib != 0) return *options.memory_mib;
+  dataplane::DpdkConfig config{.eal = {.hugepages = true},
+                               .device = server.nodes.front().device,
+                               .mtu = cluster.mtu,
+                               .rx_queue_frames = *options.rx_queue_frames,
+                               .tx_queue_frames = *options.tx_queue_frames,
+                               .rx_frames_held = tools::kToolFrames};
+  for (const NodeConfig& node : server.nodes) config.rx_frames_held += frames_held(cluster, node);
+  const auto roles = static_cast<std::uint32_t>(server.nodes.size() + 1);
+  return dataplane::eal_memory_mib(dataplane::plan_dpdk_memory(config, roles).bytes());
+}
+
+/// A virtual device over a kernel interface needs that interface up, and its link.
+Finding check_virtual_device(const Machine& machine, const tools::ClusterConfig& cluster,
+                             const Server& server) {
+  const std::string subject = server.name + ": device";
+  const std::string& device = server.nodes.front().device;
+  const std::string interface = dataplane::device_argument(device, "iface");
+  if (interface.empty()) return {subject, Health::kGood, device, "", ""};
   Finding finding =
       finding_of(subject, dataplane::check_interface(interface, cluster.mtu), interface + " is up");
-  std::string carrier;
-  std::ifstream(machine.sys + "/class/net/" + interface + "/carrier") >> carrier;
+  const std::string carrier = first_line(machine.sys + "/class/net/" + interface + "/carrier");
   if (finding.health != Health::kGood || carrier == "1") return finding;
   return {subject, Health::kBad, interface + " has no link", "nothing can be sent or received",
           "look at the cable, and at the port of the switch"};
 }
 
-/// Whose datagrams come to the group; 0 if none do for many times as long as an idle coordinator is
-/// silent. One of another host rather than one of this.
-std::uint32_t heard_in(const dataplane::Endpoint& group, std::uint32_t own) {
-  using Clock = std::chrono::steady_clock;
-  constexpr std::chrono::milliseconds kListen{500};
-  const auto socket = dataplane::open_group_socket(group, {own, 0});
-  if (!socket) return 0;
-  std::uint32_t heard = 0;
-  const Clock::time_point until = Clock::now() + kListen;
-  while ((heard == 0 || heard == own) && Clock::now() < until) {
-    pollfd ready{socket->get(), POLLIN, 0};
-    poll(&ready, 1, kListen.count() / 10);
-    sockaddr_in from{};
-    socklen_t bytes = sizeof from;
-    char byte = 0;
-    if (recvfrom(socket->get(), &byte, 1, 0, reinterpret_cast<sockaddr*>(&from), &bytes) < 0) {
-      continue;
-    }
-    heard = ntohl(from.sin_addr.s_addr);
-  }
-  return heard;
-}
-
-/// Whether what other hosts send to the group arrives. Who coordinates sends there all the time.
-void listen_for_others(const NodeConfig& node, const tools::ClusterConfig& cluster,
-                       Finding& finding) {
-  const std::uint32_t own = node.address.address;
-  if (std::none_of(cluster.nodes.begin(), cluster.nodes.end(),
-                   [&](const NodeConfig& other) { return other.address.address != own; })) {
-    return;
-  }
-  const std::uint32_t heard = heard_in(cluster.group, own);
-  if (heard != 0) {
-    const std::string host = dataplane::to_string(dataplane::Endpoint{heard, 0});
-    finding.state += ", heard from " + host.substr(0, host.rfind(':'));
-    return;
-  }
-  finding.health = Health::kWeak;
-  finding.state += ", nobody heard";
-  finding.reason = "a coordinator would be: none runs, or the network keeps multicast back";
-  finding.fix =
-      "once `annulus cluster status` names a coordinator, ask again; if it is still not heard, see "
-      "to the switch (IGMP snooping needs a querier), or set dissemination = \"fanout\"";
-}
-
-/// By the interface that has the node's address; that of loopback works without saying so.
-Finding check_multicast(const NodeConfig& node, const tools::ClusterConfig& cluster) {
-  const dataplane::Endpoint& group = cluster.group;
-  Finding finding{.subject = node.name + ": multicast", .state = dataplane::to_string(group)};
-  ifaddrs* all = nullptr;
-  if (getifaddrs(&all) != 0) return finding;
-  for (const ifaddrs* one = all; one != nullptr; one = one->ifa_next) {
-    if (one->ifa_addr == nullptr || one->ifa_addr->sa_family != AF_INET) continue;
-    const auto* address = reinterpret_cast<const sockaddr_in*>(one->ifa_addr);
-    if (ntohl(address->sin_addr.s_addr) != node.address.address) continue;
-    finding.state += std::string(" through ") + one->ifa_name;
-    if ((one->ifa_flags & (IFF_MULTICAST | IFF_LOOPBACK)) != 0) continue;
-    finding.health = Health::kBad;
-    finding.reason = "that interface carries no multicast";
-    finding.fix = std::string("ip link set ") + one->ifa_name +
-                  " multicast on, or dissemination = \"fanout\" in [cluster]";
-  }
-  freeifaddrs(all);
-  if (finding.health == Health::kGood) listen_for_others(node, cluster, finding);
-  return finding;
+/// Devices of shared memory have no network that could drop multicast.
+bool uses_network(const tools::ClusterConfig& cluster, const Server& server) {
+  const std::string& device = server.nodes.front().device;
+  return cluster.transport != tools::TransportKind::kDpdk ||
+         !(device.starts_with("net_memif") || device.starts_with("net_ring"));
 }
 
 }  // namespace
@@ -160,14 +131,39 @@ std::vector<Finding> check_nodes(const Machine& machine, const tools::Config& co
   }
   const tools::ClusterConfig& cluster = config.cluster;
   const bool dpdk = cluster.transport == tools::TransportKind::kDpdk;
-  for (const NodeConfig* node : tools::nodes_here(config, name)) {
-    if (dpdk) findings.push_back(check_device(machine, cluster, *node));
-    if (!dpdk && cluster.group.port != 0) {
-      findings.push_back(check_multicast(*node, cluster));
+  const std::vector<Server> servers = servers_here(config, name);
+  for (const Server& server : servers) {
+    if (dpdk && dataplane::is_pci_device(server.nodes.front().device)) {
+      const std::vector<Finding> port = check_pci_port(machine, port_of(cluster, server, servers));
+      findings.insert(findings.end(), port.begin(), port.end());
+    } else if (dpdk) {
+      findings.push_back(check_virtual_device(machine, cluster, server));
     }
-    if (!node->directory.empty()) findings.push_back(check_disk(*node));
+    if (cluster.group.port != 0 && uses_network(cluster, server)) {
+      findings.push_back(check_multicast(cluster, server));
+    }
+    for (const NodeConfig& node : server.nodes) {
+      if (!node.directory.empty()) findings.push_back(check_disk(node));
+    }
   }
   return findings;
+}
+
+HugepageNeeds hugepage_needs(const Machine& machine, const tools::Config& config,
+                             const std::string& name) {
+  HugepageNeeds needs;
+  if (config.cluster.transport != tools::TransportKind::kDpdk) return needs;
+  const std::vector<Server> servers = servers_here(config, name);
+  std::map<std::string, std::uint64_t> counted_mib;  // by port, which only one process can open
+  for (const Server& server : servers) {
+    if (!*tools::effective_dpdk_options(server.nodes.front()).hugepages) continue;
+    const PciPort port = port_of(config.cluster, server, servers);
+    if (in_use_by_owner(machine, port)) continue;
+    std::uint64_t& counted = counted_mib[port_name(server)];
+    const std::uint64_t mib = std::max(counted, port_memory_mib(config.cluster, server));
+    needs[numa_node_of(machine, port)] += mib - std::exchange(counted, mib);
+  }
+  return needs;
 }
 
 }  // namespace annulus::doctor

@@ -1,0 +1,93 @@
+#!/usr/bin/env python3
+"""`annulus doctor` finds a switch that drops the cluster's multicast, in either direction. Three
+servers run in the network namespaces 1 to 3 of tests/cluster/netns.sh. Over UDP the doctor runs
+on a server; over DPDK it runs in namespace 4, whose kernel has an address on the same subnet.
+
+usage: doctor_multicast.py ANNULUS udp|dpdk
+"""
+
+import json
+import os
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "cluster"))
+from namespaces import DEVICES, in_namespace
+from waiting import eventually
+
+
+def configuration(transport, directory):
+    """One acceptor, so that the coordinator is known to be on server1 whatever is dropped."""
+    device = f'device = "{DEVICES["af_packet", 1500]}"' if transport == "dpdk" else ""
+    text = (f'[cluster]\nid = 31\ntransport = "{transport}"\ngroup = "239.10.0.31:4100"\n'
+            f'[process]\nidle = "sleep"\nruntime = "{directory}"\n')
+    for k, (table, node) in enumerate(
+            [("acceptors", "acceptor1"), ("replicas", "replica1"), ("replicas", "replica2")], 1):
+        text += (f'[[{table}]]\nid = {k}\naddress = "10.77.0.{k}:4000"\n'
+                 f'[[servers]]\nname = "server{k}"\nnodes = ["{node}"]\n{device}\n')
+    return text
+
+
+def pass_multicast(to_host, passes):
+    subprocess.run([*in_namespace("bridge"), "bridge", "link", "set", "dev", f"port{to_host}",
+                    "mcast_flood", "on" if passes else "off"], check=True)
+
+
+class Doctor:
+    def __init__(self, annulus, path):
+        self.annulus, self.path = annulus, path
+
+    def says(self, host, health, words):
+        """Nodes that wait long for a CPU miss the doctor's question, so it may be asked again."""
+        def look():
+            done = subprocess.run(
+                [*in_namespace(host), self.annulus, "doctor", "--json", "--config", self.path,
+                 "--name", f"server{min(host, 3)}"], capture_output=True, text=True, timeout=60)
+            found, = (each for each in json.loads(done.stdout) if "multicast" in each["subject"])
+            print(f"host {host}: {found['health']}: {found['state']}", flush=True)
+            assert found["health"] != "bad" or done.returncode == 1, done
+            return found["health"] == health and words in found["state"]
+        eventually(f"host {host}: {health}, {words}", look, 30)
+
+
+def over_udp(doctor):
+    doctor.says(1, "good", "reaches replica1, replica2")
+    doctor.says(3, "good", "heard from 10.77.0.1, reaches acceptor1, replica1")
+    pass_multicast(3, False)
+    doctor.says(1, "bad", "reaches replica1, does not reach replica2")
+    doctor.says(3, "bad", "does not hear the coordinator acceptor1")
+    pass_multicast(3, True)
+    doctor.says(1, "good", "reaches replica1, replica2")
+
+
+def over_dpdk(doctor):
+    doctor.says(4, "good", "reaches acceptor1, replica1, replica2")
+    pass_multicast(3, False)
+    doctor.says(4, "bad", "does not reach replica2")
+    doctor.says(3, "weak", "not tested")
+
+
+def main():
+    annulus, transport = sys.argv[1:3]
+    annulus = os.path.abspath(annulus)
+    with tempfile.TemporaryDirectory(prefix="annulus-") as directory:
+        path = Path(directory, "cluster.toml")
+        path.write_text(configuration(transport, directory))
+        doctor = Doctor(annulus, path)
+        doctor.says(1 if transport == "udp" else 4, "weak", "nobody heard")
+        servers = [subprocess.Popen([*in_namespace(k), annulus, "node", "--config", path, "--name",
+                                     f"server{k}", *(["--bootstrap"] if k == 1 else [])])
+                   for k in (1, 2, 3)]
+        try:
+            (over_udp if transport == "udp" else over_dpdk)(doctor)
+        finally:
+            for server in servers:
+                server.kill()
+                server.wait()
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
