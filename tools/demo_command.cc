@@ -5,9 +5,12 @@
 #include <cstdio>
 #include <nlohmann/json.hpp>
 
+#include "dataplane/dpdk/dpdk.h"
 #include "node/cluster.h"
 #include "tools/config_command.h"
+#include "tools/local_servers.h"
 #include "tools/redis_link.h"
+#include "tools/scratch_directory.h"
 #include "tools/signals.h"
 #include "tools/telemetry.h"
 #include "tools/top.h"
@@ -18,6 +21,8 @@ namespace {
 
 constexpr std::uint32_t kKeys = 1'000'000;
 constexpr std::uint32_t kPartitions = 2;
+constexpr const char* kDpdkSkipped =
+    "the run over DPDK is skipped: this program was built without DPDK";
 
 struct DemoArguments {
   double seconds = 5;
@@ -64,6 +69,7 @@ class Demo {
     const std::string after = snapshot_json(cluster_->registry(), "demo");
     cluster_->stop();
     if (Status done = divided(); !done) return done;
+    if (Status done = over_dpdk(); !done) return done;
     arguments_.json ? report_json(hashes.value(), after) : report(hashes.value(), after);
     return verdict(hashes.value());
   }
@@ -107,15 +113,22 @@ class Demo {
   /// Runs one native client for a while.
   Status native(const char* what, std::unique_ptr<Traffic>& traffic) {
     say(what);
-    const double begun = now_seconds();
+    // The clock starts with the first reply, so that opening the sessions is not measured.
+    const std::uint64_t answered_earlier = traffic->answered();
     traffic->begin();
+    for (const double limit = now_seconds() + 10; traffic->answered() == answered_earlier;) {
+      if (signals_.wait(1)) return interrupted();
+      if (now_seconds() > limit) return Error{std::string(what) + ": nothing was answered"};
+    }
+    const double begun = now_seconds();
+    const std::uint64_t answered_before = traffic->answered();
     if (signals_.wait(static_cast<int>(arguments_.seconds * 1'000))) return interrupted();
     traffic->end();
     const double patience = now_seconds() + 10;
     while (!traffic->idle() && now_seconds() < patience) usleep(1'000);
     if (!traffic->idle()) return Error{std::string(what) + ": commands are left unanswered"};
-    done_.push_back({what, traffic->answered(), traffic->wrong(), now_seconds() - begun});
-    if (traffic->answered() == 0) return Error{std::string(what) + ": nothing was answered"};
+    done_.push_back(
+        {what, traffic->answered() - answered_before, traffic->wrong(), now_seconds() - begun});
     return {};
   }
 
@@ -140,6 +153,30 @@ class Demo {
       executed_.push_back(count(cluster->registry(), "replica" + std::to_string(i), "executed"));
     }
     return done;
+  }
+
+  /// Another cluster, of three server processes that DPDK connects through `annulus hub`.
+  Status over_dpdk() {
+    if (!dataplane::built_with_dpdk()) return {};
+    const ScratchDirectory directory;
+    if (directory.path().empty()) return Error{"cannot create a directory in $TMPDIR or /tmp"};
+    KvWorkload workload(1, kKeys);
+    auto traffic = std::make_unique<Traffic>(workload);
+    const auto started =
+        LocalServers::start({.directory = directory.path(), .memif = true}, signals_);
+    if (!started) return Error{"the run over DPDK: " + started.error().message};
+    LocalServers& servers = *started.value();
+    const auto client = servers.make_client(*traffic);
+    if (!client) return client.error();
+    traffic->set_client(*client.value());
+    if (Status running = servers.run_client(*traffic); !running) return running;
+    if (Status done = native("the first again, 3 servers over DPDK at MTU 1500", traffic); !done) {
+      return done;
+    }
+    const auto equal = servers.replicas_agree();
+    if (!equal) return equal.error();
+    if (equal.value()) return {};
+    return Error{"the replicas' states differ over DPDK: this is a bug, please report it"};
   }
 
   /// Of a replica's worker.
@@ -242,6 +279,7 @@ class Demo {
                   static_cast<unsigned long long>(done.commands), done.per_second(),
                   static_cast<unsigned long long>(done.wrong));
     }
+    if (!dataplane::built_with_dpdk()) std::printf("%s\n", kDpdkSkipped);
     std::printf(
         "\nreads executed before their turn, and answered at once in it: %llu\n"
         "divided keys: the two replicas executed %llu and %llu commands\n\n",
@@ -273,6 +311,7 @@ class Demo {
                                  {"commands_per_second", done.per_second()},
                                  {"wrong", done.wrong}});
     }
+    if (!dataplane::built_with_dpdk()) told["skipped"] = kDpdkSkipped;
     told["telemetry"] = nlohmann::json::parse(after);
     std::printf("%s\n", told.dump(2).c_str());
   }
@@ -306,10 +345,10 @@ class Demo {
 }  // namespace
 
 void add_demo_command(CLI::App& app, int& status) {
-  CLI::App* demo = app.add_subcommand(
-      "demo",
-      "An embedded cluster under client traffic, and a table of what it did; exit 1 if a "
-      "reply was wrong or the replicas' states differ");
+  CLI::App* demo = app.add_subcommand("demo",
+                                      "Clusters in one process and over DPDK under client traffic, "
+                                      "and a table of what they did; exit 1 if a "
+                                      "reply was wrong or the replicas' states differ");
   auto arguments = std::make_shared<DemoArguments>();
   demo->add_option("--seconds", arguments->seconds, "Length of each part")
       ->check(CLI::Range(0.1, 60.0))

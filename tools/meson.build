@@ -58,7 +58,7 @@ foreach name, sources : {
   tools_parts += static_library(name, sources, dependencies: [cli11, json, ncurses],
                                 kwargs: here + {'override_options': together + talking})
 endforeach
-tools = static_library('tools', files('traffic.cc'), link_whole: tools_parts,
+tools = static_library('tools', files('local_servers.cc', 'traffic.cc'), link_whole: tools_parts,
                        link_with: remote, dependencies: ncurses, kwargs: here)
 
 # annulus::main(): what a program with services of its own links.

@@ -1,5 +1,6 @@
 #include "tools/state_answer.h"
 
+#include <algorithm>
 #include <chrono>
 #include <cstdlib>
 #include <nlohmann/json.hpp>
@@ -40,6 +41,23 @@ Result<StateTold> fetch_state(const std::string& socket_path, std::uint64_t at) 
     return Error{socket_path + ": has not executed instance " + std::to_string(at) + " yet"};
   }
   return StateTold{json["executed"], json["kept"], json["recomputed"]};
+}
+
+Status fetch_states(const std::string& directory, const std::vector<std::string>& replicas,
+                    std::vector<StateTold>& states) {
+  std::uint64_t at = 0;
+  for (const StateTold& state : states) at = std::max(at, state.executed);
+  for (std::size_t i = 0; i < replicas.size(); ++i) {
+    if (states[i].executed == at && at != 0) continue;
+    const auto state = fetch_state(telemetry_path(directory, replicas[i]), at);
+    if (!state) return state.error();
+    states[i] = state.value();
+  }
+  const auto is_level = [&](const StateTold& state) {
+    return state.executed == states[0].executed;
+  };
+  if (std::ranges::all_of(states, is_level)) return {};
+  return Error{"they have executed different instances"};
 }
 
 }  // namespace annulus::tools

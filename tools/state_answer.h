@@ -4,6 +4,7 @@
 
 #include <cstdint>
 #include <string>
+#include <vector>
 
 #include "statemachine/worker.h"
 
@@ -33,5 +34,10 @@ struct StateTold {
 };
 /// Of the replica that serves `socket_path`; fails when it has not got there yet.
 Result<StateTold> fetch_state(const std::string& socket_path, std::uint64_t at);
+/// One attempt to get the hashes of several replicas at one instance, that of the furthest. Their
+/// sockets are in `directory`. `states` has an entry for each, and keeps the progress between
+/// attempts. Fails until all are at that instance.
+Status fetch_states(const std::string& directory, const std::vector<std::string>& replicas,
+                    std::vector<StateTold>& states);
 
 }  // namespace annulus::tools

@@ -23,6 +23,7 @@ Result<std::vector<std::unique_ptr<Transport>>> open_dpdk_transports(const DpdkC
                                                                      std::span<const Endpoint>) {
   return absent();
 }
+bool built_with_dpdk() { return false; }
 void register_dpdk_thread() {}
 Status serve_registry_on_telemetry(const Registry&) { return absent(); }
 Result<std::unique_ptr<SoftwareSwitch>> SoftwareSwitch::open(const SwitchConfig&) {

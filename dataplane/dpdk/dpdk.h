@@ -93,6 +93,9 @@ inline Result<std::unique_ptr<Transport>> open_dpdk_transport(const DpdkConfig& 
   return std::move(opened->front());
 }
 
+/// Whether this program has DPDK. Without it, everything here that can fail does.
+bool built_with_dpdk();
+
 /// For threads other than the transport's that drop received frames (workers): lets them keep a
 /// cache of free frames. Without it they still may, only slower. Undone when the thread ends.
 void register_dpdk_thread();

@@ -286,6 +286,8 @@ Status start_eal(const EalConfig& config, std::uint32_t memory_mib) {
   return {};
 }
 
+bool built_with_dpdk() { return true; }
+
 void register_dpdk_thread() {
   // Gives the thread an lcore id, and with it a cache in every pool; handed back at its end.
   struct Registration {

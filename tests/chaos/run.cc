@@ -198,16 +198,9 @@ void Run::compare_replicas(const std::vector<std::string>& names) {
   std::string missing;
   // All at one instance: at which the furthest is, as soon as the others get there.
   const bool agreed = pass(kAgreeWithin, [&](Nanos) {
-    std::uint64_t at = 0;
-    for (const tools::StateTold& each : told) at = std::max(at, each.executed);
-    for (std::size_t i = 0; i < names.size(); ++i) {
-      if (told[i].executed == at && at != 0) continue;
-      auto state = tools::fetch_state(tools::telemetry_path(options_.directory, names[i]), at);
-      missing = state ? "" : state.error().message;
-      if (!state) return false;
-      told[i] = state.value();
-    }
-    return std::ranges::all_of(told, [&](const auto& t) { return t.executed == told[0].executed; });
+    const Status fetched = tools::fetch_states(options_.directory, names, told);
+    if (!fetched) missing = fetched.error().message;
+    return fetched.ok();
   });
   if (report_.interrupted || names.empty()) return;
   if (!agreed) return fail("replicas do not come to the same instance: " + missing);
