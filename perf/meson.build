@@ -13,6 +13,8 @@ experiments = {
   'catchup': ['--keys', '20000', '--rounds', '1', '--warmup', '0.3', '--load', '0.2', '--pauses', '3'],
   'failover': ['--keys', '2000', '--faults', '1', '--warmup', '0.3'],
   'takeover': ['--faults', '1'] + (dpdk.found() ? [] : ['--transport', 'udp']),
+  'network': ['--rounds', '1', '--keys', '1000', '--seconds', '0.2', '--warmup', '0.05',
+              '--plot', 'network.png'],
   'updates': ['--keys', '20000', '--seconds', '0.3', '--warmup', '0.1'],
   'btree': ['--keys', '20000', '--seconds', '0.3', '--warmup', '0.1'],
   'ycsb': ['--keys', '2000', '--seconds', '0.2', '--warmup', '0.1'],
@@ -25,6 +27,11 @@ endif
 foreach name, arguments : experiments
   test('bench_' + name, annulus, args: ['bench', name] + arguments, depends: annulus_bench,
        suite: 'perf', timeout: 300)
+endforeach
+foreach transport : ['udp'] + (dpdk.found() ? ['memif'] : [])
+  test('bench_workload_' + transport, annulus, depends: annulus_bench, suite: 'perf', timeout: 300,
+       args: ['bench', 'workload', '--transport', transport, '--keys', '2000', '--read', '50',
+              '--update', '50', '--seconds', '0.3', '--warmup', '0.1'])
 endforeach
 
 # Microbenchmarks; each runs briefly as a test, against rot.

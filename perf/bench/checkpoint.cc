@@ -57,8 +57,9 @@ struct Checkpoints {
   std::uint64_t bytes = 0;
 };
 Checkpoints checkpoints(const dataplane::Registry& registry) {
-  return {sum_of(registry, "checkpoint", "begun"), sum_of(registry, "checkpoint", "done"),
-          sum_of(registry, "checkpoint_file", "bytes_written")};
+  const CounterValues values(registry);
+  return {values.sum("checkpoint", "begun"), values.sum("checkpoint", "done"),
+          values.sum("checkpoint_file", "bytes_written")};
 }
 
 Status run_one(const WorkloadOptions& options, CheckpointSeen& seen) {
@@ -159,8 +160,9 @@ annulus::Result<Result> time_checkpoint(const WorkloadOptions& options) {
     std::this_thread::sleep_for(std::chrono::milliseconds(50));
   }
   Result result = rig.result_of(rig.reading().since(before));
+  const CounterValues values(registry);
   const auto mean = [&](const char* name) {
-    return static_cast<double>(sum_of(registry, "checkpoint_file", name)) / options.replicas;
+    return static_cast<double>(values.sum("checkpoint_file", name)) / options.replicas;
   };
   const double seconds = mean("write_ns") / 1e9;
   result.extra = {{"checkpoint_bytes", mean("room_used")},

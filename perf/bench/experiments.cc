@@ -27,7 +27,8 @@ void add_cluster_options(CLI::App& app, WorkloadOptions& options) {
   app.add_option("--partitions", options.partitions, "in which the state is divided")
       ->check(CLI::Range(1u, statemachine::kPartitionsMax))
       ->capture_default_str();
-  app.add_option("--mtu", options.mtu, "of the in-process network")->capture_default_str();
+  app.add_option("--mtu", options.mtu, "of the network; 0: 65535 in one process, else 1500")
+      ->capture_default_str();
   app.add_option("--speculation", options.speculation, "reads are executed before their turn")
       ->capture_default_str();
   app.add_option("--cores", options.cores, "CPUs used, load included; 0: all")
@@ -57,6 +58,10 @@ void add_workload_options(CLI::App& app, WorkloadOptions& options) {
   LoadOptions& load = options.load;
   add_cluster_options(app, options);
   add_traffic_options(app, load);
+  app.add_option("--transport", options.transport,
+                 "local: all in this process; udp or memif (DPDK): three server processes")
+      ->check(CLI::IsMember({"local", "udp", "memif"}))
+      ->capture_default_str();
   app.add_option("--key-bytes", load.key_bytes, "of each key (kv)")->capture_default_str();
   app.add_option("--value-bytes", load.value_bytes, "of each value")->capture_default_str();
   app.add_option("--rate", load.rate, "commands a second, open loop; 0: closed loop");

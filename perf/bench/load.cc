@@ -140,6 +140,7 @@ Load::InFlight Load::draw_command() {
 
 bool Load::issue(Nanos intended, Nanos now) {
   if (token_head_ == token_tail_) return false;
+  if (in_flight_.size() - free_.size() >= outstanding_max_) return false;
   InFlight command;
   const bool loading = phase_.load(std::memory_order_relaxed) == Phase::kLoading;
   if (loading) {

@@ -127,6 +127,9 @@ class Load final : public dataplane::Stage, private statemachine::CompletionSink
     options_.rate = rate;
     schedule_ = 0;
   }
+  static constexpr std::uint32_t kNoLimit = ~std::uint32_t{0};
+  /// Keeps fewer commands outstanding than the sessions allow. Only while settled in kIdle.
+  void set_outstanding_max(std::uint32_t commands) { outstanding_max_ = commands; }
   /// Only while settled in kIdle; it outlives the load.
   void set_timeline(Timeline* timeline) { timeline_ = timeline; }
   /// Stalls counted by the cores that serve the commands: those that completed while one was
@@ -190,6 +193,7 @@ class Load final : public dataplane::Stage, private statemachine::CompletionSink
   std::vector<InFlight> deferred_;   // second halves that the client had no room for yet
   std::optional<InFlight> drawn_;    // the next of the mix
   std::uint64_t load_next_ = 0;
+  std::uint32_t outstanding_max_ = kNoLimit;
   std::uint32_t scans_ = 0;  // outstanding
   Nanos schedule_ = 0;       // open loop: when the next command is to start
   bool opened_ = false;

@@ -21,6 +21,7 @@ foreach name, sources : {
   'load': files(
     'child.cc',
     'content.cc',
+    'counter_values.cc',
     'disk_probe.cc',
     'key_chooser.cc',
     'load.cc',
@@ -30,6 +31,11 @@ foreach name, sources : {
     'redis.cc',
     'report.cc',
     'workload.cc',
+  ),
+  'network': files(
+    'network.cc',
+    'network_run.cc',
+    'udp_loss.cc',
   ),
   'restarts': files(
     'durable_server.cc',
@@ -57,5 +63,6 @@ bench = static_library('bench', link_whole: bench_parts, link_with: tools,
 unit_tests += {
   'bench': [files(
       'key_chooser_test.cc',
+      'udp_loss_test.cc',
     ), [bench]],
 }

@@ -164,6 +164,10 @@ nlohmann::json to_json(const Result& result) {
 
 Status Report::add(const Result& result) {
   print(result);
+  return record(result);
+}
+
+Status Report::record(const Result& result) {
   if (!path_.empty()) {
     std::ofstream file(path_, std::ios::app);
     file << to_json(result).dump() << '\n';

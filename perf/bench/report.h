@@ -66,6 +66,8 @@ class Report {
   explicit Report(std::string path) : path_(std::move(path)) {}
   /// Fails when the file cannot be written, or the result is void because replicas differ.
   Status add(const Result& result);
+  /// Like add(), but prints nothing: for an experiment that prints a table of its own.
+  Status record(const Result& result);
 
  private:
   std::string path_;

@@ -4,15 +4,16 @@
 #include <bit>
 #include <cerrno>
 #include <chrono>
-#include <cstdlib>
+#include <csignal>
 #include <cstring>
 #include <ctime>
-#include <filesystem>
 #include <map>
 #include <thread>
 
 #include "dataplane/core_loop.h"
 #include "recovery/disk.h"
+#include "tools/local_servers.h"
+#include "tools/signals.h"
 
 namespace annulus::bench {
 namespace {
@@ -20,18 +21,49 @@ namespace {
 using dataplane::Histogram;
 using dataplane::Registry;
 
-/// Useful cycles of all stages so far, by role.
-std::map<std::string, std::uint64_t> useful_cycles(const Registry& registry) {
-  std::map<std::string, std::uint64_t> cycles;
-  for (const Registry::Group& group : registry.groups()) {
-    if (!group.stage.starts_with("stage.")) continue;
-    for (std::size_t i = 0; i < group.names.size(); ++i) {
-      if (std::strcmp(group.names[i], "useful_cycles") == 0) {
-        cycles[group.stage.substr(6)] += group.values[i].get();
-      }
+constexpr std::uint64_t NodeCounts::*kNodeCounts[] = {
+    &NodeCounts::cycles,   &NodeCounts::tx_frames, &NodeCounts::rx_frames,
+    &NodeCounts::tx_bytes, &NodeCounts::rx_bytes,  &NodeCounts::proposals};
+
+/// Fills in the useful cycles by role, and the counts by node.
+void add_roles_and_nodes(const CounterValues& values, Reading& reading) {
+  for (const auto& [node, stage, name, count] : values.all()) {
+    if (stage.starts_with("stage.") && name == "useful_cycles") {
+      reading.cycles[stage.substr(6)] += count;
+      reading.nodes[node].cycles += count;
     }
+    if (stage == "coordinator" && name == "proposals") reading.nodes[node].proposals = count;
+    if (stage != "transport") continue;
+    if (name == "tx_frames") reading.nodes[node].tx_frames = count;
+    if (name == "rx_frames") reading.nodes[node].rx_frames = count;
+    if (name == "tx_bytes") reading.nodes[node].tx_bytes = count;
+    if (name == "rx_bytes") reading.nodes[node].rx_bytes = count;
   }
-  return cycles;
+}
+
+/// The CPU time that a process has used; 0 names this one.
+Nanos cpu_time_of(pid_t process) {
+  clockid_t clock{};
+  timespec used{};
+  if (clock_getcpuclockid(process, &clock) != 0 || clock_gettime(clock, &used) != 0) return 0;
+  return used.tv_sec * kSecond + used.tv_nsec;
+}
+
+std::uint32_t mtu_of(const WorkloadOptions& options) {
+  if (options.mtu != 0) return options.mtu;
+  return options.transport == "local" ? dataplane::kMtuMax : 1'500;
+}
+
+/// The first option with a value that only an embedded cluster supports, or null.
+const char* embedded_only_option(const WorkloadOptions& options) {
+  const WorkloadOptions defaults;
+  if (options.acceptors != defaults.acceptors) return "--acceptors";
+  if (options.replicas != defaults.replicas) return "--replicas";
+  if (options.partitions != defaults.partitions) return "--partitions";
+  if (options.speculation != defaults.speculation) return "--speculation";
+  if (options.cores != defaults.cores) return "--cores";
+  if (options.mode != defaults.mode) return "--mode";
+  return nullptr;
 }
 
 std::vector<const dataplane::Counter*> stall_counters(const Registry& registry) {
@@ -86,7 +118,7 @@ tools::ClusterOptions cluster_options(const WorkloadOptions& options) {
   cluster.dissemination = options.dissemination;
   cluster.durability = options.durability;
   cluster.log_mb = options.log_mb;
-  cluster.mtu = options.mtu;
+  cluster.mtu = mtu_of(options);
   cluster.process = process_config(options);
   cluster.gated = options.gated;
   const std::uint32_t memory = service_memory_mb(options.load);
@@ -98,6 +130,8 @@ tools::ClusterOptions cluster_options(const WorkloadOptions& options) {
   cluster.services = tools::service_factory(cluster.service_names);
   return cluster;
 }
+
+}  // namespace
 
 std::map<std::string, std::string> describe(const WorkloadOptions& options, const Mix& mix) {
   std::string shares;
@@ -124,8 +158,8 @@ std::map<std::string, std::string> describe(const WorkloadOptions& options, cons
           {"mode", tools::to_string(options.mode)},
           {"dissemination", tools::to_string(options.dissemination)},
           {"durability", tools::to_string(options.durability)},
-          {"transport", "local"},
-          {"mtu", std::to_string(options.mtu)},
+          {"transport", options.transport},
+          {"mtu", std::to_string(mtu_of(options))},
           {"compress", options.compress ? "true" : "false"},
           {"speculation", options.speculation ? "true" : "false"},
           {"reads", options.load.stale_reads ? "stale" : options.reads},
@@ -134,19 +168,6 @@ std::map<std::string, std::string> describe(const WorkloadOptions& options, cons
           {"partitions", std::to_string(options.partitions)},
           {"seconds", std::to_string(options.seconds)},
           {"cores", std::to_string(cpus_used(options).size()) + ", load generator included"}};
-}
-
-}  // namespace
-
-std::uint64_t sum_of(const Registry& registry, const char* stage, const char* name) {
-  std::uint64_t sum = 0;
-  for (const Registry::Group& group : registry.groups()) {
-    if (group.stage != stage) continue;
-    for (std::size_t i = 0; i < group.names.size(); ++i) {
-      if (std::strcmp(group.names[i], name) == 0) sum += group.values[i].get();
-    }
-  }
-  return sum;
 }
 
 Reading Reading::since(const Reading& earlier) const {
@@ -162,8 +183,12 @@ Reading Reading::since(const Reading& earlier) const {
                   cycles,
                   latency.since(earlier.latency),
                   stalled_latency.since(earlier.stalled_latency),
-                  stalls.since(earlier.stalls)};
+                  stalls.since(earlier.stalls),
+                  nodes};
   for (const auto& [role, before] : earlier.cycles) counted.cycles[role] -= before;
+  for (const auto& [node, before] : earlier.nodes) {
+    for (const auto count : kNodeCounts) counted.nodes[node].*count -= before.*count;
+  }
   return counted;
 }
 
@@ -181,65 +206,117 @@ void Reading::add(const Reading& other) {
   latency.merge(other.latency);
   stalled_latency.merge(other.stalled_latency);
   stalls.merge(other.stalls);
+  for (const auto& [node, more] : other.nodes) {
+    for (const auto count : kNodeCounts) nodes[node].*count += more.*count;
+  }
 }
 
 Rig::Rig(const WorkloadOptions& options) : options_(options), load_(options.load) {}
 Rig::~Rig() = default;
 
-Rig::Scratch::~Scratch() {
-  std::error_code ignored;
-  if (!path.empty()) std::filesystem::remove_all(path, ignored);
-}
-
 annulus::Result<std::unique_ptr<Rig>> Rig::create(const WorkloadOptions& options) {
   std::unique_ptr<Rig> rig(new Rig(options));
-  tools::ClusterOptions wanted = cluster_options(options);
+  const bool embedded = options.transport == "local";
   if (options.durability == tools::Durability::kDisk) {
-    std::string scratch = options.directory + "/annulus-bench-XXXXXX";
-    if (mkdtemp(scratch.data()) == nullptr) {
+    if (rig->scratch_.emplace(options.directory).path().empty()) {
       return Error{options.directory + ": no directory for the logs can be made there (" +
                    std::strerror(errno) + "); name one that this user may write to with --dir"};
     }
-    rig->scratch_.path = wanted.directory = scratch;
+  } else if (!embedded && rig->scratch_.emplace().path().empty()) {
+    return Error{std::string("cannot create a directory in $TMPDIR or /tmp: ") +
+                 std::strerror(errno)};
   }
-  auto made = tools::Cluster::create(wanted);
-  if (!made) return made.error();
-  rig->cluster_ = std::move(made).value();
-  tools::Cluster& cluster = *rig->cluster_;
-  statemachine::PartitionedClient& client =
-      cluster.make_partitioned_client(rig->load_.sink(), [&](statemachine::ClientOptions& its) {
-        its.sessions_max = options.load.clients;
-        its.session_window_max = std::bit_ceil(options.load.window);
-        its.streams = options.load.clients * options.load.window;
-        its.batch_commands = options.batch;
-        its.batch_bytes = options.batch_bytes;
-        its.deadline = options.deadline;
-      });
-  client.touch_memory();
-  rig->load_.attach(client);
-  cluster.add_stage("load", rig->load_);
-  if (Status started = cluster.start(); !started) return started.error();
-  if (options.separate_stalls) rig->load_.watch_stalls(stall_counters(cluster.registry()));
+  const Status started = embedded ? rig->start_embedded() : rig->start_servers();
+  if (!started) return started.error();
   return rig;
 }
 
-Reading Rig::reading() const {
+void Rig::adjust_client(statemachine::ClientOptions& client) const {
+  client.sessions_max = options_.load.clients;
+  client.session_window_max = std::bit_ceil(options_.load.window);
+  client.streams = options_.load.clients * options_.load.window;
+  client.batch_commands = options_.batch;
+  client.batch_bytes = options_.batch_bytes;
+  client.deadline = options_.deadline;
+}
+
+Status Rig::start_embedded() {
+  tools::ClusterOptions wanted = cluster_options(options_);
+  if (scratch_) wanted.directory = scratch_->path();
+  auto made = tools::Cluster::create(wanted);
+  if (!made) return made.error();
+  cluster_ = std::move(made).value();
+  statemachine::PartitionedClient& client =
+      cluster_->make_partitioned_client(load_.sink(), [this](auto& its) { adjust_client(its); });
+  client.touch_memory();
+  load_.attach(client);
+  cluster_->add_stage("load", load_);
+  if (Status started = cluster_->start(); !started) return started;
+  if (options_.separate_stalls) load_.watch_stalls(stall_counters(cluster_->registry()));
+  return {};
+}
+
+Status Rig::start_servers() {
+  if (const char* option = embedded_only_option(options_)) {
+    return Error{std::string(option) + " cannot be changed with --transport " + options_.transport +
+                 "; leave it out, or use --transport local"};
+  }
+  // Starting blocks Ctrl-C, which has to end the measurement afterwards as it ends any other.
+  sigset_t blocked_before;
+  pthread_sigmask(SIG_SETMASK, nullptr, &blocked_before);
+  auto started =
+      tools::LocalServers::start({.directory = scratch_->path(),
+                                  .disk = options_.durability == tools::Durability::kDisk,
+                                  .memif = options_.transport == "memif",
+                                  .log_mb = options_.log_mb,
+                                  .memory_mb = service_memory_mb(options_.load),
+                                  .mtu = mtu_of(options_)},
+                                 tools::StopSignals());
+  if (!started) return started.error();
+  pthread_sigmask(SIG_SETMASK, &blocked_before, nullptr);
+  servers_ = std::move(started).value();
+  const auto client =
+      servers_->make_client(load_.sink(), [this](auto& its) { adjust_client(its); });
+  if (!client) return client.error();
+  client.value()->touch_memory();
+  load_.attach(*client.value());
+  return servers_->run_client(load_);
+}
+
+Reading Rig::reading_of(const Registry& registry, const CounterValues& values) const {
   dataplane::TscClock clock;
-  timespec used;
-  clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &used);
-  return {clock.now(),
-          used.tv_sec * kSecond + used.tv_nsec,
-          load_.counters()[LoadCounter::kCommands].get(),
-          load_.counters()[LoadCounter::kScannedEntries].get(),
-          sum_of(cluster_->registry(), "transport", "tx_bytes"),
-          recovery::kBlockBytes * sum_of(cluster_->registry(), "log", "blocks"),
-          sum_of(cluster_->registry(), "log", "groups"),
-          sum_of(cluster_->registry(), "log", "accepts"),
-          sum_of(cluster_->registry(), "node", "upkeep_cycles"),
-          useful_cycles(cluster_->registry()),
-          load_.latency().snapshot(),
-          load_.stalled_latency().snapshot(),
-          stalls(cluster_->registry())};
+  Reading now{clock.now(),
+              cpu_time_of(0),
+              load_.counters()[LoadCounter::kCommands].get(),
+              load_.counters()[LoadCounter::kScannedEntries].get(),
+              values.sum("transport", "tx_bytes"),
+              recovery::kBlockBytes * values.sum("log", "blocks"),
+              values.sum("log", "groups"),
+              values.sum("log", "accepts"),
+              values.sum("node", "upkeep_cycles"),
+              {},
+              load_.latency().snapshot(),
+              load_.stalled_latency().snapshot(),
+              stalls(registry)};
+  add_roles_and_nodes(values, now);
+  return now;
+}
+
+Reading Rig::reading() const {
+  return reading_of(cluster_->registry(), CounterValues(cluster_->registry()));
+}
+
+annulus::Result<Reading> Rig::fetch_reading() const {
+  if (cluster_) return reading();
+  CounterValues values(servers_->client_registry());
+  for (const tools::NodeConfig& node : servers_->config().nodes) {
+    if (Status fetched = values.fetch(servers_->directory(), node.name); !fetched) {
+      return fetched.error();
+    }
+  }
+  Reading now = reading_of(servers_->client_registry(), values);
+  for (const pid_t process : servers_->pids()) now.cpu_time += cpu_time_of(process);
+  return now;
 }
 
 Status Rig::come_to_rest(double seconds) const {
@@ -305,25 +382,41 @@ Result Rig::result_of(const Mix& mix, const Reading& counted) const {
 
 annulus::Result<Result> Rig::load() {
   if (Status opened = come_to_rest(30); !opened) return opened.error();
-  const Reading before = reading();
+  const auto before = fetch_reading();
+  if (!before) return before.error();
   load_.set_phase(Load::Phase::kLoading);
   if (Status loaded = come_to_rest(600); !loaded) return loaded.error();
-  const Reading counted = reading().since(before);
+  const auto after = fetch_reading();
+  if (!after) return after.error();
   load_.set_phase(Load::Phase::kIdle);
-  return result_of({.update = 0, .insert = 100}, counted);
+  return result_of({.update = 0, .insert = 100}, after->since(before.value()));
+}
+
+annulus::Result<Reading> Rig::run_and_count() {
+  load_.set_phase(Load::Phase::kRunning);
+  std::this_thread::sleep_for(std::chrono::duration<double>(options_.warmup));
+  const auto before = fetch_reading();
+  if (!before) return before;
+  std::this_thread::sleep_for(std::chrono::duration<double>(options_.seconds));
+  const auto after = fetch_reading();
+  if (!after) return after;
+  if (Status rested = rest(); !rested) return rested.error();
+  return after->since(before.value());
 }
 
 annulus::Result<Result> Rig::measure(const Mix& mix) {
   if (Status idle = come_to_rest(30); !idle) return idle.error();
   load_.set_mix(mix);
-  load_.set_phase(Load::Phase::kRunning);
-  std::this_thread::sleep_for(std::chrono::duration<double>(options_.warmup));
-  const Reading before = reading();
-  std::this_thread::sleep_for(std::chrono::duration<double>(options_.seconds));
-  const Reading counted = reading().since(before);
-  load_.set_phase(Load::Phase::kIdle);
-  if (Status rested = come_to_rest(30); !rested) return rested.error();
-  return result_of(mix, counted);
+  const auto counted = run_and_count();
+  if (!counted) return counted.error();
+  return result_of(mix, counted.value());
+}
+
+annulus::Result<Reading> Rig::count(double rate, std::uint32_t outstanding_max) {
+  if (Status idle = come_to_rest(30); !idle) return idle.error();
+  load_.set_rate(rate);
+  load_.set_outstanding_max(outstanding_max);
+  return run_and_count();
 }
 
 Status Rig::run(double rate, Timeline* timeline) {
@@ -340,6 +433,14 @@ Status Rig::rest() {
 }
 
 Status Rig::finish(Result& result) {
+  if (servers_) {
+    const auto equal = servers_->replicas_agree();
+    if (!equal) return equal.error();
+    result.hashes_compared = true;
+    result.state_hashes_equal = equal.value();
+    servers_.reset();
+    return {};
+  }
   if (options_.mode == tools::Mode::kSmr) {
     const auto hashes = cluster_->state_hashes(60 * kSecond);
     if (!hashes) return hashes.error();

@@ -1,18 +1,25 @@
-// The general experiment: an embedded cluster under generated load, measured after a warm-up, with
-// every reply checked and the replicas' state hashes compared at the end.
+// The general experiment: a cluster under generated load, measured after a warm-up, with every
+// reply checked and the replicas' state hashes compared at the end.
 #pragma once
 
 #include <cstdint>
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
 
 #include "dataplane/counters.h"
 #include "dataplane/result.h"
 #include "node/cluster.h"
 #include "node/config.h"
+#include "perf/bench/counter_values.h"
 #include "perf/bench/load.h"
 #include "perf/bench/report.h"
+#include "tools/scratch_directory.h"
+
+namespace annulus::tools {
+class LocalServers;
+}
 
 namespace annulus::bench {
 
@@ -28,7 +35,9 @@ struct WorkloadOptions {
   bool compress = false;  // batches
   std::string reads = "ordered";
   bool speculation = true;
-  std::uint32_t mtu = 65'535;
+  /// "local" is an embedded cluster; "udp" and "memif" are three server processes.
+  std::string transport = "local";
+  std::uint32_t mtu = 0;  // 0: 65,535 over "local", 1,500 otherwise
   tools::Mode mode = tools::Mode::kSmr;
   tools::Durability durability = tools::Durability::kMemory;
   std::string directory = ".";   // with disk: where the logs are while it runs
@@ -44,13 +53,23 @@ struct WorkloadOptions {
   bool gated = false;  // nodes can be made to fail
 };
 
-/// Of one counter over all nodes that have it.
-std::uint64_t sum_of(const dataplane::Registry& registry, const char* stage, const char* name);
+/// The conditions of a measurement, for Result::config.
+std::map<std::string, std::string> describe(const WorkloadOptions& options, const Mix& mix);
+
+/// What one node has counted.
+struct NodeCounts {
+  std::uint64_t cycles = 0;  // in turns of its stages that did work
+  std::uint64_t tx_frames = 0;
+  std::uint64_t rx_frames = 0;
+  std::uint64_t tx_bytes = 0;
+  std::uint64_t rx_bytes = 0;
+  std::uint64_t proposals = 0;  // as the coordinator
+};
 
 /// What cluster and load had counted at some moment; or in some time, or in several.
 struct Reading {
   Nanos time = 0;
-  Nanos cpu_time = 0;  // of the whole process
+  Nanos cpu_time = 0;  // of all processes
   std::uint64_t commands = 0;
   std::uint64_t scanned = 0;
   std::uint64_t wire_bytes = 0;  // sent by clients and nodes; once each by multicast
@@ -62,12 +81,13 @@ struct Reading {
   dataplane::Histogram::Snapshot latency;
   dataplane::Histogram::Snapshot stalled_latency;
   dataplane::Histogram::Snapshot stalls;
+  std::map<std::string, NodeCounts> nodes;  // by name
 
   Reading since(const Reading& earlier) const;
   void add(const Reading& other);
 };
 
-/// An embedded cluster and the load on it. Calls in this order: create, load, then measurements
+/// A cluster and the load on it. Calls in this order: create, load, then measurements
 /// with nothing outstanding between them, finish.
 class Rig {
  public:
@@ -81,11 +101,17 @@ class Rig {
   annulus::Result<Result> load();
   /// The mix for warm-up and measurement; then comes to rest.
   annulus::Result<Result> measure(const Mix& mix);
+  /// Like measure(), at another rate (0: closed loop) and with at most that many commands
+  /// outstanding.
+  annulus::Result<Reading> count(double rate, std::uint32_t outstanding_max);
   /// For experiments that do something meanwhile: the load runs until rest().
   Status run(double rate, Timeline* timeline);
   Status rest();
+  /// These two need the transport "local".
   tools::Cluster& cluster() { return *cluster_; }
   Reading reading() const;
+  /// Needs the transport "udp" or "memif".
+  const tools::LocalServers& servers() const { return *servers_; }
   /// The figures of the time in which that was counted.
   Result result_of(const Reading& counted) const { return result_of(options_.load.mix, counted); }
 
@@ -94,20 +120,24 @@ class Rig {
 
  private:
   explicit Rig(const WorkloadOptions& options);
+  Status start_embedded();
+  Status start_servers();
+  void adjust_client(statemachine::ClientOptions& client) const;
+  /// A reading over any transport. Fails if a server does not answer.
+  annulus::Result<Reading> fetch_reading() const;
+  /// `registry` is this process's own; `values` are those of the whole cluster.
+  Reading reading_of(const dataplane::Registry& registry, const CounterValues& values) const;
+  /// Runs the load as it is set through warm-up and measurement; then comes to rest.
+  annulus::Result<Reading> run_and_count();
   /// Waits until nothing is outstanding. Fails if that takes longer, or a reply was wrong.
   Status come_to_rest(double seconds) const;
   Result result_of(const Mix& mix, const Reading& counted) const;
 
-  /// Removed, with what is in it, when the rig is.
-  struct Scratch {
-    std::string path;
-    ~Scratch();
-  };
-
   const WorkloadOptions options_;
-  Scratch scratch_;
+  std::optional<tools::ScratchDirectory> scratch_;
   Load load_;  // the cluster polls it and goes first
   std::unique_ptr<tools::Cluster> cluster_;
+  std::unique_ptr<tools::LocalServers> servers_;  // in place of cluster_
 };
 
 /// All of it: load, measure, finish.

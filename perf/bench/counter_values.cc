@@ -1,0 +1,41 @@
+#include "perf/bench/counter_values.h"
+
+#include <nlohmann/json.hpp>
+
+#include "tools/telemetry.h"
+
+namespace annulus::bench {
+
+CounterValues::CounterValues(const dataplane::Registry& registry) {
+  for (const dataplane::Registry::Group& group : registry.groups()) {
+    for (std::size_t i = 0; i < group.names.size(); ++i) {
+      values_.push_back({group.node, group.stage, group.names[i], group.values[i].get()});
+    }
+  }
+}
+
+Status CounterValues::fetch(const std::string& directory, const std::string& node) {
+  const auto text = tools::fetch_telemetry(tools::telemetry_path(directory, node), "/json",
+                                           std::chrono::seconds(20));
+  if (!text) return text.error();
+  const auto snapshot = nlohmann::json::parse(text.value(), nullptr, false);
+  if (!snapshot.contains("groups")) return Error{node + ": its telemetry has no counters"};
+  for (const auto& group : snapshot["groups"]) {
+    // A socket also reports the cores of its process, which belong to no one node.
+    if (group["node"] != node) continue;
+    for (const auto& [name, count] : group["values"].items()) {
+      values_.push_back({node, group["stage"], name, count});
+    }
+  }
+  return {};
+}
+
+std::uint64_t CounterValues::sum(std::string_view stage, std::string_view name) const {
+  std::uint64_t total = 0;
+  for (const Value& value : values_) {
+    if (value.stage == stage && value.name == name) total += value.count;
+  }
+  return total;
+}
+
+}  // namespace annulus::bench
