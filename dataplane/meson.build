@@ -14,6 +14,19 @@ dataplane_sources = {
   'hash_wide': files(  # alone: nothing that others share may be compiled for the wide target
     'hash_wide.cc',
   ),
+  'link': files(
+    'link/audience.cc',
+    'link/congestion.cc',
+    'link/link_table.cc',
+    'link/link_transport.cc',
+    'link/packet.cc',
+    'link/packet_writer.cc',
+    'link/reassembly.cc',
+    'link/receiver.cc',
+    'link/recipient.cc',
+    'link/send_queue.cc',
+    'link/sender.cc',
+  ),
   'transport': files(
     'frame.cc',
     'hash.cc',
@@ -67,5 +80,10 @@ unit_tests += {
       'transport_test.cc',
       'udp/udp_transport_test.cc',
       'wire_int_test.cc',
+    ), [dataplane]],
+  'link': [files(
+      'link/audience_test.cc',
+      'link/congestion_test.cc',
+      'link/link_transport_test.cc',
     ), [dataplane]],
 }

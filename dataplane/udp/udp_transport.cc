@@ -84,6 +84,14 @@ UdpTransport::UdpTransport(const UdpOptions& options, Descriptor epoll)
 
 UdpTransport::~UdpTransport() = default;
 
+std::uint32_t UdpTransport::receive_queue_frames() const {
+  // The kernel reports twice what it granted, and charges a datagram up to twice its size.
+  int reported = 0;
+  socklen_t length = sizeof reported;
+  getsockopt(sockets_[0].descriptor.get(), SOL_SOCKET, SO_RCVBUF, &reported, &length);
+  return std::max(static_cast<std::uint32_t>(reported) / 2 / frame_bytes_max_, 2U);
+}
+
 void UdpTransport::touch_memory(std::uint32_t frames, std::uint64_t bytes) {
   pool_.touch(frames, bytes);
   // Once more by the kernel, which is to receive into it: on some virtual machines it has page

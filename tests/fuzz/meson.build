@@ -6,6 +6,7 @@ if get_option('fuzz')
     'btree': [files('btree_fuzz.cc'), [statemachine]],
     'packet': [files('packet_fuzz.cc'), [dataplane_dpdk]],
     'kv': [files('kv_fuzz.cc'), [statemachine]],
+    'link': [files('link_fuzz.cc'), [dataplane]],
     'log': [files('log_fuzz.cc'), [recovery]],
     'resp': [files('resp_fuzz.cc'), [proxy, dataplane]],
   }

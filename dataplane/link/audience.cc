@@ -1,0 +1,97 @@
+#include "dataplane/link/audience.h"
+
+#include <algorithm>
+#include <utility>
+
+namespace annulus::dataplane::links {
+namespace {
+
+/// A voter is left behind once it has held up the link for this much longer than it has kept up.
+/// Slow replicas are not: the coordinator waits for every replica that moves anyway.
+constexpr Nanos kDelayCausedMax = 2 * kMillisecond;
+/// A slow voter stays out for this long, and twice as long each time that it is slow again soon.
+constexpr Nanos kExcludedFirst = 50 * kMillisecond;
+constexpr Nanos kExcludedMax = kSecond;
+/// A longer step between two calls means that the sender was stalled or idle.
+constexpr Nanos kStepMax = 500 * kMicrosecond;
+
+}  // namespace
+
+void Audience::set(std::span<const ReceiverGroup::Receiver> receivers, std::uint32_t voters_needed,
+                   std::uint64_t next_sequence) {
+  std::erase_if(members_, [&](const Member& member) {
+    return std::ranges::find(receivers, member.endpoint, &ReceiverGroup::Receiver::endpoint) ==
+           receivers.end();
+  });
+  for (const ReceiverGroup::Receiver& receiver : receivers) {
+    if (Member* const known = find(receiver.endpoint)) {
+      known->votes = receiver.votes;
+    } else {
+      members_.push_back({receiver.endpoint, receiver.votes, {packet_bytes_, next_sequence}});
+    }
+  }
+  voters_needed_ = voters_needed;
+}
+
+Audience::Member* Audience::find(const Endpoint& endpoint) {
+  const auto found = std::ranges::find(members_, endpoint, &Member::endpoint);
+  return found == members_.end() ? nullptr : &*found;
+}
+
+std::uint32_t Audience::active_voters() const {
+  return static_cast<std::uint32_t>(std::ranges::count_if(
+      members_, [](const Member& each) { return each.active && each.votes; }));
+}
+
+bool Audience::waits_for_silent() const {
+  return std::ranges::any_of(members_,
+                             [](const Member& each) { return each.active && each.silent(); });
+}
+
+bool Audience::try_leave_behind(Member& member) {
+  if (member.votes && active_voters() <= voters_needed_) return false;
+  member.active = member.blamed = false;
+  member.delay_caused = 0;
+  member.recipient.restart_at(0);
+  counters_[LinkCounter::kReceiversLeftBehind].add();
+  return true;
+}
+
+bool Audience::try_rejoin(Member& member, Nanos now) {
+  const bool needed = waits_for_silent() || active_voters() < voters_needed_;
+  if (now < member.may_rejoin_at && !needed) return false;
+  member.active = true;
+  counters_[LinkCounter::kReceiversRejoined].add();
+  for (Member& other : members_) {
+    if (other.active && other.silent()) try_leave_behind(other);
+  }
+  return true;
+}
+
+bool Audience::note_blocking(Nanos now) {
+  const Nanos step = std::min(now - std::exchange(noted_at_, now), kStepMax);
+  std::uint32_t voters_ready = 0;
+  bool replicas_ready = true;
+  for (const Member& member : members_) {
+    if (!member.active) continue;
+    const bool ready = !member.blocks && member.recipient.underused();
+    voters_ready += member.votes && ready ? 1 : 0;
+    replicas_ready &= member.votes || ready;
+  }
+  const bool could_go_on = voters_ready >= voters_needed_ && replicas_ready;
+  bool left = false;
+  for (Member& member : members_) {
+    if (!member.active) continue;
+    member.delay_caused = std::max<Nanos>(member.delay_caused + (member.blamed ? step : -step), 0);
+    member.blamed = member.blocks && could_go_on;
+    const bool too_slow = member.blamed && member.delay_caused > kDelayCausedMax;
+    if (!too_slow || !try_leave_behind(member)) continue;
+    const bool again = now < member.may_rejoin_at + member.excluded_for;
+    member.excluded_for = again ? std::min(2 * member.excluded_for, kExcludedMax) : kExcludedFirst;
+    member.may_rejoin_at = now + member.excluded_for;
+    left = true;
+  }
+  return left;
+}
+
+}  // namespace annulus::dataplane::links

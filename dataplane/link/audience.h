@@ -1,0 +1,67 @@
+// The receivers of one link, and the rule that says which of them the link waits for.
+//
+// A link goes at the pace of its slowest active receiver. It leaves behind one that falls silent,
+// and a voter that holds up the others for long, but never one that a majority needs. A receiver
+// that was left behind still gets what is sent, without repairs, and rejoins when it answers.
+#pragma once
+
+#include <cstdint>
+#include <span>
+#include <vector>
+
+#include "dataplane/link/link_counters.h"
+#include "dataplane/link/recipient.h"
+#include "dataplane/transport.h"
+
+namespace annulus::dataplane::links {
+
+class Audience {
+ public:
+  struct Member {
+    Endpoint endpoint;
+    bool votes = false;
+    Recipient recipient;
+    bool active = true;
+    bool blocks = false;     // Its window is closed, as of the last note_blocking().
+    bool blamed = false;     // It blocks, while enough of the others are underused.
+    Nanos delay_caused = 0;  // Time blamed less time not blamed, never below zero.
+    Nanos excluded_for = 0;  // How long it stayed out the last time that it was too slow.
+    Nanos may_rejoin_at = 0;
+
+    /// Three probes are rarely all lost, and healthy hosts pause for a millisecond or two.
+    bool silent() const { return recipient.unanswered(3, 2 * kMillisecond); }
+  };
+
+  Audience(std::uint32_t packet_bytes, Counters<LinkCounter>& counters)
+      : packet_bytes_(packet_bytes), counters_(counters) {}
+
+  /// Keeps the state of receivers that stay. New ones begin at `next_sequence`.
+  void set(std::span<const ReceiverGroup::Receiver> receivers, std::uint32_t voters_needed,
+           std::uint64_t next_sequence);
+
+  std::span<Member> members() { return members_; }
+  std::span<const Member> members() const { return members_; }
+  Member* find(const Endpoint& endpoint);
+
+  /// Leaves the member behind unless a majority needs it. Returns whether it did.
+  bool try_leave_behind(Member& member);
+  /// Makes an inactive member that has answered active again, if it may. Returns whether it did.
+  bool try_rejoin(Member& member, Nanos now);
+  /// Accounts for the time since the last call, and leaves slow voters behind. The caller has set
+  /// `blocks` of every member. Returns whether a member was left behind.
+  bool note_blocking(Nanos now);
+
+  /// Whether an active member is silent. Such a member is one that a majority needs.
+  bool waits_for_silent() const;
+
+ private:
+  std::uint32_t active_voters() const;
+
+  const std::uint32_t packet_bytes_;
+  Counters<LinkCounter>& counters_;
+  std::vector<Member> members_;
+  std::uint32_t voters_needed_ = 0;
+  Nanos noted_at_ = 0;
+};
+
+}  // namespace annulus::dataplane::links

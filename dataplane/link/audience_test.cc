@@ -1,0 +1,126 @@
+// The rules of a link to a group: host 0 sends, hosts 1 and 2 vote, and hosts 3 and 4 do not.
+#include <gtest/gtest.h>
+
+#include "tests/support/link_fixture.h"
+
+namespace annulus::dataplane {
+namespace {
+
+using support::Bytes;
+
+/// The parameter says whether the group has a multicast address.
+class GroupLinkTest : public support::LinkTest, public ::testing::WithParamInterface<bool> {
+ protected:
+  GroupLinkTest() {
+    name({1, 2, 3, 4});
+    warm_up(0, kGroup);
+  }
+  void name(std::initializer_list<std::uint32_t> members) {
+    ReceiverGroup group{.name = kGroup, .multicast = GetParam(), .voters_needed = 1};
+    for (const std::uint32_t i : members) group.receivers.push_back({address(i), i < 3});
+    host(0).links->set_group(group);
+  }
+  void kill(std::initializer_list<std::uint32_t> dead) {
+    lose_ = [hosts = std::vector(dead)](const Packet& packet) {
+      return std::ranges::count(hosts, packet.to) != 0;
+    };
+  }
+  /// Sends more than a window holds, and returns the frames.
+  std::vector<Bytes> send_many() {
+    std::vector<Bytes> frames;
+    frames.reserve(8);
+    for (int i = 0; i < 8; ++i) frames.push_back(send(0, kGroup, 60'000));
+    return frames;
+  }
+};
+
+TEST_P(GroupLinkTest, RepairGoesOnlyToTheReceiverThatLostThePacket) {
+  int packets = 0;
+  lose_ = [&](const Packet& packet) { return packet.to == 3 && ++packets == 7; };
+  const Bytes frame = send(0, kGroup, 28'000);  // 20 packets
+  run(kMillisecond);
+  for (std::uint32_t i = 1; i < 5; ++i) {
+    EXPECT_EQ(host(i).received, std::vector<Bytes>{frame});
+    EXPECT_EQ(data_packets(i), i == 3 ? 21U : 20U);
+  }
+}
+
+TEST_P(GroupLinkTest, BriefPauseOfOneReceiverPacesAll) {
+  host(3).runs = false;
+  const std::vector<Bytes> frames = send_many();
+  run(kMillisecond);
+  EXPECT_LT(host(1).received.size(), 3U);
+  host(3).runs = true;
+  run(kMillisecond);
+  EXPECT_EQ(host(3).received, frames);
+  EXPECT_EQ(count(0, LinkCounter::kReceiversLeftBehind), 0U);
+}
+
+TEST_P(GroupLinkTest, DeadSpareAndReplicasAreLeftBehindWithinMillisecondsAndRejoin) {
+  kill({2, 3, 4});
+  const std::vector<Bytes> frames = send_many();
+  run(5 * kMillisecond);
+  EXPECT_EQ(host(1).received, frames);
+  EXPECT_FALSE(link_holds_last_payload());
+  kill({});
+  send(0, kGroup, 100, Priority::kControl);
+  run(kMillisecond);
+  EXPECT_EQ(count(0, LinkCounter::kReceiversRejoined), 3U);
+  int packets = 0;
+  lose_ = [&](const Packet& packet) { return packet.to == 3 && ++packets == 2; };
+  const Bytes repaired = send(0, kGroup, 28'000);
+  run(kMillisecond);
+  EXPECT_EQ(host(3).received.back(), repaired);
+}
+
+TEST_P(GroupLinkTest, VoterThatAMajorityNeedsIsWaitedForUntilAnotherIsBack) {
+  kill({1, 2});
+  const std::vector<Bytes> frames = send_many();
+  run(500 * kMillisecond);
+  EXPECT_EQ(count(0, LinkCounter::kReceiversLeftBehind), 1U);
+  EXPECT_TRUE(host(0).links->link_state(kGroup).silent);
+  EXPECT_LT(host(3).received.size(), 3U);
+  kill({2});
+  send(0, kGroup, 100, Priority::kControl);
+  run(5 * kMillisecond);
+  EXPECT_EQ(host(1).received.size(), frames.size() + 1);
+}
+
+TEST_P(GroupLinkTest, HeartbeatsGetOutThoughANeededVoterIsSilent) {
+  kill({1, 2});
+  for (std::size_t heartbeats = 1; heartbeats <= links::kSequenceSpan + 100; ++heartbeats) {
+    send(0, kGroup, 100, Priority::kControl);
+    run(2 * kLatency);
+    ASSERT_EQ(host(3).received.size(), heartbeats);
+  }
+}
+
+TEST_P(GroupLinkTest, SlowVoterIsLeftBehindButASlowReplicaIsNot) {
+  for (const std::uint32_t slow : {3, 2}) {
+    EXPECT_EQ(count(0, LinkCounter::kReceiversLeftBehind), 0U);
+    for (int step = 0; step < 20; ++step) {
+      while (host(0).links->link_state(kGroup).room_bytes != 0) send(0, kGroup, 60'000);
+      host(slow).runs = false;
+      run(300 * kMicrosecond);
+      host(slow).runs = true;
+      run(1);
+      sent_.clear();
+    }
+    run(5 * kMillisecond);
+  }
+  EXPECT_EQ(count(0, LinkCounter::kReceiversLeftBehind), 1U);
+  EXPECT_EQ(count(0, LinkCounter::kReceiversRejoined), 0U);
+}
+
+TEST_P(GroupLinkTest, ReceiverThatIsNoMemberAnyMoreIsNotWaitedFor) {
+  kill({4});
+  const std::vector<Bytes> frames = send_many();
+  name({1, 2, 3});
+  run(kMillisecond);
+  EXPECT_EQ(host(3).received, frames);
+}
+
+INSTANTIATE_TEST_SUITE_P(MulticastOrCopies, GroupLinkTest, ::testing::Bool());
+
+}  // namespace
+}  // namespace annulus::dataplane

@@ -1,0 +1,77 @@
+#include "dataplane/link/congestion.h"
+
+#include <gtest/gtest.h>
+
+namespace annulus::dataplane::links {
+namespace {
+
+class CongestionWindowTest : public ::testing::Test {
+ protected:
+  static constexpr std::uint32_t kPacket = 1'000;
+  static constexpr std::uint32_t kRoom = 200 * kPacket;
+  static constexpr Nanos kRoundTrip = 20 * kMicrosecond;
+
+  CongestionWindowTest() {
+    round_trip_.add(kRoundTrip, now_);
+    window_.set_room(kRoom);
+  }
+  /// Round trips of 100 packets each, of which `lost` are lost.
+  void rounds(int count, Nanos queueing, int lost = 0) {
+    for (int round = 0; round < count; ++round) {
+      window_.on_limited();
+      for (int i = 0; i < 100; ++i) i < lost ? window_.on_lost() : window_.on_delivered();
+      window_.on_delay(queueing, round_trip_, now_ += kRoundTrip);
+    }
+  }
+
+  Nanos now_ = kSecond;
+  RoundTrip round_trip_;
+  CongestionWindow window_{kPacket};
+};
+
+TEST_F(CongestionWindowTest, GrowsToTheReceiversRoomOnlyWhileItLimitsTheSender) {
+  const std::uint32_t first = window_.bytes(false);
+  for (int i = 0; i < 10; ++i) window_.on_delay(0, round_trip_, now_ += kRoundTrip);
+  EXPECT_EQ(window_.bytes(false), first);
+  rounds(10, 0);
+  EXPECT_EQ(window_.bytes(false), kRoom);
+}
+
+TEST_F(CongestionWindowTest, StandingQueueShrinksItButOneLateAcknowledgementDoesNot) {
+  rounds(3, 0);
+  const std::uint32_t before = window_.bytes(false);
+  window_.on_delay(0, round_trip_, now_ + 1);
+  EXPECT_FALSE(window_.on_delay(kMillisecond, round_trip_, now_ += kRoundTrip));
+  rounds(1, kMillisecond);
+  EXPECT_EQ(window_.bytes(false), before / 2);
+  rounds(20, kMillisecond);
+  EXPECT_EQ(window_.bytes(false), 16 * kPacket);
+}
+
+TEST_F(CongestionWindowTest, SporadicLossLeavesItAloneAndSustainedLossDoesNot) {
+  rounds(100, 0, 5);
+  EXPECT_EQ(window_.bytes(false), kRoom);
+  rounds(20, 0, 30);
+  EXPECT_EQ(window_.bytes(false), 2 * kPacket);
+}
+
+TEST_F(CongestionWindowTest, BulkFramesGetAQuarterUnlessThePathIsIdle) {
+  EXPECT_EQ(window_.bytes(true), window_.bytes(false) / 4);
+  rounds(10, 0);
+  EXPECT_EQ(window_.bytes(true), kRoom);
+}
+
+TEST(ForwardDelayTest, TellsTheTwoDirectionsApartWhateverTheClocksSay) {
+  constexpr Nanos kQueue = 80 * kMicrosecond;
+  for (const std::uint32_t offset : {0U, 123'456'789U, 0xffffff00U}) {
+    ForwardDelay delay;
+    EXPECT_EQ(delay.add(offset, 0), 0);
+    EXPECT_EQ(delay.add(offset + kQueue, kQueue), kQueue);
+    EXPECT_EQ(delay.add(offset, kQueue), kQueue / 8);
+    EXPECT_EQ(delay.add(offset + 1'000'000'000, 0), 0) << "the receiver's clock has jumped";
+    EXPECT_EQ(delay.add(offset + 1'000'000'000, kQueue), kQueue / 8);
+  }
+}
+
+}  // namespace
+}  // namespace annulus::dataplane::links

@@ -1,0 +1,174 @@
+#include "dataplane/link/link_table.h"
+
+#include <algorithm>
+#include <utility>
+
+namespace annulus::dataplane::links {
+namespace {
+
+constexpr std::uint32_t kPacketsPerTurn = PacketWriter::kBurst / 2;
+constexpr Nanos kExpireAfter = 10 * kSecond;
+constexpr Nanos kExpireEvery = kSecond;
+
+}  // namespace
+
+LinkTable::LinkTable(Transport& device, std::uint64_t incarnation, std::uint32_t peers_max,
+                     ReceiveContext& inbound)
+    : device_(device),
+      peers_max_(peers_max),
+      inbound_(inbound),
+      parcels_(inbound.pool.capacity()),
+      writer_(device, incarnation, inbound.room, inbound.counters) {}
+
+std::size_t LinkTable::position_of(const Endpoint& endpoint) const {
+  const auto endpoint_of = [](const std::unique_ptr<Peer>& peer) { return peer->endpoint; };
+  return static_cast<std::size_t>(std::ranges::lower_bound(peers_, endpoint, {}, endpoint_of) -
+                                  peers_.begin());
+}
+
+LinkTable::Peer* LinkTable::find(const Endpoint& endpoint) const {
+  if (last_used_ != nullptr && last_used_->endpoint == endpoint) return last_used_;
+  const std::size_t at = position_of(endpoint);
+  return at < peers_.size() && peers_[at]->endpoint == endpoint ? peers_[at].get() : nullptr;
+}
+
+LinkTable::Peer* LinkTable::find_or_add(const Endpoint& endpoint, Nanos now) {
+  Peer* peer = find(endpoint);
+  if (peer == nullptr) {
+    if (peers_.size() == peers_max_) {
+      inbound_.counters[LinkCounter::kDropTooManyPeers].add();
+      return nullptr;
+    }
+    const auto place = peers_.begin() + static_cast<std::ptrdiff_t>(position_of(endpoint));
+    peer = peers_.insert(place, std::make_unique<Peer>())->get();
+    peer->endpoint = endpoint;
+  }
+  peer->used_at = now;
+  return last_used_ = peer;
+}
+
+void LinkTable::mark_ready(Outbound& link) {
+  if (!std::exchange(link.in_ready, true)) ready_.push_back(&link);
+  if (!std::exchange(link.in_busy, true)) busy_.push_back(&link);
+}
+
+void LinkTable::on_ack(Outbound& link, const Endpoint& from, const Ack& ack, Nanos now) {
+  if (ack.header == nullptr || !link.sender) return;
+  link.sender->on_ack(from, ack, now);
+  if (!link.sender->idle()) mark_ready(link);
+}
+
+void LinkTable::on_packet(const ParsedPacket& packet, const RxFrame& datagram, Nanos now,
+                          Nanos unpolled) {
+  Peer* const peer = find_or_add(datagram.from, now);
+  if (peer == nullptr) return;
+  on_ack(peer->outbound, datagram.from, packet.unicast_ack, now);
+  on_ack(group_, datagram.from, packet.group_ack, now);
+  if (packet.data == nullptr) return;
+  LinkReceiver& receiver = packet.has(kToGroup) ? peer->inbound.group : peer->inbound.unicast;
+  receiver.on_data(packet, datagram, now, unpolled, inbound_);
+  if (packet.segment != nullptr) peer->received_at = now;
+  acks_at_ = std::min(acks_at_, receiver.ack_at());
+  if (!std::exchange(peer->in_owing, true)) owing_.push_back(peer);
+}
+
+void LinkTable::push(TxFrame& frame, Nanos now) {
+  if (names_group(frame.to)) {
+    group_.sender->push(frame, now);
+    return mark_ready(group_);
+  }
+  // Nobody acknowledges for a multicast address whose receivers were never named.
+  if (frame.priority == Priority::kDatagram || frame.to.multicast()) {
+    return writer_.send_bare(frame.to, frame, now);
+  }
+  Peer* const peer = find_or_add(frame.to, now);
+  if (peer == nullptr) return;
+  std::optional<LinkSender>& sender = peer->outbound.sender;
+  if (!sender) {
+    sender.emplace(SendContext{writer_, parcels_, inbound_.counters}, frame.to, peer->inbound);
+  }
+  sender->push(frame, now);
+  mark_ready(peer->outbound);
+}
+
+void LinkTable::set_group(const ReceiverGroup& group) {
+  if (group_.sender) {
+    group_.sender->set_group(group);
+  } else {
+    group_.sender.emplace(SendContext{writer_, parcels_, inbound_.counters}, group);
+  }
+  mark_ready(group_);
+}
+
+void LinkTable::send(bool acks, Nanos now) {
+  if (!ready_.empty()) send_ready(now);
+  if (acks && now >= acks_at_) send_due_acks(now);
+  writer_.flush(now);
+}
+
+/// Each ready link sends a burst in turn. While the device's queue is full only control frames go
+/// out, and the links that got no turn keep their place at the front.
+void LinkTable::send_ready(Nanos now) {
+  std::size_t waiting = 0;
+  for (std::size_t i = 0; i < ready_.size(); ++i) {
+    Outbound& link = *ready_[i];
+    // The device can only say that it is full once it has been given what was built.
+    if (writer_.pending() >= kPacketsPerTurn) writer_.flush(now);
+    const bool full = device_.transmit_queue_full();
+    link.in_ready = link.sender->send(full ? 0 : kPacketsPerTurn, now);
+    timers_at_ = std::min(timers_at_, link.sender->deadline());
+    if (!link.in_ready) continue;
+    if (full) {
+      ready_[waiting++] = &link;
+    } else {
+      ready_.push_back(&link);
+    }
+  }
+  ready_.resize(waiting);
+}
+
+void LinkTable::send_due_acks(Nanos now) {
+  acks_at_ = kNever;
+  std::erase_if(owing_, [&](Peer* peer) {
+    if (now >= peer->inbound.ack_at()) writer_.send_acks(peer->endpoint, peer->inbound, now);
+    acks_at_ = std::min(acks_at_, peer->inbound.ack_at());
+    peer->in_owing = peer->inbound.ack_at() != kNever;
+    return !peer->in_owing;
+  });
+}
+
+void LinkTable::run_timers(Nanos now) {
+  if (now >= timers_at_ || now >= expire_at_) {
+    timers_at_ = kNever;
+    std::erase_if(busy_, [&](Outbound* link) {
+      if (now >= link->sender->deadline()) {
+        link->sender->on_timer(now);
+        mark_ready(*link);
+      }
+      timers_at_ = std::min(timers_at_, link->sender->deadline());
+      link->in_busy = !link->sender->idle();
+      return !link->in_busy;
+    });
+  }
+  if (now >= expire_at_) expire_idle_peers(now);
+}
+
+void LinkTable::expire_idle_peers(Nanos now) {
+  expire_at_ = now + kExpireEvery;
+  last_used_ = nullptr;
+  std::erase_if(peers_, [&](const std::unique_ptr<Peer>& peer) {
+    const bool listed = peer->in_owing || peer->outbound.in_ready || peer->outbound.in_busy;
+    return !listed && now - peer->used_at >= kExpireAfter;
+  });
+}
+
+LinkState LinkTable::state(const Endpoint& endpoint) const {
+  if (names_group(endpoint)) return group_.sender->state();
+  const Peer* const peer = find(endpoint);
+  if (peer == nullptr) return {};
+  LinkState state = peer->outbound.sender ? peer->outbound.sender->state() : LinkState{};
+  state.received_at = peer->received_at;
+  return state;
+}
+
+}  // namespace annulus::dataplane::links

@@ -1,0 +1,129 @@
+#include "dataplane/link/link_transport.h"
+
+#include <algorithm>
+#include <utility>
+
+namespace annulus::dataplane {
+namespace {
+
+/// While a backlog is being read, acknowledgements go out after every so many bursts.
+constexpr std::uint32_t kBurstsPerAck = 4;
+
+}  // namespace
+
+LinkTransport::LinkTransport(Transport& device, const LinkOptions& options)
+    : device_(device),
+      options_(options),
+      reassembly_(options.reassembly_buffers, kMtuMax),
+      room_(device.receive_queue_frames(), device.frame_bytes_max()),
+      inbound_{reassembly_, room_, received_, link_counters_},
+      links_(device, options.incarnation, options.peers_max, inbound_),
+      bursts_max_(device.receive_queue_frames() / kBurst + 1) {
+  CHECK(options.incarnation != 0 && options.frame_bytes_max <= kLinkFrameBytesMax);
+  CHECK(device.frame_bytes_max() >= kMtuMin - kIpUdpHeaderBytes);
+  received_.reserve(1'024);
+}
+
+LinkTransport::LinkTransport(std::unique_ptr<Transport> device, const LinkOptions& options)
+    : LinkTransport(*device, options) {
+  owned_device_ = std::move(device);
+}
+
+/// Returns whether the device's queue is empty now.
+bool LinkTransport::receive_burst(Nanos now) {
+  const std::uint32_t count = device_.receive(now, burst_);
+  counters_[TransportCounter::kRxFrames].add(count);
+  for (RxFrame& datagram : std::span(burst_).first(count)) {
+    const std::span<const std::byte> head = datagram.head.bytes();
+    links::ParsedPacket packet;
+    if (!links::is_link_packet(head)) {
+      received_.push_back(std::move(datagram));
+    } else if (parse_link_packet(head, datagram.head.size() + datagram.payload.size(), packet)) {
+      links_.on_packet(packet, datagram, now, now - drained_at_);
+    } else {
+      link_counters_[LinkCounter::kDropMalformed].add();
+    }
+    datagram.head.reset();
+    datagram.payload.reset();
+  }
+  if (count < kBurst) drained_at_ = now;
+  return count < kBurst;
+}
+
+std::uint32_t LinkTransport::receive(Nanos now, std::span<RxFrame> frames) {
+  // An owner that does not call flush() still acknowledges what it received in earlier calls.
+  links_.send(true, now);
+  // Callers take a short result to mean that nothing else has arrived.
+  for (std::uint32_t bursts = 1; received_.size() < frames.size(); ++bursts) {
+    if (receive_burst(now) || bursts == bursts_max_) break;
+    if (bursts % kBurstsPerAck == 0) links_.send(true, now);
+  }
+  links_.run_timers(now);
+  links_.send(false, now);
+
+  const auto count = static_cast<std::uint32_t>(std::min(received_.size(), frames.size()));
+  std::move(received_.begin(), received_.begin() + count, frames.begin());
+  received_.erase(received_.begin(), received_.begin() + count);
+  link_counters_[LinkCounter::kFramesReceived].add(count);
+  return count;
+}
+
+void LinkTransport::transmit(Nanos now, std::span<TxFrame> frames) {
+  for (TxFrame& frame : frames) {
+    if (frame.head.size() > kHeadBytesMax ||
+        frame.head.size() + frame.payload.size() > options_.frame_bytes_max) {
+      link_counters_[LinkCounter::kDropTooLong].add();
+    } else if (!frame.head.empty()) {
+      links_.push(frame, now);
+    }
+    frame.payload.reset();
+  }
+  links_.send(false, now);
+}
+
+Nanos LinkTransport::flush(Nanos now) {
+  links_.send(true, now);
+  const Nanos device_at = device_.flush(now);
+  const bool can_go_on = links_.waits_for_device() && !device_.transmit_queue_full();
+  return can_go_on || !received_.empty() ? now : std::min(device_at, links_.deadline());
+}
+
+bool LinkTransport::set_group(const ReceiverGroup& group) {
+  links_.set_group(group);
+  return true;
+}
+
+void LinkTransport::touch_memory(std::uint32_t frames, std::uint64_t bytes) {
+  const bool arrive_whole = frames == 0 || bytes / frames <= device_.frame_bytes_max() ||
+                            device_.frame_bytes_max() >= options_.frame_bytes_max;
+  if (arrive_whole) return device_.touch_memory(frames, bytes);
+  reassembly_.touch(frames, bytes);
+}
+
+void LinkTransport::register_counters(Registry& registry, const std::string& node) const {
+  device_.register_counters(registry, node);
+  registry.add(node, "link", link_counters_);
+}
+
+template <>
+const std::array<const char*, static_cast<std::size_t>(LinkCounter::kCount)>
+    CounterNames<LinkCounter>::names = {"frames_sent",
+                                        "frames_received",
+                                        "frames_shared",
+                                        "ack_packets",
+                                        "acks_piggybacked",
+                                        "repairs",
+                                        "probes",
+                                        "duplicates",
+                                        "window_cuts",
+                                        "receivers_left_behind",
+                                        "receivers_rejoined",
+                                        "gave_up",
+                                        "gaps_skipped",
+                                        "drop_queue_full",
+                                        "drop_too_long",
+                                        "drop_no_buffer",
+                                        "drop_malformed",
+                                        "drop_too_many_peers"};
+
+}  // namespace annulus::dataplane

@@ -1,0 +1,104 @@
+#include "dataplane/link/packet_writer.h"
+
+#include <algorithm>
+#include <cstring>
+
+namespace annulus::dataplane::links {
+
+std::byte* PacketWriter::next_head(Nanos now) {
+  if (count_ == kBurst) flush(now);
+  return heads_[count_].data();
+}
+
+PacketHeader& PacketWriter::write_header(std::byte* head, std::uint8_t flags, Nanos now) {
+  return *reinterpret_cast<PacketHeader*>(head) = {.magic = kFrameMagic,
+                                                   .version = kWireVersion,
+                                                   .type = kPacketType,
+                                                   .version_min = kWireVersion,
+                                                   .flags = flags,
+                                                   .checksum = 0U,
+                                                   .sent_at = static_cast<std::uint32_t>(now),
+                                                   .tag = {},
+                                                   .incarnation = incarnation_,
+                                                   .number = next_number_++};
+}
+
+/// Writes the acknowledgements that are owed and fit into `space`. Returns their size.
+std::uint32_t PacketWriter::write_acks(PacketHeader& header, InboundLinks& inbound,
+                                       std::span<std::byte> space, Nanos now) {
+  std::uint32_t written = 0;
+  const auto write = [&](LinkReceiver& receiver, std::uint8_t flag) {
+    const std::uint32_t bytes = receiver.ack_bytes();
+    if (receiver.ack_at() == kNever || written + bytes > space.size()) return;
+    receiver.write_ack(space.data() + written, room_.share_kib(), now);
+    header.flags |= flag;
+    written += bytes;
+  };
+  write(inbound.unicast, kAcksUnicast);
+  write(inbound.group, kAcksGroup);
+  return written;
+}
+
+std::uint64_t PacketWriter::send_data(const Endpoint& to, const DataPacket& packet,
+                                      InboundLinks* inbound, Nanos now) {
+  const Piece& piece = packet.piece;
+  const Parcel& parcel = *piece.parcel;
+  std::byte* const head = next_head(now);
+  PacketHeader& header = write_header(head, packet.flags | kHasData, now);
+  *reinterpret_cast<DataHeader*>(head + sizeof(PacketHeader)) = {
+      packet.sequence, static_cast<std::uint16_t>(packet.sequence - packet.floor),
+      static_cast<std::uint16_t>(packet.ack_within / kMicrosecond)};
+  std::uint32_t size = kFramesOverhead;
+  if (piece.is_segment()) {
+    header.flags |= kIsSegment;
+    *reinterpret_cast<SegmentHeader*>(head + size) = {piece.first_distance, piece.offset,
+                                                      static_cast<std::uint16_t>(parcel.bytes())};
+    size = kSegmentOverhead;
+  }
+  if (inbound != nullptr && inbound->ack_at() != kNever) {
+    const std::uint32_t space = std::min(packet_bytes_ - size - piece.bytes, 2 * kAckBytesMax);
+    const std::uint32_t written = write_acks(header, *inbound, {head + size, space}, now);
+    if (written != 0) counters_[LinkCounter::kAcksPiggybacked].add();
+    size += written;
+  }
+  seal_link_packet({head, size});
+
+  std::uint32_t copied = 0;
+  if (piece.offset < parcel.head_bytes) {
+    copied = std::min<std::uint32_t>(piece.bytes, parcel.head_bytes - piece.offset);
+    std::memcpy(head + size, parcel.head.data() + piece.offset, copied);
+  }
+  TxFrame& datagram = burst_[count_++];
+  datagram.to = to;
+  datagram.head = {head, size + copied};
+  if (copied < piece.bytes) {
+    datagram.payload =
+        parcel.payload.part(piece.offset + copied - parcel.head_bytes, piece.bytes - copied);
+  }
+  return header.number;
+}
+
+void PacketWriter::send_acks(const Endpoint& to, InboundLinks& inbound, Nanos now) {
+  std::byte* const head = next_head(now);
+  PacketHeader& header = write_header(head, 0, now);
+  const std::span space(head + sizeof header, std::size_t{2} * kAckBytesMax);
+  const std::span packet(head, sizeof header + write_acks(header, inbound, space, now));
+  seal_link_packet(packet);
+  burst_[count_++] = {to, packet, {}};
+  counters_[LinkCounter::kAckPackets].add();
+}
+
+void PacketWriter::send_bare(const Endpoint& to, const TxFrame& frame, Nanos now) {
+  std::byte* const head = next_head(now);
+  std::copy(frame.head.begin(), frame.head.end(), head);
+  burst_[count_++] = {to, {head, frame.head.size()}, frame.payload};
+  counters_[LinkCounter::kFramesSent].add();
+}
+
+void PacketWriter::flush(Nanos now) {
+  if (count_ == 0) return;
+  device_.transmit(now, {burst_.data(), count_});
+  count_ = 0;
+}
+
+}  // namespace annulus::dataplane::links

@@ -1,0 +1,68 @@
+// Builds link packets and hands them to the device in bursts. It numbers the packets of all links
+// of a node, and adds acknowledgements to data wherever they fit.
+#pragma once
+
+#include <array>
+#include <cstdint>
+
+#include "dataplane/link/link_counters.h"
+#include "dataplane/link/receiver.h"
+#include "dataplane/link/send_queue.h"
+#include "dataplane/transport.h"
+
+namespace annulus::dataplane::links {
+
+struct DataPacket {
+  Piece piece;
+  std::uint64_t sequence;
+  std::uint64_t floor;
+  Nanos ack_within;
+  std::uint8_t flags;
+};
+
+class PacketWriter {
+ public:
+  static constexpr std::uint32_t kBurst = 64;
+
+  PacketWriter(Transport& device, std::uint64_t incarnation, const ReceiveRoom& room,
+               Counters<LinkCounter>& counters)
+      : device_(device),
+        packet_bytes_(device.frame_bytes_max()),
+        incarnation_(incarnation),
+        room_(room),
+        counters_(counters) {}
+
+  /// `inbound` are the links from the same peer, or null. Returns the packet's number.
+  std::uint64_t send_data(const Endpoint& to, const DataPacket& packet, InboundLinks* inbound,
+                          Nanos now);
+  void send_acks(const Endpoint& to, InboundLinks& inbound, Nanos now);
+  /// Sends a frame as it is, outside any link.
+  void send_bare(const Endpoint& to, const TxFrame& frame, Nanos now);
+  /// Hands over what has been built so far.
+  void flush(Nanos now);
+
+  std::uint32_t pending() const { return count_; }
+  std::uint64_t incarnation() const { return incarnation_; }
+  std::uint64_t next_number() const { return next_number_; }
+  std::uint32_t packet_bytes() const { return packet_bytes_; }
+
+ private:
+  using Head = std::array<std::byte, kSegmentOverhead + 2 * kAckBytesMax + Parcel::kHeadCapacity>;
+
+  std::byte* next_head(Nanos now);
+  PacketHeader& write_header(std::byte* head, std::uint8_t flags, Nanos now);
+  std::uint32_t write_acks(PacketHeader& header, InboundLinks& inbound, std::span<std::byte> space,
+                           Nanos now);
+
+  Transport& device_;
+  const std::uint32_t packet_bytes_;
+  const std::uint64_t incarnation_;
+  const ReceiveRoom& room_;
+  Counters<LinkCounter>& counters_;
+  std::uint64_t next_number_ = 1;
+  std::uint32_t count_ = 0;
+  std::array<TxFrame, kBurst> burst_;
+  std::array<Head, kBurst> heads_;
+};
+
+}  // namespace annulus::dataplane::links

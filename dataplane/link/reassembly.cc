@@ -1,0 +1,39 @@
+#include "dataplane/link/reassembly.h"
+
+#include <algorithm>
+#include <utility>
+
+namespace annulus::dataplane::links {
+
+Reassembly::Outcome Reassembly::add(const ParsedPacket& packet, std::span<const std::byte> head,
+                                    std::span<const std::byte> payload, BufferPool& pool,
+                                    Slice& frame) {
+  const SegmentHeader& segment = *packet.segment;
+  const std::uint64_t first = packet.data->sequence - segment.first_distance;
+  if (first < abandoned_below_) return Outcome::kTaken;
+  auto partial = std::ranges::find(partials_, first, &Partial::first_sequence);
+  if (partial == partials_.end()) {
+    Slice buffer = partials_.size() < kSequenceSpan ? pool.allocate() : Slice{};
+    if (!buffer) return Outcome::kNoBuffer;
+    buffer.truncate(segment.frame_bytes);
+    partial = partials_.insert(partials_.end(), {first, segment.frame_bytes, std::move(buffer)});
+  }
+  // Segments that contradict each other leave a frame that fails its own checksum.
+  const auto bytes = static_cast<std::uint32_t>(head.size() + payload.size());
+  if (segment.frame_bytes == partial->frame.size()) {
+    std::byte* const place = partial->frame.mutable_data() + segment.offset;
+    std::copy(payload.begin(), payload.end(), std::copy(head.begin(), head.end(), place));
+  }
+  partial->bytes_missing -= std::min(bytes, partial->bytes_missing);
+  if (partial->bytes_missing != 0) return Outcome::kTaken;
+  frame = std::move(partial->frame);
+  partials_.erase(partial);
+  return Outcome::kComplete;
+}
+
+void Reassembly::abandon_below(std::uint64_t sequence) {
+  abandoned_below_ = sequence;
+  std::erase_if(partials_, [&](const Partial& each) { return each.first_sequence < sequence; });
+}
+
+}  // namespace annulus::dataplane::links

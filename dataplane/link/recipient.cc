@@ -1,0 +1,142 @@
+#include "dataplane/link/recipient.h"
+
+#include <algorithm>
+
+namespace annulus::dataplane::links {
+namespace {
+
+/// A link asks for an acknowledgement twice per window, within these bounds. A window below the
+/// lower bound is acknowledged as a whole, since many links then share the receiver.
+constexpr std::uint32_t kPacketsPerAckMin = 4;
+constexpr std::uint32_t kPacketsPerAckMax = 16;
+/// A packet may be overtaken by fewer than this many before it counts as lost.
+constexpr std::uint64_t kReorderPackets = 3;
+/// A peer that comes back is found within this time.
+constexpr Nanos kProbeIntervalMax = 50 * kMillisecond;
+/// A receiver that polls rarely shares its cores. A software switch before it then usually waits
+/// about as long, and neither wait is a queue in the network.
+constexpr Nanos kSchedulingWaits = 3;
+
+}  // namespace
+
+Recipient::Recipient(std::uint32_t packet_bytes, std::uint64_t next_sequence)
+    : sent_(new Transmission[kSequenceSpan]),
+      acked_below_(next_sequence),
+      next_(next_sequence),
+      window_(window_cost(packet_bytes - kSegmentOverhead)) {}
+
+void Recipient::restart_at(std::uint64_t next_sequence) {
+  acked_below_ = next_ = next_sequence;
+  in_flight_ = lost_ = probes_ = 0;
+  probe_at_ = kNever;
+}
+
+void Recipient::restart_probe_timer(Nanos now) {
+  probes_ = 0;
+  waiting_since_ = now;
+  probe_at_ = acked_below_ == next_ ? kNever : now + round_trip_.probe_after(ack_may_wait_);
+}
+
+void Recipient::on_sent(std::uint32_t body_bytes, std::uint64_t number, bool ack_now, Nanos now) {
+  at(next_++) = {number, static_cast<std::uint32_t>(now), static_cast<std::uint16_t>(body_bytes),
+                 State::kSentOnce};
+  in_flight_ += window_cost(body_bytes);
+  ack_may_wait_ = !ack_now;
+  if (probe_at_ == kNever) restart_probe_timer(now);
+  if (ack_now && probes_ == 0)
+    probe_at_ = std::min(probe_at_, now + round_trip_.probe_after(false));
+}
+
+void Recipient::on_resent(std::uint64_t sequence, std::uint64_t number, Nanos now) {
+  Transmission& packet = at(sequence);
+  if (packet.state == State::kLost) {
+    --lost_;
+    in_flight_ += window_cost(packet.body_bytes);
+  }
+  ack_may_wait_ = false;
+  packet = {number, static_cast<std::uint32_t>(now), packet.body_bytes, State::kResent};
+}
+
+void Recipient::leave_flight(Transmission& packet, State state) {
+  if (packet.state == State::kLost) {
+    --lost_;
+  } else {
+    in_flight_ -= window_cost(packet.body_bytes);
+  }
+  packet.state = state;
+}
+
+void Recipient::measure(const AckHeader& ack, Nanos now, Counters<LinkCounter>& counters) {
+  const Nanos elapsed = static_cast<std::uint32_t>(now) - ack.newest_sent_at;
+  const Nanos sample = elapsed - ack.held_ns;
+  if (sample <= 0) return;  // A clock has jumped or wrapped.
+  round_trip_.add(sample, now);
+  const Nanos forward =
+      forward_delay_.add(ack.newest_read_at - ack.newest_sent_at, sample - round_trip_.lowest());
+  const Nanos queueing = forward - kSchedulingWaits * ack.unpolled_ns;
+  if (window_.on_delay(queueing, round_trip_, now)) {
+    counters[LinkCounter::kWindowCuts].add();
+  }
+}
+
+bool Recipient::is_overtaken(const Transmission& packet, const AckHeader& ack) const {
+  if (packet.state == State::kLost || packet.number > ack.newest_number) return false;
+  const Nanos sent_earlier_by = ack.newest_sent_at - packet.sent_at;
+  return packet.number + kReorderPackets <= ack.newest_number ||
+         sent_earlier_by > round_trip_.lowest() / 4;
+}
+
+void Recipient::on_ack(const Ack& ack, Nanos now, Counters<LinkCounter>& counters) {
+  const AckHeader& header = *ack.header;
+  bool progress = header.newest_number > newest_acked_number_;
+  if (progress) {
+    newest_acked_number_ = header.newest_number;
+    window_.set_room(header.room_kib * 1'024U);
+    measure(header, now, counters);
+  }
+  const std::uint64_t reported_below = header.received_below + 64 * ack.bitmap.size();
+  for (std::uint64_t sequence = acked_below_; sequence < next_; ++sequence) {
+    Transmission& packet = at(sequence);
+    if (packet.state == State::kAcked) continue;
+    if (ack.covers(sequence)) {
+      leave_flight(packet, State::kAcked);
+      window_.on_delivered();
+      progress = true;
+    } else if (is_overtaken(packet, header)) {
+      leave_flight(packet, State::kLost);
+      window_.on_lost();
+      lost_from_ = lost_++ == 0 ? sequence : std::min(lost_from_, sequence);
+    } else if (packet.state == State::kSentOnce && sequence >= reported_below) {
+      break;  // All that follow were sent later still.
+    }
+  }
+  while (acked_below_ < next_ && at(acked_below_).state == State::kAcked) ++acked_below_;
+  if (progress) restart_probe_timer(now);
+}
+
+std::uint32_t Recipient::bytes_per_ack(bool bulk) const {
+  // The first packet may be the only one that meets no queue, so its round trip matters.
+  if (!round_trip_.measured()) return 0;
+  const std::uint32_t window = window_bytes(bulk);
+  const std::uint32_t packet = window_.packet_cost();
+  return std::min(window,
+                  std::clamp(window / 2, kPacketsPerAckMin * packet, kPacketsPerAckMax * packet));
+}
+
+std::uint64_t Recipient::oldest_lost() {
+  lost_from_ = std::max(lost_from_, acked_below_);
+  while (at(lost_from_).state != State::kLost) ++lost_from_;
+  return lost_from_;
+}
+
+std::uint64_t Recipient::begin_probe(Nanos now) {
+  ++probes_;
+  probed_at_ = now;
+  const Nanos first = round_trip_.probe_after(false);
+  probe_at_ = now + std::max(first, std::min(first << std::min(probes_, 12U), kProbeIntervalMax));
+  std::uint64_t sequence = next_ - 1;
+  while (at(sequence).state == State::kAcked) --sequence;
+  return sequence;
+}
+
+}  // namespace annulus::dataplane::links

@@ -1,0 +1,87 @@
+// What the sender of a link knows about one receiver: which packets it has, which it lost, how much
+// more it may be sent, and whether it still answers.
+#pragma once
+
+#include <cstdint>
+#include <memory>
+
+#include "dataplane/link/congestion.h"
+#include "dataplane/link/link_counters.h"
+#include "dataplane/link/packet.h"
+
+namespace annulus::dataplane::links {
+
+/// What a packet takes of a window. The surcharge stands for the headers of all layers.
+constexpr std::uint32_t window_cost(std::uint32_t body_bytes) { return body_bytes + 128; }
+
+class Recipient {
+ public:
+  Recipient(std::uint32_t packet_bytes, std::uint64_t next_sequence);
+
+  /// Forgets all outstanding packets. The next on_sent() is for `next_sequence`.
+  void restart_at(std::uint64_t next_sequence);
+  /// Notes the first transmission of the next sequence number. `ack_now` is the packet's flag.
+  void on_sent(std::uint32_t body_bytes, std::uint64_t number, bool ack_now, Nanos now);
+  /// Notes a repair or a probe.
+  void on_resent(std::uint64_t sequence, std::uint64_t number, Nanos now);
+  /// Notes what arrived, and marks as lost what a later packet overtook (RACK, RFC 8985).
+  void on_ack(const Ack& ack, Nanos now, Counters<LinkCounter>& counters);
+
+  std::uint64_t acked_below() const { return acked_below_; }
+  std::uint32_t window_bytes(bool bulk) const { return window_.bytes(bulk); }
+  /// Whether the receiver could take much more than it is being sent.
+  bool underused() const { return in_flight_ <= window_bytes(false) / 4; }
+  /// After how many bytes the sender should ask for an acknowledgement.
+  std::uint32_t bytes_per_ack(bool bulk) const;
+  bool window_open(bool bulk) const { return in_flight_ < window_bytes(bulk); }
+  void on_window_limited() { window_.on_limited(); }
+  const RoundTrip& round_trip() const { return round_trip_; }
+
+  /// Whether a packet is lost and has not been sent again. Only then is there an oldest_lost().
+  bool has_lost() const { return lost_ != 0; }
+  std::uint64_t oldest_lost();
+
+  /// When to probe; kNever while nothing is outstanding.
+  Nanos probe_at() const { return probe_at_; }
+  /// Backs off, and returns the newest unacknowledged packet, which the sender then sends again.
+  std::uint64_t begin_probe(Nanos now);
+  /// Whether `probes` probes, and at least `duration`, have passed without an answer. Counting
+  /// probes keeps a sender that was itself stalled from blaming its receivers.
+  bool unanswered(std::uint32_t probes, Nanos duration) const {
+    return probes_ > probes && probed_at_ - waiting_since_ >= duration;
+  }
+
+ private:
+  enum class State : std::uint8_t { kSentOnce, kResent, kLost, kAcked };
+  struct Transmission {
+    std::uint64_t number;
+    std::uint32_t sent_at;
+    std::uint16_t body_bytes;
+    State state;
+  };
+  Transmission& at(std::uint64_t sequence) { return sent_[sequence % kSequenceSpan]; }
+  void measure(const AckHeader& ack, Nanos now, Counters<LinkCounter>& counters);
+  bool is_overtaken(const Transmission& packet, const AckHeader& ack) const;
+  void leave_flight(Transmission& packet, State state);
+  void restart_probe_timer(Nanos now);
+
+  std::unique_ptr<Transmission[]> sent_;  // A ring, valid in [acked_below_, next_).
+  std::uint64_t acked_below_;
+  std::uint64_t next_;
+  std::uint64_t newest_acked_number_ = 0;
+  std::uint32_t in_flight_ = 0;
+  std::uint32_t lost_ = 0;
+  std::uint64_t lost_from_ = 0;  // No packet below this is marked as lost.
+
+  RoundTrip round_trip_;
+  ForwardDelay forward_delay_;
+  CongestionWindow window_;
+
+  Nanos waiting_since_ = 0;
+  Nanos probed_at_ = 0;
+  Nanos probe_at_ = kNever;
+  std::uint32_t probes_ = 0;
+  bool ack_may_wait_ = false;  // The last packet did not ask for an immediate acknowledgement.
+};
+
+}  // namespace annulus::dataplane::links

@@ -1,0 +1,103 @@
+// The frames that wait for one link, by priority, and the memory that holds them.
+#pragma once
+
+#include <array>
+#include <cstdint>
+
+#include "dataplane/buffer.h"
+#include "dataplane/link/link_counters.h"
+#include "dataplane/link/packet.h"
+#include "dataplane/transport.h"
+
+namespace annulus::dataplane::links {
+
+/// One long frame, or as many short frames as fit one packet. Its bytes are `head`, which is a
+/// copy, followed by `payload`, which is a reference.
+struct Parcel {
+  static constexpr std::uint32_t kHeadCapacity = 1'408;
+  static_assert(kHeadCapacity >= kHeadBytesMax);
+
+  Slice self;  // The memory of this object.
+  Parcel* next = nullptr;
+  Slice payload;
+  std::uint32_t head_bytes = 0;
+  std::array<std::byte, kHeadCapacity> head;
+
+  std::uint32_t bytes() const { return head_bytes + payload.size(); }
+};
+
+/// The memory that the send queues of a node share. It is touched only as it is used.
+class ParcelPool {
+ public:
+  static constexpr std::uint32_t kParcels = 32'768;
+  static constexpr std::uint32_t kCopies = 4'096;
+
+  explicit ParcelPool(std::uint32_t frame_bytes_max)
+      : parcels_(kParcels, sizeof(Parcel)), copies_(kCopies, frame_bytes_max) {}
+
+  /// Returns null if the pool is exhausted.
+  Parcel* allocate();
+  static void release(Parcel* parcel);
+  /// Returns an empty slice if the pool is exhausted.
+  Slice copy_of(const Slice& payload);
+
+ private:
+  BufferPool parcels_;
+  BufferPool copies_;
+};
+
+/// The part of a parcel that one packet carries.
+struct Piece {
+  Parcel* parcel;
+  std::uint32_t first_distance;  // See SegmentHeader.
+  std::uint16_t offset;
+  std::uint16_t bytes;
+
+  bool is_segment() const { return bytes != parcel->bytes(); }
+  /// Whoever holds the last piece of a parcel owns the parcel.
+  bool is_last() const { return offset + bytes == parcel->bytes(); }
+};
+
+class SendQueue {
+ public:
+  enum class Lane : std::uint8_t { kControl, kNormal, kBulk };
+  /// The bound of one link: 64 MiB in frames of the largest size.
+  static constexpr std::uint32_t kParcelsMax = 1'024;
+
+  SendQueue(std::uint32_t packet_bytes, ParcelPool& pool, Counters<LinkCounter>& counters)
+      : packet_bytes_(packet_bytes), pool_(pool), counters_(counters) {}
+  SendQueue(const SendQueue&) = delete;
+  SendQueue& operator=(const SendQueue&) = delete;
+  ~SendQueue() { clear(); }
+
+  /// Queues the frame, or drops and counts it if a bound is reached.
+  void push(TxFrame& frame);
+  /// Takes what the next packet of a non-empty lane carries. That packet will have `sequence`.
+  Piece pop(Lane lane, std::uint64_t sequence);
+  void clear();
+
+  std::uint32_t parcels(Lane lane) const { return at(lane).parcels; }
+  /// The bytes that have not been popped yet.
+  std::uint64_t bytes(Lane lane) const { return at(lane).bytes; }
+  bool has_data() const { return parcels(Lane::kNormal) + parcels(Lane::kBulk) != 0; }
+
+ private:
+  struct List {
+    Parcel* first = nullptr;
+    Parcel* last = nullptr;
+    std::uint32_t parcels = 0;
+    std::uint64_t bytes = 0;
+    std::uint32_t offset = 0;          // How much of the first parcel was popped.
+    std::uint64_t first_sequence = 0;  // The sequence number of its first segment.
+  };
+  List& at(Lane lane) { return lanes_[static_cast<std::size_t>(lane)]; }
+  const List& at(Lane lane) const { return lanes_[static_cast<std::size_t>(lane)]; }
+  Parcel* append_parcel(List& list);
+
+  const std::uint32_t packet_bytes_;
+  ParcelPool& pool_;
+  Counters<LinkCounter>& counters_;
+  std::array<List, 3> lanes_;
+};
+
+}  // namespace annulus::dataplane::links

@@ -1,0 +1,218 @@
+#include "dataplane/link/sender.h"
+
+#include <algorithm>
+
+namespace annulus::dataplane::links {
+namespace {
+
+/// Roles stop adding frames while this much waits. It keeps a link busy between two of their turns.
+constexpr std::uint64_t kQueuedBytesTarget = std::uint64_t{128} * 1'024;
+/// Data leaves this many sequence numbers to control frames.
+constexpr std::uint32_t kControlReserve = 64;
+/// A receiver that a link cannot do without is probed this often, and for this long, before the
+/// link discards what it holds.
+constexpr std::uint32_t kGiveUpProbes = 6;
+constexpr Nanos kGiveUpAfter = kSecond;
+
+}  // namespace
+
+// The peer may remember an earlier link that has expired here, so sequence numbers must not go
+// back. That link used at most two of them for each packet: see give_up().
+LinkSender::LinkSender(const SendContext& context, const Endpoint& peer, InboundLinks& inbound)
+    : context_(context),
+      destination_(peer),
+      inbound_(&inbound),
+      queue_(context.writer.packet_bytes(), context.pool, context.counters),
+      audience_(context.writer.packet_bytes(), context.counters),
+      sent_(new Sent[kSequenceSpan]),
+      base_(2 * context.writer.next_number()),
+      next_(base_) {
+  const ReceiverGroup::Receiver only{peer, true};
+  audience_.set({&only, 1}, 1, next_);
+}
+
+LinkSender::LinkSender(const SendContext& context, const ReceiverGroup& group)
+    : context_(context),
+      inbound_(nullptr),
+      queue_(context.writer.packet_bytes(), context.pool, context.counters),
+      audience_(context.writer.packet_bytes(), context.counters),
+      sent_(new Sent[kSequenceSpan]),
+      base_(1),
+      next_(base_) {
+  set_group(group);
+}
+
+void LinkSender::set_group(const ReceiverGroup& group) {
+  destination_ = group.name;
+  multicast_ = group.multicast;
+  audience_.set(group.receivers, group.voters_needed, next_);
+  release_acknowledged();
+}
+
+void LinkSender::push(TxFrame& frame, Nanos now) {
+  // A heartbeat must get out even when a silent receiver has used up the sequence numbers.
+  const bool stuck = frame.priority == Priority::kControl && sequences_free() <= control_waiting();
+  if (!stuck && frame.priority != Priority::kDatagram) return queue_.push(frame);
+  if (multicast_) return context_.writer.send_bare(destination_, frame, now);
+  for (const Member& member : audience_.members()) {
+    context_.writer.send_bare(member.endpoint, frame, now);
+  }
+}
+
+bool LinkSender::send(std::uint32_t budget, Nanos now) {
+  while (control_waiting() != 0 && sequences_free() != 0) send_next(Lane::kControl, now);
+  bool more = false;
+  do {
+    release_acknowledged();
+    more = send_repairs(budget, now);
+    for (Member& member : audience_.members()) member.blocks = false;
+    while (!more && queue_.has_data()) {
+      const Lane lane = queue_.parcels(Lane::kNormal) != 0 ? Lane::kNormal : Lane::kBulk;
+      if (!may_send(lane == Lane::kBulk)) break;
+      more = budget == 0;
+      if (more) break;
+      --budget;
+      send_next(lane, now);
+    }
+  } while (inbound_ == nullptr && audience_.note_blocking(now));
+  release_acknowledged();  // With no active receiver, nothing has to be kept.
+  return more;
+}
+
+/// Returns true if the budget ran out first.
+bool LinkSender::send_repairs(std::uint32_t& budget, Nanos now) {
+  for (Member& member : audience_.members()) {
+    while (member.recipient.has_lost() && member.recipient.window_open(false)) {
+      if (budget == 0) return true;
+      --budget;
+      context_.counters[LinkCounter::kRepairs].add();
+      resend(member, member.recipient.oldest_lost(), false, now);
+    }
+  }
+  return false;
+}
+
+/// Whether every active receiver takes one more packet. Marks those that do not.
+bool LinkSender::may_send(bool bulk) {
+  bool open = true;
+  for (Member& member : audience_.members()) {
+    if (!member.active) continue;
+    Recipient& recipient = member.recipient;
+    const bool window_open = recipient.window_open(bulk);
+    if (!window_open) recipient.on_window_limited();
+    member.blocks =
+        !window_open || next_ - recipient.acked_below() + kControlReserve >= kSequenceSpan;
+    open &= !member.blocks;
+  }
+  return open;
+}
+
+void LinkSender::send_next(Lane lane, Nanos now) {
+  const std::uint64_t sequence = next_++;
+  Sent& sent = at(sequence);
+  sent.piece = queue_.pop(lane, sequence);
+  if (lane != Lane::kControl) data_below_ = next_;
+
+  DataPacket packet{sent.piece, sequence, base_, 2 * kMillisecond, 0};
+  std::uint32_t ask_after = UINT32_MAX;
+  for (const Member& member : audience_.members()) {
+    if (!member.active) continue;
+    packet.ack_within = std::min(packet.ack_within, member.recipient.round_trip().ack_within());
+    ask_after = std::min(ask_after, member.recipient.bytes_per_ack(lane == Lane::kBulk));
+  }
+  if (inbound_ == nullptr) packet.flags |= kToGroup;
+  if (queue_.has_data()) packet.flags |= kMoreWaiting;
+  bytes_since_asked_ += window_cost(sent.piece.bytes);
+  // The end of a long burst is acknowledged at once, so that a lost tail is noticed soon.
+  const bool ack_now =
+      bytes_since_asked_ >= ask_after || (sent.piece.is_segment() && !queue_.has_data());
+  if (ack_now) {
+    packet.flags |= kAckNow;
+    bytes_since_asked_ = 0;
+  }
+
+  if (multicast_) sent.number = context_.writer.send_data(destination_, packet, nullptr, now);
+  for (Member& member : audience_.members()) {
+    if (!multicast_)
+      sent.number = context_.writer.send_data(member.endpoint, packet, inbound_, now);
+    if (member.active) member.recipient.on_sent(sent.piece.bytes, sent.number, ack_now, now);
+  }
+}
+
+/// A repair goes by unicast. A probe follows the path of the data, because its acknowledgement is
+/// taken as proof that everything sent before it has either arrived or been lost.
+void LinkSender::resend(Member& member, std::uint64_t sequence, bool is_probe, Nanos now) {
+  DataPacket packet{at(sequence).piece, sequence, base_, 0, kAckNow};
+  if (inbound_ == nullptr) packet.flags |= kToGroup;
+  if (multicast_ && !is_probe) packet.flags |= kSideChannel;
+  const Endpoint& to = multicast_ && is_probe ? destination_ : member.endpoint;
+  member.recipient.on_resent(sequence, context_.writer.send_data(to, packet, inbound_, now), now);
+}
+
+void LinkSender::on_ack(const Endpoint& from, const Ack& ack, Nanos now) {
+  Member* const member = audience_.find(from);
+  const bool ours = ack.header->incarnation == context_.writer.incarnation() &&
+                    ack.header->newest_number < context_.writer.next_number();
+  if (member == nullptr || !ours) return;
+  if (!member->active && audience_.try_rejoin(*member, now)) {
+    member->recipient.restart_at(base_);
+    for (std::uint64_t sequence = base_; sequence < next_; ++sequence) {
+      member->recipient.on_sent(at(sequence).piece.bytes, at(sequence).number, false, now);
+    }
+  }
+  member->recipient.on_ack(ack, now, context_.counters);
+  release_acknowledged();
+}
+
+void LinkSender::on_timer(Nanos now) {
+  for (Member& member : audience_.members()) {
+    if (now < member.recipient.probe_at()) continue;
+    const std::uint64_t sequence = member.recipient.begin_probe(now);
+    if (member.silent() && audience_.try_leave_behind(member)) continue;
+    if (member.recipient.unanswered(kGiveUpProbes, kGiveUpAfter)) return give_up();
+    context_.counters[LinkCounter::kProbes].add();
+    resend(member, sequence, true, now);
+  }
+  release_acknowledged();
+}
+
+void LinkSender::give_up() {
+  context_.counters[LinkCounter::kGaveUp].add();
+  release_below(next_);
+  queue_.clear();
+  // The skipped number tells receivers to discard a frame whose remaining segments never come.
+  base_ = ++next_;
+  for (Member& member : audience_.members()) member.recipient.restart_at(next_);
+}
+
+void LinkSender::release_acknowledged() {
+  std::uint64_t acked_below = next_;
+  for (const Member& member : audience_.members()) {
+    if (member.active) acked_below = std::min(acked_below, member.recipient.acked_below());
+  }
+  release_below(acked_below);
+}
+
+void LinkSender::release_below(std::uint64_t sequence) {
+  for (; base_ < sequence; ++base_) {
+    const Piece& piece = at(base_).piece;
+    if (piece.is_last()) ParcelPool::release(piece.parcel);
+  }
+}
+
+Nanos LinkSender::deadline() const {
+  Nanos deadline = kNever;
+  for (const Member& member : audience_.members()) {
+    deadline = std::min(deadline, member.recipient.probe_at());
+  }
+  return deadline;
+}
+
+LinkState LinkSender::state() const {
+  const std::uint64_t queued = queue_.bytes(Lane::kNormal);
+  return {.room_bytes = kQueuedBytesTarget - std::min(queued, kQueuedBytesTarget),
+          .sending = queue_.has_data() || base_ < data_below_,
+          .silent = audience_.waits_for_silent()};
+}
+
+}  // namespace annulus::dataplane::links

@@ -1,0 +1,82 @@
+// The sending end of one link, to one peer or to a group. It sends what the windows of its
+// receivers allow, keeps it until they have acknowledged it, and repairs what they lost.
+#pragma once
+
+#include <cstdint>
+#include <memory>
+
+#include "dataplane/link/audience.h"
+#include "dataplane/link/packet_writer.h"
+#include "dataplane/link/send_queue.h"
+
+namespace annulus::dataplane::links {
+
+/// What the sending ends of all links of a node share.
+struct SendContext {
+  PacketWriter& writer;
+  ParcelPool& pool;
+  Counters<LinkCounter>& counters;
+};
+
+class LinkSender {
+ public:
+  /// A link to one peer. Acknowledgements for `inbound` ride on its packets.
+  LinkSender(const SendContext& context, const Endpoint& peer, InboundLinks& inbound);
+  /// A link to a group.
+  LinkSender(const SendContext& context, const ReceiverGroup& group);
+  LinkSender(const LinkSender&) = delete;
+  LinkSender& operator=(const LinkSender&) = delete;
+  ~LinkSender() { release_below(next_); }
+
+  void set_group(const ReceiverGroup& group);
+  const Endpoint& destination() const { return destination_; }
+
+  /// Queues a frame for the next send(). Frames that need no link are written at once.
+  void push(TxFrame& frame, Nanos now);
+  /// Sends all control frames, and then up to `budget` other packets as far as the windows allow.
+  /// Returns true if only the budget stopped it.
+  bool send(std::uint32_t budget, Nanos now);
+  void on_ack(const Endpoint& from, const Ack& ack, Nanos now);
+  /// Probes receivers that are late, and gives up on those that stay silent.
+  void on_timer(Nanos now);
+
+  Nanos deadline() const;
+  /// Whether the link holds nothing, so that it needs no timer.
+  bool idle() const { return base_ == next_ && !queue_.has_data() && control_waiting() == 0; }
+  LinkState state() const;
+
+ private:
+  using Lane = SendQueue::Lane;
+  using Member = Audience::Member;
+  struct Sent {
+    Piece piece;
+    std::uint64_t number;  // Of its first transmission; of the last copy, where copies are sent.
+  };
+
+  Sent& at(std::uint64_t sequence) { return sent_[sequence % kSequenceSpan]; }
+  std::uint32_t sequences_free() const {
+    return kSequenceSpan - static_cast<std::uint32_t>(next_ - base_);
+  }
+  std::uint32_t control_waiting() const { return queue_.parcels(Lane::kControl); }
+  bool send_repairs(std::uint32_t& budget, Nanos now);
+  bool may_send(bool bulk);
+  void send_next(Lane lane, Nanos now);
+  void resend(Member& member, std::uint64_t sequence, bool is_probe, Nanos now);
+  void release_acknowledged();
+  void release_below(std::uint64_t sequence);
+  void give_up();
+
+  const SendContext context_;
+  Endpoint destination_;
+  bool multicast_ = false;
+  InboundLinks* const inbound_;  // Null for a group.
+  SendQueue queue_;
+  Audience audience_;
+  std::unique_ptr<Sent[]> sent_;  // A ring, valid in [base_, next_).
+  std::uint64_t base_;
+  std::uint64_t next_;
+  std::uint64_t data_below_ = 0;         // One past the last packet that was not a control packet.
+  std::uint32_t bytes_since_asked_ = 0;  // Sent since the last packet with kAckNow.
+};
+
+}  // namespace annulus::dataplane::links
