@@ -130,7 +130,7 @@ void Acceptor::on_phase2a(const Received& in, Nanos now, Effects& effects) {
   const Instance instance{m.instance.get()};
   const bool gap = instance > seen_below_;
   Slot* place = admit(instance);
-  if (place != nullptr && gap) schedule(now + kPullFirst);
+  if (gap) schedule(overdue_.next_tick());
   if (place != nullptr) {
     if (place->chosen && place->ballot > ballot) {
       counters_[AcceptorCounter::kPhase2ADuplicate].add();  // decided, and held at a later ballot
@@ -164,7 +164,7 @@ bool Acceptor::take_fragment(Slot& place, Ballot ballot, const Value& value,
     if (!place.incoming.started() ||
         (place.incoming.value() != value && !DEFECT(kFragmentOfAnyValue))) {
       place.incoming.start(value);
-      place.pull_at = 0;
+      place.pulls = 0;
     }
   }
   if (same && place.in_memory()) {
@@ -177,8 +177,7 @@ bool Acceptor::take_fragment(Slot& place, Ballot ballot, const Value& value,
         break;
       case AssemblyOutcome::kPartial:
         place.route = route;
-        if (place.pull_at == 0) place.pull_at = now + kPullFirst;
-        schedule(place.pull_at);
+        schedule(overdue_.next_tick());
         if (!DEFECT(kAcceptorVotesWithoutValue)) return false;
         break;
       case AssemblyOutcome::kDuplicate:
@@ -199,7 +198,7 @@ bool Acceptor::take_fragment(Slot& place, Ballot ballot, const Value& value,
   place.incoming_ballot = kNoBallot;
   place.ballot = ballot;
   place.route = route;
-  place.pull_at = 0;
+  place.pulls = 0;
   accepted_now(place, now, effects);
   return true;
 }
@@ -211,7 +210,7 @@ void Acceptor::accepted_now(Slot& place, Nanos now, Effects& effects) {
   note_accepted(place);
   keep(place, effects);
   if (covered(place)) place.chosen = true;
-  if (place.chosen) advance_chosen(now);
+  if (place.chosen) advance_chosen();
   if (vote_durable(place) || DEFECT(kVoteBeforeWrite)) vote_accepted(place, effects);
 }
 
@@ -251,7 +250,7 @@ bool Acceptor::accept(Instance instance, Ballot ballot, const Value& value, cons
   place->ballot = ballot;
   place->route = route;
   place->accepted_at = now;
-  place->pull_at = 0;
+  place->pulls = 0;
   place->incoming.reset();
   place->incoming_ballot = kNoBallot;
   note_accepted(*place);
@@ -274,7 +273,7 @@ void Acceptor::on_phase2b(const Received& in, Nanos now, Effects& effects) {
   }
   promised_here_ |= ballot == promised_ && m.count > 0;
   for (const Phase2BEntry& entry : entries<Phase2BEntry>(m, m.count)) {
-    take_votes(entry, ballot, *sender, now, effects);
+    take_votes(entry, ballot, *sender, effects);
   }
   const auto* credit =
       reinterpret_cast<const LearnerCredit*>(entries<Phase2BEntry>(m, m.count).data() + m.count);
@@ -285,7 +284,7 @@ void Acceptor::on_phase2b(const Received& in, Nanos now, Effects& effects) {
   }
 }
 
-void Acceptor::take_votes(const Phase2BEntry& entry, Ballot ballot, std::uint32_t sender, Nanos now,
+void Acceptor::take_votes(const Phase2BEntry& entry, Ballot ballot, std::uint32_t sender,
                           Effects& effects) {
   Slot* place = admit(Instance{entry.instance.get()});
   if (place == nullptr || ballot < place->votes_ballot) return;
@@ -307,8 +306,7 @@ void Acceptor::take_votes(const Phase2BEntry& entry, Ballot ballot, std::uint32_
   place->votes_from = sender;
   if (!held) {
     counters_[AcceptorCounter::kVotesParked].add();
-    if (place->pull_at == 0) place->pull_at = now + kPullFirst;
-    schedule(place->pull_at);
+    schedule(overdue_.next_tick());
   } else if (place->ballot != promised_) {
     return;  // a decided value, kept but not voted for
   } else if (!vote_durable(*place) && !DEFECT(kVoteBeforeWrite)) {
@@ -397,6 +395,10 @@ void Acceptor::on_decided(const Decided& decided, Nanos now) {
   }
   const bool same = decided.ballot == decided_.ballot;
   const Instance from = same ? std::max(decided_.below, decided.from) : decided.from;
+  if (!same) {
+    overdue_.raise(decided.from);  // No link repairs what an earlier coordinator sent.
+    schedule(now);
+  }
   decided_ = decided;
   for (Instance i = std::max(from, chosen_below_); i < decided.below && i < accepted_below_; ++i) {
     Slot& place = slot(i);
@@ -406,7 +408,7 @@ void Acceptor::on_decided(const Decided& decided, Nanos now) {
     if (place.voted_at == 0) ring_delay_.record(now - place.accepted_at);
     if (place.voted_at != 0) ring_delay_.record_late();
   }
-  advance_chosen(now);
+  advance_chosen();
 }
 
 /// True if the decisions heard say that what the slot holds was chosen.
@@ -415,7 +417,7 @@ bool Acceptor::covered(const Slot& place) const {
          place.instance < decided_.below;
 }
 
-void Acceptor::advance_chosen(Nanos now) {
+void Acceptor::advance_chosen() {
   const bool knew = chosen_below_ >= configuration_.from;
   while (chosen_below_ < accepted_below_) {
     Slot& place = slot(chosen_below_);
@@ -426,7 +428,7 @@ void Acceptor::advance_chosen(Nanos now) {
   }
   shed();
   if (!knew && chosen_below_ >= configuration_.from) settled_at_ = number_;
-  if (chosen_below_ < known_decided()) schedule(now + kPullAgain);
+  if (chosen_below_ < known_decided()) schedule(overdue_.next_tick());
 }
 
 }  // namespace annulus::consensus

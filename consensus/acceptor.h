@@ -4,7 +4,7 @@
 // Rules (protocol.md sections 2 and 3):
 // - Promise: never accept or vote below the highest ballot promised.
 // - Vote only for a value held completely: a Phase2B that arrives before its value is parked, and
-//   the value is pulled from the ring predecessor, which must hold it.
+//   an overdue value (latency.h) is pulled from the ring predecessor, which must hold it.
 // - The ring is a route: its first member starts the vote, each adds itself, the last one counts.
 //   A spare accepts everything, and votes to the coordinator by itself when the ring is late: when
 //   an instance stays undecided for the measured p99 of the ring. A repeated proposal says that the
@@ -115,7 +115,9 @@ class Acceptor {
   /// decided before it, at once, for nobody may have anything else to say. Null: none.
   void set_newer(const Configuration* newer) {
     newer_ = newer;
-    if (newer != nullptr) schedule(0);
+    if (newer == nullptr) return;
+    overdue_.raise(newer->from);
+    schedule(0);
   }
   /// The node's configuration has changed from `before`, and this acceptor's place to `self`.
   void on_configuration(const Configuration& before, std::uint32_t self, Nanos now);
@@ -217,10 +219,6 @@ class Acceptor {
   dataplane::Counters<AcceptorCounter>& counters() { return counters_; }
 
  private:
-  /// How long a missing piece is waited for before it is asked for: reordering is not loss.
-  static constexpr Nanos kPullFirst = 50 * kMicrosecond;
-  static constexpr Nanos kPullAgain = 1 * kMillisecond;
-
   struct Slot {
     Instance instance{};
     Ballot ballot{};  // at which `held` was accepted; 0: nothing accepted
@@ -238,8 +236,9 @@ class Acceptor {
     std::uint32_t votes_from = 0;  // the ring predecessor: it holds the value
     Nanos accepted_at = 0;
     Nanos voted_at = 0;  // last own vote past the ring
-    Nanos pull_at = 0;   // when to ask (again) for what is missing; 0: nothing is
+    Nanos asked_at = 0;  // when what is missing was last asked for
     std::uint32_t pulls = 0;
+    bool answer_useless = false;  // whoever was asked does not know yet that the value is chosen
     Route route;
 
     /// What it holds, if that is a configuration that follows `present`.
@@ -263,8 +262,7 @@ class Acceptor {
   void shed();
   void send_phase1b(const Endpoint& to, Ballot ballot, Instance chosen_below, Instance from,
                     Effects& effects);
-  void take_votes(const Phase2BEntry& entry, Ballot ballot, std::uint32_t sender, Nanos now,
-                  Effects& effects);
+  void take_votes(const Phase2BEntry& entry, Ballot ballot, std::uint32_t sender, Effects& effects);
   bool take_fragment(Slot& slot, Ballot ballot, const Value& value, const Fragment& fragment,
                      const Received& in, const Route& route, Nanos now, Effects& effects);
   void accepted_now(Slot& slot, Nanos now, Effects& effects);
@@ -304,7 +302,7 @@ class Acceptor {
   static std::uint64_t kept_bytes(const Value& value) {
     return value.membership() ? 0 : value.bytes;
   }
-  void advance_chosen(Nanos now);
+  void advance_chosen();
   void note_accepted(const Slot& slot) {
     accepted_below_ = std::max(accepted_below_, slot.instance + 1);
     if (slot.held.value().membership()) {
@@ -344,7 +342,9 @@ class Acceptor {
   Nanos deadline_ = kNever;
   std::uint32_t fragments_usual_ = 1;  // of a value
   std::uint32_t asked_ = 0;            // fragments asked for and still to come, as this tick found
-  QuantileEstimate ring_delay_;
+  Overdue overdue_;
+  Nanos answered_at_ = 0;        // when another acceptor last sent a value that was asked for
+  QuantileEstimate ring_delay_;  // detects a dead or slow ring member, for which a spare votes
 
   // Votes of this burst, all to one destination at one ballot.
   std::array<Phase2BEntry, kPhase2BEntriesMax> votes_;

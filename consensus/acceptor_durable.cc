@@ -73,6 +73,7 @@ void Acceptor::restore(const RecoveredAcceptor& recovered) {
     seen_below_ = std::max(seen_below_, accept.instance + 1);
   }
   // Nobody may have anything to say to it before it has mended what it lacks.
+  overdue_.raise(std::max(seen_below_, known_decided()));
   if (!missing_.empty() || chosen_below_ < known_decided()) schedule(0);
 }
 
@@ -200,7 +201,7 @@ void Acceptor::mend_missing(Nanos now, Effects& effects) {
       auto& m = *reinterpret_cast<Pull*>(out.message());
       m = {static_cast<std::uint8_t>(PullKind::kValue), 0, std::uint16_t{1}, raw(promised_)};
       *reinterpret_cast<PullEntry*>(&m + 1) = {raw(mend.instance), mend.assembly.missing()};
-      mend.pull_at = now + (kPullAgain << std::min(mend.pulls++, 8u));
+      mend.pull_at = now + (kRetryAfter << std::min(mend.pulls++, 6u));
     }
     schedule(std::max(mend.pull_at, now + 1));
   }

@@ -7,6 +7,7 @@ void Acceptor::begin(Nanos now) {
   CHECK(promised_ == kNoBallot && seen_below_ == kFirstInstance);
   chosen_below_ = accepted_below_ = seen_below_ = configuration_.base;
   trimmed_below_ = held_from_ = configuration_.base;
+  overdue_.raise(configuration_.from);
   schedule(now);
 }
 
@@ -40,7 +41,7 @@ void Acceptor::on_configuration(const Configuration& before, std::uint32_t self,
         i < before.learners.size() && before.learners[i].id == configuration_.learners[i].id;
     if (!same) learners_[i] = held_by_[i] = LearnerPlace{};
   }
-  advance_chosen(now);
+  advance_chosen();
   if (options_.durable) raise_floor();
   if (chosen_below_ >= configuration_.from) {
     settled_at_ = marked_below_ >= configuration_.from ? marked_ : number_;

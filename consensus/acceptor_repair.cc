@@ -87,11 +87,16 @@ void Acceptor::on_value(const Received& in, Nanos now, Effects& effects) {
   if (mend(Instance{m.instance.get()}, in, effects)) return;
   Slot* place = admit(Instance{m.instance.get()});
   if (place == nullptr) return;
+  answered_at_ = now;
   const Value value = from_wire(m.value);
   const bool chosen = m.chosen == 1;
   // (Whoever sends it may have accepted it among earlier members: the ballot must be of these.)
   const bool of_these = ballot == promised_ ? promised_here_ : place->votes_ballot == ballot;
   const bool votes = !chosen && ballot >= promised_ && of_these && takes_part_with(in);
+  if (!chosen && !votes) {
+    place->answer_useless = true;
+    schedule(now);
+  }
   if (place->ballot >= ballot) {
     // At a higher ballot only the decided value can have been proposed again.
     if (chosen && place->held.value() == value) place->chosen = true;
@@ -106,7 +111,7 @@ void Acceptor::on_value(const Received& in, Nanos now, Effects& effects) {
     if (place->ballot == ballot) schedule(now);  // there is room to ask for more
   }
   on_decided(from_wire(m.decided), now);
-  advance_chosen(now);
+  advance_chosen();
 }
 
 void Acceptor::on_trimmed(const Trimmed& trimmed, Nanos now) {
@@ -125,7 +130,8 @@ void Acceptor::on_trimmed(const Trimmed& trimmed, Nanos now) {
   accepted_below_ = std::max(accepted_below_, trimmed_below_);
   seen_below_ = std::max(seen_below_, trimmed_below_);
   forget_missing();
-  advance_chosen(now);
+  advance_chosen();
+  schedule(now);  // What follows may be missing as well.
 }
 
 Route Acceptor::default_route(Ballot ballot) const {
@@ -143,7 +149,9 @@ void Acceptor::pull_missing(Slot& place, const Endpoint& from, Nanos now, Effect
   m = {static_cast<std::uint8_t>(PullKind::kValue), 0, std::uint16_t{1}, raw(promised_)};
   *reinterpret_cast<PullEntry*>(&m + 1) = {raw(place.instance),
                                            partial ? place.incoming.missing() : ~std::uint64_t{0}};
-  place.pull_at = now + (kPullAgain << std::min(place.pulls++, 5u));
+  place.asked_at = now;
+  ++place.pulls;
+  place.answer_useless = false;
 }
 
 /// First who must hold the value: who sent its votes, else who proposed it. Then the others in
@@ -170,8 +178,9 @@ void Acceptor::tick(Nanos now, Effects& effects) {
   deadline_ = kNever;
   asked_ = 0;
   mend_missing(now, effects);
-  const Instance end =
-      std::min(std::max(seen_below_, known_decided()), chosen_below_ + kUndecidedMax);
+  const Instance known = std::max(seen_below_, known_decided());
+  overdue_.tick(known, now);
+  const Instance end = std::min(known, chosen_below_ + kUndecidedMax);
   for (Instance i = chosen_below_; i < end; ++i) {
     if (effects.room() < Effects::kPerStepMax) {
       schedule(now);
@@ -180,7 +189,7 @@ void Acceptor::tick(Nanos now, Effects& effects) {
     // Never heard of, yet later ones are: nobody will send it again by itself.
     Slot* place = slot(i).instance == i ? &slot(i) : admit(i);
     if (place == nullptr) {
-      schedule(now + kPullAgain);  // its place is taken by what is not durable yet
+      schedule(now + kMillisecond);  // its place is taken by what is not durable yet
       continue;
     }
     repair(*place, i, now, effects);
@@ -198,11 +207,17 @@ void Acceptor::repair(Slot& place, Instance instance, Nanos now, Effects& effect
   // Decided, perhaps at another ballot than that of the value held, and as another value.
   const bool doubtful = decided && !covered(place);
   if (!missing && !doubtful) return;
-  if (place.pull_at == 0) place.pull_at = decided ? now : now + kPullFirst;
+  if (instance >= overdue_.below()) return schedule(overdue_.next_tick());
   // (What there is no room for is asked for when something has come in.)
-  if ((place.pulls > 0 || place.pull_at <= now) && !may_ask(place)) return;
-  if (place.pull_at <= now) pull_missing(place, whom_to_ask(place), now, effects);
-  schedule(place.pull_at);
+  if (!may_ask(place)) return;
+  // Answers come in order, so nothing is asked for again while they keep coming.
+  const auto again_at = [&] {
+    if (place.answer_useless)
+      return place.asked_at + (kMillisecond << std::min(place.pulls - 1, 5U));
+    return std::max(place.asked_at, answered_at_) + retry_again_after(place.pulls - 1);
+  };
+  if (place.pulls == 0 || again_at() <= now) pull_missing(place, whom_to_ask(place), now, effects);
+  schedule(again_at());
 }
 
 /// Whether the answers will fit with those on their way, counting these among them.
@@ -217,12 +232,13 @@ bool Acceptor::may_ask(const Slot& place) {
 
 void Acceptor::vote_if_late(Slot& place, Nanos now, Effects& effects) {
   if (place.chosen || place.ballot == kNoBallot || place.ballot != promised_) return;
+  if (place.voted_at != 0) return;  // If that vote is lost, the coordinator asks again.
   if (place.instance < configuration_.from) return;  // decided, under earlier members
   if (place.route.size() == 0 || place.route.contains(self_)) return;
   if (place.number > durable_) return;  // its vote will be cast, and awaited, from then on
   const Nanos late = ring_delay_.p99();
   if (!vote_durable(place)) return schedule(now + late);
-  const Nanos due = std::max(place.accepted_at, place.voted_at) + late;
+  const Nanos due = place.accepted_at + late;
   if (due > now) {
     schedule(due);
     return;
@@ -230,7 +246,6 @@ void Acceptor::vote_if_late(Slot& place, Nanos now, Effects& effects) {
   place.voted_at = now;
   counters_[AcceptorCounter::kSpareVotes].add();
   vote(place, just(self_), place.route.coordinator(), effects);
-  schedule(now + late);
 }
 
 }  // namespace annulus::consensus

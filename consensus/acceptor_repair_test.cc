@@ -88,7 +88,8 @@ TEST_F(AcceptorTest, MissingFragmentIsPulledByItselfFromTheCoordinator) {
   for (std::uint32_t i = 0; i < Frames::fragments(content); ++i) {
     if (i != 3) fragment(at(1), content, i);
   }
-  pass(60 * kMicrosecond);
+  pass(0);
+  pass(kRetryAfter);
   const auto pulls = sent(effects_, MessageType::kPull);
   ASSERT_EQ(pulls.size(), 1u);
   EXPECT_EQ(pulls[0]->to, endpoint_of(acceptor_id(0)));
@@ -104,8 +105,8 @@ TEST_F(AcceptorTest, GapIsPulledWithoutWaitingForTheDecision) {
   propose(at(1), frames_.content(1));
   propose(at(3), frames_.content(3));
   effects_.clear();
-  pass(60 * kMicrosecond);
-  pass(60 * kMicrosecond);
+  pass(0);
+  pass(kRetryAfter);
   const auto pulls = sent(effects_, MessageType::kPull);
   ASSERT_EQ(pulls.size(), 1u);
   const auto& m = message_of<Pull>(*pulls[0]);
@@ -139,7 +140,8 @@ TEST_F(AcceptorTest, AsksForNoMoreThanBuffersHoldAndForTheRestAsItComes) {
   constexpr std::uint32_t kBytes = 20'000;
   const std::uint32_t fragments = Frames::fragments(frames_.content(1, kBytes));
   propose(at(kLast), frames_.content(kLast, kBytes));
-  pass(60 * kMicrosecond);
+  pass(0);
+  now_ += kRetryAfter;
   std::set<std::uint64_t> asked;
   for (int answers = 0; answers < 100 && asked.size() < kLast - 1; ++answers) {
     pass(60 * kMicrosecond);

@@ -15,6 +15,7 @@ Acceptor::Slot* Acceptor::admit(Instance instance) {
   if (place.instance == instance) return &place;
   if (instance >= chosen_below_ + kUndecidedMax) {
     counters_[AcceptorCounter::kDropBeyondLog].add();
+    overdue_.raise(instance + 1);  // Its link has delivered it, and will not do so again.
     return nullptr;
   }
   // The slot holds an older instance, which leaves memory: legal only once it is chosen, because

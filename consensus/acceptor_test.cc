@@ -218,9 +218,10 @@ TEST_F(AcceptorTest, ValueOfAParkedVoteIsPulledFromThePredecessor) {
   start(5, 2);
   const Content content = frames_.content(1);
   vote(at(1), content, just(1), 1);
-  pass(10 * kMicrosecond);
-  EXPECT_TRUE(sent(effects_, MessageType::kPull).empty());  // it may only be late
-  pass(50 * kMicrosecond);
+  pass(0);
+  pass(kRetryAfter - 1);
+  EXPECT_TRUE(sent(effects_, MessageType::kPull).empty());  // its link may still repair it
+  pass(1);
   const auto pulls = sent(effects_, MessageType::kPull);
   ASSERT_EQ(pulls.size(), 1u);
   EXPECT_EQ(pulls[0]->to, endpoint_of(acceptor_id(1)));
@@ -270,7 +271,7 @@ TEST_F(AcceptorTest, DuplicateVotesAreHarmless) {
   EXPECT_EQ(votes_sent(3), (std::map<std::uint64_t, std::uint32_t>{{1, 0b110}}));
 }
 
-TEST_F(AcceptorTest, SpareVotesWhenTheRingIsLateAndAgainUntilDecided) {
+TEST_F(AcceptorTest, SpareVotesOnceWhenTheRingIsLate) {
   start(5, 3);
   const Content content = frames_.content(1);
   propose(at(1), content);
@@ -281,7 +282,7 @@ TEST_F(AcceptorTest, SpareVotesWhenTheRingIsLateAndAgainUntilDecided) {
   EXPECT_EQ(votes_sent(0), (std::map<std::uint64_t, std::uint32_t>{{1, 0b1000}}));
   effects_.clear();
   pass(2 * acceptor_->ring_p99());
-  EXPECT_EQ(votes_sent(0).size(), 1u);
+  EXPECT_TRUE(votes_sent(0).empty());  // its link repairs that vote
   acceptor_->on_decided({ballot(1), at(1), at(2)}, now_);
   effects_.clear();
   pass(kSecond);

@@ -55,7 +55,7 @@ Nanos ReplicaCandidate::poll(Nanos now) {
     }
     port_.send(now, effects_);
   }
-  return ask_at_;
+  return port_.finish_turn(now, {0, ask_at_}).deadline;
 }
 
 std::optional<std::uint32_t> ReplicaCandidate::admitted() const {

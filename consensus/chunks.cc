@@ -78,7 +78,7 @@ ChunkPuller::Taken ChunkPuller::on_chunk(const Received& in, Nanos now) {
   if (m.bytes != place.size()) return Taken::kBad;
   std::memcpy(place.data(), in.frame.payload.data(), place.size());
   got.have = true;
-  got.pulls == 1 ? delay_.record(now - got.asked_at) : delay_.record_late();
+  answered_at_ = now;
   while (base_ < end_ && piece(base_).have) ++base_;
   return Taken::kYes;
 }
@@ -86,12 +86,13 @@ ChunkPuller::Taken ChunkPuller::on_chunk(const Received& in, Nanos now) {
 std::uint32_t ChunkPuller::pull(const Endpoint& peer, Nanos now, Effects& effects, bool heard) {
   std::array<u32le, kAskedMax> list;
   std::uint32_t wanted = 0;
-  const Nanos patience = std::max<Nanos>(2 * delay_.p99(), 2 * kMillisecond);
-  deadline_ = now + patience;
+  deadline_ = now + retry_again_after(0);
   for (std::uint32_t i = base_; heard && i < end_; ++i) {
     Piece& missing = piece(i);
     if (missing.have) continue;
-    const Nanos due = missing.asked_at + (patience << std::min(missing.pulls - 1, 4u));
+    // Pieces come in order, so none is asked for again while they keep coming.
+    const Nanos due =
+        std::max(missing.asked_at, answered_at_) + retry_again_after(missing.pulls - 1);
     if (due > now) {
       deadline_ = std::min(deadline_, due);
       continue;

@@ -86,7 +86,7 @@ class ChunkPuller {
   std::uint32_t base_ = 0;
   std::uint32_t end_ = 0;  // pieces below were asked for
   std::array<Piece, kAskedMax> pieces_;
-  QuantileEstimate delay_{5 * kMillisecond, kMillisecond, 100 * kMillisecond};
+  Nanos answered_at_ = 0;  // when a piece last arrived
   Nanos deadline_ = kNever;
 };
 

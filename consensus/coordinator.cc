@@ -12,11 +12,8 @@ namespace {
 constexpr Nanos kTellWithin = 20 * kMicrosecond;
 /// Instances decided in a row without the vote of a ring member before the ring goes around it.
 constexpr std::uint32_t kSilentMax = 16;
-/// How long a ring that failed is not used; longer if it fails again at once.
-constexpr Nanos kBrokenFirst = 100 * kMillisecond;
-constexpr Nanos kBrokenMax = 10 * kSecond;
-/// A proposal repeated this often, and no majority answers: whoever coordinates is not heard.
-constexpr std::uint32_t kRepeatsMax = 10;
+/// After this many retries without an answer from a majority, the coordinator is not heard.
+constexpr std::uint32_t kRetriesMax = 10;
 /// With one, but without their votes, it is repeated at this distance: a log may get room.
 constexpr Nanos kRepeatRefused = kSecond;
 /// So long it stays at most. (First a second, then twice as long each time, until something is
@@ -37,8 +34,7 @@ Coordinator::Coordinator(const Configuration& configuration, std::uint32_t self,
       pool_(assembly_pool),
       streams_(options.submit, assembly_pool),
       slots_(options.window),
-      recovered_(kUndecidedMax),
-      vote_delay_(2 * kMillisecond, 100 * kMicrosecond, 500 * kMillisecond) {
+      recovered_(kUndecidedMax) {
   CHECK(std::has_single_bit(options.window) && options.window <= kUndecidedMax / 2);
 }
 
@@ -69,7 +65,7 @@ void Coordinator::end_term() {
 
 // --- Phase 2
 
-void Coordinator::on_submit(const Received& in, Nanos now) { streams_.on_submit(in, now); }
+void Coordinator::on_submit(const Received& in, Nanos now) { streams_.take(in, now); }
 
 void Coordinator::propose_all(Nanos now, Effects& effects) {
   Instance credit = credit_below();
@@ -82,6 +78,10 @@ void Coordinator::propose_all(Nanos now, Effects& effects) {
     if (!recovering && ready == nullptr && !wanted_) break;
     if (next_ - decided_below_ >= options_.window) {
       counters_[CoordinatorCounter::kWindowFull].add();
+      break;
+    }
+    if (link_.room_bytes == 0) {
+      counters_[CoordinatorCounter::kLinkFull].add();
       break;
     }
     const bool change = !recovering && wanted_;
@@ -149,12 +149,12 @@ bool Coordinator::propose(const Value& value, const Slice& bytes, Nanos received
     return false;
   }
   ++next_;
+  if (instance == decided_below_) restart_retry(now);
   if (value.follows(configuration_.epoch)) barrier_ = next_;
   counters_[CoordinatorCounter::kProposals].add();
   Slot& place = slot(instance);
-  place = Slot{value, bytes, {}, received, now, now + 2 * vote_delay_.p99(), 0, false};
+  place = Slot{value, bytes, {}, received, now, false};
   send_proposal(instance, place, false, now, effects);
-  schedule(place.repeat_at);
   proposal_gap_ += (std::min(now - last_proposed_, kMillisecond) - proposal_gap_) / 8;
   last_proposed_ = now;
   if (told_below_ < decided_below_) counters_[CoordinatorCounter::kDecisionsPiggybacked].add();
@@ -178,6 +178,7 @@ void Coordinator::send_proposal(Instance instance, const Slot& place, bool repea
   heartbeat_gap_ = kBusySilence / 2;
   heartbeat_at_ = now + heartbeat_gap_;
   schedule(heartbeat_at_);
+  link_.room_bytes -= std::min<std::uint64_t>(link_.room_bytes, place.value.bytes);
   const std::uint32_t count = cut(place.value.bytes, options_.fragment_bytes, 0).count;
   Phase2A m{};
   m.instance = raw(instance);
@@ -197,13 +198,10 @@ void Coordinator::send_proposal(Instance instance, const Slot& place, bool repea
   }
 }
 
-/// Whether frames may go from one member to the next (Dissemination::kRing). A dead member passes
-/// nothing on: then everybody is sent a copy, until the ring is tried again.
+/// Whether frames may go from one member to the next: see RelayWatch.
 bool Coordinator::ring_whole(Nanos now) const {
-  if (now < broken_until_) return false;
-  for (std::uint32_t i = 0; i < configuration_.acceptors.size(); ++i) {
-    if (i != self_ && voted_below_[i] + kSilentMax < decided_below_) return false;
-  }
+  const auto acceptors = static_cast<std::uint32_t>(configuration_.acceptors.size());
+  if (!relays_.whole(acceptors, self_, decided_below_, now)) return false;
   for (std::uint32_t i = 0; i < configuration_.learners.size(); ++i) {
     if (configuration_.learners[i].id == kNoNode) continue;
     if (!credit_.near(i)) return false;
@@ -211,28 +209,14 @@ bool Coordinator::ring_whole(Nanos now) const {
   return true;
 }
 
-/// Late votes count as well: they show who got the proposal.
-void Coordinator::note_voters(const Phase2BEntry& entry) {
-  const Instance below = Instance{entry.instance.get()} + 1;
-  for (std::uint32_t i = 0; i < configuration_.acceptors.size(); ++i) {
-    if ((entry.acceptors >> i & 1) != 0) voted_below_[i] = std::max(voted_below_[i], below);
-  }
-}
-
-/// A proposal did not come round, nor did its votes when they were asked for.
-void Coordinator::note_broken(Nanos now) {
-  if (now < broken_until_) return;
-  broken_for_ = now - broken_until_ > broken_for_ ? kBrokenFirst : 2 * broken_for_;
-  broken_for_ = std::min(broken_for_, kBrokenMax);
-  broken_until_ = now + broken_for_;
-}
-
 void Coordinator::on_phase2b(const Received& in, Nanos now) {
   const auto& m = message<Phase2B>(in.frame);
   if (state_ == State::kActive && Ballot{m.ballot.get()} == ballot_) {
     for (const Phase2BEntry& entry : entries<Phase2BEntry>(m, m.count)) {
       const Instance instance{entry.instance.get()};
-      if (configuration_.dissemination == Dissemination::kRing) note_voters(entry);
+      if (configuration_.dissemination == Dissemination::kRing) {
+        relays_.on_votes(instance, AcceptorSet{entry.acceptors.get()});
+      }
       if (instance < decided_below_ || instance >= next_) {
         counters_[CoordinatorCounter::kDropStaleVote].add();
         continue;
@@ -277,12 +261,11 @@ void Coordinator::add_votes(Instance instance, AcceptorSet votes, Nanos now) {
   if (instance == decided_below_) advance_decided(now);
 }
 
-/// What a decision says of the ring: how long its votes take, and who does not vote.
+/// What a decision says of the ring: who does not vote.
 void Coordinator::note_decided(const Slot& place, Nanos now) {
   in_vain_since_ = 0;
   stay_ = kStayFirst;
-  if (place.repeats == 0) vote_delay_.record(now - place.proposed);
-  if (place.repeats != 0) vote_delay_.record_late();
+  vote_delay_ += (std::min(now - place.proposed, 2 * kRetryAfter) - vote_delay_) / 64;
   ordered_ns_.record(static_cast<std::uint64_t>(now - place.received));
   bool bypassed = false;
   bool broken = false;
@@ -323,7 +306,14 @@ void Coordinator::reroute() {
 void Coordinator::advance_decided(Nanos now) {
   credit_.on_decided(decided_below_, own_time(now));
   while (decided_below_ < next_ && slot(decided_below_).decided) ++decided_below_;
+  restart_retry(now);
   acceptor_.on_decided(decided(), now);
+}
+
+void Coordinator::restart_retry(Nanos now) {
+  retries_ = 0;
+  retry_at_ = decided_below_ == next_ ? kNever : now + 2 * kRetryAfter;
+  schedule(retry_at_);
 }
 
 void Coordinator::flush(Nanos now, Effects& effects) {
@@ -335,6 +325,7 @@ void Coordinator::flush(Nanos now, Effects& effects) {
   }
   if (state_ == State::kActive) {
     proposed_this_burst_ = false;
+    repeat_proposals(now, effects);
     propose_all(now, effects);
     if (state_ == State::kActive) tell_decisions(now, effects);
   }
@@ -382,45 +373,40 @@ void Coordinator::tick(Nanos now, Effects& effects, bool heard) {
   }
   if (!heard) schedule(now);
   if (heard) await_learners(now);
-  if (heard) repeat_undecided(now, effects);
+  if (heard) retry_undecided(now, effects);
   if (state_ != State::kActive) return;
   if (now >= heartbeat_at_) {
     counters_[CoordinatorCounter::kHeartbeats].add();
-    heartbeat_gap_ = std::min(2 * heartbeat_gap_, options_.heartbeat);
+    // A proposal that is still on its way promises another word soon after it has arrived.
+    if (!link_.sending) heartbeat_gap_ = std::min(2 * heartbeat_gap_, options_.heartbeat);
     send_decision(true, now, effects);
   }
   schedule(heartbeat_at_);
   if (told_below_ != decided_below_) schedule(tell_by_);
 }
 
-void Coordinator::repeat_undecided(Nanos now, Effects& effects) {
-  bool pull = false;
-  for (Instance i = decided_below_; i < next_; ++i) {
-    Slot& place = slot(i);
-    if (place.decided) continue;
-    if (place.repeat_at > now) {
-      schedule(place.repeat_at);
-      continue;
-    }
-    if (effects.room() < Effects::kPerStepMax) {
-      schedule(now);
-      break;
-    }
-    const bool in_vain = place.repeats == kRepeatsMax;
-    if (in_vain && !stays(place, now)) return resign();
-    if (!in_vain) ++place.repeats;
-    const Nanos wait = in_vain ? kRepeatRefused : vote_delay_.p99() << std::min(place.repeats, 6u);
-    if (place.repeats == 1 && route_.size() > 1) {
-      pull = true;
-    } else {
-      counters_[CoordinatorCounter::kProposalsRepeated].add();
-      note_broken(now);
-      send_proposal(i, place, true, now, effects);
-    }
-    place.repeat_at = now + std::min<Nanos>(wait, kSecond);
-    schedule(place.repeat_at);
+void Coordinator::retry_undecided(Nanos now, Effects& effects) {
+  if (now < retry_at_) return schedule(retry_at_);
+  const bool in_vain = retries_ == kRetriesMax;
+  if (in_vain && !stays(slot(decided_below_), now)) return resign();
+  retry_at_ = now + (in_vain ? kRepeatRefused : retry_again_after(retries_++));
+  schedule(retry_at_);
+  if (retries_ == 1 && route_.size() > 1) return pull_votes(effects);
+  if (link_.sending) return;
+  relays_.on_broken(now);
+  repeat_next_ = decided_below_;
+  repeat_below_ = next_;
+  repeat_proposals(now, effects);
+}
+
+void Coordinator::repeat_proposals(Nanos now, Effects& effects) {
+  repeat_next_ = std::max(repeat_next_, decided_below_);
+  for (; repeat_next_ < repeat_below_ && link_.room_bytes != 0; ++repeat_next_) {
+    if (effects.room() < Effects::kPerStepMax) return schedule(now);
+    if (slot(repeat_next_).decided) continue;
+    counters_[CoordinatorCounter::kProposalsRepeated].add();
+    send_proposal(repeat_next_, slot(repeat_next_), true, now, effects);
   }
-  if (pull) pull_votes(now, effects);
 }
 
 /// Though a proposal was repeated in vain: a majority has accepted it, or says that it cannot. One
@@ -439,7 +425,7 @@ bool Coordinator::stays(const Slot& place, Nanos now) {
   return false;
 }
 
-void Coordinator::pull_votes(Nanos, Effects& effects) {
+void Coordinator::pull_votes(Effects& effects) {
   const auto predecessor = route_.predecessor(self_);
   if (!predecessor) return;
   Outgoing& out = effects.send_now(configuration_.acceptors[*predecessor].endpoint,
@@ -448,9 +434,7 @@ void Coordinator::pull_votes(Nanos, Effects& effects) {
   auto* entry = reinterpret_cast<PullEntry*>(&m + 1);
   std::uint32_t count = 0;
   for (Instance i = decided_below_; i < next_ && count < kPullEntriesMax; ++i) {
-    const Slot& place = slot(i);
-    if (place.decided || place.repeats != 1) continue;
-    entry[count++] = {raw(i), ~std::uint64_t{0}};
+    if (!slot(i).decided) entry[count++] = {raw(i), ~std::uint64_t{0}};
   }
   m = {static_cast<std::uint8_t>(PullKind::kVote), 0, static_cast<std::uint16_t>(count),
        raw(ballot_)};
@@ -480,6 +464,7 @@ const std::array<const char*, static_cast<std::size_t>(consensus::CoordinatorCou
                                                           "rerouted",
                                                           "window_full",
                                                           "credit_blocked",
+                                                          "link_full",
                                                           "log_paced",
                                                           "replicas_retired",
                                                           "learners_left",

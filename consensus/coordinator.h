@@ -11,7 +11,9 @@
 // - At most `window` instances are undecided, and none is further than replicas allow (credit.h).
 // - Commands wait while the log has too little room for their pace (log_pace.h). A replica that it
 //   is kept for, and that is gone, is retired (floor.h).
-// - A missing vote is pulled from the ring predecessor first, then the proposal is repeated.
+// - Proposals wait while the link to acceptors and learners has no room.
+// - When nothing has been decided for a while, missing votes are pulled from the ring predecessor.
+//   After that the proposals are repeated, unless the link is still delivering them.
 // - A ring member whose votes stay out is left out of the route of later proposals.
 // - A change of members is a value; nothing is proposed past it before all up to it is decided, and
 //   Phase 1 is then run anew among the new members (membership.h). It goes ahead of commands that
@@ -30,6 +32,7 @@
 #include "consensus/credit.h"
 #include "consensus/log_pace.h"
 #include "consensus/membership.h"
+#include "consensus/relay_watch.h"
 #include "consensus/submit_streams.h"
 
 namespace annulus::consensus {
@@ -61,6 +64,7 @@ enum class CoordinatorCounter : std::uint8_t {
   kRerouted,  // the ring was led around a silent member
   kWindowFull,
   kCreditBlocked,
+  kLinkFull,         // values waited for room on the link
   kLogPaced,         // commands waited for room in the logs
   kReplicasRetired,  // proposed, for room in the logs
   kLearnersLeft,     // fell further back than their window
@@ -102,7 +106,12 @@ class Coordinator {
   /// Falls silent, for others to elect one that can do better.
   void resign();
 
+  /// A Submit or a SubmitProbe.
   void on_submit(const Received& in, Nanos now);
+  /// The state of the link to acceptors and learners; call it before tick() and flush().
+  void on_link(const dataplane::LinkState& link) { link_ = link; }
+  /// Whether the last flush() stopped because that link had no room.
+  bool waits_for_link() const { return active() && link_.room_bytes == 0; }
   /// Counts the promise and the votes of the node's own acceptor that have become durable.
   void on_durable(Nanos now, Effects& effects);
   /// With each turn of the log: how full it is.
@@ -153,8 +162,6 @@ class Coordinator {
     AcceptorSet votes{};
     Nanos received = 0;
     Nanos proposed = 0;
-    Nanos repeat_at = 0;
-    std::uint32_t repeats = 0;
     bool decided = false;
   };
   struct Recovered {
@@ -191,17 +198,17 @@ class Coordinator {
   void send_proposal(Instance instance, const Slot& slot, bool repeated, Nanos now,
                      Effects& effects);
   bool ring_whole(Nanos now) const;
-  void note_voters(const Phase2BEntry& entry);
-  void note_broken(Nanos now);
   void add_votes(Instance instance, AcceptorSet votes, Nanos now);
   void note_decided(const Slot& slot, Nanos now);
   void reroute();
   void advance_decided(Nanos now);
   void tell_decisions(Nanos now, Effects& effects);
   void send_decision(bool repeated, Nanos now, Effects& effects);
-  void repeat_undecided(Nanos now, Effects& effects);
+  void restart_retry(Nanos now);
+  void retry_undecided(Nanos now, Effects& effects);
+  void repeat_proposals(Nanos now, Effects& effects);
   bool stays(const Slot& slot, Nanos now);
-  void pull_votes(Nanos now, Effects& effects);
+  void pull_votes(Effects& effects);
   Credit::Front front() const { return {next_, decided_below_, next_ < recovered_below_}; }
   Instance credit_below() const { return credit_.below(front(), leaving()); }
   Instance change_below() const;
@@ -262,15 +269,18 @@ class Coordinator {
 
   // Timers.
   Nanos deadline_ = kNever;
-  QuantileEstimate vote_delay_;
+  dataplane::LinkState link_;
+  Nanos retry_at_ = kNever;  // for undecided proposals; restarts whenever the oldest is decided
+  std::uint32_t retries_ = 0;
+  Instance repeat_next_{};  // the proposals in this range wait to be repeated
+  Instance repeat_below_{};
+  Nanos vote_delay_ = kMillisecond;  // running mean; tells how long a replica may lag by chance
   Nanos last_proposed_ = 0;
   Nanos proposal_gap_ = kSecond;  // running mean of the time between proposals
   Nanos tell_by_ = kNever;
   Nanos heartbeat_at_ = kNever;
   Nanos heartbeat_gap_ = kBusySilence / 2;
-  std::array<Instance, kAcceptorsMax> voted_below_{};  // by acceptor; see ring_whole()
-  Nanos broken_until_ = 0;
-  Nanos broken_for_ = 0;
+  RelayWatch relays_;
   Attention attention_;
   bool blocked_ = false;  // a learner's credit keeps values from being proposed
   bool proposed_this_burst_ = false;

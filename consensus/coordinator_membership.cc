@@ -32,7 +32,7 @@ void Coordinator::on_credit(std::uint32_t learner, std::uint64_t epoch, Instance
 
 void Coordinator::await_learners(Nanos now) {
   if (!blocked_) return;
-  const Nanos stall = std::clamp(8 * vote_delay_.p99(), 2 * kMillisecond, 200 * kMillisecond);
+  const Nanos stall = std::clamp(16 * vote_delay_, 2 * kMillisecond, 200 * kMillisecond);
   schedule(now + credit_.release(front(), stall, own_time(now)));
 }
 
@@ -144,7 +144,7 @@ void Coordinator::on_configuration(const Configuration& before, std::uint32_t se
                       before.learners[i].id == configuration_.learners[i].id;
     if (!same) credit_.forget(i);
   }
-  voted_below_.fill(configuration_.from);
+  relays_.reset(configuration_.from);
   wanted_.reset();
   if (state_ == State::kIdle) return;
   // Somebody else decided it, or it is this node that goes: others are to elect one.

@@ -35,7 +35,8 @@ void Coordinator::begin_phase1(Nanos now, Effects& effects) {
   refused_at_ = {};
   in_vain_since_ = 0;
   blocked_ = false;
-  tell_by_ = kNever;
+  tell_by_ = retry_at_ = kNever;
+  repeat_below_ = Instance{};
   barrier_ = kNoBarrier;
   promises_ = {};
   parts_ = {};

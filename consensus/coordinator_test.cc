@@ -175,7 +175,7 @@ TEST_F(CoordinatorTest, MissingVoteIsPulledFromThePredecessorThenTheProposalRepe
   submit(content);
   turn();
   effects_.clear();
-  pass(5 * kMillisecond);
+  pass(2 * kRetryAfter);
   const auto pulls = sent(effects_, MessageType::kPull);
   ASSERT_EQ(pulls.size(), 1u);
   EXPECT_EQ(pulls[0]->to, endpoint_of(acceptor_id(2)));  // the ring is {1, 2, 0}
@@ -184,7 +184,7 @@ TEST_F(CoordinatorTest, MissingVoteIsPulledFromThePredecessorThenTheProposalRepe
   EXPECT_EQ(m.ballot, raw(coordinator_->ballot()));
   frames_.carry(acceptor_id(0), *pulls[0]);
   EXPECT_TRUE(proposed().empty());
-  pass(10 * kMillisecond);
+  pass(retry_again_after(0));
   ASSERT_EQ(proposed().size(), Frames::fragments(content));
   for (Outgoing* out : sent(effects_, MessageType::kPhase2A)) {
     EXPECT_TRUE(out->to_all && out->direct);
@@ -215,6 +215,36 @@ TEST_F(CoordinatorTest, FullWindowOfLongValuesIsRepeatedWithinTheEffects) {
   EXPECT_GT(count(CoordinatorCounter::kProposalsRepeated), 256u);
 }
 
+TEST_F(CoordinatorTest, ProposalsWaitForRoomOnTheLink) {
+  start(3);
+  elect();
+  coordinator_->on_link({.room_bytes = 250});
+  submit(1, 5);  // of 100 bytes each
+  turn();
+  EXPECT_EQ(proposed().size(), 3u);
+  EXPECT_TRUE(coordinator_->waits_for_link());
+  coordinator_->on_link({});
+  turn();
+  EXPECT_EQ(proposed().size(), 5u);
+}
+
+TEST_F(CoordinatorTest, ProposalThatTheLinkIsStillDeliveringIsNotRepeated) {
+  start(3);
+  elect();
+  submit(1, 1);
+  turn();
+  effects_.clear();
+  coordinator_->on_link({.sending = true});
+  const std::uint64_t heartbeats = count(CoordinatorCounter::kHeartbeats);
+  pass(100 * kMillisecond);
+  EXPECT_EQ(count(CoordinatorCounter::kProposalsRepeated), 0u);
+  // The proposal may arrive at any time, and promises another word within kBusySilence.
+  EXPECT_GE(count(CoordinatorCounter::kHeartbeats) - heartbeats, 190u);
+  coordinator_->on_link({});
+  pass(100 * kMillisecond);
+  EXPECT_GE(count(CoordinatorCounter::kProposalsRepeated), 1u);
+}
+
 TEST_F(CoordinatorTest, LossDoesNotRaiseTheTimeoutWithoutEnd) {
   start(3);
   elect();
@@ -231,7 +261,7 @@ TEST_F(CoordinatorTest, LossDoesNotRaiseTheTimeoutWithoutEnd) {
   submit(2'001, 2'001);
   turn();
   effects_.clear();
-  pass(2 * kMillisecond);
+  pass(2 * kRetryAfter);
   EXPECT_EQ(sent(effects_, MessageType::kPull).size(), 1u);
 }
 

@@ -1,9 +1,11 @@
-// Running estimate of a high quantile of a delay: what "late" means to timers that adapt.
+// What "late" means to the roles: their slow retries, and the estimates of their failure detectors.
 #pragma once
 
 #include <algorithm>
 #include <cstdint>
+#include <utility>
 
+#include "consensus/types.h"
 #include "dataplane/clock.h"
 
 namespace annulus::consensus {
@@ -43,6 +45,7 @@ class QuantileEstimate {
     late_ = 0;
     estimate_ = std::min(2 * estimate_, ceiling_);
   }
+  void lower_to(Nanos estimate) { estimate_ = std::clamp(estimate, floor_, estimate_); }
   Nanos p99() const { return estimate_; }
 
  private:
@@ -50,6 +53,36 @@ class QuantileEstimate {
   Nanos floor_;
   Nanos ceiling_;
   std::uint32_t late_ = 0;
+};
+
+/// How long a role leaves a missing frame to the link before it asks for it. Links repair within a
+/// few round trips, so this matters only where one gave up, or where the transport has none.
+constexpr Nanos kRetryAfter = 5 * kMillisecond;
+/// How long a role waits for the answer to such a request. It doubles twice for further attempts.
+constexpr Nanos retry_again_after(std::uint32_t attempts) {
+  return 4 * kRetryAfter << std::min(attempts, 2U);
+}
+
+/// Tells which instances have been known to exist for kRetryAfter, or at most twice as long. What a
+/// role still lacks of those, no link is going to deliver.
+class Overdue {
+ public:
+  /// Every instance below `known` has been proposed.
+  void tick(Instance known, Nanos now) {
+    if (now < next_tick_) return;
+    below_ = std::max(below_, std::exchange(known_, known));
+    next_tick_ = now + kRetryAfter;
+  }
+  /// What is missing below `instance` is known not to be coming.
+  void raise(Instance instance) { below_ = std::max(below_, instance); }
+
+  Instance below() const { return below_; }
+  Nanos next_tick() const { return next_tick_; }
+
+ private:
+  Instance below_ = kFirstInstance;
+  Instance known_ = kFirstInstance;
+  Nanos next_tick_ = 0;
 };
 
 /// The worst of the delays seen lately: one counts for less and less, by a factor e in kFade.

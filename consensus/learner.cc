@@ -7,12 +7,6 @@
 namespace annulus::consensus {
 namespace {
 
-/// Reordering is not loss: a gap this young is not asked for.
-constexpr Nanos kPullFirst = 200 * kMicrosecond;
-constexpr Nanos kPullAgain = 2 * kMillisecond;
-/// The longest that anything is waited for, whatever delays were seen: a learner that misses one
-/// decision moves no more, and everybody may come to wait for it.
-constexpr Nanos kPullAgainMax = 50 * kMillisecond;
 /// Without a word from a coordinator for so long, there may be none. (Idle ones speak more often.)
 constexpr Nanos kNoNews = 250 * kMillisecond;
 constexpr std::uint32_t kProbed = 32;  // instances
@@ -31,9 +25,7 @@ Learner::Learner(const Configuration& configuration, std::uint32_t self,
       self_(self),
       options_(options),
       pool_(assembly_pool),
-      slots_(options.window),
-      decision_delay_(kMillisecond, 50 * kMicrosecond, kPullAgainMax / 2),
-      pull_delay_(kMillisecond, kPullAgain / 2, kPullAgainMax / 2) {
+      slots_(options.window) {
   CHECK(std::has_single_bit(options.window));
 }
 
@@ -45,6 +37,8 @@ Learner::Slot* Learner::admit(Instance instance, Nanos now) {
   if (instance >= next_ + slots_.size()) {
     counters_[LearnerCounter::kDropBeyondWindow].add();
     seen_below_ = std::max(seen_below_, instance + 1);
+    overdue_.raise(instance + 1);  // Its link has delivered it, and will not do so again.
+    schedule(overdue_.next_tick());
     return nullptr;
   }
   Slot& place = slot(instance);
@@ -54,8 +48,7 @@ Learner::Slot* Learner::admit(Instance instance, Nanos now) {
     place.first_seen = now;
   }
   seen_below_ = std::max(seen_below_, instance + 1);
-  // If the next instance is still missing by then, it is asked for.
-  schedule(now + kPullFirst);
+  schedule(overdue_.next_tick());
   return &place;
 }
 
@@ -73,23 +66,26 @@ void Learner::on_phase2a(const Received& in, Nanos now) {
         place->ballot = ballot;
       }
       add_fragment(*place, from_wire(m.value), from_wire(m.fragment), in, now);
-      mark_chosen(*place, now);
+      mark_chosen(*place);
     }
   }
-  on_decided(from_wire(m.decided), now);
+  on_decided(from_wire(m.decided));
 }
 
 void Learner::add_fragment(Slot& place, const Value& value, const Fragment& fragment,
                            const Received& in, Nanos now) {
   if (place.assembly.complete() || !needs_bytes(place)) return;
   fragments_usual_ = std::max<std::uint32_t>(fragment.count, 1);
+  if (in.type == MessageType::kValue) answered_at_ = now;
   if (fragment.count > 1 && !place.assembly.partial()) {
     counters_[LearnerCounter::kFragmentsWaited].add();
   }
   switch (
       place.assembly.add(value, fragment, in.frame.payload, in.frame.header->payload_hash, pool_)) {
     case AssemblyOutcome::kComplete:
-      if (in.type == MessageType::kValue) note_repaired(place, now);
+      if (in.type != MessageType::kValue) break;
+      counters_[LearnerCounter::kValuesRepaired].add();
+      schedule(now);  // there is room to ask for more
       break;
     case AssemblyOutcome::kPartial:
       break;
@@ -108,24 +104,14 @@ void Learner::add_fragment(Slot& place, const Value& value, const Fragment& frag
   }
 }
 
-void Learner::note_repaired(const Slot& place, Nanos now) {
-  counters_[LearnerCounter::kValuesRepaired].add();
-  if (place.pulls == 1) pull_delay_.record(now - place.asked_at);
-  if (place.pulls > 1) pull_delay_.record_late();
-  schedule(now);  // there is room to ask for more
-}
-
-void Learner::mark_chosen(Slot& place, Nanos now) {
+void Learner::mark_chosen(Slot& place) {
   if (place.chosen || place.ballot == kNoBallot) return;
   if (place.ballot != decided_.ballot && !DEFECT(kLearnerTakesLatestValue)) return;
   if (place.instance < decided_.from || place.instance >= decided_.below) return;
   place.chosen = true;
-  if (place.pulls == 0) decision_delay_.record(now - place.first_seen);
-  // (A value that was late says nothing of decisions.)
-  if (place.decision_asked) decision_delay_.record_late();
 }
 
-void Learner::on_decided(const Decided& decided, Nanos now) {
+void Learner::on_decided(const Decided& decided) {
   decided_below_ = std::max(decided_below_, decided.below);
   if (decided.ballot < decided_.ballot ||
       (decided.ballot == decided_.ballot && decided.below <= decided_.below)) {
@@ -133,18 +119,23 @@ void Learner::on_decided(const Decided& decided, Nanos now) {
   }
   const Instance from =
       decided.ballot == decided_.ballot ? std::max(decided.from, decided_.below) : decided.from;
+  if (decided.ballot != decided_.ballot) {
+    // No link repairs what an earlier coordinator sent, or what was sent before this start.
+    overdue_.raise(decided_.ballot == kNoBallot ? decided.below : decided.from);
+    schedule(0);
+  }
   decided_ = decided;
-  if (decided.below > next_) schedule(now + kPullFirst);
+  if (decided.below > next_) schedule(overdue_.next_tick());
   const Instance end = std::min(decided.below, next_ + slots_.size());
   for (Instance i = std::max(from, next_); i < end; ++i) {
     Slot& place = slot(i);
-    if (place.instance == i) mark_chosen(place, now);
+    if (place.instance == i) mark_chosen(place);
   }
 }
 
 void Learner::on_decision(const Received& in, Nanos now) {
   on_coordinator(now);
-  on_decided(from_wire(message<Decision>(in.frame).decided), now);
+  on_decided(from_wire(message<Decision>(in.frame).decided));
 }
 
 void Learner::on_value(const Received& in, Nanos now) {
@@ -162,10 +153,10 @@ void Learner::on_value(const Received& in, Nanos now) {
       if (!place->chosen) place->ballot = std::max(place->ballot, ballot);
       place->chosen |= chosen;
       add_fragment(*place, value, from_wire(m.fragment), in, now);
-      mark_chosen(*place, now);
+      mark_chosen(*place);
     }
   }
-  on_decided(from_wire(m.decided), now);
+  on_decided(from_wire(m.decided));
 }
 
 void Learner::on_trimmed(const Trimmed& trimmed) {
@@ -178,6 +169,7 @@ void Learner::on_trimmed(const Trimmed& trimmed) {
 void Learner::restart_at(Instance next) {
   counters_[LearnerCounter::kRestarts].add();
   next_ = whole_below_ = proposed_ = next;
+  overdue_.raise(decided_below_);
   for (Slot& place : slots_) {
     if (place.instance < next || place.instance >= next + slots_.size()) place = Slot{};
   }
@@ -241,7 +233,10 @@ void Learner::tick(Nanos now, Effects& effects, bool heard) {
   // Credit is told after an eighth of the window, or after a while if less has moved.
   const std::uint64_t moved = next_ - reported_;
   if (moved >= slots_.size() / 8 || now >= report_at_) report(now, effects);
+  // While the learner catches up, each delivery makes room to ask for more.
+  if (next_ != repaired_from_ && next_ < overdue_.below()) schedule(now);
   if (now < deadline_ || !heard) return;
+  repaired_from_ = next_;
   deadline_ = report_at_;
   repair(now, effects);
 }
@@ -305,10 +300,10 @@ std::uint32_t Learner::fragments(const PullEntry& entry) const {
   return static_cast<std::uint32_t>(std::popcount(entry.fragments.get()));
 }
 
-/// How long to wait for an answer, longer after each that did not come.
-Nanos Learner::value_patience(const Slot& place) const {
-  const Nanos once = std::max(kPullAgain, 2 * pull_delay_.p99());
-  return std::min(once << std::min(place.pulls, 4u), kPullAgainMax);
+/// Answers come in order, so nothing is asked for again while they keep coming.
+Nanos Learner::pull_at(const Slot& place) const {
+  if (place.pulls == 0) return 0;
+  return std::max(place.asked_at, answered_at_) + retry_again_after(place.pulls - 1);
 }
 
 void Learner::repair(Nanos now, Effects& effects) {
@@ -318,13 +313,13 @@ void Learner::repair(Nanos now, Effects& effects) {
   bool decision = false;
   bool again = false;
   const Instance known = std::max(seen_below_, decided_below_);
+  overdue_.tick(known, now);
   // Not far ahead of what is next: the values that wait for it take the memory of who sent them,
   // and none would be left to send the next one with.
   const Instance end =
-      std::min(known, next_ + std::min<std::uint64_t>(slots_.size(), kPulledAhead));
-  const Nanos patience = std::max(kPullFirst, 2 * decision_delay_.p99());
+      std::min(overdue_.below(), next_ + std::min<std::uint64_t>(slots_.size(), kPulledAhead));
   whole_below_ = std::max(whole_below_, next_);
-  for (Instance i = whole_below_; i < end && count < values.size(); ++i) {
+  for (Instance i = whole_below_; i < end && count < values.size() && !decision; ++i) {
     Slot& place = place_of(i, now);
     PullEntry entry;
     PullKind kind;
@@ -332,30 +327,20 @@ void Learner::repair(Nanos now, Effects& effects) {
       if (i == whole_below_) ++whole_below_;
       continue;
     }
-    const bool wait_for_decision = kind == PullKind::kDecision;
-    if (place.pull_at == 0) {
-      place.pull_at = place.first_seen + (wait_for_decision ? patience : kPullFirst);
-    }
-    if (!wait_for_decision && (place.pulls > 0 || place.pull_at <= now)) {
+    const bool lacks_decision = kind == PullKind::kDecision;
+    if (!lacks_decision) {
       if (asked > 0 && asked + fragments(entry) > kAskedMax) break;
       asked += fragments(entry);
     }
-    if (place.pull_at > now) {
-      schedule(place.pull_at);
-      // Later instances were heard of later.
-      if (wait_for_decision) break;
+    if (pull_at(place) > now) {
+      schedule(pull_at(place));
+      if (lacks_decision) break;  // One answer covers the later instances too.
       continue;
     }
-    place.pull_at =
-        now + (wait_for_decision ? std::max(kPullAgain, patience) : value_patience(place));
-    schedule(place.pull_at);
     place.asked_at = now;
     again |= place.pulls++ > 0;
-    if (wait_for_decision) {
-      place.decision_asked = true;
-      decision = true;
-      break;
-    }
+    decision = lacks_decision;
+    if (decision) continue;
     const bool part = place.assembly.partial();
     counters_[part ? LearnerCounter::kFragmentsPulled : LearnerCounter::kValuesPulled].add();
     values[count++] = entry;
@@ -369,7 +354,7 @@ void Learner::repair(Nanos now, Effects& effects) {
     pull(PullKind::kDecision, {&entry, 1}, effects);
   }
   // Wake up for what has been heard of but is too young to be missed.
-  if (known > next_) schedule(now + patience);
+  if (known > next_) schedule(overdue_.next_tick());
   if (known <= next_) probe(now, effects);
 }
 

@@ -6,8 +6,8 @@
 //   instance was delivered or, by the mask of its *decided* value, does not concern this learner.
 // - A value is taken for decided only if it was proposed at the very ballot whose decisions cover
 //   the instance, or if an acceptor says that it was chosen. Never "the latest value" (T6).
-// - What is missing is asked of a preferential acceptor, another one each time it does not help; no
-//   more at once than receive buffers hold, and the rest as it comes in.
+// - What is overdue (latency.h) is asked of a preferential acceptor, and of another one each time
+//   that does not help. Only a bounded amount is asked for at once, and the rest as it comes in.
 // - Where nobody proposes or decides, as after a loss of power with full logs, acceptors are asked
 //   for what may follow: they may wait for this replica before they take anything new.
 #pragma once
@@ -116,17 +116,15 @@ class Learner {
     Assembly assembly;
     bool chosen = false;
     Nanos first_seen = 0;
-    Nanos pull_at = 0;
     Nanos asked_at = 0;
     std::uint32_t pulls = 0;
-    bool decision_asked = false;
   };
   Slot& slot(Instance instance) { return slots_[raw(instance) & (slots_.size() - 1)]; }
   Slot* admit(Instance instance, Nanos now);
   void add_fragment(Slot& slot, const Value& value, const Fragment& fragment, const Received& in,
                     Nanos now);
-  void on_decided(const Decided& decided, Nanos now);
-  void mark_chosen(Slot& slot, Nanos now);
+  void on_decided(const Decided& decided);
+  void mark_chosen(Slot& slot);
   bool needs_bytes(const Slot& slot) const {
     return intersects(slot.assembly.value().mask,
                       slot.instance > held_.since ? held_.partitions : options_.partitions);
@@ -135,9 +133,8 @@ class Learner {
   void repair(Nanos now, Effects& effects);
   Slot& place_of(Instance instance, Nanos now);
   bool lacks(Slot& slot, Instance instance, PullEntry& entry, PullKind& kind) const;
-  void note_repaired(const Slot& slot, Nanos now);
   std::uint32_t fragments(const PullEntry& entry) const;
-  Nanos value_patience(const Slot& slot) const;
+  Nanos pull_at(const Slot& slot) const;
   void pull(PullKind kind, std::span<const PullEntry> list, Effects& effects);
   void probe(Nanos now, Effects& effects);
   void on_coordinator(Nanos now) {
@@ -164,12 +161,13 @@ class Learner {
   bool lacks_state_ = false;
   Nanos report_at_ = 0;
   std::uint32_t reports_ = 0;
-  Nanos moved_at_ = 0;                 // as was reported
-  Nanos news_at_ = 0;                  // a coordinator was heard, or acceptors were asked
-  Instance probed_{};                  // for what follows from here; none since a coordinator spoke
-  std::uint32_t acceptor_turn_ = 0;    // 0 is the preferential acceptor
-  QuantileEstimate decision_delay_;    // from a value's first frame to its decision
-  QuantileEstimate pull_delay_;        // from asking for a value to having it
+  Nanos moved_at_ = 0;               // as was reported
+  Nanos news_at_ = 0;                // a coordinator was heard, or acceptors were asked
+  Instance probed_{};                // for what follows from here; none since a coordinator spoke
+  std::uint32_t acceptor_turn_ = 0;  // 0 is the preferential acceptor
+  Overdue overdue_;
+  Instance repaired_from_{};           // next_ as of the last look for what is missing
+  Nanos answered_at_ = 0;              // when an acceptor last sent a value that was asked for
   std::uint32_t fragments_usual_ = 1;  // of a value
   Nanos deadline_ = 0;
   dataplane::Counters<LearnerCounter> counters_;

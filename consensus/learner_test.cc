@@ -250,7 +250,7 @@ TEST_F(LearnerTest, LostDecisionIsPulledWithoutAnyFurtherMessage) {
   pass(100 * kMillisecond);
   asked();
   propose(at(1), frames_.content(1));
-  pass(4 * kMillisecond);
+  pass(2 * kRetryAfter);
   const auto pulls = asked();
   ASSERT_GE(pulls.size(), 1u);
   EXPECT_EQ(pulls[0].kind, PullKind::kDecision);
@@ -273,7 +273,7 @@ TEST_F(LearnerTest, LostDecisionIsPulledSoonThoughThoseBeforeCameAfterAPause) {
 TEST_F(LearnerTest, GapBelowAnUndecidedProposalIsPulled) {
   start();
   propose(at(2), frames_.content(2));
-  pass(2 * kMillisecond);
+  pass(2 * kRetryAfter);
   const auto pulls = asked();
   ASSERT_GE(pulls.size(), 1u);
   EXPECT_EQ(pulls[0].kind, PullKind::kValue);
@@ -287,7 +287,7 @@ TEST_F(LearnerTest, EveryAcceptorIsAskedInTurnHoweverManyInstancesLack) {
     decide(ballot(1), 1, 1 + lacking);
     std::set<std::uint32_t> whom;
     for (int round = 0; round < 10; ++round) {
-      pass(5 * kMillisecond);
+      pass(retry_again_after(0));
       for (const Asked& pull : asked()) whom.insert(pull.whom);
     }
     EXPECT_EQ(whom.size(), 3u) << lacking;
@@ -349,15 +349,15 @@ TEST_F(LearnerTest, ManyLateValuesDoNotDelayTheRepairOfTheNext) {
   start();
   for (std::uint64_t i = 1; i <= 1'000; ++i) {
     decide(ballot(1), 1, i + 1);
-    pass(kMillisecond);
+    pass(2 * kRetryAfter);
     ASSERT_EQ(asked().at(0).instance, i);
     value(at(i), ballot(1), frames_.content(i), false);
     ASSERT_EQ(delivered(), (Sequences{i}));
   }
   decide(ballot(1), 1, 1'002);
-  pass(kMillisecond);
+  pass(2 * kRetryAfter);
   ASSERT_EQ(asked().size(), 1u);  // and the answer is lost
-  pass(10 * kMillisecond);
+  pass(retry_again_after(0));
   const auto again = asked();
   ASSERT_GE(again.size(), 1u);
   EXPECT_EQ(again[0].instance, 1'001u);

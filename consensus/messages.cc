@@ -253,7 +253,8 @@ const char* to_string(MessageType type) {
                                            "stale_reply",
                                            "directory_ask",
                                            "range_ask",
-                                           "range_offer"};
+                                           "range_offer",
+                                           "submit_probe"};
   static_assert(std::size(kNames) == kMessageTypeLast + 1);
   const auto index = static_cast<std::size_t>(type);
   return index <= kMessageTypeLast ? kNames[index] : "unknown";
@@ -272,6 +273,8 @@ bool validate(const Frame& frame, std::uint32_t value_bytes_max) {
     }
     case MessageType::kSubmitAck:
       return bare<SubmitAck>(frame);
+    case MessageType::kSubmitProbe:
+      return bare<SubmitProbe>(frame);
     case MessageType::kPhase1A:
       return bare<Phase1A>(frame) && message<Phase1A>(frame).ballot != 0 &&
              message<Phase1A>(frame).from != 0;

@@ -15,11 +15,12 @@
 // holds none, or only another ballot's, asks an acceptor (Pull), and never takes "the latest value
 // seen" for the decided one (T6). Instances below `from` were decided under earlier ballots.
 //
-// Repair. Every loss has a remedy that does not wait for its sender's timer: a missing fragment or
-// value is pulled by itself (Pull kValue, answered with Value frames), from the ring predecessor
-// that must hold it (acceptors) or from a preferential acceptor (learners); a missing Phase2B is
-// pulled from the predecessor (Pull kVote); a missing decision from a preferential acceptor
-// (Pull kDecision).
+// Repair. Links (dataplane/link/) repair lost packets. Safety never depends on them, and a link may
+// give up, so each role keeps one slow retry: a missing fragment or value is pulled (Pull kValue,
+// answered with Value frames) from the ring predecessor that must hold it (acceptors) or from a
+// preferential acceptor (learners); a missing Phase2B is pulled from the predecessor (Pull kVote);
+// a missing decision from a preferential acceptor (Pull kDecision); and a proposer asks the
+// coordinator which values it lacks (SubmitProbe).
 //
 // Values longer than a frame travel as fragments: each a frame that stands alone.
 //
@@ -85,8 +86,9 @@ enum class MessageType : std::uint8_t {
   kDirectoryAsk = 33,    // like kStateAsk, but what can follow by range may be left out
   kRangeAsk = 34,        // replica -> replica: copy one range for me
   kRangeOffer = 35,      // and back; its pieces travel as those of a state
+  kSubmitProbe = 36,     // proposer -> acceptors: who coordinates, and which values has it got?
 };
-constexpr std::uint8_t kMessageTypeLast = 35;
+constexpr std::uint8_t kMessageTypeLast = 36;
 const char* to_string(MessageType type);
 
 constexpr std::uint32_t kAcceptorsMax = 15;
@@ -143,6 +145,16 @@ struct SubmitAck {
   u64le received_below;  // every value below arrived
   u64le limit;           // the proposer may send sequences below this (credit)
   u64le ballot;          // the highest known; its coordinator, if not the sender, is to be sent to
+  u64le ordered_below;   // every value below has been proposed
+  u64le probed_below;    // SubmitProbe::delivered_below, if this answers a probe; otherwise 0
+};
+
+/// Answered with a SubmitAck.
+struct SubmitProbe {
+  u32le proposer;
+  u64le epoch;
+  u64le oldest;           // as in Submit
+  u64le delivered_below;  // no value below this is still on its way: what is missing is lost
 };
 
 struct Phase1A {

@@ -97,6 +97,7 @@ class MessagesTest : public testing::Test {
     add(MessageType::kDirectoryAsk, StateAsk{7ull});
     add(MessageType::kRangeAsk, RangeAsk{kRangeImage, 7ull, 2u, 3u, 1, 0, {}});
     add(MessageType::kRangeOffer, RangeOffer{kRangeImage, 8ull, 900ull, 5ull, 6ull, 100u, 1, {}});
+    add(MessageType::kSubmitProbe, SubmitProbe{7u, 8ull, 2ull, 5ull});
   }
   static StateManifest manifest() {
     return {3ull, 7ull, 5'000ull, 9ull, 2u, 1'000u, static_cast<std::uint8_t>(StateOffer::kHere),

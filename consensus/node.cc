@@ -111,7 +111,7 @@ dataplane::PollResult AcceptorNode::poll(Nanos now, std::uint32_t budget) {
   std::uint32_t work = 0;
   if (log_ != nullptr && !poll_log(now)) {
     Port::release(port_.receive(now));
-    return {0, kNever};
+    return port_.finish_turn(now, {});
   }
   bool drained = false;
   while (work < budget && !drained) {
@@ -130,10 +130,12 @@ dataplane::PollResult AcceptorNode::poll(Nanos now, std::uint32_t budget) {
     }
   }
   if (member()) adopt_chosen(now);
-  if (!member()) return {work, std::min(poll_stranger(now), submit_log(now))};
+  if (!member())
+    return port_.finish_turn(now, {work, std::min(poll_stranger(now), submit_log(now))});
   forward_change(now);
   if (effects_.room() < 2 * Effects::kPerStepMax) drain(now);
   const bool heard = backlog_.heard(drained);
+  if (!coordinator_.idle()) coordinator_.on_link(port_.link_to_all());
   keep_up(heard, now);
   coordinator_.flush(now, effects_);
   if (effects_.room() < 2) drain(now);
@@ -144,7 +146,10 @@ dataplane::PollResult AcceptorNode::poll(Nanos now, std::uint32_t budget) {
   drain(now);
   const bool at_once = adopting_ ? !kept_ && acceptor_.marked_durable()
                                  : acceptor_.chosen_configuration() != nullptr;
-  return {work, at_once ? now : std::min(deadline(), submit_log(now))};
+  dataplane::PollResult turn =
+      port_.finish_turn(now, {work, at_once ? now : std::min(deadline(), submit_log(now))});
+  if (coordinator_.waits_for_link() && port_.link_to_all().room_bytes != 0) turn.deadline = now;
+  return turn;
 }
 
 void AcceptorNode::on_phase1a(const Received& in, Nanos now) {
@@ -174,6 +179,7 @@ void AcceptorNode::take(const Received& in, Nanos now) {
   const NodeId sender{in.frame.header->sender.get()};
   switch (in.type) {
     case MessageType::kSubmit:
+    case MessageType::kSubmitProbe:
       on_submit(in, now);
       break;
     case MessageType::kPhase1A:
@@ -277,9 +283,10 @@ void AcceptorNode::on_submit(const Received& in, Nanos now) {
     return;
   }
   counters_[NodeCounter::kRedirects].add();
-  const auto& m = message<Submit>(in.frame);
+  const u64le epoch = in.type == MessageType::kSubmit ? message<Submit>(in.frame).value.id.epoch
+                                                      : message<SubmitProbe>(in.frame).epoch;
   effects_.send_now(in.from, MessageType::kSubmitAck,
-                    SubmitAck{m.value.id.epoch, 0ull, 0ull, raw(highest)});
+                    SubmitAck{.epoch = epoch, .ballot = raw(highest)});
 }
 
 void AcceptorNode::add_counters(dataplane::Registry& registry, const std::string& node) {
@@ -289,7 +296,7 @@ void AcceptorNode::add_counters(dataplane::Registry& registry, const std::string
   registry.add(node, "election", election_.counters());
   registry.add(node, "submit", coordinator_.submit_counters());
   registry.add(node, "port", port_.counters());
-  registry.add(node, "transport", port_.transport().counters());
+  port_.transport().register_counters(registry, node);
   registry.add(node, "node", counters_);
   registry.add(node, "order", figures_);
   registry.add(node, "ordered_ns", coordinator_.ordered_ns());
@@ -322,7 +329,7 @@ LearnerNode::LearnerNode(const LearnerNodeOptions& options, const Configuration&
       transfer_(make_transfer()) {}
 
 dataplane::PollResult LearnerNode::poll(Nanos now, std::uint32_t budget) {
-  if (removed()) return {poll_removed(now), kNever};
+  if (removed()) return port_.finish_turn(now, {poll_removed(now), kNever});
   std::uint32_t work = send_replies(now, budget);
   send_proposals(now);
   bool drained = false;
@@ -350,7 +357,7 @@ dataplane::PollResult LearnerNode::poll(Nanos now, std::uint32_t budget) {
     if (now >= figures_at_) renew_figures(now);
   }
   port_.send(now, effects_);
-  return {work, deadline};
+  return port_.finish_turn(now, {work, deadline});
 }
 
 void LearnerNode::handle(const Received& in, Nanos now) {
@@ -358,6 +365,7 @@ void LearnerNode::handle(const Received& in, Nanos now) {
                       counters_);
   if (options_.client_server) {
     if (in.type == MessageType::kSubmit) direct_.on_submit(in, now);
+    if (in.type == MessageType::kSubmitProbe) direct_.on_probe(in, now);
     if (in.type == MessageType::kQuery) on_query(in, now);
     return;
   }
@@ -451,7 +459,7 @@ void LearnerNode::add_counters(dataplane::Registry& registry, const std::string&
   registry.add(node, "read_index", reads_.counters());
   add_transfer_counters(registry, node);
   registry.add(node, "port", port_.counters());
-  registry.add(node, "transport", port_.transport().counters());
+  port_.transport().register_counters(registry, node);
   registry.add(node, "node", counters_);
   registry.add(node, "order", figures_);
 }

@@ -1,5 +1,7 @@
 #include "consensus/port.h"
 
+#include <algorithm>
+
 #include "consensus/greeter.h"
 #include "dataplane/hash.h"
 
@@ -11,6 +13,43 @@ static_assert(static_cast<int>(PortCounter::kDropTruncated) ==
                   static_cast<int>(FrameFault::kTruncated) - 1 &&
               static_cast<int>(PortCounter::kDropBadPayloadHash) ==
                   static_cast<int>(FrameFault::kBadPayloadHash) - 1);
+
+namespace {
+
+/// Names the group where each member gets its own copy. No host has this address.
+constexpr Endpoint kEveryMember{0xffffffff, 0};
+
+Endpoint group_name(const Configuration& configuration) {
+  return configuration.dissemination == Dissemination::kMulticast ? configuration.group
+                                                                  : kEveryMember;
+}
+
+dataplane::Priority priority_of(MessageType type) {
+  switch (type) {
+    case MessageType::kSubmit:
+    case MessageType::kPhase1B:
+    case MessageType::kPhase2A:
+    case MessageType::kQuery:
+    case MessageType::kRead:
+    case MessageType::kStaleRead:
+      return dataplane::Priority::kNormal;
+    case MessageType::kReply:
+    case MessageType::kStaleReply:
+      return dataplane::Priority::kReply;
+    case MessageType::kValue:
+    case MessageType::kStateChunk:
+      return dataplane::Priority::kBulk;
+    // Other releases must recognize greetings, and a node that waits to join asks again anyway.
+    case MessageType::kGreeting:
+    case MessageType::kGreetingAnswer:
+    case MessageType::kJoin:
+      return dataplane::Priority::kDatagram;
+    default:
+      return dataplane::Priority::kControl;
+  }
+}
+
+}  // namespace
 
 Port::Port(dataplane::Transport& transport, const PortIdentity& identity,
            const Configuration& configuration, std::uint32_t value_bytes_max)
@@ -67,36 +106,81 @@ void Port::release(std::span<Received> burst) {
   }
 }
 
-void Port::relay(Nanos now, const Received& received) {
-  const auto next = next_in_dissemination_ring(NodeId{received.frame.header->sender.get()});
-  if (!next) return;
-  const std::size_t head_bytes = sizeof(dataplane::FrameHeader) + received.frame.message.size();
-  dataplane::TxFrame tx{*next, {received.head.data(), head_bytes}, received.frame.payload};
-  transport_.transmit(now, {&tx, 1});
-  counters_[PortCounter::kRelayed].add();
-}
-
-std::optional<Endpoint> Port::next_in_dissemination_ring(NodeId origin) const {
+/// Calls `send` for the next member after this node. A member whose link is silent may be dead, so
+/// the member after it is called as well. The silent one still gets the frame, since only an
+/// acknowledgement shows that it is back.
+template <typename Send>
+void Port::along_dissemination_ring(NodeId origin, const Send& send) const {
   const auto& acceptors = configuration_.acceptors;
   const auto& learners = configuration_.learners;
   const std::size_t count = acceptors.size() + learners.size();
   // A stranger's frame would never meet its origin, and go round for ever.
-  if (!configuration_.acceptor_index(origin) && !configuration_.learner_index(origin)) {
-    return std::nullopt;
-  }
+  if (!configuration_.acceptor_index(origin) && !configuration_.learner_index(origin)) return;
   const auto member = [&](std::size_t i) {
     return i < acceptors.size()
                ? acceptors[i]
                : Member{learners[i - acceptors.size()].id, learners[i - acceptors.size()].endpoint};
   };
-  for (std::size_t i = 0; i < count; ++i) {
-    if (member(i).id != identity_.node) continue;
-    Member next = member((i + 1) % count);
-    for (std::size_t k = 2; next.id == kNoNode; ++k) next = member((i + k) % count);
-    if (next.id == origin || next.id == identity_.node) return std::nullopt;
-    return next.endpoint;
+  std::size_t self = 0;
+  while (self < count && member(self).id != identity_.node) ++self;
+  for (std::size_t step = 1; self < count && step < count; ++step) {
+    const Member next = member((self + step) % count);
+    if (next.id == kNoNode) continue;
+    if (next.id == origin) return;
+    send(next.endpoint);
+    if (!transport_.link_state(next.endpoint).silent) return;
   }
-  return std::nullopt;
+}
+
+void Port::relay(Nanos now, const Received& received) {
+  const std::size_t head_bytes = sizeof(dataplane::FrameHeader) + received.frame.message.size();
+  along_dissemination_ring(NodeId{received.frame.header->sender.get()}, [&](const Endpoint& next) {
+    dataplane::TxFrame tx{next,
+                          {received.head.data(), head_bytes},
+                          received.frame.payload,
+                          priority_of(received.type)};
+    transport_.transmit(now, {&tx, 1});
+    counters_[PortCounter::kRelayed].add();
+  });
+}
+
+/// Tells the transport who the members are, if they have changed.
+void Port::name_group() {
+  const std::pair current{configuration_.epoch, identity_.node};
+  if (std::exchange(group_named_, current) == current) return;
+  dataplane::ReceiverGroup group{
+      .name = group_name(configuration_),
+      .multicast = configuration_.dissemination == Dissemination::kMulticast,
+      .voters_needed = static_cast<std::uint32_t>(configuration_.majority() - 1)};
+  for (const Member& acceptor : configuration_.acceptors) {
+    if (acceptor.id != identity_.node) group.receivers.push_back({acceptor.endpoint, true});
+  }
+  for (const LearnerMember& learner : configuration_.learners) {
+    if (learner.id == identity_.node || learner.id == kNoNode) continue;
+    group.receivers.push_back({learner.endpoint, false});
+  }
+  group_has_link_ = transport_.set_group(group);
+}
+
+dataplane::LinkState Port::link_to_all() {
+  name_group();
+  dataplane::LinkState state = transport_.link_state(group_name(configuration_));
+  if (configuration_.dissemination != Dissemination::kRing) return state;
+  along_dissemination_ring(identity_.node, [&](const Endpoint& next) {
+    const dataplane::LinkState hop = transport_.link_state(next);
+    if (hop.silent) return;
+    state.room_bytes = std::min(state.room_bytes, hop.room_bytes);
+    state.sending |= hop.sending;
+  });
+  return state;
+}
+
+dataplane::PollResult Port::finish_turn(Nanos now, dataplane::PollResult turn) {
+  // Segments and acknowledgements are work too, although no role sees them.
+  const std::uint64_t packets = transport_.counters()[dataplane::TransportCounter::kRxFrames].get();
+  if (std::exchange(packets_seen_, packets) != packets) turn.work = std::max(turn.work, 1U);
+  turn.deadline = std::min(turn.deadline, transport_.flush(now));
+  return turn;
 }
 
 void Port::seal(Outgoing& out, std::uint16_t flags) {
@@ -121,6 +205,7 @@ void Port::queue(Nanos now, const Endpoint& to, Outgoing& out) {
   tx.to = to;
   tx.head = {out.head.data(), sizeof(dataplane::FrameHeader) + out.message_bytes};
   tx.payload = out.payload;
+  tx.priority = priority_of(out.type);
 }
 
 void Port::flush(Nanos now) {
@@ -138,11 +223,9 @@ void Port::send(Nanos now, Effects& effects) {
     if (!out.to_all) {
       queue(now, out.to, out);
     } else if (ring) {
-      if (const auto next = next_in_dissemination_ring(identity_.node)) queue(now, *next, out);
-    } else if (configuration_.dissemination == Dissemination::kMulticast) {
-      queue(now, configuration_.group, out);
+      along_dissemination_ring(identity_.node, [&](const Endpoint& to) { queue(now, to, out); });
     } else {
-      fan_out(now, out);
+      send_to_group(now, out);
     }
   }
   flush(now);
@@ -155,7 +238,11 @@ void Port::send(Nanos now, Outgoing& out) {
   flush(now);
 }
 
-void Port::fan_out(Nanos now, Outgoing& out) {
+void Port::send_to_group(Nanos now, Outgoing& out) {
+  name_group();
+  if (group_has_link_ || configuration_.dissemination == Dissemination::kMulticast) {
+    return queue(now, group_name(configuration_), out);
+  }
   for (const Member& acceptor : configuration_.acceptors) {
     if (acceptor.id != identity_.node) queue(now, acceptor.endpoint, out);
   }

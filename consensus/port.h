@@ -4,12 +4,15 @@
 
 #include <array>
 #include <cstdint>
+#include <optional>
 #include <span>
+#include <utility>
 
 #include "consensus/effects.h"
 #include "consensus/ring.h"
 #include "dataplane/counters.h"
 #include "dataplane/frame.h"
+#include "dataplane/stage.h"
 #include "dataplane/transport.h"
 
 namespace annulus::consensus {
@@ -82,6 +85,12 @@ class Port {
   /// The same for one frame to one node.
   void send(Nanos now, Outgoing& out);
 
+  /// Ends a turn of the owning stage, whose own result is `turn`, and adds the transport's work and
+  /// timers to that result.
+  dataplane::PollResult finish_turn(Nanos now, dataplane::PollResult turn);
+  /// The state of the link that frames to all acceptors and learners take.
+  dataplane::LinkState link_to_all();
+
   dataplane::Transport& transport() { return transport_; }
   const dataplane::Transport& transport() const { return transport_; }
   const Configuration& configuration() const { return configuration_; }
@@ -92,17 +101,23 @@ class Port {
 
  private:
   void relay(Nanos now, const Received& received);
-  std::optional<Endpoint> next_in_dissemination_ring(NodeId origin) const;
+  template <typename Send>
+  void along_dissemination_ring(NodeId origin, const Send& send) const;
+  void name_group();
   void seal(Outgoing& out, std::uint16_t flags);
   void queue(Nanos now, const Endpoint& to, Outgoing& out);
   void flush(Nanos now);
-  void fan_out(Nanos now, Outgoing& out);
+  void send_to_group(Nanos now, Outgoing& out);
 
   dataplane::Transport& transport_;
   PortIdentity identity_;
   const Configuration& configuration_;
   std::uint32_t value_bytes_max_;
   std::uint64_t sequence_ = 0;
+  std::uint64_t packets_seen_ = 0;  // as of the last finish_turn()
+  // The configuration epoch and the id under which the transport last heard who is in the group.
+  std::optional<std::pair<std::uint32_t, NodeId>> group_named_;
+  bool group_has_link_ = false;
   std::array<dataplane::RxFrame, kBurst> rx_;
   std::array<Received, kBurst> received_;
   std::array<dataplane::TxFrame, Effects::kCapacity> tx_;

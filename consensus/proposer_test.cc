@@ -1,4 +1,4 @@
-// The proposer's rules: sequence, credit, repetition, gaps, redirects.
+// The proposer's rules: sequence, credit, probes, gaps, redirects.
 #include "consensus/proposer.h"
 
 #include <gtest/gtest.h>
@@ -9,6 +9,7 @@ namespace annulus::consensus {
 namespace {
 
 using support::kFirst;
+using support::Probe;
 using support::ProposerTest;
 using support::Sent;
 
@@ -60,69 +61,85 @@ TEST_F(ProposerTest, AFewValuesNeedNoCreditSoThatALostAckCannotStopIt) {
   EXPECT_TRUE(proposer().can_propose());
 }
 
-TEST_F(ProposerTest, LateValueIsRepeatedAndAnotherReplicaAsked) {
+TEST_F(ProposerTest, FullLinkHoldsBackAllButTheOldestValue) {
   start();
+  links_.states[acceptor(0)].room_bytes = 0;
+  EXPECT_TRUE(proposer().link_has_room());
   propose(0);
+  EXPECT_FALSE(proposer().link_has_room());
+  links_.states.clear();
+  EXPECT_TRUE(proposer().link_has_room());
+}
+
+TEST_F(ProposerTest, LateValueMakesItProbeEveryAcceptorAndIsNotSentAgain) {
+  start();
+  for (int i = 0; i < 4; ++i) propose(0, 30'000);
   sent();
   EXPECT_EQ(proposer().poll(kFirst - 1, effects_), kFirst);
-  EXPECT_TRUE(sent().empty());
-  proposer().poll(kFirst, effects_);
-  EXPECT_EQ(sent(), (std::vector<Sent>{submit(0, 1, 1), query(1, 1)}));
-  EXPECT_EQ(count(ProposerCounter::kRetransmitted), 1u);
+  EXPECT_TRUE(poll(kFirst).empty());
+  EXPECT_EQ(probes_,
+            (std::vector<Probe>{{acceptor(0), 1, 5}, {acceptor(1), 1, 5}, {acceptor(2), 1, 5}}));
 }
 
-TEST_F(ProposerTest, ReceivedValueIsNotRepeatedButAskedForAtEachReplicaInTurn) {
+TEST_F(ProposerTest, WhatAProbeShowsToBeLostIsSentAgainOnce) {
   start();
-  propose(0, 64, 1);
-  ack(0, 2, 20, 1);
-  sent();
-  Nanos now = proposer().poll(1, effects_);
-  proposer().poll(now, effects_);
-  EXPECT_EQ(sent(), (std::vector<Sent>{query(0, 1)}));
-  now = proposer().poll(now, effects_);
-  proposer().poll(now, effects_);
-  EXPECT_EQ(sent(), (std::vector<Sent>{query(1, 1)}));
-  EXPECT_EQ(proposer().queries(1), 2u);
+  for (int i = 0; i < 3; ++i) propose(0, 2'000);
+  poll(kFirst);
+  answer_probe(2, 2, kFirst + 1);
+  EXPECT_FALSE(proposer().can_propose()) << "the coordinator orders in sequence";
+  std::vector<Sent> again = poll(kFirst + 1);
+  std::erase_if(again, [](const Sent& each) { return each.fragment != 0; });
+  EXPECT_EQ(again, (std::vector<Sent>{submit(0, 2, 1), submit(0, 3, 1)}));
+  EXPECT_EQ(count(ProposerCounter::kGapResent), 2u);
+  EXPECT_TRUE(proposer().repeated(2));
+  EXPECT_FALSE(proposer().repeated(1));
+  answer_probe(2, 2, kFirst + 2);
+  EXPECT_TRUE(poll(kFirst + 2).empty()) << "a second copy of the answer says nothing new";
 }
 
-TEST_F(ProposerTest, OnlyTheOldestMissingValueIsRepeatedWhenAllAreLate) {
+TEST_F(ProposerTest, WhatTheLinkIsStillDeliveringIsNotTakenForLost) {
   start();
-  for (int i = 0; i < 4; ++i) propose(0, 3'000);
+  propose(0, 30'000);
   sent();
-  proposer().poll(kFirst, effects_);
-  for (const Sent& s : sent()) EXPECT_EQ(s.sequence, 1u);
+  links_.states[acceptor(0)].sending = true;
+  for (Nanos now = kFirst; now < kSecond; now += kFirst) {
+    EXPECT_TRUE(poll(now).empty());
+    answer_probe(1, 1, now);
+  }
 }
 
-TEST_F(ProposerTest, ReplyShowsThatEverythingBeforeItWasReceived) {
-  start();
-  propose(0);
-  propose(0);
-  sent();
-  replied(2, 1, 1);
-  proposer().poll(kFirst, effects_);
-  EXPECT_EQ(sent(), (std::vector<Sent>{query(1, 1)}));
-}
-
-TEST_F(ProposerTest, GapNamedByAckIsResentAtOnce) {
+TEST_F(ProposerTest, AckThatAnswersNoProbeMakesItSendNothingAgain) {
   start();
   for (int i = 0; i < 3; ++i) propose(0);
   sent();
   ack(0, 2, 20, kFirst - 1);
-  EXPECT_EQ(sent(), (std::vector<Sent>{submit(0, 2, 1)}));
-  EXPECT_EQ(count(ProposerCounter::kGapResent), 1u);
-  ack(0, 2, 20, kFirst);
-  EXPECT_TRUE(sent().empty()) << "the repetition may still be on its way";
+  EXPECT_TRUE(poll(kFirst - 1).empty());
 }
 
-TEST_F(ProposerTest, RedirectResendsEverythingUnanswered) {
+TEST_F(ProposerTest, NewCoordinatorIsProbedAndThenSentWhatItLacks) {
   start();
-  for (int i = 0; i < 3; ++i) propose(0);
+  for (int i = 0; i < 4; ++i) propose(0);
   replied(1, 1);
   sent();
   told(0, 1, 2, 0, 0, 2);
   EXPECT_EQ(proposer().target(), NodeId{12});
-  proposer().poll(2, effects_);
-  EXPECT_EQ(sent(), (std::vector<Sent>{submit(2, 2, 2), submit(2, 3, 2)}));
+  EXPECT_TRUE(poll(2).empty()) << "the one named may be dead";
+  EXPECT_EQ(probes_.front(), (Probe{acceptor(2), 2, 0}));
+  told(2, 1, 2, 3, 20, 3);
+  EXPECT_EQ(poll(3), (std::vector<Sent>{submit(2, 3, 2), submit(2, 4, 2)}));
+  EXPECT_EQ(count(ProposerCounter::kRetransmitted), 2u);
+}
+
+TEST_F(ProposerTest, ValuesForANewCoordinatorWaitForItsCredit) {
+  start();
+  propose(0);
+  ack(0, 2, 100, 0);
+  for (int i = 1; i < 7; ++i) propose(0);
+  sent();
+  told(2, 2, 2, 1, 6, 1);
+  EXPECT_EQ(poll(1).size(), 5u);
+  told(2, 2, 2, 6, 20, 2);
+  EXPECT_EQ(poll(2), (std::vector<Sent>{submit(2, 6, 1), submit(2, 7, 1)}));
 }
 
 TEST_F(ProposerTest, AckFromAnotherEpochOrAcceptorIsIgnored) {
@@ -144,18 +161,15 @@ TEST_F(ProposerTest, BallotThatWhoeverToldOfItForgotIsForgotten) {
   EXPECT_EQ(proposer().target(), NodeId{11});
   told(2, 1, 2, 0, 50, 2);  // may be late itself
   EXPECT_EQ(proposer().target(), NodeId{11});
-  proposer().poll(2, effects_);
-  sent();
+  poll(2);
   told(1, 1, 2, 0, 0, 3);  // may be late as well
   EXPECT_EQ(proposer().target(), NodeId{11});
-  proposer().poll(2 + 2 * kFirst, effects_);
-  sent();
-  const Nanos now = 3 + 2 * kFirst;
+  const Nanos now = 2 * kFirst;
+  poll(now);
   told(1, 1, 2, 0, 0, now);
   EXPECT_EQ(proposer().target(), NodeId{12});
-  proposer().poll(now, effects_);
-  EXPECT_EQ(sent(), (std::vector<Sent>{submit(2, 1, 1), submit(2, 2, 1)}));
-  told(2, 1, 2, 2, 50, now + 1);
+  told(2, 1, 2, 1, 50, now);
+  EXPECT_EQ(poll(now), (std::vector<Sent>{submit(2, 1, 1), submit(2, 2, 1)}));
   EXPECT_TRUE(proposer().can_propose());
 }
 
@@ -163,53 +177,47 @@ TEST_F(ProposerTest, BallotOfWhoeverDiedBeforeOthersHeardOfItIsForgotten) {
   start();
   propose(0);
   told(1, 2, 1, 0, 50, 1);
-  for (int i = 1; i < 8; ++i) propose(1);
-  // What probes bring to the real coordinator is ordered, and answered.
   Nanos now = 1;
-  for (std::uint64_t sequence = 1; sequence < 8 && proposer().target() != NodeId{12}; ++sequence) {
-    now = std::max(now + 1, proposer().poll(now, effects_));
-    sent();
-    told(2, 1, 2, sequence, 50, now);
-    replied(sequence, now);
+  for (int probes = 0; probes < 8 && proposer().target() != NodeId{12}; ++probes) {
+    poll(now += kFirst);
+    told(2, 1, 2, 1, 50, now);
   }
   EXPECT_EQ(proposer().target(), NodeId{12});
 }
 
-TEST_F(ProposerTest, EveryAcceptorIsProbedWhateverBecomesOfTheTarget) {
-  for (std::uint32_t i = 3; i < 5; ++i) {
-    configuration_.acceptors.push_back({NodeId{10 + i}, acceptor(i)});
-  }
+TEST_F(ProposerTest, SilentClusterIsOnlyProbedAndNeverMoreThanAQuarterSecondApart) {
   start();
-  propose(0);
-  // Elections move it between probes, so that the one after next would always be passed over.
-  Nanos now = 1;
-  bool asked = false;
-  for (std::uint32_t i = 0; i < 20; ++i) {
-    told(2, i + 1, i % 4 == 3 ? 1 : 0, 0, 0, now);
-    for (probes_.clear(); probes_.empty(); sent()) {
-      now = std::max(now + 1, proposer().poll(now, effects_));
-    }
-    ASSERT_EQ(probes_.size(), 1u);
-    asked |= probes_[0].to == acceptor(4);
+  for (int i = 0; i < 4; ++i) propose(0);
+  sent();
+  poll_until(0, kSecond);
+  probes_.clear();
+  for (const Sent& each : poll_until(kSecond, 11 * kSecond)) {
+    EXPECT_EQ(each.type, MessageType::kQuery);
+    EXPECT_EQ(each.sequence, 1u);
   }
-  EXPECT_TRUE(asked);
+  EXPECT_GE(probes_.size(), 3 * 39u);
+  EXPECT_LE(probes_.size(), 3 * 45u);
+  EXPECT_EQ(count(ProposerCounter::kTargetSilent), 1u);
 }
 
-TEST_F(ProposerTest, OutageIsNoticedThoughOthersNameOneDeadAcceptorAfterAnother) {
-  for (std::uint32_t i = 3; i < 5; ++i) {
-    configuration_.acceptors.push_back({NodeId{10 + i}, acceptor(i)});
-  }
+TEST_F(ProposerTest, AcceptorsThatNameEachOtherDoNotMakeItProbeWithoutPause) {
   start();
   propose(0);
-  told(2, 5, 0, 0, 0, 1);
-  Nanos now = 1;
-  for (int i = 0; i < 100 && count(ProposerCounter::kTargetSilent) == 0; ++i) {
-    now = std::max(now + 1, proposer().poll(now, effects_));
-    sent();
-    told(2, 5, 0, 0, 0, now);
-    told(3, 4, 1, 0, 0, now);
+  told(1, 2, 1, 0, 0, 0);
+  for (Nanos now = 0; now < kFirst / 2; now += 10 * kMicrosecond) {
+    poll(now);
+    const std::uint32_t asked = raw(proposer().target()) - 10;
+    told(asked, asked == 1 ? 1 : 2, asked == 1 ? 2 : 1, 0, 0, now);
   }
-  EXPECT_EQ(count(ProposerCounter::kTargetSilent), 1u);
+  EXPECT_LE(count(ProposerCounter::kProbes), 9u);
+}
+
+TEST_F(ProposerTest, HearingFromTheCoordinatorAgainBringsTheTimeoutDown) {
+  start();
+  propose(0, 2'000);
+  poll_until(0, 10 * kSecond);
+  answer_probe(2, 1, 10 * kSecond);
+  EXPECT_LE(proposer().poll(10 * kSecond, effects_), 10 * kSecond + kFirst);
 }
 
 TEST_F(ProposerTest, ACoordinatorThatIsElectedAnewHasLostWhatItReceived) {
@@ -220,59 +228,18 @@ TEST_F(ProposerTest, ACoordinatorThatIsElectedAnewHasLostWhatItReceived) {
   sent();
   told(0, 2, 0, 1, 20, 2);
   EXPECT_EQ(count(ProposerCounter::kRedirected), 1u);
-  effects_.clear();
-  proposer().poll(3, effects_);
-  EXPECT_EQ(sent(), (std::vector<Sent>{submit(0, 1, 1), submit(0, 2, 1)}));
+  EXPECT_EQ(poll(3), (std::vector<Sent>{submit(0, 1, 1), submit(0, 2, 1)}));
 }
 
-TEST_F(ProposerTest, WhatACoordinatorLacksIsSentAgainThoughAnEarlierOneOrderedIt) {
+TEST_F(ProposerTest, WhatACoordinatorLacksIsSentAgainThoughItWasAnsweredOrAbandoned) {
   start();
   for (int i = 0; i < 4; ++i) propose(0);
-  told(0, 2, 2, 0, 0, 1);
-  effects_.clear();
-  replied(2, 2);  // by the coordinator before: shows nothing of this one
-  replied(3, 2);
-  Nanos now = proposer().poll(2, effects_);
-  EXPECT_EQ(sent(), (std::vector<Sent>{submit(2, 1, 1), submit(2, 4, 1)}));
-  now += kFirst;
-  told(2, 2, 2, 1, 20, now);
-  proposer().poll(now, effects_);
-  EXPECT_EQ(sent(), (std::vector<Sent>{submit(2, 1, 1), submit(2, 2, 1), submit(2, 3, 1)}));
-}
-
-TEST_F(ProposerTest, AProbeThatFoundTheCoordinatorHasDeliveredItsValue) {
-  start();
-  propose(0);
+  replied(2, 1);
+  proposer().abandon(3);
   sent();
-  Nanos now = proposer().poll(kFirst, effects_);
-  effects_.clear();
-  told(1, 1, 1, 2, 20, kFirst + 1);
-  EXPECT_EQ(proposer().target(), NodeId{11});
-  now = proposer().poll(kFirst + 1, effects_);
-  EXPECT_GT(now, kFirst + 1);
-}
-
-TEST_F(ProposerTest, AbandonedValueIsRepeatedWhileAnOlderOneIsOutstanding) {
-  start();
-  propose(0);
-  propose(0);
-  proposer().abandon(2);
-  sent();
-  // Four timeouts: the one behind the oldest missing value is repeated every fourth time only.
-  Nanos now = 0;
-  std::vector<Sent> all;
-  for (int i = 0; i < 16; ++i) {
-    now = proposer().poll(now, effects_);
-    proposer().poll(now, effects_);
-    for (const Sent& s : sent()) all.push_back(s);
-    ack(0, 1, 20, now);  // alive, but what was sent is lost
-  }
-  EXPECT_TRUE(std::any_of(all.begin(), all.end(), [](const Sent& s) {
-    return s.type == MessageType::kSubmit && s.sequence == 2;
-  }));
-  EXPECT_FALSE(std::any_of(all.begin(), all.end(), [](const Sent& s) {
-    return s.type == MessageType::kQuery && s.sequence == 2;
-  }));
+  told(2, 2, 2, 1, 20, 2);
+  EXPECT_EQ(poll(2), (std::vector<Sent>{submit(2, 1, 1), submit(2, 2, 1), submit(2, 3, 1),
+                                        submit(2, 4, 1)}));
 }
 
 TEST_F(ProposerTest, AbandonedOldestValueIsNamedAsNeverSentAgain) {
@@ -280,10 +247,9 @@ TEST_F(ProposerTest, AbandonedOldestValueIsNamedAsNeverSentAgain) {
   propose(0);
   propose(0);
   proposer().abandon(1);
-  sent();
   EXPECT_EQ(proposer().outstanding(), 1u);
-  proposer().poll(kFirst, effects_);
-  EXPECT_EQ(sent()[0], submit(0, 2, 2));
+  poll(kFirst);
+  EXPECT_EQ(probes_.front().oldest, 2u);
 }
 
 TEST_F(ProposerTest, ClientServerModeTalksToTheFirstReplicaOnly) {
@@ -291,8 +257,8 @@ TEST_F(ProposerTest, ClientServerModeTalksToTheFirstReplicaOnly) {
   start();
   propose(0);
   EXPECT_EQ(sent()[0].to, learner(0));
-  proposer().poll(kFirst, effects_);
-  for (const Sent& s : sent()) EXPECT_EQ(s.to, learner(0));
+  EXPECT_EQ(poll(kFirst + kMillisecond), std::vector{query(0, 1)});
+  EXPECT_EQ(probes_, (std::vector<Probe>{{learner(0), 1, 2}}));
   EXPECT_EQ(proposer().next_replier(0), 0);
 }
 

@@ -9,10 +9,8 @@
 namespace annulus::consensus {
 namespace {
 
-// Below this, a late answer says more about the hosts' schedulers than about the replica.
-constexpr Nanos kDelayFloor = kMillisecond / 2;
 // The order answers, too: it is not worth waiting longer for a replica.
-constexpr Nanos kDelayCeiling = 50 * kMillisecond;
+constexpr Nanos kReadTimeoutMax = 100 * kMillisecond;
 // How long a replica that was late is left in peace: first, and at most. One that will never answer
 // costs one batch of reads in that time its patience.
 constexpr Nanos kAvoidFirst = kMillisecond;
@@ -21,10 +19,12 @@ constexpr Nanos kAvoidGrowth = 4;
 
 }  // namespace
 
-Reader::Reader(const ReaderOptions& options, const Configuration& configuration)
+Reader::Reader(const ReaderOptions& options, const Configuration& configuration,
+               const dataplane::Transport* transport)
     : options_(options),
       configuration_(configuration),
-      delay_(options.answer_within / 2, kDelayFloor, kDelayCeiling) {
+      transport_(transport),
+      timer_(options.answer_within, kReadTimeoutMax) {
   find_answerers();
 }
 
@@ -116,7 +116,7 @@ void Reader::send_to(std::uint16_t replica, Batch& batch, Nanos now, Effects& ef
   }
   batch.replica = replica;
   batch.sent_at = now;
-  batch.due = now + patience();
+  batch.due = now + timer_.timeout();
   next_due_ = std::min(next_due_, batch.due);
   const Endpoint& to = configuration_.learners[replica].endpoint;
   const std::uint32_t bytes = fragment_bytes(options_.frame_bytes_max);
@@ -132,10 +132,25 @@ void Reader::on_reply(std::uint16_t replica) {
   if (replica < avoided_until_.size()) avoided_until_[replica] = avoided_for_[replica] = 0;
 }
 
+void Reader::on_frame(std::uint64_t sequence, std::uint16_t replica, bool more_follows, Nanos now) {
+  if (replica >= kLearnersMax) return;
+  Batch& batch = at(sequence);
+  // The replica that was asked first may only have been late, and be in the middle of a long reply.
+  if (more_follows && replica < configuration_.learners.size()) batch.replica = replica;
+  timer_.on_frame(replica, batch.sent_at, more_follows, now);
+}
+
+Nanos Reader::late_at(const Batch& batch, Nanos now) const {
+  const Endpoint& replica = configuration_.learners[batch.replica].endpoint;
+  const auto link =
+      transport_ == nullptr ? dataplane::LinkState{} : transport_->link_state(replica);
+  return std::max(timer_.late_at(batch.replica, link, batch.sent_at, batch.sent_at), now);
+}
+
 void Reader::on_answered(std::uint64_t sequence, Nanos now) {
   CHECK(holds(sequence));
   counters_[ReaderCounter::kAnswered].add();
-  if (!at(sequence).repeated) delay_.record(now - at(sequence).sent_at);
+  if (!at(sequence).repeated) timer_.record(at(sequence).sent_at, now);
   drop(sequence);
 }
 
@@ -154,10 +169,10 @@ Nanos Reader::poll(Nanos now, Effects& effects) {
   for (std::uint64_t left = used_; left != 0; left &= left - 1) {
     Batch& batch = batches_[std::countr_zero(left)];
     if (batch.due == kNever) continue;
-    if (stood) batch.due = std::max(batch.due, now + patience());
+    if (stood) batch.due = std::max(batch.due, now + timer_.timeout());
+    if (batch.due <= now) batch.due = late_at(batch, now);
     if (batch.due <= now) {
       if (effects.room() < Effects::kPerStepMax) return next_due_ = now;
-      delay_.record_late();
       on_late(batch, now);
       const bool stale = batch.stale_from != Instance{};
       const std::uint16_t other = batch.repeated || stale ? kNobody : choose(now);

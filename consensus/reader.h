@@ -13,7 +13,7 @@
 #include <vector>
 
 #include "consensus/effects.h"
-#include "consensus/latency.h"
+#include "consensus/reply_timer.h"
 #include "consensus/ring.h"
 #include "dataplane/counters.h"
 
@@ -38,7 +38,9 @@ class Reader {
   static constexpr std::uint32_t kWindow = 64;  // batches at a time
   static constexpr std::uint16_t kNobody = 0xffff;
 
-  Reader(const ReaderOptions& options, const Configuration& configuration);
+  /// The reader only reads the state of its links from `transport`. Null means no links.
+  Reader(const ReaderOptions& options, const Configuration& configuration,
+         const dataplane::Transport* transport = nullptr);
 
   /// Sequences of batches of reads are marked: no value of the order has such a one.
   static constexpr bool reads(std::uint64_t sequence) { return (sequence & kMark) != 0; }
@@ -70,6 +72,8 @@ class Reader {
 
   /// Something of a batch was answered, perhaps once it was over: the replica serves reads.
   void on_reply(std::uint16_t replica);
+  /// A frame of the reply to a batch that it holds has arrived: see ReplyTimer::on_frame().
+  void on_frame(std::uint64_t sequence, std::uint16_t replica, bool more_follows, Nanos now);
   /// It is answered in full.
   void on_answered(std::uint64_t sequence, Nanos now);
   /// It is over, answered or not.
@@ -104,10 +108,11 @@ class Reader {
   void on_late(const Batch& batch, Nanos now);
   void send_to(std::uint16_t replica, Batch& batch, Nanos now, Effects& effects);
   void find_answerers();
-  Nanos patience() const { return 2 * delay_.p99(); }
+  Nanos late_at(const Batch& batch, Nanos now) const;
 
   const ReaderOptions options_;
   const Configuration& configuration_;
+  const dataplane::Transport* const transport_;
   std::array<Batch, kWindow> batches_;
   std::uint64_t used_ = 0;      // bit by place
   std::uint64_t given_up_ = 0;  // likewise
@@ -117,7 +122,7 @@ class Reader {
   std::array<Nanos, kLearnersMax> avoided_until_{};  // by learner; 0: it is not
   std::array<Nanos, kLearnersMax> avoided_for_{};
   std::array<Nanos, kLearnersMax> late_at_{};  // when that was found last
-  QuantileEstimate delay_;
+  ReplyTimer timer_;
   Nanos next_due_ = kNever;
   dataplane::Counters<ReaderCounter> counters_;
 };

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <bit>
+#include <utility>
 
 namespace annulus::consensus {
 
@@ -64,6 +65,7 @@ SubmitStreams::Stream* SubmitStreams::open(const ValueId& id, std::uint64_t olde
   place->next = oldest;
   place->oldest = oldest;
   place->acked = oldest;
+  place->probed_below = 0;
   place->active = now;
   if (reclaimed) {
     std::fill(index_.begin(), index_.end(), 0);
@@ -86,17 +88,33 @@ void SubmitStreams::want_ack(Stream& stream) {
   ack_due_.push_back(static_cast<std::uint16_t>(&stream - streams_.data()));
 }
 
+/// The proposer's stream, brought up to date; null if there is no room for another.
+SubmitStreams::Stream* SubmitStreams::hear_from(const ValueId& id, std::uint64_t oldest,
+                                                const Endpoint& from, Nanos now) {
+  Stream* stream = find(id);
+  if (stream == nullptr) stream = open(id, oldest, from, now);
+  if (stream == nullptr) return nullptr;
+  stream->active = now;
+  stream->endpoint = from;
+  stream->oldest = std::max(stream->oldest, oldest);
+  // (A queued stream skips when its head, which front() may have shown, is popped.)
+  if (!stream->queued) skip_to_oldest(*stream);
+  return stream;
+}
+
+void SubmitStreams::on_probe(const Received& in, Nanos now) {
+  const auto& m = message<SubmitProbe>(in.frame);
+  Stream* stream = hear_from({NodeId{m.proposer.get()}, m.epoch, 0}, m.oldest, in.from, now);
+  if (stream == nullptr) return;
+  stream->probed_below = m.delivered_below;
+  want_ack(*stream);
+}
+
 void SubmitStreams::on_submit(const Received& in, Nanos now) {
   const auto& m = message<Submit>(in.frame);
   const Value value = from_wire(m.value);
-  Stream* stream = find(value.id);
-  if (stream == nullptr) stream = open(value.id, m.oldest, in.from, now);
+  Stream* stream = hear_from(value.id, m.oldest, in.from, now);
   if (stream == nullptr) return;
-  stream->active = now;
-  stream->endpoint = in.from;
-  stream->oldest = std::max<std::uint64_t>(stream->oldest, m.oldest);
-  // (A queued stream skips when its head, which front() may have shown, is popped.)
-  if (!stream->queued) skip_to_oldest(*stream);
   const std::uint64_t sequence = value.id.sequence;
   if (sequence < stream->next) {
     counters_[SubmitCounter::kDuplicates].add();
@@ -224,9 +242,10 @@ void SubmitStreams::flush(Ballot ballot, Nanos, Effects& effects) {
     stream.ack_due = false;
     stream.acked = stream.next;
     counters_[SubmitCounter::kAcks].add();
-    effects.send_now(stream.endpoint, MessageType::kSubmitAck,
-                     SubmitAck{stream.key.epoch, received_below(stream),
-                               stream.next + options_.window, raw(ballot)});
+    effects.send_now(
+        stream.endpoint, MessageType::kSubmitAck,
+        SubmitAck{stream.key.epoch, received_below(stream), stream.next + options_.window,
+                  raw(ballot), stream.next, std::exchange(stream.probed_below, 0)});
   }
 }
 

@@ -38,6 +38,12 @@ class SubmitStreams {
   SubmitStreams(const SubmitOptions& options, dataplane::BufferPool& assembly_pool);
 
   void on_submit(const Received& in, Nanos now);
+  /// The next flush() answers the probe.
+  void on_probe(const Received& in, Nanos now);
+  /// Either of the two, by the type of the message.
+  void take(const Received& in, Nanos now) {
+    in.type == MessageType::kSubmitProbe ? on_probe(in, now) : on_submit(in, now);
+  }
 
   /// The next value to order: proposers take turns. Null when none is complete. Valid until pop().
   struct Ready {
@@ -67,9 +73,10 @@ class SubmitStreams {
     bool ack_due = false;
     ValueId key;  // proposer and epoch; sequence is `next`
     Endpoint endpoint;
-    std::uint64_t next = 0;    // first sequence not ordered yet
-    std::uint64_t oldest = 0;  // nothing below is sent again
-    std::uint64_t acked = 0;   // `next` when last acknowledged
+    std::uint64_t next = 0;          // first sequence not ordered yet
+    std::uint64_t oldest = 0;        // nothing below is sent again
+    std::uint64_t acked = 0;         // `next` when last acknowledged
+    std::uint64_t probed_below = 0;  // of a probe that the next acknowledgement answers
     Nanos active = 0;
     std::uint32_t pending_first = 0;  // its window in pending_
   };
@@ -82,6 +89,7 @@ class SubmitStreams {
   }
   Stream* find(const ValueId& id);
   Stream* open(const ValueId& id, std::uint64_t oldest, const Endpoint& from, Nanos now);
+  Stream* hear_from(const ValueId& id, std::uint64_t oldest, const Endpoint& from, Nanos now);
   void skip_to_oldest(Stream& stream);
   void enqueue_if_ready(Stream& stream);
   std::uint64_t received_below(const Stream& stream) const;

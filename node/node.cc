@@ -1,6 +1,5 @@
 #include "node/node.h"
 
-#include <sys/random.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -9,7 +8,9 @@
 
 #include "consensus/proposer.h"
 #include "dataplane/frame.h"
+#include "dataplane/link/link_transport.h"
 #include "dataplane/local/local_transport.h"
+#include "dataplane/random_epoch.h"
 #include "dataplane/spsc_ring.h"
 #include "node/log_file.h"
 #include "node/node_checkpoint.h"
@@ -33,13 +34,6 @@ using statemachine::WorkerOptions;
 constexpr std::uint32_t kReplyRing = 1'024;  // reply frames on their way out of a worker
 constexpr std::uint32_t kProposalRing = 4;   // a worker has one value of its own undecided
 
-/// Names a sender's incarnation; memory nodes have nothing durable to count in.
-std::uint64_t random_epoch() {
-  std::uint64_t epoch = 0;
-  while (epoch == 0) CHECK(getrandom(&epoch, sizeof epoch, 0) == sizeof epoch);
-  return epoch;
-}
-
 /// Names a start of a replica: a later one is higher, as long as its clock goes on.
 std::uint64_t start_epoch() {
   timespec now{};
@@ -48,7 +42,8 @@ std::uint64_t start_epoch() {
 }
 
 std::uint32_t frame_bytes(const ClusterConfig& cluster) {
-  return cluster.mtu - dataplane::kIpUdpHeaderBytes;
+  return cluster.transport == TransportKind::kLocal ? cluster.mtu - dataplane::kIpUdpHeaderBytes
+                                                    : dataplane::kLinkFrameBytesMax;
 }
 
 std::uint64_t retained_bytes(const Limits& limits) {
@@ -161,8 +156,10 @@ class AcceptorHost final : public Node {
   }
   static AcceptorNodeOptions options(const NodeSetup& setup, const recovery::AcceptorLog* log) {
     AcceptorNodeOptions options = acceptor_options(setup.cluster, setup.node);
-    options.identity.epoch = log != nullptr ? log->epoch() : random_epoch();
+    options.identity.epoch = log != nullptr ? log->epoch() : dataplane::random_epoch();
     options.identity.greeter = setup.greeter;
+    options.acceptor.fragment_bytes = consensus::fragment_bytes(setup.transport.frame_bytes_max());
+    options.coordinator.fragment_bytes = options.acceptor.fragment_bytes;
     if (!setup.bootstrap && log == nullptr) options.incarnation = options.identity.epoch;
     options.coordinate = setup.bootstrap && setup.ring.acceptor_index(setup.node.id) == 0;
     return options;
@@ -339,7 +336,7 @@ class ProxyHost final : public Node {
   void add_counters(dataplane::Registry& registry) override {
     registry.add(name(), "stage.proxy", stage_->stage_counters());
     registry.add(name(), "proxy", stage_->counters());
-    registry.add(name(), "transport", transport_.counters());
+    transport_.register_counters(registry, name());
     add_client_counters(registry, name(), stage_->client());
   }
 

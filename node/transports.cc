@@ -4,6 +4,8 @@
 #include <cstdio>
 
 #include "dataplane/dpdk/dpdk.h"
+#include "dataplane/link/link_transport.h"
+#include "dataplane/random_epoch.h"
 #include "dataplane/udp/udp_transport.h"
 
 namespace annulus::tools {
@@ -69,6 +71,15 @@ Result<Transports> open_port(const ClusterConfig& cluster, const NodeConfig& fir
   return dataplane::open_dpdk_transports(config, endpoints);
 }
 
+/// An acceptor's log and the values that wait for the coordinator hold frames too, so the links get
+/// twice the buffers. They take memory only as they are used.
+std::unique_ptr<dataplane::Transport> with_links(std::unique_ptr<dataplane::Transport> device,
+                                                 std::uint32_t frames) {
+  return std::make_unique<dataplane::LinkTransport>(
+      std::move(device), dataplane::LinkOptions{.incarnation = dataplane::random_epoch(),
+                                                .reassembly_buffers = 2 * frames});
+}
+
 }  // namespace
 
 DpdkOptions effective_dpdk_options(const NodeConfig& node) {
@@ -103,6 +114,10 @@ Result<Transports> open_transports(const ClusterConfig& cluster, const Server& s
   for (std::size_t i = 0; i < server.nodes.size(); ++i) {
     if (server.nodes[i].kind == NodeKind::kProxy || cluster.group.port == 0) continue;
     if (Status joined = opened.value()[i]->join(cluster.group); !joined) return joined.error();
+  }
+  // Tools send only greetings, which need no links.
+  for (std::size_t i = 0; i < server.nodes.size(); ++i) {
+    opened.value()[i] = with_links(std::move(opened.value()[i]), frames[i]);
   }
   return opened;
 }

@@ -65,14 +65,13 @@ Client::Impl::Impl(const ClientOptions& options, const consensus::Configuration&
                  .retransmit_after = options_.retransmit_after,
                  .client_server = options_.client_server,
                  .divided = gathers(options_)},
-                configuration_),
+                configuration_, &transport),
       sessions_(options_.sessions_max, options_.session_window_max),
       assembly_(16),
       gathering_(gathers(options_) ? std::make_unique<Gathering>(*options_.map) : nullptr),
       reads_(options_.client_server || gathering_ != nullptr
                  ? nullptr
-                 : std::make_unique<ReadBatches>(options_, configuration_,
-                                                 transport.frame_bytes_max())),
+                 : std::make_unique<ReadBatches>(options_, configuration_, transport)),
       packer_(options_.compress_from != 0 ? std::make_unique<BatchPacker>(options_.compress_from)
                                           : nullptr),
       unpacker_(options_.compress_from != 0 ? std::make_unique<BatchUnpacker>(1) : nullptr),
@@ -304,9 +303,11 @@ dataplane::PollResult Client::Impl::poll(Nanos now, std::uint32_t budget) {
   if (sessions_.any_asked()) send_session_commands(now);
   if (batch_due(now)) propose_batch(now);
   port_.send(now, effects_);
+  dataplane::PollResult turn = port_.finish_turn(now, {work, due});
   if (used_ != 0 && may_propose()) due = std::min(due, fill_began_ + options_.batch_wait);
   wake_by_ = std::min({due, next_deadline_, keep_alive_at_});
-  return {work, wake_by_};
+  turn.deadline = std::min(turn.deadline, wake_by_);
+  return turn;
 }
 
 Client::Client(const ClientOptions& options, const consensus::Configuration& configuration,
@@ -347,7 +348,7 @@ void Client::add_counters(dataplane::Registry& registry, const std::string& node
   registry.add(node, "client", counters());
   registry.add(node, "proposer", proposer_counters());
   registry.add(node, "port", port_counters());
-  registry.add(node, "transport", impl_->transport().counters());
+  impl_->transport().register_counters(registry, node);
   registry.add(node, "command_ns", latency());
   if (impl_->reader() != nullptr) registry.add(node, "reader", impl_->reader()->counters());
 }

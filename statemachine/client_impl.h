@@ -114,7 +114,7 @@ class Client::Impl {
   /// Batches of reads that take no place in the order; see client_reads.cc.
   struct ReadBatches {
     ReadBatches(const ClientOptions& options, const consensus::Configuration& configuration,
-                std::uint32_t frame_bytes_max);
+                const dataplane::Transport& transport);
     Batch& at(std::uint64_t sequence) { return batches[consensus::Reader::place_of(sequence)]; }
     void touch_memory() { arena.touch(std::uint64_t{4} << 20); }
     Stream& stream(std::uint32_t number) { return streams[number < streams.size() ? number : 0]; }
@@ -143,7 +143,8 @@ class Client::Impl {
                          const CommandHeader& header, std::span<std::byte>& body);
   bool full(const Batch& batch, std::uint32_t used, std::uint32_t bytes) const;
   bool may_propose() const {
-    return proposer_.can_propose() && (reads_ == nullptr || reads_->awaited == 0);
+    return proposer_.can_propose() && (reads_ == nullptr || reads_->awaited == 0) &&
+           proposer_.link_has_room();
   }
   bool batch_due(Nanos now) const;
   void propose_batch(Nanos now);

@@ -34,11 +34,11 @@ constexpr Nanos kOrderAgain = 100 * kMicrosecond;
 
 Client::Impl::ReadBatches::ReadBatches(const ClientOptions& options,
                                        const consensus::Configuration& configuration,
-                                       std::uint32_t frame_bytes_max)
+                                       const dataplane::Transport& transport)
     : reader({.partitions = options.partitions,
-              .frame_bytes_max = frame_bytes_max,
+              .frame_bytes_max = transport.frame_bytes_max(),
               .answer_within = options.retransmit_after},
-             configuration),
+             configuration, &transport),
       arena(kBlocks, kBlockBytes),
       batches(Reader::kWindow),
       streams(std::max(options.streams, 1u)) {

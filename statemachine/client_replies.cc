@@ -58,7 +58,7 @@ std::uint32_t Client::Impl::receive(Nanos now, std::uint32_t budget, bool& drain
         adopt(in, now);
       } else if (in.type == MessageType::kSubmitAck) {
         proposer_.on_submit_ack(consensus::NodeId{in.frame.header->sender.get()},
-                                consensus::message<consensus::SubmitAck>(in.frame), now, effects_);
+                                consensus::message<consensus::SubmitAck>(in.frame), now);
       } else {
         counters_[ClientCounter::kMessageDropUnwanted].add();
       }
@@ -94,10 +94,12 @@ void Client::Impl::on_reply(const Received& in, Nanos now) {
   const bool read = own && reads_ != nullptr && Reader::reads(sequence);
   const bool awaited =
       read ? reads_->reader.holds(sequence) : own && proposer_.outstanding(sequence);
+  const bool more_follows = message.fragment.index + 1 < message.fragment.count;
   if (read) {
     if (!message.fetches()) reads_->reader.on_reply(message.learner());
+    if (awaited) reads_->reader.on_frame(sequence, message.learner(), more_follows, now);
   } else if (own) {
-    proposer_.on_reply(sequence, message.learner(), now, message.fetches());
+    proposer_.on_reply(sequence, {message.learner(), message.fetches(), more_follows}, now);
   }
   if (!awaited) {
     counters_[ClientCounter::kReplyDropUnknown].add();
@@ -309,7 +311,8 @@ void Client::Impl::check_unanswered(Nanos now) {
   const std::uint64_t oldest = next - proposer_.outstanding();
   for (std::uint64_t sequence = oldest; sequence < next; ++sequence) {
     if (!proposer_.outstanding(sequence)) continue;
-    if (proposer_.queries(sequence) <= asked || now < at(sequence).reorder_at) return;
+    if (proposer_.queries_unanswered(sequence) < asked || now < at(sequence).reorder_at) return;
+    if (proposer_.reply_is_arriving(sequence, now)) return;
     if (awaits_replier(at(sequence), now)) continue;
     if (used_ != 0) {
       if (!may_propose()) return;

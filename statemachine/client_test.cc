@@ -280,7 +280,7 @@ TEST_P(ClientTest, RefusalOfAValueSentTwiceLeavesTheOutcomeUnknown) {
   ASSERT_EQ(replicas_[0]->worker().sessions().count(), 0u);
   lossy_->set({.loss = 1});
   const auto tag = put("k", "v");
-  ASSERT_TRUE(run_until([&] { return count(consensus::ProposerCounter::kRetransmitted) > 0; }));
+  ASSERT_TRUE(run_until([&] { return count(consensus::ProposerCounter::kProbes) > 0; }));
   lossy_->set({});
   // What was lost the first time is only known here: two coordinators might have ordered it.
   EXPECT_EQ(end_of(tag).status, CommandStatus::kOutcomeUnknown);

@@ -50,6 +50,10 @@ class LaneTransports::Lane final : public dataplane::Transport {
   void transmit(Nanos now, std::span<dataplane::TxFrame> frames) override {
     all_.transport_.transmit(now, frames);
   }
+  Nanos flush(Nanos now) override { return all_.transport_.flush(now); }
+  dataplane::LinkState link_state(const dataplane::Endpoint& peer) const override {
+    return all_.transport_.link_state(peer);
+  }
   Status join(const dataplane::Endpoint& group) override { return all_.transport_.join(group); }
   dataplane::Endpoint endpoint() const override { return all_.transport_.endpoint(); }
   std::uint32_t frame_bytes_max() const override { return all_.transport_.frame_bytes_max(); }

@@ -1,19 +1,10 @@
 #include "statemachine/partitioned_client.h"
 
-#include <sys/random.h>
-
 #include <algorithm>
 
+#include "dataplane/random_epoch.h"
+
 namespace annulus::statemachine {
-namespace {
-
-std::uint64_t random_epoch() {
-  std::uint64_t epoch = 0;
-  while (epoch == 0) CHECK(getrandom(&epoch, sizeof epoch, 0) == sizeof epoch);
-  return epoch;
-}
-
-}  // namespace
 
 PartitionedClient::PartitionedClient(const ClientOptions& options,
                                      const consensus::Configuration& configuration,
@@ -25,7 +16,7 @@ PartitionedClient::PartitionedClient(const ClientOptions& options,
   }
   const std::uint32_t partitions = map_->partitions();
   std::vector<std::uint64_t> epochs(partitions + 1);
-  std::ranges::generate(epochs, random_epoch);
+  std::ranges::generate(epochs, dataplane::random_epoch);
   if (options.epoch != 0) epochs[0] = options.epoch;
   transports_ = std::make_unique<LaneTransports>(transport, epochs);
   for (std::uint32_t i = 0; i <= partitions; ++i) {

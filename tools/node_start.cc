@@ -1,12 +1,11 @@
 #include "tools/node_start.h"
 
-#include <sys/random.h>
-
 #include <algorithm>
 #include <cstdio>
 #include <thread>
 
 #include "consensus/candidate.h"
+#include "dataplane/random_epoch.h"
 #include "tools/config_command.h"
 #include "tools/node_status.h"
 
@@ -17,13 +16,6 @@ namespace {
 constexpr Nanos kAnswersWithin = 100 * kMillisecond;
 /// For so long a bootstrap waits for others that are being started, too.
 constexpr Nanos kBootstrapWaits = 500 * kMillisecond;
-
-/// Names one start of a process.
-std::uint64_t random_epoch() {
-  std::uint64_t epoch = 0;
-  while (epoch == 0) CHECK(getrandom(&epoch, sizeof epoch, 0) == sizeof epoch);
-  return epoch;
-}
 
 /// Sleeps between two polls. Returns false if the start is to be given up.
 bool pause_unless_cancelled(const NodeContext& context) {
@@ -39,7 +31,7 @@ bool first_start(NodeContext& context) {
   consensus::Port port(*context.transport,
                        {.cluster = context.config.cluster.id,
                         .node = context.node.id,
-                        .epoch = random_epoch(),
+                        .epoch = dataplane::random_epoch(),
                         .greeter = &context.greeter},
                        ring, context.config.cluster.limits.value_bytes);
   const auto others = static_cast<std::uint32_t>(ring.acceptors.size() + ring.learners.size() - 1);
@@ -67,7 +59,7 @@ bool find_place(NodeContext& context) {
   NodeConfig& node = context.node;
   consensus::Configuration& ring = context.ring;
   const Config& config = context.config;
-  const std::uint64_t incarnation = random_epoch();
+  const std::uint64_t incarnation = dataplane::random_epoch();
   std::vector<dataplane::Endpoint> acceptors;
   for (const NodeConfig& each : config.cluster.nodes) {
     if (each.kind == NodeKind::kAcceptor) acceptors.push_back(each.address);

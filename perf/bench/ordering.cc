@@ -102,14 +102,13 @@ class Source final : public dataplane::Stage {
     if (in.type == MessageType::kReply) {
       const Reply& reply = message<Reply>(in.frame);
       const std::uint64_t sequence = reply.value.sequence;
-      proposer_.on_reply(sequence, reply.replica, now);
+      proposer_.on_reply(sequence, {reply.learner()}, now);
       if (!proposer_.outstanding(sequence)) return;
       proposer_.on_replied(sequence, now);
       replied_.add();
     } else if (in.type == MessageType::kSubmitAck) {
-      if (effects_.room() < Effects::kPerStepMax) port_.send(now, effects_);
       proposer_.on_submit_ack(NodeId{in.frame.header->sender.get()}, message<SubmitAck>(in.frame),
-                              now, effects_);
+                              now);
     }
   }
 

@@ -111,7 +111,7 @@ class BatchClient {
       on_reply(consensus::message<consensus::Reply>(in.frame), in.frame.payload.bytes(), now);
     } else if (in.type == consensus::MessageType::kSubmitAck) {
       proposer_.on_submit_ack(consensus::NodeId{in.frame.header->sender.get()},
-                              consensus::message<consensus::SubmitAck>(in.frame), now, effects_);
+                              consensus::message<consensus::SubmitAck>(in.frame), now);
     } else if (in.type == consensus::MessageType::kConfiguration) {
       consensus::Configuration next = consensus::decode(in.frame.message, configuration_);
       if (next.epoch <= configuration_.epoch) return;
@@ -167,7 +167,7 @@ class BatchClient {
     const std::uint64_t sequence = message.value.sequence;
     if (message.value.epoch != epoch_ || !proposer_.outstanding(sequence)) return;
     CHECK(message.fragment.count == 1);  // batches are too short for more
-    proposer_.on_reply(sequence, message.replica, now);
+    proposer_.on_reply(sequence, {message.learner()}, now);
     Batch& batch = batches_[sequence % kWindow];
     while (stream.size() >= sizeof(statemachine::ReplyEntry)) {
       const auto& entry = *reinterpret_cast<const statemachine::ReplyEntry*>(stream.data());
