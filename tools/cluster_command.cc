@@ -58,8 +58,8 @@ std::string no_answer_text(const Config& config) {
          "node, neither at its address nor on this machine at " +
          telemetry_path(config.process.runtime, "NAME") +
          (config.cluster.transport == TransportKind::kDpdk
-              ? "; run this on a server whose nodes run, as their user or as root, with 'runtime' "
-                "in [process] naming the directory of their sockets"
+              ? "; run this on a server whose nodes run, as their user or as root; if their "
+                "sockets are elsewhere, set 'runtime' in [process]"
               : "; see that they run, and that this machine reaches their network");
 }
 
