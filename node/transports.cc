@@ -115,7 +115,6 @@ Result<Transports> open_transports(const ClusterConfig& cluster, const Server& s
     if (server.nodes[i].kind == NodeKind::kProxy || cluster.group.port == 0) continue;
     if (Status joined = opened.value()[i]->join(cluster.group); !joined) return joined.error();
   }
-  // Tools send only greetings, which need no links.
   for (std::size_t i = 0; i < server.nodes.size(); ++i) {
     opened.value()[i] = with_links(std::move(opened.value()[i]), frames[i]);
   }

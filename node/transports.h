@@ -16,9 +16,10 @@ namespace annulus::tools {
 using Transports = std::vector<std::unique_ptr<dataplane::Transport>>;
 
 /// One transport for each node of the server, followed by one for each of `tools`, which are
-/// endpoints with the server's IP address that exchange a few frames only. With `udp` each has a
-/// socket; with `dpdk` they share one port. Acceptors and replicas join the multicast group.
-/// `local` is for embedded clusters, whose switch makes the transports (cluster.h).
+/// endpoints with the server's IP address that exchange a few frames only. The nodes' transports
+/// have links; a tool makes its own while it needs them. With `udp` each has a socket; with `dpdk`
+/// they share one port. Acceptors and replicas join the multicast group. `local` is for embedded
+/// clusters, whose switch makes the transports (cluster.h).
 Result<Transports> open_transports(const ClusterConfig& cluster, const Server& server,
                                    std::span<const dataplane::Endpoint> tools = {});
 

@@ -60,7 +60,7 @@ bool ask_by_kernel(const Config& config, std::chrono::milliseconds patience,
   if (!from) return false;
   auto transport = dataplane::UdpTransport::open({.local = *from, .receive_buffers = kBuffers});
   if (!transport) return false;
-  Surveyor surveyor(config.cluster, std::move(transport).value());
+  Surveyor surveyor(config.cluster, *transport.value());
   Survey survey{std::move(answers.nodes), Survey::Clock::now() + patience};
   Survey* const surveys[] = {&survey};
   for (surveyor.poll(surveys); !survey.finished(); surveyor.poll(surveys)) {

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "consensus/membership.h"
+#include "dataplane/random_epoch.h"
 
 namespace annulus::tools {
 namespace {
@@ -10,6 +11,8 @@ namespace {
 constexpr std::chrono::milliseconds kAskAgain{100};
 /// Bursts that one poll receives: more than the answers of the largest cluster take.
 constexpr int kBurstsPerPoll = 16;
+/// Only acceptors have links to a surveyor, and a cluster has far fewer.
+constexpr std::uint32_t kSurveyPeersMax = 128;
 
 NodeAnswer* node_at(Survey& survey, const dataplane::Endpoint& place) {
   const auto node =
@@ -50,14 +53,13 @@ bool Survey::finished() const {
   return Clock::now() >= deadline || (members && std::ranges::all_of(nodes, answered));
 }
 
-Surveyor::Surveyor(const ClusterConfig& cluster, std::unique_ptr<dataplane::Transport> transport)
+Surveyor::Surveyor(const ClusterConfig& cluster, dataplane::Transport& device)
     : founders_(ring_configuration(cluster)),
       cluster_(cluster.id),
-      transport_(std::move(transport)),
-      port_(*transport_,
-            {.cluster = cluster_,
-             .epoch = static_cast<std::uint64_t>(Survey::Clock::now().time_since_epoch().count()),
-             .greeter = &greeter_},
+      links_(device, {.incarnation = dataplane::random_epoch(),
+                      .reassembly_buffers = kSurveyPeersMax,
+                      .peers_max = kSurveyPeersMax}),
+      port_(links_, {.cluster = cluster_, .epoch = dataplane::random_epoch(), .greeter = &greeter_},
             founders_, cluster.limits.value_bytes) {}
 
 void Surveyor::poll(std::span<Survey* const> surveys) {
@@ -68,7 +70,7 @@ void Surveyor::poll(std::span<Survey* const> surveys) {
     survey->ask_again_at = now + kAskAgain;
     for (const NodeAnswer& node : survey->nodes) ask(node);
   }
-  transport_->flush(clock_.now());
+  links_.flush(clock_.now());
 }
 
 void Surveyor::receive(std::span<Survey* const> surveys) {

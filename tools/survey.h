@@ -3,12 +3,12 @@
 #pragma once
 
 #include <chrono>
-#include <memory>
 #include <optional>
 #include <span>
 #include <vector>
 
 #include "consensus/greeter.h"
+#include "dataplane/link/link_transport.h"
 #include "tools/cluster_answers.h"
 
 namespace annulus::tools {
@@ -31,12 +31,13 @@ struct Survey {
 /// Carries out any number of surveys over one transport. One thread.
 class Surveyor {
  public:
-  Surveyor(const ClusterConfig& cluster, std::unique_ptr<dataplane::Transport> transport);
+  /// `device` carries single packets, and outlives the surveyor.
+  Surveyor(const ClusterConfig& cluster, dataplane::Transport& device);
 
   /// Gives what has arrived to all of the surveys, and asks those who have not answered. Without
   /// surveys it discards what has arrived. Never waits.
   void poll(std::span<Survey* const> surveys);
-  int wait_descriptor() const { return transport_->wait_descriptor(); }
+  int wait_descriptor() const { return links_.wait_descriptor(); }
 
  private:
   void receive(std::span<Survey* const> surveys);
@@ -44,7 +45,7 @@ class Surveyor {
 
   const consensus::Configuration founders_;
   const std::uint64_t cluster_;
-  std::unique_ptr<dataplane::Transport> transport_;
+  dataplane::LinkTransport links_;  // acceptors send their configuration over a link
   consensus::Greeter greeter_;
   consensus::Port port_;
   consensus::Effects effects_;

@@ -68,7 +68,8 @@ void SurveyRelay::ask(const std::string& query, TelemetryReply reply) {
   Result<Survey> survey = parse_survey(query);
   if (requests_.size() == kRelayedSurveysMax) survey = Error{"too many are asking; ask again"};
   if (!survey) return reply.send(reply_text({{"error", survey.error().message}}));
-  if (!busy()) surveyor_.poll({});  // late answers to earlier surveys say nothing about now
+  // Late answers to earlier surveys say nothing about the present.
+  if (!busy()) surveyor_.emplace(cluster_, *device_).poll({});
   requests_.push_back({std::move(survey).value(), std::move(reply)});
 }
 
@@ -76,12 +77,13 @@ void SurveyRelay::poll() {
   if (!busy()) return;
   std::vector<Survey*> surveys;
   for (Request& request : requests_) surveys.push_back(&request.survey);
-  surveyor_.poll(surveys);
+  surveyor_->poll(surveys);
   requests_.remove_if([](Request& request) {
     if (!request.survey.finished()) return false;
     request.reply.send(survey_text(request.survey));
     return true;
   });
+  if (!busy()) surveyor_.reset();
 }
 
 Status survey_through(const std::string& socket_path, std::chrono::milliseconds patience,

@@ -19,8 +19,9 @@ dataplane::Endpoint relay_endpoint(const ClusterConfig& cluster, const Server& s
 /// The server's side. One thread.
 class SurveyRelay {
  public:
-  SurveyRelay(const ClusterConfig& cluster, std::unique_ptr<dataplane::Transport> transport)
-      : surveyor_(cluster, std::move(transport)) {}
+  /// `cluster` outlives the relay.
+  SurveyRelay(const ClusterConfig& cluster, std::unique_ptr<dataplane::Transport> device)
+      : cluster_(cluster), device_(std::move(device)) {}
 
   /// Begins the survey that `query` describes, as "ms=1000&acceptor=10.0.0.1:4000&proxy=...". The
   /// reply is {"members", "nodes": [{"kind", "address", "told", "refusal"}]}, or {"error"}.
@@ -36,7 +37,10 @@ class SurveyRelay {
     TelemetryReply reply;
   };
 
-  Surveyor surveyor_;
+  const ClusterConfig& cluster_;
+  std::unique_ptr<dataplane::Transport> device_;
+  // Exists only while busy(): nobody would keep its links alive in between.
+  std::optional<Surveyor> surveyor_;
   std::list<Request> requests_;
 };
 

@@ -84,6 +84,19 @@ class Servers(Nodes):
         self.start(server)
         self.said(server, f"{name}: waits to be admitted")
 
+    def members_are_told_over_the_network(self, replicas):
+        """Without an acceptor's telemetry socket, which would tell them too."""
+        if self.transport == "udp":
+            def members():
+                return json.loads(self.run("elsewhere", "cluster", "status", "--json"))["members"]
+        else:
+            address = tomllib.loads(self.text)["acceptors"][1]["address"]
+
+            def members():
+                return ask(self.directory / "run-server3", "proxy1",
+                           f"/cluster?acceptor={address}")["members"] or {"replicas": []}
+        eventually("the members are told", lambda: len(members()["replicas"]) == replicas, 20)
+
     def scrape(self, path="/metrics"):
         with urllib.request.urlopen(f"http://127.0.0.1:{self.metrics}{path}", timeout=30) as page:
             return page.read().decode()
@@ -213,6 +226,7 @@ def replica_joins_beside_others(cluster):
     cluster.run("server2", "cluster", "add", "replica3")
     cluster.said("server3", "replica3: serves", "\nready\n")
     expect(cluster.is_healthy("server1")["standing"]["replica3"], "executes")
+    cluster.members_are_told_over_the_network(3)
 
 
 def removed_node_ends_alone(cluster):
