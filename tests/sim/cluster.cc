@@ -97,6 +97,7 @@ Cluster::Cluster(World& world, const ClusterPlan& plan, const LoadPlan& load, Rn
     : world_(world),
       plan_(plan),
       rng_(rng),
+      network_rng_(rng.next() ^ 0x11c5),
       configuration_(configuration_of(plan)),
       checker_(configuration_, plan.durable, world.failure(), world.trace()),
       transfers_([this](const Fault& fault, NodeId asked, std::uint32_t asking) {
@@ -107,7 +108,7 @@ Cluster::Cluster(World& world, const ClusterPlan& plan, const LoadPlan& load, Rn
   add_learners();
   add_clients(load);
   add_raw_clients(load);
-  world_.network().observe(&checker_);
+  observers_.push_back(&checker_);
   if (plan.divided()) checker_.set_divided(plan.learners);
   add_bystanders();
   set_links();
@@ -117,10 +118,20 @@ Cluster::Cluster(World& world, const ClusterPlan& plan, const LoadPlan& load, Rn
       [this](std::uint32_t acceptor) { return acceptors_[acceptor].node->acceptor().unknown(); });
 }
 
-Cluster::~Cluster() { world_.network().forget_observers(); }
+std::unique_ptr<NodeTransport> Cluster::attach(const Endpoint& endpoint, std::uint32_t buffers) {
+  const std::uint32_t end = world_.network().attach(endpoint);
+  HostQuality& host = world_.network().host(end) = plan_.host;
+  if (host.megabits_per_second >= 1'000 && network_rng_.chance(100'000)) {
+    host.megabits_per_second /= 10;
+  }
+  return transport_of(end, buffers);
+}
 
-std::unique_ptr<SimTransport> Cluster::attach(const Endpoint& endpoint, std::uint32_t buffers) {
-  return world_.network().attach(endpoint, plan_.split_payloads, buffers);
+std::unique_ptr<NodeTransport> Cluster::transport_of(std::uint32_t end, std::uint32_t buffers) {
+  const NodeTransportOptions options{plan_.links, plan_.frame_bytes_max, plan_.split_payloads,
+                                     buffers};
+  return std::make_unique<NodeTransport>(world_.network(), end, options, observers_,
+                                         network_rng_.fork());
 }
 
 consensus::AcceptorNodeOptions Cluster::acceptor_options(std::uint32_t acceptor) const {

@@ -22,6 +22,7 @@
 #include "tests/sim/client.h"
 #include "tests/sim/disk.h"
 #include "tests/sim/foreigner.h"
+#include "tests/sim/node_transport.h"
 #include "tests/sim/raw_client.h"
 #include "tests/sim/transfer_watch.h"
 #include "tests/sim/world.h"
@@ -43,7 +44,10 @@ struct ClusterPlan {
   std::array<std::uint32_t, 4> workers{1, 1, 1, 1};  // by learner: how many execute
   std::array<std::uint32_t, 4> executions{};         // and in which of the execution_modes()
   consensus::Dissemination dissemination{};
-  std::uint32_t frame_bytes_max = 1'252;
+  Links links = Links::kNone;
+  std::uint32_t packet_bytes_max = 1'252;  // the MTU less the IPv4 and UDP headers
+  std::uint32_t frame_bytes_max = 1'252;   // as the roles see it; without links, that of a packet
+  HostQuality host;                        // of most hosts
   std::uint32_t value_bytes_max = 32'768;
   std::uint32_t long_ppm = 0;       // commands that fit no value
   std::uint32_t compress_from = 0;  // bytes of a batch; 0: none is compressed
@@ -85,6 +89,7 @@ struct ClusterPlan {
   std::shared_ptr<statemachine::PartitionMap> make_map() const;
   /// The learner's execution mode by name.
   std::string execution_of(std::size_t learner) const;
+  std::string describe_network() const;
   std::string describe() const;
 };
 ClusterPlan draw_plan(Rng& rng);
@@ -181,7 +186,7 @@ struct AcceptorMachine {
   bool crashed = false;
   std::uint64_t incarnation = 1;
   std::shared_ptr<Platter> platter;
-  std::unique_ptr<SimTransport> transport;
+  std::unique_ptr<NodeTransport> transport;
   std::unique_ptr<recovery::AcceptorLog> log;
   SimDisk* disk = nullptr;  // the log's
   std::unique_ptr<consensus::AcceptorNode> node;
@@ -191,7 +196,7 @@ struct LearnerMachine {
   bool removed = false;    // by a change of members; it does not come back
   Nanos silent_until = 0;  // cut off from others for longer than they wait for it
   std::uint64_t incarnation = 1;
-  std::unique_ptr<SimTransport> transport;
+  std::unique_ptr<NodeTransport> transport;
   std::unique_ptr<DeliveryTap::Ring> deliveries;
   std::unique_ptr<dataplane::SpscRing<consensus::ReplyFrame>> replies;
   std::unique_ptr<dataplane::SpscRing<consensus::Proposal>> proposals;
@@ -210,12 +215,12 @@ struct LearnerMachine {
 };
 struct ClientMachine {
   bool crashed = false;
-  std::unique_ptr<SimTransport> transport;
+  std::unique_ptr<NodeTransport> transport;
   std::unique_ptr<SimClient> client;
 };
 struct RawMachine {
   bool crashed = false;
-  std::unique_ptr<SimTransport> transport;
+  std::unique_ptr<NodeTransport> transport;
   std::unique_ptr<RawClient> client;
 };
 
@@ -229,7 +234,6 @@ struct LoadPlan {
 class Cluster {
  public:
   Cluster(World& world, const ClusterPlan& plan, const LoadPlan& load, Rng rng);
-  ~Cluster();
 
   /// Carries out a fault that is not the world's.
   void on_fault(const Fault& fault);
@@ -340,11 +344,14 @@ class Cluster {
   void check_floor();
   void add_raw_clients(const LoadPlan& load);
   void set_links();
-  std::unique_ptr<SimTransport> attach(const Endpoint& endpoint, std::uint32_t buffers);
+  std::unique_ptr<NodeTransport> attach(const Endpoint& endpoint, std::uint32_t buffers);
+  std::unique_ptr<NodeTransport> transport_of(std::uint32_t end, std::uint32_t buffers);
 
   World& world_;
   ClusterPlan plan_;
   Rng rng_;
+  Rng network_rng_;  // apart, so that the kind of network shifts nothing else in a seed
+  std::vector<NetworkObserver*> observers_;
   consensus::Configuration configuration_;
   ProtocolChecker checker_;
   dataplane::Registry registry_;

@@ -253,16 +253,17 @@ void Cluster::lose_source(const Fault& fault, consensus::NodeId asked, std::uint
 /// After clients and all: their numbers are those that faults are planned with.
 void Cluster::add_bystanders() {
   if (plan_.foreign) {
-    foreign_transport_ = attach(Endpoint{0x0a00ff01, 7'000}, 64);
+    const std::uint32_t end = world_.network().attach(Endpoint{0x0a00ff01, 7'000});
+    foreign_transport_ = world_.network().transport_of(end, false, 64);
     foreigner_ = std::make_unique<Foreigner>(*foreign_transport_, rng_.fork());
-    world_.network().observe(foreigner_.get());
-    world_.add_stage(foreigner_.get(), nodes_, foreign_transport_->index());
+    observers_.push_back(foreigner_.get());
+    world_.add_stage(foreigner_.get(), nodes_, end);
   }
   if (plan_.changes || plan_.moves_at != 0) {
     operator_ = std::make_unique<Operator>(*this, rng_.fork());
     world_.add_stage(operator_.get(), nodes_ + 1, kNoEnd);
   }
-  world_.network().observe(&transfers_);
+  observers_.push_back(&transfers_);
 }
 
 }  // namespace annulus::sim

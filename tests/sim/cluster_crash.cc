@@ -143,7 +143,7 @@ void Cluster::bury_acceptor(std::uint32_t acceptor) {
   machine.disk = nullptr;
   machine.node.reset();
   machine.log.reset();
-  machine.transport = world_.network().transport_of(end, plan_.split_payloads, acceptor_buffers());
+  machine.transport = transport_of(end, acceptor_buffers());
   ++machine.incarnation;
 }
 
@@ -310,7 +310,7 @@ void Cluster::restart_learner(std::uint32_t learner) {
   machine.state.reset();
   machine.deliveries.reset();  // what lies in a ring is memory of the transport
   machine.tapped.reset();
-  machine.transport = world_.network().transport_of(end, plan_.split_payloads, learner_buffers());
+  machine.transport = transport_of(end, learner_buffers());
   world_.network().revive(end);
   ++machine.incarnation;
   machine.crashed = false;

@@ -263,14 +263,14 @@ void Cluster::count_reuse(Replica& replica, std::map<std::string, std::uint64_t>
 /// At rest, nodes hold what they retain and nothing else; a learner that waits for good for what
 /// the acceptors retain no more also what has come since.
 void Cluster::check_memory() {
-  const auto check = [&](const std::string& who, SimTransport& transport, std::uint64_t limit) {
+  const auto check = [&](const std::string& who, NodeTransport& transport, std::uint64_t limit) {
     if (world_.network().dead(transport.index())) return;
     const std::uint32_t held = transport.buffers_held();
     if (held > limit) {
       world_.failure().set("memory: " + who + " holds " + std::to_string(held) +
                            " receive buffers at rest, " + std::to_string(limit) + " expected");
     }
-    if (transport.counters()[dataplane::TransportCounter::kRxDropNoBuffer].get() != 0) {
+    if (transport.ran_out_of_buffers()) {
       world_.failure().set("memory: " + who + " ran out of receive buffers");
     }
   };

@@ -14,6 +14,14 @@ std::string ClusterPlan::execution_of(std::size_t learner) const {
   return std::string(statemachine::execution_modes()[executions[learner % executions.size()]].name);
 }
 
+std::string ClusterPlan::describe_network() const {
+  if (links == Links::kNone) return "no links";
+  return std::string(links == Links::kLeaky ? "leaky links" : "links") + " at " +
+         std::to_string(host.megabits_per_second) + " Mbit/s, packets " +
+         std::to_string(packet_bytes_max) + " B, queues " + std::to_string(host.transmit_frames) +
+         "/" + std::to_string(host.switch_frames) + "/" + std::to_string(host.receive_frames);
+}
+
 std::string ClusterPlan::describe() const {
   static constexpr const char* kDissemination[] = {"multicast", "fanout", "ring"};
   std::string text = std::to_string(acceptors) + " acceptors, learners";
@@ -24,11 +32,11 @@ std::string ClusterPlan::describe() const {
   for (std::size_t i = 0; i < learners.size(); ++i) {
     text += " " + std::to_string(workers[i % workers.size()]) + " " + execution_of(i);
   }
-  return text + ", " + kDissemination[static_cast<std::size_t>(dissemination)] + ", frames " +
-         std::to_string(frame_bytes_max) + " B, values " + std::to_string(value_bytes_max) +
-         " B, window " + std::to_string(window) + "/" + std::to_string(learner_window) +
-         ", background loss " + std::to_string(base.loss_ppm) + " ppm" +
-         (crowded ? ", a crowded state" : "") + (divided() ? ", divided" : "") +
+  return text + ", " + kDissemination[static_cast<std::size_t>(dissemination)] + ", " +
+         describe_network() + ", frames " + std::to_string(frame_bytes_max) + " B, values " +
+         std::to_string(value_bytes_max) + " B, window " + std::to_string(window) + "/" +
+         std::to_string(learner_window) + ", background loss " + std::to_string(base.loss_ppm) +
+         " ppm" + (crowded ? ", a crowded state" : "") + (divided() ? ", divided" : "") +
          (moves_at != 0 ? " by a move" : "") + (compress_from != 0 ? ", compressed batches" : "") +
          (reads == statemachine::Reads::kIndex ? ", reads by index" : "") +
          (stale_ppm != 0 ? ", stale reads" : "") + (speculates ? ", speculation" : "") +
@@ -113,6 +121,24 @@ void draw_division(Rng rng, ClusterPlan& plan) {
   }
 }
 
+/// Three seeds in five have links, over a network with bandwidth and queues. The others have
+/// neither, like the `local` transport, and there every fault reaches the roles.
+void draw_network(Rng rng, ClusterPlan& plan) {
+  plan.packet_bytes_max = plan.frame_bytes_max;
+  plan.links =
+      pick(rng, {Links::kNone, Links::kNone, Links::kReliable, Links::kLeaky, Links::kLeaky});
+  if (plan.links == Links::kNone) return;
+  plan.packet_bytes_max =
+      pick(rng, {1'280u, 1'500u, 1'500u, 9'000u}) - dataplane::kIpUdpHeaderBytes;
+  // Production has the longest frames. With shorter ones the roles cut values into fragments.
+  if (rng.coin()) plan.frame_bytes_max = dataplane::kLinkFrameBytesMax;
+  plan.host.megabits_per_second =
+      pick(rng, {100u, 1'000u, 1'000u, 10'000u, 10'000u, 10'000u, 25'000u, 100'000u});
+  plan.host.transmit_frames = pick(rng, {8u, 128u, 1'024u});
+  plan.host.switch_frames = pick(rng, {16u, 128u, 1'024u});
+  plan.host.receive_frames = pick(rng, {32u, 128u, 1'024u});
+}
+
 }  // namespace
 
 ClusterPlan draw_plan(Rng& rng) {
@@ -177,6 +203,7 @@ ClusterPlan draw_plan(Rng& rng) {
     plan.retain = consensus::kUndecidedMax;  // so that a replica that returns finds the log gone
   }
   draw_division(Rng(Rng(rng).next() ^ 0xd10f4), plan);
+  draw_network(Rng(Rng(rng).next() ^ 0x11c5), plan);
   return plan;
 }
 

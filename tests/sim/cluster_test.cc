@@ -23,7 +23,7 @@ class ClusterTest : public testing::Test {
     LoadPlan load;
     load.commands = 2'000;
     load.duration = 4 * kSecond;
-    world_ = std::make_unique<World>(1, plan_.frame_bytes_max);
+    world_ = std::make_unique<World>(1, plan_.packet_bytes_max);
     cluster_ = std::make_unique<Cluster>(*world_, plan_, load, Rng(2));
   }
   void pass(Nanos time) {

@@ -75,7 +75,9 @@ FaultWeights draw_weights(Rng& rng, bool durable);
 struct FaultOptions {
   FaultWeights weights = kUsualFaults;
   std::uint32_t count = 55;
-  Nanos gap_max = 8 * kMillisecond;
+  /// Roles retry what was lost after 5 to 20 ms. With much shorter gaps between faults they would
+  /// decide too little for the acceptors to trim their logs.
+  Nanos gap_max = 16 * kMillisecond;
   std::uint32_t ends = 0;
   std::uint32_t node_ends = 0;  // the first ends are nodes, the rest clients
   std::uint32_t stages = 0;

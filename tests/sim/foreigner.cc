@@ -18,9 +18,9 @@ constexpr std::size_t kOverheardMax = 8;
 
 }  // namespace
 
-void Foreigner::on_transmit(Nanos, std::uint32_t sender, const Endpoint& to,
+void Foreigner::on_transmit(Nanos, std::uint32_t, const Endpoint& to,
                             std::span<const std::byte> head, std::span<const std::byte> payload) {
-  if (sender == transport_.index() || overheard_.size() == kOverheardMax) return;
+  if (overheard_.size() == kOverheardMax) return;
   if (!rng_.chance(kOverheardPpm)) return;
   overheard_.push_back({to, {head.begin(), head.end()}, {payload.begin(), payload.end()}});
 }

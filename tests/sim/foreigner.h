@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "dataplane/stage.h"
-#include "tests/sim/network.h"
+#include "tests/sim/node_transport.h"
 
 namespace annulus::sim {
 

@@ -25,7 +25,7 @@ bool run_light(double seconds) {
   ClusterPlan plan;
   plan.learners = {consensus::kAllPartitions, consensus::kAllPartitions};
   Rng rng(1);
-  World world(rng.next(), plan.frame_bytes_max);
+  World world(rng.next(), plan.packet_bytes_max);
   Cluster cluster(world, plan, load, rng.fork());
   const auto started = std::chrono::steady_clock::now();
   world.run([] { return false; }, simulated);

@@ -21,6 +21,7 @@ foreach name, sources : {
     'faults_apply.cc',
     'foreigner.cc',
     'network.cc',
+    'node_transport.cc',
     'raw_client.cc',
     'transfer_watch.cc',
     'world.cc',
@@ -58,6 +59,7 @@ if gtest.found() and not sanitized
       'throughput_test.cc',
       'world.cc',
     ), link_with: recovery, dependencies: gtest, kwargs: here)
+  test('sim_throughput', throughput_test, suite: 'sim', protocol: 'gtest', timeout: 600)
 endif
 
 unit_tests += {

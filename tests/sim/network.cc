@@ -20,7 +20,9 @@ const char* to_string(NetworkEvent event) {
                                            "reordered",           "bit_flipped",
                                            "link_full",           "link_cut",
                                            "transmit_queue_full", "switch_queue_full",
-                                           "receive_queue_full"};
+                                           "receive_queue_full",  "frame_lost",
+                                           "frame_duplicated",    "frame_reordered",
+                                           "frame_flipped"};
   static_assert(std::size(kNames) == static_cast<std::size_t>(NetworkEvent::kCount));
   return kNames[static_cast<std::size_t>(event)];
 }
@@ -94,9 +96,6 @@ std::uint32_t SimTransport::receive(Nanos, std::span<RxFrame> frames) {
         (byte < frame.head.size() ? frame.head.mutable_data()[byte]
                                   : frame.payload.mutable_data()[byte - frame.head.size()]) ^= bit;
       }
-      for (NetworkObserver* observer : network_.observers_) {
-        if (arrival.flipped_bit < 0) observer->on_deliver(now, index_, packet.head);
-      }
       std::uint64_t checksum = 0;
       constexpr std::size_t kChecksumAt = offsetof(dataplane::FrameHeader, checksum);
       if (packet.head.size() >= kChecksumAt + sizeof checksum) {
@@ -130,9 +129,6 @@ void SimTransport::transmit(Nanos, std::span<TxFrame> frames) {
       counters_[TransportCounter::kTxDropTooLong].add();
       frame.payload.reset();
       continue;
-    }
-    for (NetworkObserver* observer : network_.observers_) {
-      observer->on_transmit(now, index_, frame.to, frame.head, frame.payload.bytes());
     }
     const Nanos departure = end.outgoing.push(end.quality, now, bytes);
     if (departure == kNever) {
@@ -187,14 +183,13 @@ Status SimTransport::join(const Endpoint& group) {
   return {};
 }
 
-std::unique_ptr<SimTransport> SimNetwork::attach(const Endpoint& endpoint, bool split,
-                                                 std::uint32_t buffers) {
+std::uint32_t SimNetwork::attach(const Endpoint& endpoint) {
   const auto index = static_cast<std::uint32_t>(ends_.size());
   CHECK(by_endpoint_.emplace(endpoint, index).second);
   next_arrival_.push_back(kNever);
   ends_.push_back({endpoint});
   links_.assign(ends_.size() * ends_.size(), Link{});
-  return transport_of(index, split, buffers);
+  return index;
 }
 
 std::unique_ptr<SimTransport> SimNetwork::transport_of(std::uint32_t end, bool split,
@@ -250,26 +245,20 @@ bool SimNetwork::send(Nanos departure, std::uint32_t from, std::uint32_t to, boo
     add(NetworkEvent::kDroppedFull);
     return false;
   }
-  if (rng_.chance(quality.loss_ppm)) {
-    add(NetworkEvent::kLost);
-    return true;
-  }
-  if (multicast && rng_.chance(quality.multicast_loss_ppm)) {
-    add(NetworkEvent::kLostInMulticast);
+  if (happens(rng_, quality.loss_ppm, NetworkEvent::kLost)) return true;
+  if (multicast && happens(rng_, quality.multicast_loss_ppm, NetworkEvent::kLostInMulticast)) {
     return true;
   }
   const Nanos latency =
       rng_.between(quality.latency_min, quality.latency_max) * static_cast<Nanos>(quality.slow);
   Nanos arrival = std::max(departure + latency, link.last_arrival);
-  if (rng_.chance(quality.reorder_ppm)) {
-    add(NetworkEvent::kReordered);
+  if (happens(rng_, quality.reorder_ppm, NetworkEvent::kReordered)) {
     arrival += rng_.between(1, 20) * latency;  // last_arrival stays: later frames overtake this
   } else {
     link.last_arrival = arrival;
   }
   enqueue(arrival, from, to, packet);
-  if (rng_.chance(quality.duplicate_ppm)) {
-    add(NetworkEvent::kDuplicated);
+  if (happens(rng_, quality.duplicate_ppm, NetworkEvent::kDuplicated)) {
     enqueue(arrival + rng_.between(0, 40) * latency, from, to, packet);
   }
   return true;
@@ -281,8 +270,7 @@ void SimNetwork::enqueue(Nanos arrival, std::uint32_t from, std::uint32_t to,
   Packet& shared = packets_[packet];
   const auto bytes = static_cast<std::uint32_t>(shared.head.size() + shared.payload.size());
   std::int32_t flipped = -1;
-  if (rng_.chance(link.quality.flip_ppm)) {
-    add(NetworkEvent::kFlipped);
+  if (happens(rng_, link.quality.flip_ppm, NetworkEvent::kFlipped)) {
     flipped = static_cast<std::int32_t>(rng_.below(std::uint64_t{bytes} * 8));
   }
   ++shared.references;

@@ -34,7 +34,7 @@ struct LinkQuality {
   bool cut = false;
 };
 
-/// What happened to frames, over all links.
+/// What happened to packets, over all links.
 enum class NetworkEvent : std::uint8_t {
   kDelivered,
   kLost,
@@ -47,17 +47,12 @@ enum class NetworkEvent : std::uint8_t {
   kTransmitQueueFull,
   kSwitchQueueFull,
   kReceiveQueueFull,
+  // To frames above the links (node_transport.h).
+  kFrameLost,
+  kFrameDuplicated,
+  kFrameReordered,
+  kFrameFlipped,
   kCount,
-};
-
-/// Sees every frame as it is sent, before the network touches it, and as it arrives; for checkers.
-class NetworkObserver {
- public:
-  virtual ~NetworkObserver() = default;
-  virtual void on_transmit(Nanos now, std::uint32_t sender, const Endpoint& to,
-                           std::span<const std::byte> head, std::span<const std::byte> payload) = 0;
-  /// A frame reaches its receiver undamaged; `head` begins with the frame's header and message.
-  virtual void on_deliver(Nanos now, std::uint32_t receiver, std::span<const std::byte> head) = 0;
 };
 
 /// Received frames of one end, each in memory of its own and of its own size: what reads past one,
@@ -123,11 +118,12 @@ class SimNetwork {
       : rng_(rng), frame_bytes_max_(frame_bytes_max), trace_(trace) {}
 
   /// A new end with an address of its own; all are attached before the first frame is sent.
-  std::unique_ptr<SimTransport> attach(const Endpoint& endpoint, bool split, std::uint32_t buffers);
+  std::uint32_t attach(const Endpoint& endpoint);
 
   LinkQuality& link(std::uint32_t from, std::uint32_t to) {
     return links_[from * ends_.size() + to].quality;
   }
+  std::uint32_t end_of(const Endpoint& endpoint) const { return by_endpoint_.at(endpoint); }
   HostQuality& host(std::uint32_t end) { return ends_[end].quality; }
   std::uint32_t ends() const { return static_cast<std::uint32_t>(ends_.size()); }
 
@@ -145,8 +141,12 @@ class SimNetwork {
   Nanos now() const { return now_; }
   std::uint64_t in_flight() const { return in_flight_; }
 
-  void observe(NetworkObserver* observer) { observers_.push_back(observer); }
-  void forget_observers() { observers_.clear(); }
+  /// Draws whether an event with this chance happens, and counts it if it does.
+  bool happens(Rng& rng, std::uint32_t per_million, NetworkEvent event) {
+    const bool hit = rng.chance(per_million);
+    if (hit) add(event);
+    return hit;
+  }
   std::uint64_t count(NetworkEvent event) const { return events_[static_cast<std::size_t>(event)]; }
   /// Bytes that all hosts have put on their cables, with the overhead of each packet.
   std::uint64_t wire_bytes() const { return wire_bytes_; }
@@ -192,7 +192,6 @@ class SimNetwork {
   Rng rng_;
   std::uint32_t frame_bytes_max_;
   Trace& trace_;
-  std::vector<NetworkObserver*> observers_;
   std::vector<End> ends_;
   std::vector<Nanos> next_arrival_;  // by end: the world asks for all of them after each turn
   std::vector<Link> links_;

@@ -19,7 +19,7 @@ class NetworkTest : public testing::Test {
  protected:
   NetworkTest() {
     for (std::uint32_t i = 0; i < 3; ++i) {
-      ends_.push_back(network_.attach(end(i), i == 1, 64));
+      ends_.push_back(network_.transport_of(network_.attach(end(i)), i == 1, 64));
       EXPECT_TRUE(ends_.back()->join(kGroup).ok());
     }
   }

@@ -17,7 +17,7 @@
 #include "consensus/membership.h"
 #include "consensus/messages.h"
 #include "consensus/ring.h"
-#include "tests/sim/network.h"
+#include "tests/sim/node_transport.h"
 
 namespace annulus::sim {
 

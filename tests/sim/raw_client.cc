@@ -117,15 +117,22 @@ dataplane::PollResult RawClient::poll(Nanos now, std::uint32_t budget) {
     switch_target((target_ + 1) % static_cast<std::uint32_t>(configuration_.acceptors.size()), now);
   }
   Nanos deadline = next_ <= options_.values ? submit_at_ : kNever;
+  // A second copy would only queue up behind the first.
+  const bool link_busy =
+      port_.transport().link_state(configuration_.acceptors[target_].endpoint).sending;
   for (Outstanding& value : outstanding_) {
     if (value.resend_at <= now) {
-      ++retransmitted_;
-      send(value, now);
+      if (link_busy) {
+        value.resend_at = now + kResendAfter;
+      } else {
+        ++retransmitted_;
+        send(value, now);
+      }
     }
     deadline = std::min(deadline, value.resend_at);
   }
   port_.send(now, effects_);
-  return {work, deadline};
+  return {work, std::min(deadline, port_.transport().flush(now))};
 }
 
 std::string RawClient::describe() const {

@@ -33,7 +33,7 @@ struct Scene {
   explicit Scene(const RunOptions& options)
       : rng(options.seed),
         plan(draw_plan(rng)),
-        world(rng.next() ^ options.schedule * 0x9e3779b97f4a7c15ull, plan.frame_bytes_max),
+        world(rng.next() ^ options.schedule * 0x9e3779b97f4a7c15ull, plan.packet_bytes_max),
         cluster(world, plan, load(options), rng.fork()) {
     FaultOptions wanted;
     wanted.durable = plan.durable;

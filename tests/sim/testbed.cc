@@ -4,6 +4,7 @@
 #include <optional>
 
 #include "consensus/node.h"
+#include "dataplane/link/link_transport.h"
 #include "node/config.h"
 #include "recovery/recovery_roles.h"
 #include "statemachine/kv/kv.h"
@@ -80,7 +81,7 @@ Testbed::Testbed(const TestbedOptions& options)
   const std::uint32_t hosts = kFirstClient + options.clients;
   configuration_.group = kRingGroup;
   for (std::uint32_t host = 0; host < hosts; ++host) {
-    network().attach(host_endpoint(host), false, 0);
+    network().attach(host_endpoint(host));
     network().host(host) = {options.megabits_per_second, kQueueFrames, kQueueFrames, kQueueFrames};
     if (host < kFirstReplica) {
       configuration_.acceptors.push_back({host_id(host), host_endpoint(host)});
@@ -110,9 +111,10 @@ std::string Testbed::name_of(std::uint32_t host) const {
 }
 
 void Testbed::connect(std::uint32_t host, Host& machine) {
-  machine.transport = network().transport_of(host, false, kPacketBuffers);
+  machine.transport = std::make_unique<dataplane::LinkTransport>(
+      network().transport_of(host, false, kPacketBuffers),
+      dataplane::LinkOptions{.incarnation = ++starts_});
   if (host < kFirstClient) CHECK(machine.transport->join(kRingGroup).ok());
-  ++starts_;
 }
 
 void Testbed::start_acceptor(std::uint32_t host) {

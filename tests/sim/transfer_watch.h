@@ -9,6 +9,7 @@
 
 #include "consensus/types.h"
 #include "tests/sim/faults.h"
+#include "tests/sim/node_transport.h"
 
 namespace annulus::sim {
 
