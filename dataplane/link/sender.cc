@@ -61,6 +61,8 @@ void LinkSender::push(TxFrame& frame, Nanos now) {
 
 bool LinkSender::send(std::uint32_t budget, Nanos now) {
   while (control_waiting() != 0 && sequences_free() != 0) send_next(Lane::kControl, now);
+  // Without multicast each receiver gets a packet of its own, and the device has to queue them all.
+  const auto copies = static_cast<std::uint32_t>(multicast_ ? 1 : audience_.members().size());
   bool more = false;
   do {
     release_acknowledged();
@@ -71,7 +73,7 @@ bool LinkSender::send(std::uint32_t budget, Nanos now) {
       if (!may_send(lane == Lane::kBulk)) break;
       more = budget == 0;
       if (more) break;
-      --budget;
+      budget -= std::min(budget, copies);
       send_next(lane, now);
     }
   } while (inbound_ == nullptr && audience_.note_blocking(now));

@@ -80,6 +80,7 @@ Testbed::Testbed(const TestbedOptions& options)
     : world_(1, kMtu - dataplane::kIpUdpHeaderBytes, World::Cores::kOwn), replicas_(2) {
   const std::uint32_t hosts = kFirstClient + options.clients;
   configuration_.group = kRingGroup;
+  configuration_.dissemination = options.dissemination;
   for (std::uint32_t host = 0; host < hosts; ++host) {
     network().attach(host_endpoint(host));
     network().host(host) = {options.megabits_per_second, kQueueFrames, kQueueFrames, kQueueFrames};

@@ -17,6 +17,7 @@ namespace annulus::sim {
 struct TestbedOptions {
   std::uint32_t clients = 4;
   std::uint32_t megabits_per_second = 10'000;
+  consensus::Dissemination dissemination = consensus::Dissemination::kMulticast;
   Nanos round_trip = 10 * kMicrosecond;  // between any two hosts, without the time on the cables
 };
 

@@ -130,6 +130,16 @@ TEST(Overload, PayloadFillsTheCoordinatorsLinkAndIsSharedFairly) {
   }
 }
 
+TEST(Overload, CopiesForEachReceiverDoNotOverflowTheTransmitQueue) {
+  Testbed bed({.dissemination = consensus::Dissemination::kFanout});
+  bed.network().host(Testbed::kCoordinator).transmit_frames = 8;
+  start_updates(bed);
+  bed.run_for(kWarmUp);
+  // The coordinator's link carries four copies of each value.
+  expect_at_least("share of the link without multicast", measure(bed).link_share, 0.7 / 4);
+  EXPECT_EQ(bed.network().count(NetworkEvent::kTransmitQueueFull), 0u);
+}
+
 // Gate 2: loss.
 
 void expect_throughput_under_loss(const std::string& what, std::uint32_t loss_ppm, double limit) {
