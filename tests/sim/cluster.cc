@@ -121,9 +121,7 @@ Cluster::Cluster(World& world, const ClusterPlan& plan, const LoadPlan& load, Rn
 std::unique_ptr<NodeTransport> Cluster::attach(const Endpoint& endpoint, std::uint32_t buffers) {
   const std::uint32_t end = world_.network().attach(endpoint);
   HostQuality& host = world_.network().host(end) = plan_.host;
-  if (host.megabits_per_second >= 1'000 && network_rng_.chance(100'000)) {
-    host.megabits_per_second /= 10;
-  }
+  if (network_rng_.chance(100'000)) host.megabits_per_second = plan_.slow_megabits_per_second;
   return transport_of(end, buffers);
 }
 

@@ -48,6 +48,7 @@ struct ClusterPlan {
   std::uint32_t packet_bytes_max = 1'252;  // the MTU less the IPv4 and UDP headers
   std::uint32_t frame_bytes_max = 1'252;   // as the roles see it; without links, that of a packet
   HostQuality host;                        // of most hosts
+  std::uint32_t slow_megabits_per_second = 0;  // of one host in ten
   std::uint32_t value_bytes_max = 32'768;
   std::uint32_t long_ppm = 0;       // commands that fit no value
   std::uint32_t compress_from = 0;  // bytes of a batch; 0: none is compressed

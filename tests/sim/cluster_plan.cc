@@ -132,8 +132,13 @@ void draw_network(Rng rng, ClusterPlan& plan) {
       pick(rng, {1'280u, 1'500u, 1'500u, 9'000u}) - dataplane::kIpUdpHeaderBytes;
   // Production has the longest frames. With shorter ones the roles cut values into fragments.
   if (rng.coin()) plan.frame_bytes_max = dataplane::kLinkFrameBytesMax;
-  plan.host.megabits_per_second =
-      pick(rng, {100u, 1'000u, 1'000u, 10'000u, 10'000u, 10'000u, 25'000u, 100'000u});
+  // The load has to fit well into the time that a run may take. With fan-out the coordinator sends
+  // up to nine copies of it.
+  const std::uint32_t slowest = plan.dissemination == consensus::Dissemination::kFanout ? 500 : 100;
+  const std::uint32_t megabits =
+      pick(rng, {slowest, 1'000u, 1'000u, 10'000u, 10'000u, 10'000u, 25'000u, 100'000u});
+  plan.host.megabits_per_second = megabits;
+  plan.slow_megabits_per_second = std::max(megabits / 10, slowest);
   plan.host.transmit_frames = pick(rng, {8u, 128u, 1'024u});
   plan.host.switch_frames = pick(rng, {16u, 128u, 1'024u});
   plan.host.receive_frames = pick(rng, {32u, 128u, 1'024u});
