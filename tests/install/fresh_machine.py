@@ -1,4 +1,4 @@
-"""A machine with nothing but Debian 12, for tests: a root from the mirror that this machine's apt
+"""A machine with nothing but Debian, for tests: a root from the mirror that this machine's apt
 uses, in memory, with systemd, processes, mounts and a network of its own. All of it ends with the
 program, however that ends; isolate() comes first. Needs root.
 """
@@ -104,8 +104,8 @@ def isolate():
     sys.exit(code)
 
 
-def mirror():
-    """Of Debian 12, as apt has it, if it answers."""
+def mirror(release):
+    """The mirror from which apt gets Debian 12 here. Skips the test unless it serves `release`."""
     told = subprocess.run(
         ["apt-get", "indextargets", "--format", "$(REPO_URI)", "Created-By: Packages",
          "Codename: bookworm", "Origin: Debian", "Component: main"],
@@ -113,22 +113,30 @@ def mirror():
     if not told:
         skip("apt knows no mirror of Debian 12 here: run apt-get update")
     asked = subprocess.run(["/usr/lib/apt/apt-helper", "-o", "Acquire::Retries=1", "download-file",
-                            f"{told[0]}dists/bookworm/Release", MEMORY / "Release"],
+                            f"{told[0]}dists/{release}/Release", MEMORY / "Release"],
                            capture_output=True, text=True, timeout=60)
     if asked.returncode != 0:
         print(asked.stderr)
-        skip(f"the Debian mirror {told[0]} cannot be reached")
+        skip(f"the Debian mirror {told[0]} cannot be reached, or does not serve {release}")
     return told[0]
+
+
+def leave_network(*addresses):
+    """Moves this program into a network of its own: a loopback interface with these addresses."""
+    assert ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNET) == 0, "no network of its own"
+    for words in ("link set lo up multicast on", "route add 224.0.0.0/4 dev lo",
+                  *(f"address add {address}/24 dev lo" for address in addresses)):
+        subprocess.run(["ip", *words.split()], check=True)
 
 
 class FreshMachine:
     """Off at first, with this machine's network, so that packages can be installed."""
 
-    def __init__(self):
+    def __init__(self, release="bookworm"):
         subprocess.run(["mount", "-t", "tmpfs", "-o", "mode=755", "tmpfs", MEMORY], check=True)
         os.environ["TMPDIR"] = str(MEMORY / "tmp")
         (MEMORY / "tmp").mkdir()
-        self.mirror, self.system = mirror(), None
+        self.release, self.mirror, self.system = release, mirror(release), None
         self.root = MEMORY / "root"
         self.home = self.root / "root"
 
@@ -137,7 +145,7 @@ class FreshMachine:
         made = subprocess.run(
             ["mmdebstrap", "--quiet", "--variant=apt", "--include=systemd-sysv",
              "--skip=cleanup/apt/lists", "--aptopt=APT::Get::Assume-Yes \"true\"",
-             "--aptopt=APT::Install-Recommends \"false\"", "bookworm", self.root, self.mirror],
+             "--aptopt=APT::Install-Recommends \"false\"", self.release, self.root, self.mirror],
             stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
         assert made.returncode == 0, made.stdout
 
@@ -147,20 +155,17 @@ class FreshMachine:
         systemd = Path(f"/proc/{self.system.pid}/task/{self.system.pid}/children").read_text()
         return ["nsenter", "--target", systemd.strip(), "--all", "--root", "--wd", *ENVIRONMENT]
 
-    def run(self, command):
+    def run(self, command, timeout=200):
         """As somebody types it who has just logged in; its output."""
         done = subprocess.run([*self.enter(), "bash", "-ec", f"cd\n{command}"], text=True,
                               stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
-                              stderr=subprocess.STDOUT, timeout=200)
+                              stderr=subprocess.STDOUT, timeout=timeout)
         assert done.returncode == 0, f"{command}\nends with {done.returncode}:\n{done.stdout}"
         return done.stdout
 
     def boot(self, *addresses):
         """Cuts it, and this program, off from every network but one among themselves."""
-        assert ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNET) == 0, "no network of its own"
-        for words in ("link set lo up multicast on", "route add 224.0.0.0/4 dev lo",
-                      *(f"address add {address}/24 dev lo" for address in addresses)):
-            subprocess.run(["ip", *words.split()], check=True)
+        leave_network(*addresses)
         with open(MEMORY / "console", "w") as console:
             self.system = subprocess.Popen(
                 ["bash", "-ec", BOOT, "boot", os.environ[INSIDE], self.root],

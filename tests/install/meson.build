@@ -7,6 +7,8 @@ test('install', python, args: [files('install.py'), meson.project_build_root(),
 test('debian', python, args: [files('debian.py'), meson.project_build_root(),
                               meson.project_source_root()],
      depends: [annulus, annulus_bench, annulus_sim, libannulus], suite: 'install', timeout: 900)
+test('debian13', python, args: [files('debian13.py'), meson.project_source_root()],
+     suite: 'install', timeout: 3600)
 netns = find_program('../cluster/netns.sh')
 foreach transport, kernel : {'udp': '1 2 3'} + (dpdk.found() ? {'dpdk': '4'} : {})
   test('doctor_multicast_' + transport, netns,
