@@ -13,7 +13,7 @@ from functools import lru_cache
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-TYPIST = ROOT / "tests/install/debian.py"
+TYPISTS = [ROOT / "tests/install/debian.py", ROOT / "tests/qemu/servers.py"]
 FOLLOWED = ["embedding.md"]  # from its first command to its last, by tests/install/install.py
 COMMAND = r"^ {4}(?:build/)?annulus (.*)$"
 # By page and heading: code blocks that the former leave out, and what becomes of them instead.
@@ -21,9 +21,6 @@ ELSEWHERE = {
     ("architecture.md", "Architecture"): "a drawing",
     ("install.md", "Installing"): "what is tested was built so",
     ("install.md", "What is installed"): "by install.py, into a directory of its own",
-    ("machines.md", "Network cards"): "needs one that DPDK drives",
-    ("machines.md", "Ports"): "likewise",
-    ("machines.md", "Hugepages"): "likewise",
     ("partitions.md", "Partitions"): "by the test redis_differential_partitions",
     ("partitions.md", "Moving partitions"): "by tests/cluster/move.py, as it stands",
     ("redis.md", "Applications"): "settings, which tests/apps/applications.py uses as they stand",
@@ -61,7 +58,7 @@ def untyped(page):
     parts = re.split(r"^#+ (.*)\n", text, flags=re.M)
     left = {heading for heading, text in zip(parts[1::2], parts[2::2])
             if re.search(r"^ {4}\S", text, re.M) and page.name not in FOLLOWED
-            and f'commands("{heading}")' not in TYPIST.read_text()}
+            and not any(f'commands("{heading}")' in test.read_text() for test in TYPISTS)}
     known = {heading for name, heading in ELSEWHERE if name == page.name}
     for heading in sorted(left - known):
         yield f"{page.relative_to(ROOT)}: no test types the commands of '{heading}'"

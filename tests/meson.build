@@ -56,4 +56,5 @@ foreach name : ['django', 'node', 'php']
 endforeach
 
 subdir('install')
+subdir('qemu')
 subdir('fuzz')

@@ -2,7 +2,8 @@
 """The Debian packages, made from this build, on a machine that has nothing else: they are installed
 and used by the commands that the documentation has, as they are typed there. A cluster from the
 example configuration runs as services, with a web application behind it; then those of
-docs/running.md and docs/machines.md; then a service of one's own on three machines.
+docs/running.md; then a service of one's own on three machines. tests/qemu/ types those that need a
+port for DPDK.
 
 usage: debian.py BUILD_DIRECTORY SOURCE_DIRECTORY
 """
@@ -16,28 +17,9 @@ import tomllib
 from pathlib import Path
 
 from fresh_machine import MEMORY, FreshMachine, isolate
+from page import Page
 
 SERVES = ("ready\n", ": waits ")
-
-
-class Page:
-    """Commands and files of a page, by heading."""
-
-    def __init__(self, source, name):
-        text = Path(source, name).read_text()
-        parts = re.split(r"^#+ (.*)\n", text, flags=re.M)
-        self.sections = dict(zip(parts[1::2], parts[2::2]))
-
-    def commands(self, heading):
-        """A command is a line, or several up to the end of its here-document."""
-        text = re.sub(r"^```.*?^```$", "", self.sections[heading], flags=re.M | re.S)
-        lines = "\n".join(re.findall(r"^ {4}(.*)$", text, re.M))
-        found = [match[0] for match in re.finditer(r".*<<END\n(?:.*\n)*?END$|.+", lines, re.M)]
-        assert found, f"'{heading}' has no commands"
-        return found
-
-    def file(self, heading):
-        return re.search(r"^```toml\n(.*?)^```$", self.sections[heading], re.M | re.S)[1]
 
 
 def everywhere(command, config):
@@ -127,17 +109,14 @@ def main():
     several = Path(source, "docs/examples/servers-udp.toml").read_text()
     machine.boot(*sorted(set(re.findall(r'address = "(.*):', several))))
     follow(machine, running.commands("As services"))
-    told = machine.run("systemd-analyze verify --man=no annulus@acceptor1.service")
+    told = machine.run("systemd-analyze verify --man=no annulus@acceptor1.service "
+                       "annulus-dpdk@server1.service")
     assert not told, told
     serve_application(machine, source)
     follow(machine, servers.commands("Limits"))
-    told = machine.run("stat --format %U /proc/$(systemctl show --property MainPID --value "
-                       "annulus@acceptor1)")
-    assert told == "root\n", told
     machine.run("systemctl stop 'annulus@*'")
 
     follow(machine, running.commands("On several machines"), several)
-    follow(machine, servers.commands("Is it ready?"))
     follow(machine, Page(source, "docs/monitoring.md").commands("How the cluster stands"))
     ask(b"SET k v\r\n", b"+OK\r\n")
     machine.stop()  # and once through a driver of DPDK that the package recommends
