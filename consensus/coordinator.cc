@@ -14,7 +14,8 @@ constexpr Nanos kTellWithin = 20 * kMicrosecond;
 constexpr std::uint32_t kSilentMax = 16;
 /// After this many retries without an answer from a majority, the coordinator is not heard.
 constexpr std::uint32_t kRetriesMax = 10;
-/// With one, but without their votes, it is repeated at this distance: a log may get room.
+/// If a majority answers that its logs are full, proposals are repeated this often: a log may get
+/// room.
 constexpr Nanos kRepeatRefused = kSecond;
 /// So long it stays at most. (First a second, then twice as long each time, until something is
 /// decided: others who do not hear it may be a majority among themselves.)
@@ -265,7 +266,8 @@ void Coordinator::add_votes(Instance instance, AcceptorSet votes, Nanos now) {
 void Coordinator::note_decided(const Slot& place, Nanos now) {
   in_vain_since_ = 0;
   stay_ = kStayFirst;
-  vote_delay_ += (std::min(now - place.proposed, 2 * kRetryAfter) - vote_delay_) / 64;
+  vote_delay_ +=
+      (std::min({now - place.proposed, 8 * vote_delay_, kStandstill}) - vote_delay_) / 64;
   ordered_ns_.record(static_cast<std::uint64_t>(now - place.received));
   bool bypassed = false;
   bool broken = false;
@@ -312,7 +314,7 @@ void Coordinator::advance_decided(Nanos now) {
 
 void Coordinator::restart_retry(Nanos now) {
   retries_ = 0;
-  retry_at_ = decided_below_ == next_ ? kNever : now + 2 * kRetryAfter;
+  retry_at_ = decided_below_ == next_ ? kNever : now + 2 * std::max(kRetryAfter, vote_delay_);
   schedule(retry_at_);
 }
 
@@ -377,8 +379,8 @@ void Coordinator::tick(Nanos now, Effects& effects, bool heard) {
   if (state_ != State::kActive) return;
   if (now >= heartbeat_at_) {
     counters_[CoordinatorCounter::kHeartbeats].add();
-    // A proposal that is still on its way promises another word soon after it has arrived.
-    if (!link_.sending) heartbeat_gap_ = std::min(2 * heartbeat_gap_, options_.heartbeat);
+    // Acceptors expect a heartbeat within kBusySilence of a proposal, however late that arrives.
+    if (!link_.holds(now)) heartbeat_gap_ = std::min(2 * heartbeat_gap_, options_.heartbeat);
     send_decision(true, now, effects);
   }
   schedule(heartbeat_at_);
@@ -388,11 +390,15 @@ void Coordinator::tick(Nanos now, Effects& effects, bool heard) {
 void Coordinator::retry_undecided(Nanos now, Effects& effects) {
   if (now < retry_at_) return schedule(retry_at_);
   const bool in_vain = retries_ == kRetriesMax;
-  if (in_vain && !stays(slot(decided_below_), now)) return resign();
-  retry_at_ = now + (in_vain ? kRepeatRefused : retry_again_after(retries_++));
+  const Nanos wait =
+      in_vain ? kRepeatRefused : std::max(retry_again_after(retries_), 2 * vote_delay_);
+  retry_at_ = now + wait;
   schedule(retry_at_);
-  if (retries_ == 1 && route_.size() > 1) return pull_votes(effects);
-  if (link_.sending) return;
+  const bool on_link = link_.holds(std::max(slot(decided_below_).proposed, repeated_at_));
+  if (on_link && !link_.silent) return;
+  if (in_vain && !stays(slot(decided_below_), now)) return resign();
+  if (!in_vain && ++retries_ == 1 && route_.size() > 1) return pull_votes(effects);
+  if (on_link) return;
   relays_.on_broken(now);
   repeat_next_ = decided_below_;
   repeat_below_ = next_;
@@ -405,6 +411,7 @@ void Coordinator::repeat_proposals(Nanos now, Effects& effects) {
     if (effects.room() < Effects::kPerStepMax) return schedule(now);
     if (slot(repeat_next_).decided) continue;
     counters_[CoordinatorCounter::kProposalsRepeated].add();
+    repeated_at_ = now;
     send_proposal(repeat_next_, slot(repeat_next_), true, now, effects);
   }
 }

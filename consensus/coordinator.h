@@ -272,9 +272,10 @@ class Coordinator {
   dataplane::LinkState link_;
   Nanos retry_at_ = kNever;  // for undecided proposals; restarts whenever the oldest is decided
   std::uint32_t retries_ = 0;
+  Nanos repeated_at_ = 0;
   Instance repeat_next_{};  // the proposals in this range wait to be repeated
   Instance repeat_below_{};
-  Nanos vote_delay_ = kMillisecond;  // running mean; tells how long a replica may lag by chance
+  Nanos vote_delay_ = kMillisecond;  // running mean; slow disks and busy hosts raise it
   Nanos last_proposed_ = 0;
   Nanos proposal_gap_ = kSecond;  // running mean of the time between proposals
   Nanos tell_by_ = kNever;

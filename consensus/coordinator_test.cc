@@ -234,13 +234,14 @@ TEST_F(CoordinatorTest, ProposalThatTheLinkIsStillDeliveringIsNotRepeated) {
   submit(1, 1);
   turn();
   effects_.clear();
-  coordinator_->on_link({.sending = true});
+  coordinator_->on_link({.oldest_frame_at = now_});
   const std::uint64_t heartbeats = count(CoordinatorCounter::kHeartbeats);
-  pass(100 * kMillisecond);
+  pass(2 * kSecond);
+  EXPECT_TRUE(coordinator_->active());
   EXPECT_EQ(count(CoordinatorCounter::kProposalsRepeated), 0u);
-  // The proposal may arrive at any time, and promises another word within kBusySilence.
-  EXPECT_GE(count(CoordinatorCounter::kHeartbeats) - heartbeats, 190u);
-  coordinator_->on_link({});
+  // The proposal may arrive at any time, and a heartbeat has to follow it within kBusySilence.
+  EXPECT_GE(count(CoordinatorCounter::kHeartbeats) - heartbeats, 3'900u);
+  coordinator_->on_link({.oldest_frame_at = now_});  // It holds only later frames now.
   pass(100 * kMillisecond);
   EXPECT_GE(count(CoordinatorCounter::kProposalsRepeated), 1u);
 }

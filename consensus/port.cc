@@ -170,7 +170,7 @@ dataplane::LinkState Port::link_to_all() {
     const dataplane::LinkState hop = transport_.link_state(next);
     if (hop.silent) return;
     state.room_bytes = std::min(state.room_bytes, hop.room_bytes);
-    state.sending |= hop.sending;
+    state.oldest_frame_at = std::min(state.oldest_frame_at, hop.oldest_frame_at);
   });
   return state;
 }

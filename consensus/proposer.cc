@@ -15,9 +15,10 @@ constexpr std::uint32_t kAttemptsBeforeBackoff = 8;
 /// A cluster that comes back after an outage of any length is found within this time, unless its
 /// replies take longer anyway.
 constexpr Nanos kBackoffMax = 250 * kMillisecond;
-/// After so many probes that the target left unanswered, others may name one of a lower ballot.
+/// Once the target has left this many probes unanswered, the proposer believes acceptors that name
+/// the coordinator of a lower ballot.
 constexpr std::uint32_t kUnheardMax = 3;
-/// After so many, the target counts as silent.
+/// The target counts as silent once it has left this many probes unanswered.
 constexpr std::uint32_t kUnheardUntilSilent = 8;
 /// A query carries its whole value. Up to this size it costs no more than a probe.
 constexpr std::uint32_t kCheapQueryBytes = 1'200;
@@ -144,11 +145,12 @@ void Proposer::on_submit_ack(NodeId from, const SubmitAck& ack, Nanos now) {
   if (!std::exchange(confirmed_, true)) {
     resend_next_ = told;
     resend_below_ = next_;
-  } else if (told < lost_below && at(told).sent_at < probed_at_ && !resending()) {
+  } else if (told < lost_below && (!resending() || told < resend_next_) &&
+             at(told).sent_at < probed_at_) {
     // Replies may have shown that some of these were ordered, but by an earlier coordinator.
     counters_[ProposerCounter::kGapResent].add(lost_below - told);
+    resend_below_ = resending() ? std::max(resend_below_, lost_below) : lost_below;
     resend_next_ = told;
-    resend_below_ = lost_below;
   }
   const std::uint64_t ordered = std::min<std::uint64_t>(ack.ordered_below, next_);
   for (ordered_below_ = std::max(ordered_below_, oldest_); ordered_below_ < ordered;) {
@@ -158,8 +160,8 @@ void Proposer::on_submit_ack(NodeId from, const SubmitAck& ack, Nanos now) {
   if (std::exchange(unheard_, 0) != 0 || resending()) next_due_ = now;
 }
 
-/// Answered values go too, since the coordinator orders without gaps. Returns false if `effects`
-/// ran out of room.
+/// Values that were answered are sent again as well, since the coordinator orders without gaps.
+/// Returns false if `effects` ran out of room.
 bool Proposer::resend(Nanos now, Effects& effects) {
   resend_next_ = std::max(resend_next_, oldest_);
   while (confirmed_ && resend_next_ < std::min(resend_below_, credit_below())) {
@@ -178,13 +180,21 @@ Nanos Proposer::backoff(std::uint32_t attempts) const {
   return std::min(timeout << std::min(doublings, 8U), std::max(timeout, kBackoffMax));
 }
 
+/// The first value that may still be on its way. It could arrive after a probe, which bypasses the
+/// link's window.
+std::uint64_t Proposer::delivered_below() const {
+  const dataplane::LinkState link = link_to(target_endpoint());
+  const std::uint64_t sent_below = resending() ? resend_next_ : next_;
+  std::uint64_t sequence = oldest_;
+  while (sequence < sent_below && !link.holds(at(sequence).sent_at)) ++sequence;
+  return sequence;
+}
+
 Nanos Proposer::probe_if_late(Nanos now, Effects& effects) {
   const Nanos due = std::max({waiting_since_, probed_at_, resumed_at_}) + backoff(probes_);
   const bool greets_new_target = !confirmed_ && unheard_ == 0 && probes_ < kAttemptsBeforeBackoff;
   if (now < due && !greets_new_target) return due;
-  // What the link is still delivering may arrive after the probe, which bypasses its window.
-  const bool delivered = !resending() && !link_to(target_endpoint()).sending;
-  const SubmitProbe probe{raw(options_.node), options_.epoch, oldest_, delivered ? next_ : 0};
+  const SubmitProbe probe{raw(options_.node), options_.epoch, oldest_, delivered_below()};
   effects.send_now(target_endpoint(), MessageType::kSubmitProbe, probe);
   for (const Member& acceptor : configuration_.acceptors) {
     if (options_.client_server || acceptor.id == target()) continue;
@@ -219,6 +229,7 @@ void Proposer::on_reply(std::uint64_t sequence, const ReplyPart& part, Nanos now
   // The first reply after an outage ends the backoff.
   if (overtaken_below_ <= oldest_ && oldest_ < sequence) at(oldest_).attempts = 0;
   overtaken_below_ = std::max(overtaken_below_, sequence);
+  if (sequence != oldest_) next_due_ = std::min(next_due_, now + timer_.usual_worst());
   next_due_ = std::min(next_due_, now + timer_.timeout());
 }
 
@@ -257,7 +268,7 @@ Nanos Proposer::reply_late_at(const Outstanding& value, Nanos now) {
   if (!ordered && !cheap && unheard_ <= kUnheardUntilSilent) return kNever;
   const bool overtaken = sequence < overtaken_below_;
   Nanos since = std::max({value.asked_at, resumed_at_, overtaken ? 0 : value.ordered_at});
-  Nanos wait = backoff(value.attempts);
+  Nanos wait = overtaken && value.queries == 0 ? timer_.usual_worst() : backoff(value.attempts);
   if (!overtaken && !repliers_.suspects(value.replier)) {
     // Nothing points at the replica, so the value or its reply may just be on a slow link.
     since = std::max(since, waiting_since_);
@@ -265,10 +276,13 @@ Nanos Proposer::reply_late_at(const Outstanding& value, Nanos now) {
   }
   if (now < since + wait) return since + wait;
   const dataplane::LinkState replica = link_to(configuration_.learners[value.awaited].endpoint);
-  const dataplane::LinkState carrier = ordered ? replica : link_to(target_endpoint());
-  const Nanos late_at = carrier.sending && !carrier.silent && (!ordered || value.queries != 0)
-                            ? now + timer_.timeout()
-                            : timer_.late_at(value.awaited, replica, value.asked_at, since);
+  const auto in_transit = [](const dataplane::LinkState& link, Nanos sent_at) {
+    return link.holds(sent_at) && !link.silent;
+  };
+  const bool not_arrived = (!ordered && in_transit(link_to(target_endpoint()), value.sent_at)) ||
+                           (value.queries != 0 && in_transit(replica, value.asked_at));
+  const Nanos late_at = not_arrived ? now + timer_.timeout()
+                                    : timer_.late_at(value.awaited, replica, value.asked_at, since);
   if (now < late_at) counters_[ProposerCounter::kSlow].add();
   return late_at;
 }

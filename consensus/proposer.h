@@ -1,7 +1,7 @@
 // Proposer role: takes the values of one client into the order. Pure: messages and time in, effects
 // out. It sends each value once and leaves lost packets to the link. When the oldest value is late,
 // it asks the acceptors with a small probe who coordinates and what has arrived there, and sends
-// again only what the coordinator says it lacks. When a reply is late, it asks another replica.
+// values again from the first that was lost. When a reply is late, it asks another replica.
 #pragma once
 
 #include <algorithm>
@@ -63,8 +63,8 @@ class Proposer {
   std::uint64_t next_sequence() const { return next_; }
   /// The learner that should answer the next value.
   std::uint16_t next_replier(Nanos now);
-  /// That one was late, and is only tried: all are to answer, for nobody keeps a long reply that it
-  /// was not to send.
+  /// Whether the replica was late before. If it is the replier, all replicas should answer, because
+  /// no replica keeps a long reply that it was not asked to send.
   bool suspects(std::uint16_t replier) const { return repliers_.suspects(replier); }
 
   /// Sends a value: `value.id` is (node, epoch, next_sequence()). Needs can_propose() and room for
@@ -145,6 +145,7 @@ class Proposer {
   void switch_target(std::uint32_t acceptor, Nanos now);
   void send_submit(Outstanding& value, Nanos now, Effects& effects);
   bool resend(Nanos now, Effects& effects);
+  std::uint64_t delivered_below() const;
   Nanos probe_if_late(Nanos now, Effects& effects);
   Nanos query_if_late(Outstanding& value, Nanos now, Effects& effects);
   Nanos reply_late_at(const Outstanding& value, Nanos now);

@@ -18,8 +18,7 @@ using support::kFirst;
 using support::ProposerTest;
 using support::Sent;
 
-constexpr Nanos kUsual = kMillisecond / 8;      // a reply takes, and the time between values
-constexpr Nanos kSoon = kMillisecond + kUsual;  // the least timeout, in steps of kUsual
+constexpr Nanos kUsual = kMillisecond / 8;  // a reply takes, and the time between values
 constexpr Nanos kSilent = kNever;
 
 /// Replicas that answer after a time of their own, queries as well, and a proposer that proposes
@@ -122,7 +121,7 @@ TEST_F(ProposerOvertakenTest, ValueOfADeadReplicaIsAskedForSoonThoughRepliesUsua
   begin(2);
   takes_[0] = kSilent;
   const std::uint64_t lost = propose_to(0);
-  EXPECT_LE(until_asked(lost, kFirst), kSoon);
+  EXPECT_LE(until_asked(lost, kFirst), kMillisecond);
   EXPECT_EQ(*first_query(lost), query(1, lost));
   run(kMillisecond);
   EXPECT_FALSE(proposer().outstanding(lost));
@@ -135,7 +134,7 @@ TEST_F(ProposerOvertakenTest, WhoeverIsAskedFirstIsNotSuspectedItself) {
   run(20 * kMillisecond);
   takes_[0] = kSilent;
   const std::uint64_t lost = propose_to(0);
-  ASSERT_LE(until_asked(lost, kFirst), kSoon);
+  ASSERT_LE(until_asked(lost, kFirst), kMillisecond);
   EXPECT_EQ(*first_query(lost), query(2, lost));
   // When all are suspected, the one that was heard last is asked.
   Repliers repliers(configuration_, kAllPartitions, false);
@@ -233,7 +232,7 @@ TEST_F(ProposerOvertakenTest, ValuesThatTakeLongAreSeldomExecutedTwice) {
     takes_[0] = kUsual;
     run(8 * kSecond);
     takes_[0] = kSilent;
-    EXPECT_LE(until_asked(propose_to(0), kSecond), kSoon);
+    EXPECT_LE(until_asked(propose_to(0), kSecond), kMillisecond);
   }
 }
 
@@ -254,7 +253,7 @@ TEST_F(ProposerOvertakenTest, LostRepliesDoNotMakeTheProposerPatient) {
   run(2 * kSecond);
   lose_every_ = 0;
   takes_[0] = kSilent;
-  EXPECT_LE(until_asked(propose_to(0), kFirst), kSoon);
+  EXPECT_LE(until_asked(propose_to(0), kFirst), kMillisecond);
 }
 
 TEST_F(ProposerOvertakenTest, OutageDoesNotMakeTheProposerPatientWithADeadReplica) {
@@ -283,7 +282,7 @@ TEST_F(ProposerOvertakenTest, ValueSentToAnotherCoordinatorIsAskedForAsSoon) {
   told(1, 2, 1, 0, 100'000'000, now_);
   proposer().poll(now_, effects_);
   EXPECT_EQ(sent(), (std::vector{submit(1, lost, lost), submit(1, lost + 1, lost)}));
-  EXPECT_LE(until_asked(lost, kFirst), kSoon);
+  EXPECT_LE(until_asked(lost, kFirst), kMillisecond);
 }
 
 }  // namespace

@@ -101,11 +101,37 @@ TEST_F(ProposerTest, WhatTheLinkIsStillDeliveringIsNotTakenForLost) {
   start();
   propose(0, 30'000);
   sent();
-  links_.states[acceptor(0)].sending = true;
+  links_.states[acceptor(0)].oldest_frame_at = 0;
   for (Nanos now = kFirst; now < kSecond; now += kFirst) {
     EXPECT_TRUE(poll(now).empty());
     answer_probe(1, 1, now);
   }
+}
+
+TEST_F(ProposerTest, LinkThatIsBusyWithLaterFramesHidesNoLoss) {
+  start();
+  propose(0);
+  propose(10);
+  sent();
+  links_.states[acceptor(0)].oldest_frame_at = 10;
+  poll(kFirst);
+  answer_probe(1, 1, kFirst);
+  EXPECT_EQ(poll(kFirst), std::vector{submit(0, 1, 1)});
+}
+
+TEST_F(ProposerTest, LossWhileAResendWaitsForCreditIsFound) {
+  start();
+  propose(0);
+  ack(0, 2, 100, 0);
+  for (int i = 1; i < 7; ++i) propose(0);
+  sent();
+  told(0, 2, 0, 1, 6, 1);
+  ASSERT_EQ(poll(1).size(), 5u);
+  poll(2 * kFirst);
+  const SubmitAck lacks_first{
+      99, 1, 6, raw(make_ballot(2, NodeId{10})), 1, probes_.back().delivered_below};
+  proposer().on_submit_ack(NodeId{10}, lacks_first, 2 * kFirst);
+  EXPECT_EQ(poll(2 * kFirst).at(0), submit(0, 1, 1));
 }
 
 TEST_F(ProposerTest, AckThatAnswersNoProbeMakesItSendNothingAgain) {
@@ -124,7 +150,7 @@ TEST_F(ProposerTest, NewCoordinatorIsProbedAndThenSentWhatItLacks) {
   told(0, 1, 2, 0, 0, 2);
   EXPECT_EQ(proposer().target(), NodeId{12});
   EXPECT_TRUE(poll(2).empty()) << "the one named may be dead";
-  EXPECT_EQ(probes_.front(), (Probe{acceptor(2), 2, 0}));
+  EXPECT_EQ(probes_.front(), (Probe{acceptor(2), 2, 2}));
   told(2, 1, 2, 3, 20, 3);
   EXPECT_EQ(poll(3), (std::vector<Sent>{submit(2, 3, 2), submit(2, 4, 2)}));
   EXPECT_EQ(count(ProposerCounter::kRetransmitted), 2u);

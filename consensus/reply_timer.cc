@@ -6,8 +6,8 @@
 namespace annulus::consensus {
 namespace {
 
-/// Below this, a late answer says more about the hosts' schedulers than about the replica.
-constexpr Nanos kTimeoutFloor = kMillisecond;
+/// A replica is given at least this long, which is several times what a reply takes.
+constexpr Nanos kTimeoutFloor = 250 * kMicrosecond;
 /// How long the next frame of a long reply may take. Asking another replica instead would send
 /// all of the reply a second time.
 constexpr Nanos kNextFrameWithin = 50 * kMillisecond;
@@ -39,12 +39,12 @@ void ReplyTimer::on_frame(std::uint16_t replica, Nanos asked_at, bool more_follo
 Nanos ReplyTimer::late_at(std::uint16_t replica, const dataplane::LinkState& link, Nanos asked_at,
                           Nanos since) const {
   const Replica& state = replicas_[replica];
-  if (state.answers > asked_at) return since + timeout();  // It has passed this request by.
+  if (state.answers > asked_at) return since + usual_worst();  // It has passed this request by.
   const Nanos progress = std::max(since, state.heard_at);
   // Packets that arrived after the last complete frame are the beginning of a long one.
   const Nanos packet = std::min(link.received_at, progress + kPacketsExtendMax);
   const bool midway = state.more_follows || packet > state.heard_at;
-  return std::max(progress + timeout(),
+  return std::max(progress + usual_worst(),
                   midway ? std::max(state.heard_at, packet) + kNextFrameWithin : 0);
 }
 

@@ -2,6 +2,7 @@
 // the slow retry for a replica that died, stalled, or dropped the reply. Pure; one core owns it.
 #pragma once
 
+#include <algorithm>
 #include <array>
 #include <cstdint>
 
@@ -16,8 +17,11 @@ class ReplyTimer {
   /// The timeout is `first` until replies have been measured, and never more than `ceiling`.
   ReplyTimer(Nanos first, Nanos ceiling);
 
-  /// Twice the usual worst delay of a reply.
-  Nanos timeout() const { return 2 * delay_.p99(); }
+  /// Twice the 99th percentile of a reply's delay. It is enough where another replica has shown
+  /// that the cluster works.
+  Nanos usual_worst() const { return 2 * delay_.p99(); }
+  /// At least a millisecond, because a shorter silence says more about the hosts' schedulers.
+  Nanos timeout() const { return std::max(usual_worst(), kMillisecond); }
   /// Takes the delay of a request that was sent once and answered by the replica it named. A retry
   /// never contributes, so timeouts cannot feed on themselves.
   void record(Nanos asked_at, Nanos now);

@@ -78,12 +78,15 @@ enum class TransportCounter : std::uint8_t {
 struct LinkState {
   /// Bytes that may be sent before the sender should wait. One more frame is always accepted.
   std::uint64_t room_bytes = ~std::uint64_t{0};
-  /// Frames to the peer are queued or unacknowledged, and the link is still delivering them.
-  bool sending = false;
-  /// The peer has stopped acknowledging.
+  /// When the oldest kNormal frame that is still queued or unacknowledged was given to the link.
+  Nanos oldest_frame_at = kNever;
+  /// The peer has stopped acknowledging, or acknowledges without making progress.
   bool silent = false;
-  /// When a part of a frame last arrived from the peer; 0 if none has.
+  /// When a segment of a long frame last arrived from the peer; 0 if none has.
   Nanos received_at = 0;
+
+  /// Whether the link may still be delivering a kNormal frame that it was given at `sent_at`.
+  bool holds(Nanos sent_at) const { return oldest_frame_at <= sent_at; }
 };
 
 /// The receivers of the frames that a node sends to a group.

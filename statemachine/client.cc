@@ -265,6 +265,8 @@ void Client::Impl::propose_batch(Nanos now) {
   counters_[ClientCounter::kCommands].add(batch.count);
   used_ = 0;
   proposer_.propose(value, batch.bytes, replier, now, effects_);
+  // The proposer asks the link about a value by the time at which the link was given it.
+  port_.send(now, effects_);
 }
 
 BatchHeader Client::Impl::batch_header(std::uint64_t sequence, std::uint32_t count,

@@ -40,6 +40,9 @@ class LaneTransports::Lane final : public dataplane::Transport {
 
   std::uint32_t receive(Nanos now, std::span<dataplane::RxFrame> frames) override {
     while (waiting_.size() < frames.size() && all_.fetch(now)) continue;
+    // A packet that one lane reads may give another room on its link, so all count it as work.
+    constexpr auto kPackets = dataplane::TransportCounter::kRxFrames;
+    counters_[kPackets].set(all_.transport_.counters()[kPackets].get());
     const std::size_t count = std::min(frames.size(), waiting_.size());
     for (std::size_t i = 0; i < count; ++i) {
       frames[i] = std::move(waiting_.front());

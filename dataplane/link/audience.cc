@@ -7,7 +7,7 @@ namespace annulus::dataplane::links {
 namespace {
 
 /// A voter is left behind once it has held up the link for this much longer than it has kept up.
-/// Slow replicas are not: the coordinator waits for every replica that moves anyway.
+/// Slow replicas are not: the coordinator waits anyway for a replica that makes progress.
 constexpr Nanos kDelayCausedMax = 2 * kMillisecond;
 /// A slow voter stays out for this long, and twice as long each time that it is slow again soon.
 constexpr Nanos kExcludedFirst = 50 * kMillisecond;
@@ -45,7 +45,7 @@ std::uint32_t Audience::active_voters() const {
 
 bool Audience::waits_for_silent() const {
   return std::ranges::any_of(members_,
-                             [](const Member& each) { return each.active && each.silent(); });
+                             [](const Member& each) { return each.active && each.unresponsive(); });
 }
 
 bool Audience::try_leave_behind(Member& member) {
@@ -57,13 +57,21 @@ bool Audience::try_leave_behind(Member& member) {
   return true;
 }
 
+bool Audience::try_exclude(Member& member, Nanos now) {
+  if (!try_leave_behind(member)) return false;
+  const bool again = now < member.may_rejoin_at + member.excluded_for;
+  member.excluded_for = again ? std::min(2 * member.excluded_for, kExcludedMax) : kExcludedFirst;
+  member.may_rejoin_at = now + member.excluded_for;
+  return true;
+}
+
 bool Audience::try_rejoin(Member& member, Nanos now) {
   const bool needed = waits_for_silent() || active_voters() < voters_needed_;
   if (now < member.may_rejoin_at && !needed) return false;
   member.active = true;
   counters_[LinkCounter::kReceiversRejoined].add();
   for (Member& other : members_) {
-    if (other.active && other.silent()) try_leave_behind(other);
+    if (other.active && other.unresponsive()) try_leave_behind(other);
   }
   return true;
 }
@@ -85,11 +93,7 @@ bool Audience::note_blocking(Nanos now) {
     member.delay_caused = std::max<Nanos>(member.delay_caused + (member.blamed ? step : -step), 0);
     member.blamed = member.blocks && could_go_on;
     const bool too_slow = member.blamed && member.delay_caused > kDelayCausedMax;
-    if (!too_slow || !try_leave_behind(member)) continue;
-    const bool again = now < member.may_rejoin_at + member.excluded_for;
-    member.excluded_for = again ? std::min(2 * member.excluded_for, kExcludedMax) : kExcludedFirst;
-    member.may_rejoin_at = now + member.excluded_for;
-    left = true;
+    left |= too_slow && try_exclude(member, now);
   }
   return left;
 }

@@ -1,8 +1,8 @@
 // The receivers of one link, and the rule that says which of them the link waits for.
 //
-// A link goes at the pace of its slowest active receiver. It leaves behind one that falls silent,
-// and a voter that holds up the others for long, but never one that a majority needs. A receiver
-// that was left behind still gets what is sent, without repairs, and rejoins when it answers.
+// A link goes at the pace of its slowest active receiver. It leaves behind one that is silent or
+// stuck, and a voter that holds up the others for long, but never one that a majority needs. Such a
+// receiver still gets what is sent, without repairs, and rejoins when it answers.
 #pragma once
 
 #include <cstdint>
@@ -24,12 +24,12 @@ class Audience {
     bool active = true;
     bool blocks = false;     // Its window is closed, as of the last note_blocking().
     bool blamed = false;     // It blocks, while enough of the others are underused.
-    Nanos delay_caused = 0;  // Time blamed less time not blamed, never below zero.
+    Nanos delay_caused = 0;  // Rises while it is blamed, and falls otherwise.
     Nanos excluded_for = 0;  // How long it stayed out the last time that it was too slow.
     Nanos may_rejoin_at = 0;
 
-    /// Three probes are rarely all lost, and healthy hosts pause for a millisecond or two.
-    bool silent() const { return recipient.unanswered(3, 2 * kMillisecond); }
+    bool stuck() const { return recipient.stuck(10 * kMillisecond); }
+    bool unresponsive() const { return recipient.silent() || stuck(); }
   };
 
   Audience(std::uint32_t packet_bytes, Counters<LinkCounter>& counters)
@@ -45,13 +45,15 @@ class Audience {
 
   /// Leaves the member behind unless a majority needs it. Returns whether it did.
   bool try_leave_behind(Member& member);
+  /// Does the same for a member that still answers, and keeps it from rejoining for a while.
+  bool try_exclude(Member& member, Nanos now);
   /// Makes an inactive member that has answered active again, if it may. Returns whether it did.
   bool try_rejoin(Member& member, Nanos now);
   /// Accounts for the time since the last call, and leaves slow voters behind. The caller has set
   /// `blocks` of every member. Returns whether a member was left behind.
   bool note_blocking(Nanos now);
 
-  /// Whether an active member is silent. Such a member is one that a majority needs.
+  /// Whether an active member is silent or stuck. Such a member is one that a majority needs.
   bool waits_for_silent() const;
 
  private:

@@ -112,6 +112,36 @@ TEST_P(GroupLinkTest, SlowVoterIsLeftBehindButASlowReplicaIsNot) {
   EXPECT_EQ(count(0, LinkCounter::kReceiversRejoined), 0U);
 }
 
+TEST_P(GroupLinkTest, ReplicaThatAnswersButNeverGetsFullPacketsIsLeftBehind) {
+  lose_ = [](const Packet& packet) { return packet.to == 3 && packet.bytes.size() > 1'000; };
+  const std::size_t frames = send_many().size();
+  for (int i = 0; i < 40; ++i) {
+    send(0, kGroup, 100, Priority::kControl);
+    run(kMillisecond / 2);
+  }
+  EXPECT_EQ(host(1).received.size(), frames + 40);
+}
+
+TEST_P(GroupLinkTest, NewSenderLeavesMembersThatNeverAnsweredBehindWithinMilliseconds) {
+  restart(0);
+  name({1, 2, 3, 4});
+  kill({2, 4});
+  const std::vector<Bytes> frames = send_many();
+  run(6 * kMillisecond);
+  EXPECT_EQ(host(1).received, frames);
+}
+
+TEST_P(GroupLinkTest, OnlyRepairsBesideAMulticastAreMarkedAsASideChannel) {
+  int packets = 0;
+  lose_ = [&](const Packet& packet) { return packet.to == 3 && ++packets == 7; };
+  send(0, kGroup, 28'000);
+  run(kMillisecond);
+  for (const Packet& packet : sent_) {
+    if (!packet.has_data()) continue;
+    EXPECT_EQ(packet.parsed().has(links::kSideChannel), GetParam() && !packet.multicast);
+  }
+}
+
 TEST_P(GroupLinkTest, ReceiverThatIsNoMemberAnyMoreIsNotWaitedFor) {
   kill({4});
   const std::vector<Bytes> frames = send_many();

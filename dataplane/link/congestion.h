@@ -14,6 +14,9 @@ class RoundTrip {
  public:
   void add(Nanos sample, Nanos now);
 
+  /// Replaces the initial guess by another receiver's measurement.
+  void guess_from(const RoundTrip& other) { smoothed_ = other.smoothed_; }
+
   bool measured() const { return measured_; }
   Nanos smoothed() const { return smoothed_; }
   /// The lowest sample of the last 10 to 20 seconds: the round trip without queues.

@@ -52,9 +52,10 @@ void LinkTable::mark_ready(Outbound& link) {
   if (!std::exchange(link.in_busy, true)) busy_.push_back(&link);
 }
 
-void LinkTable::on_ack(Outbound& link, const Endpoint& from, const Ack& ack, Nanos now) {
+void LinkTable::on_ack(Outbound& link, const Endpoint& from, const Ack& ack, Nanos now,
+                       Nanos unpolled) {
   if (ack.header == nullptr || !link.sender) return;
-  link.sender->on_ack(from, ack, now);
+  link.sender->on_ack(from, ack, now, unpolled);
   if (!link.sender->idle()) mark_ready(link);
 }
 
@@ -62,8 +63,8 @@ void LinkTable::on_packet(const ParsedPacket& packet, const RxFrame& datagram, N
                           Nanos unpolled) {
   Peer* const peer = find_or_add(datagram.from, now);
   if (peer == nullptr) return;
-  on_ack(peer->outbound, datagram.from, packet.unicast_ack, now);
-  on_ack(group_, datagram.from, packet.group_ack, now);
+  on_ack(peer->outbound, datagram.from, packet.unicast_ack, now, unpolled);
+  on_ack(group_, datagram.from, packet.group_ack, now, unpolled);
   if (packet.data == nullptr) return;
   LinkReceiver& receiver = packet.has(kToGroup) ? peer->inbound.group : peer->inbound.unicast;
   receiver.on_data(packet, datagram, now, unpolled, inbound_);

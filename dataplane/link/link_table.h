@@ -54,7 +54,7 @@ class LinkTable {
   Peer* find(const Endpoint& endpoint) const;
   Peer* find_or_add(const Endpoint& endpoint, Nanos now);
   void mark_ready(Outbound& link);
-  void on_ack(Outbound& link, const Endpoint& from, const Ack& ack, Nanos now);
+  void on_ack(Outbound& link, const Endpoint& from, const Ack& ack, Nanos now, Nanos unpolled);
   void send_ready(Nanos now);
   void send_due_acks(Nanos now);
   void expire_idle_peers(Nanos now);

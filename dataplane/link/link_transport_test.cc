@@ -99,11 +99,11 @@ TEST_F(LinkTest, SenderStopsAtTheReceiversRoomAndTellsItsOwnerToWait) {
   }
   EXPECT_GT(data_packets(1), 32U);
   EXPECT_LE(data_packets(1), 96U);
-  EXPECT_TRUE(host(0).links->link_state(address(1)).sending);
+  EXPECT_TRUE(host(0).links->link_state(address(1)).holds(now_));
   host(1).runs = true;
   run(5 * kMillisecond);
   EXPECT_EQ(host(1).received.size(), static_cast<std::size_t>(frames));
-  EXPECT_FALSE(host(0).links->link_state(address(1)).sending);
+  EXPECT_FALSE(host(0).links->link_state(address(1)).holds(now_));
 }
 
 TEST_F(LinkTest, LinksToOneReceiverShareItsRoom) {
@@ -184,6 +184,7 @@ TEST_F(LinkTest, LinkGivesUpOnASilentPeerAndWorksAgainAfterwards) {
   EXPECT_FALSE(link_holds_last_payload());
   EXPECT_EQ(count(0, LinkCounter::kGaveUp), 1U);
   EXPECT_LT(count(0, LinkCounter::kProbes), 40U);
+  EXPECT_TRUE(host(0).links->link_state(address(1)).silent);
   lose_ = nullptr;
   const Bytes frame = send(0, address(1), 30'000);  // It needs the buffer of the abandoned frame.
   run(kMillisecond);
@@ -194,7 +195,7 @@ TEST_F(LinkTest, SenderThatWasStalledDoesNotGiveUpOnItsPeer) {
   warm_up(0, address(1));
   lose_ = [](const Packet&) { return true; };
   const Bytes frame = send(0, address(1), 200);
-  now_ += 5 * kSecond;
+  now_ += 15 * kSecond;  // Longer than an idle link lives.
   lose_ = nullptr;
   run(kMillisecond);
   EXPECT_EQ(host(1).received, std::vector<Bytes>{frame});
@@ -266,6 +267,86 @@ TEST_F(LinkTest, EveryDamagedHeaderIsRefused) {
   run(kMillisecond);
   EXPECT_EQ(count(1, LinkCounter::kDropMalformed), (links::kSegmentOverhead - 6) * 8);
   EXPECT_EQ(count(1, LinkCounter::kAckPackets), 0U);
+}
+
+TEST_F(LinkTest, SegmentOutsideItsFrameIsRefusedThoughItsChecksumIsRight) {
+  lose_ = [](const Packet&) { return true; };
+  send(0, address(1), 3'000);
+  host(0).runs = false;
+  Packet packet = sent_.front();
+  reinterpret_cast<links::SegmentHeader*>(&packet.bytes[links::kFramesOverhead])->offset = 2'000;
+  links::seal_link_packet(std::span(packet.bytes).first(links::kSegmentOverhead));
+  host(1).device.queue.push_back(packet);
+  run(kMillisecond);
+  EXPECT_EQ(count(1, LinkCounter::kDropMalformed), 1U);
+}
+
+TEST_F(LinkTest, OneMissingPacketStopsTheSenderAtTheSequenceSpanAndIsTheOnlyRepair) {
+  warm_up(0, address(1));
+  std::uint64_t missing = 0;
+  lose_ = [&](const Packet& packet) {
+    if (!packet.has_data()) return false;
+    if (missing == 0) missing = packet.parsed().data->sequence;
+    return packet.parsed().data->sequence == missing;
+  };
+  std::set<Bytes> frames;
+  for (int i = 0; i < 40; ++i) frames.insert(send(0, address(1), 60'000));
+  run(3 * kMillisecond);
+  EXPECT_LE(host(1).received.size(), links::kSequenceSpan / 43);
+  lose_ = nullptr;
+  run(20 * kMillisecond);
+  EXPECT_TRUE(std::set(host(1).received.begin(), host(1).received.end()) == frames);
+  EXPECT_LE(count(1, LinkCounter::kDuplicates), 1U);
+}
+
+TEST_F(LinkTest, StateTellsWhichFramesAreStillHeldAndWhenSegmentsArrived) {
+  warm_up(0, address(1));
+  const Nanos first = now_;
+  send(0, address(1), 200);
+  run(100 * kMicrosecond);
+  EXPECT_LT(host(1).links->link_state(address(0)).received_at, first);
+  send(0, address(1), 100, Priority::kControl);
+  EXPECT_FALSE(host(0).links->link_state(address(1)).holds(now_));
+  send(0, address(1), 3'000);
+  EXPECT_FALSE(host(0).links->link_state(address(1)).holds(first));
+  EXPECT_TRUE(host(0).links->link_state(address(1)).holds(now_));
+  run(kLatency + 1);
+  EXPECT_GT(host(1).links->link_state(address(0)).received_at, first);
+}
+
+TEST_F(LinkTest, DeadClientsLeaveMemoryForTheRepliesOfOthers) {
+  for (std::uint32_t client = 100; client < 164; ++client) {
+    for (int i = 0; i < 100; ++i) send(0, address(client), 1'500, Priority::kReply);
+  }
+  const Bytes reply = send(0, address(1), 1'500, Priority::kReply);
+  run(kMillisecond);
+  EXPECT_EQ(host(1).received, std::vector<Bytes>{reply});
+}
+
+TEST_F(LinkTest, PausesOfTheSenderDoNotInflateTheRoundTrip) {
+  warm_up(0, address(1));
+  for (int call = 0; call < 25; ++call) {
+    send(0, address(1), 200);
+    host(0).runs = false;
+    run(500 * kMillisecond);
+    host(0).runs = true;
+    run(1);
+  }
+  int packets = 0;
+  lose_ = [&](const Packet& packet) { return packet.has_data() && ++packets == 1; };
+  send(0, address(1), 200);
+  run(kMillisecond);
+  EXPECT_EQ(host(1).received.size(), 26U);
+}
+
+TEST_F(LinkTest, LinkGivesUpOnAPeerThatAnswersButNeverGetsFullPackets) {
+  lose_ = [](const Packet& packet) { return packet.bytes.size() > 1'000; };
+  send(0, address(1), 30'000);
+  for (int i = 0; i < 1'200; ++i) {
+    send(0, address(1), 100, Priority::kControl);
+    run(kMillisecond);
+  }
+  EXPECT_EQ(count(0, LinkCounter::kGaveUp), 1U);
 }
 
 TEST_F(LinkTest, DatagramsAndOtherVersionsPassUnchanged) {

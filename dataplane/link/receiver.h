@@ -13,12 +13,13 @@
 
 namespace annulus::dataplane::links {
 
-/// Divides a node's receive queue among the links that are sending to it in earnest.
+/// Divides a node's receive queue among the links that have a backlog for it.
 class ReceiveRoom {
  public:
   ReceiveRoom(std::uint32_t queue_packets, std::uint32_t packet_bytes);
 
-  /// Notes a packet of a link that has more to send. `counted_in` is that link's own marker.
+  /// Notes a packet of a link that has more to send. `counted_in` is stored with that link, and
+  /// keeps it from being counted twice in one period.
   void on_busy_packet(std::uint64_t& counted_in);
   /// What one link may have in flight.
   std::uint16_t share_kib() const;

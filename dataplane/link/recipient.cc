@@ -13,8 +13,8 @@ constexpr std::uint32_t kPacketsPerAckMax = 16;
 constexpr std::uint64_t kReorderPackets = 3;
 /// A peer that comes back is found within this time.
 constexpr Nanos kProbeIntervalMax = 50 * kMillisecond;
-/// A receiver that polls rarely shares its cores. A software switch before it then usually waits
-/// about as long, and neither wait is a queue in the network.
+/// A packet can wait for a receiver's whole gap between two polls. On shared cores it can wait as
+/// long again before and after a software switch. None of these three waits is a network queue.
 constexpr Nanos kSchedulingWaits = 3;
 
 }  // namespace
@@ -27,7 +27,7 @@ Recipient::Recipient(std::uint32_t packet_bytes, std::uint64_t next_sequence)
 
 void Recipient::restart_at(std::uint64_t next_sequence) {
   acked_below_ = next_ = next_sequence;
-  in_flight_ = lost_ = probes_ = 0;
+  in_flight_ = lost_ = probes_ = oldest_losses_ = 0;
   probe_at_ = kNever;
 }
 
@@ -35,6 +35,13 @@ void Recipient::restart_probe_timer(Nanos now) {
   probes_ = 0;
   waiting_since_ = now;
   probe_at_ = acked_below_ == next_ ? kNever : now + round_trip_.probe_after(ack_may_wait_);
+}
+
+void Recipient::expect_round_trip(const RoundTrip& other) {
+  if (round_trip_.measured()) return;
+  round_trip_.guess_from(other);
+  if (probe_at_ == kNever) return;
+  probe_at_ = std::min(probe_at_, std::max(waiting_since_, probed_at_) + other.probe_after(true));
 }
 
 void Recipient::on_sent(std::uint32_t body_bytes, std::uint64_t number, bool ack_now, Nanos now) {
@@ -86,13 +93,16 @@ bool Recipient::is_overtaken(const Transmission& packet, const AckHeader& ack) c
          sent_earlier_by > round_trip_.lowest() / 4;
 }
 
-void Recipient::on_ack(const Ack& ack, Nanos now, Counters<LinkCounter>& counters) {
+void Recipient::on_ack(const Ack& ack, Nanos now, Nanos unpolled, Counters<LinkCounter>& counters) {
   const AckHeader& header = *ack.header;
+  presumed_dead_ = false;
   bool progress = header.newest_number > newest_acked_number_;
   if (progress) {
     newest_acked_number_ = header.newest_number;
     window_.set_room(header.room_kib * 1'024U);
-    measure(header, now, counters);
+    // A client that pauses between its calls finds acknowledgements that have waited for it.
+    const bool paused = unpolled > std::max(4 * round_trip_.smoothed(), kMillisecond);
+    if (!paused) measure(header, now, counters);
   }
   const std::uint64_t reported_below = header.received_below + 64 * ack.bitmap.size();
   for (std::uint64_t sequence = acked_below_; sequence < next_; ++sequence) {
@@ -105,12 +115,18 @@ void Recipient::on_ack(const Ack& ack, Nanos now, Counters<LinkCounter>& counter
     } else if (is_overtaken(packet, header)) {
       leave_flight(packet, State::kLost);
       window_.on_lost();
+      if (sequence == acked_below_) {
+        if (oldest_losses_++ == 0) oldest_lost_at_ = now;
+        stuck_for_ = now - oldest_lost_at_;
+      }
       lost_from_ = lost_++ == 0 ? sequence : std::min(lost_from_, sequence);
     } else if (packet.state == State::kSentOnce && sequence >= reported_below) {
       break;  // All that follow were sent later still.
     }
   }
-  while (acked_below_ < next_ && at(acked_below_).state == State::kAcked) ++acked_below_;
+  for (; acked_below_ < next_ && at(acked_below_).state == State::kAcked; ++acked_below_) {
+    oldest_losses_ = 0;
+  }
   if (progress) restart_probe_timer(now);
 }
 

@@ -25,7 +25,13 @@ class Recipient {
   /// Notes a repair or a probe.
   void on_resent(std::uint64_t sequence, std::uint64_t number, Nanos now);
   /// Notes what arrived, and marks as lost what a later packet overtook (RACK, RFC 8985).
-  void on_ack(const Ack& ack, Nanos now, Counters<LinkCounter>& counters);
+  /// `unpolled` is how long the acknowledgement may have waited in this node's own queue.
+  void on_ack(const Ack& ack, Nanos now, Nanos unpolled, Counters<LinkCounter>& counters);
+
+  /// If this receiver has never answered, expects it to be as near as `other`.
+  void expect_round_trip(const RoundTrip& other);
+  /// The link has given up on this receiver, which counts as silent until it answers.
+  void presume_dead() { presumed_dead_ = true; }
 
   std::uint64_t acked_below() const { return acked_below_; }
   std::uint32_t window_bytes(bool bulk) const { return window_.bytes(bulk); }
@@ -50,8 +56,16 @@ class Recipient {
   bool unanswered(std::uint32_t probes, Nanos duration) const {
     return probes_ > probes && probed_at_ - waiting_since_ >= duration;
   }
+  /// Three probes are rarely all lost, and healthy hosts pause for a millisecond or two.
+  bool silent() const { return presumed_dead_ || unanswered(3, 2 * kMillisecond); }
+  /// Whether it has kept answering for `duration` without getting its oldest packet, although that
+  /// was sent many times. It may lack buffers, or be behind a port with a smaller MTU.
+  bool stuck(Nanos duration) const {
+    return oldest_losses_ >= kLossesUntilStuck && stuck_for_ >= duration;
+  }
 
  private:
+  static constexpr std::uint32_t kLossesUntilStuck = 8;
   enum class State : std::uint8_t { kSentOnce, kResent, kLost, kAcked };
   struct Transmission {
     std::uint64_t number;
@@ -81,6 +95,10 @@ class Recipient {
   Nanos probed_at_ = 0;
   Nanos probe_at_ = kNever;
   std::uint32_t probes_ = 0;
+  bool presumed_dead_ = false;
+  std::uint32_t oldest_losses_ = 0;  // How often the oldest packet was lost.
+  Nanos oldest_lost_at_ = 0;         // The first of those times.
+  Nanos stuck_for_ = 0;              // From then to the last.
   bool ack_may_wait_ = false;  // The last packet did not ask for an immediate acknowledgement.
 };
 

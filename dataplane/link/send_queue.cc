@@ -20,24 +20,35 @@ Parcel* ParcelPool::allocate() {
   if (!memory) return nullptr;
   auto* parcel = new (memory.mutable_data()) Parcel;
   parcel->self = std::move(memory);
+  ++parcels_used_;
   return parcel;
 }
 
 void ParcelPool::release(Parcel* parcel) {
+  --parcels_used_;
+  if (parcel->payload_copied) --copies_used_;
   const Slice memory = std::move(parcel->self);
   parcel->~Parcel();
 }
 
-Slice ParcelPool::copy_of(const Slice& payload) {
+void ParcelPool::copy_into(Parcel& parcel, const Slice& payload) {
+  // The device may still be sending from a copy whose parcel is gone, so the pool can be empty
+  // before all copies are counted. A reference is then held instead.
   Slice copy = copies_.allocate();
-  if (!copy) return copy;
+  if (!copy) {
+    parcel.payload = payload;
+    return;
+  }
   copy.truncate(payload.size());
   std::memcpy(copy.mutable_data(), payload.data(), payload.size());
-  return copy;
+  parcel.payload = std::move(copy);
+  parcel.payload_copied = true;
+  ++copies_used_;
 }
 
 Parcel* SendQueue::append_parcel(List& list) {
-  Parcel* const parcel = list.parcels < kParcelsMax ? pool_.allocate() : nullptr;
+  const std::uint32_t parcels_max = pool_.scarce() ? kParcelsMaxWhenScarce : kParcelsMax;
+  Parcel* const parcel = list.parcels < parcels_max ? pool_.allocate() : nullptr;
   if (parcel == nullptr) return nullptr;
   (list.last == nullptr ? list.first : list.last->next) = parcel;
   list.last = parcel;
@@ -45,7 +56,7 @@ Parcel* SendQueue::append_parcel(List& list) {
   return parcel;
 }
 
-void SendQueue::push(TxFrame& frame) {
+void SendQueue::push(TxFrame& frame, Nanos now) {
   const auto bytes = static_cast<std::uint32_t>(frame.head.size() + frame.payload.size());
   const std::uint32_t shared_max = std::min(Parcel::kHeadCapacity, packet_bytes_ - kFramesOverhead);
   const bool is_short = bytes <= shared_max;
@@ -55,12 +66,14 @@ void SendQueue::push(TxFrame& frame) {
   Parcel* parcel = list.last;
   const bool shares = parcel != nullptr && parcel->bytes() + bytes <= shared_max;
   const bool copies = frame.priority == Priority::kReply && !is_short && frame.payload;
-  if (copies) frame.payload = pool_.copy_of(frame.payload);
-  if (!shares) parcel = copies && !frame.payload ? nullptr : append_parcel(list);
+  if (!shares) parcel = copies && !pool_.can_copy() ? nullptr : append_parcel(list);
   if (parcel == nullptr) return counters_[LinkCounter::kDropQueueFull].add();
+  if (!shares && lane == Lane::kNormal) parcel->queued_at = now;
   append_bytes(*parcel, frame.head);
   if (is_short) {
     append_bytes(*parcel, frame.payload.bytes());
+  } else if (copies) {
+    pool_.copy_into(*parcel, frame.payload);
   } else {
     parcel->payload = std::move(frame.payload);
   }
@@ -90,7 +103,7 @@ Piece SendQueue::pop(Lane lane, std::uint64_t sequence) {
 
 void SendQueue::clear() {
   for (List& list : lanes_) {
-    while (list.first != nullptr) ParcelPool::release(std::exchange(list.first, list.first->next));
+    while (list.first != nullptr) pool_.release(std::exchange(list.first, list.first->next));
     list = {};
   }
 }

@@ -20,6 +20,8 @@ struct Parcel {
   Slice self;  // The memory of this object.
   Parcel* next = nullptr;
   Slice payload;
+  Nanos queued_at = kNever;     // Set only in the normal lane; see LinkState.
+  bool payload_copied = false;  // The payload is one of the pool's copies.
   std::uint32_t head_bytes = 0;
   std::array<std::byte, kHeadCapacity> head;
 
@@ -37,13 +39,20 @@ class ParcelPool {
 
   /// Returns null if the pool is exhausted.
   Parcel* allocate();
-  static void release(Parcel* parcel);
-  /// Returns an empty slice if the pool is exhausted.
-  Slice copy_of(const Slice& payload);
+  void release(Parcel* parcel);
+  /// Gives the parcel a copy of `payload`. The caller has checked can_copy().
+  void copy_into(Parcel& parcel, const Slice& payload);
+  bool can_copy() const { return copies_used_ < kCopies; }
+  /// Whether three quarters of the parcels or of the copies are in use.
+  bool scarce() const {
+    return parcels_used_ >= kParcels / 4 * 3 || copies_used_ >= kCopies / 4 * 3;
+  }
 
  private:
   BufferPool parcels_;
   BufferPool copies_;
+  std::uint32_t parcels_used_ = 0;
+  std::uint32_t copies_used_ = 0;
 };
 
 /// The part of a parcel that one packet carries.
@@ -61,8 +70,10 @@ struct Piece {
 class SendQueue {
  public:
   enum class Lane : std::uint8_t { kControl, kNormal, kBulk };
-  /// The bound of one link: 64 MiB in frames of the largest size.
+  /// The bound of one lane: 64 MiB in frames of the largest size.
   static constexpr std::uint32_t kParcelsMax = 1'024;
+  /// The bound while the pool is scarce, so that stuck links leave the rest to those that move.
+  static constexpr std::uint32_t kParcelsMaxWhenScarce = 8;
 
   SendQueue(std::uint32_t packet_bytes, ParcelPool& pool, Counters<LinkCounter>& counters)
       : packet_bytes_(packet_bytes), pool_(pool), counters_(counters) {}
@@ -71,7 +82,7 @@ class SendQueue {
   ~SendQueue() { clear(); }
 
   /// Queues the frame, or drops and counts it if a bound is reached.
-  void push(TxFrame& frame);
+  void push(TxFrame& frame, Nanos now);
   /// Takes what the next packet of a non-empty lane carries. That packet will have `sequence`.
   Piece pop(Lane lane, std::uint64_t sequence);
   void clear();
@@ -79,6 +90,11 @@ class SendQueue {
   std::uint32_t parcels(Lane lane) const { return at(lane).parcels; }
   /// The bytes that have not been popped yet.
   std::uint64_t bytes(Lane lane) const { return at(lane).bytes; }
+  /// When the oldest frame of the normal lane was queued; kNever if there is none.
+  Nanos oldest_frame_at() const {
+    const Parcel* const first = at(Lane::kNormal).first;
+    return first == nullptr ? kNever : first->queued_at;
+  }
   bool has_data() const { return parcels(Lane::kNormal) + parcels(Lane::kBulk) != 0; }
 
  private:

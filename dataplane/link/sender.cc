@@ -17,7 +17,8 @@ constexpr Nanos kGiveUpAfter = kSecond;
 }  // namespace
 
 // The peer may remember an earlier link that has expired here, so sequence numbers must not go
-// back. That link used at most two of them for each packet: see give_up().
+// back. Every sequence number goes with a packet of its own, except the one that give_up() skips
+// after at least one packet. So no link ever gets beyond twice the node's packet number.
 LinkSender::LinkSender(const SendContext& context, const Endpoint& peer, InboundLinks& inbound)
     : context_(context),
       destination_(peer),
@@ -52,7 +53,7 @@ void LinkSender::set_group(const ReceiverGroup& group) {
 void LinkSender::push(TxFrame& frame, Nanos now) {
   // A heartbeat must get out even when a silent receiver has used up the sequence numbers.
   const bool stuck = frame.priority == Priority::kControl && sequences_free() <= control_waiting();
-  if (!stuck && frame.priority != Priority::kDatagram) return queue_.push(frame);
+  if (!stuck && frame.priority != Priority::kDatagram) return queue_.push(frame, now);
   if (multicast_) return context_.writer.send_bare(destination_, frame, now);
   for (const Member& member : audience_.members()) {
     context_.writer.send_bare(member.endpoint, frame, now);
@@ -113,7 +114,6 @@ void LinkSender::send_next(Lane lane, Nanos now) {
   const std::uint64_t sequence = next_++;
   Sent& sent = at(sequence);
   sent.piece = queue_.pop(lane, sequence);
-  if (lane != Lane::kControl) data_below_ = next_;
 
   DataPacket packet{sent.piece, sequence, base_, 2 * kMillisecond, 0};
   std::uint32_t ask_after = UINT32_MAX;
@@ -151,7 +151,7 @@ void LinkSender::resend(Member& member, std::uint64_t sequence, bool is_probe, N
   member.recipient.on_resent(sequence, context_.writer.send_data(to, packet, inbound_, now), now);
 }
 
-void LinkSender::on_ack(const Endpoint& from, const Ack& ack, Nanos now) {
+void LinkSender::on_ack(const Endpoint& from, const Ack& ack, Nanos now, Nanos unpolled) {
   Member* const member = audience_.find(from);
   const bool ours = ack.header->incarnation == context_.writer.incarnation() &&
                     ack.header->newest_number < context_.writer.next_number();
@@ -162,7 +162,17 @@ void LinkSender::on_ack(const Endpoint& from, const Ack& ack, Nanos now) {
       member->recipient.on_sent(at(sequence).piece.bytes, at(sequence).number, false, now);
     }
   }
-  member->recipient.on_ack(ack, now, context_.counters);
+  Recipient& recipient = member->recipient;
+  const bool was_measured = recipient.round_trip().measured();
+  recipient.on_ack(ack, now, unpolled, context_.counters);
+  // A new coordinator has never heard from a member that is dead, and must not wait long for it.
+  if (!was_measured && recipient.round_trip().measured()) {
+    for (Member& other : audience_.members())
+      other.recipient.expect_round_trip(recipient.round_trip());
+  }
+  if (member->stuck() && !audience_.try_exclude(*member, now) && recipient.stuck(kGiveUpAfter)) {
+    give_up(*member);
+  }
   release_acknowledged();
 }
 
@@ -170,21 +180,23 @@ void LinkSender::on_timer(Nanos now) {
   for (Member& member : audience_.members()) {
     if (now < member.recipient.probe_at()) continue;
     const std::uint64_t sequence = member.recipient.begin_probe(now);
-    if (member.silent() && audience_.try_leave_behind(member)) continue;
-    if (member.recipient.unanswered(kGiveUpProbes, kGiveUpAfter)) return give_up();
+    if (member.recipient.silent() && audience_.try_leave_behind(member)) continue;
+    if (member.recipient.unanswered(kGiveUpProbes, kGiveUpAfter)) return give_up(member);
     context_.counters[LinkCounter::kProbes].add();
     resend(member, sequence, true, now);
   }
   release_acknowledged();
 }
 
-void LinkSender::give_up() {
+void LinkSender::give_up(Member& member) {
+  member.recipient.presume_dead();
   context_.counters[LinkCounter::kGaveUp].add();
   release_below(next_);
   queue_.clear();
   // The skipped number tells receivers to discard a frame whose remaining segments never come.
   base_ = ++next_;
-  for (Member& member : audience_.members()) member.recipient.restart_at(next_);
+  for (Member& each : audience_.members()) each.recipient.restart_at(next_);
+  oldest_normal_ = next_;
 }
 
 void LinkSender::release_acknowledged() {
@@ -198,7 +210,11 @@ void LinkSender::release_acknowledged() {
 void LinkSender::release_below(std::uint64_t sequence) {
   for (; base_ < sequence; ++base_) {
     const Piece& piece = at(base_).piece;
-    if (piece.is_last()) ParcelPool::release(piece.parcel);
+    if (piece.is_last()) context_.pool.release(piece.parcel);
+  }
+  oldest_normal_ = std::max(oldest_normal_, base_);
+  while (oldest_normal_ < next_ && at(oldest_normal_).piece.parcel->queued_at == kNever) {
+    ++oldest_normal_;
   }
 }
 
@@ -212,8 +228,11 @@ Nanos LinkSender::deadline() const {
 
 LinkState LinkSender::state() const {
   const std::uint64_t queued = queue_.bytes(Lane::kNormal);
+  const bool in_flight = oldest_normal_ >= base_ && oldest_normal_ < next_;
   return {.room_bytes = kQueuedBytesTarget - std::min(queued, kQueuedBytesTarget),
-          .sending = queue_.has_data() || base_ < data_below_,
+          .oldest_frame_at = in_flight
+                                 ? sent_[oldest_normal_ % kSequenceSpan].piece.parcel->queued_at
+                                 : queue_.oldest_frame_at(),
           .silent = audience_.waits_for_silent()};
 }
 

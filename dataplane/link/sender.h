@@ -36,7 +36,7 @@ class LinkSender {
   /// Sends all control frames, and then up to `budget` other packets as far as the windows allow.
   /// Returns true if only the budget stopped it.
   bool send(std::uint32_t budget, Nanos now);
-  void on_ack(const Endpoint& from, const Ack& ack, Nanos now);
+  void on_ack(const Endpoint& from, const Ack& ack, Nanos now, Nanos unpolled);
   /// Probes receivers that are late, and gives up on those that stay silent.
   void on_timer(Nanos now);
 
@@ -64,7 +64,7 @@ class LinkSender {
   void resend(Member& member, std::uint64_t sequence, bool is_probe, Nanos now);
   void release_acknowledged();
   void release_below(std::uint64_t sequence);
-  void give_up();
+  void give_up(Member& member);
 
   const SendContext context_;
   Endpoint destination_;
@@ -75,7 +75,7 @@ class LinkSender {
   std::unique_ptr<Sent[]> sent_;  // A ring, valid in [base_, next_).
   std::uint64_t base_;
   std::uint64_t next_;
-  std::uint64_t data_below_ = 0;         // One past the last packet that was not a control packet.
+  std::uint64_t oldest_normal_ = 0;      // No packet of the normal lane is outstanding below this.
   std::uint32_t bytes_since_asked_ = 0;  // Sent since the last packet with kAckNow.
 };
 

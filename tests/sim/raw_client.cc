@@ -119,7 +119,7 @@ dataplane::PollResult RawClient::poll(Nanos now, std::uint32_t budget) {
   Nanos deadline = next_ <= options_.values ? submit_at_ : kNever;
   // A second copy would only queue up behind the first.
   const bool link_busy =
-      port_.transport().link_state(configuration_.acceptors[target_].endpoint).sending;
+      port_.transport().link_state(configuration_.acceptors[target_].endpoint).holds(now);
   for (Outstanding& value : outstanding_) {
     if (value.resend_at <= now) {
       if (link_busy) {
