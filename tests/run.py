@@ -60,9 +60,9 @@ TIERS = {
         *QUICK, "release/lint", "release/docs",
         # One test each of failover, chaos, restart from disk, old data and DPDK.
         "release/failover_udp", "release/chaos_memif", "release/durable", "release/released_log",
-        "release/processes_memif",
+        "release/servers_memif", "release/sim_throughput",
         # The simulator covers every layer up to recovery. The others handle bytes from the network.
-        "asan/sim_few_seeds", "asan/dataplane", "asan/packet", "asan/proxy",
+        "asan/sim_few_seeds", "asan/dataplane", "asan/link", "asan/packet", "asan/proxy",
     ],
     "full": ["*/*"],
 }

@@ -164,7 +164,7 @@ bool PacketDistributor::admit(const Endpoint& group) {
 
 void PacketDistributor::register_counters(Registry& registry, const std::string& node) const {
   registry.add(node, "packet", faults_);
-  registry.add(node, "port", counters_);
+  registry.add(node, "shared_port", counters_);
 }
 
 }  // namespace annulus::dataplane
