@@ -18,6 +18,7 @@ FOLLOWED = ["embedding.md"]  # from its first command to its last, by tests/inst
 COMMAND = r"^ {4}(?:build/)?annulus (.*)$"
 # By page and heading: code blocks that the former leave out, and what becomes of them instead.
 ELSEWHERE = {
+    ("README.md", "Over DPDK, without a NIC"): "by tests/cluster/readme_dpdk.py",
     ("architecture.md", "Architecture"): "a drawing",
     ("install.md", "Installing"): "what is tested was built so",
     ("install.md", "What is installed"): "by install.py, into a directory of its own",

@@ -29,6 +29,7 @@ foreach name, command : {
   'workers': [files('workers.py'), annulus],
 } + (dpdk.found() ? {
   'dpdk_client': [files('dpdk_client.py'), fragile],
+  'readme_dpdk': [files('readme_dpdk.py'), annulus],
   'servers_memif': [files('three_servers.py'), annulus, 'memif'],
   'state_transfer_memif': [files('state_transfer.py'), annulus, 'memif'],
 } : {})
