@@ -244,6 +244,8 @@ class Cluster {
   bool clients_done() const;
   /// Every learner has delivered as far as any other, and some acceptor coordinates.
   bool caught_up() const;
+  /// A link still holds relayed frames, and with them their receive buffers.
+  bool relays_pending() const;
   /// Agreement at the end, completeness, nothing held that should be free.
   void check_end();
   const History& history() const { return history_; }

@@ -55,6 +55,20 @@ bool Cluster::caught_up() const {
   return true;
 }
 
+bool Cluster::relays_pending() const {
+  if (plan_.dissemination != consensus::Dissemination::kRing) return false;
+  std::vector<const NodeTransport*> nodes;
+  for (const AcceptorMachine& machine : acceptors_) nodes.push_back(machine.transport.get());
+  for (const LearnerMachine& machine : learners_) nodes.push_back(machine.transport.get());
+  for (const NodeTransport* from : nodes) {
+    if (world_.network().dead(from->index())) continue;
+    for (const NodeTransport* to : nodes) {
+      if (from->link_state(to->endpoint()).oldest_frame_at != kNever) return true;
+    }
+  }
+  return false;
+}
+
 /// One that was given up, for others execute its partitions, and that nobody can give its state:
 /// those execute others as well.
 bool Cluster::left_behind(std::uint32_t learner) const {

@@ -290,13 +290,22 @@ void plan_one(Plan& plan) {
 }
 
 /// What executes at one replica stands still until the others have filled the acceptors' memory.
+/// At times its peers are down meanwhile, so that no other replica has its state.
 void plan_slow_replica(Plan& plan) {
   const FaultOptions& options = plan.options;
-  const auto replica = static_cast<std::uint32_t>(plan.rng.below(options.replicas));
+  auto replica = static_cast<std::uint32_t>(plan.rng.below(options.replicas));
   const Nanos start = plan.micros(1'000, 40'000);
+  const Nanos end = start + plan.micros(200'000, 800'000);
+  if (!options.durable && !options.returning.empty() && plan.rng.chance(700'000)) {
+    replica = options.replicas - 1;
+    for (const std::uint32_t node : options.returning) {
+      plan.add(FaultKind::kCrash, start, node);
+      plan.add(FaultKind::kRestart, end, node);
+    }
+  }
   plan.faults.push_back({.kind = FaultKind::kStall,
                          .start = start,
-                         .end = start + plan.micros(100'000, 400'000),
+                         .end = end,
                          .a = options.executing_stages[replica]});
 }
 

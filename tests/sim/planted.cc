@@ -146,10 +146,52 @@ bool find_neighbour(RunOptions& run, Defect defect, CleanRuns& clean, std::strin
   return false;
 }
 
-/// Few clusters move partitions, and no other is worth a run for a defect of moves.
+/// Whether the seed's cluster uses the feature that the defect is in. No other is worth a run.
 bool may_show(Defect defect, std::uint64_t seed) {
   Rng rng(seed);
-  return defect != Defect::kOldAnswerDivided || draw_plan(rng).moves_at != 0;
+  const ClusterPlan plan = draw_plan(rng);
+  switch (defect) {
+    case Defect::kSkipUndecidedMask:
+      return plan.partitioned();
+    case Defect::kTrailingOutrun:
+      return !plan.durable;
+    case Defect::kLogChecksumIgnored:
+    case Defect::kLogCutAtDamage:
+    case Defect::kDamageDenied:
+      return plan.durable;
+    case Defect::kSessionsNotCopied:
+    case Defect::kImageTorn:
+    case Defect::kImageOffByOne:
+    case Defect::kHalfImageInstalled:
+    case Defect::kRangeServedEarly:
+    case Defect::kRangeCopiedEarly:
+    case Defect::kKeptExecutedTwice:
+    case Defect::kAnswersNotFetched:
+      return !plan.partitioned();
+    case Defect::kCommandBeforePieces:
+    case Defect::kLongCommandLeft:
+      return plan.long_ppm != 0;
+    case Defect::kFloorOfHighest:
+    case Defect::kClassServedEarly:
+    case Defect::kPositionAhead:
+    case Defect::kOldOvertaken:
+    case Defect::kOldOutOfOrder:
+    case Defect::kOrderLogUnchained:
+      return plan.checkpoints;
+    case Defect::kIndexOfMinority:
+    case Defect::kIndexBeforeRead:
+    case Defect::kReadBeforeIndex:
+      return plan.reads == statemachine::Reads::kIndex;
+    case Defect::kMergeOfTwoInstances:
+    case Defect::kRangeHeldTwice:
+    case Defect::kRangeHeldByNobody:
+    case Defect::kActivityOfOnePartition:
+      return plan.divided();
+    case Defect::kOldAnswerDivided:
+      return plan.moves_at != 0;
+    default:
+      return true;
+  }
 }
 
 /// The first seed that finds the defect, and has a neighbour that does; 0 if there is none.

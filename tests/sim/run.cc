@@ -7,6 +7,7 @@ namespace {
 /// milliseconds; a client that found nobody during the faults tries again every quarter second.
 constexpr Nanos kHealedLimit = 10 * kSecond;
 constexpr Nanos kSettling = 2 * kMillisecond;
+constexpr Nanos kGiveUpLimit = 3 * kSecond;
 constexpr Nanos kFaultsLimit = 60 * kSecond;
 
 void collect(const dataplane::Registry& registry, RunReport& report) {
@@ -90,6 +91,12 @@ Nanos run_phases(Scene& scene, const RunOptions& options) {
     world.failure().set(
         "liveness: " + std::to_string((world.now() - healed) / kMillisecond) +
         " ms after the last fault there is work left:" + cluster.describe_unfinished());
+  }
+  // The cluster is not at rest until links have delivered what they relay, or have given up.
+  const Nanos give_up_by = world.now() + kGiveUpLimit;
+  while (cluster.relays_pending() && world.now() < give_up_by && !world.failure().failed()) {
+    world.run([] { return false; }, world.now() + 50 * kMillisecond);
+    world.run(finished, give_up_by);
   }
   // What has waited for the last value, as reads do, is only now handed on.
   world.run([] { return false; }, world.now() + kSettling);
