@@ -16,21 +16,21 @@ namespace {
 
 constexpr auto kDefects = static_cast<std::size_t>(Defect::kCount);
 
-/// The lowest seed that finds each defect; kept up to date from what `--planted` prints.
 /// Seeds tried when a recorded one finds nothing any more.
 constexpr std::uint64_t kSearchedAgain = 100;
 
+/// A seed that finds a defect; kept up to date from what `--replay-planted` prints.
 struct Found {
   Defect defect;
   std::uint64_t seed;
 };
 constexpr Found kRecorded[] = {
-    {Defect::kLearnerTakesLatestValue, 13},
-    {Defect::kAcceptorVotesWithoutValue, 1},
-    {Defect::kAcceptorForgetsPromise, 50},
+    {Defect::kLearnerTakesLatestValue, 12},
+    {Defect::kAcceptorVotesWithoutValue, 2},
+    {Defect::kAcceptorForgetsPromise, 16},
     {Defect::kQuorumOneTooFew, 1},
     {Defect::kBallotNotUnique, 1},
-    {Defect::kDecisionAcrossBallots, 4},
+    {Defect::kDecisionAcrossBallots, 1},
     {Defect::kPhase1MinorityEnough, 2},
     {Defect::kPhase1ForgetsAccepted, 1},
     {Defect::kDuplicateExecuted, 1},
@@ -38,20 +38,20 @@ constexpr Found kRecorded[] = {
     {Defect::kSkipUndecidedMask, 50},
     {Defect::kReplicaSkipsWrite, 1},
     {Defect::kReadsInSessionTable, 1},
-    {Defect::kFloorRaisedAtSubmission, 2},
+    {Defect::kFloorRaisedAtSubmission, 1},
     {Defect::kCachedReplyOfNeighbour, 1},
     {Defect::kRepliesBySubstitute, 1},
     {Defect::kChecksumIgnored, 3},
-    {Defect::kHoleTakesCommand, 6},
-    {Defect::kPhase1TakesLowest, 6},
+    {Defect::kHoleTakesCommand, 3},
+    {Defect::kPhase1TakesLowest, 12},
     {Defect::kPhase1ForgetsOwn, 9},
-    {Defect::kFragmentOfAnyValue, 6},
-    {Defect::kPulledTakenAsDecided, 3},
-    {Defect::kCommandOvertakes, 4},
-    {Defect::kStaleExecuted, 3},
+    {Defect::kFragmentOfAnyValue, 20},
+    {Defect::kPulledTakenAsDecided, 6},
+    {Defect::kCommandOvertakes, 8},
+    {Defect::kStaleExecuted, 6},
     {Defect::kExpiryIgnoresActivity, 4},
     {Defect::kReadAnsweredUnordered, 1},
-    {Defect::kReplyPartsMixed, 15},
+    {Defect::kReplyPartsMixed, 19},
     {Defect::kRefusalBelieved, 5},
     {Defect::kAmnesiacVotes, 1},
     {Defect::kProposesPastChange, 1},
@@ -59,10 +59,10 @@ constexpr Found kRecorded[] = {
     {Defect::kUnsettledVotes, 1},
     {Defect::kChangeKeepsBallot, 1},
     {Defect::kConfigurationNotKept, 3},
-    {Defect::kTrailingOutrun, 69},
-    {Defect::kVoteBeforeWrite, 1},
+    {Defect::kTrailingOutrun, 96},
+    {Defect::kVoteBeforeWrite, 2},
     {Defect::kPromiseNotKept, 1},
-    {Defect::kLogChecksumIgnored, 10},
+    {Defect::kLogChecksumIgnored, 21},
     {Defect::kLogCutAtDamage, 5},
     {Defect::kLaterWriteVouches, 1},
     {Defect::kDiskErrorIgnored, 1},
@@ -88,9 +88,9 @@ constexpr Found kRecorded[] = {
     {Defect::kIndexOfMinority, 185},
     {Defect::kIndexBeforeRead, 12},
     {Defect::kReadBeforeIndex, 6},
-    {Defect::kStaleForgetsSeen, 9},
+    {Defect::kStaleForgetsSeen, 14},
     {Defect::kClassServedEarly, 90},
-    {Defect::kPositionAhead, 25},
+    {Defect::kPositionAhead, 35},
     {Defect::kOldOvertaken, 73},
     {Defect::kOldOutOfOrder, 160},
     {Defect::kOrderLogUnchained, 14},
