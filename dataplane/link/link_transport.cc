@@ -37,7 +37,7 @@ bool LinkTransport::receive_burst(Nanos now) {
     const std::span<const std::byte> head = datagram.head.bytes();
     links::ParsedPacket packet;
     if (!links::is_link_packet(head)) {
-      received_.push_back(std::move(datagram));
+      received_.push_back(datagram);
     } else if (parse_link_packet(head, datagram.head.size() + datagram.payload.size(), packet)) {
       links_.on_packet(packet, datagram, now, now - drained_at_);
     } else {

@@ -112,8 +112,11 @@ def looks(roots, build, commands):
 
     def look(path, names, checks):
         found.append((path, names, checks))
-        if names[0] in compiled:
-            told = compiled[names[0]]
+        # A header that only older files include is compiled as the first of them is.
+        users = (each for each in compiled if names[0] in with_headers(each, set()))
+        user = names[0] if names[0].endswith(".cc") else next(users, None)
+        if user in compiled:
+            told = compiled[user]
             listed.append({"directory": told["directory"], "file": str(path), "command":
                            told["command"].replace(f"-c {told['file']}", f"-c {path}")})
 
