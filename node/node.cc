@@ -430,6 +430,15 @@ Result<std::unique_ptr<Node>> make_node(const NodeSetup& setup, const ServiceFac
 
 namespace {
 
+/// Frames that links join take the place of the roles' assembly buffers, which are listed already.
+std::string links_memory_plan(const ClusterConfig& cluster) {
+  if (cluster.transport == TransportKind::kLocal) return "";
+  using Pool = dataplane::links::ParcelPool;
+  const std::uint64_t bytes = Pool::kParcels * sizeof(dataplane::links::Parcel) +
+                              std::uint64_t{Pool::kCopies} * dataplane::kMtuMax;
+  return std::to_string(bytes) + " bytes: frames that wait for links, touched as they queue up\n";
+}
+
 std::string replica_memory_plan(const ClusterConfig& cluster, const NodeConfig& node,
                                 std::uint32_t workers) {
   std::uint64_t services = 0;
@@ -452,21 +461,21 @@ std::string replica_memory_plan(const ClusterConfig& cluster, const NodeConfig& 
 
 std::string memory_plan(const ClusterConfig& cluster, const NodeConfig& node,
                         std::uint32_t workers) {
-  std::string text;
+  std::string text = links_memory_plan(cluster);
   switch (node.kind) {
     case NodeKind::kAcceptor:
-      text = AcceptorNode::memory_plan(acceptor_options(cluster, node));
+      text += AcceptorNode::memory_plan(acceptor_options(cluster, node));
       if (cluster.durability == Durability::kDisk) text += log_memory_plan(cluster, node);
       return text;
     case NodeKind::kReplica:
-      text = replica_memory_plan(cluster, node, workers);
+      text += replica_memory_plan(cluster, node, workers);
       for (const ServiceConfig& service : cluster.services) {
         text += std::to_string(std::uint64_t{service.memory_mb} << 20) + " bytes: segments of '" +
                 service.name + "', touched as it fills\n";
       }
       return text;
     case NodeKind::kProxy:
-      return std::to_string(client_options(cluster, node.id).buffer_bytes) +
+      return text + std::to_string(client_options(cluster, node.id).buffer_bytes) +
              " bytes: batches in flight, touched as they are sent\n";
   }
   return text;

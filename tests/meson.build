@@ -27,7 +27,7 @@ endforeach
 
 # As docs/testing.md has it, but for sanitizers, with which `annulus` is not built.
 test('sim_seeds', sanitized ? annulus_sim : annulus,
-     args: sanitized ? ['--seeds', '1..20'] : ['sim', '--seeds', '1..40'], depends: annulus_sim,
+     args: sanitized ? ['--seeds', '1..20'] : ['sim', '--seeds', '1..80'], depends: annulus_sim,
      suite: ['sim', 'asan'], timeout: 600)
 test('sim_few_seeds', annulus_sim, args: ['--seeds', sanitized ? '41..43' : '41..48'],
      suite: ['sim', 'asan'], timeout: 600)

@@ -52,7 +52,7 @@ class NodeRunner {
   bool ready() const { return readiness_ && readiness_->ready(); }
   /// Whether a service manager need not wait for it any longer.
   bool started() const;
-  /// Of a node that has ended: why it failed, if it did.
+  /// Once the node has ended, this says why it failed, if it did.
   const Status& outcome() const { return outcome_; }
   /// Whether it failed without having served or waited to be admitted. The command line or the
   /// configuration is the usual cause.

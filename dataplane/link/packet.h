@@ -55,7 +55,7 @@ struct SegmentHeader {
 };
 
 struct AckHeader {
-  u64le incarnation;     // Of the sender whose data is acknowledged.
+  u64le incarnation;     // Names the sender whose data is acknowledged.
   u64le received_below;  // Every lower sequence number has arrived or was given up.
   u64le newest_number;   // The highest packet number that arrived, side channel aside.
   u32le newest_sent_at;  // Echoed from that packet.

@@ -50,7 +50,7 @@ class LinkSender {
   using Member = Audience::Member;
   struct Sent {
     Piece piece;
-    std::uint64_t number;  // Of its first transmission; of the last copy, where copies are sent.
+    std::uint64_t number;  // The packet number of its first transmission, or of its last copy.
   };
 
   Sent& at(std::uint64_t sequence) { return sent_[sequence % kSequenceSpan]; }

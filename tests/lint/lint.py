@@ -118,7 +118,7 @@ def looks(roots, build, commands):
         if user in compiled:
             told = compiled[user]
             listed.append({"directory": told["directory"], "file": str(path), "command":
-                           told["command"].replace(f"-c {told['file']}", f"-c {path}")})
+                           told["command"].replace(f"-c {told['file']}", f"-x c++ -c {path}")})
 
     for number, names in enumerate(groups.values()):
         if len(names) == 1:
