@@ -101,7 +101,7 @@ Nanos run_phases(Scene& scene, const RunOptions& options) {
   // What has waited for the last value, as reads do, is only now handed on.
   world.run([] { return false; }, world.now() + kSettling);
   // And something may have been ordered meanwhile, such as the end of a session.
-  world.run(finished, world.now() + kSettling);
+  world.run(finished, world.now() + kHealedLimit);
   if (!world.failure().failed()) cluster.check_end();
   return healed;
 }
