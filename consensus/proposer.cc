@@ -75,6 +75,10 @@ std::uint16_t Proposer::next_replier(Nanos now) {
   return options_.client_server ? 0 : repliers_.next(next_, timer_.timeout(), now);
 }
 
+std::uint16_t Proposer::next_trusted_replier(Nanos now) {
+  return options_.client_server ? 0 : repliers_.next_trusted(next_, timer_.timeout(), now);
+}
+
 void Proposer::propose(const Value& value, Slice bytes, std::uint16_t replier, Nanos now,
                        Effects& effects) {
   CHECK(can_propose() && value.id.sequence == next_ && value.bytes == bytes.size());

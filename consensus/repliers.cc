@@ -47,6 +47,14 @@ std::uint16_t Repliers::next(std::uint64_t sequence, Nanos timeout, Nanos now) {
   return last_heard(kNobody);
 }
 
+std::uint16_t Repliers::next_trusted(std::uint64_t sequence, Nanos timeout, Nanos now) {
+  for (std::uint32_t i = 0; i < count(); ++i) {
+    turn_ = turn_ + 1 == count() ? 0 : turn_ + 1;
+    if (!suspects(candidates_[turn_])) return candidates_[turn_];
+  }
+  return next(sequence, timeout, now);
+}
+
 std::uint16_t Repliers::for_query(std::uint16_t replier, std::uint32_t attempt) const {
   const auto first = std::ranges::find(candidates_, replier) - candidates_.begin();
   const std::uint16_t in_turn = candidates_[(static_cast<std::size_t>(first) + attempt) % count()];

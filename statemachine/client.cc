@@ -235,7 +235,8 @@ void Client::Impl::propose_batch(Nanos now) {
     return;
   }
   if (effects_.room() < Effects::kPerStepMax) port_.send(now, effects_);
-  const std::uint16_t replier = proposer_.next_replier(now);
+  const std::uint16_t replier =
+      batch.reordered ? proposer_.next_trusted_replier(now) : proposer_.next_replier(now);
   // Session tables are the same everywhere, so that a session's id is.
   const bool sessions =
       std::any_of(batch.commands.begin(), batch.commands.begin() + batch.count,
