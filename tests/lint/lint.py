@@ -117,8 +117,9 @@ def looks(roots, build, commands):
         user = names[0] if names[0].endswith(".cc") else next(users, None)
         if user in compiled:
             told = compiled[user]
+            source = f"-x c++-header -c {path}" if path.suffix == ".h" else f"-c {path}"
             listed.append({"directory": told["directory"], "file": str(path), "command":
-                           told["command"].replace(f"-c {told['file']}", f"-x c++ -c {path}")})
+                           told["command"].replace(f"-c {told['file']}", source)})
 
     for number, names in enumerate(groups.values()):
         if len(names) == 1:
