@@ -63,8 +63,8 @@ class Proposer {
   std::uint64_t next_sequence() const { return next_; }
   /// The learner that should answer the next value.
   std::uint16_t next_replier(Nanos now);
-  /// The same for a value that repeats an unanswered one. It follows a long wait, after which a
-  /// dead replica is always due for a trial, so it would fail in the same way every time.
+  /// Chooses the replica that answers a retried batch, avoiding suspected replicas. A retry follows
+  /// a long wait, after which next_replier() would try a dead replica again every time.
   std::uint16_t next_trusted_replier(Nanos now);
   /// Whether the replica was late before. If it is the replier, all replicas should answer, because
   /// no replica keeps a long reply that it was not asked to send.

@@ -22,7 +22,7 @@ class Repliers {
   /// The replica that is to answer the value with `sequence`. A suspected replica passes its trial
   /// if it answers that value within `timeout`.
   std::uint16_t next(std::uint64_t sequence, Nanos timeout, Nanos now);
-  /// The same for a value that must not fail a trial: a suspected replica gets it only if all are.
+  /// Works like next(), but returns a suspected replica only if every replica is suspected.
   std::uint16_t next_trusted(std::uint64_t sequence, Nanos timeout, Nanos now);
   /// The replica for the `attempt`th query (from 1) about a value that `replier` did not answer.
   std::uint16_t for_query(std::uint16_t replier, std::uint32_t attempt) const;

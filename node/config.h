@@ -86,8 +86,8 @@ struct NodeConfig {
   // at start; where a replica keeps its newest state ("": it keeps none, and no log is trimmed).
   std::string directory;
   std::uint32_t log_mb = 1'024;
-  // With the dpdk transport: which device, and what else the EAL is told. A node that is listed by
-  // a server has that server's `device`, `eal` and `dpdk`.
+  // The dpdk transport uses this device and these extra EAL arguments. A node that is listed by a
+  // server has that server's `device`, `eal` and `dpdk`.
   std::string device;
   std::vector<std::string> eal;
   // Proxies only: the file with the password of their clients; "": see password.h.

@@ -83,7 +83,7 @@ bool find_place(NodeContext& context) {
       tell_standing(node.name, consensus::Standing::kMember, told);
       return true;
     }
-    // A member that was started again is told of its place at once.
+    // A restarted member learns at once that it is a member, so only a longer wait is reported.
     if (now - begun > 100 * kMillisecond) {
       tell_standing(node.name, consensus::Standing::kJoining, told);
       context.waited_for_admission.store(true, std::memory_order_relaxed);
