@@ -8,6 +8,7 @@
 #include "node/partitions.h"
 #include "tools/command_line.h"
 #include "tools/members_answer.h"
+#include "tools/node_faults.h"
 
 namespace annulus::tools {
 namespace {
@@ -160,6 +161,9 @@ json make_waits(const json& nodes, bool majority) {
     } else if (!told.is_null() && told["waits"] != "") {
       waits.push_back(name + " " + told["waits"].get<std::string>());
     }
+    if (told.contains("faults")) {
+      for (const json& key : told["faults"]) waits.push_back(name + ": " + fault_sentence(key));
+    }
     if (!told.contains("log") || told["log"]["full_percent"] < kNearlyFullPercent) continue;
     waits.push_back(name + ": its log is " + told["log"]["full_percent"].dump() +
                     " % full; it is kept for replicas that have not written their state since: " +
@@ -168,19 +172,13 @@ json make_waits(const json& nodes, bool majority) {
   return waits;
 }
 
-/// Replicas that cannot write their state, and a state that no disk has any more.
+/// Reports a state that no disk has any more.
 void add_disks(json& report) {
   const std::uint64_t floor = report.value("floor", std::uint64_t{0});
   std::size_t without = 0;
   for (const json& node : report["nodes"]) {
     if (node["kind"] != "replica" || !node["member"].get<bool>()) continue;
-    const std::string name = node["name"];
     const json& told = node["told"];
-    if (told.contains("cannot_write")) {
-      report["waits"].push_back(name +
-                                " cannot write its state: make room on its disk, or mend that; its "
-                                "log says why");
-    }
     without += told.contains("gets_nothing") ? 1 : 0;
   }
   if (floor <= 1 || without != report["members"]["replicas"].size()) return;

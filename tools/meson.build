@@ -31,6 +31,7 @@ foreach name, sources : {
     'hub_control.cc',
     'inspect_checkpoint.cc',
     'inspect_command.cc',
+    'node_faults.cc',
     'node_status.cc',
     'process_family.cc',
   ),

@@ -9,7 +9,9 @@
 #include "consensus/membership.h"
 #include "node/node_checkpoint.h"
 #include "node/partitions.h"
+#include "tools/config_command.h"
 #include "tools/members_answer.h"
+#include "tools/node_faults.h"
 #include "tools/recovery_text.h"
 #include "tools/telemetry.h"
 
@@ -79,6 +81,7 @@ NodeStatus::NodeStatus(const Config& config, const NodeConfig& node, Node& runs,
   add("recovery_seconds_left", [this] { return seconds_left_; });
   if (node.directory.empty()) return;
   add("checkpoint_age_seconds", [this] { return checkpoint_age(); });
+  add("checkpoint_failing", [this] { return std::uint64_t{cannot_write_}; });
 }
 
 std::uint64_t NodeStatus::figure(const char* stage, const char* name) const {
@@ -86,10 +89,7 @@ std::uint64_t NodeStatus::figure(const char* stage, const char* name) const {
   return found == figures_.end() ? 0 : found->second;
 }
 
-void NodeStatus::renew() {
-  const Clock::time_point now = Clock::now();
-  if (now < renew_at_) return;
-  renew_at_ = now + kRenewEvery;
+void NodeStatus::read_figures() {
   figures_.clear();
   for (const dataplane::Registry::Group& group : registry_.groups()) {
     if (node_of_label(group.node) != node_.name) continue;
@@ -97,6 +97,27 @@ void NodeStatus::renew() {
       figures_[{group.stage, group.names[i]}] += group.values[i].get();
     }
   }
+  for (const dataplane::Registry::Gauge& gauge : registry_.gauges()) {
+    if (node_of_label(gauge.node) != node_.name) continue;
+    figures_[{gauge.stage, gauge.name}] += gauge.read();
+  }
+}
+
+void NodeStatus::follow_faults() {
+  for (const NodeFault& fault : node_faults()) {
+    if (figure(fault.stage, fault.gauge) != 0) {
+      if (faults_.insert(fault.key()).second) print_error(node_.name + ": " + fault.sentence);
+    } else if (faults_.erase(fault.key()) != 0) {
+      std::printf("%s: the fault '%s' has cleared\n", node_.name.c_str(), fault.gauge);
+    }
+  }
+}
+
+void NodeStatus::renew() {
+  const Clock::time_point now = Clock::now();
+  if (now < renew_at_) return;
+  renew_at_ = now + kRenewEvery;
+  read_figures();
   note_motions();
   waits_ = missing();
   json told = {{"name", node_.name},
@@ -105,6 +126,8 @@ void NodeStatus::renew() {
                {"release", release()},
                {"waits", waits_},
                {"silent", peers_.silent()}};
+  follow_faults();
+  if (!faults_.empty()) told["faults"] = faults_;
   if (consensus::AcceptorNode* const acceptor = runs_.acceptor(); acceptor != nullptr) {
     told["standing"] = to_string(acceptor->standing());
     const consensus::Configuration members = consensus::decode(acceptor->board().read(), {});

@@ -6,6 +6,7 @@
 #include <cstdint>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <utility>
 
@@ -42,7 +43,8 @@ class NodeStatus {
   /// Another replica is fetching its state from this one.
   bool gives_state() const { return given_.within(std::chrono::seconds(2)); }
 
-  /// {"name", "kind", "address", "release", "waits", "silent": {address: seconds}}, and
+  /// {"name", "kind", "address", "release", "waits", "silent": {address: seconds},
+  /// "faults": [NodeFault::key()...] if there are any}, and
   /// of an acceptor {"standing", "epoch", "settled", "majority_lost", "coordinator", "coordinates",
   /// "decided", "floor", "log": {"free_bytes", "full_percent"}},
   /// of a replica {"decided", "position", "recovering", "gets_nothing", "reads_back",
@@ -66,6 +68,8 @@ class NodeStatus {
   };
 
   std::uint64_t figure(const char* stage, const char* name) const;
+  void read_figures();
+  void follow_faults();
   std::string missing() const;
   std::string acceptor_misses() const;
   std::string replica_misses() const;
@@ -88,6 +92,7 @@ class NodeStatus {
   const Peers& peers_;
   consensus::Greeter& greeter_;
   std::map<std::pair<std::string, std::string>, std::uint64_t> figures_;  // by stage and name
+  std::set<std::string> faults_;  // NodeFault::key() of each that is present
   std::string waits_;
   std::string text_;
   Clock::time_point renew_at_;

@@ -64,7 +64,7 @@ def disk_takes_nothing(cluster, port):
     limit_files(cluster, "replica1", BLOCK)
     for written in range(3):
         write_all(port, written)
-    waits_for(cluster, "replica1 cannot write its state")
+    waits_for(cluster, "replica1: the replica cannot write its checkpoint")
     cluster.reports(lambda report, _: report["floor"] > 1)
     has_said(cluster, "acceptor1", "kept from instance 1 on, for replica1", "log")
     has_said(cluster, "replica2", "has a checkpoint of", "log")
