@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """README.md and docs/: links lead somewhere, the README lists every page, a test types the commands
-of each code block, the program knows the subcommand and the options of those that run it, and
+of each code block, the program knows the subcommand and the options of those that run it,
+docs/cli.md has every command and option of --help, C++ code is that of the examples, and
 docs/protocol.md has the rules that the code cites.
 
 usage: docs.py ANNULUS
@@ -13,9 +14,12 @@ from functools import lru_cache
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-TYPISTS = [ROOT / "tests/install/debian.py", ROOT / "tests/qemu/servers.py"]
+TYPISTS = [ROOT / "tests/install/debian.py", ROOT / "tests/qemu/servers.py",
+           ROOT / "tests/cluster/runbooks.py"]
 FOLLOWED = ["embedding.md"]  # from its first command to its last, by tests/install/install.py
-COMMAND = r"^ {4}(?:build/)?annulus (.*)$"
+CODE = r"^ {4}(?: {3})?"  # A code block is indented by three more inside a numbered list.
+COMMAND = CODE + r"(?:build/)?annulus (.*)$"
+OPTION = r"--[a-z][\w-]*"
 # By page and heading: code blocks that the former leave out, and what becomes of them instead.
 ELSEWHERE = {
     ("README.md", "Over DPDK, without a NIC"): "by tests/cluster/readme_dpdk.py",
@@ -55,10 +59,10 @@ def commands(page):
 
 def untyped(page):
     """Headings under which are commands that no test types; and what is said of others in vain."""
-    text = re.sub(r"^```.*?^```$", "", page.read_text(), flags=re.M | re.S)
+    text = re.sub(r"^ *```.*?^ *```$", "", page.read_text(), flags=re.M | re.S)
     parts = re.split(r"^#+ (.*)\n", text, flags=re.M)
     left = {heading for heading, text in zip(parts[1::2], parts[2::2])
-            if re.search(r"^ {4}\S", text, re.M) and page.name not in FOLLOWED
+            if re.search(CODE + r"\S", text, re.M) and page.name not in FOLLOWED
             and not any(f'commands("{heading}")' in test.read_text() for test in TYPISTS)}
     known = {heading for name, heading in ELSEWHERE if name == page.name}
     for heading in sorted(left - known):
@@ -85,6 +89,51 @@ def understood(annulus, words):
                for word in words if word.startswith("--"))
 
 
+def options_by_command(annulus, *command):
+    """Maps every command that --help leads to, such as "cluster add", to its options."""
+    text = known(annulus, *command)
+    listed = re.search(r"\nSubcommands:\n(.*?)(?:\n\n|\Z)", text, re.S)
+    if listed:
+        return {name: options for word in re.findall(r"^  (\S+)", listed[1], re.M)
+                for name, options in options_by_command(annulus, *command, word).items()}
+    names = " ".join(re.findall(r"^  (-\S+)", text, re.M))
+    return {" ".join(command): set(re.findall(OPTION, names)) - {"--help"}}
+
+
+def differences(what, documented, actual):
+    for name in sorted(actual - documented):
+        yield f"docs/cli.md: add '{name}' to {what}"
+    for name in sorted(documented - actual):
+        yield f"docs/cli.md: remove '{name}' from {what}: --help does not have it"
+
+
+def cli_differences(annulus, page):
+    """The reference has a section for each command, with a table that explains its options. A
+    subcommand has a row in that section, whose last cell lists the options that it takes."""
+    actual = options_by_command(annulus)
+    parts = re.split(r"^## annulus (.*)\n", page.read_text(), flags=re.M)
+    sections = dict(zip(parts[1::2], parts[2::2]))
+    yield from differences("the sections", set(sections), {name.split()[0] for name in actual})
+    for top, text in sections.items():
+        own = {name: options for name, options in actual.items() if name.split()[0] == top}
+        explained = " ".join(re.findall(r"^\| (`--.*?) \| \S", text, re.M))
+        yield from differences(f"the options of '{top}'", set(re.findall(OPTION, explained)),
+                               set().union(*own.values()))
+        rows = dict(re.findall(rf"^\| `({top} [a-z][\w-]*).*\|(.*)\|$", text, re.M))
+        yield from differences(f"the commands of '{top}'", set(rows), set(own) - {top})
+        for name in sorted(rows.keys() & own.keys()):
+            yield from differences(f"the row of '{name}'", set(re.findall(OPTION, rows[name])),
+                                   own[name])
+
+
+def uncompiled(page):
+    """C++ code that is in none of the examples, which the build compiles."""
+    examples = "".join(path.read_text() for path in (ROOT / "tools/example").glob("*.cc"))
+    for code in re.findall(r"^```cpp\n(.*?)^```$", page.read_text(), re.M | re.S):
+        if code not in examples:
+            yield f"{page.relative_to(ROOT)}: no example has the code '{code.splitlines()[0]}'"
+
+
 def uncited(page):
     """Rules that the code cites, as T5b, and the page of the protocol lacks; and the other way."""
     cited = {rule for folder in ("consensus", "dataplane", "recovery", "statemachine", "tests")
@@ -106,7 +155,8 @@ def main():
     found = [f"README.md: does not list docs/{page.name}" for page in pages
              if f"(docs/{page.name})" not in readme.read_text()]
     for page in [readme, ROOT / "STYLE.md", *pages]:
-        found += [*dead_links(page), *unknown(sys.argv[1], page), *untyped(page)]
+        found += [*dead_links(page), *unknown(sys.argv[1], page), *untyped(page), *uncompiled(page)]
+    found += cli_differences(sys.argv[1], ROOT / "docs/cli.md")
     found += uncited(ROOT / "docs/protocol.md")
     checked = sum(len(list(commands(page))) for page in [readme, *pages])
     print("\n".join(found))

@@ -22,6 +22,7 @@ foreach name, command : {
   'released_log': [files('released_log.py'), annulus],
   'replica_disks': [files('replica_disks.py'), annulus],
   'replica_gone': [files('replica_gone.py'), annulus],
+  'runbooks': [files('runbooks.py'), annulus],
   'server_start': [files('server_start.py'), annulus],
   'servers_udp': [files('three_servers.py'), annulus, 'udp'],
   'state_machine': [files('state_machine.py'), seats],

@@ -166,7 +166,7 @@ def grows(cluster):
 
 
 def is_restored(cluster):
-    """From a backup, as docs/running.md has it."""
+    """From a backup, as docs/runbooks.md has it."""
     names = list(cluster.running)
     copied = ["acceptor1", "acceptor2", "replica1", "replica3", "replica5"]
     cluster.stop()

@@ -117,7 +117,7 @@ def main():
     machine.run("systemctl stop 'annulus@*'")
 
     follow(machine, running.commands("On several machines"), several)
-    follow(machine, Page(source, "docs/monitoring.md").commands("How the cluster stands"))
+    follow(machine, Page(source, "docs/monitoring.md").commands("Cluster status"))
     ask(b"SET k v\r\n", b"+OK\r\n")
     machine.stop()  # and once through a driver of DPDK that the package recommends
     machine.start("annulus dev --processes --transport memif --dir /tmp/memif", SERVES)

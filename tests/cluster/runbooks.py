@@ -1,0 +1,198 @@
+#!/usr/bin/env python3
+"""Follows docs/runbooks.md on loopback, with logs on disk. The commands are those of the page; the
+steps that it gives in prose, such as stopping a server, are done here. Acknowledged writes must
+survive every procedure except a restore, which must bring back exactly the backup.
+
+usage: runbooks.py ANNULUS
+"""
+
+import re
+import shlex
+import shutil
+import subprocess
+import sys
+import tempfile
+import textwrap
+from pathlib import Path
+
+from nodes import Nodes, perform
+from processes import free_port
+from redis_clients import RedisClients, expect, require_clients
+from waiting import eventually
+
+ROOT = Path(__file__).resolve().parents[2]
+sys.path.append(str(ROOT / "tests/install"))
+from page import Page  # noqa: E402
+
+PAGE = Page(ROOT, "docs/runbooks.md")
+DATA = "/var/lib/annulus"
+
+
+class Servers(Nodes):
+    """Each server has its own directory in place of DATA, and free ports on loopback."""
+
+    def __init__(self, annulus):
+        self.annulus, self.running = annulus, {}
+        self.directory = Path(tempfile.mkdtemp(prefix="annulus-"))
+        self.clients, self.writes = {}, 0
+        self.path("all").write_text(
+            f'[cluster]\nid = 7311\ndissemination = "fanout"\ndurability = "disk"\n'
+            f'[process]\nruntime = "{self.directory}"\nidle = "sleep"\n')
+        for number in (1, 2, 3):
+            self.add_tables(number, joins=False)
+
+    def path(self, name):
+        return self.directory / "cluster.toml"
+
+    def data(self, number):
+        return self.directory / f"data{number}"
+
+    def add_tables(self, number, joins):
+        """Appends the page's tables of server4 to the file, adapted to this server."""
+        text = re.search(r"```toml\n(.*?)```", PAGE.sections["With a new address"], re.S)[1]
+        text = re.sub(r'(?<=[a-z])4"', f'{number}"', textwrap.dedent(text))
+        text = re.sub(r"^id = ", f"id = {number}", text, flags=re.M)
+        self.clients[number] = RedisClients(free_port())
+        text = text.replace("10.0.0.4:6379", f"127.0.0.1:{self.clients[number].port}")
+        text = re.sub(r"10\.0\.0\.4:\d+", lambda _: f"127.0.0.1:{free_port()}", text)
+        text = text.replace("[[acceptors]]\n", "[[acceptors]]\nlog_mb = 16\n")
+        text = text.replace(DATA, str(self.data(number)))
+        self.data(number).mkdir()
+        with open(self.path("all"), "a") as file:
+            file.write(text if joins else text.replace("joins = true\n", ""))
+
+    def type(self, command, *numbers, status=0):
+        """Runs a command as on each of these servers. The page writes most of them for server1."""
+        for number in numbers or (1,):
+            typed = re.sub(r"(server|acceptor|replica)1\b", rf"\g<1>{number}", command)
+            words = shlex.split(typed.replace(DATA, str(self.data(number))))
+            words[0] = self.annulus if words[0] == "annulus" else words[0]
+            if words[1] == "node":
+                name = words[words.index("--name") + 1]
+                with open(self.log(name), "w") as log:
+                    self.running[name] = subprocess.Popen(words, cwd=self.directory, stdout=log,
+                                                          stderr=log)
+            elif "--check" in words:
+                eventually(f"status {status} of {typed}",
+                           lambda: self.run(words).returncode == status)
+            else:
+                done = self.run(words)
+                assert done.returncode == status, done
+
+    def run(self, words):
+        return subprocess.run(words, cwd=self.directory, capture_output=True, text=True,
+                              timeout=120)
+
+    def shut_down(self, *numbers):
+        processes = [self.running.pop(f"server{number}") for number in numbers]
+        for process in processes:
+            process.terminate()
+        for process in processes:
+            process.wait(timeout=120)
+
+    def serves(self, number):
+        """Every earlier write is there, exactly once, and another one succeeds."""
+        self.said(f"server{number}", "ready\n")
+        self.writes += 1
+        expect(self.clients[number].cli("INCR", "writes"), str(self.writes))
+
+
+def first_start(cluster):
+    """Three servers form a cluster."""
+    check_file, doctor, start, check = PAGE.commands("First start")
+    for command in (check_file, doctor, start):
+        cluster.type(command, 1, 2, 3)
+    cluster.type(check)
+    cluster.serves(1)
+    # Filling the logs once makes the replicas write checkpoints, which the later steps need.
+    subprocess.run(["redis-benchmark", "-p", str(cluster.clients[1].port), "-t", "set", "-c", "2",
+                    "-d", "40000", "-n", "500"], check=True, stdout=subprocess.DEVNULL, timeout=120)
+    for number in (1, 2, 3):
+        inspect = [cluster.annulus, "inspect", "checkpoint",
+                   cluster.data(number) / f"replica{number}"]
+        eventually("a checkpoint", lambda: cluster.run(inspect).returncode == 0)
+
+
+def rolling_restart(cluster):
+    """The other servers serve while each one is down."""
+    before, start, after = PAGE.commands("Rolling restart")
+    for number in (1, 2, 3):
+        cluster.type(before)
+        cluster.shut_down(number)
+        cluster.serves(number % 3 + 1)
+        cluster.type(start, number)
+        cluster.type(after)
+
+
+def same_address(cluster):
+    """A server with empty disks takes its old place."""
+    start, check = PAGE.commands("With the same address")
+    cluster.shut_down(3)
+    shutil.rmtree(cluster.data(3))
+    cluster.data(3).mkdir()
+    cluster.type(start)
+    cluster.type(check)
+    cluster.serves(3)
+
+
+def lost_majority(cluster):
+    """One server answers stale reads, and a second one brings the quorum back."""
+    check, start = PAGE.commands("Losing a majority")
+    cluster.serves(1)
+    cluster.shut_down(2, 3)
+    cluster.type(check, status=5)
+    eventually("a stale read", lambda: subprocess.run(
+        ["redis-cli", "-p", str(cluster.clients[1].port)], input="READONLY\nGET writes\n",
+        capture_output=True, text=True, timeout=60).stdout.split() == ["OK", str(cluster.writes)])
+    cluster.type(start)
+    cluster.serves(2)
+    cluster.start("server3")
+    cluster.type(check)
+
+
+def backup_and_restore(cluster):
+    """The archives of two servers bring back the state of the backup on all three."""
+    empty, unpack, start, join, check = PAGE.commands("Restore")
+    cluster.shut_down(1, 2, 3)
+    for command in PAGE.commands("Backup"):
+        cluster.type(command, 1, 2)
+    cluster.type(start, 1, 2, 3)
+    cluster.serves(1)
+    cluster.shut_down(1, 2, 3)
+    cluster.writes -= 1
+    cluster.type(empty, 1, 2, 3)
+    cluster.type(unpack, 1, 2)
+    cluster.type(start, 1, 2)
+    cluster.type(join)
+    cluster.type(check)
+    cluster.serves(3)
+
+
+def upgrade(cluster):
+    """The data survives a full stop. released_log.py covers the files of earlier releases."""
+    check_file, start, check = PAGE.commands("Upgrading")
+    cluster.shut_down(1, 2, 3)
+    cluster.type(check_file, 1, 2, 3)
+    cluster.type(start, 1, 2, 3)
+    cluster.type(check)
+    cluster.serves(2)
+
+
+def new_address(cluster):
+    """A fourth server replaces the third, and then forms a quorum with the second."""
+    start, *replace, check = PAGE.commands("With a new address")
+    cluster.shut_down(3)
+    text = re.sub(r'\[\[proxies\]\]\nname = "proxy3"[^[]*', "", cluster.path("all").read_text())
+    cluster.path("all").write_text(text.replace(', "proxy3"', ""))
+    cluster.add_tables(4, joins=True)
+    cluster.type(start)
+    for command in (*replace, check):
+        cluster.type(command)
+    cluster.shut_down(1)
+    cluster.serves(4)
+
+
+if __name__ == "__main__":
+    require_clients()
+    sys.exit(perform(Servers(str(Path(sys.argv[1]).resolve())), first_start, rolling_restart,
+                     same_address, lost_majority, backup_and_restore, upgrade, new_address))
