@@ -14,6 +14,7 @@ foreach name, command : {
   'durable': [files('durable.py'), annulus],
   'fragile_service': [files('fragile.py'), fragile],
   'identity': [files('identity.py'), annulus],
+  'kv_client': [files('kv_client.py'), annulus, kv_client],
   'members_disk': [files('members.py'), annulus, 'disk'],
   'members_memory': [files('members.py'), annulus, 'memory'],
   'monitoring': [files('monitoring.py'), annulus],

@@ -1,3 +1,4 @@
 # A service of one's own, as its author builds it.
 accounts = executable('accounts', 'accounts.cc', dependencies: annulus_dep)
 seats = executable('seats', 'seats.cc', dependencies: annulus_dep)
+kv_client = executable('kv_client', 'kv_client.cc', dependencies: annulus_dep)
