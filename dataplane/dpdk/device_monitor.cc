@@ -86,7 +86,7 @@ void DeviceMonitor::reset_if_requested(Time now) {
     reset_at_ = now;
     link_up_.store(false, std::memory_order_relaxed);
     counters_[DeviceCounter::kResets].add();
-    note("warning: ", "its driver asked for a reset; no frames pass until that is done");
+    note("warning: ", "the driver requested a reset; no frames pass until it has finished");
   }
   if (!reset_pending_ || now < reset_at_) return;
   const Status status = device_.reset();

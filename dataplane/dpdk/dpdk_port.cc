@@ -13,10 +13,12 @@ namespace {
 static_assert(kDpdkRolesMax < BurstGuard::kQueuesMax);
 
 Status check_config(const DpdkConfig& config) {
+  if (Status status = check_device_name(config.device); !status) return status;
   if (config.mtu < kMtuMin || config.mtu > kDpdkMtuMax) {
     return Error{"device '" + config.device + "': mtu = " + std::to_string(config.mtu) +
                  " is not between " + std::to_string(kMtuMin) + " and " +
-                 std::to_string(kDpdkMtuMax) + "; networks carry 1500, or 9000 as jumbo frames"};
+                 std::to_string(kDpdkMtuMax) +
+                 "; use 1500, or 9000 if the network supports jumbo frames"};
   }
   const std::pair<const char*, std::uint32_t> queues[] = {
       {"rx_queue_frames", config.rx_queue_frames}, {"tx_queue_frames", config.tx_queue_frames}};
@@ -32,13 +34,13 @@ Status check_endpoints(const std::string& device, std::span<const Endpoint> endp
   const std::string where = "device '" + device + "': ";
   if (endpoints.empty() || endpoints.size() > kDpdkRolesMax) {
     return Error{where + "a port serves between 1 and " + std::to_string(kDpdkRolesMax) +
-                 " endpoints, and " + std::to_string(endpoints.size()) + " were asked for"};
+                 " endpoints, and " + std::to_string(endpoints.size()) + " were requested"};
   }
   for (const Endpoint& endpoint : endpoints) {
     const std::string named = where + "'" + to_string(endpoint) + "' ";
     if (endpoint.address == 0 || endpoint.port == 0 || endpoint.multicast()) {
       return Error{named +
-                   "is not an endpoint of a host; write its own address and port, such as "
+                   "is not a unicast endpoint; write the node's IP address and UDP port, such as "
                    "10.77.0.1:4000"};
     }
     if (endpoint.address != endpoints.front().address) {
@@ -69,6 +71,15 @@ Result<std::unique_ptr<EthernetDevice>> probe_device(const DpdkConfig& config,
                                 .tx_queue_frames = config.tx_queue_frames,
                                 .tx_queues_wanted = roles,
                                 .link_wait_ms = config.link_wait_ms});
+}
+
+/// Adds the amount to set, if the pools failed because the configured memory is too small.
+Error with_memory_needed(Error error, const DpdkConfig& config, std::uint32_t roles) {
+  const std::uint32_t needed_mib = eal_memory_mib(plan_dpdk_memory(config, roles).bytes());
+  if (config.eal.memory_mib != 0 && config.eal.memory_mib < needed_mib) {
+    error.message += "; this port needs memory_mib = " + std::to_string(needed_mib);
+  }
+  return error;
 }
 
 /// The device's own, or for one that has none (ring) a locally administered one of our address.
@@ -106,7 +117,7 @@ Result<std::shared_ptr<DpdkPort>> DpdkPort::open(DpdkConfig config,
   auto device = probe_device(config, roles);
   if (!device) return device.error();
   auto pools = create_pools(config, roles, device.value()->numa_node());
-  if (!pools) return pools.error();
+  if (!pools) return with_memory_needed(pools.error(), config, roles);
   if (Status status = device.value()->configure(pools->rx.get()); !status) {
     device.value().reset();  // It may refer to the pools.
     return status.error();
@@ -161,13 +172,13 @@ DpdkPort::DpdkPort(const DpdkConfig& config, std::span<const Endpoint> endpoints
 Status DpdkPort::join(std::uint32_t role, const Endpoint& group) {
   if (!group.multicast() || group.port == 0) {
     return Error{std::string("group '").append(to_string(group)) +
-                 "' is not a multicast group with a port; write one of 224.0.0.0/4, such as "
+                 "' is not a multicast group with a port; use an address in 224.0.0.0/4, such as "
                  "239.77.0.1:4100"};
   }
   if (inboxes_[role]->accepts(group)) return {};
   if (!distributor_.admit(group)) {
     return Error{"group " + to_string(group) + ": a port joins at most " +
-                 std::to_string(kGroupsMax) + " groups; let partitions share some"};
+                 std::to_string(kGroupsMax) + " multicast groups"};
   }
   inboxes_[role]->join(group);
   constexpr std::uint32_t kAllHosts = 0xe0000001;  // IGMP queries are sent to this group.

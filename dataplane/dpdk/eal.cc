@@ -133,11 +133,18 @@ std::vector<std::string> memory_arguments(const EalConfig& config, std::uint32_t
   return {option + amount};
 }
 
+/// DPDK reports these on every start without shared files. Quoted, they would hide the real cause.
+bool is_routine(const std::string& line) {
+  return line.find("No legacy callbacks") != std::string::npos ||
+         line.find("Failed to register mp action callback") != std::string::npos;
+}
+
 std::vector<std::string> distinct_lines(const std::string& text) {
   std::istringstream in(text);
   std::vector<std::string> lines;
   for (std::string line; std::getline(in, line);) {
-    if (!line.empty() && std::find(lines.begin(), lines.end(), line) == lines.end()) {
+    if (!line.empty() && !is_routine(line) &&
+        std::find(lines.begin(), lines.end(), line) == lines.end()) {
       lines.push_back(line);
     }
   }
@@ -150,21 +157,23 @@ Error explain(const EalConfig& config, const std::vector<std::string>& arguments
   const auto mentions = [&](const char* words) { return text.find(words) != std::string::npos; };
   if (mentions("Cannot create lock on") || mentions("another primary process")) {
     return {"dpdk: another process runs with file prefix '" + config.file_prefix +
-            "'; stop it, or give this one another with the EAL argument --file-prefix"};
+            "'; stop it, or choose another prefix with --file-prefix in 'eal'"};
   }
   if (mentions("unrecognized option") || mentions("invalid option") ||
       mentions("Invalid 'command line' arguments") || mentions("invalid parameters") ||
       mentions("unknown argument")) {
     std::string all;
     for (const std::string& argument : config.arguments) all += " " + argument;
-    return {"dpdk: an EAL argument of" +
-            (all.empty() ? " the transport" : " '" + all.substr(1) + "'") +
-            " is not known to this DPDK; 'dpdk-testpmd --help' lists what is" + said.quoted()};
+    return {"dpdk: an EAL argument in" +
+            (all.empty() ? " the built-in list" : " '" + all.substr(1) + "'") +
+            " is not known to this DPDK release; correct 'eal' in the configuration ('dpdk-testpmd "
+            "--help' lists the valid arguments)" +
+            said.quoted()};
   }
   std::string all;
   for (const std::string& argument : arguments) all += " " + argument;
-  return {"dpdk: the environment layer did not start (" + std::string(rte_strerror(rte_errno)) +
-          "); it was given '" + all.substr(1) + "'" + said.quoted()};
+  return {"dpdk: the EAL failed to start (" + std::string(rte_strerror(rte_errno)) +
+          "); its arguments were '" + all.substr(1) + "'" + said.quoted()};
 }
 
 }  // namespace
@@ -249,7 +258,8 @@ Status start_eal(const EalConfig& config, std::uint32_t memory_mib) {
   static bool failed = false;
   const std::lock_guard lock(mutex);
   if (started) return {};
-  if (failed) return Error{"dpdk: the environment layer failed before, and starts once a process"};
+  if (failed)
+    return Error{"dpdk: the EAL has already failed to start, and a process can start it only once"};
   for (const std::string& device : config.pci_devices) {
     if (Status status = check_pci_device("/sys", device); !status) return status;
   }

@@ -8,6 +8,7 @@
 #include <array>
 #include <bit>
 #include <chrono>
+#include <csignal>
 #include <cstring>
 #include <string_view>
 #include <thread>
@@ -91,17 +92,26 @@ Error step_error(const DeviceConfig& config, const char* step, int result, const
           said.quoted()};
 }
 
+/// A server blocks SIGINT and SIGTERM to read them from a descriptor, which it polls only after the
+/// port is open.
+bool stop_signal_pending() {
+  sigset_t pending;
+  return sigpending(&pending) == 0 &&
+         (sigismember(&pending, SIGINT) == 1 || sigismember(&pending, SIGTERM) == 1);
+}
+
 Error link_error(const DeviceConfig& config) {
   const std::string waited = "device '" + config.device + "': no link after " +
                              std::to_string(config.link_wait_ms) + " ms";
   const std::string socket = device_argument(config.device, "socket");
   if (device_name(config.device).starts_with("net_memif")) {
-    return {waited + ": nobody serves " + (socket.empty() ? "its socket" : socket) +
-            "; start 'annulus hub' on that directory first"};
+    return {
+        waited + ": no hub accepted a connection on " + (socket.empty() ? "its socket" : socket) +
+        "; start 'annulus hub' on that directory first, and give each process a socket of its own"};
   }
   return {waited +
-          "; check cable, switch port and the other end, raise link_wait_ms, or set it to 0 to "
-          "start without a link"};
+          "; check the cable and the switch port, raise link_wait_ms, or set it to 0 to start "
+          "without a link"};
 }
 
 }  // namespace
@@ -157,12 +167,12 @@ Status EthernetDevice::find() {
       names += (names.empty() ? "'" : ", '") + std::string(name) + "'";
     }
     return Error{"device '" + device + "': it has " + std::to_string(ports.size()) + " ports (" +
-                 names + "); choose one by an argument of its driver, such as port=0 of mlx4"};
+                 names + "); choose one with a driver argument, such as port=0 for mlx4"};
   }
   if (result < 0 || ports.empty()) {
     if (is_pci_device(device)) {
-      return Error{"device '" + device + "': DPDK could not take it over (" +
-                   (result < 0 ? reason(result) : "no driver made a port of it") +
+      return Error{"device '" + device + "': DPDK could not open it (" +
+                   (result < 0 ? reason(result) : "no driver created a port for it") +
                    "); 'annulus doctor' checks its driver package, firmware and IOMMU group" +
                    said.quoted()};
     }
@@ -181,12 +191,12 @@ Status EthernetDevice::configure(rte_mempool* rx_pool) {
   const EalLog said;
   rte_eth_dev_info info;
   if (int r = rte_eth_dev_info_get(id_, &info); r != 0) {
-    return step_error(config_, "asking its abilities", r, said);
+    return step_error(config_, "reading its capabilities", r, said);
   }
   if (!understates_mtu(info.driver_name) && config_.mtu > mtu_max(info)) {
-    return Error{"device '" + config_.device + "': it carries an MTU of " +
-                 std::to_string(mtu_max(info)) + " at most and the config says " +
-                 std::to_string(config_.mtu) + "; lower mtu"};
+    return Error{
+        "device '" + config_.device + "': it supports an MTU of " + std::to_string(mtu_max(info)) +
+        " at most, but the configuration has mtu = " + std::to_string(config_.mtu) + "; lower mtu"};
   }
   rx_pool_ = rx_pool;
   driver_ = info.driver_name;
@@ -212,7 +222,7 @@ Status EthernetDevice::configure(rte_mempool* rx_pool) {
   if (!status) return status;
   rte_ether_addr mac;
   if (int r = rte_eth_macaddr_get(id_, &mac); r != 0) {
-    return step_error(config_, "reading its address", r, said);
+    return step_error(config_, "reading its MAC address", r, said);
   }
   std::memcpy(mac_.bytes.data(), mac.addr_bytes, mac_.bytes.size());
   return {};
@@ -258,6 +268,9 @@ Status EthernetDevice::start() {
     if (result != 0 && !memif_client_) return step_error(config_, "starting it", result, said);
     if (result == 0 && (config_.link_wait_ms == 0 || link_up())) return {};
     if (std::chrono::steady_clock::now() >= deadline) return link_error(config_);
+    if (stop_signal_pending()) {
+      return Error{"device '" + config_.device + "': interrupted while waiting for its link"};
+    }
   }
 }
 
@@ -301,7 +314,7 @@ Status EthernetDevice::reset() {
       std::memcmp(mac.addr_bytes, mac_.bytes.data(), mac_.bytes.size()) != 0) {
     std::memcpy(mac.addr_bytes, mac_.bytes.data(), mac_.bytes.size());
     if (int r = rte_eth_dev_default_mac_addr_set(id_, &mac); r != 0) {
-      return step_error(config_, "restoring its address", r, said);
+      return step_error(config_, "restoring its MAC address", r, said);
     }
   }
   if (int r = try_start(); r != 0) return step_error(config_, "starting it", r, said);

@@ -44,7 +44,7 @@ class EthernetDevice {
 
   /// The device receives into `rx_pool`, which must outlive it.
   Status configure(rte_mempool* rx_pool);
-  /// Starts the device and waits for its link.
+  /// Starts the device and waits for its link. A pending SIGINT or SIGTERM ends the wait.
   Status start();
   /// Lets frames to a multicast address in, by the finest filter that the device has.
   Status admit_multicast(const MacAddress& group);

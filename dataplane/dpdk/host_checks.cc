@@ -59,7 +59,7 @@ Status check_iommu_group(const std::filesystem::path& entry, const std::string& 
     return Error{"device '" + device + "': it shares its IOMMU group with " + address +
                  ", which is bound to the kernel's driver '" + driver +
                  "'; 'dpdk-devbind.py --bind=vfio-pci " + address +
-                 "' takes that device from the kernel too, or move the card to another slot"};
+                 "' unbinds that device from the kernel too, or move the card to another slot"};
   }
   return {};
 }
@@ -103,6 +103,16 @@ bool is_pci_device(const std::string& device) {
   static const std::regex kAddress(
       "([0-9a-fA-F]{4,8}:)?[0-9a-fA-F]{2}:[0-9a-fA-F]{2}\\.[0-7](,.*)?");
   return std::regex_match(device, kAddress);
+}
+
+Status check_device_name(const std::string& device) {
+  // Every bus address has punctuation, and every virtual driver's name has an underscore.
+  const std::string name = device_name(device);
+  if (!std::ranges::all_of(name, [](unsigned char c) { return std::isalnum(c) != 0; })) return {};
+  return Error{"device '" + device +
+               "' is not a DPDK device; write the port's PCI address, such as 0000:01:00.0 "
+               "('dpdk-devbind.py --status-dev net' lists them), or net_af_packet0,iface=" +
+               (name.empty() ? "eth1" : name) + " to use a kernel interface"};
 }
 
 std::string canonical_device(const std::string& device) {
@@ -167,7 +177,7 @@ Status check_pci_device(const std::string& sys, const std::string& device) {
   return Error{"device '" + device + "': it is bound to " +
                (driver.empty() ? "no driver" : "the kernel's driver '" + driver + "'") +
                ", and DPDK needs vfio-pci; 'modprobe vfio-pci && dpdk-devbind.py --bind=vfio-pci " +
-               address + "' takes it away from the kernel"};
+               address + "' unbinds it from the kernel"};
 }
 
 std::string driver_directory() {
@@ -193,18 +203,17 @@ Status check_hugepages(const std::string& sys, std::uint64_t mib) {
   // The figure is that of the whole pool, with the pages that others have.
   const std::uint64_t pages =
       number_in(sizes / "hugepages-2048kB/nr_hugepages") + (mib - free_mib + 1) / 2;
-  return Error{"hugepages: " + std::to_string(free_mib) + " MiB are free and " +
-               std::to_string(mib) +
-               " MiB are needed; 'sysctl -w vm.nr_hugepages=" + std::to_string(pages) +
-               "' makes the pool as large in pages of 2 MiB, or set hugepages = false, which "
-               "virtual devices do without"};
+  return Error{
+      "hugepages: " + std::to_string(free_mib) + " MiB are free and " + std::to_string(mib) +
+      " MiB are needed; 'sysctl -w vm.nr_hugepages=" + std::to_string(pages) +
+      "' reserves enough 2 MiB pages; a virtual device can run with hugepages = false instead"};
 }
 
 Status check_interface(const std::string& interface, std::uint32_t mtu) {
   ifreq request{};
   if (interface.empty() || interface.size() >= sizeof request.ifr_name) {
     return Error{"interface '" + interface +
-                 "': not a name; write iface=NAME among the device's arguments, with a name that "
+                 "': not a valid name; add iface=NAME to the device's arguments, with a name that "
                  "'ip link' lists"};
   }
   std::memcpy(request.ifr_name, interface.c_str(), interface.size() + 1);
@@ -216,8 +225,7 @@ Status check_interface(const std::string& interface, std::uint32_t mtu) {
   close(descriptor);
   if (!present) {
     return Error{"interface '" + interface +
-                 "': there is none of that name here; 'ip link' lists those of this network "
-                 "namespace"};
+                 "': no such interface; 'ip link' lists the interfaces of this network namespace"};
   }
   if (!up) {
     return Error{"interface '" + interface + "': it is down; 'ip link set " + interface +
@@ -225,8 +233,9 @@ Status check_interface(const std::string& interface, std::uint32_t mtu) {
   }
   if (measured && request.ifr_mtu < static_cast<int>(mtu)) {
     return Error{"interface '" + interface + "': its MTU is " + std::to_string(request.ifr_mtu) +
-                 " and the config says " + std::to_string(mtu) + "; 'ip link set " + interface +
-                 " mtu " + std::to_string(mtu) + "' raises it (on the other end, too)"};
+                 ", but the configuration has mtu = " + std::to_string(mtu) + "; 'ip link set " +
+                 interface + " mtu " + std::to_string(mtu) +
+                 "' raises it (do the same at the other end of the link)"};
   }
   return {};
 }
@@ -234,8 +243,8 @@ Status check_interface(const std::string& interface, std::uint32_t mtu) {
 Status check_frame_room(const std::string& device, std::uint32_t mtu) {
   const std::string name = device_name(device);
   if (name.starts_with("net_af_xdp") && mtu > kAfXdpMtuMax) {
-    return Error{"device '" + device + "': af_xdp carries an MTU of " +
-                 std::to_string(kAfXdpMtuMax) + " at most and the config says " +
+    return Error{"device '" + device + "': af_xdp supports an MTU of " +
+                 std::to_string(kAfXdpMtuMax) + " at most, but the configuration has mtu = " +
                  std::to_string(mtu) + "; lower mtu, or use net_af_packet"};
   }
   if (name.starts_with("net_memif")) return check_memif_buffers(device, mtu);

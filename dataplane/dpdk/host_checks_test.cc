@@ -19,6 +19,15 @@ void expect_error(const Status& status, std::initializer_list<const char*> parts
   }
 }
 
+TEST(DeviceName, EveryFormThatDpdkKnowsIsAccepted) {
+  for (const char* device : {"01:00.0", "0000:01:00.0,port=0", "net_tap0", "virtio_user0,path=/p",
+                             "auxiliary:mlx5_core.sf.4", "f8615163-df3e-46c5-913f-f2d2f965ed0e",
+                             "bus=pci,addr=01:00.0"}) {
+    EXPECT_TRUE(check_device_name(device).ok()) << device;
+  }
+  expect_error(check_device_name("enp1s0f0"), {"not a DPDK device", "iface=enp1s0f0"});
+}
+
 /// A directory in the place of /sys.
 class HostChecks : public testing::Test {
  protected:
@@ -158,7 +167,7 @@ TEST_F(HostChecks, HugepagesOfOthersAreLeftToThem) {
 
 TEST_F(HostChecks, Interfaces) {
   EXPECT_TRUE(check_interface("lo", 1500).ok());
-  expect_error(check_interface("nosuch0", 1500), {"'nosuch0'", "none of that name", "ip link"});
+  expect_error(check_interface("nosuch0", 1500), {"'nosuch0'", "no such interface", "ip link"});
   expect_error(check_interface("", 1500), {"iface=NAME"});
   expect_error(check_interface("lo", 100'000),
                {"'lo'", "65536", "100000", "ip link set lo mtu 100000"});

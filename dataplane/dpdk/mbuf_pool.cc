@@ -55,10 +55,8 @@ Result<MbufPool> MbufPool::create(const std::string& name, std::uint32_t count,
   if (pool == nullptr && rte_errno == EINVAL) {  // it knows no such kind of pool
     // Debian names its packages after the ABI, which changes with each November release.
     const int abi = RTE_VER_YEAR + (RTE_VER_MONTH == 11 ? 1 : 0);
-    return Error{
-        "dpdk: the driver of its memory pools is missing; apt-get install "
-        "librte-mempool-ring" +
-        std::to_string(abi) + said.quoted()};
+    return Error{"dpdk: the ring mempool driver is missing; apt-get install librte-mempool-ring" +
+                 std::to_string(abi) + said.quoted()};
   }
   if (pool == nullptr) {
     return Error{

@@ -279,7 +279,7 @@ Status claim_socket(const std::string& path) {
   if (probe >= 0) close(probe);
   if (served) {
     return Error{"socket '" + path +
-                 "': another hub serves it; stop that one, or choose another directory"};
+                 "': another hub is listening on it; stop that hub, or choose another directory"};
   }
   unlink(path.c_str());
   return {};
@@ -290,7 +290,8 @@ Status claim_socket(const std::string& path) {
 Result<std::unique_ptr<SoftwareSwitch>> SoftwareSwitch::open(const SwitchConfig& config) {
   if (config.ports < 2 || config.ports > kSwitchPortsMax) {
     return Error{"a hub has between 2 and " + std::to_string(kSwitchPortsMax) +
-                 " ports, one a process, and " + std::to_string(config.ports) + " were asked for"};
+                 " ports, one for each process, but " + std::to_string(config.ports) +
+                 " were requested"};
   }
   if (config.mtu < 1280 || config.mtu > kDpdkMtuMax) {
     return Error{"mtu = " + std::to_string(config.mtu) + " is not between 1280 and " +
@@ -300,7 +301,7 @@ Result<std::unique_ptr<SoftwareSwitch>> SoftwareSwitch::open(const SwitchConfig&
   std::filesystem::create_directories(config.directory, failure);
   if (failure) {
     return Error{"directory '" + config.directory + "': " + failure.message() +
-                 "; choose one that this user may write"};
+                 "; choose one that this user may write to"};
   }
   for (std::uint32_t port = 1; port <= config.ports; ++port) {
     if (Status status = claim_socket(switch_socket(config.directory, port)); !status) {

@@ -80,6 +80,35 @@ TEST(StartErrors, NoSuchVirtualDevice) {
                {"'net_nonesuch0'", "no such port", "net_memif0,role=client"});
 }
 
+TEST(StartErrors, AKernelInterfaceIsNotMistakenForMissingHugepages) {
+  DpdkConfig wanted = config("eth0");
+  wanted.eal.hugepages = true;
+  expect_parts(open_in_child(wanted), {"'eth0' is not a DPDK device", "net_af_packet0,iface=eth0"});
+  wanted.device = "";
+  expect_parts(open_in_child(wanted), {"'' is not a DPDK device", "PCI address"});
+}
+
+TEST(StartErrors, OnlyTheCauseIsQuotedFromDpdk) {
+  const std::string text = open_in_child(config("net_memif0,role=client,rsize=40"));
+  expect_parts(text, {"Invalid ring size"});
+  EXPECT_EQ(text.find("callback"), std::string::npos) << text;
+}
+
+TEST(StartErrors, AStopSignalEndsTheWaitForTheLink) {
+  DpdkConfig wanted = config("net_memif0,role=client,socket=unused_" + std::to_string(getpid()));
+  wanted.link_wait_ms = 10'000;
+  const std::string text = in_child([&] {
+    sigset_t stop;
+    sigemptyset(&stop);
+    sigaddset(&stop, SIGTERM);
+    pthread_sigmask(SIG_BLOCK, &stop, nullptr);
+    kill(getpid(), SIGTERM);
+    auto opened = open_dpdk_transport(wanted);
+    return opened ? std::string("opened") : opened.error().message;
+  });
+  expect_parts(text, {"interrupted while waiting for its link"});
+}
+
 TEST(StartErrors, NoSuchPciDevice) {
   expect_parts(open_in_child(config("0000:fe:1f.7")),
                {"'0000:fe:1f.7'", "no such PCI device", "dpdk-devbind.py"});
@@ -92,7 +121,7 @@ TEST(StartErrors, WrongDeviceArgument) {
 
 TEST(StartErrors, NoSuchInterface) {
   expect_parts(open_in_child(config("net_af_packet0,iface=nosuch0")),
-               {"'nosuch0'", "none of that name", "ip link"});
+               {"'nosuch0'", "no such interface", "ip link"});
 }
 
 TEST(StartErrors, LongerFramesThanTheDeviceSends) {
@@ -160,14 +189,14 @@ TEST(StartErrors, BadNumbers) {
   expect_parts(open_in_child(wanted), {"mtu = 100", "between 1280 and"});
   wanted = config("net_null0");
   wanted.endpoint = {0xef000001, 4000};
-  expect_parts(open_in_child(wanted), {"239.0.0.1:4000", "not an endpoint of a host"});
+  expect_parts(open_in_child(wanted), {"239.0.0.1:4000", "not a unicast endpoint"});
   wanted = config("net_null0");
   wanted.rx_queue_frames = 1;
   expect_parts(open_in_child(wanted), {"rx_queue_frames = 1", "between 64 and 32768"});
   wanted = config("net_null0");
   wanted.eal.memory_mib = 32;
   wanted.rx_frames_held = 100'000;
-  expect_parts(open_in_child(wanted), {"no memory for", "raise memory_mib"});
+  expect_parts(open_in_child(wanted), {"no memory for", "raise memory_mib", "needs memory_mib = "});
 }
 
 TEST(StartErrors, EndpointsThatCannotShareAPort) {

@@ -78,7 +78,9 @@ Status serve_registry_on_telemetry(const Registry& registry) {
                                  "Lists NODE/STAGE names; with one, its counters") != 0 ||
       rte_telemetry_register_cmd("/annulus/latency", &answer_latency,
                                  "Lists NODE/NAME histograms; with one, its percentiles") != 0) {
-    return Error{"dpdk: telemetry takes no more commands; start without other users of it"};
+    return Error{
+        "dpdk: cannot register the /annulus commands with DPDK's telemetry; its command table is "
+        "full or out of memory"};
   }
   return {};
 }
