@@ -17,12 +17,14 @@ std::string to_string(const Heard& heard, std::uint64_t own_cluster) {
   };
   switch (heard.discord) {
     case Discord::kWireVersion:
-      return "speaks wire version " + std::to_string(heard.theirs) + ", and this release " +
+      return "uses wire version " + std::to_string(heard.theirs) + ", but this release uses " +
              std::to_string(dataplane::kWireVersion);
     case Discord::kCluster:
-      return "is of cluster " + hex(heard.theirs) + ", and this one of " + hex(own_cluster);
+      return "belongs to cluster " + hex(heard.theirs) + ", but the local cluster id is " +
+             hex(own_cluster);
     case Discord::kRing:
-      return "is of ring " + std::to_string(heard.theirs) + " of the cluster, and this one is not";
+      return "belongs to ring " + std::to_string(heard.theirs) +
+             " of the cluster, which is not the local ring";
     case Discord::kNone:
     case Discord::kSettings:
       break;

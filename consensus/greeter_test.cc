@@ -112,8 +112,8 @@ TEST_F(GreeterTest, AFrameOfAnotherWireVersionIsAnsweredAndAnAnswerIsNot) {
   ASSERT_EQ(told.size(), 1u);
   EXPECT_EQ(told[0].discord, Discord::kWireVersion);
   EXPECT_EQ(told[0].from, endpoint_of(id(1)));
-  EXPECT_EQ(to_string(told[0], kCluster),
-            "speaks wire version 99, and this release " + std::to_string(dataplane::kWireVersion));
+  EXPECT_EQ(to_string(told[0], kCluster), "uses wire version 99, but this release uses " +
+                                              std::to_string(dataplane::kWireVersion));
   EXPECT_EQ(sent(0), before + 1);
   std::array<dataplane::RxFrame, 4> frames;
   ASSERT_GE(switch_->transport(1).receive(now_, frames), 1u);

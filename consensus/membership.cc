@@ -211,19 +211,21 @@ const char* to_string(ChangeVerdict verdict) {
     case ChangeVerdict::kNoSuchMember:
       return "there is no such member";
     case ChangeVerdict::kAlreadyMember:
-      return "a member has that address";
+      return "another member already has that address";
     case ChangeVerdict::kTooMany:
-      return "there are as many members as there may be";
+      static_assert(kAcceptorsMax == 15 && kLearnersMax == 16);
+      return "the cluster is at its limit of 15 acceptors or 16 replicas; remove one first";
     case ChangeVerdict::kTooFew:
-      return "the last one cannot go";
+      return "it is the last acceptor, or the last replica that holds its partitions; add another "
+             "one first";
     case ChangeVerdict::kBusy:
-      return "another change is under way";
+      return "another membership change is in progress; try again when it has finished";
     case ChangeVerdict::kLastState:
-      return "no other replica has its state yet";
+      return "no other replica has its state yet; wait until one has caught up";
     case ChangeVerdict::kNotHeld:
-      return "a replica that is to take the partitions over holds other ones";
+      return "a replica in --to already holds other partitions";
     case ChangeVerdict::kNotAnEnd:
-      return "only the first or the last ones of what replicas hold together can move";
+      return "a replica must hold consecutive partitions, so only its first or last ones can move";
   }
   return "unknown";
 }

@@ -102,9 +102,10 @@ Status check_cpu(const std::string& role, std::uint32_t cpu, const Host& host) {
                  "; this machine has " + to_cpu_list(host.online)};
   }
   if (!contains(host.cpus, cpu)) {
-    return Error{"[cores] " + role + ": this process may not run on CPU " + std::to_string(cpu) +
-                 ", only on " + to_cpu_list(host.cpus) +
-                 " (its affinity mask); name one of these, or widen the mask (taskset, cpuset)"};
+    return Error{
+        "[cores] " + role + ": this process may not run on CPU " + std::to_string(cpu) +
+        ", only on " + to_cpu_list(host.cpus) +
+        " (its affinity mask); choose one of these, or widen the mask with taskset or a cpuset"};
   }
   return {};
 }
@@ -138,7 +139,8 @@ std::string role_of(const std::string& stage) {
 }
 
 Result<std::vector<std::uint32_t>> parse_cpu_list(const std::string& text) {
-  const Error error{"'" + text + "' is not a list of CPUs; write numbers and ranges, as in 2-5,9"};
+  const Error error{"'" + text +
+                    "' is not a list of CPUs; write numbers and ranges, such as 2-5,9"};
   std::vector<std::uint32_t> cpus;
   std::string_view rest = text;
   do {

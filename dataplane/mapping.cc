@@ -21,16 +21,17 @@ std::byte* map_memory(std::size_t bytes) {
 void memory_refused(std::size_t bytes) {
   rlimit limit{};
   const bool limited = getrlimit(RLIMIT_AS, &limit) == 0 && limit.rlim_cur != RLIM_INFINITY;
-  std::fprintf(stderr, "error: the system refuses ");
+  std::fprintf(stderr, "error: cannot reserve ");
   if (bytes != 0) std::fprintf(stderr, "%zu MiB of ", bytes >> 20);
-  std::fprintf(stderr, "address space, which is reserved at start and mostly never touched; ");
+  std::fprintf(stderr, "address space, which is reserved at startup and mostly never used; ");
   if (limited) {
-    std::fprintf(stderr, "this process is limited to %llu MiB: lift that (ulimit -v unlimited)\n",
+    std::fprintf(stderr,
+                 "this process is limited to %llu MiB; remove the limit (ulimit -v unlimited)\n",
                  static_cast<unsigned long long>(limit.rlim_cur >> 20));
   } else {
     std::fprintf(stderr,
-                 "let it be reserved without memory behind it (sysctl -w vm.overcommit_memory=1), "
-                 "or lower [limits] and the services' 'memory_mb'\n");
+                 "allow overcommit (sysctl -w vm.overcommit_memory=1), or lower [limits] and the "
+                 "services' 'memory_mb'\n");
   }
   std::_Exit(1);  // other threads may run
 }

@@ -36,7 +36,7 @@ Status expect_execution_mode(const std::string& name) {
   if (statemachine::find_execution_mode(name) != nullptr) return {};
   std::string known;
   for (const std::string& each : statemachine::execution_mode_names()) known += " " + each;
-  return Error{"'" + name + "' is no execution mode; it must be one of:" + known};
+  return Error{"'" + name + "' is not an execution mode; it must be one of:" + known};
 }
 
 }  // namespace
@@ -92,7 +92,7 @@ Result<std::unique_ptr<Cluster>> Cluster::create(const ClusterOptions& options) 
         "a cluster needs a service factory, at least one replica, and an odd number of "
         "acceptors; " +
         std::to_string(options.replicas) + " replicas and " + std::to_string(options.acceptors) +
-        " acceptors were asked for"};
+        " acceptors were requested"};
   }
   if (Status known = expect_execution_mode(options.process.execution); !known) {
     return known.error();
@@ -269,9 +269,10 @@ Status Cluster::start() {
 Status Cluster::restart_replica(const std::string& name) {
   const NodeConfig* config = config_.find(name);
   if (config == nullptr || config->kind != NodeKind::kReplica || !cores_) {
-    return Error{"'" + name +
-                 "' is no replica of this cluster, or the cluster does not run; it has " +
-                 config_.names()};
+    return Error{
+        "'" + name +
+        "' is not a replica of this cluster, or the cluster is not running; its nodes are: " +
+        config_.names()};
   }
   const auto index = static_cast<std::uint32_t>(config - config_.nodes.data());
   auto made = make(index, services_);
@@ -329,9 +330,9 @@ Result<std::vector<statemachine::StateHashes>> Cluster::state_hashes(Nanos patie
       if (clock_.now() > until) {
         return Error{"replica " + std::to_string(i + 1) + " has executed " +
                      std::to_string(raw(asked[i].worker->executed())) +
-                     " instances and not reached " +
+                     " instances and did not reach instance " +
                      std::to_string(raw(furthest[asked[i].partitions])) +
-                     " in time; see its 'learner' counters for what it waits for"};
+                     " in time; its 'learner' counters show what it is waiting for"};
       }
       std::this_thread::sleep_for(std::chrono::milliseconds(1));
     }

@@ -47,12 +47,12 @@ std::vector<std::string> settle_partitions(ClusterConfig& cluster) {
     const std::uint64_t its = raw(node.partitions) & all;
     const std::string name = "'partitions' of '" + node.name + "'";
     if (node.partitions != consensus::kAllPartitions && raw(node.partitions) != its) {
-      mistakes.push_back(name + " names one that there is not: [cluster] has partitions = " +
-                         std::to_string(count) + ", which are 0 to " + std::to_string(count - 1));
+      mistakes.push_back(name +
+                         " lists a partition that does not exist: [cluster] has partitions = " +
+                         std::to_string(count) + ", numbered 0 to " + std::to_string(count - 1));
     } else if (its != 0 && !is_run(consensus::PartitionMask{its})) {
       mistakes.push_back(name +
-                         " leaves one out; a replica holds partitions that follow on "
-                         "each other, as [0, 1]");
+                         " has a gap; a replica must hold consecutive partitions, such as [0, 1]");
     }
     node.partitions = consensus::PartitionMask{its};
     if (node.joins) continue;  // it comes to whoever holds its partitions by then
@@ -62,14 +62,14 @@ std::vector<std::string> settle_partitions(ClusterConfig& cluster) {
       if (&other == &node) break;
       if (other.kind != NodeKind::kReplica || other.joins || others == its || (others & its) == 0)
         continue;
-      mistakes.push_back(name + " are some of those of '" + other.name +
-                         "', and not the same; give both the same, or none in common");
+      mistakes.push_back(name + " partly overlap those of '" + other.name +
+                         "'; give the two replicas the same partitions, or none in common");
     }
   }
   if (held != all) {
     mistakes.push_back("no replica holds partition " + std::to_string(std::countr_one(held)) +
-                       "; list it in the 'partitions' of one, better two, of the "
-                       "[[replicas]] that the cluster is created with");
+                       "; add it to the 'partitions' of at least one of the initial [[replicas]], "
+                       "or of two for fault tolerance");
   }
   return mistakes;
 }

@@ -43,9 +43,9 @@ Result<Endpoint> address_towards(const Endpoint& there) {
   // Of a datagram socket, this sends nothing.
   if (connect(probe.get(), reinterpret_cast<const sockaddr*>(&address), length) != 0 ||
       getsockname(probe.get(), reinterpret_cast<sockaddr*>(&address), &length) != 0) {
-    return Error{"no way to " + dataplane::to_string(there) +
-                 " from here: " + std::strerror(errno) +
-                 "; name this client's own address in the cluster's network"};
+    return Error{"cannot reach " + dataplane::to_string(there) +
+                 " from this machine: " + std::strerror(errno) +
+                 "; set RemoteOptions::address to this client's address on the cluster's network"};
   }
   return Endpoint{ntohl(address.sin_addr.s_addr), ntohs(address.sin_port)};
 }
@@ -64,16 +64,16 @@ Result<std::unique_ptr<RemoteCluster>> RemoteCluster::open(const std::string& co
   if (config->cluster.transport == TransportKind::kDpdk &&
       (options.device.empty() || options.address.empty())) {
     return Error{config_path +
-                 ": is of a cluster with transport dpdk: a client needs a device and an address of "
-                 "its own there"};
+                 ": this cluster uses transport dpdk, so a client needs its own port; set "
+                 "RemoteOptions::device and RemoteOptions::address"};
   }
   for (const ServiceConfig& service : config->cluster.services) {
     const std::vector<std::string>& known = service_names();
     if (config->cluster.partitions == 1 || std::ranges::count(known, service.name) != 0) continue;
     return Error{config_path +
-                 ": its state is divided into partitions. To see where commands belong, a client "
-                 "needs the code of its services, and this program has no '" +
-                 service.name + "': give it to offer_services() first"};
+                 ": this cluster is partitioned, so a client needs each service's code to route "
+                 "commands, but this program has no service '" +
+                 service.name + "'; pass it to offer_services() first"};
   }
   return std::unique_ptr<RemoteCluster>(new RemoteCluster(std::move(config).value(), options));
 }
@@ -85,7 +85,8 @@ Result<std::uint8_t> RemoteCluster::service(const std::string& name) const {
     names += (names.empty() ? "" : ", ") + service.name;
   }
   return Error{config_.path + ": has no service '" + name + "'; " +
-               (names.empty() ? "list in [[services]] what its nodes run" : "it has: " + names)};
+               (names.empty() ? "list the services that its nodes run in [[services]]"
+                              : "its services are: " + names)};
 }
 
 Result<statemachine::BlockingClient::Reply> RemoteCluster::call(const std::string& service,
@@ -141,15 +142,15 @@ Result<dataplane::Transport*> RemoteCluster::open_transport() {
 Result<dataplane::Transport*> RemoteCluster::next_at_address() {
   if (transports_used_ == options_.clients_max) {
     return Error{"all " + std::to_string(options_.clients_max) + " clients at " + options_.address +
-                 " have been made; raise 'clients_max' of the RemoteOptions"};
+                 " are in use; raise RemoteOptions::clients_max"};
   }
   if (transports_.empty()) {
     const auto first = dataplane::parse_endpoint(options_.address);
     if (!first) return first.error();
     if (first->port + std::uint64_t{options_.clients_max} > 65'536) {
-      return Error{options_.address + ": leaves no room for " +
+      return Error{options_.address + ": there are not enough ports above this one for " +
                    std::to_string(options_.clients_max) +
-                   " clients with consecutive ports; choose a lower port"};
+                   " clients; choose a lower port in RemoteOptions::address"};
     }
     Server clients{"client", {}};
     for (Endpoint address = *first; clients.nodes.size() < options_.clients_max; ++address.port) {

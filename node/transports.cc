@@ -96,8 +96,9 @@ DpdkOptions effective_dpdk_options(const NodeConfig& node) {
 Result<Transports> open_transports(const ClusterConfig& cluster, const Server& server,
                                    std::span<const dataplane::Endpoint> tools) {
   if (cluster.transport == TransportKind::kLocal) {
-    return Error{"transport 'local' joins nodes of one process only; for " + server.name +
-                 " as a process of its own, set transport = \"udp\" or \"dpdk\" in [cluster]"};
+    return Error{"transport 'local' connects only nodes in the same process; to run " +
+                 server.name +
+                 " as a separate process, set transport = \"udp\" or \"dpdk\" in [cluster]"};
   }
   std::vector<dataplane::Endpoint> endpoints;
   std::vector<std::uint32_t> frames;

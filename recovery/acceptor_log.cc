@@ -156,12 +156,12 @@ Status AcceptorLog::take_shape() {
   const std::uint64_t before_end = old.in_a_row(begin_, next_block_ - begin_);
   const std::uint64_t past_end = next_block_ - begin_ - before_end;
   if (past_end > blocks - old.blocks) {
-    options_.tell("warning: " + disk_->name() + ": is used as the " +
-                  mebibytes(old.blocks * kBlockBytes) +
-                  " that it was: to go on with more it needs at least " +
-                  mebibytes((old.blocks + past_end) * kBlockBytes + (1u << 20)) +
-                  ", for it goes round in its file. Raise its 'log_mb' (--log-mb of `annulus dev`) "
-                  "to that, or let it be");
+    options_.tell(
+        "warning: " + disk_->name() + ": the log keeps its old size of " +
+        mebibytes(old.blocks * kBlockBytes) +
+        ": its records wrap around the end of the file, so growing it requires at least " +
+        mebibytes((old.blocks + past_end) * kBlockBytes + (1u << 20)) +
+        ". To use more space, raise its 'log_mb' (--log-mb of `annulus dev`) to that size");
     return {};
   }
   std::vector<std::byte> moved(256 * std::size_t{kBlockBytes});
@@ -335,9 +335,10 @@ void AcceptorLog::group_done(std::uint32_t index, Nanos now) {
 }
 
 void AcceptorLog::fail(const std::string& what) {
-  failure_ = disk_->name() + ": " + what +
-             ". The acceptor has stopped, for it cannot tell what is on disk; mend or replace the "
-             "disk. Started again from this file, it knows what was durable";
+  failure_ =
+      disk_->name() + ": " + what +
+      ". The acceptor has stopped because it cannot tell what reached the disk. Fix or replace the "
+      "disk. If it is restarted with this file, it recovers everything that was durable";
   options_.tell("error: " + failure_);
 }
 
@@ -354,7 +355,7 @@ LogProgress AcceptorLog::poll(Nanos now) {
       if (group) wanted = std::int64_t{groups_[done.token].blocks} * kBlockBytes;
       if (!group && !superblock) wanted = read_done(done.token);
       if (whole->result != wanted && !DEFECT(kDiskErrorIgnored)) {
-        fail(std::string(group        ? "a write of accepts"
+        fail(std::string(group        ? "a write of votes"
                          : superblock ? "a write of the superblock"
                                       : "a read") +
              " failed: " +
@@ -449,15 +450,14 @@ void AcceptorLog::warn_of_space(Nanos now) {
   if (now - nearly_since_ < kWarnAfter || warned_full_ || (warned_ && !full)) return;
   warned_ = true;
   warned_full_ = full;
-  const std::string takes_none = "this acceptor takes no more commands";
+  const std::string takes_none = "this acceptor accepts no more commands";
   options_.tell(
-      (full ? "error: " : "warning: ") + disk_->name() + ", of " + mebibytes(blocks * kBlockBytes) +
-      ", is " +
-      (full ? "full: " + takes_none : "full to seven eighths. Once it is full, " + takes_none) +
-      " until the replicas have kept their state on disk: start those that are down, take "
-      "out those that are gone (`annulus cluster remove`), and give each a 'directory'. "
-      "Or stop this acceptor and start it again with a larger log: raise its 'log_mb' "
-      "(--log-mb of `annulus dev`)");
+      (full ? "error: " : "warning: ") + disk_->name() + " (" + mebibytes(blocks * kBlockBytes) +
+      ") is " +
+      (full ? "full: " + takes_none : "seven-eighths full. Once it is full, " + takes_none) +
+      " until the replicas have written checkpoints. Start the replicas that are down, remove "
+      "those that are gone for good (`annulus cluster remove`), and give each replica a "
+      "'directory'. Or restart this acceptor with a larger 'log_mb' (--log-mb of `annulus dev`)");
 }
 
 // --- Figures

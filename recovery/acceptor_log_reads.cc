@@ -70,7 +70,7 @@ void AcceptorLog::note_damage(const std::vector<DamagedBlocks>& damage, std::uin
   }
   if (damaged != 0) {
     findings_ += std::to_string(missing) +
-                 " decided instances were lost and will be had from the other acceptors; ";
+                 " decided instances were lost and will be fetched from the other acceptors; ";
   }
   counters_[LogCounter::kDamagedBlocks].add(damaged);
   counters_[LogCounter::kMissingInstances].add(missing);

@@ -214,7 +214,7 @@ TEST_F(LogDamageTest, LostPromiseIsBeyondRepairAndSaysWhatToDo) {
   rest();
   for (const std::uint64_t at : kSuperblockAt) platter_->block(at)[100] ^= std::byte{1};
   const std::string told = open();
-  EXPECT_NE(told.find("must not speak again"), std::string::npos) << told;
+  EXPECT_NE(told.find("promises are lost"), std::string::npos) << told;
 }
 
 TEST_F(LogDamageTest, LogOfOtherAcceptorsOrAnotherMembershipIsRefused) {
@@ -233,15 +233,15 @@ TEST_F(LogDamageTest, WholeLogOfSomebodyElseIsSaidToBeWhole) {
     const char* mend;
   };
   for (const Case& each : {Case{{78, NodeId{3}, 5}, "set id = 0x4d in [cluster]"},
-                           Case{{77, NodeId{4}, 5}, "give the acceptor the 'id' it had"}}) {
+                           Case{{77, NodeId{4}, 5}, "restore the acceptor's previous 'id'"}}) {
     support::MemoryDisk disk(platter_);
     const auto scan = scan_log(disk, each.reads);
     ASSERT_FALSE(scan.ok());
     const std::string& told = scan.error().message;
     EXPECT_NE(told.find("acceptor 3 of cluster 0x4d"), std::string::npos) << told;
-    EXPECT_NE(told.find("Nothing of it is lost"), std::string::npos) << told;
+    EXPECT_NE(told.find("No data is lost"), std::string::npos) << told;
     EXPECT_NE(told.find(each.mend), std::string::npos) << told;
-    EXPECT_EQ(told.find("must not speak again"), std::string::npos) << told;
+    EXPECT_EQ(told.find("promises are lost"), std::string::npos) << told;
   }
 }
 

@@ -18,8 +18,9 @@ constexpr std::uint64_t kProbeEvery = 64;
 
 Error beyond_repair(const Disk& disk, const std::string& what) {
   return Error{disk.name() + ": " + what +
-               ". Its promises are lost, so this acceptor must not speak again. Keep the file for "
-               "examination; the cluster runs on with a majority of its other acceptors"};
+               ". The acceptor's promises are lost, so it cannot run with this log. The cluster "
+               "keeps running while a majority of its acceptors is up. Move the file aside for "
+               "examination, and start this acceptor with --join"};
 }
 
 std::string hex(std::uint64_t id) {
@@ -42,22 +43,23 @@ std::optional<Error> other_format(const Disk& disk, std::span<const std::byte> b
                                   BlockState state) {
   const auto& header = *reinterpret_cast<const BlockHeader*>(block.data());
   if (state != BlockState::kForeign || header.version <= kLogVersion) return std::nullopt;
-  return Error{disk.name() + ": is a log of format " + std::to_string(header.version) +
-               ", and this release reads formats up to " + std::to_string(kLogVersion) +
-               ". Nothing is wrong with it: run the release that wrote it"};
+  return Error{disk.name() + ": the log has format " + std::to_string(header.version) +
+               ", but this release reads formats up to " + std::to_string(kLogVersion) +
+               ". The log is not damaged; run the release that wrote it"};
 }
 
 /// A log that somebody else wrote is as good as it was: nothing of it is lost.
 Error not_ours(const Disk& disk, const LogIdentity& wrote, const LogIdentity& reads) {
   const bool cluster = wrote.cluster != reads.cluster;
-  std::string what = ": was written by acceptor " + std::to_string(raw(wrote.node)) +
-                     " of cluster " + hex(wrote.cluster) + ", and is read by acceptor " +
+  std::string what = ": the log was written by acceptor " + std::to_string(raw(wrote.node)) +
+                     " of cluster " + hex(wrote.cluster) + ", but this is acceptor " +
                      std::to_string(raw(reads.node)) + " of cluster " + hex(reads.cluster) +
-                     ". Nothing of it is lost: ";
-  what += cluster ? "if this is its cluster, set id = " + hex(wrote.cluster) +
+                     ". No data is lost: ";
+  what += cluster ? "if the log belongs to this cluster, set id = " + hex(wrote.cluster) +
                         " in [cluster], as on the other nodes; if not, "
-                  : std::string("give the acceptor the 'id' it had, or ");
-  return Error{disk.name() + what + "give this acceptor the 'directory' of its own log"};
+                  : std::string("restore the acceptor's previous 'id', or ");
+  return Error{disk.name() + what +
+               "set this acceptor's 'directory' to the one that holds its own log"};
 }
 
 /// Goes through the log blocks once; start at `first`, one after another.
@@ -149,18 +151,18 @@ class Scanner {
     const Superblock& best = scan_.superblock;
     const auto& kept = scan_.recovered.configuration;
     if (!kept.empty() && !consensus::valid_configuration(kept)) {
-      return beyond_repair(disk_, "holds no valid configuration");
+      return beyond_repair(disk_, "the log holds no valid configuration");
     }
     if (best.members != identity_.members && kept.empty() && best.incarnation == 0) {
-      return Error{
-          disk_.name() +
-          ": was written by an acceptor of another set of acceptors; majorities of the two "
-          "need not meet. Start the cluster with the [[acceptors]] it was created with; they are "
-          "changed by `annulus cluster`"};
+      return Error{disk_.name() +
+                   ": the log was written with a different set of acceptors, so old and new "
+                   "majorities might not overlap. Start the cluster with the [[acceptors]] that it "
+                   "was created with, and change them with `annulus cluster`"};
     }
     if (best.blocks > blocks_of(disk_) || best.covered - scan_.begin.block > best.blocks ||
         best.epoch_start > best.covered) {
-      return beyond_repair(disk_, "is shorter than its superblock says: a part of it is missing");
+      return beyond_repair(
+          disk_, "the file is shorter than its superblock says, so part of it is missing");
     }
     scan_.shape = {best.blocks, scan_.begin.origin};
     ring_.set_shape(scan_.shape);
@@ -284,7 +286,7 @@ class Scanner {
       if (place.blocks == 0) continue;
       const LogRecord& record = scan_.last[raw(i) % scan_.last.size()];
       if (record.instance != raw(i)) {
-        return beyond_repair(disk_, "holds accepts of instances that are too far apart");
+        return beyond_repair(disk_, "the log holds votes for instances that are too far apart");
       }
       consensus::RecoveredAcceptor::Accept accept{
           i, consensus::Ballot{record.ballot.get()}, from_wire(record.value), {}};
@@ -323,7 +325,8 @@ class Scanner {
 
 Error too_short(const Disk& disk) {
   return Error{disk.name() +
-               ": is too short to be an acceptor's log; name a file that an acceptor wrote"};
+               ": the file is too short to be an acceptor's log; give the path of a file that an "
+               "acceptor wrote"};
 }
 
 }  // namespace
@@ -341,8 +344,9 @@ Result<LogIdentity> read_identity(Disk& disk) {
     if (const auto other = other_format(disk, block, state)) return *other;
     states += std::string(states.empty() ? "" : ", ") + to_string(state);
   }
-  return Error{disk.name() + ": is no acceptor's log: neither superblock can be read (" + states +
-               "); name a file that an acceptor wrote"};
+  return Error{disk.name() +
+               ": the file is not an acceptor's log: neither superblock can be read (" + states +
+               "); give the path of a file that an acceptor wrote"};
 }
 
 Result<std::unique_ptr<LogScan>> scan_log(Disk& disk, const LogIdentity& identity,

@@ -49,7 +49,9 @@ Status BlockingClient::ready_session(Nanos until) {
     if (state == SessionState::kRefused) {
       client_.close_session(session_, clock_.now());
       have_session_ = false;
-      return Error{"the cluster's session table is full; close sessions, or raise its limit"};
+      return Error{
+          "the cluster's session table is full; close sessions, or raise 'sessions' or "
+          "'session_memory_mb' in [limits]"};
     }
     if (have_session_) client_.close_session(session_, clock_.now());
     auto opened = client_.open_session(1);

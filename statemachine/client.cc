@@ -97,13 +97,13 @@ const std::string& Client::Impl::refusal() {
 
 Result<SessionHandle> Client::Impl::open_session(std::uint32_t window, std::uint32_t reply_bytes) {
   if (!std::has_single_bit(window) || window > options_.session_window_max) {
-    return Error{"a session window of " + std::to_string(window) +
+    return Error{"invalid session window " + std::to_string(window) +
                  "; choose a power of two up to " + std::to_string(options_.session_window_max) +
                  " (ClientOptions::session_window_max)"};
   }
   if (reply_bytes > 0xffff) {
-    return Error{"a session that keeps replies of " + std::to_string(reply_bytes) +
-                 " bytes; the most is 65535"};
+    return Error{"a session cannot keep replies of " + std::to_string(reply_bytes) +
+                 " bytes; the limit is 65535"};
   }
   std::uint32_t index = 0;
   if (sessions_.open(window, reply_bytes, index) == nullptr) {

@@ -36,8 +36,9 @@ TEST(ClientRefusal, SaysWhyNodesDoNotTakeWhatItSends) {
     told = reply.error().message;
     consensus::Port::release(port.receive(clock.now()));
   }
-  EXPECT_NE(told.find(to_string(node) + " is of cluster 0x4d, and this one of 0x4e"),
-            std::string::npos)
+  EXPECT_NE(
+      told.find(to_string(node) + " belongs to cluster 0x4d, but the local cluster id is 0x4e"),
+      std::string::npos)
       << told;
   EXPECT_NE(told.find("set ClientOptions::cluster"), std::string::npos) << told;
   fabric.clear();

@@ -215,9 +215,9 @@ TEST(ConfigMistakes, PartitionsThatNobodyOrTooManyHold) {
     EXPECT_NE(error_of(text).find(part), std::string::npos) << error_of(text);
   };
   expect(divided("[0]"), "no replica holds partition 1");
-  expect(divided("[0, 5]"), "names one that there is not");
+  expect(divided("[0, 5]"), "lists a partition that does not exist");
   expect(divided("[]", "[0, 1]"), "is empty");
-  expect(divided("[0, 1]", "[1]"), "are some of those of 'r1'");
+  expect(divided("[0, 1]", "[1]"), "partly overlap those of 'r1'");
   const std::string tree = "[[services]]\nname = \"btree\"\npartitions_begin = ";
   expect(divided("[0, 1]") + tree + "[7, 9]\n", "lists 2 keys; it must be 1");
   expect(divided("[0, 1]") + "[[services]]\nname = \"kv\"\npartitions_begin = [7]\n",

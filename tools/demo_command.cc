@@ -118,7 +118,7 @@ class Demo {
     traffic->begin();
     for (const double limit = now_seconds() + 10; traffic->answered() == answered_earlier;) {
       if (signals_.wait(1)) return interrupted();
-      if (now_seconds() > limit) return Error{std::string(what) + ": nothing was answered"};
+      if (now_seconds() > limit) return Error{std::string(what) + ": no command was answered"};
     }
     const double begun = now_seconds();
     const std::uint64_t answered_before = traffic->answered();
@@ -126,7 +126,7 @@ class Demo {
     traffic->end();
     const double patience = now_seconds() + 10;
     while (!traffic->idle() && now_seconds() < patience) usleep(1'000);
-    if (!traffic->idle()) return Error{std::string(what) + ": commands are left unanswered"};
+    if (!traffic->idle()) return Error{std::string(what) + ": some commands were not answered"};
     done_.push_back(
         {what, traffic->answered() - answered_before, traffic->wrong(), now_seconds() - begun});
     return {};
@@ -281,8 +281,10 @@ class Demo {
     }
     if (!dataplane::built_with_dpdk()) std::printf("%s\n", kDpdkSkipped);
     std::printf(
-        "\nreads executed before their turn, and answered at once in it: %llu\n"
-        "divided keys: the two replicas executed %llu and %llu commands\n\n",
+        "\n"
+        "reads answered from speculative execution: %llu\n"
+        "partitioned keys: the two replicas executed %llu and %llu commands\n"
+        "\n",
         static_cast<unsigned long long>(answered_early()),
         static_cast<unsigned long long>(executed_[0]),
         static_cast<unsigned long long>(executed_[1]));
@@ -345,15 +347,15 @@ class Demo {
 }  // namespace
 
 void add_demo_command(CLI::App& app, int& status) {
-  CLI::App* demo = app.add_subcommand("demo",
-                                      "Clusters in one process and over DPDK under client traffic, "
-                                      "and a table of what they did; exit 1 if a "
-                                      "reply was wrong or the replicas' states differ");
+  CLI::App* demo =
+      app.add_subcommand("demo",
+                         "Run short workloads on an in-process cluster and over DPDK, and print "
+                         "the results; exit 1 if a reply was wrong or the replicas' states differ");
   auto arguments = std::make_shared<DemoArguments>();
-  demo->add_option("--seconds", arguments->seconds, "Length of each part")
+  demo->add_option("--seconds", arguments->seconds, "Seconds that each workload runs")
       ->check(CLI::Range(0.1, 60.0))
       ->capture_default_str();
-  demo->add_flag("--json", arguments->json, "Report as one JSON object");
+  demo->add_flag("--json", arguments->json, "Print the report as one JSON object");
   demo->callback([arguments, &status] {
     const Status done = Demo(*arguments).run();
     if (!done) print_error(done.error().message);

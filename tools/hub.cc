@@ -78,19 +78,21 @@ int serve(const HubArguments& arguments) {
 
 void add_hub_command(CLI::App& app, int& status) {
   CLI::App* hub = app.add_subcommand(
-      "hub", "A software switch that joins memif nodes on this machine, and breaks on request");
+      "hub",
+      "Run a software switch that connects memif ports on this machine and can inject faults");
   auto arguments = std::make_shared<HubArguments>();
   dataplane::SwitchConfig& config = arguments->hub;
   config.eal.file_prefix = "annulus_hub";
-  hub->add_option("--dir", config.directory, "Directory of the ports' sockets")->required();
-  CLI::Option* ports =
-      hub->add_option("--ports", config.ports, "Ports to serve: 1.sock, 2.sock ...");
-  hub->add_option("--mtu", config.mtu, "Largest IPv4 packet")->capture_default_str();
-  hub->add_option("--seed", config.seed, "Seed of what the faults draw")->capture_default_str();
-  hub->add_option("--idle", arguments->idle, "spin, yield or sleep")->capture_default_str();
+  hub->add_option("--dir", config.directory, "Directory for the ports' sockets")->required();
+  CLI::Option* ports = hub->add_option(
+      "--ports", config.ports, "Number of ports; their sockets are 1.sock, 2.sock and so on");
+  hub->add_option("--mtu", config.mtu, "Largest IPv4 packet, in bytes")->capture_default_str();
+  hub->add_option("--seed", config.seed, "Random seed for fault injection")->capture_default_str();
+  hub->add_option("--idle", arguments->idle, "What to do while idle: spin, yield or sleep")
+      ->capture_default_str();
   hub->add_option("--fault", arguments->faults,
-                  "A command to start with, such as 'loss 0.01'; may be repeated");
-  hub->add_option("--tell", arguments->tell, "Sends one command to the running hub of --dir")
+                  "A command to run at startup, such as 'loss 0.01'; may be repeated");
+  hub->add_option("--tell", arguments->tell, "Send one command to the hub that is running in --dir")
       ->excludes(ports);
   hub->footer(kHubCommands);
   hub->callback([arguments, &status] {

@@ -19,13 +19,13 @@ using dataplane::SoftwareSwitch;
 using dataplane::SwitchCounter;
 
 const char* const kHubCommands =
-    "Commands, for the traffic between all ports, or from port A to port B (from 1):\n"
+    "Commands apply to all traffic, or only to that from port A to port B (ports count from 1):\n"
     "  loss P [A B]              drop with probability P (0 .. 1)\n"
     "  duplicate P [A B]         send twice with probability P\n"
     "  reorder P US [A B]        hold back by US microseconds with probability P\n"
     "  delay MIN MAX [A B]       delay by MIN to MAX microseconds\n"
-    "  cut A B                   pass nothing from A to B\n"
-    "  isolate A                 pass nothing from or to A\n"
+    "  cut A B                   drop everything from A to B\n"
+    "  isolate A                 drop everything from or to A\n"
     "  heal                      undo every cut and isolate\n"
     "  clear                     undo all of the above\n"
     "  counters                  print every counter of every port";
@@ -172,8 +172,8 @@ Result<std::string> run_hub_command(SoftwareSwitch& hub, const std::string& line
   } else if (command.is("clear", 0, 0, 0)) {
     command.change([](LinkFaults& link) { link = {}; });
   } else {
-    return Error{"'" + line + "' is not a command of this hub of " + std::to_string(hub.ports()) +
-                 " ports.\n" + kHubCommands};
+    return Error{"'" + line + "' is not a valid command for this hub, which has " +
+                 std::to_string(hub.ports()) + " ports.\n" + kHubCommands};
   }
   return std::string{};
 }
@@ -195,7 +195,7 @@ Status HubControl::listen(const std::string& directory) {
           0 ||
       ::listen(listener_, 4) != 0) {
     return Error{"socket '" + path_ + "': " + std::strerror(errno) +
-                 "; choose a directory that this user may write"};
+                 "; choose a directory that this user may write to"};
   }
   return {};
 }
@@ -226,7 +226,7 @@ Result<std::string> tell_hub(const std::string& directory, const std::string& co
   const auto address = control_address(directory);
   if (!address) return address.error();
   if (command.size() >= kLineBytesMax || command.find('\n') != std::string::npos) {
-    return Error{"a hub command is one line of less than 256 characters\n" +
+    return Error{"a hub command must be one line of fewer than 256 characters\n" +
                  std::string(kHubCommands)};
   }
   const int descriptor = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
@@ -250,7 +250,7 @@ Result<std::string> tell_hub(const std::string& directory, const std::string& co
   constexpr std::string_view kError = "error: ";
   if (reply.ends_with(kOk)) return reply.substr(0, reply.size() - kOk.size());
   if (reply.starts_with(kError)) return Error{reply.substr(kError.size())};
-  return Error{"the hub of '" + directory + "' did not answer in time; is it overloaded?"};
+  return Error{"the hub in '" + directory + "' did not answer in time; is it overloaded?"};
 }
 
 }  // namespace annulus::tools

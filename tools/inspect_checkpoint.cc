@@ -28,18 +28,19 @@ bool beyond(const recovery::Disk& disk, std::uint64_t block, std::uint64_t bytes
 std::string verdict(const nlohmann::json& found) {
   const nlohmann::json& copies = found["checkpoints"];
   if (!found["usable"].get<bool>()) {
-    return "NOT USABLE: the replica fetches its state from another one, or from logs that have all "
-           "instances. If there is neither, restore a backup of the cluster. Look after the disk";
+    return "NOT USABLE: the replica will fetch its state from another replica, or replay the "
+           "acceptors' logs if they still hold every instance. If neither is possible, restore a "
+           "backup of the cluster. Check this disk for errors";
   }
   const bool head = copies.back()["state"] == "head damaged";
   if (copies[0]["state"] == "whole" && !head) {
-    return "usable: the replica starts from the newest that is whole";
+    return "usable: the replica starts from the newest intact checkpoint";
   }
   const nlohmann::json& whole = copies[0]["state"] == "whole" ? copies[0] : copies[1];
-  return std::string("DAMAGED: the one that is whole ") + (head ? "may be" : "is") +
-         " the older. It is usable only while the logs have instance " +
+  return std::string("DAMAGED: the intact checkpoint ") + (head ? "may be" : "is") +
+         " the older one. It is usable only while the acceptors' logs still hold instance " +
          std::to_string(whole["instance"].get<std::uint64_t>() + 1) +
-         "; else the replica needs the state of another one";
+         "; otherwise the replica must fetch its state from another replica";
 }
 
 /// Reads all that a head lists. What a replica that is running writes meanwhile may overtake this.
@@ -117,14 +118,16 @@ Result<nlohmann::json> inspect_checkpoint(const std::string& path) {
   const std::string file = std::filesystem::is_directory(path) ? path + "/replica.state" : path;
   std::error_code failure;
   if (!std::filesystem::exists(file, failure) && !failure) {
-    return Error{file + ": is not there; name the 'directory' of a replica, or its replica.state"};
+    return Error{
+        file +
+        ": no such file; give the 'directory' of a replica, or the path of its replica.state"};
   }
   auto disk = recovery::UringDisk::open_to_read(file);
   if (!disk) return disk.error();
   if (beyond(**disk, recovery::kSegmentsAt, 0)) {
     return Error{file +
-                 ": is too short for a checkpoint: it was cut short, or is another file. A replica "
-                 "that has it starts without a state of its own"};
+                 ": the file is too short to be a checkpoint; it is truncated or is a different "
+                 "kind of file. A replica ignores it and starts without saved state"};
   }
   nlohmann::json copies = nlohmann::json::array();
   bool usable = false;
@@ -156,7 +159,9 @@ Result<nlohmann::json> inspect_checkpoint(const std::string& path) {
     copies[1]["state"] = "older, written over since or damaged";
   }
   if (copies.empty()) {
-    return Error{file + ": has no checkpoint: none was written yet, or it is another file"};
+    return Error{file +
+                 ": the file holds no checkpoint; none has been written yet, or it is a different "
+                 "kind of file"};
   }
   return nlohmann::json{{"path", file}, {"usable", usable}, {"checkpoints", std::move(copies)}};
 }

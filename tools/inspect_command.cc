@@ -71,15 +71,16 @@ void print(const nlohmann::json& log) {
   std::printf("  blocks     %llu of %llu used, each of %u bytes\n",
               static_cast<unsigned long long>(number("blocks_used")),
               static_cast<unsigned long long>(number("blocks")), recovery::kBlockBytes);
-  std::printf("  records    %llu, with %llu bytes of values; %llu cut at a tail\n",
+  std::printf("  records    %llu, with %llu bytes of values; %llu incomplete at the end\n",
               static_cast<unsigned long long>(number("records")),
               static_cast<unsigned long long>(number("value_bytes")),
               static_cast<unsigned long long>(number("records_cut")));
-  std::printf("  instances  %llu to below %llu; known decided below %llu, %llu held beyond\n",
-              static_cast<unsigned long long>(number("trimmed_below")),
-              static_cast<unsigned long long>(number("accepted_below")),
-              static_cast<unsigned long long>(number("chosen_below")),
-              static_cast<unsigned long long>(number("undecided")));
+  std::printf(
+      "  instances  from %llu, below %llu; known to be decided below %llu, and %llu undecided\n",
+      static_cast<unsigned long long>(number("trimmed_below")),
+      static_cast<unsigned long long>(number("accepted_below")),
+      static_cast<unsigned long long>(number("chosen_below")),
+      static_cast<unsigned long long>(number("undecided")));
   for (const auto& lost : log["damage"]) {
     std::printf("  damaged    blocks %llu to %llu: %s\n",
                 static_cast<unsigned long long>(lost["from"].get<std::uint64_t>()),
@@ -87,12 +88,12 @@ void print(const nlohmann::json& log) {
                 lost["state"].get<std::string>().c_str());
   }
   if (!log["missing"].empty()) {
-    std::printf("  missing    %zu decided instances, from %llu on: others have them\n",
+    std::printf("  missing    %zu decided instances, starting at %llu; other acceptors have them\n",
                 log["missing"].size(),
                 static_cast<unsigned long long>(log["missing"][0].get<std::uint64_t>()));
   }
   if (log["unknown"][1] != 0) {
-    std::printf("  unknown    accepts of instances %llu to %llu\n",
+    std::printf("  unknown    votes for instances %llu to %llu\n",
                 static_cast<unsigned long long>(log["unknown"][0].get<std::uint64_t>()),
                 static_cast<unsigned long long>(log["unknown"][1].get<std::uint64_t>() - 1));
   }
@@ -120,10 +121,11 @@ struct Kind {
   const char* sound;  // the field that says so
 };
 constexpr Kind kKinds[] = {
-    {"log", "An acceptor's log, of a running acceptor too; exit 1 if it is damaged",
-     "The log, or the directory it is in", inspect_log, print, "intact"},
-    {"checkpoint", "A replica's state on disk; exit 1 if it cannot start from it",
-     "The file, or the directory it is in", inspect_checkpoint, print_checkpoint, "usable"},
+    {"log", "Verify an acceptor's log, even while the acceptor runs; exit 1 if it is damaged",
+     "The log file, or the directory that holds it", inspect_log, print, "intact"},
+    {"checkpoint", "Verify a replica's checkpoint; exit 1 if the replica cannot start from it",
+     "The checkpoint file, or the directory that holds it", inspect_checkpoint, print_checkpoint,
+     "usable"},
 };
 
 int run(const Kind& kind, const InspectArguments& arguments) {
@@ -154,7 +156,7 @@ void add_inspect_command(CLI::App& app, int& status) {
     auto arguments = std::make_shared<InspectArguments>();
     CLI::App* command = inspect->add_subcommand(kind.name, kind.description);
     command->add_option("path", arguments->path, kind.path)->required();
-    command->add_flag("--json", arguments->json, "Report as one JSON object");
+    command->add_flag("--json", arguments->json, "Print the report as one JSON object");
     command->callback([arguments, &kind, &status] { status = run(kind, *arguments); });
   }
 }

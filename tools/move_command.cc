@@ -37,9 +37,10 @@ Result<PartitionMask> parse_partitions(const std::string& text, std::uint32_t co
     read = std::from_chars(read.ptr + 1, end, last);
   }
   if (read.ec != std::errc{} || read.ptr != end || first > last || last >= count) {
-    return Error{"'" + text +
-                 "' are no partitions of this cluster: name one, or FIRST-LAST, from 0 to " +
-                 std::to_string(count - 1)};
+    return Error{
+        "'" + text +
+        "' is not a partition of this cluster; give one number or a range FIRST-LAST, from 0 to " +
+        std::to_string(count - 1)};
   }
   return PartitionMask{raw(consensus::first_partitions(last - first + 1)) << first};
 }
@@ -55,7 +56,8 @@ class Move {
     do {
       if (const std::optional<int> status = step()) return *status;
     } while (patience_.wait());
-    print_error("the move is not done yet: " + told_ + ". The same command goes on with it");
+    print_error("the move has not finished: " + told_ +
+                ". Run the same command again to continue it");
     return kNotDone;
   }
 
@@ -67,10 +69,10 @@ class Move {
 
   Status read_arguments() {
     if (config_.cluster.partitions == 1) {
-      return Error{
-          config_.path +
-          ": its state is one partition, which cannot be divided. A cluster that is to grow is "
-          "created with partitions = N in [cluster], all on the same replicas at first"};
+      return Error{config_.path +
+                   ": this cluster has a single partition, which cannot be split. To allow for "
+                   "growth, create a cluster with partitions = N in [cluster]; the same replicas "
+                   "can hold all of them at first"};
     }
     const auto moved = parse_partitions(arguments_.partitions, config_.cluster.partitions);
     if (!moved) return moved.error();
@@ -79,7 +81,7 @@ class Move {
       const auto node = find_member(config_, name);
       if (!node) return node.error();
       if ((*node)->kind != NodeKind::kReplica)
-        return Error{name + " is an acceptor; partitions move to replicas"};
+        return Error{name + " is an acceptor; --to takes the names of replicas"};
       if (takes(dataplane::to_string((*node)->address)))
         return Error{"--to names " + name + " twice"};
       takers_.push_back(**node);
@@ -102,16 +104,19 @@ class Move {
     });
     if (group == moved_ && any_stays) {
       return Error{"partitions " + held +
-                   " are all that their replicas hold. To have others hold them instead, use " +
-                   program_name() + " cluster add, and then remove"};
+                   " are all the partitions that their replicas hold. To move all of them, add the "
+                   "new replicas with " +
+                   program_name() + " cluster add, and then remove the old ones"};
     }
     if (group != moved_ && !is_run(PartitionMask{raw(group) & ~raw(moved_)})) {
-      return Error{"replicas hold partitions that follow on each other: of " + held +
-                   ", move the first ones or the last ones"};
+      return Error{
+          "a replica must hold consecutive partitions, so move only the first or the last "
+          "partitions of " +
+          held};
     }
     if (group != moved_ && !any_stays) {
       return Error{"no replica would be left for the rest of partitions " + held +
-                   "; name fewer with --to"};
+                   "; list fewer replicas in --to"};
     }
     for (const NodeConfig& node : config_.cluster.nodes) {
       if (node.kind != NodeKind::kReplica) continue;
@@ -119,14 +124,15 @@ class Move {
       const bool of_group = member != nullptr && (*member)["partitions"] == raw(group);
       if (!of_group && !takes(dataplane::to_string(node.address))) continue;
       if (member != nullptr && !of_group) {
-        return Error{node.name + " holds partitions " + partitions_text((*member)["partitions"]) +
-                     ", and cannot take others; name new replicas, or some of those that hold " +
-                     held};
+        return Error{
+            node.name + " holds partitions " + partitions_text((*member)["partitions"]) +
+            " and cannot take others; list new replicas in --to, or replicas that already hold " +
+            held};
       }
       if (config_.cluster.durability == Durability::kDisk && node.directory.empty()) {
         return Error{config_.path + ": " + node.name +
-                     " has no 'directory', and partitions move only once they are on disk; give it "
-                     "one, and start it again"};
+                     " has no 'directory', but a move requires checkpoints on disk; set its "
+                     "'directory' and restart it"};
       }
     }
     return {};
@@ -143,17 +149,17 @@ class Move {
     const json report = make_report(config_, ask_cluster(config_));
     for (const json& refused : report["refusals"]) {
       for (const json& each : refused) {
-        if (each["name"] != "") return tell("waits: " + each["refusal"].get<std::string>());
+        if (each["name"] != "") return tell("waiting: " + each["refusal"].get<std::string>());
       }
     }
     // Each change of replicas would call it off.
     if (another_moves(*group))
-      return tell("waits for another move; see " + program_name() + " cluster status");
+      return tell("waiting for another move to finish; see " + program_name() + " cluster status");
     const json& nodes = report["nodes"];
     for (const json& node : nodes) {
       if (!takes(node["address"]) || node["member"].get<bool>()) continue;
       if (node["standing"] == "waits to be admitted") continue;
-      return tell("waits for " + node["name"].get<std::string>() + " to run, with joins = true");
+      return tell("waiting for " + node["name"].get<std::string>() + " to start with joins = true");
     }
     consensus::Change change{.operation = new_operation(), .kind = consensus::JoinKind::kReplica};
     bool begun = true;
@@ -166,8 +172,8 @@ class Move {
     if (const std::string waits = awaited(nodes, *group); !waits.empty()) return tell(waits);
     if (*group == moved_) return done(report["partitions"]);
     tell(config_.cluster.durability == Durability::kDisk
-             ? "all have the state, and write it to their disks"
-             : "all have the state");
+             ? "all replicas have the state and are writing it to disk"
+             : "all replicas have the state");
     if (begun) return {};
     change.verb = consensus::ChangeVerb::kMove;
     change.partitions = moved_;
@@ -185,17 +191,17 @@ class Move {
   static std::string awaited(const json& nodes, PartitionMask group) {
     for (const json& node : nodes) {
       if (node.value("partitions", "") != partitions_text(group)) continue;
-      const std::string waits = "waits for " + node["name"].get<std::string>();
+      const std::string waits = "waiting for " + node["name"].get<std::string>();
       if (node["standing"] != "executes")
         return waits + " (" + node["standing"].get<std::string>() + ")";
       if (node["told"].value("partitions", PartitionMask{}) != group)
-        return waits + " to let go of other partitions";
+        return waits + " to drop its other partitions";
     }
     return "";
   }
 
   std::optional<int> admit(const NodeConfig& taker, PartitionMask group, std::uint64_t operation) {
-    tell("admits " + taker.name + ", which copies partitions " + partitions_text(group));
+    tell("adding " + taker.name + ", which copies partitions " + partitions_text(group));
     return ask({.operation = operation,
                 .verb = consensus::ChangeVerb::kAdd,
                 .kind = consensus::JoinKind::kReplica,
@@ -236,16 +242,16 @@ class Move {
 void add_move_command(CLI::App& cluster, int& status) {
   auto arguments = std::make_shared<MoveArguments>();
   CLI::App* move = cluster.add_subcommand(
-      "move", "Have replicas take partitions over from others, while the cluster serves");
-  move->add_option("partitions", arguments->partitions, "One, as 3, or several, as 2-3")
+      "move", "Move partitions to other replicas while the cluster keeps serving");
+  move->add_option("partitions", arguments->partitions, "One partition (3) or a range (2-3)")
       ->required();
   move->add_option("--to", arguments->to,
-                   "Replicas that run with joins = true, or some that hold these partitions now; "
-                   "better two than one")
+                   "The replicas that take the partitions: new ones that run with joins = true, or "
+                   "some that hold them now. List at least two for fault tolerance")
       ->delimiter(',')
       ->required();
   move->add_option("--config", arguments->file, "Configuration file")->required();
-  move->add_option("--seconds", arguments->seconds, "How long to wait for it")
+  move->add_option("--seconds", arguments->seconds, "Seconds to wait for the move to finish")
       ->capture_default_str();
   move->add_flag("--json", arguments->json, "Print JSON");
   move->callback([arguments, &status] {

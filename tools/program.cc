@@ -54,7 +54,7 @@ int main(int argc, char** argv, std::vector<ServiceMaker> services,
     return 1;
   }
   CLI::App app(
-      "State-machine replication by Ring Paxos over poll-mode queues, of: " + names() + ".",
+      "State-machine replication with Ring Paxos over poll-mode queues. Services: " + names() + ".",
       tools::program_name());
   app.require_subcommand(1);
   app.set_version_flag("--version", "annulus " + release + ", wire version " +

@@ -107,7 +107,7 @@ LocalTransport::LocalTransport(LocalSwitch& fabric, std::uint32_t index,
 Status LocalTransport::join(const Endpoint& group) {
   if (!group.multicast()) {
     return Error{"cannot join " + to_string(group) +
-                 ": not a multicast group; take an address from 224.0.0.0 to 239.255.255.255"};
+                 ": not a multicast group; use an address from 224.0.0.0 to 239.255.255.255"};
   }
   switch_.join(index_, group);
   return {};

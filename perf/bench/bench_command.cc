@@ -29,7 +29,7 @@ void add_experiment(CLI::App& bench, const Experiment& experiment, int& status) 
   CLI::App* app =
       bench.add_subcommand(experiment.name, experiment.summary + " (" + experiment.duration + ")");
   const auto json = std::make_shared<std::string>();
-  app->add_option("--json", *json, "append one JSON object a result to this file");
+  app->add_option("--json", *json, "Append each result to this file as a JSON object");
   experiment.add_options(*app);
   app->callback([=, &status] { status = run(experiment, *json); });
 }
@@ -51,10 +51,11 @@ void add_all(CLI::App& bench, int& status) {
   };
   const auto options = std::make_shared<Options>();
   CLI::App* app =
-      bench.add_subcommand("all", "every experiment with its defaults, one after another");
-  app->add_option("--json", options->json, "append one JSON object a result to this file")
+      bench.add_subcommand("all", "Run every experiment with its defaults, one after another");
+  app->add_option("--json", options->json, "Append each result to this file as a JSON object")
       ->capture_default_str();
-  app->add_option("--minutes", options->minutes, "of `memory`, which comes last")
+  app->add_option("--minutes", options->minutes,
+                  "Minutes for the `memory` experiment, which runs last")
       ->check(CLI::Range(2, 10'000))
       ->capture_default_str();
   app->callback([options, &status] {
@@ -65,7 +66,7 @@ void add_all(CLI::App& bench, int& status) {
 }
 
 void add_list(CLI::App& bench, const std::vector<Experiment>& experiments) {
-  bench.add_subcommand("list", "names the experiments")->callback([experiments] {
+  bench.add_subcommand("list", "List the experiments")->callback([experiments] {
     for (const Experiment& each : experiments) {
       std::printf("%-10s %8s  %s\n", each.name.c_str(), each.duration.c_str(),
                   each.summary.c_str());
@@ -76,12 +77,14 @@ void add_list(CLI::App& bench, const std::vector<Experiment>& experiments) {
 }  // namespace
 
 void add_bench_command(CLI::App& app, int& status) {
-  CLI::App* bench =
-      app.add_subcommand("bench", "measure: one experiment, a table, JSON on request");
+  CLI::App* bench = app.add_subcommand(
+      "bench", "Run a benchmark and print its results as a table, and optionally as JSON");
   bench->require_subcommand(1);
 #ifndef NDEBUG
   bench->parse_complete_callback([&status] {
-    std::fprintf(stderr, "annulus bench: a debug build measures nothing: use buildtype release\n");
+    std::fprintf(
+        stderr,
+        "annulus bench: a debug build gives misleading figures; build with buildtype release\n");
     status = 1;
     throw CLI::RuntimeError(1);
   });

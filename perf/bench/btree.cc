@@ -90,15 +90,16 @@ Experiment btree_experiment() {
   load.keys = 10'000'000;
   load.scan_entries_max = kRangeEntries;
   return {"btree",
-          "inserts of 10 M keys into the replicated B-tree, then ranges of 1,000 entries; beside "
-          "absl::btree_map unreplicated",
+          "Insert 10 M keys into the replicated B-tree, then read ranges of 1,000 entries; "
+          "compared with an unreplicated absl::btree_map",
           "50 s",
           [options](CLI::App& app) {
-            app.add_option("--keys", options->load.keys, "records")
+            app.add_option("--keys", options->load.keys, "Number of keys")
                 ->check(CLI::Range(2, 1'000'000'000))
                 ->capture_default_str();
-            app.add_option("--seconds", options->seconds, "of ranges")->capture_default_str();
-            app.add_option("--warmup", options->warmup, "seconds of ranges before")
+            app.add_option("--seconds", options->seconds, "Seconds to measure range reads")
+                ->capture_default_str();
+            app.add_option("--warmup", options->warmup, "Seconds of range reads before measuring")
                 ->capture_default_str();
           },
           [options](Report& report) -> Status {

@@ -107,7 +107,7 @@ Status Catchup::wait_for(const char* what, const std::function<bool()>& conditio
     if (condition()) return {};
     std::this_thread::sleep_for(milliseconds(1));
   }
-  return Error{std::string("waited a minute for ") + what +
+  return Error{std::string("timed out after a minute waiting for ") + what +
                "; see the counters 'state_receiver' and 'state_source' of the replicas"};
 }
 
@@ -148,7 +148,7 @@ Status Catchup::stop_victim() {
     healthy_.push_back(per_second(kSecond));
     rig_.cluster().gate(kVictim).stop();
     const std::uint64_t enough = decided() + 2 * rig_.cluster().config().limits.retain;
-    Status gone = wait_for("what the replica missed to be forgotten",
+    Status gone = wait_for("the acceptors to drop what the replica missed",
                            [&] { return decided() > enough || begun() != begun_before; });
     if (!gone || begun() == begun_before) return gone;
     rig_.cluster().gate(kVictim).open();
@@ -165,12 +165,12 @@ Status Catchup::pause() {
   const std::uint64_t begun_before = begun();
   const std::uint64_t enough = decided() + rig_.cluster().config().limits.retain / 2;
   rig_.cluster().gate(kVictim).stop();
-  Status missed = wait_for("a replica to miss something", [&] { return decided() > enough; });
+  Status missed = wait_for("a replica to fall behind", [&] { return decided() > enough; });
   rig_.cluster().gate(kVictim).open();
   if (!missed) return missed;
   const Nanos begin = clock_.now();
   const std::uint64_t first = timeline_.count();
-  Status near = wait_for("the replica to have what it missed",
+  Status near = wait_for("the replica to catch up",
                          [&] { return rig_.cluster().replicas_apart() <= kCaughtUp; });
   const Nanos took = clock_.now() - begin;
   during_.push_back(static_cast<double>(timeline_.count() - first) * 1e9 /
@@ -291,25 +291,29 @@ Experiment catchup_experiment() {
   options->workload.deadline = 30 * kSecond;  // an outage is to show in what was kept
   return {
       "catchup",
-      "a replica stands still under load, then loses its memory and fetches the other one's state",
+      "Pause a replica under load, then restart it empty so that it fetches the other replica's "
+      "state",
       "50 s",
       [options](CLI::App& app) {
-        app.add_option("--rounds", options->rounds, "how often it is killed")
+        app.add_option("--rounds", options->rounds, "Number of times that the replica is killed")
             ->check(CLI::Range(1, 1'000))
             ->capture_default_str();
-        app.add_option("--pauses", options->pauses, "how often it stands still before that")
+        app.add_option("--pauses", options->pauses,
+                       "Number of times that the replica is paused before it is killed")
             ->check(CLI::Range(1, 1'000))
             ->capture_default_str();
-        app.add_option("--load", options->load, "share of the peak; 1: as fast as it goes")
+        app.add_option("--load", options->load,
+                       "Load as a fraction of the peak; 1 means as fast as possible")
             ->check(CLI::Range(0.01, 1.0))
             ->capture_default_str();
-        app.add_option("--keys", options->workload.load.keys, "records")
+        app.add_option("--keys", options->workload.load.keys, "Number of keys")
             ->check(CLI::Range(2, 100'000'000))
             ->capture_default_str();
-        app.add_option("--value-bytes", options->workload.load.value_bytes, "of each")
+        app.add_option("--value-bytes", options->workload.load.value_bytes,
+                       "Size of each value in bytes")
             ->check(CLI::Range(1, 16'000))
             ->capture_default_str();
-        app.add_option("--warmup", options->workload.warmup, "seconds before")
+        app.add_option("--warmup", options->workload.warmup, "Seconds of warm-up before measuring")
             ->capture_default_str();
       },
       [options](Report& report) { return run_catchup(*options, report); }};

@@ -155,7 +155,8 @@ annulus::Result<Result> time_checkpoint(const WorkloadOptions& options) {
   const std::uint64_t wanted = checkpoints(registry).begun + options.replicas;
   while (checkpoints(registry).done < wanted) {
     if (rig.reading().time - before.time > 300 * kSecond) {
-      return Error{"the replicas write no checkpoint; is there room in " + options.directory + "?"};
+      return Error{"the replicas wrote no checkpoint; check the free space in " +
+                   options.directory};
     }
     std::this_thread::sleep_for(std::chrono::milliseconds(50));
   }
@@ -212,36 +213,41 @@ Experiment checkpoint_experiment() {
   load.warmup = 1;
   load.deadline = 30 * kSecond;  // a busy host's disk may stand still for seconds
   return {"checkpoint",
-          "full load over logs of several lengths: replicas write their state to disk the more "
-          "often the shorter these are",
+          "Full load with several log sizes; the smaller the logs, the more often replicas write "
+          "checkpoints",
           "10 min, 39 GB of disk",
           [options](CLI::App& app) {
             app.add_option("--part", options->part,
-                           "by length of log, or by size of state, or both")
+                           "Vary the log size (intervals), the state size (sizes), or both")
                 ->check(CLI::IsMember({"all", "intervals", "sizes"}))
                 ->capture_default_str();
-            app.add_option("--sizes-mb", options->sizes_mb, "states whose checkpoints are timed")
+            app.add_option("--sizes-mb", options->sizes_mb,
+                           "State sizes in MiB whose checkpoints are timed")
                 ->delimiter(',')
                 ->check(CLI::Range(1, 80'000))
                 ->capture_default_str();
-            app.add_option("--sizes-log-mb", options->sizes_log_mb, "of each log meanwhile")
+            app.add_option("--sizes-log-mb", options->sizes_log_mb,
+                           "Size of each log in MiB while the state size varies")
                 ->check(CLI::Range(64, 1 << 20))
                 ->capture_default_str();
-            app.add_option("--plot", options->plot, "picture of throughput by interval, as a png");
-            app.add_option("--rounds", options->rounds, "each of all lengths")
+            app.add_option("--plot", options->plot,
+                           "Plot throughput against checkpoint interval to this PNG file");
+            app.add_option("--rounds", options->rounds,
+                           "Number of rounds; each runs every log size")
                 ->check(CLI::Range(1, 1'000))
                 ->capture_default_str();
             app.add_option("--log-mb", options->log_mb,
-                           "lengths of each acceptor's log; the first is what others are beside")
+                           "Sizes of each acceptor's log in MiB; the first is the baseline")
                 ->delimiter(',')
                 ->capture_default_str();
-            app.add_option("--dir", options->load.directory, "where logs and checkpoints are")
+            app.add_option("--dir", options->load.directory, "Directory for logs and checkpoints")
                 ->capture_default_str();
-            app.add_option("--keys", options->load.load.keys, "records of 1 KiB")
+            app.add_option("--keys", options->load.load.keys, "Number of keys, with 1 KiB values")
                 ->capture_default_str();
             app.add_option("--rate", options->load.load.rate,
-                           "commands a second, open loop; 0: as many as there can be");
-            app.add_option("--seconds", options->load.seconds, "measured")->capture_default_str();
+                           "Commands per second (open loop); 0 means as fast as possible");
+            app.add_option("--seconds", options->load.seconds, "Seconds to measure")
+                ->capture_default_str();
           },
           [options](Report& report) { return run(*options, report); }};
 }

@@ -134,23 +134,26 @@ Experiment compression_experiment() {
   load.deadline = 30 * kSecond;  // a busy host's disk has been seen to stand still for seconds
   return {
       "compress",
-      "compressed batches beside batches as they are: JSON, text and random values of 1 KiB, in "
+      "Compare compressed and uncompressed batches of 1 KiB JSON, text and random values, in "
       "memory and with logs on disk",
       "150 s",
       [options](CLI::App& app) {
         WorkloadOptions& its = options->load;
-        app.add_option("--rounds", options->rounds, "each of all")
+        app.add_option("--rounds", options->rounds, "Number of rounds; each runs every variant")
             ->check(CLI::Range(1, 1'000))
             ->capture_default_str();
-        app.add_option("--keys", its.load.keys, "records")->capture_default_str();
-        app.add_option("--value-bytes", its.load.value_bytes, "of each value")
+        app.add_option("--keys", its.load.keys, "Number of keys")->capture_default_str();
+        app.add_option("--value-bytes", its.load.value_bytes, "Size of each value in bytes")
             ->check(CLI::Range(8, 32'768))
             ->capture_default_str();
-        app.add_option("--dir", its.directory, "where the logs are while it runs")
+        app.add_option("--dir", its.directory, "Directory for the acceptors' logs")
             ->capture_default_str();
-        app.add_option("--log-mb", its.log_mb, "of each acceptor")->capture_default_str();
-        app.add_option("--seconds", its.seconds, "measured, each time")->capture_default_str();
-        app.add_option("--warmup", its.warmup, "seconds before")->capture_default_str();
+        app.add_option("--log-mb", its.log_mb, "Size of each acceptor's log in MiB")
+            ->capture_default_str();
+        app.add_option("--seconds", its.seconds, "Seconds to measure for each variant")
+            ->capture_default_str();
+        app.add_option("--warmup", its.warmup, "Seconds of warm-up before measuring")
+            ->capture_default_str();
       },
       [options](Report& report) -> Status {
         for (const auto durability : {tools::Durability::kMemory, tools::Durability::kDisk}) {

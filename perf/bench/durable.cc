@@ -181,23 +181,26 @@ Experiment durable_experiment() {
   idle.separate_stalls = true;
   return {
       "durable",
-      "durable acceptors beside acceptors in memory, at load and at idle, and beside what the "
-      "disk does by itself",
+      "Compare acceptors on disk with acceptors in memory and with the raw disk, under load and "
+      "idle",
       "90 s",
       [options](CLI::App& app) {
-        app.add_option("--rounds", options->rounds, "each of all")
+        app.add_option("--rounds", options->rounds, "Number of rounds; each runs every variant")
             ->check(CLI::Range(1, 1'000))
             ->capture_default_str();
         app.add_option("--dir", options->load.directory,
-                       "where the logs and the probe's file are while it runs")
+                       "Directory for the logs and the disk probe's file")
             ->capture_default_str();
-        app.add_option("--log-mb", options->load.log_mb,
-                       "of each acceptor, at load; 0: what the disk can write meanwhile")
+        app.add_option(
+               "--log-mb", options->load.log_mb,
+               "Size of each acceptor's log in MiB under load; 0 sizes it from the disk's speed")
             ->capture_default_str();
-        app.add_option("--keys", options->load.load.keys, "records")->capture_default_str();
-        app.add_option("--seconds", options->load.seconds, "of load measured, a round")
+        app.add_option("--keys", options->load.load.keys, "Number of keys")->capture_default_str();
+        app.add_option("--seconds", options->load.seconds,
+                       "Seconds of load to measure in each round")
             ->capture_default_str();
-        app.add_option("--warmup", options->load.warmup, "seconds before")->capture_default_str();
+        app.add_option("--warmup", options->load.warmup, "Seconds of warm-up before measuring")
+            ->capture_default_str();
       },
       [options](Report& report) {
         options->idle.directory = options->load.directory;

@@ -37,7 +37,7 @@ Result DurableCluster::result(const std::string& label) const {
 }
 
 annulus::Result<double> DurableServer::start(std::vector<std::string> command, RedisLoad& load) {
-  if (directory_.path().empty()) return Error{"no directory can be made in $TMPDIR or /tmp"};
+  if (directory_.path().empty()) return Error{"cannot create a directory in $TMPDIR or /tmp"};
   command.insert(command.end(), {"--port", std::to_string(port_), "--dir", directory_.path()});
   if (process_ != nullptr) process_->end_at_once();
   const Stopwatch watch;

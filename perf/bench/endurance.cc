@@ -102,20 +102,22 @@ Status run(const EnduranceOptions& options, Report& report) {
 Experiment endurance_experiment() {
   const auto options = std::make_shared<EnduranceOptions>();
   return {"endurance",
-          "full load on a cluster with short logs, then kill -9 of all of it, its start, and "
-          "whether anything is lost",
+          "Run full load on a cluster with small logs, kill -9 every node, restart, and check that "
+          "nothing is lost",
           "11 min",
           [options](CLI::App& app) {
-            app.add_option("--minutes", options->minutes, "of load")
+            app.add_option("--minutes", options->minutes, "Minutes of load")
                 ->check(CLI::Range(0.01, 600.0))
                 ->capture_default_str();
-            app.add_option("--log-mb", options->cluster.log_mb, "of each acceptor's log")
+            app.add_option("--log-mb", options->cluster.log_mb,
+                           "Size of each acceptor's log in MiB")
                 ->check(CLI::Range(64, 1 << 20))
                 ->capture_default_str();
-            app.add_option("--state-mb", options->cluster.state_mb, "of values of 1 KiB")
+            app.add_option("--state-mb", options->cluster.state_mb,
+                           "Size of the state in MiB, in 1 KiB values")
                 ->check(CLI::Range(1, 80'000))
                 ->capture_default_str();
-            app.add_option("--plot", options->plot, "picture of the throughput, as a png");
+            app.add_option("--plot", options->plot, "Plot the throughput to this PNG file");
           },
           [options](Report& report) { return run(*options, report); }};
 }

@@ -108,7 +108,7 @@ Status report_on(const Choices& options, const Figures& figures, Report& report)
 /// What was measured as points with their spread, the model as lines.
 Status draw(const Choices& options, const std::vector<Figures>& all) {
   std::FILE* gnuplot = popen("gnuplot", "w");
-  if (gnuplot == nullptr) return Error{"gnuplot cannot be started: install gnuplot-nox"};
+  if (gnuplot == nullptr) return Error{"cannot start gnuplot; install gnuplot-nox"};
   std::fprintf(gnuplot,
                "set terminal pngcairo size 900,600\nset output '%s'\n"
                "set title 'execution alone: measured (points) and modelled (lines)'\n"
@@ -141,7 +141,7 @@ Status draw(const Choices& options, const std::vector<Figures>& all) {
 
 Status run_workloads(const Choices& options, Report& report) {
   if (dataplane::this_host().cpus.size() < options.run.workers) {
-    return Error{"there are fewer CPUs than workers: give --workers fewer"};
+    return Error{"there are fewer CPUs than workers; lower --workers"};
   }
   if (!options.plot.empty()) {
     if (Status plot = tools::expect_writable(options.plot, "--plot"); !plot) return plot;
@@ -173,34 +173,38 @@ Status run(const Choices& options, Report& report) {
 
 Experiment execution_experiment() {
   const auto options = std::make_shared<Choices>();
-  return {"execution",
-          "one replica by itself, fed from memory: several workers beside one, and modes", "25 s",
-          [options](CLI::App& app) {
-            app.add_option("--workers", options->run.workers, "beside one")
-                ->check(CLI::Range(2, 32))
-                ->capture_default_str();
-            app.add_option("--execution", options->run.execution, "how these share the commands")
-                ->check(CLI::IsMember(statemachine::execution_mode_names()))
-                ->capture_default_str();
-            app.add_option("--keys", options->keys, "records; a tenth where values have 1 KiB")
-                ->check(CLI::Range(10'000, 10'000'000))
-                ->capture_default_str();
-            app.add_option("--batch", options->run.batch, "commands a batch")
-                ->check(CLI::Range(1u, statemachine::kCommandsPerBatchMax))
-                ->capture_default_str();
-            app.add_option("--rounds", options->run.rounds, "each of all, in turn")
-                ->check(CLI::Range(1, 10'000))
-                ->capture_default_str();
-            app.add_option("--commands", options->run.commands, "of a round, at most")
-                ->check(CLI::Range(100, 1'000'000))
-                ->capture_default_str();
-            app.add_option("--part", options->part, "of the experiment")
-                ->check(CLI::IsMember({"all", "workloads", "scheduling"}))
-                ->capture_default_str();
-            app.add_option("--plot", options->plot,
-                           "draw a picture of this name (.png), and one of scheduling beside it");
-          },
-          [options](Report& report) { return run(*options, report); }};
+  return {
+      "execution",
+      "Measure one replica fed from memory, comparing worker counts and execution modes", "25 s",
+      [options](CLI::App& app) {
+        app.add_option("--workers", options->run.workers,
+                       "Number of workers to compare with a single worker")
+            ->check(CLI::Range(2, 32))
+            ->capture_default_str();
+        app.add_option("--execution", options->run.execution, "How the workers share the commands")
+            ->check(CLI::IsMember(statemachine::execution_mode_names()))
+            ->capture_default_str();
+        app.add_option("--keys", options->keys,
+                       "Number of keys; workloads with 1 KiB values use a tenth of them")
+            ->check(CLI::Range(10'000, 10'000'000))
+            ->capture_default_str();
+        app.add_option("--batch", options->run.batch, "Commands per batch")
+            ->check(CLI::Range(1u, statemachine::kCommandsPerBatchMax))
+            ->capture_default_str();
+        app.add_option("--rounds", options->run.rounds, "Number of rounds; each runs every variant")
+            ->check(CLI::Range(1, 10'000))
+            ->capture_default_str();
+        app.add_option("--commands", options->run.commands, "Maximum number of commands in a round")
+            ->check(CLI::Range(100, 1'000'000))
+            ->capture_default_str();
+        app.add_option("--part", options->part, "Which part of the experiment to run")
+            ->check(CLI::IsMember({"all", "workloads", "scheduling"}))
+            ->capture_default_str();
+        app.add_option(
+            "--plot", options->plot,
+            "Plot the results to this PNG file, and scheduling to a second file beside it");
+      },
+      [options](Report& report) { return run(*options, report); }};
 }
 
 }  // namespace annulus::bench

@@ -260,7 +260,7 @@ void add_targets(Result& result, const Way& way, double ns, double times_ranges)
 Status draw(const std::string& plot, const std::vector<std::unique_ptr<Way>>& ways,
             const SchedulingFigures& all) {
   std::FILE* gnuplot = popen("gnuplot", "w");
-  if (gnuplot == nullptr) return Error{"gnuplot cannot be started: install gnuplot-nox"};
+  if (gnuplot == nullptr) return Error{"cannot start gnuplot; install gnuplot-nox"};
   std::fprintf(gnuplot,
                "set terminal pngcairo size 900,600\nset output '%s'\n"
                "set title 'scheduling alone: no conflicts (points), 5 %% of them (dashed)'\n"

@@ -17,21 +17,25 @@ namespace {
 /// What every experiment over an embedded cluster lets one change.
 void add_cluster_options(CLI::App& app, WorkloadOptions& options) {
   LoadOptions& load = options.load;
-  app.add_option("--keys", load.keys, "records")
+  app.add_option("--keys", load.keys, "Number of keys")
       ->check(CLI::Range(2, 1'000'000'000))
       ->capture_default_str();
-  app.add_option("--batch", options.batch, "commands a batch")->capture_default_str();
-  app.add_option("--acceptors", options.acceptors, "2f+1")->capture_default_str();
-  app.add_option("--replicas", options.replicas, "that execute, for each partition")
+  app.add_option("--batch", options.batch, "Commands per batch")->capture_default_str();
+  app.add_option("--acceptors", options.acceptors, "Number of acceptors (2f+1)")
       ->capture_default_str();
-  app.add_option("--partitions", options.partitions, "in which the state is divided")
+  app.add_option("--replicas", options.replicas, "Number of replicas for each partition")
+      ->capture_default_str();
+  app.add_option("--partitions", options.partitions, "Number of partitions")
       ->check(CLI::Range(1u, statemachine::kPartitionsMax))
       ->capture_default_str();
-  app.add_option("--mtu", options.mtu, "of the network; 0: 65535 in one process, else 1500")
+  app.add_option("--mtu", options.mtu,
+                 "MTU in bytes; 0 means 65535 in one process and 1500 otherwise")
       ->capture_default_str();
-  app.add_option("--speculation", options.speculation, "reads are executed before their turn")
+  app.add_option("--speculation", options.speculation,
+                 "Execute reads speculatively, before they are ordered")
       ->capture_default_str();
-  app.add_option("--cores", options.cores, "CPUs used, load included; 0: all")
+  app.add_option("--cores", options.cores,
+                 "Number of CPUs to use, including the load generator; 0 means all")
       ->capture_default_str();
   app.add_option_function<std::string>(
          "--durability",
@@ -39,33 +43,40 @@ void add_cluster_options(CLI::App& app, WorkloadOptions& options) {
            options.durability =
                durability == "disk" ? tools::Durability::kDisk : tools::Durability::kMemory;
          },
-         "memory or disk: of the acceptors' votes")
+         "Where the acceptors keep their votes: memory or disk")
       ->check(CLI::IsMember({"memory", "disk"}));
   app.add_option("--dir", options.directory,
-                 "with disk: where the acceptors' logs are while it runs")
+                 "With durability disk: directory for the acceptors' logs")
       ->capture_default_str();
-  app.add_option("--log-mb", options.log_mb, "with disk: of each acceptor")->capture_default_str();
-  app.add_option("--seconds", options.seconds, "measured")->capture_default_str();
-  app.add_option("--warmup", options.warmup, "seconds before")->capture_default_str();
+  app.add_option("--log-mb", options.log_mb,
+                 "With durability disk: size of each acceptor's log in MiB")
+      ->capture_default_str();
+  app.add_option("--seconds", options.seconds, "Seconds to measure")->capture_default_str();
+  app.add_option("--warmup", options.warmup, "Seconds of warm-up before measuring")
+      ->capture_default_str();
 }
 
 void add_traffic_options(CLI::App& app, LoadOptions& load) {
-  app.add_option("--clients", load.clients, "sessions")->capture_default_str();
-  app.add_option("--window", load.window, "commands outstanding a session")->capture_default_str();
+  app.add_option("--clients", load.clients, "Number of client sessions")->capture_default_str();
+  app.add_option("--window", load.window, "Outstanding commands per session")
+      ->capture_default_str();
 }
 
 void add_workload_options(CLI::App& app, WorkloadOptions& options) {
   LoadOptions& load = options.load;
   add_cluster_options(app, options);
   add_traffic_options(app, load);
-  app.add_option("--transport", options.transport,
-                 "local: all in this process; udp or memif (DPDK): three server processes")
+  app.add_option(
+         "--transport", options.transport,
+         "local runs everything in this process; udp and memif (DPDK) run three server processes")
       ->check(CLI::IsMember({"local", "udp", "memif"}))
       ->capture_default_str();
-  app.add_option("--key-bytes", load.key_bytes, "of each key (kv)")->capture_default_str();
-  app.add_option("--value-bytes", load.value_bytes, "of each value")->capture_default_str();
-  app.add_option("--rate", load.rate, "commands a second, open loop; 0: closed loop");
-  app.add_option("--seed", load.seed, "of the choice of keys")->capture_default_str();
+  app.add_option("--key-bytes", load.key_bytes, "Size of each key in bytes (kv only)")
+      ->capture_default_str();
+  app.add_option("--value-bytes", load.value_bytes, "Size of each value in bytes")
+      ->capture_default_str();
+  app.add_option("--rate", load.rate, "Commands per second (open loop); 0 means closed loop");
+  app.add_option("--seed", load.seed, "Random seed for choosing keys")->capture_default_str();
   app.add_option_function<std::string>(
          "--mode",
          [&options](const std::string& mode) {
@@ -81,11 +92,11 @@ void add_workload_options(CLI::App& app, WorkloadOptions& options) {
          "kv or btree")
       ->check(CLI::IsMember({"kv", "btree"}));
   Mix& mix = load.mix;
-  app.add_option("--read", mix.read, "percent of commands");
-  app.add_option("--update", mix.update, "percent of commands")->capture_default_str();
-  app.add_option("--insert", mix.insert, "percent of commands");
-  app.add_option("--scan", mix.scan, "percent of commands (btree)");
-  app.add_option("--remove", mix.remove, "percent of commands");
+  app.add_option("--read", mix.read, "Percentage of reads");
+  app.add_option("--update", mix.update, "Percentage of updates")->capture_default_str();
+  app.add_option("--insert", mix.insert, "Percentage of inserts");
+  app.add_option("--scan", mix.scan, "Percentage of range scans (btree only)");
+  app.add_option("--remove", mix.remove, "Percentage of removals");
 }
 
 /// The workload and, as a baseline in the same run, the same without replication.
@@ -168,14 +179,14 @@ Status run_memory(WorkloadOptions options, std::uint32_t minutes, Report& report
 
 Experiment workload_experiment() {
   const auto options = std::make_shared<WorkloadOptions>();
-  return {"workload", "the general experiment: any mix of one service's commands", "10 s",
+  return {"workload", "Run any mix of one service's commands", "10 s",
           [options](CLI::App& app) { add_workload_options(app, *options); },
           [options](Report& report) -> Status {
             const Mix& m = options->load.mix;
             if (m.read + m.update + m.insert + m.scan + m.remove != 100) {
-              return Error{"--read, --update, --insert, --scan and --remove come to " +
+              return Error{"--read, --update, --insert, --scan and --remove add up to " +
                            std::to_string(m.read + m.update + m.insert + m.scan + m.remove) +
-                           " percent: they must come to 100 (--update is 100 unless it is given)"};
+                           " percent; they must add up to 100 (--update defaults to 100)"};
             }
             auto result = run_workload(*options);
             return result ? report.add(result.value()) : Status(result.error());
@@ -187,7 +198,8 @@ Experiment updates_experiment() {
   options->experiment = "updates";
   options->load.keys = 10'000'000;
   return {"updates",
-          "updates of 8 B values, and of 1 KiB values in a tenth of the keys; beside client-server",
+          "Update 8 B values, and 1 KiB values with a tenth as many keys; compared with an "
+          "unreplicated server",
           "100 s",
           [options](CLI::App& app) {
             add_cluster_options(app, *options);
@@ -215,8 +227,8 @@ Experiment latency_experiment() {
   options->cores = 1;  // a hop to another core costs more than it saves while nothing waits
   options->separate_stalls = true;
   return {"latency",
-          "one command at a time, idle cluster, outside stalls of the machine (a core that did not "
-          "run for 1 ms) and with them; beside client-server",
+          "Measure the latency of single commands on an idle cluster, with and without machine "
+          "stalls (a core that did not run for 1 ms); compared with an unreplicated server",
           "15 s", [options](CLI::App& app) { add_cluster_options(app, *options); },
           [options](Report& report) {
             return run_with_baseline(*options, report, [](Result& result) {
@@ -235,26 +247,27 @@ Experiment ycsb_experiment() {
     WorkloadOptions workload;
   };
   const auto options = std::make_shared<Options>();
-  return {
-      "ycsb", "YCSB core workloads A to F: 1 M records of 1,000 B", "75 s",
-      [options](CLI::App& app) {
-        app.add_option("--workloads", options->letters, "letters of A to F")->capture_default_str();
-        add_cluster_options(app, options->workload);
-        add_traffic_options(app, options->workload.load);
-      },
-      [options](Report& report) -> Status {
-        for (const char letter : options->letters) {
-          const auto workload = ycsb_workload(letter, options->workload);
-          if (!workload) {
-            return Error{std::string("--workloads ") + letter +
-                         ": no such workload; letters are A to F"};
-          }
-          auto result = run_workload(*workload);
-          if (!result) return result.error();
-          if (Status added = report.add(result.value()); !added) return added;
-        }
-        return {};
-      }};
+  return {"ycsb", "YCSB core workloads A to F: 1 M records of 1,000 B", "75 s",
+          [options](CLI::App& app) {
+            app.add_option("--workloads", options->letters,
+                           "The workloads to run, as letters from A to F")
+                ->capture_default_str();
+            add_cluster_options(app, options->workload);
+            add_traffic_options(app, options->workload.load);
+          },
+          [options](Report& report) -> Status {
+            for (const char letter : options->letters) {
+              const auto workload = ycsb_workload(letter, options->workload);
+              if (!workload) {
+                return Error{std::string("--workloads ") + letter +
+                             ": no such workload; letters are A to F"};
+              }
+              auto result = run_workload(*workload);
+              if (!result) return result.error();
+              if (Status added = report.add(result.value()); !added) return added;
+            }
+            return {};
+          }};
 }
 
 Experiment memory_experiment(std::shared_ptr<std::uint32_t> minutes) {
@@ -264,14 +277,17 @@ Experiment memory_experiment(std::shared_ptr<std::uint32_t> minutes) {
   options->load.mix = {.read = 40, .update = 50, .remove = 10};
   options->warmup = 0;
   options->seconds = 60;
-  return {"memory", "resident memory each minute of full load, with keys that come and go", "125 s",
-          [options, minutes](CLI::App& app) {
-            app.add_option("--minutes", *minutes, "of load")
-                ->check(CLI::Range(2, 10'000))
-                ->capture_default_str();
-            app.add_option("--keys", options->load.keys, "records")->capture_default_str();
-          },
-          [options, minutes](Report& report) { return run_memory(*options, *minutes, report); }};
+  return {
+      "memory",
+      "Sample resident memory every minute under full load, while keys are inserted and removed",
+      "125 s",
+      [options, minutes](CLI::App& app) {
+        app.add_option("--minutes", *minutes, "Minutes of load")
+            ->check(CLI::Range(2, 10'000))
+            ->capture_default_str();
+        app.add_option("--keys", options->load.keys, "Number of keys")->capture_default_str();
+      },
+      [options, minutes](Report& report) { return run_memory(*options, *minutes, report); }};
 }
 
 }  // namespace annulus::bench

@@ -115,7 +115,7 @@ struct Plot {
 /// Draws it with gnuplot: throughput above, the percentile below.
 Status draw(const Plot& plot, const std::string& title, const std::string& path) {
   std::FILE* gnuplot = popen("gnuplot", "w");
-  if (gnuplot == nullptr) return Error{"gnuplot cannot be started: install gnuplot-nox"};
+  if (gnuplot == nullptr) return Error{"cannot start gnuplot; install gnuplot-nox"};
   std::fprintf(gnuplot,
                "set terminal pngcairo size 900,600\nset output '%s'\n"
                "set multiplot layout 2,1 title 'fault at 0: %s, mean of %u'\n"
@@ -231,7 +231,7 @@ Status Failover::await_replicas() {
   const Nanos until = clock_.now() + kWholeWithin;
   while (rig_.cluster().replicas_apart() > kApartMost) {
     if (clock_.now() > until) {
-      return Error{"a replica has not executed what another has " +
+      return Error{"a replica is still behind another one " +
                    std::to_string(kWholeWithin / kSecond) + " s after a fault"};
     }
     std::this_thread::sleep_for(std::chrono::milliseconds(5));
@@ -247,7 +247,7 @@ Status Failover::await_measured(std::uint64_t first, Nanos begin) {
     const Timeline::Sample last = count == first ? Timeline::Sample{} : timeline_.at(count - 1);
     if (last.completed - last.took >= begin + kMeasured) return {};
     if (clock_.now() > until) {
-      return Error{"what was to start at a fault has not started " +
+      return Error{"the commands that were due during a fault had not been sent " +
                    std::to_string(kWholeWithin / kSecond) + " s after it"};
     }
     std::this_thread::sleep_for(std::chrono::milliseconds(5));
@@ -276,10 +276,10 @@ Status Failover::one_run(Series& series, std::uint32_t number) {
   if (Status all = await_measured(first, begin); !all) return all;
   if (Status rested = rig_.rest(); !rested) return rested;
   if (timeline_.count() - first > kTimelineSamples) {
-    return Error{"more completed around a fault than there is room to note"};
+    return Error{"more commands completed around a fault than the timeline can record"};
   }
   FailoverSeen seen = look(timeline_, first, begin);
-  if (seen.took.empty()) return Error{"nothing completed: the cluster does not work"};
+  if (seen.took.empty()) return Error{"no command completed; the cluster is not working"};
   series.plot.add(timeline_, first, begin);
   series.all.add(seen);
   if (calm) series.calm.add(seen);
@@ -424,21 +424,22 @@ Experiment failover_experiment() {
   options->workload.seconds = 2;
   options->workload.warmup = 1;
   return {"failover",
-          "open-loop load at half of the peak while acceptors, replicas and coordinators fail",
+          "Fail acceptors, replicas and coordinators under open-loop load at half of the peak",
           "700 s",
           [options](CLI::App& app) {
-            app.add_option("--faults", options->faults, "of each kind")
+            app.add_option("--faults", options->faults, "Number of faults of each kind")
                 ->check(CLI::Range(1, 10'000))
                 ->capture_default_str();
-            app.add_option("--kind", options->kinds, "only these kinds")
+            app.add_option("--kind", options->kinds, "Inject only these kinds of fault")
                 ->check(CLI::IsMember({"acceptor", "slow", "replica", "coordinator"}));
-            app.add_option("--keys", options->workload.load.keys, "records")
+            app.add_option("--keys", options->workload.load.keys, "Number of keys")
                 ->check(CLI::Range(2, 100'000'000))
                 ->capture_default_str();
-            app.add_option("--warmup", options->workload.warmup, "seconds before the peak")
+            app.add_option("--warmup", options->workload.warmup,
+                           "Seconds of warm-up before measuring the peak")
                 ->capture_default_str();
             app.add_option("--plot", options->plot,
-                           "draw a picture of each kind of fault, named so and ending in .png");
+                           "Plot each kind of fault to a PNG file whose name starts with this");
           },
           [options](Report& report) { return run_failover(*options, report); }};
 }

@@ -267,28 +267,31 @@ void add_network_options(CLI::App& app, NetworkOptions& options) {
   app.add_option("--transport", options.transports, "memif (DPDK), udp, or both")
       ->check(CLI::IsMember({"memif", "udp"}))
       ->capture_default_str();
-  app.add_option("--mtu", options.mtus, "one or more")
+  app.add_option("--mtu", options.mtus, "One or more MTUs to measure")
       ->check(CLI::Range(dataplane::kMtuMin, 9'000u))
       ->capture_default_str();
-  app.add_option("--rounds", options.rounds, "clusters for each transport and MTU")
+  app.add_option("--rounds", options.rounds,
+                 "Number of clusters to measure for each transport and MTU")
       ->check(CLI::Range(1, 1'000))
       ->capture_default_str();
-  app.add_option("--seconds", workload.seconds, "measured, for each load")
+  app.add_option("--seconds", workload.seconds, "Seconds to measure at each load")
       ->check(CLI::Range(0.01, 3'600.0))
       ->capture_default_str();
-  app.add_option("--warmup", workload.warmup, "seconds before each measurement")
+  app.add_option("--warmup", workload.warmup, "Seconds of warm-up before each measurement")
       ->check(CLI::Range(0.0, 3'600.0))
       ->capture_default_str();
-  app.add_option("--value-bytes", workload.load.value_bytes, "of each value; keys have 8")
+  app.add_option("--value-bytes", workload.load.value_bytes,
+                 "Size of each value in bytes; keys have 8 bytes")
       ->check(CLI::Range(8, 16'384))
       ->capture_default_str();
-  app.add_option("--keys", workload.load.keys, "records")
+  app.add_option("--keys", workload.load.keys, "Number of keys")
       ->check(CLI::Range(2, 1'000'000'000))
       ->capture_default_str();
-  app.add_option("--batch", workload.batch, "most commands in a batch")
+  app.add_option("--batch", workload.batch, "Maximum number of commands in a batch")
       ->check(CLI::Range(1, 1'000))
       ->capture_default_str();
-  app.add_option("--outstanding", options.outstanding, "commands, at the peak and under loss")
+  app.add_option("--outstanding", options.outstanding,
+                 "Outstanding commands at the peak and under loss")
       ->check(CLI::Range(1u, workload.load.clients * workload.load.window))
       ->capture_default_str();
 }
@@ -300,8 +303,8 @@ Experiment network_experiment() {
   const auto panels = std::make_shared<std::vector<Panel>>();
   return with_plot(
       {"network",
-       "three server processes over DPDK (memif) and over kernel UDP: throughput against load and "
-       "loss, latency, and each role's cost",
+       "Compare three server processes over DPDK (memif) and over kernel UDP: throughput against "
+       "load and loss, latency, and each role's cost",
        "220 s", [options](CLI::App& app) { add_network_options(app, *options); },
        [options, panels](Report& report) { return run_network(*options, *panels, report); }},
       panels);

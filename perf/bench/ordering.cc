@@ -356,19 +356,21 @@ Experiment ordering_experiment() {
   const auto options = std::make_shared<OrderingOptions>();
   return {
       "ordering",
-      "8 KiB values decided and delivered to two learners, nothing executed, on one core and on "
-      "two",
+      "Order 8 KiB values and deliver them to two learners without executing them, on one core and "
+      "on two",
       "18 s",
       [options](CLI::App& app) {
-        app.add_option("--value-bytes", options->value_bytes, "bytes a value")
+        app.add_option("--value-bytes", options->value_bytes, "Size of each value in bytes")
             ->check(CLI::Range(8, 65'536))
             ->capture_default_str();
-        app.add_option("--window", options->window, "values outstanding")
+        app.add_option("--window", options->window, "Number of outstanding values")
             ->check(CLI::Range(1, 65'536))
             ->capture_default_str();
-        app.add_option("--mtu", options->mtu, "of the in-process network")->capture_default_str();
-        app.add_option("--seconds", options->seconds, "measured")->capture_default_str();
-        app.add_option("--warmup", options->warmup, "seconds before")->capture_default_str();
+        app.add_option("--mtu", options->mtu, "MTU of the in-process network")
+            ->capture_default_str();
+        app.add_option("--seconds", options->seconds, "Seconds to measure")->capture_default_str();
+        app.add_option("--warmup", options->warmup, "Seconds of warm-up before measuring")
+            ->capture_default_str();
       },
       [options](Report& report) -> Status {
         for (const Placement& placement : kPlacements) {

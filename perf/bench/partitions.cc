@@ -112,18 +112,20 @@ Experiment partitions_experiment() {
   load.deadline = 30 * kSecond;
   const Experiment experiment{
       "partitions",
-      "the same load on one partition and on two, each with one replica, on the same cores; and "
-      "a model of up to 16, with cores of their own",
+      "Compare one partition with two on the same cores, with one replica each, and model up to 16 "
+      "on dedicated cores",
       "1 min",
       [options](CLI::App& app) {
         WorkloadOptions& its = options->load;
-        app.add_option("--rounds", options->rounds, "each of all")
+        app.add_option("--rounds", options->rounds, "Number of rounds; each runs every variant")
             ->check(CLI::Range(1, 1'000))
             ->capture_default_str();
-        app.add_option("--keys", its.load.keys, "records; a tenth of them of 1 KiB")
+        app.add_option("--keys", its.load.keys,
+                       "Number of keys; the workload with 1 KiB values uses a tenth of them")
             ->check(CLI::Range(20, 100'000'000))
             ->capture_default_str();
-        app.add_option("--seconds", its.seconds, "measured, each time")->capture_default_str();
+        app.add_option("--seconds", its.seconds, "Seconds to measure for each variant")
+            ->capture_default_str();
       },
       [options](Report& report) -> Status {
         for (const WorkloadOptions& each : workloads(options->load)) {

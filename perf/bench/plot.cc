@@ -44,7 +44,7 @@ Status expect_plot(const std::string& path) {
 Status plot(const std::string& path, const std::vector<Panel>& panels) {
   if (path.empty()) return {};
   std::FILE* gnuplot = popen("gnuplot", "w");
-  if (gnuplot == nullptr) return Error{"gnuplot cannot be started: install gnuplot-nox"};
+  if (gnuplot == nullptr) return Error{"cannot start gnuplot; install gnuplot-nox"};
   std::fprintf(gnuplot,
                "set terminal pngcairo size 900,%zu\nset output %s\nset grid\nset key outside\n"
                "set multiplot layout %zu,1\n",
@@ -68,7 +68,7 @@ Experiment with_plot(Experiment experiment, std::shared_ptr<const std::vector<Pa
   const auto path = std::make_shared<std::string>();
   experiment.add_options = [path, others = experiment.add_options](CLI::App& app) {
     others(app);
-    app.add_option("--plot", *path, "draw the figures into this png");
+    app.add_option("--plot", *path, "Plot the results to this PNG file");
   };
   experiment.run = [path, panels, run = experiment.run](Report& report) {
     Status done = expect_plot(*path);

@@ -95,19 +95,21 @@ Experiment reads_experiment() {
   load.deadline = 30 * kSecond;
   const Experiment experiment{
       "reads",
-      "reads that take no place in the order, by index and stale, beside ordered ones and one "
-      "replica by itself: reads only, and 95 %",
+      "Compare read-index and stale reads with ordered reads and an unreplicated server, at 100 % "
+      "and 95 % reads",
       "2 min",
       [options](CLI::App& app) {
         WorkloadOptions& its = options->load;
-        app.add_option("--rounds", options->rounds, "each of all")
+        app.add_option("--rounds", options->rounds, "Number of rounds; each runs every variant")
             ->check(CLI::Range(1, 1'000))
             ->capture_default_str();
-        app.add_option("--keys", its.load.keys, "records")
+        app.add_option("--keys", its.load.keys, "Number of keys")
             ->check(CLI::Range(2, 100'000'000))
             ->capture_default_str();
-        app.add_option("--seconds", its.seconds, "measured, each time")->capture_default_str();
-        app.add_option("--warmup", its.warmup, "seconds before")->capture_default_str();
+        app.add_option("--seconds", its.seconds, "Seconds to measure for each variant")
+            ->capture_default_str();
+        app.add_option("--warmup", its.warmup, "Seconds of warm-up before measuring")
+            ->capture_default_str();
       },
       [options](Report& report) -> Status {
         for (const Mix& mix : {Mix{.read = 100, .update = 0}, Mix{.read = 95, .update = 5}}) {

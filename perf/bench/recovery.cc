@@ -124,49 +124,56 @@ Status run(const RecoveryOptions& options, Report& report) {
 
 Experiment recovery_experiment() {
   const auto options = std::make_shared<RecoveryOptions>();
-  return {"recovery",
-          "kill -9 of a whole cluster with logs, and its start: in turn with redis-server and its "
-          "append-only file, and under load in every way to recover",
-          "10 min, 22 GB of disk",
-          [options](CLI::App& app) {
-            app.add_option("--part", options->part,
-                           "beside redis-server, or all modes, or both; or a large state beside "
-                           "the usual one, with one replica")
-                ->check(CLI::IsMember({"all", "redis", "modes", "large"}))
-                ->capture_default_str();
-            app.add_option("--rounds", options->rounds, "beside redis-server")
-                ->check(CLI::Range(1, 1'000))
-                ->capture_default_str();
-            app.add_option("--state-mb,--mb", options->cluster.state_mb, "of values")
-                ->check(CLI::Range(1, 100'000))
-                ->capture_default_str();
-            app.add_option("--value-bytes", options->cluster.value_bytes, "of each")
-                ->check(CLI::Range(32, 65'536))
-                ->capture_default_str();
-            app.add_option("--writes", options->writes, "of each key, beside redis-server")
-                ->check(CLI::Range(1, 100))
-                ->capture_default_str();
-            app.add_option("--mode", options->modes.only, "only one of them; otherwise all")
-                ->check(CLI::IsMember(statemachine::recovery_mode_names()));
-            app.add_option("--old-batches", options->modes.old_batches,
-                           "of 50 writes after the checkpoint, with all modes")
-                ->check(CLI::Range(1, 1'000'000))
-                ->capture_default_str();
-            app.add_option("--dependent", options->modes.shares,
-                           "percent of new commands that depend on these")
-                ->delimiter(',')
-                ->check(CLI::Range(0, 100))
-                ->capture_default_str();
-            app.add_option("--large-mb", options->large_mb, "of values in the large state")
-                ->check(CLI::Range(1, 80'000))
-                ->capture_default_str();
-            app.add_option("--log-mb", options->cluster.log_mb, "of each log, beside redis-server")
-                ->check(CLI::Range(64, 1 << 20))
-                ->capture_default_str();
-            app.add_option("--plot", options->modes.plot,
-                           "picture of the throughput in all modes, as a png");
-          },
-          [options](Report& report) { return run(*options, report); }};
+  return {
+      "recovery",
+      "Kill -9 a whole durable cluster and time its restart, compared with redis-server's "
+      "append-only file and under load in every recovery mode",
+      "10 min, 22 GB of disk",
+      [options](CLI::App& app) {
+        app.add_option(
+               "--part", options->part,
+               "redis compares with redis-server, modes compares the recovery modes, all runs "
+               "both, and large compares a large state with the usual one on one replica")
+            ->check(CLI::IsMember({"all", "redis", "modes", "large"}))
+            ->capture_default_str();
+        app.add_option("--rounds", options->rounds,
+                       "Number of rounds in the comparison with redis-server")
+            ->check(CLI::Range(1, 1'000))
+            ->capture_default_str();
+        app.add_option("--state-mb,--mb", options->cluster.state_mb,
+                       "Size of the state's values in MiB")
+            ->check(CLI::Range(1, 100'000))
+            ->capture_default_str();
+        app.add_option("--value-bytes", options->cluster.value_bytes, "Size of each value in bytes")
+            ->check(CLI::Range(32, 65'536))
+            ->capture_default_str();
+        app.add_option("--writes", options->writes,
+                       "Writes per key in the comparison with redis-server")
+            ->check(CLI::Range(1, 100))
+            ->capture_default_str();
+        app.add_option("--mode", options->modes.only,
+                       "Measure only this recovery mode instead of all")
+            ->check(CLI::IsMember(statemachine::recovery_mode_names()));
+        app.add_option("--old-batches", options->modes.old_batches,
+                       "Batches of 50 writes to replay after the checkpoint, when comparing modes")
+            ->check(CLI::Range(1, 1'000'000))
+            ->capture_default_str();
+        app.add_option("--dependent", options->modes.shares,
+                       "Percentage of new commands that depend on the replayed writes")
+            ->delimiter(',')
+            ->check(CLI::Range(0, 100))
+            ->capture_default_str();
+        app.add_option("--large-mb", options->large_mb, "Size of the large state's values in MiB")
+            ->check(CLI::Range(1, 80'000))
+            ->capture_default_str();
+        app.add_option("--log-mb", options->cluster.log_mb,
+                       "Size of each log in MiB in the comparison with redis-server")
+            ->check(CLI::Range(64, 1 << 20))
+            ->capture_default_str();
+        app.add_option("--plot", options->modes.plot,
+                       "Plot the throughput of all modes to this PNG file");
+      },
+      [options](Report& report) { return run(*options, report); }};
 }
 
 }  // namespace annulus::bench

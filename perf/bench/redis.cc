@@ -227,7 +227,7 @@ Status run_redis(const RedisOptions& options, Report& report) {
         std::make_unique<Child>(std::vector<std::string>{"sh", "-c", "while :; do :; done"}));
   }
   const ScratchDirectory directory;
-  if (directory.path().empty()) return Error{"no directory can be made in $TMPDIR or /tmp"};
+  if (directory.path().empty()) return Error{"cannot create a directory in $TMPDIR or /tmp"};
   std::vector<Setting> settings;
   for (const std::uint32_t pipeline : options.pipelines) {
     for (const std::uint32_t bytes : options.value_bytes) settings.push_back({pipeline, bytes});
@@ -260,33 +260,36 @@ Status run_redis(const RedisOptions& options, Report& report) {
 
 Experiment redis_experiment() {
   const auto options = std::make_shared<RedisOptions>();
-  return {"redis",
-          "redis-benchmark against the proxy, embedded and with a process a node, in turn with "
-          "redis-server without persistence",
-          "150 s",
-          [options](CLI::App& app) {
-            app.footer(
-                "Takes less than 3 minutes with its defaults: rounds end early on a slow machine.");
-            app.add_option("--rounds", options->rounds, "each of both servers")
-                ->check(CLI::Range(1, 1'000))
-                ->capture_default_str();
-            app.add_option("--run-seconds", options->seconds,
-                           "of SET and GET together; requests are chosen to last so long")
-                ->check(CLI::Range(0.01, 60.0))
-                ->capture_default_str();
-            app.add_option("--pipeline", options->pipelines, "redis-benchmark's -P")
-                ->capture_default_str();
-            app.add_option("--value-bytes", options->value_bytes, "redis-benchmark's -d")
-                ->capture_default_str();
-            app.add_option("--neighbours", options->neighbours,
-                           "processes that never rest, beside both servers and their clients")
-                ->check(CLI::Range(0, 1'000))
-                ->capture_default_str();
-            app.add_flag("!--no-embedded", options->embedded, "leave out the embedded cluster");
-            app.add_flag("!--no-processes", options->processes,
-                         "leave out the cluster with a process a node");
-          },
-          [options](Report& report) { return run_redis(*options, report); }};
+  return {
+      "redis",
+      "Run redis-benchmark against the proxy (embedded, and with one process per node) and against "
+      "redis-server without persistence",
+      "150 s",
+      [options](CLI::App& app) {
+        app.footer(
+            "Takes less than 3 minutes with its defaults: rounds end early on a slow machine.");
+        app.add_option("--rounds", options->rounds, "Number of rounds; each runs both servers")
+            ->check(CLI::Range(1, 1'000))
+            ->capture_default_str();
+        app.add_option(
+               "--run-seconds", options->seconds,
+               "Target duration in seconds of one SET and GET run; it sets the number of requests")
+            ->check(CLI::Range(0.01, 60.0))
+            ->capture_default_str();
+        app.add_option("--pipeline", options->pipelines, "Pipeline depths (redis-benchmark's -P)")
+            ->capture_default_str();
+        app.add_option("--value-bytes", options->value_bytes,
+                       "Value sizes in bytes (redis-benchmark's -d)")
+            ->capture_default_str();
+        app.add_option("--neighbours", options->neighbours,
+                       "Number of busy processes that compete with the servers and clients for CPU")
+            ->check(CLI::Range(0, 1'000))
+            ->capture_default_str();
+        app.add_flag("!--no-embedded", options->embedded, "Skip the embedded cluster");
+        app.add_flag("!--no-processes", options->processes,
+                     "Skip the cluster with one process per node");
+      },
+      [options](Report& report) { return run_redis(*options, report); }};
 }
 
 }  // namespace annulus::bench

@@ -117,18 +117,19 @@ Experiment speculation_experiment() {
   load.deadline = 30 * kSecond;
   const Experiment experiment{
       "speculation",
-      "response time against the number of clients, with reads executed before their turn and "
-      "without, beside one replica by itself: ranges of 1,000, inserts and deletes",
+      "Measure response time against the number of clients, with and without speculative reads and "
+      "on an unreplicated server: ranges of 1,000, inserts and deletes",
       "3 min",
       [options](CLI::App& app) {
         WorkloadOptions& its = options->load;
-        app.add_option("--rounds", options->rounds, "each of all")
+        app.add_option("--rounds", options->rounds, "Number of rounds; each runs every variant")
             ->check(CLI::Range(1, 1'000))
             ->capture_default_str();
-        app.add_option("--keys", its.load.keys, "records")
+        app.add_option("--keys", its.load.keys, "Number of keys")
             ->check(CLI::Range(2'000, 100'000'000))
             ->capture_default_str();
-        app.add_option("--seconds", its.seconds, "measured, each time")->capture_default_str();
+        app.add_option("--seconds", its.seconds, "Seconds to measure for each variant")
+            ->capture_default_str();
       },
       [options](Report& report) -> Status {
         WorkloadOptions ranges = options->load;

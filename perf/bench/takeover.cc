@@ -140,7 +140,7 @@ Status OpenLoop::read_some() {
   std::size_t at = 0;
   for (; input_.size() - at >= kOk.size(); at += kOk.size()) {
     if (std::string_view(input_).substr(at, kOk.size()) != kOk) {
-      return Error{"a command was answered: " + input_.substr(at, 100)};
+      return Error{"a command got an unexpected reply: " + input_.substr(at, 100)};
     }
     completions_.push_back(now);
   }
@@ -288,7 +288,7 @@ struct TakeoverSeen {
 annulus::Result<TakeoverSeen> one_fault(const std::string& transport,
                                         const TakeoverOptions& options) {
   const ScratchDirectory directory;
-  if (directory.path().empty()) return Error{"no directory can be made in $TMPDIR or /tmp"};
+  if (directory.path().empty()) return Error{"cannot create a directory in $TMPDIR or /tmp"};
   const std::uint16_t port = tools::free_tcp_port();
   Child cluster({"annulus", "dev", "--processes", "--per-node", "--transport", transport, "--dir",
                  directory.path(), "--port", std::to_string(port)});
@@ -296,7 +296,7 @@ annulus::Result<TakeoverSeen> one_fault(const std::string& transport,
     return serves.error();
   if (Status run = await_acceptors(directory.path()); !run) return run.error();
   const Connection connection(port);
-  if (!connection.open()) return Error{"the proxy does not take a connection"};
+  if (!connection.open()) return Error{"cannot connect to the proxy"};
   OpenLoop load(connection.descriptor(), options.rate);
   dataplane::TscClock clock;
   const StallWatch stalls;
@@ -378,17 +378,16 @@ Experiment takeover_experiment() {
   const auto options = std::make_shared<TakeoverOptions>();
   return {
       "takeover",
-      "the coordinator's process is killed under open-loop load through the proxy, over udp and "
-      "memif",
+      "Kill the coordinator's process under open-loop load through the proxy, over udp and memif",
       "200 s",
       [options](CLI::App& app) {
-        app.add_option("--faults", options->faults, "of each transport")
+        app.add_option("--faults", options->faults, "Number of faults for each transport")
             ->check(CLI::Range(1, 10'000))
             ->capture_default_str();
-        app.add_option("--rate", options->rate, "commands a second")
+        app.add_option("--rate", options->rate, "Commands per second")
             ->check(CLI::Range(10, 100'000))
             ->capture_default_str();
-        app.add_option("--transport", options->transports, "only these")
+        app.add_option("--transport", options->transports, "Measure only these transports")
             ->check(CLI::IsMember({"udp", "memif"}));
       },
       [options](Report& report) -> Status {

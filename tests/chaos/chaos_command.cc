@@ -32,7 +32,7 @@ Result<std::string> make_directory() {
   std::string path =
       std::string(parent != nullptr && *parent != 0 ? parent : "/tmp") + "/annulus-chaos-XXXXXX";
   if (mkdtemp(path.data()) != nullptr) return path;
-  return Error{path + ": cannot be made (" + std::strerror(errno) +
+  return Error{path + ": cannot create the directory (" + std::strerror(errno) +
                "); set TMPDIR to a directory that this user may write to"};
 }
 
@@ -45,7 +45,8 @@ int run(Arguments arguments) {
                    : arguments.transport == "memif" ? Medium::kMemif
                                                     : Medium::kVeth;
   if (options.medium == Medium::kVeth && options.partitions > 1) {
-    tools::print_error("--partitions: the machines of --transport veth are two replicas only");
+    tools::print_error(
+        "--partitions cannot be used with --transport veth, which has only two replicas");
     return 1;
   }
   while (options.seed == 0) {
@@ -90,44 +91,48 @@ int run(Arguments arguments) {
 void add_chaos_command(CLI::App& app, int& status) {
   auto arguments = std::make_shared<Arguments>();
   CLI::App* chaos = app.add_subcommand(
-      "chaos", "A cluster of processes under load and random faults; then every reply is verified");
-  chaos->add_option("--minutes", arguments->run.minutes, "of faults")
+      "chaos", "Run a cluster under load and random faults, then verify every reply");
+  chaos->add_option("--minutes", arguments->run.minutes, "Minutes of fault injection")
       ->check(CLI::Range(0.05, 10'000.0))
       ->capture_default_str();
   chaos
       ->add_option("--transport", arguments->transport,
-                   "between processes. veth: in the namespaces of tests/cluster/netns.sh")
+                   "Transport between the processes; veth uses the network namespaces of "
+                   "tests/cluster/netns.sh")
       ->check(CLI::IsMember({"udp", "memif", "veth"}))
       ->capture_default_str();
-  chaos->add_option("--durability", arguments->durability, "what the acceptors' votes survive")
+  chaos->add_option("--durability", arguments->durability, "Where the acceptors keep their votes")
       ->check(CLI::IsMember({"memory", "disk"}))
       ->capture_default_str();
   chaos
       ->add_option("--partitions", arguments->run.partitions,
-                   "in which the state is divided, each with two replicas; not over veth")
+                   "Number of partitions, each with two replicas; not available with veth")
       ->check(CLI::Range(1u, tools::kDevPartitionsMax))
       ->capture_default_str();
   chaos
-      ->add_option("--seed", arguments->run.seed,
-                   "of faults and commands; when they meet is the machine's choice. 0: a new one")
+      ->add_option(
+          "--seed", arguments->run.seed,
+          "Random seed for faults and commands (their timing still varies); 0 picks a new one")
       ->capture_default_str();
-  chaos->add_option("--rate", arguments->run.rate, "commands a second, half through the proxy")
+  chaos
+      ->add_option("--rate", arguments->run.rate,
+                   "Commands per second, half of them through the proxy")
       ->check(CLI::Range(10.0, 100'000.0))
       ->capture_default_str();
   chaos->add_option("--namespaces", arguments->run.namespaces,
-                    "veth: what the names of the network namespaces begin with");
-  chaos->add_option("--json", arguments->json, "write the report to this file, too");
+                    "With veth: the prefix of the network namespaces' names");
+  chaos->add_option("--json", arguments->json, "Also write the report to this file");
   chaos->add_flag("--keep", arguments->keep,
-                  "keep the directory also of a run that went well: logs, faults, history");
+                  "Keep the directory (logs, faults, history) even if the run passes");
   chaos->footer(
-      "Kills (-9), stops and restarts nodes, one or more at a time, and each replica in turn, but\n"
-      "never more than the cluster is to bear; over memif it also cuts, delays, loses, swaps and\n"
-      "repeats frames, over veth it takes links down. With durability disk it kills everything\n"
-      "at once, and as root one acceptor finds its disk full.\n"
-      "A native client and a Redis client write and read the same keys all the while. Then\n"
-      "all heals, every object is read through both, replicas are compared, and the history is\n"
-      "checked: linearizable, nothing acknowledged lost, nothing executed twice. Exits with 1 if\n"
-      "not, and keeps its directory.");
+      "Kills (-9), pauses and restarts nodes, one or more at a time, but never more than the\n"
+      "cluster can tolerate. Over memif it also drops, delays, reorders and duplicates frames and\n"
+      "cuts links; over veth it takes links down. With durability disk it also kills all nodes at\n"
+      "once and, when run as root, fills one acceptor's disk.\n"
+      "Meanwhile a native client and a Redis client write and read the same keys. At the end it\n"
+      "removes all faults, reads every key through both clients, compares the replicas, and\n"
+      "checks that the history is linearizable, with no acknowledged write lost and no command\n"
+      "executed twice. If a check fails, it exits with 1 and keeps its directory.");
   chaos->callback([arguments, &status] { status = run(*arguments); });
 }
 

@@ -151,8 +151,8 @@ class VethSite final : public Site {
 Result<std::unique_ptr<Site>> make_veth_site(const SiteOptions& options) {
   if (options.namespaces.empty()) {
     return Error{
-        "--transport veth needs --namespaces: run it under tests/cluster/netns.sh, in the "
-        "last of its namespaces"};
+        "--transport veth needs --namespaces; run it under tests/cluster/netns.sh, in the last "
+        "namespace that the script creates"};
   }
   auto site = std::make_unique<VethSite>(options);
   if (Status prepared = site->prepare(); !prepared) return prepared.error();

@@ -26,7 +26,7 @@ def main():
                                    *place.groups()], capture_output=True, text=True, timeout=120)
             assert told.returncode == 0, told
             count, refusal = told.stdout.splitlines()
-            assert count == "100" and "raise 'clients_max'" in refusal, told
+            assert count == "100" and "raise RemoteOptions::clients_max" in refusal, told
             return 0
         except BaseException:
             show_logs(Path(directory))

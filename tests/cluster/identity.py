@@ -61,9 +61,11 @@ def other_cluster(nodes):
     nodes.kill("replica2")
     nodes.configure("replica2", cluster=CLUSTER + 1)
     nodes.start("replica2")
-    told = nodes.said("replica2", "is of cluster 0x1234, and this one of 0x1235", "is not ready")
+    told = nodes.said("replica2", "belongs to cluster 0x1234, but the local cluster id is 0x1235",
+                      "is not ready")
     assert "\nready\n" not in told, told
-    nodes.said("acceptor1", "replica2 at", "is of cluster 0x1235, and this one of 0x1234")
+    nodes.said("acceptor1", "replica2 at",
+               "belongs to cluster 0x1235, but the local cluster id is 0x1234")
     nodes.status_says("acceptor1: replica2 at")
     nodes.kill("replica2")
 
@@ -79,7 +81,7 @@ def other_release(nodes):
         magic, version, kind = struct.unpack("<IBB", client.recv(2_000)[:6])
         assert (magic, kind) == (0x554e4e41, GREETING_ANSWER), (magic, version, kind)
         where = f"somebody at 127.0.0.1:{client.getsockname()[1]}"
-    nodes.said("acceptor1", where, f"speaks wire version 9, and this release {version}")
+    nodes.said("acceptor1", where, f"uses wire version 9, but this release uses {version}")
 
 
 def power_cut(nodes):

@@ -129,12 +129,12 @@ def is_filled(cluster):
 def mistakes_change_nothing(cluster):
     """Each is named."""
     for words, named in {"4 --to replica3": "from 0 to 3", "2-x --to replica3": "FIRST-LAST",
-                         "1-2 --to replica3": "the first ones or the last",
+                         "1-2 --to replica3": "the first or the last",
                          "0-3 --to replica3": "cluster add", "3 --to acceptor2": "an acceptor",
                          "3 --to replica9": "has no node", "3 --to replica3,replica3": "twice",
                          "3 --to replica1,replica2": "no replica would be left"}.items():
         assert named in cluster.move(words, 1), words
-    assert "waits for replica3 to run" in cluster.move("3 --to replica3 --seconds 0", 3)
+    assert "waiting for replica3 to start" in cluster.move("3 --to replica3 --seconds 0", 3)
     assert cluster.groups() == {"0-3": ["replica1", "replica2"]}
 
 

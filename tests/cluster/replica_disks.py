@@ -144,9 +144,9 @@ def damage_is_told_apart(annulus, path):
     os.truncate(path, 20 * BLOCK)
     says("cut short", "NOT USABLE", "restore a backup")
     os.truncate(path, BLOCK)
-    says("too short for a checkpoint")
+    says("too short to be a checkpoint")
     os.unlink(path)
-    says("name the 'directory' of a replica")
+    says("give the 'directory' of a replica")
 
 
 def main():

@@ -144,7 +144,7 @@ def other_release(cluster):
             stranger.sendto(struct.pack("<IBB", 0x554e4e41, 9, GREETING_ANSWER).ljust(200, b"\0"),
                             whom)
         told = asks.communicate()[0]
-    assert re.search("replica2 speaks wire version 9, and this release [0-9]", told), told
+    assert re.search("replica2 uses wire version 9, but this release uses [0-9]", told), told
 
 
 def main():
