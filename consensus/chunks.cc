@@ -20,13 +20,29 @@ std::span<Byte> chunk_of(std::span<Byte> copy, std::uint32_t index, std::uint64_
 
 }  // namespace
 
+void ChunkSender::release_delivered() {
+  std::erase_if(sent_, [](const Sent& each) {
+    return each.piece.buffer()->references.load(std::memory_order_relaxed) == 1;
+  });
+}
+
+bool ChunkSender::on_its_way(const Wanted& wanted) const {
+  for (std::uint64_t i = head_; i < tail_; ++i) {
+    if (queue_[i % queue_.size()].same_piece(wanted)) return true;
+  }
+  return std::ranges::any_of(sent_,
+                             [&](const Sent& each) { return each.wanted.same_piece(wanted); });
+}
+
 bool ChunkSender::on_pull(const Received& in, std::span<const std::byte> copy) {
+  release_delivered();
   const auto& m = message<StatePull>(in.frame);
   for (const u32le index : entries<u32le>(m, m.count)) {
     const std::span<const std::byte> bytes = chunk_of(copy, index, chunk_bytes_);
-    if (bytes.empty()) continue;
+    const Wanted wanted{in.from, m.image, index, bytes};
+    if (bytes.empty() || on_its_way(wanted)) continue;
     if (tail_ - head_ == queue_.size()) return false;
-    queue_[tail_++ % queue_.size()] = {in.from, m.image, index, bytes};
+    queue_[tail_++ % queue_.size()] = wanted;
   }
   return true;
 }
@@ -44,6 +60,7 @@ std::uint32_t ChunkSender::send(Nanos now, Effects& effects) {
       std::max<std::uint64_t>(bytes_per_ms_ * kAllowanceMax / kMillisecond, chunk_bytes_);
   allowance_ = std::min(allowance_ + bytes_per_ms_ * passed / kMillisecond, most);
   allowed_at_ = now;
+  if (head_ != tail_) release_delivered();
   std::uint32_t sent = 0;
   for (; sent < kChunksPerTurn && head_ != tail_; ++head_) {
     const Wanted& wanted = queue_[head_ % queue_.size()];
@@ -55,6 +72,7 @@ std::uint32_t ChunkSender::send(Nanos now, Effects& effects) {
     piece.truncate(bytes);
     std::memcpy(piece.mutable_data(), wanted.bytes.data(), bytes);
     const StateChunk chunk{wanted.image, wanted.index, bytes};
+    sent_.push_back({wanted, piece});
     effects.send_now(wanted.to, MessageType::kStateChunk, chunk).payload = std::move(piece);
     allowance_ -= bytes;
     ++sent;

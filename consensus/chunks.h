@@ -5,6 +5,7 @@
 #include <array>
 #include <cstdint>
 #include <span>
+#include <vector>
 
 #include "consensus/effects.h"
 #include "consensus/latency.h"
@@ -13,13 +14,16 @@
 namespace annulus::consensus {
 
 /// What is sent is bounded for each turn and each millisecond, over all who ask: the order comes
-/// first. What is asked for beyond a bound is forgotten, and asked for again.
+/// first. What is asked for beyond a bound is forgotten, and asked for again. A piece that is still
+/// on its way is not sent a second time: on a slow link the repeats would crowd out new pieces.
 class ChunkSender {
  public:
   static constexpr std::uint32_t kBuffers = 256;
 
   ChunkSender(std::uint32_t chunk_bytes, std::uint64_t bytes_per_ms)
-      : chunk_bytes_(chunk_bytes), bytes_per_ms_(bytes_per_ms), pool_(kBuffers, chunk_bytes) {}
+      : chunk_bytes_(chunk_bytes), bytes_per_ms_(bytes_per_ms), pool_(kBuffers, chunk_bytes) {
+    sent_.reserve(kBuffers);
+  }
 
   /// `copy`, of which a StatePull wants pieces, stays until forget(). False: too many wait.
   bool on_pull(const Received& in, std::span<const std::byte> copy);
@@ -34,11 +38,22 @@ class ChunkSender {
     std::uint64_t image = 0;  // 0: forgotten
     std::uint32_t index = 0;
     std::span<const std::byte> bytes;
+    bool same_piece(const Wanted& other) const {
+      return to == other.to && image == other.image && index == other.index;
+    }
   };
+  struct Sent {
+    Wanted wanted;
+    Slice piece;  // The transport has a reference, too, until the piece is delivered or lost.
+  };
+
+  void release_delivered();
+  bool on_its_way(const Wanted& wanted) const;
 
   const std::uint32_t chunk_bytes_;
   const std::uint64_t bytes_per_ms_;
-  dataplane::BufferPool pool_;     // pieces on their way
+  dataplane::BufferPool pool_;  // pieces on their way
+  std::vector<Sent> sent_;
   std::array<Wanted, 256> queue_;  // a ring by count
   std::uint64_t head_ = 0;
   std::uint64_t tail_ = 0;

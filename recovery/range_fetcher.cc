@@ -119,8 +119,11 @@ void RangeFetcher::on_offer(const consensus::Received& in, Nanos now) {
 void RangeFetcher::on_chunk(const consensus::Received& in, Nanos now) {
   const auto& m = consensus::message<consensus::StateChunk>(in.frame);
   Place* const place = find(m.image, Stage::kPulling);
-  if (place != nullptr && place->puller.on_chunk(in, now) == ChunkPuller::Taken::kYes) {
-    place->heard_at = now;
+  if (place != nullptr) place->puller.on_chunk(in, now);
+  // All ranges from one peer share its link, so a range may wait while the pieces of others arrive.
+  const auto peer = configuration_.learner_index(consensus::NodeId{in.frame.header->sender.get()});
+  for (Place& each : places_) {
+    if (each.stage == Stage::kPulling && each.peer == peer) each.heard_at = now;
   }
 }
 
