@@ -191,7 +191,10 @@ class AnsweringTransport final : public dataplane::Transport {
     return count;
   }
   void transmit(Nanos, std::span<dataplane::TxFrame> frames) override {
-    for (dataplane::TxFrame& frame : frames) asked_.push_back(std::move(frame.payload));
+    for (dataplane::TxFrame& frame : frames) {
+      // Probes carry no batch.
+      if (frame.payload) asked_.push_back(std::move(frame.payload));
+    }
   }
   Status join(const dataplane::Endpoint&) override { return {}; }
   dataplane::Endpoint endpoint() const override { return {1, 1}; }
