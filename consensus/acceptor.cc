@@ -424,6 +424,7 @@ void Acceptor::advance_chosen() {
     if (place.instance != chosen_below_ || place.ballot == kNoBallot) break;
     if (!place.chosen || place.configuration(configuration_) != nullptr) break;
     place.bytes_through = chosen_bytes_ += kept_bytes(place.held.value());
+    history_.append(place.held.value());
     ++chosen_below_;
   }
   shed();

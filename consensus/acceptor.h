@@ -31,6 +31,7 @@
 #include "consensus/latency.h"
 #include "consensus/learner_place.h"
 #include "consensus/log.h"
+#include "consensus/order_history.h"
 #include "consensus/port.h"
 #include "consensus/ring.h"
 #include "dataplane/defect.h"
@@ -139,6 +140,8 @@ class Acceptor {
   /// Tells a replica how far this acceptor has accepted, if it takes part with it: see
   /// read_index.h.
   void on_index_ask(const Received& in, Effects& effects);
+  /// Tells a node what it needs to compare its history with this one's; see history_check.h.
+  void on_history_ask(const Received& in, bool starting, Effects& effects) const;
   void on_trimmed(const Trimmed& trimmed, Nanos now);
   void on_learner_status(std::uint32_t learner, std::uint64_t epoch, Instance delivered_below,
                          Nanos now);
@@ -188,6 +191,8 @@ class Acceptor {
   /// Every instance below is known chosen and held here (or was, and is trimmed).
   Instance chosen_below() const { return chosen_below_; }
   Instance trimmed_below() const { return trimmed_below_; }
+  /// The running hash of the values below chosen_below().
+  OrderHistory& history() { return history_; }
   /// Nothing is given up that a replica may need: it has a log.
   bool keeps_all() const { return options_.durable; }
   /// Where not listing an accept does not mean that there was none; empty of an undamaged log.
@@ -331,6 +336,7 @@ class Acceptor {
   // It was heard of among the present members: a ballot belongs to one configuration.
   bool promised_here_ = false;
   Decided decided_;
+  OrderHistory history_;
   Instance chosen_below_ = kFirstInstance;
   Instance accepted_below_ = kFirstInstance;
   Instance changes_below_ = kFirstInstance;  // one past the highest that changed members

@@ -39,6 +39,8 @@ void Acceptor::restore(const RecoveredAcceptor& recovered) {
   trimmed_below_ = recovered.trimmed_below;
   held_from_ = accepted_below_ = seen_below_ = chosen_below_;
   forget_recent(recovered);
+  history_.restart(chosen_below_);
+  if (!DEFECT(kOrderHashNotLogged)) history_.resume(recovered.mark);
   const auto memory = [](const RecoveredAcceptor::Accept& accept) {
     return accept.value.membership() ? std::uint64_t{0} : accept.bytes.size();
   };

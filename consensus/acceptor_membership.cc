@@ -1,12 +1,15 @@
 // An acceptor's part in changes of membership; see membership.h.
 #include "consensus/acceptor.h"
 
+#include "consensus/check_messages.h"
+
 namespace annulus::consensus {
 
 void Acceptor::begin(Nanos now) {
   CHECK(promised_ == kNoBallot && seen_below_ == kFirstInstance);
   chosen_below_ = accepted_below_ = seen_below_ = configuration_.base;
   trimmed_below_ = held_from_ = configuration_.base;
+  history_.restart(configuration_.base);
   overdue_.raise(configuration_.from);
   schedule(now);
 }
@@ -58,6 +61,19 @@ void Acceptor::on_index_ask(const Received& in, Effects& effects) {
   const auto& m = message<IndexAsk>(in.frame);
   effects.send_now(in.from, MessageType::kIndexAnswer,
                    IndexAnswer{m.epoch, m.question, raw(accepted_below_)});
+}
+
+void Acceptor::on_history_ask(const Received& in, bool starting, Effects& effects) const {
+  const bool complete = takes_part_with(in) && unknown().empty() && !change_accepted();
+  const OrderMark mark = history_.mark();
+  effects.send_now(in.from, MessageType::kHistoryAnswer,
+                   HistoryAnswer{message<HistoryAsk>(in.frame).below,
+                                 raw(mark.below),
+                                 raw(mark.hash),
+                                 raw(accepted_below_),
+                                 complete,
+                                 starting,
+                                 {}});
 }
 
 /// It holds a change of members that it does not act under, and that may be decided: others may

@@ -126,6 +126,7 @@ void Acceptor::on_trimmed(const Trimmed& trimmed, Nanos now) {
   if (chosen_below_ <= below) let_go_bytes_ = chosen_bytes_;
   trimmed_below_ = std::max(trimmed_below_, below);
   held_from_ = std::max(held_from_, trimmed_below_);
+  if (chosen_below_ < trimmed_below_) history_.restart(trimmed_below_);
   chosen_below_ = std::max(chosen_below_, trimmed_below_);
   accepted_below_ = std::max(accepted_below_, trimmed_below_);
   seen_below_ = std::max(seen_below_, trimmed_below_);

@@ -30,8 +30,9 @@ struct Delivery {
   DeliveryKind kind = DeliveryKind::kDecided;
   Instance instance{};
   Value value;
-  dataplane::Slice bytes;  // all of the value, contiguous; its hash was verified
-  Nanos received = 0;      // when its first frame arrived
+  dataplane::Slice bytes;               // all of the value, contiguous; its hash was verified
+  Nanos received = 0;                   // when its first frame arrived
+  OrderHash order_hash = kNoOrderHash;  // of all values through this one, if the learner knows it
 };
 
 /// Worker to network stage: one frame to send to a client.

@@ -9,6 +9,7 @@ namespace {
 
 /// Without a word from a coordinator for so long, there may be none. (Idle ones speak more often.)
 constexpr Nanos kNoNews = 250 * kMillisecond;
+constexpr Nanos kAnswerTakesMax = 500 * kMillisecond;
 constexpr std::uint32_t kProbed = 32;  // instances
 constexpr std::uint32_t kPulledAhead = 64;
 /// A learner without news says where it is this often, for coordinators that are new.
@@ -76,7 +77,10 @@ void Learner::add_fragment(Slot& place, const Value& value, const Fragment& frag
                            const Received& in, Nanos now) {
   if (place.assembly.complete() || !needs_bytes(place)) return;
   fragments_usual_ = std::max<std::uint32_t>(fragment.count, 1);
-  if (in.type == MessageType::kValue) answered_at_ = now;
+  if (in.type == MessageType::kValue) {
+    answer_took_ = std::min(now - std::max(answered_at_, place.first_seen), kAnswerTakesMax);
+    answered_at_ = now;
+  }
   if (fragment.count > 1 && !place.assembly.partial()) {
     counters_[LearnerCounter::kFragmentsWaited].add();
   }
@@ -169,6 +173,7 @@ void Learner::on_trimmed(const Trimmed& trimmed) {
 void Learner::restart_at(Instance next) {
   counters_[LearnerCounter::kRestarts].add();
   next_ = whole_below_ = proposed_ = next;
+  history_.restart(next);
   overdue_.raise(decided_below_);
   for (Slot& place : slots_) {
     if (place.instance < next || place.instance >= next + slots_.size()) place = Slot{};
@@ -211,6 +216,7 @@ bool Learner::next(Delivery& delivery) {
     if (concerns && !place.assembly.complete()) return false;
     const Instance instance = next_;
     ++next_;
+    history_.append(value);
     if (value.noop()) {
       counters_[LearnerCounter::kSkippedNoop].add();
     } else if (!concerns) {
@@ -222,6 +228,7 @@ bool Learner::next(Delivery& delivery) {
       delivery.value = value;
       delivery.bytes = place.assembly.bytes();
       delivery.received = place.first_seen;
+      delivery.order_hash = history_.at(next_).value_or(kNoOrderHash);
       place.assembly.reset();
       return true;
     }
@@ -300,10 +307,12 @@ std::uint32_t Learner::fragments(const PullEntry& entry) const {
   return static_cast<std::uint32_t>(std::popcount(entry.fragments.get()));
 }
 
-/// Answers come in order, so nothing is asked for again while they keep coming.
+/// Answers come in order, so nothing is asked for again while they keep coming, at whatever pace
+/// the link allows.
 Nanos Learner::pull_at(const Slot& place) const {
   if (place.pulls == 0) return 0;
-  return std::max(place.asked_at, answered_at_) + retry_again_after(place.pulls - 1);
+  const Nanos usual = std::max(place.asked_at, answered_at_) + retry_again_after(place.pulls - 1);
+  return std::max(usual, answered_at_ + 2 * answer_took_);
 }
 
 void Learner::repair(Nanos now, Effects& effects) {

@@ -19,6 +19,7 @@
 #include "consensus/delivery.h"
 #include "consensus/effects.h"
 #include "consensus/latency.h"
+#include "consensus/order_history.h"
 #include "consensus/partitions.h"
 #include "consensus/port.h"
 #include "consensus/ring.h"
@@ -107,6 +108,8 @@ class Learner {
   Ballot ballot() const { return decided_.ballot; }
   /// The acceptors no longer hold what comes next here.
   bool behind_log() const { return next_ < trimmed_below_; }
+  /// The running hash of the values below delivered_below().
+  OrderHistory& history() { return history_; }
   dataplane::Counters<LearnerCounter>& counters() { return counters_; }
 
  private:
@@ -149,6 +152,7 @@ class Learner {
   PartitionBoard::Held held_{options_.partitions};
   dataplane::BufferPool& pool_;
   std::vector<Slot> slots_;
+  OrderHistory history_;
   Instance next_ = kFirstInstance;
   Instance proposed_ = kFirstInstance;  // the next that next_proposed() looks at
   // Below it nothing lacks: what waits for the worker is not looked through over and over.
@@ -168,6 +172,7 @@ class Learner {
   Overdue overdue_;
   Instance repaired_from_{};           // next_ as of the last look for what is missing
   Nanos answered_at_ = 0;              // when an acceptor last sent a value that was asked for
+  Nanos answer_took_ = 0;              // from the answer before that one
   std::uint32_t fragments_usual_ = 1;  // of a value
   Nanos deadline_ = 0;
   dataplane::Counters<LearnerCounter> counters_;

@@ -67,6 +67,7 @@ struct RecoveredAcceptor {
   InstanceRange unknown;          // of these, what `accepted` does not list may have been accepted
   std::vector<Instance> missing;  // below chosen_below: chosen, but not readable here
   Instance trimmed_below = kFirstInstance;  // given up: decided, and needed by nobody from here
+  OrderMark mark;  // the last that was stored; it may lie beyond chosen_below
 };
 
 struct LogProgress {
@@ -86,6 +87,8 @@ class AcceptorLog {
 
   /// Takes what is to be kept, in the order of the numbers; takes over the references.
   virtual void append(std::span<Keep> keeps) = 0;
+  /// The acceptor's current mark. It is stored with whatever is written next.
+  virtual void note(const OrderMark& /*mark*/) {}
   /// Starts the writes of what was appended. Once per burst.
   virtual void submit(Nanos now) = 0;
   virtual LogProgress poll(Nanos now) = 0;

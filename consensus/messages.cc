@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "consensus/check_messages.h"
 #include "consensus/membership.h"
 
 namespace annulus::consensus {
@@ -185,6 +186,24 @@ bool valid_index_message(const Frame& frame) {
          message<IndexAnswer>(frame).accepted_below != 0;
 }
 
+bool valid_check_message(const Frame& frame) {
+  switch (static_cast<MessageType>(frame.header->type)) {
+    case MessageType::kHistoryAsk:
+      return bare<HistoryAsk>(frame) && message<HistoryAsk>(frame).below != 0;
+    case MessageType::kHistoryAnswer: {
+      if (!bare<HistoryAnswer>(frame)) return false;
+      const auto& m = message<HistoryAnswer>(frame);
+      return m.below != 0 && m.complete <= 1 && m.starting <= 1 &&
+             m.reserved == decltype(m.reserved){};
+    }
+    case MessageType::kStateHash:
+      return bare<StateHash>(frame) &&
+             message<StateHash>(frame).from <= message<StateHash>(frame).through;
+    default:
+      return false;
+  }
+}
+
 /// Of state transfer.
 bool valid_state_message(const Frame& frame) {
   switch (static_cast<MessageType>(frame.header->type)) {
@@ -254,7 +273,10 @@ const char* to_string(MessageType type) {
                                            "directory_ask",
                                            "range_ask",
                                            "range_offer",
-                                           "submit_probe"};
+                                           "submit_probe",
+                                           "history_ask",
+                                           "history_answer",
+                                           "state_hash"};
   static_assert(std::size(kNames) == kMessageTypeLast + 1);
   const auto index = static_cast<std::size_t>(type);
   return index <= kMessageTypeLast ? kNames[index] : "unknown";
@@ -328,7 +350,7 @@ bool validate(const Frame& frame, std::uint32_t value_bytes_max) {
     case MessageType::kGreetingAnswer:
       return valid_greeting(frame);
     default:
-      return valid_index_message(frame) || valid_state_message(frame);
+      return valid_index_message(frame) || valid_check_message(frame) || valid_state_message(frame);
   }
 }
 

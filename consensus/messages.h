@@ -87,8 +87,11 @@ enum class MessageType : std::uint8_t {
   kRangeAsk = 34,        // replica -> replica: copy one range for me
   kRangeOffer = 35,      // and back; its pieces travel as those of a state
   kSubmitProbe = 36,     // proposer -> acceptors: who coordinates, and which values has it got?
+  kHistoryAsk = 37,      // node -> acceptors: is your order the same as mine? (check_messages.h)
+  kHistoryAnswer = 38,   // and back
+  kStateHash = 39,       // replica -> replicas: the hash of my state at an instance
 };
-constexpr std::uint8_t kMessageTypeLast = 36;
+constexpr std::uint8_t kMessageTypeLast = 39;
 const char* to_string(MessageType type);
 
 constexpr std::uint32_t kAcceptorsMax = 15;
@@ -172,11 +175,10 @@ struct Phase1BEntry {
 /// acceptor knows decided is among them while its log has it: perhaps nobody else alive knows.
 struct Phase1B {
   u64le ballot;
-  u64le answer;        // hash of the whole answer: parts belong together only if they agree
-  u64le chosen_below;  // instances below are decided: "trimmed", never "empty" (T15)
-  u64le
-      unknown_from;  // what is not listed of [unknown_from, unknown_below) may have been accepted:
-  u64le unknown_below;  // the sender's log is damaged there. No range: both 0
+  u64le answer;         // hash of the whole answer: parts belong together only if they agree
+  u64le chosen_below;   // instances below are decided: "trimmed", never "empty" (T15)
+  u64le unknown_from;   // The sender's log is damaged in [unknown_from, unknown_below): it may have
+  u64le unknown_below;  // accepted more there than it lists. No range: both 0
   WireDecided decided;
   u16le part;
   u16le parts;

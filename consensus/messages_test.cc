@@ -9,6 +9,7 @@
 #include <memory>
 #include <random>
 
+#include "consensus/check_messages.h"
 #include "tests/support/frames.h"
 
 namespace annulus::consensus {
@@ -98,6 +99,9 @@ class MessagesTest : public testing::Test {
     add(MessageType::kRangeAsk, RangeAsk{kRangeImage, 7ull, 2u, 3u, 1, 0, {}});
     add(MessageType::kRangeOffer, RangeOffer{kRangeImage, 8ull, 900ull, 5ull, 6ull, 100u, 1, {}});
     add(MessageType::kSubmitProbe, SubmitProbe{7u, 8ull, 2ull, 5ull});
+    add(MessageType::kHistoryAsk, HistoryAsk{7ull});
+    add(MessageType::kHistoryAnswer, HistoryAnswer{7ull, 8ull, 5ull, 9ull, 1, 0, {}});
+    add(MessageType::kStateHash, StateHash{7ull, 8ull, 1ull, 5ull});
   }
   static StateManifest manifest() {
     return {3ull, 7ull, 5'000ull, 9ull, 2u, 1'000u, static_cast<std::uint8_t>(StateOffer::kHere),

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "consensus/plan_line.h"
 #include "dataplane/defect.h"
 
 namespace annulus::consensus {
@@ -15,20 +16,9 @@ std::uint32_t acceptor_assemblies(const AcceptorNodeOptions& options) {
          + 4 * options.coordinator.submit.window;    // and further ones
 }
 
-std::uint32_t learner_assemblies(const LearnerNodeOptions& options) {
-  return 2 * options.learner.window  // undelivered, and with the worker
-         + 4 * options.submit.window + 16 + ReadIndex::kBatchesMax + ReadIndex::kStaleMax +
-         Relearning::kWantedMax;
-}
-
 AcceptorOptions durable(AcceptorOptions options, bool durable) {
   options.durable = durable;
   return options;
-}
-
-std::string plan_line(const char* what, std::uint64_t count, std::uint64_t each) {
-  return std::string("  ") + what + ": " + std::to_string(count) + " x " + std::to_string(each) +
-         " B = " + std::to_string(count * each / 1024) + " KiB\n";
 }
 
 /// With a log, what that knows counts: the file may be older.
@@ -37,15 +27,7 @@ Configuration last_kept(const Configuration& configuration, const AcceptorLog* l
   return decode(log->recovered().configuration, configuration);
 }
 
-std::uint32_t learner_index(const Configuration& configuration, NodeId id) {
-  const auto index = configuration.learner_index(id);
-  CHECK(index.has_value());
-  return *index;
-}
-
 }  // namespace
-
-// --- AcceptorNode
 
 AcceptorNode::AcceptorNode(const AcceptorNodeOptions& options, const Configuration& configuration,
                            dataplane::Transport& transport, AcceptorLog* log)
@@ -60,7 +42,10 @@ AcceptorNode::AcceptorNode(const AcceptorNodeOptions& options, const Configurati
       log_(log),
       start_election_(options.coordinate),
       standing_(Standing::kMember) {
-  if (log_ != nullptr) acceptor_.restore(log_->recovered());
+  if (log_ != nullptr) {
+    acceptor_.restore(log_->recovered());
+    history_check_.start();
+  }
   take_place();
   board_.publish(configuration_);
 }
@@ -68,6 +53,7 @@ AcceptorNode::AcceptorNode(const AcceptorNodeOptions& options, const Configurati
 /// Gives to the log what is to be kept, and sends the rest.
 void AcceptorNode::drain(Nanos now) {
   if (log_ != nullptr) {
+    log_->note(acceptor_.history().mark());
     log_->append(effects_.keeps());
     for (const LogRead& wanted : effects_.reads()) log_->read(wanted);
     if (effects_.size() == 0) effects_.clear();
@@ -78,6 +64,7 @@ void AcceptorNode::drain(Nanos now) {
 /// Starts what is to be written; when the log wants to be polled again.
 Nanos AcceptorNode::submit_log(Nanos now) {
   if (log_ == nullptr) return kNever;
+  log_->note(acceptor_.history().mark());
   log_->trim(acceptor_.trimmed_below());
   log_->submit(now);
   return progress_.busy || acceptor_.awaits_log() ? now : kNever;
@@ -93,7 +80,7 @@ bool AcceptorNode::poll_log(Nanos now) {
     return false;
   }
   acceptor_.on_durable(progress_, now, effects_);
-  if (member()) acceptor_.ask_to_hold(progress_.full, now, effects_);
+  if (member() && history_check_.confirmed()) acceptor_.ask_to_hold(progress_.full, now, effects_);
   if (effects_.room() < Effects::kPerStepMax) drain(now);
   coordinator_.on_log(progress_, now);
   coordinator_.on_durable(now, effects_);
@@ -105,6 +92,26 @@ bool AcceptorNode::poll_log(Nanos now) {
     acceptor_.on_read(value, effects_);
   }
   return true;
+}
+
+/// Returns whether the acceptor may take part. One that is refused stops for good.
+bool AcceptorNode::check_history(Nanos now) {
+  if (log_ == nullptr) return true;
+  if (effects_.room() < kAcceptorsMax) drain(now);
+  history_check_.tick(port_.identity().node, now, effects_);
+  if (history_check_.confirmed()) return true;
+  drain(now);
+  if (history_check_.refusal() == HistoryCheck::Refusal::kNone) return false;
+  if (options_.report) {
+    options_.report(
+        "has stopped, because " + history_check_.describe_refusal() +
+        ". This happens when their logs were restored from older copies. If that was intended, "
+        "move "
+        "this acceptor's directory away and start it with --join. If not, stop all nodes and put "
+        "the newest logs back; this acceptor's log is intact");
+  }
+  failed_.store(true, std::memory_order_relaxed);
+  return false;
 }
 
 dataplane::PollResult AcceptorNode::poll(Nanos now, std::uint32_t budget) {
@@ -132,6 +139,9 @@ dataplane::PollResult AcceptorNode::poll(Nanos now, std::uint32_t budget) {
   if (member()) adopt_chosen(now);
   if (!member())
     return port_.finish_turn(now, {work, std::min(poll_stranger(now), submit_log(now))});
+  if (!check_history(now)) {
+    return port_.finish_turn(now, {work, std::min(history_check_.deadline(), submit_log(now))});
+  }
   forward_change(now);
   if (effects_.room() < 2 * Effects::kPerStepMax) drain(now);
   const bool heard = backlog_.heard(drained);
@@ -160,6 +170,12 @@ void AcceptorNode::on_phase1a(const Received& in, Nanos now) {
 
 void AcceptorNode::handle(const Received& in, Nanos now) {
   const Upkeep upkeep(is_upkeep(in), counters_);
+  if (in.type == MessageType::kHistoryAnswer) return history_check_.on_answer(in, now);
+  if (in.type == MessageType::kHistoryAsk && member()) {
+    acceptor_.on_history_ask(in, !history_check_.confirmed(), effects_);
+  } else if (history_check_.conflicts(in)) {
+    return counters_[NodeCounter::kDropOtherHistory].add();
+  }
   if (in.type == MessageType::kConfiguration) return on_configuration_news(in, now);
   // Who was taken out may be the only one yet who knows: he tells the others, but never again once
   // he has no name.
@@ -172,6 +188,7 @@ void AcceptorNode::handle(const Received& in, Nanos now) {
     if (in.type == MessageType::kJoin) note_lost(in.from, now);
     return;
   }
+  if (!history_check_.confirmed() || in.type == MessageType::kHistoryAsk) return;
   if (!concerns_votes(in.type) || may_vote(in, now)) take(in, now);
 }
 
@@ -300,7 +317,9 @@ void AcceptorNode::add_counters(dataplane::Registry& registry, const std::string
   registry.add(node, "node", counters_);
   registry.add(node, "order", figures_);
   registry.add(node, "ordered_ns", coordinator_.ordered_ns());
-  if (log_ != nullptr) log_->add_counters(registry, node);
+  if (log_ == nullptr) return;
+  log_->add_counters(registry, node);
+  registry.add(node, "history", history_check_.counters());
 }
 
 std::string AcceptorNode::memory_plan(const AcceptorNodeOptions& options) {
@@ -313,164 +332,6 @@ std::string AcceptorNode::memory_plan(const AcceptorNodeOptions& options) {
          plan_line("effects", Effects::kCapacity, sizeof(Outgoing));
 }
 
-// --- LearnerNode
-
-LearnerNode::LearnerNode(const LearnerNodeOptions& options, const Configuration& configuration,
-                         dataplane::Transport& transport, const Rings& rings)
-    : options_(options),
-      configuration_(configuration),
-      self_(learner_index(configuration_, options.identity.node)),
-      pool_(learner_assemblies(options), options.value_bytes_max),
-      port_(transport, options.identity, configuration_, options.value_bytes_max),
-      learner_(configuration_, self_, options.learner, pool_),
-      direct_(options.submit, pool_),
-      reads_(configuration_, options.identity.epoch),
-      rings_(rings),
-      transfer_(make_transfer()) {}
-
-dataplane::PollResult LearnerNode::poll(Nanos now, std::uint32_t budget) {
-  if (removed()) return port_.finish_turn(now, {poll_removed(now), kNever});
-  std::uint32_t work = send_replies(now, budget);
-  send_proposals(now);
-  bool drained = false;
-  while (work < budget && !drained) {
-    const std::span<Received> burst = port_.receive(now);
-    work += static_cast<std::uint32_t>(burst.size());
-    for (const Received& in : burst) handle(in, now);
-    Port::release(burst);
-    drained = burst.size() < Port::kBurst;  // that was all
-  }
-  if (options_.divided && work != 0) follow_partitions(now);
-  work += deliver(now);
-  if (rings_.looks_ahead != nullptr) tell_ahead();
-  Nanos deadline = kNever;
-  if (options_.client_server) {
-    direct_.flush(make_ballot(0, options_.identity.node), now, effects_);
-  } else {
-    const Upkeep upkeep(now >= learner_.deadline(), counters_);
-    const bool heard = backlog_.heard(drained);
-    learner_.set_lacks_state(learner_.behind_log() || needs_peers() || owes_checkpoint() ||
-                             (transfer_ != nullptr && transfer_->receiver.lacks_state()));
-    learner_.tick(now, effects_, heard);
-    deadline = std::min(learner_.deadline(), tick_transfer(now, heard));
-    deadline = std::min(deadline, serve_reads(now));
-    if (now >= figures_at_) renew_figures(now);
-  }
-  port_.send(now, effects_);
-  return port_.finish_turn(now, {work, deadline});
-}
-
-void LearnerNode::handle(const Received& in, Nanos now) {
-  const Upkeep upkeep(in.type == MessageType::kValue || in.type == MessageType::kTrimmed,
-                      counters_);
-  if (options_.client_server) {
-    if (in.type == MessageType::kSubmit) direct_.on_submit(in, now);
-    if (in.type == MessageType::kSubmitProbe) direct_.on_probe(in, now);
-    if (in.type == MessageType::kQuery) on_query(in, now);
-    return;
-  }
-  news_.on_frame(in, configuration_, false, now, effects_);
-  switch (in.type) {
-    case MessageType::kConfiguration:
-      adopt(in);
-      break;
-    case MessageType::kPhase2A:
-      learner_.on_phase2a(in, now);
-      break;
-    case MessageType::kDecision:
-      learner_.on_decision(in, now);
-      break;
-    case MessageType::kValue:
-      if (!for_recovery(in, now)) learner_.on_value(in, now);
-      break;
-    case MessageType::kTrimmed:
-      for_recovery(in, now);
-      learner_.on_trimmed(message<Trimmed>(in.frame));
-      break;
-    case MessageType::kQuery:
-    case MessageType::kRead:
-    case MessageType::kStaleRead:
-      on_query(in, now);
-      break;
-    case MessageType::kIndexAnswer:
-      reads_.on_answer(in);
-      break;
-    default:
-      if (!on_state_message(in, now)) counters_[NodeCounter::kDropNotForUs].add();
-  }
-}
-
-std::uint32_t LearnerNode::send_replies(Nanos now, std::uint32_t budget) {
-  std::uint32_t sent = 0;
-  for (; sent < budget; ++sent) {
-    ReplyFrame* reply = rings_.replies.front();
-    if (reply == nullptr) break;
-    if (effects_.room() == 0) port_.send(now, effects_);
-    if (needs_peers()) reply->message.replica = reply->message.replica | Reply::kFetches;
-    Outgoing& out = reply->stale == Instance{}
-                        ? effects_.send_now(reply->to, MessageType::kReply, reply->message)
-                        : effects_.send_now(reply->to, MessageType::kStaleReply,
-                                            StaleReply{reply->message, raw(reply->stale)});
-    out.payload = std::move(reply->payload);
-    rings_.replies.pop();
-  }
-  counters_[NodeCounter::kRepliesSent].add(sent);
-  port_.send(now, effects_);
-  return sent;
-}
-
-void LearnerNode::send_proposals(Nanos now) {
-  Proposal* proposal = rings_.proposals.front();
-  if (proposal == nullptr) return;
-  if (options_.client_server) {
-    if (rings_.deliveries.room() == 0) return;
-    rings_.deliveries.push({DeliveryKind::kDirect, direct_next_, from_wire(proposal->message.value),
-                            std::move(proposal->payload), now});
-    ++direct_next_;
-  } else if (const auto coordinator =
-                 configuration_.acceptor_index(coordinator_of(learner_.ballot()))) {
-    counters_[NodeCounter::kProposalsSent].add();
-    Outgoing& out = effects_.send_now(configuration_.acceptors[*coordinator].endpoint,
-                                      MessageType::kSubmit, proposal->message);
-    out.payload = std::move(proposal->payload);
-    out.payload_hash = proposal->message.value.content_hash;
-  } else {
-    counters_[NodeCounter::kDropProposal].add();
-  }
-  rings_.proposals.pop();
-}
-
-std::uint32_t LearnerNode::poll_removed(Nanos now) {
-  const std::span<Received> burst = port_.receive(now);
-  const auto work = static_cast<std::uint32_t>(burst.size());
-  counters_[NodeCounter::kDropNotForUs].add(work);
-  Port::release(burst);
-  effects_.clear();
-  return work;
-}
-
-void LearnerNode::add_counters(dataplane::Registry& registry, const std::string& node) {
-  registry.add(node, "stage.learner", stage_counters());
-  if (options_.client_server) {
-    registry.add(node, "submit", direct_.counters());
-  } else {
-    registry.add(node, "learner", learner_.counters());
-  }
-  registry.add(node, "read_index", reads_.counters());
-  add_transfer_counters(registry, node);
-  registry.add(node, "port", port_.counters());
-  port_.transport().register_counters(registry, node);
-  registry.add(node, "node", counters_);
-  registry.add(node, "order", figures_);
-}
-
-std::string LearnerNode::memory_plan(const LearnerNodeOptions& options) {
-  return plan_line(
-             "assembly buffers (2 x window + 4 x submit window + 16 queries + 128 reads + 64 old)",
-             learner_assemblies(options), options.value_bytes_max) +
-         plan_line("effects", Effects::kCapacity, sizeof(Outgoing)) + transfer_memory_plan(options);
-}
-
 }  // namespace annulus::consensus
 
 namespace annulus::dataplane {
@@ -478,11 +339,12 @@ namespace annulus::dataplane {
 template <>
 const std::array<const char*, static_cast<std::size_t>(consensus::NodeCounter::kCount)>
     CounterNames<consensus::NodeCounter>::names = {
-        "redirects",         "drop_no_coordinator",      "drop_not_for_us",
-        "drop_unknown_peer", "drop_no_member",           "drop_other_epoch",
-        "drop_unsettled",    "configurations",           "joins_asked",
-        "joins_seen",        "changes_refused",          "replies_sent",
-        "queries_received",  "drop_query_no_memory",     "proposals_sent",
-        "drop_proposal",     "drop_query_without_state", "upkeep_cycles"};
+        "redirects",          "drop_no_coordinator",      "drop_not_for_us",
+        "drop_unknown_peer",  "drop_no_member",           "drop_other_epoch",
+        "drop_unsettled",     "configurations",           "joins_asked",
+        "joins_seen",         "changes_refused",          "replies_sent",
+        "queries_received",   "drop_query_no_memory",     "proposals_sent",
+        "drop_proposal",      "drop_query_without_state", "upkeep_cycles",
+        "drop_other_history", "drop_unconfirmed_reply"};
 
 }  // namespace annulus::dataplane

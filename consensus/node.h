@@ -4,6 +4,7 @@
 #pragma once
 
 #include <atomic>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
@@ -13,11 +14,13 @@
 #include "consensus/coordinator.h"
 #include "consensus/delivery.h"
 #include "consensus/election.h"
+#include "consensus/history_check.h"
 #include "consensus/learner.h"
 #include "consensus/membership.h"
 #include "consensus/port.h"
 #include "consensus/read_index.h"
 #include "consensus/replica_recovery.h"
+#include "consensus/state_comparison.h"
 #include "consensus/state_receiver.h"
 #include "consensus/state_source.h"
 #include "dataplane/clock.h"
@@ -44,7 +47,9 @@ enum class NodeCounter : std::uint8_t {
   kProposalsSent,
   kDropProposal,           // no coordinator is known to send it to
   kDropQueryWithoutState,  // the replica is fetching its state
-  kUpkeepCycles,  // of elections, heartbeats and repair: timers, and messages that serve these
+  kUpkeepCycles,      // of elections, heartbeats and repair: timers, and messages that serve these
+  kDropOtherHistory,  // from an acceptor whose order differs from this node's
+  kDropUnconfirmedReply,  // of a replica that was still checking its history
   kCount,
 };
 
@@ -83,6 +88,10 @@ class Upkeep {
   const std::uint64_t begun_;
 };
 
+/// Takes a sentence that tells the operator what is wrong with the node and what to do. It is
+/// called on the node's core, once for each finding, and may be empty.
+using ReportError = std::function<void(const std::string& text)>;
+
 struct AcceptorNodeOptions {
   PortIdentity identity;
   std::uint32_t value_bytes_max = 65'536;
@@ -96,6 +105,7 @@ struct AcceptorNodeOptions {
   /// identity (T5); a random number that no other start of a process has. Only the explicit
   /// bootstrap of a new cluster starts acceptors that speak at once.
   std::uint64_t incarnation = 0;
+  ReportError report = {};
 };
 
 /// A node's place among the members.
@@ -132,7 +142,7 @@ class AcceptorNode final : public dataplane::Stage {
   /// has it. One thread at a time; false while it is still at the last one.
   bool ask_change(const Change& change);
 
-  /// Its log failed: it says nothing any more. Any thread.
+  /// Its log has failed or holds another history: it says nothing any more. Any thread.
   bool failed() const { return failed_.load(std::memory_order_relaxed); }
   /// Any thread.
   Standing standing() const { return standing_.load(std::memory_order_relaxed); }
@@ -149,6 +159,7 @@ class AcceptorNode final : public dataplane::Stage {
   bool log_full() const;
 
   const Acceptor& acceptor() const { return acceptor_; }
+  const HistoryCheck& history_check() const { return history_check_; }
   std::uint32_t epoch() const { return configuration_.epoch; }
   const Coordinator& coordinator() const { return coordinator_; }
   void add_counters(dataplane::Registry& registry, const std::string& node);
@@ -163,6 +174,7 @@ class AcceptorNode final : public dataplane::Stage {
   Nanos deadline() const;
   void drain(Nanos now);
   bool poll_log(Nanos now);
+  bool check_history(Nanos now);
   Nanos submit_log(Nanos now);
   void renew_figures(Nanos now);
   bool member() const {
@@ -205,6 +217,7 @@ class AcceptorNode final : public dataplane::Stage {
   Acceptor acceptor_;
   Coordinator coordinator_;
   Election election_;
+  HistoryCheck history_check_{configuration_, acceptor_.history(), HistoryCheck::Role::kAcceptor};
   Effects effects_;
   AcceptorLog* const log_;  // null: votes live in memory
   LogProgress progress_;
@@ -253,6 +266,9 @@ struct LearnerNodeOptions {
   StateReceiverOptions receiver;
   /// The worker's state says which partitions concern it (partitions.h).
   bool divided = false;
+  /// The acceptors have logs, so the replica checks that it shares their history.
+  bool durable = false;
+  ReportError report = {};
 };
 
 class LearnerNode final : public dataplane::Stage {
@@ -283,10 +299,16 @@ class LearnerNode final : public dataplane::Stage {
   bool holds_state() const { return current() && !needs_peers(); }
   /// The members do not list it any more: it says nothing, and executes nothing. Any thread.
   bool removed() const { return removed_.load(std::memory_order_relaxed); }
+  /// It holds another history than the acceptors, and has stopped. Any thread.
+  bool refused() const { return stop_.load(std::memory_order_relaxed) == Stop::kRefused; }
+  /// Its state was found to be wrong, and it has stopped. Any thread.
+  bool diverged() const { return stop_.load(std::memory_order_relaxed) == Stop::kDiverged; }
+  const HistoryCheck& history_check() const { return history_check_; }
   void add_counters(dataplane::Registry& registry, const std::string& node);
   static std::string memory_plan(const LearnerNodeOptions& options);
 
  private:
+  enum class Stop : std::uint8_t { kNone, kRefused, kDiverged };
   struct PendingQuery {
     Assembly assembly;
     std::uint64_t used = 0;  // turn of last use; the longest unused one is given up first
@@ -313,7 +335,9 @@ class LearnerNode final : public dataplane::Stage {
   }
   void adopt(const Received& in);
   void follow_partitions(Nanos now);
-  std::uint32_t poll_removed(Nanos now);
+  std::uint32_t poll_stopped(Nanos now);
+  Nanos run_checks(Nanos now);
+  void stop(Stop reason, const std::string& why);
   bool next_learned(Delivery& delivery);
   std::uint32_t deliver_directly(std::uint32_t room);
   bool on_state_message(const Received& in, Nanos now);
@@ -330,11 +354,14 @@ class LearnerNode final : public dataplane::Stage {
   Configuration configuration_;
   ConfigurationNews news_;
   const std::uint32_t self_;
-  std::atomic<bool> removed_{false};  // only ever becomes true: nothing is published through it
+  std::atomic<bool> removed_{false};     // only ever becomes true: nothing is published through it
+  std::atomic<Stop> stop_{Stop::kNone};  // is set once: nothing is published through it
   dataplane::BufferPool pool_;
   Port port_;
   Backlog backlog_;
   Learner learner_;
+  HistoryCheck history_check_{configuration_, learner_.history(), HistoryCheck::Role::kReplica};
+  StateComparison comparison_{configuration_, self_};
   SubmitStreams direct_;
   Instance direct_next_ = kFirstInstance;
   std::array<PendingQuery, kQueriesMax> queries_;

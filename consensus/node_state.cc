@@ -22,11 +22,12 @@ std::unique_ptr<LearnerNode::Transfer> LearnerNode::make_transfer() {
       {},
   });
   if (!rings_.recovery) return transfer;
-  transfer->recovery =
-      rings_.recovery({configuration_, self_, pool_, *rings_.state, options_.source});
+  transfer->recovery = rings_.recovery(
+      {configuration_, self_, pool_, *rings_.state, options_.source, &history_check_});
   transfer->receiver.take_directories();
   const Instance known = transfer->recovery->restored();
   if (known != Instance{}) transfer->receiver.restored(known);
+  learner_.history().resume(transfer->recovery->restored_mark());
   return transfer;
 }
 
@@ -54,6 +55,9 @@ bool LearnerNode::for_recovery(const Received& in, Nanos now) {
 
 /// False if it is none, or from nobody that the configuration lists.
 bool LearnerNode::on_state_message(const Received& in, Nanos now) {
+  const bool asks = in.type == MessageType::kStateAsk || in.type == MessageType::kDirectoryAsk ||
+                    in.type == MessageType::kRangeAsk;
+  if (asks && !history_check_.may_copy_state()) return true;  // The peer asks again.
   if (for_recovery(in, now)) return true;
   if (transfer_ == nullptr ||
       !configuration_.learner_index(NodeId{in.frame.header->sender.get()})) {

@@ -42,8 +42,8 @@ void LearnerNode::renew_figures(Nanos now) {
 }
 
 Nanos AcceptorNode::deadline() const {
-  return std::min(
-      {acceptor_.deadline(), coordinator_.deadline(), election_.deadline(), change_at_});
+  return std::min({acceptor_.deadline(), coordinator_.deadline(), election_.deadline(), change_at_,
+                   history_check_.deadline()});
 }
 
 /// What nodes tell each other only because something may be lost or dead.

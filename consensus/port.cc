@@ -43,6 +43,10 @@ dataplane::Priority priority_of(MessageType type) {
     case MessageType::kGreeting:
     case MessageType::kGreetingAnswer:
     case MessageType::kJoin:
+    // These are repeated regularly, and must not queue up for a node that is down.
+    case MessageType::kHistoryAsk:
+    case MessageType::kHistoryAnswer:
+    case MessageType::kStateHash:
       return dataplane::Priority::kDatagram;
     default:
       return dataplane::Priority::kControl;

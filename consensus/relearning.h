@@ -24,6 +24,7 @@ struct Relearning {
   /// Before the network stage is made: what is ordered up to there is to be had here only, and the
   /// learner goes on behind it. 0: nothing will be wanted.
   Instance through{};
+  OrderHash through_hash = kNoOrderHash;                // of the values up to there
   dataplane::SpscRing<WantedValue> wanted{kWantedMax};  // by the worker
   dataplane::SpscRing<Delivery> values{kWantedMax};     // to it, as many as were wanted
   /// By the network stage, once: acceptors have given up one that is wanted.

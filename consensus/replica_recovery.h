@@ -8,6 +8,7 @@
 #include <string>
 
 #include "consensus/delivery.h"
+#include "consensus/history_check.h"
 #include "consensus/state_source.h"
 
 namespace annulus::consensus {
@@ -21,12 +22,15 @@ class ReplicaRecovery {
     dataplane::BufferPool& pool;
     StateExchange& exchange;
     const StateSourceOptions& source;
+    HistoryCheck* check = nullptr;  // needed by a replica with a disk
   };
   using Maker = std::function<std::unique_ptr<ReplicaRecovery>(const Setting&)>;
 
   virtual ~ReplicaRecovery() = default;
   /// The learner begins behind it.
   virtual Instance restored() const = 0;
+  /// The furthest place in the order that what is on the disk depends on.
+  virtual OrderMark restored_mark() const = 0;
   /// The replica has a disk, and a state from another one that is not there yet.
   virtual bool owes_checkpoint() const = 0;
   /// False: the message is for others.

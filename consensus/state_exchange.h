@@ -13,8 +13,19 @@
 #include "consensus/range_exchange.h"
 #include "consensus/relearning.h"
 #include "dataplane/clock.h"
+#include "dataplane/spsc_ring.h"
 
 namespace annulus::consensus {
+
+/// The hash that a replica maintains of its state, which was the same as of every instance from
+/// `from` through `through`.
+struct StateSample {
+  Instance from{};
+  Instance through{};
+  PartitionMask partitions{};
+  std::uint64_t hash = 0;
+  bool operator==(const StateSample&) const = default;
+};
 
 class StateExchange final : public CopyMemory {
  public:
@@ -59,6 +70,12 @@ class StateExchange final : public CopyMemory {
   /// Of a divided state.
   PartitionBoard& partitions() { return partitions_; }
 
+  /// From the worker, for comparison with other replicas.
+  dataplane::SpscRing<StateSample>& samples() { return samples_; }
+  /// The worker has found that the state's bytes do not match the hash that it maintains.
+  bool corrupt() const { return corrupt_.load(std::memory_order_relaxed); }
+  void set_corrupt() { corrupt_.store(true, std::memory_order_relaxed); }
+
   /// How long the worker executed nothing, for the copy's sake.
   Nanos& stood_still() { return stood_still_; }
 
@@ -67,7 +84,9 @@ class StateExchange final : public CopyMemory {
   RangeExchange ranges_;
   Relearning relearning_;
   PartitionBoard partitions_;
+  dataplane::SpscRing<StateSample> samples_{8};
   Nanos stood_still_ = 0;
+  std::atomic<bool> corrupt_{false};  // only ever becomes true: nothing is published through it
   std::atomic<Phase> phase_{Phase::kIdle};
   std::atomic<Standing> standing_{Standing::kWhole};
 };

@@ -92,6 +92,17 @@ constexpr AcceptorSet operator|(AcceptorSet a, AcceptorSet b) {
 constexpr std::uint32_t raw(AcceptorSet a) { return static_cast<std::uint32_t>(a); }
 constexpr int size(AcceptorSet a) { return __builtin_popcount(raw(a)); }
 
+/// A running hash of the decided values; see order_history.h.
+enum class OrderHash : std::uint64_t {};
+constexpr OrderHash kNoOrderHash{0};  // of data that an older release stored
+constexpr std::uint64_t raw(OrderHash a) { return static_cast<std::uint64_t>(a); }
+/// The instances before `below` are decided, and `hash` is that of their values.
+struct OrderMark {
+  Instance below = kFirstInstance;
+  OrderHash hash = kNoOrderHash;
+  bool operator==(const OrderMark&) const = default;
+};
+
 /// A place in the order that survives merging of rings (checkpoint ids, session floors).
 struct Position {
   std::uint16_t ring = 0;

@@ -92,6 +92,11 @@ enum class Defect : std::uint8_t {
   kKeptExecutedTwice,          // what was kept for a range is executed though its copy has seen it
   kAnswersNotFetched,          // what peers answered while ranges were missing stays unknown
   kTrimNotKept,                // a log does not say which instances it has given up
+  kAheadOfLogsAccepted,     // a node may hold instances that a majority of acceptors never accepted
+  kOrderHashIgnored,        // a node may hold another order than the acceptors
+  kOrderHashNotLogged,      // an acceptor forgets the running hash of the order when it restarts
+  kOutvotedReplicaAnswers,  // a replica goes on although the others agree on another state
+  kCorruptReplicaAnswers,   // a replica goes on although its state does not match its own hash
   kCount,
 };
 
@@ -177,6 +182,11 @@ constexpr std::array<const char*, static_cast<std::size_t>(Defect::kCount)> kDef
     "kept-executed-twice",
     "answers-not-fetched",
     "trim-not-kept",
+    "ahead-of-logs-accepted",
+    "order-hash-ignored",
+    "order-hash-not-logged",
+    "outvoted-replica-answers",
+    "corrupt-replica-answers",
 };
 
 #ifdef ANNULUS_SIMULATION

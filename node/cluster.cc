@@ -141,6 +141,7 @@ Result<std::unique_ptr<Node>> Cluster::make(std::uint32_t index, const ServiceFa
                     .execution = process_.execution,
                     .recovery = process_.recovery,
                     .speculation = process_.speculation,
+                    .verify_state = process_.verify_state,
                     .compress = process_.compress,
                     .reads = process_.reads},
                    services);

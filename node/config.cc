@@ -162,6 +162,7 @@ class Writer {
     out_ << "\n[process]\nexecution = \"" << process.execution << "\"\nrecovery = \""
          << process.recovery << "\"\nidle = \"" << process.idle
          << "\"\nspeculation = " << (process.speculation ? "true" : "false")
+         << "\nverify_state = " << (process.verify_state ? "true" : "false")
          << "\ncompress = " << (process.compress ? "true" : "false") << "\nreads = \""
          << process.reads << "\"\n";
     if (!process.runtime.empty()) out_ << "runtime = " << quoted(process.runtime) << "\n";

@@ -147,6 +147,8 @@ struct ProcessConfig {
   /// How proxies and clients have commands executed that only read: "ordered", or "index", which is
   /// statemachine::Reads::kIndex.
   std::string reads = "ordered";
+  /// Replicas verify their state in the background and compare its hash with each other.
+  bool verify_state = true;
 };
 
 struct Config {

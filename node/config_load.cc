@@ -330,6 +330,7 @@ class Loader {
     reader.choice("recovery", ways, recovery);
     out.recovery = ways[recovery];
     reader.boolean("speculation", out.speculation);
+    reader.boolean("verify_state", out.verify_state);
     reader.boolean("compress", out.compress);
     std::size_t reads = 0;
     const toml::table* const process = root_.table("process");

@@ -246,6 +246,9 @@ class Guarded : public Base {
   void recompute_hashes(std::span<statemachine::ContentHash> per_class) const override {
     service_->recompute_hashes(per_class);
   }
+  std::optional<statemachine::ContentHash> recompute_hash(std::uint32_t key_class) const override {
+    return service_->recompute_hash(key_class);
+  }
 
  protected:
   const std::unique_ptr<Service> service_;

@@ -124,6 +124,12 @@ WorkerOptions worker_options(const ClusterConfig& cluster, const NodeConfig& nod
   return options;
 }
 
+consensus::ReportError report_on_stderr(const std::string& node) {
+  return [node](const std::string& text) {
+    std::fprintf(stderr, "error: %s: %s\n", node.c_str(), text.c_str());
+  };
+}
+
 class AcceptorHost final : public Node {
  public:
   /// `log` is null of a memory cluster.
@@ -158,6 +164,7 @@ class AcceptorHost final : public Node {
     AcceptorNodeOptions options = acceptor_options(setup.cluster, setup.node);
     options.identity.epoch = log != nullptr ? log->epoch() : dataplane::random_epoch();
     options.identity.greeter = setup.greeter;
+    options.report = report_on_stderr(setup.node.name);
     options.acceptor.fragment_bytes = consensus::fragment_bytes(setup.transport.frame_bytes_max());
     options.coordinator.fragment_bytes = options.acceptor.fragment_bytes;
     if (!setup.bootstrap && log == nullptr) options.incarnation = options.identity.epoch;
@@ -259,6 +266,7 @@ class ReplicaHost final : public Node {
     for (Stage* executor : worker_.executors()) stages.push_back(executor);
     return stages;
   }
+  bool failed() const override { return learner_->refused(); }
   Worker* worker() override { return &worker_; }
   consensus::Standing standing() const override {
     return learner_->removed() ? consensus::Standing::kRemoved : consensus::Standing::kMember;
@@ -293,6 +301,8 @@ class ReplicaHost final : public Node {
     options.identity.epoch = epoch_;
     options.identity.greeter = setup.greeter;
     options.source.chunk_bytes = consensus::fragment_bytes(setup.transport.frame_bytes_max());
+    options.durable = setup.cluster.durability == Durability::kDisk;
+    options.report = report_on_stderr(setup.node.name);
     options.source.first_image = (epoch_ >> 16) + 1;
     options.receiver.log_bytes = value_log_bytes(setup.cluster, services_bytes(services_));
     return options;
@@ -302,6 +312,7 @@ class ReplicaHost final : public Node {
     options.starts = partition_starts(setup.cluster, services_);
     options.execution = setup.execution;
     options.speculates = setup.speculation;
+    if (setup.verify_state) options.audit_period = statemachine::kAuditPeriod;
     options.epoch = epoch_;
     const auto replica = setup.ring.learner_index(setup.node.id);
     CHECK(replica.has_value());

@@ -41,6 +41,8 @@ struct NodeSetup {
   std::string recovery = "ranges";
   /// Replicas: see ProcessConfig::speculation.
   bool speculation = true;
+  /// Replicas: see ProcessConfig::verify_state.
+  bool verify_state = true;
   /// Proxies: see ProcessConfig::compress.
   bool compress = false;
   /// Proxies: see ProcessConfig::reads.
@@ -57,7 +59,8 @@ class Node {
   /// In polling order.
   virtual std::vector<dataplane::Stage*> stages() = 0;
   virtual void add_counters(dataplane::Registry& registry) = 0;
-  /// It has stopped for good and says nothing any more: an acceptor whose log failed.
+  /// It has stopped for good and says nothing any more, because its log has failed or because it
+  /// holds another history than the cluster. It has printed why.
   virtual bool failed() const { return false; }
   /// Its place among the members. One that is removed takes no part any more.
   virtual consensus::Standing standing() const { return consensus::Standing::kMember; }

@@ -197,6 +197,7 @@ void AcceptorLog::seal_superblock() {
   std::memcpy(memory_ + sizeof superblock_, &begin, sizeof begin);
   std::copy(configuration_.begin(), configuration_.end(),
             memory_ + sizeof superblock_ + sizeof begin);
+  store_mark(mark_, {memory_, kBlockBytes});
   seal_block({memory_, kBlockBytes}, BlockKind::kSuperblock, identity_, 0, epoch());
 }
 
@@ -245,7 +246,7 @@ bool AcceptorLog::start_group(Nanos now) {
   const std::uint64_t room = std::min(covered_ + kUncoveredMax, end_block()) - next_block_;
   const std::uint64_t bytes = std::min<std::uint64_t>(group_bytes_, room * kBlockBytes);
   std::byte* memory = group_memory(groups_tail_ % options_.depth);
-  GroupWriter writer({memory, bytes}, next_block_, accepted_below_);
+  GroupWriter writer({memory, bytes}, next_block_, accepted_below_, mark_);
   Group& group = groups_[groups_tail_ % options_.depth];
   group = {.block = next_block_, .begun = now};
   while (waiting_head_ != waiting_tail_) {

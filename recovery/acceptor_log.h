@@ -80,6 +80,7 @@ class AcceptorLog final : public consensus::AcceptorLog {
   static std::string memory_plan(const AcceptorLogOptions& options, std::uint64_t disk_bytes);
 
   void append(std::span<consensus::Keep> keeps) override;
+  void note(const consensus::OrderMark& mark) override { mark_ = mark; }
   void submit(Nanos now) override;
   consensus::LogProgress poll(Nanos now) override;
   void trim(Instance below) override;
@@ -196,6 +197,7 @@ class AcceptorLog final : public consensus::AcceptorLog {
 
   // The superblock: what the next one says, and the write of one.
   Superblock superblock_{};
+  consensus::OrderMark mark_ = recovered_.mark;
   std::vector<std::byte> configuration_;
   std::uint64_t promise_number_ = 0;          // of the last promise
   std::uint64_t promise_durable_ = 0;         // promises numbered up to here are durable

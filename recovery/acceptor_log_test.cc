@@ -39,6 +39,26 @@ TEST_F(LogTest, WhatWasKeptIsReadBackInTheNextEpoch) {
   EXPECT_EQ(read(5), 0u);
 }
 
+TEST_F(LogTest, OrderMarkIsAsDurableAsTheAcceptsAndPromisesAfterIt) {
+  format(256);
+  ASSERT_EQ(open(), "");
+  const consensus::OrderMark first{Instance{2}, consensus::OrderHash{0x1'00000005}};
+  log_->note(first);
+  accept(2, 50, 2, 30'000);
+  while (poll().durable != 1) {
+  }
+  ASSERT_EQ(open(), "");  // before a superblock has covered the accept
+  EXPECT_EQ(log_->recovered().mark, first);
+  EXPECT_EQ(read(2), 50u);
+
+  const consensus::OrderMark second{Instance{3}, consensus::OrderHash{0x1'00000004}};
+  log_->note(second);
+  promise(60);
+  rest();
+  ASSERT_EQ(open(), "");
+  EXPECT_EQ(log_->recovered().mark, second);
+}
+
 TEST_F(LogTest, OfTheChosenOnesTheLastComeBack) {
   format(2'048);
   ASSERT_EQ(open(), "");

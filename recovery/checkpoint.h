@@ -27,6 +27,11 @@ class CheckpointStore {
   /// state again. 0: there is none.
   virtual consensus::Instance held() const = 0;
 
+  /// A place in the order at or after everything that this copy contains.
+  virtual consensus::OrderMark held_mark() const = 0;
+  /// The learner's current mark. A copy is stored with the one that it has when the copy ends.
+  virtual void note(const consensus::OrderMark& mark) = 0;
+
   /// Between copies: the next one relies on nothing that is on disk.
   virtual void distrust() = 0;
   /// Begins to write another copy. It is wanted `within` a time, if the disk can do that.

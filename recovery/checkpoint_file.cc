@@ -171,6 +171,8 @@ void CheckpointFile::adopt(const CheckpointHead& head) {
   held_ = Instance{head.instance.get()};
   held_board_->store(raw(held_), std::memory_order_relaxed);  // a number, and nothing goes with it
   answered_ = Instance{std::max(head.instance.get(), head.version == 1 ? 0 : head.answered.get())};
+  held_mark_ = {Instance{head.mark_below.get()}, consensus::OrderHash{head.mark_hash.get()}};
+  if (held_mark_.below <= answered_) held_mark_ = {answered_ + 1, consensus::kNoOrderHash};
   revision_ = head.revision;
   extents_.clear();
   extents_.push_back({head.list, blocks_of(listed_.size() * sizeof(CheckpointSegment))});
@@ -372,6 +374,8 @@ void CheckpointFile::write_head() {
   head_.node = raw(identity_.node);
   head_.segments = static_cast<std::uint32_t>(list_.size());
   head_.revision = revision_ + 1;
+  head_.mark_below = raw(mark_.below);
+  head_.mark_hash = raw(mark_.hash);
   std::memset(buffer, 0, kBlockBytes);
   std::memcpy(buffer, &head_, sizeof head_);
   head_.checksum = checksum_of({buffer, kBlockBytes});

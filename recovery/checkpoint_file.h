@@ -64,6 +64,8 @@ class CheckpointFile final : public CheckpointStore {
   ~CheckpointFile() override;
 
   consensus::Instance held() const override { return held_; }
+  consensus::OrderMark held_mark() const override { return held_mark_; }
+  void note(const consensus::OrderMark& mark) override { mark_ = mark; }
   void distrust() override { listed_.clear(); }
   void begin(Nanos within) override;
   void add(std::span<const std::byte> copy, const consensus::StatePart& part) override;
@@ -122,6 +124,7 @@ class CheckpointFile final : public CheckpointStore {
   const std::shared_ptr<std::atomic<std::uint64_t>> held_board_ =
       std::make_shared<std::atomic<std::uint64_t>>(0);
   consensus::Instance answered_{};
+  consensus::OrderMark held_mark_;
   std::uint64_t revision_ = 0;
   std::vector<CheckpointSegment> listed_;
   std::vector<Extent> extents_;  // its blocks, its list's too, in the disk's order
@@ -134,6 +137,7 @@ class CheckpointFile final : public CheckpointStore {
   std::vector<CheckpointSegment> list_;
   std::size_t older_ = 0;  // the first of listed_ that does not belong before list_'s last
   CheckpointHead head_{};
+  consensus::OrderMark mark_;
   std::uint64_t at_ = 0;                         // in the copy, or in the list
   std::uint64_t free_from_ = 0;                  // blocks below are taken
   std::size_t extent_ = 0;                       // the first of extents_ that lies after that

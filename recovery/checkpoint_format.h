@@ -43,6 +43,9 @@ struct CheckpointHead {
   u64le answered;  // the last instance of which segments hold anything
   u64le list;      // block where the list begins: CheckpointSegment[segments]
   u64le list_hash;
+  // An OrderMark beyond `answered`. Earlier releases leave zeros here, and ignore it.
+  u64le mark_below;
+  u64le mark_hash;
 };
 
 /// In the list by kind, and then by service and key class.

@@ -55,6 +55,33 @@ void seal_block(std::span<std::byte> block, BlockKind kind, const LogIdentity& i
   header.checksum = block_checksum(block);
 }
 
+void store_mark(const consensus::OrderMark& mark, std::span<std::byte> superblock) {
+  const StoredMark stored{raw(mark.below), raw(mark.hash)};
+  std::memcpy(&superblock[kMarkAt], &stored, sizeof stored);
+}
+
+consensus::OrderMark stored_mark(std::span<const std::byte> superblock) {
+  const auto& stored = *reinterpret_cast<const StoredMark*>(&superblock[kMarkAt]);
+  if (stored.hash == 0) return {};
+  return {Instance{stored.below.get()}, consensus::OrderHash{stored.hash.get()}};
+}
+
+consensus::OrderMark better_mark(const consensus::OrderMark& a, const consensus::OrderMark& b) {
+  if (a.below != b.below) return a.below > b.below ? a : b;
+  return a.hash != consensus::kNoOrderHash && a.hash < b.hash ? a : b;
+}
+
+GroupWriter::GroupWriter(std::span<std::byte> memory, std::uint64_t position,
+                         Instance accepted_below, const consensus::OrderMark& mark)
+    : memory_(memory), position_(position), accepted_below_(accepted_below) {
+  if (mark.hash == consensus::kNoOrderHash || memory.size() < kBlockBytes) return;
+  open_block();
+  block(0).begins = static_cast<std::uint16_t>(offset_);
+  const LogRecord record{kMarkRecord, raw(mark.below), raw(mark.hash), 0ULL, {}};
+  std::memcpy(&memory[offset_], &record, sizeof record);
+  offset_ += sizeof record;
+}
+
 void GroupWriter::open_block() {
   LogBlock& opened = block(blocks_++);
   opened = {};

@@ -20,9 +20,9 @@ namespace annulus::recovery {
 using consensus::Instance;
 
 constexpr std::uint32_t kLogMagic = 0x474f4c41;  // "ALOG"
-/// Logs of format 1 were never trimmed, and those before 3 have no compressed batches. They are
-/// read, and go on as format 3.
-constexpr std::uint8_t kLogVersion = 3;
+/// Logs of format 1 were never trimmed, those before 3 have no compressed batches, and those before
+/// 4 have no running hash of the order. All are read, and go on as format 4.
+constexpr std::uint8_t kLogVersion = 4;
 /// Where the copies of the superblock lie; log blocks begin at kLogBlocksAt.
 constexpr std::uint64_t kSuperblockAt[] = {0, 8};
 
@@ -85,8 +85,18 @@ struct LogBegin {
   u64le instance;  // the first; all before are decided, and no replica needs them from here
   u64le origin;    // RingShape::origin
 };
-static_assert(sizeof(Superblock) + sizeof(LogBegin) + consensus::kConfigurationBytesMax <=
-              kBlockBytes);
+/// The last bytes of a superblock's block hold an OrderMark. Formats before 4 have zeros there.
+struct StoredMark {
+  u64le below;
+  u64le hash;
+};
+constexpr std::size_t kMarkAt = kBlockBytes - sizeof(StoredMark);
+static_assert(sizeof(Superblock) + sizeof(LogBegin) + consensus::kConfigurationBytesMax <= kMarkAt);
+void store_mark(const consensus::OrderMark& mark, std::span<std::byte> superblock);
+consensus::OrderMark stored_mark(std::span<const std::byte> superblock);
+/// The one that is further on in the order, or else has the older origin.
+consensus::OrderMark better_mark(const consensus::OrderMark& a, const consensus::OrderMark& b);
+
 /// Of a superblock's whole block.
 inline LogBegin log_begin(std::span<const std::byte> block) {
   const auto& superblock = *reinterpret_cast<const Superblock*>(block.data());
@@ -111,19 +121,22 @@ struct LogBlock {
 /// Followed by `value.bytes` bytes, which go on after the header of the group's next blocks. Its
 /// own fields never straddle blocks.
 struct LogRecord {
-  u32le kind;  // kAcceptRecord
+  u32le kind;  // kAcceptRecord or kMarkRecord
   u64le instance;
   u64le ballot;
   u64le chosen_below;
   consensus::WireValue value;
 };
 constexpr std::uint32_t kAcceptRecord = 1;
+/// A group begins with one. Its `instance` and `ballot` hold an OrderMark, which is at least as far
+/// on as any `chosen_below` of the group; the other fields are zero.
+constexpr std::uint32_t kMarkRecord = 2;
 constexpr std::uint32_t kBlockPayload = kBlockBytes - sizeof(LogBlock);
 static_assert(sizeof(BlockHeader) == 48 && sizeof(LogBlock) == 88 && sizeof(LogRecord) == 68);
 
 /// Blocks that a value's record takes at most, in a group of its own.
 constexpr std::uint32_t record_blocks_max(std::uint32_t value_bytes) {
-  return 1 + (value_bytes + sizeof(LogRecord)) / kBlockPayload;
+  return 1 + (value_bytes + 2 * sizeof(LogRecord)) / kBlockPayload;
 }
 
 enum class BlockState : std::uint8_t {
@@ -162,8 +175,8 @@ struct RecordPlace {
 class GroupWriter {
  public:
   /// `memory` is what the group may fill.
-  GroupWriter(std::span<std::byte> memory, std::uint64_t position, Instance accepted_below)
-      : memory_(memory), position_(position), accepted_below_(accepted_below) {}
+  GroupWriter(std::span<std::byte> memory, std::uint64_t position, Instance accepted_below,
+              const consensus::OrderMark& mark);
   /// False, with nothing written, if the group has no room left for it.
   bool add(const consensus::Keep& keep, RecordPlace& place);
   bool empty() const { return records_ == 0; }

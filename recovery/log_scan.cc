@@ -135,6 +135,7 @@ class Scanner {
       if (found && read.revision <= scan_.superblock.revision) continue;
       scan_.superblock = read;
       scan_.begin = log_begin(block);
+      scan_.mark = stored_mark(block);
       found = true;
       const std::size_t kept =
           std::min<std::size_t>(read.configuration_bytes, consensus::kConfigurationBytesMax);
@@ -257,6 +258,7 @@ class Scanner {
     consensus::RecoveredAcceptor& out = scan_.recovered;
     out.promised = consensus::Ballot{scan_.superblock.promised.get()};
     out.chosen_below = chosen_;
+    out.mark = scan_.mark;
     for (const DamagedBlocks& lost : scan_.damage) {
       for (Instance i = std::max(chosen_, lost.chosen_before);
            i < lost.accepted_below && scan_.index.fits(i); ++i) {

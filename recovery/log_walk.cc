@@ -79,6 +79,12 @@ void LogWalk::records(std::uint64_t position, std::span<const std::byte> block,
   std::uint32_t offset = head.begins;
   while (offset != 0 && offset + sizeof(LogRecord) <= head.used) {
     std::memcpy(&open_, block.data() + offset, sizeof open_);
+    if (open_.kind == kMarkRecord) {
+      const consensus::OrderHash hash{open_.ballot.get()};
+      found_.mark = better_mark(found_.mark, {Instance{open_.instance.get()}, hash});
+      offset += sizeof(LogRecord);
+      continue;
+    }
     if (open_.kind != kAcceptRecord || open_.value.bytes > (1u << 30)) break;
     const Instance instance{open_.instance.get()};
     if (open_.instance == 0 || (instance >= first_ && !index_.fits(instance))) break;

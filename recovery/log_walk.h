@@ -27,6 +27,7 @@ struct WalkFindings {
   std::uint64_t cut_records = 0;  // began, and did not go on
   std::uint64_t value_bytes = 0;
   Instance accepted_below = consensus::kFirstInstance;  // of all records, damaged ones too
+  consensus::OrderMark mark;                            // the best of those that were found
   /// The last record of each instance, by instance modulo its size, which may be 0.
   std::vector<LogRecord> last;
 };

@@ -32,6 +32,14 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
     return std::max(store_->held(), setting_.exchange.relearning().through);
   }
 
+  consensus::OrderMark restored_mark() const override {
+    if (store_ == nullptr) return {};
+    const consensus::Relearning& old = setting_.exchange.relearning();
+    const consensus::OrderMark stored = store_->held_mark();
+    return stored.below > old.through ? stored
+                                      : consensus::OrderMark{old.through + 1, old.through_hash};
+  }
+
   bool owes_checkpoint() const override { return checkpointer_ && checkpointer_->owed(); }
 
   bool on_message(const consensus::Received& in, Nanos now) override {
@@ -40,6 +48,7 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
         if (checkpointer_) checkpointer_->on_hold(message<consensus::Hold>(in.frame), now);
         return true;
       case MessageType::kValue:
+        if (relearner_ && relearner_->contradicted_by(in)) setting_.check->on_other_value();
         return relearner_ && relearner_->on_value(in, now);
       case MessageType::kTrimmed:
         if (relearner_) relearner_->on_trimmed(message<consensus::Trimmed>(in.frame));
@@ -56,7 +65,10 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
     if (relearner_) relearner_->tick(now, effects);
     const bool fetched = fetcher_.tick(position, now, effects, heard);
     if (checkpointer_ && !position) checkpointer_->on_fetching();
-    if (checkpointer_) checkpointer_->tick(position.value_or(Instance{}), now, effects);
+    if (checkpointer_ && setting_.check->plausible()) {
+      store_->note(setting_.check->history().mark());
+      checkpointer_->tick(position.value_or(Instance{}), now, effects);
+    }
     if (source_.tick(position, now, effects) || fetched) {
       owes_position_ = true;
       return now;
@@ -69,6 +81,7 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
   std::optional<DeliveryKind> for_worker(Nanos now) override {
     if (std::exchange(owes_position_, false)) return DeliveryKind::kPosition;
     if (!checkpointer_ || !checkpointer_->wants_copy()) return {};
+    if (!setting_.check->may_copy_state()) return {};
     if (setting_.exchange.standing() != consensus::StateExchange::Standing::kWhole) return {};
     checkpointer_->begun(now);
     return DeliveryKind::kSaveState;

@@ -32,6 +32,15 @@ bool Relearner::on_value(const consensus::Received& in, Nanos now) {
   return false;
 }
 
+bool Relearner::contradicted_by(const consensus::Received& in) const {
+  const auto& m = consensus::message<consensus::ValueMessage>(in.frame);
+  for (std::uint64_t i = first_; i < next_ && m.chosen == 1; ++i) {
+    const consensus::WantedValue& wanted = places_[i % places_.size()].wanted;
+    if (raw(wanted.instance) == m.instance) return wanted.content_hash != m.value.content_hash;
+  }
+  return false;
+}
+
 void Relearner::on_trimmed(const consensus::Trimmed& trimmed) {
   for (std::uint64_t i = first_; i < next_; ++i) {
     const Place& each = place(i);

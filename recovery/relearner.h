@@ -24,6 +24,9 @@ class Relearner {
 
   /// False if the value is not one that is wanted.
   bool on_value(const consensus::Received& in, Nanos now);
+  /// Whether the value is decided for a wanted instance, and is not the one that was executed
+  /// there.
+  bool contradicted_by(const consensus::Received& in) const;
   void on_trimmed(const consensus::Trimmed& trimmed);
 
   /// Once a turn.

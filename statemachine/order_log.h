@@ -23,7 +23,7 @@ struct OrderRecord {
   u64le instance;
   u64le content_hash;  // of the value
   u64le growth;        // by how much all of it may shrink the room of services, at most
-  u64le reserved;
+  u64le order_hash;    // Delivery::order_hash; 0 from earlier releases
 };
 static_assert(sizeof(OrderRecord) == 32);
 

@@ -16,6 +16,7 @@
 
 #include <array>
 #include <cstdint>
+#include <optional>
 #include <span>
 
 #include "statemachine/batch.h"
@@ -151,7 +152,8 @@ class Service {
   virtual std::uint32_t key_classes() const = 0;
 
   /// Content hash of each of the key_classes() as maintained by execute(), and the same recomputed
-  /// from the segments' bytes alone; replicas compare the second, tests compare both (T19).
+  /// from the segments' bytes alone. A replica stops if the two differ, or if the first differs
+  /// from that of most other replicas (T19, T24).
   virtual void hashes(std::span<ContentHash> per_class) const = 0;
   virtual void recompute_hashes(std::span<ContentHash> per_class) const = 0;
 
@@ -167,6 +169,13 @@ class Service {
   virtual Status before_segments_copied() { return {}; }
   /// They were copied: nobody reads them until the next time.
   virtual void after_segments_copied() {}
+
+  /// What recompute_hashes() would give for one key class. Replicas verify their state in the
+  /// background, and execute nothing during each step. Without this a step covers the whole
+  /// service.
+  virtual std::optional<ContentHash> recompute_hash(std::uint32_t /*key_class*/) const {
+    return {};
+  }
 };
 
 }  // namespace annulus::statemachine

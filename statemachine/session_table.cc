@@ -345,12 +345,15 @@ void SessionTable::hashes(std::span<ContentHash> per_class) const {
 }
 
 void SessionTable::recompute_hashes(std::span<ContentHash> per_class) const {
-  std::fill(per_class.begin(), per_class.end(), ContentHash{});
+  for (std::uint32_t i = 0; i < per_class.size(); ++i) per_class[i] = *recompute_hash(i);
+}
+
+std::optional<ContentHash> SessionTable::recompute_hash(std::uint32_t key_class) const {
+  ContentHash hash;
   for (std::uint32_t i = 0; i < store_.id_end(); ++i) {
     const SegmentId segment{i};
-    if (!store_.live(segment)) continue;
+    if (!store_.live(segment) || store_.key_class(segment) != key_class) continue;
     const SegmentHeader& header = store_.header(segment);
-    ContentHash& hash = per_class[header.key_class];
     const std::byte* base = store_.at(segment);
     if (header.key_class == kSessionRootClass) {
       hash.add(hash_root());
@@ -371,6 +374,7 @@ void SessionTable::recompute_hashes(std::span<ContentHash> per_class) const {
       }
     }
   }
+  return hash;
 }
 
 void SessionTable::before_segments_installed() { reset_index(); }

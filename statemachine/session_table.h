@@ -192,6 +192,7 @@ class SessionTable {
   static constexpr std::uint32_t key_classes() { return kLongCommandClass + 1; }
   void hashes(std::span<ContentHash> per_class) const;
   void recompute_hashes(std::span<ContentHash> per_class) const;
+  std::optional<ContentHash> recompute_hash(std::uint32_t key_class) const;
 
  private:
   static std::uint32_t slot_of(std::uint64_t session, std::uint32_t slots) {

@@ -68,6 +68,11 @@ Worker::Worker(const WorkerOptions& options, std::vector<Service*> services, con
         mode->parallelizer({options.workers, options.sections_per_balance}), options.workers,
         options.reply_bytes_max, services_, sessions_, reply_memory_);
   }
+  if (options.audit_period != 0) {
+    CHECK(rings.state != nullptr);
+    auditor_ =
+        std::make_unique<StateAuditor>(options.audit_period, sessions_, services_, *rings.state);
+  }
   if (options.partitions == 1) return;
   CHECK(rings.state != nullptr);
   division_ = std::make_unique<Division>(options.partitions, options.starts, services_, sessions_,
@@ -88,6 +93,7 @@ dataplane::PollResult Worker::poll(Nanos now, std::uint32_t budget) {
 
 dataplane::PollResult Worker::turn(Nanos now, std::uint32_t budget) {
   std::uint32_t work = 0;
+  if (auditor_ != nullptr) auditor_->on_turn(now);
   if (saver_ != nullptr && !save_state(now)) return {1, now};
   if (giver_ != nullptr && !give_state(now)) return {1, now};
   if (installer_ != nullptr) {
@@ -99,6 +105,10 @@ dataplane::PollResult Worker::turn(Nanos now, std::uint32_t budget) {
   }
   if (rings_.state != nullptr && !give_range(now, work)) return {1, now};
   answer_state_hashes(now);
+  if (audits() && now >= auditor_->deadline()) {
+    if (settled(now)) auditor_->step(executed(), executed(), now);
+    return {work, now};
+  }
   const std::uint64_t enough = counters_[WorkerCounter::kCommands].get() + kCommandsPerTurn;
   while (work < budget && counters_[WorkerCounter::kCommands].get() < enough) {
     // Nothing is executed before the replies of what came before are on their way.
@@ -123,7 +133,8 @@ dataplane::PollResult Worker::turn(Nanos now, std::uint32_t budget) {
   }
   if (fetch_ != nullptr && go_on_fetching()) ++work;
   if (division_ != nullptr) division_->poll(idle_.proposal(), now);
-  const Nanos deadline = std::min(idle_.poll(now), fetch_ == nullptr ? kNever : now + kMillisecond);
+  Nanos deadline = std::min(idle_.poll(now), fetch_ == nullptr ? kNever : now + kMillisecond);
+  if (audits()) deadline = std::clamp(auditor_->deadline(), now, std::max(now, deadline));
   publish_counters();
   const bool restores = restore_ != nullptr && !restore_->whole();
   using Phase = consensus::PartExchange::Phase;
@@ -163,6 +174,10 @@ bool Worker::take(consensus::Delivery& delivery, Nanos now) {
     if (!settled(now) || (!replaces && !whole())) return false;
     begin_state(delivery);
     return true;
+  }
+  if (audits() && auditor_->due_before(delivery.instance, now)) {
+    if (settled(now)) auditor_->step(executed(), delivery.instance - 1, now);
+    return false;
   }
   Instance asked;
   // A state on disk becomes whole only by the values that were ordered while it was written.
@@ -329,7 +344,9 @@ void Worker::answer_state_hashes(Nanos now) {
                     next->kind != DeliveryKind::kInstallState && next->instance > at;
   if ((executed() < at && !past) || !settled(now) || !whole()) return;
   counters_[WorkerCounter::kStateHashes].add();
-  hash_exchange_.answer(compute_hashes());
+  const StateHashes hashes = compute_hashes();
+  if (auditor_ != nullptr && hashes.kept != hashes.recomputed) auditor_->report_corrupt();
+  hash_exchange_.answer(hashes);
 }
 
 StateHashes Worker::compute_hashes() {
@@ -377,6 +394,7 @@ void Worker::add_counters(dataplane::Registry& registry, const std::string& node
     registry.add(node, std::string("stage.") + executor->name(), executor->stage_counters());
   }
   registry.add(node, "worker", counters_);
+  if (auditor_ != nullptr) registry.add(node, "audit", auditor_->counters());
   registry.add(node, "received_to_executed_ns", executed_ns_);
 }
 
@@ -404,64 +422,3 @@ std::string Worker::memory_plan(const WorkerOptions& options) {
 }
 
 }  // namespace annulus::statemachine
-
-namespace annulus::dataplane {
-
-template <>
-const std::array<const char*, static_cast<std::size_t>(statemachine::WorkerCounter::kCount)>
-    CounterNames<statemachine::WorkerCounter>::names = {"values",
-                                                        "commands",
-                                                        "executed",
-                                                        "runs",
-                                                        "reads_skipped",
-                                                        "atomic_groups",
-                                                        "repeated",
-                                                        "too_early",
-                                                        "refused_stale",
-                                                        "refused_beyond_window",
-                                                        "refused_no_session",
-                                                        "malformed_commands",
-                                                        "drop_malformed_value",
-                                                        "packed",
-                                                        "refused_packed",
-                                                        "sessions_opened",
-                                                        "sessions_refused",
-                                                        "sessions_closed",
-                                                        "sessions_expired",
-                                                        "expiry_proposals",
-                                                        "reply_streams",
-                                                        "reply_frames",
-                                                        "reply_ring_full",
-                                                        "reply_drop_no_buffer",
-                                                        "queries",
-                                                        "queries_resent",
-                                                        "queries_answered",
-                                                        "queries_unanswered",
-                                                        "reads",
-                                                        "early",
-                                                        "answered_early",
-                                                        "state_hashes",
-                                                        "states_copied",
-                                                        "states_installed",
-                                                        "states_refused",
-                                                        "pieces",
-                                                        "long_commands",
-                                                        "sections",
-                                                        "section_runs",
-                                                        "awaited",
-                                                        "owners_moved",
-                                                        "put_off",
-                                                        "classes_missing",
-                                                        "again",
-                                                        "saves_given_up",
-                                                        "old_commands",
-                                                        "divisions",
-                                                        "partitions_held",
-                                                        "bytes_missing",
-                                                        "commands_waiting",
-                                                        "left_to_peers",
-                                                        "ranges_lost",
-                                                        "fetched_by_range",
-                                                        "ranges_given_up"};
-
-}  // namespace annulus::dataplane

@@ -32,6 +32,7 @@
 #include "statemachine/session_table.h"
 #include "statemachine/speculation.h"
 #include "statemachine/spread_choice.h"
+#include "statemachine/state_auditor.h"
 #include "statemachine/state_hash.h"
 #include "statemachine/state_image.h"
 #include "statemachine/state_saver.h"
@@ -80,6 +81,9 @@ struct WorkerOptions {
   bool speculates = false;
   /// Of a range that is fetched from a peer, about; but one key class at least.
   std::uint64_t range_bytes = 1u << 20;
+  /// The least time between two steps of the StateAuditor, which needs Rings::state. 0 turns it
+  /// off.
+  Nanos audit_period = 0;
   bool tells = true;  // on stderr, why it fetches a whole copy instead
 };
 
@@ -366,6 +370,7 @@ class Worker final : public dataplane::Stage {
   Service* service(std::uint8_t id) const {
     return id < services_.size() ? services_[id] : nullptr;
   }
+  bool audits() const { return auditor_ != nullptr && restore_ == nullptr && fetch_ == nullptr; }
   void answer_state_hashes(Nanos now);
   StateHashes compute_hashes();
   void publish_counters();
@@ -380,6 +385,7 @@ class Worker final : public dataplane::Stage {
   IdleSessions idle_;
   std::unique_ptr<Division> division_;  // null: the state is not divided
   StateHashExchange hash_exchange_;
+  std::unique_ptr<StateAuditor> auditor_;  // null: the state is not verified
   // What is being done with the state, if anything.
   std::unique_ptr<StateSaver> saver_;  // for the disk
   std::unique_ptr<StateSaver> giver_;  // for another replica

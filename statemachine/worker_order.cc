@@ -98,7 +98,8 @@ void Worker::note_order(const OpenValue& value, std::uint32_t count) {
   }
   batch->version = kBatchVersion;
   batch->count = kept;
-  const OrderRecord record{raw(value.instance), value.delivery.value.content_hash, growth, 0ull};
+  const OrderRecord record{raw(value.instance), value.delivery.value.content_hash, growth,
+                           raw(value.delivery.order_hash)};
   std::memcpy(bytes, &record, sizeof record);
   order_->append({bytes, at});
 }
@@ -120,6 +121,8 @@ void Worker::recall(const RecoveryMode& mode) {
     }
     go_on_from(instance);
     rings_.state->relearning().through = instance;
+    rings_.state->relearning().through_hash =
+        consensus::OrderHash{reinterpret_cast<const OrderRecord*>(record.data())->order_hash.get()};
   }
   current_ = {};
   restore_->end_old();

@@ -61,6 +61,8 @@ TIERS = {
         # One test each of failover, chaos, restart from disk, old data and DPDK.
         "release/failover_udp", "release/chaos_memif", "release/durable", "release/released_log",
         "release/servers_memif", "release/sim_throughput",
+        # Faults that must not pass silently.
+        "release/history", "release/divergence",
         # The simulator covers every layer up to recovery. The others handle bytes from the network.
         "asan/sim_few_seeds", "asan/dataplane", "asan/link", "asan/packet", "asan/proxy",
     ],

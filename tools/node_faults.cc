@@ -7,6 +7,18 @@ constexpr NodeFault kNodeFaults[] = {
     {"cluster", "checkpoint_failing",
      "the replica cannot write its checkpoint; free space on its disk or replace the disk (its log "
      "has the reason)"},
+    {"history", "conflicts",
+     "an acceptor holds other commands than this node, so logs were restored from an old copy; "
+     "start all acceptors, and the node that differs from the majority stops and says what to do"},
+    {"comparison", "differing",
+     "the state of this replica differs from that of another one (its log names it); stop the one "
+     "that is wrong, move its directory away and start it again"},
+    {"comparison", "outvoted",
+     "the replica has stopped answering, because a majority of the replicas agree on another "
+     "state; stop it, move its directory away and start it again"},
+    {"audit", "corrupt",
+     "the replica has stopped answering, because its state does not match its own hash; check its "
+     "memory and its services, then stop it, move its directory away and start it again"},
 };
 
 }  // namespace

@@ -193,7 +193,7 @@ void NodeRunner::watch() {
               "with its memory. Start it without --bootstrap, which is for the creation of a "
               "cluster alone: the others admit it anew"});
   } else if (node_->failed()) {
-    end(Error{name_ + " has stopped: its log failed, see above"});
+    end(Error{name_ + " has stopped; the error above says why"});
   }
 }
 

@@ -104,6 +104,7 @@ Result<std::unique_ptr<Node>> make_from(NodeContext& context, Services& services
                     .execution = process.execution,
                     .recovery = process.recovery,
                     .speculation = process.speculation,
+                    .verify_state = process.verify_state,
                     .compress = process.compress,
                     .reads = process.reads,
                     .greeter = &context.greeter},

@@ -326,6 +326,7 @@ std::string NodeStatus::replica_misses() const {
   if (figure("order", "coordinator") == 0) return "waits for an acceptor that coordinates";
   if (gets_nothing()) return "lacks its state, and gets none: start a replica that has it";
   if (lacks_state()) return "recovers its state";
+  if (figure("history", "unconfirmed") != 0) return "checks its state against the acceptors' logs";
   if (writes_fetched()) {
     return "has its state in memory only: leave the disks of the other replicas as they are until "
            "it has written it";

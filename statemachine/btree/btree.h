@@ -49,6 +49,9 @@ class BtreeService final : public OwnedService {
   void recompute_hashes(std::span<ContentHash> per_class) const override {
     tree_.recompute_hashes(per_class);
   }
+  std::optional<ContentHash> recompute_hash(std::uint32_t key_class) const override {
+    return tree_.recompute_hash(key_class);
+  }
 
  private:
   /// How many commands are looked up together, so that their cache misses overlap.

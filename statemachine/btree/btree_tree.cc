@@ -369,18 +369,35 @@ void BtreeTree::hashes(std::span<ContentHash> per_class) const {
                  [](const KeyClass& of) { return of.hash; });
 }
 
+namespace {
+
+ContentHash hash_of_entries(const BtreeSegment& segment) {
+  ContentHash hash;
+  for (std::uint32_t l = 0; l < segment.leaf_count; ++l) {
+    const Leaf& leaf = segment.leaf(l);
+    for (std::uint32_t e = 0; e < leaf.count; ++e) hash.add(segment.computed_hash(leaf, e));
+  }
+  return hash;
+}
+
+}  // namespace
+
 void BtreeTree::recompute_hashes(std::span<ContentHash> per_class) const {
   std::fill(per_class.begin(), per_class.end(), ContentHash{});
   for (std::uint32_t i = 0; i < segments_.id_end(); ++i) {
     if (!segments_.live(SegmentId{i})) continue;
-    const BtreeSegment& next = at(SegmentId{i});
-    for (std::uint32_t l = 0; l < next.leaf_count; ++l) {
-      const Leaf& leaf = next.leaf(l);
-      for (std::uint32_t e = 0; e < leaf.count; ++e) {
-        per_class[next.common.key_class].add(next.computed_hash(leaf, e));
-      }
-    }
+    const BtreeSegment& segment = at(SegmentId{i});
+    per_class[segment.common.key_class] += hash_of_entries(segment);
   }
+}
+
+ContentHash BtreeTree::recompute_hash(std::uint32_t key_class) const {
+  ContentHash hash;
+  for (std::uint32_t i = 0; i < segments_.id_end(); ++i) {
+    const SegmentId id{i};
+    if (segments_.live(id) && segments_.key_class(id) == key_class) hash += hash_of_entries(at(id));
+  }
+  return hash;
 }
 
 }  // namespace annulus::statemachine::btree

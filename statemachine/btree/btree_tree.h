@@ -92,6 +92,7 @@ class BtreeTree {
   Status rebuild();
   void hashes(std::span<ContentHash> per_class) const;
   void recompute_hashes(std::span<ContentHash> per_class) const;
+  ContentHash recompute_hash(std::uint32_t key_class) const;
 
  private:
   BtreeSegment& at(SegmentId id) { return *reinterpret_cast<BtreeSegment*>(segments_.at(id)); }

@@ -82,6 +82,9 @@ class KvService final : public OwnedService, public OnDemandState {
   void recompute_hashes(std::span<ContentHash> per_class) const override {
     table_.recompute_hashes(per_class);
   }
+  std::optional<ContentHash> recompute_hash(std::uint32_t key_class) const override {
+    return table_.recompute_hash(key_class);
+  }
 
  private:
   std::int64_t total_weight() const;

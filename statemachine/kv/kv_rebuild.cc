@@ -192,16 +192,21 @@ bool KvTable::link_pieces(std::span<const SegmentId> of_long_values,
 }
 
 void KvTable::recompute_hashes(std::span<ContentHash> per_class) const {
-  std::fill(per_class.begin(), per_class.end(), ContentHash{});
-  if (clock_ != nullptr) per_class[kClockClass] += clock_->hash();
+  for (std::uint32_t i = 0; i < per_class.size(); ++i) per_class[i] = recompute_hash(i);
+}
+
+ContentHash KvTable::recompute_hash(std::uint32_t key_class) const {
+  ContentHash hash;
+  if (clock_ != nullptr && key_class == kClockClass) hash += clock_->hash();
   for (std::uint32_t i = 0; i < segments_.id_end(); ++i) {
-    if (!segments_.live(SegmentId{i}) || kind_of(SegmentId{i}) != KvSegmentKind::kEntries) continue;
-    const KvSegment& segment = at(SegmentId{i});
-    segment.for_each([&](const KvEntry& entry, std::uint16_t) {
-      const std::uint64_t pieces = pieces_.computed_hash(entry.first_piece());
-      per_class[segment.common.key_class].add(entry.computed_hash(pieces));
+    const SegmentId id{i};
+    if (!segments_.live(id) || segments_.key_class(id) != key_class) continue;
+    if (kind_of(id) != KvSegmentKind::kEntries) continue;
+    at(id).for_each([&](const KvEntry& entry, std::uint16_t) {
+      hash.add(entry.computed_hash(pieces_.computed_hash(entry.first_piece())));
     });
   }
+  return hash;
 }
 
 }  // namespace annulus::statemachine::kv

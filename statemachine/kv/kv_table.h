@@ -150,6 +150,7 @@ class KvTable {
   bool watched() const { return changes_ != nullptr; }
   void hashes(std::span<ContentHash> per_class) const;
   void recompute_hashes(std::span<ContentHash> per_class) const;
+  ContentHash recompute_hash(std::uint32_t key_class) const;
 
  private:
   /// What a sound segment's entries add to its class.

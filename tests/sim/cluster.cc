@@ -132,6 +132,13 @@ std::unique_ptr<NodeTransport> Cluster::transport_of(std::uint32_t end, std::uin
                                          network_rng_.fork());
 }
 
+/// No fault of this cluster forks the order or changes a state, so every such report is a failure.
+consensus::ReportError Cluster::false_alarm(const std::string& node) const {
+  return [&failure = world_.failure(), node](const std::string& text) {
+    failure.set("alarm: " + node + ": " + text);
+  };
+}
+
 consensus::AcceptorNodeOptions Cluster::acceptor_options(std::uint32_t acceptor) const {
   consensus::AcceptorNodeOptions options;
   options.identity = {kCluster, 0, acceptor_id(acceptor), 1};
@@ -148,6 +155,7 @@ consensus::AcceptorNodeOptions Cluster::acceptor_options(std::uint32_t acceptor)
   options.coordinator.submit = {32, 32};
   options.coordinator.replica_gone = 4 * kMillisecond;  // runs are short
   options.coordinate = acceptor == 0;
+  options.report = false_alarm("acceptor " + std::to_string(acceptor));
   return options;
 }
 
@@ -204,6 +212,8 @@ void Cluster::start_learner(std::uint32_t learner, std::uint32_t node) {
   options.value_bytes_max = plan_.value_bytes_max;
   options.learner.window = plan_.learner_window;
   options.divided = plan_.divided();
+  options.durable = plan_.durable;
+  options.report = false_alarm("replica " + std::to_string(learner));
   if (!options.divided) options.learner.partitions = plan_.learners[i];
   options.source.chunk_bytes = consensus::fragment_bytes(plan_.frame_bytes_max);
   options.source.first_image = (machine.incarnation << 32) + 1;
@@ -274,6 +284,7 @@ statemachine::WorkerOptions Cluster::worker_options(std::uint32_t learner,
   options.values_waiting = 0;
   options.speculates = plan_.speculates;
   options.sections_per_balance = 8;
+  options.audit_period = plan_.audit_period;
   return options;
 }
 

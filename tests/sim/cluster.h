@@ -55,6 +55,7 @@ struct ClusterPlan {
   statemachine::Reads reads{};      // how clients read
   std::uint32_t stale_ppm = 0;      // reads that may be stale
   bool speculates = false;          // replicas execute reads before their turn
+  Nanos audit_period = 0;           // replicas verify and compare their states; 0: they do not
   std::uint32_t window = 64;
   std::uint32_t learner_window = 256;
   std::uint32_t retain = 4'096;
@@ -306,6 +307,7 @@ class Cluster {
   void lose_source(const Fault& fault, consensus::NodeId asked, std::uint32_t asking);
   void add_bystanders();
   void add_acceptors();
+  consensus::ReportError false_alarm(const std::string& node) const;
   consensus::AcceptorNodeOptions acceptor_options(std::uint32_t acceptor) const;
   std::uint32_t acceptor_buffers() const;
   std::uint32_t learner_buffers() const { return 2 * plan_.learner_window + 1'024; }

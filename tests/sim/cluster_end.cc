@@ -171,6 +171,7 @@ const Cluster::Reference& Cluster::reference(PartitionMask partitions) {
   options.replies.replica = kAbsentReplica;
   options.session_idle = kSecond * 1'000'000;
   options.workers = 1;
+  options.audit_period = 0;
   consensus::StateExchange state(4'096);
   state.partitions().assign({partitions});
   Replica replica(options, plan_, {deliveries, replies, proposals, &state});

@@ -40,6 +40,7 @@ std::string ClusterPlan::describe() const {
          (moves_at != 0 ? " by a move" : "") + (compress_from != 0 ? ", compressed batches" : "") +
          (reads == statemachine::Reads::kIndex ? ", reads by index" : "") +
          (stale_ppm != 0 ? ", stale reads" : "") + (speculates ? ", speculation" : "") +
+         (audit_period != 0 ? ", audits" : "") +
          (durable ? ", disks of " + std::to_string(disk.latency_min / kMicrosecond) + " to " +
                         std::to_string(disk.latency_max / kMicrosecond) + " us"
                   : "");
@@ -202,6 +203,7 @@ ClusterPlan draw_plan(Rng& rng) {
   }
   if (Rng(Rng(rng).next() ^ 0x57c4a).chance(250'000)) plan.stale_ppm = 300'000;
   plan.speculates = Rng(Rng(rng).next() ^ 0x5bec).coin();
+  if (Rng(Rng(rng).next() ^ 0xa0d17).chance(333'333)) plan.audit_period = 2 * kMillisecond;
   const bool trimmed = !plan.durable || plan.checkpoints;
   if (!plan.partitioned() && trimmed && third.chance(850'000)) {
     plan.learners.push_back(consensus::kAllPartitions);

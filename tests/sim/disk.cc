@@ -25,6 +25,14 @@ const char* to_string(DiskEvent event) {
 
 // --- Platter
 
+std::shared_ptr<Platter> Platter::clone() const {
+  auto copy = std::make_shared<Platter>(blocks(), quality, rng);
+  for (std::size_t i = 0; i < blocks_.size(); ++i) {
+    if (blocks_[i] != nullptr) copy->blocks_[i] = std::make_unique<Block>(*blocks_[i]);
+  }
+  return copy;
+}
+
 void Platter::read(std::uint64_t offset, std::span<std::byte> into) const {
   CHECK(offset % kBlockBytes == 0 && into.size() % kBlockBytes == 0);
   for (std::size_t at = 0; at < into.size(); at += kBlockBytes) {

@@ -45,6 +45,8 @@ class Platter {
       : rng(chance), quality(drive), blocks_(blocks) {}
 
   std::uint64_t blocks() const { return blocks_.size(); }
+  /// A backup of all blocks.
+  std::shared_ptr<Platter> clone() const;
   void read(std::uint64_t offset, std::span<std::byte> into) const;
   /// Whole sectors.
   void write(std::uint64_t offset, std::span<const std::byte> from);

@@ -54,13 +54,13 @@ class LoadClient final : public dataplane::Stage, public statemachine::Completio
   std::uint64_t answered() const { return answered_; }
   /// Commands with a wrong status or reply.
   std::uint64_t wrong() const { return wrong_; }
+  std::span<const std::byte> value_of(std::uint64_t command) const;
   statemachine::Client& client() { return client_; }
 
  private:
   Nanos next_offer() const;
   bool submit(Nanos now);
   std::string key_of(std::uint64_t command) const;
-  std::span<const std::byte> value_of(std::uint64_t command) const;
   bool is_right(const statemachine::Completion& completion) const;
 
   const std::uint32_t index_;

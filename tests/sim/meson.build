@@ -40,6 +40,7 @@ foreach name, sources : {
     'workload.cc',
     'workload_crowded.cc',
   ),
+  'incidents': files('incidents.cc', 'load_client.cc', 'testbed.cc'),
   'seen': history_sources,
 }
   simulation_parts += static_library(name, sources, kwargs: simulated)
@@ -51,6 +52,7 @@ simulation = static_library('annulus_sim', link_whole: simulation_parts,
 # The throughput gates run production's own objects, and are optimized like them.
 if gtest.found() and not sanitized
   throughput_test = executable('throughput_test', files(
+      'disk.cc',
       'faults.cc',
       'faults_apply.cc',
       'load_client.cc',

@@ -9,6 +9,7 @@
 
 #include "dataplane/defect.h"
 #include "tests/sim/child.h"
+#include "tests/sim/incidents.h"
 #include "tests/sim/search.h"
 
 namespace annulus::sim {
@@ -105,6 +106,11 @@ constexpr Found kRecorded[] = {
     {Defect::kKeptExecutedTwice, 27},
     {Defect::kAnswersNotFetched, 15},
     {Defect::kTrimNotKept, 3},
+    {Defect::kAheadOfLogsAccepted, 43},
+    {Defect::kOrderHashIgnored, 3},
+    {Defect::kOrderHashNotLogged, 3},
+    {Defect::kOutvotedReplicaAnswers, 23},
+    {Defect::kCorruptReplicaAnswers, 7},
 };
 
 void print(Defect defect, std::uint64_t seed, const std::string& how) {
@@ -189,6 +195,13 @@ bool may_show(Defect defect, std::uint64_t seed) {
       return plan.divided();
     case Defect::kOldAnswerDivided:
       return plan.moves_at != 0;
+    case Defect::kAheadOfLogsAccepted:
+    case Defect::kOrderHashIgnored:
+    case Defect::kOrderHashNotLogged:
+      return incident_of(seed) == Incident::kRestore;
+    case Defect::kOutvotedReplicaAnswers:
+    case Defect::kCorruptReplicaAnswers:
+      return incident_of(seed) == Incident::kDivergence;
     default:
       return true;
   }

@@ -15,6 +15,8 @@ constexpr std::uint64_t kSeedsForRarePaths = 40;
 
 constexpr RarePath kRarePaths[] = {
     {"vote parked until its value came", "acceptor.votes_parked"},
+    {"running hash of the order compared", "history.compared"},
+    {"state hashes of two replicas compared", "comparison.matches"},
     {"parked vote released", "acceptor.parked_released"},
     {"value pulled by an acceptor", "acceptor.values_pulled"},
     {"fragment pulled by an acceptor", "acceptor.fragments_pulled"},

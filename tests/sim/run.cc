@@ -1,5 +1,7 @@
 #include "tests/sim/run.h"
 
+#include "tests/sim/incidents.h"
+
 namespace annulus::sim {
 namespace {
 
@@ -124,6 +126,7 @@ RunReport run_seed(const RunOptions& options) {
 
   collect(cluster.registry(), report);
   report.failure = world.failure().what();
+  if (report.failure.empty()) report.failure = run_incident(options.seed, options.schedule);
   report.trace_hash = world.trace().hash();
   report.trace_events = world.trace().events();
   report.simulated = world.now();

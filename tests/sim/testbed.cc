@@ -6,6 +6,9 @@
 #include "consensus/node.h"
 #include "dataplane/link/link_transport.h"
 #include "node/config.h"
+#include "recovery/acceptor_log.h"
+#include "recovery/checkpoint_file.h"
+#include "recovery/order_file.h"
 #include "recovery/recovery_roles.h"
 #include "statemachine/kv/kv.h"
 #include "statemachine/worker.h"
@@ -20,6 +23,8 @@ constexpr std::uint64_t kClusterId = 0x7e57bed;
 constexpr Endpoint kRingGroup{0xe0000001, 7'000};
 /// More than a node can hold on to, so that received packets never lack a buffer.
 constexpr std::uint32_t kPacketBuffers = 1u << 20;
+
+void tell_nobody(const std::string& /*text*/) {}
 
 Endpoint host_endpoint(std::uint32_t host) { return {0x0a000001 + host, 7'000}; }
 consensus::NodeId host_id(std::uint32_t host) { return consensus::NodeId{1 + host}; }
@@ -59,8 +64,10 @@ statemachine::WorkerOptions default_worker_options(std::uint32_t frame_bytes) {
 
 struct Testbed::Host {
   std::unique_ptr<dataplane::Transport> transport;
+  std::vector<SimDisk*> disks;  // which its log or files own
 };
 struct Testbed::Acceptor : Host {
+  std::unique_ptr<recovery::AcceptorLog> log;
   std::optional<consensus::AcceptorNode> node;
 };
 struct Testbed::Replica : Host {
@@ -69,6 +76,7 @@ struct Testbed::Replica : Host {
   dataplane::SpscRing<consensus::Delivery> deliveries{tools::learner_window(kLimits)};
   dataplane::SpscRing<consensus::ReplyFrame> replies{1'024};
   dataplane::SpscRing<consensus::Proposal> proposals{4};
+  std::unique_ptr<recovery::CheckpointFile> checkpoints;
   std::optional<statemachine::Worker> worker;
   std::optional<consensus::LearnerNode> node;
 };
@@ -76,9 +84,18 @@ struct Testbed::Client : Host {
   std::optional<LoadClient> load;
 };
 
+Testbed::Disks Testbed::Disks::copy() const {
+  const auto clone = [](const std::shared_ptr<Platter>& platter) {
+    return platter == nullptr ? nullptr : platter->clone();
+  };
+  return {clone(main), clone(order)};
+}
+
 Testbed::Testbed(const TestbedOptions& options)
-    : world_(1, kMtu - dataplane::kIpUdpHeaderBytes, World::Cores::kOwn), replicas_(2) {
-  const std::uint32_t hosts = kFirstClient + options.clients;
+    : options_(options),
+      world_(options.seed, kMtu - dataplane::kIpUdpHeaderBytes, World::Cores::kOwn),
+      clients_(options.clients) {
+  const std::uint32_t hosts = kFirstReplica + options.replicas + options.clients;
   configuration_.group = kRingGroup;
   configuration_.dissemination = options.dissemination;
   for (std::uint32_t host = 0; host < hosts; ++host) {
@@ -86,17 +103,18 @@ Testbed::Testbed(const TestbedOptions& options)
     network().host(host) = {options.megabits_per_second, kQueueFrames, kQueueFrames, kQueueFrames};
     if (host < kFirstReplica) {
       configuration_.acceptors.push_back({host_id(host), host_endpoint(host)});
-    } else if (host < kFirstClient) {
-      configuration_.learners.push_back({host_id(host), host_endpoint(host)});
     }
+  }
+  for (const std::uint32_t host : replicas()) {
+    configuration_.learners.push_back({host_id(host), host_endpoint(host)});
   }
   links_.assign(std::size_t{hosts} * hosts, {.latency_min = options.round_trip / 2,
                                              .latency_max = options.round_trip / 2,
                                              .frames_max = HostQuality::kUnlimited});
   world_.set_base(links_);
   for (std::uint32_t host = 0; host < kFirstReplica; ++host) start_acceptor(host);
-  for (std::uint32_t host = kFirstReplica; host < kFirstClient; ++host) start_replica(host);
-  for (std::uint32_t host = kFirstClient; host < hosts; ++host) start_client(host);
+  for (const std::uint32_t host : replicas()) start_replica(host);
+  for (std::uint32_t i = 0; i < options.clients; ++i) start_client(kFirstClient + i, i);
   const auto ready = [&] {
     return std::ranges::all_of(clients_, [](const auto& client) { return client->load->ready(); });
   };
@@ -105,59 +123,119 @@ Testbed::Testbed(const TestbedOptions& options)
 
 Testbed::~Testbed() = default;
 
+std::vector<std::uint32_t> Testbed::replicas() const {
+  std::vector<std::uint32_t> hosts;
+  for (std::uint32_t host = kFirstReplica; hosts.size() < options_.replicas; ++host) {
+    hosts.push_back(host < kFirstClient ? host : host + options_.clients);
+  }
+  return hosts;
+}
+
+std::vector<std::uint32_t> Testbed::nodes() const {
+  std::vector<std::uint32_t> hosts = replicas();
+  for (std::uint32_t host = 0; host < kFirstReplica; ++host) hosts.push_back(host);
+  return hosts;
+}
+
 std::string Testbed::name_of(std::uint32_t host) const {
   if (host < kFirstReplica) return "acceptor" + std::to_string(host);
-  if (host < kFirstClient) return "replica" + std::to_string(host - kFirstReplica);
-  return "client" + std::to_string(host - kFirstClient);
+  const auto replica = configuration_.learner_index(host_id(host));
+  return replica ? "replica" + std::to_string(*replica)
+                 : "client" + std::to_string(host - kFirstClient);
 }
 
 void Testbed::connect(std::uint32_t host, Host& machine) {
   machine.transport = std::make_unique<dataplane::LinkTransport>(
       network().transport_of(host, false, kPacketBuffers),
       dataplane::LinkOptions{.incarnation = ++starts_});
-  if (host < kFirstClient) CHECK(machine.transport->join(kRingGroup).ok());
+  const bool client = host >= kFirstClient && host < kFirstClient + options_.clients;
+  if (!client) CHECK(machine.transport->join(kRingGroup).ok());
+}
+
+std::unique_ptr<SimDisk> Testbed::open_disk(Host& machine, std::shared_ptr<Platter>& platter,
+                                            std::uint64_t blocks) {
+  if (platter == nullptr) {
+    platter = std::make_shared<Platter>(blocks, DiskQuality{}, world_.fork_rng());
+  }
+  auto disk = std::make_unique<SimDisk>(platter, world_, world_.failure(), [] {});
+  machine.disks.push_back(disk.get());
+  return disk;
 }
 
 void Testbed::start_acceptor(std::uint32_t host) {
-  Acceptor& machine = *acceptors_.emplace_back(std::make_unique<Acceptor>());
+  Acceptor& machine = *(acceptors_[host] = std::make_unique<Acceptor>());
   connect(host, machine);
   auto options = default_acceptor_options(machine.transport->frame_bytes_max());
   options.identity = {kClusterId, 0, host_id(host), starts_};
-  options.coordinate = host == kCoordinator;
-  machine.node.emplace(options, configuration_, *machine.transport);
+  const bool bootstrap = disks_[host].main == nullptr;
+  options.coordinate = host == kCoordinator && bootstrap;
+  if (options_.log_blocks != 0) {
+    const recovery::LogIdentity identity{kClusterId, host_id(host), 1};
+    auto disk = open_disk(machine, disks_[host].main, recovery::kLogBlocksAt + options_.log_blocks);
+    if (bootstrap) CHECK(recovery::AcceptorLog::format(*disk, identity).ok());
+    machine.log = recovery::AcceptorLog::open(std::move(disk), identity,
+                                              {.value_bytes_max = kLimits.value_bytes,
+                                               .keeps_max = kLimits.retain,
+                                               .undecided_max = kLimits.window,
+                                               .tell = tell_nobody})
+                      .value();
+    options.identity.epoch = machine.log->epoch();
+  }
+  machine.node.emplace(options, configuration_, *machine.transport, machine.log.get());
   machine.node->add_counters(registry_, name_of(host));
   world_.add_stage(&*machine.node, host, host);
+  if (machine.log != nullptr) world_.set_disk(host);
+}
+
+void Testbed::open_checkpoints(std::uint32_t host, Replica& machine) {
+  const recovery::CheckpointIdentity identity{kClusterId, host_id(host)};
+  machine.checkpoints =
+      recovery::CheckpointFile::open(open_disk(machine, disks_[host].main, 32'768), identity,
+                                     {.tell = tell_nobody}, *machine.worker->sink())
+          .value();
+  const consensus::Instance held = machine.checkpoints->held();
+  if (held != consensus::Instance{}) machine.worker->restored(held);
+  if (auto rest = machine.checkpoints->rest().value()) machine.worker->restore(std::move(rest));
+  machine.worker->keep_order(
+      recovery::OrderFile::open(open_disk(machine, disks_[host].order, 4'096), identity,
+                                machine.checkpoints->held_board(), tell_nobody)
+          .value());
 }
 
 void Testbed::start_replica(std::uint32_t host) {
-  replicas_[host - kFirstReplica] = std::make_unique<Replica>();
-  Replica& machine = *replicas_[host - kFirstReplica];
+  Replica& machine = *(replicas_[host] = std::make_unique<Replica>());
   connect(host, machine);
   auto worker = default_worker_options(machine.transport->frame_bytes_max());
   worker.node = host_id(host);
   worker.epoch = starts_;
-  worker.replies.replica = static_cast<std::uint16_t>(host - kFirstReplica);
+  worker.replies.replica =
+      static_cast<std::uint16_t>(configuration_.learner_index(host_id(host)).value_or(0));
+  worker.audit_period = options_.audit_period;
   machine.worker.emplace(worker, std::vector<statemachine::Service*>{nullptr, &machine.service},
                          statemachine::Worker::Rings{machine.deliveries, machine.replies,
                                                      machine.proposals, &machine.state});
+  if (options_.log_blocks != 0) open_checkpoints(host, machine);
   auto learner = default_learner_options(machine.transport->frame_bytes_max());
+  learner.durable = options_.log_blocks != 0;
   learner.identity = {kClusterId, 0, host_id(host), starts_};
   learner.source.first_image = (starts_ << 32) + 1;
-  machine.node.emplace(learner, configuration_, *machine.transport,
-                       consensus::LearnerNode::Rings{
-                           machine.deliveries, machine.replies, machine.proposals, &machine.state,
-                           recovery::recovery_roles(nullptr), &machine.worker->looks_ahead()});
+  machine.node.emplace(
+      learner, configuration_, *machine.transport,
+      consensus::LearnerNode::Rings{
+          machine.deliveries, machine.replies, machine.proposals, &machine.state,
+          recovery::recovery_roles(machine.checkpoints.get()), &machine.worker->looks_ahead()});
   machine.node->add_counters(registry_, name_of(host));
   machine.worker->add_counters(registry_, name_of(host));
   world_.add_stage(&*machine.node, host, host);
   world_.add_stage(&*machine.worker, host, kNoEnd);
+  if (learner.durable) world_.set_disk(host);
 }
 
-void Testbed::start_client(std::uint32_t host) {
-  Client& machine = *clients_.emplace_back(std::make_unique<Client>());
+void Testbed::start_client(std::uint32_t host, std::uint32_t owner) {
+  Client& machine = *(clients_[host - kFirstClient] = std::make_unique<Client>());
   connect(host, machine);
   const statemachine::ClientOptions options{.cluster = kClusterId, .epoch = Rng(starts_).next()};
-  machine.load.emplace(host - kFirstClient, options, configuration_, *machine.transport);
+  machine.load.emplace(owner, options, configuration_, *machine.transport);
   machine.load->client().add_counters(registry_, name_of(host));
   world_.add_stage(&*machine.load, host, host);
 }
@@ -187,15 +265,65 @@ void Testbed::cut(std::uint32_t from, std::uint32_t to) {
   world_.set_base(links_);
 }
 
-void Testbed::restart_replica(std::uint32_t host) {
+void Testbed::bury(std::uint32_t host) {
+  world_.crash(host, 0);
   world_.bury(host);
   registry_.remove(name_of(host));
-  network().revive(host);
-  start_replica(host);
 }
 
-bool Testbed::holds_state(std::uint32_t host) const {
-  return replicas_[host - kFirstReplica]->node->holds_state();
+void Testbed::stop_node(std::uint32_t host) {
+  bury(host);
+  Host& machine = host < kFirstReplica ? static_cast<Host&>(*acceptors_[host]) : *replicas_[host];
+  for (SimDisk* disk : machine.disks) disk->lose_power();
+  acceptors_.erase(host);
+  replicas_.erase(host);
+}
+
+void Testbed::start_node(std::uint32_t host) {
+  network().revive(host);
+  host < kFirstReplica ? start_acceptor(host) : start_replica(host);
+}
+
+void Testbed::restart_client(std::uint32_t index) {
+  const std::uint32_t host = kFirstClient + index;
+  bury(host);
+  clients_[index].reset();
+  network().revive(host);
+  start_client(host, static_cast<std::uint32_t>(starts_));
+}
+
+bool Testbed::holds_state(std::uint32_t host) const { return learner(host).holds_state(); }
+
+const consensus::AcceptorNode& Testbed::acceptor(std::uint32_t host) const {
+  return *acceptors_.at(host)->node;
+}
+
+const consensus::LearnerNode& Testbed::learner(std::uint32_t host) const {
+  return *replicas_.at(host)->node;
+}
+
+statemachine::Service& Testbed::service(std::uint32_t host) { return replicas_.at(host)->service; }
+
+std::uint64_t Testbed::state_hash(std::uint32_t host) {
+  statemachine::Worker& worker = *replicas_.at(host)->worker;
+  const std::uint64_t ticket = worker.ask_state_hashes();
+  world_.wake(host);
+  statemachine::StateHashes hashes;
+  if (!run_until([&] { return worker.state_hashes(ticket, hashes); }, kSecond)) {
+    world_.failure().set(name_of(host) + " does not get all of its state back");
+  }
+  return hashes.recomputed;
+}
+
+std::uint64_t Testbed::counter(std::uint32_t host, const std::string& stage,
+                               const std::string& name) {
+  for (const dataplane::Registry::Group& group : registry_.groups()) {
+    if (group.node != name_of(host) || group.stage != stage) continue;
+    for (std::size_t i = 0; i < group.values.size(); ++i) {
+      if (name == group.names[i]) return group.values[i].get();
+    }
+  }
+  CHECK(false);
 }
 
 std::string Testbed::describe_counters() {

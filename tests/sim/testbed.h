@@ -1,14 +1,19 @@
-// A simulated cluster for measuring throughput: three acceptors, two replicas and some clients with
-// production's options, each on a host of its own with a core for every stage. Only the network
-// limits it. Nothing is checked here but the replies; throughput_test.cc uses it.
+// A simulated cluster with production's options: three acceptors, some replicas and some clients,
+// each on a host of its own with a core for every stage. Only the network limits it. Nothing is
+// checked here but the replies; throughput_test.cc and incidents.cc use it.
 #pragma once
 
 #include <cstdint>
 #include <functional>
+#include <map>
 #include <memory>
 #include <string>
 #include <vector>
 
+#include "consensus/node.h"
+#include "statemachine/service.h"
+#include "statemachine/state_auditor.h"
+#include "tests/sim/disk.h"
 #include "tests/sim/load_client.h"
 #include "tests/sim/world.h"
 
@@ -19,6 +24,10 @@ struct TestbedOptions {
   std::uint32_t megabits_per_second = 10'000;
   consensus::Dissemination dissemination = consensus::Dissemination::kMulticast;
   Nanos round_trip = 10 * kMicrosecond;  // between any two hosts, without the time on the cables
+  std::uint32_t replicas = 2;            // Those beyond two have the hosts after the clients'.
+  std::uint32_t log_blocks = 0;          // of each acceptor's log; 0: no node has a disk
+  Nanos audit_period = statemachine::kAuditPeriod;
+  std::uint64_t seed = 1;
 };
 
 class Testbed {
@@ -31,6 +40,13 @@ class Testbed {
   static constexpr std::uint32_t kFirstReplica = 3;
   static constexpr std::uint32_t kLastReplica = 4;
   static constexpr std::uint32_t kFirstClient = 5;
+
+  /// What a node has stored. A disk that is null is empty when the node starts.
+  struct Disks {
+    std::shared_ptr<Platter> main;  // an acceptor's log, or a replica's checkpoints
+    std::shared_ptr<Platter> order;
+    Disks copy() const;
+  };
 
   /// Returns with a coordinator elected and every client's sessions open.
   explicit Testbed(const TestbedOptions& options);
@@ -46,8 +62,16 @@ class Testbed {
   /// Loses everything that one host sends to another.
   void cut(std::uint32_t from, std::uint32_t to);
   void crash(std::uint32_t host) { world_.crash(host, 0); }
-  /// Starts a crashed replica again, without its state.
-  void restart_replica(std::uint32_t host);
+  /// Cuts the power of an acceptor or a replica, which may have crashed before.
+  void stop_node(std::uint32_t host);
+  /// Starts a stopped node with what its disks hold.
+  void start_node(std::uint32_t host);
+  void restart_replica(std::uint32_t host) {
+    stop_node(host);
+    start_node(host);
+  }
+  /// Replaces a client by a new one, which has keys of its own.
+  void restart_client(std::uint32_t index);
   /// Whether the replica has all of its state and executes what is decided.
   bool holds_state(std::uint32_t host) const;
 
@@ -55,6 +79,18 @@ class Testbed {
   SimNetwork& network() { return world_.network(); }
   LoadClient& client(std::uint32_t index);
   std::uint32_t clients() const { return static_cast<std::uint32_t>(clients_.size()); }
+  /// The hosts of the replicas, and those of all acceptors and replicas.
+  std::vector<std::uint32_t> replicas() const;
+  std::vector<std::uint32_t> nodes() const;
+  Disks& disks(std::uint32_t host) { return disks_[host]; }
+  const consensus::AcceptorNode& acceptor(std::uint32_t host) const;
+  const consensus::LearnerNode& learner(std::uint32_t host) const;
+  statemachine::Service& service(std::uint32_t host);
+  /// The hash of a replica's state, recomputed from its bytes.
+  std::uint64_t state_hash(std::uint32_t host);
+  std::uint64_t counter(std::uint32_t host, const std::string& stage, const std::string& name);
+  /// What the simulated disks and the network have found wrong, or "".
+  std::string failure() { return world_.failure().what(); }
   /// All counters that are not zero, a line for each group.
   std::string describe_counters();
 
@@ -68,15 +104,21 @@ class Testbed {
   void connect(std::uint32_t host, Host& machine);
   void start_acceptor(std::uint32_t host);
   void start_replica(std::uint32_t host);
-  void start_client(std::uint32_t host);
+  void start_client(std::uint32_t host, std::uint32_t owner);
+  std::unique_ptr<SimDisk> open_disk(Host& machine, std::shared_ptr<Platter>& platter,
+                                     std::uint64_t blocks);
+  void open_checkpoints(std::uint32_t host, Replica& machine);
+  void bury(std::uint32_t host);
 
+  const TestbedOptions options_;
   World world_;
   consensus::Configuration configuration_;
   dataplane::Registry registry_;
-  std::vector<LinkQuality> links_;  // by sender, then by receiver
-  std::uint64_t starts_ = 0;        // of nodes and clients, which take their epochs from it
-  std::vector<std::unique_ptr<Acceptor>> acceptors_;
-  std::vector<std::unique_ptr<Replica>> replicas_;
+  std::vector<LinkQuality> links_;        // by sender, then by receiver
+  std::uint64_t starts_ = 0;              // of nodes and clients, which take their epochs from it
+  std::map<std::uint32_t, Disks> disks_;  // These three are by host.
+  std::map<std::uint32_t, std::unique_ptr<Acceptor>> acceptors_;
+  std::map<std::uint32_t, std::unique_ptr<Replica>> replicas_;
   std::vector<std::unique_ptr<Client>> clients_;
 };
 

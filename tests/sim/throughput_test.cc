@@ -258,6 +258,38 @@ TEST(Trouble, StateTransfer) {
   EXPECT_FALSE(bed.holds_state(Testbed::kLastReplica)) << "the transfer ended too early";
 }
 
+/// A replica restarts without its state behind a link on which one frame takes longer than the
+/// replica waits before it asks again. Repeated answers must not crowd out the others.
+void expect_slow_recovery(const std::string& what, std::uint32_t values, std::uint32_t value_bytes,
+                          std::initializer_list<std::uint32_t> speeds) {
+  for (const std::uint32_t megabits : speeds) {
+    Testbed bed({.clients = 1});
+    bed.start(
+        0, {.value_bytes = value_bytes, .keys = values, .commands = values, .outstanding_max = 1});
+    ASSERT_TRUE(bed.run_until([&] { return bed.client(0).done(); }, 10 * kSecond));
+    bed.network().host(Testbed::kLastReplica).megabits_per_second = megabits;
+    bed.restart_replica(Testbed::kLastReplica);
+    const Nanos begun = bed.now();
+    const Nanos needed = Nanos{values} * value_bytes * 8 * kMicrosecond / megabits;
+    const auto recovered = [&] {
+      const consensus::LearnerNode& node = bed.learner(Testbed::kLastReplica);
+      return node.holds_state() && raw(node.learner().delivered_below()) > values;
+    };
+    bed.run_until(recovered, 10 * needed);
+    expect_at_least("share of " + std::to_string(megabits) + " Mbit/s that " + what + " uses",
+                    ratio(static_cast<double>(needed), static_cast<double>(bed.now() - begun)),
+                    0.5);
+  }
+}
+
+TEST(Trouble, StateTransferOverASlowLink) {
+  expect_slow_recovery("state transfer", 2'400, 2'000, {100, 10, 3});
+}
+
+TEST(Trouble, LogReplayOverASlowLink) {
+  expect_slow_recovery("log replay", 150, 30'000, {100, 10});
+}
+
 // Gate 4: values of 1 MiB on slow and on long links.
 
 constexpr std::uint32_t kLargeBytes = 1u << 20;

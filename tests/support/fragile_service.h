@@ -18,6 +18,9 @@ class FragileService final : public statemachine::Service {
   static constexpr std::byte kGood{0};
   static constexpr std::byte kThrows{1};
   static constexpr std::byte kAborts{2};
+  // These two are counted as kGood is, except in a process that has FRAGILE_FAULTY set.
+  static constexpr std::byte kMiscounts{3};  // It counts twice.
+  static constexpr std::byte kRots{4};       // Its recomputed hash differs from then on.
 
   explicit FragileService(std::uint8_t id) : segments_(id, 4'096, 1) {
     segments_.header(*segments_.create(0)).used_bytes = sizeof(State);
@@ -37,7 +40,8 @@ class FragileService final : public statemachine::Service {
       if (command.body[0] == kThrows) static_cast<void>(std::string().at(1));
       if (command.body[0] == kAborts) std::abort();
       u64le& count = state().count;
-      count = count + 1;
+      count = count + (faulty_ && command.body[0] == kMiscounts ? 2 : 1);
+      rotten_ |= faulty_ && command.body[0] == kRots;
       std::memcpy(replies.reserve(sizeof count).data(), &count, sizeof count);
       replies.done(statemachine::CommandStatus::kOk, sizeof count);
     }
@@ -51,6 +55,7 @@ class FragileService final : public statemachine::Service {
   }
   void recompute_hashes(std::span<statemachine::ContentHash> per_class) const override {
     hashes(per_class);
+    if (rotten_) per_class[0].add(1);
   }
 
  private:
@@ -64,6 +69,8 @@ class FragileService final : public statemachine::Service {
   }
 
   statemachine::SegmentStore segments_;
+  const bool faulty_ = std::getenv("FRAGILE_FAULTY") != nullptr;
+  bool rotten_ = false;
 };
 
 }  // namespace annulus

@@ -57,3 +57,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.node }} cannot write its state to disk"
+      - alert: AnnulusStateDiverged
+        expr: annulus_state_differing_replicas + annulus_state_outvoted + annulus_state_corrupt > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.node }} of {{ $labels.job }} has found a replica with a wrong state"
+      - alert: AnnulusHistoryConflict
+        expr: annulus_history_conflicts > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.node }} of {{ $labels.job }} holds other commands than an acceptor"

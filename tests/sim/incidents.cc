@@ -1,0 +1,238 @@
+#include "tests/sim/incidents.h"
+
+#include <algorithm>
+#include <map>
+#include <set>
+#include <vector>
+
+#include "statemachine/kv/kv_codec.h"
+#include "tests/sim/testbed.h"
+
+namespace annulus::sim {
+namespace {
+
+using Hosts = std::vector<std::uint32_t>;
+
+/// Several times what the checks need, whose slowest timer is HistoryCheck::kAcceptorWaits.
+constexpr Nanos kIncidentLimit = 3 * kSecond;
+
+bool contains(const Hosts& hosts, std::uint32_t host) {
+  return std::ranges::find(hosts, host) != hosts.end();
+}
+
+/// A new client writes keys of its own. Returns whether each write got the right reply.
+bool write_keys(Testbed& bed, std::uint32_t keys) {
+  bed.restart_client(0);
+  LoadClient& client = bed.client(0);
+  if (!bed.run_until([&] { return client.ready(); }, kIncidentLimit)) return false;
+  bed.start(0, {.keys = keys, .commands = keys, .outstanding_max = 8});
+  bed.run_until([&] { return client.done(); }, kIncidentLimit);
+  return client.answered() == keys;
+}
+
+/// Some nodes go back to a backup. The others return with what they had later, either before or
+/// after the restored ones have ordered new commands in place of the lost ones.
+class RestoreIncident {
+ public:
+  RestoreIncident(Rng rng, std::uint64_t world_seed)
+      : rng_(rng),
+        bed_({.clients = 1,
+              .replicas = pick(rng_, {2U, 3U}),
+              .log_blocks = pick(rng_, {1'024U, 8'192U}),
+              .seed = world_seed}) {}
+
+  std::string run() {
+    const auto lost_keys = static_cast<std::uint32_t>(rng_.between(50, 900));
+    if (!write_keys(bed_, static_cast<std::uint32_t>(rng_.between(1, 900)))) return "no backup";
+    stop_all();
+    std::map<std::uint32_t, Testbed::Disks> backup;
+    for (const std::uint32_t host : bed_.nodes()) backup[host] = bed_.disks(host).copy();
+    for (const std::uint32_t host : bed_.nodes()) bed_.start_node(host);
+    if (!write_keys(bed_, lost_keys)) return "the cluster does not serve after a plain restart";
+    stop_all();
+
+    choose_newer();
+    for (const std::uint32_t host : bed_.nodes()) {
+      if (contains(newer_, host)) continue;
+      bed_.disks(host) = backup[host];
+      bed_.start_node(host);
+    }
+    // Without a replica that was restored, nobody is left to answer.
+    const auto is_newer = [&](std::uint32_t host) { return contains(newer_, host); };
+    const bool serves = !std::ranges::all_of(bed_.replicas(), is_newer);
+    const std::uint32_t new_keys = pick(rng_, {0U, 8U, lost_keys + 200, lost_keys + 200});
+    if (serves && new_keys != 0 && !write_keys(bed_, new_keys)) return "the backup does not serve";
+    for (const std::uint32_t host : newer_) {
+      if (rng_.coin()) bed_.disks(host).order.reset();  // An operator may delete that file.
+      bed_.start_node(host);
+    }
+    if (serves && !write_keys(bed_, 64)) return "a client got no reply or a wrong one";
+    bed_.run_until([&] { return settled(); }, kIncidentLimit);
+    return verdict();
+  }
+
+ private:
+  void stop_all() {
+    bed_.run_for(rng_.between(1, 150) * kMillisecond);
+    for (const std::uint32_t host : bed_.nodes()) bed_.stop_node(host);
+  }
+
+  /// Chooses the nodes that keep their files.
+  void choose_newer() {
+    const auto acceptor = static_cast<std::uint32_t>(rng_.below(Testbed::kFirstReplica));
+    const Hosts replicas = bed_.replicas();
+    const std::uint32_t replica = replicas[rng_.below(replicas.size())];
+    switch (rng_.below(6)) {
+      case 0:
+        newer_ = replicas;
+        break;
+      case 1:
+        newer_ = {acceptor};
+        break;
+      case 2:
+        newer_ = {acceptor, replica};
+        break;
+      case 3:  // One acceptor alone goes back. The majority has lost nothing.
+        newer_ = bed_.nodes();
+        std::erase(newer_, acceptor);
+        nothing_lost_ = true;
+        break;
+      default:
+        newer_ = {replica};
+    }
+  }
+
+  bool refused(std::uint32_t host) {
+    return host < Testbed::kFirstReplica ? bed_.acceptor(host).failed()
+                                         : bed_.learner(host).refused();
+  }
+
+  /// Every node that still runs has been confirmed, and they all have got equally far.
+  bool settled() {
+    std::set<consensus::Instance> places;
+    for (const std::uint32_t host : bed_.nodes()) {
+      if (refused(host)) continue;
+      const bool votes = host < Testbed::kFirstReplica;
+      const consensus::HistoryCheck& check =
+          votes ? bed_.acceptor(host).history_check() : bed_.learner(host).history_check();
+      if (!check.confirmed() || (!votes && !bed_.holds_state(host))) return false;
+      places.insert(check.history().mark().below);
+    }
+    return places.size() == 1;
+  }
+
+  bool acceptors_differ(std::uint32_t one, std::uint32_t other) {
+    const consensus::Acceptor& a = bed_.acceptor(one).acceptor();
+    const consensus::Acceptor& b = bed_.acceptor(other).acceptor();
+    for (consensus::Instance i = consensus::kFirstInstance; i < a.chosen_below(); ++i) {
+      const consensus::Acceptor::Accepted x = a.accepted(i);
+      const consensus::Acceptor::Accepted y = b.accepted(i);
+      if (x.chosen && y.chosen && *x.value != *y.value) return true;
+    }
+    return false;
+  }
+
+  std::string verdict() {
+    if (!settled()) return "a node was neither refused nor has it caught up";
+    bed_.run_for(2 * consensus::HistoryCheck::kAskEvery);
+    std::set<std::uint64_t> states;
+    for (const std::uint32_t host : bed_.nodes()) {
+      if (refused(host) && (nothing_lost_ || !contains(newer_, host))) {
+        return "host " + std::to_string(host) + " was refused, but shares the majority's history";
+      }
+      if (refused(host)) continue;
+      if (host >= Testbed::kFirstReplica) states.insert(bed_.state_hash(host));
+      for (std::uint32_t other = 0; host < Testbed::kFirstReplica && other < host; ++other) {
+        if (!refused(other) && acceptors_differ(host, other)) return "two acceptors have forked";
+      }
+    }
+    return states.size() > 1 ? "replicas answer from different states" : bed_.failure();
+  }
+
+  Rng rng_;
+  Testbed bed_;
+  Hosts newer_;
+  bool nothing_lost_ = false;
+};
+
+/// Executes a write that was never ordered, as a service that is not deterministic would.
+void execute_stray_write(statemachine::Service& service) {
+  const std::string key = "stray";
+  const statemachine::kv::KvRequest request{.op = statemachine::kv::KvOp::kPut,
+                                            .key = std::as_bytes(std::span(key))};
+  std::vector<std::byte> body(statemachine::kv::body_bytes(request));
+  statemachine::kv::encode(request, body);
+  std::vector<std::byte> memory(1'024);
+  std::array<statemachine::Replies::Entry, 1> entries{};
+  statemachine::Replies replies(memory, entries, 512);
+  const statemachine::Command command{nullptr, body};
+  service.execute({&command, 1}, replies);
+  CHECK(entries[0].status == statemachine::CommandStatus::kOk);
+}
+
+/// Flips a bit of a stored value, as faulty memory would.
+void flip_bit(statemachine::SegmentStore& store, std::span<const std::byte> value) {
+  for (std::uint32_t i = 0; i < store.id_end(); ++i) {
+    const statemachine::SegmentId id{i};
+    if (!store.live(id)) continue;
+    const std::span<std::byte> bytes(store.at(id), store.segment_bytes());
+    const auto found = std::ranges::search(bytes, value);
+    if (found.empty()) continue;
+    found[0] ^= std::byte{1};
+    return;
+  }
+  CHECK(false);
+}
+
+std::string run_divergence(Rng rng, std::uint64_t world_seed) {
+  Testbed bed({.clients = 1,
+               .replicas = pick(rng, {2U, 3U, 3U}),
+               .log_blocks = pick(rng, {0U, 8'192U}),
+               .audit_period = kMillisecond,
+               .seed = world_seed});
+  if (!write_keys(bed, 100)) return "the cluster does not serve";
+  bed.run_for(10 * kMillisecond);
+  const Hosts replicas = bed.replicas();
+  const std::uint32_t victim = replicas[rng.below(replicas.size())];
+  const bool flipped = rng.coin();
+  if (flipped) {
+    flip_bit(bed.service(victim).segments(), bed.client(0).value_of(rng.below(100)));
+  } else {
+    execute_stray_write(bed.service(victim));
+  }
+  // It must be found under load as well as at rest.
+  if (rng.coin() && !write_keys(bed, 500)) return "a client got no reply or a wrong one";
+  bed.run_for(100 * kMillisecond);
+  // Of two replicas that are each consistent in themselves, nobody can tell which one is right.
+  const bool must_stop = flipped || replicas.size() > 2;
+  for (const std::uint32_t host : replicas) {
+    if (bed.learner(host).diverged() != (host == victim && must_stop)) {
+      return host == victim ? "a replica with a wrong state goes on, or stops without a majority"
+                            : "a sound replica has stopped";
+    }
+    if (!flipped && bed.counter(host, "comparison", "differing") == 0) {
+      return "a replica does not report the difference";
+    }
+  }
+  const std::uint64_t replies = bed.counter(victim, "node", "replies_sent");
+  if (!write_keys(bed, 100)) return "the other replicas do not serve";
+  if (must_stop && bed.counter(victim, "node", "replies_sent") != replies) {
+    return "a replica that has stopped still answers";
+  }
+  return bed.failure();
+}
+
+}  // namespace
+
+std::string run_incident(std::uint64_t seed, std::uint64_t schedule) {
+  const Incident incident = incident_of(seed);
+  if (incident == Incident::kNone) return "";
+  const Rng rng(Rng(seed).next() ^ 0x1c1de);
+  const std::uint64_t world_seed = seed ^ schedule << 32;
+  const bool restores = incident == Incident::kRestore;
+  const std::string wrong =
+      restores ? RestoreIncident(rng, world_seed).run() : run_divergence(rng, world_seed);
+  return wrong.empty() ? "" : (restores ? "restore: " : "divergence: ") + wrong;
+}
+
+}  // namespace annulus::sim
