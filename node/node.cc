@@ -367,11 +367,9 @@ Result<std::unique_ptr<Node>> make_proxy(const NodeSetup& setup) {
   for (const ServiceConfig& service : setup.cluster.services) {
     if (service.name == "kv") options.state_bytes_max = std::uint64_t{service.memory_mb} << 20;
   }
-  if (!setup.node.password_file.empty()) {
-    auto password = proxy::password_of_file(setup.node.password_file);
-    if (!password) return password.error();
-    options.password = std::move(password).value();
-  }
+  auto password = proxy::read_password(setup.node.password_file);
+  if (!password) return password.error();
+  options.password = std::move(password).value();
   statemachine::ClientOptions client =
       client_options(setup.cluster, setup.node.id, setup.compress, setup.reads);
   client.greeter = setup.greeter;

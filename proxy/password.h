@@ -8,10 +8,17 @@
 
 namespace annulus::proxy {
 
-/// Of $ANNULUS_PASSWORD. Empty: none.
-std::string password_of_environment();
+// A password is read in the same way from both sources: as one line of UTF-8, or of UTF-16 with a
+// byte order mark. That mark and the line endings after the password are not part of it. Spaces
+// are.
 
-/// The only line of `path`. Fails if others than the file's owner and group may read or write it.
+/// The password in $ANNULUS_PASSWORD. It is empty if the variable is unset or empty.
+Result<std::string> password_of_environment();
+
+/// The password in `path`. Fails if others than the file's owner and group may read or write it.
 Result<std::string> password_of_file(const std::string& path);
+
+/// The password in `path`, or that of the environment if `path` is empty.
+Result<std::string> read_password(const std::string& path);
 
 }  // namespace annulus::proxy

@@ -12,7 +12,10 @@ namespace {
 class PasswordTest : public testing::Test {
  protected:
   PasswordTest() : path_(testing::TempDir() + "annulus pass word " + std::to_string(getpid())) {}
-  ~PasswordTest() override { std::filesystem::remove(path_); }
+  ~PasswordTest() override {
+    std::filesystem::remove(path_);
+    unsetenv("ANNULUS_PASSWORD");
+  }
 
   Result<std::string> read(const std::string& content, mode_t mode = 0600) {
     std::filesystem::remove(path_);
@@ -40,6 +43,28 @@ TEST_F(PasswordTest, IsTheOnlyLineAsItStands) {
   EXPECT_EQ(read(std::string(512, 'x') + "\n").value(), std::string(512, 'x'));
 }
 
+TEST_F(PasswordTest, IsTheSameHoweverItWasSaved) {
+  for (const char* saved :
+       {"hüsh", "hüsh\n", "hüsh\r\n", "hüsh\r", "\nhüsh\n \n", "\xef\xbb\xbfhüsh\r\n"}) {
+    EXPECT_EQ(read(saved).value(), "hüsh") << saved;
+    setenv("ANNULUS_PASSWORD", saved, 1);
+    EXPECT_EQ(read_password("").value(), "hüsh") << saved;
+  }
+  EXPECT_EQ(read(std::string("\xff\xfeh\0\xfc\0s\0h\0\r\0\n\0", 14)).value(), "hüsh");
+  EXPECT_EQ(read(std::string("\xfe\xff\0h\0\xfc\0s\0h\0\n", 12)).value(), "hüsh");
+}
+
+TEST_F(PasswordTest, VariableThatHoldsNoPasswordDoesNotTurnAuthenticationOff) {
+  for (const char* value : {"\r\n", "hush\nhush", "\xff\xfeh"}) {
+    setenv("ANNULUS_PASSWORD", value, 1);
+    const Result<std::string> password = read_password("");
+    ASSERT_FALSE(password.ok()) << value;
+    EXPECT_TRUE(password.error().message.starts_with("$ANNULUS_PASSWORD: "));
+  }
+  setenv("ANNULUS_PASSWORD", "", 1);
+  EXPECT_EQ(read_password("").value(), "");
+}
+
 TEST_F(PasswordTest, FileForEverybodyIsRefused) {
   for (const mode_t mode : {0604, 0602, 0644, 0666}) {
     expect_refused("hush\n", "run: chmod o= '" + path_ + "'", mode);
@@ -50,12 +75,17 @@ TEST_F(PasswordTest, FileThatHoldsNoPasswordIsRefused) {
   expect_refused("", "is empty");
   expect_refused("\n", "is empty");
   expect_refused("hush\nhush\n", "several lines");
-  expect_refused("hush\r\n", "carriage return");
+  expect_refused("hush\r\nhush\r\n", "several lines");
+  expect_refused("\xef\xbb\xbf\r\n", "is empty");
+  expect_refused(std::string("h\0u\0s\0h\0", 8), "UTF-16 without a byte order mark");
+  expect_refused(std::string("\xff\xfeh\0u", 5), "invalid UTF-16");
+  expect_refused(std::string(5'000, 'x'), "512 bytes");
   expect_refused(std::string("hush\0", 5), "control character");
   expect_refused(std::string(513, 'x'), "512 bytes");
   EXPECT_NE(password_of_file("/nonexistent/p").error().message.find("No such file"),
             std::string::npos);
-  EXPECT_NE(password_of_file("/tmp").error().message.find("is no file"), std::string::npos);
+  EXPECT_NE(password_of_file("/tmp").error().message.find("is not a regular file"),
+            std::string::npos);
 }
 
 }  // namespace

@@ -43,7 +43,7 @@ struct ProxyOptions {
   std::uint32_t output_chunks = 262'144;
   ServiceIds services;
   /// What AUTH wants; empty: anybody may do everything.
-  std::string password = password_of_environment();
+  std::string password;
   std::uint64_t state_bytes_max = 0;  // of the key-value store, to tell who asks; 0: not known
 };
 

@@ -198,8 +198,7 @@ int served_within_s(const ClusterConfig& cluster) {
 
 Status wait_until_served(const dataplane::Endpoint& proxy, const StopSignals& signals, int within_s,
                          const std::function<Status()>& watch, const std::string& password_file) {
-  auto password = password_file.empty() ? Result<std::string>(proxy::password_of_environment())
-                                        : proxy::password_of_file(password_file);
+  auto password = proxy::read_password(password_file);
   if (!password) return password.error();
   std::string last;
   for (int attempt = 0; attempt < 10 * within_s; ++attempt) {

@@ -25,7 +25,8 @@ std::uint16_t free_tcp_port() {
 }
 
 Result<RedisLink> RedisLink::connect(const dataplane::Endpoint& server,
-                                     const std::string& password) {
+                                     const Result<std::string>& password) {
+  if (!password) return password.error();
   RedisLink link(socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
   sockaddr_in address{};
   address.sin_family = AF_INET;
@@ -38,7 +39,7 @@ Result<RedisLink> RedisLink::connect(const dataplane::Endpoint& server,
   const int on = 1;
   setsockopt(link.descriptor_, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
   link.set_patience(link.patience_seconds_);
-  if (!password.empty() && !link.call({{"AUTH", password}})) {
+  if (!password->empty() && !link.call({{"AUTH", *password}})) {
     return Error{dataplane::to_string(server) + ": the proxy does not answer"};
   }
   return link;

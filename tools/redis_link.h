@@ -18,8 +18,9 @@ std::uint16_t free_tcp_port();
 class RedisLink {
  public:
   /// Logs in if there is a password.
-  static Result<RedisLink> connect(const dataplane::Endpoint& server,
-                                   const std::string& password = proxy::password_of_environment());
+  static Result<RedisLink> connect(
+      const dataplane::Endpoint& server,
+      const Result<std::string>& password = proxy::password_of_environment());
   RedisLink(RedisLink&& other) noexcept;
   RedisLink& operator=(RedisLink&&) = delete;
   ~RedisLink();
