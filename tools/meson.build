@@ -48,6 +48,9 @@ foreach name, sources : {
   ),
   'nodes': files(
     'dev_directory.cc',
+    'http_exchange.cc',
+    'metrics_ports.cc',
+    'metrics_server.cc',
     'redis_link.cc',
     'sample_command.cc',
     'signals.cc',

@@ -15,6 +15,26 @@
 namespace annulus::tools {
 namespace {
 
+/// The configuration does not name machines, so addresses and devices have to tell.
+bool on_same_machine(const NodeConfig& a, const NodeConfig& b) {
+  const auto never_leaves_machine = [](const NodeConfig& node) {
+    return node.address.address >> 24 == dataplane::kLoopback >> 24 ||
+           node.device.starts_with("net_memif");
+  };
+  return a.address.address == b.address.address ||
+         (never_leaves_machine(a) && never_leaves_machine(b));
+}
+
+MetricsAddress metrics_address(const Config& config, const Server& server) {
+  MetricsAddress address{config.process.metrics};
+  const NodeConfig& first = server.nodes.front();
+  for (const Server& other : servers_of(config.cluster)) {
+    if (other.has(first.name)) break;
+    if (on_same_machine(other.nodes.front(), first)) ++address.position;
+  }
+  return address;
+}
+
 class ServerProcess {
  public:
   ServerProcess(const Config& config, const Server& server, StartFlags flags)
@@ -77,7 +97,8 @@ Status ServerProcess::open() {
   if (!cores) return Error{config_.path + ": " + cores.error().message};
   cores_ = std::move(cores).value();
   cores_->add_counters(registry_);
-  auto telemetry = TelemetryServer::open(registry_, server_.name, process.runtime, process.metrics);
+  auto telemetry = TelemetryServer::open(registry_, server_.name, process.runtime,
+                                         metrics_address(config_, server_));
   if (!telemetry) return telemetry.error();
   telemetry_ = std::move(telemetry).value();
   if (relay_ != nullptr) {

@@ -1,6 +1,5 @@
 #include "tools/telemetry.h"
 
-#include <arpa/inet.h>
 #include <fcntl.h>
 #include <poll.h>
 #include <sys/socket.h>
@@ -23,18 +22,8 @@ using dataplane::Registry;
 using Json = nlohmann::json;
 
 constexpr const char* kRuntimeRemedy =
-    "name a directory that this user may write to: 'runtime' in [process], --runtime of `annulus "
-    "dev`";
-constexpr int kPatienceMs = 200;
-constexpr std::size_t kRequestBytesMax = 4'096;
-/// Nodes of one machine share a configuration file, and so the first port.
-constexpr std::uint16_t kMetricsPorts = 16;
-
-void limit_waiting(int descriptor) {
-  const timeval patience{0, kPatienceMs * 1'000};
-  setsockopt(descriptor, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof patience);
-  setsockopt(descriptor, SOL_SOCKET, SO_SNDTIMEO, &patience, sizeof patience);
-}
+    "set 'runtime' in [process], or --runtime of `annulus dev`, to a directory that this user can "
+    "write to";
 
 bool send_all(int descriptor, const std::string& text) {
   std::size_t sent = 0;
@@ -56,17 +45,6 @@ Result<sockaddr_un> unix_address(const std::string& path) {
   }
   std::memcpy(address.sun_path, path.c_str(), path.size() + 1);
   return address;
-}
-
-/// Of "GET PATH?QUERY HTTP/1.0".
-std::string path_of(const std::string& request) {
-  if (request.rfind("GET ", 0) != 0) return "";
-  return request.substr(4, request.find_first_of(" ?", 4) - 4);
-}
-std::string query_of(const std::string& request) {
-  const std::size_t end = request.find_first_of(" \r\n", 4);
-  const std::size_t mark = request.find('?');
-  return mark < end ? request.substr(mark + 1, end - mark - 1) : "";
 }
 
 Json histogram_json(const Registry::NamedHistogram& named) {
@@ -134,29 +112,19 @@ std::string telemetry_path(const std::string& directory, const std::string& proc
   return (directory.empty() ? default_runtime_directory() : directory) + "/" + process + ".sock";
 }
 
-void TelemetryReply::send(const std::string& body, const std::string& type,
-                          const std::string& status) {
-  const dataplane::Descriptor client = std::move(client_);
-  send_all(client.get(), "HTTP/1.0 " + status + "\r\nContent-Type: " + type +
-                             "\r\nContent-Length: " + std::to_string(body.size()) +
-                             "\r\nConnection: close\r\n\r\n" + body);
-}
-
 Result<std::unique_ptr<TelemetryServer>> TelemetryServer::open(const Registry& registry,
                                                                const std::string& process,
                                                                const std::string& directory,
-                                                               const dataplane::Endpoint& metrics) {
+                                                               const MetricsAddress& metrics) {
   std::unique_ptr<TelemetryServer> server(new TelemetryServer(registry, process, directory));
-  if (metrics.port != 0) {
-    if (Status status = server->listen_tcp(metrics); !status) return status.error();
-  }
+  if (Status opened = server->metrics_ports_.open(metrics); !opened) return opened.error();
   return server;
 }
 
 Result<std::unique_ptr<TelemetryServer>> TelemetryServer::start(const Registry& registry,
                                                                 const std::string& process,
                                                                 const std::string& directory,
-                                                                const dataplane::Endpoint& metrics,
+                                                                const MetricsAddress& metrics,
                                                                 Answers answers) {
   auto server = open(registry, process, directory, metrics);
   if (!server) return server;
@@ -199,10 +167,10 @@ Status TelemetryServer::add_socket(const std::string& node, Answers answers) {
   }
   unlink(path.c_str());
   dataplane::Descriptor listener(socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
-  if (bind(listener.get(), generic, sizeof(sockaddr_un)) != 0 || listen(listener.get(), 16) != 0) {
+  if (bind(listener.get(), generic, sizeof(sockaddr_un)) != 0 || chmod(path.c_str(), 0600) != 0 ||
+      listen(listener.get(), 16) != 0) {
     return Error{path + ": cannot listen (" + std::strerror(errno) + "); " + kRuntimeRemedy};
   }
-  chmod(path.c_str(), 0600);
   sockets_.emplace(node, Socket{std::move(listener), std::move(answers)});
   nodes_.insert(node);
   return {};
@@ -212,34 +180,6 @@ void TelemetryServer::remove_socket(const std::string& node) {
   if (!sockets_.contains(node)) return;
   unlink(telemetry_path(directory_, node).c_str());
   sockets_.erase(node);
-}
-
-Status TelemetryServer::listen_tcp(const dataplane::Endpoint& metrics) {
-  const int listener = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-  tcp_listener_ = dataplane::Descriptor(listener);
-  const int on = 1;
-  setsockopt(listener, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
-  sockaddr_in address{};
-  address.sin_family = AF_INET;
-  address.sin_addr.s_addr = htonl(metrics.address);
-  metrics_ = metrics;
-  const auto listens = [&] {
-    address.sin_port = htons(metrics_.port);
-    return bind(listener, reinterpret_cast<const sockaddr*>(&address), sizeof address) == 0 &&
-           listen(listener, 16) == 0;
-  };
-  bool served = listens();
-  while (!served && errno == EADDRINUSE && metrics_.port < metrics.port + kMetricsPorts - 1) {
-    ++metrics_.port;
-    served = listens();
-  }
-  if (!served) {
-    return Error{"metrics address " + dataplane::to_string(metrics) + ": cannot listen (" +
-                 std::strerror(errno) + "), nor at the next " + std::to_string(kMetricsPorts - 1) +
-                 " ports; choose a free port and an address of this machine for 'metrics' in "
-                 "[process]"};
-  }
-  return {};
 }
 
 bool TelemetryServer::serve(int stop_descriptor, int timeout_ms) {
@@ -254,64 +194,44 @@ bool TelemetryServer::serve(int stop_descriptor, int timeout_ms) {
       left = static_cast<int>(timeout_ms - gone / kMillisecond);
       if (left < 0) return false;
     }
-    std::vector<pollfd> waiting = {{stop_descriptor, POLLIN, 0}, {tcp_listener_.get(), POLLIN, 0}};
-    std::vector<std::string> nodes(waiting.size());
-    for (const auto& [node, each] : sockets_) {
-      waiting.push_back({each.listener.get(), POLLIN, 0});
-      nodes.push_back(node);
-    }
+    metrics_ports_.refresh();
+    std::vector<pollfd> waiting = {{stop_descriptor, POLLIN, 0}};
+    for (const auto& each : sockets_) waiting.push_back({each.second.listener.get(), POLLIN, 0});
+    for (const int listener : metrics_ports_.listeners()) waiting.push_back({listener, POLLIN, 0});
     if (poll(waiting.data(), waiting.size(), left) == 0) return false;
     if ((waiting[0].revents & POLLIN) != 0) return true;
     bool handed_over = false;
-    for (std::size_t i = 1; i < waiting.size(); ++i) {
-      if ((waiting[i].revents & POLLIN) != 0) handed_over |= answer_one(waiting[i].fd, nodes[i]);
+    auto polled = waiting.begin() + 1;
+    for (const auto& [node, socket] : sockets_) {
+      if (((polled++)->revents & POLLIN) != 0) handed_over |= answer_one(node, socket);
+    }
+    for (; polled != waiting.end(); ++polled) {
+      if ((polled->revents & POLLIN) != 0) metrics_server_.answer_one(polled->fd);
     }
     if (handed_over) return false;
   }
 }
 
-/// Over TCP, the first node answers that knows the path.
-const TelemetryServer::Answer* TelemetryServer::find_answer(const std::string& node,
-                                                            const std::string& path) const {
-  for (const auto& [name, each] : sockets_) {
-    const auto found = each.answers.find(path);
-    if ((node.empty() || node == name) && found != each.answers.end()) return &found->second;
-  }
-  return nullptr;
-}
-
-bool TelemetryServer::answer_one(int listener, const std::string& node) {
-  const int client = accept4(listener, nullptr, nullptr, SOCK_CLOEXEC);
-  if (client < 0) return false;
-  TelemetryReply reply{dataplane::Descriptor(client)};
-  limit_waiting(client);
-  std::string request;
-  char part[1'024];
-  while (request.find("\r\n\r\n") == std::string::npos && request.size() < kRequestBytesMax) {
-    const ssize_t n = recv(client, part, sizeof part, 0);
-    if (n <= 0) break;
-    request.append(part, static_cast<std::size_t>(n));
-  }
-  const auto later = later_answers_.find(path_of(request));
-  if (!node.empty() && later != later_answers_.end()) {
-    later->second(query_of(request), std::move(reply));
+bool TelemetryServer::answer_one(const std::string& node, const Socket& socket) {
+  std::optional<HttpRequest> request = accept_request(socket.listener.get());
+  if (!request) return false;
+  TelemetryReply& reply = request->reply;
+  if (const auto later = later_answers_.find(request->path); later != later_answers_.end()) {
+    later->second(request->query, std::move(reply));
     return true;
   }
-  if (request.starts_with("GET /json ") && node.empty()) {
-    reply.send(snapshot_json(registry_, process_));
-  } else if (request.starts_with("GET /json ")) {
+  if (request->path == "/json") {
     std::set<std::string> others = nodes_;
     others.erase(node);
     reply.send(snapshot_json(registry_, node, others));
-  } else if (request.starts_with("GET /metrics ")) {
-    reply.send(prometheus_text(registry_), "text/plain; version=0.0.4");
-  } else if (const Answer* const answer = find_answer(node, path_of(request))) {
-    reply.send((*answer)(query_of(request)));
+  } else if (request->path == "/metrics") {
+    reply.send(prometheus_text(registry_), kPrometheusContentType);
+  } else if (const auto own = socket.answers.find(request->path); own != socket.answers.end()) {
+    reply.send(own->second(request->query));
   } else {
-    reply.send(
-        "ask for /metrics (Prometheus) or /json, a replica for /state?at=0, an acceptor for "
-        "/members\n",
-        "text/plain", "404 Not Found");
+    std::string paths = "/json /metrics";
+    for (const auto& each : socket.answers) paths += " " + each.first;
+    reply.send("This socket serves: " + paths + "\n", "text/plain", "404 Not Found");
   }
   return false;
 }
@@ -338,7 +258,7 @@ Result<std::string> fetch_telemetry(const std::string& socket_path, const std::s
   if (late) {
     return Error{socket_path + ": its process has not answered within " +
                  std::to_string(patience.count()) +
-                 " ms; it is stopped, or gets no processor: ask again"};
+                 " ms; it is suspended or gets no CPU time; try again"};
   }
   const std::size_t body = reply.find("\r\n\r\n");
   if (reply.rfind("HTTP/1.0 200", 0) != 0 || body == std::string::npos) {

@@ -1,6 +1,6 @@
 // The registry as others see it: JSON for `annulus top` and tests, text for Prometheus, served on a
-// unix socket per node, and over HTTP on request. Runs on the process's main thread, which has
-// nothing else to do but wait for signals; no core of the data path takes part.
+// unix socket per node, and read-only on the metrics port. Runs on the process's main thread, which
+// has nothing else to do but wait for signals; no core of the data path takes part.
 #pragma once
 
 #include <chrono>
@@ -15,6 +15,9 @@
 #include "dataplane/result.h"
 #include "dataplane/transport.h"
 #include "dataplane/udp/udp_socket.h"
+#include "tools/http_exchange.h"
+#include "tools/metrics_ports.h"
+#include "tools/metrics_server.h"
 
 namespace annulus::tools {
 
@@ -35,6 +38,7 @@ inline std::string node_of_label(const std::string& label) {
 
 /// The text format 0.0.4, with help and types; docs/monitoring.md has the names. See metrics.cc.
 std::string prometheus_text(const dataplane::Registry& registry);
+constexpr const char* kPrometheusContentType = "text/plain; version=0.0.4";
 
 /// Where a process's socket lies: "DIRECTORY/PROCESS.sock". `directory` "" is
 /// default_runtime_directory().
@@ -45,21 +49,10 @@ bool telemetry_served(const std::string& path);
 /// else $XDG_RUNTIME_DIR/annulus, if that is this user's own; else /tmp/annulus-UID.
 std::string default_runtime_directory();
 
-/// The connection of a request that has not been answered yet.
-class TelemetryReply {
- public:
-  explicit TelemetryReply(dataplane::Descriptor client) : client_(std::move(client)) {}
-  /// Answers, and closes the connection.
-  void send(const std::string& body, const std::string& type = "application/json",
-            const std::string& status = "200 OK");
-
- private:
-  dataplane::Descriptor client_;
-};
-
-/// Answers `GET /json` and `GET /metrics`, and what a node answers for itself, one request a
-/// connection. A client that dawdles is cut off after 200 ms, so that serve() never waits long for
-/// anyone. `/json` on a node's socket leaves the other nodes out; `/metrics` has all of them.
+/// Answers `GET /json`, `GET /metrics` and each node's own paths on that node's unix socket, which
+/// only the process's user can open. `/json` leaves the other nodes out; `/metrics` has all of
+/// them. Connections to the metrics port go to a MetricsServer, which knows none of the nodes'
+/// paths.
 class TelemetryServer {
  public:
   /// Answers `GET PATH?QUERY` by what it returns for QUERY, on the thread that serves.
@@ -67,17 +60,16 @@ class TelemetryServer {
   using Answers = std::map<std::string, Answer>;  // by PATH
   using LaterAnswer = std::function<void(const std::string& query, TelemetryReply reply)>;
 
-  /// A server without unix sockets so far. `metrics` with port 0: no TCP; else the first free port
-  /// from there on, for the processes of a machine share their configuration.
+  /// A server without unix sockets so far.
   static Result<std::unique_ptr<TelemetryServer>> open(const dataplane::Registry& registry,
                                                        const std::string& process,
                                                        const std::string& directory,
-                                                       const dataplane::Endpoint& metrics);
+                                                       const MetricsAddress& metrics);
   /// A server with one unix socket, which is named after the process.
   static Result<std::unique_ptr<TelemetryServer>> start(const dataplane::Registry& registry,
                                                         const std::string& process,
                                                         const std::string& directory,
-                                                        const dataplane::Endpoint& metrics,
+                                                        const MetricsAddress& metrics,
                                                         Answers answers = {});
   TelemetryServer(const TelemetryServer&) = delete;
   TelemetryServer& operator=(const TelemetryServer&) = delete;
@@ -88,7 +80,7 @@ class TelemetryServer {
   Status add_socket(const std::string& node, Answers answers);
   /// Closes the node's socket, if it has one.
   void remove_socket(const std::string& node);
-  /// Hands requests for `path` over to be answered later; on the unix sockets only.
+  /// Hands requests for `path` over to be answered later.
   void answer_later(const std::string& path, LaterAnswer answer) {
     later_answers_[path] = std::move(answer);
   }
@@ -100,7 +92,7 @@ class TelemetryServer {
   /// Where the socket lies that is named after the process.
   std::string path() const { return telemetry_path(directory_, process_); }
   /// Where `GET /metrics` is answered over TCP; port 0: nowhere.
-  const dataplane::Endpoint& metrics() const { return metrics_; }
+  const dataplane::Endpoint& metrics() const { return metrics_ports_.endpoint(); }
 
  private:
   struct Socket {
@@ -109,17 +101,18 @@ class TelemetryServer {
   };
 
   TelemetryServer(const dataplane::Registry& registry, std::string process, std::string directory)
-      : registry_(registry), process_(std::move(process)), directory_(std::move(directory)) {}
-  Status listen_tcp(const dataplane::Endpoint& metrics);
-  /// `node` is empty for TCP. Returns whether the request was handed over.
-  bool answer_one(int listener, const std::string& node);
-  const Answer* find_answer(const std::string& node, const std::string& path) const;
+      : registry_(registry),
+        process_(std::move(process)),
+        directory_(std::move(directory)),
+        metrics_server_(registry_, process_) {}
+  /// Returns whether the request was handed over to be answered later.
+  bool answer_one(const std::string& node, const Socket& socket);
 
   const dataplane::Registry& registry_;
   const std::string process_;
   const std::string directory_;
-  dataplane::Endpoint metrics_;
-  dataplane::Descriptor tcp_listener_;
+  MetricsPorts metrics_ports_;
+  const MetricsServer metrics_server_;
   std::map<std::string, Socket> sockets_;  // by node
   std::set<std::string> nodes_;            // that have or had a socket
   std::map<std::string, LaterAnswer> later_answers_;

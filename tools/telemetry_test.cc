@@ -50,7 +50,7 @@ class TelemetryTest : public ::testing::Test {
   void start(const dataplane::Endpoint& metrics = {}, TelemetryServer::Answer state = {}) {
     TelemetryServer::Answers answers;
     if (state) answers["/state"] = std::move(state);
-    auto started = TelemetryServer::start(registry_, "replica1", directory_, metrics, answers);
+    auto started = TelemetryServer::start(registry_, "replica1", directory_, {metrics}, answers);
     ASSERT_TRUE(started.ok()) << started.error().message;
     server_ = std::move(started).value();
     thread_ = std::thread([this] { EXPECT_TRUE(server_->serve(stop_, -1)); });

@@ -19,6 +19,7 @@ foreach name, command : {
   'kv_client': [files('kv_client.py'), annulus, kv_client],
   'members_disk': [files('members.py'), annulus, 'disk'],
   'members_memory': [files('members.py'), annulus, 'memory'],
+  'metrics_port': [files('metrics_port.py'), annulus],
   'monitoring': [files('monitoring.py'), annulus],
   'ranges': [files('ranges.py'), annulus],
   'reads': [files('reads.py'), annulus],
