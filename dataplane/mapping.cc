@@ -33,7 +33,7 @@ void memory_refused(std::size_t bytes) {
                  "allow overcommit (sysctl -w vm.overcommit_memory=1), or lower [limits] and the "
                  "services' 'memory_mb'\n");
   }
-  std::_Exit(1);  // other threads may run
+  std::quick_exit(1);  // other threads may run
 }
 
 Mapping::Mapping(std::size_t bytes) : size_(bytes) {

@@ -95,35 +95,11 @@ void tell(std::string_view what) {
   (void)!write(STDERR_FILENO, text.text().data(), text.text().size());
 }
 
-/// The signal's own action follows: the handler is in force once.
-void on_signal(int signal) {
-  tell(signal == SIGABRT ? "abort" : signal == SIGFPE ? "arithmetic" : "memory");
-}
-
-void watch_signals() {
-  static const bool watched = [] {
-    struct sigaction action {};
-    action.sa_handler = on_signal;
-    action.sa_flags = SA_RESETHAND;
-    for (const int signal : {SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV}) {
-      struct sigaction before {};
-      // Whoever has a handler already knows better.
-      if (sigaction(signal, nullptr, &before) == 0 && before.sa_handler == SIG_DFL) {
-        sigaction(signal, &action, nullptr);
-      }
-    }
-    return true;
-  }();
-  (void)watched;
-}
-
 /// What both kinds of service have in common.
 class Guard {
  public:
   Guard(std::string name, std::vector<std::string> skip)
-      : name_(std::move(name)), skip_(std::move(skip)) {
-    watch_signals();
-  }
+      : name_(std::move(name)), skip_(std::move(skip)) {}
 
   /// `execute` is called for stretches of commands that are not passed over.
   template <typename Execute>
@@ -301,6 +277,10 @@ class GuardedOwned final : public Guarded<statemachine::OwnedService> {
 };
 
 }  // namespace
+
+void report_running_command(int signal) {
+  tell(signal == SIGABRT ? "abort" : signal == SIGFPE ? "arithmetic" : "memory");
+}
 
 std::string command_name(const Command& command) {
   Text text;

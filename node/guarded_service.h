@@ -19,6 +19,10 @@ namespace annulus::tools {
 std::string command_name(const statemachine::Command& command);
 Status check_command_name(const std::string& name);
 
+/// For the handler of a fatal signal: prints the command that this thread is executing, if any. The
+/// library installs no handler, because signals belong to the program; annulus::main() does.
+void report_running_command(int signal);
+
 using MakeService = std::function<std::unique_ptr<statemachine::Service>()>;
 
 /// `service` as `name`, refusing the commands in `skip`. All replicas must be given the same.

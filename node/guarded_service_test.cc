@@ -5,6 +5,7 @@
 #include <gtest/gtest.h>
 
 #include <array>
+#include <csignal>
 
 #include "statemachine/service_harness.h"
 #include "tests/support/fragile_service.h"
@@ -42,7 +43,8 @@ TEST(GuardedServiceDeathTest, SaysWhichCommandEndedTheProcess) {
   EXPECT_DEATH(execute({FragileService::kGood, FragileService::kGood, FragileService::kThrows}),
                "'fragile' ended this process \\(it threw: .*\\) on command 81:3, 1 "
                "bytes: 01");
-  EXPECT_DEATH(execute({FragileService::kGood, FragileService::kAborts}),
+  EXPECT_DEATH((std::signal(SIGABRT, report_running_command),
+                execute({FragileService::kGood, FragileService::kAborts})),
                "\\(abort\\) on command 81:2, .*skip = "
                "\\[\"81:2\"\\]");
 }

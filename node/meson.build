@@ -36,6 +36,7 @@ public_headers += {'node': files(
 unit_tests += {
   'embedded': [files(
       'cluster_test.cc',
+      'host_program_test.cc',
       'partitions_test.cc',
       '../tools/traffic.cc',
     ), [embed]],

@@ -8,6 +8,7 @@
 #include "node/cluster.h"
 #include "tools/command_line.h"
 #include "tools/config_command.h"
+#include "tools/process_log.h"
 #include "tools/redis_link.h"
 #include "tools/signals.h"
 #include "tools/telemetry.h"
@@ -76,6 +77,7 @@ Status run_embedded(const Arguments& arguments, const StopSignals& signals) {
   Cluster& cluster = *made.value();
   const dataplane::Endpoint listen{kLoopback, port};
   if (Status added = cluster.add_proxy(listen, arguments.password_file); !added) return added;
+  cluster.registry().add({"dev", "cluster", "output_lines_dropped", log_lines_dropped});
   auto telemetry = TelemetryServer::start(cluster.registry(), "dev-" + std::to_string(port),
                                           options.process.runtime, {});
   if (!telemetry) return telemetry.error();
@@ -121,8 +123,10 @@ int run(const Arguments& arguments) {
   } else if (!disk && arguments.log_mb != 0) {
     status = Error{"--log-mb: there are logs only with --durability disk"};
   } else if (!processes) {
+    start_process_log();
     status = run_embedded(arguments, signals);
   } else {
+    start_process_log();
     status = run_dev_processes({.directory = arguments.directory,
                                 .disk = disk,
                                 .memif = arguments.transport == "memif",

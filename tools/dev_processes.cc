@@ -6,6 +6,7 @@
 
 #include "tools/command_line.h"
 #include "tools/dev.h"
+#include "tools/log_channel.h"
 #include "tools/signals.h"
 
 namespace annulus::tools {
@@ -30,6 +31,7 @@ class Warnings {
       file.seekg(log.told);
       // A line that does not end yet is for the next time.
       for (std::string line; std::getline(file, line) && !file.eof(); log.told = file.tellg()) {
+        line = std::string(without_timestamp(line));
         const bool warns = line.starts_with("warning: ") && log.told >= log.served;
         if (!warns && !line.starts_with("error: ")) continue;
         std::printf("%s: %s\n", name.c_str(), line.c_str());

@@ -10,6 +10,8 @@
 #include "dataplane/dpdk/software_switch.h"
 #include "tools/config_command.h"
 #include "tools/hub_control.h"
+#include "tools/process_log.h"
+#include "tools/signals.h"
 
 namespace annulus::tools {
 namespace {
@@ -37,6 +39,8 @@ int serve(const HubArguments& arguments) {
     print_error("--idle: " + idle.error().message);
     return 1;
   }
+  ignore_hangup();
+  start_process_log();
   // The threads that DPDK starts inherit the mask, so the signals reach sigwait() below alone.
   sigset_t stop_signals;
   sigemptyset(&stop_signals);

@@ -49,8 +49,10 @@ foreach name, sources : {
   'nodes': files(
     'dev_directory.cc',
     'http_exchange.cc',
+    'log_channel.cc',
     'metrics_ports.cc',
     'metrics_server.cc',
+    'process_log.cc',
     'redis_link.cc',
     'sample_command.cc',
     'signals.cc',

@@ -30,6 +30,8 @@ constexpr Metric kMetrics[] = {
      "1 while the node hears a majority of the acceptors; without one nothing is decided."},
     {"cluster", "silent_nodes", "", "silent_nodes", "gauge", 1,
      "Nodes that this one has heard before and does not hear now."},
+    {"cluster", "output_lines_dropped", "", "output_lines_dropped_total", "counter", 1,
+     "Log lines that the node's process dropped because stdout or stderr did not accept them."},
     {"order", "coordinates", "acceptor", "coordinating", "gauge", 1,
      "1 on the acceptor that coordinates."},
     {"order", "decided_instance", "", "decided_instance", "gauge", 1,

@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <cstdio>
-#include <ctime>
 #include <nlohmann/json.hpp>
 #include <sstream>
 
@@ -19,14 +18,6 @@ constexpr std::chrono::minutes kNewsAgainAfter{10};
 constexpr std::chrono::seconds kSilentAfter{3};
 /// Whoever looks at its peers so late did not run itself.
 constexpr std::chrono::seconds kAbsentAfter{1};
-
-/// "2026-01-31T23:59:59Z"
-std::string time_text() {
-  const std::time_t now = std::time(nullptr);
-  std::tm parts{};
-  char text[24];
-  return std::string(text, std::strftime(text, sizeof text, "%FT%TZ", gmtime_r(&now, &parts)));
-}
 
 std::string seconds_text(std::chrono::steady_clock::duration time) {
   return std::to_string(std::chrono::duration_cast<std::chrono::seconds>(time).count()) + " s";
@@ -134,7 +125,7 @@ Status Peers::expect_same_partitions() const {
 }
 
 void Peers::say(const std::string& text) const {
-  std::printf("%s %s: %s\n", time_text().c_str(), node_.name.c_str(), text.c_str());
+  std::printf("%s: %s\n", node_.name.c_str(), text.c_str());
   std::fflush(stdout);
 }
 

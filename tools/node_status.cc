@@ -12,6 +12,7 @@
 #include "tools/config_command.h"
 #include "tools/members_answer.h"
 #include "tools/node_faults.h"
+#include "tools/process_log.h"
 #include "tools/recovery_text.h"
 #include "tools/telemetry.h"
 
@@ -77,6 +78,7 @@ NodeStatus::NodeStatus(const Config& config, const NodeConfig& node, Node& runs,
   add("serves", [this] { return std::uint64_t{waits_.empty()}; });
   add("majority", [this] { return std::uint64_t{peers_.majority()}; });
   add("silent_nodes", [this] { return std::uint64_t{peers_.silent().size()}; });
+  add("output_lines_dropped", log_lines_dropped);
   if (node.kind != NodeKind::kReplica) return;
   add("recovery_seconds_left", [this] { return seconds_left_; });
   if (node.directory.empty()) return;

@@ -16,6 +16,7 @@
 #include <thread>
 
 #include "tools/command_line.h"
+#include "tools/log_channel.h"
 #include "tools/telemetry.h"
 
 namespace annulus::tools {
@@ -33,7 +34,7 @@ std::string last_line(const std::string& path) {
   for (std::string line; std::getline(file, line);) {
     if (!line.empty()) last = line;
   }
-  return last;
+  return std::string(without_timestamp(last));
 }
 
 void ProcessFamily::start(const std::string& name, std::vector<std::string> arguments,

@@ -1,5 +1,8 @@
 // annulus/main.h: the subcommands that every program with replicated services has, each from its
 // own file.
+#include <fcntl.h>
+#include <unistd.h>
+
 #include <CLI/CLI.hpp>
 #include <csignal>
 #include <new>
@@ -17,6 +20,7 @@
 #include "tools/node_command.h"
 #include "tools/node_status.h"
 #include "tools/sample_command.h"
+#include "tools/signals.h"
 #include "tools/top.h"
 #include "version.h"
 
@@ -27,6 +31,15 @@ std::string names() {
   std::string text;
   for (const std::string& name : tools::service_names()) text += (text.empty() ? "" : ", ") + name;
   return text;
+}
+
+/// Otherwise a data file could get the number of a closed stream, and messages would go into it.
+void open_closed_streams() {
+  int descriptor = 0;
+  do {
+    descriptor = open("/dev/null", O_RDWR);
+  } while (descriptor >= 0 && descriptor <= STDERR_FILENO);
+  if (descriptor >= 0) close(descriptor);
 }
 
 }  // namespace
@@ -45,6 +58,8 @@ int main(int argc, char** argv, std::vector<ServiceMaker> services,
          const std::vector<AddCommand>& more) {
   // A file that may not grow is an error that says so, not the end of the process.
   std::signal(SIGXFSZ, SIG_IGN);
+  open_closed_streams();
+  tools::report_fatal_signals();
   std::set_new_handler([] { dataplane::memory_refused(0); });
   tools::name_program(argv[0]);
   const std::string release = ANNULUS_RELEASE ", commit " + std::string(kCommit);

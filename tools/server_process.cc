@@ -9,6 +9,7 @@
 #include "tools/config_command.h"
 #include "tools/node_runner.h"
 #include "tools/predecessor.h"
+#include "tools/process_log.h"
 #include "tools/signals.h"
 #include "tools/survey_relay.h"
 
@@ -202,6 +203,8 @@ void ServerProcess::stop() {
 }  // namespace
 
 int run_server(const Config& config, const Server& server, StartFlags flags) {
+  ignore_hangup();
+  start_process_log();
   await_predecessor(config, server);
   const Result<dataplane::Descriptor> claim = claim_device(config, server);
   if (!claim) {

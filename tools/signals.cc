@@ -1,5 +1,6 @@
 #include "tools/signals.h"
 
+#include <fcntl.h>
 #include <poll.h>
 #include <sys/signalfd.h>
 #include <sys/socket.h>
@@ -13,8 +14,41 @@
 #include <string_view>
 
 #include "dataplane/result.h"
+#include "node/guarded_service.h"
+#include "tools/process_log.h"
 
 namespace annulus::tools {
+namespace {
+
+bool has_default_action(int signal) {
+  struct sigaction action {};
+  return sigaction(signal, nullptr, &action) == 0 && action.sa_handler == SIG_DFL;
+}
+
+bool has_controlling_terminal() {
+  const int terminal = open("/dev/tty", O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+  if (terminal >= 0) close(terminal);
+  return terminal >= 0;
+}
+
+void on_fatal_signal(int signal) {
+  report_running_command(signal);
+  flush_process_log();
+  raise(signal);  // It is delivered on return, and by then has its default action again.
+}
+
+}  // namespace
+
+void ignore_hangup() { std::signal(SIGHUP, SIG_IGN); }
+
+void report_fatal_signals() {
+  struct sigaction action {};
+  action.sa_handler = on_fatal_signal;
+  action.sa_flags = SA_RESETHAND;
+  for (const int signal : {SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV}) {
+    if (has_default_action(signal)) sigaction(signal, &action, nullptr);
+  }
+}
 
 void notify_ready() {
   const char* const path = std::getenv("NOTIFY_SOCKET");
@@ -39,6 +73,11 @@ StopSignals::StopSignals() {
   sigemptyset(&signals);
   sigaddset(&signals, SIGINT);
   sigaddset(&signals, SIGTERM);
+  if (has_default_action(SIGHUP) && has_controlling_terminal()) {
+    sigaddset(&signals, SIGHUP);
+  } else {
+    ignore_hangup();
+  }
   CHECK(pthread_sigmask(SIG_BLOCK, &signals, nullptr) == 0);
   descriptor_ = signalfd(-1, &signals, SFD_CLOEXEC | SFD_NONBLOCK);
   CHECK(descriptor_ >= 0);

@@ -17,6 +17,7 @@
 #include <fstream>
 #include <future>
 #include <mutex>
+#include <optional>
 #include <sstream>
 
 #include "dataplane/dpdk/host_checks.h"
@@ -275,7 +276,9 @@ Status start_eal(const EalConfig& config, std::uint32_t memory_mib) {
   const bool restore = pthread_getaffinity_np(pthread_self(), sizeof affinity, &affinity) == 0;
   const EalLog said;
   const int result = [&] {
-    const MutedStdout muted;
+    // Only the user's own arguments can be wrong. Without any, the program's stdout is left alone.
+    std::optional<MutedStdout> muted;
+    if (!config.arguments.empty()) muted.emplace();
     return rte_eal_init(static_cast<int>(argv.size()), argv.data());
   }();
   // The EAL binds its main thread to a CPU; which CPU a thread runs on is the core map's to say.

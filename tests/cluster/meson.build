@@ -21,6 +21,7 @@ foreach name, command : {
   'members_memory': [files('members.py'), annulus, 'memory'],
   'metrics_port': [files('metrics_port.py'), annulus],
   'monitoring': [files('monitoring.py'), annulus],
+  'process_log': [files('process_log.py'), annulus, dpdk.found() ? 'hub' : []],
   'ranges': [files('ranges.py'), annulus],
   'reads': [files('reads.py'), annulus],
   'released_log': [files('released_log.py'), annulus],
