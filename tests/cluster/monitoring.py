@@ -118,6 +118,7 @@ def watched(nodes):
     for text in pages:
         promtool("check", "metrics", text=text)
     promtool("check", "rules", str(FILES / "alerts.yml"))
+    promtool("test", "rules", str(Path(__file__).with_name("alerts_test.yml")))
     names_exist(pages)
     prometheus = Prometheus(nodes.directory, list(targets.values()))
     try:

@@ -1,5 +1,6 @@
 # Alert rules for Prometheus; docs/monitoring.md says what each means, and what to do. One job of the
-# scrape configuration, whose name begins with "annulus", is one cluster.
+# scrape configuration, whose name begins with "annulus", is one cluster. The rules that look for
+# something missing start from the job's targets, so that they also fire when no series is left.
 groups:
   - name: annulus
     rules:
@@ -15,27 +16,30 @@ groups:
         for: 15s
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} of {{ $labels.job }} does not run"
+          summary: "{{ $labels.instance }} of {{ $labels.job }} is down or cannot be scraped"
       - alert: AnnulusNotServing
         expr: annulus_serving == 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.node }} of {{ $labels.job }} runs, and does not serve"
+          summary: "{{ $labels.node }} of {{ $labels.job }} is running but not serving"
       - alert: AnnulusNoMajority
-        expr: max by (job) (annulus_majority) == 0
+        expr: >
+          count by (job) (up{job=~"annulus.*"}) unless on (job) (annulus_majority == 1)
         for: 5s
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }} has lost its majority: nothing is decided"
       - alert: AnnulusNoCoordinator
-        expr: sum by (job) (annulus_coordinating) == 0
+        expr: >
+          count by (job) (up{job=~"annulus.*"}) unless on (job) (annulus_coordinating == 1)
         for: 10s
         labels: {severity: critical}
         annotations:
-          summary: "No acceptor of {{ $labels.job }} coordinates: nothing is decided"
+          summary: "{{ $labels.job }} has no coordinator (leader): nothing is decided"
       - alert: AnnulusNoReplica
-        expr: min by (job) (annulus_recovering) == 1 or absent(annulus_recovering)
+        expr: >
+          count by (job) (up{job=~"annulus.*"}) unless on (job) (annulus_recovering == 0)
         for: 10s
         labels: {severity: critical}
         annotations:
@@ -51,12 +55,25 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "The log of {{ $labels.node }} is full to {{ $value | humanizePercentage }}"
+          summary: >-
+            The log of {{ $labels.node }} of {{ $labels.job }} is
+            {{ $value | humanizePercentage }} full
       - alert: AnnulusCheckpointFails
         expr: increase(annulus_checkpoint_failures_total[10m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.node }} cannot write its state to disk"
+          summary: "{{ $labels.node }} of {{ $labels.job }} cannot write its checkpoint"
+      - alert: AnnulusCommandsTimeOut
+        expr: sum by (job) (increase(annulus_outcome_unknown_total[2m])) > 0
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: "Commands sent to {{ $labels.job }} keep timing out"
+      - alert: AnnulusLogLinesDropped
+        expr: increase(annulus_output_lines_dropped_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.node }} of {{ $labels.job }} cannot write to its stdout or stderr"
       - alert: AnnulusStateDiverged
         expr: annulus_state_differing_replicas + annulus_state_outvoted + annulus_state_corrupt > 0
         labels: {severity: critical}

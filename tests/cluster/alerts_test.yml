@@ -1,0 +1,53 @@
+# For `promtool test rules`. One Prometheus watches three clusters: annulus-good is healthy,
+# annulus-lost has lost all of its acceptors and replicas, and annulus-ill has every other fault.
+# No cluster may hide a fault of another, or be blamed for one.
+rule_files: [../../tools/monitoring/alerts.yml]
+evaluation_interval: 30s
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="annulus-good",instance="g"}', values: 1x9}
+      - {series: 'annulus_serving{job="annulus-good",node="replica1"}', values: 1x9}
+      - {series: 'annulus_majority{job="annulus-good",node="replica1"}', values: 1x9}
+      - {series: 'annulus_coordinating{job="annulus-good",node="acceptor1"}', values: 1x9}
+      - {series: 'annulus_recovering{job="annulus-good",node="replica1"}', values: 0x9}
+      - {series: 'annulus_recovering{job="annulus-good",node="replica2"}', values: 1x9}
+      - {series: 'annulus_decided_instance{job="annulus-good",node="acceptor1"}', values: 90000x9}
+      - {series: 'annulus_delivered_instance{job="annulus-good",node="replica1"}', values: 90000x9}
+      - {series: 'annulus_log_used_ratio{job="annulus-good",node="acceptor1"}', values: 0.5x9}
+      - {series: 'annulus_outcome_unknown_total{job="annulus-good",node="proxy1"}', values: 7x9}
+
+      - {series: 'up{job="annulus-lost",instance="l"}', values: 0x9}
+
+      - {series: 'up{job="annulus-ill",instance="i"}', values: 1x9}
+      - {series: 'annulus_serving{job="annulus-ill",node="replica1"}', values: 0x9}
+      - {series: 'annulus_majority{job="annulus-ill",node="replica1"}', values: 0x9}
+      - {series: 'annulus_coordinating{job="annulus-ill",node="acceptor1"}', values: 0x9}
+      - {series: 'annulus_recovering{job="annulus-ill",node="replica1"}', values: 1x9}
+      - {series: 'annulus_decided_instance{job="annulus-ill",node="acceptor1"}', values: 20000x9}
+      - {series: 'annulus_delivered_instance{job="annulus-ill",node="replica1"}', values: 0x9}
+      - {series: 'annulus_log_used_ratio{job="annulus-ill",node="acceptor1"}', values: 0.9x9}
+      - series: 'annulus_checkpoint_failures_total{job="annulus-ill",node="replica1"}'
+        values: 0+1x9
+      - {series: 'annulus_outcome_unknown_total{job="annulus-ill",node="proxy1"}', values: 0+5x9}
+      - series: 'annulus_output_lines_dropped_total{job="annulus-ill",node="proxy1"}'
+        values: 0+5x9
+
+      - {series: 'up{job="database",instance="d"}', values: 0x9}
+    promql_expr_test:
+      - expr: count by (job, alertname) (ALERTS{alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{job="annulus-lost",alertname="AnnulusNodeDown"}', value: 1}
+          - {labels: '{job="annulus-lost",alertname="AnnulusNoMajority"}', value: 1}
+          - {labels: '{job="annulus-lost",alertname="AnnulusNoCoordinator"}', value: 1}
+          - {labels: '{job="annulus-lost",alertname="AnnulusNoReplica"}', value: 1}
+          - {labels: '{job="annulus-ill",alertname="AnnulusNotServing"}', value: 1}
+          - {labels: '{job="annulus-ill",alertname="AnnulusNoMajority"}', value: 1}
+          - {labels: '{job="annulus-ill",alertname="AnnulusNoCoordinator"}', value: 1}
+          - {labels: '{job="annulus-ill",alertname="AnnulusNoReplica"}', value: 1}
+          - {labels: '{job="annulus-ill",alertname="AnnulusReplicaBehind"}', value: 1}
+          - {labels: '{job="annulus-ill",alertname="AnnulusLogNearlyFull"}', value: 1}
+          - {labels: '{job="annulus-ill",alertname="AnnulusCheckpointFails"}', value: 1}
+          - {labels: '{job="annulus-ill",alertname="AnnulusCommandsTimeOut"}', value: 1}
+          - {labels: '{job="annulus-ill",alertname="AnnulusLogLinesDropped"}', value: 1}
