@@ -62,6 +62,7 @@ bool ask_by_kernel(const Config& config, std::chrono::milliseconds patience,
   if (!transport) return false;
   Surveyor surveyor(config.cluster, *transport.value());
   Survey survey{std::move(answers.nodes), Survey::Clock::now() + patience};
+  if (answers.probed) survey.probe.emplace();
   Survey* const surveys[] = {&survey};
   for (surveyor.poll(surveys); !survey.finished(); surveyor.poll(surveys)) {
     pollfd waiting{surveyor.wait_descriptor(), POLLIN, 0};
@@ -89,8 +90,10 @@ bool ask_by_server(const Config& config, const std::vector<std::shared_future<Lo
 
 }  // namespace
 
-ClusterAnswers ask_cluster(const Config& config, std::chrono::milliseconds patience) {
+ClusterAnswers ask_cluster(const Config& config, std::chrono::milliseconds patience,
+                           Probing probing) {
   ClusterAnswers answers;
+  answers.probed = probing == Probing::kOn;
   std::vector<std::shared_future<LocalAnswer>> here;
   for (const NodeConfig& node : config.cluster.nodes) {
     answers.nodes.push_back(

@@ -20,6 +20,8 @@ struct NodeAnswer {
   nlohmann::json told;  // as NodeStatus::text(); null if it did not answer so
   /// It answered something else: "speaks wire version 3, and this release 2".
   std::string refusal;
+  /// It is a replica, and has executed a probe (order_probe.h) of this round of questions.
+  bool executed_probe = false;
 };
 
 struct ClusterAnswers {
@@ -33,11 +35,19 @@ struct ClusterAnswers {
   /// Whether the questions got onto the cluster's network. If not, a node that did not answer may
   /// well be running.
   bool network_reached = false;
+  /// Whether the replicas were asked to execute a probe.
+  bool probed = false;
 };
 
+/// A probe takes a place in the order, so only commands that need its answer send one.
+enum class Probing : std::uint8_t { kOff, kOn };
+/// A replica that needs longer than this for a probe is reported as stalled.
+constexpr std::chrono::seconds kProbeTimeout{3};
+
 /// Takes little longer than `patience` whoever is silent, or twice that if a DPDK server of this
-/// machine is stalled.
+/// machine is stalled. A probe that is not executed extends that to kProbeTimeout.
 ClusterAnswers ask_cluster(const Config& config,
-                           std::chrono::milliseconds patience = std::chrono::seconds(1));
+                           std::chrono::milliseconds patience = std::chrono::seconds(1),
+                           Probing probing = Probing::kOff);
 
 }  // namespace annulus::tools

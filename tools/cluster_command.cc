@@ -5,12 +5,13 @@
 #include <chrono>
 #include <cstdio>
 #include <nlohmann/json.hpp>
-#include <thread>
 
 #include "node/config.h"
 #include "node/partitions.h"
 #include "tools/cluster_answers.h"
 #include "tools/cluster_report.h"
+#include "tools/cluster_report_text.h"
+#include "tools/cluster_wait.h"
 #include "tools/command_line.h"
 #include "tools/config_command.h"
 #include "tools/member_changes.h"
@@ -26,8 +27,6 @@ using nlohmann::json;
 
 // Exit statuses, for scripts.
 constexpr int kUnanswered = 1;
-constexpr int kIncomplete = 4;  // it serves, but something is waited for
-constexpr int kServesNot = 5;
 
 struct ClusterArguments {
   std::string file;
@@ -39,19 +38,6 @@ struct ClusterArguments {
   bool check = false;
 };
 
-/// What nodes tell is up to 200 ms old: just after a start or a change of members, acceptors that
-/// vote already may say that they do not. Nobody is to be alarmed by that.
-json current_report(const Config& config) {
-  json report = make_report(config, ask_cluster(config));
-  const json& nodes = report["nodes"];
-  const bool changing = std::any_of(nodes.begin(), nodes.end(), [](const json& node) {
-    return node["standing"] == "member, catching up";
-  });
-  if (report["serves"].get<bool>() || !changing) return report;
-  std::this_thread::sleep_for(std::chrono::milliseconds(250));
-  return make_report(config, ask_cluster(config));
-}
-
 std::string no_answer_text(const Config& config) {
   return config.path +
          ": the state of the cluster is unknown: none of its acceptors answers, nor any other "
@@ -60,7 +46,7 @@ std::string no_answer_text(const Config& config) {
          (config.cluster.transport == TransportKind::kDpdk
               ? "; run this on a server whose nodes run, as their user or as root; if their "
                 "sockets are elsewhere, set 'runtime' in [process]"
-              : "; see that they run, and that this machine reaches their network");
+              : "; check that they are running and that this machine can reach their network");
 }
 
 int show_status(const ClusterArguments& arguments, const Config& config) {
@@ -84,7 +70,7 @@ int show_status(const ClusterArguments& arguments, const Config& config) {
     print_error(config.path +
                 ": none of its acceptors answers, neither at its address nor on this machine at " +
                 telemetry_path(config.process.runtime, "NAME") +
-                "; see that they run, and that this machine reaches their network");
+                "; check that they are running and that this machine can reach their network");
     return kUnanswered;
   }
   if (arguments.operation != 0) {
@@ -97,7 +83,7 @@ int show_status(const ClusterArguments& arguments, const Config& config) {
     if (!found) return kNotDone;
   }
   if (!arguments.check || report["healthy"].get<bool>()) return 0;
-  return report["serves"].get<bool>() ? kIncomplete : kServesNot;
+  return unhealthy_exit_status(report);
 }
 
 /// Once logs do not reach back to the start, a replica's disk may have the only state. Another one
@@ -125,14 +111,15 @@ Status expect_other_disk(const Config& config, const NodeConfig& goes, const jso
   if (runs) {
     return Error{
         goes.name +
-        " cannot go: no other replica that runs can write the state to a disk. First start "
-        "or add one with a 'directory' that has room, and wait until " +
+        " cannot be removed: no other running replica can write the state to a disk. First start "
+        "or add one with a 'directory' that has free space, and wait until " +
         program_name() + " cluster status says that it executes"};
   }
-  return Error{goes.name +
-               " cannot go: no replica that runs has the state, so its disk may have the only one. "
-               "Start it, and wait until " +
-               program_name() + " cluster status says that another one executes"};
+  return Error{
+      goes.name +
+      " cannot be removed: no running replica has the state, so its disk may have the only copy. "
+      "Start it, and wait until " +
+      program_name() + " cluster status says that another one executes"};
 }
 
 /// Of a divided state: a replica goes only while another one executes its partitions, and who comes
@@ -147,13 +134,13 @@ Status expect_spare(const Config& config, const NodeConfig& goes, const Change& 
   const std::string held = partitions_text((*member_at(goes, best))["partitions"]);
   if (change.verb == ChangeVerb::kReplace && partitions_text(change.partitions) != held) {
     return Error{goes.name + " holds partitions " + held +
-                 "; name these in the 'partitions' of who comes in its place"};
+                 "; give its replacement the same 'partitions'"};
   }
   for (const json& node : report["nodes"]) {
     const bool like = node["name"] != goes.name && node.value("partitions", "") == held;
     if (like && node["standing"] == "executes") return expect_other_disk(config, goes, report);
   }
-  return Error{goes.name + " cannot go: no other replica executes partitions " + held +
+  return Error{goes.name + " cannot be removed: no other replica executes partitions " + held +
                ". Start one, or add one, and wait until " + program_name() +
                " cluster status says that it executes"};
 }
@@ -171,7 +158,7 @@ Result<Change> make_change(const ClusterArguments& arguments, const Config& conf
     const json* const member = member_at(**node, best);
     if (member == nullptr) {
       return Error{arguments.node + ", at " + dataplane::to_string((*node)->address) +
-                   ", is no member; see " + program_name() + " cluster status"};
+                   ", is not a member; see " + program_name() + " cluster status"};
     }
     change.member = consensus::NodeId{(*member)["id"].get<std::uint32_t>()};
   }
@@ -240,34 +227,39 @@ void set_callback(CLI::App* command, std::shared_ptr<ClusterArguments> arguments
 
 void add_cluster_command(CLI::App& app, int& status) {
   auto arguments = std::make_shared<ClusterArguments>();
-  CLI::App* cluster = app.add_subcommand("cluster", "Show who the members are, and change them");
+  CLI::App* cluster =
+      app.add_subcommand("cluster", "Check the health of a cluster, and change its members");
   cluster->require_subcommand(1);
   CLI::App* show = cluster->add_subcommand(
-      "status", "How every node stands, and what is waited for; from any machine");
+      "status", "Send a test command through the cluster and show the state of every node");
   show->add_option("--operation", arguments->operation,
-                   "Whether this change was done: exit status 0, or 3");
-  show->add_flag("--check", arguments->check,
-                 "For scripts: exit status 4 if something is waited for, 5 if it does not serve");
+                   "Exit with status 0 if this membership change is done, and with 3 if not");
+  show->add_flag(
+      "--check", arguments->check,
+      "Exit with status 4 if the cluster is degraded, and with 5 if it executes no commands");
   set_callback(show, arguments, status, show_status);
+  add_wait_command(*cluster, status);
   const auto changer = [&](const char* name, const char* text, ChangeVerb verb) {
     CLI::App* command = cluster->add_subcommand(name, text);
-    command->add_option("node", arguments->node, "Its name in the configuration file")->required();
+    command->add_option("node", arguments->node, "Name of the node in the configuration file")
+        ->required();
     if (verb == ChangeVerb::kReplace) {
-      command->add_option("by", arguments->instead, "The name of who comes instead")->required();
+      command->add_option("by", arguments->instead, "Name of the node that replaces it")
+          ->required();
     }
-    command->add_option("--operation", arguments->operation,
-                        "A number of your own for this change: repeated, it is done once");
-    command->add_option("--seconds", arguments->seconds, "How long to wait for it")
+    command->add_option(
+        "--operation", arguments->operation,
+        "An id of your choice for this change; repeating the command with it is safe");
+    command->add_option("--seconds", arguments->seconds, "How many seconds to wait for the change")
         ->capture_default_str();
     set_callback(command, arguments, status,
                  [verb](const ClusterArguments& given, const Config& config) {
                    return change_members(given, config, verb);
                  });
   };
-  changer("add", "Admit an acceptor or a replica that runs and has joins = true", ChangeVerb::kAdd);
-  changer("remove", "Take an acceptor or a replica out", ChangeVerb::kRemove);
-  changer("replace", "Take an acceptor or a replica out and admit another in its place",
-          ChangeVerb::kReplace);
+  changer("add", "Add a running acceptor or replica that has joins = true", ChangeVerb::kAdd);
+  changer("remove", "Remove an acceptor or a replica", ChangeVerb::kRemove);
+  changer("replace", "Replace an acceptor or a replica with another one", ChangeVerb::kReplace);
   add_move_command(*cluster, status);
 }
 

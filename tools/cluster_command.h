@@ -1,4 +1,4 @@
-// `annulus cluster status|add|remove|replace`: who the members are, and changing them.
+// `annulus cluster`: checks the health of a cluster, and changes its members.
 #pragma once
 
 namespace CLI {

@@ -1,9 +1,8 @@
 #include "tools/cluster_report.h"
 
 #include <algorithm>
-#include <cstdio>
 #include <ctime>
-#include <map>
+#include <thread>
 
 #include "node/partitions.h"
 #include "tools/command_line.h"
@@ -55,7 +54,7 @@ std::string acceptor_standing(const json& told, const json& members, bool member
   return told["coordinates"].get<bool>() ? "coordinates" : "member";
 }
 
-std::string standing(const json& node, const json& members) {
+std::string standing(const json& node, const json& members, bool probed) {
   const json& told = node["told"];
   const bool member = node["member"];
   if (told.is_null()) return node["refusal"] == "" ? "silent" : "apart";
@@ -64,7 +63,8 @@ std::string standing(const json& node, const json& members) {
   if (!member) return told.contains("position") ? "no member" : "waits to be admitted";
   if (!told.contains("position")) return "is being started";
   if (told["recovering"].get<bool>()) return "recovers";
-  return node["lag"] > kNear ? "catches up" : "executes";
+  if (node["lag"] > kNear) return "catches up";
+  return probed && !node["executed_probe"].get<bool>() ? "stalled" : "executes";
 }
 
 /// How long ago whoever heard it last did so; null if nobody that answers ever has.
@@ -89,10 +89,12 @@ json make_nodes(const ClusterAnswers& answers, const json& members, std::uint64_
                  {"address", each.address}, {"id", member_id(members, each.address)},
                  {"told", each.told},       {"refusal", each.refusal}};
     node["member"] = !node["id"].is_null();
+    node["executed_probe"] = each.executed_probe;
     node["lag"] = nullptr;
     if (each.told.contains("decided")) node["lag"] = decided - position(each.told);
     const bool unknown = each.told.is_null() && !answers.network_reached;
-    node["standing"] = unknown ? "unknown" : standing(node, members);
+    node["standing"] =
+        unknown ? "unknown" : standing(node, members, answers.probed && answers.network_reached);
     node["retired"] = retired(members, each.address, each.told);
     node["silent_seconds"] =
         each.told.is_null() ? silent_seconds(answers, each.address) : json(nullptr);
@@ -108,15 +110,18 @@ std::size_t count(const json& nodes, const std::string& kind,
            std::find(standings.begin(), standings.end(), node["standing"]) != standings.end();
   }));
 }
-std::size_t acceptors_run(const json& nodes) {
-  return count(nodes, "acceptor", {"member", "coordinates"});
+
+bool executes_now(const json& node) {
+  return node["executed_probe"].get<bool>() &&
+         (node["standing"] == "executes" || node["standing"] == "catches up");
 }
-std::size_t replicas_run(const json& nodes) {
-  return count(nodes, "replica", {"executes", "catches up"});
+
+std::string display_name(const json& node) {
+  return node["name"] == "-" ? node["address"] : node["name"];
 }
 
 std::string silence(const json& node) {
-  const std::string name = node["name"] == "-" ? node["address"] : node["name"];
+  const std::string name = display_name(node);
   if (node["silent_seconds"].is_null()) return name + " is silent";
   const std::time_t since = std::time(nullptr) - node["silent_seconds"].get<std::time_t>();
   std::tm parts{};
@@ -138,38 +143,74 @@ std::string held_back_by(const json& nodes, std::uint64_t floor) {
   return names;
 }
 
-/// Members can be removed only by a majority.
-json make_waits(const json& nodes, bool majority) {
-  json waits = json::array();
-  for (const json& node : nodes) {
-    const std::string name = node["name"];
-    const json& told = node["told"];
-    const bool proxy = node["kind"] == "proxy";
-    if (node["standing"] == "unknown") {
-      waits.push_back(name + " could not be asked from this machine; it may well be running");
-    } else if (told.is_null() && node["refusal"] != "") {
-      waits.push_back(name + " " + node["refusal"].get<std::string>());
-    } else if (told.is_null() && (node["member"].get<bool>() || proxy)) {
-      waits.push_back(
-          silence(node) + ": start it again" +
-          (proxy || !majority
-               ? ""
-               : ", or take it out with " + program_name() + " cluster remove " + name) +
-          (node["retired"].get<bool>() ? "; it will need the state of another replica, for the "
-                                         "logs have gone on without it"
-                                       : ""));
-    } else if (!told.is_null() && told["waits"] != "") {
-      waits.push_back(name + " " + told["waits"].get<std::string>());
-    }
-    if (told.contains("faults")) {
-      for (const json& key : told["faults"]) waits.push_back(name + ": " + fault_sentence(key));
-    }
-    if (!told.contains("log") || told["log"]["full_percent"] < kNearlyFullPercent) continue;
-    waits.push_back(name + ": its log is " + told["log"]["full_percent"].dump() +
-                    " % full; it is kept for replicas that have not written their state since: " +
-                    held_back_by(nodes, told["floor"]));
+/// Why a node gave no status. Members can be removed only by a majority.
+std::string absence(const json& node, bool majority) {
+  const std::string name = display_name(node);
+  if (node["standing"] == "unknown") {
+    return name + " could not be asked from this machine; it may well be running";
   }
-  return waits;
+  if (node["refusal"] != "") return name + " " + node["refusal"].get<std::string>();
+  std::string text = silence(node) + ": start it again";
+  if (majority && node["kind"] != "proxy") {
+    text += ", or remove it with " + program_name() + " cluster remove " + name;
+  }
+  if (node["retired"].get<bool>()) {
+    text += "; it will need the state of another replica, because the logs were trimmed without it";
+  }
+  return text;
+}
+
+/// What keeps a node that runs from doing its part in full; empty if nothing does.
+std::string delay(const json& node, bool cluster_serves) {
+  const json& told = node["told"];
+  if (told["waits"] != "") return told["waits"];
+  if (told.contains("reads_back")) {
+    return "has not finished recovering: it " + told["reads_back"].get<std::string>();
+  }
+  if (node["standing"] == "member, catching up") return "has not learned the latest membership yet";
+  const bool replica = node["kind"] == "replica" && node["member"].get<bool>();
+  if (!replica || !cluster_serves || node["executed_probe"].get<bool>()) return "";
+  return "did not execute a test command within " + std::to_string(kProbeTimeout.count()) +
+         " s; see its log, and " + program_name() + " top on its machine";
+}
+
+json problems_of(const json& node, const json& report, bool ordered) {
+  json problems = json::array();
+  const std::string name = display_name(node);
+  const json& told = node["told"];
+  if (told.is_null()) {
+    const bool expected = node["member"].get<bool>() || node["kind"] == "proxy";
+    if (expected || node["standing"] != "silent") {
+      problems.push_back(absence(node, ordered && report["majority"].get<bool>()));
+    }
+    return problems;
+  }
+  if (const std::string text = delay(node, report["serves"]); !text.empty()) {
+    problems.push_back(name + " " + text);
+  }
+  for (const json& key : told.value("faults", json::array())) {
+    problems.push_back(name + ": " + fault_sentence(key));
+  }
+  if (told.contains("log") && told["log"]["full_percent"] >= kNearlyFullPercent) {
+    const std::string replicas = held_back_by(report["nodes"], told["floor"]);
+    problems.push_back(
+        name + ": its log is " + told["log"]["full_percent"].dump() + " % full" +
+        (replicas.empty()
+             ? ""
+             : "; it cannot be trimmed until these replicas write a checkpoint: " + replicas));
+  }
+  return problems;
+}
+
+void add_problems(json& report, bool ordered) {
+  for (json& node : report["nodes"]) {
+    node["problems"] = problems_of(node, report, ordered);
+    for (const json& problem : node["problems"]) report["waits"].push_back(problem);
+  }
+  if (ordered && report["serves"].get<bool>() && report["coordinator"].is_null()) {
+    report["waits"].push_back(
+        "no acceptor reports being the coordinator; an election may be under way");
+  }
 }
 
 /// Reports a state that no disk has any more.
@@ -183,8 +224,8 @@ void add_disks(json& report) {
   }
   if (floor <= 1 || without != report["members"]["replicas"].size()) return;
   report["waits"].push_back(
-      "no replica has a state from which the logs go on: put back the directory of one with a "
-      "whole checkpoint to instance " +
+      "no replica has a checkpoint that the logs continue from: restore the directory of a replica "
+      "with an intact checkpoint at instance " +
       std::to_string(floor - 1) + " or later (" + program_name() +
       " inspect checkpoint), and start it again; or restore a backup of the cluster");
 }
@@ -203,11 +244,11 @@ void add_partitions(json& report, std::uint32_t partitions) {
       if (member["keeps"] != 0) {
         report["waits"].push_back(name + " is to keep partitions " +
                                   partitions_text(member["keeps"]) +
-                                  ", once all like it have the state safe");
+                                  " once the other replicas of its group have saved their state");
       }
-      if (node["standing"] != "executes" && node["standing"] != "catches up") continue;
+      if (!node["told"].contains("position") || node["standing"] == "recovers") continue;
       const PartitionMask held = node["told"].value("partitions", assigned);
-      served |= raw(held) & raw(assigned);
+      if (executes_now(node)) served |= raw(held) & raw(assigned);
       if (contains(held, assigned)) continue;
       report["waits"].push_back(
           name + " has a state of partitions " + partitions_text(held) + ", not of " +
@@ -221,52 +262,23 @@ void add_partitions(json& report, std::uint32_t partitions) {
   report["partition_missing"] = first;
 }
 
-std::string size_text(const json& bytes) {
-  char text[32];
-  std::snprintf(text, sizeof text, "%.1f MiB", bytes.get<double>() / (1 << 20));
-  return text;
+/// Whether full logs keep the running acceptors from being a majority. The last free bytes of such
+/// logs may still take a probe, which is tiny, while the commands of clients time out.
+bool blocked_by_full_logs(const json& nodes, std::size_t acceptors) {
+  const auto full =
+      static_cast<std::size_t>(std::count_if(nodes.begin(), nodes.end(), [](const json& node) {
+        const json& told = node["told"];
+        return node["member"].get<bool>() && told.contains("log") &&
+               told["log"].value("full", false);
+      }));
+  return full != 0 && 2 * acceptors_running(nodes) <= acceptors + 2 * full;
 }
 
-std::string disk_text(const json& told) {
-  if (told.contains("log")) {
-    return "log " + told["log"]["full_percent"].dump() + " % full, " +
-           size_text(told["log"]["free_bytes"]) + " free";
+/// A proxy cannot serve if the cluster does not, whatever it says about itself.
+void correct_proxies(json& nodes) {
+  for (json& node : nodes) {
+    if (node["standing"] == "serves") node["standing"] = "waits";
   }
-  const std::string reads = told.contains("reads_back") ? told["reads_back"] : "";
-  if (!told.contains("checkpoint")) return reads;
-  return reads + (reads.empty() ? "" : "; ") + "checkpoint of " +
-         size_text(told["checkpoint"]["bytes"]) + ", " + told["checkpoint"]["age_seconds"].dump() +
-         " s old, to instance " + told["checkpoint"]["instance"].dump();
-}
-
-void print_summary(const json& report) {
-  const json& nodes = report["nodes"];
-  const std::size_t acceptors = report["members"]["acceptors"].size();
-  const std::size_t replicas = report["members"]["replicas"].size();
-  const std::string run = std::to_string(acceptors_run(nodes)) + " of " +
-                          std::to_string(acceptors) + " acceptors and " +
-                          std::to_string(replicas_run(nodes)) + " of " + std::to_string(replicas) +
-                          " replicas run";
-  if (report["serves"].get<bool>()) {
-    std::printf("serves: %s%s, and %s instances are decided\n",
-                report["coordinator"].is_null()
-                    ? ""
-                    : (report["coordinator"].get<std::string>() + " coordinates, ").c_str(),
-                run.c_str(), report["decided"].dump().c_str());
-    return;
-  }
-  if (!report["network_reached"].get<bool>()) {
-    std::printf("unknown: this machine does not reach the cluster's network; here, %s\n",
-                run.c_str());
-    return;
-  }
-  std::string lacks = !report["majority"].get<bool>() ? "there is no majority of acceptors"
-                      : replicas_run(nodes) == 0      ? "there is no replica"
-                                                      : "no acceptor coordinates";
-  if (report["majority"].get<bool>() && report.contains("partition_missing")) {
-    lacks = "there is no replica for partition " + report["partition_missing"].dump();
-  }
-  std::printf("does not serve: %s; %s\n", lacks.c_str(), run.c_str());
 }
 
 }  // namespace
@@ -305,62 +317,45 @@ json make_report(const Config& config, const ClusterAnswers& answers) {
   }
   const std::size_t acceptors = members["acceptors"].size();
   const bool ordered = config.cluster.mode != Mode::kClientServer;
-  report["majority"] = !ordered || 2 * acceptors_run(nodes) > acceptors;
-  report["serves"] = report["majority"].get<bool>() && replicas_run(nodes) != 0 &&
-                     (!ordered || !report["coordinator"].is_null());
-  report["waits"] = make_waits(nodes, ordered && report["majority"].get<bool>());
+  report["majority"] = !ordered || 2 * acceptors_running(nodes) > acceptors;
+  report["logs_full"] = blocked_by_full_logs(nodes, acceptors);
+  report["serves"] =
+      !report["logs_full"].get<bool>() && std::any_of(nodes.begin(), nodes.end(), executes_now);
+  report["waits"] = json::array();
+  add_problems(report, ordered);
   add_disks(report);
   if (config.cluster.partitions > 1) add_partitions(report, config.cluster.partitions);
+  if (answers.probed && !report["serves"].get<bool>()) correct_proxies(report["nodes"]);
   report["healthy"] = report["serves"].get<bool>() && report["waits"].empty();
   return report;
 }
 
-void print_groups(const json& groups) {
-  std::multimap<int, std::string> lines;  // by the first partition
-  for (const auto& [partitions, names] : groups.items()) {
-    std::string line = "partitions " + partitions + ":";
-    for (const json& name : names) line += " " + name.get<std::string>();
-    if (names.size() == 1) line += " alone; add another, or they are not served while it is down";
-    lines.emplace(std::stoi(partitions), line);
-  }
-  for (const auto& each : lines) std::printf("%s\n", each.second.c_str());
+json current_report(const Config& config) {
+  const auto ask = [&config] {
+    json made = make_report(config, ask_cluster(config, std::chrono::seconds(1), Probing::kOn));
+    std::erase_if(made["nodes"].get_ref<json::array_t&>(), [](const json& node) {
+      return node["standing"] == "silent" && node["kind"] != "proxy" && !node["member"].get<bool>();
+    });
+    return made;
+  };
+  json report = ask();
+  // What nodes say about themselves is up to 200 ms old, so it may contradict the probe.
+  const bool outdated = report["serves"].get<bool>() &&
+                        config.cluster.mode != Mode::kClientServer &&
+                        (report["coordinator"].is_null() || !report["majority"].get<bool>());
+  if (!outdated) return report;
+  std::this_thread::sleep_for(std::chrono::milliseconds(250));
+  return ask();
 }
 
-void print_report(const json& report) {
-  print_summary(report);
-  std::printf("configuration %u, in force from instance %llu\n",
-              report["members"]["epoch"].get<unsigned>(),
-              report["members"]["from"].get<unsigned long long>());
-  std::printf("%-9s %-16s %-8s %-22s %-20s %12s %8s  %s\n", "kind", "name", "id", "address",
-              "standing", "instance", "lag", "on disk");
-  const auto text = [](const json& value) { return value.is_null() ? "-" : value.dump(); };
-  for (const json& node : report["nodes"]) {
-    const json& told = node["told"];
-    std::printf("%-9s %-16s %-8s %-22s %-20s %12s %8s  %s\n",
-                node["kind"].get<std::string>().c_str(), node["name"].get<std::string>().c_str(),
-                text(node["id"]).c_str(), node["address"].get<std::string>().c_str(),
-                node["standing"].get<std::string>().c_str(),
-                told.contains("decided") ? std::to_string(position(told)).c_str() : "-",
-                text(node["lag"]).c_str(), disk_text(told).c_str());
-  }
-  if (report.contains("floor")) {
-    std::printf("logs are kept from instance %s on, for %s\n", report["floor"].dump().c_str(),
-                report["floor_held_by"].get<std::string>().c_str());
-  }
-  if (report.contains("partitions")) print_groups(report["partitions"]);
-  for (const json& wait : report["waits"]) std::printf("%s\n", wait.get<std::string>().c_str());
-  for (const auto& [name, answer] : report["by_node"].items()) {
-    if (!answer.value("majority_lost", false)) continue;
-    std::printf(
-        "%s: %s: so many acceptors have lost their votes that nothing can be decided any "
-        "more; see its log\n",
-        name.c_str(), answer["standing"].get<std::string>().c_str());
-  }
-  for (const auto& [name, refused] : report["refusals"].items()) {
-    for (const json& each : refused) {
-      std::printf("%s: %s\n", name.c_str(), each["refusal"].get<std::string>().c_str());
-    }
-  }
+int unhealthy_exit_status(const json& report) { return report["serves"].get<bool>() ? 4 : 5; }
+
+std::size_t acceptors_running(const json& nodes) {
+  return count(nodes, "acceptor", {"member", "coordinates"});
+}
+
+std::size_t replicas_running(const json& nodes) {
+  return count(nodes, "replica", {"executes", "catches up", "stalled"});
 }
 
 }  // namespace annulus::tools

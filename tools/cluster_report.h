@@ -1,5 +1,5 @@
-// What the answers of a cluster's nodes come to: whether it serves, how each member stands, and
-// what is waited for; as JSON, and as text for `annulus cluster status`.
+// Turns the answers of a cluster's nodes into a report: whether the cluster executes commands, the
+// state of each node, and the problems that keep it from being healthy.
 #pragma once
 
 #include <nlohmann/json_fwd.hpp>
@@ -9,16 +9,25 @@
 
 namespace annulus::tools {
 
-/// {"serves", "healthy", "majority", "network_reached": booleans,
+/// {"serves", "healthy", "majority", "logs_full", "network_reached": booleans,
 ///  "coordinator": name or null, "decided",
 ///  "nodes": [{"name", "kind", "address", "id", "member", "standing", "lag", "silent_seconds",
-///             "told": NodeStatus::text()}],
+///             "executed_probe", "problems": [sentence...], "told": NodeStatus::text()}],
 ///  "waits": [sentence...], "members": as to_json(Configuration),
 ///  "by_node": {name: MembersAnswer}, "refusals": {name: Peers}}
+/// "waits" has the problems of all nodes, and those of the cluster as a whole. Only answers with a
+/// probe can show that the cluster serves.
 nlohmann::json make_report(const Config& config, const ClusterAnswers& answers);
 
-void print_report(const nlohmann::json& report);
-/// Its "partitions": who holds which.
-void print_groups(const nlohmann::json& groups);
+/// Asks the cluster, with a probe, and returns the report. It leaves out the acceptors and replicas
+/// that are neither members nor running, such as those that were removed.
+nlohmann::json current_report(const Config& config);
+
+/// For scripts: 4 if the cluster executes commands, and 5 if it does not.
+int unhealthy_exit_status(const nlohmann::json& report);
+
+/// How many members of a report's "nodes" take part.
+std::size_t acceptors_running(const nlohmann::json& nodes);
+std::size_t replicas_running(const nlohmann::json& nodes);
 
 }  // namespace annulus::tools

@@ -53,10 +53,9 @@ int main(int argc, char** argv) {
   return annulus::main(
       argc, argv, {annulus::kv_service(), annulus::btree_service()},
       {annulus::tools::add_demo_command,
-       bench_subcommand("bench", "measure: one experiment, a table, JSON on request"),
-       annulus::command("sim", "one simulated run, or a range of seeds (--help says more)",
+       bench_subcommand("bench", "Run a benchmark and print its results"),
+       annulus::command("sim", "Run simulated clusters with random faults and check the results",
                         run_simulator),
        bench_subcommand(
-           "chaos",
-           "A cluster of processes under load and random faults; then every reply is verified")});
+           "chaos", "Run a real cluster under load and random faults, then verify every reply")});
 }

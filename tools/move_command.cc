@@ -10,6 +10,7 @@
 #include "node/program_name.h"
 #include "tools/cluster_answers.h"
 #include "tools/cluster_report.h"
+#include "tools/cluster_report_text.h"
 #include "tools/config_command.h"
 #include "tools/member_changes.h"
 

@@ -6,6 +6,7 @@
 #include <filesystem>
 #include <nlohmann/json.hpp>
 
+#include "consensus/log.h"
 #include "consensus/membership.h"
 #include "node/node_checkpoint.h"
 #include "node/partitions.h"
@@ -14,6 +15,7 @@
 #include "tools/node_faults.h"
 #include "tools/process_log.h"
 #include "tools/recovery_text.h"
+#include "tools/store_text.h"
 #include "tools/telemetry.h"
 
 namespace annulus::tools {
@@ -46,7 +48,27 @@ std::string fitting(json told) {
     told["silent"].erase(told["silent"].begin());
     text = told.dump(-1, ' ', true);
   }
-  return text;
+  if (text.size() <= consensus::kSettingsBytesMax) return text;
+  told.erase("stores");
+  return told.dump(-1, ' ', true);
+}
+
+/// The name in the configuration file, or else the address.
+std::string node_name_at(const Config& config, const dataplane::Endpoint& address) {
+  const auto listed = std::ranges::find(config.cluster.nodes, address, &NodeConfig::address);
+  return listed != config.cluster.nodes.end() ? listed->name : dataplane::to_string(address);
+}
+
+/// {service: {"used_bytes", "limit_bytes"}} of the services that have a memory limit.
+json stores_json(const std::map<std::pair<std::string, std::string>, std::uint64_t>& figures) {
+  json stores = json::object();
+  for (const auto& [key, value] : figures) {
+    const auto& [stage, name] = key;
+    if (!stage.starts_with(kServiceStage)) continue;
+    if (name != "used_bytes" && name != "limit_bytes") continue;
+    stores[stage.substr(kServiceStage.size())][name] = value;
+  }
+  return stores;
 }
 
 }  // namespace
@@ -134,6 +156,7 @@ void NodeStatus::renew() {
     told["standing"] = to_string(acceptor->standing());
     const consensus::Configuration members = consensus::decode(acceptor->board().read(), {});
     tell_floor(members, now);
+    log_coordinator(members);
     told["epoch"] = members.epoch;
     told["settled"] = acceptor->settled();
     told["majority_lost"] = acceptor->majority_lost();
@@ -143,7 +166,8 @@ void NodeStatus::renew() {
     told["floor"] = figure("order", "floor_instance");
     if (config_.cluster.durability == Durability::kDisk) {
       told["log"] = {{"free_bytes", figure("order", "log_free_bytes")},
-                     {"full_percent", figure("order", "log_full_percent")}};
+                     {"full_percent", figure("order", "log_full_percent")},
+                     {"full", log_stays_full()}};
     }
   } else if (node_.kind == NodeKind::kReplica) {
     note_checkpoint();
@@ -156,6 +180,7 @@ void NodeStatus::renew() {
     told["key_classes_missing"] = figure("worker", "classes_missing");
     if (const std::string left = follow_recovery(now); !left.empty()) told["reads_back"] = left;
     if (config_.cluster.partitions > 1) told["partitions"] = follow_partitions();
+    if (json stores = stores_json(figures_); !stores.empty()) told["stores"] = std::move(stores);
     if (checkpoint_ != 0) {
       told["checkpoint"] = {{"instance", checkpoint_},
                             {"bytes", figure("checkpoint_file", "room_used")},
@@ -166,6 +191,24 @@ void NodeStatus::renew() {
   greeter_.publish(text_);
 }
 
+/// The count of elections also shows a takeover that has come and gone between two calls.
+void NodeStatus::log_coordinator(const consensus::Configuration& members) {
+  const char* const name = node_.name.c_str();
+  const auto decided = static_cast<unsigned long long>(figure("order", "decided_instance"));
+  if (elections_won_.note(figure("coordinator", "elections_won"))) {
+    std::printf("%s: became the coordinator (leader) at about instance %llu\n", name, decided);
+  }
+  const bool coordinates = figure("order", "coordinates") != 0;
+  if (std::exchange(coordinates_, coordinates) && !coordinates) {
+    std::printf("%s: is no longer the coordinator\n", name);
+  }
+  const consensus::NodeId id{static_cast<std::uint32_t>(figure("order", "coordinator"))};
+  const auto index = members.acceptor_index(id);
+  if (!index || std::exchange(coordinator_, id) == id || coordinates) return;
+  std::printf("%s: the coordinator is now %s\n", name,
+              node_name_at(config_, members.acceptors[*index].endpoint).c_str());
+}
+
 /// Only of a log that is half full: below that, replicas keep step.
 void NodeStatus::tell_floor(const consensus::Configuration& members, Clock::time_point now) {
   const std::uint64_t full = figure("order", "log_full_percent");
@@ -173,10 +216,7 @@ void NodeStatus::tell_floor(const consensus::Configuration& members, Clock::time
   const auto replica = members.learner_index(consensus::NodeId{id});
   if (full < 50 || id == 0 || !replica || now < tell_disk_at_) return;
   tell_disk_at_ = now + kDiskToldEvery;
-  const dataplane::Endpoint address = members.learners[*replica].endpoint;
-  const auto listed = std::ranges::find(config_.cluster.nodes, address, &NodeConfig::address);
-  const std::string name =
-      listed != config_.cluster.nodes.end() ? listed->name : dataplane::to_string(address);
+  const std::string name = node_name_at(config_, members.learners[*replica].endpoint);
   std::printf("%s: its log is %llu %% full, and kept from instance %llu on, for %s\n",
               node_.name.c_str(), static_cast<unsigned long long>(full),
               static_cast<unsigned long long>(figure("order", "floor_instance")), name.c_str());
@@ -203,6 +243,18 @@ void NodeStatus::note_motions() {
   if (written_.note(figure("checkpoint", "done"))) cannot_write_ = false;
   if (failed_.note(figure("checkpoint", "failed"))) cannot_write_ = true;
   lacking_.note(lacks_state() ? 1 : 0);
+  const std::uint32_t batch_bytes = config_.cluster.limits.value_bytes;
+  const std::uint64_t needed =
+      consensus::log_reserve(batch_bytes) + consensus::log_cost(batch_bytes);
+  // Both figures are 0 without a log, and until the acceptor has published them.
+  const bool full =
+      figure("order", "log_full_percent") != 0 && figure("order", "log_free_bytes") < needed;
+  log_full_.note(full ? 1 : 0);
+}
+
+/// Under load a log may be full for a moment, until the replicas' next checkpoints are written.
+bool NodeStatus::log_stays_full() const {
+  return log_full_.value != 0 && !log_full_.within(std::chrono::seconds(1));
 }
 
 bool NodeStatus::writes_fetched() const {
@@ -321,11 +373,14 @@ std::string NodeStatus::acceptor_misses() const {
     return "waits in vain: too many acceptors have lost their votes";
   }
   if (!runs_.acceptor()->settled()) return "waits for what was decided before it came";
+  if (log_stays_full()) return "waits for free space in its log";
   return figure("order", "coordinator") == 0 ? "waits for an acceptor that coordinates" : "";
 }
 
 std::string NodeStatus::replica_misses() const {
   if (figure("order", "coordinator") == 0) return "waits for an acceptor that coordinates";
+  // The worker publishes what it has to replay in its first turn.
+  if (figure("stage.worker", "turns") == 0) return "is starting";
   if (gets_nothing()) return "lacks its state, and gets none: start a replica that has it";
   if (lacks_state()) return "recovers its state";
   if (figure("history", "unconfirmed") != 0) return "checks its state against the acceptors' logs";

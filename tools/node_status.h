@@ -46,9 +46,10 @@ class NodeStatus {
   /// {"name", "kind", "address", "release", "waits", "silent": {address: seconds},
   /// "faults": [NodeFault::key()...] if there are any}, and
   /// of an acceptor {"standing", "epoch", "settled", "majority_lost", "coordinator", "coordinates",
-  /// "decided", "floor", "log": {"free_bytes", "full_percent"}},
+  /// "decided", "floor", "log": {"free_bytes", "full_percent", "full"}},
   /// of a replica {"decided", "position", "recovering", "gets_nothing", "reads_back",
-  /// "cannot_write", "checkpoint": {"instance", "bytes", "age_seconds"}}.
+  /// "cannot_write", "checkpoint": {"instance", "bytes", "age_seconds"},
+  /// "stores": {service: {"used_bytes", "limit_bytes"}}}.
   const std::string& text() const { return text_; }
 
  private:
@@ -76,9 +77,11 @@ class NodeStatus {
   /// It has all of a state from others, and is writing that to its disk, or trying to.
   bool writes_fetched() const;
   bool lacks_state() const;
+  bool log_stays_full() const;
   bool gets_nothing() const;
   std::string follow_recovery(Clock::time_point now);
   std::uint64_t follow_partitions();
+  void log_coordinator(const consensus::Configuration& members);
   void tell_floor(const consensus::Configuration& members, Clock::time_point now);
   void tell_checkpoint(Clock::time_point now);
   void note_motions();
@@ -96,9 +99,13 @@ class NodeStatus {
   std::string waits_;
   std::string text_;
   Clock::time_point renew_at_;
+  Motion elections_won_;
+  bool coordinates_ = false;
+  consensus::NodeId coordinator_ = consensus::kNoNode;  // the last one that was logged
   Motion given_;
   Motion fetched_;
   Motion lacking_;
+  Motion log_full_;
   Motion left_;  // key classes and old commands
   Motion written_;
   Motion failed_;

@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "consensus/membership.h"
-#include "dataplane/random_epoch.h"
+#include "tools/order_probe.h"
 
 namespace annulus::tools {
 namespace {
@@ -11,7 +11,11 @@ namespace {
 constexpr std::chrono::milliseconds kAskAgain{100};
 /// Bursts that one poll receives: more than the answers of the largest cluster take.
 constexpr int kBurstsPerPoll = 16;
-/// Only acceptors have links to a surveyor, and a cluster has far fewer.
+/// A probe is lost when the coordinator changes, and skipped by a replica that installs a state.
+constexpr std::chrono::milliseconds kProbeAgain{300};
+/// The link to a silent acceptor keeps every probe of every survey that is under way.
+constexpr std::uint32_t kProbeBuffers = 1'024;
+/// Only acceptors and replicas have links to a surveyor, and a cluster has far fewer.
 constexpr std::uint32_t kSurveyPeersMax = 128;
 
 NodeAnswer* node_at(Survey& survey, const dataplane::Endpoint& place) {
@@ -42,20 +46,42 @@ void note_answer(Survey& survey, const consensus::Heard& heard, std::uint64_t cl
   if (told.is_object() && told.contains("name")) {
     node->told = told;
   } else {
-    node->refusal = "runs, and tells no more: it is being started, or of an older release";
+    node->refusal = "runs but reports no status: it is starting, or is of an older release";
   }
+}
+
+void note_probe_reply(Survey& survey, const consensus::Received& in) {
+  const auto& reply = consensus::message<consensus::Reply>(in.frame);
+  if (!survey.probe || reply.value.epoch != survey.probe->epoch) return;
+  if (NodeAnswer* const node = node_at(survey, in.from)) node->executed_probe = true;
+}
+
+/// Whether a replica that claims to have its state has not executed a probe yet.
+bool awaits_probe_reply(const Survey& survey) {
+  return std::ranges::any_of(survey.nodes, [](const NodeAnswer& node) {
+    return node.told.contains("position") && !node.told.value("recovering", false) &&
+           !node.executed_probe;
+  });
 }
 
 }  // namespace
 
 bool Survey::finished() const {
   const auto answered = [](const NodeAnswer& node) { return !node.told.is_null(); };
-  return Clock::now() >= deadline || (members && std::ranges::all_of(nodes, answered));
+  const auto coordinates = [](const NodeAnswer& node) {
+    return node.told.is_object() && node.told.value("coordinates", false);
+  };
+  const Clock::time_point now = Clock::now();
+  const bool probing = probe && now < probe->deadline && awaits_probe_reply(*this);
+  if (now < deadline) return !probing && members && std::ranges::all_of(nodes, answered);
+  return !probing || std::ranges::none_of(nodes, coordinates);
 }
 
 Surveyor::Surveyor(const ClusterConfig& cluster, dataplane::Transport& device)
     : founders_(ring_configuration(cluster)),
       cluster_(cluster.id),
+      orders_(cluster.mode == Mode::kClientServer ? NodeKind::kReplica : NodeKind::kAcceptor),
+      probe_buffers_(kProbeBuffers, kOrderProbeBytes),
       links_(device, {.incarnation = dataplane::random_epoch(),
                       .reassembly_buffers = kSurveyPeersMax,
                       .peers_max = kSurveyPeersMax}),
@@ -69,6 +95,11 @@ void Surveyor::poll(std::span<Survey* const> surveys) {
     if (now < survey->ask_again_at || survey->finished()) continue;
     survey->ask_again_at = now + kAskAgain;
     for (const NodeAnswer& node : survey->nodes) ask(node);
+    std::optional<SurveyProbe>& probe = survey->probe;
+    if (probe && now >= probe->send_at && (probe->sent == 0 || awaits_probe_reply(*survey))) {
+      probe->send_at = now + kProbeAgain;
+      send_probe(*probe, survey->nodes);
+    }
   }
   links_.flush(clock_.now());
 }
@@ -76,6 +107,9 @@ void Surveyor::poll(std::span<Survey* const> surveys) {
 void Surveyor::receive(std::span<Survey* const> surveys) {
   const std::span<consensus::Received> burst = port_.receive(clock_.now());
   for (const consensus::Received& in : burst) {
+    if (in.type == consensus::MessageType::kReply) {
+      for (Survey* const survey : surveys) note_probe_reply(*survey, in);
+    }
     if (in.type != consensus::MessageType::kConfiguration) continue;
     const consensus::Configuration told = consensus::decode(in.frame.message, founders_);
     for (Survey* const survey : surveys) note_members(*survey, told);
@@ -83,6 +117,19 @@ void Surveyor::receive(std::span<Survey* const> surveys) {
   consensus::Port::release(burst);
   for (consensus::Heard heard; greeter_.next(heard);) {
     for (Survey* const survey : surveys) note_answer(*survey, heard, cluster_);
+  }
+}
+
+/// It goes to every acceptor, and only the coordinator takes it.
+void Surveyor::send_probe(SurveyProbe& probe, const std::vector<NodeAnswer>& nodes) {
+  const OrderProbe value = make_order_probe({consensus::kNoNode, probe.epoch, ++probe.sent},
+                                            links_.endpoint(), probe_buffers_);
+  if (!value.payload) return;
+  for (const NodeAnswer& node : nodes) {
+    const auto to = dataplane::parse_endpoint(node.address);
+    if (!to || node.kind != to_string(orders_)) continue;
+    effects_.send_now(*to, consensus::MessageType::kSubmit, value.message).payload = value.payload;
+    port_.send(clock_.now(), effects_);
   }
 }
 

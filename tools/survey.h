@@ -9,9 +9,18 @@
 
 #include "consensus/greeter.h"
 #include "dataplane/link/link_transport.h"
+#include "dataplane/random_epoch.h"
 #include "tools/cluster_answers.h"
 
 namespace annulus::tools {
+
+/// The probes (order_probe.h) of one survey. A reply to any of them counts.
+struct SurveyProbe {
+  std::uint64_t epoch = dataplane::random_epoch();
+  std::uint64_t sent = 0;
+  std::chrono::steady_clock::time_point deadline = std::chrono::steady_clock::now() + kProbeTimeout;
+  std::chrono::steady_clock::time_point send_at = {};
+};
 
 /// One round of questions and the answers so far.
 struct Survey {
@@ -23,6 +32,7 @@ struct Survey {
   /// The newest configuration that an acceptor has told.
   std::optional<consensus::Configuration> members = {};
   Clock::time_point ask_again_at = {};
+  std::optional<SurveyProbe> probe = {};
 
   /// Whether everybody has answered, or the time is up.
   bool finished() const;
@@ -42,9 +52,12 @@ class Surveyor {
  private:
   void receive(std::span<Survey* const> surveys);
   void ask(const NodeAnswer& node);
+  void send_probe(SurveyProbe& probe, const std::vector<NodeAnswer>& nodes);
 
   const consensus::Configuration founders_;
   const std::uint64_t cluster_;
+  const NodeKind orders_;  // the kind of node that takes commands
+  dataplane::BufferPool probe_buffers_;
   dataplane::LinkTransport links_;  // acceptors send their configuration over a link
   consensus::Greeter greeter_;
   consensus::Port port_;

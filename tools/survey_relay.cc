@@ -23,6 +23,9 @@ Result<Survey> parse_survey(const std::string& query) {
     if (key == "ms") {
       const std::from_chars_result read = std::from_chars(value.data(), end, patience_ms);
       if (read.ec == std::errc{} && read.ptr == end && patience_ms <= kSurveyMsMax) continue;
+    } else if (part == "probe=1") {
+      survey.probe.emplace();
+      continue;
     } else if (key == "acceptor" || key == "replica" || key == "proxy") {
       if (const auto address = dataplane::parse_endpoint(value); address && !address->multicast()) {
         survey.nodes.push_back({"-", key, dataplane::to_string(*address), {}, {}});
@@ -30,7 +33,7 @@ Result<Survey> parse_survey(const std::string& query) {
       }
     }
     return Error{"'" + part + "' is not understood; write ms=1000 (at most " +
-                 std::to_string(kSurveyMsMax) + "), or a node as acceptor=10.0.0.1:4000"};
+                 std::to_string(kSurveyMsMax) + "), probe=1, or a node as acceptor=10.0.0.1:4000"};
   }
   survey.deadline = Survey::Clock::now() + std::chrono::milliseconds(patience_ms);
   return survey;
@@ -48,7 +51,8 @@ std::string survey_text(const Survey& survey) {
     reply["nodes"].push_back({{"kind", node.kind},
                               {"address", node.address},
                               {"told", node.told},
-                              {"refusal", node.refusal}});
+                              {"refusal", node.refusal},
+                              {"executed_probe", node.executed_probe}});
   }
   return reply_text(reply);
 }
@@ -66,7 +70,8 @@ dataplane::Endpoint relay_endpoint(const ClusterConfig& cluster, const Server& s
 
 void SurveyRelay::ask(const std::string& query, TelemetryReply reply) {
   Result<Survey> survey = parse_survey(query);
-  if (requests_.size() == kRelayedSurveysMax) survey = Error{"too many are asking; ask again"};
+  if (requests_.size() == kRelayedSurveysMax)
+    survey = Error{"too many status requests are under way; try again"};
   if (!survey) return reply.send(reply_text({{"error", survey.error().message}}));
   // Late answers to earlier surveys say nothing about the present.
   if (!busy()) surveyor_.emplace(cluster_, *device_).poll({});
@@ -90,6 +95,10 @@ Status survey_through(const std::string& socket_path, std::chrono::milliseconds 
                       ClusterAnswers& answers) {
   std::string request = std::string(kSurveyPath) + "?ms=" + std::to_string(patience.count());
   for (const NodeAnswer& node : answers.nodes) request += "&" + node.kind + "=" + node.address;
+  if (answers.probed) {
+    request += "&probe=1";
+    patience = std::max<std::chrono::milliseconds>(patience, kProbeTimeout);
+  }
   const auto text = fetch_telemetry(socket_path, request, patience + std::chrono::seconds(2));
   if (!text) return text.error();
   const nlohmann::json reply = nlohmann::json::parse(*text, nullptr, false);
@@ -104,6 +113,7 @@ Status survey_through(const std::string& socket_path, std::chrono::milliseconds 
     }
     node->told = told["told"];
     node->refusal = told["refusal"];
+    node->executed_probe = told.value("executed_probe", false);
   }
   return {};
 }

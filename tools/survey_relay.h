@@ -23,8 +23,9 @@ class SurveyRelay {
   SurveyRelay(const ClusterConfig& cluster, std::unique_ptr<dataplane::Transport> device)
       : cluster_(cluster), device_(std::move(device)) {}
 
-  /// Begins the survey that `query` describes, as "ms=1000&acceptor=10.0.0.1:4000&proxy=...". The
-  /// reply is {"members", "nodes": [{"kind", "address", "told", "refusal"}]}, or {"error"}.
+  /// Begins the survey that `query` describes, as "ms=1000&probe=1&acceptor=10.0.0.1:4000&...". The
+  /// reply is {"members", "nodes": [{"kind", "address", "told", "refusal", "executed_probe"}]}, or
+  /// {"error"}.
   void ask(const std::string& query, TelemetryReply reply);
   /// Advances the surveys and replies to those that have finished. Call it every millisecond or so
   /// while busy().

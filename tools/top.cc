@@ -15,9 +15,10 @@
 #include "dataplane/counters.h"
 #include "tools/command_line.h"
 #include "tools/config_command.h"
-#include "tools/telemetry.h"
-
+#include "tools/node_faults.h"
 #include "tools/recovery_text.h"
+#include "tools/store_text.h"
+#include "tools/telemetry.h"
 
 namespace annulus::tools {
 namespace {
@@ -129,12 +130,34 @@ void render_cores(const Interval& interval, std::vector<std::string>& out) {
   }
 }
 
-/// What nodes have on their disks, and what replicas have still to read back.
-void render_disks(const Interval& interval, std::vector<std::string>& out) {
-  std::map<GroupKey, std::uint64_t> all = counters_of(interval.now);
-  for (const Json& gauge : interval.now["gauges"]) {
+/// Every counter and gauge of a snapshot.
+std::map<GroupKey, std::uint64_t> figures_of(const Json& snapshot) {
+  std::map<GroupKey, std::uint64_t> all = counters_of(snapshot);
+  for (const Json& gauge : snapshot["gauges"]) {
     all[{gauge["node"], gauge["stage"], gauge["name"]}] = gauge["value"];
   }
+  return all;
+}
+
+/// The nodes' faults, and how full the replicas' stores are.
+void render_health(const Interval& interval, std::vector<std::string>& out) {
+  const std::map<GroupKey, std::uint64_t> all = figures_of(interval.now);
+  for (const auto& [key, value] : all) {
+    const auto& [node, stage, name] = key;
+    if (value == 0) continue;
+    const std::string label = line("%-14s ", node.c_str());
+    for (const NodeFault& fault : node_faults()) {
+      if (stage == fault.stage && name == fault.gauge) out.push_back(label + fault.sentence);
+    }
+    const auto used = all.find({node, stage, "used_bytes"});
+    if (!stage.starts_with(kServiceStage) || name != "limit_bytes" || used == all.end()) continue;
+    out.push_back(label + store_text(stage.substr(kServiceStage.size()), used->second, value));
+  }
+}
+
+/// What nodes have on their disks, and what replicas have still to read back.
+void render_disks(const Interval& interval, std::vector<std::string>& out) {
+  const std::map<GroupKey, std::uint64_t> all = figures_of(interval.now);
   for (const auto& [key, value] : all) {
     const std::string& node = std::get<0>(key);
     const auto of = [&](const char* stage, const char* name) {
@@ -255,8 +278,9 @@ int show_live(const TopArguments& arguments) {
 int show(const TopArguments& arguments) {
   std::vector<std::string> first = fetch_all(arguments.directory);
   if (first.empty()) {
-    print_error(arguments.directory + ": no running process has its telemetry there; start one (" +
-                program_name() + " dev), or name its directory with --dir");
+    print_error(arguments.directory +
+                ": no running process has a telemetry socket there; start one (" + program_name() +
+                " dev), or give its 'runtime' directory with --dir");
     return 1;
   }
   if (arguments.json) {
@@ -293,7 +317,11 @@ std::vector<std::string> render_top(const std::vector<std::string>& previous,
     }
     intervals.push_back(std::move(interval));
   }
-  std::vector<std::string> out = {line("%-14s %-10s %4s %8s", "PROCESS", "", "CPU", "USEFUL")};
+  std::vector<std::string> out;
+  // This comes first because the screen may be too short for everything.
+  for (const Interval& interval : intervals) render_health(interval, out);
+  if (!out.empty()) out.push_back("");
+  out.push_back(line("%-14s %-10s %4s %8s", "PROCESS", "", "CPU", "USEFUL"));
   for (const Interval& interval : intervals) render_cores(interval, out);
   out.push_back("");
   out.push_back(line("%-14s %-10s %4s %8s %12s %8s %10s %s", "NODE", "STAGE", "CPU", "USEFUL",
@@ -312,16 +340,20 @@ std::vector<std::string> render_top(const std::vector<std::string>& previous,
 }
 
 void add_top_command(CLI::App& app, int& status) {
-  CLI::App* command = app.add_subcommand("top", "Live counters of the processes on this machine");
+  CLI::App* command =
+      app.add_subcommand("top", "Show live counters of the processes on this machine");
   auto arguments = std::make_shared<TopArguments>();
   arguments->directory = default_runtime_directory();
-  command->add_option("--dir", arguments->directory, "Where the telemetry sockets lie")
+  command
+      ->add_option("--dir", arguments->directory,
+                   "Directory of the telemetry sockets ('runtime' in [process])")
       ->capture_default_str();
   command->add_option("--interval", arguments->interval, "Seconds between two readings")
       ->check(CLI::Range(0.1, 3'600.0))
       ->capture_default_str();
-  command->add_flag("--once", arguments->once, "Print one screen as text, and end");
-  command->add_flag("--json", arguments->json, "Print every process's snapshot, and end");
+  command->add_flag("--once", arguments->once, "Print one screen as text and exit");
+  command->add_flag("--json", arguments->json,
+                    "Print the counters of every process as JSON and exit");
   command->callback([arguments, &status] { status = show(*arguments); });
 }
 

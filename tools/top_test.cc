@@ -69,6 +69,18 @@ TEST(Top, ShowsCheckpointsThatFailAndTheTimeThatAFetchStillTakes) {
   EXPECT_TRUE(any_line_has(lines, {"replica1", "fetches 12 key classes", "about 7 s left"}));
 }
 
+TEST(Top, ShowsFaultsAndHowFullTheStoreIs) {
+  dataplane::Registry registry;
+  registry.add({"replica1", "service.kv", "used_bytes", [] { return std::uint64_t{8} << 20; }});
+  registry.add({"replica1", "service.kv", "limit_bytes", [] { return std::uint64_t{32} << 20; }});
+  registry.add({"replica1", "cluster", "checkpoint_failing", [] { return std::uint64_t{1}; }});
+  registry.add({"replica2", "cluster", "checkpoint_failing", [] { return std::uint64_t{0}; }});
+  const std::vector<std::string> lines = render_top({}, {snapshot_json(registry, "server1")});
+  EXPECT_TRUE(any_line_has(lines, {"replica1", "kv 25 % full (8 of 32 MiB)"}));
+  EXPECT_TRUE(any_line_has(lines, {"replica1", "cannot write its checkpoint"}));
+  EXPECT_FALSE(any_line_has(lines, {"replica2"}));
+}
+
 TEST(Top, AProcessStartedAgainCountsFromZero) {
   dataplane::Registry registry;
   dataplane::Counters<StageCounter> stage;

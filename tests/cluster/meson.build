@@ -14,6 +14,7 @@ foreach name, command : {
   'divergence': [files('divergence.py'), fragile],
   'durable': [files('durable.py'), annulus],
   'fragile_service': [files('fragile.py'), fragile],
+  'health': [files('health.py'), annulus],
   'history': [files('history.py'), annulus],
   'identity': [files('identity.py'), annulus],
   'kv_client': [files('kv_client.py'), annulus, kv_client],
@@ -96,6 +97,10 @@ foreach name, arguments : {
 endforeach
 
 # Real processes over real and virtual devices.
+netns = find_program('netns.sh')
+test('blocked_multicast', netns,
+     args: ['6', '1500', python.full_path(), files('blocked_multicast.py'), annulus],
+     suite: 'cluster', timeout: 300)
 if dpdk.found()
   dpdk_peer = executable('dpdk_peer', 'dpdk_peer.cc', link_with: dataplane_dpdk,
                          dependencies: [cli11, json], kwargs: here)
@@ -103,7 +108,6 @@ if dpdk.found()
        suite: 'cluster', timeout: 180, is_parallel: false)
   test('shared_memory', python, args: [files('shared_memory_test.py'), annulus,
        dpdk_peer], suite: 'cluster', timeout: 180, is_parallel: false)
-  netns = find_program('netns.sh')
   foreach device, mtu : {'af_packet': '1500', 'af_packet_jumbo': '9000', 'af_xdp': '1500'}
     test('veth_' + device, netns,
          args: ['--kernel', '3', '3', mtu, python.full_path(), files('veth_test.py'),

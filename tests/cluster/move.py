@@ -161,7 +161,8 @@ def grows(cluster):
     cluster.under_load(lambda: cluster.move("3 --to replica5"))
     assert cluster.groups() == {"0-1": ["replica1", "replica2"], "2": ["replica3", "replica4"],
                                 "3": ["replica5"]}
-    assert "cannot go" in cluster.type("annulus cluster remove replica5 --config cluster.toml", 1)
+    told = cluster.type("annulus cluster remove replica5 --config cluster.toml", 1)
+    assert "cannot be removed" in told, told
     cluster.said("replica1", "holds partitions 0-1\n")
 
 

@@ -100,7 +100,7 @@ def all_disks_lost(cluster, port):
         (directory / name).rename(directory / f"{name}.lost")
     for name in REPLICAS:
         cluster.start(name)
-    waits_for(cluster, "no replica has a state from which the logs go on")
+    waits_for(cluster, "no replica has a checkpoint that the logs continue from")
     has_said(cluster, "replica1", "gets none")
     cluster.kill("replica2")
     shutil.rmtree(directory / "replica2")

@@ -85,7 +85,7 @@ def last_holder_stays(cluster, port, first):
     told = subprocess.run([cluster.annulus, "cluster", "remove", "replica1", "--config",
                            f"{cluster.directory}/cluster.toml"], capture_output=True, text=True,
                           timeout=60, check=False)
-    assert told.returncode == 1 and "its disk may have the only one" in told.stderr, told
+    assert told.returncode == 1 and "its disk may have the only copy" in told.stderr, told
     cluster.start("replica1")
     cluster.reports(lambda report, _: report["healthy"])
     read_all(port, first + ROUNDS - 1)
