@@ -22,6 +22,7 @@ foreach name, command : {
   'members_memory': [files('members.py'), annulus, 'memory'],
   'metrics_port': [files('metrics_port.py'), annulus],
   'monitoring': [files('monitoring.py'), annulus],
+  'named_settings': [files('named_settings.py'), annulus],
   'process_log': [files('process_log.py'), annulus, dpdk.found() ? 'hub' : []],
   'ranges': [files('ranges.py'), annulus],
   'reads': [files('reads.py'), annulus],
