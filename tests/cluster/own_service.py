@@ -62,7 +62,7 @@ def commands_know_the_service(accounts, directory):
     text = Path(config).read_text()
     other.write_text(text.replace('name = "accounts"', 'name = "acounts"'))
     assert "did you mean 'accounts'?" in run(accounts, "config", "check", str(other), code=1)
-    assert "has no service 'accounts'; it has: acounts" in run(
+    assert "has no service 'accounts'; its services are: acounts" in run(
         accounts, "transfer", str(other), "1", "2", "1", code=1)
 
 
