@@ -97,6 +97,7 @@ enum class Defect : std::uint8_t {
   kOrderHashNotLogged,      // an acceptor forgets the running hash of the order when it restarts
   kOutvotedReplicaAnswers,  // a replica goes on although the others agree on another state
   kCorruptReplicaAnswers,   // a replica goes on although its state does not match its own hash
+  kLocalLimitUsed,          // a replica refuses writes by its own memory limit
   kCount,
 };
 
@@ -187,6 +188,7 @@ constexpr std::array<const char*, static_cast<std::size_t>(Defect::kCount)> kDef
     "order-hash-not-logged",
     "outvoted-replica-answers",
     "corrupt-replica-answers",
+    "local-limit-used",
 };
 
 #ifdef ANNULUS_SIMULATION

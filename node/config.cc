@@ -78,7 +78,8 @@ std::string list_members(const Members& members) {
 /// Writes the effective configuration, section by section.
 class Writer {
  public:
-  void cluster(const ClusterConfig& cluster) {
+  /// With `shared`, it writes only what must be equal on all nodes.
+  void cluster(const ClusterConfig& cluster, bool shared = false) {
     out_ << "[cluster]\nid = " << cluster.id << "\nmode = \"" << to_string(cluster.mode)
          << "\"\ntransport = \"" << to_string(cluster.transport) << "\"\ndurability = \""
          << to_string(cluster.durability) << "\"\n";
@@ -93,8 +94,12 @@ class Writer {
          << "\nsessions = " << limits.sessions
          << "\nsession_memory_mb = " << limits.session_memory_mb << "\n";
     for (const ServiceConfig& service : cluster.services) {
-      out_ << "\n[[services]]\nname = \"" << service.name << "\"\nmemory_mb = " << service.memory_mb
-           << "\n";
+      out_ << "\n[[services]]\nname = \"" << service.name << "\"\n";
+      if (shared) out_ << "position = " << &service - cluster.services.data() + 1 << "\n";
+      // The limits of the built-in services are replicated state, so their memory may differ.
+      if (!shared || (service.name != "kv" && service.name != "btree")) {
+        out_ << "memory_mb = " << service.memory_mb << "\n";
+      }
       if (!service.skip.empty()) out_ << "skip = " << quoted(service.skip) << "\n";
       if (service.partitions_begin.empty()) continue;
       out_ << "partitions_begin = [";
@@ -276,14 +281,14 @@ std::string to_toml(const Config& config) {
 
 std::uint64_t fingerprint(const ClusterConfig& cluster) {
   Writer writer;
-  writer.cluster(cluster);
+  writer.cluster(cluster, true);
   const std::string text = writer.text();
   return dataplane::hash_bytes(std::as_bytes(std::span(text)));
 }
 
 std::string shared_settings(const ClusterConfig& cluster) {
   Writer writer;
-  writer.cluster(cluster);
+  writer.cluster(cluster, true);
   std::istringstream lines(writer.text());
   std::string text;
   std::string table;

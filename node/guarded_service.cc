@@ -204,6 +204,7 @@ class Guarded : public Base {
       first_copy_.on_executed(some, answers);
     });
   }
+  statemachine::MemoryLimit* memory_limit() override { return service_->memory_limit(); }
   statemachine::SegmentStore& segments() override { return service_->segments(); }
   Status on_segment_installed(statemachine::SegmentId id) override {
     return service_->on_segment_installed(id);

@@ -9,6 +9,7 @@ embed = static_library('embed', files(
     'node_checkpoint.cc',
     'node_log.cc',
     'partitions.cc',
+    'recorded_settings.cc',
     'services.cc',
   ), link_with: [proxy, recovery], kwargs: here)
 

@@ -16,6 +16,7 @@
 #include "node/node_checkpoint.h"
 #include "node/node_log.h"
 #include "node/partitions.h"
+#include "node/recorded_settings.h"
 #include "proxy/proxy.h"
 #include "recovery/order_file.h"
 #include "recovery/recovery_roles.h"
@@ -240,10 +241,12 @@ recovery::CheckpointOptions checkpoint_options(const ClusterConfig& cluster,
 
 class ReplicaHost final : public Node {
  public:
-  static Result<std::unique_ptr<Node>> make(const NodeSetup& setup, Services services) {
+  static Result<std::unique_ptr<Node>> make(const NodeSetup& setup, Services services,
+                                            const RecordedSettings& recorded) {
     recovery::CheckpointOptions options = checkpoint_options(setup.cluster, services);
     options.verified = setup.recovery == "classic";
-    auto host = std::make_unique<ReplicaHost>(setup, std::move(services), options.state_bytes_max);
+    auto host = std::make_unique<ReplicaHost>(setup, std::move(services), options.state_bytes_max,
+                                              recorded);
     const auto sink = host->worker_.sink();
     auto checkpoint = open_node_checkpoint(setup.cluster, setup.node, options, *sink);
     if (!checkpoint) return checkpoint.error();
@@ -251,7 +254,8 @@ class ReplicaHost final : public Node {
     return std::unique_ptr<Node>(std::move(host));
   }
 
-  ReplicaHost(const NodeSetup& setup, Services services, std::uint64_t state_bytes_max)
+  ReplicaHost(const NodeSetup& setup, Services services, std::uint64_t state_bytes_max,
+              const RecordedSettings& recorded)
       : Node(setup.node.name),
         services_(std::move(services)),
         state_(state_bytes_max),
@@ -259,7 +263,7 @@ class ReplicaHost final : public Node {
         replies_(kReplyRing),
         proposals_(kProposalRing),
         epoch_(start_epoch()),
-        worker_(worker(setup), borrowed(),
+        worker_(worker(setup, recorded), borrowed(),
                 Worker::Rings{deliveries_, replies_, proposals_, &state_}) {}
   std::vector<Stage*> stages() override {
     std::vector<Stage*> stages{&*learner_, &worker_};
@@ -307,13 +311,14 @@ class ReplicaHost final : public Node {
     options.receiver.log_bytes = value_log_bytes(setup.cluster, services_bytes(services_));
     return options;
   }
-  WorkerOptions worker(const NodeSetup& setup) const {
+  WorkerOptions worker(const NodeSetup& setup, const RecordedSettings& recorded) const {
     WorkerOptions options = worker_options(setup.cluster, setup.node, setup.workers);
     options.starts = partition_starts(setup.cluster, services_);
     options.execution = setup.execution;
     options.speculates = setup.speculation;
     if (setup.verify_state) options.audit_period = statemachine::kAuditPeriod;
     options.epoch = epoch_;
+    options.limits = recorded.limit_options(setup);
     const auto replica = setup.ring.learner_index(setup.node.id);
     CHECK(replica.has_value());
     options.replies.replica = static_cast<std::uint16_t>(*replica);
@@ -364,9 +369,6 @@ Result<std::unique_ptr<Node>> make_proxy(const NodeSetup& setup) {
   options.deadline = setup.node.command_deadline_ms * kMillisecond;
   options.services = {.kv = service_id(setup.cluster.services, "kv"),
                       .btree = service_id(setup.cluster.services, "btree")};
-  for (const ServiceConfig& service : setup.cluster.services) {
-    if (service.name == "kv") options.state_bytes_max = std::uint64_t{service.memory_mb} << 20;
-  }
   auto password = proxy::read_password(setup.node.password_file);
   if (!password) return password.error();
   options.password = std::move(password).value();
@@ -426,15 +428,15 @@ statemachine::ClientOptions client_options(const ClusterConfig& cluster, consens
 }
 
 Result<std::unique_ptr<Node>> make_node(const NodeSetup& setup, const ServiceFactory& services) {
-  switch (setup.node.kind) {
-    case NodeKind::kAcceptor:
-      return make_acceptor(setup);
-    case NodeKind::kReplica:
-      return ReplicaHost::make(setup, services());
-    case NodeKind::kProxy:
-      return make_proxy(setup);
-  }
-  __builtin_unreachable();
+  if (setup.node.kind == NodeKind::kProxy) return make_proxy(setup);
+  const auto recorded = RecordedSettings::check(setup);
+  if (!recorded) return recorded.error();
+  auto node = setup.node.kind == NodeKind::kAcceptor
+                  ? make_acceptor(setup)
+                  : ReplicaHost::make(setup, services(), *recorded);
+  if (!node) return node;
+  if (Status written = recorded->write(); !written) return written.error();
+  return node;
 }
 
 namespace {

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <cctype>
+#include <chrono>
 
 #include "node/config.h"
 #include "node/guarded_service.h"
@@ -36,6 +37,11 @@ std::unique_ptr<statemachine::Service> make_guarded(const ServiceMaker& maker,
   return guard_service(make(), maker.name, skip, maker.redis ? MakeService() : make);
 }
 
+std::uint64_t machine_time_ms() {
+  const auto since_1970 = std::chrono::system_clock::now().time_since_epoch();
+  return static_cast<std::uint64_t>(since_1970 / std::chrono::milliseconds(1));
+}
+
 Status check_name(const ServiceMaker& maker, const std::vector<ServiceMaker>& makers) {
   const std::string& name = maker.name;
   const auto plain = [](unsigned char c) { return std::isalnum(c) != 0 || c == '-' || c == '_'; };
@@ -56,13 +62,15 @@ Status check_name(const ServiceMaker& maker, const std::vector<ServiceMaker>& ma
 }  // namespace
 
 ServiceMaker kv_service() {
-  return {.name = "kv",
-          .make =
-              [](const ServiceSetup& setup) {
-                return std::make_unique<statemachine::kv::KvService>(statemachine::kv::KvOptions{
-                    .service = setup.id, .limit_bytes = setup.memory_bytes});
-              },
-          .redis = true};
+  return {
+      .name = "kv",
+      .make =
+          [](const ServiceSetup& setup) {
+            return std::make_unique<statemachine::kv::KvService>(statemachine::kv::KvOptions{
+                .service = setup.id, .limit_bytes = setup.memory_bytes, .clock = machine_time_ms});
+          },
+      .redis = true,
+      .memory_decides_results = false};
 }
 
 ServiceMaker btree_service() {
@@ -74,7 +82,8 @@ ServiceMaker btree_service() {
                                                       .limit_bytes = setup.memory_bytes});
               },
           .class_at = statemachine::btree::class_of,
-          .redis = true};
+          .redis = true,
+          .memory_decides_results = false};
 }
 
 Status offer_services(std::vector<ServiceMaker> makers) {
@@ -96,6 +105,12 @@ bool offers_redis() {
 bool has_ordered_keys(const std::string& name) {
   return std::ranges::any_of(offered_services(), [&](const ServiceMaker& maker) {
     return maker.name == name && maker.class_at != nullptr;
+  });
+}
+
+bool memory_may_decide_results(const std::string& name) {
+  return std::ranges::any_of(offered_services(), [&](const ServiceMaker& maker) {
+    return maker.name == name && maker.memory_decides_results;
   });
 }
 

@@ -34,6 +34,9 @@ struct ServiceMaker {
   /// configuration can say where partitions begin.
   std::uint32_t (*class_at)(std::uint64_t key) = nullptr;
   bool redis = false;  // proxies serve it: kv_service() and btree_service() alone
+  /// False if the service never refuses a command, or executes it otherwise, because of
+  /// ServiceSetup::memory_bytes. Only then may `memory_mb` change once there is data on disk.
+  bool memory_decides_results = true;
 };
 /// Of a class that keeps its state in ordinary containers, made anew for each state it is to load.
 template <std::derived_from<statemachine::StateMachine> Machine>
@@ -42,7 +45,7 @@ ServiceMaker state_machine(std::string name) {
     return statemachine::make_service(
         name, setup.id, [] { return std::make_unique<Machine>(); }, setup.memory_bytes);
   };
-  return {.name = std::move(name), .make = make};
+  return {.name = std::move(name), .make = make, .memory_decides_results = false};
 }
 ServiceMaker kv_service();
 ServiceMaker btree_service();
@@ -64,6 +67,9 @@ ServiceFactory services_of(std::vector<ServiceMaker> makers,
 
 /// Whether `partitions_begin` means something for a service of that name.
 bool has_ordered_keys(const std::string& name);
+
+/// Whether a service of that name may execute commands differently under another `memory_mb`.
+bool memory_may_decide_results(const std::string& name);
 
 /// The names that [[services]] accepts.
 const std::vector<std::string>& service_names();

@@ -34,7 +34,8 @@ std::string_view subject_of(const CommandInfo& command) {
   for (const std::string_view group : {"string", "connection", "btree", "bitmap", "scripting"}) {
     if (command.group == group) return group;
   }
-  return command.kind == CommandKind::kReplicated ? "keyspace" : "";
+  const bool admin = (command.traits & kAdmin) != 0;
+  return command.kind == CommandKind::kReplicated && !admin ? "keyspace" : "";
 }
 
 std::vector<std::string_view> categories_of(const CommandInfo& command) {
@@ -153,6 +154,8 @@ std::string_view operands_of(CommandId id) {
       return " [FILTERBY (MODULE <name>|ACLCAT <category>|PATTERN <pattern>)]";
     case CommandId::kConfigGet:
       return " <pattern> [<pattern> ...]";
+    case CommandId::kConfigSet:
+      return " <parameter> <value>";
     default:
       return {};
   }

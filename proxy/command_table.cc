@@ -195,6 +195,8 @@ constexpr CommandInfo kCommands[] = {
      "Show helpful text about the different subcommands"},
     {Id::kConfigGet, kLocal, "config|get", -3, kAdmin, 0, 0, 0, "2.0.0", "server",
      "Get the values of configuration parameters"},
+    {Id::kConfigSet, kReplicated, "config|set", -4, kAdmin | kNotInMulti, 0, 0, 0, "2.0.0",
+     "server", "Set the cluster's memory limit or its time"},
     {Id::kHelp, kLocal, "config|help", 2, 0, 0, 0, 0, "5.0.0", "server",
      "Show helpful text about the different subcommands"},
 };

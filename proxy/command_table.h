@@ -94,6 +94,7 @@ enum class CommandId : std::uint8_t {
   kBitCount,
   kEval,
   kEvalSha,
+  kConfigSet,
   kBtInsert,
   kBtDelete,
   kBtRange,

@@ -241,6 +241,43 @@ TEST(Scripts, AreKnownByTheirTextAndThenByTheirDigest) {
   EXPECT_TRUE(p.request->unsupported());
 }
 
+TEST(Scripts, ThatOnlyLookLikeKnownOnesAreRefused) {
+  const std::string count = "return redis.call('incrby',KEYS[1],ARGV[1])";
+  const std::string down =
+      "if redis.call('exists', KEYS[1]) == 1 then return redis.call('decrby', KEYS[1], ARGV[1]) "
+      "else return ";
+  for (const std::string& same :
+       {count, "-- adds\r\n" + count + "; -- done", down + "\"NEX\" end"}) {
+    EXPECT_NE(Scripts::recognise(same), KnownScript::kUnknown) << same;
+  }
+  for (const std::string& other : std::vector<std::string>{
+           count + " --[[ cents ]] * 100", "--[[\n" + count + "\n--]]",
+           "--[=[\n" + count + "\n--]=]", count + " -- cents\r* 100", ";" + count, count + ";;",
+           "RETURN" + count.substr(6), "returnredis.call('incrby',KEYS[1],ARGV[1])",
+           "return redis.call('incr by',KEYS[1],ARGV[1])",
+           "return redis.call('incrby\",KEYS[1],ARGV[1])",
+           "return redis.call('incrby',keys[1],argv[1])", down + "'nex' end", down + "'N EX' end",
+           down + "'NEX", ""}) {
+    EXPECT_EQ(Scripts::recognise(other), KnownScript::kUnknown) << other;
+    EXPECT_EQ(Scripts().load(other), "") << other;
+  }
+}
+
+TEST(Request, RefusesAnExpiryTimeThatCannotBeStored) {
+  Preparer p;
+  EXPECT_EQ(p.prepare({"PEXPIREAT", "k", "72057594037927935"}), "");
+  for (const std::vector<std::string>& words :
+       std::vector<std::vector<std::string>>{{"PEXPIREAT", "k", "72057594037927936"},
+                                             {"EXPIREAT", "k", "99999999999999"},
+                                             {"EXPIRE", "k", "99999999999999"},
+                                             {"SET", "k", "v", "EXAT", "99999999999999"},
+                                             {"SETEX", "k", "99999999999999", "v"},
+                                             {"GETEX", "k", "EX", "99999999999999"}}) {
+    EXPECT_EQ(p.prepare(words).substr(0, 24), "ERR invalid expire time:") << words[0];
+    EXPECT_TRUE(p.request->unsupported());
+  }
+}
+
 std::string rendered(ReplyShape shape, CommandStatus status, const std::string& reply) {
   ChunkPool pool(64);
   ByteChain chain;

@@ -35,6 +35,7 @@ enum class ProxyCounter : std::uint8_t {
   kPausedOutput,        // a connection was not read because of its unread replies
   kNotAcceptedInTime,   // commands refused because the cluster did not take them in time
   kSessionsOpened,
+  kClockSkewSeconds,  // between this machine and the cluster; 0 while they agree
   kCount,
 };
 
@@ -69,5 +70,6 @@ struct annulus::dataplane::CounterNames<annulus::proxy::ProxyCounter> {
                "back_pressure",
                "paused_output",
                "not_accepted_in_time",
-               "sessions_opened"};
+               "sessions_opened",
+               "clock_skew_seconds"};
 };

@@ -3,6 +3,7 @@
 #include <arpa/inet.h>
 #include <fnmatch.h>
 
+#include <algorithm>
 #include <utility>
 #include <vector>
 
@@ -89,10 +90,13 @@ void LocalCommands::auth(Strings arguments, Connection& connection, RespWriter& 
   writer.ok();
 }
 
-/// SCRIPT LOAD, EXISTS and FLUSH. What is not known is not kept, and EXISTS says so.
+/// SCRIPT LOAD, EXISTS and FLUSH.
 void LocalCommands::script(const CommandInfo& command, Strings arguments,
                            RespWriter& writer) const {
-  if (command.id == CommandId::kScriptLoad) return writer.bulk(scripts_.load(arguments[2]));
+  if (command.id == CommandId::kScriptLoad) {
+    const std::string digest = scripts_.load(arguments[2]);
+    return digest.empty() ? writer.error(kUnsupportedScript) : writer.bulk(digest);
+  }
   if (command.id == CommandId::kScriptExists) {
     writer.array(arguments.size() - 2);
     for (const std::string_view digest : arguments.subspan(2)) {
@@ -124,8 +128,7 @@ void LocalCommands::wait(Strings arguments, RespWriter& writer) const {
 }
 
 void LocalCommands::execute(const CommandInfo& command, Strings arguments, Connection& connection,
-                            Nanos now, RespWriter& writer,
-                            std::optional<std::uint64_t> keys) const {
+                            Nanos now, RespWriter& writer, const StoreFacts& store) const {
   switch (command.id) {
     case CommandId::kPing:
       return ping(arguments, writer);
@@ -150,11 +153,11 @@ void LocalCommands::execute(const CommandInfo& command, Strings arguments, Conne
     case CommandId::kSelect:
       return select(arguments, writer);
     case CommandId::kInfo:
-      return info(arguments, now, keys, writer);
+      return info(arguments, now, store, writer);
     case CommandId::kHelp:
       return command_help(command.name.substr(0, command.name.find('|')), writer);
     case CommandId::kConfigGet:
-      return config_get(arguments, writer);
+      return config_get(arguments, store, writer);
     case CommandId::kCommand:
     case CommandId::kCommandCount:
     case CommandId::kCommandDocs:
@@ -331,7 +334,14 @@ void LocalCommands::client_list(Strings arguments, Nanos now, RespWriter& writer
   writer.verbatim(text);
 }
 
-void LocalCommands::config_get(Strings arguments, RespWriter& writer) const {
+bool asks_for(std::span<const std::string_view> arguments, const char* parameter) {
+  return std::ranges::any_of(arguments.subspan(2), [parameter](std::string_view pattern) {
+    return fnmatch(std::string(pattern).c_str(), parameter, FNM_CASEFOLD) == 0;
+  });
+}
+
+void LocalCommands::config_get(Strings arguments, const StoreFacts& store,
+                               RespWriter& writer) const {
   const std::pair<std::string_view, std::string> parameters[] = {
       {"appendonly", "no"},
       {"bind", facts_.address},
@@ -340,7 +350,7 @@ void LocalCommands::config_get(Strings arguments, RespWriter& writer) const {
       {"client-query-buffer-limit", std::to_string(kCommandBytesMax)},
       {"databases", "1"},
       {"maxclients", std::to_string(facts_.clients_max)},
-      {"maxmemory", std::to_string(facts_.state_bytes_max)},
+      {"maxmemory", store.status ? std::to_string(store.status->limit_bytes.get()) : ""},
       {"maxmemory-clients", std::to_string(facts_.reply_bytes_max)},
       {"maxmemory-policy", "noeviction"},
       {"port", std::to_string(facts_.port)},
@@ -352,13 +362,8 @@ void LocalCommands::config_get(Strings arguments, RespWriter& writer) const {
   };
   std::vector<const std::pair<std::string_view, std::string>*> matches;
   for (const auto& parameter : parameters) {
-    for (std::size_t i = 2; i < arguments.size(); ++i) {
-      const std::string pattern(arguments[i]);
-      if (fnmatch(pattern.c_str(), parameter.first.data(), FNM_CASEFOLD) == 0) {
-        matches.push_back(&parameter);
-        break;
-      }
-    }
+    if (parameter.first == "maxmemory" && !store.status) continue;
+    if (asks_for(arguments, parameter.first.data())) matches.push_back(&parameter);
   }
   writer.map(matches.size());
   for (const auto* match : matches) {

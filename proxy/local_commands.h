@@ -11,6 +11,7 @@
 #include "proxy/connection.h"
 #include "proxy/resp_writer.h"
 #include "proxy/scripts.h"
+#include "statemachine/kv/kv_codec.h"
 
 namespace annulus::proxy {
 
@@ -26,7 +27,12 @@ struct ProxyFacts {
   std::string mode;                   // "replicated" or "client-server"
   std::uint64_t reply_bytes_max = 0;  // of all clients together
   std::string password;               // empty: none
-  std::uint64_t state_bytes_max = 0;  // of the key-value store; 0: not known
+};
+
+/// What the cluster has said about the key-value store for one command, if it has answered.
+struct StoreFacts {
+  std::optional<std::uint64_t> keys;
+  std::optional<statemachine::kv::KvStatus> status;
 };
 
 class LocalCommands {
@@ -44,13 +50,15 @@ class LocalCommands {
   void set_acceptors(std::uint32_t acceptors) { acceptors_ = acceptors; }
 
   /// Answers one command whose name and arity were checked. kQuit and kClientReply are the proxy's
-  /// own. `keys`: how many there are, where INFO reports them (see reports_keys()).
+  /// own. `store` has what reports_keys() and reports_memory() ask for.
   void execute(const CommandInfo& command, std::span<const std::string_view> arguments,
                Connection& connection, Nanos now, RespWriter& writer,
-               std::optional<std::uint64_t> keys = {}) const;
+               const StoreFacts& store = {}) const;
 
-  /// True if this INFO has a section with the number of keys.
-  static bool reports_keys(std::span<const std::string_view> arguments);
+  /// Whether the command's reply has the number of keys, or the store's memory.
+  static bool reports_keys(const CommandInfo& command, std::span<const std::string_view> arguments);
+  static bool reports_memory(const CommandInfo& command,
+                             std::span<const std::string_view> arguments);
 
  private:
   using Strings = std::span<const std::string_view>;
@@ -64,9 +72,8 @@ class LocalCommands {
   void client(const CommandInfo& command, Strings arguments, Connection& connection, Nanos now,
               RespWriter& writer) const;
   void client_list(Strings arguments, Nanos now, RespWriter& writer) const;
-  void config_get(Strings arguments, RespWriter& writer) const;
-  void info(Strings arguments, Nanos now, std::optional<std::uint64_t> keys,
-            RespWriter& writer) const;
+  void config_get(Strings arguments, const StoreFacts& store, RespWriter& writer) const;
+  void info(Strings arguments, Nanos now, const StoreFacts& store, RespWriter& writer) const;
   std::string client_line(const Connection& connection, Nanos now) const;
 
   std::span<const Connection> connections_;
@@ -77,6 +84,9 @@ class LocalCommands {
   std::uint64_t expiring_ = 0;
   std::uint32_t acceptors_ = 0;
 };
+
+/// Whether one of the patterns of a CONFIG GET matches `parameter`.
+bool asks_for(std::span<const std::string_view> arguments, const char* parameter);
 
 /// COMMAND and its subcommands, from the command table.
 void command_introspection(const CommandInfo& command, std::span<const std::string_view> arguments,

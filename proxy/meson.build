@@ -5,6 +5,7 @@ foreach name, sources : {
     'byte_chain.cc',
     'cluster_time.cc',
     'local_commands.cc',
+    'partition_room.cc',
     'password.cc',
     'proxy.cc',
     'proxy_commands.cc',
@@ -22,6 +23,7 @@ foreach name, sources : {
     'command_table.cc',
     'reply.cc',
     'request.cc',
+    'request_config.cc',
     'request_expiry.cc',
     'request_keys.cc',
     'request_scripts.cc',
@@ -36,6 +38,7 @@ proxy = static_library('proxy', link_whole: proxy_parts, link_with: statemachine
 
 unit_tests += {
   'proxy': [files(
+      'cluster_time_test.cc',
       'commands_test.cc',
       'password_test.cc',
       'proxy_test.cc',

@@ -10,6 +10,7 @@
 #include <algorithm>
 #include <cerrno>
 #include <cstring>
+#include <utility>
 
 namespace annulus::proxy {
 namespace {
@@ -72,6 +73,7 @@ Proxy::Proxy(const ProxyOptions& options, const statemachine::ClientOptions& cli
       client_(with_sessions(client_options, options), configuration, transport, *this),
       transport_descriptor_(client_.wait_descriptor()),
       told_(client_.lanes().size()),
+      room_(options.services.kv),
       chunks_(options.output_chunks),
       // Every command outstanding, and as many that are answered but wait for an earlier one.
       slots_(2 * (options.sessions * options.session_window + kLongSessions * kLongWindow)),
@@ -102,7 +104,7 @@ Result<std::unique_ptr<Proxy>> Proxy::create(const ProxyOptions& options,
   proxy->local_.set_facts({options.address, proxy->port_, proxy->options_.clients_max,
                            client_options.client_server ? "client-server" : "replicated",
                            std::uint64_t{proxy->chunks_.count()} * Chunk::kBytes,
-                           proxy->options_.password, options.state_bytes_max});
+                           proxy->options_.password});
   return proxy;
 }
 
@@ -115,7 +117,8 @@ Status Proxy::listen() {
   if (blocks == MAP_FAILED) {
     return system_error("proxy: cannot reserve input memory for " +
                             std::to_string(options_.clients_max) + " connections",
-                        "lower the maximum of connections");
+                        "lift the limit on address space (ulimit -v unlimited), or allow "
+                        "overcommit (sysctl -w vm.overcommit_memory=1)");
   }
   input_blocks_ = static_cast<char*>(blocks);
   sockaddr_in address{};
@@ -180,10 +183,12 @@ dataplane::PollResult Proxy::poll(Nanos now, std::uint32_t budget) {
     keep_sessions(sessions_, options_.sessions, options_.session_window, kReplyBytesKept, now);
     keep_sessions(long_sessions_, kLongSessions, kLongWindow, kLongReplyBytesKept, now);
   }
+  if (std::exchange(repair_wanted_, false)) repair_time(now);
   std::uint32_t work = take_events(now);
   retry_waiting(waiting_, now);
   retry_waiting(waiting_long_, now);
   work += serve_ready(now);
+  watch_time(now);
   const dataplane::PollResult client = client_.poll(now, budget);
   local_.set_acceptors(client_.acceptors());
   work += client.work + dirty_.size();

@@ -20,6 +20,7 @@
 #include "proxy/connection.h"
 #include "proxy/index_queue.h"
 #include "proxy/local_commands.h"
+#include "proxy/partition_room.h"
 #include "proxy/password.h"
 #include "proxy/request.h"
 #include "statemachine/partitioned_client.h"
@@ -44,7 +45,6 @@ struct ProxyOptions {
   ServiceIds services;
   /// What AUTH wants; empty: anybody may do everything.
   std::string password;
-  std::uint64_t state_bytes_max = 0;  // of the key-value store, to tell who asks; 0: not known
 };
 
 class Proxy final : public dataplane::Stage, private statemachine::CompletionSink {
@@ -126,7 +126,7 @@ class Proxy final : public dataplane::Stage, private statemachine::CompletionSin
   bool control_transaction(Connection& connection, const CommandInfo& command, Nanos now);
   bool run_transaction(Connection& connection, Nanos now);
   void queue_command(Connection& connection, const CommandInfo& command, Nanos now);
-  bool run_info(Connection& connection, Nanos now);
+  bool run_info(Connection& connection, const CommandInfo& command, Nanos now);
   statemachine::SubmitOutcome submit_transaction(Connection& connection, Transaction& transaction,
                                                  ReplyShape shape, Nanos now);
   bool queue_local(Transaction& transaction, const CommandInfo& command);
@@ -155,6 +155,7 @@ class Proxy final : public dataplane::Stage, private statemachine::CompletionSin
   };
   statemachine::SubmitOutcome submit(Connection& connection, const Submission& what, Nanos now,
                                      std::uint32_t& slot, std::span<std::byte>& body);
+  statemachine::SubmitOutcome wait_or_refuse(Connection& connection);
   void reject(Connection& connection, std::string_view error);
   void reject_arity(Connection& connection, const CommandInfo& command);
   void reject_unknown(Connection& connection, const CommandInfo* container);
@@ -168,7 +169,13 @@ class Proxy final : public dataplane::Stage, private statemachine::CompletionSin
   // proxy_time.cc: what makes keys expire.
   void tell_time(const Connection& connection, std::uint32_t place, std::uint32_t stream,
                  Nanos now);
-  void learn_time(const statemachine::Completion& completion);
+  bool time_is_settled() const {
+    return options_.services.kv == 0 || (time_.known() && !repairing_time_);
+  }
+  void watch_time(Nanos now);
+  void repair_time(Nanos now);
+  bool submit_own(const statemachine::kv::KvRequest& request, std::uint64_t tag, Nanos now);
+  void learn_time(const statemachine::Completion& completion, Nanos now);
 
   // proxy_replies.cc: replies of the proxy's own, and those of the cluster.
   template <typename Write>
@@ -218,9 +225,17 @@ class Proxy final : public dataplane::Stage, private statemachine::CompletionSin
   };
   std::vector<Told> told_;            // last, to each partition, and to all
   Nanos expiry_set_at_ = kLongAgo;    // by a command of this proxy, last
-  Nanos expiry_asked_at_ = kLongAgo;  // of the cluster, last
+  Nanos status_asked_at_ = kLongAgo;  // of the cluster, last
+  bool status_wanted_ = false;        // by a command, to learn whether any key expires
+  bool status_pending_ = false;
+  Nanos skew_checked_at_ = kLongAgo;
+  Nanos time_repaired_at_ = kLongAgo;
+  bool repair_wanted_ = false;
+  bool repairing_time_ = false;
   bool expiry_in_use_ = false;        // as the cluster said last
   Nanos watch_wanted_at_ = kLongAgo;  // by a client, last
+
+  PartitionRoom room_;
 
   ChunkPool chunks_;
   std::uint32_t longest_value_ = 0;  // ever sent or received, more or less

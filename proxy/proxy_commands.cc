@@ -209,8 +209,9 @@ bool Proxy::execute_local(Connection& connection, const CommandInfo& command, Na
     return true;
   }
   if (command.id == CommandId::kUnwatch) forget_watched(connection);
-  if (command.id == CommandId::kInfo && LocalCommands::reports_keys(arguments_->all())) {
-    return run_info(connection, now);
+  if (LocalCommands::reports_keys(command, arguments_->all()) ||
+      LocalCommands::reports_memory(command, arguments_->all())) {
+    return run_info(connection, command, now);
   }
   answer(connection, [&](RespWriter& writer) {
     local_.execute(command, arguments_->all(), connection, now, writer);
@@ -260,7 +261,12 @@ bool Proxy::submit_request(Connection& connection, Nanos now) {
                         request_->reply_bytes_likely()};
   switch (submit(connection, what, now, index, body)) {
     case SubmitOutcome::kAccepted:
+      if (index == kNone) {
+        answer_error(connection, error_text(statemachine::CommandStatus::kNoSpace));
+        return true;
+      }
       request_->encode(body);
+      if (place == PartitionMap::kSeveral) room_.grant_headroom(body);
       slots_[index].shape = request_->shape();
       longest_value_ = std::max(longest_value_, request_->long_value_bytes());
       return true;
@@ -275,12 +281,17 @@ bool Proxy::submit_request(Connection& connection, Nanos now) {
   }
 }
 
-/// kSessionNotReady: the cluster had its time; the connection is to be told so.
+/// kSessionNotReady: the cluster had its time; the connection is to be told so. kAccepted with
+/// `index` kNone: the command was not sent, because a partition has no memory for it.
 SubmitOutcome Proxy::submit(Connection& connection, const Submission& what, Nanos now,
                             std::uint32_t& index, std::span<std::byte>& body) {
   if (what.service == options_.services.kv || what.service == statemachine::kSystemService) {
     // A read that may be stale does not wait until the time is told.
     const bool stale = what.flags == statemachine::kStaleRead;
+    if (!stale && !time_is_settled()) {
+      connection.wants_long = false;
+      return wait_or_refuse(connection);
+    }
     tell_time(connection, what.place, stale ? options_.clients_max : connection.index, now);
   }
   const bool in_pieces = what.body_bytes > value_body_bytes_;
@@ -294,6 +305,11 @@ SubmitOutcome Proxy::submit(Connection& connection, const Submission& what, Nano
   if (connection.pending != 0 && several != connection.several) {
     connection.settling = true;
     return SubmitOutcome::kBusy;
+  }
+  if (several) {
+    const PartitionRoom::Verdict verdict = room_.judge(what.service, placed_, now);
+    if (verdict == PartitionRoom::Verdict::kRefuse) return SubmitOutcome::kAccepted;
+    if (verdict == PartitionRoom::Verdict::kWait) return wait_or_refuse(connection);
   }
   index = take_slot(connection);
   if (index == kNone) return SubmitOutcome::kBusy;
@@ -320,11 +336,15 @@ SubmitOutcome Proxy::submit(Connection& connection, const Submission& what, Nano
     sessions.next = sessions.next + 1 == sessions.handles.size() ? 0 : sessions.next + 1;
   }
   give_back(index);
-  if (outcome == SubmitOutcome::kTooLarge) return outcome;
+  return outcome == SubmitOutcome::kTooLarge ? outcome : wait_or_refuse(connection);
+}
+
+/// For a command that cannot be sent now.
+SubmitOutcome Proxy::wait_or_refuse(Connection& connection) {
   if (!connection.refuse_next && !cluster_silent_) return SubmitOutcome::kBusy;
   // Only one connection waits its full time; the others are told at once, until something answers.
   connection.refuse_next = false;
-  cluster_silent_ = cluster_silent_ || !in_pieces;
+  cluster_silent_ = cluster_silent_ || !connection.wants_long;
   counters_[ProxyCounter::kNotAcceptedInTime].add();
   return SubmitOutcome::kSessionNotReady;
 }

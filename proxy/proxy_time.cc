@@ -1,6 +1,9 @@
 // Keys expire by the time that proxies tell the cluster, in the order of commands. A proxy does so
-// before a command that may see it, so that an idle cluster stays idle.
+// before a command that may see it, so that an idle cluster stays idle. It asks for the
+// store's status when it starts, while commands come, and while its clock is skewed.
 #include <algorithm>
+#include <cstdio>
+#include <cstdlib>
 
 #include "proxy/proxy.h"
 
@@ -13,7 +16,10 @@ constexpr Nanos kTellInterval = 10 * kMillisecond;
 constexpr Nanos kUnusedInterval = 100 * kMillisecond;
 /// Whether a key does is asked so often; sooner while none is known to.
 constexpr Nanos kAskInterval = kSecond;
-constexpr std::uint64_t kAskedTag = std::uint64_t{1} << 32 | kNone;
+constexpr std::uint64_t kStatusTag = std::uint64_t{1} << 32 | kNone;
+constexpr std::uint64_t kRepairTag = std::uint64_t{2} << 32 | kNone;
+/// Proxies on machines that disagree must not keep the cluster busy with repairs.
+constexpr Nanos kRepairInterval = 60 * kSecond;
 /// The cluster counts changes, for EXEC, as long as it is told to now and then; and it is for so
 /// long after a WATCH.
 constexpr Nanos kWatchInterval = 10 * kSecond;
@@ -35,7 +41,7 @@ void Proxy::tell_time(const Connection& connection, std::uint32_t place, std::ui
   const bool due = now - time_told_at >= (in_use ? kTellInterval : kUnusedInterval) ||
                    (watch && now - watch_told_at >= kWatchInterval);
   if (!due) return;
-  if (sessions_.handles.empty()) return;
+  if (sessions_.handles.empty() || !time_.known()) return;
   const statemachine::kv::KvRequest request{
       .op = statemachine::kv::KvOp::kTime,
       .flags = static_cast<std::uint8_t>(watch ? statemachine::kv::kWatch : 0),
@@ -58,22 +64,71 @@ void Proxy::tell_time(const Connection& connection, std::uint32_t place, std::ui
   told.time_at = now;
   if (watch) told.watch_at = now;
   counters_[ProxyCounter::kTimesTold].add();
-  if (in_use && now - expiry_asked_at_ < kAskInterval) return;
-  const statemachine::kv::KvRequest question{.op = statemachine::kv::KvOp::kCountExpiring};
-  const auto asked = client_.submit(
-      statemachine::PartitionMap::kSeveral, session, options_.services.kv, statemachine::kReadOnly,
-      body_bytes(question), kAskedTag, now, body, options_.deadline, options_.clients_max);
-  if (asked != statemachine::SubmitOutcome::kAccepted) return;
-  encode(question, body);
-  expiry_asked_at_ = now;
+  status_wanted_ |= !in_use || now - status_asked_at_ >= kAskInterval;
 }
 
-void Proxy::learn_time(const statemachine::Completion& completion) {
-  if (completion.status != statemachine::CommandStatus::kOk) return;
-  const std::int64_t number = statemachine::kv::decode_integer(completion.reply);
-  if (completion.tag != kAskedTag) return time_.learn(number);
-  expiry_in_use_ = number > 0;
-  local_.set_expiring(static_cast<std::uint64_t>(number));
+/// Sends a command of the proxy's own to all partitions. False if no session takes it now.
+bool Proxy::submit_own(const statemachine::kv::KvRequest& request, std::uint64_t tag, Nanos now) {
+  const std::uint8_t flags = read_only(request.op) ? statemachine::kReadOnly : 0;
+  for (const statemachine::SessionHandle session : sessions_.handles) {
+    std::span<std::byte> body;
+    const auto outcome = client_.submit(statemachine::PartitionMap::kSeveral, session,
+                                        options_.services.kv, flags, body_bytes(request), tag, now,
+                                        body, options_.deadline, options_.clients_max);
+    if (outcome != statemachine::SubmitOutcome::kAccepted) continue;
+    encode(request, body);
+    return true;
+  }
+  return false;
+}
+
+/// Publishes the skew of this machine's clock, and asks for the store's status when that is due.
+void Proxy::watch_time(Nanos now) {
+  if (options_.services.kv == 0) return;
+  if (now - skew_checked_at_ >= kAskInterval) {
+    skew_checked_at_ = now;
+    const auto skew_ms = static_cast<std::uint64_t>(std::abs(time_.skew_ms()));
+    counters_[ProxyCounter::kClockSkewSeconds].set(skew_ms / 1'000);
+    status_wanted_ |= skew_ms != 0;
+  }
+  if (status_pending_ || repairing_time_) return;
+  if (!status_wanted_ && time_.known() && !room_.wants_status()) return;
+  if (!submit_own({.op = statemachine::kv::KvOp::kStatus}, kStatusTag, now)) return;
+  status_pending_ = true;
+  status_wanted_ = false;
+  status_asked_at_ = now;
+}
+
+void Proxy::learn_time(const statemachine::Completion& completion, Nanos now) {
+  namespace kv = statemachine::kv;
+  if (completion.tag == kStatusTag) status_pending_ = false;
+  if (completion.tag == kRepairTag) repairing_time_ = false;
+  if (completion.status != statemachine::CommandStatus::kOk || completion.tag == kRepairTag) return;
+  if (completion.tag != kStatusTag) return time_.learn(kv::decode_integer(completion.reply));
+  cluster_silent_ = false;
+  const auto status = kv::decode_as<kv::KvStatus>(completion.reply);
+  time_.learn(status, (now - status_asked_at_) / kMillisecond + 1);
+  room_.learn(status, status_asked_at_);
+  expiry_in_use_ = status.expiring != 0;
+  local_.set_expiring(status.expiring);
+  // While no key has an expiry time, there is nothing for an operator to weigh up.
+  repair_wanted_ =
+      !expiry_in_use_ && now - time_repaired_at_ >= kRepairInterval && time_.cluster_is_wrong();
+}
+
+/// Sets the cluster's calendar time to this machine's. Commands wait until that is done.
+void Proxy::repair_time(Nanos now) {
+  const std::int64_t offset = time_.offset_to_machine();
+  if (!submit_own({.op = statemachine::kv::KvOp::kSetOffset, .first = offset}, kRepairTag, now)) {
+    return;
+  }
+  std::fprintf(stderr,
+               "warning: the cluster's clock is %lld s away from the clocks of this proxy and of "
+               "the replicas. No key has an expiry time, so the proxy corrects it\n",
+               static_cast<long long>(std::abs(time_.skew_ms()) / 1'000));
+  time_.set_offset(offset);
+  repairing_time_ = true;
+  time_repaired_at_ = now;
 }
 
 }  // namespace annulus::proxy

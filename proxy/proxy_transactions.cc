@@ -1,7 +1,6 @@
 // MULTI, EXEC, DISCARD and WATCH: what a connection queued becomes one atomic command of the
 // cluster.
 #include <algorithm>
-#include <optional>
 #include <string>
 
 #include "proxy/proxy.h"
@@ -39,16 +38,20 @@ class Proxy::InTransaction final : public LocalExecutor {
       // Queued like this because its arguments are wrong.
       writer.error(proxy_.request_->prepare(*command, arguments));
     } else {
-      proxy_.local_.execute(*command, arguments, connection_, now_, writer, keys_);
+      proxy_.local_.execute(*command, arguments, connection_, now_, writer, store_);
     }
   }
-  void learn_key_count(std::uint64_t count) override { keys_ = count; }
+  void learn(ReplyShape shape, std::span<const std::byte> reply) override {
+    namespace kv = statemachine::kv;
+    if (shape == ReplyShape::kKeyCount) store_.keys = kv::decode_integer(reply);
+    if (shape == ReplyShape::kStatus) store_.status = kv::decode_as<kv::KvStatus>(reply);
+  }
 
  private:
   Proxy& proxy_;
   Connection& connection_;
   Nanos now_;
-  std::optional<std::uint64_t> keys_;
+  StoreFacts store_;
 };
 
 void Proxy::queue_command(Connection& connection, const CommandInfo& command, Nanos now) {
@@ -87,9 +90,13 @@ void Proxy::queue_command(Connection& connection, const CommandInfo& command, Na
 
 /// A command that the proxy answers itself, or that is an error.
 bool Proxy::queue_local(Transaction& transaction, const CommandInfo& command) {
-  if (command.id == CommandId::kInfo && LocalCommands::reports_keys(arguments_->all())) {
+  const auto scratch = std::as_writable_bytes(std::span(scratch_));
+  if (LocalCommands::reports_keys(command, arguments_->all())) {
     request_->prepare_key_count();
-    const auto scratch = std::as_writable_bytes(std::span(scratch_));
+    if (!transaction.add(chunks_, *request_, scratch)) return false;
+  }
+  if (LocalCommands::reports_memory(command, arguments_->all())) {
+    request_->prepare_status();
     if (!transaction.add(chunks_, *request_, scratch)) return false;
   }
   return transaction.add_local(chunks_, arguments_->all());
@@ -182,17 +189,26 @@ SubmitOutcome Proxy::submit_transaction(Connection& connection, Transaction& tra
                         transaction.body_bytes(), transaction.reply_bytes_likely()};
   const SubmitOutcome outcome = submit(connection, what, now, index, body);
   if (outcome != SubmitOutcome::kAccepted) return outcome;
+  if (index == kNone) {
+    transaction.clear(chunks_);
+    answer(connection, [&](RespWriter& writer) {
+      InTransaction local(*this, connection, now);
+      render_transaction({}, CommandStatus::kNoSpace, {}, local, writer);
+    });
+    return outcome;
+  }
   transaction.encode(body);
+  if (place == statemachine::PartitionMap::kSeveral) room_.grant_headroom(body);
   slots_[index].shape = shape;
   slots_[index].bytes = transaction.take_notes();
   transaction.clear(chunks_);
   return outcome;
 }
 
-/// INFO reports the number of keys, which the cluster knows; without it, if that does not answer.
-bool Proxy::run_info(Connection& connection, Nanos now) {
+/// INFO and CONFIG GET report figures that only the cluster knows. They omit them if it is silent.
+bool Proxy::run_info(Connection& connection, const CommandInfo& command, Nanos now) {
   Transaction info;
-  const bool fits = queue_local(info, *find_command("info"));
+  const bool fits = queue_local(info, command);
   const SubmitOutcome outcome = fits ? submit_transaction(connection, info, ReplyShape::kParts, now)
                                      : SubmitOutcome::kTooLarge;
   info.clear(chunks_);
@@ -201,7 +217,7 @@ bool Proxy::run_info(Connection& connection, Nanos now) {
     return false;
   }
   answer(connection, [&](RespWriter& writer) {
-    local_.execute(*find_command("info"), arguments_->all(), connection, now, writer);
+    local_.execute(command, arguments_->all(), connection, now, writer);
   });
   return true;
 }
@@ -217,6 +233,15 @@ std::span<const char> Proxy::flatten(ByteChain& notes) {
 void Proxy::render(Connection& connection, Slot& slot, const Completion& completion, Nanos now,
                    RespWriter& writer) {
   if (slot.shape == ReplyShape::kWatch) keep_watched(connection, completion);
+  if (slot.shape == ReplyShape::kOffset && completion.status == CommandStatus::kOk) {
+    time_.set_offset(statemachine::kv::decode_integer(completion.reply));
+  }
+  if (connection.several && completion.status == CommandStatus::kNoSpace) {
+    slot.bytes.clear(chunks_);
+    return writer.error(
+        "OOM a partition is out of memory and has refused its part of the command; the other "
+        "partitions may have executed theirs");
+  }
   if (slot.shape != ReplyShape::kTransaction && slot.shape != ReplyShape::kParts) {
     render_reply(slot.shape, completion.status, completion.reply, writer);
     return;

@@ -18,7 +18,9 @@ bool Proxy::watch(Connection& connection, Nanos now) {
   const std::string_view error = request_->prepare_watch(arguments_->all());
   const std::uint32_t keys = arguments_->size() - 1;
   if (!error.empty() || connection.watched_keys + keys > kWatchedKeysMax) {
-    answer_error(connection, error.empty() ? "ERR too many watched keys" : error);
+    answer_error(connection, error.empty()
+                                 ? "ERR too many watched keys: a connection may watch at most 65535"
+                                 : error);
     connection.watch_failed = true;
     return true;
   }

@@ -66,6 +66,12 @@ void render_refused_decimal(std::span<const std::byte> reply, RespWriter& writer
                    : "ERR value is not a valid float");
 }
 
+void render_refused_limit(std::span<const std::byte> reply, RespWriter& writer) {
+  writer.error("ERR CONFIG SET failed: the replicas have memory for at most " +
+               std::to_string(statemachine::kv::decode_integer(reply)) +
+               " bytes; raise memory_mb in [[services]] and restart them one at a time");
+}
+
 void render_keys(ReplyShape shape, std::span<const std::byte> reply, RespWriter& writer) {
   statemachine::kv::Bytes key;
   std::uint64_t count = 0;
@@ -89,6 +95,8 @@ void render_ok(ReplyShape shape, std::span<const std::byte> reply, RespWriter& w
       return writer.ok();
     case ReplyShape::kRename:
     case ReplyShape::kWatch:
+    case ReplyShape::kLimit:
+    case ReplyShape::kOffset:
       return writer.ok();
     case ReplyShape::kOneOrZero:
     case ReplyShape::kRenameNx:
@@ -121,6 +129,7 @@ void render_ok(ReplyShape shape, std::span<const std::byte> reply, RespWriter& w
     case ReplyShape::kParts:
     case ReplyShape::kCondition:
     case ReplyShape::kKeyCount:
+    case ReplyShape::kStatus:
       CHECK(false);  // transaction.h renders these
   }
 }
@@ -139,6 +148,7 @@ void render_reply(ReplyShape shape, CommandStatus status, std::span<const std::b
     const bool renames = shape == ReplyShape::kRename || shape == ReplyShape::kRenameNx;
     if (renames && status == CommandStatus::kNotFound) return writer.error("ERR no such key");
     if (shape == ReplyShape::kRenameNx) return writer.integer(0);
+    if (shape == ReplyShape::kLimit) return render_refused_limit(reply, writer);
     if (shape == ReplyShape::kDecimal) return render_refused_decimal(reply, writer);
     if (shape == ReplyShape::kIncrement || shape == ReplyShape::kDecrement) {
       if (status == CommandStatus::kRefused) return render_refused_increment(reply, writer);
@@ -152,11 +162,13 @@ std::string_view error_text(CommandStatus status) {
   switch (status) {
     case CommandStatus::kTooLarge:
       static_assert(statemachine::kv::kKeyBytesMax == 1'024 &&
-                    statemachine::kv::kValueBytesMax == 1'048'576);
+                    statemachine::kv::kValueBytesMax == 1'048'576 &&
+                    statemachine::kReplyBytesMax == 1'052'672);
       return "ERR key, value or reply is too large: a key has at most 1024 bytes, a value 1048576; "
-             "a reply has the limit that the cluster's configuration sets";
+             "a reply 1052672";
     case CommandStatus::kNoSpace:
-      return "OOM command not allowed: the service's state is at its configured limit";
+      return "OOM command not allowed when used memory > 'maxmemory'. Delete keys, or raise the "
+             "limit: memory_mb in [[services]], or CONFIG SET maxmemory";
     case CommandStatus::kOutcomeUnknown:
       return "ERR outcome unknown: no reply before the deadline; the command may or may not have "
              "been executed";

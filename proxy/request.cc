@@ -75,6 +75,13 @@ void Request::prepare_key_count() {
   CHECK(finish_kv().empty());
 }
 
+void Request::prepare_status() {
+  service_ = services_.kv;
+  kv_ = {.op = KvOp::kStatus};
+  shape_ = ReplyShape::kStatus;
+  CHECK(finish_kv().empty());
+}
+
 std::string_view Request::prepare(const CommandInfo& command, Strings arguments) {
   unsupported_ = false;
   if (command.id >= CommandId::kBtInsert) return prepare_btree(command.id, arguments);
@@ -109,6 +116,11 @@ std::string_view Request::finish_kv() {
       return value_error(kv_.value.size(), kv::kValueBytesMax);
     }
     return key_error(kv_.key.size());
+  }
+  // As in Redis, these work when the store is full, though they may take a few bytes.
+  if (kv_.op == KvOp::kExpire || kv_.op == KvOp::kReadAndExpire ||
+      kv_.op == KvOp::kCompareAndExpire || kv_.op == KvOp::kMove) {
+    kv_.flags |= kv::kUsesHeadroom;
   }
   flags_ = kv::read_only(kv_.op) ? statemachine::kReadOnly : 0;
   body_bytes_ = kv::body_bytes(kv_);
@@ -324,8 +336,11 @@ void Request::encode_clear_all(std::span<std::byte> body) const {
 }
 
 void Request::encode(std::span<std::byte> body) const {
-  if (service_ == statemachine::kSystemService) return encode_clear_all(body);
-  if (service_ == services_.kv) {
+  if (shape_ == ReplyShape::kLimit) {
+    std::memcpy(body.data(), &limit_, sizeof(limit_));
+  } else if (service_ == statemachine::kSystemService) {
+    encode_clear_all(body);
+  } else if (service_ == services_.kv) {
     statemachine::kv::encode(kv_, body);
   } else {
     statemachine::btree::encode(btree_, body);

@@ -48,11 +48,14 @@ enum class ReplyShape : std::uint8_t {
   kRenameNx,   // 1, or 0 when a condition was not met; an error when the key was absent
   kDecimal,    // a number as a bulk string; refused with Redis' texts
   kWatch,      // +OK; the proxy keeps the reply
+  kLimit,      // +OK; refused with the largest possible limit
+  kOffset,     // +OK; the proxy keeps the reply
   // See transaction.h:
   kTransaction,  // an array of such replies
   kParts,        // such replies, one after the other
   kCondition,    // nothing: without it there are no other replies
   kKeyCount,     // nothing; a command of the proxy's own that follows reports the number
+  kStatus,       // nothing; a command of the proxy's own that follows reports the KvStatus
 };
 
 /// Replies are taken to hold no longer values until one is seen.
@@ -76,13 +79,15 @@ class Request {
 
   /// Asks for the number of keys, for a command of the proxy's own.
   void prepare_key_count();
+  /// Asks for the store's KvStatus, for a command of the proxy's own.
+  void prepare_status();
   /// Asks for what WATCH has to keep (KvOp::kVersions). As prepare().
   std::string_view prepare_watch(std::span<const std::string_view> arguments);
   /// Why the last prepare() failed: what Redis would have executed has no counterpart here. False:
   /// Redis answers an error, too.
   bool unsupported() const { return unsupported_; }
 
-  /// The system service for what is an atomic command itself (FLUSHALL).
+  /// The system service for what is an atomic command itself (FLUSHALL), and for a limit.
   std::uint8_t service() const { return service_; }
   std::uint8_t flags() const { return flags_; }  // of statemachine::CommandFlag
   ReplyShape shape() const { return shape_; }
@@ -111,6 +116,7 @@ class Request {
   std::string_view prepare_copy(Strings arguments);
   std::string_view prepare_script(CommandId id, Strings arguments);
   std::string_view prepare_comparison(KnownScript script, Strings arguments);
+  std::string_view prepare_config_set(Strings arguments);
   std::string_view prepare_bits(CommandId id, Strings arguments);
   std::string_view read_time(const CommandInfo& command, TimeForm form, std::string_view amount,
                              bool any);
@@ -134,6 +140,7 @@ class Request {
   std::uint32_t body_bytes_ = 0;
   statemachine::kv::KvRequest kv_;
   statemachine::btree::BtreeRequest btree_;
+  statemachine::LimitCommand limit_;
   std::array<statemachine::kv::Bytes, kArgumentsMax> items_;
   std::array<char, 192> error_;
   std::uint64_t random_ = 0x9e3779b97f4a7c15;

@@ -76,6 +76,18 @@ std::string_view Request::read_time(const CommandInfo& command, TimeForm form,
                       static_cast<int>(command.name.size()), command.name.data());
     return {error_.data(), static_cast<std::size_t>(length)};
   }
+  const std::int64_t from =
+      form.absolute ? std::max<std::int64_t>(time_.offset_ms(), 0) : kv_.first;
+  if (ms > statemachine::kv::kTimeMax - from) {
+    unsupported_ = true;
+    static_assert(statemachine::kv::kTimeMax == 72'057'594'037'927'935);
+    return "ERR invalid expire time: a key expires at most 72057594037927935 ms after 1970";
+  }
+  if (form.absolute && time_.cluster_is_wrong()) {
+    unsupported_ = true;
+    return "ERR the cluster's clock disagrees with those of its machines, so the key would expire "
+           "at the wrong time; check the machines' clocks, then run CONFIG SET cluster-time now";
+  }
   kv_.last = form.absolute ? std::max<std::int64_t>(ms, 1) : ms;
   if (form.absolute) kv_.flags |= statemachine::kv::kAbsolute;
   return {};

@@ -10,8 +10,10 @@ namespace {
 
 using statemachine::kv::KvOp;
 
-/// All keys: no pattern has to be tried.
+/// To the store, an empty pattern means all keys. To Redis it means the empty key, which does not
+/// exist here, so it becomes a set without members.
 statemachine::kv::Bytes pattern_of(std::string_view text) {
+  if (text.empty()) return bytes_of("[]");
   return text == "*" ? statemachine::kv::Bytes{} : bytes_of(text);
 }
 
@@ -36,6 +38,8 @@ std::string_view Request::prepare_rare(CommandId id, Strings arguments) {
     case CommandId::kEval:
     case CommandId::kEvalSha:
       return prepare_script(id, arguments);
+    case CommandId::kConfigSet:
+      return prepare_config_set(arguments);
     default:  // INCRBYFLOAT
       kv_.op = KvOp::kAddDecimal;
       kv_.value = bytes_of(arguments[2]);
@@ -55,6 +59,7 @@ std::string_view Request::prepare_scan(Strings arguments) {
   const auto [end, error] = std::from_chars(cursor.data(), cursor.data() + cursor.size(), at);
   if (error != std::errc{} || end != cursor.data() + cursor.size()) return "ERR invalid cursor";
   constexpr std::uint64_t kBehindAll = INT64_MAX;
+  bool strings = true;
   for (std::size_t i = 2; i < arguments.size(); i += 2) {
     if (i + 1 == arguments.size()) return kSyntaxError;
     const std::string_view value = arguments[i + 1];
@@ -65,12 +70,12 @@ std::string_view Request::prepare_scan(Strings arguments) {
     } else if (equals_ignoring_case(arguments[i], "MATCH")) {
       kv_.value = pattern_of(value);
     } else if (equals_ignoring_case(arguments[i], "TYPE")) {
-      if (!equals_ignoring_case(value, "string")) at = kBehindAll;  // there are no others
+      strings = equals_ignoring_case(value, "string");  // there are no other types
     } else {
       return kSyntaxError;
     }
   }
-  kv_.first = static_cast<std::int64_t>(std::min(at, kBehindAll));
+  kv_.first = static_cast<std::int64_t>(strings ? std::min(at, kBehindAll) : kBehindAll);
   return finish_kv();
 }
 

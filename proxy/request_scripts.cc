@@ -34,8 +34,7 @@ std::string_view Request::prepare_script(CommandId id, Strings arguments) {
   if (script == KnownScript::kUnknown || arguments.size() < 4 + values_of(script) ||
       arguments[2] != "1") {
     unsupported_ = true;
-    return "ERR scripts are not supported, but for those by which libraries lock and count: use "
-           "MULTI, with WATCH";
+    return kUnsupportedScript;
   }
   if (whole) scripts_.load(arguments[1]);
   kv_.key = bytes_of(arguments[3]);

@@ -10,59 +10,115 @@
 namespace annulus::proxy {
 namespace {
 
-/// In lower case, without spaces and comments, and with single quotes: those of redis-py, phpredis,
-/// django-redis, Laravel, Nextcloud and redlock, and the page on locks in Redis' manual, from which
-/// most others have theirs. Loops over KEYS are known for one key.
+/// The scripts of redis-py, phpredis, django-redis, Laravel, Nextcloud and redlock, and of the page
+/// on locks in Redis' manual, from which most others have theirs. Loops over KEYS are known for one
+/// key. Strings in lower case are names of commands and options, which Redis takes in any case.
 constexpr std::pair<std::string_view, KnownScript> kKnown[] = {
-    {"ifredis.call('get',keys[1])==argv[1]thenreturnredis.call('del',keys[1])elsereturn0end",
+    {"if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) else return "
+     "0 end",
      KnownScript::kDelete},
-    {"ifredis.call('get',keys[1])==argv[1]thenreturnredis.call('del',keys[1])endreturn0",
+    {"if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) end return 0",
      KnownScript::kDelete},
-    {"localtoken=redis.call('get',keys[1])ifnottokenortoken~=argv[1]thenreturn0end"
-     "redis.call('del',keys[1])return1",
+    {"local token = redis.call('get', KEYS[1]) if not token or token ~= ARGV[1] then return 0 end "
+     "redis.call('del', KEYS[1]) return 1",
      KnownScript::kDelete},
-    {"ifredis.call('get',keys[1])==argv[1]then"
-     "returnredis.call('pexpire',keys[1],argv[2])elsereturn0end",
+    {"if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('pexpire', KEYS[1], ARGV[2]) "
+     "else return 0 end",
      KnownScript::kExpire},
-    {"ifredis.call('get',keys[1])==argv[1]thenreturnredis.call('pexpire',keys[1],argv[2])end"
-     "return0",
+    {"if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('pexpire', KEYS[1], ARGV[2]) "
+     "end return 0",
      KnownScript::kExpire},
-    {"localtoken=redis.call('get',keys[1])ifnottokenortoken~=argv[1]thenreturn0end"
-     "redis.call('pexpire',keys[1],argv[2])return1",
+    {"local token = redis.call('get', KEYS[1]) if not token or token ~= ARGV[1] then return 0 end "
+     "redis.call('pexpire', KEYS[1], ARGV[2]) return 1",
      KnownScript::kExpire},
-    {"ifredis.call('get',keys[1])==argv[1]then"
-     "returnredis.call('expire',keys[1],argv[2])elsereturn0end",
+    {"if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('expire', KEYS[1], ARGV[2]) "
+     "else return 0 end",
      KnownScript::kExpireSeconds},
-    {"ifredis.call('get',keys[1])==argv[1]then"
-     "redis.call('expire',keys[1],argv[2])return1elsereturn0end",
+    {"if redis.call('get', KEYS[1]) == ARGV[1] then redis.call('expire', KEYS[1], ARGV[2]) return "
+     "1 else return 0 end",
      KnownScript::kExpireSeconds},
-    {"localtoken=redis.call('get',keys[1])ifnottokenortoken~=argv[1]thenreturn0end"
-     "localexpiration=redis.call('pttl',keys[1])ifnotexpirationthenexpiration=0end"
-     "ifexpiration<0thenreturn0endlocalnewttl=argv[2]ifargv[3]=='0'then"
-     "newttl=argv[2]+expirationendredis.call('pexpire',keys[1],newttl)return1",
+    {"local token = redis.call('get', KEYS[1]) if not token or token ~= ARGV[1] then return 0 end "
+     "local expiration = redis.call('pttl', KEYS[1]) if not expiration then expiration = 0 end if "
+     "expiration < 0 then return 0 end local newttl = ARGV[2] if ARGV[3] == '0' then newttl = "
+     "ARGV[2] + expiration end redis.call('pexpire', KEYS[1], newttl) return 1",
      KnownScript::kExtend},
-    {"ifredis.call('get',keys[1])==argv[1]then"
-     "redis.call('set',keys[1],argv[2])return1elsereturn0end",
+    {"if redis.call('get', KEYS[1]) == ARGV[1] then redis.call('set', KEYS[1], ARGV[2]) return 1 "
+     "else return 0 end",
      KnownScript::kReplace},
-    {"returnredis.call('exists',keys[1])<1andredis.call('setex',keys[1],argv[2],argv[1])",
+    {"return redis.call('exists', KEYS[1]) < 1 and redis.call('setex', KEYS[1], ARGV[2], ARGV[1])",
      KnownScript::kAdd},
-    {"fori,keyinipairs(keys)doifredis.call('exists',key)==1thenreturn0endend"
-     "fori,keyinipairs(keys)doredis.call('set',key,argv[1],'px',argv[2])endreturn#keys",
+    {"for i, key in ipairs(KEYS) do if redis.call('exists', key) == 1 then return 0 end end for i, "
+     "key in ipairs(KEYS) do redis.call('set', key, ARGV[1], 'px', ARGV[2]) end return #KEYS",
      KnownScript::kLock},
-    {"fori,keyinipairs(keys)doifredis.call('get',key)~=argv[1]thenreturn0endend"
-     "fori,keyinipairs(keys)doredis.call('set',key,argv[1],'px',argv[2])endreturn#keys",
+    {"for i, key in ipairs(KEYS) do if redis.call('get', key) ~= ARGV[1] then return 0 end end for "
+     "i, key in ipairs(KEYS) do redis.call('set', key, ARGV[1], 'px', ARGV[2]) end return #KEYS",
      KnownScript::kExpire},
-    {"localcount=0fori,keyinipairs(keys)doifredis.call('get',key)==argv[1]then"
-     "redis.pcall('del',key)count=count+1endendreturncount",
+    {"local count = 0 for i, key in ipairs(KEYS) do if redis.call('get', key) == ARGV[1] then "
+     "redis.pcall('del', key) count = count + 1 end end return count",
      KnownScript::kDelete},
-    {"returnredis.call('incrby',keys[1],argv[1])", KnownScript::kIncrement},
-    {"localexists=redis.call('exists',keys[1])if(exists==1)then"
-     "returnredis.call('incrby',keys[1],argv[1])elsereturnfalseend",
+    {"return redis.call('incrby', KEYS[1], ARGV[1])", KnownScript::kIncrement},
+    {"local exists = redis.call('exists', KEYS[1]) if (exists == 1) then return "
+     "redis.call('incrby', KEYS[1], ARGV[1]) else return false end",
      KnownScript::kIncrementPresent},
-    {"ifredis.call('exists',keys[1])==1then"
-     "returnredis.call('decrby',keys[1],argv[1])elsereturn'nex'end",
+    {"if redis.call('exists', KEYS[1]) == 1 then return redis.call('decrby', KEYS[1], ARGV[1]) "
+     "else return 'NEX' end",
      KnownScript::kDecrementPresent},
 };
+
+/// Removes white space and line comments from the front of Lua text. It stops at what may open a
+/// block comment, which therefore matches no known script.
+void skip_blanks(std::string_view& text) {
+  for (;;) {
+    text.remove_prefix(std::min(text.find_first_not_of(" \t\r\n"), text.size()));
+    if (!text.starts_with("--") || text.starts_with("--[")) return;
+    text.remove_prefix(std::min(text.find_first_of("\r\n"), text.size()));
+  }
+}
+
+/// Removes and returns the next token, which is empty at the end of the text.
+std::string_view take_token(std::string_view& text) {
+  constexpr std::string_view kWord =
+      "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789_";
+  skip_blanks(text);
+  if (text.empty()) return {};
+  std::size_t end = std::max<std::size_t>(text.find_first_not_of(kWord), 1);
+  if (text[0] == '\'' || text[0] == '"') {
+    end = std::min(text.find(text[0], 1), text.size()) + 1;
+  } else if (text.starts_with("==") || text.starts_with("~=")) {
+    end = 2;
+  }
+  const std::string_view token = text.substr(0, end);
+  text.remove_prefix(token.size());
+  return token;
+}
+
+bool same_token(std::string_view known, std::string_view token) {
+  if (!known.starts_with('\'')) return token == known;
+  const bool quoted = token.size() == known.size() && token.front() == token.back() &&
+                      (token.front() == '\'' || token.front() == '"');
+  if (!quoted) return false;
+  const std::string_view content = known.substr(1, known.size() - 2);
+  const std::string_view other = token.substr(1, token.size() - 2);
+  return content[0] >= 'a' ? equals_ignoring_case(content, other) : content == other;
+}
+
+bool same_program(std::string_view known, std::string_view script) {
+  // Lua allows a semicolon at the end of a statement. In known scripts, the next token tells where.
+  constexpr std::string_view kAfterStatement[] = {"",      "end", "else", "return",
+                                                  "local", "if",  "for"};
+  std::string_view before = "then";
+  for (;;) {
+    const std::string_view wanted = take_token(known);
+    std::string_view token = take_token(script);
+    if (token == ";" && std::ranges::count(kAfterStatement, wanted) != 0 && before != "then" &&
+        before != "else" && before != "do") {
+      token = take_token(script);
+    }
+    if (!same_token(wanted, token)) return false;
+    if (wanted.empty()) return true;
+    before = wanted;
+  }
+}
 
 /// One block of SHA-1.
 void add_block(std::array<std::uint32_t, 5>& sum, const unsigned char* block) {
@@ -112,26 +168,17 @@ std::string digest_of(std::string_view script) {
 KnownScript Scripts::recognise(std::string_view script) {
   constexpr std::size_t kBytesMax = 2'000;
   if (script.size() > kBytesMax) return KnownScript::kUnknown;
-  std::string plain;
-  for (std::size_t at = 0; at < script.size(); ++at) {
-    const char c = script[at];
-    if (script.substr(at, 2) == "--") {
-      at = std::min(script.find('\n', at), script.size());
-      continue;
-    }
-    if (c == ' ' || c == '\t' || c == '\r' || c == '\n' || c == ';') continue;
-    plain += c == '"' ? '\'' : c >= 'A' && c <= 'Z' ? static_cast<char>(c - 'A' + 'a') : c;
-  }
   for (const auto& [text, known] : kKnown) {
-    if (plain == text) return known;
+    if (same_program(text, script)) return known;
   }
   return KnownScript::kUnknown;
 }
 
 std::string Scripts::load(std::string_view script) {
   const KnownScript known = recognise(script);
+  if (known == KnownScript::kUnknown) return {};
   std::string digest = digest_of(script);
-  if (known != KnownScript::kUnknown && find(digest) == KnownScript::kUnknown) {
+  if (find(digest) == KnownScript::kUnknown) {
     if (loaded_.size() == kLoadedMax) loaded_.erase(loaded_.begin());
     loaded_.push_back({digest, known});
   }

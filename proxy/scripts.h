@@ -26,13 +26,19 @@ enum class KnownScript : std::uint8_t {
   kDecrementPresent,  // the same, or NEX
 };
 
+constexpr std::string_view kUnsupportedScript =
+    "ERR this server does not run Lua: it accepts only the exact scripts with which common client "
+    "libraries lock and count, for one key; use MULTI with WATCH instead";
+
 /// As EVALSHA names it: 40 digits.
 std::string digest_of(std::string_view script);
 
 class Scripts {
  public:
+  /// A script is known only if it is the same Lua program, token for token. It may differ in white
+  /// space, line comments, the kind of quotes, and the case of Redis command names.
   static KnownScript recognise(std::string_view script);
-  /// Keeps it for EVALSHA, if it is known. Returns its digest.
+  /// Keeps it for EVALSHA, if it is known. Returns its digest, or "" if it is not known.
   std::string load(std::string_view script);
   KnownScript find(std::string_view digest) const;
   void forget_all() { loaded_.clear(); }

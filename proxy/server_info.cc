@@ -59,21 +59,32 @@ class Text {
   std::string text_;
 };
 
-void describe_memory(Text& text) {
-  const std::uint64_t resident = resident_bytes();
+/// With partitions the limit applies to each, so used_memory is that of the fullest.
+void describe_memory(const StoreFacts& store, Text& text) {
   text.section("Memory");
-  text.field("used_memory", resident);
-  text.field("used_memory_human", mebibytes(resident));
-  text.field("used_memory_rss", resident);
+  if (store.status) {
+    text.field("used_memory", store.status->used_bytes);
+    text.field("used_memory_human", mebibytes(store.status->used_bytes));
+    text.field("used_memory_dataset", store.status->total_bytes);
+    text.field("maxmemory", store.status->limit_bytes);
+    text.field("maxmemory_human", mebibytes(store.status->limit_bytes));
+  }
+  text.field("maxmemory_policy", "noeviction");
+  text.field("used_memory_rss", resident_bytes());
 }
 
 }  // namespace
 
-bool LocalCommands::reports_keys(std::span<const std::string_view> arguments) {
-  return wanted(arguments, "keyspace");
+bool LocalCommands::reports_keys(const CommandInfo& command, Strings arguments) {
+  return command.id == CommandId::kInfo && wanted(arguments, "keyspace");
 }
 
-void LocalCommands::info(Strings arguments, Nanos now, std::optional<std::uint64_t> keys,
+bool LocalCommands::reports_memory(const CommandInfo& command, Strings arguments) {
+  return (command.id == CommandId::kInfo && wanted(arguments, "memory")) ||
+         (command.id == CommandId::kConfigGet && asks_for(arguments, "maxmemory"));
+}
+
+void LocalCommands::info(Strings arguments, Nanos now, const StoreFacts& store,
                          RespWriter& writer) const {
   Text text;
   const auto count = [this](ProxyCounter which) { return counters_[which].get(); };
@@ -94,7 +105,7 @@ void LocalCommands::info(Strings arguments, Nanos now, std::optional<std::uint64
     text.field("maxclients", facts_.clients_max);
     text.field("blocked_clients", 0);
   }
-  if (wanted(arguments, "memory")) describe_memory(text);
+  if (wanted(arguments, "memory")) describe_memory(store, text);
   if (wanted(arguments, "persistence")) {
     text.section("Persistence");
     text.field("loading", 0);
@@ -123,7 +134,7 @@ void LocalCommands::info(Strings arguments, Nanos now, std::optional<std::uint64
       text.field(names[i], counters_.values()[i].get());
     }
   }
-  if (keys.has_value()) {
+  if (const auto& keys = store.keys; keys && wanted(arguments, "keyspace")) {
     text.section("Keyspace");
     const std::string counts = "keys=" + std::to_string(*keys) +
                                ",expires=" + std::to_string(std::min(expiring_, *keys)) +

@@ -30,7 +30,8 @@ std::string_view view_of(const void* from, std::size_t bytes) {
 
 bool answered(const Note& note) {
   const auto shape = static_cast<ReplyShape>(note.shape);
-  return shape != ReplyShape::kKeyCount && shape != ReplyShape::kCondition;
+  return shape != ReplyShape::kKeyCount && shape != ReplyShape::kStatus &&
+         shape != ReplyShape::kCondition;
 }
 
 /// Walks bytes that this file wrote.
@@ -202,6 +203,7 @@ void Transaction::encode(std::span<std::byte> body) const {
   head.kind = static_cast<std::uint8_t>(statemachine::SystemCommand::kAtomic);
   head.count = replicated_;
   if (conditional_) statemachine::make_conditional(head);
+  statemachine::make_all_or_nothing(head);
   std::memcpy(body.data(), &head, sizeof(head));
   entries_.copy_to(reinterpret_cast<char*>(body.data() + sizeof(head)));
 }
@@ -222,6 +224,10 @@ void render_transaction(std::span<const char> flat, CommandStatus status,
                         std::span<const std::byte> reply, LocalExecutor& local,
                         RespWriter& writer) {
   if (status == CommandStatus::kRefused) return writer.null_array();
+  if (status == CommandStatus::kNoSpace) {
+    return writer.error("EXECABORT Transaction discarded because of: " +
+                        std::string(error_text(status)));
+  }
   if (status != CommandStatus::kOk) return writer.error(error_text(status));
   writer.array(count_notes(flat));
   render_replies(flat, reply, local, writer);
@@ -241,9 +247,8 @@ void render_replies(std::span<const char> flat, std::span<const std::byte> reply
     if (note.local != 0) {
       local.execute(arguments, writer);
     } else if (!answered(note)) {
-      const bool counted = static_cast<ReplyShape>(note.shape) == ReplyShape::kKeyCount;
-      if (next_replies(reply, note.replies, one, answer) && counted && one == CommandStatus::kOk) {
-        local.learn_key_count(static_cast<std::uint64_t>(statemachine::kv::decode_integer(answer)));
+      if (next_replies(reply, note.replies, one, answer) && one == CommandStatus::kOk) {
+        local.learn(static_cast<ReplyShape>(note.shape), answer);
       }
     } else if (next_replies(reply, note.replies, one, answer)) {
       render_reply(static_cast<ReplyShape>(note.shape), one, answer, writer);

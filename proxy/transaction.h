@@ -71,8 +71,8 @@ class LocalExecutor {
  public:
   virtual ~LocalExecutor() = default;
   virtual void execute(std::span<const std::string_view> arguments, RespWriter& writer) = 0;
-  /// How many keys there were at this place of the transaction, for what is executed next.
-  virtual void learn_key_count(std::uint64_t) {}
+  /// Takes a reply that the client does not see, for the local command that is executed next.
+  virtual void learn(ReplyShape /*shape*/, std::span<const std::byte> /*reply*/) {}
 };
 
 /// Writes the reply to EXEC. `notes` as taken (read from `flat`, into which they are copied, and

@@ -138,7 +138,25 @@ enum class SystemCommand : std::uint8_t {
                        // sequence, as one command, and forgets them. kMalformed if any is missing
   kDivide = 8,  // DivideState: each replica lets go of what lies beyond the borders around its own
                 // partitions; see division.h
+  kLimit = 9,   // LimitCommand: changes the memory limit of a service; see replicated_limits.h
 };
+
+enum class LimitAction : std::uint8_t {
+  kInitialize = 1,  // as kReport, but only if no replica has reported for the service yet
+  kReport = 2,      // `replica` is configured to hold `bytes`
+  kForget = 3,      // `replica` has left the cluster
+  kRequest = 4,     // from a client: the limit is to be `bytes`, or with 0 what the replicas hold.
+                    // kRefused, with a u64 of what they hold, if `bytes` is more than that
+};
+struct LimitCommand {
+  SystemCommand kind = SystemCommand::kLimit;
+  LimitAction action{};
+  std::uint8_t service = 0;
+  std::uint8_t zero = 0;
+  u32le replica{};  // a node id; 0 in a request
+  u64le bytes{};
+};
+static_assert(sizeof(LimitCommand) == 16);
 
 struct SystemHead {
   std::uint8_t kind;

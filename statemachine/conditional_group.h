@@ -9,4 +9,10 @@ namespace annulus::statemachine {
 inline bool conditional(const AtomicHead& head) { return head.zero[0] == 1; }
 inline void make_conditional(AtomicHead& head) { head.zero[0] = 1; }
 
+/// A group with this mark is answered kNoSpace, and nothing of it is executed, unless there is
+/// memory for all of it. Without the mark, as in the logs of earlier releases, each part is refused
+/// or executed by itself.
+inline bool all_or_nothing(const AtomicHead& head) { return head.zero[1] == 1; }
+inline void make_all_or_nothing(AtomicHead& head) { head.zero[1] = 1; }
+
 }  // namespace annulus::statemachine

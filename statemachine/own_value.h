@@ -28,6 +28,8 @@ class OwnValue {
   }
   /// Sends it when that is due; returns when to be called again.
   Nanos poll(Nanos now);
+  /// Makes the next poll() send it again.
+  void repeat_now() { send_at_ = 0; }
   /// Whether that is the last one proposed.
   bool is(const consensus::ValueId& id) const { return id == value_.id; }
   void forget() { bytes_.reset(); }

@@ -84,6 +84,7 @@ std::uint32_t PartitionMap::place(std::uint8_t service, std::span<const std::byt
 /// Its parts need nothing of each other, unless the first is a condition of the others.
 std::uint32_t PartitionMap::place_of_group(std::span<const std::byte> body) const {
   if (body.size() < sizeof(AtomicHead)) return 0;
+  if (body[0] == static_cast<std::byte>(SystemCommand::kLimit)) return kSeveral;
   const auto& head = *reinterpret_cast<const AtomicHead*>(body.data());
   std::vector<AtomicCommand> parts(std::min<std::uint32_t>(head.count, kAtomicPartsMax));
   std::uint32_t count = 0;

@@ -118,6 +118,7 @@ class Replies {
   std::uint32_t count_ = 0;
 };
 
+class MemoryLimit;
 class OwnedService;
 
 class Service {
@@ -159,6 +160,9 @@ class Service {
 
   /// Itself, if several workers may execute its commands at a time (owned_service.h).
   virtual OwnedService* owned() { return nullptr; }
+
+  /// Itself, if the engine sets its memory limit through the order (memory_limit.h).
+  virtual MemoryLimit* memory_limit() { return nullptr; }
 
   /// For services that keep state elsewhere, too, and bring it into segments() for every copy.
   /// First in turns, while commands are executed: does about `bytes` of what can be done before, as

@@ -34,6 +34,17 @@ struct HeldPartitions {
   u64le since;  // instance
 };
 
+/// Any number of these follow the HeldPartitions, once a memory limit has been ordered
+/// (replicated_limits.h).
+struct LimitEntry {
+  u64le bytes;
+  u32le replica;  // the node that reported it; 0 for an operator's request
+  std::uint8_t service;
+  std::uint8_t zero[3];
+};
+static_assert(sizeof(LimitEntry) == 16);
+constexpr std::size_t kLimitEntriesMax = 128;
+
 /// Followed by `window` entries.
 struct SessionRecord {
   u64le id;

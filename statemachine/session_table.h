@@ -171,6 +171,11 @@ class SessionTable {
   /// What was answered until now stays an answer for `before`. While nothing is executed.
   void narrow(consensus::PartitionMask before, const Held& held);
 
+  /// The services' memory limits, which are stored here because every copy of the state begins
+  /// with this table. `entries` are at most kLimitEntriesMax, and lie elsewhere.
+  std::span<const LimitEntry> limits() const;
+  void set_limits(std::span<const LimitEntry> entries);
+
   /// As if nothing had ever been opened.
   void reset();
 

@@ -1,5 +1,8 @@
-// The session table's root segment: how many sessions were ever opened, and of which partitions the
-// replica's state is.
+// The session table's root segment: how many sessions were ever opened, of which partitions the
+// replica's state is, and the services' memory limits.
+#include <algorithm>
+
+#include "dataplane/hash.h"
 #include "statemachine/session_table.h"
 
 namespace annulus::statemachine {
@@ -12,7 +15,7 @@ constexpr std::uint32_t kDividedRootBytes = kRootBytes + sizeof(HeldPartitions);
 
 SessionTable::Held SessionTable::held_in(std::span<const std::byte> segment) {
   const auto& header = *reinterpret_cast<const SegmentHeader*>(segment.data());
-  if (segment.size() != kDividedRootBytes || header.key_class != kSessionRootClass) {
+  if (segment.size() < kDividedRootBytes || header.key_class != kSessionRootClass) {
     return {consensus::kAllPartitions};
   }
   const auto& held = *reinterpret_cast<const HeldPartitions*>(&segment[kRootBytes]);
@@ -20,7 +23,8 @@ SessionTable::Held SessionTable::held_in(std::span<const std::byte> segment) {
 }
 
 std::uint64_t SessionTable::hash_root() const {
-  const std::uint64_t hash = mix(root().opened, ~root().opened);
+  std::uint64_t hash = mix(root().opened, ~root().opened);
+  if (!limits().empty()) hash = dataplane::hash_bytes(std::as_bytes(limits()), hash);
   const Held now = held();
   if (now.partitions == consensus::kAllPartitions) return hash;
   return mix(hash, mix(raw(now.partitions), raw(now.since)));
@@ -28,7 +32,14 @@ std::uint64_t SessionTable::hash_root() const {
 
 Status SessionTable::adopt_root(SegmentId segment) {
   const std::span<const std::byte> bytes = store_.bytes(segment);
-  if (have_root_ || (bytes.size() != kRootBytes && !is_run(held_in(bytes).partitions))) {
+  const consensus::PartitionMask partitions = held_in(bytes).partitions;
+  const bool has_limits = bytes.size() > kDividedRootBytes;
+  const std::size_t limit_bytes = has_limits ? bytes.size() - kDividedRootBytes : 0;
+  const bool sound = limit_bytes % sizeof(LimitEntry) == 0 &&
+                     limit_bytes <= kLimitEntriesMax * sizeof(LimitEntry) &&
+                     (bytes.size() == kRootBytes || is_run(partitions) ||
+                      (has_limits && partitions == consensus::kAllPartitions));
+  if (have_root_ || !sound) {
     return Error{"session segments: the root segment is there twice or has a wrong length"};
   }
   have_root_ = true;
@@ -37,9 +48,30 @@ Status SessionTable::adopt_root(SegmentId segment) {
   return {};
 }
 
+std::span<const LimitEntry> SessionTable::limits() const {
+  const std::span<const std::byte> bytes = store_.bytes(root_);
+  if (bytes.size() <= kDividedRootBytes) return {};
+  return {reinterpret_cast<const LimitEntry*>(&bytes[kDividedRootBytes]),
+          (bytes.size() - kDividedRootBytes) / sizeof(LimitEntry)};
+}
+
+void SessionTable::set_limits(std::span<const LimitEntry> entries) {
+  CHECK(entries.size() <= kLimitEntriesMax);
+  class_hashes_[kSessionRootClass].remove(hash_root());
+  const Held before = held();
+  std::byte* const bytes = store_.at(root_);
+  *reinterpret_cast<HeldPartitions*>(bytes + kRootBytes) = {raw(before.partitions),
+                                                            raw(before.since)};
+  std::ranges::copy(std::as_bytes(entries), bytes + kDividedRootBytes);
+  const bool bare = entries.empty() && before.partitions == consensus::kAllPartitions;
+  store_.header(root_).used_bytes =
+      bare ? kRootBytes : kDividedRootBytes + static_cast<std::uint32_t>(entries.size_bytes());
+  class_hashes_[kSessionRootClass].add(hash_root());
+}
+
 void SessionTable::narrow(consensus::PartitionMask before, const Held& held) {
   class_hashes_[kSessionRootClass].remove(hash_root());
-  store_.header(root_).used_bytes = kDividedRootBytes;
+  if (limits().empty()) store_.header(root_).used_bytes = kDividedRootBytes;
   *reinterpret_cast<HeldPartitions*>(store_.at(root_) + kRootBytes) = {raw(held.partitions),
                                                                        raw(held.since)};
   class_hashes_[kSessionRootClass].add(hash_root());

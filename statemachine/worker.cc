@@ -48,6 +48,7 @@ Worker::Worker(const WorkerOptions& options, std::vector<Service*> services, con
       writer_(options.replies, rings.replies),
       recent_(options.recent_values),
       idle_({options.node, options.epoch, options.session_idle}, sessions_, rings.proposals),
+      limits_(options.limits, options.node, services_, sessions_),
       class_hashes_(most_classes(services_)),
       unpacker_(kValuesOpenMax),
       commands_(kCommandsPerBatchMax),
@@ -132,6 +133,7 @@ dataplane::PollResult Worker::turn(Nanos now, std::uint32_t budget) {
     go_on_restoring();
   }
   if (fetch_ != nullptr && go_on_fetching()) ++work;
+  limits_.propose(idle_.proposal(), restore_ == nullptr && fetch_ == nullptr, now);
   if (division_ != nullptr) division_->poll(idle_.proposal(), now);
   Nanos deadline = std::min(idle_.poll(now), fetch_ == nullptr ? kNever : now + kMillisecond);
   if (audits()) deadline = std::clamp(auditor_->deadline(), now, std::max(now, deadline));
@@ -272,6 +274,7 @@ bool Worker::go_on(Nanos now) {
     if (sections_ != nullptr) {
       if (!sections_->empty()) return false;
       sections_->forget_room();
+      limits_.publish();
     }
     if (!progress.begun) {
       if (!writer_.flush()) return false;
@@ -383,6 +386,7 @@ void Worker::publish_counters() {
   counters_[WorkerCounter::kOldCommands].set(restore_ == nullptr ? 0 : restore_->old_left());
   if (sections_ != nullptr) counters_[WorkerCounter::kSectionRuns].set(sections_->runs());
   if (sections_ != nullptr) counters_[WorkerCounter::kOwnersMoved].set(sections_->moves());
+  if (sections_ == nullptr || sections_->empty()) limits_.publish();
   counters_[WorkerCounter::kReplyFrames].set(writer_.frames());
   counters_[WorkerCounter::kReplyStreams].set(writer_.streams());
   counters_[WorkerCounter::kExpiryProposals].set(idle_.proposals());
@@ -395,6 +399,7 @@ void Worker::add_counters(dataplane::Registry& registry, const std::string& node
   }
   registry.add(node, "worker", counters_);
   if (auditor_ != nullptr) registry.add(node, "audit", auditor_->counters());
+  limits_.add_counters(registry, node);
   registry.add(node, "received_to_executed_ns", executed_ns_);
 }
 

@@ -25,6 +25,7 @@
 #include "statemachine/range_recovery.h"
 #include "statemachine/recent_values.h"
 #include "statemachine/recovery_modes.h"
+#include "statemachine/replicated_limits.h"
 #include "statemachine/reply_memory.h"
 #include "statemachine/reply_writer.h"
 #include "statemachine/sections.h"
@@ -85,6 +86,7 @@ struct WorkerOptions {
   /// off.
   Nanos audit_period = 0;
   bool tells = true;  // on stderr, why it fetches a whole copy instead
+  LimitOptions limits = {};
 };
 
 enum class WorkerCounter : std::uint8_t {
@@ -174,6 +176,7 @@ class Worker final : public dataplane::Stage {
   }
   void restored(consensus::Instance instance) {
     follow_partitions();
+    limits_.apply();
     go_on_from(instance);
   }
   /// With it: the rest of that state, to be read back while commands are executed.
@@ -305,6 +308,7 @@ class Worker final : public dataplane::Stage {
   struct Parts {
     std::uint32_t count = 0;
     bool conditional = false;  // on the first one
+    bool all_or_nothing = false;
   };
   std::optional<Parts> parts_of(const Command& command);
   void move_on(std::uint32_t index);
@@ -332,6 +336,7 @@ class Worker final : public dataplane::Stage {
   void run_system(std::uint32_t index);
   CommandStatus open_session(const Command& command, std::span<const std::byte>& reply);
   CommandStatus end_session(const Command& command, bool expire);
+  void run_limit(std::uint32_t index, const LimitCommand& body);
   void run_atomic(std::uint32_t index);
   template <typename Execute>
   void run_once(std::uint32_t index, Execute&& execute, const std::span<const std::byte>& bytes);
@@ -383,6 +388,7 @@ class Worker final : public dataplane::Stage {
   RecentValues recent_;
   Speculation speculation_;
   IdleSessions idle_;
+  ReplicatedLimits limits_;
   std::unique_ptr<Division> division_;  // null: the state is not divided
   StateHashExchange hash_exchange_;
   std::unique_ptr<StateAuditor> auditor_;  // null: the state is not verified

@@ -44,6 +44,7 @@ bool Worker::ready(const Command& command) {
   if (restore_->moves_on(command)) return false;
   if ((header.flags & kReadOnly) != 0 && !current_.replying) return true;
   if (header.service != kSystemService) return restore_->takes(command);
+  if (limits_.is_barrier(command)) return whole();
   const std::optional<Parts> parts = parts_of(command);
   std::uint64_t growth = 0;
   return !parts ||

@@ -39,6 +39,14 @@ std::optional<OrderedAs> Worker::ordered_as(const Command& command, std::uint64_
     if (command.body.empty()) return OrderedAs::kNothing;
     const bool divides = division_ != nullptr && division_->divides(command);
     if (kind == SystemCommand::kDivide && !divides) return OrderedAs::kNothing;
+    if (kind == SystemCommand::kLimit) {
+      // Recovery applies it ahead of the old commands, which is right only if there are none.
+      const bool first = restore_ == nullptr && installed() == Instance{} &&
+                         counters_[WorkerCounter::kExecuted].get() == 0 &&
+                         (sections_ == nullptr || sections_->empty()) &&
+                         command.header->session == 0;
+      return first || !limits_.is_barrier(command) ? std::optional(OrderedAs::kBody) : std::nullopt;
+    }
     if (kind != SystemCommand::kAtomic) {
       const bool of_sessions =
           kind >= SystemCommand::kOpenSession && kind <= SystemCommand::kKeepAlive;

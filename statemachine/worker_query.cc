@@ -39,7 +39,7 @@ bool Worker::answer_again(std::uint32_t index, bool executed) {
     const std::uint64_t id =
         sessions_.opened_by({consensus::NodeId{current_.header->proposer.get()},
                              current_.header->epoch, header.sequence});
-    if (id == 0) return false;
+    if (id == 0 || limits_.awaited()) return false;
     opened_id_ = id;
     reply(index, CommandStatus::kOk, std::as_bytes(std::span{&opened_id_, 1}));
     return true;

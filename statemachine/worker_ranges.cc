@@ -57,6 +57,7 @@ bool Worker::pass_over(std::uint32_t index) {
   const Command& command = commands_[index];
   const CommandHeader& header = *command.header;
   if (division_ != nullptr && division_->divides(command)) fetch_->give_up("partitions move");
+  if (limits_.is_barrier(command)) fetch_->give_up("a memory limit changes");
   if (!fetch_->status()) return true;
   if (header.flags != 0) return lacks_ranges(command);
   const std::optional<Parts> parts = parts_of(command);
@@ -66,6 +67,9 @@ bool Worker::pass_over(std::uint32_t index) {
   for (const AtomicCommand& part : all) {
     fetch_->reserve(part);
     here &= fetch_->has(part);
+  }
+  if (parts->all_or_nothing && !limits_.has_room_for(all)) {
+    fetch_->give_up("a transaction may be refused for lack of memory");
   }
   if (!fetch_->status()) return true;
   if (here || !sessions_.admits(header)) return false;

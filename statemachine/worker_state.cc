@@ -98,6 +98,7 @@ void Worker::end_install(StateInstaller::Outcome outcome) {
     end_restoring();
     end_fetching();
     follow_partitions();
+    limits_.apply();
   }
   if (outcome == StateInstaller::Outcome::kRefused) {
     if (emptied) executed_.store(0, std::memory_order_release);

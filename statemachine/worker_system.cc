@@ -31,12 +31,17 @@ void Worker::run_system(std::uint32_t index) {
   if (command.header->flags == 0) speculation_.forget();
   if (kind == SystemCommand::kAtomic) return run_atomic(index);
   if (kind == SystemCommand::kLong && command.header->flags == 0) return run_long(index);
+  if (const LimitCommand* const limit = limits_.parse(command)) return run_limit(index, *limit);
   CommandStatus status = CommandStatus::kMalformed;
   std::span<const std::byte> bytes;
   if (command.header->flags != 0) {
     // None of these can be a read.
   } else if (kind == SystemCommand::kOpenSession) {
     status = open_session(command, bytes);
+    if (limits_.awaited()) {
+      answer_lacks_ = true;  // its client asks again
+      return idle_.proposal().repeat_now();
+    }
   } else if (kind == SystemCommand::kCloseSession) {
     status = end_session(command, false);
   } else if (kind == SystemCommand::kExpireSession) {
@@ -133,6 +138,16 @@ void Worker::run_once(std::uint32_t index, Execute&& execute,
   reply(index, status, bytes);
 }
 
+void Worker::run_limit(std::uint32_t index, const LimitCommand& body) {
+  if (limits_.is_barrier(commands_[index])) give_up_copies();
+  const bool own =
+      current_.header->proposer == raw(options_.node) && current_.header->epoch == options_.epoch;
+  std::span<const std::byte> bytes;
+  const auto execute = [&] { return limits_.execute(body, own, bytes); };
+  if (body.action == LimitAction::kRequest) return run_once(index, execute, bytes);
+  reply(index, execute(), {});
+}
+
 CommandStatus Worker::keep_piece(const Command& command) {
   PieceHead head;
   if (command.body.size() <= sizeof head) return CommandStatus::kMalformed;
@@ -183,7 +198,9 @@ std::optional<Worker::Parts> Worker::parts_of(const Command& command) {
   }
   Parts parts;
   if (!is(SystemCommand::kAtomic) || !parse_atomic(body, parts_, parts.count)) return {};
-  parts.conditional = conditional(*reinterpret_cast<const AtomicHead*>(body.data()));
+  const auto& head = *reinterpret_cast<const AtomicHead*>(body.data());
+  parts.conditional = conditional(head);
+  parts.all_or_nothing = all_or_nothing(head);
   const bool known =
       std::all_of(parts_.begin(), parts_.begin() + parts.count,
                   [this](const AtomicCommand& part) { return service(part.service) != nullptr; });
@@ -228,7 +245,12 @@ CommandStatus Worker::execute_atomic(std::span<const std::byte> body, bool read_
     return CommandStatus::kMalformed;
   }
   counters_[WorkerCounter::kAtomicGroups].add();
-  const bool asks = conditional(*reinterpret_cast<const AtomicHead*>(body.data()));
+  const auto& head = *reinterpret_cast<const AtomicHead*>(body.data());
+  if (all_or_nothing(head) && !read_only && !limits_.has_room_for(std::span{parts_}.first(count))) {
+    give_up_copies();  // recovery from such a copy would execute the parts
+    return CommandStatus::kNoSpace;
+  }
+  const bool asks = conditional(head);
   std::uint32_t used = 0;
   for (std::uint32_t first = 0; first < count;) {
     const std::uint8_t id = parts_[first].service;

@@ -344,8 +344,7 @@ TEST(SharedSettings, TellWhichTableDiffersAndHow) {
             "[limits] retain is 4096 there, and 2048 here; [limits] window is 512 there, and 256 "
             "here");
   EXPECT_EQ(apart(std::string(kThree) + "[[services]]\nname = \"kv\"\nmemory_mb = 8\n"),
-            "[[services]] \"btree\" memory_mb is absent there, and 512 here; [[services]] \"kv\" "
-            "memory_mb is 8 there, and 512 here");
+            "[[services]] \"btree\" position is absent there, and 2 here");
   const std::string moved = with("127.0.0.1:4102", "127.0.0.1:4109");
   EXPECT_NE(apart(moved).find("2 at 127.0.0.1:4109, 3 at 127.0.0.1:4103 there"), std::string::npos);
   EXPECT_EQ(apart(moved, false), "");

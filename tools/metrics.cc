@@ -82,6 +82,16 @@ constexpr Metric kMetrics[] = {
      "Commands that the replica has taken from the order."},
     {"client", "outcome_unknown", "", "outcome_unknown_total", "counter", 1,
      "Commands that had no reply before their deadline; they may have been executed."},
+    {"service.kv", "used_bytes", "", "kv_used_bytes", "gauge", 1,
+     "What the key-value store of this replica counts towards its memory limit."},
+    {"service.kv", "limit_bytes", "", "kv_limit_bytes", "gauge", 1,
+     "The key-value store's memory limit, at which writes are refused."},
+    {"service.btree", "used_bytes", "", "btree_used_bytes", "gauge", 1,
+     "What the B-tree of this replica counts towards its memory limit."},
+    {"service.btree", "limit_bytes", "", "btree_limit_bytes", "gauge", 1,
+     "The B-tree's memory limit, at which inserts are refused."},
+    {"proxy", "clock_skew_seconds", "", "clock_skew_seconds", "gauge", 1,
+     "How far the proxy's machine is from the cluster's clock; 0 if within 10 s."},
     {"proxy", "connections_open", "", "connections", "gauge", 1, "Redis clients connected now."},
 };
 

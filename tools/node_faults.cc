@@ -19,6 +19,10 @@ constexpr NodeFault kNodeFaults[] = {
     {"audit", "corrupt",
      "the replica has stopped answering, because its state does not match its own hash; check its "
      "memory and its services, then stop it, move its directory away and start it again"},
+    {"proxy", "clock_skew_seconds",
+     "this machine's clock differs from the cluster's clock by more than 10 s, so the proxy does "
+     "not follow it; synchronize the clocks of all proxies and replicas. If they are right, the "
+     "cluster's clock is wrong: run CONFIG SET cluster-time now"},
 };
 
 }  // namespace

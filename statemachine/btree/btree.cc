@@ -124,7 +124,11 @@ class RangeWriter {
 }  // namespace
 
 BtreeService::BtreeService(const BtreeOptions& options)
-    : limit_(options.limit_bytes), tree_(options.service, options.limit_bytes), owners_(1) {
+    : service_(options.service),
+      reserved_(options.limit_bytes),
+      limit_(options.limit_bytes),
+      tree_(options.service, options.limit_bytes),
+      owners_(1) {
   owners_[0].part.room = static_cast<std::int64_t>(limit_);
 }
 
@@ -153,10 +157,36 @@ void BtreeService::route(std::span<const Command> commands, std::span<Route> rou
   }
 }
 
-std::uint64_t BtreeService::room() const {
+std::int64_t BtreeService::signed_room() const {
   std::int64_t sum = 0;
   for (const Owner& owner : owners_) sum += owner.part.room;
-  return static_cast<std::uint64_t>(sum);
+  return sum;
+}
+
+std::uint64_t BtreeService::room() const {
+  return static_cast<std::uint64_t>(std::max<std::int64_t>(signed_room(), 0));
+}
+
+std::uint64_t BtreeService::used_bytes() const {
+  return static_cast<std::uint64_t>(local_limit() - signed_room());
+}
+
+void BtreeService::set_limit(std::uint64_t bytes) {
+  const std::int64_t before = local_limit();
+  limit_ = bytes;
+  owners_[0].part.room += local_limit() - before;
+}
+
+bool BtreeService::has_room_for(std::span<const AtomicCommand> group) const {
+  std::uint64_t growth = 0;
+  for (const AtomicCommand& part : group) {
+    if (part.service != service_) continue;
+    const Command command{nullptr, part.body};
+    Route its;
+    route({&command, 1}, {&its, 1});
+    if (held_.has(its.first_class)) growth += its.growth;
+  }
+  return growth == 0 || used_bytes() + growth <= limit_;
 }
 
 SegmentChanges BtreeService::changes() const {
@@ -166,7 +196,7 @@ SegmentChanges BtreeService::changes() const {
 }
 
 void BtreeService::set_owners(std::uint32_t owners) {
-  const auto sum = static_cast<std::int64_t>(room());
+  const std::int64_t sum = signed_room();
   owners_ = std::vector<Owner>(owners);
   owners_[0].part.room = sum;
 }
@@ -174,7 +204,7 @@ void BtreeService::set_owners(std::uint32_t owners) {
 Status BtreeService::on_segments_installed() {
   const Status status = tree_.rebuild();
   for (Owner& owner : owners_) owner.part.room = 0;
-  owners_[0].part.room = static_cast<std::int64_t>(limit_ - tree_.weight());
+  owners_[0].part.room = local_limit() - static_cast<std::int64_t>(tree_.weight());
   return status;
 }
 
@@ -183,7 +213,9 @@ void BtreeService::execute(std::span<const Command> commands, Replies& replies) 
   for (Owner& owner : owners_) {
     if (&owner != &first) first.part.room += std::exchange(owner.part.room, 0);
   }
+  const std::uint64_t before = refusals_;
   execute(first, commands, replies);
+  if (limit_ > reserved_ && refusals_ != before) exit_for_lack_of_memory(name(), reserved_, limit_);
 }
 
 void BtreeService::execute_owned(std::uint32_t owner, std::span<const Command> commands,
@@ -253,7 +285,10 @@ void BtreeService::run(Owner& owner, const Staged& staged, Replies& replies) {
   switch (request.op) {
     case BtreeOp::kInsert: {
       const BtreeTree::Stored stored = tree_.store(owner.part, staged.cursor, request.value);
-      if (stored == BtreeTree::Stored::kNoSpace) return replies.done(CommandStatus::kNoSpace);
+      if (stored == BtreeTree::Stored::kNoSpace) {
+        ++refusals_;
+        return replies.done(CommandStatus::kNoSpace);
+      }
       return answer_integer(replies, stored == BtreeTree::Stored::kNew ? 1 : 0);
     }
     case BtreeOp::kDelete: {

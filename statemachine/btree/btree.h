@@ -1,6 +1,7 @@
 // The B-tree service. Commands and replies: btree_codec.h. State: btree_tree.h.
 #pragma once
 
+#include <algorithm>
 #include <array>
 #include <cstdint>
 #include <span>
@@ -8,6 +9,7 @@
 
 #include "statemachine/btree/btree_codec.h"
 #include "statemachine/btree/btree_tree.h"
+#include "statemachine/memory_limit.h"
 #include "statemachine/owned_service.h"
 
 namespace annulus::statemachine::btree {
@@ -19,7 +21,7 @@ struct BtreeOptions {
   std::uint64_t limit_bytes = std::uint64_t{4} << 30;
 };
 
-class BtreeService final : public OwnedService {
+class BtreeService final : public OwnedService, public MemoryLimit {
  public:
   explicit BtreeService(const BtreeOptions& options);
 
@@ -41,6 +43,13 @@ class BtreeService final : public OwnedService {
   bool spreads(const Command& command) const override;
   std::uint64_t room() const override;
   SegmentChanges changes() const;
+
+  MemoryLimit* memory_limit() override { return this; }
+  std::uint64_t reserved_bytes() const override { return reserved_; }
+  std::uint64_t used_bytes() const override;
+  std::uint64_t refusals() const override { return refusals_; }
+  void set_limit(std::uint64_t bytes) override;
+  bool has_room_for(std::span<const AtomicCommand> group) const override;
 
   SegmentStore& segments() override { return tree_.segments(); }
   Status on_segments_installed() override;
@@ -73,7 +82,16 @@ class BtreeService final : public OwnedService {
   void run(Owner& owner, const Staged& staged, Replies& replies);
   void range(const Staged& staged, Replies& replies);
 
-  const std::uint64_t limit_;
+  /// Negative if the limit was lowered below what the entries weigh.
+  std::int64_t signed_room() const;
+  std::int64_t local_limit() const {
+    return static_cast<std::int64_t>(std::min(limit_, reserved_));
+  }
+
+  const std::uint8_t service_;
+  const std::uint64_t reserved_;
+  std::uint64_t limit_;
+  std::uint64_t refusals_ = 0;  // written by execute() only, since nothing else refuses
   KeyClasses held_;
   BtreeTree tree_;
   std::vector<Owner> owners_;

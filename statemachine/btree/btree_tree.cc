@@ -86,7 +86,7 @@ BtreeTree::Stored BtreeTree::store(Owner& owner, Cursor cursor, Bytes value) {
     }
     const std::int64_t old_weight = replaces ? weight_of(cursor.leaf->sizes[position]) : 0;
     const std::int64_t growth = weight_of(value_bytes) - old_weight;
-    if (growth > owner.room) return Stored::kNoSpace;
+    if (growth > 0 && growth > owner.room) return Stored::kNoSpace;
     if (cursor.segment == nullptr) {
       const std::uint64_t first = class_first(number(of));
       const SegmentId id = create(first, class_last(number(of)));
@@ -349,7 +349,9 @@ Status BtreeTree::rebuild() {
     before = &next;
   }
   if (!ends_class()) return Error{"the last B-tree segment of a key class is missing"};
-  if (weight() > weight_max_) return Error{"the B-tree holds more than the configured limit"};
+  if (weight() > weight_max_) {
+    return Error{"the B-tree holds more than this replica's memory_mb: raise that setting"};
+  }
   return {};
 }
 

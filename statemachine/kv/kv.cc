@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "statemachine/kv/kv_growth.h"
+
 namespace annulus::statemachine::kv {
 
 namespace {
@@ -35,7 +37,8 @@ Route route_of(const KvTable& table, Bytes body) {
 
 }  // namespace
 
-KvService::KvService(const KvOptions& options) : table_(options.service, options.limit_bytes) {
+KvService::KvService(const KvOptions& options)
+    : options_(options), table_(options.service, options.limit_bytes) {
   set_owners(1);
 }
 
@@ -62,7 +65,7 @@ void KvService::set_owners(std::uint32_t owners) {
   const std::int64_t weight = total_weight();
   owners_.resize(owners);
   for (auto& owner : owners_) {
-    if (owner == nullptr) owner = std::make_unique<KvExecutor>(table_);
+    if (owner == nullptr) owner = std::make_unique<KvExecutor>(table_, options_.clock);
     owner->hold(held_);
   }
   set_weight(weight);
@@ -70,7 +73,15 @@ void KvService::set_owners(std::uint32_t owners) {
 
 void KvService::execute(std::span<const Command> commands, Replies& replies) {
   if (owners_.size() > 1) set_weight(total_weight());
-  owners_[0]->execute(commands, replies, table_.limit());
+  const std::uint64_t before = owners_[0]->refusals();
+  owners_[0]->execute(commands, replies, local_limit());
+  if (table_.limit() > table_.reserved() && owners_[0]->refusals() != before) {
+    exit_for_lack_of_memory(name(), reserved_bytes(), static_cast<std::uint64_t>(table_.limit()));
+  }
+}
+
+bool KvService::has_room_for(std::span<const AtomicCommand> group) const {
+  return group_fits(table_, total_weight(), held_, options_.service, group);
 }
 
 void KvService::execute_owned(std::uint32_t owner, std::span<const Command> commands,

@@ -2,6 +2,7 @@
 // does: kv_executor.h.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <memory>
 #include <span>
@@ -9,6 +10,7 @@
 
 #include "statemachine/kv/kv_executor.h"
 #include "statemachine/kv/kv_table.h"
+#include "statemachine/memory_limit.h"
 #include "statemachine/on_demand.h"
 #include "statemachine/owned_service.h"
 
@@ -17,11 +19,12 @@ namespace annulus::statemachine::kv {
 struct KvOptions {
   std::uint8_t service = 1;
   /// What all entries may weigh: each its bytes, rounded up to 16, and 24 more. What would go
-  /// beyond is refused (kNoSpace).
+  /// beyond is refused (kNoSpace). Memory is reserved for this limit; see MemoryLimit.
   std::uint64_t limit_bytes = std::uint64_t{4} << 30;
+  MachineClock clock = nullptr;  // for KvStatus::replica_time only
 };
 
-class KvService final : public OwnedService, public OnDemandState {
+class KvService final : public OwnedService, public OnDemandState, public MemoryLimit {
  public:
   explicit KvService(const KvOptions& options);
 
@@ -43,9 +46,19 @@ class KvService final : public OwnedService, public OnDemandState {
   KeyClasses needs(const Command& command) const override;
   bool spreads(const Command& command) const override;
   std::uint64_t room() const override {
-    return static_cast<std::uint64_t>(table_.limit() - total_weight());
+    return static_cast<std::uint64_t>(std::max<std::int64_t>(local_limit() - total_weight(), 0));
   }
   SegmentChanges changes() const;
+
+  MemoryLimit* memory_limit() override { return this; }
+  std::uint64_t reserved_bytes() const override {
+    return static_cast<std::uint64_t>(table_.reserved());
+  }
+  std::uint64_t used_bytes() const override { return weight(); }
+  void set_limit(std::uint64_t bytes) override {
+    table_.set_limit(static_cast<std::int64_t>(bytes));
+  }
+  bool has_room_for(std::span<const AtomicCommand> group) const override;
 
   OnDemandState* on_demand() override { return this; }
   bool prepare_segments(std::uint64_t bytes) override;
@@ -60,9 +73,7 @@ class KvService final : public OwnedService, public OnDemandState {
                   std::uint64_t& growth) const override;
   bool blind(const Command& command) const override;
   bool ends(std::uint32_t key_class) const override { return table_.ends(key_class); }
-  void begin_on_demand(std::uint64_t weight) override {
-    set_weight(static_cast<std::int64_t>(weight));
-  }
+  void begin_on_demand(std::uint64_t weight) override;
   void execute_again(std::span<const Command> commands, const KeyClasses& classes,
                      Replies& replies) override;
   bool moves_on(const Command& command) const override;
@@ -87,9 +98,11 @@ class KvService final : public OwnedService, public OnDemandState {
   }
 
  private:
+  std::int64_t local_limit() const { return std::min(table_.limit(), table_.reserved()); }
   std::int64_t total_weight() const;
   void set_weight(std::int64_t weight);
 
+  const KvOptions options_;
   KvTable table_;
   KeyClasses held_;
   bool watched_ = false;  // when it was copied last: changes were counted for all classes together

@@ -21,7 +21,7 @@ struct alignas(64) KvClock {
   u64le turns;          // how often a command has said one
   u64le watched_since;  // when changes began to be counted, last; never the same twice
   u64le watched_until;  // 0: they are not counted now
-  u64le reserved;
+  u64le offset;         // signed: `now` minus calendar time; see KvOp::kSetOffset
 
   /// How often something was written or removed whose hash begins like this: a place each for a few
   /// keys. In the segment only while changes are counted. Not part of the state's hash, which the
@@ -38,6 +38,7 @@ struct alignas(64) KvClock {
   ContentHash hash() const {
     ContentHash hash;
     if (now != 0) hash.add(hash_of_fields());
+    if (offset != 0) hash.add(dataplane::hash_bytes(std::as_bytes(std::span{&offset, 1}), 2));
     return hash;
   }
   std::uint64_t hash_of_fields() const {
@@ -46,7 +47,7 @@ struct alignas(64) KvClock {
   /// Whether foreign bytes are one.
   bool sound() const {
     return common.used_bytes == bytes() && common.key_class == kClockClass && zero == 0 &&
-           now <= kExpiryMax;
+           now <= kExpiryMax && offset + kExpiryMax <= 2 * kExpiryMax;
   }
 };
 static_assert(sizeof(KvClock) == 128 &&

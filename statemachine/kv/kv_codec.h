@@ -30,6 +30,10 @@ constexpr std::int64_t kTimeMax = (std::int64_t{1} << 56) - 1;
 /// its end as it is. Commands that deal with ends take the sender's own time in `first`, and count
 /// from that, or from the ordered clock if it is ahead. In `last` they take when the entry ends: ms
 /// from now on; or with kAbsolute a time, 0 for never. What has ended by then is removed.
+///
+/// The ordered clock never goes back. If it was once set wrongly, kSetOffset records how far it is
+/// from calendar time. Absolute times and KvExpiry::at are calendar times; the sender's own time is
+/// on the ordered clock, so a sender adds KvStatus::offset to the time of its machine.
 enum class KvOp : std::uint8_t {
   kPut = 1,     // value, flags; nothing, or with kReturnOld decode_old(), also under kRefused
                 // and kNotFound. kNotExists and present: kRefused. kExists and absent:
@@ -82,6 +86,9 @@ enum class KvOp : std::uint8_t {
   kCompareAndExpire = 32,  // expected, first, last; nothing; kNotFound; differs: kRefused
   kCountExpiring = 33,     // no key; decode_integer(): how many entries end at some time. Fewer, as
                            // long as its replica has not read back all of its state
+  kStatus = 34,            // no key; KvStatus
+  kSetOffset = 35,         // no key; first: the ordered clock minus calendar time, from now on;
+                           // decode_integer(): the same. Entries keep the time that they have left
 };
 constexpr std::int64_t kAllKeys = INT64_MAX;
 
@@ -99,6 +106,25 @@ enum KvFlag : std::uint8_t {
   kProlong = 1,  // kCompareAndExpire: `last` counts from the present end; without one: kRefused
   kForever = 1,  // kCompareAndSet
   kWatch = 1,    // kTime: changes are counted for a minute from now on, for kVersions
+
+  kUsesHeadroom = 128,  // any op: it is refused at with_headroom() instead of at the limit
+};
+
+/// How far commands with kUsesHeadroom may fill the store. An expiry time makes the smallest entry
+/// two fifths larger, so every key of a full store can be given one.
+constexpr std::int64_t with_headroom(std::int64_t limit) { return limit + limit / 5 * 2; }
+
+/// The reply of kStatus. The counts are too low while the replica is still reading its state back.
+struct KvStatus {
+  u64le used_bytes;   // of the fullest partition
+  u64le limit_bytes;  // of each replica
+  u64le total_bytes;  // of all partitions
+  u64le expiring;     // as kCountExpiring
+  u64le time;         // of the ordered clock
+  u64le offset;       // see kSetOffset; signed
+  /// The calendar time on the answering replica's machine. It is 0 unless the command was sent by
+  /// itself and as kReadOnly, because any other reply becomes replicated state.
+  u64le replica_time;
 };
 
 /// Why kIncrement or kAddDecimal was refused.
@@ -182,7 +208,8 @@ constexpr bool has_pairs(KvOp op) { return op == KvOp::kPutMany || op == KvOp::k
 
 constexpr bool has_key(KvOp op) {
   return !has_items(op) && op != KvOp::kCount && op != KvOp::kClear && op != KvOp::kTime &&
-         op != KvOp::kScan && op != KvOp::kCountExpiring;
+         op != KvOp::kScan && op != KvOp::kCountExpiring && op != KvOp::kStatus &&
+         op != KvOp::kSetOffset;
 }
 
 /// Changes nothing: set CommandFlag kReadOnly in the command's header.
@@ -195,6 +222,7 @@ constexpr bool read_only(KvOp op) {
     case KvOp::kReadMany:
     case KvOp::kCount:
     case KvOp::kCountExpiring:
+    case KvOp::kStatus:
     case KvOp::kExpiry:
     case KvOp::kScan:
     case KvOp::kReadBit:
@@ -222,6 +250,7 @@ constexpr std::uint32_t argument_count(KvOp op) {
     case KvOp::kIncrement:
     case KvOp::kWriteRange:
     case KvOp::kTime:
+    case KvOp::kSetOffset:
     case KvOp::kExpiry:
     case KvOp::kReadBit:
       return 1;

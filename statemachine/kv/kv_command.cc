@@ -58,6 +58,8 @@ constexpr Shape shape_of(std::uint8_t op) {
     case KvOp::kRemoveMany:
     case KvOp::kCount:
     case KvOp::kCountExpiring:
+    case KvOp::kStatus:
+    case KvOp::kSetOffset:
     case KvOp::kClear:
     case KvOp::kVersions:
     case KvOp::kUnchanged:
@@ -143,12 +145,13 @@ CommandStatus decode(Bytes body, KvCommand& command) {
   const auto& head = *reinterpret_cast<const KvHead*>(body.data());
   const Shape shape = shape_of(head.op);
   const auto both = [&head](int flags) { return (head.flags & flags) == flags; };
-  if (!shape.known || head.wide > 1 || (head.flags & ~shape.flags) != 0 ||
+  if (!shape.known || head.wide > 1 || (head.flags & ~(shape.flags | kUsesHeadroom)) != 0 ||
       both(kNotExists | kExists) || both(kLater | kSooner)) {
     return CommandStatus::kMalformed;
   }
   command.op = static_cast<KvOp>(head.op);
-  command.flags = head.flags;
+  command.flags = head.flags & ~kUsesHeadroom;
+  command.uses_headroom = (head.flags & kUsesHeadroom) != 0;
   command.key = command.value = command.expected = command.items = {};
   command.first = command.last = 0;
   command.item_count = 0;
@@ -177,6 +180,9 @@ CommandStatus decode(Bytes body, KvCommand& command) {
                       command.op == KvOp::kReadBit || command.op == KvOp::kScan;
   if (offset && command.first < 0) return CommandStatus::kMalformed;
   if (command.op == KvOp::kTime && (command.first < 0 || command.first > kTimeMax)) {
+    return CommandStatus::kMalformed;
+  }
+  if (command.op == KvOp::kSetOffset && (command.first < -kTimeMax || command.first > kTimeMax)) {
     return CommandStatus::kMalformed;
   }
   const Limits limits = limits_of(head.wide != 0);

@@ -10,7 +10,8 @@ namespace annulus::statemachine::kv {
 /// A checked command. Its spans refer to the body.
 struct KvCommand {
   KvOp op{};
-  std::uint8_t flags = 0;
+  std::uint8_t flags = 0;  // without kUsesHeadroom
+  bool uses_headroom = false;
   Bytes key;
   Bytes value;
   Bytes expected;

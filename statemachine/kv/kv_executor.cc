@@ -77,7 +77,8 @@ std::uint32_t growth_of(const KvCommand& command) {
 
 void KvExecutor::execute(std::span<const Command> commands, Replies& replies,
                          std::int64_t weight_max) {
-  owner_.weight_max = weight_max;
+  const std::int64_t headroom_max =
+      weight_max == KvTable::kNoLimit ? weight_max : with_headroom(weight_max);
   const bool whole = held_.has({0, kKeyClasses - 1});
   for (std::size_t begin = 0; begin < commands.size(); begin += kStaged) {
     const std::size_t size = std::min<std::size_t>(commands.size() - begin, kStaged);
@@ -114,6 +115,8 @@ void KvExecutor::execute(std::span<const Command> commands, Replies& replies,
       if (version != owner_.version && single_key(staged)) {
         staged.probe = table_.locate(staged.probe.hash);
       }
+      header_ = commands[begin + i].header;
+      owner_.weight_max = staged.command.uses_headroom ? headroom_max : weight_max;
       run(staged.command, staged.probe, replies);
     }
   }
@@ -167,11 +170,12 @@ void KvExecutor::run(const KvCommand& command, const KvTable::Probe& probe, Repl
     case KvOp::kCount:
       return answer_integer(replies, table_.count());
     case KvOp::kTime:
-      table_.advance(owner_, static_cast<std::uint64_t>(command.first), classes_,
-                     (command.flags & kWatch) != 0);
-      return answer_integer(replies, table_.moment().time);
+    case KvOp::kSetOffset:
+      return set_clock(command, replies);
     case KvOp::kCountExpiring:
       return answer_integer(replies, table_.count_expiring());
+    case KvOp::kStatus:
+      return status(replies);
     case KvOp::kExpire:
       return expire(command, probe, replies);
     case KvOp::kReadAndExpire:
@@ -196,11 +200,15 @@ void KvExecutor::run(const KvCommand& command, const KvTable::Probe& probe, Repl
     case KvOp::kUnchanged:
       return unchanged(command, replies);
     case KvOp::kClear:
-      table_.clear();
-      owner_.weight = 0;
-      ++owner_.version;
-      return replies.done(CommandStatus::kOk);
+      return clear(replies);
   }
+}
+
+void KvExecutor::clear(Replies& replies) {
+  table_.clear();
+  owner_.weight = 0;
+  ++owner_.version;
+  replies.done(CommandStatus::kOk);
 }
 
 void KvExecutor::put(const KvCommand& command, const KvTable::Probe& probe, Replies& replies) {

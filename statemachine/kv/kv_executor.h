@@ -23,12 +23,16 @@ inline std::uint32_t class_of_scan(const KvCommand& scan) {
       std::min<std::uint64_t>(static_cast<std::uint64_t>(scan.first) >> 32, kKeyClasses - 1));
 }
 
+/// Returns the calendar time of this machine in ms since 1970.
+using MachineClock = std::uint64_t (*)();
+
 /// In cache lines of its own: others of the same table work at the same time.
 class alignas(64) KvExecutor {
  public:
-  explicit KvExecutor(KvTable& table) : table_(table) {}
+  KvExecutor(KvTable& table, MachineClock clock) : table_(table), clock_(clock) {}
 
-  /// In order. What would let weight() grow beyond `weight_max` is answered kNoSpace.
+  /// In order. What would let weight() grow beyond `weight_max`, or beyond its headroom for
+  /// commands that may use it, is answered kNoSpace.
   void execute(std::span<const Command> commands, Replies& replies, std::int64_t weight_max);
 
   /// The same, as if commands had no items but those of `classes`, and there were no limit.
@@ -74,6 +78,9 @@ class alignas(64) KvExecutor {
   void read_and_expire(const KvCommand& command, const KvTable::Probe& probe, Replies& replies);
   void compare_and_end(const KvCommand& command, const KvTable::Probe& probe, Replies& replies);
   void read_expiry(const KvCommand& command, const KvTable::Probe& probe, Replies& replies);
+  void clear(Replies& replies);
+  void set_clock(const KvCommand& command, Replies& replies);
+  void status(Replies& replies);
   void scan(const KvCommand& command, Replies& replies);
   void move(const KvCommand& command, Replies& replies);
   void versions(const KvCommand& command, Replies& replies);
@@ -111,6 +118,8 @@ class alignas(64) KvExecutor {
   void for_each_item(const KvCommand& command, Visit&& visit);
 
   KvTable& table_;
+  const MachineClock clock_;               // may be null
+  const CommandHeader* header_ = nullptr;  // of the command being executed; may be null
   KvTable::Owner owner_;
   KeyClasses held_;
   KeyClasses classes_;  // of the items that are there

@@ -15,6 +15,7 @@ Expiry KvExecutor::wanted_expiry(const KvCommand& command) const {
   std::int64_t at = command.last;
   if ((command.flags & kAbsolute) != 0) {
     if (at == 0) return kNoExpiry;
+    at = std::clamp<std::int64_t>(at, 1, kTimeMax) + table_.offset();
   } else if (__builtin_add_overflow(at, static_cast<std::int64_t>(now_for(command)), &at)) {
     at = kTimeMax;
   }
@@ -88,7 +89,33 @@ void KvExecutor::read_expiry(const KvCommand& command, const KvTable::Probe& pro
   if (entry == nullptr) return replies.done(CommandStatus::kNotFound);
   const Expiry expiry = entry->expiry();
   const std::uint64_t now = now_for(command);
-  answer_with(replies, KvExpiry{expiry, expiry > now ? expiry - now : 0});
+  const auto calendar = static_cast<std::uint64_t>(
+      std::max<std::int64_t>(static_cast<std::int64_t>(expiry) - table_.offset(), 1));
+  answer_with(replies,
+              KvExpiry{expiry == kNoExpiry ? 0 : calendar, expiry > now ? expiry - now : 0});
+}
+
+/// kTime, kSetOffset.
+void KvExecutor::set_clock(const KvCommand& command, Replies& replies) {
+  const auto argument = static_cast<std::uint64_t>(command.first);
+  if (command.op == KvOp::kSetOffset) {
+    table_.set_offset(command.first);
+    return answer_integer(replies, argument);
+  }
+  table_.advance(owner_, argument, classes_, (command.flags & kWatch) != 0);
+  answer_integer(replies, table_.now());
+}
+
+void KvExecutor::status(Replies& replies) {
+  const auto used = static_cast<std::uint64_t>(table_.weight());
+  const bool kept_nowhere = header_ != nullptr && (header_->flags & kReadOnly) != 0;
+  answer_with(replies, KvStatus{.used_bytes = used,
+                                .limit_bytes = static_cast<std::uint64_t>(table_.limit()),
+                                .total_bytes = used,
+                                .expiring = table_.count_expiring(),
+                                .time = table_.now(),
+                                .offset = static_cast<std::uint64_t>(table_.offset()),
+                                .replica_time = kept_nowhere && clock_ != nullptr ? clock_() : 0});
 }
 
 }  // namespace annulus::statemachine::kv

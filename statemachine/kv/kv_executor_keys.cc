@@ -110,6 +110,7 @@ void KvExecutor::move(const KvCommand& command, Replies& replies) {
   const bool moves = command.op == KvOp::kMove;
   if (moves) table_.remove(owner_, locate(from), from);
   if (store(locate(to), to, value, expiry)) return replies.done(CommandStatus::kOk);
+  owner_.weight_max = KvTable::kNoLimit;  // the state may have been over the limit before
   if (moves) CHECK(store(locate(from), from, value, expiry));
   replies.done(CommandStatus::kNoSpace);
 }

@@ -30,6 +30,7 @@ bool KvTable::adopt_clock(SegmentId id) {
   if (clock_ != nullptr) return false;
   clock_ = reinterpret_cast<KvClock*>(segments_.at(id));
   moment_ = {clock_->now, clock_->turns};
+  offset_ = static_cast<std::int64_t>(clock_->offset.get());
   if (clock_->watched_until != 0) changes_ = &clock_->changes();
   directory_.state(kClockClass).hash += clock_->hash();
   return true;
@@ -43,6 +44,7 @@ void KvTable::clear() {
   clock_ = create_clock();
   clock_->now = moment_.time;
   clock_->turns = moment_.turn;
+  clock_->offset = before.offset;
   clock_->watched_since = before.watched_since;
   if (changes_ != nullptr) {
     changes_ = nullptr;  // they are counted anew, so that whoever watches sees a change
@@ -65,6 +67,15 @@ void KvTable::advance(Owner& owner, std::uint64_t now, const KeyClasses& classes
   count_changes(watch);
   directory_.state(kClockClass).hash += clock_->hash();
   sweep(owner, classes);
+}
+
+void KvTable::set_offset(std::int64_t offset) {
+  if (clock_ == nullptr) clock_ = create_clock();
+  ContentHash& hash = directory_.state(kClockClass).hash;
+  hash.sum -= clock_->hash().sum;
+  offset_ = offset;
+  clock_->offset = static_cast<std::uint64_t>(offset);
+  hash += clock_->hash();
 }
 
 /// Begins, goes on or ends to count changes.

@@ -23,6 +23,13 @@ std::uint64_t KvService::refusals() const {
   return sum;
 }
 
+void KvService::begin_on_demand(std::uint64_t weight) {
+  if (static_cast<std::int64_t>(weight) > with_headroom(table_.reserved())) {
+    exit_for_lack_of_memory(name(), reserved_bytes(), weight);
+  }
+  set_weight(static_cast<std::int64_t>(weight));
+}
+
 void KvService::execute_again(std::span<const Command> commands, const KeyClasses& classes,
                               Replies& replies) {
   const std::int64_t weight = total_weight();
@@ -58,9 +65,11 @@ bool KvService::classes_of(const Command& command, std::vector<std::uint32_t>& c
   KvCommand decoded;
   if (decode(command.body, decoded) != CommandStatus::kOk) return true;
   switch (decoded.op) {
+    case KvOp::kStatus:
     case KvOp::kCountExpiring:
       return true;
     case KvOp::kTime:
+    case KvOp::kSetOffset:
     case KvOp::kCount:
     case KvOp::kClear:
     case KvOp::kScan:
@@ -106,9 +115,11 @@ bool KvService::touches_of(const Command& command, std::vector<Touch>& touches,
   };
   Touch::Kind kind = Touch::Kind::kKey;
   switch (decoded.op) {
+    case KvOp::kStatus:
     case KvOp::kCountExpiring:  // an answer that sessions keep has to be the same everywhere
       return command.header != nullptr && (command.header->flags & kReadOnly) != 0;
     case KvOp::kTime:
+    case KvOp::kSetOffset:
     case KvOp::kCount:
     case KvOp::kClear:
     case KvOp::kScan:

@@ -69,6 +69,19 @@ void merge_reads(const KvCommand& command, const KeyClasses& held, ClassOf&& cla
   replies.done(CommandStatus::kOk, static_cast<std::uint32_t>(used));
 }
 
+KvStatus merge_status(std::span<const PartAnswer> parts) {
+  auto all = decode_as<KvStatus>(parts[0].bytes);
+  for (const PartAnswer& part : parts.subspan(1)) {
+    const auto one = decode_as<KvStatus>(part.bytes);
+    all.used_bytes = std::max(all.used_bytes.get(), one.used_bytes.get());
+    all.total_bytes = all.total_bytes + one.total_bytes;
+    all.expiring = all.expiring + one.expiring;
+    all.time = std::max(all.time.get(), one.time.get());
+    all.replica_time = std::min(all.replica_time.get(), one.replica_time.get());
+  }
+  return all;
+}
+
 }  // namespace
 
 bool KvService::divides(const Command& command) const {
@@ -122,6 +135,8 @@ void KvService::merge(const Command& command, std::span<const PartAnswer> parts,
   if (decoded.op == KvOp::kPutMany || decoded.op == KvOp::kClear) {
     return replies.done(CommandStatus::kOk);
   }
+  if (decoded.op == KvOp::kStatus) return answer_with(replies, merge_status(parts));
+  if (decoded.op == KvOp::kSetOffset) return answer(replies, CommandStatus::kOk, parts[0].bytes);
   if (decoded.op == KvOp::kTime) {
     std::int64_t latest = 0;
     for (const PartAnswer& part : parts) latest = std::max(latest, decode_integer(part.bytes));

@@ -57,6 +57,7 @@ Status KvTable::rebuild_classes(std::int64_t& weight) {
   directory_.clear();
   clock_ = nullptr;
   moment_ = {};
+  offset_ = 0;
   changes_ = nullptr;
   weight = 0;
   std::vector<std::vector<SegmentId>> classes(kKeyClasses);
@@ -91,7 +92,10 @@ Status KvTable::adopt_class(std::uint32_t key_class, std::span<const SegmentId> 
   }
   const Status status = adopt_entries(key_class, of_entries, of_long_values, weight);
   if (!status) return status;
-  if (weight > limit_) return Error{"the state holds more than the configured limit"};
+  if (weight > with_headroom(reserved_)) {
+    return Error{
+        "the key-value store holds more than this replica's memory_mb: raise that setting"};
+  }
   if (!link_pieces(of_long_values, of_pieces)) {
     return Error{
         "key-value segments do not fit together: a long value lacks a piece, or there is "

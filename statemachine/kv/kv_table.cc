@@ -10,7 +10,8 @@ namespace {
 /// Most segments of entries that weigh at most `limit`. A quarter full on average; less where
 /// ranges cannot merge (siblings, see split()); blocks over 2 KiB are up to an eighth longer than
 /// what they hold; and each class may have one that is nearly empty, and two more while it splits
-/// or merges. Of segments with pieces, a fifth is in use at least. One has the clock.
+/// or merges. Of segments with pieces, a fifth is in use at least. One has the clock. The factor
+/// also covers with_headroom(): 4 x 9/8 x 7/5 for entries, and 5 x 7/5 for pieces.
 std::uint32_t segments_max(std::uint64_t limit) {
   return static_cast<std::uint32_t>(7 * limit / kSegmentBytes + 3 * kKeyClasses + 1);
 }
@@ -51,7 +52,8 @@ std::uint32_t median_cut(const KvSegment& segment) {
 }  // namespace
 
 KvTable::KvTable(std::uint8_t service, std::uint64_t limit_bytes)
-    : limit_(static_cast<std::int64_t>(limit_bytes)),
+    : reserved_(static_cast<std::int64_t>(limit_bytes)),
+      limit_(reserved_),
       segments_(service, kSegmentBytes, segments_max(limit_bytes)),
       pieces_(segments_),
       directory_(segments_.count_max()) {}
@@ -339,6 +341,12 @@ std::int64_t KvTable::remove(const KeyClasses& classes) {
 std::uint64_t KvTable::count() const {
   std::uint64_t sum = 0;
   for (std::uint32_t c = 0; c < kKeyClasses; ++c) sum += directory_.state(c).entries;
+  return sum;
+}
+
+std::int64_t KvTable::weight() {
+  std::int64_t sum = 0;
+  for (std::uint32_t c = 0; c < kKeyClasses; ++c) sum += directory_.weight(c);
   return sum;
 }
 

@@ -94,7 +94,10 @@ class KvTable {
   static std::uint32_t weight_of(const KvEntry& entry) {
     return weight_of(entry.key_bytes(), entry.value_bytes() + entry.extension_bytes());
   }
+  /// The replicated limit, and the largest one that there are segments for.
   std::int64_t limit() const { return limit_; }
+  std::int64_t reserved() const { return reserved_; }
+  void set_limit(std::int64_t limit) { limit_ = limit; }
 
   /// Writes the value of a key, new or not: `value`, which does not lie in a segment, behind as
   /// many pieces as it is to keep of the present one; and when it ends. False, with nothing
@@ -111,6 +114,9 @@ class KvTable {
 
   /// The ordered clock, in ms; 0 before the first advance().
   std::uint64_t now() const { return moment_.time; }
+  /// The ordered clock minus calendar time. It is set while nobody else uses the table.
+  std::int64_t offset() const { return offset_; }
+  void set_offset(std::int64_t offset);
   /// Sets the clock, unless it is later already, counts changes for a while if somebody will
   /// `watch` them, and sweeps `classes`. Nobody else uses the table.
   void advance(Owner& owner, std::uint64_t now, const KeyClasses& classes = {}, bool watch = false);
@@ -137,6 +143,8 @@ class KvTable {
   std::uint64_t count_expiring() const;
   /// Whether any of a key class does.
   bool ends(std::uint32_t key_class) const { return directory_.state(key_class).expiring != 0; }
+  /// What the entries of the key classes that are here weigh.
+  std::int64_t weight();
   SegmentStore& segments() { return segments_; }
   /// Checks one segment that was installed, so that rebuild() need not.
   Status check(SegmentId id);
@@ -210,13 +218,15 @@ class KvTable {
                    std::uint32_t average_entry_bytes, std::uint32_t bucket_count_max);
 
   bool by_tag_ = false;
-  const std::int64_t limit_;
+  const std::int64_t reserved_;
+  std::int64_t limit_;
   SegmentStore segments_;
   KvPieces pieces_;
   KvDirectory directory_;
   KvClock* clock_ = nullptr;  // in its segment, once there is one
   // The same, for whoever executes; they change while nobody does.
   Moment moment_;
+  std::int64_t offset_ = 0;
   std::array<u32le, 1u << KvClock::kCountBits>* changes_ = nullptr;
   std::vector<std::optional<Sum>> checked_;  // by segment, until rebuild() or adopt_class()
 };

@@ -7,6 +7,7 @@ fragile = executable('fragile', 'fragile.cc', dependencies: annulus_dep)
 # Side by side with others: these wait more than they compute, and how long they take proves nothing.
 foreach name, command : {
   'checkpoints': [files('checkpoints.py'), annulus],
+  'clocks': [files('clocks.py'), annulus],
   'cluster_status': [files('status.py'), annulus],
   'configuration': [files('configuration.py'), annulus],
   'restart': [files('restart.py'), annulus],
@@ -20,6 +21,7 @@ foreach name, command : {
   'kv_client': [files('kv_client.py'), annulus, kv_client],
   'members_disk': [files('members.py'), annulus, 'disk'],
   'members_memory': [files('members.py'), annulus, 'memory'],
+  'memory_limit': [files('memory_limit.py'), annulus],
   'metrics_port': [files('metrics_port.py'), annulus],
   'monitoring': [files('monitoring.py'), annulus],
   'named_settings': [files('named_settings.py'), annulus],

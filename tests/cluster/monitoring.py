@@ -103,7 +103,8 @@ def names_exist(pages):
         named = set(re.findall(r"\bannulus_\w+", text))
         # A cluster in memory has no logs, no checkpoints and, here, no proxy.
         disk = {name for name in named if re.match("annulus_(log|checkpoint|history)_", name)}
-        proxy = {"annulus_connections", "annulus_outcome_unknown_total"}
+        proxy = {"annulus_connections", "annulus_outcome_unknown_total",
+                 "annulus_clock_skew_seconds"}
         assert named - disk - proxy <= served, named - served
 
 

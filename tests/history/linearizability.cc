@@ -157,6 +157,7 @@ class Witness {
                std::to_string(order_[i].operation) + ", which no client sent";
       }
       const Operation& operation = *found->second;
+      if (const auto& limits = order_[i].limits) model_.set_limits(*limits);
       if (changes_nothing(operation.service, as_bytes(operation.body))) {
         if (!judge_time(operation, taken_[i]) && !judge_reply(operation)) {
           open_reads_.push_back(&operation);

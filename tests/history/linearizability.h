@@ -8,6 +8,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <span>
 #include <string>
 #include <vector>
@@ -43,6 +44,7 @@ std::vector<std::vector<Operation>> independent_parts(std::span<const Operation>
 struct Placed {
   std::uint64_t operation = 0;  // Operation::id
   Nanos latest = 0;
+  std::optional<Limits> limits = {};  // in force at this place, if any were ordered before it
 };
 
 /// Verifies that executing `order` explains every reply, and that each operation's place was taken

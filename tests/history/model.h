@@ -41,6 +41,8 @@ class Model {
   explicit Model(std::uint32_t reply_bytes_max = 64 * 1024, const Limits& limits = {})
       : reply_bytes_max_(reply_bytes_max), limits_(limits) {}
 
+  void set_limits(const Limits& limits) { limits_ = limits; }
+
   /// Executes one command of a service, or an atomic group of the engine.
   Outcome apply(std::uint8_t service, Bytes body);
 

@@ -190,6 +190,11 @@ CASES = {
                   ["COPY", "n", "o", "DB", "9"], ["COPY", "n", "o", "DB", "x"],
                   ["COPY", "n", "o", "DB"], ["COPY", "n", "o", "FOO"], ["FLUSHALL"], ["RANDOMKEY"],
                   ["KEYS", "*"], ["SCAN", "0"]],
+    "patterns": [["SET", "k", "v"], ["KEYS", ""], ["SCAN", "0", "MATCH", ""],
+                 ["SCAN", "0", "MATCH", "*", "MATCH", ""], ["SCAN", "0", "MATCH", "", "MATCH", "*"],
+                 ["SCAN", "0", "TYPE", "hash", "TYPE", "string"], ["SCAN", "0", "TYPE", ""],
+                 *(["KEYS", pattern] for pattern in (
+                     "[]", "[^]", "[", "[k", "[^", "k[", "\\k", "k\\", "**", "?*", "??", "[z-a]"))],
     "floats": [["INCRBYFLOAT", "n", "10.5"], ["INCRBYFLOAT", "n", "0.1"],
                ["INCRBYFLOAT", "n", "-5"], ["SET", "n", "0.5"],
                ["INCRBYFLOAT", "n", "5.0e3"], ["GET", "n"],

@@ -285,6 +285,12 @@ statemachine::WorkerOptions Cluster::worker_options(std::uint32_t learner,
   options.speculates = plan_.speculates;
   options.sections_per_balance = 8;
   options.audit_period = plan_.audit_period;
+  options.limits.logs = false;
+  if (!plan_.limits_differ) return options;
+  options.limits.reports = true;
+  const std::uint64_t quarters = 3 + (learner + 5 * epoch) % 6;
+  options.limits.configured_bytes = {0, plan_.limits.kv * quarters / 4,
+                                     plan_.limits.btree * quarters / 4};
   return options;
 }
 

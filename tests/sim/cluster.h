@@ -69,6 +69,8 @@ struct ClusterPlan {
   bool durable = false;  // acceptors have disks
   bool crowded = false;  // few segments hold all, and fill; replies and sessions have little memory
   Limits limits{256u << 20, 64u << 20};  // of both services
+  bool limits_differ =
+      false;  // each start of a replica has another local limit, of up to twice that
   statemachine::SessionTableOptions sessions{256, 1u << 20, 256};
   std::uint32_t reply_bytes_max = kReplyBytesMax;
   bool checkpoints = false;           // replicas have disks
@@ -174,8 +176,8 @@ class ExecutorTurns final : public dataplane::Stage {
 struct Replica {
   using Rings = statemachine::Worker::Rings;
   Replica(const statemachine::WorkerOptions& options, const ClusterPlan& plan, const Rings& rings)
-      : kv({kKvService, plan.limits.kv}),
-        btree({kBtreeService, plan.limits.btree}),
+      : kv({kKvService, plan.limits.kv * (plan.limits_differ ? 2 : 1)}),
+        btree({kBtreeService, plan.limits.btree * (plan.limits_differ ? 2 : 1)}),
         worker(options, {nullptr, &kv, &btree}, rings) {}
 
   statemachine::kv::KvService kv;

@@ -36,7 +36,8 @@ std::string ClusterPlan::describe() const {
          describe_network() + ", frames " + std::to_string(frame_bytes_max) + " B, values " +
          std::to_string(value_bytes_max) + " B, window " + std::to_string(window) + "/" +
          std::to_string(learner_window) + ", background loss " + std::to_string(base.loss_ppm) +
-         " ppm" + (crowded ? ", a crowded state" : "") + (divided() ? ", divided" : "") +
+         " ppm" + (crowded ? ", a crowded state" : "") +
+         (limits_differ ? ", local limits that differ" : "") + (divided() ? ", divided" : "") +
          (moves_at != 0 ? " by a move" : "") + (compress_from != 0 ? ", compressed batches" : "") +
          (reads == statemachine::Reads::kIndex ? ", reads by index" : "") +
          (stale_ppm != 0 ? ", stale reads" : "") + (speculates ? ", speculation" : "") +
@@ -211,6 +212,8 @@ ClusterPlan draw_plan(Rng& rng) {
   }
   draw_division(Rng(Rng(rng).next() ^ 0xd10f4), plan);
   draw_network(Rng(Rng(rng).next() ^ 0x11c5), plan);
+  plan.limits_differ = plan.crowded && !plan.partitioned() && !plan.divided() &&
+                       Rng(Rng(rng).next() ^ 0x11317).coin();
   return plan;
 }
 

@@ -111,6 +111,7 @@ constexpr Found kRecorded[] = {
     {Defect::kOrderHashNotLogged, 3},
     {Defect::kOutvotedReplicaAnswers, 23},
     {Defect::kCorruptReplicaAnswers, 7},
+    {Defect::kLocalLimitUsed, 1},
 };
 
 void print(Defect defect, std::uint64_t seed, const std::string& how) {
@@ -159,6 +160,8 @@ bool may_show(Defect defect, std::uint64_t seed) {
   switch (defect) {
     case Defect::kSkipUndecidedMask:
       return plan.partitioned();
+    case Defect::kLocalLimitUsed:
+      return plan.limits_differ;
     case Defect::kTrailingOutrun:
       return !plan.durable;
     case Defect::kLogChecksumIgnored:

@@ -158,6 +158,7 @@ void Replay::go_on(Session& session, std::uint64_t next, std::uint64_t instance,
 void Replay::run_system(std::uint64_t instance, const Command& command, Nanos delivered) {
   const auto kind = static_cast<SystemCommand>(command.body[0]);
   divided_ |= kind == SystemCommand::kDivide;
+  if (kind == SystemCommand::kLimit) run_limit(command);
   if (kind == SystemCommand::kKeepAlive || kind == SystemCommand::kPiece) {
     Session& session = sessions_[command.session];
     raise_floor(session, command, instance, delivered);
@@ -177,6 +178,20 @@ void Replay::run_system(std::uint64_t instance, const Command& command, Nanos de
     // What its reads waited for is refused from now on.
     if (session.closed) go_on(session, ~std::uint64_t{0}, instance, delivered);
   }
+}
+
+/// The limit of a service is the least that any replica has reported last.
+void Replay::run_limit(const Command& command) {
+  statemachine::LimitCommand report;
+  CHECK(command.body.size() == sizeof report);
+  std::memcpy(&report, command.body.data(), sizeof report);
+  auto& reports = reports_[report.service];
+  if (report.action == statemachine::LimitAction::kInitialize && !reports.empty()) return;
+  reports[report.replica] = report.bytes;
+  std::uint64_t least = report.bytes;
+  for (const auto& [replica, bytes] : reports) least = std::min(least, bytes);
+  if (!limits_) limits_.emplace();
+  (report.service == kKvService ? limits_->kv : limits_->btree) = least;
 }
 
 /// A written value names its writer, and so the log that a session's commands belong to.
@@ -282,7 +297,7 @@ void Replay::run_command(std::uint32_t client, std::uint64_t instance, const Com
     if (divided_ && needs_several_.contains(id)) {
       expect_refused(operations_[id - 1]);
     } else {
-      placed_.push_back({id, delivered});
+      placed_.push_back({id, delivered, limits_});
       placed_at_.push_back(instance);
     }
     go_on(session, command.sequence + 1, instance, delivered);

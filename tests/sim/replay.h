@@ -4,6 +4,7 @@
 
 #include <cstdint>
 #include <map>
+#include <optional>
 #include <set>
 #include <string>
 #include <vector>
@@ -70,6 +71,7 @@ class Replay {
                    Nanos delivered);
   void go_on(Session& session, std::uint64_t next, std::uint64_t instance, Nanos delivered);
   void run_system(std::uint64_t instance, const Command& command, Nanos delivered);
+  void run_limit(const Command& command);
   void run_command(std::uint32_t client, std::uint64_t instance, const Command& command,
                    Nanos delivered);
   std::uint64_t operation_of(std::uint64_t log, const Command& command) const;
@@ -86,7 +88,9 @@ class Replay {
   std::vector<Placed> placed_;
   std::vector<std::uint64_t> placed_at_;
   std::map<std::uint64_t, Session> sessions_;
-  std::map<CommandName, std::string> long_bodies_;  // of their pieces
+  std::map<CommandName, std::string> long_bodies_;                          // of their pieces
+  std::map<std::uint8_t, std::map<std::uint32_t, std::uint64_t>> reports_;  // by service, replica
+  std::optional<Limits> limits_;
   std::set<std::uint64_t> reads_seen_;
   std::set<std::uint64_t> needs_several_;  // ids of what no partition can execute
   statemachine::BatchUnpacker unpacker_{1};

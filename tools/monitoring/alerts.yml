@@ -84,3 +84,17 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.node }} of {{ $labels.job }} holds other commands than an acceptor"
+      - alert: AnnulusStoreNearlyFull
+        expr: >
+          annulus_kv_used_bytes / annulus_kv_limit_bytes > 0.9
+            or annulus_btree_used_bytes / annulus_btree_limit_bytes > 0.9
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.node }} of {{ $labels.job }} uses {{ $value | humanizePercentage }} of a memory limit"
+      - alert: AnnulusClockSkew
+        expr: annulus_clock_skew_seconds > 0
+        for: 15s
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.node }} of {{ $labels.job }} is {{ $value }} s from the cluster's clock"

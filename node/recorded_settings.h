@@ -1,0 +1,35 @@
+// The file `settings` in a node's directory. It lists the settings that decide what a replay of the
+// log comes to, so that a start with other values is refused instead of changing the data.
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <vector>
+
+#include "dataplane/result.h"
+#include "node/node.h"
+#include "statemachine/replicated_limits.h"
+
+namespace annulus::tools {
+
+class RecordedSettings {
+ public:
+  /// Reads the node's file, if it has one. Fails if a recorded setting has changed. Additions, such
+  /// as one more service or one more skipped command, are accepted.
+  static Result<RecordedSettings> check(const NodeSetup& setup);
+
+  /// Records the present settings durably. Call it once the node has opened its data, so that
+  /// settings under which the data did not open are not recorded.
+  Status write() const;
+
+  /// How a replica takes part in setting the memory limits, which are not recorded but replicated.
+  statemachine::LimitOptions limit_options(const NodeSetup& setup) const;
+
+ private:
+  std::string directory_;  // empty if the node records nothing
+  std::vector<std::string> recorded_;
+  std::vector<std::string> lines_;
+  std::vector<std::uint64_t> upgrade_bytes_;
+};
+
+}  // namespace annulus::tools

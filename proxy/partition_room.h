@@ -1,0 +1,45 @@
+// Keeps a write to several partitions from being refused by some and executed by the others.
+// Partitions cannot ask each other, so the proxy decides for all, from the fullest one's last
+// status. What it admits may use the headroom above the limit, which covers the status's age.
+#pragma once
+
+#include <cstdint>
+#include <span>
+#include <vector>
+
+#include "dataplane/stage.h"
+#include "statemachine/batch.h"
+#include "statemachine/kv/kv_codec.h"
+
+namespace annulus::proxy {
+
+class PartitionRoom {
+ public:
+  enum class Verdict : std::uint8_t {
+    kAdmit,
+    kRefuse,
+    kWait,  // for a new status
+  };
+
+  explicit PartitionRoom(std::uint8_t kv_service) : kv_service_(kv_service) {}
+
+  /// Judges a command of the key-value store, or an atomic group.
+  Verdict judge(std::uint8_t service, std::span<const std::byte> body, Nanos now);
+  /// Lets the command that was just admitted use the headroom. `body` is a copy of what was judged.
+  void grant_headroom(std::span<std::byte> body) const;
+
+  bool wants_status() const { return waiting_since_ != kNever && asked_at_ < waiting_since_; }
+  void learn(const statemachine::kv::KvStatus& status, Nanos asked_at);
+
+ private:
+  const std::uint8_t kv_service_;
+  std::uint64_t used_bytes_ = 0;
+  std::uint64_t limit_bytes_ = 0;
+  std::uint64_t admitted_bytes_ = 0;  // since the last status
+  Nanos asked_at_ = 0;                // of the last status
+  Nanos waiting_since_ = kNever;
+  std::vector<statemachine::AtomicCommand> parts_;
+  std::vector<std::size_t> growing_;  // where the commands that may grow begin in the body
+};
+
+}  // namespace annulus::proxy
