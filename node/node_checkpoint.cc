@@ -4,6 +4,7 @@
 #include "recovery/directory.h"
 #include "recovery/order_file.h"
 #include "recovery/uring_disk.h"
+#include "recovery/watched_disk.h"
 
 namespace annulus::tools {
 
@@ -17,9 +18,14 @@ Result<NodeCheckpoint> open_node_checkpoint(const ClusterConfig& cluster, const 
     return NodeCheckpoint{};
   }
   if (Status made = recovery::make_directory(node.directory); !made) return made.error();
-  auto disk = recovery::UringDisk::open_growing(checkpoint_path(node),
-                                                recovery::kSegmentsAt * recovery::kBlockBytes,
-                                                CheckpointFile::disk_bytes(options));
+  const auto health = std::make_shared<recovery::StorageHealth>();
+  const auto open_growing = [&](const std::string& path, std::uint64_t least, std::uint64_t most) {
+    return recovery::open_watched(
+        {.open = [=] { return recovery::UringDisk::open_growing(path, least, most); },
+         .health = health});
+  };
+  auto disk = open_growing(checkpoint_path(node), recovery::kSegmentsAt * recovery::kBlockBytes,
+                           CheckpointFile::disk_bytes(options));
   if (!disk) return disk.error();
   if (Status named = recovery::sync_directory(node.directory); !named) return named.error();
   auto file =
@@ -28,8 +34,8 @@ Result<NodeCheckpoint> open_node_checkpoint(const ClusterConfig& cluster, const 
   auto rest = file.value()->rest();
   if (!rest) return rest.error();
   using recovery::OrderFile;
-  auto order_disk = recovery::UringDisk::open_growing(node.directory + "/replica.order",
-                                                      OrderFile::kBytes, OrderFile::kBytes);
+  auto order_disk =
+      open_growing(node.directory + "/replica.order", OrderFile::kBytes, OrderFile::kBytes);
   if (!order_disk) return order_disk.error();
   auto order = OrderFile::open(std::move(order_disk).value(), {state_id(cluster), node.id},
                                file.value()->held_board());

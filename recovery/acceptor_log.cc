@@ -464,6 +464,7 @@ void AcceptorLog::warn_of_space(Nanos now) {
 // --- Figures
 
 void AcceptorLog::add_counters(dataplane::Registry& registry, const std::string& node) {
+  disk_->add_counters(registry, node);
   registry.add(node, "log", counters_);
   registry.add(node, "log_write_ns", write_ns_);
   registry.add(node, "log_group_records", group_records_);

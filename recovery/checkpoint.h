@@ -26,6 +26,8 @@ class CheckpointStore {
   /// With the newest whole copy on disk, and all instances after this one, a replica comes to its
   /// state again. 0: there is none.
   virtual consensus::Instance held() const = 0;
+  /// False while a restart would not find that copy, because its file was deleted or moved.
+  virtual bool in_place() const { return true; }
 
   /// A place in the order at or after everything that this copy contains.
   virtual consensus::OrderMark held_mark() const = 0;

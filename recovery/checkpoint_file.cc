@@ -434,6 +434,7 @@ CheckpointProgress CheckpointFile::poll(Nanos now) {
 }
 
 void CheckpointFile::add_counters(dataplane::Registry& registry, const std::string& node) {
+  disk_->add_counters(registry, node);
   registry.add(node, "checkpoint_file", counters_);
 }
 

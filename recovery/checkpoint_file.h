@@ -66,6 +66,7 @@ class CheckpointFile final : public CheckpointStore {
   consensus::Instance held() const override { return held_; }
   consensus::OrderMark held_mark() const override { return held_mark_; }
   void note(const consensus::OrderMark& mark) override { mark_ = mark; }
+  bool in_place() const override { return disk_->in_place(); }
   void distrust() override { listed_.clear(); }
   void begin(Nanos within) override;
   void add(std::span<const std::byte> copy, const consensus::StatePart& part) override;

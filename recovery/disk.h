@@ -11,6 +11,10 @@
 
 #include "dataplane/result.h"
 
+namespace annulus::dataplane {
+class Registry;
+}
+
 namespace annulus::recovery {
 
 /// What is written as a whole or found torn; also the alignment of every transfer. A multiple of
@@ -46,6 +50,10 @@ class Disk {
   virtual std::uint64_t bytes() const = 0;
   /// For messages: the file's path.
   virtual const std::string& name() const = 0;
+
+  /// False while a restart would not find what was written: see recovery/watched_disk.h.
+  virtual bool in_place() const { return true; }
+  virtual void add_counters(dataplane::Registry&, const std::string& /*node*/) {}
 
   /// Another way to the same blocks, for the core of another stage.
   virtual Result<std::unique_ptr<Disk>> again() const = 0;

@@ -29,12 +29,15 @@ foreach name, sources : recovery_sources
 endforeach
 recovery = static_library('recovery', files(
     'directory.cc',
+    'held_file.cc',
     'segment_image.cc',
     'uring_disk.cc',
+    'watched_disk.cc',
   ), link_whole: recovery_parts, link_with: statemachine,
   dependencies: dependency('liburing'), kwargs: library)
 
 unit_tests += {
+  'watched_disk': [files('watched_disk_test.cc'), [recovery]],
   'recovery': [files(
       'acceptor_log_test.cc',
       'checkpoint_file_test.cc',

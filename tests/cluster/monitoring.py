@@ -102,7 +102,8 @@ def names_exist(pages):
         text = re.sub("annulus:lag_instances", "", (FILES / file).read_text())
         named = set(re.findall(r"\bannulus_\w+", text))
         # A cluster in memory has no logs, no checkpoints and, here, no proxy.
-        disk = {name for name in named if re.match("annulus_(log|checkpoint|history)_", name)}
+        disk = {name for name in named
+                if re.match("annulus_(log|checkpoint|history|files)_", name)}
         proxy = {"annulus_connections", "annulus_outcome_unknown_total",
                  "annulus_clock_skew_seconds"}
         assert named - disk - proxy <= served, named - served

@@ -58,6 +58,17 @@ groups:
           summary: >-
             The log of {{ $labels.node }} of {{ $labels.job }} is
             {{ $value | humanizePercentage }} full
+      - alert: AnnulusFilesMissing
+        expr: annulus_files_missing > 0
+        for: 10s
+        labels: {severity: critical}
+        annotations:
+          summary: "A restart of {{ $labels.node }} of {{ $labels.job }} would not find its files"
+      - alert: AnnulusFilesRewritten
+        expr: increase(annulus_files_rewritten_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Files of {{ $labels.node }} of {{ $labels.job }} were deleted or moved"
       - alert: AnnulusCheckpointFails
         expr: increase(annulus_checkpoint_failures_total[10m]) > 0
         labels: {severity: warning}

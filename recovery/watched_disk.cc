@@ -1,0 +1,249 @@
+#include "recovery/watched_disk.h"
+
+#include <algorithm>
+#include <cerrno>
+#include <chrono>
+#include <condition_variable>
+#include <cstdio>
+#include <mutex>
+#include <optional>
+#include <thread>
+#include <vector>
+
+#include "dataplane/counters.h"
+#include "recovery/held_file.h"
+
+namespace annulus::recovery {
+namespace {
+
+using std::chrono::milliseconds;
+using Place = HeldFile::Place;
+
+constexpr milliseconds kCheckInterval{100};
+/// Lets an `rm -r` finish, which would fail on a directory that is filled again.
+constexpr milliseconds kCopyDelay{200};
+constexpr int kCopyAttempts = 3;
+constexpr milliseconds kRetryInterval{2'000};
+
+/// What becomes of transfers that have not begun yet.
+enum class Flow : std::uint8_t { kOpen, kPaused, kWritesFail };
+
+/// A disk whose transfers another thread can pause, in order to put another disk in its place.
+class SwappableDisk : public Disk {
+ public:
+  explicit SwappableDisk(std::unique_ptr<Disk> disk)
+      : bytes_(disk->bytes()), name_(disk->name()), disk_(std::move(disk)) {
+    waiting_.reserve(kTransfersMax);
+    running_.reserve(kTransfersMax);
+    refused_.reserve(kTransfersMax);
+  }
+
+  std::uint64_t bytes() const override { return bytes_; }
+  const std::string& name() const override { return name_; }
+  bool in_place() const override { return flow_.load(std::memory_order_relaxed) == Flow::kOpen; }
+
+  /// It is only used to read what was written before, which the old file has, too.
+  Result<std::unique_ptr<Disk>> again() const override {
+    const std::lock_guard lock(mutex_);
+    return disk_->again();
+  }
+  Status read(std::uint64_t offset, std::span<std::byte> into) override {
+    const std::lock_guard lock(mutex_);
+    return disk_->read(offset, into);
+  }
+  Status write(std::uint64_t offset, std::span<const std::byte> from) override {
+    const std::lock_guard lock(mutex_);
+    return disk_->write(offset, from);
+  }
+  Status attach(std::span<std::byte> memory) override {
+    const std::lock_guard lock(mutex_);
+    memory_ = memory;
+    return disk_->attach(memory);
+  }
+
+  void start(const Transfer& transfer) override { waiting_.push_back(transfer); }
+
+  void submit() override {
+    const std::unique_lock lock(mutex_, std::try_to_lock);
+    if (!lock) return;
+    const Flow flow = flow_.load(std::memory_order_relaxed);
+    if (flow != Flow::kPaused) start_waiting(flow);
+    disk_->submit();
+  }
+
+  std::uint32_t done(std::span<TransferDone> into) override {
+    const std::unique_lock lock(mutex_, std::try_to_lock);
+    if (!lock) return 0;
+    std::uint32_t count = disk_->done(into);
+    for (const TransferDone& each : into.first(count)) {
+      const auto found = std::ranges::find(running_, each.token);
+      if (found != running_.end()) running_.erase(found);
+    }
+    for (; count < into.size() && !refused_.empty(); refused_.pop_back()) {
+      into[count++] = {refused_.back(), -ESTALE};
+    }
+    return count;
+  }
+
+  // The other thread calls these.
+
+  void set_flow(Flow flow) { flow_.store(flow, std::memory_order_relaxed); }
+
+  /// While the flow is paused, this stays true once it is.
+  bool drained() const {
+    const std::lock_guard lock(mutex_);
+    return running_.empty();
+  }
+
+  /// Uses the disk that `make` returns from now on. Nothing is written while `make` runs.
+  Status swap(const std::function<Result<std::unique_ptr<Disk>>()>& make) {
+    const std::lock_guard lock(mutex_);
+    Result<std::unique_ptr<Disk>> made = make();
+    if (!made) return made.error();
+    if (!memory_.empty()) {
+      if (Status attached = made.value()->attach(memory_); !attached) return attached;
+    }
+    disk_ = std::move(made).value();
+    return {};
+  }
+
+ private:
+  void start_waiting(Flow flow) {
+    for (const Transfer& transfer : waiting_) {
+      const bool refused = transfer.write && flow == Flow::kWritesFail;
+      (refused ? refused_ : running_).push_back(transfer.token);
+      if (!refused) disk_->start(transfer);
+    }
+    waiting_.clear();
+  }
+
+  const std::uint64_t bytes_;
+  const std::string name_;
+  std::vector<Transfer> waiting_;       // polling core only
+  std::vector<std::uint32_t> refused_;  // tokens; polling core only
+  // The core reads it under the mutex, so it sees a pause before drained() can be true.
+  std::atomic<Flow> flow_{Flow::kOpen};
+  mutable std::mutex mutex_;  // guards the members below; the polling core only tries it
+  std::unique_ptr<Disk> disk_;
+  std::span<std::byte> memory_;
+  std::vector<std::uint32_t> running_;  // tokens
+};
+
+const char* describe(Place place) {
+  if (place == Place::kTruncated) return "truncated";
+  return place == Place::kDeleted ? "deleted or replaced" : "moved or unmounted";
+}
+
+class WatchedDisk final : public SwappableDisk {
+ public:
+  WatchedDisk(std::unique_ptr<Disk> disk, HeldFile file, WatchOptions options)
+      : SwappableDisk(std::move(disk)), options_(std::move(options)), file_(std::move(file)) {
+    thread_ = std::thread([this] { watch(); });
+  }
+  ~WatchedDisk() override {
+    {
+      const std::lock_guard lock(ending_mutex_);
+      ending_ = true;
+    }
+    ended_.notify_all();
+    thread_.join();
+  }
+
+  void add_counters(dataplane::Registry& registry, const std::string& node) override {
+    const std::shared_ptr<StorageHealth> health = options_.health;
+    registry.add(
+        {node, "storage", "files_missing", [health] { return health->files_missing.load(); }});
+    registry.add(
+        {node, "storage", "files_rewritten", [health] { return health->files_rewritten.load(); }});
+  }
+
+ private:
+  /// Returns false as soon as the disk is being closed.
+  bool sleep(milliseconds time) {
+    std::unique_lock lock(ending_mutex_);
+    return !ended_.wait_for(lock, time, [this] { return ending_; });
+  }
+
+  void watch() {
+    while (sleep(kCheckInterval)) {
+      if (file_.locate() == Place::kAtPath) continue;
+      ++options_.health->files_missing;
+      if (!restore()) return;
+      set_flow(Flow::kOpen);
+      --options_.health->files_missing;
+    }
+  }
+
+  /// Returns true once the file is at its path again, and false if the disk is closed before that.
+  bool restore() {
+    for (int attempt = 1;; ++attempt) {
+      set_flow(Flow::kPaused);
+      if (!sleep(kCopyDelay)) return false;
+      while (!drained()) {
+        if (!sleep(milliseconds(1))) return false;
+      }
+      const Place place = file_.locate();
+      const Status restored = place == Place::kAtPath ? Status() : copy_back(place);
+      if (restored) return true;
+      if (attempt < kCopyAttempts) continue;
+      if (attempt == kCopyAttempts) {
+        std::fprintf(stderr,
+                     "error: %s was %s while in use, so nothing more is written to it: %s\n",
+                     file_.path().c_str(), describe(place), restored.error().message.c_str());
+      }
+      set_flow(Flow::kWritesFail);
+      if (!sleep(kRetryInterval)) return false;
+    }
+  }
+
+  Status copy_back(Place place) {
+    if (place == Place::kTruncated) {
+      return Error{
+          "its contents are lost. Stop this node, delete the file, and start the node "
+          "again (an acceptor with --join)"};
+    }
+    if (place == Place::kElsewhere && !options_.copy_if_renamed) {
+      return Error{
+          "a restart would not find it. Move it back, or set the node's 'directory' to "
+          "its new place, and start the node again"};
+    }
+    std::optional<HeldFile> copy;
+    Status swapped = swap([&]() -> Result<std::unique_ptr<Disk>> {
+      Result<HeldFile> made = file_.copy_to_path();
+      if (!made) return made.error();
+      copy.emplace(std::move(made).value());
+      Result<std::unique_ptr<Disk>> disk = options_.open();
+      // Otherwise open() may have created an empty file.
+      if (copy->locate() != Place::kAtPath) return Error{"its copy was removed, too"};
+      return disk;
+    });
+    if (!swapped) return swapped;
+    file_ = std::move(*copy);
+    ++options_.health->files_rewritten;
+    std::fprintf(stderr,
+                 "warning: %s was %s while in use. It has been written again, and nothing is "
+                 "lost; stop the node before you move or delete its files\n",
+                 file_.path().c_str(), describe(place));
+    return {};
+  }
+
+  const WatchOptions options_;
+  HeldFile file_;  // watching thread only
+  std::mutex ending_mutex_;
+  std::condition_variable ended_;
+  bool ending_ = false;
+  std::thread thread_;
+};
+
+}  // namespace
+
+Result<std::unique_ptr<Disk>> open_watched(WatchOptions options) {
+  Result<std::unique_ptr<Disk>> disk = options.open();
+  if (!disk) return disk;
+  Result<HeldFile> file = HeldFile::open(disk.value()->name());
+  if (!file) return file.error();
+  return std::unique_ptr<Disk>(std::make_unique<WatchedDisk>(
+      std::move(disk).value(), std::move(file).value(), std::move(options)));
+}
+
+}  // namespace annulus::recovery
