@@ -7,7 +7,10 @@
 
 #include <algorithm>
 #include <array>
+#include <optional>
 #include <utility>
+
+#include "dataplane/doze.h"
 
 namespace annulus::dataplane {
 namespace {
@@ -85,6 +88,8 @@ void CoreLoop::run() {
   if (options_.idle != IdlePolicy::kSpin) prctl(PR_SET_TIMERSLACK, 1);
   const RunDelay delay;
   Nanos last = clock_.now();
+  std::optional<Doze> doze;
+  if (activity_ != nullptr) doze.emplace(*activity_, stages_, last);
   last_work_ = last;
   last_yield_ = last;
   blind_rest_ = kBlindSleepMin;
@@ -102,10 +107,16 @@ void CoreLoop::run() {
     if (done.work != 0) {
       last_work_ = now;
       blind_rest_ = kBlindSleepMin;
+      if (doze) doze->note_work(now);
     } else {
       counters_[LoopCounter::kIdleTurns].add();
     }
-    if (options_.idle != IdlePolicy::kSpin) {
+    // Timers may fire that much late: some stages set short ones only to look for input.
+    const Nanos doze_for =
+        doze && done.work == 0 && done.deadline > now ? doze->sleep_time(now) : 0;
+    if (doze_for != 0) {
+      sleep(now, now + doze_for, doze_for);
+    } else if (options_.idle != IdlePolicy::kSpin) {
       offer(now, done);
     } else if (done.work == 0) {
       relax();
@@ -126,7 +137,8 @@ void CoreLoop::offer(Nanos now, const Turn& done) {
   const bool looks = idle_for < kAwakeAfterWork || !crowd_.crowded();
   const Nanos until = looks ? done.deadline : std::max(done.deadline, now + kBlindSleepMin);
   if (idle && rests && until > now) {
-    sleep(now, until);
+    sleep(now, until, blind_rest_);
+    blind_rest_ = std::min(2 * blind_rest_, kBlindSleepMax);
   } else if (!rests_at_once && ((idle && contended_) || now - last_yield_ >= kYieldQuantum)) {
     yield(now);
   } else if (idle) {
@@ -177,19 +189,19 @@ void CoreLoop::yield(Nanos now) {
   counters_[LoopCounter::kYields].add();
 }
 
-void CoreLoop::sleep(Nanos now, Nanos deadline) {
+/// `blind_max` limits the sleep if some stage's input cannot be waited for.
+void CoreLoop::sleep(Nanos now, Nanos deadline, Nanos blind_max) {
   std::array<pollfd, kWaitMax> waits;
   nfds_t count = 0;
   Nanos longest = kSleepMax;
   for (Stage* stage : stages_) {
     const int descriptor = stage->wait_descriptor();
     if (descriptor < 0 || count == kWaitMax) {
-      longest = std::min(longest, blind_rest_);
+      longest = std::min(longest, blind_max);
     } else {
       waits[count++] = {descriptor, POLLIN, 0};
     }
   }
-  blind_rest_ = std::min(2 * blind_rest_, kBlindSleepMax);
   longest = std::min(longest, deadline - now);
   const timespec timeout{longest / kSecond, longest % kSecond};
   ppoll(waits.data(), count, &timeout, nullptr);

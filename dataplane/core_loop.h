@@ -4,6 +4,7 @@
 
 #include <atomic>
 #include <cstdint>
+#include <memory>
 #include <string>
 #include <vector>
 
@@ -14,6 +15,8 @@
 #include "dataplane/stage.h"
 
 namespace annulus::dataplane {
+
+struct SharedActivity;
 
 /// What a core does between turns.
 enum class IdlePolicy : std::uint8_t {
@@ -66,6 +69,10 @@ class CoreLoop {
   /// Replaces the stages and undoes stop(), so that run() can be called again. Not during run().
   void set_stages(std::vector<Stage*> stages);
 
+  /// Has the loop sleep, whatever its idle policy, while the cluster that shares `activity` is not
+  /// in use: see doze.h. Not during run().
+  void doze_with(std::shared_ptr<SharedActivity> activity) { activity_ = std::move(activity); }
+
   const std::vector<Stage*>& stages() const { return stages_; }
   const LoopOptions& options() const { return options_; }
   const Counters<LoopCounter>& counters() const { return counters_; }
@@ -82,12 +89,13 @@ class CoreLoop {
   void note_gap(Nanos gap);
   void offer(Nanos now, const Turn& done);
   void yield(Nanos now);
-  void sleep(Nanos now, Nanos deadline);
+  void sleep(Nanos now, Nanos deadline, Nanos blind_max);
 
   std::vector<Stage*> stages_;
   LoopOptions options_;
   Clock& clock_;
-  bool woken_ = false;                // some stage's input ends a rest
+  std::shared_ptr<SharedActivity> activity_;  // null unless the loop dozes
+  bool woken_ = false;                        // some stage's input ends a rest
   std::atomic<bool> stopped_{false};  // the loop only stops: nothing is published through it
   CrowdWatch crowd_;                  // others want the core
   Nanos last_work_ = 0;

@@ -7,6 +7,7 @@ dataplane_sources = {
     'counters.cc',
     'cpu_quota.cc',
     'crowd_watch.cc',
+    'doze.cc',
     'mapping.cc',
     'result.cc',
     'stage.cc',
@@ -81,6 +82,7 @@ unit_tests += {
       'udp/udp_transport_test.cc',
       'wire_int_test.cc',
     ), [dataplane]],
+  'doze': [files('doze_test.cc'), [dataplane]],
   'link': [files(
       'link/audience_test.cc',
       'link/congestion_test.cc',

@@ -29,7 +29,7 @@ using consensus::NodeId;
 using dataplane::Endpoint;
 
 const std::vector<std::string> kWaysToRead = {"ordered", "index"};
-const std::vector<std::string> kIdlePolicies = {"auto", "spin", "yield", "sleep"};
+const std::vector<std::string> kIdlePolicies = {"auto", "spin", "yield", "sleep", "doze"};
 constexpr std::uint64_t kPartitionLast = 63;
 
 std::string quoted(const std::string& text, char mark = '\'') { return mark + text + mark; }
@@ -346,6 +346,11 @@ class Loader {
     reader.choice("idle", kIdlePolicies, idle);
     out.idle = kIdlePolicies[idle];
     reader.text("runtime", out.runtime);
+    if (out.idle == "doze" && out.runtime.empty()) {
+      reader.note("idle",
+                  "idle = \"doze\" is for a cluster on one machine, whose processes wake "
+                  "each other through a directory; set 'runtime' in [process]");
+    }
     reader.endpoint("metrics", out.metrics);
     reader.finish();
   }

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <memory>
+#include <optional>
 #include <string>
 #include <thread>
 #include <vector>
@@ -145,6 +146,9 @@ class Cores {
   dataplane::TscClock clock_;
   std::vector<std::unique_ptr<Core>> cores_;
   std::string text_;
+  /// Set if the cores doze: the directory that the cluster's processes share, or "" in a single
+  /// process.
+  std::optional<std::string> doze_directory_;
 };
 
 /// The plan of a process that runs only `node` on `host`.

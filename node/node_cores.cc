@@ -4,6 +4,7 @@
 #include <cstdio>
 #include <mutex>
 
+#include "dataplane/doze.h"
 #include "node/node.h"
 
 namespace annulus::tools {
@@ -27,7 +28,7 @@ Result<dataplane::CorePlan> plan_stages(const ProcessConfig& process,
     if (!cpus) return cpus.error();
     map.roles[role] = std::move(cpus).value();
   }
-  if (process.idle != "auto") {
+  if (process.idle != "auto" && process.idle != "doze") {
     const auto idle = dataplane::parse_idle_policy(process.idle);
     if (!idle) return idle.error();
     map.idle = idle.value();
@@ -43,6 +44,15 @@ std::vector<std::string> stage_names(const ProcessConfig& process, const NodeCon
     names.push_back("worker" + std::to_string(i));
   }
   return names;
+}
+
+/// Returns null if that fails, and the cores then keep polling.
+std::shared_ptr<dataplane::SharedActivity> share_activity(const std::string& directory) {
+  if (directory.empty()) return std::make_shared<dataplane::SharedActivity>();
+  auto mapped = dataplane::map_activity(directory);
+  if (mapped) return std::move(mapped).value();
+  std::fprintf(stderr, "warning: %s\n", mapped.error().message.c_str());
+  return nullptr;
 }
 
 }  // namespace
@@ -114,7 +124,8 @@ class Cores::Core {
     return assigned;
   }
 
-  void start() {
+  void start(std::shared_ptr<dataplane::SharedActivity> activity) {
+    loop_.doze_with(std::move(activity));
     ending_ = false;
     thread_ = std::thread([this] { run(); });
   }
@@ -175,6 +186,7 @@ Result<std::unique_ptr<Cores>> Cores::place(const std::vector<dataplane::Placeme
   if (!plan) return plan.error();
   std::unique_ptr<Cores> cores(new Cores);
   cores->text_ = dataplane::to_string(plan.value(), placements);
+  if (process.idle == "doze") cores->doze_directory_ = "";
   for (const dataplane::CorePlan::Core& planned : plan.value().cores) {
     std::vector<Core::Slot> slots;
     for (const std::uint32_t i : planned.placements) slots.push_back({placements[i], stages[i]});
@@ -203,7 +215,9 @@ Result<std::unique_ptr<Cores>> Cores::plan_nodes(const std::vector<NodeConfig>& 
       placements.push_back({node.name, stage, weight(stage)});
     }
   }
-  return place(placements, std::vector<Stage*>(placements.size()), process, host);
+  auto cores = place(placements, std::vector<Stage*>(placements.size()), process, host);
+  if (cores && process.idle == "doze") cores.value()->doze_directory_ = process.runtime;
+  return cores;
 }
 
 void Cores::add_counters(dataplane::Registry& registry) {
@@ -215,7 +229,8 @@ void Cores::remove_counters(dataplane::Registry& registry) {
 }
 
 void Cores::start() {
-  for (const auto& core : cores_) core->start();
+  const auto activity = doze_directory_ ? share_activity(*doze_directory_) : nullptr;
+  for (const auto& core : cores_) core->start(activity);
 }
 
 void Cores::stop() {

@@ -33,6 +33,7 @@ struct Arguments {
   std::string workers;
   std::string execution;
   std::string recovery;
+  std::string idle = "doze";
   std::string runtime;
   std::string password_file;
 };
@@ -58,6 +59,7 @@ Status run_embedded(const Arguments& arguments, const StopSignals& signals) {
   options.durability = arguments.durability == "disk" ? Durability::kDisk : Durability::kMemory;
   options.directory = arguments.directory;
   options.process.runtime = arguments.runtime;
+  options.process.idle = arguments.idle;
   options.replicas = arguments.replicas;
   options.partitions = std::max(arguments.partitions, 1u);
   if (!arguments.workers.empty()) options.process.cores["worker"] = arguments.workers;
@@ -140,7 +142,8 @@ int run(const Arguments& arguments) {
                                 .partitions = arguments.partitions,
                                 .hub_ports_more = offers_redis() ? 0u : 1u,
                                 .servers = !arguments.per_node,
-                                .mtu = arguments.mtu},
+                                .mtu = arguments.mtu,
+                                .idle = arguments.idle},
                                signals);
   }
   if (status) return 0;
@@ -257,6 +260,11 @@ void add_dev_command(CLI::App& app, int& status) {
   dev->add_option("--recovery", arguments->recovery,
                   "With disk: when replicas that start again answer")
       ->check(CLI::IsMember(statemachine::recovery_mode_names()));
+  dev->add_option("--idle", arguments->idle,
+                  "What cores do without work. With doze they sleep while no client uses the "
+                  "cluster; with auto they keep polling, as servers do")
+      ->check(CLI::IsMember({"doze", "auto", "spin", "yield", "sleep"}))
+      ->capture_default_str();
   dev->callback([arguments, &status] { status = run(*arguments); });
 }
 

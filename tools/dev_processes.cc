@@ -1,6 +1,7 @@
 // `annulus dev --processes`: starts the processes, says which have ended and what the others
 // warn of, stops them all.
 #include <cstdio>
+#include <filesystem>
 #include <fstream>
 #include <map>
 
@@ -49,6 +50,23 @@ class Warnings {
   std::map<std::string, Log> logs_;
 };
 
+std::string restart_command(const ProcessCluster& cluster, const std::string& process) {
+  std::string command = program_name();
+  if (process != "hub")
+    return command + " node --config " + cluster.config().path + " --name " + process;
+  for (const std::string& word : cluster.hub_arguments()) command += " " + word;
+  return command;
+}
+
+/// The nodes write their files again if the directory is deleted, but these are of no use without
+/// the configuration.
+void restore_config(const ProcessCluster& cluster) {
+  const std::string& path = cluster.config().path;
+  std::error_code failure;
+  if (std::filesystem::exists(path, failure) || !cluster.write_config()) return;
+  std::printf("warning: %s was deleted or moved, and has been written again\n", path.c_str());
+}
+
 }  // namespace
 
 Status run_dev_processes(const ProcessClusterOptions& options, const StopSignals& signals) {
@@ -66,12 +84,12 @@ Status run_dev_processes(const ProcessClusterOptions& options, const StopSignals
   std::printf("ready\n");
   std::fflush(stdout);
   do {
+    if (options.disk) restore_config(cluster);
     warnings.tell();
     for (std::string ended; !(ended = family.reap()).empty();) {
       warnings.tell();
-      std::printf("%s has ended; start it again with: %s node --config %s --name %s\n",
-                  ended.c_str(), program_name().c_str(), cluster.config().path.c_str(),
-                  ended.c_str());
+      std::printf("%s has ended; start it again with: %s\n", ended.c_str(),
+                  restart_command(cluster, ended).c_str());
     }
     std::fflush(stdout);
   } while (!signals.wait(200));

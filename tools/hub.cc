@@ -7,6 +7,7 @@
 #include <thread>
 
 #include "dataplane/core_loop.h"
+#include "dataplane/doze.h"
 #include "dataplane/dpdk/software_switch.h"
 #include "tools/config_command.h"
 #include "tools/hub_control.h"
@@ -21,6 +22,7 @@ struct HubArguments {
   std::vector<std::string> faults;  // commands carried out before traffic starts
   std::string tell;
   std::string idle = "yield";
+  std::string doze_with;
 };
 
 int tell(const HubArguments& arguments) {
@@ -65,6 +67,14 @@ int serve(const HubArguments& arguments) {
   }
   dataplane::TscClock clock;
   dataplane::CoreLoop loop({hub.value().get(), &control}, {.idle = idle.value()}, clock);
+  if (!arguments.doze_with.empty()) {
+    auto activity = dataplane::map_activity(arguments.doze_with);
+    if (!activity) {
+      print_error(activity.error().message);
+      return 1;
+    }
+    loop.doze_with(std::move(activity).value());
+  }
   std::thread core([&] {
     dataplane::register_dpdk_thread();
     loop.run();
@@ -94,6 +104,9 @@ void add_hub_command(CLI::App& app, int& status) {
   hub->add_option("--seed", config.seed, "Random seed for fault injection")->capture_default_str();
   hub->add_option("--idle", arguments->idle, "What to do while idle: spin, yield or sleep")
       ->capture_default_str();
+  hub->add_option("--doze-with", arguments->doze_with,
+                  "Sleep while the cluster with this 'runtime' directory does; its nodes need "
+                  "idle = \"doze\"");
   hub->add_option("--fault", arguments->faults,
                   "A command to run at startup, such as 'loss 0.01'; may be repeated");
   hub->add_option("--tell", arguments->tell, "Send one command to the hub that is running in --dir")

@@ -10,6 +10,7 @@
 #include <filesystem>
 #include <fstream>
 
+#include "dataplane/udp/udp_socket.h"
 #include "node/log_file.h"
 #include "node/services.h"
 #include "recovery/directory.h"
@@ -39,8 +40,7 @@ void place_on_hub(NodeConfig& node, std::uint32_t number, const std::string& dir
 /// As long datagrams as loopback carries: one takes a whole batch, which then is neither cut up nor
 /// put together again.
 std::uint32_t loopback_mtu() {
-  std::uint32_t mtu = 0;
-  std::ifstream("/sys/class/net/lo/mtu") >> mtu;
+  const std::uint32_t mtu = dataplane::interface_mtu("lo");
   return mtu == 0 ? ClusterConfig{}.mtu : std::clamp(mtu, dataplane::kMtuMin, dataplane::kMtuMax);
 }
 
@@ -240,6 +240,7 @@ Result<ProcessCluster> ProcessCluster::prepare(const ProcessClusterOptions& opti
   }
   if (!options.workers.empty()) cluster.config_.process.cores["worker"] = options.workers;
   if (!options.execution.empty()) cluster.config_.process.execution = options.execution;
+  if (!options.idle.empty()) cluster.config_.process.idle = options.idle;
   if (!options.recovery.empty()) cluster.config_.process.recovery = options.recovery;
   for (NodeConfig& node : nodes.nodes) {
     if (node.kind != NodeKind::kProxy || options.password_file.empty()) continue;
@@ -285,10 +286,17 @@ Status ProcessCluster::write_config() const {
   return Error{config_.path + ": cannot be written: " + std::strerror(errno)};
 }
 
-Status ProcessCluster::start_hub(ProcessFamily& family, const StopSignals& signals) const {
+std::vector<std::string> ProcessCluster::hub_arguments() const {
   const std::size_t ports = servers_of(config_.cluster).size() + options_.hub_ports_more;
-  family.start("hub", {"hub", "--dir", directory_ + "/hub", "--ports", std::to_string(ports),
-                       "--mtu", std::to_string(config_.cluster.mtu)});
+  std::vector<std::string> words = {"hub", "--dir", directory_ + "/hub"};
+  words.insert(words.end(), {"--ports", std::to_string(ports)});
+  words.insert(words.end(), {"--mtu", std::to_string(config_.cluster.mtu)});
+  if (config_.process.idle == "doze") words.insert(words.end(), {"--doze-with", directory_});
+  return words;
+}
+
+Status ProcessCluster::start_hub(ProcessFamily& family, const StopSignals& signals) const {
+  family.start("hub", hub_arguments());
   for (int i = 0; i < 300; ++i) {
     const std::string told = last_line(family.log_path("hub"));
     if (told == "ready") return {};

@@ -35,6 +35,7 @@ struct ProcessClusterOptions {
   bool servers = false;
   /// 0: as it was; for a new cluster 1,500 over memif, and over UDP what the loopback carries.
   std::uint32_t mtu = 0;
+  std::string idle = {};  // see ProcessConfig; "": as it was
 };
 
 /// The addresses of a native client that is none of the nodes, on the hub's next port.
@@ -60,6 +61,10 @@ class ProcessCluster {
   std::vector<std::string> arguments(const Server& server, bool bootstrap) const;
   /// What a node is started with that has a process of its own.
   std::vector<std::string> arguments(const NodeConfig& node, bool bootstrap) const;
+  std::vector<std::string> hub_arguments() const;
+
+  /// Writes DIR/cluster.toml, as prepare() does.
+  Status write_config() const;
 
   const std::string& directory() const { return directory_; }
   const Config& config() const { return config_; }
@@ -71,7 +76,6 @@ class ProcessCluster {
   Status expect_same_shape(const Config& found) const;
   Status expect_no_logs() const;
   Status expect_no_others() const;
-  Status write_config() const;
   Status start_hub(ProcessFamily& family, const StopSignals& signals) const;
   Status wait_until_ready(const ProcessFamily& family, const StopSignals& signals, int within_s,
                           const std::function<Status()>& watch) const;

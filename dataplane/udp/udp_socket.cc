@@ -58,15 +58,20 @@ std::string interface_of(const Endpoint& local) {
   return name;
 }
 
-Status check_mtu(int socket, const std::string& interface, std::uint32_t mtu) {
-  ifreq request{};
-  std::memcpy(request.ifr_name, interface.data(), std::min<std::size_t>(interface.size(), 15));
-  if (ioctl(socket, SIOCGIFMTU, &request) != 0)
-    return failed("cannot read the MTU of " + interface);
-  if (mtu <= static_cast<std::uint32_t>(request.ifr_mtu)) return {};
+/// Makes an ioctl that reads something about an interface into `request`.
+bool ask_interface(const std::string& interface, unsigned long what, ifreq& request) {
+  const Descriptor probe(socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0));
+  interface.copy(request.ifr_name, sizeof request.ifr_name - 1);
+  return ioctl(probe.get(), what, &request) == 0;
+}
+
+Status check_mtu(const std::string& interface, std::uint32_t mtu) {
+  const std::uint32_t carried = interface_mtu(interface);
+  if (carried == 0) return failed("cannot read the MTU of " + interface);
+  if (mtu <= carried) return {};
   return Error{"mtu = " + std::to_string(mtu) + " is more than " + interface + " carries (" +
-               std::to_string(request.ifr_mtu) + "); lower it, or: ip link set " + interface +
-               " mtu " + std::to_string(mtu)};
+               std::to_string(carried) + "); lower it, or: ip link set " + interface + " mtu " +
+               std::to_string(mtu)};
 }
 
 Status bind_to(int socket, const Endpoint& endpoint) {
@@ -119,7 +124,7 @@ Result<Descriptor> open_unicast_socket(const Endpoint& local, std::uint32_t mtu)
   if (made.get() < 0) return failed("cannot open a UDP socket");
   const std::string interface = interface_of(local);
   if (interface.empty()) return no_such_address(local);
-  if (Status status = check_mtu(made.get(), interface, mtu); !status) return status.error();
+  if (Status status = check_mtu(interface, mtu); !status) return status.error();
   if (Status status = bind_to(made.get(), local); !status) return status.error();
   ip_mreqn through{};
   through.imr_address.s_addr = htonl(local.address);
@@ -160,6 +165,16 @@ Result<Descriptor> open_group_socket(const Endpoint& group, const Endpoint& loca
   }
   return Error{"cannot join " + where + ": " + std::strerror(errno) +
                "; if the network has no multicast, set dissemination = \"fanout\""};
+}
+
+std::uint32_t interface_mtu(const std::string& interface) {
+  ifreq request{};
+  return ask_interface(interface, SIOCGIFMTU, request) ? request.ifr_mtu : 0;
+}
+
+bool interface_has_link(const std::string& interface) {
+  ifreq request{};
+  return ask_interface(interface, SIOCGIFFLAGS, request) && (request.ifr_flags & IFF_RUNNING) != 0;
 }
 
 std::string size_socket_buffer(int socket, SocketBuffer which, std::uint32_t bytes) {

@@ -36,6 +36,12 @@ Result<Descriptor> open_unicast_socket(const Endpoint& local, std::uint32_t mtu)
 /// interface that has local's address.
 Result<Descriptor> open_group_socket(const Endpoint& group, const Endpoint& local);
 
+// These two ask about this thread's network namespace. /sys/class/net shows the namespace that /sys
+// was mounted in, which is another one under `unshare -n`.
+/// Returns 0 if there is no such interface.
+std::uint32_t interface_mtu(const std::string& interface);
+bool interface_has_link(const std::string& interface);
+
 enum class SocketBuffer : std::uint8_t { kReceive, kSend };
 /// Asks for a kernel buffer of `bytes`. When the kernel grants less: what it granted, and how to
 /// raise the limit. Empty when all is well.

@@ -20,7 +20,8 @@ BUSY = ["sh", "-c", "while :; do :; done"]
 
 
 def start(annulus, port):
-    dev = subprocess.Popen([annulus, "dev", "--port", str(port)], stdout=subprocess.PIPE, text=True)
+    dev = subprocess.Popen([annulus, "dev", "--idle", "auto", "--port", str(port)],
+                           stdout=subprocess.PIPE, text=True)
     said = []
     for line in dev.stdout:
         said.append(line)

@@ -40,7 +40,13 @@ std::vector<Finding> examine(const tools::Config* config, const std::string& nam
   };
   add(check_hugepages(
       machine, config != nullptr ? hugepage_needs(machine, *config, name) : HugepageNeeds{}));
-  if (config != nullptr) add(check_nodes(machine, *config, name));
+  if (config == nullptr) return findings;
+  for (const std::string& warning : config->warnings) {
+    findings.push_back(finding_of("configuration", Error{warning}, ""));
+    findings.back().health = Health::kWeak;
+    findings.back().reason = "the nodes start, but this is probably a mistake";
+  }
+  add(check_nodes(machine, *config, name));
   return findings;
 }
 

@@ -7,13 +7,13 @@
 #include <filesystem>
 
 #include "dataplane/dpdk/frame_memory.h"
+#include "dataplane/udp/udp_socket.h"
 #include "node/log_file.h"
 #include "node/server.h"
 #include "node/transports.h"
 #include "tools/config_here.h"
 #include "tools/doctor/multicast.h"
 #include "tools/doctor/pci_port.h"
-#include "tools/doctor/system_files.h"
 
 namespace annulus::doctor {
 namespace {
@@ -36,9 +36,10 @@ Finding check_disk(const NodeConfig& node) {
   if (statfs(place.c_str(), &system) == 0 && system.f_type == TMPFS_MAGIC) {
     finding.health = Health::kWeak;
     finding.state += " is in memory (tmpfs)";
-    finding.reason = "the log does not survive a restart of the machine";
+    finding.reason = "what is stored there does not survive a restart of the machine";
     finding.fix = "name a directory on a disk";
   }
+  if (node.kind != tools::NodeKind::kAcceptor) return finding;
   std::error_code failure;
   const std::uint64_t wanted = std::uint64_t{node.log_mb} << 20;
   const std::uint64_t free = fs::space(place, failure).available;
@@ -100,16 +101,14 @@ std::uint64_t port_memory_mib(const tools::ClusterConfig& cluster, const Server&
 }
 
 /// A virtual device over a kernel interface needs that interface up, and its link.
-Finding check_virtual_device(const Machine& machine, const tools::ClusterConfig& cluster,
-                             const Server& server) {
+Finding check_virtual_device(const tools::ClusterConfig& cluster, const Server& server) {
   const std::string subject = server.name + ": device";
   const std::string& device = server.nodes.front().device;
   const std::string interface = dataplane::device_argument(device, "iface");
   if (interface.empty()) return {subject, Health::kGood, device, "", ""};
   Finding finding =
       finding_of(subject, dataplane::check_interface(interface, cluster.mtu), interface + " is up");
-  const std::string carrier = first_line(machine.sys + "/class/net/" + interface + "/carrier");
-  if (finding.health != Health::kGood || carrier == "1") return finding;
+  if (finding.health != Health::kGood || dataplane::interface_has_link(interface)) return finding;
   return {subject, Health::kBad, interface + " has no link", "nothing can be sent or received",
           "look at the cable, and at the port of the switch"};
 }
@@ -137,7 +136,7 @@ std::vector<Finding> check_nodes(const Machine& machine, const tools::Config& co
       const std::vector<Finding> port = check_pci_port(machine, port_of(cluster, server, servers));
       findings.insert(findings.end(), port.begin(), port.end());
     } else if (dpdk) {
-      findings.push_back(check_virtual_device(machine, cluster, server));
+      findings.push_back(check_virtual_device(cluster, server));
     }
     if (cluster.group.port != 0 && uses_network(cluster, server)) {
       findings.push_back(check_multicast(cluster, server));

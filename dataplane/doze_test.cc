@@ -1,0 +1,76 @@
+#include "dataplane/doze.h"
+
+#include <gtest/gtest.h>
+
+#include <cstdlib>
+#include <filesystem>
+
+namespace annulus::dataplane {
+namespace {
+
+class NamedStage final : public Stage {
+ public:
+  explicit NamedStage(const char* name) : name_(name) {}
+  PollResult poll(Nanos, std::uint32_t) override { return {}; }
+  const char* name() const override { return name_; }
+
+ private:
+  const char* name_;
+};
+
+/// A core with one stage.
+struct Core {
+  Core(SharedActivity& activity, const char* name) : stage(name), doze(activity, {&stage}, 0) {}
+  void work(Nanos now) {
+    stage.stage_counters()[StageCounter::kUsefulTurns].add();
+    doze.note_work(now);
+  }
+  NamedStage stage;
+  Doze doze;
+};
+
+TEST(Doze, HeartbeatsKeepNoCoreAwake) {
+  SharedActivity activity;
+  Core acceptor(activity, "acceptor");
+  acceptor.work(kSecond);
+  EXPECT_EQ(acceptor.doze.sleep_time(kSecond), Doze::kIdleSleep);
+}
+
+TEST(Doze, NoCoreSleepsWhileCommandsAreExecuted) {
+  SharedActivity activity;
+  Core acceptor(activity, "acceptor");
+  Core worker(activity, "worker2");
+  Nanos now = kSecond;
+  for (; now < 2 * kSecond; now += Doze::kAwakeFor / 2) {
+    worker.work(now);
+    EXPECT_EQ(acceptor.doze.sleep_time(now), 0);
+    EXPECT_EQ(acceptor.doze.sleep_time(now + Doze::kAwakeFor / 2 - 1), 0);
+  }
+  EXPECT_EQ(acceptor.doze.sleep_time(now + Doze::kAwakeFor), Doze::kIdleSleep);
+}
+
+TEST(Doze, WorkOfAProxyShortensSleepsForAWhile) {
+  SharedActivity activity;
+  Core acceptor(activity, "acceptor");
+  Core proxy(activity, "proxy");
+  proxy.work(kSecond);
+  EXPECT_EQ(acceptor.doze.sleep_time(kSecond), Doze::kAlertSleep);
+  EXPECT_EQ(acceptor.doze.sleep_time(kSecond + Doze::kAlertFor), Doze::kIdleSleep);
+}
+
+TEST(Doze, ActivityIsSharedThroughADirectory) {
+  std::string directory = testing::TempDir() + "doze-XXXXXX";
+  ASSERT_NE(mkdtemp(directory.data()), nullptr);
+  const auto first = map_activity(directory);
+  const auto second = map_activity(directory);
+  EXPECT_FALSE(map_activity(directory + "/activity").ok());
+  std::filesystem::remove_all(directory);
+  ASSERT_TRUE(first.ok() && second.ok());
+  Core worker(**first, "worker");
+  Core hub(**second, "hub");
+  worker.work(kSecond);
+  EXPECT_EQ(hub.doze.sleep_time(kSecond), 0);
+}
+
+}  // namespace
+}  // namespace annulus::dataplane
