@@ -110,11 +110,15 @@ void Greeter::on_greeting(const Received& in, Port& port, Nanos now) {
   heard.remembers = m.remembers != 0;
   const Configuration& members = port.configuration();
   heard.members_known = std::max(header.config_epoch.get(), members.epoch) > 1;
+  heard.same_members = header.config_epoch == members.epoch;
   if (heard.node != kNoNode) {  // as which the places of replicas that went are listed
     if (members.acceptor_index(heard.node)) heard.role = JoinKind::kAcceptor;
     if (members.learner_index(heard.node)) heard.role = JoinKind::kReplica;
   }
   heard.acceptors = static_cast<std::uint8_t>(members.acceptors.size());
+  auto* address = heard.members.data();
+  for (const Member& each : members.acceptors) *address++ = each.endpoint;
+  for (const LearnerMember& each : members.learners) *address++ = each.endpoint;
   heard.votes = members.acceptor_index(port.identity().node).has_value();
   const bool same = std::ranges::equal(text, std::span(settings_).first(settings_bytes_));
   if (!same && settings_bytes_ != 0 && !text.empty()) heard.discord = Discord::kSettings;

@@ -30,6 +30,7 @@ struct Heard {
   Discord discord{};
   std::uint64_t theirs = 0;    // its wire version, cluster or ring
   bool members_known = false;  // it goes, or this node does, by other members than the founders
+  bool same_members = false;   // both go by the same configuration
   bool answer = false;         // it answered this node
   bool remembers = false;      // that this one took part before, and has forgotten it
   /// By the configuration that this node goes by: what the other is there, if anything; how many
@@ -37,6 +38,7 @@ struct Heard {
   std::optional<JoinKind> role;
   std::uint8_t acceptors = 0;
   bool votes = false;
+  std::array<Endpoint, kAcceptorsMax + kLearnersMax> members{};  // their addresses; the rest is 0
   std::uint16_t settings_bytes = 0;
   std::array<char, kSettingsBytesMax> settings;
   std::string_view text() const { return {settings.data(), settings_bytes}; }

@@ -293,6 +293,7 @@ class LearnerNode final : public dataplane::Stage {
   int wait_descriptor() const override { return port_.transport().wait_descriptor(); }
 
   const Learner& learner() const { return learner_; }
+  const Configuration& configuration() const { return configuration_; }
   /// All that it has learned is with the worker, or on its way there.
   bool current() const { return transfer_ == nullptr || transfer_->receiver.current(); }
   /// And no part of its state is only with its peers.

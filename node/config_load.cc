@@ -12,6 +12,8 @@
 
 #include "consensus/messages.h"
 #include "dataplane/core_map.h"
+#include "node/config_warnings.h"
+#include "node/founders.h"
 #include "node/guarded_service.h"
 #include "node/partitions.h"
 #include "node/program_name.h"
@@ -65,6 +67,9 @@ class Loader {
     root_.finish();
     whole();
     if (!mistakes_.none()) return Error{mistakes_.text()};
+    for (const std::string& warning : config_warnings(config_.cluster, unnamed_)) {
+      config_.warnings.push_back(config_.path + ": " + warning);
+    }
     return {};
   }
 
@@ -202,6 +207,7 @@ class Loader {
       node.kind = kind;
       node.name = std::string(to_string(kind)) + std::to_string(count(kind) + 1);
       reader.text("name", node.name);
+      if (!reader.has("name")) unnamed_.push_back(node.name);
       if (!is_plain_name(node.name)) {
         reader.note("name", quoted(node.name) +
                                 " is not a node name: use letters, digits, '-' and '_'; it becomes "
@@ -370,12 +376,8 @@ class Loader {
       mistakes_.note(nullptr, std::to_string(acceptors) + " [[acceptors]]; at most " +
                                   std::to_string(consensus::kAcceptorsMax));
     }
-    if (replicas > 0 && founders(NodeKind::kReplica) == 0) {
-      mistakes_.note(nullptr,
-                     "every one of the [[replicas]] has joins = true: leave it out of those that "
-                     "the cluster is created with, one at least");
-    }
-    if (config_.cluster.mode == Mode::kClientServer && founders(NodeKind::kReplica) < replicas) {
+    if (config_.cluster.mode == Mode::kClientServer &&
+        count_founders(config_.cluster, NodeKind::kReplica) < replicas) {
       mistakes_.note(nullptr,
                      "joins = true has no meaning with mode = \"client-server\": there are no "
                      "acceptors to ask for a place");
@@ -391,31 +393,10 @@ class Loader {
     for (const std::string& each : settle_partitions(config_.cluster)) {
       mistakes_.note(nullptr, each);
     }
-    if (config_.cluster.mode != Mode::kClientServer) ring(acceptors, founders(NodeKind::kAcceptor));
-  }
-
-  /// Those that the cluster is created with.
-  std::uint32_t founders(NodeKind kind) const {
-    const auto& nodes = config_.cluster.nodes;
-    return static_cast<std::uint32_t>(
-        std::count_if(nodes.begin(), nodes.end(),
-                      [kind](const NodeConfig& node) { return node.kind == kind && !node.joins; }));
-  }
-
-  void ring(std::uint32_t acceptors, std::uint32_t founders) {
-    if (acceptors == 0) {
+    if (config_.cluster.mode != Mode::kClientServer && acceptors == 0) {
       mistakes_.note(nullptr,
                      "no [[acceptors]]: a ring needs a majority of 2f+1 acceptors to survive f "
                      "failures; list 3, or mode = \"client-server\" to do without replication");
-    } else if (founders % 2 == 0) {
-      mistakes_.note(nullptr, std::to_string(founders) +
-                                  " [[acceptors]]: an even number split in halves has no majority, "
-                                  "and survives no more failures than " +
-                                  std::to_string(founders - 1) +
-                                  "; list 2f+1 (3, 5, 7), beside those with joins = true");
-    } else if (founders == 1) {
-      config_.warnings.push_back(
-          config_.path + ": a single acceptor survives no failure; list 3 outside of experiments");
     }
   }
 
@@ -426,6 +407,7 @@ class Loader {
   Config& config_;
   const ServiceNames names_;
   std::vector<const toml::table*> node_tables_;  // one for each of config_.cluster.nodes
+  std::vector<std::string> unnamed_;             // the default names that were given
 };
 
 }  // namespace

@@ -13,7 +13,9 @@
 #include "dataplane/hash.h"
 #include "dataplane/local/local_transport.h"
 #include "recovery/directory.h"
+#include "recovery/log_scan.h"
 #include "recovery/uring_disk.h"
+#include "recovery/watched_disk.h"
 
 namespace annulus::tools {
 namespace {
@@ -22,15 +24,6 @@ using recovery::AcceptorLog;
 using recovery::make_directory;
 using recovery::sync_directory;
 using recovery::UringDisk;
-
-recovery::LogIdentity identity(const ClusterConfig& cluster, const consensus::Configuration& ring,
-                               const NodeConfig& node) {
-  std::string members;
-  for (const consensus::Member& member : ring.acceptors) {
-    members += std::to_string(raw(member.id)) + " ";
-  }
-  return {cluster.id, node.id, dataplane::hash_bytes(std::as_bytes(std::span(members)))};
-}
 
 std::uint64_t log_bytes(const NodeConfig& node) { return std::uint64_t{node.log_mb} << 20; }
 
@@ -80,6 +73,32 @@ Status create(const std::string& path, std::uint64_t bytes, const recovery::LogI
   return sync_directory(std::filesystem::path(path).parent_path());
 }
 
+/// A first start that failed may have left a log. If no value was ever accepted, the bootstrap goes
+/// on with it, which keeps its promises, or sets it aside if the configuration has been corrected.
+Status reuse_for_bootstrap(const std::string& path, const recovery::LogIdentity& identity) {
+  const Error refusal{path +
+                      ": exists, so this acceptor may have promised and voted; start it without "
+                      "--bootstrap. If this is to be a new cluster, move the file away first"};
+  auto disk = UringDisk::open(path, 0);  // locks it
+  if (!disk) return disk.error();
+  const auto written_by = recovery::read_identity(**disk);
+  if (!written_by) return refusal;
+  const auto scan = recovery::scan_log(**disk, *written_by, recovery::ScanExtent::kEnd);
+  if (!scan) return refusal;
+  const consensus::RecoveredAcceptor& known = (*scan)->recovered;
+  const bool used = (*scan)->accepted_below != consensus::kFirstInstance ||
+                    known.chosen_below != consensus::kFirstInstance ||
+                    !known.configuration.empty() || known.incarnation != 0;
+  if (used) return refusal;
+  if (*written_by == identity) return {};
+  std::error_code failure;
+  std::filesystem::rename(path, path + ".unused", failure);
+  if (failure) return refusal;
+  std::printf("%s was made for another configuration and holds no data; it is now %s.unused\n",
+              path.c_str(), path.c_str());
+  return {};
+}
+
 }  // namespace
 
 std::string log_path(const NodeConfig& node) { return node.directory + "/acceptor.log"; }
@@ -104,17 +123,40 @@ bool log_expected(const NodeConfig& node) {
   return std::filesystem::exists(expected_path(node)) && !std::filesystem::exists(log_path(node));
 }
 
-Result<std::unique_ptr<AcceptorLog>> open_log(const ClusterConfig& cluster,
-                                              const consensus::Configuration& ring,
+std::optional<recovery::Superblock> read_superblock(const NodeConfig& node) {
+  if (node.directory.empty()) return std::nullopt;
+  const auto disk = UringDisk::open_to_read(log_path(node));
+  if (!disk) return std::nullopt;
+  const auto identity = recovery::read_identity(**disk);
+  std::vector<std::byte> block(recovery::kBlockBytes);
+  std::optional<recovery::Superblock> newest;
+  for (std::uint64_t copy = 0; identity && copy < 2; ++copy) {
+    if (!(*disk)->read(recovery::kSuperblockAt[copy] * recovery::kBlockBytes, block)) continue;
+    const auto state = check_block(block, recovery::BlockKind::kSuperblock, *identity, copy);
+    const auto& found = *reinterpret_cast<const recovery::Superblock*>(block.data());
+    if (state != recovery::BlockState::kValid) continue;
+    if (!newest || found.revision > newest->revision) newest = found;
+  }
+  return newest;
+}
+
+std::uint64_t founders_hash(const consensus::Configuration& founders) {
+  std::string ids;
+  for (const consensus::Member& member : founders.acceptors) {
+    ids += std::to_string(raw(member.id)) + " ";
+  }
+  return dataplane::hash_bytes(std::as_bytes(std::span(ids)));
+}
+
+Result<std::unique_ptr<AcceptorLog>> open_log(const ClusterConfig& cluster, std::uint64_t founders,
                                               const NodeConfig& node, LogStart start) {
   const std::string path = log_path(node);
+  const recovery::LogIdentity identity{cluster.id, node.id, founders};
   std::error_code failure;
-  const bool exists = std::filesystem::exists(path, failure);
-  if (start == LogStart::kBootstrap && exists) {
-    return Error{path +
-                 ": exists, so this acceptor may have promised and voted; start it without "
-                 "--bootstrap. If this is to be a new cluster, move the file away first"};
+  if (start == LogStart::kBootstrap && std::filesystem::exists(path, failure)) {
+    if (Status reused = reuse_for_bootstrap(path, identity); !reused) return reused.error();
   }
+  const bool exists = std::filesystem::exists(path, failure);
   if (start == LogStart::kAgain && !exists) {
     return Error{
         path +
@@ -128,14 +170,15 @@ Result<std::unique_ptr<AcceptorLog>> open_log(const ClusterConfig& cluster,
       CHECK(getrandom(&incarnation, sizeof incarnation, 0) == sizeof incarnation);
     }
     if (Status made = make_directory(node.directory); !made) return made.error();
-    Status created = create(path, log_bytes(node), identity(cluster, ring, node), incarnation);
+    Status created = create(path, log_bytes(node), identity, incarnation);
     if (!created) return created.error();
   }
   if (Status forgotten = forget_expected(node); !forgotten) return forgotten.error();
-  auto disk = UringDisk::open(path, log_bytes(node));
+  auto disk = recovery::open_watched(
+      {.open = [path, bytes = log_bytes(node)] { return UringDisk::open(path, bytes); },
+       .copy_if_renamed = false});
   if (!disk) return disk.error();
-  auto log =
-      AcceptorLog::open(std::move(disk).value(), identity(cluster, ring, node), options(cluster));
+  auto log = AcceptorLog::open(std::move(disk).value(), identity, options(cluster));
   if (!log) return log.error();
   if (!(*log)->findings().empty()) {
     std::fprintf(stderr, "warning: %s: %sexamine it with: annulus inspect log %s\n", path.c_str(),

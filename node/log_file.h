@@ -2,6 +2,7 @@
 #pragma once
 
 #include <memory>
+#include <optional>
 #include <string>
 
 #include "consensus/ring.h"
@@ -20,14 +21,21 @@ Status expect_logs(const ClusterConfig& cluster);
 /// the others have done.
 bool log_expected(const NodeConfig& node);
 
+/// The newest valid superblock of the node's log. Returns nothing if there is no log or it cannot
+/// be read; open_log() then says why.
+std::optional<recovery::Superblock> read_superblock(const NodeConfig& node);
+
+/// How a log identifies the acceptors that the cluster was created with.
+std::uint64_t founders_hash(const consensus::Configuration& founders);
+
 enum class LogStart : std::uint8_t {
-  kBootstrap,  // of a new cluster: there must be no log, and one is made
+  kBootstrap,  // of a new cluster: one is made, unless a failed start left one without values
   kJoin,       // of one that asks to be admitted: made if there is none
   kAgain,      // there must be one: without it, the acceptor has lost its votes
 };
-/// Makes the log, or reads it back.
+/// Makes the log, or reads it back. `founders` is their founders_hash().
 Result<std::unique_ptr<recovery::AcceptorLog>> open_log(const ClusterConfig& cluster,
-                                                        const consensus::Configuration& ring,
+                                                        std::uint64_t founders,
                                                         const NodeConfig& node, LogStart start);
 
 /// Memory of the log of `node`.

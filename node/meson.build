@@ -16,6 +16,9 @@ embed = static_library('embed', files(
 # Clusters of several processes: their configuration file, their transports, their clients.
 remote = static_library('remote', files(
     'config_load.cc',
+    'config_names.cc',
+    'config_warnings.cc',
+    'founders.cc',
     'program_name.cc',
     'remote_cluster.cc',
     'server.cc',
@@ -45,6 +48,7 @@ unit_tests += {
       'sessions_test.cc',
     ), [embed]],
   'node': [files(
+      'config_names_test.cc',
       'guarded_service_test.cc',
       'remote_cluster_test.cc',
       'server_test.cc',

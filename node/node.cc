@@ -272,6 +272,7 @@ class ReplicaHost final : public Node {
   }
   bool failed() const override { return learner_->refused(); }
   Worker* worker() override { return &worker_; }
+  const consensus::Configuration* members() const override { return &learner_->configuration(); }
   consensus::Standing standing() const override {
     return learner_->removed() ? consensus::Standing::kRemoved : consensus::Standing::kMember;
   }

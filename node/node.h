@@ -50,6 +50,8 @@ struct NodeSetup {
   std::string reads = "ordered";
   /// Tells the others by which settings this node runs; null where all nodes are of one process.
   consensus::Greeter* greeter = nullptr;
+  /// Acceptors of a disk cluster: `ring` has the present members in the place of the founders.
+  bool founders_unknown = false;
 };
 
 /// The stages of one node, without threads.
@@ -65,6 +67,8 @@ class Node {
   virtual bool failed() const { return false; }
   /// Its place among the members. One that is removed takes no part any more.
   virtual consensus::Standing standing() const { return consensus::Standing::kMember; }
+  /// The members as a replica last heard of them; null of others. Only while it is not polled.
+  virtual const consensus::Configuration* members() const { return nullptr; }
   /// The worker of a replica, null of others.
   virtual statemachine::Worker* worker() { return nullptr; }
   /// The stage of an acceptor, null of others.

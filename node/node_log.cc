@@ -31,7 +31,11 @@ Result<std::unique_ptr<recovery::AcceptorLog>> open_node_log(const NodeSetup& se
   const LogStart start = setup.bootstrap ? LogStart::kBootstrap
                          : joins         ? LogStart::kJoin
                                          : LogStart::kAgain;
-  auto log = open_log(setup.cluster, setup.ring, setup.node, start);
+  std::uint64_t founders = founders_hash(setup.ring);
+  if (setup.founders_unknown) {
+    if (const auto superblock = read_superblock(setup.node)) founders = superblock->members;
+  }
+  auto log = open_log(setup.cluster, founders, setup.node, start);
   if (!log || !setup.join || !taken_out(setup, (*log)->recovered())) return log;
   // Nobody is a member twice: it comes again as somebody new.
   log.value().reset();
@@ -47,7 +51,7 @@ Result<std::unique_ptr<recovery::AcceptorLog>> open_node_log(const NodeSetup& se
       "%s: was taken out of the cluster and comes as a new member; its old log is %s, which "
       "nobody needs any more\n",
       setup.node.name.c_str(), aside.c_str());
-  return open_log(setup.cluster, setup.ring, setup.node, LogStart::kJoin);
+  return open_log(setup.cluster, founders, setup.node, LogStart::kJoin);
 }
 
 }  // namespace annulus::tools

@@ -55,8 +55,8 @@ std::vector<std::string> settle_partitions(ClusterConfig& cluster) {
                          " has a gap; a replica must hold consecutive partitions, such as [0, 1]");
     }
     node.partitions = consensus::PartitionMask{its};
-    if (node.joins) continue;  // it comes to whoever holds its partitions by then
     held |= its;
+    if (node.joins) continue;  // it comes to whoever holds its partitions by then
     for (const NodeConfig& other : cluster.nodes) {
       const std::uint64_t others = raw(other.partitions) & all;
       if (&other == &node) break;
@@ -68,7 +68,7 @@ std::vector<std::string> settle_partitions(ClusterConfig& cluster) {
   }
   if (held != all) {
     mistakes.push_back("no replica holds partition " + std::to_string(std::countr_one(held)) +
-                       "; add it to the 'partitions' of at least one of the initial [[replicas]], "
+                       "; add it to the 'partitions' of at least one of the [[replicas]], "
                        "or of two for fault tolerance");
   }
   return mistakes;

@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "dataplane/dpdk/host_checks.h"
+
 namespace annulus::tools {
 namespace {
 
@@ -151,7 +153,13 @@ bool is_plain_name(const std::string& name) {
 }
 
 void read_port_keys(TomlReader& reader, const ClusterConfig& cluster, NodeConfig& node) {
-  reader.text("device", node.device);
+  std::string device = "net_";  // stays so if the key is missing or of a wrong type
+  reader.text("device", device);
+  if (reader.has("device")) node.device = device;
+  const Status named = dataplane::check_device_name(device);
+  if (!named && cluster.transport == TransportKind::kDpdk) {
+    reader.note("device", named.error().message);
+  }
   reader.texts("eal", node.eal);
   bool hugepages = false;
   reader.boolean("hugepages", hugepages);

@@ -3,6 +3,7 @@
 #include <gtest/gtest.h>
 
 #include "consensus/membership.h"
+#include "node/founders.h"
 #include "node/services.h"
 #include "node/transports.h"
 #include "tools/config_here.h"
@@ -131,7 +132,9 @@ TEST(Config, WhoJoinsIsNoneOfTheFounders) {
   const Result<Config> again = parse_config(to_toml(*config), "c.toml");
   ASSERT_TRUE(again.ok()) << again.error().message;
   EXPECT_TRUE(again->cluster.find("a4")->joins);
-  EXPECT_FALSE(parse_config(std::string(kThree) + fourth, "c.toml").ok());  // four founders
+  EXPECT_TRUE(check_founders(config->cluster).ok());
+  const Result<Config> four = parse_config(std::string(kThree) + fourth, "c.toml");
+  EXPECT_FALSE(check_founders(four->cluster).ok());
 }
 
 TEST(Config, AReplicaThatJoinsIsNoneOfTheFounders) {
@@ -142,6 +145,28 @@ TEST(Config, AReplicaThatJoinsIsNoneOfTheFounders) {
   const std::size_t founders = parse_config(kThree, "c.toml")->cluster.count(NodeKind::kReplica);
   EXPECT_EQ(ring_configuration(config->cluster).learners.size(), founders);
   EXPECT_EQ(config->cluster.count(NodeKind::kReplica), founders + 1);
+}
+
+TEST(Config, FoundersMayHaveLeftButThenCreateNoCluster) {
+  for (const char* name : {"name = \"a1\"", "name = \"r1\""}) {
+    const auto config = parse_config(with(name, std::string("joins = true\n") + name), "c.toml");
+    ASSERT_TRUE(config.ok()) << config.error().message;
+    EXPECT_TRUE(config->warnings.empty());
+    EXPECT_FALSE(check_founders(config->cluster).ok());
+  }
+}
+
+TEST(Config, UnnamedTablesAreAWarningOnceMembersChange) {
+  const std::string unnamed = "[[replicas]]\nid = 9\naddress = \"127.0.0.1:4199\"\n";
+  EXPECT_TRUE(parse_config(kThree + unnamed, "c.toml")->warnings.empty());
+  const Result<Config> config = parse_config(kThree + unnamed + "joins = true\n", "c.toml");
+  ASSERT_EQ(config->warnings.size(), 1u);
+  EXPECT_NE(config->warnings[0].find("name = \"replica2\""), std::string::npos);
+}
+
+TEST(ConfigMistakes, KernelInterfaceAsDpdkDevice) {
+  const std::string text = with("\"udp\"", "\"dpdk\"") + "device = \"eth0\"\n";
+  EXPECT_NE(error_of(text).find("'eth0' is not a DPDK device"), std::string::npos);
 }
 
 TEST(ConfigMistakes, WrongKeyNamesTheNearest) {
@@ -244,7 +269,12 @@ TEST(ConfigMistakes, RingWithoutMajority) {
   const std::string text = kThree;
   const std::size_t third = text.find("[[acceptors]]\nname = \"a3\"");
   const std::size_t replicas = text.find("[[replicas]]");
-  expect_error(text.substr(0, third) + text.substr(replicas), "c.toml: ", "list 2f+1");
+  // Two are left of a cluster of three after `cluster remove`, but cannot create one.
+  const Result<Config> two = parse_config(text.substr(0, third) + text.substr(replicas), "c.toml");
+  ASSERT_TRUE(two.ok()) << two.error().message;
+  EXPECT_NE(check_founders(two->cluster).error().message.find("list 2f+1"), std::string::npos);
+  ASSERT_EQ(two->warnings.size(), 1u);
+  EXPECT_NE(two->warnings[0].find("--bootstrap will be refused"), std::string::npos);
   const std::size_t first = text.find("[[acceptors]]");
   expect_error(text.substr(0, first) + text.substr(replicas), "c.toml: ", "majority");
 }

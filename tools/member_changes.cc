@@ -3,10 +3,12 @@
 #include <sys/random.h>
 
 #include <algorithm>
+#include <cstdio>
 #include <map>
 #include <nlohmann/json.hpp>
 #include <thread>
 
+#include "node/config_names.h"
 #include "node/partitions.h"
 #include "node/program_name.h"
 #include "tools/cluster_report.h"
@@ -73,6 +75,23 @@ bool in_force(const Config& config, std::uint64_t operation, json& best) {
          is_majority(make_report(config, ask_cluster(config, kAskBriefly))["by_node"]);
 }
 
+/// The table of a member that leaves may be deleted afterwards, which must not rename other nodes.
+void keep_names(const Config& config) {
+  const Result<std::size_t> added = write_default_names(config.path);
+  if (!added) {
+    std::fprintf(
+        stderr,
+        "warning: the nodes' names cannot be written into %s (%s). Before you delete a table, give "
+        "each of the others its present name, as name = \"replica2\"\n",
+        config.path.c_str(), added.error().message.c_str());
+  } else if (*added != 0) {
+    std::fprintf(stderr,
+                 "note: %zu tables in %s had no 'name'. Their present names have been added, so "
+                 "that deleting a table renames no node. Copy the file to the other machines\n",
+                 *added, config.path.c_str());
+  }
+}
+
 }  // namespace
 
 bool Patience::wait() const {
@@ -135,10 +154,11 @@ int carry_out(const Config& config, const consensus::Change& change, const Patie
     print_error("refused: " + verdict);
     return 1;
   }
+  using consensus::ChangeVerb;
+  if (change.verb == ChangeVerb::kRemove || change.verb == ChangeVerb::kReplace) keep_names(config);
   do {
     if (in_force(config, change.operation, members)) return 0;
   } while (patience.wait());
-  using consensus::ChangeVerb;
   const bool comes = change.verb == ChangeVerb::kAdd || change.verb == ChangeVerb::kReplace;
   const std::string number = std::to_string(change.operation);
   print_error("operation " + number + " is not done yet" +

@@ -40,6 +40,7 @@ foreach name, sources : {
   'server': files(
     'cluster_answers.cc',
     'node_command.cc',
+    'node_members.cc',
     'node_peers.cc',
     'node_runner.cc',
     'node_start.cc',

@@ -2,6 +2,7 @@
 
 #include <CLI/CLI.hpp>
 
+#include "node/founders.h"
 #include "node/program_name.h"
 #include "tools/config_command.h"
 #include "tools/server_process.h"
@@ -36,6 +37,11 @@ int run_command(const Arguments& arguments, bool proxy_only) {
   if (!server) return refuse(server.error());
   if (const Status fits = proxy_only ? expect_only_proxies(*config, *server) : Status(); !fits) {
     return refuse(fits.error());
+  }
+  if (arguments.flags.bootstrap && server->has(NodeKind::kAcceptor)) {
+    if (const Status founders = check_founders(config->cluster); !founders) {
+      return refuse(Error{config->path + ": " + founders.error().message});
+    }
   }
   return run_server(*config, *server, arguments.flags);
 }

@@ -5,6 +5,7 @@
 #include <nlohmann/json.hpp>
 #include <sstream>
 
+#include "node/founders.h"
 #include "tools/config_command.h"
 
 namespace annulus::tools {
@@ -23,13 +24,21 @@ std::string seconds_text(std::chrono::steady_clock::duration time) {
   return std::to_string(std::chrono::duration_cast<std::chrono::seconds>(time).count()) + " s";
 }
 
-/// Of shared_settings(), those that say which partition a key is of.
-std::string division_in(std::string_view settings) {
+bool decides_partition(const std::string& key) {
+  return key.ends_with(" partitions") || key.ends_with(" partitions_begin");
+}
+
+bool decides_results(const std::string& key) {
+  return key.starts_with("[[services]]") || key == "[limits] sessions" ||
+         key == "[limits] session_memory_mb";
+}
+
+/// The lines of shared_settings() whose keys are `wanted`.
+std::string settings_where(std::string_view settings, bool (*wanted)(const std::string& key)) {
   std::istringstream lines{std::string(settings)};
   std::string found;
   for (std::string line; std::getline(lines, line);) {
-    const std::string key = line.substr(0, line.find(" = "));
-    if (key.ends_with(" partitions") || key.ends_with(" partitions_begin")) found += line;
+    if (wanted(line.substr(0, line.find(" = ")))) found += line;
   }
   return found;
 }
@@ -42,9 +51,9 @@ Peers::Peers(const Config& config, const NodeConfig& node, consensus::Greeter& g
       greeter_(greeter),
       ours_(shared_settings(config.cluster)),
       votes_(node.kind == NodeKind::kAcceptor && !node.joins) {
-  for (const NodeConfig& each : config.cluster.nodes) {
-    acceptors_ += each.kind == NodeKind::kAcceptor && !each.joins;
-  }
+  // Until it hears who the members are.
+  acceptors_ = check_founders(config.cluster) ? count_founders(config.cluster, NodeKind::kAcceptor)
+                                              : config.cluster.count(NodeKind::kAcceptor);
 }
 
 /// "acceptor2 at 10.0.0.2:4000"
@@ -88,14 +97,21 @@ void Peers::hear() {
   const Clock::time_point now = Clock::now();
   for (Heard heard; greeter_.next(heard);) {
     remember_ |= heard.remembers;
+    confirmed_member_ |= heard.same_members && heard.role == consensus::JoinKind::kAcceptor &&
+                         std::ranges::count(heard.members, node_.address) != 0;
     Peer& peer = peers_[heard.from];
     peer.heard = now;
     peer.answered |= heard.answer;
     peer.role = heard.role;
-    peer.divides_otherwise =
-        heard.discord == Discord::kSettings && division_in(heard.text()) != division_in(ours_);
+    const auto differs_in = [&](bool (*wanted)(const std::string&)) {
+      return heard.discord == Discord::kSettings &&
+             settings_where(heard.text(), wanted) != settings_where(ours_, wanted);
+    };
+    peer.divides_otherwise = differs_in(decides_partition);
+    peer.executes_otherwise = differs_in(decides_results);
     if (heard.acceptors != 0) {
       acceptors_ = heard.acceptors;
+      members_ = heard.members;
       votes_ = heard.votes;
     }
     const std::string before = std::exchange(peer.refusal, refusal(heard));
@@ -114,11 +130,23 @@ void Peers::hear() {
   });
 }
 
-Status Peers::expect_same_partitions() const {
-  const auto others = std::ranges::count_if(peers_, [](const auto& each) {
-    return each.second.role == consensus::JoinKind::kAcceptor && each.second.divides_otherwise;
-  });
-  if (node_.kind == NodeKind::kAcceptor || 2 * others <= acceptors_) return {};
+Status Peers::expect_same_settings() const {
+  const auto most_acceptors = [this](bool Peer::*differs) {
+    return 2 * std::ranges::count_if(peers_,
+                                     [differs](const auto& each) {
+                                       return each.second.role == consensus::JoinKind::kAcceptor &&
+                                              each.second.*differs;
+                                     }) >
+           acceptors_;
+  };
+  if (node_.kind == NodeKind::kAcceptor) return {};
+  if (!most_acceptors(&Peer::divides_otherwise)) {
+    if (node_.kind != NodeKind::kReplica || !most_acceptors(&Peer::executes_otherwise)) return {};
+    return Error{
+        node_.name + " has stopped: with " + config_.path +
+        " it would get other results than the rest of the cluster. Give it the acceptors' "
+        "[[services]], 'sessions' and 'session_memory_mb'; the difference is logged above"};
+  }
   return Error{node_.name + " has stopped: " + config_.path +
                " divides the state otherwise than the cluster does. Give it the acceptors' "
                "'partitions' of [cluster] and 'partitions_begin' of [[services]], see above"};
@@ -135,7 +163,18 @@ bool Peers::listed(const consensus::Endpoint& endpoint) const {
                      [&](const NodeConfig& each) { return each.address == endpoint; });
 }
 
+/// Whether it is an acceptor or a replica that is not a member, so that its silence is no fault.
+bool Peers::has_left(const consensus::Endpoint& endpoint, const Peer& peer) const {
+  const auto& nodes = config_.cluster.nodes;
+  const auto node = std::ranges::find(nodes, endpoint, &NodeConfig::address);
+  const bool needs_place = peer.role || (node != nodes.end() && node->kind != NodeKind::kProxy);
+  return needs_place && acceptors_ != 0 && std::ranges::count(members_, endpoint) == 0;
+}
+
 void Peers::watch(Clock::time_point now) {
+  std::erase_if(peers_, [&](const auto& each) {
+    return now - each.second.heard > kSilentAfter && has_left(each.first, each.second);
+  });
   const Clock::duration away = now - std::exchange(watched_, now);
   for (auto& [place, peer] : peers_) {
     if (away > kAbsentAfter) peer.heard = std::min(now, peer.heard + away);

@@ -29,7 +29,8 @@ class Peers {
   bool refuse() const { return count(true) != 0; }
   /// Fails once most acceptors have said that they divide the state otherwise than this replica or
   /// proxy does: it would look for keys where they are not, and let go of what nobody else has.
-  Status expect_same_partitions() const;
+  /// A replica also fails if they differ in a setting that decides the results of commands.
+  Status expect_same_settings() const;
   /// Acceptors, or other members, that have answered this node.
   std::uint32_t answered(bool acceptors) const;
   /// Acceptors that this node hears and can work with, itself among them if it is one; and how many
@@ -41,6 +42,8 @@ class Peers {
   std::map<std::string, std::uint64_t> silent() const;
   /// One remembers that this node took part before, under this id.
   bool remember() const { return remember_; }
+  /// At some time since the start, an acceptor went by members that include this node.
+  bool confirmed_member() const { return confirmed_member_; }
 
   /// [{"name", "address", "refusal"}...], of those that cannot work with this node.
   std::string operator()(const std::string& query) const;
@@ -51,6 +54,7 @@ class Peers {
     std::string refusal;  // empty: none
     bool answered = false;
     bool divides_otherwise = false;
+    bool executes_otherwise = false;
     Clock::time_point heard;
     std::optional<consensus::JoinKind> role;  // as a member
     bool silent = false;
@@ -67,6 +71,7 @@ class Peers {
   std::size_t count(bool refusing) const;
   bool present(const Peer& peer) const;
   bool listed(const consensus::Endpoint& endpoint) const;
+  bool has_left(const consensus::Endpoint& endpoint, const Peer& peer) const;
   void watch(Clock::time_point now);
   void watch(Need& need, bool met, Clock::time_point now, const std::string& lost,
              const std::string& found);
@@ -78,12 +83,14 @@ class Peers {
   consensus::Greeter& greeter_;
   const std::string ours_;
   std::map<consensus::Endpoint, Peer> peers_;
+  decltype(consensus::Heard::members) members_{};
   std::uint32_t acceptors_ = 0;
   bool votes_;  // this node is one of them
   Need majority_;
   Need replica_;
   Clock::time_point watched_;
   bool remember_ = false;
+  bool confirmed_member_ = false;
 };
 
 }  // namespace annulus::tools

@@ -4,9 +4,11 @@
 #include <set>
 
 #include "dataplane/dpdk/dpdk.h"
+#include "node/founders.h"
 #include "node/program_name.h"
 #include "tools/config_command.h"
 #include "tools/members_answer.h"
+#include "tools/node_members.h"
 #include "tools/state_answer.h"
 
 namespace annulus::tools {
@@ -42,6 +44,12 @@ void print_start(const NodeContext& context) {
   }
   if (node.kind == NodeKind::kAcceptor && bootstrap) {
     std::printf("%s: creates the cluster, empty; leave out --bootstrap from now on\n", name);
+    if (has_joiners(config.cluster)) {
+      std::printf(
+          "%s: nodes with joins = true are not part of the new cluster; it begins with %u of the "
+          "acceptors\n",
+          name, count_founders(config.cluster, NodeKind::kAcceptor));
+    }
   }
   std::printf("telemetry %s\n", telemetry_path(config.process.runtime, node.name).c_str());
 }
@@ -50,10 +58,12 @@ void print_start(const NodeContext& context) {
 void tell_way_back(const Config& config, const NodeConfig& node) {
   const bool replica = node.kind == NodeKind::kReplica;
   const bool disk = config.cluster.durability == Durability::kDisk;
-  std::printf("%s: to have it back, %sstart it again%s, and then: %s cluster add %s --config %s\n",
+  const ServerConfig* const server = config.cluster.server_of(node.name);
+  const std::string start = server != nullptr ? "restart " + server->name : "start it again";
+  std::printf("%s: to have it back, %s%s%s, and then: %s cluster add %s --config %s\n",
               node.name.c_str(), replica && !node.joins ? "set joins = true in its table, " : "",
-              disk && !replica ? " with --join" : "", program_name().c_str(), node.name.c_str(),
-              config.path.c_str());
+              start.c_str(), disk && !replica ? " with --join" : "", program_name().c_str(),
+              node.name.c_str(), config.path.c_str());
   std::fflush(stdout);
 }
 
@@ -91,6 +101,11 @@ NodeRunner::NodeRunner(std::unique_ptr<NodeContext> context, const SharedByNodes
       name_(context->node.name),
       kind_(context->node.kind),
       context_(std::move(context)) {
+  begin_start();
+}
+
+void NodeRunner::begin_start() {
+  phase_ = Phase::kStarting;
   // Whoever makes services need not expect to be called by several threads at once.
   Services services;
   if (kind_ == NodeKind::kReplica) services = service_factory(context_->config.cluster.services)();
@@ -118,7 +133,7 @@ void NodeRunner::step() {
       watch();
       break;
     case Phase::kLeaving:
-      if (context_->cancelled || Clock::now() - phase_began_ >= kLeavingTakes) end({});
+      if (context_->cancelled || Clock::now() - phase_began_ >= kLeavingTakes) leave();
       break;
     case Phase::kStopping:
       finish_giving();
@@ -174,20 +189,18 @@ Status NodeRunner::open_telemetry() {
 void NodeRunner::watch() {
   Peers& peers = context_->peers;
   peers.hear();
-  if (Status same = peers.expect_same_partitions(); !same) return end(same);
+  if (Status same = peers.expect_same_settings(); !same) return end(same);
   const bool memory = context_->config.cluster.durability == Durability::kMemory;
-  if (standing_ != consensus::Standing::kRemoved) {
-    status_->renew();
-    readiness_->look();
-    tell_standing(name_, node_->standing(), standing_);
-    tell_in_vain(context_->node, node_->acceptor(), memory, told_in_vain_);
+  if (node_->standing() == consensus::Standing::kRemoved) return on_removed();
+  status_->renew();
+  readiness_->look();
+  // A removal that happens just now is reported in the next step.
+  if (const auto standing = node_->standing(); standing != consensus::Standing::kRemoved) {
+    admitted_ |= standing_ == consensus::Standing::kJoining && standing != standing_;
+    tell_standing(name_, standing, standing_);
   }
-  if (standing_ == consensus::Standing::kRemoved) {
-    tell_way_back(context_->config, context_->node);
-    if (kind_ != NodeKind::kAcceptor) return end({});
-    phase_ = Phase::kLeaving;
-    phase_began_ = Clock::now();
-  } else if (context_->flags.bootstrap && memory && peers.remember()) {
+  tell_in_vain(context_->node, node_->acceptor(), memory, told_in_vain_);
+  if (context_->flags.bootstrap && memory && peers.remember()) {
     end(Error{name_ +
               " has stopped: it took part in the cluster before, and what it said then is lost "
               "with its memory. Start it without --bootstrap, which is for the creation of a "
@@ -195,6 +208,39 @@ void NodeRunner::watch() {
   } else if (node_->failed()) {
     end(Error{name_ + " has stopped; the error above says why"});
   }
+}
+
+/// A replica also stops if the members list it in another place than the file did, which they do
+/// once the table of an earlier replica has been deleted.
+void NodeRunner::on_removed() {
+  if (kind_ == NodeKind::kReplica) {
+    shared_.cores.detach(name_);
+    if (take_replica_place(*context_, *node_->members())) {
+      std::printf(
+          "%s: the members have changed since the cluster was created; it starts again with the "
+          "present ones\n",
+          name_.c_str());
+      close_node();
+      return begin_start();
+    }
+  }
+  tell_standing(name_, consensus::Standing::kRemoved, standing_);
+  tell_way_back(context_->config, context_->node);
+  if (kind_ != NodeKind::kAcceptor) return leave();
+  phase_ = Phase::kLeaving;
+  phase_began_ = Clock::now();
+}
+
+void NodeRunner::leave() {
+  // A replica starts in a later epoch only if the cluster has just given it its place.
+  const bool placed = kind_ == NodeKind::kReplica && context_->ring.epoch > 1;
+  if (placed || admitted_ || context_->peers.confirmed_member()) return end({});
+  removed_before_start_ = true;
+  end(Error{
+      name_ + " is not a member: the cluster has no " + to_string(kind_) + " with its id at " +
+      dataplane::to_string(context_->node.address) +
+      ". If it was removed or replaced, do not start it any more; otherwise check its table in " +
+      context_->config.path + " against `" + program_name() + " cluster status`"});
 }
 
 /// A replica that is to stop may be the last with the state that another one is fetching.
@@ -209,16 +255,20 @@ void NodeRunner::finish_giving() {
               name_.c_str());
 }
 
-/// Frees the node's memory, files and UDP port at once, since the process may run on for long.
-void NodeRunner::end(Status outcome) {
+void NodeRunner::close_node() {
   shared_.cores.detach(name_);
   shared_.telemetry.remove_socket(name_);
   remove_counters(shared_.registry, context_->config, name_);
-  // Alerts must still see a node that has failed.
-  if (!outcome) shared_.registry.add({name_, "cluster", "serves", [] { return std::uint64_t{0}; }});
   readiness_.reset();
   status_.reset();
   node_.reset();
+}
+
+/// Frees the node's memory, files and UDP port at once, since the process may run on for long.
+void NodeRunner::end(Status outcome) {
+  close_node();
+  // Alerts must still see a node that has failed.
+  if (!outcome) shared_.registry.add({name_, "cluster", "serves", [] { return std::uint64_t{0}; }});
   context_.reset();
   outcome_ = std::move(outcome);
   phase_ = Phase::kEnded;

@@ -57,14 +57,20 @@ class NodeRunner {
   /// Whether it failed without having served or waited to be admitted. The command line or the
   /// configuration is the usual cause.
   bool failed_to_start() const { return failed_to_start_ && !outcome_; }
+  /// Whether it failed because it was started although it had been removed from the cluster.
+  bool removed_before_start() const { return removed_before_start_; }
 
  private:
   using Clock = std::chrono::steady_clock;
 
+  void begin_start();
   void finish_start();
   Status open_telemetry();
   void watch();
+  void on_removed();
+  void leave();
   void finish_giving();
+  void close_node();
   void end(Status outcome);
 
   const SharedByNodes shared_;
@@ -80,6 +86,8 @@ class NodeRunner {
   Status outcome_;
   consensus::Standing standing_ = consensus::Standing::kMember;  // as it was printed last
   bool failed_to_start_ = false;
+  bool admitted_ = false;  // as an acceptor, since this start
+  bool removed_before_start_ = false;
   bool told_in_vain_ = false;
   bool told_giving_ = false;
 };

@@ -7,6 +7,7 @@
 #include "consensus/candidate.h"
 #include "dataplane/random_epoch.h"
 #include "tools/config_command.h"
+#include "tools/node_members.h"
 #include "tools/node_status.h"
 
 namespace annulus::tools {
@@ -76,7 +77,7 @@ bool find_place(NodeContext& context) {
     candidate.poll(now);
     context.transport->flush(now);
     context.peers.hear();
-    if (!context.peers.expect_same_partitions()) break;
+    if (!context.peers.expect_same_settings()) break;
     if (const auto place = candidate.admitted()) {
       ring = candidate.configuration();
       node.id = ring.learners[*place].id;
@@ -107,7 +108,8 @@ Result<std::unique_ptr<Node>> make_from(NodeContext& context, Services& services
                     .verify_state = process.verify_state,
                     .compress = process.compress,
                     .reads = process.reads,
-                    .greeter = &context.greeter},
+                    .greeter = &context.greeter,
+                    .founders_unknown = context.founders_unknown},
                    [&] { return std::move(services); });
 }
 
@@ -125,8 +127,9 @@ NodeContext::NodeContext(const Config& file, NodeConfig listed,
       peers(config, node, greeter) {}
 
 Result<std::unique_ptr<Node>> start_node(NodeContext& context, Services services) {
+  choose_members(context);
   if (context.node.kind == NodeKind::kReplica && context.node.joins && !find_place(context)) {
-    if (Status same = context.peers.expect_same_partitions(); !same) return same.error();
+    if (Status same = context.peers.expect_same_settings(); !same) return same.error();
     return std::unique_ptr<Node>();
   }
   auto made = make_from(context, services);

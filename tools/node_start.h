@@ -29,6 +29,7 @@ struct NodeContext {
   std::unique_ptr<dataplane::Transport> transport;
   StartFlags flags;  // `bootstrap` is cleared if the cluster turns out to exist
   consensus::Configuration ring;
+  bool founders_unknown = false;  // see NodeSetup
   consensus::Greeter greeter;
   Peers peers;
   /// Set by any thread to make start_node() give up waiting. Publishes nothing.

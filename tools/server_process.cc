@@ -49,13 +49,13 @@ class ServerProcess {
   }
 
   Status open();
-  /// Returns whether no node has failed.
-  bool run();
+  /// Returns the exit status.
+  int run();
 
  private:
   bool over_dpdk() const { return config_.cluster.transport == TransportKind::kDpdk; }
   Status open_network();
-  void start_nodes(bool proxies);
+  void start_nodes(NodeKind kind);
   void step();
   void step(NodeRunner& runner);
   void announce();
@@ -113,31 +113,38 @@ Status ServerProcess::open() {
   return {};
 }
 
-void ServerProcess::start_nodes(bool proxies) {
+void ServerProcess::start_nodes(NodeKind kind) {
   for (std::size_t i = 0; i < server_.nodes.size(); ++i) {
     const NodeConfig& node = server_.nodes[i];
-    if ((node.kind == NodeKind::kProxy) != proxies) continue;
+    if (node.kind != kind || stopping_) continue;
     runners_.push_back(std::make_unique<NodeRunner>(
         std::make_unique<NodeContext>(config_, node, std::move(transports_[i]), flags_),
         SharedByNodes{*cores_, registry_, *telemetry_}));
   }
 }
 
-bool ServerProcess::run() {
-  const auto any_in = [this](NodeRunner::Phase phase) {
-    return std::ranges::count(runners_, phase, &NodeRunner::phase) != 0;
+int ServerProcess::run() {
+  const auto any_starts = [this] {
+    return std::ranges::any_of(runners_, [](const auto& runner) {
+      return runner->phase() == NodeRunner::Phase::kStarting && !runner->started();
+    });
   };
   const auto all_ended = [this] {
     return std::ranges::all_of(
         runners_, [](const auto& runner) { return runner->phase() == NodeRunner::Phase::kEnded; });
   };
   cores_->start();
-  // Proxies come first: if one cannot listen, no acceptor has taken part in a bootstrap yet.
-  start_nodes(true);
-  while (any_in(NodeRunner::Phase::kStarting)) step();
-  if (!stopping_) start_nodes(false);
+  // Acceptors come last: if another node cannot start, none has taken part in a bootstrap yet.
+  start_nodes(NodeKind::kProxy);
+  while (any_starts()) step();
+  start_nodes(NodeKind::kReplica);
+  while (flags_.bootstrap && any_starts()) step();
+  start_nodes(NodeKind::kAcceptor);
   while (!all_ended()) step();
-  return !failed_;
+  // A service manager is not to start the process again if that cannot help.
+  constexpr int kRemoved = 3;
+  if (failed_ && std::ranges::all_of(runners_, &NodeRunner::removed_before_start)) return kRemoved;
+  return failed_ ? 1 : 0;
 }
 
 void ServerProcess::step() {
@@ -216,7 +223,7 @@ int run_server(const Config& config, const Server& server, StartFlags flags) {
     print_error(opened.error().message);
     return 1;
   }
-  return process.run() ? 0 : 1;
+  return process.run();
 }
 
 }  // namespace annulus::tools

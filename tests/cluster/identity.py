@@ -56,6 +56,15 @@ def bootstrap_again(nodes):
     assert json.loads(nodes.status("--json"))["members"]["epoch"] > 1
 
 
+def other_results(nodes):
+    """A replica stops if a setting of its own would change the results of commands."""
+    nodes.kill("replica2")
+    nodes.configure("replica2", limits="sessions = 1024")
+    nodes.start("replica2")
+    nodes.said("replica2", "[limits] sessions is 131072 there", "it would get other results")
+    assert nodes.running["replica2"].wait(timeout=30) == 1
+
+
 def other_cluster(nodes):
     """A replica whose file has another cluster's id is not ready, and both sides say why."""
     nodes.kill("replica2")
@@ -104,7 +113,7 @@ def power_cut(nodes):
 def main():
     ports = [int(sys.argv[2]) + i for i in range(5)] if len(sys.argv) > 2 else None
     return perform(Nodes(sys.argv[1], ports), other_settings, bootstrap_again, other_release,
-                   other_cluster, power_cut)
+                   other_results, other_cluster, power_cut)
 
 
 if __name__ == "__main__":

@@ -1,0 +1,64 @@
+#include "node/config_warnings.h"
+
+#include <algorithm>
+
+#include "node/founders.h"
+
+namespace annulus::tools {
+namespace {
+
+std::string comma_list(const std::vector<std::string>& names) {
+  std::string text;
+  for (const std::string& name : names) text += (text.empty() ? "" : ", ") + name;
+  return text;
+}
+
+/// Logs are trimmed only up to what replicas have on their disks. Returns "" if all is well.
+std::string diskless_warning(const ClusterConfig& cluster) {
+  if (cluster.durability != Durability::kDisk || cluster.mode != Mode::kSmr) return "";
+  std::vector<std::string> diskless;
+  std::uint64_t held = 0;
+  std::uint64_t stored = 0;
+  for (const NodeConfig& node : cluster.nodes) {
+    if (node.kind != NodeKind::kReplica) continue;
+    held |= raw(node.partitions);
+    if (node.directory.empty()) {
+      diskless.push_back(node.name);
+    } else {
+      stored |= raw(node.partitions);
+    }
+  }
+  if (diskless.empty()) return "";
+  const char* const effect =
+      held != stored
+          ? "the acceptors' logs are never trimmed, and the cluster stops when they are full"
+          : "fewer disks have the state once the acceptors' logs are trimmed";
+  return "durability is \"disk\", but there is no 'directory' for " + comma_list(diskless) +
+         ", so " + effect + "; give every replica one, such as directory = \"/var/lib/annulus/" +
+         diskless.front() + "\"";
+}
+
+}  // namespace
+
+std::vector<std::string> config_warnings(const ClusterConfig& cluster,
+                                         const std::vector<std::string>& unnamed) {
+  std::vector<std::string> warnings;
+  if (cluster.mode == Mode::kSmr && cluster.count(NodeKind::kAcceptor) == 1) {
+    warnings.emplace_back("a single acceptor survives no failure; list 3 outside of experiments");
+  }
+  if (const Status founders = check_founders(cluster); !founders && !has_joiners(cluster)) {
+    warnings.push_back("--bootstrap will be refused: " + founders.error().message);
+  }
+  if (std::string warning = diskless_warning(cluster); !warning.empty()) {
+    warnings.push_back(std::move(warning));
+  }
+  if (has_joiners(cluster) && !unnamed.empty()) {
+    warnings.push_back("the names " + comma_list(unnamed) +
+                       " come from the order of the tables, so deleting a table would rename "
+                       "other nodes; first give each table its name, as name = \"" +
+                       unnamed.front() + "\"");
+  }
+  return warnings;
+}
+
+}  // namespace annulus::tools
