@@ -213,7 +213,7 @@ ClusterPlan draw_plan(Rng& rng) {
   draw_division(Rng(Rng(rng).next() ^ 0xd10f4), plan);
   draw_network(Rng(Rng(rng).next() ^ 0x11c5), plan);
   plan.limits_differ = plan.crowded && !plan.partitioned() && !plan.divided() &&
-                       Rng(Rng(rng).next() ^ 0x11317).coin();
+                       Rng(Rng(rng).next() ^ 0x114fb).coin();
   return plan;
 }
 

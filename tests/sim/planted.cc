@@ -111,7 +111,7 @@ constexpr Found kRecorded[] = {
     {Defect::kOrderHashNotLogged, 3},
     {Defect::kOutvotedReplicaAnswers, 23},
     {Defect::kCorruptReplicaAnswers, 7},
-    {Defect::kLocalLimitUsed, 1},
+    {Defect::kLocalLimitUsed, 62},
 };
 
 void print(Defect defect, std::uint64_t seed, const std::string& how) {
