@@ -27,6 +27,7 @@
 #include <vector>
 
 #include "consensus/assembly.h"
+#include "consensus/check_messages.h"
 #include "consensus/effects.h"
 #include "consensus/latency.h"
 #include "consensus/learner_place.h"
@@ -140,8 +141,11 @@ class Acceptor {
   /// Tells a replica how far this acceptor has accepted, if it takes part with it: see
   /// read_index.h.
   void on_index_ask(const Received& in, Effects& effects);
-  /// Tells a node what it needs to compare its history with this one's; see history_check.h.
-  void on_history_ask(const Received& in, bool starting, Effects& effects) const;
+  /// What it tells a node that compares its history with this one's; see history_check.h.
+  HistoryAnswer history_answer(const Received& in) const;
+  /// Whether the message has a decided value where this acceptor holds another one, at a ballot no
+  /// lower. Within one history that cannot be.
+  bool contradicted_by(const Received& in) const;
   void on_trimmed(const Trimmed& trimmed, Nanos now);
   void on_learner_status(std::uint32_t learner, std::uint64_t epoch, Instance delivered_below,
                          Nanos now);
@@ -197,6 +201,8 @@ class Acceptor {
   bool keeps_all() const { return options_.durable; }
   /// Where not listing an accept does not mean that there was none; empty of an undamaged log.
   InstanceRange unknown() const;
+  /// Whether the log has lost this decided value, and others have not given it back yet.
+  bool lost(Instance instance) const;
   /// One past the highest instance accepted.
   Instance accepted_below() const { return accepted_below_; }
   struct Accepted {

@@ -168,13 +168,15 @@ void Acceptor::keep_chosen(Effects& effects) {
 
 // --- Values that are not in memory
 
+bool Acceptor::lost(Instance instance) const {
+  return std::ranges::find(mends_, instance, &Mend::instance) != mends_.end() ||
+         std::ranges::find(missing_, instance) != missing_.end();
+}
+
 void Acceptor::on_read(const LogValue& read, Effects& effects) {
   const Instance instance = read.wanted.instance;
   if (read.ballot == kNoBallot) {
-    const bool known = std::any_of(mends_.begin(), mends_.end(),
-                                   [&](const Mend& mend) { return mend.instance == instance; });
-    const bool listed = std::find(missing_.begin(), missing_.end(), instance) != missing_.end();
-    if (known || listed || missing_.size() == missing_.capacity()) return;
+    if (lost(instance) || missing_.size() == missing_.capacity()) return;
     missing_.push_back(instance);
     schedule(0);
     return;

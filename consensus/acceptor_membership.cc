@@ -1,8 +1,6 @@
 // An acceptor's part in changes of membership; see membership.h.
 #include "consensus/acceptor.h"
 
-#include "consensus/check_messages.h"
-
 namespace annulus::consensus {
 
 void Acceptor::begin(Nanos now) {
@@ -63,17 +61,13 @@ void Acceptor::on_index_ask(const Received& in, Effects& effects) {
                    IndexAnswer{m.epoch, m.question, raw(accepted_below_)});
 }
 
-void Acceptor::on_history_ask(const Received& in, bool starting, Effects& effects) const {
-  const bool complete = takes_part_with(in) && unknown().empty() && !change_accepted();
+HistoryAnswer Acceptor::history_answer(const Received& in) const {
   const OrderMark mark = history_.mark();
-  effects.send_now(in.from, MessageType::kHistoryAnswer,
-                   HistoryAnswer{message<HistoryAsk>(in.frame).below,
-                                 raw(mark.below),
-                                 raw(mark.hash),
-                                 raw(accepted_below_),
-                                 complete,
-                                 starting,
-                                 {}});
+  return {.asked_below = message<HistoryAsk>(in.frame).below,
+          .below = raw(mark.below),
+          .hash = raw(mark.hash),
+          .accepted_below = raw(accepted_below_),
+          .complete = takes_part_with(in) && unknown().empty() && !change_accepted()};
 }
 
 /// It holds a change of members that it does not act under, and that may be decided: others may

@@ -81,6 +81,13 @@ void Acceptor::resend_vote(const Received& in, Instance instance, Ballot ballot,
   vote(place, place.votes_match() ? place.votes | just(self_) : just(self_), *asker, effects);
 }
 
+bool Acceptor::contradicted_by(const Received& in) const {
+  const auto& m = message<ValueMessage>(in.frame);
+  const Accepted held = accepted(Instance{m.instance.get()});
+  return m.chosen == 1 && held.ballot >= Ballot{m.ballot.get()} &&
+         *held.value != from_wire(m.value);
+}
+
 void Acceptor::on_value(const Received& in, Nanos now, Effects& effects) {
   const auto& m = message<ValueMessage>(in.frame);
   const Ballot ballot{m.ballot.get()};

@@ -9,8 +9,20 @@
 
 namespace annulus::consensus {
 
+/// The last decided value that an acceptor holds; see anchor_lookup.h. Instance 0 stands for none.
+struct Anchor {
+  u64le instance;
+  u64le content_hash;
+};
+enum class AnchorVerdict : std::uint8_t {
+  kOpen,     // The instance is not decided here yet, or is still being read from the log.
+  kFits,     // The value is the same here, or is not held any more.
+  kDiffers,  // Another value was decided here.
+};
+
 struct HistoryAsk {
   u64le below;  // The asker holds that every instance before this one is decided.
+  Anchor anchor;
 };
 
 struct HistoryAnswer {
@@ -20,7 +32,9 @@ struct HistoryAnswer {
   u64le accepted_below;
   std::uint8_t complete;  // 1: `accepted_below` covers every vote that the acceptor ever cast
   std::uint8_t starting;  // 1: the acceptor has not finished checking its own log
-  std::array<std::uint8_t, 6> reserved;
+  std::uint8_t verdict;   // the AnchorVerdict on HistoryAsk::anchor
+  std::array<std::uint8_t, 5> reserved;
+  Anchor anchor;
 };
 
 /// A StateSample (state_exchange.h) of the sender.

@@ -1,6 +1,7 @@
 #include "consensus/history_check.h"
 
 #include <algorithm>
+#include <bit>
 #include <string>
 
 #include "dataplane/defect.h"
@@ -24,29 +25,51 @@ void HistoryCheck::start() {
 }
 
 bool HistoryCheck::may_copy_state() const {
-  return confirmed_ || (plausible() && raw(awaited_ | different_) == 0);
+  return confirmed_ || (plausible() && raw(awaited_ | foreign()) == 0);
 }
 
 void HistoryCheck::follow_configuration() {
   if (epoch_ == configuration_.epoch) return;
   epoch_ = configuration_.epoch;
   for (std::uint32_t i = 0; i < kAcceptorsMax; ++i) forget(i);
-  reached_ = {};
+  reached_ = reported_ = {};
 }
 
 void HistoryCheck::forget(std::uint32_t acceptor) {
+  forget_hash(acceptor);
+  for (AcceptorSet* set : {&behind_, &fit_, &misfit_}) put(*set, acceptor, false);
+}
+
+void HistoryCheck::forget_hash(std::uint32_t acceptor) {
   peers_[acceptor].awaited.reset();
-  for (AcceptorSet* set : {&awaited_, &behind_, &same_, &unrelated_, &different_}) {
+  for (AcceptorSet* set : {&awaited_, &same_, &unrelated_, &different_, &contradicting_}) {
     put(*set, acceptor, false);
   }
 }
 
-bool HistoryCheck::from_different(const Received& in) const {
+bool HistoryCheck::from_foreign(const Received& in) const {
   const auto acceptor = configuration_.acceptor_index(NodeId{in.frame.header->sender.get()});
-  return acceptor && epoch_ == configuration_.epoch && has(different_, *acceptor);
+  return acceptor && epoch_ == configuration_.epoch && has(foreign(), *acceptor);
 }
 
-void HistoryCheck::on_answer(const Received& in, Nanos now) {
+std::optional<Endpoint> HistoryCheck::take_conflict() {
+  if (raw(foreign() | reported_) == raw(reported_) || epoch_ != configuration_.epoch) return {};
+  const auto acceptor =
+      static_cast<std::uint32_t>(std::countr_zero(raw(foreign()) & ~raw(reported_)));
+  put(reported_, acceptor, true);
+  return configuration_.acceptors[acceptor].endpoint;
+}
+
+void HistoryCheck::on_other_value(const Received& in, Nanos now) {
+  const auto acceptor = configuration_.acceptor_index(NodeId{in.frame.header->sender.get()});
+  if (!acceptor || ask_at_ == kNever) return;
+  follow_configuration();
+  peers_[*acceptor].heard_at = now;
+  put(contradicting_, *acceptor, true);
+  conclude(now);
+}
+
+void HistoryCheck::on_answer(const Received& in, Nanos now, AnchorVerdict own) {
   const auto acceptor = configuration_.acceptor_index(NodeId{in.frame.header->sender.get()});
   if (!acceptor || ask_at_ == kNever || refusal_ != Refusal::kNone) return;
   follow_configuration();
@@ -55,8 +78,13 @@ void HistoryCheck::on_answer(const Received& in, Nanos now) {
   peer.heard_at = now;
   // An acceptor that is starting may be refused itself. Only other acceptors need its word, since
   // all of them may be starting.
-  if (answer.starting != 0) forget(*acceptor);
+  if (answer.starting != 0) forget_hash(*acceptor);
   if (answer.starting != 0 && role_ == Role::kReplica) return;
+  const auto theirs = static_cast<AnchorVerdict>(answer.verdict);
+  if (role_ == Role::kAcceptor && std::max(own, theirs) != AnchorVerdict::kOpen) {
+    put(fit_, *acceptor, std::max(own, theirs) == AnchorVerdict::kFits);
+    put(misfit_, *acceptor, std::max(own, theirs) == AnchorVerdict::kDiffers);
+  }
   note_progress(*acceptor, answer, in.frame.header->config_epoch == epoch_);
   if (answer.starting == 0 && answer.hash != 0) {
     // A node that is catching up would never reach the newest mark, so it keeps the earliest.
@@ -100,17 +128,21 @@ void HistoryCheck::compare(std::uint32_t acceptor) {
   if (role_ == Role::kAcceptor ? older : majority(unrelated_)) history_.adopt(theirs);
 }
 
+bool HistoryCheck::acceptor_confirmed(Nanos now) const {
+  const auto with_self = [&](std::uint32_t set) { return std::popcount(set) + 1; };
+  const std::uint32_t sound = raw(fit_ | same_) & ~raw(foreign());
+  if (with_self(sound & raw(reached_)) >= configuration_.majority()) return true;
+  if (started_at_ == kNever || now - started_at_ < kAcceptorWaits) return false;
+  return with_self(sound) >= configuration_.majority() || (other_members_ && raw(foreign()) == 0);
+}
+
 void HistoryCheck::conclude(Nanos now) {
-  counters_[HistoryCounter::kConflicts].set(static_cast<std::uint64_t>(size(different_)));
+  counters_[HistoryCounter::kConflicts].set(static_cast<std::uint64_t>(size(foreign())));
   if (majority(behind_) && !DEFECT(kAheadOfLogsAccepted)) return refuse(Refusal::kAhead);
-  if (majority(different_)) return refuse(Refusal::kForked);
+  if (majority(foreign())) return refuse(Refusal::kForked);
   if (confirmed_ || refusal_ != Refusal::kNone) return;
-  if (role_ == Role::kReplica) {
-    confirmed_ = majority(same_ | unrelated_);
-  } else {
-    const bool waited = started_at_ != kNever && now - started_at_ >= kAcceptorWaits;
-    confirmed_ = size(reached_) + 1 >= configuration_.majority() || waited;
-  }
+  const AcceptorSet agreeing{raw(same_ | unrelated_) & ~raw(foreign())};
+  confirmed_ = role_ == Role::kReplica ? majority(agreeing) : acceptor_confirmed(now);
   counters_[HistoryCounter::kUnconfirmed].set(!confirmed_);
 }
 
@@ -121,7 +153,7 @@ void HistoryCheck::refuse(Refusal refusal) {
   counters_[HistoryCounter::kRefused].set(1);
 }
 
-void HistoryCheck::tick(NodeId self, Nanos now, Effects& effects) {
+void HistoryCheck::tick(NodeId self, const Anchor& anchor, Nanos now, Effects& effects) {
   if (now < ask_at_ && raw(awaited_) == 0) return;
   follow_configuration();
   started_at_ = std::min(started_at_, now);
@@ -137,7 +169,8 @@ void HistoryCheck::tick(NodeId self, Nanos now, Effects& effects) {
   asked_below_ = history_.mark().below;
   for (const Member& acceptor : configuration_.acceptors) {
     if (acceptor.id == self) continue;
-    effects.send_now(acceptor.endpoint, MessageType::kHistoryAsk, HistoryAsk{raw(asked_below_)});
+    effects.send_now(acceptor.endpoint, MessageType::kHistoryAsk,
+                     HistoryAsk{raw(asked_below_), anchor});
   }
 }
 

@@ -30,7 +30,8 @@ enum class HistoryCounter : std::uint8_t {
 /// when one of two things is true of a majority:
 /// - They have not accepted an instance that the node knew to be decided when it asked. Every
 ///   decided instance was accepted by a majority, and two majorities have a member in common.
-/// - Their running hash of the order differs from the node's at the same instance.
+/// - They hold other values: their running hash differs from the node's at the same instance, or an
+///   anchor does not fit (anchor_lookup.h), or a value that they send contradicts the node's.
 class HistoryCheck {
  public:
   enum class Role : std::uint8_t { kAcceptor, kReplica };
@@ -38,8 +39,8 @@ class HistoryCheck {
 
   static constexpr Nanos kAskWhileStarting = 5 * kMillisecond;
   static constexpr Nanos kAskEvery = 250 * kMillisecond;
-  /// An acceptor that no majority vouches for takes part after this time all the same, because
-  /// those that have its last votes in common with it may be down for good.
+  /// An acceptor that is ahead of those that answer waits for this time, in which the others may
+  /// show that it is ahead of a majority.
   static constexpr Nanos kAcceptorWaits = 500 * kMillisecond;
   /// What an acceptor said counts no longer after it was silent for this time.
   static constexpr Nanos kForgetAfter = kSecond;
@@ -50,11 +51,15 @@ class HistoryCheck {
   /// Call this once the history has what the node has stored. Without it nothing is checked.
   void start();
 
-  void on_answer(const Received& in, Nanos now);
-  /// The node has found by other means that an acceptor holds another value for a decided instance.
-  void on_other_value() { refuse(Refusal::kForked); }
+  /// `own` is this acceptor's verdict on the anchor in the answer.
+  void on_answer(const Received& in, Nanos now, AnchorVerdict own = AnchorVerdict::kOpen);
+  /// The sender holds another value for a decided instance than this node does.
+  void on_other_value(const Received& in, Nanos now);
+  /// Another acceptor goes by other members, or asks to join. No majority of the members that this
+  /// acceptor knows may ever answer, so it waits for one for kAcceptorWaits at most.
+  void on_other_members() { other_members_ = true; }
   /// Once a turn, with room for a frame to each acceptor. `self` is not asked.
-  void tick(NodeId self, Nanos now, Effects& effects);
+  void tick(NodeId self, const Anchor& anchor, Nanos now, Effects& effects);
   Nanos deadline() const { return ask_at_; }
 
   /// The node may take part: an acceptor may vote and serve its log, a replica may answer clients.
@@ -66,7 +71,9 @@ class HistoryCheck {
   /// confirmation that only new decisions can bring, because those may wait for the checkpoint.
   bool may_copy_state() const;
   /// Whether the frame comes from an acceptor with another order.
-  bool conflicts(const Received& in) const { return raw(different_) != 0 && from_different(in); }
+  bool conflicts(const Received& in) const { return raw(foreign()) != 0 && from_foreign(in); }
+  /// Returns each such acceptor once.
+  std::optional<Endpoint> take_conflict();
   Refusal refusal() const { return refusal_; }
   /// Says for the operator why the node was refused.
   std::string describe_refusal() const;
@@ -82,11 +89,14 @@ class HistoryCheck {
 
   void follow_configuration();
   void forget(std::uint32_t acceptor);
+  void forget_hash(std::uint32_t acceptor);
   void note_progress(std::uint32_t acceptor, const HistoryAnswer& answer, bool same_members);
   void compare(std::uint32_t acceptor);
   void conclude(Nanos now);
   void refuse(Refusal refusal);
-  bool from_different(const Received& in) const;
+  AcceptorSet foreign() const { return different_ | misfit_ | contradicting_; }
+  bool from_foreign(const Received& in) const;
+  bool acceptor_confirmed(Nanos now) const;
   bool majority(AcceptorSet set) const { return size(set) >= configuration_.majority(); }
 
   const Configuration& configuration_;
@@ -94,12 +104,17 @@ class HistoryCheck {
   const Role role_;
   std::uint32_t epoch_ = 0;  // of the configuration whose indices the sets and peers_ use
   std::array<Peer, kAcceptorsMax> peers_{};
-  AcceptorSet awaited_{};    // Peer::awaited is set
-  AcceptorSet reached_{};    // have accepted as much as the node had stored
-  AcceptorSet behind_{};     // have not accepted the instance before asked_below_
-  AcceptorSet same_{};       // have the same hash
-  AcceptorSet unrelated_{};  // have a hash of another origin
-  AcceptorSet different_{};
+  AcceptorSet awaited_{};        // Peer::awaited is set
+  AcceptorSet reached_{};        // have accepted as much as the node had stored
+  AcceptorSet behind_{};         // have not accepted the instance before asked_below_
+  AcceptorSet same_{};           // have the same hash
+  AcceptorSet unrelated_{};      // have a hash of another origin
+  AcceptorSet different_{};      // have another hash of the same origin
+  AcceptorSet fit_{};            // The anchor of the one that is behind fits the other's log,
+  AcceptorSet misfit_{};         // or it does not.
+  AcceptorSet contradicting_{};  // see on_other_value()
+  AcceptorSet reported_{};       // by take_conflict()
+  bool other_members_ = false;
   Instance stored_below_{};
   Instance asked_below_{};
   Nanos started_at_ = kNever;

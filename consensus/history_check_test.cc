@@ -65,11 +65,17 @@ class HistoryCheckTest : public testing::Test {
   }
   void pass(Nanos time) {
     now_ += time;
-    check_->tick(kNoNode, now_, effects_);
+    check_->tick(kNoNode, {}, now_, effects_);
     effects_.clear();
   }
   static HistoryAnswer holding(const OrderMark& mark, std::uint64_t asked_below = 10) {
-    return {asked_below, raw(mark.below), raw(mark.hash), raw(mark.below), 1, 0, {}};
+    return {asked_below,
+            raw(mark.below),
+            raw(mark.hash),
+            raw(mark.below),
+            1,
+            0,
+            static_cast<std::uint8_t>(AnchorVerdict::kFits)};
   }
   void answer(std::uint32_t acceptor, const HistoryAnswer& answer) {
     check_->on_answer(frames_.frame(acceptor_id(acceptor), MessageType::kHistoryAnswer, answer),
@@ -187,13 +193,38 @@ TEST_F(HistoryCheckTest, AcceptorsSettleOnTheOldestOrigin) {
   EXPECT_EQ(history_.mark(), mark_of(10));
 }
 
-TEST_F(HistoryCheckTest, AcceptorThatNobodyVouchesForWaitsForALimitedTime) {
+TEST_F(HistoryCheckTest, AcceptorAheadOfAnotherWaitsForTheRestForALimitedTime) {
   start(Role::kAcceptor);
   answer(0, holding(mark_of(9)));
   pass(HistoryCheck::kAcceptorWaits - 1);
   EXPECT_FALSE(check_->confirmed());
   pass(HistoryCheck::kAskWhileStarting);
   EXPECT_TRUE(check_->confirmed());
+}
+
+TEST_F(HistoryCheckTest, AcceptorWaitsForAMajorityWhoseAnchorsFitUnlessTheMembersChange) {
+  start(Role::kAcceptor);
+  HistoryAnswer forked = holding(mark_of(20, 1));
+  forked.verdict = static_cast<std::uint8_t>(AnchorVerdict::kDiffers);
+  answer(0, forked);
+  pass(HistoryCheck::kAcceptorWaits);
+  EXPECT_FALSE(check_->confirmed());
+  EXPECT_TRUE(ignores(0));
+  pass(HistoryCheck::kForgetAfter);
+  EXPECT_FALSE(check_->confirmed());
+  check_->on_other_members();
+  pass(HistoryCheck::kAskWhileStarting);
+  EXPECT_TRUE(check_->confirmed());
+}
+
+TEST_F(HistoryCheckTest, ContradictingValueRefusesOnlyIfAMajoritySendsOne) {
+  start(Role::kReplica);
+  for (const std::uint32_t acceptor : {0U, 0U, 1U}) {
+    EXPECT_EQ(check_->refusal(), Refusal::kNone);
+    check_->on_other_value(
+        frames_.frame(acceptor_id(acceptor), MessageType::kTrimmed, Trimmed{1ULL}), now_);
+  }
+  EXPECT_EQ(check_->refusal(), Refusal::kForked);
 }
 
 }  // namespace

@@ -7,6 +7,15 @@
 namespace annulus::consensus {
 namespace {
 
+constexpr const char* kRefusedRemedy =
+    ". This happens when their logs were restored from older copies. If that was intended, move "
+    "this "
+    "replica's directory away and start it again. If not, its checkpoint is intact: stop all nodes "
+    "and put the newest logs back";
+constexpr const char* kDivergedRemedy =
+    ". Stop it, move its directory away if it has one, and start it again to rebuild its state. If "
+    "only the hashes of a service are wrong, verify_state = false in [process] turns the check off";
+
 std::uint32_t learner_assemblies(const LearnerNodeOptions& options) {
   return 2 * options.learner.window  // undelivered, and with the worker
          + 4 * options.submit.window + 16 + ReadIndex::kBatchesMax + ReadIndex::kStaleMax +
@@ -78,7 +87,7 @@ dataplane::PollResult LearnerNode::poll(Nanos now, std::uint32_t budget) {
 /// Returns when to be called again.
 Nanos LearnerNode::run_checks(Nanos now) {
   if (effects_.room() < kAcceptorsMax + kLearnersMax) port_.send(now, effects_);
-  history_check_.tick(options_.identity.node, now, effects_);
+  history_check_.tick(options_.identity.node, {}, now, effects_);
   if (history_check_.refusal() != HistoryCheck::Refusal::kNone) {
     stop(Stop::kRefused, history_check_.describe_refusal());
   }
@@ -103,14 +112,7 @@ Nanos LearnerNode::run_checks(Nanos now) {
 
 void LearnerNode::stop(Stop reason, const std::string& why) {
   if (refused() || diverged()) return;
-  const char* const remedy =
-      reason == Stop::kRefused
-          ? ". This happens when their logs were restored from older copies. If that was intended, "
-            "move this replica's directory away and start it again. If not, stop all nodes and put "
-            "the newest logs back; this replica's checkpoint is intact"
-          : ". Stop it, move its directory away if it has one, and start it again: it then "
-            "rebuilds "
-            "its state from the logs or from another replica";
+  const char* const remedy = reason == Stop::kRefused ? kRefusedRemedy : kDivergedRemedy;
   if (options_.report) options_.report("has stopped answering, because " + why + remedy);
   stop_.store(reason, std::memory_order_relaxed);
 }
@@ -133,7 +135,10 @@ void LearnerNode::handle(const Received& in, Nanos now) {
       history_check_.on_answer(in, now);
       break;
     case MessageType::kStateHash:
-      comparison_.on_peer(in);
+      // A replica that is ahead of all decisions may hold another history, and is refused soon.
+      if (Instance{message<StateHash>(in.frame).from.get()} <
+          std::max(learner_.decided_below(), learner_.delivered_below()))
+        comparison_.on_peer(in);
       break;
     case MessageType::kConfiguration:
       adopt(in);

@@ -5,6 +5,7 @@ consensus_sources = {
     'acceptor_membership.cc',
     'acceptor_repair.cc',
     'acceptor_retention.cc',
+    'anchor_lookup.cc',
     'assembly.cc',
     'history_check.cc',
     'order_history.cc',
@@ -54,6 +55,7 @@ consensus = static_library('consensus', link_whole: consensus_parts, link_with: 
 
 public_headers += {'consensus': files(
   'acceptor.h',
+  'anchor_lookup.h',
   'assembly.h',
   'candidate.h',
   'check_messages.h',

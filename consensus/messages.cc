@@ -194,6 +194,7 @@ bool valid_check_message(const Frame& frame) {
       if (!bare<HistoryAnswer>(frame)) return false;
       const auto& m = message<HistoryAnswer>(frame);
       return m.below != 0 && m.complete <= 1 && m.starting <= 1 &&
+             m.verdict <= static_cast<std::uint8_t>(AnchorVerdict::kDiffers) &&
              m.reserved == decltype(m.reserved){};
     }
     case MessageType::kStateHash:

@@ -100,7 +100,7 @@ class MessagesTest : public testing::Test {
     add(MessageType::kRangeOffer, RangeOffer{kRangeImage, 8ull, 900ull, 5ull, 6ull, 100u, 1, {}});
     add(MessageType::kSubmitProbe, SubmitProbe{7u, 8ull, 2ull, 5ull});
     add(MessageType::kHistoryAsk, HistoryAsk{7ull});
-    add(MessageType::kHistoryAnswer, HistoryAnswer{7ull, 8ull, 5ull, 9ull, 1, 0, {}});
+    add(MessageType::kHistoryAnswer, HistoryAnswer{7ull, 8ull, 5ull, 9ull, 1, 0, 0, {}});
     add(MessageType::kStateHash, StateHash{7ull, 8ull, 1ull, 5ull});
   }
   static StateManifest manifest() {

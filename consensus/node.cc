@@ -16,6 +16,14 @@ std::uint32_t acceptor_assemblies(const AcceptorNodeOptions& options) {
          + 4 * options.coordinator.submit.window;    // and further ones
 }
 
+constexpr const char* kRemedy =
+    ". This happens when their logs were restored from older copies. If that was intended, move "
+    "this "
+    "acceptor's directory away and start it with --join. If not, its log is intact: stop all nodes "
+    "and put the newest logs back, or start this acceptor first with one that was not restored, "
+    "and "
+    "then the restored one with --join";
+
 AcceptorOptions durable(AcceptorOptions options, bool durable) {
   options.durable = durable;
   return options;
@@ -89,6 +97,7 @@ bool AcceptorNode::poll_log(Nanos now) {
   while (true) {
     if (effects_.room() < Effects::kPerStepMax) drain(now);
     if (!log_->next_read(value)) break;
+    anchors_.on_read(value);
     acceptor_.on_read(value, effects_);
   }
   return true;
@@ -98,18 +107,19 @@ bool AcceptorNode::poll_log(Nanos now) {
 bool AcceptorNode::check_history(Nanos now) {
   if (log_ == nullptr) return true;
   if (effects_.room() < kAcceptorsMax) drain(now);
-  history_check_.tick(port_.identity().node, now, effects_);
+  const Anchor anchor = now >= history_check_.deadline() ? anchors_.own() : Anchor{};
+  history_check_.tick(port_.identity().node, anchor, now, effects_);
+  if (const auto other = history_check_.take_conflict(); other && options_.report) {
+    options_.report("the acceptor at " + dataplane::to_string(*other) +
+                    " holds other commands for the same instances, and is ignored");
+  }
   if (history_check_.confirmed()) return true;
   drain(now);
+  settled_.store(acceptor_.settled(), std::memory_order_relaxed);
+  if (now >= figures_at_) renew_figures(now);
   if (history_check_.refusal() == HistoryCheck::Refusal::kNone) return false;
-  if (options_.report) {
-    options_.report(
-        "has stopped, because " + history_check_.describe_refusal() +
-        ". This happens when their logs were restored from older copies. If that was intended, "
-        "move "
-        "this acceptor's directory away and start it with --join. If not, stop all nodes and put "
-        "the newest logs back; this acceptor's log is intact");
-  }
+  if (options_.report)
+    options_.report("has stopped, because " + history_check_.describe_refusal() + kRemedy);
   failed_.store(true, std::memory_order_relaxed);
   return false;
 }
@@ -168,14 +178,38 @@ void AcceptorNode::on_phase1a(const Received& in, Nanos now) {
   election_.on_promised(acceptor_.promised(), now);
 }
 
+/// Takes what concerns the check of the history. Returns false for a frame of another history.
+bool AcceptorNode::passes_history_check(const Received& in, Nanos now) {
+  const bool asks = in.type == MessageType::kHistoryAsk;
+  const bool answers = in.type == MessageType::kHistoryAnswer;
+  // A replica's question has no anchor. Replicas and clients may be late to hear of new members.
+  const bool from_acceptor = answers || in.type == MessageType::kConfiguration ||
+                             (asks && message<HistoryAsk>(in.frame).anchor.instance != 0);
+  if (in.type == MessageType::kJoin ||
+      (from_acceptor && in.frame.header->config_epoch != configuration_.epoch)) {
+    history_check_.on_other_members();
+  }
+  if (answers) {
+    const Anchor& anchor = message<HistoryAnswer>(in.frame).anchor;
+    history_check_.on_answer(in, now, anchors_.check(anchor, now, effects_));
+  } else if (asks && member()) {
+    HistoryAnswer answer = acceptor_.history_answer(in);
+    const Anchor& anchor = message<HistoryAsk>(in.frame).anchor;
+    answer.starting = history_check_.confirmed() ? 0 : 1;
+    answer.verdict = static_cast<std::uint8_t>(anchors_.check(anchor, now, effects_));
+    answer.anchor = anchors_.own();
+    effects_.send_now(in.from, MessageType::kHistoryAnswer, answer);
+  } else if (in.type == MessageType::kValue && acceptor_.contradicted_by(in)) {
+    history_check_.on_other_value(in, now);
+  }
+  if (!history_check_.conflicts(in)) return true;
+  counters_[NodeCounter::kDropOtherHistory].add();
+  return false;
+}
+
 void AcceptorNode::handle(const Received& in, Nanos now) {
   const Upkeep upkeep(is_upkeep(in), counters_);
-  if (in.type == MessageType::kHistoryAnswer) return history_check_.on_answer(in, now);
-  if (in.type == MessageType::kHistoryAsk && member()) {
-    acceptor_.on_history_ask(in, !history_check_.confirmed(), effects_);
-  } else if (history_check_.conflicts(in)) {
-    return counters_[NodeCounter::kDropOtherHistory].add();
-  }
+  if (log_ != nullptr && !passes_history_check(in, now)) return;
   if (in.type == MessageType::kConfiguration) return on_configuration_news(in, now);
   // Who was taken out may be the only one yet who knows: he tells the others, but never again once
   // he has no name.
@@ -188,7 +222,9 @@ void AcceptorNode::handle(const Received& in, Nanos now) {
     if (in.type == MessageType::kJoin) note_lost(in.from, now);
     return;
   }
-  if (!history_check_.confirmed() || in.type == MessageType::kHistoryAsk) return;
+  if (!history_check_.confirmed() || in.type == MessageType::kHistoryAsk ||
+      in.type == MessageType::kHistoryAnswer)
+    return;
   if (!concerns_votes(in.type) || may_vote(in, now)) take(in, now);
 }
 

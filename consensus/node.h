@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "consensus/acceptor.h"
+#include "consensus/anchor_lookup.h"
 #include "consensus/coordinator.h"
 #include "consensus/delivery.h"
 #include "consensus/election.h"
@@ -175,6 +176,7 @@ class AcceptorNode final : public dataplane::Stage {
   void drain(Nanos now);
   bool poll_log(Nanos now);
   bool check_history(Nanos now);
+  bool passes_history_check(const Received& in, Nanos now);
   Nanos submit_log(Nanos now);
   void renew_figures(Nanos now);
   bool member() const {
@@ -217,6 +219,7 @@ class AcceptorNode final : public dataplane::Stage {
   Acceptor acceptor_;
   Coordinator coordinator_;
   Election election_;
+  AnchorLookup anchors_{acceptor_};
   HistoryCheck history_check_{configuration_, acceptor_.history(), HistoryCheck::Role::kAcceptor};
   Effects effects_;
   AcceptorLog* const log_;  // null: votes live in memory

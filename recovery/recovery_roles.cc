@@ -48,7 +48,7 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
         if (checkpointer_) checkpointer_->on_hold(message<consensus::Hold>(in.frame), now);
         return true;
       case MessageType::kValue:
-        if (relearner_ && relearner_->contradicted_by(in)) setting_.check->on_other_value();
+        if (relearner_ && relearner_->contradicted_by(in)) setting_.check->on_other_value(in, now);
         return relearner_ && relearner_->on_value(in, now);
       case MessageType::kTrimmed:
         if (relearner_) relearner_->on_trimmed(message<consensus::Trimmed>(in.frame));

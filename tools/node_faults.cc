@@ -10,6 +10,9 @@ constexpr NodeFault kNodeFaults[] = {
     {"history", "conflicts",
      "an acceptor holds other commands than this node, so logs were restored from an old copy; "
      "start all acceptors, and the node that differs from the majority stops and says what to do"},
+    {"history", "refused",
+     "the node has stopped, because it holds another history than the logs of a majority of the "
+     "acceptors; its log says what to do"},
     {"comparison", "differing",
      "the state of this replica differs from that of another one (its log names it); stop the one "
      "that is wrong, move its directory away and start it again"},

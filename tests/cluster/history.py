@@ -8,6 +8,7 @@ usage: history.py ANNULUS
 import shutil
 import socket
 import sys
+import time
 
 from checkpoints import words
 from nodes import Nodes, perform
@@ -150,6 +151,25 @@ def acceptor_newer_than_the_others(cluster):
     cluster.stop()
 
 
+def newer_acceptor_completes_no_majority(cluster):
+    """It is not merged with the restored history while one of the restored acceptors is down."""
+    cluster.restore("old", "acceptor1", "acceptor2", *REPLICAS)
+    cluster.restore("new", "acceptor3")
+    cluster.run("acceptor1", "acceptor2", *REPLICAS, "proxy1")
+    assert cluster.ask(*["INCR counter"] * 20)[-1] == "20"
+    cluster.kill("acceptor2")
+    cluster.start("acceptor3")
+    for name in ("acceptor1", "acceptor3"):
+        cluster.said(name, "holds other commands for the same instances")
+    time.sleep(1)  # longer than a starting acceptor waits for others
+    cluster.run("acceptor2")
+    cluster.said("acceptor3", "restored from older copies")
+    assert cluster.running.pop("acceptor3").wait(timeout=30) == 1
+    assert cluster.ask("INCR counter", "DBSIZE") == ["21", "2"]
+    cluster.serves_only("old")
+    cluster.stop()
+
+
 def one_acceptor_goes_back(cluster):
     """A single acceptor from an old copy catches up, and nobody is refused."""
     cluster.restore("new", *STORING)
@@ -166,4 +186,5 @@ def one_acceptor_goes_back(cluster):
 if __name__ == "__main__":
     sys.exit(perform(DurableNodes(sys.argv[1]), two_generations, replica_ahead_of_the_logs,
                      logs_have_passed_the_replica, refused_files_stay_whole,
-                     acceptor_newer_than_the_others, one_acceptor_goes_back))
+                     acceptor_newer_than_the_others, newer_acceptor_completes_no_majority,
+                     one_acceptor_goes_back))

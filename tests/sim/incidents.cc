@@ -62,9 +62,18 @@ class RestoreIncident {
     const bool serves = !std::ranges::all_of(bed_.replicas(), is_newer);
     const std::uint32_t new_keys = pick(rng_, {0U, 8U, lost_keys + 200, lost_keys + 200});
     if (serves && new_keys != 0 && !write_keys(bed_, new_keys)) return "the backup does not serve";
+    // While a restored acceptor is down, one with the newer log must not complete a majority.
+    const bool forked = serves && new_keys != 0 && !nothing_lost_;
+    const bool rolling = forked && newer_.front() < Testbed::kFirstReplica && rng_.coin();
+    const std::uint32_t down = (newer_.front() + 1) % Testbed::kFirstReplica;
+    if (rolling) bed_.stop_node(down);
     for (const std::uint32_t host : newer_) {
       if (rng_.coin()) bed_.disks(host).order.reset();  // An operator may delete that file.
       bed_.start_node(host);
+    }
+    if (rolling) {
+      bed_.run_for(2 * consensus::HistoryCheck::kAcceptorWaits);
+      bed_.start_node(down);
     }
     if (serves && !write_keys(bed_, 64)) return "a client got no reply or a wrong one";
     bed_.run_until([&] { return settled(); }, kIncidentLimit);
