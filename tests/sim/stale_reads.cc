@@ -59,7 +59,7 @@ std::string check_stale_reads(const History& history, const Replay& replay,
     }
     if (end) break;
     const Operation& placed = history.operations[replay.placed()[i].operation - 1].operation;
-    if (const auto& limits = replay.placed()[i].limits) model.set_limits(*limits);
+    if (const auto& changed = replay.placed()[i].limits) model.set_limits(*changed);
     model.apply(placed.service, as_bytes(placed.body));
   }
   return check_order(history, replay);
