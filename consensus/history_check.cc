@@ -47,9 +47,9 @@ void HistoryCheck::forget_hash(std::uint32_t acceptor) {
   }
 }
 
-bool HistoryCheck::from_foreign(const Received& in) const {
+bool HistoryCheck::sent_by(const Received& in, AcceptorSet set) const {
   const auto acceptor = configuration_.acceptor_index(NodeId{in.frame.header->sender.get()});
-  return acceptor && epoch_ == configuration_.epoch && has(foreign(), *acceptor);
+  return acceptor && epoch_ == configuration_.epoch && has(set, *acceptor);
 }
 
 std::optional<Endpoint> HistoryCheck::take_conflict() {

@@ -71,7 +71,10 @@ class HistoryCheck {
   /// confirmation that only new decisions can bring, because those may wait for the checkpoint.
   bool may_copy_state() const;
   /// Whether the frame comes from an acceptor with another order.
-  bool conflicts(const Received& in) const { return raw(foreign()) != 0 && from_foreign(in); }
+  bool conflicts(const Received& in) const { return raw(foreign()) != 0 && sent_by(in, foreign()); }
+  /// Whether its running hash was found to differ. The sender may be unable to find that out, since
+  /// it would have to catch up through the nodes that ignore it.
+  bool hash_differs(const Received& in) const { return sent_by(in, different_); }
   /// Returns each such acceptor once.
   std::optional<Endpoint> take_conflict();
   Refusal refusal() const { return refusal_; }
@@ -95,7 +98,7 @@ class HistoryCheck {
   void conclude(Nanos now);
   void refuse(Refusal refusal);
   AcceptorSet foreign() const { return different_ | misfit_ | contradicting_; }
-  bool from_foreign(const Received& in) const;
+  bool sent_by(const Received& in, AcceptorSet set) const;
   bool acceptor_confirmed(Nanos now) const;
   bool majority(AcceptorSet set) const { return size(set) >= configuration_.majority(); }
 

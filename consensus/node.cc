@@ -196,7 +196,9 @@ bool AcceptorNode::passes_history_check(const Received& in, Nanos now) {
     HistoryAnswer answer = acceptor_.history_answer(in);
     const Anchor& anchor = message<HistoryAsk>(in.frame).anchor;
     answer.starting = history_check_.confirmed() ? 0 : 1;
-    answer.verdict = static_cast<std::uint8_t>(anchors_.check(anchor, now, effects_));
+    answer.verdict = static_cast<std::uint8_t>(history_check_.hash_differs(in)
+                                                   ? AnchorVerdict::kDiffers
+                                                   : anchors_.check(anchor, now, effects_));
     answer.anchor = anchors_.own();
     effects_.send_now(in.from, MessageType::kHistoryAnswer, answer);
   } else if (in.type == MessageType::kValue && acceptor_.contradicted_by(in)) {
