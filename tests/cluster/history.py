@@ -77,13 +77,17 @@ class DurableNodes(Nodes):
         assert set(self.ask(*["GET which"] * 40)) == {which}
 
 
-def two_generations(cluster):
-    """The files of the cluster are copied at two times."""
+def take_backups(cluster):
+    """The files of the cluster are copied before and after its logs are first trimmed."""
     cluster.bootstrap(*STORING, "proxy1")
     cluster.said("proxy1", "ready\n")
     cluster.ask("SET which old")
     cluster.stop()
     cluster.save("old")
+    cluster.run(*STORING, "proxy1")
+    cluster.ask("SET which untrimmed", *["INCR other"] * 100)
+    cluster.stop()
+    cluster.save("untrimmed")
     cluster.run(*STORING, "proxy1")
     cluster.ask("SET which new", *[f"SET key{i % 50} {'v' * 20_000}" for i in range(300)])
     for name in REPLICAS:
@@ -109,7 +113,7 @@ def logs_have_passed_the_replica(cluster):
     """It is refused as well when the restored logs have grown beyond its position."""
     cluster.restore("old", *ACCEPTORS, "replica1")
     cluster.run(*ACCEPTORS, "replica1", "proxy1")
-    assert cluster.ask(*["INCR counter"] * 500)[-1] == "500"
+    assert cluster.ask(*["INCR counter"] * 700)[-1] == "700"
     for order_file in (True, False):
         cluster.restore("new", "replica2")
         if not order_file:
@@ -137,7 +141,7 @@ def acceptor_newer_than_the_others(cluster):
     """An acceptor that was copied later than the others is refused, and joins anew."""
     cluster.restore("old", "acceptor1", "acceptor2", *REPLICAS)
     cluster.run("acceptor1", "acceptor2", *REPLICAS, "proxy1")
-    for count, why in ((1, AHEAD), (500, FORKED)):
+    for count, why in ((1, AHEAD), (700, FORKED)):
         cluster.ask(*["INCR counter"] * count)
         cluster.restore("new", "acceptor3")
         cluster.refuses("acceptor3", why)
@@ -147,14 +151,14 @@ def acceptor_newer_than_the_others(cluster):
     cluster.said("acceptor3", "ready\n")
     cluster.settle()
     cluster.kill("acceptor1")
-    assert cluster.ask("INCR counter") == ["502"]
+    assert cluster.ask("INCR counter") == ["702"]
     cluster.stop()
 
 
 def newer_acceptor_completes_no_majority(cluster):
     """It is not merged with the restored history while one of the restored acceptors is down."""
     cluster.restore("old", "acceptor1", "acceptor2", *REPLICAS)
-    cluster.restore("new", "acceptor3")
+    cluster.restore("untrimmed", "acceptor3")
     cluster.run("acceptor1", "acceptor2", *REPLICAS, "proxy1")
     assert cluster.ask(*["INCR counter"] * 20)[-1] == "20"
     cluster.kill("acceptor2")
@@ -184,7 +188,7 @@ def one_acceptor_goes_back(cluster):
 
 
 if __name__ == "__main__":
-    sys.exit(perform(DurableNodes(sys.argv[1]), two_generations, replica_ahead_of_the_logs,
+    sys.exit(perform(DurableNodes(sys.argv[1]), take_backups, replica_ahead_of_the_logs,
                      logs_have_passed_the_replica, refused_files_stay_whole,
                      acceptor_newer_than_the_others, newer_acceptor_completes_no_majority,
                      one_acceptor_goes_back))

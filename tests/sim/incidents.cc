@@ -36,9 +36,10 @@ class RestoreIncident {
  public:
   RestoreIncident(Rng rng, std::uint64_t world_seed)
       : rng_(rng),
+        trims_(rng_.coin()),
         bed_({.clients = 1,
               .replicas = pick(rng_, {2U, 3U}),
-              .log_blocks = pick(rng_, {1'024U, 8'192U}),
+              .log_blocks = trims_ ? 1'024U : 16'384U,
               .seed = world_seed}) {}
 
   std::string run() {
@@ -64,7 +65,9 @@ class RestoreIncident {
     if (serves && new_keys != 0 && !write_keys(bed_, new_keys)) return "the backup does not serve";
     // While a restored acceptor is down, one with the newer log must not complete a majority.
     const bool forked = serves && new_keys != 0 && !nothing_lost_;
-    const bool rolling = forked && newer_.front() < Testbed::kFirstReplica && rng_.coin();
+    // That can be told only while its log reaches back to the end of theirs.
+    const bool rolling =
+        forked && !trims_ && newer_.front() < Testbed::kFirstReplica && rng_.coin();
     const std::uint32_t down = (newer_.front() + 1) % Testbed::kFirstReplica;
     if (rolling) bed_.stop_node(down);
     for (const std::uint32_t host : newer_) {
@@ -159,6 +162,7 @@ class RestoreIncident {
   }
 
   Rng rng_;
+  const bool trims_;  // The logs are so short that replicas write checkpoints.
   Testbed bed_;
   Hosts newer_;
   bool nothing_lost_ = false;
