@@ -42,7 +42,10 @@ void ClusterTime::learn(const statemachine::kv::KvStatus& status, std::int64_t d
   if (answers_ != kWitnesses) return;
   // The ordered clock stands still while no command comes. The earliest witness says for how long,
   // so that no single machine can make keys expire early.
-  ordered_base_ = std::max(ordered_base_, std::ranges::min(witness_bases_) + offset_ms_);
+  // This machine is a witness too, since one replica may have given all answers.
+  const std::int64_t earliest =
+      std::min(std::ranges::min(witness_bases_), clocks.calendar - clocks.steady);
+  ordered_base_ = std::max(ordered_base_, earliest + offset_ms_);
 }
 
 std::int64_t ClusterTime::skew_ms(const Clocks& clocks) {

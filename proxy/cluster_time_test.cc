@@ -43,6 +43,11 @@ TEST_F(ClusterTimeTest, MachineThatStartsAheadIsNotFollowedThoughItsOwnReplicaAg
   EXPECT_FALSE(time_.cluster_is_wrong(clocks_));
 }
 
+TEST_F(ClusterTimeTest, LoneReplicaThatIsAheadIsNotFollowed) {
+  hear_all(kNoon - 1'000, kNoon + kHour);
+  EXPECT_EQ(time_.now_ms(clocks_), kNoon);
+}
+
 TEST_F(ClusterTimeTest, MachineThatWasBehindAndIsCorrectedMovesNothing) {
   clocks_.calendar -= kHour;
   hear_all(kNoon, kNoon);

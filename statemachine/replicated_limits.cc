@@ -229,6 +229,14 @@ void ReplicatedLimits::propose(OwnValue& proposal, bool fully_loaded, Nanos now)
   std::vector<LimitCommand> reports = missing_reports();
   reported_ = reports.empty();
   if (reported_) return;
+  for (const Limited& each : limited_) {
+    // The data may fit into the headroom above memory_mb. A report would then leave the whole
+    // cluster with a full store.
+    const std::uint64_t used = each.service->used_bytes();
+    if (caught_up_ && each.configured_bytes < std::min(each.limit_bytes, used)) {
+      exit_for_lack_of_memory(each.name, each.configured_bytes, used);
+    }
+  }
   if (!caught_up_) {
     reports.clear();
     for (const Limited& each : limited_) {

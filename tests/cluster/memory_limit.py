@@ -9,6 +9,7 @@ released/full_store_06c1935.tar.xz is the directory of `annulus dev --durability
 """
 
 import os
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -152,6 +153,23 @@ def rolling_change(nodes):
     eventually("a healthy cluster", nodes.healthy)
 
 
+def replica_with_too_little_memory(nodes):
+    """A replica whose memory_mb is just below the data exits, and the limit stays."""
+    for name in nodes.names:
+        nodes.configure(name, services(2))
+    nodes.launch(nodes.names, bootstrap=True)
+    client = nodes.client()
+    for i in range(120):
+        assert client("SET", f"key{i}", "v" * 10_000) == "OK"
+    nodes.kill("replica2")
+    shutil.rmtree(nodes.directory / "replica2")
+    nodes.configure("replica2", services(1))
+    nodes.launch(["replica2"])
+    assert nodes.running.pop("replica2").wait(timeout=60) == 1
+    nodes.said("replica2", "does not fit")
+    assert limit(client) == 2 * MIB and client("SET", "more", "fits") == "OK"
+
+
 def other_settings(nodes):
     """A setting that decides what a replay comes to cannot change under existing data."""
     nodes.stop()
@@ -183,6 +201,7 @@ def main():
         print(f"{scenario.__name__}: {scenario.__doc__.splitlines()[0]}", flush=True)
     if sys.argv[2:] and "rolling_change" not in sys.argv[2:]:
         return 0
+    perform(RedisNodes(annulus), replica_with_too_little_memory)
     return perform(RedisNodes(annulus), rolling_change, other_settings)
 
 
