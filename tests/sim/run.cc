@@ -8,6 +8,9 @@ namespace {
 /// Simulated time within which everything must be done once nothing fails any more. Most seeds take
 /// milliseconds; a client that found nobody during the faults tries again every quarter second.
 constexpr Nanos kHealedLimit = 10 * kSecond;
+/// Along a ring of 100 Mbit/s each command is serialized once for every member, so that the load
+/// takes 5 s even without a fault.
+constexpr Nanos kSlowRingLimit = 30 * kSecond;
 constexpr Nanos kSettling = 2 * kMillisecond;
 constexpr Nanos kGiveUpLimit = 3 * kSecond;
 constexpr Nanos kFaultsLimit = 60 * kSecond;
@@ -89,7 +92,10 @@ Nanos run_phases(Scene& scene, const RunOptions& options) {
   world.trace().note(healed, "everything is well that has not crashed");
   if (world.failure().failed()) return healed;
   const auto finished = [&] { return cluster.clients_done() && cluster.caught_up(); };
-  if (!world.run(finished, healed + kHealedLimit)) {
+  const ClusterPlan& plan = scene.plan;
+  const bool slow_ring = plan.dissemination == consensus::Dissemination::kRing &&
+                         plan.links != Links::kNone && plan.host.megabits_per_second <= 100;
+  if (!world.run(finished, healed + (slow_ring ? kSlowRingLimit : kHealedLimit))) {
     world.failure().set(
         "liveness: " + std::to_string((world.now() - healed) / kMillisecond) +
         " ms after the last fault there is work left:" + cluster.describe_unfinished());
