@@ -23,8 +23,8 @@ using Counts = std::map<std::string, std::uint64_t>;
 
 constexpr const char* kUsage =
     "usage: annulus sim [--seed S | --seeds A..B] [--mix] [--only LIST] [--verbose]\n"
-    "       annulus sim --swarm MINUTES | --shrink S [--mix]\n"
-    "       annulus sim --planted [NAME] | --replay-planted [I/N] | --twice S [--mix]\n"
+    "       annulus sim --swarm MINUTES | [--mix] --shrink S\n"
+    "       annulus sim --planted [NAME] | --replay-planted [I/N] | [--mix] --twice S\n"
     "       annulus sim --light SECONDS\n"
     "\n"
     "  --seed S          one simulated run; the same seed gives the same trace hash\n"
