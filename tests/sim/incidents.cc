@@ -189,9 +189,9 @@ void flip_bit(statemachine::SegmentStore& store, std::span<const std::byte> valu
     const statemachine::SegmentId id{i};
     if (!store.live(id)) continue;
     const std::span<std::byte> bytes(store.at(id), store.segment_bytes());
-    const auto found = std::ranges::search(bytes, value);
-    if (found.empty()) continue;
-    found[0] ^= std::byte{1};
+    const auto found = std::search(bytes.begin(), bytes.end(), value.begin(), value.end());
+    if (found == bytes.end()) continue;
+    *found ^= std::byte{1};
     return;
   }
   CHECK(false);
