@@ -51,7 +51,7 @@ TEST_F(ClusterTimeTest, LoneReplicaThatIsAheadIsNotFollowed) {
 TEST_F(ClusterTimeTest, MachineThatWasBehindAndIsCorrectedMovesNothing) {
   clocks_.calendar -= kHour;
   hear_all(kNoon, kNoon);
-  EXPECT_EQ(time_.skew_ms(clocks_), -kHour);
+  EXPECT_EQ(time_.skew_ms(clocks_), -kHour + 1);  // learn() rounds the ordered time down
   clocks_.calendar += kHour;
   EXPECT_EQ(time_.now_ms(clocks_), kNoon);
   EXPECT_EQ(time_.skew_ms(clocks_), 0);

@@ -233,8 +233,9 @@ void ReplicatedLimits::propose(OwnValue& proposal, bool fully_loaded, Nanos now)
     // The data may fit into the headroom above memory_mb. A report would then leave the whole
     // cluster with a full store.
     const std::uint64_t used = each.service->used_bytes();
-    if (caught_up_ && each.configured_bytes < std::min(each.limit_bytes, used)) {
-      exit_for_lack_of_memory(each.name, each.configured_bytes, used);
+    const std::uint64_t reserved = each.service->reserved_bytes();
+    if (caught_up_ && reserved < std::min(each.limit_bytes, used)) {
+      exit_for_lack_of_memory(each.name, reserved, used);
     }
   }
   if (!caught_up_) {
