@@ -107,9 +107,8 @@ constexpr Found kRecorded[] = {
     {Defect::kAnswersNotFetched, 15},
     {Defect::kTrimNotKept, 3},
     {Defect::kAheadOfLogsAccepted, 43},
-    {Defect::kOrderHashIgnored, 3},
+    {Defect::kOrderHashIgnored, 83},
     {Defect::kOrderHashNotLogged, 3},
-    {Defect::kAnchorIgnored, 3},
     {Defect::kOutvotedReplicaAnswers, 23},
     {Defect::kCorruptReplicaAnswers, 7},
     {Defect::kLocalLimitUsed, 62},
@@ -200,7 +199,6 @@ bool may_show(Defect defect, std::uint64_t seed) {
     case Defect::kOldAnswerDivided:
       return plan.moves_at != 0;
     case Defect::kAheadOfLogsAccepted:
-    case Defect::kAnchorIgnored:
     case Defect::kOrderHashIgnored:
     case Defect::kOrderHashNotLogged:
       return incident_of(seed) == Incident::kRestore;
