@@ -40,9 +40,9 @@ void ClusterTime::learn(const statemachine::kv::KvStatus& status, std::int64_t d
       read == 0 ? clocks.calendar : std::clamp(clocks.calendar, read, read + delay_ms);
   witness_bases_[answers_++ % kWitnesses] = witness - clocks.steady;
   if (answers_ != kWitnesses) return;
-  // The ordered clock stands still while no command comes. The earliest witness says for how long,
+  // The cluster's clock pauses while no command comes. The earliest reading says for how long,
   // so that no single machine can make keys expire early.
-  // This machine is a witness too, since one replica may have given all answers.
+  // This machine's own clock counts too, since one replica may have given all answers.
   const std::int64_t earliest =
       std::min(std::ranges::min(witness_bases_), clocks.calendar - clocks.steady);
   ordered_base_ = std::max(ordered_base_, earliest + offset_ms_);

@@ -142,7 +142,7 @@ void Checkpointer::give_back(Nanos now) {
 
 void Checkpointer::tell(Nanos now, consensus::Effects& effects) {
   for (const consensus::Member& acceptor : configuration_.acceptors) {
-    if (effects.room() < 2 || !store_.in_place()) break;  // it is told again
+    if (effects.room() < 2 || !store_.in_place()) break;  // The report is repeated.
     effects.send_now(acceptor.endpoint, consensus::MessageType::kHeld,
                      consensus::Held{raw(store_.held()) + 1});
   }

@@ -155,7 +155,7 @@ void render_health(const Interval& interval, std::vector<std::string>& out) {
   }
 }
 
-/// What nodes have on their disks, and what replicas have still to read back.
+/// Reports what nodes have stored, and how much of it replicas still have to load.
 void render_disks(const Interval& interval, std::vector<std::string>& out) {
   const std::map<GroupKey, std::uint64_t> all = figures_of(interval.now);
   for (const auto& [key, value] : all) {

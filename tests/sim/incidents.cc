@@ -216,7 +216,7 @@ std::string run_divergence(Rng rng, std::uint64_t world_seed) {
   // It must be found under load as well as at rest.
   if (rng.coin() && !write_keys(bed, 500)) return "a client got no reply or a wrong one";
   bed.run_for(100 * kMillisecond);
-  // Of two replicas that are each consistent in themselves, nobody can tell which one is right.
+  // Two replicas that each match their own hash cannot outvote each other.
   const bool must_stop = flipped || replicas.size() > 2;
   for (const std::uint32_t host : replicas) {
     if (bed.learner(host).diverged() != (host == victim && must_stop)) {
