@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "dataplane/defect.h"
+
 namespace annulus::consensus {
 namespace {
 
@@ -23,7 +25,7 @@ Anchor AnchorLookup::own() const {
 AnchorVerdict AnchorLookup::check(const Anchor& anchor, Nanos now, Effects& effects) {
   const Instance instance{anchor.instance.get()};
   if (instance >= acceptor_.chosen_below()) return AnchorVerdict::kOpen;
-  if (instance < acceptor_.trimmed_below()) return AnchorVerdict::kFits;
+  if (instance < acceptor_.trimmed_below() || DEFECT(kAnchorIgnored)) return AnchorVerdict::kFits;
   const auto verdict = [&](std::uint64_t content_hash) {
     return content_hash == anchor.content_hash ? AnchorVerdict::kFits : AnchorVerdict::kDiffers;
   };

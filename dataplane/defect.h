@@ -95,6 +95,7 @@ enum class Defect : std::uint8_t {
   kAheadOfLogsAccepted,     // a node may hold instances that a majority of acceptors never accepted
   kOrderHashIgnored,        // a node may hold another order than the acceptors
   kOrderHashNotLogged,      // an acceptor forgets the running hash of the order when it restarts
+  kAnchorIgnored,           // acceptors work together before they have compared their last values
   kOutvotedReplicaAnswers,  // a replica goes on although the others agree on another state
   kCorruptReplicaAnswers,   // a replica goes on although its state does not match its own hash
   kLocalLimitUsed,          // a replica refuses writes by its own memory limit
@@ -186,6 +187,7 @@ constexpr std::array<const char*, static_cast<std::size_t>(Defect::kCount)> kDef
     "ahead-of-logs-accepted",
     "order-hash-ignored",
     "order-hash-not-logged",
+    "anchor-ignored",
     "outvoted-replica-answers",
     "corrupt-replica-answers",
     "local-limit-used",

@@ -45,11 +45,13 @@ class RestoreIncident {
   std::string run() {
     const auto lost_keys = static_cast<std::uint32_t>(rng_.between(50, 900));
     if (!write_keys(bed_, static_cast<std::uint32_t>(rng_.between(1, 900)))) return "no backup";
+    const std::uint32_t origin = oldest_origin();
     stop_all();
     std::map<std::uint32_t, Testbed::Disks> backup;
     for (const std::uint32_t host : bed_.nodes()) backup[host] = bed_.disks(host).copy();
     for (const std::uint32_t host : bed_.nodes()) bed_.start_node(host);
     if (!write_keys(bed_, lost_keys)) return "the cluster does not serve after a plain restart";
+    if (oldest_origin() != origin) return "the acceptors lost the hash of the order in a restart";
     stop_all();
 
     choose_newer();
@@ -87,6 +89,16 @@ class RestoreIncident {
   void stop_all() {
     bed_.run_for(rng_.between(1, 150) * kMillisecond);
     for (const std::uint32_t host : bed_.nodes()) bed_.stop_node(host);
+  }
+
+  /// A fork can be told only by hashes that were started before it.
+  std::uint32_t oldest_origin() {
+    std::set<std::uint32_t> origins;
+    for (std::uint32_t host = 0; host < Testbed::kFirstReplica; ++host) {
+      const consensus::OrderHistory& history = bed_.acceptor(host).history_check().history();
+      origins.insert(consensus::origin_of(history.mark().hash));
+    }
+    return *origins.begin();
   }
 
   /// Chooses the nodes that keep their files.
@@ -133,15 +145,25 @@ class RestoreIncident {
     return places.size() == 1;
   }
 
-  bool acceptors_differ(std::uint32_t one, std::uint32_t other) {
+  /// How the decided values that two acceptors hold relate to each other.
+  enum class Logs : std::uint8_t {
+    kSame,
+    kForked,  // They differ from some instance on.
+    kMixed,   // They share a value after that: one has taken it from the other's branch.
+  };
+
+  Logs compare_logs(std::uint32_t one, std::uint32_t other) {
     const consensus::Acceptor& a = bed_.acceptor(one).acceptor();
     const consensus::Acceptor& b = bed_.acceptor(other).acceptor();
+    Logs logs = Logs::kSame;
     for (consensus::Instance i = consensus::kFirstInstance; i < a.chosen_below(); ++i) {
       const consensus::Acceptor::Accepted x = a.accepted(i);
       const consensus::Acceptor::Accepted y = b.accepted(i);
-      if (x.chosen && y.chosen && *x.value != *y.value) return true;
+      if (!x.chosen || !y.chosen) continue;
+      if (*x.value != *y.value) logs = Logs::kForked;
+      if (logs == Logs::kForked && *x.value == *y.value && !x.value->noop()) return Logs::kMixed;
     }
-    return false;
+    return logs;
   }
 
   std::string verdict() {
@@ -152,10 +174,13 @@ class RestoreIncident {
       if (refused(host) && (nothing_lost_ || !contains(newer_, host))) {
         return "host " + std::to_string(host) + " was refused, but shares the majority's history";
       }
-      if (refused(host)) continue;
-      if (host >= Testbed::kFirstReplica) states.insert(bed_.state_hash(host));
+      if (host >= Testbed::kFirstReplica && !refused(host)) states.insert(bed_.state_hash(host));
       for (std::uint32_t other = 0; host < Testbed::kFirstReplica && other < host; ++other) {
-        if (!refused(other) && acceptors_differ(host, other)) return "two acceptors have forked";
+        const Logs logs = compare_logs(host, other);
+        if (logs == Logs::kMixed) return "an acceptor has taken values of the other branch";
+        if (logs == Logs::kForked && !refused(host) && !refused(other)) {
+          return "two acceptors have forked";
+        }
       }
     }
     return states.size() > 1 ? "replicas answer from different states" : bed_.failure();

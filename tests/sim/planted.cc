@@ -31,7 +31,7 @@ constexpr Found kRecorded[] = {
     {Defect::kAcceptorForgetsPromise, 16},
     {Defect::kQuorumOneTooFew, 1},
     {Defect::kBallotNotUnique, 1},
-    {Defect::kDecisionAcrossBallots, 2},
+    {Defect::kDecisionAcrossBallots, 1},
     {Defect::kPhase1MinorityEnough, 2},
     {Defect::kPhase1ForgetsAccepted, 1},
     {Defect::kDuplicateExecuted, 1},
@@ -43,11 +43,11 @@ constexpr Found kRecorded[] = {
     {Defect::kCachedReplyOfNeighbour, 1},
     {Defect::kRepliesBySubstitute, 1},
     {Defect::kChecksumIgnored, 3},
-    {Defect::kHoleTakesCommand, 3},
+    {Defect::kHoleTakesCommand, 6},
     {Defect::kPhase1TakesLowest, 12},
     {Defect::kPhase1ForgetsOwn, 23},
     {Defect::kFragmentOfAnyValue, 20},
-    {Defect::kPulledTakenAsDecided, 6},
+    {Defect::kPulledTakenAsDecided, 7},
     {Defect::kCommandOvertakes, 17},
     {Defect::kStaleExecuted, 6},
     {Defect::kExpiryIgnoresActivity, 4},
@@ -61,7 +61,7 @@ constexpr Found kRecorded[] = {
     {Defect::kChangeKeepsBallot, 1},
     {Defect::kConfigurationNotKept, 3},
     {Defect::kTrailingOutrun, 96},
-    {Defect::kVoteBeforeWrite, 2},
+    {Defect::kVoteBeforeWrite, 8},
     {Defect::kPromiseNotKept, 1},
     {Defect::kLogChecksumIgnored, 21},
     {Defect::kLogCutAtDamage, 5},
@@ -109,6 +109,7 @@ constexpr Found kRecorded[] = {
     {Defect::kAheadOfLogsAccepted, 43},
     {Defect::kOrderHashIgnored, 83},
     {Defect::kOrderHashNotLogged, 3},
+    {Defect::kAnchorIgnored, 3},
     {Defect::kOutvotedReplicaAnswers, 23},
     {Defect::kCorruptReplicaAnswers, 7},
     {Defect::kLocalLimitUsed, 62},
@@ -199,6 +200,7 @@ bool may_show(Defect defect, std::uint64_t seed) {
     case Defect::kOldAnswerDivided:
       return plan.moves_at != 0;
     case Defect::kAheadOfLogsAccepted:
+    case Defect::kAnchorIgnored:
     case Defect::kOrderHashIgnored:
     case Defect::kOrderHashNotLogged:
       return incident_of(seed) == Incident::kRestore;
