@@ -53,3 +53,11 @@ foreach name, parts : {
          suite: 'perf')
   endif
 endforeach
+
+# Instruction counts under callgrind. Without valgrind, the script skips the test.
+instruction_driver = []
+if compiler.has_header('valgrind/callgrind.h')
+  subdir('instruction_driver')
+endif
+test('instructions', python, depends: instruction_driver, suite: 'perf', timeout: 600,
+     args: [files('instructions.py'), '--build', meson.project_build_root(), '--smoke'])

@@ -1,0 +1,7 @@
+# perf/instructions.py also copies this folder into older commits, so it uses only their variables.
+instruction_driver = executable('instruction_driver', files(
+    'checked_load.cc',
+    'counted_cluster.cc',
+    'main.cc',
+    'workload.cc',
+  ), link_with: embed, kwargs: here)
