@@ -39,6 +39,14 @@ Status expect_execution_mode(const std::string& name) {
   return Error{"'" + name + "' is not an execution mode; it must be one of:" + known};
 }
 
+/// Whether the replicas of each partition have answered at the same instance.
+bool at_one_instance(const std::vector<statemachine::StateHashes>& hashes) {
+  std::map<consensus::PartitionMask, consensus::Instance> instances;
+  return std::ranges::all_of(hashes, [&](const statemachine::StateHashes& one) {
+    return instances.try_emplace(one.partitions, one.executed).first->second == one.executed;
+  });
+}
+
 }  // namespace
 
 Cluster::Cluster(const ClusterOptions& options)
@@ -308,7 +316,18 @@ std::uint64_t Cluster::replicas_apart() const {
 }
 
 Result<std::vector<statemachine::StateHashes>> Cluster::state_hashes(Nanos patience) {
+  // Replicas order values of their own, so one may move on even while no client writes. Under a
+  // steady load no number of attempts would be enough.
+  constexpr int kAttempts = 8;
   const Nanos until = clock_.now() + patience;
+  for (int attempt = 1;; ++attempt) {
+    auto hashes = state_hashes_by(until);
+    if (!hashes || at_one_instance(*hashes) || attempt == kAttempts) return hashes;
+  }
+}
+
+/// Each replica answers at the instance that the furthest has reached now, or at a later one.
+Result<std::vector<statemachine::StateHashes>> Cluster::state_hashes_by(Nanos until) {
   struct Asked {
     statemachine::Worker* worker;
     consensus::PartitionMask partitions;

@@ -123,6 +123,7 @@ class Cluster {
   Status make_nodes();
   Result<std::unique_ptr<Node>> make(std::uint32_t index, const ServiceFactory& services);
   std::vector<Cores::Entry> node_stages();
+  Result<std::vector<statemachine::StateHashes>> state_hashes_by(Nanos until);
 
   ClusterConfig config_;
   ProcessConfig process_;
