@@ -34,6 +34,9 @@ endif
 
 alone = not meson.is_subproject()
 threads = dependency('threads')
+# The sanitizers bring allocators of their own.
+jemalloc = dependency(get_option('jemalloc') and not sanitized ? 'jemalloc' : '',
+                      required: get_option('jemalloc') and not sanitized)
 gtest = dependency('gtest_main', main: true, required: get_option('tests'))
 version = vcs_tag(command: ['git', 'describe', '--always', '--dirty'], fallback: meson.project_version(),
                   input: 'tools/version.h.in', output: 'version.h', replace_string: '@COMMIT@')
@@ -73,7 +76,7 @@ libannulus = static_library('annulus', link_whole: [dataplane, dataplane_dpdk, c
                                                     recovery, proxy, embed, remote, tools, program],
                             install: alone)
 annulus_dep = declare_dependency(include_directories: here['include_directories'],
-                                 link_with: libannulus, dependencies: threads)
+                                 link_with: libannulus, dependencies: [jemalloc, threads])
 meson.override_dependency('annulus', annulus_dep)
 if not alone
   subdir_done()
@@ -91,7 +94,8 @@ endif
 import('pkgconfig').generate(
   name: 'annulus', description: 'State-machine replication by Ring Paxos', subdirs: 'annulus',
   requires: ['liblz4', 'liburing', 'libzstd', 'ncurses', 'tomlplusplus'],
-  libraries: ['-L${libdir}', '-lannulus', '-Wl,--as-needed'] +
+  variables: {'allocator': jemalloc.found() ? '-ljemalloc' : '-lc'},
+  libraries: ['-L${libdir}', '-lannulus', '-Wl,--as-needed', '${allocator}'] +
              (dpdk.found() ? dpdk_libraries : []) + ['-pthread'],
   extra_cflags: '-pthread')
 install_data('tools/annulus-config.cmake', install_dir: get_option('libdir') / 'cmake/annulus')
@@ -101,11 +105,14 @@ subdir('tests/history')
 subdir('perf/bench')
 subdir('tests/chaos')
 subdir('tests/sim')
-annulus = executable('annulus', 'tools/main.cc', link_with: program, install: true, kwargs: here)
+allocator = declare_dependency(dependencies: jemalloc,
+                               sources: jemalloc.found() ? files('tools/faketime_fallback.cc') : [])
+annulus = executable('annulus', 'tools/main.cc', link_with: program, dependencies: allocator,
+                     install: true, kwargs: here)
 annulus_bench = executable('annulus-bench', 'perf/bench/main.cc', link_with: [program, bench, chaos],
-                           dependencies: absl, install: true, kwargs: here)
+                           dependencies: [allocator, absl], install: true, kwargs: here)
 annulus_sim = executable('annulus-sim', 'tests/sim/main.cc', link_with: simulation, install: true,
-                         kwargs: here + {'cpp_args': sim_args})
+                         dependencies: allocator, kwargs: here + {'cpp_args': sim_args})
 
 subdir('tools/example')
 subdir('tests')

@@ -15,6 +15,7 @@ foreach name, sources : {
     'cluster_wait.cc',
     'demo_command.cc',
     'member_changes.cc',
+    'heap_statistics.cc',
     'members_answer.cc',
     'metrics.cc',
     'move_command.cc',

@@ -5,6 +5,7 @@
 #include <map>
 #include <set>
 
+#include "tools/heap_statistics.h"
 #include "tools/telemetry.h"
 
 namespace annulus::tools {
@@ -172,6 +173,21 @@ class Page {
     sample(name, "summary", help, "_count", label, std::to_string(snapshot.count));
   }
 
+  /// The heap belongs to the process, so these samples name no node.
+  void add(const HeapStatistics& heap) {
+    const auto gauge = [&](const char* name, const char* help, std::uint64_t bytes) {
+      sample(name, "gauge", help, "", "", std::to_string(bytes));
+    };
+    gauge("heap_allocated_bytes", "Heap memory that the process has allocated and not yet freed.",
+          heap.allocated_bytes);
+    gauge("heap_active_bytes", "Size of the heap pages that hold those allocations.",
+          heap.active_bytes);
+    gauge("heap_resident_bytes", "Upper bound on the physical memory that the heap occupies.",
+          heap.resident_bytes);
+    gauge("heap_metadata_bytes", "Memory that jemalloc uses to manage the heap.",
+          heap.metadata_bytes);
+  }
+
   std::string text() const {
     std::string text;
     for (const auto& [head, samples] : metrics_) text += head + samples;
@@ -188,7 +204,7 @@ class Page {
               const std::string& suffix, const std::string& labels, const std::string& value) {
     const std::string whole = "annulus_" + name;
     metrics_["# HELP " + whole + " " + help + "\n# TYPE " + whole + " " + type + "\n"] +=
-        whole + suffix + "{" + labels + "} " + value + "\n";
+        whole + suffix + (labels.empty() ? " " : "{" + labels + "} ") + value + "\n";
   }
 
   std::set<std::pair<std::string, std::string>> stages_;  // of each node
@@ -209,6 +225,7 @@ std::string prometheus_text(const Registry& registry) {
     page.add(gauge.node, gauge.stage, gauge.name, gauge.read());
   }
   for (const Registry::NamedHistogram& named : registry.histograms()) page.add(named);
+  if (const auto heap = heap_statistics()) page.add(*heap);
   return page.text();
 }
 

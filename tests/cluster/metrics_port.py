@@ -87,6 +87,19 @@ def start_order_does_not_matter(cluster):
     ports_follow_the_file(cluster)
 
 
+def heap_is_reported(cluster):
+    """jemalloc serves the process, and its figures are read anew for each request."""
+    def heap():
+        page = get(cluster.first, "/metrics")[1]
+        return {name: int(value)
+                for name, value in re.findall(r"^annulus_heap_(\w+)_bytes (\d+)$", page, re.M)}
+
+    first = heap()
+    assert 100_000 < first["allocated"] <= first["active"] <= first["resident"], first
+    assert first["metadata"] > 0, first
+    eventually("the figures change", lambda: heap() != first)
+
+
 def port_only_reads(cluster):
     """It neither changes the members, nor makes a worker hash its state."""
     for name in cluster.ports:
@@ -118,4 +131,4 @@ def slow_client_is_cut_off(cluster):
 
 if __name__ == "__main__":
     sys.exit(perform(Scraped(sys.argv[1]), own_settings_are_kept, start_order_does_not_matter,
-                     port_only_reads, slow_client_is_cut_off))
+                     heap_is_reported, port_only_reads, slow_client_is_cut_off))
