@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Linters, over what is newer than they are: clang-tidy, shellcheck, pyflakes.
+"""Linters, over what is newer than they are: clang-tidy, shellcheck, pyflakes, mypy.
 
 Files that were there before a linter are in its list, TOOL.older, and are not checked. A list only
 shrinks: it never holds more files than in any earlier commit, nor one that is gone. So take a
@@ -40,12 +40,14 @@ def run(command):
 
 def files():
     """Every source file, by the linter that it is for."""
-    found = {"clang-tidy": [], "shellcheck": [], "pyflakes3": []}
+    found = {"clang-tidy": [], "shellcheck": [], "pyflakes3": [], "mypy": []}
     for path in sorted(path for folder in FOLDERS for path in (ROOT / folder).rglob("*")):
         if path.suffix in (".cc", ".h"):
             found["clang-tidy"].append(path)
         elif path.suffix == ".py":
             found["pyflakes3"].append(path)
+            if not path.is_relative_to(ROOT / "tests"):
+                found["mypy"].append(path)
         elif path.is_file() and re.match(rb"#!.*\b(ba|da)?sh\b", path.read_bytes()[:80]):
             found["shellcheck"].append(path)
     return {tool: [str(path.relative_to(ROOT)) for path in paths] for tool, paths in found.items()}
@@ -177,6 +179,15 @@ def clang_tidy(names, build):
         return sorted({line for lines in found for line in lines})
 
 
+def mypy(names, build):
+    """Complaints of mypy, which also demands an annotation on every function."""
+    checked = run(["mypy", "--strict", "--no-error-summary", f"--cache-dir={build / 'lint-mypy'}",
+                   *names])
+    if checked.returncode != 0 and not checked.stdout:
+        return [f"mypy ended with {checked.returncode}: {checked.stderr[-400:]}"]
+    return checked.stdout.splitlines()
+
+
 def main():
     build = Path(sys.argv[1] if len(sys.argv) > 1 else ROOT / "build").resolve()
     complaints = []
@@ -190,6 +201,8 @@ def main():
         count += len(names)
         if tool == "clang-tidy":
             complaints += clang_tidy(names, build)
+        elif tool == "mypy" and names:
+            complaints += mypy(names, build)
         elif names:
             # With the files that a script sources.
             options = ["-x", "-a", "-f", "gcc"] if tool == "shellcheck" else []
