@@ -1,5 +1,7 @@
 #include "tools/dev.h"
 
+#include <poll.h>
+
 #include <CLI/CLI.hpp>
 #include <algorithm>
 #include <cstdio>
@@ -53,6 +55,31 @@ std::uint32_t embedded_log_mb(const ClusterOptions& options, std::uint32_t wante
   return size != 0 ? size : kDevLogMb;
 }
 
+/// Fails once too many nodes have stopped because they hold another history than the logs. Any
+/// other failure of a start is returned by Cluster::create(), or ends the process.
+Status watch_embedded_start(Cluster& cluster) {
+  std::set<std::string> stopped;
+  for (const dataplane::Registry::Group& group : cluster.registry().groups()) {
+    for (std::size_t i = 0; group.stage == "history" && i < group.values.size(); ++i) {
+      const bool refused = std::string_view(group.names[i]) == "refused";
+      if (refused && group.values[i].get() != 0) stopped.insert(group.node);
+    }
+  }
+  if (can_serve_without(cluster.config(), stopped)) return {};
+  return Error{"too many nodes have stopped for the cluster to serve; the errors above say why"};
+}
+
+/// Waits for a reply on `link` for as long as RedisLink would. Fails as soon as `watch` does.
+Result<bool> reply_arrives(const RedisLink& link, const std::function<Status()>& watch) {
+  constexpr int kLooks = 50;
+  for (int look = 0; look < kLooks; ++look) {
+    pollfd waiting{link.descriptor(), POLLIN, 0};
+    if (poll(&waiting, 1, 100) > 0) return true;
+    if (Status goes_on = watch(); !goes_on) return goes_on.error();
+  }
+  return false;
+}
+
 Status run_embedded(const Arguments& arguments, const StopSignals& signals) {
   const std::uint16_t port = arguments.port;
   ClusterOptions options;
@@ -96,8 +123,9 @@ Status run_embedded(const Arguments& arguments, const StopSignals& signals) {
   std::fflush(stdout);
   // `annulus top` shows meanwhile how far a recovery is.
   auto awaited = std::async(std::launch::async, [&] {
-    return wait_until_served(listen, signals, served_within_s(cluster.config()), {},
-                             arguments.password_file);
+    return wait_until_served(
+        listen, signals, served_within_s(cluster.config()),
+        [&] { return watch_embedded_start(cluster); }, arguments.password_file);
   });
   while (awaited.wait_for(std::chrono::seconds(0)) != std::future_status::ready) {
     telemetry.value()->serve(-1, 2);
@@ -207,19 +235,27 @@ Status wait_until_served(const dataplane::Endpoint& proxy, const StopSignals& si
                          const std::function<Status()>& watch, const std::string& password_file) {
   auto password = proxy::read_password(password_file);
   if (!password) return password.error();
+  const auto keep_waiting = [&]() -> Status {
+    if (signals.wait(0)) return Error{"interrupted before the cluster served"};
+    return watch ? watch() : Status{};
+  };
   std::string last;
   for (int attempt = 0; attempt < 10 * within_s; ++attempt) {
-    const Status goes_on = watch ? watch() : Status{};
-    if (!goes_on) return goes_on;
+    if (attempt != 0) (void)signals.wait(100);
+    if (Status goes_on = keep_waiting(); !goes_on) return goes_on;
     auto link = RedisLink::connect(proxy, password.value());
-    if (link) {
-      const auto replies = std::move(link).value().call({{"GET", "annulus:ready"}});
-      if (replies && replies->front()[0] != '-') return {};
-      last = replies ? replies->front() : replies.error().message;
-    } else {
-      last = link.error().message;
+    const Status sent = link ? link.value().send("GET annulus:ready\r\n") : Status(link.error());
+    if (!sent) {
+      last = sent.error().message;
+      continue;
     }
-    if (signals.wait(100)) return Error{"interrupted before the cluster served"};
+    const Result<bool> arrives = reply_arrives(link.value(), keep_waiting);
+    if (!arrives) return arrives.error();
+    last = "the proxy does not answer";
+    if (!*arrives) continue;
+    const auto replies = link.value().receive();
+    if (replies && replies->front()[0] != '-') return {};
+    last = replies ? replies->front() : replies.error().message;
   }
   return Error{"the cluster does not serve at " + dataplane::to_string(proxy) + ": " + last +
                "; see the nodes' logs, and 'annulus top' for what they wait for"};

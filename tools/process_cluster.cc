@@ -16,7 +16,9 @@
 #include "recovery/directory.h"
 #include "tools/config_command.h"
 #include "tools/dev.h"
+#include "tools/log_channel.h"
 #include "tools/redis_link.h"
+#include "tools/server_process.h"
 #include "tools/signals.h"
 
 namespace annulus::tools {
@@ -47,9 +49,19 @@ std::uint32_t loopback_mtu() {
 bool has_line(const std::string& path, const std::string& wanted) {
   std::ifstream file(path);
   for (std::string line; std::getline(file, line);) {
-    if (line == wanted) return true;
+    if (without_timestamp(line) == wanted) return true;
   }
   return false;
+}
+
+/// The first error in a process's log, since later ones follow from it; otherwise its last line.
+std::string why_ended(const std::string& log) {
+  std::ifstream file(log);
+  for (std::string line; std::getline(file, line);) {
+    const std::string_view text = without_timestamp(line);
+    if (text.starts_with("error: ")) return std::string(text);
+  }
+  return last_line(log);
 }
 
 void group_into_servers(ClusterConfig& cluster) {
@@ -136,18 +148,41 @@ NodeConfig extra_client(const ClusterConfig& cluster, const std::string& directo
   return node;
 }
 
+bool can_serve_without(const ClusterConfig& cluster, const std::set<std::string>& ended) {
+  std::uint32_t acceptors_ended = 0;
+  std::uint64_t partitions = 0;
+  std::uint64_t partitions_served = 0;
+  for (const NodeConfig& node : cluster.nodes) {
+    const bool runs = !ended.contains(node.name);
+    if (node.kind == NodeKind::kProxy && !runs) return false;
+    if (node.kind == NodeKind::kAcceptor && !runs) ++acceptors_ended;
+    if (node.kind != NodeKind::kReplica) continue;
+    partitions |= raw(node.partitions);
+    if (runs) partitions_served |= raw(node.partitions);
+  }
+  const bool majority =
+      acceptors_ended == 0 || 2 * acceptors_ended < cluster.count(NodeKind::kAcceptor);
+  return majority && partitions_served == partitions;
+}
+
 Status watch_start(ProcessFamily& family, const ClusterConfig& cluster) {
-  const std::string name = family.reap();
-  if (name.empty()) return {};
-  const Error ended{"'" + name + "' has ended: " + last_line(family.log_path(name))};
-  const std::vector<Server> servers = servers_of(cluster);
-  const auto server = std::ranges::find(servers, name, &Server::name);
-  if (server == servers.end() || server->has(NodeKind::kProxy)) return ended;
-  const auto lost = std::ranges::count_if(servers, [&](const Server& each) {
-    return each.has(NodeKind::kAcceptor) && family.pid(each.name) == 0;
-  });
-  if (2 * lost >= cluster.count(NodeKind::kAcceptor)) return ended;  // the rest decides nothing
-  print_error(ended.message);
+  const std::string reaped = family.reap();
+  std::string failed = reaped;
+  std::set<std::string> ended;
+  bool is_server = false;
+  for (const Server& server : servers_of(cluster)) {
+    is_server |= server.name == reaped;
+    for (const NodeConfig& node : server.nodes) {
+      const bool ended_alone = has_line(family.log_path(server.name), node.name + kEndedAlone);
+      if (ended_alone && failed.empty()) failed = server.name;
+      if (ended_alone || family.pid(server.name) == 0) ended.insert(node.name);
+    }
+  }
+  if (failed.empty()) return {};
+  const std::string whose = reaped.empty() ? "a node of '" : "'";
+  const Error error{whose + failed + "' has ended: " + why_ended(family.log_path(failed))};
+  if ((!reaped.empty() && !is_server) || !can_serve_without(cluster, ended)) return error;
+  if (!reaped.empty()) print_error(error.message);
   return {};
 }
 

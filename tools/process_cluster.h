@@ -5,6 +5,7 @@
 
 #include <cstdint>
 #include <functional>
+#include <set>
 #include <string>
 
 #include "node/config.h"
@@ -41,8 +42,12 @@ struct ProcessClusterOptions {
 /// The addresses of a native client that is none of the nodes, on the hub's next port.
 NodeConfig extra_client(const ClusterConfig& cluster, const std::string& directory);
 
-/// Of a cluster that is being started: says which process has ended. Fails if nothing can be served
-/// without it: others are missed only when there are too few.
+/// Whether the nodes that have not `ended` are a majority of the acceptors, a replica for every
+/// partition, and all proxies.
+bool can_serve_without(const ClusterConfig& cluster, const std::set<std::string>& ended);
+
+/// Of a cluster that is being started: says which process has ended. Fails as soon as the nodes
+/// that are left cannot serve.
 Status watch_start(ProcessFamily& family, const ClusterConfig& cluster);
 
 /// Three acceptors, two replicas for each partition and, if this program has anything for Redis

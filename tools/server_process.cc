@@ -181,8 +181,7 @@ void ServerProcess::step(NodeRunner& runner) {
   const bool others_run = std::ranges::any_of(
       runners_, [](const auto& each) { return each->phase() != NodeRunner::Phase::kEnded; });
   if (stopping_ || !others_run) return;
-  std::printf("%s: has ended; the other nodes of this process keep running\n",
-              runner.name().c_str());
+  std::printf("%s%s\n", runner.name().c_str(), kEndedAlone);
 }
 
 /// A proxy serves only once other servers run. A service manager waits for that only if the process

@@ -143,6 +143,22 @@ def copy_is_a_cluster_of_its_own(annulus, options, directory):
     expect(dev.end(), 0)
 
 
+def start_without_replicas_fails(annulus, options, directory):
+    """The logs are put back from an earlier copy, so both replicas stop, and `dev` with them."""
+    copy = f"{directory}-rewound"
+    shutil.copytree(directory, copy, ignore=shutil.ignore_patterns("*.sock"))
+    dev = Dev(annulus, options, copy).serving()
+    # This is more than the logs hold, so the replicas write checkpoints.
+    subprocess.run(["redis-benchmark", "-p", str(dev.port), "-t", "set", "-d", str(len(VALUE)),
+                    "-n", "1500", "-c", "4", "-q"], capture_output=True, timeout=200, check=True)
+    expect(dev.end(), 0)
+    for name in ("acceptor1", "acceptor2", "acceptor3"):
+        shutil.copy(f"{directory}/{name}/acceptor.log", f"{copy}/{name}")
+    dev = Dev(annulus, options, copy)
+    expect(dev.process.wait(timeout=60), 1)
+    assert dev.says("restored from older copies") and "ready" not in dev.said, dev.said
+
+
 def other_way_is_refused(annulus, options, directory):
     """Its nodes are others, and their logs not meant for it."""
     before = sorted(str(path) for path in Path(directory).rglob("*"))
@@ -161,6 +177,7 @@ def main():
         dev = first_start_is_made_again(annulus, options, directory)
         logs_go_round(annulus, options, directory, dev)
         copy_is_a_cluster_of_its_own(annulus, options, directory)
+        start_without_replicas_fails(annulus, options, directory)
         other_way_is_refused(annulus, options, directory)
         return 0
     finally:
