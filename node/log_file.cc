@@ -73,6 +73,20 @@ Status create(const std::string& path, std::uint64_t bytes, const recovery::LogI
   return sync_directory(std::filesystem::path(path).parent_path());
 }
 
+/// Whose log this is, if it can be read and no value was ever accepted in it.
+std::optional<recovery::LogIdentity> identity_if_unused(recovery::Disk& disk) {
+  const auto written_by = recovery::read_identity(disk);
+  if (!written_by) return std::nullopt;
+  const auto scan = recovery::scan_log(disk, *written_by, recovery::ScanExtent::kEnd);
+  if (!scan) return std::nullopt;
+  const consensus::RecoveredAcceptor& known = (*scan)->recovered;
+  const bool used = (*scan)->accepted_below != consensus::kFirstInstance ||
+                    known.chosen_below != consensus::kFirstInstance ||
+                    !known.configuration.empty() || known.incarnation != 0;
+  if (used) return std::nullopt;
+  return *written_by;
+}
+
 /// A first start that failed may have left a log. If no value was ever accepted, the bootstrap goes
 /// on with it, which keeps its promises, or sets it aside if the configuration has been corrected.
 Status reuse_for_bootstrap(const std::string& path, const recovery::LogIdentity& identity) {
@@ -81,15 +95,8 @@ Status reuse_for_bootstrap(const std::string& path, const recovery::LogIdentity&
                       "--bootstrap. If this is to be a new cluster, move the file away first"};
   auto disk = UringDisk::open(path, 0);  // locks it
   if (!disk) return disk.error();
-  const auto written_by = recovery::read_identity(**disk);
+  const auto written_by = identity_if_unused(**disk);
   if (!written_by) return refusal;
-  const auto scan = recovery::scan_log(**disk, *written_by, recovery::ScanExtent::kEnd);
-  if (!scan) return refusal;
-  const consensus::RecoveredAcceptor& known = (*scan)->recovered;
-  const bool used = (*scan)->accepted_below != consensus::kFirstInstance ||
-                    known.chosen_below != consensus::kFirstInstance ||
-                    !known.configuration.empty() || known.incarnation != 0;
-  if (used) return refusal;
   if (*written_by == identity) return {};
   std::error_code failure;
   std::filesystem::rename(path, path + ".unused", failure);
@@ -121,6 +128,13 @@ Status expect_logs(const ClusterConfig& cluster) {
 
 bool log_expected(const NodeConfig& node) {
   return std::filesystem::exists(expected_path(node)) && !std::filesystem::exists(log_path(node));
+}
+
+bool log_is_unused(const NodeConfig& node) {
+  std::error_code failure;
+  if (!std::filesystem::exists(log_path(node), failure)) return !failure;
+  const auto disk = UringDisk::open_to_read(log_path(node));
+  return disk && identity_if_unused(**disk).has_value();
 }
 
 std::optional<recovery::Superblock> read_superblock(const NodeConfig& node) {

@@ -21,6 +21,9 @@ Status expect_logs(const ClusterConfig& cluster);
 /// the others have done.
 bool log_expected(const NodeConfig& node);
 
+/// True if the acceptor has no log, or one in which it has never accepted a value.
+bool log_is_unused(const NodeConfig& node);
+
 /// The newest valid superblock of the node's log. Returns nothing if there is no log or it cannot
 /// be read; open_log() then says why.
 std::optional<recovery::Superblock> read_superblock(const NodeConfig& node);

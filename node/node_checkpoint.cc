@@ -1,5 +1,7 @@
 #include "node/node_checkpoint.h"
 
+#include <filesystem>
+
 #include "node/partitions.h"
 #include "recovery/directory.h"
 #include "recovery/order_file.h"
@@ -9,6 +11,19 @@
 namespace annulus::tools {
 
 std::string checkpoint_path(const NodeConfig& node) { return node.directory + "/replica.state"; }
+
+bool checkpoint_is_unused(const NodeConfig& node) {
+  std::error_code failure;
+  if (!std::filesystem::exists(checkpoint_path(node), failure)) return !failure;
+  const auto disk = recovery::UringDisk::open_to_read(checkpoint_path(node));
+  if (!disk) return false;
+  for (std::uint32_t copy = 0; copy < 2; ++copy) {
+    recovery::CheckpointHead head;
+    const auto found = recovery::read_head(**disk, copy, head);
+    if (!found || *found != recovery::HeadState::kUnused) return false;
+  }
+  return true;
+}
 
 Result<NodeCheckpoint> open_node_checkpoint(const ClusterConfig& cluster, const NodeConfig& node,
                                             const recovery::CheckpointOptions& options,

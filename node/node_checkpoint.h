@@ -14,6 +14,9 @@ namespace annulus::tools {
 /// "DIRECTORY/replica.state".
 std::string checkpoint_path(const NodeConfig& node);
 
+/// True if the replica has never written a checkpoint into its directory.
+bool checkpoint_is_unused(const NodeConfig& node);
+
 struct NodeCheckpoint {
   std::unique_ptr<recovery::CheckpointStore> store;  // null without a directory
   /// What was left on disk, to be read back later; null: `state` has all of it.

@@ -6,6 +6,8 @@
 
 #include "consensus/candidate.h"
 #include "dataplane/random_epoch.h"
+#include "node/log_file.h"
+#include "node/node_checkpoint.h"
 #include "tools/config_command.h"
 #include "tools/node_members.h"
 #include "tools/node_status.h"
@@ -115,12 +117,25 @@ Result<std::unique_ptr<Node>> make_from(NodeContext& context, Services& services
 
 }  // namespace
 
+StartFlags flags_for(const ClusterConfig& cluster, const Server& server, const NodeConfig& node,
+                     StartFlags given) {
+  if (node.kind == NodeKind::kAcceptor) return given;
+  const bool records = node.kind == NodeKind::kReplica && cluster.durability == Durability::kDisk &&
+                       !node.directory.empty();
+  // Without an acceptor, nothing here tells whether the cluster has data.
+  if (!given.bootstrap || !records || !server.has(NodeKind::kAcceptor)) return {};
+  const bool logs_unused = std::ranges::all_of(server.nodes, [](const NodeConfig& each) {
+    return each.kind != NodeKind::kAcceptor || log_is_unused(each);
+  });
+  return {.bootstrap = logs_unused && checkpoint_is_unused(node)};
+}
+
 NodeContext::NodeContext(const Config& file, NodeConfig listed,
                          std::unique_ptr<dataplane::Transport> opened, StartFlags given)
     : config(file),
       node(std::move(listed)),
       transport(std::move(opened)),
-      flags(node.kind == NodeKind::kAcceptor ? given : StartFlags{}),
+      flags(given),
       ring(node.kind == NodeKind::kProxy ? client_configuration(config.cluster)
                                          : ring_configuration(config.cluster)),
       greeter(shared_settings(config.cluster)),

@@ -8,15 +8,22 @@
 #include "consensus/greeter.h"
 #include "node/config.h"
 #include "node/node.h"
+#include "node/server.h"
 #include "tools/node_peers.h"
 
 namespace annulus::tools {
 
-/// The command line's flags. They concern acceptors only.
+/// The command line's flags, or those of them that apply to one node.
 struct StartFlags {
   bool bootstrap = false;
   bool join = false;
 };
+
+/// Which of the flags `given` to `server` apply to `node`. They are meant for acceptors. A replica
+/// on disk takes part in a bootstrap only if its server has never stored anything: it then replaces
+/// the settings that a failed first start has recorded.
+StartFlags flags_for(const ClusterConfig& cluster, const Server& server, const NodeConfig& node,
+                     StartFlags given);
 
 /// What a node is made from, and what must outlive it. Apart from the atomics, it belongs to the
 /// thread in start_node() until that returns.

@@ -118,7 +118,8 @@ void ServerProcess::start_nodes(NodeKind kind) {
     const NodeConfig& node = server_.nodes[i];
     if (node.kind != kind || stopping_) continue;
     runners_.push_back(std::make_unique<NodeRunner>(
-        std::make_unique<NodeContext>(config_, node, std::move(transports_[i]), flags_),
+        std::make_unique<NodeContext>(config_, node, std::move(transports_[i]),
+                                      flags_for(config_.cluster, server_, node, flags_)),
         SharedByNodes{*cores_, registry_, *telemetry_}));
   }
 }

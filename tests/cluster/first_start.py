@@ -28,6 +28,17 @@ def replicas_without_directories(cluster):
     cluster.file.write_text(whole)
 
 
+def recorded_setting_is_corrected(cluster):
+    """A server that has stored nothing is not bound by the settings of its first attempt."""
+    server = "acceptor1,replica1"
+    cluster.edit("[process]", "[limits]\nsessions = 1000\n[process]")
+    for sessions in (1000, 2000):
+        cluster.edit("sessions = 1000", f"sessions = {sessions}")
+        cluster.start(server, "--bootstrap")
+        cluster.said(server, "creates the cluster")
+        cluster.kill(server)
+
+
 def configuration_is_corrected(cluster):
     """An acceptor that was started alone has promised, but has no data to protect."""
     for _ in range(2):
@@ -53,6 +64,18 @@ def replica_of_the_server_fails(cluster):
     cluster.wait_until_healthy()
 
 
+def recorded_setting_stays_with_data(cluster):
+    """--bootstrap does not make a replica forget its settings once the log beside it has data."""
+    server = "acceptor3,replica2"
+    cluster.kill(server)
+    cluster.edit("sessions = 2000", "sessions = 3000")
+    told = cluster.run("node", "--config", cluster.file, "--name", server, "--bootstrap", code=1)
+    assert "replica2/settings: the data was written with `[limits] sessions = 2000`" in told, told
+    cluster.edit("sessions = 3000", "sessions = 2000")
+    cluster.start(server)
+    cluster.wait_until_healthy()
+
+
 def second_bootstrap_is_refused(cluster):
     """A log with data is never used for a new cluster."""
     cluster.kill("acceptor1")
@@ -66,7 +89,8 @@ def second_bootstrap_is_refused(cluster):
 def main():
     require_clients()
     return perform(FileCluster(sys.argv[1]), replicas_without_directories,
-                   configuration_is_corrected, replica_of_the_server_fails,
+                   recorded_setting_is_corrected, configuration_is_corrected,
+                   replica_of_the_server_fails, recorded_setting_stays_with_data,
                    second_bootstrap_is_refused)
 
 
