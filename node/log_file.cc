@@ -12,6 +12,7 @@
 #include "consensus/relearning.h"
 #include "dataplane/hash.h"
 #include "dataplane/local/local_transport.h"
+#include "node/recorded_settings.h"
 #include "recovery/directory.h"
 #include "recovery/log_scan.h"
 #include "recovery/uring_disk.h"
@@ -163,7 +164,8 @@ std::uint64_t founders_hash(const consensus::Configuration& founders) {
 }
 
 Result<std::unique_ptr<AcceptorLog>> open_log(const ClusterConfig& cluster, std::uint64_t founders,
-                                              const NodeConfig& node, LogStart start) {
+                                              const NodeConfig& node, LogStart start,
+                                              const RecordedSettings& settings) {
   const std::string path = log_path(node);
   const recovery::LogIdentity identity{cluster.id, node.id, founders};
   std::error_code failure;
@@ -188,9 +190,11 @@ Result<std::unique_ptr<AcceptorLog>> open_log(const ClusterConfig& cluster, std:
     if (!created) return created.error();
   }
   if (Status forgotten = forget_expected(node); !forgotten) return forgotten.error();
-  auto disk = recovery::open_watched(
-      {.open = [path, bytes = log_bytes(node)] { return UringDisk::open(path, bytes); },
-       .copy_if_renamed = false});
+  auto disk =
+      recovery::open_watched({.open = settings.restore_with([path, bytes = log_bytes(node)] {
+                                return UringDisk::open(path, bytes);
+                              }),
+                              .copy_if_renamed = false});
   if (!disk) return disk.error();
   auto log = AcceptorLog::open(std::move(disk).value(), identity, options(cluster));
   if (!log) return log.error();

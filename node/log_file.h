@@ -11,6 +11,8 @@
 
 namespace annulus::tools {
 
+class RecordedSettings;
+
 /// "DIRECTORY/acceptor.log".
 std::string log_path(const NodeConfig& node);
 
@@ -39,7 +41,8 @@ enum class LogStart : std::uint8_t {
 /// Makes the log, or reads it back. `founders` is their founders_hash().
 Result<std::unique_ptr<recovery::AcceptorLog>> open_log(const ClusterConfig& cluster,
                                                         std::uint64_t founders,
-                                                        const NodeConfig& node, LogStart start);
+                                                        const NodeConfig& node, LogStart start,
+                                                        const RecordedSettings& settings);
 
 /// Memory of the log of `node`.
 std::string log_memory_plan(const ClusterConfig& cluster, const NodeConfig& node);

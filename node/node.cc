@@ -177,7 +177,8 @@ class AcceptorHost final : public Node {
   AcceptorNode stage_;
 };
 
-Result<std::unique_ptr<Node>> make_acceptor(const NodeSetup& setup) {
+Result<std::unique_ptr<Node>> make_acceptor(const NodeSetup& setup,
+                                            const RecordedSettings& recorded) {
   if (setup.bootstrap && setup.node.joins) {
     return Error{
         setup.node.name +
@@ -186,7 +187,7 @@ Result<std::unique_ptr<Node>> make_acceptor(const NodeSetup& setup) {
   }
   std::unique_ptr<recovery::AcceptorLog> log;
   if (setup.cluster.durability == Durability::kDisk) {
-    auto opened = open_node_log(setup);
+    auto opened = open_node_log(setup, recorded);
     if (!opened) return opened.error();
     log = std::move(opened).value();
   }
@@ -248,7 +249,7 @@ class ReplicaHost final : public Node {
     auto host = std::make_unique<ReplicaHost>(setup, std::move(services), options.state_bytes_max,
                                               recorded);
     const auto sink = host->worker_.sink();
-    auto checkpoint = open_node_checkpoint(setup.cluster, setup.node, options, *sink);
+    auto checkpoint = open_node_checkpoint(setup.cluster, setup.node, options, *sink, recorded);
     if (!checkpoint) return checkpoint.error();
     host->learn(setup, std::move(checkpoint).value());
     return std::unique_ptr<Node>(std::move(host));
@@ -433,7 +434,7 @@ Result<std::unique_ptr<Node>> make_node(const NodeSetup& setup, const ServiceFac
   const auto recorded = RecordedSettings::check(setup);
   if (!recorded) return recorded.error();
   auto node = setup.node.kind == NodeKind::kAcceptor
-                  ? make_acceptor(setup)
+                  ? make_acceptor(setup, *recorded)
                   : ReplicaHost::make(setup, services(), *recorded);
   if (!node) return node;
   if (Status written = recorded->write(); !written) return written.error();

@@ -3,6 +3,7 @@
 #include <filesystem>
 
 #include "node/partitions.h"
+#include "node/recorded_settings.h"
 #include "recovery/directory.h"
 #include "recovery/order_file.h"
 #include "recovery/uring_disk.h"
@@ -27,20 +28,21 @@ bool checkpoint_is_unused(const NodeConfig& node) {
 
 Result<NodeCheckpoint> open_node_checkpoint(const ClusterConfig& cluster, const NodeConfig& node,
                                             const recovery::CheckpointOptions& options,
-                                            statemachine::StateSink& state) {
+                                            statemachine::StateSink& state,
+                                            const RecordedSettings& settings) {
   using recovery::CheckpointFile;
   if (cluster.durability != Durability::kDisk || node.directory.empty()) {
     return NodeCheckpoint{};
   }
   if (Status made = recovery::make_directory(node.directory); !made) return made.error();
   const auto health = std::make_shared<recovery::StorageHealth>();
-  const auto open_growing = [&](const std::string& path, std::uint64_t least, std::uint64_t most) {
-    return recovery::open_watched(
-        {.open = [=] { return recovery::UringDisk::open_growing(path, least, most); },
-         .health = health});
+  const auto growing = [](const std::string& path, std::uint64_t least, std::uint64_t most) {
+    return [=] { return recovery::UringDisk::open_growing(path, least, most); };
   };
-  auto disk = open_growing(checkpoint_path(node), recovery::kSegmentsAt * recovery::kBlockBytes,
-                           CheckpointFile::disk_bytes(options));
+  const auto open_state =
+      growing(checkpoint_path(node), recovery::kSegmentsAt * recovery::kBlockBytes,
+              CheckpointFile::disk_bytes(options));
+  auto disk = recovery::open_watched({.open = settings.restore_with(open_state), .health = health});
   if (!disk) return disk.error();
   if (Status named = recovery::sync_directory(node.directory); !named) return named.error();
   auto file =
@@ -49,8 +51,9 @@ Result<NodeCheckpoint> open_node_checkpoint(const ClusterConfig& cluster, const 
   auto rest = file.value()->rest();
   if (!rest) return rest.error();
   using recovery::OrderFile;
-  auto order_disk =
-      open_growing(node.directory + "/replica.order", OrderFile::kBytes, OrderFile::kBytes);
+  auto order_disk = recovery::open_watched(
+      {.open = growing(node.directory + "/replica.order", OrderFile::kBytes, OrderFile::kBytes),
+       .health = health});
   if (!order_disk) return order_disk.error();
   auto order = OrderFile::open(std::move(order_disk).value(), {state_id(cluster), node.id},
                                file.value()->held_board());

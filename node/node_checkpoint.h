@@ -11,6 +11,8 @@
 
 namespace annulus::tools {
 
+class RecordedSettings;
+
 /// "DIRECTORY/replica.state".
 std::string checkpoint_path(const NodeConfig& node);
 
@@ -27,6 +29,7 @@ struct NodeCheckpoint {
 /// What the file of a replica holds, `state` has then, but for the rest.
 Result<NodeCheckpoint> open_node_checkpoint(const ClusterConfig& cluster, const NodeConfig& node,
                                             const recovery::CheckpointOptions& options,
-                                            statemachine::StateSink& state);
+                                            statemachine::StateSink& state,
+                                            const RecordedSettings& settings);
 
 }  // namespace annulus::tools

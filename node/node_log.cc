@@ -26,7 +26,8 @@ bool taken_out(const NodeSetup& setup, const consensus::RecoveredAcceptor& known
 
 }  // namespace
 
-Result<std::unique_ptr<recovery::AcceptorLog>> open_node_log(const NodeSetup& setup) {
+Result<std::unique_ptr<recovery::AcceptorLog>> open_node_log(const NodeSetup& setup,
+                                                             const RecordedSettings& settings) {
   const bool joins = setup.join || setup.node.joins;
   const LogStart start = setup.bootstrap ? LogStart::kBootstrap
                          : joins         ? LogStart::kJoin
@@ -35,7 +36,7 @@ Result<std::unique_ptr<recovery::AcceptorLog>> open_node_log(const NodeSetup& se
   if (setup.founders_unknown) {
     if (const auto superblock = read_superblock(setup.node)) founders = superblock->members;
   }
-  auto log = open_log(setup.cluster, founders, setup.node, start);
+  auto log = open_log(setup.cluster, founders, setup.node, start, settings);
   if (!log || !setup.join || !taken_out(setup, (*log)->recovered())) return log;
   // Nobody is a member twice: it comes again as somebody new.
   log.value().reset();
@@ -51,7 +52,7 @@ Result<std::unique_ptr<recovery::AcceptorLog>> open_node_log(const NodeSetup& se
       "%s: was taken out of the cluster and comes as a new member; its old log is %s, which "
       "nobody needs any more\n",
       setup.node.name.c_str(), aside.c_str());
-  return open_log(setup.cluster, founders, setup.node, LogStart::kJoin);
+  return open_log(setup.cluster, founders, setup.node, LogStart::kJoin, settings);
 }
 
 }  // namespace annulus::tools

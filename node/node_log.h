@@ -5,11 +5,13 @@
 #include <memory>
 
 #include "node/node.h"
+#include "node/recorded_settings.h"
 #include "recovery/acceptor_log.h"
 
 namespace annulus::tools {
 
 /// Of a disk cluster's acceptor.
-Result<std::unique_ptr<recovery::AcceptorLog>> open_node_log(const NodeSetup& setup);
+Result<std::unique_ptr<recovery::AcceptorLog>> open_node_log(const NodeSetup& setup,
+                                                             const RecordedSettings& settings);
 
 }  // namespace annulus::tools

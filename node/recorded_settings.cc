@@ -10,6 +10,7 @@
 #include <cstring>
 #include <filesystem>
 #include <fstream>
+#include <utility>
 
 #include "node/node_checkpoint.h"
 #include "node/services.h"
@@ -155,7 +156,27 @@ statemachine::LimitOptions RecordedSettings::limit_options(const NodeSetup& setu
 }
 
 Status RecordedSettings::write() const {
-  if (directory_.empty() || lines_ == recorded_) return {};
+  return directory_.empty() || lines_ == recorded_ ? Status() : write_file();
+}
+
+RecordedSettings::OpenDisk RecordedSettings::restore_with(OpenDisk open) const {
+  if (directory_.empty()) return open;
+  return [settings = *this, open = std::move(open), first = true]() mutable {
+    auto disk = open();
+    std::error_code failure;
+    if (std::exchange(first, false) || !disk ||
+        std::filesystem::exists(settings_path(settings.directory_), failure)) {
+      return disk;
+    }
+    // The data matters more than its settings, so the node keeps running without them.
+    if (const Status written = settings.write_file(); !written) {
+      std::fprintf(stderr, "warning: %s\n", written.error().message.c_str());
+    }
+    return disk;
+  };
+}
+
+Status RecordedSettings::write_file() const {
   std::string text = "# Annulus wrote the data in this directory with these settings.\n";
   for (const std::string& line : lines_) text += line + "\n";
   if (Status written = write_durably(settings_path(directory_), text); !written) return written;

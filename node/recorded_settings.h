@@ -3,11 +3,14 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
+#include <memory>
 #include <string>
 #include <vector>
 
 #include "dataplane/result.h"
 #include "node/node.h"
+#include "recovery/disk.h"
 #include "statemachine/replicated_limits.h"
 
 namespace annulus::tools {
@@ -22,10 +25,17 @@ class RecordedSettings {
   /// settings under which the data did not open are not recorded.
   Status write() const;
 
+  using OpenDisk = std::function<Result<std::unique_ptr<recovery::Disk>>()>;
+  /// Wraps the WatchOptions::open of one file of the directory. Whenever that file has been copied
+  /// back, the settings are written again if they are gone, too.
+  OpenDisk restore_with(OpenDisk open) const;
+
   /// How a replica takes part in setting the memory limits, which are not recorded but replicated.
   statemachine::LimitOptions limit_options(const NodeSetup& setup) const;
 
  private:
+  Status write_file() const;
+
   std::string directory_;  // empty if the node records nothing
   std::vector<std::string> recorded_;
   std::vector<std::string> lines_;

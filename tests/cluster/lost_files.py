@@ -40,10 +40,14 @@ def all_directories_are_deleted(cluster):
     cluster.wait_until_healthy()
     expect(cluster.clients.cli("SET", "first", "kept"), "OK")
     write_megabytes(cluster.port, 8)
+    settings = {path: path.read_text() for path in cluster.directory.glob("*/settings")}
+    expect(len(settings), len(ACCEPTORS) + len(REPLICAS))
     for name in (*ACCEPTORS, *REPLICAS):
         shutil.rmtree(cluster.directory / name)
     for name in (*ACCEPTORS, *REPLICAS):
         cluster.said(name, "was deleted or replaced while in use", REWRITTEN)
+    eventually("the settings are back", lambda: all(path.exists() for path in settings))
+    expect({path: path.read_text() for path in settings}, settings)
     write_megabytes(cluster.port, 20)
     restart_keeps_the_data(cluster)
 
