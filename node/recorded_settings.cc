@@ -146,11 +146,11 @@ statemachine::LimitOptions RecordedSettings::limit_options(const NodeSetup& setu
   statemachine::LimitOptions options{.reports = setup.cluster.mode == Mode::kSmr,
                                      .upgrade_bytes = upgrade_bytes_};
   // Replicas that join get their ids from the cluster, so a file that lists any does not tell who
-  // the members are. Such a replica itself has just been told.
+  // the members are. The members of a later epoch than the first have come from the cluster.
   const bool any_joins = std::ranges::any_of(setup.cluster.nodes, [](const NodeConfig& node) {
     return node.kind == NodeKind::kReplica && node.joins;
   });
-  if (any_joins && !setup.node.joins) return options;
+  if (any_joins && setup.ring.epoch <= 1) return options;
   for (const auto& replica : setup.ring.learners) options.replicas.push_back(replica.id);
   return options;
 }

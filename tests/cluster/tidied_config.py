@@ -11,6 +11,7 @@ from file_cluster import FileCluster
 from nodes import perform
 from redis_clients import expect, require_clients
 from telemetry import gauge, snapshots
+from waiting import eventually
 
 REMOVED_STATUS = 3
 
@@ -67,6 +68,29 @@ def removed_replica_fails(cluster):
     assert "replica1 is not a member" in told, told
 
 
+def removed_replica_stops_limiting_memory(cluster):
+    """Any replica that restarts drops its limit, also if the file lists replicas that joined."""
+    def limit_mb():
+        return int(cluster.clients.cli("CONFIG", "GET", "maxmemory").split()[-1]) >> 20
+
+    before = limit_mb()
+    cluster.add_table("replica9", 'name = "replica9"\njoins = true\n')
+    shared = cluster.file.read_text()
+    cluster.file.write_text(shared + '[[services]]\nname = "kv"\nmemory_mb = 2\n'
+                            '[[services]]\nname = "btree"\n')
+    cluster.start("replica9")
+    cluster.said("replica9", "waits to be admitted")
+    cluster.file.write_text(shared)
+    cluster.change("add", "replica9")
+    eventually("the small replica sets the limit", lambda: limit_mb() == 2)
+    cluster.wait_until_healthy()
+    cluster.change("remove", "replica9")
+    expect(cluster.wait_for_exit("replica9"), 0)
+    cluster.delete_table("replica9")
+    cluster.restart("replica2")
+    eventually("the limit is back", lambda: limit_mb() == before)
+
+
 def replica_starts_before_the_acceptors(cluster):
     """It has nobody to ask for its place at first, and takes it once they run."""
     if not cluster.disk:
@@ -121,7 +145,8 @@ def main():
     annulus, durability = sys.argv[1:]
     require_clients()
     perform(FileCluster(annulus, durability), replica_is_replaced, removed_replica_fails,
-            replica_starts_before_the_acceptors, founders_leave)
+            removed_replica_stops_limiting_memory, replica_starts_before_the_acceptors,
+            founders_leave)
     return perform(FileCluster(annulus, durability), founder_missed_the_change,
                    removed_acceptor_fails)
 
