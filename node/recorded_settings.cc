@@ -24,6 +24,9 @@ using SettingLines = std::vector<std::string>;
 /// This setting may grow. The log may hold values that a smaller one has no room for.
 constexpr std::string_view kValueBytesKey = "[limits] value_bytes = ";
 
+/// The memory_mb of a release that did not record it. The operator writes this, so it may change.
+constexpr std::string_view kUpgradeKey = "upgrade_memory_mb = ";
+
 /// The number after `key`, or 0 if the line has another key.
 std::uint32_t number_after(std::string_view key, const std::string& line) {
   std::uint32_t number = 0;
@@ -122,24 +125,33 @@ Result<RecordedSettings> RecordedSettings::check(const NodeSetup& setup) {
     return line.starts_with("[cluster] id = ") && line != settings.lines_.front();
   });
   if (!foreign && !setup.bootstrap) settings.recorded_ = std::move(recorded).value();
-  settings.upgrade_bytes_.resize(cluster.services.size() + 1);
-  for (std::size_t id = 1; id <= cluster.services.size(); ++id) {
-    const std::string key = service_prefix(id) + "upgrade_memory_mb = ";
-    std::uint32_t memory_mb = upgrades ? cluster.services[id - 1].memory_mb : 0;
-    for (const std::string& line : settings.recorded_) {
-      if (!line.starts_with(key)) continue;
-      memory_mb = number_after(key, line);
-      settings.upgrade_bytes_[id] = std::uint64_t{memory_mb} << 20;
-    }
-    if (memory_mb != 0) settings.lines_.push_back(key + std::to_string(memory_mb));
-  }
+  settings.note_upgrade(upgrades ? cluster.services.size() : 0);
   for (const std::string& line : settings.recorded_) {
     if (std::ranges::count(settings.lines_, line) != 0) continue;
+    if (line.find(kUpgradeKey) != std::string::npos) continue;
     const std::uint32_t value_bytes = number_after(kValueBytesKey, line);
     if (value_bytes != 0 && value_bytes < cluster.limits.value_bytes) continue;
     return changed_setting(path, line, settings.lines_);
   }
   return settings;
+}
+
+/// The value is "unknown" until the operator puts in a number, which a replica asks for only if the
+/// old log does not fit into its memory_mb.
+void RecordedSettings::note_upgrade(std::size_t services_upgraded) {
+  for (std::size_t id = 1; id <= UINT8_MAX; ++id) {
+    const std::string key = service_prefix(id).append(kUpgradeKey);
+    bool upgraded = id <= services_upgraded;
+    std::uint32_t memory_mb = 0;
+    for (const std::string& line : recorded_) {
+      upgraded |= line.starts_with(key);
+      if (const std::uint32_t number = number_after(key, line); number != 0) memory_mb = number;
+    }
+    if (!upgraded) continue;
+    upgrade_bytes_.resize(id + 1);
+    upgrade_bytes_[id] = memory_mb != 0 ? std::uint64_t{memory_mb} << 20 : UINT64_MAX;
+    lines_.push_back(key + (memory_mb != 0 ? std::to_string(memory_mb) : "unknown"));
+  }
 }
 
 statemachine::LimitOptions RecordedSettings::limit_options(const NodeSetup& setup) const {

@@ -34,6 +34,7 @@ class RecordedSettings {
   statemachine::LimitOptions limit_options(const NodeSetup& setup) const;
 
  private:
+  void note_upgrade(std::size_t services_upgraded);
   Status write_file() const;
 
   std::string directory_;  // empty if the node records nothing

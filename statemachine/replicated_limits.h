@@ -24,8 +24,8 @@ struct LimitOptions {
   std::vector<consensus::NodeId> replicas = {};
   /// By service id, what this replica reports. Missing or 0 means all that it has reserved.
   std::vector<std::uint64_t> configured_bytes = {};
-  /// By service id, the limit under which this replica first replayed the log of an earlier
-  /// release, which holds no limit. Missing or 0 means that it is not known.
+  /// By service id, the confirmed limit of an earlier release, whose log holds none. Missing or 0
+  /// if it is not known; UINT64_MAX if, besides, the replica's own files are of that release.
   std::vector<std::uint64_t> upgrade_bytes = {};
   bool logs = true;  // changes are reported on stderr
 };

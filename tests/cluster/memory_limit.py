@@ -116,13 +116,19 @@ def writes_to_several_partitions(annulus, directory):
 
 
 def released_full_store(annulus, directory):
-    """A log without a limit keeps its results, also under another memory_mb later.
+    """A log without a limit drops no write until its limit is confirmed, and then keeps results.
 
     The release was given: SET of old, one and two; Client.fill(); EXPIRE of one, and refused ones
     of two and old; a transaction of a refused SET new and DEL key0; a refused SET lock A... NX;
     DEL key1 key2; and SET lock B... NX.
     """
     subprocess.run(["tar", "-xf", RELEASED, "-C", directory], check=True)
+    for _ in range(2):  # a service manager would start it again
+        run = dev(annulus, directory, 1)
+        assert run.says("`[[services]] 1 upgrade_memory_mb = N`", seconds=60), run.said
+        assert run.process.wait(timeout=60) == 1 and "ready" not in run.said, run.said
+    for path in Path(directory).glob("replica*/settings"):
+        path.write_text(path.read_text() + "[[services]] 1 upgrade_memory_mb = 1\n")
     for memory_mb in (1, 4):
         run = dev(annulus, directory, memory_mb)
         client = connect(run)
