@@ -4,7 +4,7 @@
 #include <algorithm>
 #include <chrono>
 #include <cstdio>
-#include <set>
+#include <map>
 #include <thread>
 
 #include "node/server.h"
@@ -28,16 +28,17 @@ struct WaitArguments {
   bool json = false;
 };
 
-using NodeNames = std::set<std::string>;
+/// A node that is named by itself counts as a server with one node.
+using AwaitedServers = std::vector<Server>;
 
-Result<NodeNames> resolve_names(const Config& config, const std::vector<std::string>& names) {
-  NodeNames nodes;
+Result<AwaitedServers> resolve_names(const Config& config, const std::vector<std::string>& names) {
+  AwaitedServers servers;
   for (const std::string& name : names) {
     const Result<Server> server = find_server(config, name);
     if (!server) return server.error();
-    for (const NodeConfig& node : server->nodes) nodes.insert(node.name);
+    servers.push_back(*server);
   }
-  return nodes;
+  return servers;
 }
 
 /// Whether the cluster would stop serving without `server` because other members are unhealthy. A
@@ -67,7 +68,7 @@ bool depends_on(const json& report, const Server& server) {
 
 /// What is still in the way, as sentences. `awaited` is empty if all nodes are awaited.
 std::vector<std::string> obstacles(const Config& config, const json& report,
-                                   const NodeNames& awaited) {
+                                   const AwaitedServers& awaited) {
   std::vector<std::string> all = report["waits"];
   if (!report["serves"].get<bool>()) {
     all.insert(all.begin(), report_summary(report));
@@ -75,12 +76,16 @@ std::vector<std::string> obstacles(const Config& config, const json& report,
   }
   if (awaited.empty()) return all;
   std::vector<std::string> own;
-  NodeNames absent = awaited;
-  for (const json& node : report["nodes"]) {
-    if (absent.erase(node["name"].get<std::string>()) == 0) continue;
-    own.insert(own.end(), node["problems"].begin(), node["problems"].end());
+  for (const Server& server : awaited) {
+    // A node that was removed may still be in the file, but the report does not list it.
+    bool listed = false;
+    for (const json& node : report["nodes"]) {
+      if (!server.has(node["name"].get<std::string>())) continue;
+      listed = true;
+      own.insert(own.end(), node["problems"].begin(), node["problems"].end());
+    }
+    if (!listed) own.push_back(server.name + " is neither running nor a member");
   }
-  for (const std::string& name : absent) own.push_back(name + " is neither running nor a member");
   if (!own.empty()) return own;
   for (const Server& server : servers_of(config.cluster)) {
     if (!depends_on(report, server)) continue;
@@ -108,7 +113,7 @@ int print_outcome(const WaitArguments& arguments, const json& report,
 }
 
 int wait_for_cluster(const WaitArguments& arguments, const Config& config,
-                     const NodeNames& awaited) {
+                     const AwaitedServers& awaited) {
   const auto begun = std::chrono::steady_clock::now();
   const std::chrono::duration<double> timeout(arguments.timeout_seconds);
   auto progress_at = begun;
@@ -129,8 +134,8 @@ int wait_for_cluster(const WaitArguments& arguments, const Config& config,
 
 int run_wait(const WaitArguments& arguments) {
   const Result<Config> config = load_config(arguments.file, ServiceNames::kAny);
-  const Result<NodeNames> awaited =
-      config ? resolve_names(*config, arguments.names) : Result<NodeNames>(config.error());
+  const Result<AwaitedServers> awaited =
+      config ? resolve_names(*config, arguments.names) : Result<AwaitedServers>(config.error());
   if (awaited) return wait_for_cluster(arguments, *config, *awaited);
   print_error(awaited.error().message);
   return 1;

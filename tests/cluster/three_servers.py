@@ -236,6 +236,8 @@ def removed_node_ends_alone(cluster):
     assert not (cluster.directory / "run-server1/replica1.sock").exists()
     assert 'node="replica1"' not in cluster.scrape()
     cluster.is_healthy("server1")
+    # The file still lists the replica, which must not hold up a rolling restart.
+    cluster.run("server1", "cluster", "wait", "--name", "server1", "--timeout", "60")
     cluster.serves()
 
 
