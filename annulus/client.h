@@ -12,6 +12,7 @@ using statemachine::Client;
 using statemachine::Completion;
 using statemachine::CompletionSink;
 using statemachine::kReadOnly;
+using statemachine::kStaleRead;
 using tools::RemoteCluster;
 using tools::RemoteOptions;
 

@@ -27,12 +27,10 @@
 #include "statemachine/service.h"
 #include "statemachine/state_machine.h"
 // No part of this, but they use the macros, and may be included after it.
-#include "consensus/effects.h"
 #include "dataplane/buffer.h"
 #include "dataplane/counters.h"
 #include "statemachine/btree/btree_codec.h"
 #include "statemachine/kv/kv_codec.h"
-#include "statemachine/recent_values.h"
 
 #pragma pop_macro("DCHECK")
 #pragma pop_macro("CHECK")

@@ -6,13 +6,7 @@
 #pragma once
 
 #include "annulus/service.h"
-
-#pragma push_macro("CHECK")
-#undef CHECK
-#define CHECK(condition) \
-  ((condition) ? (void)0 : ::annulus::check_failed(#condition, __FILE__, __LINE__))
 #include "statemachine/service_harness.h"
-#pragma pop_macro("CHECK")
 
 namespace annulus {
 

@@ -35,6 +35,7 @@
 #include "consensus/order_history.h"
 #include "consensus/port.h"
 #include "consensus/ring.h"
+#include "consensus/route.h"
 #include "dataplane/defect.h"
 
 namespace annulus::consensus {

@@ -33,6 +33,7 @@
 #include "consensus/log_pace.h"
 #include "consensus/membership.h"
 #include "consensus/relay_watch.h"
+#include "consensus/route.h"
 #include "consensus/submit_streams.h"
 
 namespace annulus::consensus {

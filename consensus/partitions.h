@@ -19,14 +19,6 @@
 
 namespace annulus::consensus {
 
-/// As many as there may be replicas.
-constexpr std::uint32_t kPartitionsMax = 16;
-
-/// The first `partitions` bits.
-constexpr PartitionMask first_partitions(std::uint32_t partitions) {
-  return PartitionMask{(std::uint64_t{1} << partitions) - 1};
-}
-
 /// Whether these are partitions that follow on each other, one at least.
 constexpr bool is_run(PartitionMask partitions) {
   const std::uint64_t bits = raw(partitions);

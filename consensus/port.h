@@ -8,6 +8,7 @@
 #include <span>
 #include <utility>
 
+#include "consensus/client_counters.h"
 #include "consensus/effects.h"
 #include "consensus/ring.h"
 #include "dataplane/counters.h"
@@ -33,22 +34,6 @@ struct Received {
   Slice head;
   dataplane::Frame frame;
   MessageType type{};
-};
-
-enum class PortCounter : std::uint8_t {
-  kDropTruncated,
-  kDropBadMagic,
-  kDropBadVersion,
-  kDropBadFlags,
-  kDropForeignCluster,
-  kDropForeignRing,
-  kDropTrailingBytes,
-  kDropBadChecksum,
-  kDropBadPayloadHash,
-  kDropBadMessage,  // the type's own validation failed
-  kDropOwnFrame,    // came back to its sender
-  kRelayed,
-  kCount,
 };
 
 /// Tells when a node may conclude from what it has not heard: once it has read all that arrived,

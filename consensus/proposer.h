@@ -8,6 +8,7 @@
 #include <cstdint>
 #include <vector>
 
+#include "consensus/client_counters.h"
 #include "consensus/effects.h"
 #include "consensus/messages.h"
 #include "consensus/repliers.h"
@@ -27,23 +28,6 @@ struct ProposerOptions {
   Nanos retransmit_after = 20 * kMillisecond;  // the slow retry, and the first timeout
   bool client_server = false;                  // values go to the first learner, which replies
   bool divided = false;  // no learner holds all `partitions`: each answers for those it holds
-};
-
-enum class ProposerCounter : std::uint8_t {
-  kProposed,
-  kReplied,
-  kAbandoned,      // given up unanswered
-  kRetransmitted,  // values sent again, to a new coordinator or because one lacked them
-  kGapResent,      // those of them that a probe showed to be lost
-  kRedirected,     // another coordinator was named
-  kTargetSilent,   // the coordinator left many probes in a row unanswered
-  kProbes,         // times that the acceptors were asked who coordinates
-  kQueries,        // replicas asked for a late reply
-  kOvertaken,      // values asked for after later ones were answered
-  kSlow,           // timeouts that were extended because data was still arriving
-  kSuspected,      // replicas whose reply was late
-  kDropAckStale,   // SubmitAck of another epoch, or not from whom we send to
-  kCount,
 };
 
 class Proposer {

@@ -6,6 +6,7 @@
 #include <cstdint>
 #include <vector>
 
+#include "consensus/messages.h"
 #include "consensus/ring.h"
 
 namespace annulus::consensus {

@@ -57,6 +57,14 @@ constexpr bool contains(PartitionMask all, PartitionMask some) {
   return (raw(some) & ~raw(all)) == 0;
 }
 
+/// As many as there may be replicas.
+constexpr std::uint32_t kPartitionsMax = 16;
+
+/// The first `partitions` bits.
+constexpr PartitionMask first_partitions(std::uint32_t partitions) {
+  return PartitionMask{(std::uint64_t{1} << partitions) - 1};
+}
+
 /// A value's name, apart from any ballot (T1). A proposer never uses an (epoch, sequence) twice,
 /// and an epoch outlives restarts (durable counter, or 64 random bits where nothing is durable).
 struct ValueId {

@@ -19,14 +19,21 @@
 #pragma once
 
 #include <functional>
-#include <map>
 #include <memory>
 #include <string>
 #include <vector>
+// Existing programs may rely on getting these from this header.
+#include <deque>
+#include <map>
+#include <thread>
 
+#include "consensus/ring.h"
+#include "dataplane/counters.h"
 #include "dataplane/local/local_transport.h"
+#include "dataplane/stage.h"
+#include "node/config.h"
 #include "node/gate.h"
-#include "node/node.h"
+#include "node/services.h"
 #include "statemachine/blocking_client.h"
 #include "statemachine/client.h"
 #include "statemachine/partitioned_client.h"
@@ -106,10 +113,10 @@ class Cluster {
   Gate& gate(const std::string& node);
 
   /// Where the stages run, a line a core. After start().
-  const std::string& plan() const { return cores_->text(); }
-  dataplane::Registry& registry() { return registry_; }
-  const ClusterConfig& config() const { return config_; }
-  const consensus::Configuration& ring() const { return ring_; }
+  const std::string& plan() const;
+  dataplane::Registry& registry();
+  const ClusterConfig& config() const;
+  const consensus::Configuration& ring() const;
 
   /// The state hash of each replica, all at the instance that the furthest has reached. While
   /// running; needs no more writes to be on their way than `patience` lets finish.
@@ -118,37 +125,10 @@ class Cluster {
   std::uint64_t replicas_apart() const;
 
  private:
+  struct Impl;
   explicit Cluster(const ClusterOptions& options);
-  Status find_logs();
-  Status make_nodes();
-  Result<std::unique_ptr<Node>> make(std::uint32_t index, const ServiceFactory& services);
-  std::vector<Cores::Entry> node_stages();
-  Result<std::vector<statemachine::StateHashes>> state_hashes_by(Nanos until);
 
-  ClusterConfig config_;
-  ProcessConfig process_;
-  std::uint32_t workers_;
-  consensus::Configuration ring_;
-  std::uint32_t clients_max_;
-  std::uint32_t clients_ = 0;
-  bool bootstrap_ = true;  // no acceptor has a log yet
-  dataplane::TscClock clock_;
-  dataplane::Registry registry_;
-  std::unique_ptr<dataplane::LocalSwitch> switch_;
-  ServiceFactory services_;
-  std::vector<std::unique_ptr<Node>> nodes_;
-  // Others may still refer to what these sent, and to what those counted.
-  std::vector<std::unique_ptr<Node>> retired_;
-  std::vector<std::unique_ptr<Cores>> retired_cores_;
-  std::vector<std::unique_ptr<statemachine::Client>> stage_clients_;
-  std::vector<std::unique_ptr<statemachine::PartitionedClient>> partitioned_clients_;
-  std::vector<std::unique_ptr<statemachine::BlockingClient>> blocking_clients_;
-  std::vector<Cores::Entry> own_stages_;
-  const bool gated_;
-  std::map<std::string, Gate> gates_;  // by node
-  std::vector<std::unique_ptr<GatedStage>> gated_stages_;
-  std::vector<std::unique_ptr<GatedStage>> retired_stages_;
-  std::unique_ptr<Cores> cores_;
+  const std::unique_ptr<Impl> impl_;
 };
 
 }  // namespace annulus::tools

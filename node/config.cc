@@ -4,6 +4,7 @@
 #include <map>
 #include <sstream>
 
+#include "consensus/messages.h"
 #include "dataplane/hash.h"
 
 namespace annulus::tools {

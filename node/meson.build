@@ -1,6 +1,9 @@
 # A cluster in one process: what embedders link.
 embed = static_library('embed', files(
     'cluster.cc',
+    'cluster_cores.cc',
+    'cluster_layout.cc',
+    'cluster_progress.cc',
     'config.cc',
     'guarded_service.cc',
     'log_file.cc',
@@ -32,7 +35,6 @@ public_headers += {'node': files(
   'cluster.h',
   'config.h',
   'gate.h',
-  'node.h',
   'remote_cluster.h',
   'services.h',
 )}

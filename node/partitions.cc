@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "consensus/partitions.h"
 #include "dataplane/hash.h"
 
 namespace annulus::tools {

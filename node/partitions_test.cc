@@ -12,6 +12,7 @@
 #include "node/services.h"
 #include "statemachine/btree/btree_codec.h"
 #include "statemachine/kv/kv_codec.h"
+#include "statemachine/worker.h"
 
 namespace annulus::tools {
 namespace {

@@ -50,12 +50,35 @@ Result<Endpoint> address_towards(const Endpoint& there) {
   return Endpoint{ntohl(address.sin_addr.s_addr), ntohs(address.sin_port)};
 }
 
+struct RemoteCluster::Impl {
+  Impl(Config loaded, RemoteOptions chosen)
+      : config(std::move(loaded)),
+        options(std::move(chosen)),
+        ring(client_configuration(config.cluster)) {}
+
+  Result<dataplane::Transport*> open_transport();
+  Result<dataplane::Transport*> next_at_address();
+  bool reads_only(std::uint8_t service, std::string_view command);
+
+  const Config config;
+  const RemoteOptions options;
+  const consensus::Configuration ring;
+  dataplane::TscClock clock;
+  std::vector<std::unique_ptr<dataplane::Transport>> transports;  // outlive the clients
+  std::size_t transports_used = 0;  // of those that were opened together, at options.address
+  std::vector<std::unique_ptr<statemachine::BlockingClient>> blocking_clients;
+  std::vector<std::unique_ptr<statemachine::Client>> clients;
+  statemachine::BlockingClient* caller = nullptr;  // the client behind call()
+  // By id, the services that call() asks whether a command only reads.
+  std::map<std::uint8_t, std::unique_ptr<statemachine::Service>> asked;
+};
+
 RemoteCluster::RemoteCluster(Config config, RemoteOptions options)
-    : config_(std::move(config)),
-      options_(std::move(options)),
-      ring_(client_configuration(config_.cluster)) {}
+    : impl_(std::make_unique<Impl>(std::move(config), std::move(options))) {}
 
 RemoteCluster::~RemoteCluster() = default;
+
+const ClusterConfig& RemoteCluster::config() const { return impl_->config.cluster; }
 
 Result<std::unique_ptr<RemoteCluster>> RemoteCluster::open(const std::string& config_path,
                                                            const RemoteOptions& options) {
@@ -79,12 +102,12 @@ Result<std::unique_ptr<RemoteCluster>> RemoteCluster::open(const std::string& co
 }
 
 Result<std::uint8_t> RemoteCluster::service(const std::string& name) const {
-  if (const std::uint8_t id = service_id(config_.cluster.services, name); id != 0) return id;
+  if (const std::uint8_t id = service_id(impl_->config.cluster.services, name); id != 0) return id;
   std::string names;
-  for (const ServiceConfig& service : config_.cluster.services) {
+  for (const ServiceConfig& service : impl_->config.cluster.services) {
     names += (names.empty() ? "" : ", ") + service.name;
   }
-  return Error{config_.path + ": has no service '" + name + "'; " +
+  return Error{impl_->config.path + ": has no service '" + name + "'; " +
                (names.empty() ? "list the services that its nodes run in [[services]]"
                               : "its services are: " + names)};
 }
@@ -93,29 +116,30 @@ Result<statemachine::BlockingClient::Reply> RemoteCluster::call(const std::strin
                                                                 std::string_view command) {
   const auto id = this->service(service);
   if (!id) return id.error();
-  if (caller_ == nullptr) {
+  if (impl_->caller == nullptr) {
     const auto made = make_blocking_client();
     if (!made) return made.error();
-    caller_ = *made;
+    impl_->caller = *made;
   }
-  if (reads_only(*id, command)) {
-    auto reply = caller_->call(*id, statemachine::kReadOnly, std::as_bytes(std::span(command)));
+  if (impl_->reads_only(*id, command)) {
+    auto reply =
+        impl_->caller->call(*id, statemachine::kReadOnly, std::as_bytes(std::span(command)));
     // The nodes may have other code, by which it writes: then it was not executed.
     if (!reply || reply->status != statemachine::CommandStatus::kMalformed) return reply;
   }
-  return caller_->call(*id, command);
+  return impl_->caller->call(*id, command);
 }
 
-bool RemoteCluster::reads_only(std::uint8_t service, std::string_view command) {
-  const auto [asked, first] = asked_.try_emplace(service);
+bool RemoteCluster::Impl::reads_only(std::uint8_t service, std::string_view command) {
+  const auto [entry, first] = asked.try_emplace(service);
   if (first) {
-    const ServiceConfig& config = config_.cluster.services[service - 1];
+    const ServiceConfig& named = config.cluster.services[service - 1];
     const std::vector<std::string>& known = service_names();
-    if (std::ranges::count(known, config.name) != 0) {
-      asked->second = std::move(service_factory({config})()[1]);
+    if (std::ranges::count(known, named.name) != 0) {
+      entry->second = std::move(service_factory({named})()[1]);
     }
   }
-  return asked->second != nullptr && only_reads(*asked->second, std::as_bytes(std::span(command)));
+  return entry->second != nullptr && only_reads(*entry->second, std::as_bytes(std::span(command)));
 }
 
 bool only_reads(const statemachine::Service& service, std::span<const std::byte> body) {
@@ -125,64 +149,66 @@ bool only_reads(const statemachine::Service& service, std::span<const std::byte>
   return !accesses.empty() && std::ranges::none_of(accesses, &statemachine::Access::write);
 }
 
-Result<dataplane::Transport*> RemoteCluster::open_transport() {
-  if (!options_.address.empty()) return next_at_address();
+Result<dataplane::Transport*> RemoteCluster::Impl::open_transport() {
+  if (!options.address.empty()) return next_at_address();
   for (int tries = 1;; ++tries) {
-    const auto address = address_towards(config_.cluster.nodes.front().address);
+    const auto address = address_towards(config.cluster.nodes.front().address);
     if (!address) return address.error();
-    auto opened = tools::open_transport(config_.cluster, client_node(options_, *address));
+    auto opened = tools::open_transport(config.cluster, client_node(options, *address));
     if (!opened && tries == kPortTries) return opened.error();
     if (!opened) continue;
-    transports_.push_back(std::move(opened).value());
-    return transports_.back().get();
+    transports.push_back(std::move(opened).value());
+    return transports.back().get();
   }
 }
 
 /// A DPDK port's queues are fixed when it starts, so the first client opens the transports of all.
-Result<dataplane::Transport*> RemoteCluster::next_at_address() {
-  if (transports_used_ == options_.clients_max) {
-    return Error{"all " + std::to_string(options_.clients_max) + " clients at " + options_.address +
+Result<dataplane::Transport*> RemoteCluster::Impl::next_at_address() {
+  if (transports_used == options.clients_max) {
+    return Error{"all " + std::to_string(options.clients_max) + " clients at " + options.address +
                  " are in use; raise RemoteOptions::clients_max"};
   }
-  if (transports_.empty()) {
-    const auto first = dataplane::parse_endpoint(options_.address);
+  if (transports.empty()) {
+    const auto first = dataplane::parse_endpoint(options.address);
     if (!first) return first.error();
-    if (first->port + std::uint64_t{options_.clients_max} > 65'536) {
-      return Error{options_.address + ": there are not enough ports above this one for " +
-                   std::to_string(options_.clients_max) +
+    if (first->port + std::uint64_t{options.clients_max} > 65'536) {
+      return Error{options.address + ": there are not enough ports above this one for " +
+                   std::to_string(options.clients_max) +
                    " clients; choose a lower port in RemoteOptions::address"};
     }
-    Server clients{"client", {}};
-    for (Endpoint address = *first; clients.nodes.size() < options_.clients_max; ++address.port) {
-      clients.nodes.push_back(client_node(options_, address));
+    Server server{"client", {}};
+    for (Endpoint address = *first; server.nodes.size() < options.clients_max; ++address.port) {
+      server.nodes.push_back(client_node(options, address));
     }
-    auto opened = open_transports(config_.cluster, clients);
+    auto opened = open_transports(config.cluster, server);
     if (!opened) return opened.error();
-    transports_ = std::move(opened).value();
+    transports = std::move(opened).value();
   }
-  return transports_[transports_used_++].get();
+  return transports[transports_used++].get();
 }
 
 Result<statemachine::BlockingClient*> RemoteCluster::make_blocking_client() {
-  const auto transport = open_transport();
+  const auto transport = impl_->open_transport();
   if (!transport) return transport.error();
-  blocking_clients_.push_back(std::make_unique<statemachine::BlockingClient>(
-      client_options(config_.cluster, consensus::kNoNode, config_.process.compress,
-                     config_.process.reads),
-      ring_, **transport, clock_));
-  return blocking_clients_.back().get();
+  impl_->blocking_clients.push_back(std::make_unique<statemachine::BlockingClient>(
+      client_options(impl_->config.cluster, consensus::kNoNode, impl_->config.process.compress,
+                     impl_->config.process.reads),
+      impl_->ring, **transport, impl_->clock));
+  return impl_->blocking_clients.back().get();
 }
 
 Result<statemachine::Client*> RemoteCluster::make_client(
     statemachine::CompletionSink& sink,
     const std::function<void(statemachine::ClientOptions&)>& adjust) {
-  const auto transport = open_transport();
+  const auto transport = impl_->open_transport();
   if (!transport) return transport.error();
-  statemachine::ClientOptions options = client_options(
-      config_.cluster, consensus::kNoNode, config_.process.compress, config_.process.reads);
+  statemachine::ClientOptions options =
+      client_options(impl_->config.cluster, consensus::kNoNode, impl_->config.process.compress,
+                     impl_->config.process.reads);
   if (adjust) adjust(options);
-  clients_.push_back(std::make_unique<statemachine::Client>(options, ring_, **transport, sink));
-  return clients_.back().get();
+  impl_->clients.push_back(
+      std::make_unique<statemachine::Client>(options, impl_->ring, **transport, sink));
+  return impl_->clients.back().get();
 }
 
 }  // namespace annulus::tools

@@ -70,25 +70,13 @@ class RemoteCluster {
       statemachine::CompletionSink& sink,
       const std::function<void(statemachine::ClientOptions&)>& adjust = {});
 
-  const ClusterConfig& config() const { return config_.cluster; }
+  const ClusterConfig& config() const;
 
  private:
+  struct Impl;
   RemoteCluster(Config config, RemoteOptions options);
-  Result<dataplane::Transport*> open_transport();
-  Result<dataplane::Transport*> next_at_address();
-  bool reads_only(std::uint8_t service, std::string_view command);
 
-  const Config config_;
-  const RemoteOptions options_;
-  const consensus::Configuration ring_;
-  dataplane::TscClock clock_;
-  std::vector<std::unique_ptr<dataplane::Transport>> transports_;  // the clients go first
-  std::size_t transports_used_ = 0;  // of those that were opened together, at options_.address
-  std::vector<std::unique_ptr<statemachine::BlockingClient>> blocking_clients_;
-  std::vector<std::unique_ptr<statemachine::Client>> clients_;
-  // Of call(): what it sends by, and by id the services that it asks whether a command only reads.
-  statemachine::BlockingClient* caller_ = nullptr;
-  std::map<std::uint8_t, std::unique_ptr<statemachine::Service>> asked_;
+  const std::unique_ptr<Impl> impl_;
 };
 
 /// Whether the service says that the command reads something, and writes nothing. One of which it

@@ -14,17 +14,21 @@
 // perhaps nothing else that is new.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <memory>
 #include <span>
 #include <string>
 
-#include "consensus/port.h"
-#include "consensus/proposer.h"
+#include "consensus/client_counters.h"
 #include "consensus/ring.h"
 #include "dataplane/stage.h"
 #include "dataplane/transport.h"
 #include "statemachine/batch.h"
+
+namespace annulus::consensus {
+class Greeter;
+}
 
 namespace annulus::statemachine {
 

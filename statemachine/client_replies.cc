@@ -3,6 +3,7 @@
 #include <bit>
 #include <cstring>
 
+#include "consensus/partitions.h"
 #include "statemachine/client_impl.h"
 
 namespace annulus::statemachine {

@@ -11,7 +11,7 @@
 #include <span>
 #include <vector>
 
-#include "consensus/partitions.h"
+#include "consensus/types.h"
 #include "statemachine/owned_service.h"
 
 namespace annulus::statemachine {

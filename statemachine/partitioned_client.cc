@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "dataplane/random_epoch.h"
+#include "statemachine/lane_transports.h"
 
 namespace annulus::statemachine {
 

@@ -13,10 +13,11 @@
 #include <vector>
 
 #include "statemachine/client.h"
-#include "statemachine/lane_transports.h"
 #include "statemachine/partition_map.h"
 
 namespace annulus::statemachine {
+
+class LaneTransports;
 
 class PartitionedClient final : public dataplane::Stage {
  public:

@@ -63,7 +63,10 @@ class ServiceHarness {
       commands[i] = {&headers[i], std::as_bytes(std::span{bodies[i]})};
     }
     execute(commands, replies);
-    CHECK(replies.count() == bodies.size());
+    // Programs may include this header after annulus/service.h, which leaves CHECK undefined.
+    if (replies.count() != bodies.size()) {
+      check_failed("replies.count() == bodies.size()", __FILE__, __LINE__);
+    }
     std::vector<Answer> answers;
     for (const Replies::Entry& entry : replies.entries()) {
       const std::span<const std::byte> bytes = replies.bytes(entry);

@@ -1,11 +1,13 @@
 #!/usr/bin/env python3
 """House rules that a machine can check, over every file of the tree: line, file and function
-length, layers, words that promise work instead of doing it, and clang-format."""
+length, layers, which headers are installed, words that promise work instead of doing it, and
+clang-format."""
 
 import re
 import shutil
 import subprocess
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -20,6 +22,26 @@ LAYERS = {
     "recovery": ["dataplane", "consensus", "statemachine", "recovery"],
     "proxy": ["dataplane", "consensus", "statemachine", "proxy"],
     "node": ["dataplane", "consensus", "statemachine", "recovery", "proxy", "node"],
+}
+# The headers that programs are offered: those that the manual or an example has ever named for
+# them, and the earlier paths of some. docs/embedding.md says what is promised.
+OFFERED = {
+    "annulus": "client cluster main service testing",
+    "dataplane": "hash",
+    "statemachine": "btree/btree_codec conditional_group kv/kv_codec on_demand owned_harness "
+                    "service",
+    "tools": "cluster config gate remote_cluster services",
+}
+# The headers that the offered ones may include, because they define the types in their signatures
+# or members. Every other header belongs to the engine. Adding one here commits us to keeping it.
+SUPPORTING = {
+    "consensus": "client_counters ring types",
+    "dataplane": "buffer clock counters frame local/local_transport result spsc_ring stage "
+                 "transport wire_int",
+    "node": "cluster config gate remote_cluster services",
+    "statemachine": "batch blocking_client client copy_check owned_service partition_map "
+                    "partitioned_client segment service_harness state_hash state_machine "
+                    "state_stream",
 }
 BANNED = re.compile(r"\b(TODO|FIXME|XXX|HACK|for now|temporar(?:y|ily)|work in progress)\b", re.I)
 
@@ -78,6 +100,44 @@ def complaints(path):
             yield f"{name}:{number}: liburing belongs in recovery only"
 
 
+def header_paths(by_folder: dict[str, str]) -> set[str]:
+    return {f"{folder}/{name}.h" for folder, names in by_folder.items() for name in names.split()}
+
+
+def installed_headers() -> set[str]:
+    """The headers that the meson.build files add to `public_headers`."""
+    lists = r"public_headers \+?= \{'([\w/]*)': files\((.*?)\)\}"
+    builds = [ROOT / "meson.build", *(path for folder in [*LAYERS, "tools"]
+                                      for path in (ROOT / folder).rglob("meson.build"))]
+    return {str(Path(folder, name)) for build in builds
+            for folder, names in re.findall(lists, build.read_text(), re.S)
+            for name in re.findall(r"'(.+?)'", names)}
+
+
+def public_header_complaints() -> Iterator[str]:
+    """Exactly the offered headers and what they include are installed, and none is the engine's."""
+    needed = header_paths(OFFERED)
+    allowed = needed | header_paths(SUPPORTING)
+    unread = sorted(needed)
+    while unread:
+        name = unread.pop()
+        for include in re.findall(r'^#include ["<](\S+\.h)[">]', (ROOT / name).read_text(), re.M):
+            if include in needed or not (ROOT / include).exists():
+                continue
+            if include in allowed:
+                needed.add(include)
+                unread.append(include)
+            else:
+                yield f"{name}: a public header may not include the engine's {include}"
+    installed = installed_headers()
+    for name in sorted(needed - installed):
+        yield f"{name}: is public but not installed; add it to public_headers in meson.build"
+    for name in sorted(installed - needed):
+        yield f"{name}: is installed but not public; remove it from public_headers in meson.build"
+    for name in sorted(allowed - needed):
+        yield f"{name}: no offered header includes it any more, which may break programs"
+
+
 def unformatted(files):
     if shutil.which("clang-format") is None:
         yield "clang-format is missing: apt-get install clang-format"
@@ -95,6 +155,7 @@ def unformatted(files):
 def main():
     files = sources()
     found = [line for path in files for line in complaints(path)]
+    found += public_header_complaints()
     found += unformatted([path for path in files if path.suffix != ".py"])
     print("\n".join(found))
     print(f"{len(files)} files, {len(found)} complaints")

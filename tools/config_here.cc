@@ -5,6 +5,7 @@
 
 #include <filesystem>
 
+#include "dataplane/frame.h"
 #include "dataplane/udp/udp_socket.h"
 #include "node/server.h"
 #include "proxy/password.h"

@@ -7,7 +7,10 @@
 #include <cstdio>
 #include <future>
 
+#include "dataplane/core_map.h"
 #include "node/cluster.h"
+#include "statemachine/parallelizer.h"
+#include "statemachine/recovery_modes.h"
 #include "tools/command_line.h"
 #include "tools/config_command.h"
 #include "tools/process_log.h"

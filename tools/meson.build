@@ -82,7 +82,6 @@ public_headers += {'tools': files(
   'cluster.h',
   'config.h',
   'gate.h',
-  'node.h',
   'remote_cluster.h',
   'services.h',
 )}

@@ -7,6 +7,9 @@
 #include <csignal>
 #include <new>
 
+// This comes first, because annulus/main.h would leave CHECK undefined for the engine's headers.
+#include "dataplane/result.h"
+// The program's interface and its subcommands.
 #include "annulus/main.h"
 #include "dataplane/frame.h"
 #include "dataplane/mapping.h"

@@ -14,6 +14,7 @@
 #include <random>
 #include <thread>
 
+#include "dataplane/core_loop.h"
 #include "perf/bench/experiment.h"
 #include "perf/bench/workload.h"
 #include "tools/command_line.h"

@@ -8,6 +8,7 @@
 #include <string>
 #include <vector>
 
+#include "dataplane/core_map.h"
 #include "dataplane/dpdk/dpdk.h"
 #include "perf/bench/experiment.h"
 #include "perf/bench/network_run.h"

@@ -9,6 +9,7 @@
 
 #include "consensus/messages.h"
 #include "consensus/port.h"
+#include "consensus/route.h"
 #include "dataplane/frame.h"
 #include "dataplane/hash.h"
 #include "dataplane/local/local_transport.h"

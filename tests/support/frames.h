@@ -12,6 +12,7 @@
 #include "consensus/effects.h"
 #include "consensus/port.h"
 #include "consensus/ring.h"
+#include "consensus/route.h"
 #include "dataplane/hash.h"
 
 namespace annulus::support {

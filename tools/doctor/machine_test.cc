@@ -9,6 +9,7 @@
 #include <atomic>
 #include <thread>
 
+#include "dataplane/frame.h"
 #include "dataplane/udp/udp_socket.h"
 #include "tools/doctor/fake_machine.h"
 #include "tools/doctor/nodes.h"
