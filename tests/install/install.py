@@ -1,8 +1,9 @@
 #!/usr/bin/env python3
 """Installs the build into an empty directory, and does there what docs/embedding.md says: every
 command of that page, in its order. Also, that its code is that of the examples, that the public
-headers mix with all others and with macros of one's own, and that CMake finds them; and that
-compatible.cc compiles.
+headers mix with all others and with macros of one's own, and that CMake finds them; that
+compatible.cc compiles and links; and that the examples of earlier releases still work. Those are
+kept unchanged in released/, as `git archive` wrote them.
 
 usage: install.py BUILD_DIRECTORY SOURCE_DIRECTORY
 """
@@ -25,7 +26,7 @@ target_link_libraries(headers annulus::annulus)
 
 class Installed:
     def __init__(self, build, source, place):
-        self.place, self.home = place, f"{place}/home"
+        self.place = place
         subprocess.run(["meson", "install", "-C", build, "--no-rebuild", "--quiet", "--destdir",
                         place], check=True)
         descriptions = list(Path(place).rglob("annulus.pc"))
@@ -35,8 +36,12 @@ class Installed:
         text = descriptions[0].read_text()
         descriptions[0].write_text(re.sub("^prefix=", f"prefix={place}", text, flags=re.M))
         self.environment = {**os.environ, "PKG_CONFIG_PATH": str(descriptions[0].parent)}
-        Path(self.home).mkdir()
-        for example in Path(source, "tools/example").glob("*.cc"):
+        self.start_with_examples(Path(source))
+
+    def start_with_examples(self, source: Path) -> None:
+        """Later commands run in a new directory that holds only the examples of `source`."""
+        self.home = tempfile.mkdtemp(dir=self.place)
+        for example in (source / "tools/example").glob("*.cc"):
             shutil.copy(example, self.home)
 
     def run(self, command):
@@ -71,7 +76,7 @@ def follow(page, installed):
     running = []
     try:
         for command in commands:
-            command = command.replace("/tmp/", f"{installed.place}/")
+            command = command.replace("/tmp/", f"{installed.home}/data-")
             if " dev " in command:
                 stop(running)
                 cluster = command.split("--dir ")[1].split()[0]
@@ -97,15 +102,15 @@ def stop(running):
 
 
 def headers_mix(installed):
-    """The public ones leave a macro of the same name alone; any other may follow them."""
+    """A program keeps its own CHECK macro, and may include any header after annulus/service.h."""
     root = next(Path(installed.place).rglob("include/annulus"))
     public = sorted((root / "annulus").glob("*.h"))
     assert len(public) == 5, public
-    inner = root / "statemachine/client_sessions.h"  # of the client, and for nobody else
-    others = sorted(set(root.rglob("*.h")) - set(public) - {inner})
-    lines = ["#define CHECK 17", *(f"#include <annulus/{path.name}>" for path in public),
-             "static_assert(CHECK == 17);", "#undef CHECK",
+    others = sorted(set(root.rglob("*.h")) - set(public))
+    lines = ["#define CHECK 17", "#include <annulus/service.h>",
              *(f'#include "{path.relative_to(root)}"' for path in others),
+             *(f"#include <annulus/{path.name}>" for path in public),
+             "static_assert(CHECK == 17);",
              "int main() { return annulus::tools::service_names().size() == 2 ? 0 : 1; }"]
     Path(installed.home, "headers.cc").write_text("\n".join(lines) + "\n")
     Path(installed.home, "CMakeLists.txt").write_text(LISTS)
@@ -127,7 +132,26 @@ def older_standard_is_one_error(installed):
 def programs_keep_compiling(source, installed):
     """Also those that take warnings for errors."""
     shutil.copy(Path(source, "tests/install/compatible.cc"), installed.home)
-    installed.run("c++ -std=c++20 -Wall -Wextra -Werror -fsyntax-only compatible.cc "
+    installed.run("c++ -std=c++20 -Wall -Wextra -Werror -o compatible compatible.cc "
+                  "$(pkg-config --cflags --libs annulus)")
+
+
+def unpack_examples(source: str, commit: str, installed: Installed) -> Path:
+    """Returns the tree of a release's examples, which later commands then build."""
+    tree = Path(installed.place, commit)
+    shutil.unpack_archive(Path(source, f"tests/install/released/examples_{commit}.tar.xz"), tree)
+    installed.start_with_examples(tree)
+    return tree
+
+
+def released_examples_work(source: str, installed: Installed) -> None:
+    """Each is built and run with the commands that its release gave."""
+    unpack_examples(source, "4893782", installed)
+    installed.run("c++ -std=c++20 counter.cc $(pkg-config --cflags --libs annulus); ./a.out")
+    tree = unpack_examples(source, "06c1935", installed)
+    follow(tree / "docs/embedding.md", installed)
+    # The order book is a service without a program.
+    installed.run(f"c++ -std=c++20 -c -I{tree} {tree}/statemachine/examples/order_book.cc "
                   "$(pkg-config --cflags annulus)")
 
 
@@ -140,6 +164,7 @@ def main():
         follow(page, installed)
         older_standard_is_one_error(installed)
         programs_keep_compiling(source, installed)
+        released_examples_work(source, installed)
         if shutil.which("cmake"):
             headers_mix(installed)
         else:
