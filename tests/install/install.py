@@ -119,6 +119,17 @@ def headers_mix(installed):
     installed.run("cmake/headers")
 
 
+def jemalloc_is_optional(installed: Installed) -> None:
+    """Programs get it, unless they opt out as docs/install.md says. Runs after headers_mix()."""
+    installed.run("ldd cmake/headers | grep libjemalloc")
+    installed.run("cmake -B cmake -DANNULUS_JEMALLOC=OFF . >cmake.log; cmake --build cmake "
+                  ">cmake.log; cmake/headers; ! ldd cmake/headers | grep libjemalloc")
+    installed.run("c++ -std=c++20 -c seats.cc $(pkg-config --cflags annulus)")
+    link = "c++ seats.o $(pkg-config {} --libs annulus); ./a.out --help >/dev/null; "
+    installed.run(link.format("") + "ldd a.out | grep libjemalloc")
+    installed.run(link.format("--define-variable=allocator=-lc") + "! ldd a.out | grep libjemalloc")
+
+
 def older_standard_is_one_error(installed):
     """Which says what is needed."""
     for header in ("client", "cluster", "main", "service", "testing"):
@@ -167,8 +178,9 @@ def main():
         released_examples_work(source, installed)
         if shutil.which("cmake"):
             headers_mix(installed)
+            jemalloc_is_optional(installed)
         else:
-            print("not tried, for there is no cmake: the headers with CMake")
+            print("not tried, for there is no cmake: the headers with CMake, and the allocator")
         binaries = list(Path(place).rglob("bin/annulus"))
         subprocess.run([binaries[0], "--help"], check=True, stdout=subprocess.DEVNULL, timeout=20)
     return 0
