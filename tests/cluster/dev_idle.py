@@ -45,15 +45,22 @@ def turns(annulus, directory):
             for group in snapshot["groups"] if group["stage"] == "core"}
 
 
+def turns_per_second(annulus, directory):
+    """The rate of the busiest core during half a second."""
+    begun, before = time.monotonic(), turns(annulus, directory)
+    time.sleep(0.5)
+    after = turns(annulus, directory)
+    most = max(after[core] - before[core] for core in after.keys() & before.keys())
+    return most / (time.monotonic() - begun)
+
+
 def sleeps_while_idle(annulus, directory, pids):
     time.sleep(1)
-    begun, cpu, before = time.monotonic(), cpu_seconds(pids), turns(annulus, directory)
-    time.sleep(4)
-    after = turns(annulus, directory)
-    seconds = time.monotonic() - begun
-    share = (cpu_seconds(pids) - cpu) / seconds
-    rate = max(after[core] - before[core] for core in after.keys() & before.keys()) / seconds
-    print(f"idle: {100 * share:.1f} % of a core, at most {rate:.0f} turns a second on each")
+    begun, cpu = time.monotonic(), cpu_seconds(pids)
+    # An idle proxy still orders a few commands of its own, and cores poll for 100 ms after each.
+    rate = statistics.median(turns_per_second(annulus, directory) for _ in range(8))
+    share = (cpu_seconds(pids) - cpu) / (time.monotonic() - begun)
+    print(f"idle: {100 * share:.1f} % of a core, {rate:.0f} turns a second on the busiest")
     assert share < CPU_SHARE_MAX and rate < TURNS_PER_SECOND_MAX
 
 

@@ -20,10 +20,14 @@ from waiting import eventually
 REPLICAS = ("replica1", "replica2")
 
 
+def launch(fragile, directory):
+    return subprocess.Popen([fragile, "dev", "--dir", directory, "--durability", "disk",
+                             "--log-mb", "32", "--per-node"], stdout=subprocess.PIPE,
+                            stderr=subprocess.STDOUT, text=True)
+
+
 def start(fragile, directory):
-    dev = subprocess.Popen([fragile, "dev", "--dir", directory, "--durability", "disk",
-                            "--log-mb", "32", "--per-node"], stdout=subprocess.PIPE,
-                           stderr=subprocess.STDOUT, text=True)
+    dev = launch(fragile, directory)
     said = []
     for line in dev.stdout:
         said.append(line)
@@ -69,7 +73,10 @@ def main():
         killer.communicate()
         stop(dev)
 
-        dev = start(fragile, directory)
+        for replica in REPLICAS:
+            Path(directory, f"{replica}.log").write_text("")
+        # `dev` gives up if both replicas end before it is ready.
+        dev = launch(fragile, directory)
         assert killer_named(directory) == name, "it ends them at every start"
         stop(dev)
 

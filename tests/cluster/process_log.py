@@ -187,6 +187,7 @@ def hub_survives(cluster):
 
 
 if __name__ == "__main__":
+    signal.signal(signal.SIGHUP, signal.SIG_DFL)  # Under nohup, every child would ignore it.
     sys.exit(perform(Nodes(sys.argv[1]), lines_have_timestamps, journal_gets_no_timestamps,
                      broken_outputs, nobody_reads, last_lines_get_out, node_outlives_its_terminal,
                      dev_ends_only_with_its_terminal, *[hub_survives] * ("hub" in sys.argv[2:])))
