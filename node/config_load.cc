@@ -190,7 +190,7 @@ class Loader {
     const bool known = std::ranges::count(offered, service.name) != 0;
     if (known && !has_ordered_keys(service.name)) {
       reader.note("partitions_begin",
-                  where + ": its keys have no order in which partitions could begin; remove it");
+                  where + ": its keys are not ordered, so partitions have no first key; remove it");
     } else if (begin.size() != wanted || !std::ranges::is_sorted(begin, std::less_equal<>())) {
       reader.note("partitions_begin",
                   where + " lists " + std::to_string(begin.size()) + " keys; it must be " +
@@ -223,8 +223,8 @@ class Loader {
       if (node.address.port != 0 && (address == 0 || address >> 28 >= 0xe)) {
         reader.note("address", "'address' in " + where + " is " +
                                    dataplane::to_string(node.address) +
-                                   "; not 0.0.0.0, nor a multicast or broadcast address, but the "
-                                   "one of its machine at which the others reach it");
+                                   "; write the address at which the other nodes reach its "
+                                   "machine, not 0.0.0.0 or a multicast or broadcast address");
       }
       if (kind == NodeKind::kReplica) partitions(reader, node);
       if (kind == NodeKind::kProxy) {
@@ -278,15 +278,15 @@ class Loader {
       }
       if (other.id == node.id && consensus::raw(node.id) != 0) {
         reader.note("id", "node id " + std::to_string(consensus::raw(node.id)) + by +
-                              "ids are never shared nor reused");
+                              "ids are never shared or reused");
       }
       if (other.address == node.address && node.address.port != 0) {
         reader.note("address", "address " + dataplane::to_string(node.address) + by +
                                    "give each node its own address or port");
       }
       if (other.directory == node.directory && !node.directory.empty()) {
-        reader.note("directory",
-                    "directory " + quoted(node.directory) + by + "what a node keeps is its own");
+        reader.note("directory", "directory " + quoted(node.directory) + by +
+                                     "give each node its own directory");
       }
       if (share_listen_address(node, other)) {
         reader.note("listen", "address " + dataplane::to_string(node.listen) + by +
@@ -342,8 +342,8 @@ class Loader {
     const toml::table* const process = root_.table("process");
     if (process != nullptr && (*process)["reads"].value<std::string>() == "stale") {
       reader.note("reads",
-                  "'reads' in [process] is 'stale', which nobody chooses for others: a connection "
-                  "does for itself, with the command READONLY; leave 'ordered' or 'index' here");
+                  "'reads' in [process] is 'stale', which each connection must choose for itself, "
+                  "with the command READONLY; write 'ordered' or 'index' here");
     } else {
       reader.choice("reads", kWaysToRead, reads);
     }
@@ -380,7 +380,7 @@ class Loader {
         count_founders(config_.cluster, NodeKind::kReplica) < replicas) {
       mistakes_.note(nullptr,
                      "joins = true has no meaning with mode = \"client-server\": there are no "
-                     "acceptors to ask for a place");
+                     "acceptors that could admit the node");
     }
     const std::vector<ServiceConfig>& services = config_.cluster.services;
     const bool redis = service_id(services, "kv") != 0 || service_id(services, "btree") != 0;

@@ -82,13 +82,12 @@ void tell(std::string_view what) {
     for (const std::byte byte : command.body.first(std::min(kBytesShown, command.body.size()))) {
       (text << " ").number(static_cast<std::uint64_t>(byte), 16, 2);
     }
-    text
-        << (command.body.size() > kBytesShown ? " ..." : "")
-        << "\n  Every replica that executes it will end so, at every start. To pass it over, write "
-           "skip = [\"";
+    text << (command.body.size() > kBytesShown ? " ..." : "")
+         << "\n  Every replica that executes it will crash, at every start. To skip the command, "
+            "write skip = [\"";
     name_command(text, command);
-    text << "\"] into the service's table in [[services]], on all nodes, and start them all again: "
-            "it is then refused\n";
+    text << "\"] in the service's [[services]] table on all nodes, and restart them all. The "
+            "command is then refused\n";
   } else {
     text << "ended this process (" << what << ") after it had answered its commands\n";
   }
@@ -166,9 +165,9 @@ class FirstCopy {
       found_ = check_.copy_segments(*make());
       if (found_.ok() && wrote_ && check_.bytes() == 0) {
         std::fprintf(stderr,
-                     "warning: service '%s' has executed commands that write, and its segments are "
-                     "empty: what it keeps elsewhere, or behind their used_bytes, is in no copy of "
-                     "its state, and lost with this process\n",
+                     "warning: service '%s' has executed writes, but its segments are empty. Data "
+                     "outside the segments, or beyond their used_bytes, is not part of any "
+                     "checkpoint or state transfer, and is lost when this process ends\n",
                      service_.name());
       }
     }
@@ -300,9 +299,9 @@ Status check_command_name(const std::string& name) {
                         : colon != std::string::npos && only(name.substr(0, colon), "0123456789") &&
                               only(rest, "0123456789");
   if (good) return {};
-  return Error{"'" + name +
-               "' names no command; copy what the process printed that it ended, as "
-               "\"81:17\""};
+  return Error{
+      "'" + name +
+      "' names no command; copy the id from the replica's crash message, such as \"81:17\""};
 }
 
 std::unique_ptr<Service> guard_service(std::unique_ptr<Service> service, const std::string& name,

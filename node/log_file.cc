@@ -93,7 +93,7 @@ std::optional<recovery::LogIdentity> identity_if_unused(recovery::Disk& disk) {
 Status reuse_for_bootstrap(const std::string& path, const recovery::LogIdentity& identity) {
   const Error refusal{path +
                       ": exists, so this acceptor may have promised and voted; start it without "
-                      "--bootstrap. If this is to be a new cluster, move the file away first"};
+                      "--bootstrap. To create a new cluster instead, move the file away first"};
   auto disk = UringDisk::open(path, 0);  // locks it
   if (!disk) return disk.error();
   const auto written_by = identity_if_unused(**disk);
@@ -174,11 +174,10 @@ Result<std::unique_ptr<AcceptorLog>> open_log(const ClusterConfig& cluster, std:
   }
   const bool exists = std::filesystem::exists(path, failure);
   if (start == LogStart::kAgain && !exists) {
-    return Error{
-        path +
-        ": does not exist. If this acceptor ever ran, its promises and votes are lost: give "
-        "it back its directory, or start it with --join, to be admitted as a new one. A new "
-        "cluster is created with --bootstrap on all its acceptors"};
+    return Error{path +
+                 ": does not exist. If this acceptor ever ran, its promises and votes are lost: "
+                 "restore its directory, or start it with --join so that it is admitted as a new "
+                 "member. A new cluster is created with --bootstrap on all its acceptors"};
   }
   if (!exists) {
     std::uint64_t incarnation = 0;

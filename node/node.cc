@@ -180,10 +180,9 @@ class AcceptorHost final : public Node {
 Result<std::unique_ptr<Node>> make_acceptor(const NodeSetup& setup,
                                             const RecordedSettings& recorded) {
   if (setup.bootstrap && setup.node.joins) {
-    return Error{
-        setup.node.name +
-        ": has joins = true, so it is none of those that the cluster is created with: start "
-        "it without --bootstrap, and have it admitted with `annulus cluster add`"};
+    return Error{setup.node.name +
+                 ": has joins = true, so it is not an initial member: start it without "
+                 "--bootstrap, and add it with `annulus cluster add`"};
   }
   std::unique_ptr<recovery::AcceptorLog> log;
   if (setup.cluster.durability == Durability::kDisk) {
@@ -463,10 +462,10 @@ std::string replica_memory_plan(const ClusterConfig& cluster, const NodeConfig& 
   return LearnerNode::memory_plan(learner) +
          Worker::memory_plan(worker_options(cluster, node, workers)) +
          std::to_string(copy_bytes(cluster, services)) +
-         " bytes: a copy of the state, given or fetched (touched only then, and given back)\n" +
+         " bytes: a copy of the state during a state transfer (released afterwards)\n" +
          (cluster.durability == Durability::kDisk
               ? std::to_string(recovery::OrderFile::memory_bytes()) +
-                    " bytes: what its disk is to keep of the order\n"
+                    " bytes: ordered commands that wait to be written to disk\n"
               : "");
 }
 

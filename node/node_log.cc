@@ -45,12 +45,12 @@ Result<std::unique_ptr<recovery::AcceptorLog>> open_node_log(const NodeSetup& se
   std::error_code failure;
   std::filesystem::rename(path, aside, failure);
   if (failure) {
-    return Error{path + ": is of a member that was taken out, and cannot be renamed (" +
+    return Error{path + ": belongs to a member that was removed, and cannot be renamed (" +
                  failure.message() + "); move it away, and start the acceptor with --join again"};
   }
   std::printf(
-      "%s: was taken out of the cluster and comes as a new member; its old log is %s, which "
-      "nobody needs any more\n",
+      "%s: was removed from the cluster and joins as a new member; its old log is now %s, which "
+      "you may delete\n",
       setup.node.name.c_str(), aside.c_str());
   return open_log(setup.cluster, founders, setup.node, LogStart::kJoin, settings);
 }

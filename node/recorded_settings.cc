@@ -81,10 +81,11 @@ Error changed_setting(const std::string& path, const std::string& recorded,
                       const SettingLines& present) {
   const std::string key = recorded.substr(0, recorded.find(" = ")) + " = ";
   const auto now = std::ranges::find_if(present, [&](auto& line) { return line.starts_with(key); });
-  return Error{path + ": the data was written with `" + recorded + "`, but the configuration " +
-               (now == present.end() ? "lacks that" : "says `" + *now + "`") +
-               ". Replaying the log could then give other results than clients were told. Restore "
-               "the setting, or see \"Settings that cannot change\" in the manual"};
+  return Error{
+      path + ": the data was written with `" + recorded + "`, but the configuration " +
+      (now == present.end() ? "lacks that" : "says `" + *now + "`") +
+      ". Replaying the log could then give results that differ from those that clients received. "
+      "Restore the setting, or see \"Settings that cannot change\" in the manual"};
 }
 
 Status write_durably(const std::string& path, const std::string& text) {

@@ -50,7 +50,7 @@ Status check_name(const ServiceMaker& maker, const std::vector<ServiceMaker>& ma
                  "' cannot be the name of a service: use letters, digits, '-' and '_'"};
   }
   if (!maker.redis && (name == "kv" || name == "btree")) {
-    return Error{"'" + name + "' is a service of Annulus itself: give yours another name"};
+    return Error{"'" + name + "' is the name of a built-in service: give yours another name"};
   }
   const auto same = [&](const ServiceMaker& other) { return other.name == name; };
   if (std::count_if(makers.begin(), makers.end(), same) > 1) {

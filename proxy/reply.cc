@@ -183,7 +183,7 @@ std::string_view error_text(CommandStatus status) {
     case CommandStatus::kNotSent:
       return "ERR not executed: the cluster did not take the command before its deadline";
     default:
-      return "ERR the cluster refused the command; this is a fault of the proxy, please report it";
+      return "ERR the cluster refused the command; this is a bug in the proxy, please report it";
   }
 }
 

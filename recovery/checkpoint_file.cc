@@ -68,10 +68,10 @@ Status CheckpointFile::expect_own(const CheckpointHead& head) const {
       head.cluster != identity_.cluster
           ? " of another cluster, or from when the state was divided into other partitions"
           : ", and this is replica " + std::to_string(raw(identity_.node));
-  return Error{disk_->name() + ": is the state of replica " + std::to_string(head.node) + whose +
-               "; give each replica a 'directory' of its own, and leave 'joins' as it was when "
-               "that was written. If another replica has the state, move the file away: this one "
-               "fetches it"};
+  return Error{disk_->name() + ": holds the state of replica " + std::to_string(head.node) + whose +
+               "; give each replica a 'directory' of its own, and do not change 'joins' after the "
+               "first start. If another replica has the state, move the file away, and this "
+               "replica will fetch the state"};
 }
 
 Status CheckpointFile::restore(statemachine::StateSink& state) {
@@ -83,7 +83,7 @@ Status CheckpointFile::restore(statemachine::StateSink& state) {
     if (!found) return found.error();
     if (*found == HeadState::kDamaged) {
       options_.tell("warning: " + disk_->name() +
-                    ": the head of a checkpoint is torn or damaged, and is passed over");
+                    ": the head of a checkpoint is torn or damaged, and is ignored");
     }
     used |= *found != HeadState::kUnused;
     if (*found != HeadState::kValid) continue;
@@ -103,10 +103,9 @@ Status CheckpointFile::restore(statemachine::StateSink& state) {
   listed_.clear();  // nothing of what was passed over may be listed again
   if (!heads.empty()) state.give_up();
   if (used) {
-    options_.tell(
-        "warning: " + disk_->name() +
-        ": no checkpoint in it is whole. The replica starts without one: it executes what "
-        "the acceptors' logs have, or fetches its state from another replica");
+    options_.tell("warning: " + disk_->name() +
+                  ": it holds no intact checkpoint. The replica starts without one: it replays the "
+                  "acceptors' logs, or fetches its state from another replica");
   }
   return {};
 }
@@ -116,14 +115,14 @@ Status CheckpointFile::fits(const CheckpointHead& head, const Status& status) co
   if (status) return {};
   return Error{disk_->name() + ": the checkpoint of instance " + std::to_string(head.instance) +
                " does not fit this replica's services: " + status.error().message +
-               ". Start it with the services and sizes in its config that it had"};
+               ". Start it with the [[services]] and sizes that it had before"};
 }
 
 void CheckpointFile::tell_damage(const CheckpointHead& head, const std::string& what,
                                  const std::string& how) const {
   options_.tell("warning: " + disk_->name() + ": " + what + " of the checkpoint of instance " +
-                std::to_string(head.instance) + " is damaged; an older one is looked for (" + how +
-                ")");
+                std::to_string(head.instance) +
+                " is damaged; the replica looks for an older checkpoint (" + how + ")");
 }
 
 /// False if any of it is damaged.
@@ -132,7 +131,7 @@ Result<bool> CheckpointFile::load(const CheckpointHead& head, statemachine::Stat
     return Error{disk_->name() + ": holds a state of " + std::to_string(head.bytes >> 20) +
                  " MiB, and this replica has room for " +
                  std::to_string(options_.state_bytes_max >> 20) +
-                 " MiB: raise 'memory_mb' of its services to what it was"};
+                 " MiB: raise 'memory_mb' of its services to the former value"};
   }
   if (!read_list(*disk_, head, listed_)) {
     tell_damage(head, "the list", "it cannot be read, or does not match its checksum");
@@ -388,8 +387,8 @@ void CheckpointFile::fail(const std::string& what) {
   failed_ = true;
   if (std::exchange(told_, true)) return;
   options_.tell("error: " + disk_->name() + ": a checkpoint was not written: " + what +
-                ". The last one stays, and is tried to be replaced again and again; meanwhile the "
-                "acceptors' logs fill. Mend the disk, or make room on it");
+                ". The previous checkpoint is kept and the replica keeps trying, but meanwhile the "
+                "acceptors' logs fill up. Free space on the disk, or replace it");
 }
 
 void CheckpointFile::take_done() {

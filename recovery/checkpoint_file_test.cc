@@ -232,7 +232,7 @@ TEST_F(CheckpointFileTest, WhereNothingIsWholeAllIsWrittenAnew) {
   ASSERT_EQ(write(), CheckpointProgress::kDone);
   platter_->bytes[kSegmentsAt * kBlockBytes] ^= std::byte{1};
   ASSERT_EQ(open(), "");
-  EXPECT_NE(complaints.find("no checkpoint in it is whole"), std::string::npos) << complaints;
+  EXPECT_NE(complaints.find("it holds no intact checkpoint"), std::string::npos) << complaints;
   EXPECT_TRUE(restored_.first.empty());
   ASSERT_EQ(write(), CheckpointProgress::kDone);
   ASSERT_EQ(open(), "");
@@ -252,7 +252,8 @@ TEST_F(CheckpointFileTest, DamageIsToldAndTheOlderOneIsUsed) {
   platter_->bytes[at] ^= std::byte{1};
   ASSERT_EQ(open(), "");
   expect_restored(older);
-  EXPECT_NE(complaints.find("is damaged; an older one is looked for"), std::string::npos)
+  EXPECT_NE(complaints.find("is damaged; the replica looks for an older checkpoint"),
+            std::string::npos)
       << complaints;
   change(5);
   ASSERT_EQ(write(), CheckpointProgress::kDone);
@@ -291,7 +292,7 @@ TEST_F(CheckpointFileTest, AFlippedBitIsToldFromAStaleSlot) {
   };
   for (const std::size_t at : {std::size_t{0}, std::size_t{60}, slot.size() - 1}) {  // 60: the seal
     slot[at] ^= std::byte{4};
-    expect_told("bits of it have changed");
+    expect_told("it has changed since it was written");
     slot[at] ^= std::byte{4};
   }
   std::ranges::copy(older, slot.begin());
@@ -353,7 +354,7 @@ TEST_F(CheckpointFileTest, BothHeadsTornIsToldAsNoCheckpoint) {
   for (int i = 0; i < 2; ++i) ASSERT_EQ(write(), CheckpointProgress::kDone);
   for (const std::uint64_t head : kHeadAt) platter_->bytes[head * kBlockBytes] ^= std::byte{1};
   ASSERT_EQ(open(), "");
-  EXPECT_NE(complaints.find("no checkpoint in it is whole"), std::string::npos) << complaints;
+  EXPECT_NE(complaints.find("it holds no intact checkpoint"), std::string::npos) << complaints;
 }
 
 TEST_F(CheckpointFileTest, AFullOrBrokenDiskCostsTheNewOneOnly) {
@@ -388,7 +389,7 @@ TEST_F(CheckpointFileTest, AWholeOneThatFitsNoServiceIsRefused) {
   restored_.served = 2;
   const std::string refusal = open();
   EXPECT_NE(refusal.find("no such service"), std::string::npos) << refusal;
-  EXPECT_NE(refusal.find("Start it with the services"), std::string::npos) << refusal;
+  EXPECT_NE(refusal.find("Start it with the [[services]]"), std::string::npos) << refusal;
   restored_.served = 1;
   ASSERT_EQ(open(), "");
   expect_restored(state_);

@@ -54,8 +54,8 @@ Result<HeadState> read_head(Disk& disk, std::uint32_t copy, CheckpointHead& head
   if (head.version == 0 || head.version > kCheckpointVersion) {
     return Error{disk.name() + ": is a checkpoint of format " + std::to_string(head.version) +
                  ", and this release reads formats up to " + std::to_string(kCheckpointVersion) +
-                 ". Nothing is wrong with it: run the release that wrote it, or move the file "
-                 "away, and the replica fetches its state from another one"};
+                 ". The file is not damaged: run the release that wrote it, or move the file away, "
+                 "and the replica fetches its state from another one"};
   }
   return HeadState::kValid;
 }
@@ -98,7 +98,7 @@ Status unseal(const CheckpointSegment& segment, std::span<std::byte> content) {
   if (!has_header(content)) return Error{kWithoutSeal};
   const std::uint64_t found = seal_of(content);
   if (std::popcount(found ^ segment.hash) <= kRottenBitsMax) {
-    return Error{"bits of it have changed since it was written"};
+    return Error{"its checksum shows that it has changed since it was written"};
   }
   const auto& header = *reinterpret_cast<const statemachine::SegmentHeader*>(content.data());
   if (found == 0 && header.magic == statemachine::kSegmentMagic) return Error{kWithoutSeal};

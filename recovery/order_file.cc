@@ -307,8 +307,8 @@ void OrderFile::fail(const std::string& what) {
   switch_.reset();
   waiting_from_ = waiting_below_;
   tell_("warning: " + disk_->name() + ": " + what +
-        ". Nothing is lost, but until it is started again this replica keeps no log of the order: "
-        "its next start takes longer. Mend the disk, or make room on it");
+        ". Nothing is lost, but this replica stops logging ordered commands until it is restarted, "
+        "so its next start takes longer. Free space on the disk, or replace it");
 }
 
 Nanos OrderFile::poll(Nanos now) {

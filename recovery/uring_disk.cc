@@ -256,7 +256,7 @@ Result<int> open_file(const std::string& path, int flags) {
                   "put it on a file system that has O_DIRECT, such as ext4 or xfs");
   }
   return failed(path, "cannot be opened", errno,
-                "the 'directory' of the node must exist, and this user may write to it");
+                "the node's 'directory' must exist, and this user must be able to write to it");
 }
 
 /// Takes the space at once, so that a disk that is too small is found before it is written to; 0 or
@@ -295,7 +295,9 @@ Status lock(const std::string& path, int file) {
     if (flock(file, LOCK_EX | LOCK_NB) == 0) return {};
     usleep(10'000);
   }
-  return Error{path + ": is in use by another process; a node runs once. Stop the other one"};
+  return Error{path +
+               ": is in use by another process, so this node is probably running already. Stop the "
+               "other process"};
 }
 
 /// What a killed process wrote last may be only in the drive's cache. Who starts after it vouches

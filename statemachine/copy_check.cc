@@ -40,16 +40,15 @@ Status CopyCheck::copy_segments(Service& to) {
 Error CopyCheck::fault(const std::string& what) const {
   const char* const mend =
       saves_
-          ? "save() must write all that answers depend on, in an order that is the same on every "
-            "replica (that of an unordered container is not), and load() must read just that"
+          ? "save() must write everything that replies depend on, in the same order on every "
+            "replica (an unordered container does not have one), and load() must read exactly that"
       : bytes_ == 0
-          ? "its segments are empty: all that answers depend on must lie in them, and "
-            "used_bytes in the header of each say where that ends"
-          : "all that answers depend on must lie in its segments, before their used_bytes, "
-            "and on_segments_installed() make the rest from that";
+          ? "its segments are empty: everything that replies depend on must be stored in them, and "
+            "used_bytes in each header must say where the data ends"
+          : "everything that replies depend on must be stored in its segments, within their "
+            "used_bytes, and on_segments_installed() must rebuild the rest from them";
   return Error{"service '" + std::string(from_.name()) +
-               "' would lose state in a copy, as replicas and the disk have it: " + what + ". " +
-               mend};
+               "' would lose state in a checkpoint or state transfer: " + what + ". " + mend};
 }
 
 }  // namespace annulus::statemachine

@@ -30,9 +30,10 @@ void expect_told(const std::string& told, std::initializer_list<const char*> par
 TEST(CopyCheck, FindsWhatIsNotInSegments) {
   EXPECT_EQ(tally(Fault::kNone), "");
   expect_told(tally(Fault::kBeside), {"service 'tally' would lose state", "has another hash",
-                                      "must lie in its segments, before their used_bytes"});
-  expect_told(tally(Fault::kUnhashed), {"command 4: ", "the copy answers", "must lie in its"});
-  expect_told(tally(Fault::kNoUsedBytes), {"its segments are empty", "used_bytes in the header"});
+                                      "must be stored in its segments, within their used_bytes"});
+  expect_told(tally(Fault::kUnhashed),
+              {"command 4: ", "the copy answers", "must be stored in its"});
+  expect_told(tally(Fault::kNoUsedBytes), {"its segments are empty", "used_bytes in each header"});
 }
 
 /// Counts by name; "?" and a name only asks.
@@ -73,8 +74,8 @@ TEST(CopyCheck, FindsWhatIsNotSaved) {
   std::vector<std::string> commands;
   for (int i = 0; i < 40; ++i) commands.push_back("name" + std::to_string(i % 20));
   EXPECT_EQ(copy_fault<Ordered>(commands), "");
-  expect_told(copy_fault<Unordered>(commands), {"has another hash", "save() must write all",
-                                                "that of an unordered container is not"});
+  expect_told(copy_fault<Unordered>(commands), {"has another hash", "save() must write everything",
+                                                "an unordered container does not have one"});
   expect_told(copy_fault<Forgetful>(commands), {"the copy answers '1' (ok), not 'name5", "save()"});
   expect_told(copy_fault<Ordered>({"a", "?a", "?b"}), {"command 3 changes the state"});
 }

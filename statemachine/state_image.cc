@@ -117,11 +117,12 @@ class PartsSink final : public StateSink {
   Status add(std::uint8_t service, std::span<const std::byte> segment) override {
     const SegmentStore* store = parts_.store(service);
     if (store == nullptr) {
-      return Error{"it has state of service " + std::to_string(service) + ", and there is none"};
+      return Error{"it has state of service " + std::to_string(service) +
+                   ", which this replica does not run"};
     }
     if (Status sound = store->verify(segment); !sound) return sound;
     if (store->count() == store->count_max()) {
-      return Error{"service " + std::to_string(service) + " has less room than its state takes"};
+      return Error{"service " + std::to_string(service) + " has too little memory for its state"};
     }
     return parts_.install(service, segment);
   }

@@ -177,10 +177,11 @@ class MachineService final : public Service {
                               std::to_string(state_bytes_max_ >> 20) + " that its memory_mb allows";
     if (writer.full()) {
       release_segments();
-      return Error{takes + ": raise that on all nodes, or have the service forget something"};
+      return Error{takes + ": raise memory_mb on all nodes, or delete some of the service's data"};
     }
     if (bytes > state_bytes_max_ / 4 * 3) {
-      std::fprintf(stderr, "warning: %s; no copy can be made of more\n", takes.c_str());
+      std::fprintf(stderr, "warning: %s; a larger state cannot be checkpointed or transferred\n",
+                   takes.c_str());
     }
     return {};
   }
@@ -197,9 +198,10 @@ class MachineService final : public Service {
     machine_->load(reader);
     if (reader.more()) reader.fail("it leaves some of what save() wrote unread");
     if (!reader.status()) {
-      return Error{"load() of service '" + name_ +
-                   "' does not take the state: " + reader.status().error().message +
-                   ". It has to read just what save() wrote, of this program or an older one"};
+      return Error{
+          "load() of service '" + name_ +
+          "' does not take the state: " + reader.status().error().message +
+          ". It must read exactly what save() wrote, in this or an older version of the program"};
     }
     release_segments();
     return {};

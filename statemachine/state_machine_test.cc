@@ -170,7 +170,7 @@ TEST(StateMachine, CopierSaysThatThereIsNoCopy) {
   StateCopier copier({sessions, services}, exchange);
   for (int i = 0; i < 100; ++i) copier.step(1u << 20);
   EXPECT_EQ(copier.pass(), StateCopier::Pass::kFailed);
-  EXPECT_NE(copier.status().error().message.find("raise that"), std::string::npos);
+  EXPECT_NE(copier.status().error().message.find("raise memory_mb"), std::string::npos);
 }
 
 }  // namespace

@@ -181,7 +181,7 @@ void Worker::go_on_restoring() {
       if (rings_.state->standing() == StateExchange::Standing::kDamaged) break;
       if (rings_.state->relearning().lost.load(std::memory_order_relaxed)) {
         std::fputs(
-            "warning: the logs have gone on past this replica's checkpoint; it fetches the state "
+            "warning: the logs were trimmed beyond this replica's checkpoint; it fetches the state "
             "of another replica\n",
             stderr);
       } else {

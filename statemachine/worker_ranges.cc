@@ -35,7 +35,7 @@ bool Worker::go_on_fetching() {
     if (options_.tells) {
       std::fprintf(stderr,
                    "warning: this replica cannot fetch its state by ranges: %s. It fetches a whole "
-                   "copy, for which its peer stands still\n",
+                   "copy, during which its peer pauses\n",
                    fetch_->status().error().message.c_str());
     }
     counters_[WorkerCounter::kRangesGivenUp].add();

@@ -87,7 +87,7 @@ void Worker::give_up_copies() {
 void Worker::end_install(StateInstaller::Outcome outcome) {
   const bool emptied = installer_->emptied();
   if (emptied) {
-    std::fprintf(stderr, "error: the state of another replica is of no use here: %s\n",
+    std::fprintf(stderr, "error: the state fetched from another replica cannot be installed: %s\n",
                  installer_->status().error().message.c_str());
   }
   const std::vector<LeftOut> left_out = installer_->left_out();

@@ -78,7 +78,7 @@ int show_status(const ClusterArguments& arguments, const Config& config) {
     const bool found = std::find(done.begin(), done.end(), arguments.operation) != done.end();
     if (!arguments.json) {
       std::printf("operation %llu: %s\n", static_cast<unsigned long long>(arguments.operation),
-                  found ? "done" : "not done, or longer ago than the last eight");
+                  found ? "done" : "not done, or older than the last eight operations");
     }
     if (!found) return kNotDone;
   }

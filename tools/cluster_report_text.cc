@@ -124,8 +124,8 @@ void print_report(const json& report) {
   for (const auto& [name, answer] : report["by_node"].items()) {
     if (!answer.value("majority_lost", false)) continue;
     std::printf(
-        "%s: %s: so many acceptors have lost their votes that nothing can be decided any "
-        "more; see its log\n",
+        "%s: %s: too many acceptors have lost their votes, so nothing can be decided; see its "
+        "log\n",
         name.c_str(), answer["standing"].get<std::string>().c_str());
   }
   for (const auto& [name, refused] : report["refusals"].items()) {

@@ -140,11 +140,11 @@ void add_config_command(CLI::App& app, int& status) {
 
   CLI::App* check_command =
       config->add_subcommand("check",
-                             "Report every mistake with its line, and what keeps its nodes from "
-                             "starting on this machine; exit 1 if there is anything");
+                             "Report every mistake with its line, and anything that would keep the "
+                             "nodes from starting on this machine; exit 1 if there is a problem");
   check_command->add_option("file", arguments->file, "Configuration file")->required();
   check_command->add_option("--name", arguments->name,
-                            "Whether this server or node can start here");
+                            "Also check that this server or node can start on this machine");
   check_command->add_flag("--json", arguments->json, "Report as one JSON object");
   CLI::App* show_command = config->add_subcommand(
       "show", "Print the effective configuration, with core plans and memory");

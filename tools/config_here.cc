@@ -76,8 +76,8 @@ std::vector<const NodeConfig*> nodes_here(const Config& config, const std::strin
 std::vector<std::string> faults_here(const Config& config, const std::string& name) {
   if (config.cluster.transport == TransportKind::kLocal) {
     return {config.path +
-            ": transport 'local' joins nodes of one process only, and `annulus node` runs one; set "
-            "transport = \"udp\" or \"dpdk\" in [cluster]"};
+            ": transport 'local' connects only nodes in the same process, so `annulus node` cannot "
+            "use it; set transport = \"udp\" or \"dpdk\" in [cluster]"};
   }
   std::vector<std::string> all;
   if (config.cluster.transport == TransportKind::kDpdk && name.empty()) return all;

@@ -208,7 +208,8 @@ TEST(ConfigMistakes, BadAddress) {
   expect_error(with("127.0.0.1:4102", "127.0.0.1"), "c.toml:14: ", "for example 10.0.0.1:4000");
   expect_error(with("127.0.0.1:4102", "127.0.0.256:1"), "c.toml:14: ", "not an endpoint");
   expect_error(with("127.0.0.1:4102", "239.1.1.1:7"), "c.toml:14: ", "multicast");
-  expect_error(with("127.0.0.1:4102", "0.0.0.0:7"), "c.toml:14: ", "at which the others reach it");
+  expect_error(with("127.0.0.1:4102", "0.0.0.0:7"),
+               "c.toml:14: ", "at which the other nodes reach");
   expect_error(with("127.0.0.1:4102", "255.255.255.255:7"), "c.toml:14: ", "broadcast");
   expect_error(with("239.10.0.1:4100", "10.0.0.1:4100"), "c.toml:5: ", "239.0.0.0/8");
 }
@@ -246,7 +247,7 @@ TEST(ConfigMistakes, PartitionsThatNobodyOrTooManyHold) {
   const std::string tree = "[[services]]\nname = \"btree\"\npartitions_begin = ";
   expect(divided("[0, 1]") + tree + "[7, 9]\n", "lists 2 keys; it must be 1");
   expect(divided("[0, 1]") + "[[services]]\nname = \"kv\"\npartitions_begin = [7]\n",
-         "its keys have no order");
+         "its keys are not ordered");
 }
 
 TEST(ConfigMistakes, NodeNameThatIsNoFileName) {

@@ -149,8 +149,8 @@ int run(const Arguments& arguments) {
   if (files && arguments.directory.empty()) {
     status = Error{
         offers_redis()
-            ? "--processes and --durability disk keep files: name a directory for them with --dir"
-            : "nodes keep files: name a directory for them with --dir"};
+            ? "--processes and --durability disk write files: name a directory for them with --dir"
+            : "the nodes write files: name a directory for them with --dir"};
   } else if (!files && !arguments.directory.empty()) {
     status = Error{"--dir: nothing is kept there without --processes or --durability disk"};
   } else if (!disk && arguments.log_mb != 0) {
@@ -188,14 +188,15 @@ void add_redis_options(CLI::App& dev, Arguments& arguments, CLI::Option* process
       ->check(CLI::Range(1, 65'535))
       ->capture_default_str();
   dev.add_option("--password-file", arguments.password_file,
-                 "File whose only line is the password that clients must give; otherwise that of "
-                 "$ANNULUS_PASSWORD, or none")
+                 "File whose only line is the clients' password. The default is $ANNULUS_PASSWORD, "
+                 "or no password")
       ->check(CLI::ExistingFile);
-  CLI::Option* runtime =
-      dev.add_option("--runtime", arguments.runtime,
-                     "Directory of the socket that `annulus top` asks; with --processes it is DIR");
+  CLI::Option* runtime = dev.add_option(
+      "--runtime", arguments.runtime,
+      "Directory for the telemetry socket that `annulus top` reads; with --processes it is DIR");
   runtime->excludes(processes);
-  dev.add_option("--replicas", arguments.replicas, "Of each partition; one takes half the memory")
+  dev.add_option("--replicas", arguments.replicas,
+                 "Replicas of each partition; 1 halves the memory needed")
       ->check(CLI::Range(1, 2))
       ->capture_default_str()
       ->excludes(processes);
@@ -204,20 +205,22 @@ void add_redis_options(CLI::App& dev, Arguments& arguments, CLI::Option* process
 void add_process_options(CLI::App& dev, Arguments& arguments) {
   CLI::Option* processes = dev.add_flag(
       "--processes", arguments.processes,
-      (offers_redis() ? "" : "Always: nothing else could reach the nodes of one process. ") +
-          std::string("Three servers, a process each. Writes DIR/cluster.toml, DIR/pids and logs; "
-                      "a process that was killed is started again by: ") +
+      (offers_redis()
+           ? ""
+           : "Always on, because native clients cannot reach nodes within one process. ") +
+          std::string("Run three servers as separate processes, and write DIR/cluster.toml, "
+                      "DIR/pids and logs. Restart a killed process with: ") +
           program_name() + " node --config DIR/cluster.toml --name NAME");
   CLI::Option* per_node =
       dev.add_flag("--per-node", arguments.per_node,
-                   "A process for each node, so that single ones can be killed");
+                   "Run each node in its own process, so that nodes can be killed separately");
   CLI::Option* transport = dev.add_option("--transport", arguments.transport, "Between processes")
                                ->check(CLI::IsMember({"udp", "memif"}))
                                ->capture_default_str();
-  CLI::Option* mtu =
-      dev.add_option("--mtu", arguments.mtu,
-                     "Between processes. Otherwise 1500 over memif, and the loopback's over udp")
-          ->check(CLI::Range(dataplane::kMtuMin, dataplane::kMtuMax));
+  CLI::Option* mtu = dev.add_option("--mtu", arguments.mtu,
+                                    "MTU between processes. The default is 1500 over memif, and "
+                                    "the loopback's MTU over udp")
+                         ->check(CLI::Range(dataplane::kMtuMin, dataplane::kMtuMax));
   if (!offers_redis()) return;
   add_redis_options(dev, arguments, processes);
   for (CLI::Option* option : {per_node, transport, mtu}) option->needs(processes);
@@ -267,29 +270,30 @@ Status wait_until_served(const dataplane::Endpoint& proxy, const StopSignals& si
 void add_dev_command(CLI::App& app, int& status) {
   auto arguments = std::make_shared<Arguments>();
   CLI::App* dev = app.add_subcommand(
-      "dev", "A cluster on this machine until interrupted; prints `ready` when it serves");
+      "dev", "Run a cluster on this machine until interrupted, and print `ready` when it serves");
   add_process_options(*dev, *arguments);
   dev->add_option("--dir", arguments->directory,
                   "Where --processes and --durability disk keep their files");
-  dev->add_option("--durability", arguments->durability,
-                  "What votes survive; with disk, a cluster that is in DIR is started again")
+  dev->add_option(
+         "--durability", arguments->durability,
+         "Where acceptors keep their votes; with disk, an existing cluster in DIR is restarted")
       ->check(CLI::IsMember({"memory", "disk"}))
       ->capture_default_str();
   dev->add_option("--log-mb", arguments->log_mb,
-                  "With disk: each acceptor's log in MiB, at least; those that are there grow. "
-                  "Otherwise " +
+                  "With disk: the size of each acceptor's log in MiB; existing logs grow to it. "
+                  "The default is " +
                       std::to_string(kDevLogMb) +
-                      ", and up to as much more when they are nearly full")
+                      ", and a log that is nearly full grows by up to that much")
       ->check(CLI::Range(1u, 1u << 20));
   dev->add_option("--memory-mb", arguments->memory_mb,
-                  "State that each service may hold, in MiB. Otherwise " +
+                  "Memory limit of each service, in MiB. The default is " +
                       std::to_string(ServiceConfig{}.memory_mb))
       ->check(CLI::Range(1u, 1u << 17));
   dev->add_option("--partitions", arguments->partitions,
-                  "In which the state is divided, each with two replicas. Otherwise 1")
+                  "Number of partitions (shards), each with its own replicas. The default is 1")
       ->check(CLI::Range(1u, kDevPartitionsMax));
   dev->add_option("--workers", arguments->workers,
-                  "CPUs on which each replica executes, a worker on each, as 0-3")
+                  "CPUs for each replica's workers, one worker per CPU, such as 0-3")
       ->check([](const std::string& text) {
         const auto cpus = dataplane::parse_cpu_list(text);
         return cpus ? std::string() : cpus.error().message;
@@ -297,7 +301,7 @@ void add_dev_command(CLI::App& app, int& status) {
   dev->add_option("--execution", arguments->execution, "How these workers share the commands")
       ->check(CLI::IsMember(statemachine::execution_mode_names()));
   dev->add_option("--recovery", arguments->recovery,
-                  "With disk: when replicas that start again answer")
+                  "With disk: how a restarted replica recovers its state")
       ->check(CLI::IsMember(statemachine::recovery_mode_names()));
   dev->add_option("--idle", arguments->idle,
                   "What cores do without work. With doze they sleep while no client uses the "

@@ -79,8 +79,8 @@ Status expect_no_processes(const std::string& directory) {
   const auto config = load_config(path);
   if (config && config->cluster.durability != Durability::kDisk) return {};
   return Error{path +
-               ": is of a cluster that runs as several processes; start it with --processes, or "
-               "name another directory with --dir"};
+               ": belongs to a cluster that runs as several processes; start it with --processes, "
+               "or name another directory with --dir"};
 }
 
 Status move_here(Config& config, const std::string& directory) {
@@ -97,7 +97,7 @@ Status move_here(Config& config, const std::string& directory) {
     const auto real = std::filesystem::weakly_canonical(node.directory, failure);
     if (!failure && lies_in(real, directory)) continue;
     return Error{config.path + ": was written for " + from + ", but the log of '" + node.name +
-                 "' lies in " + real.string() +
+                 "' is in " + real.string() +
                  ", which the cluster there may still use. If it does not, write runtime = \"" +
                  directory +
                  "\" under [process]; else copy that directory as well, and name the "
@@ -175,9 +175,10 @@ Status renew_ports(ClusterConfig& cluster) {
   for (const NodeConfig& node : cluster.nodes) {
     const auto log = node.kind == NodeKind::kAcceptor ? log_use(node) : std::nullopt;
     if (!log || !log->members_changed) continue;
-    return Error{to_string(first->address) + ": the port of '" + first->name +
-                 "' is in use by another program, and the members of this cluster know each other "
-                 "by their ports, for they were changed; stop that program (`ss -ulpn` names it)"};
+    return Error{
+        to_string(first->address) + ": the port of '" + first->name +
+        "' is in use by another program, and this cluster cannot move to other ports because its "
+        "membership has been changed; stop that program (`ss -ulpn` names it)"};
   }
   const std::vector<std::uint16_t> ports = free_ports(cluster.nodes.size() + 1);
   for (std::size_t i = 0; i < cluster.nodes.size(); ++i) cluster.nodes[i].address.port = ports[i];

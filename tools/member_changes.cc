@@ -106,7 +106,7 @@ Result<const NodeConfig*> find_member(const Config& config, const std::string& n
   if (const NodeConfig* node = config.cluster.find(name)) {
     if (node->kind == NodeKind::kAcceptor || node->kind == NodeKind::kReplica) return node;
     return Error{name + " is " + with_article(node->kind) +
-                 ", which is no member: proxies come and go"};
+                 ", which is not a member: proxies can be started and stopped at any time"};
   }
   return Error{config.path + ": has no node '" + name +
                "'; its nodes are: " + config.cluster.names()};
@@ -127,9 +127,9 @@ Result<consensus::PartitionMask> group_for(const Config& config, const NodeConfi
     if (contains(held, node.partitions)) return held;
     if (!intersects(held, node.partitions)) continue;
     return Error{
-        node.name + " is to hold partitions " + partitions_text(node.partitions) +
-        ", which no replica has together to give them: one holds " + partitions_text(held) +
-        ". Name only such as one replica holds, in the 'partitions' of its table, too; see " +
+        node.name + " is configured for partitions " + partitions_text(node.partitions) +
+        ", but no existing replica holds all of them: one holds " + partitions_text(held) +
+        ". In the 'partitions' of its table, list only partitions that one replica holds; see " +
         program_name() + " cluster status"};
   }
   return node.partitions;
@@ -162,7 +162,7 @@ int carry_out(const Config& config, const consensus::Change& change, const Patie
   const bool comes = change.verb == ChangeVerb::kAdd || change.verb == ChangeVerb::kReplace;
   const std::string number = std::to_string(change.operation);
   print_error("operation " + number + " is not done yet" +
-              (comes ? "; who is to come must be running, and ask to be admitted" : "") +
+              (comes ? "; the new node must be running, so that it can ask to be admitted" : "") +
               ". Ask again: " + program_name() + " cluster status --config " + config.path +
               " --operation " + number);
   return kNotDone;

@@ -26,11 +26,11 @@ struct Metric {
 
 constexpr Metric kMetrics[] = {
     {"cluster", "serves", "", "serving", "gauge", 1,
-     "1 while the node does its part: until then its log says what it waits for."},
+     "1 while the node is working; otherwise its log says what it is waiting for."},
     {"cluster", "majority", "", "majority", "gauge", 1,
      "1 while the node hears a majority of the acceptors; without one nothing is decided."},
     {"cluster", "silent_nodes", "", "silent_nodes", "gauge", 1,
-     "Nodes that this one has heard before and does not hear now."},
+     "Members that have stopped answering this node."},
     {"cluster", "output_lines_dropped", "", "output_lines_dropped_total", "counter", 1,
      "Log lines that the node's process dropped because stdout or stderr did not accept them."},
     {"order", "coordinates", "acceptor", "coordinating", "gauge", 1,
@@ -50,25 +50,25 @@ constexpr Metric kMetrics[] = {
     {"audit", "corrupt", "", "state_corrupt", "gauge", 1,
      "1 once the replica has stopped, because its state does not match its own hash."},
     {"worker", "classes_missing", "", "key_classes_missing", "gauge", 1,
-     "Key classes that a replica has still to read back, or to fetch."},
+     "Key classes that the replica still has to load or fetch."},
     {"worker", "bytes_missing", "", "missing_bytes", "gauge", 1,
-     "What the key classes hold that a replica lacks, about."},
+     "Approximate size of the key classes that the replica lacks."},
     {"worker", "commands_waiting", "", "commands_waiting", "gauge", 1,
-     "Commands that a replica keeps until their key classes are there."},
+     "Commands that wait until their key classes are loaded."},
     {"worker", "old_commands", "", "old_commands", "gauge", 1,
-     "Commands of before a replica's start that it has still to execute, beside new ones."},
+     "Logged commands that the restarted replica still has to replay."},
     {"cluster", "recovery_seconds_left", "", "recovery_seconds_left", "gauge", 1,
-     "How long a replica still takes to have all of its state, about; 0 if that is not known."},
+     "Estimated time until the replica has recovered; 0 if there is no estimate."},
     {"order", "floor_instance", "log", "log_floor_instance", "gauge", 1,
      "The acceptor's log keeps instances from this one on."},
     {"order", "floor_held_by", "log", "log_floor_held_by", "gauge", 1,
-     "Id of the replica whose next checkpoint lets the acceptor give up more of its log; 0: none."},
+     "Id of the replica that keeps the acceptor's log from being trimmed; 0 if there is none."},
     {"order", "log_free_bytes", "log", "log_free_bytes", "gauge", 1,
-     "Bytes that the acceptor's log still takes; at 0 it accepts nothing."},
+     "Free space in the acceptor's log; at 0 it accepts nothing."},
     {"order", "log_full_percent", "log", "log_used_ratio", "gauge", 0.01,
      "How much of the acceptor's log is kept for replicas, from 0 to 1."},
     {"checkpoint", "held_instance", "", "checkpoint_instance", "gauge", 1,
-     "The replica's state on disk has the outcome of all instances up to this one."},
+     "The last instance that the replica's newest checkpoint includes."},
     {"cluster", "checkpoint_age_seconds", "", "checkpoint_age_seconds", "gauge", 1,
      "Time since the replica's state on disk was written; 0 while there is none."},
     {"checkpoint_file", "room_used", "", "checkpoint_bytes", "gauge", 1,
@@ -76,7 +76,7 @@ constexpr Metric kMetrics[] = {
     {"checkpoint", "done", "", "checkpoints_total", "counter", 1,
      "Times that the replica has written its state to disk."},
     {"checkpoint", "failed", "", "checkpoint_failures_total", "counter", 1,
-     "Times that the disk did not take the replica's state."},
+     "Checkpoints that could not be written."},
     {"storage", "files_missing", "", "files_missing", "gauge", 1,
      "Files that the node has open but that are no longer at their paths."},
     {"storage", "files_rewritten", "", "files_rewritten_total", "counter", 1,
@@ -154,8 +154,9 @@ class Page {
     const bool time = named.name.ends_with("_ns");
     const std::string what = time ? named.name.substr(0, named.name.size() - 3) : named.name;
     const char* const name = time ? "duration_seconds" : "size";
-    const char* const help = time ? "How long things took since the node started, by what it was."
-                                  : "How large things were since the node started, by what it was.";
+    const char* const help =
+        time ? "Durations since the node started; the label 'what' names the operation."
+             : "Sizes since the node started; the label 'what' names the object.";
     const double unit = time ? 1e-9 : 1;
     const std::string label = "node=" + label_value(named.node) + ",what=" + label_value(what);
     for (const char* quantile : {"0.5", "0.9", "0.99", "0.999"}) {

@@ -54,8 +54,9 @@ void add_node_commands(CLI::App& app, int& status) {
       "node", "Run a server's nodes, or single ones, in one process until SIGINT or SIGTERM");
   std::vector<CLI::App*> commands = {node};
   if (offers_redis()) {
-    CLI::App* proxy = app.add_subcommand(
-        "proxy", "Run one proxy: Redis clients on its 'listen' address, until SIGINT or SIGTERM");
+    CLI::App* proxy = app.add_subcommand("proxy",
+                                         "Run one proxy, which serves Redis clients on its "
+                                         "'listen' address, until SIGINT or SIGTERM");
     proxy->callback([arguments, &status] { status = run_command(*arguments, true); });
     commands.push_back(proxy);
   }
@@ -63,16 +64,15 @@ void add_node_commands(CLI::App& app, int& status) {
     command->add_option("--config", arguments->file, "Configuration file")->required();
     command
         ->add_option("--name", arguments->name,
-                     "A server or a node of that file, or several of them, as acceptor1,replica1")
+                     "The server or node to run, or several of them, such as acceptor1,replica1")
         ->required();
   }
   node->add_flag("--bootstrap", arguments->flags.bootstrap,
-                 "Create the cluster: its acceptors have never voted. Once in a cluster's life, on "
-                 "all acceptors or their servers; makes their logs if durability is disk");
-  node->add_flag(
-      "--join", arguments->flags.join,
-      "An acceptor whose log is lost, or that never had one: ask the others to admit it, "
-      "in the place of the member with its address or after `cluster add`");
+                 "Create a new cluster. Use it only at the first start, on all acceptors or their "
+                 "servers; with durability disk it creates their logs");
+  node->add_flag("--join", arguments->flags.join,
+                 "Start an acceptor that has no log. It asks to be admitted, either in place of "
+                 "the member with its address or after `cluster add`");
   node->callback([arguments, &status] { status = run_command(*arguments, false); });
 }
 

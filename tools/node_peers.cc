@@ -61,7 +61,7 @@ std::string Peers::name_of(const consensus::Endpoint& endpoint) const {
   for (const NodeConfig& each : config_.cluster.nodes) {
     if (each.address == endpoint) return each.name + " at " + dataplane::to_string(endpoint);
   }
-  return "somebody at " + dataplane::to_string(endpoint) + ", whom " + config_.path +
+  return "a process at " + dataplane::to_string(endpoint) + ", which " + config_.path +
          " does not list,";
 }
 
@@ -75,22 +75,20 @@ std::string Peers::refusal(const Heard& heard) const {
       const std::string apart = settings_apart(ours_, heard.text(), !heard.members_known);
       if (apart.empty()) return "";
       return what + "and " + node_.name +
-             " run by different settings, and so do not take each "
-             "other's promises: " +
-             apart +
-             ". Make the files of all nodes the same there, and start the one that was wrong again";
+             " have different settings, so they ignore each other's promises: " + apart +
+             ". Make these settings equal in the files of all nodes, and restart the node that was "
+             "wrong";
     }
     case Discord::kWireVersion:
       return what + to_string(heard, config_.cluster.id) +
-             ": neither takes what the other says. Run one release on all nodes and clients";
+             ": they ignore each other's messages. Run the same release on all nodes and clients";
     case Discord::kCluster:
     case Discord::kRing:
       break;
   }
   return what + to_string(heard, config_.cluster.id) +
-         ": neither takes what the other says. Where they are to be of one cluster, make 'id' in "
-         "[cluster] of their files the same; where not, give each cluster its own addresses and "
-         "'group'";
+         ": they ignore each other's messages. If they belong to one cluster, set the same 'id' in "
+         "[cluster] in both files; if not, give each cluster its own addresses and 'group'";
 }
 
 void Peers::hear() {
@@ -147,9 +145,10 @@ Status Peers::expect_same_settings() const {
         " it would get other results than the rest of the cluster. Give it the acceptors' "
         "[[services]], 'sessions' and 'session_memory_mb'; the difference is logged above"};
   }
-  return Error{node_.name + " has stopped: " + config_.path +
-               " divides the state otherwise than the cluster does. Give it the acceptors' "
-               "'partitions' of [cluster] and 'partitions_begin' of [[services]], see above"};
+  return Error{
+      node_.name + " has stopped: " + config_.path +
+      " partitions the state differently from the cluster. Give it the acceptors' 'partitions' in "
+      "[cluster] and 'partitions_begin' in [[services]]; the difference is logged above"};
 }
 
 void Peers::say(const std::string& text) const {
@@ -192,12 +191,12 @@ void Peers::watch(Clock::time_point now) {
       std::to_string(acceptors_heard()) + " of " + std::to_string(acceptors_) + " acceptors";
   watch(majority_, majority(), now,
         "the majority is lost: it hears " + heard +
-            ", and nothing can be decided before more of them run",
+            ", and nothing can be decided until more of them run",
         "there is a majority again, of " + heard);
   // Replicas greet only acceptors.
   if (node_.kind != NodeKind::kAcceptor) return;
   watch(replica_, heard_as(consensus::JoinKind::kReplica) != 0, now,
-        "the last replica is lost: nothing is executed, and no client answered, before one runs",
+        "the last replica is lost: no command is executed or answered until one runs",
         "there is a replica again");
 }
 

@@ -38,8 +38,8 @@ void print_start(const NodeContext& context) {
   const bool memory = config.cluster.durability == Durability::kMemory;
   if (node.kind == NodeKind::kAcceptor && memory && !bootstrap && !node.joins) {
     std::printf(
-        "%s: is no part of a bootstrap: its votes are lost with its memory, so it asks the others "
-        "to admit it anew\n",
+        "%s: starts without --bootstrap and has no votes in memory, so it asks the other acceptors "
+        "to admit it again\n",
         name);
   }
   if (node.kind == NodeKind::kAcceptor && bootstrap) {
@@ -60,7 +60,7 @@ void tell_way_back(const Config& config, const NodeConfig& node) {
   const bool disk = config.cluster.durability == Durability::kDisk;
   const ServerConfig* const server = config.cluster.server_of(node.name);
   const std::string start = server != nullptr ? "restart " + server->name : "start it again";
-  std::printf("%s: to have it back, %s%s%s, and then: %s cluster add %s --config %s\n",
+  std::printf("%s: to add it again, %s%s%s, and then: %s cluster add %s --config %s\n",
               node.name.c_str(), replica && !node.joins ? "set joins = true in its table, " : "",
               start.c_str(), disk && !replica ? " with --join" : "", program_name().c_str(),
               node.name.c_str(), config.path.c_str());
@@ -74,13 +74,14 @@ void tell_in_vain(const NodeConfig& node, const consensus::AcceptorNode* accepto
                        acceptor->standing() == consensus::Standing::kJoining;
   if (in_vain == std::exchange(told, in_vain) || !in_vain) return;
   print_error(node.name +
-              ": waits in vain: so many acceptors have lost their votes that nobody can be "
-              "admitted, and nothing decided any more. " +
-              (memory ? "With durability memory the data of the cluster is gone, unless a replica "
-                        "has run on since: read it there. "
-                      : "Give them back the directories with their logs. If these are lost, so is "
-                        "the data, unless a replica has run on since: read it there. ") +
-              "To begin anew, stop all nodes and start the acceptors with --bootstrap");
+              ": cannot be admitted: too many acceptors have lost their votes, so nothing can be "
+              "decided. " +
+              (memory
+                   ? "With durability memory the cluster's data is gone, unless a replica is still "
+                     "running; then read it from that replica. "
+                   : "Restore the directories with their logs. If these are lost, so is the data, "
+                     "unless a replica is still running; then read it from that replica. ") +
+              "To start over, stop all nodes and start the acceptors with --bootstrap");
 }
 
 /// Removes all of a node from the registry, and waits until nobody reads it any more.
@@ -201,10 +202,9 @@ void NodeRunner::watch() {
   }
   tell_in_vain(context_->node, node_->acceptor(), memory, told_in_vain_);
   if (context_->flags.bootstrap && memory && peers.remember()) {
-    end(Error{name_ +
-              " has stopped: it took part in the cluster before, and what it said then is lost "
-              "with its memory. Start it without --bootstrap, which is for the creation of a "
-              "cluster alone: the others admit it anew"});
+    end(Error{name_ + " has stopped: it took part in the cluster before, and lost its votes with "
+                      "its memory. Start it without --bootstrap, which is only for creating a "
+                      "cluster, and the other acceptors will admit it again"});
   } else if (node_->failed()) {
     end(Error{name_ + " has stopped; the error above says why"});
   }

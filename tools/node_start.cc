@@ -153,8 +153,8 @@ Result<std::unique_ptr<Node>> start_node(NodeContext& context, Services services
   // Only now, for the memory that it touched had to be that of no frame yet.
   if (context.flags.bootstrap && forgets && !first_start(context)) {
     print_error(context.node.name +
-                ": took part in this cluster before, so --bootstrap is passed over: leave it out "
-                "of what starts this node");
+                ": took part in this cluster before, so --bootstrap is ignored: remove it from the "
+                "command that starts this node");
     context.flags.bootstrap = false;
     made.value().reset();
     made = make_from(context, services);
@@ -174,14 +174,12 @@ void tell_standing(const std::string& name, consensus::Standing now, consensus::
       text = "waits to be admitted";
       break;
     case consensus::Standing::kRemoved:
-      text = "was taken out of the cluster, and takes no part any more";
+      text = "was removed from the cluster, and no longer takes part";
       break;
     case consensus::Standing::kMajorityLost:
       text =
-          "so many acceptors have lost their votes that the others are no majority: nothing can be "
-          "decided any more. What was acknowledged is with the replicas: read it there, and start "
-          "a "
-          "new cluster";
+          "too many acceptors have lost their votes, so nothing can be decided. The replicas hold "
+          "all acknowledged writes: read the data from them, and start a new cluster";
       break;
   }
   std::printf("%s: %s\n", name.c_str(), text);

@@ -370,9 +370,9 @@ std::string NodeStatus::missing() const {
 
 std::string NodeStatus::acceptor_misses() const {
   if (runs_.standing() == consensus::Standing::kMajorityLost) {
-    return "waits in vain: too many acceptors have lost their votes";
+    return "cannot be admitted: too many acceptors have lost their votes";
   }
-  if (!runs_.acceptor()->settled()) return "waits for what was decided before it came";
+  if (!runs_.acceptor()->settled()) return "waits to learn what was decided before it joined";
   if (log_stays_full()) return "waits for free space in its log";
   return figure("order", "coordinator") == 0 ? "waits for an acceptor that coordinates" : "";
 }
@@ -381,12 +381,13 @@ std::string NodeStatus::replica_misses() const {
   if (figure("order", "coordinator") == 0) return "waits for an acceptor that coordinates";
   // The worker publishes what it has to replay in its first turn.
   if (figure("stage.worker", "turns") == 0) return "is starting";
-  if (gets_nothing()) return "lacks its state, and gets none: start a replica that has it";
+  if (gets_nothing())
+    return "lacks its state, and no replica provides it: start a replica that has it";
   if (lacks_state()) return "recovers its state";
   if (figure("history", "unconfirmed") != 0) return "checks its state against the acceptors' logs";
   if (writes_fetched()) {
-    return "has its state in memory only: leave the disks of the other replicas as they are until "
-           "it has written it";
+    return "has its state in memory only: keep the other replicas' disks until it has written a "
+           "checkpoint";
   }
   const std::uint64_t decided = figure("order", "decided_instance");
   const std::uint64_t position = figure("order", "delivered_instance");
@@ -410,7 +411,7 @@ void Readiness::look() {
   if (serves && !ready_) {
     ready_ = true;
   } else if (!agrees && peers_.refuse() && !std::exchange(refused_, true)) {
-    std::printf("%s: is not ready before another node can work with it\n", name_.c_str());
+    std::printf("%s: is not ready until a compatible node is running\n", name_.c_str());
   } else if (agrees && passed > kServesWithin && !std::exchange(judged_, true)) {
     const std::string& waits = status_.waits();
     if (!waits.empty()) std::printf("%s: %s\n", name_.c_str(), waits.c_str());

@@ -212,16 +212,16 @@ Status ProcessCluster::take_up() {
   const bool memif = loaded->cluster.transport == TransportKind::kDpdk;
   if (!disk && !options_.disk) return {};  // its promises went with its processes
   if (disk != options_.disk || memif != options_.memif) {
-    return Error{path + ": is of a cluster with durability " + (disk ? "disk" : "memory") +
-                 " over " + (memif ? "memif" : "udp") +
-                 "; say so with --durability and --transport, or name another directory with "
-                 "--dir"};
+    return Error{
+        path + ": belongs to a cluster with durability " + (disk ? "disk" : "memory") + " over " +
+        (memif ? "memif" : "udp") +
+        "; pass the same --durability and --transport, or name another directory with --dir"};
   }
   if (options_.partitions != 0 && options_.partitions != loaded->cluster.partitions) {
     return Error{
-        path + ": is of a cluster with partitions = " + std::to_string(loaded->cluster.partitions) +
-        ", which its state on disk is divided by; leave --partitions out, or name another "
-        "directory with --dir"};
+        path +
+        ": belongs to a cluster with partitions = " + std::to_string(loaded->cluster.partitions) +
+        ", which cannot be changed; leave --partitions out, or name another directory with --dir"};
   }
   if (Status same = expect_same_shape(*loaded); !same) return same;
   config_ = std::move(loaded).value();
@@ -236,11 +236,12 @@ Status ProcessCluster::take_up() {
 Status ProcessCluster::expect_same_shape(const Config& found) const {
   if (!options_.servers && !found.cluster.servers.empty()) {
     return Error{found.path +
-                 ": is of a cluster whose nodes share servers; leave --per-node out, or name "
+                 ": belongs to a cluster whose nodes share servers; leave --per-node out, or name "
                  "another directory with --dir"};
   }
   if (options_.mtu == 0 || options_.mtu == found.cluster.mtu) return {};
-  return Error{found.path + ": is of a cluster with mtu = " + std::to_string(found.cluster.mtu) +
+  return Error{found.path +
+               ": belongs to a cluster with mtu = " + std::to_string(found.cluster.mtu) +
                "; leave --mtu out, or name another directory with --dir"};
 }
 
@@ -250,8 +251,8 @@ Status ProcessCluster::expect_no_logs() const {
     const std::string path = directory_ + "/" + node.name + "/acceptor.log";
     if (node.kind != NodeKind::kAcceptor || !std::filesystem::exists(path)) continue;
     return Error{path +
-                 ": is of a cluster that runs in one process; start it without --processes, or "
-                 "name another directory with --dir"};
+                 ": belongs to a cluster that runs in one process; start it without --processes, "
+                 "or name another directory with --dir"};
   }
   return {};
 }

@@ -72,7 +72,7 @@ int main(int argc, char** argv, std::vector<ServiceMaker> services,
     return 1;
   }
   CLI::App app(
-      "State-machine replication with Ring Paxos over poll-mode queues. Services: " + names() + ".",
+      "State-machine replication with Ring Paxos over DPDK or UDP. Services: " + names() + ".",
       tools::program_name());
   app.require_subcommand(1);
   app.set_version_flag("--version", "annulus " + release + ", wire version " +

@@ -84,8 +84,8 @@ Status compare(Cluster& cluster) {
     }
     if (each.kept != each.recomputed) {
       return Error{
-          "hashes() differs from recompute_hashes(): a change of state was not added to "
-          "the former"};
+          "hashes() differs from recompute_hashes(): the service changed its state without "
+          "updating its hash"};
     }
   }
   return {};
@@ -119,7 +119,8 @@ Status measure(const SampleArguments& arguments, const ServiceMaker& maker) {
   const double seconds = static_cast<double>(clock.now() - begun) / 1e9;
   if (traffic.wrong() != 0) {
     return Error{std::to_string(traffic.wrong()) + " of " + std::to_string(traffic.answered()) +
-                 " samples were no command of '" + arguments.service + "', or were not answered"};
+                 " samples were not valid commands of '" + arguments.service +
+                 "', or were not answered"};
   }
   if (Status same = compare(cluster); !same) return same;
   print(arguments, {static_cast<double>(traffic.answered()) / seconds,
@@ -149,10 +150,10 @@ void add_sample_command(CLI::App& app, int& status) {
   arguments->service = names.front();
   CLI::App* bench = app.add_subcommand("bench", "Measure");
   bench->require_subcommand(1);
-  CLI::App* workload = bench->add_subcommand(
-      "workload",
-      "A service's sample commands, in a cluster within this process: their rate and latency, and "
-      "whether the replicas come to the same state");
+  CLI::App* workload =
+      bench->add_subcommand("workload",
+                            "Run a service's sample commands on an in-process cluster, print their "
+                            "rate and latency, and check that the replicas' states are equal");
   workload->add_option("--service", arguments->service, "Whose samples")
       ->check(CLI::IsMember(names))
       ->capture_default_str();
@@ -163,7 +164,7 @@ void add_sample_command(CLI::App& app, int& status) {
       ->check(CLI::Range(1u, 1u << 20))
       ->capture_default_str();
   workload->add_option("--workers", arguments->workers,
-                       "CPUs on which each replica executes, as 0-3");
+                       "CPUs for each replica's workers, such as 0-3");
   workload->add_flag("--json", arguments->json, "Print JSON");
   workload->callback([arguments, &status] { status = run(*arguments); });
 }

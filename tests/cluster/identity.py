@@ -27,7 +27,7 @@ def other_settings(nodes):
         nodes.said(name, "\nready\n")
     nodes.bootstrap("acceptor3")
     told = nodes.said("acceptor3", "[limits] window is 256 there, and 512 here",
-                      "is not ready before another node can work with it")
+                      "is not ready until a compatible node is running")
     assert "\nready\n" not in told, told
     for name in ("acceptor1", "acceptor2", "replica1"):
         nodes.said(name, "acceptor3 at 127.0.0.1", "[limits] window is 512 there, and 256 here",
@@ -51,7 +51,7 @@ def bootstrap_again(nodes):
     nodes.settle()
     nodes.kill("acceptor2")
     nodes.start("acceptor2", "--bootstrap")
-    nodes.said("acceptor2", "took part in this cluster before, so --bootstrap is passed over",
+    nodes.said("acceptor2", "took part in this cluster before, so --bootstrap is ignored",
                "is a member of the cluster", "\nready\n")
     assert json.loads(nodes.status("--json"))["members"]["epoch"] > 1
 
@@ -89,19 +89,19 @@ def other_release(nodes):
                       ("127.0.0.1", nodes.ports["acceptor1"]))
         magic, version, kind = struct.unpack("<IBB", client.recv(2_000)[:6])
         assert (magic, kind) == (0x554e4e41, GREETING_ANSWER), (magic, version, kind)
-        where = f"somebody at 127.0.0.1:{client.getsockname()[1]}"
+        where = f"a process at 127.0.0.1:{client.getsockname()[1]}"
     nodes.said("acceptor1", where, f"uses wire version 9, but this release uses {version}")
 
 
 def power_cut(nodes):
-    """Everything in memory is gone: whoever waits to be admitted says that it waits in vain."""
+    """Everything in memory is gone: each acceptor says that it cannot be admitted."""
     names = list(nodes.running)
     nodes.kill(*names)
     for name in names:
         nodes.start(name)
     for name in ("acceptor1", "acceptor2", "acceptor3"):
-        nodes.said(name, "waits in vain", "the data of the cluster is gone")
-    nodes.status_says("joining: so many acceptors have lost their votes")
+        nodes.said(name, "cannot be admitted", "the cluster's data is gone")
+    nodes.status_says("joining: too many acceptors have lost their votes")
     # What it says to do does.
     nodes.stop()
     nodes.bootstrap()

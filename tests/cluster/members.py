@@ -143,7 +143,7 @@ def members_change(cluster):
     cluster.run("add", "acceptor4", "--operation", operation)  # it is done once
     cluster.run("status", "--operation", operation)
     assert len(cluster.status()["members"]["acceptors"]) == 4
-    assert "proxies come and go" in cluster.run("remove", "proxy1", code=1)
+    assert "proxies can be started and stopped" in cluster.run("remove", "proxy1", code=1)
     comes_again(cluster, "acceptor2")
     cluster.run("remove", "acceptor2")
     cluster.write()
@@ -165,7 +165,7 @@ def members_change(cluster):
 def comes_again(cluster, name):
     """One that was taken out says how it comes back, and does."""
     cluster.run("remove", name)
-    cluster.said(name, "to have it back, start it again")
+    cluster.said(name, "to add it again, start it again")
     cluster.started.pop(name).wait(timeout=20)
     cluster.start(name, *(["--join"] if cluster.durability == "disk" else []))
     cluster.run("add", name)
@@ -183,10 +183,10 @@ def replicas(cluster):
     cluster.write()
     assert len(cluster.status()["members"]["replicas"]) == 3
     cluster.run("replace", "replica1", "replica4")
-    cluster.said("replica1", "was taken out of the cluster")
+    cluster.said("replica1", "was removed from the cluster")
     cluster.write()
     cluster.run("remove", "replica2")  # waits for the others to have its state
-    cluster.said("replica2", "was taken out of the cluster")
+    cluster.said("replica2", "was removed from the cluster")
     cluster.write()
     # Of the acceptors that the cluster was created with, none is left: the proxy asks the others.
     cluster.kill("proxy1")

@@ -144,7 +144,7 @@ def other_partitions_are_refused(cluster):
     cluster.path("replica3").write_text(right.replace("512, 768", "768, 1024"))
     cluster.start("replica3")
     assert cluster.running.pop("replica3").wait(timeout=60) == 1
-    cluster.said("replica3", "divides the state otherwise")
+    cluster.said("replica3", "partitions the state differently")
     cluster.path("replica3").write_text(right)
 
 

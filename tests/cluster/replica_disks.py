@@ -101,7 +101,7 @@ def all_disks_lost(cluster, port):
     for name in REPLICAS:
         cluster.start(name)
     waits_for(cluster, "no replica has a checkpoint that the logs continue from")
-    has_said(cluster, "replica1", "gets none")
+    has_said(cluster, "replica1", "no replica provides it")
     cluster.kill("replica2")
     shutil.rmtree(directory / "replica2")
     (directory / "replica2.lost").rename(directory / "replica2")
@@ -134,7 +134,7 @@ def damage_is_told_apart(annulus, path):
     head, segment = newest_head(path), middle_segment(path)
     says("usable: ")
     flip(path, segment + 100)
-    says("segments damaged", f"at byte {segment},", "bits of it have changed")
+    says("segments damaged", f"at byte {segment},", "it has changed since it was written")
     with open(path, "r+b") as file:
         os.pwrite(file.fileno(), bytes(BLOCK), segment)
     says("segments damaged", f"at byte {segment},", "its slot is stale")

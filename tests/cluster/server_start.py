@@ -67,7 +67,7 @@ def lost_server_comes_back(cluster):
     cluster.kill("server1")
     expect(cluster.clients.cli("GET", "k"), "v")
     cluster.start("server1", "--bootstrap")
-    cluster.said("server1", "--bootstrap is passed over", "replica1: serves", "\nready\n")
+    cluster.said("server1", "--bootstrap is ignored", "replica1: serves", "\nready\n")
     cluster.settle()
     cluster.kill("server2")
     expect(cluster.clients.cli("GET", "k"), "v")

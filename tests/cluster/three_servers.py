@@ -232,7 +232,7 @@ def replica_joins_beside_others(cluster):
 def removed_node_ends_alone(cluster):
     """The acceptor of the same process goes on."""
     cluster.run("server1", "cluster", "remove", "replica1", "--seconds", "60")
-    cluster.said("server1", "replica1: was taken out", "replica1: has ended; the other nodes")
+    cluster.said("server1", "replica1: was removed", "replica1: has ended; the other nodes")
     assert not (cluster.directory / "run-server1/replica1.sock").exists()
     assert 'node="replica1"' not in cluster.scrape()
     cluster.is_healthy("server1")

@@ -76,7 +76,7 @@ def main():
         path = Path(directory, "cluster.toml")
         path.write_text(configuration(transport, directory))
         doctor = Doctor(annulus, path)
-        doctor.says(1 if transport == "udp" else 4, "weak", "nobody heard")
+        doctor.says(1 if transport == "udp" else 4, "weak", "no other host heard")
         servers = [subprocess.Popen([*in_namespace(k), annulus, "node", "--config", path, "--name",
                                      f"server{k}", *(["--bootstrap"] if k == 1 else [])])
                    for k in (1, 2, 3)]

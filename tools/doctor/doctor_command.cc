@@ -99,12 +99,13 @@ int run(const DoctorArguments& arguments) {
 
 void add_doctor_command(CLI::App& app, int& status) {
   auto arguments = std::make_shared<DoctorArguments>();
-  CLI::App* doctor = app.add_subcommand(
-      "doctor",
-      "Whether this machine is fit for nodes; what is not, why, and how to fix it. Changes "
-      "nothing; exit 1 if something would not run");
+  CLI::App* doctor =
+      app.add_subcommand("doctor",
+                         "Check that this machine can run nodes, and say how to fix each problem. "
+                         "It changes nothing, and exits with 1 if a node would not run");
   CLI::Option* file =
-      doctor->add_option("--config", arguments->file, "Examine what its nodes here need, too");
+      doctor->add_option("--config", arguments->file,
+                         "Also check what this configuration's nodes on this machine need");
   doctor->add_option("--name", arguments->name, "Only this server, or these nodes")->needs(file);
   doctor->add_flag("--json", arguments->json, "Report as JSON");
   doctor->callback([arguments, &status] { status = run(*arguments); });

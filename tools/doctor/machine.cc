@@ -66,7 +66,7 @@ Finding check_kernel(const std::string& release) {
   std::sscanf(release.c_str(), "%d.%d", &major, &minor);
   // Linked writes that are synced, datagrams in segments, close_range().
   if (major > 5 || (major == 5 && minor >= 10)) return {"kernel", Health::kGood, release, "", ""};
-  return {"kernel", Health::kBad, release, "nodes use what Linux has since 5.10",
+  return {"kernel", Health::kBad, release, "nodes need Linux 5.10 or later",
           "install a newer kernel; Debian 12 has 6.1"};
 }
 
@@ -99,10 +99,10 @@ Finding check_clock_source(const Machine& machine) {
             ""};
   }
   return {"clock source", Health::kWeak, source.empty() ? "unknown" : source,
-          "nodes read the time stamp counter, and this one may change its pace: timeouts come too "
-          "early or late",
-          "in a guest, have the host pass 'invtsc' on; on hardware, look for why the kernel gave "
-          "'tsc' up: dmesg | grep -i tsc"};
+          "nodes read the time stamp counter, and its rate may change on this machine, so timeouts "
+          "may fire early or late",
+          "in a virtual machine, enable 'invtsc' on the host; on hardware, find out why the kernel "
+          "rejected 'tsc': dmesg | grep -i tsc"};
 }
 
 Finding check_time() {
@@ -112,7 +112,7 @@ Finding check_time() {
     return {"time of day", Health::kGood, "synchronised", "", ""};
   return {
       "time of day", Health::kWeak, "not known to be synchronised",
-      "a replica that is started again after its clock was set back is taken for the earlier one",
+      "a replica that restarts after its clock was set back is mistaken for its earlier process",
       "run chrony or systemd-timesyncd; in a container or guest, on its host"};
 }
 
@@ -121,7 +121,8 @@ Finding check_memory(const Machine& machine) {
     return {"address space", Health::kGood, "given when asked for", "", ""};
   }
   return {"address space", Health::kBad, "vm.overcommit_memory is 2",
-          "nodes reserve at start what they may use later", "sysctl -w vm.overcommit_memory=0"};
+          "nodes reserve address space at start that they may never use",
+          "sysctl -w vm.overcommit_memory=0"};
 }
 
 Finding check_socket_buffers(const Machine& machine) {
@@ -150,12 +151,12 @@ Finding check_cpus(const dataplane::Host& host) {
     std::snprintf(quota, sizeof quota, ", and a quota of %.1f", host.quota);
     finding.state += quota;
     finding.health = Health::kWeak;
-    finding.reason = "whoever has used up a quota stands still until its next period";
+    finding.reason = "a node that has used up its CPU quota is paused until the next period";
     finding.fix = "lift CPUQuota= or --cpus, and give nodes processors of their own (cpuset)";
   } else if (host.cpus.size() == 1) {
     finding.health = Health::kWeak;
-    finding.reason = "a node polls, and everything else wants the same processor";
-    finding.fix = "use a machine with two at least";
+    finding.reason = "a polling node competes with every other process for the only CPU";
+    finding.fix = "use a machine with at least two CPUs";
   }
   return finding;
 }

@@ -159,7 +159,7 @@ Finding judge_group(const tools::ClusterConfig& cluster, std::uint32_t own, Find
             kSwitchAdvice};
   }
   if (heard != 0 || !probe.reached.empty()) return finding;
-  return {finding.subject, Health::kWeak, finding.state + ", nobody heard",
+  return {finding.subject, Health::kWeak, finding.state + ", no other host heard",
           "multicast can be tested only while a node runs on another host",
           "run this command again once the other servers have started"};
 }

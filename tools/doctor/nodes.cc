@@ -110,7 +110,7 @@ Finding check_virtual_device(const tools::ClusterConfig& cluster, const Server& 
       finding_of(subject, dataplane::check_interface(interface, cluster.mtu), interface + " is up");
   if (finding.health != Health::kGood || dataplane::interface_has_link(interface)) return finding;
   return {subject, Health::kBad, interface + " has no link", "nothing can be sent or received",
-          "look at the cable, and at the port of the switch"};
+          "check the cable and the switch port"};
 }
 
 /// Devices of shared memory have no network that could drop multicast.
