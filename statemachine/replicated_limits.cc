@@ -254,8 +254,8 @@ void ReplicatedLimits::propose(OwnValue& proposal, bool fully_loaded, Nanos now)
   if (reported_) return;
   for (const Limited& each : limited_) {
     // The data may fit into the headroom above memory_mb. A report would then leave the whole
-    // cluster with a full store.
-    const std::uint64_t used = each.service->used_bytes();
+    // cluster with a full store. The service cannot be asked, as other workers may be executing.
+    const std::uint64_t used = each.gauges[LimitGauge::kUsedBytes].get();
     const std::uint64_t reserved = each.service->reserved_bytes();
     if (caught_up_ && reserved < std::min(each.limit_bytes, used)) {
       exit_for_lack_of_memory(each.name, reserved, used);

@@ -133,11 +133,11 @@ dataplane::PollResult Worker::turn(Nanos now, std::uint32_t budget) {
     go_on_restoring();
   }
   if (fetch_ != nullptr && go_on_fetching()) ++work;
+  publish_counters();  // limits_.propose() goes by the published figures.
   limits_.propose(idle_.proposal(), restore_ == nullptr && fetch_ == nullptr, now);
   if (division_ != nullptr) division_->poll(idle_.proposal(), now);
   Nanos deadline = std::min(idle_.poll(now), fetch_ == nullptr ? kNever : now + kMillisecond);
   if (audits()) deadline = std::clamp(auditor_->deadline(), now, std::max(now, deadline));
-  publish_counters();
   const bool restores = restore_ != nullptr && !restore_->whole();
   using Phase = consensus::PartExchange::Phase;
   const bool saves = saver_ != nullptr && rings_.state->parts().phase() == Phase::kWanted;
