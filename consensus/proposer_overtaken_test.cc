@@ -175,6 +175,22 @@ TEST_F(ProposerOvertakenTest, ReplicaThatStaysSilentIsTriedLessAndLessOften) {
   EXPECT_EQ(asked_to_reply_[0], 50u);
 }
 
+TEST(Repliers, TrialsOfADeadReplicaTakeLittleOfASlowClientsTime) {
+  constexpr Nanos kTimeout = 150 * kMillisecond;
+  const Configuration configuration = support::configuration(3);
+  Repliers repliers(configuration, kAllPartitions, false);
+  repliers.suspect(0, kTimeout, 0);
+  Nanos now = 0;
+  Nanos in_trials = 0;
+  for (std::uint64_t sequence = 1; now < 60 * kSecond; ++sequence) {
+    const bool trial = repliers.next(sequence, kTimeout, now) == 0;
+    now += trial ? kTimeout : kMillisecond;
+    in_trials += trial ? kTimeout : 0;
+  }
+  EXPECT_GT(in_trials, 0);
+  EXPECT_LT(in_trials, now / 10);
+}
+
 TEST_F(ProposerOvertakenTest, ReplicaThatComesToBeBehindGetsItsShareAgain) {
   begin(2);
   takes_[0] = 6 * kUsual;  // from now on: it is taken for dead, and learnt to be slow

@@ -9,7 +9,10 @@ namespace {
 /// A suspected replica is avoided for this many timeouts, and four times longer after each trial.
 constexpr Nanos kAvoidedTimeouts = 4;
 constexpr Nanos kAvoidedGrowth = 4;
-constexpr Nanos kAvoidedMax = 200 * kMillisecond;
+
+/// The trial of a dead replica may hold the client up for a timeout, so on a slow network trials
+/// must be rarer.
+Nanos avoided_max(Nanos timeout) { return std::max(200 * kMillisecond, 16 * timeout); }
 
 }  // namespace
 
@@ -37,7 +40,7 @@ std::uint16_t Repliers::next(std::uint64_t sequence, Nanos timeout, Nanos now) {
     Replica& replica = replicas_[candidates_[turn_]];
     if (replica.avoided_until > now) continue;
     if (replica.avoided_until != 0) {
-      replica.avoided_for = std::min(kAvoidedGrowth * replica.avoided_for, kAvoidedMax);
+      replica.avoided_for = std::min(kAvoidedGrowth * replica.avoided_for, avoided_max(timeout));
       replica.avoided_until = now + replica.avoided_for;
       replica.trial_sequence = sequence;
       replica.trial_until = now + timeout;
@@ -72,7 +75,7 @@ std::uint16_t Repliers::last_heard(std::uint16_t except) const {
 bool Repliers::suspect(std::uint16_t replica, Nanos timeout, Nanos now) {
   if (suspects(replica)) return false;
   Replica& state = replicas_[replica];
-  state.avoided_for = std::min(kAvoidedTimeouts * timeout, kAvoidedMax);
+  state.avoided_for = kAvoidedTimeouts * timeout;
   state.avoided_until = now + state.avoided_for;
   return true;
 }

@@ -8,9 +8,9 @@ namespace {
 /// Simulated time within which everything must be done once nothing fails any more. Most seeds take
 /// milliseconds; a client that found nobody during the faults tries again every quarter second.
 constexpr Nanos kHealedLimit = 10 * kSecond;
-/// Along a ring of 100 Mbit/s each command is serialized once for every member, so that the load
-/// takes 5 s even without a fault.
-constexpr Nanos kSlowRingLimit = 30 * kSecond;
+/// While a member of a dissemination ring is dead, the coordinator sends every member a copy. At
+/// 100 Mbit/s those copies alone take 5 s.
+constexpr Nanos kSlowRingLimit = 20 * kSecond;
 constexpr Nanos kSettling = 2 * kMillisecond;
 constexpr Nanos kGiveUpLimit = 3 * kSecond;
 constexpr Nanos kFaultsLimit = 60 * kSecond;
@@ -94,7 +94,7 @@ Nanos run_phases(Scene& scene, const RunOptions& options) {
   const auto finished = [&] { return cluster.clients_done() && cluster.caught_up(); };
   const ClusterPlan& plan = scene.plan;
   const bool slow_ring = plan.dissemination == consensus::Dissemination::kRing &&
-                         plan.links != Links::kNone && plan.host.megabits_per_second <= 100;
+                         plan.links != Links::kNone && plan.slow_megabits_per_second <= 100;
   if (!world.run(finished, healed + (slow_ring ? kSlowRingLimit : kHealedLimit))) {
     world.failure().set(
         "liveness: " + std::to_string((world.now() - healed) / kMillisecond) +
