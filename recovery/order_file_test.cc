@@ -161,7 +161,7 @@ TEST_F(OrderFileTest, AFailedWriteIsToldAndEndsIt) {
   flush();
   disk_->complete(0, -28);
   EXPECT_EQ(file_->poll(now_), kNever);
-  EXPECT_NE(order_told.find("make room"), std::string::npos) << order_told;
+  EXPECT_NE(order_told.find("Free space"), std::string::npos) << order_told;
   append(10);
   flush();
   EXPECT_TRUE(open().empty());

@@ -111,7 +111,7 @@ listen = "127.0.0.1:6379"
   ASSERT_EQ(found.size(), 3u);
   EXPECT_EQ(found[0].subject, "acceptor1: multicast");
   EXPECT_EQ(found[0].health, Health::kWeak);
-  EXPECT_EQ(found[0].state, "239.10.0.90:7590 through lo, nobody heard");
+  EXPECT_EQ(found[0].state, "239.10.0.90:7590 through lo, no other host heard");
   EXPECT_EQ(found[1].subject, "acceptor1: disk");
   EXPECT_EQ(found[1].health, Health::kBad) << found[1].state;
   EXPECT_EQ(found[2].subject, "replica1: multicast");
