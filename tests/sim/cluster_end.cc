@@ -118,6 +118,7 @@ void Cluster::check_floor() {
     std::ranges::sort(held, std::greater());
     const consensus::Instance kept = held[held.size() == 1 || retired ? 0 : 1];
     for (const AcceptorMachine& machine : acceptors_) {
+      if (machine.node == nullptr) continue;  // It has refused to start with its damaged log.
       const consensus::Instance trimmed = machine.node->acceptor().trimmed_below();
       if (trimmed <= std::max(kept, consensus::kFirstInstance)) continue;
       world_.failure().set("floor: an acceptor gave up what is before instance " +
