@@ -26,7 +26,7 @@ Result<std::vector<statemachine::StateHashes>> state_hashes_by(
     std::uint64_t ticket = 0;
   };
   std::vector<Asked> asked;
-  // Of each partition, for what concerns others is not executed.
+  // This is kept for each partition, because a replica skips the instances of other partitions.
   std::map<consensus::PartitionMask, consensus::Instance> furthest;
   for (std::size_t i = 0; i < nodes.size(); ++i) {
     statemachine::Worker* const worker = nodes[i]->worker();

@@ -38,7 +38,7 @@ Status CopyCheck::copy_segments(Service& to) {
 }
 
 Error CopyCheck::fault(const std::string& what) const {
-  const char* const mend =
+  const char* const remedy =
       saves_
           ? "save() must write everything that replies depend on, in the same order on every "
             "replica (an unordered container does not have one), and load() must read exactly that"
@@ -48,7 +48,7 @@ Error CopyCheck::fault(const std::string& what) const {
           : "everything that replies depend on must be stored in its segments, within their "
             "used_bytes, and on_segments_installed() must rebuild the rest from them";
   return Error{"service '" + std::string(from_.name()) +
-               "' would lose state in a checkpoint or state transfer: " + what + ". " + mend};
+               "' would lose state in a checkpoint or state transfer: " + what + ". " + remedy};
 }
 
 }  // namespace annulus::statemachine

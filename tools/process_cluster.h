@@ -46,8 +46,8 @@ NodeConfig extra_client(const ClusterConfig& cluster, const std::string& directo
 /// partition, and all proxies.
 bool can_serve_without(const ClusterConfig& cluster, const std::set<std::string>& ended);
 
-/// Of a cluster that is being started: says which process has ended. Fails as soon as the nodes
-/// that are left cannot serve.
+/// Call this while a cluster starts. It reports each process that has ended, and fails as soon as
+/// the remaining nodes cannot serve.
 Status watch_start(ProcessFamily& family, const ClusterConfig& cluster);
 
 /// Three acceptors, two replicas for each partition and, if this program has anything for Redis
