@@ -1,5 +1,5 @@
 // What an acceptor node needs of stable storage, and what it gets back when it starts again.
-// recovery/acceptor_log.h implements it. One core owns a log, that of its acceptor.
+// recovery/log/acceptor_log.h implements it. One core owns a log, that of its acceptor.
 #pragma once
 
 #include <cstdint>

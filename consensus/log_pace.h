@@ -3,7 +3,8 @@
 // full log, and be answered by errors instead of a little later.
 //
 // Rules:
-// - Replicas that keep step with the log (recovery/checkpointer.h) leave its last fifth alone.
+// - Replicas that keep step with the log (recovery/store/checkpointer.h) leave its last fifth
+// alone.
 //   That fifth is shared out over the time that making room has lately taken, and so the log
 //   does not run full.
 // - Where they have fallen far behind, the same goes for its second half, until they keep step.

@@ -369,7 +369,7 @@ struct StateManifest {
   u64le image;  // names the copy; never used twice
   u64le instance;
   u64le bytes;
-  u64le hash;  // of all its segments; see statemachine/state_image.h
+  u64le hash;  // of all its segments; see statemachine/storage/state_image.h
   u32le segments;
   u32le chunk_bytes;  // of all pieces but the last
   std::uint8_t offer;

@@ -1,5 +1,5 @@
 // Compares the state hashes of this replica with those of the other replicas of its partitions
-// (protocol.md T24). The worker takes the samples (statemachine/state_auditor.h). Pure; the
+// (protocol.md T24). The worker takes the samples (statemachine/storage/state_auditor.h). Pure; the
 // replica's network stage owns it.
 #pragma once
 

@@ -20,7 +20,7 @@
 #include "node/server_tables.h"
 #include "node/services.h"
 #include "node/toml_reader.h"
-#include "statemachine/parallelizer.h"
+#include "statemachine/execution/parallelizer.h"
 #include "statemachine/recovery_modes.h"
 #include "statemachine/session_table.h"
 

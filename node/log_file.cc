@@ -14,7 +14,7 @@
 #include "dataplane/local/local_transport.h"
 #include "node/recorded_settings.h"
 #include "recovery/directory.h"
-#include "recovery/log_scan.h"
+#include "recovery/log/log_scan.h"
 #include "recovery/uring_disk.h"
 #include "recovery/watched_disk.h"
 

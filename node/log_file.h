@@ -7,7 +7,7 @@
 
 #include "consensus/ring.h"
 #include "node/config.h"
-#include "recovery/acceptor_log.h"
+#include "recovery/log/acceptor_log.h"
 
 namespace annulus::tools {
 

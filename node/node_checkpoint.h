@@ -5,8 +5,8 @@
 #include <string>
 
 #include "node/config.h"
-#include "recovery/checkpoint.h"
-#include "recovery/checkpoint_file.h"
+#include "recovery/store/checkpoint.h"
+#include "recovery/store/checkpoint_file.h"
 #include "statemachine/order_log.h"
 
 namespace annulus::tools {

@@ -6,7 +6,7 @@
 
 #include "node/node.h"
 #include "node/recorded_settings.h"
-#include "recovery/acceptor_log.h"
+#include "recovery/log/acceptor_log.h"
 
 namespace annulus::tools {
 

@@ -6,9 +6,9 @@
 
 #include "node/config.h"
 #include "node/guarded_service.h"
-#include "statemachine/btree/btree.h"
-#include "statemachine/btree/btree_classes.h"
-#include "statemachine/kv/kv.h"
+#include "statemachine/services/btree/btree.h"
+#include "statemachine/services/btree/btree_classes.h"
+#include "statemachine/services/kv/kv.h"
 
 namespace annulus::tools {
 namespace {

@@ -12,9 +12,9 @@
 #include <optional>
 #include <vector>
 
-#include "recovery/acceptor_log.h"
-#include "recovery/checkpoint_format.h"
 #include "recovery/disk.h"
+#include "recovery/log/acceptor_log.h"
+#include "recovery/store/checkpoint_format.h"
 #include "statemachine/order_log.h"
 
 namespace annulus::recovery {

@@ -3,10 +3,10 @@
 #include <algorithm>
 #include <utility>
 
-#include "recovery/checkpointer.h"
 #include "recovery/range_fetcher.h"
 #include "recovery/range_source.h"
 #include "recovery/relearner.h"
+#include "recovery/store/checkpointer.h"
 
 namespace annulus::recovery {
 namespace {

@@ -2,7 +2,7 @@
 #pragma once
 
 #include "consensus/replica_recovery.h"
-#include "recovery/checkpoint.h"
+#include "recovery/store/checkpoint.h"
 
 namespace annulus::recovery {
 

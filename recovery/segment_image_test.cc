@@ -12,9 +12,9 @@
 #include <string>
 #include <vector>
 
-#include "statemachine/btree/btree.h"
-#include "statemachine/kv/kv.h"
 #include "statemachine/service_harness.h"
+#include "statemachine/services/btree/btree.h"
+#include "statemachine/services/kv/kv.h"
 
 namespace annulus::recovery {
 namespace {

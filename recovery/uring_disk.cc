@@ -16,7 +16,7 @@
 #include <optional>
 #include <utility>
 
-#include "recovery/shared_sync.h"
+#include "recovery/log/shared_sync.h"
 
 namespace annulus::recovery {
 namespace {

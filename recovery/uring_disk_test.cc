@@ -20,7 +20,7 @@
 #include <utility>
 #include <vector>
 
-#include "recovery/acceptor_log.h"
+#include "recovery/log/acceptor_log.h"
 
 namespace annulus::recovery {
 namespace {

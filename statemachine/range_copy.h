@@ -5,7 +5,7 @@
 #include <span>
 
 #include "consensus/range_exchange.h"
-#include "statemachine/state_image.h"
+#include "statemachine/storage/state_image.h"
 
 namespace annulus::statemachine {
 

@@ -9,8 +9,8 @@
 
 #include "consensus/delivery.h"
 #include "statemachine/batch.h"
+#include "statemachine/execution/ownership.h"
 #include "statemachine/executor.h"
-#include "statemachine/ownership.h"
 #include "statemachine/session_table.h"
 
 namespace annulus::statemachine {

@@ -9,8 +9,8 @@
 #include <vector>
 
 #include "dataplane/defect.h"
-#include "statemachine/parallelizer.h"
-#include "statemachine/reply_memory.h"
+#include "statemachine/execution/parallelizer.h"
+#include "statemachine/execution/reply_memory.h"
 #include "statemachine/section.h"
 
 namespace annulus::statemachine {

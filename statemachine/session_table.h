@@ -16,9 +16,9 @@
 #include "dataplane/defect.h"
 #include "dataplane/hash.h"
 #include "statemachine/batch.h"
-#include "statemachine/long_commands.h"
 #include "statemachine/service.h"
 #include "statemachine/session_segment.h"
+#include "statemachine/sessions/long_commands.h"
 
 namespace annulus::statemachine {
 

@@ -3,7 +3,7 @@
 #include <random>
 #include <thread>
 
-#include "statemachine/btree/btree.h"
+#include "statemachine/services/btree/btree.h"
 #include "tests/support/ledger.h"
 #include "tests/support/worker_fixture.h"
 

@@ -84,7 +84,8 @@ def complaints(path):
     if path.suffix == ".h" and "#pragma once" not in lines:
         yield f"{name}: no #pragma once"
     described_elsewhere = path.suffix == ".cc" and (
-        path.stem.endswith("_test") or path.with_suffix(".h").exists())
+        path.stem.endswith("_test") or path.with_suffix(".h").exists()
+        or (path.parent.parent / f"{path.stem}.h").exists())  # a public header keeps its path
     if not described_elsewhere and not (lines and lines[0].startswith("//")):
         yield f"{name}:1: no comment that says what the file owns"
     folder = name.split("/")[0]

@@ -9,7 +9,7 @@
 
 #include "dataplane/core_map.h"
 #include "node/cluster.h"
-#include "statemachine/parallelizer.h"
+#include "statemachine/execution/parallelizer.h"
 #include "statemachine/recovery_modes.h"
 #include "tools/command_line.h"
 #include "tools/config_command.h"

@@ -12,7 +12,7 @@
 #include <thread>
 
 #include "node/log_file.h"
-#include "recovery/log_format.h"
+#include "recovery/log/log_format.h"
 #include "recovery/uring_disk.h"
 
 namespace annulus::tools {

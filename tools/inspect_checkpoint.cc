@@ -5,7 +5,7 @@
 #include <map>
 #include <nlohmann/json.hpp>
 
-#include "recovery/checkpoint_format.h"
+#include "recovery/store/checkpoint_format.h"
 #include "recovery/uring_disk.h"
 #include "tools/inspect_checkpoint.h"
 

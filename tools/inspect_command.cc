@@ -5,7 +5,7 @@
 #include <filesystem>
 #include <nlohmann/json.hpp>
 
-#include "recovery/log_scan.h"
+#include "recovery/log/log_scan.h"
 #include "recovery/uring_disk.h"
 #include "tools/config_command.h"
 #include "tools/inspect_checkpoint.h"

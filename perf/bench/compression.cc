@@ -10,7 +10,7 @@
 #include "perf/bench/content.h"
 #include "perf/bench/experiment.h"
 #include "perf/bench/workload.h"
-#include "statemachine/packed_batch.h"
+#include "statemachine/batch/packed_batch.h"
 
 namespace annulus::bench {
 namespace {

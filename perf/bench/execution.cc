@@ -11,7 +11,7 @@
 #include "perf/bench/execution_scheduling.h"
 #include "perf/bench/experiment.h"
 #include "statemachine/batch.h"
-#include "statemachine/parallelizer.h"
+#include "statemachine/execution/parallelizer.h"
 #include "tools/command_line.h"
 
 namespace annulus::bench {

@@ -10,8 +10,8 @@
 #include "consensus/delivery.h"
 #include "dataplane/clock.h"
 #include "perf/bench/timed_service.h"
-#include "statemachine/btree/btree.h"
-#include "statemachine/kv/kv.h"
+#include "statemachine/services/btree/btree.h"
+#include "statemachine/services/kv/kv.h"
 #include "statemachine/worker.h"
 
 namespace annulus::bench {

@@ -13,7 +13,7 @@
 #include <string>
 #include <vector>
 
-#include "statemachine/btree/btree.h"
+#include "statemachine/services/btree/btree.h"
 
 namespace annulus::statemachine::btree {
 namespace {

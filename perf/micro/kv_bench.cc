@@ -11,7 +11,7 @@
 #include <memory>
 #include <vector>
 
-#include "statemachine/kv/kv.h"
+#include "statemachine/services/kv/kv.h"
 
 namespace annulus::statemachine::kv {
 namespace {

@@ -12,8 +12,8 @@
 
 #include "dataplane/hash.h"
 #include "statemachine/client.h"
-#include "statemachine/kv/kv.h"
 #include "statemachine/kv/kv_codec.h"
+#include "statemachine/services/kv/kv.h"
 #include "statemachine/worker.h"
 
 namespace annulus::statemachine {

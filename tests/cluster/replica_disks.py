@@ -34,7 +34,7 @@ def flip(path, at):
 
 
 def newest_head(path):
-    """Places are those of CheckpointHead, in recovery/checkpoint_format.h."""
+    """Places are those of CheckpointHead, in recovery/store/checkpoint_format.h."""
     return max(HEADS, key=lambda at: number(path, at + 32))
 
 

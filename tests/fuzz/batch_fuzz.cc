@@ -7,7 +7,7 @@
 
 #include "dataplane/result.h"
 #include "statemachine/batch.h"
-#include "statemachine/packed_batch.h"
+#include "statemachine/batch/packed_batch.h"
 
 using namespace annulus::statemachine;
 

@@ -4,7 +4,7 @@
 #include <cstring>
 
 #include "dataplane/hash.h"
-#include "recovery/acceptor_log.h"
+#include "recovery/log/acceptor_log.h"
 #include "tests/support/memory_disk.h"
 
 using namespace annulus;

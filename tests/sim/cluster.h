@@ -13,11 +13,11 @@
 #include <vector>
 
 #include "consensus/node.h"
-#include "recovery/acceptor_log.h"
-#include "recovery/checkpoint_file.h"
-#include "statemachine/btree/btree.h"
-#include "statemachine/kv/kv.h"
+#include "recovery/log/acceptor_log.h"
+#include "recovery/store/checkpoint_file.h"
 #include "statemachine/partition_map.h"
+#include "statemachine/services/btree/btree.h"
+#include "statemachine/services/kv/kv.h"
 #include "statemachine/worker.h"
 #include "tests/sim/client.h"
 #include "tests/sim/disk.h"

@@ -4,7 +4,7 @@
 
 #include <algorithm>
 
-#include "statemachine/btree/btree_classes.h"
+#include "statemachine/services/btree/btree_classes.h"
 
 namespace annulus::sim {
 

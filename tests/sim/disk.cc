@@ -4,7 +4,7 @@
 #include <cerrno>
 #include <cstring>
 
-#include "recovery/log_format.h"
+#include "recovery/log/log_format.h"
 
 namespace annulus::sim {
 

@@ -5,7 +5,7 @@
 
 #include <cstring>
 
-#include "recovery/log_format.h"
+#include "recovery/log/log_format.h"
 
 namespace annulus::sim {
 namespace {

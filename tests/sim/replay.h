@@ -9,7 +9,7 @@
 #include <string>
 #include <vector>
 
-#include "statemachine/packed_batch.h"
+#include "statemachine/batch/packed_batch.h"
 #include "statemachine/partition_map.h"
 #include "tests/history/linearizability.h"
 #include "tests/sim/client.h"

@@ -6,11 +6,11 @@
 #include "consensus/node.h"
 #include "dataplane/link/link_transport.h"
 #include "node/config.h"
-#include "recovery/acceptor_log.h"
-#include "recovery/checkpoint_file.h"
+#include "recovery/log/acceptor_log.h"
 #include "recovery/order_file.h"
 #include "recovery/recovery_roles.h"
-#include "statemachine/kv/kv.h"
+#include "recovery/store/checkpoint_file.h"
+#include "statemachine/services/kv/kv.h"
 #include "statemachine/worker.h"
 
 namespace annulus::sim {

@@ -12,7 +12,7 @@
 
 #include "consensus/node.h"
 #include "statemachine/service.h"
-#include "statemachine/state_auditor.h"
+#include "statemachine/storage/state_auditor.h"
 #include "tests/sim/disk.h"
 #include "tests/sim/load_client.h"
 #include "tests/sim/world.h"

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <vector>
 
-#include "statemachine/btree/btree_classes.h"
+#include "statemachine/services/btree/btree_classes.h"
 #include "tests/sim/names.h"
 #include "tests/sim/workload.h"
 

@@ -14,8 +14,8 @@
 #include "consensus/node.h"
 #include "dataplane/local/local_transport.h"
 #include "statemachine/client.h"
-#include "statemachine/kv/kv.h"
 #include "statemachine/kv/kv_codec.h"
+#include "statemachine/services/kv/kv.h"
 #include "statemachine/worker.h"
 #include "tests/lossy_transport.h"
 

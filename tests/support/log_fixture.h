@@ -8,7 +8,7 @@
 #include <memory>
 
 #include "dataplane/hash.h"
-#include "recovery/acceptor_log.h"
+#include "recovery/log/acceptor_log.h"
 #include "tests/support/memory_disk.h"
 
 namespace annulus::support {

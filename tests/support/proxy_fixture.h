@@ -14,7 +14,7 @@
 #include <vector>
 
 #include "proxy/proxy.h"
-#include "statemachine/kv/kv.h"
+#include "statemachine/services/kv/kv.h"
 #include "statemachine/worker.h"
 #include "tests/support/local_ring.h"
 

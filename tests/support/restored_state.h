@@ -3,7 +3,7 @@
 
 #include <vector>
 
-#include "statemachine/state_image.h"
+#include "statemachine/storage/state_image.h"
 
 namespace annulus::support {
 

@@ -11,9 +11,9 @@
 #include <vector>
 
 #include "dataplane/hash.h"
-#include "statemachine/kv/kv.h"
 #include "statemachine/kv/kv_codec.h"
 #include "statemachine/service_harness.h"
+#include "statemachine/services/kv/kv.h"
 #include "statemachine/worker.h"
 
 namespace annulus::statemachine {

@@ -1,0 +1,500 @@
+#include "recovery/log/acceptor_log.h"
+
+#include <sys/mman.h>
+
+#include <algorithm>
+#include <bit>
+#include <cstdio>
+#include <cstring>
+
+#include "dataplane/defect.h"
+#include "dataplane/mapping.h"
+
+namespace annulus::recovery {
+namespace {
+
+using consensus::Keep;
+using consensus::LogProgress;
+using consensus::LogRead;
+using consensus::LogValue;
+
+/// A group's write takes this much if it can: bigger ones are no faster per byte.
+constexpr std::uint32_t kGroupBytes = 256 * 1024;
+constexpr std::uint32_t kReadBytes = 1024 * 1024;
+/// The superblock follows the durable end at this distance, and at rest up to it.
+constexpr std::uint64_t kCoverEvery = kUncoveredMax / 4;
+constexpr Nanos kCoverAtRest = 2 * kMillisecond;
+constexpr std::uint32_t kSuperblockToken = 100;
+
+/// A log that is nearly full for so long is told of.
+constexpr Nanos kWarnAfter = 3 * kSecond;
+/// What may be given up is, for the sake of a start that reads the log, when it is so much of it.
+constexpr std::uint64_t kTrimShare = 16;  // one part in so many
+
+std::uint32_t group_bytes(const AcceptorLogOptions& options) {
+  return std::max(kGroupBytes, record_blocks_max(options.value_bytes_max) * kBlockBytes);
+}
+std::uint32_t read_bytes(const AcceptorLogOptions& options) {
+  return std::max(kReadBytes, record_blocks_max(options.value_bytes_max) * kBlockBytes);
+}
+
+std::string mebibytes(std::uint64_t bytes) { return std::to_string(bytes >> 20) + " MiB"; }
+
+}  // namespace
+
+void tell_on_stderr(const std::string& text) { std::fprintf(stderr, "%s\n", text.c_str()); }
+
+// --- Start
+
+Status AcceptorLog::format(Disk& disk, const LogIdentity& identity, std::uint64_t incarnation) {
+  std::vector<std::byte> block(kBlockBytes);
+  auto& superblock = *reinterpret_cast<Superblock*>(block.data());
+  superblock.members = identity.members;
+  superblock.incarnation = incarnation;
+  superblock.chosen_below = superblock.accepted_below = raw(consensus::kFirstInstance);
+  superblock.blocks = disk.bytes() / kBlockBytes - kLogBlocksAt;
+  for (std::uint64_t copy = 0; copy < 2; ++copy) {
+    seal_block(block, BlockKind::kSuperblock, identity, copy, 0);
+    if (Status written = disk.write(kSuperblockAt[copy] * kBlockBytes, block); !written) {
+      return written;
+    }
+  }
+  return {};
+}
+
+Result<std::unique_ptr<AcceptorLog>> AcceptorLog::open(std::unique_ptr<Disk> disk,
+                                                       const LogIdentity& identity,
+                                                       const AcceptorLogOptions& options) {
+  auto scan = scan_log(*disk, identity, ScanExtent::kEnd);
+  if (!scan) return scan.error();
+  const std::uint64_t copy_first = (*scan)->superblocks[1] == BlockState::kValid ? 0 : 1;
+  std::unique_ptr<AcceptorLog> log(
+      new AcceptorLog(std::move(disk), identity, options, std::move(scan).value()));
+  if (Status begun = log->begin_epoch(copy_first); !begun) return begun.error();
+  return log;
+}
+
+AcceptorLog::AcceptorLog(std::unique_ptr<Disk> disk, const LogIdentity& identity,
+                         const AcceptorLogOptions& options, std::unique_ptr<LogScan> scan)
+    : disk_(std::move(disk)),
+      ring_(*disk_),
+      identity_(identity),
+      options_(options),
+      recovered_(std::move(scan->recovered)),
+      index_(std::move(scan->index)),
+      reach_(std::move(scan->reach)),
+      group_bytes_(group_bytes(options)),
+      read_bytes_(read_bytes(options)),
+      memory_bytes_(kBlockBytes + std::uint64_t{options.depth} * group_bytes_ +
+                    std::uint64_t{kReadsMax} * read_bytes_ +
+                    (scan->read_from != scan->begin.block ? LogRest::kMemoryBytes : 0)),
+      waiting_(options.keeps_max),
+      next_block_(scan->tail),
+      durable_block_(scan->tail),
+      chosen_below_(recovered_.chosen_below),
+      accepted_below_(scan->accepted_below),
+      trimmed_below_(recovered_.trimmed_below),
+      begin_(scan->begin.block),
+      begin_durable_(begin_),
+      superblock_(scan->superblock),
+      configuration_(recovered_.configuration),
+      covered_(scan->tail),
+      values_(kValuesMax + options.values_lent, options.value_bytes_max) {
+  CHECK(std::has_single_bit(options.keeps_max) && options.depth <= kDepthMax);
+  ring_.set_shape(scan->shape);
+  memory_ = dataplane::map_memory(memory_bytes_);
+  groups_memory_ = memory_ + kBlockBytes;
+  reads_memory_ = groups_memory_ + std::uint64_t{options.depth} * group_bytes_;
+  wanted_.reserve(kWantedMax);
+  if (scan->read_from != begin_) {
+    rest_ = std::make_unique<LogRest>(identity_, *scan, index_, reach_,
+                                      reads_memory_ + std::uint64_t{kReadsMax} * read_bytes_);
+  }
+  const std::uint32_t undecided_once = kept_undecided_max(superblock_);
+  superblock_.undecided_max = static_cast<std::uint16_t>(std::max(
+      undecided_once != 0 ? undecided_once : consensus::kUndecidedMax, options.undecided_max));
+  narrowed_from_ = accepted_below_ + consensus::kUndecidedMax;
+  for (const BlockState state : scan->superblocks) {
+    if (state != BlockState::kValid) {
+      findings_ += std::string("a copy of the superblock was ") + to_string(state) + "; ";
+    }
+  }
+  note_damage(scan->damage, recovered_.missing.size());
+}
+
+AcceptorLog::~AcceptorLog() {
+  disk_.reset();  // which still has transfers from and to the memory
+  munmap(memory_, memory_bytes_);
+}
+
+/// Durable before anything is said under the new epoch. Covers all that was read back: what was
+/// torn, or left over past the tail, will be taken for stale from now on. While `copy_first`
+/// of the superblock is written, the other one has to be whole.
+Status AcceptorLog::begin_epoch(std::uint64_t copy_first) {
+  if (Status shaped = take_shape(); !shaped) return shaped;
+  superblock_.header.epoch = superblock_.header.epoch + 1;
+  superblock_.epoch_start = next_block_;
+  superblock_covers_ = durable_block_;
+  seal_superblock();
+  for (const std::uint64_t copy : {copy_first, 1 - copy_first}) {
+    const std::uint64_t at = kSuperblockAt[copy];
+    seal_block({memory_, kBlockBytes}, BlockKind::kSuperblock, identity_, copy, epoch());
+    if (Status written = disk_->write(at * kBlockBytes, {memory_, kBlockBytes}); !written) {
+      return written;
+    }
+  }
+  return disk_->attach({memory_, memory_bytes_});
+}
+
+/// The file may have grown since the log was last written: so does the ring, and what it holds
+/// stays where it is. That takes that it holds nothing past its end; what does is moved into the
+/// new part.
+Status AcceptorLog::take_shape() {
+  const std::uint64_t blocks = disk_->bytes() / kBlockBytes - kLogBlocksAt;
+  const RingShape old = ring_.shape();
+  if (blocks <= old.blocks) return {};
+  const std::uint64_t before_end = old.in_a_row(begin_, next_block_ - begin_);
+  const std::uint64_t past_end = next_block_ - begin_ - before_end;
+  if (past_end > blocks - old.blocks) {
+    options_.tell(
+        "warning: " + disk_->name() + ": the log keeps its old size of " +
+        mebibytes(old.blocks * kBlockBytes) +
+        ": its records wrap around the end of the file, so growing it requires at least " +
+        mebibytes((old.blocks + past_end) * kBlockBytes + (1u << 20)) +
+        ". To use more space, raise its 'log_mb' (--log-mb of `annulus dev`) to that size");
+    return {};
+  }
+  std::vector<std::byte> moved(256 * std::size_t{kBlockBytes});
+  for (std::uint64_t at = 0; at < past_end;) {
+    const std::uint64_t count = std::min<std::uint64_t>(moved.size() / kBlockBytes, past_end - at);
+    const std::span<std::byte> part{moved.data(), count * kBlockBytes};
+    if (Status read = disk_->read((kLogBlocksAt + at) * kBlockBytes, part); !read) return read;
+    const std::uint64_t to = (kLogBlocksAt + old.blocks + at) * kBlockBytes;
+    if (Status written = disk_->write(to, part); !written) return written;
+    at += count;
+  }
+  ring_.set_shape({blocks, begin_ - old.place(begin_)});
+  superblock_.blocks = blocks;
+  return {};
+}
+
+/// Into memory: what the next superblock says.
+void AcceptorLog::seal_superblock() {
+  superblock_.revision = superblock_.revision + 1;
+  superblock_.covered = superblock_covers_;
+  superblock_.chosen_below = raw(chosen_below_);
+  superblock_.accepted_below = raw(accepted_below_);
+  if (accepted_below_ >= narrowed_from_) {
+    superblock_.undecided_max = static_cast<std::uint16_t>(options_.undecided_max);
+  }
+  std::memset(memory_, 0, kBlockBytes);
+  superblock_.limits_epoch = static_cast<std::uint16_t>(epoch());
+  superblock_.configuration_bytes = static_cast<std::uint32_t>(configuration_.size());
+  std::memcpy(memory_, &superblock_, sizeof superblock_);
+  superblock_begin_ = begin_;
+  const Instance trimmed = DEFECT(kTrimNotKept) ? consensus::kFirstInstance : trimmed_below_;
+  const LogBegin begin{begin_, raw(trimmed), ring_.shape().origin};
+  std::memcpy(memory_ + sizeof superblock_, &begin, sizeof begin);
+  std::copy(configuration_.begin(), configuration_.end(),
+            memory_ + sizeof superblock_ + sizeof begin);
+  store_mark(mark_, {memory_, kBlockBytes});
+  seal_block({memory_, kBlockBytes}, BlockKind::kSuperblock, identity_, 0, epoch());
+}
+
+// --- Writing
+
+void AcceptorLog::append(std::span<Keep> keeps) {
+  for (Keep& keep : keeps) {
+    CHECK(keep.number == last_number_ + 1);
+    last_number_ = keep.number;
+    if (keep.instance == Instance{}) {
+      if (keep.bytes) {
+        const auto bytes = keep.bytes.bytes();
+        configuration_.assign(bytes.begin(), bytes.end());
+        keep.bytes.reset();
+      } else {
+        superblock_.promised = raw(keep.ballot);
+      }
+      chosen_below_ = std::max(chosen_below_, keep.chosen_below);
+      if (promise_number_ == promise_durable_) promise_waits_ = keep.number;
+      if (promise_number_ == superblock_number_) promise_next_ = keep.number;
+      promise_number_ = keep.number;
+      counters_[LogCounter::kPromises].add();
+      continue;
+    }
+    CHECK(waiting_tail_ - waiting_head_ < waiting_.size());
+    waiting_cost_ += consensus::log_cost(keep.value.bytes);
+    waiting_[waiting_tail_++ & (waiting_.size() - 1)] = std::move(keep);
+  }
+}
+
+void AcceptorLog::submit(Nanos now) {
+  if (!failure_.empty()) return;
+  while (skip_revision_ == 0 && waiting_head_ != waiting_tail_ && start_group(now)) {
+  }
+  start_superblock(now);
+  if (rest_ != nullptr) rest_->start(ring_, kRestToken, rest_depth());
+  start_reads();
+  disk_->submit();
+}
+
+bool AcceptorLog::start_group(Nanos now) {
+  if (groups_tail_ - groups_head_ == options_.depth) {
+    counters_[LogCounter::kDepthReached].add();
+    return false;
+  }
+  const std::uint64_t room = std::min(covered_ + kUncoveredMax, end_block()) - next_block_;
+  const std::uint64_t bytes = std::min<std::uint64_t>(group_bytes_, room * kBlockBytes);
+  std::byte* memory = group_memory(groups_tail_ % options_.depth);
+  GroupWriter writer({memory, bytes}, next_block_, accepted_below_, mark_);
+  Group& group = groups_[groups_tail_ % options_.depth];
+  group = {.block = next_block_, .begun = now};
+  while (waiting_head_ != waiting_tail_) {
+    Keep& keep = waiting_[waiting_head_ & (waiting_.size() - 1)];
+    RecordPlace place;
+    if (!writer.add(keep, place)) break;
+    if (keep.instance >= trimmed_below_) index_.set(keep.instance, place);
+    if (group.first_number == 0) group.first_number = keep.number;
+    group.last_number = keep.number;
+    group.chosen_below = keep.chosen_below;
+    counters_[LogCounter::kAccepts].add();
+    counters_[LogCounter::kValueBytes].add(keep.value.bytes);
+    waiting_cost_ -= consensus::log_cost(keep.value.bytes);
+    keep.bytes.reset();
+    ++waiting_head_;
+  }
+  if (writer.empty()) return false;  // until the superblock covers more
+  accepted_below_ = writer.accepted_below();
+  group_records_.record(writer.records());
+  group.blocks = writer.finish(identity_, epoch(), durable_block_);
+  for (std::uint32_t i = 0; i < group.blocks; ++i) reach_.note(group.block + i, accepted_below_);
+  next_block_ += group.blocks;
+  counters_[LogCounter::kGroups].add();
+  counters_[LogCounter::kBlocks].add(group.blocks);
+  ring_.start({.write = true,
+               .token = static_cast<std::uint32_t>(groups_tail_ % options_.depth),
+               .data = memory,
+               .bytes = group.blocks * kBlockBytes},
+              group.block);
+  ++groups_tail_;
+  last_write_ = now;
+  return true;
+}
+
+void AcceptorLog::start_superblock(Nanos now) {
+  if (superblock_copies_left_ != 0) return;
+  const bool promised = promise_number_ > promise_durable_;
+  const bool at_rest = durable_block_ == next_block_ && durable_block_ != covered_ &&
+                       now - last_write_ >= kCoverAtRest;
+  const bool covers = at_rest || durable_block_ - covered_ >= kCoverEvery;
+  if (!promised && !covers && !wants_room() && skip_revision_ == 0) return;
+  superblock_number_ = promise_number_;
+  superblock_covers_ = durable_block_;
+  seal_superblock();
+  superblock_copies_left_ = 2;
+  counters_[LogCounter::kSuperblocks].add();
+  disk_->start({.write = true,
+                .token = kSuperblockToken,
+                .offset = kSuperblockAt[0] * kBlockBytes,
+                .data = memory_,
+                .bytes = kBlockBytes});
+}
+
+/// The second copy only once the first is durable: one of the two is whole at any time.
+void AcceptorLog::superblock_done() {
+  if (--superblock_copies_left_ == 1) {
+    seal_block({memory_, kBlockBytes}, BlockKind::kSuperblock, identity_, 1, epoch());
+    disk_->start({.write = true,
+                  .token = kSuperblockToken,
+                  .offset = kSuperblockAt[1] * kBlockBytes,
+                  .data = memory_,
+                  .bytes = kBlockBytes});
+    return;
+  }
+  covered_ = superblock_covers_;
+  if (superblock_.revision >= skip_revision_) skip_revision_ = 0;
+  if (superblock_begin_ != begin_durable_) counters_[LogCounter::kTrims].add();
+  begin_durable_ = superblock_begin_;
+  promise_durable_ = superblock_number_;
+  promise_waits_ = promise_next_;
+}
+
+void AcceptorLog::group_done(std::uint32_t index, Nanos now) {
+  Group& group = groups_[index];
+  group.done = true;
+  if (DEFECT(kLaterWriteVouches)) {
+    for (std::uint64_t i = groups_head_; i % options_.depth != index; ++i) {
+      groups_[i % options_.depth].done = true;
+    }
+  }
+  write_ns_.record(static_cast<std::uint64_t>(now - group.begun));
+  while (groups_head_ != groups_tail_ && groups_[groups_head_ % options_.depth].done) {
+    const Group& first = groups_[groups_head_++ % options_.depth];
+    durable_block_ = first.block + first.blocks;
+    chosen_below_ = std::max(chosen_below_, first.chosen_below);
+  }
+}
+
+void AcceptorLog::fail(const std::string& what) {
+  failure_ =
+      disk_->name() + ": " + what +
+      ". The acceptor has stopped because it cannot tell what reached the disk. Fix or replace the "
+      "disk. If it is restarted with this file, it recovers everything that was durable";
+  options_.tell("error: " + failure_);
+}
+
+LogProgress AcceptorLog::poll(Nanos now) {
+  std::array<TransferDone, Disk::kTransfersMax> dones;
+  std::uint32_t count = 0;
+  while (failure_.empty() && (count = disk_->done(dones)) != 0) {
+    for (const TransferDone& done : std::span(dones).first(count)) {
+      const bool superblock = done.token == kSuperblockToken;
+      const auto whole = superblock ? std::optional(done) : ring_.done(done);
+      if (!whole) continue;
+      const bool group = done.token < kSuperblockToken;
+      std::int64_t wanted = kBlockBytes;
+      if (group) wanted = std::int64_t{groups_[done.token].blocks} * kBlockBytes;
+      if (!group && !superblock) wanted = read_done(done.token);
+      if (whole->result != wanted && !DEFECT(kDiskErrorIgnored)) {
+        fail(std::string(group        ? "a write of votes"
+                         : superblock ? "a write of the superblock"
+                                      : "a read") +
+             " failed: " +
+             (whole->result < 0 ? std::strerror(static_cast<int>(-whole->result))
+                                : std::to_string(whole->result) + " of " + std::to_string(wanted) +
+                                      " bytes were transferred"));
+        break;
+      }
+      if (group) group_done(done.token, now);
+      if (superblock) superblock_done();
+    }
+  }
+  if (failure_.empty()) read_on();
+  if (!failure_.empty()) return {.failed = true};
+  make_room();
+  submit(now);
+  warn_of_space(now);
+  const bool reading = std::any_of(stretches_.begin(), stretches_.end(),
+                                   [](const Stretch& each) { return each.reading; });
+  return {.durable = durable_number(),
+          .space = space(),
+          .busy = groups_head_ != groups_tail_ || superblock_copies_left_ != 0 || reading ||
+                  rest_ != nullptr || !wanted_.empty() || covered_ != next_block_,
+          .failed = false,
+          .full = static_cast<std::uint32_t>(100 * (next_block_ - begin_) / ring_.shape().blocks)};
+}
+
+std::uint64_t AcceptorLog::durable_number() const {
+  std::uint64_t below = last_number_ + 1;
+  if (groups_head_ != groups_tail_) {
+    below = groups_[groups_head_ % options_.depth].first_number;
+  } else if (waiting_head_ != waiting_tail_) {
+    below = waiting_[waiting_head_ & (waiting_.size() - 1)].number;
+  }
+  if (promise_number_ > promise_durable_) {
+    below = std::min(below, promise_waits_);
+  }
+  return below - 1;
+}
+
+std::uint64_t AcceptorLog::space() const {
+  const std::uint64_t left = (end_block() - next_block_) * kBlockBytes;
+  return left > waiting_cost_ ? left - waiting_cost_ : 0;
+}
+
+// --- Trimming
+
+void AcceptorLog::trim(Instance below) {
+  if (below <= trimmed_below_) return;
+  trimmed_below_ = below;
+  chosen_below_ = std::max(chosen_below_, below);
+  accepted_below_ = std::max(accepted_below_, below);
+  if (rest_ != nullptr) rest_->trim(below);
+  make_room();
+  std::erase_if(wanted_, [&](const LogRead& each) { return each.instance < below; });
+  counters_[LogCounter::kTrimmedBelow].set(raw(below));
+}
+
+/// With every turn: blocks may be read or written only after their instances were given up, and a
+/// full log gets no further instance that would have it trimmed again.
+void AcceptorLog::make_room() {
+  const std::uint64_t noted = rest_ != nullptr ? rest_->noted_below() : durable_block_;
+  begin_ = reach_.needed(begin_, noted, trimmed_below_);
+  index_.trim(trimmed_below_, begin_);
+}
+
+void AcceptorLog::skip(Instance below) {
+  trim(below);
+  skip_revision_ = superblock_.revision + 1;
+}
+
+/// A superblock is written for the sake of what was given up: a part of the log, or all that can be
+/// when it is nearly full.
+bool AcceptorLog::wants_room() const {
+  if (begin_ == begin_durable_) return false;
+  const std::uint64_t part = ring_.shape().blocks / kTrimShare;
+  return begin_ - begin_durable_ >= part || end_block() - next_block_ < 2 * part;
+}
+
+/// Under load a log may be full for a moment, until the replicas' next checkpoints are on disk:
+/// that concerns nobody.
+void AcceptorLog::warn_of_space(Nanos now) {
+  const std::uint64_t blocks = ring_.shape().blocks;
+  const std::uint64_t left = end_block() - next_block_;
+  const bool full = space() < 2 * consensus::log_reserve(options_.value_bytes_max);
+  if (!full && left > blocks / 8) {
+    nearly_since_ = kNever;
+    if (left > blocks / 4) warned_ = warned_full_ = false;
+    return;
+  }
+  nearly_since_ = std::min(nearly_since_, now);
+  if (now - nearly_since_ < kWarnAfter || warned_full_ || (warned_ && !full)) return;
+  warned_ = true;
+  warned_full_ = full;
+  const std::string takes_none = "this acceptor accepts no more commands";
+  options_.tell(
+      (full ? "error: " : "warning: ") + disk_->name() + " (" + mebibytes(blocks * kBlockBytes) +
+      ") is " +
+      (full ? "full: " + takes_none : "seven-eighths full. Once it is full, " + takes_none) +
+      " until the replicas have written checkpoints. Start the replicas that are down, remove "
+      "those that are gone for good (`annulus cluster remove`), and give each replica a "
+      "'directory'. Or restart this acceptor with a larger 'log_mb' (--log-mb of `annulus dev`)");
+}
+
+// --- Figures
+
+void AcceptorLog::add_counters(dataplane::Registry& registry, const std::string& node) {
+  disk_->add_counters(registry, node);
+  registry.add(node, "log", counters_);
+  registry.add(node, "log_write_ns", write_ns_);
+  registry.add(node, "log_group_records", group_records_);
+}
+
+std::string AcceptorLog::memory_plan(const AcceptorLogOptions& options, std::uint64_t disk_bytes) {
+  const auto line = [](const char* what, std::uint64_t count, std::uint64_t each) {
+    return std::string("  ") + what + ": " + std::to_string(count) + " x " + std::to_string(each) +
+           " B = " + std::to_string(count * each / 1024) + " KiB\n";
+  };
+  const std::uint64_t blocks = disk_bytes / kBlockBytes;
+  return line("log: write buffers, one a group under way", options.depth, group_bytes(options)) +
+         line("log: read-ahead", kReadsMax, read_bytes(options)) +
+         line("log: values read, until sent", kValuesMax + options.values_lent,
+              options.value_bytes_max) +
+         line("log: places of instances, touched as they are logged (blocks x records)",
+              LogIndex::bytes_max(blocks) / sizeof(std::uint64_t), sizeof(std::uint64_t));
+}
+
+}  // namespace annulus::recovery
+
+namespace annulus::dataplane {
+
+template <>
+const std::array<const char*, static_cast<std::size_t>(recovery::LogCounter::kCount)>
+    CounterNames<recovery::LogCounter>::names = {
+        "accepts",          "value_bytes",       "promises",      "groups",
+        "blocks",           "superblocks",       "depth_reached", "buffers_unlocked",
+        "values_read",      "disk_reads",        "reads_refused", "reads_damaged",
+        "damaged_blocks",   "missing_instances", "trims",         "trimmed_below",
+        "blocks_read_later"};
+
+}  // namespace annulus::dataplane

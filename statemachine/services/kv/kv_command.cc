@@ -1,0 +1,196 @@
+#include "statemachine/services/kv/kv_command.h"
+
+namespace annulus::statemachine::kv {
+
+namespace {
+
+/// Which parts of a body an op has.
+struct Shape {
+  bool known;
+  bool key;
+  bool value;
+  std::uint8_t flags;  // allowed
+};
+
+constexpr Shape shape_of(std::uint8_t op) {
+  switch (static_cast<KvOp>(op)) {
+    case KvOp::kPut:
+      return {true, true, true, kNotExists | kExists | kReturnOld};
+    case KvOp::kPutTimed:
+      return {true, true, true, kNotExists | kExists | kReturnOld | kAbsolute | kKeepExpiry};
+    case KvOp::kExpire:
+      return {true, true, false, kNotExists | kExists | kAbsolute | kLater | kSooner};
+    case KvOp::kReadAndExpire:
+      return {true, true, false, kAbsolute};
+    case KvOp::kPutMany:
+      return {true, false, false, kNotExists};
+    case KvOp::kMove:
+    case KvOp::kCopy:
+      return {true, false, false, kNotExists};
+    case KvOp::kScan:
+      return {true, false, true, kAround};
+    case KvOp::kCountBits:
+      return {true, true, false, kBits};
+    case KvOp::kCompareAndExpire:
+      return {true, true, false, kProlong};
+    case KvOp::kIncrement:
+      return {true, true, false, kExists};
+    case KvOp::kCompareAndSet:
+      return {true, true, true, kForever};
+    case KvOp::kAppend:
+    case KvOp::kWriteRange:
+    case KvOp::kAddDecimal:
+      return {true, true, true, 0};
+    case KvOp::kRead:
+    case KvOp::kRemove:
+    case KvOp::kReadAndRemove:
+    case KvOp::kReadRange:
+    case KvOp::kLength:
+    case KvOp::kExpiry:
+    case KvOp::kWriteBit:
+    case KvOp::kReadBit:
+    case KvOp::kCompareAndRemove:
+      return {true, true, false, 0};
+    case KvOp::kTime:
+      return {true, false, false, kWatch};
+    case KvOp::kExist:
+    case KvOp::kReadMany:
+    case KvOp::kRemoveMany:
+    case KvOp::kCount:
+    case KvOp::kCountExpiring:
+    case KvOp::kStatus:
+    case KvOp::kSetOffset:
+    case KvOp::kClear:
+    case KvOp::kVersions:
+    case KvOp::kUnchanged:
+      return {true, false, false, 0};
+  }
+  return {};
+}
+
+constexpr bool compares(KvOp op) {
+  return op == KvOp::kCompareAndSet || op == KvOp::kCompareAndRemove ||
+         op == KvOp::kCompareAndExpire;
+}
+
+std::int64_t read_integer(const std::byte* from) {
+  return static_cast<std::int64_t>(reinterpret_cast<const u64le*>(from)->get());
+}
+
+/// The greatest lengths, by the form of the body: what was too large once stays so.
+struct Limits {
+  std::size_t key_bytes;
+  std::size_t value_bytes;
+};
+constexpr Limits limits_of(bool wide) {
+  return wide ? Limits{kKeyBytesMax, kValueBytesMax}
+              : Limits{kNarrowKeyBytesMax, kNarrowValueBytesMax};
+}
+
+CommandStatus decode_items(Bytes rest, const KvHead& head, KvCommand& command) {
+  const bool pairs = has_pairs(command.op);
+  const bool wide = head.wide != 0;
+  const bool two = command.op == KvOp::kMove || command.op == KvOp::kCopy;
+  if (head.key_bytes != 0 || head.value_bytes != 0 || head.extra == 0 || (two && head.extra != 2)) {
+    return CommandStatus::kMalformed;
+  }
+  command.items = rest;
+  command.item_count = head.extra;
+  command.wide_items = wide;
+  const Limits limits = limits_of(wide);
+  bool too_large = false;
+  for (std::uint32_t i = 0; i < head.extra; ++i) {
+    if (rest.size() < (wide ? sizeof(KvWideItem) : sizeof(KvItem))) {
+      return CommandStatus::kMalformed;
+    }
+    const bool zero = wide ? reinterpret_cast<const KvWideItem*>(rest.data())->zero ==
+                                 decltype(KvWideItem::zero){}
+                           : reinterpret_cast<const KvItem*>(rest.data())->reserved == 0;
+    const ItemLengths lengths = lengths_of(rest.data(), wide);
+    const std::size_t bytes = lengths.head_bytes + lengths.key_bytes + lengths.value_bytes;
+    if (rest.size() < bytes || !zero || lengths.key_bytes == 0 ||
+        (!pairs && lengths.value_bytes != 0)) {
+      return CommandStatus::kMalformed;
+    }
+    too_large |= lengths.key_bytes > limits.key_bytes || lengths.value_bytes > limits.value_bytes;
+    rest = rest.subspan(bytes);
+  }
+  if (!rest.empty()) return CommandStatus::kMalformed;
+  return too_large ? CommandStatus::kTooLarge : CommandStatus::kOk;
+}
+
+/// Takes the lengths from the head, or from the one behind it. False if there is none, or it says
+/// what it must not.
+bool read_lengths(const KvHead& head, Bytes& rest, std::size_t& key_bytes, std::size_t& value_bytes,
+                  std::size_t& expected_bytes) {
+  key_bytes = head.key_bytes;
+  value_bytes = head.value_bytes;
+  expected_bytes = head.extra;
+  if (head.wide == 0) return true;
+  if ((key_bytes | value_bytes | expected_bytes) != 0 || rest.size() < sizeof(KvWideHead)) {
+    return false;
+  }
+  const auto& lengths = *reinterpret_cast<const KvWideHead*>(rest.data());
+  key_bytes = lengths.key_bytes;
+  value_bytes = lengths.value_bytes;
+  expected_bytes = lengths.expected_bytes;
+  rest = rest.subspan(sizeof(KvWideHead));
+  return lengths.zero == decltype(lengths.zero){};
+}
+
+}  // namespace
+
+CommandStatus decode(Bytes body, KvCommand& command) {
+  if (body.size() < sizeof(KvHead)) return CommandStatus::kMalformed;
+  const auto& head = *reinterpret_cast<const KvHead*>(body.data());
+  const Shape shape = shape_of(head.op);
+  const auto both = [&head](int flags) { return (head.flags & flags) == flags; };
+  if (!shape.known || head.wide > 1 || (head.flags & ~(shape.flags | kUsesHeadroom)) != 0 ||
+      both(kNotExists | kExists) || both(kLater | kSooner)) {
+    return CommandStatus::kMalformed;
+  }
+  command.op = static_cast<KvOp>(head.op);
+  command.flags = head.flags & ~kUsesHeadroom;
+  command.uses_headroom = (head.flags & kUsesHeadroom) != 0;
+  command.key = command.value = command.expected = command.items = {};
+  command.first = command.last = 0;
+  command.item_count = 0;
+  Bytes rest = body.subspan(sizeof(KvHead));
+  if (has_items(command.op)) return decode_items(rest, head, command);
+
+  std::size_t key_bytes = 0;
+  std::size_t value_bytes = 0;
+  std::size_t expected_bytes = 0;
+  if (!read_lengths(head, rest, key_bytes, value_bytes, expected_bytes)) {
+    return CommandStatus::kMalformed;
+  }
+  const std::uint32_t arguments = argument_count(command.op);
+  if (rest.size() != arguments * 8 + key_bytes + value_bytes + expected_bytes ||
+      (key_bytes != 0) != shape.key || (value_bytes != 0 && !shape.value) ||
+      (expected_bytes != 0 && !compares(command.op))) {
+    return CommandStatus::kMalformed;
+  }
+  if (arguments >= 1) command.first = read_integer(rest.data());
+  if (arguments >= 2) command.last = read_integer(rest.data() + 8);
+  rest = rest.subspan(arguments * 8);
+  command.key = rest.first(key_bytes);
+  command.value = rest.subspan(key_bytes, value_bytes);
+  command.expected = rest.subspan(key_bytes + value_bytes);
+  const bool offset = command.op == KvOp::kWriteRange || command.op == KvOp::kWriteBit ||
+                      command.op == KvOp::kReadBit || command.op == KvOp::kScan;
+  if (offset && command.first < 0) return CommandStatus::kMalformed;
+  if (command.op == KvOp::kTime && (command.first < 0 || command.first > kTimeMax)) {
+    return CommandStatus::kMalformed;
+  }
+  if (command.op == KvOp::kSetOffset && (command.first < -kTimeMax || command.first > kTimeMax)) {
+    return CommandStatus::kMalformed;
+  }
+  const Limits limits = limits_of(head.wide != 0);
+  if (key_bytes > limits.key_bytes || value_bytes > limits.value_bytes ||
+      expected_bytes > limits.value_bytes) {
+    return CommandStatus::kTooLarge;
+  }
+  return CommandStatus::kOk;
+}
+
+}  // namespace annulus::statemachine::kv

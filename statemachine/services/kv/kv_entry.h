@@ -1,0 +1,123 @@
+// One key and its value, as they lie in a segment. What is stored once is read for ever: bits that
+// have no meaning yet are zero, part of the hash, and checked.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <cstring>
+
+#include "dataplane/hash.h"
+#include "statemachine/kv/kv_codec.h"
+#include "statemachine/storage/slab.h"
+
+namespace annulus::statemachine::kv {
+
+/// Of a long value, all but the end lies in pieces of this size, elsewhere (kv_pieces.h).
+constexpr std::uint32_t kPieceBytes = 50 * 1024;
+constexpr std::uint32_t tail_bytes_of(std::size_t value_bytes) {
+  return static_cast<std::uint32_t>(value_bytes < kPieceBytes ? value_bytes
+                                                              : value_bytes % kPieceBytes);
+}
+/// Where a piece lies in this process. 0: nowhere.
+enum class PieceRef : std::uint32_t {};
+constexpr PieceRef kNoPiece{0};
+
+/// When an entry ends, in ms of the ordered clock (kv_clock.h): from then on it is absent. 0:
+/// never.
+using Expiry = std::uint64_t;
+constexpr Expiry kNoExpiry = 0;
+constexpr Expiry kExpiryMax = kTimeMax;
+
+/// The key follows, then the tail of the value, then, if extended(), 8 bytes: from the low end the
+/// Expiry, and a type, 0 for a string. Then, if there are pieces, a PieceRef of the first.
+struct KvEntry {
+  std::uint64_t hash;        // of key, value and shape: this entry's part of the state hash
+  std::uint32_t position;    // part of the key's hash
+  std::uint16_t tail_bytes;  // of the value: what whole pieces leave
+  std::uint16_t shape;  // from the low end: 10 bits: bytes of the key, less one; 5 bits: number
+                        // of pieces; 1 bit: extended()
+
+  static constexpr std::uint32_t kKeyBits = 10;
+  static constexpr std::uint32_t kPieceBits = 5;
+  static constexpr std::uint32_t kExtensionBytes = 8;
+  static constexpr std::uint16_t shape_of(std::size_t key_bytes, std::size_t value_bytes,
+                                          Expiry expiry) {
+    return static_cast<std::uint16_t>((key_bytes - 1) | value_bytes / kPieceBytes << kKeyBits |
+                                      (expiry == kNoExpiry ? 0u : 1u) << (kKeyBits + kPieceBits));
+  }
+  std::uint32_t key_bytes() const { return (shape & ((1u << kKeyBits) - 1)) + 1; }
+  std::uint32_t pieces() const { return shape >> kKeyBits & ((1u << kPieceBits) - 1); }
+  std::uint32_t value_bytes() const { return pieces() * kPieceBytes + tail_bytes; }
+  bool extended() const { return shape >> (kKeyBits + kPieceBits) != 0; }
+  std::uint32_t extension_bytes() const { return extended() ? kExtensionBytes : 0; }
+
+  std::byte* key() { return reinterpret_cast<std::byte*>(this + 1); }
+  const std::byte* key() const { return reinterpret_cast<const std::byte*>(this + 1); }
+  std::byte* tail() { return key() + key_bytes(); }
+  const std::byte* tail() const { return key() + key_bytes(); }
+  Bytes key_span() const { return {key(), key_bytes()}; }
+  /// All of the value if pieces() is 0.
+  Bytes tail_span() const { return {tail(), tail_bytes}; }
+
+  Expiry expiry() const {
+    u64le extension = 0;
+    if (extended()) std::memcpy(&extension, tail() + tail_bytes, sizeof(extension));
+    return extension;
+  }
+  void set_expiry(Expiry expiry) {
+    const u64le extension = expiry;
+    std::memcpy(tail() + tail_bytes, &extension, sizeof(extension));
+  }
+  /// `now` is the ordered clock.
+  bool expired(std::uint64_t now) const { return extended() && expiry() <= now; }
+  /// Of foreign bytes: a string, with a time if there is room for one.
+  bool sound_extension() const {
+    return !extended() || (expiry() != kNoExpiry && expiry() <= kExpiryMax);
+  }
+
+  PieceRef first_piece() const {
+    PieceRef first = kNoPiece;
+    if (pieces() != 0) std::memcpy(&first, end_of_content(), sizeof(first));
+    return first;
+  }
+  void set_first_piece(PieceRef first) {
+    std::memcpy(const_cast<std::byte*>(end_of_content()), &first, sizeof(first));
+  }
+
+  /// What `hash` must be, if that of the value's pieces is `pieces_hash` (0: none). The shape keeps
+  /// ("a", "bc") apart from ("ab", "c").
+  std::uint64_t computed_hash(std::uint64_t pieces_hash) const {
+    return dataplane::hash_bytes({key(), end_of_content()}, pieces_hash + shape + 1);
+  }
+  bool has_key(Bytes wanted) const {
+    if (key_bytes() != wanted.size()) return false;
+    if (wanted.size() == 8) return std::memcmp(key(), wanted.data(), 8) == 0;
+    return std::memcmp(key(), wanted.data(), wanted.size()) == 0;
+  }
+
+ private:
+  const std::byte* end_of_content() const { return tail() + tail_bytes + extension_bytes(); }
+};
+static_assert(sizeof(KvEntry) == 16);
+static_assert(kKeyBytesMax <= 1u << KvEntry::kKeyBits);
+static_assert(kValueBytesMax / kPieceBytes < 1u << KvEntry::kPieceBits);
+
+constexpr std::uint32_t entry_bytes(std::size_t key_bytes, std::size_t value_bytes,
+                                    std::uint32_t extension_bytes) {
+  const std::size_t ref = value_bytes < kPieceBytes ? 0 : sizeof(PieceRef);
+  return static_cast<std::uint32_t>(sizeof(KvEntry) + key_bytes + tail_bytes_of(value_bytes) +
+                                    extension_bytes + ref);
+}
+inline std::uint32_t entry_bytes(const KvEntry& entry) {
+  return entry_bytes(entry.key_bytes(), entry.value_bytes(), entry.extension_bytes());
+}
+constexpr std::uint32_t kEntryBytesMin = 32;  // a key has a byte, a block whole granules
+constexpr SlabSize entry_size(std::uint32_t entry_bytes) {
+  return slab_size(granules_of(entry_bytes));
+}
+inline SlabSize entry_size(const KvEntry& entry) { return entry_size(entry_bytes(entry)); }
+/// The greatest one there can be.
+constexpr SlabSize kEntrySizeMax =
+    entry_size(entry_bytes(kKeyBytesMax, 2 * kPieceBytes - 1, KvEntry::kExtensionBytes));
+
+}  // namespace annulus::statemachine::kv

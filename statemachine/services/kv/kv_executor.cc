@@ -1,0 +1,396 @@
+#include "statemachine/services/kv/kv_executor.h"
+
+#include <algorithm>
+#include <charconv>
+#include <cstring>
+
+#include "statemachine/services/kv/kv_answers.h"
+#include "statemachine/services/kv/kv_decimal.h"
+#include "statemachine/services/kv/kv_executor_items.h"
+
+namespace annulus::statemachine::kv {
+
+namespace {
+
+constexpr std::size_t kIntegerBytesMax = 20;  // of a signed 64-bit one in decimal
+
+/// A decimal integer as Redis wants it: no space, no plus, no leading zero, within 64 bits.
+bool parse_integer(Bytes text, std::int64_t& value) {
+  const char* first = reinterpret_cast<const char*>(text.data());
+  const char* const last = first + text.size();
+  if (text.empty() || text.size() > kIntegerBytesMax) return false;
+  const char* const digits = *first == '-' ? first + 1 : first;
+  if (digits == last || (*digits == '0' && text.size() > 1)) return false;
+  const auto [end, error] = std::from_chars(first, last, value);
+  return error == std::errc{} && end == last;
+}
+
+/// Bytes of the entry that a command will read or write, for prefetching.
+std::uint32_t touched_bytes(const KvCommand& command) {
+  return entry_bytes(command.key.size(), command.value.size(), 0);
+}
+
+}  // namespace
+
+std::uint32_t growth_of(const KvCommand& command) {
+  switch (command.op) {
+    case KvOp::kPut:
+    case KvOp::kCompareAndSet:
+    case KvOp::kAppend:  // what is there already weighs the same as before
+      return KvTable::weight_of(command.key.size(), command.value.size());
+    case KvOp::kPutTimed:
+      return KvTable::weight_of(command.key.size(),
+                                command.value.size() + KvEntry::kExtensionBytes);
+    case KvOp::kExpire:
+    case KvOp::kReadAndExpire:
+    case KvOp::kCompareAndExpire:
+      return kGranuleBytes;
+    case KvOp::kIncrement:
+      return KvTable::weight_of(command.key.size(), kIntegerBytesMax);
+    case KvOp::kAddDecimal:
+      return KvTable::weight_of(command.key.size(), kDecimalBytesMax);
+    case KvOp::kWriteBit: {
+      const std::int64_t end = std::min<std::int64_t>(command.first / 8, kValueBytesMax) + 1;
+      return KvTable::weight_of(command.key.size(), static_cast<std::size_t>(end));
+    }
+    case KvOp::kMove:  // the value is there already
+      return KvTable::weight_of(kKeyBytesMax, 0);
+    case KvOp::kCopy:
+      return KvTable::weight_of(kKeyBytesMax, kValueBytesMax + KvEntry::kExtensionBytes);
+    case KvOp::kWriteRange: {
+      const std::uint64_t end = static_cast<std::uint64_t>(command.first) + command.value.size();
+      return KvTable::weight_of(command.key.size(), std::min<std::uint64_t>(end, kValueBytesMax));
+    }
+    case KvOp::kPutMany: {
+      std::uint32_t sum = 0;
+      Bytes key;
+      Bytes value;
+      for (ItemReader items(command); items.next(key, value);) {
+        sum += KvTable::weight_of(key.size(), value.size());
+      }
+      return sum;
+    }
+    default:
+      return 0;
+  }
+}
+
+void KvExecutor::execute(std::span<const Command> commands, Replies& replies,
+                         std::int64_t weight_max) {
+  const std::int64_t headroom_max =
+      weight_max == KvTable::kNoLimit ? weight_max : with_headroom(weight_max);
+  const bool whole = held_.has({0, kKeyClasses - 1});
+  for (std::size_t begin = 0; begin < commands.size(); begin += kStaged) {
+    const std::size_t size = std::min<std::size_t>(commands.size() - begin, kStaged);
+    // Loop by loop over all commands, so that each loop's cache misses overlap.
+    for (std::size_t i = 0; i < size; ++i) {
+      Staged& staged = staged_[i];
+      staged.status = decode(commands[begin + i].body, staged.command);
+      if (!whole && staged.status == CommandStatus::kOk && !holds_all(staged.command)) {
+        staged.status = CommandStatus::kOtherPartition;
+      }
+      if (!single_key(staged)) continue;
+      staged.probe.hash = table_.place_hash(staged.command.key);
+      if (!held_.has(class_of(staged.probe.hash))) staged.status = CommandStatus::kOtherPartition;
+    }
+    for (std::size_t i = 0; i < size; ++i) {
+      Staged& staged = staged_[i];
+      if (single_key(staged)) staged.probe = table_.locate(staged.probe.hash);
+    }
+    for (std::size_t i = 0; i < size; ++i) {
+      if (single_key(staged_[i])) table_.prefetch_bucket(staged_[i].probe);
+    }
+    for (std::size_t i = 0; i < size; ++i) {
+      if (!single_key(staged_[i])) continue;
+      table_.prefetch_entry(staged_[i].probe, touched_bytes(staged_[i].command));
+    }
+    const std::uint64_t version = owner_.version;
+    for (std::size_t i = 0; i < size; ++i) {
+      Staged& staged = staged_[i];
+      if (staged.status != CommandStatus::kOk) {
+        replies.done(staged.status);
+        continue;
+      }
+      // Segments have split or merged since: what was found for the rest may have moved.
+      if (version != owner_.version && single_key(staged)) {
+        staged.probe = table_.locate(staged.probe.hash);
+      }
+      header_ = commands[begin + i].header;
+      owner_.weight_max = staged.command.uses_headroom ? headroom_max : weight_max;
+      run(staged.command, staged.probe, replies);
+    }
+  }
+}
+
+/// Or need not, for others execute the rest.
+bool KvExecutor::holds_all(const KvCommand& command) const {
+  if (!has_items(command.op) || keys_apart(command.op, command.flags)) return true;
+  Bytes key;
+  Bytes value;
+  for (ItemReader items(command); items.next(key, value);) {
+    if (!held_.has(class_of(table_.place_hash(key)))) return false;
+  }
+  return true;
+}
+
+void KvExecutor::run(const KvCommand& command, const KvTable::Probe& probe, Replies& replies) {
+  switch (command.op) {
+    case KvOp::kPut:
+    case KvOp::kPutTimed:
+      return put(command, probe, replies);
+    case KvOp::kRead:
+      return read(command, probe, replies);
+    case KvOp::kRemove:
+    case KvOp::kReadAndRemove:
+      return remove(command, probe, replies);
+    case KvOp::kCompareAndSet:
+      return compare_and_set(command, probe, replies);
+    case KvOp::kCompareAndRemove:
+    case KvOp::kCompareAndExpire:
+      return compare_and_end(command, probe, replies);
+    case KvOp::kIncrement:
+      return increment(command, probe, replies);
+    case KvOp::kAppend:
+      return write_range(command, probe, table_.value_of(table_.find(probe, command.key)).size(),
+                         replies);
+    case KvOp::kReadRange:
+      return read_range(command, probe, replies);
+    case KvOp::kWriteRange:
+      return write_range(command, probe, static_cast<std::uint64_t>(command.first), replies);
+    case KvOp::kLength:
+      return answer_integer(replies, table_.value_of(table_.find(probe, command.key)).size());
+    case KvOp::kExist:
+      return exist(command, replies);
+    case KvOp::kReadMany:
+      return read_many(command, replies);
+    case KvOp::kPutMany:
+      return put_many(command, replies);
+    case KvOp::kRemoveMany:
+      return remove_many(command, replies);
+    case KvOp::kCount:
+      return answer_integer(replies, table_.count());
+    case KvOp::kTime:
+    case KvOp::kSetOffset:
+      return set_clock(command, replies);
+    case KvOp::kCountExpiring:
+      return answer_integer(replies, table_.count_expiring());
+    case KvOp::kStatus:
+      return status(replies);
+    case KvOp::kExpire:
+      return expire(command, probe, replies);
+    case KvOp::kReadAndExpire:
+      return read_and_expire(command, probe, replies);
+    case KvOp::kExpiry:
+      return read_expiry(command, probe, replies);
+    case KvOp::kScan:
+      return scan(command, replies);
+    case KvOp::kMove:
+    case KvOp::kCopy:
+      return move(command, replies);
+    case KvOp::kAddDecimal:
+      return add_decimal(command, probe, replies);
+    case KvOp::kWriteBit:
+      return write_bit(command, probe, replies);
+    case KvOp::kReadBit:
+      return read_bit(command, probe, replies);
+    case KvOp::kCountBits:
+      return count_bits(command, probe, replies);
+    case KvOp::kVersions:
+      return versions(command, replies);
+    case KvOp::kUnchanged:
+      return unchanged(command, replies);
+    case KvOp::kClear:
+      return clear(replies);
+  }
+}
+
+void KvExecutor::clear(Replies& replies) {
+  table_.clear();
+  owner_.weight = 0;
+  ++owner_.version;
+  replies.done(CommandStatus::kOk);
+}
+
+void KvExecutor::put(const KvCommand& command, const KvTable::Probe& probe, Replies& replies) {
+  if (command.op == KvOp::kPut && command.flags == 0) {
+    const bool stored = store(probe, command.key, command.value);
+    return replies.done(stored ? CommandStatus::kOk : CommandStatus::kNoSpace);
+  }
+  const KvEntry* const entry = table_.find(probe, command.key);
+  std::uint32_t reply_bytes = 0;
+  if ((command.flags & kReturnOld) != 0 && entry != nullptr) {
+    reply_bytes = 1u + entry->value_bytes();
+    const std::span<std::byte> room = replies.reserve(reply_bytes);
+    if (room.size() < reply_bytes) return replies.done(CommandStatus::kTooLarge);
+    room[0] = std::byte{1};
+    table_.value_of(entry).copy(0, room.subspan(1));
+  }
+  if ((command.flags & kNotExists) != 0 && entry != nullptr) {
+    return replies.done(CommandStatus::kRefused, reply_bytes);
+  }
+  if ((command.flags & kExists) != 0 && entry == nullptr) {
+    return replies.done(CommandStatus::kNotFound);
+  }
+  const bool keeps = (command.flags & kKeepExpiry) != 0;
+  const bool timed = command.op == KvOp::kPutTimed && !keeps;
+  const Expiry expiry = timed ? wanted_expiry(command) : keeps ? expiry_of(entry) : kNoExpiry;
+  if (timed && ends_now(command, expiry)) {
+    table_.remove(owner_, probe, command.key);
+  } else if (!store(probe, command.key, command.value, expiry)) {
+    return replies.done(CommandStatus::kNoSpace);
+  }
+  replies.done(CommandStatus::kOk, reply_bytes);
+}
+
+void KvExecutor::read(const KvCommand& command, const KvTable::Probe& probe, Replies& replies) {
+  const KvEntry* const entry = table_.find(probe, command.key);
+  if (entry == nullptr) return replies.done(CommandStatus::kNotFound);
+  answer(replies, CommandStatus::kOk, table_.value_of(entry), 0, entry->value_bytes());
+}
+
+void KvExecutor::read_range(const KvCommand& command, const KvTable::Probe& probe,
+                            Replies& replies) {
+  const KvValue value = table_.value_of(table_.find(probe, command.key));
+  std::int64_t first = command.first;
+  std::int64_t last = command.last;
+  if (!cut(value.size(), first, last)) return replies.done(CommandStatus::kOk);
+  answer(replies, CommandStatus::kOk, value, static_cast<std::uint32_t>(first),
+         static_cast<std::uint32_t>(last - first + 1));
+}
+
+void KvExecutor::remove(const KvCommand& command, const KvTable::Probe& probe, Replies& replies) {
+  const KvEntry* const entry = table_.find(probe, command.key);
+  if (entry == nullptr) return replies.done(CommandStatus::kNotFound);
+  const std::uint32_t answered = command.op == KvOp::kReadAndRemove ? entry->value_bytes() : 0;
+  if (answer(replies, CommandStatus::kOk, table_.value_of(entry), 0, answered)) {
+    table_.remove(owner_, probe, command.key);
+  }
+}
+
+void KvExecutor::compare_and_set(const KvCommand& command, const KvTable::Probe& probe,
+                                 Replies& replies) {
+  const KvEntry* const entry = table_.find(probe, command.key);
+  if (entry == nullptr) return replies.done(CommandStatus::kNotFound);
+  const KvValue value = table_.value_of(entry);
+  if (!(value == command.expected)) {
+    answer(replies, CommandStatus::kRefused, value, 0, value.size());
+    return;
+  }
+  const Expiry expiry = (command.flags & kForever) != 0 ? kNoExpiry : entry->expiry();
+  const bool stored = store(probe, command.key, command.value, expiry);
+  replies.done(stored ? CommandStatus::kOk : CommandStatus::kNoSpace);
+}
+
+void KvExecutor::increment(const KvCommand& command, const KvTable::Probe& probe,
+                           Replies& replies) {
+  const KvEntry* const entry = table_.find(probe, command.key);
+  if ((command.flags & kExists) != 0 && entry == nullptr) {
+    return replies.done(CommandStatus::kNotFound);
+  }
+  std::int64_t value = 0;
+  if (entry != nullptr && (entry->pieces() != 0 || !parse_integer(entry->tail_span(), value))) {
+    return answer_refusal(replies, KvRefusal::kNotInteger);
+  }
+  if (__builtin_add_overflow(value, command.first, &value)) {
+    return answer_refusal(replies, KvRefusal::kOverflow);
+  }
+  char text[kIntegerBytesMax];
+  const auto end = std::to_chars(text, text + sizeof(text), value).ptr;
+  const Bytes bytes = std::as_bytes(std::span{text, static_cast<std::size_t>(end - text)});
+  if (!store(probe, command.key, bytes, expiry_of(entry)))
+    return replies.done(CommandStatus::kNoSpace);
+  answer_integer(replies, static_cast<std::uint64_t>(value));
+}
+
+void KvExecutor::write_range(const KvCommand& command, const KvTable::Probe& probe,
+                             std::uint64_t offset, Replies& replies) {
+  if (command.op == KvOp::kWriteRange && command.value.empty()) {
+    return answer_integer(replies, table_.value_of(table_.find(probe, command.key)).size());
+  }
+  std::size_t bytes = 0;
+  const CommandStatus status = overwrite(probe, command.key, offset, command.value, bytes);
+  if (status != CommandStatus::kOk) return replies.done(status);
+  answer_integer(replies, bytes);
+}
+
+/// Writes part of a key's value, which then has so many `bytes`. What lacks before becomes zeros.
+CommandStatus KvExecutor::overwrite(const KvTable::Probe& probe, Bytes key, std::uint64_t offset,
+                                    Bytes value, std::size_t& bytes) {
+  if (offset > kValueBytesMax || offset + value.size() > kValueBytesMax) {
+    return CommandStatus::kTooLarge;
+  }
+  const KvEntry* const entry = table_.find(probe, key);
+  const KvValue old = table_.value_of(entry);
+  bytes = std::max<std::size_t>(old.size(), offset + value.size());
+  // Pieces before the offset stay as they are.
+  const auto pieces_kept =
+      static_cast<std::uint32_t>(std::min<std::uint64_t>(offset, old.size()) / kPieceBytes);
+  const std::size_t kept = std::size_t{pieces_kept} * kPieceBytes;
+  const std::span<std::byte> rest = std::span{scratch_}.first(bytes - kept);
+  old.copy(kept, rest.first(old.size() - kept));
+  if (offset > old.size()) std::memset(&rest[old.size() - kept], 0, offset - old.size());
+  if (!value.empty()) std::memcpy(&rest[offset - kept], value.data(), value.size());
+  const bool stored = table_.store(owner_, probe, key, rest, expiry_of(entry), pieces_kept);
+  return stored ? CommandStatus::kOk : CommandStatus::kNoSpace;
+}
+
+void KvExecutor::exist(const KvCommand& command, Replies& replies) {
+  std::uint64_t count = 0;
+  for_each_item(command, [&](Bytes key, Bytes, const KvTable::Probe& probe) {
+    count += table_.find(probe, key) != nullptr ? 1 : 0;
+    return true;
+  });
+  answer_integer(replies, count);
+}
+
+void KvExecutor::read_many(const KvCommand& command, Replies& replies) {
+  std::uint32_t used = 0;
+  bool fits = true;
+  const std::span<std::byte> room = replies.reserve(replies.reply_bytes_max());
+  for_each_item(command, [&](Bytes key, Bytes, const KvTable::Probe& probe) {
+    const KvEntry* const entry = table_.find(probe, key);
+    const KvValue value = table_.value_of(entry);
+    const u32le bytes = entry == nullptr ? ReadManyReply::kAbsent : value.size();
+    fits = used + sizeof(bytes) + value.size() <= room.size();
+    if (!fits) return false;
+    std::memcpy(room.data() + used, &bytes, sizeof(bytes));
+    used += sizeof(bytes);
+    value.copy(0, room.subspan(used, value.size()));
+    used += value.size();
+    return true;
+  });
+  if (!fits) return replies.done(CommandStatus::kTooLarge);
+  replies.done(CommandStatus::kOk, used);
+}
+
+void KvExecutor::put_many(const KvCommand& command, Replies& replies) {
+  if ((command.flags & kNotExists) != 0) {
+    bool any = false;
+    for_each_item(command, [&](Bytes key, Bytes, const KvTable::Probe& probe) {
+      any = table_.find(probe, key) != nullptr;
+      return !any;
+    });
+    if (any) return replies.done(CommandStatus::kRefused);
+  }
+  // As if all were new: a command is executed whole or not at all.
+  if (owner_.weight + growth_of(command) > owner_.weight_max) {
+    ++owner_.refusals;
+    return replies.done(CommandStatus::kNoSpace);
+  }
+  for_each_item(command, [&](Bytes key, Bytes value, const KvTable::Probe& probe) {
+    CHECK(store(probe, key, value));
+    return true;
+  });
+  replies.done(CommandStatus::kOk);
+}
+
+void KvExecutor::remove_many(const KvCommand& command, Replies& replies) {
+  std::uint64_t count = 0;
+  for_each_item(command, [&](Bytes key, Bytes, const KvTable::Probe& probe) {
+    count += table_.remove(owner_, probe, key) ? 1 : 0;
+    return true;
+  });
+  answer_integer(replies, count);
+}
+
+}  // namespace annulus::statemachine::kv

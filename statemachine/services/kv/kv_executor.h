@@ -1,0 +1,131 @@
+// Executes commands of the key-value service (kv_codec.h) on its table, for one owner: the memory
+// to work in, and what its commands have changed in the weight of the state.
+#pragma once
+
+#include <algorithm>
+#include <array>
+#include <cstdint>
+#include <span>
+#include <vector>
+
+#include "statemachine/owned_service.h"
+#include "statemachine/services/kv/kv_command.h"
+#include "statemachine/services/kv/kv_table.h"
+
+namespace annulus::statemachine::kv {
+
+/// By how much a command lets the state weigh more at most, whatever that holds.
+std::uint32_t growth_of(const KvCommand& command);
+
+/// The key class at which a scan begins.
+inline std::uint32_t class_of_scan(const KvCommand& scan) {
+  return static_cast<std::uint32_t>(
+      std::min<std::uint64_t>(static_cast<std::uint64_t>(scan.first) >> 32, kKeyClasses - 1));
+}
+
+/// Returns the calendar time of this machine in ms since 1970.
+using MachineClock = std::uint64_t (*)();
+
+/// In cache lines of its own: others of the same table work at the same time.
+class alignas(64) KvExecutor {
+ public:
+  KvExecutor(KvTable& table, MachineClock clock) : table_(table), clock_(clock) {}
+
+  /// In order. What would let weight() grow beyond `weight_max`, or beyond its headroom for
+  /// commands that may use it, is answered kNoSpace.
+  void execute(std::span<const Command> commands, Replies& replies, std::int64_t weight_max);
+
+  /// The same, as if commands had no items but those of `classes`, and there were no limit.
+  void execute_part(std::span<const Command> commands, const KeyClasses& classes,
+                    Replies& replies) {
+    classes_ = {std::max(classes.first, held_.first), std::min(classes.last, held_.last)};
+    execute(commands, replies, KvTable::kNoLimit);
+    classes_ = held_;
+  }
+
+  /// See OwnedService::hold().
+  void hold(const KeyClasses& classes) { held_ = classes_ = classes; }
+
+  void tidy(const KeyClasses& classes) { table_.sweep(owner_, classes); }
+
+  /// This owner's part in the weight of the state; see KvTable::Owner.
+  std::int64_t weight() const { return owner_.weight; }
+  void set_weight(std::int64_t weight) { owner_.weight = weight; }
+  const SegmentChanges& changes() const { return owner_.changes; }
+  std::uint64_t refusals() const { return owner_.refusals; }
+
+ private:
+  /// How many commands (or items of one) are looked up together, so that their cache misses
+  /// overlap.
+  static constexpr std::uint32_t kStaged = 64;
+  struct Staged {
+    KvCommand command;
+    CommandStatus status{};
+    KvTable::Probe probe;
+  };
+  static bool single_key(const Staged& staged) {
+    return staged.status == CommandStatus::kOk && !staged.command.key.empty();
+  }
+
+  void run(const KvCommand& command, const KvTable::Probe& probe, Replies& replies);
+  void put(const KvCommand& command, const KvTable::Probe& probe, Replies& replies);
+  void read(const KvCommand& command, const KvTable::Probe& probe, Replies& replies);
+  void read_range(const KvCommand& command, const KvTable::Probe& probe, Replies& replies);
+  void remove(const KvCommand& command, const KvTable::Probe& probe, Replies& replies);
+  void compare_and_set(const KvCommand& command, const KvTable::Probe& probe, Replies& replies);
+  void increment(const KvCommand& command, const KvTable::Probe& probe, Replies& replies);
+  void expire(const KvCommand& command, const KvTable::Probe& probe, Replies& replies);
+  void read_and_expire(const KvCommand& command, const KvTable::Probe& probe, Replies& replies);
+  void compare_and_end(const KvCommand& command, const KvTable::Probe& probe, Replies& replies);
+  void read_expiry(const KvCommand& command, const KvTable::Probe& probe, Replies& replies);
+  void clear(Replies& replies);
+  void set_clock(const KvCommand& command, Replies& replies);
+  void status(Replies& replies);
+  void scan(const KvCommand& command, Replies& replies);
+  void move(const KvCommand& command, Replies& replies);
+  void versions(const KvCommand& command, Replies& replies);
+  void unchanged(const KvCommand& command, Replies& replies);
+  void add_decimal(const KvCommand& command, const KvTable::Probe& probe, Replies& replies);
+  void write_bit(const KvCommand& command, const KvTable::Probe& probe, Replies& replies);
+  void read_bit(const KvCommand& command, const KvTable::Probe& probe, Replies& replies);
+  void count_bits(const KvCommand& command, const KvTable::Probe& probe, Replies& replies);
+  void write_range(const KvCommand& command, const KvTable::Probe& probe, std::uint64_t offset,
+                   Replies& replies);
+  void exist(const KvCommand& command, Replies& replies);
+  void read_many(const KvCommand& command, Replies& replies);
+  void put_many(const KvCommand& command, Replies& replies);
+  void remove_many(const KvCommand& command, Replies& replies);
+
+  bool store(const KvTable::Probe& probe, Bytes key, Bytes value, Expiry expiry = kNoExpiry) {
+    return table_.store(owner_, probe, key, value, expiry);
+  }
+  /// By a command's arguments, as kv_codec.h has them.
+  std::uint64_t now_for(const KvCommand& command) const;
+  Expiry wanted_expiry(const KvCommand& command) const;
+  static Expiry expiry_of(const KvEntry* entry) {
+    return entry == nullptr ? kNoExpiry : entry->expiry();
+  }
+  /// The command wants an end that has come.
+  bool ends_now(const KvCommand& command, Expiry expiry) const {
+    return expiry != kNoExpiry && expiry <= now_for(command);
+  }
+  bool set_expiry(const KvCommand& command, const KvTable::Probe& probe, const KvEntry& entry,
+                  Expiry expiry);
+  CommandStatus overwrite(const KvTable::Probe& probe, Bytes key, std::uint64_t offset, Bytes value,
+                          std::size_t& bytes);
+  bool holds_all(const KvCommand& command) const;
+  template <typename Visit>
+  void for_each_item(const KvCommand& command, Visit&& visit);
+
+  KvTable& table_;
+  const MachineClock clock_;               // may be null
+  const CommandHeader* header_ = nullptr;  // of the command being executed; may be null
+  KvTable::Owner owner_;
+  KeyClasses held_;
+  KeyClasses classes_;  // of the items that are there
+  std::array<Staged, kStaged> staged_;
+  std::array<std::byte, kValueBytesMax> scratch_;  // one value; touched as far as it is used
+  std::vector<const KvEntry*> found_;              // by a scan
+};
+
+}  // namespace annulus::statemachine::kv

@@ -1,0 +1,121 @@
+// Commands that say, or ask, when an entry ends.
+#include <algorithm>
+
+#include "statemachine/services/kv/kv_answers.h"
+#include "statemachine/services/kv/kv_executor.h"
+
+namespace annulus::statemachine::kv {
+
+std::uint64_t KvExecutor::now_for(const KvCommand& command) const {
+  const std::int64_t sent = std::clamp<std::int64_t>(command.first, 0, kTimeMax);
+  return std::max(table_.now(), static_cast<std::uint64_t>(sent));
+}
+
+Expiry KvExecutor::wanted_expiry(const KvCommand& command) const {
+  std::int64_t at = command.last;
+  if ((command.flags & kAbsolute) != 0) {
+    if (at == 0) return kNoExpiry;
+    at = std::clamp<std::int64_t>(at, 1, kTimeMax) + table_.offset();
+  } else if (__builtin_add_overflow(at, static_cast<std::int64_t>(now_for(command)), &at)) {
+    at = kTimeMax;
+  }
+  return static_cast<Expiry>(std::clamp<std::int64_t>(at, 1, kTimeMax));
+}
+
+/// False if there is no room to say it.
+bool KvExecutor::set_expiry(const KvCommand& command, const KvTable::Probe& probe,
+                            const KvEntry& entry, Expiry expiry) {
+  if (ends_now(command, expiry)) return table_.remove(owner_, probe, command.key);
+  const std::span<std::byte> tail = std::span{scratch_}.first(entry.tail_bytes);
+  std::copy_n(entry.tail(), tail.size(), tail.begin());
+  return table_.store(owner_, probe, command.key, tail, expiry, entry.pieces());
+}
+
+void KvExecutor::expire(const KvCommand& command, const KvTable::Probe& probe, Replies& replies) {
+  const KvEntry* const entry = table_.find(probe, command.key);
+  if (entry == nullptr) return replies.done(CommandStatus::kNotFound);
+  const Expiry expiry = wanted_expiry(command);
+  const auto wants = [&command](KvFlag flag) { return (command.flags & flag) != 0; };
+  const Expiry before = entry->expiry();
+  // What does not end, 0, is the last of all: less by one, it is the greatest.
+  const bool refused =
+      (wants(kNotExists) && before != kNoExpiry) || (wants(kExists) && before == kNoExpiry) ||
+      (wants(kLater) && expiry - 1 <= before - 1) || (wants(kSooner) && expiry - 1 >= before - 1);
+  if (refused) return replies.done(CommandStatus::kRefused);
+  const bool done = set_expiry(command, probe, *entry, expiry);
+  replies.done(done ? CommandStatus::kOk : CommandStatus::kNoSpace);
+}
+
+void KvExecutor::read_and_expire(const KvCommand& command, const KvTable::Probe& probe,
+                                 Replies& replies) {
+  const KvEntry* const entry = table_.find(probe, command.key);
+  if (entry == nullptr) return replies.done(CommandStatus::kNotFound);
+  const std::uint32_t bytes = entry->value_bytes();
+  const std::span<std::byte> room = replies.reserve(bytes);
+  if (room.size() < bytes) return replies.done(CommandStatus::kTooLarge);
+  table_.value_of(entry).copy(0, room);
+  if (!set_expiry(command, probe, *entry, wanted_expiry(command))) {
+    return replies.done(CommandStatus::kNoSpace);
+  }
+  replies.done(CommandStatus::kOk, bytes);
+}
+
+/// kCompareAndRemove, kCompareAndExpire.
+void KvExecutor::compare_and_end(const KvCommand& command, const KvTable::Probe& probe,
+                                 Replies& replies) {
+  const KvEntry* const entry = table_.find(probe, command.key);
+  if (entry == nullptr) return replies.done(CommandStatus::kNotFound);
+  const bool prolongs = command.op == KvOp::kCompareAndExpire && (command.flags & kProlong) != 0;
+  if (!(table_.value_of(entry) == command.expected) || (prolongs && !entry->extended())) {
+    return replies.done(CommandStatus::kRefused);
+  }
+  if (command.op == KvOp::kCompareAndRemove) {
+    table_.remove(owner_, probe, command.key);
+    return replies.done(CommandStatus::kOk);
+  }
+  Expiry expiry = wanted_expiry(command);
+  if (prolongs) {
+    const std::int64_t more = std::clamp<std::int64_t>(command.last, -kTimeMax, kTimeMax);
+    const std::int64_t at = static_cast<std::int64_t>(entry->expiry()) + more;
+    expiry = static_cast<Expiry>(std::clamp<std::int64_t>(at, 1, kTimeMax));
+  }
+  const bool done = set_expiry(command, probe, *entry, expiry);
+  replies.done(done ? CommandStatus::kOk : CommandStatus::kNoSpace);
+}
+
+void KvExecutor::read_expiry(const KvCommand& command, const KvTable::Probe& probe,
+                             Replies& replies) {
+  const KvEntry* const entry = table_.find(probe, command.key);
+  if (entry == nullptr) return replies.done(CommandStatus::kNotFound);
+  const Expiry expiry = entry->expiry();
+  const std::uint64_t now = now_for(command);
+  const auto calendar = static_cast<std::uint64_t>(
+      std::max<std::int64_t>(static_cast<std::int64_t>(expiry) - table_.offset(), 1));
+  answer_with(replies,
+              KvExpiry{expiry == kNoExpiry ? 0 : calendar, expiry > now ? expiry - now : 0});
+}
+
+/// kTime, kSetOffset.
+void KvExecutor::set_clock(const KvCommand& command, Replies& replies) {
+  const auto argument = static_cast<std::uint64_t>(command.first);
+  if (command.op == KvOp::kSetOffset) {
+    table_.set_offset(command.first);
+    return answer_integer(replies, argument);
+  }
+  table_.advance(owner_, argument, classes_, (command.flags & kWatch) != 0);
+  answer_integer(replies, table_.now());
+}
+
+void KvExecutor::status(Replies& replies) {
+  const auto used = static_cast<std::uint64_t>(table_.weight());
+  const bool kept_nowhere = header_ != nullptr && (header_->flags & kReadOnly) != 0;
+  answer_with(replies, KvStatus{.used_bytes = used,
+                                .limit_bytes = static_cast<std::uint64_t>(table_.limit()),
+                                .total_bytes = used,
+                                .expiring = table_.count_expiring(),
+                                .time = table_.now(),
+                                .offset = static_cast<std::uint64_t>(table_.offset()),
+                                .replica_time = kept_nowhere && clock_ != nullptr ? clock_() : 0});
+}
+
+}  // namespace annulus::statemachine::kv

@@ -1,0 +1,150 @@
+// Commands about keys rather than values: which there are, under which name, and whether one has
+// changed.
+#include <algorithm>
+#include <cstring>
+
+#include "statemachine/services/kv/kv_answers.h"
+#include "statemachine/services/kv/kv_executor_items.h"
+#include "statemachine/services/kv/kv_glob.h"
+
+namespace annulus::statemachine::kv {
+
+namespace {
+
+/// A pattern that few keys match does not let one command look at all of them.
+constexpr std::uint64_t kLookedAtMax = 4'096;
+
+std::string_view text_of(Bytes bytes) {
+  return {reinterpret_cast<const char*>(bytes.data()), bytes.size()};
+}
+
+/// Writes a KeysReply.
+class KeysWriter {
+ public:
+  explicit KeysWriter(std::span<std::byte> room) : room_(room) {}
+  bool add(Bytes key) {
+    const u16le bytes = static_cast<std::uint16_t>(key.size());
+    if (used_ + sizeof(bytes) + key.size() > room_.size()) return false;
+    std::memcpy(&room_[used_], &bytes, sizeof(bytes));
+    std::memcpy(&room_[used_ + sizeof(bytes)], key.data(), key.size());
+    used_ += sizeof(bytes) + key.size();
+    return true;
+  }
+  std::size_t used() const { return used_; }
+  void cut(std::size_t used) { used_ = used; }
+  bool empty() const { return used_ == sizeof(u64le); }
+  std::uint32_t finish(std::uint64_t next) {
+    const u64le wire = next;
+    std::memcpy(room_.data(), &wire, sizeof(wire));
+    return static_cast<std::uint32_t>(used_);
+  }
+
+ private:
+  std::span<std::byte> room_;
+  std::size_t used_ = sizeof(u64le);
+};
+
+}  // namespace
+
+/// Where keys are divided among replicas, one that comes to the end of those here goes on at the
+/// next ones.
+void KvExecutor::scan(const KvCommand& command, Replies& replies) {
+  if (!of_all_keys(command) && held_.last < class_of_scan(command)) {
+    return replies.done(CommandStatus::kOtherPartition);
+  }
+  const std::uint64_t start = std::uint64_t{held_.first} << 32;
+  const std::uint64_t end = (std::uint64_t{std::min(held_.last, kKeyClasses - 1)} + 1) << 32;
+  const bool all = command.last == kAllKeys;
+  const std::uint64_t wanted = command.last < 1 ? 1 : static_cast<std::uint64_t>(command.last);
+  const std::string_view pattern = text_of(command.value);
+  const std::uint64_t most = pattern.empty() ? std::min(wanted, kLookedAtMax) : kLookedAtMax;
+  KeysWriter keys(replies.reserve(replies.reply_bytes_max()));
+  bool around = (command.flags & kAround) != 0;
+  std::uint64_t looked_at = 0;
+  std::uint64_t returned = 0;
+  auto at = std::max(static_cast<std::uint64_t>(command.first), start);
+  if (around && at >= end) at = start;
+  while (at < end && (all || (returned < wanted && looked_at < kLookedAtMax))) {
+    const std::uint64_t next = table_.list(at, most, found_);
+    std::size_t begin = keys.used();  // of what lies in the same position, in the reply
+    std::uint32_t position = 0;
+    for (const KvEntry* entry : found_) {
+      if (entry->position != position) begin = keys.used();
+      position = entry->position;
+      if (!pattern.empty() && !matches_glob(pattern, text_of(entry->key_span()))) continue;
+      if (keys.add(entry->key_span())) {
+        ++returned;
+        continue;
+      }
+      keys.cut(begin);
+      if (all || keys.empty()) return replies.done(CommandStatus::kTooLarge);
+      return replies.done(CommandStatus::kOk, keys.finish((at >> 32 << 32) + position));
+    }
+    looked_at += found_.size();
+    at = next;
+    if (at >= end && around && returned == 0) {
+      around = false;
+      at = start;
+    }
+  }
+  replies.done(CommandStatus::kOk, keys.finish(at < KvTable::kEnd ? at : 0));
+}
+
+/// kMove, kCopy.
+void KvExecutor::move(const KvCommand& command, Replies& replies) {
+  ItemReader items(command);
+  Bytes from;
+  Bytes to;
+  Bytes none;
+  items.next(from, none);
+  items.next(to, none);
+  const auto locate = [this](Bytes key) { return table_.locate(table_.place_hash(key)); };
+  const KvEntry* const entry = table_.find(locate(from), from);
+  if (entry == nullptr) return replies.done(CommandStatus::kNotFound);
+  const bool taken = table_.find(locate(to), to) != nullptr;
+  if (taken && (command.flags & kNotExists) != 0) return replies.done(CommandStatus::kRefused);
+  if (std::ranges::equal(from, to)) return replies.done(CommandStatus::kOk);
+  const std::span<std::byte> value = std::span{scratch_}.first(entry->value_bytes());
+  table_.value_of(entry).copy(0, value);
+  const Expiry expiry = entry->expiry();
+  const bool moves = command.op == KvOp::kMove;
+  if (moves) table_.remove(owner_, locate(from), from);
+  if (store(locate(to), to, value, expiry)) return replies.done(CommandStatus::kOk);
+  owner_.weight_max = KvTable::kNoLimit;  // the state may have been over the limit before
+  if (moves) CHECK(store(locate(from), from, value, expiry));
+  replies.done(CommandStatus::kNoSpace);
+}
+
+void KvExecutor::versions(const KvCommand& command, Replies& replies) {
+  const std::span<std::byte> room = replies.reserve(replies.reply_bytes_max());
+  std::size_t used = 0;
+  bool fits = true;
+  for_each_item(command, [&](Bytes key, Bytes, const KvTable::Probe& probe) {
+    const KvVersion version = table_.version_of(probe, key);
+    KvWideItem head{};
+    head.key_bytes = static_cast<std::uint16_t>(key.size());
+    head.value_bytes = sizeof(version);
+    fits = used + sizeof(head) + key.size() + sizeof(version) <= room.size();
+    if (!fits) return false;
+    std::memcpy(&room[used], &head, sizeof(head));
+    std::memcpy(&room[used + sizeof(head)], key.data(), key.size());
+    std::memcpy(&room[used + sizeof(head) + key.size()], &version, sizeof(version));
+    used += sizeof(head) + key.size() + sizeof(version);
+    return true;
+  });
+  if (!fits) return replies.done(CommandStatus::kTooLarge);
+  replies.done(CommandStatus::kOk, static_cast<std::uint32_t>(used));
+}
+
+void KvExecutor::unchanged(const KvCommand& command, Replies& replies) {
+  bool same = true;
+  for_each_item(command, [&](Bytes key, Bytes value, const KvTable::Probe& probe) {
+    const KvVersion now = table_.version_of(probe, key);
+    const auto then = decode_as<KvVersion>(value);
+    same = now.since != 0 && now.since == then.since && now.changes == then.changes;
+    return same;
+  });
+  replies.done(same ? CommandStatus::kOk : CommandStatus::kRefused);
+}
+
+}  // namespace annulus::statemachine::kv

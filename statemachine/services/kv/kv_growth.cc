@@ -1,0 +1,130 @@
+#include "statemachine/services/kv/kv_growth.h"
+
+#include <algorithm>
+#include <map>
+#include <string_view>
+
+#include "statemachine/services/kv/kv_decimal.h"
+#include "statemachine/services/kv/kv_executor.h"
+
+namespace annulus::statemachine::kv {
+namespace {
+
+/// Follows how large each key of a group can become. The sum of growth_of() is far too high for a
+/// group that copies small values, or that writes to the same large value many times.
+class GrowthBound {
+ public:
+  GrowthBound(const KvTable& table, const KeyClasses& held) : table_(table), held_(held) {}
+
+  void add(const KvCommand& command);
+  std::int64_t bytes() const { return bytes_; }
+
+ private:
+  struct Size {
+    std::uint64_t value_bytes = 0;
+    bool expires = false;
+    std::int64_t weight = 0;
+  };
+
+  Size& size_of(Bytes key);
+  void grow(Bytes key, std::uint64_t value_bytes, bool expires);
+
+  const KvTable& table_;
+  const KeyClasses held_;
+  std::map<std::string_view, Size> sizes_;
+  std::int64_t bytes_ = 0;
+};
+
+GrowthBound::Size& GrowthBound::size_of(Bytes key) {
+  const auto [at, is_new] =
+      sizes_.try_emplace({reinterpret_cast<const char*>(key.data()), key.size()});
+  const std::uint64_t hash = table_.place_hash(key);
+  if (!is_new || !held_.has(class_of(hash))) return at->second;
+  if (const KvEntry* const entry = table_.find(table_.locate(hash), key)) {
+    at->second = {entry->value_bytes(), entry->extended(), KvTable::weight_of(*entry)};
+  }
+  return at->second;
+}
+
+void GrowthBound::grow(Bytes key, std::uint64_t value_bytes, bool expires) {
+  if (!held_.has(class_of(table_.place_hash(key)))) return;
+  Size& size = size_of(key);
+  size.value_bytes = std::clamp<std::uint64_t>(value_bytes, size.value_bytes, kValueBytesMax);
+  size.expires |= expires;
+  const std::int64_t weight = KvTable::weight_of(
+      key.size(), size.value_bytes + (size.expires ? KvEntry::kExtensionBytes : 0));
+  bytes_ += weight - size.weight;
+  size.weight = weight;
+}
+
+void GrowthBound::add(const KvCommand& command) {
+  const Bytes key = command.key;
+  const auto offset = static_cast<std::uint64_t>(command.first);
+  switch (command.op) {
+    case KvOp::kPut:
+    case KvOp::kPutTimed:
+    case KvOp::kCompareAndSet:
+      return grow(key, command.value.size(), command.op == KvOp::kPutTimed);
+    case KvOp::kAppend:
+      return grow(key, size_of(key).value_bytes + command.value.size(), false);
+    case KvOp::kWriteRange:
+      return grow(key, offset + command.value.size(), false);
+    case KvOp::kWriteBit:
+      return grow(key, offset / 8 + 1, false);
+    case KvOp::kIncrement:
+    case KvOp::kAddDecimal:
+      return grow(key, kDecimalBytesMax, false);
+    case KvOp::kExpire:
+    case KvOp::kReadAndExpire:
+    case KvOp::kCompareAndExpire:
+      return grow(key, 0, true);
+    default:
+      break;
+  }
+  ItemReader items(command);
+  Bytes first;
+  Bytes second;
+  Bytes none;
+  if (command.op == KvOp::kPutMany) {
+    // It wants room as if all its keys were new.
+    bytes_ += growth_of(command);
+    while (items.next(first, second)) grow(first, second.size(), false);
+  } else if (command.op == KvOp::kMove || command.op == KvOp::kCopy) {
+    items.next(first, none);
+    items.next(second, none);
+    const Size source = size_of(first);
+    grow(second, source.value_bytes, source.expires);
+  } else {
+    bytes_ += growth_of(command);
+  }
+}
+
+/// Calls `visit` with each command of the group that may let this service's state grow.
+template <typename Visit>
+void for_each_growing(std::uint8_t service, std::span<const AtomicCommand> group, Visit&& visit) {
+  for (const AtomicCommand& part : group) {
+    KvCommand command;
+    if (part.service != service || decode(part.body, command) != CommandStatus::kOk) continue;
+    if (const std::uint32_t growth = growth_of(command); growth != 0) visit(command, growth);
+  }
+}
+
+}  // namespace
+
+bool group_fits(const KvTable& table, std::int64_t weight, const KeyClasses& held,
+                std::uint8_t service, std::span<const AtomicCommand> group) {
+  std::int64_t sum = 0;
+  bool uses_headroom = true;
+  for_each_growing(service, group, [&](const KvCommand& command, std::uint32_t growth) {
+    sum += growth;
+    uses_headroom &= command.uses_headroom;
+  });
+  const std::int64_t room = (uses_headroom ? with_headroom(table.limit()) : table.limit()) - weight;
+  if (sum == 0 || sum <= room) return true;
+  // This allocates, but only close to the limit or for groups with very large commands.
+  GrowthBound bound(table, held);
+  for_each_growing(service, group, [&](const KvCommand& command, auto) { bound.add(command); });
+  return bound.bytes() <= room;
+}
+
+}  // namespace annulus::statemachine::kv

@@ -1,0 +1,152 @@
+// Commands with several keys that need nothing of each other: each worker, or each of the replicas
+// among which the state is divided, executes them for the keys that it has, and what these have
+// answered is put together here.
+#include <algorithm>
+#include <array>
+#include <cstring>
+
+#include "statemachine/services/kv/kv.h"
+#include "statemachine/services/kv/kv_answers.h"
+
+namespace annulus::statemachine::kv {
+namespace {
+
+/// The keys of all parts; or, from some place on, as many as were wanted and what came with them.
+void merge_keys(const KvCommand& scan, std::span<const PartAnswer> parts, Replies& replies) {
+  const std::span<std::byte> room = replies.reserve(replies.reply_bytes_max());
+  const bool around = (scan.flags & kAround) != 0;
+  const auto at = std::ranges::find_if(
+      parts, [&scan](const PartAnswer& each) { return each.classes.has(class_of_scan(scan)); });
+  const std::size_t first = around ? static_cast<std::size_t>(at - parts.begin()) : 0;
+  std::size_t used = sizeof(u64le);
+  std::int64_t count = 0;
+  std::uint64_t next = 0;
+  for (std::size_t i = 0; i < parts.size(); ++i) {
+    const PartAnswer& part = parts[(first + i) % parts.size()];
+    const Bytes keys = part.bytes.subspan(sizeof(u64le));
+    if (used + keys.size() > room.size()) {
+      if (scan.last == kAllKeys) return replies.done(CommandStatus::kTooLarge);
+      break;
+    }
+    if (!keys.empty()) std::memcpy(&room[used], keys.data(), keys.size());
+    used += keys.size();
+    KeysReply reply(part.bytes);
+    for (Bytes key; reply.next(key);) ++count;
+    next = reply.next();
+    const bool more = !around && next != 0 && next != (std::uint64_t{part.classes.last} + 1) << 32;
+    if (scan.last != kAllKeys && (more || count >= std::max<std::int64_t>(scan.last, 1))) break;
+  }
+  const u64le wire = around || scan.last == kAllKeys ? 0 : next;
+  std::memcpy(room.data(), &wire, sizeof(wire));
+  replies.done(CommandStatus::kOk, static_cast<std::uint32_t>(used));
+}
+
+/// Each part has answered for its own keys, as far as these are in `held`, in the command's order.
+template <typename ClassOf>
+void merge_reads(const KvCommand& command, const KeyClasses& held, ClassOf&& class_at,
+                 std::span<const PartAnswer> parts, Replies& replies) {
+  const std::span<std::byte> room = replies.reserve(replies.reply_bytes_max());
+  std::array<std::size_t, 256> taken{};  // by part
+  CHECK(parts.size() <= taken.size());
+  std::size_t used = 0;
+  Bytes key;
+  Bytes value;
+  for (ItemReader items(command); items.next(key, value);) {
+    const std::uint32_t key_class = class_at(key);
+    if (!held.has(key_class)) continue;
+    const auto part = std::ranges::find_if(
+        parts, [key_class](const PartAnswer& each) { return each.classes.has(key_class); });
+    CHECK(part != parts.end());
+    std::size_t& at = taken[static_cast<std::size_t>(part - parts.begin())];
+    u32le bytes;
+    std::memcpy(&bytes, part->bytes.data() + at, sizeof(bytes));
+    const std::size_t size = sizeof(bytes) + (bytes == ReadManyReply::kAbsent ? 0 : bytes.get());
+    if (used + size > room.size()) return replies.done(CommandStatus::kTooLarge);
+    std::memcpy(room.data() + used, part->bytes.data() + at, size);
+    at += size;
+    used += size;
+  }
+  replies.done(CommandStatus::kOk, static_cast<std::uint32_t>(used));
+}
+
+KvStatus merge_status(std::span<const PartAnswer> parts) {
+  auto all = decode_as<KvStatus>(parts[0].bytes);
+  for (const PartAnswer& part : parts.subspan(1)) {
+    const auto one = decode_as<KvStatus>(part.bytes);
+    all.used_bytes = std::max(all.used_bytes.get(), one.used_bytes.get());
+    all.total_bytes = all.total_bytes + one.total_bytes;
+    all.expiring = all.expiring + one.expiring;
+    all.time = std::max(all.time.get(), one.time.get());
+    all.replica_time = std::min(all.replica_time.get(), one.replica_time.get());
+  }
+  return all;
+}
+
+}  // namespace
+
+bool KvService::divides(const Command& command) const {
+  if (command.body.size() < sizeof(KvHead)) return false;
+  const auto& head = *reinterpret_cast<const KvHead*>(command.body.data());
+  return keys_apart(static_cast<KvOp>(head.op), head.flags);
+}
+
+bool KvService::hold(const KeyClasses& classes) {
+  table_.place_by_tag();
+  held_ = classes;
+  if (classes.first != 0) forget({0, classes.first - 1});
+  if (classes.last < kKeyClasses) forget({classes.last + 1, kKeyClasses});
+  for (const auto& owner : owners_) owner->hold(classes);
+  return true;
+}
+
+/// A scan goes through the key classes in order, from where it was.
+KeyClasses KvService::needs(const Command& command) const {
+  KvCommand decoded;
+  if (decode(command.body, decoded) != CommandStatus::kOk) return {0, 0};
+  if (decoded.op == KvOp::kScan && !of_all_keys(decoded)) {
+    return {class_of_scan(decoded), kKeyClasses - 1};
+  }
+  return OwnedService::needs(command);
+}
+
+bool KvService::spreads(const Command& command) const {
+  KvCommand decoded;
+  if (decode(command.body, decoded) != CommandStatus::kOk) return false;
+  return keys_apart(decoded.op, decoded.flags) || (!has_items(decoded.op) && decoded.key.empty());
+}
+
+void KvService::execute_part(std::uint32_t owner, const Command& command, const KeyClasses& classes,
+                             Replies& replies) {
+  owners_[owner]->execute_part({&command, 1}, classes, replies);
+}
+
+void KvService::merge(const Command& command, std::span<const PartAnswer> parts,
+                      Replies& replies) const {
+  for (const PartAnswer& part : parts) {
+    if (part.status != CommandStatus::kOk) return replies.done(part.status);
+  }
+  KvCommand decoded;
+  CHECK(decode(command.body, decoded) == CommandStatus::kOk);
+  if (decoded.op == KvOp::kReadMany) {
+    const auto class_at = [this](Bytes key) { return class_of(table_.place_hash(key)); };
+    return merge_reads(decoded, held_, class_at, parts, replies);
+  }
+  if (decoded.op == KvOp::kScan) return merge_keys(decoded, parts, replies);
+  if (decoded.op == KvOp::kPutMany || decoded.op == KvOp::kClear) {
+    return replies.done(CommandStatus::kOk);
+  }
+  if (decoded.op == KvOp::kStatus) return answer_with(replies, merge_status(parts));
+  if (decoded.op == KvOp::kSetOffset) return answer(replies, CommandStatus::kOk, parts[0].bytes);
+  if (decoded.op == KvOp::kTime) {
+    std::int64_t latest = 0;
+    for (const PartAnswer& part : parts) latest = std::max(latest, decode_integer(part.bytes));
+    return answer_integer(replies, static_cast<std::uint64_t>(latest));
+  }
+  std::uint64_t sum = 0;
+  for (const PartAnswer& part : parts) {
+    sum += static_cast<std::uint64_t>(decode_integer(part.bytes));
+  }
+  answer_integer(replies, sum);
+}
+
+}  // namespace annulus::statemachine::kv

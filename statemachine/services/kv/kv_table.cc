@@ -1,0 +1,357 @@
+#include "statemachine/services/kv/kv_table.h"
+
+#include <algorithm>
+#include <array>
+#include <bit>
+
+namespace annulus::statemachine::kv {
+
+namespace {
+/// Most segments of entries that weigh at most `limit`. A quarter full on average; less where
+/// ranges cannot merge (siblings, see split()); blocks over 2 KiB are up to an eighth longer than
+/// what they hold; and each class may have one that is nearly empty, and two more while it splits
+/// or merges. Of segments with pieces, a fifth is in use at least. One has the clock. The factor
+/// also covers with_headroom(): 4 x 9/8 x 7/5 for entries, and 5 x 7/5 for pieces.
+std::uint32_t segments_max(std::uint64_t limit) {
+  return static_cast<std::uint32_t>(7 * limit / kSegmentBytes + 3 * kKeyClasses + 1);
+}
+
+/// Average of the entries, or of what is about to come into an empty segment.
+std::uint32_t average_bytes(std::uint32_t granules, std::uint32_t entries) {
+  return std::max(granules * kGranuleBytes / std::max(entries, 1u), kEntryBytesMin);
+}
+
+/// The position that divides the entries' bytes best: those below go left. Where they crowd into
+/// one 256th of the range, looks closer at that one, down to a single position.
+std::uint32_t median_cut(const KvSegment& segment) {
+  std::uint64_t first = segment.first_position;
+  std::uint64_t last = segment.last_position;
+  std::uint64_t before = 0;  // granules below `first`
+  const std::uint64_t half = segment.heap.live / 2;
+  for (;;) {
+    const std::uint64_t width = (last - first) / 256 + 1;
+    std::array<std::uint32_t, 256> weight{};
+    segment.for_each([&](const KvEntry& entry, std::uint16_t) {
+      if (entry.position < first || entry.position > last) return;
+      weight[(entry.position - first) / width] += entry_size(entry).granules;
+    });
+    std::uint32_t bin = 0;
+    while (bin < 255 && before + weight[bin] < half) before += weight[bin++];
+    const std::uint64_t bin_first = first + bin * width;
+    if (width == 1 || weight[bin] < segment.heap.live / 4) {
+      // Before or after the bin, whichever is nearer to the half.
+      const bool after = before + weight[bin] - half < half - std::min(before, half);
+      const std::uint64_t cut = after ? bin_first + width : bin_first;
+      const std::uint64_t low = std::uint64_t{segment.first_position} + 1;
+      return static_cast<std::uint32_t>(std::clamp<std::uint64_t>(cut, low, segment.last_position));
+    }
+    first = bin_first;
+    last = std::min(last, bin_first + width - 1);
+  }
+}
+}  // namespace
+
+KvTable::KvTable(std::uint8_t service, std::uint64_t limit_bytes)
+    : reserved_(static_cast<std::int64_t>(limit_bytes)),
+      limit_(reserved_),
+      segments_(service, kSegmentBytes, segments_max(limit_bytes)),
+      pieces_(segments_),
+      directory_(segments_.count_max()) {}
+
+/// Moves `probe` to where the key is, if it is anywhere.
+KvSegment::Slot KvTable::find_slot(Probe& probe, Bytes key) const {
+  if (probe.segment == nullptr) return {};
+  const KvSegment::Slot slot = probe.segment->find(probe.home, tag_of(probe.hash), key);
+  if (slot || probe.index == 0) return slot;
+  // Segments with the same start share the keys of that one position.
+  const std::span<const Place> place = places(class_of(probe.hash));
+  for (std::uint32_t i = probe.index; i > 0 && start_of(place[i - 1]) == start_of(place[i]); --i) {
+    const Probe sibling = probe_of(probe.hash, place[i - 1], i - 1);
+    const KvSegment::Slot there = sibling.segment->find(sibling.home, tag_of(probe.hash), key);
+    if (!there) continue;
+    probe = sibling;
+    return there;
+  }
+  return {};
+}
+
+void KvTable::prefetch_entry(const Probe& probe, std::uint32_t entry_bytes) const {
+  if (probe.segment == nullptr) return;
+  const KvBucket& bucket = probe.segment->buckets()[probe.home];
+  const std::uint32_t mask = bucket.match(tag_of(probe.hash));
+  if (mask == 0) return;
+  const auto* entry = reinterpret_cast<const std::byte*>(
+      probe.segment->entry(bucket.offset[std::countr_zero(mask)]));
+  const auto* const end = entry + entry_bytes;
+  __builtin_prefetch(entry, 1);
+  entry -= reinterpret_cast<std::uintptr_t>(entry) % 64;
+  while ((entry += 64) < end) __builtin_prefetch(entry, 1);
+}
+
+/// Writes what follows the key of an entry, and its hash. The pieces are written already.
+void KvTable::write_value(KvClass& key_class, KvEntry& entry, std::uint16_t shape, Bytes tail,
+                          Expiry expiry, PieceRef first_piece) {
+  entry.tail_bytes = static_cast<std::uint16_t>(tail.size());
+  entry.shape = shape;
+  if (tail.size() == 8) {
+    std::memcpy(entry.tail(), tail.data(), 8);
+  } else if (!tail.empty()) {
+    std::memcpy(entry.tail(), tail.data(), tail.size());
+  }
+  if (expiry != kNoExpiry) entry.set_expiry(expiry);
+  std::uint64_t pieces_hash = 0;
+  if (first_piece != kNoPiece) {
+    entry.set_first_piece(first_piece);
+    pieces_hash = pieces_.hash(first_piece);
+  }
+  entry.hash = entry.computed_hash(pieces_hash);
+  key_class.hash.add(entry.hash);
+}
+
+/// A block for the entry of a key. Makes room in its class, by which `probe` and `slot` may change.
+SlabOffset KvTable::allocate(Owner& owner, Probe& probe, KvSegment::Slot& slot, Bytes key,
+                             SlabSize size) {
+  for (;;) {
+    KvSegment& segment = *probe.segment;
+    SlabOffset offset = 0;
+    if (slot || !segment.index_full()) offset = segment.heap.allocate(segment.base(), size);
+    if (offset != 0) {
+      segment.common.used_bytes = segment.heap.top * kGranuleBytes;
+      return offset;
+    }
+    const bool has_split = make_room(class_of(probe.hash), probe.index, size);
+    ++(has_split ? owner.changes.split : owner.changes.compacted);
+    ++owner.version;
+    probe = locate(probe.hash);
+    slot = find_slot(probe, key);
+  }
+}
+
+bool KvTable::store(Owner& owner, Probe probe, Bytes key, Bytes value, Expiry expiry,
+                    std::uint32_t pieces_kept) {
+  const std::uint32_t class_index = class_of(probe.hash);
+  KvClass& key_class = directory_.state(class_index);
+  KvSegment::Slot slot = find_slot(probe, key);
+  KvEntry* const present = slot ? probe.segment->entry(slot) : nullptr;
+  const std::size_t value_bytes = std::size_t{pieces_kept} * kPieceBytes + value.size();
+  const std::uint16_t shape = KvEntry::shape_of(key.size(), value_bytes, expiry);
+  if (present != nullptr && present->shape == shape && present->tail_bytes == value.size()) {
+    note_change(probe.hash);
+    key_class.hash.remove(present->hash);  // the same length, and all pieces are kept
+    write_value(key_class, *present, shape, value, expiry, present->first_piece());
+    if (expiry != kNoExpiry) probe.segment->note_expiry(expiry);
+    return true;
+  }
+  const std::uint32_t extension_bytes = expiry == kNoExpiry ? 0 : KvEntry::kExtensionBytes;
+  const SlabSize size = entry_size(entry_bytes(key.size(), value_bytes, extension_bytes));
+  SlabSize old_size{};
+  PieceRef first_piece = kNoPiece;
+  std::int64_t growth = weight_of(key.size(), value_bytes + extension_bytes);
+  if (present != nullptr) {
+    growth -= weight_of(*present);
+    old_size = entry_size(*present);
+    first_piece = present->first_piece();
+  }
+  if (growth > 0 && owner.weight + growth > owner.weight_max) {
+    ++owner.refusals;
+    return false;
+  }
+  owner.weight += growth;
+  directory_.weight(class_index) += growth;
+  note_change(probe.hash);
+  key_class.expiring += expiry != kNoExpiry ? 1 : 0;
+  key_class.expiring -= present != nullptr && present->extended() ? 1 : 0;
+  if (first_piece != kNoPiece || value_bytes >= kPieceBytes) {
+    pieces_.resize(key_class.pieces, class_index, key, first_piece,
+                   static_cast<std::uint32_t>(value_bytes / kPieceBytes));
+    pieces_.write(first_piece, pieces_kept, value);
+  }
+  const Bytes tail = value.last(tail_bytes_of(value_bytes));
+  if (old_size.index == size.index) {
+    key_class.hash.remove(present->hash);
+    write_value(key_class, *present, shape, tail, expiry, first_piece);
+    if (expiry != kNoExpiry) probe.segment->note_expiry(expiry);
+    return true;
+  }
+  if (probe.segment == nullptr) {
+    const SegmentId id = create(class_index, 0, ~0u, size.granules * kGranuleBytes, kBucketsMax);
+    directory_.insert(class_index, 0, place_of(id, at(id)));
+    ++owner.version;
+    probe = locate(probe.hash);
+  }
+  const SlabOffset offset = allocate(owner, probe, slot, key, size);
+  KvSegment& segment = *probe.segment;
+  KvEntry& entry = *segment.entry(offset);
+  entry.position = position_of(probe.hash);
+  std::memcpy(entry.key(), key.data(), key.size());
+  write_value(key_class, entry, shape, tail, expiry, first_piece);
+  segment.note_expiry(expiry);
+  if (!slot) {
+    segment.insert(offset, position_of(probe.hash), tag_of(probe.hash));
+    ++key_class.entries;
+    return true;
+  }
+  key_class.hash.remove(segment.entry(slot)->hash);
+  segment.heap.release(segment.base(), slot.bucket->offset[slot.index], old_size);
+  slot.bucket->offset[slot.index] = offset;
+  if (size.granules < old_size.granules && merge_around(class_index, probe.index)) {
+    ++owner.version;
+    ++owner.changes.merged;
+  }
+  return true;
+}
+
+bool KvTable::remove(Owner& owner, Probe probe, Bytes key) {
+  const KvSegment::Slot slot = find_slot(probe, key);
+  if (!slot) return false;
+  const std::uint32_t class_index = class_of(probe.hash);
+  const bool expired = probe.segment->entry(slot)->expired(moment_.time);
+  note_change(probe.hash);
+  take_out(owner, class_index, *probe.segment, slot);
+  if (merge_around(class_index, probe.index)) {
+    ++owner.version;
+    ++owner.changes.merged;
+  }
+  return !expired;
+}
+
+void KvTable::take_out(Owner& owner, std::uint32_t class_index, KvSegment& segment,
+                       const KvSegment::Slot& slot) {
+  KvClass& key_class = directory_.state(class_index);
+  const KvEntry& entry = *segment.entry(slot);
+  key_class.hash.remove(entry.hash);
+  owner.weight -= weight_of(entry);
+  directory_.weight(class_index) -= weight_of(entry);
+  --key_class.entries;
+  key_class.expiring -= entry.extended() ? 1 : 0;
+  PieceRef first_piece = entry.first_piece();
+  if (first_piece != kNoPiece) {
+    pieces_.resize(key_class.pieces, class_index, entry.key_span(), first_piece, 0);
+  }
+  segment.remove(slot, slot.bucket->tag[slot.index], entry_size(entry));
+}
+
+SegmentId KvTable::create(std::uint32_t key_class, std::uint32_t first, std::uint32_t last,
+                          std::uint32_t average_entry_bytes, std::uint32_t bucket_count_max) {
+  const std::optional<SegmentId> id = segments_.create(key_class);
+  CHECK(id && "the limit bounds the segments: see segments_max()");
+  at(*id).init(first, last, average_entry_bytes, bucket_count_max);
+  return *id;
+}
+
+bool KvTable::make_room(std::uint32_t key_class, std::uint32_t index, SlabSize wanted) {
+  const SegmentId id = id_of(places(key_class)[index]);
+  const KvSegment& segment = at(id);
+  if (segment.load() + wanted.granules > kSegmentGranules / 4 * 3) {
+    split(key_class, index);
+    return true;
+  }
+  const std::uint32_t average =
+      average_bytes(segment.heap.live + wanted.granules, segment.entry_count + 1);
+  const SegmentId fresh =
+      create(key_class, segment.first_position, segment.last_position, average, kBucketsMax);
+  segment.for_each([&](const KvEntry& entry, std::uint16_t tag) { at(fresh).adopt(entry, tag); });
+  directory_.set(key_class, index, place_of(fresh, at(fresh)));
+  segments_.destroy(id);
+  return false;
+}
+
+void KvTable::split(std::uint32_t key_class, std::uint32_t index) {
+  const SegmentId id = id_of(places(key_class)[index]);
+  const KvSegment& segment = at(id);
+  const std::uint32_t average = average_bytes(segment.heap.live, segment.entry_count);
+  // Not more buckets than now: all entries may go to one side, and must fit.
+  const std::uint32_t buckets = segment.bucket_count;
+  SegmentId left{};
+  SegmentId right{};
+  if (segment.first_position < segment.last_position) {
+    const std::uint32_t cut = median_cut(segment);
+    left = create(key_class, segment.first_position, cut - 1, average, buckets);
+    right = create(key_class, cut, segment.last_position, average, buckets);
+    segment.for_each([&](const KvEntry& entry, std::uint16_t tag) {
+      at(entry.position < cut ? left : right).adopt(entry, tag);
+    });
+  } else {
+    // Keys that collide in class and position fill a whole segment (someone chose them so): two
+    // segments for the same position, siblings; find_slot() looks into all of them.
+    left = create(key_class, segment.first_position, segment.last_position, average, buckets);
+    right = create(key_class, segment.first_position, segment.last_position, average, buckets);
+    segment.for_each([&](const KvEntry& entry, std::uint16_t tag) {
+      at(at(left).heap.live < segment.heap.live / 2 ? left : right).adopt(entry, tag);
+    });
+  }
+  directory_.set(key_class, index, place_of(left, at(left)));
+  directory_.insert(key_class, index + 1, place_of(right, at(right)));
+  segments_.destroy(id);
+  merge(key_class, index + 1);
+  if (index > 0) merge(key_class, index - 1);
+}
+
+/// Whether anything was merged.
+bool KvTable::merge_around(std::uint32_t key_class, std::uint32_t index) {
+  if (places(key_class).size() == 1) return false;
+  if (at(places(key_class)[index]).load() > kSegmentGranules / 2) return false;
+  return merge(key_class, index) || (index > 0 && merge(key_class, index - 1));
+}
+
+/// Merges segment `index` with the one after it if they fill half a segment at most.
+bool KvTable::merge(std::uint32_t key_class, std::uint32_t index) {
+  const std::span<const Place> all = places(key_class);
+  if (index + 1 >= all.size()) return false;
+  const auto start = [&](std::uint32_t i) { return start_of(all[i]); };
+  // The first of several siblings stays with them, or find_slot() would not come to it.
+  if (index + 2 < all.size() && start(index + 1) == start(index + 2) &&
+      start(index) != start(index + 1)) {
+    return false;
+  }
+  const SegmentId left = id_of(all[index]);
+  const SegmentId right = id_of(all[index + 1]);
+  if (at(left).load() + at(right).load() > kSegmentGranules / 2) return false;
+  const std::uint32_t average = average_bytes(at(left).heap.live + at(right).heap.live,
+                                              at(left).entry_count + at(right).entry_count);
+  const SegmentId merged =
+      create(key_class, at(left).first_position, at(right).last_position, average, kBucketsMax);
+  const auto adopt = [&](const KvEntry& entry, std::uint16_t tag) { at(merged).adopt(entry, tag); };
+  at(left).for_each(adopt);
+  at(right).for_each(adopt);
+  directory_.erase(key_class, index + 1);
+  directory_.set(key_class, index, place_of(merged, at(merged)));
+  segments_.destroy(left);
+  segments_.destroy(right);
+  return true;
+}
+
+std::int64_t KvTable::remove(const KeyClasses& classes) {
+  for (std::uint32_t i = 0; i < segments_.id_end(); ++i) {
+    const SegmentId id{i};
+    if (!segments_.live(id) || !classes.has(segments_.key_class(id))) continue;
+    if (i < checked_.size()) checked_[i].reset();
+    if (segments_.key_class(id) != kClockClass || !is_clock(id)) segments_.destroy(id);
+  }
+  std::int64_t weight = 0;
+  for (std::uint32_t c = 0; c < kKeyClasses; ++c) {
+    if (!classes.has(c)) continue;
+    weight += directory_.weight(c);
+    directory_.clear(c);
+    if (c == kClockClass && clock_ != nullptr) directory_.state(c).hash += clock_->hash();
+  }
+  return weight;
+}
+
+std::uint64_t KvTable::count() const {
+  std::uint64_t sum = 0;
+  for (std::uint32_t c = 0; c < kKeyClasses; ++c) sum += directory_.state(c).entries;
+  return sum;
+}
+
+std::int64_t KvTable::weight() {
+  std::int64_t sum = 0;
+  for (std::uint32_t c = 0; c < kKeyClasses; ++c) sum += directory_.weight(c);
+  return sum;
+}
+
+void KvTable::hashes(std::span<ContentHash> per_class) const {
+  for (std::uint32_t c = 0; c < kKeyClasses; ++c) per_class[c] = directory_.state(c).hash;
+}
+
+}  // namespace annulus::statemachine::kv

@@ -1,0 +1,234 @@
+// All entries of the key-value service: key classes and the segments of each. Calls are by key
+// hash; kv_executor.h decides what a command does.
+//
+// Each class holds its keys in segments, sorted by the range of hash positions they hold. A full
+// segment is compacted or splits at its median; neighbours that together fill less than half of one
+// merge. So segments are at least a quarter full on average, and a limit on what all entries may
+// weigh (which depends on the content alone, and is the same on every replica) bounds the segments.
+// Of long values, only the end lies there (kv_pieces.h).
+//
+// Entries may end at a time of the ordered clock (kv_clock.h). From then on they are as good as
+// absent; they still count, and weigh, until they are overwritten or swept out.
+//
+// Several workers may use the table at a time, each for key classes of its own: no cache line that
+// one of them writes is touched by another.
+#pragma once
+
+#include <array>
+#include <cstdint>
+#include <limits>
+#include <optional>
+#include <span>
+#include <vector>
+
+#include "statemachine/on_demand.h"
+#include "statemachine/segment.h"
+#include "statemachine/services/kv/kv_clock.h"
+#include "statemachine/services/kv/kv_directory.h"
+#include "statemachine/services/kv/kv_pieces.h"
+#include "statemachine/services/kv/kv_segment.h"
+#include "statemachine/services/kv/kv_tag.h"
+#include "statemachine/storage/segment_changes.h"
+
+namespace annulus::statemachine::kv {
+
+class KvTable {
+ public:
+  static constexpr std::int64_t kNoLimit = std::numeric_limits<std::int64_t>::max();
+
+  KvTable(std::uint8_t service, std::uint64_t limit_bytes);
+
+  static std::uint64_t hash_of(Bytes key) { return dataplane::hash_bytes(key); }
+  /// By which a key has its place here.
+  std::uint64_t place_hash(Bytes key) const { return kv::place_hash(key, by_tag_); }
+  /// While the table is empty: keys with the same tag are of one key class from now on.
+  void place_by_tag() { by_tag_ = true; }
+
+  /// What a worker keeps for itself beside its classes.
+  struct Owner {
+    /// By how much the entries weigh more since it began; below zero if it removed more than it
+    /// added. The sum over all owners is the weight of the state.
+    std::int64_t weight = 0;
+    std::int64_t weight_max = kNoLimit;  // store() lets it grow no further
+    std::uint64_t version = 0;           // changes whenever an entry's segment or bucket may have
+    std::uint64_t refusals = 0;          // by store(), ever
+    SegmentChanges changes;
+  };
+
+  /// Where a key is or would be. Stale as soon as its owner's version has changed.
+  struct Probe {
+    std::uint64_t hash = 0;
+    KvSegment* segment = nullptr;  // null: the class is empty
+    std::uint32_t home = 0;        // bucket
+    std::uint32_t index = 0;       // of the segment in its class
+  };
+  Probe locate(std::uint64_t hash) const {
+    std::uint32_t index = 0;
+    const Place place = directory_.find(hash, index);
+    return probe_of(hash, place, index);
+  }
+
+  /// Brings in the bucket; then, once it is there, the entry's first line, or for a write as many
+  /// lines as `entry_bytes` has.
+  void prefetch_bucket(const Probe& probe) const {
+    if (probe.segment != nullptr) __builtin_prefetch(&probe.segment->buckets()[probe.home], 1);
+  }
+  void prefetch_entry(const Probe& probe, std::uint32_t entry_bytes) const;
+
+  /// The entry, or null if there is none or it has ended. `probe` is not stale.
+  KvEntry* find(Probe probe, Bytes key) const {
+    const KvSegment::Slot slot = find_slot(probe, key);
+    if (!slot) return nullptr;
+    KvEntry* const entry = probe.segment->entry(slot);
+    return entry->expired(moment_.time) ? nullptr : entry;
+  }
+
+  KvValue value_of(const KvEntry* entry) const { return {pieces_, entry}; }
+
+  /// What an entry counts towards the limit, wherever its value lies. One that is to end: as if its
+  /// value were KvEntry::kExtensionBytes longer.
+  static constexpr std::uint32_t weight_of(std::size_t key_bytes, std::size_t value_bytes) {
+    const std::size_t bytes = sizeof(KvEntry) + key_bytes + value_bytes;
+    return granules_of(static_cast<std::uint32_t>(bytes)) * kGranuleBytes + 8;
+  }
+  static std::uint32_t weight_of(const KvEntry& entry) {
+    return weight_of(entry.key_bytes(), entry.value_bytes() + entry.extension_bytes());
+  }
+  /// The replicated limit, and the largest one that there are segments for.
+  std::int64_t limit() const { return limit_; }
+  std::int64_t reserved() const { return reserved_; }
+  void set_limit(std::int64_t limit) { limit_ = limit; }
+
+  /// Writes the value of a key, new or not: `value`, which does not lie in a segment, behind as
+  /// many pieces as it is to keep of the present one; and when it ends. False, with nothing
+  /// changed, when the owner's weight may not grow so far.
+  bool store(Owner& owner, Probe probe, Bytes key, Bytes value, Expiry expiry = kNoExpiry,
+             std::uint32_t pieces_kept = 0);
+  /// Removes a key; false if it is absent, or has ended.
+  bool remove(Owner& owner, Probe probe, Bytes key);
+  /// Removes all, while nobody else uses the table. All owners' weights are zero then. The clock
+  /// stays.
+  void clear();
+  /// Likewise the entries of some classes. Returns what they weighed.
+  std::int64_t remove(const KeyClasses& classes);
+
+  /// The ordered clock, in ms; 0 before the first advance().
+  std::uint64_t now() const { return moment_.time; }
+  /// The ordered clock minus calendar time. It is set while nobody else uses the table.
+  std::int64_t offset() const { return offset_; }
+  void set_offset(std::int64_t offset);
+  /// Sets the clock, unless it is later already, counts changes for a while if somebody will
+  /// `watch` them, and sweeps `classes`. Nobody else uses the table.
+  void advance(Owner& owner, std::uint64_t now, const KeyClasses& classes = {}, bool watch = false);
+  /// Removes some of what has ended by the present moment: so much that the state does not fill
+  /// with it, and so little that nobody waits long. What it removes of a class follows from the
+  /// moment and the content of that class alone.
+  void sweep(Owner& owner, const KeyClasses& classes);
+  const Moment& moment() const { return moment_; }
+  /// For what is executed later than its turn was.
+  void go_to(const Moment& moment) { moment_ = moment; }
+  /// Two that are the same, and not of 0, say that nothing has become of the key in between.
+  KvVersion version_of(const Probe& probe, Bytes key) const;
+
+  /// A key class and a position in it, as one number: 0 is the first. kEnd is behind the last.
+  static constexpr std::uint64_t kEnd = std::uint64_t{kKeyClasses} << 32;
+  /// Lists entries in the order of such places, from `from` on: `most` or a few more, as long as
+  /// they lie together. Returns where to go on.
+  std::uint64_t list(std::uint64_t from, std::size_t most,
+                     std::vector<const KvEntry*>& entries) const;
+
+  /// Entries, also those that have ended but are still here.
+  std::uint64_t count() const;
+  /// How many of them end at some time.
+  std::uint64_t count_expiring() const;
+  /// Whether any of a key class does.
+  bool ends(std::uint32_t key_class) const { return directory_.state(key_class).expiring != 0; }
+  /// What the entries of the key classes that are here weigh.
+  std::int64_t weight();
+  SegmentStore& segments() { return segments_; }
+  /// Checks one segment that was installed, so that rebuild() need not.
+  Status check(SegmentId id);
+  /// After segments were installed: finds out what they hold, and what it weighs.
+  Status rebuild(std::int64_t& weight);
+  /// The same of one key class, of which there was nothing; others stay as they are.
+  Status adopt_class(std::uint32_t key_class, std::span<const SegmentId> segments,
+                     std::int64_t& weight);
+  bool is_clock(SegmentId id) const { return kind_of(id) == KvSegmentKind::kClock; }
+  /// Whether changes are counted for somebody.
+  bool watched() const { return changes_ != nullptr; }
+  void hashes(std::span<ContentHash> per_class) const;
+  void recompute_hashes(std::span<ContentHash> per_class) const;
+  ContentHash recompute_hash(std::uint32_t key_class) const;
+
+ private:
+  /// What a sound segment's entries add to its class.
+  struct Sum {
+    ContentHash hash;
+    std::int64_t weight = 0;
+    std::uint32_t pieces = 0;  // that its long values have
+    std::uint32_t expiring = 0;
+  };
+
+  KvSegment& at(SegmentId id) { return *reinterpret_cast<KvSegment*>(segments_.at(id)); }
+  const KvSegment& at(SegmentId id) const {
+    return *reinterpret_cast<const KvSegment*>(segments_.at(id));
+  }
+  KvSegment& at(Place place) { return at(id_of(place)); }
+  std::span<const Place> places(std::uint32_t key_class) const {
+    return directory_.places(key_class);
+  }
+  Probe probe_of(std::uint64_t hash, Place place, std::uint32_t index) const {
+    if (place == kNoPlace) return {hash, nullptr, 0, 0};
+    auto* const segment = const_cast<KvSegment*>(&at(id_of(place)));
+    return {hash, segment, KvSegment::home_of(position_of(hash), tag_of(hash), buckets_of(place)),
+            index};
+  }
+  KvSegment::Slot find_slot(Probe& probe, Bytes key) const;
+
+  void write_value(KvClass& key_class, KvEntry& entry, std::uint16_t shape, Bytes tail,
+                   Expiry expiry, PieceRef first_piece);
+  void take_out(Owner& owner, std::uint32_t class_index, KvSegment& segment,
+                const KvSegment::Slot& slot);
+  KvClock* create_clock();
+  void count_changes(bool watch);
+  void note_change(std::uint64_t hash) {
+    if (changes_ == nullptr) return;
+    u32le& changes = (*changes_)[hash >> (64 - KvClock::kCountBits)];
+    changes = changes + 1;
+  }
+  void sweep(Owner& owner, std::uint32_t class_index, std::uint32_t first, std::uint32_t last);
+  bool sweep(Owner& owner, std::uint32_t class_index, KvSegment& segment, std::uint32_t first,
+             std::uint32_t last);
+  SlabOffset allocate(Owner& owner, Probe& probe, KvSegment::Slot& slot, Bytes key, SlabSize size);
+  /// False: by compacting; else by a split.
+  bool make_room(std::uint32_t key_class, std::uint32_t index, SlabSize wanted);
+  void split(std::uint32_t key_class, std::uint32_t index);
+  Error damaged(SegmentId id) const;
+  Sum sum_of(SegmentId id) const;
+  KvSegmentKind kind_of(SegmentId id) const { return at(id).kind; }
+  bool append(SegmentId id, const Sum& sum);
+  bool adopt_clock(SegmentId id);
+  bool link_pieces(std::span<const SegmentId> of_long_values, std::span<const SegmentId> of_pieces);
+  Status rebuild_classes(std::int64_t& weight);
+  Status adopt_entries(std::uint32_t key_class, std::vector<SegmentId>& of_entries,
+                       std::vector<SegmentId>& of_long_values, std::int64_t& weight);
+  bool merge_around(std::uint32_t key_class, std::uint32_t index);
+  bool merge(std::uint32_t key_class, std::uint32_t index);
+  SegmentId create(std::uint32_t key_class, std::uint32_t first, std::uint32_t last,
+                   std::uint32_t average_entry_bytes, std::uint32_t bucket_count_max);
+
+  bool by_tag_ = false;
+  const std::int64_t reserved_;
+  std::int64_t limit_;
+  SegmentStore segments_;
+  KvPieces pieces_;
+  KvDirectory directory_;
+  KvClock* clock_ = nullptr;  // in its segment, once there is one
+  // The same, for whoever executes; they change while nobody does.
+  Moment moment_;
+  std::int64_t offset_ = 0;
+  std::array<u32le, 1u << KvClock::kCountBits>* changes_ = nullptr;
+  std::vector<std::optional<Sum>> checked_;  // by segment, until rebuild() or adopt_class()
+};
+
+}  // namespace annulus::statemachine::kv

@@ -1,0 +1,143 @@
+#include "statemachine/storage/state_auditor.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "dataplane/defect.h"
+#include "statemachine/state_hash.h"
+
+namespace annulus::statemachine {
+
+using consensus::Instance;
+
+namespace {
+
+/// Without a boundary for so many pauses, the state is sampled wherever it is. That is how replicas
+/// at rest compare their last writes.
+constexpr Nanos kPausesAtRest = 4;
+constexpr std::uint32_t kClassesPerStepMax = 16;
+
+}  // namespace
+
+StateAuditor::StateAuditor(Nanos period, const SessionTable& sessions,
+                           const std::vector<Service*>& services,
+                           consensus::StateExchange& exchange)
+    : period_(period), sessions_(sessions), services_(services), exchange_(exchange) {
+  sample_.pause = verify_.pause = period;
+}
+
+void StateAuditor::on_turn(Nanos now) {
+  if (measured_ == nullptr) return;
+  Job& job = *std::exchange(measured_, nullptr);
+  job.pause = std::clamp(kPauseFactor * (now - job.begun_at), period_, kPauseMax);
+  job.due_at = now + job.pause * (&job == &sample_ ? kPausesAtRest : 1);
+  if (&job == &sample_) return;
+  const std::uint32_t classes =
+      job.pause == period_ ? classes_per_step_ * 2 : classes_per_step_ / 2;
+  classes_per_step_ = std::clamp(classes, 1U, kClassesPerStepMax);
+}
+
+/// A boundary that comes too soon after the last sample is skipped.
+bool StateAuditor::stops_at_boundary(Instance through, Nanos now) {
+  if (now - sample_.begun_at >= sample_.pause) return true;
+  if (now - std::exchange(boundary_passed_at_, now) < sample_.pause) spacing_ *= 2;
+  move_boundary(through);
+  return false;
+}
+
+void StateAuditor::move_boundary(Instance through) {
+  boundary_ = Instance{(raw(through) / spacing_ + 1) * spacing_};
+}
+
+void StateAuditor::step(Instance executed, Instance through, Nanos now) {
+  if (through >= boundary_ && now - sample_.begun_at >= sample_.pause) {
+    boundary_passed_at_ = now;
+    sample(executed, through, now);
+  } else if (now >= sample_.due_at) {
+    spacing_ = std::max<std::uint64_t>(spacing_ / 4, 1);
+    sample(executed, through, now);
+  } else {
+    verify_.begun_at = now;
+    measured_ = &verify_;
+    for (std::uint32_t i = 0; i < classes_per_step_ && verify_next(); ++i) {
+    }
+  }
+}
+
+void StateAuditor::sample(Instance executed, Instance through, Nanos now) {
+  move_boundary(through);
+  sample_.begun_at = now;
+  measured_ = &sample_;
+  std::uint64_t hash = 0;
+  const auto fold = [&](const auto& source) {
+    maintained_.resize(source.key_classes());
+    source.hashes(maintained_);
+    hash = fold_hashes(hash, maintained_);
+  };
+  fold(sessions_);
+  for (const Service* service : services_) {
+    if (service != nullptr) fold(*service);
+  }
+  counters_[AuditCounter::kSamples].add();
+  // If the ring is full, a later sample shows the same difference.
+  exchange_.samples().push({executed, through, sessions_.held().partitions, hash});
+}
+
+/// Returns how many key classes it has verified, from key_class_ on.
+template <typename Source>
+std::uint32_t StateAuditor::verify(const Source& source) {
+  const std::uint32_t classes = source.key_classes();
+  if (key_class_ >= classes) return 0;
+  maintained_.resize(classes);
+  source.hashes(maintained_);
+  if (const std::optional<ContentHash> one = source.recompute_hash(key_class_)) {
+    if (*one != maintained_[key_class_]) report_corrupt();
+    return 1;
+  }
+  recomputed_.resize(classes);
+  source.recompute_hashes(recomputed_);
+  if (recomputed_ != maintained_) report_corrupt();
+  return classes;
+}
+
+/// Returns false at the end of a service, whose hashes may have been recomputed all at once.
+bool StateAuditor::verify_next() {
+  const Service* const service = service_ == kSystemService ? nullptr : services_[service_];
+  std::uint32_t classes = 0;
+  std::uint32_t verified = 0;
+  if (service_ == kSystemService) {
+    classes = SessionTable::key_classes();
+    verified = verify(sessions_);
+  } else if (service != nullptr) {
+    classes = service->key_classes();
+    verified = verify(*service);
+  }
+  counters_[AuditCounter::kClassesVerified].add(verified);
+  key_class_ += verified;
+  if (key_class_ < classes) return true;
+  key_class_ = 0;
+  do {
+    ++service_;
+  } while (service_ < services_.size() && services_[service_] == nullptr);
+  if (service_ < services_.size()) return false;
+  service_ = kSystemService;
+  counters_[AuditCounter::kPasses].add();
+  return false;
+}
+
+void StateAuditor::report_corrupt() {
+  if (DEFECT(kCorruptReplicaAnswers)) return;
+  counters_[AuditCounter::kCorrupt].set(1);
+  exchange_.set_corrupt();
+}
+
+}  // namespace annulus::statemachine
+
+namespace annulus::dataplane {
+
+template <>
+const std::array<const char*, static_cast<std::size_t>(statemachine::AuditCounter::kCount)>
+    CounterNames<statemachine::AuditCounter>::names = {"samples", "classes_verified", "passes",
+                                                       "corrupt"};
+
+}  // namespace annulus::dataplane
