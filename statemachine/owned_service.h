@@ -1,11 +1,12 @@
 // What a service implements beyond Service so that several workers execute its commands at a time.
-// Each worker owns a stretch of the service's key classes, and alone executes what touches only
-// these. What concerns the state as a whole is decided before: who executes, and whether the state
-// may still grow.
+// Each worker owns a range of the service's key classes, and only it touches them. A command that
+// touches the classes of several workers is either divided among them, or executed by one of them
+// while the others wait. Workers that own none of its classes go on.
 #pragma once
 
 #include <cstdint>
 #include <span>
+#include <vector>
 
 #include "statemachine/service.h"
 
@@ -38,8 +39,16 @@ class OnDemandState;
 
 class OwnedService : public Service {
  public:
-  /// Fills `routes`, one for each command. Pure, as footprint() is, and says the same as it.
+  /// Fills `routes`, one for each command. It agrees with footprint(). Both depend on the command
+  /// alone, and several threads may call them while commands are executed.
   virtual void route(std::span<const Command> commands, std::span<Route> routes) const = 0;
+  /// For a command whose route spans several key classes: appends those that it really touches, in
+  /// any order and with repetitions. Returns false if it may touch every class of its route. The
+  /// same rules apply as to route().
+  virtual bool list_classes(const Command& /*command*/,
+                            std::vector<std::uint32_t>& /*classes*/) const {
+    return false;
+  }
 
   /// How many workers there are from now on: each may need memory of its own to work in. Called
   /// while nothing is executed.
@@ -65,6 +74,19 @@ class OwnedService : public Service {
   virtual void merge(const Command& /*command*/, std::span<const PartAnswer> /*parts*/,
                      Replies& /*replies*/) const {}
 
+  // For speculation: a worker may execute a command before it is decided, and take it back.
+  /// Called by `owner` just before it executes a command that writes. Appends to `inverse` a
+  /// command that restores what `command` may change, and returns true. Returns false, with nothing
+  /// appended, if there is no inverse; the command then waits for its decision.
+  virtual bool make_inverse(std::uint32_t /*owner*/, const Command& /*command*/,
+                            std::vector<std::byte>& /*inverse*/) {
+    return false;
+  }
+  /// Executes an inverse that make_inverse() gave to the same owner. Inverses are applied in the
+  /// reverse order of their commands. It cannot be refused, and afterwards the hashes, room() and
+  /// all later replies are as if the command had never been executed.
+  virtual void apply_inverse(std::uint32_t /*owner*/, std::span<const std::byte> /*inverse*/) {}
+
   // For clusters whose state is divided among replicas (partition_map.h).
   /// From now on its state has keys of these classes only. A command is executed for these, if
   /// spreads() says so; one that needs others is answered kOtherPartition, and changes nothing.
@@ -78,8 +100,7 @@ class OwnedService : public Service {
   /// Pure.
   virtual bool spreads(const Command& command) const { return divides(command); }
 
-  /// Itself, if commands can be executed before all of its state has been read back from disk
-  /// (on_demand.h).
+  /// Itself, if earlier releases wrote its checkpoints one key class at a time (on_demand.h).
   virtual OnDemandState* on_demand() { return nullptr; }
 
   OwnedService* owned() final { return this; }
