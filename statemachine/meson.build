@@ -29,6 +29,7 @@ statemachine_sources = {
     'services/kv/kv_executor_numbers.cc',
     'services/kv/kv_expiry.cc',
     'services/kv/kv_growth.cc',
+    'services/kv/kv_inverse.cc',
     'services/kv/kv_on_demand.cc',
     'services/kv/kv_parts.cc',
     'services/kv/kv_pieces.cc',
@@ -36,6 +37,8 @@ statemachine_sources = {
     'services/kv/kv_scan.cc',
     'services/kv/kv_segment.cc',
     'services/kv/kv_table.cc',
+    'services/kv/kv_watch_table.cc',
+    'services/kv/kv_watching.cc',
   ),
   'parallelizer': files(
     'execution/bitmap_parallelizer.cc',

@@ -89,6 +89,9 @@ enum class KvOp : std::uint8_t {
   kStatus = 34,            // no key; KvStatus
   kSetOffset = 35,         // no key; first: the ordered clock minus calendar time, from now on;
                            // decode_integer(): the same. Entries keep the time that they have left
+  kWatchKeys = 36,  // items: keys; the items of a kUnchanged, which then notices the changes of
+                    // exactly these keys. It is a write, but never kNoSpace. A key stays registered
+                    // for 30 minutes at least, unless 4,094 others of its key class follow it
 };
 constexpr std::int64_t kAllKeys = INT64_MAX;
 
@@ -146,6 +149,9 @@ struct KvVersion {
   u64le changes;  // twice, and one more if it is present
 };
 
+/// Set in KvVersion::since of the versions that kWatchKeys answers.
+constexpr std::uint64_t kExactVersion = std::uint64_t{1} << 63;
+
 /// One command. What its op does not use stays empty.
 struct KvRequest {
   KvOp op{};
@@ -201,7 +207,7 @@ constexpr std::uint32_t kNarrowValueBytesMax = 48 * 1024;
 constexpr bool has_items(KvOp op) {
   return op == KvOp::kExist || op == KvOp::kReadMany || op == KvOp::kPutMany ||
          op == KvOp::kRemoveMany || op == KvOp::kMove || op == KvOp::kCopy ||
-         op == KvOp::kVersions || op == KvOp::kUnchanged;
+         op == KvOp::kVersions || op == KvOp::kUnchanged || op == KvOp::kWatchKeys;
 }
 /// Its items are keys with values.
 constexpr bool has_pairs(KvOp op) { return op == KvOp::kPutMany || op == KvOp::kUnchanged; }

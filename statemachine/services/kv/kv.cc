@@ -3,27 +3,30 @@
 #include <algorithm>
 
 #include "statemachine/services/kv/kv_growth.h"
+#include "statemachine/services/kv/kv_plain_command.h"
 
 namespace annulus::statemachine::kv {
 
 namespace {
 
-/// Calls `visit(hash)` for each key. False if there are none to name, or too many: then the command
-/// touches everything.
+/// The bits in which the hashes of one key class differ.
+constexpr std::uint64_t kWithinClass = ~std::uint64_t{0} / kKeyClasses;
+
+/// Calls `visit(hash)` for each key. Returns false if the command has none, and so touches all.
 template <typename Visit>
 bool for_each_key(const KvTable& table, const KvCommand& command, Visit&& visit) {
   if (!command.key.empty()) {
     visit(table.place_hash(command.key));
     return true;
   }
-  if (!has_items(command.op) || command.item_count > Footprint::kAccessesMax) return false;
   Bytes key;
   Bytes value;
   for (ItemReader items(command); items.next(key, value);) visit(table.place_hash(key));
-  return true;
+  return has_items(command.op);
 }
 
-Route route_of(const KvTable& table, Bytes body) {
+// The two functions for bodies that are not plain are out of line to keep their callers short.
+[[gnu::noinline]] Route decoded_route(const KvTable& table, Bytes body) {
   KvCommand command;
   if (decode(body, command) != CommandStatus::kOk) return {};
   Route route{kKeyClasses - 1, 0, growth_of(command)};
@@ -35,6 +38,29 @@ Route route_of(const KvTable& table, Bytes body) {
   return route;
 }
 
+[[gnu::noinline]] void add_decoded_footprint(const KvTable& table, Bytes body,
+                                             Footprint& footprint) {
+  KvCommand command;
+  if (decode(body, command) != CommandStatus::kOk) return;
+  const bool write = !read_only(command.op);
+  if (command.key.empty() &&
+      (command.item_count == 0 || command.item_count > Footprint::kAccessesMax)) {
+    const Route route = decoded_route(table, body);
+    return footprint.add({route.first_class * (kWithinClass + 1),
+                          route.last_class * (kWithinClass + 1) + kWithinClass, write});
+  }
+  // A shared version counts the changes of all keys that lie near. A registration takes the next
+  // stamp of its class, and may drop any other key of it.
+  std::uint64_t near = 0;
+  if (command.op == KvOp::kVersions || command.op == KvOp::kUnchanged) {
+    near = ~std::uint64_t{0} >> KvClock::kCountBits;
+  }
+  if (command.op == KvOp::kWatchKeys) near = kWithinClass;
+  for_each_key(table, command, [&](std::uint64_t hash) {
+    footprint.add({hash & ~near, hash | near, write});
+  });
+}
+
 }  // namespace
 
 KvService::KvService(const KvOptions& options)
@@ -43,21 +69,46 @@ KvService::KvService(const KvOptions& options)
 }
 
 void KvService::footprint(std::span<const std::byte> body, Footprint& footprint) const {
-  KvCommand command;
-  if (decode(body, command) != CommandStatus::kOk) return;
-  const bool write = !read_only(command.op);
-  // A version counts the changes of all keys that lie near.
-  const bool versions = command.op == KvOp::kVersions || command.op == KvOp::kUnchanged;
-  const std::uint64_t near = versions ? ~std::uint64_t{0} >> KvClock::kCountBits : 0;
-  if (!for_each_key(table_, command, [&](std::uint64_t hash) {
-        footprint.add({hash & ~near, hash | near, write});
-      })) {
-    footprint.add({0, ~std::uint64_t{0}, write});
-  }
+  const PlainCommand plain(body);
+  if (!plain.valid()) return add_decoded_footprint(table_, body, footprint);
+  const bool writes = plain.shape().writes;
+  const std::uint64_t hash = table_.place_hash(plain.key());
+  footprint.add({hash, hash, writes});
 }
 
 void KvService::route(std::span<const Command> commands, std::span<Route> routes) const {
-  for (std::size_t i = 0; i < commands.size(); ++i) routes[i] = route_of(table_, commands[i].body);
+  Route* route = routes.data();
+  for (const Command& command : commands) {
+    if (const PlainCommand plain(command.body); plain.valid()) [[likely]] {
+      const PlainShape& shape = plain.shape();
+      const Bytes key = plain.key();
+      route->growth = shape.stores
+                          ? KvTable::weight_of(key.size(), plain.value_bytes() + shape.growth)
+                          : shape.growth;
+      route->first_class = route->last_class = class_of(table_.place_hash(key));
+    } else {
+      *route = decoded_route(table_, command.body);
+    }
+    ++route;
+  }
+}
+
+bool KvService::list_classes(const Command& command, std::vector<std::uint32_t>& classes) const {
+  KvCommand decoded;
+  return decode(command.body, decoded) == CommandStatus::kOk &&
+         for_each_key(table_, decoded,
+                      [&classes](std::uint64_t hash) { classes.push_back(class_of(hash)); });
+}
+
+bool KvService::make_inverse(std::uint32_t /*owner*/, const Command& command,
+                             std::vector<std::byte>& inverse) {
+  KvCommand decoded;
+  if (const PlainCommand plain(command.body); plain.valid()) {
+    decoded.key = plain.key();
+  } else if (decode(command.body, decoded) != CommandStatus::kOk || decoded.key.empty()) {
+    return false;
+  }
+  return save_key(table_, decoded.key, table_.place_hash(decoded.key), inverse);
 }
 
 void KvService::set_owners(std::uint32_t owners) {

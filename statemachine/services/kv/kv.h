@@ -34,6 +34,7 @@ class KvService final : public OwnedService, public OnDemandState, public Memory
   void execute(std::span<const Command> commands, Replies& replies) override;
 
   void route(std::span<const Command> commands, std::span<Route> routes) const override;
+  bool list_classes(const Command& command, std::vector<std::uint32_t>& classes) const override;
   void set_owners(std::uint32_t owners) override;
   void execute_owned(std::uint32_t owner, std::span<const Command> commands,
                      Replies& replies) override;
@@ -42,6 +43,11 @@ class KvService final : public OwnedService, public OnDemandState, public Memory
                     Replies& replies) override;
   void merge(const Command& command, std::span<const PartAnswer> parts,
              Replies& replies) const override;
+  bool make_inverse(std::uint32_t owner, const Command& command,
+                    std::vector<std::byte>& inverse) override;
+  void apply_inverse(std::uint32_t owner, std::span<const std::byte> inverse) override {
+    owners_[owner]->apply_inverse(inverse);
+  }
   bool hold(const KeyClasses& classes) override;
   KeyClasses needs(const Command& command) const override;
   bool spreads(const Command& command) const override;
@@ -61,24 +67,16 @@ class KvService final : public OwnedService, public OnDemandState, public Memory
   bool has_room_for(std::span<const AtomicCommand> group) const override;
 
   OnDemandState* on_demand() override { return this; }
-  bool prepare_segments(std::uint64_t bytes) override;
-  Status before_segments_copied() override;
-  bool by_class() const override { return !watched_; }
+  bool by_class() const override { return false; }
   bool needed_first(SegmentId segment) const override { return table_.is_clock(segment); }
   std::uint64_t weight() const override { return static_cast<std::uint64_t>(total_weight()); }
   std::uint64_t refusals() const override;
   Status on_class_installed(std::uint32_t key_class, std::span<const SegmentId> segments) override;
   bool classes_of(const Command& command, std::vector<std::uint32_t>& classes) const override;
-  bool touches_of(const Command& command, std::vector<Touch>& touches,
-                  std::uint64_t& growth) const override;
-  bool blind(const Command& command) const override;
-  bool ends(std::uint32_t key_class) const override { return table_.ends(key_class); }
   void begin_on_demand(std::uint64_t weight) override;
   void execute_again(std::span<const Command> commands, const KeyClasses& classes,
                      Replies& replies) override;
   bool moves_on(const Command& command) const override;
-  Moment moment() const override { return table_.moment(); }
-  void go_to(const Moment& moment) override { table_.go_to(moment); }
   void tidy(const KeyClasses& classes, bool again) override;
   Status on_class_fetched(std::uint32_t key_class, std::span<const SegmentId> segments) override;
   void forget(const KeyClasses& classes) override {
@@ -105,7 +103,6 @@ class KvService final : public OwnedService, public OnDemandState, public Memory
   const KvOptions options_;
   KvTable table_;
   KeyClasses held_;
-  bool watched_ = false;  // when it was copied last: changes were counted for all classes together
   std::vector<std::unique_ptr<KvExecutor>> owners_;
 };
 

@@ -13,6 +13,17 @@ namespace annulus::statemachine::kv {
 
 constexpr std::uint32_t kClockClass = 0;  // whose content hash covers it
 
+/// The clock as one key class sees it. Workers run ahead of each other, so each class has its own,
+/// and they agree at the same point of the order. The fields are those of KvClock, which stores the
+/// clock of kClockClass.
+struct alignas(64) KvClassClock {
+  std::uint64_t now = 0;
+  std::uint64_t turns = 0;
+  std::uint64_t watched_since = 0;
+  std::uint64_t watched_until = 0;
+  std::int64_t offset = 0;
+};
+
 struct alignas(64) KvClock {
   SegmentHeader common;
   KvSegmentKind kind;

@@ -7,6 +7,78 @@
 
 namespace annulus::statemachine::kv {
 
+constexpr std::size_t kIntegerBytesMax = 20;  // of a signed 64-bit integer in decimal
+
+/// Which parts of a body an op has.
+struct Shape {
+  bool known;
+  bool key;
+  bool value;
+  std::uint8_t flags;  // allowed
+};
+
+constexpr Shape shape_of(std::uint8_t op) {
+  switch (static_cast<KvOp>(op)) {
+    case KvOp::kPut:
+      return {true, true, true, kNotExists | kExists | kReturnOld};
+    case KvOp::kPutTimed:
+      return {true, true, true, kNotExists | kExists | kReturnOld | kAbsolute | kKeepExpiry};
+    case KvOp::kExpire:
+      return {true, true, false, kNotExists | kExists | kAbsolute | kLater | kSooner};
+    case KvOp::kReadAndExpire:
+      return {true, true, false, kAbsolute};
+    case KvOp::kPutMany:
+      return {true, false, false, kNotExists};
+    case KvOp::kMove:
+    case KvOp::kCopy:
+      return {true, false, false, kNotExists};
+    case KvOp::kScan:
+      return {true, false, true, kAround};
+    case KvOp::kCountBits:
+      return {true, true, false, kBits};
+    case KvOp::kCompareAndExpire:
+      return {true, true, false, kProlong};
+    case KvOp::kIncrement:
+      return {true, true, false, kExists};
+    case KvOp::kCompareAndSet:
+      return {true, true, true, kForever};
+    case KvOp::kAppend:
+    case KvOp::kWriteRange:
+    case KvOp::kAddDecimal:
+      return {true, true, true, 0};
+    case KvOp::kRead:
+    case KvOp::kRemove:
+    case KvOp::kReadAndRemove:
+    case KvOp::kReadRange:
+    case KvOp::kLength:
+    case KvOp::kExpiry:
+    case KvOp::kWriteBit:
+    case KvOp::kReadBit:
+    case KvOp::kCompareAndRemove:
+      return {true, true, false, 0};
+    case KvOp::kTime:
+      return {true, false, false, kWatch};
+    case KvOp::kExist:
+    case KvOp::kReadMany:
+    case KvOp::kRemoveMany:
+    case KvOp::kCount:
+    case KvOp::kCountExpiring:
+    case KvOp::kStatus:
+    case KvOp::kSetOffset:
+    case KvOp::kClear:
+    case KvOp::kVersions:
+    case KvOp::kUnchanged:
+    case KvOp::kWatchKeys:
+      return {true, false, false, 0};
+  }
+  return {};
+}
+
+constexpr bool compares(KvOp op) {
+  return op == KvOp::kCompareAndSet || op == KvOp::kCompareAndRemove ||
+         op == KvOp::kCompareAndExpire;
+}
+
 /// A checked command. Its spans refer to the body.
 struct KvCommand {
   KvOp op{};

@@ -7,12 +7,11 @@
 #include "statemachine/services/kv/kv_answers.h"
 #include "statemachine/services/kv/kv_decimal.h"
 #include "statemachine/services/kv/kv_executor_items.h"
+#include "statemachine/services/kv/kv_plain_command.h"
 
 namespace annulus::statemachine::kv {
 
 namespace {
-
-constexpr std::size_t kIntegerBytesMax = 20;  // of a signed 64-bit one in decimal
 
 /// A decimal integer as Redis wants it: no space, no plus, no leading zero, within 64 bits.
 bool parse_integer(Bytes text, std::int64_t& value) {
@@ -75,6 +74,25 @@ std::uint32_t growth_of(const KvCommand& command) {
   }
 }
 
+inline void KvExecutor::stage(Bytes body, bool holds_all_classes, Staged& staged) const {
+  if (const PlainCommand plain(body); plain.valid()) [[likely]] {
+    plain.decode(staged.command);
+    staged.status = CommandStatus::kOk;
+    staged.single_key = true;
+  } else {
+    staged.status = decode(body, staged.command);
+    if (!holds_all_classes && staged.status == CommandStatus::kOk && !holds_all(staged.command)) {
+      staged.status = CommandStatus::kOtherPartition;
+    }
+    staged.single_key = staged.status == CommandStatus::kOk && !staged.command.key.empty();
+    if (!staged.single_key) return;
+  }
+  staged.probe.hash = table_.place_hash(staged.command.key);
+  if (holds_all_classes || held_.has(class_of(staged.probe.hash))) return;
+  staged.status = CommandStatus::kOtherPartition;
+  staged.single_key = false;
+}
+
 void KvExecutor::execute(std::span<const Command> commands, Replies& replies,
                          std::int64_t weight_max) {
   const std::int64_t headroom_max =
@@ -83,25 +101,16 @@ void KvExecutor::execute(std::span<const Command> commands, Replies& replies,
   for (std::size_t begin = 0; begin < commands.size(); begin += kStaged) {
     const std::size_t size = std::min<std::size_t>(commands.size() - begin, kStaged);
     // Loop by loop over all commands, so that each loop's cache misses overlap.
+    for (std::size_t i = 0; i < size; ++i) stage(commands[begin + i].body, whole, staged_[i]);
     for (std::size_t i = 0; i < size; ++i) {
       Staged& staged = staged_[i];
-      staged.status = decode(commands[begin + i].body, staged.command);
-      if (!whole && staged.status == CommandStatus::kOk && !holds_all(staged.command)) {
-        staged.status = CommandStatus::kOtherPartition;
-      }
-      if (!single_key(staged)) continue;
-      staged.probe.hash = table_.place_hash(staged.command.key);
-      if (!held_.has(class_of(staged.probe.hash))) staged.status = CommandStatus::kOtherPartition;
+      if (staged.single_key) staged.probe = table_.locate(staged.probe.hash);
     }
     for (std::size_t i = 0; i < size; ++i) {
-      Staged& staged = staged_[i];
-      if (single_key(staged)) staged.probe = table_.locate(staged.probe.hash);
+      if (staged_[i].single_key) table_.prefetch_bucket(staged_[i].probe);
     }
     for (std::size_t i = 0; i < size; ++i) {
-      if (single_key(staged_[i])) table_.prefetch_bucket(staged_[i].probe);
-    }
-    for (std::size_t i = 0; i < size; ++i) {
-      if (!single_key(staged_[i])) continue;
+      if (!staged_[i].single_key) continue;
       table_.prefetch_entry(staged_[i].probe, touched_bytes(staged_[i].command));
     }
     const std::uint64_t version = owner_.version;
@@ -112,11 +121,16 @@ void KvExecutor::execute(std::span<const Command> commands, Replies& replies,
         continue;
       }
       // Segments have split or merged since: what was found for the rest may have moved.
-      if (version != owner_.version && single_key(staged)) {
+      if (version != owner_.version && staged.single_key) {
         staged.probe = table_.locate(staged.probe.hash);
       }
-      header_ = commands[begin + i].header;
       owner_.weight_max = staged.command.uses_headroom ? headroom_max : weight_max;
+      if (staged.command.op == KvOp::kPut && staged.command.flags == 0) {
+        const bool stored = store(staged.probe, staged.command.key, staged.command.value);
+        replies.done(stored ? CommandStatus::kOk : CommandStatus::kNoSpace);
+        continue;
+      }
+      header_ = commands[begin + i].header;
       run(staged.command, staged.probe, replies);
     }
   }
@@ -168,12 +182,12 @@ void KvExecutor::run(const KvCommand& command, const KvTable::Probe& probe, Repl
     case KvOp::kRemoveMany:
       return remove_many(command, replies);
     case KvOp::kCount:
-      return answer_integer(replies, table_.count());
+      return answer_integer(replies, table_.count(classes_));
     case KvOp::kTime:
     case KvOp::kSetOffset:
       return set_clock(command, replies);
     case KvOp::kCountExpiring:
-      return answer_integer(replies, table_.count_expiring());
+      return answer_integer(replies, table_.count_expiring(classes_));
     case KvOp::kStatus:
       return status(replies);
     case KvOp::kExpire:
@@ -196,26 +210,17 @@ void KvExecutor::run(const KvCommand& command, const KvTable::Probe& probe, Repl
     case KvOp::kCountBits:
       return count_bits(command, probe, replies);
     case KvOp::kVersions:
+    case KvOp::kWatchKeys:
       return versions(command, replies);
     case KvOp::kUnchanged:
       return unchanged(command, replies);
     case KvOp::kClear:
-      return clear(replies);
+      table_.clear(owner_);
+      return replies.done(CommandStatus::kOk);
   }
-}
-
-void KvExecutor::clear(Replies& replies) {
-  table_.clear();
-  owner_.weight = 0;
-  ++owner_.version;
-  replies.done(CommandStatus::kOk);
 }
 
 void KvExecutor::put(const KvCommand& command, const KvTable::Probe& probe, Replies& replies) {
-  if (command.op == KvOp::kPut && command.flags == 0) {
-    const bool stored = store(probe, command.key, command.value);
-    return replies.done(stored ? CommandStatus::kOk : CommandStatus::kNoSpace);
-  }
   const KvEntry* const entry = table_.find(probe, command.key);
   std::uint32_t reply_bytes = 0;
   if ((command.flags & kReturnOld) != 0 && entry != nullptr) {
@@ -233,8 +238,10 @@ void KvExecutor::put(const KvCommand& command, const KvTable::Probe& probe, Repl
   }
   const bool keeps = (command.flags & kKeepExpiry) != 0;
   const bool timed = command.op == KvOp::kPutTimed && !keeps;
-  const Expiry expiry = timed ? wanted_expiry(command) : keeps ? expiry_of(entry) : kNoExpiry;
-  if (timed && ends_now(command, expiry)) {
+  const Expiry expiry = timed   ? wanted_expiry(command, probe)
+                        : keeps ? expiry_of(entry)
+                                : kNoExpiry;
+  if (timed && ends_now(command, probe, expiry)) {
     table_.remove(owner_, probe, command.key);
   } else if (!store(probe, command.key, command.value, expiry)) {
     return replies.done(CommandStatus::kNoSpace);

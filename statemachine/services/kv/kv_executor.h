@@ -5,11 +5,13 @@
 #include <algorithm>
 #include <array>
 #include <cstdint>
+#include <optional>
 #include <span>
 #include <vector>
 
 #include "statemachine/owned_service.h"
 #include "statemachine/services/kv/kv_command.h"
+#include "statemachine/services/kv/kv_inverse.h"
 #include "statemachine/services/kv/kv_table.h"
 
 namespace annulus::statemachine::kv {
@@ -23,6 +25,14 @@ inline std::uint32_t class_of_scan(const KvCommand& scan) {
       std::min<std::uint64_t>(static_cast<std::uint64_t>(scan.first) >> 32, kKeyClasses - 1));
 }
 
+/// What a worker answers to its part of a kStatus. Its size tells it from the answer of a whole
+/// partition: the used bytes of workers add up, while those of partitions do not.
+struct KvStatusPart {
+  KvStatus status;
+  u64le zero;
+};
+static_assert(sizeof(KvStatusPart) <= kReplyBytesLeast);
+
 /// Returns the calendar time of this machine in ms since 1970.
 using MachineClock = std::uint64_t (*)();
 
@@ -35,13 +45,21 @@ class alignas(64) KvExecutor {
   /// commands that may use it, is answered kNoSpace.
   void execute(std::span<const Command> commands, Replies& replies, std::int64_t weight_max);
 
-  /// The same, as if commands had no items but those of `classes`, and there were no limit.
-  void execute_part(std::span<const Command> commands, const KeyClasses& classes,
-                    Replies& replies) {
+  /// See OwnedService::execute_part().
+  void execute_part(const Command& command, const KeyClasses& classes, Replies& replies) {
+    part_ = classes;
+    execute_for({&command, 1}, classes, replies);
+    part_.reset();
+  }
+  /// Executes commands as if there were no keys but those of `classes`, and no limit. The clocks of
+  /// all classes advance.
+  void execute_for(std::span<const Command> commands, const KeyClasses& classes, Replies& replies) {
     classes_ = {std::max(classes.first, held_.first), std::min(classes.last, held_.last)};
     execute(commands, replies, KvTable::kNoLimit);
     classes_ = held_;
   }
+
+  void apply_inverse(Bytes inverse) { restore_key(table_, owner_, inverse); }
 
   /// See OwnedService::hold().
   void hold(const KeyClasses& classes) { held_ = classes_ = classes; }
@@ -61,12 +79,11 @@ class alignas(64) KvExecutor {
   struct Staged {
     KvCommand command;
     CommandStatus status{};
+    bool single_key = false;  // the command is valid and has one key, so `probe` is used
     KvTable::Probe probe;
   };
-  static bool single_key(const Staged& staged) {
-    return staged.status == CommandStatus::kOk && !staged.command.key.empty();
-  }
 
+  void stage(Bytes body, bool holds_all_classes, Staged& staged) const;
   void run(const KvCommand& command, const KvTable::Probe& probe, Replies& replies);
   void put(const KvCommand& command, const KvTable::Probe& probe, Replies& replies);
   void read(const KvCommand& command, const KvTable::Probe& probe, Replies& replies);
@@ -78,7 +95,6 @@ class alignas(64) KvExecutor {
   void read_and_expire(const KvCommand& command, const KvTable::Probe& probe, Replies& replies);
   void compare_and_end(const KvCommand& command, const KvTable::Probe& probe, Replies& replies);
   void read_expiry(const KvCommand& command, const KvTable::Probe& probe, Replies& replies);
-  void clear(Replies& replies);
   void set_clock(const KvCommand& command, Replies& replies);
   void status(Replies& replies);
   void scan(const KvCommand& command, Replies& replies);
@@ -100,14 +116,19 @@ class alignas(64) KvExecutor {
     return table_.store(owner_, probe, key, value, expiry);
   }
   /// By a command's arguments, as kv_codec.h has them.
-  std::uint64_t now_for(const KvCommand& command) const;
-  Expiry wanted_expiry(const KvCommand& command) const;
+  std::uint64_t now_for(const KvCommand& command, const KvTable::Probe& probe) const;
+  Expiry wanted_expiry(const KvCommand& command, const KvTable::Probe& probe) const;
+  const KvClassClock& clock_of(const KvTable::Probe& probe) const {
+    return table_.clock(class_of(probe.hash));
+  }
+  /// The classes whose clocks a command without a key reads and sets, held or not.
+  KeyClasses clock_classes() const { return part_.value_or(KeyClasses{}); }
   static Expiry expiry_of(const KvEntry* entry) {
     return entry == nullptr ? kNoExpiry : entry->expiry();
   }
   /// The command wants an end that has come.
-  bool ends_now(const KvCommand& command, Expiry expiry) const {
-    return expiry != kNoExpiry && expiry <= now_for(command);
+  bool ends_now(const KvCommand& command, const KvTable::Probe& probe, Expiry expiry) const {
+    return expiry != kNoExpiry && expiry <= now_for(command, probe);
   }
   bool set_expiry(const KvCommand& command, const KvTable::Probe& probe, const KvEntry& entry,
                   Expiry expiry);
@@ -122,7 +143,8 @@ class alignas(64) KvExecutor {
   const CommandHeader* header_ = nullptr;  // of the command being executed; may be null
   KvTable::Owner owner_;
   KeyClasses held_;
-  KeyClasses classes_;  // of the items that are there
+  KeyClasses classes_;              // of the items that are there
+  std::optional<KeyClasses> part_;  // the worker's classes, during execute_part()
   std::array<Staged, kStaged> staged_;
   std::array<std::byte, kValueBytesMax> scratch_;  // one value; touched as far as it is used
   std::vector<const KvEntry*> found_;              // by a scan

@@ -6,17 +6,17 @@
 
 namespace annulus::statemachine::kv {
 
-std::uint64_t KvExecutor::now_for(const KvCommand& command) const {
+std::uint64_t KvExecutor::now_for(const KvCommand& command, const KvTable::Probe& probe) const {
   const std::int64_t sent = std::clamp<std::int64_t>(command.first, 0, kTimeMax);
-  return std::max(table_.now(), static_cast<std::uint64_t>(sent));
+  return std::max(clock_of(probe).now, static_cast<std::uint64_t>(sent));
 }
 
-Expiry KvExecutor::wanted_expiry(const KvCommand& command) const {
+Expiry KvExecutor::wanted_expiry(const KvCommand& command, const KvTable::Probe& probe) const {
   std::int64_t at = command.last;
   if ((command.flags & kAbsolute) != 0) {
     if (at == 0) return kNoExpiry;
-    at = std::clamp<std::int64_t>(at, 1, kTimeMax) + table_.offset();
-  } else if (__builtin_add_overflow(at, static_cast<std::int64_t>(now_for(command)), &at)) {
+    at = std::clamp<std::int64_t>(at, 1, kTimeMax) + clock_of(probe).offset;
+  } else if (__builtin_add_overflow(at, static_cast<std::int64_t>(now_for(command, probe)), &at)) {
     at = kTimeMax;
   }
   return static_cast<Expiry>(std::clamp<std::int64_t>(at, 1, kTimeMax));
@@ -25,7 +25,7 @@ Expiry KvExecutor::wanted_expiry(const KvCommand& command) const {
 /// False if there is no room to say it.
 bool KvExecutor::set_expiry(const KvCommand& command, const KvTable::Probe& probe,
                             const KvEntry& entry, Expiry expiry) {
-  if (ends_now(command, expiry)) return table_.remove(owner_, probe, command.key);
+  if (ends_now(command, probe, expiry)) return table_.remove(owner_, probe, command.key);
   const std::span<std::byte> tail = std::span{scratch_}.first(entry.tail_bytes);
   std::copy_n(entry.tail(), tail.size(), tail.begin());
   return table_.store(owner_, probe, command.key, tail, expiry, entry.pieces());
@@ -34,7 +34,7 @@ bool KvExecutor::set_expiry(const KvCommand& command, const KvTable::Probe& prob
 void KvExecutor::expire(const KvCommand& command, const KvTable::Probe& probe, Replies& replies) {
   const KvEntry* const entry = table_.find(probe, command.key);
   if (entry == nullptr) return replies.done(CommandStatus::kNotFound);
-  const Expiry expiry = wanted_expiry(command);
+  const Expiry expiry = wanted_expiry(command, probe);
   const auto wants = [&command](KvFlag flag) { return (command.flags & flag) != 0; };
   const Expiry before = entry->expiry();
   // What does not end, 0, is the last of all: less by one, it is the greatest.
@@ -54,7 +54,7 @@ void KvExecutor::read_and_expire(const KvCommand& command, const KvTable::Probe&
   const std::span<std::byte> room = replies.reserve(bytes);
   if (room.size() < bytes) return replies.done(CommandStatus::kTooLarge);
   table_.value_of(entry).copy(0, room);
-  if (!set_expiry(command, probe, *entry, wanted_expiry(command))) {
+  if (!set_expiry(command, probe, *entry, wanted_expiry(command, probe))) {
     return replies.done(CommandStatus::kNoSpace);
   }
   replies.done(CommandStatus::kOk, bytes);
@@ -73,7 +73,7 @@ void KvExecutor::compare_and_end(const KvCommand& command, const KvTable::Probe&
     table_.remove(owner_, probe, command.key);
     return replies.done(CommandStatus::kOk);
   }
-  Expiry expiry = wanted_expiry(command);
+  Expiry expiry = wanted_expiry(command, probe);
   if (prolongs) {
     const std::int64_t more = std::clamp<std::int64_t>(command.last, -kTimeMax, kTimeMax);
     const std::int64_t at = static_cast<std::int64_t>(entry->expiry()) + more;
@@ -88,9 +88,9 @@ void KvExecutor::read_expiry(const KvCommand& command, const KvTable::Probe& pro
   const KvEntry* const entry = table_.find(probe, command.key);
   if (entry == nullptr) return replies.done(CommandStatus::kNotFound);
   const Expiry expiry = entry->expiry();
-  const std::uint64_t now = now_for(command);
+  const std::uint64_t now = now_for(command, probe);
   const auto calendar = static_cast<std::uint64_t>(
-      std::max<std::int64_t>(static_cast<std::int64_t>(expiry) - table_.offset(), 1));
+      std::max<std::int64_t>(static_cast<std::int64_t>(expiry) - clock_of(probe).offset, 1));
   answer_with(replies,
               KvExpiry{expiry == kNoExpiry ? 0 : calendar, expiry > now ? expiry - now : 0});
 }
@@ -99,23 +99,27 @@ void KvExecutor::read_expiry(const KvCommand& command, const KvTable::Probe& pro
 void KvExecutor::set_clock(const KvCommand& command, Replies& replies) {
   const auto argument = static_cast<std::uint64_t>(command.first);
   if (command.op == KvOp::kSetOffset) {
-    table_.set_offset(command.first);
+    table_.set_offset(command.first, clock_classes());
     return answer_integer(replies, argument);
   }
-  table_.advance(owner_, argument, classes_, (command.flags & kWatch) != 0);
-  answer_integer(replies, table_.now());
+  table_.advance(argument, clock_classes(), (command.flags & kWatch) != 0);
+  table_.sweep(owner_, classes_);
+  answer_integer(replies, table_.clock(clock_classes().first).now);
 }
 
 void KvExecutor::status(Replies& replies) {
-  const auto used = static_cast<std::uint64_t>(table_.weight());
+  const auto used = static_cast<std::uint64_t>(table_.weight(classes_));
   const bool kept_nowhere = header_ != nullptr && (header_->flags & kReadOnly) != 0;
-  answer_with(replies, KvStatus{.used_bytes = used,
-                                .limit_bytes = static_cast<std::uint64_t>(table_.limit()),
-                                .total_bytes = used,
-                                .expiring = table_.count_expiring(),
-                                .time = table_.now(),
-                                .offset = static_cast<std::uint64_t>(table_.offset()),
-                                .replica_time = kept_nowhere && clock_ != nullptr ? clock_() : 0});
+  const KvClassClock& clock = table_.clock(clock_classes().first);
+  const KvStatus status{.used_bytes = used,
+                        .limit_bytes = static_cast<std::uint64_t>(table_.limit()),
+                        .total_bytes = used,
+                        .expiring = table_.count_expiring(classes_),
+                        .time = clock.now,
+                        .offset = static_cast<std::uint64_t>(clock.offset),
+                        .replica_time = kept_nowhere && clock_ != nullptr ? clock_() : 0};
+  if (part_) return answer_with(replies, KvStatusPart{status, 0});
+  answer_with(replies, status);
 }
 
 }  // namespace annulus::statemachine::kv

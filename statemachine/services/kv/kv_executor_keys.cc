@@ -115,32 +115,37 @@ void KvExecutor::move(const KvCommand& command, Replies& replies) {
   replies.done(CommandStatus::kNoSpace);
 }
 
+/// kVersions, kWatchKeys.
 void KvExecutor::versions(const KvCommand& command, Replies& replies) {
   const std::span<std::byte> room = replies.reserve(replies.reply_bytes_max());
+  // The size is checked first, because a command that is too large must register no key.
+  const std::size_t item_head_bytes = command.wide_items ? sizeof(KvWideItem) : sizeof(KvItem);
+  const std::size_t added_bytes = sizeof(KvWideItem) - item_head_bytes + sizeof(KvVersion);
+  if (command.items.size() + command.item_count * added_bytes > room.size()) {
+    return replies.done(CommandStatus::kTooLarge);
+  }
   std::size_t used = 0;
-  bool fits = true;
   for_each_item(command, [&](Bytes key, Bytes, const KvTable::Probe& probe) {
-    const KvVersion version = table_.version_of(probe, key);
+    const KvVersion version = command.op == KvOp::kWatchKeys ? table_.watch(probe, key)
+                                                             : table_.shared_version_of(probe, key);
     KvWideItem head{};
     head.key_bytes = static_cast<std::uint16_t>(key.size());
     head.value_bytes = sizeof(version);
-    fits = used + sizeof(head) + key.size() + sizeof(version) <= room.size();
-    if (!fits) return false;
     std::memcpy(&room[used], &head, sizeof(head));
     std::memcpy(&room[used + sizeof(head)], key.data(), key.size());
     std::memcpy(&room[used + sizeof(head) + key.size()], &version, sizeof(version));
     used += sizeof(head) + key.size() + sizeof(version);
     return true;
   });
-  if (!fits) return replies.done(CommandStatus::kTooLarge);
   replies.done(CommandStatus::kOk, static_cast<std::uint32_t>(used));
 }
 
 void KvExecutor::unchanged(const KvCommand& command, Replies& replies) {
   bool same = true;
   for_each_item(command, [&](Bytes key, Bytes value, const KvTable::Probe& probe) {
-    const KvVersion now = table_.version_of(probe, key);
     const auto then = decode_as<KvVersion>(value);
+    const KvVersion now = (then.since & kExactVersion) != 0 ? table_.exact_version_of(probe, key)
+                                                            : table_.shared_version_of(probe, key);
     same = now.since != 0 && now.since == then.since && now.changes == then.changes;
     return same;
   });

@@ -5,6 +5,7 @@
 // from the content of each class: all that have ended within a stretch of its positions, which is
 // the shorter the more it holds, and the next one with the next advance.
 #include <algorithm>
+#include <utility>
 
 #include "statemachine/services/kv/kv_table.h"
 
@@ -17,88 +18,95 @@ constexpr std::uint32_t kSweptEntries = 64;
 constexpr std::uint64_t kWatchedMs = 60'000;
 }  // namespace
 
-KvClock* KvTable::create_clock() {
-  const std::optional<SegmentId> id = segments_.create(kClockClass);
-  CHECK(id && "the limit bounds the segments: see segments_max()");
-  auto* const clock = reinterpret_cast<KvClock*>(segments_.at(*id));
-  clock->kind = KvSegmentKind::kClock;
-  clock->common.used_bytes = sizeof(KvClock);
-  return clock;
+/// Copies the clock of kClockClass into the clock segment, which it creates if there is none.
+void KvTable::store_clock() {
+  ContentHash& hash = directory_.state(kClockClass).hash;
+  if (clock_ == nullptr) {
+    const std::optional<SegmentId> id = segments_.create(kClockClass);
+    CHECK(id && "the limit bounds the segments: see segments_max()");
+    clock_ = reinterpret_cast<KvClock*>(segments_.at(*id));
+    clock_->kind = KvSegmentKind::kClock;
+  }
+  const KvClassClock& clock = clocks_[kClockClass];
+  hash.sum -= clock_->hash().sum;
+  clock_->now = clock.now;
+  clock_->turns = clock.turns;
+  clock_->watched_since = clock.watched_since;
+  clock_->watched_until = clock.watched_until;
+  clock_->offset = static_cast<std::uint64_t>(clock.offset);
+  clock_->common.used_bytes = clock_->bytes();
+  hash += clock_->hash();
 }
 
 bool KvTable::adopt_clock(SegmentId id) {
   if (clock_ != nullptr) return false;
   clock_ = reinterpret_cast<KvClock*>(segments_.at(id));
-  moment_ = {clock_->now, clock_->turns};
-  offset_ = static_cast<std::int64_t>(clock_->offset.get());
-  if (clock_->watched_until != 0) changes_ = &clock_->changes();
+  clocks_.fill({.now = clock_->now,
+                .turns = clock_->turns,
+                .watched_since = clock_->watched_since,
+                .watched_until = clock_->watched_until,
+                .offset = static_cast<std::int64_t>(clock_->offset.get())});
+  watched_.fill(clock_->watched_until != 0);
   directory_.state(kClockClass).hash += clock_->hash();
   return true;
 }
 
-void KvTable::clear() {
-  const KvClock before = clock_ == nullptr ? KvClock{} : *clock_;
-  segments_.clear();
+void KvTable::clear(Owner& owner) {
+  owner.weight -= weight();
+  ++owner.version;
   directory_.clear();
-  if (clock_ == nullptr) return;
-  clock_ = create_clock();
-  clock_->now = moment_.time;
-  clock_->turns = moment_.turn;
-  clock_->offset = before.offset;
-  clock_->watched_since = before.watched_since;
-  if (changes_ != nullptr) {
-    changes_ = nullptr;  // they are counted anew, so that whoever watches sees a change
-    count_changes(true);
-    clock_->watched_until = before.watched_until;
-  }
-  directory_.state(kClockClass).hash += clock_->hash();
-}
-
-void KvTable::advance(Owner& owner, std::uint64_t now, const KeyClasses& classes, bool watch) {
-  moment_.time = std::max({moment_.time, now, std::uint64_t{1}});
-  ++moment_.turn;
-  if (clock_ == nullptr) {
-    clock_ = create_clock();
-  } else {
-    directory_.state(kClockClass).hash.sum -= clock_->hash().sum;
-  }
-  clock_->now = moment_.time;
-  clock_->turns = moment_.turn;
-  count_changes(watch);
-  directory_.state(kClockClass).hash += clock_->hash();
-  sweep(owner, classes);
-}
-
-void KvTable::set_offset(std::int64_t offset) {
-  if (clock_ == nullptr) clock_ = create_clock();
-  ContentHash& hash = directory_.state(kClockClass).hash;
-  hash.sum -= clock_->hash().sum;
-  offset_ = offset;
-  clock_->offset = static_cast<std::uint64_t>(offset);
-  hash += clock_->hash();
-}
-
-/// Begins, goes on or ends to count changes.
-void KvTable::count_changes(bool watch) {
-  if (changes_ != nullptr && clock_->watched_until < moment_.time) {
-    changes_ = nullptr;
-    clock_->watched_until = 0;
-  }
-  if (watch) {
-    if (changes_ == nullptr) {
-      changes_ = &clock_->changes();
-      changes_->fill(0);
-      clock_->watched_since = std::max(moment_.time, clock_->watched_since + 1);
+  watch_tables_.fill(nullptr);
+  for (std::uint32_t i = 0; i < segments_.id_end(); ++i) {
+    const SegmentId id{i};
+    if (!segments_.live(id)) continue;
+    if (kind_of(id) == KvSegmentKind::kWatches) {
+      CHECK(adopt_watch_table(id));
+    } else {
+      segments_.destroy(id);
     }
-    clock_->watched_until = moment_.time + kWatchedMs;
   }
-  clock_->common.used_bytes = clock_->bytes();
+  if (std::exchange(clock_, nullptr) == nullptr) return;
+  store_clock();
+  if (clocks_[kClockClass].watched_until == 0) return;
+  // Shared counts begin anew, so that whoever relies on them sees a change.
+  for (std::uint32_t c = 0; c < kKeyClasses; ++c) restart_shared_counts(c);
+  store_clock();
 }
 
-KvVersion KvTable::version_of(const Probe& probe, Bytes key) const {
-  if (changes_ == nullptr) return {0, 0};
-  const std::uint64_t changes = (*changes_)[probe.hash >> (64 - KvClock::kCountBits)];
-  return {clock_->watched_since, 2 * changes + (find(probe, key) == nullptr ? 0 : 1)};
+void KvTable::advance(std::uint64_t now, const KeyClasses& classes, bool watch) {
+  if (watch) store_clock();  // the shared counts lie in its segment
+  for (std::uint32_t c = classes.first; c < kKeyClasses && c <= classes.last; ++c) {
+    KvClassClock& clock = clocks_[c];
+    const std::uint64_t before = clock.now;
+    clock.now = std::max({before, now, std::uint64_t{1}});
+    ++clock.turns;
+    if (!watch && !watched_[c]) continue;
+    if (clock.watched_until < clock.now) clock.watched_until = 0;
+    if (watch) {
+      if (clock.watched_until == 0) restart_shared_counts(c);
+      clock.watched_until = clock.now + kWatchedMs;
+    }
+    if (watch_tables_[c] != nullptr &&
+        before / KvWatchTable::kPeriodMs != clock.now / KvWatchTable::kPeriodMs) {
+      watch_tables_[c]->begin_period(directory_.state(c).hash);
+    }
+    update_watched(c);
+  }
+  if (classes.has(kClockClass)) store_clock();
+}
+
+void KvTable::set_offset(std::int64_t offset, const KeyClasses& classes) {
+  for (std::uint32_t c = classes.first; c < kKeyClasses && c <= classes.last; ++c) {
+    clocks_[c].offset = offset;
+  }
+  if (classes.has(kClockClass)) store_clock();
+}
+
+void KvTable::restart_shared_counts(std::uint32_t key_class) {
+  constexpr std::size_t kPerClass = (1u << KvClock::kCountBits) / kKeyClasses;
+  std::fill_n(&clock_->changes()[key_class * kPerClass], kPerClass, 0u);
+  KvClassClock& clock = clocks_[key_class];
+  clock.watched_since = std::max(clock.now, clock.watched_since + 1);
 }
 
 void KvTable::sweep(Owner& owner, const KeyClasses& classes) {
@@ -107,7 +115,7 @@ void KvTable::sweep(Owner& owner, const KeyClasses& classes) {
     if (key_class.expiring == 0) continue;
     const std::uint64_t parts = key_class.entries / kSweptEntries + 1;
     const std::uint64_t width = (std::uint64_t{1} << 32) / parts;
-    const std::uint64_t part = moment_.turn % parts;
+    const std::uint64_t part = clocks_[c].turns % parts;
     const std::uint64_t end = part + 1 == parts ? std::uint64_t{1} << 32 : (part + 1) * width;
     sweep(owner, c, static_cast<std::uint32_t>(part * width), static_cast<std::uint32_t>(end - 1));
   }
@@ -137,11 +145,12 @@ void KvTable::sweep(Owner& owner, std::uint32_t class_index, std::uint32_t first
 /// The same within one segment. Whether there was anything to remove.
 bool KvTable::sweep(Owner& owner, std::uint32_t class_index, KvSegment& segment,
                     std::uint32_t first, std::uint32_t last) {
-  if (segment.expiry_first == kNoExpiry || segment.expiry_first > moment_.time) return false;
+  const std::uint64_t now = clocks_[class_index].now;
+  if (segment.expiry_first == kNoExpiry || segment.expiry_first > now) return false;
   const std::uint32_t before = segment.entry_count;
   segment.expiry_first = kNoExpiry;
   segment.for_each_slot([&](const KvSegment::Slot& slot, const KvEntry& entry) {
-    if (entry.expired(moment_.time) && entry.position >= first && entry.position <= last) {
+    if (entry.expired(now) && entry.position >= first && entry.position <= last) {
       take_out(owner, class_index, segment, slot);
     } else {
       segment.note_expiry(entry.expiry());
@@ -150,9 +159,11 @@ bool KvTable::sweep(Owner& owner, std::uint32_t class_index, KvSegment& segment,
   return segment.entry_count != before;
 }
 
-std::uint64_t KvTable::count_expiring() const {
+std::uint64_t KvTable::count_expiring(const KeyClasses& classes) const {
   std::uint64_t sum = 0;
-  for (std::uint32_t c = 0; c < kKeyClasses; ++c) sum += directory_.state(c).expiring;
+  for (std::uint32_t c = classes.first; c < kKeyClasses && c <= classes.last; ++c) {
+    sum += directory_.state(c).expiring;
+  }
   return sum;
 }
 

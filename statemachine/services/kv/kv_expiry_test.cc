@@ -104,7 +104,7 @@ TEST_F(KvExpiryTest, WhatHasEndedIsAbsentToEveryCommand) {
   for (const auto& [body, wanted] : cases) {
     KvTable table(1, 1u << 20);
     KvTable::Owner owner;
-    table.advance(owner, kStart);
+    table.advance(kStart);
     ASSERT_TRUE(table.store(owner, table.locate(KvTable::hash_of(bytes("k"))), bytes("k"),
                             bytes("7"), kStart));
     KvService service(KvOptions{.limit_bytes = 1u << 20});

@@ -1,6 +1,5 @@
-// Commands with several keys that need nothing of each other: each worker, or each of the replicas
-// among which the state is divided, executes them for the keys that it has, and what these have
-// answered is put together here.
+// Commands whose key classes need nothing of each other. Each worker, or each of the replicas among
+// which the state is divided, executes them for its own classes, and the answers are merged here.
 #include <algorithm>
 #include <array>
 #include <cstring>
@@ -69,11 +68,18 @@ void merge_reads(const KvCommand& command, const KeyClasses& held, ClassOf&& cla
   replies.done(CommandStatus::kOk, static_cast<std::uint32_t>(used));
 }
 
+/// The parts are either all of the workers of one replica, or all of whole partitions.
 KvStatus merge_status(std::span<const PartAnswer> parts) {
-  auto all = decode_as<KvStatus>(parts[0].bytes);
+  const bool of_workers = parts[0].bytes.size() == sizeof(KvStatusPart);
+  const auto status_of = [of_workers](const PartAnswer& part) {
+    return of_workers ? decode_as<KvStatusPart>(part.bytes).status
+                      : decode_as<KvStatus>(part.bytes);
+  };
+  KvStatus all = status_of(parts[0]);
   for (const PartAnswer& part : parts.subspan(1)) {
-    const auto one = decode_as<KvStatus>(part.bytes);
-    all.used_bytes = std::max(all.used_bytes.get(), one.used_bytes.get());
+    const KvStatus one = status_of(part);
+    all.used_bytes = of_workers ? all.used_bytes + one.used_bytes
+                                : std::max(all.used_bytes.get(), one.used_bytes.get());
     all.total_bytes = all.total_bytes + one.total_bytes;
     all.expiring = all.expiring + one.expiring;
     all.time = std::max(all.time.get(), one.time.get());
@@ -87,7 +93,10 @@ KvStatus merge_status(std::span<const PartAnswer> parts) {
 bool KvService::divides(const Command& command) const {
   if (command.body.size() < sizeof(KvHead)) return false;
   const auto& head = *reinterpret_cast<const KvHead*>(command.body.data());
-  return keys_apart(static_cast<KvOp>(head.op), head.flags);
+  const auto op = static_cast<KvOp>(head.op);
+  if (op == KvOp::kTime) return (head.flags & kWatch) == 0;
+  return op == KvOp::kSetOffset || op == KvOp::kCount || op == KvOp::kCountExpiring ||
+         op == KvOp::kStatus || keys_apart(op, head.flags);
 }
 
 bool KvService::hold(const KeyClasses& classes) {
@@ -117,7 +126,7 @@ bool KvService::spreads(const Command& command) const {
 
 void KvService::execute_part(std::uint32_t owner, const Command& command, const KeyClasses& classes,
                              Replies& replies) {
-  owners_[owner]->execute_part({&command, 1}, classes, replies);
+  owners_[owner]->execute_part(command, classes, replies);
 }
 
 void KvService::merge(const Command& command, std::span<const PartAnswer> parts,

@@ -4,6 +4,7 @@
 
 #include "statemachine/services/kv/kv_clock.h"
 #include "statemachine/services/kv/kv_tag.h"
+#include "statemachine/services/kv/kv_watch_table.h"
 
 namespace annulus::statemachine::kv {
 
@@ -156,6 +157,9 @@ bool sound_segment(const std::byte* segment, bool by_tag) {
   if (entries->kind == KvSegmentKind::kEntries) return entries->sound(by_tag);
   if (entries->kind == KvSegmentKind::kClock) {
     return reinterpret_cast<const KvClock*>(segment)->sound();
+  }
+  if (entries->kind == KvSegmentKind::kWatches) {
+    return reinterpret_cast<const KvWatchTable*>(segment)->sound();
   }
   return reinterpret_cast<const KvPieceSegment*>(segment)->sound(by_tag);
 }

@@ -56,9 +56,9 @@ Status KvTable::rebuild(std::int64_t& weight) {
 Status KvTable::rebuild_classes(std::int64_t& weight) {
   directory_.clear();
   clock_ = nullptr;
-  moment_ = {};
-  offset_ = 0;
-  changes_ = nullptr;
+  clocks_.fill({});
+  watch_tables_.fill(nullptr);
+  watched_.fill(false);
   weight = 0;
   std::vector<std::vector<SegmentId>> classes(kKeyClasses);
   for (std::uint32_t i = 0; i < segments_.id_end(); ++i) {
@@ -86,9 +86,16 @@ Status KvTable::adopt_class(std::uint32_t key_class, std::span<const SegmentId> 
   std::vector<SegmentId> of_pieces;
   std::vector<SegmentId> of_long_values;
   for (const SegmentId id : segments) {
-    const bool has_entries = kind_of(id) == KvSegmentKind::kEntries;
-    (has_entries ? of_entries : of_pieces).push_back(id);
-    if (!has_entries) checked_[static_cast<std::uint32_t>(id)].reset();
+    if (kind_of(id) == KvSegmentKind::kEntries) {
+      of_entries.push_back(id);
+      continue;
+    }
+    checked_[static_cast<std::uint32_t>(id)].reset();
+    if (kind_of(id) != KvSegmentKind::kWatches) {
+      of_pieces.push_back(id);
+    } else if (!adopt_watch_table(id)) {
+      return Error{"key class " + std::to_string(key_class) + " has two tables of watched keys"};
+    }
   }
   const Status status = adopt_entries(key_class, of_entries, of_long_values, weight);
   if (!status) return status;
@@ -202,6 +209,7 @@ void KvTable::recompute_hashes(std::span<ContentHash> per_class) const {
 ContentHash KvTable::recompute_hash(std::uint32_t key_class) const {
   ContentHash hash;
   if (clock_ != nullptr && key_class == kClockClass) hash += clock_->hash();
+  if (watch_tables_[key_class] != nullptr) hash += watch_tables_[key_class]->computed_hash();
   for (std::uint32_t i = 0; i < segments_.id_end(); ++i) {
     const SegmentId id{i};
     if (!segments_.live(id) || segments_.key_class(id) != key_class) continue;

@@ -17,7 +17,7 @@ std::uint64_t KvTable::list(std::uint64_t from, std::size_t most,
   const std::span<const Place> place = places(class_index);
   const std::uint64_t last = at(id_of(place[index])).last_position;
   const auto keep = [&](const KvEntry& entry, std::uint16_t) {
-    if (entry.position >= first && !entry.expired(moment_.time)) entries.push_back(&entry);
+    if (entry.position >= first && !expired(entry, class_index)) entries.push_back(&entry);
   };
   // Segments with the same start share the keys of that one position.
   for (std::uint32_t i = index;; --i) {

@@ -10,10 +10,11 @@ namespace {
 /// Most segments of entries that weigh at most `limit`. A quarter full on average; less where
 /// ranges cannot merge (siblings, see split()); blocks over 2 KiB are up to an eighth longer than
 /// what they hold; and each class may have one that is nearly empty, and two more while it splits
-/// or merges. Of segments with pieces, a fifth is in use at least. One has the clock. The factor
-/// also covers with_headroom(): 4 x 9/8 x 7/5 for entries, and 5 x 7/5 for pieces.
+/// or merges. Of segments with pieces, a fifth is in use at least. One has the clock, and each
+/// class may have a watch table. The factor also covers with_headroom(): 4 x 9/8 x 7/5 for entries,
+/// and 5 x 7/5 for pieces.
 std::uint32_t segments_max(std::uint64_t limit) {
-  return static_cast<std::uint32_t>(7 * limit / kSegmentBytes + 3 * kKeyClasses + 1);
+  return static_cast<std::uint32_t>(7 * limit / kSegmentBytes + 4 * kKeyClasses + 1);
 }
 
 /// Average of the entries, or of what is about to come into an empty segment.
@@ -205,14 +206,14 @@ bool KvTable::remove(Owner& owner, Probe probe, Bytes key) {
   const KvSegment::Slot slot = find_slot(probe, key);
   if (!slot) return false;
   const std::uint32_t class_index = class_of(probe.hash);
-  const bool expired = probe.segment->entry(slot)->expired(moment_.time);
-  note_change(probe.hash);
+  const bool visible = !expired(*probe.segment->entry(slot), class_index);
+  note_change(probe.hash, visible);
   take_out(owner, class_index, *probe.segment, slot);
   if (merge_around(class_index, probe.index)) {
     ++owner.version;
     ++owner.changes.merged;
   }
-  return !expired;
+  return visible;
 }
 
 void KvTable::take_out(Owner& owner, std::uint32_t class_index, KvSegment& segment,
@@ -333,20 +334,26 @@ std::int64_t KvTable::remove(const KeyClasses& classes) {
     if (!classes.has(c)) continue;
     weight += directory_.weight(c);
     directory_.clear(c);
+    watch_tables_[c] = nullptr;
+    update_watched(c);
     if (c == kClockClass && clock_ != nullptr) directory_.state(c).hash += clock_->hash();
   }
   return weight;
 }
 
-std::uint64_t KvTable::count() const {
+std::uint64_t KvTable::count(const KeyClasses& classes) const {
   std::uint64_t sum = 0;
-  for (std::uint32_t c = 0; c < kKeyClasses; ++c) sum += directory_.state(c).entries;
+  for (std::uint32_t c = classes.first; c < kKeyClasses && c <= classes.last; ++c) {
+    sum += directory_.state(c).entries;
+  }
   return sum;
 }
 
-std::int64_t KvTable::weight() {
+std::int64_t KvTable::weight(const KeyClasses& classes) {
   std::int64_t sum = 0;
-  for (std::uint32_t c = 0; c < kKeyClasses; ++c) sum += directory_.weight(c);
+  for (std::uint32_t c = classes.first; c < kKeyClasses && c <= classes.last; ++c) {
+    sum += directory_.weight(c);
+  }
   return sum;
 }
 

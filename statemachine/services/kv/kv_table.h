@@ -21,13 +21,14 @@
 #include <span>
 #include <vector>
 
-#include "statemachine/on_demand.h"
+#include "statemachine/owned_service.h"
 #include "statemachine/segment.h"
 #include "statemachine/services/kv/kv_clock.h"
 #include "statemachine/services/kv/kv_directory.h"
 #include "statemachine/services/kv/kv_pieces.h"
 #include "statemachine/services/kv/kv_segment.h"
 #include "statemachine/services/kv/kv_tag.h"
+#include "statemachine/services/kv/kv_watch_table.h"
 #include "statemachine/storage/segment_changes.h"
 
 namespace annulus::statemachine::kv {
@@ -76,11 +77,13 @@ class KvTable {
   void prefetch_entry(const Probe& probe, std::uint32_t entry_bytes) const;
 
   /// The entry, or null if there is none or it has ended. `probe` is not stale.
-  KvEntry* find(Probe probe, Bytes key) const {
+  KvEntry* find(const Probe& probe, Bytes key) const {
+    KvEntry* const entry = find_even_expired(probe, key);
+    return entry == nullptr || expired(*entry, class_of(probe.hash)) ? nullptr : entry;
+  }
+  KvEntry* find_even_expired(Probe probe, Bytes key) const {
     const KvSegment::Slot slot = find_slot(probe, key);
-    if (!slot) return nullptr;
-    KvEntry* const entry = probe.segment->entry(slot);
-    return entry->expired(moment_.time) ? nullptr : entry;
+    return slot ? probe.segment->entry(slot) : nullptr;
   }
 
   KvValue value_of(const KvEntry* entry) const { return {pieces_, entry}; }
@@ -106,29 +109,36 @@ class KvTable {
              std::uint32_t pieces_kept = 0);
   /// Removes a key; false if it is absent, or has ended.
   bool remove(Owner& owner, Probe probe, Bytes key);
-  /// Removes all, while nobody else uses the table. All owners' weights are zero then. The clock
-  /// stays.
-  void clear();
-  /// Likewise the entries of some classes. Returns what they weighed.
+  /// Removes all entries, while nobody else uses the table. The clock and the watch tables stay.
+  void clear(Owner& owner);
+  /// Removes the entries and watch tables of some classes, while nobody else uses the table.
+  /// Returns what the entries weighed.
   std::int64_t remove(const KeyClasses& classes);
 
-  /// The ordered clock, in ms; 0 before the first advance().
-  std::uint64_t now() const { return moment_.time; }
-  /// The ordered clock minus calendar time. It is set while nobody else uses the table.
-  std::int64_t offset() const { return offset_; }
-  void set_offset(std::int64_t offset);
-  /// Sets the clock, unless it is later already, counts changes for a while if somebody will
-  /// `watch` them, and sweeps `classes`. Nobody else uses the table.
-  void advance(Owner& owner, std::uint64_t now, const KeyClasses& classes = {}, bool watch = false);
+  const KvClassClock& clock(std::uint32_t key_class) const { return clocks_[key_class]; }
+  /// Sets how far the clocks of `classes` are ahead of calendar time.
+  void set_offset(std::int64_t offset, const KeyClasses& classes);
+  /// Sets the clocks of `classes`, unless they are later already. With `watch`, shared counts of
+  /// changes are kept for a while; then `classes` must be all classes.
+  void advance(std::uint64_t now, const KeyClasses& classes = {}, bool watch = false);
   /// Removes some of what has ended by the present moment: so much that the state does not fill
   /// with it, and so little that nobody waits long. What it removes of a class follows from the
   /// moment and the content of that class alone.
   void sweep(Owner& owner, const KeyClasses& classes);
-  const Moment& moment() const { return moment_; }
-  /// For what is executed later than its turn was.
-  void go_to(const Moment& moment) { moment_ = moment; }
-  /// Two that are the same, and not of 0, say that nothing has become of the key in between.
-  KvVersion version_of(const Probe& probe, Bytes key) const;
+
+  /// Registers a key in the watch table of its class, and returns its exact version.
+  KvVersion watch(const Probe& probe, Bytes key);
+  /// Two equal versions whose `since` is not 0 say that the key has not changed in between. A
+  /// shared version also changes with other keys that have a similar hash.
+  KvVersion exact_version_of(const Probe& probe, Bytes key) const;
+  KvVersion shared_version_of(const Probe& probe, Bytes key) const;
+  /// The counts behind a key's versions, so that a write can be taken back.
+  struct ChangeCounts {
+    std::uint32_t shared = 0;
+    std::uint32_t exact = 0;
+  };
+  ChangeCounts change_counts(std::uint64_t hash) const;
+  void set_change_counts(std::uint64_t hash, const ChangeCounts& counts);
 
   /// A key class and a position in it, as one number: 0 is the first. kEnd is behind the last.
   static constexpr std::uint64_t kEnd = std::uint64_t{kKeyClasses} << 32;
@@ -138,13 +148,11 @@ class KvTable {
                      std::vector<const KvEntry*>& entries) const;
 
   /// Entries, also those that have ended but are still here.
-  std::uint64_t count() const;
+  std::uint64_t count(const KeyClasses& classes = {}) const;
   /// How many of them end at some time.
-  std::uint64_t count_expiring() const;
-  /// Whether any of a key class does.
-  bool ends(std::uint32_t key_class) const { return directory_.state(key_class).expiring != 0; }
-  /// What the entries of the key classes that are here weigh.
-  std::int64_t weight();
+  std::uint64_t count_expiring(const KeyClasses& classes) const;
+  /// What the entries weigh.
+  std::int64_t weight(const KeyClasses& classes = {});
   SegmentStore& segments() { return segments_; }
   /// Checks one segment that was installed, so that rebuild() need not.
   Status check(SegmentId id);
@@ -154,8 +162,6 @@ class KvTable {
   Status adopt_class(std::uint32_t key_class, std::span<const SegmentId> segments,
                      std::int64_t& weight);
   bool is_clock(SegmentId id) const { return kind_of(id) == KvSegmentKind::kClock; }
-  /// Whether changes are counted for somebody.
-  bool watched() const { return changes_ != nullptr; }
   void hashes(std::span<ContentHash> per_class) const;
   void recompute_hashes(std::span<ContentHash> per_class) const;
   ContentHash recompute_hash(std::uint32_t key_class) const;
@@ -189,13 +195,22 @@ class KvTable {
                    Expiry expiry, PieceRef first_piece);
   void take_out(Owner& owner, std::uint32_t class_index, KvSegment& segment,
                 const KvSegment::Slot& slot);
-  KvClock* create_clock();
-  void count_changes(bool watch);
-  void note_change(std::uint64_t hash) {
-    if (changes_ == nullptr) return;
-    u32le& changes = (*changes_)[hash >> (64 - KvClock::kCountBits)];
-    changes = changes + 1;
+  /// Entries without an expiry time do not load the cache line of the class's clock.
+  bool expired(const KvEntry& entry, std::uint32_t key_class) const {
+    return entry.extended() && entry.expiry() <= clocks_[key_class].now;
   }
+  void store_clock();
+  void restart_shared_counts(std::uint32_t key_class);
+  /// `visible` is false if clients see no difference, as when an expired entry is removed.
+  void note_change(std::uint64_t hash, bool visible = true) {
+    if (watched_[class_of(hash)]) [[unlikely]]
+      count_change(hash, visible);
+  }
+  void count_change(std::uint64_t hash, bool visible);
+  const KvWatch* find_watch(std::uint64_t hash) const;
+  u32le* shared_count(std::uint64_t hash) const;
+  void update_watched(std::uint32_t key_class);
+  bool adopt_watch_table(SegmentId id);
   void sweep(Owner& owner, std::uint32_t class_index, std::uint32_t first, std::uint32_t last);
   bool sweep(Owner& owner, std::uint32_t class_index, KvSegment& segment, std::uint32_t first,
              std::uint32_t last);
@@ -223,11 +238,11 @@ class KvTable {
   SegmentStore segments_;
   KvPieces pieces_;
   KvDirectory directory_;
-  KvClock* clock_ = nullptr;  // in its segment, once there is one
-  // The same, for whoever executes; they change while nobody does.
-  Moment moment_;
-  std::int64_t offset_ = 0;
-  std::array<u32le, 1u << KvClock::kCountBits>* changes_ = nullptr;
+  // Each element of these arrays belongs to the owner of its class.
+  std::array<KvClassClock, kKeyClasses> clocks_{};
+  std::array<KvWatchTable*, kKeyClasses> watch_tables_{};  // null until a key is watched
+  std::array<bool, kKeyClasses> watched_{};                // whether writes have to be counted
+  KvClock* clock_ = nullptr;  // in its segment, which the owner of kClockClass creates and writes
   std::vector<std::optional<Sum>> checked_;  // by segment, until rebuild() or adopt_class()
 };
 
