@@ -8,6 +8,9 @@ namespace annulus::statemachine::btree {
 
 namespace {
 
+/// Added to an owner's room while the limit does not apply.
+constexpr std::int64_t kEnough = std::int64_t{1} << 62;
+
 /// Fills all of `request` from a body by anyone: kOk, kMalformed or kTooLarge.
 CommandStatus decode(Bytes body, BtreeRequest& request) {
   if (body.size() < sizeof(BtreeHead)) return CommandStatus::kMalformed;
@@ -50,6 +53,11 @@ CommandStatus decode(Bytes body, BtreeRequest& request) {
     }
   }
   return CommandStatus::kMalformed;
+}
+
+bool is_empty_range(const BtreeRequest& request) {
+  return (request.op == BtreeOp::kRange || request.op == BtreeOp::kCount) &&
+         request.key > request.last;
 }
 
 std::uint32_t range_bytes(const BtreeRequest& request, const Replies& replies) {
@@ -220,10 +228,38 @@ void BtreeService::execute(std::span<const Command> commands, Replies& replies) 
 
 void BtreeService::execute_owned(std::uint32_t owner, std::span<const Command> commands,
                                  Replies& replies) {
-  constexpr std::int64_t kEnough = std::int64_t{1} << 62;
   owners_[owner].part.room += kEnough;
   execute(owners_[owner], commands, replies);
   owners_[owner].part.room -= kEnough;
+}
+
+/// The inverse is itself a command: it inserts the key's present value, or deletes an absent key.
+bool BtreeService::make_inverse(std::uint32_t /*owner*/, const Command& command,
+                                std::vector<std::byte>& inverse) {
+  BtreeRequest request;
+  if (decode(command.body, request) != CommandStatus::kOk ||
+      (request.op != BtreeOp::kInsert && request.op != BtreeOp::kDelete)) {
+    return false;
+  }
+  BtreeRequest undo{.op = BtreeOp::kDelete, .key = request.key};
+  if (tree_.find(tree_.locate(request.key), undo.value)) undo.op = BtreeOp::kInsert;
+  const std::size_t begin = inverse.size();
+  inverse.resize(begin + body_bytes(undo));
+  encode(undo, std::span{inverse}.subspan(begin));
+  return true;
+}
+
+void BtreeService::apply_inverse(std::uint32_t owner, std::span<const std::byte> inverse) {
+  BtreeRequest request;
+  CHECK(decode(inverse, request) == CommandStatus::kOk);
+  BtreeTree::Owner& part = owners_[owner].part;
+  part.room += kEnough;
+  if (request.op == BtreeOp::kInsert) {
+    tree_.store(part, tree_.locate(request.key), request.value);
+  } else {
+    tree_.remove(part, tree_.locate(request.key));
+  }
+  part.room -= kEnough;
 }
 
 bool BtreeService::hold(const KeyClasses& classes) {
@@ -255,13 +291,16 @@ void BtreeService::execute(Owner& owner, std::span<const Command> commands, Repl
   for (std::size_t begin = 0; begin < commands.size(); begin += kStaged) {
     const std::size_t size = std::min<std::size_t>(commands.size() - begin, kStaged);
     const std::span<Staged> all{owner.staged.data(), size};
-    // Level by level over all commands, so that each level's cache misses overlap. What cannot be
-    // read is looked up as well, by key 0: it belongs to the owner of that, see route().
+    // Level by level over all commands, so that each level's cache misses overlap.
     for (std::size_t i = 0; i < size; ++i) {
       Staged& staged = all[i];
       staged.status = decode(commands[begin + i].body, staged.request);
       if (!held_.has({0, kKeyClasses - 1})) keep_to_held(staged);
-      staged.cursor.key = staged.status == CommandStatus::kOk ? staged.request.key : 0;
+      if (staged.status != CommandStatus::kOk || is_empty_range(staged.request)) {
+        staged.cursor = {};  // it needs no class, and any that it looked into might be another's
+        continue;
+      }
+      staged.cursor.key = staged.request.key;
       tree_.seek_segment(staged.cursor);
     }
     for (Staged& staged : all) tree_.prefetch_root(staged.cursor);
@@ -274,7 +313,9 @@ void BtreeService::execute(Owner& owner, std::span<const Command> commands, Repl
         continue;
       }
       // A command before it may have moved the key to another leaf or segment.
-      if (!tree_.current(staged.cursor)) staged.cursor = tree_.locate(staged.request.key);
+      if (staged.cursor.key_class != nullptr && !tree_.current(staged.cursor)) {
+        staged.cursor = tree_.locate(staged.request.key);
+      }
       run(owner, staged, replies);
     }
   }
