@@ -113,6 +113,10 @@ class Guard {
     }
     if (first < commands.size()) watched(commands.subspan(first), replies, execute);
   }
+  bool skipped(const Command& command) const {
+    return !skip_.empty() &&
+           std::find(skip_.begin(), skip_.end(), command_name(command)) != skip_.end();
+  }
 
  private:
   template <typename Execute>
@@ -132,9 +136,6 @@ class Guard {
     tell(what);
     running = nullptr;
     std::abort();
-  }
-  bool skipped(const Command& command) const {
-    return std::find(skip_.begin(), skip_.end(), command_name(command)) != skip_.end();
   }
 
   const std::string name_;
@@ -239,6 +240,9 @@ class GuardedOwned final : public Guarded<statemachine::OwnedService> {
              std::span<statemachine::Route> routes) const override {
     service_->owned()->route(commands, routes);
   }
+  bool list_classes(const Command& command, std::vector<std::uint32_t>& classes) const override {
+    return service_->owned()->list_classes(command, classes);
+  }
   void set_owners(std::uint32_t owners) override { service_->owned()->set_owners(owners); }
   void execute_owned(std::uint32_t owner, std::span<const Command> commands,
                      Replies& replies) override {
@@ -262,6 +266,14 @@ class GuardedOwned final : public Guarded<statemachine::OwnedService> {
       if (part.status != CommandStatus::kOk) return replies.done(part.status);
     }
     service_->owned()->merge(command, parts, replies);
+  }
+  /// A command that is skipped may crash the service here too, so it waits for its decision.
+  bool make_inverse(std::uint32_t owner, const Command& command,
+                    std::vector<std::byte>& inverse) override {
+    return !guard_.skipped(command) && service_->owned()->make_inverse(owner, command, inverse);
+  }
+  void apply_inverse(std::uint32_t owner, std::span<const std::byte> inverse) override {
+    service_->owned()->apply_inverse(owner, inverse);
   }
   bool hold(const statemachine::KeyClasses& classes) override {
     return service_->owned()->hold(classes);

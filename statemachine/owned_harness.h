@@ -10,6 +10,7 @@
 #include <span>
 #include <string>
 #include <thread>
+#include <utility>
 #include <vector>
 
 #include "statemachine/owned_service.h"
@@ -62,6 +63,34 @@ class OwnedHarness {
     execute_owned(bodies, answers);
     return answers;
   }
+  /// Executes those of `bodies` that have an inverse, and then takes them back. Returns what is not
+  /// as it was before, or "" if all is. The service must have room for the commands.
+  std::string inverse_fault(const std::vector<std::string>& bodies) {
+    const std::vector<ContentHash> hashes = kept_hashes();
+    const std::uint64_t room = service_.room();
+    const std::vector<Route> routes = routes_of(bodies);
+    move_owners(routes);
+    std::vector<std::pair<std::uint32_t, std::vector<std::byte>>> inverses;  // with their owners
+    for (std::size_t i = 0; i < bodies.size(); ++i) {
+      const std::uint32_t owner = owner_of(routes[i].first_class);
+      std::vector<std::byte> inverse;
+      if (service_.make_inverse(owner, {nullptr, std::as_bytes(std::span{bodies[i]})}, inverse)) {
+        harnesses_[owner].run_owned(service_, owner, {bodies[i]});
+        inverses.emplace_back(owner, std::move(inverse));
+      } else if (!inverse.empty()) {
+        return "make_inverse() declined command " + std::to_string(i + 1) + ", but appended bytes";
+      }
+    }
+    inverted_ += inverses.size();
+    for (; !inverses.empty(); inverses.pop_back()) {
+      service_.apply_inverse(inverses.back().first, inverses.back().second);
+    }
+    if (kept_hashes() != hashes) return "the inverses did not restore the hashes";
+    if (!hashes_agree(service_)) return "the inverses did not restore the segments";
+    return service_.room() == room ? "" : "the inverses did not restore room()";
+  }
+  /// How many commands inverse_fault() has taken back.
+  std::uint64_t inverted() const { return inverted_; }
   /// Commands that ran alone, ever.
   std::uint64_t alone() const { return alone_; }
 
@@ -76,6 +105,12 @@ class OwnedHarness {
     }
     service_.route(commands, routes);
     return routes;
+  }
+
+  std::vector<ContentHash> kept_hashes() const {
+    std::vector<ContentHash> hashes(service_.key_classes());
+    service_.hashes(hashes);
+    return hashes;
   }
 
   static Route join(std::span<const Route> routes) {
@@ -152,6 +187,7 @@ class OwnedHarness {
   std::vector<std::vector<std::uint32_t>> owned_;  // by owner: commands that it is to execute
   std::vector<ServiceHarness> harnesses_;          // by owner
   std::uint64_t alone_ = 0;
+  std::uint64_t inverted_ = 0;
 };
 
 }  // namespace annulus::statemachine
