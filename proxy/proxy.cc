@@ -72,7 +72,7 @@ Proxy::Proxy(const ProxyOptions& options, const statemachine::ClientOptions& cli
       value_body_bytes_(statemachine::whole_body_bytes_max(client_options.value_bytes_max)),
       client_(with_sessions(client_options, options), configuration, transport, *this),
       transport_descriptor_(client_.wait_descriptor()),
-      told_(client_.lanes().size()),
+      time_told_at_(client_.lanes().size(), kLongAgo),
       room_(options.services.kv),
       chunks_(options.output_chunks),
       // Every command outstanding, and as many that are answered but wait for an earlier one.

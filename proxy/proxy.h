@@ -219,11 +219,7 @@ class Proxy final : public dataplane::Stage, private statemachine::CompletionSin
 
   ClusterTime time_;
   static constexpr Nanos kLongAgo = -3'600 * kSecond;
-  struct Told {
-    Nanos time_at = kLongAgo;
-    Nanos watch_at = kLongAgo;
-  };
-  std::vector<Told> told_;            // last, to each partition, and to all
+  std::vector<Nanos> time_told_at_;   // last, to each partition, and to all
   Nanos expiry_set_at_ = kLongAgo;    // by a command of this proxy, last
   Nanos status_asked_at_ = kLongAgo;  // of the cluster, last
   bool status_wanted_ = false;        // by a command, to learn whether any key expires
@@ -232,8 +228,7 @@ class Proxy final : public dataplane::Stage, private statemachine::CompletionSin
   Nanos time_repaired_at_ = kLongAgo;
   bool repair_wanted_ = false;
   bool repairing_time_ = false;
-  bool expiry_in_use_ = false;        // as the cluster said last
-  Nanos watch_wanted_at_ = kLongAgo;  // by a client, last
+  bool expiry_in_use_ = false;  // as the cluster said last
 
   PartitionRoom room_;
 

@@ -248,9 +248,7 @@ bool Proxy::submit_request(Connection& connection, Nanos now) {
   std::uint32_t index = kNone;
   std::span<std::byte> body;
   const std::uint32_t bytes = request_->body_bytes();
-  // WATCH is to know the latest changes, for EXEC.
-  const bool stale = connection.stale_reads && request_->flags() == statemachine::kReadOnly &&
-                     request_->shape() != ReplyShape::kWatch;
+  const bool stale = connection.stale_reads && request_->flags() == statemachine::kReadOnly;
   const std::uint32_t place = place_of(request_->service(), *request_);
   if (place == PartitionMap::kNowhere) {
     answer_error(connection, kCrossSlot);

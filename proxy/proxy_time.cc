@@ -20,10 +20,6 @@ constexpr std::uint64_t kStatusTag = std::uint64_t{1} << 32 | kNone;
 constexpr std::uint64_t kRepairTag = std::uint64_t{2} << 32 | kNone;
 /// Proxies on machines that disagree must not keep the cluster busy with repairs.
 constexpr Nanos kRepairInterval = 60 * kSecond;
-/// The cluster counts changes, for EXEC, as long as it is told to now and then; and it is for so
-/// long after a WATCH.
-constexpr Nanos kWatchInterval = 10 * kSecond;
-constexpr Nanos kWatchWanted = 300 * kSecond;
 
 }  // namespace
 
@@ -32,20 +28,13 @@ constexpr Nanos kWatchWanted = 300 * kSecond;
 void Proxy::tell_time(const Connection& connection, std::uint32_t place, std::uint32_t stream,
                       Nanos now) {
   // What was told to all need not be told to one.
-  const Told& all = told_.back();
-  Told& told = told_[std::min<std::size_t>(place, told_.size() - 1)];
-  const Nanos time_told_at = std::max(told.time_at, all.time_at);
-  const Nanos watch_told_at = std::max(told.watch_at, all.watch_at);
+  Nanos& told_at = time_told_at_[std::min<std::size_t>(place, time_told_at_.size() - 1)];
   const bool in_use = expiry_in_use_ || now - expiry_set_at_ < kSecond;
-  const bool watch = now - watch_wanted_at_ < kWatchWanted;
-  const bool due = now - time_told_at >= (in_use ? kTellInterval : kUnusedInterval) ||
-                   (watch && now - watch_told_at >= kWatchInterval);
-  if (!due) return;
+  const Nanos interval = in_use ? kTellInterval : kUnusedInterval;
+  if (now - std::max(told_at, time_told_at_.back()) < interval) return;
   if (sessions_.handles.empty() || !time_.known()) return;
-  const statemachine::kv::KvRequest request{
-      .op = statemachine::kv::KvOp::kTime,
-      .flags = static_cast<std::uint8_t>(watch ? statemachine::kv::kWatch : 0),
-      .first = time_.now_ms()};
+  const statemachine::kv::KvRequest request{.op = statemachine::kv::KvOp::kTime,
+                                            .first = time_.now_ms()};
   std::span<std::byte> body;
   // The command will look for a session that takes it in the same way. If none does now, the next
   // command tries again.
@@ -61,8 +50,7 @@ void Proxy::tell_time(const Connection& connection, std::uint32_t place, std::ui
   }
   if (outcome != statemachine::SubmitOutcome::kAccepted) return;
   encode(request, body);
-  told.time_at = now;
-  if (watch) told.watch_at = now;
+  told_at = now;
   counters_[ProxyCounter::kTimesTold].add();
   status_wanted_ |= !in_use || now - status_asked_at_ >= kAskInterval;
 }

@@ -25,7 +25,6 @@ bool Proxy::watch(Connection& connection, Nanos now) {
     return true;
   }
   if (connection.watching_keys != 0) connection.watch_failed = true;  // the last one went wrong
-  watch_wanted_at_ = now;
   connection.watching_keys = 0;
   if (!submit_request(connection, now)) return false;
   connection.watching_keys = keys;

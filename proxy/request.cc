@@ -61,7 +61,7 @@ std::string_view Request::value_error(std::size_t bytes, std::uint32_t bytes_max
 std::string_view Request::prepare_watch(Strings arguments) {
   unsupported_ = false;
   service_ = services_.kv;
-  kv_ = {.op = KvOp::kVersions};
+  kv_ = {.op = KvOp::kWatchKeys};
   for (std::size_t i = 1; i < arguments.size(); ++i) items_[i - 1] = bytes_of(arguments[i]);
   kv_.items = {items_.data(), arguments.size() - 1};
   shape_ = ReplyShape::kWatch;

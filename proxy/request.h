@@ -81,7 +81,7 @@ class Request {
   void prepare_key_count();
   /// Asks for the store's KvStatus, for a command of the proxy's own.
   void prepare_status();
-  /// Asks for what WATCH has to keep (KvOp::kVersions). As prepare().
+  /// Asks for what WATCH has to keep (KvOp::kWatchKeys). As prepare().
   std::string_view prepare_watch(std::span<const std::string_view> arguments);
   /// Why the last prepare() failed: what Redis would have executed has no counterpart here. False:
   /// Redis answers an error, too.
