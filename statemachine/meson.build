@@ -176,6 +176,8 @@ unit_tests += {
   'owners': [files(
       'services/btree/btree_owners_test.cc',
       'services/kv/kv_owners_test.cc',
+      'services/kv/kv_parallel_test.cc',
+      'services/kv/kv_watch_table_test.cc',
     ), [statemachine]],
   'parallel': [files('worker_parallel_test.cc'), [statemachine]],
 }

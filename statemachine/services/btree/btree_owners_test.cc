@@ -121,6 +121,29 @@ TEST(BtreeLimit, TheFirstOfTwoInsertsTakesTheLastRoom) {
   }
 }
 
+TEST(BtreeInverse, CommandsThatWereTakenBackLeaveNoTrace) {
+  BtreeService one(BtreeOptions{.limit_bytes = std::uint64_t{100} << 20});
+  BtreeService service(BtreeOptions{.limit_bytes = std::uint64_t{100} << 20});
+  ServiceHarness harness;
+  OwnedHarness workers(service, 3, OwnedHarness::Mode::kInterleaved, 1);
+  Stream stream(7);
+  for (int round = 0; round < 20; ++round) {
+    ASSERT_EQ(workers.inverse_fault(stream.next(600)), "");
+    const std::vector<std::string> bodies = stream.next(600);
+    ASSERT_EQ(workers.run_all(bodies), harness.run_all(one, bodies));
+  }
+  EXPECT_GT(workers.inverted(), 9'000u);
+}
+
+TEST(BtreeInverse, IsNotRefusedAboveTheLimit) {
+  BtreeService service(BtreeOptions{.limit_bytes = 1'000});
+  ServiceHarness().run(service, insert_body(1, "value"));
+  service.set_limit(0);
+  OwnedHarness workers(service, 1, OwnedHarness::Mode::kInterleaved, 1);
+  EXPECT_EQ(workers.inverse_fault({body_of({.op = BtreeOp::kDelete, .key = 1})}), "");
+  EXPECT_EQ(workers.inverted(), 1u);
+}
+
 TEST(BtreeRoutes, BoundGrowthAndNameTheClassesOfTheFootprint) {
   BtreeService service(BtreeOptions{.limit_bytes = std::uint64_t{100} << 20});
   ServiceHarness harness;
