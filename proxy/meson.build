@@ -43,6 +43,7 @@ unit_tests += {
       'password_test.cc',
       'proxy_test.cc',
       'proxy_time_test.cc',
+      'proxy_watch_test.cc',
       'resp_parser_test.cc',
     ), [proxy]],
 }
