@@ -198,6 +198,26 @@ TEST(KvInverse, IsNotRefusedAboveTheLimit) {
   EXPECT_EQ(ServiceHarness().run(service, key_body(KvOp::kRead, "k")).bytes.size(), 1'000u);
 }
 
+TEST(KvInverse, RestoresAnEntryThatHasExpiredButWasNotSweptOut) {
+  KvService service(kRoomy);
+  ASSERT_TRUE(service.hold({}));
+  ServiceHarness harness;
+  // A tick sweeps only a part of a class with this many entries.
+  std::vector<std::string> writes;
+  for (int i = 0; i < 1'000; ++i) {
+    const std::string key = "{tag}" + std::to_string(i);
+    harness.run(service, body_of({.op = KvOp::kPutTimed, .key = bytes(key), .last = 10}));
+    writes.push_back(put_body(key, "new"));
+  }
+  harness.run(service, body_of({.op = KvOp::kTime, .first = 20}));
+  const std::string count = body_of({.op = KvOp::kCountExpiring});
+  const Answer before = harness.run(service, count);
+  ASSERT_GT(decode_integer(bytes(before.bytes)), 500);
+  OwnedHarness owners(service, 2, OwnedHarness::Mode::kInterleaved, 1);
+  EXPECT_EQ(owners.inverse_fault(writes), "");
+  EXPECT_EQ(harness.run(service, count), before);
+}
+
 TEST(KvInverse, IsDeclinedForLongValuesAndForSeveralOrNoKeys) {
   KvService service(kRoomy);
   ServiceHarness().run(service, put_body("long", std::string(kInverseValueBytesMax + 1, 'v')));
