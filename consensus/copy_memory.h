@@ -1,5 +1,5 @@
-// Memory for a copy of a state, or of a part of one. One core at a time uses it: whose turn it is,
-// says what is built upon it (state_exchange.h, part_exchange.h).
+// Memory for a copy of a state. One core at a time uses it. The classes that derive from it
+// (state_exchange.h, part_exchange.h) tell which.
 #pragma once
 
 #include <algorithm>

@@ -18,8 +18,7 @@ constexpr const char* kDivergedRemedy =
 
 std::uint32_t learner_assemblies(const LearnerNodeOptions& options) {
   return 2 * options.learner.window  // undelivered, and with the worker
-         + 4 * options.submit.window + 16 + ReadIndex::kBatchesMax + ReadIndex::kStaleMax +
-         Relearning::kWantedMax;
+         + 4 * options.submit.window + 16 + ReadIndex::kBatchesMax + ReadIndex::kStaleMax;
 }
 
 std::uint32_t learner_index(const Configuration& configuration, NodeId id) {
@@ -72,7 +71,7 @@ dataplane::PollResult LearnerNode::poll(Nanos now, std::uint32_t budget) {
   } else {
     const Upkeep upkeep(now >= learner_.deadline(), counters_);
     const bool heard = backlog_.heard(drained);
-    learner_.set_lacks_state(learner_.behind_log() || needs_peers() || owes_checkpoint() ||
+    learner_.set_lacks_state(learner_.behind_log() || importing() || owes_checkpoint() ||
                              (transfer_ != nullptr && transfer_->receiver.lacks_state()));
     learner_.tick(now, effects_, heard);
     deadline = std::min(learner_.deadline(), tick_transfer(now, heard));
@@ -150,10 +149,9 @@ void LearnerNode::handle(const Received& in, Nanos now) {
       learner_.on_decision(in, now);
       break;
     case MessageType::kValue:
-      if (!for_recovery(in, now)) learner_.on_value(in, now);
+      learner_.on_value(in, now);
       break;
     case MessageType::kTrimmed:
-      for_recovery(in, now);
       learner_.on_trimmed(message<Trimmed>(in.frame));
       break;
     case MessageType::kQuery:
@@ -173,10 +171,7 @@ std::uint32_t LearnerNode::send_replies(Nanos now, std::uint32_t budget) {
   std::uint32_t sent = 0;
   if (!history_check_.confirmed()) {
     // Replies wait, but the worker must not: the check may need the replica to catch up first.
-    auto& replies = rings_.replies;
-    for (; replies.front() != nullptr && replies.size() > replies.capacity() / 2; ++sent) {
-      replies.pop();
-    }
+    sent = rings_.replies.drop_older_half();
     counters_[NodeCounter::kDropUnconfirmedReply].add(sent);
     return sent;
   }
@@ -184,7 +179,6 @@ std::uint32_t LearnerNode::send_replies(Nanos now, std::uint32_t budget) {
     ReplyFrame* reply = rings_.replies.front();
     if (reply == nullptr) break;
     if (effects_.room() == 0) port_.send(now, effects_);
-    if (needs_peers()) reply->message.replica = reply->message.replica | Reply::kFetches;
     Outgoing& out = reply->stale == Instance{}
                         ? effects_.send_now(reply->to, MessageType::kReply, reply->message)
                         : effects_.send_now(reply->to, MessageType::kStaleReply,
@@ -247,9 +241,8 @@ void LearnerNode::add_counters(dataplane::Registry& registry, const std::string&
 }
 
 std::string LearnerNode::memory_plan(const LearnerNodeOptions& options) {
-  return plan_line(
-             "assembly buffers (2 x window + 4 x submit window + 16 queries + 128 reads + 64 old)",
-             learner_assemblies(options), options.value_bytes_max) +
+  return plan_line("assembly buffers (2 x window + 4 x submit window + 16 queries + 128 reads)",
+                   learner_assemblies(options), options.value_bytes_max) +
          plan_line("effects", Effects::kCapacity, sizeof(Outgoing)) + transfer_memory_plan(options);
 }
 

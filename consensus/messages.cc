@@ -119,18 +119,6 @@ bool valid_manifest(const StateManifest& m) {
          (m.bytes - 1) / m.chunk_bytes < ~std::uint32_t{0};
 }
 
-bool valid_range(const RangeAsk& m) {
-  return (m.image & kRangeImage) != 0 && m.first_class <= m.last_class && m.place < kRangePlaces &&
-         m.reserved == decltype(m.reserved){};
-}
-
-bool valid_range(const RangeOffer& m) {
-  const auto offer = static_cast<StateOffer>(m.offer);
-  return offer >= StateOffer::kHere && offer <= StateOffer::kNone && m.chunk_bytes != 0 &&
-         m.chunk_bytes <= kStateChunkBytesMax && m.bytes / m.chunk_bytes < ~std::uint32_t{0} &&
-         m.reserved == decltype(m.reserved){};
-}
-
 bool valid_state_pull(const Frame& frame) {
   if (frame.message.size() < sizeof(StatePull) || frame.payload) return false;
   const auto& m = message<StatePull>(frame);
@@ -208,11 +196,6 @@ bool valid_check_message(const Frame& frame) {
 /// Of state transfer.
 bool valid_state_message(const Frame& frame) {
   switch (static_cast<MessageType>(frame.header->type)) {
-    case MessageType::kRangeAsk:
-      return bare<RangeAsk>(frame) && valid_range(message<RangeAsk>(frame));
-    case MessageType::kRangeOffer:
-      return bare<RangeOffer>(frame) && valid_range(message<RangeOffer>(frame));
-    case MessageType::kDirectoryAsk:
     case MessageType::kStateAsk:
       return bare<StateAsk>(frame);
     case MessageType::kStateManifest:
@@ -271,9 +254,9 @@ const char* to_string(MessageType type) {
                                            "index_answer",
                                            "stale_read",
                                            "stale_reply",
-                                           "directory_ask",
-                                           "range_ask",
-                                           "range_offer",
+                                           "retired",
+                                           "retired",
+                                           "retired",
                                            "submit_probe",
                                            "history_ask",
                                            "history_answer",

@@ -30,7 +30,7 @@
 // what their client has seen, and says as of which instance (StaleReply).
 //
 // Behind the log. A replica whose next value the acceptors have given up (Trimmed) takes over the
-// state of others, in pieces that it asks for by number (StateAsk to RangeOffer).
+// state of others, in pieces that it asks for by number (StateAsk to StateChunk).
 #pragma once
 
 #include <array>
@@ -83,13 +83,11 @@ enum class MessageType : std::uint8_t {
   kIndexAnswer = 30,     // and back
   kStaleRead = 31,       // client -> replica: like kRead, but the answer may be stale
   kStaleReply = 32,      // and back: like kReply, as of a given instance
-  kDirectoryAsk = 33,    // like kStateAsk, but what can follow by range may be left out
-  kRangeAsk = 34,        // replica -> replica: copy one range for me
-  kRangeOffer = 35,      // and back; its pieces travel as those of a state
-  kSubmitProbe = 36,     // proposer -> acceptors: who coordinates, and which values has it got?
-  kHistoryAsk = 37,      // node -> acceptors: is your order the same as mine? (check_messages.h)
-  kHistoryAnswer = 38,   // and back
-  kStateHash = 39,       // replica -> replicas: the hash of my state at an instance
+  // 33 to 35 are retired.
+  kSubmitProbe = 36,    // proposer -> acceptors: who coordinates, and which values has it got?
+  kHistoryAsk = 37,     // node -> acceptors: is your order the same as mine? (check_messages.h)
+  kHistoryAnswer = 38,  // and back
+  kStateHash = 39,      // replica -> replicas: the hash of my state at an instance
 };
 constexpr std::uint8_t kMessageTypeLast = 39;
 const char* to_string(MessageType type);
@@ -320,7 +318,7 @@ struct Reply {
 
   /// Index of who replies.
   std::uint16_t learner() const { return replica & 0x7f; }
-  /// It lacks some ranges still, so that it is better to ask another the next time.
+  /// The sender is of an earlier release and lacks part of its state, so another is asked next.
   bool fetches() const { return (replica & kFetches) != 0; }
   static constexpr std::uint16_t kFetches = 0x80;
   /// For which it answers, by pack_run(); 0: the state is not divided.
@@ -387,31 +385,6 @@ struct StateChunk {
   u32le bytes;
 };
 constexpr std::uint32_t kStateChunkBytesMax = 65'536;
-
-/// Set in the name of a range's copy, and in that of no other.
-constexpr std::uint64_t kRangeImage = std::uint64_t{1} << 63;
-/// Ranges that one replica fetches at a time.
-constexpr std::uint32_t kRangePlaces = 4;
-/// See recovery/range_fetcher.h. For key classes of a service, as of `from` or later.
-struct RangeAsk {
-  u64le image;  // what the copy is to be named; counts up
-  u64le from;
-  u32le first_class;
-  u32le last_class;
-  std::uint8_t service;
-  std::uint8_t place;  // the copy that was last asked for with the same one is needed no more
-  std::array<std::uint8_t, 6> reserved;
-};
-struct RangeOffer {
-  u64le image;
-  u64le position;  // and the next three: as RangeCopy has them
-  u64le bytes;
-  u64le hash;
-  u64le room;
-  u32le chunk_bytes;
-  std::uint8_t offer;  // StateOffer
-  std::array<std::uint8_t, 3> reserved;
-};
 
 /// Who a node is, and the settings that it shares with the others: see greeter.h. All wire versions
 /// have `magic`, `version` and `type` of the frame header in their places, and the numbers of these

@@ -279,10 +279,10 @@ class LearnerNode final : public dataplane::Stage {
   /// The rings that join it to its worker: `deliveries` leads there, the others come back.
   struct Rings {
     dataplane::SpscRing<Delivery>& deliveries;
-    dataplane::SpscRing<ReplyFrame>& replies;
+    ReplyRings& replies;
     dataplane::SpscRing<Proposal>& proposals;
     StateExchange* state = nullptr;  // null: state is neither given nor taken
-    /// None: the replica has no disk, and fetches states whole.
+    /// None: the replica has no disk.
     ReplicaRecovery::Maker recovery = {};
     /// Set by the worker while it wants to hear of values before their turn (kProposed). Null: it
     /// never does.
@@ -299,8 +299,8 @@ class LearnerNode final : public dataplane::Stage {
   const Configuration& configuration() const { return configuration_; }
   /// All that it has learned is with the worker, or on its way there.
   bool current() const { return transfer_ == nullptr || transfer_->receiver.current(); }
-  /// And no part of its state is only with its peers.
-  bool holds_state() const { return current() && !needs_peers(); }
+  /// It can give its state to others, which it cannot while it imports an older checkpoint.
+  bool holds_state() const { return current() && !importing(); }
   /// The members do not list it any more: it says nothing, and executes nothing. Any thread.
   bool removed() const { return removed_.load(std::memory_order_relaxed); }
   /// It holds another history than the acceptors, and has stopped. Any thread.
@@ -331,7 +331,7 @@ class LearnerNode final : public dataplane::Stage {
   void send_proposals(Nanos now);
   std::uint32_t deliver(Nanos now);
   void tell_ahead();
-  bool needs_peers() const { return transfer_ != nullptr && rings_.state->needs_peers(); }
+  bool importing() const { return transfer_ != nullptr && rings_.state->importing(); }
   /// A fetched state is in memory only: nobody is to take this replica for its holder.
   bool owes_checkpoint() const {
     return transfer_ != nullptr && transfer_->recovery != nullptr &&
@@ -345,7 +345,6 @@ class LearnerNode final : public dataplane::Stage {
   bool next_learned(Delivery& delivery);
   std::uint32_t deliver_directly(std::uint32_t room);
   bool on_state_message(const Received& in, Nanos now);
-  bool for_recovery(const Received& in, Nanos now);
   std::unique_ptr<Transfer> make_transfer();
   Nanos tick_transfer(Nanos now, bool heard);
   void renew_figures(Nanos now);

@@ -41,10 +41,6 @@ void LearnerNode::on_query(const Received& in, Nanos now) {
     }
   } else if (reads) {
     reads_.add(value, place->assembly.bytes(), now);
-    if (rings_.looks_ahead != nullptr && current() && rings_.deliveries.size() == 0) {
-      rings_.deliveries.push(
-          {DeliveryKind::kProposed, Instance{}, value, place->assembly.bytes(), now});
-    }
   } else {
     // A full ring drops the query: the client will ask again.
     rings_.deliveries.push({DeliveryKind::kQuery, Instance{}, value, place->assembly.bytes(), now});

@@ -11,6 +11,7 @@ namespace {
 /// Values that are copied out of the log of a replica that fetches its state before the worker has
 /// executed them: few, so that the copies lie in the cache and touch little memory.
 constexpr std::uint32_t kReplayedAhead = 256;
+constexpr std::uint32_t kProposedAhead = 8;
 
 }  // namespace
 
@@ -22,9 +23,7 @@ std::unique_ptr<LearnerNode::Transfer> LearnerNode::make_transfer() {
       {},
   });
   if (!rings_.recovery) return transfer;
-  transfer->recovery = rings_.recovery(
-      {configuration_, self_, pool_, *rings_.state, options_.source, &history_check_});
-  transfer->receiver.take_directories();
+  transfer->recovery = rings_.recovery({configuration_, *rings_.state, history_check_});
   const Instance known = transfer->recovery->restored();
   if (known != Instance{}) transfer->receiver.restored(known);
   learner_.history().resume(transfer->recovery->restored_mark());
@@ -41,31 +40,26 @@ Nanos LearnerNode::tick_transfer(Nanos now, bool heard) {
   if (transfer_->recovery != nullptr) {
     if (effects_.room() < Effects::kPerStepMax) port_.send(now, effects_);
     const auto position = current() ? std::optional(learner_.delivered_below() - 1) : std::nullopt;
-    deadline = std::min(deadline, transfer_->recovery->tick(position, now, effects_, heard));
+    deadline = std::min(deadline, transfer_->recovery->tick(position, now, effects_));
   }
   // What has just been asked of the receiver concerns the learner, too.
   return std::min({deadline, transfer_->receiver.deadline(), transfer_->source.deadline()});
 }
 
-/// Whether the message was for that alone.
-bool LearnerNode::for_recovery(const Received& in, Nanos now) {
-  return transfer_ != nullptr && transfer_->recovery != nullptr &&
-         transfer_->recovery->on_message(in, now);
-}
-
 /// False if it is none, or from nobody that the configuration lists.
 bool LearnerNode::on_state_message(const Received& in, Nanos now) {
-  const bool asks = in.type == MessageType::kStateAsk || in.type == MessageType::kDirectoryAsk ||
-                    in.type == MessageType::kRangeAsk;
-  if (asks && !history_check_.may_copy_state()) return true;  // The peer asks again.
-  if (for_recovery(in, now)) return true;
+  // The peer asks again.
+  if (in.type == MessageType::kStateAsk && !history_check_.may_copy_state()) return true;
+  if (in.type == MessageType::kHold && transfer_ != nullptr) {
+    if (transfer_->recovery != nullptr) transfer_->recovery->on_hold(message<Hold>(in.frame), now);
+    return true;
+  }
   if (transfer_ == nullptr ||
       !configuration_.learner_index(NodeId{in.frame.header->sender.get()})) {
     return false;
   }
   if (effects_.room() < Effects::kPerStepMax) port_.send(now, effects_);
   switch (in.type) {
-    case MessageType::kDirectoryAsk:
     case MessageType::kStateAsk:
       transfer_->source.on_ask(in, holds_state(), learner_.delivered_below() - 1, now, effects_);
       return true;
@@ -97,12 +91,14 @@ std::uint32_t LearnerNode::deliver(Nanos now) {
   return delivered;
 }
 
-/// One at a time, and only while the worker has nothing else to do.
+/// A worker with a backlog of deliveries has no time to speculate.
 void LearnerNode::tell_ahead() {
-  if (!rings_.looks_ahead->load(std::memory_order_relaxed)) return;
-  Delivery delivery;
-  if (!current() || rings_.deliveries.size() != 0 || !learner_.next_proposed(delivery)) return;
-  rings_.deliveries.push(std::move(delivery));
+  if (!rings_.looks_ahead->load(std::memory_order_relaxed) || !current()) return;
+  const std::uint32_t backlog_max = std::min(kProposedAhead, rings_.deliveries.capacity() / 2);
+  for (Delivery delivery;
+       rings_.deliveries.size() < backlog_max && learner_.next_proposed(delivery);) {
+    rings_.deliveries.push(std::move(delivery));
+  }
 }
 
 /// The next value for the worker. Changes of members are passed over: one that came to this place
@@ -133,19 +129,16 @@ std::uint32_t LearnerNode::ask_worker(Nanos now) {
   StateSource& source = transfer_->source;
   StateReceiver& receiver = transfer_->receiver;
   std::uint32_t asked = 0;
-  const bool whole = rings_.state->standing() == StateExchange::Standing::kWhole;
-  if (source.wants_copy() && receiver.current() && whole && rings_.deliveries.room() > 0) {
-    const Instance position = learner_.delivered_below() - 1;
+  const Instance position = learner_.delivered_below() - 1;
+  if (source.wants_copy() && holds_state() && rings_.deliveries.room() > 0) {
     source.copy_begun(position, now);
-    const auto kind = source.directory() ? DeliveryKind::kCopyDirectory : DeliveryKind::kCopyState;
-    CHECK(rings_.deliveries.push({kind, position}));
+    CHECK(rings_.deliveries.push({DeliveryKind::kCopyState, position}));
     ++asked;
   }
-  if (transfer_->recovery != nullptr && receiver.current() && !rings_.deliveries.full()) {
-    if (const std::optional<DeliveryKind> kind = transfer_->recovery->for_worker(now)) {
-      CHECK(rings_.deliveries.push({*kind, learner_.delivered_below() - 1}));
-      ++asked;
-    }
+  if (transfer_->recovery != nullptr && holds_state() && rings_.deliveries.room() > 0 &&
+      transfer_->recovery->begin_checkpoint(now)) {
+    CHECK(rings_.deliveries.push({DeliveryKind::kSaveState, position}));
+    ++asked;
   }
   if (receiver.wants_install() && rings_.deliveries.room() > 0) {
     receiver.install_begun();

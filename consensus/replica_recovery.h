@@ -1,5 +1,5 @@
-// What a replica's network stage does for recovery beside learning: checkpoints, ranges from and
-// for peers, values that are wanted once more. recovery/recovery_roles.h implements it.
+// What the network stage of a replica with a disk does beside learning: it has checkpoints written,
+// and reports them to the acceptors. recovery/recovery_roles.h implements it.
 #pragma once
 
 #include <functional>
@@ -7,40 +7,34 @@
 #include <optional>
 #include <string>
 
-#include "consensus/delivery.h"
 #include "consensus/history_check.h"
-#include "consensus/state_source.h"
+#include "consensus/state_exchange.h"
 
 namespace annulus::consensus {
 
 class ReplicaRecovery {
  public:
-  /// Of the network stage; all outlives what is made with it.
+  /// These belong to the network stage, and outlive what is made with them.
   struct Setting {
     const Configuration& configuration;
-    std::uint32_t self;  // among the learners
-    dataplane::BufferPool& pool;
     StateExchange& exchange;
-    const StateSourceOptions& source;
-    HistoryCheck* check = nullptr;  // needed by a replica with a disk
+    const HistoryCheck& check;
   };
   using Maker = std::function<std::unique_ptr<ReplicaRecovery>(const Setting&)>;
 
   virtual ~ReplicaRecovery() = default;
-  /// The learner begins behind it.
+  /// The instance of the loaded checkpoint. The learner begins after it.
   virtual Instance restored() const = 0;
-  /// The furthest place in the order that what is on the disk depends on.
+  /// The furthest place in the order that the loaded checkpoint depends on.
   virtual OrderMark restored_mark() const = 0;
-  /// The replica has a disk, and a state from another one that is not there yet.
+  /// The replica has a state from another replica that is not on its disk yet.
   virtual bool owes_checkpoint() const = 0;
-  /// False: the message is for others.
-  virtual bool on_message(const Received& in, Nanos now) = 0;
-  /// Once a turn; returns when to be called again. `position`: all up to there is with the worker,
-  /// or on its way; none while the replica does not execute what it learns. `heard`: all that has
-  /// arrived was read.
-  virtual Nanos tick(std::optional<Instance> position, Nanos now, Effects& effects, bool heard) = 0;
-  /// What the worker is to be told at that position, if anything.
-  virtual std::optional<DeliveryKind> for_worker(Nanos now) = 0;
+  virtual void on_hold(const Hold& wanted, Nanos now) = 0;
+  /// Is called once a turn, and returns when to be called again. Everything up to `position` has
+  /// been delivered. There is no position while the replica fetches its state.
+  virtual Nanos tick(std::optional<Instance> position, Nanos now, Effects& effects) = 0;
+  /// If this returns true, the caller must deliver kSaveState at that position.
+  virtual bool begin_checkpoint(Nanos now) = 0;
   virtual void add_counters(dataplane::Registry& registry, const std::string& node) = 0;
 };
 

@@ -10,8 +10,6 @@
 #include "consensus/copy_memory.h"
 #include "consensus/part_exchange.h"
 #include "consensus/partitions.h"
-#include "consensus/range_exchange.h"
-#include "consensus/relearning.h"
 #include "dataplane/clock.h"
 #include "dataplane/spsc_ring.h"
 
@@ -44,28 +42,13 @@ class StateExchange final : public CopyMemory {
   /// By whose turn it is; what was written to memory and image before is the other's to read.
   void pass(Phase next) { phase_.store(next, std::memory_order_release); }
 
-  /// What the worker has of the state that it goes on from.
-  enum class Standing : std::uint8_t {
-    kWhole,
-    kOnDisk,      // some of it only there yet, or not as of one instance: no copy can be made
-    kDamaged,     // and cannot be read: another replica's is needed
-    kFetching,    // some ranges are only with its peers
-    kWantsWhole,  // and will not come one by one: a whole copy is needed
-  };
-  Standing standing() const { return standing_.load(std::memory_order_acquire); }
-  bool needs_peers() const {
-    const Standing now = standing();
-    return now == Standing::kFetching || now == Standing::kWantsWhole;
-  }
-  /// By the worker.
-  void stand(Standing standing) { standing_.store(standing, std::memory_order_release); }
+  /// The worker is completing a checkpoint of an earlier release, and can make no copy meanwhile.
+  /// It is set before the network stage exists, and nothing is published through it.
+  bool importing() const { return importing_.load(std::memory_order_relaxed); }
+  void set_importing(bool importing) { importing_.store(importing, std::memory_order_relaxed); }
 
   /// Copies for the replica's own disk, which take turns of their own.
   PartExchange& parts() { return parts_; }
-
-  RangeExchange& ranges() { return ranges_; }
-  /// What the worker has to execute still of before its start, if anything.
-  Relearning& relearning() { return relearning_; }
 
   /// Of a divided state.
   PartitionBoard& partitions() { return partitions_; }
@@ -81,14 +64,12 @@ class StateExchange final : public CopyMemory {
 
  private:
   PartExchange parts_;
-  RangeExchange ranges_;
-  Relearning relearning_;
   PartitionBoard partitions_;
   dataplane::SpscRing<StateSample> samples_{8};
   Nanos stood_still_ = 0;
   std::atomic<bool> corrupt_{false};  // only ever becomes true: nothing is published through it
   std::atomic<Phase> phase_{Phase::kIdle};
-  std::atomic<Standing> standing_{Standing::kWhole};
+  std::atomic<bool> importing_{false};
 };
 
 }  // namespace annulus::consensus

@@ -55,10 +55,6 @@ void StateReceiver::find_peers() {
 
 void StateReceiver::watch(Nanos now) {
   if (stage_ == Stage::kFetched || stage_ == Stage::kInstalling) return;
-  using Standing = StateExchange::Standing;
-  const Standing standing = exchange_.standing();
-  const bool useless = standing == Standing::kDamaged || standing == Standing::kWantsWhole;
-  if (useless && !lacks_state()) return begin(now);
   if (!learner_.behind_log() || learner_.delivered_below() != stuck_at_) {
     stuck_at_ = learner_.delivered_below();
     stuck_since_ = now;
@@ -118,9 +114,7 @@ void StateReceiver::ask(Nanos now, Effects& effects) {
   if (asks_ == kAsksMax) next_peer(now, 0);
   ++asks_;
   counters_[StateReceiverCounter::kAsked].add();
-  const bool whole = !directories_ || exchange_.standing() == StateExchange::Standing::kWantsWhole;
-  effects.send_now(peer(), whole ? MessageType::kStateAsk : MessageType::kDirectoryAsk,
-                   StateAsk{raw(log_from_) - 1});
+  effects.send_now(peer(), MessageType::kStateAsk, StateAsk{raw(log_from_) - 1});
   ask_at_ = now + kAskStateAgain;
   schedule(ask_at_);
 }

@@ -18,8 +18,7 @@
 //   that is refused leaves the replica asking. Then the log is executed, and replaced by deliveries
 //   as ever once it is empty.
 // - Once a peer is silent, another one is asked.
-// - Where ranges can follow (range_exchange.h) the copy is a directory only, unless the worker has
-//   found that this does not do. No copy takes a replica back behind what it has executed.
+// - No copy takes a replica back behind what it has executed.
 #pragma once
 
 #include <array>
@@ -67,8 +66,6 @@ class StateReceiver {
   /// Before anything else: the worker has this replica's state after `instance`, from its own disk.
   void restored(Instance instance) { reposition(instance + 1); }
 
-  /// Before anything else: somebody fetches the ranges that the worker wants.
-  void take_directories() { directories_ = true; }
   void on_manifest(const Received& in, Nanos now);
   void on_chunk(const Received& in, Nanos now);
 
@@ -143,7 +140,6 @@ class StateReceiver {
   Instance stuck_at_{};  // behind the log, and not moving
   Nanos stuck_since_ = 0;
   Nanos begun_at_ = 0;
-  bool directories_ = false;
   Instance reached_{};   // the worker may have executed all below
   Instance log_from_{};  // the log has, or will have, all from here on
   Nanos ask_at_ = 0;

@@ -55,8 +55,6 @@ void StateSource::on_ask(const Received& in, bool current, Instance position, Na
   counters_[StateSourceCounter::kAsked].add();
   const Instance from{message<StateAsk>(in.frame).from.get()};
   if (!current) return answer(in.from, StateOffer::kNone, effects);
-  const bool directory = in.type == MessageType::kDirectoryAsk;
-  if (directory_ && !directory) give_up();
   if (stage_ == Stage::kServing) {
     const bool late_enough = exchange_.image().instance >= from;
     if (late_enough || now - used_at_ < kInUse) return offer(in.from, effects);
@@ -65,7 +63,6 @@ void StateSource::on_ask(const Received& in, bool current, Instance position, Na
   if (stage_ == Stage::kNone && exchange_.phase() == StateExchange::Phase::kIdle &&
       position >= from && now >= next_copy_at_) {
     stage_ = Stage::kWanted;
-    directory_ = directory;
   }
   answer(in.from, StateOffer::kWait, effects);
 }

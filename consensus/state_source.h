@@ -8,7 +8,6 @@
 // - Execution stands still while the state is copied, so that takes at most a twentieth of a
 //   replica's time, however many ask; and half of it at most passes while it makes copies at all.
 //   A stall of the host in between is not counted: it would put the next copy off for long.
-// - For who asks for a directory, what can follow by range is left out (range_exchange.h).
 #pragma once
 
 #include <array>
@@ -53,7 +52,6 @@ class StateSource {
   /// A copy is wanted: to be asked of the worker behind what was delivered so far, once this was
   /// told by copy_begun(). It will be that of this position or a later one.
   bool wants_copy() const { return stage_ == Stage::kWanted; }
-  bool directory() const { return directory_; }
   void copy_begun(Instance position, Nanos now);
 
   /// Whether this replica needs the memory for itself. It has it at once, unless the worker is
@@ -85,7 +83,6 @@ class StateSource {
   const StateSourceOptions options_;
   StateExchange& exchange_;
   ChunkSender sender_;
-  bool directory_ = false;
   Stage stage_ = Stage::kNone;
   std::uint64_t image_;  // the name of the copy
   Nanos begun_at_ = 0;

@@ -64,7 +64,6 @@ enum class Defect : std::uint8_t {
   kCommandBeforePieces,        // a long command is sent before its pieces were kept
   kLongCommandLeft,            // the body of a long command is kept after it was executed
   kOwnerMovedEarly,            // a key class changes hands before its last owner is done with it
-  kRangesNotAwaited,           // a command over several ranges does not wait for their owners
   kRunLeftOut,                 // a worker answers commands it was handed without executing them
   kGraphEdgeForgotten,         // a command does not wait for conflicting ones of earlier sections
   kRendezvousNotAwaited,       // one of several workers executes a batch before all came to it
@@ -76,21 +75,11 @@ enum class Defect : std::uint8_t {
   kIndexBeforeRead,            // T20: a read goes by what was said before it came
   kReadBeforeIndex,            // T20: a read is executed before what lies below its index
   kStaleForgetsSeen,           // a stale read shows less than its stream has seen
-  kClassServedEarly,           // a key class is used before what has waited for it is executed
-  kPositionAhead,              // a copy of a key class is taken for later than it is
-  kOldOvertaken,               // a new command goes before an old one on the same key
-  kOldOutOfOrder,              // an old command is executed before an older one on the same key
-  kOrderLogUnchained,          // an order log goes on where something is missing
   kMergeOfTwoInstances,        // answers of partitions as of different instances make up one
-  kEarlyAnswerKept,            // a read worked out early is answered though its key was written
   kRangeHeldTwice,             // a replica goes on holding what has moved to others
   kRangeHeldByNobody,          // it lets go of more than that
   kOldAnswerDivided,           // an answer of before a move passes for one of each side
   kActivityOfOnePartition,     // a write that one partition admits keeps a session alive there
-  kRangeServedEarly,           // a range that is only asked for is taken to be here
-  kRangeCopiedEarly,           // a peer's copy may be of before the commands that are kept for it
-  kKeptExecutedTwice,          // what was kept for a range is executed though its copy has seen it
-  kAnswersNotFetched,          // what peers answered while ranges were missing stays unknown
   kTrimNotKept,                // a log does not say which instances it has given up
   kAheadOfLogsAccepted,     // a node may hold instances that a majority of acceptors never accepted
   kOrderHashIgnored,        // a node may hold another order than the acceptors
@@ -99,6 +88,12 @@ enum class Defect : std::uint8_t {
   kOutvotedReplicaAnswers,  // a replica goes on although the others agree on another state
   kCorruptReplicaAnswers,   // a replica goes on although its state does not match its own hash
   kLocalLimitUsed,          // a replica refuses writes by its own memory limit
+  kMeetingSkipped,          // an owner goes on without waiting at a command that needs its classes
+  kReplyBeforeDecision,     // a speculated command is answered before it is decided
+  kInverseMissed,           // a rollback leaves out the oldest inverse of a batch
+  kInversesMisordered,  // a rollback applies the inverses of a batch in the order of its commands
+  kSpeculationCopied,   // the state is copied while it holds speculated writes
+  kGrowthNotCharged,    // workers execute a batch unchecked although it may pass the memory limit
   kCount,
 };
 
@@ -156,7 +151,6 @@ constexpr std::array<const char*, static_cast<std::size_t>(Defect::kCount)> kDef
     "command-before-pieces",
     "long-command-left",
     "owner-moved-early",
-    "ranges-not-awaited",
     "run-left-out",
     "graph-edge-forgotten",
     "rendezvous-not-awaited",
@@ -168,21 +162,11 @@ constexpr std::array<const char*, static_cast<std::size_t>(Defect::kCount)> kDef
     "index-before-read",
     "read-before-index",
     "stale-forgets-seen",
-    "class-served-early",
-    "position-ahead",
-    "old-overtaken",
-    "old-out-of-order",
-    "order-log-unchained",
     "merge-of-two-instances",
-    "early-answer-kept",
     "range-held-twice",
     "range-held-by-nobody",
     "old-answer-divided",
     "activity-of-one-partition",
-    "range-served-early",
-    "range-copied-early",
-    "kept-executed-twice",
-    "answers-not-fetched",
     "trim-not-kept",
     "ahead-of-logs-accepted",
     "order-hash-ignored",
@@ -191,6 +175,12 @@ constexpr std::array<const char*, static_cast<std::size_t>(Defect::kCount)> kDef
     "outvoted-replica-answers",
     "corrupt-replica-answers",
     "local-limit-used",
+    "meeting-skipped",
+    "reply-before-decision",
+    "inverse-missed",
+    "inverses-misordered",
+    "speculation-copied",
+    "growth-not-charged",
 };
 
 #ifdef ANNULUS_SIMULATION

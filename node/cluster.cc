@@ -11,6 +11,7 @@
 #include "node/log_file.h"
 #include "node/node.h"
 #include "node/partitions.h"
+#include "node/routing.h"
 #include "recovery/uring_disk.h"
 
 namespace annulus::tools {
@@ -42,6 +43,7 @@ struct Cluster::Impl {
   dataplane::Registry registry;
   dataplane::LocalSwitch network;
   const ServiceFactory services;
+  std::shared_ptr<const statemachine::RoutingServices> routing;
   std::vector<std::unique_ptr<Node>> nodes;
   // Replaced replicas stay, because others may still refer to the frames that they sent.
   std::vector<std::unique_ptr<Node>> retired_nodes;
@@ -89,11 +91,12 @@ Result<std::unique_ptr<Node>> Cluster::Impl::make(std::uint32_t index,
                     .bootstrap = bootstrap || first,
                     .workers = workers != 0 ? workers : workers_of(process, node),
                     .execution = process.execution,
-                    .recovery = process.recovery,
                     .speculation = process.speculation,
+                    .speculate_writes = process.speculate_writes,
                     .verify_state = process.verify_state,
                     .compress = process.compress,
-                    .reads = process.reads},
+                    .reads = process.reads,
+                    .batch_commands = process.batch_commands},
                    factory);
 }
 
@@ -110,6 +113,7 @@ Status Cluster::Impl::make_nodes() {
       // Whoever makes services need not expect to be called by several threads at once.
       const bool replica = config.nodes[i].kind == NodeKind::kReplica;
       const auto its_services = std::make_shared<Services>(replica ? services() : Services());
+      if (replica && routing == nullptr) routing = routing_like(*its_services, config.partitions);
       const auto make_one = [this, &made, i, its_services] {
         made[i].emplace(make(i, [&] { return std::move(*its_services); }));
       };
@@ -135,8 +139,8 @@ void Cluster::Impl::add_node(std::unique_ptr<Node> node) {
 Cluster::ClientPlace Cluster::Impl::next_client() {
   CHECK(clients < clients_max);
   const std::uint32_t first_client = network.size() - clients_max;
-  ClientPlace place{network.transport(first_client + clients++),
-                    client_options(config, consensus::kNoNode, process.compress, process.reads)};
+  ClientPlace place{network.transport(first_client + clients++), client_options(config, process)};
+  place.options.routing = routing;
   if (place.options.map == nullptr) place.options.map = make_partition_map(config, services);
   return place;
 }

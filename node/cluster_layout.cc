@@ -44,6 +44,15 @@ Status check_cluster_options(const ClusterOptions& options) {
   if (Status known = expect_execution_mode(options.process.execution); !known) {
     return known.error();
   }
+  const ProcessConfig& process = options.process;
+  if (std::ranges::count(speculate_writes_names(), process.speculate_writes) == 0) {
+    return Error{"speculate_writes is '" + process.speculate_writes +
+                 "'; it must be one of: auto on off"};
+  }
+  if (process.batch_commands == 0 || process.batch_commands > statemachine::kCommandsPerBatchMax) {
+    return Error{"batch_commands is " + std::to_string(process.batch_commands) +
+                 "; it must be from 1 to " + std::to_string(statemachine::kCommandsPerBatchMax)};
+  }
   if (options.durability == Durability::kDisk && options.directory.empty()) {
     return Error{"durability disk needs a directory for the acceptors' logs"};
   }

@@ -21,7 +21,7 @@ Result<std::vector<statemachine::StateHashes>> state_hashes_by(
     std::span<const std::unique_ptr<Node>> nodes, const ClusterConfig& config,
     dataplane::Clock& clock, Nanos until) {
   struct Asked {
-    statemachine::Worker* worker;
+    statemachine::Engine* worker;
     consensus::PartitionMask partitions;
     std::uint64_t ticket = 0;
   };
@@ -29,7 +29,7 @@ Result<std::vector<statemachine::StateHashes>> state_hashes_by(
   // This is kept for each partition, because a replica skips the instances of other partitions.
   std::map<consensus::PartitionMask, consensus::Instance> furthest;
   for (std::size_t i = 0; i < nodes.size(); ++i) {
-    statemachine::Worker* const worker = nodes[i]->worker();
+    statemachine::Engine* const worker = nodes[i]->worker();
     if (worker == nullptr) continue;
     asked.push_back({worker, config.nodes[i].partitions});
     consensus::Instance& most = furthest[asked.back().partitions];

@@ -168,6 +168,8 @@ class Writer {
     out_ << "\n[process]\nexecution = \"" << process.execution << "\"\nrecovery = \""
          << process.recovery << "\"\nidle = \"" << process.idle
          << "\"\nspeculation = " << (process.speculation ? "true" : "false")
+         << "\nspeculate_writes = \"" << process.speculate_writes
+         << "\"\nbatch_commands = " << process.batch_commands
          << "\nverify_state = " << (process.verify_state ? "true" : "false")
          << "\ncompress = " << (process.compress ? "true" : "false") << "\nreads = \""
          << process.reads << "\"\n";
@@ -184,6 +186,16 @@ class Writer {
 };
 
 }  // namespace
+
+const std::vector<std::string>& recovery_mode_names() {
+  static const std::vector<std::string> kNames{"ranges", "ondemand", "speedy", "classic"};
+  return kNames;
+}
+
+const std::vector<std::string>& speculate_writes_names() {
+  static const std::vector<std::string> kNames{"auto", "on", "off"};
+  return kNames;
+}
 
 const char* to_string(Mode mode) { return kModes[static_cast<std::size_t>(mode)]; }
 const char* to_string(TransportKind kind) { return kTransports[static_cast<std::size_t>(kind)]; }

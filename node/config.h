@@ -138,10 +138,9 @@ struct ProcessConfig {
   dataplane::Endpoint metrics;  // Prometheus text over HTTP; port 0 is none
   /// How the workers of a replica share the commands: see statemachine::execution_modes().
   std::string execution = "ranges";
-  /// When a replica that starts from its disk executes what is new: the name of one of
-  /// statemachine::kRecoveryModes.
+  /// One of recovery_mode_names(). In all of them a replica loads its whole state first.
   std::string recovery = "ranges";
-  /// Replicas execute reads before their turn, while they have nothing else to do.
+  /// Idle workers execute commands before they are decided.
   bool speculation = true;
   bool compress = false;  // batches, where that pays, by proxies and clients
   /// How proxies and clients have commands executed that only read: "ordered", or "index", which is
@@ -149,7 +148,16 @@ struct ProcessConfig {
   std::string reads = "ordered";
   /// Replicas verify their state in the background and compare its hash with each other.
   bool verify_state = true;
+  /// Whether `speculation` includes writes: "on", "off", or "auto", which is on where ordering
+  /// waits for a disk.
+  std::string speculate_writes = "auto";
+  /// The most commands that a proxy or client puts into one batch.
+  std::uint32_t batch_commands = 256;
 };
+
+/// The values of ProcessConfig::recovery and ProcessConfig::speculate_writes.
+const std::vector<std::string>& recovery_mode_names();
+const std::vector<std::string>& speculate_writes_names();
 
 struct Config {
   std::string path;

@@ -21,8 +21,7 @@
 #include "node/services.h"
 #include "node/toml_reader.h"
 #include "statemachine/execution/parallelizer.h"
-#include "statemachine/recovery_modes.h"
-#include "statemachine/session_table.h"
+#include "statemachine/sessions/session_floors.h"
 
 namespace annulus::tools {
 namespace {
@@ -127,7 +126,7 @@ class Loader {
         consensus::kFragmentsMax *
         consensus::fragment_bytes(config_.cluster.mtu - dataplane::kIpUdpHeaderBytes);
     reader.number("value_bytes", 1'024, value_bytes_max, out.value_bytes);
-    reader.number("sessions", 1, statemachine::SessionTable::kSessionSlotsMax, out.sessions);
+    reader.number("sessions", 1, statemachine::kSessionSlotsMax, out.sessions);
     reader.number("session_memory_mb", 1, 4'096, out.session_memory_mb);
     for (const char* key : {"window", "retain"}) {
       const std::uint32_t value = key == std::string("window") ? out.window : out.retain;
@@ -332,10 +331,14 @@ class Loader {
     reader.choice("execution", modes, mode);
     out.execution = modes[mode];
     std::size_t recovery = 0;
-    const std::vector<std::string> ways = statemachine::recovery_mode_names();
+    const std::vector<std::string>& ways = recovery_mode_names();
     reader.choice("recovery", ways, recovery);
     out.recovery = ways[recovery];
     reader.boolean("speculation", out.speculation);
+    std::size_t writes = 0;
+    reader.choice("speculate_writes", speculate_writes_names(), writes);
+    out.speculate_writes = speculate_writes_names()[writes];
+    reader.number("batch_commands", 1, statemachine::kCommandsPerBatchMax, out.batch_commands);
     reader.boolean("verify_state", out.verify_state);
     reader.boolean("compress", out.compress);
     std::size_t reads = 0;

@@ -9,7 +9,6 @@
 #include <cstring>
 #include <filesystem>
 
-#include "consensus/relearning.h"
 #include "dataplane/hash.h"
 #include "dataplane/local/local_transport.h"
 #include "node/recorded_settings.h"
@@ -34,8 +33,7 @@ std::uint32_t values_lent(const ClusterConfig& cluster) {
   if (cluster.transport != TransportKind::kLocal) return 0;
   const std::uint32_t link = dataplane::LocalOptions{}.link_depth;
   const std::uint32_t acceptor = cluster.limits.retain + 2 * consensus::kUndecidedMax + link;
-  const std::uint32_t replica =
-      2 * learner_window(cluster.limits) + consensus::Relearning::kWantedMax + link;
+  const std::uint32_t replica = 2 * learner_window(cluster.limits) + link;
   return (cluster.count(NodeKind::kAcceptor) - 1) * acceptor +
          cluster.count(NodeKind::kReplica) * replica;
 }

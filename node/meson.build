@@ -13,6 +13,8 @@ embed = static_library('embed', files(
     'node_log.cc',
     'partitions.cc',
     'recorded_settings.cc',
+    'replica_settings.cc',
+    'routing.cc',
     'services.cc',
   ), link_with: [proxy, recovery], kwargs: here)
 

@@ -17,8 +17,9 @@
 #include "node/node_log.h"
 #include "node/partitions.h"
 #include "node/recorded_settings.h"
+#include "node/replica_settings.h"
+#include "node/routing.h"
 #include "proxy/proxy.h"
-#include "recovery/order_file.h"
 #include "recovery/recovery_roles.h"
 
 namespace annulus::tools {
@@ -29,8 +30,8 @@ using consensus::AcceptorNodeOptions;
 using consensus::LearnerNode;
 using consensus::LearnerNodeOptions;
 using dataplane::Stage;
-using statemachine::Worker;
-using statemachine::WorkerOptions;
+using statemachine::Engine;
+using statemachine::EngineOptions;
 
 constexpr std::uint32_t kReplyRing = 1'024;  // reply frames on their way out of a worker
 constexpr std::uint32_t kProposalRing = 4;   // a worker has one value of its own undecided
@@ -111,20 +112,6 @@ LearnerNodeOptions learner_options(const ClusterConfig& cluster, const NodeConfi
   return options;
 }
 
-WorkerOptions worker_options(const ClusterConfig& cluster, const NodeConfig& node,
-                             std::uint32_t workers) {
-  WorkerOptions options;
-  options.workers = workers;
-  options.speculates = true;
-  options.partitions = cluster.partitions;
-  options.sessions.partial = cluster.partitions > 1;
-  options.node = node.id;
-  options.sessions.sessions_max = cluster.limits.sessions;
-  options.sessions.segments_max = cluster.limits.session_memory_mb;
-  options.replies.frame_bytes_max = frame_bytes(cluster);
-  return options;
-}
-
 consensus::ReportError report_on_stderr(const std::string& node) {
   return [node](const std::string& text) {
     std::fprintf(stderr, "error: %s: %s\n", node.c_str(), text.c_str());
@@ -193,62 +180,15 @@ Result<std::unique_ptr<Node>> make_acceptor(const NodeSetup& setup,
   return std::unique_ptr<Node>(std::make_unique<AcceptorHost>(setup, std::move(log)));
 }
 
-/// What all segments of the services can hold.
-std::uint64_t services_bytes(const Services& services) {
-  std::uint64_t bytes = 0;
-  for (const auto& service : services) {
-    if (service == nullptr) continue;
-    const statemachine::SegmentStore& store = service->segments();
-    bytes += statemachine::state_bytes_max(store.segment_bytes(), store.count_max());
-  }
-  return bytes;
-}
-
-/// Of a copy of the state: all of it.
-std::uint64_t copy_bytes(const ClusterConfig& cluster, std::uint64_t services) {
-  const statemachine::SessionTableOptions sessions = worker_options(cluster, {}, 1).sessions;
-  return services + statemachine::state_bytes_max(sessions.segment_bytes, sessions.segments_max);
-}
-
-/// Of the values that wait for such a copy: as many bytes as the services' state has, for values
-/// and copy come over one network and at best at one pace; and what comes in a tenth of a second,
-/// in which a small state is asked for and copied.
-std::uint64_t value_log_bytes(const ClusterConfig& cluster, std::uint64_t services) {
-  const std::uint64_t least =
-      std::max(std::uint64_t{64} << 20, 16 * consensus::ValueLog::cost(cluster.limits.value_bytes));
-  return std::max(services, least);
-}
-
-/// For the longest segment of all services, and as many as there may be of any.
-recovery::CheckpointOptions checkpoint_options(const ClusterConfig& cluster,
-                                               const Services& services) {
-  const statemachine::SessionTableOptions sessions = worker_options(cluster, {}, 1).sessions;
-  recovery::CheckpointOptions options;
-  // Sessions are in it twice.
-  options.state_bytes_max =
-      copy_bytes(cluster, services_bytes(services)) +
-      statemachine::state_bytes_max(sessions.segment_bytes, sessions.segments_max);
-  options.segment_bytes_max = sessions.segment_bytes;
-  options.segments_max = 2 * sessions.segments_max;
-  for (const auto& service : services) {
-    if (service == nullptr) continue;
-    const statemachine::SegmentStore& store = service->segments();
-    options.segment_bytes_max = std::max(options.segment_bytes_max, store.segment_bytes());
-    options.segments_max += store.count_max();
-  }
-  return options;
-}
-
 class ReplicaHost final : public Node {
  public:
   static Result<std::unique_ptr<Node>> make(const NodeSetup& setup, Services services,
                                             const RecordedSettings& recorded) {
-    recovery::CheckpointOptions options = checkpoint_options(setup.cluster, services);
-    options.verified = setup.recovery == "classic";
+    const recovery::CheckpointOptions options = checkpoint_options(setup.cluster, services);
     auto host = std::make_unique<ReplicaHost>(setup, std::move(services), options.state_bytes_max,
                                               recorded);
-    const auto sink = host->worker_.sink();
-    auto checkpoint = open_node_checkpoint(setup.cluster, setup.node, options, *sink, recorded);
+    auto checkpoint =
+        open_node_checkpoint(setup.cluster, setup.node, options, host->engine_.state(), recorded);
     if (!checkpoint) return checkpoint.error();
     host->learn(setup, std::move(checkpoint).value());
     return std::unique_ptr<Node>(std::move(host));
@@ -259,28 +199,28 @@ class ReplicaHost final : public Node {
       : Node(setup.node.name),
         services_(std::move(services)),
         state_(state_bytes_max),
-        deliveries_(learner_window(setup.cluster.limits)),
-        replies_(kReplyRing),
+        deliveries_(delivery_ring_capacity(setup.cluster.limits)),
+        replies_(kReplyRing, setup.workers),
         proposals_(kProposalRing),
         epoch_(start_epoch()),
-        worker_(worker(setup, recorded), borrowed(),
-                Worker::Rings{deliveries_, replies_, proposals_, &state_}) {}
+        engine_(options_for_engine(setup, recorded), borrowed(),
+                Engine::Rings{deliveries_, replies_, proposals_, &state_}) {}
   std::vector<Stage*> stages() override {
-    std::vector<Stage*> stages{&*learner_, &worker_};
-    for (Stage* executor : worker_.executors()) stages.push_back(executor);
+    std::vector<Stage*> stages{&*learner_, &engine_};
+    for (Stage* worker : engine_.other_workers()) stages.push_back(worker);
     return stages;
   }
   bool failed() const override { return learner_->refused(); }
-  Worker* worker() override { return &worker_; }
+  Engine* worker() override { return &engine_; }
   const consensus::Configuration* members() const override { return &learner_->configuration(); }
   consensus::Standing standing() const override {
     return learner_->removed() ? consensus::Standing::kRemoved : consensus::Standing::kMember;
   }
   void add_counters(dataplane::Registry& registry) override {
     learner_->add_counters(registry, name());
-    worker_.add_counters(registry, name());
+    engine_.add_counters(registry, name());
     registry.add(
-        {name(), "worker", "executed_instance", [this] { return raw(worker_.executed()); }});
+        {name(), "worker", "executed_instance", [this] { return raw(engine_.executed()); }});
     registry.add({name(), "stage.worker", "deliveries_waiting",
                   [this] { return std::uint64_t{deliveries_.size()}; }});
     registry.add({name(), "stage.learner", "replies_waiting",
@@ -288,18 +228,15 @@ class ReplicaHost final : public Node {
   }
 
  private:
-  void learn(const NodeSetup& setup, NodeCheckpoint checkpoint) {
-    checkpoints_ = std::move(checkpoint.store);
-    if (checkpoints_ != nullptr && checkpoints_->held() != consensus::Instance{}) {
-      worker_.restored(checkpoints_->held());
+  void learn(const NodeSetup& setup, std::unique_ptr<recovery::CheckpointFile> checkpoints) {
+    if (checkpoints != nullptr && checkpoints->held() != consensus::Instance{}) {
+      engine_.restored(checkpoints->held(), checkpoints->take_importer());
     }
-    const statemachine::RecoveryMode& mode = *statemachine::find_recovery_mode(setup.recovery);
-    if (checkpoint.rest != nullptr) worker_.restore(std::move(checkpoint.rest), mode);
-    if (checkpoint.order != nullptr) worker_.keep_order(std::move(checkpoint.order), mode);
+    checkpoints_ = std::move(checkpoints);
     learner_.emplace(learner(setup), setup.ring, setup.transport,
                      LearnerNode::Rings{deliveries_, replies_, proposals_, &state_,
                                         recovery::recovery_roles(checkpoints_.get()),
-                                        setup.speculation ? &worker_.looks_ahead() : nullptr});
+                                        setup.speculation ? &engine_.wants_proposed() : nullptr});
   }
   LearnerNodeOptions learner(const NodeSetup& setup) const {
     LearnerNodeOptions options = learner_options(setup.cluster, setup.node);
@@ -312,11 +249,11 @@ class ReplicaHost final : public Node {
     options.receiver.log_bytes = value_log_bytes(setup.cluster, services_bytes(services_));
     return options;
   }
-  WorkerOptions worker(const NodeSetup& setup, const RecordedSettings& recorded) const {
-    WorkerOptions options = worker_options(setup.cluster, setup.node, setup.workers);
+  EngineOptions options_for_engine(const NodeSetup& setup, const RecordedSettings& recorded) const {
+    EngineOptions options = engine_options(setup.cluster, setup.node, setup.workers);
     options.starts = partition_starts(setup.cluster, services_);
     options.execution = setup.execution;
-    options.speculates = setup.speculation;
+    options.speculate = what_to_speculate(setup);
     if (setup.verify_state) options.audit_period = statemachine::kAuditPeriod;
     options.epoch = epoch_;
     options.limits = recorded.limit_options(setup);
@@ -338,10 +275,10 @@ class ReplicaHost final : public Node {
   consensus::StateExchange state_;
   std::unique_ptr<recovery::CheckpointStore> checkpoints_;  // null without a disk
   dataplane::SpscRing<consensus::Delivery> deliveries_;
-  dataplane::SpscRing<consensus::ReplyFrame> replies_;
+  consensus::ReplyRings replies_;
   dataplane::SpscRing<consensus::Proposal> proposals_;
   std::uint64_t epoch_;
-  Worker worker_;
+  Engine engine_;
   std::optional<LearnerNode> learner_;  // from when the worker has what is on disk
 };
 
@@ -376,6 +313,7 @@ Result<std::unique_ptr<Node>> make_proxy(const NodeSetup& setup) {
   statemachine::ClientOptions client =
       client_options(setup.cluster, setup.node.id, setup.compress, setup.reads);
   client.greeter = setup.greeter;
+  client.batch_commands = setup.batch_commands;
   auto made = proxy::Proxy::create(options, client, setup.ring, setup.transport);
   if (!made) return made.error();
   const bool alone = setup.cluster.transport == TransportKind::kLocal;
@@ -416,6 +354,7 @@ statemachine::ClientOptions client_options(const ClusterConfig& cluster, consens
   options.client_server = cluster.mode == Mode::kClientServer;
   if (compress) options.compress_from = statemachine::kCompressFrom;
   if (reads == "index") options.reads = statemachine::Reads::kIndex;
+  options.routing = make_routing(cluster);
   if (cluster.partitions > 1 && !cluster.services.empty()) {
     options.map = make_partition_map(cluster, service_factory(cluster.services));
   }
@@ -425,6 +364,14 @@ statemachine::ClientOptions client_options(const ClusterConfig& cluster, consens
         options.buffer_bytes, retained_bytes(cluster.limits) + 2 * undecided_bytes(cluster.limits));
     options.pinned_bytes = pinned_bytes(cluster);
   }
+  return options;
+}
+
+statemachine::ClientOptions client_options(const ClusterConfig& cluster,
+                                           const ProcessConfig& process) {
+  statemachine::ClientOptions options =
+      client_options(cluster, consensus::kNoNode, process.compress, process.reads);
+  options.batch_commands = process.batch_commands;
   return options;
 }
 
@@ -460,13 +407,9 @@ std::string replica_memory_plan(const ClusterConfig& cluster, const NodeConfig& 
   LearnerNodeOptions learner = learner_options(cluster, node);
   learner.receiver.log_bytes = value_log_bytes(cluster, services);
   return LearnerNode::memory_plan(learner) +
-         Worker::memory_plan(worker_options(cluster, node, workers)) +
+         Engine::memory_plan(engine_options(cluster, node, workers)) +
          std::to_string(copy_bytes(cluster, services)) +
-         " bytes: a copy of the state during a state transfer (released afterwards)\n" +
-         (cluster.durability == Durability::kDisk
-              ? std::to_string(recovery::OrderFile::memory_bytes()) +
-                    " bytes: ordered commands that wait to be written to disk\n"
-              : "");
+         " bytes: a copy of the state for a checkpoint or a state transfer (released afterwards)\n";
 }
 
 }  // namespace

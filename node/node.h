@@ -17,8 +17,8 @@
 #include "dataplane/transport.h"
 #include "node/config.h"
 #include "node/services.h"
+#include "statemachine/execution/engine.h"
 #include "statemachine/partitioned_client.h"
-#include "statemachine/worker.h"
 
 namespace annulus::tools {
 
@@ -38,16 +38,17 @@ struct NodeSetup {
   std::uint32_t workers = 1;
   /// Replicas: how these share the commands.
   std::string execution = "ranges";
-  /// Replicas: see ProcessConfig::recovery.
-  std::string recovery = "ranges";
   /// Replicas: see ProcessConfig::speculation.
   bool speculation = true;
+  std::string speculate_writes = "auto";
   /// Replicas: see ProcessConfig::verify_state.
   bool verify_state = true;
   /// Proxies: see ProcessConfig::compress.
   bool compress = false;
   /// Proxies: see ProcessConfig::reads.
   std::string reads = "ordered";
+  /// Proxies: see ProcessConfig::batch_commands.
+  std::uint32_t batch_commands = ProcessConfig{}.batch_commands;
   /// Tells the others by which settings this node runs; null where all nodes are of one process.
   consensus::Greeter* greeter = nullptr;
   /// Acceptors of a disk cluster: `ring` has the present members in the place of the founders.
@@ -69,8 +70,8 @@ class Node {
   virtual consensus::Standing standing() const { return consensus::Standing::kMember; }
   /// The members as a replica last heard of them; null of others. Only while it is not polled.
   virtual const consensus::Configuration* members() const { return nullptr; }
-  /// The worker of a replica, null of others.
-  virtual statemachine::Worker* worker() { return nullptr; }
+  /// The execution engine of a replica, null of others.
+  virtual statemachine::Engine* worker() { return nullptr; }
   /// The stage of an acceptor, null of others.
   virtual consensus::AcceptorNode* acceptor() { return nullptr; }
 
@@ -100,6 +101,9 @@ void add_client_counters(dataplane::Registry& registry, const std::string& node,
 statemachine::ClientOptions client_options(const ClusterConfig& cluster, consensus::NodeId node,
                                            bool compress = false,
                                            const std::string& reads = "ordered");
+/// The same for a client that is no node, with the settings of its process.
+statemachine::ClientOptions client_options(const ClusterConfig& cluster,
+                                           const ProcessConfig& process);
 
 /// Memory of a node by pools and tables, each with its reason. `workers`: of a replica.
 std::string memory_plan(const ClusterConfig& cluster, const NodeConfig& node,

@@ -5,7 +5,6 @@
 #include "node/partitions.h"
 #include "node/recorded_settings.h"
 #include "recovery/directory.h"
-#include "recovery/order_file.h"
 #include "recovery/uring_disk.h"
 #include "recovery/watched_disk.h"
 
@@ -26,39 +25,34 @@ bool checkpoint_is_unused(const NodeConfig& node) {
   return true;
 }
 
-Result<NodeCheckpoint> open_node_checkpoint(const ClusterConfig& cluster, const NodeConfig& node,
-                                            const recovery::CheckpointOptions& options,
-                                            statemachine::StateSink& state,
-                                            const RecordedSettings& settings) {
+Result<std::unique_ptr<recovery::CheckpointFile>> open_node_checkpoint(
+    const ClusterConfig& cluster, const NodeConfig& node,
+    const recovery::CheckpointOptions& options, statemachine::StateParts state,
+    const RecordedSettings& settings) {
   using recovery::CheckpointFile;
   if (cluster.durability != Durability::kDisk || node.directory.empty()) {
-    return NodeCheckpoint{};
+    return std::unique_ptr<CheckpointFile>();
   }
   if (Status made = recovery::make_directory(node.directory); !made) return made.error();
   const auto health = std::make_shared<recovery::StorageHealth>();
-  const auto growing = [](const std::string& path, std::uint64_t least, std::uint64_t most) {
-    return [=] { return recovery::UringDisk::open_growing(path, least, most); };
+  const auto open_state = [path = checkpoint_path(node),
+                           most = CheckpointFile::disk_bytes(options)] {
+    return recovery::UringDisk::open_growing(path, recovery::kSegmentsAt * recovery::kBlockBytes,
+                                             most);
   };
-  const auto open_state =
-      growing(checkpoint_path(node), recovery::kSegmentsAt * recovery::kBlockBytes,
-              CheckpointFile::disk_bytes(options));
   auto disk = recovery::open_watched({.open = settings.restore_with(open_state), .health = health});
   if (!disk) return disk.error();
   if (Status named = recovery::sync_directory(node.directory); !named) return named.error();
-  auto file =
-      CheckpointFile::open(std::move(disk).value(), {state_id(cluster), node.id}, options, state);
-  if (!file) return file.error();
-  auto rest = file.value()->rest();
-  if (!rest) return rest.error();
-  using recovery::OrderFile;
-  auto order_disk = recovery::open_watched(
-      {.open = growing(node.directory + "/replica.order", OrderFile::kBytes, OrderFile::kBytes),
-       .health = health});
-  if (!order_disk) return order_disk.error();
-  auto order = OrderFile::open(std::move(order_disk).value(), {state_id(cluster), node.id},
-                               file.value()->held_board());
-  if (!order) return order.error();
-  return NodeCheckpoint{std::move(file).value(), std::move(rest).value(), std::move(order).value()};
+  recovery::CheckpointOptions of_cluster = options;
+  of_cluster.partitions = cluster.partitions;
+  auto file = CheckpointFile::open(std::move(disk).value(), {state_id(cluster), node.id},
+                                   of_cluster, state);
+  if (file && file.value()->held_version() > recovery::kImportedVersionLast) {
+    // Earlier releases kept this file, and none of them can use the directory any more.
+    std::error_code ignored;
+    std::filesystem::remove(node.directory + "/replica.order", ignored);
+  }
+  return file;
 }
 
 }  // namespace annulus::tools

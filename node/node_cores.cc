@@ -59,7 +59,7 @@ std::shared_ptr<dataplane::SharedActivity> share_activity(const std::string& dir
 
 std::uint32_t workers_of(const ProcessConfig& process, const NodeConfig& node) {
   const auto* const mode = statemachine::find_execution_mode(process.execution);
-  if (mode == nullptr || mode->parallelizer == nullptr) return 1;
+  if (mode == nullptr || !mode->uses_several_workers) return 1;
   for (const std::string& role : {node.name + ".worker", std::string("worker")}) {
     const auto entry = process.cores.find(role);
     if (entry == process.cores.end() || entry->second == "auto") continue;

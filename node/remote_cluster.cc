@@ -191,9 +191,8 @@ Result<statemachine::BlockingClient*> RemoteCluster::make_blocking_client() {
   const auto transport = impl_->open_transport();
   if (!transport) return transport.error();
   impl_->blocking_clients.push_back(std::make_unique<statemachine::BlockingClient>(
-      client_options(impl_->config.cluster, consensus::kNoNode, impl_->config.process.compress,
-                     impl_->config.process.reads),
-      impl_->ring, **transport, impl_->clock));
+      client_options(impl_->config.cluster, impl_->config.process), impl_->ring, **transport,
+      impl_->clock));
   return impl_->blocking_clients.back().get();
 }
 
@@ -203,8 +202,7 @@ Result<statemachine::Client*> RemoteCluster::make_client(
   const auto transport = impl_->open_transport();
   if (!transport) return transport.error();
   statemachine::ClientOptions options =
-      client_options(impl_->config.cluster, consensus::kNoNode, impl_->config.process.compress,
-                     impl_->config.process.reads);
+      client_options(impl_->config.cluster, impl_->config.process);
   if (adjust) adjust(options);
   impl_->clients.push_back(
       std::make_unique<statemachine::Client>(options, impl_->ring, **transport, sink));

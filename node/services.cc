@@ -70,7 +70,8 @@ ServiceMaker kv_service() {
                 .service = setup.id, .limit_bytes = setup.memory_bytes, .clock = machine_time_ms});
           },
       .redis = true,
-      .memory_decides_results = false};
+      .memory_decides_results = false,
+      .routes_in_clients = true};
 }
 
 ServiceMaker btree_service() {
@@ -83,7 +84,8 @@ ServiceMaker btree_service() {
               },
           .class_at = statemachine::btree::class_of,
           .redis = true,
-          .memory_decides_results = false};
+          .memory_decides_results = false,
+          .routes_in_clients = true};
 }
 
 Status offer_services(std::vector<ServiceMaker> makers) {

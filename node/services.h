@@ -37,6 +37,9 @@ struct ServiceMaker {
   /// False if the service never refuses a command, or executes it otherwise, because of
   /// ServiceSetup::memory_bytes. Only then may `memory_mb` change once there is data on disk.
   bool memory_decides_results = true;
+  /// Clients make an instance of their own, and ask its route() for the key class of each command.
+  /// That takes work off the one core of a replica that does not scale. Only for an OwnedService.
+  bool routes_in_clients = false;
 };
 /// Of a class that keeps its state in ordinary containers, made anew for each state it is to load.
 template <std::derived_from<statemachine::StateMachine> Machine>

@@ -3,8 +3,10 @@ recovery_sources = {
   'checkpoint': files(
     'store/checkpoint_file.cc',
     'store/checkpoint_format.cc',
-    'store/checkpoint_reader.cc',
-    'order_file.cc',
+    'store/state_loader.cc',
+    'import/class_importer.cc',
+    'import/old_checkpoint.cc',
+    'import/old_sessions.cc',
   ),
   'log': files(
     'log/acceptor_log.cc',
@@ -17,10 +19,7 @@ recovery_sources = {
   ),
   'roles': files(
     'store/checkpointer.cc',
-    'range_fetcher.cc',
-    'range_source.cc',
     'recovery_roles.cc',
-    'relearner.cc',
   ),
 }
 recovery_parts = []
@@ -30,7 +29,6 @@ endforeach
 recovery = static_library('recovery', files(
     'directory.cc',
     'held_file.cc',
-    'segment_image.cc',
     'uring_disk.cc',
     'watched_disk.cc',
   ), link_whole: recovery_parts, link_with: statemachine,
@@ -41,17 +39,12 @@ unit_tests += {
   'recovery': [files(
       'log/acceptor_log_test.cc',
       'store/checkpoint_file_test.cc',
-      'store/checkpoint_reader_test.cc',
       'store/checkpointer_test.cc',
       'directory_test.cc',
       'log/log_crash_test.cc',
       'log/log_damage_test.cc',
       'log/log_rest_test.cc',
       'log/node_log_test.cc',
-      'order_file_test.cc',
-      'range_test.cc',
-      'relearner_test.cc',
-      'segment_image_test.cc',
       'log/shared_sync_test.cc',
       'uring_disk_test.cc',
     ), [recovery]],

@@ -1,4 +1,4 @@
-// The roles of recovery on a replica's network stage, put together.
+// Connects the checkpoints of a replica to its network stage.
 #pragma once
 
 #include "consensus/replica_recovery.h"
@@ -6,7 +6,7 @@
 
 namespace annulus::recovery {
 
-/// For LearnerNode::Rings. `checkpoints` outlives the node, and the worker has what it holds; null
+/// For LearnerNode::Rings. `checkpoints` outlives the node, and the engine has what it holds; null
 /// without a disk.
 consensus::ReplicaRecovery::Maker recovery_roles(CheckpointStore* checkpoints);
 

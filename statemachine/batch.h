@@ -76,7 +76,7 @@ struct Command {
 
 /// Checks that `bytes` is a batch whose commands lie within it, and lists them in `commands`, which
 /// has room for kCommandsPerBatchMax. False if not: the value is then executed as a no-op by every
-/// replica, and counted.
+/// replica, and counted. An index at its end is skipped.
 bool parse_batch(std::span<const std::byte> bytes, std::span<Command> commands,
                  std::uint32_t& count);
 

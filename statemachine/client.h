@@ -33,6 +33,7 @@ class Greeter;
 namespace annulus::statemachine {
 
 class PartitionMap;
+struct RoutingServices;
 
 /// How commands that only read get to see the latest state.
 enum class Reads : std::uint8_t {
@@ -54,7 +55,7 @@ struct ClientOptions {
   consensus::PartitionMask partitions = consensus::kAllPartitions;
   std::uint32_t sessions_max = 64;
   std::uint32_t session_window_max = 1'024;  // a power of two, at most kSessionWindowMax
-  std::uint32_t batch_commands = 50;         // a batch closes at this many commands,
+  std::uint32_t batch_commands = 256;        // a batch closes at this many commands,
   std::uint32_t batch_bytes = 56'000;        // or this many bytes,
   Nanos batch_wait = 20 * kMicrosecond;      // or this long after its first command; at once when
                                              // nothing is in flight
@@ -81,6 +82,9 @@ struct ClientOptions {
   Reads reads = Reads::kOrdered;
   // Of commands. Reads by index are ordered as submitted only among those of one stream.
   std::uint32_t streams = 1;
+  // The client asks these for the key class of each command, and saves the replicas that work.
+  // Clusters set it for their clients. Results are the same without it.
+  std::shared_ptr<const RoutingServices> routing = {};
 };
 /// Smaller batches fit a frame anyway.
 constexpr std::uint32_t kCompressFrom = 1'024;
@@ -163,8 +167,9 @@ class Client final : public dataplane::Stage {
   ~Client() override;
 
   /// Asks the cluster for a session with at most `window` commands outstanding (a power of two, at
-  /// most session_window_max), which keeps replies of up to `reply_bytes` for the case that one is
-  /// lost with its replica. Ready once session_ready(); opening costs one ordered command.
+  /// most session_window_max), which reserves memory to cache replies of up to `reply_bytes`.
+  /// Longer ones are cached as long as there is room. Ready once session_ready(); opening costs one
+  /// ordered command.
   Result<SessionHandle> open_session(std::uint32_t window, std::uint32_t reply_bytes = 64);
   SessionState session_state(SessionHandle session) const;
   bool session_ready(SessionHandle session) const {

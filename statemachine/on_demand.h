@@ -108,31 +108,4 @@ class OnDemandState {
   virtual void forget(const KeyClasses& classes) = 0;
 };
 
-/// Segments that are on disk only. Read in the order in which they are asked for, a few at a time.
-class StoredSegments {
- public:
-  struct Segment {
-    std::uint8_t service = 0;
-    std::uint32_t key_class = 0;
-    std::uint32_t bytes = 0;  // 0: there was nothing of the class
-    consensus::Instance position{};
-  };
-  enum class Reading : std::uint8_t { kUnderWay, kHere, kDamaged };
-
-  virtual ~StoredSegments() = default;
-  /// For messages: the file that they are in.
-  virtual const std::string& name() const = 0;
-  virtual std::span<const Segment> list() const = 0;
-  /// Up to there it is known what commands were answered; no position is later.
-  virtual consensus::Instance answered() const = 0;
-  /// Begins to read one, by its place in the list. False: as many as may be are under way.
-  virtual bool begin(std::uint32_t index) = 0;
-  /// How it stands with the one that was begun first, and its bytes once they are here. These stay
-  /// until pop().
-  virtual Reading front(std::span<const std::byte>& bytes) = 0;
-  /// After kDamaged, for messages: what has become of it.
-  virtual std::string damage() const = 0;
-  virtual void pop() = 0;
-};
-
 }  // namespace annulus::statemachine

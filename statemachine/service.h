@@ -61,7 +61,7 @@ class Footprint {
 constexpr std::uint32_t kReplyBytesLeast = 64;
 
 /// Where execute() puts its answers: one for each command, in order. Written by the worker's core
-/// only. Bytes live until the worker has copied them into frames and the session table.
+/// only. Bytes live until the worker has cached and sent them.
 class Replies {
  public:
   struct Entry {

@@ -10,7 +10,6 @@
 #include "dataplane/core_map.h"
 #include "node/cluster.h"
 #include "statemachine/execution/parallelizer.h"
-#include "statemachine/recovery_modes.h"
 #include "tools/command_line.h"
 #include "tools/config_command.h"
 #include "tools/process_log.h"
@@ -302,7 +301,7 @@ void add_dev_command(CLI::App& app, int& status) {
       ->check(CLI::IsMember(statemachine::execution_mode_names()));
   dev->add_option("--recovery", arguments->recovery,
                   "With disk: how a restarted replica recovers its state")
-      ->check(CLI::IsMember(statemachine::recovery_mode_names()));
+      ->check(CLI::IsMember(recovery_mode_names()));
   dev->add_option("--idle", arguments->idle,
                   "What cores do without work. With doze they sleep while no client uses the "
                   "cluster; with auto they keep polling, as servers do")

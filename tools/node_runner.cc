@@ -176,7 +176,7 @@ void NodeRunner::finish_start() {
 
 Status NodeRunner::open_telemetry() {
   TelemetryServer::Answers answers;
-  if (statemachine::Worker* const worker = node_->worker(); worker != nullptr) {
+  if (statemachine::Engine* const worker = node_->worker(); worker != nullptr) {
     answers["/state"] = StateAnswer(*worker);
   }
   if (consensus::AcceptorNode* const acceptor = node_->acceptor(); acceptor != nullptr) {

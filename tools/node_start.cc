@@ -105,11 +105,12 @@ Result<std::unique_ptr<Node>> make_from(NodeContext& context, Services& services
                     .join = context.flags.join,
                     .workers = workers_of(process, context.node),
                     .execution = process.execution,
-                    .recovery = process.recovery,
                     .speculation = process.speculation,
+                    .speculate_writes = process.speculate_writes,
                     .verify_state = process.verify_state,
                     .compress = process.compress,
                     .reads = process.reads,
+                    .batch_commands = process.batch_commands,
                     .greeter = &context.greeter,
                     .founders_unknown = context.founders_unknown},
                    [&] { return std::move(services); });

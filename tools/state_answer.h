@@ -6,21 +6,21 @@
 #include <string>
 #include <vector>
 
-#include "statemachine/worker.h"
+#include "statemachine/execution/engine.h"
 
 namespace annulus::tools {
 
 /// Asks a worker for its hashes at an instance. One thread.
 class StateAnswer {
  public:
-  explicit StateAnswer(statemachine::Worker& worker) : worker_(worker) {}
+  explicit StateAnswer(statemachine::Engine& worker) : worker_(worker) {}
 
   /// {"executed", "kept", "recomputed", "sessions"}, taken as soon as instance `at` is executed (0:
   /// now); {"pending": true} when that takes longer than 150 ms: ask the same again.
   std::string operator()(const std::string& query);
 
  private:
-  statemachine::Worker& worker_;
+  statemachine::Engine& worker_;
   bool asked_ = false;
   std::uint64_t at_ = 0;
   std::uint64_t ticket_ = 0;

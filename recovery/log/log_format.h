@@ -20,9 +20,10 @@ namespace annulus::recovery {
 using consensus::Instance;
 
 constexpr std::uint32_t kLogMagic = 0x474f4c41;  // "ALOG"
-/// Logs of format 1 were never trimmed, those before 3 have no compressed batches, and those before
-/// 4 have no running hash of the order. All are read, and go on as format 4.
-constexpr std::uint8_t kLogVersion = 4;
+/// Logs of format 1 were never trimmed, those before 3 have no compressed batches, those before 4
+/// have no running hash of the order, and those before 5 have no indexed batches. All are read, and
+/// go on as format 5.
+constexpr std::uint8_t kLogVersion = 5;
 /// Where the copies of the superblock lie; log blocks begin at kLogBlocksAt.
 constexpr std::uint64_t kSuperblockAt[] = {0, 8};
 

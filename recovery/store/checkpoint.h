@@ -6,17 +6,17 @@
 #include <span>
 #include <string>
 
-#include "consensus/part_exchange.h"
+#include "consensus/types.h"
+#include "dataplane/clock.h"
 #include "dataplane/counters.h"
 
 namespace annulus::recovery {
 
 enum class CheckpointProgress : std::uint8_t {
   kIdle,
-  kWriting,  // or it waits for a part
-  kTaken,    // told once for each part but the last: its place is free for the next
-  kDone,     // told once: held() is what was written
-  kFailed,   // told once: held() is what it was
+  kWriting,
+  kDone,    // told once: held() is what was written
+  kFailed,  // told once: held() is what it was
 };
 
 class CheckpointStore {
@@ -36,15 +36,14 @@ class CheckpointStore {
 
   /// Between copies: the next one relies on nothing that is on disk.
   virtual void distrust() = 0;
-  /// Begins to write another copy. It is wanted `within` a time, if the disk can do that.
-  virtual void begin(Nanos within) = 0;
-  /// The next part of it, as ImageSegment (statemachine/storage/state_image.h) lays it out.
-  virtual void add(std::span<const std::byte> copy, const consensus::StatePart& part) = 0;
+  /// Begins to write `copy`, the state after `position`, which is wanted `within` a time if the
+  /// disk can do that. ImageSegment (statemachine/storage/state_image.h) describes its layout. It
+  /// must stay unchanged until poll() returns kDone or kFailed.
+  virtual void begin(std::span<const std::byte> copy, consensus::Instance position,
+                     Nanos within) = 0;
   /// So many percent of it should be written by now, as the logs fill. One that is behind takes
   /// more of the disk.
   virtual void urge(std::uint32_t percent) = 0;
-  /// The copy is of no use any more: poll() tells that it failed as soon as it can.
-  virtual void give_up() = 0;
   virtual CheckpointProgress poll(Nanos now) = 0;
 
   virtual void add_counters(dataplane::Registry& registry, const std::string& node) = 0;

@@ -6,25 +6,18 @@
 #include <utility>
 
 #include "dataplane/hash.h"
-#include "recovery/store/checkpoint_reader.h"
+#include "recovery/store/state_loader.h"
 
 namespace annulus::recovery {
 namespace {
 
-using consensus::StatePart;
 using statemachine::ImageSegment;
 
 /// Of a checkpoint that is in time. A write of the log may have to wait for all that is under way.
 constexpr std::uint64_t kUnderWayBytes = 2u << 20;
 constexpr std::uint32_t kSegmentsPerTurn = 8;
 
-constexpr std::uint8_t raw(StatePart::Kind kind) { return static_cast<std::uint8_t>(kind); }
-
-/// Segments lie in a list in the order of these.
-std::uint32_t rank(const CheckpointSegment& segment) {
-  return std::uint32_t{segment.kind} << 24 | std::uint32_t{segment.service} << 16 |
-         segment.key_class;
-}
+std::uint64_t content_hash(const CheckpointSegment& segment) { return segment.hash; }
 
 }  // namespace
 
@@ -54,7 +47,17 @@ CheckpointFile::~CheckpointFile() {
 Result<std::unique_ptr<CheckpointFile>> CheckpointFile::open(std::unique_ptr<Disk> disk,
                                                              const CheckpointIdentity& identity,
                                                              const CheckpointOptions& options,
-                                                             statemachine::StateSink& state) {
+                                                             statemachine::StateParts state) {
+  StateLoader loader(state, options.partitions);
+  auto file = open(std::move(disk), identity, options, loader);
+  if (file) file.value()->importer_ = loader.take_importer();
+  return file;
+}
+
+Result<std::unique_ptr<CheckpointFile>> CheckpointFile::open(std::unique_ptr<Disk> disk,
+                                                             const CheckpointIdentity& identity,
+                                                             const CheckpointOptions& options,
+                                                             CheckpointSink& state) {
   std::unique_ptr<CheckpointFile> file(new CheckpointFile(std::move(disk), identity, options));
   if (Status restored = file->restore(state); !restored) return restored.error();
   const Status attached = file->disk_->attach({file->memory_.data(), kDepth * file->buffer_bytes_});
@@ -74,7 +77,7 @@ Status CheckpointFile::expect_own(const CheckpointHead& head) const {
                "replica will fetch the state"};
 }
 
-Status CheckpointFile::restore(statemachine::StateSink& state) {
+Status CheckpointFile::restore(CheckpointSink& state) {
   std::vector<CheckpointHead> heads;
   bool used = false;
   for (std::uint32_t copy = 0; copy < 2; ++copy) {
@@ -100,7 +103,6 @@ Status CheckpointFile::restore(statemachine::StateSink& state) {
     adopt(head);
     return {};
   }
-  listed_.clear();  // nothing of what was passed over may be listed again
   if (!heads.empty()) state.give_up();
   if (used) {
     options_.tell("warning: " + disk_->name() +
@@ -126,56 +128,45 @@ void CheckpointFile::tell_damage(const CheckpointHead& head, const std::string& 
 }
 
 /// False if any of it is damaged.
-Result<bool> CheckpointFile::load(const CheckpointHead& head, statemachine::StateSink& state) {
+Result<bool> CheckpointFile::load(const CheckpointHead& head, CheckpointSink& state) {
   if (head.bytes > options_.state_bytes_max) {
     return Error{disk_->name() + ": holds a state of " + std::to_string(head.bytes >> 20) +
                  " MiB, and this replica has room for " +
                  std::to_string(options_.state_bytes_max >> 20) +
                  " MiB: raise 'memory_mb' of its services to the former value"};
   }
-  if (!read_list(*disk_, head, listed_)) {
+  if (!read_list(*disk_, head, list_)) {
     tell_damage(head, "the list", "it cannot be read, or does not match its checksum");
     return false;
   }
-  state.begin();
-  for (const CheckpointSegment& segment : listed_) {
-    const auto whole = load(head, segment, state);
-    if (!whole || !*whole) return whole;
+  state.begin(head);
+  const std::span<std::byte> into(memory_.data(), buffer_bytes_);
+  for (const CheckpointSegment& segment : list_) {
+    const Status intact = segment.bytes == 0 ? Status() : read_segment(*disk_, segment, into);
+    if (!intact) {
+      tell_damage(head, "a segment", intact.error().message);
+      return false;
+    }
+    const Status added = fits(head, state.add(segment, into.first(segment.bytes)));
+    if (!added) return added.error();
   }
   if (const Status taken = fits(head, state.end()); !taken) return taken.error();
   return true;
 }
 
-/// False if it is damaged.
-Result<bool> CheckpointFile::load(const CheckpointHead& head, const CheckpointSegment& segment,
-                                  statemachine::StateSink& state) {
-  const bool waits = segment.kind == raw(StatePart::Kind::kClass);
-  if (segment.bytes == 0 || (waits && !options_.verified)) return true;
-  const std::span<std::byte> into(memory_.data(), buffer_bytes_);
-  if (const Status whole = read_segment(*disk_, segment, into); !whole) {
-    tell_damage(head, "a segment", whole.error().message);
-    return false;
-  }
-  if (waits) return true;
-  const auto bytes = into.first(segment.bytes);
-  const Status taken = segment.kind == raw(StatePart::Kind::kAnswers)
-                           ? state.add_answers(segment.service, bytes)
-                           : state.add(segment.service, bytes);
-  if (const Status fitting = fits(head, taken); !fitting) return fitting.error();
-  return true;
-}
-
-/// It is the newest one from now on: listed_ has its segments.
+/// Makes the checkpoint whose segments are in list_ the newest one.
 void CheckpointFile::adopt(const CheckpointHead& head) {
   held_ = Instance{head.instance.get()};
-  held_board_->store(raw(held_), std::memory_order_relaxed);  // a number, and nothing goes with it
-  answered_ = Instance{std::max(head.instance.get(), head.version == 1 ? 0 : head.answered.get())};
+  held_version_ = head.version;
+  const Instance last = last_instance(head);
   held_mark_ = {Instance{head.mark_below.get()}, consensus::OrderHash{head.mark_hash.get()}};
-  if (held_mark_.below <= answered_) held_mark_ = {answered_ + 1, consensus::kNoOrderHash};
+  if (held_mark_.below <= last) held_mark_ = {last + 1, consensus::kNoOrderHash};
+  reusable_.swap(list_);
+  std::ranges::sort(reusable_, {}, content_hash);
   revision_ = head.revision;
   extents_.clear();
-  extents_.push_back({head.list, blocks_of(listed_.size() * sizeof(CheckpointSegment))});
-  for (const CheckpointSegment& each : listed_) {
+  extents_.push_back({head.list, blocks_of(reusable_.size() * sizeof(CheckpointSegment))});
+  for (const CheckpointSegment& each : reusable_) {
     if (each.bytes != 0) extents_.push_back({each.block, blocks_of(each.bytes)});
   }
   std::ranges::sort(extents_, {}, &Extent::block);
@@ -184,61 +175,28 @@ void CheckpointFile::adopt(const CheckpointHead& head) {
   counters_[CheckpointFileCounter::kRoomUsed].set(used * kBlockBytes);
 }
 
-Result<std::unique_ptr<statemachine::StoredSegments>> CheckpointFile::rest() const {
-  std::vector<CheckpointSegment> classes;
-  std::ranges::copy_if(listed_, std::back_inserter(classes), [](const CheckpointSegment& each) {
-    return each.kind == raw(StatePart::Kind::kClass);
-  });
-  if (classes.empty()) return std::unique_ptr<statemachine::StoredSegments>();
-  auto disk = disk_->again();
-  if (!disk) return disk.error();
-  auto reader = CheckpointReader::make(std::move(disk).value(), std::move(classes), answered_);
-  if (!reader) return reader.error();
-  return std::unique_ptr<statemachine::StoredSegments>(std::move(reader).value());
-}
-
 // --- Writing
 
-void CheckpointFile::begin(Nanos within) {
-  CHECK(stage_ == Stage::kIdle);
+void CheckpointFile::begin(std::span<const std::byte> copy, Instance position, Nanos within) {
+  // An earlier state must not take the place of the one that the logs rely on.
+  CHECK(stage_ == Stage::kIdle && !copy.empty() && position >= held());
+  copy_ = copy;
+  at_ = 0;
   list_.clear();
   head_ = {};
-  older_ = 0;
+  head_.instance = head_.answered = raw(position);
   free_from_ = kSegmentsAt;
   extent_ = 0;
   begun_at_ = 0;
   written_ = 0;
   due_percent_ = 0;
-  within_ = std::max(within, kMillisecond);
-  gives_up_ = failed_ = taken_ = false;
-  stage_ = Stage::kWaiting;
-}
-
-void CheckpointFile::add(std::span<const std::byte> copy, const StatePart& part) {
-  CHECK(stage_ == Stage::kWaiting);
-  // Anything but a whole, later state would take the place of the one that the logs rely on.
-  CHECK((part.kind == StatePart::Kind::kFirst) == list_.empty() && part.position >= held());
-  copy_ = copy;
-  part_ = part;
-  at_ = 0;
+  const auto ms = static_cast<std::uint64_t>(std::max(within, kMillisecond) / kMillisecond);
+  bytes_per_ms_ = std::max<std::uint64_t>(options_.bytes_per_ms, copy.size() / ms);
+  failed_ = false;
   stage_ = Stage::kSegments;
-  if (part.kind == StatePart::Kind::kFirst) {
-    head_.instance = raw(part.position);
-    state_bytes_ = part.state_bytes;
-    const auto ms = static_cast<std::uint64_t>(within_ / kMillisecond);
-    bytes_per_ms_ = std::max(options_.bytes_per_ms, part.state_bytes / ms);
-  }
-  if (!copy.empty()) return;
-  list_.push_back(
-      {0ull, 0ull, raw(part.position), 0u, raw(part.kind), part.service, part.key_class});
-  end_part();
 }
 
-void CheckpointFile::end_part() {
-  head_.answered = raw(part_.position);
-  stage_ = Stage::kWaiting;
-  taken_ = !part_.last;
-  if (!part_.last) return;
+void CheckpointFile::place_list() {
   const std::uint64_t blocks = blocks_of(list_.size() * sizeof(CheckpointSegment));
   std::uint64_t block = 0;
   if (!allocate(blocks, block)) return fail("it has no room left");
@@ -283,7 +241,7 @@ void CheckpointFile::start_gathered() {
 }
 
 std::uint64_t CheckpointFile::bytes_behind() const {
-  const std::uint64_t due = state_bytes_ * due_percent_ / 100;
+  const std::uint64_t due = copy_.size() * due_percent_ / 100;
   return due - std::min<std::uint64_t>(due, head_.bytes);
 }
 
@@ -300,13 +258,13 @@ bool CheckpointFile::may_write(Nanos now) const {
 }
 
 /// Whether the newest checkpoint has the same segment. Then it stays where it is.
-bool CheckpointFile::unchanged(CheckpointSegment& segment) {
-  while (older_ < listed_.size() && rank(listed_[older_]) < rank(segment)) ++older_;
-  if (older_ == listed_.size() || rank(listed_[older_]) != rank(segment)) return false;
-  const CheckpointSegment& older = listed_[older_++];
-  if (older.hash != segment.hash || older.bytes != segment.bytes) return false;
+bool CheckpointFile::unchanged(CheckpointSegment& segment) const {
+  const auto older = std::ranges::lower_bound(reusable_, content_hash(segment), {}, content_hash);
+  if (older == reusable_.end() || older->hash != segment.hash || older->bytes != segment.bytes) {
+    return false;
+  }
   if ((segment.hash + revision_) % options_.renewed_every == 0) return false;
-  segment.block = older.block;
+  segment.block = older->block;
   return true;
 }
 
@@ -314,13 +272,9 @@ void CheckpointFile::write_segment() {
   const auto& head = *reinterpret_cast<const ImageSegment*>(copy_.data() + at_);
   const std::uint64_t whole = statemachine::padded(head.bytes);
   const auto bytes = copy_.subspan(at_ + sizeof head, whole);
-  CheckpointSegment entry{0ull,
-                          dataplane::hash_bytes(bytes),
-                          raw(part_.position),
-                          head.bytes,
-                          raw(part_.kind),
-                          head.service,
-                          part_.key_class};
+  CheckpointSegment entry{0ull,       dataplane::hash_bytes(bytes), head_.instance,
+                          head.bytes, SegmentKind::kFirst,          head.service,
+                          0};
   if (unchanged(entry)) {
     counters_[CheckpointFileCounter::kSegmentsUnchanged].add();
   } else {
@@ -341,9 +295,9 @@ void CheckpointFile::write_segment() {
     counters_[CheckpointFileCounter::kSegmentsWritten].add();
   }
   list_.push_back(entry);
-  if (part_.kind != StatePart::Kind::kAnswers) head_.bytes = head_.bytes + head.bytes;
+  head_.bytes = head_.bytes + head.bytes;
   at_ += sizeof head + whole;
-  if (at_ == copy_.size()) end_part();
+  if (at_ == copy_.size()) place_list();
 }
 
 void CheckpointFile::write_list() {
@@ -407,7 +361,7 @@ CheckpointProgress CheckpointFile::poll(Nanos now) {
   if (begun_at_ == 0) begun_at_ = now;
   take_done();
   const bool at_rest = std::ranges::all_of(writing_, [](auto bytes) { return bytes == 0; });
-  if (failed_ || (gives_up_ && stage_ != Stage::kHead)) {
+  if (failed_) {
     disk_->submit();
     if (!at_rest) return CheckpointProgress::kWriting;
     stage_ = Stage::kIdle;
@@ -416,7 +370,6 @@ CheckpointProgress CheckpointFile::poll(Nanos now) {
   if (stage_ == Stage::kHead && at_rest) {
     stage_ = Stage::kIdle;
     told_ = false;
-    listed_.swap(list_);
     adopt(head_);
     counters_[CheckpointFileCounter::kWriteNanos].set(static_cast<std::uint64_t>(now - begun_at_));
     return CheckpointProgress::kDone;
@@ -429,7 +382,7 @@ CheckpointProgress CheckpointFile::poll(Nanos now) {
   start_gathered();
   if (stage_ == Stage::kList) write_list();
   disk_->submit();
-  return std::exchange(taken_, false) ? CheckpointProgress::kTaken : CheckpointProgress::kWriting;
+  return CheckpointProgress::kWriting;
 }
 
 void CheckpointFile::add_counters(dataplane::Registry& registry, const std::string& node) {

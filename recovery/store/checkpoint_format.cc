@@ -74,7 +74,8 @@ bool read_list(Disk& disk, const CheckpointHead& head, std::vector<CheckpointSeg
   for (std::uint32_t i = 0; i < head.segments; ++i) {
     if (first_version) {
       const auto& old = reinterpret_cast<const FirstVersionSegment*>(bytes.data())[i];
-      list.push_back({old.block, old.hash, head.instance, old.bytes, 0, old.service, 0});
+      list.push_back(
+          {old.block, old.hash, head.instance, old.bytes, SegmentKind::kFirst, old.service, 0});
     } else {
       list.push_back(reinterpret_cast<const CheckpointSegment*>(bytes.data())[i]);
     }

@@ -13,9 +13,11 @@
 namespace annulus::recovery {
 
 constexpr std::uint32_t kCheckpointMagic = 0x4b484341;  // "ACHK"
-/// Of version 1 the list's entries are shorter (read_list()), and all segments are as of one
-/// instance. Of versions 1 and 2 segments have no seal. Both are read as well.
-constexpr std::uint8_t kCheckpointVersion = 3;
+/// All versions are read. In version 1 the list's entries are shorter (read_list()). Segments of
+/// versions 1 and 2 have no seal. Versions 2 and 3 may hold key classes as of different instances,
+/// and versions up to 3 hold the sessions in an older layout: recovery/import converts both.
+constexpr std::uint8_t kCheckpointVersion = 4;
+constexpr std::uint8_t kImportedVersionLast = 3;
 /// Where the two heads lie, and the first block of lists and segments.
 constexpr std::uint64_t kHeadAt[] = {0, 8};
 constexpr std::uint64_t kSegmentsAt = 16;
@@ -48,13 +50,20 @@ struct CheckpointHead {
   u64le mark_hash;
 };
 
+/// Version 4 has only the first kind.
+enum class SegmentKind : std::uint8_t {
+  kFirst,    // as of CheckpointHead::instance
+  kClass,    // a segment of a key class, as of its own position
+  kAnswers,  // the sessions as of CheckpointHead::answered, or the weight of a service
+};
+
 /// In the list by kind, and then by service and key class.
 struct CheckpointSegment {
   u64le block;
-  u64le hash;         // XXH3 of its bytes
-  u64le position;     // as of which instance it is
-  u32le bytes;        // 0: there was nothing of the key class
-  std::uint8_t kind;  // consensus::StatePart::Kind
+  u64le hash;      // XXH3 of its bytes
+  u64le position;  // as of which instance it is
+  u32le bytes;     // 0: there was nothing of the key class
+  SegmentKind kind;
   std::uint8_t service;
   u16le key_class;  // of kind kClass
 };
@@ -64,6 +73,11 @@ enum class HeadState : std::uint8_t { kUnused, kValid, kDamaged };
 
 constexpr std::uint64_t blocks_of(std::uint64_t bytes) {
   return (bytes + kBlockBytes - 1) / kBlockBytes;
+}
+/// The last instance that any segment of the checkpoint contains.
+inline consensus::Instance last_instance(const CheckpointHead& head) {
+  const bool is_later = head.version > 1 && head.answered > head.instance;
+  return consensus::Instance{is_later ? head.answered.get() : head.instance.get()};
 }
 /// Of a head's block.
 std::uint64_t checksum_of(std::span<const std::byte> block);

@@ -17,8 +17,6 @@ constexpr std::uint32_t kFullOverdue = 66;
 /// The worker stands still for copies in at most one part in so many of the time, unless commands
 /// would then stand still for a full log.
 constexpr std::int64_t kStillShare = 5;
-/// After one that had to be given up.
-constexpr std::uint32_t kStillCopies = 8;
 /// Copies follow each other that closely while logs fill: whoever makes them would have to ask the
 /// host for the memory each time, which takes longer than copying.
 constexpr Nanos kKeepMemory = 10 * kSecond;
@@ -74,37 +72,32 @@ void Checkpointer::tick(consensus::Instance position, Nanos now, consensus::Effe
 void Checkpointer::begun(Nanos now) {
   CHECK(wants_copy_ && exchange_.phase() == Phase::kIdle);
   counters_[CheckpointerCounter::kBegun].add();
-  wanted_ = wants_copy_ = has_part_ = false;
+  wanted_ = wants_copy_ = has_copy_ = false;
   writing_ = true;
-  outcome_ = CheckpointProgress::kWriting;
   full_begun_ = full_;
   if (owed()) {
     set_debt(Debt::kBeingPaid);
     store_.distrust();
   }
-  store_.begin(std::max((asked_at_ - done_at_) / kShare, kWithinMin));
-  exchange_.begin(still_ != 0);
+  within_ = std::max((asked_at_ - done_at_) / kShare, kWithinMin);
+  exchange_.stood_still() = 0;
+  exchange_.pass(Phase::kWanted);
   deadline_ = now;
 }
 
 void Checkpointer::write(Nanos now) {
   deadline_ = now;
   const Phase phase = exchange_.phase();
-  if (outcome_ == CheckpointProgress::kWriting) {
-    if (phase == Phase::kGivenUp) store_.give_up();
-    if (phase == Phase::kCopied && !std::exchange(has_part_, true)) {
-      counters_[CheckpointerCounter::kParts].add();
-      store_.add({exchange_.memory().data(), exchange_.image().bytes}, exchange_.part());
-    }
-    const CheckpointProgress progress = store_.poll(now);
-    if (progress == CheckpointProgress::kTaken) {
-      has_part_ = false;
-      return exchange_.pass(Phase::kWanted);
-    }
-    outcome_ = progress;
+  if (phase == Phase::kWanted) return;
+  if (phase == Phase::kGivenUp) return end(CheckpointProgress::kFailed, now);
+  if (!std::exchange(has_copy_, true)) {
+    counters_[CheckpointerCounter::kParts].add();
+    const consensus::StateImage& image = exchange_.image();
+    store_.begin({exchange_.memory().data(), image.bytes}, image.instance, within_);
+    keep_step(full_);
   }
-  // The worker may be copying still, though nobody wants that any more.
-  if (outcome_ != CheckpointProgress::kWriting && phase != Phase::kWanted) end(outcome_, now);
+  const CheckpointProgress progress = store_.poll(now);
+  if (progress != CheckpointProgress::kWriting) end(progress, now);
 }
 
 void Checkpointer::end(CheckpointProgress how, Nanos now) {
@@ -117,15 +110,10 @@ void Checkpointer::end(CheckpointProgress how, Nanos now) {
     counters_[CheckpointerCounter::kDone].add();
     counters_[CheckpointerCounter::kHeldInstance].set(raw(store_.held()));
     if (debt_ == Debt::kBeingPaid) set_debt(Debt::kNone);
-    if (still_ != 0) --still_;
     rest_until_ = now + kStillShare * stood_still;
     tell_at_ = now;
-  } else if (given_up) {
-    counters_[CheckpointerCounter::kGivenUp].add();
-    still_ = kStillCopies;
-    again_at_ = exchange_.still() ? now + kWriteAgain : now;
   } else {
-    counters_[CheckpointerCounter::kFailed].add();
+    counters_[given_up ? CheckpointerCounter::kGivenUp : CheckpointerCounter::kFailed].add();
     again_at_ = now + kWriteAgain;
   }
 }

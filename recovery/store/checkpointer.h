@@ -1,5 +1,5 @@
 // Keeps a replica's state on its disk, so that the order need not be kept for ever: when acceptors
-// ask for more there, as their logs fill, it has a copy made and written, part by part, and tells
+// ask for more there, as their logs fill, it has a copy made and written, and tells
 // them. Pure but for the copy; on the core of the network stage.
 //
 // Rules:
@@ -10,8 +10,8 @@
 // - How fast a copy is written follows how fast the log fills: the sooner acceptors ask again after
 //   the last one, the sooner the next has to be there. And it keeps step with the log: whole by
 //   the time another fifth of that is used. Two replicas that take turns then need three fifths.
-// - Execution goes on meanwhile. Where a command cannot bear that, the copy is given up, and the
-//   next ones are made while execution stands still: at most a fifth of the time.
+// - Execution pauses while the copy is made, but not while it is written. The pauses take at most a
+//   fifth of the time, unless the logs are nearly full.
 #pragma once
 
 #include "consensus/effects.h"
@@ -25,8 +25,8 @@ enum class CheckpointerCounter : std::uint8_t {
   kBegun,
   kDone,
   kFailed,
-  kGivenUp,       // by the worker
-  kParts,         // written
+  kGivenUp,       // by the engine
+  kParts,         // copies that the engine has made
   kHeldInstance,  // the last one whose outcome is on disk
   kOwed,          // 1: see Checkpointer::owed()
   kCount,
@@ -74,14 +74,13 @@ class Checkpointer {
   bool wanted_ = false;
   bool wants_copy_ = false;
   bool writing_ = false;
-  bool has_part_ = false;  // the store does
-  CheckpointProgress outcome_ = CheckpointProgress::kWriting;
-  std::uint32_t still_ = 0;       // so many more copies are made while execution stands still
+  bool has_copy_ = false;         // the store does
   bool gives_back_ = false;       // the memory of the last copy
   Nanos done_at_ = 0;             // the last one
   Nanos asked_at_ = 0;            // for the next
   std::uint32_t full_ = 0;        // percent of a log, the most since this copy was wanted
   std::uint32_t full_begun_ = 0;  // the same, when it was begun
+  Nanos within_ = 0;              // how long writing this copy may take
   Nanos again_at_ = 0;            // after a failure
   Nanos rest_until_ = 0;          // after the worker stood still
   Nanos tell_at_ = 0;

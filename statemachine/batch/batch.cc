@@ -2,13 +2,19 @@
 
 #include <iterator>
 
+#include "statemachine/batch/batch_index.h"
+
 namespace annulus::statemachine {
 
 bool parse_batch(std::span<const std::byte> bytes, std::span<Command> commands,
                  std::uint32_t& count) {
   if (bytes.size() < sizeof(BatchHeader)) return false;
   const auto& header = *reinterpret_cast<const BatchHeader*>(bytes.data());
-  if (header.version != kBatchVersion) return false;
+  if (BatchIndex index; find_index(bytes, index)) {
+    bytes = bytes.first(index.commands_end);
+  } else if (header.version != kBatchVersion) {
+    return false;
+  }
   const std::uint32_t expected = header.count;
   if (expected > kCommandsPerBatchMax || expected > commands.size()) return false;
   std::size_t at = sizeof(BatchHeader);

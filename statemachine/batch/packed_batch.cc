@@ -74,7 +74,8 @@ std::uint32_t BatchPacker::pack(std::span<std::byte> batch) {
                         .codec = static_cast<std::uint8_t>(codec_),
                         .zero = {},
                         .hash = dataplane::hash_bytes(commands)};
-  reinterpret_cast<BatchHeader*>(batch.data())->version = kPackedBatchVersion;
+  u16le& version = reinterpret_cast<BatchHeader*>(batch.data())->version;
+  version = version == kBatchVersion ? kPackedBatchVersion : kPackedIndexedBatchVersion;
   std::memcpy(commands.data(), &head, sizeof head);
   std::memcpy(commands.data() + sizeof head, packed_.get(), packed);
   return static_cast<std::uint32_t>(kHeads) + packed;
@@ -115,7 +116,8 @@ dataplane::Slice BatchUnpacker::unpack(std::span<const std::byte> batch) {
   }
   if (!good || dataplane::hash_bytes({commands, bytes}) != head.hash) return {};
   std::memcpy(whole.mutable_data(), batch.data(), sizeof(BatchHeader));
-  reinterpret_cast<BatchHeader*>(whole.mutable_data())->version = kBatchVersion;
+  u16le& version = reinterpret_cast<BatchHeader*>(whole.mutable_data())->version;
+  version = version == kPackedBatchVersion ? kBatchVersion : kIndexedBatchVersion;
   whole.truncate(static_cast<std::uint32_t>(sizeof(BatchHeader)) + bytes);
   return whole;
 }

@@ -8,7 +8,7 @@
 #include <span>
 
 #include "dataplane/buffer.h"
-#include "statemachine/batch.h"
+#include "statemachine/batch/batch_index.h"
 
 struct ZSTD_CCtx_s;
 struct ZSTD_DCtx_s;
@@ -17,9 +17,10 @@ namespace annulus::statemachine {
 
 enum class Codec : std::uint8_t { kNone = 0, kLz4 = 1, kZstd = 2 };
 
-/// A batch of this version has a PackedHead behind its header, and then all that would stand there
-/// otherwise, compressed.
-constexpr std::uint16_t kPackedBatchVersion = 2;
+/// A packed batch has the version after that of the batch that it was made from. A PackedHead
+/// follows its header, and then everything else of that batch, compressed.
+constexpr std::uint16_t kPackedBatchVersion = kBatchVersion + 1;
+constexpr std::uint16_t kPackedIndexedBatchVersion = kIndexedBatchVersion + 1;
 struct PackedHead {
   u32le bytes;  // of the commands; at most kUnpackedBytesMax
   std::uint8_t codec;
@@ -61,8 +62,9 @@ class BatchUnpacker {
   BatchUnpacker& operator=(const BatchUnpacker&) = delete;
 
   static bool packed(std::span<const std::byte> batch) {
-    return batch.size() >= sizeof(BatchHeader) &&
-           reinterpret_cast<const BatchHeader*>(batch.data())->version == kPackedBatchVersion;
+    if (batch.size() < sizeof(BatchHeader)) return false;
+    const std::uint16_t version = reinterpret_cast<const BatchHeader*>(batch.data())->version;
+    return version == kPackedBatchVersion || version == kPackedIndexedBatchVersion;
   }
   /// The batch as it was before it was packed. Empty: its codec is unknown, it has more than
   /// kUnpackedBytesMax, or is not what it says.

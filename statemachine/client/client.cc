@@ -68,6 +68,7 @@ Client::Impl::Impl(const ClientOptions& options, const consensus::Configuration&
                 configuration_, &transport),
       sessions_(options_.sessions_max, options_.session_window_max),
       assembly_(16),
+      indexer_(options_.routing),
       gathering_(gathers(options_) ? std::make_unique<Gathering>(*options_.map) : nullptr),
       reads_(options_.client_server || gathering_ != nullptr
                  ? nullptr
@@ -80,7 +81,7 @@ Client::Impl::Impl(const ClientOptions& options, const consensus::Configuration&
   CHECK(options_.value_bytes_max <= kBlockBytes && options_.buffer_bytes >= 4 * kBlockBytes);
   CHECK(options_.value_bytes_max <=
         consensus::kFragmentsMax * consensus::fragment_bytes(transport.frame_bytes_max()));
-  for (Batch& batch : batches_) batch.commands.resize(options_.batch_commands);
+  for (Batch& batch : batches_) batch.reserve(options_.batch_commands);
   completions_.reserve(kCommandsPerBatchMax);
 }
 
@@ -140,8 +141,10 @@ bool Client::Impl::begin_batch(std::size_t in_flight_max, Nanos now) {
 }
 
 bool Client::Impl::full(const Batch& batch, std::uint32_t used, std::uint32_t bytes) const {
-  return batch.count == options_.batch_commands || used + bytes > options_.value_bytes_max ||
-         used >= options_.batch_bytes;
+  const std::uint32_t index =
+      index_bytes(batch.count + 1, std::min(batch.count + 1, sessions_.size()));
+  return batch.count == options_.batch_commands ||
+         used + bytes + index > options_.value_bytes_max || used >= options_.batch_bytes;
 }
 
 /// Sees to it that the batch being filled has room for a command of `bytes`, header included.
@@ -163,6 +166,11 @@ Client::Impl::Pending* Client::Impl::append(Batch& batch, BlockArena& arena, std
   place += sizeof header;
   if (bytes != 0) std::memset(place + padded(bytes) - 8, 0, 8);
   body = {place, bytes};
+  if (batch.count == batch.commands.size()) {
+    batch.commands.emplace_back();
+    batch.offsets.emplace_back();
+  }
+  batch.offsets[batch.count] = used;
   used += command_bytes(bytes);
   ++batch.left;
   return &batch.commands[batch.count++];
@@ -252,6 +260,7 @@ void Client::Impl::propose_batch(Nanos now) {
       (proposer_.suspects(replier) && std::ranges::all_of(configuration_.learners, executes));
   *reinterpret_cast<BatchHeader*>(arena_.at()) =
       batch_header(batch.sequence, batch.count, mask, everybody ? kAnyReplica : replier);
+  used_ = indexer_.append_index({arena_.at(), options_.value_bytes_max}, used_);
   if (packer_ != nullptr) {
     const std::uint32_t whole = std::exchange(used_, packer_->pack({arena_.at(), used_}));
     counters_[ClientCounter::kBytesSaved].add(whole - used_);

@@ -13,6 +13,7 @@
 #include "consensus/port.h"
 #include "consensus/proposer.h"
 #include "consensus/reader.h"
+#include "statemachine/batch/batch_indexer.h"
 #include "statemachine/batch/block_arena.h"
 #include "statemachine/batch/packed_batch.h"
 #include "statemachine/client.h"
@@ -78,8 +79,13 @@ class Client::Impl {
     consensus::Instance from{};   // and what they must show at least
     consensus::Instance as_of{};  // of the last reply; 0: its replica does not tell
     dataplane::Slice bytes;
-    std::vector<Pending> commands;
+    std::vector<Pending> commands;       // It never outgrows what was reserved for it.
+    std::vector<std::uint32_t> offsets;  // of the commands, in the batch as it was filled
 
+    void reserve(std::uint32_t commands_max) {
+      commands.reserve(commands_max);
+      offsets.reserve(commands_max);
+    }
     void begin(std::uint64_t its_sequence) {
       sequence = its_sequence;
       count = left = 0;
@@ -181,7 +187,7 @@ class Client::Impl {
   void adopt(const consensus::Received& in, Nanos now);
   void on_reply(const consensus::Received& in, Nanos now);
   void take_stream(const consensus::Reply& message, std::span<const std::byte> stream, Nanos now);
-  /// Whether a write keeps a session from being taken for idle: see Worker::activity().
+  /// Whether a write keeps a session from being taken for idle: see Sequencer::activity_of().
   void note_activity(ClientSession& session, Nanos now) const {
     if (options_.map == nullptr && options_.partitions == consensus::kAllPartitions)
       session.last_write = now;
@@ -219,6 +225,7 @@ class Client::Impl {
   consensus::Effects effects_;
   ClientSessions sessions_;
   ReplyAssembly assembly_;
+  BatchIndexer indexer_;
   const std::unique_ptr<Gathering> gathering_;     // null: one replica answers
   const std::unique_ptr<ReadBatches> reads_;       // null: all are ordered
   const std::unique_ptr<BatchPacker> packer_;      // null: nothing is compressed

@@ -42,7 +42,7 @@ Client::Impl::ReadBatches::ReadBatches(const ClientOptions& options,
       arena(kBlocks, kBlockBytes),
       batches(Reader::kWindow),
       streams(std::max(options.streams, 1u)) {
-  for (Batch& batch : batches) batch.commands.resize(options.batch_commands);
+  for (Batch& batch : batches) batch.reserve(options.batch_commands);
 }
 
 bool Client::Impl::goes_by_index(std::uint8_t flags, std::uint32_t stream, Nanos now) const {
@@ -132,6 +132,7 @@ void Client::Impl::send_read_batch(Nanos now) {
   if (effects_.room() < Effects::kPerStepMax) port_.send(now, effects_);
   *reinterpret_cast<BatchHeader*>(reads.arena.at()) =
       batch_header(batch.sequence, batch.count, options_.partitions, kAnyReplica);
+  reads.used = indexer_.append_index({reads.arena.at(), options_.value_bytes_max}, reads.used);
   batch.bytes = reads.arena.commit(reads.used);
   counters_[ClientCounter::kCommands].add(batch.count);
   counters_[ClientCounter::kReadsByIndex].add(batch.stale ? 0 : batch.count);

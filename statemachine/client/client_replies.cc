@@ -167,10 +167,7 @@ void Client::Impl::gather(Batch& batch, const ReplyEntry& entry, std::span<const
                           std::uint8_t partitions, consensus::Instance as_of, Nanos now) {
   const std::uint32_t command = entry.command;
   Pending& pending = batch.commands[command];
-  const std::byte* at = batch.bytes.data() + sizeof(BatchHeader);
-  for (std::uint32_t i = 0; i < command; ++i) {
-    at += command_bytes(reinterpret_cast<const CommandHeader*>(at)->bytes);
-  }
+  const std::byte* const at = batch.bytes.data() + batch.offsets[command];
   const auto& header = *reinterpret_cast<const CommandHeader*>(at);
   const auto whole =
       gathering_->add({batch.sequence, command}, header.service, {at + sizeof header, header.bytes},

@@ -1,168 +1,198 @@
-// Execution mode `bitmap`: the parallelizer of "High Performance Recovery for Parallel State
-// Machine Replication" (ICDCS 2017), section IV, as printed. Each worker has a sequence of batches
-// (c_seq) and the union of their conflict bitmaps (c_map). A batch goes to the least loaded worker,
-// or to all whose bitmaps meet its own: they meet, and one executes it. A batch is a section here.
-//
-// The bitmaps tell keys apart. Classes would not do: two batches of 50 commands nearly always have
-// a class in common. But a class is in one worker's hands at a time (owned_service.h), so there is
-// a latch for each, which a worker holds for one command.
+// The execution mode `bitmap`: the scheduler of "High Performance Recovery for Parallel State
+// Machine Replication" (ICDCS 2017), section IV. Each worker has a sequence of batches (c_seq) and
+// the union of their conflict bitmaps (c_map). A batch goes to the least loaded worker, or to all
+// whose bitmaps overlap its own; these meet, and one executes it. The bitmaps tell keys apart, but
+// only one worker may touch a class at a time, so each command also takes a latch on its class.
 #include <array>
 #include <atomic>
 #include <bit>
 #include <mutex>
-#include <string>
 #include <utility>
 
 #include "dataplane/defect.h"
 #include "statemachine/execution/class_latches.h"
 #include "statemachine/execution/conflict_bitmap.h"
 #include "statemachine/execution/parallelizer.h"
+#include "statemachine/execution/task_source.h"
 
 namespace annulus::statemachine {
 namespace {
 
-struct Batch {
-  // Written by the first worker before others know of it.
-  Section* section = nullptr;
-  OwnedService* service = nullptr;
+/// Larger batches are cut into pieces of this size, since their bitmaps would nearly always
+/// overlap.
+constexpr std::uint32_t kBitmapBatchTasksMax = 64;
+constexpr std::uint32_t kBitmapBatchesMax = 32;
+
+struct BitmapBatch {
+  // The first worker writes these before it appends the batch to any sequence.
+  std::array<ScheduledTask, kBitmapBatchTasksMax> tasks;
+  std::uint32_t count = 0;
   ConflictBitmap bitmap;
   std::uint32_t workers = 0;  // that have it in their sequences
-  // Written by these.
+  // These workers write the rest.
   std::atomic<std::uint32_t> arrived{0};
   std::atomic<bool> executed{false};
   std::atomic<std::uint32_t> removed{0};
 };
 
-/// What a worker was given: the first worker appends, it removes. In mutual exclusion.
+/// The batches of one worker. The first worker appends, and that worker removes.
 class Sequence {
  public:
-  /// First worker only.
-  bool meets(const ConflictBitmap& bitmap) {
+  bool overlaps(const ConflictBitmap& bitmap) {
     const std::lock_guard lock(mutex_);
     return bitmap_.meets(bitmap);
   }
-  void append(Batch& batch) {
+  void append(BitmapBatch& batch) {
     const std::lock_guard lock(mutex_);
-    const std::uint32_t size = size_.load(std::memory_order_relaxed);
-    batches_[size] = &batch;
+    batches_[size()] = &batch;
     bitmap_ |= batch.bitmap;
-    size_.store(size + 1, std::memory_order_release);  // pairs with front's acquire
+    size_.store(size() + 1, std::memory_order_relaxed);
   }
-  /// Any: of batches.
+  /// Only a hint without the mutex.
   std::uint32_t size() const { return size_.load(std::memory_order_relaxed); }
 
-  /// Its worker only. Null: it is empty. No batch but this is touched without the mutex.
-  Batch* front() {
-    if (size_.load(std::memory_order_acquire) == 0) return nullptr;  // pairs with append's release
+  BitmapBatch* front() {
+    if (size() == 0) return nullptr;
     const std::lock_guard lock(mutex_);
     return batches_[0];
   }
   void remove_front() {
     const std::lock_guard lock(mutex_);
-    const std::uint32_t size = size_.load(std::memory_order_relaxed) - 1;
+    size_.store(size() - 1, std::memory_order_relaxed);
     bitmap_.clear();
-    for (std::uint32_t i = 0; i < size; ++i) {
+    for (std::uint32_t i = 0; i < size(); ++i) {
       batches_[i] = batches_[i + 1];
       bitmap_ |= batches_[i]->bitmap;
     }
-    size_.store(size, std::memory_order_relaxed);
   }
 
  private:
   std::mutex mutex_;
   std::atomic<std::uint32_t> size_{0};
-  std::array<Batch*, Section::kOpenMax> batches_{};  // c_seq
-  ConflictBitmap bitmap_;                            // c_map
+  std::array<BitmapBatch*, kBitmapBatchesMax> batches_{};
+  ConflictBitmap bitmap_;
 };
 
-class BitmapWorker final : public dataplane::Stage {
+class BitmapWorker {
  public:
-  BitmapWorker(std::uint32_t owner, ClassLatches& latches)
-      : owner_(owner), name_("worker" + std::to_string(owner + 1)), latches_(latches) {}
+  BitmapWorker(Executor& executor, ClassLatches& latches)
+      : executor_(executor), latches_(latches) {}
 
-  const char* name() const override { return name_.c_str(); }
   Sequence& sequence() { return sequence_; }
 
-  dataplane::PollResult poll(Nanos now, std::uint32_t budget) override {
+  dataplane::PollResult poll(Nanos now) {
     std::uint32_t work = 0;
-    while (work < budget) {
+    while (work < 4 * kBitmapBatchTasksMax && executor_.is_ready()) {
       if (batch_ == nullptr) batch_ = sequence_.front();
-      if (batch_ == nullptr) return {work, kNever};
-      if (!go_on(*batch_, work)) break;
+      if (batch_ == nullptr || !advance(*batch_, work)) break;
       sequence_.remove_front();
-      arrived_ = executes_ = false;
-      next_ = 0;
-      // Pairs with the first worker's acquire: the state, the replies and the batch are its again.
+      has_arrived_ = executes_ = false;
+      next_task_ = 0;
+      ++work;
+      // Pairs with BitmapParallelizer::schedule(), which may then use the batch again.
       std::exchange(batch_, nullptr)->removed.fetch_add(1, std::memory_order_release);
     }
-    return {work, now};
+    return {work, executor_.send() && sequence_.size() == 0 ? kNever : now};
   }
 
  private:
-  /// False: it has to wait for others. The last worker to come to a batch executes it.
-  bool go_on(Batch& batch, std::uint32_t& work) {
-    if (!arrived_) {
-      arrived_ = true;
-      // Both ways: what all of them executed before is seen by the one that executes this.
+  /// The last worker to arrive at a batch executes it. Returns false if it has to wait for others.
+  bool advance(BitmapBatch& batch, std::uint32_t& work) {
+    if (!std::exchange(has_arrived_, true)) {
+      // The executing worker sees what all the others did before they arrived.
       const std::uint32_t others = batch.arrived.fetch_add(1, std::memory_order_acq_rel);
       executes_ = DEFECT(kRendezvousNotAwaited) ? others == 0 : others + 1 == batch.workers;
     }
     if (!executes_) return batch.executed.load(std::memory_order_acquire);  // pairs with the store
-    for (; next_ < batch.section->count(); ++next_, ++work) {
-      const Route& route = batch.section->route(next_);
-      if (!latches_.try_take(route)) return false;
-      batch.section->run(*batch.service, next_).execute(owner_);
-      latches_.give_back(route);
+    executor_.select(*batch.tasks[0].descriptor);
+    for (; next_task_ < batch.count; ++next_task_, ++work) {
+      const ScheduledTask& scheduled = batch.tasks[next_task_];
+      const KeyClasses classes{raw(scheduled.first), raw(scheduled.last)};
+      if (!latches_.try_take(classes)) return false;
+      executor_.add(scheduled.task);
+      executor_.flush();
+      latches_.give_back(classes);
     }
-    batch.executed.store(true, std::memory_order_release);  // pairs with the load above
+    batch.executed.store(true, std::memory_order_release);
     return true;
   }
 
-  const std::uint32_t owner_;
-  const std::string name_;
+  Executor& executor_;
   ClassLatches& latches_;
   Sequence sequence_;
-  Batch* batch_ = nullptr;  // the first of the sequence, once it was looked at
-  bool arrived_ = false;
+  BitmapBatch* batch_ = nullptr;  // the first of the sequence, once it has been looked at
+  bool has_arrived_ = false;
   bool executes_ = false;
-  std::uint32_t next_ = 0;  // command
+  std::uint32_t next_task_ = 0;
 };
 
 class BitmapParallelizer final : public Parallelizer {
  public:
-  explicit BitmapParallelizer(const ParallelizerOptions& options) {
-    CHECK(options.workers > 1);
-    for (std::uint32_t i = 1; i < options.workers; ++i) {
-      workers_.push_back(std::make_unique<BitmapWorker>(i, latches_));
+  explicit BitmapParallelizer(const ParallelizerSetting& setting)
+      : first_executor_(*setting.executors[0]),
+        services_(setting.context.services),
+        source_(setting.context, first_executor_) {
+    for (const auto& executor : setting.executors.subspan(1)) {
+      workers_.push_back(std::make_unique<BitmapWorker>(*executor, latches_));
     }
   }
 
-  std::vector<dataplane::Stage*> executors() override {
-    std::vector<dataplane::Stage*> stages;
-    for (const auto& worker : workers_) stages.push_back(worker.get());
-    return stages;
+  dataplane::PollResult poll(std::uint32_t worker, Nanos now) override {
+    return worker == 0 ? schedule(now) : workers_[worker - 1]->poll(now);
+  }
+  std::uint64_t finished() const override { return source_.finished(); }
+
+ private:
+  dataplane::PollResult schedule(Nanos now) {
+    const std::uint64_t before = source_.finished() + first_ + end_;
+    for (; first_ != end_; ++first_) {
+      const BitmapBatch& oldest = batches_[first_ % kBitmapBatchesMax];
+      if (oldest.removed.load(std::memory_order_acquire) != oldest.workers) break;
+      source_.on_executed(*oldest.tasks[0].descriptor, oldest.count);
+    }
+    while (end_ - first_ < kBitmapBatchesMax && fill(batches_[end_ % kBitmapBatchesMax])) {
+      assign(batches_[end_++ % kBitmapBatchesMax]);
+    }
+    const auto work = static_cast<std::uint32_t>(source_.finished() + first_ + end_ - before);
+    return {work, source_.end_turn() ? kNever : now};
   }
 
-  void execute(Section& section, Domain& domain, std::span<const Command> commands) override {
-    Batch& batch = batches_[section.slot()];
-    batch.section = &section;
-    batch.service = domain.service;
+  bool fill(BitmapBatch& batch) {
+    if (!source_.next(batch.tasks[0])) return false;
     batch.bitmap.clear();
-    section.line_up_singly(commands);
-    const std::uint32_t classes = domain.service->key_classes();
-    for (std::uint32_t i = 0; i < section.count(); ++i) {
-      footprint_.clear();
-      domain.service->footprint(commands[section.plan(i).command].body, footprint_);
-      batch.bitmap.add(section.route(i), footprint_, classes);
+    batch.count = 0;
+    do {
+      add_conflicts(batch.tasks[batch.count++], batch.bitmap);
+    } while (batch.count < kBitmapBatchTasksMax &&
+             source_.next_of_same_descriptor(batch.tasks[batch.count]));
+    return true;
+  }
+
+  /// Only a plain command of a service with classes conflicts by key. Others take whole classes.
+  void add_conflicts(const ScheduledTask& scheduled, ConflictBitmap& bitmap) {
+    const std::uint8_t id = service_of(scheduled.first);
+    if (id != service_of(scheduled.last)) return bitmap.set_all();
+    Service* const service = id < services_.size() ? services_[id] : nullptr;
+    const bool has_classes = service != nullptr && service->owned() != nullptr;
+    const Task& task = scheduled.task;
+    footprint_.clear();
+    if (has_classes && task.shared == nullptr && task.header != nullptr &&
+        task.header->service == id) {
+      service->footprint(task.command().body, footprint_);
     }
+    bitmap.add({key_class_of(scheduled.first), key_class_of(scheduled.last)}, footprint_,
+               has_classes ? service->key_classes() : 1);
+  }
+
+  void assign(BitmapBatch& batch) {
     std::uint64_t chosen = 0;  // a bit for each worker
-    std::size_t least = 0;
+    std::size_t least_loaded = 0;
     for (std::size_t i = 0; i < workers_.size(); ++i) {
       Sequence& sequence = workers_[i]->sequence();
-      if (sequence.meets(batch.bitmap)) chosen |= std::uint64_t{1} << i;
-      if (sequence.size() < workers_[least]->sequence().size()) least = i;
+      if (sequence.overlaps(batch.bitmap)) chosen |= std::uint64_t{1} << i;
+      if (sequence.size() < workers_[least_loaded]->sequence().size()) least_loaded = i;
     }
-    if (chosen == 0) chosen = std::uint64_t{1} << least;
+    if (chosen == 0) chosen = std::uint64_t{1} << least_loaded;
     batch.workers = static_cast<std::uint32_t>(std::popcount(chosen));
     batch.arrived.store(0, std::memory_order_relaxed);
     batch.executed.store(false, std::memory_order_relaxed);
@@ -170,25 +200,24 @@ class BitmapParallelizer final : public Parallelizer {
     for (; chosen != 0; chosen &= chosen - 1) {
       workers_[static_cast<std::size_t>(std::countr_zero(chosen))]->sequence().append(batch);
     }
-    ++runs_;
+    first_executor_.counters()[WorkerCounter::kSectionRuns].add();
   }
 
-  bool executed(const Section& section) override {
-    const Batch& batch = batches_[section.slot()];
-    return batch.removed.load(std::memory_order_acquire) == batch.workers;  // pairs with poll's
-  }
-
- private:
+  Executor& first_executor_;
+  const std::vector<Service*>& services_;
+  TaskSource source_;
   ClassLatches latches_;
-  std::vector<std::unique_ptr<BitmapWorker>> workers_;
-  std::array<Batch, Section::kOpenMax> batches_;
+  std::vector<std::unique_ptr<BitmapWorker>> workers_;  // all but the first
+  std::array<BitmapBatch, kBitmapBatchesMax> batches_;  // a ring
+  std::uint64_t first_ = 0;
+  std::uint64_t end_ = 0;
   Footprint footprint_;
 };
 
 }  // namespace
 
-std::unique_ptr<Parallelizer> make_bitmap_parallelizer(const ParallelizerOptions& options) {
-  return std::make_unique<BitmapParallelizer>(options);
+std::unique_ptr<Parallelizer> make_bitmap_parallelizer(const ParallelizerSetting& setting) {
+  return std::make_unique<BitmapParallelizer>(setting);
 }
 
 }  // namespace annulus::statemachine

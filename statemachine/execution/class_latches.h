@@ -13,18 +13,18 @@ namespace annulus::statemachine {
 
 class ClassLatches {
  public:
-  /// All that the route touches, or nothing.
-  bool try_take(const Route& route) {
-    const std::uint32_t count = count_of(route);
+  /// Takes the latches of all classes, or of none.
+  bool try_take(const KeyClasses& classes) {
+    const std::uint32_t count = count_of(classes);
     for (std::uint32_t i = 0; i < count; ++i) {
       // Pairs with give_back's release: what the last holder did to the class is seen.
-      if (!latch(route, i).exchange(true, std::memory_order_acquire)) continue;
-      give_back(route, i);
+      if (!latch(classes, i).exchange(true, std::memory_order_acquire)) continue;
+      give_back(classes, i);
       return false;
     }
     return true;
   }
-  void give_back(const Route& route) { give_back(route, count_of(route)); }
+  void give_back(const KeyClasses& classes) { give_back(classes, count_of(classes)); }
 
  private:
   /// Classes that are so far apart share one, as do those of several services.
@@ -33,15 +33,15 @@ class ClassLatches {
     std::atomic<bool> taken{false};
   };
 
-  static std::uint32_t count_of(const Route& route) {
-    return std::min(route.last_class - route.first_class, kLatches - 1) + 1;
+  static std::uint32_t count_of(const KeyClasses& classes) {
+    return std::min(classes.last - classes.first, kLatches - 1) + 1;
   }
-  std::atomic<bool>& latch(const Route& route, std::uint32_t i) {
-    return latches_[(route.first_class + i) % kLatches].taken;
+  std::atomic<bool>& latch(const KeyClasses& classes, std::uint32_t i) {
+    return latches_[(classes.first + i) % kLatches].taken;
   }
-  void give_back(const Route& route, std::uint32_t count) {
+  void give_back(const KeyClasses& classes, std::uint32_t count) {
     for (std::uint32_t i = 0; i < count; ++i) {
-      latch(route, i).store(false, std::memory_order_release);  // pairs with try_take's acquire
+      latch(classes, i).store(false, std::memory_order_release);  // pairs with try_take's acquire
     }
   }
 

@@ -18,17 +18,18 @@ class ConflictBitmap {
   /// Each of the `classes` has its own stretch of bits (or neighbours share one): a command for a
   /// single position sets one of them, chosen by hash, and one for more sets all of all its
   /// classes. So a range meets what lies in it.
-  void add(const Route& route, const Footprint& footprint, std::uint32_t classes) {
+  void add(const KeyClasses& touched, const Footprint& footprint, std::uint32_t classes) {
     const auto accesses = footprint.accesses();
-    const std::uint32_t begin = first_bit(route.first_class, classes);
-    const std::uint32_t end = std::max(first_bit(route.last_class + std::uint64_t{1}, classes),
-                                       first_bit(route.last_class, classes) + 1);
+    const std::uint32_t begin = first_bit(touched.first, classes);
+    const std::uint32_t end = std::max(first_bit(touched.last + std::uint64_t{1}, classes),
+                                       first_bit(touched.last, classes) + 1);
     if (accesses.size() != 1 || accesses[0].first != accesses[0].last) return set(begin, end);
     constexpr std::uint64_t kOdd = 0x9e3779b97f4a7c15ull;
     const std::uint64_t hash = accesses[0].first * kOdd >> 32;
     const auto bit = begin + static_cast<std::uint32_t>(hash * (end - begin) >> 32);
     words_[bit / 64] |= std::uint64_t{1} << bit % 64;
   }
+  void set_all() { words_.fill(~std::uint64_t{0}); }
   void clear() { words_.fill(0); }
 
   ConflictBitmap& operator|=(const ConflictBitmap& other) {

@@ -36,17 +36,11 @@ std::uint64_t between(PartitionMask partitions) { return raw(partitions) & raw(p
 
 }  // namespace
 
-Division::Division(std::uint32_t partitions, std::vector<PartitionStarts> starts,
-                   std::vector<Service*>& services, SessionTable& sessions,
-                   consensus::PartitionBoard& board)
-    : all_(first_partitions(partitions)),
-      starts_(std::move(starts)),
-      executing_(services),
-      services_(services),
-      sessions_(sessions),
-      board_(board) {
-  CHECK(partitions <= kPartitionsMax && starts_.size() == services_.size());
-  for (Service* const service : services_) {
+Division::Division(ExecutionContext& context, consensus::PartitionBoard& board)
+    : context_(context), board_(board) {
+  CHECK(context.options.partitions <= kPartitionsMax &&
+        context.options.starts.size() == context.services.size());
+  for (Service* const service : context.services) {
     refusing_.push_back(service == nullptr ? nullptr : std::make_unique<Elsewhere>(*service));
   }
   follow_state();
@@ -84,25 +78,28 @@ void Division::divide(const Command& command, consensus::Instance instance) {
     const std::uint64_t below = raw(first_partitions(std::countr_zero(left)));
     side &= (own & below) != 0 ? below : ~below;
   }
-  sessions_.narrow(held_, {PartitionMask{side}, instance});
+  context_.state.held = {PartitionMask{side}, instance};
   follow_state();
 }
 
 void Division::follow_state() {
-  const SessionTable::Held held = sessions_.held();
-  held_ = PartitionMask{raw(held.partitions) & raw(all_)};
-  board_.hold({held_, held.since});
-  for (std::size_t id = 0; id < services_.size(); ++id) {
-    Service* const service = executing_[id] = services_[id];
+  held_ = context_.held_partitions();
+  board_.hold({held_, context_.state.held.since});
+  for (std::size_t id = 0; id < context_.services.size(); ++id) {
+    Service* const service = context_.executing[id] = context_.services[id];
     if (service == nullptr) continue;
-    KeyClasses classes = classes_of(starts_[id], service->key_classes(), held_);
+    KeyClasses classes = classes_of(context_.options.starts[id], service->key_classes(), held_);
     if (DEFECT(kRangeHeldTwice)) classes.first = 0;
     if (DEFECT(kRangeHeldByNobody)) classes.first += classes.first / 4;
     const bool divided = service->owned() != nullptr && service->owned()->hold(classes);
+    if (service->owned() != nullptr) {
+      const KeyClasses all{0, service->key_classes() - 1};
+      context_.ownership.share(static_cast<std::uint8_t>(id), divided ? classes : all);
+    }
     if (divided || intersects(held_, first_partitions(1))) continue;
     service->segments().clear();
     CHECK(service->on_segments_installed().ok());
-    executing_[id] = refusing_[id].get();
+    context_.executing[id] = refusing_[id].get();
   }
 }
 

@@ -1,28 +1,24 @@
 // What a replica holds of a divided state. That is part of the state: an empty one is of all
 // partitions, and becomes one of fewer by an ordered command, which replicas propose when the
 // members have a border within what they hold (consensus/partitions.h). So whoever executes the
-// order, from wherever on, lets go of the same keys at the same instance. Part of the worker.
+// order, from wherever on, lets go of the same keys at the same instance.
 #pragma once
 
 #include <cstdint>
 #include <memory>
 #include <vector>
 
+#include "statemachine/execution/execution_context.h"
 #include "statemachine/execution/own_value.h"
-#include "statemachine/partition_map.h"
-#include "statemachine/session_table.h"
 
 namespace annulus::statemachine {
 
 class Division {
  public:
-  /// `starts` and `services` are by id. Where others come to hold a service that cannot be divided,
-  /// it puts one in its place that refuses all commands.
-  Division(std::uint32_t partitions, std::vector<PartitionStarts> starts,
-           std::vector<Service*>& services, SessionTable& sessions,
-           consensus::PartitionBoard& board);
+  /// It keeps the context's services, ownership and held partitions in step. A service that cannot
+  /// be divided and that other replicas hold is replaced by one that refuses all commands.
+  Division(ExecutionContext& context, consensus::PartitionBoard& board);
 
-  consensus::PartitionMask held() const { return held_; }
   /// Proposes to divide the state, if that is due.
   void poll(OwnValue& proposal, Nanos now) const;
 
@@ -39,12 +35,8 @@ class Division {
  private:
   std::uint64_t borders_within(const Command& command) const;
 
-  const consensus::PartitionMask all_;
-  const std::vector<PartitionStarts> starts_;
-  std::vector<Service*>& executing_;
-  const std::vector<Service*> services_;
-  std::vector<std::unique_ptr<Service>> refusing_;  // in place of these
-  SessionTable& sessions_;
+  ExecutionContext& context_;
+  std::vector<std::unique_ptr<Service>> refusing_;  // by service
   consensus::PartitionBoard& board_;
   consensus::PartitionMask held_{};
 };

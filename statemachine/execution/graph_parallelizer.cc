@@ -1,159 +1,157 @@
-// Execution mode `graph`: the dependency graph of CBASE (Kotla and Dahlin, DSN 2004). Each command
-// is compared with all that are not executed yet, and runs on any worker once those that it
-// conflicts with have. The first worker keeps the graph, and executes nothing itself.
-//
-// Commands conflict if they touch a common key class, reads included: a class is in one worker's
-// hands at a time (owned_service.h). Finer conflicts would need a lock for each class, and gain
-// nothing: of a few hundred commands in the graph, hardly any wait for one of their class alone.
+// The execution mode `graph`: the dependency graph of CBASE (Kotla and Dahlin, DSN 2004). The first
+// worker compares each command with all that are not executed yet, and gives it to any other worker
+// once those that it conflicts with are. Commands conflict if they touch a common key class, reads
+// included, because only one worker may touch a class at a time.
 #include <array>
+#include <atomic>
 #include <bit>
 
 #include "dataplane/defect.h"
 #include "statemachine/execution/parallelizer.h"
+#include "statemachine/execution/task_source.h"
 
 namespace annulus::statemachine {
 namespace {
 
-static_assert(Section::kCommandsMax == 64);  // bits of a word
+constexpr std::uint32_t kVerticesMax = 256;
+/// A worker has so many commands at a time, so that the next is there when it is done with one.
+constexpr std::uint32_t kAssignedMax = 8;
 
-/// A command by its section's slot and its place in there.
-enum class Vertex : std::uint16_t {};
-constexpr std::uint32_t kVerticesMax = Section::kOpenMax * Section::kCommandsMax;
-constexpr Vertex vertex_of(std::uint32_t slot, std::uint32_t i) {
-  return Vertex{static_cast<std::uint16_t>(slot * Section::kCommandsMax + i)};
-}
-constexpr std::uint32_t slot_of(Vertex vertex) {
-  return static_cast<std::uint32_t>(vertex) / Section::kCommandsMax;
-}
-constexpr std::uint64_t bit_of(Vertex vertex) {
-  return std::uint64_t{1} << static_cast<std::uint32_t>(vertex) % Section::kCommandsMax;
-}
-
-class GraphParallelizer final : public Parallelizer {
+class VertexSet {
  public:
-  explicit GraphParallelizer(const ParallelizerOptions& options) {
-    CHECK(options.workers > 1);
-    for (std::uint32_t i = 1; i < options.workers; ++i) {
-      hands_.push_back({std::make_unique<Executor>(i, kInHandMax)});
-    }
-  }
-
-  std::vector<dataplane::Stage*> executors() override {
-    std::vector<dataplane::Stage*> stages;
-    for (const Hand& hand : hands_) stages.push_back(hand.executor.get());
-    return stages;
-  }
-
-  void execute(Section& section, Domain& domain, std::span<const Command> batch) override {
-    const std::uint32_t slot = section.slot();
-    section.line_up_singly(batch);
-    for (std::uint32_t i = 0; i < section.count(); ++i) {
-      const Route& route = section.route(i);
-      const Vertex vertex = vertex_of(slot, i);
-      Node& node = nodes_[static_cast<std::size_t>(vertex)];
-      node.service = domain.service;
-      node.first_class = route.first_class;
-      node.last_class = route.last_class;
-      node.run = section.run(*domain.service, i);
-      insert(vertex, node);
-    }
-    hand_out();
-  }
-
-  bool executed(const Section& section) override {
-    for (Hand& hand : hands_) {
-      for (; hand.removed < hand.given && hand.executor->done(hand.removed + 1); ++hand.removed) {
-        remove(hand.vertices[hand.removed % kInHandMax]);
+  void insert(std::uint32_t vertex) { words_[vertex / 64] |= std::uint64_t{1} << vertex % 64; }
+  void erase(std::uint32_t vertex) { words_[vertex / 64] &= ~(std::uint64_t{1} << vertex % 64); }
+  template <typename Visit>
+  void for_each(Visit&& visit) const {
+    for (std::uint32_t word = 0; word < words_.size(); ++word) {
+      for (std::uint64_t left = words_[word]; left != 0; left &= left - 1) {
+        visit(word * 64 + static_cast<std::uint32_t>(std::countr_zero(left)));
       }
     }
-    hand_out();
-    return pending_[section.slot()] == 0;
   }
 
  private:
-  /// Commands that a worker has at a time: the next is there when it is done with one.
-  static constexpr std::uint32_t kInHandMax = 8;
+  std::array<std::uint64_t, kVerticesMax / 64> words_{};
+};
 
-  struct Node {
-    const OwnedService* service;
-    std::uint32_t first_class;
-    std::uint32_t last_class;
-    std::uint32_t awaited;  // earlier ones that it conflicts with, and that are not executed
-    OwnedRun run;
-    std::array<std::uint64_t, Section::kOpenMax> followers{};  // by slot: a bit for each
-  };
-  struct Hand {
-    std::unique_ptr<Executor> executor;
-    std::uint64_t given = 0;
-    std::uint64_t removed = 0;
-    std::array<Vertex, kInHandMax> vertices{};
-  };
+struct Vertex {
+  ScheduledTask scheduled;
+  std::uint32_t awaited = 0;  // earlier commands that it conflicts with
+  VertexSet followers;
+};
 
-  static bool conflict(const Node& a, const Node& b) {
-    return a.service == b.service && a.first_class <= b.last_class && b.first_class <= a.last_class;
+/// The vertices that one worker was given, in a ring.
+struct Assignments {
+  std::array<std::uint32_t, kAssignedMax> vertices{};
+  std::uint64_t removed = 0;  // from the graph
+  // Each is stored with release by one side, and loaded with acquire by the other.
+  alignas(64) std::atomic<std::uint64_t> assigned{0};
+  alignas(64) std::atomic<std::uint64_t> executed{0};
+};
+
+class GraphParallelizer final : public Parallelizer {
+ public:
+  explicit GraphParallelizer(const ParallelizerSetting& setting)
+      : executors_(setting.executors),
+        source_(setting.context, *executors_[0]),
+        assignments_(executors_.size() - 1) {
+    for (std::uint32_t vertex = 0; vertex < kVerticesMax; ++vertex) free_.push_back(vertex);
   }
 
-  void insert(Vertex vertex, Node& node) {
-    const std::uint32_t slot = slot_of(vertex);
-    node.awaited = 0;
-    for (std::uint32_t other_slot = 0; other_slot < Section::kOpenMax; ++other_slot) {
-      if (DEFECT(kGraphEdgeForgotten) && other_slot != slot) continue;
-      for (std::uint64_t left = pending_[other_slot]; left != 0; left &= left - 1) {
-        const Vertex other =
-            vertex_of(other_slot, static_cast<std::uint32_t>(std::countr_zero(left)));
-        Node& earlier = nodes_[static_cast<std::size_t>(other)];
-        if (!conflict(earlier, node)) continue;
-        earlier.followers[slot] |= bit_of(vertex);
-        ++node.awaited;
-      }
+  dataplane::PollResult poll(std::uint32_t worker, Nanos now) override {
+    return worker == 0 ? schedule(now) : work(worker, now);
+  }
+  std::uint64_t finished() const override { return source_.finished(); }
+
+ private:
+  dataplane::PollResult schedule(Nanos now) {
+    const std::uint64_t finished_before = source_.finished();
+    std::uint32_t work = 0;
+    for (Assignments& its : assignments_) {
+      const std::uint64_t executed = its.executed.load(std::memory_order_acquire);
+      for (; its.removed < executed; ++work) remove(its.vertices[its.removed++ % kAssignedMax]);
     }
-    pending_[slot] |= bit_of(vertex);
-    if (node.awaited == 0) ready_[ready_next_++ % kVerticesMax] = vertex;
+    for (; !free_.empty() && source_.next(vertices_[free_.back()].scheduled); ++work) {
+      insert(free_.back());
+      free_.pop_back();
+    }
+    assign_ready();
+    work += static_cast<std::uint32_t>(source_.finished() - finished_before);
+    return {work, source_.end_turn() ? kNever : now};
   }
 
-  void remove(Vertex vertex) {
-    pending_[slot_of(vertex)] &= ~bit_of(vertex);
-    auto& followers = nodes_[static_cast<std::size_t>(vertex)].followers;
-    for (std::uint32_t slot = 0; slot < Section::kOpenMax; ++slot) {
-      for (; followers[slot] != 0; followers[slot] &= followers[slot] - 1) {
-        const Vertex follower =
-            vertex_of(slot, static_cast<std::uint32_t>(std::countr_zero(followers[slot])));
-        if (--nodes_[static_cast<std::size_t>(follower)].awaited != 0) continue;
-        ready_[ready_next_++ % kVerticesMax] = follower;
+  void insert(std::uint32_t number) {
+    Vertex& vertex = vertices_[number];
+    vertex.followers = {};
+    pending_.for_each([&](std::uint32_t other) {
+      Vertex& earlier = vertices_[other];
+      if (!earlier.scheduled.conflicts_with(vertex.scheduled)) return;
+      if (DEFECT(kGraphEdgeForgotten) &&
+          earlier.scheduled.descriptor != vertex.scheduled.descriptor) {
+        return;
       }
+      earlier.followers.insert(number);
+      ++vertex.awaited;
+    });
+    pending_.insert(number);
+    if (vertex.awaited == 0) ready_[ready_end_++ % kVerticesMax] = number;
+  }
+
+  void remove(std::uint32_t number) {
+    pending_.erase(number);
+    vertices_[number].followers.for_each([this](std::uint32_t follower) {
+      if (--vertices_[follower].awaited == 0) ready_[ready_end_++ % kVerticesMax] = follower;
+    });
+    source_.on_executed(*vertices_[number].scheduled.descriptor);
+    free_.push_back(number);
+  }
+
+  /// Deals the ready commands to the workers in turn, as long as any has room.
+  void assign_ready() {
+    for (std::size_t full = 0; ready_first_ != ready_end_ && full < assignments_.size();) {
+      Assignments& its = assignments_[turn_++ % assignments_.size()];
+      const std::uint64_t assigned = its.assigned.load(std::memory_order_relaxed);
+      full = assigned - its.removed == kAssignedMax ? full + 1 : 0;
+      if (full != 0) continue;
+      its.vertices[assigned % kAssignedMax] = ready_[ready_first_++ % kVerticesMax];
+      its.assigned.store(assigned + 1, std::memory_order_release);
+      executors_[0]->counters()[WorkerCounter::kSectionRuns].add();
     }
   }
 
-  /// To the workers in turn, as long as any has room.
-  void hand_out() {
-    for (std::uint32_t full = 0; ready_first_ != ready_next_ && full < hands_.size();) {
-      Hand& hand = hands_[turn_];
-      turn_ = turn_ + 1 == hands_.size() ? 0 : turn_ + 1;
-      if (hand.given - hand.removed == kInHandMax) {
-        ++full;
-        continue;
-      }
-      full = 0;
-      const Vertex vertex = ready_[ready_first_++ % kVerticesMax];
-      hand.vertices[hand.given++ % kInHandMax] = vertex;
-      hand.executor->hand_over(nodes_[static_cast<std::size_t>(vertex)].run);
-      ++runs_;
+  dataplane::PollResult work(std::uint32_t worker, Nanos now) {
+    Assignments& its = assignments_[worker - 1];
+    Executor& executor = *executors_[worker];
+    std::uint64_t executed = its.executed.load(std::memory_order_relaxed);
+    std::uint32_t work = 0;
+    for (; work < kVerticesMax && executed < its.assigned.load(std::memory_order_acquire) &&
+           executor.is_ready();
+         ++work) {
+      const ScheduledTask& scheduled = vertices_[its.vertices[executed % kAssignedMax]].scheduled;
+      executor.select(*scheduled.descriptor);
+      executor.add(scheduled.task);
+      executor.flush();
+      its.executed.store(++executed, std::memory_order_release);
     }
+    return {work, executor.send() ? kNever : now};
   }
 
-  std::vector<Hand> hands_;
-  std::uint32_t turn_ = 0;  // whose it is to get a command
-  std::array<Node, kVerticesMax> nodes_{};
-  std::array<std::uint64_t, Section::kOpenMax> pending_{};  // by slot: a bit for each not executed
-  std::array<Vertex, kVerticesMax> ready_;  // a queue of those that wait for no other
+  const std::span<const std::unique_ptr<Executor>> executors_;
+  TaskSource source_;
+  std::vector<Assignments> assignments_;  // of all workers but the first
+  std::uint64_t turn_ = 0;
+  std::array<Vertex, kVerticesMax> vertices_;
+  std::vector<std::uint32_t> free_;
+  VertexSet pending_;
+  std::array<std::uint32_t, kVerticesMax> ready_{};  // a queue of those that wait for no other
   std::uint64_t ready_first_ = 0;
-  std::uint64_t ready_next_ = 0;
+  std::uint64_t ready_end_ = 0;
 };
 
 }  // namespace
 
-std::unique_ptr<Parallelizer> make_graph_parallelizer(const ParallelizerOptions& options) {
-  return std::make_unique<GraphParallelizer>(options);
+std::unique_ptr<Parallelizer> make_graph_parallelizer(const ParallelizerSetting& setting) {
+  return std::make_unique<GraphParallelizer>(setting);
 }
 
 }  // namespace annulus::statemachine

@@ -1,5 +1,5 @@
 // A value that a replica proposes itself, of the engine's commands. One is undecided at a time, and
-// repeated until it is delivered. Part of the worker.
+// repeated until it is delivered. The sequencer's core owns it.
 #pragma once
 
 #include <cstdint>

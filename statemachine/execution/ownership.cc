@@ -1,56 +1,130 @@
 #include "statemachine/execution/ownership.h"
 
 #include <algorithm>
-#include <numeric>
-
-#include "dataplane/result.h"
 
 namespace annulus::statemachine {
-
 namespace {
-/// What a command weighs. A class that none came for weighs one, so that these are spread, too.
-constexpr std::uint64_t kCommandWeight = 64;
-/// Moving less than this part of the load is not worth the wait for all workers.
-constexpr std::uint64_t kLeastMoved = 32;
+
+constexpr std::uint32_t kSamplesPerBatch = 4;
+/// A class without samples weighs 1, so that such classes are spread too.
+constexpr std::uint64_t kSampleWeight = 64;
+/// A move makes all workers wait, and samples are noisy. The busiest one must shed a fifth.
+constexpr std::uint64_t kShareLeftAfterMovePercent = 80;
+
+std::uint64_t load_weight(std::uint32_t samples) { return 1 + kSampleWeight * samples; }
+
 }  // namespace
 
-Ownership::Ownership(std::uint32_t key_classes, std::uint32_t workers)
-    : owners_(key_classes), planned_(key_classes), load_(key_classes) {
-  CHECK(key_classes > 0 && workers > 0 && workers <= 256);
-  for (std::uint32_t i = 0; i < key_classes; ++i) {
-    owners_[i] = static_cast<std::uint8_t>(std::uint64_t{i} * workers / key_classes);
+Ownership::Ownership(std::uint32_t workers, std::size_t services)
+    : workers_(workers), services_(std::max<std::size_t>(services, 1)) {
+  for (Shares& shares : services_) {
+    shares.borders.assign(workers + 1, kClassesMax);
+    shares.borders[0] = 0;
+    shares.planned = shares.borders;
   }
 }
 
-KeyClasses Ownership::classes_of(std::uint32_t owner) const {
-  const auto [begin, end] =
-      std::equal_range(owners_.begin(), owners_.end(), static_cast<std::uint8_t>(owner));
-  const auto first = static_cast<std::uint32_t>(begin - owners_.begin());
-  const auto count = static_cast<std::uint32_t>(end - begin);
-  return count == 0 ? KeyClasses{1, 0} : KeyClasses{first, first + count - 1};
+void Ownership::share(std::uint8_t service, const KeyClasses& held) {
+  Shares& shares = services_[service];
+  if (held.first > held.last) return;
+  shares.held = held;
+  shares.load.assign(held.last - held.first + 1, 0);
+  shares.samples = 0;
+  shares.borders = shares.planned = even_borders(shares);
+  ++version_;
 }
 
-bool Ownership::plan(std::span<const std::uint32_t> shares) {
-  const std::uint64_t whole = std::accumulate(shares.begin(), shares.end(), std::uint64_t{0});
-  const std::uint64_t load =
-      load_.size() + kCommandWeight * std::accumulate(load_.begin(), load_.end(), std::uint64_t{0});
-  std::uint32_t owner = 0;
-  std::uint64_t shared = shares[0];  // up to and with the owner
-  std::uint64_t before = 0;          // load of the classes passed
-  std::uint64_t moved = 0;
-  for (std::size_t i = 0; i < load_.size(); ++i) {
-    const std::uint64_t weight = 1 + kCommandWeight * load_[i];
-    // Where the class's middle lies decides, so that a class that is most of the load has a worker
-    // for itself.
-    while (owner + 1 < shares.size() && (before + weight / 2) * whole >= shared * load) {
-      shared += shares[++owner];
+std::uint32_t Ownership::owner_of(ClassId id) const {
+  if (service_of(id) >= services_.size()) return 0;
+  const Borders& borders = services_[service_of(id)].borders;
+  const auto behind = std::ranges::upper_bound(borders, key_class_of(id));
+  return static_cast<std::uint32_t>(behind - borders.begin()) - 1;
+}
+
+std::uint64_t Ownership::owners_of(std::uint8_t service, const KeyClasses& classes) const {
+  const Borders& borders = services_[service].borders;
+  std::uint64_t owners = 0;
+  for (std::uint32_t worker = owner_of(class_id(service, classes.first));
+       borders[worker] <= classes.last; ++worker) {
+    if (borders[worker] != borders[worker + 1]) owners |= std::uint64_t{1} << worker;
+  }
+  return owners;
+}
+
+ClassFilter Ownership::filter_of(std::uint32_t worker) const {
+  ClassFilter filter = worker == 0 ? ClassFilter::everything() : ClassFilter();
+  for (std::size_t service = 1; service < services_.size(); ++service) {
+    const Borders& borders = services_[service].borders;
+    filter.set(static_cast<std::uint8_t>(service), borders[worker], borders[worker + 1]);
+  }
+  return filter;
+}
+
+/// The samples wander through the batches, so that a pattern in them does not hide a class.
+void Ownership::sample(std::span<const IndexEntry> entries) {
+  constexpr std::uint32_t kGoldenStep = 0x9e3779b9;
+  for (std::size_t i = 0; i < std::min<std::size_t>(kSamplesPerBatch, entries.size()); ++i) {
+    sample_at_ += kGoldenStep;
+    const ClassId id = entries[sample_at_ * entries.size() >> 32U].id();
+    if (service_of(id) >= services_.size()) continue;
+    Shares& shares = services_[service_of(id)];
+    if (!shares.held.has(key_class_of(id))) continue;
+    ++shares.load[key_class_of(id) - shares.held.first];
+    ++shares.samples;
+  }
+}
+
+bool Ownership::plan_move() {
+  bool pays = false;
+  for (Shares& shares : services_) {
+    if (shares.samples == 0) continue;
+    Borders borders = even_borders(shares);
+    if (100 * busiest(shares, borders) <
+        kShareLeftAfterMovePercent * busiest(shares, shares.borders)) {
+      shares.planned = std::move(borders);
+      pays = true;
     }
-    planned_[i] = static_cast<std::uint8_t>(owner);
-    if (planned_[i] != owners_[i]) moved += weight;
-    before += weight;
-    load_[i] /= 2;
+    for (std::uint32_t& load : shares.load) load /= 2;
+    shares.samples = 0;
   }
-  return moved * kLeastMoved > load;
+  return pays;
+}
+
+void Ownership::move() {
+  for (Shares& shares : services_) shares.borders = shares.planned;
+  ++version_;
+}
+
+/// A class goes to the worker in whose share its middle lies, so that a class with most of the load
+/// gets a worker to itself.
+Ownership::Borders Ownership::even_borders(const Shares& shares) const {
+  std::uint64_t total = 0;
+  for (const std::uint32_t load : shares.load) total += load_weight(load);
+  Borders borders(workers_ + 1, kClassesMax);
+  borders[0] = 0;
+  std::uint32_t worker = 0;
+  std::uint64_t before = 0;
+  for (std::uint32_t i = 0; i < shares.load.size(); ++i) {
+    const std::uint64_t weight = load_weight(shares.load[i]);
+    while (worker + 1 < workers_ && (before + weight / 2) * workers_ >= (worker + 1) * total) {
+      borders[++worker] = shares.held.first + i;
+    }
+    before += weight;
+  }
+  return borders;
+}
+
+std::uint64_t Ownership::busiest(const Shares& shares, const Borders& borders) const {
+  std::uint64_t most = 0;
+  std::uint32_t i = 0;
+  for (std::uint32_t worker = 0; worker < workers_; ++worker) {
+    std::uint64_t sum = 0;
+    for (; i < shares.load.size() && shares.held.first + i < borders[worker + 1]; ++i) {
+      sum += load_weight(shares.load[i]);
+    }
+    most = std::max(most, sum);
+  }
+  return most;
 }
 
 }  // namespace annulus::statemachine

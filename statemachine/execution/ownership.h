@@ -1,36 +1,56 @@
-// Which worker executes the commands of which key classes of a service: each has a stretch of
-// neighbouring ones, whose ends move so that all are equally busy. Part of the worker.
+// Which worker owns which key classes. Each has one range of every service, and the borders move so
+// that all are equally busy. The sequencer changes it only while the workers are idle, and they
+// read it when a descriptor has a new version.
 #pragma once
 
 #include <cstdint>
 #include <span>
 #include <vector>
 
-#include "statemachine/owned_service.h"
+#include "statemachine/execution/descriptor_reader.h"
 
 namespace annulus::statemachine {
 
 class Ownership {
  public:
-  Ownership(std::uint32_t key_classes, std::uint32_t workers);
+  /// The first worker owns all of a service until share() is called for it.
+  Ownership(std::uint32_t workers, std::size_t services);
 
-  std::uint32_t key_classes() const { return static_cast<std::uint32_t>(owners_.size()); }
-  std::uint32_t owner_of(std::uint32_t key_class) const { return owners_[key_class]; }
-  /// Those of a worker; none if the first is above the last.
-  KeyClasses classes_of(std::uint32_t owner) const;
-  /// Notes a command of the class.
-  void count(std::uint32_t key_class) { ++load_[key_class]; }
+  /// Spreads the `held` classes of a service evenly. The first and last workers also own whatever
+  /// lies beyond, so that every command has an owner.
+  void share(std::uint8_t service, const KeyClasses& held);
 
-  /// Finds the ends that give each worker its share of the load, as it was lately. False: those in
-  /// use do about as well.
-  bool plan(std::span<const std::uint32_t> shares);
-  /// Takes up what was planned. Nothing is being executed.
-  void move() { owners_.swap(planned_); }
+  std::uint32_t version() const { return version_; }
+  std::uint32_t owner_of(ClassId id) const;
+  /// A bit for each worker that owns a class of the interval.
+  std::uint64_t owners_of(std::uint8_t service, const KeyClasses& classes) const;
+  ClassFilter filter_of(std::uint32_t worker) const;
+
+  /// Counts a few commands of a batch towards the load of their classes.
+  void sample(std::span<const IndexEntry> entries);
+  /// Plans new borders from the samples, and returns true if the busiest worker would be clearly
+  /// less busy with them.
+  bool plan_move();
+  void move();
 
  private:
-  std::vector<std::uint8_t> owners_;   // by class, ascending
-  std::vector<std::uint8_t> planned_;  // the same
-  std::vector<std::uint32_t> load_;    // by class
+  /// A worker's range begins at its element and ends at the next one.
+  using Borders = std::vector<std::uint32_t>;
+  struct Shares {
+    KeyClasses held{1, 0};
+    Borders borders;
+    Borders planned;
+    std::vector<std::uint32_t> load;  // by class, from held.first on
+    std::uint64_t samples = 0;
+  };
+
+  Borders even_borders(const Shares& shares) const;
+  std::uint64_t busiest(const Shares& shares, const Borders& borders) const;
+
+  const std::uint32_t workers_;
+  std::vector<Shares> services_;
+  std::uint32_t version_ = 1;
+  std::uint32_t sample_at_ = 0;
 };
 
 }  // namespace annulus::statemachine

@@ -1,34 +1,34 @@
 #include "statemachine/execution/parallelizer.h"
 
+#include <algorithm>
+#include <array>
+
 namespace annulus::statemachine {
-
-std::unique_ptr<Parallelizer> make_range_parallelizer(const ParallelizerOptions& options);
-std::unique_ptr<Parallelizer> make_graph_parallelizer(const ParallelizerOptions& options);
-std::unique_ptr<Parallelizer> make_bitmap_parallelizer(const ParallelizerOptions& options);
-
 namespace {
-/// A mode is a line here, and its file in the build.
-constexpr ExecutionMode kModes[] = {
-    {"ranges", make_range_parallelizer},
-    {"sequential", nullptr},
-    {"graph", make_graph_parallelizer},
-    {"bitmap", make_bitmap_parallelizer},
-};
+
+constexpr std::array<ExecutionMode, 4> kExecutionModes{{
+    {"ranges", make_ranges_parallelizer, true, true},
+    {"sequential", make_sequential_parallelizer, false, true},
+    {"graph", make_graph_parallelizer, true, false},
+    {"bitmap", make_bitmap_parallelizer, true, false},
+}};
+
 }  // namespace
 
-std::span<const ExecutionMode> execution_modes() { return kModes; }
+std::span<const ExecutionMode> execution_modes() { return kExecutionModes; }
 
 const ExecutionMode* find_execution_mode(std::string_view name) {
-  for (const ExecutionMode& mode : kModes) {
-    if (mode.name == name) return &mode;
-  }
-  return nullptr;
+  const auto* const found = std::ranges::find(kExecutionModes, name, &ExecutionMode::name);
+  return found == kExecutionModes.end() ? nullptr : found;
 }
 
 std::vector<std::string> execution_mode_names() {
   std::vector<std::string> names;
-  for (const ExecutionMode& mode : kModes) names.emplace_back(mode.name);
+  names.reserve(kExecutionModes.size());
+  for (const ExecutionMode& mode : kExecutionModes) names.emplace_back(mode.name);
   return names;
 }
+
+const ExecutionMode& sequential_mode() { return *find_execution_mode("sequential"); }
 
 }  // namespace annulus::statemachine

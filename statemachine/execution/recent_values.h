@@ -1,5 +1,5 @@
-// Which values a replica executed lately, and where the replies it sent lie. Not replicated state:
-// it only lets a replica answer a query about a value that it knows. Part of the worker.
+// The values that a replica has sequenced lately. It is not replicated state: it only tells whether
+// the reads of a queried value may be answered now. The sequencer owns it.
 #pragma once
 
 #include <bit>
@@ -7,38 +7,29 @@
 #include <vector>
 
 #include "consensus/types.h"
-#include "statemachine/execution/reply_writer.h"
+#include "dataplane/result.h"
 
 namespace annulus::statemachine {
 
-/// Each value has one place, by its id; a later value that shares it takes it over.
+/// Each value has one slot, by its id. A later value with the same slot replaces it.
 class RecentValues {
  public:
-  struct Entry {
-    consensus::ValueId id;
-    ReplyWriter::Kept replies;  // none when another replica replied
-  };
+  /// `slots` is a power of two.
+  explicit RecentValues(std::uint32_t slots) : ids_(slots) { CHECK(std::has_single_bit(slots)); }
 
-  /// `places`: a power of two.
-  explicit RecentValues(std::uint32_t places) : entries_(places) {
-    CHECK(std::has_single_bit(places));
-  }
-  void insert(const consensus::ValueId& id, const ReplyWriter::Kept& replies) {
-    entries_[place_of(id)] = {id, replies};
-  }
-  /// Null when the value is not known to have been executed here.
-  const Entry* find(const consensus::ValueId& id) const {
-    const Entry& entry = entries_[place_of(id)];
-    return entry.id == id && id.sequence != 0 ? &entry : nullptr;
+  void insert(const consensus::ValueId& id) { ids_[slot_of(id)] = id; }
+  bool contains(const consensus::ValueId& id) const {
+    return ids_[slot_of(id)] == id && id.sequence != 0;
   }
 
  private:
-  std::size_t place_of(const consensus::ValueId& id) const {
-    // Values of one proposer lie in a row; proposers start anywhere.
-    const std::uint64_t start = (id.epoch ^ raw(id.proposer)) * 0x9e3779b97f4a7c15ull >> 32;
-    return (start + id.sequence) & (entries_.size() - 1);
+  std::size_t slot_of(const consensus::ValueId& id) const {
+    // The values of one proposer take consecutive slots, from a start of its own.
+    const std::uint64_t start = (id.epoch ^ raw(id.proposer)) * 0x9e3779b97f4a7c15ULL >> 32U;
+    return (start + id.sequence) & (ids_.size() - 1);
   }
-  std::vector<Entry> entries_;
+
+  std::vector<consensus::ValueId> ids_;
 };
 
 }  // namespace annulus::statemachine

@@ -69,10 +69,11 @@ LimitEntries entries_after(std::span<const LimitEntry> before, const LimitComman
 }  // namespace
 
 ReplicatedLimits::ReplicatedLimits(const LimitOptions& options, consensus::NodeId node,
-                                   const std::vector<Service*>& services, SessionTable& sessions)
+                                   const std::vector<Service*>& services,
+                                   std::vector<LimitEntry>& entries)
     : options_(options),
       node_(node),
-      sessions_(sessions),
+      entries_(entries),
       limited_(static_cast<std::size_t>(std::ranges::count_if(services, [](Service* service) {
         return service != nullptr && service->memory_limit() != nullptr;
       }))) {
@@ -100,7 +101,7 @@ const ReplicatedLimits::Limited* ReplicatedLimits::find(std::uint8_t service) co
 
 bool ReplicatedLimits::awaited() const {
   return options_.reports && std::ranges::any_of(limited_, [this](const Limited& each) {
-           return !has_report(sessions_.limits(), each.id);
+           return !has_report(entries_, each.id);
          });
 }
 
@@ -129,20 +130,10 @@ const LimitCommand* ReplicatedLimits::parse(const Command& command) const {
   return nullptr;
 }
 
-bool ReplicatedLimits::is_barrier(const Command& command) const {
-  const LimitCommand* const body = parse(command);
-  if (body == nullptr) return false;
-  // The effect of these depends on the commands before them in the same value.
-  if (body->action == LimitAction::kForget || body->action == LimitAction::kRequest) return true;
-  const std::span<const LimitEntry> entries = sessions_.limits();
-  return smallest(entries_after(entries, *body), body->service, true) !=
-         smallest(entries, body->service, true);
-}
-
 CommandStatus ReplicatedLimits::execute(const LimitCommand& command, bool own,
                                         std::span<const std::byte>& reply) {
   const Limited& limited = *find(command.service);
-  const std::span<const LimitEntry> entries = sessions_.limits();
+  const std::span<const LimitEntry> entries = entries_;
   const bool reported = has_report(entries, limited.id);
   if (command.action == LimitAction::kRequest) {
     reply_ = reported ? smallest(entries, limited.id, false) : limited.initial_bytes;
@@ -155,7 +146,7 @@ CommandStatus ReplicatedLimits::execute(const LimitCommand& command, bool own,
   }
   caught_up_ |= own;
   const std::uint64_t before = limited.limit_bytes;
-  sessions_.set_limits(entries_after(entries, command));
+  entries_ = entries_after(entries, command);
   apply();
   if (options_.logs && limited.limit_bytes != before) {
     std::fprintf(stderr, "the memory limit of service '%s' is now %llu bytes\n", limited.name,
@@ -197,7 +188,7 @@ void ReplicatedLimits::check_upgrade(const Limited& limited, std::uint64_t first
 }
 
 void ReplicatedLimits::apply() {
-  const std::span<const LimitEntry> entries = sessions_.limits();
+  const std::span<const LimitEntry> entries = entries_;
   for (Limited& each : limited_) {
     each.limit_bytes = smallest(entries, each.id, true);
     if (!has_report(entries, each.id)) {
@@ -209,11 +200,6 @@ void ReplicatedLimits::apply() {
   reported_ = false;
 }
 
-bool ReplicatedLimits::has_room_for(std::span<const AtomicCommand> group) const {
-  return std::ranges::all_of(
-      limited_, [group](const Limited& each) { return each.service->has_room_for(group); });
-}
-
 bool ReplicatedLimits::is_listed(std::uint32_t node) const {
   return options_.replicas.empty() || node == raw(node_) ||
          std::ranges::count(options_.replicas, consensus::NodeId{node}) != 0;
@@ -222,7 +208,7 @@ bool ReplicatedLimits::is_listed(std::uint32_t node) const {
 /// Replicas that left the cluster are forgotten once per start only: two replicas whose
 /// files omit each other would otherwise never stop correcting the table.
 std::vector<LimitCommand> ReplicatedLimits::missing_reports() const {
-  const std::span<const LimitEntry> entries = sessions_.limits();
+  const std::span<const LimitEntry> entries = entries_;
   std::vector<LimitCommand> reports;
   for (const Limited& each : limited_) {
     const bool present = std::ranges::any_of(entries, [&](const LimitEntry& entry) {
@@ -278,8 +264,8 @@ void ReplicatedLimits::publish() {
     const std::uint64_t used = each.service->used_bytes();
     // This must not wait for the first limit, or a checkpoint could make the loss permanent. Only
     // an earlier release stores data before that limit.
-    if (options_.reports && !each.initial_is_known && used != 0 &&
-        !has_report(sessions_.limits(), each.id) && each.service->refusals() != 0) {
+    if (options_.reports && !each.initial_is_known && used != 0 && !has_report(entries_, each.id) &&
+        each.service->refusals() != 0) {
       exit_for_unconfirmed_limit(each.name, each.id, each.initial_bytes);
     }
     each.gauges[LimitGauge::kUsedBytes].set(used);

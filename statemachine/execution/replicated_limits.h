@@ -1,7 +1,7 @@
 // Keeps the services' memory limits in the replicated state, so that no local setting changes the
 // result of a command. Each replica reports its configured memory through the order, and an
 // operator may request a lower limit. The limit in force is the smallest of these values.
-// Part of the worker.
+// The sequencer's core owns it.
 #pragma once
 
 #include <cstdint>
@@ -13,7 +13,7 @@
 #include "statemachine/execution/memory_limit.h"
 #include "statemachine/execution/own_value.h"
 #include "statemachine/service.h"
-#include "statemachine/session_table.h"
+#include "statemachine/storage/engine_state.h"
 
 namespace annulus::statemachine {
 
@@ -34,32 +34,26 @@ enum class LimitGauge : std::uint8_t { kUsedBytes, kLimitBytes, kReservedBytes, 
 
 class ReplicatedLimits {
  public:
-  /// `services` are indexed by id. They and `sessions`, which stores the limits, outlive this.
+  /// `services` are indexed by id. They and `entries`, the replicated limits, outlive this.
   ReplicatedLimits(const LimitOptions& options, consensus::NodeId node,
-                   const std::vector<Service*>& services, SessionTable& sessions);
+                   const std::vector<Service*>& services, std::vector<LimitEntry>& entries);
 
   /// True until the first limits are ordered. No client may learn of a session before that, so
   /// that no write can be ordered ahead of them.
   bool awaited() const;
 
-  /// True if `command` is a LimitCommand that may change a limit. Every earlier command must be
-  /// executed before it and every later one after it, also during recovery.
-  bool is_barrier(const Command& command) const;
-
   /// The command's body if it is a well-formed LimitCommand, otherwise null.
   const LimitCommand* parse(const Command& command) const;
-  /// Executes a parsed command. `own` says that this process proposed it. A request for more than
-  /// the replicas have is answered kRefused, and `reply` is then what they have.
+  /// Executes a parsed command while the workers are idle. `own` says that this process proposed
+  /// it. A request for more than the replicas have is answered kRefused, and `reply` is then what
+  /// they have.
   CommandStatus execute(const LimitCommand& command, bool own, std::span<const std::byte>& reply);
 
   /// Gives the services the limits of a state that was just installed.
   void apply();
 
-  /// True if no part of an atomic group would be refused for lack of memory.
-  bool has_room_for(std::span<const AtomicCommand> group) const;
-
-  /// Proposes this replica's report if the state lacks it. `fully_loaded` is false while a part of
-  /// the state is still on disk or with a peer.
+  /// Proposes this replica's report if the state lacks it. `fully_loaded` is false while the
+  /// state is still being imported.
   void propose(OwnValue& proposal, bool fully_loaded, Nanos now);
 
   /// Updates the gauges. No command may be executing.
@@ -85,7 +79,7 @@ class ReplicatedLimits {
 
   const LimitOptions options_;
   const consensus::NodeId node_;
-  SessionTable& sessions_;
+  std::vector<LimitEntry>& entries_;
   std::vector<Limited> limited_;
   bool caught_up_ = false;  // a proposal of this process was executed
   bool forgets_ = true;     // see missing_reports()

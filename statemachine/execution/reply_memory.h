@@ -1,5 +1,6 @@
 // What services write replies to: pieces with room for all that is executed together. Long answers
-// are sent from where they lie, and another piece takes the place of theirs. The first worker's.
+// are sent from where they lie, and another piece takes the place of theirs. Each worker has its
+// own.
 #pragma once
 
 #include <cstdint>

@@ -4,12 +4,9 @@
 
 namespace annulus::statemachine {
 
-IdleSessions::IdleSessions(const IdleSessionsOptions& options, const SessionTable& table,
+IdleSessions::IdleSessions(const IdleSessionsOptions& options, const SessionDirectory& sessions,
                            dataplane::SpscRing<consensus::Proposal>& out)
-    : options_(options),
-      table_(table),
-      proposal_(options.node, options.epoch, out),
-      seen_(table.slots()) {
+    : options_(options), sessions_(sessions), proposal_(options.node, options.epoch, out) {
   idle_.reserve(kExpiriesMax);
 }
 
@@ -21,10 +18,13 @@ Nanos IdleSessions::poll(Nanos now) {
 void IdleSessions::scan(Nanos now) {
   if (scan_at_ != 0) attention_.on_timer(scan_at_, now);
   const Nanos awake = attention_.awake(now, now);
-  const std::uint32_t end = std::min(next_slot_ + kSlotsPerPoll, table_.slots());
+  const std::span<const SessionRecord> records = sessions_.records();
+  const auto slots = static_cast<std::uint32_t>(records.size());
+  seen_.resize(slots);
+  const std::uint32_t end = std::min(next_slot_ + kSlotsPerPoll, slots);
   for (; next_slot_ < end; ++next_slot_) {
-    const SessionRecord* session = table_.in_slot(next_slot_);
-    if (session == nullptr) continue;
+    const SessionRecord* session = &records[next_slot_];
+    if (session->id == 0) continue;
     Seen& seen = seen_[next_slot_];
     if (seen.id != session->id || seen.activity != session->last_activity) {
       seen = {session->id, session->last_activity, awake};
@@ -36,9 +36,9 @@ void IdleSessions::scan(Nanos now) {
     }
   }
   // A round over all places takes about an eighth of the time that makes a session idle.
-  const Nanos rounds = (table_.slots() + kSlotsPerPoll - 1) / kSlotsPerPoll;
+  const Nanos rounds = std::max((slots + kSlotsPerPoll - 1) / kSlotsPerPoll, 1U);
   scan_at_ = now + options_.idle_after / 8 / rounds;
-  if (next_slot_ >= table_.slots()) next_slot_ = 0;
+  if (next_slot_ >= slots) next_slot_ = 0;
   if (!idle_.empty() && proposal_.propose<CloseSession>(idle_, now)) ++proposals_;
   idle_.clear();
 }

@@ -1,6 +1,6 @@
 // Finds sessions that did nothing for long, by the replica's own clock, and makes the values that
 // propose to expire them. The decision is the order's: a session that acted meanwhile stays. Time
-// in which the replica stood still does not count: its clients may have, too. Part of the worker.
+// in which the replica stood still does not count: its clients may have, too.
 #pragma once
 
 #include <cstdint>
@@ -11,7 +11,7 @@
 #include "dataplane/buffer.h"
 #include "dataplane/spsc_ring.h"
 #include "statemachine/execution/own_value.h"
-#include "statemachine/session_table.h"
+#include "statemachine/sessions/session_directory.h"
 
 namespace annulus::statemachine {
 
@@ -23,7 +23,7 @@ struct IdleSessionsOptions {
 
 class IdleSessions {
  public:
-  IdleSessions(const IdleSessionsOptions& options, const SessionTable& table,
+  IdleSessions(const IdleSessionsOptions& options, const SessionDirectory& sessions,
                dataplane::SpscRing<consensus::Proposal>& out);
 
   /// Looks at the next few sessions; proposes, or repeats what is not decided yet. Where more are
@@ -57,7 +57,7 @@ class IdleSessions {
   void scan(Nanos now);
 
   const IdleSessionsOptions options_;
-  const SessionTable& table_;
+  const SessionDirectory& sessions_;
   OwnValue proposal_;
   std::vector<Seen> seen_;  // by slot
   std::uint32_t next_slot_ = 0;

@@ -74,7 +74,9 @@ std::size_t LongCommands::find(std::uint64_t session, std::uint64_t sequence,
 bool LongCommands::begin(std::uint64_t session, std::uint64_t sequence, const PieceHead& head) {
   const std::uint32_t pieces = pieces_of(head.total, head.piece_bytes);
   const std::uint32_t held = pieces_per_segment(head.piece_bytes);
-  if (places_.size() + pieces_of(pieces, held) > segments_max_) return false;
+  if (places_.size() + pieces_of(pieces, held) > std::min(segments_max_, segments_allowed_)) {
+    return false;
+  }
   std::size_t at = find(session, sequence, 0);
   for (std::uint32_t first = 0; first < pieces; first += held) {
     const auto segment = store_.create(key_class_);

@@ -1,5 +1,5 @@
 // Bodies of commands that fit no value, gathered piece by piece until the command itself is
-// ordered. Part of the session table, in whose segments they lie: a copy of the state has them.
+// ordered. They are replicated state, and the session directory owns them.
 #pragma once
 
 #include <array>
@@ -30,12 +30,15 @@ constexpr std::uint32_t kPiecesAt = sizeof(SegmentHeader) + sizeof(LongSegmentHe
 
 class LongCommands {
  public:
-  /// All bodies share `segments_max` segments of `store`, which others use as well.
+  /// All bodies share `segments_max` segments of `store`.
   LongCommands(SegmentStore& store, std::uint32_t key_class, std::uint32_t segments_max);
 
   bool empty() const { return places_.empty(); }
   /// So many of the store's segments hold bodies.
   std::uint32_t segments() const { return static_cast<std::uint32_t>(places_.size()); }
+
+  /// Lowers, or raises again, how many segments add() may have in use.
+  void limit_segments(std::uint32_t segments) { segments_allowed_ = segments; }
 
   /// Keeps one piece. The first of a body takes the room for all of it, so that whoever has begun
   /// can finish. kOk, also when it was kept before; kNoSpace; kMalformed.
@@ -90,6 +93,7 @@ class LongCommands {
   SegmentStore& store_;
   const std::uint32_t key_class_;
   const std::uint32_t segments_max_;
+  std::uint32_t segments_allowed_ = segments_max_;
   std::vector<Place> places_;  // sorted by session, sequence, index
   ContentHash hash_;
 };

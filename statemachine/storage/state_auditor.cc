@@ -19,10 +19,9 @@ constexpr std::uint32_t kClassesPerStepMax = 16;
 
 }  // namespace
 
-StateAuditor::StateAuditor(Nanos period, const SessionTable& sessions,
-                           const std::vector<Service*>& services,
+StateAuditor::StateAuditor(Nanos period, EngineState& engine, const std::vector<Service*>& services,
                            consensus::StateExchange& exchange)
-    : period_(period), sessions_(sessions), services_(services), exchange_(exchange) {
+    : period_(period), engine_(engine), services_(services), exchange_(exchange) {
   sample_.pause = verify_.pause = period;
 }
 
@@ -68,24 +67,20 @@ void StateAuditor::sample(Instance executed, Instance through, Nanos now) {
   move_boundary(through);
   sample_.begun_at = now;
   measured_ = &sample_;
-  std::uint64_t hash = 0;
-  const auto fold = [&](const auto& source) {
-    maintained_.resize(source.key_classes());
-    source.hashes(maintained_);
-    hash = fold_hashes(hash, maintained_);
-  };
-  fold(sessions_);
+  std::uint64_t hash = engine_.hash(false);
   for (const Service* service : services_) {
-    if (service != nullptr) fold(*service);
+    if (service == nullptr) continue;
+    maintained_.resize(service->key_classes());
+    service->hashes(maintained_);
+    hash = fold_hashes(hash, maintained_);
   }
   counters_[AuditCounter::kSamples].add();
   // If the ring is full, a later sample shows the same difference.
-  exchange_.samples().push({executed, through, sessions_.held().partitions, hash});
+  exchange_.samples().push({executed, through, engine_.held.partitions, hash});
 }
 
 /// Returns how many key classes it has verified, from key_class_ on.
-template <typename Source>
-std::uint32_t StateAuditor::verify(const Source& source) {
+std::uint32_t StateAuditor::verify(const Service& source) {
   const std::uint32_t classes = source.key_classes();
   if (key_class_ >= classes) return 0;
   maintained_.resize(classes);
@@ -106,8 +101,11 @@ bool StateAuditor::verify_next() {
   std::uint32_t classes = 0;
   std::uint32_t verified = 0;
   if (service_ == kSystemService) {
-    classes = SessionTable::key_classes();
-    verified = verify(sessions_);
+    // Only the pieces of long commands have a maintained hash. Samples hash the rest afresh.
+    classes = verified = 1;
+    if (!engine_.sessions.long_commands().empty() && engine_.hash(true) != engine_.hash(false)) {
+      report_corrupt();
+    }
   } else if (service != nullptr) {
     classes = service->key_classes();
     verified = verify(*service);

@@ -1,7 +1,6 @@
 // Watches a replica's state for silent damage (protocol.md T24). It samples the maintained hashes
 // for comparison with other replicas (consensus/state_comparison.h), and it recomputes them from
-// the stored bytes, a few key classes at a time. The worker owns it and calls it between two
-// values.
+// the stored bytes, a few key classes at a time. The engine calls it between two values.
 #pragma once
 
 #include <algorithm>
@@ -11,7 +10,7 @@
 #include "consensus/state_exchange.h"
 #include "dataplane/counters.h"
 #include "statemachine/service.h"
-#include "statemachine/session_table.h"
+#include "statemachine/storage/engine_state.h"
 
 namespace annulus::statemachine {
 
@@ -34,7 +33,7 @@ class StateAuditor {
   static constexpr Nanos kPauseMax = 300 * kSecond;
 
   /// `period` is the least time between two steps of each job. The other arguments outlive it.
-  StateAuditor(Nanos period, const SessionTable& sessions, const std::vector<Service*>& services,
+  StateAuditor(Nanos period, EngineState& engine, const std::vector<Service*>& services,
                consensus::StateExchange& exchange);
 
   /// Call this at the start of every turn: it measures the last step by the time that has passed.
@@ -66,11 +65,10 @@ class StateAuditor {
   void move_boundary(consensus::Instance through);
   void sample(consensus::Instance executed, consensus::Instance through, Nanos now);
   bool verify_next();
-  template <typename Source>
-  std::uint32_t verify(const Source& source);
+  std::uint32_t verify(const Service& source);
 
   const Nanos period_;
-  const SessionTable& sessions_;
+  EngineState& engine_;
   const std::vector<Service*>& services_;
   consensus::StateExchange& exchange_;
   std::vector<ContentHash> maintained_;

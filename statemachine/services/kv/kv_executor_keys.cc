@@ -2,6 +2,8 @@
 // changed.
 #include <algorithm>
 #include <cstring>
+#include <optional>
+#include <utility>
 
 #include "statemachine/services/kv/kv_answers.h"
 #include "statemachine/services/kv/kv_executor_items.h"
@@ -47,7 +49,8 @@ class KeysWriter {
 }  // namespace
 
 /// Where keys are divided among replicas, one that comes to the end of those here goes on at the
-/// next ones.
+/// next ones. It stops before an entry, and never at the end of a segment, because replicas that
+/// have rolled writes back may have other segments and must still give the same answer.
 void KvExecutor::scan(const KvCommand& command, Replies& replies) {
   if (!of_all_keys(command) && held_.last < class_of_scan(command)) {
     return replies.done(CommandStatus::kOtherPartition);
@@ -64,13 +67,20 @@ void KvExecutor::scan(const KvCommand& command, Replies& replies) {
   std::uint64_t returned = 0;
   auto at = std::max(static_cast<std::uint64_t>(command.first), start);
   if (around && at >= end) at = start;
-  while (at < end && (all || (returned < wanted && looked_at < kLookedAtMax))) {
+  while (at < end) {
     const std::uint64_t next = table_.list(at, most, found_);
     std::size_t begin = keys.used();  // of what lies in the same position, in the reply
-    std::uint32_t position = 0;
+    std::optional<std::uint32_t> position;
+    std::uint64_t cursor = 0;
     for (const KvEntry* entry : found_) {
-      if (entry->position != position) begin = keys.used();
-      position = entry->position;
+      if (std::exchange(position, entry->position) != entry->position) {
+        begin = keys.used();
+        cursor = (at >> 32 << 32) + entry->position;
+        if (!all && (returned >= wanted || looked_at >= kLookedAtMax)) {
+          return replies.done(CommandStatus::kOk, keys.finish(cursor));
+        }
+      }
+      ++looked_at;
       if (!pattern.empty() && !matches_glob(pattern, text_of(entry->key_span()))) continue;
       if (keys.add(entry->key_span())) {
         ++returned;
@@ -78,9 +88,8 @@ void KvExecutor::scan(const KvCommand& command, Replies& replies) {
       }
       keys.cut(begin);
       if (all || keys.empty()) return replies.done(CommandStatus::kTooLarge);
-      return replies.done(CommandStatus::kOk, keys.finish((at >> 32 << 32) + position));
+      return replies.done(CommandStatus::kOk, keys.finish(cursor));
     }
-    looked_at += found_.size();
     at = next;
     if (at >= end && around && returned == 0) {
       around = false;

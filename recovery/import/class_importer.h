@@ -1,0 +1,43 @@
+// Brings key classes that were saved as of different instances up to the last of them, by executing
+// each logged write on the classes that do not contain it. OldCheckpoint makes it, and the engine's
+// sequencer then owns it.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <map>
+#include <memory>
+#include <vector>
+
+#include "recovery/import/old_sessions.h"
+#include "statemachine/on_demand.h"
+#include "statemachine/storage/importer.h"
+#include "statemachine/storage/state_parts.h"
+
+namespace annulus::recovery {
+
+class ClassImporter final : public statemachine::Importer {
+ public:
+  /// For each service that was saved by class, the instance of each class. They never descend.
+  using Positions = std::map<std::uint8_t, std::vector<consensus::Instance>>;
+
+  /// `last_sessions` are as of `through`. They have the answers of the writes before it, which
+  /// cannot be computed from classes that are ahead.
+  ClassImporter(const statemachine::StateParts& state, Positions positions,
+                consensus::Instance through, OldSessions last_sessions);
+
+  consensus::Instance through() const override { return through_; }
+  void execute(consensus::Instance instance, const statemachine::AtomicCommand& command,
+               bool in_group) override;
+  void finish() override;
+
+ private:
+  const statemachine::StateParts state_;
+  const Positions positions_;
+  const consensus::Instance through_;
+  const OldSessions last_sessions_;
+  std::vector<std::uint32_t> classes_;  // of the current command
+  std::vector<std::byte> reply_;        // which nobody reads
+};
+
+}  // namespace annulus::recovery

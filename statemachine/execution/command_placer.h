@@ -1,0 +1,57 @@
+// Routes the commands whose class no index declares: it finds their classes, the workers that own
+// these, and how much they may let the state grow. The sequencer's core owns it.
+#pragma once
+
+#include <cstdint>
+#include <span>
+#include <vector>
+
+#include "statemachine/execution/execution_context.h"
+#include "statemachine/execution/worker_counters.h"
+
+namespace annulus::statemachine {
+
+class CommandPlacer {
+ public:
+  CommandPlacer(const ExecutionContext& context, WorkerCounters& counters)
+      : context_(context), counters_(counters), router_(context.make_router()) {}
+
+  Router& router() { return router_; }
+  /// Whether it is a command of a known service or an atomic group, with valid flags.
+  bool is_placeable(const Command& command) const;
+
+  // These need the descriptor to have its own entry and a verdict for the command.
+  /// Has the command executed. Returns false, with nothing done, for a read that would write.
+  bool place(Descriptor& descriptor, std::uint32_t index, const Command& command);
+  /// Has a long command executed. `gathered` is its body, which the descriptor owns.
+  void place_long(Descriptor& descriptor, std::uint32_t index, const CommandHeader& header,
+                  const AtomicCommand& gathered);
+  /// Has the cached answer of a write sent.
+  void place_repeat(Descriptor& descriptor, std::uint32_t index, const Command& command);
+
+  /// Places what the client's index leaves undeclared. An invalid command stays as it is, and the
+  /// first worker refuses it.
+  void place_undeclared(Descriptor& descriptor);
+
+ private:
+  /// The classes of a command's parts.
+  struct Reach {
+    ClassId home = kSystemClass;
+    ClassId first = kSystemClass;
+    ClassId last = kSystemClass;
+    std::span<const AtomicCommand> parts;
+    Growth growth;
+  };
+
+  Reach reach_of(const AtomicCommand& command);
+  void share(Descriptor& descriptor, SharedCommand shared, const Reach& reach);
+  std::uint64_t owners_of(const AtomicCommand& part, const Route& route);
+
+  const ExecutionContext& context_;
+  WorkerCounters& counters_;
+  Router router_;
+  std::vector<Route> routes_;  // of the last Reach's parts
+  std::vector<std::uint32_t> classes_;
+};
+
+}  // namespace annulus::statemachine

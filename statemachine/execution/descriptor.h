@@ -1,0 +1,128 @@
+// What the sequencer tells the workers about one batch: which commands go to which key class, and
+// what is to be done with them. After it is published, only `state` and the progress of its shared
+// commands change.
+#pragma once
+
+#include <atomic>
+#include <cstdint>
+#include <memory>
+#include <span>
+#include <string>
+#include <vector>
+
+#include "consensus/delivery.h"
+#include "statemachine/batch/batch_index.h"
+#include "statemachine/owned_service.h"
+
+namespace annulus::statemachine {
+
+/// Where the replies to a batch go, and what they say about themselves.
+struct Recipient {
+  consensus::ValueId value;
+  consensus::Endpoint to;
+  consensus::Instance instance{};  // the replies are as of this one
+  bool stale = false;              // the client asked for a stale read, and is told the instance
+  std::uint8_t partitions = 0;     // that the replica holds, by pack_run(); 0 if undivided
+};
+
+enum class Verdict : std::uint8_t {
+  kVerify,   // The client declared its class. Execute it if the entry is right.
+  kExecute,  // The sequencer routed it.
+  kRepeat,   // It was executed before. Send its cached answer.
+};
+
+/// A command that the sequencer has answered itself. The first worker sends the answer.
+struct PreparedAnswer {
+  std::uint32_t index = 0;
+  CommandStatus status{};
+  std::uint8_t partitions = 0;  // if they differ from the recipient's
+  std::string bytes;
+};
+
+/// What a worker has answered to its part of a shared command.
+struct Part {
+  KeyClasses classes;
+  CommandStatus status{};
+  std::uint32_t worker = 0;
+  std::string bytes;
+};
+
+/// A command that touches several key classes, or whose body came in pieces.
+struct SharedCommand {
+  std::uint32_t index = 0;
+  const CommandHeader* header = nullptr;
+  std::uint8_t service = 0;  // kSystemService for an atomic group
+  Command command;           // as its service gets it
+  ClassId home{};            // caches the answer
+  /// An interval that covers `home` and all classes that it touches.
+  ClassId first{};
+  ClassId last{};
+
+  std::uint64_t owners = 0;     // a bit for each worker that owns one of the classes
+  std::uint32_t collector = 0;  // the owner of `home`, which answers
+  bool divided = false;         // Each owner executes a part. Otherwise the owners meet.
+  std::uint32_t first_part = 0;
+  std::uint32_t parts = 0;
+
+  // Workers change these through std::atomic_ref; see Worker::meet().
+  std::uint32_t arrived = 0;
+  std::uint32_t parts_done = 0;
+};
+
+/// A bound on how much a batch lets each of some services grow.
+struct Growth {
+  std::uint32_t services = 0;  // by service_bit()
+  std::uint64_t bytes = 0;
+};
+
+struct alignas(64) Descriptor {
+  enum class State : std::uint8_t { kDecided, kProposed, kCancelled };
+
+  /// The sequencer changes kProposed with a release store, and workers read it with acquire. It
+  /// sets `recipient.instance` before it stores kDecided.
+  std::atomic<State> state{State::kDecided};
+  std::uint64_t position = 0;  // in the ring; it only grows
+  Recipient recipient;
+  bool replying = false;  // Otherwise reads are skipped, and answers are only cached.
+  /// The first worker executes all of it, with the services' own checks of the memory limit.
+  bool exclusive = false;
+  std::uint32_t ownership_version = 0;
+
+  dataplane::Slice batch;  // unpacked
+  std::uint32_t first_command = 0;
+  std::uint32_t first_offset = 0;
+  std::uint32_t commands_end = 0;  // an offset
+  /// One for each command from first_command on. Shared and prepared ones have kSequencerClass.
+  std::span<const IndexEntry> entries;
+  std::span<const SessionRun> runs;
+  std::vector<Verdict> verdicts;  // one for each entry; empty if all are kVerify
+  std::vector<SharedCommand> shared;
+  std::vector<Part> parts;
+  std::vector<PreparedAnswer> prepared;
+  Growth growth;
+  std::uint32_t declared_services = 0;  // IndexFooter::services
+
+  // Only the sequencer uses these.
+  std::vector<IndexEntry> own_entries;  // unless `entries` are the client's
+  std::vector<std::unique_ptr<std::byte[]>> long_bodies;
+  bool ends_value = false;     // It is the last descriptor of a value of the order.
+  std::uint32_t commands = 0;  // of that value
+  Nanos received = 0;
+
+  /// Drops what it refers to, and keeps the capacity of its lists.
+  void clear() {
+    batch.reset();
+    entries = {};
+    runs = {};
+    verdicts.clear();
+    shared.clear();
+    parts.clear();
+    prepared.clear();
+    growth = {};
+    own_entries.clear();
+    long_bodies.clear();
+    ends_value = false;
+  }
+};
+
+}  // namespace annulus::statemachine

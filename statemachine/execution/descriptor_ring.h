@@ -1,0 +1,46 @@
+// A broadcast ring from the sequencer to all workers. Each worker reads every descriptor at its own
+// pace. The sequencer retires a descriptor when all of them have finished it.
+#pragma once
+
+#include <atomic>
+#include <bit>
+#include <cstdint>
+#include <vector>
+
+#include "statemachine/execution/descriptor.h"
+
+namespace annulus::statemachine {
+
+class DescriptorRing {
+ public:
+  explicit DescriptorRing(std::uint32_t capacity) : descriptors_(capacity), mask_(capacity - 1) {
+    CHECK(capacity >= 2 && std::has_single_bit(capacity));
+  }
+
+  std::uint32_t capacity() const { return mask_ + 1; }
+  Descriptor& at(std::uint64_t position) { return descriptors_[position & mask_]; }
+  /// Any worker: all positions below this may be read. Pairs with publish().
+  std::uint64_t published() const { return published_.load(std::memory_order_acquire); }
+
+  // The rest is for the sequencer.
+  std::uint64_t end() const { return end_; }
+  std::uint64_t retired() const { return retired_; }
+  bool empty() const { return retired_ == end_; }
+  bool full() const { return end_ - retired_ > mask_; }
+  /// The descriptor to fill. The ring must not be full.
+  Descriptor& next() { return at(end_); }
+  void publish() {
+    next().position = end_;
+    published_.store(++end_, std::memory_order_release);
+  }
+  void retire_oldest() { at(retired_++).clear(); }
+
+ private:
+  std::vector<Descriptor> descriptors_;
+  const std::uint32_t mask_;
+  alignas(64) std::atomic<std::uint64_t> published_{0};
+  alignas(64) std::uint64_t end_ = 0;
+  std::uint64_t retired_ = 0;
+};
+
+}  // namespace annulus::statemachine

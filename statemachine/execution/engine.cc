@@ -1,0 +1,230 @@
+#include "statemachine/execution/engine.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "dataplane/defect.h"
+
+namespace annulus::statemachine {
+
+using consensus::DeliveryKind;
+
+namespace {
+
+/// Reading the other workers' counters takes their cache lines away from them.
+constexpr std::uint64_t kBatchesPerCounterSum = 64;
+
+const ExecutionMode& mode_for(const EngineOptions& options) {
+  const ExecutionMode* const mode = find_execution_mode(options.execution);
+  CHECK(mode != nullptr && options.workers > 0 && options.workers <= kWorkersMax);
+  return options.workers == 1 ? sequential_mode() : *mode;
+}
+
+EngineOptions with_usable_workers(EngineOptions options) {
+  if (!mode_for(options).uses_several_workers) options.workers = 1;
+  return options;
+}
+
+}  // namespace
+
+class Engine::OtherWorker final : public dataplane::Stage {
+ public:
+  OtherWorker(Parallelizer& parallelizer, std::uint32_t number)
+      : parallelizer_(parallelizer),
+        number_(number),
+        name_("worker" + std::to_string(number + 1)) {}
+
+  dataplane::PollResult poll(Nanos now, std::uint32_t /*budget*/) override {
+    return parallelizer_.poll(number_, now);
+  }
+  const char* name() const override { return name_.c_str(); }
+
+ private:
+  Parallelizer& parallelizer_;
+  const std::uint32_t number_;
+  const std::string name_;
+};
+
+Engine::Engine(const EngineOptions& options, const std::vector<Service*>& services,
+               const Rings& rings)
+    : rings_(rings),
+      context_(with_usable_workers(options), services),
+      mode_(mode_for(options)),
+      other_counters_(context_.options.workers - 1),
+      executors_(make_executors()),
+      parallelizer_(mode_.make({context_, executors_})),
+      idle_({options.node, options.epoch, options.session_idle}, context_.state.sessions,
+            rings.proposals),
+      limits_(options.limits, options.node, services, context_.state.limits),
+      division_(options.partitions == 1
+                    ? nullptr
+                    : std::make_unique<Division>(context_, rings.state->partitions())),
+      system_(context_, limits_, division_.get(), idle_.proposal(), counters_),
+      publisher_(context_, *parallelizer_, mode_.has_owners, counters_),
+      sequencer_(context_, publisher_, system_,
+                 mode_.has_owners ? options.speculate : Speculate::kNothing, counters_),
+      checks_(context_, sequencer_, publisher_, rings.state, counters_) {
+  CHECK(options.reply_bytes_max <= kReplyBytesMax && options.reply_bytes_max % 8 == 0);
+  CHECK(services.empty() || services[kSystemService] == nullptr);
+  const std::uint32_t workers = context_.options.workers;
+  for (std::uint32_t number = 1; number < workers; ++number) {
+    other_workers_.push_back(std::make_unique<OtherWorker>(*parallelizer_, number));
+  }
+  for (std::size_t id = 0; id < services.size(); ++id) {
+    OwnedService* const owned = services[id] == nullptr ? nullptr : services[id]->owned();
+    if (owned == nullptr) continue;
+    owned->set_owners(workers);
+    if (division_ != nullptr) continue;  // It has shared out what is held.
+    context_.ownership.share(static_cast<std::uint8_t>(id), {0, owned->key_classes() - 1});
+  }
+  if (division_ != nullptr) {
+    counters_[WorkerCounter::kPartitionsHeld].set(raw(context_.held_partitions()));
+  }
+  if (rings.state == nullptr) return;
+  copies_.emplace(context_, sequencer_, publisher_, *rings.state, counters_,
+                  [this](consensus::Instance instance) { restored(instance); });
+}
+
+Engine::~Engine() = default;
+
+std::vector<std::unique_ptr<Executor>> Engine::make_executors() {
+  std::vector<std::unique_ptr<Executor>> executors;
+  for (std::uint32_t number = 0; number < context_.options.workers; ++number) {
+    WorkerCounters& counters = number == 0 ? counters_ : other_counters_[number - 1];
+    executors.push_back(
+        std::make_unique<Executor>(context_, number, rings_.replies.ring(number), counters));
+  }
+  return executors;
+}
+
+std::vector<dataplane::Stage*> Engine::other_workers() {
+  std::vector<dataplane::Stage*> stages;
+  stages.reserve(other_workers_.size());
+  for (const auto& worker : other_workers_) stages.push_back(worker.get());
+  return stages;
+}
+
+void Engine::restored(consensus::Instance instance, std::unique_ptr<Importer> importer) {
+  if (division_ != nullptr) division_->follow_state();
+  limits_.apply();
+  idle_.forget_proposal();
+  installed_.store(raw(instance), std::memory_order_release);
+  sequencer_.jump_to(instance);
+  sequencer_.set_importer(std::move(importer));
+  if (rings_.state != nullptr) rings_.state->set_importing(sequencer_.is_importing());
+}
+
+dataplane::PollResult Engine::poll(Nanos now, std::uint32_t budget) {
+  checks_.on_turn(now);
+  const bool copies = copies_ && copies_->is_busy();
+  const bool may_execute = (!copies || copies_->step(now)) && checks_.resume(now);
+  std::uint32_t work = may_execute ? take_deliveries(now, budget) : 0;
+  const dataplane::PollResult first_worker = parallelizer_->poll(0, now);
+  if (const std::uint32_t retired = publisher_.retire(now); retired != 0) {
+    work += retired;
+    add_up_counters();
+  }
+  work += first_worker.work + (copies ? 1 : 0);
+  if (!may_execute) return {work, now};
+  const Nanos deadline = std::min(
+      {do_own_work(now), first_worker.deadline, checks_.deadline(), sequencer_.deadline()});
+  const bool is_busy = sequencer_.is_busy() || rings_.deliveries.front() != nullptr ||
+                       (copies_ && copies_->is_busy());
+  return {work, is_busy ? now : std::max(deadline, now)};
+}
+
+std::uint32_t Engine::take_deliveries(Nanos now, std::uint32_t budget) {
+  for (std::uint32_t taken = 0;; ++taken) {
+    if (!sequencer_.resume() || taken == budget) return taken;
+    consensus::Delivery* const delivery = rings_.deliveries.front();
+    if (delivery == nullptr) return taken + sequencer_.speculate(now);
+    const bool replaces_state = delivery->kind == DeliveryKind::kInstallState;
+    if (!take(*delivery, now)) return taken;
+    rings_.deliveries.pop();
+    if (replaces_state) return taken + 1;
+  }
+}
+
+/// Returns false if the delivery has to wait.
+bool Engine::take(consensus::Delivery& delivery, Nanos now) {
+  switch (delivery.kind) {
+    case DeliveryKind::kCopyState:
+    case DeliveryKind::kSaveState:
+    case DeliveryKind::kInstallState:
+      CHECK(copies_.has_value());
+      return copies_->take(delivery);
+    case DeliveryKind::kDecided:
+    case DeliveryKind::kDirect:
+      if (!checks_.may_take(delivery.instance, now)) return false;
+      idle_.on_delivered(delivery.value.id);
+      break;
+    default:
+      break;
+  }
+  const bool is_backlogged = (DEFECT(kReplicaSkipsWrite) || DEFECT(kPackedRefusedIfBusy)) &&
+                             rings_.deliveries.size() == rings_.deliveries.capacity();
+  sequencer_.take(std::move(delivery), is_backlogged, now);
+  return true;
+}
+
+/// Publishes the engine's figures, and makes its own proposals. Returns when to be called again.
+Nanos Engine::do_own_work(Nanos now) {
+  const bool is_importing = sequencer_.is_importing();
+  if (rings_.state != nullptr && !is_importing && rings_.state->importing()) {
+    rings_.state->set_importing(false);
+  }
+  // The services may be asked for their size only while no worker executes them.
+  if (context_.ring.empty()) limits_.publish();
+  limits_.propose(idle_.proposal(), !is_importing, now);
+  if (division_ != nullptr) {
+    division_->poll(idle_.proposal(), now);
+    counters_[WorkerCounter::kPartitionsHeld].set(raw(context_.held_partitions()));
+  }
+  const Nanos deadline = idle_.poll(now);
+  counters_[WorkerCounter::kExpiryProposals].set(idle_.proposals());
+  return deadline;
+}
+
+void Engine::add_up_counters() {
+  const DescriptorRing& ring = context_.ring;
+  if (!ring.empty() && ring.retired() - added_at_ < kBatchesPerCounterSum) return;
+  added_at_ = ring.retired();
+  counters_[WorkerCounter::kAnswerBytes].set(context_.state.answers.bytes());
+  for (std::size_t i = 0; !other_counters_.empty() && i < added_counts_.size(); ++i) {
+    const auto which = static_cast<WorkerCounter>(i);
+    std::uint64_t sum = 0;
+    for (const WorkerCounters& counters : other_counters_) sum += counters[which].get();
+    counters_[which].add(sum - std::exchange(added_counts_[i], sum));
+  }
+}
+
+void Engine::add_counters(dataplane::Registry& registry, const std::string& node) {
+  registry.add(node, "stage.worker", stage_counters());
+  for (const auto& worker : other_workers_) {
+    registry.add(node, std::string("stage.") + worker->name(), worker->stage_counters());
+  }
+  registry.add(node, "worker", counters_);
+  if (StateAuditor* auditor = checks_.auditor()) registry.add(node, "audit", auditor->counters());
+  limits_.add_counters(registry, node);
+  registry.add(node, "received_to_executed_ns", publisher_.executed_ns());
+}
+
+std::string Engine::memory_plan(const EngineOptions& options) {
+  const auto line = [](std::uint64_t bytes, const char* what) {
+    return std::to_string(bytes) + " bytes: " + what + "\n";
+  };
+  const std::uint64_t workers = options.workers;
+  const std::uint64_t batches = options.batches_in_flight;
+  return line(options.sessions.bytes_max(),
+              "sessions, cached answers and pieces of long commands, taken as they grow") +
+         line(workers * options.replies.block_bytes * options.replies.blocks,
+              "replies on their way to clients, touched as they queue up") +
+         line(workers * ServiceCaller::memory_bytes(options.reply_bytes_max),
+              "replies of commands that are executed together, touched as they grow") +
+         line((batches + 1) * kUnpackedBytesMax,
+              "batches that came compressed, touched as they are unpacked") +
+         line(std::uint64_t{options.recent_values} * sizeof(consensus::ValueId),
+              "the ids of values that were executed lately");
+}
+
+}  // namespace annulus::statemachine

@@ -1,0 +1,63 @@
+// The settings of a replica's execution engine (engine.h).
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <vector>
+
+#include "statemachine/execution/replicated_limits.h"
+#include "statemachine/execution/reply_writer.h"
+#include "statemachine/partition_map.h"
+#include "statemachine/sessions/session_memory.h"
+
+namespace annulus::statemachine {
+
+constexpr std::uint32_t kWorkersMax = 64;
+
+/// What workers execute before it is decided.
+enum class Speculate : std::uint8_t {
+  kNothing,
+  kReads,  // batches without writes
+  kEverything,
+};
+
+struct EngineOptions {
+  // These decide results, and must be the same on all replicas.
+  SessionOptions sessions = {};
+  std::uint32_t reply_bytes_max = kReplyBytesMax;
+  /// More than one partition needs Engine::Rings::state. `starts` are indexed by service.
+  std::uint32_t partitions = 1;
+  std::vector<PartitionStarts> starts = {};
+
+  // The others may differ between replicas.
+  consensus::NodeId node{};
+  std::uint64_t epoch = 0;  // names the values that the replica proposes itself
+  ReplyWriterOptions replies = {};
+  LimitOptions limits = {};
+  /// The replica proposes to expire a session that has had no activity for so long.
+  Nanos session_idle = 60 * kSecond;
+  /// So many values are remembered as executed, for queries. A power of two.
+  std::uint32_t recent_values = 4'096;
+
+  std::uint32_t workers = 1;
+  std::string execution = "ranges";  // the name of one of the execution_modes()
+  Speculate speculate = Speculate::kNothing;
+  /// How many batches the fastest worker may be ahead of the slowest. A power of two, at least 2.
+  /// Each of them holds on to its delivery's buffer.
+  std::uint32_t batches_in_flight = 256;
+  /// After so many batches the sequencer checks whether key classes should change owners.
+  std::uint32_t batches_per_balance = 2'048;
+
+  /// How much of a copy of the state is made or hashed in one turn: under half a millisecond's
+  /// work.
+  std::uint64_t state_bytes_per_turn = 2U << 20U;
+  /// How much memory for a copy is touched in one turn, while commands are still executed.
+  std::uint64_t touch_bytes_per_turn = 64U << 10U;
+  /// How much of a peer's state is verified or installed in one turn.
+  std::uint64_t install_bytes_per_turn = 256U << 10U;
+  /// The least time between two steps of the StateAuditor, which needs Engine::Rings::state. 0
+  /// turns it off.
+  Nanos audit_period = 0;
+};
+
+}  // namespace annulus::statemachine

@@ -1,0 +1,48 @@
+// What the sequencer and the workers of one replica share. The engine owns all of it.
+#pragma once
+
+#include <cstdint>
+#include <vector>
+
+#include "statemachine/batch/router.h"
+#include "statemachine/execution/descriptor_ring.h"
+#include "statemachine/execution/engine_options.h"
+#include "statemachine/execution/ownership.h"
+#include "statemachine/storage/engine_state.h"
+
+namespace annulus::statemachine {
+
+struct ExecutionContext {
+  ExecutionContext(const EngineOptions& its_options, const std::vector<Service*>& its_services)
+      : options(its_options),
+        services(its_services),
+        executing(its_services),
+        state(options.sessions, services),
+        ownership(options.workers, services.size()),
+        ring(options.batches_in_flight) {}
+
+  /// A group is malformed if its reply has no room for the status of each part.
+  Router make_router() const {
+    return Router(services, options.reply_bytes_max / std::uint32_t{sizeof(ReplyEntry)});
+  }
+
+  /// kAllPartitions if the state is not divided.
+  consensus::PartitionMask held_partitions() const {
+    if (options.partitions == 1) return consensus::kAllPartitions;
+    return consensus::PartitionMask{raw(state.held.partitions) &
+                                    raw(first_partitions(options.partitions))};
+  }
+
+  const EngineOptions options;
+  /// By id; null where there is none.
+  const std::vector<Service*> services;
+  /// The same, but a service that other replicas hold is replaced by one that refuses everything.
+  /// It changes only while the workers are idle.
+  std::vector<Service*> executing;
+  /// Workers touch only the cached answers of their classes.
+  EngineState state;
+  Ownership ownership;
+  DescriptorRing ring;
+};
+
+}  // namespace annulus::statemachine

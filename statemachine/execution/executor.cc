@@ -1,0 +1,203 @@
+#include "statemachine/execution/executor.h"
+
+#include <cstring>
+#include <utility>
+
+#include "dataplane/defect.h"
+
+namespace annulus::statemachine {
+namespace {
+
+/// Shorter replies are copied, so that they can share a frame with others.
+constexpr std::size_t kInPlaceBytesLeast = 4'096;
+
+}  // namespace
+
+Executor::Executor(ExecutionContext& context, std::uint32_t worker,
+                   dataplane::SpscRing<consensus::ReplyFrame>& replies, WorkerCounters& counters)
+    : context_(context),
+      counters_(counters),
+      caller_(context, worker, counters),
+      writer_(context.options.replies, replies, counters) {}
+
+void Executor::select(const Descriptor& descriptor) {
+  DCHECK(queued_ == 0);
+  descriptor_ = &descriptor;
+  replying_ = descriptor.replying;
+  caller_.set_exclusive(descriptor.exclusive);
+}
+
+/// The recipient is read only now, because that of a proposed batch changes when it is decided.
+ReplyWriter& Executor::writer() {
+  if (writer_position_ != descriptor_->position) {
+    writer_position_ = descriptor_->position;
+    writer_.begin(descriptor_->recipient);
+  }
+  return writer_;
+}
+
+void Executor::send_prepared_answers() {
+  for (const PreparedAnswer& answer : descriptor_->prepared) {
+    writer().add(answer.index, answer.status, std::as_bytes(std::span{answer.bytes}),
+                 answer.partitions);
+  }
+}
+
+bool Executor::is_wanted(const Task& task) {
+  if (replying_ || task.header == nullptr || !is_read(*task.header)) return true;
+  counters_[WorkerCounter::kReadsSkipped].add();
+  return false;
+}
+
+void Executor::add_slowly(const Task& task) {
+  if (task.shared == nullptr && !is_wanted(task)) return;
+  flush();
+  if (const SharedCommand* const shared = task.shared) {
+    const bool read_only = is_read(*shared->header);
+    return answer(shared->index, *shared->header, shared->home,
+                  caller_.execute(shared->service, shared->command, read_only));
+  }
+  if (task.verdict == Verdict::kRepeat) return repeat(task);
+  if (task.header != nullptr && caller_.router().knows(task.header->service)) {
+    service_ = task.header->service;
+    verdict_ = task.verdict;
+    return enqueue(task);
+  }
+  if (!is_valid(task)) return refuse(task.index);
+  answer(task.index, *task.header, home_of(task.key_class),
+         caller_.execute(kSystemService, task.command(), is_read(*task.header)));
+}
+
+/// Without a cached answer nothing is sent: the session's floor has passed the command since.
+void Executor::repeat(const Task& task) {
+  const std::uint64_t neighbour = DEFECT(kCachedReplyOfNeighbour) ? 1 : 0;
+  AnswerCache& answers = context_.state.answers;
+  const CommandHeader& header = *task.header;
+  const CachedAnswer* cached =
+      answers.find(task.key_class, header.session, header.sequence + neighbour);
+  if (cached == nullptr && neighbour != 0) {
+    cached = answers.find(task.key_class, header.session, header.sequence);
+  }
+  if (cached == nullptr) return;
+  writer().add(task.index, cached->status, cached->reply(), cached->partitions);
+}
+
+bool Executor::is_valid(const Task& task) {
+  if (task.header == nullptr) return false;
+  const Command command = task.command();
+  const std::uint8_t service = task.header->service;
+  Router& router = caller_.router();
+  if (service != kSystemService) {
+    if (!router.knows(service)) return false;
+    const Place place{task.key_class, task.index, task.run};
+    const AtomicCommand bare{service, command.body};
+    return (task.verdict != Verdict::kVerify ||
+            matches_index(command, place, router.route(bare))) &&
+           (!is_read(*task.header) || router.only_reads(bare));
+  }
+  if (task.verdict != Verdict::kVerify) return true;
+  if (router.declarable_class(command.body) != home_of(task.key_class)) return false;
+  if (task.header->flags == kReadOnly) return true;
+  return task.header->flags == 0 && task.run < descriptor_->runs.size() &&
+         descriptor_->runs[task.run].contains(*task.header) &&
+         (descriptor_->declared_services & service_bit(service_of(task.key_class))) != 0;
+}
+
+inline bool Executor::matches_index(const Command& command, const Place& place,
+                                    const Route& route) const {
+  const CommandHeader& header = *command.header;
+  const ClassId routed = class_id(header.service, route.first_class);
+  if (routed != place.key_class) [[unlikely]] {
+    const bool has_one_class = context_.services[header.service]->owned() == nullptr;
+    if (!has_one_class || service_of(place.key_class) != header.service) return false;
+  }
+  if (!Router::is_declarable(route, command.body.size())) return false;
+  if (header.flags != 0) return header.flags == kReadOnly;
+  return place.run < descriptor_->runs.size() && descriptor_->runs[place.run].contains(header) &&
+         (descriptor_->declared_services & service_bit(header.service)) != 0;
+}
+
+void Executor::refuse(std::uint32_t index) {
+  counters_[WorkerCounter::kMalformedCommands].add();
+  if (replying_) writer().add(index, CommandStatus::kMalformed, {});
+}
+
+void Executor::execute_queued() {
+  std::uint32_t count = drop_invalid(std::exchange(queued_, 0));
+  if (DEFECT(kRunLeftOut) && count > 2 && context_.options.workers > 1) {
+    --count;
+    answer(places_[count].index, *commands_[count].header, places_[count].key_class, {});
+  }
+  if (count != 0) answer_queued(caller_.execute(service_, {commands_.data(), count}));
+}
+
+/// Refuses the queued commands that are not valid, and returns how many are left.
+std::uint32_t Executor::drop_invalid(std::uint32_t count) {
+  Router& router = caller_.router();
+  const bool verifies = verdict_ == Verdict::kVerify;
+  if (verifies) router.route(service_, {commands_.data(), count}, routes_);
+  std::uint32_t valid = 0;
+  for (std::uint32_t i = 0; i < count; ++i) {
+    const Command& command = commands_[i];
+    if (DEFECT(kReadsInSessionTable) && is_read(*command.header)) {
+      context_.state.sessions.keep_alive({.session = command.header->session},
+                                         descriptor_->recipient.instance);
+    }
+    if ((verifies && !matches_index(command, places_[i], routes_[i])) ||
+        (is_read(*command.header) && !router.only_reads({service_, command.body}))) [[unlikely]] {
+      refuse(places_[i].index);
+      continue;
+    }
+    if (valid != i) [[unlikely]] {
+      commands_[valid] = command;
+      places_[valid] = places_[i];
+    }
+    ++valid;
+  }
+  return valid;
+}
+
+inline void Executor::cache(ClassId home, const CommandHeader& header, const Outcome& outcome) {
+  const bool claims_all = DEFECT(kOldAnswerDivided);
+  const CachedAnswer answer{
+      .session = header.session,
+      .sequence = header.sequence,
+      .bytes = static_cast<std::uint32_t>(outcome.bytes.size()),
+      .status = outcome.status,
+      .partitions = claims_all ? std::uint8_t{0} : descriptor_->recipient.partitions,
+      .zero = 0};
+  if (!context_.state.answers.keep(home_of(home), answer, outcome.bytes.data())) {
+    counters_[WorkerCounter::kAnswersDropped].add();
+  }
+}
+
+/// The service has left room before each reply, so writing the entries there makes a stream.
+void Executor::answer_queued(const Replies& replies) {
+  const std::span<std::byte> stream = replies.written();
+  const Command* command = commands_.data();
+  const Place* place = places_.data();
+  for (const Replies::Entry& reply : replies.entries()) {
+    std::byte* const bytes = stream.data() + reply.offset;
+    if (!is_read(*command->header)) {
+      cache(place->key_class, *command->header, {reply.status, {bytes, reply.bytes}});
+    }
+    const ReplyEntry entry{place->index, static_cast<std::uint8_t>(reply.status), 0, reply.bytes};
+    std::memcpy(bytes - sizeof entry, &entry, sizeof entry);
+    if (reply.bytes % 8 != 0) std::memset(bytes + reply.bytes, 0, 8 - reply.bytes % 8);
+    ++command;
+    ++place;
+  }
+  if (!replying_) return;
+  const dataplane::Slice in_place =
+      stream.size() >= kInPlaceBytesLeast ? caller_.take_replies() : dataplane::Slice();
+  if (in_place) return writer().add_in_place(in_place);
+  writer().add_entries(stream);
+}
+
+void Executor::answer(std::uint32_t index, const CommandHeader& header, ClassId home,
+                      Outcome outcome) {
+  if (!is_read(header)) cache(home, header, outcome);
+  if (replying_) writer().add(index, outcome.status, outcome.bytes);
+}
+
+}  // namespace annulus::statemachine

@@ -1,0 +1,53 @@
+// Lets workers execute without checking the memory limit. It knows for each service a lower bound
+// on the room that is left, and takes the growth bound of every batch off it. While the bounds fit,
+// no command can be refused for lack of memory. The sequencer owns it.
+#pragma once
+
+#include <algorithm>
+#include <cstdint>
+#include <vector>
+
+#include "statemachine/execution/descriptor.h"
+
+namespace annulus::statemachine {
+
+class RoomLedger {
+ public:
+  /// Returns false, with nothing charged, if the growth may not fit.
+  bool charge(const Growth& growth) {
+    if (growth.services == 0) return true;
+    if (!is_known_ || std::ranges::any_of(accounts_, [&growth](const Account& account) {
+          return (account.bit & growth.services) != 0 && account.room < growth.bytes;
+        })) {
+      return false;
+    }
+    for (Account& account : accounts_) {
+      if ((account.bit & growth.services) != 0) account.room -= growth.bytes;
+    }
+    return true;
+  }
+
+  /// Asks the services for their exact room. The workers must be idle.
+  void refresh(const std::vector<Service*>& services) {
+    accounts_.clear();
+    for (std::size_t id = 0; id < services.size(); ++id) {
+      // Any other service checks its limit itself, on the one worker that executes it.
+      const OwnedService* const owned = services[id] == nullptr ? nullptr : services[id]->owned();
+      if (owned == nullptr) continue;
+      accounts_.push_back({service_bit(static_cast<std::uint8_t>(id)), owned->room()});
+    }
+    is_known_ = true;
+  }
+  /// The state or a limit has changed in a way that was not charged.
+  void forget() { is_known_ = false; }
+
+ private:
+  struct Account {
+    std::uint32_t bit = 0;
+    std::uint64_t room = 0;
+  };
+  std::vector<Account> accounts_;
+  bool is_known_ = false;
+};
+
+}  // namespace annulus::statemachine

@@ -1,0 +1,146 @@
+#include "statemachine/execution/service_caller.h"
+
+#include <algorithm>
+#include <cstring>
+
+#include "statemachine/conditional_group.h"
+#include "statemachine/execution/memory_limit.h"
+
+namespace annulus::statemachine {
+namespace {
+
+/// Replies below this size leave their memory as it is.
+constexpr std::size_t kReplyBytesWorthRenewing = 1U << 20U;
+
+}  // namespace
+
+ServiceCaller::ServiceCaller(const ExecutionContext& context, std::uint32_t worker,
+                             WorkerCounters& counters)
+    : context_(context),
+      worker_(worker),
+      counters_(counters),
+      router_(context.make_router()),
+      memory_(1, kCommandsMax, context.options.reply_bytes_max),
+      scratch_(memory_.take()),
+      replies_({scratch_.mutable_data(), scratch_.size()}, entries_,
+               context.options.reply_bytes_max, sizeof(ReplyEntry)),
+      group_reply_(context.options.reply_bytes_max) {}
+
+std::uint64_t ServiceCaller::memory_bytes(std::uint32_t reply_bytes_max) {
+  return ReplyMemory::bytes(1, kCommandsMax, reply_bytes_max) + reply_bytes_max;
+}
+
+void ServiceCaller::clear_replies() {
+  if (replies_.written().size() > kReplyBytesWorthRenewing) {
+    memory_.renew(scratch_, replies_.written().size());
+  }
+  replies_.clear();
+}
+
+Outcome ServiceCaller::only_reply() const {
+  CHECK(replies_.count() == 1);
+  return {entries_[0].status, replies_.bytes(entries_[0])};
+}
+
+const Replies& ServiceCaller::execute(std::uint8_t service, std::span<const Command> commands) {
+  clear_replies();
+  Service& callee = *context_.executing[service];
+  if (OwnedService* const owned = exclusive_ ? nullptr : callee.owned()) {
+    owned->execute_owned(worker_, commands, replies_);
+  } else {
+    callee.execute(commands, replies_);
+  }
+  CHECK(replies_.count() == commands.size());
+  counters_[WorkerCounter::kRuns].add();
+  counters_[WorkerCounter::kExecuted].add(commands.size());
+  return replies_;
+}
+
+Outcome ServiceCaller::execute(std::uint8_t service, const Command& command, bool read_only) {
+  if (service == kSystemService) return execute_group(command.body, read_only);
+  execute(service, {&command, 1});
+  return only_reply();
+}
+
+Outcome ServiceCaller::execute_part(std::uint8_t service, const Command& command,
+                                    const KeyClasses& classes) {
+  clear_replies();
+  context_.executing[service]->owned()->execute_part(worker_, command, classes, replies_);
+  counters_[WorkerCounter::kRuns].add();
+  counters_[WorkerCounter::kExecuted].add();
+  return only_reply();
+}
+
+Outcome ServiceCaller::merge(std::uint8_t service, const Command& command,
+                             std::span<const PartAnswer> parts) {
+  clear_replies();
+  context_.executing[service]->owned()->merge(command, parts, replies_);
+  return only_reply();
+}
+
+dataplane::Slice ServiceCaller::take_replies() {
+  if (!memory_.may_stay()) return {};
+  const auto bytes = static_cast<std::uint32_t>(replies_.written().size());
+  dataplane::Slice taken = scratch_.part(0, bytes);
+  memory_.renew(scratch_, bytes);
+  replies_ = Replies({scratch_.mutable_data(), scratch_.size()}, entries_,
+                     context_.options.reply_bytes_max, sizeof(ReplyEntry));
+  return taken;
+}
+
+Outcome ServiceCaller::execute_group(std::span<const std::byte> body, bool read_only) {
+  const auto parts = router_.parts_of({kSystemService, body});
+  const auto only_reads = [this](const AtomicCommand& part) { return router_.only_reads(part); };
+  if (!parts || (read_only && !std::ranges::all_of(*parts, only_reads))) {
+    counters_[WorkerCounter::kMalformedCommands].add();
+    return {CommandStatus::kMalformed, {}};
+  }
+  counters_[WorkerCounter::kAtomicGroups].add();
+  const auto& head = *reinterpret_cast<const AtomicHead*>(body.data());
+  if (exclusive_ && all_or_nothing(head) && !read_only && !has_room_for(*parts)) {
+    return {CommandStatus::kNoSpace, {}};
+  }
+  std::uint32_t used = 0;
+  bool is_condition = conditional(head);
+  for (std::span<const AtomicCommand> rest = *parts; !rest.empty(); is_condition = false) {
+    const std::size_t most = std::min<std::size_t>(is_condition ? 1 : kCommandsMax, rest.size());
+    std::size_t count = 0;
+    for (; count < most && rest[count].service == rest[0].service; ++count) {
+      group_commands_[count] = {nullptr, rest[count].body};
+    }
+    execute(rest[0].service, {group_commands_.data(), count});
+    if (is_condition && entries_[0].status != CommandStatus::kOk) {
+      return {CommandStatus::kRefused, {}};
+    }
+    append_to_group(rest.size(), used);
+    rest = rest.subspan(count);
+  }
+  return {CommandStatus::kOk, {group_reply_.data(), used}};
+}
+
+bool ServiceCaller::has_room_for(std::span<const AtomicCommand> group) const {
+  return std::ranges::all_of(context_.services, [group](Service* service) {
+    const MemoryLimit* const limit = service == nullptr ? nullptr : service->memory_limit();
+    return limit == nullptr || limit->has_room_for(group);
+  });
+}
+
+/// Appends the last replies to the group's. One that would leave no room for the entries of all
+/// `parts_left`, which include these, becomes kReplyDropped.
+void ServiceCaller::append_to_group(std::size_t parts_left, std::uint32_t& used) {
+  for (const Replies::Entry& part : replies_.entries()) {
+    const std::size_t room =
+        context_.options.reply_bytes_max - used - parts_left-- * sizeof(ReplyEntry);
+    const bool fits = padded(part.bytes) <= room;
+    const CommandStatus status = fits ? part.status : CommandStatus::kReplyDropped;
+    const ReplyEntry entry{0, static_cast<std::uint8_t>(status), 0, fits ? part.bytes : 0};
+    std::byte* const place = group_reply_.data() + used;
+    std::memcpy(place, &entry, sizeof entry);
+    used += std::uint32_t{sizeof entry} + padded(entry.bytes);
+    if (entry.bytes == 0) continue;
+    std::memset(group_reply_.data() + used - 8, 0, 8);
+    std::memcpy(place + sizeof entry, replies_.bytes(part).data(), part.bytes);
+  }
+}
+
+}  // namespace annulus::statemachine

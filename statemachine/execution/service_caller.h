@@ -1,0 +1,64 @@
+// Calls the services for one worker, and owns the memory that they write their replies to. It also
+// executes atomic groups. Replies stay valid until its next call.
+#pragma once
+
+#include <array>
+#include <cstdint>
+#include <span>
+
+#include "dataplane/mapping.h"
+#include "statemachine/execution/execution_context.h"
+#include "statemachine/execution/reply_memory.h"
+#include "statemachine/execution/worker_counters.h"
+
+namespace annulus::statemachine {
+
+struct Outcome {
+  CommandStatus status{};
+  std::span<const std::byte> bytes;
+};
+
+class ServiceCaller {
+ public:
+  /// So many commands go to a service in one call, so that their cache misses overlap.
+  static constexpr std::uint32_t kCommandsMax = 64;
+
+  ServiceCaller(const ExecutionContext& context, std::uint32_t worker, WorkerCounters& counters);
+  static std::uint64_t memory_bytes(std::uint32_t reply_bytes_max);
+
+  /// While this is set, no other worker executes anything, and services check their memory limits.
+  /// Otherwise the sequencer has made sure that there is room.
+  void set_exclusive(bool exclusive) { exclusive_ = exclusive; }
+  Router& router() { return router_; }
+
+  /// Before each reply there is room for its ReplyEntry.
+  const Replies& execute(std::uint8_t service, std::span<const Command> commands);
+  /// Executes a command of a service, or with kSystemService an atomic group.
+  Outcome execute(std::uint8_t service, const Command& command, bool read_only);
+  Outcome execute_part(std::uint8_t service, const Command& command, const KeyClasses& classes);
+  Outcome merge(std::uint8_t service, const Command& command, std::span<const PartAnswer> parts);
+
+  /// Takes the memory of the last replies, if there is other memory to go on with.
+  dataplane::Slice take_replies();
+
+ private:
+  void clear_replies();
+  Outcome only_reply() const;
+  Outcome execute_group(std::span<const std::byte> body, bool read_only);
+  bool has_room_for(std::span<const AtomicCommand> group) const;
+  void append_to_group(std::size_t parts_left, std::uint32_t& used);
+
+  const ExecutionContext& context_;
+  const std::uint32_t worker_;
+  WorkerCounters& counters_;
+  Router router_;
+  bool exclusive_ = false;
+  ReplyMemory memory_;
+  dataplane::Slice scratch_;
+  std::array<Replies::Entry, kCommandsMax> entries_{};
+  Replies replies_;
+  dataplane::Mapping group_reply_;
+  std::array<Command, kCommandsMax> group_commands_;
+};
+
+}  // namespace annulus::statemachine

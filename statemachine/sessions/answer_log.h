@@ -1,0 +1,79 @@
+// The cached answers of one key class, in the order in which they were given. Appending is all that
+// a command costs; the log is searched only for duplicates. Whoever may touch the class owns it.
+#pragma once
+
+#include <cstdint>
+#include <cstring>
+#include <memory>
+#include <span>
+#include <vector>
+
+#include "dataplane/wire_int.h"
+#include "statemachine/batch.h"
+#include "statemachine/sessions/session_floors.h"
+
+namespace annulus::statemachine {
+
+/// The answer's bytes follow, padded to a multiple of 8. Copies of the state hold it as it is.
+struct CachedAnswer {
+  u64le session;
+  u64le sequence;
+  u32le bytes;
+  CommandStatus status;
+  std::uint8_t partitions;  // that the replica held at the time, by pack_run(); 0 if undivided
+  u16le zero;
+
+  std::span<const std::byte> reply() const {
+    return {reinterpret_cast<const std::byte*>(this + 1), bytes.get()};
+  }
+  std::size_t size() const { return sizeof(CachedAnswer) + padded(bytes); }
+};
+static_assert(sizeof(CachedAnswer) == 24);
+
+/// Neighbouring classes may have different owners, so each log has a cache line of its own.
+class alignas(64) AnswerLog {
+ public:
+  std::size_t used() const { return used_; }
+  std::size_t capacity() const { return capacity_; }
+  bool has_room(const CachedAnswer& answer) const { return answer.size() <= capacity_ - used_; }
+
+  /// There must be room. `reply` has `answer.bytes` bytes.
+  void append(const CachedAnswer& answer, const std::byte* reply) {
+    std::byte* const place = memory_.get() + used_;
+    used_ += answer.size();
+    std::memcpy(place, &answer, sizeof answer);
+    if (answer.bytes == 0) return;
+    std::memset(place + answer.size() - 8, 0, 8);
+    std::memcpy(place + sizeof answer, reply, answer.bytes);
+  }
+  /// Null if the log does not have it. The result is valid until the log changes.
+  const CachedAnswer* find(std::uint64_t session, std::uint64_t sequence);
+
+  /// Removes the answers that no client can ask for.
+  void trim(const SessionFloors& floors);
+  /// `capacity` is at least used().
+  void resize(std::size_t capacity);
+  void clear();
+
+  template <typename Visit>
+  void for_each(Visit&& visit) const {
+    for (std::size_t offset = 0; offset < used_; offset += at(offset).size()) visit(at(offset));
+  }
+
+ private:
+  const CachedAnswer& at(std::size_t offset) const {
+    return *reinterpret_cast<const CachedAnswer*>(memory_.get() + offset);
+  }
+  void extend_index();
+
+  std::unique_ptr<std::byte[]> memory_;
+  std::size_t used_ = 0;
+  std::size_t capacity_ = 0;
+  // A hash table of offsets plus one. It is built by the first search after a trim, so that a batch
+  // of duplicates does not scan the log once for each of them.
+  std::vector<std::size_t> index_;
+  std::size_t indexed_bytes_ = 0;
+  std::size_t indexed_answers_ = 0;
+};
+
+}  // namespace annulus::statemachine

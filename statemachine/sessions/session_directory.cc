@@ -1,0 +1,260 @@
+#include "statemachine/sessions/session_directory.h"
+
+#include <algorithm>
+
+#include "dataplane/defect.h"
+
+namespace annulus::statemachine {
+namespace {
+
+std::uint64_t floor_reported_by(const CommandHeader& command) {
+  return command.sequence - std::min<std::uint64_t>(command.acked_distance, command.sequence);
+}
+
+SessionOpener opener_of(const SessionRecord& record) {
+  return {consensus::NodeId{record.opener_node.get()}, record.opener_epoch, record.opener_sequence};
+}
+
+SessionMemory::Kind reservation_of(const SessionRecord& record) {
+  return SessionMemory::kind_of(session_slot(record.id), record.window, record.reply_bytes);
+}
+
+void note_activity(SessionRecord& record, consensus::Instance activity) {
+  if (activity != consensus::Instance{}) record.last_activity = raw(activity);
+}
+
+}  // namespace
+
+SessionDirectory::SessionDirectory(const SessionOptions& options)
+    : options_(options),
+      memory_(options),
+      piece_segments_(kSystemService, options.segment_bytes,
+                      std::max(options.segments_max / 4, 1U)),
+      long_commands_(piece_segments_, kLongCommandClass, options.segments_max / 4) {
+  CHECK(options.sessions_max > 0 && options.sessions_max <= kSessionSlotsMax);
+  records_.reserve(options.sessions_max);
+}
+
+bool SessionDirectory::accepts(std::span<const SessionRun> runs) const {
+  return std::ranges::all_of(runs, [this](const SessionRun& run) {
+    const SessionRecord* const record = find(run.session);
+    if (record == nullptr || record->next == 0) return false;
+    const std::uint64_t next = record->next + record->speculated;
+    if (run.count == 0) return run.first <= next;
+    return run.first == next && run.unanswered <= record->window && run.unanswered < run.end();
+  });
+}
+
+void SessionDirectory::admit(std::span<const SessionRun> runs, consensus::Instance activity) {
+  for (const SessionRun& run : runs) {
+    if (run.count == 0) continue;
+    SessionRecord& record = records_[session_slot(run.session)];
+    const std::uint64_t speculated_end = record.next + record.speculated;
+    record.next = std::max(record.next.get(), run.end());
+    record.speculated =
+        static_cast<std::uint32_t>(speculated_end - std::min(speculated_end, record.next.get()));
+    raise_floor(record, run.floor());
+    note_activity(record, activity);
+  }
+}
+
+void SessionDirectory::speculate(std::span<const SessionRun> runs) {
+  for (const SessionRun& run : runs) {
+    if (run.count == 0) continue;
+    SessionRecord& record = records_[session_slot(run.session)];
+    const auto ahead = static_cast<std::uint32_t>(run.end() - record.next);
+    record.speculated = std::max(record.speculated.get(), ahead);
+  }
+}
+
+void SessionDirectory::cancel_speculation(std::span<const SessionRun> runs) {
+  for (const SessionRun& run : runs) records_[session_slot(run.session)].speculated = 0;
+}
+
+Admission SessionDirectory::admit(const CommandHeader& write, consensus::Instance activity) {
+  SessionRecord* const record = find_mutable(write.session);
+  if (record == nullptr) return Admission::kNoSuchSession;
+  const std::uint64_t sequence = write.sequence;
+  raise_floor(*record, floor_reported_by(write));
+  if (sequence < record->floor) {
+    return DEFECT(kStaleExecuted) ? Admission::kExecute : Admission::kStale;
+  }
+  if (sequence - record->floor >= record->window) return Admission::kBeyondWindow;
+  if (was_executed(write.session, sequence)) {
+    return DEFECT(kDuplicateExecuted) ? Admission::kExecute : Admission::kRepeat;
+  }
+  if (record->next == 0) {
+    executed_unordered_.emplace(write.session, sequence);
+  } else if (sequence > record->next && !DEFECT(kCommandOvertakes)) {
+    return Admission::kTooEarly;
+  } else {
+    record->next = sequence + 1;
+  }
+  note_activity(*record, activity);
+  return Admission::kExecute;
+}
+
+bool SessionDirectory::was_executed(std::uint64_t session, std::uint64_t sequence) const {
+  const SessionRecord* const record = find(session);
+  if (record == nullptr || sequence < record->floor) return false;
+  return record->next != 0 ? sequence < record->next
+                           : executed_unordered_.contains({session, sequence});
+}
+
+bool SessionDirectory::has_reached(std::uint64_t session, std::uint64_t sequence) const {
+  const SessionRecord* const record = find(session);
+  return record == nullptr || record->next == 0 || record->next >= sequence;
+}
+
+void SessionDirectory::raise_floor(SessionRecord& record, std::uint64_t floor) {
+  if (floor <= record.floor) return;
+  record.floor = floor;
+  floors_.raise(record.id, floor);
+  if (!long_commands_.empty()) floors_raised_.push_back(record.id);
+  if (record.next != 0) {
+    record.next = std::max(record.next.get(), floor);
+  } else {
+    executed_unordered_.erase(executed_unordered_.lower_bound({record.id, 0}),
+                              executed_unordered_.lower_bound({record.id, floor}));
+  }
+}
+
+void SessionDirectory::drop_stale_pieces() {
+  for (const std::uint64_t session : floors_raised_) {
+    if (const SessionRecord* record = find(session)) {
+      long_commands_.drop_below(session, record->floor);
+    }
+  }
+  floors_raised_.clear();
+}
+
+/// The lowest free slot follows from which sessions are open, so all replicas choose the same.
+CommandStatus SessionDirectory::open(const SessionOpener& opener, const OpenSession& request,
+                                     consensus::Instance instance, std::uint64_t& id) {
+  id = opened_by(opener);
+  if (id != 0) return CommandStatus::kOk;
+  if (!memory_.is_possible(request.window, request.reply_bytes)) return CommandStatus::kRefused;
+  const std::uint64_t slot = free_slots_.empty() ? records_.size() : *free_slots_.begin();
+  if (slot == options_.sessions_max) return CommandStatus::kSessionsFull;
+  const SessionRecord record{.id = (ever_opened_ + 1) << kSessionSlotBits | slot,
+                             .opener_epoch = opener.epoch,
+                             .opener_sequence = opener.sequence,
+                             .opener_node = raw(opener.node),
+                             .window = request.window,
+                             .floor = 1,
+                             .last_activity = raw(instance),
+                             .speculated = 0,
+                             .reply_bytes = request.reply_bytes,
+                             .zero = 0,
+                             .next = request.ordered != 0 ? 1U : 0U};
+  if (!memory_.reserve(reservation_of(record), long_commands_.segments())) {
+    return CommandStatus::kSessionsFull;
+  }
+  ++ever_opened_;
+  insert(record);
+  id = record.id;
+  return CommandStatus::kOk;
+}
+
+void SessionDirectory::insert(const SessionRecord& record) {
+  const std::uint32_t slot = session_slot(record.id);
+  while (records_.size() <= slot) {
+    free_slots_.insert(free_slots_.end(), static_cast<std::uint32_t>(records_.size()));
+    records_.emplace_back();
+  }
+  free_slots_.erase(slot);
+  records_[slot] = record;
+  openers_.emplace(opener_of(record), record.id);
+  floors_.open(record.id, record.floor, record.reply_bytes);
+}
+
+std::uint64_t SessionDirectory::opened_by(const SessionOpener& opener) const {
+  const auto found = openers_.find(opener);
+  return found == openers_.end() ? 0 : found->second;
+}
+
+bool SessionDirectory::close(std::uint64_t session) {
+  SessionRecord* const record = find_mutable(session);
+  if (record == nullptr) return false;
+  constexpr std::uint64_t kEnd = ~std::uint64_t{0};
+  long_commands_.drop_below(session, kEnd);
+  executed_unordered_.erase(executed_unordered_.lower_bound({session, 0}),
+                            executed_unordered_.upper_bound({session, kEnd}));
+  openers_.erase(opener_of(*record));
+  memory_.release(reservation_of(*record));
+  floors_.close(session);
+  free_slots_.insert(session_slot(session));
+  *record = {};
+  return true;
+}
+
+bool SessionDirectory::expire(std::uint64_t session, consensus::Instance last_activity) {
+  const SessionRecord* const record = find(session);
+  return record != nullptr &&
+         (record->last_activity == raw(last_activity) || DEFECT(kExpiryIgnoresActivity)) &&
+         close(session);
+}
+
+bool SessionDirectory::keep_alive(const CommandHeader& command, consensus::Instance instance) {
+  SessionRecord* const record = find_mutable(command.session);
+  if (record == nullptr) return false;
+  raise_floor(*record, floor_reported_by(command));
+  record->last_activity = raw(instance);
+  return true;
+}
+
+CommandStatus SessionDirectory::add_piece(const CommandHeader& write, const PieceHead& head,
+                                          std::span<const std::byte> piece,
+                                          consensus::Instance activity) {
+  SessionRecord* const record = find_mutable(write.session);
+  if (record == nullptr) return CommandStatus::kNoSuchSession;
+  raise_floor(*record, floor_reported_by(write));
+  if (write.sequence < record->floor) return CommandStatus::kStaleSequence;
+  if (write.sequence - record->floor >= record->window) return CommandStatus::kMalformed;
+  if (was_executed(write.session, write.sequence)) return CommandStatus::kStaleSequence;
+  long_commands_.limit_segments(memory_.segments_left());
+  const CommandStatus status = long_commands_.add(write.session, write.sequence, head, piece);
+  if (status == CommandStatus::kOk) note_activity(*record, activity);
+  return status;
+}
+
+void SessionDirectory::clear(std::uint64_t ever_opened) {
+  for (const SessionRecord& record : records_) {
+    if (record.id != 0) floors_.close(record.id);
+  }
+  records_.clear();
+  free_slots_.clear();
+  openers_.clear();
+  executed_unordered_.clear();
+  floors_raised_.clear();
+  memory_.clear();
+  piece_segments_.clear();
+  long_commands_.reset();
+  ever_opened_ = ever_opened;
+}
+
+bool SessionDirectory::restore(const SessionRecord& record) {
+  const std::uint32_t slot = session_slot(record.id);
+  const bool is_free = slot >= records_.size() || records_[slot].id == 0;
+  const bool sound = record.id != 0 && slot < options_.sessions_max && record.speculated == 0 &&
+                     memory_.is_possible(record.window, record.reply_bytes) &&
+                     opened_by(opener_of(record)) == 0;
+  if (!is_free || !sound || !memory_.restore_session(reservation_of(record))) return false;
+  insert(record);
+  return true;
+}
+
+bool SessionDirectory::restore_executed(const CommandName& write) {
+  const SessionRecord* const record = find(write.first);
+  if (record == nullptr) return false;
+  if (record->next == 0 && write.second >= record->floor) executed_unordered_.insert(write);
+  return true;
+}
+
+bool SessionDirectory::restore_pieces(std::span<const std::byte> segment) {
+  if (!piece_segments_.verify(segment)) return false;
+  const std::optional<SegmentId> id = piece_segments_.install(segment);
+  return id && long_commands_.adopt(*id);
+}
+
+}  // namespace annulus::statemachine

@@ -1,0 +1,148 @@
+// Exactly-once execution: which sessions are open, and which of their commands have been executed.
+// It is replicated state, and changes only by ordered commands (protocol.md T9). The answers are in
+// the key classes (answer_cache.h). The sequencer's core owns it.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <set>
+#include <span>
+#include <tuple>
+#include <vector>
+
+#include "consensus/types.h"
+#include "statemachine/batch/batch_index.h"
+#include "statemachine/segment.h"
+#include "statemachine/sessions/long_commands.h"
+#include "statemachine/sessions/session_floors.h"
+#include "statemachine/sessions/session_memory.h"
+
+namespace annulus::statemachine {
+
+/// Copies of the state hold it as it is.
+struct SessionRecord {
+  u64le id;  // 0 in a free slot
+  // The request that opened the session. A repetition of it gets the same id.
+  u64le opener_epoch;
+  u64le opener_sequence;
+  u32le opener_node;
+  u32le window;
+  u64le floor;          // Commands below it were answered or given up, and are refused.
+  u64le last_activity;  // an instance
+  u32le speculated;     // writes from `next` on that are being executed but are not decided
+  u16le reply_bytes;
+  u16le zero;
+  u64le next;  // the only new write that may be executed; 0 if they may come in any order
+};
+static_assert(sizeof(SessionRecord) == 64);
+
+struct SessionOpener {
+  consensus::NodeId node{};
+  std::uint64_t epoch = 0;
+  std::uint64_t sequence = 0;
+  bool operator<(const SessionOpener& other) const {
+    return std::tie(node, epoch, sequence) < std::tie(other.node, other.epoch, other.sequence);
+  }
+};
+
+enum class Admission : std::uint8_t {
+  kExecute,        // it is new
+  kRepeat,         // it was executed before
+  kNoSuchSession,  // never opened, closed or expired
+  kStale,          // below the session's floor
+  kBeyondWindow,   // its client has more commands outstanding than it asked for
+  kTooEarly,       // an earlier command of its session is still to come
+};
+
+/// A parameter named `activity` is the instance at which the session showed that its client is
+/// alive, or 0 if the command does not count as such a sign.
+class SessionDirectory {
+ public:
+  /// The key class in the headers of the long commands' segments.
+  static constexpr std::uint32_t kLongCommandClass = 17;
+  /// A session's id and a sequence number in it.
+  using CommandName = std::pair<std::uint64_t, std::uint64_t>;
+
+  explicit SessionDirectory(const SessionOptions& options);
+  const SessionOptions& options() const { return options_; }
+  const SessionFloors& floors() const { return floors_; }
+
+  /// Whether every write of the runs is new and in order, after all that is speculated.
+  bool accepts(std::span<const SessionRun> runs) const;
+  /// Admits runs that accepts() has passed.
+  void admit(std::span<const SessionRun> runs, consensus::Instance activity);
+  /// Lets accepts() pass what follows these accepted runs. That lasts until they are admitted, or
+  /// until their sessions' speculation is cancelled.
+  void speculate(std::span<const SessionRun> runs);
+  void cancel_speculation(std::span<const SessionRun> runs);
+
+  /// Judges one write, after raising its session's floor.
+  Admission admit(const CommandHeader& write, consensus::Instance activity);
+  /// Whether the write was executed, and its client may still want the answer.
+  bool was_executed(std::uint64_t session, std::uint64_t sequence) const;
+  /// Whether all writes of its session below `sequence` have been admitted.
+  bool has_reached(std::uint64_t session, std::uint64_t sequence) const;
+
+  /// Returns kOk and sets `id`, or kRefused for an impossible size, or kSessionsFull.
+  CommandStatus open(const SessionOpener& opener, const OpenSession& request,
+                     consensus::Instance instance, std::uint64_t& id);
+  /// The session that the request opened, or 0.
+  std::uint64_t opened_by(const SessionOpener& opener) const;
+  bool close(std::uint64_t session);
+  /// Closes the session if its last activity is still the one that the proposer saw.
+  bool expire(std::uint64_t session, consensus::Instance last_activity);
+  /// Raises the floor as admit() does. Returns false if there is no such session.
+  bool keep_alive(const CommandHeader& command, consensus::Instance instance);
+
+  /// Keeps a piece of a write that has not been admitted yet.
+  CommandStatus add_piece(const CommandHeader& write, const PieceHead& head,
+                          std::span<const std::byte> piece, consensus::Instance activity);
+  LongCommands& long_commands() { return long_commands_; }
+  const LongCommands& long_commands() const { return long_commands_; }
+  /// Drops the pieces of commands that floors have passed. Call it after each batch.
+  void end_batch() {
+    if (!floors_raised_.empty()) drop_stale_pieces();
+  }
+
+  const SessionRecord* find(std::uint64_t session) const {
+    const std::uint32_t slot = session_slot(session);
+    const bool found = slot < records_.size() && records_[slot].id == session && session != 0;
+    return found ? &records_[slot] : nullptr;
+  }
+  /// By slot, up to the highest one that was ever in use.
+  std::span<const SessionRecord> records() const { return records_; }
+  std::uint32_t count() const { return static_cast<std::uint32_t>(openers_.size()); }
+
+  /// The rest of its state, for copies. To load one, call clear(), restore the memory's segments,
+  /// and then call the restore methods in their order. They return false for bad input.
+  std::uint64_t ever_opened() const { return ever_opened_; }
+  const std::set<CommandName>& executed_unordered() const { return executed_unordered_; }
+  SessionMemory& memory() { return memory_; }
+  SegmentStore& piece_segments() { return piece_segments_; }
+  void clear(std::uint64_t ever_opened = 0);
+  bool restore(const SessionRecord& record);
+  bool restore_executed(const CommandName& write);
+  bool restore_pieces(std::span<const std::byte> segment);
+
+ private:
+  SessionRecord* find_mutable(std::uint64_t session) {
+    return const_cast<SessionRecord*>(find(session));
+  }
+  void raise_floor(SessionRecord& record, std::uint64_t floor);
+  void drop_stale_pieces();
+  void insert(const SessionRecord& record);
+
+  const SessionOptions options_;
+  SessionFloors floors_;
+  SessionMemory memory_;
+  SegmentStore piece_segments_;
+  LongCommands long_commands_;
+  std::uint64_t ever_opened_ = 0;
+  std::vector<SessionRecord> records_;
+  std::set<std::uint32_t> free_slots_;  // below records_.size()
+  std::map<SessionOpener, std::uint64_t> openers_;
+  std::set<CommandName> executed_unordered_;  // at or above the floors
+  std::vector<std::uint64_t> floors_raised_;  // sessions, while any long command has pieces
+};
+
+}  // namespace annulus::statemachine

@@ -1,0 +1,267 @@
+#include "statemachine/storage/engine_state.h"
+
+#include <algorithm>
+#include <cstring>
+#include <string>
+#include <utility>
+
+#include "dataplane/defect.h"
+#include "dataplane/hash.h"
+
+namespace annulus::statemachine {
+namespace {
+
+/// The stream begins with this. The lists that it counts follow in the same order, and the cached
+/// answers fill the rest, each after its ClassId.
+struct SavedRoot {
+  u64le partitions;
+  u64le held_since;
+  u64le ever_opened;
+  u32le limits;          // LimitEntry
+  u32le slabs;           // SavedSlab
+  u32le sessions;        // SessionRecord
+  u32le unordered;       // SavedName
+  u32le piece_segments;  // each begins with its SegmentHeader
+};
+struct SavedSlab {
+  u32le group;
+  u32le bytes;
+  u32le segments;
+};
+struct SavedName {
+  u64le session;
+  u64le sequence;
+};
+
+template <typename T>
+std::span<const std::byte> wire_bytes(const T& value) {
+  return std::as_bytes(std::span{&value, 1});
+}
+
+/// Cuts a stream into segments, whose key class is their number.
+class SegmentCutter {
+ public:
+  explicit SegmentCutter(std::uint32_t segment_bytes) : segment_bytes_(segment_bytes) {}
+
+  void put(std::span<const std::byte> bytes) {
+    while (!bytes.empty()) {
+      if (segments_.empty() || segments_.back().size() == segment_bytes_) begin_segment();
+      std::vector<std::byte>& segment = segments_.back();
+      const std::size_t used = segment.size();
+      const std::size_t count = std::min(bytes.size(), segment_bytes_ - used);
+      segment.resize(used + count);
+      std::memcpy(&segment[used], bytes.data(), count);
+      reinterpret_cast<SegmentHeader*>(segment.data())->used_bytes =
+          static_cast<std::uint32_t>(segment.size());
+      bytes = bytes.subspan(count);
+    }
+  }
+  std::vector<std::vector<std::byte>> take() { return std::move(segments_); }
+
+ private:
+  void begin_segment() {
+    SegmentHeader header{};
+    header.magic = kSegmentMagic;
+    header.version = EngineState::kLayoutVersion;
+    header.key_class = static_cast<std::uint32_t>(segments_.size());
+    std::memcpy(segments_.emplace_back(sizeof header).data(), &header, sizeof header);
+  }
+
+  const std::size_t segment_bytes_;
+  std::vector<std::vector<std::byte>> segments_;
+};
+
+class StreamParser {
+ public:
+  explicit StreamParser(std::span<const std::byte> stream) : rest_(stream) {}
+
+  bool empty() const { return rest_.empty(); }
+  /// Null if the stream ends too early.
+  template <typename T>
+  const T* peek() const {
+    return rest_.size() < sizeof(T) ? nullptr : reinterpret_cast<const T*>(rest_.data());
+  }
+  /// Empty if the stream ends too early.
+  std::span<const std::byte> take(std::size_t bytes) {
+    if (bytes > rest_.size()) return {};
+    return std::exchange(rest_, rest_.subspan(bytes)).first(bytes);
+  }
+  /// Calls `accept` for each of `count` values, until it returns false.
+  template <typename T, typename Accept>
+  bool take_each(std::uint32_t count, Accept&& accept) {
+    for (std::uint32_t i = 0; i < count; ++i) {
+      const T* const value = peek<T>();
+      if (value == nullptr || !accept(*value)) return false;
+      take(sizeof(T));
+    }
+    return true;
+  }
+
+ private:
+  std::span<const std::byte> rest_;
+};
+
+bool parse_sessions(StreamParser& in, const SavedRoot& root, SessionDirectory& sessions) {
+  const auto slab = [&](const SavedSlab& saved) {
+    return sessions.memory().restore_segments({saved.group, saved.bytes}, saved.segments);
+  };
+  const auto record = [&](const SessionRecord& saved) { return sessions.restore(saved); };
+  const auto name = [&](const SavedName& saved) {
+    return sessions.restore_executed({saved.session, saved.sequence});
+  };
+  if (!in.take_each<SavedSlab>(root.slabs, slab) ||
+      !in.take_each<SessionRecord>(root.sessions, record) ||
+      !in.take_each<SavedName>(root.unordered, name)) {
+    return false;
+  }
+  for (std::uint32_t i = 0; i < root.piece_segments; ++i) {
+    const auto* const header = in.peek<SegmentHeader>();
+    if (header == nullptr || !sessions.restore_pieces(in.take(header->used_bytes))) return false;
+  }
+  return sessions.long_commands().complete();
+}
+
+bool parse_answers(StreamParser& in, AnswerCache& answers) {
+  while (!in.empty()) {
+    const auto* const saved_class = in.peek<u32le>();
+    if (saved_class == nullptr) return false;
+    in.take(sizeof *saved_class);
+    const auto* const answer = in.peek<CachedAnswer>();
+    if (answer == nullptr || answer->bytes > kReplyBytesMax || in.take(answer->size()).empty()) {
+      return false;
+    }
+    // A later version of a service may have fewer classes.
+    const ClassId id{saved_class->get()};
+    answers.keep(answers.has_class(id) ? id : kSequencerClass, *answer, answer->reply().data());
+  }
+  return true;
+}
+
+}  // namespace
+
+void EngineState::clear() {
+  sessions.clear();
+  answers.clear();
+  held = {consensus::kAllPartitions};
+  limits.clear();
+  loaded_ = std::vector<std::byte>();
+  loaded_segments_ = 0;
+}
+
+std::uint64_t EngineState::hash(bool recompute) {
+  ContentHash sum = answers.hash();
+  for (const SessionRecord& record : sessions.records()) {
+    if (record.id != 0) sum.add(dataplane::hash_bytes(wire_bytes(record)));
+  }
+  for (const auto& [session, sequence] : sessions.executed_unordered()) {
+    sum.add(dataplane::hash_bytes(wire_bytes(SavedName{session, sequence})));
+  }
+  const SegmentStore& pieces = sessions.piece_segments();
+  if (!recompute) sum += sessions.long_commands().hash();
+  for (std::uint32_t i = 0; recompute && i < pieces.id_end(); ++i) {
+    if (pieces.live(SegmentId{i})) sum += sessions.long_commands().hash_of(pieces.at(SegmentId{i}));
+  }
+  const std::array<u64le, 5> root{raw(held.partitions), raw(held.since), sessions.ever_opened(),
+                                  static_cast<std::uint64_t>(sum.sum),
+                                  static_cast<std::uint64_t>(sum.sum >> 64U)};
+  return dataplane::hash_bytes(std::as_bytes(std::span{limits}),
+                               dataplane::hash_bytes(wire_bytes(root)));
+}
+
+/// Reserved answers, longer answers and pieces each take at most the sessions' memory. The fourth
+/// share is for the headers, and for the long answer that each worker may add beyond the limit.
+std::uint32_t EngineState::segments_max(const SessionOptions& options) {
+  return 4 * options.segments_max + 2 * 64 * (kReplyBytesMax / options.segment_bytes + 1);
+}
+
+std::vector<std::vector<std::byte>> EngineState::save() {
+  const bool omits_sessions = DEFECT(kSessionsNotCopied);
+  const SegmentStore& pieces = sessions.piece_segments();
+  const auto& slabs = sessions.memory().slabs();
+  const auto& unordered = sessions.executed_unordered();
+  SegmentCutter out(sessions.options().segment_bytes);
+  out.put(wire_bytes(SavedRoot{.partitions = raw(held.partitions),
+                               .held_since = raw(held.since),
+                               .ever_opened = sessions.ever_opened(),
+                               .limits = static_cast<std::uint32_t>(limits.size()),
+                               .slabs = static_cast<std::uint32_t>(slabs.size()),
+                               .sessions = omits_sessions ? 0 : sessions.count(),
+                               .unordered = static_cast<std::uint32_t>(unordered.size()),
+                               .piece_segments = pieces.count()}));
+  out.put(std::as_bytes(std::span{limits}));
+  for (const auto& [kind, slab] : slabs) {
+    out.put(wire_bytes(SavedSlab{kind.group, kind.bytes, slab.segments}));
+  }
+  for (SessionRecord record : sessions.records()) {
+    record.speculated = 0;
+    if (record.id != 0 && !omits_sessions) out.put(wire_bytes(record));
+  }
+  for (const auto& [session, sequence] : unordered) {
+    out.put(wire_bytes(SavedName{session, sequence}));
+  }
+  for (std::uint32_t i = 0; i < pieces.id_end(); ++i) {
+    if (pieces.live(SegmentId{i})) out.put(pieces.bytes(SegmentId{i}));
+  }
+  answers.for_each([&out](ClassId id, const CachedAnswer& answer) {
+    out.put(wire_bytes(u32le{raw(id)}));
+    out.put({wire_bytes(answer).data(), answer.size()});
+  });
+  return out.take();
+}
+
+Status EngineState::verify(std::span<const std::byte> segment) const {
+  const auto* const header = StreamParser(segment).peek<SegmentHeader>();
+  if (header == nullptr || header->magic != kSegmentMagic || header->service != kSystemService ||
+      header->used_bytes != segment.size() || segment.size() > sessions.options().segment_bytes) {
+    return Error{"a segment of the sessions has a damaged header"};
+  }
+  if (header->version != kLayoutVersion) {
+    return Error{"the sessions have layout version " + std::to_string(header->version) +
+                 ", and this program reads " + std::to_string(kLayoutVersion)};
+  }
+  return {};
+}
+
+Status EngineState::load(std::span<const std::byte> segment) {
+  if (Status sound = verify(segment); !sound) return sound;
+  if (reinterpret_cast<const SegmentHeader*>(segment.data())->key_class != loaded_segments_++) {
+    return Error{"a segment of the sessions is missing or out of order"};
+  }
+  loaded_.insert(loaded_.end(), segment.begin() + sizeof(SegmentHeader), segment.end());
+  return {};
+}
+
+Status EngineState::end_load() {
+  const std::vector<std::byte> stream = std::exchange(loaded_, {});
+  if (parse(stream)) return {};
+  return Error{
+      "the sessions are damaged, or need more than 'sessions' and 'session_memory_mb' allow"};
+}
+
+bool EngineState::parse(std::span<const std::byte> stream) {
+  StreamParser in(stream);
+  const auto* const root = in.peek<SavedRoot>();
+  if (root == nullptr || root->limits > kLimitEntriesMax) return false;
+  in.take(sizeof *root);
+  held = {consensus::PartitionMask{root->partitions.get()},
+          consensus::Instance{root->held_since.get()}};
+  if (held.partitions != consensus::kAllPartitions && !is_run(held.partitions)) return false;
+  sessions.clear(root->ever_opened);
+  const auto limit = [this](const LimitEntry& entry) {
+    limits.push_back(entry);
+    return true;
+  };
+  return in.take_each<LimitEntry>(root->limits, limit) && parse_sessions(in, *root, sessions) &&
+         parse_answers(in, answers);
+}
+
+consensus::PartitionMask EngineState::partitions_in(std::span<const std::byte> segment) {
+  if (segment.size() < sizeof(SegmentHeader) + sizeof(SavedRoot) ||
+      reinterpret_cast<const SegmentHeader*>(segment.data())->key_class != 0) {
+    return consensus::kAllPartitions;
+  }
+  const auto& root = *reinterpret_cast<const SavedRoot*>(&segment[sizeof(SegmentHeader)]);
+  return consensus::PartitionMask{root.partitions.get()};
+}
+
+}  // namespace annulus::statemachine
