@@ -49,7 +49,9 @@ talking = ['optimization=1']
 # What all targets have in common: they include by path from here. Libraries do without more.
 here = {'include_directories': include_directories('.'), 'implicit_include_directories': false,
         'override_options': together}
-library = here + {'cpp_args': ['-fno-exceptions', '-fno-rtti']}
+# The libraries are position-independent, for shared objects that embed them. GCC would therefore not
+# inline their functions, in case another object replaces them.
+library = here + {'cpp_args': ['-fno-exceptions', '-fno-rtti', '-fno-semantic-interposition']}
 # Folders add to these: headers that are installed, and for each program of unit tests its sources,
 # what it links, and, where it needs them, more dependencies and arguments.
 public_headers = {'': files(

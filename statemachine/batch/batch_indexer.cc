@@ -63,7 +63,7 @@ std::uint32_t BatchIndexer::append_index(std::span<std::byte> memory, std::uint3
 }
 
 /// Returns false if a run cannot describe the command.
-bool BatchIndexer::add_to_run(const CommandHeader& header, std::uint32_t& number) {
+inline bool BatchIndexer::add_to_run(const CommandHeader& header, std::uint32_t& number) {
   if (is_read(header)) {
     const bool awaits_write = (header.acked_distance & kNoWriteAwaited) == 0 && header.session != 0;
     return !awaits_write || header.sequence <= runs_[run_of(header)].end();
@@ -79,8 +79,15 @@ bool BatchIndexer::add_to_run(const CommandHeader& header, std::uint32_t& number
   return true;
 }
 
-/// Begins a run at the command's number if its session has none.
-std::uint32_t BatchIndexer::run_of(const CommandHeader& header) {
+/// Most sessions are in the first slot of their probe.
+inline std::uint32_t BatchIndexer::run_of(const CommandHeader& header) {
+  const std::uint32_t found = run_by_session_[header.session & (run_by_session_.size() - 1)];
+  return found != 0 && runs_[found - 1].session == header.session ? found - 1
+                                                                  : find_or_begin_run(header);
+}
+
+/// A new run begins at the command's number.
+std::uint32_t BatchIndexer::find_or_begin_run(const CommandHeader& header) {
   const std::size_t mask = run_by_session_.size() - 1;
   for (std::size_t at = header.session & mask;; at = (at + 1) & mask) {
     std::uint16_t& place = run_by_session_[at];
@@ -92,7 +99,7 @@ std::uint32_t BatchIndexer::run_of(const CommandHeader& header) {
   }
 }
 
-void BatchIndexer::declare(IndexEntry& entry, const Command& command, ClassId id) {
+inline void BatchIndexer::declare(IndexEntry& entry, const Command& command, ClassId id) {
   entry.key_class = raw(id);
   footer_.undeclared = static_cast<std::uint16_t>(footer_.undeclared - 1);
   if (!is_read(*command.header)) footer_.services = footer_.services | service_bit(service_of(id));

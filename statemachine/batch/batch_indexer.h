@@ -27,6 +27,7 @@ class BatchIndexer {
 
   bool add_to_run(const CommandHeader& header, std::uint32_t& number);
   std::uint32_t run_of(const CommandHeader& header);
+  std::uint32_t find_or_begin_run(const CommandHeader& header);
   void declare(IndexEntry& entry, const Command& command, ClassId id);
   void route_waiting(IndexEntry* end);
 

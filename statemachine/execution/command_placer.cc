@@ -129,7 +129,7 @@ void CommandPlacer::place_undeclared(Descriptor& descriptor) {
     const IndexEntry entry = descriptor.entries[i];
     const std::uint32_t begin = std::exchange(offset, offset + entry.bytes());
     if (entry.id() != kSystemClass) continue;
-    const Task task{.header = command_at(descriptor, begin, entry.bytes())};
+    const Task task{.header = command_at(descriptor.command_bytes(), begin, entry.bytes())};
     if (task.header == nullptr || !is_placeable(task.command())) continue;
     const bool is_wanted = is_read(*task.header)
                                ? descriptor.replying

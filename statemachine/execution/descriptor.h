@@ -3,6 +3,7 @@
 // commands change.
 #pragma once
 
+#include <algorithm>
 #include <atomic>
 #include <cstdint>
 #include <memory>
@@ -108,6 +109,11 @@ struct alignas(64) Descriptor {
   bool ends_value = false;     // It is the last descriptor of a value of the order.
   std::uint32_t commands = 0;  // of that value
   Nanos received = 0;
+
+  /// The batch up to the end of this descriptor's commands.
+  std::span<const std::byte> command_bytes() const {
+    return batch.bytes().first(std::min(commands_end, batch.size()));
+  }
 
   /// Drops what it refers to, and keeps the capacity of its lists.
   void clear() {

@@ -57,58 +57,71 @@ struct Task {
 };
 
 /// The command of an index entry that begins at `offset`, or null if the entry does not match it.
-inline const CommandHeader* command_at(const Descriptor& descriptor, std::uint32_t offset,
+inline const CommandHeader* command_at(std::span<const std::byte> commands, std::uint32_t offset,
                                        std::uint32_t bytes) {
-  if (bytes < sizeof(CommandHeader) || std::uint64_t{offset} + bytes > descriptor.commands_end) {
+  if (bytes < sizeof(CommandHeader) || std::uint64_t{offset} + bytes > commands.size()) {
     return nullptr;
   }
-  const auto* header = reinterpret_cast<const CommandHeader*>(descriptor.batch.data() + offset);
-  return header->bytes <= bytes && command_bytes(header->bytes) == bytes ? header : nullptr;
+  const auto* header = reinterpret_cast<const CommandHeader*>(commands.data() + offset);
+  const std::uint64_t padded_body = (std::uint64_t{header->bytes} + 7) / 8 * 8;
+  return sizeof(CommandHeader) + padded_body == bytes ? header : nullptr;
 }
 
+/// It copies what it needs of the descriptor, so that a local reader stays in registers.
 class DescriptorReader {
  public:
   DescriptorReader() = default;
   explicit DescriptorReader(Descriptor& descriptor)
-      : descriptor_(&descriptor), offset_(descriptor.first_offset) {
+      : descriptor_(&descriptor),
+        commands_(descriptor.command_bytes()),
+        entries_(descriptor.entries.data()),
+        verdicts_(descriptor.verdicts.empty() ? nullptr : descriptor.verdicts.data()),
+        first_command_(descriptor.first_command),
+        offset_(descriptor.first_offset) {
     find_stop();
   }
 
   /// Returns false at the end.
   bool next(const ClassFilter& filter, Task& task) {
-    const IndexEntry* const entries = descriptor_->entries.data();
-    std::uint32_t offset = offset_;
-    std::uint32_t at = at_;
-    for (; at < stop_ && !filter.has(entries[at].id()); ++at) offset += entries[at].bytes();
-    if (at == descriptor_->entries.size()) {
-      at_ = at;
-      return false;
-    }
-    const IndexEntry entry = entries[at];
-    at_ = at + 1;
-    offset_ = offset + entry.bytes();
-    if (at == stop_) [[unlikely]] {
-      task.shared = &descriptor_->shared[shared_++];
-      find_stop();
-      return true;
-    }
-    task = {
-        .header = command_at(*descriptor_, offset, entry.bytes()),
-        .key_class = entry.id(),
-        .index = static_cast<std::uint16_t>(descriptor_->first_command + at),
-        .run = static_cast<std::uint16_t>(entry.run()),
-        .verdict = descriptor_->verdicts.empty() ? Verdict::kVerify : descriptor_->verdicts[at]};
+    if (next_before_shared(filter, task)) return true;
+    if (shared_ == descriptor_->shared.size()) return false;
+    offset_ += entries_[at_++].bytes();
+    task.shared = &descriptor_->shared[shared_++];
+    find_stop();
     return true;
   }
+  /// Returns false at a shared command, too.
+  bool next_before_shared(const ClassFilter& filter, Task& task) {
+    std::uint32_t offset = offset_;
+    std::uint32_t at = at_;
+    for (; at != stop_ && !filter.has(entries_[at].id()); ++at) offset += entries_[at].bytes();
+    offset_ = offset;
+    at_ = at;
+    if (at == stop_) return false;
+    const IndexEntry entry = entries_[at_++];
+    offset_ += entry.bytes();
+    task = {.header = command_at(commands_, offset, entry.bytes()),
+            .key_class = entry.id(),
+            .index = static_cast<std::uint16_t>(first_command_ + at),
+            .run = static_cast<std::uint16_t>(entry.run()),
+            .verdict = verdicts_ == nullptr ? Verdict::kVerify : verdicts_[at]};
+    return true;
+  }
+  /// Makes it give the task of the last next_before_shared() again.
+  void step_back() { offset_ -= entries_[--at_].bytes(); }
 
  private:
   void find_stop() {
     stop_ = shared_ < descriptor_->shared.size()
-                ? descriptor_->shared[shared_].index - descriptor_->first_command
+                ? descriptor_->shared[shared_].index - first_command_
                 : static_cast<std::uint32_t>(descriptor_->entries.size());
   }
 
   Descriptor* descriptor_ = nullptr;
+  std::span<const std::byte> commands_;
+  const IndexEntry* entries_ = nullptr;
+  const Verdict* verdicts_ = nullptr;
+  std::uint32_t first_command_ = 0;
   std::uint32_t offset_ = 0;  // in the batch, of the entry at at_
   std::uint32_t at_ = 0;
   std::uint32_t stop_ = 0;  // the entry of the next shared command, or the end

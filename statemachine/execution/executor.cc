@@ -49,9 +49,39 @@ bool Executor::is_wanted(const Task& task) {
   return false;
 }
 
-void Executor::add_slowly(const Task& task) {
+std::uint32_t Executor::add_alike(DescriptorReader& reader, const ClassFilter& filter) {
+  if (queued_ == 0) return 0;
+  // These are copies, because every store into the queue could otherwise have changed them.
+  DescriptorReader ahead = reader;
+  const std::uint8_t service = service_;
+  const Verdict verdict = verdict_;
+  const bool skips_reads = !replying_;
+  std::uint32_t queued = queued_;
+  std::uint32_t skipped = 0;
+  for (Task task; queued != kQueuedMax && ahead.next_before_shared(filter, task);) {
+    if (task.header == nullptr || task.header->service != service || task.verdict != verdict) {
+      ahead.step_back();
+      break;
+    }
+    if (skips_reads && is_read(*task.header)) {
+      ++skipped;
+      continue;
+    }
+    commands_[queued] = task.command();
+    places_[queued++] = {task.key_class, task.index, task.run};
+  }
+  reader = ahead;
+  counters_[WorkerCounter::kReadsSkipped].add(skipped);
+  const std::uint32_t added = queued - queued_;
+  queued_ = queued;
+  return added;
+}
+
+void Executor::add(const Task& task) {
   if (task.shared == nullptr && !is_wanted(task)) return;
-  flush();
+  const bool joins_queue = task.shared == nullptr && task.header != nullptr &&
+                           task.header->service == service_ && task.verdict == verdict_;
+  if (!joins_queue || queued_ == kQueuedMax) flush();
   if (const SharedCommand* const shared = task.shared) {
     const bool read_only = is_read(*shared->header);
     return answer(shared->index, *shared->header, shared->home,
@@ -61,7 +91,9 @@ void Executor::add_slowly(const Task& task) {
   if (task.header != nullptr && caller_.router().knows(task.header->service)) {
     service_ = task.header->service;
     verdict_ = task.verdict;
-    return enqueue(task);
+    commands_[queued_] = task.command();
+    places_[queued_++] = {task.key_class, task.index, task.run};
+    return;
   }
   if (!is_valid(task)) return refuse(task.index);
   answer(task.index, *task.header, home_of(task.key_class),

@@ -35,10 +35,10 @@ class alignas(64) Executor {
 
   /// Executes a task and answers it, at the latest in the next flush(). A shared command is
   /// executed whole.
-  void add(const Task& task) {
-    if (!joins_queue(task)) return add_slowly(task);
-    enqueue(task);
-  }
+  void add(const Task& task);
+  /// Reads on as long as the tasks only have to join those that are queued, which most do. Returns
+  /// how many it has added.
+  std::uint32_t add_alike(DescriptorReader& reader, const ClassFilter& filter);
   void flush() {
     if (queued_ != 0) execute_queued();
   }
@@ -64,16 +64,6 @@ class alignas(64) Executor {
  private:
   static constexpr std::uint32_t kQueuedMax = ServiceCaller::kCommandsMax;
 
-  bool joins_queue(const Task& task) const {
-    return queued_ - 1 < kQueuedMax - 1 && task.shared == nullptr && task.header != nullptr &&
-           task.verdict == verdict_ && task.header->service == service_ &&
-           (replying_ || !is_read(*task.header));
-  }
-  void enqueue(const Task& task) {
-    commands_[queued_] = task.command();
-    places_[queued_++] = {task.key_class, task.index, task.run};
-  }
-  void add_slowly(const Task& task);
   void repeat(const Task& task);
   void execute_queued();
   std::uint32_t drop_invalid(std::uint32_t count);

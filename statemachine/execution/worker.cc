@@ -104,6 +104,7 @@ Worker::Step Worker::execute(Descriptor& descriptor) {
       holds_task_ = task_.verdict == Verdict::kRepeat && !collector_.empty();
       if (holds_task_) break;
       executor_.add(task_);
+      tasks_in_turn_ += executor_.add_alike(reader_, *filter_);
     } else if (is_alone_in(descriptor, *task_.shared)) {
       executor_.add(task_);
     } else if (is_involved_in(*task_.shared)) {

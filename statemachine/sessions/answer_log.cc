@@ -61,7 +61,7 @@ void AnswerLog::trim(const SessionFloors& floors) {
 
 void AnswerLog::resize(std::size_t capacity) {
   auto memory = capacity == 0 ? nullptr : std::make_unique_for_overwrite<std::byte[]>(capacity);
-  std::copy_n(memory_.get(), used_, memory.get());
+  if (memory != nullptr) std::copy_n(memory_.get(), used_, memory.get());
   memory_ = std::move(memory);
   capacity_ = capacity;
   index_ = std::vector<std::size_t>();
