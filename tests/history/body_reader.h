@@ -1,8 +1,10 @@
-// Reads the bodies of commands for the model.
+// Reads the bodies of commands for the model, and writes the numbers of its replies.
 #pragma once
 
 #include <cstdint>
 #include <cstring>
+#include <string>
+#include <utility>
 
 #include "dataplane/result.h"
 #include "tests/history/model.h"
@@ -50,6 +52,27 @@ inline Lengths read_lengths(Reader& reader) {
   lengths.key = reader.number(2);
   reader.take(6);
   return lengths;
+}
+
+/// Calls `each(key, value)` for the items of a kv body that has them.
+template <typename F>
+void for_items(Bytes body, F each) {
+  Reader reader(body);
+  reader.number(3);
+  const bool wide = reader.number(1) != 0;
+  reader.number(2);
+  const auto count = reader.number(2);
+  for (std::uint64_t i = 0; i < count; ++i) {
+    const auto value_bytes = reader.number(wide ? 4 : 2);
+    const auto key_bytes = reader.number(wide ? 2 : 1);
+    reader.number(wide ? 2 : 1);
+    std::string key = reader.text(key_bytes);
+    each(std::move(key), reader.text(value_bytes));
+  }
+}
+
+inline void append_number(std::string& to, std::uint64_t value, std::size_t bytes) {
+  to.append(reinterpret_cast<const char*>(&value), bytes);
 }
 
 }  // namespace annulus::history

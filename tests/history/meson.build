@@ -2,5 +2,6 @@
 history_sources = files(
   'linearizability.cc',
   'model.cc',
+  'model_keys.cc',
 )
 history = static_library('history', history_sources, link_with: statemachine, kwargs: library)

@@ -17,9 +17,6 @@ using statemachine::SystemCommand;
 using statemachine::btree::BtreeOp;
 using statemachine::kv::KvOp;
 
-void append_number(std::string& to, std::uint64_t value, std::size_t bytes) {
-  to.append(reinterpret_cast<const char*>(&value), bytes);
-}
 Outcome number(std::uint64_t value) {
   Outcome outcome;
   append_number(outcome.reply, value, 8);
@@ -40,23 +37,6 @@ std::uint64_t kv_weight(std::size_t key_bytes, std::size_t value_bytes) {
 }
 std::uint64_t btree_weight(std::size_t value_bytes) {
   return 32 + (value_bytes > 8 ? 16 + rounded(value_bytes) : 0);
-}
-
-/// Calls `each(key, value)` for the items of a kv body that has them.
-template <typename F>
-void for_items(Bytes body, F each) {
-  Reader reader(body);
-  reader.number(3);
-  const bool wide = reader.number(1) != 0;
-  reader.number(2);
-  const auto count = reader.number(2);
-  for (std::uint64_t i = 0; i < count; ++i) {
-    const auto value_bytes = reader.number(wide ? 4 : 2);
-    const auto key_bytes = reader.number(wide ? 2 : 1);
-    reader.number(wide ? 2 : 1);
-    std::string key = reader.text(key_bytes);
-    each(std::move(key), reader.text(value_bytes));
-  }
 }
 
 /// Calls `each(service, body)` for the parts of an atomic command.
@@ -109,12 +89,14 @@ bool Model::store(const std::string& key, std::string value, std::uint64_t end) 
   if (fresh > old && kv_weight_ - old + fresh > limits_.kv) return false;
   kv_weight_ += fresh - old;
   kv_[key] = std::move(value);
+  note_change(key);
   kv_ends_.erase(key);
   if (end != 0) kv_ends_[key] = end;
   return true;
 }
 
-void Model::remove(std::map<std::string, std::string>::iterator entry) {
+void Model::remove(std::map<std::string, std::string>::iterator entry, bool has_expired) {
+  if (!has_expired) note_change(entry->first);
   kv_weight_ -= kv_weight_of(entry->first);
   kv_ends_.erase(entry->first);
   kv_.erase(entry);
@@ -125,7 +107,7 @@ Outcome Model::set_time(std::int64_t now) {
   kv_now_ = std::max({kv_now_, static_cast<std::uint64_t>(now), std::uint64_t{1}});
   for (auto end = kv_ends_.begin(); end != kv_ends_.end();) {
     const auto next = std::next(end);
-    if (end->second <= kv_now_) remove(kv_.find(end->first));
+    if (end->second <= kv_now_) remove(kv_.find(end->first), true);
     end = next;
   }
   return number(kv_now_);
@@ -301,6 +283,9 @@ Outcome Model::apply_kv(Bytes body) {
 
 Outcome Model::apply_kv_items(Bytes body) {
   const KvOp op = kv_op(body);
+  if (op == KvOp::kMove || op == KvOp::kCopy) return move(body);
+  if (op == KvOp::kWatchKeys) return watch(body);
+  if (op == KvOp::kUnchanged) return unchanged(body);
   const auto flags = std::to_integer<std::uint8_t>(body[1]);
   std::uint64_t present = 0;
   std::uint64_t growth = 0;  // as if all were new
@@ -409,8 +394,14 @@ Outcome Model::apply_atomic(Bytes body) {
   Outcome outcome;
   std::size_t heads_left = 0;
   for_parts(body, [&](std::uint8_t, Bytes) { heads_left += kHead; });
+  bool is_condition = body[1] == std::byte{1};
   for_parts(body, [&](std::uint8_t service, Bytes part) {
+    if (outcome.status != CommandStatus::kOk) return;
     Outcome one = apply(service, part);
+    if (std::exchange(is_condition, false) && one.status != CommandStatus::kOk) {
+      outcome.status = CommandStatus::kRefused;
+      return;
+    }
     const std::size_t bytes = (one.reply.size() + 7) & ~std::size_t{7};
     if (outcome.reply.size() + heads_left + bytes > reply_bytes_max_) {
       one = {CommandStatus::kReplyDropped, ""};
@@ -432,6 +423,11 @@ std::uint64_t Model::hash() const {
            (2 * end_of(key) + 1);
   }
   sum += kv_now_;
+  for (const auto& [key, watch] : watches_) {
+    sum += dataplane::hash_bytes(as_bytes(key), watch.stamp << 32U | watch.changes);
+  }
+  for (const auto& [key_class, calls] : watch_calls_)
+    sum += calls * 0x9e3779b97f4a7c15ULL << key_class % 32;
   for (const auto& [key, value] : btree_) {
     sum += dataplane::hash_bytes(as_bytes(value), key * 0x9e3779b97f4a7c15ull + 2);
   }
@@ -442,15 +438,15 @@ std::vector<std::string> touched(std::uint8_t service, Bytes body) {
   std::vector<std::string> keys;
   if (service == kKvService) {
     const KvOp op = kv_op(body);
-    if (op == KvOp::kCount || op == KvOp::kClear || op == KvOp::kTime) return {"*kv"};
+    if (op == KvOp::kCount || op == KvOp::kClear || op == KvOp::kTime || op == KvOp::kWatchKeys)
+      return {"*kv"};
     if (statemachine::kv::has_items(op)) {
       for_items(body, [&](std::string key, const std::string&) { keys.push_back("kv " + key); });
       return keys;
     }
     Reader reader(body);
     reader.number(2);
-    const auto key_bytes = reader.number(1);
-    reader.number(5);
+    const std::uint64_t key_bytes = read_lengths(reader).key;
     for (std::uint32_t i = 0; i < statemachine::kv::argument_count(op); ++i) reader.number(8);
     return {"kv " + reader.text(key_bytes)};
   }

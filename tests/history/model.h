@@ -1,5 +1,5 @@
 // What the replicated services must answer, as plainly as it can be said: maps of strings, no
-// segments, no hashing. Written from the command encodings alone, so that it shares no bug with the
+// segments, no buckets. Written from the command encodings alone, so that it shares no bug with the
 // services.
 #pragma once
 
@@ -53,6 +53,12 @@ class Model {
  private:
   Outcome apply_kv(Bytes body);
   Outcome apply_kv_items(Bytes body);
+  Outcome move(Bytes body);
+  Outcome watch(Bytes body);
+  Outcome unchanged(Bytes body) const;
+  /// As kWatchKeys answers it for the key.
+  std::string version_of(const std::string& key) const;
+  void note_change(const std::string& key);
   struct Times {
     std::int64_t first;  // of the sender
     std::int64_t last;   // when the entry is to end
@@ -65,7 +71,7 @@ class Model {
   std::uint64_t kv_weight_of(const std::string& key) const;
   Outcome set_time(std::int64_t now);
   Outcome expire(std::uint8_t flags, const std::string& key, std::uint64_t end, bool over);
-  void remove(std::map<std::string, std::string>::iterator entry);
+  void remove(std::map<std::string, std::string>::iterator entry, bool has_expired = false);
   Outcome apply_btree(Bytes body);
   Outcome apply_atomic(Bytes body);
   Outcome put(std::uint8_t flags, const std::string& key, std::string value, std::uint64_t end = 0,
@@ -78,6 +84,13 @@ class Model {
   std::map<std::string, std::string> kv_;
   std::map<std::string, std::uint64_t> kv_ends_;  // of those that have one
   std::uint64_t kv_now_ = 0;
+  /// No history lasts long enough, or watches enough keys, for a registration to be dropped.
+  struct Watch {
+    std::uint64_t stamp = 0;
+    std::uint64_t changes = 0;
+  };
+  std::map<std::string, Watch> watches_;
+  std::map<std::uint64_t, std::uint64_t> watch_calls_;  // by key class
   std::map<std::uint64_t, std::string> btree_;
   std::uint32_t reply_bytes_max_;
   Limits limits_;

@@ -9,6 +9,8 @@
 namespace annulus::sim {
 namespace {
 
+constexpr int kPassedWithRollback = 64;  // an exit status
+
 std::string last_line(std::string text) {
   while (text.ends_with('\n')) text.pop_back();
   return text.substr(text.rfind('\n') + 1);
@@ -16,19 +18,21 @@ std::string last_line(std::string text) {
 
 }  // namespace
 
-std::string outcome_in_child(const RunOptions& options, Defect defect) {
+ChildOutcome run_in_child(const RunOptions& options, Defect defect) {
   int ends[2];
-  if (pipe(ends) != 0) return "pipe() failed";
+  if (pipe(ends) != 0) return {"pipe() failed"};
   std::fflush(nullptr);
   const pid_t child = fork();
   if (child == 0) {
     close(ends[0]);
     dup2(ends[1], STDERR_FILENO);
     planted_defect = defect;
-    const std::string failure = run_seed(options).failure;
+    const RunReport report = run_seed(options);
+    const std::string& failure = report.failure;
     const std::size_t line = std::min(failure.find('\n'), failure.size());
     if (write(ends[1], failure.data(), line) < 0) _exit(2);
-    _exit(failure.empty() ? 0 : 1);
+    if (!failure.empty()) _exit(1);
+    _exit(report.rolled_back() ? kPassedWithRollback : 0);
   }
   close(ends[1]);
   std::string text;
@@ -39,11 +43,12 @@ std::string outcome_in_child(const RunOptions& options, Defect defect) {
   close(ends[0]);
   int status = 0;
   waitpid(child, &status, 0);
-  if (status == 0) return "";
+  if (status == 0) return {};
+  if (WIFEXITED(status) && WEXITSTATUS(status) == kPassedWithRollback) return {"", true};
   if (text.empty()) text = "ended with status " + std::to_string(status);
   // The verdict of a checker, or of a CHECK, comes last: what nodes said before is no failure.
   const std::string verdict = last_line(text);
-  return WIFSIGNALED(status) ? "crash: " + verdict : verdict;
+  return {WIFSIGNALED(status) ? "crash: " + verdict : verdict};
 }
 
 }  // namespace annulus::sim

@@ -8,7 +8,10 @@
 
 namespace annulus::sim {
 
-/// The first line of what went wrong; empty if nothing did.
-std::string outcome_in_child(const RunOptions& options, Defect defect = Defect::kNone);
+struct ChildOutcome {
+  std::string failure;       // the first line of what went wrong; empty if nothing did
+  bool rolled_back = false;  // as in RunReport, if nothing went wrong
+};
+ChildOutcome run_in_child(const RunOptions& options, Defect defect = Defect::kNone);
 
 }  // namespace annulus::sim

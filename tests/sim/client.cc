@@ -57,10 +57,14 @@ void SimClient::retire(Session& session, Nanos now) {
   open_sessions();
 }
 
-bool SimClient::of_own_partition(const Draw& draw) const {
+/// As the proxy does, it sends no transaction whose parts need each other across partitions.
+bool SimClient::may_submit(const Draw& draw) const {
   const statemachine::ClientOptions& client = options_.client;
-  if (client.map == nullptr || client.partitions == consensus::kAllPartitions) return true;
-  return raw(client.partitions) == 1u << client.map->place(draw.service, as_bytes(draw.body));
+  if (client.map == nullptr) return true;
+  const std::uint32_t place = client.map->place(draw.service, as_bytes(draw.body));
+  if (client.partitions != consensus::kAllPartitions) return raw(client.partitions) == 1U << place;
+  return draw.service != statemachine::kSystemService ||
+         place != statemachine::PartitionMap::kNowhere;
 }
 
 void SimClient::draw_next() {
@@ -73,7 +77,7 @@ void SimClient::draw_next() {
   do {
     next_ =
         options_.across ? workload_.draw_across(writer) : workload_.draw(options_.space, writer);
-  } while (!of_own_partition(next_) ||
+  } while (!may_submit(next_) ||
            (!sessions_[next_session_].used &&
             (next_.read_only || next_.body.find(writer) == std::string::npos)));
   has_next_ = true;
@@ -172,12 +176,17 @@ void SimClient::on_completions(std::span<const Completion> completions, Nanos no
       case CommandStatus::kNoSpace:
         ++history_.refused_for_room;
         break;
+      case CommandStatus::kRefused:
+        if (recorded.operation.service == statemachine::kSystemService)
+          ++history_.conditions_failed;
+        break;
       default:
         break;
     }
     recorded.stale_as_of = raw(completion.stale_as_of);
     recorded.operation.returned = now;
     recorded.operation.outcome = {completion.status, as_string(completion.reply)};
+    workload_.on_reply(recorded.operation);
   }
 }
 

@@ -65,7 +65,8 @@ struct History {
   std::uint64_t unknown = 0;
   std::uint64_t replies_dropped = 0;
   std::uint64_t refused_by_session = 0;
-  std::uint64_t refused_for_room = 0;  // replies known; parts of groups are not counted
+  std::uint64_t conditions_failed = 0;  // of transactions
+  std::uint64_t refused_for_room = 0;   // replies known; parts of groups are not counted
 };
 
 struct SimClientOptions {
@@ -107,7 +108,7 @@ class SimClient final : public dataplane::Stage, public statemachine::Completion
 
   void open_sessions();
   bool submit_one(Nanos now);
-  bool of_own_partition(const Draw& draw) const;
+  bool may_submit(const Draw& draw) const;
   void draw_next();
   void retire(Session& session, Nanos now);
 

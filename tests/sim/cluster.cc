@@ -31,8 +31,7 @@ consensus::Configuration configuration_of(const ClusterPlan& plan) {
     configuration.acceptors.push_back({acceptor_id(i), endpoint_of(0, i)});
   }
   for (std::uint32_t i = 0; i < plan.learners.size(); ++i) {
-    const PartitionMask held = plan.moves_at != 0 ? PartitionMask{3} : plan.learners[i];
-    configuration.learners.push_back({learner_id(i), endpoint_of(1, i), held});
+    configuration.learners.push_back({learner_id(i), endpoint_of(1, i), plan.first_held(i)});
   }
   configuration.group = kGroup;
   configuration.dissemination = plan.dissemination;
@@ -42,8 +41,8 @@ consensus::Configuration configuration_of(const ClusterPlan& plan) {
 }  // namespace
 
 void DeliveryTap::note_installed() {
-  if (worker_.installed() == installed_) return;
-  installed_ = worker_.installed();
+  if (engine_.installed() == installed_) return;
+  installed_ = engine_.installed();
   checker_.on_state_installed(learner_, installed_);
 }
 
@@ -73,24 +72,6 @@ dataplane::PollResult DeliveryTap::poll(Nanos, std::uint32_t budget) {
     from_.pop();
   }
   return {work, kNever};
-}
-
-dataplane::PollResult WorkerTurns::poll(Nanos now, std::uint32_t budget) {
-  const Nanos busy = busy_until_ - world_.now();  // the node's own clock may be wrong
-  if (busy > 0) return {0, now + busy};
-  const dataplane::PollResult result = worker_.poll(now, budget);
-  if (state_.phase() == consensus::StateExchange::Phase::kCopying) {
-    busy_until_ = world_.now() + rng_.between(1'000, 50'000);
-  }
-  return result;
-}
-
-dataplane::PollResult ExecutorTurns::poll(Nanos now, std::uint32_t budget) {
-  const Nanos busy = busy_until_ - world_.now();  // the node's own clock may be wrong
-  if (busy > 0) return {0, now + busy};
-  const dataplane::PollResult result = executor_.poll(now, budget);
-  if (result.work != 0 && rng_.coin()) busy_until_ = world_.now() + rng_.between(0, busy_max_);
-  return result;
 }
 
 Cluster::Cluster(World& world, const ClusterPlan& plan, const LoadPlan& load, Rng rng)
@@ -197,7 +178,7 @@ void Cluster::add_learners() {
     CHECK(machine.transport->join(kGroup).ok());
     learners_.push_back(std::move(machine));
     start_learner(i, nodes_++);
-    stages_ += 3 + static_cast<std::uint32_t>(learners_[i].replica->worker.executors().size());
+    stages_ += 2 + static_cast<std::uint32_t>(learners_[i].workers.size());
   }
 }
 
@@ -205,7 +186,7 @@ void Cluster::start_learner(std::uint32_t learner, std::uint32_t node) {
   const std::uint32_t i = learner;
   LearnerMachine& machine = learners_[i];
   machine.deliveries = std::make_unique<DeliveryTap::Ring>(plan_.ring_capacity);
-  machine.replies = std::make_unique<dataplane::SpscRing<consensus::ReplyFrame>>(64);
+  machine.replies = std::make_unique<consensus::ReplyRings>(64, plan_.engines[i].workers);
   machine.proposals = std::make_unique<dataplane::SpscRing<consensus::Proposal>>(1);
   consensus::LearnerNodeOptions options;
   options.identity = {kCluster, 0, learner_id(i), machine.incarnation};
@@ -224,10 +205,10 @@ void Cluster::start_learner(std::uint32_t learner, std::uint32_t node) {
   if (plan_.checkpoints) open_checkpoints(learner);
   machine.node = std::make_unique<consensus::LearnerNode>(
       options, configuration_, *machine.transport,
-      consensus::LearnerNode::Rings{
-          *machine.deliveries, *machine.replies, *machine.proposals, machine.state.get(),
-          recovery::recovery_roles(machine.checkpoints.get()),
-          plan_.speculates ? &machine.replica->worker.looks_ahead() : nullptr});
+      consensus::LearnerNode::Rings{*machine.deliveries, *machine.replies, *machine.proposals,
+                                    machine.state.get(),
+                                    recovery::recovery_roles(machine.checkpoints.get()),
+                                    &machine.replica->engine.wants_proposed()});
   machine.node->add_counters(registry_, "learner" + std::to_string(i));
   // From a copy: nothing else that a seed decides shifts.
   const auto fork = [&](std::uint64_t which) {
@@ -242,26 +223,27 @@ void Cluster::start_learner(std::uint32_t learner, std::uint32_t node) {
           }
         }
       },
-      world_, machine.replica->worker, *machine.state, fork(0));
-  machine.turns =
-      std::make_unique<WorkerTurns>(world_, machine.replica->worker, *machine.state, fork(1));
+      world_, machine.replica->engine, *machine.state, fork(0));
   world_.add_stage(machine.node.get(), node, machine.transport->index());
   world_.add_stage(machine.tap.get(), node, kNoEnd);
-  const std::uint32_t executing = world_.add_stage(machine.turns.get(), node, kNoEnd);
-  if (machine.incarnation == 1) executing_stages_.push_back(executing);
-  for (dataplane::Stage* executor : machine.replica->worker.executors()) {
-    machine.others.push_back(
-        std::make_unique<ExecutorTurns>(world_, *executor, fork(2 + machine.others.size())));
-    world_.add_stage(machine.others.back().get(), node, kNoEnd);
+  const auto add_worker = [&](dataplane::Stage& worker, const consensus::StateExchange* copies) {
+    machine.workers.push_back(
+        std::make_unique<WorkerTurns>(world_, worker, copies, fork(1 + machine.workers.size())));
+    return world_.add_stage(machine.workers.back().get(), node, kNoEnd);
+  };
+  const std::uint32_t first = add_worker(machine.replica->engine, machine.state.get());
+  if (machine.incarnation == 1) executing_stages_.push_back(first);
+  for (dataplane::Stage* worker : machine.replica->engine.other_workers()) {
+    add_worker(*worker, nullptr);
   }
 }
 
-statemachine::WorkerOptions Cluster::worker_options(std::uint32_t learner,
+statemachine::EngineOptions Cluster::engine_options(std::uint32_t learner,
                                                     std::uint64_t epoch) const {
-  statemachine::WorkerOptions options;
+  statemachine::EngineOptions options;
   options.node = learner_id(learner);
   options.epoch = epoch;
-  options.partitions = plan_.divided() ? 2 : 1;
+  options.partitions = plan_.partitions();
   options.starts = plan_.starts;
   options.sessions = plan_.sessions;
   options.sessions.partial = plan_.divided();
@@ -271,19 +253,16 @@ statemachine::WorkerOptions Cluster::worker_options(std::uint32_t learner,
   if (plan_.crowded) {
     options.replies.block_bytes = consensus::kReplyStreamBytesMax;
     options.replies.blocks = 3;
-    options.replies.blocks_kept = 1;
   }
-  options.recent_values = 256;  // few, so that some queries find nothing and go to the table
+  options.recent_values = 256;  // few, so that some queries are for forgotten values
   options.session_idle = plan_.session_idle + learner * kMillisecond;
   options.state_bytes_per_turn = 1;  // a segment a turn
-  options.put_off_per_turn = 1;
-  options.range_bytes = 2'048u << 3 * ((learner + epoch) % 3);
-  options.tells = false;
-  options.workers = plan_.workers[learner % plan_.workers.size()];
-  options.execution = plan_.execution_of(learner);
-  options.values_waiting = 0;
-  options.speculates = plan_.speculates;
-  options.sections_per_balance = 8;
+  const EnginePlan& engine = plan_.engines[learner];
+  options.workers = engine.workers;
+  options.execution = engine.execution;
+  options.speculate = engine.speculate;
+  options.batches_in_flight = engine.batches_in_flight;
+  options.batches_per_balance = 8;
   options.audit_period = plan_.audit_period;
   options.limits.logs = false;
   if (!plan_.limits_differ) return options;
@@ -296,9 +275,9 @@ statemachine::WorkerOptions Cluster::worker_options(std::uint32_t learner,
 
 void Cluster::add_replica(std::uint32_t learner, LearnerMachine& machine) {
   machine.replica = std::make_unique<Replica>(
-      worker_options(learner, machine.incarnation), plan_,
+      engine_options(learner, machine.incarnation), plan_,
       Replica::Rings{*machine.tapped, *machine.replies, *machine.proposals, machine.state.get()});
-  machine.replica->worker.add_counters(registry_, "learner" + std::to_string(learner));
+  machine.replica->engine.add_counters(registry_, "learner" + std::to_string(learner));
 }
 
 SimClientOptions Cluster::client_options(std::uint32_t index, const LoadPlan& load) {
@@ -322,8 +301,12 @@ SimClientOptions Cluster::client_options(std::uint32_t index, const LoadPlan& lo
   options.think_max = 2 * load.duration / options.commands;
   options.stale_ppm = plan_.stale_ppm;
   options.client.map = plan_.make_map();
+  // One client in four leaves it to the replicas to find the key classes of its commands.
+  if (options.client.epoch % 8 != 1) options.client.routing = plan_.make_routing();
   // As a proxy's clients are: one for each partition, beside those for what concerns several.
-  if (plan_.moves_at != 0 && index < 2) options.client.partitions = PartitionMask{index + 1};
+  if (plan_.moves_at != 0 && index < 2) {
+    options.client.partitions = PartitionMask{1U << (plan_.partitions() - 2 + index)};
+  }
   if (!plan_.partitioned()) return options;
   // Commands of one partition, of the other, across both, and of neither.
   const std::uint32_t which = index % 4;

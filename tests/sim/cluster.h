@@ -3,7 +3,6 @@
 #pragma once
 
 #include <array>
-#include <atomic>
 #include <cstdint>
 #include <deque>
 #include <map>
@@ -15,16 +14,17 @@
 #include "consensus/node.h"
 #include "recovery/log/acceptor_log.h"
 #include "recovery/store/checkpoint_file.h"
+#include "statemachine/execution/engine.h"
 #include "statemachine/partition_map.h"
 #include "statemachine/services/btree/btree.h"
 #include "statemachine/services/kv/kv.h"
-#include "statemachine/worker.h"
 #include "tests/sim/client.h"
 #include "tests/sim/disk.h"
 #include "tests/sim/foreigner.h"
 #include "tests/sim/node_transport.h"
 #include "tests/sim/raw_client.h"
 #include "tests/sim/transfer_watch.h"
+#include "tests/sim/worker_turns.h"
 #include "tests/sim/world.h"
 
 namespace annulus::sim {
@@ -37,12 +37,23 @@ constexpr consensus::NodeId acceptor_id(std::uint32_t index) {
   return consensus::NodeId{1 + index};
 }
 
+/// Four partitions with two replicas each.
+constexpr std::size_t kReplicasMax = 8;
+
+/// The settings in which replicas differ. None of them may change a result.
+struct EnginePlan {
+  std::uint32_t workers = 1;
+  std::string execution = "ranges";
+  statemachine::Speculate speculate{};
+  std::uint32_t batches_in_flight = 8;
+  std::string describe() const;
+};
+
 /// What a seed decides about the cluster itself.
 struct ClusterPlan {
   std::uint32_t acceptors = 3;
   std::vector<consensus::PartitionMask> learners;
-  std::array<std::uint32_t, 4> workers{1, 1, 1, 1};  // by learner: how many execute
-  std::array<std::uint32_t, 4> executions{};         // and in which of the execution_modes()
+  std::array<EnginePlan, kReplicasMax> engines;  // by learner
   consensus::Dissemination dissemination{};
   Links links = Links::kNone;
   std::uint32_t packet_bytes_max = 1'252;  // the MTU less the IPv4 and UDP headers
@@ -54,7 +65,6 @@ struct ClusterPlan {
   std::uint32_t compress_from = 0;  // bytes of a batch; 0: none is compressed
   statemachine::Reads reads{};      // how clients read
   std::uint32_t stale_ppm = 0;      // reads that may be stale
-  bool speculates = false;          // replicas execute reads before their turn
   Nanos audit_period = 0;           // replicas verify and compare their states; 0: they do not
   std::uint32_t window = 64;
   std::uint32_t learner_window = 256;
@@ -71,10 +81,9 @@ struct ClusterPlan {
   Limits limits{256u << 20, 64u << 20};  // of both services
   bool limits_differ =
       false;  // each start of a replica has another local limit, of up to twice that
-  statemachine::SessionTableOptions sessions{256, 1u << 20, 256};
+  statemachine::SessionOptions sessions{256, 1u << 20, 256};
   std::uint32_t reply_bytes_max = kReplyBytesMax;
   bool checkpoints = false;           // replicas have disks
-  std::uint32_t recovery = 0;         // and start in which of the kRecoveryModes
   std::uint32_t log_blocks = 32'768;  // of each acceptor's disk: never goes round
   DiskQuality disk;
   std::uint32_t disk_depth = 4;
@@ -83,16 +92,21 @@ struct ClusterPlan {
   std::uint32_t small_blocks = 0;
   /// By service, where its partitions begin, if the services know of them; else empty.
   std::vector<statemachine::PartitionStarts> starts;
-  /// Not 0: all replicas begin with both partitions, and from then on an operator wants the second
-  /// moved, so that they hold what `learners` says.
+  /// Not 0: the last four replicas begin with the last two partitions. From this time on an
+  /// operator wants the last one moved, so that they hold what `learners` says.
   Nanos moves_at = 0;
   bool divided() const { return !starts.empty(); }
+  std::uint32_t partitions() const {
+    return divided() ? static_cast<std::uint32_t>(starts[kKvService].size()) : 1;
+  }
+  /// What the learner holds when the cluster starts.
+  consensus::PartitionMask first_held(std::size_t learner) const;
   /// Values are for some partitions only, and services, which do not know of these, execute them.
   bool partitioned() const { return !divided() && learners[0] != consensus::kAllPartitions; }
   /// For one client, or for whoever judges; null if the state is not divided.
   std::shared_ptr<statemachine::PartitionMap> make_map() const;
-  /// The learner's execution mode by name.
-  std::string execution_of(std::size_t learner) const;
+  /// What a client needs to declare the key classes of its commands.
+  std::shared_ptr<const statemachine::RoutingServices> make_routing() const;
   std::string describe_network() const;
   std::string describe() const;
 };
@@ -104,14 +118,14 @@ class DeliveryTap final : public dataplane::Stage {
   using Ring = dataplane::SpscRing<consensus::Delivery>;
   DeliveryTap(std::uint32_t learner, Ring& from, Ring* to, ProtocolChecker& checker,
               std::function<void(const consensus::Value&)> first_delivered, World& world,
-              const statemachine::Worker& worker, consensus::StateExchange& state, Rng rng)
+              const statemachine::Engine& engine, consensus::StateExchange& state, Rng rng)
       : learner_(learner),
         from_(from),
         to_(to),
         checker_(checker),
         first_delivered_(std::move(first_delivered)),
         world_(world),
-        worker_(worker),
+        engine_(engine),
         state_(state),
         rng_(rng) {}
 
@@ -129,60 +143,23 @@ class DeliveryTap final : public dataplane::Stage {
   ProtocolChecker& checker_;
   std::function<void(const consensus::Value&)> first_delivered_;
   World& world_;
-  const statemachine::Worker& worker_;
+  const statemachine::Engine& engine_;
   consensus::StateExchange& state_;
   Rng rng_;
   consensus::Instance installed_{};
 };
 
-/// The worker's turns. While it makes a copy of its state each takes a while, as with much state,
-/// so that what is executed in between is seen, where nothing may be.
-class WorkerTurns final : public dataplane::Stage {
- public:
-  WorkerTurns(World& world, statemachine::Worker& worker, const consensus::StateExchange& state,
-              Rng rng)
-      : world_(world), worker_(worker), state_(state), rng_(rng) {}
-
-  dataplane::PollResult poll(Nanos now, std::uint32_t budget) override;
-  const char* name() const override { return "worker"; }
-
- private:
-  World& world_;
-  statemachine::Worker& worker_;
-  const consensus::StateExchange& state_;
-  Rng rng_;
-  Nanos busy_until_ = 0;
-};
-
-/// The turns of another worker of a replica. After some it is busy for a while, so that what it was
-/// given is still to be executed when the next commands are shared out.
-class ExecutorTurns final : public dataplane::Stage {
- public:
-  ExecutorTurns(World& world, dataplane::Stage& executor, Rng rng)
-      : world_(world), executor_(executor), rng_(rng), busy_max_(Nanos{1'000} << rng_.below(12)) {}
-
-  dataplane::PollResult poll(Nanos now, std::uint32_t budget) override;
-  const char* name() const override { return executor_.name(); }
-
- private:
-  World& world_;
-  dataplane::Stage& executor_;
-  Rng rng_;
-  const Nanos busy_max_;
-  Nanos busy_until_ = 0;
-};
-
-/// What executes: the services and the worker that owns them.
+/// What executes: the services and the engine that calls them.
 struct Replica {
-  using Rings = statemachine::Worker::Rings;
-  Replica(const statemachine::WorkerOptions& options, const ClusterPlan& plan, const Rings& rings)
+  using Rings = statemachine::Engine::Rings;
+  Replica(const statemachine::EngineOptions& options, const ClusterPlan& plan, const Rings& rings)
       : kv({kKvService, plan.limits.kv * (plan.limits_differ ? 2 : 1)}),
         btree({kBtreeService, plan.limits.btree * (plan.limits_differ ? 2 : 1)}),
-        worker(options, {nullptr, &kv, &btree}, rings) {}
+        engine(options, {nullptr, &kv, &btree}, rings) {}
 
   statemachine::kv::KvService kv;
   statemachine::btree::BtreeService btree;
-  statemachine::Worker worker;
+  statemachine::Engine engine;
 };
 
 /// What a machine holds comes and goes with it, but for the platter.
@@ -202,7 +179,7 @@ struct LearnerMachine {
   std::uint64_t incarnation = 1;
   std::unique_ptr<NodeTransport> transport;
   std::unique_ptr<DeliveryTap::Ring> deliveries;
-  std::unique_ptr<dataplane::SpscRing<consensus::ReplyFrame>> replies;
+  std::unique_ptr<consensus::ReplyRings> replies;
   std::unique_ptr<dataplane::SpscRing<consensus::Proposal>> proposals;
   std::unique_ptr<consensus::LearnerNode> node;
   std::unique_ptr<DeliveryTap> tap;
@@ -210,12 +187,9 @@ struct LearnerMachine {
   std::unique_ptr<consensus::StateExchange> state;
   std::shared_ptr<Platter> platter;  // of its checkpoints; null: it has none
   std::unique_ptr<recovery::CheckpointStore> checkpoints;
-  SimDisk* disk = nullptr;                 // theirs
-  std::shared_ptr<Platter> order_platter;  // of its order log
-  SimDisk* order_disk = nullptr;
+  SimDisk* disk = nullptr;  // theirs
   std::unique_ptr<Replica> replica;
-  std::unique_ptr<WorkerTurns> turns;                  // of the replica's first worker
-  std::vector<std::unique_ptr<ExecutorTurns>> others;  // those of the other ones
+  std::vector<std::unique_ptr<WorkerTurns>> workers;
 };
 struct ClientMachine {
   bool crashed = false;
@@ -332,8 +306,7 @@ class Cluster {
   void add_learners();
   void start_learner(std::uint32_t learner, std::uint32_t node);
   void open_checkpoints(std::uint32_t learner);
-  void open_order(std::uint32_t learner, std::shared_ptr<const std::atomic<std::uint64_t>> held);
-  statemachine::WorkerOptions worker_options(std::uint32_t learner, std::uint64_t epoch) const;
+  statemachine::EngineOptions engine_options(std::uint32_t learner, std::uint64_t epoch) const;
   struct Reference {
     std::uint64_t hash = 0;
     std::vector<std::uint32_t> sessions;  // open, after each value
@@ -344,6 +317,7 @@ class Cluster {
   void add_clients(const LoadPlan& load);
   SimClientOptions client_options(std::uint32_t index, const LoadPlan& load);
   void check_linearizable();
+  void check_replies_kept();
   void check_states();
   std::string check_segments(Replica& replica);
   static void count_reuse(Replica& replica, std::map<std::string, std::uint64_t>& counters);

@@ -190,7 +190,7 @@ void Cluster::move_partition(Rng& rng, Nanos now) {
                                 .verb = ChangeVerb::kMove,
                                 .kind = JoinKind::kReplica,
                                 .partitions = plan_.learners.back(),
-                                .takers = 0b1100});
+                                .takers = 3U << (replicas() - 2)});
 }
 
 /// Whether replicas hold what the plan says; but a move waits for one that is down.

@@ -1,7 +1,6 @@
 // How the machines of a cluster die and what they are when they come back: acceptors that lost what
 // they said as strangers who ask to be admitted, others as their disk has it, replicas with
 // nothing: they execute everything once more, or fetch the state of another one.
-#include "recovery/order_file.h"
 #include "tests/sim/cluster.h"
 
 namespace annulus::sim {
@@ -11,8 +10,6 @@ namespace {
 constexpr recovery::LogIdentity log_identity(std::uint32_t acceptor) {
   return {kCluster, acceptor_id(acceptor), 7};
 }
-
-/// Enough for every value of a run, several times.
 
 }  // namespace
 
@@ -186,43 +183,17 @@ void Cluster::open_checkpoints(std::uint32_t learner) {
   }
   auto disk = std::make_unique<SimDisk>(machine.platter, world_, world_.failure(), [] {});
   machine.disk = disk.get();
-  const statemachine::RecoveryMode& mode = statemachine::kRecoveryModes[plan_.recovery];
+  statemachine::Engine& engine = machine.replica->engine;
   auto opened = recovery::CheckpointFile::open(
       std::move(disk), {kCluster, configuration_.learners[learner].id},
-      {.segments_max = 4'096, .verified = !mode.recalls, .tell = [](const std::string&) {}},
-      *machine.replica->worker.sink());
+      {.segments_max = 4'096, .tell = [](const std::string&) {}}, engine.state());
   if (!opened) {
     return world_.failure().set("recovery: the checkpoints of replica " + std::to_string(learner) +
                                 ": " + opened.error().message);
   }
-  auto rest = opened.value()->rest();
-  CHECK(rest);
-  auto held_board = opened.value()->held_board();
+  recovery::CheckpointFile& file = *opened.value();
+  if (file.held() != consensus::Instance{}) engine.restored(file.held(), file.take_importer());
   machine.checkpoints = std::move(opened).value();
-  const consensus::Instance held = machine.checkpoints->held();
-  if (held != consensus::Instance{}) machine.replica->worker.restored(held);
-  if (*rest != nullptr) {
-    machine.replica->worker.restore(std::move(rest).value(), mode);
-  }
-  open_order(learner, std::move(held_board));
-}
-
-void Cluster::open_order(std::uint32_t learner,
-                         std::shared_ptr<const std::atomic<std::uint64_t>> held) {
-  constexpr std::uint64_t kBlocks = 4'096;
-  LearnerMachine& machine = learners_[learner];
-  if (machine.order_platter == nullptr) {
-    machine.order_platter =
-        std::make_shared<Platter>(kBlocks, plan_.disk, Rng(Rng(rng_).next() ^ 0x04de4 ^ learner));
-  }
-  auto disk = std::make_unique<SimDisk>(machine.order_platter, world_, world_.failure(), [] {});
-  machine.order_disk = disk.get();
-  auto opened =
-      recovery::OrderFile::open(std::move(disk), {kCluster, configuration_.learners[learner].id},
-                                std::move(held), [](const std::string&) {});
-  CHECK(opened);
-  machine.replica->worker.keep_order(std::move(opened).value(),
-                                     statemachine::kRecoveryModes[plan_.recovery]);
 }
 
 /// False if its log cannot be read any more, which is right only of the one that was damaged.
@@ -296,11 +267,8 @@ void Cluster::restart_learner(std::uint32_t learner) {
   const std::uint32_t end = machine.transport->index();
   world_.bury(node);
   forget("learner" + std::to_string(learner));
-  if (machine.order_disk != nullptr) machine.order_disk->lose_power();  // its worker has it
-  machine.order_disk = nullptr;
   machine.tap.reset();
-  machine.turns.reset();
-  machine.others.clear();
+  machine.workers.clear();
   count_reuse(*machine.replica, counted_);
   machine.replica.reset();
   machine.node.reset();

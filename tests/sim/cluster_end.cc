@@ -15,6 +15,21 @@ namespace {
 
 constexpr std::uint16_t kAbsentReplica = 0x7fff;  // replies to nobody
 
+/// How many entries lie in another hash bucket than their own, because that one was full.
+std::uint64_t displaced_entries(statemachine::SegmentStore& segments) {
+  std::uint64_t count = 0;
+  for (std::uint32_t i = 0; i < segments.id_end(); ++i) {
+    const statemachine::SegmentId id{i};
+    if (!segments.live(id)) continue;
+    const auto& segment = *reinterpret_cast<const statemachine::kv::KvSegment*>(segments.at(id));
+    if (segment.kind != statemachine::kv::KvSegmentKind::kEntries) continue;
+    for (const auto& bucket : std::span(segment.buckets(), segment.bucket_count)) {
+      count += bucket.displaced;
+    }
+  }
+  return count;
+}
+
 }  // namespace
 
 bool Cluster::clients_done() const {
@@ -33,10 +48,6 @@ bool Cluster::caught_up() const {
     if (machine.crashed || left_behind(i)) continue;
     if (machine.deliveries->size() != 0 || machine.tapped->size() != 0) return false;
     if (!machine.node->holds_state()) return false;
-    // What is old its node has to fetch, and what is only on disk has to be read.
-    const auto& counters = machine.replica->worker.counters();
-    if (counters[statemachine::WorkerCounter::kOldCommands].get() != 0) return false;
-    if (counters[statemachine::WorkerCounter::kClassesMissing].get() != 0) return false;
   }
   // Whoever lost its memory is a member again, and holds what the others hold; who was taken out
   // or waits to be taken in is none. A log that is full cannot take what its acceptor lacks.
@@ -99,6 +110,7 @@ void Cluster::check_end() {
   if (!world_.failure().failed() && plan_.divided()) check_sessions();
   if (!world_.failure().failed()) check_linearizable();
   if (!world_.failure().failed()) check_states();
+  if (!world_.failure().failed()) check_replies_kept();
   if (!world_.failure().failed()) check_memory();
   if (!world_.failure().failed() && plan_.checkpoints && !plan_.changes) check_floor();
 }
@@ -160,23 +172,36 @@ void Cluster::check_linearizable() {
   }
 }
 
+/// A client gets the answer to its command, however long it is, unless session memory ran out.
+void Cluster::check_replies_kept() {
+  std::uint64_t dropped = counted_["worker.answers_dropped"];
+  for (const LearnerMachine& machine : learners_) {
+    dropped +=
+        machine.replica->engine.counters()[statemachine::WorkerCounter::kAnswersDropped].get();
+  }
+  if (history_.replies_dropped == 0 || dropped != 0) return;
+  world_.failure().set("replies: " + std::to_string(history_.replies_dropped) +
+                       " commands lost their answers, although there was memory to cache them");
+}
+
 /// What a replica of these partitions holds that is fed the decided order without a cluster.
 const Cluster::Reference& Cluster::reference(PartitionMask partitions) {
   const auto [known, fresh] = references_.try_emplace(partitions);
   Reference& result = known->second;
   if (!fresh) return result;
+  dataplane::BufferPool pool(4, plan_.value_bytes_max);
   DeliveryTap::Ring deliveries(2);
-  dataplane::SpscRing<consensus::ReplyFrame> replies(2);
+  consensus::ReplyRings replies(2);
   dataplane::SpscRing<consensus::Proposal> proposals(1);
-  statemachine::WorkerOptions options = worker_options(0, 1);
+  statemachine::EngineOptions options = engine_options(0, 1);
   options.replies.replica = kAbsentReplica;
   options.session_idle = kSecond * 1'000'000;
   options.workers = 1;
+  options.speculate = statemachine::Speculate::kNothing;
   options.audit_period = 0;
   consensus::StateExchange state(4'096);
   state.partitions().assign({partitions});
   Replica replica(options, plan_, {deliveries, replies, proposals, &state});
-  dataplane::BufferPool pool(4, plan_.value_bytes_max);
   const auto& order = checker_.order();
   for (std::uint64_t i = 0; i < order.size(); ++i) {
     const bool concerns = plan_.divided() || intersects(order[i].value.mask, partitions);
@@ -186,24 +211,28 @@ const Cluster::Reference& Cluster::reference(PartitionMask partitions) {
     bytes.truncate(static_cast<std::uint32_t>(order[i].bytes.size()));
     CHECK(deliveries.push({consensus::DeliveryKind::kDecided, consensus::Instance{i},
                            order[i].value, std::move(bytes), 0}));
+    const bool is_executed =
+        !plan_.divided() || intersects(order[i].value.mask, state.partitions().held().partitions);
+    const consensus::Instance last{is_executed ? i : 0};
     // Where each replica of a partition answers, this one does, too.
     do {
-      replica.worker.poll(0, 1);
+      replica.engine.poll(0, 1);
       while (replies.front() != nullptr) replies.pop();
-    } while (deliveries.size() != 0);
-    result.sessions.push_back(replica.worker.sessions().count());
+    } while (deliveries.size() != 0 || replica.engine.executed() < last);
+    result.sessions.push_back(replica.engine.state().engine.sessions.count());
   }
   statemachine::StateHashes hashes;
-  const std::uint64_t ticket = replica.worker.ask_state_hashes();
-  replica.worker.poll(0, 1);
-  CHECK(replica.worker.state_hashes(ticket, hashes));
+  const std::uint64_t ticket = replica.engine.ask_state_hashes();
+  replica.engine.poll(0, 1);
+  CHECK(replica.engine.state_hashes(ticket, hashes));
   result.hash = hashes.recomputed;
   return result;
 }
 
 /// Else they would give the next ones different ids.
 void Cluster::check_sessions() {
-  if (reference(plan_.learners.front()).sessions != reference(plan_.learners.back()).sessions) {
+  for (const PartitionMask partitions : plan_.learners) {
+    if (reference(partitions).sessions == reference(plan_.learners.front()).sessions) continue;
     world_.failure().set("sessions: not the same ones were open in all partitions");
   }
 }
@@ -211,23 +240,20 @@ void Cluster::check_sessions() {
 void Cluster::check_states() {
   for (std::uint32_t i = 0; i < learners_.size(); ++i) {
     if (learners_[i].crashed || left_behind(i)) continue;
-    statemachine::Worker& worker = learners_[i].replica->worker;
+    statemachine::Engine& engine = learners_[i].replica->engine;
     statemachine::StateHashes hashes;
-    const std::uint64_t ticket = worker.ask_state_hashes();
+    const std::uint64_t ticket = engine.ask_state_hashes();
     // Clients have their answers, but what nobody waits for may still be with the other workers.
-    for (int turns = 0; !worker.state_hashes(ticket, hashes); ++turns) {
+    for (int turns = 0; !engine.state_hashes(ticket, hashes); ++turns) {
       CHECK(turns < 10'000);
-      for (dataplane::Stage* executor : worker.executors()) executor->poll(world_.now(), 1);
-      worker.poll(world_.now(), 1);
+      for (dataplane::Stage* worker : engine.other_workers()) worker->poll(world_.now(), 1);
+      engine.poll(world_.now(), 1);
+      while (learners_[i].replies->front() != nullptr) learners_[i].replies->pop();
     }
     world_.trace().mix(TraceEvent::kState, i, hashes.kept, hashes.recomputed);
-    statemachine::SessionTable& sessions = worker.sessions();
+    const statemachine::SessionDirectory& sessions = engine.state().engine.sessions;
     sessions.long_commands().for_each([&](std::uint64_t session, std::uint64_t sequence) {
-      using Admission = statemachine::SessionTable::Admission;
-      if (sessions.in_use(session) &&
-          sessions.look_up(session, sequence).admission != Admission::kRepeat) {
-        return;
-      }
+      if (sessions.find(session) != nullptr && !sessions.was_executed(session, sequence)) return;
       world_.failure().set("state: replica " + std::to_string(i) +
                            " keeps the body of a command that will not come");
     });
@@ -269,10 +295,11 @@ void Cluster::count_reuse(Replica& replica, std::map<std::string, std::uint64_t>
     counters[service + ".segments_compacted"] += changes.compacted;
   };
   add("kv", replica.kv.changes());
+  counters["kv.entries_displaced"] += displaced_entries(replica.kv.segments());
   add("btree", replica.btree.changes());
   const std::uint64_t opened =
-      replica.worker.counters()[statemachine::WorkerCounter::kSessionsOpened].get();
-  const std::uint64_t places = replica.worker.sessions().slots();
+      replica.engine.counters()[statemachine::WorkerCounter::kSessionsOpened].get();
+  const std::uint64_t places = replica.engine.state().engine.sessions.records().size();
   counters["sessions.places_used_again"] += opened - std::min(opened, places);
 }
 
@@ -307,7 +334,11 @@ void Cluster::check_memory() {
         std::max(learner.seen_below(), learner.delivered_below()) - learner.delivered_below();
     const std::uint64_t waiting =
         left_behind(i) ? plan_.learner_window : std::min<std::uint64_t>(lost, plan_.learner_window);
-    check("learner " + std::to_string(i), *learners_[i].transport, waiting + 16);
+    // The engine also keeps proposed values for a while. They may be others than the learner's.
+    const EnginePlan& engine = plan_.engines[i];
+    const bool speculates = engine.speculate != statemachine::Speculate::kNothing && lost != 0;
+    check("learner " + std::to_string(i), *learners_[i].transport,
+          waiting + 16 + (speculates ? engine.batches_in_flight : 0));
   }
   for (std::uint32_t i = 0; i < clients_.size(); ++i) {
     check("client " + std::to_string(i), *clients_[i].transport, 16);
@@ -321,6 +352,7 @@ void Cluster::count(std::map<std::string, std::uint64_t>& counters) const {
   counters["history.replies_dropped"] = history_.replies_dropped;
   counters["history.refused_by_session"] = history_.refused_by_session;
   counters["history.refused_for_room"] = history_.refused_for_room;
+  counters["history.conditions_failed"] = history_.conditions_failed;
   counters["order.delivered"] = checker_.delivered();
   counters["order.ballots"] = checker_.ballots();
   counters["order.masked"] = checker_.masked_deliveries();

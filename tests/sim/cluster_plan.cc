@@ -10,8 +10,15 @@ namespace annulus::sim {
 
 using consensus::PartitionMask;
 
-std::string ClusterPlan::execution_of(std::size_t learner) const {
-  return std::string(statemachine::execution_modes()[executions[learner % executions.size()]].name);
+std::string EnginePlan::describe() const {
+  static constexpr const char* kSpeculates[] = {"", " speculating reads", " speculating"};
+  return std::to_string(workers) + " " + execution + "/" + std::to_string(batches_in_flight) +
+         kSpeculates[static_cast<std::size_t>(speculate)];
+}
+
+PartitionMask ClusterPlan::first_held(std::size_t learner) const {
+  if (moves_at == 0 || learner + 4 < learners.size()) return learners[learner];
+  return PartitionMask{raw(learners.back()) | raw(learners.back()) >> 1U};
 }
 
 std::string ClusterPlan::describe_network() const {
@@ -29,9 +36,7 @@ std::string ClusterPlan::describe() const {
     text += " " + (mask == consensus::kAllPartitions ? "all" : std::to_string(raw(mask)));
   }
   text += ", workers";
-  for (std::size_t i = 0; i < learners.size(); ++i) {
-    text += " " + std::to_string(workers[i % workers.size()]) + " " + execution_of(i);
-  }
+  for (std::size_t i = 0; i < learners.size(); ++i) text += " (" + engines[i].describe() + ")";
   return text + ", " + kDissemination[static_cast<std::size_t>(dissemination)] + ", " +
          describe_network() + ", frames " + std::to_string(frame_bytes_max) + " B, values " +
          std::to_string(value_bytes_max) + " B, window " + std::to_string(window) + "/" +
@@ -40,25 +45,63 @@ std::string ClusterPlan::describe() const {
          (limits_differ ? ", local limits that differ" : "") + (divided() ? ", divided" : "") +
          (moves_at != 0 ? " by a move" : "") + (compress_from != 0 ? ", compressed batches" : "") +
          (reads == statemachine::Reads::kIndex ? ", reads by index" : "") +
-         (stale_ppm != 0 ? ", stale reads" : "") + (speculates ? ", speculation" : "") +
-         (audit_period != 0 ? ", audits" : "") +
+         (stale_ppm != 0 ? ", stale reads" : "") + (audit_period != 0 ? ", audits" : "") +
          (durable ? ", disks of " + std::to_string(disk.latency_min / kMicrosecond) + " to " +
                         std::to_string(disk.latency_max / kMicrosecond) + " us"
                   : "");
 }
 
-std::shared_ptr<statemachine::PartitionMap> ClusterPlan::make_map() const {
-  if (!divided()) return nullptr;
-  std::vector<std::unique_ptr<statemachine::Service>> services(starts.size());
+namespace {
+
+/// By id. They are only asked about commands.
+std::vector<std::unique_ptr<statemachine::Service>> make_services(const Limits& limits) {
+  std::vector<std::unique_ptr<statemachine::Service>> services(kBtreeService + 1);
   services[kKvService] = std::make_unique<statemachine::kv::KvService>(
       statemachine::kv::KvOptions{kKvService, limits.kv});
   services[kBtreeService] = std::make_unique<statemachine::btree::BtreeService>(
       statemachine::btree::BtreeOptions{kBtreeService, limits.btree});
-  const auto partitions = static_cast<std::uint32_t>(starts[kKvService].size());
-  return std::make_shared<statemachine::PartitionMap>(partitions, std::move(services), starts);
+  return services;
+}
+
+constexpr Limits kLimitsOfRouting{1U << 20U, 1U << 20U};
+
+}  // namespace
+
+std::shared_ptr<statemachine::PartitionMap> ClusterPlan::make_map() const {
+  if (!divided()) return nullptr;
+  return std::make_shared<statemachine::PartitionMap>(partitions(), make_services(kLimitsOfRouting),
+                                                      starts);
+}
+
+std::shared_ptr<const statemachine::RoutingServices> ClusterPlan::make_routing() const {
+  auto routing = std::make_shared<statemachine::RoutingServices>();
+  routing->by_id = make_services(kLimitsOfRouting);
+  for (const auto& service : routing->by_id) {
+    if (service != nullptr && divided()) service->owned()->hold({0, service->key_classes() - 1});
+  }
+  return routing;
 }
 
 namespace {
+
+/// Most replicas have a few workers, in the default mode. In one seed in ten, one has up to 32.
+void draw_engines(Rng rng, ClusterPlan& plan) {
+  using statemachine::Speculate;
+  const auto modes = statemachine::execution_modes();
+  const bool has_several = rng.chance(700'000);
+  const bool speculates = rng.chance(700'000);
+  for (EnginePlan& engine : plan.engines) {
+    if (has_several) engine.workers = pick(rng, {1U, 2U, 3U, 4U});
+    if (rng.coin()) engine.execution = modes[rng.below(modes.size())].name;
+    if (speculates) {
+      engine.speculate = pick(rng, {Speculate::kNothing, Speculate::kReads, Speculate::kEverything,
+                                    Speculate::kEverything});
+    }
+    engine.batches_in_flight = pick(rng, {2U, 4U, 8U, 16U});
+  }
+  if (!rng.chance(100'000)) return;
+  plan.engines[rng.below(plan.learners.size())].workers = pick(rng, {7U, 16U, 32U, 32U});
+}
 
 /// One seed in three has disks.
 void draw_disks(Rng rng, ClusterPlan& plan) {
@@ -79,8 +122,6 @@ void draw_disks(Rng rng, ClusterPlan& plan) {
 void draw_checkpoints(Rng rng, ClusterPlan& plan) {
   if (!plan.durable || rng.chance(333'333)) return;
   plan.checkpoints = true;
-  plan.recovery = static_cast<std::uint32_t>(
-      Rng(Rng(rng).next() ^ 0xde3a).below(statemachine::kRecoveryModes.size()));
   // What is undecided may have to be written again under several ballots before any is given up.
   // And a full log takes no change of members, such as one that takes out the replica it is kept
   // for.
@@ -99,17 +140,30 @@ void draw_state(Rng rng, ClusterPlan& plan) {
   plan.limits.btree = static_cast<std::uint64_t>(rng.between(60'000, 250'000));
   plan.session_idle = rng.between(20, 60) * kMillisecond;
   plan.sessions = {pick(rng, {8u, 12u}), 128u << 10, 64};
+  // So little that long answers may find no room. The pieces of long commands would not either.
+  if (plan.long_ppm == 0 && rng.coin())
+    plan.sessions = {plan.sessions.sessions_max, 64U << 10U, 52};
 }
 
-/// One seed in seven has two partitions, each of them held by two replicas.
+/// One seed in seven has two to four partitions, each of them held by two replicas.
 void draw_division(Rng rng, ClusterPlan& plan) {
   if (!rng.chance(150'000)) return;
-  plan.learners = {PartitionMask{1}, PartitionMask{1}, PartitionMask{2}, PartitionMask{2}};
-  // Of the B-tree's keys that are drawn, some are in either partition.
-  const std::uint64_t behind = plan.crowded ? 1u << 20 : 64;
+  const std::uint32_t partitions = Rng(Rng(rng).next() ^ 0x9a47).chance(400'000)
+                                       ? 2
+                                       : 3 + static_cast<std::uint32_t>(Rng(rng).next() % 2);
+  plan.learners.clear();
+  for (std::uint32_t i = 0; i < 2 * partitions; ++i)
+    plan.learners.emplace_back(PartitionMask{1U << i / 2});
   plan.starts.resize(3);
-  plan.starts[kKvService] = statemachine::equal_partitions(statemachine::kv::kKeyClasses, 2);
-  plan.starts[kBtreeService] = {0, statemachine::btree::class_of(behind) + 1};
+  plan.starts[kKvService] =
+      statemachine::equal_partitions(statemachine::kv::kKeyClasses, partitions);
+  // The B-tree's keys that are drawn lie on both sides of the last border. Where the classes are
+  // small, they lie in every partition.
+  const std::uint32_t last = statemachine::btree::class_of(plan.crowded ? 1U << 20U : 64) + 1;
+  plan.starts[kBtreeService] = {0};
+  for (std::uint32_t i = 1; i < partitions; ++i) {
+    plan.starts[kBtreeService].push_back(last - (partitions - 1 - i));
+  }
   // Each partition has room of its own, and refuses other commands than one that holds all.
   plan.limits = ClusterPlan{}.limits;
   // What several answer is as long as clients allow, who put it together.
@@ -187,15 +241,6 @@ ClusterPlan draw_plan(Rng& rng) {
   plan.changes = bystanders.chance(300'000);
   plan.foreign = bystanders.chance(300'000);
   if (bystanders.chance(300'000)) plan.long_ppm = 15'000;
-  if (bystanders.chance(700'000)) {
-    for (std::uint32_t& workers : plan.workers) workers = pick(bystanders, {1u, 2u, 3u, 4u});
-  }
-  // Most replicas execute in the default mode, which is the first.
-  Rng modes(Rng(rng).next() ^ 0x30de5);
-  for (std::uint32_t& execution : plan.executions) {
-    const auto count = static_cast<std::uint32_t>(statemachine::execution_modes().size());
-    if (modes.coin()) execution = static_cast<std::uint32_t>(modes.below(count));
-  }
   draw_state(Rng(Rng(rng).next() ^ 0xc0d), plan);
   draw_checkpoints(Rng(Rng(rng).next() ^ 0xc4ec), plan);
   if (Rng(Rng(rng).next() ^ 0x9acc).chance(300'000)) plan.compress_from = 1;
@@ -203,7 +248,6 @@ ClusterPlan draw_plan(Rng& rng) {
     plan.reads = statemachine::Reads::kIndex;
   }
   if (Rng(Rng(rng).next() ^ 0x57c4a).chance(250'000)) plan.stale_ppm = 300'000;
-  plan.speculates = Rng(Rng(rng).next() ^ 0x5bec).coin();
   if (Rng(Rng(rng).next() ^ 0xa0d17).chance(333'333)) plan.audit_period = 2 * kMillisecond;
   const bool trimmed = !plan.durable || plan.checkpoints;
   if (!plan.partitioned() && trimmed && third.chance(850'000)) {
@@ -211,6 +255,7 @@ ClusterPlan draw_plan(Rng& rng) {
     plan.retain = consensus::kUndecidedMax;  // so that a replica that returns finds the log gone
   }
   draw_division(Rng(Rng(rng).next() ^ 0xd10f4), plan);
+  draw_engines(Rng(Rng(rng).next() ^ 0x30de5), plan);
   draw_network(Rng(Rng(rng).next() ^ 0x11c5), plan);
   plan.limits_differ = plan.crowded && !plan.partitioned() && !plan.divided() &&
                        Rng(Rng(rng).next() ^ 0x114fb).coin();

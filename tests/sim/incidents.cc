@@ -47,8 +47,8 @@ class RestoreIncident {
     if (!write_keys(bed_, static_cast<std::uint32_t>(rng_.between(1, 900)))) return "no backup";
     const std::uint32_t origin = oldest_origin();
     stop_all();
-    std::map<std::uint32_t, Testbed::Disks> backup;
-    for (const std::uint32_t host : bed_.nodes()) backup[host] = bed_.disks(host).copy();
+    std::map<std::uint32_t, std::shared_ptr<Platter>> backup;
+    for (const std::uint32_t host : bed_.nodes()) backup[host] = bed_.platter(host)->clone();
     for (const std::uint32_t host : bed_.nodes()) bed_.start_node(host);
     if (!write_keys(bed_, lost_keys)) return "the cluster does not serve after a plain restart";
     if (oldest_origin() != origin) return "the acceptors lost the hash of the order in a restart";
@@ -57,7 +57,7 @@ class RestoreIncident {
     choose_newer();
     for (const std::uint32_t host : bed_.nodes()) {
       if (contains(newer_, host)) continue;
-      bed_.disks(host) = backup[host];
+      bed_.platter(host) = backup[host];
       bed_.start_node(host);
     }
     // Without a replica that was restored, nobody is left to answer.
@@ -72,10 +72,7 @@ class RestoreIncident {
         forked && !trims_ && newer_.front() < Testbed::kFirstReplica && rng_.coin();
     const std::uint32_t down = (newer_.front() + 1) % Testbed::kFirstReplica;
     if (rolling) bed_.stop_node(down);
-    for (const std::uint32_t host : newer_) {
-      if (rng_.coin()) bed_.disks(host).order.reset();  // An operator may delete that file.
-      bed_.start_node(host);
-    }
+    for (const std::uint32_t host : newer_) bed_.start_node(host);
     if (rolling) {
       bed_.run_for(2 * consensus::HistoryCheck::kAcceptorWaits);
       bed_.start_node(down);

@@ -24,6 +24,7 @@ foreach name, sources : {
     'node_transport.cc',
     'raw_client.cc',
     'transfer_watch.cc',
+    'worker_turns.cc',
     'world.cc',
   ),
   'runs': files(

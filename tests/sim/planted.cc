@@ -78,7 +78,6 @@ constexpr Found kRecorded[] = {
     {Defect::kCommandBeforePieces, 3},
     {Defect::kLongCommandLeft, 111},
     {Defect::kOwnerMovedEarly, 7},
-    {Defect::kRangesNotAwaited, 3},
     {Defect::kRunLeftOut, 1},
     {Defect::kGraphEdgeForgotten, 1},
     {Defect::kRendezvousNotAwaited, 9},
@@ -90,21 +89,11 @@ constexpr Found kRecorded[] = {
     {Defect::kIndexBeforeRead, 12},
     {Defect::kReadBeforeIndex, 6},
     {Defect::kStaleForgetsSeen, 76},
-    {Defect::kClassServedEarly, 90},
-    {Defect::kPositionAhead, 8},
-    {Defect::kOldOvertaken, 73},
-    {Defect::kOldOutOfOrder, 89},
-    {Defect::kOrderLogUnchained, 3},
     {Defect::kMergeOfTwoInstances, 105},
-    {Defect::kEarlyAnswerKept, 7},
     {Defect::kRangeHeldTwice, 29},
     {Defect::kRangeHeldByNobody, 29},
     {Defect::kOldAnswerDivided, 128},
     {Defect::kActivityOfOnePartition, 21},
-    {Defect::kRangeServedEarly, 12},
-    {Defect::kRangeCopiedEarly, 69},
-    {Defect::kKeptExecutedTwice, 46},
-    {Defect::kAnswersNotFetched, 15},
     {Defect::kTrimNotKept, 3},
     {Defect::kAheadOfLogsAccepted, 43},
     {Defect::kOrderHashIgnored, 83},
@@ -113,6 +102,12 @@ constexpr Found kRecorded[] = {
     {Defect::kOutvotedReplicaAnswers, 23},
     {Defect::kCorruptReplicaAnswers, 7},
     {Defect::kLocalLimitUsed, 62},
+    {Defect::kMeetingSkipped, 1},
+    {Defect::kReplyBeforeDecision, 1},
+    {Defect::kInverseMissed, 1},
+    {Defect::kInversesMisordered, 1},
+    {Defect::kSpeculationCopied, 1},
+    {Defect::kGrowthNotCharged, 1},
 };
 
 void print(Defect defect, std::uint64_t seed, const std::string& how) {
@@ -126,7 +121,7 @@ class CleanRuns {
  public:
   const std::string& outcome(const RunOptions& options) {
     const auto [at, fresh] = outcomes_.try_emplace({options.seed, options.schedule});
-    if (fresh) at->second = outcome_in_child(options);
+    if (fresh) at->second = run_in_child(options).failure;
     return at->second;
   }
 
@@ -136,7 +131,7 @@ class CleanRuns {
 
 /// Found by this run, and only because of the defect.
 bool finds(const RunOptions& options, Defect defect, CleanRuns& clean, std::string& how) {
-  how = outcome_in_child(options, defect);
+  how = run_in_child(options, defect).failure;
   if (how.empty()) return false;
   const std::string& without = clean.outcome(options);
   if (!without.empty()) {
@@ -154,6 +149,13 @@ bool find_neighbour(RunOptions& run, Defect defect, CleanRuns& clean, std::strin
   return false;
 }
 
+bool speculates_writes(const ClusterPlan& plan) {
+  return std::any_of(plan.engines.begin(), plan.engines.begin() + plan.learners.size(),
+                     [](const EnginePlan& engine) {
+                       return engine.speculate == statemachine::Speculate::kEverything;
+                     });
+}
+
 /// Whether the seed's cluster uses the feature that the defect is in. No other is worth a run.
 bool may_show(Defect defect, std::uint64_t seed) {
   Rng rng(seed);
@@ -161,6 +163,14 @@ bool may_show(Defect defect, std::uint64_t seed) {
   switch (defect) {
     case Defect::kSkipUndecidedMask:
       return plan.partitioned();
+    case Defect::kReplyBeforeDecision:
+    case Defect::kInverseMissed:
+    case Defect::kInversesMisordered:
+      return speculates_writes(plan);
+    case Defect::kSpeculationCopied:
+      return speculates_writes(plan) && !plan.partitioned();
+    case Defect::kGrowthNotCharged:
+      return plan.crowded && !plan.partitioned() && !plan.divided();
     case Defect::kLocalLimitUsed:
       return plan.limits_differ;
     case Defect::kTrailingOutrun:
@@ -173,20 +183,11 @@ bool may_show(Defect defect, std::uint64_t seed) {
     case Defect::kImageTorn:
     case Defect::kImageOffByOne:
     case Defect::kHalfImageInstalled:
-    case Defect::kRangeServedEarly:
-    case Defect::kRangeCopiedEarly:
-    case Defect::kKeptExecutedTwice:
-    case Defect::kAnswersNotFetched:
       return !plan.partitioned();
     case Defect::kCommandBeforePieces:
     case Defect::kLongCommandLeft:
       return plan.long_ppm != 0;
     case Defect::kFloorOfHighest:
-    case Defect::kClassServedEarly:
-    case Defect::kPositionAhead:
-    case Defect::kOldOvertaken:
-    case Defect::kOldOutOfOrder:
-    case Defect::kOrderLogUnchained:
       return plan.checkpoints;
     case Defect::kIndexOfMinority:
     case Defect::kIndexBeforeRead:

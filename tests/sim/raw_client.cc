@@ -49,7 +49,7 @@ bool RawClient::submit_next(Nanos now) {
       static_cast<std::uint32_t>(rng_.between(8, static_cast<std::int64_t>(longest)));
   bytes.truncate(size);
   for (std::uint32_t i = 0; i + 8 <= size; i += 8) {
-    const std::uint64_t word = rng_.next() | 2;  // never the version of a batch
+    const std::uint64_t word = rng_.next() | 8;  // never the version of a batch
     std::memcpy(bytes.mutable_data() + i, &word, 8);
   }
   for (std::uint32_t i = size & ~7u; i < size; ++i) bytes.mutable_data()[i] = std::byte{0xa5};

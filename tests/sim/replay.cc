@@ -1,10 +1,13 @@
 #include "tests/sim/replay.h"
 
 #include <algorithm>
+#include <bit>
 #include <cstdlib>
 #include <cstring>
 
 #include "statemachine/batch.h"
+#include "statemachine/batch/batch_index.h"
+#include "tests/history/body_reader.h"
 
 namespace annulus::sim {
 
@@ -14,6 +17,21 @@ using statemachine::CommandHeader;
 using statemachine::LongHead;
 using statemachine::PieceHead;
 using statemachine::SystemCommand;
+
+namespace {
+
+/// For a command of the key-value store, as in DivideState::borders.
+std::uint64_t borders_between_keys(const statemachine::PartitionMap& map,
+                                   const Operation& command) {
+  std::uint64_t partitions = 0;
+  for_items(as_bytes(command.body), [&](const std::string& key, const std::string&) {
+    const Draw read = to_draw(statemachine::kv::KvOp::kExist, {key});
+    partitions |= std::uint64_t{1} << map.place(kKvService, as_bytes(read.body));
+  });
+  return 2 * (std::bit_floor(partitions) - (std::uint64_t{1} << std::countr_zero(partitions)));
+}
+
+}  // namespace
 
 Replay::Replay(const History& history,
                const std::map<std::uint64_t, std::uint32_t>& client_of_epoch,
@@ -38,7 +56,9 @@ Replay::Replay(const History& history,
     const std::uint32_t place =
         map == nullptr ? 0 : map->place(operation.service, as_bytes(operation.body));
     of_several_ += place == PartitionMap::kSeveral;
-    if (place == PartitionMap::kNowhere) needs_several_.insert(operation.id);
+    if (place == PartitionMap::kNowhere) {
+      borders_crossed_[operation.id] = borders_between_keys(*map, operation);
+    }
     operations_.push_back(std::move(operation));
   }
 }
@@ -100,7 +120,9 @@ std::vector<Replay::Command> Replay::commands_of(const ProtocolChecker::Chosen& 
   BatchHeader header;
   if (bytes.size() < sizeof header) return commands;
   std::memcpy(&header, bytes.data(), sizeof header);
-  if (header.version != statemachine::kBatchVersion) return commands;
+  if (header.version != statemachine::kBatchVersion &&
+      header.version != statemachine::kIndexedBatchVersion)
+    return commands;
   std::size_t at = sizeof header;
   for (std::uint32_t i = 0; i < header.count; ++i) {
     CommandHeader wire;
@@ -157,7 +179,9 @@ void Replay::go_on(Session& session, std::uint64_t next, std::uint64_t instance,
 
 void Replay::run_system(std::uint64_t instance, const Command& command, Nanos delivered) {
   const auto kind = static_cast<SystemCommand>(command.body[0]);
-  divided_ |= kind == SystemCommand::kDivide;
+  if (kind == SystemCommand::kDivide) {
+    borders_ |= reinterpret_cast<const statemachine::DivideState*>(command.body.data())->borders;
+  }
   if (kind == SystemCommand::kLimit) run_limit(command);
   if (kind == SystemCommand::kKeepAlive || kind == SystemCommand::kPiece) {
     Session& session = sessions_[command.session];
@@ -294,7 +318,8 @@ void Replay::run_command(std::uint32_t client, std::uint64_t instance, const Com
                    describe(operations_[id - 1]));
     }
     if (writes_keep_alive_) session.last_activity = instance;
-    if (divided_ && needs_several_.contains(id)) {
+    const auto crossed = borders_crossed_.find(id);
+    if (crossed != borders_crossed_.end() && (crossed->second & borders_) != 0) {
       expect_refused(operations_[id - 1]);
     } else {
       placed_.push_back({id, delivered, limits_});

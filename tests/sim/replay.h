@@ -92,7 +92,8 @@ class Replay {
   std::map<std::uint8_t, std::map<std::uint32_t, std::uint64_t>> reports_;  // by service, replica
   std::optional<Limits> limits_;
   std::set<std::uint64_t> reads_seen_;
-  std::set<std::uint64_t> needs_several_;  // ids of what no partition can execute
+  /// By id, for commands that need several partitions at once: the borders between these.
+  std::map<std::uint64_t, std::uint64_t> borders_crossed_;
   statemachine::BatchUnpacker unpacker_{1};
   std::uint64_t duplicates_ = 0;
   std::uint64_t repeated_reads_ = 0;
@@ -102,7 +103,7 @@ class Replay {
   std::uint64_t unjudged_ = 0;
   std::uint64_t of_several_ = 0;
   std::uint64_t refused_by_partitions_ = 0;
-  bool divided_ = false;  // by now, no replica holds both partitions
+  std::uint64_t borders_ = 0;  // by now, no replica holds both sides of these
 };
 
 }  // namespace annulus::sim

@@ -1,6 +1,10 @@
 #include "tests/sim/run.h"
 
+#include <algorithm>
+#include <cstdio>
+
 #include "tests/sim/incidents.h"
+#include "tests/sim/rare_paths.h"
 
 namespace annulus::sim {
 namespace {
@@ -30,6 +34,21 @@ std::uint64_t RunReport::faults_total() const {
   std::uint64_t sum = 0;
   for (const std::uint64_t count : faults) sum += count;
   return sum;
+}
+
+bool RunReport::rolled_back() const {
+  const auto found = counters.find("worker.rolled_back");
+  return found != counters.end() && found->second != 0;
+}
+
+bool report_rollbacks(std::uint64_t rolled_back, std::uint64_t seeds) {
+  const bool is_enough = seeds < kSeedsForRarePaths || 10 * rolled_back >= seeds;
+  std::printf("writes were rolled back in %llu of %llu seeds (%.0f %%)%s\n",
+              static_cast<unsigned long long>(rolled_back), static_cast<unsigned long long>(seeds),
+              100.0 * static_cast<double>(rolled_back) /
+                  static_cast<double>(std::max<std::uint64_t>(seeds, 1)),
+              is_enough ? "" : ", which is TOO FEW");
+  return is_enough;
 }
 
 namespace {

@@ -38,10 +38,15 @@ struct RunReport {
   std::uint64_t polls = 0;
   std::array<std::uint64_t, static_cast<std::size_t>(FaultKind::kCount)> faults{};
   std::uint64_t faults_total() const;
+  bool rolled_back() const;  // Some replica has undone a speculated write.
   std::vector<std::string> transcript;
   /// "group.counter", summed over nodes, from the production registry and the world's own.
   std::map<std::string, std::uint64_t> counters;
 };
+
+/// Prints in how many of some seeds writes were rolled back. Returns false if that is less than a
+/// tenth, unless the seeds are too few to tell.
+bool report_rollbacks(std::uint64_t rolled_back, std::uint64_t seeds);
 
 RunReport run_seed(const RunOptions& options);
 

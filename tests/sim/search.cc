@@ -37,28 +37,31 @@ bool swarm(double minutes) {
   };
   std::uint64_t seeds = 0;
   std::uint64_t failed = 0;
+  std::uint64_t rolled_back = 0;
   while (seconds() < minutes * 60) {
     std::uint32_t seed = 0;
     CHECK(getrandom(&seed, sizeof seed, 0) == sizeof seed);
     RunOptions options;
     options.seed = seed;
     options.mix = true;
-    const std::string failure = outcome_in_child(options);
+    const auto [failure, has_rolled_back] = run_in_child(options);
     ++seeds;
+    rolled_back += has_rolled_back;
     if (failure.empty()) continue;
     ++failed;
     std::printf("FAILED %s\n  replay: %s\n", failure.substr(0, 300).c_str(),
                 replay_command(options).c_str());
     std::fflush(stdout);
   }
+  const bool rolls_back = report_rollbacks(rolled_back, seeds);
   std::printf("%llu seeds, %llu failed, %.0f s, %.0f seeds an hour\n",
               static_cast<unsigned long long>(seeds), static_cast<unsigned long long>(failed),
               seconds(), static_cast<double>(seeds) * 3'600 / seconds());
-  return failed == 0;
+  return failed == 0 && rolls_back;
 }
 
 bool shrink(const RunOptions& whole) {
-  const std::string failure = outcome_in_child(whole);
+  const std::string failure = run_in_child(whole).failure;
   if (failure.empty()) {
     std::printf("%s does not fail: nothing to shrink\n", replay_command(whole).c_str());
     return false;
@@ -77,7 +80,7 @@ bool shrink(const RunOptions& whole) {
       const std::size_t count = std::min(stretch, smaller.only.size() - first);
       smaller.only.erase(begin, begin + static_cast<std::ptrdiff_t>(count));
       const bool same =
-          !smaller.only.empty() && kind_of(outcome_in_child(smaller)) == kind_of(failure);
+          !smaller.only.empty() && kind_of(run_in_child(smaller).failure) == kind_of(failure);
       if (same) smallest = smaller;
       if (!same) first += stretch;
     }

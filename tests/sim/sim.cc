@@ -90,6 +90,7 @@ int run_range(const Options& options) {
   Counts counters;
   Counts faults;
   std::uint64_t failed = 0;
+  std::uint64_t rolled_back = 0;
   Nanos slowest = 0;
   for (std::uint64_t seed = options.first; seed <= options.last; ++seed) {
     RunOptions run = options.run;
@@ -97,6 +98,7 @@ int run_range(const Options& options) {
     run.tell = options.verbose && options.first == options.last;
     const RunReport report = run_seed(run);
     failed += !report.failure.empty();
+    rolled_back += report.rolled_back();
     slowest = std::max(slowest, report.healed);
     print(run, report);
     for (const std::string& line : report.transcript) std::printf("%s\n", line.c_str());
@@ -110,7 +112,8 @@ int run_range(const Options& options) {
   print_faults(faults);
   std::printf("slowest to finish after the last fault: %lld ms\n",
               static_cast<long long>(slowest / kMillisecond));
-  const bool all = print_rare_paths(counters);
+  bool all = print_rare_paths(counters);
+  all &= report_rollbacks(rolled_back, seeds);
   if (options.verbose) {
     for (const auto& [name, value] : counters) {
       std::printf("  %-48s %llu\n", name.c_str(), ull(value));

@@ -7,11 +7,10 @@
 #include "dataplane/link/link_transport.h"
 #include "node/config.h"
 #include "recovery/log/acceptor_log.h"
-#include "recovery/order_file.h"
 #include "recovery/recovery_roles.h"
 #include "recovery/store/checkpoint_file.h"
+#include "statemachine/execution/engine.h"
 #include "statemachine/services/kv/kv.h"
-#include "statemachine/worker.h"
 
 namespace annulus::sim {
 namespace {
@@ -51,9 +50,9 @@ consensus::LearnerNodeOptions default_learner_options(std::uint32_t frame_bytes)
   return options;
 }
 
-statemachine::WorkerOptions default_worker_options(std::uint32_t frame_bytes) {
-  statemachine::WorkerOptions options;
-  options.speculates = true;
+statemachine::EngineOptions default_engine_options(std::uint32_t frame_bytes) {
+  statemachine::EngineOptions options;
+  options.speculate = statemachine::Speculate::kReads;
   options.sessions.sessions_max = kLimits.sessions;
   options.sessions.segments_max = kLimits.session_memory_mb;
   options.replies.frame_bytes_max = frame_bytes;
@@ -64,7 +63,7 @@ statemachine::WorkerOptions default_worker_options(std::uint32_t frame_bytes) {
 
 struct Testbed::Host {
   std::unique_ptr<dataplane::Transport> transport;
-  std::vector<SimDisk*> disks;  // which its log or files own
+  SimDisk* disk = nullptr;  // which its log or checkpoint file owns
 };
 struct Testbed::Acceptor : Host {
   std::unique_ptr<recovery::AcceptorLog> log;
@@ -74,22 +73,15 @@ struct Testbed::Replica : Host {
   statemachine::kv::KvService service{{kLoadService, kServiceBytes}};
   consensus::StateExchange state{4 * kServiceBytes};
   dataplane::SpscRing<consensus::Delivery> deliveries{tools::learner_window(kLimits)};
-  dataplane::SpscRing<consensus::ReplyFrame> replies{1'024};
+  consensus::ReplyRings replies{1'024};
   dataplane::SpscRing<consensus::Proposal> proposals{4};
   std::unique_ptr<recovery::CheckpointFile> checkpoints;
-  std::optional<statemachine::Worker> worker;
+  std::optional<statemachine::Engine> engine;
   std::optional<consensus::LearnerNode> node;
 };
 struct Testbed::Client : Host {
   std::optional<LoadClient> load;
 };
-
-Testbed::Disks Testbed::Disks::copy() const {
-  const auto clone = [](const std::shared_ptr<Platter>& platter) {
-    return platter == nullptr ? nullptr : platter->clone();
-  };
-  return {clone(main), clone(order)};
-}
 
 Testbed::Testbed(const TestbedOptions& options)
     : options_(options),
@@ -158,7 +150,7 @@ std::unique_ptr<SimDisk> Testbed::open_disk(Host& machine, std::shared_ptr<Platt
     platter = std::make_shared<Platter>(blocks, DiskQuality{}, world_.fork_rng());
   }
   auto disk = std::make_unique<SimDisk>(platter, world_, world_.failure(), [] {});
-  machine.disks.push_back(disk.get());
+  machine.disk = disk.get();
   return disk;
 }
 
@@ -167,11 +159,11 @@ void Testbed::start_acceptor(std::uint32_t host) {
   connect(host, machine);
   auto options = default_acceptor_options(machine.transport->frame_bytes_max());
   options.identity = {kClusterId, 0, host_id(host), starts_};
-  const bool bootstrap = disks_[host].main == nullptr;
+  const bool bootstrap = platters_[host] == nullptr;
   options.coordinate = host == kCoordinator && bootstrap;
   if (options_.log_blocks != 0) {
     const recovery::LogIdentity identity{kClusterId, host_id(host), 1};
-    auto disk = open_disk(machine, disks_[host].main, recovery::kLogBlocksAt + options_.log_blocks);
+    auto disk = open_disk(machine, platters_[host], recovery::kLogBlocksAt + options_.log_blocks);
     if (bootstrap) CHECK(recovery::AcceptorLog::format(*disk, identity).ok());
     machine.log = recovery::AcceptorLog::open(std::move(disk), identity,
                                               {.value_bytes_max = kLimits.value_bytes,
@@ -190,29 +182,25 @@ void Testbed::start_acceptor(std::uint32_t host) {
 void Testbed::open_checkpoints(std::uint32_t host, Replica& machine) {
   const recovery::CheckpointIdentity identity{kClusterId, host_id(host)};
   machine.checkpoints =
-      recovery::CheckpointFile::open(open_disk(machine, disks_[host].main, 32'768), identity,
-                                     {.tell = tell_nobody}, *machine.worker->sink())
+      recovery::CheckpointFile::open(open_disk(machine, platters_[host], 32'768), identity,
+                                     {.tell = tell_nobody}, machine.engine->state())
           .value();
   const consensus::Instance held = machine.checkpoints->held();
-  if (held != consensus::Instance{}) machine.worker->restored(held);
-  if (auto rest = machine.checkpoints->rest().value()) machine.worker->restore(std::move(rest));
-  machine.worker->keep_order(
-      recovery::OrderFile::open(open_disk(machine, disks_[host].order, 4'096), identity,
-                                machine.checkpoints->held_board(), tell_nobody)
-          .value());
+  if (held == consensus::Instance{}) return;
+  machine.engine->restored(held, machine.checkpoints->take_importer());
 }
 
 void Testbed::start_replica(std::uint32_t host) {
   Replica& machine = *(replicas_[host] = std::make_unique<Replica>());
   connect(host, machine);
-  auto worker = default_worker_options(machine.transport->frame_bytes_max());
-  worker.node = host_id(host);
-  worker.epoch = starts_;
-  worker.replies.replica =
+  auto engine = default_engine_options(machine.transport->frame_bytes_max());
+  engine.node = host_id(host);
+  engine.epoch = starts_;
+  engine.replies.replica =
       static_cast<std::uint16_t>(configuration_.learner_index(host_id(host)).value_or(0));
-  worker.audit_period = options_.audit_period;
-  machine.worker.emplace(worker, std::vector<statemachine::Service*>{nullptr, &machine.service},
-                         statemachine::Worker::Rings{machine.deliveries, machine.replies,
+  engine.audit_period = options_.audit_period;
+  machine.engine.emplace(engine, std::vector<statemachine::Service*>{nullptr, &machine.service},
+                         statemachine::Engine::Rings{machine.deliveries, machine.replies,
                                                      machine.proposals, &machine.state});
   if (options_.log_blocks != 0) open_checkpoints(host, machine);
   auto learner = default_learner_options(machine.transport->frame_bytes_max());
@@ -223,18 +211,23 @@ void Testbed::start_replica(std::uint32_t host) {
       learner, configuration_, *machine.transport,
       consensus::LearnerNode::Rings{
           machine.deliveries, machine.replies, machine.proposals, &machine.state,
-          recovery::recovery_roles(machine.checkpoints.get()), &machine.worker->looks_ahead()});
+          recovery::recovery_roles(machine.checkpoints.get()), &machine.engine->wants_proposed()});
   machine.node->add_counters(registry_, name_of(host));
-  machine.worker->add_counters(registry_, name_of(host));
+  machine.engine->add_counters(registry_, name_of(host));
   world_.add_stage(&*machine.node, host, host);
-  world_.add_stage(&*machine.worker, host, kNoEnd);
+  world_.add_stage(&*machine.engine, host, kNoEnd);
   if (learner.durable) world_.set_disk(host);
 }
 
 void Testbed::start_client(std::uint32_t host, std::uint32_t owner) {
   Client& machine = *(clients_[host - kFirstClient] = std::make_unique<Client>());
   connect(host, machine);
-  const statemachine::ClientOptions options{.cluster = kClusterId, .epoch = Rng(starts_).next()};
+  auto routing = std::make_shared<statemachine::RoutingServices>();
+  routing->by_id.resize(kLoadService + 1);
+  routing->by_id[kLoadService] = std::make_unique<statemachine::kv::KvService>(
+      statemachine::kv::KvOptions{kLoadService, 1U << 20U});
+  const statemachine::ClientOptions options{
+      .cluster = kClusterId, .epoch = Rng(starts_).next(), .routing = std::move(routing)};
   machine.load.emplace(owner, options, configuration_, *machine.transport);
   machine.load->client().add_counters(registry_, name_of(host));
   world_.add_stage(&*machine.load, host, host);
@@ -274,7 +267,7 @@ void Testbed::bury(std::uint32_t host) {
 void Testbed::stop_node(std::uint32_t host) {
   bury(host);
   Host& machine = host < kFirstReplica ? static_cast<Host&>(*acceptors_[host]) : *replicas_[host];
-  for (SimDisk* disk : machine.disks) disk->lose_power();
+  if (machine.disk != nullptr) machine.disk->lose_power();
   acceptors_.erase(host);
   replicas_.erase(host);
 }
@@ -305,12 +298,12 @@ const consensus::LearnerNode& Testbed::learner(std::uint32_t host) const {
 statemachine::Service& Testbed::service(std::uint32_t host) { return replicas_.at(host)->service; }
 
 std::uint64_t Testbed::state_hash(std::uint32_t host) {
-  statemachine::Worker& worker = *replicas_.at(host)->worker;
-  const std::uint64_t ticket = worker.ask_state_hashes();
+  statemachine::Engine& engine = *replicas_.at(host)->engine;
+  const std::uint64_t ticket = engine.ask_state_hashes();
   world_.wake(host);
   statemachine::StateHashes hashes;
-  if (!run_until([&] { return worker.state_hashes(ticket, hashes); }, kSecond)) {
-    world_.failure().set(name_of(host) + " does not get all of its state back");
+  if (!run_until([&] { return engine.state_hashes(ticket, hashes); }, kSecond)) {
+    world_.failure().set(name_of(host) + " does not tell the hashes of its state");
   }
   return hashes.recomputed;
 }

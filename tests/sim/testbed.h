@@ -41,13 +41,6 @@ class Testbed {
   static constexpr std::uint32_t kLastReplica = 4;
   static constexpr std::uint32_t kFirstClient = 5;
 
-  /// What a node has stored. A disk that is null is empty when the node starts.
-  struct Disks {
-    std::shared_ptr<Platter> main;  // an acceptor's log, or a replica's checkpoints
-    std::shared_ptr<Platter> order;
-    Disks copy() const;
-  };
-
   /// Returns with a coordinator elected and every client's sessions open.
   explicit Testbed(const TestbedOptions& options);
   ~Testbed();
@@ -64,7 +57,7 @@ class Testbed {
   void crash(std::uint32_t host) { world_.crash(host, 0); }
   /// Cuts the power of an acceptor or a replica, which may have crashed before.
   void stop_node(std::uint32_t host);
-  /// Starts a stopped node with what its disks hold.
+  /// Starts a stopped node with what its disk holds.
   void start_node(std::uint32_t host);
   void restart_replica(std::uint32_t host) {
     stop_node(host);
@@ -82,7 +75,9 @@ class Testbed {
   /// The hosts of the replicas, and those of all acceptors and replicas.
   std::vector<std::uint32_t> replicas() const;
   std::vector<std::uint32_t> nodes() const;
-  Disks& disks(std::uint32_t host) { return disks_[host]; }
+  /// An acceptor's log, or a replica's checkpoints. If it is null, the node starts with an empty
+  /// one.
+  std::shared_ptr<Platter>& platter(std::uint32_t host) { return platters_[host]; }
   const consensus::AcceptorNode& acceptor(std::uint32_t host) const;
   const consensus::LearnerNode& learner(std::uint32_t host) const;
   statemachine::Service& service(std::uint32_t host);
@@ -114,9 +109,9 @@ class Testbed {
   World world_;
   consensus::Configuration configuration_;
   dataplane::Registry registry_;
-  std::vector<LinkQuality> links_;        // by sender, then by receiver
-  std::uint64_t starts_ = 0;              // of nodes and clients, which take their epochs from it
-  std::map<std::uint32_t, Disks> disks_;  // These three are by host.
+  std::vector<LinkQuality> links_;  // by sender, then by receiver
+  std::uint64_t starts_ = 0;        // of nodes and clients, which take their epochs from it
+  std::map<std::uint32_t, std::shared_ptr<Platter>> platters_;  // These three are by host.
   std::map<std::uint32_t, std::unique_ptr<Acceptor>> acceptors_;
   std::map<std::uint32_t, std::unique_ptr<Replica>> replicas_;
   std::vector<std::unique_ptr<Client>> clients_;

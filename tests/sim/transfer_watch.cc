@@ -21,15 +21,11 @@ void TransferWatch::on_deliver(Nanos now, std::uint32_t receiver, std::span<cons
   if (header.type != static_cast<std::uint8_t>(MessageType::kStateChunk)) return;
   Transfer& transfer = transfers_[receiver];
   const std::uint64_t image = reinterpret_cast<const consensus::StateChunk*>(message)->image;
-  const bool range = (image & consensus::kRangeImage) != 0;
-  if (image != transfer.image && !range) return;
+  if (image != transfer.image) return;
   ++transfer.here;
   if (!armed_ || now >= armed_->end) return;
-  // One fault in four lets the directory pass, and strikes among the ranges behind it.
-  const bool midway = armed_->amount % 4 == 0
-                          ? range && transfer.here > transfer.pieces + armed_->amount / 50
-                          : transfer.here < transfer.pieces &&
-                                transfer.here * 1'000 >= transfer.pieces * armed_->amount;
+  const bool midway =
+      transfer.here < transfer.pieces && transfer.here * 1'000 >= transfer.pieces * armed_->amount;
   if (!midway) return;
   const Fault fault = *std::exchange(armed_, std::nullopt);
   midway_(fault, consensus::NodeId{header.sender.get()}, receiver);

@@ -25,6 +25,11 @@ Draw to_draw(const KvRequest& request) {
   statemachine::kv::encode(request, std::as_writable_bytes(std::span{draw.body}));
   return draw;
 }
+Draw to_draw(KvOp op, const std::vector<std::string>& items, std::uint8_t flags) {
+  std::vector<Bytes> views;
+  for (const std::string& item : items) views.push_back(as_bytes(item));
+  return to_draw(KvRequest{.op = op, .flags = flags, .items = views});
+}
 Draw to_draw(const BtreeRequest& request) {
   Draw draw{kBtreeService, statemachine::btree::read_only(request.op), {}};
   draw.body.resize(statemachine::btree::body_bytes(request));
@@ -87,6 +92,8 @@ Draw Workload::draw(const KeySpace& space, const std::string& writer) {
   if (wants_long()) return draw_long(&space, 1, writer);
   if (options_.crowded && rng_.chance(400'000)) return draw_crowded(space, writer);
   if (rng_.chance(options_.atomic_ppm)) return draw_atomic(&space, 1, writer);
+  if (rng_.chance(options_.atomic_ppm)) return draw_of_one_key(space, writer);
+  if (rng_.chance(options_.move_ppm)) return draw_move(space);
   if (rng_.chance(options_.btree_ppm)) return draw_btree(space, writer);
   if (rng_.chance(options_.items_ppm)) return draw_kv_items(&space, 1, writer, rng_.coin());
   return rng_.chance(options_.read_ppm) ? draw_kv_read(space) : draw_kv(space, writer);
@@ -117,10 +124,10 @@ Draw Workload::draw_kv_read(const KeySpace& space) {
   return to_draw(request);
 }
 
-Draw Workload::draw_kv(const KeySpace& space, const std::string& writer) {
+Draw Workload::draw_kv(const KeySpace& space, const std::string& writer, std::string name) {
   const std::uint64_t pick = rng_.below(100);
   const bool counts = pick >= 75 && pick < 88;
-  const std::string name = counts ? counter(space) : key(space);
+  if (name.empty()) name = counts ? counter(space) : key(space);
   const std::string text = value(writer, kLongValueBytes);
   const std::string expected = rng_.coin() ? writer : std::string("no such value");
   KvRequest request{.op = KvOp::kPut, .key = as_bytes(name)};
@@ -171,10 +178,26 @@ Draw Workload::draw_kv_items(const KeySpace* spaces, std::size_t count, const st
     texts.push_back(key(spaces[(i + (rng_.coin() ? 1 : 0)) % count]));
     if (request.op == KvOp::kPutMany) texts.push_back(writer + "." + std::to_string(i));
   }
-  std::vector<Bytes> views;
-  for (const std::string& one : texts) views.push_back(as_bytes(one));
-  request.items = views;
-  return to_draw(request);
+  return to_draw(request.op, texts, request.flags);
+}
+
+/// Both keys are needed at once, so their owners have to meet.
+Draw Workload::draw_move(const KeySpace& space) {
+  const std::vector<std::string> keys{key(space), key(space)};
+  const KvOp op = rng_.chance(700'000) ? KvOp::kMove : KvOp::kCopy;
+  return to_draw(op, keys, rng_.chance(200'000) ? statemachine::kv::kNotExists : 0);
+}
+
+/// A transaction within one key class, which its client can declare.
+Draw Workload::draw_of_one_key(const KeySpace& space, const std::string& writer) {
+  const std::string name = key(space);
+  Draw group = empty_group();
+  for (std::uint64_t left = 1 + rng_.below(3); left > 0; --left) {
+    append_part(group, rng_.chance(300'000)
+                           ? to_draw(KvRequest{.op = KvOp::kRead, .key = as_bytes(name)})
+                           : draw_kv(space, writer, name));
+  }
+  return group;
 }
 
 Draw Workload::draw_btree(const KeySpace& space, const std::string& writer) {
@@ -201,6 +224,7 @@ Draw Workload::draw_btree(const KeySpace& space, const std::string& writer) {
 
 /// Small commands, and a value of some kilobytes now and then, until no value holds them.
 Draw Workload::draw_long(const KeySpace* spaces, std::size_t count, const std::string& writer) {
+  if (rng_.chance(300'000)) return draw_long_put(spaces, count, writer);
   Draw group = draw_atomic(spaces, count, writer);
   while (group.body.size() <= options_.long_bytes) {
     const KeySpace& space = spaces[rng_.below(count)];
@@ -214,6 +238,23 @@ Draw Workload::draw_long(const KeySpace* spaces, std::size_t count, const std::s
     append_part(group, one);
   }
   return group;
+}
+
+/// One long value, or several that are too long together.
+Draw Workload::draw_long_put(const KeySpace* spaces, std::size_t count, const std::string& writer) {
+  const std::uint64_t values = rng_.coin() ? 1 : 2 + rng_.below(5);
+  std::string text = writer;
+  text.resize(options_.long_bytes / values + 1, '~');
+  std::vector<std::string> items;
+  for (std::uint64_t i = 0; i < values; ++i) {
+    items.push_back(key(spaces[i % count]));
+    items.push_back(text);
+  }
+  if (values > 1) return to_draw(KvOp::kPutMany, items);
+  return to_draw(KvRequest{.op = KvOp::kPut,
+                           .flags = statemachine::kv::kReturnOld,
+                           .key = as_bytes(items[0]),
+                           .value = as_bytes(text)});
 }
 
 Draw Workload::draw_atomic(const KeySpace* spaces, std::size_t count, const std::string& writer) {

@@ -4,10 +4,11 @@
 
 #include <cstdint>
 #include <string>
+#include <vector>
 
 #include "statemachine/btree/btree_codec.h"
 #include "statemachine/kv/kv_codec.h"
-#include "tests/history/model.h"
+#include "tests/history/linearizability.h"
 #include "tests/sim/rng.h"
 
 namespace annulus::sim {
@@ -31,6 +32,9 @@ struct Draw {
 };
 
 Draw to_draw(const statemachine::kv::KvRequest& request);
+/// A command of the key-value store with `items`.
+Draw to_draw(statemachine::kv::KvOp op, const std::vector<std::string>& items,
+             std::uint8_t flags = 0);
 Draw to_draw(const statemachine::btree::BtreeRequest& request);
 /// An atomic command without parts, and one more of them.
 Draw empty_group();
@@ -44,6 +48,7 @@ struct WorkloadOptions {
   std::uint32_t read_ppm = 400'000;
   std::uint32_t btree_ppm = 350'000;
   std::uint32_t atomic_ppm = 30'000;
+  std::uint32_t move_ppm = 20'000;
   std::uint32_t items_ppm = 100'000;  // of the key-value store's: several keys in one command
   std::uint32_t long_ppm = 0;         // groups of more than `long_bytes`, which no value holds
   std::uint32_t long_bytes = 40'000;
@@ -59,18 +64,26 @@ class Workload {
   Draw draw(const KeySpace& space, const std::string& writer);
   /// A command that spans both partitions: multi-key reads and writes, ranges, groups.
   Draw draw_across(const std::string& writer);
+  /// Tells it the reply to one of its commands. Later transactions depend on what a watch answered.
+  void on_reply(const Operation& operation);
 
  private:
-  Draw draw_kv(const KeySpace& space, const std::string& writer);
+  /// `name` is the key; if it is empty, one is drawn.
+  Draw draw_kv(const KeySpace& space, const std::string& writer, std::string name = {});
   Draw draw_kv_read(const KeySpace& space);
   Draw draw_kv_items(const KeySpace* spaces, std::size_t count, const std::string& writer,
                      bool read);
+  Draw draw_move(const KeySpace& space);
+  Draw draw_of_one_key(const KeySpace& space, const std::string& writer);
   Draw draw_btree(const KeySpace& space, const std::string& writer);
   Draw draw_atomic(const KeySpace* spaces, std::size_t count, const std::string& writer);
   Draw draw_long(const KeySpace* spaces, std::size_t count, const std::string& writer);
+  Draw draw_long_put(const KeySpace* spaces, std::size_t count, const std::string& writer);
   std::uint64_t crowded_number();
   std::string crowded_key(const KeySpace& space, std::uint64_t number) const;
   Draw draw_crowded(const KeySpace& space, const std::string& writer);
+  Draw draw_colliding(const KeySpace& space, const std::string& writer);
+  Draw draw_watch(const KeySpace& space, const std::string& writer);
   Draw draw_whole();
   Draw draw_timed(const KeySpace& space, const std::string& writer);
   Draw draw_removal(const KeySpace& space);
@@ -88,6 +101,7 @@ class Workload {
   WorkloadOptions options_;
   std::uint64_t drawn_ = 0;  // crowded keys
   std::int64_t now_ = 1'000;
+  std::string condition_;  // a kUnchanged for the last watch, until a transaction has used it
 };
 
 }  // namespace annulus::sim

@@ -1,8 +1,10 @@
 // Commands for a crowded state: keys that lie close together or all in one place, values that grow
 // long without being sent, entries that go in bulk. They fill, split and merge segments.
 #include <algorithm>
+#include <cstring>
 #include <vector>
 
+#include "statemachine/conditional_group.h"
 #include "statemachine/services/btree/btree_classes.h"
 #include "tests/sim/names.h"
 #include "tests/sim/workload.h"
@@ -22,8 +24,17 @@ constexpr std::uint64_t kCrowd = 0x7f5a5a5a5a000000;
 constexpr std::uint64_t kNextPlace = 1u << 24;
 constexpr std::uint64_t kNextClass = std::uint64_t{1} << 56;
 
-/// The replay looks for writers in bodies: no key may seem to name one.
-bool seems_writer(const std::string& name) { return name.find_first_of("<.") != std::string::npos; }
+/// Keys whose hashes differ only in these 8 bits have the same bucket and the same tag in it.
+constexpr std::uint64_t kNextInBucket = 1U << 16U;
+constexpr std::uint64_t kKeysOfOneBucket = 40;  // It has 15 slots.
+
+/// The replay looks for writers in bodies, so no key may seem to name one. And none may have a hash
+/// tag, which would move it to another class.
+std::string plain_name(std::uint64_t hash) {
+  std::string name = name_with_hash(hash);
+  while (name.find_first_of("<.{") != std::string::npos) name = name_with_hash(++hash);
+  return name;
+}
 
 }  // namespace
 
@@ -42,9 +53,7 @@ std::string Workload::crowded_key(const KeySpace& space, std::uint64_t number) c
   if (number % 4 == 1) hash += number * kNextPlace;
   if (number % 4 == 3) hash += number * 6 * kNextClass;
   hash += static_cast<std::uint64_t>(space.letter) << 16 | number << 8;
-  std::string name = name_with_hash(hash);
-  while (seems_writer(name)) name = name_with_hash(++hash);
-  return name;
+  return plain_name(hash);
 }
 
 /// They begin in one key class, and end in the next.
@@ -70,6 +79,8 @@ Draw Workload::draw_crowded(const KeySpace& space, const std::string& writer) {
   if (pick < 60 && options_.whole) return draw_timed(space, writer);
   if (pick < 63) return draw_run(space, writer, true);
   if (pick < 66) return draw_run(space, writer, false);
+  if (pick < 70) return draw_colliding(space, writer);
+  if (pick < 76 && options_.whole) return draw_watch(space, writer);
   std::string text = writer;
   text.resize(static_cast<std::size_t>(rng_.between(300, statemachine::btree::kValueBytesMax)),
               ',');
@@ -82,9 +93,45 @@ Draw Workload::draw_removal(const KeySpace& space) {
   for (std::uint64_t left = 1 + rng_.below(options_.kv_keys); left > 0; --left) {
     names.push_back(key(space));
   }
-  std::vector<Bytes> views;
-  for (const std::string& name : names) views.push_back(as_bytes(name));
-  return to_draw(KvRequest{.op = KvOp::kRemoveMany, .items = views});
+  return to_draw(KvOp::kRemoveMany, names);
+}
+
+/// Writes, reads or removes keys that overflow one hash bucket, whose slots are used again and
+/// again.
+Draw Workload::draw_colliding(const KeySpace& space, const std::string& writer) {
+  const KvOp op = pick(rng_, {KvOp::kPutMany, KvOp::kPutMany, KvOp::kReadMany, KvOp::kRemoveMany});
+  const std::uint64_t first =
+      kCrowd + kNextClass + (static_cast<std::uint64_t>(space.letter) << 8U);
+  std::vector<std::string> items;
+  for (std::uint64_t left = 1 + rng_.below(16); left > 0; --left) {
+    items.push_back(plain_name(first + rng_.below(kKeysOfOneBucket) * kNextInBucket));
+    if (op == KvOp::kPutMany) items.push_back(writer);
+  }
+  return to_draw(op, items);
+}
+
+/// Watches keys, or writes under the condition that those watched last have not changed.
+Draw Workload::draw_watch(const KeySpace& space, const std::string& writer) {
+  if (condition_.empty()) {
+    std::vector<std::string> names{key(space)};
+    while (rng_.chance(300'000)) names.push_back(key(space));
+    return to_draw(KvOp::kWatchKeys, names);
+  }
+  Draw group = empty_group();
+  statemachine::make_conditional(*reinterpret_cast<statemachine::AtomicHead*>(group.body.data()));
+  append_part(group, {kKvService, true, std::exchange(condition_, {})});
+  append_part(group, draw_kv(space, writer));
+  return group;
+}
+
+void Workload::on_reply(const Operation& operation) {
+  if (operation.service != kKvService || operation.outcome.status != CommandStatus::kOk) return;
+  statemachine::kv::KvHead head{};
+  std::memcpy(&head, operation.body.data(), sizeof head);
+  if (head.op != static_cast<std::uint8_t>(KvOp::kWatchKeys)) return;
+  head.op = static_cast<std::uint8_t>(KvOp::kUnchanged);
+  head.wide = 1;
+  condition_ = as_string(std::as_bytes(std::span{&head, 1})) + operation.outcome.reply;
 }
 
 Draw Workload::draw_whole() {

@@ -1,0 +1,38 @@
+#include "tests/sim/worker_turns.h"
+
+#include <algorithm>
+
+namespace annulus::sim {
+namespace {
+
+// A worker that waits for another one asks for turn after turn, which would take most of a run's
+// time. Its pauses grow between these bounds. Any work on its node wakes it at once.
+constexpr Nanos kWaitingPauseMin = kMicrosecond;
+constexpr Nanos kWaitingPauseMax = 256 * kMicrosecond;
+
+}  // namespace
+
+WorkerTurns::WorkerTurns(World& world, dataplane::Stage& worker,
+                         const consensus::StateExchange* copies, Rng rng)
+    : world_(world),
+      worker_(worker),
+      copies_(copies),
+      rng_(rng),
+      busy_max_(kMicrosecond << rng_.below(12)) {}
+
+dataplane::PollResult WorkerTurns::poll(Nanos now, std::uint32_t budget) {
+  const Nanos busy = busy_until_ - world_.now();  // the node's own clock may be wrong
+  if (busy > 0) return {0, now + busy};
+  dataplane::PollResult result = worker_.poll(now, budget);
+  if (copies_ == nullptr) {
+    if (result.work != 0 && rng_.coin()) busy_until_ = world_.now() + rng_.between(0, busy_max_);
+  } else if (copies_->phase() == consensus::StateExchange::Phase::kCopying) {
+    busy_until_ = world_.now() + rng_.between(1, 50) * kMicrosecond;
+  }
+  const bool waits = result.work == 0 && result.deadline <= now;
+  pause_ = waits ? std::clamp(pause_ + pause_ / 2, kWaitingPauseMin, kWaitingPauseMax) : 0;
+  if (waits) result.deadline = now + pause_;
+  return result;
+}
+
+}  // namespace annulus::sim
