@@ -4,6 +4,7 @@
 
 #include <array>
 #include <cstdint>
+#include <utility>
 
 #include "statemachine/execution/descriptor.h"
 
@@ -27,6 +28,15 @@ class ClassFilter {
   bool has(ClassId id) const {
     const Range& range = ranges_[service_of(id)];
     return raw(id) - range.first < range.count;
+  }
+  /// The first entry that it has, or `end`, and the bytes of the commands before that. Every worker
+  /// runs this loop over the whole index, so it is kept apart, where it has the registers to
+  /// itself.
+  [[gnu::noinline]] std::pair<const IndexEntry*, std::uint32_t> skip_others(
+      const IndexEntry* entry, const IndexEntry* end) const {
+    std::uint32_t bytes = 0;
+    for (; entry != end && !has(entry->id()); ++entry) bytes += entry->bytes();
+    return {entry, bytes};
   }
   /// The range of a service, which must not be empty.
   KeyClasses classes(std::uint8_t service) const {
@@ -92,12 +102,14 @@ class DescriptorReader {
   }
   /// Returns false at a shared command, too.
   bool next_before_shared(const ClassFilter& filter, Task& task) {
-    std::uint32_t offset = offset_;
-    std::uint32_t at = at_;
-    for (; at != stop_ && !filter.has(entries_[at].id()); ++at) offset += entries_[at].bytes();
-    offset_ = offset;
-    at_ = at;
-    if (at == stop_) return false;
+    if (at_ != stop_ && !filter.has(entries_[at_].id())) {
+      const auto [next, bytes] = filter.skip_others(entries_ + at_, entries_ + stop_);
+      at_ = static_cast<std::uint32_t>(next - entries_);
+      offset_ += bytes;
+    }
+    if (at_ == stop_) return false;
+    const std::uint32_t offset = offset_;
+    const std::uint32_t at = at_;
     const IndexEntry entry = entries_[at_++];
     offset_ += entry.bytes();
     task = {.header = command_at(commands_, offset, entry.bytes()),

@@ -118,6 +118,10 @@ dataplane::PollResult Engine::poll(Nanos now, std::uint32_t budget) {
   checks_.on_turn(now);
   const bool copies = copies_ && copies_->is_busy();
   const bool may_execute = (!copies || copies_->step(now)) && checks_.resume(now);
+  // Under load, several workers are idle together only in such a pause.
+  if ((copies || !may_execute) && context_.ring.empty() && !(copies && copies_->is_installing())) {
+    limits_.publish();
+  }
   std::uint32_t work = may_execute ? take_deliveries(now, budget) : 0;
   const dataplane::PollResult first_worker = parallelizer_->poll(0, now);
   if (const std::uint32_t retired = publisher_.retire(now); retired != 0) {

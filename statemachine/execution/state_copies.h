@@ -24,6 +24,7 @@ class StateCopies {
   /// Takes a delivery without a value. Returns false until the workers are idle.
   bool take(const consensus::Delivery& delivery);
   bool is_busy() const { return checkpoint_ || transfer_ || installer_; }
+  bool is_installing() const { return installer_.has_value(); }
   /// Does one step. Returns false while nothing may be executed.
   bool step(Nanos now);
 
