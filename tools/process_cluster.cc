@@ -277,6 +277,10 @@ Result<ProcessCluster> ProcessCluster::prepare(const ProcessClusterOptions& opti
   if (!options.workers.empty()) cluster.config_.process.cores["worker"] = options.workers;
   if (!options.execution.empty()) cluster.config_.process.execution = options.execution;
   if (!options.idle.empty()) cluster.config_.process.idle = options.idle;
+  if (options.speculation) cluster.config_.process.speculation = *options.speculation;
+  if (!options.speculate_writes.empty()) {
+    cluster.config_.process.speculate_writes = options.speculate_writes;
+  }
   if (!options.recovery.empty()) cluster.config_.process.recovery = options.recovery;
   for (NodeConfig& node : nodes.nodes) {
     if (node.kind != NodeKind::kProxy || options.password_file.empty()) continue;

@@ -5,6 +5,7 @@
 
 #include <cstdint>
 #include <functional>
+#include <optional>
 #include <set>
 #include <string>
 
@@ -37,6 +38,9 @@ struct ProcessClusterOptions {
   /// 0: as it was; for a new cluster 1,500 over memif, and over UDP what the loopback carries.
   std::uint32_t mtu = 0;
   std::string idle = {};  // see ProcessConfig; "": as it was
+  /// The keys of ProcessConfig with these names. An empty one stays as it was.
+  std::optional<bool> speculation = {};
+  std::string speculate_writes = {};
 };
 
 /// The addresses of a native client that is none of the nodes, on the hub's next port.
