@@ -244,7 +244,7 @@ bool Injector::has_returned(Node& node, const Reading& reading) {
     node.has_baseline = true;
   }
   return acceptor ? reading.accepted > node.baseline
-                  : reading.executed >= node.baseline && reading.lacks == 0;
+                  : reading.executed >= node.baseline && reading.recovering == 0;
 }
 
 void Injector::look_for_returns(Nanos now) {

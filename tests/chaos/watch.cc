@@ -17,8 +17,7 @@ std::optional<Reading> read_node(const std::string& directory, const std::string
       if (group["stage"] == stage) to += group["values"].value(counter, std::uint64_t{0});
     };
     add("acceptor", "phase2a_accepted", reading.accepted);
-    add("order", "recovering", reading.lacks);
-    add("worker", "classes_missing", reading.lacks);
+    add("order", "recovering", reading.recovering);
     add("coordinator", "elections_won", reading.elections_won);
   }
   for (const nlohmann::json& gauge : json["gauges"]) {
