@@ -1,7 +1,8 @@
 # Experiments of `annulus bench`, tiny: that each ends with a result, never how good it is.
 experiments = {
   'ordering': ['--seconds', '0.3', '--warmup', '0.1'],
-  'execution': ['--keys', '10000', '--rounds', '1', '--commands', '2000'],
+  'execution': ['--keys', '10000', '--rounds', '1', '--commands', '2000',
+                '--plot', 'execution.png'],
   'latency': ['--keys', '1000', '--seconds', '0.3', '--warmup', '0.1'],
   'durable': ['--rounds', '1', '--keys', '2000', '--log-mb', '128', '--seconds', '0.1', '--warmup', '0.1'],
   'compress': ['--rounds', '1', '--keys', '2000', '--log-mb', '128', '--seconds', '0.1', '--warmup', '0.1'],
@@ -9,6 +10,8 @@ experiments = {
                  '--sizes-mb', '4', '--sizes-log-mb', '128'],
   'endurance': ['--minutes', '0.1', '--state-mb', '16', '--log-mb', '128'],
   'reads': ['--rounds', '1', '--keys', '2000', '--seconds', '0.1', '--warmup', '0.1'],
+  'speculation': ['--rounds', '1', '--keys', '2000', '--log-mb', '64', '--seconds', '0.05',
+                  '--warmup', '0.01', '--plot', 'speculation.png'],
   'partitions': ['--rounds', '1', '--keys', '2000', '--seconds', '0.1', '--plot', 'partitions.png'],
   'catchup': ['--keys', '20000', '--rounds', '1', '--warmup', '0.3', '--load', '0.2', '--pauses', '3'],
   'failover': ['--keys', '2000', '--faults', '1', '--warmup', '0.3'],
@@ -33,6 +36,9 @@ foreach transport : ['udp'] + (dpdk.found() ? ['memif'] : [])
        args: ['bench', 'workload', '--transport', transport, '--keys', '2000', '--read', '50',
               '--update', '50', '--seconds', '0.3', '--warmup', '0.1'])
 endforeach
+test('bench_workload_workers', annulus, depends: annulus_bench, suite: 'perf', timeout: 300,
+     args: ['bench', 'workload', '--workers', '2', '--speculate-writes', 'on', '--keys', '2000',
+            '--read', '50', '--update', '50', '--seconds', '0.3', '--warmup', '0.1'])
 
 # Microbenchmarks; each runs briefly as a test, against rot.
 google_benchmark = dependency('benchmark', required: get_option('tests'))

@@ -1,7 +1,7 @@
 // What a replica that comes back costs the others, under load. First one that only stood still: the
 // acceptors still have what it missed, and it pulls that. Then one that is killed, loses its
-// memory, and is started again once the acceptors have forgotten what it missed: it fetches the
-// state of the other replica.
+// memory, and is started again once the acceptors have forgotten what it missed: it fetches a
+// copy of the other replica's whole state, and executes nothing until that is installed.
 #include <CLI/CLI.hpp>
 #include <algorithm>
 #include <array>
@@ -61,7 +61,7 @@ class Catchup {
   std::vector<double> without_;  // while the replica is gone
   std::vector<double> during_;   // while it comes back
   std::vector<double> took_ms_;
-  std::vector<double> megabytes_;
+  std::vector<double> chunks_;  // of the copy, each a frame
   std::vector<double> paused_ms_;
   std::vector<double> worker_turn_us_;   // the longest of the replica that comes back
   std::vector<double> learner_turn_us_;  // likewise
@@ -188,11 +188,7 @@ Status Catchup::round() {
   back_ = rig_.reading();
   const Nanos begin = clock_.now();
   const std::uint64_t first = timeline_.count();
-  // Until it has all of its state.
-  const auto back = [&] {
-    return counted(kVictim, "state_receiver", "installed") != 0 &&
-           counted(kVictim, "worker", "fetched_by_range") != 0;
-  };
+  const auto back = [&] { return counted(kVictim, "state_receiver", "installed") != 0; };
   if (Status done = wait_for("the replica to come back", back); !done) return done;
   const Nanos took = clock_.now() - begin;
   during_.push_back(static_cast<double>(timeline_.count() - first) * 1e9 /
@@ -201,7 +197,7 @@ Status Catchup::round() {
   took_ms_.push_back(static_cast<double>(took) / 1e6);
   worker_turn_us_.push_back(longest_turn_us("stage.worker"));
   learner_turn_us_.push_back(longest_turn_us("stage.learner"));
-  megabytes_.push_back(static_cast<double>(counted(kVictim, "range_fetcher", "bytes")) / 1e6);
+  chunks_.push_back(static_cast<double>(counted(kVictim, "state_receiver", "chunks")));
   paused_ms_.push_back(static_cast<double>(paused()) / 1e6);
   std::this_thread::sleep_for(milliseconds(500));
   return {};
@@ -255,10 +251,10 @@ Status Catchup::run(Report& report) {
   result.extra["longest_worker_turn_us"] = median(worker_turn_us_);
   result.extra["longest_learner_turn_us"] = median(learner_turn_us_);
   result.extra["came_back_ms"] = median(took_ms_);
-  result.extra["copied_mb_in_all"] = megabytes_.back();
+  result.extra["chunks_fetched"] = median(chunks_);
   result.extra["longest_copy_ms"] = paused_ms_.back();
   result.targets.push_back({"at least 90 % of the commands while a replica comes back",
-                            "100 MB/s sent at most, eight passes over each byte", kept >= 0.9});
+                            "the other replica pauses to copy its whole state", kept >= 0.9});
   return report.add(result);
 }
 
@@ -291,8 +287,8 @@ Experiment catchup_experiment() {
   options->workload.deadline = 30 * kSecond;  // an outage is to show in what was kept
   return {
       "catchup",
-      "Pause a replica under load, then restart it empty so that it fetches the other replica's "
-      "state",
+      "Pause a replica under load, then restart it empty so that it fetches a copy of the other "
+      "replica's whole state",
       "50 s",
       [options](CLI::App& app) {
         app.add_option("--rounds", options->rounds, "Number of times that the replica is killed")

@@ -132,11 +132,12 @@ Status run_intervals(const CheckpointOptions& options, Report& report) {
   for (std::size_t i = 0; i < seen.size(); ++i) {
     Result result = result_of(seen[i]);
     if (options.log_mb[i] == 1'024) {
-      result.targets = {{"at least 94 % of the throughput without checkpoints",
-                         "512 MB copied at 10 GB/s, and written beside three logs",
-                         result.extra["throughput_ratio"] >= 0.94},
-                        {"p99 at most 1.5 times that without", "a key class takes 0.2 ms to copy",
-                         result.extra["p99_ratio"] <= 1.5}};
+      result.targets = {
+          {"at least 94 % of the throughput without checkpoints",
+           "512 MB copied at 10 GB/s, and written beside three logs",
+           result.extra["throughput_ratio"] >= 0.94},
+          {"p99 at most 1.5 times that without", "execution pauses while the whole state is copied",
+           result.extra["p99_ratio"] <= 1.5}};
     }
     if (Status added = report.add(result); !added) return added;
   }

@@ -1,16 +1,19 @@
 // Compressed batches beside batches as they are, for values that compress and for such that do not.
 // The alternatives take turns, so that what the machine does to one it does to the other.
 #include <CLI/CLI.hpp>
-#include <cstring>
+#include <algorithm>
 #include <ctime>
 #include <memory>
+#include <numeric>
 #include <string>
 #include <vector>
 
 #include "perf/bench/content.h"
 #include "perf/bench/experiment.h"
+#include "perf/bench/ordered_batches.h"
 #include "perf/bench/workload.h"
 #include "statemachine/batch/packed_batch.h"
+#include "statemachine/kv/kv_codec.h"
 
 namespace annulus::bench {
 namespace {
@@ -39,18 +42,37 @@ double cpu_now() {
   return static_cast<double>(used.tv_sec) * 1e9 + static_cast<double>(used.tv_nsec);
 }
 
-Costs costs_of(const WorkloadOptions& options) {
+/// Packs batches of the workload's updates, indexed as a client sends them, and unpacks them again.
+annulus::Result<Costs> costs_of(const WorkloadOptions& options) {
   constexpr std::uint32_t kBatches = 640;
   const std::vector<std::byte>& content = *options.load.content;
-  const std::size_t bytes = std::min(options.batch * options.load.value_bytes, options.batch_bytes);
-  const double commands = static_cast<double>(bytes) / options.load.value_bytes;
-  std::vector<std::byte> batch(sizeof(statemachine::BatchHeader) + bytes);
+  const std::uint32_t value_bytes = options.load.value_bytes;
+  std::uint64_t key = 0;
+  statemachine::kv::KvRequest put{.op = statemachine::kv::KvOp::kPut,
+                                  .key = std::as_bytes(std::span{&key, 1}),
+                                  .value = std::span(content).first(value_bytes)};
+  const OrderedBatches::Form form{.service = static_cast<std::uint8_t>(ServiceKind::kKv),
+                                  .body_bytes = body_bytes(put)};
+  const std::uint32_t commands = OrderedBatches::commands_that_fit(options.batch, form.body_bytes);
+  std::vector<std::uint64_t> sessions(options.load.clients);
+  std::iota(sessions.begin(), sessions.end(), 1);
+  OrderedBatches batches({.commands = commands,
+                          .body_bytes_max = form.body_bytes,
+                          .sessions = sessions,
+                          .routing = OrderedBatches::builtin_routing()});
+  Random random(options.load.seed);
+  const auto write_put = [&](std::span<std::byte> body) {
+    key = random.next();
+    put.value = std::span(content).subspan(key % (content.size() - value_bytes), value_bytes);
+    encode(put, body);
+  };
   statemachine::BatchPacker packer(statemachine::kCompressFrom);
   statemachine::BatchUnpacker unpacker(1);
   Costs costs;
   for (std::uint32_t i = 0; i < kBatches; ++i) {
-    std::memcpy(&batch[sizeof(statemachine::BatchHeader)],
-                &content[i * (content.size() - bytes) / kBatches], bytes);
+    const std::span<const std::byte> whole =
+        batches.next(form, commands, write_put)[0].bytes.bytes();
+    std::vector<std::byte> batch(whole.begin(), whole.end());
     const double before = cpu_now();
     const double start = cpu_now();
     const double reading = start - before;  // of the clock itself
@@ -58,10 +80,11 @@ Costs costs_of(const WorkloadOptions& options) {
     const double middle = cpu_now();
     costs.pack_ns += (middle - start - reading) / kBatches / commands;
     if (packed == batch.size()) continue;
-    (void)unpacker.unpack(std::span(batch).first(packed));
+    const dataplane::Slice unpacked = unpacker.unpack(std::span(batch).first(packed));
     costs.unpack_ns += (cpu_now() - middle - reading) / kBatches / commands;
-    reinterpret_cast<statemachine::BatchHeader*>(batch.data())->version =
-        statemachine::kBatchVersion;
+    if (!unpacked || !std::ranges::equal(unpacked.bytes(), whole)) {
+      return Error{"a batch differs after it was packed and unpacked; this is a bug"};
+    }
   }
   return costs;
 }
@@ -83,6 +106,8 @@ Status run_content(const CompressionOptions& options, ContentKind kind,
   WorkloadOptions load = options.load;
   load.durability = durability;
   load.load.content = make_content(kind, load.load.seed);
+  const auto costs = costs_of(load);
+  if (!costs) return costs.error();
   std::vector<CompressionRound> rounds;
   for (std::uint32_t i = 0; i < options.rounds; ++i) {
     auto round = run_packed(load, i);
@@ -109,11 +134,10 @@ Status run_content(const CompressionOptions& options, ContentKind kind,
        spread([](const CompressionRound& r) { return r.of("wire_bytes_per_command"); }));
   note(packed, "ratio_of_cpu_time",
        spread([](const CompressionRound& r) { return r.of("process_cpu_ns_per_command"); }));
-  const Costs costs = costs_of(load);
-  packed.extra["pack_ns_per_command"] = costs.pack_ns;
-  packed.extra["unpack_ns_per_command"] = costs.unpack_ns;
+  packed.extra["pack_ns_per_command"] = costs->pack_ns;
+  packed.extra["unpack_ns_per_command"] = costs->unpack_ns;
   if (kind == ContentKind::kRandom) {
-    const double share = costs.pack_ns / whole.extra.at("process_cpu_ns_per_command");
+    const double share = costs->pack_ns / whole.extra.at("process_cpu_ns_per_command");
     packed.targets.push_back({"values that do not compress take at most 1 % more of the cores",
                               "8 KiB of every 32nd batch are tried: 4 us of 3,200", share <= 0.01});
   }

@@ -104,8 +104,6 @@ annulus::Result<ClusterStanding> DurableServer::standing() const {
     const auto of = [&](const char* name) { return group["values"].at(name).get<std::uint64_t>(); };
     if (group["stage"] == "order") {
       found.decided = std::max(found.decided, of("decided_instance"));
-    } else if (group["stage"] == "worker") {
-      found.unrestored += of("classes_missing") + of("old_commands");
     } else if (group["stage"] == "coordinator") {
       found.held_back += of("log_paced") + of("refused");
       found.replicas_retired += of("replicas_retired");

@@ -18,7 +18,7 @@ struct DurableCluster {
   std::uint32_t value_bytes = 1'024;
   std::uint32_t log_mb = 1'024;
   std::uint32_t replicas = 2;
-  std::string recovery = "ranges";
+  std::string recovery = "classic";
 
   std::vector<std::string> command() const;
   /// "512 MB, 2 replicas"
@@ -34,7 +34,6 @@ struct ClusterStanding {
   std::uint64_t held_least = ~std::uint64_t{0};  // by a replica's newest checkpoint
   std::uint64_t held_most = 0;
   // Of all nodes together.
-  std::uint64_t unrestored = 0;  // key classes and old commands
   std::uint64_t checkpoints = 0;
   std::uint64_t checkpoints_under_way = 0;
   std::uint64_t held_back = 0;  // times that commands found no room in the logs, or were paced

@@ -89,8 +89,6 @@ Status run(const EnduranceOptions& options, Report& report) {
   result.extra["first_answer_after_port_ms"] = first->seconds * 1e3;
   result.extra["all_read_after_port_ms"] = (first->seconds + all->seconds) * 1e3;
   result.extra["keys_verified"] = static_cast<double>(all->commands);
-  result.targets.push_back(
-      {"first answer within 10 ms of the port", "one key class, read", first->seconds <= 0.01});
   result.targets.push_back({"no acknowledged write lost by kill -9", "every key, read", true});
   if (Status added = report.add(result); !added) return added;
   const Curve curve = noticed->curve("writes", std::min(1.0, noticed->seconds / 10));

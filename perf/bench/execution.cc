@@ -1,6 +1,7 @@
-// Execution alone: several workers of a replica beside one, and what scheduling costs by itself.
+// `annulus bench execution`: several workers of a replica beside one, a model of more workers than
+// the machine has cores, and what the engine costs by itself. This file has options and reports.
 #include <CLI/CLI.hpp>
-#include <array>
+#include <algorithm>
 #include <cstdio>
 #include <memory>
 #include <string>
@@ -10,153 +11,179 @@
 #include "perf/bench/execution_run.h"
 #include "perf/bench/execution_scheduling.h"
 #include "perf/bench/experiment.h"
+#include "perf/bench/plot.h"
 #include "statemachine/batch.h"
 #include "statemachine/execution/parallelizer.h"
-#include "tools/command_line.h"
 
 namespace annulus::bench {
 namespace {
 
 constexpr std::uint32_t kEntriesMax = 1'000;
+constexpr double kSpeedupWanted = 1.7;
 
 struct Choices {
   ExecutionOptions run;
+  std::string mode;  // empty for all that use several workers
   std::string part = "all";
   std::uint64_t keys = 1'000'000;
-  std::string plot;  // the picture's name; empty: none
+  std::string plot;  // the picture's name, or empty
 };
 
 std::vector<ExecutionWorkload> workloads(std::uint64_t keys) {
-  return {{.label = "1 KiB updates", .keys = keys / 10, .value_bytes = 1'024},
+  return {{.label = "1 KiB updates",
+           .keys = keys / 10,
+           .value_bytes = 1'024,
+           .speedup_wanted = kSpeedupWanted},
           {.label = "8 B updates", .keys = keys},
           {.label = "ranges of 1,000",
            .service = ServiceKind::kBtree,
            .keys = keys,
-           .range_entries = kEntriesMax},
-          {.label = "updates of one key", .keys = 1, .one_owner = true}};
+           .range_entries = kEntriesMax,
+           .speedup_wanted = kSpeedupWanted},
+          {.label = "updates of one key", .keys = 1}};
 }
 
-/// What the rounds of one workload came to.
-class Figures {
- public:
-  Figures(const ExecutionWorkload& workload, std::vector<ExecutionRound> rounds)
-      : workload_(workload), rounds_(std::move(rounds)) {}
+/// The measured number of workers is modelled too, which shows how far the model is off.
+ExecutionOptions with_contenders(const Choices& choices) {
+  ExecutionOptions options = choices.run;
+  for (const statemachine::ExecutionMode& mode : statemachine::execution_modes()) {
+    if (choices.mode.empty() ? mode.uses_several_workers : choices.mode == mode.name) {
+      options.modes.emplace_back(mode.name);
+    }
+  }
+  options.modelled_workers = {options.workers};
+  for (const std::uint32_t workers : {8U, 32U}) {
+    if (workers > options.workers) options.modelled_workers.push_back(workers);
+  }
+  return options;
+}
 
-  const ExecutionWorkload& workload() const { return workload_; }
-  template <typename Figure>
-  Spread spread(Figure&& figure) const {
-    std::vector<double> values;
-    for (const ExecutionRound& round : rounds_) values.push_back(figure(round));
-    return spread_of(std::move(values));
+/// Turns the rounds of one workload into results.
+class ExecutionFigures {
+ public:
+  ExecutionFigures(const ExecutionOptions& options, const ExecutionWorkload& workload,
+                   const ExecutionRounds& rounds)
+      : options_(options), workload_(workload), rounds_(rounds) {}
+
+  Result one_worker() const {
+    return result_of("one worker", 1, "sequential", [](const auto& r) { return r.one_worker; });
   }
-  Spread one_per_second() const {
-    return spread([](const ExecutionRound& r) { return 1e9 / r.one; });
+
+  Result measured(std::size_t mode) const {
+    const std::string& name = options_.modes[mode];
+    const auto nanos = [mode](const ExecutionRound& r) { return r.by_mode[mode]; };
+    Result result = result_of(std::to_string(options_.workers) + " workers, " + name,
+                              options_.workers, name, nanos);
+    if (name == "ranges" && options_.workers == 2 && workload_.speedup_wanted != 0) {
+      result.targets.push_back({"two worker cores at least 1.7 times one",
+                                "only the sequencer's work for each batch is serial",
+                                result.extra["ratio_to_one_worker"] >= workload_.speedup_wanted});
+    }
+    if (mode != 0) {
+      note(result, "ratio_to_" + options_.modes[0],
+           spread([&](const ExecutionRound& r) { return r.by_mode[0] / nanos(r); }));
+    }
+    return result;
   }
-  Spread several_per_second() const {
-    return spread([](const ExecutionRound& r) { return 1e9 / r.several; });
-  }
-  double modelled_per_second(std::uint32_t workers) const {
-    const bool one_owner = workload_.one_owner;
-    return spread([=](const ExecutionRound& r) { return 1e9 / r.modelled(workers, one_owner); })
-        .median;
+
+  Result modelled(std::size_t at) const {
+    const std::uint32_t workers = options_.modelled_workers[at];
+    const ModelledCosts& costs = rounds_.by_modelled_workers[at];
+    Result result =
+        result_of("model of " + std::to_string(workers) + " workers", workers, options_.modes[0],
+                  [&](const ExecutionRound&) { return costs.busiest_worker; });
+    result.unit = "commands/s, modelled";
+    result.config["cores"] = "1";
+    const double batch = rounds_.commands_of_batch;
+    result.extra["execution_ns_per_command"] = costs.execution;
+    // The only owner of a single key may be the first worker, whose costs then cannot be told
+    // apart.
+    if (workload_.keys == 1) return result;
+    result.extra["sequencer_ns_per_batch"] = batch * costs.sequencer;
+    result.extra["scan_and_replies_of_a_worker_ns_per_batch"] = batch * costs.scan_and_replies;
+    return result;
   }
 
  private:
-  ExecutionWorkload workload_;
-  std::vector<ExecutionRound> rounds_;
+  template <typename Figure>
+  Spread spread(Figure&& figure) const {
+    std::vector<double> values;
+    for (const ExecutionRound& round : rounds_.rounds) values.push_back(figure(round));
+    return spread_of(std::move(values));
+  }
+
+  template <typename Nanoseconds>
+  Result result_of(const std::string& label, std::uint32_t workers, const std::string& mode,
+                   Nanoseconds&& nanos) const {
+    Result result;
+    result.experiment = "execution";
+    result.label = workload_.label + ", " + label;
+    result.has_latency = false;
+    result.config = {{"service", workload_.service == ServiceKind::kKv ? "kv" : "btree"},
+                     {"keys", std::to_string(workload_.keys)},
+                     {"value_bytes", std::to_string(workload_.value_bytes)},
+                     {"batch", std::to_string(rounds_.commands_of_batch)},
+                     {"workers", std::to_string(workers)},
+                     {"execution", mode},
+                     {"cores", std::to_string(workers)},
+                     {"durability", "none"},
+                     {"transport", "none"}};
+    result.hashes_compared = result.state_hashes_equal = true;  // Otherwise there are no rounds.
+    result.per_second = spread([&](const ExecutionRound& r) { return 1e9 / nanos(r); }).median;
+    if (workers == 1) return result;
+    note(result, "ratio_to_one_worker",
+         spread([&](const ExecutionRound& r) { return r.one_worker / nanos(r); }));
+    return result;
+  }
+
+  const ExecutionOptions& options_;
+  const ExecutionWorkload& workload_;
+  const ExecutionRounds& rounds_;
 };
 
-Result result_of(const Choices& options, const Figures& figures, std::uint32_t workers) {
-  const ExecutionWorkload& workload = figures.workload();
-  const std::string count = std::to_string(workers);
-  Result result;
-  result.experiment = "execution";
-  result.label = workload.label + (workers == 1 ? ", one worker" : ", " + count + " workers");
-  result.has_latency = false;
-  result.config = {{"service", workload.service == ServiceKind::kKv ? "kv" : "btree"},
-                   {"keys", std::to_string(workload.keys)},
-                   {"value_bytes", std::to_string(workload.value_bytes)},
-                   {"batch", std::to_string(options.run.batch)},
-                   {"workers", count},
-                   {"execution", options.run.execution},
-                   {"cores", count},
-                   {"durability", "none"},
-                   {"transport", "none"}};
-  result.hashes_compared = result.state_hashes_equal = true;  // or there were no figures
-  return result;
-}
-
-Status report_on(const Choices& options, const Figures& figures, Report& report) {
-  Result one = result_of(options, figures, 1);
-  one.per_second = figures.one_per_second().median;
-  if (Status added = report.add(one); !added) return added;
-  Result several = result_of(options, figures, options.run.workers);
-  several.per_second = figures.several_per_second().median;
-  note(several, "ratio_to_one_worker",
-       figures.spread([](const ExecutionRound& r) { return r.one / r.several; }));
-  several.extra["service_ns_per_command"] =
-      figures.spread([](const ExecutionRound& r) { return r.service; }).median;
-  several.extra["first_worker_ns_per_command"] =
-      figures.spread([](const ExecutionRound& r) { return r.rest; }).median;
-  for (const std::uint32_t workers : {options.run.workers, 8u, 32u}) {
-    several.extra["model_" + std::to_string(workers) + "_workers_per_second"] =
-        figures.modelled_per_second(workers);
+Status report_workload(const ExecutionOptions& options, const ExecutionWorkload& workload,
+                       std::vector<Panel>& panels, Report& report) {
+  const auto rounds = run_execution(options, workload);
+  if (!rounds) return rounds.error();
+  const ExecutionFigures figures(options, workload, rounds.value());
+  const Panel panel{workload.label, "workers", "commands/s", {}};
+  std::vector<Result> results{figures.one_worker()};
+  for (std::size_t i = 0; i < options.modes.size(); ++i) {
+    results.push_back(figures.measured(i));
+    const std::string curve = options.modes[i] + ", measured";
+    add_point(panels, panel, curve, 1, results.front().per_second);
+    add_point(panels, panel, curve, options.workers, results.back().per_second);
   }
-  return report.add(several);
-}
-
-/// What was measured as points with their spread, the model as lines.
-Status draw(const Choices& options, const std::vector<Figures>& all) {
-  std::FILE* gnuplot = popen("gnuplot", "w");
-  if (gnuplot == nullptr) return Error{"cannot start gnuplot; install gnuplot-nox"};
-  std::fprintf(gnuplot,
-               "set terminal pngcairo size 900,600\nset output '%s'\n"
-               "set title 'execution alone: measured (points) and modelled (lines)'\n"
-               "set grid\nset key outside\nset xlabel 'workers'\nset ylabel 'commands/s'\n"
-               "set logscale x 2\nset logscale y\nset xrange [0.9:36]\nset format y '%%.0s %%c'\n",
-               options.plot.c_str());
-  std::string plots;
-  for (std::size_t i = 0; i < all.size(); ++i) {
-    const std::string number = std::to_string(i);
-    std::fprintf(gnuplot, "$measured%zu << END\n", i);
-    const Spread one = all[i].one_per_second();
-    const Spread several = all[i].several_per_second();
-    std::fprintf(gnuplot, "1 %g %g %g\n", one.median, one.least, one.most);
-    std::fprintf(gnuplot, "%u %g %g %g\nEND\n$modelled%zu << END\n", options.run.workers,
-                 several.median, several.least, several.most, i);
-    for (const std::uint32_t workers : {2u, 4u, 8u, 16u, 32u}) {
-      std::fprintf(gnuplot, "%u %g\n", workers, all[i].modelled_per_second(workers));
-    }
-    std::fprintf(gnuplot, "END\n");
-    plots += (i == 0 ? "plot $measured" : ", $measured") + number + " with yerrorbars lt " +
-             number + "+1 lw 2 title '" + all[i].workload().label + "', $modelled" + number +
-             " with lines dt 2 lt " + number + "+1 notitle";
+  for (std::size_t i = 0; i < options.modelled_workers.size(); ++i) {
+    results.push_back(figures.modelled(i));
+    add_point(panels, panel, options.modes[0] + ", modelled", options.modelled_workers[i],
+              results.back().per_second);
   }
-  std::fprintf(gnuplot, "%s\n", plots.c_str());
-  if (pclose(gnuplot) != 0) {
-    return Error{options.plot + ": gnuplot failed; is gnuplot-nox installed?"};
+  for (const Result& result : results) {
+    if (Status added = report.add(result); !added) return added;
   }
   return {};
 }
 
-Status run_workloads(const Choices& options, Report& report) {
-  if (dataplane::this_host().cpus.size() < options.run.workers) {
+Status run_workloads(const Choices& choices, Report& report) {
+  if (dataplane::this_host().cpus.size() < choices.run.workers) {
     return Error{"there are fewer CPUs than workers; lower --workers"};
   }
-  if (!options.plot.empty()) {
-    if (Status plot = tools::expect_writable(options.plot, "--plot"); !plot) return plot;
+  std::printf(
+      "In the modes graph and bitmap the first worker only schedules.\n"
+      "A model is not a measurement of that many cores. One core polls all workers in turn, and "
+      "the\n"
+      "busiest one gives the rate. Waiting, traffic between caches and sending are left out.\n\n");
+  const ExecutionOptions options = with_contenders(choices);
+  std::vector<Panel> panels;
+  for (const ExecutionWorkload& workload : workloads(choices.keys)) {
+    if (Status done = report_workload(options, workload, panels, report); !done) return done;
   }
-  std::vector<Figures> all;
-  for (const ExecutionWorkload& workload : workloads(options.keys)) {
-    auto rounds = run_execution(options.run, workload);
-    if (!rounds) return rounds.error();
-    all.emplace_back(workload, std::move(rounds).value());
-    if (Status reported = report_on(options, all.back(), report); !reported) return reported;
-  }
-  return options.plot.empty() ? Status{} : draw(options, all);
+  return plot(choices.plot, panels);
 }
 
 Status run(const Choices& options, Report& report) {
+  if (Status able = expect_plot(options.plot); !able) return able;
   if (options.part != "scheduling") {
     if (Status done = run_workloads(options, report); !done) return done;
   }
@@ -175,20 +202,20 @@ Experiment execution_experiment() {
   const auto options = std::make_shared<Choices>();
   return {
       "execution",
-      "Measure one replica fed from memory, comparing worker counts and execution modes", "25 s",
+      "Measure one replica fed from memory, comparing worker counts and execution modes", "90 s",
       [options](CLI::App& app) {
         app.add_option("--workers", options->run.workers,
                        "Number of workers to compare with a single worker")
             ->check(CLI::Range(2, 32))
             ->capture_default_str();
-        app.add_option("--execution", options->run.execution, "How the workers share the commands")
-            ->check(CLI::IsMember(statemachine::execution_mode_names()))
-            ->capture_default_str();
+        app.add_option("--execution", options->mode,
+                       "Measure only this execution mode, instead of all that use several workers")
+            ->check(CLI::IsMember(statemachine::execution_mode_names()));
         app.add_option("--keys", options->keys,
                        "Number of keys; workloads with 1 KiB values use a tenth of them")
             ->check(CLI::Range(10'000, 10'000'000))
             ->capture_default_str();
-        app.add_option("--batch", options->run.batch, "Commands per batch")
+        app.add_option("--batch", options->run.batch, "Maximum number of commands in a batch")
             ->check(CLI::Range(1u, statemachine::kCommandsPerBatchMax))
             ->capture_default_str();
         app.add_option("--rounds", options->run.rounds, "Number of rounds; each runs every variant")

@@ -1,11 +1,11 @@
-// What it costs to bring commands to workers, in each mode of execution: a service that does
-// nothing, and all workers polled by one core, in turn. For `annulus bench execution`.
+// What the engine itself costs in each execution mode, from the sequencer to the replies. The
+// service does nothing, and one core polls all workers in turn. It is a part of `annulus bench
+// execution`.
 #pragma once
 
 #include <array>
 #include <cstdint>
 #include <string>
-#include <vector>
 
 #include "dataplane/result.h"
 #include "perf/bench/report.h"

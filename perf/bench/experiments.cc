@@ -10,6 +10,7 @@
 #include "perf/bench/experiment.h"
 #include "perf/bench/workload.h"
 #include "perf/bench/ycsb.h"
+#include "statemachine/execution/engine_options.h"
 
 namespace annulus::bench {
 namespace {
@@ -20,7 +21,8 @@ void add_cluster_options(CLI::App& app, WorkloadOptions& options) {
   app.add_option("--keys", load.keys, "Number of keys")
       ->check(CLI::Range(2, 1'000'000'000))
       ->capture_default_str();
-  app.add_option("--batch", options.batch, "Commands per batch")->capture_default_str();
+  app.add_option("--batch", options.batch, "Maximum number of commands in a batch")
+      ->capture_default_str();
   app.add_option("--acceptors", options.acceptors, "Number of acceptors (2f+1)")
       ->capture_default_str();
   app.add_option("--replicas", options.replicas, "Number of replicas for each partition")
@@ -28,11 +30,19 @@ void add_cluster_options(CLI::App& app, WorkloadOptions& options) {
   app.add_option("--partitions", options.partitions, "Number of partitions")
       ->check(CLI::Range(1u, statemachine::kPartitionsMax))
       ->capture_default_str();
+  app.add_option("--workers", options.workers,
+                 "Number of workers of each replica; 0 divides the CPUs among the replicas")
+      ->check(CLI::Range(0U, statemachine::kWorkersMax))
+      ->capture_default_str();
   app.add_option("--mtu", options.mtu,
                  "MTU in bytes; 0 means 65535 in one process and 1500 otherwise")
       ->capture_default_str();
   app.add_option("--speculation", options.speculation,
-                 "Execute reads speculatively, before they are ordered")
+                 "Execute commands speculatively, before they are decided")
+      ->capture_default_str();
+  app.add_option("--speculate-writes", options.speculate_writes,
+                 "Whether speculation includes writes")
+      ->check(CLI::IsMember({"auto", "on", "off"}))
       ->capture_default_str();
   app.add_option("--cores", options.cores,
                  "Number of CPUs to use, including the load generator; 0 means all")
@@ -141,6 +151,20 @@ void set_update_targets(const WorkloadOptions& options, Result& result) {
   }
 }
 
+/// The target is for 8 B updates at full load, replicated in memory within one process.
+void set_workload_target(const WorkloadOptions& options, Result& result) {
+  const LoadOptions& load = options.load;
+  const bool is_small_updates = load.service == ServiceKind::kKv && load.mix.update == 100 &&
+                                load.value_bytes == 8 && load.rate == 0;
+  const bool is_default_cluster = options.mode == tools::Mode::kSmr &&
+                                  options.transport == "local" &&
+                                  options.durability == tools::Durability::kMemory;
+  if (!is_small_updates || !is_default_cluster) return;
+  result.targets.push_back({"at least 4 M commands/s",
+                            "500 ns of CPU a command on two cores, the load included",
+                            result.per_second >= 4e6});
+}
+
 /// Resident memory of this process, in bytes.
 double resident_bytes() {
   std::ifstream file("/proc/self/statm");
@@ -179,6 +203,7 @@ Status run_memory(WorkloadOptions options, std::uint32_t minutes, Report& report
 
 Experiment workload_experiment() {
   const auto options = std::make_shared<WorkloadOptions>();
+  options->batch = statemachine::ClientOptions{}.batch_commands;
   return {"workload", "Run any mix of one service's commands", "10 s",
           [options](CLI::App& app) { add_workload_options(app, *options); },
           [options](Report& report) -> Status {
@@ -189,7 +214,9 @@ Experiment workload_experiment() {
                            " percent; they must add up to 100 (--update defaults to 100)"};
             }
             auto result = run_workload(*options);
-            return result ? report.add(result.value()) : Status(result.error());
+            if (!result) return result.error();
+            set_workload_target(*options, result.value());
+            return report.add(result.value());
           }};
 }
 
@@ -233,6 +260,9 @@ Experiment latency_experiment() {
           [options](Report& report) {
             return run_with_baseline(*options, report, [](Result& result) {
               const char* hops = "six hops of at most 0.7 us: 4.2";
+              result.targets.push_back({"median at most 5.8 us outside stalls",
+                                        "what the first release measured",
+                                        result.latency.p50_us <= 5.8});
               result.targets.push_back(
                   {"median at most 5 us outside stalls", hops, result.latency.p50_us <= 5});
               result.targets.push_back(

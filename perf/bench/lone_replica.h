@@ -1,64 +1,56 @@
-// A replica without a cluster: its workers, each on a core of its own, execute what lies in memory
-// in order, and answer nobody. For measurements of execution alone.
+// A replica without a cluster: an engine that executes batches from memory and answers nobody. It
+// is for measurements of execution alone.
 #pragma once
 
 #include <cstdint>
-#include <memory>
 #include <span>
+#include <string>
 #include <vector>
 
 #include "consensus/delivery.h"
 #include "dataplane/clock.h"
-#include "perf/bench/timed_service.h"
-#include "statemachine/services/btree/btree.h"
-#include "statemachine/services/kv/kv.h"
-#include "statemachine/worker.h"
+#include "perf/bench/reply_tally.h"
+#include "statemachine/execution/engine.h"
 
 namespace annulus::bench {
 
 class LoneReplica {
  public:
-  /// What executing a pass took.
-  struct Pass {
-    double nanos = 0;
-    double service_nanos = 0;  // of all workers together, in the service
-    double first_nanos = 0;    // of the first worker beside that, while it had something to do
-  };
+  using Order = std::span<const consensus::Delivery>;
 
-  LoneReplica(std::uint32_t workers, const std::string& execution);
-  ~LoneReplica();
+  /// `services` are indexed by id, and outlive the replica.
+  LoneReplica(const std::vector<statemachine::Service*>& services, std::uint32_t workers,
+              const std::string& execution);
 
-  /// Open from the start; the same in every such replica.
+  /// These are open from the start, and the same in every such replica.
   const std::vector<std::uint64_t>& sessions() const { return sessions_; }
 
-  /// Executes what comes next in the order, and makes all replies.
-  Pass execute(std::span<const consensus::Delivery> order);
-  statemachine::StateHashes hashes();
-  std::uint64_t commands_executed() const {
-    return worker_.counters()[statemachine::WorkerCounter::kExecuted].get();
-  }
-  std::uint64_t reply_bytes() const;
+  /// Executes the next batches with each worker on a core of its own. Returns the nanoseconds that
+  /// this took.
+  double execute_on_cores(Order order);
+  /// Executes the next batches by polling all workers in turn on this thread. Returns, for each
+  /// worker, the nanoseconds of its turns that did work. The first worker's include the sequencer.
+  std::vector<double> execute_in_turn(Order order);
+
+  /// Whether the content of replies is checked from now on. At first it is.
+  void set_reading_replies(bool reading) { tally_.set_reading(reading); }
+  /// Whether both have given the same replies, none of them a failure, and hold the same state.
+  bool agrees_with(LoneReplica& other);
 
  private:
-  class Learner;
+  class Feeder;
 
-  static statemachine::WorkerOptions options(std::uint32_t workers, const std::string& execution);
-  void run(const std::vector<std::vector<dataplane::Stage*>>& cores);
-  /// Of the worker, in the services, so far.
-  std::uint64_t service_cycles(std::uint32_t worker) const {
-    return timed_kv_.cycles(worker) + timed_btree_.cycles(worker);
-  }
+  void deliver(Order& order, Nanos now);
+  statemachine::StateHashes hashes();
 
-  statemachine::kv::KvService kv_;
-  statemachine::btree::BtreeService btree_;
-  TimedService timed_kv_{kv_};
-  TimedService timed_btree_{btree_};
   dataplane::SpscRing<consensus::Delivery> deliveries_{256};
-  dataplane::SpscRing<consensus::ReplyFrame> replies_{1'024};
+  consensus::ReplyRings replies_;
   dataplane::SpscRing<consensus::Proposal> proposals_{2};
-  statemachine::Worker worker_;
-  std::unique_ptr<Learner> learner_;
+  statemachine::Engine engine_;
+  ReplyTally tally_;
+  std::vector<dataplane::Stage*> workers_;
   std::vector<std::uint64_t> sessions_;
+  consensus::Instance delivered_{};
   dataplane::TscClock clock_;
 };
 

@@ -1,17 +1,11 @@
 #include "perf/bench/network_run.h"
 
-#include <sys/mman.h>
-#include <sys/prctl.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include <algorithm>
-#include <cerrno>
-#include <csignal>
-#include <cstdio>
-#include <cstring>
 #include <optional>
 
+#include "perf/bench/forked.h"
 #include "perf/bench/udp_loss.h"
 #include "tools/hub_control.h"
 #include "tools/local_servers.h"
@@ -19,12 +13,11 @@
 namespace annulus::bench {
 namespace {
 
-/// What the child process leaves for its parent in shared memory.
+/// What the child process leaves for its parent.
 struct RoundOutcome {
   std::array<StepFigures, 32> figures;
   std::size_t measured = 0;
-  bool succeeded = false;
-  /// The error, or after a success the reason why loss could not be injected.
+  /// The reason why loss could not be injected.
   std::array<char, 2'048> message{};
 
   void set_message(const std::string& text) { text.copy(message.data(), message.size() - 1); }
@@ -121,32 +114,11 @@ Status measure_steps(const WorkloadOptions& options, std::uint32_t peak_outstand
 annulus::Result<NetworkRound> run_network_round(const WorkloadOptions& options,
                                                 std::uint32_t peak_outstanding,
                                                 std::span<const NetworkStep> steps) {
-  void* const memory = mmap(nullptr, sizeof(RoundOutcome), PROT_READ | PROT_WRITE,
-                            MAP_SHARED | MAP_ANONYMOUS, -1, 0);
-  CHECK(memory != MAP_FAILED);
-  RoundOutcome& shared = *new (memory) RoundOutcome;
-  CHECK(steps.size() <= shared.figures.size());
-  std::fflush(nullptr);
-  const pid_t parent = getpid();
-  const pid_t child = fork();
-  CHECK(child >= 0);
-  if (child == 0) {
-    prctl(PR_SET_PDEATHSIG, SIGKILL);
-    if (getppid() != parent) _exit(1);
-    const Status done = measure_steps(options, peak_outstanding, steps, shared);
-    if (!done) shared.message = {};
-    if (!done) shared.set_message(done.error().message);
-    shared.succeeded = done.ok();
-    _exit(0);
-  }
-  int status = 0;
-  CHECK(waitpid(child, &status, 0) == child);
-  const RoundOutcome outcome = shared;
-  munmap(memory, sizeof(RoundOutcome));
-  if (WIFSIGNALED(status)) {
-    return Error{std::string("the client's process died: ") + strsignal(WTERMSIG(status))};
-  }
-  if (!outcome.succeeded) return Error{outcome.message.data()};
+  RoundOutcome outcome;
+  CHECK(steps.size() <= outcome.figures.size());
+  const Status done = run_forked(
+      [&] { return measure_steps(options, peak_outstanding, steps, outcome); }, &outcome);
+  if (!done) return done.error();
   return NetworkRound{{outcome.figures.begin(), outcome.figures.begin() + outcome.measured},
                       outcome.message.data()};
 }

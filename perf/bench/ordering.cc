@@ -219,14 +219,15 @@ struct OrderingRing {
     }
     for (std::uint32_t i = 0; i < kLearners; ++i) {
       deliveries.push_back(std::make_unique<SpscRing<Delivery>>(1'024));
-      replies.push_back(std::make_unique<SpscRing<ReplyFrame>>(1'024));
+      replies.push_back(std::make_unique<consensus::ReplyRings>(1'024));
       proposals.push_back(std::make_unique<SpscRing<Proposal>>(2));
       LearnerNodeOptions node;
       node.identity = {kCluster, 0, NodeId{kAcceptors + i + 1}, 1};
       learners.push_back(std::make_unique<LearnerNode>(
           node, ring, fabric.transport(kAcceptors + i),
           LearnerNode::Rings{*deliveries[i], *replies[i], *proposals[i]}));
-      sinks.push_back(std::make_unique<Sink>(i, options.window, *deliveries[i], *replies[i]));
+      sinks.push_back(
+          std::make_unique<Sink>(i, options.window, *deliveries[i], replies[i]->ring(0)));
     }
     source = std::make_unique<Source>(options, ring, fabric.transport(kProposerIndex));
   }
@@ -245,7 +246,7 @@ struct OrderingRing {
   std::vector<std::unique_ptr<Sink>> sinks;
   std::vector<std::unique_ptr<AcceptorNode>> acceptors;
   std::vector<std::unique_ptr<SpscRing<Delivery>>> deliveries;
-  std::vector<std::unique_ptr<SpscRing<ReplyFrame>>> replies;
+  std::vector<std::unique_ptr<consensus::ReplyRings>> replies;
   std::vector<std::unique_ptr<SpscRing<Proposal>>> proposals;
   std::vector<std::unique_ptr<LearnerNode>> learners;
 };

@@ -106,6 +106,7 @@ Experiment partitions_experiment() {
   WorkloadOptions& load = options->load;
   load.experiment = "partitions";
   load.replicas = 1;
+  load.workers = 1;
   load.load.keys = 1'000'000;
   load.seconds = 2;
   load.warmup = 0.5;

@@ -1,14 +1,15 @@
 // After a power cut of everything: how long until a cluster with logs answers again, and until it
 // is as fast as it was, beside redis-server with an append-only file of the same content.
 #include <CLI/CLI.hpp>
+#include <cstdio>
 #include <memory>
 #include <string>
 #include <vector>
 
+#include "node/config.h"
 #include "perf/bench/durable_server.h"
 #include "perf/bench/experiment.h"
-#include "perf/bench/recovery_modes.h"
-#include "statemachine/recovery_modes.h"
+#include "perf/bench/restart_under_load.h"
 
 namespace annulus::bench {
 namespace {
@@ -24,7 +25,7 @@ struct RecoveryOptions {
   std::uint32_t large_mb = 8'192;
   std::uint32_t rounds = 3;
   std::uint32_t writes = 2;  // of each key: what a log holds, and a state does not
-  ModesOptions modes;
+  RestartOptions restarts;
 };
 
 /// A server, and what it has done by round. Times are from the start of its process.
@@ -90,11 +91,7 @@ Status beside_redis(const RecoveryOptions& options, Report& report) {
       {.name = "redis-server",
        .command = {"redis-server", "--bind", "127.0.0.1", "--save", "", "--appendonly", "yes",
                    "--appendfsync", "always"}}};
-  for (const std::string mode : {"ranges", "classic"}) {
-    DurableCluster cluster = options.cluster;
-    cluster.recovery = mode;
-    servers.push_back({.name = "recovery = \"" + mode + "\"", .command = cluster.command()});
-  }
+  servers.push_back({.name = "annulus", .command = options.cluster.command()});
   for (std::uint32_t round = 0; round < options.rounds; ++round) {
     for (PowerCuts& each : servers) {
       const Status cut = cut_power(options, each);
@@ -109,15 +106,18 @@ Status beside_redis(const RecoveryOptions& options, Report& report) {
 }
 
 Status run(const RecoveryOptions& options, Report& report) {
+  std::printf(
+      "A replica loads its whole checkpoint and replays the log before it executes new "
+      "commands.\n");
   if (options.part == "large") {
-    return run_recovery_sizes(options.cluster, options.large_mb, options.modes, report);
+    return run_restart_sizes(options.cluster, options.large_mb, options.restarts, report);
   }
-  if (Status able = expect_plot(options.modes.plot); !able) return able;
-  if (options.part != "modes") {
+  if (Status able = expect_plot(options.restarts.plot); !able) return able;
+  if (options.part == "all" || options.part == "redis") {
     if (Status done = beside_redis(options, report); !done) return done;
   }
   if (options.part == "redis") return {};
-  return run_recovery_modes(options.cluster, options.modes, report);
+  return run_restarts(options.cluster, options.restarts, report);
 }
 
 }  // namespace
@@ -127,14 +127,14 @@ Experiment recovery_experiment() {
   return {
       "recovery",
       "Kill -9 a whole durable cluster and time its restart, compared with redis-server's "
-      "append-only file and under load in every recovery mode",
-      "10 min, 22 GB of disk",
+      "append-only file and under load",
+      "4 min, 22 GB of disk",
       [options](CLI::App& app) {
         app.add_option(
                "--part", options->part,
-               "redis compares with redis-server, modes compares the recovery modes, all runs "
+               "redis compares with redis-server, load (or modes) restarts under load, all runs "
                "both, and large compares a large state with the usual one on one replica")
-            ->check(CLI::IsMember({"all", "redis", "modes", "large"}))
+            ->check(CLI::IsMember({"all", "redis", "load", "modes", "large"}))
             ->capture_default_str();
         app.add_option("--rounds", options->rounds,
                        "Number of rounds in the comparison with redis-server")
@@ -151,15 +151,17 @@ Experiment recovery_experiment() {
                        "Writes per key in the comparison with redis-server")
             ->check(CLI::Range(1, 100))
             ->capture_default_str();
-        app.add_option("--mode", options->modes.only,
-                       "Measure only this recovery mode instead of all")
-            ->check(CLI::IsMember(statemachine::recovery_mode_names()));
-        app.add_option("--old-batches", options->modes.old_batches,
-                       "Batches of 50 writes to replay after the checkpoint, when comparing modes")
+        app.add_option("--mode", options->cluster.recovery,
+                       "The cluster's recovery mode; all of them behave as classic")
+            ->check(CLI::IsMember(tools::recovery_mode_names()));
+        app.add_option(
+               "--old-batches", options->restarts.old_batches,
+               "Batches of 50 writes to replay after the checkpoint, in a restart under load")
             ->check(CLI::Range(1, 1'000'000))
             ->capture_default_str();
-        app.add_option("--dependent", options->modes.shares,
-                       "Percentage of new commands that depend on the replayed writes")
+        app.add_option(
+               "--dependent", options->restarts.shares,
+               "Percentages of new commands on the keys of replayed writes; one restart each")
             ->delimiter(',')
             ->check(CLI::Range(0, 100))
             ->capture_default_str();
@@ -170,8 +172,8 @@ Experiment recovery_experiment() {
                        "Size of each log in MiB in the comparison with redis-server")
             ->check(CLI::Range(64, 1 << 20))
             ->capture_default_str();
-        app.add_option("--plot", options->modes.plot,
-                       "Plot the throughput of all modes to this PNG file");
+        app.add_option("--plot", options->restarts.plot,
+                       "Plot the throughput after a restart under load to this PNG file");
       },
       [options](Report& report) { return run(*options, report); }};
 }

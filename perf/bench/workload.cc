@@ -12,6 +12,7 @@
 
 #include "dataplane/core_loop.h"
 #include "recovery/disk.h"
+#include "statemachine/execution/engine_options.h"
 #include "tools/local_servers.h"
 #include "tools/signals.h"
 
@@ -60,7 +61,7 @@ const char* embedded_only_option(const WorkloadOptions& options) {
   if (options.acceptors != defaults.acceptors) return "--acceptors";
   if (options.replicas != defaults.replicas) return "--replicas";
   if (options.partitions != defaults.partitions) return "--partitions";
-  if (options.speculation != defaults.speculation) return "--speculation";
+  if (options.workers != defaults.workers) return "--workers";
   if (options.cores != defaults.cores) return "--cores";
   if (options.mode != defaults.mode) return "--mode";
   return nullptr;
@@ -96,6 +97,14 @@ std::vector<std::uint32_t> cpus_used(const WorkloadOptions& options) {
   return cpus;
 }
 
+/// Every worker takes part in every batch, so workers that share a core only add cost.
+std::uint32_t workers_of_replica(const WorkloadOptions& options) {
+  if (options.workers != 0) return options.workers;
+  const std::size_t replicas = std::max(options.replicas * options.partitions, 1U);
+  const std::size_t share = cpus_used(options).size() / replicas;
+  return static_cast<std::uint32_t>(std::clamp<std::size_t>(share, 1, statemachine::kWorkersMax));
+}
+
 /// The load is in this process, so no CPU need be left to anybody: the stages of each role take all
 /// of them in turn, so that replicas, which have the most to do, lie apart.
 tools::ProcessConfig process_config(const WorkloadOptions& options) {
@@ -106,6 +115,7 @@ tools::ProcessConfig process_config(const WorkloadOptions& options) {
   process.compress = options.compress;
   process.reads = options.reads;
   process.speculation = options.speculation;
+  process.speculate_writes = options.speculate_writes;
   return process;
 }
 
@@ -114,6 +124,7 @@ tools::ClusterOptions cluster_options(const WorkloadOptions& options) {
   cluster.acceptors = options.acceptors;
   cluster.replicas = options.replicas;
   cluster.partitions = options.partitions;
+  cluster.workers = workers_of_replica(options);
   cluster.mode = options.mode;
   cluster.dissemination = options.dissemination;
   cluster.durability = options.durability;
@@ -145,29 +156,32 @@ std::map<std::string, std::string> describe(const WorkloadOptions& options, cons
   share("% read-modify-write", mix.read_modify_write);
   share("% remove", mix.remove);
   constexpr const char* kDistributions[] = {"uniform", "zipfian", "latest"};
-  return {{"service", options.load.service == ServiceKind::kKv ? "kv" : "btree"},
-          {"mix", shares},
-          {"distribution", kDistributions[static_cast<int>(options.load.distribution)]},
-          {"key_bytes", std::to_string(options.load.key_bytes)},
-          {"value_bytes", std::to_string(options.load.value_bytes)},
-          {"keys", std::to_string(options.load.keys)},
-          {"batch", std::to_string(options.batch)},
-          {"clients", std::to_string(options.load.clients)},
-          {"window", std::to_string(options.load.window)},
-          {"rate", options.load.rate > 0 ? std::to_string(options.load.rate) : "closed loop"},
-          {"mode", tools::to_string(options.mode)},
-          {"dissemination", tools::to_string(options.dissemination)},
-          {"durability", tools::to_string(options.durability)},
-          {"transport", options.transport},
-          {"mtu", std::to_string(mtu_of(options))},
-          {"compress", options.compress ? "true" : "false"},
-          {"speculation", options.speculation ? "true" : "false"},
-          {"reads", options.load.stale_reads ? "stale" : options.reads},
-          {"acceptors", std::to_string(options.acceptors)},
-          {"replicas", std::to_string(options.replicas)},
-          {"partitions", std::to_string(options.partitions)},
-          {"seconds", std::to_string(options.seconds)},
-          {"cores", std::to_string(cpus_used(options).size()) + ", load generator included"}};
+  return {
+      {"service", options.load.service == ServiceKind::kKv ? "kv" : "btree"},
+      {"mix", shares},
+      {"distribution", kDistributions[static_cast<int>(options.load.distribution)]},
+      {"key_bytes", std::to_string(options.load.key_bytes)},
+      {"value_bytes", std::to_string(options.load.value_bytes)},
+      {"keys", std::to_string(options.load.keys)},
+      {"batch", std::to_string(options.batch)},
+      {"clients", std::to_string(options.load.clients)},
+      {"window", std::to_string(options.load.window)},
+      {"rate", options.load.rate > 0 ? std::to_string(options.load.rate) : "closed loop"},
+      {"mode", tools::to_string(options.mode)},
+      {"dissemination", tools::to_string(options.dissemination)},
+      {"durability", tools::to_string(options.durability)},
+      {"transport", options.transport},
+      {"mtu", std::to_string(mtu_of(options))},
+      {"compress", options.compress ? "true" : "false"},
+      {"speculation", options.speculation ? "true" : "false"},
+      {"speculate_writes", options.speculate_writes},
+      {"reads", options.load.stale_reads ? "stale" : options.reads},
+      {"acceptors", std::to_string(options.acceptors)},
+      {"replicas", std::to_string(options.replicas)},
+      {"partitions", std::to_string(options.partitions)},
+      {"workers", options.transport == "local" ? std::to_string(workers_of_replica(options)) : "1"},
+      {"seconds", std::to_string(options.seconds)},
+      {"cores", std::to_string(cpus_used(options).size()) + ", load generator included"}};
 }
 
 Reading Reading::since(const Reading& earlier) const {
@@ -180,6 +194,9 @@ Reading Reading::since(const Reading& earlier) const {
                   log_groups - earlier.log_groups,
                   log_accepts - earlier.log_accepts,
                   upkeep_cycles - earlier.upkeep_cycles,
+                  executed - earlier.executed,
+                  answered_early - earlier.answered_early,
+                  rolled_back - earlier.rolled_back,
                   cycles,
                   latency.since(earlier.latency),
                   stalled_latency.since(earlier.stalled_latency),
@@ -202,6 +219,9 @@ void Reading::add(const Reading& other) {
   log_groups += other.log_groups;
   log_accepts += other.log_accepts;
   upkeep_cycles += other.upkeep_cycles;
+  executed += other.executed;
+  answered_early += other.answered_early;
+  rolled_back += other.rolled_back;
   for (const auto& [role, more] : other.cycles) cycles[role] += more;
   latency.merge(other.latency);
   stalled_latency.merge(other.stalled_latency);
@@ -270,7 +290,9 @@ Status Rig::start_servers() {
                                   .memif = options_.transport == "memif",
                                   .log_mb = options_.log_mb,
                                   .memory_mb = service_memory_mb(options_.load),
-                                  .mtu = mtu_of(options_)},
+                                  .mtu = mtu_of(options_),
+                                  .speculation = options_.speculation,
+                                  .speculate_writes = options_.speculate_writes},
                                  tools::StopSignals());
   if (!started) return started.error();
   pthread_sigmask(SIG_SETMASK, &blocked_before, nullptr);
@@ -294,6 +316,9 @@ Reading Rig::reading_of(const Registry& registry, const CounterValues& values) c
               values.sum("log", "groups"),
               values.sum("log", "accepts"),
               values.sum("node", "upkeep_cycles"),
+              values.sum("worker", "executed"),
+              values.sum("worker", "answered_early"),
+              values.sum("worker", "rolled_back"),
               {},
               load_.latency().snapshot(),
               load_.stalled_latency().snapshot(),
@@ -369,8 +394,10 @@ Result Rig::result_of(const Mix& mix, const Reading& counted) const {
   if (options_.mode == tools::Mode::kSmr) {
     // Of what the cluster itself does; the load generator is none of it.
     double useful = 0;
-    for (const char* role : {"acceptor", "learner", "worker"}) {
-      useful += static_cast<double>(counted.cycles.at(role));
+    for (const auto& [role, cycles] : counted.cycles) {
+      if (role == "acceptor" || role == "learner" || role.starts_with("worker")) {
+        useful += static_cast<double>(cycles);
+      }
     }
     result.extra["upkeep_percent"] = 100 * static_cast<double>(counted.upkeep_cycles) / useful;
   }

@@ -32,9 +32,11 @@ struct WorkloadOptions {
   std::uint32_t acceptors = 3;
   std::uint32_t replicas = 2;  // of each partition
   std::uint32_t partitions = 1;
-  bool compress = false;  // batches
+  std::uint32_t workers = 0;  // of each replica; 0 divides the CPUs among the replicas
+  bool compress = false;      // batches
   std::string reads = "ordered";
   bool speculation = true;
+  std::string speculate_writes = "auto";
   /// "local" is an embedded cluster; "udp" and "memif" are three server processes.
   std::string transport = "local";
   std::uint32_t mtu = 0;  // 0: 65,535 over "local", 1,500 otherwise
@@ -77,6 +79,9 @@ struct Reading {
   std::uint64_t log_groups = 0;
   std::uint64_t log_accepts = 0;
   std::uint64_t upkeep_cycles = 0;
+  std::uint64_t executed = 0;        // commands, by all replicas together
+  std::uint64_t answered_early = 0;  // those of them that were speculated and then decided
+  std::uint64_t rolled_back = 0;
   std::map<std::string, std::uint64_t> cycles;  // useful ones, by role
   dataplane::Histogram::Snapshot latency;
   dataplane::Histogram::Snapshot stalled_latency;

@@ -1,20 +1,21 @@
-// CPU cost of a command where it is executed and where it comes from: the worker stage (parse,
-// session, key-value write, reply), the session table alone, and the native client (submit and
-// completion, against a transport that only answers). Batches of 50, 8-byte keys and values.
-//
-// Estimates: worker 100 ns a command warm, of which the session table 15; client 70.
+// The CPU cost of a command where it is executed and where it comes from: the engine with one
+// worker (sequencer, key-value write, cached answer, reply), the session directory alone, and the
+// native client (submit, index and completion, against a transport that only answers). Batches have
+// 50 commands with keys and values of 8 bytes.
 #include <benchmark/benchmark.h>
 
+#include <array>
 #include <cstring>
 #include <deque>
 #include <memory>
 #include <vector>
 
 #include "dataplane/hash.h"
+#include "statemachine/batch/batch_indexer.h"
 #include "statemachine/client.h"
+#include "statemachine/execution/engine.h"
 #include "statemachine/kv/kv_codec.h"
 #include "statemachine/services/kv/kv.h"
-#include "statemachine/worker.h"
 
 namespace annulus::statemachine {
 namespace {
@@ -34,20 +35,30 @@ kv::KvRequest put(const std::uint64_t& key, const std::uint64_t& value) {
 
 std::uint32_t put_bytes() { return kv::body_bytes(put(0, 0)); }
 
+std::shared_ptr<const RoutingServices> kv_routing() {
+  const auto routing = std::make_shared<RoutingServices>();
+  routing->by_id.resize(kKv);
+  routing->by_id.push_back(
+      std::make_unique<kv::KvService>(kv::KvOptions{.service = kKv, .limit_bytes = 1U << 20U}));
+  return routing;
+}
+
 /// Opens `count` sessions of the given window and returns their ids.
-std::vector<std::uint64_t> open_sessions(SessionTable& table, std::uint64_t count,
+std::vector<std::uint64_t> open_sessions(SessionDirectory& directory, std::uint64_t count,
                                          std::uint32_t window) {
+  const OpenSession request{static_cast<std::uint8_t>(SystemCommand::kOpenSession), 1, 8, window};
   std::vector<std::uint64_t> ids(count);
   for (std::uint64_t i = 0; i < count; ++i) {
-    table.open({NodeId{1}, 1, i + 1}, window, 8, Instance{1}, ids[i]);
+    CHECK(directory.open({NodeId{1}, 1, i + 1}, request, Instance{1}, ids[i]) ==
+          CommandStatus::kOk);
   }
-  table.end_batch();
   return ids;
 }
 
-void session_table(benchmark::State& state) {
-  SessionTable table({});
-  const auto ids = open_sessions(table, static_cast<std::uint64_t>(state.range(0)), 64);
+/// The sequencer's worst case, in which every command of a batch is a run of its own.
+void session_directory(benchmark::State& state) {
+  SessionDirectory directory({});
+  const auto ids = open_sessions(directory, static_cast<std::uint64_t>(state.range(0)), 64);
   // A stride that visits every session before it comes back to the first.
   const std::size_t stride = 7'919 % ids.size();
   std::size_t at = 0;
@@ -55,32 +66,25 @@ void session_table(benchmark::State& state) {
   std::uint64_t sequence = 1;
   std::uint64_t instance = 1;
   for (auto _ : state) {
-    CommandHeader commands[kBatch];
-    for (auto& command : commands) {
-      command = CommandHeader{};
-      command.session = ids[at];
-      command.sequence = sequence;
+    std::array<SessionRun, kBatch> runs;
+    for (SessionRun& run : runs) {
+      run = {.session = ids[at], .first = sequence, .count = 1, .unanswered = 1};
       at += stride;
       if (at >= ids.size()) at -= ids.size();
       if (++visited == ids.size()) visited = 0, ++sequence;
     }
-    for (const auto& c : commands) table.prefetch_place(c.session);
-    for (const auto& c : commands) table.prefetch_session(c.session);
-    for (const auto& c : commands) table.prefetch_entry(c.session, c.sequence);
-    for (const auto& c : commands) {
-      const auto admitted = table.admit(c, Instance{instance});
-      if (admitted.admission == SessionTable::Admission::kExecute) {
-        table.record(admitted.place, c.session, CommandStatus::kOk, {});
-      }
+    if (!directory.accepts(runs)) {
+      state.SkipWithError("new writes were not accepted");
+      return;
     }
-    table.end_batch();
-    ++instance;
+    directory.admit(runs, Instance{++instance});
+    directory.end_batch();
   }
   state.SetItemsProcessed(state.iterations() * kBatch);
 }
-BENCHMARK(session_table)->ArgName("sessions")->Arg(64)->Arg(100'000);
+BENCHMARK(session_directory)->ArgName("sessions")->Arg(64)->Arg(100'000);
 
-/// A worker with its service and rings, and batches of random puts for it.
+/// An engine with its service and rings, and batches of random puts for it.
 class WorkerLoad {
  public:
   static constexpr std::uint32_t kBatches = 32;  // of one round
@@ -103,13 +107,15 @@ class WorkerLoad {
     }
   }
   void run() {
-    for (std::uint32_t done = 0; done < kBatches;) {
-      done += worker_.poll(0, kBatches).work;
+    while (engine_.executed() != Instance{sequence_}) {
+      engine_.poll(0, kBatches);
       while (replies_.front() != nullptr) replies_.pop();
     }
   }
   bool all_executed() const {
-    return worker_.counters()[WorkerCounter::kExecuted].get() == sequence_ * kBatch;
+    const WorkerCounters& counters = engine_.counters();
+    return counters[WorkerCounter::kExecuted].get() == sequence_ * kBatch &&
+           counters[WorkerCounter::kRouted].get() == 0;
   }
 
  private:
@@ -142,25 +148,28 @@ class WorkerLoad {
       kv::encode(put(key, command), {at + sizeof(CommandHeader), put_bytes()});
       at += command_bytes(put_bytes());
     }
-    bytes.truncate(static_cast<std::uint32_t>(at - bytes.mutable_data()));
+    const auto used = static_cast<std::uint32_t>(at - bytes.mutable_data());
+    bytes.truncate(indexer_.append_index({bytes.mutable_data(), bytes.size()}, used));
     return bytes;
   }
-  static WorkerOptions options() {
-    WorkerOptions options;
+  static EngineOptions options() {
+    EngineOptions options;
     options.node = NodeId{9};
     return options;
   }
 
   const std::uint64_t keys_;
   const bool replying_;
-  dataplane::BufferPool pool_{128, 4'096};
-  static_assert(sizeof(BatchHeader) + kBatch * command_bytes(32) <= 4'096);
+  dataplane::BufferPool pool_{128, 8'192};
+  static_assert(sizeof(BatchHeader) + kBatch * command_bytes(32) + index_bytes(kBatch, kBatch) <=
+                8'192);
+  BatchIndexer indexer_{kv_routing()};
   kv::KvService kv_{{.service = kKv, .limit_bytes = std::uint64_t{1} << 30}};
   dataplane::SpscRing<consensus::Delivery> deliveries_{64};
-  dataplane::SpscRing<consensus::ReplyFrame> replies_{64};
+  consensus::ReplyRings replies_{64};
   dataplane::SpscRing<consensus::Proposal> proposals_{2};
-  Worker worker_{options(), {nullptr, &kv_}, Worker::Rings{deliveries_, replies_, proposals_}};
-  std::vector<std::uint64_t> ids_ = open_sessions(worker_.sessions(), 64, 1'024);
+  Engine engine_{options(), {nullptr, &kv_}, {deliveries_, replies_, proposals_}};
+  std::vector<std::uint64_t> ids_ = open_sessions(engine_.state().engine.sessions, 64, 1'024);
   std::vector<std::uint64_t> next_ = std::vector<std::uint64_t>(ids_.size(), 1);
   std::uint64_t sequence_ = 0;
   std::uint64_t random_ = 88'172'645'463'325'252ull;
@@ -174,7 +183,7 @@ void worker(benchmark::State& state) {
     state.ResumeTiming();
     load.run();
   }
-  if (!load.all_executed()) state.SkipWithError("not every command was executed");
+  if (!load.all_executed()) state.SkipWithError("not every command was indexed and executed");
   state.SetItemsProcessed(state.iterations() * WorkerLoad::kBatches * kBatch);
 }
 BENCHMARK(worker)->ArgNames({"keys", "replying"})->ArgsProduct({{10'000, 1'000'000}, {0, 1}});
@@ -254,7 +263,8 @@ void client(benchmark::State& state) {
   configuration.learners.push_back({NodeId{2}, {1, 3}, consensus::kAllPartitions});
   AnsweringTransport transport;
   CountingSink sink;
-  Client client({.cluster = kCluster}, configuration, transport, sink);
+  Client client({.cluster = kCluster, .batch_commands = kBatch, .routing = kv_routing()},
+                configuration, transport, sink);
   const SessionHandle session = *client.open_session(1'024);
   Nanos now = kSecond;
   const auto step = [&] {
