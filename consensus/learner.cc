@@ -191,7 +191,8 @@ bool Learner::next_proposed(Delivery& delivery) {
     if (concerns && !place.assembly.complete()) return false;
     ++proposed_;
     if (!concerns) continue;
-    delivery = {DeliveryKind::kProposed, place.instance, value, place.assembly.bytes(), place.first_seen};
+    delivery = {DeliveryKind::kProposed, place.instance, value, place.assembly.bytes(),
+                place.first_seen};
     return true;
   }
 }

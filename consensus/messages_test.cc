@@ -92,12 +92,9 @@ class MessagesTest : public testing::Test {
     add(MessageType::kStaleRead, StaleRead{to_wire(content.value), to_wire(fragment), 7ull},
         content.bytes.part(0, fragment.bytes));
     add(MessageType::kStaleReply, StaleReply{reply.message, 7ull}, reply.payload);
-    add_ranges();
+    add_checks();
   }
-  void add_ranges() {
-    add(MessageType::kDirectoryAsk, StateAsk{7ull});
-    add(MessageType::kRangeAsk, RangeAsk{kRangeImage, 7ull, 2u, 3u, 1, 0, {}});
-    add(MessageType::kRangeOffer, RangeOffer{kRangeImage, 8ull, 900ull, 5ull, 6ull, 100u, 1, {}});
+  void add_checks() {
     add(MessageType::kSubmitProbe, SubmitProbe{7u, 8ull, 2ull, 5ull});
     add(MessageType::kHistoryAsk, HistoryAsk{7ull});
     add(MessageType::kHistoryAnswer, HistoryAnswer{7ull, 8ull, 5ull, 9ull, 1, 0, 0, {}});
@@ -214,11 +211,14 @@ class MessagesTest : public testing::Test {
 };
 
 TEST_F(MessagesTest, EveryTypeHasASampleAndAName) {
-  ASSERT_EQ(samples_.size(), kMessageTypeLast);
-  for (std::uint8_t type = 1; type <= kMessageTypeLast; ++type) {
-    EXPECT_EQ(static_cast<std::uint8_t>(samples_[type - 1].type), type);
-    EXPECT_TRUE(valid(type, samples_[type - 1].message, samples_[type - 1].payload))
-        << to_string(samples_[type - 1].type);
+  constexpr std::uint8_t kRetiredFirst = 33;
+  constexpr std::uint8_t kRetired = 3;
+  ASSERT_EQ(samples_.size(), kMessageTypeLast - kRetired);
+  std::uint8_t type = 0;
+  for (const Sample& sample : samples_) {
+    if (++type == kRetiredFirst) type += kRetired;
+    EXPECT_EQ(static_cast<std::uint8_t>(sample.type), type);
+    EXPECT_TRUE(valid(type, sample.message, sample.payload)) << to_string(sample.type);
     EXPECT_STRNE(to_string(static_cast<MessageType>(type)), "unknown");
   }
   EXPECT_STREQ(to_string(static_cast<MessageType>(200)), "unknown");
@@ -242,8 +242,8 @@ TEST_F(MessagesTest, EveryOtherLengthOfEveryTypeIsRefused) {
   }
 }
 
-TEST_F(MessagesTest, UnknownTypesAreRefused) {
-  for (const std::uint8_t type : {0, kMessageTypeLast + 1, 255}) {
+TEST_F(MessagesTest, UnknownAndRetiredTypesAreRefused) {
+  for (const std::uint8_t type : {0, 33, 34, 35, kMessageTypeLast + 1, 255}) {
     for (const Sample& sample : samples_) {
       EXPECT_FALSE(valid(type, sample.message, sample.payload));
     }

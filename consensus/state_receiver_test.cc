@@ -176,19 +176,16 @@ TEST_F(StateReceiverTest, WhatFollowsTheCopyIsExecutedFromTheLogOnceTheCopyIsIns
   EXPECT_EQ(exchange_.memory().data()[0], std::byte{0});  // given back
 }
 
-TEST_F(StateReceiverTest, WorkerThatGivesUpRangesGetsAWholeCopyAndNoneOlderThanWhatItExecuted) {
+TEST_F(StateReceiverTest, TakesNoCopyThatIsOlderThanWhatItHasExecuted) {
   start();
-  receiver_->take_directories();
   fall_behind(500, 1'000);
   offer(1'000, 900);
   tick();
   chunk(0, 900);
   install();
   EXPECT_TRUE(executed().empty());
-  exchange_.stand(StateExchange::Standing::kWantsWhole);
-  tick();
+  fall_behind(1'500, 2'000);
   EXPECT_TRUE(receiver_->lacks_state());
-  EXPECT_EQ(asks_.size(), 1u) << "the first was for a directory";
   pulled_.clear();
   pass(kMillisecond);
   offer(900, 900);

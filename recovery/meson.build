@@ -41,6 +41,7 @@ unit_tests += {
       'store/checkpoint_file_test.cc',
       'store/checkpointer_test.cc',
       'directory_test.cc',
+      'import/old_sessions_test.cc',
       'log/log_crash_test.cc',
       'log/log_damage_test.cc',
       'log/log_rest_test.cc',

@@ -1,10 +1,7 @@
-// A state that is copied to disk while commands are executed, and read back likewise: key class by
-// key class, those that commands ask for first. What a service implements for that, and where the
-// segments come from.
-//
-// Copies of classes are as of different instances, their positions, which ascend with the classes.
-// What came after the first of them is executed again after a start, on each class from its
-// position on.
+// Earlier releases saved a service with an OnDemandState one key class at a time, each as of a
+// later instance than the one before. A service keeps implementing it so that such a checkpoint can
+// still be opened: the logged commands are then executed again, each on the classes that lack it.
+// A new service does not need it.
 #pragma once
 
 #include <cstdint>
@@ -18,16 +15,14 @@
 
 namespace annulus::statemachine {
 
-/// A service may have a clock, which some commands let move on. What becomes of other commands may
-/// depend on it: those that are executed later than their turn was are executed as of then.
+/// Not used any more; see OnDemandState::moment().
 struct Moment {
   std::uint64_t time = 0;
   std::uint64_t turn = 0;  // how often it has moved on
   bool operator==(const Moment&) const = default;
 };
 
-/// What a command has to do with: by that it is seen which others may be executed before it. Also
-/// as it lies on disk (order_log.h).
+/// Not used any more; see OnDemandState::touches_of().
 struct Touch {
   enum class Kind : std::uint8_t {
     kKey = 1,      // one key of a class, and no clock
@@ -42,69 +37,51 @@ struct Touch {
 };
 static_assert(sizeof(Touch) == 8);
 
-/// Of an OwnedService.
+/// Belongs to an OwnedService. Its methods are called while nothing else is executed.
 class OnDemandState {
  public:
   virtual ~OnDemandState() = default;
 
-  // --- While the state is copied, and nothing is executed.
-
-  /// Whether classes are independent of each other now, so that each can be copied by itself.
-  virtual bool by_class() const = 0;
-  /// Whether a segment belongs to no class, and has to be there before any command is executed.
-  virtual bool needed_first(SegmentId segment) const = 0;
-  /// All that room() takes off the limit.
-  virtual std::uint64_t weight() const = 0;
-  /// How many commands were refused for lack of room, ever.
-  virtual std::uint64_t refusals() const = 0;
-
-  // --- While it is read back.
-
-  /// All segments that are needed first are installed, and some others missing. `weight`: of the
-  /// state that will have been reached once all are here, and what came before the last position
-  /// was executed again.
+  /// Is called once the segments that belong to no key class have been installed and adopted.
+  /// `weight` is what the state will count towards its memory limit after the last command.
   virtual void begin_on_demand(std::uint64_t weight) = 0;
 
-  /// All segments of a key class were installed. Others may still be missing.
+  /// All segments of a key class have been installed. Their weight is counted already.
   virtual Status on_class_installed(std::uint32_t key_class,
                                     std::span<const SegmentId> segments) = 0;
 
-  /// Adds the key classes that decide a command's outcome, or that it changes. False: it has to do
-  /// with all of them. While classes are missing, a command may be executed after others that
-  /// follow it in the order and have no class in common with it: it must come to the same end.
+  /// Adds the key classes that decide a command's outcome, or that it changes. Returns false if it
+  /// concerns all of them.
   virtual bool classes_of(const Command& command, std::vector<std::uint32_t>& classes) const = 0;
 
-  /// Executes commands as if there were no other keys than those of `classes`. What they weigh is
-  /// counted already, and there was room for it.
+  /// Executes commands as if there were no other keys than those of `classes`. Their weight is
+  /// counted already, and there was room for it. Service::on_segments_installed() is called after
+  /// the last of them.
   virtual void execute_again(std::span<const Command> commands, const KeyClasses& classes,
                              Replies& replies) = 0;
 
-  /// Adds what a command that changes state has to do with, but for `service`; and to `growth` by
-  /// how much it may shrink room(). False: with all, or it cannot be said; then commands behind it
-  /// are never executed before it. Of two that are told, and have nothing in common, either may be
-  /// executed first, though others are missing.
+  /// Whether a command advances the service's clock, and has no other effect on a class than that
+  /// of tidy(). It is executed for no class, and then tidy() is called for the classes that lack
+  /// it.
+  virtual bool moves_on(const Command& /*command*/) const { return false; }
+  /// Does for `classes` what the last advance of the clock entails. If `again` is true, the change
+  /// in weight is counted already.
+  virtual void tidy(const KeyClasses& /*classes*/, bool /*again*/) {}
+
+  // The remaining methods are never called. They are declared so that existing services compile.
+  virtual bool by_class() const = 0;
+  virtual bool needed_first(SegmentId segment) const = 0;
+  virtual std::uint64_t weight() const = 0;
+  virtual std::uint64_t refusals() const = 0;
   virtual bool touches_of(const Command& /*command*/, std::vector<Touch>& /*touches*/,
                           std::uint64_t& /*growth*/) const {
     return false;
   }
-  /// Whether a command is a blind write: given room, it is answered kOk and nothing else, whatever
-  /// the state is. Its client need not wait until it is executed.
   virtual bool blind(const Command& /*command*/) const { return false; }
-  /// Whether anything in a key class, which is here, ends by the clock.
   virtual bool ends(std::uint32_t /*key_class*/) const { return true; }
-
-  /// Whether a command lets the clock move on, and has no effect on a class but what tidy() does.
-  virtual bool moves_on(const Command& /*command*/) const { return false; }
   virtual Moment moment() const { return {}; }
   virtual void go_to(const Moment& /*moment*/) {}
-  /// Does for classes what the clock's having come to the present moment entails. `again`: what
-  /// that changes in weight is counted already.
-  virtual void tidy(const KeyClasses& /*classes*/, bool /*again*/) {}
-
-  // --- While it is fetched from other replicas (range_recovery.h).
-  /// As on_class_installed(), but what the class weighs is not counted yet.
   virtual Status on_class_fetched(std::uint32_t key_class, std::span<const SegmentId> segments) = 0;
-  /// Removes all that is here of these classes, but what is needed first.
   virtual void forget(const KeyClasses& classes) = 0;
 };
 

@@ -138,7 +138,8 @@ Result<nlohmann::json> inspect_checkpoint(const std::string& path) {
     if (*state == HeadState::kUnused) continue;
     nlohmann::json copy = {{"state", *state == HeadState::kValid ? "whole" : "head damaged"}};
     if (*state == HeadState::kValid) {
-      copy.update({{"cluster", head.cluster.get()},
+      copy.update({{"format", head.version},
+                   {"cluster", head.cluster.get()},
                    {"node", head.node.get()},
                    {"revision", head.revision.get()},
                    {"instance", head.instance.get()},

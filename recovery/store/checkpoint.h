@@ -28,6 +28,8 @@ class CheckpointStore {
   virtual consensus::Instance held() const = 0;
   /// False while a restart would not find that copy, because its file was deleted or moved.
   virtual bool in_place() const { return true; }
+  /// True if a damaged checkpoint was skipped at the start, until another one has been written.
+  virtual bool needs_repair() const = 0;
 
   /// A place in the order at or after everything that this copy contains.
   virtual consensus::OrderMark held_mark() const = 0;

@@ -99,6 +99,7 @@ Status CheckpointFile::restore(CheckpointSink& state) {
     revision_ = std::max<std::uint64_t>(revision_, head.revision);
     const auto whole = load(head, state);
     if (!whole) return whole.error();
+    needs_repair_ |= !*whole;
     if (!*whole) continue;
     adopt(head);
     return {};
@@ -369,7 +370,7 @@ CheckpointProgress CheckpointFile::poll(Nanos now) {
   }
   if (stage_ == Stage::kHead && at_rest) {
     stage_ = Stage::kIdle;
-    told_ = false;
+    told_ = needs_repair_ = false;
     adopt(head_);
     counters_[CheckpointFileCounter::kWriteNanos].set(static_cast<std::uint64_t>(now - begun_at_));
     return CheckpointProgress::kDone;

@@ -66,6 +66,7 @@ class CheckpointFile final : public CheckpointStore {
   consensus::OrderMark held_mark() const override { return held_mark_; }
   void note(const consensus::OrderMark& mark) override { mark_ = mark; }
   bool in_place() const override { return disk_->in_place(); }
+  bool needs_repair() const override { return needs_repair_; }
   void distrust() override { reusable_.clear(); }
   void begin(std::span<const std::byte> copy, consensus::Instance position, Nanos within) override;
   void urge(std::uint32_t percent) override { due_percent_ = percent; }
@@ -119,6 +120,7 @@ class CheckpointFile final : public CheckpointStore {
   // The newest whole checkpoint.
   consensus::Instance held_{};
   std::uint8_t held_version_ = 0;
+  bool needs_repair_ = false;
   consensus::OrderMark held_mark_;
   std::uint64_t revision_ = 0;
   std::unique_ptr<statemachine::Importer> importer_;

@@ -14,7 +14,6 @@ namespace {
 
 using consensus::Instance;
 using consensus::NodeId;
-using consensus::StatePart;
 using statemachine::ImageSegment;
 using support::MemoryDisk;
 using support::Platter;
@@ -23,13 +22,11 @@ using Bytes = std::vector<std::byte>;
 
 std::string complaints;
 
-/// A state as its parts have it: some segments are needed first, and the others are classes.
+/// Its empty segments are left out of a copy.
 struct State {
-  static constexpr std::size_t kFirst = 5;
-  static constexpr std::size_t kClasses = 15;
-  static constexpr std::size_t kAnswers = kFirst + kClasses;
+  static constexpr std::size_t kSegments = 21;
   Instance instance{};
-  std::vector<Bytes> segments = std::vector<Bytes>(kAnswers + 1);
+  std::vector<Bytes> segments = std::vector<Bytes>(kSegments);
 };
 
 class CheckpointFileTest : public testing::Test {
@@ -46,7 +43,6 @@ class CheckpointFileTest : public testing::Test {
     auto opened = CheckpointFile::open(std::move(disk), identity,
                                        {.segment_bytes_max = kSegmentMax,
                                         .segments_max = 64,
-                                        .verified = verified_,
                                         .tell = [](const std::string& text) { complaints += text; },
                                         .renewed_every = renewed_every_},
                                        restored_);
@@ -66,24 +62,8 @@ class CheckpointFileTest : public testing::Test {
     state_.instance = state_.instance + 1 + random_() % 100;
   }
   void begin() {
-    file_->begin(kSecond);
-    next_ = 0;
-    taken_ = true;
-  }
-  /// Gives it the next part, if it has taken the last one.
-  CheckpointProgress poll() {
-    if (taken_ && next_ <= State::kClasses + 1) add(next_++);
-    const CheckpointProgress progress = file_->poll(now_ += kMillisecond);
-    taken_ = progress == CheckpointProgress::kTaken;
-    return taken_ ? CheckpointProgress::kWriting : progress;
-  }
-  void add(std::size_t part) {
-    const bool last = part == State::kClasses + 1;
-    const std::size_t first = part == 0 ? 0 : State::kFirst + part - 1;
-    const std::size_t end = part == 0 ? State::kFirst : first + 1;
     copy_.clear();
-    for (std::size_t i = first; i < end; ++i) {
-      const Bytes& segment = state_.segments[i];
+    for (const Bytes& segment : state_.segments) {
       if (segment.empty()) continue;
       const std::size_t at = copy_.size();
       copy_.resize(at + sizeof(ImageSegment) +
@@ -93,50 +73,19 @@ class CheckpointFileTest : public testing::Test {
       head.service = 1;
       std::memcpy(copy_.data() + at + sizeof head, segment.data(), segment.size());
     }
-    using Kind = StatePart::Kind;
-    const Kind kind = part == 0 ? Kind::kFirst : last ? Kind::kAnswers : Kind::kClass;
-    const bool is_class = kind == Kind::kClass;
-    file_->add(copy_, {.kind = kind,
-                       .last = last,
-                       .service = static_cast<std::uint8_t>(is_class ? 1 : 0),
-                       .key_class = static_cast<std::uint16_t>(is_class ? 100 + part : 0),
-                       .position = state_.instance + part});
+    file_->begin(copy_, state_.instance, kSecond);
   }
+  CheckpointProgress poll() { return file_->poll(now_ += kMillisecond); }
   CheckpointProgress write() {
     begin();
     CheckpointProgress progress = CheckpointProgress::kWriting;
     for (int i = 0; i < 1'000 && progress == CheckpointProgress::kWriting; ++i) progress = poll();
     return progress;
   }
-  static std::vector<Bytes> there(const State& state, std::size_t first, std::size_t end) {
-    std::vector<Bytes> segments;
-    for (std::size_t i = first; i < end; ++i) {
-      if (!state.segments[i].empty()) segments.push_back(state.segments[i]);
-    }
-    return segments;
-  }
-  void expect_restored(const State& state) {
-    using Reading = statemachine::StoredSegments::Reading;
+  void expect_restored(State state) {
     ASSERT_EQ(file_->held(), state.instance);
-    ASSERT_EQ(restored_.first, there(state, 0, State::kFirst));
-    ASSERT_EQ(restored_.answers, there(state, State::kAnswers, State::kAnswers + 1));
-    auto rest = file_->rest();
-    ASSERT_TRUE(rest);
-    statemachine::StoredSegments& stored = **rest;
-    ASSERT_EQ(stored.list().size(), State::kClasses);
-    ASSERT_EQ(stored.answered(), state.instance + State::kClasses + 1);
-    for (std::uint32_t i = 0; i < State::kClasses; ++i) {
-      const Bytes& segment = state.segments[State::kFirst + i];
-      ASSERT_EQ(stored.list()[i].key_class, 101 + i);
-      ASSERT_EQ(stored.list()[i].position, state.instance + 1 + i);
-      ASSERT_EQ(stored.list()[i].bytes, segment.size());
-      if (segment.empty()) continue;
-      std::span<const std::byte> bytes;
-      ASSERT_TRUE(stored.begin(i));
-      ASSERT_EQ(stored.front(bytes), Reading::kHere);
-      ASSERT_TRUE(std::ranges::equal(bytes, segment));
-      stored.pop();
-    }
+    std::erase(state.segments, Bytes());
+    ASSERT_EQ(restored_.segments, state.segments);
   }
 
   /// Where the newest checkpoint has a segment.
@@ -154,13 +103,10 @@ class CheckpointFileTest : public testing::Test {
   MemoryDisk* disk_ = nullptr;
   std::unique_ptr<CheckpointFile> file_;
   Restored restored_;
-  bool verified_ = true;
   std::uint64_t renewed_every_ = ~std::uint64_t{0};
   std::mt19937_64 random_{1};
   State state_;
-  Bytes copy_;  // of the part that is being written
-  std::size_t next_ = 0;
-  bool taken_ = false;
+  Bytes copy_;  // that is being written
   Nanos now_ = kSecond;
 };
 
@@ -183,12 +129,12 @@ TEST_F(CheckpointFileTest, WhatHasNotChangedIsNotWrittenAgain) {
   change(200);
   ASSERT_EQ(write(), CheckpointProgress::kDone);
   const std::uint64_t written = file_->counters()[CheckpointFileCounter::kSegmentsWritten].get();
-  EXPECT_EQ(written, State::kAnswers + 1);
+  EXPECT_EQ(written, State::kSegments);
   change(1);
   ASSERT_EQ(write(), CheckpointProgress::kDone);
   EXPECT_EQ(file_->counters()[CheckpointFileCounter::kSegmentsWritten].get(), written + 1);
-  // A class that became empty shifts nobody else.
-  state_.segments[State::kFirst + 3].clear();
+  // The segments after one that is gone are still recognised.
+  state_.segments[8].clear();
   ASSERT_EQ(write(), CheckpointProgress::kDone);
   EXPECT_EQ(file_->counters()[CheckpointFileCounter::kSegmentsWritten].get(), written + 1);
   ASSERT_EQ(open(), "");
@@ -205,7 +151,7 @@ TEST_F(CheckpointFileTest, ALossOfPowerCostsNoWholeCheckpoint) {
     disk_->hold = true;
     begin();
     CheckpointProgress progress = CheckpointProgress::kWriting;
-    for (std::uint64_t steps = random_() % 60; steps != 0; --steps) {
+    for (std::uint64_t steps = random_() % 20; steps != 0; --steps) {
       progress = poll();
       if (progress != CheckpointProgress::kWriting) break;
       while (!disk_->writes().empty() && random_() % 3 != 0) {
@@ -233,7 +179,7 @@ TEST_F(CheckpointFileTest, WhereNothingIsWholeAllIsWrittenAnew) {
   platter_->bytes[kSegmentsAt * kBlockBytes] ^= std::byte{1};
   ASSERT_EQ(open(), "");
   EXPECT_NE(complaints.find("it holds no intact checkpoint"), std::string::npos) << complaints;
-  EXPECT_TRUE(restored_.first.empty());
+  EXPECT_TRUE(restored_.segments.empty());
   ASSERT_EQ(write(), CheckpointProgress::kDone);
   ASSERT_EQ(open(), "");
   expect_restored(state_);
@@ -255,30 +201,16 @@ TEST_F(CheckpointFileTest, DamageIsToldAndTheOlderOneIsUsed) {
   EXPECT_NE(complaints.find("is damaged; the replica looks for an older checkpoint"),
             std::string::npos)
       << complaints;
+  EXPECT_TRUE(file_->needs_repair());
   change(5);
   ASSERT_EQ(write(), CheckpointProgress::kDone);
+  EXPECT_FALSE(file_->needs_repair());
   ASSERT_EQ(open(), "");
   expect_restored(state_);
 }
 
-/// Unless all of it is verified first.
-TEST_F(CheckpointFileTest, DamagedKeyClassIsFoundOnceItIsRead) {
-  using Reading = statemachine::StoredSegments::Reading;
-  ASSERT_EQ(open(), "");
-  change(200);
-  ASSERT_EQ(write(), CheckpointProgress::kDone);
-  verified_ = false;
-  ASSERT_EQ(open(), "");
-  auto rest = file_->rest();
-  ASSERT_TRUE(rest);
-  for (std::byte& each : platter_->bytes) each ^= std::byte{1};
-  std::span<const std::byte> bytes;
-  ASSERT_TRUE((*rest)->begin(3));
-  EXPECT_EQ((*rest)->front(bytes), Reading::kDamaged);
-}
-
 TEST_F(CheckpointFileTest, AFlippedBitIsToldFromAStaleSlot) {
-  constexpr std::size_t kSegment = State::kFirst + 2;
+  constexpr std::size_t kSegment = 7;
   ASSERT_EQ(open(), "");
   change(200);
   ASSERT_EQ(write(), CheckpointProgress::kDone);
@@ -304,7 +236,7 @@ TEST_F(CheckpointFileTest, AFlippedBitIsToldFromAStaleSlot) {
 TEST_F(CheckpointFileTest, WhatIsShorterThanAHeaderComesBack) {
   ASSERT_EQ(open(), "");
   change(200);
-  state_.segments[State::kAnswers].resize(8);
+  state_.segments.back().resize(8);
   ASSERT_EQ(write(), CheckpointProgress::kDone);
   ASSERT_EQ(open(), "");
   expect_restored(state_);
@@ -326,7 +258,7 @@ TEST_F(CheckpointFileTest, WhatRotsIsNotListedAgainOnceTheDiskIsDistrusted) {
   ASSERT_EQ(open(), "");
   change(200);
   ASSERT_EQ(write(), CheckpointProgress::kDone);
-  slot_of(State::kFirst).back() ^= std::byte{1};
+  slot_of(5).back() ^= std::byte{1};
   file_->distrust();
   ASSERT_EQ(write(), CheckpointProgress::kDone);
   ASSERT_EQ(open(), "");

@@ -61,7 +61,8 @@ void Checkpointer::tick(consensus::Instance position, Nanos now, consensus::Effe
   deadline_ = tell_at_;
   if (writing_) return write(now);
   give_back(now);
-  if (owed() && now >= again_at_ && !std::exchange(wanted_, true)) asked_at_ = now;
+  const bool is_due = owed() || store_.needs_repair();
+  if (is_due && now >= again_at_ && !std::exchange(wanted_, true)) asked_at_ = now;
   // In the place of one that is damaged, a copy as of the same instance will do.
   const bool same = owed() && position == store_.held() && position != consensus::Instance{};
   wanted_ = wanted_ && (position > store_.held() || same);

@@ -6,6 +6,7 @@
 // - What is told is on disk, whole: acceptors give up the log by it (consensus/floor.h).
 // - A state that came from another replica is written at once, and all of it: disk and logs did not
 //   lead to it, and what is on the disk may be damaged.
+// - A damaged checkpoint is replaced as soon as the replica has got beyond the older one.
 // - It is told when it changes, and again and again: acceptors start anew, and messages are lost.
 // - How fast a copy is written follows how fast the log fills: the sooner acceptors ask again after
 //   the last one, the sooner the next has to be there. And it keeps step with the log: whole by

@@ -16,7 +16,6 @@ namespace {
 
 using consensus::Instance;
 using consensus::NodeId;
-using consensus::StatePart;
 using support::MemoryDisk;
 using support::Platter;
 using support::Restored;
@@ -24,12 +23,16 @@ using support::Restored;
 /// A replica all of whose 64 MiB have changed whenever it writes them.
 class BusyReplica {
  public:
-  BusyReplica(const consensus::Configuration& configuration, Nanos stands_still)
-      : disk_(new MemoryDisk(std::make_shared<Platter>(3 * kStateBytes / kBlockBytes))),
+  BusyReplica(const consensus::Configuration& configuration, Nanos stands_still,
+              std::shared_ptr<Platter> platter = make_platter())
+      : disk_(new MemoryDisk(std::move(platter))),
         file_(CheckpointFile::open(std::unique_ptr<Disk>(disk_), {}, {}, restored_).value()),
         checkpointer_(configuration, exchange_, *file_),
         stands_still_(stands_still) {
     disk_->hold = true;
+  }
+  static std::shared_ptr<Platter> make_platter() {
+    return std::make_shared<Platter>(3 * kStateBytes / kBlockBytes);
   }
   Checkpointer& checkpointer() { return checkpointer_; }
   Instance held() const { return file_->held(); }
@@ -37,7 +40,7 @@ class BusyReplica {
 
   /// Begins all the writes that it likes; then the disk does them. Returns their bytes.
   std::uint64_t round(Instance position, Nanos now) {
-    for (std::uint32_t turn = 0; turn < kParts; ++turn) {
+    for (std::uint32_t turn = 0; turn < kSegments; ++turn) {
       checkpointer_.tick(position, now, effects_);
       effects_.clear();
       if (checkpointer_.wants_copy()) checkpointer_.begun(now);
@@ -50,20 +53,17 @@ class BusyReplica {
 
  private:
   using Phase = consensus::PartExchange::Phase;
-  static constexpr std::uint32_t kParts = 256;
+  static constexpr std::uint32_t kSegments = 256;
   static constexpr std::uint64_t kStateBytes = 64u << 20;
 
   void copy(Instance position) {
-    std::vector<std::byte> segment(kStateBytes / kParts);
-    std::memcpy(segment.data(), &position, sizeof position);
-    exchange_.image() = {};
-    statemachine::append_segment(exchange_, 1, segment);
-    exchange_.part() = {.kind = part_ == 0 ? StatePart::Kind::kFirst : StatePart::Kind::kClass,
-                        .last = part_ == kParts - 1,
-                        .key_class = static_cast<std::uint16_t>(part_),
-                        .position = position,
-                        .state_bytes = kStateBytes};
-    part_ = (part_ + 1) % kParts;
+    std::vector<std::byte> segment(kStateBytes / kSegments);
+    exchange_.image() = {.instance = position};
+    for (std::uint32_t i = 0; i < kSegments; ++i) {
+      const std::array<std::uint64_t, 2> name{raw(position), i};
+      std::memcpy(segment.data(), name.data(), sizeof name);
+      statemachine::append_segment(exchange_, 1, segment);
+    }
     exchange_.stood_still() = stands_still_;
     exchange_.pass(Phase::kCopied);
   }
@@ -71,11 +71,10 @@ class BusyReplica {
   Restored restored_;
   MemoryDisk* disk_;
   std::unique_ptr<CheckpointFile> file_;
-  consensus::PartExchange exchange_{1u << 20};
+  consensus::PartExchange exchange_{kStateBytes + (1U << 20)};
   Checkpointer checkpointer_;
   const Nanos stands_still_;  // for each copy
   consensus::Effects effects_;
-  std::uint32_t part_ = 0;
 };
 
 class FetchedStateTest : public testing::Test {
@@ -117,6 +116,25 @@ TEST_F(FetchedStateTest, IsNotOnDiskByACopyThatWasBegunBefore) {
   EXPECT_TRUE(checkpointer_.owed());
   write(Instance{9});
   EXPECT_FALSE(checkpointer_.owed());
+}
+
+TEST(DamagedCheckpoint, IsReplacedOnceTheReplicaHasGotFurtherThoughNobodyAsks) {
+  const consensus::Configuration members{};
+  const std::shared_ptr<Platter> platter = BusyReplica::make_platter();
+  const auto run = [](BusyReplica& replica, Instance position) {
+    for (Nanos now = kSecond; now < 2 * kSecond; now += 10 * kMillisecond) {
+      replica.round(position, now);
+    }
+    return replica.count(CheckpointerCounter::kDone);
+  };
+  BusyReplica first(members, 0, platter);
+  first.checkpointer().on_fetching();
+  ASSERT_EQ(run(first, Instance{7}), 1U);
+  platter->bytes[kSegmentsAt * kBlockBytes] ^= std::byte{1};
+  BusyReplica second(members, 0, platter);
+  EXPECT_EQ(run(second, Instance{}), 0U);
+  EXPECT_EQ(run(second, Instance{7}), 1U);
+  EXPECT_EQ(run(second, Instance{9}), 1U);
 }
 
 /// Two of them, and a log of twice their state that gets so many instances of 1 KiB with each round

@@ -8,6 +8,7 @@ if get_option('fuzz')
     'kv': [files('kv_fuzz.cc'), [statemachine]],
     'link': [files('link_fuzz.cc'), [dataplane]],
     'log': [files('log_fuzz.cc'), [recovery]],
+    'old_sessions': [files('old_sessions_fuzz.cc'), [recovery]],
     'resp': [files('resp_fuzz.cc'), [proxy, dataplane]],
   }
     target = executable(name + '_fuzz', parts[0], link_with: parts[1],

@@ -53,7 +53,7 @@ class LocalRing {
   void add_learners() {
     for (std::uint32_t i = 0; i < kLearners; ++i) {
       deliveries.push_back(std::make_unique<dataplane::SpscRing<consensus::Delivery>>(1'024));
-      replies.push_back(std::make_unique<dataplane::SpscRing<consensus::ReplyFrame>>(64));
+      replies.push_back(std::make_unique<consensus::ReplyRings>(64));
       proposals.push_back(std::make_unique<dataplane::SpscRing<consensus::Proposal>>(2));
       consensus::LearnerNodeOptions options;
       options.identity = identity(kAcceptors + i);
@@ -68,7 +68,7 @@ class LocalRing {
   const std::uint32_t fragment;  // bytes of a value that a frame holds
   std::vector<std::unique_ptr<consensus::AcceptorNode>> acceptors;
   std::vector<std::unique_ptr<dataplane::SpscRing<consensus::Delivery>>> deliveries;
-  std::vector<std::unique_ptr<dataplane::SpscRing<consensus::ReplyFrame>>> replies;
+  std::vector<std::unique_ptr<consensus::ReplyRings>> replies;
   std::vector<std::unique_ptr<dataplane::SpscRing<consensus::Proposal>>> proposals;
   std::vector<std::unique_ptr<consensus::LearnerNode>> learners;
 

@@ -1,30 +1,25 @@
-// Takes the place of a replica's worker when a checkpoint is opened.
+// Takes the place of a replica's state when a checkpoint of arbitrary bytes is opened.
 #pragma once
 
 #include <vector>
 
-#include "statemachine/storage/state_image.h"
+#include "recovery/store/checkpoint_sink.h"
 
 namespace annulus::support {
 
-/// What a replica gets back before it executes.
-class Restored final : public statemachine::StateSink {
+class Restored final : public recovery::CheckpointSink {
  public:
-  void begin() override { first.clear(), answers.clear(); }
-  Status add(std::uint8_t service, std::span<const std::byte> segment) override {
-    if (service != served) return Error{"no such service"};
-    first.emplace_back(segment.begin(), segment.end());
-    return {};
-  }
-  Status add_answers(std::uint8_t /*service*/, std::span<const std::byte> segment) override {
-    answers.emplace_back(segment.begin(), segment.end());
+  void begin(const recovery::CheckpointHead& /*head*/) override { segments.clear(); }
+  Status add(const recovery::CheckpointSegment& segment,
+             std::span<const std::byte> bytes) override {
+    if (segment.service != served) return Error{"no such service"};
+    segments.emplace_back(bytes.begin(), bytes.end());
     return {};
   }
   Status end() override { return {}; }
-  void give_up() override { begin(); }
+  void give_up() override { segments.clear(); }
 
-  std::vector<std::vector<std::byte>> first;
-  std::vector<std::vector<std::byte>> answers;
+  std::vector<std::vector<std::byte>> segments;
   std::uint8_t served = 1;
 };
 
