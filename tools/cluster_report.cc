@@ -164,9 +164,6 @@ std::string absence(const json& node, bool majority) {
 std::string delay(const json& node, bool cluster_serves) {
   const json& told = node["told"];
   if (told["waits"] != "") return told["waits"];
-  if (told.contains("reads_back")) {
-    return "has not finished recovering: it " + told["reads_back"].get<std::string>();
-  }
   if (node["standing"] == "member, catching up") return "has not learned the latest membership yet";
   const bool replica = node["kind"] == "replica" && node["member"].get<bool>();
   if (!replica || !cluster_serves || node["executed_probe"].get<bool>()) return "";

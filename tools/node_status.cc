@@ -1,7 +1,6 @@
 #include "tools/node_status.h"
 
 #include <algorithm>
-#include <cmath>
 #include <cstdio>
 #include <filesystem>
 #include <nlohmann/json.hpp>
@@ -14,7 +13,6 @@
 #include "tools/members_answer.h"
 #include "tools/node_faults.h"
 #include "tools/process_log.h"
-#include "tools/recovery_text.h"
 #include "tools/store_text.h"
 #include "tools/telemetry.h"
 
@@ -102,7 +100,8 @@ NodeStatus::NodeStatus(const Config& config, const NodeConfig& node, Node& runs,
   add("silent_nodes", [this] { return std::uint64_t{peers_.silent().size()}; });
   add("output_lines_dropped", log_lines_dropped);
   if (node.kind != NodeKind::kReplica) return;
-  add("recovery_seconds_left", [this] { return seconds_left_; });
+  // Dashboards name this gauge, but nothing estimates the time.
+  add("recovery_seconds_left", [] { return std::uint64_t{0}; });
   if (node.directory.empty()) return;
   add("checkpoint_age_seconds", [this] { return checkpoint_age(); });
   add("checkpoint_failing", [this] { return std::uint64_t{cannot_write_}; });
@@ -177,8 +176,8 @@ void NodeStatus::renew() {
     told["recovering"] = lacks_state();
     if (gets_nothing()) told["gets_nothing"] = true;
     if (cannot_write_) told["cannot_write"] = true;
-    told["key_classes_missing"] = figure("worker", "classes_missing");
-    if (const std::string left = follow_recovery(now); !left.empty()) told["reads_back"] = left;
+    told["key_classes_missing"] = 0;
+    log_missing_state(now);
     if (config_.cluster.partitions > 1) told["partitions"] = follow_partitions();
     if (json stores = stores_json(figures_); !stores.empty()) told["stores"] = std::move(stores);
     if (checkpoint_ != 0) {
@@ -236,9 +235,8 @@ void NodeStatus::tell_checkpoint(Clock::time_point now) {
 }
 
 void NodeStatus::note_motions() {
-  given_.note(figure("range_source", "chunks_sent") + figure("state_source", "chunks_sent"));
-  fetched_.note(figure("range_fetcher", "fetched") + figure("state_receiver", "chunks"));
-  left_.note(figure("worker", "classes_missing") + figure("worker", "old_commands"));
+  given_.note(figure("state_source", "chunks_sent"));
+  fetched_.note(figure("state_receiver", "chunks"));
   // In the order in which they can follow each other between two looks.
   if (written_.note(figure("checkpoint", "done"))) cannot_write_ = false;
   if (failed_.note(figure("checkpoint", "failed"))) cannot_write_ = true;
@@ -272,47 +270,12 @@ bool NodeStatus::gets_nothing() const {
   return lacking_.value != 0 && !lacking_.within(kGivenWithin) && !fetched_.within(kGivenWithin);
 }
 
-/// What a replica that answers already has still to do; empty: nothing. Its log hears of that now
-/// and then, and of a state that does not come.
-std::string NodeStatus::follow_recovery(Clock::time_point now) {
-  constexpr std::chrono::seconds kTellEvery{5};
-  constexpr std::chrono::seconds kMovesWithin{2};
-  const std::uint64_t classes = figure("worker", "classes_missing");
-  const std::uint64_t commands = figure("worker", "old_commands");
-  const auto tell = [&](const std::string& text) {
-    if (now < recovery_->tell_at) return;
-    recovery_->tell_at = now + kTellEvery;
-    std::printf("%s: %s\n", node_.name.c_str(), text.c_str());
-    std::fflush(stdout);
-  };
-  seconds_left_ = 0;
-  if (!recovery_ && classes + commands == 0 && !gets_nothing()) return "";
-  if (!recovery_) recovery_ = {now, now, classes, commands};
-  if (gets_nothing()) {
-    tell(waits_);
-    return "";
-  }
-  const double seconds = std::chrono::duration<double>(now - recovery_->begun).count();
-  if (classes + commands == 0) {
-    if (lacks_state()) return "";  // what it has read back is too old
-    std::printf("%s: has all of its state back, after %.1f s\n", node_.name.c_str(), seconds);
-    std::fflush(stdout);
-    recovery_.reset();
-    return "";
-  }
-  // More than before: another state comes in the place of that.
-  if (classes > recovery_->classes) recovery_ = {now, recovery_->tell_at, classes, commands};
-  // Either takes about half of the time, where there are both.
-  const auto share = [](double left, double all) { return all == 0 ? 0 : left / all; };
-  const double left = (share(classes, recovery_->classes) + share(commands, recovery_->commands)) /
-                      (recovery_->classes != 0 && recovery_->commands != 0 ? 2 : 1);
-  if (left < 0.99 && left_.within(kMovesWithin)) {
-    seconds_left_ = static_cast<std::uint64_t>(std::ceil(seconds * left / (1 - left)));
-  }
-  std::string text = recovery_text(
-      [this](const char* stage, const char* name) { return figure(stage, name); }, seconds_left_);
-  tell(text);
-  return text;
+void NodeStatus::log_missing_state(Clock::time_point now) {
+  constexpr std::chrono::seconds kLogEvery{5};
+  if (!gets_nothing() || now < log_missing_state_at_) return;
+  log_missing_state_at_ = now + kLogEvery;
+  std::printf("%s: %s\n", node_.name.c_str(), waits_.c_str());
+  std::fflush(stdout);
 }
 
 /// What the replica's state is of. Its log hears when that changes.
@@ -379,7 +342,6 @@ std::string NodeStatus::acceptor_misses() const {
 
 std::string NodeStatus::replica_misses() const {
   if (figure("order", "coordinator") == 0) return "waits for an acceptor that coordinates";
-  // The worker publishes what it has to replay in its first turn.
   if (figure("stage.worker", "turns") == 0) return "is starting";
   if (gets_nothing())
     return "lacks its state, and no replica provides it: start a replica that has it";

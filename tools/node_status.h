@@ -47,7 +47,7 @@ class NodeStatus {
   /// "faults": [NodeFault::key()...] if there are any}, and
   /// of an acceptor {"standing", "epoch", "settled", "majority_lost", "coordinator", "coordinates",
   /// "decided", "floor", "log": {"free_bytes", "full_percent", "full"}},
-  /// of a replica {"decided", "position", "recovering", "gets_nothing", "reads_back",
+  /// of a replica {"decided", "position", "recovering", "gets_nothing",
   /// "cannot_write", "checkpoint": {"instance", "bytes", "age_seconds"},
   /// "stores": {service: {"used_bytes", "limit_bytes"}}}.
   const std::string& text() const { return text_; }
@@ -79,7 +79,7 @@ class NodeStatus {
   bool lacks_state() const;
   bool log_stays_full() const;
   bool gets_nothing() const;
-  std::string follow_recovery(Clock::time_point now);
+  void log_missing_state(Clock::time_point now);
   std::uint64_t follow_partitions();
   void log_coordinator(const consensus::Configuration& members);
   void tell_floor(const consensus::Configuration& members, Clock::time_point now);
@@ -106,18 +106,10 @@ class NodeStatus {
   Motion fetched_;
   Motion lacking_;
   Motion log_full_;
-  Motion left_;  // key classes and old commands
   Motion written_;
   Motion failed_;
   bool cannot_write_ = false;  // its last try has failed
-  struct Recovery {
-    Clock::time_point begun;
-    Clock::time_point tell_at;
-    std::uint64_t classes = 0;  // that were left then
-    std::uint64_t commands = 0;
-  };
-  std::optional<Recovery> recovery_;
-  std::uint64_t seconds_left_ = 0;  // of that; 0: not known
+  Clock::time_point log_missing_state_at_;
   consensus::PartitionMask partitions_{};
   std::uint64_t checkpoint_ = 0;  // its instance
   std::chrono::system_clock::time_point checkpoint_at_;

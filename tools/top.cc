@@ -16,7 +16,6 @@
 #include "tools/command_line.h"
 #include "tools/config_command.h"
 #include "tools/node_faults.h"
-#include "tools/recovery_text.h"
 #include "tools/store_text.h"
 #include "tools/telemetry.h"
 
@@ -169,11 +168,6 @@ void render_disks(const Interval& interval, std::vector<std::string>& out) {
                          of("order", "log_full_percent"), of("order", "floor_instance")));
       const double replica = of("order", "floor_held_by");
       if (replica != 0) out.back() += line(" for the replica with id %.0f", replica);
-    }
-    if (key == GroupKey{node, "worker", "classes_missing"} &&
-        (value != 0 || of("worker", "old_commands") != 0)) {
-      const auto seconds = static_cast<std::uint64_t>(of("cluster", "recovery_seconds_left"));
-      out.push_back(line("%-14s ", node.c_str()) + recovery_text(of, seconds));
     }
     if (key != GroupKey{node, "checkpoint", "held_instance"}) continue;
     std::string text =

@@ -46,27 +46,20 @@ TEST(Top, ShowsWhatHappenedBetweenTwoSnapshots) {
   EXPECT_TRUE(any_line_has(lines, {"replica1", "core", "1"}));
 }
 
-TEST(Top, ShowsACheckpointAndWhatIsStillToBeReadBack) {
+TEST(Top, ShowsACheckpoint) {
   dataplane::Registry registry;
   registry.add({"replica1", "checkpoint", "held_instance", [] { return std::uint64_t{70}; }});
   registry.add({"replica1", "checkpoint_file", "room_used", [] { return std::uint64_t{3} << 20; }});
-  registry.add({"replica1", "worker", "classes_missing", [] { return std::uint64_t{12}; }});
-  registry.add({"replica1", "worker", "bytes_missing", [] { return std::uint64_t{2} << 20; }});
   const std::vector<std::string> lines = render_top({}, {snapshot_json(registry, "replica1")});
   EXPECT_TRUE(any_line_has(lines, {"replica1", "instance 70", "3.0 MiB"}));
-  EXPECT_TRUE(any_line_has(lines, {"replica1", "reads back 12 key classes (2 MiB)"}));
 }
 
-TEST(Top, ShowsCheckpointsThatFailAndTheTimeThatAFetchStillTakes) {
+TEST(Top, ShowsCheckpointsThatFail) {
   dataplane::Registry registry;
   registry.add({"replica1", "checkpoint", "held_instance", [] { return std::uint64_t{0}; }});
   registry.add({"replica1", "checkpoint", "failed", [] { return std::uint64_t{3}; }});
-  registry.add({"replica1", "state_receiver", "installed", [] { return std::uint64_t{1}; }});
-  registry.add({"replica1", "worker", "classes_missing", [] { return std::uint64_t{12}; }});
-  registry.add({"replica1", "cluster", "recovery_seconds_left", [] { return std::uint64_t{7}; }});
   const std::vector<std::string> lines = render_top({}, {snapshot_json(registry, "replica1")});
   EXPECT_TRUE(any_line_has(lines, {"replica1", "no checkpoint; 3 could not be written"}));
-  EXPECT_TRUE(any_line_has(lines, {"replica1", "fetches 12 key classes", "about 7 s left"}));
 }
 
 TEST(Top, ShowsFaultsAndHowFullTheStoreIs) {
