@@ -128,7 +128,8 @@ bool Executor::is_valid(const Task& task) {
            (!is_read(*task.header) || router.only_reads(bare));
   }
   if (task.verdict != Verdict::kVerify) return true;
-  if (router.declarable_class(command.body) != home_of(task.key_class)) return false;
+  const std::optional<ClassId> routed = router.declarable_class(command.body);
+  if (!routed || !may_declare(task.key_class, *routed)) return false;
   if (task.header->flags == kReadOnly) return true;
   return task.header->flags == 0 && task.run < descriptor_->runs.size() &&
          descriptor_->runs[task.run].contains(*task.header) &&
@@ -138,11 +139,7 @@ bool Executor::is_valid(const Task& task) {
 inline bool Executor::matches_index(const Command& command, const Place& place,
                                     const Route& route) const {
   const CommandHeader& header = *command.header;
-  const ClassId routed = class_id(header.service, route.first_class);
-  if (routed != place.key_class) [[unlikely]] {
-    const bool has_one_class = context_.services[header.service]->owned() == nullptr;
-    if (!has_one_class || service_of(place.key_class) != header.service) return false;
-  }
+  if (!may_declare(place.key_class, class_id(header.service, route.first_class))) return false;
   if (!Router::is_declarable(route, command.body.size())) return false;
   if (header.flags != 0) return header.flags == kReadOnly;
   return place.run < descriptor_->runs.size() && descriptor_->runs[place.run].contains(header) &&

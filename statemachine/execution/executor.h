@@ -76,6 +76,14 @@ class alignas(64) Executor {
     std::uint16_t index = 0;
     std::uint16_t run = 0;
   };
+  /// A client may take a service that does not tell its classes apart for one that does.
+  bool may_declare(ClassId declared, ClassId routed) const {
+    if (declared == routed) [[likely]] {
+      return true;
+    }
+    const std::uint8_t service = service_of(routed);
+    return service_of(declared) == service && context_.services[service]->owned() == nullptr;
+  }
   bool matches_index(const Command& command, const Place& place, const Route& route) const;
 
   ExecutionContext& context_;

@@ -1,5 +1,6 @@
 #include "statemachine/execution/part_collector.h"
 
+#include <algorithm>
 #include <string>
 
 namespace annulus::statemachine {
@@ -25,6 +26,13 @@ void PartCollector::add_part(Descriptor& descriptor, SharedCommand& command, std
   }
   // Pairs with is_complete().
   std::atomic_ref(command.parts_done).fetch_add(1, std::memory_order_release);
+}
+
+bool PartCollector::expects(const CommandHeader& write) const {
+  return std::ranges::any_of(expected_, [&write](const Expected& expected) {
+    const CommandHeader& header = *expected.command->header;
+    return header.session == write.session && header.sequence == write.sequence;
+  });
 }
 
 bool PartCollector::collect() {

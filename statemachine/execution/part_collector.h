@@ -40,6 +40,8 @@ class PartCollector {
     expected_.push_back({&descriptor, &command});
   }
   bool empty() const { return expected_.empty(); }
+  /// Whether it has yet to answer the write with this session and sequence number.
+  bool expects(const CommandHeader& write) const;
   /// The ring position of the oldest command that it expects. It must not be empty.
   std::uint64_t oldest_position() const { return expected_.front().descriptor->position; }
   /// Answers the complete commands of the oldest descriptor, which it selects in the executor.

@@ -17,6 +17,7 @@ StateCopies::StateCopies(ExecutionContext& context, Sequencer& sequencer,
                          WorkerCounters& counters,
                          std::function<void(consensus::Instance)> on_replaced)
     : options_(context.options),
+      has_owners_(options_.workers == 1 || find_execution_mode(options_.execution)->has_owners),
       parts_{context.state, context.executing},
       sequencer_(sequencer),
       publisher_(publisher),
@@ -61,6 +62,8 @@ bool StateCopies::step(Nanos now) {
 
 bool StateCopies::step(Copy& copy, Nanos now) {
   using Pass = StateCopier::Pass;
+  // Where workers own no classes, any of them may be in a service that expects one call at a time.
+  if (copy.copier.prepares_services() && !has_owners_ && !sequencer_.drain()) return false;
   if (copy.copier.pass() == Pass::kCopy && !copy.paused_since) {
     const bool is_idle = DEFECT(kSpeculationCopied) ? sequencer_.resume() && !sequencer_.is_busy()
                                                     : sequencer_.drain();

@@ -47,6 +47,7 @@ class StateCopies {
   void step_installer();
 
   const EngineOptions& options_;
+  const bool has_owners_;  // as in ExecutionMode
   const StateParts parts_;
   Sequencer& sequencer_;
   const Publisher& publisher_;

@@ -101,7 +101,7 @@ Worker::Step Worker::execute(Descriptor& descriptor) {
   for (; has_task(); ++tasks_in_turn_) {
     if (task_.shared == nullptr) [[likely]] {
       // The answer that a duplicate asks for may be one that is still being collected.
-      holds_task_ = task_.verdict == Verdict::kRepeat && !collector_.empty();
+      holds_task_ = task_.verdict == Verdict::kRepeat && collector_.expects(*task_.header);
       if (holds_task_) break;
       executor_.add(task_);
       tasks_in_turn_ += executor_.add_alike(reader_, *filter_);

@@ -41,7 +41,8 @@ bool SessionDirectory::accepts(std::span<const SessionRun> runs) const {
     if (record == nullptr || record->next == 0) return false;
     const std::uint64_t next = record->next + record->speculated;
     if (run.count == 0) return run.first <= next;
-    return run.first == next && run.unanswered <= record->window && run.unanswered < run.end();
+    return run.first == next && run.first < run.end() && run.unanswered <= record->window &&
+           run.unanswered < run.end();
   });
 }
 

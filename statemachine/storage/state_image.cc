@@ -24,11 +24,18 @@ std::uint64_t state_bytes_max(std::uint32_t segment_bytes, std::uint32_t segment
 
 StateCopier::StateCopier(const StateParts& parts, consensus::CopyMemory& copy, bool hashed)
     : parts_(parts), exchange_(copy), hashes_(hashed), in_use_(bytes_in_use()) {
+  expected_ = service_bytes();
+}
+
+/// What the services' segments take in a copy. Call it only at the start of a pass.
+std::uint64_t StateCopier::service_bytes() {
+  std::uint64_t bytes = 0;
   const SegmentStore* store = nullptr;
   for (SegmentId id{}; next(store, id);) {
-    expected_ += sizeof(ImageSegment) + padded(store->header(id).used_bytes);
+    bytes += sizeof(ImageSegment) + padded(store->header(id).used_bytes);
   }
-  go_on(Pass::kTouch);
+  go_on(pass_);
+  return bytes;
 }
 
 /// The next live segment of what is copied, if there is one.
@@ -88,13 +95,31 @@ void StateCopier::touch(std::uint64_t bytes) {
   if (touched_ >= expected_) go_on(Pass::kCopy);
 }
 
+/// Copies the engine's own state. Only that can be larger than what was set aside for it: an index
+/// that gives many writes one number has more answers cached than its session reserved.
+Status StateCopier::begin_copy() {
+  if (Status ready = parts_.begin_copy(); !ready) return ready;
+  const std::vector<std::vector<std::byte>> segments = parts_.engine.save();
+  std::uint64_t bytes = service_bytes();
+  for (const std::vector<std::byte>& segment : segments) {
+    bytes += sizeof(ImageSegment) + padded(static_cast<std::uint32_t>(segment.size()));
+  }
+  if (bytes > exchange_.memory().size()) {
+    parts_.end_copy();
+    return Error{
+        "the state cannot be copied, because a client has more answers cached than its sessions "
+        "reserved; stop that client, so that its sessions expire"};
+  }
+  for (const std::vector<std::byte>& segment : segments) {
+    append_segment(exchange_, kSystemService, segment);
+  }
+  return {};
+}
+
 void StateCopier::copy(std::uint64_t bytes) {
   if (!std::exchange(begun_, true)) {
-    status_ = parts_.begin_copy();
+    status_ = begin_copy();
     if (!status_) return go_on(Pass::kFailed);
-    for (const std::vector<std::byte>& segment : parts_.engine.save()) {
-      append_segment(exchange_, kSystemService, segment);
-    }
   }
   const std::uint64_t enough = exchange_.image().bytes + bytes;
   const SegmentStore* store = nullptr;

@@ -46,6 +46,8 @@ class StateCopier {
   /// What the next step does. From kCopy on the state must stay as it is, and the image's instance
   /// be set to what it is the state of; from kHash on it may change again.
   Pass pass() const { return pass_; }
+  /// Whether the next step calls Service::prepare_segments().
+  bool prepares_services() const { return !prepared_; }
   /// Does about `bytes` more, of this pass only.
   void step(std::uint64_t bytes);
   /// With kFailed: why there is no copy.
@@ -54,6 +56,8 @@ class StateCopier {
  private:
   bool next(const SegmentStore*& store, SegmentId& id);
   std::uint64_t bytes_in_use() const;
+  std::uint64_t service_bytes();
+  Status begin_copy();
   void go_on(Pass pass);
   void touch(std::uint64_t bytes);
   void copy(std::uint64_t bytes);
