@@ -3,12 +3,12 @@
 #include <random>
 
 #include "statemachine/client.h"
-#include "tests/support/worker_fixture.h"
+#include "tests/support/engine_fixture.h"
 
 namespace annulus::statemachine {
 namespace {
 
-class PackedBatches : public WorkerFixture {
+class PackedBatches : public EachSetupFixture {
  protected:
   /// Commands whose values repeat themselves.
   std::vector<TestCommand> commands(std::uint64_t first_sequence) {
@@ -26,31 +26,22 @@ class PackedBatches : public WorkerFixture {
   PackedHead& head_of(Bytes& packed) {
     return *reinterpret_cast<PackedHead*>(packed.data() + sizeof(BatchHeader));
   }
-  /// Both replicas execute these bytes.
-  std::uint64_t decide_bytes(const Bytes& bytes) {
-    const std::uint64_t sequence = ++sequence_;
-    ++instance_;
-    for (Replica* replica : {&first_, &second_}) {
-      replica->push(bytes, id(sequence), instance_);
-      replica->poll();
-    }
-    return sequence;
-  }
 };
+INSTANTIATE_FOR_EACH_SETUP(PackedBatches);
 
-TEST_F(PackedBatches, AreExecutedAsIfTheyWereNot) {
+TEST_P(PackedBatches, AreExecutedAsIfTheyWereNot) {
   const Bytes bytes = packed(commands(1));
   EXPECT_LT(bytes.size(), 1'000u);
   const std::uint64_t value = decide_bytes(bytes);
   for (std::uint32_t i = 0; i < 20; ++i) {
-    const Answer answer = first_.answers[{value, i}];
+    const Answer answer = first_.answer(value, i);
     EXPECT_EQ(answer.status, CommandStatus::kOk);
   }
   EXPECT_EQ(value_of("7"), std::string(300, 'v'));
   expect_same_state();
 }
 
-TEST_F(PackedBatches, StayWholeWhereThatIsNotClearlySmaller) {
+TEST_P(PackedBatches, StayWholeWhereThatIsNotClearlySmaller) {
   std::mt19937 random(1);
   std::string noise(4'000, '\0');
   for (char& byte : noise) byte = static_cast<char>(random());
@@ -63,20 +54,21 @@ TEST_F(PackedBatches, StayWholeWhereThatIsNotClearlySmaller) {
   }
 }
 
-TEST_F(PackedBatches, HaveTheCodecThatTheirContentAsksFor) {
+TEST_P(PackedBatches, HaveTheCodecThatTheirContentAsksFor) {
   std::mt19937 random(1);
   std::string digits(4'000, '\0');  // nothing repeats itself, but half of each byte is idle
   for (char& byte : digits) byte = "0123456789abcdef"[random() % 16];
+  std::uint64_t writes = 0;
   for (const auto& [value, codec] :
        {std::pair{std::string(4'000, 'v'), Codec::kLz4}, {digits, Codec::kZstd}}) {
-    Bytes bytes = packed({put(sequence_ + 1, "a", value)});
+    Bytes bytes = packed({put(++writes, "a", value)});
     EXPECT_EQ(head_of(bytes).codec, static_cast<std::uint8_t>(codec));
     decide_bytes(bytes);
     EXPECT_EQ(value_of("a"), value);
   }
 }
 
-TEST_F(PackedBatches, ThatCannotBeReadAreAnsweredWithErrorsAndHarmNobodyElse) {
+TEST_P(PackedBatches, ThatCannotBeReadAreAnsweredWithErrorsAndHarmNobodyElse) {
   std::vector<Bytes> bad(7, packed(commands(1)));
   head_of(bad[0]).codec = 9;
   head_of(bad[1]).bytes = kUnpackedBytesMax + 1;
@@ -94,13 +86,13 @@ TEST_F(PackedBatches, ThatCannotBeReadAreAnsweredWithErrorsAndHarmNobodyElse) {
       EXPECT_EQ(replica->count(WorkerCounter::kRefusedPacked), refused);
     }
     for (std::uint32_t i = 0; i < 20; ++i) {
-      const Answer answer = first_.answers[{value, i}];
+      const Answer answer = first_.answer(value, i);
       EXPECT_EQ(answer.status, CommandStatus::kMalformed);
     }
   }
   // The same commands were not executed before.
   const std::uint64_t value = decide_bytes(packed(commands(1)));
-  const Answer answer = first_.answers[{value, 0}];
+  const Answer answer = first_.answer(value);
   EXPECT_EQ(answer.status, CommandStatus::kOk);
   expect_same_state();
 }

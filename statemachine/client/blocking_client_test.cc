@@ -10,9 +10,9 @@
 
 #include "consensus/node.h"
 #include "dataplane/local/local_transport.h"
+#include "statemachine/execution/engine.h"
 #include "statemachine/kv/kv_codec.h"
 #include "statemachine/services/kv/kv.h"
-#include "statemachine/worker.h"
 
 namespace annulus::statemachine {
 namespace {
@@ -43,16 +43,16 @@ class BlockingClientTest : public testing::Test {
       network.client_server = true;
       consensus::LearnerNode node(network, configuration_, switch_.transport(0),
                                   consensus::LearnerNode::Rings{deliveries_, replies_, proposals_});
-      WorkerOptions options;
+      EngineOptions options;
       options.node = consensus::NodeId{4};
       options.replies.frame_bytes_max = switch_.transport(0).frame_bytes_max();
-      Worker worker(options, {nullptr, &kv_}, Worker::Rings{deliveries_, replies_, proposals_});
+      Engine engine(options, {nullptr, &kv_}, Engine::Rings{deliveries_, replies_, proposals_});
       dataplane::TscClock clock;
       while (!stop_) {
         const Nanos now = clock.now();
-        if (node.poll(now, 64).work + worker.poll(now, 64).work == 0) std::this_thread::yield();
+        if (node.poll(now, 64).work + engine.poll(now, 64).work == 0) std::this_thread::yield();
       }
-      switch_.clear();  // replies on their way refer to the worker's memory
+      switch_.clear();  // replies on their way refer to the engine's memory
     });
   }
   static std::vector<std::byte> body(kv::KvOp op, const std::string& key,
@@ -70,7 +70,7 @@ class BlockingClientTest : public testing::Test {
   dataplane::LocalSwitch switch_;
   kv::KvService kv_;
   dataplane::SpscRing<consensus::Delivery> deliveries_{64};
-  dataplane::SpscRing<consensus::ReplyFrame> replies_{64};
+  consensus::ReplyRings replies_{64};
   dataplane::SpscRing<consensus::Proposal> proposals_{2};
   std::atomic<bool> stop_{false};
   std::thread server_;

@@ -20,7 +20,7 @@ class ClientLongTest : public ClientTest {
   }
   void expect_nothing_kept() {
     for (auto& replica : replicas_) {
-      EXPECT_TRUE(replica->worker().sessions().long_commands().empty());
+      EXPECT_TRUE(replica->sessions().long_commands().empty());
     }
   }
 };
@@ -87,22 +87,29 @@ TEST_P(ClientLongTest, ASessionClosedMeanwhileEndsAfterIt) {
   const auto many = put_many("e", 1'000, std::string(1'000, 'x'));
   client_->close_session(session_, now_);
   EXPECT_EQ(end_of(many).status, CommandStatus::kOk);
-  ASSERT_TRUE(run_until([&] { return replicas_[0]->worker().sessions().count() == 0; }));
+  ASSERT_TRUE(run_until([&] { return replicas_[0]->sessions().count() == 0; }));
   EXPECT_EQ(client_->outstanding(), 0u);
   expect_nothing_kept();
 }
 
-TEST_P(ClientLongTest, AReplyThatOthersDidNotKeepIsWaitedFor) {
-  if (GetParam()) GTEST_SKIP() << "there is no other replica";
-  start(256, 8);
-  end_of(put("k", std::string(1'000, 'x')));
+/// The replicas have less session memory than one of its replies takes.
+class UncachedReplyTest : public ClientTest {
+ protected:
+  UncachedReplyTest()
+      : ClientTest({.sessions_max = 8, .segment_bytes = 4'096, .segments_max = 2}) {}
+};
+INSTANTIATE_TEST_SUITE_P(Replicated, UncachedReplyTest, testing::Values(false));
+
+TEST_P(UncachedReplyTest, AReplyThatOthersDidNotKeepIsWaitedFor) {
+  start(32, 8);
+  end_of(put("k", std::string(9'000, 'x')));
   replicas_[0]->stopped = true;
   std::vector<std::uint64_t> tags;
   for (int i = 0; i < 20; ++i) {
     tags.push_back(submit({.op = kv::KvOp::kPut,
                            .flags = kv::kReturnOld,
                            .key = bytes("k"),
-                           .value = bytes(std::string(1'000, 'x'))}));
+                           .value = bytes(std::string(9'000, 'x'))}));
     for (int turns = 0; turns < 20; ++turns) turn();
   }
   replicas_[0]->stopped = false;

@@ -31,9 +31,9 @@ class ClientReadsTest : public ClientTest {
   std::uint64_t read_stale(const std::string& key, std::uint32_t stream = 0) {
     return on_stream(stream, {.op = kv::KvOp::kRead, .key = bytes(key)}, kStaleRead);
   }
-  std::uint64_t executed() const { return raw(replicas_[0]->worker().executed()); }
+  std::uint64_t executed() const { return raw(replicas_[0]->engine().executed()); }
   std::uint64_t reads_at(int replica) const {
-    return replicas_[replica]->worker().counters()[WorkerCounter::kReads].get();
+    return replicas_[replica]->engine().counters()[WorkerCounter::kReads].get();
   }
 };
 

@@ -132,6 +132,7 @@ TEST_P(ClientTest, LongRepliesAreJoinedThroughLoss) {
 
 TEST_P(ClientTest, DeadReplicaCostsNoOutcome) {
   if (GetParam()) GTEST_SKIP() << "client-server mode has one replica";
+  options_.batch_commands = 20;  // so that each replica is to answer some batches
   start();
   for (int i = 0; i < 100; ++i) increment("n");
   replicas_[1]->stopped = true;
@@ -144,7 +145,7 @@ TEST_P(ClientTest, DeadReplicaCostsNoOutcome) {
   EXPECT_EQ(end_of(read("n")).reply, "200");
   replicas_[1]->stopped = false;
   EXPECT_TRUE(run_until(
-      [&] { return replicas_[1]->worker().executed() == replicas_[0]->worker().executed(); }));
+      [&] { return replicas_[1]->engine().executed() == replicas_[0]->engine().executed(); }));
   expect_replicas_equal();
 }
 
@@ -178,7 +179,7 @@ TEST_P(ClientTest, ClosedSessionEndsAndItsPlaceIsUsedAgain) {
     }));
     ASSERT_TRUE(run_until([&] { return client_->session_ready(session_); }));
   }
-  EXPECT_EQ(replicas_[0]->worker().sessions().count(), 1u);
+  EXPECT_EQ(replicas_[0]->sessions().count(), 1u);
   expect_replicas_equal();
 }
 
@@ -188,7 +189,7 @@ TEST_P(ClientTest, SessionWhoseLastReplyIsOnItsWayIsClosedInTheClusterToo) {
   turn();
   for (int i = 0; i < 1'000; ++i) turn(false);
   client_->close_session(session_, now_);
-  EXPECT_TRUE(run_until([&] { return replicas_[0]->worker().sessions().count() == 0; }, kSecond));
+  EXPECT_TRUE(run_until([&] { return replicas_[0]->sessions().count() == 0; }, kSecond));
 }
 
 TEST_P(ClientTest, SessionsOpenedInTurnAreClosedInTurnHoweverManyAtATime) {
@@ -209,10 +210,10 @@ TEST_P(ClientTest, SessionsOpenedInTurnAreClosedInTurnHoweverManyAtATime) {
                          [&](SessionHandle each) {
                            return client_->session_ready(each) == (round == 0);
                          }) &&
-             replicas_[0]->worker().sessions().count() == left;
+             replicas_[0]->sessions().count() == left;
     }));
     for (const SessionHandle each : handles) client_->close_session(each, now_);
-    ASSERT_TRUE(run_until([&] { return replicas_[0]->worker().sessions().count() == 1; }));
+    ASSERT_TRUE(run_until([&] { return replicas_[0]->sessions().count() == 1; }));
     for (int i = 0; i < 1'000; ++i) turn();
   }
   EXPECT_EQ(end_of(put("k", "v")).status, CommandStatus::kOk);
@@ -227,7 +228,7 @@ TEST_P(ClientTest, OpeningASessionIsRepeatedUntilItIsAnsweredAndOpensOne) {
   EXPECT_FALSE(run_until([&] { return client_->session_ready(session_); }, 100 * kMillisecond));
   lossy_->set({.loss = 0.5});
   EXPECT_TRUE(run_until([&] { return client_->session_ready(session_); }));
-  EXPECT_EQ(replicas_[0]->worker().sessions().count(), 1u);
+  EXPECT_EQ(replicas_[0]->sessions().count(), 1u);
 }
 
 TEST_P(ClientTest, IdleSessionIsKeptAlive) {
@@ -260,7 +261,7 @@ TEST_P(ClientTest, VanishedClientsSessionExpiresAndTheClientIsTold) {
     now_ += 100 * kMillisecond;
     for (int k = 0; k < 8; ++k) turn();
   }
-  EXPECT_EQ(replicas_[0]->worker().sessions().count(), 0u);
+  EXPECT_EQ(replicas_[0]->sessions().count(), 0u);
   EXPECT_EQ(end_of(put("k", "v")).status, CommandStatus::kNoSuchSession);
   EXPECT_EQ(client_->session_state(session_), SessionState::kExpired);
   client_->close_session(session_, now_);
@@ -277,7 +278,7 @@ TEST_P(ClientTest, RefusalOfAValueSentTwiceLeavesTheOutcomeUnknown) {
     now_ += 100 * kMillisecond;
     for (int k = 0; k < 8; ++k) turn();
   }
-  ASSERT_EQ(replicas_[0]->worker().sessions().count(), 0u);
+  ASSERT_EQ(replicas_[0]->sessions().count(), 0u);
   lossy_->set({.loss = 1});
   const auto tag = put("k", "v");
   ASSERT_TRUE(run_until([&] { return count(consensus::ProposerCounter::kProbes) > 0; }));

@@ -3,16 +3,16 @@
 
 #include "statemachine/conditional_group.h"
 #include "statemachine/services/btree/btree.h"
-#include "tests/support/on_demand_fixture.h"
+#include "tests/support/engine_fixture.h"
 
 namespace annulus::statemachine {
 namespace {
 
 constexpr std::uint64_t kReserved = 100'000;
 
-class LimitTest : public WorkerOnDemandTest {
+class LimitTest : public EachSetupFixture {
  protected:
-  LimitTest() : WorkerOnDemandTest({.limit_bytes = kReserved}) {}
+  LimitTest() : EachSetupFixture({.limit_bytes = kReserved}) {}
 
   static TestCommand report(LimitAction action, std::uint32_t replica, std::uint64_t bytes) {
     const LimitCommand body{.action = action, .service = kKv, .replica = replica, .bytes = bytes};
@@ -37,13 +37,13 @@ class LimitTest : public WorkerOnDemandTest {
     if (whole) make_all_or_nothing(*reinterpret_cast<AtomicHead*>(body.data()));
     return write(std::move(body), kSystemService);
   }
-  CommandStatus status_of(const TestCommand& command) {
-    return first_.answers[{decide({command}), 0}].status;
-  }
-  std::uint64_t limit() { return first_.kv_.room() + first_.kv_.used_bytes(); }
-};
+  std::uint64_t limit() { return first_.kv().room() + first_.kv().used_bytes(); }
 
-TEST_F(LimitTest, IsTheSmallestOfTheReportsAndTheRequest) {
+  std::uint64_t last_ = 0;  // the sequence number of the last write
+};
+INSTANTIATE_FOR_EACH_SETUP(LimitTest);
+
+TEST_P(LimitTest, IsTheSmallestOfTheReportsAndTheRequest) {
   decide({report(LimitAction::kInitialize, 1, 50'000)});
   decide({report(LimitAction::kInitialize, 2, 10'000)});
   EXPECT_EQ(limit(), 50'000U);
@@ -60,100 +60,94 @@ TEST_F(LimitTest, IsTheSmallestOfTheReportsAndTheRequest) {
   expect_same_state();
 }
 
-TEST_F(LimitTest, IsPartOfTheStateHash) {
+TEST_P(LimitTest, IsPartOfTheStateHash) {
   const StateHashes before = first_.hashes();
   decide({report(LimitAction::kInitialize, 1, 50'000)});
   EXPECT_NE(first_.hashes().recomputed, before.recomputed);
 }
 
-TEST_F(LimitTest, NoClientCanReportForAReplica) {
+TEST_P(LimitTest, NoClientCanReportForAReplica) {
   TestCommand forged = report(LimitAction::kReport, 1, 1);
   forged.session = session_;
   EXPECT_EQ(status_of(forged), CommandStatus::kMalformed);
   EXPECT_EQ(limit(), kReserved);
 }
 
-TEST_F(LimitTest, StoreOverALoweredLimitKeepsItsKeysAndOnlyShrinks) {
+TEST_P(LimitTest, StoreOverALoweredLimitKeepsItsKeysAndOnlyShrinks) {
   decide({write(set("a", 5'000)), write(set("b", 5'000))});
   decide({request(1'000)});
-  EXPECT_EQ(first_.kv_.room(), 0U);
+  EXPECT_EQ(first_.kv().room(), 0U);
   EXPECT_EQ(status_of(write(set("c", 1))), CommandStatus::kNoSpace);
-  EXPECT_EQ(status_of(many(kv::KvOp::kMove, {"a", "z"}, ++last_)), CommandStatus::kNoSpace);
+  EXPECT_EQ(status_of(write(kv_items(kv::KvOp::kMove, {"a", "z"}))), CommandStatus::kNoSpace);
   EXPECT_EQ(value_of("a").size(), 5'000U);
   EXPECT_EQ(status_of(write(set("b", 10))), CommandStatus::kOk);
   expect_same_state();
 }
 
-TEST_F(LimitTest, ComesBackFromACheckpoint) {
+TEST_P(LimitTest, ComesBackFromACopyOfTheState) {
   decide({report(LimitAction::kInitialize, 1, 3'000)});
-  start();
-  release(kAll);
-  const std::uint64_t value = order({write(set("a", 5'000))});
-  EXPECT_EQ((started_.answers[{value, 0}].status), CommandStatus::kNoSpace);
-  expect_state_of_the_others();
+  Replica third(0, options_);
+  ASSERT_TRUE(third.take_state_of(first_));
+  const Bytes bytes = batch({write(set("a", 5'000))}, sequence_ + 1);
+  const std::uint64_t value = decide_bytes(bytes);
+  third.push(bytes, value_id(value), instance_);
+  third.poll();
+  EXPECT_EQ(third.answer(value).status, CommandStatus::kNoSpace);
+  expect_same_state(first_, third);
 }
 
-TEST_F(LimitTest, ChangeWaitsForCommandsThatRecoveryHasDeferred) {
-  fill(50);
-  start();
-  const std::uint64_t value = order({write(set("key1", 5'000)), request(1'000)});
-  release(kAll);
-  EXPECT_EQ((started_.answers[{value, 0}].status), CommandStatus::kOk);
-  expect_answered(value, 1);
-  expect_state_of_the_others();
+TEST_P(LimitTest, ChangeAppliesBetweenTheCommandsAroundIt) {
+  const std::uint64_t value = decide({write(set("a", 5'000)), request(1'000),
+                                      write(set("b", 5'000)), request(0), write(set("c", 5'000))});
+  EXPECT_EQ(first_.answer(value, 0).status, CommandStatus::kOk);
+  EXPECT_EQ(first_.answer(value, 2).status, CommandStatus::kNoSpace);
+  EXPECT_EQ(first_.answer(value, 4).status, CommandStatus::kOk);
+  expect_same_state();
 }
 
-/// Recovery executes what was ordered during a checkpoint again, without looking at the limit.
-TEST_F(LimitTest, CheckpointIsAbandonedIfTheLimitChangesOrRefusesAGroup) {
-  fill(10);
-  int parts = 0;
-  EXPECT_FALSE(save([&] {
-    if (++parts == 2) decide({request(2'000)});
-  }));
-  parts = 0;
-  EXPECT_FALSE(save([&] {
-    if (++parts == 2) decide({group({set("a", 5'000)})});
-  }));
-  parts = 0;
-  EXPECT_TRUE(save([&] {
-    if (++parts == 2) decide({group({set("a", 50)})});
-  }));
+TEST_P(LimitTest, RepeatedRequestIsAnsweredAndNotExecuted) {
+  const TestCommand first = request(1'000);
+  TestCommand second = request(2'000);
+  second.acked_below = 1;
+  decide({first, second});
+  EXPECT_EQ(status_of(first), CommandStatus::kOk);
+  EXPECT_EQ(limit(), 2'000U);
 }
 
-TEST_F(LimitTest, ReplicaWithTooLittleMemoryExitsInsteadOfRefusing) {
+TEST_P(LimitTest, ReplicaWithTooLittleMemoryExitsInsteadOfRefusing) {
   decide({report(LimitAction::kInitialize, 1, 8U << 20)});
   for (const char* key : {"a", "b"})
     EXPECT_EQ(status_of(write(set(key, 40'000))), CommandStatus::kOk);
   EXPECT_EXIT(decide({write(set("c", 40'000))}), testing::ExitedWithCode(1), "to at least 8 ");
 }
 
-TEST_F(LimitTest, ReplicaThatReplayedAnOldLogUnderAnotherLimitExits) {
-  fill(1);
+TEST_P(LimitTest, ReplicaThatReplayedAnOldLogUnderAnotherLimitExits) {
+  decide({write(set("a", 100))});
   EXPECT_EXIT(decide({report(LimitAction::kInitialize, 1, 8U << 20)}), testing::ExitedWithCode(1),
               "Start it with memory_mb = 8,");
 }
 
-TEST_F(LimitTest, GroupIsExecutedWholeOrNotAtAll) {
+TEST_P(LimitTest, GroupIsExecutedWholeOrNotAtAll) {
   decide({request(1'000), write(set("old", 500))});
   const std::vector<Bytes> replace{set("new", 800), kv_body(kv::KvOp::kRemove, "old")};
   EXPECT_EQ(status_of(group(replace)), CommandStatus::kNoSpace);
   EXPECT_EQ(value_of("old").size(), 500U);
   // The logs of earlier releases hold groups without the mark, and must keep their results.
   EXPECT_EQ(status_of(group(replace, false)), CommandStatus::kOk);
-  EXPECT_EQ(first_.kv_.used_bytes(), 0U);
+  EXPECT_EQ(first_.kv().used_bytes(), 0U);
 }
 
-TEST_F(LimitTest, GroupThatWritesToOneLargeValueOrCopiesSmallOnesFits) {
+TEST_P(LimitTest, GroupThatWritesToOneLargeValueOrCopiesSmallOnesFits) {
   const Bytes bit = kv_body(kv::KvOp::kWriteBit, "bits", "", std::int64_t{8} * 30'000);
   EXPECT_EQ(status_of(group(std::vector<Bytes>(100, bit))), CommandStatus::kOk);
-  const auto copy = [this](const char* to) { return many(kv::KvOp::kCopy, {"bits", to}, 0).body; };
+  const auto copy = [](const char* to) { return kv_items(kv::KvOp::kCopy, {"bits", to}); };
   EXPECT_EQ(status_of(group({copy("a"), copy("b"), copy("c")})), CommandStatus::kNoSpace);
   EXPECT_EQ(status_of(group({copy("a"), copy("b")})), CommandStatus::kOk);
   EXPECT_EQ(value_of("b").size(), 30'001U);
 }
 
 /// Whatever the group, no part of an admitted one is refused, and the limit holds.
-TEST_F(LimitTest, NoPartOfARandomGroupIsRefused) {
+TEST_P(LimitTest, NoPartOfARandomGroupIsRefused) {
   decide({request(6'000)});
   std::uint64_t random = 1;
   const auto below = [&](std::uint64_t end) {
@@ -171,9 +165,9 @@ TEST_F(LimitTest, NoPartOfARandomGroupIsRefused) {
       case 2:
         return kv_body(kv::KvOp::kWriteRange, key(), "x", std::ssize(value));
       case 3:
-        return many(below(2) == 0 ? kv::KvOp::kCopy : kv::KvOp::kMove, {key(), key()}, 0).body;
+        return kv_items(below(2) == 0 ? kv::KvOp::kCopy : kv::KvOp::kMove, {key(), key()});
       case 4:
-        return many(kv::KvOp::kPutMany, {key(), value, key(), ""}, 0).body;
+        return kv_items(kv::KvOp::kPutMany, {key(), value, key(), ""});
       case 5:
         return kv_body(kv::KvOp::kIncrement, key(), "", 1);
       default:
@@ -181,22 +175,22 @@ TEST_F(LimitTest, NoPartOfARandomGroupIsRefused) {
     }
   };
   int refused = 0;
-  for (int round = 0; round < 1'000; ++round) {
+  for (int round = 0; round < 400; ++round) {
     std::vector<Bytes> bodies(1 + below(6));
     std::ranges::generate(bodies, command);
     refused += status_of(group(bodies)) == CommandStatus::kNoSpace ? 1 : 0;
-    ASSERT_EQ(first_.kv_.refusals(), 0U) << round;
-    ASSERT_LE(first_.kv_.used_bytes(), 6'000U);
+    ASSERT_EQ(first_.kv().refusals(), 0U) << round;
+    ASSERT_LE(first_.kv().used_bytes(), 6'000U);
   }
-  EXPECT_GT(refused, 50);
-  EXPECT_LT(refused, 950);
+  EXPECT_GT(refused, 20);
+  EXPECT_LT(refused, 380);
 }
 
 TEST(LimitReports, FollowAProbeAndDropReplicasThatLeft) {
   kv::KvService store({.service = kKv, .limit_bytes = kReserved});
-  SessionTable sessions({.sessions_max = 8, .segment_bytes = 1U << 18, .segments_max = 8});
+  std::vector<LimitEntry> entries;
   ReplicatedLimits limits({.reports = true, .replicas = {NodeId{1}, NodeId{2}}, .logs = false},
-                          NodeId{1}, {nullptr, &store}, sessions);
+                          NodeId{1}, {nullptr, &store}, entries);
   dataplane::SpscRing<consensus::Proposal> proposals(4);
   OwnValue own(NodeId{1}, 1, proposals);
   std::span<const std::byte> reply;

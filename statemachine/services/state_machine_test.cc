@@ -161,13 +161,13 @@ TEST(StateMachine, GoesOnWithAStateThatIsTooLargeToBeCopied) {
 }
 
 TEST(StateMachine, CopierSaysThatThereIsNoCopy) {
-  SessionTable sessions({.sessions_max = 16, .segment_bytes = 1u << 18, .segments_max = 4});
   ServiceHarness harness(4'096);
   const auto service = notes(1u << 20);
   for (int i = 0; i < 400; ++i) harness.run(*service, std::string(4'000, 'x') + std::to_string(i));
   const std::vector<Service*> services{nullptr, service.get()};
   consensus::StateExchange exchange(16u << 20);
-  StateCopier copier({sessions, services}, exchange);
+  EngineState engine({.sessions_max = 16, .segment_bytes = 1u << 18, .segments_max = 4}, services);
+  StateCopier copier({engine, services}, exchange);
   for (int i = 0; i < 100; ++i) copier.step(1u << 20);
   EXPECT_EQ(copier.pass(), StateCopier::Pass::kFailed);
   EXPECT_NE(copier.status().error().message.find("raise memory_mb"), std::string::npos);

@@ -8,14 +8,14 @@
 #include <string>
 #include <vector>
 
-#include "tests/support/worker_fixture.h"
+#include "tests/support/engine_fixture.h"
 
 namespace annulus::statemachine {
 namespace {
 
 constexpr std::uint32_t kPiece = 40'000;
 
-class LongCommandTest : public WorkerFixture {
+class LongCommandTest : public EachSetupFixture {
  protected:
   /// The body of an atomic group of PUTs of `value_bytes` each.
   static Bytes group(std::uint32_t puts, std::size_t value_bytes) {
@@ -50,23 +50,24 @@ class LongCommandTest : public WorkerFixture {
   CommandStatus send_piece(std::uint64_t session, std::uint64_t sequence, const Bytes& body,
                            std::uint32_t index) {
     const auto value = decide({{session, sequence, piece_body(body, index), kSystemService}});
-    return first_.answers[{value, 0}].status;
+    return first_.answer(value).status;
   }
   Answer execute(std::uint64_t sequence, const Bytes& body, std::uint8_t service) {
     const LongHead head{static_cast<std::uint8_t>(SystemCommand::kLong),
                         service,
                         {},
                         static_cast<std::uint32_t>(body.size())};
-    return first_.answers[{decide({{session_, sequence, system_body(head), kSystemService}}), 0}];
+    return first_.answer(decide({{session_, sequence, system_body(head), kSystemService}}));
   }
   std::uint64_t kept() {
     std::uint64_t bodies = 0;
-    first_.worker().sessions().long_commands().for_each([&](auto, auto) { ++bodies; });
+    first_.sessions().long_commands().for_each([&](auto, auto) { ++bodies; });
     return bodies;
   }
 };
+INSTANTIATE_FOR_EACH_SETUP(LongCommandTest);
 
-TEST_F(LongCommandTest, PiecesInAnyOrderAndRepeatedMakeOneCommand) {
+TEST_P(LongCommandTest, PiecesInAnyOrderAndRepeatedMakeOneCommand) {
   const Bytes body = group(300, 1'000);
   std::vector<std::uint32_t> order;
   for (std::uint32_t i = 0; i < pieces_of(body); ++i) order.insert(order.end(), {i, i});
@@ -86,7 +87,7 @@ TEST_F(LongCommandTest, PiecesInAnyOrderAndRepeatedMakeOneCommand) {
   expect_same_state();
 }
 
-TEST_F(LongCommandTest, ExecutedOnceHoweverOftenItIsOrdered) {
+TEST_P(LongCommandTest, ExecutedOnceHoweverOftenItIsOrdered) {
   const Bytes body = kv_body(kv::KvOp::kAppend, "k", std::string(45'000, 'x'));
   for (std::uint32_t i = 0; i < pieces_of(body); ++i) send_piece(session_, 1, body, i);
   const Answer first = execute(1, body, kKv);
@@ -97,20 +98,20 @@ TEST_F(LongCommandTest, ExecutedOnceHoweverOftenItIsOrdered) {
   EXPECT_EQ(kept(), 0u) << "a late piece of a command that was executed";
 }
 
-TEST_F(LongCommandTest, ItsPiecesTellWhatWasAnsweredAsEveryCommandDoes) {
+TEST_P(LongCommandTest, ItsPiecesTellWhatWasAnsweredAsEveryCommandDoes) {
   session_ = open(1);
   decide({put(1, "k", "v")});
   const Bytes body = kv_body(kv::KvOp::kPut, "k", std::string(45'000, 'x'));
   for (std::uint32_t i = 0; i < pieces_of(body); ++i) {
     TestCommand piece{session_, 2, piece_body(body, i), kSystemService};
     piece.acked_below = 2;
-    EXPECT_EQ((first_.answers[{decide({piece}), 0}].status), CommandStatus::kOk)
+    EXPECT_EQ(first_.answer(decide({piece})).status, CommandStatus::kOk)
         << "a window of one command has room for the next";
   }
   EXPECT_EQ(execute(2, body, kKv).status, CommandStatus::kOk);
 }
 
-TEST_F(LongCommandTest, WithoutOneOfItsPiecesItIsRefused) {
+TEST_P(LongCommandTest, WithoutOneOfItsPiecesItIsRefused) {
   const Bytes body = group(100, 1'000);
   for (std::uint32_t i = 1; i < pieces_of(body); ++i) send_piece(session_, 1, body, i);
   EXPECT_EQ(execute(1, body, kSystemService).status, CommandStatus::kMalformed);
@@ -119,7 +120,7 @@ TEST_F(LongCommandTest, WithoutOneOfItsPiecesItIsRefused) {
   EXPECT_EQ(execute(2, body, kSystemService).status, CommandStatus::kMalformed);
 }
 
-TEST_F(LongCommandTest, PiecesThatDoNotFitTogetherAreRefused) {
+TEST_P(LongCommandTest, PiecesThatDoNotFitTogetherAreRefused) {
   const Bytes body = group(100, 1'000);
   const Bytes other = group(90, 1'000);
   EXPECT_EQ(send_piece(session_, 1, body, 0), CommandStatus::kOk);
@@ -129,7 +130,7 @@ TEST_F(LongCommandTest, PiecesThatDoNotFitTogetherAreRefused) {
     Bytes piece = system_body(head);
     piece.resize(piece.size() + bytes);
     const auto value = decide({{session_, 2, piece, kSystemService}});
-    return first_.answers[{value, 0}].status == CommandStatus::kMalformed;
+    return first_.answer(value).status == CommandStatus::kMalformed;
   };
   EXPECT_TRUE(refused({0, {}, 1'000, 512, 2}, 512)) << "beyond the end";
   EXPECT_TRUE(refused({0, {}, 1'000, 512, 1}, 512)) << "the last one is shorter";
@@ -141,7 +142,7 @@ TEST_F(LongCommandTest, PiecesThatDoNotFitTogetherAreRefused) {
       static_cast<std::uint8_t>(SystemCommand::kPiece), {}, kBodyBytesMax, 40'000, 0};
   Bytes first = system_body(all);
   first.resize(first.size() + 40'000);
-  EXPECT_EQ((first_.answers[{decide({{session_, 2, first, kSystemService}}), 0}].status),
+  EXPECT_EQ(first_.answer(decide({{session_, 2, first, kSystemService}})).status,
             CommandStatus::kTooLarge)
       << "more than all the room there is";
   EXPECT_TRUE(refused({0, {}, 1u << 20, 1u << 20, 0}, 40'000)) << "no segment holds such a piece";
@@ -149,7 +150,7 @@ TEST_F(LongCommandTest, PiecesThatDoNotFitTogetherAreRefused) {
   expect_same_state();
 }
 
-TEST_F(LongCommandTest, ForgottenWithItsSessionAndBelowTheFloor) {
+TEST_P(LongCommandTest, ForgottenWithItsSessionAndBelowTheFloor) {
   const Bytes body = group(100, 1'000);
   const std::uint64_t other = open();
   EXPECT_EQ(send_piece(other, 1, body, 0), CommandStatus::kOk);
@@ -174,7 +175,8 @@ TEST_F(LongCommandTest, ForgottenWithItsSessionAndBelowTheFloor) {
   expect_same_state();
 }
 
-TEST_F(LongCommandTest, WhoHasBegunFindsRoomAndOthersWait) {
+TEST_P(LongCommandTest, WhoHasBegunFindsRoomAndOthersWait) {
+  session_ = open(64, 64, false);
   // A quarter of 256 segments of 256 KiB: three bodies of 20 segments, not four.
   const Bytes body(20 * 6 * kPiece, std::byte{1});
   for (std::uint64_t sequence = 1; sequence <= 3; ++sequence) {
@@ -189,49 +191,36 @@ TEST_F(LongCommandTest, WhoHasBegunFindsRoomAndOthersWait) {
   expect_same_state();
 }
 
-TEST_F(LongCommandTest, ACopyOfTheStateHasWhatWasGathered) {
+TEST_P(LongCommandTest, ACopyOfTheStateHasWhatWasGathered) {
   const Bytes body = group(700, 1'000);
   for (std::uint32_t i = 0; i < pieces_of(body); i += 2) send_piece(session_, 1, body, i);
-  SessionTable& source = first_.worker().sessions();
-  SessionTable copy({.sessions_max = 2'048, .segment_bytes = 1u << 18, .segments_max = 256});
-  const auto install = [&](bool all) {
-    copy.segments().clear();
-    copy.before_segments_installed();
-    bool left_out = all;
-    for (std::uint32_t i = 0; i < source.segments().id_end(); ++i) {
-      const SegmentId id{i};
-      if (!source.segments().live(id)) continue;
-      if (!left_out && source.segments().header(id).key_class == kLongCommandClass) {
-        left_out = true;
-        continue;
-      }
-      const auto installed = copy.segments().install(source.segments().bytes(id));
-      EXPECT_TRUE(installed && copy.on_segment_installed(*installed).ok());
-    }
-    return copy.on_segments_installed().ok();
+  Replica third(0, options_);
+  ASSERT_TRUE(third.take_state_of(first_));
+  expect_same_state(first_, third);
+  const std::vector<TestCommand> all = in_pieces({session_, 1, body, kSystemService}, kPiece);
+  const auto execute_on_third = [&](const TestCommand& command) {
+    third.push(batch({command}, sequence_ + 1), value_id(sequence_ + 1), instance_ + 1);
+    third.poll();
+    return third.answer(decide({command})).status;
   };
-  EXPECT_FALSE(install(false)) << "a segment of the body is missing";
-  ASSERT_TRUE(install(true));
-  const auto classes = [](const SessionTable& table, bool anew) {
-    std::vector<ContentHash> hashes(SessionTable::key_classes());
-    anew ? table.recompute_hashes(hashes) : table.hashes(hashes);
-    return hashes;
-  };
-  EXPECT_EQ(classes(copy, false), classes(source, false));
-  EXPECT_EQ(classes(copy, true), classes(source, true));
   for (std::uint32_t i = 1; i < pieces_of(body); i += 2) {
-    const Bytes piece = piece_body(body, i);
-    PieceHead head;
-    std::memcpy(&head, piece.data(), sizeof head);
-    CommandHeader command{};
-    command.session = session_;
-    command.sequence = 1;
-    EXPECT_EQ(copy.add_piece(command, head, std::span{piece}.subspan(sizeof head), Instance{99}),
-              CommandStatus::kOk);
+    EXPECT_EQ(execute_on_third(all[i]), CommandStatus::kOk);
   }
-  Bytes gathered(body.size());
-  EXPECT_TRUE(copy.long_commands().gather(session_, 1, gathered));
-  EXPECT_EQ(gathered, body);
+  EXPECT_EQ(execute_on_third(all.back()), CommandStatus::kOk);
+  EXPECT_EQ(value_of("k699").size(), 1'000u);
+  expect_same_state(first_, third);
+}
+
+TEST_P(LongCommandTest, ABodyWithoutOneOfItsSegmentsIsNotComplete) {
+  send_piece(session_, 1, group(700, 1'000), 0);
+  const SegmentStore& source = first_.sessions().piece_segments();
+  ASSERT_GT(source.count(), 1u);
+  SessionDirectory copy(first_.sessions().options());
+  for (std::uint32_t i = 0; i < source.count(); ++i) {
+    EXPECT_TRUE(i == 0 || !copy.long_commands().complete());
+    ASSERT_TRUE(copy.restore_pieces(source.bytes(SegmentId{i})));
+  }
+  EXPECT_TRUE(copy.long_commands().complete());
 }
 
 }  // namespace

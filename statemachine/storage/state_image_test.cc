@@ -23,6 +23,7 @@ using consensus::NodeId;
 using Outcome = StateInstaller::Outcome;
 
 constexpr std::uint64_t kImageBytes = 64u << 20;
+constexpr ClassId kAnswerClass = class_id(1, 7);
 
 std::string put(const std::string& key, const std::string& value) {
   kv::KvRequest request;
@@ -42,26 +43,35 @@ std::string get(const std::string& key) {
   return body;
 }
 
-/// What a worker owns, without the worker.
+/// What an engine owns, without the engine.
 struct State {
   explicit State(std::uint32_t session_segments = 64)
-      : table({.sessions_max = 256, .segment_bytes = 1u << 18, .segments_max = session_segments}),
-        kv({.service = 1, .limit_bytes = 32u << 20}),
+      : kv({.service = 1, .limit_bytes = 32u << 20}),
         btree({.service = 2, .limit_bytes = 8u << 20}),
         services{nullptr, &kv, &btree},
-        parts{table, services} {}
+        engine({.sessions_max = 256, .segment_bytes = 1u << 18, .segments_max = session_segments},
+               services),
+        parts{engine, services} {}
 
   std::uint64_t open(std::uint64_t sequence) {
     std::uint64_t id = 0;
-    EXPECT_EQ(table.open({NodeId{7}, 1, sequence}, 16, 64, Instance{sequence}, id),
+    EXPECT_EQ(engine.sessions.open({NodeId{7}, 1, sequence}, {.reply_bytes = 64, .window = 16},
+                                   Instance{sequence}, id),
               CommandStatus::kOk);
     return id;
   }
+  Admission admit(std::uint64_t session, std::uint64_t sequence) {
+    return engine.sessions.admit(CommandHeader{.session = session, .sequence = sequence},
+                                 Instance{9});
+  }
+  void cache(std::uint64_t session, std::uint64_t sequence, const std::string& reply) {
+    const auto bytes = static_cast<std::uint32_t>(reply.size());
+    engine.answers.keep(kAnswerClass, {.session = session, .sequence = sequence, .bytes = bytes},
+                        reinterpret_cast<const std::byte*>(reply.data()));
+  }
   void execute(std::uint64_t session, std::uint64_t sequence, const std::string& reply) {
-    const auto admitted = table.admit(session, sequence, 0);
-    ASSERT_EQ(admitted.admission, SessionTable::Admission::kExecute);
-    table.record(admitted, CommandStatus::kOk, std::as_bytes(std::span{reply}), Instance{9});
-    table.end_batch();
+    ASSERT_EQ(admit(session, sequence), Admission::kExecute);
+    cache(session, sequence, reply);
   }
   void fill(int keys, const std::string& value = "value") {
     std::vector<std::string> bodies;
@@ -69,22 +79,21 @@ struct State {
     for (const std::string& body : bodies) harness.run(kv, body);
   }
   std::uint64_t hash(bool recomputed = true) {
-    std::uint64_t folded = 0;
+    std::uint64_t folded = engine.hash(recomputed);
     const auto fold = [&](const auto& source) {
       std::vector<ContentHash> classes(source.key_classes());
       recomputed ? source.recompute_hashes(classes) : source.hashes(classes);
       folded = fold_hashes(folded, classes);
     };
-    fold(table);
     fold(kv);
     fold(btree);
     return folded;
   }
 
-  SessionTable table;
   kv::KvService kv;
   btree::BtreeService btree;
   std::vector<Service*> services;
+  EngineState engine;
   StateParts parts;
   ServiceHarness harness{4'096};
 };
@@ -158,14 +167,13 @@ TEST_F(StateImageTest, T9SessionsComeWithTheirWindowsFloorsAndRepliesKept) {
   copy(source_);
   State target;
   ASSERT_EQ(install(target), Outcome::kInstalled);
-  EXPECT_EQ(target.table.opened_by({NodeId{7}, 1, 1}), session_);
-  const auto again = target.table.admit(session_, 3, 0, Instance{10});
-  EXPECT_EQ(again.admission, SessionTable::Admission::kRepeat);
-  EXPECT_EQ(std::string(reinterpret_cast<const char*>(again.reply.data()), again.reply.size()),
+  EXPECT_EQ(target.engine.sessions.opened_by({NodeId{7}, 1, 1}), session_);
+  EXPECT_EQ(target.admit(session_, 3), Admission::kRepeat);
+  const CachedAnswer* const again = target.engine.answers.find(kAnswerClass, session_, 3);
+  ASSERT_NE(again, nullptr);
+  EXPECT_EQ(std::string(reinterpret_cast<const char*>(again->reply().data()), again->bytes),
             "third");
-  EXPECT_EQ(target.table.admit(session_, 2, 0, Instance{10}).admission,
-            SessionTable::Admission::kStale)
-      << "the floor was raised to 3";
+  EXPECT_EQ(target.admit(session_, 2), Admission::kStale) << "the floor was raised to 3";
   // Ids of sessions opened later are the same on both.
   EXPECT_EQ(target.open(2), source_.open(2));
 }
@@ -250,7 +258,7 @@ TEST_F(StateImageTest, UnsoundSegmentLeavesEverythingEmpty) {
   while (outcome == Outcome::kWorking) outcome = installer.step(1u << 20);
   EXPECT_EQ(outcome, Outcome::kRefused);
   EXPECT_TRUE(installer.emptied());
-  EXPECT_EQ(target.table.count(), 0u);
+  EXPECT_EQ(target.engine.sessions.count(), 0u);
   EXPECT_EQ(target.kv.segments().count(), State{}.kv.segments().count());
   EXPECT_EQ(target.hash(), State{}.hash());
 }

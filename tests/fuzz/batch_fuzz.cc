@@ -1,5 +1,5 @@
 // Arbitrary bytes into the parsers of batches, packed ones too, and atomic groups: what they accept
-// lies within the input.
+// lies within the input. Then into engines, whose results must not depend on their workers.
 #include <array>
 #include <cstddef>
 #include <cstdint>
@@ -8,6 +8,7 @@
 #include "dataplane/result.h"
 #include "statemachine/batch.h"
 #include "statemachine/batch/packed_batch.h"
+#include "tests/fuzz/engine_input.h"
 
 using namespace annulus::statemachine;
 
@@ -38,5 +39,7 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   if (parse_atomic(bytes, parts, count)) {
     for (const AtomicCommand& part : std::span{parts}.first(count)) check_within(part.body, bytes);
   }
+  // Engines take milliseconds to make, so most inputs go to the parsers only.
+  if (size % 8 == 4) CHECK(EngineInput(bytes).replicas_agree());
   return 0;
 }

@@ -5,6 +5,7 @@
 #include <gtest/gtest.h>
 
 #include <algorithm>
+#include <array>
 #include <cstring>
 #include <deque>
 #include <map>
@@ -14,9 +15,9 @@
 #include "consensus/node.h"
 #include "dataplane/local/local_transport.h"
 #include "statemachine/client.h"
+#include "statemachine/execution/engine.h"
 #include "statemachine/kv/kv_codec.h"
 #include "statemachine/services/kv/kv.h"
-#include "statemachine/worker.h"
 #include "tests/lossy_transport.h"
 
 namespace annulus::statemachine {
@@ -32,42 +33,50 @@ inline constexpr Nanos kTurn = 10 * kMicrosecond;
 
 inline Endpoint endpoint_of(std::uint32_t i) { return {0x0a000001 + i, 4000}; }
 
+/// Of each replica, so that clients get one reply stream for a batch, and several.
+inline constexpr std::array<std::uint32_t, 2> kWorkers{1, 3};
+
 class PolledReplica {
  public:
   PolledReplica(std::uint16_t index, NodeId id, const consensus::Configuration& configuration,
-                dataplane::Transport& transport, bool client_server)
-      : kv_({.service = kKv, .limit_bytes = 64u << 20}) {
+                dataplane::Transport& transport, bool client_server, const SessionOptions& sessions)
+      : kv_({.service = kKv, .limit_bytes = 64u << 20}), replies_(1'024, kWorkers[index]) {
     consensus::LearnerNodeOptions network;
     network.identity = {kCluster, 0, id, 1};
     network.client_server = client_server;
     network_ = std::make_unique<consensus::LearnerNode>(
         network, configuration, transport,
         consensus::LearnerNode::Rings{deliveries_, replies_, proposals_});
-    WorkerOptions options;
+    EngineOptions options;
     options.node = id;
     options.epoch = 1;
-    options.sessions = {.sessions_max = 1'024, .segment_bytes = 1u << 20, .segments_max = 64};
+    options.sessions = sessions;
     options.replies.replica = index;
     options.replies.frame_bytes_max = transport.frame_bytes_max();
+    options.workers = kWorkers[index];
     options.session_idle = 30 * kSecond + index * kSecond;
-    worker_ = std::make_unique<Worker>(options, std::vector<Service*>{nullptr, &kv_},
-                                       Worker::Rings{deliveries_, replies_, proposals_});
+    engine_ = std::make_unique<Engine>(options, std::vector<Service*>{nullptr, &kv_},
+                                       Engine::Rings{deliveries_, replies_, proposals_});
+    other_workers_ = engine_->other_workers();
   }
   void poll(Nanos now) {
     if (stopped) return;
     network_->poll(now, 64);
-    worker_->poll(now, 64);
+    engine_->poll(now, 64);
+    for (dataplane::Stage* worker : other_workers_) worker->poll(now, 64);
   }
-  Worker& worker() { return *worker_; }
+  Engine& engine() { return *engine_; }
+  const SessionDirectory& sessions() { return engine_->state().engine.sessions; }
   bool stopped = false;
 
  private:
   kv::KvService kv_;
   dataplane::SpscRing<consensus::Delivery> deliveries_{1'024};
-  dataplane::SpscRing<consensus::ReplyFrame> replies_{1'024};
+  consensus::ReplyRings replies_;
   dataplane::SpscRing<consensus::Proposal> proposals_{4};
   std::unique_ptr<consensus::LearnerNode> network_;
-  std::unique_ptr<Worker> worker_;
+  std::unique_ptr<Engine> engine_;
+  std::vector<dataplane::Stage*> other_workers_;
 };
 
 struct Ended {
@@ -79,7 +88,8 @@ struct Ended {
 /// `client_server` is the test's parameter.
 class ClientTest : public testing::TestWithParam<bool>, public CompletionSink {
  protected:
-  ClientTest() {
+  explicit ClientTest(const SessionOptions& sessions = {
+                          .sessions_max = 1'024, .segment_bytes = 1u << 20, .segments_max = 64}) {
     configuration_.group = kGroup;
     std::vector<Endpoint> endpoints;
     for (std::uint32_t i = 0; i < 6; ++i) endpoints.push_back(endpoint_of(i));
@@ -100,12 +110,16 @@ class ClientTest : public testing::TestWithParam<bool>, public CompletionSink {
                                                                      switch_->transport(i)));
     }
     for (std::uint16_t i = 0; i < 2; ++i) {
-      replicas_.push_back(std::make_unique<PolledReplica>(i, NodeId{i + 4u}, configuration_,
-                                                          switch_->transport(i + 3u), GetParam()));
+      replicas_.push_back(std::make_unique<PolledReplica>(
+          i, NodeId{i + 4u}, configuration_, switch_->transport(i + 3u), GetParam(), sessions));
     }
     lossy_ = std::make_unique<LossyTransport>(switch_->transport(5), 5);
     options_.cluster = kCluster;
     options_.client_server = GetParam();
+    auto routing = std::make_shared<RoutingServices>();
+    routing->by_id.resize(kKv + 1);
+    routing->by_id[kKv] = std::make_unique<kv::KvService>(kv::KvOptions{kKv, 1u << 20});
+    options_.routing = std::move(routing);
     options_.retransmit_after = 2 * kMillisecond;
   }
   ~ClientTest() override {
@@ -185,9 +199,9 @@ class ClientTest : public testing::TestWithParam<bool>, public CompletionSink {
     StateHashes hashes[2];
     for (int i = 0; i < 1'000; ++i) turn();
     for (int i = 0; i < 2; ++i) {
-      const auto ticket = replicas_[i]->worker().ask_state_hashes();
+      const auto ticket = replicas_[i]->engine().ask_state_hashes();
       ASSERT_TRUE(
-          run_until([&] { return replicas_[i]->worker().state_hashes(ticket, hashes[i]); }));
+          run_until([&] { return replicas_[i]->engine().state_hashes(ticket, hashes[i]); }));
       EXPECT_EQ(hashes[i].kept, hashes[i].recomputed);
     }
     EXPECT_EQ(hashes[0].recomputed, hashes[1].recomputed);

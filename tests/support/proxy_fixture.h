@@ -14,8 +14,8 @@
 #include <vector>
 
 #include "proxy/proxy.h"
+#include "statemachine/execution/engine.h"
 #include "statemachine/services/kv/kv.h"
-#include "statemachine/worker.h"
 #include "tests/support/local_ring.h"
 
 namespace annulus::proxy {
@@ -41,28 +41,28 @@ class Replica {
     network_ = std::make_unique<consensus::LearnerNode>(
         network, ring.configuration, transport,
         consensus::LearnerNode::Rings{deliveries_, replies_, proposals_});
-    statemachine::WorkerOptions options;
+    statemachine::EngineOptions options;
     options.node = network.identity.node;
     options.epoch = 1;
     options.sessions = {.sessions_max = 1'024, .segment_bytes = 1u << 20, .segments_max = 64};
     options.replies.replica = static_cast<std::uint16_t>(index);
     options.replies.frame_bytes_max = transport.frame_bytes_max();
-    worker_ = std::make_unique<statemachine::Worker>(
+    engine_ = std::make_unique<statemachine::Engine>(
         options, std::vector<statemachine::Service*>{nullptr, &kv_},
-        statemachine::Worker::Rings{deliveries_, replies_, proposals_});
+        statemachine::Engine::Rings{deliveries_, replies_, proposals_});
   }
   void poll(Nanos now) {
     network_->poll(now, 64);
-    worker_->poll(now, 64);
+    engine_->poll(now, 64);
   }
 
  private:
   statemachine::kv::KvService kv_;
   dataplane::SpscRing<consensus::Delivery> deliveries_{1'024};
-  dataplane::SpscRing<consensus::ReplyFrame> replies_{1'024};
+  consensus::ReplyRings replies_{1'024};
   dataplane::SpscRing<consensus::Proposal> proposals_{4};
   std::unique_ptr<consensus::LearnerNode> network_;
-  std::unique_ptr<statemachine::Worker> worker_;
+  std::unique_ptr<statemachine::Engine> engine_;
 };
 
 /// A client's socket, never blocking.

@@ -1,0 +1,211 @@
+// An engine with its rings and services, which a test feeds and polls by hand, and the answers that
+// its clients got.
+#pragma once
+
+#include <map>
+#include <memory>
+#include <set>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "statemachine/execution/engine.h"
+#include "statemachine/service_harness.h"
+#include "tests/support/test_batches.h"
+
+namespace annulus::statemachine {
+
+using consensus::DeliveryKind;
+
+/// By the sequence number of the value, and the command's index in it.
+using AnswerMap = std::map<std::pair<std::uint64_t, std::uint32_t>, Answer>;
+
+struct ReplicaOptions {
+  std::uint32_t reply_ring = 256;
+  std::uint32_t workers = 1;
+  std::string execution = "ranges";
+  Speculate speculate = Speculate::kNothing;
+  std::uint64_t limit_bytes = 64U << 20U;  // of the key-value service
+  std::uint32_t partitions = 1;
+  std::uint32_t session_segments = 256;  // of 256 KiB each
+  std::uint32_t batches_in_flight = 256;
+  std::uint32_t batches_per_balance = 2'048;
+};
+
+inline std::vector<Service*> borrow_services(const std::vector<std::unique_ptr<Service>>& owned) {
+  std::vector<Service*> services;
+  services.reserve(owned.size());
+  for (const auto& service : owned) services.push_back(service.get());
+  return services;
+}
+
+/// One number for the content of all services.
+inline std::uint64_t content_of(const std::vector<std::unique_ptr<Service>>& services) {
+  std::uint64_t folded = 0;
+  for (const auto& service : services) {
+    if (service == nullptr) continue;
+    std::vector<ContentHash> classes(service->key_classes());
+    service->recompute_hashes(classes);
+    folded = fold_hashes(folded, classes);
+  }
+  return folded;
+}
+
+class Replica {
+ public:
+  static constexpr std::uint32_t kValueBytesMax = 128U << 10U;
+
+  /// If `journal` is not null, it takes the place of the Journal.
+  explicit Replica(std::uint16_t index, const ReplicaOptions& wanted = {},
+                   std::unique_ptr<Service> journal = nullptr)
+      : services(make_test_services(wanted.limit_bytes)),
+        replies(wanted.reply_ring, wanted.workers) {
+    if (journal != nullptr) services[kJournal] = std::move(journal);
+    EngineOptions options;
+    options.node = NodeId{20U + index};
+    options.epoch = 1;
+    options.sessions = {
+        .sessions_max = 2'048, .segment_bytes = 1U << 18U, .segments_max = wanted.session_segments};
+    options.replies.replica = index;
+    options.limits.logs = false;
+    options.session_idle = kSecond;
+    options.state_bytes_per_turn = 256U << 10U;
+    options.workers = wanted.workers;
+    options.execution = wanted.execution;
+    options.speculate = wanted.speculate;
+    options.batches_in_flight = wanted.batches_in_flight;
+    options.batches_per_balance = wanted.batches_per_balance;
+    options.partitions = wanted.partitions;
+    options.starts.assign(services.size(), equal_partitions(kv::kKeyClasses, wanted.partitions));
+    engine_ = std::make_unique<Engine>(options, borrow_services(services),
+                                       Engine::Rings{deliveries, replies, proposals, &exchange});
+    workers = engine_->other_workers();
+    workers.insert(workers.begin(), engine_.get());
+  }
+  /// What is left in the rings refers to memory of the engine.
+  ~Replica() {
+    while (replies.front() != nullptr) replies.pop();
+    while (proposals.front() != nullptr) proposals.pop();
+  }
+  Replica(const Replica&) = delete;
+  Replica& operator=(const Replica&) = delete;
+
+  void push(const Bytes& bytes, const consensus::ValueId& id, std::uint64_t instance,
+            DeliveryKind kind = DeliveryKind::kDecided) {
+    dataplane::Slice slice = pool_.allocate();
+    CHECK(slice && bytes.size() <= slice.size());
+    std::copy(bytes.begin(), bytes.end(), slice.mutable_data());
+    slice.truncate(static_cast<std::uint32_t>(bytes.size()));
+    const consensus::Value value{id, dataplane::hash_bytes(bytes), consensus::kAllPartitions,
+                                 slice.size()};
+    CHECK(deliveries.push({kind, Instance{instance}, value, std::move(slice), 0}));
+  }
+
+  /// Polls all workers that are not stalled until none has anything to do.
+  void poll(Nanos now = 0) {
+    for (int quiet_rounds = 0; quiet_rounds < 3;) {
+      std::uint32_t work = 0;
+      for (std::size_t i = 0; i < workers.size(); ++i) {
+        if (!stalled.contains(i)) work += workers[i]->poll(now, 8).work;
+      }
+      quiet_rounds = take_replies() || work != 0 ? 0 : quiet_rounds + 1;
+    }
+  }
+
+  /// Returns false if there were none.
+  bool take_replies() {
+    const bool any = replies.front() != nullptr;
+    for (const consensus::ReplyFrame* frame; (frame = replies.front()) != nullptr; replies.pop()) {
+      const consensus::Reply& message = frame->message;
+      const StreamName name{message.value.sequence, message.content_hash};
+      if (message.fragment.count == 1) {
+        take_stream(message, kv::text(frame->payload.bytes()));
+      } else if ((partial_[name] += kv::text(frame->payload.bytes())).size() == message.bytes) {
+        take_stream(message, partial_.extract(name).mapped());
+      }
+    }
+    return any;
+  }
+
+  StateHashes hashes() {
+    const auto ticket = engine_->ask_state_hashes();
+    poll();
+    StateHashes hashes;
+    CHECK(engine_->state_hashes(ticket, hashes));
+    return hashes;
+  }
+
+  /// Has the engine begin a copy of its state, behind what has been pushed through `instance`.
+  void ask_for_copy(std::uint64_t instance) {
+    exchange.image() = {};
+    exchange.pass(consensus::StateExchange::Phase::kCopying);
+    CHECK(deliveries.push({DeliveryKind::kCopyState, Instance{instance}}));
+  }
+  /// Installs the copy that `source` has made. Returns false if it is refused.
+  bool install_copy_of(Replica& source) {
+    using Phase = consensus::StateExchange::Phase;
+    CHECK(source.exchange.phase() == Phase::kCopied);
+    const consensus::StateImage image = exchange.image() = source.exchange.image();
+    std::memcpy(exchange.memory().data(), source.exchange.memory().data(), image.bytes);
+    exchange.pass(Phase::kInstalling);
+    CHECK(deliveries.push({DeliveryKind::kInstallState, image.instance}));
+    poll();
+    return exchange.phase() == Phase::kInstalled;
+  }
+  bool take_state_of(Replica& source) {
+    source.ask_for_copy(raw(source.engine().executed()));
+    source.poll();
+    return install_copy_of(source);
+  }
+
+  Engine& engine() { return *engine_; }
+  std::uint64_t count(WorkerCounter which) const { return engine_->counters()[which].get(); }
+  SessionDirectory& sessions() { return engine_->state().engine.sessions; }
+  kv::KvService& kv() { return static_cast<kv::KvService&>(*services[kKv]); }
+  bool has_answer(std::uint64_t value, std::uint32_t command = 0) const {
+    return answers.contains({value, command});
+  }
+  /// kOutcomeUnknown if there is none.
+  Answer answer(std::uint64_t value, std::uint32_t command = 0) const {
+    return has_answer(value, command) ? answers.at({value, command})
+                                      : Answer{CommandStatus::kOutcomeUnknown, ""};
+  }
+
+ private:
+  // It comes before the rings and the engine, which refer to its buffers.
+  dataplane::BufferPool pool_{512, kValueBytesMax};
+
+ public:
+  std::vector<std::unique_ptr<Service>> services;
+  dataplane::SpscRing<consensus::Delivery> deliveries{64};
+  consensus::ReplyRings replies;
+  dataplane::SpscRing<consensus::Proposal> proposals{8};
+  consensus::StateExchange exchange{256U << 20U};
+  std::vector<dataplane::Stage*> workers;  // The first is the engine.
+  std::set<std::size_t> stalled;           // workers that poll() leaves out
+
+  AnswerMap answers;
+  std::map<std::uint64_t, std::set<std::uint64_t>> names;  // of the reply streams, by value
+  consensus::PartitionMask answered_for{};                 // by the last answer
+
+ private:
+  using StreamName = std::pair<std::uint64_t, std::uint64_t>;
+
+  void take_stream(const consensus::Reply& message, const std::string& stream) {
+    names[message.value.sequence].insert(message.content_hash);
+    for (std::size_t at = 0; at < stream.size();) {
+      ReplyEntry entry;
+      std::memcpy(&entry, stream.data() + at, sizeof entry);
+      answers[{message.value.sequence, entry.command}] = {
+          static_cast<CommandStatus>(entry.status), stream.substr(at + sizeof entry, entry.bytes)};
+      answered_for =
+          consensus::unpack_run(entry.reserved != 0 ? entry.reserved : message.partitions());
+      at += sizeof entry + padded(entry.bytes);
+    }
+  }
+
+  std::map<StreamName, std::string> partial_;
+  std::unique_ptr<Engine> engine_;
+};
+
+}  // namespace annulus::statemachine
