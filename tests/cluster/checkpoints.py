@@ -125,9 +125,8 @@ def damage(annulus, path):
     assert code == 1 and not found["usable"], found
 
 
-def start_behind_old_commands(annulus, port):
-    """After FLUSHALL, replicas learn thousands of values that they cannot execute before the older
-    ones, which the same logs have yet to read. Logs so long that no checkpoint comes between."""
+def replay_long_log(annulus, port):
+    """The logs are so long that no checkpoint is written, and FLUSHALL is in their middle."""
     with tempfile.TemporaryDirectory() as directory:
         dev = Dev(annulus, directory, port, log_mb=256)
         try:
@@ -139,14 +138,14 @@ def start_behind_old_commands(annulus, port):
             dev.kill()
             dev = Dev(annulus, directory, port, log_mb=256)
             assert pipeline(port, [words(b"DBSIZE")], 7) == b":3000\r\n"
-            print("values that wait for old ones do not keep these from being read")
+            print("a long log is replayed in order")
         finally:
             dev.kill()
 
 
 def main():
     annulus, port = sys.argv[1], free_port()
-    start_behind_old_commands(annulus, port)
+    replay_long_log(annulus, port)
     with tempfile.TemporaryDirectory() as directory:
         dev = Dev(annulus, directory, port)
         try:

@@ -18,7 +18,7 @@ from contextlib import contextmanager
 from nodes import Nodes, perform
 from processes import free_port
 from servers import Connection, encode
-from telemetry import ask, counter, state
+from telemetry import ask, counter, gauge, state
 from waiting import eventually
 
 REPLICAS = ("replica1", "replica2")
@@ -71,6 +71,10 @@ class Checked(Nodes):
         snapshot = eventually(f"counters of {name}", lambda: ask(self.directory, name, "/json"))
         return counter(snapshot, "worker", figure)
 
+    def executed(self, name):
+        snapshot = eventually(f"gauges of {name}", lambda: ask(self.directory, name, "/json"))
+        return gauge(snapshot, "worker", "executed_instance")
+
 
 def starts(cluster):
     """The cluster is healthy before a proxy or any client exists."""
@@ -118,7 +122,7 @@ def slowed(process):
 
 
 def replay_fails_the_check(cluster):
-    """A restarted replica executes new commands while it replays old ones, and is not healthy."""
+    """A restarted replica is not healthy while it replays the log."""
     with Connection(cluster.listen, timeout=60) as client:
         for first in range(0, 600_000, 5_000):
             client.send(b"".join(b"INCR k%d\r\n" % (key % 50_000)
@@ -126,22 +130,22 @@ def replay_fails_the_check(cluster):
             for _ in range(5_000):
                 assert client.reply().startswith(b":")
     cluster.becomes(0)
+    logged = cluster.executed("replica2")
     cluster.kill("replica2")
     cluster.start("replica2")
-    cluster.said("replica2", "telemetry ")
     checks_with_backlog = 0
     with slowed(cluster.running["replica2"]):
-        eventually("the replay begins", lambda: cluster.worker("replica2", "old_commands"))
+        cluster.said("replica2", "telemetry ")
         while checks_with_backlog < 10:
             code, report, _ = cluster.check()
-            left = cluster.worker("replica2", "old_commands")
-            if left == 0:
+            left = logged - cluster.executed("replica2")
+            if left <= 0:
                 break
-            assert code != 0, f"--check passed with {left} commands to replay: {report}"
+            assert code != 0, f"--check passed with {left} instances to replay: {report}"
             checks_with_backlog += 1
     assert checks_with_backlog > 0, "the replay was over before the first check"
     assert cluster.run("wait", "--timeout", "100").returncode == 0
-    assert cluster.worker("replica2", "old_commands") == 0
+    assert cluster.executed("replica2") >= logged
 
 
 def wait_gates_a_restart(cluster):

@@ -114,12 +114,9 @@ def logs_have_passed_the_replica(cluster):
     cluster.restore("old", *ACCEPTORS, "replica1")
     cluster.run(*ACCEPTORS, "replica1", "proxy1")
     assert cluster.ask(*["INCR counter"] * 700)[-1] == "700"
-    for order_file in (True, False):
-        cluster.restore("new", "replica2")
-        if not order_file:
-            (cluster.directory / "replica2" / "replica.order").unlink()
-        cluster.refuses("replica2", FORKED)
-        cluster.serves_only("old")
+    cluster.restore("new", "replica2")
+    cluster.refuses("replica2", FORKED)
+    cluster.serves_only("old")
     cluster.stop()
 
 

@@ -32,8 +32,8 @@ foreach name, command : {
   'named_settings': [files('named_settings.py'), annulus],
   'process_log': [files('process_log.py'), annulus, dpdk.found() ? 'hub' : []],
   'own_namespace': [files('own_namespace.py'), annulus],
-  'ranges': [files('ranges.py'), annulus],
   'reads': [files('reads.py'), annulus],
+  'released_checkpoints': [files('released_checkpoints.py'), annulus],
   'released_log': [files('released_log.py'), annulus],
   'replica_disks': [files('replica_disks.py'), annulus],
   'replica_gone': [files('replica_gone.py'), annulus],
@@ -44,6 +44,7 @@ foreach name, command : {
   'state_transfer_udp': [files('state_transfer.py'), annulus, 'udp'],
   'tidied_config_disk': [files('tidied_config.py'), annulus, 'disk'],
   'tidied_config_memory': [files('tidied_config.py'), annulus, 'memory'],
+  'transfer_sources': [files('transfer_sources.py'), annulus],
   'workers': [files('workers.py'), annulus],
 } + (dpdk.found() ? {
   'dev_idle_memif': [files('dev_idle.py'), annulus, '--processes', '--transport', 'memif'],

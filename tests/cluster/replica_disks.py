@@ -39,7 +39,7 @@ def newest_head(path):
 
 
 def middle_segment(path):
-    """Where it begins: most segments are key classes, and none of these is empty here."""
+    """Where it begins. Most segments are those of the key-value store."""
     head = newest_head(path)
     entry = number(path, head + 64) * BLOCK + number(path, head + 28, 4) // 2 * 32
     return number(path, entry) * BLOCK
@@ -112,12 +112,12 @@ def all_disks_lost(cluster, port):
 
 
 def rot_is_written_over(cluster, port):
-    """Though the key class is as it was, and nothing is written that would fill the logs."""
+    """Though the segment is as it was, and nothing is written that would fill the logs."""
     path = f"{cluster.directory}/replica1/replica.state"
     cluster.kill("replica1")
     flip(path, middle_segment(path) + 100)
     cluster.start("replica1")
-    has_said(cluster, "replica1", "cannot be read back")
+    has_said(cluster, "replica1", "is damaged; the replica looks for an older checkpoint")
     eventually("a whole checkpoint",
                lambda: inspect(cluster.annulus, path)[1]["checkpoints"][0]["state"] == "whole")
     cluster.reports(lambda report, _: report["healthy"])

@@ -69,9 +69,8 @@ def kill_and_return(annulus, directory, pids, writers, log):
     def returned():
         found = snapshots(annulus, directory)
         return "replica1" in found and \
-            counter(found["replica1"], "state_receiver", "installed") == 1 and \
-            counter(found["replica1"], "worker", "fetched_by_range") == 1
-    wait_for("a directory installed, and all ranges after it", returned)
+            counter(found["replica1"], "state_receiver", "installed") == 1
+    wait_for("the state installed", returned)
     end = time.monotonic()
     time.sleep(0.5)
     print(f"{rate(writers, begin, middle):.0f} increments/s without replica1, "

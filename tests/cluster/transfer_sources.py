@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 """One of three replicas is killed, and comes back behind what the acceptors retain, with real
-processes over udp. It fetches ranges from both peers while clients write: also if one of these
-stands still, or dies. At last every write is read back from it alone.
+processes over udp. It fetches the state while clients write, also if its source stands still, dies
+or is told to stop. At last every write is read back from it alone.
 
-usage: ranges.py ANNULUS
+usage: transfer_sources.py ANNULUS
 """
 
 import signal
@@ -24,7 +24,7 @@ from servers import Connection, encode, free_port  # noqa: E402
 KEYS = 1_500  # of 32 kB
 WRITERS = 3
 RETAIN = 1_024  # instances that the acceptors keep
-CLASSES = 256  # of keys
+CHUNK_BYTES = 1_500  # at most, with the default MTU
 HOUR = 3_600
 PEERS = ("replica2", "replica3")
 OK = b"+OK\r\n"
@@ -62,15 +62,14 @@ class Cluster(Nodes):
                 return ask(self.directory, name, "/json")
         return counter(eventually(f"telemetry of {name}", look), stage, what)
 
-    def copies(self, name):
-        return self.count(name, "range_source", "copies")
+    def chunks_sent(self, name):
+        return self.count(name, "state_source", "chunks_sent")
 
-    def missing(self):
-        return self.count("replica1", "worker", "classes_missing")
+    def received(self, what):
+        return self.count("replica1", "state_receiver", what)
 
     def whole(self):
-        expect(self.count("replica1", "worker", "ranges_given_up"), 0)
-        return self.count("replica1", "worker", "fetched_by_range") > 0
+        return self.received("installed") > 0
 
     def agree(self, *peers):
         eventually("the replicas tell their states",
@@ -127,36 +126,21 @@ def leave_behind(cluster):
 
 
 def come_back(cluster, meanwhile):
-    """`meanwhile` is called once both peers have given ranges. It returns False if it came too
-    late, as it may on a busy machine: then all is done again."""
+    """`meanwhile` is called with the name of the source once that has begun to send. It returns
+    False if it came too late, as it may on a busy machine: then all is done again."""
     def attempt():
         leave_behind(cluster)
-        before = {name: cluster.copies(name) for name in PEERS}
+        before = {name: cluster.chunks_sent(name) for name in PEERS}
 
-        def both_gave():
-            return all(cluster.copies(name) > before[name] for name in PEERS)
+        def sources():
+            return [name for name in PEERS if cluster.chunks_sent(name) > before[name]]
         with writing(cluster):
             cluster.start("replica1")
-            eventually("ranges from both peers", lambda: both_gave() or cluster.whole())
-            in_time = both_gave() and meanwhile()
-            eventually("all ranges", cluster.whole)
-        fetched_once(cluster)
+            in_time = meanwhile(eventually("a peer sends its state", sources)[0])
+            eventually("the state is installed", cluster.whole)
+        expect(cluster.received("refused"), 0)
         return in_time
-    assert any(attempt() for _ in range(10)), "never in the middle of a fetch from both peers"
-
-
-def fetched_once(cluster):
-    asked, fetched, failed, size = (cluster.count("replica1", "range_fetcher", what)
-                                    for what in ("asked", "fetched", "failed", "bytes"))
-    left = cluster.count("replica1", "worker", "left_to_peers")
-    print(f"{fetched} ranges, {size >> 20} MiB; {failed} failed; {left} writes left to peers")
-    expect(asked, fetched + failed)
-    expect(cluster.missing(), 0)
-    expect(cluster.count("replica1", "worker", "ranges_lost"), 0)
-    # One that gets no core for long is left behind again, and rightly begins anew.
-    begun = cluster.count("replica1", "state_receiver", "installed")
-    assert begun <= 2, f"{begun} directories"
-    assert 1 <= size / (KEYS * len(value(0))) < 1.5 * begun, f"{size} bytes"
+    assert any(attempt() for _ in range(10)), "never in the middle of a transfer"
 
 
 def fill(cluster):
@@ -170,57 +154,49 @@ def fill(cluster):
     cluster.agree(*PEERS)
 
 
-def both_peers(cluster):
-    """Ranges come from both peers, and writes go on for those that are missing."""
-    def written_meanwhile():
-        eventually("all ranges", cluster.whole)
-        return cluster.count("replica1", "worker", "left_to_peers") > 0
+def under_load(cluster):
+    """Writes are answered during the transfer, and reach the replica that fetches."""
+    def written_meanwhile(_):
+        before = sum(cluster.rounds)
+        eventually("a round of writes", lambda: sum(cluster.rounds) > before + WRITERS)
+        return not cluster.whole()
     come_back(cluster, written_meanwhile)
     cluster.agree(*PEERS)
 
 
-def slow_peer(cluster):
-    """A peer that stands still most of the time does not hold the fetch up."""
-    def failed():
-        return cluster.count("replica1", "range_fetcher", "failed")
-
-    def stand_still():
-        """Until it is missed."""
-        before = failed()
-        with cluster.stopped("replica2"):
-            eventually("a range is asked for anew", lambda: failed() > before or cluster.whole())
-        return cluster.whole()
-
-    def stutter():
-        before = failed()
-        eventually("all ranges", stand_still)
-        return failed() > before
-    come_back(cluster, stutter)
+def stalled_source(cluster):
+    """A source that stands still does not hold the transfer up."""
+    def stand_still(source):
+        with cluster.stopped(source):
+            eventually("the state is installed", cluster.whole)
+        return cluster.received("changed_midway") > 0
+    come_back(cluster, stand_still)
     cluster.agree(*PEERS)
 
 
-def dying_peer(cluster):
-    """What a peer has given before it dies stays, and the other one gives the rest."""
-    def die():
-        eventually("a range is here", lambda: cluster.missing() < CLASSES)
-        with cluster.stopped("replica2"):
-            if cluster.missing() < CLASSES // 4:
+def dying_source(cluster):
+    """When the source dies, the other peer gives the state."""
+    def die(source):
+        with cluster.stopped(source):
+            if cluster.received("chunks") > KEYS * len(value(0)) // CHUNK_BYTES // 2:
                 return False
-            cluster.kill("replica2")
+            cluster.running[source].kill()
+        cluster.kill(source)
         return True
     come_back(cluster, die)
-    assert cluster.count("replica1", "range_fetcher", "failed") > 0
-    cluster.agree("replica3")
+    assert cluster.received("peers_changed") > 0
+    cluster.agree(*(name for name in PEERS if name in cluster.running))
 
 
-def stopping_peer(cluster):
+def stopping_source(cluster):
     """The last peer, told to stop, first gives the rest."""
+    source = next(cluster.running[name] for name in PEERS if name in cluster.running)
     leave_behind(cluster)
     cluster.start("replica1")
-    eventually("a range is here", lambda: cluster.count("replica1", "range_fetcher", "fetched") > 0)
-    cluster.running["replica3"].terminate()
-    eventually("all ranges", cluster.whole)
-    expect(cluster.running["replica3"].wait(timeout=70), 0)
+    eventually("a part is here", lambda: cluster.received("chunks") > 0)
+    source.terminate()
+    eventually("the state is installed", cluster.whole)
+    expect(source.wait(timeout=70), 0)
 
 
 def alone(cluster):
@@ -238,5 +214,5 @@ def alone(cluster):
 
 
 if __name__ == "__main__":
-    sys.exit(perform(Cluster(sys.argv[1]), fill, both_peers, slow_peer, dying_peer,
-                     stopping_peer, alone))
+    sys.exit(perform(Cluster(sys.argv[1]), fill, under_load, stalled_source, dying_source,
+                     stopping_source, alone))
