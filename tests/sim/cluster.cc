@@ -85,6 +85,7 @@ Cluster::Cluster(World& world, const ClusterPlan& plan, const LoadPlan& load, Rn
         lose_source(fault, asked, asking);
       }),
       members_(configuration_) {
+  add_copy_checker();
   add_acceptors();
   add_learners();
   add_clients(load);
@@ -226,15 +227,19 @@ void Cluster::start_learner(std::uint32_t learner, std::uint32_t node) {
       world_, machine.replica->engine, *machine.state, fork(0));
   world_.add_stage(machine.node.get(), node, machine.transport->index());
   world_.add_stage(machine.tap.get(), node, kNoEnd);
-  const auto add_worker = [&](dataplane::Stage& worker, const consensus::StateExchange* copies) {
-    machine.workers.push_back(
-        std::make_unique<WorkerTurns>(world_, worker, copies, fork(1 + machine.workers.size())));
+  const auto add_worker = [&](dataplane::Stage& worker, std::optional<WorkerTurns::Copies> copies) {
+    machine.workers.push_back(std::make_unique<WorkerTurns>(world_, worker, std::move(copies),
+                                                            fork(1 + machine.workers.size())));
     return world_.add_stage(machine.workers.back().get(), node, kNoEnd);
   };
-  const std::uint32_t first = add_worker(machine.replica->engine, machine.state.get());
+  const auto on_copied = [this, i](consensus::CopyMemory& copy) {
+    if (copies_) copies_->on_copied(plan_.learners[i], copy);
+  };
+  const std::uint32_t first =
+      add_worker(machine.replica->engine, WorkerTurns::Copies{*machine.state, on_copied});
   if (machine.incarnation == 1) executing_stages_.push_back(first);
   for (dataplane::Stage* worker : machine.replica->engine.other_workers()) {
-    add_worker(*worker, nullptr);
+    add_worker(*worker, std::nullopt);
   }
 }
 
@@ -271,6 +276,14 @@ statemachine::EngineOptions Cluster::engine_options(std::uint32_t learner,
   options.limits.configured_bytes = {0, plan_.limits.kv * quarters / 4,
                                      plan_.limits.btree * quarters / 4};
   return options;
+}
+
+/// Where the state is divided, a replica misses values of other partitions even before it drops
+/// their keys. So its early copies are not the result of any one order.
+void Cluster::add_copy_checker() {
+  if (plan_.divided()) return;
+  spare_ = std::make_unique<LoneReplica>(engine_options(0, 1), plan_, consensus::kAllPartitions);
+  copies_.emplace(spare_->replica->engine.state(), kStateBytesMax, world_.failure());
 }
 
 void Cluster::add_replica(std::uint32_t learner, LearnerMachine& machine) {

@@ -19,6 +19,7 @@
 #include "statemachine/services/btree/btree.h"
 #include "statemachine/services/kv/kv.h"
 #include "tests/sim/client.h"
+#include "tests/sim/copy_checker.h"
 #include "tests/sim/disk.h"
 #include "tests/sim/foreigner.h"
 #include "tests/sim/node_transport.h"
@@ -160,6 +161,22 @@ struct Replica {
   statemachine::kv::KvService kv;
   statemachine::btree::BtreeService btree;
   statemachine::Engine engine;
+};
+
+/// A replica outside the cluster, with one worker. It is given values or states directly.
+struct LoneReplica {
+  LoneReplica(const statemachine::EngineOptions& options, const ClusterPlan& plan,
+              consensus::PartitionMask partitions);
+  /// Returns when the value is executed, or passed over.
+  void execute(consensus::Instance instance, const ProtocolChecker::Chosen& chosen);
+
+  const bool divided;
+  dataplane::BufferPool pool;
+  DeliveryTap::Ring deliveries{2};
+  consensus::ReplyRings replies{2};
+  dataplane::SpscRing<consensus::Proposal> proposals{1};
+  consensus::StateExchange state{4'096};
+  std::optional<Replica> replica;
 };
 
 /// What a machine holds comes and goes with it, but for the platter.
@@ -313,6 +330,7 @@ class Cluster {
   };
   const Reference& reference(consensus::PartitionMask partitions);
   void check_sessions();
+  void add_copy_checker();
   void add_replica(std::uint32_t learner, LearnerMachine& machine);
   void add_clients(const LoadPlan& load);
   SimClientOptions client_options(std::uint32_t index, const LoadPlan& load);
@@ -344,6 +362,8 @@ class Cluster {
   std::map<consensus::PartitionMask, Reference> references_;
   std::map<std::uint64_t, std::uint32_t> client_of_epoch_;
   std::map<std::string, std::uint64_t> counted_;
+  std::unique_ptr<LoneReplica> spare_;  // for copies_
+  std::optional<CopyChecker> copies_;
   TransferWatch transfers_;
   std::unique_ptr<SimTransport> foreign_transport_;
   std::unique_ptr<Foreigner> foreigner_;

@@ -32,6 +32,33 @@ std::uint64_t displaced_entries(statemachine::SegmentStore& segments) {
 
 }  // namespace
 
+LoneReplica::LoneReplica(const statemachine::EngineOptions& options, const ClusterPlan& plan,
+                         PartitionMask partitions)
+    : divided(plan.divided()), pool(4, plan.value_bytes_max) {
+  statemachine::EngineOptions own = options;
+  own.replies.replica = kAbsentReplica;
+  own.session_idle = kSecond * 1'000'000;
+  own.workers = 1;
+  own.speculate = statemachine::Speculate::kNothing;
+  own.audit_period = 0;
+  state.partitions().assign({partitions});
+  replica.emplace(own, plan, Replica::Rings{deliveries, replies, proposals, &state});
+}
+
+void LoneReplica::execute(consensus::Instance instance, const ProtocolChecker::Chosen& chosen) {
+  if (divided && !intersects(chosen.value.mask, state.partitions().held().partitions)) return;
+  dataplane::Slice bytes = pool.allocate();
+  std::memcpy(bytes.mutable_data(), chosen.bytes.data(), chosen.bytes.size());
+  bytes.truncate(static_cast<std::uint32_t>(chosen.bytes.size()));
+  CHECK(deliveries.push(
+      {consensus::DeliveryKind::kDecided, instance, chosen.value, std::move(bytes), 0}));
+  while (replica->engine.executed() < instance) {
+    replica->engine.poll(0, 1);
+    // Where each replica of a partition answers, this one does, too.
+    while (replies.front() != nullptr) replies.pop();
+  }
+}
+
 bool Cluster::clients_done() const {
   const auto done = [](const auto& machine) { return machine.crashed || machine.client->done(); };
   return std::all_of(clients_.begin(), clients_.end(), done) &&
@@ -189,37 +216,16 @@ const Cluster::Reference& Cluster::reference(PartitionMask partitions) {
   const auto [known, fresh] = references_.try_emplace(partitions);
   Reference& result = known->second;
   if (!fresh) return result;
-  dataplane::BufferPool pool(4, plan_.value_bytes_max);
-  DeliveryTap::Ring deliveries(2);
-  consensus::ReplyRings replies(2);
-  dataplane::SpscRing<consensus::Proposal> proposals(1);
-  statemachine::EngineOptions options = engine_options(0, 1);
-  options.replies.replica = kAbsentReplica;
-  options.session_idle = kSecond * 1'000'000;
-  options.workers = 1;
-  options.speculate = statemachine::Speculate::kNothing;
-  options.audit_period = 0;
-  consensus::StateExchange state(4'096);
-  state.partitions().assign({partitions});
-  Replica replica(options, plan_, {deliveries, replies, proposals, &state});
+  LoneReplica lone(engine_options(0, 1), plan_, partitions);
+  Replica& replica = *lone.replica;
   const auto& order = checker_.order();
-  for (std::uint64_t i = 0; i < order.size(); ++i) {
-    const bool concerns = plan_.divided() || intersects(order[i].value.mask, partitions);
-    if (!order[i].known || !concerns) continue;
-    dataplane::Slice bytes = pool.allocate();
-    std::memcpy(bytes.mutable_data(), order[i].bytes.data(), order[i].bytes.size());
-    bytes.truncate(static_cast<std::uint32_t>(order[i].bytes.size()));
-    CHECK(deliveries.push({consensus::DeliveryKind::kDecided, consensus::Instance{i},
-                           order[i].value, std::move(bytes), 0}));
-    const bool is_executed =
-        !plan_.divided() || intersects(order[i].value.mask, state.partitions().held().partitions);
-    const consensus::Instance last{is_executed ? i : 0};
-    // Where each replica of a partition answers, this one does, too.
-    do {
-      replica.engine.poll(0, 1);
-      while (replies.front() != nullptr) replies.pop();
-    } while (deliveries.size() != 0 || replica.engine.executed() < last);
-    result.sessions.push_back(replica.engine.state().engine.sessions.count());
+  for (consensus::Instance instance{}; raw(instance) < order.size(); ++instance) {
+    const ProtocolChecker::Chosen& chosen = order[raw(instance)];
+    if (chosen.known && (plan_.divided() || intersects(chosen.value.mask, partitions))) {
+      lone.execute(instance, chosen);
+      result.sessions.push_back(replica.engine.state().engine.sessions.count());
+    }
+    if (copies_) copies_->compare(partitions, instance, replica.engine.state());
   }
   statemachine::StateHashes hashes;
   const std::uint64_t ticket = replica.engine.ask_state_hashes();
@@ -353,6 +359,7 @@ void Cluster::count(std::map<std::string, std::uint64_t>& counters) const {
   counters["history.refused_by_session"] = history_.refused_by_session;
   counters["history.refused_for_room"] = history_.refused_for_room;
   counters["history.conditions_failed"] = history_.conditions_failed;
+  counters["copies.compared"] = copies_ ? copies_->compared() : 0;
   counters["order.delivered"] = checker_.delivered();
   counters["order.ballots"] = checker_.ballots();
   counters["order.masked"] = checker_.masked_deliveries();

@@ -168,7 +168,7 @@ bool may_show(Defect defect, std::uint64_t seed) {
     case Defect::kInversesMisordered:
       return speculates_writes(plan);
     case Defect::kSpeculationCopied:
-      return speculates_writes(plan) && !plan.partitioned();
+      return speculates_writes(plan) && plan.checkpoints && !plan.divided();
     case Defect::kGrowthNotCharged:
       return plan.crowded && !plan.partitioned() && !plan.divided();
     case Defect::kLocalLimitUsed:

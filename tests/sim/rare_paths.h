@@ -86,6 +86,7 @@ constexpr RarePath kRarePaths[] = {
     {"member not settled yet was asked to vote", "node.drop_unsettled"},
     {"node started again with what its disk holds", "order.restarts"},
     {"state copied for another replica", "worker.states_copied"},
+    {"copy of a state compared with the order", "copies.compared"},
     {"state of another replica installed", "worker.states_installed"},
     {"state damaged on its way and refused", "state_receiver.refused"},
     {"piece of a state pulled again", "state_receiver.chunks_pulled_again"},

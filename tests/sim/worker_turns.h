@@ -4,6 +4,8 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
+#include <optional>
 
 #include "consensus/state_exchange.h"
 #include "dataplane/stage.h"
@@ -14,18 +16,23 @@ namespace annulus::sim {
 
 class WorkerTurns final : public dataplane::Stage {
  public:
-  /// `copies` is set for the first worker only. That one is slow while it copies the state, as with
-  /// a large one, so that a command which is wrongly executed in between shows in the copy.
-  WorkerTurns(World& world, dataplane::Stage& worker, const consensus::StateExchange* copies,
-              Rng rng);
+  /// What the first worker needs besides, because it also copies the state.
+  struct Copies {
+    consensus::StateExchange& exchange;
+    std::function<void(consensus::CopyMemory&)> on_copied;
+  };
+
+  WorkerTurns(World& world, dataplane::Stage& worker, std::optional<Copies> copies, Rng rng);
 
   dataplane::PollResult poll(Nanos now, std::uint32_t budget) override;
   const char* name() const override { return worker_.name(); }
 
  private:
+  dataplane::PollResult poll_first(Copies& copies, Nanos now, std::uint32_t budget);
+
   World& world_;
   dataplane::Stage& worker_;
-  const consensus::StateExchange* const copies_;
+  std::optional<Copies> copies_;
   Rng rng_;
   const Nanos busy_max_;
   Nanos busy_until_ = 0;
