@@ -118,6 +118,31 @@ TEST_P(ParallelizerTest, InUnevenTurnsItGivesSequentialResults) {
   }
 }
 
+// The oracle knows nothing of partitions, so one worker gives the expected results here.
+TEST_P(ParallelizerTest, WithADividedStateItGivesTheResultsOfOneWorker) {
+  const EngineOracle oracle(7, 6);
+  const auto run = [&oracle](ReplicaOptions options) {
+    options.partitions = 4;
+    Replica replica(0, options);
+    replica.exchange.partitions().assign({consensus::PartitionMask{0b0110}, 0});
+    const DivideState body{static_cast<std::uint8_t>(SystemCommand::kDivide), {}, 0b1010};
+    replica.push(plain_batch({{0, 1, system_body(body), kSystemService}}, 0), value_id(0), 0);
+    run_in_uneven_turns(oracle, replica, options.workers);
+    EXPECT_EQ(replica.count(WorkerCounter::kPartitionsHeld), 0b0110u);
+    EXPECT_EQ(raw(replica.engine().executed()), oracle.instances());
+    return std::pair{replica.hashes().recomputed, replica.answers};
+  };
+  const auto [hash, answers] = run({});
+  for (const ReplicaOptions& options : variants({2, 8})) {
+    const auto [its_hash, its_answers] = run(options);
+    for (const auto& [name, answer] : answers) {
+      ASSERT_TRUE(its_answers.contains(name));
+      ASSERT_EQ(its_answers.at(name), answer) << "value " << name.first << ", " << name.second;
+    }
+    EXPECT_EQ(its_hash, hash);
+  }
+}
+
 /// The calling thread is the first worker and the network stage. It has the state copied once.
 void run_on_threads(const EngineOracle& oracle, Replica& replica) {
   std::atomic<bool> stopped{false};

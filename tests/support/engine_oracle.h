@@ -228,6 +228,10 @@ class EngineOracle {
       order.last = order.first + static_cast<std::uint32_t>(below(2) * 60);
       return {.body = system_body(order), .service = kLedger};
     }
+    if (kind == 2 && below(3) == 0) {
+      const auto cursor = static_cast<std::int64_t>(below(kv::kKeyClasses) << 32U);
+      return {.body = to_bytes(kv::body_of({.op = kv::KvOp::kScan, .first = cursor, .last = 5}))};
+    }
     return kind < 6 ? draw_btree() : draw_kv();
   }
   TestCommand draw_any() {
