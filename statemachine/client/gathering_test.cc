@@ -5,6 +5,7 @@
 #include <optional>
 #include <string>
 
+#include "statemachine/conditional_group.h"
 #include "statemachine/services/kv/kv.h"
 #include "statemachine/services/kv/kv_bodies.h"
 
@@ -49,6 +50,31 @@ TEST_F(GatheringTest, PutsTogetherWhatWasReadAtOneInstance) {
   EXPECT_EQ(add(2, 9, 200), std::nullopt) << "the value was ordered twice";
   EXPECT_EQ(add(1, 5, 10), std::nullopt) << "that was before";
   EXPECT_EQ(add(1, 9, 30), 230);
+}
+
+TEST_F(GatheringTest, ConditionalGroupIsAnsweredByThePartitionThatHoldsItsKeys) {
+  const std::string read = kv::key_body(kv::KvOp::kRead, "key");
+  AtomicHead head{};
+  head.kind = static_cast<std::uint8_t>(SystemCommand::kAtomic);
+  head.count = 1;
+  make_conditional(head);
+  AtomicPart part{};
+  part.service = kKv;
+  part.bytes = static_cast<std::uint32_t>(read.size());
+  std::string group = kv::text(std::as_bytes(std::span{&head, 1})) +
+                      kv::text(std::as_bytes(std::span{&part, 1})) + read;
+  group.resize(padded(static_cast<std::uint32_t>(group.size())));
+
+  // To the other partition the condition is foreign, so it fails there.
+  std::vector<PartitionMap::Part> parts{{consensus::PartitionMask{1}, CommandStatus::kRefused, {}},
+                                        {consensus::PartitionMask{2}, CommandStatus::kRefused, {}}};
+  EXPECT_EQ(map_.merge(kSystemService, kv::bytes(group), parts).status, CommandStatus::kRefused);
+  PartitionMap::Part& home = parts.at(map_.place(kKv, kv::bytes(read)));
+  home.status = CommandStatus::kOk;
+  home.bytes.resize(sizeof(ReplyEntry));
+  const PartitionMap::Answer answer = map_.merge(kSystemService, kv::bytes(group), parts);
+  EXPECT_EQ(answer.status, CommandStatus::kOk);
+  EXPECT_EQ(answer.bytes.size(), sizeof(ReplyEntry));
 }
 
 }  // namespace

@@ -30,6 +30,12 @@ class GroupReader {
   std::span<const std::byte> rest_;
 };
 
+bool is_conditional_group(std::span<const std::byte> body) {
+  return body.size() >= sizeof(AtomicHead) &&
+         body[0] == static_cast<std::byte>(SystemCommand::kAtomic) &&
+         conditional(*reinterpret_cast<const AtomicHead*>(body.data()));
+}
+
 }  // namespace
 
 PartitionStarts equal_partitions(std::uint32_t key_classes, std::uint32_t partitions) {
@@ -135,6 +141,12 @@ PartitionMap::Answer PartitionMap::merge_one(std::uint8_t service, std::span<con
 
 PartitionMap::Answer PartitionMap::merge_group(std::span<const std::byte> body,
                                                std::span<const Part> parts) {
+  // A condition fails wherever its keys are not held, so only the group's own partition knows.
+  const std::uint32_t home = is_conditional_group(body) ? place_of_group(body) : kSeveral;
+  for (const Part& part : parts) {
+    if (home < kSeveral && (raw(part.partitions) >> home & 1U) != 0)
+      return {part.status, part.bytes};
+  }
   for (const Part& part : parts) {
     if (part.status != CommandStatus::kOk) return {part.status, {}};
   }
