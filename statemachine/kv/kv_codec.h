@@ -84,8 +84,7 @@ enum class KvOp : std::uint8_t {
                      // changed since, or ended, or nobody counted changes for a while (kWatch)
   kCompareAndRemove = 31,  // expected; nothing; kNotFound; differs: kRefused
   kCompareAndExpire = 32,  // expected, first, last; nothing; kNotFound; differs: kRefused
-  kCountExpiring = 33,     // no key; decode_integer(): how many entries end at some time. Fewer, as
-                           // long as its replica has not read back all of its state
+  kCountExpiring = 33,     // no key; decode_integer(): how many entries end at some time
   kStatus = 34,            // no key; KvStatus
   kSetOffset = 35,         // no key; first: the ordered clock minus calendar time, from now on;
                            // decode_integer(): the same. Entries keep the time that they have left
@@ -117,7 +116,7 @@ enum KvFlag : std::uint8_t {
 /// two fifths larger, so every key of a full store can be given one.
 constexpr std::int64_t with_headroom(std::int64_t limit) { return limit + limit / 5 * 2; }
 
-/// The reply of kStatus. The counts are too low while the replica is still reading its state back.
+/// The reply of kStatus.
 struct KvStatus {
   u64le used_bytes;   // of the fullest partition
   u64le limit_bytes;  // of each replica
