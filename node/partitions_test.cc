@@ -57,7 +57,7 @@ class Partitions : public ::testing::TestWithParam<std::uint32_t> {
     std::uint64_t sum = 0;
     for (const auto& group : cluster_->registry().groups()) {
       if (group.stage != "worker") continue;
-      sum += group.values[static_cast<std::size_t>(statemachine::EngineCounter::kDivisions)].get();
+      sum += group.values[static_cast<std::size_t>(statemachine::WorkerCounter::kDivisions)].get();
     }
     return sum;
   }

@@ -14,7 +14,6 @@
 #include "dataplane/core_map.h"
 #include "node/cluster.h"
 #include "statemachine/kv/kv_codec.h"
-#include "statemachine/session_segment.h"
 #include "tests/support/batch_client.h"
 
 namespace annulus::tools {
