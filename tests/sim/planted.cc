@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <cstdio>
 #include <cstring>
+#include <functional>
 #include <map>
 #include <string>
 #include <utility>
@@ -28,7 +29,7 @@ struct Found {
 constexpr Found kRecorded[] = {
     {Defect::kLearnerTakesLatestValue, 12},
     {Defect::kAcceptorVotesWithoutValue, 2},
-    {Defect::kAcceptorForgetsPromise, 16},
+    {Defect::kAcceptorForgetsPromise, 4},
     {Defect::kQuorumOneTooFew, 1},
     {Defect::kBallotNotUnique, 1},
     {Defect::kDecisionAcrossBallots, 1},
@@ -43,59 +44,59 @@ constexpr Found kRecorded[] = {
     {Defect::kCachedReplyOfNeighbour, 1},
     {Defect::kRepliesBySubstitute, 1},
     {Defect::kChecksumIgnored, 3},
-    {Defect::kHoleTakesCommand, 6},
-    {Defect::kPhase1TakesLowest, 12},
-    {Defect::kPhase1ForgetsOwn, 38},
+    {Defect::kHoleTakesCommand, 3},
+    {Defect::kPhase1TakesLowest, 17},
+    {Defect::kPhase1ForgetsOwn, 39},
     {Defect::kFragmentOfAnyValue, 20},
-    {Defect::kPulledTakenAsDecided, 7},
-    {Defect::kCommandOvertakes, 3},
-    {Defect::kStaleExecuted, 6},
+    {Defect::kPulledTakenAsDecided, 14},
+    {Defect::kCommandOvertakes, 4},
+    {Defect::kStaleExecuted, 1},
     {Defect::kExpiryIgnoresActivity, 4},
     {Defect::kReadAnsweredUnordered, 1},
-    {Defect::kReplyPartsMixed, 19},
+    {Defect::kReplyPartsMixed, 3},
     {Defect::kRefusalBelieved, 5},
     {Defect::kAmnesiacVotes, 1},
     {Defect::kProposesPastChange, 1},
-    {Defect::kOtherEpochVotes, 22},
+    {Defect::kOtherEpochVotes, 1},
     {Defect::kUnsettledVotes, 1},
     {Defect::kChangeKeepsBallot, 1},
     {Defect::kConfigurationNotKept, 3},
     {Defect::kTrailingOutrun, 96},
-    {Defect::kVoteBeforeWrite, 8},
+    {Defect::kVoteBeforeWrite, 2},
     {Defect::kPromiseNotKept, 1},
     {Defect::kLogChecksumIgnored, 21},
     {Defect::kLogCutAtDamage, 5},
     {Defect::kLaterWriteVouches, 1},
     {Defect::kDiskErrorIgnored, 1},
     {Defect::kDamageDenied, 55},
-    {Defect::kSessionsNotCopied, 6},
-    {Defect::kImageTorn, 64},
+    {Defect::kSessionsNotCopied, 3},
+    {Defect::kImageTorn, 3},
     {Defect::kImageOffByOne, 6},
     {Defect::kHalfImageInstalled, 6},
     {Defect::kWireVersionIgnored, 3},
     {Defect::kRemovedVotes, 5},
     {Defect::kHalfEnough, 5},
     {Defect::kCommandBeforePieces, 3},
-    {Defect::kLongCommandLeft, 111},
-    {Defect::kOwnerMovedEarly, 7},
+    {Defect::kLongCommandLeft, 20},
+    {Defect::kOwnerMovedEarly, 1},
     {Defect::kRunLeftOut, 1},
-    {Defect::kGraphEdgeForgotten, 1},
-    {Defect::kRendezvousNotAwaited, 9},
+    {Defect::kGraphEdgeForgotten, 10},
+    {Defect::kRendezvousNotAwaited, 8},
     {Defect::kRoomNotGivenBack, 1},
     {Defect::kMergedSegmentLeft, 10},
-    {Defect::kPackedRefusedIfBusy, 2},
-    {Defect::kFloorOfHighest, 35},
+    {Defect::kPackedRefusedIfBusy, 6},
+    {Defect::kFloorOfHighest, 62},
     {Defect::kIndexOfMinority, 349},
     {Defect::kIndexBeforeRead, 12},
     {Defect::kReadBeforeIndex, 6},
-    {Defect::kStaleForgetsSeen, 76},
-    {Defect::kMergeOfTwoInstances, 105},
-    {Defect::kRangeHeldTwice, 29},
-    {Defect::kRangeHeldByNobody, 29},
+    {Defect::kStaleForgetsSeen, 9},
+    {Defect::kMergeOfTwoInstances, 21},
+    {Defect::kRangeHeldTwice, 7},
+    {Defect::kRangeHeldByNobody, 7},
     {Defect::kOldAnswerDivided, 128},
     {Defect::kActivityOfOnePartition, 21},
     {Defect::kTrimNotKept, 3},
-    {Defect::kAheadOfLogsAccepted, 43},
+    {Defect::kAheadOfLogsAccepted, 51},
     {Defect::kOrderHashIgnored, 83},
     {Defect::kOrderHashNotLogged, 3},
     {Defect::kAnchorIgnored, 3},
@@ -105,9 +106,9 @@ constexpr Found kRecorded[] = {
     {Defect::kMeetingSkipped, 1},
     {Defect::kReplyBeforeDecision, 1},
     {Defect::kInverseMissed, 1},
-    {Defect::kInversesMisordered, 1},
-    {Defect::kSpeculationCopied, 1},
-    {Defect::kGrowthNotCharged, 1},
+    {Defect::kInversesMisordered, 12},
+    {Defect::kSpeculationCopied, 3},
+    {Defect::kGrowthNotCharged, 3},
 };
 
 void print(Defect defect, std::uint64_t seed, const std::string& how) {
@@ -149,11 +150,21 @@ bool find_neighbour(RunOptions& run, Defect defect, CleanRuns& clean, std::strin
   return false;
 }
 
+bool has_engine(const ClusterPlan& plan, const std::function<bool(const EnginePlan&)>& wanted) {
+  return std::ranges::any_of(std::span(plan.engines).first(plan.learners.size()), wanted);
+}
+
 bool speculates_writes(const ClusterPlan& plan) {
-  return std::any_of(plan.engines.begin(), plan.engines.begin() + plan.learners.size(),
-                     [](const EnginePlan& engine) {
-                       return engine.speculate == statemachine::Speculate::kEverything;
-                     });
+  return has_engine(plan, [](const EnginePlan& engine) {
+    return engine.speculate == statemachine::Speculate::kEverything;
+  });
+}
+
+/// In the papers' modes the first worker only schedules, so two others are needed for a race.
+bool schedules_by(const ClusterPlan& plan, const char* mode) {
+  return has_engine(plan, [mode](const EnginePlan& engine) {
+    return engine.execution == mode && engine.workers > 2;
+  });
 }
 
 /// Whether the seed's cluster uses the feature that the defect is in. No other is worth a run.
@@ -181,9 +192,16 @@ bool may_show(Defect defect, std::uint64_t seed) {
       return plan.durable;
     case Defect::kSessionsNotCopied:
     case Defect::kImageTorn:
+      return !plan.partitioned();
     case Defect::kImageOffByOne:
     case Defect::kHalfImageInstalled:
-      return !plan.partitioned();
+      return !plan.partitioned() && plan.learners.size() > 2;
+    case Defect::kGraphEdgeForgotten:
+      return schedules_by(plan, "graph");
+    case Defect::kRendezvousNotAwaited:
+      return schedules_by(plan, "bitmap");
+    case Defect::kStaleForgetsSeen:
+      return plan.stale_ppm != 0;
     case Defect::kCommandBeforePieces:
     case Defect::kLongCommandLeft:
       return plan.long_ppm != 0;
