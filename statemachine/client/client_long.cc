@@ -28,8 +28,9 @@ std::uint32_t pieces_of(std::uint32_t bytes, std::uint32_t piece_bytes) {
 
 /// As much as fits a value with nothing else in it, or less.
 std::uint32_t Client::Impl::piece_bytes() const {
-  constexpr std::uint32_t kHeads = sizeof(BatchHeader) + sizeof(CommandHeader) + sizeof(PieceHead);
-  return std::min((options_.value_bytes_max - kHeads) & ~7u, kPieceBytesMax);
+  constexpr std::uint32_t kPieceHeadsBytes =
+      sizeof(BatchHeader) + sizeof(CommandHeader) + sizeof(PieceHead);
+  return std::min((options_.value_bytes_max - kPieceHeadsBytes) & ~7u, kPieceBytesMax);
 }
 
 SubmitOutcome Client::Impl::submit_long(std::uint32_t index, std::uint8_t service,
