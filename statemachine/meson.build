@@ -179,6 +179,8 @@ unit_tests += {
   'owners': [files(
       'services/btree/btree_owners_test.cc',
       'services/kv/kv_owners_test.cc',
+    ), [statemachine]],
+  'kv_classes': [files(
       'services/kv/kv_parallel_test.cc',
       'services/kv/kv_watch_table_test.cc',
     ), [statemachine]],
