@@ -52,6 +52,17 @@ TEST_F(GatheringTest, PutsTogetherWhatWasReadAtOneInstance) {
   EXPECT_EQ(add(1, 9, 30), 230);
 }
 
+TEST_F(GatheringTest, PartThatIsTooShortForItsKeysIsMalformed) {
+  const std::string body = kv::items_body(kv::KvOp::kReadMany, {"key"});
+  const std::vector<std::byte> length_without_value{std::byte{9}, {}, {}, {}};
+  for (const std::vector<std::byte>& reply : {length_without_value, std::vector<std::byte>()}) {
+    const std::vector<PartitionMap::Part> parts{
+        {consensus::PartitionMask{1}, CommandStatus::kOk, reply},
+        {consensus::PartitionMask{2}, CommandStatus::kOk, reply}};
+    EXPECT_EQ(map_.merge(kKv, kv::bytes(body), parts).status, CommandStatus::kMalformed);
+  }
+}
+
 TEST_F(GatheringTest, ConditionalGroupIsAnsweredByThePartitionThatHoldsItsKeys) {
   const std::string read = kv::key_body(kv::KvOp::kRead, "key");
   AtomicHead head{};

@@ -57,9 +57,13 @@ void merge_reads(const KvCommand& command, const KeyClasses& held, ClassOf&& cla
         parts, [key_class](const PartAnswer& each) { return each.classes.has(key_class); });
     CHECK(part != parts.end());
     std::size_t& at = taken[static_cast<std::size_t>(part - parts.begin())];
+    // A client merges what it got from the network, which may answer fewer keys than it should.
+    const std::size_t left = part->bytes.size() - at;
     u32le bytes;
+    if (left < sizeof(bytes)) return replies.done(CommandStatus::kMalformed);
     std::memcpy(&bytes, part->bytes.data() + at, sizeof(bytes));
     const std::size_t size = sizeof(bytes) + (bytes == ReadManyReply::kAbsent ? 0 : bytes.get());
+    if (left < size) return replies.done(CommandStatus::kMalformed);
     if (used + size > room.size()) return replies.done(CommandStatus::kTooLarge);
     std::memcpy(room.data() + used, part->bytes.data() + at, size);
     at += size;
