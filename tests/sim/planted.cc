@@ -106,7 +106,7 @@ constexpr Found kRecorded[] = {
     {Defect::kMeetingSkipped, 1},
     {Defect::kReplyBeforeDecision, 1},
     {Defect::kInverseMissed, 1},
-    {Defect::kInversesMisordered, 12},
+    {Defect::kInversesMisordered, 14},
     {Defect::kSpeculationCopied, 3},
     {Defect::kGrowthNotCharged, 3},
 };
