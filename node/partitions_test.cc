@@ -11,8 +11,8 @@
 #include "node/cluster.h"
 #include "node/services.h"
 #include "statemachine/btree/btree_codec.h"
-#include "statemachine/kv/kv_codec.h"
 #include "statemachine/execution/engine.h"
+#include "statemachine/kv/kv_codec.h"
 
 namespace annulus::tools {
 namespace {
