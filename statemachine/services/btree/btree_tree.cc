@@ -23,7 +23,7 @@ std::uint32_t segments_max(std::uint64_t limit) {
 
 void prefetch_lines(const void* from, std::size_t bytes) {
   const auto* const at = static_cast<const std::byte*>(from);
-  for (std::size_t line = 0; line < bytes; line += 64) __builtin_prefetch(at + line, 1);
+  for (std::size_t line = 0; line < bytes; line += 64) dataplane::prefetch_to_write(at + line);
 }
 }  // namespace
 
@@ -50,8 +50,8 @@ void BtreeTree::seek_group(Cursor& cursor) const {
   BtreeSegment* const segment = cursor.segment;
   if (segment == nullptr) return;
   cursor.group = segment->group_of(cursor.key);
-  __builtin_prefetch(&segment->separators[cursor.group * 8]);
-  __builtin_prefetch(&segment->children[cursor.group * 8]);
+  dataplane::prefetch_to_read(&segment->separators[cursor.group * 8]);
+  dataplane::prefetch_to_read(&segment->children[cursor.group * 8]);
 }
 
 void BtreeTree::seek_leaf(Cursor& cursor) const {
@@ -215,7 +215,7 @@ std::uint64_t BtreeTree::count_in(const KeyClass& of, std::uint32_t index, std::
   for (; index < of.size; ++index) {
     const BtreeSegment& segment = this->segment(of, index);
     if (segment.first_key > last_key) break;
-    if (index + 4 < of.size) __builtin_prefetch(&this->segment(of, index + 4).first_key);
+    if (index + 4 < of.size) dataplane::prefetch_to_read(&this->segment(of, index + 4).first_key);
     if (first_key <= segment.first_key && segment.last_key <= last_key) {
       sum += segment.entry_count;
       continue;

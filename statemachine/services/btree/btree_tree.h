@@ -13,6 +13,7 @@
 #include <span>
 #include <vector>
 
+#include "dataplane/prefetch.h"
 #include "statemachine/segment.h"
 #include "statemachine/services/btree/btree_directory.h"
 #include "statemachine/services/btree/btree_segment.h"
@@ -142,7 +143,8 @@ bool BtreeTree::scan_segment(const BtreeSegment& segment, std::uint32_t leaf_ind
   for (; leaf_index < segment.leaf_count; ++leaf_index) {
     if (leaf_index + kAhead < segment.leaf_count) {
       const auto* ahead = reinterpret_cast<const std::byte*>(&segment.leaf(leaf_index + kAhead));
-      for (std::size_t line = 0; line < sizeof(Leaf); line += 64) __builtin_prefetch(ahead + line);
+      for (std::size_t line = 0; line < sizeof(Leaf); line += 64)
+        dataplane::prefetch_to_read(ahead + line);
     }
     const Leaf& leaf = segment.leaf(leaf_index);
     const std::uint32_t first = leaf.lower_bound(first_key);
@@ -167,7 +169,7 @@ void BtreeTree::scan(const Cursor& from, std::uint64_t last_key, Visit&& visit) 
   while (of != nullptr) {
     for (; index < of->size; ++index, leaf_index = 0) {
       const BtreeSegment& segment = this->segment(*of, index);
-      if (index + 1 < of->size) __builtin_prefetch(this->segment(*of, index + 1).children);
+      if (index + 1 < of->size) dataplane::prefetch_to_read(this->segment(*of, index + 1).children);
       if (!scan_segment(segment, leaf_index, from.key, last_key, visit)) return;
       if (segment.last_key >= last_key) return;
     }

@@ -84,9 +84,9 @@ void KvTable::prefetch_entry(const Probe& probe, std::uint32_t entry_bytes) cons
   const auto* entry = reinterpret_cast<const std::byte*>(
       probe.segment->entry(bucket.offset[std::countr_zero(mask)]));
   const auto* const end = entry + entry_bytes;
-  __builtin_prefetch(entry, 1);
+  dataplane::prefetch_to_write(entry);
   entry -= reinterpret_cast<std::uintptr_t>(entry) % 64;
-  while ((entry += 64) < end) __builtin_prefetch(entry, 1);
+  while ((entry += 64) < end) dataplane::prefetch_to_write(entry);
 }
 
 /// Writes what follows the key of an entry, and its hash. The pieces are written already.

@@ -21,6 +21,7 @@
 #include <span>
 #include <vector>
 
+#include "dataplane/prefetch.h"
 #include "statemachine/owned_service.h"
 #include "statemachine/segment.h"
 #include "statemachine/services/kv/kv_clock.h"
@@ -72,7 +73,8 @@ class KvTable {
   /// Brings in the bucket; then, once it is there, the entry's first line, or for a write as many
   /// lines as `entry_bytes` has.
   void prefetch_bucket(const Probe& probe) const {
-    if (probe.segment != nullptr) __builtin_prefetch(&probe.segment->buckets()[probe.home], 1);
+    if (probe.segment != nullptr)
+      dataplane::prefetch_to_write(&probe.segment->buckets()[probe.home]);
   }
   void prefetch_entry(const Probe& probe, std::uint32_t entry_bytes) const;
 
