@@ -12,6 +12,14 @@ constexpr int kCancellationCost = 4;
 constexpr std::uint32_t kPausedValues = 64;
 /// If only reads are speculated, none is expected after so many values with writes.
 constexpr std::uint32_t kValuesWithoutReadsMax = 64;
+/// With more commands than this in flight, they mostly wait for the workers and not for the order.
+/// Speculation would then only cost throughput, since it executes one command at a time.
+constexpr std::uint32_t kUndecidedCommandsMax = 256;
+
+std::uint32_t commands_in(const consensus::Delivery& delivery) {
+  if (delivery.bytes.size() < sizeof(BatchHeader)) return 0;
+  return reinterpret_cast<const BatchHeader*>(delivery.bytes.data())->count;
+}
 
 }  // namespace
 
@@ -23,9 +31,14 @@ ProposedValues::ProposedValues(Speculate speculate, std::uint32_t published_max)
   update_wanted();
 }
 
-/// With more values in flight than fit, the workers have enough decided ones to execute.
 void ProposedValues::add(consensus::Delivery&& delivery, Nanos now) {
   if (!wanted_.load(std::memory_order_relaxed) || values_.size() >= 2 * published_max_) return;
+  std::uint32_t commands = commands_in(delivery);
+  for (const consensus::Delivery& value : values_) commands += commands_in(value);
+  if (commands > kUndecidedCommandsMax) {
+    paused_for_values_ = kPausedValues;
+    return update_wanted();
+  }
   moved_at_ = now;
   values_.push_back(std::move(delivery));
 }
