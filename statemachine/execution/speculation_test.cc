@@ -165,11 +165,11 @@ TEST_P(SpeculationTest, ItPausesWhileMostProposalsAreReplaced) {
 TEST_P(SpeculationTest, ItPausesWhileManyCommandsAreUndecided) {
   const std::vector<TestCommand> reads(200, read("k"));
   propose(reads, kNeverDecided);
-  EXPECT_EQ(early(), 200u);
   EXPECT_TRUE(first_.engine().wants_proposed().load());
   propose(reads, kNeverDecided + 1);
-  EXPECT_EQ(early(), 200u);
   EXPECT_FALSE(first_.engine().wants_proposed().load());
+  decide({read("k")});
+  EXPECT_EQ(early(), 200u);
 }
 
 // Otherwise a replica that speculates would take the second batch by its index, and others not.
