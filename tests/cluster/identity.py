@@ -85,12 +85,12 @@ def other_release(nodes):
         client.bind(("127.0.0.1", 0))
         client.settimeout(20)
         # Magic, version and type are where every version has them.
-        client.sendto(struct.pack("<IBB", 0x554e4e41, 9, 1).ljust(200, b"\0"),
+        client.sendto(struct.pack("<IBB", 0x554e4e41, 99, 1).ljust(200, b"\0"),
                       ("127.0.0.1", nodes.ports["acceptor1"]))
         magic, version, kind = struct.unpack("<IBB", client.recv(2_000)[:6])
         assert (magic, kind) == (0x554e4e41, GREETING_ANSWER), (magic, version, kind)
         where = f"a process at 127.0.0.1:{client.getsockname()[1]}"
-    nodes.said("acceptor1", where, f"uses wire version 9, but this release uses {version}")
+    nodes.said("acceptor1", where, f"uses wire version 99, but this release uses {version}")
 
 
 def power_cut(nodes):

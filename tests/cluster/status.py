@@ -141,10 +141,10 @@ def other_release(cluster):
                 _, whom = stranger.recvfrom(2_000)
             except socket.timeout:
                 continue
-            stranger.sendto(struct.pack("<IBB", 0x554e4e41, 9, GREETING_ANSWER).ljust(200, b"\0"),
+            stranger.sendto(struct.pack("<IBB", 0x554e4e41, 99, GREETING_ANSWER).ljust(200, b"\0"),
                             whom)
         told = asks.communicate()[0]
-    assert re.search("replica2 uses wire version 9, but this release uses [0-9]", told), told
+    assert re.search("replica2 uses wire version 99, but this release uses [0-9]", told), told
 
 
 def main():
