@@ -28,7 +28,7 @@ constexpr std::size_t kBytesShown = 32;
 struct Run {
   const char* service;
   std::span<const Command> commands;
-  const Replies* replies;
+  const Replies* replies;  // null while the inverse of a single command is made
   std::uint32_t answered_before;
 };
 thread_local const Run* running = nullptr;
@@ -71,7 +71,7 @@ void name_command(Text& text, const Command& command) {
 void tell(std::string_view what) {
   if (running == nullptr) return;
   const Run& run = *running;
-  const std::size_t at = run.replies->count() - run.answered_before;
+  const std::size_t at = run.replies == nullptr ? 0 : run.replies->count() - run.answered_before;
   Text text;
   text << "\nerror: service '" << run.service << "' ";
   if (at < run.commands.size()) {
@@ -117,14 +117,23 @@ class Guard {
     return !skip_.empty() &&
            std::find(skip_.begin(), skip_.end(), command_name(command)) != skip_.end();
   }
+  /// Calls the service about a command without executing it, and names the command on a crash.
+  template <typename Call>
+  void about(const Command& command, Call call) const {
+    watched({name_.c_str(), {&command, 1}, nullptr, 0}, call);
+  }
 
  private:
   template <typename Execute>
   void watched(std::span<const Command> commands, Replies& replies, Execute execute) const {
-    const Run run{name_.c_str(), commands, &replies, replies.count()};
+    watched({name_.c_str(), commands, &replies, replies.count()},
+            [&] { execute(commands, replies); });
+  }
+  template <typename Call>
+  static void watched(const Run& run, Call call) {
     running = &run;
     try {
-      execute(commands, replies);
+      call();
     } catch (const std::exception& thrown) {
       end((Text() << "it threw: " << thrown.what()).text());
     } catch (...) {
@@ -270,7 +279,10 @@ class GuardedOwned final : public Guarded<statemachine::OwnedService> {
   /// A command that is skipped may crash the service here too, so it waits for its decision.
   bool make_inverse(std::uint32_t owner, const Command& command,
                     std::vector<std::byte>& inverse) override {
-    return !guard_.skipped(command) && service_->owned()->make_inverse(owner, command, inverse);
+    if (guard_.skipped(command)) return false;
+    bool made = false;
+    guard_.about(command, [&] { made = service_->owned()->make_inverse(owner, command, inverse); });
+    return made;
   }
   void apply_inverse(std::uint32_t owner, std::span<const std::byte> inverse) override {
     service_->owned()->apply_inverse(owner, inverse);

@@ -7,6 +7,7 @@
 #include <array>
 #include <csignal>
 
+#include "statemachine/owned_service.h"
 #include "statemachine/service_harness.h"
 #include "tests/support/fragile_service.h"
 #include "tests/support/tally_service.h"
@@ -47,6 +48,43 @@ TEST(GuardedServiceDeathTest, SaysWhichCommandEndedTheProcess) {
                 execute({FragileService::kGood, FragileService::kAborts})),
                "\\(abort\\) on command 81:2, .*skip = "
                "\\[\"81:2\"\\]");
+}
+
+/// Has no state, and throws while it prepares to undo a command.
+class ThrowingInverse final : public statemachine::OwnedService {
+ public:
+  const char* name() const override { return "fragile"; }
+  void footprint(std::span<const std::byte>, statemachine::Footprint&) const override {}
+  void execute(std::span<const Command>, Replies&) override {}
+  statemachine::SegmentStore& segments() override { return segments_; }
+  Status on_segments_installed() override { return {}; }
+  std::uint32_t key_classes() const override { return 1; }
+  void hashes(std::span<statemachine::ContentHash>) const override {}
+  void recompute_hashes(std::span<statemachine::ContentHash>) const override {}
+  void route(std::span<const Command>, std::span<statemachine::Route>) const override {}
+  void set_owners(std::uint32_t) override {}
+  void execute_owned(std::uint32_t, std::span<const Command>, Replies&) override {}
+  std::uint64_t room() const override { return 0; }
+  bool make_inverse(std::uint32_t, const Command&, std::vector<std::byte>&) override {
+    return std::string().at(1) == 0;
+  }
+
+ private:
+  statemachine::SegmentStore segments_{1, 4'096, 1};
+};
+
+TEST(GuardedServiceDeathTest, NamesAndSkipsACommandWhoseInverseCrashes) {
+  const auto make_inverse = [](const std::vector<std::string>& skip) {
+    CommandHeader header{};
+    header.session = 81;
+    header.sequence = 5;
+    std::vector<std::byte> inverse;
+    return guard_service(std::make_unique<ThrowingInverse>(), "fragile", skip)
+        ->owned()
+        ->make_inverse(0, {&header, {}}, inverse);
+  };
+  EXPECT_DEATH(make_inverse({}), "ended this process \\(it threw: .*\\) on command 81:5");
+  EXPECT_FALSE(make_inverse({"81:5"}));
 }
 
 TEST(GuardedService, RefusesWhatIsToBePassedOver) {
