@@ -300,7 +300,7 @@ void add_dev_command(CLI::App& app, int& status) {
   dev->add_option("--execution", arguments->execution, "How these workers share the commands")
       ->check(CLI::IsMember(statemachine::execution_mode_names()));
   dev->add_option("--recovery", arguments->recovery,
-                  "With disk: how a restarted replica recovers its state")
+                  "Has no effect: a restarted replica always loads its whole state first")
       ->check(CLI::IsMember(recovery_mode_names()));
   dev->add_option("--idle", arguments->idle,
                   "What cores do without work. With doze they sleep while no client uses the "
