@@ -101,7 +101,7 @@ void add_client_counters(dataplane::Registry& registry, const std::string& node,
 statemachine::ClientOptions client_options(const ClusterConfig& cluster, consensus::NodeId node,
                                            bool compress = false,
                                            const std::string& reads = "ordered");
-/// The same for a client that is no node, with the settings of its process.
+/// Returns the options for a client that is not a cluster member, from its process settings.
 statemachine::ClientOptions client_options(const ClusterConfig& cluster,
                                            const ProcessConfig& process);
 

@@ -22,7 +22,7 @@ struct Recipient {
   consensus::ValueId value;
   consensus::Endpoint to;
   consensus::Instance instance{};  // the replies are as of this one
-  bool stale = false;              // the client asked for a stale read, and is told the instance
+  bool stale = false;              // The reply to a stale read includes the instance.
   std::uint8_t partitions = 0;     // that the replica holds, by pack_run(); 0 if undivided
 };
 

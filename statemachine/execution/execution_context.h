@@ -36,8 +36,8 @@ struct ExecutionContext {
   const EngineOptions options;
   /// By id; null where there is none.
   const std::vector<Service*> services;
-  /// The same, but a service that other replicas hold is replaced by one that refuses everything.
-  /// It changes only while the workers are idle.
+  /// The services that execute commands, by id. A service that only other replicas hold is replaced
+  /// by one that refuses every command. The list changes only while the workers are idle.
   std::vector<Service*> executing;
   /// Workers touch only the cached answers of their classes.
   EngineState state;

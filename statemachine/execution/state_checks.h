@@ -23,7 +23,7 @@ class StateChecks {
   }
   /// Does what is due. Returns false if no delivery may be taken in this turn.
   bool resume(Nanos now);
-  /// The same before a decided value.
+  /// Runs the checks that are due before `instance`. Returns false if that instance has to wait.
   bool may_take(consensus::Instance instance, Nanos now);
   /// When resume() has to be called even if nothing arrives.
   Nanos deadline() const;

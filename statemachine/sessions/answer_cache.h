@@ -58,7 +58,8 @@ class AnswerCache {
       }
     }
   }
-  /// The same on all replicas at the same instance, whichever long answers each has dropped.
+  /// The hash is equal on all replicas at one instance, even if they dropped different long
+  /// answers.
   ContentHash hash() const;
 
  private:

@@ -142,7 +142,7 @@ void KvTable::sweep(Owner& owner, std::uint32_t class_index, std::uint32_t first
   }
 }
 
-/// The same within one segment. Whether there was anything to remove.
+/// Removes expired entries from one segment. Returns true if it removed any.
 bool KvTable::sweep(Owner& owner, std::uint32_t class_index, KvSegment& segment,
                     std::uint32_t first, std::uint32_t last) {
   const std::uint64_t now = clocks_[class_index].now;
