@@ -22,6 +22,7 @@
 #include "dataplane/hash.h"
 #include "dataplane/wire_int.h"
 #include "statemachine/batch.h"
+#include "statemachine/class_storage.h"
 #include "statemachine/owned_service.h"
 #include "statemachine/segment.h"
 #include "statemachine/service.h"
@@ -39,9 +40,12 @@ namespace annulus {
 
 using dataplane::hash_bytes;
 using statemachine::Access;
+using statemachine::ClassStorage;
+using statemachine::ClassSummary;
 using statemachine::Command;
 using statemachine::CommandStatus;
 using statemachine::ContentHash;
+using statemachine::EffectSink;
 using statemachine::Footprint;
 using statemachine::OwnedService;
 using statemachine::Replies;

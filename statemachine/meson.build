@@ -110,6 +110,7 @@ public_headers += {'statemachine': files(
   'batch.h',
   'blocking_client.h',
   'btree/btree_codec.h',
+  'class_storage.h',
   'client.h',
   'conditional_group.h',
   'copy_check.h',

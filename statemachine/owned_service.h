@@ -35,6 +35,7 @@ struct PartAnswer {
   std::span<const std::byte> bytes;
 };
 
+class ClassStorage;
 class OnDemandState;
 
 class OwnedService : public Service {
@@ -99,6 +100,9 @@ class OwnedService : public Service {
   /// Whether several can execute it, each for what it holds. merge() puts their answers together.
   /// Pure.
   virtual bool spreads(const Command& command) const { return divides(command); }
+
+  /// Not null if its key classes are stored and loaded one by one (class_storage.h).
+  virtual ClassStorage* class_storage() { return nullptr; }
 
   /// Itself, if earlier releases wrote its checkpoints one key class at a time (on_demand.h).
   virtual OnDemandState* on_demand() { return nullptr; }

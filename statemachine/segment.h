@@ -54,10 +54,23 @@ static_assert(sizeof(SegmentHeader) == 64);
 constexpr std::uint32_t kSegmentMagic = 0x47455341;  // "ASEG"
 constexpr std::uint16_t kSegmentVersion = 1;
 
+/// Copies segments as they were at one moment, while their service goes on changing them. The
+/// engine implements it. Any thread may call it.
+class SegmentCopier {
+ public:
+  /// Copies the segment, unless that has just been done, and calls SegmentStore::unprotect().
+  virtual void copy_now(SegmentId id) = 0;
+  /// Unprotects all its segments without copying them.
+  virtual void cancel() = 0;
+
+ protected:
+  ~SegmentCopier() = default;
+};
+
 /// The segments of one service: equal, page-aligned blocks in one reserved address range.
 ///
-/// Several cores may create and destroy at a time, and use the segments that are theirs. All else
-/// (install, clear, and walking over all) is for one core, while no other touches the store.
+/// Several cores may create, install and destroy at a time, and use the segments that are theirs.
+/// All else (clear, and walking over all) is for one core, while no other touches the store.
 class SegmentStore {
  public:
   /// Reserves address space for `count_max` segments of `segment_bytes` (a multiple of 4096);
@@ -78,6 +91,32 @@ class SegmentStore {
   std::optional<SegmentId> install(std::span<const std::byte> bytes);
   /// Removes all segments.
   void clear();
+  /// The segments of a key class that the caller owns. Other cores may work on other classes.
+  std::vector<SegmentId> segments_of(std::uint32_t key_class) const;
+
+  /// A service with a ClassStorage calls this before it changes a segment, so that a checkpoint
+  /// that is under way can copy it first. destroy() calls it itself, and a segment that was created
+  /// for the same command does not need it.
+  void before_change(SegmentId id) {
+    if (is_protected(id)) [[unlikely]] {
+      copiers_[static_cast<std::uint32_t>(id)]->copy_now(id);
+    }
+  }
+  /// Call this before destroying all segments of a class, to spare the work of copying them first.
+  void before_class_emptied(std::uint32_t key_class);
+
+  /// For the engine: the segment's owner has it copied before its next change.
+  void protect(SegmentId id, SegmentCopier& copier) {
+    copiers_[static_cast<std::uint32_t>(id)] = &copier;
+    protected_[static_cast<std::uint32_t>(id)].store(true, std::memory_order_relaxed);
+  }
+  void unprotect(SegmentId id) {
+    // Pairs with is_protected(): the copy is complete before the owner changes the segment.
+    protected_[static_cast<std::uint32_t>(id)].store(false, std::memory_order_release);
+  }
+  bool is_protected(SegmentId id) const {
+    return protected_[static_cast<std::uint32_t>(id)].load(std::memory_order_acquire);
+  }
 
   std::byte* at(SegmentId id) {
     return base_ + std::size_t{static_cast<std::uint32_t>(id)} * segment_bytes_;
@@ -105,6 +144,7 @@ class SegmentStore {
  private:
   std::optional<SegmentId> take();
   std::optional<std::uint32_t> take_freed();
+  void set_class(SegmentId id, std::uint32_t key_class);
 
   std::uint8_t service_;
   std::uint32_t segment_bytes_;
@@ -112,7 +152,12 @@ class SegmentStore {
   std::byte* mapped_;
   std::byte* base_;
   std::vector<std::uint8_t> live_;      // by id
-  std::vector<std::uint32_t> classes_;  // the same
+  std::vector<std::uint32_t> classes_;  // by id
+  // By id: the class plus one, or 0 for a free id. Only the owner of a class writes its number, so
+  // segments_of() needs no ordering.
+  std::vector<std::atomic<std::uint32_t>> class_tags_;
+  std::vector<std::atomic<bool>> protected_;  // by id
+  std::vector<SegmentCopier*> copiers_;       // by id, while it is protected
   // Ids that were given back: a stack, linked by `below_`. Its top is (number of changes << 32 |
   // id + 1), so that a top that went and came again is not taken for the one seen before.
   std::atomic<std::uint64_t> freed_{0};

@@ -19,6 +19,9 @@ SegmentStore::SegmentStore(std::uint8_t service, std::uint32_t segment_bytes,
       segment_bytes_(segment_bytes),
       live_(count_max, 0),
       classes_(count_max),
+      class_tags_(count_max),
+      protected_(count_max),
+      copiers_(count_max),
       below_(new std::atomic<std::uint32_t>[count_max]()) {
   CHECK(segment_bytes % 4096 == 0 && segment_bytes > 0 && count_max > 0);
   // One huge page more than needed, so that the first segment can start on a huge page.
@@ -69,14 +72,37 @@ std::optional<SegmentId> SegmentStore::create(std::uint32_t key_class) {
   fresh.version = kSegmentVersion;
   fresh.service = service_;
   fresh.key_class = key_class;
-  classes_[static_cast<std::uint32_t>(*id)] = key_class;
+  set_class(*id, key_class);
   fresh.used_bytes = static_cast<std::uint32_t>(sizeof(SegmentHeader));
   return id;
 }
 
+void SegmentStore::set_class(SegmentId id, std::uint32_t key_class) {
+  classes_[static_cast<std::uint32_t>(id)] = key_class;
+  class_tags_[static_cast<std::uint32_t>(id)].store(key_class + 1, std::memory_order_relaxed);
+}
+
+std::vector<SegmentId> SegmentStore::segments_of(std::uint32_t key_class) const {
+  std::vector<SegmentId> ids;
+  for (std::uint32_t id = 0, end = id_end(); id < end; ++id) {
+    if (class_tags_[id].load(std::memory_order_relaxed) == key_class + 1) {
+      ids.push_back(SegmentId{id});
+    }
+  }
+  return ids;
+}
+
+void SegmentStore::before_class_emptied(std::uint32_t key_class) {
+  for (const SegmentId id : segments_of(key_class)) {
+    if (is_protected(id)) copiers_[static_cast<std::uint32_t>(id)]->cancel();
+  }
+}
+
 void SegmentStore::destroy(SegmentId id) {
   CHECK(live(id));
+  before_change(id);
   const auto index = static_cast<std::uint32_t>(id);
+  class_tags_[index].store(0, std::memory_order_relaxed);
   live_[index] = 0;
   count_.fetch_sub(1, std::memory_order_relaxed);
   std::uint64_t top = freed_.load(std::memory_order_relaxed);
@@ -113,7 +139,7 @@ std::optional<SegmentId> SegmentStore::install(std::span<const std::byte> bytes)
   const std::optional<SegmentId> id = take();
   if (!id) return id;
   std::memcpy(at(*id), bytes.data(), bytes.size());
-  classes_[static_cast<std::uint32_t>(*id)] = header(*id).key_class;
+  set_class(*id, header(*id).key_class);
   return id;
 }
 

@@ -1,0 +1,71 @@
+// What an OwnedService implements so that each of its key classes is stored and loaded by itself. A
+// restarted replica then answers for a class as soon as that class is loaded, and checkpoints copy
+// one class at a time without a pause. A service without it is stored as one unit.
+//
+// A stored class is an image (a copy of its segments) and a tail (the writes since then). A write
+// whose route is one class is stored as it is, and is replayed with execute_owned(). So its outcome
+// may depend on nothing but its bytes and that class, and if it ends with kNoSpace or
+// kOtherPartition it must have changed nothing. Any other write is stored as its effects.
+//
+// The service must call SegmentStore::before_change() before it changes a segment that exists.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <span>
+#include <vector>
+
+#include "statemachine/owned_service.h"
+
+namespace annulus::statemachine {
+
+/// A key class at one moment, apart from its segments.
+struct ClassSummary {
+  /// By how much the class shrinks OwnedService::room().
+  std::uint64_t weight = 0;
+  /// As Service::hashes() gives it. A loaded class is checked against it.
+  ContentHash hash;
+  bool operator==(const ClassSummary&) const = default;
+};
+
+/// Receives the effects of a command.
+class EffectSink {
+ public:
+  /// Returns `bytes` of memory to describe one change of the class in. It is valid until the next
+  /// call.
+  virtual std::span<std::byte> add(std::uint32_t key_class, std::uint32_t bytes) = 0;
+
+ protected:
+  ~EffectSink() = default;
+};
+
+/// Every call concerns only the classes that it names. Other threads make calls for other classes
+/// at the same time, and execute commands on them. `owner` is as in OwnedService::execute_owned().
+class ClassStorage {
+ public:
+  virtual ~ClassStorage() = default;
+
+  /// If `extra` is not null, it also appends whatever the class holds outside its segments.
+  virtual ClassSummary summarize(std::uint32_t key_class, std::vector<std::byte>* extra) const = 0;
+
+  /// Makes the class consist of `segments` and `extra`, as they were copied earlier, perhaps on
+  /// another replica. Each segment has passed Service::on_segment_installed(), which must be safe
+  /// to call for several classes at a time. The class's previous segments have been destroyed, and
+  /// must not be read. With no segments and no extra, the class becomes as it was in a new service;
+  /// that is also the only call that follows a failure.
+  virtual Status load_class(std::uint32_t owner, std::uint32_t key_class,
+                            std::span<const SegmentId> segments,
+                            std::span<const std::byte> extra) = 0;
+
+  /// Is called right after a write whose route spans several classes was executed for `classes`,
+  /// with any outcome. It describes what the write may have changed in each of these classes, so
+  /// that apply_effect() can repeat the change without any other class.
+  virtual void record_effects(std::uint32_t owner, const Command& command, CommandStatus status,
+                              const KeyClasses& classes, EffectSink& effects) = 0;
+  /// Repeats one change, on the class as it was before that change. It ignores the memory limit.
+  /// Returns false if the bytes are malformed.
+  virtual bool apply_effect(std::uint32_t owner, std::uint32_t key_class,
+                            std::span<const std::byte> effect) = 0;
+};
+
+}  // namespace annulus::statemachine
