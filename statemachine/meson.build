@@ -97,6 +97,10 @@ statemachine_sources = {
     'storage/state_image.cc',
     'storage/state_parts.cc',
   ),
+  'storage_check': files(
+    'storage/segment_watch.cc',
+    'storage/storage_check.cc',
+  ),
 }
 statemachine_parts = []
 foreach name, sources : statemachine_sources
@@ -126,6 +130,7 @@ public_headers += {'statemachine': files(
   'state_hash.h',
   'state_machine.h',
   'state_stream.h',
+  'storage_check.h',
 )}
 
 unit_tests += {
@@ -150,6 +155,7 @@ unit_tests += {
       'sessions/long_commands_test.cc',
     ), [statemachine]],
   'parallel': [files('execution/parallelizer_test.cc'), [statemachine]],
+  'storage_check': [files('storage/storage_check_test.cc'), [statemachine]],
   'gathering': [files('client/gathering_test.cc'), [statemachine]],
   'statemachine': [files(
       'batch/batch_indexer_test.cc',

@@ -39,9 +39,9 @@ SUPPORTING = {
     "dataplane": "buffer clock counters frame local/local_transport result spsc_ring stage "
                  "transport wire_int",
     "node": "cluster config gate remote_cluster services",
-    "statemachine": "batch blocking_client client copy_check owned_service partition_map "
-                    "partitioned_client segment service_harness state_hash state_machine "
-                    "state_stream",
+    "statemachine": "batch blocking_client class_storage client copy_check owned_service "
+                    "partition_map partitioned_client segment service_harness state_hash "
+                    "state_machine state_stream storage_check",
 }
 BANNED = re.compile(r"\b(TODO|FIXME|XXX|HACK|for now|temporar(?:y|ily)|work in progress)\b", re.I)
 
