@@ -3,6 +3,7 @@ statemachine_sources = {
     'services/btree/btree.cc',
     'services/btree/btree_directory.cc',
     'services/btree/btree_segment.cc',
+    'services/btree/btree_storage.cc',
     'services/btree/btree_tree.cc',
   ),
   'client': files(
@@ -185,6 +186,7 @@ unit_tests += {
     ), [statemachine]],
   'owners': [files(
       'services/btree/btree_owners_test.cc',
+      'services/btree/btree_storage_test.cc',
       'services/kv/kv_owners_test.cc',
     ), [statemachine]],
   'kv_classes': [files(

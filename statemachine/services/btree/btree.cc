@@ -136,7 +136,9 @@ BtreeService::BtreeService(const BtreeOptions& options)
       reserved_(options.limit_bytes),
       limit_(options.limit_bytes),
       tree_(options.service, options.limit_bytes),
-      owners_(1) {
+      owners_(1),
+      storage_(tree_,
+               [this](std::uint32_t owner) -> BtreeTree::Owner& { return owners_[owner].part; }) {
   owners_[0].part.room = static_cast<std::int64_t>(limit_);
 }
 

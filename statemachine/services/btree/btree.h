@@ -10,6 +10,7 @@
 #include "statemachine/btree/btree_codec.h"
 #include "statemachine/execution/memory_limit.h"
 #include "statemachine/owned_service.h"
+#include "statemachine/services/btree/btree_storage.h"
 #include "statemachine/services/btree/btree_tree.h"
 
 namespace annulus::statemachine::btree {
@@ -45,6 +46,7 @@ class BtreeService final : public OwnedService, public MemoryLimit {
   bool hold(const KeyClasses& classes) override;
   bool spreads(const Command& command) const override;
   std::uint64_t room() const override;
+  ClassStorage* class_storage() override { return &storage_; }
   SegmentChanges changes() const;
 
   MemoryLimit* memory_limit() override { return this; }
@@ -98,6 +100,7 @@ class BtreeService final : public OwnedService, public MemoryLimit {
   KeyClasses held_;
   BtreeTree tree_;
   std::vector<Owner> owners_;
+  BtreeStorage storage_;
 };
 
 }  // namespace annulus::statemachine::btree

@@ -57,6 +57,7 @@ struct alignas(64) KeyClass {
   SegmentId only{};           // of a class with no block of places
   std::uint8_t order = 0;     // room for 2^order segments
   std::uint8_t steps = 0;     // of a search: size <= 2^steps
+  bool emptied = false;       // It had segments when it was last cleared.
 
   KeyClass() = default;
   KeyClass(const KeyClass&) = delete;

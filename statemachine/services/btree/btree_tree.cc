@@ -2,6 +2,8 @@
 
 #include <algorithm>
 #include <bit>
+#include <cstdio>
+#include <cstdlib>
 #include <string>
 
 #include "dataplane/defect.h"
@@ -20,6 +22,9 @@ constexpr std::uint32_t kMergeGranules = kSegmentGranules / 2;
 std::uint32_t segments_max(std::uint64_t limit) {
   return static_cast<std::uint32_t>(8 * limit / kSegmentBytes + 2 * kKeyClasses);
 }
+
+constexpr const char* kExceedsMemory =
+    "the B-tree holds more than this replica's memory_mb: raise that setting";
 
 void prefetch_lines(const void* from, std::size_t bytes) {
   const auto* const at = static_cast<const std::byte*>(from);
@@ -95,6 +100,8 @@ BtreeTree::Stored BtreeTree::store(Owner& owner, Cursor cursor, Bytes value) {
       cursor = locate(cursor.key);
       continue;
     }
+    // Splits change only this segment in place. Compactions and merges write new ones.
+    segments_.before_change(of.ids[cursor.index]);
     BtreeSegment& segment = *cursor.segment;
     Leaf& leaf = *cursor.leaf;
     if (!replaces && leaf.count == kLeafEntries) {
@@ -149,6 +156,7 @@ bool BtreeTree::remove(Owner& owner, const Cursor& cursor) {
   Leaf& leaf = *cursor.leaf;
   const std::uint32_t position = leaf.lower_bound(cursor.key);
   if (!leaf.holds(position, cursor.key)) return false;
+  segments_.before_change(of.ids[cursor.index]);
   const std::uint32_t weight = weight_of(leaf.sizes[position]);
   if (!DEFECT(kRoomNotGivenBack)) owner.room += weight;
   of.weight -= weight;
@@ -163,17 +171,19 @@ bool BtreeTree::remove(Owner& owner, const Cursor& cursor) {
 }
 
 void BtreeTree::clear(Owner& owner) {
-  owner.room += static_cast<std::int64_t>(weight());
-  segments_.clear();
-  forget();
+  for (std::uint32_t c = 0; c < kKeyClasses; ++c) clear(owner, c);
 }
 
 void BtreeTree::clear(Owner& owner, std::uint32_t key_class) {
   KeyClass& of = classes_[key_class];
-  owner.room += static_cast<std::int64_t>(of.weight);
-  for (std::uint32_t i = 0; i < of.size; ++i) segments_.destroy(of.ids[i]);
-  of.clear(places_);
-  used_[key_class / 64].fetch_and(~(std::uint64_t{1} << key_class % 64), std::memory_order_relaxed);
+  const std::span<const SegmentId> ids{of.ids, of.size};
+  // before_class_emptied() searches the whole store, so it is called only when it can help.
+  if (std::ranges::any_of(ids, [this](SegmentId id) { return segments_.is_protected(id); })) {
+    segments_.before_class_emptied(key_class);
+  }
+  for (const SegmentId id : ids) segments_.destroy(id);
+  of.emptied = !ids.empty();
+  forget(owner, of);
 }
 
 std::uint64_t BtreeTree::weight() const {
@@ -235,16 +245,22 @@ std::uint64_t BtreeTree::count_in(const KeyClass& of, std::uint32_t index, std::
 
 SegmentId BtreeTree::create(std::uint64_t first, std::uint64_t last) {
   const std::optional<SegmentId> id = segments_.create(class_of(first));
-  CHECK(id && "the limit bounds the segments: see segments_max()");
+  if (!id) {
+    // The limit bounds the segments (see segments_max()), but loading and replay ignore it.
+    std::fprintf(stderr, "error: %s, and start the replica again\n", kExceedsMemory);
+    std::quick_exit(1);  // other threads are still running
+  }
   at(*id).init(first, last);
   return *id;
 }
 
-void BtreeTree::forget() {
-  for (KeyClass& of : classes()) {
-    if (of.size != 0) of.clear(places_);
-  }
-  for (std::atomic<std::uint64_t>& word : used_) word.store(0, std::memory_order_relaxed);
+/// Drops what is kept beside the class's segments, without reading them.
+void BtreeTree::forget(Owner& owner, KeyClass& of) {
+  if (of.size == 0) return;
+  owner.room += static_cast<std::int64_t>(of.weight);
+  of.clear(places_);
+  const std::uint64_t bit = std::uint64_t{1} << number(of) % 64;
+  used_[number(of) / 64].fetch_and(~bit, std::memory_order_relaxed);
 }
 
 void BtreeTree::make_room(Owner& owner, const Cursor& cursor, std::uint32_t granules) {
@@ -317,42 +333,56 @@ bool BtreeTree::merge(KeyClass& of, std::uint32_t index) {
 }
 
 Status BtreeTree::rebuild() {
-  forget();
-  std::vector<SegmentId> found;
+  Owner unused;  // The caller derives the room from weight().
+  for (KeyClass& of : classes()) forget(unused, of);
+  std::vector<std::vector<SegmentId>> by_class(kKeyClasses);
   for (std::uint32_t i = 0; i < segments_.id_end(); ++i) {
     const SegmentId id{i};
-    if (!segments_.live(id)) continue;
-    if (!at(id).sound()) return Error{"B-tree segment " + std::to_string(i) + " is damaged"};
-    found.push_back(id);
+    if (segments_.live(id)) by_class[class_of(at(id).first_key)].push_back(id);
   }
-  std::sort(found.begin(), found.end(),
+  for (std::uint32_t c = 0; c < kKeyClasses; ++c) {
+    if (Status loaded = load(unused, c, by_class[c]); !loaded) return loaded;
+  }
+  return weight() > weight_max_ ? Error{kExceedsMemory} : Status();
+}
+
+Status BtreeTree::load(Owner& owner, std::uint32_t key_class, std::span<const SegmentId> ids) {
+  KeyClass& of = classes_[key_class];
+  forget(owner, of);
+  Status status = adopt_segments(of, ids);
+  owner.room -= static_cast<std::int64_t>(of.weight);
+  // Images date from different times, so their sum may exceed a limit that the state never did.
+  if (status && of.weight > weight_max_) status = Error{kExceedsMemory};
+  if (!status) forget(owner, of);
+  return status;
+}
+
+Status BtreeTree::adopt_segments(KeyClass& of, std::span<const SegmentId> ids) {
+  if (ids.empty()) return {};
+  const auto fault = [&](const char* what) {
+    return Error{"the B-tree segments of key class " + std::to_string(number(of)) + what};
+  };
+  constexpr const char* kGap = " overlap or leave a gap: some are missing or of another replica";
+  std::vector<SegmentId> sorted(ids.begin(), ids.end());
+  std::sort(sorted.begin(), sorted.end(),
             [this](SegmentId a, SegmentId b) { return at(a).first_key < at(b).first_key; });
   const BtreeSegment* before = nullptr;
-  const auto ends_class = [&before] {
-    return before == nullptr || before->last_key == class_last(before->common.key_class);
-  };
-  for (const SegmentId id : found) {
+  for (const SegmentId id : sorted) {
     const BtreeSegment& next = at(id);
-    KeyClass& of = classes_[next.common.key_class];
-    if (of.size == 0 ? next.first_key != class_first(number(of)) || !ends_class()
-                     : next.first_key != before->last_key + 1) {
-      return Error{"B-tree segments of key class " + std::to_string(number(of)) +
-                   " or the one before overlap or leave a gap: some are missing or of another "
-                   "replica"};
-    }
-    if (of.size == 0) {
+    if (!next.sound() || next.common.key_class != number(of)) return fault(" are damaged");
+    if (before == nullptr) {
+      if (next.first_key != class_first(number(of))) return fault(kGap);
       add_first_segment(of, id);
     } else {
+      if (before->last_key == kLastKey || next.first_key != before->last_key + 1) {
+        return fault(kGap);
+      }
       of.insert(places_, of.size, next.first_key, id);
     }
     adopt_entries(of, next);
     before = &next;
   }
-  if (!ends_class()) return Error{"the last B-tree segment of a key class is missing"};
-  if (weight() > weight_max_) {
-    return Error{"the B-tree holds more than this replica's memory_mb: raise that setting"};
-  }
-  return {};
+  return before->last_key == class_last(number(of)) ? Status() : fault(kGap);
 }
 
 void BtreeTree::adopt_entries(KeyClass& of, const BtreeSegment& segment) {

@@ -79,8 +79,9 @@ class BtreeTree {
   Stored store(Owner& owner, Cursor cursor, Bytes value);
   /// False if the key is absent.
   bool remove(Owner& owner, const Cursor& cursor);
-  /// Removes every key, or those of one class, while nobody else uses the tree.
+  /// Removes every key, while nobody else uses the tree.
   void clear(Owner& owner);
+  /// Removes the keys of one class.
   void clear(Owner& owner, std::uint32_t key_class);
 
   /// Calls `visit(segment, leaf, first, last)` for the runs of entries [first, last) with keys from
@@ -90,7 +91,12 @@ class BtreeTree {
   std::uint64_t count(const Cursor& from, std::uint64_t last_key) const;
 
   SegmentStore& segments() { return segments_; }
+  const KeyClass& key_class(std::uint32_t number) const { return classes_[number]; }
+  /// Checks all segments of the store, and rebuilds every class from them.
   Status rebuild();
+  /// Checks `ids`, and makes the class consist of them. It does not read the class's previous
+  /// segments, and touches no other class. After a failure the class has no keys.
+  Status load(Owner& owner, std::uint32_t key_class, std::span<const SegmentId> ids);
   void hashes(std::span<ContentHash> per_class) const;
   void recompute_hashes(std::span<ContentHash> per_class) const;
   ContentHash recompute_hash(std::uint32_t key_class) const;
@@ -109,6 +115,7 @@ class BtreeTree {
   /// The first class from `from` to `last` that has segments; null if none does.
   const KeyClass* next_used(std::uint32_t from, std::uint32_t last) const;
   void add_first_segment(KeyClass& of, SegmentId id);
+  Status adopt_segments(KeyClass& of, std::span<const SegmentId> ids);
   void adopt_entries(KeyClass& of, const BtreeSegment& segment);
   std::uint64_t count_in(const KeyClass& of, std::uint32_t index, std::uint64_t first_key,
                          std::uint64_t last_key) const;
@@ -124,7 +131,7 @@ class BtreeTree {
   void merge_around(Owner& owner, KeyClass& of, std::uint32_t index);
   bool merge(KeyClass& of, std::uint32_t index);
   SegmentId create(std::uint64_t first, std::uint64_t last);
-  void forget();
+  void forget(Owner& owner, KeyClass& of);
 
   const std::uint64_t weight_max_;
   SegmentStore segments_;
