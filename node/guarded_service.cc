@@ -10,6 +10,7 @@
 #include <string_view>
 
 #include "dataplane/hash.h"
+#include "statemachine/class_storage.h"
 #include "statemachine/copy_check.h"
 #include "statemachine/owned_service.h"
 
@@ -28,8 +29,10 @@ constexpr std::size_t kBytesShown = 32;
 struct Run {
   const char* service;
   std::span<const Command> commands;
-  const Replies* replies;  // null while the inverse of a single command is made
+  const Replies* replies;  // null during a call about a single command that does not execute it
   std::uint32_t answered_before;
+  const char* storage_call = nullptr;  // set during a call that concerns a class, not a command
+  std::uint32_t key_class = 0;
 };
 thread_local const Run* running = nullptr;
 
@@ -74,7 +77,10 @@ void tell(std::string_view what) {
   const std::size_t at = run.replies == nullptr ? 0 : run.replies->count() - run.answered_before;
   Text text;
   text << "\nerror: service '" << run.service << "' ";
-  if (at < run.commands.size()) {
+  if (run.storage_call != nullptr) {
+    text << "ended this process (" << what << ") in " << run.storage_call << " of key class ";
+    text.number(run.key_class) << "\n";
+  } else if (at < run.commands.size()) {
     const Command& command = run.commands[at];
     text << "ended this process (" << what << ") on command ";
     name_command(text, command);
@@ -121,6 +127,11 @@ class Guard {
   template <typename Call>
   void about(const Command& command, Call call) const {
     watched({name_.c_str(), {&command, 1}, nullptr, 0}, call);
+  }
+  /// Makes a call of the service's ClassStorage, and names it and the class on a crash.
+  template <typename Call>
+  void about_class(const char* storage_call, std::uint32_t key_class, Call call) const {
+    watched({name_.c_str(), {}, nullptr, 0, storage_call, key_class}, call);
   }
 
  private:
@@ -242,6 +253,51 @@ class Guarded : public Base {
   FirstCopy first_copy_;
 };
 
+/// Has no state of its own, so any number of threads may call it.
+class GuardedStorage final : public statemachine::ClassStorage {
+ public:
+  GuardedStorage(statemachine::OwnedService& service, const Guard& guard)
+      : service_(service), guard_(guard) {}
+
+  statemachine::ClassSummary summarize(std::uint32_t key_class,
+                                       std::vector<std::byte>* extra) const override {
+    statemachine::ClassSummary summary;
+    guard_.about_class("summarize()", key_class,
+                       [&] { summary = service_.class_storage()->summarize(key_class, extra); });
+    return summary;
+  }
+  Status load_class(std::uint32_t owner, std::uint32_t key_class,
+                    std::span<const statemachine::SegmentId> segments,
+                    std::span<const std::byte> extra) override {
+    Status status;
+    guard_.about_class("load_class()", key_class, [&] {
+      status = service_.class_storage()->load_class(owner, key_class, segments, extra);
+    });
+    return status;
+  }
+  /// A command that was skipped has changed nothing, and may crash the service here too.
+  void record_effects(std::uint32_t owner, const Command& command, CommandStatus status,
+                      const statemachine::KeyClasses& classes,
+                      statemachine::EffectSink& effects) override {
+    if (guard_.skipped(command)) return;
+    guard_.about(command, [&] {
+      service_.class_storage()->record_effects(owner, command, status, classes, effects);
+    });
+  }
+  bool apply_effect(std::uint32_t owner, std::uint32_t key_class,
+                    std::span<const std::byte> effect) override {
+    bool applied = false;
+    guard_.about_class("apply_effect()", key_class, [&] {
+      applied = service_.class_storage()->apply_effect(owner, key_class, effect);
+    });
+    return applied;
+  }
+
+ private:
+  statemachine::OwnedService& service_;
+  const Guard& guard_;
+};
+
 class GuardedOwned final : public Guarded<statemachine::OwnedService> {
  public:
   using Guarded::Guarded;
@@ -298,6 +354,12 @@ class GuardedOwned final : public Guarded<statemachine::OwnedService> {
   }
   std::uint64_t room() const override { return service_->owned()->room(); }
   statemachine::OnDemandState* on_demand() override { return service_->owned()->on_demand(); }
+  statemachine::ClassStorage* class_storage() override {
+    return service_->owned()->class_storage() == nullptr ? nullptr : &storage_;
+  }
+
+ private:
+  GuardedStorage storage_{*service_->owned(), guard_};
 };
 
 }  // namespace

@@ -7,8 +7,12 @@
 #include <array>
 #include <csignal>
 
+#include "statemachine/class_storage.h"
 #include "statemachine/owned_service.h"
 #include "statemachine/service_harness.h"
+#include "statemachine/services/btree/btree.h"
+#include "statemachine/services/btree/btree_command_stream.h"
+#include "statemachine/storage_check.h"
 #include "tests/support/fragile_service.h"
 #include "tests/support/tally_service.h"
 
@@ -51,7 +55,7 @@ TEST(GuardedServiceDeathTest, SaysWhichCommandEndedTheProcess) {
 }
 
 /// Has no state, and throws while it prepares to undo a command.
-class ThrowingInverse final : public statemachine::OwnedService {
+class ThrowingInverse : public statemachine::OwnedService {
  public:
   const char* name() const override { return "fragile"; }
   void footprint(std::span<const std::byte>, statemachine::Footprint&) const override {}
@@ -85,6 +89,61 @@ TEST(GuardedServiceDeathTest, NamesAndSkipsACommandWhoseInverseCrashes) {
   };
   EXPECT_DEATH(make_inverse({}), "ended this process \\(it threw: .*\\) on command 81:5");
   EXPECT_FALSE(make_inverse({"81:5"}));
+}
+
+/// Throws in every call of its ClassStorage.
+class ThrowingStorage final : public ThrowingInverse, public statemachine::ClassStorage {
+ public:
+  ClassStorage* class_storage() override { return this; }
+  statemachine::ClassSummary summarize(std::uint32_t, std::vector<std::byte>*) const override {
+    return {.weight = fail()};
+  }
+  Status load_class(std::uint32_t, std::uint32_t, std::span<const statemachine::SegmentId>,
+                    std::span<const std::byte>) override {
+    fail();
+    return {};
+  }
+  void record_effects(std::uint32_t, const Command&, CommandStatus, const statemachine::KeyClasses&,
+                      statemachine::EffectSink&) override {
+    fail();
+  }
+  bool apply_effect(std::uint32_t, std::uint32_t, std::span<const std::byte>) override {
+    return fail();
+  }
+
+ private:
+  static bool fail() { return std::string().at(1) == 0; }
+};
+
+TEST(GuardedServiceDeathTest, NamesTheStorageCallThatCrashes) {
+  struct Sink final : statemachine::EffectSink {
+    std::span<std::byte> add(std::uint32_t, std::uint32_t) override { return {}; }
+  } sink;
+  const auto service = guard_service(std::make_unique<ThrowingStorage>(), "fragile", {"81:6"});
+  statemachine::ClassStorage& storage = *service->owned()->class_storage();
+  EXPECT_DEATH(storage.summarize(3, nullptr), "it threw: .* in summarize\\(\\) of key class 3");
+  EXPECT_DEATH((void)storage.load_class(0, 4, {}, {}), "in load_class\\(\\) of key class 4");
+  EXPECT_DEATH(storage.apply_effect(0, 5, {}), "in apply_effect\\(\\) of key class 5");
+  CommandHeader header{};
+  header.session = 81;
+  header.sequence = 5;
+  EXPECT_DEATH(storage.record_effects(0, {&header, {}}, CommandStatus::kOk, {}, sink),
+               "on command 81:5");
+  header.sequence = 6;  // This command is skipped, so the service does not see it.
+  storage.record_effects(0, {&header, {}}, CommandStatus::kRefused, {}, sink);
+}
+
+TEST(GuardedService, HasAClassStorageExactlyIfItsServiceHas) {
+  namespace btree = statemachine::btree;
+  const auto plain = guard_service(std::make_unique<ThrowingInverse>(), "fragile", {});
+  EXPECT_EQ(plain->owned()->class_storage(), nullptr);
+  const auto make = [] {
+    const btree::BtreeOptions options{.limit_bytes = 1u << 20};
+    return guard_service(std::make_unique<btree::BtreeService>(options), "btree", {});
+  };
+  std::vector<std::string> bodies = btree::Stream(1).next(300);
+  bodies[200] = btree::body_of({.op = btree::BtreeOp::kClear});
+  EXPECT_EQ(statemachine::storage_fault(make, bodies, {.loads = 1}), "");
 }
 
 TEST(GuardedService, RefusesWhatIsToBePassedOver) {
