@@ -22,6 +22,7 @@ statemachine_sources = {
   ),
   'kv': files(
     'services/kv/kv.cc',
+    'services/kv/kv_class_storage.cc',
     'services/kv/kv_command.cc',
     'services/kv/kv_decimal.cc',
     'services/kv/kv_directory.cc',

@@ -53,7 +53,7 @@ bool for_each_key(const KvTable& table, const KvCommand& command, Visit&& visit)
   // stamp of its class, and may drop any other key of it.
   std::uint64_t near = 0;
   if (command.op == KvOp::kVersions || command.op == KvOp::kUnchanged) {
-    near = ~std::uint64_t{0} >> KvClock::kCountBits;
+    near = ~std::uint64_t{0} >> kSharedCountBits;
   }
   if (command.op == KvOp::kWatchKeys) near = kWithinClass;
   for_each_key(table, command, [&](std::uint64_t hash) {

@@ -11,6 +11,7 @@
 #include "statemachine/execution/memory_limit.h"
 #include "statemachine/on_demand.h"
 #include "statemachine/owned_service.h"
+#include "statemachine/services/kv/kv_class_storage.h"
 #include "statemachine/services/kv/kv_executor.h"
 #include "statemachine/services/kv/kv_table.h"
 
@@ -54,6 +55,7 @@ class KvService final : public OwnedService, public OnDemandState, public Memory
   std::uint64_t room() const override {
     return static_cast<std::uint64_t>(std::max<std::int64_t>(local_limit() - total_weight(), 0));
   }
+  ClassStorage* class_storage() override { return &class_storage_; }
   SegmentChanges changes() const;
 
   MemoryLimit* memory_limit() override { return this; }
@@ -86,6 +88,10 @@ class KvService final : public OwnedService, public OnDemandState, public Memory
   SegmentStore& segments() override { return table_.segments(); }
   Status on_segment_installed(SegmentId id) override { return table_.check(id); }
   Status on_segments_installed() override;
+  Status before_segments_copied() override {
+    table_.complete_clock_segment();
+    return {};
+  }
   std::uint32_t key_classes() const override { return kKeyClasses; }
   void hashes(std::span<ContentHash> per_class) const override { table_.hashes(per_class); }
   void recompute_hashes(std::span<ContentHash> per_class) const override {
@@ -104,6 +110,7 @@ class KvService final : public OwnedService, public OnDemandState, public Memory
   KvTable table_;
   KeyClasses held_;
   std::vector<std::unique_ptr<KvExecutor>> owners_;
+  KvClassStorage class_storage_{table_, held_, owners_};
 };
 
 }  // namespace annulus::statemachine::kv

@@ -215,7 +215,7 @@ void KvExecutor::run(const KvCommand& command, const KvTable::Probe& probe, Repl
     case KvOp::kUnchanged:
       return unchanged(command, replies);
     case KvOp::kClear:
-      table_.clear(owner_);
+      table_.clear(owner_, clock_classes());
       return replies.done(CommandStatus::kOk);
   }
 }

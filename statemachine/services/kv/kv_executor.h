@@ -66,6 +66,7 @@ class alignas(64) KvExecutor {
 
   void tidy(const KeyClasses& classes) { table_.sweep(owner_, classes); }
 
+  KvTable::Owner& owner() { return owner_; }
   /// This owner's part in the weight of the state; see KvTable::Owner.
   std::int64_t weight() const { return owner_.weight; }
   void set_weight(std::int64_t weight) { owner_.weight = weight; }
@@ -123,6 +124,7 @@ class alignas(64) KvExecutor {
   }
   /// The classes whose clocks a command without a key reads and sets, held or not.
   KeyClasses clock_classes() const { return part_.value_or(KeyClasses{}); }
+  KvClassClock reported_clock() const;
   static Expiry expiry_of(const KvEntry* entry) {
     return entry == nullptr ? kNoExpiry : entry->expiry();
   }

@@ -95,6 +95,14 @@ void KvExecutor::read_expiry(const KvCommand& command, const KvTable::Probe& pro
               KvExpiry{expiry == kNoExpiry ? 0 : calendar, expiry > now ? expiry - now : 0});
 }
 
+/// The clock that a command without a key answers with. The clock of a class that is not held is
+/// not stored, so a part that has only such classes reports no time.
+KvClassClock KvExecutor::reported_clock() const {
+  if (!part_) return table_.clock(table_.main_clock_class());
+  const bool holds_any = classes_.first <= std::min(classes_.last, kKeyClasses - 1);
+  return holds_any ? table_.clock(classes_.first) : KvClassClock{};
+}
+
 /// kTime, kSetOffset.
 void KvExecutor::set_clock(const KvCommand& command, Replies& replies) {
   const auto argument = static_cast<std::uint64_t>(command.first);
@@ -104,13 +112,13 @@ void KvExecutor::set_clock(const KvCommand& command, Replies& replies) {
   }
   table_.advance(argument, clock_classes(), (command.flags & kWatch) != 0);
   table_.sweep(owner_, classes_);
-  answer_integer(replies, table_.clock(clock_classes().first).now);
+  answer_integer(replies, reported_clock().now);
 }
 
 void KvExecutor::status(Replies& replies) {
   const auto used = static_cast<std::uint64_t>(table_.weight(classes_));
   const bool kept_nowhere = header_ != nullptr && (header_->flags & kReadOnly) != 0;
-  const KvClassClock& clock = table_.clock(clock_classes().first);
+  const KvClassClock clock = reported_clock();
   const KvStatus status{.used_bytes = used,
                         .limit_bytes = static_cast<std::uint64_t>(table_.limit()),
                         .total_bytes = used,

@@ -117,10 +117,16 @@ void KvExecutor::move(const KvCommand& command, Replies& replies) {
   table_.value_of(entry).copy(0, value);
   const Expiry expiry = entry->expiry();
   const bool moves = command.op == KvOp::kMove;
+  const std::uint64_t from_hash = table_.place_hash(from);
+  const std::uint32_t exact_count = table_.change_counts(from_hash).exact;
   if (moves) table_.remove(owner_, locate(from), from);
   if (store(locate(to), to, value, expiry)) return replies.done(CommandStatus::kOk);
   owner_.weight_max = KvTable::kNoLimit;  // the state may have been over the limit before
-  if (moves) CHECK(store(locate(from), from, value, expiry));
+  if (moves) {
+    CHECK(store(locate(from), from, value, expiry));
+    // The shared count stays raised, because results in the logs of earlier releases depend on it.
+    table_.set_change_counts(from_hash, {table_.change_counts(from_hash).shared, exact_count});
+  }
   replies.done(CommandStatus::kNoSpace);
 }
 

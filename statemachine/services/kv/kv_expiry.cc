@@ -5,7 +5,6 @@
 // from the content of each class: all that have ended within a stretch of its positions, which is
 // the shorter the more it holds, and the next one with the next advance.
 #include <algorithm>
-#include <utility>
 
 #include "statemachine/services/kv/kv_table.h"
 
@@ -16,65 +15,71 @@ namespace {
 constexpr std::uint32_t kSweptEntries = 64;
 /// Changes are counted for so long after somebody wanted it.
 constexpr std::uint64_t kWatchedMs = 60'000;
+/// The store files the table's clock segment under this number, so that no class's image has it.
+constexpr std::uint32_t kOutsideClasses = kKeyClasses;
 }  // namespace
 
-/// Copies the clock of kClockClass into the clock segment, which it creates if there is none.
+/// Copies the main clock into the clock segment, which it creates if there is none.
 void KvTable::store_clock() {
-  ContentHash& hash = directory_.state(kClockClass).hash;
+  const KvClassClock& clock = clocks_[main_clock_class_];
   if (clock_ == nullptr) {
-    const std::optional<SegmentId> id = segments_.create(kClockClass);
-    CHECK(id && "the limit bounds the segments: see segments_max()");
-    clock_ = reinterpret_cast<KvClock*>(segments_.at(*id));
+    if (clock == KvClassClock{}) return;
+    clock_ = reinterpret_cast<KvClock*>(segments_.at(create(kOutsideClasses)));
+    clock_->common.key_class = kClockClass;
     clock_->kind = KvSegmentKind::kClock;
   }
-  const KvClassClock& clock = clocks_[kClockClass];
-  hash.sum -= clock_->hash().sum;
-  clock_->now = clock.now;
-  clock_->turns = clock.turns;
-  clock_->watched_since = clock.watched_since;
-  clock_->watched_until = clock.watched_until;
-  clock_->offset = static_cast<std::uint64_t>(clock.offset);
+  clock_->stored = KvStoredClock::of(clock);
   clock_->common.used_bytes = clock_->bytes();
-  hash += clock_->hash();
 }
 
-bool KvTable::adopt_clock(SegmentId id) {
-  if (clock_ != nullptr) return false;
-  clock_ = reinterpret_cast<KvClock*>(segments_.at(id));
-  clocks_.fill({.now = clock_->now,
-                .turns = clock_->turns,
-                .watched_since = clock_->watched_since,
-                .watched_until = clock_->watched_until,
-                .offset = static_cast<std::int64_t>(clock_->offset.get())});
-  watched_.fill(clock_->watched_until != 0);
-  directory_.state(kClockClass).hash += clock_->hash();
-  return true;
+void KvTable::complete_clock_segment() {
+  store_clock();
+  if (clocks_[main_clock_class_].watched_until == 0) return;
+  std::ranges::copy(shared_counts_, clock_->shared_counts());
 }
 
-void KvTable::clear(Owner& owner) {
-  owner.weight -= weight();
-  ++owner.version;
-  directory_.clear();
-  watch_tables_.fill(nullptr);
-  for (std::uint32_t i = 0; i < segments_.id_end(); ++i) {
-    const SegmentId id{i};
-    if (!segments_.live(id)) continue;
-    if (kind_of(id) == KvSegmentKind::kWatches) {
-      CHECK(adopt_watch_table(id));
-    } else {
-      segments_.destroy(id);
-    }
+/// An installed segment is filed under the class that its header names, unlike the table's own.
+bool KvTable::is_own_clock(SegmentId id) const {
+  return segments_.key_class(id) == kOutsideClasses && at(id).common.key_class == kClockClass;
+}
+
+/// Sets all clocks and shared counts from the clock segment that rebuild() found, if any.
+void KvTable::adopt_clock(std::optional<SegmentId> id) {
+  if (id && is_own_clock(*id)) return;  // the state was not replaced
+  clock_ = nullptr;
+  clocks_.fill({});
+  if (!id) return;
+  auto& installed = *reinterpret_cast<KvClock*>(segments_.at(*id));
+  clocks_.fill(installed.stored.get());
+  if (installed.stored.watched_until != 0) {
+    std::copy_n(installed.shared_counts(), kKeyClasses, shared_counts_.begin());
   }
-  if (std::exchange(clock_, nullptr) == nullptr) return;
-  store_clock();
-  if (clocks_[kClockClass].watched_until == 0) return;
-  // Shared counts begin anew, so that whoever relies on them sees a change.
-  for (std::uint32_t c = 0; c < kKeyClasses; ++c) restart_shared_counts(c);
-  store_clock();
+  segments_.destroy(*id);
+  complete_clock_segment();
+}
+
+void KvTable::clear(Owner& owner, const KeyClasses& classes) {
+  owner.weight -= weight(classes);
+  ++owner.version;
+  if (classes.has({0, kKeyClasses - 1})) directory_.clear();  // it also shortens its searches
+  for (std::uint32_t c = classes.first; c < kKeyClasses && c <= classes.last; ++c) {
+    directory_.clear(c);
+    watch_tables_[c] = nullptr;
+    segments_.before_class_emptied(c);
+    for (const SegmentId id : segments_.segments_of(c)) {
+      if (kind_of(id) == KvSegmentKind::kWatches) {
+        CHECK(adopt_watch_table(id));
+      } else {
+        segments_.destroy(id);
+      }
+    }
+    // Shared counts begin anew, so that whoever relies on them sees a change.
+    if (clocks_[c].watched_until != 0) restart_shared_counts(c);
+  }
+  if (classes.has(main_clock_class_)) store_clock();
 }
 
 void KvTable::advance(std::uint64_t now, const KeyClasses& classes, bool watch) {
-  if (watch) store_clock();  // the shared counts lie in its segment
   for (std::uint32_t c = classes.first; c < kKeyClasses && c <= classes.last; ++c) {
     KvClassClock& clock = clocks_[c];
     const std::uint64_t before = clock.now;
@@ -88,23 +93,22 @@ void KvTable::advance(std::uint64_t now, const KeyClasses& classes, bool watch) 
     }
     if (watch_tables_[c] != nullptr &&
         before / KvWatchTable::kPeriodMs != clock.now / KvWatchTable::kPeriodMs) {
-      watch_tables_[c]->begin_period(directory_.state(c).hash);
+      mutable_watch_table(c).begin_period(directory_.state(c).hash);
     }
     update_watched(c);
   }
-  if (classes.has(kClockClass)) store_clock();
+  if (classes.has(main_clock_class_)) store_clock();
 }
 
 void KvTable::set_offset(std::int64_t offset, const KeyClasses& classes) {
   for (std::uint32_t c = classes.first; c < kKeyClasses && c <= classes.last; ++c) {
     clocks_[c].offset = offset;
   }
-  if (classes.has(kClockClass)) store_clock();
+  if (classes.has(main_clock_class_)) store_clock();
 }
 
 void KvTable::restart_shared_counts(std::uint32_t key_class) {
-  constexpr std::size_t kPerClass = (1u << KvClock::kCountBits) / kKeyClasses;
-  std::fill_n(&clock_->changes()[key_class * kPerClass], kPerClass, 0u);
+  shared_counts_[key_class] = {};
   KvClassClock& clock = clocks_[key_class];
   clock.watched_since = std::max(clock.now, clock.watched_since + 1);
 }
@@ -148,6 +152,7 @@ bool KvTable::sweep(Owner& owner, std::uint32_t class_index, KvSegment& segment,
   const std::uint64_t now = clocks_[class_index].now;
   if (segment.expiry_first == kNoExpiry || segment.expiry_first > now) return false;
   const std::uint32_t before = segment.entry_count;
+  before_change(&segment);
   segment.expiry_first = kNoExpiry;
   segment.for_each_slot([&](const KvSegment::Slot& slot, const KvEntry& entry) {
     if (entry.expired(now) && entry.position >= first && entry.position <= last) {

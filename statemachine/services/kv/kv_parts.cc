@@ -73,7 +73,7 @@ void merge_reads(const KvCommand& command, const KeyClasses& held, ClassOf&& cla
 }
 
 /// The parts are either all of the workers of one replica, or all of whole partitions.
-KvStatus merge_status(std::span<const PartAnswer> parts) {
+KvStatus merge_status(const KeyClasses& held, std::span<const PartAnswer> parts) {
   const bool of_workers = parts[0].bytes.size() == sizeof(KvStatusPart);
   const auto status_of = [of_workers](const PartAnswer& part) {
     return of_workers ? decode_as<KvStatusPart>(part.bytes).status
@@ -87,6 +87,7 @@ KvStatus merge_status(std::span<const PartAnswer> parts) {
     all.total_bytes = all.total_bytes + one.total_bytes;
     all.expiring = all.expiring + one.expiring;
     all.time = std::max(all.time.get(), one.time.get());
+    if (of_workers && part.classes.has(held.first)) all.offset = one.offset;
     all.replica_time = std::min(all.replica_time.get(), one.replica_time.get());
   }
   return all;
@@ -98,14 +99,14 @@ bool KvService::divides(const Command& command) const {
   if (command.body.size() < sizeof(KvHead)) return false;
   const auto& head = *reinterpret_cast<const KvHead*>(command.body.data());
   const auto op = static_cast<KvOp>(head.op);
-  if (op == KvOp::kTime) return (head.flags & kWatch) == 0;
-  return op == KvOp::kSetOffset || op == KvOp::kCount || op == KvOp::kCountExpiring ||
-         op == KvOp::kStatus || keys_apart(op, head.flags);
+  return op == KvOp::kTime || op == KvOp::kClear || op == KvOp::kSetOffset || op == KvOp::kCount ||
+         op == KvOp::kCountExpiring || op == KvOp::kStatus || keys_apart(op, head.flags);
 }
 
 bool KvService::hold(const KeyClasses& classes) {
   table_.place_by_tag();
   held_ = classes;
+  table_.set_main_clock_class(std::min(classes.first, kKeyClasses - 1));
   if (classes.first != 0) forget({0, classes.first - 1});
   if (classes.last < kKeyClasses) forget({classes.last + 1, kKeyClasses});
   for (const auto& owner : owners_) owner->hold(classes);
@@ -148,7 +149,7 @@ void KvService::merge(const Command& command, std::span<const PartAnswer> parts,
   if (decoded.op == KvOp::kPutMany || decoded.op == KvOp::kClear) {
     return replies.done(CommandStatus::kOk);
   }
-  if (decoded.op == KvOp::kStatus) return answer_with(replies, merge_status(parts));
+  if (decoded.op == KvOp::kStatus) return answer_with(replies, merge_status(held_, parts));
   if (decoded.op == KvOp::kSetOffset) return answer(replies, CommandStatus::kOk, parts[0].bytes);
   if (decoded.op == KvOp::kTime) {
     std::int64_t latest = 0;

@@ -40,8 +40,8 @@ void KvPieces::resize(Room& room, std::uint32_t key_class, Bytes key, PieceRef& 
 
 void KvPieces::write(PieceRef first, std::uint32_t index, Bytes bytes) {
   for (; first != kNoPiece; first = at(first).next) {
+    if (at(first).index < index) continue;
     KvPiece& piece = mutable_at(first);
-    if (piece.index < index) continue;
     std::memcpy(piece.data.data(), bytes.data(), kPieceBytes);
     piece.hash = piece.computed_hash();
     bytes = bytes.subspan(kPieceBytes);
@@ -68,15 +68,15 @@ std::uint64_t KvPieces::computed_hash(PieceRef first) const {
 
 PieceRef KvPieces::take(Room& room, std::uint32_t key_class) {
   if (room.first == 0) {
-    const std::optional<SegmentId> id = segments_.create(key_class);
-    CHECK(id && "the limit bounds the segments: see KvTable");
-    KvPieceSegment& fresh = segment(static_cast<std::uint32_t>(*id));
+    const auto id =
+        static_cast<std::uint32_t>(create_segment(segments_, key_class, reserved_bytes_));
+    KvPieceSegment& fresh = mutable_segment(id);
     fresh.kind = KvSegmentKind::kPieces;
     fresh.free = static_cast<std::uint32_t>(fresh.pieces.size());
-    push(room, static_cast<std::uint32_t>(*id));
+    push(room, id);
   }
   const std::uint32_t id = room.first - 1;
-  KvPieceSegment& from = segment(id);
+  KvPieceSegment& from = mutable_segment(id);
   std::uint32_t slot = 0;
   while (from.pieces[slot].key_bytes != 0) ++slot;
   const auto end = static_cast<std::uint32_t>(reinterpret_cast<std::byte*>(&from.pieces[slot] + 1) -
@@ -88,7 +88,7 @@ PieceRef KvPieces::take(Room& room, std::uint32_t key_class) {
 
 void KvPieces::give_back(Room& room, PieceRef piece) {
   const std::uint32_t id = raw(piece) / kSlots - 1;
-  KvPieceSegment& to = segment(id);
+  KvPieceSegment& to = mutable_segment(id);
   mutable_at(piece).key_bytes = 0;
   if (to.free++ == 0) push(room, id);
   if (to.free < to.pieces.size()) return;
@@ -97,16 +97,16 @@ void KvPieces::give_back(Room& room, PieceRef piece) {
 }
 
 void KvPieces::push(Room& room, std::uint32_t id) {
-  segment(id).before = 0;
-  segment(id).after = room.first;
-  if (room.first != 0) segment(room.first - 1).before = id + 1;
+  mutable_segment(id).before = 0;
+  mutable_segment(id).after = room.first;
+  if (room.first != 0) mutable_segment(room.first - 1).before = id + 1;
   room.first = id + 1;
 }
 
 void KvPieces::unlink(Room& room, std::uint32_t id) {
   const KvPieceSegment& gone = segment(id);
-  (gone.before == 0 ? room.first : segment(gone.before - 1).after) = gone.after;
-  if (gone.after != 0) segment(gone.after - 1).before = gone.before;
+  (gone.before == 0 ? room.first : mutable_segment(gone.before - 1).after) = gone.after;
+  if (gone.after != 0) mutable_segment(gone.after - 1).before = gone.before;
 }
 
 bool KvPieceSegment::sound(bool by_tag) const {

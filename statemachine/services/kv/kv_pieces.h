@@ -47,7 +47,8 @@ static_assert(sizeof(KvPieceSegment) <= kSegmentBytes);
 
 class KvPieces {
  public:
-  explicit KvPieces(SegmentStore& segments) : segments_(segments) {}
+  KvPieces(SegmentStore& segments, std::uint64_t reserved_bytes)
+      : segments_(segments), reserved_bytes_(reserved_bytes) {}
 
   /// What is kept for each key class. Zero: it has no segments of pieces, or rebuild() is to come.
   struct Room {
@@ -75,7 +76,7 @@ class KvPieces {
   template <typename Visit>
   void adopt(Room& room, SegmentId id, Visit&& visit) {
     const auto index = static_cast<std::uint32_t>(id);
-    KvPieceSegment& installed = segment(index);
+    KvPieceSegment& installed = mutable_segment(index);
     installed.before = installed.after = 0;
     if (installed.free > 0) push(room, index);
     for (std::uint32_t i = 0; i < installed.pieces.size(); ++i) {
@@ -91,11 +92,16 @@ class KvPieces {
   static PieceRef ref_of(std::uint32_t id, std::uint32_t slot) {
     return PieceRef{(id + 1) * kSlots + slot};
   }
-  KvPieceSegment& segment(std::uint32_t id) const {
+  const KvPieceSegment& segment(std::uint32_t id) const {
+    return *reinterpret_cast<const KvPieceSegment*>(segments_.at(SegmentId{id}));
+  }
+  /// Every change of a segment goes through this, so that a checkpoint can copy it first.
+  KvPieceSegment& mutable_segment(std::uint32_t id) {
+    segments_.before_change(SegmentId{id});
     return *reinterpret_cast<KvPieceSegment*>(segments_.at(SegmentId{id}));
   }
   KvPiece& mutable_at(PieceRef ref) {
-    return segment(raw(ref) / kSlots - 1).pieces[raw(ref) % kSlots];
+    return mutable_segment(raw(ref) / kSlots - 1).pieces[raw(ref) % kSlots];
   }
   PieceRef take(Room& room, std::uint32_t key_class);
   void give_back(Room& room, PieceRef piece);
@@ -103,6 +109,7 @@ class KvPieces {
   void unlink(Room& room, std::uint32_t id);
 
   SegmentStore& segments_;
+  const std::uint64_t reserved_bytes_;
 };
 
 /// The value of an entry, where it lies. Of no entry: empty.

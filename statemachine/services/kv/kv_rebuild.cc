@@ -18,6 +18,10 @@ bool follows(const KvSegment& before, const KvSegment& segment) {
   }
   return segment.first_position == std::uint64_t{before.last_position} + 1;
 }
+
+Error too_little_memory() {
+  return Error{"the key-value store holds more than this replica's memory_mb: raise that setting"};
+}
 }  // namespace
 
 Error KvTable::damaged(SegmentId id) const {
@@ -41,43 +45,61 @@ Status KvTable::check(SegmentId id) {
   if (at(id).common.key_class >= kKeyClasses || !sound_segment(segments_.at(id), by_tag_)) {
     return damaged(id);
   }
-  const auto index = static_cast<std::uint32_t>(id);
-  if (checked_.size() <= index) checked_.resize(std::max<std::size_t>(index + 1, 1'024));
-  checked_[index] = sum_of(id);
+  // No state within the limit fills the store, and the next segment could not be installed.
+  if (segments_.count() == segments_.count_max()) return too_little_memory();
+  checked_[static_cast<std::uint32_t>(id)] = sum_of(id);
   return {};
 }
 
 Status KvTable::rebuild(std::int64_t& weight) {
   const Status status = rebuild_classes(weight);
-  checked_ = {};
+  std::fill_n(checked_.begin(), segments_.id_end(), std::nullopt);
   return status;
 }
 
 Status KvTable::rebuild_classes(std::int64_t& weight) {
   directory_.clear();
-  clock_ = nullptr;
-  clocks_.fill({});
   watch_tables_.fill(nullptr);
-  watched_.fill(false);
   weight = 0;
+  std::optional<SegmentId> clock;
   std::vector<std::vector<SegmentId>> classes(kKeyClasses);
   for (std::uint32_t i = 0; i < segments_.id_end(); ++i) {
     const SegmentId id{i};
     if (!segments_.live(id)) continue;
-    if (i >= checked_.size() || !checked_[i]) {
+    if (!checked_[i]) {
       const Status status = check(id);
       if (!status.ok()) return status;
     }
     if (!is_clock(id)) {
       classes[at(id).common.key_class].push_back(id);
-    } else if (!adopt_clock(id)) {
+    } else if (std::exchange(clock, id)) {
       return Error{"the key-value service's state has two clocks"};
     }
   }
+  adopt_clock(clock);
   for (std::uint32_t c = 0; c < kKeyClasses; ++c) {
+    update_watched(c);
     if (const Status status = adopt_class(c, classes[c], weight); !status) return status;
   }
   return {};
+}
+
+Status KvTable::load_class(Owner& owner, std::uint32_t key_class,
+                           std::span<const SegmentId> segments, const KvClassClock& clock,
+                           const KvSharedCounts& counts) {
+  owner.weight -= directory_.weight(key_class);
+  ++owner.version;
+  directory_.clear(key_class);
+  watch_tables_[key_class] = nullptr;
+  clocks_[key_class] = clock;
+  shared_counts_[key_class] = counts;
+  update_watched(key_class);
+  if (key_class == main_clock_class_) store_clock();
+  std::int64_t weight = 0;
+  Status status = adopt_class(key_class, segments, weight);
+  // Even after a failure, because the next call subtracts it.
+  owner.weight += directory_.weight(key_class);
+  return status;
 }
 
 Status KvTable::adopt_class(std::uint32_t key_class, std::span<const SegmentId> segments,
@@ -86,6 +108,10 @@ Status KvTable::adopt_class(std::uint32_t key_class, std::span<const SegmentId> 
   std::vector<SegmentId> of_pieces;
   std::vector<SegmentId> of_long_values;
   for (const SegmentId id : segments) {
+    if (!checked_[static_cast<std::uint32_t>(id)] || is_clock(id) ||
+        segments_.key_class(id) != key_class) {
+      return damaged(id);
+    }
     if (kind_of(id) == KvSegmentKind::kEntries) {
       of_entries.push_back(id);
       continue;
@@ -99,10 +125,7 @@ Status KvTable::adopt_class(std::uint32_t key_class, std::span<const SegmentId> 
   }
   const Status status = adopt_entries(key_class, of_entries, of_long_values, weight);
   if (!status) return status;
-  if (weight > with_headroom(reserved_)) {
-    return Error{
-        "the key-value store holds more than this replica's memory_mb: raise that setting"};
-  }
+  if (weight > with_headroom(reserved_)) return too_little_memory();
   if (!link_pieces(of_long_values, of_pieces)) {
     return Error{
         "key-value segments do not fit together: a long value lacks a piece, or there is "
@@ -198,7 +221,10 @@ bool KvTable::link_pieces(std::span<const SegmentId> of_long_values,
     sound = sound && (entry.pieces() == 0 ||
                       entry.hash == entry.computed_hash(pieces_.hash(entry.first_piece())));
   };
-  for (const SegmentId id : of_long_values) at(id).for_each(link);
+  for (const SegmentId id : of_long_values) {
+    segments_.before_change(id);
+    at(id).for_each(link);
+  }
   return sound && linked == found.size();
 }
 
@@ -208,11 +234,9 @@ void KvTable::recompute_hashes(std::span<ContentHash> per_class) const {
 
 ContentHash KvTable::recompute_hash(std::uint32_t key_class) const {
   ContentHash hash;
-  if (clock_ != nullptr && key_class == kClockClass) hash += clock_->hash();
+  if (key_class == kClockClass) hash += clock_hash();
   if (watch_tables_[key_class] != nullptr) hash += watch_tables_[key_class]->computed_hash();
-  for (std::uint32_t i = 0; i < segments_.id_end(); ++i) {
-    const SegmentId id{i};
-    if (!segments_.live(id) || segments_.key_class(id) != key_class) continue;
+  for (const SegmentId id : segments_.segments_of(key_class)) {
     if (kind_of(id) != KvSegmentKind::kEntries) continue;
     at(id).for_each([&](const KvEntry& entry, std::uint16_t) {
       hash.add(entry.computed_hash(pieces_.computed_hash(entry.first_piece())));

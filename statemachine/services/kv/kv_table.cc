@@ -56,8 +56,10 @@ KvTable::KvTable(std::uint8_t service, std::uint64_t limit_bytes)
     : reserved_(static_cast<std::int64_t>(limit_bytes)),
       limit_(reserved_),
       segments_(service, kSegmentBytes, segments_max(limit_bytes)),
-      pieces_(segments_),
-      directory_(segments_.count_max()) {}
+      pieces_(segments_, limit_bytes),
+      directory_(segments_.count_max()),
+      shared_counts_(kKeyClasses),
+      checked_(segments_.count_max()) {}
 
 /// Moves `probe` to where the key is, if it is anywhere.
 KvSegment::Slot KvTable::find_slot(Probe& probe, Bytes key) const {
@@ -114,6 +116,7 @@ SlabOffset KvTable::allocate(Owner& owner, Probe& probe, KvSegment::Slot& slot, 
                              SlabSize size) {
   for (;;) {
     KvSegment& segment = *probe.segment;
+    before_change(&segment);
     SlabOffset offset = 0;
     if (slot || !segment.index_full()) offset = segment.heap.allocate(segment.base(), size);
     if (offset != 0) {
@@ -137,6 +140,7 @@ bool KvTable::store(Owner& owner, Probe probe, Bytes key, Bytes value, Expiry ex
   const std::size_t value_bytes = std::size_t{pieces_kept} * kPieceBytes + value.size();
   const std::uint16_t shape = KvEntry::shape_of(key.size(), value_bytes, expiry);
   if (present != nullptr && present->shape == shape && present->tail_bytes == value.size()) {
+    before_change(probe.segment);
     note_change(probe.hash);
     key_class.hash.remove(present->hash);  // the same length, and all pieces are kept
     write_value(key_class, *present, shape, value, expiry, present->first_piece());
@@ -169,6 +173,7 @@ bool KvTable::store(Owner& owner, Probe probe, Bytes key, Bytes value, Expiry ex
   }
   const Bytes tail = value.last(tail_bytes_of(value_bytes));
   if (old_size.index == size.index) {
+    before_change(probe.segment);
     key_class.hash.remove(present->hash);
     write_value(key_class, *present, shape, tail, expiry, first_piece);
     if (expiry != kNoExpiry) probe.segment->note_expiry(expiry);
@@ -219,6 +224,7 @@ bool KvTable::remove(Owner& owner, Probe probe, Bytes key) {
 void KvTable::take_out(Owner& owner, std::uint32_t class_index, KvSegment& segment,
                        const KvSegment::Slot& slot) {
   KvClass& key_class = directory_.state(class_index);
+  before_change(&segment);
   const KvEntry& entry = *segment.entry(slot);
   key_class.hash.remove(entry.hash);
   owner.weight -= weight_of(entry);
@@ -232,12 +238,17 @@ void KvTable::take_out(Owner& owner, std::uint32_t class_index, KvSegment& segme
   segment.remove(slot, slot.bucket->tag[slot.index], entry_size(entry));
 }
 
+SegmentId KvTable::create(std::uint32_t key_class) {
+  const SegmentId id = create_segment(segments_, key_class, static_cast<std::uint64_t>(reserved_));
+  checked_[static_cast<std::uint32_t>(id)].reset();  // a load that failed may have left it set
+  return id;
+}
+
 SegmentId KvTable::create(std::uint32_t key_class, std::uint32_t first, std::uint32_t last,
                           std::uint32_t average_entry_bytes, std::uint32_t bucket_count_max) {
-  const std::optional<SegmentId> id = segments_.create(key_class);
-  CHECK(id && "the limit bounds the segments: see segments_max()");
-  at(*id).init(first, last, average_entry_bytes, bucket_count_max);
-  return *id;
+  const SegmentId id = create(key_class);
+  at(id).init(first, last, average_entry_bytes, bucket_count_max);
+  return id;
 }
 
 bool KvTable::make_room(std::uint32_t key_class, std::uint32_t index, SlabSize wanted) {
@@ -323,20 +334,17 @@ bool KvTable::merge(std::uint32_t key_class, std::uint32_t index) {
 }
 
 std::int64_t KvTable::remove(const KeyClasses& classes) {
-  for (std::uint32_t i = 0; i < segments_.id_end(); ++i) {
-    const SegmentId id{i};
-    if (!segments_.live(id) || !classes.has(segments_.key_class(id))) continue;
-    if (i < checked_.size()) checked_[i].reset();
-    if (segments_.key_class(id) != kClockClass || !is_clock(id)) segments_.destroy(id);
-  }
   std::int64_t weight = 0;
-  for (std::uint32_t c = 0; c < kKeyClasses; ++c) {
-    if (!classes.has(c)) continue;
+  for (std::uint32_t c = classes.first; c < kKeyClasses && c <= classes.last; ++c) {
+    segments_.before_class_emptied(c);
+    for (const SegmentId id : segments_.segments_of(c)) {
+      checked_[static_cast<std::uint32_t>(id)].reset();
+      segments_.destroy(id);
+    }
     weight += directory_.weight(c);
     directory_.clear(c);
     watch_tables_[c] = nullptr;
     update_watched(c);
-    if (c == kClockClass && clock_ != nullptr) directory_.state(c).hash += clock_->hash();
   }
   return weight;
 }
@@ -359,6 +367,7 @@ std::int64_t KvTable::weight(const KeyClasses& classes) {
 
 void KvTable::hashes(std::span<ContentHash> per_class) const {
   for (std::uint32_t c = 0; c < kKeyClasses; ++c) per_class[c] = directory_.state(c).hash;
+  per_class[kClockClass] += clock_hash();
 }
 
 }  // namespace annulus::statemachine::kv

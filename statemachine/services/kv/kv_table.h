@@ -111,17 +111,26 @@ class KvTable {
              std::uint32_t pieces_kept = 0);
   /// Removes a key; false if it is absent, or has ended.
   bool remove(Owner& owner, Probe probe, Bytes key);
-  /// Removes all entries, while nobody else uses the table. The clock and the watch tables stay.
-  void clear(Owner& owner);
+  /// Removes all entries of `classes`. Their clocks and watch tables stay.
+  void clear(Owner& owner, const KeyClasses& classes);
   /// Removes the entries and watch tables of some classes, while nobody else uses the table.
   /// Returns what the entries weighed.
   std::int64_t remove(const KeyClasses& classes);
 
   const KvClassClock& clock(std::uint32_t key_class) const { return clocks_[key_class]; }
+  const KvSharedCounts& shared_counts(std::uint32_t key_class) const {
+    return shared_counts_[key_class];
+  }
+  /// The class whose clock stands for the whole table, in the hash of kClockClass and in the clock
+  /// segment. It must be a class that the replica holds, since only those have their ticks stored.
+  std::uint32_t main_clock_class() const { return main_clock_class_; }
+  void set_main_clock_class(std::uint32_t key_class) { main_clock_class_ = key_class; }
+  /// Brings the shared counts into the clock segment, while nobody else uses the table.
+  void complete_clock_segment();
   /// Sets how far the clocks of `classes` are ahead of calendar time.
   void set_offset(std::int64_t offset, const KeyClasses& classes);
   /// Sets the clocks of `classes`, unless they are later already. With `watch`, shared counts of
-  /// changes are kept for a while; then `classes` must be all classes.
+  /// changes are kept for a while.
   void advance(std::uint64_t now, const KeyClasses& classes = {}, bool watch = false);
   /// Removes some of what has ended by the present moment: so much that the state does not fill
   /// with it, and so little that nobody waits long. What it removes of a class follows from the
@@ -163,6 +172,15 @@ class KvTable {
   /// The same of one key class, of which there was nothing; others stay as they are.
   Status adopt_class(std::uint32_t key_class, std::span<const SegmentId> segments,
                      std::int64_t& weight);
+  /// Replaces one key class, whose previous segments have been destroyed. Other threads may use
+  /// other classes meanwhile.
+  Status load_class(Owner& owner, std::uint32_t key_class, std::span<const SegmentId> segments,
+                    const KvClassClock& clock, const KvSharedCounts& counts);
+  /// The content hash of the entries and the watch table of a class, without the clock.
+  ContentHash hash_without_clock(std::uint32_t key_class) const {
+    return directory_.state(key_class).hash;
+  }
+  ContentHash clock_hash() const { return KvStoredClock::of(clocks_[main_clock_class_]).hash(); }
   bool is_clock(SegmentId id) const { return kind_of(id) == KvSegmentKind::kClock; }
   void hashes(std::span<ContentHash> per_class) const;
   void recompute_hashes(std::span<ContentHash> per_class) const;
@@ -181,6 +199,13 @@ class KvTable {
   const KvSegment& at(SegmentId id) const {
     return *reinterpret_cast<const KvSegment*>(segments_.at(id));
   }
+  /// Must precede every change of the existing segment that begins at `segment`.
+  void before_change(const void* segment) {
+    const auto offset = static_cast<std::size_t>(static_cast<const std::byte*>(segment) -
+                                                 segments_.at(SegmentId{0}));
+    segments_.before_change(SegmentId{static_cast<std::uint32_t>(offset / kSegmentBytes)});
+  }
+  SegmentId create(std::uint32_t key_class);
   KvSegment& at(Place place) { return at(id_of(place)); }
   std::span<const Place> places(std::uint32_t key_class) const {
     return directory_.places(key_class);
@@ -202,6 +227,8 @@ class KvTable {
     return entry.extended() && entry.expiry() <= clocks_[key_class].now;
   }
   void store_clock();
+  bool is_own_clock(SegmentId id) const;
+  KvWatchTable& mutable_watch_table(std::uint32_t key_class);
   void restart_shared_counts(std::uint32_t key_class);
   /// `visible` is false if clients see no difference, as when an expired entry is removed.
   void note_change(std::uint64_t hash, bool visible = true) {
@@ -210,7 +237,8 @@ class KvTable {
   }
   void count_change(std::uint64_t hash, bool visible);
   const KvWatch* find_watch(std::uint64_t hash) const;
-  u32le* shared_count(std::uint64_t hash) const;
+  const u32le* shared_count(std::uint64_t hash) const;
+  void set_shared_count(std::uint64_t hash, std::uint32_t count);
   void update_watched(std::uint32_t key_class);
   bool adopt_watch_table(SegmentId id);
   void sweep(Owner& owner, std::uint32_t class_index, std::uint32_t first, std::uint32_t last);
@@ -224,7 +252,7 @@ class KvTable {
   Sum sum_of(SegmentId id) const;
   KvSegmentKind kind_of(SegmentId id) const { return at(id).kind; }
   bool append(SegmentId id, const Sum& sum);
-  bool adopt_clock(SegmentId id);
+  void adopt_clock(std::optional<SegmentId> id);
   bool link_pieces(std::span<const SegmentId> of_long_values, std::span<const SegmentId> of_pieces);
   Status rebuild_classes(std::int64_t& weight);
   Status adopt_entries(std::uint32_t key_class, std::vector<SegmentId>& of_entries,
@@ -244,8 +272,12 @@ class KvTable {
   std::array<KvClassClock, kKeyClasses> clocks_{};
   std::array<KvWatchTable*, kKeyClasses> watch_tables_{};  // null until a key is watched
   std::array<bool, kKeyClasses> watched_{};                // whether writes have to be counted
-  KvClock* clock_ = nullptr;  // in its segment, which the owner of kClockClass creates and writes
-  std::vector<std::optional<Sum>> checked_;  // by segment, until rebuild() or adopt_class()
+  std::vector<KvSharedCounts> shared_counts_;
+  std::uint32_t main_clock_class_ = kClockClass;
+  KvClock* clock_ = nullptr;  // the clock segment; the owner of the main clock writes it
+  // By segment, from check() until adopt_class(). It is never resized, because several threads
+  // check segments at a time.
+  std::vector<std::optional<Sum>> checked_;
 };
 
 }  // namespace annulus::statemachine::kv

@@ -1,19 +1,22 @@
 // How the table counts the changes of watched keys. There are two kinds of counts: exact ones in
-// the watch table of each class, and shared ones in the clock segment, which kTime with kWatch
+// the watch table of each class, and shared ones beside its clock, which kTime with kWatch
 // turns on. Logs and proxies of earlier releases use the shared ones.
 #include "statemachine/services/kv/kv_table.h"
 
 namespace annulus::statemachine::kv {
 
+namespace {
+std::size_t shared_count_index(std::uint64_t hash) {
+  return (hash >> (64 - kSharedCountBits)) % KvSharedCounts::kSize;
+}
+}  // namespace
+
 KvVersion KvTable::watch(const Probe& probe, Bytes key) {
   const std::uint32_t key_class = class_of(probe.hash);
-  KvWatchTable*& table = watch_tables_[key_class];
-  if (table == nullptr) {
-    const std::optional<SegmentId> id = segments_.create(key_class);
-    CHECK(id && "every class may have a watch table: see segments_max()");
-    table = KvWatchTable::create_in(segments_.at(*id));
+  if (watch_tables_[key_class] == nullptr) {
+    watch_tables_[key_class] = KvWatchTable::create_in(segments_.at(create(key_class)));
   }
-  table->watch(probe.hash, directory_.state(key_class).hash);
+  mutable_watch_table(key_class).watch(probe.hash, directory_.state(key_class).hash);
   update_watched(key_class);
   return exact_version_of(probe, key);
 }
@@ -43,19 +46,20 @@ KvTable::ChangeCounts KvTable::change_counts(std::uint64_t hash) const {
 void KvTable::set_change_counts(std::uint64_t hash, const ChangeCounts& counts) {
   const std::uint32_t key_class = class_of(hash);
   if (!watched_[key_class]) return;
-  if (u32le* const shared = shared_count(hash)) *shared = counts.shared;
+  set_shared_count(hash, counts.shared);
   if (const KvWatch* const watch = find_watch(hash)) {
-    watch_tables_[key_class]->set_changes(*watch, counts.exact, directory_.state(key_class).hash);
+    mutable_watch_table(key_class).set_changes(*watch, counts.exact,
+                                               directory_.state(key_class).hash);
   }
 }
 
 void KvTable::count_change(std::uint64_t hash, bool visible) {
-  if (u32le* const shared = shared_count(hash)) *shared = *shared + 1;
+  if (const u32le* const shared = shared_count(hash)) set_shared_count(hash, *shared + 1);
   const KvWatch* const watch = visible ? find_watch(hash) : nullptr;
   if (watch == nullptr) return;
   const std::uint32_t key_class = class_of(hash);
-  watch_tables_[key_class]->set_changes(*watch, watch->changes + 1,
-                                        directory_.state(key_class).hash);
+  mutable_watch_table(key_class).set_changes(*watch, watch->changes + 1,
+                                             directory_.state(key_class).hash);
 }
 
 const KvWatch* KvTable::find_watch(std::uint64_t hash) const {
@@ -63,11 +67,19 @@ const KvWatch* KvTable::find_watch(std::uint64_t hash) const {
   return table == nullptr ? nullptr : table->find(hash);
 }
 
-/// Returns null while the class keeps no shared counts. They are only turned on while no other
-/// worker runs, and that creates the clock segment, so reading `clock_` here is no data race.
-u32le* KvTable::shared_count(std::uint64_t hash) const {
+KvWatchTable& KvTable::mutable_watch_table(std::uint32_t key_class) {
+  before_change(watch_tables_[key_class]);
+  return *watch_tables_[key_class];
+}
+
+/// Returns null while the class keeps no shared counts.
+const u32le* KvTable::shared_count(std::uint64_t hash) const {
   if (clocks_[class_of(hash)].watched_until == 0) return nullptr;
-  return &clock_->changes()[hash >> (64 - KvClock::kCountBits)];
+  return &shared_counts_[class_of(hash)].counts[shared_count_index(hash)];
+}
+
+void KvTable::set_shared_count(std::uint64_t hash, std::uint32_t count) {
+  shared_counts_[class_of(hash)].counts[shared_count_index(hash)] = count;
 }
 
 void KvTable::update_watched(std::uint32_t key_class) {
