@@ -62,6 +62,9 @@ struct ClusterOptions {
   std::uint32_t partitions = 1;
   /// Of each replica; 0: one for each CPU that process.cores names for them.
   std::uint32_t workers = 0;
+  /// With durability disk. If false, replicas have no directory and write no checkpoints, so the
+  /// logs are never trimmed and the cluster stops when they are full.
+  bool checkpoints = true;
 };
 
 class Cluster {

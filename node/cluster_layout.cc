@@ -85,8 +85,9 @@ ClusterConfig local_cluster_config(const ClusterOptions& options) {
     if (config.partitions > 1) {
       node.partitions = consensus::PartitionMask{std::uint64_t{1} << i / options.replicas};
     }
-    if (config.durability == Durability::kDisk)
+    if (config.durability == Durability::kDisk && options.checkpoints) {
       node.directory = options.directory + "/" + node.name;
+    }
     config.nodes.push_back(std::move(node));
   }
   return config;
