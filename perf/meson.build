@@ -6,7 +6,7 @@ experiments = {
   'latency': ['--keys', '1000', '--seconds', '0.3', '--warmup', '0.1'],
   'durable': ['--rounds', '1', '--keys', '2000', '--log-mb', '128', '--seconds', '0.1', '--warmup', '0.1'],
   'compress': ['--rounds', '1', '--keys', '2000', '--log-mb', '128', '--seconds', '0.1', '--warmup', '0.1'],
-  'checkpoint': ['--rounds', '1', '--keys', '2000', '--log-mb', '640,512', '--seconds', '0.1',
+  'checkpoint': ['--rounds', '1', '--keys', '2000', '--log-mb', '1024', '--seconds', '0.1',
                  '--sizes-mb', '4', '--sizes-log-mb', '128'],
   'endurance': ['--minutes', '0.1', '--state-mb', '16', '--log-mb', '128'],
   'reads': ['--rounds', '1', '--keys', '2000', '--seconds', '0.1', '--warmup', '0.1'],

@@ -1,7 +1,7 @@
 // What a replica that comes back costs the others, under load. First one that only stood still: the
 // acceptors still have what it missed, and it pulls that. Then one that is killed, loses its
-// memory, and is started again once the acceptors have forgotten what it missed: it fetches a
-// copy of the other replica's whole state, and executes nothing until that is installed.
+// memory, and is started again once the acceptors have forgotten what it missed: it fetches
+// the state from the other replica.
 #include <CLI/CLI.hpp>
 #include <algorithm>
 #include <array>
@@ -46,9 +46,11 @@ class Catchup {
   Status stop_victim();
   Status round();
   std::uint64_t counted(const std::string& node, const char* stage, const char* name) const;
+  std::uint64_t fetched(const char* node) const {
+    return counted(node, "loader", "bytes_from_peers");
+  }
   double per_second(Nanos time) const;
   Status wait_for(const char* what, const std::function<bool()>& condition);
-  Nanos paused() const;
   double longest_turn_us(const char* stage) const;
 
   const CatchupOptions& options_;
@@ -61,8 +63,7 @@ class Catchup {
   std::vector<double> without_;  // while the replica is gone
   std::vector<double> during_;   // while it comes back
   std::vector<double> took_ms_;
-  std::vector<double> chunks_;  // of the copy, each a frame
-  std::vector<double> paused_ms_;
+  std::vector<double> fetched_bytes_;
   std::vector<double> worker_turn_us_;   // the longest of the replica that comes back
   std::vector<double> learner_turn_us_;  // likewise
   std::vector<double> kept_;
@@ -79,15 +80,6 @@ std::uint64_t Catchup::counted(const std::string& node, const char* stage, const
     }
   }
   return sum;
-}
-
-/// The longest copy so far.
-Nanos Catchup::paused() const {
-  std::uint64_t most = 0;
-  for (const auto& named : rig_.cluster().registry().histograms()) {
-    if (named.name == "state_copy_ns") most = std::max(most, named.histogram->snapshot().max);
-  }
-  return static_cast<Nanos>(most);
 }
 
 /// Of a stage of the replica that comes back, since it was started again.
@@ -108,7 +100,7 @@ Status Catchup::wait_for(const char* what, const std::function<bool()>& conditio
     std::this_thread::sleep_for(milliseconds(1));
   }
   return Error{std::string("timed out after a minute waiting for ") + what +
-               "; see the counters 'state_receiver' and 'state_source' of the replicas"};
+               "; see the 'loader' counters of the replicas"};
 }
 
 /// An outage leaves commands behind their schedule, which are made up for at full speed: the next
@@ -141,16 +133,16 @@ Status Catchup::on_schedule() {
 /// outrun too, and then needs the one that was stopped: that goes on, and is stopped again later.
 Status Catchup::stop_victim() {
   const auto decided = [&] { return counted(kStays, "learner", "delivered"); };
-  const auto begun = [&] { return counted(kStays, "state_receiver", "begun"); };
+  const auto fetched_now = [&] { return fetched(kStays); };
   for (;;) {
-    const std::uint64_t begun_before = begun();
+    const std::uint64_t fetched_before = fetched_now();
     if (Status rested = on_schedule(); !rested) return rested;
     healthy_.push_back(per_second(kSecond));
     rig_.cluster().gate(kVictim).stop();
     const std::uint64_t enough = decided() + 2 * rig_.cluster().config().limits.retain;
     Status gone = wait_for("the acceptors to drop what the replica missed",
-                           [&] { return decided() > enough || begun() != begun_before; });
-    if (!gone || begun() == begun_before) return gone;
+                           [&] { return decided() > enough || fetched_now() != fetched_before; });
+    if (!gone || fetched_now() == fetched_before) return gone;
     rig_.cluster().gate(kVictim).open();
     healthy_.pop_back();
   }
@@ -159,10 +151,10 @@ Status Catchup::stop_victim() {
 /// It misses half of what the acceptors retain.
 Status Catchup::pause() {
   const auto decided = [&] { return counted(kStays, "learner", "delivered"); };
-  const auto begun = [&] { return counted(kVictim, "state_receiver", "begun"); };
+  const auto fetched_now = [&] { return fetched(kVictim); };
   if (Status rested = on_schedule(); !rested) return rested;
   healthy_.push_back(per_second(kSecond / 4));
-  const std::uint64_t begun_before = begun();
+  const std::uint64_t fetched_before = fetched_now();
   const std::uint64_t enough = decided() + rig_.cluster().config().limits.retain / 2;
   rig_.cluster().gate(kVictim).stop();
   Status missed = wait_for("a replica to fall behind", [&] { return decided() > enough; });
@@ -177,7 +169,7 @@ Status Catchup::pause() {
                     static_cast<double>(took));
   kept_.push_back(during_.back() / healthy_.back());
   took_ms_.push_back(static_cast<double>(took) / 1e6);
-  outrun_ += begun() != begun_before;
+  outrun_ += fetched_now() != fetched_before;
   return near;
 }
 
@@ -188,7 +180,10 @@ Status Catchup::round() {
   back_ = rig_.reading();
   const Nanos begin = clock_.now();
   const std::uint64_t first = timeline_.count();
-  const auto back = [&] { return counted(kVictim, "state_receiver", "installed") != 0; };
+  const auto back = [&] {
+    return fetched(kVictim) != 0 && counted(kVictim, "loader", "classes_missing") == 0 &&
+           counted(kVictim, "order", "recovering") == 0;
+  };
   if (Status done = wait_for("the replica to come back", back); !done) return done;
   const Nanos took = clock_.now() - begin;
   during_.push_back(static_cast<double>(timeline_.count() - first) * 1e9 /
@@ -197,8 +192,7 @@ Status Catchup::round() {
   took_ms_.push_back(static_cast<double>(took) / 1e6);
   worker_turn_us_.push_back(longest_turn_us("stage.worker"));
   learner_turn_us_.push_back(longest_turn_us("stage.learner"));
-  chunks_.push_back(static_cast<double>(counted(kVictim, "state_receiver", "chunks")));
-  paused_ms_.push_back(static_cast<double>(paused()) / 1e6);
+  fetched_bytes_.push_back(static_cast<double>(fetched(kVictim)));
   std::this_thread::sleep_for(milliseconds(500));
   return {};
 }
@@ -251,10 +245,9 @@ Status Catchup::run(Report& report) {
   result.extra["longest_worker_turn_us"] = median(worker_turn_us_);
   result.extra["longest_learner_turn_us"] = median(learner_turn_us_);
   result.extra["came_back_ms"] = median(took_ms_);
-  result.extra["chunks_fetched"] = median(chunks_);
-  result.extra["longest_copy_ms"] = paused_ms_.back();
+  result.extra["fetched_bytes"] = median(fetched_bytes_);
   result.targets.push_back({"at least 90 % of the commands while a replica comes back",
-                            "the other replica pauses to copy its whole state", kept >= 0.9});
+                            "the other replica copies one segment at a time", kept >= 0.9});
   return report.add(result);
 }
 
@@ -263,6 +256,10 @@ Status run_catchup(const CatchupOptions& options, Report& report) {
   auto made = Rig::create(options.workload);
   if (!made) return made.error();
   Rig& rig = *made.value();
+  const CounterValues values(rig.cluster().registry());
+  for (const char* name : {"classes_missing", "bytes_from_peers"}) {
+    if (const auto found = values.most("loader", name); !found) return found.error();
+  }
   if (auto loaded = rig.load(); !loaded) return loaded.error();
   auto peak = rig.measure(options.workload.load.mix);
   if (!peak) return peak.error();
@@ -287,8 +284,8 @@ Experiment catchup_experiment() {
   options->workload.deadline = 30 * kSecond;  // an outage is to show in what was kept
   return {
       "catchup",
-      "Pause a replica under load, then restart it empty so that it fetches a copy of the other "
-      "replica's whole state",
+      "Pause a replica under load, then restart it empty so that it fetches the state from the "
+      "other",
       "50 s",
       [options](CLI::App& app) {
         app.add_option("--rounds", options->rounds, "Number of times that the replica is killed")

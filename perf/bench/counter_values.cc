@@ -1,5 +1,6 @@
 #include "perf/bench/counter_values.h"
 
+#include <algorithm>
 #include <nlohmann/json.hpp>
 
 #include "tools/telemetry.h"
@@ -28,6 +29,39 @@ Status CounterValues::fetch(const std::string& directory, const std::string& nod
     }
   }
   return {};
+}
+
+Status CounterValues::add_snapshot(const std::string& json) {
+  const auto snapshot = nlohmann::json::parse(json, nullptr, false);
+  if (!snapshot.contains("groups")) return Error{"the telemetry snapshot has no counters"};
+  for (const auto& group : snapshot["groups"]) {
+    for (const auto& [name, count] : group["values"].items()) {
+      values_.push_back({group["node"], group["stage"], name, count});
+    }
+  }
+  for (const auto& gauge : snapshot["gauges"]) {
+    values_.push_back({gauge["node"], gauge["stage"], gauge["name"], gauge["value"]});
+  }
+  return {};
+}
+
+annulus::Result<std::vector<std::uint64_t>> CounterValues::each(std::string_view stage,
+                                                                std::string_view name,
+                                                                std::string_view node) const {
+  std::vector<std::uint64_t> found;
+  for (const Value& value : values_) {
+    if (value.stage != stage || value.name != name) continue;
+    if (node.empty() || value.node == node) found.push_back(value.count);
+  }
+  if (!found.empty()) return found;
+  return Error{"the cluster has no metric " + std::string(stage) + "." + std::string(name)};
+}
+
+annulus::Result<std::uint64_t> CounterValues::most(std::string_view stage, std::string_view name,
+                                                   std::string_view node) const {
+  const auto found = each(stage, name, node);
+  if (!found) return found.error();
+  return *std::ranges::max_element(*found);
 }
 
 std::uint64_t CounterValues::sum(std::string_view stage, std::string_view name) const {

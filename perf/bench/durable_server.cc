@@ -8,9 +8,11 @@
 
 namespace annulus::bench {
 
+std::uint32_t DurableCluster::memory_mb() const { return std::max(8'192u, state_mb * 3 / 2); }
+
 std::vector<std::string> DurableCluster::command() const {
   std::vector<std::string> words = {"annulus", "dev", "--durability", "disk"};
-  words.insert(words.end(), {"--memory-mb", std::to_string(std::max(8'192u, state_mb * 3 / 2))});
+  words.insert(words.end(), {"--memory-mb", std::to_string(memory_mb())});
   words.insert(words.end(), {"--log-mb", std::to_string(log_mb), "--recovery", recovery});
   if (replicas != 2) words.insert(words.end(), {"--replicas", std::to_string(replicas)});
   return words;
@@ -41,19 +43,40 @@ annulus::Result<double> DurableServer::start(std::vector<std::string> command, R
   command.insert(command.end(), {"--port", std::to_string(port_), "--dir", directory_.path()});
   if (process_ != nullptr) process_->end_at_once();
   const Stopwatch watch;
+  since_start_ = {};
   process_ = std::make_unique<Child>(command);
-  while (!load.connect(port_)) {
+  while (!tools::RedisLink::connect({dataplane::kLoopback, port_})) {
     const bool late = watch.seconds() > RedisLoad::kPatienceSeconds;
     if (process_->ended() || late) {
       // What was killed holds its files until the disk is done with them.
       if (late || process_->output().find("is in use by another process") == std::string::npos) {
         return Error{command[0] + " does not serve; its output: " + process_->output()};
       }
+      since_start_ = {};
       process_ = std::make_unique<Child>(command);
     }
     std::this_thread::sleep_for(std::chrono::microseconds(500));
   }
-  return watch.seconds();
+  const double port_s = since_start_.seconds();
+  if (Status connected = load.connect(port_); !connected) return connected.error();
+  return port_s;
+}
+
+Status DurableServer::write_last_key() {
+  const std::string key = "last:" + std::to_string(++last_key_);
+  const auto reply = call({"SET", key, key});
+  return reply ? Status{} : reply.error();
+}
+
+Status DurableServer::read_last_key() const {
+  const std::string key = "last:" + std::to_string(last_key_);
+  const auto reply = call({"GET", key});
+  if (!reply) return reply.error();
+  if (*reply == "$" + std::to_string(key.size()) + "\r\n" + key) return {};
+  return Error{
+      "the write of '" + key +
+      "' was acknowledged just before the kill and is lost, which is a bug: GET returned " +
+      *reply};
 }
 
 annulus::Result<std::string> DurableServer::call(const std::vector<std::string>& command) const {
@@ -69,13 +92,16 @@ annulus::Result<std::string> DurableServer::call(const std::vector<std::string>&
 }
 
 annulus::Result<std::string> DurableServer::telemetry() const {
-  const std::string path = tools::telemetry_path("", "dev-" + std::to_string(port_));
+  return await_telemetry(tools::telemetry_path("", "dev-" + std::to_string(port_)), *process_);
+}
+
+annulus::Result<std::string> await_telemetry(const std::string& path, Child& process) {
   const Stopwatch watch;
   annulus::Result<std::string> text = Error{};
   while (!(text = tools::fetch_telemetry(path, "/json", std::chrono::seconds(10)))) {
-    if (process_->ended()) return Error{"the cluster has ended: " + process_->output()};
+    if (process.ended()) return Error{"the server has ended; its output: " + process.output()};
     if (watch.seconds() > RedisLoad::kPatienceSeconds) return text.error();
-    std::this_thread::sleep_for(std::chrono::milliseconds(10));
+    std::this_thread::sleep_for(std::chrono::milliseconds(2));
   }
   return text;
 }
@@ -95,30 +121,28 @@ std::string DurableServer::account() const {
   return told;
 }
 
-annulus::Result<ClusterStanding> DurableServer::standing() const {
+annulus::Result<CounterValues> DurableServer::metrics() const {
   const auto text = telemetry();
   if (!text) return text.error();
-  const auto snapshot = nlohmann::json::parse(*text);
-  ClusterStanding found;
-  for (const nlohmann::json& group : snapshot["groups"]) {
-    const auto of = [&](const char* name) { return group["values"].at(name).get<std::uint64_t>(); };
-    if (group["stage"] == "order") {
-      found.decided = std::max(found.decided, of("decided_instance"));
-    } else if (group["stage"] == "coordinator") {
-      found.held_back += of("log_paced") + of("refused");
-      found.replicas_retired += of("replicas_retired");
-    } else if (group["stage"] == "checkpoint") {
-      found.held_least = std::min(found.held_least, of("held_instance"));
-      found.held_most = std::max(found.held_most, of("held_instance"));
-      found.checkpoints += of("done");
-      found.checkpoints_under_way += of("begun") - of("done") - of("failed") - of("given_up");
-    }
+  CounterValues values;
+  if (Status added = values.add_snapshot(*text); !added) return added.error();
+  return values;
+}
+
+annulus::Result<ClusterStanding> DurableServer::standing() const {
+  const auto values = metrics();
+  if (!values) return values.error();
+  const auto decided = values->most("order", "decided_instance");
+  if (!decided) return decided.error();
+  if (const auto found = values->most("checkpoint", "done"); !found) return found.error();
+  for (const char* name : {"log_paced", "refused", "replicas_retired"}) {
+    if (const auto found = values->most("coordinator", name); !found) return found.error();
   }
-  for (const nlohmann::json& gauge : snapshot["gauges"]) {
-    if (gauge["name"] != "executed_instance") continue;
-    found.executed = std::min(found.executed, gauge["value"].get<std::uint64_t>());
-  }
-  return found;
+  return ClusterStanding{
+      .decided = *decided,
+      .checkpoints = values->sum("checkpoint", "done"),
+      .held_back = values->sum("coordinator", "log_paced") + values->sum("coordinator", "refused"),
+      .replicas_retired = values->sum("coordinator", "replicas_retired")};
 }
 
 }  // namespace annulus::bench

@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "perf/bench/child.h"
+#include "perf/bench/counter_values.h"
 #include "perf/bench/redis_load.h"
 
 namespace annulus::bench {
@@ -18,8 +19,10 @@ struct DurableCluster {
   std::uint32_t value_bytes = 1'024;
   std::uint32_t log_mb = 1'024;
   std::uint32_t replicas = 2;
-  std::string recovery = "classic";
+  std::string recovery = "ranges";
 
+  /// The memory limit of each service.
+  std::uint32_t memory_mb() const;
   std::vector<std::string> command() const;
   /// "512 MB, 2 replicas"
   std::string label() const;
@@ -29,23 +32,29 @@ struct DurableCluster {
 
 /// What the counters of a cluster say.
 struct ClusterStanding {
-  std::uint64_t decided = 0;                     // instances
-  std::uint64_t executed = ~std::uint64_t{0};    // by the replica that is furthest behind
-  std::uint64_t held_least = ~std::uint64_t{0};  // by a replica's newest checkpoint
-  std::uint64_t held_most = 0;
+  std::uint64_t decided = 0;  // instances
   // Of all nodes together.
   std::uint64_t checkpoints = 0;
-  std::uint64_t checkpoints_under_way = 0;
   std::uint64_t held_back = 0;  // times that commands found no room in the logs, or were paced
   std::uint64_t replicas_retired = 0;
 };
 
+/// The telemetry snapshot of `process`, as soon as it serves one at `path`.
+annulus::Result<std::string> await_telemetry(const std::string& path, Child& process);
+
 class DurableServer {
  public:
   /// Kills the one that runs, starts `command` with `--port` and `--dir`, and connects the load.
-  /// Returns the seconds from the start until that is done.
+  /// Returns the seconds from the start until the port is open.
   annulus::Result<double> start(std::vector<std::string> command, RedisLoad& load);
-  /// Of a cluster.
+  const Stopwatch& since_start() const { return since_start_; }
+  std::uint16_t port() const { return port_; }
+  /// Writes a new key. Call it just before a restart, and read_last_key() after it.
+  Status write_last_key();
+  /// Fails unless the key has the value that was written.
+  Status read_last_key() const;
+  /// These two are of a cluster.
+  annulus::Result<CounterValues> metrics() const;
   annulus::Result<ClusterStanding> standing() const;
   /// For an error: what the cluster has said, and its counters that are not 0.
   std::string account() const;
@@ -58,6 +67,8 @@ class DurableServer {
   const ScratchDirectory directory_;
   const std::uint16_t port_ = tools::free_tcp_port();
   std::unique_ptr<Child> process_;
+  Stopwatch since_start_;
+  std::uint32_t last_key_ = 0;
 };
 
 }  // namespace annulus::bench

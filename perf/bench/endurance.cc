@@ -56,7 +56,7 @@ Result result_of(const DurableCluster& cluster, const Noticed& noticed,
                   {"checkpoints", last.checkpoints - standings.front().checkpoints},
                   {"replicas_retired", last.replicas_retired}};
   result.targets = {{"no command waits for room in the logs, or fails",
-                     "checkpoints are done before four fifths of a log are used",
+                     "the logs are trimmed at every cut that the replicas have saved",
                      held_back == 0 && noticed.errors == 0}};
   return result;
 }

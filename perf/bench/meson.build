@@ -42,9 +42,11 @@ foreach name, sources : {
   'restarts': files(
     'durable_server.cc',
     'endurance.cc',
+    'mixed_writes.cc',
     'plot.cc',
     'recovery.cc',
     'redis_load.cc',
+    'restart_series.cc',
     'restart_under_load.cc',
   ),
   'workers': files(

@@ -87,11 +87,16 @@ Status RedisLoad::connect(std::uint16_t port) {
 annulus::Result<Noticed> RedisLoad::write_all() { return sweep(true); }
 annulus::Result<Noticed> RedisLoad::read_all() { return sweep(false); }
 
-annulus::Result<Noticed> RedisLoad::sweep(bool writes) {
+annulus::Result<Noticed> RedisLoad::read_since(std::uint64_t version) {
+  return sweep(false, version + 1);
+}
+
+annulus::Result<Noticed> RedisLoad::sweep(bool writes, std::uint64_t version_from) {
   std::array<std::uint32_t, kConnections> next{};
   return run({}, [&](std::uint32_t connection, std::vector<Sent>& batch) {
     for (std::uint32_t& i = next[connection]; i < keys_each_ && batch.size() < kBatch; ++i) {
-      batch.push_back({i * kConnections + connection, writes ? ++version_last_ : 0});
+      const std::uint32_t key = i * kConnections + connection;
+      if (acknowledged_[key] >= version_from) batch.push_back({key, writes ? ++version_last_ : 0});
     }
   });
 }

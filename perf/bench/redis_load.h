@@ -63,6 +63,9 @@ class RedisLoad {
   annulus::Result<Noticed> write_all();
   annulus::Result<Noticed> read_all();
   annulus::Result<Noticed> read_one();
+  /// Reads the keys that were written since version() returned `version`.
+  annulus::Result<Noticed> read_since(std::uint64_t version);
+  std::uint64_t version() const { return version_last_; }
 
   struct Writes {
     std::uint32_t lower_percent = 50;  // to the lower half of the keys; all are drawn at random
@@ -88,7 +91,7 @@ class RedisLoad {
   /// Makes the next batch of a connection, or leaves it empty.
   using Source = std::function<void(std::uint32_t connection, std::vector<Sent>& batch)>;
 
-  annulus::Result<Noticed> sweep(bool writes);
+  annulus::Result<Noticed> sweep(bool writes, std::uint64_t version_from = 0);
   annulus::Result<Noticed> run(const Writes& plan, const Source& source);
   Status send(Connection& connection);
   Status receive(const Stopwatch& watch, Noticed& noticed);

@@ -1,204 +1,195 @@
-// What clients notice of a cluster that was killed and starts again. Its replicas load their whole
-// checkpoints and replay the logs after them, and only then execute the commands that have waited.
 #include "perf/bench/restart_under_load.h"
 
 #include <algorithm>
-#include <future>
+#include <fstream>
 #include <optional>
 #include <thread>
+
+#include "tools/process_cluster.h"
+#include "tools/state_answer.h"
+#include "tools/telemetry.h"
 
 namespace annulus::bench {
 namespace {
 
-constexpr double kLoad = 0.7;  // of the peak
-constexpr std::chrono::milliseconds kLookEvery{50};
-/// The load goes on for so long after the last old command.
-constexpr std::chrono::milliseconds kAfterwards{500};
-/// This key is written once, so only checkpoints have it. Reading it shows that they were loaded.
-constexpr const char* kReadKey = "read";
-
-/// Replicas write their state when a fifth of a log is used. A sixth leaves room for what is
-/// ordered between their turns.
-std::uint32_t log_mb_for(std::uint64_t batches, std::uint32_t value_bytes) {
-  const std::uint64_t command_bytes = value_bytes + value_bytes / 16 + 64;  // in a log's blocks
-  const std::uint64_t bytes = 6 * batches * RedisLoad::kBatch * command_bytes;
-  return std::max(64u, static_cast<std::uint32_t>(bytes >> 20));
-}
-
-struct RestartFigures {
-  std::uint32_t share = 0;
-  double old_batches = 0;       // after the newest checkpoint of any replica
-  double old_batches_most = 0;  // of the one whose turn is next
-  double port = 0;              // seconds from the start of the process
-  double last_old = 0;          // seconds from the port
-  double first_read = 0;        // seconds from the port
-  Noticed noticed;
-
-  double first_new() const { return noticed.answers.front().at; }
-};
-
-/// Old commands write the lower half of the keys, and so do the new ones that depend on them.
-class Restarts {
+class ServerRestarts final : public RestartSeries {
  public:
-  Restarts(const DurableCluster& cluster, const RestartOptions& options)
-      : cluster_(cluster), options_(options), load_(cluster.state_mb, cluster.value_bytes) {
-    cluster_.log_mb = log_mb_for(options.old_batches, cluster.value_bytes);
-  }
-
-  Status fill();
-  annulus::Result<RestartFigures> recover(std::uint32_t share);
-  Result result_of(const RestartFigures& seen) const;
+  using RestartSeries::RestartSeries;
 
  private:
-  annulus::Result<ClusterStanding> checkpoint();
-  annulus::Result<double> await_old() const;
-  annulus::Result<double> read() const;
+  std::uint16_t port() const override { return server_.port(); }
 
-  DurableCluster cluster_;
-  const RestartOptions& options_;
+  std::vector<std::string> command(const std::string& mode) const {
+    DurableCluster cluster = cluster_;
+    cluster.recovery = mode;
+    return cluster.command();
+  }
+
+  Status start(const std::string& mode) override {
+    const auto started = server_.start(command(mode), load_);
+    return started ? Status{} : started.error();
+  }
+
+  annulus::Result<Restart> restart(const std::string& mode, const RestartCase& load) override {
+    // The tail grows from run to run, so each run adds only a part of the old batches to it.
+    if (Status written = write_tail(options_.old_batches / 20 + 1); !written)
+      return written.error();
+    const auto before = server_.standing();
+    if (!before) return before.error();
+    if (Status written = server_.write_last_key(); !written) return written.error();
+    const auto port_s = server_.start(command(mode), load_);
+    if (!port_s) return port_s.error();
+    std::vector<std::string> replicas = {"replica1", "replica2"};
+    replicas.resize(cluster_.replicas);
+    Restart restart;
+    const Status done = under_load(load, restart, [&]() -> Status {
+      if (Status read = server_.read_last_key(); !read) return read;
+      restart.figures["first_ms"] = server_.since_start().seconds() * 1e3;
+      return await_loaded([&] { return server_.metrics(); }, replicas, before->decided,
+                          server_.since_start(), restart);
+    });
+    if (!done) return Error{done.error().message + "; the cluster reports:\n" + server_.account()};
+    restart.figures["port_ms"] = *port_s * 1e3;
+    restart.figures["first_after_port_ms"] = restart.figures["first_ms"] - *port_s * 1e3;
+    return restart;
+  }
+
+  void complete(Result& result, const std::string& mode, const RestartCase& load) const override {
+    result.label = "whole server, " + result.label;
+    result.config["first"] = "a verified read of the key that was written last";
+    if (mode != "ranges" || load.load_percent != 0) return;
+    if (cluster_.state_mb >= 4'096) {
+      result.targets.push_back({"first read within a fifth of classic's time", "ICDCS'17: 1 / 7.6",
+                                result.extra["gamma"] <= 0.2});
+    }
+    const int limit_ms = cluster_.state_mb <= 512 ? 50 : 200;
+    result.targets.push_back(
+        {"first read within " + std::to_string(limit_ms) + " ms of the port opening",
+         "ICDCS'17: 4,400 ms from the start at 512 MB",
+         result.extra["first_after_port_ms"] <= limit_ms});
+  }
+
   DurableServer server_;
-  RedisLoad load_;
-  std::uint64_t decided_ = 0;  // when the cluster was killed
-  double rate_ = 0;            // new commands a second
 };
 
-Status Restarts::fill() {
-  if (const auto port = server_.start(cluster_.command(), load_); !port) return port.error();
-  if (const auto set = server_.call({"SET", kReadKey, "kept"}); !set) return set.error();
-  if (const auto filled = load_.write_all(); !filled) return filled.error();
-  return {};
-}
+class ReplicaRestarts final : public RestartSeries {
+ public:
+  using RestartSeries::RestartSeries;
 
-/// Writes until all replicas have a checkpoint of all that was written, but not while they make it.
-annulus::Result<ClusterStanding> Restarts::checkpoint() {
-  const auto first = server_.standing();
-  if (!first) return first;
-  for (const Stopwatch watch; watch.seconds() < RedisLoad::kPatienceSeconds;) {
-    auto standing = server_.standing();
-    if (!standing) return standing;
-    if (standing->checkpoints_under_way != 0) {
-      std::this_thread::sleep_for(kLookEvery);
-      continue;
+ private:
+  static constexpr const char* kRestarted = "replica1";
+
+  std::uint16_t port() const override { return port_; }
+
+  /// Kills the node if it runs, and starts it with a configuration file of its own.
+  Status start_node(const std::string& name, const std::string& mode, bool bootstrap) {
+    if (nodes_.contains(name)) nodes_[name]->end_at_once();
+    tools::Config config = processes_->config();
+    config.process.recovery = mode;
+    const std::string path = processes_->directory() + "/" + name + ".toml";
+    if (!(std::ofstream(path) << tools::to_toml(config) << std::flush))
+      return Error{"cannot write " + path};
+    std::vector<std::string> words = {
+        "annulus", name.starts_with("proxy") ? "proxy" : "node", "--config", path, "--name", name};
+    if (bootstrap && name.starts_with("acceptor")) words.emplace_back("--bootstrap");
+    nodes_[name] = std::make_unique<Child>(words);
+    return {};
+  }
+
+  Status start(const std::string& mode) override {
+    const bool first = !processes_;
+    if (first) {
+      if (directory_.path().empty()) return Error{"cannot create a directory in $TMPDIR or /tmp"};
+      auto prepared = tools::ProcessCluster::prepare({.directory = directory_.path(),
+                                                      .disk = true,
+                                                      .port = port_,
+                                                      .log_mb = cluster_.log_mb,
+                                                      .memory_mb = cluster_.memory_mb(),
+                                                      .idle = "doze"});
+      if (!prepared) return prepared.error();
+      processes_ = std::move(prepared).value();
     }
-    if (standing->held_least >= first->decided) return standing;
-    const auto written =
-        load_.write({.lower_percent = 100, .batches = options_.old_batches / 100 + 1});
-    if (!written) return written.error();
+    for (const tools::NodeConfig& node : processes_->config().cluster.nodes) {
+      if (!first && node.kind != tools::NodeKind::kReplica) continue;
+      if (Status started = start_node(node.name, mode, first); !started) return started;
+    }
+    for (const auto& [name, node] : nodes_) {
+      if (Status ready = node->await("ready\n", RedisLoad::kPatienceSeconds); !ready) return ready;
+    }
+    return load_.connect(port_);
   }
-  return Error{"the replicas write no checkpoint; is there room in $TMPDIR or /tmp?"};
-}
 
-/// The seconds until all replicas have executed all that is old.
-annulus::Result<double> Restarts::await_old() const {
-  for (const Stopwatch watch; watch.seconds() < RedisLoad::kPatienceSeconds;) {
-    std::this_thread::sleep_for(kLookEvery);
-    const auto standing = server_.standing();
-    if (!standing) return standing.error();
-    if (standing->executed < decided_) continue;
-    const double seconds = watch.seconds();
-    std::this_thread::sleep_for(kAfterwards);
-    return seconds;
+  /// The metrics of both replicas. Waits for one that does not serve them yet.
+  annulus::Result<CounterValues> metrics(const std::vector<std::string>& replicas) {
+    CounterValues values;
+    for (const std::string& name : replicas) {
+      const auto text =
+          await_telemetry(tools::telemetry_path(processes_->directory(), name), *nodes_.at(name));
+      if (!text) return text.error();
+      if (Status added = values.add_snapshot(*text); !added) return added.error();
+    }
+    return values;
   }
-  return Error{"old commands are still not executed; the cluster:\n" + server_.account()};
-}
 
-/// The seconds until a read is answered.
-annulus::Result<double> Restarts::read() const {
-  const Stopwatch watch;
-  const auto reply = server_.call({"GET", kReadKey});
-  if (!reply) return reply.error();
-  if (*reply != "$4\r\nkept") return Error{"a write is lost, which is a bug: " + *reply};
-  return watch.seconds();
-}
+  Status compare_replicas() const {
+    std::vector<tools::StateTold> states(2);
+    for (const Stopwatch watch;; std::this_thread::sleep_for(std::chrono::milliseconds(10))) {
+      Status fetched =
+          tools::fetch_states(processes_->directory(), {kRestarted, "replica2"}, states);
+      if (fetched) break;
+      if (watch.seconds() > RedisLoad::kPatienceSeconds) return fetched;
+    }
+    if (states[0].recomputed == states[1].recomputed) return {};
+    return Error{"the restarted replica's state differs from the other's, which is a bug"};
+  }
 
-annulus::Result<RestartFigures> Restarts::recover(std::uint32_t share) {
-  const auto before = checkpoint();
-  if (!before) return before.error();
-  const auto old = load_.write({.lower_percent = 100, .batches = options_.old_batches});
-  if (!old) return old.error();
-  if (rate_ == 0) rate_ = kLoad * old->per_second();
-  const auto after = server_.standing();
-  if (!after) return after.error();
-  decided_ = after->decided;
-  const auto batches_after = [&](std::uint64_t held) {
-    return options_.old_batches * static_cast<double>(decided_ - std::min(decided_, held)) /
-           static_cast<double>(decided_ - before->decided);
-  };
+  annulus::Result<Restart> restart(const std::string& mode, const RestartCase& load) override {
+    nodes_.at(kRestarted)->end_at_once();
+    if (Status written = write_tail(options_.old_batches); !written) return written.error();
+    const auto before = metrics({"replica2"});
+    if (!before) return before.error();
+    const auto decided = before->most("order", "decided_instance");
+    if (!decided) return decided.error();
+    const Stopwatch since_start;
+    if (Status started = start_node(kRestarted, mode, false); !started) return started.error();
+    Restart restart;
+    const Status done = under_load(load, restart, [&] {
+      return await_loaded(
+          [&] {
+            return metrics({kRestarted, "replica2"});
+          },
+          {kRestarted}, *decided, since_start, restart);
+    });
+    if (!done) return done.error();
+    if (Status equal = compare_replicas(); !equal) return equal.error();
+    return restart;
+  }
 
-  const auto port = server_.start(cluster_.command(), load_);
-  if (!port) return port.error();
-  auto awaited = std::async(std::launch::async, [this] { return await_old(); });
-  auto reading = std::async(std::launch::async, [this] { return read(); });
-  const auto over = [&](const Noticed&) {
-    return awaited.wait_for(std::chrono::seconds(0)) == std::future_status::ready;
-  };
-  const auto noticed = load_.write({.lower_percent = share, .rate = rate_, .until = over});
-  const auto last_old = awaited.get();
-  if (!last_old) return last_old.error();
-  if (!noticed) return noticed.error();
-  const auto first_read = reading.get();
-  if (!first_read) return first_read.error();
-  if (const auto right = load_.read_all(); !right) return right.error();
-  return RestartFigures{share,
-                        batches_after(after->held_most),
-                        batches_after(after->held_least),
-                        *port,
-                        *last_old,
-                        *first_read,
-                        *noticed};
-}
+  void complete(Result& result, const std::string&, const RestartCase&) const override {
+    result.label = "one replica, " + result.label;
+    result.config["transport"] = "udp";
+    result.config["first"] = "the replica's metrics show an executed instance from after its start";
+    result.hashes_compared = result.state_hashes_equal = true;
+  }
 
-Result Restarts::result_of(const RestartFigures& seen) const {
-  Result result = cluster_.result("under load, " + cluster_.label() + ", " +
-                                  std::to_string(seen.share) + " % dependent");
-  result.config["load"] = "70 % of the peak";
-  result.per_second = rate_;
-  result.unit = "commands/s offered";
-  result.latency = seen.noticed.latency();
-  result.extra = {{"port_ms", seen.port * 1e3},
-                  {"first_new_after_port_ms", seen.first_new() * 1e3},
-                  {"first_read_after_port_ms", seen.first_read * 1e3},
-                  {"last_old_after_port_ms", seen.last_old * 1e3},
-                  {"longest_gap_ms", seen.noticed.longest_gap() * 1e3},
-                  {"errors", seen.noticed.errors},
-                  {"old_batches", seen.old_batches},
-                  {"old_batches_most", seen.old_batches_most}};
-  return result;
-}
+  const ScratchDirectory directory_;
+  const std::uint16_t port_ = tools::free_tcp_port();
+  std::optional<tools::ProcessCluster> processes_;
+  std::map<std::string, std::unique_ptr<Child>> nodes_;
+};
 
 }  // namespace
 
-Status run_restarts(const DurableCluster& cluster, const RestartOptions& options, Report& report) {
-  Restarts restarts(cluster, options);
-  if (Status filled = restarts.fill(); !filled) return filled;
-  Panel panel{"a restart under load", "s since the start", "new commands/s", {}};
-  for (const std::uint32_t share : options.shares) {
-    const auto seen = restarts.recover(share);
-    if (!seen) return seen.error();
-    if (Status added = report.add(restarts.result_of(*seen)); !added) return added;
-    panel.curves.push_back(
-        seen->noticed.curve(std::to_string(share) + " % dependent", 0.1, seen->port));
-  }
-  return plot(options.plot, {panel});
+Status run_server_restarts(const DurableCluster& cluster, const RestartOptions& options,
+                           const std::vector<RestartCase>& cases, Report& report) {
+  return ServerRestarts(cluster, options).run(cases, report);
 }
 
-Status run_restart_sizes(DurableCluster cluster, std::uint32_t large_mb,
-                         const RestartOptions& options, Report& report) {
-  cluster.replicas = 1;
-  std::optional<double> small_seconds;
-  for (const std::uint32_t state_mb : {cluster.state_mb, large_mb}) {
-    cluster.state_mb = state_mb;
-    Restarts restarts(cluster, options);
-    if (Status filled = restarts.fill(); !filled) return filled;
-    const auto seen = restarts.recover(0);
-    if (!seen) return seen.error();
-    Result result = restarts.result_of(*seen);
-    const double seconds = seen->port + seen->first_new();
-    if (small_seconds) result.extra["outage_beside_small_state"] = seconds / *small_seconds;
-    small_seconds = seconds;
-    if (Status added = report.add(result); !added) return added;
-  }
-  return {};
+Status run_replica_restarts(const DurableCluster& cluster, const RestartOptions& options,
+                            const std::vector<RestartCase>& cases, Report& report) {
+  DurableCluster both = cluster;
+  both.replicas = 2;
+  return ReplicaRestarts(both, options).run(cases, report);
 }
 
 }  // namespace annulus::bench

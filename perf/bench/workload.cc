@@ -132,6 +132,7 @@ tools::ClusterOptions cluster_options(const WorkloadOptions& options) {
   cluster.mtu = mtu_of(options);
   cluster.process = process_config(options);
   cluster.gated = options.gated;
+  cluster.checkpoints = options.checkpoints;
   const std::uint32_t memory = service_memory_mb(options.load);
   const bool kv = options.load.service == ServiceKind::kKv;
   cluster.service_names = {{"kv", kv ? memory : 64}, {"btree", kv ? 64 : memory}};

@@ -52,7 +52,8 @@ struct WorkloadOptions {
   /// Latency figures leave out commands during which a core stood still (CoreLoop::stalls); those
   /// of all commands are beside them.
   bool separate_stalls = false;
-  bool gated = false;  // nodes can be made to fail
+  bool gated = false;       // nodes can be made to fail
+  bool checkpoints = true;  // see ClusterOptions; only with the transport "local"
 };
 
 /// The conditions of a measurement, for Result::config.
