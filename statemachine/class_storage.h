@@ -5,9 +5,11 @@
 // A stored class is an image (a copy of its segments) and a tail (the writes since then). A write
 // whose route is one class is stored as it is, and is replayed with execute_owned(). So its outcome
 // may depend on nothing but its bytes and that class, and if it ends with kNoSpace or
-// kOtherPartition it must have changed nothing. Any other write is stored as its effects.
+// kOtherPartition it is not replayed and must leave the class's summary as it was. Any other write
+// is stored as its effects.
 //
-// The service must call SegmentStore::before_change() before it changes a segment that exists.
+// The service must call SegmentStore::before_change() before it changes a segment that exists. A
+// segment that it creates for the class number key_classes() belongs to no class and is not stored.
 #pragma once
 
 #include <cstddef>
@@ -59,7 +61,9 @@ class ClassStorage {
 
   /// Is called right after a write whose route spans several classes was executed for `classes`,
   /// with any outcome. It describes what the write may have changed in each of these classes, so
-  /// that apply_effect() can repeat the change without any other class.
+  /// that apply_effect() can repeat the change without any other class. It is also called, with
+  /// {c, c}, after a write to the single class c ended with kNoSpace. Most services record nothing
+  /// then, but a refused write may have changed the extra bytes.
   virtual void record_effects(std::uint32_t owner, const Command& command, CommandStatus status,
                               const KeyClasses& classes, EffectSink& effects) = 0;
   /// Repeats one change, on the class as it was before that change. It ignores the memory limit.

@@ -59,12 +59,14 @@ Status SegmentWatch::protect_all() {
   for (std::uint32_t i = 0; i < segments_.id_end(); ++i) {
     const SegmentId id{i};
     if (!segments_.live(id) || segments_.is_protected(id)) continue;
+    // A segment that is filed under key_classes() belongs to no class, so no image has it.
+    if (segments_.key_class(id) == copiers_.size()) continue;
     const std::span<const std::byte> bytes = segments_.bytes(id);
     if (const Status valid = segments_.verify(bytes); !valid) {
       return Error{"leaves an invalid segment: " + valid.error().message};
     }
-    if (segments_.key_class(id) >= copiers_.size()) {
-      return Error{"leaves a segment whose key class is not below key_classes()"};
+    if (segments_.key_class(id) > copiers_.size()) {
+      return Error{"leaves a segment whose key class is above key_classes()"};
     }
     snapshots_[i].assign(bytes.begin(), bytes.end());
     segments_.protect(id, copiers_[segments_.key_class(id)]);

@@ -164,6 +164,8 @@ class Recorder {
       stored_[key_class].tail.push_back({step.number, {body.begin(), body.end()}, answer});
     } else if (service_.class_storage()->summarize(key_class, nullptr) != before) {
       return Error{"changes its class, although it ends with kNoSpace or kOtherPartition"};
+    } else if (answer.status == CommandStatus::kNoSpace) {
+      return record_effects(step, owner, answer.status, step.route);
     }
     return {};
   }
@@ -373,6 +375,8 @@ class StorageCheck {
   Status compare_services(OwnedService& service) const {
     std::vector<ContentHash> hashes(service.key_classes());
     service.hashes(hashes);
+    std::vector<ContentHash> original_hashes(hashes.size());
+    original_->hashes(original_hashes);
     std::uint64_t weight = 0;
     for (std::uint32_t c = 0; c < hashes.size(); ++c) {
       const ClassState state(service, c);
@@ -380,7 +384,11 @@ class StorageCheck {
       if (held().has(c) && !state.compare({*original_->owned(), c})) {
         return Error{name + " changes while other classes are loaded"};
       }
-      if (state.summary.hash != hashes[c]) return Error{name + ": summarize() and hashes() differ"};
+      // A class that is not held is not stored, and its hash may cover state of the held ones.
+      if (held().has(c) && state.summary.hash != hashes[c]) {
+        return Error{name + ": summarize() and hashes() differ"};
+      }
+      if (hashes[c] != original_hashes[c]) return Error{name + ": hashes() differs after loading"};
       weight += state.summary.weight;
     }
     if (!hashes_agree(service)) return Error{"hashes() of the loaded classes cannot be recomputed"};
