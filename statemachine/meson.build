@@ -190,6 +190,7 @@ unit_tests += {
       'services/btree/btree_storage_test.cc',
       'services/kv/kv_owners_test.cc',
     ), [statemachine]],
+  'kv_storage': [files('services/kv/kv_class_storage_test.cc'), [statemachine]],
   'kv_classes': [files(
       'services/kv/kv_parallel_test.cc',
       'services/kv/kv_watch_table_test.cc',

@@ -91,6 +91,8 @@ enum class KvOp : std::uint8_t {
   kWatchKeys = 36,  // items: keys; the items of a kUnchanged, which then notices the changes of
                     // exactly these keys. It is a write, but never kNoSpace. A key stays registered
                     // for 30 minutes at least, unless 4,094 others of its key class follow it
+  kReadClock = 37,  // KvStatus with only `time`, `offset` and `replica_time`. The key just selects
+                    // the key class that answers, so a loading replica needs no other class
 };
 constexpr std::int64_t kAllKeys = INT64_MAX;
 
@@ -228,6 +230,7 @@ constexpr bool read_only(KvOp op) {
     case KvOp::kCount:
     case KvOp::kCountExpiring:
     case KvOp::kStatus:
+    case KvOp::kReadClock:
     case KvOp::kExpiry:
     case KvOp::kScan:
     case KvOp::kReadBit:

@@ -54,6 +54,7 @@ constexpr Shape shape_of(std::uint8_t op) {
     case KvOp::kExpiry:
     case KvOp::kWriteBit:
     case KvOp::kReadBit:
+    case KvOp::kReadClock:
     case KvOp::kCompareAndRemove:
       return {true, true, false, 0};
     case KvOp::kTime:

@@ -187,9 +187,9 @@ void KvExecutor::run(const KvCommand& command, const KvTable::Probe& probe, Repl
     case KvOp::kSetOffset:
       return set_clock(command, replies);
     case KvOp::kCountExpiring:
-      return answer_integer(replies, table_.count_expiring(classes_));
     case KvOp::kStatus:
-      return status(replies);
+    case KvOp::kReadClock:
+      return report(command.op, probe, replies);
     case KvOp::kExpire:
       return expire(command, probe, replies);
     case KvOp::kReadAndExpire:

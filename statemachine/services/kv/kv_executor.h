@@ -97,7 +97,8 @@ class alignas(64) KvExecutor {
   void compare_and_end(const KvCommand& command, const KvTable::Probe& probe, Replies& replies);
   void read_expiry(const KvCommand& command, const KvTable::Probe& probe, Replies& replies);
   void set_clock(const KvCommand& command, Replies& replies);
-  void status(Replies& replies);
+  KvStatus clock_status(const KvClassClock& clock) const;
+  void report(KvOp op, const KvTable::Probe& probe, Replies& replies);
   void scan(const KvCommand& command, Replies& replies);
   void move(const KvCommand& command, Replies& replies);
   void versions(const KvCommand& command, Replies& replies);

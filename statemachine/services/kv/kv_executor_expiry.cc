@@ -115,17 +115,24 @@ void KvExecutor::set_clock(const KvCommand& command, Replies& replies) {
   answer_integer(replies, reported_clock().now);
 }
 
-void KvExecutor::status(Replies& replies) {
-  const auto used = static_cast<std::uint64_t>(table_.weight(classes_));
+/// Fills in only the fields that concern time.
+KvStatus KvExecutor::clock_status(const KvClassClock& clock) const {
   const bool kept_nowhere = header_ != nullptr && (header_->flags & kReadOnly) != 0;
-  const KvClassClock clock = reported_clock();
-  const KvStatus status{.used_bytes = used,
-                        .limit_bytes = static_cast<std::uint64_t>(table_.limit()),
-                        .total_bytes = used,
-                        .expiring = table_.count_expiring(classes_),
-                        .time = clock.now,
-                        .offset = static_cast<std::uint64_t>(clock.offset),
-                        .replica_time = kept_nowhere && clock_ != nullptr ? clock_() : 0};
+  KvStatus status{};
+  status.time = clock.now;
+  status.offset = static_cast<std::uint64_t>(clock.offset);
+  status.replica_time = kept_nowhere && clock_ != nullptr ? clock_() : 0;
+  return status;
+}
+
+/// kCountExpiring, kStatus, kReadClock.
+void KvExecutor::report(KvOp op, const KvTable::Probe& probe, Replies& replies) {
+  if (op == KvOp::kCountExpiring) return answer_integer(replies, table_.count_expiring(classes_));
+  if (op == KvOp::kReadClock) return answer_with(replies, clock_status(clock_of(probe)));
+  KvStatus status = clock_status(reported_clock());
+  status.used_bytes = status.total_bytes = static_cast<std::uint64_t>(table_.weight(classes_));
+  status.limit_bytes = static_cast<std::uint64_t>(table_.limit());
+  status.expiring = table_.count_expiring(classes_);
   if (part_) return answer_with(replies, KvStatusPart{status, 0});
   answer_with(replies, status);
 }
