@@ -170,7 +170,7 @@ class Proxy final : public dataplane::Stage, private statemachine::CompletionSin
   void tell_time(const Connection& connection, std::uint32_t place, std::uint32_t stream,
                  Nanos now);
   bool time_is_settled() const {
-    return options_.services.kv == 0 || (time_.known() && !repairing_time_);
+    return options_.services.kv == 0 || (time_.known() && !repair_undecided_ && !repairing_time_);
   }
   void watch_time(Nanos now);
   void repair_time(Nanos now);
@@ -223,7 +223,10 @@ class Proxy final : public dataplane::Stage, private statemachine::CompletionSin
   Nanos expiry_set_at_ = kLongAgo;    // by a command of this proxy, last
   Nanos status_asked_at_ = kLongAgo;  // of the cluster, last
   bool status_wanted_ = false;        // by a command, to learn whether any key expires
-  bool status_pending_ = false;
+  bool status_pending_ = false;       // or a reading of the clock
+  bool status_known_ = false;
+  bool replicas_read_clock_ = true;  // Those of earlier releases do not know KvOp::kReadClock.
+  bool repair_undecided_ = false;
   Nanos skew_checked_at_ = kLongAgo;
   Nanos time_repaired_at_ = kLongAgo;
   bool repair_wanted_ = false;

@@ -1,7 +1,9 @@
 // Keys expire by the time that proxies tell the cluster, in the order of commands. A proxy does so
 // before a command that may see it, so that an idle cluster stays idle. It asks for the
-// store's status when it starts, while commands come, and while its clock is skewed.
+// store's status when it starts, while commands come, and while its clock is skewed. Before that it
+// reads the clock of one key class, which a loading replica answers long before the status.
 #include <algorithm>
+#include <array>
 #include <cstdio>
 #include <cstdlib>
 
@@ -18,6 +20,9 @@ constexpr Nanos kUnusedInterval = 100 * kMillisecond;
 constexpr Nanos kAskInterval = kSecond;
 constexpr std::uint64_t kStatusTag = std::uint64_t{1} << 32 | kNone;
 constexpr std::uint64_t kRepairTag = std::uint64_t{2} << 32 | kNone;
+constexpr std::uint64_t kClockTag = std::uint64_t{3} << 32 | kNone;
+/// Any key will do, because all classes have a clock.
+constexpr std::array<std::byte, 1> kClockKey{};
 /// Proxies on machines that disagree must not keep the cluster busy with repairs.
 constexpr Nanos kRepairInterval = 60 * kSecond;
 
@@ -29,7 +34,7 @@ void Proxy::tell_time(const Connection& connection, std::uint32_t place, std::ui
                       Nanos now) {
   // What was told to all need not be told to one.
   Nanos& told_at = time_told_at_[std::min<std::size_t>(place, time_told_at_.size() - 1)];
-  const bool in_use = expiry_in_use_ || now - expiry_set_at_ < kSecond;
+  const bool in_use = expiry_in_use_ || !status_known_ || now - expiry_set_at_ < kSecond;
   const Nanos interval = in_use ? kTellInterval : kUnusedInterval;
   if (now - std::max(told_at, time_told_at_.back()) < interval) return;
   if (sessions_.handles.empty() || !time_.known()) return;
@@ -55,14 +60,21 @@ void Proxy::tell_time(const Connection& connection, std::uint32_t place, std::ui
   status_wanted_ |= !in_use || now - status_asked_at_ >= kAskInterval;
 }
 
-/// Sends a command of the proxy's own to all partitions. False if no session takes it now.
+/// Sends a command of the proxy's own to its key's partition, or to all if it has no key. False if
+/// no session takes it now.
 bool Proxy::submit_own(const statemachine::kv::KvRequest& request, std::uint64_t tag, Nanos now) {
+  std::uint32_t place = statemachine::PartitionMap::kSeveral;
+  if (!request.key.empty() && client_.map() != nullptr) {
+    placed_.resize(body_bytes(request));
+    encode(request, placed_);
+    place = client_.map()->place(options_.services.kv, placed_);
+  }
   const std::uint8_t flags = read_only(request.op) ? statemachine::kReadOnly : 0;
   for (const statemachine::SessionHandle session : sessions_.handles) {
     std::span<std::byte> body;
-    const auto outcome = client_.submit(statemachine::PartitionMap::kSeveral, session,
-                                        options_.services.kv, flags, body_bytes(request), tag, now,
-                                        body, options_.deadline, options_.clients_max);
+    const auto outcome =
+        client_.submit(place, session, options_.services.kv, flags, body_bytes(request), tag, now,
+                       body, options_.deadline, options_.clients_max);
     if (outcome != statemachine::SubmitOutcome::kAccepted) continue;
     encode(request, body);
     return true;
@@ -80,8 +92,12 @@ void Proxy::watch_time(Nanos now) {
     status_wanted_ |= skew_ms != 0;
   }
   if (status_pending_ || repairing_time_) return;
-  if (!status_wanted_ && time_.known() && !room_.wants_status()) return;
-  if (!submit_own({.op = statemachine::kv::KvOp::kStatus}, kStatusTag, now)) return;
+  if (!status_wanted_ && time_.known() && status_known_ && !room_.wants_status()) return;
+  using statemachine::kv::KvOp;
+  const bool sent = !time_.known() && replicas_read_clock_
+                        ? submit_own({.op = KvOp::kReadClock, .key = kClockKey}, kClockTag, now)
+                        : submit_own({.op = KvOp::kStatus}, kStatusTag, now);
+  if (!sent) return;
   status_pending_ = true;
   status_wanted_ = false;
   status_asked_at_ = now;
@@ -89,13 +105,22 @@ void Proxy::watch_time(Nanos now) {
 
 void Proxy::learn_time(const statemachine::Completion& completion, Nanos now) {
   namespace kv = statemachine::kv;
-  if (completion.tag == kStatusTag) status_pending_ = false;
+  const bool has_clock = completion.tag == kStatusTag || completion.tag == kClockTag;
+  if (has_clock) status_pending_ = false;
+  if (completion.tag == kClockTag && completion.status == statemachine::CommandStatus::kMalformed) {
+    replicas_read_clock_ = false;
+  }
   if (completion.tag == kRepairTag) repairing_time_ = false;
   if (completion.status != statemachine::CommandStatus::kOk || completion.tag == kRepairTag) return;
-  if (completion.tag != kStatusTag) return time_.learn(kv::decode_integer(completion.reply));
+  if (!has_clock) return time_.learn(kv::decode_integer(completion.reply));
   cluster_silent_ = false;
   const auto status = kv::decode_as<kv::KvStatus>(completion.reply);
   time_.learn(status, (now - status_asked_at_) / kMillisecond + 1);
+  // Only the status says whether a wrong clock may be repaired, and no key must get an expiry time
+  // before that is decided.
+  repair_undecided_ = completion.tag == kClockTag && time_.cluster_is_wrong();
+  if (completion.tag == kClockTag) return;
+  status_known_ = true;
   room_.learn(status, status_asked_at_);
   expiry_in_use_ = status.expiring != 0;
   local_.set_expiring(status.expiring);

@@ -7,6 +7,69 @@
 namespace annulus::proxy {
 namespace {
 
+/// The key-value store, except that it refuses some ops.
+class StoreWithoutOps final : public statemachine::Service {
+ public:
+  using KvOp = statemachine::kv::KvOp;
+  explicit StoreWithoutOps(std::vector<KvOp> refused) : refused_(std::move(refused)) {}
+
+  void execute(std::span<const statemachine::Command> commands,
+               statemachine::Replies& replies) override {
+    for (const statemachine::Command& command : commands) {
+      if (std::ranges::count(refused_, static_cast<KvOp>(command.body[0])) != 0) {
+        replies.done(statemachine::CommandStatus::kMalformed);
+      } else {
+        kv_.execute({&command, 1}, replies);
+      }
+    }
+  }
+  const char* name() const override { return kv_.name(); }
+  void footprint(std::span<const std::byte> body, statemachine::Footprint& to) const override {
+    kv_.footprint(body, to);
+  }
+  statemachine::SegmentStore& segments() override { return kv_.segments(); }
+  Status on_segments_installed() override { return kv_.on_segments_installed(); }
+  std::uint32_t key_classes() const override { return kv_.key_classes(); }
+  void hashes(std::span<statemachine::ContentHash> to) const override { kv_.hashes(to); }
+  void recompute_hashes(std::span<statemachine::ContentHash> to) const override {
+    kv_.recompute_hashes(to);
+  }
+
+ private:
+  const std::vector<KvOp> refused_;
+  statemachine::kv::KvService kv_{{.service = 1, .limit_bytes = 64u << 20}};
+};
+
+class ProxyStartTest : public ProxyTest {
+ protected:
+  ~ProxyStartTest() override {
+    ring_.acceptors.clear();
+    replicas_.clear();
+  }
+  void expect_expiry_without(statemachine::kv::KvOp op) {
+    for (std::uint32_t i = 0; i < kReplicas; ++i) {
+      stores_.push_back(std::make_unique<StoreWithoutOps>(std::vector{op}));
+      replicas_[i] = std::make_unique<Replica>(i, ring_, stores_.back().get());
+    }
+    start();
+    Socket socket(proxy_->port());
+    expect_answer(socket, encode({"SET", "k", "v", "PX", "20"}), "+OK\r\n");
+    std::this_thread::sleep_for(std::chrono::milliseconds(40));
+    turn(40 * kMillisecond);
+    expect_answer(socket, encode({"GET", "k"}), "$-1\r\n");
+  }
+
+  std::vector<std::unique_ptr<StoreWithoutOps>> stores_;
+};
+
+TEST_F(ProxyStartTest, KeysExpireBeforeAnyStatusIsKnown) {
+  expect_expiry_without(statemachine::kv::KvOp::kStatus);
+}
+
+TEST_F(ProxyStartTest, LearnsTheTimeFromReplicasOfEarlierReleases) {
+  expect_expiry_without(statemachine::kv::KvOp::kReadClock);
+}
+
 TEST_F(ProxyTest, AnIdleProxyTellsNobodyTheTime) {
   start();
   Socket socket(proxy_->port());

@@ -34,7 +34,9 @@ inline std::string encode(const std::vector<std::string>& command) {
 
 class Replica {
  public:
-  Replica(std::uint32_t index, LocalRing& ring) : kv_({.service = 1, .limit_bytes = 64u << 20}) {
+  /// It runs `service` instead of its own key-value store, if that is not null.
+  Replica(std::uint32_t index, LocalRing& ring, statemachine::Service* service = nullptr)
+      : kv_({.service = 1, .limit_bytes = 64u << 20}) {
     dataplane::Transport& transport = ring.fabric.transport(LocalRing::kAcceptors + index);
     consensus::LearnerNodeOptions network;
     network.identity = LocalRing::identity(LocalRing::kAcceptors + index);
@@ -48,7 +50,7 @@ class Replica {
     options.replies.replica = static_cast<std::uint16_t>(index);
     options.replies.frame_bytes_max = transport.frame_bytes_max();
     engine_ = std::make_unique<statemachine::Engine>(
-        options, std::vector<statemachine::Service*>{nullptr, &kv_},
+        options, std::vector<statemachine::Service*>{nullptr, service != nullptr ? service : &kv_},
         statemachine::Engine::Rings{deliveries_, replies_, proposals_});
   }
   void poll(Nanos now) {
