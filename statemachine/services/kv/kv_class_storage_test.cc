@@ -82,7 +82,10 @@ TEST(KvClassStorage, KeepsTheSharedCountThatARefusedRenameRaises) {
     bodies.push_back(
         items_body(KvOp::kMove, {from, key_in(service, key_class, std::string(240, 'b'))}));
     ASSERT_EQ(harness.run(service, bodies.back()).status, CommandStatus::kNoSpace);
-    EXPECT_EQ(fault_of(200, bodies, {.loads = 1}), "");
+    // With some seeds the image of the class is newer than the refusal.
+    for (std::uint64_t seed = 1; seed <= 6; ++seed) {
+      EXPECT_EQ(fault_of(200, bodies, {.seed = seed, .loads = 1}), "");
+    }
   }
 }
 
