@@ -20,10 +20,9 @@ enum class DeliveryKind : std::uint8_t {
              // delivered, and the answer is to say as of which one it is
   kProposed,  // a value that is proposed for `instance`, and may never be decided
   kDirect,    // client-server mode: execute in order of arrival; `instance` counts them
-  // Of the state (state_exchange.h), and without a value:
-  kCopyState,     // copy it, as of `instance` or later
-  kSaveState,     // the same for the replica's own disk (part_exchange.h)
-  kInstallState,  // replace it by the copy, which is as of `instance`
+  // These have no value; see statemachine/storage/storage_link.h.
+  kCut,       // end the tails at `instance`
+  kLoadRoot,  // replace the state by one as of `instance`
 };
 
 /// Network stage to worker. In order, without gaps among what concerns the replica.

@@ -39,8 +39,11 @@ LearnerNode::LearnerNode(const LearnerNodeOptions& options, const Configuration&
       learner_(configuration_, self_, options.learner, pool_),
       direct_(options.submit, pool_),
       reads_(configuration_, options.identity.epoch),
-      rings_(rings),
-      transfer_(make_transfer()) {
+      rings_(rings) {
+  if (rings_.recovery && !options.client_server) {
+    recovery_ = rings_.recovery(
+        {configuration_, self_, learner_, history_check_, *rings_.state, rings_.deliveries, pool_});
+  }
   if (options.durable && !options.client_server) history_check_.start();
 }
 
@@ -63,7 +66,7 @@ dataplane::PollResult LearnerNode::poll(Nanos now, std::uint32_t budget) {
     drained = burst.size() < Port::kBurst;  // that was all
   }
   if (options_.divided && work != 0) follow_partitions(now);
-  work += deliver(now);
+  work += deliver();
   if (rings_.looks_ahead != nullptr) tell_ahead();
   Nanos deadline = kNever;
   if (options_.client_server) {
@@ -71,15 +74,26 @@ dataplane::PollResult LearnerNode::poll(Nanos now, std::uint32_t budget) {
   } else {
     const Upkeep upkeep(now >= learner_.deadline(), counters_);
     const bool heard = backlog_.heard(drained);
-    learner_.set_lacks_state(learner_.behind_log() || importing() || owes_checkpoint() ||
-                             (transfer_ != nullptr && transfer_->receiver.lacks_state()));
+    learner_.set_lacks_state(learner_.behind_log() || standing().lacks_state);
     learner_.tick(now, effects_, heard);
-    deadline = std::min(learner_.deadline(), tick_transfer(now, heard));
+    deadline = tick_recovery(now, heard);
     deadline = std::min({deadline, serve_reads(now), run_checks(now)});
     if (now >= figures_at_) renew_figures(now);
   }
   port_.send(now, effects_);
   return port_.finish_turn(now, {work, deadline});
+}
+
+/// Returns when to be called again, also for the learner, which may have been sent elsewhere.
+Nanos LearnerNode::tick_recovery(Nanos now, bool heard) {
+  if (recovery_ == nullptr) return learner_.deadline();
+  if (effects_.room() < Effects::kPerStepMax) port_.send(now, effects_);
+  const Nanos deadline = recovery_->tick(now, effects_, heard);
+  if (const std::optional<std::string>& failure = recovery_->failure()) {
+    if (options_.report) options_.report(*failure);
+    stop_.store(Stop::kRefused, std::memory_order_relaxed);
+  }
+  return std::min(deadline, learner_.deadline());
 }
 
 /// Checks the replica's history against the acceptors' and its state against the other replicas'.
@@ -163,7 +177,10 @@ void LearnerNode::handle(const Received& in, Nanos now) {
       reads_.on_answer(in);
       break;
     default:
-      if (!on_state_message(in, now)) counters_[NodeCounter::kDropNotForUs].add();
+      if (effects_.room() < Effects::kPerStepMax) port_.send(now, effects_);
+      if (recovery_ == nullptr || !recovery_->on_message(in, now, effects_)) {
+        counters_[NodeCounter::kDropNotForUs].add();
+      }
   }
 }
 
@@ -233,7 +250,7 @@ void LearnerNode::add_counters(dataplane::Registry& registry, const std::string&
   registry.add(node, "read_index", reads_.counters());
   if (options_.durable) registry.add(node, "history", history_check_.counters());
   registry.add(node, "comparison", comparison_.counters());
-  add_transfer_counters(registry, node);
+  if (recovery_ != nullptr) recovery_->add_counters(registry, node);
   registry.add(node, "port", port_.counters());
   port_.transport().register_counters(registry, node);
   registry.add(node, "node", counters_);
@@ -243,7 +260,7 @@ void LearnerNode::add_counters(dataplane::Registry& registry, const std::string&
 std::string LearnerNode::memory_plan(const LearnerNodeOptions& options) {
   return plan_line("assembly buffers (2 x window + 4 x submit window + 16 queries + 128 reads)",
                    learner_assemblies(options), options.value_bytes_max) +
-         plan_line("effects", Effects::kCapacity, sizeof(Outgoing)) + transfer_memory_plan(options);
+         plan_line("effects", Effects::kCapacity, sizeof(Outgoing));
 }
 
 }  // namespace annulus::consensus

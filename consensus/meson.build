@@ -9,7 +9,6 @@ consensus_sources = {
     'assembly.cc',
     'history_check.cc',
     'order_history.cc',
-    'value_log.cc',
   ),
   'coordinator': files(
     'candidate.cc',
@@ -22,7 +21,6 @@ consensus_sources = {
     'submit_streams.cc',
   ),
   'learner': files(
-    'chunks.cc',
     'learner.cc',
     'proposer.cc',
     'read_index.cc',
@@ -30,8 +28,6 @@ consensus_sources = {
     'repliers.cc',
     'reply_timer.cc',
     'state_comparison.cc',
-    'state_receiver.cc',
-    'state_source.cc',
   ),
   'node': files(
     'greeter.cc',
@@ -40,7 +36,7 @@ consensus_sources = {
     'node.cc',
     'node_membership.cc',
     'node_queries.cc',
-    'node_state.cc',
+    'node_deliveries.cc',
     'node_upkeep.cc',
     'port.cc',
     'ring.cc',
@@ -92,9 +88,6 @@ unit_tests += {
       'reader_test.cc',
       'ring_test.cc',
       'state_comparison_test.cc',
-      'state_receiver_test.cc',
-      'state_source_test.cc',
       'submit_streams_test.cc',
-      'value_log_test.cc',
     ), [consensus]],
 }

@@ -110,20 +110,17 @@ bool valid_change(const ChangeRequest& m) {
 bool valid_manifest(const StateManifest& m) {
   if (m.reserved != decltype(m.reserved){}) return false;
   const auto offer = static_cast<StateOffer>(m.offer);
-  if (offer == StateOffer::kWait || offer == StateOffer::kNone) {
-    return m.image == 0 && m.instance == 0 && m.bytes == 0 && m.hash == 0 && m.segments == 0 &&
-           m.chunk_bytes == 0;
+  if (offer != StateOffer::kHere) {
+    return m.offer >= 2 && m.offer <= 4 && (m.lease != 0) == (offer == StateOffer::kExpired) &&
+           m.instance == 0 && m.order_bytes == 0 && m.chunk_bytes == 0;
   }
-  return offer == StateOffer::kHere && m.image != 0 && m.bytes != 0 && m.segments != 0 &&
-         m.chunk_bytes != 0 && m.chunk_bytes <= kStateChunkBytesMax &&
-         (m.bytes - 1) / m.chunk_bytes < ~std::uint32_t{0};
+  return m.lease != 0 && m.chunk_bytes != 0 && m.chunk_bytes <= kStateChunkBytesMax;
 }
 
 bool valid_state_pull(const Frame& frame) {
-  if (frame.message.size() < sizeof(StatePull) || frame.payload) return false;
+  if (frame.message.size() != sizeof(StatePull) || frame.payload) return false;
   const auto& m = message<StatePull>(frame);
-  return m.image != 0 && m.reserved == 0 && m.count != 0 && m.count <= kStatePullEntriesMax &&
-         exact_list<StatePull, u32le>(frame, m.count);
+  return m.lease != 0 && m.bytes != 0 && m.bytes <= kStatePullBytesMax && m.chunks != 0;
 }
 
 /// It is printed as it is: nothing in it may steer a terminal.
@@ -210,8 +207,7 @@ bool valid_state_message(const Frame& frame) {
     case MessageType::kStateChunk: {
       if (frame.message.size() != sizeof(StateChunk)) return false;
       const auto& m = message<StateChunk>(frame);
-      return m.image != 0 && m.bytes != 0 && m.bytes <= kStateChunkBytesMax &&
-             m.bytes == frame.payload.size();
+      return m.bytes <= kStateChunkBytesMax && m.bytes == frame.payload.size();
     }
     default:
       return false;

@@ -69,10 +69,10 @@ enum class MessageType : std::uint8_t {
   kConfiguration = 17,  // anyone -> anyone of an older epoch: the members (membership.h)
   kJoin = 18,           // a node without identity -> acceptors: admit me
   kChange = 19,         // acceptor -> coordinator: what an operator asks for
-  kStateAsk = 20,       // replica -> replica: have you a copy of your state to give?
+  kStateAsk = 20,       // replica -> replica: do you have a root to read?
   kStateManifest = 21,  // and back: what there is
-  kStatePull = 22,      // replica -> replica: pieces of the copy, by number
-  kStateChunk = 23,     // and back: one piece
+  kStatePull = 22,      // replica -> replica: some bytes of your store
+  kStateChunk = 23,     // and back: one chunk of them
   // Understood by every wire version, if only by their type: see Greeting.
   kGreeting = 24,        // node -> acceptors: who I am; who are you?
   kGreetingAnswer = 25,  // and back; or instead of taking a frame of another version or cluster
@@ -353,38 +353,41 @@ struct IndexAnswer {
   u64le accepted_below;
 };
 
-/// State transfer: see state_receiver.h and state_source.h. A replica that cannot go on asks for a
-/// state as of `from` or later.
+/// One replica reads the store of another: see recovery/transfer. It asks for a root as of `from`
+/// or later.
 struct StateAsk {
   u64le from;
 };
 enum class StateOffer : std::uint8_t {
-  kHere = 1,  // the rest of the manifest says what
-  kWait = 2,  // ask again soon: it is being made, or may not be made yet
-  kNone = 3,  // the answerer lacks its own state
+  kHere = 1,     // the rest of the manifest says what
+  kWait = 2,     // ask again soon: it is being made
+  kNone = 3,     // the sender has no root, and cannot make one
+  kExpired = 4,  // the answer to a pull whose lease has ended
 };
 struct StateManifest {
-  u64le image;  // names the copy; never used twice
+  u64le lease;
   u64le instance;
-  u64le bytes;
-  u64le hash;  // of all its segments; see statemachine/storage/state_image.h
-  u32le segments;
-  u32le chunk_bytes;  // of all pieces but the last
+  u64le order_bytes;
+  std::array<std::byte, 48> index;  // the root's; see recovery/store/store_format.h
+  u32le chunk_bytes;                // of all chunks of a pull but the last
   std::uint8_t offer;
-  std::array<std::uint8_t, 7> reserved;
+  std::array<std::uint8_t, 3> reserved;
 };
 struct StatePull {
-  u64le image;
-  u32le count;
-  u32le reserved;
-  // u32le[count]: numbers of pieces
+  u64le lease;
+  u64le token;  // is repeated by the chunks
+  u64le offset;
+  u32le bytes;
+  u32le chunks;  // a bit for each one that is wanted
 };
 struct StateChunk {
-  u64le image;
+  u64le token;
   u32le index;
-  u32le bytes;
+  u32le bytes;  // 0: the disk cannot be read there
 };
 constexpr std::uint32_t kStateChunkBytesMax = 65'536;
+constexpr std::uint64_t kStatePullChunksMax = 32;
+constexpr std::uint64_t kStatePullBytesMax = 256U << 10U;
 
 /// Who a node is, and the settings that it shares with the others: see greeter.h. All wire versions
 /// have `magic`, `version` and `type` of the frame header in their places, and the numbers of these
@@ -411,7 +414,6 @@ static_assert(sizeof(Phase2B) + kPhase2BEntriesMax * sizeof(Phase2BEntry) +
                   kLearnersMax * sizeof(LearnerCredit) <=
               dataplane::kMessageBytesMax);
 constexpr std::uint32_t kPullEntriesMax = entries_max<Pull, PullEntry>();
-constexpr std::uint32_t kStatePullEntriesMax = entries_max<StatePull, u32le>();
 
 /// The widest message in front of a value's fragment; sets how much of a frame payload may fill.
 constexpr std::uint32_t kFragmentMessageBytesMax = sizeof(ValueMessage);

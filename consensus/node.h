@@ -22,8 +22,6 @@
 #include "consensus/read_index.h"
 #include "consensus/replica_recovery.h"
 #include "consensus/state_comparison.h"
-#include "consensus/state_receiver.h"
-#include "consensus/state_source.h"
 #include "dataplane/clock.h"
 #include "dataplane/spsc_ring.h"
 #include "dataplane/stage.h"
@@ -265,8 +263,6 @@ struct LearnerNodeOptions {
   SubmitOptions submit;  // client-server mode only
   /// No replication: values come straight from clients and are executed as they arrive.
   bool client_server = false;
-  StateSourceOptions source;
-  StateReceiverOptions receiver;
   /// The worker's state says which partitions concern it (partitions.h).
   bool divided = false;
   /// The acceptors have logs, so the replica checks that it shares their history.
@@ -281,8 +277,8 @@ class LearnerNode final : public dataplane::Stage {
     dataplane::SpscRing<Delivery>& deliveries;
     ReplyRings& replies;
     dataplane::SpscRing<Proposal>& proposals;
-    StateExchange* state = nullptr;  // null: state is neither given nor taken
-    /// None: the replica has no disk.
+    StateExchange* state = nullptr;  // null: states are not compared
+    /// Needs `state`. Without it the state is neither stored, nor given, nor taken.
     ReplicaRecovery::Maker recovery = {};
     /// Set by the worker while it wants to hear of values before their turn (kProposed). Null: it
     /// never does.
@@ -298,12 +294,11 @@ class LearnerNode final : public dataplane::Stage {
   const Learner& learner() const { return learner_; }
   const Configuration& configuration() const { return configuration_; }
   /// All that it has learned is with the worker, or on its way there.
-  bool current() const { return transfer_ == nullptr || transfer_->receiver.current(); }
-  /// It can give its state to others, which it cannot while it imports an older checkpoint.
-  bool holds_state() const { return current() && !importing(); }
+  bool current() const { return standing().is_current; }
   /// The members do not list it any more: it says nothing, and executes nothing. Any thread.
   bool removed() const { return removed_.load(std::memory_order_relaxed); }
-  /// It holds another history than the acceptors, and has stopped. Any thread.
+  /// It holds another history than the acceptors, or its state does not fit it, and it has
+  /// stopped. Any thread.
   bool refused() const { return stop_.load(std::memory_order_relaxed) == Stop::kRefused; }
   /// Its state was found to be wrong, and it has stopped. Any thread.
   bool diverged() const { return stop_.load(std::memory_order_relaxed) == Stop::kDiverged; }
@@ -318,24 +313,16 @@ class LearnerNode final : public dataplane::Stage {
     std::uint64_t used = 0;  // turn of last use; the longest unused one is given up first
   };
   static constexpr std::uint32_t kQueriesMax = 16;
-  struct Transfer {
-    StateSource source;
-    StateReceiver receiver;
-    std::unique_ptr<ReplicaRecovery> recovery;
-  };
 
   void handle(const Received& in, Nanos now);
   void on_query(const Received& in, Nanos now);
   Nanos serve_reads(Nanos now);
   std::uint32_t send_replies(Nanos now, std::uint32_t budget);
   void send_proposals(Nanos now);
-  std::uint32_t deliver(Nanos now);
+  std::uint32_t deliver();
   void tell_ahead();
-  bool importing() const { return transfer_ != nullptr && rings_.state->importing(); }
-  /// A fetched state is in memory only: nobody is to take this replica for its holder.
-  bool owes_checkpoint() const {
-    return transfer_ != nullptr && transfer_->recovery != nullptr &&
-           transfer_->recovery->owes_checkpoint();
+  ReplicaRecovery::Standing standing() const {
+    return recovery_ != nullptr ? recovery_->standing() : ReplicaRecovery::Standing{};
   }
   void adopt(const Received& in);
   void follow_partitions(Nanos now);
@@ -344,14 +331,8 @@ class LearnerNode final : public dataplane::Stage {
   void stop(Stop reason, const std::string& why);
   bool next_learned(Delivery& delivery);
   std::uint32_t deliver_directly(std::uint32_t room);
-  bool on_state_message(const Received& in, Nanos now);
-  std::unique_ptr<Transfer> make_transfer();
-  Nanos tick_transfer(Nanos now, bool heard);
+  Nanos tick_recovery(Nanos now, bool heard);
   void renew_figures(Nanos now);
-  void add_transfer_counters(dataplane::Registry& registry, const std::string& node);
-  static std::string transfer_memory_plan(const LearnerNodeOptions& options);
-  std::uint32_t ask_worker(Nanos now);
-  std::uint32_t keep_learned();
 
   const LearnerNodeOptions options_;
   Configuration configuration_;
@@ -372,7 +353,7 @@ class LearnerNode final : public dataplane::Stage {
   ReadIndex reads_;
   bool was_level_ = false;  // since its start, with as much of the order as it had heard of
   const Rings rings_;
-  std::unique_ptr<Transfer> transfer_;  // null without an exchange
+  std::unique_ptr<ReplicaRecovery> recovery_;  // may be null
   Effects effects_;
   Nanos figures_at_ = 0;
   dataplane::Counters<OrderFigure> figures_;

@@ -10,7 +10,7 @@ namespace annulus::consensus {
 void LearnerNode::on_query(const Received& in, Nanos now) {
   const bool reads = in.type != MessageType::kQuery;
   if (!reads) counters_[NodeCounter::kQueriesReceived].add();
-  if (transfer_ != nullptr && (transfer_->receiver.lacks_state() || (reads && !current()))) {
+  if (!standing().takes_queries || (reads && !current())) {
     counters_[NodeCounter::kDropQueryWithoutState].add();
     return;
   }

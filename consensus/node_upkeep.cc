@@ -33,7 +33,7 @@ void AcceptorNode::renew_figures(Nanos now) {
 
 void LearnerNode::renew_figures(Nanos now) {
   figures_at_ = now + kOrderFiguresEvery;
-  const bool lacks = learner_.behind_log() || !holds_state() || owes_checkpoint();
+  const bool lacks = learner_.behind_log() || standing().is_recovering;
   const Instance decided = std::max(learner_.decided_below(), learner_.delivered_below());
   figures_[OrderFigure::kCoordinator].set(raw(coordinator_of(learner_.ballot())));
   figures_[OrderFigure::kDecidedInstance].set(raw(decided) - 1);

@@ -1,5 +1,5 @@
-// What the network stage of a replica with a disk does beside learning: it has checkpoints written,
-// and reports them to the acceptors. recovery/recovery_roles.h implements it.
+// What stands between a replica's learner and its engine: it has the state stored, loaded and given
+// to other replicas. recovery/recovery_roles.h implements it. The network stage's core owns it.
 #pragma once
 
 #include <functional>
@@ -8,6 +8,7 @@
 #include <string>
 
 #include "consensus/history_check.h"
+#include "consensus/learner.h"
 #include "consensus/state_exchange.h"
 
 namespace annulus::consensus {
@@ -17,24 +18,37 @@ class ReplicaRecovery {
   /// These belong to the network stage, and outlive what is made with them.
   struct Setting {
     const Configuration& configuration;
-    StateExchange& exchange;
+    std::uint32_t self;  // among the learners
+    Learner& learner;
     const HistoryCheck& check;
+    StateExchange& exchange;
+    dataplane::SpscRing<Delivery>& deliveries;
+    dataplane::BufferPool& pool;  // for values
   };
+  /// It may tell the learner where to begin, and the mark of what is stored.
   using Maker = std::function<std::unique_ptr<ReplicaRecovery>(const Setting&)>;
 
+  struct Standing {
+    bool is_current = true;      // All that was learned is with the engine, so reads may follow.
+    bool takes_queries = true;   // The engine has a state, or is loading one.
+    bool lacks_state = false;    // No other replica may rely on this one for the state.
+    bool is_recovering = false;  // for operators
+  };
+
   virtual ~ReplicaRecovery() = default;
-  /// The instance of the loaded checkpoint. The learner begins after it.
-  virtual Instance restored() const = 0;
-  /// The furthest place in the order that the loaded checkpoint depends on.
-  virtual OrderMark restored_mark() const = 0;
-  /// The replica has a state from another replica that is not on its disk yet.
-  virtual bool owes_checkpoint() const = 0;
-  virtual void on_hold(const Hold& wanted, Nanos now) = 0;
-  /// Is called once a turn, and returns when to be called again. Everything up to `position` has
-  /// been delivered. There is no position while the replica fetches its state.
-  virtual Nanos tick(std::optional<Instance> position, Nanos now, Effects& effects) = 0;
-  /// If this returns true, the caller must deliver kSaveState at that position.
-  virtual bool begin_checkpoint(Nanos now) = 0;
+
+  /// Whether take() may be called with the next decided value.
+  virtual bool has_room() = 0;
+  virtual void take(Delivery&& delivery) = 0;
+  /// Returns false if the message is not one of its own, or comes from a stranger.
+  virtual bool on_message(const Received& in, Nanos now, Effects& effects) = 0;
+  /// Is called once a turn, with room for Effects::kPerStepMax frames. `heard` says that all that
+  /// has arrived was read. Returns when to be called again.
+  virtual Nanos tick(Nanos now, Effects& effects, bool heard) = 0;
+
+  virtual Standing standing() const = 0;
+  /// Why the replica cannot go on, if it cannot.
+  virtual const std::optional<std::string>& failure() const = 0;
   virtual void add_counters(dataplane::Registry& registry, const std::string& node) = 0;
 };
 

@@ -34,6 +34,19 @@ void destroy(Shared& shared) { munmap(&shared, shared.memory_bytes); }
 
 }  // namespace
 
+Slice copy_to_heap(std::span<const std::byte> bytes) {
+  auto* const buffer = new Buffer;
+  buffer->references.store(1, std::memory_order_relaxed);
+  buffer->capacity = static_cast<std::uint32_t>(bytes.size());
+  buffer->data = new std::byte[bytes.size()];
+  buffer->release = [](Buffer* released) {
+    delete[] released->data;
+    delete released;
+  };
+  std::ranges::copy(bytes, buffer->data);
+  return Slice::adopt(buffer, 0, buffer->capacity);
+}
+
 BufferPool::BufferPool(std::uint32_t count, std::uint32_t capacity)
     : count_(count), capacity_((capacity + 63) & ~63u), stride_(kLineBytes + capacity_) {
   const std::size_t bytes = sizeof(Shared) + count_ * stride_;

@@ -103,6 +103,9 @@ class Slice {
   std::uint32_t length_ = 0;
 };
 
+/// A copy that belongs to no pool, for bytes that are kept long.
+Slice copy_to_heap(std::span<const std::byte> bytes);
+
 /// A fixed number of equal buffers. One core allocates; any core may drop the last reference.
 /// The pool must outlive every slice of it.
 class BufferPool {

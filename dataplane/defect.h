@@ -55,9 +55,9 @@ enum class Defect : std::uint8_t {
   kDiskErrorIgnored,           // an acceptor whose write failed goes on
   kDamageDenied,               // a promise does not tell what a damaged log may have lost
   kSessionsNotCopied,          // T9: state transfer leaves the session table behind
-  kImageTorn,                  // T13: execution goes on while the state is copied
-  kImageOffByOne,              // a copy is taken to contain the instance after its own
-  kHalfImageInstalled,         // a copy is installed before all of it came, its hash unchecked
+  kImageTorn,                  // T13: a segment changes before it is copied for its image
+  kImageOffByOne,              // a peer's root is taken to contain the instance after its own
+  kHalfImageInstalled,         // what a loader has read is used although its checksum is wrong
   kWireVersionIgnored,         // a frame of another wire version is acted on
   kRemovedVotes,               // T5b: an acceptor that was taken out goes on at its former place
   kHalfEnough,                 // T5b: half of an even number of acceptors decides
@@ -92,8 +92,19 @@ enum class Defect : std::uint8_t {
   kReplyBeforeDecision,     // a speculated command is answered before it is decided
   kInverseMissed,           // a rollback leaves out the oldest inverse of a batch
   kInversesMisordered,  // a rollback applies the inverses of a batch in the order of its commands
-  kSpeculationCopied,   // the state is copied while it holds speculated writes
+  kSpeculationCopied,   // a cut is made while speculated writes are under way
   kGrowthNotCharged,    // workers execute a batch unchecked although it may pass the memory limit
+  kCrossClassCommandInTail,  // a tail gets a cross-class command instead of its effects
+  kAnswerNotInTail,          // a tail lacks the answers that replaying it does not give
+  kAnswersNotInImage,        // an image lacks the cached answers of its class
+  kCutBeforeAllSealed,       // a cut is stored before all workers have passed it
+  kEffectsReplayedEarly,     // replay moves the clock before earlier writes of the tail
+  kRefusedWriteReplayed,     // a write that found no room is executed by the replay
+  kWaitingCommandOvertaken,  // a command passes those that wait for its class
+  kDependencyIgnored,        // a command runs before a tail that writes its key
+  kDroppedClassStaysStored,  // the store keeps classes that have moved away
+  kHeadBeforeData,           // a root is written before all that it names is on disk
+  kSpaceReusedEarly,         // blocks of the durable root are written over
   kCount,
 };
 
@@ -181,6 +192,17 @@ constexpr std::array<const char*, static_cast<std::size_t>(Defect::kCount)> kDef
     "inverses-misordered",
     "speculation-copied",
     "growth-not-charged",
+    "cross-class-command-in-tail",
+    "answer-not-in-tail",
+    "answers-not-in-image",
+    "cut-before-all-sealed",
+    "effects-replayed-early",
+    "refused-write-replayed",
+    "waiting-command-overtaken",
+    "dependency-ignored",
+    "dropped-class-stays-stored",
+    "head-before-data",
+    "space-reused-early",
 };
 
 #ifdef ANNULUS_SIMULATION

@@ -138,7 +138,7 @@ struct ProcessConfig {
   dataplane::Endpoint metrics;  // Prometheus text over HTTP; port 0 is none
   /// How the workers of a replica share the commands: see statemachine::execution_modes().
   std::string execution = "ranges";
-  /// One of recovery_mode_names(). In all of them a replica loads its whole state first.
+  /// One of recovery_mode_names().
   std::string recovery = "ranges";
   /// Idle workers execute commands before they are decided.
   bool speculation = true;

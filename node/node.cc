@@ -107,8 +107,6 @@ LearnerNodeOptions learner_options(const ClusterConfig& cluster, const NodeConfi
   options.divided = cluster.partitions > 1;
   if (!options.divided) options.learner.partitions = node.partitions;
   options.client_server = cluster.mode == Mode::kClientServer;
-  options.source.chunk_bytes = consensus::fragment_bytes(frame_bytes(cluster));
-  options.receiver.value_bytes_max = cluster.limits.value_bytes;
   return options;
 }
 
@@ -184,21 +182,22 @@ class ReplicaHost final : public Node {
  public:
   static Result<std::unique_ptr<Node>> make(const NodeSetup& setup, Services services,
                                             const RecordedSettings& recorded) {
-    const recovery::CheckpointOptions options = checkpoint_options(setup.cluster, services);
-    auto host = std::make_unique<ReplicaHost>(setup, std::move(services), options.state_bytes_max,
-                                              recorded);
-    auto checkpoint =
-        open_node_checkpoint(setup.cluster, setup.node, options, host->engine_.state(), recorded);
-    if (!checkpoint) return checkpoint.error();
-    host->learn(setup, std::move(checkpoint).value());
+    auto host = std::make_unique<ReplicaHost>(setup, std::move(services), recorded);
+    recovery::RecoveryOptions options = recovery_options(setup.cluster);
+    options.mode = setup.recovery;
+    options.transfer.chunk_bytes = consensus::fragment_bytes(setup.transport.frame_bytes_max());
+    options.transfer.epoch = host->epoch_ >> 16U;
+    auto file =
+        open_node_checkpoint(setup.cluster, setup.node, options.store, host->engine_, recorded);
+    if (!file) return file.error();
+    host->learn(
+        setup, recovery::recovery_roles(host->engine_.storage(), std::move(file).value(), options));
     return std::unique_ptr<Node>(std::move(host));
   }
 
-  ReplicaHost(const NodeSetup& setup, Services services, std::uint64_t state_bytes_max,
-              const RecordedSettings& recorded)
+  ReplicaHost(const NodeSetup& setup, Services services, const RecordedSettings& recorded)
       : Node(setup.node.name),
         services_(std::move(services)),
-        state_(state_bytes_max),
         deliveries_(delivery_ring_capacity(setup.cluster.limits)),
         replies_(kReplyRing, setup.workers),
         proposals_(kProposalRing),
@@ -228,25 +227,18 @@ class ReplicaHost final : public Node {
   }
 
  private:
-  void learn(const NodeSetup& setup, std::unique_ptr<recovery::CheckpointFile> checkpoints) {
-    if (checkpoints != nullptr && checkpoints->held() != consensus::Instance{}) {
-      engine_.restored(checkpoints->held(), checkpoints->take_importer());
-    }
-    checkpoints_ = std::move(checkpoints);
-    learner_.emplace(learner(setup), setup.ring, setup.transport,
-                     LearnerNode::Rings{deliveries_, replies_, proposals_, &state_,
-                                        recovery::recovery_roles(checkpoints_.get()),
-                                        setup.speculation ? &engine_.wants_proposed() : nullptr});
+  void learn(const NodeSetup& setup, consensus::ReplicaRecovery::Maker recovery) {
+    learner_.emplace(
+        learner(setup), setup.ring, setup.transport,
+        LearnerNode::Rings{deliveries_, replies_, proposals_, &state_, std::move(recovery),
+                           setup.speculation ? &engine_.wants_proposed() : nullptr});
   }
   LearnerNodeOptions learner(const NodeSetup& setup) const {
     LearnerNodeOptions options = learner_options(setup.cluster, setup.node);
     options.identity.epoch = epoch_;
     options.identity.greeter = setup.greeter;
-    options.source.chunk_bytes = consensus::fragment_bytes(setup.transport.frame_bytes_max());
     options.durable = setup.cluster.durability == Durability::kDisk;
     options.report = report_on_stderr(setup.node.name);
-    options.source.first_image = (epoch_ >> 16) + 1;
-    options.receiver.log_bytes = value_log_bytes(setup.cluster, services_bytes(services_));
     return options;
   }
   EngineOptions options_for_engine(const NodeSetup& setup, const RecordedSettings& recorded) const {
@@ -273,13 +265,12 @@ class ReplicaHost final : public Node {
 
   Services services_;
   consensus::StateExchange state_;
-  std::unique_ptr<recovery::CheckpointStore> checkpoints_;  // null without a disk
   dataplane::SpscRing<consensus::Delivery> deliveries_;
   consensus::ReplyRings replies_;
   dataplane::SpscRing<consensus::Proposal> proposals_;
   std::uint64_t epoch_;
   Engine engine_;
-  std::optional<LearnerNode> learner_;  // from when the worker has what is on disk
+  std::optional<LearnerNode> learner_;  // from when the state file is open
 };
 
 class ProxyHost final : public Node {
@@ -400,16 +391,9 @@ std::string links_memory_plan(const ClusterConfig& cluster) {
 
 std::string replica_memory_plan(const ClusterConfig& cluster, const NodeConfig& node,
                                 std::uint32_t workers) {
-  std::uint64_t services = 0;
-  for (const ServiceConfig& service : cluster.services) {
-    services += std::uint64_t{service.memory_mb} << 20;
-  }
-  LearnerNodeOptions learner = learner_options(cluster, node);
-  learner.receiver.log_bytes = value_log_bytes(cluster, services);
-  return LearnerNode::memory_plan(learner) +
+  return LearnerNode::memory_plan(learner_options(cluster, node)) +
          Engine::memory_plan(engine_options(cluster, node, workers)) +
-         std::to_string(copy_bytes(cluster, services)) +
-         " bytes: a copy of the state for a checkpoint or a state transfer (released afterwards)\n";
+         recovery::recovery_memory_plan(recovery_options(cluster));
 }
 
 }  // namespace

@@ -38,6 +38,7 @@ struct NodeSetup {
   std::uint32_t workers = 1;
   /// Replicas: how these share the commands.
   std::string execution = "ranges";
+  std::string recovery = "ranges";
   /// Replicas: see ProcessConfig::speculation.
   bool speculation = true;
   std::string speculate_writes = "auto";

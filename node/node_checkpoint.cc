@@ -1,5 +1,6 @@
 #include "node/node_checkpoint.h"
 
+#include <array>
 #include <filesystem>
 
 #include "node/partitions.h"
@@ -18,41 +19,39 @@ bool checkpoint_is_unused(const NodeConfig& node) {
   const auto disk = recovery::UringDisk::open_to_read(checkpoint_path(node));
   if (!disk) return false;
   for (std::uint32_t copy = 0; copy < 2; ++copy) {
-    recovery::CheckpointHead head;
-    const auto found = recovery::read_head(**disk, copy, head);
+    std::array<std::byte, recovery::kBlockBytes> block{};
+    const auto found = recovery::read_head(**disk, copy, block);
     if (!found || *found != recovery::HeadState::kUnused) return false;
   }
   return true;
 }
 
-Result<std::unique_ptr<recovery::CheckpointFile>> open_node_checkpoint(
-    const ClusterConfig& cluster, const NodeConfig& node,
-    const recovery::CheckpointOptions& options, statemachine::StateParts state,
-    const RecordedSettings& settings) {
-  using recovery::CheckpointFile;
+Result<std::optional<recovery::OpenedFile>> open_node_checkpoint(
+    const ClusterConfig& cluster, const NodeConfig& node, const recovery::StoreOptions& options,
+    statemachine::Engine& engine, const RecordedSettings& settings) {
+  // The file takes space only as far as it is written, so its file system is the real limit.
+  constexpr std::uint64_t kFileBytesMax = std::uint64_t{1} << 50U;
   if (cluster.durability != Durability::kDisk || node.directory.empty()) {
-    return std::unique_ptr<CheckpointFile>();
+    return std::optional<recovery::OpenedFile>();
   }
   if (Status made = recovery::make_directory(node.directory); !made) return made.error();
   const auto health = std::make_shared<recovery::StorageHealth>();
-  const auto open_state = [path = checkpoint_path(node),
-                           most = CheckpointFile::disk_bytes(options)] {
+  const auto open_state = [path = checkpoint_path(node)] {
     return recovery::UringDisk::open_growing(path, recovery::kSegmentsAt * recovery::kBlockBytes,
-                                             most);
+                                             kFileBytesMax);
   };
   auto disk = recovery::open_watched({.open = settings.restore_with(open_state), .health = health});
   if (!disk) return disk.error();
   if (Status named = recovery::sync_directory(node.directory); !named) return named.error();
-  recovery::CheckpointOptions of_cluster = options;
-  of_cluster.partitions = cluster.partitions;
-  auto file = CheckpointFile::open(std::move(disk).value(), {state_id(cluster), node.id},
-                                   of_cluster, state);
-  if (file && file.value()->held_version() > recovery::kImportedVersionLast) {
+  auto file = recovery::open_state_file(std::move(disk).value(), {state_id(cluster), node.id},
+                                        options, engine);
+  if (!file) return file.error();
+  if (file->root.head.prefix.version == recovery::kCheckpointVersion) {
     // Earlier releases kept this file, and none of them can use the directory any more.
     std::error_code ignored;
     std::filesystem::remove(node.directory + "/replica.order", ignored);
   }
-  return file;
+  return std::optional(std::move(file).value());
 }
 
 }  // namespace annulus::tools

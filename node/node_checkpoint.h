@@ -1,12 +1,11 @@
 // The file in which a replica of a disk cluster keeps its newest state.
 #pragma once
 
-#include <memory>
+#include <optional>
 #include <string>
 
 #include "node/config.h"
-#include "recovery/store/checkpoint.h"
-#include "recovery/store/checkpoint_file.h"
+#include "recovery/store/state_file.h"
 
 namespace annulus::tools {
 
@@ -18,10 +17,9 @@ std::string checkpoint_path(const NodeConfig& node);
 /// True if the replica has never written a checkpoint into its directory.
 bool checkpoint_is_unused(const NodeConfig& node);
 
-/// Loads the replica's newest intact checkpoint into `state`. Returns null if it has no disk.
-Result<std::unique_ptr<recovery::CheckpointFile>> open_node_checkpoint(
-    const ClusterConfig& cluster, const NodeConfig& node,
-    const recovery::CheckpointOptions& options, statemachine::StateParts state,
-    const RecordedSettings& settings);
+/// Opens it as recovery::open_state_file() does. Returns nothing if the replica has no disk.
+Result<std::optional<recovery::OpenedFile>> open_node_checkpoint(
+    const ClusterConfig& cluster, const NodeConfig& node, const recovery::StoreOptions& options,
+    statemachine::Engine& engine, const RecordedSettings& settings);
 
 }  // namespace annulus::tools

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <bit>
 
+#include "recovery/transfer/value_log.h"
+
 namespace annulus::tools {
 
 using statemachine::EngineOptions;
@@ -33,41 +35,12 @@ EngineOptions engine_options(const ClusterConfig& cluster, const NodeConfig& nod
   return options;
 }
 
-std::uint64_t services_bytes(const Services& services) {
-  std::uint64_t bytes = 0;
-  for (const auto& service : services) {
-    if (service == nullptr) continue;
-    const statemachine::SegmentStore& store = service->segments();
-    bytes += statemachine::state_bytes_max(store.segment_bytes(), store.count_max());
-  }
-  return bytes;
-}
-
-std::uint64_t copy_bytes(const ClusterConfig& cluster, std::uint64_t services) {
-  const statemachine::SessionOptions sessions = engine_options(cluster, {}, 1).sessions;
-  return services + statemachine::state_bytes_max(
-                        sessions.segment_bytes, statemachine::EngineState::segments_max(sessions));
-}
-
-std::uint64_t value_log_bytes(const ClusterConfig& cluster, std::uint64_t services) {
-  const std::uint64_t least =
-      std::max(std::uint64_t{64} << 20, 16 * consensus::ValueLog::cost(cluster.limits.value_bytes));
-  return std::max(services, least);
-}
-
-recovery::CheckpointOptions checkpoint_options(const ClusterConfig& cluster,
-                                               const Services& services) {
-  const statemachine::SessionOptions sessions = engine_options(cluster, {}, 1).sessions;
-  recovery::CheckpointOptions options;
-  options.state_bytes_max = copy_bytes(cluster, services_bytes(services));
-  options.segment_bytes_max = sessions.segment_bytes;
-  options.segments_max = statemachine::EngineState::segments_max(sessions);
-  for (const auto& service : services) {
-    if (service == nullptr) continue;
-    const statemachine::SegmentStore& store = service->segments();
-    options.segment_bytes_max = std::max(options.segment_bytes_max, store.segment_bytes());
-    options.segments_max += store.count_max();
-  }
+recovery::RecoveryOptions recovery_options(const ClusterConfig& cluster) {
+  recovery::RecoveryOptions options;
+  options.store.partitions = cluster.partitions;
+  options.transfer.value_bytes_max = cluster.limits.value_bytes;
+  options.transfer.log_bytes = std::max(options.transfer.log_bytes,
+                                        16 * recovery::ValueLog::cost(cluster.limits.value_bytes));
   return options;
 }
 

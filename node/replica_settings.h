@@ -4,7 +4,7 @@
 #include <cstdint>
 
 #include "node/node.h"
-#include "recovery/store/checkpoint_file.h"
+#include "recovery/recovery_roles.h"
 
 namespace annulus::tools {
 
@@ -18,18 +18,6 @@ statemachine::Speculate what_to_speculate(const NodeSetup& setup);
 statemachine::EngineOptions engine_options(const ClusterConfig& cluster, const NodeConfig& node,
                                            std::uint32_t workers);
 
-/// What all segments of the services can hold.
-std::uint64_t services_bytes(const Services& services);
-
-/// The most that a copy of the whole state takes, if the services hold `services` bytes.
-std::uint64_t copy_bytes(const ClusterConfig& cluster, std::uint64_t services);
-
-/// The memory for values that wait while a copy is fetched. It is as large as the services' state,
-/// because both come over one network. For a small state it holds a tenth of a second of values.
-std::uint64_t value_log_bytes(const ClusterConfig& cluster, std::uint64_t services);
-
-/// Sized for the longest segment of any service, and for as many as all of them can have.
-recovery::CheckpointOptions checkpoint_options(const ClusterConfig& cluster,
-                                               const Services& services);
+recovery::RecoveryOptions recovery_options(const ClusterConfig& cluster);
 
 }  // namespace annulus::tools

@@ -62,7 +62,8 @@ class Disk {
   virtual Status read(std::uint64_t offset, std::span<std::byte> into) = 0;
   virtual Status write(std::uint64_t offset, std::span<const std::byte> from) = 0;
 
-  /// The memory of all transfers; once, before the first. Aligned to kBlockBytes.
+  /// The memory of all transfers; once, before the first. Aligned to kBlockBytes. If it is empty,
+  /// transfers may use any memory that is so aligned.
   virtual Status attach(std::span<std::byte> memory) = 0;
   /// Begins a transfer with the next submit(). A write that is done is durable; several may be done
   /// in any order. At most kTransfersMax are under way.

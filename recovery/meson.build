@@ -1,12 +1,22 @@
 # Of the logs, only uring_disk.cc is production's alone: the simulator has a disk of its own.
 recovery_sources = {
-  'checkpoint': files(
-    'store/checkpoint_file.cc',
-    'store/checkpoint_format.cc',
-    'store/state_loader.cc',
+  'import': files(
     'import/class_importer.cc',
     'import/old_checkpoint.cc',
+    'import/old_format.cc',
     'import/old_sessions.cc',
+    'store/state_file.cc',
+  ),
+  'store': files(
+    'store/catalog.cc',
+    'store/extent_writer.cc',
+    'store/image_writer.cc',
+    'store/root_writer.cc',
+    'store/scrubber.cc',
+    'store/space_map.cc',
+    'store/store.cc',
+    'store/store_disk.cc',
+    'store/store_format.cc',
   ),
   'log': files(
     'log/acceptor_log.cc',
@@ -18,7 +28,13 @@ recovery_sources = {
     'log/log_walk.cc',
   ),
   'roles': files(
+    'loader/load_plan.cc',
+    'loader/loader.cc',
+    'loader/recoverer.cc',
     'store/checkpointer.cc',
+    'transfer/peer.cc',
+    'transfer/state_server.cc',
+    'transfer/value_log.cc',
     'recovery_roles.cc',
   ),
 }
@@ -38,8 +54,7 @@ unit_tests += {
   'watched_disk': [files('watched_disk_test.cc'), [recovery]],
   'recovery': [files(
       'log/acceptor_log_test.cc',
-      'store/checkpoint_file_test.cc',
-      'store/checkpointer_test.cc',
+      'transfer/value_log_test.cc',
       'directory_test.cc',
       'import/old_sessions_test.cc',
       'log/log_crash_test.cc',

@@ -1,60 +1,170 @@
 #include "recovery/recovery_roles.h"
 
-#include "recovery/store/checkpointer.h"
+#include <algorithm>
+#include <memory>
+#include <utility>
+
+#include "recovery/loader/recoverer.h"
+#include "recovery/transfer/state_server.h"
 
 namespace annulus::recovery {
 namespace {
 
-using consensus::Instance;
+using consensus::Delivery;
+using consensus::MessageType;
+
+/// Values that are copied out of the buffer before the engine has executed them: few, so that the
+/// copies lie in the cache and touch little memory.
+constexpr std::uint32_t kReplayedAhead = 256;
+
+const RecoveryMode& mode_named(const std::string& name) {
+  const auto* const found = std::ranges::find(kRecoveryModes, name, &RecoveryMode::name);
+  CHECK(found != std::end(kRecoveryModes));
+  return *found;
+}
+
+RecoveryOptions with_dependency_log(RecoveryOptions options) {
+  options.store.writes_dependencies = mode_named(options.mode).uses_dependency_log;
+  return options;
+}
 
 class RecoveryRoles final : public consensus::ReplicaRecovery {
  public:
-  RecoveryRoles(const Setting& setting, CheckpointStore& store)
-      : check_(setting.check),
-        store_(store),
-        checkpointer_(setting.configuration, setting.exchange.parts(), store) {}
+  RecoveryRoles(const Setting& setting, statemachine::StorageLink& link,
+                std::optional<OpenedFile> file, const RecoveryOptions& options)
+      : setting_(setting),
+        link_(link),
+        options_(with_dependency_log(options)),
+        checkpointer_(setting, link, std::move(file), options_.store),
+        recoverer_(setting, link, checkpointer_, mode_named(options.mode), options_.store,
+                   options_.transfer),
+        server_(checkpointer_, options_.transfer),
+        buffer_(recoverer_.buffer()) {}
 
-  Instance restored() const override { return store_.held(); }
-  consensus::OrderMark restored_mark() const override { return store_.held_mark(); }
-  bool owes_checkpoint() const override { return checkpointer_.owed(); }
-
-  void on_hold(const consensus::Hold& wanted, Nanos now) override {
-    checkpointer_.on_hold(wanted, now);
+  bool has_room() override {
+    return buffer_.is_bypassed() ? engine_has_room() : buffer_.has_room();
   }
 
-  Nanos tick(std::optional<Instance> position, Nanos now, consensus::Effects& effects) override {
-    if (!position) checkpointer_.on_fetching();
-    if (check_.plausible()) {
-      store_.note(check_.history().mark());
-      checkpointer_.tick(position.value_or(Instance{}), now, effects);
+  void take(Delivery&& delivery) override {
+    buffer_.is_bypassed() ? deliver(std::move(delivery)) : buffer_.keep(delivery);
+  }
+
+  bool on_message(const consensus::Received& in, Nanos now, consensus::Effects& effects) override {
+    if (in.type == MessageType::kHold) {
+      checkpointer_.on_hold(consensus::message<consensus::Hold>(in.frame));
+      return true;
     }
-    return checkpointer_.deadline();
-  }
-
-  bool begin_checkpoint(Nanos now) override {
-    if (!checkpointer_.wants_copy() || !check_.may_copy_state()) return false;
-    checkpointer_.begun(now);
+    const auto sender =
+        setting_.configuration.learner_index(consensus::NodeId{in.frame.header->sender.get()});
+    if (!sender) return false;
+    Peer& peer = recoverer_.peers().all()[*sender];
+    if (in.type == MessageType::kStateAsk) {
+      // The peer asks again.
+      if (setting_.check.may_copy_state()) server_.on_ask(in, can_cut(), now, effects);
+    } else if (in.type == MessageType::kStatePull) {
+      server_.on_pull(in, now, effects);
+    } else if (in.type == MessageType::kStateManifest) {
+      peer.on_manifest(consensus::message<consensus::StateManifest>(in.frame), now);
+    } else if (in.type == MessageType::kStateChunk) {
+      peer.on_chunk(in, now);
+    } else {
+      return false;
+    }
     return true;
   }
 
+  Nanos tick(Nanos now, consensus::Effects& effects, bool heard) override {
+    Nanos deadline = recoverer_.tick(now, effects, heard);
+    if (checkpointer_.store() == nullptr) server_.forget();
+    for (Delivery delivery; !buffer_.is_bypassed() && engine_has_room() &&
+                            setting_.deliveries.size() < kReplayedAhead &&
+                            buffer_.next(delivery);) {
+      deliver(std::move(delivery));
+    }
+    if (!buffer_.is_bypassed() && recoverer_.is_whole()) deadline = now;
+    deadline = std::min(deadline, server_.tick(now, effects));
+    deadline = std::min(deadline, checkpointer_.tick(now, recoverer_.is_whole(), effects));
+    if (buffer_.is_bypassed() && can_cut()) {
+      position_ = setting_.learner.delivered_below() - 1;
+      if (checkpointer_.cut_if_due(position_)) deadline = now;
+    }
+    return deadline;
+  }
+
+  Standing standing() const override {
+    const bool lacks = recoverer_.lacks_state() || is_importing() || checkpointer_.owes_root();
+    return {.is_current = buffer_.is_bypassed(),
+            .takes_queries = recoverer_.takes_commands(),
+            .lacks_state = lacks,
+            .is_recovering = lacks || !recoverer_.is_whole() || !buffer_.is_bypassed()};
+  }
+
+  const std::optional<std::string>& failure() const override { return recoverer_.failure(); }
+
   void add_counters(dataplane::Registry& registry, const std::string& node) override {
-    registry.add(node, "checkpoint", checkpointer_.counters());
-    store_.add_counters(registry, node);
+    registry.add(node, "state_source", server_.counters());
+    registry.add(node, "state_receiver", recoverer_.peers().counters());
+    registry.add(node, "state_copy_ns", no_pauses_);
+    registry.add(node, "state_absent_ns", recoverer_.absent_ns());
+    registry.add(node, "loader", recoverer_.loader().counters());
+    if (!checkpointer_.has_disk()) return;
+    registry.add(node, "checkpoint", checkpointer_.counters().checkpoint);
+    registry.add(node, "checkpoint_file", checkpointer_.counters().file);
+    checkpointer_.store()->disk().disk().add_counters(registry, node);
   }
 
  private:
-  const consensus::HistoryCheck& check_;
-  CheckpointStore& store_;
+  bool is_importing() const {
+    return link_.phase.load(std::memory_order_relaxed) ==
+           statemachine::StorageLink::Phase::kImporting;
+  }
+  bool can_cut() const { return recoverer_.is_whole() && !is_importing(); }
+  /// A cut that is due goes first, since under load the ring has no room at the end of a turn.
+  bool engine_has_room() {
+    if (checkpointer_.has_due_cut() && can_cut()) checkpointer_.cut_if_due(position_);
+    return setting_.deliveries.room() > 0 && recoverer_.has_room() && checkpointer_.keeps_up();
+  }
+  void deliver(Delivery&& delivery) {
+    position_ = delivery.instance;
+    checkpointer_.on_delivered(delivery.bytes.size());
+    CHECK(setting_.deliveries.push(std::move(delivery)));
+    if (can_cut()) checkpointer_.cut_if_due(position_);
+  }
+
+  const Setting setting_;
+  statemachine::StorageLink& link_;
+  const RecoveryOptions options_;
   Checkpointer checkpointer_;
+  Recoverer recoverer_;
+  StateServer server_;
+  OrderBuffer& buffer_;
+  consensus::Instance position_{};  // All up to here is with the engine.
+  dataplane::Histogram no_pauses_;  // Dashboards may name it.
 };
 
 }  // namespace
 
-consensus::ReplicaRecovery::Maker recovery_roles(CheckpointStore* checkpoints) {
-  if (checkpoints == nullptr) return {};
-  return [checkpoints](const consensus::ReplicaRecovery::Setting& setting) {
-    return std::make_unique<RecoveryRoles>(setting, *checkpoints);
+consensus::ReplicaRecovery::Maker recovery_roles(statemachine::StorageLink& link,
+                                                 std::optional<OpenedFile> file,
+                                                 const RecoveryOptions& options) {
+  auto shared = std::make_shared<std::optional<OpenedFile>>(std::move(file));
+  return [&link, shared, options](const consensus::ReplicaRecovery::Setting& setting) {
+    return std::make_unique<RecoveryRoles>(setting, link, std::move(*shared), options);
   };
+}
+
+std::string recovery_memory_plan(const RecoveryOptions& options) {
+  const auto line = [](std::uint64_t bytes, const char* what) {
+    return std::to_string(bytes) + " bytes: " + what + "\n";
+  };
+  const StoreOptions& store = options.store;
+  return line(options.transfer.log_bytes, "values that wait for a root (touched only then)") +
+         line(options.transfer.waiting_bytes,
+              "commands that wait for their key classes, or a quarter of the state if that is "
+              "more") +
+         line((statemachine::kCutsUnderWayMax + 1) * 2 * store.cut_bytes_most +
+                  store.image_bytes_under_way,
+              "tails and images on their way to the disk, taken as they grow");
 }
 
 }  // namespace annulus::recovery

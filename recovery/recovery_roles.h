@@ -1,13 +1,28 @@
-// Connects the checkpoints of a replica to its network stage.
+// Puts a replica's store, loader and state transfer together for its network stage.
 #pragma once
 
+#include <optional>
+#include <string>
+
 #include "consensus/replica_recovery.h"
-#include "recovery/store/checkpoint.h"
+#include "recovery/store/store.h"
+#include "recovery/transfer/transfer_options.h"
 
 namespace annulus::recovery {
 
-/// For LearnerNode::Rings. `checkpoints` outlives the node, and the engine has what it holds; null
-/// without a disk.
-consensus::ReplicaRecovery::Maker recovery_roles(CheckpointStore* checkpoints);
+struct RecoveryOptions {
+  std::string mode = "ranges";  // the name of one of the kRecoveryModes
+  StoreOptions store = {};
+  TransferOptions transfer = {};
+};
+
+/// Without a file the replica has no disk. The link outlives what the result makes, which it does
+/// only once.
+consensus::ReplicaRecovery::Maker recovery_roles(statemachine::StorageLink& link,
+                                                 std::optional<OpenedFile> file,
+                                                 const RecoveryOptions& options);
+
+/// The bytes of its buffers, a line for each.
+std::string recovery_memory_plan(const RecoveryOptions& options);
 
 }  // namespace annulus::recovery

@@ -125,7 +125,7 @@ class FileDisk final : public Disk {
     if (error != 0) {
       return failed(path_, "cannot be registered with io_uring", error, ring_remedy(error));
     }
-    if (length_) return {};
+    if (length_ || memory.empty()) return {};
     const iovec range{memory.data(), memory.size()};
     registered_ = io_uring_register_buffers(&ring_, &range, 1) == 0;
     if (!registered_) {

@@ -100,8 +100,8 @@ class SwappableDisk : public Disk {
     const std::lock_guard lock(mutex_);
     Result<std::unique_ptr<Disk>> made = make();
     if (!made) return made.error();
-    if (!memory_.empty()) {
-      if (Status attached = made.value()->attach(memory_); !attached) return attached;
+    if (memory_) {
+      if (Status attached = made.value()->attach(*memory_); !attached) return attached;
     }
     disk_ = std::move(made).value();
     return {};
@@ -125,7 +125,7 @@ class SwappableDisk : public Disk {
   std::atomic<Flow> flow_{Flow::kOpen};
   mutable std::mutex mutex_;  // guards the members below; the polling core only tries it
   std::unique_ptr<Disk> disk_;
-  std::span<std::byte> memory_;
+  std::optional<std::span<std::byte>> memory_;
   std::vector<std::uint32_t> running_;  // tokens
 };
 

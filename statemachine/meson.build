@@ -62,7 +62,6 @@ statemachine_sources = {
     'execution/replicated_limits.cc',
     'execution/sequencer.cc',
     'execution/state_checks.cc',
-    'execution/state_copies.cc',
     'execution/system_commands.cc',
     'execution/worker_counters.cc',
   ),
@@ -78,8 +77,18 @@ statemachine_sources = {
     'execution/sequential_parallelizer.cc',
     'execution/service_caller.cc',
     'execution/speculation.cc',
+    'execution/tail_writer.cc',
     'execution/task_source.cc',
     'execution/worker.cc',
+  ),
+  'storing': files(
+    'execution/cut_maker.cc',
+    'execution/state_restorer.cc',
+    'execution/unit_builder.cc',
+    'execution/waiting_commands.cc',
+    'storage/dependency_log.cc',
+    'storage/image_copy.cc',
+    'storage/unit_table.cc',
   ),
   'sessions': files(
     'sessions/answer_cache.cc',
@@ -96,7 +105,6 @@ statemachine_sources = {
     'storage/segment.cc',
     'storage/state_auditor.cc',
     'storage/state_hash.cc',
-    'storage/state_image.cc',
     'storage/state_parts.cc',
   ),
   'storage_check': files(
@@ -152,7 +160,6 @@ unit_tests += {
       'execution/query_test.cc',
       'execution/replicated_limits_test.cc',
       'execution/speculation_test.cc',
-      'execution/state_copies_test.cc',
       'execution/worker_test.cc',
       'sessions/long_commands_test.cc',
     ), [statemachine]],
@@ -170,7 +177,6 @@ unit_tests += {
       'sessions/session_directory_test.cc',
       'storage/copy_check_test.cc',
       'storage/segment_test.cc',
-      'storage/state_image_test.cc',
     ), [statemachine]],
   'examples': [files(
       'examples/order_book.cc',  # not in the library: it shows how to stand outside

@@ -299,8 +299,10 @@ void add_dev_command(CLI::App& app, int& status) {
       });
   dev->add_option("--execution", arguments->execution, "How these workers share the commands")
       ->check(CLI::IsMember(statemachine::execution_mode_names()));
-  dev->add_option("--recovery", arguments->recovery,
-                  "Has no effect: a restarted replica always loads its whole state first")
+  dev->add_option(
+         "--recovery", arguments->recovery,
+         "How a restarted replica loads its state. With ranges it answers for each key class "
+         "as soon as that class is loaded; the others are the papers' baselines")
       ->check(CLI::IsMember(recovery_mode_names()));
   dev->add_option("--idle", arguments->idle,
                   "What cores do without work. With doze they sleep while no client uses the "

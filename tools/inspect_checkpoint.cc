@@ -1,11 +1,14 @@
 // `annulus inspect checkpoint`: what a replica keeps of its state on disk, every checksum verified.
 #include <algorithm>
+#include <array>
 #include <cstdio>
 #include <filesystem>
 #include <map>
 #include <nlohmann/json.hpp>
 
-#include "recovery/store/checkpoint_format.h"
+#include "recovery/import/old_format.h"
+#include "recovery/store/catalog.h"
+#include "recovery/store/store_disk.h"
 #include "recovery/uring_disk.h"
 #include "tools/inspect_checkpoint.h"
 
@@ -82,6 +85,70 @@ void verify(recovery::Disk& disk, const CheckpointHead& head, nlohmann::json& co
   }
 }
 
+/// The extents that a root needs, or nothing if its own parts are damaged.
+std::optional<std::vector<recovery::Extent>> list_root(recovery::Disk& disk,
+                                                       const recovery::RootHead& head) {
+  using recovery::Extent;
+  using recovery::ExtentKind;
+  const recovery::Io index = read_now(disk, head.index);
+  const auto parts = index.content(head.index);
+  if (!parts) return {};
+  std::map<std::uint32_t, recovery::UnitRecord> units;
+  std::vector<Extent> extents;
+  for (const Extent& part : recovery::items_of<Extent>(*parts)) {
+    const recovery::Io io = read_now(disk, part);
+    const auto bytes = io.content(part);
+    if (!bytes) return {};
+    if (part.kind == ExtentKind::kUnits) {
+      for (const auto& unit : recovery::items_of<recovery::UnitRecord>(*bytes))
+        units[unit.unit] = unit;
+    } else if (part.kind == ExtentKind::kManifest) {
+      std::ranges::copy_if(recovery::items_of<Extent>(*bytes), std::back_inserter(extents),
+                           [&units](const Extent& extent) {
+                             const auto unit = units.find(extent.unit);
+                             return unit != units.end() && unit->second.needs(extent);
+                           });
+    } else {
+      extents.push_back(part);
+    }
+  }
+  return extents;
+}
+
+void verify_root(recovery::Disk& disk, const recovery::RootHead& head, nlohmann::json& copy) {
+  const auto extents = list_root(disk, head);
+  copy["bytes"] = 0;
+  if (!extents) {
+    copy["state"] = head.index.end() > disk.bytes() ? "cut short" : "list damaged";
+    return;
+  }
+  std::map<std::uint32_t, std::pair<std::uint64_t, std::uint64_t>> services;
+  std::uint64_t total = 0;
+  copy["damage"] = copy["services"] = nlohmann::json::array();
+  for (const recovery::Extent& each : *extents) {
+    const statemachine::ClassId unit{each.unit.get()};
+    if (const auto read = read_now(disk, each).content(each); !read) {
+      const bool lacks = each.end() > disk.bytes();
+      copy["damage"].push_back(
+          {{"at", each.offset.get()},
+           {"bytes", each.bytes.get()},
+           {"service", service_of(unit)},
+           {"unit", statemachine::UnitTable::describe(unit)},
+           {"fault", lacks ? "the file ends before it" : read.error().message}});
+      if (copy["state"] != "cut short") copy["state"] = lacks ? "cut short" : "segments damaged";
+    }
+    ++services[service_of(unit)].first;
+    services[service_of(unit)].second += each.bytes;
+    total += each.bytes;
+  }
+  copy["bytes"] = total;
+  copy["damaged_segments"] = copy["damage"].size();
+  for (const auto& [service, sum] : services) {
+    copy["services"].push_back(
+        {{"service", service}, {"segments", sum.first}, {"bytes", sum.second}});
+  }
+}
+
 }  // namespace
 
 void print_checkpoint(const nlohmann::json& found) {
@@ -132,8 +199,9 @@ Result<nlohmann::json> inspect_checkpoint(const std::string& path) {
   nlohmann::json copies = nlohmann::json::array();
   bool usable = false;
   for (std::uint32_t which = 0; which < 2; ++which) {
-    CheckpointHead head;
-    const auto state = read_head(**disk, which, head);
+    std::array<std::byte, kBlockBytes> block{};
+    const auto state = read_head(**disk, which, block);
+    const auto& head = *reinterpret_cast<const CheckpointHead*>(block.data());
     if (!state) return state.error();
     if (*state == HeadState::kUnused) continue;
     nlohmann::json copy = {{"state", *state == HeadState::kValid ? "whole" : "head damaged"}};
@@ -144,8 +212,12 @@ Result<nlohmann::json> inspect_checkpoint(const std::string& path) {
                    {"revision", head.revision.get()},
                    {"instance", head.instance.get()},
                    {"bytes", head.bytes.get()}});
-      if (head.version != 1) copy["answered"] = head.answered.get();
-      verify(**disk, head, copy);
+      if (head.version > recovery::kImportedVersionLast) {
+        verify_root(**disk, *reinterpret_cast<const recovery::RootHead*>(block.data()), copy);
+      } else {
+        if (head.version != 1) copy["answered"] = head.answered.get();
+        verify(**disk, head, copy);
+      }
     }
     usable |= copy["state"] == "whole";
     copies.push_back(std::move(copy));

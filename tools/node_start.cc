@@ -105,6 +105,7 @@ Result<std::unique_ptr<Node>> make_from(NodeContext& context, Services& services
                     .join = context.flags.join,
                     .workers = workers_of(process, context.node),
                     .execution = process.execution,
+                    .recovery = process.recovery,
                     .speculation = process.speculation,
                     .speculate_writes = process.speculate_writes,
                     .verify_state = process.verify_state,

@@ -176,7 +176,7 @@ void NodeStatus::renew() {
     told["recovering"] = lacks_state();
     if (gets_nothing()) told["gets_nothing"] = true;
     if (cannot_write_) told["cannot_write"] = true;
-    told["key_classes_missing"] = 0;
+    told["key_classes_missing"] = figure("loader", "classes_missing");
     log_missing_state(now);
     if (config_.cluster.partitions > 1) told["partitions"] = follow_partitions();
     if (json stores = stores_json(figures_); !stores.empty()) told["stores"] = std::move(stores);
@@ -236,7 +236,7 @@ void NodeStatus::tell_checkpoint(Clock::time_point now) {
 
 void NodeStatus::note_motions() {
   given_.note(figure("state_source", "chunks_sent"));
-  fetched_.note(figure("state_receiver", "chunks"));
+  fetched_.note(figure("state_receiver", "chunks") + figure("loader", "bytes_from_disk"));
   // In the order in which they can follow each other between two looks.
   if (written_.note(figure("checkpoint", "done"))) cannot_write_ = false;
   if (failed_.note(figure("checkpoint", "failed"))) cannot_write_ = true;
@@ -255,12 +255,7 @@ bool NodeStatus::log_stays_full() const {
   return log_full_.value != 0 && !log_full_.within(std::chrono::seconds(1));
 }
 
-bool NodeStatus::writes_fetched() const {
-  constexpr std::chrono::seconds kTriesWithin{10};
-  const std::uint64_t ended = written_.value + failed_.value + figure("checkpoint", "given_up");
-  return figure("checkpoint", "owed") != 0 &&
-         (figure("checkpoint", "begun") > ended || failed_.within(kTriesWithin));
-}
+bool NodeStatus::writes_fetched() const { return figure("checkpoint", "owed") != 0; }
 
 bool NodeStatus::lacks_state() const {
   return figure("order", "recovering") != 0 && !writes_fetched();

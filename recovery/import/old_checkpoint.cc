@@ -1,5 +1,6 @@
 #include "recovery/import/old_checkpoint.h"
 
+#include <algorithm>
 #include <cstring>
 #include <string>
 #include <utility>
@@ -8,11 +9,53 @@ namespace annulus::recovery {
 
 using statemachine::kSystemService;
 
+Result<std::string> import_checkpoint(Disk& disk, std::span<const std::byte> head_block,
+                                      std::uint32_t partitions, statemachine::Engine& engine,
+                                      FoundRoot& found) {
+  const auto& head = *reinterpret_cast<const CheckpointHead*>(head_block.data());
+  std::vector<CheckpointSegment> list;
+  if (!read_list(disk, head, list)) {
+    return std::string("its list cannot be read, or does not match its checksum");
+  }
+  const auto blocks_at = [](std::uint64_t block, std::uint64_t bytes) {
+    const std::uint64_t whole = std::max<std::uint64_t>(blocks_of(bytes), 1) * kBlockBytes;
+    return Extent{.offset = block * kBlockBytes,
+                  .bytes = static_cast<std::uint32_t>(whole - sizeof(Extent::hash))};
+  };
+  std::vector<Extent> blocks{blocks_at(head.list, list.size() * sizeof(CheckpointSegment))};
+  engine.state().clear();
+  OldCheckpoint checkpoint(engine.state(), head, partitions);
+  for (const CheckpointSegment& segment : list) {
+    const std::size_t whole = blocks_of(std::uint64_t{segment.bytes} + 8) * kBlockBytes;
+    const Aligned memory = aligned(whole);
+    if (segment.bytes != 0) {
+      if (Status intact = read_segment(disk, segment, {memory.get(), whole}); !intact) {
+        engine.state().make_empty();
+        return intact.error().message;
+      }
+      blocks.push_back(blocks_at(segment.block, segment.bytes));
+    }
+    if (Status added = checkpoint.add(segment, {memory.get(), segment.bytes}); !added) {
+      return added.error();
+    }
+  }
+  if (Status ended = checkpoint.end(); !ended) return ended.error();
+  engine.imported(consensus::Instance{head.instance.get()}, checkpoint.take_importer());
+  const bool has_mark = head.mark_below > raw(last_instance(head));
+  found.head = {.prefix = *reinterpret_cast<const HeadPrefix*>(head_block.data()),
+                .mark_below = has_mark ? head.mark_below.get() : raw(last_instance(head)) + 1,
+                .mark_hash = has_mark ? head.mark_hash.get() : raw(consensus::kNoOrderHash)};
+  found.head.prefix.old_segments = 0U;
+  found.old_checkpoint = std::move(blocks);
+  return std::string();
+}
+
 OldCheckpoint::OldCheckpoint(const statemachine::StateParts& state, const CheckpointHead& head,
                              std::uint32_t partitions)
     : state_(state),
       first_instance_(consensus::Instance{head.instance.get()}),
       last_instance_(last_instance(head)),
+      has_directory_(head.version == 4),
       first_sessions_(partitions),
       last_sessions_(partitions) {}
 
@@ -24,6 +67,11 @@ Status OldCheckpoint::add(const CheckpointSegment& segment, std::span<const std:
     if (Status ended = end_first_part(); !ended) return ended;
   }
   if (part_ == SegmentKind::kClass) return add_class(segment, bytes);
+  if (segment.service == kSystemService && has_directory_) {
+    const std::size_t head_bytes = std::min(bytes.size(), sizeof(statemachine::SegmentHeader));
+    directory_.insert(directory_.end(), bytes.data() + head_bytes, bytes.data() + bytes.size());
+    return {};
+  }
   if (segment.service == kSystemService) {
     return (part_ == SegmentKind::kFirst ? first_sessions_ : last_sessions_).add(bytes);
   }
@@ -32,7 +80,9 @@ Status OldCheckpoint::add(const CheckpointSegment& segment, std::span<const std:
 }
 
 Status OldCheckpoint::end_first_part() {
-  if (Status restored = first_sessions_.restore(state_.engine); !restored) return restored;
+  Status restored =
+      has_directory_ ? state_.engine.load(directory_) : first_sessions_.restore(state_.engine);
+  if (!restored) return restored;
   for (std::uint32_t service = kSystemService + 1; service < state_.count(); ++service) {
     if (Status adopted = state_.adopt(service); !adopted) return adopted;
   }

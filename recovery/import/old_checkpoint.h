@@ -1,6 +1,6 @@
-// Loads a checkpoint of a version up to 3. Its first part has the sessions and whatever belongs to
+// Loads a checkpoint of a version up to 4. Its first part has the sessions and whatever belongs to
 // no key class. Key classes may follow, each as of a later instance, and then the sessions once
-// more as of the last instance. StateLoader uses it.
+// more as of the last instance.
 #pragma once
 
 #include <cstdint>
@@ -9,11 +9,20 @@
 #include <vector>
 
 #include "recovery/import/class_importer.h"
+#include "recovery/import/old_format.h"
 #include "recovery/import/old_sessions.h"
-#include "recovery/store/checkpoint_format.h"
+#include "recovery/store/root_writer.h"
+#include "statemachine/execution/engine.h"
 #include "statemachine/storage/state_parts.h"
 
 namespace annulus::recovery {
+
+/// Loads the checkpoint of `head_block` into an engine that has not had a turn, and describes it in
+/// `found`. The result is empty if it is intact, and otherwise says what is damaged; the engine is
+/// empty then. It fails if the checkpoint does not fit.
+Result<std::string> import_checkpoint(Disk& disk, std::span<const std::byte> head_block,
+                                      std::uint32_t partitions, statemachine::Engine& engine,
+                                      FoundRoot& found);
 
 class OldCheckpoint {
  public:
@@ -21,7 +30,7 @@ class OldCheckpoint {
   OldCheckpoint(const statemachine::StateParts& state, const CheckpointHead& head,
                 std::uint32_t partitions);
 
-  /// These are called as those of CheckpointSink are.
+  /// Takes the entries of the list in their order. `bytes` is empty for an empty key class.
   Status add(const CheckpointSegment& segment, std::span<const std::byte> bytes);
   Status end();
   /// After end(): null unless the checkpoint was saved by class.
@@ -46,6 +55,8 @@ class OldCheckpoint {
   const consensus::Instance first_instance_;
   const consensus::Instance last_instance_;
   SegmentKind part_ = SegmentKind::kFirst;
+  const bool has_directory_;  // Version 4 has the sessions as a root does, cut into segments.
+  std::vector<std::byte> directory_;
   OldSessions first_sessions_;
   OldSessions last_sessions_;
   std::map<std::uint8_t, SavedService> by_class_;

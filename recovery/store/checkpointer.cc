@@ -3,148 +3,158 @@
 #include <algorithm>
 #include <utility>
 
+#include "recovery/store/state_file.h"
+
 namespace annulus::recovery {
 namespace {
 
-constexpr Nanos kTellAgain = kSecond;
-constexpr Nanos kWriteAgain = 5 * kSecond;  // after a failure of the disk
-/// A copy may take that part of the time in which the log filled so far that one was wanted.
-constexpr Nanos kShare = 4;
-constexpr Nanos kWithinMin = 250 * kMillisecond;
-/// Percent of a log: what may fill while a copy is written, and from where on all of it is due.
-constexpr std::uint32_t kFillPerCopy = 20;
-constexpr std::uint32_t kFullOverdue = 66;
-/// The worker stands still for copies in at most one part in so many of the time, unless commands
-/// would then stand still for a full log.
-constexpr std::int64_t kStillShare = 5;
-/// Copies follow each other that closely while logs fill: whoever makes them would have to ask the
-/// host for the memory each time, which takes longer than copying.
-constexpr Nanos kKeepMemory = 10 * kSecond;
+using consensus::Instance;
 
-using Phase = consensus::PartExchange::Phase;
+constexpr Nanos kReportAgain = kSecond;
+/// A tail then has about so many pieces when its image is rewritten.
+constexpr std::uint64_t kCutsPerRewrite = 128;
+/// Each root has the whole session directory, which is to stay a small part of what is written.
+constexpr std::uint64_t kCutBytesPerDirectoryByte = 8;
+/// The open cut may grow to so many times its size while the store is busy with earlier ones.
+constexpr std::uint64_t kOverdueFactor = 8;
+/// Records count their instances from the cut before in 32 bits.
+constexpr std::uint64_t kInstancesPerCutMax = 1U << 30U;
 
 }  // namespace
 
-Checkpointer::Checkpointer(const consensus::Configuration& configuration,
-                           consensus::PartExchange& exchange, CheckpointStore& store)
-    : configuration_(configuration), exchange_(exchange), store_(store) {
-  counters_[CheckpointerCounter::kHeldInstance].set(raw(store_.held()));
+Checkpointer::Checkpointer(const consensus::ReplicaRecovery::Setting& setting,
+                           statemachine::StorageLink& link, std::optional<OpenedFile> file,
+                           const StoreOptions& options)
+    : setting_(setting), link_(link), options_(options) {
+  if (!file) return;
+  const bool is_due = file->is_damaged || !file->root.old_checkpoint.empty();
+  store_.emplace(std::move(*file), link_, options_, counters_);
+  scrubber_.emplace(*store_, link_.units, options_, counters_);
+  reported_ = cut_position_ = store_->held();
+  engine_records_ = true;
+  if (is_due) want_root(store_->held());
 }
 
-void Checkpointer::on_hold(const consensus::Hold& wanted, Nanos now) {
-  if (raw(store_.held()) + 1 >= wanted.below) {
-    tell_at_ = std::min(tell_at_, now);  // whoever asks has not heard of it
+void Checkpointer::begin_state(const Catalog& root) {
+  order_bytes_ = order_bytes_at_cut_ = root.order_bytes;
+  cut_position_ = root.through;
+  has_due_cut_ = false;
+  if (!has_disk()) return release_memory();
+  store_->begin_state(root, link_.loads_begun.load(std::memory_order_relaxed) + 1);
+}
+
+void Checkpointer::owe_root() {
+  if (!has_disk()) return;
+  paid_by_root_ = store_->next_revision();
+  store_->demand_root();
+}
+
+void Checkpointer::want_root(Instance instance) {
+  if (!store_) {
+    store_.emplace(empty_file(make_memory_disk(), {}, link_.units.count()), link_, options_,
+                   memory_counters_);
+  }
+  wanted_ = std::min(instance, wanted_.value_or(instance));
+}
+
+void Checkpointer::release_memory() {
+  if (has_disk() || !store_) return;
+  store_.reset();
+  wanted_.reset();
+  link_.records.store(false, std::memory_order_relaxed);
+}
+
+void Checkpointer::on_hold(const consensus::Hold& wanted) {
+  if (!has_disk()) return;
+  if (raw(reported_) + 1 < wanted.below) reported_ = store_->held();
+  if (raw(reported_) + 1 >= wanted.below) {
+    report_at_ = 0;
     return;
   }
-  const auto full = static_cast<std::uint32_t>(wanted.full.get());
-  if (writing_) return keep_step(full);
-  full_ = full_begun_ = full;
-  const bool rests = now < rest_until_ && full < kFullOverdue;
-  if (now >= again_at_ && !rests && !std::exchange(wanted_, true)) asked_at_ = now;
+  want_root(Instance{wanted.below - 1});
+  reports_next_root_ = true;
 }
 
-void Checkpointer::on_fetching() { set_debt(Debt::kOwed); }
-
-void Checkpointer::set_debt(Debt debt) {
-  debt_ = debt;
-  counters_[CheckpointerCounter::kOwed].set(owed());
+std::uint64_t Checkpointer::bytes_since_cut() const {
+  return std::max(order_bytes_ - order_bytes_at_cut_,
+                  link_.recorded_bytes.load(std::memory_order_relaxed) - recorded_bytes_at_cut_);
 }
 
-void Checkpointer::keep_step(std::uint32_t full) {
-  full_ = std::max(full_, full);
-  const std::uint32_t due = (full_ - full_begun_) * 100 / kFillPerCopy;
-  store_.urge(full_ >= kFullOverdue ? std::max(due, 100u) : due);
+std::uint64_t Checkpointer::cut_bytes() const {
+  const Catalog& catalog = store_->catalog();
+  return std::max(std::clamp(catalog.image_bytes / kCutsPerRewrite, options_.cut_bytes_least,
+                             options_.cut_bytes_most),
+                  catalog.directory.size() * kCutBytesPerDirectoryByte);
 }
 
-void Checkpointer::tick(consensus::Instance position, Nanos now, consensus::Effects& effects) {
-  if (now >= tell_at_) tell(now, effects);
-  deadline_ = tell_at_;
-  if (writing_) return write(now);
-  give_back(now);
-  const bool is_due = owed() || store_.needs_repair();
-  if (is_due && now >= again_at_ && !std::exchange(wanted_, true)) asked_at_ = now;
-  // In the place of one that is damaged, a copy as of the same instance will do.
-  const bool same = owed() && position == store_.held() && position != consensus::Instance{};
-  wanted_ = wanted_ && (position > store_.held() || same);
-  wants_copy_ = wanted_ && !gives_back_;
-  if (wanted_) deadline_ = std::min(deadline_, now + kMillisecond);
+bool Checkpointer::keeps_up() const {
+  return !store_ ||
+         cuts_delivered_.size() + store_->cuts_waiting() < statemachine::kCutsUnderWayMax ||
+         bytes_since_cut() < kOverdueFactor * cut_bytes();
 }
 
-void Checkpointer::begun(Nanos now) {
-  CHECK(wants_copy_ && exchange_.phase() == Phase::kIdle);
-  counters_[CheckpointerCounter::kBegun].add();
-  wanted_ = wants_copy_ = has_copy_ = false;
-  writing_ = true;
-  full_begun_ = full_;
-  if (owed()) {
-    set_debt(Debt::kBeingPaid);
-    store_.distrust();
+bool Checkpointer::cut_if_due(Instance position) {
+  has_due_cut_ = false;
+  const bool records = link_.records.load(std::memory_order_relaxed);
+  if (!records && !engine_records_) return false;
+  const std::size_t under_way = cuts_delivered_.size() + (store_ ? store_->cuts_waiting() : 0);
+  if (under_way >= statemachine::kCutsUnderWayMax) return false;
+  if (records && wanted_ && position >= *wanted_) {
+    store_->demand_root(*wanted_);
+    wanted_.reset();
   }
-  within_ = std::max((asked_at_ - done_at_) / kShare, kWithinMin);
-  exchange_.stood_still() = 0;
-  exchange_.pass(Phase::kWanted);
-  deadline_ = now;
+  const bool is_due = !records || bytes_since_cut() >= cut_bytes() ||
+                      position - cut_position_ >= kInstancesPerCutMax ||
+                      (under_way == 0 && store_->needs_cut(position));
+  if (!is_due) return false;
+  has_due_cut_ = !setting_.deliveries.push({consensus::DeliveryKind::kCut, position});
+  if (has_due_cut_) return true;
+  cuts_delivered_.push_back(order_bytes_);
+  order_bytes_at_cut_ = order_bytes_;
+  recorded_bytes_at_cut_ = link_.recorded_bytes.load(std::memory_order_relaxed);
+  cut_position_ = position;
+  engine_records_ = records;
+  return true;
 }
 
-void Checkpointer::write(Nanos now) {
-  deadline_ = now;
-  const Phase phase = exchange_.phase();
-  if (phase == Phase::kWanted) return;
-  if (phase == Phase::kGivenUp) return end(CheckpointProgress::kFailed, now);
-  if (!std::exchange(has_copy_, true)) {
-    counters_[CheckpointerCounter::kParts].add();
-    const consensus::StateImage& image = exchange_.image();
-    store_.begin({exchange_.memory().data(), image.bytes}, image.instance, within_);
-    keep_step(full_);
+Nanos Checkpointer::tick(Nanos now, bool is_verified, consensus::Effects& effects) {
+  for (std::unique_ptr<statemachine::Cut> cut;
+       !cuts_delivered_.empty() && link_.sealed_cuts.pop(cut); cuts_delivered_.pop_front()) {
+    if (store_) {
+      store_->take(std::move(cut), cuts_delivered_.front());
+      continue;
+    }
+    for (const std::uint32_t unit : cut->images) link_.end_image(unit);
   }
-  const CheckpointProgress progress = store_.poll(now);
-  if (progress != CheckpointProgress::kWriting) end(progress, now);
-}
-
-void Checkpointer::end(CheckpointProgress how, Nanos now) {
-  const bool given_up = exchange_.phase() == Phase::kGivenUp;
-  const Nanos stood_still = exchange_.stood_still();
-  exchange_.pass(Phase::kIdle);
-  writing_ = false;
-  done_at_ = now;
-  if (how == CheckpointProgress::kDone) {
-    counters_[CheckpointerCounter::kDone].add();
-    counters_[CheckpointerCounter::kHeldInstance].set(raw(store_.held()));
-    if (debt_ == Debt::kBeingPaid) set_debt(Debt::kNone);
-    rest_until_ = now + kStillShare * stood_still;
-    tell_at_ = now;
-  } else {
-    counters_[given_up ? CheckpointerCounter::kGivenUp : CheckpointerCounter::kFailed].add();
-    again_at_ = now + kWriteAgain;
+  const Nanos cuts_at = cuts_delivered_.empty() ? kNever : now;
+  if (!store_) return cuts_at;
+  // A replica of another history must keep the root that it came with.
+  const consensus::HistoryCheck& check = setting_.check;
+  const bool is_committed = store_->poll(
+      now, check.may_copy_state() ? std::optional(check.history().mark()) : std::nullopt);
+  if (!has_disk()) return std::min(cuts_at, store_->deadline(now));
+  if (is_committed) {
+    const bool pays = owes_root() && store_->head().prefix.revision >= paid_by_root_;
+    if (pays) paid_by_root_ = 0;
+    if (std::exchange(reports_next_root_, false) || pays) {
+      reported_ = store_->held();
+      report_at_ = now;
+    }
   }
+  counters_.checkpoint[CheckpointCounter::kOwed].set(owes_root() && is_verified ? 1 : 0);
+  const bool may_report = is_verified && check.plausible();
+  if (may_report && now >= report_at_) report(now, effects);
+  return std::min({cuts_at, may_report ? report_at_ : kNever,
+                   is_verified ? scrubber_->poll(now) : kNever, store_->deadline(now)});
 }
 
-void Checkpointer::give_back(Nanos now) {
-  if (!gives_back_ && exchange_.warm() != 0) {
-    deadline_ = std::min(deadline_, done_at_ + kKeepMemory);
-    gives_back_ = now >= done_at_ + kKeepMemory;
-  }
-  if (!gives_back_) return;
-  deadline_ = now;
-  gives_back_ = !exchange_.give_back();
-}
-
-void Checkpointer::tell(Nanos now, consensus::Effects& effects) {
-  for (const consensus::Member& acceptor : configuration_.acceptors) {
-    if (effects.room() < 2 || !store_.in_place()) break;  // The report is repeated.
+void Checkpointer::report(Nanos now, consensus::Effects& effects) {
+  for (const consensus::Member& acceptor : setting_.configuration.acceptors) {
+    if (effects.room() < 2 || !store_->disk().disk().in_place()) break;
     effects.send_now(acceptor.endpoint, consensus::MessageType::kHeld,
-                     consensus::Held{raw(store_.held()) + 1});
+                     consensus::Held{raw(reported_) + 1});
   }
-  tell_at_ = now + kTellAgain;
+  report_at_ = now + kReportAgain;
 }
 
 }  // namespace annulus::recovery
-
-namespace annulus::dataplane {
-
-template <>
-const std::array<const char*, static_cast<std::size_t>(recovery::CheckpointerCounter::kCount)>
-    CounterNames<recovery::CheckpointerCounter>::names = {
-        "begun", "done", "failed", "given_up", "parts", "held_instance", "owed"};
-
-}  // namespace annulus::dataplane

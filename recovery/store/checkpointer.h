@@ -1,92 +1,88 @@
-// Keeps a replica's state on its disk, so that the order need not be kept for ever: when acceptors
-// ask for more there, as their logs fill, it has a copy made and written, and tells
-// them. Pure but for the copy; on the core of the network stage.
+// Decides when the engine makes a cut, gives the cuts to the store, and reports to the acceptors
+// what is on disk. A replica without a disk has a store in memory, and only while a peer wants its
+// state. The core of the network stage owns it.
 //
 // Rules:
-// - What is told is on disk, whole: acceptors give up the log by it (consensus/floor.h).
-// - A state that came from another replica is written at once, and all of it: disk and logs did not
-//   lead to it, and what is on the disk may be damaged.
-// - A damaged checkpoint is replaced as soon as the replica has got beyond the older one.
-// - It is told when it changes, and again and again: acceptors start anew, and messages are lost.
-// - How fast a copy is written follows how fast the log fills: the sooner acceptors ask again after
-//   the last one, the sooner the next has to be there. And it keeps step with the log: whole by
-//   the time another fifth of that is used. Two replicas that take turns then need three fifths.
-// - Execution pauses while the copy is made, but not while it is written. The pauses take at most a
-//   fifth of the time, unless the logs are nearly full.
+// - What is reported is on disk, whole: acceptors trim their logs by it (consensus/floor.h). A
+// newer
+//   root is reported only when they ask, so that the logs stay of use to replicas that lag.
+// - A state that came from another replica is written at once, and so is a damaged one.
+// - The report is repeated, because acceptors restart and messages are lost.
 #pragma once
 
-#include "consensus/effects.h"
-#include "consensus/part_exchange.h"
-#include "consensus/ring.h"
-#include "recovery/store/checkpoint.h"
+#include <cstdint>
+#include <deque>
+#include <optional>
+
+#include "consensus/replica_recovery.h"
+#include "recovery/store/scrubber.h"
+#include "recovery/store/store.h"
 
 namespace annulus::recovery {
 
-enum class CheckpointerCounter : std::uint8_t {
-  kBegun,
-  kDone,
-  kFailed,
-  kGivenUp,       // by the engine
-  kParts,         // copies that the engine has made
-  kHeldInstance,  // the last one whose outcome is on disk
-  kOwed,          // 1: see Checkpointer::owed()
-  kCount,
-};
-
 class Checkpointer {
  public:
-  Checkpointer(const consensus::Configuration& configuration, consensus::PartExchange& exchange,
-               CheckpointStore& store);
+  /// Without a file the replica has no disk. The references outlive it.
+  Checkpointer(const consensus::ReplicaRecovery::Setting& setting, statemachine::StorageLink& link,
+               std::optional<OpenedFile> file, const StoreOptions& options);
 
-  void on_hold(const consensus::Hold& wanted, Nanos now);
+  bool has_disk() const { return scrubber_.has_value(); }
+  /// Null while a replica without a disk gives its state to nobody.
+  Store* store() { return store_ ? &*store_ : nullptr; }
 
-  /// With each turn in which the replica goes over to another one's state.
-  void on_fetching();
-  /// That state is in memory only.
-  bool owed() const { return debt_ != Debt::kNone; }
+  /// The engine is about to be given `root` as its next load.
+  void begin_state(const Catalog& root);
+  /// The state has come partly or wholly from elsewhere.
+  void owe_root();
+  bool owes_root() const { return paid_by_root_ != 0; }
+  /// Has a root written that is as of `instance` or later, as soon as the replica has got there.
+  void want_root(consensus::Instance instance);
+  /// No peer wants the state any more.
+  void release_memory();
+  void on_hold(const consensus::Hold& wanted);
 
-  /// Once a turn. `position`: all up to there is with the worker, or on its way; 0 while this
-  /// replica does not execute what it learns.
-  void tick(consensus::Instance position, Nanos now, consensus::Effects& effects);
-  Nanos deadline() const { return deadline_; }
+  /// Counts a value that goes to the engine.
+  void on_delivered(std::uint32_t bytes) { order_bytes_ += bytes + kBytesPerValue; }
+  std::uint64_t order_bytes() const { return order_bytes_; }
+  /// False while the disk is so far behind that the tails would take too much memory.
+  bool keeps_up() const;
+  /// Delivers a cut if one is due. All up to `position` is with the engine, whose state is whole.
+  /// Returns true if one was due.
+  bool cut_if_due(consensus::Instance position);
+  bool has_due_cut() const { return has_due_cut_; }
 
-  /// A copy is wanted: to be asked of the worker behind what was delivered so far, once this was
-  /// told by begun().
-  bool wants_copy() const { return wants_copy_; }
-  void begun(Nanos now);
-
-  dataplane::Counters<CheckpointerCounter>& counters() { return counters_; }
+  /// Nothing is reported unless the stored state `is_verified`. Returns when to be called again.
+  Nanos tick(Nanos now, bool is_verified, consensus::Effects& effects);
+  StoreCounters& counters() { return counters_; }
 
  private:
-  /// A copy that was begun before the state came does not pay for it.
-  enum class Debt : std::uint8_t { kNone, kOwed, kBeingPaid };
+  /// About what replaying a value costs beside its bytes.
+  static constexpr std::uint32_t kBytesPerValue = 256;
 
-  void set_debt(Debt debt);
-  void keep_step(std::uint32_t full);
-  void write(Nanos now);
-  void end(CheckpointProgress how, Nanos now);
-  void give_back(Nanos now);
-  void tell(Nanos now, consensus::Effects& effects);
+  std::uint64_t bytes_since_cut() const;
+  std::uint64_t cut_bytes() const;
+  void report(Nanos now, consensus::Effects& effects);
 
-  const consensus::Configuration& configuration_;
-  consensus::PartExchange& exchange_;
-  CheckpointStore& store_;
-  Debt debt_ = Debt::kNone;
-  bool wanted_ = false;
-  bool wants_copy_ = false;
-  bool writing_ = false;
-  bool has_copy_ = false;         // the store does
-  bool gives_back_ = false;       // the memory of the last copy
-  Nanos done_at_ = 0;             // the last one
-  Nanos asked_at_ = 0;            // for the next
-  std::uint32_t full_ = 0;        // percent of a log, the most since this copy was wanted
-  std::uint32_t full_begun_ = 0;  // the same, when it was begun
-  Nanos within_ = 0;              // how long writing this copy may take
-  Nanos again_at_ = 0;            // after a failure
-  Nanos rest_until_ = 0;          // after the worker stood still
-  Nanos tell_at_ = 0;
-  Nanos deadline_ = kNever;
-  dataplane::Counters<CheckpointerCounter> counters_;
+  const consensus::ReplicaRecovery::Setting setting_;
+  statemachine::StorageLink& link_;
+  const StoreOptions options_;
+  StoreCounters counters_;
+  StoreCounters memory_counters_;  // are not exported, since such a root is no checkpoint
+  std::optional<Store> store_;
+  std::optional<Scrubber> scrubber_;
+  std::uint64_t order_bytes_ = 0;
+  // As of the last cut that was delivered.
+  std::uint64_t order_bytes_at_cut_ = 0;
+  std::uint64_t recorded_bytes_at_cut_ = 0;
+  consensus::Instance cut_position_{};
+  std::deque<std::uint64_t> cuts_delivered_;  // their order bytes, until the engine returns them
+  bool engine_records_ = false;
+  bool has_due_cut_ = false;  // for which the ring had no room
+  std::optional<consensus::Instance> wanted_;
+  std::uint64_t paid_by_root_ = 0;  // the revision that pays what is owed; 0 if nothing is
+  consensus::Instance reported_{};
+  bool reports_next_root_ = false;
+  Nanos report_at_ = 0;
 };
 
 }  // namespace annulus::recovery

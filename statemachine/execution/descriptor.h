@@ -17,6 +17,8 @@
 
 namespace annulus::statemachine {
 
+struct Cut;
+
 /// Where the replies to a batch go, and what they say about themselves.
 struct Recipient {
   consensus::ValueId value;
@@ -88,6 +90,8 @@ struct alignas(64) Descriptor {
   /// The first worker executes all of it, with the services' own checks of the memory limit.
   bool exclusive = false;
   std::uint32_t ownership_version = 0;
+  Cut* cut = nullptr;    // records its writes; null if none does
+  Cut* seals = nullptr;  // If it is not null, this cut ends here, and there are no commands.
 
   dataplane::Slice batch;  // unpacked
   std::uint32_t first_command = 0;
@@ -106,6 +110,7 @@ struct alignas(64) Descriptor {
   // Only the sequencer uses these.
   std::vector<IndexEntry> own_entries;  // unless `entries` are the client's
   std::vector<std::unique_ptr<std::byte[]>> long_bodies;
+  bool is_ordered = false;
   bool ends_value = false;     // It is the last descriptor of a value of the order.
   std::uint32_t commands = 0;  // of that value
   Nanos received = 0;
@@ -113,6 +118,27 @@ struct alignas(64) Descriptor {
   /// The batch up to the end of this descriptor's commands.
   std::span<const std::byte> command_bytes() const {
     return batch.bytes().first(std::min(commands_end, batch.size()));
+  }
+
+  /// Takes what workers read of `other`, which is not in the ring yet.
+  void take_content(Descriptor& other) {
+    recipient = other.recipient;
+    replying = other.replying;
+    cut = other.cut;
+    batch = std::move(other.batch);
+    first_command = other.first_command;
+    first_offset = other.first_offset;
+    commands_end = other.commands_end;
+    entries = other.entries;
+    runs = other.runs;
+    verdicts.swap(other.verdicts);
+    shared.swap(other.shared);
+    prepared.swap(other.prepared);
+    declared_services = other.declared_services;
+    own_entries.swap(other.own_entries);
+    long_bodies.swap(other.long_bodies);
+    is_ordered = other.is_ordered;
+    other.clear();
   }
 
   /// Drops what it refers to, and keeps the capacity of its lists.
@@ -128,6 +154,7 @@ struct alignas(64) Descriptor {
     own_entries.clear();
     long_bodies.clear();
     ends_value = false;
+    seals = nullptr;
   }
 };
 

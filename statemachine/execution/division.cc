@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <bit>
 
+#include "dataplane/defect.h"
+
 namespace annulus::statemachine {
 namespace {
 
@@ -79,7 +81,23 @@ void Division::divide(const Command& command, consensus::Instance instance) {
     side &= (own & below) != 0 ? below : ~below;
   }
   context_.state.held = {PartitionMask{side}, instance};
+  const UnitTable& units = context_.storage.units;
+  std::vector<KeyClasses> before;
+  for (std::size_t id = 0; id < context_.services.size(); ++id) {
+    before.push_back(context_.ownership.held(static_cast<std::uint8_t>(id)));
+  }
   follow_state();
+  // No record says that these units were emptied.
+  for (std::uint32_t unit = 1; context_.open_cut != nullptr && unit < units.count(); ++unit) {
+    const std::uint8_t service = service_of(units.name(unit));
+    const std::uint32_t key_class = key_class_of(units.name(unit));
+    const bool was_dropped =
+        context_.executing[service] != context_.services[service] ||
+        (before[service].has(key_class) && !context_.ownership.held(service).has(key_class));
+    if (units.is_whole_service(unit) || was_dropped) {
+      context_.open_cut->pieces[unit].is_incomplete = !DEFECT(kDroppedClassStaysStored);
+    }
+  }
 }
 
 void Division::follow_state() {

@@ -13,6 +13,8 @@ namespace {
 
 /// Reading the other workers' counters takes their cache lines away from them.
 constexpr std::uint64_t kBatchesPerCounterSum = 64;
+/// Loading has priority over new commands, so that it ends about as early as without them.
+constexpr std::uint32_t kDeliveriesWhileLoading = 2;
 
 const ExecutionMode& mode_for(const EngineOptions& options) {
   const ExecutionMode* const mode = find_execution_mode(options.execution);
@@ -29,18 +31,27 @@ EngineOptions with_usable_workers(EngineOptions options) {
 
 class Engine::OtherWorker final : public dataplane::Stage {
  public:
-  OtherWorker(Parallelizer& parallelizer, std::uint32_t number)
-      : parallelizer_(parallelizer),
+  OtherWorker(Engine& engine, std::uint32_t number)
+      : parallelizer_(*engine.parallelizer_),
+        storage_(engine.context_.storage),
+        builder_(engine.context_, engine.executors_[number]->caller(), number,
+                 engine.restorer_.progress()),
         number_(number),
         name_("worker" + std::to_string(number + 1)) {}
 
   dataplane::PollResult poll(Nanos now, std::uint32_t /*budget*/) override {
+    if (storage_.phase.load(std::memory_order_relaxed) == StorageLink::Phase::kLoading) {
+      const std::uint32_t steps = builder_.poll();
+      return {steps + parallelizer_.poll(number_, now).work, now};
+    }
     return parallelizer_.poll(number_, now);
   }
   const char* name() const override { return name_.c_str(); }
 
  private:
   Parallelizer& parallelizer_;
+  const StorageLink& storage_;
+  UnitBuilder builder_;
   const std::uint32_t number_;
   const std::string name_;
 };
@@ -63,12 +74,18 @@ Engine::Engine(const EngineOptions& options, const std::vector<Service*>& servic
       publisher_(context_, *parallelizer_, mode_.has_owners, counters_),
       sequencer_(context_, publisher_, system_,
                  mode_.has_owners ? options.speculate : Speculate::kNothing, counters_),
-      checks_(context_, sequencer_, publisher_, rings.state, counters_) {
+      checks_(context_, sequencer_, publisher_, rings.state, counters_),
+      cuts_(context_, sequencer_, mode_.has_owners, counters_),
+      restorer_(context_, sequencer_, *executors_[0],
+                [this](consensus::Instance instance) {
+                  adopt_state(instance, storage().records.load(std::memory_order_relaxed));
+                }),
+      builder_(context_, executors_[0]->caller(), 0, restorer_.progress()) {
   CHECK(options.reply_bytes_max <= kReplyBytesMax && options.reply_bytes_max % 8 == 0);
   CHECK(services.empty() || services[kSystemService] == nullptr);
   const std::uint32_t workers = context_.options.workers;
   for (std::uint32_t number = 1; number < workers; ++number) {
-    other_workers_.push_back(std::make_unique<OtherWorker>(*parallelizer_, number));
+    other_workers_.push_back(std::make_unique<OtherWorker>(*this, number));
   }
   for (std::size_t id = 0; id < services.size(); ++id) {
     OwnedService* const owned = services[id] == nullptr ? nullptr : services[id]->owned();
@@ -80,9 +97,6 @@ Engine::Engine(const EngineOptions& options, const std::vector<Service*>& servic
   if (division_ != nullptr) {
     counters_[WorkerCounter::kPartitionsHeld].set(raw(context_.held_partitions()));
   }
-  if (rings.state == nullptr) return;
-  copies_.emplace(context_, sequencer_, publisher_, *rings.state, counters_,
-                  [this](consensus::Instance instance) { restored(instance); });
 }
 
 Engine::~Engine() = default;
@@ -104,59 +118,70 @@ std::vector<dataplane::Stage*> Engine::other_workers() {
   return stages;
 }
 
-void Engine::restored(consensus::Instance instance, std::unique_ptr<Importer> importer) {
+void Engine::adopt_state(consensus::Instance instance, bool is_recorded) {
+  cuts_.restart(instance, is_recorded);
   if (division_ != nullptr) division_->follow_state();
   limits_.apply();
   idle_.forget_proposal();
   installed_.store(raw(instance), std::memory_order_release);
   sequencer_.jump_to(instance);
+  sequencer_.set_importer(nullptr);
+}
+
+void Engine::imported(consensus::Instance instance, std::unique_ptr<Importer> importer) {
+  adopt_state(instance, false);
+  publisher_.set_executed(instance);
   sequencer_.set_importer(std::move(importer));
-  if (rings_.state != nullptr) rings_.state->set_importing(sequencer_.is_importing());
+  if (sequencer_.is_importing()) storage().phase.store(StorageLink::Phase::kImporting);
 }
 
 dataplane::PollResult Engine::poll(Nanos now, std::uint32_t budget) {
   checks_.on_turn(now);
-  const bool copies = copies_ && copies_->is_busy();
-  const bool may_execute = (!copies || copies_->step(now)) && checks_.resume(now);
-  // Under load, several workers are idle together only in such a pause.
-  if ((copies || !may_execute) && context_.ring.empty() && !(copies && copies_->is_installing())) {
-    limits_.publish();
+  std::uint32_t work = 0;
+  if (sequencer_.is_loading()) [[unlikely]] {
+    work = builder_.poll();
+    work += restorer_.poll();
+    budget = std::min(budget, kDeliveriesWhileLoading);
   }
-  std::uint32_t work = may_execute ? take_deliveries(now, budget) : 0;
+  const bool may_execute = checks_.resume(now);
+  // Under load, several workers are idle together only in such a pause.
+  if (!may_execute && context_.ring.empty()) limits_.publish();
+  work += may_execute ? take_deliveries(now, budget) : 0;
   const dataplane::PollResult first_worker = parallelizer_->poll(0, now);
   if (const std::uint32_t retired = publisher_.retire(now); retired != 0) {
     work += retired;
     add_up_counters();
   }
-  work += first_worker.work + (copies ? 1 : 0);
+  work += first_worker.work + (cuts_.poll() ? 1 : 0);
   if (!may_execute) return {work, now};
   const Nanos deadline = std::min(
       {do_own_work(now), first_worker.deadline, checks_.deadline(), sequencer_.deadline()});
-  const bool is_busy = sequencer_.is_busy() || rings_.deliveries.front() != nullptr ||
-                       (copies_ && copies_->is_busy());
+  const bool is_busy = sequencer_.is_busy() || rings_.deliveries.front() != nullptr;
   return {work, is_busy ? now : std::max(deadline, now)};
 }
 
 std::uint32_t Engine::take_deliveries(Nanos now, std::uint32_t budget) {
   for (std::uint32_t taken = 0;; ++taken) {
-    if (!sequencer_.resume() || taken == budget) return taken;
+    const bool drops = restorer_.drops_deliveries();
+    if ((!drops && !sequencer_.resume()) || taken == budget) return taken;
     consensus::Delivery* const delivery = rings_.deliveries.front();
     if (delivery == nullptr) return taken + sequencer_.speculate(now);
-    const bool replaces_state = delivery->kind == DeliveryKind::kInstallState;
-    if (!take(*delivery, now)) return taken;
+    if ((!drops || delivery->kind == DeliveryKind::kLoadRoot) && !take(*delivery, now)) {
+      return taken;
+    }
     rings_.deliveries.pop();
-    if (replaces_state) return taken + 1;
   }
 }
 
 /// Returns false if the delivery has to wait.
 bool Engine::take(consensus::Delivery& delivery, Nanos now) {
   switch (delivery.kind) {
-    case DeliveryKind::kCopyState:
-    case DeliveryKind::kSaveState:
-    case DeliveryKind::kInstallState:
-      CHECK(copies_.has_value());
-      return copies_->take(delivery);
+    case DeliveryKind::kCut:
+      return cuts_.cut_at(delivery.instance);
+    case DeliveryKind::kLoadRoot:
+      if (!restorer_.drops_deliveries() && !sequencer_.drain()) return false;
+      restorer_.load_root(delivery.instance);
+      return true;
     case DeliveryKind::kDecided:
     case DeliveryKind::kDirect:
       if (!checks_.may_take(delivery.instance, now)) return false;
@@ -174,8 +199,10 @@ bool Engine::take(consensus::Delivery& delivery, Nanos now) {
 /// Publishes the engine's figures, and makes its own proposals. Returns when to be called again.
 Nanos Engine::do_own_work(Nanos now) {
   const bool is_importing = sequencer_.is_importing();
-  if (rings_.state != nullptr && !is_importing && rings_.state->importing()) {
-    rings_.state->set_importing(false);
+  if (sequencer_.is_loading()) return now;
+  if (!is_importing &&
+      storage().phase.load(std::memory_order_relaxed) == StorageLink::Phase::kImporting) {
+    storage().phase.store(StorageLink::Phase::kRunning, std::memory_order_relaxed);
   }
   // The services may be asked for their size only while no worker executes them.
   if (context_.ring.empty()) limits_.publish();

@@ -13,11 +13,13 @@
 #include "consensus/delivery.h"
 #include "consensus/state_exchange.h"
 #include "dataplane/stage.h"
+#include "statemachine/execution/cut_maker.h"
 #include "statemachine/execution/engine_options.h"
 #include "statemachine/execution/executor.h"
 #include "statemachine/execution/state_checks.h"
-#include "statemachine/execution/state_copies.h"
+#include "statemachine/execution/state_restorer.h"
 #include "statemachine/sessions/idle_sessions.h"
+#include "statemachine/storage/state_parts.h"
 
 namespace annulus::statemachine {
 
@@ -27,7 +29,7 @@ class Engine final : public dataplane::Stage {
     dataplane::SpscRing<consensus::Delivery>& deliveries;
     consensus::ReplyRings& replies;  // with a ring for each worker
     dataplane::SpscRing<consensus::Proposal>& proposals;
-    consensus::StateExchange* state = nullptr;  // null if no state is copied or installed
+    consensus::StateExchange* state = nullptr;  // null without partitions and the auditor
   };
 
   /// `services` are indexed by id. Index 0 and ids that are not in use are null. The services and
@@ -40,10 +42,16 @@ class Engine final : public dataplane::Stage {
   /// The stages "worker2" and so on, each for a core of its own. They end with the engine.
   std::vector<dataplane::Stage*> other_workers();
 
-  /// Before the first turn, a checkpoint may be loaded into this. Then call restored().
+  /// For the store and the loader, on the core of the network stage.
+  StorageLink& storage() { return context_.storage; }
+  /// Before the first turn of a replica that has a disk: the empty state records its writes.
+  void record_from_start() { cuts_.restart(consensus::Instance{}, true); }
+
+  /// Before the first turn, a checkpoint of an earlier release may be loaded into this. Then call
+  /// imported().
   StateParts state() { return {context_.state, context_.executing}; }
   /// The loaded state is as of `instance`. An importer completes it with the values that follow.
-  void restored(consensus::Instance instance, std::unique_ptr<Importer> importer = nullptr);
+  void imported(consensus::Instance instance, std::unique_ptr<Importer> importer = nullptr);
 
   /// One thread at a time may ask for the state's hashes, and fetch them. See StateHashExchange.
   std::uint64_t ask_state_hashes(consensus::Instance at = consensus::Instance{0}) {
@@ -57,7 +65,7 @@ class Engine final : public dataplane::Stage {
   /// Any thread: the instance of the last state that was loaded or installed, or 0.
   consensus::Instance installed() const {
     return consensus::Instance{
-        installed_.load(std::memory_order_acquire)};  // pairs with restored()
+        installed_.load(std::memory_order_acquire)};  // pairs with adopt_state()
   }
   /// For the network stage: whether to deliver values before they are decided.
   const std::atomic<bool>& wants_proposed() const { return sequencer_.wants_proposed(); }
@@ -74,6 +82,7 @@ class Engine final : public dataplane::Stage {
   std::vector<std::unique_ptr<Executor>> make_executors();
   std::uint32_t take_deliveries(Nanos now, std::uint32_t budget);
   bool take(consensus::Delivery& delivery, Nanos now);
+  void adopt_state(consensus::Instance instance, bool is_recorded);
   Nanos do_own_work(Nanos now);
   void add_up_counters();
 
@@ -94,7 +103,9 @@ class Engine final : public dataplane::Stage {
   Publisher publisher_;
   Sequencer sequencer_;
   StateChecks checks_;
-  std::optional<StateCopies> copies_;
+  CutMaker cuts_;
+  StateRestorer restorer_;
+  UnitBuilder builder_;
   std::atomic<std::uint64_t> installed_{0};
 };
 

@@ -48,13 +48,13 @@ struct EngineOptions {
   /// After so many batches the sequencer checks whether key classes should change owners.
   std::uint32_t batches_per_balance = 2'048;
 
-  /// How much of a copy of the state is made or hashed in one turn: under half a millisecond's
-  /// work.
+  /// How much of a service that is stored as a whole is copied in one turn: under half a
+  /// millisecond's work.
   std::uint64_t state_bytes_per_turn = 2U << 20U;
-  /// How much memory for a copy is touched in one turn, while commands are still executed.
+  /// How much such a service prepares for its copy in one turn, while commands are executed.
   std::uint64_t touch_bytes_per_turn = 64U << 10U;
-  /// How much of a peer's state is verified or installed in one turn.
-  std::uint64_t install_bytes_per_turn = 256U << 10U;
+  /// How much of images and tails a worker loads in one turn.
+  std::uint64_t install_bytes_per_turn = 512U << 10U;
   /// The least time between two steps of the StateAuditor, which needs Engine::Rings::state. 0
   /// turns it off.
   Nanos audit_period = 0;

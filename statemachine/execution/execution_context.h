@@ -9,6 +9,7 @@
 #include "statemachine/execution/engine_options.h"
 #include "statemachine/execution/ownership.h"
 #include "statemachine/storage/engine_state.h"
+#include "statemachine/storage/storage_link.h"
 
 namespace annulus::statemachine {
 
@@ -19,7 +20,8 @@ struct ExecutionContext {
         executing(its_services),
         state(options.sessions, services),
         ownership(options.workers, services.size()),
-        ring(options.batches_in_flight) {}
+        ring(options.batches_in_flight),
+        storage(services, options.workers) {}
 
   /// A group is malformed if its reply has no room for the status of each part.
   Router make_router() const {
@@ -43,6 +45,9 @@ struct ExecutionContext {
   EngineState state;
   Ownership ownership;
   DescriptorRing ring;
+  StorageLink storage;
+  /// For the sequencer: the cut that records the next descriptor, or null if none does.
+  Cut* open_cut = nullptr;
 };
 
 }  // namespace annulus::statemachine

@@ -20,11 +20,12 @@ Executor::Executor(ExecutionContext& context, std::uint32_t worker,
       caller_(context, worker, counters),
       writer_(context.options.replies, replies, counters) {}
 
-void Executor::select(const Descriptor& descriptor) {
+void Executor::select(const Descriptor& descriptor, ServiceCaller::Mode mode) {
   DCHECK(queued_ == 0);
   descriptor_ = &descriptor;
   replying_ = descriptor.replying;
-  caller_.set_exclusive(descriptor.exclusive);
+  caller_.set_mode(mode);
+  caller_.tails().select(descriptor);
 }
 
 /// The recipient is read only now, because that of a proposed batch changes when it is decided.
@@ -186,7 +187,11 @@ std::uint32_t Executor::drop_invalid(std::uint32_t count) {
   return valid;
 }
 
-inline void Executor::cache(ClassId home, const CommandHeader& header, const Outcome& outcome) {
+/// Replaying a write gives its answer again, so the tail needs only one of the two.
+inline void Executor::cache(ClassId home, const Command& write, bool is_unrecorded,
+                            const Outcome& outcome) {
+  const CommandHeader& header = *write.header;
+  home = home_of(home);
   const bool claims_all = DEFECT(kOldAnswerDivided);
   const CachedAnswer answer{
       .session = header.session,
@@ -195,8 +200,12 @@ inline void Executor::cache(ClassId home, const CommandHeader& header, const Out
       .status = outcome.status,
       .partitions = claims_all ? std::uint8_t{0} : descriptor_->recipient.partitions,
       .zero = 0};
-  if (!context_.state.answers.keep(home_of(home), answer, outcome.bytes.data())) {
+  if (!context_.state.answers.keep(home, answer, outcome.bytes.data())) {
     counters_[WorkerCounter::kAnswersDropped].add();
+  }
+  TailWriter& tails = caller_.tails();
+  if (tails.is_recording() && !(is_unrecorded && tails.add_command(home, write, outcome.status))) {
+    tails.add_answer(home, answer, outcome.bytes.data());
   }
 }
 
@@ -208,7 +217,7 @@ void Executor::answer_queued(const Replies& replies) {
   for (const Replies::Entry& reply : replies.entries()) {
     std::byte* const bytes = stream.data() + reply.offset;
     if (!is_read(*command->header)) {
-      cache(place->key_class, *command->header, {reply.status, {bytes, reply.bytes}});
+      cache(place->key_class, *command, true, {reply.status, {bytes, reply.bytes}});
     }
     const ReplyEntry entry{place->index, static_cast<std::uint8_t>(reply.status), 0, reply.bytes};
     std::memcpy(bytes - sizeof entry, &entry, sizeof entry);
@@ -225,7 +234,12 @@ void Executor::answer_queued(const Replies& replies) {
 
 void Executor::answer(std::uint32_t index, const CommandHeader& header, ClassId home,
                       Outcome outcome) {
-  if (!is_read(header)) cache(home, header, outcome);
+  if (!is_read(header)) cache(home, {&header, {}}, false, outcome);
+  if (replying_) writer().add(index, outcome.status, outcome.bytes);
+}
+
+void Executor::commit(std::uint32_t index, const Command& command, ClassId home, Outcome outcome) {
+  if (!is_read(*command.header)) cache(home, command, true, outcome);
   if (replying_) writer().add(index, outcome.status, outcome.bytes);
 }
 

@@ -30,7 +30,11 @@ class alignas(64) Executor {
   }
 
   /// The following calls concern this descriptor. Nothing may be queued.
-  void select(const Descriptor& descriptor);
+  void select(const Descriptor& descriptor) {
+    select(descriptor,
+           descriptor.exclusive ? ServiceCaller::Mode::kExclusive : ServiceCaller::Mode::kShared);
+  }
+  void select(const Descriptor& descriptor, ServiceCaller::Mode mode);
   void send_prepared_answers();
 
   /// Executes a task and answers it, at the latest in the next flush(). A shared command is
@@ -57,6 +61,9 @@ class alignas(64) Executor {
   ServiceCaller& caller() { return caller_; }
   /// Caches the outcome of a write in `home`, and replies.
   void answer(std::uint32_t index, const CommandHeader& header, ClassId home, Outcome outcome);
+  /// Does what answer() does for a command of one class that was executed before its decision, and
+  /// records that command.
+  void commit(std::uint32_t index, const Command& command, ClassId home, Outcome outcome);
   /// Answers a task that is not valid.
   void refuse(std::uint32_t index);
   WorkerCounters& counters() { return counters_; }
@@ -68,7 +75,7 @@ class alignas(64) Executor {
   void execute_queued();
   std::uint32_t drop_invalid(std::uint32_t count);
   void answer_queued(const Replies& replies);
-  void cache(ClassId home, const CommandHeader& header, const Outcome& outcome);
+  void cache(ClassId home, const Command& write, bool is_unrecorded, const Outcome& outcome);
   ReplyWriter& writer();
 
   struct Place {

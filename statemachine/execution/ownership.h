@@ -21,6 +21,8 @@ class Ownership {
   void share(std::uint8_t service, const KeyClasses& held);
 
   std::uint32_t version() const { return version_; }
+  /// The classes of a service that share() was last given.
+  KeyClasses held(std::uint8_t service) const { return services_[service].held; }
   std::uint32_t owner_of(ClassId id) const;
   /// A bit for each worker that owns a class of the interval.
   std::uint64_t owners_of(std::uint8_t service, const KeyClasses& classes) const;

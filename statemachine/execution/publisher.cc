@@ -4,8 +4,11 @@
 #include <utility>
 
 #include "dataplane/defect.h"
+#include "statemachine/execution/waiting_commands.h"
 
 namespace annulus::statemachine {
+
+using consensus::Instance;
 
 Publisher::Publisher(ExecutionContext& context, const Parallelizer& parallelizer,
                      bool moves_classes, WorkerCounters& counters)
@@ -30,7 +33,7 @@ bool Publisher::publish_proposed() {
 
 bool Publisher::charge(const Growth& growth) {
   if (ledger_.charge(growth) || DEFECT(kGrowthNotCharged)) return true;
-  if (!ring_.empty()) return false;
+  if (!ring_.empty() || is_loading_) return false;
   ledger_.refresh(context_.executing);
   return ledger_.charge(growth);
 }
@@ -51,6 +54,12 @@ bool Publisher::resume() {
 }
 
 void Publisher::hand_over(Descriptor& descriptor, Descriptor::State state, bool exclusive) {
+  descriptor.cut = context_.open_cut;
+  if (is_loading_) [[unlikely]] {
+    count(descriptor);
+    if (descriptor.ends_value) deferred_through_ = descriptor.recipient.instance;
+    return waiting_commands_->take(descriptor);
+  }
   descriptor.exclusive = exclusive || context_.options.workers == 1;
   descriptor.ownership_version = context_.ownership.version();
   descriptor.state.store(state, std::memory_order_relaxed);  // publish() releases it
@@ -69,25 +78,52 @@ void Publisher::hand_over(Descriptor& descriptor, Descriptor::State state, bool 
   }
 }
 
+void Publisher::count(const Descriptor& descriptor) {
+  if (!descriptor.ends_value) return;
+  counters_[WorkerCounter::kValues].add();
+  counters_[WorkerCounter::kCommands].add(descriptor.commands);
+}
+
+void Publisher::begin_loading(WaitingCommands* commands, const RoomLedger& room, Instance root) {
+  deferred_through_ = root;
+  ring_.next().clear();
+  is_waiting_ = has_unpublished_ = false;
+  is_loading_ = true;
+  waiting_commands_ = commands;
+  ledger_ = room;
+}
+
+bool Publisher::can_defer() const {
+  return waiting_commands_ != nullptr && waiting_commands_->is_ready();
+}
+
+void Publisher::end_loading() {
+  is_loading_ = false;
+  waiting_commands_ = nullptr;
+  ledger_.forget();
+  set_executed(deferred_through_);
+}
+
 std::uint32_t Publisher::retire(Nanos now) {
   if (ring_.empty()) return 0;
-  const auto count = static_cast<std::uint32_t>(parallelizer_.finished() - ring_.retired());
-  for (std::uint32_t i = 0; i < count; ++i) {
+  const auto finished = static_cast<std::uint32_t>(parallelizer_.finished() - ring_.retired());
+  for (std::uint32_t i = 0; i < finished; ++i) {
     const Descriptor& descriptor = ring_.at(ring_.retired());
+    count(descriptor);
     if (descriptor.ends_value) {
-      counters_[WorkerCounter::kValues].add();
-      counters_[WorkerCounter::kCommands].add(descriptor.commands);
       executed_ns_.record(
           static_cast<std::uint64_t>(std::max<Nanos>(now - descriptor.received, 0)));
+    }
+    if (descriptor.ends_value || descriptor.seals != nullptr) {
       set_executed(descriptor.recipient.instance);
     }
     ring_.retire_oldest();
   }
-  return count;
+  return finished;
 }
 
 bool Publisher::await_idle() {
-  const bool waits = !ring_.empty();
+  const bool waits = !ring_.empty() || is_loading_;
   if (waits && !is_counted_wait_) counters_[WorkerCounter::kAwaited].add();
   is_counted_wait_ = waits;
   return !waits;

@@ -13,6 +13,8 @@
 
 namespace annulus::statemachine {
 
+class WaitingCommands;
+
 class Publisher {
  public:
   /// `moves_classes` says whether workers own classes.
@@ -20,7 +22,9 @@ class Publisher {
             WorkerCounters& counters);
 
   /// Tries to publish a descriptor that had to wait. Returns true if another one may be filled.
-  bool is_ready() { return (!is_waiting_ || resume()) && !ring_.full(); }
+  bool is_ready() {
+    return (!is_waiting_ || resume()) && (is_loading_ ? can_defer() : !ring_.full());
+  }
   bool is_waiting() const { return is_waiting_; }
   /// Publishes the ring's next descriptor, which is decided, now or in a later is_ready().
   void publish();
@@ -33,7 +37,16 @@ class Publisher {
   /// that, since it counts the waits.
   bool await_idle();
 
-  bool wants_upkeep() const { return has_move_ || context_.state.answers.wants_trim(); }
+  /// While a state is being loaded, descriptors go to `commands` instead of the ring, and the
+  /// workers never count as idle. A descriptor that had to wait is dropped. Null means that the
+  /// load has failed.
+  void begin_loading(WaitingCommands* commands, const RoomLedger& room, consensus::Instance root);
+  void end_loading();
+  bool is_loading() const { return is_loading_; }
+
+  bool wants_upkeep() const {
+    return (has_move_ || context_.state.answers.wants_trim()) && !is_loading_;
+  }
   /// The workers must be idle.
   void do_upkeep();
   /// The state or a memory limit has changed while the workers were idle.
@@ -51,6 +64,8 @@ class Publisher {
 
  private:
   bool resume();
+  bool can_defer() const;
+  void count(const Descriptor& descriptor);
   bool charge(const Growth& growth);
   void hand_over(Descriptor& descriptor, Descriptor::State state, bool exclusive);
 
@@ -63,6 +78,9 @@ class Publisher {
   bool is_waiting_ = false;       // for idle workers, before or after an exclusive descriptor
   bool has_unpublished_ = false;  // the ring's next descriptor is filled
   bool is_counted_wait_ = false;
+  bool is_loading_ = false;
+  WaitingCommands* waiting_commands_ = nullptr;
+  consensus::Instance deferred_through_{};
   bool has_move_ = false;
   std::uint32_t batches_since_balance_ = 0;
   std::atomic<std::uint64_t> executed_{0};

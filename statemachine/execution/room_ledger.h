@@ -38,6 +38,11 @@ class RoomLedger {
     }
     is_known_ = true;
   }
+  /// For a state that is being loaded. A service that is not named checks its limit itself.
+  void set_room(std::uint8_t service, std::uint64_t room) {
+    accounts_.push_back({service_bit(service), room});
+    is_known_ = true;
+  }
   /// The state or a limit has changed in a way that was not charged.
   void forget() { is_known_ = false; }
 

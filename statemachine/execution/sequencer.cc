@@ -74,7 +74,7 @@ bool Sequencer::resume() {
 bool Sequencer::is_busy() const {
   const DescriptorRing& ring = context_.ring;
   return is_judging_ || ring.end() - ring.retired() > proposed_.published() ||
-         publisher_.is_waiting();
+         publisher_.is_waiting() || is_loading();
 }
 
 bool Sequencer::drain() {
@@ -86,7 +86,22 @@ void Sequencer::jump_to(Instance instance) {
   sequenced_ = instance;
   proposed_.clear();
   publisher_.on_state_changed();
-  publisher_.set_executed(instance);
+}
+
+/// The instances since the last value concerned other replicas, or nobody.
+void Sequencer::publish_cut(Cut& cut) {
+  if (!DEFECT(kSpeculationCopied)) cancel_speculation();
+  sequenced_ = cut.through;
+  Descriptor& descriptor = context_.ring.next();
+  descriptor.recipient = {.instance = cut.through};
+  descriptor.seals = &cut;
+  publisher_.publish();
+}
+
+void Sequencer::begin_loading(WaitingCommands* commands, const RoomLedger& room) {
+  is_judging_ = false;
+  value_ = {};
+  publisher_.begin_loading(commands, room, sequenced_);
 }
 
 void Sequencer::set_importer(std::unique_ptr<Importer> importer) {
@@ -106,7 +121,7 @@ void Sequencer::take(Delivery&& delivery, bool is_backlogged, Nanos now) {
   } else if (importer_ != nullptr) {
     return;  // The state is not that of any one instance yet. Clients ask again.
   } else if (delivery.kind == DeliveryKind::kProposed) {
-    proposed_.add(std::move(delivery), now);
+    if (!is_loading()) proposed_.add(std::move(delivery), now);
   } else {
     take_unordered(std::move(delivery));
   }
@@ -229,6 +244,8 @@ bool Sequencer::open(Delivery&& delivery, bool refuses_packed) {
         refuses_packed ? dataplane::Slice() : unpacker_.unpack(bytes.bytes());
     if (unpacked) bytes = std::move(unpacked);
   }
+  // A batch may wait long for its classes, and the network needs its buffers back.
+  if (is_loading()) bytes = dataplane::copy_to_heap(bytes.bytes());
   value_.header = checked_header(value_.delivery);
   if (value_.header == nullptr) bytes.reset();
   return value_.header != nullptr;
@@ -285,6 +302,7 @@ Descriptor& Sequencer::describe_indexed(const BatchIndex& index) {
 }
 
 void Sequencer::publish(Descriptor& descriptor, bool is_last) {
+  descriptor.is_ordered = value_.is_ordered;
   descriptor.ends_value = is_last && value_.is_ordered;
   if (value_.delivery.kind == DeliveryKind::kQuery) {
     counters_[has_answers(descriptor) ? WorkerCounter::kQueriesAnswered

@@ -40,8 +40,17 @@ class Sequencer {
   /// Cancels all speculation, and returns true once every value taken so far is executed and the
   /// workers are idle. They then stay idle until the next take() or speculate().
   bool drain();
-  /// The drained state is, or has been replaced by, that of `instance`.
+  /// The drained state has been replaced by that of `instance`, or is being replaced.
   void jump_to(consensus::Instance instance);
+  /// Publishes the end of a cut. Call it when resume() is true.
+  void publish_cut(Cut& cut);
+
+  /// See Publisher. A value that is half judged is dropped.
+  void begin_loading(WaitingCommands* commands, const RoomLedger& room);
+  void end_loading() { publisher_.end_loading(); }
+  bool is_loading() const { return publisher_.is_loading(); }
+  /// Whether it may not have the state of any one instance.
+  bool is_incomplete() const { return is_loading() || is_importing(); }
 
   /// Values through importer->through() go to the importer. Null drops it.
   void set_importer(std::unique_ptr<Importer> importer);

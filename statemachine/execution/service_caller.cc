@@ -14,12 +14,13 @@ constexpr std::size_t kReplyBytesWorthRenewing = 1U << 20U;
 
 }  // namespace
 
-ServiceCaller::ServiceCaller(const ExecutionContext& context, std::uint32_t worker,
+ServiceCaller::ServiceCaller(ExecutionContext& context, std::uint32_t worker,
                              WorkerCounters& counters)
     : context_(context),
       worker_(worker),
       counters_(counters),
       router_(context.make_router()),
+      tails_(context, worker),
       memory_(1, kCommandsMax, context.options.reply_bytes_max),
       scratch_(memory_.take()),
       replies_({scratch_.mutable_data(), scratch_.size()}, entries_,
@@ -45,7 +46,10 @@ Outcome ServiceCaller::only_reply() const {
 const Replies& ServiceCaller::execute(std::uint8_t service, std::span<const Command> commands) {
   clear_replies();
   Service& callee = *context_.executing[service];
-  if (OwnedService* const owned = exclusive_ ? nullptr : callee.owned()) {
+  const bool is_alone =
+      mode_ == Mode::kExclusive ||
+      (mode_ == Mode::kLoading && context_.storage.units.storage(service) == nullptr);
+  if (OwnedService* const owned = is_alone ? nullptr : callee.owned()) {
     owned->execute_owned(worker_, commands, replies_);
   } else {
     callee.execute(commands, replies_);
@@ -59,15 +63,21 @@ const Replies& ServiceCaller::execute(std::uint8_t service, std::span<const Comm
 Outcome ServiceCaller::execute(std::uint8_t service, const Command& command, bool read_only) {
   if (service == kSystemService) return execute_group(command.body, read_only);
   execute(service, {&command, 1});
+  if (!read_only && tails_.is_recording()) {
+    tails_.add_changes(service, command, entries_[0].status, nullptr);
+  }
   return only_reply();
 }
 
 Outcome ServiceCaller::execute_part(std::uint8_t service, const Command& command,
-                                    const KeyClasses& classes) {
+                                    const KeyClasses& classes, bool records) {
   clear_replies();
   context_.executing[service]->owned()->execute_part(worker_, command, classes, replies_);
   counters_[WorkerCounter::kRuns].add();
   counters_[WorkerCounter::kExecuted].add();
+  if (records && tails_.is_recording()) {
+    tails_.add_changes(service, command, entries_[0].status, &classes);
+  }
   return only_reply();
 }
 
@@ -97,18 +107,24 @@ Outcome ServiceCaller::execute_group(std::span<const std::byte> body, bool read_
   }
   counters_[WorkerCounter::kAtomicGroups].add();
   const auto& head = *reinterpret_cast<const AtomicHead*>(body.data());
-  if (exclusive_ && all_or_nothing(head) && !read_only && !has_room_for(*parts)) {
+  if (mode_ == Mode::kExclusive && all_or_nothing(head) && !read_only && !has_room_for(*parts)) {
     return {CommandStatus::kNoSpace, {}};
   }
   std::uint32_t used = 0;
+  // Effects are read from the state, so they are recorded before the next part changes it.
+  const bool records = !read_only && tails_.is_recording();
   bool is_condition = conditional(head);
   for (std::span<const AtomicCommand> rest = *parts; !rest.empty(); is_condition = false) {
-    const std::size_t most = std::min<std::size_t>(is_condition ? 1 : kCommandsMax, rest.size());
+    const std::size_t most =
+        std::min<std::size_t>(is_condition || records ? 1 : kCommandsMax, rest.size());
     std::size_t count = 0;
     for (; count < most && rest[count].service == rest[0].service; ++count) {
       group_commands_[count] = {nullptr, rest[count].body};
     }
     execute(rest[0].service, {group_commands_.data(), count});
+    if (records && !router_.only_reads(rest[0])) {
+      tails_.add_changes(rest[0].service, group_commands_[0], entries_[0].status, nullptr);
+    }
     if (is_condition && entries_[0].status != CommandStatus::kOk) {
       return {CommandStatus::kRefused, {}};
     }

@@ -9,6 +9,7 @@
 #include "dataplane/mapping.h"
 #include "statemachine/execution/execution_context.h"
 #include "statemachine/execution/reply_memory.h"
+#include "statemachine/execution/tail_writer.h"
 #include "statemachine/execution/worker_counters.h"
 
 namespace annulus::statemachine {
@@ -23,19 +24,26 @@ class ServiceCaller {
   /// So many commands go to a service in one call, so that their cache misses overlap.
   static constexpr std::uint32_t kCommandsMax = 64;
 
-  ServiceCaller(const ExecutionContext& context, std::uint32_t worker, WorkerCounters& counters);
+  enum class Mode : std::uint8_t {
+    kShared,     // Other workers execute too, and the sequencer has made sure that there is room.
+    kExclusive,  // No other worker executes anything, and services check their memory limits.
+    kLoading,    // kShared for the services that are stored by class, and kExclusive for the others
+  };
+
+  ServiceCaller(ExecutionContext& context, std::uint32_t worker, WorkerCounters& counters);
   static std::uint64_t memory_bytes(std::uint32_t reply_bytes_max);
 
-  /// While this is set, no other worker executes anything, and services check their memory limits.
-  /// Otherwise the sequencer has made sure that there is room.
-  void set_exclusive(bool exclusive) { exclusive_ = exclusive; }
+  void set_mode(Mode mode) { mode_ = mode; }
+  TailWriter& tails() { return tails_; }
   Router& router() { return router_; }
 
-  /// Before each reply there is room for its ReplyEntry.
+  /// Before each reply there is room for its ReplyEntry. It records nothing.
   const Replies& execute(std::uint8_t service, std::span<const Command> commands);
-  /// Executes a command of a service, or with kSystemService an atomic group.
+  /// Executes a command of a service, or with kSystemService an atomic group, and records what a
+  /// write has changed.
   Outcome execute(std::uint8_t service, const Command& command, bool read_only);
-  Outcome execute_part(std::uint8_t service, const Command& command, const KeyClasses& classes);
+  Outcome execute_part(std::uint8_t service, const Command& command, const KeyClasses& classes,
+                       bool records);
   Outcome merge(std::uint8_t service, const Command& command, std::span<const PartAnswer> parts);
 
   /// Takes the memory of the last replies, if there is other memory to go on with.
@@ -52,7 +60,8 @@ class ServiceCaller {
   const std::uint32_t worker_;
   WorkerCounters& counters_;
   Router router_;
-  bool exclusive_ = false;
+  TailWriter tails_;
+  Mode mode_ = Mode::kShared;
   ReplyMemory memory_;
   dataplane::Slice scratch_;
   std::array<Replies::Entry, kCommandsMax> entries_{};

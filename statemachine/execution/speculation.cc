@@ -18,8 +18,13 @@ bool Speculation::execute(std::uint64_t position, const Task& task) {
   const CommandHeader& header = *command.header;
   Batch& batch = batch_at(position);
   if (batch.answer_bytes.size() + batch.inverse_bytes.size() > kHeldBytesMax) return false;
-  if (!is_read(header) && !keep_inverse(batch, header.service, command)) return false;
-  const Outcome outcome = executor_.caller().execute(header.service, command, is_read(header));
+  // The effects of a shared write would have to be recorded at once, before they are decided.
+  const bool would_record = shared != nullptr && executor_.caller().tails().is_recording();
+  if (!is_read(header) && (would_record || !keep_inverse(batch, header.service, command))) {
+    return false;
+  }
+  // A write is passed off as a read, so that it is recorded only when it is committed.
+  const Outcome outcome = executor_.caller().execute(header.service, command, true);
   executor_.counters()[WorkerCounter::kEarly].add();
   const HeldAnswer answer{.header = &header,
                           .home = shared != nullptr ? shared->home : task.key_class,
@@ -80,7 +85,7 @@ bool Speculation::settle() {
 void Speculation::commit(const Batch& batch) {
   const std::byte* bytes = batch.answer_bytes.data();
   for (const HeldAnswer& answer : batch.answers) {
-    executor_.answer(answer.index, *answer.header, answer.home,
+    executor_.commit(answer.index, Task{.header = answer.header}.command(), answer.home,
                      {answer.status, {bytes, answer.bytes}});
     bytes += answer.bytes;
   }

@@ -20,13 +20,13 @@ bool StateChecks::is_request_due() const {
 }
 
 Nanos StateChecks::deadline() const {
-  if (sequencer_.is_importing()) return kNever;
+  if (sequencer_.is_incomplete()) return kNever;
   if (is_request_due()) return 0;
   return auditor_ != nullptr ? auditor_->deadline() : kNever;
 }
 
 bool StateChecks::resume(Nanos now) {
-  if (sequencer_.is_importing()) return true;
+  if (sequencer_.is_incomplete()) return true;
   if (is_request_due() && !answer_request()) return false;
   if (auditor_ == nullptr || now < auditor_->deadline()) return true;
   if (sequencer_.drain()) auditor_->step(publisher_.executed(), publisher_.executed(), now);
@@ -34,7 +34,7 @@ bool StateChecks::resume(Nanos now) {
 }
 
 bool StateChecks::may_take(Instance instance, Nanos now) {
-  if (sequencer_.is_importing()) return true;
+  if (sequencer_.is_incomplete()) return true;
   if (Instance asked{}; requests_.pending(asked) && instance > asked && !answer_request()) {
     return false;
   }

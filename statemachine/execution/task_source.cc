@@ -2,6 +2,8 @@
 
 #include <utility>
 
+#include "statemachine/execution/cut_maker.h"
+
 namespace annulus::statemachine {
 
 bool TaskSource::next(ScheduledTask& scheduled) {
@@ -12,13 +14,15 @@ bool TaskSource::next(ScheduledTask& scheduled) {
   return true;
 }
 
-/// The sequencer publishes an exclusive descriptor only when all earlier ones are finished.
+/// The sequencer publishes an exclusive descriptor, or a cut, only when all earlier ones are
+/// finished.
 void TaskSource::open(Descriptor& descriptor) {
   open_ = &descriptor;
   reader_ = DescriptorReader(descriptor);
   unfinished(descriptor.position) = 1;
   executor_.select(descriptor);
   executor_.send_prepared_answers();
+  if (descriptor.seals != nullptr) seal_classes(context_, *descriptor.seals, everything_);
   if (!descriptor.exclusive) return;
   for (Task task; reader_.next(everything_, task);) executor_.add(task);
   executor_.flush();

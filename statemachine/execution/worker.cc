@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "dataplane/defect.h"
+#include "statemachine/execution/cut_maker.h"
 
 namespace annulus::statemachine {
 namespace {
@@ -12,6 +13,9 @@ namespace {
 /// No further batch is begun in a turn after so many commands, because the stages that feed the
 /// worker may share its core.
 constexpr std::uint32_t kTasksPerTurn = 256;
+
+/// A turn also ends after so many segments had to be copied for images before they changed.
+constexpr std::uint32_t kSegmentsPerTurn = 2;
 
 const ClassFilter kEveryClass = ClassFilter::everything();
 
@@ -31,7 +35,7 @@ dataplane::PollResult Worker::poll(Nanos now) {
   const std::uint64_t published = context_.ring.published();
   std::uint32_t steps = 0;
   Step last = Step::kProgress;
-  tasks_in_turn_ = 0;
+  tasks_in_turn_ = segments_in_turn_ = 0;
   while (tasks_in_turn_ < kTasksPerTurn && executor_.is_ready()) {
     last = step(published);
     if (last != Step::kProgress) break;
@@ -61,7 +65,7 @@ Worker::Step Worker::step(std::uint64_t published) {
   if (state == Descriptor::State::kCancelled || (descriptor.exclusive && number_ != 0)) {
     return close();
   }
-  return execute(descriptor);
+  return descriptor.seals != nullptr ? seal(descriptor) : execute(descriptor);
 }
 
 void Worker::open(Descriptor& descriptor) {
@@ -96,13 +100,37 @@ bool Worker::is_involved_in(const SharedCommand& command) const {
   return (command.owners & bit_) != 0 || command.collector == number_;
 }
 
+/// An image must have the answers of all commands before its cut, also those that are still being
+/// collected.
+Worker::Step Worker::seal(Descriptor& descriptor) {
+  if (!descriptor.seals->images.empty() && !collector_.empty()) return Step::kWaiting;
+  open(descriptor);
+  seal_classes(context_, *descriptor.seals, *filter_);
+  return close();
+}
+
+void Worker::execute_beside_images(const Task& task) {
+  const ImageCopy& image = context_.storage.images[context_.storage.units.unit_of(task.key_class)];
+  executor_.add(task);
+  if (!image.is_protecting()) return;
+  const std::uint32_t before = image.forced_copies();
+  executor_.flush();
+  segments_in_turn_ += image.forced_copies() - before;
+}
+
 Worker::Step Worker::execute(Descriptor& descriptor) {
   open(descriptor);
+  const bool has_images = context_.storage.images_begun.load(std::memory_order_relaxed) != 0;
   for (; has_task(); ++tasks_in_turn_) {
     if (task_.shared == nullptr) [[likely]] {
       // The answer that a duplicate asks for may be one that is still being collected.
-      holds_task_ = task_.verdict == Verdict::kRepeat && collector_.expects(*task_.header);
+      holds_task_ = (task_.verdict == Verdict::kRepeat && collector_.expects(*task_.header)) ||
+                    segments_in_turn_ >= kSegmentsPerTurn;
       if (holds_task_) break;
+      if (has_images) [[unlikely]] {
+        execute_beside_images(task_);
+        continue;
+      }
       executor_.add(task_);
       tasks_in_turn_ += executor_.add_alike(reader_, *filter_);
     } else if (is_alone_in(descriptor, *task_.shared)) {
@@ -138,9 +166,9 @@ bool Worker::take_part(Descriptor& descriptor, SharedCommand& command) {
       KeyClasses classes = owned_.classes(command.service);
       classes.last = std::min(classes.last, context_.services[command.service]->key_classes() - 1);
       const auto number = static_cast<std::uint32_t>(std::popcount(command.owners & (bit_ - 1)));
-      collector_.add_part(
-          descriptor, command, number, classes,
-          executor_.caller().execute_part(command.service, command.command, classes));
+      collector_.add_part(descriptor, command, number, classes,
+                          executor_.caller().execute_part(command.service, command.command, classes,
+                                                          !is_read(*command.header)));
     } else if (!meet(descriptor, command)) {
       return false;
     }

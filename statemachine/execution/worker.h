@@ -37,6 +37,8 @@ class Worker {
   Step close();
   bool has_task();
   Step execute(Descriptor& descriptor);
+  Step seal(Descriptor& descriptor);
+  void execute_beside_images(const Task& task);
   Step speculate(Descriptor& descriptor);
   bool is_alone_in(const Descriptor& descriptor, const SharedCommand& command) const;
   bool is_involved_in(const SharedCommand& command) const;
@@ -60,6 +62,7 @@ class Worker {
   bool holds_task_ = false;   // task_ was read and has not been done
   bool has_arrived_ = false;  // at the meeting of task_
   std::uint32_t tasks_in_turn_ = 0;
+  std::uint32_t segments_in_turn_ = 0;  // that it copied for images
 
   alignas(64) std::atomic<std::uint64_t> finished_{0};
 };

@@ -48,10 +48,10 @@ enum class WorkerCounter : std::uint8_t {
   kQueriesUnanswered,  // nothing was known of their commands
   kReads,              // commands that were answered without a place in the order
   kStateHashes,
-  kStatesCopied,
-  kStatesInstalled,
+  kStatesCopied,     // images of whole services
+  kStatesInstalled,  // loads that were completed
   kStatesRefused,
-  kSavesGivenUp,    // checkpoints for which no copy could be made
+  kSavesGivenUp,    // images of whole services that could not be made
   kPieces,          // of long commands
   kLongCommands,    // executed
   kSections,        // batches that several workers shared
@@ -63,14 +63,15 @@ enum class WorkerCounter : std::uint8_t {
   kDivisions,       // times that the replica dropped partitions
   kPartitionsHeld,  // a bit for each; 0 if the state is not divided
 
-  // These stay 0, because a replica has its whole state before it executes, and keeps no reply
-  // frames. They are exported because dashboards and alerts may name them.
+  kClassesMissing,   // units that are still to be loaded
+  kCommandsWaiting,  // for those
+  kRunBeforeTail,    // commands that the dependency log has let run early
+
+  // These stay 0. They are exported because dashboards and alerts may name them.
   kQueriesResent,
   kPutOff,
-  kClassesMissing,
   kOldCommands,
   kBytesMissing,
-  kCommandsWaiting,
   kLeftToPeers,
   kRangesLost,
   kFetchedByRange,

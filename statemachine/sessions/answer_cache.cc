@@ -66,6 +66,11 @@ void AnswerCache::clear() {
   trim_at_bytes_ = bytes_max_ / kTrimShare;
 }
 
+void AnswerCache::clear(ClassId id) {
+  bytes_.fetch_sub(log_of(id).capacity(), std::memory_order_relaxed);
+  log_of(id).clear();
+}
+
 ContentHash AnswerCache::hash() const {
   ContentHash hash;
   for_each([&](ClassId, const CachedAnswer& answer) {

@@ -1,5 +1,5 @@
 // The answers to all writes that a client may still send again, in one log for each key class.
-// keep() and find() are for whoever may touch the class. The other methods need all workers idle.
+// Methods that name a class are for whoever may touch it. The others need all workers idle.
 #pragma once
 
 #include <atomic>
@@ -45,6 +45,7 @@ class AnswerCache {
   bool wants_trim() const { return bytes() > trim_at_bytes_; }
   void trim();
   void clear();
+  void clear(ClassId id);
 
   /// Calls `visit(class, answer)` for every answer that a client may still ask for.
   template <typename Visit>
@@ -52,11 +53,15 @@ class AnswerCache {
     for (std::size_t service = 0; service + 1 < first_log_.size(); ++service) {
       for (std::uint32_t i = first_log_[service]; i < first_log_[service + 1]; ++i) {
         const ClassId id = class_id(static_cast<std::uint8_t>(service), i - first_log_[service]);
-        logs_[i].for_each([&](const CachedAnswer& answer) {
-          if (floors_.is_needed(answer.session, answer.sequence)) visit(id, answer);
-        });
+        for_each_in(id, [&](const CachedAnswer& answer) { visit(id, answer); });
       }
     }
+  }
+  template <typename Visit>
+  void for_each_in(ClassId id, Visit&& visit) const {
+    logs_[first_log_[service_of(id)] + key_class_of(id)].for_each([&](const CachedAnswer& answer) {
+      if (floors_.is_needed(answer.session, answer.sequence)) visit(answer);
+    });
   }
   /// The hash is equal on all replicas at one instance, even if they dropped different long
   /// answers.

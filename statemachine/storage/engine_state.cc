@@ -38,39 +38,6 @@ std::span<const std::byte> wire_bytes(const T& value) {
   return std::as_bytes(std::span{&value, 1});
 }
 
-/// Cuts a stream into segments, whose key class is their number.
-class SegmentCutter {
- public:
-  explicit SegmentCutter(std::uint32_t segment_bytes) : segment_bytes_(segment_bytes) {}
-
-  void put(std::span<const std::byte> bytes) {
-    while (!bytes.empty()) {
-      if (segments_.empty() || segments_.back().size() == segment_bytes_) begin_segment();
-      std::vector<std::byte>& segment = segments_.back();
-      const std::size_t used = segment.size();
-      const std::size_t count = std::min(bytes.size(), segment_bytes_ - used);
-      segment.resize(used + count);
-      std::memcpy(&segment[used], bytes.data(), count);
-      reinterpret_cast<SegmentHeader*>(segment.data())->used_bytes =
-          static_cast<std::uint32_t>(segment.size());
-      bytes = bytes.subspan(count);
-    }
-  }
-  std::vector<std::vector<std::byte>> take() { return std::move(segments_); }
-
- private:
-  void begin_segment() {
-    SegmentHeader header{};
-    header.magic = kSegmentMagic;
-    header.version = EngineState::kLayoutVersion;
-    header.key_class = static_cast<std::uint32_t>(segments_.size());
-    std::memcpy(segments_.emplace_back(sizeof header).data(), &header, sizeof header);
-  }
-
-  const std::size_t segment_bytes_;
-  std::vector<std::vector<std::byte>> segments_;
-};
-
 class StreamParser {
  public:
   explicit StreamParser(std::span<const std::byte> stream) : rest_(stream) {}
@@ -144,8 +111,6 @@ void EngineState::clear() {
   answers.clear();
   held = {consensus::kAllPartitions};
   limits.clear();
-  loaded_ = std::vector<std::byte>();
-  loaded_segments_ = 0;
 }
 
 std::uint64_t EngineState::hash(bool recompute) {
@@ -168,72 +133,48 @@ std::uint64_t EngineState::hash(bool recompute) {
                                dataplane::hash_bytes(wire_bytes(root)));
 }
 
-/// Reserved answers, longer answers and pieces each take at most the sessions' memory. The fourth
-/// share is for the headers, and for the long answer that each worker may add beyond the limit.
-std::uint32_t EngineState::segments_max(const SessionOptions& options) {
-  return 4 * options.segments_max + 2 * 64 * (kReplyBytesMax / options.segment_bytes + 1);
-}
-
-std::vector<std::vector<std::byte>> EngineState::save() {
+std::vector<std::byte> EngineState::save() {
   const bool omits_sessions = DEFECT(kSessionsNotCopied);
   const SegmentStore& pieces = sessions.piece_segments();
   const auto& slabs = sessions.memory().slabs();
   const auto& unordered = sessions.executed_unordered();
-  SegmentCutter out(sessions.options().segment_bytes);
-  out.put(wire_bytes(SavedRoot{.partitions = raw(held.partitions),
-                               .held_since = raw(held.since),
-                               .ever_opened = sessions.ever_opened(),
-                               .limits = static_cast<std::uint32_t>(limits.size()),
-                               .slabs = static_cast<std::uint32_t>(slabs.size()),
-                               .sessions = omits_sessions ? 0 : sessions.count(),
-                               .unordered = static_cast<std::uint32_t>(unordered.size()),
-                               .piece_segments = pieces.count()}));
-  out.put(std::as_bytes(std::span{limits}));
+  std::vector<std::byte> stream;
+  const auto put = [&stream](std::span<const std::byte> bytes) {
+    const std::size_t at = stream.size();
+    stream.resize(at + bytes.size());
+    if (!bytes.empty()) std::memcpy(&stream[at], bytes.data(), bytes.size());
+  };
+  put(wire_bytes(SavedRoot{.partitions = raw(held.partitions),
+                           .held_since = raw(held.since),
+                           .ever_opened = sessions.ever_opened(),
+                           .limits = static_cast<std::uint32_t>(limits.size()),
+                           .slabs = static_cast<std::uint32_t>(slabs.size()),
+                           .sessions = omits_sessions ? 0 : sessions.count(),
+                           .unordered = static_cast<std::uint32_t>(unordered.size()),
+                           .piece_segments = pieces.count()}));
+  put(std::as_bytes(std::span{limits}));
   for (const auto& [kind, slab] : slabs) {
-    out.put(wire_bytes(SavedSlab{kind.group, kind.bytes, slab.segments}));
+    put(wire_bytes(SavedSlab{kind.group, kind.bytes, slab.segments}));
   }
   for (SessionRecord record : sessions.records()) {
     record.speculated = 0;
-    if (record.id != 0 && !omits_sessions) out.put(wire_bytes(record));
+    if (record.id != 0 && !omits_sessions) put(wire_bytes(record));
   }
   for (const auto& [session, sequence] : unordered) {
-    out.put(wire_bytes(SavedName{session, sequence}));
+    put(wire_bytes(SavedName{session, sequence}));
   }
   for (std::uint32_t i = 0; i < pieces.id_end(); ++i) {
-    if (pieces.live(SegmentId{i})) out.put(pieces.bytes(SegmentId{i}));
+    if (pieces.live(SegmentId{i})) put(pieces.bytes(SegmentId{i}));
   }
-  answers.for_each([&out](ClassId id, const CachedAnswer& answer) {
-    out.put(wire_bytes(u32le{raw(id)}));
-    out.put({wire_bytes(answer).data(), answer.size()});
+  answers.for_each_in(kSequencerClass, [&put](const CachedAnswer& answer) {
+    put(wire_bytes(u32le{raw(kSequencerClass)}));
+    put({wire_bytes(answer).data(), answer.size()});
   });
-  return out.take();
+  return stream;
 }
 
-Status EngineState::verify(std::span<const std::byte> segment) const {
-  const auto* const header = StreamParser(segment).peek<SegmentHeader>();
-  if (header == nullptr || header->magic != kSegmentMagic || header->service != kSystemService ||
-      header->used_bytes != segment.size() || segment.size() > sessions.options().segment_bytes) {
-    return Error{"a segment of the sessions has a damaged header"};
-  }
-  if (header->version != kLayoutVersion) {
-    return Error{"the sessions have layout version " + std::to_string(header->version) +
-                 ", and this program reads " + std::to_string(kLayoutVersion)};
-  }
-  return {};
-}
-
-Status EngineState::load(std::span<const std::byte> segment) {
-  if (Status sound = verify(segment); !sound) return sound;
-  if (reinterpret_cast<const SegmentHeader*>(segment.data())->key_class != loaded_segments_++) {
-    return Error{"a segment of the sessions is missing or out of order"};
-  }
-  loaded_.insert(loaded_.end(), segment.begin() + sizeof(SegmentHeader), segment.end());
-  return {};
-}
-
-Status EngineState::end_load() {
-  const std::vector<std::byte> stream = std::exchange(loaded_, {});
-  if (parse(stream)) return {};
+Status EngineState::load(std::span<const std::byte> saved) {
+  if (parse(saved)) return {};
   return Error{
       "the sessions are damaged, or need more than 'sessions' and 'session_memory_mb' allow"};
 }
@@ -255,13 +196,10 @@ bool EngineState::parse(std::span<const std::byte> stream) {
          parse_answers(in, answers);
 }
 
-consensus::PartitionMask EngineState::partitions_in(std::span<const std::byte> segment) {
-  if (segment.size() < sizeof(SegmentHeader) + sizeof(SavedRoot) ||
-      reinterpret_cast<const SegmentHeader*>(segment.data())->key_class != 0) {
-    return consensus::kAllPartitions;
-  }
-  const auto& root = *reinterpret_cast<const SavedRoot*>(&segment[sizeof(SegmentHeader)]);
-  return consensus::PartitionMask{root.partitions.get()};
+consensus::PartitionMask EngineState::partitions_in(std::span<const std::byte> saved) {
+  const auto* const root = StreamParser(saved).peek<SavedRoot>();
+  return root == nullptr ? consensus::kAllPartitions
+                         : consensus::PartitionMask{root->partitions.get()};
 }
 
 }  // namespace annulus::statemachine

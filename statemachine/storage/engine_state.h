@@ -1,6 +1,5 @@
 // The replicated state that belongs to no service: sessions, cached answers, the memory limits and
-// the partitions that the replica holds. In a copy it is one byte stream, cut into segments of
-// service 0. All methods need the workers to be idle.
+// the partitions that the replica holds. All methods but save() need the workers to be idle.
 #pragma once
 
 #include <cstdint>
@@ -27,8 +26,6 @@ constexpr std::size_t kLimitEntriesMax = 128;
 class EngineState {
  public:
   using Held = consensus::PartitionBoard::Held;
-  /// In the SegmentHeader. Version 1 is the session table of earlier releases.
-  static constexpr std::uint16_t kLayoutVersion = 2;
 
   EngineState(const SessionOptions& options, std::span<Service* const> services)
       : sessions(options), answers(services, sessions.floors(), options.bytes_max()) {}
@@ -38,16 +35,12 @@ class EngineState {
   /// `recompute` reads the pieces of long commands instead of using their maintained hash.
   std::uint64_t hash(bool recompute);
 
-  /// How many segments a copy has at most. Each has at most SessionOptions::segment_bytes.
-  static std::uint32_t segments_max(const SessionOptions& options);
-  std::vector<std::vector<std::byte>> save();
-
-  /// Loading follows clear(): each segment in its order, then end_load().
-  Status verify(std::span<const std::byte> segment) const;
-  Status load(std::span<const std::byte> segment);
-  Status end_load();
-  /// The partitions of the copy, if this is its first segment; otherwise all.
-  static consensus::PartitionMask partitions_in(std::span<const std::byte> segment);
+  /// What the sequencer owns, for a root. The answers of the key classes are stored with those.
+  std::vector<std::byte> save();
+  /// Loads what save() gave, after clear().
+  Status load(std::span<const std::byte> saved);
+  /// The partitions of a saved state.
+  static consensus::PartitionMask partitions_in(std::span<const std::byte> saved);
 
   SessionDirectory sessions;
   AnswerCache answers;
@@ -56,9 +49,6 @@ class EngineState {
 
  private:
   bool parse(std::span<const std::byte> stream);
-
-  std::vector<std::byte> loaded_;
-  std::uint32_t loaded_segments_ = 0;
 };
 
 }  // namespace annulus::statemachine

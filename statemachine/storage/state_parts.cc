@@ -18,7 +18,6 @@ void StateParts::clear() const {
 
 /// The service checks the segment at once, while it is in the cache.
 Status StateParts::install(std::uint8_t service, std::span<const std::byte> segment) const {
-  if (service == kSystemService) return engine.load(segment);
   SegmentStore* const segments = store(service);
   if (segments == nullptr) {
     return Error{"it has state of service " + std::to_string(service) +
@@ -33,7 +32,6 @@ Status StateParts::install(std::uint8_t service, std::span<const std::byte> segm
 }
 
 Status StateParts::adopt(std::uint32_t service) const {
-  if (service == kSystemService) return engine.end_load();
   return store(service) == nullptr ? Status() : services[service]->on_segments_installed();
 }
 
@@ -41,29 +39,6 @@ void StateParts::make_empty() const {
   clear();
   for (Service* service : services) {
     if (service != nullptr) CHECK(service->on_segments_installed().ok());
-  }
-}
-
-bool StateParts::prepare_copy(std::uint64_t bytes) const {
-  return std::ranges::all_of(services, [bytes](Service* service) {
-    return service == nullptr || service->prepare_segments(bytes);
-  });
-}
-
-Status StateParts::begin_copy() const {
-  for (Service* service : services) {
-    if (service == nullptr) continue;
-    if (Status ready = service->before_segments_copied(); !ready) {
-      end_copy();
-      return ready;
-    }
-  }
-  return {};
-}
-
-void StateParts::end_copy() const {
-  for (Service* service : services) {
-    if (service != nullptr) service->after_segments_copied();
   }
 }
 

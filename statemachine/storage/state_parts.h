@@ -1,5 +1,5 @@
-// Everything that a copy of a replica's state is made of, and how a copy is put back. The workers
-// must be idle for all of it.
+// The whole state of a replica, for the importer of earlier releases' checkpoints and for tests.
+// The workers must be idle for all of it.
 #pragma once
 
 #include <algorithm>
@@ -23,19 +23,13 @@ struct StateParts {
   /// Null for service 0 and for an id that is not in use.
   SegmentStore* store(std::uint32_t service) const;
 
-  /// To replace the state, call clear(), then install() for each segment in the order of its copy,
-  /// then adopt() for each service below count(). After a failure, call make_empty().
+  /// To replace the state, call clear(), then install() for each segment of a service, then adopt()
+  /// for each service. After a failure, call make_empty().
   void clear() const;
   Status install(std::uint8_t service, std::span<const std::byte> segment) const;
   Status adopt(std::uint32_t service) const;
   /// Makes it the state of a new cluster.
   void make_empty() const;
-
-  /// These call the methods of Service that surround a copy. After a failure of begin_copy(),
-  /// end_copy() must not be called.
-  bool prepare_copy(std::uint64_t bytes) const;
-  Status begin_copy() const;
-  void end_copy() const;
 };
 
 }  // namespace annulus::statemachine

@@ -125,8 +125,8 @@ Status SimDisk::attach(std::span<std::byte> memory) {
 void SimDisk::start(const Transfer& transfer) {
   CHECK(transfer.offset % kBlockBytes == 0 && transfer.bytes % kBlockBytes == 0);
   CHECK(transfer.bytes != 0 && transfer.offset + transfer.bytes <= bytes());
-  CHECK(transfer.data >= memory_.data() &&
-        transfer.data + transfer.bytes <= memory_.data() + memory_.size());
+  CHECK(memory_.empty() || (transfer.data >= memory_.data() &&
+                            transfer.data + transfer.bytes <= memory_.data() + memory_.size()));
   CHECK(pending_.size() < kTransfersMax);
   Rng& rng = platter_->rng;
   const DiskQuality& quality = platter_->quality;

@@ -1,0 +1,279 @@
+#include "recovery/loader/loader.h"
+
+#include <algorithm>
+#include <utility>
+
+namespace annulus::recovery {
+namespace {
+
+using statemachine::LoadResult;
+using statemachine::LoadStep;
+using statemachine::StorageLink;
+using statemachine::UnitTable;
+using Kind = LoadStep::Kind;
+
+/// What each job has read ahead or is reading. A requested unit waits behind no more than this of
+/// each background job.
+constexpr std::size_t kReadsPerJob = 16;
+constexpr std::uint64_t kBytesPerJob = 2U << 20U;
+constexpr std::uint64_t kBytesVerifiedPerTurn = 1U << 20U;
+/// Stands for the dependency log, which is loaded like a unit.
+constexpr std::uint32_t kDependencyJob = ~0U;
+
+}  // namespace
+
+void Loader::begin(Source& origin, std::vector<Source*> sources) {
+  sources_ = std::move(sources);
+  const Catalog& root = *origin.catalog;
+  target_ = root.through;
+  units_.assign(root.units.size(), {});
+  for (std::uint32_t unit = 0; unit < units_.size(); ++unit) {
+    if (!root.units[unit].is_stored) continue;
+    units_[unit].stage = Stage::kWaiting;
+    background_.push_back(unit);
+  }
+  units_to_load_ = units_left_ = images_left_ = static_cast<std::uint32_t>(background_.size());
+  if (mode_.uses_dependency_log) queue_dependencies(origin);
+}
+
+/// A piece whose cut has no dependency log may have written any key.
+void Loader::queue_dependencies(Source& origin) {
+  Job& job = jobs_.emplace_back();
+  job.unit = kDependencyJob;
+  std::set<std::uint64_t> logged;
+  for (const Extent& extent : origin.catalog->dependencies) {
+    job.plan.push_back({&origin, extent});
+    logged.insert(extent.cut);
+  }
+  job.steps.assign(job.plan.size(), Kind::kDependencies);
+  unlogged_.clear();
+  for (const StoredUnit& unit : origin.catalog->units) {
+    const auto is_logged = [&logged](const Extent& piece) { return logged.contains(piece.cut); };
+    if (!std::ranges::all_of(unit.pieces, is_logged)) unlogged_.push_back({unit.pieces[0].unit, 0});
+  }
+  job.steps.push_back(Kind::kDependencies);
+  // The tails of other sources begin at other cuts than those that the log covers.
+  sources_ = {&origin};
+}
+
+void Loader::stop() {
+  for (Job& job : jobs_) job.has_failed = true;
+  units_.clear();
+  requested_.clear();
+  background_.clear();
+  stuck_.clear();
+  fetched_.clear();
+  must_begin_again_ = false;
+  for (std::uint32_t stale = 0; link_.requests.pop(stale);) {
+  }
+}
+
+double Loader::progress() const {
+  return units_to_load_ == 0 ? 1 : 1 - static_cast<double>(units_left_) / units_to_load_;
+}
+
+void Loader::retry(std::vector<Source*> sources) {
+  sources_ = std::move(sources);
+  for (const std::uint32_t unit : std::exchange(stuck_, {})) {
+    units_[unit].stage = Stage::kWaiting;
+    background_.push_front(unit);
+    if (units_[unit].is_requested) requested_.push_back(unit);
+  }
+}
+
+void Loader::poll() {
+  for (std::size_t worker = 0; worker < queued_.size(); ++worker) {
+    for (LoadResult result; link_.load_rings[worker].results.pop(result);) {
+      on_result(queued_[worker].front(), result);
+      queued_[worker].pop_front();
+    }
+  }
+  std::erase_if(jobs_, [this](Job& job) {
+    const bool has_ended = job.results_awaited == 0 && (job.has_failed || job.steps.empty());
+    if (has_ended && !units_.empty()) end_job(job);
+    return has_ended;
+  });
+  if (units_.empty()) return;
+  start_jobs();
+  std::uint64_t budget = kBytesVerifiedPerTurn;
+  for (auto job = jobs_.begin(); job != jobs_.end(); ++job) {
+    hand_out(job, budget);
+    start_reads(*job);
+  }
+}
+
+/// No background job begins while a client waits, so that the disk and the workers serve that one.
+void Loader::start_jobs() {
+  for (std::uint32_t unit = 0; link_.requests.pop(unit);) {
+    counters_[LoaderCounter::kUnitsRequested].add();
+    units_[unit].is_requested = true;
+    requested_.push_back(unit);
+  }
+  if (!jobs_.empty() && jobs_.front().unit == kDependencyJob) return;
+  const auto is_urgent = [this](const Job& job) { return units_[job.unit].is_requested; };
+  jobs_.sort([&](const Job& a, const Job& b) { return is_urgent(a) && !is_urgent(b); });
+  const std::size_t most = 2 * queued_.size() + 1;
+  auto urgent = static_cast<std::size_t>(std::ranges::count_if(jobs_, is_urgent));
+  for (; !requested_.empty() && urgent < most; requested_.pop_front()) {
+    if (units_[requested_.front()].stage != Stage::kWaiting) continue;
+    start_job(requested_.front());
+    ++urgent;
+  }
+  // Every command may need the first unit, so that one never waits for others.
+  const auto may_begin = [&] {
+    return background_.front() == statemachine::kSystemUnit || (urgent == 0 && jobs_.size() < most);
+  };
+  for (; !background_.empty() && may_begin(); background_.pop_front()) {
+    if (units_[background_.front()].stage == Stage::kWaiting) start_job(background_.front());
+  }
+}
+
+void Loader::start_job(std::uint32_t number) {
+  Unit& unit = units_[number];
+  std::vector<Source*> sources = sources_;
+  const auto peers = sources.begin() + (sources[0]->is_own ? 1 : 0);
+  if (peers != sources.end())
+    std::rotate(peers, peers + number % (sources.end() - peers), sources.end());
+  // Only the root's summary can show that a disk of another history was mixed in.
+  const bool may_mix = link_.root.units[number].summary.has_value();
+  std::optional<LoadPlan> plan = plan_load(number, target_, sources, may_mix);
+  if (!plan) {
+    unit.stage = Stage::kStuck;
+    must_begin_again_ |= mode_.uses_dependency_log && sources_[0]->catalog == nullptr;
+    return stuck_.push_back(number);
+  }
+  unit.stage = Stage::kLoading;
+  const bool awaits_images = mode_.commands_wait == RecoveryMode::Wait::kForImages && !has_images();
+  const bool takes_image = !unit.has_image;
+  const bool takes_tail = !awaits_images || unit.has_image;
+  std::erase_if(plan->reads, [&](const PlannedRead& read) {
+    return read.extent.kind == ExtentKind::kImage ? !takes_image : !takes_tail;
+  });
+  Job& job = jobs_.emplace_back();
+  job.unit = number;
+  job.plan = std::move(plan->reads);
+  job.base = plan->base;
+  job.ends_unit = takes_tail;
+  if (takes_image) {
+    job.steps = {Kind::kBegin, Kind::kImageEnd};
+    // Whole services expect to be called by the worker that executes them.
+    std::vector<std::size_t> loads(queued_.size());
+    for (const Job& other : jobs_) loads[units_[other.unit].worker] += &other != &job ? 1 : 0;
+    const auto least = std::min_element(loads.rbegin(), loads.rend()).base() - 1 - loads.begin();
+    unit.worker = link_.units.is_whole_service(number) ? 0 : static_cast<std::uint32_t>(least);
+  }
+  for (const PlannedRead& read : job.plan) {
+    const bool is_image = read.extent.kind == ExtentKind::kImage;
+    job.steps.insert(job.steps.end() - (is_image ? 1 : 0), is_image ? Kind::kImage : Kind::kTail);
+  }
+  if (takes_tail) job.steps.push_back(Kind::kEnd);
+}
+
+void Loader::start_reads(Job& job) {
+  std::uint64_t bytes = job.bytes_queued;
+  for (const std::shared_ptr<Io>& read : job.reads) bytes += read->bytes;
+  while (!job.has_failed && job.started < job.plan.size() && job.reads.size() < kReadsPerJob &&
+         bytes < kBytesPerJob) {
+    const PlannedRead& next = job.plan[job.started++];
+    next.source->reader->start(job.reads.emplace_back(std::make_shared<Io>(next.extent)));
+    bytes += next.extent.bytes;
+  }
+}
+
+void Loader::hand_out(std::list<Job>::iterator job, std::uint64_t& budget) {
+  const bool is_log = job->unit == kDependencyJob;
+  const std::uint32_t worker = is_log ? 0 : units_[job->unit].worker;
+  while (!job->has_failed && !job->steps.empty() && budget != 0 &&
+         queued_[worker].size() < StorageLink::kLoadStepsMax) {
+    LoadStep step{.kind = job->steps.front(), .unit = is_log ? 0 : job->unit};
+    std::shared_ptr<Io> io;
+    if (is_log && job->steps.size() == 1) {
+      step.bytes = std::as_bytes(std::span{unlogged_});
+    } else if (is_log || step.kind == Kind::kImage || step.kind == Kind::kTail) {
+      if (job->reads.empty() || job->reads.front()->state == Io::State::kPending) return;
+      const PlannedRead& read = job->plan[job->started - job->reads.size()];
+      io = std::move(job->reads.front());
+      job->reads.pop_front();
+      const auto content = io->content(read.extent);
+      if (!content && !is_log) return on_bad_read(*job, read, *io, content.error().message);
+      for (std::uint32_t unit = 0; !content && unit < units_.size(); ++unit) {
+        unlogged_.push_back({raw(link_.units.name(unit)), 0});
+      }
+      step = {step.kind,
+              step.unit,
+              content ? *content : std::span<const std::byte>(),
+              consensus::Instance{read.extent.after.get()},
+              read.after,
+              read.through};
+      budget -= std::min<std::uint64_t>(budget, io->bytes);
+      job->bytes_queued += io->bytes;
+      counters_[read.source->is_own ? LoaderCounter::kBytesFromDisk
+                                    : LoaderCounter::kBytesFromPeers]
+          .add(read.extent.bytes);
+    }
+    job->steps.pop_front();
+    ++job->results_awaited;
+    queued_[worker].push_back({job, std::move(io), step.kind});
+    CHECK(link_.load_rings[worker].steps.push(std::move(step)));
+  }
+}
+
+void Loader::on_bad_read(Job& job, const PlannedRead& read, const Io& io, const std::string& what) {
+  job.has_failed = true;
+  if (io.state == Io::State::kLost || !read.source->damaged.insert(read.extent.offset).second)
+    return;
+  options_.tell("warning: " + read.source->name + ": " +
+                UnitTable::describe(link_.units.name(job.unit)) + " is damaged (" + what +
+                "); the replica loads it from elsewhere");
+}
+
+void Loader::on_result(const Handed& handed, const LoadResult& result) {
+  Job& job = *handed.job;
+  --job.results_awaited;
+  if (handed.read != nullptr) job.bytes_queued -= handed.read->bytes;
+  if (units_.empty() || job.is_rejected || job.unit == kDependencyJob) return;
+  if (result.outcome == LoadResult::Outcome::kDone) {
+    if (handed.kind != Kind::kImageEnd) return;
+    units_[job.unit].has_image = true;
+    --images_left_;
+    return;
+  }
+  job.has_failed = job.is_rejected = true;
+  // The replica's own store is preferred, and it is the only one that can be of another history.
+  Source& suspect = *job.base;
+  const std::string what = suspect.name + ": " + UnitTable::describe(link_.units.name(job.unit));
+  if (result.outcome == LoadResult::Outcome::kRefused && suspect.is_own) {
+    failure_ = what + " does not fit this replica's services: " + result.error +
+               ". Start it with the [[services]] and sizes that it had before";
+  } else if (result.outcome == LoadResult::Outcome::kRefused) {
+    options_.tell("error: " + what + " cannot be installed: " + result.error);
+  } else {
+    options_.tell("warning: " + what +
+                  " does not come to its recorded hash; the replica loads it from elsewhere");
+  }
+  suspect.unusable.insert(job.unit);
+}
+
+void Loader::end_job(Job& job) {
+  if (job.unit == kDependencyJob) return;
+  Unit& unit = units_[job.unit];
+  const auto is_own = [](const PlannedRead& read) { return read.source->is_own; };
+  if (!job.base->is_own || job.base->catalog->through > target_ ||
+      !std::ranges::all_of(job.plan, is_own)) {
+    fetched_.push_back(job.unit);
+  }
+  if (!job.has_failed && job.ends_unit) {
+    unit.stage = Stage::kLoaded;
+    --units_left_;
+    return;
+  }
+  unit.stage = Stage::kWaiting;
+  if (!job.has_failed) return background_.push_back(job.unit);
+  counters_[LoaderCounter::kUnitsRetried].add();
+  must_begin_again_ |= mode_.uses_dependency_log && unit.has_image;
+  images_left_ += std::exchange(unit.has_image, false) ? 1 : 0;
+  background_.push_front(job.unit);
+  if (unit.is_requested) requested_.push_front(job.unit);
+}
+
+}  // namespace annulus::recovery

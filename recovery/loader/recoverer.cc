@@ -1,0 +1,291 @@
+#include "recovery/loader/recoverer.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "dataplane/defect.h"
+#include "statemachine/storage/engine_state.h"
+
+namespace annulus::recovery {
+namespace {
+
+using consensus::Instance;
+using Phase = statemachine::StorageLink::Phase;
+
+/// What other acceptors were asked for may still come. Only after this is a value gone.
+constexpr Nanos kBehindFor = 5 * kMillisecond;
+/// For so long after its start a replica finds out whether a peer is far ahead.
+constexpr Nanos kProbeFor = 200 * kMillisecond;
+/// A full buffer holds the order up while a peer has promised a root this recently, and so long.
+constexpr Nanos kPromise = 50 * kMillisecond;
+constexpr Nanos kBlockMax = 500 * kMillisecond;
+constexpr Nanos kRetryEvery = 2 * kMillisecond;
+constexpr Nanos kRefreshAfter = 50 * kMillisecond;
+/// If no peer gives a damaged unit for so long, the acceptors' logs are tried.
+constexpr Nanos kStuckMax = 5 * kSecond;
+
+}  // namespace
+
+Recoverer::Recoverer(const consensus::ReplicaRecovery::Setting& setting,
+                     statemachine::StorageLink& link, Checkpointer& checkpointer,
+                     const RecoveryMode& mode, const StoreOptions& store_options,
+                     const TransferOptions& options)
+    : setting_(setting),
+      link_(link),
+      checkpointer_(checkpointer),
+      mode_(mode),
+      options_(options),
+      buffer_(setting, options),
+      peers_(setting, link.units, options),
+      loader_(link, mode, store_options),
+      no_root_(link.units.count()),
+      nothing_{.catalog = &no_root_} {
+  if (!checkpointer.has_disk()) return;
+  Store& store = *checkpointer.store();
+  own_ = {&store.disk(), &store.catalog(), true, store.disk().disk().name()};
+  if (store.has_root()) {
+    choose(own_);
+  } else if (store.held() != Instance{}) {
+    setting.learner.restart_at(store.held() + 1);
+  }
+  const consensus::OrderMark mark{Instance{store.head().mark_below.get()},
+                                  consensus::OrderHash{store.head().mark_hash.get()}};
+  setting.learner.history().resume(mark);
+}
+
+bool Recoverer::takes_commands() const {
+  using Wait = RecoveryMode::Wait;
+  if (stage_ != Stage::kLoading) return stage_ == Stage::kWhole;
+  return mode_.commands_wait == Wait::kForNothing ||
+         (mode_.commands_wait == Wait::kForImages && loader_.has_images());
+}
+
+bool Recoverer::has_room() const {
+  if (stage_ != Stage::kLoading) return stage_ == Stage::kWhole;
+  const double allowed = static_cast<double>(waiting_bytes_max_) * (1 + loader_.progress()) / 2;
+  return static_cast<double>(checkpointer_.order_bytes() - order_bytes_at_root_) < allowed;
+}
+
+bool Recoverer::lacks_state() const {
+  return stage_ == Stage::kAsking ||
+         (stage_ != Stage::kWhole && (is_fetching_ || !loader_.stuck_units().empty()));
+}
+
+Instance Recoverer::least_root() const {
+  const Instance next =
+      std::max({setting_.learner.trimmed_below(), reached_, consensus::kFirstInstance});
+  return (stage_ == Stage::kAsking ? std::min(next, buffer_.from()) : next) - 1;
+}
+
+Nanos Recoverer::watch_log(Nanos now) {
+  const consensus::Learner& learner = setting_.learner;
+  if (!learner.behind_log() || learner.delivered_below() != behind_at_) {
+    behind_at_ = learner.delivered_below();
+    behind_since_ = now;
+  }
+  if (!learner.behind_log() || peers_.empty()) return kNever;
+  if (now - behind_since_ < kBehindFor) return behind_since_ + kBehindFor;
+  if (stage_ != Stage::kWhole && is_fetching_) peers_.counters()[ReceiverCounter::kOutrun].add();
+  begin_asking(now);
+  return now;
+}
+
+void Recoverer::begin_asking(Nanos now) {
+  const consensus::Learner& learner = setting_.learner;
+  peers_.counters()[ReceiverCounter::kBegun].add();
+  asking_since_ = std::min(asking_since_, now);
+  if (stage_ == Stage::kWhole) {
+    reached_ = buffer_.is_bypassed() ? learner.delivered_below() : std::max(reached_, target_ + 1);
+  }
+  if (stage_ != Stage::kAsking) peers_.forget(now);
+  loader_.stop();
+  stage_ = Stage::kAsking;
+  behind_at_ = {};
+  blocked_since_ = kNever;
+  buffer_.hold_from(std::max({learner.decided_below(), learner.trimmed_below(), reached_}));
+}
+
+std::optional<Peer::Wish> Recoverer::wish(Nanos now) {
+  if (stage_ == Stage::kAsking) return Peer::Wish{buffer_.from() - 1, least_root()};
+  if (stage_ != Stage::kWhole && (is_fetching_ || !loader_.stuck_units().empty())) {
+    return Peer::Wish{std::max(target_, consensus::kFirstInstance)};
+  }
+  if (!checkpointer_.has_disk() || now - started_at_ > kProbeFor) return {};
+  return Peer::Wish{.least = setting_.learner.delivered_below(),
+                    .order_bytes_least = checkpointer_.order_bytes() + options_.far_behind_bytes};
+}
+
+/// A peer may have dropped this replica's partitions since it was asked.
+Source* Recoverer::find_root(Instance least, Nanos now) {
+  for (Peer& peer : peers_.all()) {
+    const Catalog* const root = peer.source().catalog;
+    if (root == nullptr) continue;
+    const consensus::PartitionMask held = statemachine::EngineState::partitions_in(root->directory);
+    const consensus::PartitionMask own = setting_.exchange.partitions().assigned().own;
+    if (held != consensus::kAllPartitions && !(intersects(held, own) && contains(held, own))) {
+      peer.forget(now + kRefreshAfter);
+    } else if (root->through >= least) {
+      return &peer.source();
+    } else if (stage_ == Stage::kAsking) {
+      peer.forget(now);
+    }
+  }
+  return nullptr;
+}
+
+void Recoverer::choose(Source& origin) {
+  loader_.stop();
+  origin_ = &origin;
+  target_ = origin.catalog->through;
+  is_fetching_ = &origin != &own_;
+  if (is_fetching_) peers_.counters()[ReceiverCounter::kFetched].add();
+  stage_ = Stage::kChosen;
+  blocked_since_ = kNever;
+  behind_at_ = {};
+  loader_.counters()[LoaderCounter::kClassesMissing].set(link_.units.count());
+  buffer_.hold_only_from(target_ + (DEFECT(kImageOffByOne) && is_fetching_ ? 2 : 1));
+}
+
+void Recoverer::deliver_root(Nanos now) {
+  if (origin_->catalog == nullptr || origin_->catalog->through != target_) return begin_asking(now);
+  if (link_.loads_begun.load(std::memory_order_acquire) != roots_delivered_) return;
+  if (!std::exchange(is_announced_, true))
+    link_.loads_announced.fetch_add(1, std::memory_order_relaxed);
+  if (!loader_.is_idle() || setting_.deliveries.room() == 0) return;
+  const Catalog& root = *origin_->catalog;
+  link_.root = {.directory = root.directory, .uses_dependency_log = mode_.uses_dependency_log};
+  for (const StoredUnit& unit : root.units)
+    link_.root.units.push_back({unit.is_stored, unit.summary()});
+  link_.old_below.store(0, std::memory_order_relaxed);
+  checkpointer_.begin_state(root);
+  if (is_fetching_) checkpointer_.owe_root();
+  order_bytes_at_root_ = root.order_bytes;
+  waiting_bytes_max_ = std::max(options_.waiting_bytes, (root.image_bytes + root.piece_bytes) / 4);
+  CHECK(setting_.deliveries.push({consensus::DeliveryKind::kLoadRoot, target_}));
+  ++roots_delivered_;
+  is_announced_ = false;
+  stage_ = Stage::kDelivered;
+}
+
+void Recoverer::begin_load(Nanos now) {
+  if (link_.loads_begun.load(std::memory_order_acquire) != roots_delivered_) return;
+  if (link_.phase.load(std::memory_order_relaxed) == Phase::kRefused) {
+    failure_ = "the state of " + origin_->name + " does not fit this replica: " + link_.refusal;
+    return peers_.counters()[ReceiverCounter::kRefused].add();
+  }
+  if (origin_->catalog == nullptr || origin_->catalog->through != target_) return begin_asking(now);
+  std::vector<Source*> sources;
+  if (checkpointer_.has_disk()) sources.push_back(&own_);
+  for (std::size_t i = 0; i < peers_.all().size(); ++i) {
+    if (peers_.is_peer(i) || &peers_.all()[i].source() == origin_)
+      sources.push_back(&peers_.all()[i].source());
+  }
+  loader_.begin(*origin_, std::move(sources));
+  if (asking_since_ != kNever) {
+    absent_ns_.record(static_cast<std::uint64_t>(now - std::exchange(asking_since_, kNever)));
+  }
+  stage_ = Stage::kLoading;
+}
+
+void Recoverer::load(Nanos now) {
+  const Instance decided_below = setting_.learner.decided_below();
+  if (link_.old_below.load(std::memory_order_relaxed) == 0 &&
+      decided_below > consensus::kFirstInstance) {
+    link_.old_below.store(raw(decided_below), std::memory_order_relaxed);
+  }
+  for (const std::uint32_t unit : loader_.take_fetched()) {
+    if (!checkpointer_.has_disk()) break;
+    checkpointer_.store()->mark_missing(unit);
+    checkpointer_.owe_root();
+  }
+  failure_ = loader_.failure();
+  loader_.counters()[LoaderCounter::kClassesMissing].set(std::max(loader_.units_left(), 1U));
+  if (loader_.must_begin_again()) {
+    return origin_->catalog != nullptr ? choose(*origin_) : begin_asking(now);
+  }
+  if (!loader_.stuck_units().empty()) return find_stuck_units(now);
+  if (!loader_.is_complete() || link_.phase.load(std::memory_order_relaxed) == Phase::kLoading)
+    return;
+  loader_.stop();
+  loader_.counters()[LoaderCounter::kClassesMissing].set(0);
+  if (is_fetching_) peers_.counters()[ReceiverCounter::kInstalled].add();
+  peers_.forget(now);
+  own_.damaged.clear();
+  own_.unusable.clear();
+  stage_ = Stage::kWhole;
+}
+
+/// A peer's root that is too new for a unit, or that has the only intact copy, replaces the target.
+void Recoverer::find_stuck_units(Nanos now) {
+  blocked_since_ = std::min(blocked_since_, now);
+  if (now < retry_at_) return;
+  retry_at_ = now + kRetryEvery;
+  find_root(Instance{~std::uint64_t{0}}, now);
+  const std::uint32_t unit = loader_.stuck_units()[0];
+  std::vector<Source*> sources;
+  if (checkpointer_.has_disk()) sources.push_back(&own_);
+  for (Peer& peer : peers_.all()) sources.push_back(&peer.source());
+  const bool may_mix = link_.root.units[unit].summary && !mode_.uses_dependency_log;
+  if (!mode_.uses_dependency_log && plan_load(unit, target_, sources, may_mix)) {
+    blocked_since_ = kNever;
+    return loader_.retry(std::move(sources));
+  }
+  if (loader_.has_other_work()) return;
+  for (Peer& peer : peers_.all()) {
+    Source* const source = &peer.source();
+    if (source->catalog == nullptr) continue;
+    const Instance through = source->catalog->through;
+    if (through >= std::max(target_, least_root()) &&
+        plan_load(unit, through, {&source, 1}, false)) {
+      return choose(*source);
+    }
+    peer.forget(now + kRefreshAfter);
+  }
+  const bool has_whole_log = least_root() == Instance{} && origin_ == &own_;
+  if (has_whole_log && (peers_.empty() || now - blocked_since_ > kStuckMax)) choose(nothing_);
+}
+
+Nanos Recoverer::tick(Nanos now, consensus::Effects& effects, bool heard) {
+  started_at_ = std::min(started_at_, now);
+  const bool is_switching = stage_ == Stage::kChosen || stage_ == Stage::kDelivered;
+  Nanos deadline = is_switching ? now : watch_log(now);
+  const std::optional<Peer::Wish> wanted = wish(now);
+  if (stage_ == Stage::kWhole && !wanted) {
+    if (std::exchange(has_asked_, false)) peers_.forget(now);
+    buffer_.release();
+    return deadline;
+  }
+  has_asked_ = true;
+  loader_.poll();
+  if (stage_ == Stage::kAsking) {
+    blocked_since_ = buffer_.has_room() ? kNever : std::min(blocked_since_, now);
+    const auto has_promised = [now](const Peer& peer) {
+      return now - peer.promised_at() <= kPromise;
+    };
+    if (blocked_since_ != kNever &&
+        (now - blocked_since_ > kBlockMax || std::ranges::none_of(peers_.all(), has_promised))) {
+      peers_.counters()[ReceiverCounter::kLogsDropped].add();
+      buffer_.hold_from(
+          std::max(setting_.learner.decided_below(), setting_.learner.delivered_below()));
+    }
+    if (Source* const root = find_root(least_root(), now)) choose(*root);
+  } else if (wanted && wanted->order_bytes_least != 0 && !is_switching) {
+    if (Source* const root = find_root(wanted->least, now)) choose(*root);
+  }
+  if (stage_ == Stage::kChosen) deliver_root(now);
+  if (stage_ == Stage::kDelivered) begin_load(now);
+  if (stage_ == Stage::kLoading) load(now);
+  if (takes_commands()) buffer_.release();
+  deadline =
+      std::min(deadline, peers_.tick(wish(now), checkpointer_.has_disk(), now, effects, heard));
+  const bool is_waiting =
+      stage_ == Stage::kAsking || stage_ == Stage::kWhole ||
+      (stage_ == Stage::kLoading && !loader_.stuck_units().empty() && !loader_.has_other_work());
+  const auto has_root = [](Peer& peer) { return peer.source().catalog != nullptr; };
+  if (!is_waiting || !loader_.is_idle() ||
+      (stage_ == Stage::kAsking && std::ranges::any_of(peers_.all(), has_root)))
+    return now;
+  return std::min(deadline, now + kRetryEvery);
+}
+
+}  // namespace annulus::recovery

@@ -1,0 +1,206 @@
+#include "recovery/store/image_writer.h"
+
+#include <algorithm>
+#include <utility>
+
+namespace annulus::recovery {
+namespace {
+
+using statemachine::ImageCopy;
+
+/// Cuts with few writes make many small pieces, each of which a start has to list and read.
+constexpr std::uint64_t kExtentsMax = 1U << 18U;
+
+std::uint64_t bytes_of(const std::vector<Extent>& extents) {
+  std::uint64_t bytes = 0;
+  for (const Extent& extent : extents) bytes += extent.bytes;
+  return bytes;
+}
+
+}  // namespace
+
+ImageWriter::ImageWriter(statemachine::StorageLink& link, const Catalog& catalog,
+                         ExtentWriter& writer, SpaceMap& space, const StoreOptions& options,
+                         StoreCounters& counters)
+    : link_(link),
+      catalog_(catalog),
+      writer_(writer),
+      space_(space),
+      options_(options),
+      counters_(counters),
+      units_(link.units.count()) {}
+
+void ImageWriter::mark_gap(std::uint32_t unit, std::uint64_t cut) {
+  gaps_ += units_[unit].gap_at == 0 ? 1 : 0;
+  units_[unit].gap_at = cut;
+  schedule_at_ = 0;
+}
+
+void ImageWriter::on_cut(const statemachine::Cut& cut, std::uint64_t number,
+                         std::uint64_t tail_bytes) {
+  for (const std::uint32_t unit : cut.images) {
+    units_[unit].state = State::kBegun;
+    copying_.push_back({unit, number, cut.through, cut.answers_from});
+  }
+  const auto earned = static_cast<std::int64_t>(tail_bytes);
+  credit_ = std::min(credit_, static_cast<std::int64_t>(options_.cut_bytes_most)) + earned;
+  schedule_at_ = 0;
+}
+
+void ImageWriter::discard(const statemachine::Cut& cut) {
+  for (const std::uint32_t unit : cut.images) {
+    end_copy(unit);
+    units_[unit].state = State::kIdle;
+  }
+}
+
+void ImageWriter::want(std::uint32_t number) {
+  Unit& unit = units_[number];
+  unit.state = State::kWanted;
+  unit.expected_bytes = std::max(unit.weight, bytes_of(catalog_.units[number].image));
+  bytes_under_way_ += unit.expected_bytes;
+  credit_ -= static_cast<std::int64_t>(unit.gap_at == 0 ? unit.expected_bytes : 0);
+  link_.images[number].want();
+}
+
+void ImageWriter::schedule(Nanos now) {
+  std::erase_if(copied_, [this](const Image& image) {
+    const bool is_obsolete = image.cut < units_[image.unit].gap_at;
+    if (is_obsolete) drop(image);
+    return is_obsolete;
+  });
+  schedule_at_ = kNever;
+  std::vector<std::pair<std::uint64_t, std::uint32_t>> candidates;  // by their oldest piece
+  for (std::uint32_t number = 0; number < units_.size(); ++number) {
+    const Unit& unit = units_[number];
+    const std::vector<Extent>& pieces = catalog_.units[number].pieces;
+    if (unit.state != State::kIdle || (unit.gap_at == 0 && pieces.empty())) continue;
+    if (now < unit.retry_at) {
+      schedule_at_ = std::min(schedule_at_, unit.retry_at);
+    } else {
+      candidates.emplace_back(unit.gap_at != 0 ? 0 : pieces.front().cut.get(), number);
+    }
+  }
+  std::ranges::sort(candidates);
+  const bool are_tails_long =
+      catalog_.piece_bytes > catalog_.image_bytes / 2 + options_.cut_bytes_least;
+  for (const auto& [oldest, number] : candidates) {
+    const bool is_due =
+        oldest == 0 || (are_tails_long && credit_ > 0) || catalog_.extents > kExtentsMax;
+    if (!is_due || bytes_under_way_ >= options_.image_bytes_under_way) break;
+    want(number);
+  }
+}
+
+void ImageWriter::poll(Nanos now, bool may_write) {
+  if (may_write && !copying_.empty()) write_pack(now);
+  if (now >= schedule_at_) schedule(now);
+}
+
+/// Small images share a pack. Each has at most one extent in it.
+void ImageWriter::write_pack(Nanos now) {
+  Pack pack(options_.pack_bytes);
+  std::size_t touched = 0;
+  while (touched < copying_.size()) {
+    const Image& image = copying_[touched++];
+    ImageCopy& copy = link_.images[image.unit];
+    const std::span<std::byte> room = pack.room();
+    std::size_t used = 0;
+    while (const std::size_t count = copy.read(room.subspan(used), used != 0 || !pack.empty())) {
+      used += count;
+    }
+    const Extent name{
+        .cut = image.cut, .unit = raw(link_.units.name(image.unit)), .kind = ExtentKind::kImage};
+    if (used != 0) pack.add(name, used);
+    if (copy.progress() == ImageCopy::Progress::kCopying) break;
+  }
+  std::vector<Extent> written;
+  writer_.write(pack, written);
+  counters_.file[StoreCounter::kSegmentsWritten].add(written.size());
+  for (auto extent = written.begin(); touched != 0; --touched) {
+    Image& image = copying_.front();
+    Unit& unit = units_[image.unit];
+    if (extent != written.end() && extent->unit == raw(link_.units.name(image.unit))) {
+      image.extents.push_back(*extent++);
+    }
+    const ImageCopy::Progress progress = link_.images[image.unit].progress();
+    if (progress == ImageCopy::Progress::kCopying) break;
+    const std::uint64_t expected = unit.expected_bytes;
+    end_copy(image.unit);
+    if (progress == ImageCopy::Progress::kDone) {
+      if (unit.gap_at == 0)
+        credit_ -= static_cast<std::int64_t>(bytes_of(image.extents) - expected);
+      image.writes_awaited = writer_.begun();
+      copied_.push_back(std::move(image));
+    } else {
+      counters_.checkpoint[CheckpointCounter::kGivenUp].add();
+      if (link_.units.is_whole_service(image.unit)) unit.retry_at = now + options_.retry_after;
+      drop(image);
+    }
+    copying_.pop_front();
+  }
+}
+
+void ImageWriter::end_copy(std::uint32_t unit) {
+  link_.end_image(unit);
+  bytes_under_way_ -= std::exchange(units_[unit].expected_bytes, 0);
+  schedule_at_ = 0;
+}
+
+void ImageWriter::drop(const Image& image) {
+  for (const Extent& extent : image.extents) space_.release(extent.offset);
+  units_[image.unit].state = State::kIdle;
+  schedule_at_ = 0;
+}
+
+bool ImageWriter::awaits_cut(consensus::Instance through) const {
+  if (gaps_ == 0) return false;
+  return std::ranges::any_of(
+             units_,
+             [](const Unit& unit) { return unit.gap_at != 0 && unit.state == State::kWanted; }) ||
+         std::ranges::any_of(copied_, [&](const Image& image) {
+           return units_[image.unit].gap_at != 0 && image.answers_from > through;
+         });
+}
+
+bool ImageWriter::is_usable(const Image& image, std::uint64_t cut,
+                            consensus::Instance through) const {
+  return writer_.has_written(image.writes_awaited) && image.cut <= cut &&
+         image.answers_from <= through && image.cut >= units_[image.unit].gap_at;
+}
+
+bool ImageWriter::completes(std::uint64_t cut, consensus::Instance through) const {
+  return gaps_ == 0 || (gaps_ <= copied_.size() &&
+                        gaps_ == std::ranges::count_if(copied_, [&](const Image& image) {
+                          return units_[image.unit].gap_at != 0 && is_usable(image, cut, through);
+                        }));
+}
+
+std::vector<ImageWriter::Image> ImageWriter::take(std::uint64_t cut, consensus::Instance through) {
+  std::vector<Image> taken;
+  std::vector<Image> left;
+  for (Image& image : copied_) {
+    (is_usable(image, cut, through) ? taken : left).push_back(std::move(image));
+  }
+  copied_ = std::move(left);
+  for (const Image& image : taken) {
+    gaps_ -= std::exchange(units_[image.unit].gap_at, 0) != 0 ? 1 : 0;
+    units_[image.unit].state = State::kIdle;
+  }
+  counters_.file[StoreCounter::kImagesWritten].add(taken.size());
+  return taken;
+}
+
+/// An image that is only wanted stays so, since the engine may be accepting it.
+void ImageWriter::reset() {
+  for (const Image& image : std::exchange(copying_, {})) {
+    end_copy(image.unit);
+    drop(image);
+  }
+  for (const Image& image : std::exchange(copied_, {})) drop(image);
+  for (Unit& unit : units_) unit.gap_at = 0;
+  gaps_ = 0;
+  credit_ = 0;
+}
+
+}  // namespace annulus::recovery

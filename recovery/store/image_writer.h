@@ -1,0 +1,90 @@
+// Decides which units get a new image, and writes those. A unit needs one if its tail has a gap.
+// Otherwise each byte of a tail earns a byte of images, which go to the units with the oldest
+// pieces. So a replica writes at most twice what it records, whatever the size of its state.
+#pragma once
+
+#include <cstdint>
+#include <deque>
+#include <vector>
+
+#include "recovery/store/catalog.h"
+#include "recovery/store/extent_writer.h"
+#include "recovery/store/store_options.h"
+#include "statemachine/storage/storage_link.h"
+
+namespace annulus::recovery {
+
+class ImageWriter {
+ public:
+  struct Image {
+    std::uint32_t unit = 0;
+    std::uint64_t cut = 0;
+    consensus::Instance instance{};
+    consensus::Instance answers_from{};
+    std::vector<Extent> extents = {};
+    std::uint64_t writes_awaited = 0;
+  };
+
+  /// All arguments outlive it.
+  ImageWriter(statemachine::StorageLink& link, const Catalog& catalog, ExtentWriter& writer,
+              SpaceMap& space, const StoreOptions& options, StoreCounters& counters);
+
+  /// The unit cannot be rebuilt from what was stored before this cut.
+  void mark_gap(std::uint32_t unit, std::uint64_t cut);
+  bool has_gaps() const { return gaps_ != 0; }
+  /// Whether an image that is still to begin will replace the unit's piece of the next cut.
+  bool needs_no_piece(std::uint32_t unit) const {
+    return units_[unit].gap_at != 0 && units_[unit].state != State::kBegun;
+  }
+  void set_weight(std::uint32_t unit, std::uint64_t weight) { units_[unit].weight = weight; }
+
+  /// Takes the images that begin at a cut, whose pieces have `tail_bytes`.
+  void on_cut(const statemachine::Cut& cut, std::uint64_t number, std::uint64_t tail_bytes);
+  /// Ends the images of a cut that is not stored.
+  void discard(const statemachine::Cut& cut);
+  /// Asks for images, and writes at most one pack.
+  void poll(Nanos now, bool may_write);
+  bool is_writing() const { return !copying_.empty(); }
+  /// Whether closing the gaps has to wait for another cut than the one at `through`.
+  bool awaits_cut(consensus::Instance through) const;
+
+  /// Whether take() would close all gaps of a root at this cut.
+  bool completes(std::uint64_t cut, consensus::Instance through) const;
+  /// Gives up the durable images that such a root can have.
+  std::vector<Image> take(std::uint64_t cut, consensus::Instance through);
+  /// Drops all images and gaps.
+  void reset();
+
+ private:
+  enum class State : std::uint8_t { kIdle, kWanted, kBegun };
+  struct Unit {
+    State state = State::kIdle;
+    std::uint64_t gap_at = 0;  // a cut; 0 if there is no gap
+    std::uint64_t weight = 0;
+    std::uint64_t expected_bytes = 0;  // of the image that is under way
+    Nanos retry_at = 0;
+  };
+
+  void schedule(Nanos now);
+  void want(std::uint32_t unit);
+  void write_pack(Nanos now);
+  void end_copy(std::uint32_t unit);
+  void drop(const Image& image);
+  bool is_usable(const Image& image, std::uint64_t cut, consensus::Instance through) const;
+
+  statemachine::StorageLink& link_;
+  const Catalog& catalog_;
+  ExtentWriter& writer_;
+  SpaceMap& space_;
+  const StoreOptions& options_;
+  StoreCounters& counters_;
+  std::vector<Unit> units_;
+  std::uint32_t gaps_ = 0;
+  std::deque<Image> copying_;
+  std::vector<Image> copied_;
+  std::uint64_t bytes_under_way_ = 0;
+  std::int64_t credit_ = 0;
+  Nanos schedule_at_ = 0;
+};
+
+}  // namespace annulus::recovery

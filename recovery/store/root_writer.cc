@@ -1,0 +1,117 @@
+#include "recovery/store/root_writer.h"
+
+#include <algorithm>
+#include <cstring>
+#include <iterator>
+#include <utility>
+
+#include "dataplane/defect.h"
+
+namespace annulus::recovery {
+namespace {
+
+/// A start reads the manifests one after another, so they are merged when there are so many more
+/// than their content needs.
+constexpr std::size_t kSmallManifestsMax = 48;
+
+bool is_manifest(const Extent& part) { return part.kind == ExtentKind::kManifest; }
+
+}  // namespace
+
+RootWriter::RootWriter(FoundRoot found, const statemachine::UnitTable& units, ExtentWriter& writer,
+                       SpaceMap& space, std::uint32_t pack_bytes)
+    : units_(units),
+      writer_(writer),
+      space_(space),
+      pack_bytes_(pack_bytes),
+      head_(found.head),
+      parts_(std::move(found.parts)) {
+  parts_.insert(parts_.end(), found.old_checkpoint.begin(), found.old_checkpoint.end());
+}
+
+void RootWriter::write_part(Pack& pack, ExtentKind kind, std::span<const std::byte> bytes,
+                            std::size_t item_bytes) {
+  const Extent name{.cut = next_head_.index.cut, .kind = kind};
+  while (!(bytes = pack.add(name, bytes, item_bytes)).empty()) writer_.write(pack, next_parts_);
+}
+
+void RootWriter::begin(const Catalog& catalog, std::uint64_t cut, const std::vector<Extent>& added,
+                       const consensus::OrderMark& mark) {
+  next_head_ = {.prefix = head_.prefix,
+                .order_bytes = catalog.order_bytes,
+                .mark_below = raw(mark.below),
+                .mark_hash = raw(mark.hash),
+                .index = {.cut = cut}};
+  next_head_.prefix.version = kCheckpointVersion;
+  next_head_.prefix.copy = head_.prefix.copy == 0 ? 1 : 0;
+  next_head_.prefix.revision = head_.prefix.revision + 1;
+  next_head_.prefix.instance = raw(catalog.through);
+  std::vector<UnitRecord> records;
+  for (std::uint32_t unit = 0; unit < catalog.units.size(); ++unit) {
+    if (!catalog.units[unit].is_stored) continue;
+    records.emplace_back(catalog.units[unit].record).unit = raw(units_.name(unit));
+  }
+  std::vector<Extent> index;
+  std::ranges::copy_if(parts_, std::back_inserter(index), is_manifest);
+  keeps_manifests_ =
+      !std::exchange(rewrites_manifests_, false) &&
+      index.size() < kSmallManifestsMax + catalog.extents * sizeof(Extent) / pack_bytes_;
+  if (!keeps_manifests_) index.clear();
+  Pack pack(pack_bytes_);
+  write_part(pack, ExtentKind::kDirectory, catalog.directory, 8);
+  write_part(pack, ExtentKind::kUnits, std::as_bytes(std::span{records}), sizeof(UnitRecord));
+  const std::vector<Extent> listed = keeps_manifests_ ? added : catalog.all_extents();
+  write_part(pack, ExtentKind::kManifest, std::as_bytes(std::span{listed}), sizeof(Extent));
+  writer_.write(pack, next_parts_);
+  // A reader needs the units before the manifests, and these in the order of their cuts.
+  const auto new_manifests = std::ranges::find_if(next_parts_, is_manifest);
+  index.insert(index.begin(), next_parts_.begin(), new_manifests);
+  index.insert(index.end(), new_manifests, next_parts_.end());
+  const std::span<const std::byte> bytes = std::as_bytes(std::span{index});
+  Pack whole(static_cast<std::uint32_t>(blocks_of(bytes.size() + 8) * kBlockBytes));
+  write_part(whole, ExtentKind::kIndex, bytes, sizeof(Extent));
+  writer_.write(whole, next_parts_);
+  writes_awaited_ = writer_.begun();
+  stage_ = Stage::kParts;
+}
+
+bool RootWriter::poll() {
+  const bool is_early = DEFECT(kHeadBeforeData) && stage_ == Stage::kParts;
+  if (stage_ == Stage::kIdle || writer_.has_failed() ||
+      (!writer_.has_written(writes_awaited_) && !is_early)) {
+    return false;
+  }
+  if (stage_ == Stage::kParts) {
+    next_head_.index = next_parts_.back();
+    auto io = std::make_shared<Io>(kHeadAt[next_head_.prefix.copy] * kBlockBytes, kBlockBytes);
+    std::memset(io->memory.get(), 0, kBlockBytes);
+    std::memcpy(io->memory.get(), &next_head_, sizeof next_head_);
+    reinterpret_cast<HeadPrefix*>(io->memory.get())->checksum = checksum_of(io->data());
+    writer_.write(std::move(io));
+    writes_awaited_ = writer_.begun();
+    stage_ = Stage::kHead;
+    return false;
+  }
+  std::erase_if(parts_, [this](const Extent& part) {
+    if (keeps_manifests_ && is_manifest(part)) return false;
+    space_.retire(part, head_.prefix.revision);
+    return true;
+  });
+  parts_.insert(parts_.end(), next_parts_.begin(), next_parts_.end());
+  next_parts_.clear();
+  head_ = next_head_;
+  stage_ = Stage::kIdle;
+  return true;
+}
+
+/// A head whose write has failed may be on disk all the same, so its parts stay for a while.
+void RootWriter::abandon() {
+  for (const Extent& part : std::exchange(next_parts_, {})) {
+    stage_ == Stage::kHead ? space_.retire(part, head_.prefix.revision)
+                           : space_.release(part.offset);
+  }
+  rewrites_manifests_ = true;
+  stage_ = Stage::kIdle;
+}
+
+}  // namespace annulus::recovery

@@ -1,0 +1,252 @@
+#include "recovery/store/store.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "dataplane/defect.h"
+#include "statemachine/storage/dependency_log.h"
+
+namespace annulus::recovery {
+namespace {
+
+using statemachine::Cut;
+
+/// The acceptors' logs may be on the same disk. Images leave some of these to the tails.
+constexpr std::size_t kWritesMax = 16;
+constexpr std::size_t kImageWritesMax = 12;
+
+std::vector<Extent> extents_in_use(const Catalog& catalog, const FoundRoot& root) {
+  std::vector<Extent> used = catalog.all_extents();
+  used.insert(used.end(), root.parts.begin(), root.parts.end());
+  used.insert(used.end(), root.old_checkpoint.begin(), root.old_checkpoint.end());
+  return used;
+}
+
+}  // namespace
+
+Store::Store(OpenedFile file, statemachine::StorageLink& link, const StoreOptions& options,
+             StoreCounters& counters)
+    : link_(link),
+      options_(options),
+      counters_(counters),
+      disk_(std::move(file.disk)),
+      catalog_(std::move(file.catalog)),
+      space_(disk_.disk().bytes(), extents_in_use(catalog_, file.root)),
+      roots_(std::move(file.root), link.units, writer_, space_, options.pack_bytes),
+      loads_(link.loads_begun.load(std::memory_order_relaxed)),
+      last_cut_(head().index.cut) {
+  begin_state(catalog_, loads_);
+  counters_.checkpoint[CheckpointCounter::kHeldInstance].set(raw(held()));
+  counters_.file[StoreCounter::kRoomUsed].set(space_.used_bytes());
+  link_.records.store(true, std::memory_order_relaxed);
+}
+
+/// The state in which a whole service begins is known to nobody else, so it always has an image.
+void Store::begin_state(const Catalog& root, std::uint64_t loads) {
+  drop_uncommitted();
+  loads_ = loads;
+  demanded_.reset();
+  for (std::uint32_t unit = 0; unit < root.units.size(); ++unit) {
+    const StoredUnit& stored = root.units[unit];
+    if (const auto summary = stored.summary()) loaded_summaries_.emplace_back(unit, *summary);
+    images_.set_weight(unit, stored.record.weight);
+    if (!stored.is_stored &&
+        (link_.units.is_whole_service(unit) || catalog_.units[unit].is_stored)) {
+      mark_missing(unit);
+    }
+  }
+}
+
+void Store::mark_missing(std::uint32_t unit) { images_.mark_gap(unit, last_cut_ + 1); }
+
+void Store::renew_root() {
+  roots_.distrust_manifests();
+  demand_root();
+}
+
+bool Store::needs_cut(consensus::Instance position) const {
+  if (retry_at_ != kNever || !cuts_.empty() || (written_.empty() && !demanded_)) return false;
+  const consensus::Instance least = std::max(held(), demanded_.value_or(held()));
+  if (position < least) return false;
+  return written_.empty() || written_.back().through < least ||
+         images_.awaits_cut(written_.back().through);
+}
+
+void Store::take(std::unique_ptr<Cut> cut, std::uint64_t order_bytes) {
+  if (cut->loads != loads_ || retry_at_ != kNever) {
+    images_.discard(*cut);
+    return recycle(std::move(cut));
+  }
+  counters_.checkpoint[CheckpointCounter::kParts].add();
+  TakenCut& taken = cuts_.emplace_back();
+  WrittenCut& written = taken.written;
+  written = {.number = ++last_cut_, .through = cut->through, .order_bytes = order_bytes};
+  written.directory = std::move(cut->directory);
+  Extent name{.cut = last_cut_,
+              .after = raw(cut->after),
+              .instances = static_cast<std::uint32_t>(cut->through - cut->after),
+              .kind = ExtentKind::kPiece};
+  std::vector<statemachine::DependencyLog::Mark> marks(1);  // so that no cut has an empty log
+  std::uint64_t bytes = 0;
+  for (std::uint32_t unit = 0; unit < cut->pieces.size(); ++unit) {
+    const statemachine::TailPiece& piece = cut->pieces[unit];
+    if (piece.is_incomplete || !cut->is_recorded) images_.mark_gap(unit, last_cut_);
+    if (piece.summary) {
+      written.summaries.emplace_back(unit, *piece.summary);
+      images_.set_weight(unit, piece.summary->weight);
+    }
+    if (piece.bytes().empty() || images_.needs_no_piece(unit)) continue;
+    const statemachine::ClassId id = link_.units.name(unit);
+    name.unit = raw(id);
+    taken.unwritten.emplace_back(name, piece.bytes());
+    bytes += piece.bytes().size();
+    if (options_.writes_dependencies && link_.units.storage(service_of(id)) != nullptr) {
+      statemachine::DependencyLog::describe(*link_.services[service_of(id)], id, piece.bytes(),
+                                            marks);
+    }
+  }
+  if (options_.writes_dependencies && bytes != 0) {
+    const std::span<const std::byte> marked = std::as_bytes(std::span{marks});
+    taken.dependencies.assign(marked.begin(), marked.end());
+    taken.unwritten.emplace_back(Extent{.cut = last_cut_, .kind = ExtentKind::kDependencies},
+                                 taken.dependencies);
+  }
+  images_.on_cut(*cut, last_cut_, bytes);
+  taken.cut = std::move(cut);
+}
+
+void Store::recycle(std::unique_ptr<Cut> cut) {
+  for (statemachine::TailPiece& piece : cut->pieces) piece.clear();
+  link_.spare_cuts.push(std::move(cut));
+}
+
+/// Writes one pack of the oldest cut.
+void Store::write_pieces() {
+  TakenCut& taken = cuts_.front();
+  Pack pack(options_.pack_bytes);
+  for (; !taken.unwritten.empty(); taken.unwritten.pop_front()) {
+    auto& [name, bytes] = taken.unwritten.front();
+    bytes = pack.add(name, bytes);
+    if (!bytes.empty()) break;
+  }
+  writer_.write(pack, taken.written.pieces);
+  if (!taken.unwritten.empty()) return;
+  taken.written.writes_awaited = writer_.begun();
+  written_.push_back(std::move(taken.written));
+  recycle(std::move(taken.cut));
+  cuts_.pop_front();
+}
+
+bool Store::poll(Nanos now, const std::optional<consensus::OrderMark>& mark) {
+  disk_.poll();
+  if (const std::optional<std::string> failure = writer_.poll()) fail(*failure, now);
+  if (now >= retry_at_) {
+    retry_at_ = kNever;
+    link_.records.store(true, std::memory_order_relaxed);
+    renew_root();
+  }
+  if (retry_at_ != kNever) return false;
+  const bool is_committed = roots_.poll();
+  if (is_committed) {
+    has_told_failure_ = false;
+    counters_.checkpoint[CheckpointCounter::kDone].add();
+    counters_.checkpoint[CheckpointCounter::kHeldInstance].set(raw(held()));
+    counters_.file[StoreCounter::kWriteNanos].set(static_cast<std::uint64_t>(now - root_begun_at_));
+    counters_.file[StoreCounter::kTailBytes].set(catalog_.piece_bytes);
+    counters_.file[StoreCounter::kImageBytes].set(catalog_.image_bytes);
+    counters_.file[StoreCounter::kRoomUsed].set(space_.used_bytes() - space_.retired_bytes());
+  }
+  if (mark && !written_.empty() && !roots_.is_writing() && !writer_.has_failed())
+    commit(*mark, now);
+  if (!cuts_.empty() && writer_.writes_under_way() < kWritesMax) write_pieces();
+  images_.poll(now, writer_.writes_under_way() < kImageWritesMax);
+  counters_.file[StoreCounter::kBytesWritten].set(writer_.bytes_written());
+  return is_committed;
+}
+
+/// Begins a root at the newest durable cut, if every unit can be rebuilt as of that.
+void Store::commit(const consensus::OrderMark& mark, Nanos now) {
+  const auto end = std::ranges::find_if(written_, [this](const WrittenCut& cut) {
+    return !writer_.has_written(cut.writes_awaited) && !DEFECT(kHeadBeforeData);
+  });
+  if (end == written_.begin()) return;
+  WrittenCut& last = *std::prev(end);
+  // Acceptors may have trimmed their logs up to the last root, so no earlier state may replace it.
+  if (last.through < held() || !images_.completes(last.number, last.through)) return;
+  std::vector<Extent> added;
+  std::vector<Extent> removed;
+  for (const auto& [unit, summary] : std::exchange(loaded_summaries_, {})) {
+    catalog_.units[unit].set_summary(summary);
+  }
+  for (auto cut = written_.begin(); cut != end; ++cut) {
+    for (const Extent& piece : cut->pieces) {
+      catalog_.add(link_.units.unit_of(statemachine::ClassId{piece.unit.get()}), piece);
+    }
+    added.insert(added.end(), cut->pieces.begin(), cut->pieces.end());
+    for (const auto& [unit, summary] : cut->summaries) catalog_.units[unit].set_summary(summary);
+  }
+  for (const ImageWriter::Image& image : images_.take(last.number, last.through)) {
+    catalog_.remove_through(image.unit, image.cut, removed);
+    StoredUnit& unit = catalog_.units[image.unit];
+    unit.record.image_cut = image.cut;
+    unit.record.image_instance = raw(image.instance);
+    unit.record.answers_from = raw(image.answers_from);
+    // An empty unit keeps its record if it has had one: its old pieces are in the manifests.
+    unit.is_stored |= link_.units.is_whole_service(image.unit);
+    for (const Extent& extent : image.extents) catalog_.add(image.unit, extent);
+    added.insert(added.end(), image.extents.begin(), image.extents.end());
+  }
+  catalog_.remove_unused_dependencies(removed);
+  for (const Extent& extent : removed) {
+    DEFECT(kSpaceReusedEarly) ? space_.release(extent.offset)
+                              : space_.retire(extent, head().prefix.revision);
+  }
+  catalog_.through = last.through;
+  catalog_.order_bytes = last.order_bytes;
+  catalog_.directory = std::move(last.directory);
+  roots_.begin(catalog_, last.number, added, mark);
+  written_.erase(written_.begin(), end);
+  if (demanded_ && *demanded_ <= catalog_.through) demanded_.reset();
+  root_begun_at_ = now;
+  counters_.checkpoint[CheckpointCounter::kBegun].add();
+}
+
+bool Store::keep_from(std::optional<std::uint64_t> revision, std::uint64_t bytes_max) {
+  const std::uint64_t previous = std::max<std::uint64_t>(head().prefix.revision, 1) - 1;
+  space_.release_before(std::min(previous, revision.value_or(previous)));
+  return space_.retired_bytes() <= bytes_max;
+}
+
+void Store::drop_uncommitted() {
+  for (TakenCut& taken : std::exchange(cuts_, {})) {
+    written_.push_back(std::move(taken.written));
+    recycle(std::move(taken.cut));
+  }
+  for (const WrittenCut& cut : std::exchange(written_, {})) {
+    for (const Extent& piece : cut.pieces) space_.release(piece.offset);
+  }
+  loaded_summaries_.clear();
+  images_.reset();
+}
+
+void Store::fail(const std::string& why, Nanos now) {
+  if (retry_at_ == kNever) counters_.checkpoint[CheckpointCounter::kFailed].add();
+  if (!std::exchange(has_told_failure_, true)) {
+    options_.tell("warning: " + disk_.disk().name() + ": no checkpoint can be written: " + why +
+                  ". The replica goes on, keeps its last checkpoint, and tries again");
+  }
+  roots_.abandon();
+  drop_uncommitted();
+  for (std::uint32_t unit = 0; unit < link_.units.count(); ++unit) mark_missing(unit);
+  link_.records.store(false, std::memory_order_relaxed);
+  retry_at_ = now + options_.retry_after;
+}
+
+Nanos Store::deadline(Nanos now) const {
+  const bool is_busy = disk_.is_busy() || !cuts_.empty() || images_.is_writing() ||
+                       roots_.is_writing() || writer_.writes_under_way() != 0 ||
+                       writer_.has_failed();
+  return is_busy ? now : std::min(retry_at_, written_.empty() ? kNever : now + kMillisecond);
+}
+
+}  // namespace annulus::recovery

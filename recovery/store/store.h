@@ -1,0 +1,117 @@
+// A replica's state on its disk: for each unit an image and a tail. The store takes the engine's
+// cuts, writes their pieces, and commits a root whenever every unit can be rebuilt as of the newest
+// cut. The core of the network stage owns it.
+//
+// Rules:
+// - A root names only what is durable. What it names stays until two later roots are durable, and
+//   as long as a peer reads it.
+// - After a failed write the engine stops recording. The last root stays, and after a pause all
+//   units get new images.
+#pragma once
+
+#include <algorithm>
+#include <cstdint>
+#include <deque>
+#include <memory>
+#include <optional>
+#include <vector>
+
+#include "recovery/store/image_writer.h"
+#include "recovery/store/root_writer.h"
+
+namespace annulus::recovery {
+
+/// A state file as a start finds it. open_state_file() makes it.
+struct OpenedFile {
+  std::unique_ptr<Disk> disk;
+  FoundRoot root;
+  Catalog catalog;
+  bool is_damaged = false;  // A newer root or checkpoint was skipped.
+};
+
+class Store {
+ public:
+  /// The references outlive it.
+  Store(OpenedFile file, statemachine::StorageLink& link, const StoreOptions& options,
+        StoreCounters& counters);
+  ~Store() { images_.reset(); }
+
+  StoreDisk& disk() { return disk_; }
+  /// Everything that it lists can be read. It is ahead of head() while a root is being written.
+  const Catalog& catalog() const { return catalog_; }
+  const RootHead& head() const { return roots_.head(); }
+  bool has_root() const { return head().index.bytes != 0; }
+  consensus::Instance held() const { return consensus::Instance{head().prefix.instance.get()}; }
+
+  /// The engine's state is being replaced by that of `root`. Cuts of the previous one are ignored.
+  void begin_state(const Catalog& root, std::uint64_t loads);
+  /// The unit's stored image and tail are damaged, or do not lead to its state in memory.
+  void mark_missing(std::uint32_t unit);
+  /// A root as of `instance` or later is wanted even if nothing more is ordered.
+  void demand_root(consensus::Instance instance = {}) {
+    demanded_ = std::max(instance, demanded_.value_or(instance));
+  }
+  /// Demands a root whose parts are all written anew.
+  void renew_root();
+  /// Whether a cut at `position` is needed for the next root.
+  bool needs_cut(consensus::Instance position) const;
+  /// The revision of the first root that is not begun yet.
+  std::uint64_t next_revision() const {
+    return head().prefix.revision + (roots_.is_writing() ? 2 : 1);
+  }
+  /// How many cuts it has been given and has not written yet.
+  std::size_t cuts_waiting() const { return cuts_.size(); }
+  void take(std::unique_ptr<statemachine::Cut> cut, std::uint64_t order_bytes);
+
+  /// Peers read the roots from this revision on. Returns false if too much is kept for them.
+  bool keep_from(std::optional<std::uint64_t> revision, std::uint64_t bytes_max);
+
+  /// No root is written without a `mark`. Returns true when one has become durable.
+  bool poll(Nanos now, const std::optional<consensus::OrderMark>& mark);
+  Nanos deadline(Nanos now) const;
+
+ private:
+  /// What a root needs of one cut, or of several that follow each other.
+  struct WrittenCut {
+    std::uint64_t number = 0;
+    consensus::Instance through{};
+    std::uint64_t order_bytes = 0;
+    std::vector<std::byte> directory;
+    std::vector<Extent> pieces;
+    std::vector<std::pair<std::uint32_t, statemachine::ClassSummary>> summaries;
+    std::uint64_t writes_awaited = 0;
+  };
+  struct TakenCut {
+    std::unique_ptr<statemachine::Cut> cut;
+    WrittenCut written;
+    std::deque<std::pair<Extent, std::span<const std::byte>>> unwritten;
+    std::vector<std::byte> dependencies;
+  };
+
+  void write_pieces();
+  void recycle(std::unique_ptr<statemachine::Cut> cut);
+  void commit(const consensus::OrderMark& mark, Nanos now);
+  void drop_uncommitted();
+  void fail(const std::string& why, Nanos now);
+
+  statemachine::StorageLink& link_;
+  const StoreOptions& options_;
+  StoreCounters& counters_;
+  StoreDisk disk_;
+  Catalog catalog_;
+  SpaceMap space_;
+  ExtentWriter writer_{disk_, space_};
+  RootWriter roots_;
+  ImageWriter images_{link_, catalog_, writer_, space_, options_, counters_};
+  std::uint64_t loads_;
+  std::uint64_t last_cut_;
+  std::deque<TakenCut> cuts_;
+  std::deque<WrittenCut> written_;  // not in a root yet
+  std::vector<std::pair<std::uint32_t, statemachine::ClassSummary>> loaded_summaries_;
+  std::optional<consensus::Instance> demanded_;
+  bool has_told_failure_ = false;
+  Nanos root_begun_at_ = 0;
+  Nanos retry_at_ = kNever;  // while it has failed
+};
+
+}  // namespace annulus::recovery

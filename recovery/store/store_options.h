@@ -1,0 +1,76 @@
+// The settings and counters of a replica's store. None of them changes a result.
+#pragma once
+
+#include <cstdint>
+#include <string>
+
+#include "dataplane/clock.h"
+#include "dataplane/counters.h"
+#include "recovery/log/acceptor_log.h"
+
+namespace annulus::recovery {
+
+struct StoreOptions {
+  /// A cut follows so many ordered bytes, growing with the state from the first to the second. A
+  /// restart replays that much before it answers, and reads one piece of a class for each cut.
+  std::uint64_t cut_bytes_least = 4U << 20U;
+  std::uint64_t cut_bytes_most = 16U << 20U;
+  /// The size of a write, in whole blocks: two segments of the key-value store with their heads.
+  std::uint32_t pack_bytes = 516U << 10U;
+  /// More images are begun only while those under way have less than this. It bounds the memory for
+  /// segments that change before they are written.
+  std::uint64_t image_bytes_under_way = 48U << 20U;
+  /// Whether each cut also gets a dependency log, for the recovery modes of the papers.
+  bool writes_dependencies = false;
+  Nanos retry_after = 5 * kSecond;  // a failure
+  /// A pass of the scrubber begins so often, and reads at this pace.
+  Nanos scrub_every = 3'600 * kSecond;
+  std::uint64_t scrub_bytes_per_ms = 8'000;
+  /// The number of the cluster's partitions. Checkpoints of versions up to 3 do not record it.
+  std::uint32_t partitions = 1;
+  void (*tell)(const std::string& text) = tell_on_stderr;
+};
+
+enum class StoreCounter : std::uint8_t {
+  kSegmentsWritten,    // extents of images
+  kSegmentsUnchanged,  // always 0; dashboards may name it
+  kBytesWritten,
+  kWriteNanos,  // of the last root, from its parts to its head on disk
+  kRoomUsed,    // bytes of the file that are in use
+  kTailBytes,   // in the newest root
+  kImageBytes,  // in the newest root
+  kImagesWritten,
+  kBytesScrubbed,
+  kDamageFound,  // extents
+  kCount,
+};
+
+enum class CheckpointCounter : std::uint8_t {
+  kBegun,  // roots
+  kDone,
+  kFailed,
+  kGivenUp,       // images
+  kParts,         // cuts
+  kHeldInstance,  // of the newest root on disk
+  kOwed,          // 1: the replica has a state that its disk does not lead to
+  kCount,
+};
+
+struct StoreCounters {
+  dataplane::Counters<StoreCounter> file;
+  dataplane::Counters<CheckpointCounter> checkpoint;
+};
+
+}  // namespace annulus::recovery
+
+template <>
+struct annulus::dataplane::CounterNames<annulus::recovery::StoreCounter> {
+  static constexpr std::array<const char*, 10> names = {
+      "segments_written", "segments_unchanged", "bytes_written",  "write_ns",       "room_used",
+      "tail_bytes",       "image_bytes",        "images_written", "bytes_scrubbed", "damage_found"};
+};
+template <>
+struct annulus::dataplane::CounterNames<annulus::recovery::CheckpointCounter> {
+  static constexpr std::array<const char*, 7> names = {
+      "begun", "done", "failed", "given_up", "parts", "held_instance", "owed"};
+};

@@ -1,0 +1,73 @@
+// The replicas that hold the same partitions as this one, in whatever configuration is current.
+// The network stage's core owns it.
+#pragma once
+
+#include <algorithm>
+#include <deque>
+#include <vector>
+
+#include "consensus/replica_recovery.h"
+#include "recovery/transfer/peer.h"
+
+namespace annulus::recovery {
+
+class PeerSet {
+ public:
+  /// The references outlive it.
+  PeerSet(const consensus::ReplicaRecovery::Setting& setting, const statemachine::UnitTable& units,
+          const TransferOptions& options)
+      : configuration_(setting.configuration), self_(setting.self) {
+    for (std::uint32_t i = 0; i < consensus::kLearnersMax; ++i) {
+      peers_.emplace_back(units, options, counters_);
+    }
+  }
+
+  /// By the learner's index. Only those for which is_peer() is true are ever asked.
+  std::deque<Peer>& all() { return peers_; }
+  bool is_peer(std::size_t index) const {
+    const auto& learners = configuration_.learners;
+    return index < learners.size() && index != self_ && self_ < learners.size() &&
+           learners[index].id != consensus::kNoNode &&
+           learners[index].partitions == learners[self_].partitions;
+  }
+  bool empty() const {
+    for (std::size_t i = 0; i < configuration_.learners.size(); ++i) {
+      if (is_peer(i)) return false;
+    }
+    return true;
+  }
+
+  /// Has the peers asked for a root, and sends their reads. A peer without a disk has to copy its
+  /// state for that, so unless `asks_all`, the next one is asked only if the others do not help.
+  Nanos tick(const std::optional<Peer::Wish>& wish, bool asks_all, Nanos now,
+             consensus::Effects& effects, bool heard) {
+    Nanos deadline = kNever;
+    bool is_helped = false;
+    for (std::size_t i = 0; i < peers_.size(); ++i) {
+      if (!is_peer(i)) {
+        peers_[i].forget(now);
+        continue;
+      }
+      peers_[i].want(asks_all || !is_helped ? wish : std::nullopt);
+      is_helped |= !peers_[i].is_unhelpful();
+      deadline = std::min(deadline,
+                          peers_[i].tick(configuration_.learners[i].endpoint, now, effects, heard));
+    }
+    return deadline;
+  }
+  void forget(Nanos ask_at) {
+    for (Peer& peer : peers_) {
+      peer.want({});
+      peer.forget(ask_at);
+    }
+  }
+  dataplane::Counters<ReceiverCounter>& counters() { return counters_; }
+
+ private:
+  const consensus::Configuration& configuration_;
+  const std::uint32_t self_;
+  dataplane::Counters<ReceiverCounter> counters_;
+  std::deque<Peer> peers_;
+};
+
+}  // namespace annulus::recovery

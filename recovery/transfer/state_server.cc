@@ -1,0 +1,157 @@
+#include "recovery/transfer/state_server.h"
+
+#include <algorithm>
+#include <bit>
+#include <cstring>
+
+#include "consensus/latency.h"
+
+namespace annulus::recovery {
+namespace {
+
+using consensus::MessageType;
+using consensus::StateManifest;
+using consensus::StateOffer;
+
+constexpr std::size_t kReadingsMax = 48;
+constexpr std::uint32_t kChunksPerTurn = 16;
+/// What was not sent while nothing was asked for may be made up for, up to this.
+constexpr Nanos kAllowanceMax = 2 * kMillisecond;
+
+StateManifest manifest_of(StateOffer offer, std::uint64_t lease = 0) {
+  return {.lease = lease, .offer = static_cast<std::uint8_t>(offer)};
+}
+
+}  // namespace
+
+/// A peer that asks from instance 0 only wants to know how far the newest root is.
+void StateServer::on_ask(const consensus::Received& in, bool can_cut, Nanos now,
+                         consensus::Effects& effects) {
+  counters_[SourceCounter::kAsked].add();
+  const consensus::Instance from{consensus::message<consensus::StateAsk>(in.frame).from.get()};
+  const Store* const store = checkpointer_.store();
+  const bool has_root = store != nullptr && store->has_root();
+  const bool makes_root = can_cut && raw(from) != 0 && (!has_root || store->held() < from);
+  if (!has_root && !makes_root) {
+    counters_[SourceCounter::kHadNone].add();
+    effects.send_now(in.from, MessageType::kStateManifest, manifest_of(StateOffer::kNone));
+    return;
+  }
+  Lease& lease = leases_[in.frame.header->sender];
+  lease.used_at = now;
+  if (makes_root) {
+    counters_[SourceCounter::kToldToWait].add();
+    checkpointer_.want_root(from);
+    effects.send_now(in.from, MessageType::kStateManifest, manifest_of(StateOffer::kWait));
+    return;
+  }
+  // The peer may still take an earlier offer, so a lease that is in force keeps its root.
+  if (lease.id == 0) {
+    lease = {(options_.epoch << 16U) + ++leases_given_, store->head().prefix.revision, now};
+    counters_[SourceCounter::kCopies].add();
+  }
+  counters_[SourceCounter::kOffered].add();
+  StateManifest manifest = manifest_of(StateOffer::kHere, lease.id);
+  manifest.instance = raw(store->held());
+  manifest.order_bytes = store->head().order_bytes;
+  manifest.chunk_bytes = options_.chunk_bytes;
+  static_assert(sizeof manifest.index == sizeof(Extent));
+  std::memcpy(manifest.index.data(), &store->head().index, sizeof(Extent));
+  effects.send_now(in.from, MessageType::kStateManifest, manifest);
+}
+
+void StateServer::on_pull(const consensus::Received& in, Nanos now, consensus::Effects& effects) {
+  const auto& pull = consensus::message<consensus::StatePull>(in.frame);
+  const auto lease = leases_.find(in.frame.header->sender);
+  if (lease == leases_.end() || lease->second.id != pull.lease) {
+    counters_[SourceCounter::kDropUnknownImage].add();
+    effects.send_now(in.from, MessageType::kStateManifest,
+                     manifest_of(StateOffer::kExpired, pull.lease));
+    return;
+  }
+  lease->second.used_at = now;
+  const auto is_same = [&](const Reading& each) {
+    return each.to == in.from && each.pull.token == pull.token;
+  };
+  if (std::ranges::any_of(readings_, is_same)) return;
+  if (readings_.size() == kReadingsMax) return counters_[SourceCounter::kDropQueueFull].add();
+  readings_.push_back({in.from, pull, std::make_shared<Io>(pull.offset, pull.bytes)});
+  checkpointer_.store()->disk().start(readings_.back().io);
+}
+
+void StateServer::forget() {
+  leases_.clear();
+  readings_.clear();
+}
+
+Nanos StateServer::keep_leases(Nanos now) {
+  Store* const store = checkpointer_.store();
+  if (store == nullptr) return kNever;
+  std::optional<std::uint64_t> oldest;
+  Nanos expires_at = kNever;
+  for (auto each = leases_.begin(); each != leases_.end();) {
+    Lease& lease = each->second;
+    // If this replica has stood still, so may its peer have.
+    if (consensus::stood_still(deadline_, now)) lease.used_at = now;
+    if (now - lease.used_at >= options_.lease) {
+      each = leases_.erase(each);
+      continue;
+    }
+    if (lease.id != 0) oldest = std::min(lease.revision, oldest.value_or(lease.revision));
+    expires_at = std::min(expires_at, lease.used_at + options_.lease);
+    ++each;
+  }
+  // A peer slows the order down before it has made the store write this much.
+  const Catalog& catalog = store->catalog();
+  const std::uint64_t bytes_max =
+      4 * options_.waiting_bytes + catalog.image_bytes + catalog.piece_bytes;
+  if (!store->keep_from(oldest, bytes_max) && oldest) {
+    counters_[SourceCounter::kCopiesGivenUp].add(leases_.size());
+    forget();
+  }
+  if (leases_.empty() && !checkpointer_.has_disk()) {
+    forget();
+    checkpointer_.release_memory();
+  }
+  return expires_at;
+}
+
+/// Returns true when all chunks are sent. A chunk without bytes says that the disk has failed.
+bool StateServer::send(Reading& reading, consensus::Effects& effects, std::uint32_t& budget) {
+  consensus::StatePull& pull = reading.pull;
+  if (reading.io->state == Io::State::kPending) return false;
+  for (; pull.chunks != 0; pull.chunks = pull.chunks & (pull.chunks - 1), --budget) {
+    const auto index = static_cast<std::uint32_t>(std::countr_zero(pull.chunks.get()));
+    const std::uint32_t begin = index * options_.chunk_bytes;
+    if (begin >= pull.bytes) break;
+    const bool is_read = reading.io->state == Io::State::kDone;
+    const std::uint32_t bytes = is_read ? std::min(options_.chunk_bytes, pull.bytes - begin) : 0;
+    if (budget == 0 || bytes > allowance_ || effects.room() < 2) return false;
+    dataplane::Slice chunk = pool_.allocate();
+    if (!chunk) return false;
+    std::memcpy(chunk.mutable_data(), &reading.io->data()[begin], bytes);
+    chunk.truncate(bytes);
+    allowance_ -= bytes;
+    counters_[SourceCounter::kChunksSent].add();
+    consensus::Outgoing& out = effects.send_now(reading.to, MessageType::kStateChunk,
+                                                consensus::StateChunk{pull.token, index, bytes});
+    if (!is_read) break;
+    out.payload = std::move(chunk);
+  }
+  return true;
+}
+
+Nanos StateServer::tick(Nanos now, consensus::Effects& effects) {
+  const Nanos expires_at = keep_leases(now);
+  const auto passed = static_cast<std::uint64_t>(std::min(now - ticked_at_, kAllowanceMax));
+  ticked_at_ = now;
+  if (readings_.empty()) return deadline_ = expires_at;
+  const std::uint64_t most = std::max<std::uint64_t>(
+      options_.bytes_per_ms * kAllowanceMax / kMillisecond, options_.chunk_bytes);
+  allowance_ = std::min(allowance_ + options_.bytes_per_ms * passed / kMillisecond, most);
+  std::uint32_t budget = kChunksPerTurn;
+  std::erase_if(readings_, [&](Reading& reading) { return send(reading, effects, budget); });
+  return deadline_ = budget == 0 ? now : now + 20 * kMicrosecond;
+}
+
+}  // namespace annulus::recovery

@@ -1,0 +1,63 @@
+// Lets other replicas read this one's store. A peer that asks gets a root under a lease, which
+// keeps that root's blocks from being used again. The engine does nothing for it but make a cut.
+// The network stage's core owns it.
+#pragma once
+
+#include <cstdint>
+#include <list>
+#include <map>
+#include <memory>
+
+#include "consensus/effects.h"
+#include "consensus/port.h"
+#include "recovery/store/checkpointer.h"
+#include "recovery/transfer/transfer_options.h"
+
+namespace annulus::recovery {
+
+class StateServer {
+ public:
+  static constexpr std::uint32_t kChunkBuffers = 256;
+
+  /// The references outlive it.
+  StateServer(Checkpointer& checkpointer, const TransferOptions& options)
+      : checkpointer_(checkpointer), options_(options), pool_(kChunkBuffers, options.chunk_bytes) {}
+
+  /// Unless the replica `can_cut`, it offers only the root that it has.
+  void on_ask(const consensus::Received& in, bool can_cut, Nanos now, consensus::Effects& effects);
+  void on_pull(const consensus::Received& in, Nanos now, consensus::Effects& effects);
+  /// Ends all leases, because the store in memory is about to go.
+  void forget();
+  /// Returns when to be called again.
+  Nanos tick(Nanos now, consensus::Effects& effects);
+
+  dataplane::Counters<SourceCounter>& counters() { return counters_; }
+
+ private:
+  struct Lease {
+    std::uint64_t id = 0;  // 0 while the peer waits for a root
+    std::uint64_t revision = 0;
+    Nanos used_at = 0;
+  };
+  struct Reading {
+    consensus::Endpoint to;
+    consensus::StatePull pull;  // Its chunks are cleared as they are sent.
+    std::shared_ptr<Io> io;
+  };
+
+  Nanos keep_leases(Nanos now);
+  bool send(Reading& reading, consensus::Effects& effects, std::uint32_t& budget);
+
+  Checkpointer& checkpointer_;
+  const TransferOptions& options_;
+  dataplane::BufferPool pool_;             // chunks on their way
+  std::map<std::uint32_t, Lease> leases_;  // by node
+  std::uint64_t leases_given_ = 0;
+  std::list<Reading> readings_;
+  std::uint64_t allowance_ = 0;  // bytes that may be sent now
+  Nanos ticked_at_ = 0;
+  Nanos deadline_ = kNever;
+  dataplane::Counters<SourceCounter> counters_;
+};
+
+}  // namespace annulus::recovery

@@ -1,0 +1,85 @@
+// The settings and counters of state transfer between replicas.
+#pragma once
+
+#include <array>
+#include <cstdint>
+
+#include "dataplane/clock.h"
+#include "dataplane/counters.h"
+
+namespace annulus::recovery {
+
+struct TransferOptions {
+  std::uint32_t chunk_bytes = 1'200;     // what fits a frame
+  std::uint64_t bytes_per_ms = 250'000;  // that a replica sends at most: the order comes first
+  /// Differs with each start, so that nothing that was meant for an earlier one is taken.
+  std::uint64_t epoch = 0;
+  Nanos pull_again = 20 * kMillisecond;  // when a peer has sent nothing for so long
+  Nanos peer_silent = 500 * kMillisecond;
+  /// A root is kept for a peer that has read nothing for so long.
+  Nanos lease = 2 * kSecond;
+  std::uint32_t value_bytes_max = 65'536;
+  /// The values that are ordered while a replica asks for a root wait in so much memory.
+  std::uint64_t log_bytes = 64U << 20U;
+  /// So many bytes, or a quarter of the state if that is more, may be ordered during a load.
+  std::uint64_t waiting_bytes = 128U << 20U;
+  /// A replica that starts so far behind a peer's root loads that instead of replaying the log.
+  std::uint64_t far_behind_bytes = 64U << 20U;
+};
+
+enum class SourceCounter : std::uint8_t {
+  kAsked,
+  kOffered,
+  kToldToWait,
+  kHadNone,
+  kCopies,         // leases
+  kCopiesGivenUp,  // leases that kept too much
+  kChunksSent,
+  kDropUnknownImage,  // a pull without a lease
+  kDropQueueFull,
+  kCount,
+};
+
+enum class ReceiverCounter : std::uint8_t {
+  kBegun,  // could not go on by itself
+  kAsked,
+  kPeersChanged,   // a peer had nothing, or fell silent
+  kChangedMidway,  // while it was being read
+  kFetched,        // roots of peers that were taken
+  kInstalled,      // loads of those that were completed
+  kRefused,        // roots that were damaged, or did not fit
+  kOutrun,         // The acceptors trimmed what it still needed.
+  kLogsDropped,    // Nobody gave a root for too long.
+  kChunks,
+  kChunksPulledAgain,
+  kDropUnknownImage,
+  kDropUnaskedChunk,
+  kDropBadChunk,
+  kCount,
+};
+
+}  // namespace annulus::recovery
+
+template <>
+struct annulus::dataplane::CounterNames<annulus::recovery::SourceCounter> {
+  static constexpr std::array<const char*, 9> names = {
+      "asked",           "offered",     "told_to_wait",       "had_none",       "copies",
+      "copies_given_up", "chunks_sent", "drop_unknown_image", "drop_queue_full"};
+};
+template <>
+struct annulus::dataplane::CounterNames<annulus::recovery::ReceiverCounter> {
+  static constexpr std::array<const char*, 14> names = {"begun",
+                                                        "asked",
+                                                        "peers_changed",
+                                                        "changed_midway",
+                                                        "fetched",
+                                                        "installed",
+                                                        "refused",
+                                                        "outrun",
+                                                        "logs_dropped",
+                                                        "chunks",
+                                                        "chunks_pulled_again",
+                                                        "drop_unknown_image",
+                                                        "drop_unasked_chunk",
+                                                        "drop_bad_chunk"};
+};

@@ -1,0 +1,103 @@
+#include "statemachine/execution/state_restorer.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "statemachine/execution/memory_limit.h"
+
+namespace annulus::statemachine {
+
+using consensus::Instance;
+
+namespace {
+
+std::uint64_t weight_at_root(const StorageLink& link, std::uint8_t service) {
+  std::uint64_t weight = 0;
+  for (std::uint32_t unit = 0; unit < link.units.count(); ++unit) {
+    const std::optional<ClassSummary>& summary = link.root.units[unit].summary;
+    if (summary && service_of(link.units.name(unit)) == service) weight += summary->weight;
+  }
+  return weight;
+}
+
+}  // namespace
+
+StateRestorer::StateRestorer(ExecutionContext& context, Sequencer& sequencer,
+                             Executor& first_executor,
+                             std::function<void(consensus::Instance)> on_replaced)
+    : context_(context),
+      link_(context.storage),
+      sequencer_(sequencer),
+      executor_(first_executor),
+      on_replaced_(std::move(on_replaced)),
+      progress_(link_.units.count()) {}
+
+void StateRestorer::load_root(Instance instance) {
+  announced_ = link_.loads_announced.load(std::memory_order_relaxed);
+  progress_.events.clear();
+  progress_.dependencies.clear();
+  const Status replaced = replace_state();
+  drops_deliveries_ = !replaced;
+  link_.refusal = replaced ? "" : replaced.error().message;
+  link_.phase.store(replaced ? StorageLink::Phase::kLoading : StorageLink::Phase::kRefused,
+                    std::memory_order_relaxed);
+  if (replaced) on_replaced_(instance);
+  waiting_.reset();
+  if (replaced) waiting_.emplace(context_, executor_, progress_);
+  sequencer_.begin_loading(waiting_ ? &*waiting_ : nullptr, room_at_root());
+  link_.loads_begun.fetch_add(1, std::memory_order_release);
+}
+
+/// A whole service stays as it is until its image comes, unless the root has none.
+Status StateRestorer::replace_state() {
+  for (ImageCopy& image : link_.images) image.cancel();
+  context_.state.clear();
+  for (std::size_t id = 1; id < context_.services.size(); ++id) {
+    const auto service = static_cast<std::uint8_t>(id);
+    if (link_.units.storage(service) == nullptr) continue;
+    Service& emptied = *context_.services[id];
+    emptied.segments().clear();
+    CHECK(emptied.on_segments_installed().ok());
+    const MemoryLimit* const limit = emptied.memory_limit();
+    const std::uint64_t weight = weight_at_root(link_, service);
+    // Services reserve some headroom above their limit, so that a full state always fits.
+    if (limit == nullptr || weight <= limit->reserved_bytes() / 5 * 7) continue;
+    return Error{"it holds " + std::to_string(to_mebibytes(weight)) + " MiB of service '" +
+                 emptied.name() + "', and this replica has memory_mb = " +
+                 std::to_string(to_mebibytes(limit->reserved_bytes())) + ": raise that setting"};
+  }
+  return link_.root.directory.empty() ? Status() : context_.state.load(link_.root.directory);
+}
+
+RoomLedger StateRestorer::room_at_root() const {
+  RoomLedger ledger;
+  for (std::size_t id = 1; id < context_.services.size(); ++id) {
+    const auto service = static_cast<std::uint8_t>(id);
+    if (link_.units.storage(service) == nullptr) continue;
+    const std::uint64_t room = context_.services[id]->owned()->room();
+    ledger.set_room(service, room - std::min(room, weight_at_root(link_, service)));
+  }
+  return ledger;
+}
+
+std::uint32_t StateRestorer::advance() {
+  WorkerCounters& counters = executor_.counters();
+  if (link_.loads_announced.load(std::memory_order_relaxed) != announced_) {
+    drops_deliveries_ = true;
+    sequencer_.begin_loading(nullptr, {});
+    waiting_.reset();
+    return 1;
+  }
+  const std::uint32_t work = waiting_->poll();
+  counters[WorkerCounter::kClassesMissing].set(waiting_->units_missing());
+  counters[WorkerCounter::kCommandsWaiting].set(waiting_->commands());
+  if (!waiting_->is_finished()) return work;
+  sequencer_.end_loading();
+  waiting_.reset();
+  progress_.dependencies.clear();
+  counters[WorkerCounter::kStatesInstalled].add();
+  link_.phase.store(StorageLink::Phase::kRunning, std::memory_order_relaxed);
+  return work + 1;
+}
+
+}  // namespace annulus::statemachine

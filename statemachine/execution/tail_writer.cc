@@ -1,0 +1,97 @@
+#include "statemachine/execution/tail_writer.h"
+
+#include <cstring>
+#include <utility>
+
+#include "dataplane/defect.h"
+
+namespace annulus::statemachine {
+namespace {
+
+/// All workers add to one counter, so each does that only after so many bytes.
+constexpr std::size_t kBytesPerReport = 64U << 10U;
+
+}  // namespace
+
+inline std::byte* TailWriter::reserve(TailPiece& piece, RecordKind kind, ClassId id,
+                                      std::size_t bytes) {
+  const Recipient& batch = descriptor_->recipient;
+  const RecordHead head{.bytes = static_cast<std::uint32_t>(bytes),
+                        .instance = static_cast<std::uint32_t>(batch.instance - cut_->after),
+                        .key_class = raw(id),
+                        .kind = kind,
+                        .partitions = batch.partitions,
+                        .zero = 0};
+  unreported_bytes_ += head.size();
+  if (unreported_bytes_ >= kBytesPerReport) [[unlikely]] {
+    link_.recorded_bytes.fetch_add(std::exchange(unreported_bytes_, 0), std::memory_order_relaxed);
+  }
+  return begin_record(piece.append(head.size()), head);
+}
+
+/// A worker appends before any other one can depend on its write, so the lock puts the records of a
+/// whole service into an order in which they can be replayed.
+inline void TailWriter::append(RecordKind kind, ClassId id, std::span<const std::byte> head,
+                               std::span<const std::byte> body) {
+  TailPiece& piece = cut_->pieces[link_.units.unit_of(id)];
+  const bool is_shared = link_.units.storage(service_of(id)) == nullptr;
+  while (is_shared && piece.lock.exchange(true, std::memory_order_acquire)) {
+  }
+  std::byte* const place = reserve(piece, kind, id, head.size() + body.size());
+  std::memcpy(place, head.data(), head.size());
+  if (!body.empty()) std::memcpy(place + head.size(), body.data(), body.size());
+  if (is_shared) piece.lock.store(false, std::memory_order_release);
+}
+
+/// A whole service is replayed with its own checks of its limit, so it refuses the same writes.
+inline bool TailWriter::is_refused(std::uint8_t service, CommandStatus status) const {
+  return status == CommandStatus::kOtherPartition ||
+         (status == CommandStatus::kNoSpace && link_.units.storage(service) != nullptr &&
+          !DEFECT(kRefusedWriteReplayed));
+}
+
+bool TailWriter::add_command(ClassId home, const Command& command, CommandStatus status) {
+  if (is_refused(service_of(home), status)) [[unlikely]] {
+    add_changes(service_of(home), command, status, nullptr);
+    return false;
+  }
+  append(RecordKind::kCommand, home, std::as_bytes(std::span{command.header, 1}), command.body);
+  return true;
+}
+
+void TailWriter::add_answer(ClassId home, const CachedAnswer& answer, const std::byte* reply) {
+  if (DEFECT(kAnswerNotInTail)) return;
+  append(RecordKind::kAnswer, home, std::as_bytes(std::span{&answer, 1}), {reply, answer.bytes});
+}
+
+void TailWriter::add_changes(std::uint8_t service, const Command& command, CommandStatus status,
+                             const KeyClasses* part) {
+  ClassStorage* const storage = link_.units.storage(service);
+  const Route route = storage == nullptr ? Route{} : router_.route({service, command.body});
+  const bool spans_classes = route.first_class != route.last_class;
+  if (spans_classes && !(DEFECT(kCrossClassCommandInTail) && part == nullptr)) {
+    effects_of_ = service;
+    return storage->record_effects(worker_, command, status, part != nullptr ? *part : KeyClasses{},
+                                   *this);
+  }
+  if (is_refused(service, status)) {
+    if (status != CommandStatus::kNoSpace) return;
+    effects_of_ = service;
+    return storage->record_effects(worker_, command, status, {route.first_class, route.last_class},
+                                   *this);
+  }
+  const WriteHead head{.header = command.header != nullptr ? *command.header : CommandHeader{},
+                       .first_class = part != nullptr ? part->first : 0,
+                       .last_class = part != nullptr ? part->last : 0,
+                       .has_header = command.header != nullptr ? 1U : 0U,
+                       .is_part = part != nullptr ? 1U : 0U};
+  append(RecordKind::kWrite, class_id(service, route.first_class),
+         std::as_bytes(std::span{&head, 1}), command.body);
+}
+
+std::span<std::byte> TailWriter::add(std::uint32_t key_class, std::uint32_t bytes) {
+  const ClassId id = class_id(effects_of_, key_class);
+  return {reserve(cut_->pieces[link_.units.unit_of(id)], RecordKind::kEffect, id, bytes), bytes};
+}
+
+}  // namespace annulus::statemachine

@@ -1,0 +1,52 @@
+// Appends what one worker has executed to the tails of the units that it changed. A tail must be
+// enough to rebuild its unit alone, so a write that spans key classes is recorded as its effects.
+// The caller must be the one that may touch those classes. The worker's core owns it.
+#pragma once
+
+#include <cstdint>
+#include <span>
+
+#include "statemachine/execution/execution_context.h"
+#include "statemachine/storage/records.h"
+
+namespace annulus::statemachine {
+
+class TailWriter final : private EffectSink {
+ public:
+  TailWriter(ExecutionContext& context, std::uint32_t worker)
+      : link_(context.storage), router_(context.make_router()), worker_(worker) {}
+
+  /// The following records belong to this descriptor, which must be decided by then.
+  void select(const Descriptor& descriptor) {
+    descriptor_ = &descriptor;
+    cut_ = descriptor.cut;
+  }
+  /// The other methods may be called only if this is true.
+  bool is_recording() const { return cut_ != nullptr; }
+
+  /// Records a write that touches only `home`. Returns false if it was refused, in which case its
+  /// answer is still to be recorded.
+  bool add_command(ClassId home, const Command& command, CommandStatus status);
+  void add_answer(ClassId home, const CachedAnswer& answer, const std::byte* reply);
+  /// Records the changes of any write, but not its answer. `part` is null unless the write was
+  /// executed for some classes only.
+  void add_changes(std::uint8_t service, const Command& command, CommandStatus status,
+                   const KeyClasses* part);
+
+ private:
+  std::span<std::byte> add(std::uint32_t key_class, std::uint32_t bytes) override;
+  bool is_refused(std::uint8_t service, CommandStatus status) const;
+  void append(RecordKind kind, ClassId id, std::span<const std::byte> head,
+              std::span<const std::byte> body);
+  std::byte* reserve(TailPiece& piece, RecordKind kind, ClassId id, std::size_t bytes);
+
+  StorageLink& link_;
+  const Router router_;
+  const std::uint32_t worker_;
+  const Descriptor* descriptor_ = nullptr;
+  Cut* cut_ = nullptr;
+  std::uint8_t effects_of_ = 0;  // a service
+  std::size_t unreported_bytes_ = 0;
+};
+
+}  // namespace annulus::statemachine

@@ -1,0 +1,68 @@
+// The image of one unit on its way from memory to the store. The unit's owner only protects its
+// segments and goes on. The store's core then copies them one by one, and a worker that is about to
+// change one of them copies that one first. So nobody waits for more than one segment.
+#pragma once
+
+#include <atomic>
+#include <cstddef>
+#include <cstdint>
+#include <list>
+#include <mutex>
+#include <span>
+#include <vector>
+
+#include "statemachine/segment.h"
+
+namespace annulus::statemachine {
+
+class ImageCopy final : public SegmentCopier {
+ public:
+  enum class Progress : std::uint8_t { kCopying, kDone, kCancelled };
+
+  // For the store. It calls read() only after it has got the cut that lists the unit.
+  /// Asks for an image as of the next cut, unless one is wanted or under way.
+  void want() { advance(Phase::kIdle, Phase::kWanted); }
+  /// Copies the next bytes of the image, at most one segment, and returns their number. Returns 0
+  /// if `keep_whole` is set and the next segment does not fit.
+  std::size_t read(std::span<std::byte> into, bool keep_whole);
+  Progress progress();
+  /// Ends the image, whether or not all of it was read.
+  void finish();
+
+  // For the sequencer.
+  bool is_wanted() const { return phase_.load(std::memory_order_relaxed) == Phase::kWanted; }
+  bool accept() { return advance(Phase::kWanted, Phase::kBegun); }
+  /// Copies one segment ahead of read(), and returns its size. Returns 0 if none is left.
+  std::size_t copy_ahead();
+
+  // For whoever may touch the unit.
+  /// The image consists of `records` and of the segments as they are now.
+  void begin(std::vector<std::byte> records, SegmentStore* store, std::vector<SegmentId> segments);
+  bool is_protecting() const { return is_protecting_.load(std::memory_order_relaxed); }
+  /// How many segments were ever copied because they were about to change.
+  std::uint32_t forced_copies() const { return forced_copies_.load(std::memory_order_relaxed); }
+  void copy_now(SegmentId id) override;
+  void cancel() override;
+
+ private:
+  enum class Phase : std::uint8_t { kIdle, kWanted, kBegun };
+
+  /// Nothing is published through the phase: the mutex guards all that belongs to the image.
+  bool advance(Phase from, Phase to) {
+    return phase_.compare_exchange_strong(from, to, std::memory_order_relaxed);
+  }
+  std::size_t keep(SegmentId id);
+  void release(SegmentId id);
+
+  std::atomic<Phase> phase_{Phase::kIdle};
+  std::atomic<bool> is_protecting_{false};
+  std::atomic<std::uint32_t> forced_copies_{0};
+  std::mutex mutex_;
+  SegmentStore* store_ = nullptr;
+  std::vector<SegmentId> protected_;  // descending
+  std::list<std::vector<std::byte>> copied_;
+  std::size_t read_of_first_ = 0;  // bytes of copied_.front()
+  bool is_cancelled_ = false;
+};
+
+}  // namespace annulus::statemachine

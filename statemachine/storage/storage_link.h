@@ -1,0 +1,125 @@
+// Everything that passes between a replica's engine and its store and loader (recovery/), which run
+// on the core of the network stage. The engine owns it. The network stage asks for a cut and for
+// a load by deliveries, so that both have their place among the values.
+#pragma once
+
+#include <atomic>
+#include <cstdint>
+#include <memory>
+#include <optional>
+#include <span>
+#include <string>
+#include <vector>
+
+#include "dataplane/spsc_ring.h"
+#include "statemachine/storage/cut.h"
+#include "statemachine/storage/image_copy.h"
+#include "statemachine/storage/unit_table.h"
+
+namespace annulus::statemachine {
+
+/// So many cuts may have been asked for and not been taken by the store yet.
+constexpr std::uint32_t kCutsUnderWayMax = 2;
+
+/// The state that a kLoadRoot delivery begins to load.
+struct RootToLoad {
+  struct Unit {
+    bool is_stored = false;  // Otherwise it was never written, and nothing is loaded.
+    std::optional<ClassSummary> summary;
+  };
+  std::vector<std::byte> directory;
+  std::vector<Unit> units;
+  /// A command may run on an image before the tail is replayed; see dependency_log.h.
+  bool uses_dependency_log = false;
+};
+
+/// One step in loading a unit. The loader gives all steps of a unit to one worker, in this order.
+struct LoadStep {
+  enum class Kind : std::uint8_t {
+    kBegin,  // discards whatever an earlier attempt left
+    kImage,
+    kImageEnd,
+    kTail,
+    kEnd,
+    kDependencies,  // belongs to no unit, and goes to the first worker before any image
+  };
+  Kind kind{};
+  std::uint32_t unit = 0;
+  /// They stay valid until the step's result is back. Records may span steps.
+  std::span<const std::byte> bytes = {};
+  // Of a tail: the cut before the piece, and the instances whose records are wanted.
+  consensus::Instance piece_after{};
+  consensus::Instance after{};
+  consensus::Instance through{};
+};
+
+/// Each step has one. After a failure, the unit's steps are ignored until its next kBegin.
+struct LoadResult {
+  enum class Outcome : std::uint8_t {
+    kDone,
+    kRefused,   // The service does not accept the bytes, or has no room for them.
+    kMismatch,  // The class does not come to the summary that the root has.
+  };
+  Outcome outcome{};
+  std::string error = {};
+};
+
+class StorageLink {
+ public:
+  static constexpr std::uint32_t kLoadStepsMax = 128;
+
+  enum class Phase : std::uint8_t {
+    kRunning,
+    kImporting,  // completes a checkpoint of an earlier release, and can make no cut meanwhile
+    kLoading,    // until all units are loaded and no command waits for one
+    kRefused,    // The root does not fit; see `refusal`. The engine waits for another one.
+  };
+  struct LoadRings {
+    dataplane::SpscRing<LoadStep> steps{kLoadStepsMax};
+    dataplane::SpscRing<LoadResult> results{kLoadStepsMax};
+  };
+
+  StorageLink(std::span<Service* const> its_services, std::uint32_t workers)
+      : services(its_services),
+        units(its_services),
+        images(units.count()),
+        load_rings(workers),
+        requests(2 * units.count()) {}
+
+  /// For the store: ends an image that a cut has listed.
+  void end_image(std::uint32_t unit) {
+    images[unit].finish();
+    images_begun.fetch_sub(1, std::memory_order_relaxed);
+  }
+
+  const std::span<Service* const> services;
+  const UnitTable units;
+
+  // Storing. No data is published through the atomics.
+  /// Whether the cuts that begin from now on record writes.
+  std::atomic<bool> records{false};
+  /// The bytes that workers have recorded so far, a little late.
+  std::atomic<std::uint64_t> recorded_bytes{0};
+  /// Nonzero while any image may protect segments.
+  std::atomic<std::uint32_t> images_begun{0};
+  std::vector<ImageCopy> images;  // by unit
+  dataplane::SpscRing<std::unique_ptr<Cut>> sealed_cuts{2 * kCutsUnderWayMax};
+  dataplane::SpscRing<std::unique_ptr<Cut>> spare_cuts{kCutsUnderWayMax};
+
+  // Loading.
+  /// The loader writes it before it delivers kLoadRoot, and leaves it alone until the next one.
+  RootToLoad root;
+  /// The loader increments it when it gives up a load, or is about to begin one. An engine that is
+  /// loading then drops its deliveries up to the next kLoadRoot.
+  std::atomic<std::uint64_t> loads_announced{0};
+  /// The engine sets `phase`, and then increments this with a release store.
+  std::atomic<std::uint64_t> loads_begun{0};
+  std::atomic<Phase> phase{Phase::kRunning};
+  std::string refusal;
+  /// Values below this instance were decided before the load began, so nobody waits for them.
+  std::atomic<std::uint64_t> old_below{0};
+  std::vector<LoadRings> load_rings;            // by worker
+  dataplane::SpscRing<std::uint32_t> requests;  // units that clients wait for
+};
+
+}  // namespace annulus::statemachine
