@@ -76,8 +76,7 @@ class MessagesTest : public testing::Test {
                                              .comes = {}}));
     add(MessageType::kStateAsk, StateAsk{7ull});
     add(MessageType::kStateManifest, manifest());
-    add(frames_.list(learner_id(0), MessageType::kStatePull, StatePull{3ull, 2u, 0u},
-                     std::vector<u32le>{4u, 5u}));
+    add(MessageType::kStatePull, StatePull{3ull, 2ull, 4'096ull, 5'000u, 0b11u});
     add(MessageType::kStateChunk, StateChunk{3ull, 4u, 100u}, content.bytes.part(0, 100));
     const std::vector<char> settings = {'a', ' ', '=', '\n'};
     for (const MessageType type : {MessageType::kGreeting, MessageType::kGreetingAnswer}) {
@@ -101,8 +100,7 @@ class MessagesTest : public testing::Test {
     add(MessageType::kStateHash, StateHash{7ull, 8ull, 1ull, 5ull});
   }
   static StateManifest manifest() {
-    return {3ull, 7ull, 5'000ull, 9ull, 2u, 1'000u, static_cast<std::uint8_t>(StateOffer::kHere),
-            {}};
+    return {3ull, 7ull, 5'000ull, {}, 1'000u, static_cast<std::uint8_t>(StateOffer::kHere), {}};
   }
   struct WireReplyMaker {
     explicit WireReplyMaker(const Content& content)
@@ -155,13 +153,13 @@ class MessagesTest : public testing::Test {
       case MessageType::kStateManifest: {
         const auto& m = message<StateManifest>(frame);
         if (static_cast<StateOffer>(m.offer) != StateOffer::kHere) break;
-        ASSERT_GT(m.bytes, 0u);
+        ASSERT_GT(m.chunk_bytes, 0u);
         ASSERT_LE(m.chunk_bytes, kStateChunkBytesMax);
-        ASSERT_LT((m.bytes - 1) / m.chunk_bytes, ~std::uint32_t{0});
         break;
       }
       case MessageType::kStatePull:
-        ASSERT_EQ(bytes, sizeof(StatePull) + message<StatePull>(frame).count * sizeof(u32le));
+        ASSERT_EQ(bytes, sizeof(StatePull));
+        ASSERT_LE(message<StatePull>(frame).bytes, kStatePullBytesMax);
         break;
       case MessageType::kStateChunk:
         ASSERT_EQ(message<StateChunk>(frame).bytes, frame.payload.size());
@@ -306,9 +304,12 @@ TEST_F(MessagesTest, ManifestThatOffersNothingSaysNothingElse) {
   m = StateManifest{};
   m.offer = static_cast<std::uint8_t>(StateOffer::kNone);
   EXPECT_TRUE(accepted(m));
+  m.offer = static_cast<std::uint8_t>(StateOffer::kExpired);
+  EXPECT_FALSE(accepted(m)) << "it has to name the lease";
+  m.lease = 3ull;
+  EXPECT_TRUE(accepted(m));
   m = manifest();
-  m.chunk_bytes = 1u;
-  m.bytes = std::uint64_t{1} << 33;  // more pieces than have numbers
+  m.chunk_bytes = kStateChunkBytesMax + 1;
   EXPECT_FALSE(accepted(m));
 }
 

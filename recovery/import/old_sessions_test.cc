@@ -159,10 +159,9 @@ TEST_F(OldSessionsTest, WhateverIsAcceptedCanBeSavedAndLoadedInTheNewLayout) {
     if (!load(segments)) continue;
     ++accepted;
     const std::uint64_t hash = state_.hash(true);
-    const std::vector<Segment> saved = state_.save();
+    const std::vector<std::byte> saved = state_.save();
     state_.clear();
-    for (const Segment& segment : saved) ASSERT_TRUE(state_.load(segment));
-    ASSERT_TRUE(state_.end_load());
+    ASSERT_TRUE(state_.load(saved));
     ASSERT_EQ(state_.hash(true), hash);
   }
   EXPECT_GT(accepted, 1'000);

@@ -84,11 +84,13 @@ TEST_P(DivisionTest, ARepeatedAnswerIsForWhatWasHeldThen) {
   EXPECT_EQ(raw(first_.answered_for), 0b0011u);
 }
 
-TEST_P(DivisionTest, AStateOfTheOtherSideIsRefused) {
+// A recovering replica chooses among its peers' roots by what their directories say.
+TEST_P(DivisionTest, ACopySaysWhichSideItHoldsAndRestoresThatSide) {
   divide_in_halves();
+  first_.ask_for_copy(instance_);
+  EXPECT_EQ(raw(EngineState::partitions_in(first_.take_copy().value().root.directory)), 0b0011u);
   Replica third(2, options_);
   assign(third, 0b1100);
-  EXPECT_FALSE(third.take_state_of(first_));
   EXPECT_TRUE(third.take_state_of(second_));
   third.poll();
   EXPECT_EQ(held(third), 0b1100u);

@@ -234,27 +234,43 @@ TEST(Engine, FullReplyRingStopsExecutionUntilThereIsRoom) {
   EXPECT_EQ(replica.answers.size(), 5u);
 }
 
-// The state grows faster than the memory for its copy is touched.
-TEST_P(EngineTest, CopyOfAStateThatGrowsIsMadeNonetheless) {
-  using Phase = consensus::StateExchange::Phase;
-  const consensus::StateExchange& exchange = first_.exchange;
+TEST_P(EngineTest, CopyIsAsOfItsCutAlthoughTheStateGrowsBeforeItIsRead) {
+  for (std::uint64_t i = 1; i <= 40; ++i) decide({put(i, "key" + std::to_string(i), "old")});
   first_.ask_for_copy(instance_);
-  std::uint64_t puts = 0;
-  for (Nanos now = 1; exchange.phase() == Phase::kCopying; ++now) {
-    while (first_.deliveries.size() < 12) {  // a quarter of a megabyte a turn
-      std::vector<TestCommand> commands;
-      for (int i = 0; i < 40; ++i) {
-        ++puts;
-        commands.push_back(put(puts, "key" + std::to_string(puts), std::string(1'000, 'v')));
-        commands.back().acked_below = puts;
-      }
-      ++sequence_;
-      first_.push(batch(commands, sequence_), value_id(sequence_), ++instance_);
+  for (std::uint64_t puts = 40; puts < 2'000;) {
+    std::vector<TestCommand> commands;
+    for (int i = 0; i < 40; ++i) {
+      ++puts;
+      commands.push_back(put(puts, "key" + std::to_string(puts - 40), std::string(1'000, 'v')));
+      commands.back().acked_below = puts;
     }
-    for (dataplane::Stage* worker : first_.workers) worker->poll(now, 12);
-    first_.take_replies();
-    ASSERT_LT(puts, 1'000'000u);
+    ++sequence_;
+    first_.push(batch(commands, sequence_), value_id(sequence_), ++instance_);
+    first_.poll();
   }
+  Replica third(2, options_);
+  ASSERT_TRUE(third.install_copy_of(first_));
+  EXPECT_EQ(content_of(third.services), content_of(second_.services));
+  EXPECT_NE(content_of(third.services), content_of(first_.services));
+}
+
+TEST(Engine, ImageOfAServiceThatIsTooLargeIsGivenUpAndExecutionGoesOn) {
+  struct Large final : StateMachine {
+    Reply execute(std::string_view /*command*/) override { return "done"; }
+    void save(StateWriter& out) const override { out.put(text); }
+    void load(StateReader& in) override { in.get(text); }
+    std::string text = std::string(4U << 20U, 'x');
+  };
+  const auto make = [] { return std::make_unique<Large>(); };
+  Replica replica(0, {}, make_service("large", kJournal, make, 1U << 20U));
+  testing::internal::CaptureStderr();
+  replica.ask_for_copy(0);
+  EXPECT_FALSE(replica.take_copy());
+  EXPECT_NE(testing::internal::GetCapturedStderr().find("raise memory_mb"), std::string::npos);
+  EXPECT_EQ(replica.count(WorkerCounter::kSavesGivenUp), 1u);
+  replica.push(plain_batch({{0, 1, open_body(8, 8, false), kSystemService}}, 1), value_id(1), 1);
+  replica.poll();
+  EXPECT_EQ(replica.answer(1).status, CommandStatus::kOk);
 }
 
 TEST_P(EngineTest, HashesAreTakenAtTheInstanceAskedFor) {

@@ -11,7 +11,6 @@
 #include <vector>
 
 #include "statemachine/service_harness.h"
-#include "statemachine/storage/state_image.h"
 
 namespace annulus::statemachine {
 namespace {
@@ -158,19 +157,6 @@ TEST(StateMachine, GoesOnWithAStateThatIsTooLargeToBeCopied) {
       << copied.error().message;
   EXPECT_EQ(first->segments().count(), 0u);
   EXPECT_EQ(harness.run(*first, "?").bytes, "400");
-}
-
-TEST(StateMachine, CopierSaysThatThereIsNoCopy) {
-  ServiceHarness harness(4'096);
-  const auto service = notes(1u << 20);
-  for (int i = 0; i < 400; ++i) harness.run(*service, std::string(4'000, 'x') + std::to_string(i));
-  const std::vector<Service*> services{nullptr, service.get()};
-  consensus::StateExchange exchange(16u << 20);
-  EngineState engine({.sessions_max = 16, .segment_bytes = 1u << 18, .segments_max = 4}, services);
-  StateCopier copier({engine, services}, exchange);
-  for (int i = 0; i < 100; ++i) copier.step(1u << 20);
-  EXPECT_EQ(copier.pass(), StateCopier::Pass::kFailed);
-  EXPECT_NE(copier.status().error().message.find("raise memory_mb"), std::string::npos);
 }
 
 }  // namespace

@@ -23,12 +23,9 @@ OpenSession session_request(std::uint32_t window, std::uint32_t reply_bytes, boo
 }
 
 /// Returns false if the copy is refused.
-bool load_copy(const std::vector<std::vector<std::byte>>& segments, EngineState& copy) {
+bool load_copy(const std::vector<std::byte>& saved, EngineState& copy) {
   copy.clear();
-  for (const auto& segment : segments) {
-    if (!copy.load(segment)) return false;
-  }
-  return copy.end_load().ok();
+  return copy.load(saved).ok();
 }
 
 class SessionDirectoryTest : public ::testing::Test {
@@ -228,19 +225,14 @@ TEST_F(SessionDirectoryTest, CopyKnowsWhatWasExecutedAndGivesTheSameIds) {
 TEST_F(SessionDirectoryTest, CopyWithAnImpossibleRecordOrWithoutItsEndIsRefused) {
   open();
   EngineState copy(kOptions, {});
-  std::vector<std::vector<std::byte>> segments = state_.save();
-  ASSERT_EQ(segments.size(), 1u);
-  std::vector<std::byte>& segment = segments[0];
-  auto& record =
-      *reinterpret_cast<SessionRecord*>(&segment[segment.size() - sizeof(SessionRecord)]);
+  std::vector<std::byte> saved = state_.save();
+  auto& record = *reinterpret_cast<SessionRecord*>(&saved[saved.size() - sizeof(SessionRecord)]);
   record.window = 16;  // more than it has reserved
-  EXPECT_FALSE(load_copy(segments, copy));
+  EXPECT_FALSE(load_copy(saved, copy));
   record.window = 8;
-  EXPECT_TRUE(load_copy(segments, copy));
-  segment.pop_back();
-  reinterpret_cast<SegmentHeader*>(segment.data())->used_bytes =
-      static_cast<std::uint32_t>(segment.size());
-  EXPECT_FALSE(load_copy(segments, copy));
+  EXPECT_TRUE(load_copy(saved, copy));
+  saved.pop_back();
+  EXPECT_FALSE(load_copy(saved, copy));
 }
 
 // Commands come in any order and repeatedly, in sessions that open, close and expire.

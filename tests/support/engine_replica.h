@@ -4,6 +4,7 @@
 
 #include <map>
 #include <memory>
+#include <optional>
 #include <set>
 #include <string>
 #include <utility>
@@ -11,6 +12,7 @@
 
 #include "statemachine/execution/engine.h"
 #include "statemachine/service_harness.h"
+#include "tests/support/state_copy.h"
 #include "tests/support/test_batches.h"
 
 namespace annulus::statemachine {
@@ -101,15 +103,17 @@ class Replica {
     CHECK(deliveries.push({kind, Instance{instance}, value, std::move(slice), 0}));
   }
 
-  /// Polls all workers that are not stalled until none has anything to do.
-  void poll(Nanos now = 0) {
-    for (int quiet_rounds = 0; quiet_rounds < 3;) {
-      std::uint32_t work = 0;
-      for (std::size_t i = 0; i < workers.size(); ++i) {
-        if (!stalled.contains(i)) work += workers[i]->poll(now, 8).work;
-      }
-      quiet_rounds = take_replies() || work != 0 ? 0 : quiet_rounds + 1;
+  /// Polls each worker that is not stalled once. Returns false if none had anything to do.
+  bool turn(Nanos now = 0) {
+    std::uint32_t work = 0;
+    for (std::size_t i = 0; i < workers.size(); ++i) {
+      if (!stalled.contains(i)) work += workers[i]->poll(now, 8).work;
     }
+    return take_replies() || work != 0;
+  }
+  /// Takes turns until there is nothing to do.
+  void poll(Nanos now = 0) {
+    for (int quiet_rounds = 0; quiet_rounds < 3;) quiet_rounds = turn(now) ? 0 : quiet_rounds + 1;
   }
 
   /// Returns false if there were none.
@@ -135,22 +139,33 @@ class Replica {
     return hashes;
   }
 
-  /// Has the engine begin a copy of its state, behind what has been pushed through `instance`.
+  /// Has the engine make images of all units, behind what has been pushed through `instance`.
   void ask_for_copy(std::uint64_t instance) {
-    exchange.image() = {};
-    exchange.pass(consensus::StateExchange::Phase::kCopying);
-    CHECK(deliveries.push({DeliveryKind::kCopyState, Instance{instance}}));
+    for (ImageCopy& image : storage().images) image.want();
+    CHECK(deliveries.push({DeliveryKind::kCut, Instance{instance}}));
   }
-  /// Installs the copy that `source` has made. Returns false if it is refused.
+  /// Takes the copy that was asked for. Returns nothing if the engine has given it up.
+  std::optional<StateCopy> take_copy() {
+    while (storage().sealed_cuts.front() == nullptr) turn();
+    return StateCopy::read(storage());
+  }
+  /// Has the engine take a root, whose units it then waits for. Returns false if it is refused.
+  bool begin_load(RootToLoad root, Instance through) {
+    const std::uint64_t begun = storage().loads_begun;
+    ++storage().loads_announced;
+    storage().root = std::move(root);
+    CHECK(deliveries.push({DeliveryKind::kLoadRoot, through}));
+    while (storage().loads_begun == begun) turn();
+    return storage().phase != StorageLink::Phase::kRefused;
+  }
+  /// Loads the copy that `source` was asked for. Returns false if it is refused.
   bool install_copy_of(Replica& source) {
-    using Phase = consensus::StateExchange::Phase;
-    CHECK(source.exchange.phase() == Phase::kCopied);
-    const consensus::StateImage image = exchange.image() = source.exchange.image();
-    std::memcpy(exchange.memory().data(), source.exchange.memory().data(), image.bytes);
-    exchange.pass(Phase::kInstalling);
-    CHECK(deliveries.push({DeliveryKind::kInstallState, image.instance}));
+    const std::optional<StateCopy> copy = source.take_copy();
+    CHECK(copy.has_value());
+    if (!begin_load(copy->root, copy->through)) return false;
+    if (!copy->load(storage(), [this] { turn(); })) return false;
     poll();
-    return exchange.phase() == Phase::kInstalled;
+    return storage().phase == StorageLink::Phase::kRunning;
   }
   bool take_state_of(Replica& source) {
     source.ask_for_copy(raw(source.engine().executed()));
@@ -159,6 +174,7 @@ class Replica {
   }
 
   Engine& engine() { return *engine_; }
+  StorageLink& storage() { return engine_->storage(); }
   std::uint64_t count(WorkerCounter which) const { return engine_->counters()[which].get(); }
   SessionDirectory& sessions() { return engine_->state().engine.sessions; }
   kv::KvService& kv() { return static_cast<kv::KvService&>(*services[kKv]); }
@@ -180,7 +196,7 @@ class Replica {
   dataplane::SpscRing<consensus::Delivery> deliveries{64};
   consensus::ReplyRings replies;
   dataplane::SpscRing<consensus::Proposal> proposals{8};
-  consensus::StateExchange exchange{256U << 20U};
+  consensus::StateExchange exchange;
   std::vector<dataplane::Stage*> workers;  // The first is the engine.
   std::set<std::size_t> stalled;           // workers that poll() leaves out
 
