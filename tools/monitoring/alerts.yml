@@ -43,7 +43,7 @@ groups:
         for: 10s
         labels: {severity: critical}
         annotations:
-          summary: "No replica of {{ $labels.job }} executes: no client is answered"
+          summary: "No replica of {{ $labels.job }} has its whole state: clients may get no answers"
       - alert: AnnulusReplicaBehind
         expr: annulus:lag_instances > 10000
         for: 1m
