@@ -23,6 +23,8 @@ constexpr std::size_t kPullsMax = 16;
 }  // namespace
 
 void Peer::forget(Nanos ask_at) {
+  ask_at_ = ask_at;
+  if (!offer_) return;
   for (const Pull& pull : std::exchange(unsent_, {})) pull.io->state = Io::State::kLost;
   for (const Pull& pull : std::exchange(sent_, {})) pull.io->state = Io::State::kLost;
   source_.catalog = nullptr;
@@ -32,7 +34,6 @@ void Peer::forget(Nanos ask_at) {
   parts_.clear();
   reader_.reset();
   catalog_.reset();
-  ask_at_ = ask_at;
 }
 
 void Peer::refuse(Nanos now) {
