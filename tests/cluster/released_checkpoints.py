@@ -78,7 +78,7 @@ def check(annulus, directory, partitions):
     write_megabytes(dev.port, 20)
     expect(dev.cli("DEL", *(f"key{key}" for key in range(32))), "32")
     eventually("all replicas have new checkpoints",
-               lambda: all(newest(annulus, replica)["format"] == 4 for replica in replicas))
+               lambda: all(newest(annulus, replica)["format"] == 5 for replica in replicas))
     expect(dev.end(), 0)
     dev = start()
     expect_data(dev, expected)
