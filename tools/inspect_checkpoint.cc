@@ -231,6 +231,11 @@ Result<nlohmann::json> inspect_checkpoint(const std::string& path) {
       copies[1].contains("revision")) {
     copies[1]["state"] = "older, written over since or damaged";
   }
+  // A replica does not go back to the older root for a damaged class: it loads that from a peer.
+  if (!copies.empty() && copies[0].contains("damage") && copies[0]["state"] != "whole" &&
+      copies[0]["format"] > recovery::kImportedVersionLast) {
+    usable = false;
+  }
   if (copies.empty()) {
     return Error{file +
                  ": the file holds no checkpoint; none has been written yet, or it is a different "

@@ -142,6 +142,9 @@ void Loader::start_job(std::uint32_t number) {
     must_begin_again_ |= mode_.uses_dependency_log && sources_[0]->catalog == nullptr;
     return stuck_.push_back(number);
   }
+  // A peer may have replaced the image since it was installed, and dropped the pieces between.
+  const std::uint64_t image_cut = plan->base->catalog->units[number].record.image_cut;
+  must_begin_again_ |= std::exchange(unit.image_cut, image_cut) != image_cut && unit.has_image;
   unit.stage = Stage::kLoading;
   const bool awaits_images = mode_.commands_wait == RecoveryMode::Wait::kForImages && !has_images();
   const bool takes_image = !unit.has_image;

@@ -86,6 +86,7 @@ class Loader {
     bool is_requested = false;
     bool has_image = false;
     std::uint32_t worker = 0;
+    std::uint64_t image_cut = 0;
   };
   struct Job {
     std::uint32_t unit = 0;

@@ -51,6 +51,7 @@ void Checkpointer::owe_root() {
 
 void Checkpointer::want_root(Instance instance) {
   if (!store_) {
+    memory_counters_.checkpoint[CheckpointCounter::kParts].set(0);
     store_.emplace(empty_file(make_memory_disk(), {}, link_.units.count()), link_, options_,
                    memory_counters_);
   }
@@ -121,6 +122,10 @@ Nanos Checkpointer::tick(Nanos now, bool is_verified, consensus::Effects& effect
   for (std::unique_ptr<statemachine::Cut> cut;
        !cuts_delivered_.empty() && link_.sealed_cuts.pop(cut); cuts_delivered_.pop_front()) {
     if (store_) {
+      // A new store in memory lacks all before its first cut, even if the engine still records.
+      if (!has_disk() && memory_counters_.checkpoint[CheckpointCounter::kParts].get() == 0) {
+        cut->is_recorded = false;
+      }
       store_->take(std::move(cut), cuts_delivered_.front());
       continue;
     }
