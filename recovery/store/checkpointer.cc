@@ -52,6 +52,7 @@ void Checkpointer::owe_root() {
 void Checkpointer::want_root(Instance instance) {
   if (!store_) {
     memory_counters_.checkpoint[CheckpointCounter::kParts].set(0);
+    engine_records_ = true;
     store_.emplace(empty_file(make_memory_disk(), {}, link_.units.count()), link_, options_,
                    memory_counters_);
   }
@@ -153,11 +154,12 @@ Nanos Checkpointer::tick(Nanos now, bool is_verified, consensus::Effects& effect
                    is_verified ? scrubber_->poll(now) : kNever, store_->deadline(now)});
 }
 
+/// While a root is owed, the one on disk may be damaged, so nothing is claimed.
 void Checkpointer::report(Nanos now, consensus::Effects& effects) {
   for (const consensus::Member& acceptor : setting_.configuration.acceptors) {
     if (effects.room() < 2 || !store_->disk().disk().in_place()) break;
     effects.send_now(acceptor.endpoint, consensus::MessageType::kHeld,
-                     consensus::Held{raw(reported_) + 1});
+                     consensus::Held{owes_root() ? 1 : raw(reported_) + 1});
   }
   report_at_ = now + kReportAgain;
 }

@@ -48,13 +48,18 @@ void StateRestorer::load_root(Instance instance) {
   link_.loads_begun.fetch_add(1, std::memory_order_release);
 }
 
-/// A whole service stays as it is until its image comes, unless the root has none.
+/// A whole service stays as it is until its image comes. If the root has none, it is emptied,
+/// unless it still has the state that it was constructed with.
 Status StateRestorer::replace_state() {
   for (ImageCopy& image : link_.images) image.cancel();
   context_.state.clear();
   for (std::size_t id = 1; id < context_.services.size(); ++id) {
     const auto service = static_cast<std::uint8_t>(id);
-    if (link_.units.storage(service) == nullptr) continue;
+    const bool is_replaced_later =
+        link_.units.storage(service) == nullptr &&
+        (link_.root.units[link_.units.unit_of(class_id(service, 0))].is_stored ||
+         link_.loads_begun.load(std::memory_order_relaxed) == 0);
+    if (context_.services[id] == nullptr || is_replaced_later) continue;
     Service& emptied = *context_.services[id];
     emptied.segments().clear();
     CHECK(emptied.on_segments_installed().ok());
