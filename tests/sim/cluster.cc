@@ -3,8 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "recovery/recovery_roles.h"
-
 namespace annulus::sim {
 
 using consensus::Instance;
@@ -17,8 +15,18 @@ constexpr std::uint64_t kFingerprint = 0xf1;
 constexpr Endpoint kGroup{0xe0000001, 7'000};
 /// Few values, so that a replica that fetches its state slows the others, or begins anew.
 constexpr std::uint64_t kValueLogBytes = 256 * 1'024;
-/// Sessions and both services at their limits.
-constexpr std::uint64_t kStateBytesMax = 600u << 20;
+
+/// That of the cluster which runs. The store reports to a plain function.
+Failure* store_failure = nullptr;
+
+/// A crash may tear the head of a root. Whatever else a store or a loader reports is a failure,
+/// above all a key class that does not come to the hash that its root has for it.
+void judge_store_report(const std::string& text) {
+  for (const char* harmless : {"the head of a checkpoint is torn", "holds no intact checkpoint"}) {
+    if (text.find(harmless) != std::string::npos) return;
+  }
+  store_failure->set("store: " + text);
+}
 
 Endpoint endpoint_of(std::uint32_t kind, std::uint32_t index) {
   return {0x0a000000 + (kind << 8) + index + 1, 7'000};
@@ -40,28 +48,16 @@ consensus::Configuration configuration_of(const ClusterPlan& plan) {
 
 }  // namespace
 
-void DeliveryTap::note_installed() {
-  if (engine_.installed() == installed_) return;
-  installed_ = engine_.installed();
-  checker_.on_state_installed(learner_, installed_);
-}
-
-/// One copy in four is damaged before it is installed, in one bit: it must be refused.
-void DeliveryTap::damage_image() {
-  if (!rng_.chance(250'000)) return;
-  std::byte& hit = state_.memory().data()[rng_.below(state_.image().bytes)];
-  hit ^= std::byte{1} << rng_.below(8);
-}
-
 dataplane::PollResult DeliveryTap::poll(Nanos, std::uint32_t budget) {
   const Nanos now = world_.now();  // the node's own clock may be wrong
   std::uint32_t work = 0;
   for (; work < budget; ++work) {
     consensus::Delivery* delivery = from_.front();
     if (delivery == nullptr || (to_ != nullptr && to_->room() == 0)) break;
-    if (delivery->kind == consensus::DeliveryKind::kInstallState) damage_image();
+    if (delivery->kind == consensus::DeliveryKind::kLoadRoot) {
+      checker_.on_root_delivered(learner_, delivery->instance, engine_.executed());
+    }
     if (delivery->kind == consensus::DeliveryKind::kDecided) {
-      note_installed();
       world_.trace().mix(TraceEvent::kDelivery, static_cast<std::uint64_t>(now),
                          (std::uint64_t{learner_} << 56) | raw(delivery->instance),
                          delivery->value.content_hash);
@@ -85,7 +81,7 @@ Cluster::Cluster(World& world, const ClusterPlan& plan, const LoadPlan& load, Rn
         lose_source(fault, asked, asking);
       }),
       members_(configuration_) {
-  add_copy_checker();
+  store_failure = &world.failure();
   add_acceptors();
   add_learners();
   add_clients(load);
@@ -197,18 +193,16 @@ void Cluster::start_learner(std::uint32_t learner, std::uint32_t node) {
   options.durable = plan_.durable;
   options.report = false_alarm("replica " + std::to_string(learner));
   if (!options.divided) options.learner.partitions = plan_.learners[i];
-  options.source.chunk_bytes = consensus::fragment_bytes(plan_.frame_bytes_max);
-  options.source.first_image = (machine.incarnation << 32) + 1;
-  options.receiver = {kValueLogBytes, plan_.value_bytes_max};
-  machine.state = std::make_unique<consensus::StateExchange>(kStateBytesMax);
+  machine.state = std::make_unique<consensus::StateExchange>();
   machine.tapped = std::make_unique<DeliveryTap::Ring>(plan_.ring_capacity);
   add_replica(i, machine);
-  if (plan_.checkpoints) open_checkpoints(learner);
+  const recovery::RecoveryOptions recovery = recovery_options(learner);
+  const auto roles = recovery::recovery_roles(machine.replica->engine.storage(),
+                                              open_checkpoints(learner, recovery.store), recovery);
   machine.node = std::make_unique<consensus::LearnerNode>(
       options, configuration_, *machine.transport,
       consensus::LearnerNode::Rings{*machine.deliveries, *machine.replies, *machine.proposals,
-                                    machine.state.get(),
-                                    recovery::recovery_roles(machine.checkpoints.get()),
+                                    machine.state.get(), roles,
                                     &machine.replica->engine.wants_proposed()});
   machine.node->add_counters(registry_, "learner" + std::to_string(i));
   // From a copy: nothing else that a seed decides shifts.
@@ -224,23 +218,38 @@ void Cluster::start_learner(std::uint32_t learner, std::uint32_t node) {
           }
         }
       },
-      world_, machine.replica->engine, *machine.state, fork(0));
+      world_, machine.replica->engine);
   world_.add_stage(machine.node.get(), node, machine.transport->index());
   world_.add_stage(machine.tap.get(), node, kNoEnd);
-  const auto add_worker = [&](dataplane::Stage& worker, std::optional<WorkerTurns::Copies> copies) {
-    machine.workers.push_back(std::make_unique<WorkerTurns>(world_, worker, std::move(copies),
-                                                            fork(1 + machine.workers.size())));
+  const auto add_worker = [&](dataplane::Stage& worker) {
+    const bool is_first = machine.workers.empty();
+    machine.workers.push_back(
+        std::make_unique<WorkerTurns>(world_, worker, is_first, fork(1 + machine.workers.size())));
     return world_.add_stage(machine.workers.back().get(), node, kNoEnd);
   };
-  const auto on_copied = [this, i](consensus::CopyMemory& copy) {
-    if (copies_) copies_->on_copied(plan_.learners[i], copy);
-  };
-  const std::uint32_t first =
-      add_worker(machine.replica->engine, WorkerTurns::Copies{*machine.state, on_copied});
+  const std::uint32_t first = add_worker(machine.replica->engine);
   if (machine.incarnation == 1) executing_stages_.push_back(first);
-  for (dataplane::Stage* worker : machine.replica->engine.other_workers()) {
-    add_worker(*worker, std::nullopt);
-  }
+  for (dataplane::Stage* worker : machine.replica->engine.other_workers()) add_worker(*worker);
+  if (plan_.checkpoints) world_.set_disk(node);
+}
+
+/// Sizes and times are so small that a short run has many cuts, images and roots.
+recovery::RecoveryOptions Cluster::recovery_options(std::uint32_t learner) const {
+  const EnginePlan& engine = plan_.engines[learner];
+  recovery::RecoveryOptions options{.mode = engine.recovery};
+  options.store.cut_bytes_least = options.store.cut_bytes_most = engine.cut_bytes;
+  options.store.pack_bytes = 64U << 10U;
+  options.store.retry_after = 5 * kMillisecond;
+  options.store.scrub_every = 200 * kMillisecond;
+  options.store.partitions = plan_.partitions();
+  options.store.tell = judge_store_report;
+  options.transfer.chunk_bytes = consensus::fragment_bytes(plan_.frame_bytes_max);
+  options.transfer.epoch = learners_[learner].incarnation;
+  options.transfer.pull_again = kMillisecond;
+  options.transfer.value_bytes_max = plan_.value_bytes_max;
+  options.transfer.log_bytes = kValueLogBytes;
+  options.transfer.far_behind_bytes = 4 * engine.cut_bytes;
+  return options;
 }
 
 statemachine::EngineOptions Cluster::engine_options(std::uint32_t learner,
@@ -267,6 +276,7 @@ statemachine::EngineOptions Cluster::engine_options(std::uint32_t learner,
   options.execution = engine.execution;
   options.speculate = engine.speculate;
   options.batches_in_flight = engine.batches_in_flight;
+  options.install_bytes_per_turn = engine.install_bytes_per_turn;
   options.batches_per_balance = 8;
   options.audit_period = plan_.audit_period;
   options.limits.logs = false;
@@ -276,14 +286,6 @@ statemachine::EngineOptions Cluster::engine_options(std::uint32_t learner,
   options.limits.configured_bytes = {0, plan_.limits.kv * quarters / 4,
                                      plan_.limits.btree * quarters / 4};
   return options;
-}
-
-/// Where the state is divided, a replica misses values of other partitions even before it drops
-/// their keys. So its early copies are not the result of any one order.
-void Cluster::add_copy_checker() {
-  if (plan_.divided()) return;
-  spare_ = std::make_unique<LoneReplica>(engine_options(0, 1), plan_, consensus::kAllPartitions);
-  copies_.emplace(spare_->replica->engine.state(), kStateBytesMax, world_.failure());
 }
 
 void Cluster::add_replica(std::uint32_t learner, LearnerMachine& machine) {

@@ -13,13 +13,12 @@
 
 #include "consensus/node.h"
 #include "recovery/log/acceptor_log.h"
-#include "recovery/store/checkpoint_file.h"
+#include "recovery/recovery_roles.h"
 #include "statemachine/execution/engine.h"
 #include "statemachine/partition_map.h"
 #include "statemachine/services/btree/btree.h"
 #include "statemachine/services/kv/kv.h"
 #include "tests/sim/client.h"
-#include "tests/sim/copy_checker.h"
 #include "tests/sim/disk.h"
 #include "tests/sim/foreigner.h"
 #include "tests/sim/node_transport.h"
@@ -47,6 +46,9 @@ struct EnginePlan {
   std::string execution = "ranges";
   statemachine::Speculate speculate{};
   std::uint32_t batches_in_flight = 8;
+  std::string recovery = "ranges";
+  std::uint64_t cut_bytes = 64U << 10U;
+  std::uint64_t install_bytes_per_turn = 64U << 10U;
   std::string describe() const;
 };
 
@@ -119,25 +121,19 @@ class DeliveryTap final : public dataplane::Stage {
   using Ring = dataplane::SpscRing<consensus::Delivery>;
   DeliveryTap(std::uint32_t learner, Ring& from, Ring* to, ProtocolChecker& checker,
               std::function<void(const consensus::Value&)> first_delivered, World& world,
-              const statemachine::Engine& engine, consensus::StateExchange& state, Rng rng)
+              const statemachine::Engine& engine)
       : learner_(learner),
         from_(from),
         to_(to),
         checker_(checker),
         first_delivered_(std::move(first_delivered)),
         world_(world),
-        engine_(engine),
-        state_(state),
-        rng_(rng) {}
+        engine_(engine) {}
 
   dataplane::PollResult poll(Nanos now, std::uint32_t budget) override;
   const char* name() const override { return "tap"; }
-  /// Tells the checker of a state that was installed.
-  void note_installed();
 
  private:
-  void damage_image();
-
   std::uint32_t learner_;
   Ring& from_;
   Ring* to_;
@@ -145,9 +141,6 @@ class DeliveryTap final : public dataplane::Stage {
   std::function<void(const consensus::Value&)> first_delivered_;
   World& world_;
   const statemachine::Engine& engine_;
-  consensus::StateExchange& state_;
-  Rng rng_;
-  consensus::Instance installed_{};
 };
 
 /// What executes: the services and the engine that calls them.
@@ -175,7 +168,7 @@ struct LoneReplica {
   DeliveryTap::Ring deliveries{2};
   consensus::ReplyRings replies{2};
   dataplane::SpscRing<consensus::Proposal> proposals{1};
-  consensus::StateExchange state{4'096};
+  consensus::StateExchange state;
   std::optional<Replica> replica;
 };
 
@@ -198,15 +191,20 @@ struct LearnerMachine {
   std::unique_ptr<DeliveryTap::Ring> deliveries;
   std::unique_ptr<consensus::ReplyRings> replies;
   std::unique_ptr<dataplane::SpscRing<consensus::Proposal>> proposals;
-  std::unique_ptr<consensus::LearnerNode> node;
   std::unique_ptr<DeliveryTap> tap;
   std::unique_ptr<DeliveryTap::Ring> tapped;  // from the tap to the worker
   std::unique_ptr<consensus::StateExchange> state;
   std::shared_ptr<Platter> platter;  // of its checkpoints; null: it has none
-  std::unique_ptr<recovery::CheckpointStore> checkpoints;
-  SimDisk* disk = nullptr;  // theirs
+  SimDisk* disk = nullptr;           // theirs
   std::unique_ptr<Replica> replica;
+  std::unique_ptr<consensus::LearnerNode> node;  // It must end before the replica's engine.
   std::vector<std::unique_ptr<WorkerTurns>> workers;
+
+  /// It has all of its state, and executes what is decided.
+  bool holds_state() const {
+    return node->current() &&
+           replica->engine.storage().phase == statemachine::StorageLink::Phase::kRunning;
+  }
 };
 struct ClientMachine {
   bool crashed = false;
@@ -322,7 +320,10 @@ class Cluster {
   void forget(const std::string& node);
   void add_learners();
   void start_learner(std::uint32_t learner, std::uint32_t node);
-  void open_checkpoints(std::uint32_t learner);
+  recovery::RecoveryOptions recovery_options(std::uint32_t learner) const;
+  std::optional<recovery::OpenedFile> open_checkpoints(std::uint32_t learner,
+                                                       const recovery::StoreOptions& options);
+  consensus::Instance held_on_disk(std::size_t learner) const;
   statemachine::EngineOptions engine_options(std::uint32_t learner, std::uint64_t epoch) const;
   struct Reference {
     std::uint64_t hash = 0;
@@ -330,7 +331,6 @@ class Cluster {
   };
   const Reference& reference(consensus::PartitionMask partitions);
   void check_sessions();
-  void add_copy_checker();
   void add_replica(std::uint32_t learner, LearnerMachine& machine);
   void add_clients(const LoadPlan& load);
   SimClientOptions client_options(std::uint32_t index, const LoadPlan& load);
@@ -362,8 +362,6 @@ class Cluster {
   std::map<consensus::PartitionMask, Reference> references_;
   std::map<std::uint64_t, std::uint32_t> client_of_epoch_;
   std::map<std::string, std::uint64_t> counted_;
-  std::unique_ptr<LoneReplica> spare_;  // for copies_
-  std::optional<CopyChecker> copies_;
   TransferWatch transfers_;
   std::unique_ptr<SimTransport> foreign_transport_;
   std::unique_ptr<Foreigner> foreigner_;

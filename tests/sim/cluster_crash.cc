@@ -3,6 +3,8 @@
 // nothing: they execute everything once more, or fetch the state of another one.
 #include "tests/sim/cluster.h"
 
+#include "recovery/store/state_file.h"
+
 namespace annulus::sim {
 
 namespace {
@@ -80,7 +82,7 @@ bool Cluster::replaceable(std::size_t learner) const {
     if (i == learner || other.crashed || plan_.learners[i] != plan_.learners[learner]) continue;
     if (other.node->removed() || other.silent_until > world_.now()) continue;
     if (changing_ && changing_->member == learner_id(static_cast<std::uint32_t>(i))) continue;
-    if (!other.node->holds_state()) continue;
+    if (!other.holds_state()) continue;
     if (other.node->learner().delivered_below() >= trimmed) return true;
   }
   return false;
@@ -173,8 +175,10 @@ void Cluster::add_platter(std::uint32_t acceptor, std::uint64_t incarnation) {
 }
 
 /// What is on the platter, if anything, the replica has then.
-void Cluster::open_checkpoints(std::uint32_t learner) {
-  constexpr std::uint64_t kBlocks = 32'768;
+std::optional<recovery::OpenedFile> Cluster::open_checkpoints(
+    std::uint32_t learner, const recovery::StoreOptions& options) {
+  constexpr std::uint64_t kBlocks = 131'072;
+  if (!plan_.checkpoints) return std::nullopt;
   LearnerMachine& machine = learners_[learner];
   // From a copy: nothing else that a seed decides shifts.
   if (machine.platter == nullptr) {
@@ -183,17 +187,14 @@ void Cluster::open_checkpoints(std::uint32_t learner) {
   }
   auto disk = std::make_unique<SimDisk>(machine.platter, world_, world_.failure(), [] {});
   machine.disk = disk.get();
-  statemachine::Engine& engine = machine.replica->engine;
-  auto opened = recovery::CheckpointFile::open(
-      std::move(disk), {kCluster, configuration_.learners[learner].id},
-      {.segments_max = 4'096, .tell = [](const std::string&) {}}, engine.state());
-  if (!opened) {
-    return world_.failure().set("recovery: the checkpoints of replica " + std::to_string(learner) +
-                                ": " + opened.error().message);
-  }
-  recovery::CheckpointFile& file = *opened.value();
-  if (file.held() != consensus::Instance{}) engine.restored(file.held(), file.take_importer());
-  machine.checkpoints = std::move(opened).value();
+  auto opened =
+      recovery::open_state_file(std::move(disk), {kCluster, configuration_.learners[learner].id},
+                                options, machine.replica->engine);
+  if (opened) return std::move(opened).value();
+  machine.disk = nullptr;
+  world_.failure().set("recovery: the checkpoints of replica " + std::to_string(learner) + ": " +
+                       opened.error().message);
+  return std::nullopt;
 }
 
 /// False if its log cannot be read any more, which is right only of the one that was damaged.
@@ -270,11 +271,10 @@ void Cluster::restart_learner(std::uint32_t learner) {
   machine.tap.reset();
   machine.workers.clear();
   count_reuse(*machine.replica, counted_);
-  machine.replica.reset();
-  machine.node.reset();
   if (machine.disk != nullptr) machine.disk->lose_power();
   machine.disk = nullptr;
-  machine.checkpoints.reset();
+  machine.node.reset();
+  machine.replica.reset();
   machine.state.reset();
   machine.deliveries.reset();  // what lies in a ring is memory of the transport
   machine.tapped.reset();

@@ -74,7 +74,7 @@ bool Cluster::caught_up() const {
     top = std::max(top, machine.node->learner().decided_below());
     if (machine.crashed || left_behind(i)) continue;
     if (machine.deliveries->size() != 0 || machine.tapped->size() != 0) return false;
-    if (!machine.node->holds_state()) return false;
+    if (!machine.holds_state()) return false;
   }
   // Whoever lost its memory is a member again, and holds what the others hold; who was taken out
   // or waits to be taken in is none. A log that is full cannot take what its acceptor lacks.
@@ -117,7 +117,7 @@ bool Cluster::left_behind(std::uint32_t learner) const {
     if (i == learner || learners_[i].crashed) continue;
     if (plan_.learners[i] == partitions) return false;
     const consensus::LearnerNode& node = *learners_[i].node;
-    if (node.holds_state() && !node.learner().behind_log()) left &= ~raw(plan_.learners[i]);
+    if (learners_[i].holds_state() && !node.learner().behind_log()) left &= ~raw(plan_.learners[i]);
   }
   return left == 0;
 }
@@ -131,7 +131,6 @@ bool Cluster::whole(const AcceptorMachine& machine) const {
 void Cluster::check_end() {
   for (std::uint32_t i = 0; i < learners_.size(); ++i) {
     if (left_behind(i)) checker_.set_absent_learner(i);
-    if (!learners_[i].crashed) learners_[i].tap->note_installed();
   }
   checker_.check_complete();
   if (!world_.failure().failed() && plan_.divided()) check_sessions();
@@ -140,6 +139,15 @@ void Cluster::check_end() {
   if (!world_.failure().failed()) check_replies_kept();
   if (!world_.failure().failed()) check_memory();
   if (!world_.failure().failed() && plan_.checkpoints && !plan_.changes) check_floor();
+}
+
+consensus::Instance Cluster::held_on_disk(std::size_t learner) const {
+  for (const auto& group : registry_.groups()) {
+    if (group.node != "learner" + std::to_string(learner) || group.stage != "checkpoint") continue;
+    const auto held = static_cast<std::size_t>(recovery::CheckpointCounter::kHeldInstance);
+    return consensus::Instance{group.values[held].get()};
+  }
+  return {};
 }
 
 /// What acceptors gave up two replicas of the same partitions have on their disks, or the only one;
@@ -151,7 +159,7 @@ void Cluster::check_floor() {
     bool retired = false;
     for (std::size_t other = 0; other < learners_.size(); ++other) {
       if (plan_.learners[other] != plan_.learners[i]) continue;
-      held.push_back(learners_[other].checkpoints->held() + 1);
+      held.push_back(held_on_disk(other) + 1);
       retired |= newest.learners[other].retired != consensus::Instance{};
     }
     std::ranges::sort(held, std::greater());
@@ -225,7 +233,6 @@ const Cluster::Reference& Cluster::reference(PartitionMask partitions) {
       lone.execute(instance, chosen);
       result.sessions.push_back(replica.engine.state().engine.sessions.count());
     }
-    if (copies_) copies_->compare(partitions, instance, replica.engine.state());
   }
   statemachine::StateHashes hashes;
   const std::uint64_t ticket = replica.engine.ask_state_hashes();
@@ -359,7 +366,6 @@ void Cluster::count(std::map<std::string, std::uint64_t>& counters) const {
   counters["history.refused_by_session"] = history_.refused_by_session;
   counters["history.refused_for_room"] = history_.refused_for_room;
   counters["history.conditions_failed"] = history_.conditions_failed;
-  counters["copies.compared"] = copies_ ? copies_->compared() : 0;
   counters["order.delivered"] = checker_.delivered();
   counters["order.ballots"] = checker_.ballots();
   counters["order.masked"] = checker_.masked_deliveries();
@@ -434,7 +440,7 @@ std::string Cluster::describe_unfinished() const {
             std::to_string(raw(learner.delivered_below())) + ", decided below " +
             std::to_string(raw(learner.decided_below())) +
             (learner.behind_log() ? ", behind the log" : "") +
-            (learners_[i].node->holds_state() ? "" : ", fetches its state");
+            (learners_[i].holds_state() ? "" : ", fetches its state");
   }
   for (const ClientMachine& machine : clients_) {
     text += (machine.crashed ? "\n  crashed: " : "\n  ") + machine.client->describe();

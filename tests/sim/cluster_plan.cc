@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "recovery/loader/loader.h"
 #include "statemachine/services/btree/btree_classes.h"
 
 namespace annulus::sim {
@@ -13,7 +14,8 @@ using consensus::PartitionMask;
 std::string EnginePlan::describe() const {
   static constexpr const char* kSpeculates[] = {"", " speculating reads", " speculating"};
   return std::to_string(workers) + " " + execution + "/" + std::to_string(batches_in_flight) +
-         kSpeculates[static_cast<std::size_t>(speculate)];
+         kSpeculates[static_cast<std::size_t>(speculate)] + ", " + recovery + " with cuts of " +
+         std::to_string(cut_bytes >> 10U) + " KiB";
 }
 
 PartitionMask ClusterPlan::first_held(std::size_t learner) const {
@@ -101,6 +103,16 @@ void draw_engines(Rng rng, ClusterPlan& plan) {
   }
   if (!rng.chance(100'000)) return;
   plan.engines[rng.below(plan.learners.size())].workers = pick(rng, {7U, 16U, 32U, 32U});
+}
+
+/// Half of the replicas recover in the default mode.
+void draw_recovery(Rng rng, ClusterPlan& plan) {
+  for (EnginePlan& engine : plan.engines) {
+    const auto& modes = recovery::kRecoveryModes;
+    if (rng.coin()) engine.recovery = modes[1 + rng.below(std::size(modes) - 1)].name;
+    engine.cut_bytes = pick(rng, {2U, 8U, 32U, 64U}) << 10U;
+    engine.install_bytes_per_turn = pick(rng, {1U, 4'096U, 65'536U});
+  }
 }
 
 /// One seed in three has disks.
@@ -256,6 +268,7 @@ ClusterPlan draw_plan(Rng& rng) {
   }
   draw_division(Rng(Rng(rng).next() ^ 0xd10f4), plan);
   draw_engines(Rng(Rng(rng).next() ^ 0x30de5), plan);
+  draw_recovery(Rng(Rng(rng).next() ^ 0x4ec0), plan);
   draw_network(Rng(Rng(rng).next() ^ 0x11c5), plan);
   plan.limits_differ = plan.crowded && !plan.partitioned() && !plan.divided() &&
                        Rng(Rng(rng).next() ^ 0x114fb).coin();

@@ -16,7 +16,6 @@ foreach name, sources : {
     'cluster_crash.cc',
     'cluster_end.cc',
     'cluster_plan.cc',
-    'copy_checker.cc',
     'disk.cc',
     'faults.cc',
     'faults_apply.cc',

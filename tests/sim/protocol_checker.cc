@@ -373,16 +373,15 @@ void ProtocolChecker::check_proposer_order() {
 }
 
 /// One that could not read back all of its own state takes another that may be as old.
-void ProtocolChecker::on_state_installed(std::uint32_t learner, Instance instance) {
-  if (instance < last_delivered_[learner] || instance > perhaps_top_) {
-    failure_.set("state: learner " + std::to_string(learner) + " installed one as of " +
-                 text(instance) + "; it had delivered up to " +
-                 std::to_string(raw(last_delivered_[learner])) + ", and " +
-                 std::to_string(raw(perhaps_top_)) + " is the last decided");
+void ProtocolChecker::on_root_delivered(std::uint32_t learner, Instance instance,
+                                        Instance executed) {
+  if (instance < executed || instance > perhaps_top_) {
+    failure_.set("state: learner " + std::to_string(learner) + " loads one as of " +
+                 text(instance) + "; it had executed up to " + std::to_string(raw(executed)) +
+                 ", and " + std::to_string(raw(perhaps_top_)) + " is the last decided");
   }
   std::vector<bool>& mine = delivered_by_[learner];
-  mine.resize(std::max<std::size_t>(mine.size(), raw(instance) + 1));
-  std::fill_n(mine.begin(), raw(instance) + 1, true);
+  mine.assign(raw(instance) + 1, true);
   last_delivered_[learner] = instance;
 }
 

@@ -74,8 +74,9 @@ class ProtocolChecker final : public NetworkObserver {
                    std::span<const std::byte> head, std::span<const std::byte> payload) override;
   void on_deliver(Nanos now, std::uint32_t receiver, std::span<const std::byte> head) override;
 
-  /// A replica goes on from the state of another one, as of `instance`.
-  void on_state_installed(std::uint32_t learner, consensus::Instance instance);
+  /// A replica goes on from a root as of `instance`. It must not have `executed` more than that.
+  void on_root_delivered(std::uint32_t learner, consensus::Instance instance,
+                         consensus::Instance executed);
   /// A learner hands a value to execution.
   void on_delivery(Nanos now, std::uint32_t learner, const consensus::Delivery& delivery);
 

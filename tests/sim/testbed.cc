@@ -8,7 +8,7 @@
 #include "node/config.h"
 #include "recovery/log/acceptor_log.h"
 #include "recovery/recovery_roles.h"
-#include "recovery/store/checkpoint_file.h"
+#include "recovery/store/state_file.h"
 #include "statemachine/execution/engine.h"
 #include "statemachine/services/kv/kv.h"
 
@@ -41,12 +41,18 @@ consensus::AcceptorNodeOptions default_acceptor_options(std::uint32_t frame_byte
   return options;
 }
 
-consensus::LearnerNodeOptions default_learner_options(std::uint32_t frame_bytes) {
+consensus::LearnerNodeOptions default_learner_options() {
   consensus::LearnerNodeOptions options;
   options.value_bytes_max = kLimits.value_bytes;
   options.learner.window = tools::learner_window(kLimits);
-  options.source.chunk_bytes = consensus::fragment_bytes(frame_bytes);
-  options.receiver = {kServiceBytes, kLimits.value_bytes};
+  return options;
+}
+
+recovery::RecoveryOptions default_recovery_options(std::uint32_t frame_bytes) {
+  recovery::RecoveryOptions options;
+  options.store.tell = tell_nobody;
+  options.transfer.chunk_bytes = consensus::fragment_bytes(frame_bytes);
+  options.transfer.value_bytes_max = kLimits.value_bytes;
   return options;
 }
 
@@ -71,11 +77,10 @@ struct Testbed::Acceptor : Host {
 };
 struct Testbed::Replica : Host {
   statemachine::kv::KvService service{{kLoadService, kServiceBytes}};
-  consensus::StateExchange state{4 * kServiceBytes};
+  consensus::StateExchange state;
   dataplane::SpscRing<consensus::Delivery> deliveries{tools::learner_window(kLimits)};
   consensus::ReplyRings replies{1'024};
   dataplane::SpscRing<consensus::Proposal> proposals{4};
-  std::unique_ptr<recovery::CheckpointFile> checkpoints;
   std::optional<statemachine::Engine> engine;
   std::optional<consensus::LearnerNode> node;
 };
@@ -179,17 +184,6 @@ void Testbed::start_acceptor(std::uint32_t host) {
   if (machine.log != nullptr) world_.set_disk(host);
 }
 
-void Testbed::open_checkpoints(std::uint32_t host, Replica& machine) {
-  const recovery::CheckpointIdentity identity{kClusterId, host_id(host)};
-  machine.checkpoints =
-      recovery::CheckpointFile::open(open_disk(machine, platters_[host], 32'768), identity,
-                                     {.tell = tell_nobody}, machine.engine->state())
-          .value();
-  const consensus::Instance held = machine.checkpoints->held();
-  if (held == consensus::Instance{}) return;
-  machine.engine->restored(held, machine.checkpoints->take_importer());
-}
-
 void Testbed::start_replica(std::uint32_t host) {
   Replica& machine = *(replicas_[host] = std::make_unique<Replica>());
   connect(host, machine);
@@ -202,16 +196,23 @@ void Testbed::start_replica(std::uint32_t host) {
   machine.engine.emplace(engine, std::vector<statemachine::Service*>{nullptr, &machine.service},
                          statemachine::Engine::Rings{machine.deliveries, machine.replies,
                                                      machine.proposals, &machine.state});
-  if (options_.log_blocks != 0) open_checkpoints(host, machine);
-  auto learner = default_learner_options(machine.transport->frame_bytes_max());
+  auto recovery = default_recovery_options(machine.transport->frame_bytes_max());
+  recovery.transfer.epoch = starts_;
+  std::optional<recovery::OpenedFile> file;
+  if (options_.log_blocks != 0) {
+    file = recovery::open_state_file(open_disk(machine, platters_[host], 32'768),
+                                     {kClusterId, host_id(host)}, recovery.store, *machine.engine)
+               .value();
+  }
+  auto learner = default_learner_options();
   learner.durable = options_.log_blocks != 0;
   learner.identity = {kClusterId, 0, host_id(host), starts_};
-  learner.source.first_image = (starts_ << 32) + 1;
   machine.node.emplace(
       learner, configuration_, *machine.transport,
       consensus::LearnerNode::Rings{
           machine.deliveries, machine.replies, machine.proposals, &machine.state,
-          recovery::recovery_roles(machine.checkpoints.get()), &machine.engine->wants_proposed()});
+          recovery::recovery_roles(machine.engine->storage(), std::move(file), recovery),
+          &machine.engine->wants_proposed()});
   machine.node->add_counters(registry_, name_of(host));
   machine.engine->add_counters(registry_, name_of(host));
   world_.add_stage(&*machine.node, host, host);
@@ -285,7 +286,10 @@ void Testbed::restart_client(std::uint32_t index) {
   start_client(host, static_cast<std::uint32_t>(starts_));
 }
 
-bool Testbed::holds_state(std::uint32_t host) const { return learner(host).holds_state(); }
+bool Testbed::holds_state(std::uint32_t host) const {
+  return learner(host).current() &&
+         replicas_.at(host)->engine->storage().phase == statemachine::StorageLink::Phase::kRunning;
+}
 
 const consensus::AcceptorNode& Testbed::acceptor(std::uint32_t host) const {
   return *acceptors_.at(host)->node;

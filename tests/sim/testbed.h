@@ -102,7 +102,6 @@ class Testbed {
   void start_client(std::uint32_t host, std::uint32_t owner);
   std::unique_ptr<SimDisk> open_disk(Host& machine, std::shared_ptr<Platter>& platter,
                                      std::uint64_t blocks);
-  void open_checkpoints(std::uint32_t host, Replica& machine);
   void bury(std::uint32_t host);
 
   const TestbedOptions options_;

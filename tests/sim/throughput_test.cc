@@ -273,7 +273,8 @@ void expect_slow_recovery(const std::string& what, std::uint32_t values, std::ui
     const Nanos needed = Nanos{values} * value_bytes * 8 * kMicrosecond / megabits;
     const auto recovered = [&] {
       const consensus::LearnerNode& node = bed.learner(Testbed::kLastReplica);
-      return node.holds_state() && raw(node.learner().delivered_below()) > values;
+      return bed.holds_state(Testbed::kLastReplica) &&
+             raw(node.learner().delivered_below()) > values;
     };
     bed.run_until(recovered, 10 * needed);
     expect_at_least("share of " + std::to_string(megabits) + " Mbit/s that " + what + " uses",

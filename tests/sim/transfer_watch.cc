@@ -14,19 +14,13 @@ void TransferWatch::on_deliver(Nanos now, std::uint32_t receiver, std::span<cons
   const std::byte* message = head.data() + sizeof header;
   if (header.type == static_cast<std::uint8_t>(MessageType::kStateManifest)) {
     const auto& offer = *reinterpret_cast<const consensus::StateManifest*>(message);
-    Transfer& transfer = transfers_[receiver];
-    if (offer.chunk_bytes == 0 || offer.image == transfer.image) return;
-    transfer = {offer.image, (offer.bytes - 1) / offer.chunk_bytes + 1, 0};
+    if (offer.offer == static_cast<std::uint8_t>(consensus::StateOffer::kHere))
+      chunks_[receiver] = 0;
   }
   if (header.type != static_cast<std::uint8_t>(MessageType::kStateChunk)) return;
-  Transfer& transfer = transfers_[receiver];
-  const std::uint64_t image = reinterpret_cast<const consensus::StateChunk*>(message)->image;
-  if (image != transfer.image) return;
-  ++transfer.here;
+  const std::uint64_t chunks = ++chunks_[receiver];
   if (!armed_ || now >= armed_->end) return;
-  const bool midway =
-      transfer.here < transfer.pieces && transfer.here * 1'000 >= transfer.pieces * armed_->amount;
-  if (!midway) return;
+  if (chunks * 1'000 < kChunksOfSmallState * armed_->amount) return;
   const Fault fault = *std::exchange(armed_, std::nullopt);
   midway_(fault, consensus::NodeId{header.sender.get()}, receiver);
 }

@@ -19,7 +19,8 @@ class TransferWatch final : public NetworkObserver {
   using Midway = std::function<void(const Fault&, consensus::NodeId asked, std::uint32_t asking)>;
   explicit TransferWatch(Midway midway) : midway_(std::move(midway)) {}
 
-  /// Strikes once, if a transfer comes as far as `fault.amount` of a thousand parts before it ends.
+  /// Strikes once, if a replica gets enough chunks after an offer: `fault.amount` of a thousand
+  /// parts of kChunksOfSmallState.
   void arm(const Fault& fault) { armed_ = fault; }
   void disarm() { armed_.reset(); }
 
@@ -28,15 +29,12 @@ class TransferWatch final : public NetworkObserver {
   void on_deliver(Nanos now, std::uint32_t receiver, std::span<const std::byte> head) override;
 
  private:
-  struct Transfer {
-    std::uint64_t image = 0;
-    std::uint64_t pieces = 0;
-    std::uint64_t here = 0;
-  };
+  /// No frame tells how much a replica will read. Few states of a run have fewer chunks.
+  static constexpr std::uint64_t kChunksOfSmallState = 60;
 
   Midway midway_;
   std::optional<Fault> armed_;
-  std::map<std::uint32_t, Transfer> transfers_;  // by the end that asks
+  std::map<std::uint32_t, std::uint64_t> chunks_;  // since the last offer, by the end that asks
 };
 
 }  // namespace annulus::sim

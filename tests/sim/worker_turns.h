@@ -4,10 +4,7 @@
 #pragma once
 
 #include <cstdint>
-#include <functional>
-#include <optional>
 
-#include "consensus/state_exchange.h"
 #include "dataplane/stage.h"
 #include "tests/sim/rng.h"
 #include "tests/sim/world.h"
@@ -16,23 +13,16 @@ namespace annulus::sim {
 
 class WorkerTurns final : public dataplane::Stage {
  public:
-  /// What the first worker needs besides, because it also copies the state.
-  struct Copies {
-    consensus::StateExchange& exchange;
-    std::function<void(consensus::CopyMemory&)> on_copied;
-  };
-
-  WorkerTurns(World& world, dataplane::Stage& worker, std::optional<Copies> copies, Rng rng);
+  /// The first worker is never busy, since the faults of the run stall it.
+  WorkerTurns(World& world, dataplane::Stage& worker, bool is_first, Rng rng);
 
   dataplane::PollResult poll(Nanos now, std::uint32_t budget) override;
   const char* name() const override { return worker_.name(); }
 
  private:
-  dataplane::PollResult poll_first(Copies& copies, Nanos now, std::uint32_t budget);
-
   World& world_;
   dataplane::Stage& worker_;
-  std::optional<Copies> copies_;
+  const bool is_first_;
   Rng rng_;
   const Nanos busy_max_;
   Nanos busy_until_ = 0;
