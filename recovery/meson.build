@@ -52,6 +52,12 @@ recovery = static_library('recovery', files(
 
 unit_tests += {
   'watched_disk': [files('watched_disk_test.cc'), [recovery]],
+  'store': [files(
+      'loader/load_plan_test.cc',
+      'loader/loader_test.cc',
+      'store/space_map_test.cc',
+      'store/store_test.cc',
+    ), [recovery]],
   'recovery': [files(
       'log/acceptor_log_test.cc',
       'transfer/value_log_test.cc',
