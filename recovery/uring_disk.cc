@@ -193,7 +193,9 @@ class FileDisk final : public Disk {
         count += shared_.end(result, into.subspan(count));
       } else if ((data & kLinkedFsync) != 0) {
         --linked_;
-        into[count++] = {whole.token, result == 0 ? whole.result : result};
+        // It is canceled if its write has failed, and that one has told of it.
+        if (result != -ECANCELED)
+          into[count++] = {whole.token, result == 0 ? whole.result : result};
       } else if ((data & (kLinkedWrite | kWrite)) == 0 || result != whole.result) {
         into[count++] = {whole.token, result};
       }
