@@ -8,19 +8,27 @@ usage: replica_disks.py ANNULUS
 import os
 import resource
 import shutil
+import struct
 import subprocess
 import sys
 import tempfile
+from collections import namedtuple
 from pathlib import Path
 
 from checkpoints import inspect, read_all, write_all
 from processes import free_port
 from replica_gone import Cluster
+from telemetry import show_logs
 from waiting import eventually
 
 REPLICAS = ("replica1", "replica2")
 BLOCK = 4_096
 HEADS = (0, 8 * BLOCK)
+# As in recovery/store/store_format.h.
+Extent = namedtuple("Extent", "offset cut bytes unit kind")
+EXTENT = "<Q8xQ12xIIB3x"
+UNIT_RECORD = "<I4xQ40x"  # the unit, and the cut of its image
+UNITS, MANIFEST, IMAGE, PIECE = 3, 4, 5, 6
 
 
 def number(path, at, size=8):
@@ -34,15 +42,35 @@ def flip(path, at):
 
 
 def newest_head(path):
-    """Places are those of CheckpointHead, in recovery/store/checkpoint_format.h."""
+    """Offsets are those of RootHead, in recovery/store/store_format.h."""
     return max(HEADS, key=lambda at: number(path, at + 32))
 
 
+def extents_by_unit(path):
+    """The extents of images and tails that the newest root needs."""
+    data = Path(path).read_bytes()
+
+    def items(layout, extent):
+        return struct.iter_unpack(layout, data[extent.offset + 8:extent.offset + 8 + extent.bytes])
+
+    index = Extent(*struct.unpack_from(EXTENT, data, newest_head(path) + 72))
+    parts = [Extent(*fields) for fields in items(EXTENT, index)]
+    image_cuts = dict(record for part in parts if part.kind == UNITS
+                      for record in items(UNIT_RECORD, part))
+    found = {}
+    for part in parts:
+        for extent in map(Extent._make, items(EXTENT, part) if part.kind == MANIFEST else []):
+            cut = image_cuts.get(extent.unit)
+            if cut is not None and (extent.kind == IMAGE and extent.cut == cut
+                                    or extent.kind == PIECE and extent.cut > cut):
+                found.setdefault(extent.unit, []).append(extent)
+    return found
+
+
 def middle_segment(path):
-    """Where it begins. Most segments are those of the key-value store."""
-    head = newest_head(path)
-    entry = number(path, head + 64) * BLOCK + number(path, head + 28, 4) // 2 * 32
-    return number(path, entry) * BLOCK
+    """Where an extent begins. Most units are classes of the key-value store."""
+    units = extents_by_unit(path)
+    return max(units[sorted(units)[len(units) // 2]], key=lambda extent: extent.bytes).offset
 
 
 def limit_files(cluster, name, most):
@@ -117,12 +145,39 @@ def rot_is_written_over(cluster, port):
     cluster.kill("replica1")
     flip(path, middle_segment(path) + 100)
     cluster.start("replica1")
-    has_said(cluster, "replica1", "is damaged; the replica looks for an older checkpoint")
+    has_said(cluster, "replica1", "the replica loads it from elsewhere")
     eventually("a whole checkpoint",
                lambda: inspect(cluster.annulus, path)[1]["checkpoints"][0]["state"] == "whole")
     cluster.reports(lambda report, _: report["healthy"])
     cluster.kill("replica2")
     read_all(port, 2)
+    cluster.start("replica2")
+    cluster.reports(lambda report, _: report["healthy"])
+
+
+def rot_on_every_disk(cluster, port):
+    """No replica has an intact checkpoint, but each key class is intact on one of them."""
+    paths = [f"{cluster.directory}/{name}/replica.state" for name in REPLICAS]
+    for name in REPLICAS:
+        cluster.kill(name)
+    for which, path in enumerate(paths):
+        units = extents_by_unit(path)
+        for unit in [unit for unit in sorted(units) if unit % 2 == which][1::16]:
+            extent = units[unit][unit // 2 % len(units[unit])]
+            flip(path, extent.offset + 8 + extent.bytes // 2)
+        assert inspect(cluster.annulus, path)[1]["checkpoints"][0]["damaged_segments"] > 1
+    for name in REPLICAS:
+        cluster.start(name)
+    for name, path in zip(REPLICAS, paths):
+        has_said(cluster, name, "the replica loads it from elsewhere")
+        eventually(f"a whole checkpoint of {name}",
+                   lambda: inspect(cluster.annulus, path)[1]["checkpoints"][0]["state"] == "whole")
+    for name in REPLICAS:
+        cluster.reports(lambda report, _: report["healthy"])
+        cluster.kill(name)
+        read_all(port, 2)
+        cluster.start(name)
+    cluster.reports(lambda report, _: report["healthy"])
 
 
 def damage_is_told_apart(annulus, path):
@@ -158,6 +213,10 @@ def main():
             fetched_and_not_written(cluster, port)
             all_disks_lost(cluster, port)
             rot_is_written_over(cluster, port)
+            rot_on_every_disk(cluster, port)
+        except BaseException:
+            show_logs(Path(directory))
+            raise
         finally:
             cluster.stop()
         damage_is_told_apart(annulus, f"{directory}/replica2/replica.state")

@@ -93,7 +93,7 @@ def run(annulus, directory, port, pids, started):
         writer.join(timeout=30)
         assert writer.error is None, writer.error
     found = snapshots(annulus, directory, "replica2")
-    assert counter(found["replica2"], "worker", "states_copied") == 1
+    assert counter(found["replica2"], "state_source", "copies") == 1
     wait_for("both replicas to tell their states",
              lambda: states_agree(annulus, directory, ("replica1", "replica2")))
     kill_and_wait(pids["replica2"])
