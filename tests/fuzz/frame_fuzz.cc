@@ -65,7 +65,8 @@ void read_as_a_role_would(const Frame& frame) {
     case MessageType::kPull:
       return read_entries<PullEntry>(frame, message<Pull>(frame), message<Pull>(frame).count);
     case MessageType::kStatePull:
-      return read_entries<u32le>(frame, message<StatePull>(frame), message<StatePull>(frame).count);
+      CHECK(message<StatePull>(frame).bytes <= kStatePullBytesMax);
+      return;
     case MessageType::kGreeting:
     case MessageType::kGreetingAnswer:
       return read_entries<char>(frame, message<Greeting>(frame),
