@@ -251,4 +251,12 @@ Result<std::vector<statemachine::StateHashes>> Cluster::state_hashes(Nanos patie
 
 std::uint64_t Cluster::replicas_apart() const { return instances_between_replicas(impl_->nodes); }
 
+std::vector<std::string> Cluster::failed_nodes() const {
+  std::vector<std::string> names;
+  for (const std::unique_ptr<Node>& node : impl_->nodes) {
+    if (node->failed()) names.push_back(node->name());
+  }
+  return names;
+}
+
 }  // namespace annulus::tools

@@ -126,6 +126,8 @@ class Cluster {
   Result<std::vector<statemachine::StateHashes>> state_hashes(Nanos patience = 10 * kSecond);
   /// How many instances the replica that has executed most is ahead of the one that has least.
   std::uint64_t replicas_apart() const;
+  /// The names of the nodes that have stopped for good. They have printed why.
+  std::vector<std::string> failed_nodes() const;
 
  private:
   struct Impl;

@@ -57,17 +57,12 @@ std::uint32_t embedded_log_mb(const ClusterOptions& options, std::uint32_t wante
   return size != 0 ? size : kDevLogMb;
 }
 
-/// Fails once too many nodes have stopped because they hold another history than the logs. Any
-/// other failure of a start is returned by Cluster::create(), or ends the process.
+/// Fails once too many nodes have stopped, because they hold another history than the logs or a
+/// state that does not fit. Any other failure of a start is returned by Cluster::create(), or ends
+/// the process.
 Status watch_embedded_start(Cluster& cluster) {
-  std::set<std::string> stopped;
-  for (const dataplane::Registry::Group& group : cluster.registry().groups()) {
-    for (std::size_t i = 0; group.stage == "history" && i < group.values.size(); ++i) {
-      const bool refused = std::string_view(group.names[i]) == "refused";
-      if (refused && group.values[i].get() != 0) stopped.insert(group.node);
-    }
-  }
-  if (can_serve_without(cluster.config(), stopped)) return {};
+  const std::vector<std::string> stopped = cluster.failed_nodes();
+  if (can_serve_without(cluster.config(), {stopped.begin(), stopped.end()})) return {};
   return Error{"too many nodes have stopped for the cluster to serve; the errors above say why"};
 }
 

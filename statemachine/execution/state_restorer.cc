@@ -69,7 +69,9 @@ Status StateRestorer::replace_state() {
     if (limit == nullptr || weight <= limit->reserved_bytes() / 5 * 7) continue;
     return Error{"it holds " + std::to_string(to_mebibytes(weight)) + " MiB of service '" +
                  emptied.name() + "', and this replica has memory_mb = " +
-                 std::to_string(to_mebibytes(limit->reserved_bytes())) + ": raise that setting"};
+                 std::to_string(to_mebibytes(limit->reserved_bytes())) +
+                 ": raise that setting to at least " + std::to_string(to_mebibytes(weight)) +
+                 " and start it again"};
   }
   return link_.root.directory.empty() ? Status() : context_.state.load(link_.root.directory);
 }
