@@ -83,13 +83,25 @@ void Peer::on_manifest(const consensus::StateManifest& manifest, Nanos now) {
   start(parts_.emplace_back(index, std::make_shared<Io>(index)).second);
 }
 
+/// A chunk that comes twice was not lost, but slow. Repeats occupy the link like any other chunk.
+void Peer::note_chunk(bool is_repeat, Nanos now) {
+  longest_gap_ = std::max(longest_gap_ - longest_gap_ / 16, now - heard_at_);
+  patience_ = is_repeat ? std::min(3 * longest_gap_, options_.peer_silent / 2)
+                        : std::min(patience_, 3 * longest_gap_);
+  heard_at_ = now;
+  pull_again_at_ = now + pull_again();
+}
+
+Nanos Peer::pull_again() const { return std::max(options_.pull_again, patience_); }
+
 void Peer::on_chunk(const consensus::Received& in, Nanos now) {
   const auto& chunk = consensus::message<consensus::StateChunk>(in.frame);
   const auto pull = std::ranges::find(sent_, chunk.token.get(), &Pull::token);
+  const bool is_awaited = pull != sent_.end() && chunk.index < consensus::kStatePullChunksMax &&
+                          (pull->missing >> chunk.index & 1U) != 0;
+  if (offer_) note_chunk(!is_awaited, now);
   if (pull == sent_.end()) return counters_[ReceiverCounter::kDropUnknownImage].add();
-  if (chunk.index >= consensus::kStatePullChunksMax || (pull->missing >> chunk.index & 1U) == 0) {
-    return counters_[ReceiverCounter::kDropUnaskedChunk].add();
-  }
+  if (!is_awaited) return counters_[ReceiverCounter::kDropUnaskedChunk].add();
   const std::shared_ptr<Io> io = pull->io;
   const std::uint32_t begin = chunk.index * offer_->chunk_bytes;
   if (chunk.bytes == 0) {
@@ -102,8 +114,7 @@ void Peer::on_chunk(const consensus::Received& in, Nanos now) {
     return counters_[ReceiverCounter::kDropBadChunk].add();
   }
   counters_[ReceiverCounter::kChunks].add();
-  promised_at_ = heard_at_ = now;
-  pull_again_at_ = now + options_.pull_again;
+  promised_at_ = now;
   if (pull->missing != 0) return;
   sent_.erase(pull);
   const auto is_part = [&io](const Pull& other) { return other.io == io; };
@@ -162,7 +173,7 @@ Nanos Peer::tick(const consensus::Endpoint& at, Nanos now, consensus::Effects& e
   // If this replica has stood still, so may its peer have.
   if (sent_.empty() || consensus::stood_still(deadline_, now)) {
     heard_at_ = now;
-    pull_again_at_ = now + options_.pull_again;
+    pull_again_at_ = now + pull_again();
   }
   if (heard && now - heard_at_ >= options_.peer_silent) {
     counters_[ReceiverCounter::kPeersChanged].add();
@@ -172,7 +183,7 @@ Nanos Peer::tick(const consensus::Endpoint& at, Nanos now, consensus::Effects& e
     return now;
   }
   const bool is_overdue = heard && now >= pull_again_at_ && effects.room() > 2 * kPullsMax;
-  if (is_overdue) pull_again_at_ = now + std::max(options_.pull_again, (now - heard_at_) / 2);
+  if (is_overdue) pull_again_at_ = now + std::max(pull_again(), now - heard_at_);
   std::uint32_t chunks = 0;
   for (const Pull& pull : sent_) {
     chunks += static_cast<std::uint32_t>(std::popcount(pull.missing));

@@ -62,6 +62,8 @@ class Peer final : public ExtentSource {
   void send(const Pull& pull, const consensus::Endpoint& at, consensus::Effects& effects) const;
   void read_catalog(Nanos now);
   void refuse(Nanos now);
+  void note_chunk(bool is_repeat, Nanos now);
+  Nanos pull_again() const;
 
   const statemachine::UnitTable& units_;
   const TransferOptions& options_;
@@ -82,6 +84,8 @@ class Peer final : public ExtentSource {
   std::list<Pull> sent_;
   std::uint64_t next_token_ = 1;
   Nanos heard_at_ = 0;
+  Nanos longest_gap_ = 0;  // between recent chunks
+  Nanos patience_ = 0;     // replaces `pull_again` where that has proved too short
   Nanos pull_again_at_ = kNever;
   Nanos deadline_ = kNever;
 };
