@@ -28,6 +28,13 @@ void judge_store_report(const std::string& text) {
   store_failure->set("store: " + text);
 }
 
+void judge_report_of_faulty_disk(const std::string& text) {
+  for (const char* expected : {"is damaged (", "no checkpoint can be written"}) {
+    if (text.find(expected) != std::string::npos) return;
+  }
+  judge_store_report(text);
+}
+
 Endpoint endpoint_of(std::uint32_t kind, std::uint32_t index) {
   return {0x0a000000 + (kind << 8) + index + 1, 7'000};
 }
@@ -242,7 +249,7 @@ recovery::RecoveryOptions Cluster::recovery_options(std::uint32_t learner) const
   options.store.retry_after = 5 * kMillisecond;
   options.store.scrub_every = 200 * kMillisecond;
   options.store.partitions = plan_.partitions();
-  options.store.tell = judge_store_report;
+  options.store.tell = plan_.faulty_checkpoints ? judge_report_of_faulty_disk : judge_store_report;
   options.transfer.chunk_bytes = consensus::fragment_bytes(plan_.frame_bytes_max);
   options.transfer.epoch = learners_[learner].incarnation;
   options.transfer.pull_again = kMillisecond;

@@ -87,6 +87,7 @@ struct ClusterPlan {
   statemachine::SessionOptions sessions{256, 1u << 20, 256};
   std::uint32_t reply_bytes_max = kReplyBytesMax;
   bool checkpoints = false;           // replicas have disks
+  bool faulty_checkpoints = false;    // on those, some writes fail and some reads are wrong
   std::uint32_t log_blocks = 32'768;  // of each acceptor's disk: never goes round
   DiskQuality disk;
   std::uint32_t disk_depth = 4;

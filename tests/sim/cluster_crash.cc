@@ -41,6 +41,9 @@ void Cluster::on_fault(const Fault& fault) {
     case FaultKind::kRemoveReplica:
       return wanted_changes_.push_back(fault);
     case FaultKind::kDiskFailure:
+      if (plan_.faulty_checkpoints) {
+        learners_[fault.a % learners_.size()].platter->fail_writes(fault.amount);
+      }
       return acceptors_[fault.a].platter->fail_writes(fault.amount);
     default:
       return;
@@ -187,6 +190,12 @@ std::optional<recovery::OpenedFile> Cluster::open_checkpoints(
   }
   auto disk = std::make_unique<SimDisk>(machine.platter, world_, world_.failure(), [] {});
   machine.disk = disk.get();
+  // Only what it reads for its peers and its scrubber: it may have the only copy of what it loads.
+  disk->spoil_reads([this, learner] {
+    const LearnerMachine& reader = learners_[learner];
+    return plan_.faulty_checkpoints && !healed_ && reader.holds_state() &&
+           reader.platter->rng.chance(30'000);
+  });
   auto opened =
       recovery::open_state_file(std::move(disk), {kCluster, configuration_.learners[learner].id},
                                 options, machine.replica->engine);

@@ -48,6 +48,7 @@ std::string ClusterPlan::describe() const {
          (moves_at != 0 ? " by a move" : "") + (compress_from != 0 ? ", compressed batches" : "") +
          (reads == statemachine::Reads::kIndex ? ", reads by index" : "") +
          (stale_ppm != 0 ? ", stale reads" : "") + (audit_period != 0 ? ", audits" : "") +
+         (faulty_checkpoints ? ", faulty disks of replicas" : "") +
          (durable ? ", disks of " + std::to_string(disk.latency_min / kMicrosecond) + " to " +
                         std::to_string(disk.latency_max / kMicrosecond) + " us"
                   : "");
@@ -140,6 +141,7 @@ void draw_checkpoints(Rng rng, ClusterPlan& plan) {
   const std::uint32_t undecided = plan.window * (plan.value_bytes_max / recovery::kBlockBytes + 1);
   plan.log_blocks = static_cast<std::uint32_t>(rng.between(3, 8) * undecided + rng.below(300));
   if (plan.changes) plan.log_blocks = std::max(plan.log_blocks, 4'000u);
+  plan.faulty_checkpoints = rng.coin();
 }
 
 /// Half of the seeds have a crowded state.

@@ -157,6 +157,10 @@ std::int64_t SimDisk::finish(const Pending& pending) {
   if (!transfer.write) {
     platter_->add(DiskEvent::kRead);
     platter_->read(transfer.offset, {transfer.data, transfer.bytes});
+    if (!is_read_hit_ || !is_read_hit_()) return transfer.bytes;
+    for (std::uint32_t at = 0; at < transfer.bytes; at += Platter::kSectorBytes) {
+      transfer.data[at + platter_->rng.below(Platter::kSectorBytes)] ^= std::byte{1};
+    }
     return transfer.bytes;
   }
   if (std::memcmp(transfer.data, pending.data.data(), transfer.bytes) != 0) {

@@ -99,6 +99,9 @@ class SimDisk final : public recovery::Disk {
 
   /// The machine crashed: mostly, some of the writes under way are lost or torn.
   void lose_power();
+  /// A read for which `is_hit` says so returns one wrong bit in each sector. The platter stays
+  /// intact.
+  void spoil_reads(std::function<bool()> is_hit) { is_read_hit_ = std::move(is_hit); }
 
  private:
   struct Pending {
@@ -113,6 +116,7 @@ class SimDisk final : public recovery::Disk {
   const World& world_;
   Failure& failure_;
   std::function<void()> failed_;
+  std::function<bool()> is_read_hit_;
   std::string name_ = "simulated disk";
   std::span<std::byte> memory_;
   std::vector<Pending> pending_;  // in the order in which they began

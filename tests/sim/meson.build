@@ -60,6 +60,7 @@ if gtest.found() and not sanitized
       'network.cc',
       'testbed.cc',
       'throughput_test.cc',
+      'worker_turns.cc',
       'world.cc',
     ), link_with: recovery, dependencies: gtest, kwargs: here)
   test('sim_throughput', throughput_test, suite: 'sim', protocol: 'gtest', timeout: 600)

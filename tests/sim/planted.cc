@@ -192,10 +192,27 @@ bool may_show(Defect defect, std::uint64_t seed) {
       return plan.durable;
     case Defect::kSessionsNotCopied:
     case Defect::kImageTorn:
-      return !plan.partitioned();
+    case Defect::kCrossClassCommandInTail:
+    case Defect::kAnswerNotInTail:
+    case Defect::kAnswersNotInImage:
+    case Defect::kCutBeforeAllSealed:
+    case Defect::kEffectsReplayedEarly:
+    case Defect::kWaitingCommandOvertaken:
+    case Defect::kHeadBeforeData:
+    case Defect::kSpaceReusedEarly:
+      return plan.checkpoints;
+    case Defect::kRefusedWriteReplayed:
+      return plan.checkpoints && plan.crowded && !plan.partitioned() && !plan.divided();
+    case Defect::kDependencyIgnored:
+      return plan.checkpoints && has_engine(plan, [](const EnginePlan& engine) {
+               return engine.recovery == "speedy" || engine.recovery == "ondemand";
+             });
+    case Defect::kDroppedClassStaysStored:
+      return plan.checkpoints && plan.moves_at != 0;
     case Defect::kImageOffByOne:
-    case Defect::kHalfImageInstalled:
       return !plan.partitioned() && plan.learners.size() > 2;
+    case Defect::kHalfImageInstalled:
+      return plan.faulty_checkpoints;
     case Defect::kGraphEdgeForgotten:
       return schedules_by(plan, "graph");
     case Defect::kRendezvousNotAwaited:

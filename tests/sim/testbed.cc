@@ -11,6 +11,7 @@
 #include "recovery/store/state_file.h"
 #include "statemachine/execution/engine.h"
 #include "statemachine/services/kv/kv.h"
+#include "tests/sim/worker_turns.h"
 
 namespace annulus::sim {
 namespace {
@@ -83,6 +84,9 @@ struct Testbed::Replica : Host {
   dataplane::SpscRing<consensus::Proposal> proposals{4};
   std::optional<statemachine::Engine> engine;
   std::optional<consensus::LearnerNode> node;
+  // Both stages ask for turn after turn during a load, which takes seconds on a slow link.
+  std::optional<WorkerTurns> node_turns;
+  std::optional<WorkerTurns> engine_turns;
 };
 struct Testbed::Client : Host {
   std::optional<LoadClient> load;
@@ -215,8 +219,9 @@ void Testbed::start_replica(std::uint32_t host) {
           &machine.engine->wants_proposed()});
   machine.node->add_counters(registry_, name_of(host));
   machine.engine->add_counters(registry_, name_of(host));
-  world_.add_stage(&*machine.node, host, host);
-  world_.add_stage(&*machine.engine, host, kNoEnd);
+  world_.add_stage(&machine.node_turns.emplace(world_, *machine.node, true, Rng(0)), host, host);
+  world_.add_stage(&machine.engine_turns.emplace(world_, *machine.engine, true, Rng(0)), host,
+                   kNoEnd);
   if (learner.durable) world_.set_disk(host);
 }
 

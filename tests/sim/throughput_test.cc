@@ -280,6 +280,7 @@ void expect_slow_recovery(const std::string& what, std::uint32_t values, std::ui
     expect_at_least("share of " + std::to_string(megabits) + " Mbit/s that " + what + " uses",
                     ratio(static_cast<double>(needed), static_cast<double>(bed.now() - begun)),
                     0.5);
+    ASSERT_FALSE(testing::Test::HasFailure()) << bed.describe_counters();
   }
 }
 
