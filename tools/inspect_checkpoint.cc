@@ -85,20 +85,24 @@ void verify(recovery::Disk& disk, const CheckpointHead& head, nlohmann::json& co
   }
 }
 
-/// The extents that a root needs, or nothing if its own parts are damaged.
-std::optional<std::vector<recovery::Extent>> list_root(recovery::Disk& disk,
-                                                       const recovery::RootHead& head) {
+Error state_of_unreadable_part(const recovery::Disk& disk, const recovery::Extent& part) {
+  return Error{part.end() > disk.bytes() ? "cut short" : "list damaged"};
+}
+
+/// The extents that a root needs. If its own parts cannot be read, the error is the root's state.
+Result<std::vector<recovery::Extent>> list_root(recovery::Disk& disk,
+                                                const recovery::RootHead& head) {
   using recovery::Extent;
   using recovery::ExtentKind;
   const recovery::Io index = read_now(disk, head.index);
   const auto parts = index.content(head.index);
-  if (!parts) return {};
+  if (!parts) return state_of_unreadable_part(disk, head.index);
   std::map<std::uint32_t, recovery::UnitRecord> units;
   std::vector<Extent> extents;
   for (const Extent& part : recovery::items_of<Extent>(*parts)) {
     const recovery::Io io = read_now(disk, part);
     const auto bytes = io.content(part);
-    if (!bytes) return {};
+    if (!bytes) return state_of_unreadable_part(disk, part);
     if (part.kind == ExtentKind::kUnits) {
       for (const auto& unit : recovery::items_of<recovery::UnitRecord>(*bytes))
         units[unit.unit] = unit;
@@ -119,7 +123,7 @@ void verify_root(recovery::Disk& disk, const recovery::RootHead& head, nlohmann:
   const auto extents = list_root(disk, head);
   copy["bytes"] = 0;
   if (!extents) {
-    copy["state"] = head.index.end() > disk.bytes() ? "cut short" : "list damaged";
+    copy["state"] = extents.error().message;
     return;
   }
   std::map<std::uint32_t, std::pair<std::uint64_t, std::uint64_t>> services;
