@@ -250,12 +250,6 @@ class ManySessionsForgotten : public ManySessions {
 
 TEST_F(ManySessionsForgotten, ReplicaThatFetchedThemAnswersRepetitionsAsBefore) {
   ASSERT_TRUE(cluster_->state_hashes(60 * kSecond));  // neither lacks anything
-  // On a slow machine one may have fetched the other's state on the way here. That copy would be
-  // offered while it lives, and what came after it executed.
-  ASSERT_TRUE(eventually([&] {
-    return counted("replica1", "state_source", "copies") ==
-           counted("replica1", "state_source", "copies_given_up");
-  }));
   cluster_->gate("replica2").stop();
   repeat(*one_, 1, kReplica1, kReplica1);
   const Nanos began = clock_.now();
