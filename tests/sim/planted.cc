@@ -109,6 +109,12 @@ constexpr Found kRecorded[] = {
     {Defect::kInversesMisordered, 14},
     {Defect::kSpeculationCopied, 3},
     {Defect::kGrowthNotCharged, 3},
+    {Defect::kCrossClassCommandInTail, 3},
+    {Defect::kCutBeforeAllSealed, 3},
+    {Defect::kEffectsReplayedEarly, 3},
+    {Defect::kRefusedWriteReplayed, 3},
+    {Defect::kDependencyIgnored, 8},
+    {Defect::kDroppedClassStaysStored, 105},
 };
 
 void print(Defect defect, std::uint64_t seed, const std::string& how) {
