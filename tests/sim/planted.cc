@@ -173,29 +173,9 @@ bool schedules_by(const ClusterPlan& plan, const char* mode) {
   });
 }
 
-/// Whether the seed's cluster uses the feature that the defect is in. No other is worth a run.
-bool may_show(Defect defect, std::uint64_t seed) {
-  Rng rng(seed);
-  const ClusterPlan plan = draw_plan(rng);
+/// True for a defect that is not in recovery.
+bool may_show_in_recovery(Defect defect, const ClusterPlan& plan) {
   switch (defect) {
-    case Defect::kSkipUndecidedMask:
-      return plan.partitioned();
-    case Defect::kReplyBeforeDecision:
-    case Defect::kInverseMissed:
-    case Defect::kInversesMisordered:
-      return speculates_writes(plan);
-    case Defect::kSpeculationCopied:
-      return speculates_writes(plan) && plan.checkpoints && !plan.divided();
-    case Defect::kGrowthNotCharged:
-      return plan.crowded && !plan.partitioned() && !plan.divided();
-    case Defect::kLocalLimitUsed:
-      return plan.limits_differ;
-    case Defect::kTrailingOutrun:
-      return !plan.durable;
-    case Defect::kLogChecksumIgnored:
-    case Defect::kLogCutAtDamage:
-    case Defect::kDamageDenied:
-      return plan.durable;
     case Defect::kSessionsNotCopied:
     case Defect::kImageTorn:
     case Defect::kCrossClassCommandInTail:
@@ -219,6 +199,34 @@ bool may_show(Defect defect, std::uint64_t seed) {
       return !plan.partitioned() && plan.learners.size() > 2;
     case Defect::kHalfImageInstalled:
       return plan.faulty_checkpoints;
+    default:
+      return true;
+  }
+}
+
+/// Whether the seed's cluster uses the feature that the defect is in. No other is worth a run.
+bool may_show(Defect defect, std::uint64_t seed) {
+  Rng rng(seed);
+  const ClusterPlan plan = draw_plan(rng);
+  switch (defect) {
+    case Defect::kSkipUndecidedMask:
+      return plan.partitioned();
+    case Defect::kReplyBeforeDecision:
+    case Defect::kInverseMissed:
+    case Defect::kInversesMisordered:
+      return speculates_writes(plan);
+    case Defect::kSpeculationCopied:
+      return speculates_writes(plan) && plan.checkpoints && !plan.divided();
+    case Defect::kGrowthNotCharged:
+      return plan.crowded && !plan.partitioned() && !plan.divided();
+    case Defect::kLocalLimitUsed:
+      return plan.limits_differ;
+    case Defect::kTrailingOutrun:
+      return !plan.durable;
+    case Defect::kLogChecksumIgnored:
+    case Defect::kLogCutAtDamage:
+    case Defect::kDamageDenied:
+      return plan.durable;
     case Defect::kGraphEdgeForgotten:
       return schedules_by(plan, "graph");
     case Defect::kRendezvousNotAwaited:
@@ -250,7 +258,7 @@ bool may_show(Defect defect, std::uint64_t seed) {
     case Defect::kCorruptReplicaAnswers:
       return incident_of(seed) == Incident::kDivergence;
     default:
-      return true;
+      return may_show_in_recovery(defect, plan);
   }
 }
 
