@@ -72,7 +72,7 @@ constexpr Found kRecorded[] = {
     {Defect::kSessionsNotCopied, 3},
     {Defect::kImageTorn, 3},
     {Defect::kImageOffByOne, 6},
-    {Defect::kHalfImageInstalled, 6},
+    {Defect::kHalfImageInstalled, 42},
     {Defect::kWireVersionIgnored, 3},
     {Defect::kRemovedVotes, 5},
     {Defect::kHalfEnough, 5},
@@ -115,6 +115,10 @@ constexpr Found kRecorded[] = {
     {Defect::kRefusedWriteReplayed, 3},
     {Defect::kDependencyIgnored, 8},
     {Defect::kDroppedClassStaysStored, 105},
+    {Defect::kAnswerNotInTail, 10},
+    {Defect::kWaitingCommandOvertaken, 58},
+    {Defect::kHeadBeforeData, 14},
+    {Defect::kSpaceReusedEarly, 104},
 };
 
 void print(Defect defect, std::uint64_t seed, const std::string& how) {
