@@ -134,6 +134,10 @@ Source* Recoverer::find_root(Instance least, Nanos now) {
 }
 
 void Recoverer::choose(Source& origin) {
+  if (stage_ == Stage::kWhole) {
+    reached_ = buffer_.is_bypassed() ? setting_.learner.delivered_below()
+                                     : std::max(reached_, target_ + 1);
+  }
   loader_.stop();
   origin_ = &origin;
   target_ = origin.catalog->through;
@@ -201,7 +205,9 @@ void Recoverer::load(Nanos now) {
   failure_ = loader_.failure();
   loader_.counters()[LoaderCounter::kClassesMissing].set(std::max(loader_.units_left(), 1U));
   if (loader_.must_begin_again()) {
-    return origin_->catalog != nullptr ? choose(*origin_) : begin_asking(now);
+    // A peer that has restarted may offer an older root than before.
+    const Catalog* const root = origin_->catalog;
+    return root != nullptr && root->through + 1 >= reached_ ? choose(*origin_) : begin_asking(now);
   }
   if (!loader_.stuck_units().empty()) return find_stuck_units(now);
   if (!loader_.is_complete() || link_.phase.load(std::memory_order_relaxed) == Phase::kLoading)
