@@ -38,7 +38,7 @@ std::size_t ImageCopy::keep(SegmentId id) {
 void ImageCopy::copy_now(SegmentId id) {
   const std::scoped_lock lock(mutex_);
   if (!store_->is_protected(id)) return;
-  if (DEFECT(kImageTorn) && store_->count() % 2 == 0) return;
+  if (DEFECT(kImageTorn)) return;
   keep(id);
   forced_copies_.fetch_add(1, std::memory_order_relaxed);
 }
