@@ -29,8 +29,8 @@
 // read_index.h. Or they may be stale (StaleRead): then it executes them as soon as it has executed
 // what their client has seen, and says as of which instance (StaleReply).
 //
-// Behind the log. A replica whose next value the acceptors have given up (Trimmed) takes over the
-// state of others, in pieces that it asks for by number (StateAsk to StateChunk).
+// Behind the log. A replica whose next value the acceptors have trimmed (Trimmed) loads its state
+// from the stores of other replicas, which it reads by byte range (StateAsk to StateChunk).
 #pragma once
 
 #include <array>

@@ -18,7 +18,7 @@ struct StorageCheckOptions {
   std::uint64_t seed = 1;
   /// How often all classes are loaded into a new service. The last time is after the last command.
   std::uint32_t loads = 4;
-  /// If set, every service is told to hold() only these classes.
+  /// If this is set, the check passes these classes to OwnedService::hold() of each service.
   std::optional<KeyClasses> held = std::nullopt;
 };
 

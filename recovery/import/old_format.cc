@@ -56,8 +56,8 @@ bool read_list(Disk& disk, const CheckpointHead& head, std::vector<CheckpointSeg
   return true;
 }
 
-/// On disk a segment bears its hash, in a word of its header that is otherwise zero. By that, one
-/// that has rotted is told from a slot that was never given it.
+/// A stored segment has its own hash in a header word that is otherwise zero. That word shows
+/// whether bits of the segment have flipped, or whether the disk has lost the write.
 static Status unseal(const CheckpointSegment& segment, std::span<std::byte> content) {
   constexpr const char* kWithoutSeal = "it does not match its checksum";
   if (has_header(content) && seal_of(content) == segment.hash) {

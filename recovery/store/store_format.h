@@ -93,7 +93,7 @@ struct HeadPrefix {
   u64le cluster;
   u32le node;
   u32le old_segments;
-  u64le revision;  // Of two heads the higher one counts.
+  u64le revision;  // The head with the higher revision is the newer one.
   u64le instance;
 };
 

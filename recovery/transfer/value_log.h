@@ -1,8 +1,6 @@
-// Decided values that wait for the state they follow. A replica that fetches a copy of another
-// one's state learns meanwhile, and keeps here what it may not execute yet; once the copy is
-// installed it executes from here, in order. Bounded; takes memory only while it holds something,
-// and a grain more at most than has waited at one time: the memory consists of grains, and one
-// that has been executed is the next to be filled. OrderBuffer uses it.
+// A bounded queue of decided values, which OrderBuffer fills while the replica has no root to
+// execute them on. Its memory consists of grains, and a grain that has been emptied is the next one
+// to be filled. So it takes at most one grain more than the values that have waited at one time.
 #pragma once
 
 #include <cstdint>

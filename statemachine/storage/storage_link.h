@@ -47,7 +47,8 @@ struct LoadStep {
   std::uint32_t unit = 0;
   /// They stay valid until the step's result is back. Records may span steps.
   std::span<const std::byte> bytes = {};
-  // Of a tail: the cut before the piece, and the instances whose records are wanted.
+  // Only kTail uses these. Its records count their instances from `piece_after`, and those in the
+  // range (after, through] are replayed.
   consensus::Instance piece_after{};
   consensus::Instance after{};
   consensus::Instance through{};

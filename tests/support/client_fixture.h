@@ -33,7 +33,8 @@ inline constexpr Nanos kTurn = 10 * kMicrosecond;
 
 inline Endpoint endpoint_of(std::uint32_t i) { return {0x0a000001 + i, 4000}; }
 
-/// Of each replica, so that clients get one reply stream for a batch, and several.
+/// The number of workers of each replica. They differ so that clients are tested both with one
+/// reply stream for a batch and with several.
 inline constexpr std::array<std::uint32_t, 2> kWorkers{1, 3};
 
 class PolledReplica {

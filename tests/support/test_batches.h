@@ -58,7 +58,7 @@ inline std::vector<std::unique_ptr<Service>> make_test_services(std::uint64_t kv
   return services;
 }
 
-/// The same for all tests, since they are only asked for routes.
+/// All tests share these services, because clients only ask them for routes.
 inline const std::shared_ptr<const RoutingServices>& test_routing() {
   static const auto routing =
       std::make_shared<const RoutingServices>(RoutingServices{make_test_services(1U << 20U)});
