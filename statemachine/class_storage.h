@@ -34,7 +34,8 @@ struct ClassSummary {
 class EffectSink {
  public:
   /// Returns `bytes` of memory to describe one change of the class in. It is valid until the next
-  /// call.
+  /// call. The result is empty if the change need not be described, because the class is going to
+  /// be copied instead. The command's further changes of that class may then be left out, too.
   virtual std::span<std::byte> add(std::uint32_t key_class, std::uint32_t bytes) = 0;
 
  protected:

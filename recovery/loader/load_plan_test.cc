@@ -71,8 +71,6 @@ TEST_F(LoadPlanTest, ImageThatIsDamagedOrTooNewIsNotUsed) {
   own_.damaged = {10};
   EXPECT_EQ(plan(20), "peer15 peer25:16-20");
   EXPECT_EQ(plan(12), "none");
-  peer_catalog_.units[0].record.answers_from = 21;
-  EXPECT_EQ(plan(20), "none");
 }
 
 TEST_F(LoadPlanTest, SourceThatIsGoneOrHasFailedIsNotUsed) {

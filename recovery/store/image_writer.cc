@@ -36,11 +36,36 @@ void ImageWriter::mark_gap(std::uint32_t unit, std::uint64_t cut) {
   schedule_at_ = 0;
 }
 
+void ImageWriter::mark_incomplete(std::uint32_t unit, std::uint64_t cut) {
+  if (closing_cut_ == 0) return mark_gap(unit, cut);
+  units_[unit].later_gap_at = cut;
+}
+
+void ImageWriter::end_closing() {
+  if (std::exchange(closing_cut_, 0) == 0) return;
+  for (std::uint32_t number = 0; number < units_.size(); ++number) {
+    const std::uint64_t cut = std::exchange(units_[number].later_gap_at, 0);
+    if (cut > units_[number].gap_at) mark_gap(number, cut);
+  }
+  schedule_at_ = 0;
+}
+
 void ImageWriter::on_cut(const statemachine::Cut& cut, std::uint64_t number,
                          std::uint64_t tail_bytes) {
+  if (cut.closes_gaps) {
+    end_closing();
+    awaits_closing_cut_ = false;
+    closing_cut_ = number;
+  }
   for (const std::uint32_t unit : cut.images) {
+    // The engine begins an owed image even if the unit's last one is not in a root yet.
+    const auto last = std::ranges::find(copied_, unit, &Image::unit);
+    if (last != copied_.end()) {
+      drop(*last);
+      copied_.erase(last);
+    }
     units_[unit].state = State::kBegun;
-    copying_.push_back({unit, number, cut.through, cut.answers_from});
+    copying_.push_back({unit, number, cut.through});
   }
   const auto earned = static_cast<std::int64_t>(tail_bytes);
   credit_ = std::min(credit_, static_cast<std::int64_t>(options_.cut_bytes_most)) + earned;
@@ -48,6 +73,8 @@ void ImageWriter::on_cut(const statemachine::Cut& cut, std::uint64_t number,
 }
 
 void ImageWriter::discard(const statemachine::Cut& cut) {
+  if (cut.closes_gaps) awaits_closing_cut_ = false;
+  schedule_at_ = 0;
   for (const std::uint32_t unit : cut.images) {
     end_copy(unit);
     units_[unit].state = State::kIdle;
@@ -63,33 +90,56 @@ void ImageWriter::want(std::uint32_t number) {
   link_.images[number].want();
 }
 
-void ImageWriter::schedule(Nanos now) {
+/// A closing cut is given up if a unit with a gap is left without an image.
+void ImageWriter::drop_obsolete() {
   std::erase_if(copied_, [this](const Image& image) {
     const bool is_obsolete = image.cut < units_[image.unit].gap_at;
     if (is_obsolete) drop(image);
     return is_obsolete;
   });
+  const auto closes_gap = [this](const Image& image) {
+    return units_[image.unit].gap_at != 0 && image.cut <= closing_cut_;
+  };
+  if (closing_cut_ == 0 || !copying_.empty() || std::ranges::count_if(copied_, closes_gap) == gaps_)
+    return;
+  end_closing();
+  drop_obsolete();
+}
+
+void ImageWriter::schedule(Nanos now) {
+  drop_obsolete();
   schedule_at_ = kNever;
+  if (awaits_closing_cut_ || closing_cut_ != 0) return;
+  bool is_any_owed = false;
   std::vector<std::pair<std::uint64_t, std::uint32_t>> candidates;  // by their oldest piece
   for (std::uint32_t number = 0; number < units_.size(); ++number) {
     const Unit& unit = units_[number];
     const std::vector<Extent>& pieces = catalog_.units[number].pieces;
     if (unit.state != State::kIdle || (unit.gap_at == 0 && pieces.empty())) continue;
-    if (now < unit.retry_at) {
+    if (unit.gap_at != 0 && link_.images[number].is_owed()) {
+      is_any_owed = true;
+    } else if (now < unit.retry_at) {
       schedule_at_ = std::min(schedule_at_, unit.retry_at);
     } else {
       candidates.emplace_back(unit.gap_at != 0 ? 0 : pieces.front().cut.get(), number);
     }
   }
+  // A unit that is still being copied could not get another image at the closing cut.
+  if (is_any_owed && !copying_.empty()) return;
   std::ranges::sort(candidates);
   const bool are_tails_long =
       catalog_.piece_bytes > catalog_.image_bytes / 2 + options_.cut_bytes_least;
   for (const auto& [oldest, number] : candidates) {
     const bool is_due =
         oldest == 0 || (are_tails_long && credit_ > 0) || catalog_.extents > kExtentsMax;
-    if (!is_due || bytes_under_way_ >= options_.image_bytes_under_way) break;
+    const bool has_room = bytes_under_way_ < options_.image_bytes_under_way;
+    // Gaps that do not recur are closed first, a few at a time.
+    if (oldest == 0 && !has_room) return;
+    if (!is_due || !has_room) break;
     want(number);
   }
+  awaits_closing_cut_ = is_any_owed;
+  if (is_any_owed) link_.closes_gaps.store(true, std::memory_order_relaxed);
 }
 
 void ImageWriter::poll(Nanos now, bool may_write) {
@@ -153,34 +203,30 @@ void ImageWriter::drop(const Image& image) {
   schedule_at_ = 0;
 }
 
-bool ImageWriter::awaits_cut(consensus::Instance through) const {
+bool ImageWriter::awaits_cut() const {
   if (gaps_ == 0) return false;
-  return std::ranges::any_of(
-             units_,
-             [](const Unit& unit) { return unit.gap_at != 0 && unit.state == State::kWanted; }) ||
-         std::ranges::any_of(copied_, [&](const Image& image) {
-           return units_[image.unit].gap_at != 0 && image.answers_from > through;
+  return awaits_closing_cut_ || std::ranges::any_of(units_, [](const Unit& unit) {
+           return unit.gap_at != 0 && unit.state == State::kWanted;
          });
 }
 
-bool ImageWriter::is_usable(const Image& image, std::uint64_t cut,
-                            consensus::Instance through) const {
+bool ImageWriter::is_usable(const Image& image, std::uint64_t cut) const {
   return writer_.has_written(image.writes_awaited) && image.cut <= cut &&
-         image.answers_from <= through && image.cut >= units_[image.unit].gap_at;
+         image.cut >= units_[image.unit].gap_at;
 }
 
-bool ImageWriter::completes(std::uint64_t cut, consensus::Instance through) const {
+bool ImageWriter::completes(std::uint64_t cut) const {
   return gaps_ == 0 || (gaps_ <= copied_.size() &&
                         gaps_ == std::ranges::count_if(copied_, [&](const Image& image) {
-                          return units_[image.unit].gap_at != 0 && is_usable(image, cut, through);
+                          return units_[image.unit].gap_at != 0 && is_usable(image, cut);
                         }));
 }
 
-std::vector<ImageWriter::Image> ImageWriter::take(std::uint64_t cut, consensus::Instance through) {
+std::vector<ImageWriter::Image> ImageWriter::take(std::uint64_t cut) {
   std::vector<Image> taken;
   std::vector<Image> left;
   for (Image& image : copied_) {
-    (is_usable(image, cut, through) ? taken : left).push_back(std::move(image));
+    (is_usable(image, cut) ? taken : left).push_back(std::move(image));
   }
   copied_ = std::move(left);
   for (const Image& image : taken) {
@@ -188,6 +234,7 @@ std::vector<ImageWriter::Image> ImageWriter::take(std::uint64_t cut, consensus::
     units_[image.unit].state = State::kIdle;
   }
   counters_.file[StoreCounter::kImagesWritten].add(taken.size());
+  if (cut == closing_cut_) end_closing();
   return taken;
 }
 
@@ -198,6 +245,7 @@ void ImageWriter::reset() {
     drop(image);
   }
   for (const Image& image : std::exchange(copied_, {})) drop(image);
+  end_closing();
   for (Unit& unit : units_) unit.gap_at = 0;
   gaps_ = 0;
   credit_ = 0;

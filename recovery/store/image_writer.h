@@ -1,6 +1,8 @@
 // Decides which units get a new image, and writes those. A unit needs one if its tail has a gap.
 // Otherwise each byte of a tail earns a byte of images, which go to the units with the oldest
 // pieces. So a replica writes at most twice what it records, whatever the size of its state.
+// Under a load that leaves new gaps at every cut, images of different cuts never add up to a root.
+// So those that the engine owes all begin at one *closing cut*, and the next root is as of that.
 #pragma once
 
 #include <cstdint>
@@ -20,7 +22,6 @@ class ImageWriter {
     std::uint32_t unit = 0;
     std::uint64_t cut = 0;
     consensus::Instance instance{};
-    consensus::Instance answers_from{};
     std::vector<Extent> extents = {};
     std::uint64_t writes_awaited = 0;
   };
@@ -31,6 +32,8 @@ class ImageWriter {
 
   /// The unit cannot be rebuilt from what was stored before this cut.
   void mark_gap(std::uint32_t unit, std::uint64_t cut);
+  /// The unit's piece of this cut lacks records.
+  void mark_incomplete(std::uint32_t unit, std::uint64_t cut);
   bool has_gaps() const { return gaps_ != 0; }
   /// Whether an image that is still to begin will replace the unit's piece of the next cut.
   bool needs_no_piece(std::uint32_t unit) const {
@@ -45,13 +48,17 @@ class ImageWriter {
   /// Asks for images, and writes at most one pack.
   void poll(Nanos now, bool may_write);
   bool is_writing() const { return !copying_.empty(); }
-  /// Whether closing the gaps has to wait for another cut than the one at `through`.
-  bool awaits_cut(consensus::Instance through) const;
+  /// Whether closing the gaps has to wait for another cut.
+  bool awaits_cut() const;
+  /// Whether the cut follows a closing cut whose root has not been begun.
+  bool postpones(std::uint64_t cut) const { return closing_cut_ != 0 && cut > closing_cut_; }
+  /// No root will be as of the closing cut any more.
+  void end_closing();
 
   /// Whether take() would close all gaps of a root at this cut.
-  bool completes(std::uint64_t cut, consensus::Instance through) const;
+  bool completes(std::uint64_t cut) const;
   /// Gives up the durable images that such a root can have.
-  std::vector<Image> take(std::uint64_t cut, consensus::Instance through);
+  std::vector<Image> take(std::uint64_t cut);
   /// Drops all images and gaps.
   void reset();
 
@@ -59,18 +66,20 @@ class ImageWriter {
   enum class State : std::uint8_t { kIdle, kWanted, kBegun };
   struct Unit {
     State state = State::kIdle;
-    std::uint64_t gap_at = 0;  // a cut; 0 if there is no gap
+    std::uint64_t gap_at = 0;        // a cut; 0 if there is no gap
+    std::uint64_t later_gap_at = 0;  // one that follows the closing cut
     std::uint64_t weight = 0;
     std::uint64_t expected_bytes = 0;  // of the image that is under way
     Nanos retry_at = 0;
   };
 
+  void drop_obsolete();
   void schedule(Nanos now);
   void want(std::uint32_t unit);
   void write_pack(Nanos now);
   void end_copy(std::uint32_t unit);
   void drop(const Image& image);
-  bool is_usable(const Image& image, std::uint64_t cut, consensus::Instance through) const;
+  bool is_usable(const Image& image, std::uint64_t cut) const;
 
   statemachine::StorageLink& link_;
   const Catalog& catalog_;
@@ -80,6 +89,8 @@ class ImageWriter {
   StoreCounters& counters_;
   std::vector<Unit> units_;
   std::uint32_t gaps_ = 0;
+  bool awaits_closing_cut_ = false;
+  std::uint64_t closing_cut_ = 0;  // 0 if there is none
   std::deque<Image> copying_;
   std::vector<Image> copied_;
   std::uint64_t bytes_under_way_ = 0;

@@ -68,8 +68,7 @@ bool Store::needs_cut(consensus::Instance position) const {
   if (retry_at_ != kNever || !cuts_.empty() || (written_.empty() && !demanded_)) return false;
   const consensus::Instance least = std::max(held(), demanded_.value_or(held()));
   if (position < least) return false;
-  return written_.empty() || written_.back().through < least ||
-         images_.awaits_cut(written_.back().through);
+  return written_.empty() || written_.back().through < least || images_.awaits_cut();
 }
 
 void Store::take(std::unique_ptr<Cut> cut, std::uint64_t order_bytes) {
@@ -90,7 +89,8 @@ void Store::take(std::unique_ptr<Cut> cut, std::uint64_t order_bytes) {
   std::uint64_t bytes = 0;
   for (std::uint32_t unit = 0; unit < cut->pieces.size(); ++unit) {
     const statemachine::TailPiece& piece = cut->pieces[unit];
-    if (piece.is_incomplete || !cut->is_recorded) images_.mark_gap(unit, last_cut_);
+    if (piece.is_incomplete) images_.mark_incomplete(unit, last_cut_);
+    if (!cut->is_recorded) images_.mark_gap(unit, last_cut_);
     if (piece.summary) {
       written.summaries.emplace_back(unit, *piece.summary);
       images_.set_weight(unit, piece.summary->weight);
@@ -167,12 +167,14 @@ bool Store::poll(Nanos now, const std::optional<consensus::OrderMark>& mark) {
 /// Begins a root at the newest durable cut, if every unit can be rebuilt as of that.
 void Store::commit(const consensus::OrderMark& mark, Nanos now) {
   const auto end = std::ranges::find_if(written_, [this](const WrittenCut& cut) {
-    return !writer_.has_written(cut.writes_awaited) && !DEFECT(kHeadBeforeData);
+    return (!writer_.has_written(cut.writes_awaited) && !DEFECT(kHeadBeforeData)) ||
+           images_.postpones(cut.number);
   });
   if (end == written_.begin()) return;
   WrittenCut& last = *std::prev(end);
   // Acceptors may have trimmed their logs up to the last root, so no earlier state may replace it.
-  if (last.through < held() || !images_.completes(last.number, last.through)) return;
+  if (last.through < held()) return images_.end_closing();
+  if (!images_.completes(last.number)) return;
   std::vector<Extent> added;
   std::vector<Extent> removed;
   for (const auto& [unit, summary] : std::exchange(loaded_summaries_, {})) {
@@ -185,12 +187,11 @@ void Store::commit(const consensus::OrderMark& mark, Nanos now) {
     added.insert(added.end(), cut->pieces.begin(), cut->pieces.end());
     for (const auto& [unit, summary] : cut->summaries) catalog_.units[unit].set_summary(summary);
   }
-  for (const ImageWriter::Image& image : images_.take(last.number, last.through)) {
+  for (const ImageWriter::Image& image : images_.take(last.number)) {
     catalog_.remove_through(image.unit, image.cut, removed);
     StoredUnit& unit = catalog_.units[image.unit];
     unit.record.image_cut = image.cut;
     unit.record.image_instance = raw(image.instance);
-    unit.record.answers_from = raw(image.answers_from);
     // An empty unit keeps its record if it has had one: its old pieces are in the manifests.
     unit.is_stored |= link_.units.is_whole_service(image.unit);
     for (const Extent& extent : image.extents) catalog_.add(image.unit, extent);

@@ -69,7 +69,7 @@ struct UnitRecord {
   /// The unit consists of the image extents of this cut, and the pieces of later cuts.
   u64le image_cut;
   u64le image_instance;
-  u64le answers_from;  // The image is of no use for a state before this instance.
+  u64le reserved;
   u64le weight;
   u64le hash_low;
   u64le hash_high;

@@ -152,5 +152,102 @@ TEST_P(StoreTest, ScrubberRewritesADamagedClassFromMemory) {
   expect_same_state_after_restart();
 }
 
+class CutAllowanceTest : public StoreFixture {
+ public:
+  static constexpr std::uint64_t kAllowanceBytes = 128U << 10U;
+
+ protected:
+  CutAllowanceTest() { decide({put("long", std::string(40'000, 'v'))}); }
+
+  TestCommand copy_to(const std::string& key) {
+    return write(statemachine::kv_items(statemachine::kv::KvOp::kCopy, {"long", key}));
+  }
+  /// Gives the batch to the replica without letting it run, and notes the state that it leads to.
+  void deliver(const std::vector<TestCommand>& commands) {
+    ++instance_;
+    const statemachine::Bytes batch = statemachine::plain_batch(commands, instance_);
+    replica_->push(batch, statemachine::value_id(instance_), instance_);
+    reference_.push(batch, statemachine::value_id(instance_), instance_);
+    reference_.poll();
+    hashes_[instance_] = reference_.hashes().recomputed;
+  }
+  /// The classes that exceed the allowance differ from batch to batch.
+  void deliver_copies_and_puts() {
+    std::vector<TestCommand> commands;
+    for (std::uint64_t i = 0; i < 30; ++i) {
+      commands.push_back(copy_to("copy" + std::to_string((instance_ + i % 3) % 11)));
+      commands.push_back(put("key" + std::to_string(i % 5), std::string(500, 'v')));
+      commands.push_back(put("copy" + std::to_string(i % 11), "short"));
+    }
+    deliver(commands);
+  }
+
+  std::map<std::uint64_t, std::uint64_t> hashes_;  // by instance
+};
+INSTANTIATE_TEST_SUITE_P(
+    All, CutAllowanceTest,
+    testing::Values(StoreSetup{1, "ranges", kRecoveryModes[0], CutAllowanceTest::kAllowanceBytes},
+                    StoreSetup{3, "ranges", kRecoveryModes[0], CutAllowanceTest::kAllowanceBytes},
+                    StoreSetup{3, "graph", kRecoveryModes[0], CutAllowanceTest::kAllowanceBytes},
+                    StoreSetup{3, "bitmap", kRecoveryModes[0], CutAllowanceTest::kAllowanceBytes}),
+    testing::PrintToStringParamName());
+
+TEST_P(CutAllowanceTest, CopiesBeyondTheAllowanceGiveAnImageInsteadOfATail) {
+  std::vector<TestCommand> commands;
+  while (commands.size() < 80) commands.push_back(copy_to("copy"));
+  commands.push_back(put("short", "value"));
+  commands.push_back(write(statemachine::kv_items(statemachine::kv::KvOp::kMove, {"short", "b"})));
+  ASSERT_EQ(replica_->answer(decide(commands), 79).status, statemachine::CommandStatus::kOk);
+  EXPECT_LT(replica_->storage().recorded_bytes, 2 * kAllowanceBytes);
+  ASSERT_TRUE(replica_->write_root(instance_));
+  const Catalog& catalog = replica_->store->catalog();
+  EXPECT_TRUE(catalog.units[unit_of_key("copy")].pieces.empty());
+  EXPECT_FALSE(catalog.units[unit_of_key("copy")].image.empty());
+  EXPECT_TRUE(catalog.units[unit_of_key("b")].image.empty())
+      << "A short effect is always recorded.";
+  expect_same_state_after_restart();
+}
+
+TEST_P(CutAllowanceTest, AnswersBeyondTheAllowanceAreKeptInAnImage) {
+  const statemachine::Bytes group = statemachine::atomic_body(
+      {{statemachine::kKv, statemachine::kv_body(statemachine::kv::KvOp::kRead, "long")},
+       {statemachine::kKv, statemachine::kv_body(statemachine::kv::KvOp::kIncrement, "n", "", 1)}});
+  std::vector<TestCommand> commands;
+  while (commands.size() < 20) commands.push_back(write(group, statemachine::kSystemService));
+  const statemachine::Answer last = replica_->answer(decide(commands), 19);
+  ASSERT_GT(last.bytes.size(), 40'000u);
+  EXPECT_LT(replica_->storage().recorded_bytes, 2 * kAllowanceBytes);
+  ASSERT_TRUE(replica_->write_root(instance_));
+  expect_same_state_after_restart();
+  EXPECT_EQ(replica_->answer(decide({commands.back()})), last);
+}
+
+/// The sequencer is two batches beyond each cut before the workers reach it, so the sessions'
+/// floors have passed answers that the images need.
+TEST_P(CutAllowanceTest, RootsAreCommittedWhileEveryCutLeavesNewGaps) {
+  int roots = 0;
+  deliver_copies_and_puts();
+  for (int round = 0; round < 30; ++round) {
+    ASSERT_TRUE(
+        replica_->deliveries.push({consensus::DeliveryKind::kCut, consensus::Instance{instance_}}));
+    deliver_copies_and_puts();
+    deliver_copies_and_puts();
+    std::unique_ptr<statemachine::Cut> cut;
+    while (!replica_->storage().sealed_cuts.pop(cut)) replica_->turn();
+    replica_->store->take(std::move(cut), 0);
+    for (int turn = 0; turn < 12; ++turn) {
+      if (!replica_->store->poll(0, consensus::OrderMark{})) continue;
+      replica_->store->keep_from(std::nullopt, 0);
+      if (++roots % 3 != 0) continue;
+      const auto survivor = start_on(std::make_shared<support::Platter>(*platter_));
+      ASSERT_TRUE(survivor->load()) << store_messages();
+      ASSERT_EQ(survivor->hashes().recomputed, hashes_.at(raw(survivor->store->held())));
+    }
+  }
+  EXPECT_GE(roots, 6);
+  EXPECT_GT(raw(replica_->store->held()), instance_ - 16);
+  EXPECT_EQ(store_messages(), "");
+}
+
 }  // namespace
 }  // namespace annulus::recovery

@@ -24,14 +24,38 @@ void begin_class_image(ExecutionContext& context, std::uint32_t unit, TailPiece&
   const ClassId id = context.storage.units.name(unit);
   ImageCopy& image = context.storage.images[unit];
   std::vector<std::byte> records;
-  if (!DEFECT(kAnswersNotInImage)) append_answers(context.state.answers, id, records);
-  if (unit == kSystemUnit) return image.begin(std::move(records), nullptr, {});
-  std::vector<std::byte> extra;
-  piece.summary =
-      context.storage.units.storage(service_of(id))->summarize(key_class_of(id), &extra);
-  if (!extra.empty()) append_record(records, RecordKind::kExtra, id, extra);
-  SegmentStore& segments = context.services[service_of(id)]->segments();
-  image.begin(std::move(records), &segments, segments.segments_of(key_class_of(id)));
+  if (unit == kSystemUnit) {
+    image.begin({}, nullptr, {});
+  } else {
+    std::vector<std::byte> extra;
+    piece.summary =
+        context.storage.units.storage(service_of(id))->summarize(key_class_of(id), &extra);
+    if (!extra.empty()) append_record(records, RecordKind::kExtra, id, extra);
+    SegmentStore& segments = context.services[service_of(id)]->segments();
+    image.begin(std::move(records), &segments, segments.segments_of(key_class_of(id)));
+  }
+  if (!DEFECT(kAnswersNotInImage))
+    image.add_answers(id, context.state.answers.log_of(id).snapshot());
+}
+
+/// Begins an image that the store could not ask for, since it has not seen all gaps yet.
+bool accept_owed_image(StorageLink& link, std::uint32_t unit) {
+  ImageCopy& image = link.images[unit];
+  if (!image.is_owed()) return false;
+  image.want();
+  if (!image.accept()) return false;
+  link.images_begun.fetch_add(1, std::memory_order_relaxed);
+  return true;
+}
+
+/// Calls `visit` for the answers of each class that may get an image at the cut.
+void for_each_copied_log(ExecutionContext& context, const Cut& cut, void (AnswerLog::*visit)()) {
+  const UnitTable& units = context.storage.units;
+  const std::size_t count = cut.closes_gaps ? units.count() : cut.images.size();
+  for (std::uint32_t i = 0; i < count; ++i) {
+    const std::uint32_t unit = cut.closes_gaps ? i : cut.images[i];
+    if (!units.is_whole_service(unit)) (context.state.answers.log_of(units.name(unit)).*visit)();
+  }
 }
 
 }  // namespace
@@ -42,7 +66,8 @@ void seal_classes(ExecutionContext& context, Cut& cut, const ClassFilter& owned)
     const ClassId id = units.name(unit);
     if (units.is_whole_service(unit) || !owned.has(id)) continue;
     TailPiece& piece = cut.pieces[unit];
-    if (std::ranges::binary_search(cut.images, unit)) {
+    piece.has_owed_image = cut.closes_gaps && accept_owed_image(context.storage, unit);
+    if (piece.has_owed_image || std::ranges::binary_search(cut.images, unit)) {
       begin_class_image(context, unit, piece);
     } else if (unit != kSystemUnit && (!piece.bytes().empty() || !cut.is_recorded)) {
       piece.summary = units.storage(service_of(id))->summarize(key_class_of(id), nullptr);
@@ -74,33 +99,46 @@ void CutMaker::open(Instance after, bool is_recorded) {
   if (!link_.spare_cuts.pop(open_)) open_ = std::make_unique<Cut>(link_.units.count());
   open_->after = after;
   open_->is_recorded = is_recorded;
+  open_->charged_bytes.store(0, std::memory_order_relaxed);
   open_->images.clear();
   context_.open_cut = is_recorded ? open_.get() : nullptr;
 }
 
 bool CutMaker::cut_at(Instance instance) {
   if (open_ == nullptr) open(instance, false);
-  if (!std::exchange(is_ending_, true)) {
-    for (std::uint32_t unit = 0; unit < link_.units.count(); ++unit) {
-      if (!link_.images[unit].is_wanted() || !link_.images[unit].accept()) continue;
-      open_->images.push_back(unit);
-      if (link_.units.is_whole_service(unit)) to_copy_.push_back(unit);
-    }
-    link_.images_begun.fetch_add(static_cast<std::uint32_t>(open_->images.size()),
-                                 std::memory_order_relaxed);
-  }
+  if (!std::exchange(is_ending_, true)) choose_images();
   // The papers' schedulers order commands only by their conflicts, and a cut conflicts with all.
   if ((!has_owners_ || !to_copy_.empty()) && !sequencer_.drain()) return false;
   if (!copy_whole_services()) return false;
   is_ending_ = false;
   open_->through = instance;
   open_->loads = link_.loads_begun.load(std::memory_order_relaxed);
+  for_each_copied_log(context_, *open_, &AnswerLog::hold);
   open_->directory = context_.state.save();
   sealing_.push_back({std::move(open_), context_.ring.end()});
   context_.open_cut = nullptr;
   if (link_.records.load(std::memory_order_relaxed)) open(instance, true);
   sequencer_.publish_cut(*sealing_.back().cut);
   return true;
+}
+
+void CutMaker::choose_images() {
+  open_->closes_gaps = link_.closes_gaps.exchange(false, std::memory_order_relaxed);
+  for (std::uint32_t unit = 0; unit < link_.units.count(); ++unit) {
+    if (!link_.images[unit].is_wanted() || !link_.images[unit].accept()) continue;
+    open_->images.push_back(unit);
+    if (link_.units.is_whole_service(unit)) to_copy_.push_back(unit);
+  }
+  link_.images_begun.fetch_add(static_cast<std::uint32_t>(open_->images.size()),
+                               std::memory_order_relaxed);
+}
+
+void CutMaker::hand_over(std::unique_ptr<Cut> cut) {
+  for_each_copied_log(context_, *cut, &AnswerLog::release);
+  for (std::uint32_t unit = 0; cut->closes_gaps && unit < cut->pieces.size(); ++unit) {
+    if (cut->pieces[unit].has_owed_image) cut->images.push_back(unit);
+  }
+  CHECK(link_.sealed_cuts.push(std::move(cut)));
 }
 
 bool CutMaker::copy_whole_services() {
@@ -151,8 +189,7 @@ bool CutMaker::poll() {
   bool has_worked = false;
   while (!sealing_.empty() &&
          (context_.ring.retired() > sealing_.front().position || DEFECT(kCutBeforeAllSealed))) {
-    sealing_.front().cut->answers_from = sequencer_.sequenced();
-    CHECK(link_.sealed_cuts.push(std::move(sealing_.front().cut)));
+    hand_over(std::move(sealing_.front().cut));
     sealing_.pop_front();
     has_worked = true;
   }

@@ -36,6 +36,8 @@ class CutMaker {
   };
 
   void open(consensus::Instance after, bool is_recorded);
+  void choose_images();
+  void hand_over(std::unique_ptr<Cut> cut);
   bool copy_whole_services();
   bool copy_whole_service(std::uint32_t unit);
 

@@ -48,6 +48,9 @@ struct EngineOptions {
   /// After so many batches the sequencer checks whether key classes should change owners.
   std::uint32_t batches_per_balance = 2'048;
 
+  /// How much a cut may record beyond the size of its commands, such as the values that they copy
+  /// between key classes. A class whose records do not fit gets a new image instead.
+  std::uint64_t cut_allowance_bytes = 32U << 20U;
   /// How much of a service that is stored as a whole is copied in one turn: under half a
   /// millisecond's work.
   std::uint64_t state_bytes_per_turn = 2U << 20U;

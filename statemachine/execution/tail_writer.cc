@@ -10,8 +10,18 @@ namespace {
 
 /// All workers add to one counter, so each does that only after so many bytes.
 constexpr std::size_t kBytesPerReport = 64U << 10U;
+/// A record may exceed its command by this share of the allowance for free, which is 1 KiB by
+/// default. So a class does not need an image for a tick of its clock or for a short answer.
+constexpr std::uint64_t kFreeShareOfAllowance = 32'768;
 
 }  // namespace
+
+TailWriter::TailWriter(ExecutionContext& context, std::uint32_t worker)
+    : link_(context.storage),
+      router_(context.make_router()),
+      allowance_bytes_(context.options.cut_allowance_bytes),
+      free_bytes_(allowance_bytes_ / kFreeShareOfAllowance),
+      worker_(worker) {}
 
 inline std::byte* TailWriter::reserve(TailPiece& piece, RecordKind kind, ClassId id,
                                       std::size_t bytes) {
@@ -43,6 +53,21 @@ inline void TailWriter::append(RecordKind kind, ClassId id, std::span<const std:
   if (is_shared) piece.lock.store(false, std::memory_order_release);
 }
 
+/// Returns false if the record is to be left out. Once a class owes an image, its records are of no
+/// use. A whole service keeps all of them, since its image would cost a pause.
+bool TailWriter::charge(ClassId id, std::uint64_t bytes) {
+  const std::uint32_t unit = link_.units.unit_of(id);
+  if (link_.units.is_whole_service(unit)) return true;
+  ImageCopy& image = link_.images[unit];
+  if (!image.is_owed() &&
+      cut_->charged_bytes.fetch_add(bytes, std::memory_order_relaxed) + bytes <= allowance_bytes_) {
+    return true;
+  }
+  cut_->pieces[unit].is_incomplete = true;
+  image.owe();
+  return false;
+}
+
 /// A whole service is replayed with its own checks of its limit, so it refuses the same writes.
 inline bool TailWriter::is_refused(std::uint8_t service, CommandStatus status) const {
   return status == CommandStatus::kOtherPartition ||
@@ -60,7 +85,8 @@ bool TailWriter::add_command(ClassId home, const Command& command, CommandStatus
 }
 
 void TailWriter::add_answer(ClassId home, const CachedAnswer& answer, const std::byte* reply) {
-  if (DEFECT(kAnswerNotInTail)) return;
+  if (DEFECT(kAnswerNotInTail) || (answer.bytes > free_bytes_ && !charge(home, answer.bytes)))
+    return;
   append(RecordKind::kAnswer, home, std::as_bytes(std::span{&answer, 1}), {reply, answer.bytes});
 }
 
@@ -70,15 +96,11 @@ void TailWriter::add_changes(std::uint8_t service, const Command& command, Comma
   const Route route = storage == nullptr ? Route{} : router_.route({service, command.body});
   const bool spans_classes = route.first_class != route.last_class;
   if (spans_classes && !(DEFECT(kCrossClassCommandInTail) && part == nullptr)) {
-    effects_of_ = service;
-    return storage->record_effects(worker_, command, status, part != nullptr ? *part : KeyClasses{},
-                                   *this);
+    return add_effects(service, command, status, part != nullptr ? *part : KeyClasses{});
   }
   if (is_refused(service, status)) {
     if (status != CommandStatus::kNoSpace) return;
-    effects_of_ = service;
-    return storage->record_effects(worker_, command, status, {route.first_class, route.last_class},
-                                   *this);
+    return add_effects(service, command, status, {route.first_class, route.last_class});
   }
   const WriteHead head{.header = command.header != nullptr ? *command.header : CommandHeader{},
                        .first_class = part != nullptr ? part->first : 0,
@@ -89,8 +111,17 @@ void TailWriter::add_changes(std::uint8_t service, const Command& command, Comma
          std::as_bytes(std::span{&head, 1}), command.body);
 }
 
+void TailWriter::add_effects(std::uint8_t service, const Command& command, CommandStatus status,
+                             const KeyClasses& classes) {
+  effects_ = {.service = service, .command_bytes = command.body.size()};
+  link_.units.storage(service)->record_effects(worker_, command, status, classes, *this);
+}
+
 std::span<std::byte> TailWriter::add(std::uint32_t key_class, std::uint32_t bytes) {
-  const ClassId id = class_id(effects_of_, key_class);
+  const ClassId id = class_id(effects_.service, key_class);
+  if (std::exchange(effects_.key_class, key_class) != key_class) effects_.bytes = 0;
+  effects_.bytes += bytes;
+  if (effects_.bytes > free_bytes_ + effects_.command_bytes && !charge(id, bytes)) return {};
   return {reserve(cut_->pieces[link_.units.unit_of(id)], RecordKind::kEffect, id, bytes), bytes};
 }
 

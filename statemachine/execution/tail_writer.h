@@ -1,6 +1,7 @@
 // Appends what one worker has executed to the tails of the units that it changed. A tail must be
 // enough to rebuild its unit alone, so a write that spans key classes is recorded as its effects.
-// The caller must be the one that may touch those classes. The worker's core owns it.
+// Those can be far larger than the write, so beyond the cut's allowance the class gets a new image
+// instead. The caller must be the one that may touch those classes. The worker's core owns it.
 #pragma once
 
 #include <cstdint>
@@ -13,8 +14,7 @@ namespace annulus::statemachine {
 
 class TailWriter final : private EffectSink {
  public:
-  TailWriter(ExecutionContext& context, std::uint32_t worker)
-      : link_(context.storage), router_(context.make_router()), worker_(worker) {}
+  TailWriter(ExecutionContext& context, std::uint32_t worker);
 
   /// The following records belong to this descriptor, which must be decided by then.
   void select(const Descriptor& descriptor) {
@@ -35,6 +35,9 @@ class TailWriter final : private EffectSink {
 
  private:
   std::span<std::byte> add(std::uint32_t key_class, std::uint32_t bytes) override;
+  void add_effects(std::uint8_t service, const Command& command, CommandStatus status,
+                   const KeyClasses& classes);
+  bool charge(ClassId id, std::uint64_t bytes);
   bool is_refused(std::uint8_t service, CommandStatus status) const;
   void append(RecordKind kind, ClassId id, std::span<const std::byte> head,
               std::span<const std::byte> body);
@@ -42,10 +45,18 @@ class TailWriter final : private EffectSink {
 
   StorageLink& link_;
   const Router router_;
+  const std::uint64_t allowance_bytes_;
+  const std::uint64_t free_bytes_;
   const std::uint32_t worker_;
   const Descriptor* descriptor_ = nullptr;
   Cut* cut_ = nullptr;
-  std::uint8_t effects_of_ = 0;  // a service
+  /// The command whose effects are being recorded.
+  struct Effects {
+    std::uint8_t service = 0;
+    std::uint64_t command_bytes = 0;
+    std::uint32_t key_class = 0;  // of the last effect
+    std::uint64_t bytes = 0;      // of the consecutive effects on that class
+  } effects_;
   std::size_t unreported_bytes_ = 0;
 };
 

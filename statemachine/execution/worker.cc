@@ -14,9 +14,6 @@ namespace {
 /// worker may share its core.
 constexpr std::uint32_t kTasksPerTurn = 256;
 
-/// A turn also ends after so many segments had to be copied for images before they changed.
-constexpr std::uint32_t kSegmentsPerTurn = 2;
-
 const ClassFilter kEveryClass = ClassFilter::everything();
 
 }  // namespace
@@ -35,7 +32,8 @@ dataplane::PollResult Worker::poll(Nanos now) {
   const std::uint64_t published = context_.ring.published();
   std::uint32_t steps = 0;
   Step last = Step::kProgress;
-  tasks_in_turn_ = segments_in_turn_ = 0;
+  tasks_in_turn_ = 0;
+  copies_before_turn_ = ImageCopy::forced_copies();
   while (tasks_in_turn_ < kTasksPerTurn && executor_.is_ready()) {
     last = step(published);
     if (last != Step::kProgress) break;
@@ -103,7 +101,8 @@ bool Worker::is_involved_in(const SharedCommand& command) const {
 /// An image must have the answers of all commands before its cut, also those that are still being
 /// collected.
 Worker::Step Worker::seal(Descriptor& descriptor) {
-  if (!descriptor.seals->images.empty() && !collector_.empty()) return Step::kWaiting;
+  const Cut& cut = *descriptor.seals;
+  if ((cut.closes_gaps || !cut.images.empty()) && !collector_.empty()) return Step::kWaiting;
   open(descriptor);
   seal_classes(context_, *descriptor.seals, *filter_);
   return close();
@@ -112,20 +111,19 @@ Worker::Step Worker::seal(Descriptor& descriptor) {
 void Worker::execute_beside_images(const Task& task) {
   const ImageCopy& image = context_.storage.images[context_.storage.units.unit_of(task.key_class)];
   executor_.add(task);
-  if (!image.is_protecting()) return;
-  const std::uint32_t before = image.forced_copies();
-  executor_.flush();
-  segments_in_turn_ += image.forced_copies() - before;
+  if (image.is_protecting()) executor_.flush();
 }
 
 Worker::Step Worker::execute(Descriptor& descriptor) {
   open(descriptor);
   const bool has_images = context_.storage.images_begun.load(std::memory_order_relaxed) != 0;
   for (; has_task(); ++tasks_in_turn_) {
+    holds_task_ =
+        has_images && ImageCopy::forced_copies() - copies_before_turn_ >= kForcedCopiesPerTurn;
+    if (holds_task_) break;
     if (task_.shared == nullptr) [[likely]] {
       // The answer that a duplicate asks for may be one that is still being collected.
-      holds_task_ = (task_.verdict == Verdict::kRepeat && collector_.expects(*task_.header)) ||
-                    segments_in_turn_ >= kSegmentsPerTurn;
+      holds_task_ = task_.verdict == Verdict::kRepeat && collector_.expects(*task_.header);
       if (holds_task_) break;
       if (has_images) [[unlikely]] {
         execute_beside_images(task_);

@@ -39,6 +39,8 @@ class AnswerCache {
     return log_of(id).find(session, sequence);
   }
 
+  AnswerLog& log_of(ClassId id) { return logs_[first_log_[service_of(id)] + key_class_of(id)]; }
+
   /// Any thread: the memory that the logs take.
   std::uint64_t bytes() const { return bytes_.load(std::memory_order_relaxed); }
   /// A log trims itself only when it is full, so classes that have gone quiet hold on to memory.
@@ -68,7 +70,6 @@ class AnswerCache {
   ContentHash hash() const;
 
  private:
-  AnswerLog& log_of(ClassId id) { return logs_[first_log_[service_of(id)] + key_class_of(id)]; }
   bool keep_in_full_log(AnswerLog& log, const CachedAnswer& answer, const std::byte* reply);
   void resize(AnswerLog& log, std::size_t capacity);
 

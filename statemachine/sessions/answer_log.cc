@@ -42,14 +42,21 @@ void AnswerLog::extend_index() {
   }
 }
 
+AnswerSnapshot AnswerLog::snapshot() {
+  is_shared_ = true;
+  return {memory_, {memory_.get(), used_}};
+}
+
 void AnswerLog::trim(const SessionFloors& floors) {
+  if (is_held()) return;
+  if (is_shared_) resize(capacity_);
   std::byte* const memory = memory_.get();
   const std::size_t end = used_;
   std::size_t kept = 0;
   for (std::size_t offset = 0; offset < end;) {
     const auto& answer = *reinterpret_cast<const CachedAnswer*>(memory + offset);
     const std::size_t size = answer.size();
-    if (floors.is_needed(answer.session, answer.sequence)) {
+    if (floors.is_needed(answer.session, answer.sequence) || is_held()) {
       if (kept != offset) std::memmove(memory + kept, memory + offset, size);
       kept += size;
     }
@@ -64,6 +71,7 @@ void AnswerLog::resize(std::size_t capacity) {
   if (memory != nullptr) std::copy_n(memory_.get(), used_, memory.get());
   memory_ = std::move(memory);
   capacity_ = capacity;
+  is_shared_ = false;
   index_ = std::vector<std::size_t>();
   indexed_bytes_ = indexed_answers_ = 0;
 }

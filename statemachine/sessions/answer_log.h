@@ -2,6 +2,7 @@
 // a command costs; the log is searched only for duplicates. Whoever may touch the class owns it.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <cstring>
 #include <memory>
@@ -30,6 +31,12 @@ struct CachedAnswer {
 };
 static_assert(sizeof(CachedAnswer) == 24);
 
+/// The answers that a log had at one moment. They stay as they are, and any thread may read them.
+struct AnswerSnapshot {
+  std::shared_ptr<const std::byte[]> memory;
+  std::span<const std::byte> answers;  // in `memory`
+};
+
 /// Neighbouring classes may have different owners, so each log has a cache line of its own.
 class alignas(64) AnswerLog {
  public:
@@ -49,6 +56,13 @@ class alignas(64) AnswerLog {
   /// Null if the log does not have it. The result is valid until the log changes.
   const CachedAnswer* find(std::uint64_t session, std::uint64_t sequence);
 
+  /// For the sequencer: nothing is trimmed until each hold is released. The floors may be ahead of
+  /// the log's owner, whose image of a cut needs all answers that the state had at that cut.
+  void hold() { holds_.fetch_add(1, std::memory_order_relaxed); }
+  void release() { holds_.fetch_sub(1, std::memory_order_relaxed); }
+  /// Copies nothing.
+  AnswerSnapshot snapshot();
+
   /// Removes the answers that no client can ask for.
   void trim(const SessionFloors& floors);
   /// `capacity` is at least used().
@@ -64,11 +78,14 @@ class alignas(64) AnswerLog {
   const CachedAnswer& at(std::size_t offset) const {
     return *reinterpret_cast<const CachedAnswer*>(memory_.get() + offset);
   }
+  bool is_held() const { return holds_.load(std::memory_order_relaxed) != 0; }
   void extend_index();
 
-  std::unique_ptr<std::byte[]> memory_;
+  std::shared_ptr<std::byte[]> memory_;
   std::size_t used_ = 0;
   std::size_t capacity_ = 0;
+  std::atomic<std::uint32_t> holds_{0};  // SessionFloors::is_needed() orders it
+  bool is_shared_ = false;               // A snapshot may refer to memory_.
   // A hash table of offsets plus one. It is built by the first search after a trim, so that a batch
   // of duplicates does not scan the log once for each of them.
   std::vector<std::size_t> index_;

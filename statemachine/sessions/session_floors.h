@@ -23,21 +23,22 @@ class SessionFloors {
   void open(std::uint64_t session, std::uint64_t floor, std::uint32_t reply_bytes) {
     std::atomic_ref(slot(session).reply_bytes).store(reply_bytes, std::memory_order_relaxed);
     raise(session, floor);
-    std::atomic_ref(slot(session).session).store(session, std::memory_order_relaxed);
+    std::atomic_ref(slot(session).session).store(session, std::memory_order_release);
   }
   void raise(std::uint64_t session, std::uint64_t floor) {
-    std::atomic_ref(slot(session).floor).store(floor, std::memory_order_relaxed);
+    std::atomic_ref(slot(session).floor).store(floor, std::memory_order_release);
   }
   void close(std::uint64_t session) {
-    std::atomic_ref(slot(session).session).store(0, std::memory_order_relaxed);
+    std::atomic_ref(slot(session).session).store(0, std::memory_order_release);
   }
 
-  /// Relaxed loads suffice. The descriptor of a command is published after its session was opened,
-  /// and whatever is read of a later session in the same slot concerns an answer that may go.
+  /// The descriptor of a command is published after its session was opened, and whatever is read of
+  /// a later session in the same slot concerns an answer that may go. The loads pair with the
+  /// stores above, so that whoever sees a change also sees an earlier AnswerLog::hold().
   bool is_needed(std::uint64_t session, std::uint64_t sequence) const {
     Slot& its = slot(session);
-    return sequence >= std::atomic_ref(its.floor).load(std::memory_order_relaxed) &&
-           std::atomic_ref(its.session).load(std::memory_order_relaxed) == session;
+    return sequence >= std::atomic_ref(its.floor).load(std::memory_order_acquire) &&
+           std::atomic_ref(its.session).load(std::memory_order_acquire) == session;
   }
   /// Answers of up to this length have memory reserved for them.
   std::uint32_t reply_bytes(std::uint64_t session) const {

@@ -38,13 +38,15 @@ class alignas(64) TailPiece {
       capacity_ = 0;
     }
     summary.reset();
-    is_incomplete = false;
+    is_incomplete = has_owed_image = false;
   }
 
   /// As of the cut. The owner of a key class sets it if the class has changed or is copied.
   std::optional<ClassSummary> summary;
   /// The unit has changed in a way that the records do not tell, so it needs a new image.
   bool is_incomplete = false;
+  /// The cut closes gaps, and the unit's owner has begun an image for that.
+  bool has_owed_image = false;
   std::atomic<bool> lock{false};
 
  private:
@@ -67,15 +69,18 @@ struct Cut {
 
   consensus::Instance after{};
   consensus::Instance through{};
-  /// Cached answers are trimmed by the sequencer's floors, which may be ahead of the workers. So an
-  /// image of this cut lacks answers that a state before this instance has.
-  consensus::Instance answers_from{};
   /// How many states the engine had loaded before. A cut of an earlier state is of no use.
   std::uint64_t loads = 0;
   bool is_recorded = false;  // Otherwise every piece is incomplete.
+  /// Every unit that owes an image (ImageCopy::owe()) gets it as of this cut.
+  bool closes_gaps = false;
+  /// What workers have charged to EngineOptions::cut_allowance_bytes. It publishes nothing.
+  std::atomic<std::uint64_t> charged_bytes{0};
   std::vector<TailPiece> pieces;
-  std::vector<std::uint32_t> images;  // the units whose images are as of this cut, ascending
-  std::vector<std::byte> directory;   // EngineState::save() as of `through`
+  /// The units whose images are as of this cut. They ascend, until the owed ones are appended for
+  /// the store.
+  std::vector<std::uint32_t> images;
+  std::vector<std::byte> directory;  // EngineState::save() as of `through`
 };
 
 }  // namespace annulus::statemachine

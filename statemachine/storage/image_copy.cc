@@ -9,17 +9,45 @@
 #include "statemachine/storage/records.h"
 
 namespace annulus::statemachine {
+namespace {
+
+/// Answers are turned into records in portions of about this size.
+constexpr std::size_t kAnswerBytesPerPortion = 32U << 10U;
+
+thread_local std::uint32_t forced_copies_of_thread = 0;
+
+}  // namespace
+
+std::uint32_t ImageCopy::forced_copies() { return forced_copies_of_thread; }
 
 void ImageCopy::begin(std::vector<std::byte> records, SegmentStore* store,
                       std::vector<SegmentId> segments) {
   const std::scoped_lock lock(mutex_);
   is_cancelled_ = false;
+  is_owed_.store(false, std::memory_order_relaxed);
   if (!records.empty()) copied_.push_back(std::move(records));
   store_ = store;
   protected_ = std::move(segments);
   std::ranges::sort(protected_, std::greater());
   for (const SegmentId id : protected_) store_->protect(id, *this);
   is_protecting_.store(!protected_.empty(), std::memory_order_relaxed);
+}
+
+void ImageCopy::add_answers(ClassId id, AnswerSnapshot answers) {
+  const std::scoped_lock lock(mutex_);
+  answered_in_ = id;
+  answers_ = std::move(answers);
+}
+
+void ImageCopy::keep_some_answers() {
+  std::vector<std::byte>& records = copied_.emplace_back();
+  std::span<const std::byte>& rest = answers_.answers;
+  while (!rest.empty() && records.size() < kAnswerBytesPerPortion) {
+    const auto& answer = *reinterpret_cast<const CachedAnswer*>(rest.data());
+    append_record(records, RecordKind::kAnswer, answered_in_,
+                  rest.first(sizeof answer + answer.bytes));
+    rest = rest.subspan(answer.size());
+  }
 }
 
 void ImageCopy::release(SegmentId id) {
@@ -40,7 +68,7 @@ void ImageCopy::copy_now(SegmentId id) {
   if (!store_->is_protected(id)) return;
   if (DEFECT(kImageTorn)) return;
   keep(id);
-  forced_copies_.fetch_add(1, std::memory_order_relaxed);
+  ++forced_copies_of_thread;
 }
 
 std::size_t ImageCopy::copy_ahead() {
@@ -50,6 +78,7 @@ std::size_t ImageCopy::copy_ahead() {
 
 std::size_t ImageCopy::read(std::span<std::byte> into, bool keep_whole) {
   const std::scoped_lock lock(mutex_);
+  if (copied_.empty() && !answers_.answers.empty()) keep_some_answers();
   if (copied_.empty()) {
     if (protected_.empty()) return 0;
     const SegmentId id = protected_.back();
@@ -79,13 +108,15 @@ std::size_t ImageCopy::read(std::span<std::byte> into, bool keep_whole) {
 ImageCopy::Progress ImageCopy::progress() {
   const std::scoped_lock lock(mutex_);
   if (is_cancelled_) return Progress::kCancelled;
-  return copied_.empty() && protected_.empty() ? Progress::kDone : Progress::kCopying;
+  const bool is_done = copied_.empty() && protected_.empty() && answers_.answers.empty();
+  return is_done ? Progress::kDone : Progress::kCopying;
 }
 
 void ImageCopy::cancel() {
   const std::scoped_lock lock(mutex_);
   while (!protected_.empty()) release(protected_.back());
   copied_.clear();
+  answers_ = {};
   read_of_first_ = 0;
   is_cancelled_ = true;
 }

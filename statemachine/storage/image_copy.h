@@ -11,9 +11,14 @@
 #include <span>
 #include <vector>
 
+#include "statemachine/batch/batch_index.h"
 #include "statemachine/segment.h"
+#include "statemachine/sessions/answer_log.h"
 
 namespace annulus::statemachine {
+
+/// A worker's turn ends after it has had to copy so many segments before it changed them.
+constexpr std::uint32_t kForcedCopiesPerTurn = 2;
 
 class ImageCopy final : public SegmentCopier {
  public:
@@ -36,11 +41,17 @@ class ImageCopy final : public SegmentCopier {
   std::size_t copy_ahead();
 
   // For whoever may touch the unit.
+  /// The unit's tail lacks a record. The debt lasts until the next begin(), and any thread may ask.
+  void owe() { is_owed_.store(true, std::memory_order_relaxed); }
+  bool is_owed() const { return is_owed_.load(std::memory_order_relaxed); }
   /// The image consists of `records` and of the segments as they are now.
   void begin(std::vector<std::byte> records, SegmentStore* store, std::vector<SegmentId> segments);
+  /// Adds the answers of a class to the image that was just begun.
+  void add_answers(ClassId id, AnswerSnapshot answers);
   bool is_protecting() const { return is_protecting_.load(std::memory_order_relaxed); }
-  /// How many segments were ever copied because they were about to change.
-  std::uint32_t forced_copies() const { return forced_copies_.load(std::memory_order_relaxed); }
+  /// How many segments of any image the calling thread has copied because it was about to change
+  /// them.
+  static std::uint32_t forced_copies();
   void copy_now(SegmentId id) override;
   void cancel() override;
 
@@ -52,16 +63,19 @@ class ImageCopy final : public SegmentCopier {
     return phase_.compare_exchange_strong(from, to, std::memory_order_relaxed);
   }
   std::size_t keep(SegmentId id);
+  void keep_some_answers();
   void release(SegmentId id);
 
   std::atomic<Phase> phase_{Phase::kIdle};
   std::atomic<bool> is_protecting_{false};
-  std::atomic<std::uint32_t> forced_copies_{0};
+  std::atomic<bool> is_owed_{false};
   std::mutex mutex_;
   SegmentStore* store_ = nullptr;
   std::vector<SegmentId> protected_;  // descending
   std::list<std::vector<std::byte>> copied_;
   std::size_t read_of_first_ = 0;  // bytes of copied_.front()
+  ClassId answered_in_{};
+  AnswerSnapshot answers_;  // that are not in copied_ yet
   bool is_cancelled_ = false;
 };
 

@@ -53,6 +53,13 @@ class EffectList final : public EffectSink {
   std::vector<std::pair<std::uint32_t, std::vector<std::byte>>> effects;
 };
 
+class UnwantedEffects final : public EffectSink {
+ public:
+  std::span<std::byte> add(std::uint32_t /*key_class*/, std::uint32_t /*bytes*/) override {
+    return {};
+  }
+};
+
 /// Makes one call of a service at a time, and returns its answer.
 class Caller {
  public:
@@ -199,6 +206,9 @@ class Recorder {
 
   Status record_effects(const Step& step, std::uint32_t owner, CommandStatus status,
                         const KeyClasses& classes) {
+    // The engine rarely declines an effect, so a service that overlooks it is to fail here instead.
+    UnwantedEffects unwanted;
+    service_.class_storage()->record_effects(owner, step.command, status, classes, unwanted);
     EffectList list;
     service_.class_storage()->record_effects(owner, step.command, status, classes, list);
     for (auto& [key_class, bytes] : list.effects) {

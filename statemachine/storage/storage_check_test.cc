@@ -116,7 +116,7 @@ class Jars final : public OwnedService, public ClassStorage {
                       EffectSink& effects) override {
     for (std::uint32_t c = flaw_ == Flaw::kMissingEffect ? kJars / 2 : 0; c < kJars; ++c) {
       if (classes.has(c) || flaw_ == Flaw::kEffectOutsidePart) {
-        effects.add(c, 1)[0] = std::byte{coins(c)};
+        std::ranges::fill(effects.add(c, 1), std::byte{coins(c)});
       }
     }
   }

@@ -99,6 +99,8 @@ class StorageLink {
   // Storing. No data is published through the atomics.
   /// Whether the cuts that begin from now on record writes.
   std::atomic<bool> records{false};
+  /// The store sets it, and the engine takes it for the next cut; see Cut::closes_gaps.
+  std::atomic<bool> closes_gaps{false};
   /// The bytes that workers have recorded so far, a little late.
   std::atomic<std::uint64_t> recorded_bytes{0};
   /// Nonzero while any image may protect segments.

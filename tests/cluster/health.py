@@ -129,12 +129,13 @@ def replay_fails_the_check(cluster):
                                  for key in range(first, first + 5_000)))
             for _ in range(5_000):
                 assert client.reply().startswith(b":")
-        # One check takes seconds, and the replay has to outlast it. Making a long value of zeros
-        # takes much time to replay, but too little of the log to cause a checkpoint.
+        # One check takes seconds, and the replay has to outlast it. A copy of a long value takes
+        # much time to replay, but too little of the log to cause a checkpoint.
+        assert client.call("SET", "long", b"v" * 500_000) == b"+OK\r\n"
         for _ in range(80):
-            client.send(b"SETRANGE long 499999 v\r\nDEL long\r\n" * 100)
+            client.send(b"COPY long copy REPLACE\r\n" * 100)
             for _ in range(100):
-                assert (client.reply(), client.reply()) == (b":500000\r\n", b":1\r\n")
+                assert client.reply() == b":1\r\n"
     cluster.becomes(0)
     logged = cluster.executed("replica2")
     cluster.kill("replica2")

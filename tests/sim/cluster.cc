@@ -283,6 +283,7 @@ statemachine::EngineOptions Cluster::engine_options(std::uint32_t learner,
   options.execution = engine.execution;
   options.speculate = engine.speculate;
   options.batches_in_flight = engine.batches_in_flight;
+  options.cut_allowance_bytes = engine.cut_allowance_bytes;
   options.install_bytes_per_turn = engine.install_bytes_per_turn;
   options.batches_per_balance = 8;
   options.audit_period = plan_.audit_period;

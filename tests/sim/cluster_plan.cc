@@ -114,6 +114,9 @@ void draw_recovery(Rng rng, ClusterPlan& plan) {
     engine.cut_bytes = pick(rng, {2U, 8U, 32U, 64U}) << 10U;
     engine.install_bytes_per_turn = pick(rng, {1U, 4'096U, 65'536U});
   }
+  for (EnginePlan& engine : plan.engines) {
+    if (rng.chance(250'000)) engine.cut_allowance_bytes = pick(rng, {0U, 256U});
+  }
 }
 
 /// One seed in three has disks.

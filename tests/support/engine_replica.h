@@ -32,6 +32,7 @@ struct ReplicaOptions {
   std::uint32_t session_segments = 256;  // of 256 KiB each
   std::uint32_t batches_in_flight = 256;
   std::uint32_t batches_per_balance = 2'048;
+  std::uint64_t cut_allowance_bytes = EngineOptions{}.cut_allowance_bytes;
 };
 
 inline std::vector<Service*> borrow_services(const std::vector<std::unique_ptr<Service>>& owned) {
@@ -77,6 +78,7 @@ class Replica {
     options.speculate = wanted.speculate;
     options.batches_in_flight = wanted.batches_in_flight;
     options.batches_per_balance = wanted.batches_per_balance;
+    options.cut_allowance_bytes = wanted.cut_allowance_bytes;
     options.partitions = wanted.partitions;
     options.starts.assign(services.size(), equal_partitions(kv::kKeyClasses, wanted.partitions));
     engine_ = std::make_unique<Engine>(options, borrow_services(services),

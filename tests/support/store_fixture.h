@@ -107,6 +107,7 @@ struct StoreSetup {
   std::uint32_t workers = 1;
   const char* execution = "ranges";
   RecoveryMode mode = kRecoveryModes[0];
+  std::uint64_t cut_allowance_bytes = statemachine::EngineOptions{}.cut_allowance_bytes;
 };
 inline void PrintTo(const StoreSetup& setup, std::ostream* out) {
   *out << setup.execution << "_" << setup.workers << "_" << setup.mode.name;
@@ -130,7 +131,9 @@ class StoreFixture : public testing::TestWithParam<StoreSetup> {
     const StoreSetup& setup = GetParam();
     return std::make_unique<StoredReplica>(
         std::move(platter),
-        statemachine::ReplicaOptions{.workers = setup.workers, .execution = setup.execution},
+        statemachine::ReplicaOptions{.workers = setup.workers,
+                                     .execution = setup.execution,
+                                     .cut_allowance_bytes = setup.cut_allowance_bytes},
         setup.mode);
   }
   void restart() {

@@ -37,7 +37,7 @@ void BtreeStorage::record_effects(std::uint32_t /*owner*/, const Command& comman
   if (static_cast<BtreeOp>(head.op) != BtreeOp::kClear) return;
   // Most of the classes are never used. Leaving those out spares each of them a tail.
   for (std::uint32_t c = classes.first; c <= std::min(classes.last, kKeyClasses - 1); ++c) {
-    if (tree_.key_class(c).emptied) effects.add(c, 1)[0] = kEmptyClassEffect;
+    if (tree_.key_class(c).emptied) std::ranges::fill(effects.add(c, 1), kEmptyClassEffect);
   }
 }
 

@@ -60,13 +60,14 @@ class EffectWriter {
   EffectSink& sink_;
 };
 
-/// Returns the `more_bytes` that follow the fields.
+/// Returns the `more_bytes` that follow the fields, or nothing if the effect is not wanted.
 std::span<std::byte> EffectWriter::add(std::uint32_t key_class, EffectKind kind,
                                        std::initializer_list<Bytes> fields,
                                        std::size_t more_bytes) {
   std::size_t bytes = 1 + more_bytes;
   for (const Bytes field : fields) bytes += field.size();
   const std::span<std::byte> room = sink_.add(key_class, static_cast<std::uint32_t>(bytes));
+  if (room.empty()) return {};
   room[0] = static_cast<std::byte>(kind);
   auto end = room.begin() + 1;
   for (const Bytes field : fields) end = std::copy(field.begin(), field.end(), end);
@@ -144,9 +145,10 @@ void EffectWriter::record_entry(Bytes key) {
   const u64le expiry = entry->expiry();
   const u16le key_bytes = static_cast<std::uint16_t>(key.size());
   const bool timed = entry->extended();
-  value.copy(
-      0, add(class_of(hash), timed ? EffectKind::kPutTimed : EffectKind::kPut,
-             {timed ? stored_bytes(expiry) : Bytes{}, stored_bytes(key_bytes), key}, value.size()));
+  const std::span<std::byte> room =
+      add(class_of(hash), timed ? EffectKind::kPutTimed : EffectKind::kPut,
+          {timed ? stored_bytes(expiry) : Bytes{}, stored_bytes(key_bytes), key}, value.size());
+  if (!room.empty()) value.copy(0, room);
 }
 
 /// Checks effects and repeats them on one class. A malformed effect changes nothing.
