@@ -3,9 +3,9 @@
 // store's status when it starts, while commands come, and while its clock is skewed. Before that it
 // reads the clock of one key class, which a loading replica answers long before the status.
 #include <algorithm>
-#include <array>
 #include <cstdio>
 #include <cstdlib>
+#include <string_view>
 
 #include "proxy/proxy.h"
 
@@ -21,8 +21,9 @@ constexpr Nanos kAskInterval = kSecond;
 constexpr std::uint64_t kStatusTag = std::uint64_t{1} << 32 | kNone;
 constexpr std::uint64_t kRepairTag = std::uint64_t{2} << 32 | kNone;
 constexpr std::uint64_t kClockTag = std::uint64_t{3} << 32 | kNone;
-/// Any key will do, because all classes have a clock.
-constexpr std::array<std::byte, 1> kClockKey{};
+/// Any key will do, because all classes have a clock. `annulus dev` reads this one when it starts,
+/// so a loading replica is asked for one class instead of two.
+constexpr std::string_view kClockKey = "annulus:ready";
 /// Proxies on machines that disagree must not keep the cluster busy with repairs.
 constexpr Nanos kRepairInterval = 60 * kSecond;
 
@@ -94,8 +95,9 @@ void Proxy::watch_time(Nanos now) {
   if (status_pending_ || repairing_time_) return;
   if (!status_wanted_ && time_.known() && status_known_ && !room_.wants_status()) return;
   using statemachine::kv::KvOp;
+  const auto clock_key = std::as_bytes(std::span{kClockKey});
   const bool sent = !time_.known() && replicas_read_clock_
-                        ? submit_own({.op = KvOp::kReadClock, .key = kClockKey}, kClockTag, now)
+                        ? submit_own({.op = KvOp::kReadClock, .key = clock_key}, kClockTag, now)
                         : submit_own({.op = KvOp::kStatus}, kStatusTag, now);
   if (!sent) return;
   status_pending_ = true;

@@ -17,6 +17,10 @@ using Kind = LoadStep::Kind;
 constexpr std::size_t kReadsPerJob = 16;
 constexpr std::uint64_t kBytesPerJob = 2U << 20U;
 constexpr std::uint64_t kBytesVerifiedPerTurn = 1U << 20U;
+/// A client's next command soon follows its last answer, and its first one the replay of the order.
+constexpr Nanos kNextRequestWithin = 20 * kMillisecond;
+/// Later in a load the loader waits for no request, so a load takes at most this much longer.
+constexpr Nanos kExpectingMax = 100 * kMillisecond;
 /// Stands for the dependency log, which is loaded like a unit.
 constexpr std::uint32_t kDependencyJob = ~0U;
 
@@ -26,6 +30,7 @@ void Loader::begin(Source& origin, std::vector<Source*> sources) {
   sources_ = std::move(sources);
   const Catalog& root = *origin.catalog;
   target_ = root.through;
+  first_poll_at_ = kNever;
   units_.assign(root.units.size(), {});
   for (std::uint32_t unit = 0; unit < units_.size(); ++unit) {
     if (!root.units[unit].is_stored) continue;
@@ -33,6 +38,8 @@ void Loader::begin(Source& origin, std::vector<Source*> sources) {
     background_.push_back(unit);
   }
   units_to_load_ = units_left_ = images_left_ = static_cast<std::uint32_t>(background_.size());
+  units_[statemachine::kSystemUnit].urgency = Urgency::kEverybody;
+  requested_.push_back(statemachine::kSystemUnit);
   if (mode_.uses_dependency_log) queue_dependencies(origin);
 }
 
@@ -77,11 +84,13 @@ void Loader::retry(std::vector<Source*> sources) {
   for (const std::uint32_t unit : std::exchange(stuck_, {})) {
     units_[unit].stage = Stage::kWaiting;
     background_.push_front(unit);
-    if (units_[unit].is_requested) requested_.push_back(unit);
+    if (units_[unit].urgency != Urgency::kNobody) requested_.push_back(unit);
   }
 }
 
-void Loader::poll() {
+/// Background work lengthens every turn of the core, and a client's first answer takes dozens of
+/// turns. So it rests while a client waits for a unit, and early in a load also while one soon may.
+Nanos Loader::poll(Nanos now, bool is_behind) {
   for (std::size_t worker = 0; worker < queued_.size(); ++worker) {
     for (LoadResult result; link_.load_rings[worker].results.pop(result);) {
       on_result(queued_[worker].front(), result);
@@ -93,38 +102,57 @@ void Loader::poll() {
     if (has_ended && !units_.empty()) end_job(job);
     return has_ended;
   });
-  if (units_.empty()) return;
-  start_jobs();
+  if (units_.empty()) return jobs_.empty() ? kNever : now;
+  first_poll_at_ = std::min(first_poll_at_, now);
+  take_requests();
+  start_jobs(requested_);
+  jobs_.sort([this](const Job& a, const Job& b) { return urgency_of(a) > urgency_of(b); });
+  const Urgency highest = jobs_.empty() ? Urgency::kNobody : urgency_of(jobs_.front());
+  if (mode_.commands_wait == RecoveryMode::Wait::kForNothing &&
+      (is_behind || highest != Urgency::kNobody)) {
+    request_expected_until_ = std::min(now + kNextRequestWithin, first_poll_at_ + kExpectingMax);
+  }
+  const bool expects_request = now < request_expected_until_;
+  if (highest == Urgency::kNobody && !expects_request) start_jobs(background_);
   std::uint64_t budget = kBytesVerifiedPerTurn;
-  for (auto job = jobs_.begin(); job != jobs_.end(); ++job) {
+  Nanos deadline = expects_request ? request_expected_until_ : kNever;
+  for (auto job = jobs_.begin(); job != jobs_.end() && urgency_of(*job) >= highest; ++job) {
     hand_out(job, budget);
     start_reads(*job);
+    if (!job->waits_for_peer()) deadline = now;
+  }
+  return deadline;
+}
+
+/// A read repeats the request for its unit, which then goes first. Earlier requests may be those of
+/// whole pipelines, or of clients that have died with the cluster.
+void Loader::take_requests() {
+  for (std::uint32_t unit = 0; link_.requests.pop(unit);) {
+    Urgency& urgency = units_[unit].urgency;
+    if (urgency == Urgency::kNobody) {
+      counters_[LoaderCounter::kUnitsRequested].add();
+      urgency = Urgency::kCommand;
+      requested_.push_back(unit);
+    } else {
+      urgency = std::max(urgency, Urgency::kRead);
+      requested_.push_front(unit);
+    }
   }
 }
 
-/// No background job begins while a client waits, so that the disk and the workers serve that one.
-void Loader::start_jobs() {
-  for (std::uint32_t unit = 0; link_.requests.pop(unit);) {
-    counters_[LoaderCounter::kUnitsRequested].add();
-    units_[unit].is_requested = true;
-    requested_.push_back(unit);
-  }
+Loader::Urgency Loader::urgency_of(const Job& job) const {
+  return job.unit == kDependencyJob ? Urgency::kEverybody : units_[job.unit].urgency;
+}
+
+/// Less urgent jobs take no place away, because they rest meanwhile.
+void Loader::start_jobs(std::deque<std::uint32_t>& units) {
   if (!jobs_.empty() && jobs_.front().unit == kDependencyJob) return;
-  const auto is_urgent = [this](const Job& job) { return units_[job.unit].is_requested; };
-  jobs_.sort([&](const Job& a, const Job& b) { return is_urgent(a) && !is_urgent(b); });
-  const std::size_t most = 2 * queued_.size() + 1;
-  auto urgent = static_cast<std::size_t>(std::ranges::count_if(jobs_, is_urgent));
-  for (; !requested_.empty() && urgent < most; requested_.pop_front()) {
-    if (units_[requested_.front()].stage != Stage::kWaiting) continue;
-    start_job(requested_.front());
-    ++urgent;
-  }
-  // Every command may need the first unit, so that one never waits for others.
-  const auto may_begin = [&] {
-    return background_.front() == statemachine::kSystemUnit || (urgent == 0 && jobs_.size() < most);
-  };
-  for (; !background_.empty() && may_begin(); background_.pop_front()) {
-    if (units_[background_.front()].stage == Stage::kWaiting) start_job(background_.front());
+  for (; !units.empty(); units.pop_front()) {
+    const Unit& unit = units_[units.front()];
+    if (unit.stage != Stage::kWaiting) continue;
+    const auto goes_first = [&](const Job& job) { return urgency_of(job) >= unit.urgency; };
+    if (std::cmp_greater(std::ranges::count_if(jobs_, goes_first), 2 * queued_.size())) return;
+    start_job(units.front());
   }
 }
 
@@ -194,7 +222,7 @@ void Loader::hand_out(std::list<Job>::iterator job, std::uint64_t& budget) {
       step.bytes = std::as_bytes(std::span{unlogged_});
     } else if (is_log || step.kind == Kind::kImage || step.kind == Kind::kTail) {
       if (job->reads.empty() || job->reads.front()->state == Io::State::kPending) return;
-      const PlannedRead& read = job->plan[job->started - job->reads.size()];
+      const PlannedRead& read = job->oldest_read();
       io = std::move(job->reads.front());
       job->reads.pop_front();
       const auto content = io->content(read.extent);
@@ -276,7 +304,7 @@ void Loader::end_job(Job& job) {
   must_begin_again_ |= mode_.uses_dependency_log && unit.has_image;
   images_left_ += std::exchange(unit.has_image, false) ? 1 : 0;
   background_.push_front(job.unit);
-  if (unit.is_requested) requested_.push_front(job.unit);
+  if (unit.urgency != Urgency::kNobody) requested_.push_front(job.unit);
 }
 
 }  // namespace annulus::recovery

@@ -60,7 +60,9 @@ class Loader {
   void stop();
   /// Whether the workers have finished all that they were given.
   bool is_idle() const { return jobs_.empty(); }
-  void poll();
+  /// `is_behind` says that the replica has yet to learn what was ordered before the load. Returns
+  /// when to be called again unless a peer answers or a unit is requested.
+  Nanos poll(Nanos now, bool is_behind);
 
   bool has_images() const { return images_left_ == 0; }
   bool is_complete() const { return units_left_ == 0; }
@@ -81,9 +83,11 @@ class Loader {
 
  private:
   enum class Stage : std::uint8_t { kWaiting, kLoading, kStuck, kLoaded };
+  /// Who waits for a unit. Only the most urgent jobs go on.
+  enum class Urgency : std::uint8_t { kNobody, kCommand, kRead, kEverybody };
   struct Unit {
     Stage stage = Stage::kLoaded;
-    bool is_requested = false;
+    Urgency urgency = Urgency::kNobody;
     bool has_image = false;
     std::uint32_t worker = 0;
     std::uint64_t image_cut = 0;
@@ -100,6 +104,13 @@ class Loader {
     bool ends_unit = false;
     bool has_failed = false;
     bool is_rejected = false;  // by the worker, which ignores its further steps
+
+    /// What the first of `reads` is for.
+    const PlannedRead& oldest_read() const { return plan[started - reads.size()]; }
+    bool waits_for_peer() const {
+      return results_awaited == 0 && !has_failed && !reads.empty() &&
+             reads.front()->state == Io::State::kPending && !oldest_read().source->is_own;
+    }
   };
   struct Handed {
     std::list<Job>::iterator job;
@@ -108,7 +119,9 @@ class Loader {
   };
 
   void queue_dependencies(Source& origin);
-  void start_jobs();
+  void take_requests();
+  Urgency urgency_of(const Job& job) const;
+  void start_jobs(std::deque<std::uint32_t>& units);
   void start_job(std::uint32_t unit);
   void start_reads(Job& job);
   void hand_out(std::list<Job>::iterator job, std::uint64_t& budget);
@@ -132,6 +145,8 @@ class Loader {
   std::list<Job> jobs_;                     // the most urgent first
   std::vector<std::deque<Handed>> queued_;  // by worker
   std::vector<statemachine::DependencyLog::Mark> unlogged_;
+  Nanos first_poll_at_ = kNever;  // of this load
+  Nanos request_expected_until_ = 0;
   bool must_begin_again_ = false;
   std::optional<std::string> failure_;
   dataplane::Counters<LoaderCounter> counters_;

@@ -58,6 +58,59 @@ TEST_P(DemandTest, BtreeReadIsAnsweredWhenItsOwnClassIsLoaded) {
   expect_early_answer({session_, 1, statemachine::to_bytes(body), kBtree, kReadOnly});
 }
 
+TEST_P(DemandTest, ReadGoesBeforeTheClassesThatEarlierWritesWaitFor) {
+  constexpr std::uint32_t kClasses = 50;
+  const auto write_to_many_classes = [&] {
+    std::vector<TestCommand> writes;
+    for (std::uint32_t i = 0; i < kClasses; ++i) {
+      writes.push_back(put(statemachine::key_in_class(i), "v"));
+    }
+    decide(writes);
+  };
+  write_to_many_classes();
+  ASSERT_TRUE(replica_->write_root(instance_));
+  restart();
+  write_to_many_classes();
+  const std::uint64_t value =
+      decide({{session_, 1, statemachine::kv_body(KvOp::kRead, last_key_), kKv, kReadOnly}});
+  const std::uint32_t units = replica_->loader.units_left();
+  for (int i = 0; i < 1'000 && !replica_->has_answer(value); ++i) replica_->load_step();
+  EXPECT_EQ(replica_->answer(value), (statemachine::Answer{CommandStatus::kOk, "wanted"}));
+  EXPECT_LT(units - replica_->loader.units_left(), kClasses / 5);
+  ASSERT_TRUE(replica_->load());
+  expect_same_state();
+}
+
+TEST_P(DemandTest, BackgroundWaitsForTheOrderButNotForLong) {
+  restart();
+  const auto run_until = [&](Nanos end) {
+    for (; replica_->now < end; replica_->now += kMillisecond) {
+      replica_->store->disk().poll();
+      replica_->loader.poll(replica_->now, true);
+      replica_->turn();
+    }
+  };
+  const std::uint32_t units = replica_->loader.units_left();
+  run_until(90 * kMillisecond);
+  EXPECT_GE(replica_->loader.units_left(), units - 1);  // The system unit never waits.
+  run_until(5 * kSecond);
+  EXPECT_TRUE(replica_->loader.is_complete());
+}
+
+TEST_P(DemandTest, LoaderNeedsNoTurnWhileItWaitsForAPeer) {
+  restart();
+  replica_->own.is_own = false;
+  // Nobody polls the disk, so no read ends.
+  Nanos deadline = 0;
+  for (int i = 0; i < 200; ++i) {
+    deadline = replica_->loader.poll(replica_->now += kMillisecond, false);
+    replica_->turn();
+  }
+  EXPECT_FALSE(replica_->loader.is_idle());
+  EXPECT_EQ(deadline, kNever);
+  EXPECT_GT(replica_->engine().poll(replica_->now, 8).deadline, replica_->now);
+}
+
 TEST_P(DemandTest, FlippedBitAndLostWriteAreToldApart) {
   const std::uint32_t unit = unit_of_key(last_key_);
   const Extent piece = replica_->store->catalog().units[unit].pieces.at(0);

@@ -23,6 +23,8 @@ constexpr Nanos kRetryEvery = 2 * kMillisecond;
 constexpr Nanos kRefreshAfter = 50 * kMillisecond;
 /// If no peer gives a damaged unit for so long, the acceptors' logs are tried.
 constexpr Nanos kStuckMax = 5 * kSecond;
+/// Acceptors give what their logs hold before they have a coordinator, and all of that is old.
+constexpr std::uint64_t kAllOld = ~std::uint64_t{0};
 
 }  // namespace
 
@@ -160,7 +162,7 @@ void Recoverer::deliver_root(Nanos now) {
   link_.root = {.directory = root.directory, .uses_dependency_log = mode_.uses_dependency_log};
   for (const StoredUnit& unit : root.units)
     link_.root.units.push_back({unit.is_stored, unit.summary()});
-  link_.old_below.store(0, std::memory_order_relaxed);
+  link_.old_below.store(kAllOld, std::memory_order_relaxed);
   checkpointer_.begin_state(root);
   if (is_fetching_) checkpointer_.owe_root();
   order_bytes_at_root_ = root.order_bytes;
@@ -193,7 +195,7 @@ void Recoverer::begin_load(Nanos now) {
 
 void Recoverer::load(Nanos now) {
   const Instance decided_below = setting_.learner.decided_below();
-  if (link_.old_below.load(std::memory_order_relaxed) == 0 &&
+  if (link_.old_below.load(std::memory_order_relaxed) == kAllOld &&
       decided_below > consensus::kFirstInstance) {
     link_.old_below.store(raw(decided_below), std::memory_order_relaxed);
   }
@@ -262,7 +264,10 @@ Nanos Recoverer::tick(Nanos now, consensus::Effects& effects, bool heard) {
     return deadline;
   }
   has_asked_ = true;
-  loader_.poll();
+  const bool is_behind =
+      raw(setting_.learner.delivered_below()) < link_.old_below.load(std::memory_order_relaxed);
+  deadline = std::min(deadline, loader_.poll(now, is_behind));
+  const bool was_loading = stage_ == Stage::kLoading;
   if (stage_ == Stage::kAsking) {
     blocked_since_ = buffer_.has_room() ? kNever : std::min(blocked_since_, now);
     const auto has_promised = [now](const Peer& peer) {
@@ -284,12 +289,10 @@ Nanos Recoverer::tick(Nanos now, consensus::Effects& effects, bool heard) {
   if (takes_commands()) buffer_.release();
   deadline =
       std::min(deadline, peers_.tick(wish(now), checkpointer_.has_disk(), now, effects, heard));
-  const bool is_waiting =
-      stage_ == Stage::kAsking || stage_ == Stage::kWhole ||
-      (stage_ == Stage::kLoading && !loader_.stuck_units().empty() && !loader_.has_other_work());
+  const bool is_waiting = stage_ == Stage::kAsking || stage_ == Stage::kWhole ||
+                          (stage_ == Stage::kLoading && was_loading && !loader_.is_complete());
   const auto has_root = [](Peer& peer) { return peer.source().catalog != nullptr; };
-  if (!is_waiting || !loader_.is_idle() ||
-      (stage_ == Stage::kAsking && std::ranges::any_of(peers_.all(), has_root)))
+  if (!is_waiting || (stage_ == Stage::kAsking && std::ranges::any_of(peers_.all(), has_root)))
     return now;
   return std::min(deadline, now + kRetryEvery);
 }

@@ -16,6 +16,11 @@ constexpr std::uint64_t kBatchesPerCounterSum = 64;
 /// Loading has priority over new commands, so that it ends about as early as without them.
 constexpr std::uint32_t kDeliveriesWhileLoading = 2;
 
+/// Nothing wakes a worker when the loader has a step for it, so an idle one looks at intervals.
+dataplane::PollResult after_loading_turn(std::uint32_t work, Nanos now) {
+  return {work, work != 0 ? now : now + 100 * kMicrosecond};
+}
+
 const ExecutionMode& mode_for(const EngineOptions& options) {
   const ExecutionMode* const mode = find_execution_mode(options.execution);
   CHECK(mode != nullptr && options.workers > 0 && options.workers <= kWorkersMax);
@@ -42,7 +47,7 @@ class Engine::OtherWorker final : public dataplane::Stage {
   dataplane::PollResult poll(Nanos now, std::uint32_t /*budget*/) override {
     if (storage_.phase.load(std::memory_order_relaxed) == StorageLink::Phase::kLoading) {
       const std::uint32_t steps = builder_.poll();
-      return {steps + parallelizer_.poll(number_, now).work, now};
+      return after_loading_turn(steps + parallelizer_.poll(number_, now).work, now);
     }
     return parallelizer_.poll(number_, now);
   }
@@ -154,6 +159,7 @@ dataplane::PollResult Engine::poll(Nanos now, std::uint32_t budget) {
   }
   work += first_worker.work + (cuts_.poll() ? 1 : 0);
   if (!may_execute) return {work, now};
+  if (sequencer_.is_loading()) return after_loading_turn(work, now);
   const Nanos deadline = std::min(
       {do_own_work(now), first_worker.deadline, checks_.deadline(), sequencer_.deadline()});
   const bool is_busy = sequencer_.is_busy() || rings_.deliveries.front() != nullptr;
@@ -199,7 +205,6 @@ bool Engine::take(consensus::Delivery& delivery, Nanos now) {
 /// Publishes the engine's figures, and makes its own proposals. Returns when to be called again.
 Nanos Engine::do_own_work(Nanos now) {
   const bool is_importing = sequencer_.is_importing();
-  if (sequencer_.is_loading()) return now;
   if (!is_importing &&
       storage().phase.load(std::memory_order_relaxed) == StorageLink::Phase::kImporting) {
     storage().phase.store(StorageLink::Phase::kRunning, std::memory_order_relaxed);

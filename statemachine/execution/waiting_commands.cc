@@ -66,7 +66,14 @@ void WaitingCommands::take_single(Batch& batch, const Task& task, bool is_awaite
   unit.fifo.push_back({&batch, task, nullptr});
   ++batch.waiting;
   ++commands_;
-  if (is_awaited) request(number);
+  if (!is_awaited) return;
+  request(number);
+  // Half of the ring stays free for first requests, which must not be lost.
+  dataplane::SpscRing<std::uint32_t>& requests = context_.storage.requests;
+  if (!unit.is_loaded && task.header != nullptr && is_read(*task.header) &&
+      requests.size() < table_.count()) {
+    requests.push(std::uint32_t{number});
+  }
 }
 
 /// Returns whether the command can be executed for each class alone.

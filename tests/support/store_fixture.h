@@ -51,7 +51,7 @@ class StoredReplica : public statemachine::Replica {
   /// Gives a turn to the loader and to each worker.
   void load_step() {
     store->disk().poll();
-    loader.poll();
+    loader.poll(now += kMillisecond, false);
     turn();
   }
   /// Returns false if some unit cannot be loaded.
