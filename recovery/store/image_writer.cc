@@ -110,6 +110,12 @@ void ImageWriter::schedule(Nanos now) {
   drop_obsolete();
   schedule_at_ = kNever;
   if (awaits_closing_cut_ || closing_cut_ != 0) return;
+  const bool are_tails_long =
+      catalog_.piece_bytes > catalog_.image_bytes / 2 + options_.cut_bytes_least;
+  const auto is_rewrite_due = [&] {
+    return (are_tails_long && credit_ > 0) || catalog_.extents > kExtentsMax;
+  };
+  if (gaps_ == 0 && !is_rewrite_due()) return;
   bool is_any_owed = false;
   std::vector<std::pair<std::uint64_t, std::uint32_t>> candidates;  // by their oldest piece
   for (std::uint32_t number = 0; number < units_.size(); ++number) {
@@ -127,11 +133,8 @@ void ImageWriter::schedule(Nanos now) {
   // A unit that is still being copied could not get another image at the closing cut.
   if (is_any_owed && !copying_.empty()) return;
   std::ranges::sort(candidates);
-  const bool are_tails_long =
-      catalog_.piece_bytes > catalog_.image_bytes / 2 + options_.cut_bytes_least;
   for (const auto& [oldest, number] : candidates) {
-    const bool is_due =
-        oldest == 0 || (are_tails_long && credit_ > 0) || catalog_.extents > kExtentsMax;
+    const bool is_due = oldest == 0 || is_rewrite_due();
     const bool has_room = bytes_under_way_ < options_.image_bytes_under_way;
     // Gaps that do not recur are closed first, a few at a time.
     if (oldest == 0 && !has_room) return;
