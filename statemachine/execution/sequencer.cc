@@ -28,6 +28,11 @@ bool has_writes(std::span<const SessionRun> runs) {
   return std::ranges::any_of(runs, [](const SessionRun& run) { return run.count != 0; });
 }
 
+/// The last descriptors of the ring are taken for the proposed ones, so no other may follow those.
+[[maybe_unused]] bool is_proposed(const Descriptor& descriptor) {
+  return descriptor.state.load(std::memory_order_relaxed) == Descriptor::State::kProposed;
+}
+
 bool has_answers(const Descriptor& descriptor) {
   return !descriptor.prepared.empty() || !descriptor.shared.empty() ||
          std::ranges::any_of(descriptor.entries,
@@ -180,6 +185,7 @@ bool Sequencer::confirm(const Delivery& delivery) {
   const std::uint64_t position = context_.ring.end() - proposed_.published();
   if (!proposed_.confirm(delivery.value)) return false;
   Descriptor& descriptor = context_.ring.at(position);
+  DCHECK(is_proposed(descriptor));
   sessions_.admit(descriptor.runs, activity_of(delivery));
   sessions_.end_batch();
   proposed_.on_decided(delivery.instance, !has_writes(descriptor.runs));
@@ -193,6 +199,7 @@ void Sequencer::cancel_speculation() {
   if (proposed_.published() == 0) return;
   DescriptorRing& ring = context_.ring;
   for (std::uint64_t at = ring.end() - proposed_.published(); at != ring.end(); ++at) {
+    DCHECK(is_proposed(ring.at(at)));
     sessions_.cancel_speculation(ring.at(at).runs);
     ring.at(at).state.store(Descriptor::State::kCancelled, std::memory_order_release);
   }

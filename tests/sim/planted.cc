@@ -1,5 +1,8 @@
 #include "tests/sim/planted.h"
 
+#include <sys/times.h>
+#include <unistd.h>
+
 #include <algorithm>
 #include <cstdio>
 #include <cstring>
@@ -126,6 +129,14 @@ void print(Defect defect, std::uint64_t seed, const std::string& how) {
   std::printf("%-30s seed %-4llu %s\n", kDefectNames[static_cast<std::size_t>(defect)],
               static_cast<unsigned long long>(seed), how.substr(0, 150).c_str());
   std::fflush(stdout);
+}
+
+/// The processor time of all runs so far. It shows which recorded seeds are worth replacing.
+double seconds_of_runs() {
+  tms used{};
+  times(&used);
+  return static_cast<double>(used.tms_cutime + used.tms_cstime) /
+         static_cast<double>(sysconf(_SC_CLK_TCK));
 }
 
 /// What runs without a defect did: many defects share a seed.
@@ -338,7 +349,9 @@ bool replay_planted(std::uint64_t part, std::uint64_t parts) {
   for (const Found& one : kRecorded) {
     // By seed, so that no two parts make the same run without a defect.
     if (one.seed % parts != part % parts) continue;
+    const double before = seconds_of_runs();
     good &= replay_one(one, clean);
+    std::printf("%-30s %.1f s of processor time\n", "", seconds_of_runs() - before);
   }
   // A defect without a recorded seed is one that nobody has shown to be found.
   for (std::size_t i = 1; i < kDefects; ++i) {
