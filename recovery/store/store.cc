@@ -18,6 +18,7 @@ constexpr std::size_t kImageWritesMax = 12;
 std::vector<Extent> extents_in_use(const Catalog& catalog, const FoundRoot& root) {
   std::vector<Extent> used = catalog.all_extents();
   used.insert(used.end(), root.parts.begin(), root.parts.end());
+  if (DEFECT(kSpaceReusedEarly)) return used;
   used.insert(used.end(), root.old_checkpoint.begin(), root.old_checkpoint.end());
   return used;
 }

@@ -2,6 +2,7 @@
 // commands, and remembers what it asked and what it was told.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <deque>
 #include <string>
@@ -93,6 +94,10 @@ class SimClient final : public dataplane::Stage, public statemachine::Completion
 
   /// Everything it wanted was submitted and has ended.
   bool done() const { return submitted_ == options_.commands && outstanding_ == 0; }
+  /// It submits at most so many more commands.
+  void end_after(std::uint32_t commands) {
+    options_.commands = std::min(options_.commands, submitted_ + commands);
+  }
   std::uint32_t submitted() const { return submitted_; }
   statemachine::Client& client() { return client_; }
   const SimClientOptions& options() const { return options_; }

@@ -38,7 +38,6 @@ void judge_report_of_faulty_disk(const std::string& text) {
 Endpoint endpoint_of(std::uint32_t kind, std::uint32_t index) {
   return {0x0a000000 + (kind << 8) + index + 1, 7'000};
 }
-NodeId learner_id(std::uint32_t index) { return NodeId{101 + index}; }
 
 consensus::Configuration configuration_of(const ClusterPlan& plan) {
   consensus::Configuration configuration;

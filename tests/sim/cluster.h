@@ -36,6 +36,9 @@ constexpr const char* kHostCycles = "node.upkeep_cycles";
 constexpr consensus::NodeId acceptor_id(std::uint32_t index) {
   return consensus::NodeId{1 + index};
 }
+constexpr consensus::NodeId learner_id(std::uint32_t index) {
+  return consensus::NodeId{101 + index};
+}
 
 /// Four partitions with two replicas each.
 constexpr std::size_t kReplicasMax = 8;
@@ -234,6 +237,10 @@ class Cluster {
   void on_fault(const Fault& fault);
   /// All that have their state from disk and are down start again.
   void restart_all();
+  /// Each client submits at most so many more commands.
+  void end_load_after(std::uint32_t commands) {
+    for (ClientMachine& machine : clients_) machine.client->end_after(commands);
+  }
   /// All clients have what they wanted.
   bool clients_done() const;
   /// Every learner has delivered as far as any other, and some acceptor coordinates.
@@ -263,6 +270,10 @@ class Cluster {
   std::vector<std::uint32_t> returning_nodes() const;
   std::uint32_t nodes() const { return nodes_; }
   std::uint32_t replicas() const { return static_cast<std::uint32_t>(learners_.size()); }
+  const AcceptorMachine& acceptor(std::uint32_t index) const { return acceptors_[index]; }
+  const LearnerMachine& learner(std::uint32_t index) const { return learners_[index]; }
+  /// The observer outlives the last turn of the cluster.
+  void add_observer(NetworkObserver& observer) { observers_.push_back(&observer); }
   ProtocolChecker& checker() { return checker_; }
   dataplane::Registry& registry() { return registry_; }
   std::uint64_t raw_retransmitted() const;

@@ -108,6 +108,8 @@ void Platter::damage_block(std::uint64_t block, Rng& choice, std::uint64_t log_b
 // --- SimDisk
 
 Status SimDisk::read(std::uint64_t offset, std::span<std::byte> into) {
+  ++platter_->blocking_reads;
+  platter_->bytes_read += into.size();
   platter_->read(offset, into);
   return {};
 }
@@ -128,6 +130,7 @@ void SimDisk::start(const Transfer& transfer) {
   CHECK(memory_.empty() || (transfer.data >= memory_.data() &&
                             transfer.data + transfer.bytes <= memory_.data() + memory_.size()));
   CHECK(pending_.size() < kTransfersMax);
+  if (is_stopped_) return;
   Rng& rng = platter_->rng;
   const DiskQuality& quality = platter_->quality;
   Nanos takes = rng.between(quality.latency_min, quality.latency_max);
@@ -135,6 +138,9 @@ void SimDisk::start(const Transfer& transfer) {
   Pending begun{transfer, {}, world_.now() + takes};
   if (transfer.write) begun.data.assign(transfer.data, transfer.data + transfer.bytes);
   pending_.push_back(std::move(begun));
+  if (transfer.write && platter_->on_write) {
+    platter_->on_write(*this, transfer, WriteMoment::kSubmitted);
+  }
 }
 
 std::uint32_t SimDisk::done(std::span<TransferDone> into) {
@@ -145,8 +151,12 @@ std::uint32_t SimDisk::done(std::span<TransferDone> into) {
                          [](const Pending& a, const Pending& b) { return a.due < b.due; });
     if (first == pending_.end() || first->due > world_.now()) break;
     if (first != pending_.begin()) platter_->add(DiskEvent::kOvertaken);
-    into[count++] = {first->transfer.token, finish(*first)};
+    const Transfer transfer = first->transfer;
+    into[count++] = {transfer.token, finish(*first)};
     pending_.erase(first);
+    if (transfer.write && platter_->on_write) {
+      platter_->on_write(*this, transfer, WriteMoment::kCompleted);
+    }
   }
   return count;
 }
@@ -156,6 +166,7 @@ std::int64_t SimDisk::finish(const Pending& pending) {
   const Transfer& transfer = pending.transfer;
   if (!transfer.write) {
     platter_->add(DiskEvent::kRead);
+    platter_->bytes_read += transfer.bytes;
     platter_->read(transfer.offset, {transfer.data, transfer.bytes});
     if (!is_read_hit_ || !is_read_hit_()) return transfer.bytes;
     for (std::uint32_t at = 0; at < transfer.bytes; at += Platter::kSectorBytes) {
@@ -202,6 +213,23 @@ void SimDisk::lose_power() {
     }
   }
   pending_.clear();
+}
+
+void SimDisk::stop(PendingWrites fate) {
+  std::erase_if(pending_, [](const Pending& pending) { return !pending.transfer.write; });
+  if (fate == PendingWrites::kOnlyNewestKept && !pending_.empty()) {
+    platter_->write(pending_.back().transfer.offset, pending_.back().data);
+  }
+  for (const Pending& write : pending_) {
+    if (fate != PendingWrites::kTorn) break;
+    for (std::size_t at = 0; at < write.data.size(); at += Platter::kSectorBytes) {
+      if (platter_->rng.coin()) continue;
+      platter_->write(write.transfer.offset + at,
+                      std::span(write.data).subspan(at, Platter::kSectorBytes));
+    }
+  }
+  pending_.clear();
+  is_stopped_ = true;
 }
 
 }  // namespace annulus::sim

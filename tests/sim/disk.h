@@ -36,6 +36,12 @@ enum class DiskEvent : std::uint8_t {
 };
 const char* to_string(DiskEvent event);
 
+enum class WriteMoment : std::uint8_t { kSubmitted, kCompleted };
+/// What a crash leaves of the writes that are under way.
+enum class PendingWrites : std::uint8_t { kLost, kTorn, kOnlyNewestKept };
+
+class SimDisk;
+
 /// What outlives a crash: the blocks, and how the drive behaves.
 class Platter {
  public:
@@ -63,8 +69,12 @@ class Platter {
   std::uint64_t count(DiskEvent event) const { return events_[static_cast<std::size_t>(event)]; }
 
   Rng rng;
-  const DiskQuality quality;
-  std::uint32_t fail_after = 0;  // counts down to the write that fails; 0: none does
+  DiskQuality quality;
+  /// If it is set, it is told of each write that does not block. It may stop the disk.
+  std::function<void(SimDisk&, const recovery::Transfer&, WriteMoment)> on_write;
+  std::uint64_t bytes_read = 0;
+  std::uint64_t blocking_reads = 0;  // They take no simulated time.
+  std::uint32_t fail_after = 0;      // counts down to the write that fails; 0: none does
 
  private:
   using Block = std::array<std::byte, recovery::kBlockBytes>;
@@ -99,6 +109,8 @@ class SimDisk final : public recovery::Disk {
 
   /// The machine crashed: mostly, some of the writes under way are lost or torn.
   void lose_power();
+  /// The machine crashes within a turn. Whatever the rest of that turn starts is ignored.
+  void stop(PendingWrites fate);
   /// A read for which `is_hit` says so returns one wrong bit in each sector. The platter stays
   /// intact.
   void spoil_reads(std::function<bool()> is_hit) { is_read_hit_ = std::move(is_hit); }
@@ -120,6 +132,7 @@ class SimDisk final : public recovery::Disk {
   std::string name_ = "simulated disk";
   std::span<std::byte> memory_;
   std::vector<Pending> pending_;  // in the order in which they began
+  bool is_stopped_ = false;
 };
 
 }  // namespace annulus::sim

@@ -66,11 +66,20 @@ if gtest.found() and not sanitized
   test('sim_throughput', throughput_test, suite: 'sim', protocol: 'gtest', timeout: 600)
 endif
 
+if gtest.found() and not sanitized
+  crash_sweep_test = executable('crash_sweep_test', files('crash_sweep.cc', 'crash_sweep_test.cc'),
+                                link_with: simulation, dependencies: [gtest, jemalloc],
+                                kwargs: here + {'cpp_args': sim_args})
+  test('sim_crash_sweep', crash_sweep_test, suite: 'sim', protocol: 'gtest', timeout: 900,
+       workdir: meson.project_source_root())
+endif
+
 unit_tests += {
   'sim': [files(
       'cluster_test.cc',
       'disk_test.cc',
       'faults_test.cc',
+      'first_read_test.cc',
       'linearizability_test.cc',
       'network_test.cc',
     ), [simulation], [], sim_args],

@@ -10,6 +10,7 @@
 #include "recovery/recovery_roles.h"
 #include "recovery/store/state_file.h"
 #include "statemachine/execution/engine.h"
+#include "statemachine/services/btree/btree.h"
 #include "statemachine/services/kv/kv.h"
 #include "tests/sim/worker_turns.h"
 
@@ -19,7 +20,7 @@ namespace {
 // The options below are those that node/node.cc derives from a default configuration.
 constexpr tools::Limits kLimits;
 constexpr std::uint64_t kServiceBytes = std::uint64_t{512} << 20;
-constexpr std::uint64_t kClusterId = 0x7e57bed;
+constexpr std::uint8_t kTreeService = kLoadService + 1;
 constexpr Endpoint kRingGroup{0xe0000001, 7'000};
 /// More than a node can hold on to, so that received packets never lack a buffer.
 constexpr std::uint32_t kPacketBuffers = 1u << 20;
@@ -27,7 +28,6 @@ constexpr std::uint32_t kPacketBuffers = 1u << 20;
 void tell_nobody(const std::string& /*text*/) {}
 
 Endpoint host_endpoint(std::uint32_t host) { return {0x0a000001 + host, 7'000}; }
-consensus::NodeId host_id(std::uint32_t host) { return consensus::NodeId{1 + host}; }
 
 consensus::AcceptorNodeOptions default_acceptor_options(std::uint32_t frame_bytes) {
   consensus::AcceptorNodeOptions options;
@@ -49,9 +49,8 @@ consensus::LearnerNodeOptions default_learner_options() {
   return options;
 }
 
-recovery::RecoveryOptions default_recovery_options(std::uint32_t frame_bytes) {
-  recovery::RecoveryOptions options;
-  options.store.tell = tell_nobody;
+recovery::RecoveryOptions with_transfer_sizes(recovery::RecoveryOptions options,
+                                              std::uint32_t frame_bytes) {
   options.transfer.chunk_bytes = consensus::fragment_bytes(frame_bytes);
   options.transfer.value_bytes_max = kLimits.value_bytes;
   return options;
@@ -78,6 +77,7 @@ struct Testbed::Acceptor : Host {
 };
 struct Testbed::Replica : Host {
   statemachine::kv::KvService service{{kLoadService, kServiceBytes}};
+  std::optional<statemachine::btree::BtreeService> btree;
   consensus::StateExchange state;
   dataplane::SpscRing<consensus::Delivery> deliveries{tools::learner_window(kLimits)};
   consensus::ReplyRings replies{1'024};
@@ -90,13 +90,15 @@ struct Testbed::Replica : Host {
 };
 struct Testbed::Client : Host {
   std::optional<LoadClient> load;
+  std::unique_ptr<dataplane::Stage> other;  // in its place
 };
 
 Testbed::Testbed(const TestbedOptions& options)
     : options_(options),
       world_(options.seed, kMtu - dataplane::kIpUdpHeaderBytes, World::Cores::kOwn),
+      platters_(options.platters),
       clients_(options.clients) {
-  const std::uint32_t hosts = kFirstReplica + options.replicas + options.clients;
+  const std::uint32_t hosts = kFirstReplica + std::max(options.replicas, 2U) + options.clients;
   configuration_.group = kRingGroup;
   configuration_.dissemination = options.dissemination;
   for (std::uint32_t host = 0; host < hosts; ++host) {
@@ -119,7 +121,7 @@ Testbed::Testbed(const TestbedOptions& options)
   const auto ready = [&] {
     return std::ranges::all_of(clients_, [](const auto& client) { return client->load->ready(); });
   };
-  CHECK(run_until(ready, 5 * kSecond));
+  if (options.platters.empty()) CHECK(run_until(ready, 5 * kSecond));
 }
 
 Testbed::~Testbed() = default;
@@ -145,6 +147,11 @@ std::string Testbed::name_of(std::uint32_t host) const {
                  : "client" + std::to_string(host - kFirstClient);
 }
 
+consensus::NodeId Testbed::host_id(std::uint32_t host) const {
+  return consensus::NodeId{
+      host < kFirstReplica ? 1 + host : options_.identity.first_replica_id + host - kFirstReplica};
+}
+
 void Testbed::connect(std::uint32_t host, Host& machine) {
   machine.transport = std::make_unique<dataplane::LinkTransport>(
       network().transport_of(host, false, kPacketBuffers),
@@ -167,11 +174,12 @@ void Testbed::start_acceptor(std::uint32_t host) {
   Acceptor& machine = *(acceptors_[host] = std::make_unique<Acceptor>());
   connect(host, machine);
   auto options = default_acceptor_options(machine.transport->frame_bytes_max());
-  options.identity = {kClusterId, 0, host_id(host), starts_};
+  options.identity = {options_.identity.cluster, 0, host_id(host), starts_};
   const bool bootstrap = platters_[host] == nullptr;
   options.coordinate = host == kCoordinator && bootstrap;
   if (options_.log_blocks != 0) {
-    const recovery::LogIdentity identity{kClusterId, host_id(host), 1};
+    const recovery::LogIdentity identity{options_.identity.cluster, host_id(host),
+                                         options_.identity.members};
     auto disk = open_disk(machine, platters_[host], recovery::kLogBlocksAt + options_.log_blocks);
     if (bootstrap) CHECK(recovery::AcceptorLog::format(*disk, identity).ok());
     machine.log = recovery::AcceptorLog::open(std::move(disk), identity,
@@ -197,20 +205,26 @@ void Testbed::start_replica(std::uint32_t host) {
   engine.replies.replica =
       static_cast<std::uint16_t>(configuration_.learner_index(host_id(host)).value_or(0));
   engine.audit_period = options_.audit_period;
-  machine.engine.emplace(engine, std::vector<statemachine::Service*>{nullptr, &machine.service},
+  std::vector<statemachine::Service*> services{nullptr, &machine.service};
+  if (options_.has_btree) {
+    services.push_back(
+        &machine.btree.emplace(statemachine::btree::BtreeOptions{kTreeService, kServiceBytes}));
+  }
+  machine.engine.emplace(engine, services,
                          statemachine::Engine::Rings{machine.deliveries, machine.replies,
                                                      machine.proposals, &machine.state});
-  auto recovery = default_recovery_options(machine.transport->frame_bytes_max());
+  auto recovery = with_transfer_sizes(options_.recovery, machine.transport->frame_bytes_max());
   recovery.transfer.epoch = starts_;
   std::optional<recovery::OpenedFile> file;
   if (options_.log_blocks != 0) {
     file = recovery::open_state_file(open_disk(machine, platters_[host], 32'768),
-                                     {kClusterId, host_id(host)}, recovery.store, *machine.engine)
+                                     {options_.identity.cluster, host_id(host)}, recovery.store,
+                                     *machine.engine)
                .value();
   }
   auto learner = default_learner_options();
   learner.durable = options_.log_blocks != 0;
-  learner.identity = {kClusterId, 0, host_id(host), starts_};
+  learner.identity = {options_.identity.cluster, 0, host_id(host), starts_};
   machine.node.emplace(
       learner, configuration_, *machine.transport,
       consensus::LearnerNode::Rings{
@@ -225,16 +239,24 @@ void Testbed::start_replica(std::uint32_t host) {
   if (learner.durable) world_.set_disk(host);
 }
 
-void Testbed::start_client(std::uint32_t host, std::uint32_t owner) {
-  Client& machine = *(clients_[host - kFirstClient] = std::make_unique<Client>());
-  connect(host, machine);
+statemachine::ClientOptions Testbed::client_options() const {
   auto routing = std::make_shared<statemachine::RoutingServices>();
   routing->by_id.resize(kLoadService + 1);
   routing->by_id[kLoadService] = std::make_unique<statemachine::kv::KvService>(
       statemachine::kv::KvOptions{kLoadService, 1U << 20U});
-  const statemachine::ClientOptions options{
-      .cluster = kClusterId, .epoch = Rng(starts_).next(), .routing = std::move(routing)};
-  machine.load.emplace(owner, options, configuration_, *machine.transport);
+  if (options_.has_btree) {
+    routing->by_id.push_back(std::make_unique<statemachine::btree::BtreeService>(
+        statemachine::btree::BtreeOptions{kTreeService, 1U << 20U}));
+  }
+  return {.cluster = options_.identity.cluster,
+          .epoch = Rng(starts_).next(),
+          .routing = std::move(routing)};
+}
+
+void Testbed::start_client(std::uint32_t host, std::uint32_t owner) {
+  Client& machine = *(clients_[host - kFirstClient] = std::make_unique<Client>());
+  connect(host, machine);
+  machine.load.emplace(owner, client_options(), configuration_, *machine.transport);
   machine.load->client().add_counters(registry_, name_of(host));
   world_.add_stage(&*machine.load, host, host);
 }
@@ -289,6 +311,17 @@ void Testbed::restart_client(std::uint32_t index) {
   clients_[index].reset();
   network().revive(host);
   start_client(host, static_cast<std::uint32_t>(starts_));
+}
+
+void Testbed::replace_client(std::uint32_t index, const MakeClient& make) {
+  const std::uint32_t host = kFirstClient + index;
+  bury(host);
+  clients_[index] = std::make_unique<Client>();
+  network().revive(host);
+  Client& machine = *clients_[index];
+  connect(host, machine);
+  machine.other = make(client_options(), configuration_, *machine.transport);
+  world_.add_stage(machine.other.get(), host, host);
 }
 
 bool Testbed::holds_state(std::uint32_t host) const {

@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "consensus/node.h"
+#include "recovery/recovery_roles.h"
 #include "statemachine/service.h"
 #include "statemachine/storage/state_auditor.h"
 #include "tests/sim/disk.h"
@@ -18,6 +19,13 @@
 #include "tests/sim/world.h"
 
 namespace annulus::sim {
+
+/// Whose disks they are. A testbed that starts on the disks of a real cluster needs that one's.
+struct TestbedIdentity {
+  std::uint64_t cluster = 0x7e57bed;
+  std::uint64_t members = 1;  // as in recovery::LogIdentity
+  std::uint32_t first_replica_id = 4;
+};
 
 struct TestbedOptions {
   std::uint32_t clients = 4;
@@ -28,6 +36,11 @@ struct TestbedOptions {
   std::uint32_t log_blocks = 0;          // of each acceptor's log; 0: no node has a disk
   Nanos audit_period = statemachine::kAuditPeriod;
   std::uint64_t seed = 1;
+  bool has_btree = false;  // beside the key-value store
+  recovery::RecoveryOptions recovery = {.store = {.tell = [](const std::string&) {}}};
+  TestbedIdentity identity = {};
+  /// What the nodes start with, by host. If there are any, the constructor gives no node a turn.
+  std::map<std::uint32_t, std::shared_ptr<Platter>> platters = {};
 };
 
 class Testbed {
@@ -65,6 +78,12 @@ class Testbed {
   }
   /// Replaces a client by a new one, which has keys of its own.
   void restart_client(std::uint32_t index);
+  using MakeClient = std::function<std::unique_ptr<dataplane::Stage>(
+      const statemachine::ClientOptions&, const consensus::Configuration&, dataplane::Transport&)>;
+  /// Replaces a client by one of another kind, for which client() must not be called.
+  void replace_client(std::uint32_t index, const MakeClient& make);
+  /// Gives the host a turn, because it was given something to do.
+  void wake(std::uint32_t host) { world_.wake(host); }
   /// Whether the replica has all of its state and executes what is decided.
   bool holds_state(std::uint32_t host) const;
 
@@ -96,6 +115,8 @@ class Testbed {
   struct Client;
 
   std::string name_of(std::uint32_t host) const;
+  consensus::NodeId host_id(std::uint32_t host) const;
+  statemachine::ClientOptions client_options() const;
   void connect(std::uint32_t host, Host& machine);
   void start_acceptor(std::uint32_t host);
   void start_replica(std::uint32_t host);
