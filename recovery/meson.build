@@ -58,6 +58,8 @@ unit_tests += {
       'store/space_map_test.cc',
       'store/store_test.cc',
     ), [recovery]],
+  'pauses': [files('store/pauses_test.cc'), [recovery],
+             declare_dependency(link_args: '-Wl,--wrap=memcpy,--wrap=memmove')],
   'recovery': [files(
       'log/acceptor_log_test.cc',
       'transfer/value_log_test.cc',

@@ -29,13 +29,7 @@ RootWriter::RootWriter(FoundRoot found, const statemachine::UnitTable& units, Ex
   parts_.insert(parts_.end(), found.old_checkpoint.begin(), found.old_checkpoint.end());
 }
 
-void RootWriter::write_part(Pack& pack, ExtentKind kind, std::span<const std::byte> bytes,
-                            std::size_t item_bytes) {
-  const Extent name{.cut = next_head_.index.cut, .kind = kind};
-  while (!(bytes = pack.add(name, bytes, item_bytes)).empty()) writer_.write(pack, next_parts_);
-}
-
-void RootWriter::begin(const Catalog& catalog, std::uint64_t cut, const std::vector<Extent>& added,
+void RootWriter::begin(const Catalog& catalog, std::uint64_t cut, std::vector<Extent> added,
                        const consensus::OrderMark& mark) {
   next_head_ = {.prefix = head_.prefix,
                 .order_bytes = catalog.order_bytes,
@@ -46,36 +40,73 @@ void RootWriter::begin(const Catalog& catalog, std::uint64_t cut, const std::vec
   next_head_.prefix.copy = head_.prefix.copy == 0 ? 1 : 0;
   next_head_.prefix.revision = head_.prefix.revision + 1;
   next_head_.prefix.instance = raw(catalog.through);
-  std::vector<UnitRecord> records;
+  records_.clear();
   for (std::uint32_t unit = 0; unit < catalog.units.size(); ++unit) {
     if (!catalog.units[unit].is_stored) continue;
-    records.emplace_back(catalog.units[unit].record).unit = raw(units_.name(unit));
+    records_.emplace_back(catalog.units[unit].record).unit = raw(units_.name(unit));
   }
-  std::vector<Extent> index;
-  std::ranges::copy_if(parts_, std::back_inserter(index), is_manifest);
+  unwritten_ = {{ExtentKind::kDirectory, catalog.directory, 8},
+                {ExtentKind::kUnits, std::as_bytes(std::span{records_}), sizeof(UnitRecord)}};
+  const auto manifests = static_cast<std::size_t>(std::ranges::count_if(parts_, is_manifest));
   keeps_manifests_ =
       !std::exchange(rewrites_manifests_, false) &&
-      index.size() < kSmallManifestsMax + catalog.extents * sizeof(Extent) / pack_bytes_;
-  if (!keeps_manifests_) index.clear();
+      manifests < kSmallManifestsMax + catalog.extents * sizeof(Extent) / pack_bytes_;
+  added_ = std::move(added);
+  list(keeps_manifests_ ? added_ : catalog.dependencies);
+  for (std::size_t unit = 0; !keeps_manifests_ && unit < catalog.units.size(); ++unit) {
+    list(catalog.units[unit].image);
+    list(catalog.units[unit].pieces);
+  }
+  stage_ = Stage::kPacking;
+  write_pack();
+}
+
+void RootWriter::list(const std::vector<Extent>& extents) {
+  if (extents.empty()) return;
+  unwritten_.push_back({ExtentKind::kManifest, std::as_bytes(std::span{extents}), sizeof(Extent)});
+}
+
+/// All that is of one kind becomes one extent of the pack.
+void RootWriter::write_pack() {
   Pack pack(pack_bytes_);
-  write_part(pack, ExtentKind::kDirectory, catalog.directory, 8);
-  write_part(pack, ExtentKind::kUnits, std::as_bytes(std::span{records}), sizeof(UnitRecord));
-  const std::vector<Extent> listed = keeps_manifests_ ? added : catalog.all_extents();
-  write_part(pack, ExtentKind::kManifest, std::as_bytes(std::span{listed}), sizeof(Extent));
+  std::size_t used = 0;
+  for (bool is_full = false; !is_full && !unwritten_.empty();) {
+    auto& [its_kind, bytes, item_bytes] = unwritten_.front();
+    const ExtentKind kind = its_kind;
+    const std::span<std::byte> room = pack.room().subspan(used);
+    const std::size_t count = std::min(bytes.size(), room.size() / item_bytes * item_bytes);
+    std::copy_n(bytes.begin(), count, room.begin());
+    used += count;
+    bytes = bytes.subspan(count);
+    is_full = !bytes.empty();
+    if (!is_full) unwritten_.pop_front();
+    const bool continues = !is_full && !unwritten_.empty() && unwritten_.front().kind == kind;
+    if (continues || used == 0) continue;
+    pack.add({.cut = next_head_.index.cut, .kind = kind}, std::exchange(used, 0));
+  }
   writer_.write(pack, next_parts_);
-  // A reader needs the units before the manifests, and these in the order of their cuts.
+  if (unwritten_.empty()) write_index();
+}
+
+/// A reader needs the units before the manifests, and these in the order of their cuts.
+void RootWriter::write_index() {
   const auto new_manifests = std::ranges::find_if(next_parts_, is_manifest);
-  index.insert(index.begin(), next_parts_.begin(), new_manifests);
+  std::vector<Extent> index(next_parts_.begin(), new_manifests);
+  if (keeps_manifests_) std::ranges::copy_if(parts_, std::back_inserter(index), is_manifest);
   index.insert(index.end(), new_manifests, next_parts_.end());
   const std::span<const std::byte> bytes = std::as_bytes(std::span{index});
   Pack whole(static_cast<std::uint32_t>(blocks_of(bytes.size() + 8) * kBlockBytes));
-  write_part(whole, ExtentKind::kIndex, bytes, sizeof(Extent));
+  whole.add({.cut = next_head_.index.cut, .kind = ExtentKind::kIndex}, bytes, sizeof(Extent));
   writer_.write(whole, next_parts_);
   writes_awaited_ = writer_.begun();
   stage_ = Stage::kParts;
 }
 
-bool RootWriter::poll() {
+bool RootWriter::poll(bool may_write) {
+  if (stage_ == Stage::kPacking) {
+    if (may_write) write_pack();
+    return false;
+  }
   const bool is_early = DEFECT(kHeadBeforeData) && stage_ == Stage::kParts;
   if (stage_ == Stage::kIdle || writer_.has_failed() ||
       (!writer_.has_written(writes_awaited_) && !is_early)) {

@@ -4,7 +4,8 @@
 #pragma once
 
 #include <cstdint>
-#include <optional>
+#include <deque>
+#include <span>
 #include <vector>
 
 #include "recovery/store/catalog.h"
@@ -33,18 +34,25 @@ class RootWriter {
   void distrust_manifests() { rewrites_manifests_ = true; }
 
   /// All extents of the catalog are durable. `added` are those that the last call did not have.
-  void begin(const Catalog& catalog, std::uint64_t cut, const std::vector<Extent>& added,
+  /// The catalog must not change while is_writing().
+  void begin(const Catalog& catalog, std::uint64_t cut, std::vector<Extent> added,
              const consensus::OrderMark& mark);
-  /// Returns true when the root has become durable.
-  bool poll();
+  /// Writes at most one pack of the parts. Returns true when the root has become durable.
+  bool poll(bool may_write);
   /// A write has failed.
   void abandon();
 
  private:
-  enum class Stage : std::uint8_t { kIdle, kParts, kHead };
+  enum class Stage : std::uint8_t { kIdle, kPacking, kParts, kHead };
+  struct Unwritten {
+    ExtentKind kind{};
+    std::span<const std::byte> bytes;
+    std::size_t item_bytes = 0;  // No item is split between extents.
+  };
 
-  void write_part(Pack& pack, ExtentKind kind, std::span<const std::byte> bytes,
-                  std::size_t item_bytes);
+  void list(const std::vector<Extent>& extents);
+  void write_pack();
+  void write_index();
 
   const statemachine::UnitTable& units_;
   ExtentWriter& writer_;
@@ -57,6 +65,9 @@ class RootWriter {
   Stage stage_ = Stage::kIdle;
   RootHead next_head_{};
   std::vector<Extent> next_parts_;  // that were written for it
+  std::vector<UnitRecord> records_;
+  std::vector<Extent> added_;
+  std::deque<Unwritten> unwritten_;  // refers to the catalog, records_ and added_
   bool keeps_manifests_ = false;
   std::uint64_t writes_awaited_ = 0;
 };

@@ -96,15 +96,16 @@ void Store::take(std::unique_ptr<Cut> cut, std::uint64_t order_bytes) {
       written.summaries.emplace_back(unit, *piece.summary);
       images_.set_weight(unit, piece.summary->weight);
     }
-    if (piece.bytes().empty() || images_.needs_no_piece(unit)) continue;
+    if (piece.empty() || images_.needs_no_piece(unit)) continue;
     const statemachine::ClassId id = link_.units.name(unit);
     name.unit = raw(id);
-    taken.unwritten.emplace_back(name, piece.bytes());
-    bytes += piece.bytes().size();
-    if (options_.writes_dependencies && link_.units.storage(service_of(id)) != nullptr) {
-      statemachine::DependencyLog::describe(*link_.services[service_of(id)], id, piece.bytes(),
-                                            marks);
-    }
+    piece.for_each_block([&](std::span<const std::byte> block) {
+      taken.unwritten.emplace_back(name, block);
+      bytes += block.size();
+      if (options_.writes_dependencies && link_.units.storage(service_of(id)) != nullptr) {
+        statemachine::DependencyLog::describe(*link_.services[service_of(id)], id, block, marks);
+      }
+    });
   }
   if (options_.writes_dependencies && bytes != 0) {
     const std::span<const std::byte> marked = std::as_bytes(std::span{marks});
@@ -147,7 +148,7 @@ bool Store::poll(Nanos now, const std::optional<consensus::OrderMark>& mark) {
     renew_root();
   }
   if (retry_at_ != kNever) return false;
-  const bool is_committed = roots_.poll();
+  const bool is_committed = roots_.poll(writer_.writes_under_way() < kWritesMax);
   if (is_committed) {
     has_told_failure_ = false;
     counters_.checkpoint[CheckpointCounter::kDone].add();
@@ -206,7 +207,7 @@ void Store::commit(const consensus::OrderMark& mark, Nanos now) {
   catalog_.through = last.through;
   catalog_.order_bytes = last.order_bytes;
   catalog_.directory = std::move(last.directory);
-  roots_.begin(catalog_, last.number, added, mark);
+  roots_.begin(catalog_, last.number, std::move(added), mark);
   written_.erase(written_.begin(), end);
   if (demanded_ && *demanded_ <= catalog_.through) demanded_.reset();
   root_begun_at_ = now;

@@ -29,6 +29,7 @@ struct BitmapBatch {
   std::uint32_t count = 0;
   ConflictBitmap bitmap;
   std::uint32_t workers = 0;  // that have it in their sequences
+  bool is_reported = false;   // to the TaskSource, as executed
   // These workers write the rest.
   std::atomic<std::uint32_t> arrived{0};
   std::atomic<bool> executed{false};
@@ -75,16 +76,17 @@ class Sequence {
 
 class BitmapWorker {
  public:
-  BitmapWorker(Executor& executor, ClassLatches& latches)
-      : executor_(executor), latches_(latches) {}
+  BitmapWorker(Executor& executor, const TaskSource& source, ClassLatches& latches)
+      : executor_(executor), source_(source), latches_(latches) {}
 
   Sequence& sequence() { return sequence_; }
 
   dataplane::PollResult poll(Nanos now) {
+    const CopyBudget copies;
     std::uint32_t work = 0;
     while (work < 4 * kBitmapBatchTasksMax && executor_.is_ready()) {
       if (batch_ == nullptr) batch_ = sequence_.front();
-      if (batch_ == nullptr || !advance(*batch_, work)) break;
+      if (batch_ == nullptr || !advance(*batch_, copies, work)) break;
       sequence_.remove_front();
       has_arrived_ = executes_ = false;
       next_task_ = 0;
@@ -97,7 +99,7 @@ class BitmapWorker {
 
  private:
   /// The last worker to arrive at a batch executes it. Returns false if it has to wait for others.
-  bool advance(BitmapBatch& batch, std::uint32_t& work) {
+  bool advance(BitmapBatch& batch, const CopyBudget& copies, std::uint32_t& work) {
     if (!std::exchange(has_arrived_, true)) {
       // The executing worker sees what all the others did before they arrived.
       const std::uint32_t others = batch.arrived.fetch_add(1, std::memory_order_acq_rel);
@@ -108,7 +110,8 @@ class BitmapWorker {
     for (; next_task_ < batch.count; ++next_task_, ++work) {
       const ScheduledTask& scheduled = batch.tasks[next_task_];
       const KeyClasses classes{raw(scheduled.first), raw(scheduled.last)};
-      if (!latches_.try_take(classes)) return false;
+      if (copies.is_spent() || !source_.may_execute(scheduled) || !latches_.try_take(classes))
+        return false;
       executor_.add(scheduled.task);
       executor_.flush();
       latches_.give_back(classes);
@@ -118,6 +121,7 @@ class BitmapWorker {
   }
 
   Executor& executor_;
+  const TaskSource& source_;
   ClassLatches& latches_;
   Sequence sequence_;
   BitmapBatch* batch_ = nullptr;  // the first of the sequence, once it has been looked at
@@ -133,7 +137,7 @@ class BitmapParallelizer final : public Parallelizer {
         services_(setting.context.services),
         source_(setting.context, first_executor_) {
     for (const auto& executor : setting.executors.subspan(1)) {
-      workers_.push_back(std::make_unique<BitmapWorker>(*executor, latches_));
+      workers_.push_back(std::make_unique<BitmapWorker>(*executor, source_, latches_));
     }
   }
 
@@ -145,16 +149,22 @@ class BitmapParallelizer final : public Parallelizer {
  private:
   dataplane::PollResult schedule(Nanos now) {
     const std::uint64_t before = source_.finished() + first_ + end_;
-    for (; first_ != end_; ++first_) {
-      const BitmapBatch& oldest = batches_[first_ % kBitmapBatchesMax];
-      if (oldest.removed.load(std::memory_order_acquire) != oldest.workers) break;
-      source_.on_executed(*oldest.tasks[0].descriptor, oldest.count);
+    std::uint32_t reported = 0;
+    for (std::uint64_t i = first_; i != end_; ++i) {
+      BitmapBatch& batch = batches_[i % kBitmapBatchesMax];
+      if (batch.is_reported || batch.removed.load(std::memory_order_acquire) != batch.workers)
+        continue;
+      for (std::uint32_t task = 0; task < batch.count; ++task)
+        source_.on_executed(batch.tasks[task]);
+      batch.is_reported = true;
+      ++reported;
     }
+    while (first_ != end_ && batches_[first_ % kBitmapBatchesMax].is_reported) ++first_;
     while (end_ - first_ < kBitmapBatchesMax && fill(batches_[end_ % kBitmapBatchesMax])) {
       assign(batches_[end_++ % kBitmapBatchesMax]);
     }
     const auto work = static_cast<std::uint32_t>(source_.finished() + first_ + end_ - before);
-    return {work, source_.end_turn() ? kNever : now};
+    return {work + reported, source_.end_turn() ? kNever : now};
   }
 
   bool fill(BitmapBatch& batch) {
@@ -194,6 +204,7 @@ class BitmapParallelizer final : public Parallelizer {
     }
     if (chosen == 0) chosen = std::uint64_t{1} << least_loaded;
     batch.workers = static_cast<std::uint32_t>(std::popcount(chosen));
+    batch.is_reported = false;
     batch.arrived.store(0, std::memory_order_relaxed);
     batch.executed.store(false, std::memory_order_relaxed);
     batch.removed.store(0, std::memory_order_relaxed);

@@ -60,18 +60,16 @@ void for_each_copied_log(ExecutionContext& context, const Cut& cut, void (Answer
 
 }  // namespace
 
-void seal_classes(ExecutionContext& context, Cut& cut, const ClassFilter& owned) {
+void seal_unit(ExecutionContext& context, Cut& cut, std::uint32_t unit) {
   const UnitTable& units = context.storage.units;
-  for (std::uint32_t unit = 0; unit < units.count(); ++unit) {
+  if (units.is_whole_service(unit)) return;
+  TailPiece& piece = cut.pieces[unit];
+  piece.has_owed_image = cut.closes_gaps && accept_owed_image(context.storage, unit);
+  if (piece.has_owed_image || std::ranges::binary_search(cut.images, unit)) {
+    begin_class_image(context, unit, piece);
+  } else if (unit != kSystemUnit && (!piece.empty() || !cut.is_recorded)) {
     const ClassId id = units.name(unit);
-    if (units.is_whole_service(unit) || !owned.has(id)) continue;
-    TailPiece& piece = cut.pieces[unit];
-    piece.has_owed_image = cut.closes_gaps && accept_owed_image(context.storage, unit);
-    if (piece.has_owed_image || std::ranges::binary_search(cut.images, unit)) {
-      begin_class_image(context, unit, piece);
-    } else if (unit != kSystemUnit && (!piece.bytes().empty() || !cut.is_recorded)) {
-      piece.summary = units.storage(service_of(id))->summarize(key_class_of(id), nullptr);
-    }
+    piece.summary = units.storage(service_of(id))->summarize(key_class_of(id), nullptr);
   }
 }
 
@@ -88,6 +86,7 @@ CutMaker::CutMaker(ExecutionContext& context, Sequencer& sequencer, bool has_own
 }
 
 void CutMaker::restart(Instance instance, bool is_recorded) {
+  context_.state.finish_save();
   poll();
   for (ImageCopy& image : link_.images) image.cancel();
   open_.reset();
@@ -105,16 +104,16 @@ void CutMaker::open(Instance after, bool is_recorded) {
 }
 
 bool CutMaker::cut_at(Instance instance) {
+  if (context_.state.is_saving()) return false;
   if (open_ == nullptr) open(instance, false);
   if (!std::exchange(is_ending_, true)) choose_images();
-  // The papers' schedulers order commands only by their conflicts, and a cut conflicts with all.
-  if ((!has_owners_ || !to_copy_.empty()) && !sequencer_.drain()) return false;
+  if (!to_copy_.empty() && !sequencer_.drain()) return false;
   if (!copy_whole_services()) return false;
   is_ending_ = false;
   open_->through = instance;
   open_->loads = link_.loads_begun.load(std::memory_order_relaxed);
   for_each_copied_log(context_, *open_, &AnswerLog::hold);
-  open_->directory = context_.state.save();
+  context_.state.begin_save(open_->directory);
   sealing_.push_back({std::move(open_), context_.ring.end()});
   context_.open_cut = nullptr;
   if (link_.records.load(std::memory_order_relaxed)) open(instance, true);
@@ -186,8 +185,9 @@ bool CutMaker::copy_whole_service(std::uint32_t unit) {
 }
 
 bool CutMaker::poll() {
-  bool has_worked = false;
-  while (!sealing_.empty() &&
+  bool has_worked = context_.state.is_saving();
+  if (has_worked) context_.state.continue_save(context_.options.state_bytes_per_turn);
+  while (sealing_.size() > (context_.state.is_saving() ? 1U : 0U) &&
          (context_.ring.retired() > sealing_.front().position || DEFECT(kCutBeforeAllSealed))) {
     hand_over(std::move(sealing_.front().cut));
     sealing_.pop_front();

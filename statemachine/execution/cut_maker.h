@@ -1,6 +1,6 @@
-// The engine's side of storing the state. At a kCut delivery it saves the session directory, and
-// publishes a descriptor at which each worker seals its own classes and goes on. Only a service
-// that is stored as a whole is copied in a pause. The sequencer's core owns it.
+// The engine's side of storing the state. At a kCut delivery it begins to save the session
+// directory, and publishes a descriptor at which each class is sealed without regard to the others.
+// Only a service that is stored as a whole is copied in a pause. The sequencer's core owns it.
 #pragma once
 
 #include <cstdint>
@@ -12,9 +12,9 @@
 
 namespace annulus::statemachine {
 
-/// For a worker that has executed all that precedes the cut: summarizes those of its classes that
-/// have changed, and begins their images.
-void seal_classes(ExecutionContext& context, Cut& cut, const ClassFilter& owned);
+/// Summarizes a key class if it has changed, and begins its image if the cut has one. All of the
+/// class's commands before the cut must be executed, and none after it. It ignores a whole service.
+void seal_unit(ExecutionContext& context, Cut& cut, std::uint32_t unit);
 
 class CutMaker {
  public:

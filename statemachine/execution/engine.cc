@@ -148,6 +148,8 @@ dataplane::PollResult Engine::poll(Nanos now, std::uint32_t budget) {
     work += restorer_.poll();
     budget = std::min(budget, kDeliveriesWhileLoading);
   }
+  // Each batch with a piece of a long command may have to copy a segment for the save first.
+  if (context_.state.is_saving()) budget = std::min(budget, 1U);
   const bool may_execute = checks_.resume(now);
   // Under load, several workers are idle together only in such a pause.
   if (!may_execute && context_.ring.empty()) limits_.publish();

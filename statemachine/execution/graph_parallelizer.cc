@@ -102,7 +102,7 @@ class GraphParallelizer final : public Parallelizer {
     vertices_[number].followers.for_each([this](std::uint32_t follower) {
       if (--vertices_[follower].awaited == 0) ready_[ready_end_++ % kVerticesMax] = follower;
     });
-    source_.on_executed(*vertices_[number].scheduled.descriptor);
+    source_.on_executed(vertices_[number].scheduled);
     free_.push_back(number);
   }
 
@@ -123,9 +123,10 @@ class GraphParallelizer final : public Parallelizer {
     Assignments& its = assignments_[worker - 1];
     Executor& executor = *executors_[worker];
     std::uint64_t executed = its.executed.load(std::memory_order_relaxed);
+    const CopyBudget copies;
     std::uint32_t work = 0;
     for (; work < kVerticesMax && executed < its.assigned.load(std::memory_order_acquire) &&
-           executor.is_ready();
+           executor.is_ready() && !copies.is_spent();
          ++work) {
       const ScheduledTask& scheduled = vertices_[its.vertices[executed % kAssignedMax]].scheduled;
       executor.select(*scheduled.descriptor);
@@ -133,7 +134,7 @@ class GraphParallelizer final : public Parallelizer {
       executor.flush();
       its.executed.store(++executed, std::memory_order_release);
     }
-    return {work, executor.send() ? kNever : now};
+    return {work, executor.send() && !copies.is_spent() ? kNever : now};
   }
 
   const std::span<const std::unique_ptr<Executor>> executors_;

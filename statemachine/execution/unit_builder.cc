@@ -128,6 +128,9 @@ Status UnitBuilder::apply(const LoadStep& step, const RecordHead& record, Unfini
       return kMalformedRecord;
     }
     keep_answer(id, *answer, answer->reply().data());
+  } else if (is_image && record.kind == RecordKind::kAnswerBytes &&
+             payload.size() == sizeof(u64le) && context_.state.answers.has_class(id)) {
+    context_.state.answers.reserve(id, *reinterpret_cast<const u64le*>(payload.data()));
   } else if (is_image && record.kind == RecordKind::kExtra) {
     unit.extra.assign(payload.begin(), payload.end());
   } else if (is_image || step.unit == kSystemUnit || !replay(record)) {

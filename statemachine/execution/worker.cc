@@ -33,7 +33,7 @@ dataplane::PollResult Worker::poll(Nanos now) {
   std::uint32_t steps = 0;
   Step last = Step::kProgress;
   tasks_in_turn_ = 0;
-  copies_before_turn_ = ImageCopy::forced_copies();
+  copies_ = {};
   while (tasks_in_turn_ < kTasksPerTurn && executor_.is_ready()) {
     last = step(published);
     if (last != Step::kProgress) break;
@@ -101,10 +101,13 @@ bool Worker::is_involved_in(const SharedCommand& command) const {
 /// An image must have the answers of all commands before its cut, also those that are still being
 /// collected.
 Worker::Step Worker::seal(Descriptor& descriptor) {
-  const Cut& cut = *descriptor.seals;
+  Cut& cut = *descriptor.seals;
   if ((cut.closes_gaps || !cut.images.empty()) && !collector_.empty()) return Step::kWaiting;
   open(descriptor);
-  seal_classes(context_, *descriptor.seals, *filter_);
+  const UnitTable& units = context_.storage.units;
+  for (std::uint32_t unit = 0; unit < units.count(); ++unit) {
+    if (filter_->has(units.name(unit))) seal_unit(context_, cut, unit);
+  }
   return close();
 }
 
@@ -118,8 +121,7 @@ Worker::Step Worker::execute(Descriptor& descriptor) {
   open(descriptor);
   const bool has_images = context_.storage.images_begun.load(std::memory_order_relaxed) != 0;
   for (; has_task(); ++tasks_in_turn_) {
-    holds_task_ =
-        has_images && ImageCopy::forced_copies() - copies_before_turn_ >= kForcedCopiesPerTurn;
+    holds_task_ = has_images && copies_.is_spent();
     if (holds_task_) break;
     if (task_.shared == nullptr) [[likely]] {
       // The answer that a duplicate asks for may be one that is still being collected.

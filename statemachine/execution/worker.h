@@ -62,7 +62,7 @@ class Worker {
   bool holds_task_ = false;   // task_ was read and has not been done
   bool has_arrived_ = false;  // at the meeting of task_
   std::uint32_t tasks_in_turn_ = 0;
-  std::uint32_t copies_before_turn_ = 0;  // ImageCopy::forced_copies()
+  CopyBudget copies_;  // of this turn
 
   alignas(64) std::atomic<std::uint64_t> finished_{0};
 };

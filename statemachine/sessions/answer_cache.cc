@@ -46,6 +46,11 @@ bool AnswerCache::keep_in_full_log(AnswerLog& log, const CachedAnswer& answer,
   return !dropped;
 }
 
+void AnswerCache::reserve(ClassId id, std::uint64_t bytes) {
+  AnswerLog& log = log_of(id);
+  resize(log, log.used() + std::min(bytes, bytes_max_));
+}
+
 void AnswerCache::resize(AnswerLog& log, std::size_t capacity) {
   bytes_.fetch_add(capacity - log.capacity(), std::memory_order_relaxed);  // may wrap, to subtract
   log.resize(capacity);

@@ -35,6 +35,8 @@ class AnswerCache {
     log.append(answer, reply);
     return true;
   }
+  /// Makes room for so many bytes of answers, so that a log need not be copied while it is loaded.
+  void reserve(ClassId id, std::uint64_t bytes);
   const CachedAnswer* find(ClassId id, std::uint64_t session, std::uint64_t sequence) {
     return log_of(id).find(session, sequence);
   }

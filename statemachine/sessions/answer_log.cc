@@ -1,6 +1,7 @@
 #include "statemachine/sessions/answer_log.h"
 
 #include <algorithm>
+#include <utility>
 
 namespace annulus::statemachine {
 namespace {
@@ -49,15 +50,16 @@ AnswerSnapshot AnswerLog::snapshot() {
 
 void AnswerLog::trim(const SessionFloors& floors) {
   if (is_held()) return;
-  if (is_shared_) resize(capacity_);
-  std::byte* const memory = memory_.get();
+  const std::shared_ptr<std::byte[]> from = memory_;
+  if (std::exchange(is_shared_, false))
+    memory_ = std::make_unique_for_overwrite<std::byte[]>(capacity_);
   const std::size_t end = used_;
   std::size_t kept = 0;
   for (std::size_t offset = 0; offset < end;) {
-    const auto& answer = *reinterpret_cast<const CachedAnswer*>(memory + offset);
+    const auto& answer = *reinterpret_cast<const CachedAnswer*>(from.get() + offset);
     const std::size_t size = answer.size();
     if (floors.is_needed(answer.session, answer.sequence) || is_held()) {
-      if (kept != offset) std::memmove(memory + kept, memory + offset, size);
+      if (kept != offset || from != memory_) std::memmove(memory_.get() + kept, &answer, size);
       kept += size;
     }
     offset += size;

@@ -122,6 +122,7 @@ CommandStatus LongCommands::add(std::uint64_t session, std::uint64_t sequence,
   LongSegmentHeader& own = head_of(segment);
   const std::uint32_t number = head.index % held;
   if (has(own, number)) return CommandStatus::kOk;
+  store_.before_change(place.segment);
   std::memcpy(segment + kPiecesAt + std::size_t{number} * head.piece_bytes, piece.data(),
               piece.size());
   own.have[number / 8] = static_cast<std::uint8_t>(own.have[number / 8] | 1u << (number % 8));

@@ -49,7 +49,7 @@ bool SessionDirectory::accepts(std::span<const SessionRun> runs) const {
 void SessionDirectory::admit(std::span<const SessionRun> runs, consensus::Instance activity) {
   for (const SessionRun& run : runs) {
     if (run.count == 0) continue;
-    SessionRecord& record = records_[session_slot(run.session)];
+    SessionRecord& record = to_change(session_slot(run.session));
     const std::uint64_t speculated_end = record.next + record.speculated;
     record.next = std::max(record.next.get(), run.end());
     record.speculated =
@@ -164,7 +164,7 @@ void SessionDirectory::insert(const SessionRecord& record) {
     records_.emplace_back();
   }
   free_slots_.erase(slot);
-  records_[slot] = record;
+  to_change(slot) = record;
   openers_.emplace(opener_of(record), record.id);
   floors_.open(record.id, record.floor, record.reply_bytes);
 }
@@ -217,6 +217,20 @@ CommandStatus SessionDirectory::add_piece(const CommandHeader& write, const Piec
   const CommandStatus status = long_commands_.add(write.session, write.sequence, head, piece);
   if (status == CommandStatus::kOk) note_activity(*record, activity);
   return status;
+}
+
+void SessionDirectory::freeze() {
+  frozen_next_ = 0;
+  frozen_end_ = static_cast<std::uint32_t>(records_.size());
+}
+
+bool SessionDirectory::next_frozen(SessionRecord& record) {
+  if (frozen_next_ == frozen_end_) return false;
+  const auto changed = frozen_.extract(frozen_next_);
+  record = changed ? changed.mapped() : records_[frozen_next_];
+  record.speculated = 0;
+  ++frozen_next_;
+  return true;
 }
 
 void SessionDirectory::clear(std::uint64_t ever_opened) {

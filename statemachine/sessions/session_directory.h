@@ -113,6 +113,12 @@ class SessionDirectory {
   std::span<const SessionRecord> records() const { return records_; }
   std::uint32_t count() const { return static_cast<std::uint32_t>(openers_.size()); }
 
+  /// Begins a copy of the records as they are now, which next_frozen() gives one by one while they
+  /// go on changing. The previous copy must have been read to its end.
+  void freeze();
+  /// Returns false at the end. A free slot gives a record whose id is 0.
+  bool next_frozen(SessionRecord& record);
+
   /// The rest of its state, for copies. To load one, call clear(), restore the memory's segments,
   /// and then call the restore methods in their order. They return false for bad input.
   std::uint64_t ever_opened() const { return ever_opened_; }
@@ -126,7 +132,13 @@ class SessionDirectory {
 
  private:
   SessionRecord* find_mutable(std::uint64_t session) {
-    return const_cast<SessionRecord*>(find(session));
+    return find(session) == nullptr ? nullptr : &to_change(session_slot(session));
+  }
+  SessionRecord& to_change(std::uint32_t slot) {
+    if (slot < frozen_end_ && slot >= frozen_next_) [[unlikely]] {
+      frozen_.try_emplace(slot, records_[slot]);
+    }
+    return records_[slot];
   }
   void raise_floor(SessionRecord& record, std::uint64_t floor);
   void drop_stale_pieces();
@@ -143,6 +155,10 @@ class SessionDirectory {
   std::map<SessionOpener, std::uint64_t> openers_;
   std::set<CommandName> executed_unordered_;  // at or above the floors
   std::vector<std::uint64_t> floors_raised_;  // sessions, while any long command has pieces
+  // The slots that next_frozen() has yet to give, and what those that have changed held before.
+  std::uint32_t frozen_next_ = 0;
+  std::uint32_t frozen_end_ = 0;
+  std::map<std::uint32_t, SessionRecord> frozen_;
 };
 
 }  // namespace annulus::statemachine

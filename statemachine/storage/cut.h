@@ -11,6 +11,7 @@
 #include <memory>
 #include <optional>
 #include <span>
+#include <utility>
 #include <vector>
 
 #include "consensus/types.h"
@@ -22,21 +23,25 @@ namespace annulus::statemachine {
 /// a whole service at a time, so they take `lock` for such a unit.
 class alignas(64) TailPiece {
  public:
-  std::span<const std::byte> bytes() const { return {memory_.get(), used_}; }
-  std::byte* append(std::size_t bytes) {
-    if (bytes > capacity_ - used_) [[unlikely]] {
-      grow(2 * (used_ + bytes));
-    }
-    return memory_.get() + std::exchange(used_, used_ + bytes);
+  bool empty() const { return last_.used == 0; }
+  /// Calls `visit` for each stretch of whole records, in their order.
+  template <typename Visit>
+  void for_each_block(Visit&& visit) const {
+    for (const Block& block : earlier_) visit(block.bytes());
+    visit(last_.bytes());
   }
-  /// Keeps the memory for the next cut, unless most of it was idle.
-  void clear() {
-    const bool is_oversized = capacity_ > kBytesAlwaysKept && capacity_ > 8 * used_;
-    used_ = 0;
-    if (is_oversized) {
-      memory_.reset();
-      capacity_ = 0;
+  std::byte* append(std::size_t bytes) {
+    if (bytes > last_.capacity - last_.used) [[unlikely]] {
+      grow(2 * (last_.capacity + bytes));
     }
+    return last_.memory.get() + std::exchange(last_.used, last_.used + bytes);
+  }
+  /// Keeps the largest block for the next cut, unless most of it was idle.
+  void clear() {
+    const bool is_oversized = last_.capacity > kBytesAlwaysKept && last_.capacity > 8 * last_.used;
+    if (is_oversized && earlier_.empty()) last_ = {};
+    last_.used = 0;
+    earlier_.clear();
     summary.reset();
     is_incomplete = has_owed_image = false;
   }
@@ -51,17 +56,30 @@ class alignas(64) TailPiece {
 
  private:
   static constexpr std::size_t kBytesAlwaysKept = 16U << 10U;
+  /// More records than this stay where they are when the piece grows.
+  static constexpr std::size_t kBytesMovedMax = 256U << 10U;
+
+  struct Block {
+    std::unique_ptr<std::byte[]> memory;
+    std::size_t used = 0;
+    std::size_t capacity = 0;
+
+    std::span<const std::byte> bytes() const { return {memory.get(), used}; }
+  };
 
   void grow(std::size_t capacity) {
-    auto memory = std::make_unique_for_overwrite<std::byte[]>(capacity);
-    if (used_ != 0) std::memcpy(memory.get(), memory_.get(), used_);
-    memory_ = std::move(memory);
-    capacity_ = capacity;
+    Block larger{std::make_unique_for_overwrite<std::byte[]>(capacity), 0, capacity};
+    if (last_.used > kBytesMovedMax) {
+      earlier_.push_back(std::move(last_));
+    } else if (last_.used != 0) {
+      std::memcpy(larger.memory.get(), last_.memory.get(), last_.used);
+      larger.used = last_.used;
+    }
+    last_ = std::move(larger);
   }
 
-  std::unique_ptr<std::byte[]> memory_;
-  std::size_t used_ = 0;
-  std::size_t capacity_ = 0;
+  Block last_;
+  std::vector<Block> earlier_;
 };
 
 struct Cut {

@@ -7,9 +7,12 @@
 
 #include "dataplane/defect.h"
 #include "dataplane/hash.h"
+#include "statemachine/storage/records.h"
 
 namespace annulus::statemachine {
 namespace {
+
+constexpr std::size_t kSavedBytesPerStep = 256U << 10U;
 
 /// The stream begins with this. The lists that it counts follow in the same order, and the cached
 /// answers fill the rest, each after its ClassId.
@@ -21,7 +24,7 @@ struct SavedRoot {
   u32le slabs;           // SavedSlab
   u32le sessions;        // SessionRecord
   u32le unordered;       // SavedName
-  u32le piece_segments;  // each begins with its SegmentHeader
+  u32le piece_segments;  // each is a record of an image
 };
 struct SavedSlab {
   u32le group;
@@ -36,6 +39,12 @@ struct SavedName {
 template <typename T>
 std::span<const std::byte> wire_bytes(const T& value) {
   return std::as_bytes(std::span{&value, 1});
+}
+
+void put_bytes(std::vector<std::byte>& stream, std::span<const std::byte> bytes) {
+  const std::size_t at = stream.size();
+  stream.resize(at + bytes.size());
+  if (!bytes.empty()) std::memcpy(&stream[at], bytes.data(), bytes.size());
 }
 
 class StreamParser {
@@ -82,8 +91,10 @@ bool parse_sessions(StreamParser& in, const SavedRoot& root, SessionDirectory& s
     return false;
   }
   for (std::uint32_t i = 0; i < root.piece_segments; ++i) {
-    const auto* const header = in.peek<SegmentHeader>();
-    if (header == nullptr || !sessions.restore_pieces(in.take(header->used_bytes))) return false;
+    const auto* const head = in.peek<RecordHead>();
+    if (head == nullptr || in.take(head->size()).empty() ||
+        !sessions.restore_pieces(head->payload()))
+      return false;
   }
   return sessions.long_commands().complete();
 }
@@ -107,6 +118,7 @@ bool parse_answers(StreamParser& in, AnswerCache& answers) {
 }  // namespace
 
 void EngineState::clear() {
+  finish_save();
   sessions.clear();
   answers.clear();
   held = {consensus::kAllPartitions};
@@ -133,43 +145,75 @@ std::uint64_t EngineState::hash(bool recompute) {
                                dataplane::hash_bytes(wire_bytes(root)));
 }
 
-std::vector<std::byte> EngineState::save() {
+void EngineState::begin_save(std::vector<std::byte>& stream) {
+  CHECK(!is_saving());
+  saved_ = &stream;
   const bool omits_sessions = DEFECT(kSessionsNotCopied);
-  const SegmentStore& pieces = sessions.piece_segments();
+  SegmentStore& pieces = sessions.piece_segments();
   const auto& slabs = sessions.memory().slabs();
   const auto& unordered = sessions.executed_unordered();
-  std::vector<std::byte> stream;
-  const auto put = [&stream](std::span<const std::byte> bytes) {
-    const std::size_t at = stream.size();
-    stream.resize(at + bytes.size());
-    if (!bytes.empty()) std::memcpy(&stream[at], bytes.data(), bytes.size());
-  };
-  put(wire_bytes(SavedRoot{.partitions = raw(held.partitions),
-                           .held_since = raw(held.since),
-                           .ever_opened = sessions.ever_opened(),
-                           .limits = static_cast<std::uint32_t>(limits.size()),
-                           .slabs = static_cast<std::uint32_t>(slabs.size()),
-                           .sessions = omits_sessions ? 0 : sessions.count(),
-                           .unordered = static_cast<std::uint32_t>(unordered.size()),
-                           .piece_segments = pieces.count()}));
-  put(std::as_bytes(std::span{limits}));
+  stream.clear();
+  put_bytes(stream, wire_bytes(SavedRoot{.partitions = raw(held.partitions),
+                                         .held_since = raw(held.since),
+                                         .ever_opened = sessions.ever_opened(),
+                                         .limits = static_cast<std::uint32_t>(limits.size()),
+                                         .slabs = static_cast<std::uint32_t>(slabs.size()),
+                                         .sessions = omits_sessions ? 0 : sessions.count(),
+                                         .unordered = static_cast<std::uint32_t>(unordered.size()),
+                                         .piece_segments = pieces.count()}));
+  put_bytes(stream, std::as_bytes(std::span{limits}));
   for (const auto& [kind, slab] : slabs) {
-    put(wire_bytes(SavedSlab{kind.group, kind.bytes, slab.segments}));
+    put_bytes(stream, wire_bytes(SavedSlab{kind.group, kind.bytes, slab.segments}));
   }
-  for (SessionRecord record : sessions.records()) {
-    record.speculated = 0;
-    if (record.id != 0 && !omits_sessions) put(wire_bytes(record));
-  }
+  if (!omits_sessions) sessions.freeze();
+  std::vector<std::byte> names;
   for (const auto& [session, sequence] : unordered) {
-    put(wire_bytes(SavedName{session, sequence}));
+    put_bytes(names, wire_bytes(SavedName{session, sequence}));
   }
-  for (std::uint32_t i = 0; i < pieces.id_end(); ++i) {
-    if (pieces.live(SegmentId{i})) put(pieces.bytes(SegmentId{i}));
-  }
-  answers.for_each_in(kSequencerClass, [&put](const CachedAnswer& answer) {
-    put(wire_bytes(u32le{raw(kSequencerClass)}));
-    put({wire_bytes(answer).data(), answer.size()});
+  answers.for_each_in(kSequencerClass, [this](const CachedAnswer& answer) {
+    put_bytes(saved_answers_, wire_bytes(u32le{raw(kSequencerClass)}));
+    put_bytes(saved_answers_, {wire_bytes(answer).data(), answer.size()});
   });
+  std::size_t rest =
+      sessions.count() * sizeof(SessionRecord) + names.size() + saved_answers_.size();
+  std::vector<SegmentId> segments;
+  for (std::uint32_t i = 0; i < pieces.id_end(); ++i) {
+    if (!pieces.live(SegmentId{i})) continue;
+    segments.push_back(SegmentId{i});
+    rest += sizeof(RecordHead) + pieces.bytes(SegmentId{i}).size();
+  }
+  saved_pieces_.begin(std::move(names), &pieces, std::move(segments));
+  // A stream that grew would be copied whole.
+  stream.reserve(stream.size() + rest);
+}
+
+void EngineState::continue_save(std::size_t bytes_max) {
+  std::vector<std::byte>& stream = *saved_;
+  std::size_t walked = 0;
+  for (SessionRecord record; sessions.next_frozen(record);) {
+    if (record.id != 0) put_bytes(stream, wire_bytes(record));
+    walked += sizeof record;
+    if (walked >= std::min(bytes_max, kSavedBytesPerStep)) return;
+  }
+  if (saved_pieces_.progress() == ImageCopy::Progress::kCopying) {
+    const std::size_t at = stream.size();
+    stream.resize(std::min(at + kSavedBytesPerStep, stream.capacity()));
+    stream.resize(at + saved_pieces_.read(std::span{stream}.subspan(at), false));
+    return;
+  }
+  put_bytes(stream, std::exchange(saved_answers_, {}));
+  saved_ = nullptr;
+}
+
+void EngineState::finish_save() {
+  while (is_saving()) continue_save(kSavedBytesPerStep);
+}
+
+std::vector<std::byte> EngineState::save() {
+  finish_save();
+  std::vector<std::byte> stream;
+  begin_save(stream);
+  finish_save();
   return stream;
 }
 

@@ -1,5 +1,5 @@
 // The replicated state that belongs to no service: sessions, cached answers, the memory limits and
-// the partitions that the replica holds. All methods but save() need the workers to be idle.
+// the partitions that the replica holds. Only saving is possible while workers execute.
 #pragma once
 
 #include <cstdint>
@@ -10,6 +10,7 @@
 #include "statemachine/service.h"
 #include "statemachine/sessions/answer_cache.h"
 #include "statemachine/sessions/session_directory.h"
+#include "statemachine/storage/image_copy.h"
 
 namespace annulus::statemachine {
 
@@ -35,9 +36,16 @@ class EngineState {
   /// `recompute` reads the pieces of long commands instead of using their maintained hash.
   std::uint64_t hash(bool recompute);
 
-  /// What the sequencer owns, for a root. The answers of the key classes are stored with those.
+  /// Begins to write what the sequencer owns now to `stream`, for a root. The state may change
+  /// meanwhile. The answers of the key classes are stored with those. No save may be under way.
+  void begin_save(std::vector<std::byte>& stream);
+  bool is_saving() const { return saved_ != nullptr; }
+  /// Writes about `bytes_max` more, but at most 256 KiB.
+  void continue_save(std::size_t bytes_max);
+  void finish_save();
+  /// Saves in one step.
   std::vector<std::byte> save();
-  /// Loads what save() gave, after clear().
+  /// Loads what was saved, after clear().
   Status load(std::span<const std::byte> saved);
   /// The partitions of a saved state.
   static consensus::PartitionMask partitions_in(std::span<const std::byte> saved);
@@ -49,6 +57,11 @@ class EngineState {
 
  private:
   bool parse(std::span<const std::byte> stream);
+
+  // The save that is under way.
+  std::vector<std::byte>* saved_ = nullptr;
+  ImageCopy saved_pieces_;  // and the unordered writes, which precede them
+  std::vector<std::byte> saved_answers_;
 };
 
 }  // namespace annulus::statemachine

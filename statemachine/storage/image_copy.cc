@@ -13,12 +13,17 @@ namespace {
 
 /// Answers are turned into records in portions of about this size.
 constexpr std::size_t kAnswerBytesPerPortion = 32U << 10U;
+constexpr std::uint32_t kForcedCopiesPerTurn = 2;
 
 thread_local std::uint32_t forced_copies_of_thread = 0;
 
 }  // namespace
 
-std::uint32_t ImageCopy::forced_copies() { return forced_copies_of_thread; }
+CopyBudget::CopyBudget() : copies_before_(forced_copies_of_thread) {}
+
+bool CopyBudget::is_spent() const {
+  return forced_copies_of_thread - copies_before_ >= kForcedCopiesPerTurn;
+}
 
 void ImageCopy::begin(std::vector<std::byte> records, SegmentStore* store,
                       std::vector<SegmentId> segments) {
@@ -37,6 +42,10 @@ void ImageCopy::add_answers(ClassId id, AnswerSnapshot answers) {
   const std::scoped_lock lock(mutex_);
   answered_in_ = id;
   answers_ = std::move(answers);
+  const u64le bytes = answers_.answers.size();
+  if (bytes <= kAnswerBytesPerPortion) return;
+  append_record(copied_.emplace_back(), RecordKind::kAnswerBytes, id,
+                std::as_bytes(std::span{&bytes, 1}));
 }
 
 void ImageCopy::keep_some_answers() {

@@ -17,8 +17,16 @@
 
 namespace annulus::statemachine {
 
-/// A worker's turn ends after it has had to copy so many segments before it changed them.
-constexpr std::uint32_t kForcedCopiesPerTurn = 2;
+/// Counts the segments that the calling thread has to copy from now on, because it is about to
+/// change them. A worker ends its turn when the budget is spent.
+class CopyBudget {
+ public:
+  CopyBudget();
+  bool is_spent() const;
+
+ private:
+  std::uint32_t copies_before_;
+};
 
 class ImageCopy final : public SegmentCopier {
  public:
@@ -49,9 +57,6 @@ class ImageCopy final : public SegmentCopier {
   /// Adds the answers of a class to the image that was just begun.
   void add_answers(ClassId id, AnswerSnapshot answers);
   bool is_protecting() const { return is_protecting_.load(std::memory_order_relaxed); }
-  /// How many segments of any image the calling thread has copied because it was about to change
-  /// them.
-  static std::uint32_t forced_copies();
   void copy_now(SegmentId id) override;
   void cancel() override;
 

@@ -13,12 +13,13 @@
 namespace annulus::statemachine {
 
 enum class RecordKind : std::uint8_t {
-  kSegment = 1,  // the used bytes of a segment
-  kExtra = 2,    // what a class holds outside its segments
-  kAnswer = 3,   // a CachedAnswer and its reply
-  kCommand = 4,  // a CommandHeader and a body; replaying it also gives the answer to cache
-  kWrite = 5,    // a WriteHead and a body, whose answer is recorded elsewhere
-  kEffect = 6,   // for ClassStorage::apply_effect()
+  kSegment = 1,      // the used bytes of a segment
+  kExtra = 2,        // what a class holds outside its segments
+  kAnswer = 3,       // a CachedAnswer and its reply
+  kCommand = 4,      // a CommandHeader and a body; replaying it also gives the answer to cache
+  kWrite = 5,        // a WriteHead and a body, whose answer is recorded elsewhere
+  kEffect = 6,       // for ClassStorage::apply_effect()
+  kAnswerBytes = 7,  // a u64le: the memory that an image's answers take, if that is much
 };
 
 /// The payload follows, padded with zeros to a multiple of 8.

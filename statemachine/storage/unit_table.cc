@@ -1,5 +1,7 @@
 #include "statemachine/storage/unit_table.h"
 
+#include <algorithm>
+
 namespace annulus::statemachine {
 
 UnitTable::UnitTable(std::span<Service* const> services) {
@@ -19,6 +21,14 @@ UnitTable::UnitTable(std::span<Service* const> services) {
 std::optional<std::uint32_t> UnitTable::find(ClassId name) const {
   const std::uint32_t unit = unit_of(name);
   return names_[unit] == name ? std::optional(unit) : std::nullopt;
+}
+
+std::pair<std::uint32_t, std::uint32_t> UnitTable::between(ClassId first, ClassId last) const {
+  if (const std::uint32_t unit = unit_of(first); first == last && names_[unit] == first) {
+    return {unit, unit + 1};
+  }
+  return {static_cast<std::uint32_t>(std::ranges::lower_bound(names_, first) - names_.begin()),
+          static_cast<std::uint32_t>(std::ranges::upper_bound(names_, last) - names_.begin())};
 }
 
 std::string UnitTable::describe(ClassId name) {

@@ -7,6 +7,7 @@
 #include <optional>
 #include <span>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "statemachine/batch/batch_index.h"
@@ -34,6 +35,8 @@ class UnitTable {
   /// Identifies the unit on disk. It stays the same when other services are added.
   ClassId name(std::uint32_t unit) const { return names_[unit]; }
   std::optional<std::uint32_t> find(ClassId name) const;
+  /// The units [first, end) whose names lie between two classes, both included.
+  std::pair<std::uint32_t, std::uint32_t> between(ClassId first, ClassId last) const;
   /// For messages.
   static std::string describe(ClassId name);
 
@@ -46,7 +49,7 @@ class UnitTable {
   };
 
   std::vector<Range> services_ = std::vector<Range>(256);
-  std::vector<ClassId> names_{kSystemClass};
+  std::vector<ClassId> names_{kSystemClass};  // ascending
 };
 
 }  // namespace annulus::statemachine

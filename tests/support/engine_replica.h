@@ -33,6 +33,7 @@ struct ReplicaOptions {
   std::uint32_t batches_in_flight = 256;
   std::uint32_t batches_per_balance = 2'048;
   std::uint64_t cut_allowance_bytes = EngineOptions{}.cut_allowance_bytes;
+  std::uint32_t sessions_max = 2'048;
 };
 
 inline std::vector<Service*> borrow_services(const std::vector<std::unique_ptr<Service>>& owned) {
@@ -67,8 +68,9 @@ class Replica {
     EngineOptions options;
     options.node = NodeId{20U + index};
     options.epoch = 1;
-    options.sessions = {
-        .sessions_max = 2'048, .segment_bytes = 1U << 18U, .segments_max = wanted.session_segments};
+    options.sessions = {.sessions_max = wanted.sessions_max,
+                        .segment_bytes = 1U << 18U,
+                        .segments_max = wanted.session_segments};
     options.replies.replica = index;
     options.limits.logs = false;
     options.session_idle = kSecond;

@@ -51,6 +51,7 @@ class MemoryDisk final : public recovery::Disk {
   void start(const recovery::Transfer& transfer) override {
     CHECK(transfer.offset % kBlockBytes == 0 && transfer.bytes % kBlockBytes == 0);
     CHECK(transfer.bytes != 0 && transfer.offset + transfer.bytes <= bytes());
+    copied_bytes += transfer.bytes;
     if (!transfer.write) {
       std::memcpy(transfer.data, platter_->bytes.data() + transfer.offset, transfer.bytes);
       done_.push_back({transfer.token, transfer.bytes});
@@ -75,6 +76,7 @@ class MemoryDisk final : public recovery::Disk {
     writes_.erase(writes_.begin() + static_cast<std::ptrdiff_t>(index));
     const auto size = static_cast<std::int64_t>(write.data.size());
     if (result == 0) std::memcpy(platter_->bytes.data() + write.offset, write.data.data(), size);
+    copied_bytes += result == 0 ? write.data.size() : 0;
     done_.push_back({write.token, result == 0 ? size : result});
   }
   const std::vector<Write>& writes() const { return writes_; }
@@ -94,6 +96,7 @@ class MemoryDisk final : public recovery::Disk {
 
   bool hold = false;                 // writes stay under way until complete()
   std::uint32_t submits_needed = 0;  // before anything is done
+  std::uint64_t copied_bytes = 0;    // for the transfers that were started
 
  private:
   std::shared_ptr<Platter> platter_;

@@ -27,8 +27,9 @@ class StoredReplica : public statemachine::Replica {
  public:
   /// The engine takes the platter's root, if it has one. No unit is loaded yet.
   StoredReplica(std::shared_ptr<support::Platter> platter,
-                const statemachine::ReplicaOptions& replica_options, const RecoveryMode& mode)
-      : Replica(0, replica_options), loader(storage(), mode, options) {
+                const statemachine::ReplicaOptions& replica_options, const RecoveryMode& mode,
+                const StoreOptions& store_options)
+      : Replica(0, replica_options), options(store_options), loader(storage(), mode, options) {
     options.writes_dependencies = mode.uses_dependency_log;
     auto owned = std::make_unique<support::MemoryDisk>(std::move(platter));
     disk = owned.get();
@@ -88,10 +89,7 @@ class StoredReplica : public statemachine::Replica {
     return false;
   }
 
-  /// Images soon become due, and need several writes.
-  StoreOptions options{.cut_bytes_least = 16U << 10U,
-                       .pack_bytes = 64U << 10U,
-                       .tell = [](const std::string& text) { store_messages() += text + "\n"; }};
+  StoreOptions options;
   StoreCounters counters;
   support::MemoryDisk* disk = nullptr;
   std::optional<Store> store;
@@ -108,6 +106,8 @@ struct StoreSetup {
   const char* execution = "ranges";
   RecoveryMode mode = kRecoveryModes[0];
   std::uint64_t cut_allowance_bytes = statemachine::EngineOptions{}.cut_allowance_bytes;
+  /// Otherwise images soon become due and need several writes, and the disk has only 8 MiB.
+  bool has_default_sizes = false;
 };
 inline void PrintTo(const StoreSetup& setup, std::ostream* out) {
   *out << setup.execution << "_" << setup.workers << "_" << setup.mode.name;
@@ -129,12 +129,18 @@ class StoreFixture : public testing::TestWithParam<StoreSetup> {
 
   static std::unique_ptr<StoredReplica> start_on(std::shared_ptr<support::Platter> platter) {
     const StoreSetup& setup = GetParam();
+    StoreOptions options{.tell = [](const std::string& text) { store_messages() += text + "\n"; }};
+    if (!setup.has_default_sizes) {
+      options.cut_bytes_least = 16U << 10U;
+      options.pack_bytes = 64U << 10U;
+    }
     return std::make_unique<StoredReplica>(
         std::move(platter),
         statemachine::ReplicaOptions{.workers = setup.workers,
                                      .execution = setup.execution,
-                                     .cut_allowance_bytes = setup.cut_allowance_bytes},
-        setup.mode);
+                                     .cut_allowance_bytes = setup.cut_allowance_bytes,
+                                     .sessions_max = statemachine::SessionOptions{}.sessions_max},
+        setup.mode, options);
   }
   void restart() {
     replica_.reset();
@@ -193,8 +199,10 @@ class StoreFixture : public testing::TestWithParam<StoreSetup> {
     expect_same_state();
   }
 
-  std::shared_ptr<support::Platter> platter_ = std::make_shared<support::Platter>(2'048);
-  statemachine::Replica reference_{0};
+  std::shared_ptr<support::Platter> platter_ =
+      std::make_shared<support::Platter>(GetParam().has_default_sizes ? 12'288 : 2'048);
+  statemachine::Replica reference_{0,
+                                   {.sessions_max = statemachine::SessionOptions{}.sessions_max}};
   std::unique_ptr<StoredReplica> replica_;
   std::uint64_t instance_ = 0;
   std::uint64_t session_ = 0;

@@ -211,6 +211,12 @@ void BtreeService::set_owners(std::uint32_t owners) {
   owners_[0].part.room = sum;
 }
 
+/// Damage is reported when the segment's class is loaded.
+Status BtreeService::on_segment_installed(SegmentId id) {
+  tree_.check(id);
+  return {};
+}
+
 Status BtreeService::on_segments_installed() {
   const Status status = tree_.rebuild();
   for (Owner& owner : owners_) owner.part.room = 0;

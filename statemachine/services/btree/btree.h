@@ -57,6 +57,7 @@ class BtreeService final : public OwnedService, public MemoryLimit {
   bool has_room_for(std::span<const AtomicCommand> group) const override;
 
   SegmentStore& segments() override { return tree_.segments(); }
+  Status on_segment_installed(SegmentId id) override;
   Status on_segments_installed() override;
   std::uint32_t key_classes() const override { return kKeyClasses; }
   void hashes(std::span<ContentHash> per_class) const override { tree_.hashes(per_class); }

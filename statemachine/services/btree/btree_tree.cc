@@ -5,6 +5,7 @@
 #include <cstdio>
 #include <cstdlib>
 #include <string>
+#include <utility>
 
 #include "dataplane/defect.h"
 
@@ -37,7 +38,8 @@ BtreeTree::BtreeTree(std::uint8_t service, std::uint64_t weight_max)
       segments_(service, kSegmentBytes, segments_max(weight_max)),
       places_(segments_max(weight_max)),
       classes_(new KeyClass[kKeyClasses]),
-      used_((kKeyClasses + 63) / 64) {}
+      used_((kKeyClasses + 63) / 64),
+      checked_(segments_.count_max()) {}
 
 void BtreeTree::seek_segment(Cursor& cursor) {
   KeyClass& of = classes_[class_of(cursor.key)];
@@ -338,6 +340,7 @@ Status BtreeTree::rebuild() {
   std::vector<std::vector<SegmentId>> by_class(kKeyClasses);
   for (std::uint32_t i = 0; i < segments_.id_end(); ++i) {
     const SegmentId id{i};
+    checked_[i].reset();  // It may be left from a load that failed.
     if (segments_.live(id)) by_class[class_of(at(id).first_key)].push_back(id);
   }
   for (std::uint32_t c = 0; c < kKeyClasses; ++c) {
@@ -369,7 +372,9 @@ Status BtreeTree::adopt_segments(KeyClass& of, std::span<const SegmentId> ids) {
   const BtreeSegment* before = nullptr;
   for (const SegmentId id : sorted) {
     const BtreeSegment& next = at(id);
-    if (!next.sound() || next.common.key_class != number(of)) return fault(" are damaged");
+    if (!checked_[static_cast<std::uint32_t>(id)]) check(id);
+    const std::optional<Sum> sum = std::exchange(checked_[static_cast<std::uint32_t>(id)], {});
+    if (!sum || next.common.key_class != number(of)) return fault(" are damaged");
     if (before == nullptr) {
       if (next.first_key != class_first(number(of))) return fault(kGap);
       add_first_segment(of, id);
@@ -379,21 +384,27 @@ Status BtreeTree::adopt_segments(KeyClass& of, std::span<const SegmentId> ids) {
       }
       of.insert(places_, of.size, next.first_key, id);
     }
-    adopt_entries(of, next);
+    of.hash += sum->hash;
+    of.weight += sum->weight;
+    of.entries += next.entry_count;
     before = &next;
   }
   return before->last_key == class_last(number(of)) ? Status() : fault(kGap);
 }
 
-void BtreeTree::adopt_entries(KeyClass& of, const BtreeSegment& segment) {
+void BtreeTree::check(SegmentId id) {
+  const BtreeSegment& segment = at(id);
+  checked_[static_cast<std::uint32_t>(id)].reset();
+  if (!segment.sound()) return;
+  Sum sum;
   for (std::uint32_t i = 0; i < segment.leaf_count; ++i) {
     const Leaf& leaf = segment.leaf(i);
     for (std::uint32_t e = 0; e < leaf.count; ++e) {
-      of.hash.add(segment.entry_hash(leaf, e));
-      of.weight += weight_of(leaf.sizes[e]);
+      sum.hash.add(segment.entry_hash(leaf, e));
+      sum.weight += weight_of(leaf.sizes[e]);
     }
   }
-  of.entries += segment.entry_count;
+  checked_[static_cast<std::uint32_t>(id)] = sum;
 }
 
 void BtreeTree::hashes(std::span<ContentHash> per_class) const {

@@ -10,6 +10,7 @@
 #include <atomic>
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <span>
 #include <vector>
 
@@ -92,6 +93,8 @@ class BtreeTree {
 
   SegmentStore& segments() { return segments_; }
   const KeyClass& key_class(std::uint32_t number) const { return classes_[number]; }
+  /// Reads an installed segment, so that load() only has to look at its header.
+  void check(SegmentId id);
   /// Checks all segments of the store, and rebuilds every class from them.
   Status rebuild();
   /// Checks `ids`, and makes the class consist of them. It does not read the class's previous
@@ -102,6 +105,12 @@ class BtreeTree {
   ContentHash recompute_hash(std::uint32_t key_class) const;
 
  private:
+  /// The entries of a segment.
+  struct Sum {
+    ContentHash hash;
+    std::uint64_t weight = 0;
+  };
+
   BtreeSegment& at(SegmentId id) { return *reinterpret_cast<BtreeSegment*>(segments_.at(id)); }
   BtreeSegment& at(SegmentId id) const {
     return *reinterpret_cast<BtreeSegment*>(const_cast<std::byte*>(segments_.at(id)));
@@ -116,7 +125,6 @@ class BtreeTree {
   const KeyClass* next_used(std::uint32_t from, std::uint32_t last) const;
   void add_first_segment(KeyClass& of, SegmentId id);
   Status adopt_segments(KeyClass& of, std::span<const SegmentId> ids);
-  void adopt_entries(KeyClass& of, const BtreeSegment& segment);
   std::uint64_t count_in(const KeyClass& of, std::uint32_t index, std::uint64_t first_key,
                          std::uint64_t last_key) const;
   template <typename Visit>
@@ -140,6 +148,7 @@ class BtreeTree {
   // A bit for each class: whether it has segments. Owners share the words, but write a bit only
   // with a class's first segment: those stay until it is cleared.
   std::vector<std::atomic<std::uint64_t>> used_;
+  std::vector<std::optional<Sum>> checked_;  // by id, from check() until load(), if it is sound
 };
 
 /// False at the end of the range, or when `visit` says so.
