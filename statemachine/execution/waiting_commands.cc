@@ -68,12 +68,7 @@ void WaitingCommands::take_single(Batch& batch, const Task& task, bool is_awaite
   ++commands_;
   if (!is_awaited) return;
   request(number);
-  // Half of the ring stays free for first requests, which must not be lost.
-  dataplane::SpscRing<std::uint32_t>& requests = context_.storage.requests;
-  if (!unit.is_loaded && task.header != nullptr && is_read(*task.header) &&
-      requests.size() < table_.count()) {
-    requests.push(std::uint32_t{number});
-  }
+  if (task.header != nullptr && is_read(*task.header)) request(number, true);
 }
 
 /// Returns whether the command can be executed for each class alone.
@@ -142,19 +137,23 @@ void WaitingCommands::take_shared(Batch& batch, const Task& task, bool is_awaite
   for (const std::uint32_t unit : touched_) request(unit);
 }
 
-/// Also requests the units that the meetings in its FIFO depend on.
-void WaitingCommands::request(std::uint32_t unit) {
+/// Also requests the units that the meetings in its FIFO depend on. A read repeats the
+/// requests, and the loader then takes those units first.
+void WaitingCommands::request(std::uint32_t unit, bool repeats) {
+  dataplane::SpscRing<std::uint32_t>& requests = context_.storage.requests;
   std::vector<std::pair<std::uint32_t, std::uint64_t>> needed{{unit, ~std::uint64_t{0}}};
   while (!needed.empty()) {
     const auto [number, before] = needed.back();
     needed.pop_back();
     Unit& next = units_[number];
-    if (!next.is_loaded && !std::exchange(next.is_requested, true)) {
-      context_.storage.requests.push(std::uint32_t{number});
+    // Half of the ring stays free for first requests, which must not be lost.
+    if (!next.is_loaded &&
+        (repeats ? requests.size() < table_.count() : !std::exchange(next.is_requested, true))) {
+      requests.push(std::uint32_t{number});
     }
-    next.requested = std::max(next.requested, next.first);
-    for (; next.requested < next.fifo.size(); ++next.requested) {
-      const Joint* const joint = next.fifo[next.requested].joint.get();
+    std::size_t& at = repeats ? next.repeated : next.requested;
+    for (at = std::max(at, next.first); at < next.fifo.size(); ++at) {
+      const Joint* const joint = next.fifo[at].joint.get();
       if (joint == nullptr) continue;
       if (joint->number >= before) break;
       for (const std::uint32_t other : joint->units) needed.emplace_back(other, joint->number);

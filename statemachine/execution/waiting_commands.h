@@ -55,6 +55,7 @@ class WaitingCommands {
     std::size_t first = 0;
     std::size_t examined = 0;   // for running early
     std::size_t requested = 0;  // The meetings before this have had their units requested.
+    std::size_t repeated = 0;   // Those before this have had them requested for a read, too.
     bool is_loaded = false;
     bool has_image = false;
     bool is_requested = false;
@@ -66,7 +67,7 @@ class WaitingCommands {
   void take_single(Batch& batch, const Task& task, bool is_awaited);
   void take_shared(Batch& batch, const Task& task, bool is_awaited);
   bool find_units(const SharedCommand& command);
-  void request(std::uint32_t unit);
+  void request(std::uint32_t unit, bool repeats = false);
   void run(std::uint32_t unit, std::uint32_t& budget);
   bool run_early(std::uint32_t unit, std::uint32_t& budget);
   void execute_part(const Waiter& waiter, std::uint32_t first_unit, std::uint32_t last_unit);

@@ -103,7 +103,7 @@ class FirstReadTest : public testing::TestWithParam<FirstReadCase> {
     double share_read = 0;  // of the bytes that the whole load reads
 
     /// There is time for two rounds of reads: the engine's own unit, which has the answers of long
-    /// commands, and then the classes of the read. The background loads a few units meanwhile.
+    /// commands, and then the classes of the read. The background may load a few units meanwhile.
     bool is_short() const {
       return time < 3 * kDiskLatency && units_loaded <= kClasses / 20 && share_read < 0.15;
     }
