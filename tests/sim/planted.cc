@@ -32,7 +32,7 @@ struct Found {
 constexpr Found kRecorded[] = {
     {Defect::kLearnerTakesLatestValue, 12},
     {Defect::kAcceptorVotesWithoutValue, 2},
-    {Defect::kAcceptorForgetsPromise, 4},
+    {Defect::kAcceptorForgetsPromise, 3},
     {Defect::kQuorumOneTooFew, 1},
     {Defect::kBallotNotUnique, 1},
     {Defect::kDecisionAcrossBallots, 1},
