@@ -11,6 +11,7 @@
 
 #include "statemachine/conditional_group.h"
 #include "statemachine/services/btree/btree_classes.h"
+#include "statemachine/services/kv/kv.h"
 #include "tests/sim/names.h"
 #include "tests/sim/testbed.h"
 #include "tests/sim/workload.h"
