@@ -113,7 +113,7 @@ constexpr Found kRecorded[] = {
     {Defect::kSpeculationCopied, 3},
     {Defect::kGrowthNotCharged, 3},
     {Defect::kCrossClassCommandInTail, 3},
-    {Defect::kCutBeforeAllSealed, 3},
+    {Defect::kCutBeforeAllSealed, 22},
     {Defect::kEffectsReplayedEarly, 3},
     {Defect::kRefusedWriteReplayed, 3},
     {Defect::kDependencyIgnored, 8},
