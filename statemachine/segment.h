@@ -5,9 +5,11 @@
 #include <atomic>
 #include <cstddef>
 #include <cstdint>
+#include <cstdlib>
 #include <memory>
 #include <optional>
 #include <span>
+#include <type_traits>
 #include <vector>
 
 #include "dataplane/result.h"
@@ -16,6 +18,31 @@
 namespace annulus::statemachine {
 
 __extension__ using Uint128 = unsigned __int128;
+
+/// A table with an entry for each segment that a store may ever have. Entries begin as zero bytes,
+/// and their memory is touched only when they are used, so a high memory limit does not slow a
+/// start.
+template <typename Entry>
+class SegmentTable {
+ public:
+  explicit SegmentTable(std::uint32_t size)
+      : entries_(static_cast<Entry*>(std::calloc(size, sizeof(Entry)))), size_(size) {
+    static_assert(std::is_trivially_destructible_v<Entry>);
+    CHECK(entries_ != nullptr);
+  }
+
+  Entry& operator[](std::uint32_t index) { return entries_.get()[index]; }
+  const Entry& operator[](std::uint32_t index) const { return entries_.get()[index]; }
+  std::uint32_t size() const { return size_; }
+
+ private:
+  struct Free {
+    void operator()(Entry* entries) const { std::free(entries); }
+  };
+
+  std::unique_ptr<Entry, Free> entries_;
+  std::uint32_t size_;
+};
 
 /// Order-independent content hash: the sum modulo 2^128 of the hashes of a class's entries (T19).
 struct ContentHash {
@@ -133,7 +160,7 @@ class SegmentStore {
   std::uint32_t key_class(SegmentId id) const { return classes_[static_cast<std::uint32_t>(id)]; }
   std::uint32_t segment_bytes() const { return segment_bytes_; }
   std::uint32_t count() const { return count_.load(std::memory_order_relaxed); }
-  std::uint32_t count_max() const { return static_cast<std::uint32_t>(live_.size()); }
+  std::uint32_t count_max() const { return live_.size(); }
   /// Every live segment's id is below this.
   std::uint32_t id_end() const { return next_.load(std::memory_order_relaxed); }
   std::uint8_t service() const { return service_; }
@@ -151,17 +178,17 @@ class SegmentStore {
   std::size_t mapped_bytes_;
   std::byte* mapped_;
   std::byte* base_;
-  std::vector<std::uint8_t> live_;      // by id
-  std::vector<std::uint32_t> classes_;  // by id
+  SegmentTable<std::uint8_t> live_;
+  SegmentTable<std::uint32_t> classes_;
   // By id: the class plus one, or 0 for a free id. Only the owner of a class writes its number, so
   // segments_of() needs no ordering.
-  std::vector<std::atomic<std::uint32_t>> class_tags_;
-  std::vector<std::atomic<bool>> protected_;  // by id
-  std::vector<SegmentCopier*> copiers_;       // by id, while it is protected
+  SegmentTable<std::atomic<std::uint32_t>> class_tags_;
+  SegmentTable<std::atomic<bool>> protected_;
+  SegmentTable<SegmentCopier*> copiers_;  // of those that are protected
   // Ids that were given back: a stack, linked by `below_`. Its top is (number of changes << 32 |
   // id + 1), so that a top that went and came again is not taken for the one seen before.
   std::atomic<std::uint64_t> freed_{0};
-  std::unique_ptr<std::atomic<std::uint32_t>[]> below_;  // by id: id + 1, or 0
+  SegmentTable<std::atomic<std::uint32_t>> below_;  // id + 1, or 0
   std::atomic<std::uint32_t> next_{0};  // ids from here on were never used: their memory is zero
   std::atomic<std::uint32_t> count_{0};
 };

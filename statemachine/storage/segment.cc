@@ -17,12 +17,12 @@ SegmentStore::SegmentStore(std::uint8_t service, std::uint32_t segment_bytes,
                            std::uint32_t count_max)
     : service_(service),
       segment_bytes_(segment_bytes),
-      live_(count_max, 0),
+      live_(count_max),
       classes_(count_max),
       class_tags_(count_max),
       protected_(count_max),
       copiers_(count_max),
-      below_(new std::atomic<std::uint32_t>[count_max]()) {
+      below_(count_max) {
   CHECK(segment_bytes % 4096 == 0 && segment_bytes > 0 && count_max > 0);
   // One huge page more than needed, so that the first segment can start on a huge page.
   mapped_bytes_ = std::size_t{segment_bytes} * count_max + kHugePageBytes;

@@ -53,7 +53,7 @@ Status KvTable::check(SegmentId id) {
 
 Status KvTable::rebuild(std::int64_t& weight) {
   const Status status = rebuild_classes(weight);
-  std::fill_n(checked_.begin(), segments_.id_end(), std::nullopt);
+  std::fill_n(&checked_[0], segments_.id_end(), std::nullopt);
   return status;
 }
 

@@ -277,7 +277,7 @@ class KvTable {
   KvClock* clock_ = nullptr;  // the clock segment; the owner of the main clock writes it
   // By segment, from check() until adopt_class(). It is never resized, because several threads
   // check segments at a time.
-  std::vector<std::optional<Sum>> checked_;
+  SegmentTable<std::optional<Sum>> checked_;  // Zero bytes are an empty optional.
 };
 
 }  // namespace annulus::statemachine::kv
