@@ -71,7 +71,12 @@ Status RestartSeries::await_loaded(const Metrics& metrics, const std::vector<std
       // This counts only where no read has been timed.
       const auto commands = values->most("worker", "executed", replica);
       if (!commands) return commands.error();
-      if (*executed > decided && *commands != 0) restart.figures.emplace("first_ms", now * 1e3);
+      // The executed instance stands still until a load has ended.
+      const auto early = values->most("worker", "run_while_loading", replica);
+      if (!early) return early.error();
+      if (*early != 0 || (*executed > decided && *commands != 0)) {
+        restart.figures.emplace("first_ms", now * 1e3);
+      }
     }
     if (loaded && restart.figures.contains("first_ms")) {
       restart.figures["loaded_ms"] = now * 1e3;

@@ -168,7 +168,7 @@ class ReplicaRestarts final : public RestartSeries {
   void complete(Result& result, const std::string&, const RestartCase&) const override {
     result.label = "one replica, " + result.label;
     result.config["transport"] = "udp";
-    result.config["first"] = "the replica's metrics show an executed instance from after its start";
+    result.config["first"] = "the replica's metrics show an executed command from after its start";
     result.hashes_compared = result.state_hashes_equal = true;
   }
 

@@ -39,6 +39,7 @@ class DemandTest : public LoaderTest {
     for (int i = 0; i < 1'000 && !replica_->has_answer(value); ++i) replica_->load_step();
     EXPECT_EQ(replica_->answer(value), (statemachine::Answer{CommandStatus::kOk, "wanted"}));
     EXPECT_EQ(replica_->loader.counters()[LoaderCounter::kUnitsRequested].get(), 1u);
+    EXPECT_EQ(replica_->count(statemachine::WorkerCounter::kRunWhileLoading), 1u);
     // The background has begun with as many units as there are jobs.
     EXPECT_GT(replica_->loader.units_left(), units / 2);
     ASSERT_TRUE(replica_->load());

@@ -43,6 +43,8 @@ void WaitingCommands::take(Descriptor& descriptor) {
       own.is_ordered &&
       raw(own.recipient.instance) < context_.storage.old_below.load(std::memory_order_relaxed);
   static const ClassFilter kEverything = ClassFilter::everything();
+  batch.is_new = own.is_ordered && !is_old;
+  std::uint32_t commands = 0;
   DescriptorReader reader(own);
   for (Task task; reader.next(kEverything, task);) {
     const CommandHeader* const header = task.shared != nullptr ? task.shared->header : task.header;
@@ -51,8 +53,12 @@ void WaitingCommands::take(Descriptor& descriptor) {
     const bool is_awaited = own.replying && !is_old;
     task.shared != nullptr ? take_shared(batch, task, is_awaited)
                            : take_single(batch, task, is_awaited);
+    ++commands;
   }
   executor_.flush();
+  if (batch.is_new) {
+    executor_.counters()[WorkerCounter::kRunWhileLoading].add(commands - batch.waiting);
+  }
   if (batch.waiting == 0) batches_.erase(batch.place);
 }
 
@@ -281,6 +287,8 @@ void WaitingCommands::execute(Batch& batch, const Task& task) {
 
 void WaitingCommands::end_wait(Batch& batch) {
   --commands_;
+  if (batch.is_new && units_missing_ != 0)
+    executor_.counters()[WorkerCounter::kRunWhileLoading].add();
   if (--batch.waiting == 0) batches_.erase(batch.place);
 }
 

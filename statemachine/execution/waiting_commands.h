@@ -35,6 +35,7 @@ class WaitingCommands {
   struct Batch {
     Descriptor descriptor;
     std::uint32_t waiting = 0;
+    bool is_new = false;  // It was ordered after the load began.
     std::list<Batch>::iterator place;
   };
   /// A command with several units. Each executes its part alone, or else they all meet.

@@ -58,6 +58,7 @@ const std::array<const char*, static_cast<std::size_t>(statemachine::WorkerCount
                                                         "classes_missing",
                                                         "commands_waiting",
                                                         "run_before_tail",
+                                                        "run_while_loading",
                                                         "queries_resent",
                                                         "put_off",
                                                         "old_commands",

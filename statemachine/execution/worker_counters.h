@@ -66,6 +66,7 @@ enum class WorkerCounter : std::uint8_t {
   kClassesMissing,   // units that are still to be loaded
   kCommandsWaiting,  // for those
   kRunBeforeTail,    // commands that the dependency log has let run early
+  kRunWhileLoading,  // commands that were ordered during a load, and executed before its end
 
   // These stay 0. They are exported because dashboards and alerts may name them.
   kQueriesResent,
