@@ -138,7 +138,7 @@ class Coordinator {
   /// A learner's own report: shows that it lives, even without progress.
   /// `holds_state`: of all before `delivered_below`; others can have it from there.
   void on_learner_status(std::uint32_t learner, std::uint64_t epoch, Instance delivered_below,
-                         bool holds_state, Nanos now);
+                         bool holds_state, Nanos now, const MergeStanding& merges = {});
 
   /// Proposes what may be proposed, tells decisions, acknowledges. Once per burst.
   void flush(Nanos now, Effects& effects);
@@ -216,6 +216,8 @@ class Coordinator {
   NodeId leaving() const;
   void await_learners(Nanos now);
   Decided decided() const { return {ballot_, from_, decided_below_}; }
+  bool may_merge(const GroupMerge& merge, Nanos now) const;
+  bool has_merged(Nanos now) const;
   bool may_go(const Change& change, Nanos now) const;
   bool leaves_room(const Value& value);
   bool yields(Nanos now);

@@ -18,9 +18,10 @@ bool replica_goes(const Change& change) {
 }  // namespace
 
 void Coordinator::on_learner_status(std::uint32_t learner, std::uint64_t epoch,
-                                    Instance delivered_below, bool holds_state, Nanos now) {
+                                    Instance delivered_below, bool holds_state, Nanos now,
+                                    const MergeStanding& merges) {
   if (learner >= configuration_.learners.size()) return;
-  credit_.on_report(learner, epoch, delivered_below, holds_state, next_, own_time(now));
+  credit_.on_report(learner, epoch, delivered_below, holds_state, merges, next_, own_time(now));
   if (blocked_) schedule(now);  // its word may be what is waited for, to go on without another
 }
 
@@ -56,6 +57,27 @@ bool Coordinator::may_go(const Change& change, Nanos now) const {
   return credit_.held_elsewhere(*learner, alike, front(), own_time(now));
 }
 
+/// A merge cannot be called off, and holds up the takers until a giver answers. So it begins only
+/// while all replicas of both groups have their state.
+bool Coordinator::may_merge(const GroupMerge& merge, Nanos now) const {
+  for (std::uint32_t i = 0; i < configuration_.learners.size(); ++i) {
+    if (!merge.involves(configuration_.learners[i].partitions)) continue;
+    if (!credit_.holds(i, front(), own_time(now)) || !credit_.merges(i).is_possible) return false;
+  }
+  return true;
+}
+
+bool Coordinator::has_merged(Nanos now) const {
+  const GroupMerge& merge = configuration_.merge;
+  for (std::uint32_t i = 0; i < configuration_.learners.size(); ++i) {
+    if (configuration_.learners[i].partitions != merge.takers) continue;
+    if (!credit_.holds(i, front(), own_time(now)) || credit_.merges(i).done != merge.number) {
+      return false;
+    }
+  }
+  return true;
+}
+
 ChangeVerdict Coordinator::change(const Change& change, Nanos now) {
   const ChangeVerdict verdict = judge(configuration_, change);
   if (verdict != ChangeVerdict::kAllowed) return verdict;
@@ -66,6 +88,10 @@ ChangeVerdict Coordinator::change(const Change& change, Nanos now) {
                     (wanted_ && wanted_->operation != change.operation && !(goes && waits));
   if (busy) return ChangeVerdict::kBusy;
   if (goes && !may_go(change, now)) return ChangeVerdict::kLastState;
+  if (change.verb == ChangeVerb::kMove &&
+      !may_merge(changed(configuration_, change, {}, {}).merge, now)) {
+    return ChangeVerdict::kLastState;
+  }
   wanted_ = change;
   return verdict;
 }
@@ -106,7 +132,7 @@ bool Coordinator::holds_up_log(std::uint32_t learner, Nanos now) const {
 
 void Coordinator::finish_move(Nanos now) {
   if (state_ != State::kActive || wanted_ || barrier_ != kNoBarrier) return;
-  bool any = false;
+  bool any = configuration_.merge.is_under_way() && has_merged(now);
   for (std::uint32_t i = 0; i < configuration_.learners.size(); ++i) {
     if (!configuration_.learners[i].moves()) continue;
     any = true;

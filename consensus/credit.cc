@@ -54,13 +54,14 @@ void Credit::begin_term(Instance next, Nanos now) {
 }
 
 void Credit::on_report(std::uint32_t learner, std::uint64_t epoch, Instance below, bool holds_state,
-                       Instance next, Nanos now) {
+                       const MergeStanding& merges, Instance next, Nanos now) {
   Replica& replica = replicas_[learner];
   const LearnerPlace before = replica.place;
   if (!before.heeds(epoch, now)) return;  // it has died since
   if (replica.place.tell(epoch, below, now)) note_moved(replica, before, next, now);
   replica.heard = replica.reported = now;
   replica.said = holds_state ? Said::kHolds : Said::kLacks;
+  replica.merges = merges;
   if (below < place(learner) && (!holds_state || lost(below))) {
     replica.said = Said::kNothing;  // overtaken by a later report, which may have said otherwise
   }

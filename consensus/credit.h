@@ -46,7 +46,7 @@ class Credit {
   void forget(std::uint32_t learner) { replicas_[learner] = {}; }
   /// By the replica itself.
   void on_report(std::uint32_t learner, std::uint64_t epoch, Instance below, bool holds_state,
-                 Instance next, Nanos now);
+                 const MergeStanding& merges, Instance next, Nanos now);
   /// By an acceptor.
   void on_passed_on(std::uint32_t learner, std::uint64_t epoch, Instance below, Instance next,
                     Nanos now);
@@ -68,6 +68,8 @@ class Credit {
   Nanos silence(std::uint32_t learner, Nanos now) const { return now - replicas_[learner].heard; }
   /// It has said in this term that it holds its state, can go on from there, and still reports.
   bool holds(std::uint32_t learner, const Front& front, Nanos now) const;
+  /// As of the same report.
+  const MergeStanding& merges(std::uint32_t learner) const { return replicas_[learner].merges; }
   /// Whether others hold all its partitions, and with logs would after a loss of power. `alike`:
   /// and just these, so that they can give them.
   bool held_elsewhere(std::uint32_t learner, bool alike, const Front& front, Nanos now) const;
@@ -79,6 +81,7 @@ class Credit {
     LearnerPlace place;
     bool counts = false;
     Said said = Said::kNothing;  // by this start of it, in this term
+    MergeStanding merges = {};
     std::uint64_t lead = kNoLead;
     Nanos moved = 0;     // or since when it has something to deliver
     Nanos heard = 0;     // of it, by whomever

@@ -173,11 +173,20 @@ void Learner::on_trimmed(const Trimmed& trimmed) {
 void Learner::restart_at(Instance next) {
   counters_[LearnerCounter::kRestarts].add();
   next_ = whole_below_ = proposed_ = next;
+  widened_after_ = next - 1;
   history_.restart(next);
   overdue_.raise(decided_below_);
   for (Slot& place : slots_) {
     if (place.instance < next || place.instance >= next + slots_.size()) place = Slot{};
   }
+  schedule(0);
+}
+
+/// Later values may have been kept without their bytes, and no link sends those again.
+void Learner::widen_after(Instance instance) {
+  widened_after_ = instance;
+  whole_below_ = instance;
+  overdue_.raise(seen_below_);
   schedule(0);
 }
 
@@ -218,6 +227,9 @@ bool Learner::next(Delivery& delivery) {
     const Instance instance = next_;
     ++next_;
     history_.append(value);
+    if (value.mask == kMergeMask && !DEFECT(kMergeLeavesLearnerNarrow)) [[unlikely]] {
+      widen_after(instance);
+    }
     if (value.noop()) {
       counters_[LearnerCounter::kSkippedNoop].add();
     } else if (!concerns) {
@@ -264,7 +276,7 @@ void Learner::report(Nanos now, Effects& effects) {
   const std::size_t to = (self_ + other) % count;
   // And each to the coordinator: nobody else can pass on that this learner lives.
   const auto coordinator = configuration_.acceptor_index(coordinator_of(decided_.ballot));
-  const LearnerStatus status{raw(next_), lacks_state_, {}};
+  const LearnerStatus status{raw(next_), lacks_state_, !merges_.is_possible, merges_.done, {}};
   for (std::size_t i = 0; i < count; ++i) {
     if (i != to && coordinator != i && !lacks_state_) continue;
     effects.send_now(configuration_.acceptors[i].endpoint, MessageType::kLearnerStatus, status);

@@ -80,8 +80,10 @@ class Learner {
   /// Its replica has let go of partitions. Earlier values go on concerning it, for it may come to
   /// execute them on an older state.
   void narrow(const PartitionBoard::Held& held) {
-    if (held.since > held_.since) held_ = held;
+    if (held.since != Instance{}) held_ = held;
   }
+  /// For its reports.
+  void set_merges(const MergeStanding& merges) { merges_ = merges; }
 
   /// Forgets what it has not delivered below `next`, and goes on from there: the state as of the
   /// instance before is to be had elsewhere. May go back.
@@ -129,9 +131,11 @@ class Learner {
   void on_decided(const Decided& decided);
   void mark_chosen(Slot& slot);
   bool needs_bytes(const Slot& slot) const {
+    const bool is_narrowed = slot.instance > held_.since && held_.since >= widened_after_;
     return intersects(slot.assembly.value().mask,
-                      slot.instance > held_.since ? held_.partitions : options_.partitions);
+                      is_narrowed ? held_.partitions : options_.partitions);
   }
+  void widen_after(Instance instance);
   void report(Nanos now, Effects& effects);
   void repair(Nanos now, Effects& effects);
   Slot& place_of(Instance instance, Nanos now);
@@ -150,6 +154,8 @@ class Learner {
   const std::uint32_t self_;
   const LearnerOptions options_;
   PartitionBoard::Held held_{options_.partitions};
+  Instance widened_after_{};  // The replica may hold other partitions after this instance.
+  MergeStanding merges_;
   dataplane::BufferPool& pool_;
   std::vector<Slot> slots_;
   OrderHistory history_;

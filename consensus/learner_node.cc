@@ -74,7 +74,9 @@ dataplane::PollResult LearnerNode::poll(Nanos now, std::uint32_t budget) {
   } else {
     const Upkeep upkeep(now >= learner_.deadline(), counters_);
     const bool heard = backlog_.heard(drained);
-    learner_.set_lacks_state(learner_.behind_log() || standing().lacks_state);
+    const ReplicaRecovery::Standing own = standing();
+    learner_.set_lacks_state(learner_.behind_log() || own.lacks_state);
+    learner_.set_merges(own.merges);
     learner_.tick(now, effects_, heard);
     deadline = tick_recovery(now, heard);
     deadline = std::min({deadline, serve_reads(now), run_checks(now)});

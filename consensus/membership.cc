@@ -55,13 +55,57 @@ void add_learner(Configuration& next, const LearnerMember& comes) {
   }
 }
 
+PartitionMask group_of_takers(const Configuration& current, const Change& change) {
+  return current.learners[std::countr_zero(change.takers)].partitions;
+}
+
+std::ptrdiff_t replicas_of(const Configuration& current, PartitionMask group) {
+  return std::ranges::count(current.learners, group, &LearnerMember::partitions);
+}
+
+/// All partitions of one group go to all replicas of a neighbouring one.
+ChangeVerdict judge_merge(const Configuration& current, const Change& change) {
+  const PartitionMask takers = group_of_takers(current, change);
+  const bool are_neighbours = is_run(takers) && is_run(change.partitions) &&
+                              !intersects(takers, change.partitions) &&
+                              is_run(PartitionMask{raw(takers) | raw(change.partitions)});
+  if (!are_neighbours || replicas_of(current, change.partitions) == 0) {
+    return ChangeVerdict::kNotHeld;
+  }
+  for (std::uint32_t i = 0; i < current.learners.size(); ++i) {
+    const LearnerMember& each = current.learners[i];
+    if (each.moves()) return ChangeVerdict::kBusy;
+    if (((change.takers >> i & 1) != 0) != (each.partitions == takers)) {
+      return ChangeVerdict::kNotHeld;
+    }
+  }
+  return current.merge.number == 0xffff ? ChangeVerdict::kTooMany : ChangeVerdict::kAllowed;
+}
+
+/// A merge must be able to finish, so it only lets replicas go that others of their group replace.
+ChangeVerdict judge_during_merge(const Configuration& current, const Change& change) {
+  if (change.verb == ChangeVerb::kRetire) return ChangeVerdict::kAllowed;
+  if (change.verb != ChangeVerb::kRemove) return ChangeVerdict::kBusy;
+  const PartitionMask group = current.learners[*current.learner_index(change.member)].partitions;
+  return replicas_of(current, group) > 1 ? ChangeVerdict::kAllowed : ChangeVerdict::kTooFew;
+}
+
+void finish_merge(Configuration& next) {
+  for (LearnerMember& each : next.learners) {
+    each.partitions = next.merge.outcome_for(each.partitions);
+    if (each.partitions == PartitionMask{}) each = LearnerMember{kNoNode, {}, {}, 0};
+  }
+  next.merge = {next.merge.number};
+}
+
 ChangeVerdict judge_move(const Configuration& current, const Change& change) {
   const auto& learners = current.learners;
   if (change.kind != JoinKind::kReplica || change.takers == 0 ||
       change.takers >> learners.size() != 0)
     return ChangeVerdict::kNoSuchMember;
-  const PartitionMask group = learners[std::countr_zero(change.takers)].partitions;
-  if (!contains(group, change.partitions)) return ChangeVerdict::kNotHeld;
+  if (current.merge.is_under_way()) return ChangeVerdict::kBusy;
+  const PartitionMask group = group_of_takers(current, change);
+  if (!contains(group, change.partitions)) return judge_merge(current, change);
   bool any_stays = false;
   for (std::uint32_t i = 0; i < learners.size(); ++i) {
     const bool takes = (change.takers >> i & 1) != 0;
@@ -74,7 +118,11 @@ ChangeVerdict judge_move(const Configuration& current, const Change& change) {
 }
 
 void begin_move(Configuration& next, const Change& change) {
-  const PartitionMask group = next.learners[std::countr_zero(change.takers)].partitions;
+  const PartitionMask group = group_of_takers(next, change);
+  if (!contains(group, change.partitions)) {
+    next.merge = {static_cast<std::uint16_t>(next.merge.number + 1), change.partitions, group};
+    return;
+  }
   const PartitionMask rest{raw(group) & ~raw(change.partitions)};
   for (std::uint32_t i = 0; i < next.learners.size(); ++i) {
     LearnerMember& each = next.learners[i];
@@ -83,6 +131,17 @@ void begin_move(Configuration& next, const Change& change) {
     // Should it still be gone, the coordinator retires it anew, which calls the move off.
     each.retired = {};
   }
+}
+
+GroupMerge merge_at_end_of(std::span<const std::byte> bytes) {
+  const auto& m = *reinterpret_cast<const WireMerge*>(bytes.last(sizeof(WireMerge)).data());
+  return {static_cast<std::uint16_t>(m.number), PartitionMask{m.givers.get()},
+          PartitionMask{m.takers.get()}};
+}
+
+bool is_valid(const GroupMerge& merge) {
+  return merge.number != 0 && (merge.is_under_way() ? is_run(merge.givers) && is_run(merge.takers)
+                                                    : merge.takers == PartitionMask{});
 }
 
 }  // namespace
@@ -95,10 +154,9 @@ bool valid_configuration(std::span<const std::byte> bytes) {
   if (m.acceptors == 0 || m.acceptors > kAcceptorsMax) return false;
   if (m.learners == 0 || m.learners > kLearnersMax) return false;
   const std::size_t count = std::size_t{m.acceptors} + m.learners;
-  const std::size_t retired = m.retired * m.learners * sizeof(u64le);
-  if (bytes.size() != sizeof(WireConfiguration) + count * sizeof(WireMember) + retired) {
-    return false;
-  }
+  const std::size_t rest = m.retired * m.learners * sizeof(u64le) + m.merged * sizeof(WireMerge);
+  if (bytes.size() != sizeof(WireConfiguration) + count * sizeof(WireMember) + rest) return false;
+  if (m.merged > 1 || (m.merged == 1 && !is_valid(merge_at_end_of(bytes)))) return false;
   const WireMember* member = members(bytes);
   for (std::size_t i = 0; i < count; ++i) {
     const bool empty = member[i].id == 0;
@@ -124,6 +182,8 @@ std::size_t encode(const Configuration& configuration, std::span<std::byte> out)
   std::copy(configuration.operations.begin(), configuration.operations.end(), m.operations.begin());
   m.retired = std::any_of(configuration.learners.begin(), configuration.learners.end(),
                           [](const LearnerMember& each) { return each.retired != Instance{}; });
+  const GroupMerge& merge = configuration.merge;
+  m.merged = merge.number != 0 ? 1 : 0;
   std::memcpy(out.data(), &m, sizeof m);
   std::size_t at = sizeof m;
   const auto put = [&](const auto& member) {
@@ -138,8 +198,13 @@ std::size_t encode(const Configuration& configuration, std::span<std::byte> out)
     put(WireMember{raw(each.id), each.endpoint.address, each.endpoint.port,
                    static_cast<std::uint16_t>(each.keeps), each.incarnation, raw(each.partitions)});
   }
-  if (m.retired == 0) return at;
-  for (const LearnerMember& each : configuration.learners) put(u64le{raw(each.retired)});
+  for (const LearnerMember& each : configuration.learners) {
+    if (m.retired != 0) put(u64le{raw(each.retired)});
+  }
+  if (m.merged != 0) {
+    put(WireMerge{merge.number, static_cast<std::uint16_t>(merge.givers),
+                  static_cast<std::uint16_t>(merge.takers)});
+  }
   return at;
 }
 
@@ -169,6 +234,7 @@ Configuration decode(std::span<const std::byte> bytes, const Configuration& curr
   for (std::uint32_t i = 0; i < m.learners && m.retired != 0; ++i) {
     next.learners[i].retired = Instance{retired[i].get()};
   }
+  if (m.merged != 0) next.merge = merge_at_end_of(bytes);
   return next;
 }
 
@@ -223,7 +289,8 @@ const char* to_string(ChangeVerdict verdict) {
     case ChangeVerdict::kLastState:
       return "no other replica has its state yet; wait until one has caught up";
     case ChangeVerdict::kNotHeld:
-      return "a replica in --to already holds other partitions";
+      return "replicas that hold other partitions can only take all partitions of a neighbouring "
+             "group, and --to must then list their whole group";
     case ChangeVerdict::kNotAnEnd:
       return "a replica must hold consecutive partitions, so only its first or last ones can move";
   }
@@ -243,6 +310,7 @@ ChangeVerdict judge(const Configuration& current, const Change& change) {
                                  : current.learner_index(change.member).has_value();
     if (!member) return ChangeVerdict::kNoSuchMember;
   }
+  if (!acceptor && current.merge.is_under_way()) return judge_during_merge(current, change);
   if (change.verb == ChangeVerb::kRetire) return ChangeVerdict::kAllowed;
   // The only one is not replaced: the new one would have nobody to ask for what was decided.
   const bool only = acceptor && current.acceptors.size() == 1;
@@ -277,6 +345,7 @@ Configuration changed(const Configuration& current, const Change& change, Instan
     each.keeps = {};
   }
   if (change.verb == ChangeVerb::kMove) begin_move(next, change);
+  if (change.verb == ChangeVerb::kMoved) finish_merge(next);
   const LearnerMember learner{comes.id, comes.endpoint, change.partitions, comes.incarnation};
   const auto goes = current.learner_index(change.member);
   if (change.verb == ChangeVerb::kRetire) next.learners[*goes].retired = instance;

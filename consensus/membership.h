@@ -50,7 +50,8 @@ struct WireConfiguration {
   u32le epoch;
   std::uint8_t acceptors;
   std::uint8_t learners;
-  u16le retired;  // 1: at the end is, for each learner, where it was retired
+  std::uint8_t retired;  // 1: after the members is, for each learner, where it was retired
+  std::uint8_t merged;   // 1: a WireMerge is at the end
   u64le from;
   u64le base;
   std::array<u64le, 8> operations;
@@ -64,10 +65,15 @@ struct WireMember {
   u64le incarnation;
   u64le partitions;  // of a learner
 };
+struct WireMerge {
+  u32le number;
+  u16le givers;
+  u16le takers;
+};
 /// As a message, and as the bytes of a value: it fits one frame.
 constexpr std::size_t kConfigurationBytesMax = sizeof(WireConfiguration) +
                                                (kAcceptorsMax + kLearnersMax) * sizeof(WireMember) +
-                                               kLearnersMax * sizeof(u64le);
+                                               kLearnersMax * sizeof(u64le) + sizeof(WireMerge);
 static_assert(kConfigurationBytesMax <= dataplane::kMessageBytesMax);
 
 bool valid_configuration(std::span<const std::byte> bytes);
@@ -97,7 +103,7 @@ enum class ChangeVerdict : std::uint8_t {
   kTooFew,     // a cluster keeps an acceptor and a replica
   kBusy,       // another change is under way
   kLastState,  // no other replica has the state yet of the one that is to go
-  kNotHeld,    // who is to take partitions over is not of their group
+  kNotHeld,    // who is to take partitions over is neither of their group nor of its neighbour
   kNotAnEnd,   // what moves is not the first or the last of a group's partitions
 };
 const char* to_string(ChangeVerdict verdict);

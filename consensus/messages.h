@@ -242,7 +242,7 @@ enum class ChangeVerb : std::uint8_t {
   kRemove = 2,
   kReplace = 3,
   kRetire = 4,  // a replica that is gone: no log is kept for it. By coordinators only
-  kMove = 5,    // some replicas are to take partitions over from their group: see partitions.h
+  kMove = 5,    // some replicas are to take partitions over: see partitions.h
   kMoved = 6,   // they do. By coordinators only
 };
 /// One member comes, goes, or comes for another. Done at most once per operation id.
@@ -291,9 +291,11 @@ struct Trimmed {
 };
 
 struct LearnerStatus {
-  u64le delivered_below;     // contiguous; handed to execution, unless the state is still lacking
-  std::uint8_t lacks_state;  // 1: nobody may rely on it for the state of before `delivered_below`
-  std::array<std::uint8_t, 7> reserved;
+  u64le delivered_below;      // contiguous; handed to execution, unless the state is still lacking
+  std::uint8_t lacks_state;   // 1: nobody may rely on it for the state of before `delivered_below`
+  std::uint8_t cannot_merge;  // see MergeStanding
+  u16le merges;
+  std::array<std::uint8_t, 4> reserved;
 };
 
 /// An acceptor that does not know this message keeps its whole log.

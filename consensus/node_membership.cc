@@ -349,7 +349,8 @@ void LearnerNode::adopt(const Received& in) {
     return;
   }
   if (!options_.divided || removed()) return;
-  rings_.state->partitions().assign({next.learners[self_].partitions, borders_of(next)});
+  rings_.state->partitions().assign(
+      {next.learners[self_].partitions, borders_of(next), next.merge});
 }
 
 void LearnerNode::follow_partitions(Nanos now) {

@@ -1,5 +1,5 @@
 // Which replicas hold which partitions of a divided state, and how partitions move. Replicas that
-// hold the same are a group; a move makes two groups of one, and nothing stops for it:
+// hold the same are a group. A split makes two groups of one, and nothing stops for it:
 //
 // 1. Who is to take partitions over joins their group like any replica: it fetches a copy of the
 //    state, and executes all that comes later.
@@ -9,6 +9,19 @@
 //    coordinator makes what they keep their partitions (kMoved). Clients turn to those replicas.
 // 4. Replicas hear of members at different places in the order, so they agree on one more value,
 //    at whose instance each lets go of what is not its own (statemachine/execution/division.h).
+//
+// A merge makes one group of two neighbours, the givers and the takers:
+//
+// 1. A change of members (kMove) names the two groups. It cannot be called off. Clients turn to the
+//    takers.
+// 2. The replicas agree on a value with kMergeMask. From its instance on the givers execute
+// nothing,
+//    so each of their later checkpoints has the state as of that instance.
+// 3. At the same instance each taker adds the givers' sessions to its own, and goes on with the
+//    commands of both groups while it loads the givers' key classes
+//    (recovery/loader/group_merger.h).
+// 4. Once every taker reports that it has all of that, on its disk if it has one, the coordinator
+//    removes the givers (kMoved).
 #pragma once
 
 #include <atomic>
@@ -18,6 +31,10 @@
 #include "consensus/ring.h"
 
 namespace annulus::consensus {
+
+/// It marks the value of a merge, and concerns every replica as kAllPartitions does. A learner is
+/// ahead of its replica, and has to know that other partitions may concern it after such a value.
+constexpr PartitionMask kMergeMask{raw(kAllPartitions) >> 1U};
 
 /// Whether these are partitions that follow on each other, one at least.
 constexpr bool is_run(PartitionMask partitions) {
@@ -57,23 +74,42 @@ class PartitionBoard {
   struct Assigned {
     PartitionMask own{};
     std::uint16_t borders = 0;
+    GroupMerge merge = {};
   };
-  void assign(const Assigned& assigned) { store(assigned_, assigned.own, assigned.borders); }
+  void assign(const Assigned& assigned) {
+    const GroupMerge& merge = assigned.merge;
+    const std::uint64_t groups =
+        merge.is_under_way() ? pack_run(merge.givers) << 8U | pack_run(merge.takers) : 0;
+    store(assigned_, assigned.own,
+          groups << 32U | std::uint64_t{merge.number} << 16U | assigned.borders);
+  }
   Assigned assigned() const {
     const std::uint64_t word = assigned_.load(std::memory_order_relaxed);
-    return {mask_of(word), static_cast<std::uint16_t>(word >> kPartitionsMax)};
+    Assigned result{mask_of(word),
+                    static_cast<std::uint16_t>(word >> 16U),
+                    {static_cast<std::uint16_t>(word >> 32U)}};
+    if (word >> 48U == 0) return result;
+    result.merge.givers = unpack_run(static_cast<std::uint8_t>(word >> 56U));
+    result.merge.takers = unpack_run(static_cast<std::uint8_t>(word >> 48U));
+    return result;
   }
 
-  /// By the worker's state: no value after `since` concerns it but those of `partitions`.
+  /// By the worker's state: from `since` up to the next merge, no value concerns it but those of
+  /// `partitions`.
   struct Held {
     PartitionMask partitions{};
-    Instance since{};  // 0: it has let go of nothing
+    Instance since{};
   };
   void hold(const Held& held) { store(held_, held.partitions, raw(held.since)); }
   Held held() const {
     const std::uint64_t word = held_.load(std::memory_order_relaxed);
     return {mask_of(word), Instance{word >> kPartitionsMax}};
   }
+
+  /// What the worker's state has been through. It is set after hold(), whose `since` is then at or
+  /// after the last of these merges.
+  void set_merges(const MergeStanding& merges) { merges_.store(merges, std::memory_order_release); }
+  MergeStanding merges() const { return merges_.load(std::memory_order_acquire); }
 
  private:
   static PartitionMask mask_of(std::uint64_t word) {
@@ -86,6 +122,7 @@ class PartitionBoard {
   // Each word says all by itself: nothing is published through it.
   std::atomic<std::uint64_t> assigned_{0};
   std::atomic<std::uint64_t> held_{0};
+  std::atomic<MergeStanding> merges_{};
 };
 
 }  // namespace annulus::consensus

@@ -29,11 +29,11 @@ Reader::Reader(const ReaderOptions& options, const Configuration& configuration,
 }
 
 void Reader::find_answerers() {
-  const std::uint64_t wanted = raw(options_.partitions);
   answerers_.clear();
   for (std::uint16_t i = 0; i < configuration_.learners.size(); ++i) {
     const LearnerMember& learner = configuration_.learners[i];
-    const bool holds = (raw(learner.partitions) & wanted) == wanted;
+    const bool holds =
+        contains(configuration_.merge.outcome_for(learner.partitions), options_.partitions);
     if (learner.id != kNoNode && holds) answerers_.push_back(i);
   }
   turn_ = 0;

@@ -33,6 +33,7 @@ class ReplicaRecovery {
     bool takes_queries = true;   // The engine has a state, or is loading one.
     bool lacks_state = false;    // No other replica may rely on this one for the state.
     bool is_recovering = false;  // for operators
+    MergeStanding merges = {};   // of a state that is whole, and on its disk if it has one
   };
 
   virtual ~ReplicaRecovery() = default;

@@ -26,7 +26,8 @@ void Repliers::on_configuration() {
   std::vector<std::uint16_t> found;
   for (std::size_t i = 0; i < configuration_.learners.size(); ++i) {
     const LearnerMember& learner = configuration_.learners[i];
-    const bool holds = divided_ || contains(learner.partitions, partitions_);
+    const PartitionMask served = configuration_.merge.outcome_for(learner.partitions);
+    const bool holds = divided_ ? served != PartitionMask{} : contains(served, partitions_);
     if (learner.id != kNoNode && holds) found.push_back(static_cast<std::uint16_t>(i));
   }
   // If nobody holds all of the partitions any more, replies resume when somebody does.

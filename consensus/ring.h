@@ -45,6 +45,32 @@ struct LearnerMember {
   bool operator==(const LearnerMember&) const = default;
 };
 
+/// The last merge of two groups of replicas (partitions.h).
+struct GroupMerge {
+  std::uint16_t number = 0;  // So many have begun.
+  // The partitions of the two groups. They are empty once the merge is finished.
+  PartitionMask givers{};
+  PartitionMask takers{};
+
+  bool is_under_way() const { return givers != PartitionMask{}; }
+  bool involves(PartitionMask group) const {
+    return is_under_way() && (group == givers || group == takers);
+  }
+  /// The partitions that a group will be left with. Clients go by these from the start.
+  PartitionMask outcome_for(PartitionMask group) const {
+    if (!involves(group)) return group;
+    return PartitionMask{group == takers ? raw(givers) | raw(takers) : 0};
+  }
+  bool operator==(const GroupMerge&) const = default;
+};
+
+/// What a replica reports of merges.
+struct alignas(4) MergeStanding {
+  std::uint16_t done = 0;  // Its state has been through so many.
+  /// False if a divided service is stored as one unit, since two such units cannot be joined.
+  bool is_possible = true;
+};
+
 /// An agreed set of members; how it changes is told in membership.h. Indices into `acceptors`
 /// travel in messages and hold within an epoch, those into `learners` for as long as the member
 /// does.
@@ -56,6 +82,7 @@ struct Configuration {
   std::vector<LearnerMember> learners;  // at most kLearnersMax
   /// The changes made last, by operation id; the newest first.
   std::array<std::uint64_t, 8> operations{};
+  GroupMerge merge;
   // Not subject to change.
   Endpoint group;  // multicast group of the ring
   Dissemination dissemination = Dissemination::kMulticast;

@@ -94,17 +94,22 @@ enum class Defect : std::uint8_t {
   kInversesMisordered,  // a rollback applies the inverses of a batch in the order of its commands
   kSpeculationCopied,   // a cut is made while speculated writes are under way
   kGrowthNotCharged,    // workers execute a batch unchecked although it may pass the memory limit
-  kCrossClassCommandInTail,  // a tail gets a cross-class command instead of its effects
-  kAnswerNotInTail,          // a tail lacks the answers that replaying it does not give
-  kAnswersNotInImage,        // an image lacks the cached answers of its class
-  kCutBeforeAllSealed,       // a cut is stored before all workers have passed it
-  kEffectsReplayedEarly,     // replay moves the clock before earlier writes of the tail
-  kRefusedWriteReplayed,     // a write that found no room is executed by the replay
-  kWaitingCommandOvertaken,  // a command passes those that wait for its class
-  kDependencyIgnored,        // a command runs before a tail that writes its key
-  kDroppedClassStaysStored,  // the store keeps classes that have moved away
-  kHeadBeforeData,           // a root is written before all that it names is on disk
-  kSpaceReusedEarly,         // blocks of the durable root are written over
+  kCrossClassCommandInTail,   // a tail gets a cross-class command instead of its effects
+  kAnswerNotInTail,           // a tail lacks the answers that replaying it does not give
+  kAnswersNotInImage,         // an image lacks the cached answers of its class
+  kCutBeforeAllSealed,        // a cut is stored before all workers have passed it
+  kEffectsReplayedEarly,      // replay moves the clock before earlier writes of the tail
+  kRefusedWriteReplayed,      // a write that found no room is executed by the replay
+  kWaitingCommandOvertaken,   // a command passes those that wait for its class
+  kDependencyIgnored,         // a command runs before a tail that writes its key
+  kDroppedClassStaysStored,   // the store keeps classes that have moved away
+  kMergeLeavesLearnerNarrow,  // a taker passes over the givers' values that follow a merge
+  kMergeForgetsSessions,      // a taker does not learn what the givers' sessions have executed
+  kMergeForgetsAnswers,   // a merge loses the answers that are cached in the other group's classes
+  kGiverGoesOn,           // a giver executes values that follow the merge
+  kMergedClassNotStored,  // a taker writes no images of the classes that it has taken
+  kHeadBeforeData,        // a root is written before all that it names is on disk
+  kSpaceReusedEarly,      // blocks of the durable root are written over
   kCount,
 };
 
@@ -201,6 +206,11 @@ constexpr std::array<const char*, static_cast<std::size_t>(Defect::kCount)> kDef
     "waiting-command-overtaken",
     "dependency-ignored",
     "dropped-class-stays-stored",
+    "merge-leaves-learner-narrow",
+    "merge-forgets-sessions",
+    "merge-forgets-answers",
+    "giver-goes-on",
+    "merged-class-not-stored",
     "head-before-data",
     "space-reused-early",
 };

@@ -16,7 +16,7 @@
 namespace annulus::dataplane {
 
 constexpr std::uint32_t kFrameMagic = 0x554e4e41;  // "ANNU"
-constexpr std::uint8_t kWireVersion = 10;
+constexpr std::uint8_t kWireVersion = 11;
 /// Ethernet 14 is not counted: an MTU is what IPv4 may carry.
 constexpr std::uint32_t kIpUdpHeaderBytes = 20 + 8;
 constexpr std::uint32_t kMtuMin = 1280;

@@ -30,6 +30,7 @@ recovery_sources = {
   'roles': files(
     'loader/load_plan.cc',
     'loader/loader.cc',
+    'loader/group_merger.cc',
     'loader/recoverer.cc',
     'store/checkpointer.cc',
     'transfer/peer.cc',

@@ -23,7 +23,8 @@ const RecoveryMode& mode_named(const std::string& name) {
   return *found;
 }
 
-RecoveryOptions with_dependency_log(RecoveryOptions options) {
+RecoveryOptions completed(RecoveryOptions options, bool has_disk) {
+  options.transfer.asks_all_peers = has_disk;
   options.store.writes_dependencies = mode_named(options.mode).uses_dependency_log;
   return options;
 }
@@ -34,7 +35,7 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
                 std::optional<OpenedFile> file, const RecoveryOptions& options)
       : setting_(setting),
         link_(link),
-        options_(with_dependency_log(options)),
+        options_(completed(options, file.has_value())),
         checkpointer_(setting, link, std::move(file), options_.store),
         recoverer_(setting, link, checkpointer_, mode_named(options.mode), options_.store,
                    options_.transfer),
@@ -57,7 +58,7 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
     const auto sender =
         setting_.configuration.learner_index(consensus::NodeId{in.frame.header->sender.get()});
     if (!sender) return false;
-    Peer& peer = recoverer_.peers().all()[*sender];
+    Peer& peer = recoverer_.peer(*sender);
     if (in.type == MessageType::kStateAsk) {
       // The peer asks again.
       if (setting_.check.may_copy_state()) server_.on_ask(in, can_cut(), now, effects);
@@ -84,6 +85,7 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
     if (!buffer_.is_bypassed() && recoverer_.is_whole()) deadline = now;
     deadline = std::min(deadline, server_.tick(now, effects));
     deadline = std::min(deadline, checkpointer_.tick(now, recoverer_.is_whole(), effects));
+    if (can_cut()) store_merge();
     if (buffer_.is_bypassed() && can_cut()) {
       position_ = setting_.learner.delivered_below() - 1;
       if (checkpointer_.cut_if_due(position_)) deadline = now;
@@ -96,7 +98,8 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
     return {.is_current = buffer_.is_bypassed(),
             .takes_queries = recoverer_.takes_commands(),
             .lacks_state = lacks,
-            .is_recovering = lacks || !recoverer_.is_whole() || !buffer_.is_bypassed()};
+            .is_recovering = lacks || !recoverer_.is_whole() || !buffer_.is_bypassed(),
+            .merges = merges_};
   }
 
   const std::optional<std::string>& failure() const override { return recoverer_.failure(); }
@@ -117,6 +120,17 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
   bool is_importing() const {
     return link_.phase.load(std::memory_order_relaxed) ==
            statemachine::StorageLink::Phase::kImporting;
+  }
+  /// A merge is reported once a root has it, because the givers are removed then.
+  void store_merge() {
+    const consensus::PartitionBoard& board = setting_.exchange.partitions();
+    const consensus::MergeStanding merges = board.merges();
+    if (merges.done != merges_.done && checkpointer_.has_disk()) {
+      if (!merged_by_) checkpointer_.want_root(*(merged_by_ = board.held().since));
+      if (checkpointer_.store()->held() < *merged_by_ || checkpointer_.owes_root()) return;
+    }
+    merges_ = merges;
+    merged_by_.reset();
   }
   bool can_cut() const { return recoverer_.is_whole() && !is_importing(); }
   /// A cut that is due goes first, since under load the ring has no room at the end of a turn.
@@ -139,7 +153,9 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
   StateServer server_;
   OrderBuffer& buffer_;
   consensus::Instance position_{};  // All up to here is with the engine.
-  dataplane::Histogram no_pauses_;  // Dashboards may name it.
+  consensus::MergeStanding merges_;
+  std::optional<consensus::Instance> merged_by_;  // while that merge is not on disk
+  dataplane::Histogram no_pauses_;                // Dashboards may name it.
 };
 
 }  // namespace

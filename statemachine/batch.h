@@ -175,7 +175,13 @@ struct CloseSession {
 };
 struct DivideState {
   std::uint8_t kind;
-  std::array<std::uint8_t, 5> zero;
+  struct {
+    std::uint8_t zero;
+    // The groups that are to merge after the division, by consensus::pack_run(); 0 if none are.
+    std::uint8_t givers;
+    std::uint8_t takers;
+    u16le number;  // consensus::GroupMerge::number
+  } merge;
   u16le borders;  // see consensus::borders_of()
 };
 struct AtomicHead {

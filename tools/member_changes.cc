@@ -75,6 +75,13 @@ bool in_force(const Config& config, std::uint64_t operation, json& best) {
          is_majority(make_report(config, ask_cluster(config, kAskBriefly))["by_node"]);
 }
 
+bool takers_hold(const consensus::Change& move, const json& members) {
+  return std::ranges::any_of(members["replicas"], [&move](const json& each) {
+    return (move.takers >> each["index"].get<std::uint32_t>() & 1U) != 0 &&
+           contains(each["partitions"].get<consensus::PartitionMask>(), move.partitions);
+  });
+}
+
 /// The table of a member that leaves may be deleted afterwards, which must not rename other nodes.
 void keep_names(const Config& config) {
   const Result<std::size_t> added = write_default_names(config.path);
@@ -155,7 +162,10 @@ int carry_out(const Config& config, const consensus::Change& change, const Patie
     return 1;
   }
   using consensus::ChangeVerb;
-  if (change.verb == ChangeVerb::kRemove || change.verb == ChangeVerb::kReplace) keep_names(config);
+  const bool merges = change.verb == ChangeVerb::kMove && !takers_hold(change, members);
+  if (change.verb == ChangeVerb::kRemove || change.verb == ChangeVerb::kReplace || merges) {
+    keep_names(config);
+  }
   do {
     if (in_force(config, change.operation, members)) return 0;
   } while (patience.wait());

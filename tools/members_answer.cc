@@ -64,6 +64,9 @@ json to_json(const consensus::Configuration& configuration) {
                {"operations", json::array()},
                {"acceptors", json::array()},
                {"replicas", json::array()}};
+  if (const consensus::GroupMerge& merge = configuration.merge; merge.is_under_way()) {
+    told["merge"] = {{"givers", raw(merge.givers)}, {"takers", raw(merge.takers)}};
+  }
   for (const std::uint64_t operation : configuration.operations) {
     if (operation != 0) told["operations"].push_back(operation);
   }

@@ -18,6 +18,7 @@ foreach name, sources : {
     'heap_statistics.cc',
     'members_answer.cc',
     'metrics.cc',
+    'merge_plan.cc',
     'move_command.cc',
     'process_cluster.cc',
   ),

@@ -14,6 +14,7 @@
 #include "tools/cluster_report_text.h"
 #include "tools/config_command.h"
 #include "tools/member_changes.h"
+#include "tools/merge_plan.h"
 
 namespace annulus::tools {
 namespace {
@@ -128,8 +129,8 @@ class Move {
       if (member != nullptr && !of_group) {
         return Error{
             node.name + " holds partitions " + partitions_text((*member)["partitions"]) +
-            " and cannot take others; list new replicas in --to, or replicas that already hold " +
-            held};
+            ", unlike the first replica in --to; list new replicas and replicas that hold " + held +
+            ", or else all replicas of one neighbouring group"};
       }
       if (config_.cluster.durability == Durability::kDisk && node.directory.empty()) {
         return Error{config_.path + ": " + node.name +
@@ -145,6 +146,11 @@ class Move {
     auto members = members_now(config_);
     if (!members) return told_.empty() ? refuse(members.error()) : tell(members.error().message);
     members_ = std::move(members).value();
+    if (const json* const first = member_at(takers_.front(), members_)) {
+      const PartitionMask group = (*first)["partitions"];
+      is_merge_ = is_merge_ || !intersects(group, moved_);
+      if (is_merge_) return merge_step(group);
+    }
     const auto group = group_for(config_, takers_.front(), members_);
     if (!group) return refuse(group.error());
     if (const Status possible = expect_possible(*group); !possible) return refuse(possible.error());
@@ -155,8 +161,7 @@ class Move {
       }
     }
     // Each change of replicas would call it off.
-    if (another_moves(*group))
-      return tell("waiting for another move to finish; see " + program_name() + " cluster status");
+    if (another_moves(*group)) return wait_for_other_move();
     const json& nodes = report["nodes"];
     for (const json& node : nodes) {
       if (!takes(node["address"]) || node["member"].get<bool>()) continue;
@@ -182,21 +187,46 @@ class Move {
     return ask(change);
   }
 
+  /// The takers hold the partitions `group`, and are to hold the moved ones too.
+  std::optional<int> merge_step(PartitionMask group) {
+    const json report = make_report(config_, ask_cluster(config_));
+    const json& nodes = report["nodes"];
+    if (contains(group, moved_)) return done(report["partitions"]);
+    if (members_.value("merge", json()) == json{{"givers", moved_}, {"takers", group}}) {
+      const std::string waits = awaited(nodes, group, false);
+      return tell("loading partitions " + partitions_text(moved_) +
+                  (waits.empty() ? "" : "; " + waits));
+    }
+    if (another_moves({})) return wait_for_other_move();
+    const auto change = plan_merge(config_, takers_, moved_, members_, nodes);
+    if (!change) return refuse(change.error());
+    for (const PartitionMask each : {group, moved_}) {
+      if (const std::string waits = awaited(nodes, each); !waits.empty()) return tell(waits);
+    }
+    return ask(*change);
+  }
+
+  std::optional<int> wait_for_other_move() {
+    return tell("waiting for another move to finish; see " + program_name() + " cluster status");
+  }
+
   bool another_moves(PartitionMask group) const {
-    return std::ranges::any_of(members_["replicas"], [&](const json& each) {
-      const std::uint64_t wanted = takes(each["address"]) ? raw(moved_) : raw(group) & ~raw(moved_);
-      return each["keeps"] != 0 && each["keeps"] != wanted;
-    });
+    return members_.contains("merge") ||
+           std::ranges::any_of(members_["replicas"], [&](const json& each) {
+             const std::uint64_t wanted =
+                 takes(each["address"]) ? raw(moved_) : raw(group) & ~raw(moved_);
+             return each["keeps"] != 0 && each["keeps"] != wanted;
+           });
   }
 
   /// Whoever of the group does not execute just what that holds; empty: nobody.
-  static std::string awaited(const json& nodes, PartitionMask group) {
+  static std::string awaited(const json& nodes, PartitionMask group, bool holds_no_more = true) {
     for (const json& node : nodes) {
       if (node.value("partitions", "") != partitions_text(group)) continue;
       const std::string waits = "waiting for " + node["name"].get<std::string>();
       if (node["standing"] != "executes")
         return waits + " (" + node["standing"].get<std::string>() + ")";
-      if (node["told"].value("partitions", PartitionMask{}) != group)
+      if (holds_no_more && node["told"].value("partitions", PartitionMask{}) != group)
         return waits + " to drop its other partitions";
     }
     return "";
@@ -234,6 +264,7 @@ class Move {
   const Config& config_;
   const Patience patience_;
   PartitionMask moved_{};
+  bool is_merge_ = false;
   std::vector<NodeConfig> takers_;
   json members_;
   std::string told_;  // last
@@ -248,8 +279,9 @@ void add_move_command(CLI::App& cluster, int& status) {
   move->add_option("partitions", arguments->partitions, "One partition (3) or a range (2-3)")
       ->required();
   move->add_option("--to", arguments->to,
-                   "The replicas that take the partitions: new ones that run with joins = true, or "
-                   "some that hold them now. List at least two for fault tolerance")
+                   "The replicas that take the partitions: new ones that run with joins = true, "
+                   "some that hold them now, or all that hold the neighbouring partitions. List at "
+                   "least two for fault tolerance")
       ->delimiter(',')
       ->required();
   move->add_option("--config", arguments->file, "Configuration file")->required();

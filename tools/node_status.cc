@@ -179,6 +179,7 @@ void NodeStatus::renew() {
     told["key_classes_missing"] = figure("loader", "classes_missing");
     log_missing_state(now);
     if (config_.cluster.partitions > 1) told["partitions"] = follow_partitions();
+    if (figure("worker", "cannot_merge") != 0) told["cannot_merge"] = true;
     if (json stores = stores_json(figures_); !stores.empty()) told["stores"] = std::move(stores);
     if (checkpoint_ != 0) {
       told["checkpoint"] = {{"instance", checkpoint_},

@@ -38,8 +38,9 @@ Recoverer::Recoverer(const consensus::ReplicaRecovery::Setting& setting,
       mode_(mode),
       options_(options),
       buffer_(setting, options),
-      peers_(setting, link.units, options),
+      peers_(setting, link.units, options, PeerSet::Group::kOwn),
       loader_(link, mode, store_options),
+      merger_(setting, link, store_options, options),
       no_root_(link.units.count()),
       nothing_{.catalog = &no_root_} {
   if (!checkpointer.has_disk()) return;
@@ -63,8 +64,9 @@ bool Recoverer::takes_commands() const {
 }
 
 bool Recoverer::has_room() const {
-  if (stage_ != Stage::kLoading) return stage_ == Stage::kWhole;
-  const double allowed = static_cast<double>(waiting_bytes_max_) * (1 + loader_.progress()) / 2;
+  if (stage_ != Stage::kLoading && !merger_.is_active()) return stage_ == Stage::kWhole;
+  const double progress = merger_.is_active() ? merger_.progress() : loader_.progress();
+  const double allowed = static_cast<double>(waiting_bytes_max_) * (1 + progress) / 2;
   return static_cast<double>(checkpointer_.order_bytes() - order_bytes_at_root_) < allowed;
 }
 
@@ -77,6 +79,22 @@ Instance Recoverer::least_root() const {
   const Instance next =
       std::max({setting_.learner.trimmed_below(), reached_, consensus::kFirstInstance});
   return (stage_ == Stage::kAsking ? std::min(next, buffer_.from()) : next) - 1;
+}
+
+void Recoverer::limit_waiting(std::uint64_t order_bytes, std::uint64_t stored_bytes) {
+  order_bytes_at_root_ = order_bytes;
+  waiting_bytes_max_ = std::max(options_.waiting_bytes, stored_bytes / 4);
+}
+
+/// A replica that comes to a merge after that has been finished needs the state of its own group.
+Nanos Recoverer::follow_merge(Nanos now, consensus::Effects& effects, bool heard) {
+  if (!merger_.is_active()) limit_waiting(checkpointer_.order_bytes(), 0);
+  const Nanos deadline = merger_.tick(now, effects, heard);
+  if (merger_.failure()) failure_ = merger_.failure();
+  if (merger_.is_hopeless() || link_.need.load() == statemachine::StorageLink::Need::kLaterRoot) {
+    begin_asking(now);
+  }
+  return deadline;
 }
 
 Nanos Recoverer::watch_log(Nanos now) {
@@ -101,6 +119,7 @@ void Recoverer::begin_asking(Nanos now) {
   }
   if (stage_ != Stage::kAsking) peers_.forget(now);
   loader_.stop();
+  merger_.abandon(now);
   stage_ = Stage::kAsking;
   behind_at_ = {};
   blocked_since_ = kNever;
@@ -157,16 +176,13 @@ void Recoverer::deliver_root(Nanos now) {
   if (link_.loads_begun.load(std::memory_order_acquire) != roots_delivered_) return;
   if (!std::exchange(is_announced_, true))
     link_.loads_announced.fetch_add(1, std::memory_order_relaxed);
-  if (!loader_.is_idle() || setting_.deliveries.room() == 0) return;
+  if (!merger_.abandon(now) || !loader_.is_idle() || setting_.deliveries.room() == 0) return;
   const Catalog& root = *origin_->catalog;
-  link_.root = {.directory = root.directory, .uses_dependency_log = mode_.uses_dependency_log};
-  for (const StoredUnit& unit : root.units)
-    link_.root.units.push_back({unit.is_stored, unit.summary()});
+  link_.root = root.to_load(mode_.uses_dependency_log);
   link_.old_below.store(kAllOld, std::memory_order_relaxed);
   checkpointer_.begin_state(root);
   if (is_fetching_) checkpointer_.owe_root();
-  order_bytes_at_root_ = root.order_bytes;
-  waiting_bytes_max_ = std::max(options_.waiting_bytes, (root.image_bytes + root.piece_bytes) / 4);
+  limit_waiting(root.order_bytes, root.image_bytes + root.piece_bytes);
   CHECK(setting_.deliveries.push({consensus::DeliveryKind::kLoadRoot, target_}));
   ++roots_delivered_;
   is_announced_ = false;
@@ -257,6 +273,7 @@ Nanos Recoverer::tick(Nanos now, consensus::Effects& effects, bool heard) {
   started_at_ = std::min(started_at_, now);
   const bool is_switching = stage_ == Stage::kChosen || stage_ == Stage::kDelivered;
   Nanos deadline = is_switching ? now : watch_log(now);
+  if (stage_ == Stage::kWhole) deadline = std::min(deadline, follow_merge(now, effects, heard));
   const std::optional<Peer::Wish> wanted = wish(now);
   if (stage_ == Stage::kWhole && !wanted) {
     if (std::exchange(has_asked_, false)) peers_.forget(now);
@@ -287,8 +304,7 @@ Nanos Recoverer::tick(Nanos now, consensus::Effects& effects, bool heard) {
   if (stage_ == Stage::kDelivered) begin_load(now);
   if (stage_ == Stage::kLoading) load(now);
   if (takes_commands()) buffer_.release();
-  deadline =
-      std::min(deadline, peers_.tick(wish(now), checkpointer_.has_disk(), now, effects, heard));
+  deadline = std::min(deadline, peers_.tick(wish(now), now, effects, heard));
   const bool is_waiting = stage_ == Stage::kAsking || stage_ == Stage::kWhole ||
                           (stage_ == Stage::kLoading && was_loading && !loader_.is_complete());
   const auto has_root = [](Peer& peer) { return peer.source().catalog != nullptr; };

@@ -15,7 +15,7 @@
 #include <optional>
 #include <string>
 
-#include "recovery/loader/loader.h"
+#include "recovery/loader/group_merger.h"
 #include "recovery/store/checkpointer.h"
 #include "recovery/transfer/order_buffer.h"
 #include "recovery/transfer/peer_set.h"
@@ -31,10 +31,14 @@ class Recoverer {
 
   OrderBuffer& buffer() { return buffer_; }
   PeerSet& peers() { return peers_; }
+  /// Whoever reads from the replica with this index.
+  Peer& peer(std::size_t index) {
+    return (merger_.givers().is_peer(index) ? merger_.givers() : peers_).all()[index];
+  }
   Loader& loader() { return loader_; }
 
   /// The engine has the state of one instance, and all of it.
-  bool is_whole() const { return stage_ == Stage::kWhole; }
+  bool is_whole() const { return stage_ == Stage::kWhole && !merger_.is_active(); }
   /// The engine has a state or is loading one, and its mode lets it take commands.
   bool takes_commands() const;
   /// Whether the engine may be given another value.
@@ -57,6 +61,8 @@ class Recoverer {
     kLoading,
   };
 
+  Nanos follow_merge(Nanos now, consensus::Effects& effects, bool heard);
+  void limit_waiting(std::uint64_t order_bytes, std::uint64_t stored_bytes);
   Nanos watch_log(Nanos now);
   void begin_asking(Nanos now);
   std::optional<Peer::Wish> wish(Nanos now);
@@ -76,6 +82,7 @@ class Recoverer {
   OrderBuffer buffer_;
   PeerSet peers_;
   Loader loader_;
+  GroupMerger merger_;
   const Catalog no_root_;
   Source own_;
   Source nothing_;

@@ -70,6 +70,12 @@ std::vector<Extent> Catalog::all_extents() const {
   return all;
 }
 
+statemachine::RootToLoad Catalog::to_load(bool uses_dependency_log) const {
+  statemachine::RootToLoad root{.directory = directory, .uses_dependency_log = uses_dependency_log};
+  for (const StoredUnit& unit : units) root.units.push_back({unit.is_stored, unit.summary()});
+  return root;
+}
+
 Result<std::vector<Extent>> CatalogReader::parse_index(std::span<const std::byte> index) {
   const std::span<const Extent> parts = items_of<Extent>(index);
   if (!std::ranges::all_of(parts, is_plausible)) return Error{"its index is malformed"};

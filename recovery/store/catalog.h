@@ -8,7 +8,7 @@
 #include <vector>
 
 #include "recovery/store/store_format.h"
-#include "statemachine/storage/unit_table.h"
+#include "statemachine/storage/storage_link.h"
 
 namespace annulus::recovery {
 
@@ -32,6 +32,8 @@ struct Catalog {
   /// Takes out the dependencies of cuts that have no pieces left.
   void remove_unused_dependencies(std::vector<Extent>& removed);
   std::vector<Extent> all_extents() const;
+  /// What the engine needs to know of it.
+  statemachine::RootToLoad to_load(bool uses_dependency_log) const;
 
   consensus::Instance through{};
   std::uint64_t order_bytes = 0;

@@ -33,6 +33,7 @@ class Peer final : public ExtentSource {
 
   /// Its catalog is null until a root has been read.
   Source& source() { return source_; }
+  Catalog* catalog() { return catalog_ ? &*catalog_ : nullptr; }
   /// Asks for a root from now on, unless it has one. Without a wish it stops asking.
   void want(const std::optional<Wish>& wish) { wish_ = wish; }
   /// Drops its root, and fails all reads. It asks again from `ask_at` on.

@@ -1,5 +1,5 @@
-// The replicas that hold the same partitions as this one, in whatever configuration is current.
-// The network stage's core owns it.
+// The replicas from which this one can load, in whatever configuration is current. The network
+// stage's core owns it.
 #pragma once
 
 #include <algorithm>
@@ -13,10 +13,18 @@ namespace annulus::recovery {
 
 class PeerSet {
  public:
+  enum class Group : std::uint8_t {
+    kOwn,     // They hold the same partitions.
+    kGivers,  // Its own group is taking their partitions.
+  };
+
   /// The references outlive it.
   PeerSet(const consensus::ReplicaRecovery::Setting& setting, const statemachine::UnitTable& units,
-          const TransferOptions& options)
-      : configuration_(setting.configuration), self_(setting.self) {
+          const TransferOptions& options, Group group)
+      : configuration_(setting.configuration),
+        self_(setting.self),
+        group_(group),
+        asks_all_(options.asks_all_peers) {
     for (std::uint32_t i = 0; i < consensus::kLearnersMax; ++i) {
       peers_.emplace_back(units, options, counters_);
     }
@@ -26,9 +34,14 @@ class PeerSet {
   std::deque<Peer>& all() { return peers_; }
   bool is_peer(std::size_t index) const {
     const auto& learners = configuration_.learners;
-    return index < learners.size() && index != self_ && self_ < learners.size() &&
-           learners[index].id != consensus::kNoNode &&
-           learners[index].partitions == learners[self_].partitions;
+    if (index >= learners.size() || index == self_ || self_ >= learners.size() ||
+        learners[index].id == consensus::kNoNode) {
+      return false;
+    }
+    const consensus::PartitionMask own = learners[self_].partitions;
+    if (group_ == Group::kOwn) return learners[index].partitions == own;
+    return own == configuration_.merge.takers &&
+           learners[index].partitions == configuration_.merge.givers;
   }
   bool empty() const {
     for (std::size_t i = 0; i < configuration_.learners.size(); ++i) {
@@ -37,10 +50,9 @@ class PeerSet {
     return true;
   }
 
-  /// Has the peers asked for a root, and sends their reads. A peer without a disk has to copy its
-  /// state for that, so unless `asks_all`, the next one is asked only if the others do not help.
-  Nanos tick(const std::optional<Peer::Wish>& wish, bool asks_all, Nanos now,
-             consensus::Effects& effects, bool heard) {
+  /// Has the peers asked for a root, and sends their reads.
+  Nanos tick(const std::optional<Peer::Wish>& wish, Nanos now, consensus::Effects& effects,
+             bool heard) {
     Nanos deadline = kNever;
     bool is_helped = false;
     for (std::size_t i = 0; i < peers_.size(); ++i) {
@@ -48,7 +60,7 @@ class PeerSet {
         peers_[i].forget(now);
         continue;
       }
-      peers_[i].want(asks_all || !is_helped ? wish : std::nullopt);
+      peers_[i].want(asks_all_ || !is_helped ? wish : std::nullopt);
       is_helped |= !peers_[i].is_unhelpful();
       deadline = std::min(deadline,
                           peers_[i].tick(configuration_.learners[i].endpoint, now, effects, heard));
@@ -66,6 +78,8 @@ class PeerSet {
  private:
   const consensus::Configuration& configuration_;
   const std::uint32_t self_;
+  const Group group_;
+  const bool asks_all_;
   dataplane::Counters<ReceiverCounter> counters_;
   std::deque<Peer> peers_;
 };

@@ -10,6 +10,9 @@
 namespace annulus::recovery {
 
 struct TransferOptions {
+  /// A peer without a disk has to copy its state in order to give it. So unless this is set, the
+  /// next peer is asked only if the others do not help.
+  bool asks_all_peers = false;
   std::uint32_t chunk_bytes = 1'200;     // what fits a frame
   std::uint64_t bytes_per_ms = 250'000;  // that a replica sends at most: the order comes first
   /// Differs with each start, so that nothing that was meant for an earlier one is taken.

@@ -147,7 +147,10 @@ void Client::Impl::take_stream(const consensus::Reply& message, std::span<const 
         static_cast<CommandStatus>(entry.status) == CommandStatus::kReplyDropped &&
         !batch.reordered && message.learner() != replier_of(batch.bytes, message.learner());
     if (elsewhere && batch.executed_at == 0) batch.executed_at = now;
-    if (pending.done || elsewhere) {
+    // After a merge, a replica also has the answers that the other group gave.
+    const bool is_of_others = options_.map != nullptr && gathering_ == nullptr &&
+                              !contains(consensus::unpack_run(entry.reserved), options_.partitions);
+    if (pending.done || elsewhere || is_of_others) {
       counters_[ClientCounter::kReplyDropUnwanted].add();
     } else if (gathering_ != nullptr) {
       gather(batch, entry, stream.subspan(next, bytes), message.partitions(), as_of, now);

@@ -202,8 +202,13 @@ bool BatchJudge::admit(const Command& command) {
 void BatchJudge::repeat(const Command& command) {
   if (!descriptor_->replying) return;
   const CommandHeader& header = *command.header;
-  if (const auto* cached = state_.answers.find(kSequencerClass, header.session, header.sequence)) {
-    return answer({cached->status, cached->reply()}, cached->partitions);
+  // A merge of groups leaves an answer of each group, here or in the command's class.
+  if (state_.answers.find(kSequencerClass, header.session, header.sequence) != nullptr) {
+    state_.answers.for_each_in(kSequencerClass, [&](const CachedAnswer& cached) {
+      if (cached.session != header.session || cached.sequence != header.sequence) return;
+      answer({cached.status, cached.reply()}, cached.partitions);
+    });
+    if (state_.merges == 0) return;
   }
   placer_.place_repeat(*descriptor_, next_, command);
 }

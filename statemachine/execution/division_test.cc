@@ -9,6 +9,8 @@ namespace {
 class DivisionTest : public EachSetupFixture {
  protected:
   static constexpr std::int64_t kKeys = 60;
+  static constexpr consensus::PartitionMask kLower{0b0011};
+  static constexpr consensus::PartitionMask kUpper{0b1100};
 
   DivisionTest() : EachSetupFixture({.partitions = 4}) {
     for (std::uint64_t i = 1; i <= kKeys; ++i) {
@@ -26,6 +28,16 @@ class DivisionTest : public EachSetupFixture {
     assign(first_, 0b0011);
     assign(second_, 0b1100);
     decide({division(0b0100)});
+  }
+  /// The first replica is to take the second one's half.
+  void begin_merge(const consensus::GroupMerge& heard) {
+    divide_in_halves();
+    first_.exchange.partitions().assign({kLower, 0b0100, heard});
+    second_.exchange.partitions().assign({kUpper, 0b0100, heard});
+    const DivideState body{static_cast<std::uint8_t>(SystemCommand::kDivide),
+                           {0, consensus::pack_run(kUpper), consensus::pack_run(kLower), 1},
+                           0b0100};
+    decide({{0, 1, system_body(body), kSystemService}});
   }
   static std::uint64_t held(const Replica& replica) {
     return replica.count(WorkerCounter::kPartitionsHeld);
@@ -102,6 +114,31 @@ TEST_P(DivisionTest, AServiceThatCannotBeDividedStaysWithTheFirstPartition) {
   const auto value = decide({{session_, kKeys + 1, to_bytes("entry"), kJournal}}, kAnyReplica);
   EXPECT_EQ(first_.answer(value).status, CommandStatus::kOk);
   EXPECT_EQ(second_.answer(value).status, CommandStatus::kOtherPartition);
+}
+
+TEST_P(DivisionTest, AtAMergeTheGiverStopsAndTheTakerAsksForItsRoot) {
+  begin_merge({1, kUpper, kLower});
+  EXPECT_EQ(first_.storage().need, StorageLink::Need::kGiversRoot);
+  EXPECT_EQ(raw(first_.storage().merged_at), instance_);
+  const std::uint64_t frozen = second_.hashes().recomputed;
+  const auto value = decide({increment(kKeys + 1, "count")}, kAnyReplica);
+  deliver(second_, DeliveryKind::kRead, {read("key1")}, value + 1);
+  EXPECT_EQ(second_.hashes().recomputed, frozen);
+  EXPECT_FALSE(first_.has_answer(value) || second_.has_answer(value) ||
+               second_.has_answer(value + 1));
+}
+
+TEST_P(DivisionTest, AMergeThatIsFinishedCannotBeReplayed) {
+  begin_merge({1});
+  EXPECT_EQ(first_.storage().need, StorageLink::Need::kLaterRoot);
+  EXPECT_EQ(second_.storage().need, StorageLink::Need::kLaterRoot);
+}
+
+TEST_P(DivisionTest, ADivisionThatWasDelayedBeyondAMergeIsIgnored) {
+  first_.engine().state().engine.merges = 1;
+  divide_in_halves();
+  EXPECT_EQ(held(first_), 0b1111u);
+  EXPECT_EQ(held(second_), 0b1100u);
 }
 
 }  // namespace

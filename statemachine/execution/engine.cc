@@ -101,6 +101,7 @@ Engine::Engine(const EngineOptions& options, const std::vector<Service*>& servic
   }
   if (division_ != nullptr) {
     counters_[WorkerCounter::kPartitionsHeld].set(raw(context_.held_partitions()));
+    counters_[WorkerCounter::kCannotMerge].set(division_->can_merge() ? 0 : 1);
   }
 }
 
@@ -125,7 +126,7 @@ std::vector<dataplane::Stage*> Engine::other_workers() {
 
 void Engine::adopt_state(consensus::Instance instance, bool is_recorded) {
   cuts_.restart(instance, is_recorded);
-  if (division_ != nullptr) division_->follow_state();
+  if (division_ != nullptr) division_->follow_state(instance);
   limits_.apply();
   idle_.forget_proposal();
   installed_.store(raw(instance), std::memory_order_release);
@@ -164,7 +165,7 @@ dataplane::PollResult Engine::poll(Nanos now, std::uint32_t budget) {
   if (sequencer_.is_loading()) return after_loading_turn(work, now);
   const Nanos deadline = std::min(
       {do_own_work(now), first_worker.deadline, checks_.deadline(), sequencer_.deadline()});
-  const bool is_busy = sequencer_.is_busy() || rings_.deliveries.front() != nullptr;
+  const bool is_busy = sequencer_.is_busy() || rings_.deliveries.front() != nullptr || is_held_up();
   return {work, is_busy ? now : std::max(deadline, now)};
 }
 
@@ -172,13 +173,32 @@ std::uint32_t Engine::take_deliveries(Nanos now, std::uint32_t budget) {
   for (std::uint32_t taken = 0;; ++taken) {
     const bool drops = restorer_.drops_deliveries();
     if ((!drops && !sequencer_.resume()) || taken == budget) return taken;
+    if (is_held_up()) [[unlikely]] {
+      return taken + (catch_up() ? 1 : 0);
+    }
     consensus::Delivery* const delivery = rings_.deliveries.front();
     if (delivery == nullptr) return taken + sequencer_.speculate(now);
-    if ((!drops || delivery->kind == DeliveryKind::kLoadRoot) && !take(*delivery, now)) {
+    if (delivery->kind == DeliveryKind::kCut && sequencer_.is_loading()) {
+      ++postponed_cuts_;
+    } else if ((!drops || delivery->kind == DeliveryKind::kLoadRoot) && !take(*delivery, now)) {
       return taken;
     }
     rings_.deliveries.pop();
   }
+}
+
+/// A merge of groups begins a load at a value, behind which cuts may have been asked for already.
+bool Engine::is_held_up() const {
+  return division_ != nullptr && !sequencer_.is_loading() &&
+         (division_->need() != StorageLink::Need::kNothing || postponed_cuts_ != 0);
+}
+
+/// Returns true if it has done anything.
+bool Engine::catch_up() {
+  if (division_->need() != StorageLink::Need::kNothing) return restorer_.meet_need(*division_);
+  if (!cuts_.cut_at(sequencer_.sequenced())) return false;
+  --postponed_cuts_;
+  return true;
 }
 
 /// Returns false if the delivery has to wait.
@@ -213,6 +233,7 @@ Nanos Engine::do_own_work(Nanos now) {
   }
   // The services may be asked for their size only while no worker executes them.
   if (context_.ring.empty()) limits_.publish();
+  if (context_.state.is_given) return kNever;
   limits_.propose(idle_.proposal(), !is_importing, now);
   if (division_ != nullptr) {
     division_->poll(idle_.proposal(), now);

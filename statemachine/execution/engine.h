@@ -82,6 +82,8 @@ class Engine final : public dataplane::Stage {
   std::vector<std::unique_ptr<Executor>> make_executors();
   std::uint32_t take_deliveries(Nanos now, std::uint32_t budget);
   bool take(consensus::Delivery& delivery, Nanos now);
+  bool is_held_up() const;
+  bool catch_up();
   void adopt_state(consensus::Instance instance, bool is_recorded);
   Nanos do_own_work(Nanos now);
   void add_up_counters();
@@ -106,6 +108,7 @@ class Engine final : public dataplane::Stage {
   CutMaker cuts_;
   StateRestorer restorer_;
   UnitBuilder builder_;
+  std::uint32_t postponed_cuts_ = 0;  // until the load has ended
   std::atomic<std::uint64_t> installed_{0};
 };
 

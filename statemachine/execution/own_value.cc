@@ -12,7 +12,7 @@ OwnValue::OwnValue(consensus::NodeId node, std::uint64_t epoch,
       // One undecided, and older ones that the network stage still refers to; in-process its peers,
       // too, which keep what was decided. Address space until used.
       pool_(4'096, kBytesMax),
-      value_{.id = {node, epoch, 0}, .mask = consensus::kAllPartitions} {}
+      value_{.id = {node, epoch, 0}} {}
 
 bool OwnValue::propose(std::span<const std::byte> bodies, std::uint32_t body_bytes, Nanos now) {
   bytes_ = pool_.allocate();

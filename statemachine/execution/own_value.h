@@ -22,8 +22,10 @@ class OwnValue {
   bool undecided() const { return static_cast<bool>(bytes_); }
   /// A command for each of `bodies`, while none is undecided. False: there is no memory now.
   template <typename Body>
-  bool propose(std::span<const Body> bodies, Nanos now) {
+  bool propose(std::span<const Body> bodies, Nanos now,
+               consensus::PartitionMask mask = consensus::kAllPartitions) {
     static_assert(sizeof(Body) == padded(sizeof(Body)));
+    value_.mask = mask;
     return propose(std::as_bytes(bodies), sizeof(Body), now);
   }
   /// Sends it when that is due; returns when to be called again.

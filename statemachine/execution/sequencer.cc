@@ -123,8 +123,8 @@ void Sequencer::take(Delivery&& delivery, bool is_backlogged, Nanos now) {
   if (delivery.kind == DeliveryKind::kDecided || delivery.kind == DeliveryKind::kDirect) {
     // The learner hears only later that some partitions have stopped concerning the replica.
     if (concerns_replica(delivery.value)) take_ordered(std::move(delivery), is_backlogged);
-  } else if (importer_ != nullptr) {
-    return;  // The state is not that of any one instance yet. Clients ask again.
+  } else if (importer_ != nullptr || context_.state.is_given) {
+    return;  // The state is not that of any one instance yet, or is outdated. Clients ask again.
   } else if (delivery.kind == DeliveryKind::kProposed) {
     if (!is_loading()) proposed_.add(std::move(delivery), now);
   } else {
@@ -333,7 +333,9 @@ bool Sequencer::replies_to(const Delivery& delivery) const {
 }
 
 bool Sequencer::concerns_replica(const consensus::Value& value) const {
-  return context_.options.partitions == 1 || intersects(value.mask, context_.held_partitions());
+  if (context_.options.partitions == 1) return true;
+  return intersects(value.mask, context_.held_partitions()) &&
+         (!context_.state.is_given || DEFECT(kGiverGoesOn));
 }
 
 /// A session has to end in all partitions or in none, and these admit different commands of it. So

@@ -34,18 +34,51 @@ StateRestorer::StateRestorer(ExecutionContext& context, Sequencer& sequencer,
 
 void StateRestorer::load_root(Instance instance) {
   announced_ = link_.loads_announced.load(std::memory_order_relaxed);
+  const Status replaced = replace_state();
+  if (replaced) on_replaced_(instance);
+  begin_load(replaced);
+  link_.loads_begun.fetch_add(1, std::memory_order_release);
+}
+
+void StateRestorer::begin_load(const Status& prepared) {
   progress_.events.clear();
   progress_.dependencies.clear();
-  const Status replaced = replace_state();
-  drops_deliveries_ = !replaced;
-  link_.refusal = replaced ? "" : replaced.error().message;
-  link_.phase.store(replaced ? StorageLink::Phase::kLoading : StorageLink::Phase::kRefused,
+  drops_deliveries_ = !prepared;
+  link_.refusal = prepared ? "" : prepared.error().message;
+  link_.phase.store(prepared ? StorageLink::Phase::kLoading : StorageLink::Phase::kRefused,
                     std::memory_order_relaxed);
-  if (replaced) on_replaced_(instance);
   waiting_.reset();
-  if (replaced) waiting_.emplace(context_, executor_, progress_);
+  if (prepared) waiting_.emplace(context_, executor_, progress_);
   sequencer_.begin_loading(waiting_ ? &*waiting_ : nullptr, room_at_root());
-  link_.loads_begun.fetch_add(1, std::memory_order_release);
+}
+
+void StateRestorer::give_up() {
+  drops_deliveries_ = true;
+  sequencer_.begin_loading(nullptr, {});
+  waiting_.reset();
+}
+
+/// The loader offers nothing after it has announced another load, so that is read first.
+bool StateRestorer::meet_need(Division& division) {
+  using Need = StorageLink::Need;
+  if (!sequencer_.drain()) return false;
+  const bool was_given_up = is_given_up();
+  const Need need = link_.need.load();
+  if (need == Need::kOffered) {
+    for (std::uint32_t unit = 0; unit < link_.units.count(); ++unit) {
+      if (!division.takes(unit)) link_.root.units[unit] = {};
+    }
+    const Status fits = check_fit();
+    sequencer_.jump_to(link_.merged_at);
+    begin_load(fits ? division.merge(link_.root.directory) : fits);
+  } else if (was_given_up) {
+    give_up();
+  } else {
+    if (need == Need::kNothing) link_.need.store(division.need());
+    return false;
+  }
+  link_.need.store(Need::kNothing);
+  return true;
 }
 
 /// A whole service stays as it is until its image comes. If the root has none, it is emptied,
@@ -63,17 +96,32 @@ Status StateRestorer::replace_state() {
     Service& emptied = *context_.services[id];
     emptied.segments().clear();
     CHECK(emptied.on_segments_installed().ok());
-    const MemoryLimit* const limit = emptied.memory_limit();
-    const std::uint64_t weight = weight_at_root(link_, service);
+  }
+  if (Status fits = check_fit(); !fits) return fits;
+  return link_.root.directory.empty() ? Status() : context_.state.load(link_.root.directory);
+}
+
+/// Whether the root's classes fit beside those that are in memory.
+Status StateRestorer::check_fit() const {
+  for (std::size_t id = 1; id < context_.services.size(); ++id) {
+    const auto number = static_cast<std::uint8_t>(id);
+    const ClassStorage* const storage = link_.units.storage(number);
+    if (storage == nullptr) continue;
+    Service& service = *context_.services[id];
+    std::uint64_t weight = weight_at_root(link_, number);
+    for (std::uint32_t key_class = 0; key_class < service.key_classes(); ++key_class) {
+      weight += storage->summarize(key_class, nullptr).weight;
+    }
+    const MemoryLimit* const limit = service.memory_limit();
     // Services reserve some headroom above their limit, so that a full state always fits.
     if (limit == nullptr || weight <= limit->reserved_bytes() / 5 * 7) continue;
     return Error{"it holds " + std::to_string(to_mebibytes(weight)) + " MiB of service '" +
-                 emptied.name() + "', and this replica has memory_mb = " +
+                 service.name() + "', and this replica has memory_mb = " +
                  std::to_string(to_mebibytes(limit->reserved_bytes())) +
                  ": raise that setting to at least " + std::to_string(to_mebibytes(weight)) +
                  " and start it again"};
   }
-  return link_.root.directory.empty() ? Status() : context_.state.load(link_.root.directory);
+  return {};
 }
 
 RoomLedger StateRestorer::room_at_root() const {
@@ -89,10 +137,8 @@ RoomLedger StateRestorer::room_at_root() const {
 
 std::uint32_t StateRestorer::advance() {
   WorkerCounters& counters = executor_.counters();
-  if (link_.loads_announced.load(std::memory_order_relaxed) != announced_) {
-    drops_deliveries_ = true;
-    sequencer_.begin_loading(nullptr, {});
-    waiting_.reset();
+  if (is_given_up()) {
+    give_up();
     return 1;
   }
   const std::uint32_t work = waiting_->poll();

@@ -1,12 +1,13 @@
 // The engine's side of loading a state: at a kLoadRoot delivery it replaces the session directory,
-// and has commands wait for their units until all of these are loaded. The sequencer's core owns
-// it.
+// and has commands wait for their units until all of these are loaded. A merge of groups is such a
+// load, of the givers' units only. The sequencer's core owns it.
 #pragma once
 
 #include <cstdint>
 #include <functional>
 #include <optional>
 
+#include "statemachine/execution/division.h"
 #include "statemachine/execution/sequencer.h"
 #include "statemachine/execution/waiting_commands.h"
 
@@ -22,6 +23,9 @@ class StateRestorer {
   LoadProgress& progress() { return progress_; }
   /// The workers must be idle, and no unit may be under construction.
   void load_root(consensus::Instance instance);
+  /// Tells the loader what the division needs, and acts on its answer. Returns false while it
+  /// waits.
+  bool meet_need(Division& division);
   /// Whether there is no state to execute on, so that deliveries other than kLoadRoot are dropped.
   bool drops_deliveries() const { return drops_deliveries_; }
   /// Returns how much it did.
@@ -29,7 +33,11 @@ class StateRestorer {
 
  private:
   std::uint32_t advance();
+  void begin_load(const Status& prepared);
+  void give_up();
+  bool is_given_up() const { return link_.loads_announced.load() != announced_; }
   Status replace_state();
+  Status check_fit() const;
   RoomLedger room_at_root() const;
 
   ExecutionContext& context_;

@@ -22,7 +22,7 @@ SessionOpener opener_of_request(const Command& command, const BatchHeader& batch
 }  // namespace
 
 bool SystemCommands::can_pass(const Command& barrier) const {
-  return division_ == nullptr || !division_->divides(barrier) || division_->knows_side(barrier);
+  return division_ == nullptr || !division_->is_due(barrier) || division_->can_execute(barrier);
 }
 
 bool SystemCommands::needs_admission(const Command& command) const {
@@ -47,8 +47,7 @@ std::optional<Outcome> SystemCommands::execute(const Command& command, const Bat
     case SystemCommand::kPiece:
       return Outcome{keep_piece(command, activity), {}};
     case SystemCommand::kDivide:
-      if (division_ != nullptr && division_->divides(command)) {
-        division_->divide(command, instance);
+      if (division_ != nullptr && division_->execute(command, instance)) {
         counters_[WorkerCounter::kDivisions].add();
       }
       if (command.header->session == 0) outcome.status = CommandStatus::kOk;

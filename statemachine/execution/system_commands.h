@@ -32,7 +32,7 @@ class SystemCommands {
   bool is_barrier(const Command& command) const {
     return command.header->service == kSystemService &&
            (limits_.parse(command) != nullptr ||
-            (division_ != nullptr && division_->divides(command)));
+            (division_ != nullptr && division_->is_due(command)));
   }
   /// False while the replica has not heard which partitions it is to keep at this barrier.
   bool can_pass(const Command& barrier) const;

@@ -26,7 +26,8 @@ WaitingCommands::WaitingCommands(ExecutionContext& context, Executor& executor,
     units_[unit].is_loaded = !context.storage.root.units[unit].is_stored;
     units_missing_ += units_[unit].is_loaded ? 0 : 1;
   }
-  taken_ = context.storage.loads_announced.load(std::memory_order_relaxed) << 40U;
+  taken_ = (context.storage.loads_announced.load(std::memory_order_relaxed) + context.state.merges)
+           << 40U;
 }
 
 bool WaitingCommands::is_ready() { return units_[kSystemUnit].is_loaded && executor_.is_ready(); }

@@ -54,6 +54,7 @@ const std::array<const char*, static_cast<std::size_t>(statemachine::WorkerCount
                                                         "owners_moved",
                                                         "again",
                                                         "divisions",
+                                                        "cannot_merge",
                                                         "partitions_held",
                                                         "classes_missing",
                                                         "commands_waiting",

@@ -60,7 +60,8 @@ enum class WorkerCounter : std::uint8_t {
   kAwaited,         // times that the sequencer waited until all workers were idle
   kOwnersMoved,     // times that key classes changed owners
   kAgain,           // commands that were replayed on a checkpoint of an earlier release
-  kDivisions,       // times that the replica dropped partitions
+  kDivisions,       // times that partitions were divided, or groups of replicas merged
+  kCannotMerge,     // 1: a divided service is stored as one unit
   kPartitionsHeld,  // a bit for each; 0 if the state is not divided
 
   kClassesMissing,   // units that are still to be loaded

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <cstring>
 #include <tuple>
+#include <utility>
 
 #include "dataplane/hash.h"
 
@@ -132,6 +133,22 @@ CommandStatus LongCommands::add(std::uint64_t session, std::uint64_t sequence,
   place.hash += hash;
   hash_ += hash;
   return CommandStatus::kOk;
+}
+
+void LongCommands::absorb(const LongCommands& other) {
+  const std::uint32_t before = std::exchange(segments_allowed_, segments_max_);
+  for (const Place& place : other.places_) {
+    const std::byte* const segment = other.store_.at(place.segment);
+    const LongSegmentHeader& head = head_of(segment);
+    const std::uint32_t bytes = share(head, pieces_per_segment(head.piece_bytes));
+    for (std::uint32_t piece = 0; piece < pieces_of(bytes, head.piece_bytes); ++piece) {
+      if (!has(head, piece)) continue;
+      add(place.session, place.sequence,
+          {.total = head.total, .piece_bytes = head.piece_bytes, .index = place.first + piece},
+          piece_at(segment, piece, bytes));
+    }
+  }
+  segments_allowed_ = before;
 }
 
 bool LongCommands::gather(std::uint64_t session, std::uint64_t sequence,

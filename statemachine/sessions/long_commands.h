@@ -44,6 +44,8 @@ class LongCommands {
   /// can finish. kOk, also when it was kept before; kNoSpace; kMalformed.
   CommandStatus add(std::uint64_t session, std::uint64_t sequence, const PieceHead& head,
                     std::span<const std::byte> piece);
+  /// Adds all pieces of `other`, as far as there is room for them.
+  void absorb(const LongCommands& other);
   /// Writes the whole body to `body`, if every piece of one of that length is there.
   bool gather(std::uint64_t session, std::uint64_t sequence, std::span<std::byte> body) const;
   void drop(std::uint64_t session, std::uint64_t sequence) {

@@ -233,6 +233,31 @@ bool SessionDirectory::next_frozen(SessionRecord& record) {
   return true;
 }
 
+void SessionDirectory::absorb(const SessionDirectory& other) {
+  for (const SessionRecord& theirs : other.records_) {
+    SessionRecord* const record = find_mutable(theirs.id);
+    if (record == nullptr) continue;
+    record->next = std::max(record->next.get(), theirs.next.get());
+    raise_floor(*record, theirs.floor);
+  }
+  for (const CommandName& write : other.executed_unordered_) restore_executed(write);
+  // All partitions keep the pieces of a long command, but only its own hears that it was executed.
+  const auto drop_finished = [this] {
+    std::vector<CommandName> finished;
+    long_commands_.for_each([&](std::uint64_t session, std::uint64_t sequence) {
+      const SessionRecord* const record = find(session);
+      if (record == nullptr || sequence < record->floor || was_executed(session, sequence)) {
+        finished.emplace_back(session, sequence);
+      }
+    });
+    for (const auto& [session, sequence] : finished) long_commands_.drop(session, sequence);
+  };
+  floors_raised_.clear();
+  drop_finished();
+  long_commands_.absorb(other.long_commands_);
+  drop_finished();
+}
+
 void SessionDirectory::clear(std::uint64_t ever_opened) {
   for (const SessionRecord& record : records_) {
     if (record.id != 0) floors_.close(record.id);

@@ -104,6 +104,10 @@ class SessionDirectory {
     if (!floors_raised_.empty()) drop_stale_pieces();
   }
 
+  /// Adds what the directory of other partitions has admitted up to the same instance. The two have
+  /// the same sessions, because these are opened and closed in all partitions.
+  void absorb(const SessionDirectory& other);
+
   const SessionRecord* find(std::uint64_t session) const {
     const std::uint32_t slot = session_slot(session);
     const bool found = slot < records_.size() && records_[slot].id == session && session != 0;

@@ -20,7 +20,9 @@ struct SavedRoot {
   u64le partitions;
   u64le held_since;
   u64le ever_opened;
-  u32le limits;          // LimitEntry
+  std::uint8_t limits;  // LimitEntry
+  std::uint8_t is_given;
+  u16le merges;
   u32le slabs;           // SavedSlab
   u32le sessions;        // SessionRecord
   u32le unordered;       // SavedName
@@ -122,6 +124,8 @@ void EngineState::clear() {
   sessions.clear();
   answers.clear();
   held = {consensus::kAllPartitions};
+  merges = 0;
+  is_given = false;
   limits.clear();
 }
 
@@ -156,7 +160,9 @@ void EngineState::begin_save(std::vector<std::byte>& stream) {
   put_bytes(stream, wire_bytes(SavedRoot{.partitions = raw(held.partitions),
                                          .held_since = raw(held.since),
                                          .ever_opened = sessions.ever_opened(),
-                                         .limits = static_cast<std::uint32_t>(limits.size()),
+                                         .limits = static_cast<std::uint8_t>(limits.size()),
+                                         .is_given = is_given,
+                                         .merges = merges,
                                          .slabs = static_cast<std::uint32_t>(slabs.size()),
                                          .sessions = omits_sessions ? 0 : sessions.count(),
                                          .unordered = static_cast<std::uint32_t>(unordered.size()),
@@ -231,6 +237,8 @@ bool EngineState::parse(std::span<const std::byte> stream) {
   held = {consensus::PartitionMask{root->partitions.get()},
           consensus::Instance{root->held_since.get()}};
   if (held.partitions != consensus::kAllPartitions && !is_run(held.partitions)) return false;
+  merges = root->merges;
+  is_given = root->is_given != 0;
   sessions.clear(root->ever_opened);
   const auto limit = [this](const LimitEntry& entry) {
     limits.push_back(entry);

@@ -53,6 +53,9 @@ class EngineState {
   SessionDirectory sessions;
   AnswerCache answers;
   Held held{consensus::kAllPartitions};
+  std::uint16_t merges = 0;  // of groups of replicas, in the whole cluster
+  /// Another group has taken its partitions, and it stays as it was at that instance.
+  bool is_given = false;
   std::vector<LimitEntry> limits;
 
  private:

@@ -75,6 +75,13 @@ class StorageLink {
     kLoading,    // until all units are loaded and no command waits for one
     kRefused,    // The root does not fit; see `refusal`. The engine waits for another one.
   };
+  /// What the engine waits for before it can go on with the order; see consensus/partitions.h.
+  enum class Need : std::uint8_t {
+    kNothing,
+    kGiversRoot,  // as of `merged_at` or later
+    kOffered,     // The loader has put that into `root`. The engine strikes out the other units.
+    kLaterRoot,   // Its own group has changed since this place in the order.
+  };
   struct LoadRings {
     dataplane::SpscRing<LoadStep> steps{kLoadStepsMax};
     dataplane::SpscRing<LoadResult> results{kLoadStepsMax};
@@ -119,6 +126,9 @@ class StorageLink {
   std::atomic<std::uint64_t> loads_begun{0};
   std::atomic<Phase> phase{Phase::kRunning};
   std::string refusal;
+  /// Each store publishes what its side has written of `root`, `phase`, `refusal` and `merged_at`.
+  std::atomic<Need> need{Need::kNothing};
+  consensus::Instance merged_at{};
   /// Values below this instance were decided before the load began, so nobody waits for them.
   std::atomic<std::uint64_t> old_below{0};
   std::vector<LoadRings> load_rings;            // by worker

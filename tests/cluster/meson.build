@@ -63,6 +63,8 @@ test('command_line', python, args: [files('command_line.py'), annulus],
 foreach durability : ['memory', 'disk']
   test('move_' + durability, find_program('/usr/bin/python3', 'python3'),
        args: [files('move.py'), annulus, durability], suite: 'cluster', timeout: 600)
+  test('merge_' + durability, find_program('/usr/bin/python3', 'python3'),
+       args: [files('merge.py'), annulus, durability], suite: 'cluster', timeout: 600)
 endforeach
 
 # By themselves: how soon a cluster answers, or gets over faults.

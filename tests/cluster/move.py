@@ -155,7 +155,6 @@ def grows(cluster):
     typed = re.search(r"^ {4}(annulus cluster move .*)$", PAGE.read_text(), re.M)[1]
     cluster.under_load(lambda: cluster.type(typed))
     assert "done" in cluster.type(typed), "typed again"
-    assert "cannot take others" in cluster.move("1 --to replica3", 1)
     assert "replica1 holds partitions 0-1" in cluster.type(
         "annulus cluster replace replica1 replica5 --config cluster.toml", 1)
     cluster.under_load(lambda: cluster.move("3 --to replica5"))

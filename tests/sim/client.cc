@@ -63,7 +63,7 @@ bool SimClient::may_submit(const Draw& draw) const {
   if (client.map == nullptr) return true;
   const std::uint32_t place = client.map->place(draw.service, as_bytes(draw.body));
   if (client.partitions != consensus::kAllPartitions) return raw(client.partitions) == 1U << place;
-  return draw.service != statemachine::kSystemService ||
+  return (draw.service != statemachine::kSystemService && options_.crosses_borders) ||
          place != statemachine::PartitionMap::kNowhere;
 }
 

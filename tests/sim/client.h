@@ -75,8 +75,9 @@ struct SimClientOptions {
   statemachine::ClientOptions client;
   std::uint32_t index = 0;
   KeySpace space = kCommonKeys;
-  bool across = false;                       // commands over both partitions
-  std::uint32_t commands = 0;                // to submit before it rests
+  bool across = false;          // commands over both partitions
+  bool crosses_borders = true;  // with commands that need keys of several partitions at once
+  std::uint32_t commands = 0;   // to submit before it rests
   std::uint32_t session_commands_max = 200;  // of a client that closes its sessions
   Nanos think_max = kMillisecond;
   std::uint32_t stale_ppm = 0;  // of the reads: they may be stale

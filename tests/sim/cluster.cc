@@ -323,10 +323,11 @@ SimClientOptions Cluster::client_options(std::uint32_t index, const LoadPlan& lo
   options.think_max = 2 * load.duration / options.commands;
   options.stale_ppm = plan_.stale_ppm;
   options.client.map = plan_.make_map();
+  options.crosses_borders = plan_.merges_at == 0;
   // One client in four leaves it to the replicas to find the key classes of its commands.
   if (options.client.epoch % 8 != 1) options.client.routing = plan_.make_routing();
   // As a proxy's clients are: one for each partition, beside those for what concerns several.
-  if (plan_.moves_at != 0 && index < 2) {
+  if ((plan_.moves_at != 0 || plan_.merges_at != 0) && index < 2) {
     options.client.partitions = PartitionMask{1U << (plan_.partitions() - 2 + index)};
   }
   if (!plan_.partitioned()) return options;

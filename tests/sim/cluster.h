@@ -103,6 +103,11 @@ struct ClusterPlan {
   /// Not 0: the last four replicas begin with the last two partitions. From this time on an
   /// operator wants the last one moved, so that they hold what `learners` says.
   Nanos moves_at = 0;
+  /// Not 0: from this time on, and after any move, an operator wants the groups of the last two
+  /// partitions merged.
+  Nanos merges_at = 0;
+  bool merges_upwards = false;  // The replicas of the last partition are the takers.
+  consensus::GroupMerge merge() const;
   bool divided() const { return !starts.empty(); }
   std::uint32_t partitions() const {
     return divided() ? static_cast<std::uint32_t>(starts[kKvService].size()) : 1;
@@ -169,6 +174,7 @@ struct LoneReplica {
   void execute(consensus::Instance instance, const ProtocolChecker::Chosen& chosen);
 
   const bool divided;
+  const consensus::PartitionMask own;
   dataplane::BufferPool pool;
   DeliveryTap::Ring deliveries{2};
   consensus::ReplyRings replies{2};
@@ -306,7 +312,12 @@ class Cluster {
   bool in_vain(const consensus::Configuration& members) const;
   void operate(Rng& rng, Nanos now);
   void move_partition(Rng& rng, Nanos now);
+  void merge_groups(Rng& rng, Nanos now);
+  bool loses_replies_first(Nanos at, Nanos& ask_at, Nanos now);
+  /// What the learner is to hold in the end, as far as the members have got. Empty for a giver.
+  consensus::PartitionMask last_held(std::size_t learner) const;
   bool partitions_settled() const;
+  void stop_removed(const consensus::Configuration& members);
   void finish_change(const consensus::Configuration& members);
   void lose_source(const Fault& fault, consensus::NodeId asked, std::uint32_t asking);
   void add_bystanders();
@@ -340,6 +351,7 @@ class Cluster {
   statemachine::EngineOptions engine_options(std::uint32_t learner, std::uint64_t epoch) const;
   struct Reference {
     std::uint64_t hash = 0;
+    std::uint64_t services_hash = 0;
     std::vector<std::uint32_t> sessions;  // open, after each value
   };
   const Reference& reference(consensus::PartitionMask partitions);
@@ -384,6 +396,7 @@ class Cluster {
   std::uint64_t comes_incarnation_ = 0;        // of whom it is to add, when it was asked for
   Nanos ask_at_ = 0;
   Nanos ask_move_at_ = 0;
+  Nanos ask_merge_at_ = 0;
   bool healed_ = false;
   mutable consensus::Configuration members_;  // the newest that anybody acts under
   std::uint32_t stages_ = 0;

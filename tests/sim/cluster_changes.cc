@@ -21,6 +21,7 @@ constexpr std::size_t kAcceptorsKept = 3;  // so that one may fail at any time
 dataplane::PollResult Cluster::Operator::poll(Nanos now, std::uint32_t) {
   if (now < next_) return {0, next_};
   next_ = now + rng_.between(1, 2) * kMillisecond;
+  cluster_.merge_groups(rng_, now);
   cluster_.operate(rng_, now);
   cluster_.move_partition(rng_, now);
   return {0, next_};
@@ -164,25 +165,29 @@ void Cluster::operate(Rng& rng, Nanos now) {
   if (!asked.crashed) (void)asked.node->ask_change(*changing_);
 }
 
+/// For half of the times `at`, answers of before a change are lost, and are asked for after it.
+bool Cluster::loses_replies_first(Nanos at, Nanos& ask_at, Nanos now) {
+  if (ask_at != 0 || healed_ || at / kMillisecond % 2 != 0) return false;
+  Fault deaf{.kind = FaultKind::kPartition,
+             .start = now,
+             .end = now + 150 * kMillisecond,
+             .amount = kAllFrames};
+  for (const auto& each : learners_) deaf.from |= EndSet{1} << each.transport->index();
+  for (const auto& each : clients_) deaf.to |= EndSet{1} << each.transport->index();
+  world_.plan(deaf);
+  ask_at = now + 2 * kMillisecond;
+  return true;
+}
+
 /// Whoever is down, and anew whenever the move was called off.
 void Cluster::move_partition(Rng& rng, Nanos now) {
   if (plan_.moves_at == 0 || now < std::max(plan_.moves_at, ask_move_at_)) return;
   const Configuration& newest = members();
   const consensus::LearnerMember& taker = newest.learners.back();
+  if (newest.merge.number != 0) return;
   counted_["order.partitions_moved"] = taker.partitions == plan_.learners.back();
   if (taker.side() == plan_.learners.back()) return;
-  if (ask_move_at_ == 0 && !healed_ && plan_.moves_at / kMillisecond % 2 == 0) {
-    // Answers of before the move are lost, and are asked for again after it.
-    Fault deaf{.kind = FaultKind::kPartition,
-               .start = now,
-               .end = now + 150 * kMillisecond,
-               .amount = kAllFrames};
-    for (const auto& each : learners_) deaf.from |= EndSet{1} << each.transport->index();
-    for (const auto& each : clients_) deaf.to |= EndSet{1} << each.transport->index();
-    world_.plan(deaf);
-    ask_move_at_ = now + 2 * kMillisecond;
-    return;
-  }
+  if (loses_replies_first(plan_.moves_at, ask_move_at_, now)) return;
   ask_move_at_ = now + kAskAgain;
   AcceptorMachine& asked = acceptors_[rng.below(acceptors_.size())];
   if (asked.crashed) return;
@@ -193,15 +198,43 @@ void Cluster::move_partition(Rng& rng, Nanos now) {
                                 .takers = 3U << (replicas() - 2)});
 }
 
-/// Whether replicas hold what the plan says; but a move waits for one that is down.
+void Cluster::merge_groups(Rng& rng, Nanos now) {
+  if (plan_.merges_at == 0 || now < std::max(plan_.merges_at, ask_merge_at_)) return;
+  const Configuration& newest = members();
+  if (newest.merge.number != 0) {
+    counted_["order.groups_merged"] = newest.merge.is_under_way() ? 0 : 1;
+    return stop_removed(newest);
+  }
+  Change change{.operation = ~std::uint64_t{newest.epoch} - (1U << 20U),
+                .verb = ChangeVerb::kMove,
+                .kind = JoinKind::kReplica,
+                .partitions = plan_.merge().givers};
+  for (std::uint32_t i = 0; i < replicas(); ++i) {
+    if (newest.learners[i].partitions == plan_.merge().takers) change.takers |= 1U << i;
+  }
+  if (change.takers == 0 || loses_replies_first(plan_.merges_at, ask_merge_at_, now)) return;
+  ask_merge_at_ = now + kAskAgain;
+  AcceptorMachine& asked = acceptors_[rng.below(acceptors_.size())];
+  if (!asked.crashed) (void)asked.node->ask_change(change);
+}
+
+consensus::PartitionMask Cluster::last_held(std::size_t learner) const {
+  const consensus::PartitionMask held = plan_.learners[learner];
+  return members().merge.number == 0 ? held : plan_.merge().outcome_for(held);
+}
+
+/// Whether replicas hold what the plan says; but a move or a merge waits for one that is down.
 bool Cluster::partitions_settled() const {
   const bool down = std::ranges::any_of(
       learners_, [](const LearnerMachine& each) { return each.crashed && !each.removed; });
-  if (!plan_.divided() || (down && members().learners.back().moves())) return true;
+  const Configuration& newest = members();
+  if (!plan_.divided() || (down && newest.learners.back().moves())) return true;
+  const bool has_merged = newest.merge.number != 0 && !newest.merge.is_under_way();
+  if (plan_.merges_at != 0 && !has_merged && !down) return false;
   for (std::size_t i = 0; i < learners_.size(); ++i) {
     const LearnerMachine& machine = learners_[i];
-    if (!machine.crashed && machine.state->partitions().held().partitions != plan_.learners[i])
-      return false;
+    if (machine.crashed || (last_held(i) == consensus::PartitionMask{} && !has_merged)) continue;
+    if (machine.state->partitions().held().partitions != last_held(i)) return false;
   }
   return true;
 }
@@ -212,6 +245,10 @@ void Cluster::finish_change(const Configuration& members) {
              : changing_->kind == JoinKind::kAcceptor ? "order.acceptors_removed"
                                                       : "order.replicas_removed"];
   changing_.reset();
+  stop_removed(members);
+}
+
+void Cluster::stop_removed(const Configuration& members) {
   for (std::uint32_t i = 0; i < learners_.size(); ++i) {
     if (members.learners[i].id != consensus::kNoNode || learners_[i].removed) continue;
     learners_[i].removed = true;  // and stopped
@@ -259,7 +296,7 @@ void Cluster::add_bystanders() {
     observers_.push_back(foreigner_.get());
     world_.add_stage(foreigner_.get(), nodes_, end);
   }
-  if (plan_.changes || plan_.moves_at != 0) {
+  if (plan_.changes || plan_.moves_at != 0 || plan_.merges_at != 0) {
     operator_ = std::make_unique<Operator>(*this, rng_.fork());
     world_.add_stage(operator_.get(), nodes_ + 1, kNoEnd);
   }

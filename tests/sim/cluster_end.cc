@@ -30,19 +30,47 @@ std::uint64_t displaced_entries(statemachine::SegmentStore& segments) {
   return count;
 }
 
+/// The reference for a merged group is a replica that never lets go of either side.
+void keep_together(std::span<std::byte> value, PartitionMask partitions) {
+  constexpr std::size_t kBodyAt =
+      sizeof(statemachine::BatchHeader) + sizeof(statemachine::CommandHeader);
+  if (value.size() != kBodyAt + sizeof(statemachine::DivideState)) return;
+  const auto& header =
+      *reinterpret_cast<statemachine::CommandHeader*>(&value[sizeof(statemachine::BatchHeader)]);
+  auto& body = *reinterpret_cast<statemachine::DivideState*>(&value[kBodyAt]);
+  if (header.service != statemachine::kSystemService ||
+      statemachine::SystemCommand{body.kind} != statemachine::SystemCommand::kDivide) {
+    return;
+  }
+  body.merge = {};
+  body.borders =
+      static_cast<std::uint16_t>(body.borders & ~(raw(partitions) & raw(partitions) << 1));
+}
+
+std::uint64_t hash_of_services(const Replica& replica) {
+  std::uint64_t hash = 0;
+  for (const statemachine::Service* service :
+       std::initializer_list<const statemachine::Service*>{&replica.kv, &replica.btree}) {
+    std::vector<statemachine::ContentHash> hashes(service->key_classes());
+    service->recompute_hashes(hashes);
+    hash = statemachine::fold_hashes(hash, hashes);
+  }
+  return hash;
+}
+
 }  // namespace
 
 LoneReplica::LoneReplica(const statemachine::EngineOptions& options, const ClusterPlan& plan,
                          PartitionMask partitions)
-    : divided(plan.divided()), pool(4, plan.value_bytes_max) {
-  statemachine::EngineOptions own = options;
-  own.replies.replica = kAbsentReplica;
-  own.session_idle = kSecond * 1'000'000;
-  own.workers = 1;
-  own.speculate = statemachine::Speculate::kNothing;
-  own.audit_period = 0;
+    : divided(plan.divided()), own(partitions), pool(4, plan.value_bytes_max) {
+  statemachine::EngineOptions its = options;
+  its.replies.replica = kAbsentReplica;
+  its.session_idle = kSecond * 1'000'000;
+  its.workers = 1;
+  its.speculate = statemachine::Speculate::kNothing;
+  its.audit_period = 0;
   state.partitions().assign({partitions});
-  replica.emplace(own, plan, Replica::Rings{deliveries, replies, proposals, &state});
+  replica.emplace(its, plan, Replica::Rings{deliveries, replies, proposals, &state});
 }
 
 void LoneReplica::execute(consensus::Instance instance, const ProtocolChecker::Chosen& chosen) {
@@ -50,6 +78,7 @@ void LoneReplica::execute(consensus::Instance instance, const ProtocolChecker::C
   dataplane::Slice bytes = pool.allocate();
   std::memcpy(bytes.mutable_data(), chosen.bytes.data(), chosen.bytes.size());
   bytes.truncate(static_cast<std::uint32_t>(chosen.bytes.size()));
+  if (divided) keep_together({bytes.mutable_data(), bytes.size()}, own);
   CHECK(deliveries.push(
       {consensus::DeliveryKind::kDecided, instance, chosen.value, std::move(bytes), 0}));
   while (replica->engine.executed() < instance) {
@@ -155,6 +184,7 @@ consensus::Instance Cluster::held_on_disk(std::size_t learner) const {
 void Cluster::check_floor() {
   const consensus::Configuration& newest = members();
   for (std::size_t i = 0; i < learners_.size(); ++i) {
+    if (learners_[i].removed) continue;
     std::vector<consensus::Instance> held;
     bool retired = false;
     for (std::size_t other = 0; other < learners_.size(); ++other) {
@@ -239,6 +269,7 @@ const Cluster::Reference& Cluster::reference(PartitionMask partitions) {
   replica.engine.poll(0, 1);
   CHECK(replica.engine.state_hashes(ticket, hashes));
   result.hash = hashes.recomputed;
+  result.services_hash = hash_of_services(replica);
   return result;
 }
 
@@ -250,9 +281,12 @@ void Cluster::check_sessions() {
   }
 }
 
+/// A merged group has other cached answers than its reference, so these are compared among its
+/// replicas.
 void Cluster::check_states() {
+  std::optional<std::uint64_t> merged_hash;
   for (std::uint32_t i = 0; i < learners_.size(); ++i) {
-    if (learners_[i].crashed || left_behind(i)) continue;
+    if (learners_[i].crashed || left_behind(i) || last_held(i) == PartitionMask{}) continue;
     statemachine::Engine& engine = learners_[i].replica->engine;
     statemachine::StateHashes hashes;
     const std::uint64_t ticket = engine.ask_state_hashes();
@@ -274,7 +308,11 @@ void Cluster::check_states() {
       world_.failure().set("state: replica " + std::to_string(i) +
                            " keeps other hashes than its segments have");
     }
-    if (hashes.recomputed != reference(plan_.learners[i]).hash) {
+    const Reference& expected = reference(last_held(i));
+    const bool has_merged = last_held(i) != plan_.learners[i];
+    if (has_merged && !merged_hash) merged_hash = hashes.recomputed;
+    if (hash_of_services(*learners_[i].replica) != expected.services_hash ||
+        hashes.recomputed != (has_merged ? *merged_hash : expected.hash)) {
       world_.failure().set("state: replica " + std::to_string(i) +
                            " differs from one that was fed the same order");
     }

@@ -23,6 +23,12 @@ PartitionMask ClusterPlan::first_held(std::size_t learner) const {
   return PartitionMask{raw(learners.back()) | raw(learners.back()) >> 1U};
 }
 
+consensus::GroupMerge ClusterPlan::merge() const {
+  const PartitionMask upper = learners.back();
+  const PartitionMask lower{raw(upper) >> 1U};
+  return {1, merges_upwards ? lower : upper, merges_upwards ? upper : lower};
+}
+
 std::string ClusterPlan::describe_network() const {
   if (links == Links::kNone) return "no links";
   return std::string(links == Links::kLeaky ? "leaky links" : "links") + " at " +
@@ -45,7 +51,8 @@ std::string ClusterPlan::describe() const {
          std::to_string(learner_window) + ", background loss " + std::to_string(base.loss_ppm) +
          " ppm" + (crowded ? ", a crowded state" : "") +
          (limits_differ ? ", local limits that differ" : "") + (divided() ? ", divided" : "") +
-         (moves_at != 0 ? " by a move" : "") + (compress_from != 0 ? ", compressed batches" : "") +
+         (moves_at != 0 ? " by a move" : "") + (merges_at != 0 ? ", then merged" : "") +
+         (compress_from != 0 ? ", compressed batches" : "") +
          (reads == statemachine::Reads::kIndex ? ", reads by index" : "") +
          (stale_ppm != 0 ? ", stale reads" : "") + (audit_period != 0 ? ", audits" : "") +
          (faulty_checkpoints ? ", faulty disks of replicas" : "") +
@@ -191,6 +198,10 @@ void draw_division(Rng rng, ClusterPlan& plan) {
   }
   if ((!plan.durable || plan.checkpoints) && rng.chance(700'000)) {
     plan.moves_at = rng.between(1, 100) * kMillisecond;
+  }
+  if ((!plan.durable || plan.checkpoints) && rng.coin()) {
+    plan.merges_at = rng.between(1, 150) * kMillisecond;
+    plan.merges_upwards = rng.coin();
   }
 }
 

@@ -118,6 +118,11 @@ constexpr Found kRecorded[] = {
     {Defect::kRefusedWriteReplayed, 3},
     {Defect::kDependencyIgnored, 8},
     {Defect::kDroppedClassStaysStored, 105},
+    {Defect::kMergeLeavesLearnerNarrow, 1},
+    {Defect::kMergeForgetsSessions, 1},
+    {Defect::kMergeForgetsAnswers, 1},
+    {Defect::kGiverGoesOn, 1},
+    {Defect::kMergedClassNotStored, 1},
     {Defect::kAnswerNotInTail, 10},
     {Defect::kAnswersNotInImage, 151},
     {Defect::kWaitingCommandOvertaken, 58},
@@ -211,6 +216,13 @@ bool may_show_in_recovery(Defect defect, const ClusterPlan& plan) {
              });
     case Defect::kDroppedClassStaysStored:
       return plan.checkpoints && plan.moves_at != 0;
+    case Defect::kMergeLeavesLearnerNarrow:
+    case Defect::kMergeForgetsSessions:
+    case Defect::kMergeForgetsAnswers:
+    case Defect::kGiverGoesOn:
+      return plan.merges_at != 0;
+    case Defect::kMergedClassNotStored:
+      return plan.checkpoints && plan.merges_at != 0;
     case Defect::kImageOffByOne:
       return !plan.partitioned() && plan.learners.size() > 2;
     case Defect::kHalfImageInstalled:

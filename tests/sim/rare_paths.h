@@ -40,6 +40,7 @@ constexpr RarePath kRarePaths[] = {
     {"command executed by several partitions", "history.of_several_partitions"},
     {"command refused, for it needs keys of several", "history.refused_by_partitions"},
     {"partition moved to other replicas", "order.partitions_moved"},
+    {"two groups of replicas merged", "order.groups_merged"},
     {"window full", "coordinator.window_full"},
     {"blocked by a learner's credit", "coordinator.credit_blocked"},
     {"decided value let go for what it takes", "acceptor.shed"},
