@@ -37,6 +37,7 @@ std::vector<Source*> GroupMerger::frozen_sources(Nanos now) {
 
 void GroupMerger::offer(const Catalog& root) {
   link_.root = root.to_load(false);
+  link_.old_below.store(0, std::memory_order_relaxed);
   link_.need.store(StorageLink::Need::kOffered);
   stage_ = Stage::kOffered;
 }

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "dataplane/defect.h"
+#include "recovery/store/state_file.h"
 #include "statemachine/storage/engine_state.h"
 
 namespace annulus::recovery {
@@ -189,6 +190,11 @@ void Recoverer::deliver_root(Nanos now) {
   stage_ = Stage::kDelivered;
 }
 
+std::vector<Source*> Recoverer::own_sources() {
+  if (origin_ == &previous_) return {&own_, &previous_};
+  return checkpointer_.has_disk() ? std::vector{&own_} : std::vector<Source*>();
+}
+
 void Recoverer::begin_load(Nanos now) {
   if (link_.loads_begun.load(std::memory_order_acquire) != roots_delivered_) return;
   if (link_.phase.load(std::memory_order_relaxed) == Phase::kRefused) {
@@ -196,8 +202,7 @@ void Recoverer::begin_load(Nanos now) {
     return peers_.counters()[ReceiverCounter::kRefused].add();
   }
   if (origin_->catalog == nullptr || origin_->catalog->through != target_) return begin_asking(now);
-  std::vector<Source*> sources;
-  if (checkpointer_.has_disk()) sources.push_back(&own_);
+  std::vector<Source*> sources = own_sources();
   for (std::size_t i = 0; i < peers_.all().size(); ++i) {
     if (peers_.is_peer(i) || &peers_.all()[i].source() == origin_)
       sources.push_back(&peers_.all()[i].source());
@@ -236,6 +241,8 @@ void Recoverer::load(Nanos now) {
   peers_.forget(now);
   own_.damaged.clear();
   own_.unusable.clear();
+  previous_.catalog = nullptr;
+  previous_root_.reset();
   stage_ = Stage::kWhole;
 }
 
@@ -246,8 +253,7 @@ void Recoverer::find_stuck_units(Nanos now) {
   retry_at_ = now + kRetryEvery;
   find_root(Instance{~std::uint64_t{0}}, now);
   const std::uint32_t unit = loader_.stuck_units()[0];
-  std::vector<Source*> sources;
-  if (checkpointer_.has_disk()) sources.push_back(&own_);
+  std::vector<Source*> sources = own_sources();
   for (Peer& peer : peers_.all()) sources.push_back(&peer.source());
   const bool may_mix = link_.root.units[unit].summary && !mode_.uses_dependency_log;
   if (!mode_.uses_dependency_log && plan_load(unit, target_, sources, may_mix)) {
@@ -265,8 +271,24 @@ void Recoverer::find_stuck_units(Nanos now) {
     }
     peer.forget(now + kRefreshAfter);
   }
-  const bool has_whole_log = least_root() == Instance{} && origin_ == &own_;
-  if (has_whole_log && (peers_.empty() || now - blocked_since_ > kStuckMax)) choose(nothing_);
+  if (peers_.empty() || now - blocked_since_ > kStuckMax) go_back(unit);
+}
+
+/// An earlier state of its own will do if the acceptors' logs continue from it.
+void Recoverer::go_back(std::uint32_t unit) {
+  if (origin_ != &own_ && origin_ != &previous_) return;
+  if (previous_.reader == nullptr) {
+    previous_root_ = read_previous_root(*checkpointer_.store(), link_.units);
+    previous_ = {own_.reader, previous_root_ ? &*previous_root_ : nullptr, false, own_.name,
+                 own_.damaged};
+    Source* const source = &previous_;
+    if (previous_root_ && previous_root_->through >= least_root() &&
+        (!previous_root_->units[unit].is_stored ||
+         plan_load(unit, previous_root_->through, {&source, 1}, false))) {
+      return choose(previous_);
+    }
+  }
+  if (least_root() == Instance{}) choose(nothing_);
 }
 
 Nanos Recoverer::tick(Nanos now, consensus::Effects& effects, bool heard) {

@@ -72,6 +72,8 @@ class Recoverer {
   void begin_load(Nanos now);
   void load(Nanos now);
   void find_stuck_units(Nanos now);
+  void go_back(std::uint32_t unit);
+  std::vector<Source*> own_sources();
   consensus::Instance least_root() const;
 
   const consensus::ReplicaRecovery::Setting setting_;
@@ -84,7 +86,9 @@ class Recoverer {
   Loader loader_;
   GroupMerger merger_;
   const Catalog no_root_;
+  std::optional<Catalog> previous_root_;
   Source own_;
+  Source previous_;  // Its reader is set once previous_root_ was looked for.
   Source nothing_;
   Stage stage_ = Stage::kWhole;
   Source* origin_ = nullptr;  // of the root that is chosen or being loaded

@@ -29,24 +29,25 @@ Status expect_own(const Disk& disk, const HeadPrefix& head, const CheckpointIden
 }
 
 /// The result is empty if the root is intact, and otherwise says what is damaged.
-Result<std::string> read_root(const RootHead& head, const statemachine::UnitTable& units,
-                              OpenedFile& file) {
+Result<std::string> read_root(Disk& disk, const RootHead& head,
+                              const statemachine::UnitTable& units, Catalog& catalog,
+                              FoundRoot& root) {
   if (head.index.bytes > kExtentBytesMax) return std::string("its index is too long");
-  const Io index = read_now(*file.disk, head.index);
+  const Io index = read_now(disk, head.index);
   const auto listed = index.content(head.index);
   if (!listed) return listed.error().message;
   auto parts = CatalogReader::parse_index(*listed);
   if (!parts) return parts.error().message;
   CatalogReader reader(units);
   for (const Extent& part : *parts) {
-    const Io io = read_now(*file.disk, part);
+    const Io io = read_now(disk, part);
     const auto bytes = io.content(part);
     if (!bytes) return bytes.error().message;
     if (Status added = reader.add(part, *bytes); !added) return added.error();
   }
-  file.catalog = reader.take(consensus::Instance{head.prefix.instance.get()}, head.order_bytes);
-  file.root = {.head = head, .parts = std::move(parts).value()};
-  file.root.parts.push_back(head.index);
+  catalog = reader.take(consensus::Instance{head.prefix.instance.get()}, head.order_bytes);
+  root = {.head = head, .parts = std::move(parts).value()};
+  root.parts.push_back(head.index);
   return std::string();
 }
 
@@ -60,6 +61,20 @@ OpenedFile empty_file(std::unique_ptr<Disk> disk, const CheckpointIdentity& iden
                            .cluster = identity.cluster,
                            .node = raw(identity.node)};
   return file;
+}
+
+std::optional<Catalog> read_previous_root(Store& store, const statemachine::UnitTable& units) {
+  Disk& disk = store.disk().disk();
+  HeadBlock block;
+  const auto found = read_head(disk, store.head().prefix.copy == 0 ? 1 : 0, block);
+  if (!found || *found != HeadState::kValid || prefix_of(block).version != kCheckpointVersion) {
+    return {};
+  }
+  Catalog catalog(units.count());
+  FoundRoot root;
+  const auto damage =
+      read_root(disk, *reinterpret_cast<const RootHead*>(block.data()), units, catalog, root);
+  return damage && damage->empty() ? std::optional(std::move(catalog)) : std::nullopt;
 }
 
 Result<OpenedFile> open_state_file(std::unique_ptr<Disk> disk, const CheckpointIdentity& identity,
@@ -90,7 +105,8 @@ Result<OpenedFile> open_state_file(std::unique_ptr<Disk> disk, const CheckpointI
     const auto damage =
         head.version <= kImportedVersionLast
             ? import_checkpoint(*file.disk, *block, options.partitions, engine, file.root)
-            : read_root(*reinterpret_cast<const RootHead*>(&head), engine.storage().units, file);
+            : read_root(*file.disk, *reinterpret_cast<const RootHead*>(&head),
+                        engine.storage().units, file.catalog, file.root);
     const std::string which =
         name + ": the checkpoint of instance " + std::to_string(head.instance);
     // What is intact and does not fit is not given up: the replica would start without its state.

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <memory>
+#include <optional>
 
 #include "recovery/store/store.h"
 #include "statemachine/execution/engine.h"
@@ -13,6 +14,9 @@ namespace annulus::recovery {
 /// a state that does not fit. Damage is reported, and the other head is tried.
 Result<OpenedFile> open_state_file(std::unique_ptr<Disk> disk, const CheckpointIdentity& identity,
                                    const StoreOptions& options, statemachine::Engine& engine);
+
+/// The root that the store's other head names, if it is intact. This waits for the disk.
+std::optional<Catalog> read_previous_root(Store& store, const statemachine::UnitTable& units);
 
 /// What a store needs to begin on an empty disk.
 OpenedFile empty_file(std::unique_ptr<Disk> disk, const CheckpointIdentity& identity,

@@ -5,6 +5,7 @@ and `inspect checkpoint` say what is the matter, and what they advise mends it.
 usage: replica_disks.py ANNULUS
 """
 
+import json
 import os
 import resource
 import shutil
@@ -15,7 +16,7 @@ import tempfile
 from collections import namedtuple
 from pathlib import Path
 
-from checkpoints import inspect, read_all, write_all
+from checkpoints import Dev, inspect, read_all, write_all
 from processes import free_port
 from replica_gone import Cluster
 from telemetry import show_logs
@@ -204,8 +205,34 @@ def damage_is_told_apart(annulus, path):
     says("give the 'directory' of a replica")
 
 
+def lone_replica_goes_back(annulus, port):
+    """Its newest cut is damaged, and the logs have been trimmed, but not that far."""
+    with tempfile.TemporaryDirectory() as directory:
+        def start():
+            return Dev(annulus, directory, port, "--replicas", "1", log_mb=384)
+
+        dev, path = start(), f"{directory}/replica1/replica.state"
+        try:
+            for written in range(4):
+                write_all(port, written)
+            dev.kill()
+            log = subprocess.run([annulus, "inspect", "log", f"{directory}/acceptor1", "--json"],
+                                 capture_output=True, timeout=60, check=True)
+            assert json.loads(log.stdout)["trimmed_below"] > 1
+            newest = max((extent for unit in extents_by_unit(path).values() for extent in unit),
+                         key=lambda extent: (extent.cut, extent.bytes))
+            flip(path, newest.offset + 8 + newest.bytes // 2)
+            dev = start()
+            read_all(port, 3)
+            assert "is damaged" in dev.kill()
+            assert inspect(annulus, path)[1]["checkpoints"][0]["state"] == "whole"
+        finally:
+            dev.process.kill()
+
+
 def main():
     annulus, port = sys.argv[1], free_port()
+    lone_replica_goes_back(annulus, port)
     with tempfile.TemporaryDirectory() as directory:
         cluster = Cluster(annulus, directory, port)
         try:
