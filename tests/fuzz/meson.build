@@ -9,6 +9,7 @@ if get_option('fuzz')
     'link': [files('link_fuzz.cc'), [dataplane]],
     'log': [files('log_fuzz.cc'), [recovery]],
     'old_sessions': [files('old_sessions_fuzz.cc'), [recovery]],
+    'store': [files('store_fuzz.cc'), [recovery, statemachine]],
     'resp': [files('resp_fuzz.cc'), [proxy, dataplane]],
   }
     target = executable(name + '_fuzz', parts[0], link_with: parts[1],
