@@ -317,7 +317,10 @@ void AcceptorNode::forward_change(Nanos now) {
   const Change* change = changes_.front();
   if (change == nullptr || (change_at_ != kNever && now < change_at_)) return;
   const ChangeVerdict verdict = judge(configuration_, *change);
-  if (verdict != ChangeVerdict::kAllowed) {
+  // A merge waits for replicas that may be dead, and the next change may be their removal.
+  const bool gives_way =
+      change->verb == ChangeVerb::kMove && changes_.size() > 1 && change_at_ != kNever;
+  if (verdict != ChangeVerdict::kAllowed || gives_way) {
     changes_.pop();
     change_at_ = kNever;
     return;

@@ -14,9 +14,8 @@
 //
 // 1. A change of members (kMove) names the two groups. It cannot be called off. Clients turn to the
 //    takers.
-// 2. The replicas agree on a value with kMergeMask. From its instance on the givers execute
-// nothing,
-//    so each of their later checkpoints has the state as of that instance.
+// 2. The replicas agree on a value with kMergeMask. From its instance on the givers execute no
+//    command, so each of their later checkpoints has the state as of that instance.
 // 3. At the same instance each taker adds the givers' sessions to its own, and goes on with the
 //    commands of both groups while it loads the givers' key classes
 //    (recovery/loader/group_merger.h).

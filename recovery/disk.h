@@ -58,7 +58,8 @@ class Disk {
   /// Another way to the same blocks, for the core of another stage.
   virtual Result<std::unique_ptr<Disk>> again() const = 0;
 
-  // At start only: these block. What write() wrote is durable, and with it all written before.
+  // These block, so they are for a start and for recovery from damage. What write() wrote is
+  // durable, and with it all written before.
   virtual Status read(std::uint64_t offset, std::span<std::byte> into) = 0;
   virtual Status write(std::uint64_t offset, std::span<const std::byte> from) = 0;
 

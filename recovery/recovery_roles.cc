@@ -60,6 +60,10 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
     if (!sender) return false;
     Peer& peer = recoverer_.peer(*sender);
     if (in.type == MessageType::kStateAsk) {
+      // A taker cannot say which class it finds damaged, and no other replica may have that one.
+      const auto& learners = setting_.configuration.learners;
+      if (learners[*sender].partitions != learners[setting_.self].partitions)
+        checkpointer_.scrub(now);
       // The peer asks again.
       if (setting_.check.may_copy_state()) server_.on_ask(in, can_cut(), now, effects);
     } else if (in.type == MessageType::kStatePull) {
@@ -84,7 +88,9 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
     }
     if (!buffer_.is_bypassed() && recoverer_.is_whole()) deadline = now;
     deadline = std::min(deadline, server_.tick(now, effects));
-    deadline = std::min(deadline, checkpointer_.tick(now, recoverer_.is_whole(), effects));
+    deadline = std::min(
+        deadline,
+        checkpointer_.tick(now, recoverer_.is_whole() && !setting_.learner.behind_log(), effects));
     if (can_cut()) store_merge();
     if (buffer_.is_bypassed() && can_cut()) {
       position_ = setting_.learner.delivered_below() - 1;
@@ -106,7 +112,7 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
 
   void add_counters(dataplane::Registry& registry, const std::string& node) override {
     registry.add(node, "state_source", server_.counters());
-    registry.add(node, "state_receiver", recoverer_.peers().counters());
+    registry.add(node, "state_receiver", recoverer_.counters());
     registry.add(node, "state_copy_ns", no_pauses_);
     registry.add(node, "state_absent_ns", recoverer_.absent_ns());
     registry.add(node, "loader", recoverer_.loader().counters());
@@ -126,11 +132,13 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
     const consensus::PartitionBoard& board = setting_.exchange.partitions();
     const consensus::MergeStanding merges = board.merges();
     if (merges.done != merges_.done && checkpointer_.has_disk()) {
-      if (!merged_by_) checkpointer_.want_root(*(merged_by_ = board.held().since));
-      if (checkpointer_.store()->held() < *merged_by_ || checkpointer_.owes_root()) return;
+      if (std::exchange(merges_to_store_, merges.done) != merges.done) {
+        merged_by_ = board.held().since;
+        checkpointer_.want_root(merged_by_);
+      }
+      if (checkpointer_.store()->held() < merged_by_ || checkpointer_.owes_root()) return;
     }
     merges_ = merges;
-    merged_by_.reset();
   }
   bool can_cut() const { return recoverer_.is_whole() && !is_importing(); }
   /// A cut that is due goes first, since under load the ring has no room at the end of a turn.
@@ -154,8 +162,9 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
   OrderBuffer& buffer_;
   consensus::Instance position_{};  // All up to here is with the engine.
   consensus::MergeStanding merges_;
-  std::optional<consensus::Instance> merged_by_;  // while that merge is not on disk
-  dataplane::Histogram no_pauses_;                // Dashboards may name it.
+  std::uint16_t merges_to_store_ = 0;
+  consensus::Instance merged_by_{};  // A root from here on has so many merges.
+  dataplane::Histogram no_pauses_;   // Dashboards may name it.
 };
 
 }  // namespace

@@ -82,6 +82,17 @@ std::uint64_t position(const json& told) {
   return told.value("position", told.value("decided", std::uint64_t{0}));
 }
 
+/// "givers" or "takers" if the replica's group is merging, and otherwise null.
+json part_in_merge(const json& members, const std::string& address) {
+  const json merge = members.value("merge", json::object());
+  for (const json& member : members["replicas"]) {
+    for (const auto& [part, partitions] : merge.items()) {
+      if (member["address"] == address && member["partitions"] == partitions) return part;
+    }
+  }
+  return nullptr;
+}
+
 json make_nodes(const ClusterAnswers& answers, const json& members, std::uint64_t decided) {
   json nodes = json::array();
   for (const NodeAnswer& each : answers.nodes) {
@@ -92,9 +103,10 @@ json make_nodes(const ClusterAnswers& answers, const json& members, std::uint64_
     node["executed_probe"] = each.executed_probe;
     node["lag"] = nullptr;
     if (each.told.contains("decided")) node["lag"] = decided - position(each.told);
+    if (json part = part_in_merge(members, each.address); !part.is_null()) node["merge"] = part;
     const bool unknown = each.told.is_null() && !answers.network_reached;
-    node["standing"] =
-        unknown ? "unknown" : standing(node, members, answers.probed && answers.network_reached);
+    const bool probed = answers.probed && answers.network_reached && !node.contains("merge");
+    node["standing"] = unknown ? "unknown" : standing(node, members, probed);
     node["retired"] = retired(members, each.address, each.told);
     node["silent_seconds"] =
         each.told.is_null() ? silent_seconds(answers, each.address) : json(nullptr);
@@ -163,6 +175,7 @@ std::string absence(const json& node, bool majority) {
 /// What keeps a node that runs from doing its part in full; empty if nothing does.
 std::string delay(const json& node, bool cluster_serves) {
   const json& told = node["told"];
+  if (node.contains("merge")) return "";
   if (told["waits"] != "") return told["waits"];
   if (node["standing"] == "member, catching up") return "has not learned the latest membership yet";
   const bool replica = node["kind"] == "replica" && node["member"].get<bool>();
@@ -231,6 +244,13 @@ void add_disks(json& report) {
 void add_partitions(json& report, std::uint32_t partitions) {
   using consensus::PartitionMask;
   std::uint64_t served = 0;
+  const json merge = report["members"].value("merge", json());
+  if (!merge.is_null()) {
+    report["waits"].push_back(
+        "the replicas of partitions " + partitions_text(merge["takers"]) +
+        " are taking over partitions " + partitions_text(merge["givers"]) +
+        "; that needs a running replica of these, and free disk space in both groups");
+  }
   for (json& node : report["nodes"]) {
     for (const json& member : report["members"]["replicas"]) {
       if (member["address"] != node["address"]) continue;
@@ -245,7 +265,8 @@ void add_partitions(json& report, std::uint32_t partitions) {
       }
       if (!node["told"].contains("position") || node["standing"] == "recovers") continue;
       const PartitionMask held = node["told"].value("partitions", assigned);
-      if (executes_now(node)) served |= raw(held) & raw(assigned);
+      const bool takes = node.value("merge", "") == "takers";
+      if (executes_now(node)) served |= takes ? raw(held) : raw(held) & raw(assigned);
       if (contains(held, assigned)) continue;
       report["waits"].push_back(
           name + " has a state of partitions " + partitions_text(held) + ", not of " +

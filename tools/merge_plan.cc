@@ -85,6 +85,14 @@ Result<consensus::Change> plan_merge(const Config& config, const std::vector<Nod
   if (change.takers != places_of(group, members)) {
     return Error{holds + ", so --to must list all replicas that hold these, and no others"};
   }
+  for (const json& node : nodes) {
+    const std::string held = node.value("partitions", "");
+    if (held != partitions_text(group) && held != partitions_text(moved)) continue;
+    if (!node["told"].contains("cannot_write")) continue;
+    return Error{node["name"].get<std::string>() +
+                 " cannot write its checkpoint, and the merge would wait for that; free space on "
+                 "its disk first"};
+  }
   const json* const taker = told_by(group, nodes);
   const json* const giver = told_by(moved, nodes);
   if (taker == nullptr || giver == nullptr) return change;

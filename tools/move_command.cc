@@ -193,9 +193,12 @@ class Move {
     const json& nodes = report["nodes"];
     if (contains(group, moved_)) return done(report["partitions"]);
     if (members_.value("merge", json()) == json{{"givers", moved_}, {"takers", group}}) {
-      const std::string waits = awaited(nodes, group, false);
-      return tell("loading partitions " + partitions_text(moved_) +
-                  (waits.empty() ? "" : "; " + waits));
+      std::string text = "loading partitions " + partitions_text(moved_);
+      for (const json& node : nodes) {
+        if (!node.contains("merge") || node["problems"].empty()) continue;
+        text += "; " + node["problems"][0].get<std::string>();
+      }
+      return tell(text);
     }
     if (another_moves({})) return wait_for_other_move();
     const auto change = plan_merge(config_, takers_, moved_, members_, nodes);
@@ -220,13 +223,13 @@ class Move {
   }
 
   /// Whoever of the group does not execute just what that holds; empty: nobody.
-  static std::string awaited(const json& nodes, PartitionMask group, bool holds_no_more = true) {
+  static std::string awaited(const json& nodes, PartitionMask group) {
     for (const json& node : nodes) {
       if (node.value("partitions", "") != partitions_text(group)) continue;
       const std::string waits = "waiting for " + node["name"].get<std::string>();
       if (node["standing"] != "executes")
         return waits + " (" + node["standing"].get<std::string>() + ")";
-      if (holds_no_more && node["told"].value("partitions", PartitionMask{}) != group)
+      if (node["told"].value("partitions", PartitionMask{}) != group)
         return waits + " to drop its other partitions";
     }
     return "";

@@ -11,6 +11,8 @@ using statemachine::StorageLink;
 
 constexpr Instance kForever{~std::uint64_t{0}};
 constexpr Nanos kMergeRetryEvery = 2 * kMillisecond;
+/// A giver may have written a damaged unit anew by then.
+constexpr Nanos kRefreshGiversAfter = kSecond;
 
 }  // namespace
 
@@ -42,12 +44,12 @@ void GroupMerger::offer(const Catalog& root) {
   stage_ = Stage::kOffered;
 }
 
-void GroupMerger::load(std::vector<Source*> sources, Nanos now) {
+Nanos GroupMerger::load(std::vector<Source*> sources, Nanos now) {
   const StorageLink::Phase phase = link_.phase.load(std::memory_order_relaxed);
   if (phase == StorageLink::Phase::kRefused) {
     failure_ = "its state does not fit this replica with the partitions that it is to take: " +
                link_.refusal;
-    return;
+    return kNever;
   }
   if (std::exchange(stage_, Stage::kLoading) == Stage::kOffered) {
     Catalog taken(link_.units.count());
@@ -56,22 +58,28 @@ void GroupMerger::load(std::vector<Source*> sources, Nanos now) {
       taken.units[unit].is_stored = link_.root.units[unit].is_stored;
     }
     Source origin{.catalog = &taken};
-    loader_.begin(origin, std::move(sources));
+    loader_.begin(origin, std::move(sources), kRecoveryModes[0]);
   } else if (!loader_.stuck_units().empty() && now >= retry_at_) {
     retry_at_ = now + kMergeRetryEvery;
     loader_.retry(std::move(sources));
   }
-  loader_.poll(now, false);
-  if (loader_.is_complete() && phase == StorageLink::Phase::kRunning) abandon(now);
-}
-
-bool GroupMerger::abandon(Nanos now) {
-  if (std::exchange(stage_, Stage::kIdle) != Stage::kIdle) {
-    loader_.stop();
+  const Nanos deadline = loader_.poll(now, false);
+  const bool is_stuck = !loader_.stuck_units().empty() && !loader_.has_other_work();
+  refresh_at_ = is_stuck ? std::min(refresh_at_, now + kRefreshGiversAfter) : kNever;
+  if (now >= refresh_at_) {
+    refresh_at_ = kNever;
     givers_.forget(now);
   }
-  if (!loader_.is_idle()) loader_.poll(now, false);
-  return loader_.is_idle() && link_.need.load() != StorageLink::Need::kOffered;
+  loader_.counters()[LoaderCounter::kClassesMissing].set(loader_.units_left());
+  if (!loader_.is_complete()) return deadline;
+  if (phase == StorageLink::Phase::kRunning) abandon();
+  return now;
+}
+
+void GroupMerger::abandon() {
+  if (std::exchange(stage_, Stage::kIdle) == Stage::kIdle) return;
+  loader_.stop();
+  givers_.forget(0);
 }
 
 Nanos GroupMerger::tick(Nanos now, consensus::Effects& effects, bool heard) {
@@ -85,13 +93,10 @@ Nanos GroupMerger::tick(Nanos now, consensus::Effects& effects, bool heard) {
   const bool is_taken = stage_ == Stage::kLoading ||
                         (stage_ == Stage::kOffered && need != StorageLink::Need::kOffered);
   std::vector<Source*> sources = frozen_sources(now);
-  if (is_taken) load(std::move(sources), now);
+  const Nanos deadline = is_taken ? load(std::move(sources), now) : kNever;
   if (stage_ == Stage::kIdle) return now;
-  const Nanos deadline = givers_.tick(Peer::Wish{merged_at_, merged_at_}, now, effects, heard);
-  const bool is_waiting =
-      stage_ == Stage::kAsking ||
-      (stage_ == Stage::kLoading && !loader_.stuck_units().empty() && !loader_.has_other_work());
-  return is_waiting ? std::min(deadline, now + kMergeRetryEvery) : now;
+  return std::min({deadline, givers_.tick(Peer::Wish{merged_at_, merged_at_}, now, effects, heard),
+                   stage_ == Stage::kOffered ? now : now + kMergeRetryEvery});
 }
 
 }  // namespace annulus::recovery

@@ -17,10 +17,11 @@ class GroupMerger {
  public:
   /// The references outlive it.
   GroupMerger(const consensus::ReplicaRecovery::Setting& setting, statemachine::StorageLink& link,
-              const StoreOptions& store_options, const TransferOptions& options)
+              Loader& loader, const TransferOptions& options,
+              dataplane::Counters<ReceiverCounter>& counters)
       : link_(link),
-        givers_(setting, link.units, options, PeerSet::Group::kGivers),
-        loader_(link, kRecoveryModes[0], store_options) {}
+        loader_(loader),
+        givers_(setting, link.units, options, counters, PeerSet::Group::kGivers) {}
 
   PeerSet& givers() { return givers_; }
   /// Whether the engine lacks any of the givers' state. A merge begins only while the replica's own
@@ -28,13 +29,13 @@ class GroupMerger {
   bool is_active() const { return stage_ != Stage::kIdle; }
   /// The givers are gone, so the replica has to get the merged state from its own group.
   bool is_hopeless() const { return is_active() && givers_.empty(); }
-  /// From 0 to 1.
-  double progress() const { return stage_ == Stage::kLoading ? loader_.progress() : 0; }
+  bool is_asking() const { return is_active() && stage_ != Stage::kLoading; }
+  /// Whether the engine may be reading the link's root.
+  bool is_offered() const { return link_.need.load() == statemachine::StorageLink::Need::kOffered; }
   const std::optional<std::string>& failure() const { return failure_; }
 
-  /// Another root is going to replace the whole state. Returns true once the engine and the workers
-  /// use nothing of this merge any more.
-  bool abandon(Nanos now);
+  /// Ends its use of the loader and of the givers.
+  void abandon();
   /// Returns when to be called again.
   Nanos tick(Nanos now, consensus::Effects& effects, bool heard);
 
@@ -43,14 +44,15 @@ class GroupMerger {
 
   std::vector<Source*> frozen_sources(Nanos now);
   void offer(const Catalog& root);
-  void load(std::vector<Source*> sources, Nanos now);
+  Nanos load(std::vector<Source*> sources, Nanos now);
 
   statemachine::StorageLink& link_;
+  Loader& loader_;
   PeerSet givers_;
-  Loader loader_;
   Stage stage_ = Stage::kIdle;
   consensus::Instance merged_at_{};
   Nanos retry_at_ = 0;
+  Nanos refresh_at_ = kNever;  // the givers' roots, while units are stuck
   std::optional<std::string> failure_;
 };
 

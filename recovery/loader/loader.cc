@@ -26,7 +26,8 @@ constexpr std::uint32_t kDependencyJob = ~0U;
 
 }  // namespace
 
-void Loader::begin(Source& origin, std::vector<Source*> sources) {
+void Loader::begin(Source& origin, std::vector<Source*> sources, const RecoveryMode& mode) {
+  mode_ = mode;
   sources_ = std::move(sources);
   const Catalog& root = *origin.catalog;
   target_ = root.through;

@@ -50,12 +50,12 @@ enum class LoaderCounter : std::uint8_t {
 class Loader {
  public:
   /// The references outlive it.
-  Loader(statemachine::StorageLink& link, const RecoveryMode& mode, const StoreOptions& options)
-      : link_(link), mode_(mode), options_(options), queued_(link.load_rings.size()) {}
+  Loader(statemachine::StorageLink& link, const StoreOptions& options)
+      : link_(link), options_(options), queued_(link.load_rings.size()) {}
 
   /// Begins with the root of `origin`, which the engine has taken. The replica's own source is the
   /// first of `sources`, if it has one. They stay in place until the load has ended.
-  void begin(Source& origin, std::vector<Source*> sources);
+  void begin(Source& origin, std::vector<Source*> sources, const RecoveryMode& mode);
   /// Hands out nothing more.
   void stop();
   /// Whether the workers have finished all that they were given.
@@ -130,8 +130,8 @@ class Loader {
   void end_job(Job& job);
 
   statemachine::StorageLink& link_;
-  const RecoveryMode& mode_;
   const StoreOptions& options_;
+  RecoveryMode mode_ = kRecoveryModes[0];
   std::vector<Source*> sources_;
   consensus::Instance target_{};
   std::vector<Unit> units_;

@@ -39,9 +39,9 @@ Recoverer::Recoverer(const consensus::ReplicaRecovery::Setting& setting,
       mode_(mode),
       options_(options),
       buffer_(setting, options),
-      peers_(setting, link.units, options, PeerSet::Group::kOwn),
-      loader_(link, mode, store_options),
-      merger_(setting, link, store_options, options),
+      peers_(setting, link.units, options, counters_, PeerSet::Group::kOwn),
+      loader_(link, store_options),
+      merger_(setting, link, loader_, options, counters_),
       no_root_(link.units.count()),
       nothing_{.catalog = &no_root_} {
   if (!checkpointer.has_disk()) return;
@@ -66,7 +66,7 @@ bool Recoverer::takes_commands() const {
 
 bool Recoverer::has_room() const {
   if (stage_ != Stage::kLoading && !merger_.is_active()) return stage_ == Stage::kWhole;
-  const double progress = merger_.is_active() ? merger_.progress() : loader_.progress();
+  const double progress = merger_.is_asking() ? 0 : loader_.progress();
   const double allowed = static_cast<double>(waiting_bytes_max_) * (1 + progress) / 2;
   return static_cast<double>(checkpointer_.order_bytes() - order_bytes_at_root_) < allowed;
 }
@@ -106,21 +106,21 @@ Nanos Recoverer::watch_log(Nanos now) {
   }
   if (!learner.behind_log() || peers_.empty()) return kNever;
   if (now - behind_since_ < kBehindFor) return behind_since_ + kBehindFor;
-  if (stage_ != Stage::kWhole && is_fetching_) peers_.counters()[ReceiverCounter::kOutrun].add();
+  if (stage_ != Stage::kWhole && is_fetching_) counters_[ReceiverCounter::kOutrun].add();
   begin_asking(now);
   return now;
 }
 
 void Recoverer::begin_asking(Nanos now) {
   const consensus::Learner& learner = setting_.learner;
-  peers_.counters()[ReceiverCounter::kBegun].add();
+  counters_[ReceiverCounter::kBegun].add();
   asking_since_ = std::min(asking_since_, now);
   if (stage_ == Stage::kWhole) {
     reached_ = buffer_.is_bypassed() ? learner.delivered_below() : std::max(reached_, target_ + 1);
   }
   if (stage_ != Stage::kAsking) peers_.forget(now);
   loader_.stop();
-  merger_.abandon(now);
+  merger_.abandon();
   stage_ = Stage::kAsking;
   behind_at_ = {};
   blocked_since_ = kNever;
@@ -161,10 +161,11 @@ void Recoverer::choose(Source& origin) {
                                      : std::max(reached_, target_ + 1);
   }
   loader_.stop();
+  merger_.abandon();
   origin_ = &origin;
   target_ = origin.catalog->through;
   is_fetching_ = &origin != &own_;
-  if (is_fetching_) peers_.counters()[ReceiverCounter::kFetched].add();
+  if (is_fetching_) counters_[ReceiverCounter::kFetched].add();
   stage_ = Stage::kChosen;
   blocked_since_ = kNever;
   behind_at_ = {};
@@ -177,7 +178,7 @@ void Recoverer::deliver_root(Nanos now) {
   if (link_.loads_begun.load(std::memory_order_acquire) != roots_delivered_) return;
   if (!std::exchange(is_announced_, true))
     link_.loads_announced.fetch_add(1, std::memory_order_relaxed);
-  if (!merger_.abandon(now) || !loader_.is_idle() || setting_.deliveries.room() == 0) return;
+  if (merger_.is_offered() || !loader_.is_idle() || setting_.deliveries.room() == 0) return;
   const Catalog& root = *origin_->catalog;
   link_.root = root.to_load(mode_.uses_dependency_log);
   link_.old_below.store(kAllOld, std::memory_order_relaxed);
@@ -199,7 +200,7 @@ void Recoverer::begin_load(Nanos now) {
   if (link_.loads_begun.load(std::memory_order_acquire) != roots_delivered_) return;
   if (link_.phase.load(std::memory_order_relaxed) == Phase::kRefused) {
     failure_ = "the state of " + origin_->name + " does not fit this replica: " + link_.refusal;
-    return peers_.counters()[ReceiverCounter::kRefused].add();
+    return counters_[ReceiverCounter::kRefused].add();
   }
   if (origin_->catalog == nullptr || origin_->catalog->through != target_) return begin_asking(now);
   std::vector<Source*> sources = own_sources();
@@ -207,7 +208,7 @@ void Recoverer::begin_load(Nanos now) {
     if (peers_.is_peer(i) || &peers_.all()[i].source() == origin_)
       sources.push_back(&peers_.all()[i].source());
   }
-  loader_.begin(*origin_, std::move(sources));
+  loader_.begin(*origin_, std::move(sources), mode_);
   if (asking_since_ != kNever) {
     absent_ns_.record(static_cast<std::uint64_t>(now - std::exchange(asking_since_, kNever)));
   }
@@ -237,7 +238,7 @@ void Recoverer::load(Nanos now) {
     return;
   loader_.stop();
   loader_.counters()[LoaderCounter::kClassesMissing].set(0);
-  if (is_fetching_) peers_.counters()[ReceiverCounter::kInstalled].add();
+  if (is_fetching_) counters_[ReceiverCounter::kInstalled].add();
   peers_.forget(now);
   own_.damaged.clear();
   own_.unusable.clear();
@@ -314,7 +315,7 @@ Nanos Recoverer::tick(Nanos now, consensus::Effects& effects, bool heard) {
     };
     if (blocked_since_ != kNever &&
         (now - blocked_since_ > kBlockMax || std::ranges::none_of(peers_.all(), has_promised))) {
-      peers_.counters()[ReceiverCounter::kLogsDropped].add();
+      counters_[ReceiverCounter::kLogsDropped].add();
       buffer_.hold_from(
           std::max(setting_.learner.decided_below(), setting_.learner.delivered_below()));
     }

@@ -30,7 +30,7 @@ class Recoverer {
             const TransferOptions& options);
 
   OrderBuffer& buffer() { return buffer_; }
-  PeerSet& peers() { return peers_; }
+  dataplane::Counters<ReceiverCounter>& counters() { return counters_; }
   /// Whoever reads from the replica with this index.
   Peer& peer(std::size_t index) {
     return (merger_.givers().is_peer(index) ? merger_.givers() : peers_).all()[index];
@@ -82,6 +82,7 @@ class Recoverer {
   const RecoveryMode& mode_;
   const TransferOptions& options_;
   OrderBuffer buffer_;
+  dataplane::Counters<ReceiverCounter> counters_;
   PeerSet peers_;
   Loader loader_;
   GroupMerger merger_;

@@ -39,6 +39,10 @@ class Checkpointer {
   void want_root(consensus::Instance instance);
   /// No peer wants the state any more.
   void release_memory();
+  /// Begins a pass of the scrubber, unless one is under way.
+  void scrub(Nanos now) {
+    if (scrubber_) scrubber_->begin_pass(now);
+  }
   void on_hold(const consensus::Hold& wanted);
 
   /// Counts a value that goes to the engine.

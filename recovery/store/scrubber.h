@@ -18,6 +18,9 @@ class Scrubber {
            StoreCounters& counters)
       : store_(store), units_(units), options_(options), counters_(counters) {}
 
+  void begin_pass(Nanos now) {
+    if (now < next_pass_at_) next_pass_at_ = next_read_at_ = now;
+  }
   /// Returns when to be called again.
   Nanos poll(Nanos now);
 

@@ -20,13 +20,14 @@ class PeerSet {
 
   /// The references outlive it.
   PeerSet(const consensus::ReplicaRecovery::Setting& setting, const statemachine::UnitTable& units,
-          const TransferOptions& options, Group group)
+          const TransferOptions& options, dataplane::Counters<ReceiverCounter>& counters,
+          Group group)
       : configuration_(setting.configuration),
         self_(setting.self),
         group_(group),
         asks_all_(options.asks_all_peers) {
     for (std::uint32_t i = 0; i < consensus::kLearnersMax; ++i) {
-      peers_.emplace_back(units, options, counters_);
+      peers_.emplace_back(units, options, counters);
     }
   }
 
@@ -73,14 +74,12 @@ class PeerSet {
       peer.forget(ask_at);
     }
   }
-  dataplane::Counters<ReceiverCounter>& counters() { return counters_; }
 
  private:
   const consensus::Configuration& configuration_;
   const std::uint32_t self_;
   const Group group_;
   const bool asks_all_;
-  dataplane::Counters<ReceiverCounter> counters_;
   std::deque<Peer> peers_;
 };
 

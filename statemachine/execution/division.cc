@@ -94,8 +94,9 @@ bool Division::knows_side(const DivideState& body) const {
 bool Division::can_execute(const Command& command) const {
   const DivideState& body = *parse(command);
   const consensus::PartitionBoard::Assigned assigned = board_.assigned();
-  if (assigned.own == PartitionMask{} || assigned.merge.number < body.merge.number) return false;
   const int finished = assigned.merge.number - (assigned.merge.is_under_way() ? 1 : 0);
+  const int heard = body.merge.givers != 0 ? assigned.merge.number : finished;
+  if (assigned.own == PartitionMask{} || heard < body.merge.number) return false;
   return knows_side(body) || finished > context_.state.merges;
 }
 

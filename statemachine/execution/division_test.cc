@@ -134,6 +134,17 @@ TEST_P(DivisionTest, AMergeThatIsFinishedCannotBeReplayed) {
   EXPECT_EQ(second_.storage().need, StorageLink::Need::kLaterRoot);
 }
 
+TEST_P(DivisionTest, ADivisionAfterAMergeWaitsForNewsOfThatMergesEnd) {
+  first_.engine().state().engine.merges = 1;
+  first_.exchange.partitions().assign({kLower, 0b0100, {1, kUpper, kLower}});
+  const DivideState body{static_cast<std::uint8_t>(SystemCommand::kDivide), {.number = 1}, 0b0100};
+  decide({{0, 1, system_body(body), kSystemService}});
+  EXPECT_EQ(held(first_), 0b1111u);
+  first_.exchange.partitions().assign({kUpper, 0b0100, {1}});
+  first_.poll();
+  EXPECT_EQ(held(first_), 0b1100u);
+}
+
 TEST_P(DivisionTest, ADivisionThatWasDelayedBeyondAMergeIsIgnored) {
   first_.engine().state().engine.merges = 1;
   divide_in_halves();

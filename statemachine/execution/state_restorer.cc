@@ -61,7 +61,7 @@ void StateRestorer::give_up() {
 /// The loader offers nothing after it has announced another load, so that is read first.
 bool StateRestorer::meet_need(Division& division) {
   using Need = StorageLink::Need;
-  if (!sequencer_.drain()) return false;
+  if (!sequencer_.drain() || context_.state.is_saving()) return false;
   const bool was_given_up = is_given_up();
   const Need need = link_.need.load();
   if (need == Need::kOffered) {

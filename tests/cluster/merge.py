@@ -6,12 +6,15 @@ usage: merge.py ANNULUS memory|disk
 """
 
 import re
+import resource
 import signal
 import sys
 from pathlib import Path
 
 from move import JOINERS, PAGE, Growing, is_filled
 from nodes import perform
+from replica_disks import flip, middle_segment
+from waiting import eventually
 
 
 def has_grown(cluster):
@@ -44,9 +47,38 @@ def waits_for_a_stopped_giver(cluster):
     cluster.running["replica5"].send_signal(signal.SIGCONT)
 
 
+def limit_files(cluster, name, most):
+    """As a full disk does."""
+    resource.prlimit(cluster.running[name].pid, resource.RLIMIT_FSIZE,
+                     (most, resource.RLIM_INFINITY))
+
+
+def survives_faults(cluster):
+    """The only giver's disk has rotted. A taker cannot write, and is killed with the giver."""
+    flip(path := cluster.directory / "replica5/replica.state", middle_segment(path) + 8)
+    limit_files(cluster, "replica3", 4_096)
+    # The failed write is that of the merged state, so the command does not know of it before.
+    said = cluster.move("3 --to replica3,replica4 --seconds 10", 3)
+    assert "loading partitions 3; replica3: the replica cannot write" in said, said
+    cluster.said("replica5", "writes it again from memory")
+    cluster.status_says("are taking over partitions 3")
+    cluster.has_all()
+    # With a thread for each stage, the worker answers the loader at any time.
+    config = cluster.path("replica3")
+    config.write_text(
+        f'{config.read_text()}[cores]\n"replica3.learner" = "0"\n"replica3.worker" = "1"\n')
+    cluster.kill("replica3", "replica5")
+    for name in ("replica5", "replica3"):
+        cluster.start(name)
+        cluster.said(name, "ready\n", seconds=120)
+    eventually("the end of the merge", lambda: "2-3" in cluster.groups())
+    cluster.has_all()
+
+
 def shrinks(cluster):
-    """Twice, and each increment meanwhile counts once. The givers end."""
-    cluster.under_load(lambda: cluster.move("3 --to replica3,replica4"))
+    """Each increment meanwhile counts once. The givers end."""
+    if not cluster.disk:
+        cluster.under_load(lambda: cluster.move("3 --to replica3,replica4"))
     assert cluster.groups() == {"0-1": ["replica1", "replica2"], "2-3": ["replica3", "replica4"]}
     typed = re.findall(r"^ {4}(annulus cluster move .*)$", PAGE.read_text(), re.M)[1]
     cluster.under_load(lambda: cluster.type(typed))
@@ -76,4 +108,5 @@ def comes_back_without_the_givers(cluster):
 if __name__ == "__main__":
     shrinking = Growing(Path(sys.argv[1]).resolve(), sys.argv[2])
     sys.exit(perform(shrinking, is_filled, has_grown, mistakes_change_nothing,
-                     waits_for_a_stopped_giver, shrinks, comes_back_without_the_givers))
+                     waits_for_a_stopped_giver, *([survives_faults] if shrinking.disk else []),
+                     shrinks, comes_back_without_the_givers))

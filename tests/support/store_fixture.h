@@ -29,7 +29,7 @@ class StoredReplica : public statemachine::Replica {
   StoredReplica(std::shared_ptr<support::Platter> platter,
                 const statemachine::ReplicaOptions& replica_options, const RecoveryMode& mode,
                 const StoreOptions& store_options)
-      : Replica(0, replica_options), options(store_options), loader(storage(), mode, options) {
+      : Replica(0, replica_options), options(store_options), loader(storage(), options) {
     options.writes_dependencies = mode.uses_dependency_log;
     auto owned = std::make_unique<support::MemoryDisk>(std::move(platter));
     disk = owned.get();
@@ -46,7 +46,7 @@ class StoredReplica : public statemachine::Replica {
     }
     store->begin_state(catalog, 1);
     CHECK(begin_load(std::move(root), catalog.through));
-    loader.begin(own, {&own});
+    loader.begin(own, {&own}, mode);
   }
 
   /// Gives a turn to the loader and to each worker.
