@@ -31,6 +31,7 @@
 #include "consensus/effects.h"
 #include "consensus/latency.h"
 #include "consensus/learner_place.h"
+#include "consensus/loading_replicas.h"
 #include "consensus/log.h"
 #include "consensus/order_history.h"
 #include "consensus/port.h"
@@ -150,6 +151,7 @@ class Acceptor {
   void on_trimmed(const Trimmed& trimmed, Nanos now);
   void on_learner_status(std::uint32_t learner, std::uint64_t epoch, Instance delivered_below,
                          Nanos now);
+  LoadingReplicas& loading_replicas() { return loading_; }
   /// A replica has the outcome of every instance before `below` on its disk.
   void on_held(std::uint32_t learner, std::uint64_t epoch, Instance below, Nanos now);
   /// One past what that is.
@@ -322,7 +324,7 @@ class Acceptor {
     }
   }
   bool change_accepted() const;
-  void raise_floor();
+  void raise_floor(Nanos now);
   void forget_missing();
   void schedule(Nanos at) { deadline_ = at < deadline_ ? at : deadline_; }
   void flush_votes(Effects& effects);
@@ -401,7 +403,9 @@ class Acceptor {
 
   std::array<LearnerPlace, kLearnersMax> learners_{};
   std::array<LearnerPlace, kLearnersMax> held_by_{};  // what each has on its disk
-  Nanos hold_at_ = 0;                                 // when to ask again for more there
+  LoadingReplicas loading_;
+  std::uint32_t full_ = 0;  // percent of the log, as of the last ask_to_hold()
+  Nanos hold_at_ = 0;       // when to ask again for more there
   bool credits_changed_ = false;
   dataplane::Counters<AcceptorCounter> counters_;
 };

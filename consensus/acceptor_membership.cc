@@ -43,7 +43,7 @@ void Acceptor::on_configuration(const Configuration& before, std::uint32_t self,
     if (!same) learners_[i] = held_by_[i] = LearnerPlace{};
   }
   advance_chosen();
-  if (options_.durable) raise_floor();
+  if (options_.durable) raise_floor(now);
   if (chosen_below_ >= configuration_.from) {
     settled_at_ = marked_below_ >= configuration_.from ? marked_ : number_;
   }

@@ -55,11 +55,12 @@ void Acceptor::shed() {
 void Acceptor::on_held(std::uint32_t learner, std::uint64_t epoch, Instance below, Nanos now) {
   if (!options_.durable) return;
   held_by_[learner].tell(epoch, below, now);
-  raise_floor();
+  raise_floor(now);
 }
 
-void Acceptor::raise_floor() {
-  const Instance floor = std::min(floor_of(configuration_, held_by_), chosen_below_);
+void Acceptor::raise_floor(Nanos now) {
+  const Instance floor = std::min({floor_of(configuration_, held_by_), chosen_below_,
+                                   loading_.needed_from(trimmed_below_, full_, now)});
   if (floor <= trimmed_below_) return;
   trimmed_below_ = floor;
   forget_missing();
@@ -92,6 +93,7 @@ void Acceptor::ask_to_hold(std::uint32_t full, Nanos now, Effects& effects) {
   constexpr Nanos kGone = 3 * kSecond;  // replicas tell what they hold once a second
   if (now < hold_at_) return;
   hold_at_ = now + kAgain;
+  full_ = full;
   const auto& learners = configuration_.learners;
   for (std::uint32_t i = 0; i < learners.size() && effects.room() > 1; ++i) {
     if (learners[i].id == kNoNode) continue;

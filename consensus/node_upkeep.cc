@@ -89,6 +89,7 @@ void AcceptorNode::on_learner_status(const Received& in, Nanos now) {
   const Instance below{m.delivered_below.get()};
   const std::uint64_t epoch = in.frame.header->sender_epoch;
   acceptor_.on_learner_status(*learner, epoch, below, now);
+  acceptor_.loading_replicas().on_report(*learner, below, m.lacks_state != 0, now);
   coordinator_.on_learner_status(*learner, epoch, below, m.lacks_state == 0, now,
                                  {m.merges, m.cannot_merge == 0});
   coordinator_.finish_move(now);
