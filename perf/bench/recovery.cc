@@ -169,7 +169,8 @@ void add_recovery_options(CLI::App& app, RecoveryOptions& options) {
   app.add_option("--large-mb", options.large_mb, "Size of the large state's values in MiB")
       ->check(CLI::Range(1, 80'000))
       ->capture_default_str();
-  app.add_option("--log-mb", options.cluster.log_mb, "Size of each acceptor's log in MiB")
+  app.add_option("--log-mb", options.cluster.log_mb,
+                 "Size of each acceptor's log in MiB; the part replica takes four times that")
       ->check(CLI::Range(64, 1 << 20))
       ->capture_default_str();
   app.add_option("--plot", options.restarts.plot,
@@ -182,7 +183,8 @@ Experiment recovery_experiment() {
   const auto options = std::make_shared<RecoveryOptions>();
   return {"recovery",
           "Kill -9 a durable server or one replica, and time the restart in each recovery mode",
-          "12 min, 8 GB of disk", [options](CLI::App& app) { add_recovery_options(app, *options); },
+          "12 min, 18 GB of disk",
+          [options](CLI::App& app) { add_recovery_options(app, *options); },
           [options](Report& report) { return run(*options, report); }};
 }
 

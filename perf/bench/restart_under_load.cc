@@ -189,6 +189,8 @@ Status run_replica_restarts(const DurableCluster& cluster, const RestartOptions&
                             const std::vector<RestartCase>& cases, Report& report) {
   DurableCluster both = cluster;
   both.replicas = 2;
+  // As in the paper, the logs hold all that is ordered while a replica is away and loads its state.
+  both.log_mb *= 4;
   return ReplicaRestarts(both, options).run(cases, report);
 }
 

@@ -101,10 +101,11 @@ Nanos StateServer::keep_leases(Nanos now) {
     expires_at = std::min(expires_at, lease.used_at + options_.lease);
     ++each;
   }
-  // A peer slows the order down before it has made the store write this much.
+  // The store writes about twice what is ordered, so a peer that reads half as fast as that stays
+  // within this.
   const Catalog& catalog = store->catalog();
   const std::uint64_t bytes_max =
-      4 * options_.waiting_bytes + catalog.image_bytes + catalog.piece_bytes;
+      4 * (options_.waiting_bytes + catalog.image_bytes + catalog.piece_bytes);
   if (!store->keep_from(oldest, bytes_max) && oldest) {
     counters_[SourceCounter::kCopiesGivenUp].add(leases_.size());
     forget();
