@@ -98,7 +98,8 @@ void Acceptor::ask_to_hold(std::uint32_t full, Nanos now, Effects& effects) {
   for (std::uint32_t i = 0; i < learners.size() && effects.room() > 1; ++i) {
     if (learners[i].id == kNoNode) continue;
     const Instance held = held_below(i);
-    bool turn = full >= kTurn;
+    // A newer checkpoint frees nothing while the log is kept for a replica that is behind it.
+    bool turn = full >= kTurn && held <= loading_.needed_from(trimmed_below_, full, now);
     const bool anyway = full >= (held <= trimmed_below_ ? kAllAtFloor : kAll);
     std::uint32_t copies = 0;  // of its state, on disks
     for (std::uint32_t other = 0; other < learners.size(); ++other) {

@@ -9,7 +9,8 @@
 // A replica that is gone, or cannot write, would have the log kept until it is full, and nobody
 // could write any more. So once the log is half full, the coordinator retires it, by a change of
 // members: it counts no more, until it has on its disk what was ordered since. It comes back with
-// the state of another one. The last that has a state is never retired.
+// the state of another one. The last that has a state is never retired. While a replica fetches
+// a state, the log is kept for it too (loading_replicas.h).
 #pragma once
 
 #include <algorithm>

@@ -1,9 +1,9 @@
 // How much of its log an acceptor keeps for replicas that are loading a state from a peer. Their
 // disks do not count for the floor (floor.h). But a replica whose next value is trimmed has to
-// begin its load again, and under a steady load it would never finish. Pure; part of the acceptor.
+// begin its load again, and under a steady load it would never finish. The acceptor owns it.
 //
 // Rule: the log is kept from where such a replica is, as long as it reports. One that stands still
-// is given up before the log has to slow proposals down for it (log_pace.h).
+// is given up before the log reaches its last fifth, in which all proposals are slowed down.
 #pragma once
 
 #include <algorithm>

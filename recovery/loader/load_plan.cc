@@ -43,7 +43,8 @@ std::optional<LoadPlan> plan_load(std::uint32_t unit, Instance target,
     const auto is_damaged = [base](const Extent& each) {
       return base->damaged.contains(each.offset);
     };
-    if (!stored.is_stored || at > target || std::ranges::any_of(stored.image, is_damaged)) {
+    if (!stored.is_stored || std::max(at, Instance{stored.record.answers_from.get()}) > target ||
+        std::ranges::any_of(stored.image, is_damaged)) {
       continue;
     }
     std::vector<PlannedRead> plan;

@@ -145,7 +145,7 @@ Loader::Urgency Loader::urgency_of(const Job& job) const {
   return job.unit == kDependencyJob ? Urgency::kEverybody : units_[job.unit].urgency;
 }
 
-/// Less urgent jobs take no place away, because they rest meanwhile.
+/// Less urgent jobs do not count towards the limit on jobs, because they rest meanwhile.
 void Loader::start_jobs(std::deque<std::uint32_t>& units) {
   if (!jobs_.empty() && jobs_.front().unit == kDependencyJob) return;
   for (; !units.empty(); units.pop_front()) {

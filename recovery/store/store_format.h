@@ -36,7 +36,7 @@ struct CheckpointIdentity {
 
 enum class ExtentKind : std::uint8_t {
   kIndex = 1,      // Extent[]
-  kDirectory = 2,  // statemachine::EngineState::save()
+  kDirectory = 2,  // statemachine::EngineState::begin_save()
   kUnits = 3,      // UnitRecord[]
   kManifest = 4,   // Extent[]
   kImage = 5,      // records (statemachine/storage/records.h)
@@ -69,7 +69,7 @@ struct UnitRecord {
   /// The unit consists of the image extents of this cut, and the pieces of later cuts.
   u64le image_cut;
   u64le image_instance;
-  u64le reserved;
+  u64le answers_from;  // The image is of no use before this instance. This release does not set it.
   u64le weight;
   u64le hash_low;
   u64le hash_high;

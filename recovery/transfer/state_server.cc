@@ -101,8 +101,8 @@ Nanos StateServer::keep_leases(Nanos now) {
     expires_at = std::min(expires_at, lease.used_at + options_.lease);
     ++each;
   }
-  // The store writes about twice what is ordered, so a peer that reads half as fast as that stays
-  // within this.
+  // The store replaces about twice what is ordered. So this suffices unless more than twice the
+  // stored state is ordered during the transfer.
   const Catalog& catalog = store->catalog();
   const std::uint64_t bytes_max =
       4 * (options_.waiting_bytes + catalog.image_bytes + catalog.piece_bytes);

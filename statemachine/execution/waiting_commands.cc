@@ -141,7 +141,10 @@ void WaitingCommands::take_shared(Batch& batch, const Task& task, bool is_awaite
   // A command that needs every class gains nothing from any order of loading them.
   const KeyClasses held = context_.ownership.held(service_of(task.shared->last));
   if (!is_awaited || (parts > 1 && parts == held.last - held.first + 1)) return;
-  for (const std::uint32_t unit : touched_) request(unit);
+  for (const std::uint32_t unit : touched_) {
+    request(unit);
+    if (is_read(*task.shared->header)) request(unit, true);
+  }
 }
 
 /// Also requests the units that the meetings in its FIFO depend on. A read repeats the

@@ -48,7 +48,9 @@ bool AnswerCache::keep_in_full_log(AnswerLog& log, const CachedAnswer& answer,
 
 void AnswerCache::reserve(ClassId id, std::uint64_t bytes) {
   AnswerLog& log = log_of(id);
-  resize(log, log.used() + std::min(bytes, bytes_max_));
+  // Most answers of an old image are not needed any more, and must not crowd out those that are.
+  if (bytes <= bytes_max_ / 2 - std::min(bytes_max_ / 2, this->bytes()))
+    resize(log, log.used() + bytes);
 }
 
 void AnswerCache::resize(AnswerLog& log, std::size_t capacity) {

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "statemachine/storage/engine_state.h"
+#include "statemachine/storage/records.h"
 
 namespace annulus::statemachine {
 namespace {
@@ -233,6 +234,22 @@ TEST_F(SessionDirectoryTest, CopyWithAnImpossibleRecordOrWithoutItsEndIsRefused)
   EXPECT_TRUE(load_copy(saved, copy));
   saved.pop_back();
   EXPECT_FALSE(load_copy(saved, copy));
+}
+
+TEST_F(SessionDirectoryTest, CopyMayHavePiecesWithoutTheHeadOfARecord) {
+  const std::uint64_t session = open();
+  const std::size_t pieces_at = state_.save().size();
+  const std::vector<std::byte> piece(kPieceBytesLeast);
+  ASSERT_EQ(sessions_.add_piece({.session = session, .sequence = 1},
+                                {.total = 2 * kPieceBytesLeast, .piece_bytes = kPieceBytesLeast},
+                                piece, {}),
+            CommandStatus::kOk);
+  std::vector<std::byte> saved = state_.save();
+  const auto head = saved.begin() + static_cast<std::ptrdiff_t>(pieces_at);
+  saved.erase(head, head + sizeof(RecordHead));
+  EngineState copy(kOptions, {});
+  ASSERT_TRUE(load_copy(saved, copy));
+  EXPECT_EQ(copy.hash(true), state_.hash(true));
 }
 
 // Commands come in any order and repeatedly, in sessions that open, close and expire.

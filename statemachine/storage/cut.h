@@ -56,7 +56,7 @@ class alignas(64) TailPiece {
 
  private:
   static constexpr std::size_t kBytesAlwaysKept = 16U << 10U;
-  /// More records than this stay where they are when the piece grows.
+  /// Records that take more bytes than this stay where they are when the piece grows.
   static constexpr std::size_t kBytesMovedMax = 256U << 10U;
 
   struct Block {
@@ -98,7 +98,7 @@ struct Cut {
   /// The units whose images are as of this cut. They ascend, until the owed ones are appended for
   /// the store.
   std::vector<std::uint32_t> images;
-  std::vector<std::byte> directory;  // EngineState::save() as of `through`
+  std::vector<std::byte> directory;  // the saved EngineState as of `through`
 };
 
 }  // namespace annulus::statemachine

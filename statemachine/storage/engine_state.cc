@@ -94,9 +94,14 @@ bool parse_sessions(StreamParser& in, const SavedRoot& root, SessionDirectory& s
   }
   for (std::uint32_t i = 0; i < root.piece_segments; ++i) {
     const auto* const head = in.peek<RecordHead>();
-    if (head == nullptr || in.take(head->size()).empty() ||
-        !sessions.restore_pieces(head->payload()))
+    if (head == nullptr) return false;
+    // Format 5 also allows a segment without a record's head.
+    const auto* const bare = head->bytes == kSegmentMagic ? in.peek<SegmentHeader>() : nullptr;
+    const std::span<const std::byte> taken =
+        in.take(bare != nullptr ? bare->used_bytes.get() : head->size());
+    if (taken.empty() || !sessions.restore_pieces(bare != nullptr ? taken : head->payload())) {
       return false;
+    }
   }
   return sessions.long_commands().complete();
 }

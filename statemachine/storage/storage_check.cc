@@ -206,11 +206,11 @@ class Recorder {
 
   Status record_effects(const Step& step, std::uint32_t owner, CommandStatus status,
                         const KeyClasses& classes) {
+    EffectList list;
+    service_.class_storage()->record_effects(owner, step.command, status, classes, list);
     // The engine rarely declines an effect, so a service that overlooks it is to fail here instead.
     UnwantedEffects unwanted;
     service_.class_storage()->record_effects(owner, step.command, status, classes, unwanted);
-    EffectList list;
-    service_.class_storage()->record_effects(owner, step.command, status, classes, list);
     for (auto& [key_class, bytes] : list.effects) {
       if (!classes.has(key_class) || !step.route.has(key_class)) {
         return Error{"records an effect for key class " + std::to_string(key_class) +
