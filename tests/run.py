@@ -355,7 +355,8 @@ def run_test(build, test):
     begun = time.monotonic()
     with place_for_files(test) as place:
         # Where meson would run it: programs among its arguments are named from there.
-        output, code, used = run_limited(test["cmd"], ROOT / build.directory, environment | place,
+        output, code, used = run_limited(test["cmd"], test["workdir"] or ROOT / build.directory,
+                                         environment | place,
                                          test["timeout"] * build.timeout_multiplier)
     seconds = time.monotonic() - begun
     verdict = "ok" if code == 0 else "skipped" if code == 77 else f"FAILED ({code})"

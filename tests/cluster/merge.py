@@ -5,6 +5,7 @@ docs/partitions.md.
 usage: merge.py ANNULUS memory|disk
 """
 
+import json
 import re
 import resource
 import signal
@@ -35,8 +36,12 @@ def mistakes_change_nothing(cluster):
         assert named in cluster.move(words, 1), words
     # Each group has less than this limit, but two together have more.
     cluster.ask("CONFIG", "SET", "maxmemory", 5 << 20)
+    eventually("the new limit", lambda: all(
+        node["told"]["stores"]["kv"]["limit_bytes"] == 5 << 20
+        for node in json.loads(cluster.status("--json"))["nodes"] if node["kind"] == "replica"))
     assert "raise memory_mb" in cluster.move("2 --to replica1,replica2", 1)
     cluster.ask("CONFIG", "SET", "maxmemory", 0)
+    eventually("the old limit", lambda: " of 5 MiB" not in cluster.status())
     assert cluster.groups() == before
 
 
