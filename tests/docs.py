@@ -28,6 +28,7 @@ ELSEWHERE = {
     ("install.md", "What is installed"): "by install.py, into a directory of its own",
     ("partitions.md", "Partitions"): "by the test redis_differential_partitions",
     ("partitions.md", "Moving partitions"): "by tests/cluster/move.py, as it stands",
+    ("partitions.md", "Merging groups"): "by tests/cluster/merge.py, as it stands",
     ("redis.md", "Applications"): "settings, which tests/apps/applications.py uses as they stand",
     ("testing.md", "Testing"): "runs this test",
     ("testing.md", "Simulator"): "by the tests sim_*",
