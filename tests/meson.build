@@ -19,7 +19,8 @@ foreach name, parts : unit_tests
                             'override_options': together + ['unity_size=12',
                               'optimization=0'],  # of the tests themselves
                             'cpp_args': parts.get(3, [])}),
-         suite: ['unit'] + (name in for_people ? [] : ['asan']) +
+         # `pauses` counts the calls of memcpy(), which AddressSanitizer replaces by its own.
+         suite: ['unit'] + (name in for_people + ['pauses'] ? [] : ['asan']) +
                 (name in on_threads ? ['tsan'] : []),
          protocol: 'gtest', is_parallel: name != 'embedded', timeout: 300)
   endif
