@@ -2,8 +2,8 @@
 // disks do not count for the floor (floor.h). But a replica whose next value is trimmed has to
 // begin its load again, and under a steady load it would never finish. The acceptor owns it.
 //
-// Rule: the log is kept from where such a replica is, as long as it reports. One that stands still
-// is given up before the log reaches its last fifth, in which all proposals are slowed down.
+// Rule: the acceptor keeps its log from the replica's next instance on, as long as the replica
+// sends reports. It stops doing so for a stalled replica when the log is 70 % full.
 #pragma once
 
 #include <algorithm>

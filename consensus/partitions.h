@@ -12,7 +12,7 @@
 //
 // A merge makes one group of two neighbours, the givers and the takers:
 //
-// 1. A change of members (kMove) names the two groups. It cannot be called off. Clients turn to the
+// 1. A change of members (kMove) names the two groups. It cannot be cancelled. Clients turn to the
 //    takers.
 // 2. The replicas agree on a value with kMergeMask. From its instance on the givers execute no
 //    command, so each of their later checkpoints has the state as of that instance.

@@ -278,7 +278,7 @@ class Move {
 void add_move_command(CLI::App& cluster, int& status) {
   auto arguments = std::make_shared<MoveArguments>();
   CLI::App* move = cluster.add_subcommand(
-      "move", "Move partitions to other replicas while the cluster keeps serving");
+      "move", "Move partitions to new replicas, or merge two groups of replicas");
   move->add_option("partitions", arguments->partitions, "One partition (3) or a range (2-3)")
       ->required();
   move->add_option("--to", arguments->to,

@@ -71,7 +71,7 @@ Status RestartSeries::await_loaded(const Metrics& metrics, const std::vector<std
       // This counts only where no read has been timed.
       const auto commands = values->most("worker", "executed", replica);
       if (!commands) return commands.error();
-      // The executed instance stands still until a load has ended.
+      // The executed instance does not advance until the load has ended.
       const auto early = values->most("worker", "run_while_loading", replica);
       if (!early) return early.error();
       if (*early != 0 || (*executed > decided && *commands != 0)) {

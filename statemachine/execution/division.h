@@ -26,10 +26,10 @@ class Division {
 
   /// Whether a command is a kDivide that would change the state.
   bool is_due(const Command& command) const;
-  /// Of such a one: whether the replica has heard yet what its own part in it is.
+  /// Whether the replica knows its own role in a command for which is_due() is true.
   bool can_execute(const Command& command) const;
-  /// Executes any kDivide, and returns is_due(). Such a one needs the workers to be idle, and all
-  /// of the state to be here.
+  /// Executes any kDivide, and returns is_due(). If that is true, the workers must be idle and
+  /// the whole state must be loaded.
   bool execute(const Command& command, consensus::Instance instance);
 
   /// Unless this is kNothing, the engine must not go on with the order.

@@ -70,7 +70,7 @@ class Platter {
 
   Rng rng;
   DiskQuality quality;
-  /// If it is set, it is told of each write that does not block. It may stop the disk.
+  /// The disk calls this for each asynchronous write. The callback may stop the disk.
   std::function<void(SimDisk&, const recovery::Transfer&, WriteMoment)> on_write;
   std::uint64_t bytes_read = 0;
   std::uint64_t blocking_reads = 0;  // They take no simulated time.
