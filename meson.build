@@ -34,6 +34,8 @@ endif
 
 alone = not meson.is_subproject()
 threads = dependency('threads')
+libcrypto = dependency('libcrypto', version: '>=3.0')
+libssl = dependency('libssl', version: '>=3.0')
 # The sanitizers bring allocators of their own.
 jemalloc = dependency(get_option('jemalloc') and not sanitized ? 'jemalloc' : '',
                       required: get_option('jemalloc') and not sanitized)
@@ -95,7 +97,7 @@ if dpdk.found() and dpdk.version().version_compare('>=23.11')
 endif
 import('pkgconfig').generate(
   name: 'annulus', description: 'State-machine replication by Ring Paxos', subdirs: 'annulus',
-  requires: ['liblz4', 'liburing', 'libzstd', 'ncurses', 'tomlplusplus'],
+  requires: ['libcrypto', 'liblz4', 'libssl', 'liburing', 'libzstd', 'ncurses', 'tomlplusplus'],
   variables: {'allocator': jemalloc.found() ? '-ljemalloc' : '-lc'},
   libraries: ['-L${libdir}', '-lannulus', '-Wl,--as-needed', '${allocator}'] +
              (dpdk.found() ? dpdk_libraries : []) + ['-pthread'],
