@@ -196,10 +196,12 @@ statemachine::BlockingClient& Cluster::make_blocking_client() {
   return *impl_->blocking_clients.back();
 }
 
-Status Cluster::add_proxy(const dataplane::Endpoint& listen, const std::string& password_file) {
+Status Cluster::add_proxy(const dataplane::Endpoint& listen, const std::string& password_file,
+                          const TlsOptions& tls) {
   NodeConfig node = local_proxy_config(impl_->clients);
   node.listen = listen;
   node.password_file = password_file;
+  node.tls = tls;
   dataplane::LocalTransport& transport = next_client().transport;
   auto made =
       make_node({.cluster = config(), .ring = ring(), .node = node, .transport = transport}, {});

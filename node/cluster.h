@@ -97,8 +97,9 @@ class Cluster {
   };
   ClientPlace next_client();
   /// Serves Redis clients on `listen`, if they know the password in `password_file`. Needs
-  /// `service_names`.
-  Status add_proxy(const dataplane::Endpoint& listen, const std::string& password_file = "");
+  /// `service_names`. With a certificate in `tls`, the port accepts only TLS.
+  Status add_proxy(const dataplane::Endpoint& listen, const std::string& password_file = "",
+                   const TlsOptions& tls = {});
   /// A stage to be polled on the cluster's cores. It outlives the threads: stop() before it goes.
   void add_stage(const std::string& name, dataplane::Stage& stage);
 

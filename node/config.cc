@@ -137,6 +137,11 @@ class Writer {
       if (!node.password_file.empty()) {
         out_ << "password_file = " << quoted(node.password_file) << "\n";
       }
+      for (const auto& [key, path] : {std::pair{"tls_cert_file", node.tls.cert_file},
+                                      std::pair{"tls_key_file", node.tls.key_file},
+                                      std::pair{"tls_client_ca_file", node.tls.client_ca_file}}) {
+        if (!path.empty()) out_ << key << " = " << quoted(path) << "\n";
+      }
     }
     if (!node.directory.empty()) {
       out_ << "directory = " << quoted(node.directory) << "\n";

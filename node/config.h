@@ -74,6 +74,13 @@ struct DpdkOptions {
   bool operator==(const DpdkOptions&) const = default;
 };
 
+/// TLS on a proxy's Redis port. These are paths of PEM files, which are reloaded when they change.
+struct TlsOptions {
+  std::string cert_file = {};  // empty: no TLS
+  std::string key_file = {};
+  std::string client_ca_file = {};  // if set, clients need a certificate that it has signed
+};
+
 struct NodeConfig {
   NodeKind kind{};
   consensus::NodeId id{};
@@ -95,6 +102,7 @@ struct NodeConfig {
   DpdkOptions dpdk = {};
   // Proxies only: how long a command may wait for its reply.
   std::uint32_t command_deadline_ms = 5'000;
+  TlsOptions tls = {};  // proxies only
 };
 
 /// Nodes that run in one process and, with the dpdk transport, share one port.

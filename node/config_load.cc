@@ -230,6 +230,7 @@ class Loader {
         reader.require("listen", "\"127.0.0.1:6379\"");
         reader.endpoint("listen", node.listen);
         reader.text("password_file", node.password_file);
+        tls(reader, node.tls);
         reader.number("command_deadline_ms", 100, 600'000, node.command_deadline_ms);
       }
       if (kind != NodeKind::kProxy) storage(reader, node);
@@ -240,6 +241,24 @@ class Loader {
       config_.cluster.nodes.push_back(node);
       node_tables_.push_back(table);
     }
+  }
+
+  static void tls(TomlReader& reader, TlsOptions& out) {
+    bool wanted = false;
+    for (const auto& [key, path] :
+         {std::pair{"tls_cert_file", &out.cert_file}, std::pair{"tls_key_file", &out.key_file},
+          std::pair{"tls_client_ca_file", &out.client_ca_file}}) {
+      if (reader.has(key)) *path = "?";  // stays so if the value has a wrong type
+      reader.text(key, *path);
+      wanted = wanted || reader.has(key);
+      // An unset variable in a template must not turn the protection off.
+      if (reader.has(key) && path->empty()) {
+        reader.note(key, quoted(key) + " is empty; name a PEM file, or remove the key");
+      }
+    }
+    if (!wanted) return;
+    reader.require("tls_cert_file", "\"/etc/annulus/proxy.crt\"");
+    reader.require("tls_key_file", "\"/etc/annulus/proxy.key\"");
   }
 
   void partitions(TomlReader& reader, NodeConfig& node) {

@@ -281,6 +281,7 @@ class ProxyHost final : public Node {
   void add_counters(dataplane::Registry& registry) override {
     registry.add(name(), "stage.proxy", stage_->stage_counters());
     registry.add(name(), "proxy", stage_->counters());
+    if (const auto* tls = stage_->tls_reloader()) registry.add(name(), "tls", tls->counters());
     transport_.register_counters(registry, name());
     add_client_counters(registry, name(), stage_->client());
   }
@@ -301,6 +302,8 @@ Result<std::unique_ptr<Node>> make_proxy(const NodeSetup& setup) {
   auto password = proxy::read_password(setup.node.password_file);
   if (!password) return password.error();
   options.password = std::move(password).value();
+  const TlsOptions& tls = setup.node.tls;
+  options.tls = {tls.cert_file, tls.key_file, tls.client_ca_file};
   statemachine::ClientOptions client =
       client_options(setup.cluster, setup.node.id, setup.compress, setup.reads);
   client.greeter = setup.greeter;

@@ -5,6 +5,7 @@
 #include <netinet/in.h>
 
 #include <cstdint>
+#include <memory>
 #include <string>
 
 #include "dataplane/clock.h"
@@ -13,6 +14,7 @@
 #include "proxy/counters.h"
 #include "proxy/read_marks.h"
 #include "proxy/resp_parser.h"
+#include "proxy/tls_stream.h"
 #include "proxy/transaction.h"
 #include "statemachine/client.h"
 
@@ -45,19 +47,21 @@ static_assert(sizeof(Slot) <= 64);
 struct Connection {
   int descriptor = -1;
   std::uint32_t index = 0;
-  std::uint64_t id = 0;  // as CLIENT ID reports it; never reused
+  std::uint64_t id = 0;            // as CLIENT ID reports it; never reused
+  std::unique_ptr<TlsStream> tls;  // null without TLS
 
   // What may happen next.
-  bool readable = false;       // the kernel may have bytes, or the end of the stream
-  bool hung_up = false;        // the peer has ended its side: read until the end
-  bool ended = false;          // the end was read
-  bool write_blocked = false;  // the kernel took less than it was given; wait for room
-  bool closing = false;        // no more commands; close once everything is answered and sent
-  bool aborted = false;        // close at the end of the turn, whatever is left
-  bool refuse_next = false;    // the cluster did not take the first waiting command in time
-  bool wants_long = false;     // what it waits with is sent in pieces
-  bool settling = false;       // take no command before those pending are answered
-  bool keep_unread = false;    // CLIENT NO-EVICT: is not closed to make room for others
+  bool readable = false;         // the kernel or `tls` may have bytes, or the end of the stream
+  bool hung_up = false;          // the peer has ended its side: read until the end
+  bool ended = false;            // the end was read
+  bool write_blocked = false;    // the kernel took less than it was given; wait for room
+  bool read_needs_room = false;  // `tls` must send something before it reads on
+  bool closing = false;          // no more commands; close once everything is answered and sent
+  bool aborted = false;          // close at the end of the turn, whatever is left
+  bool refuse_next = false;      // the cluster did not take the first waiting command in time
+  bool wants_long = false;       // what it waits with is sent in pieces
+  bool settling = false;         // take no command before those pending are answered
+  bool keep_unread = false;      // CLIENT NO-EVICT: is not closed to make room for others
   bool logged_in = false;
   bool resp3 = false;
   bool stale_reads = false;  // READONLY
@@ -90,7 +94,7 @@ struct Connection {
   std::uint32_t pending_units = 0;         // sum of their reply_units
   std::uint32_t reply_bytes_expected = 0;  // decaying maximum, for what is pending
   std::uint32_t long_bytes_expected = 0;   // the same of replies with many values
-  std::uint64_t bytes_sent = 0;
+  std::uint64_t bytes_sent = 0;            // as the socket counts them, so after encryption
   Nanos waiting_since = 0;
   ReadMarks reads;  // among the pending
 

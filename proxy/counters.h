@@ -36,6 +36,15 @@ enum class ProxyCounter : std::uint8_t {
   kNotAcceptedInTime,   // commands refused because the cluster did not take them in time
   kSessionsOpened,
   kClockSkewSeconds,  // between this machine and the cluster; 0 while they agree
+  // Only on a TLS port, where kConnectionsAccepted counts a connection after its handshake.
+  kTlsHandshakes,         // completed
+  kTlsHandshakesOpen,     // connections whose handshakes are not complete yet
+  kTlsAbandoned,          // the client left during the handshake, as a TCP health check does
+  kTlsRefusePlaintext,    // the client does not use TLS
+  kTlsRefuseCertificate,  // the client's certificate is missing or not trusted
+  kTlsRefuseTimeout,      // the handshake took too long
+  kTlsRefuseHandshake,    // it failed otherwise, also if the client refused our certificate
+  kCloseTlsError,         // a record after the handshake was invalid
   kCount,
 };
 
@@ -71,5 +80,13 @@ struct annulus::dataplane::CounterNames<annulus::proxy::ProxyCounter> {
                "paused_output",
                "not_accepted_in_time",
                "sessions_opened",
-               "clock_skew_seconds"};
+               "clock_skew_seconds",
+               "tls_handshakes",
+               "tls_handshakes_open",
+               "tls_abandoned",
+               "tls_refuse_plaintext",
+               "tls_refuse_certificate",
+               "tls_refuse_timeout",
+               "tls_refuse_handshake",
+               "close_tls_error"};
 };

@@ -13,6 +13,7 @@ foreach name, sources : {
     'proxy_replies.cc',
     'proxy_room.cc',
     'proxy_time.cc',
+    'proxy_tls.cc',
     'proxy_transactions.cc',
     'proxy_watch.cc',
     'server_info.cc',
@@ -31,10 +32,17 @@ foreach name, sources : {
     'resp_writer.cc',
     'scripts.cc',
   ),
+  'tls': files(
+    'tls_context.cc',
+    'tls_handshakes.cc',
+    'tls_reloader.cc',
+    'tls_stream.cc',
+  ),
 }
   proxy_parts += static_library(name, sources, kwargs: library)
 endforeach
-proxy = static_library('proxy', link_whole: proxy_parts, link_with: statemachine, kwargs: library)
+proxy = static_library('proxy', link_whole: proxy_parts, link_with: statemachine,
+                       dependencies: [libssl, libcrypto], kwargs: library)
 
 unit_tests += {
   'proxy': [files(
@@ -46,4 +54,5 @@ unit_tests += {
       'proxy_watch_test.cc',
       'resp_parser_test.cc',
     ), [proxy]],
+  'tls': [files('proxy_tls_test.cc'), [proxy], [libssl, libcrypto]],
 }

@@ -100,6 +100,11 @@ Result<std::unique_ptr<Proxy>> Proxy::create(const ProxyOptions& options,
                                              const consensus::Configuration& configuration,
                                              dataplane::Transport& transport) {
   std::unique_ptr<Proxy> proxy(new Proxy(options, client_options, configuration, transport));
+  if (options.tls != TlsFiles{}) {
+    auto handshakes = TlsHandshakes::create(options.tls, proxy->counters_);
+    if (!handshakes) return handshakes.error();
+    proxy->handshakes_ = std::move(handshakes).value();
+  }
   if (Status listening = proxy->listen(); !listening) return listening.error();
   proxy->local_.set_facts({options.address, proxy->port_, proxy->options_.clients_max,
                            client_options.client_server ? "client-server" : "replicated",
@@ -152,6 +157,10 @@ Status Proxy::listen() {
     event.data.u64 = kNone - 1;
     epoll_ctl(epoll_, EPOLL_CTL_ADD, transport_descriptor_, &event);
   }
+  if (handshakes_ != nullptr) {
+    event.data.u64 = kNone - 1;
+    epoll_ctl(epoll_, EPOLL_CTL_ADD, handshakes_->wait_descriptor(), &event);
+  }
   return {};
 }
 
@@ -185,6 +194,7 @@ dataplane::PollResult Proxy::poll(Nanos now, std::uint32_t budget) {
   }
   if (std::exchange(repair_wanted_, false)) repair_time(now);
   std::uint32_t work = take_events(now);
+  if (handshakes_ != nullptr) continue_handshakes(now);
   retry_waiting(waiting_, now);
   retry_waiting(waiting_long_, now);
   work += serve_ready(now);
@@ -208,6 +218,7 @@ Nanos Proxy::next_deadline(Nanos now, Nanos client_deadline) const {
   if (!stalled_.empty() && room_is_short()) {
     deadline = std::min(deadline, stalls_[stalled_.front()].since + options_.output_stall);
   }
+  if (handshakes_ != nullptr) deadline = std::min(deadline, handshakes_->deadline());
   if (transport_descriptor_ < 0) deadline = std::min(deadline, now + kBlindRestMax);
   return std::min(deadline, accept_again_at_);
 }

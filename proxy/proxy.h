@@ -11,6 +11,7 @@
 #include <array>
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <span>
 #include <string>
 #include <vector>
@@ -23,6 +24,7 @@
 #include "proxy/partition_room.h"
 #include "proxy/password.h"
 #include "proxy/request.h"
+#include "proxy/tls_handshakes.h"
 #include "statemachine/partitioned_client.h"
 
 namespace annulus::proxy {
@@ -45,6 +47,8 @@ struct ProxyOptions {
   ServiceIds services;
   /// What AUTH wants; empty: anybody may do everything.
   std::string password;
+  /// If any file is named, the port accepts only TLS.
+  TlsFiles tls;
 };
 
 class Proxy final : public dataplane::Stage, private statemachine::CompletionSink {
@@ -65,6 +69,10 @@ class Proxy final : public dataplane::Stage, private statemachine::CompletionSin
   /// See Client::touch_memory().
   void touch_memory() { client_.touch_memory(); }
   const dataplane::Counters<ProxyCounter>& counters() const { return counters_; }
+  /// Null without TLS.
+  const TlsReloader* tls_reloader() const {
+    return handshakes_ != nullptr ? &handshakes_->reloader() : nullptr;
+  }
 
  private:
   /// Why a connection's input was not followed further.
@@ -75,6 +83,7 @@ class Proxy final : public dataplane::Stage, private statemachine::CompletionSin
     kPaused,   // too many replies unread or outstanding
     kClosing,
   };
+  static constexpr std::string_view kClientsMaxReply = "-ERR max number of clients reached\r\n";
   class InTransaction;
   struct Sessions {
     std::vector<statemachine::SessionHandle> handles;
@@ -98,9 +107,12 @@ class Proxy final : public dataplane::Stage, private statemachine::CompletionSin
   // proxy_connections.cc: the kernel's side of a connection.
   std::uint32_t take_events(Nanos now);
   void accept_some(Nanos now);
-  void admit(int descriptor, Nanos now);
+  Connection& admit(int descriptor, Nanos now);
   Progress serve(Connection& connection, Nanos now);
   Progress receive(Connection& connection, Nanos now);
+  // These two return the bytes moved, or nothing if the connection has failed.
+  std::optional<std::size_t> read_plain(Connection& connection, std::span<char> into);
+  std::optional<std::size_t> write_plain(Connection& connection);
   void keep_input(Connection& connection, std::string_view left);
   void empty_input(Connection& connection);
   void give_back_input(Connection& connection);
@@ -112,6 +124,12 @@ class Proxy final : public dataplane::Stage, private statemachine::CompletionSin
   void destroy(Connection& connection, ProxyCounter reason);
   void mark_ready(Connection& connection);
   void mark_dirty(Connection& connection);
+
+  // proxy_tls.cc: what is different on a TLS port.
+  void begin_handshake(int descriptor, Nanos now);
+  void continue_handshakes(Nanos now);
+  std::optional<std::size_t> read_tls(Connection& connection, std::span<char> into);
+  std::optional<std::size_t> write_tls(Connection& connection);
 
   // proxy_room.cc: how much reply memory each connection may hold.
   std::uint64_t reply_room() const;
@@ -259,6 +277,7 @@ class Proxy final : public dataplane::Stage, private statemachine::CompletionSin
   std::uint32_t paused_free_ = 0;  // fewest free chunks since these were looked at
 
   dataplane::Counters<ProxyCounter> counters_;
+  std::unique_ptr<TlsHandshakes> handshakes_;  // null without TLS
   Scripts scripts_;
   LocalCommands local_;
   // Used within one call at a time; kept here because of their size.

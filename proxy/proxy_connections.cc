@@ -59,11 +59,12 @@ std::uint32_t Proxy::take_events(Nanos now) {
       accept_some(now);
       continue;
     }
-    if (index == kNone - 1) continue;  // the client's transport: polled every turn
+    if (index == kNone - 1) continue;  // the client's transport, or handshakes: polled every turn
     Connection& connection = connections_[index];
     // The upper half tells a connection from an earlier one in its place.
     if (static_cast<std::uint32_t>(connection.id) != event.data.u64 >> 32) continue;
-    if (event.events & (EPOLLIN | EPOLLRDHUP | EPOLLHUP | EPOLLERR)) {
+    if ((event.events & (EPOLLIN | EPOLLRDHUP | EPOLLHUP | EPOLLERR)) ||
+        connection.read_needs_room) {
       connection.readable = true;
       if (event.events & (EPOLLRDHUP | EPOLLHUP | EPOLLERR)) connection.hung_up = true;
       mark_ready(connection);
@@ -78,10 +79,21 @@ std::uint32_t Proxy::take_events(Nanos now) {
 }
 
 void Proxy::accept_some(Nanos now) {
-  for (std::uint32_t i = 0; i < kAcceptsPerTurn; ++i) {
+  // While handshakes queue up, new clients wait in the kernel, where their time does not run yet.
+  const std::uint32_t accepts = handshakes_ != nullptr && handshakes_->busy() ? 1 : kAcceptsPerTurn;
+  for (std::uint32_t i = 0; i < accepts; ++i) {
     const int descriptor = accept4(listener_, nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC);
     if (descriptor >= 0) {
-      admit(descriptor, now);
+      if (handshakes_ != nullptr) {
+        begin_handshake(descriptor, now);
+      } else if (connections_free_.empty()) {
+        counters_[ProxyCounter::kRefuseClientsMax].add();
+        send(descriptor, kClientsMaxReply.data(), kClientsMaxReply.size(),
+             MSG_NOSIGNAL | MSG_DONTWAIT);
+        close(descriptor);
+      } else {
+        admit(descriptor, now);
+      }
       continue;
     }
     if (errno == EAGAIN || errno == EWOULDBLOCK) return;
@@ -94,14 +106,8 @@ void Proxy::accept_some(Nanos now) {
   }
 }
 
-void Proxy::admit(int descriptor, Nanos now) {
-  if (connections_free_.empty()) {
-    constexpr std::string_view kRefusal = "-ERR max number of clients reached\r\n";
-    counters_[ProxyCounter::kRefuseClientsMax].add();
-    send(descriptor, kRefusal.data(), kRefusal.size(), MSG_NOSIGNAL | MSG_DONTWAIT);
-    close(descriptor);
-    return;
-  }
+/// There must be a free connection.
+Connection& Proxy::admit(int descriptor, Nanos now) {
   Connection& connection = connections_[connections_free_.back()];
   connections_free_.pop_back();
   connection.descriptor = descriptor;
@@ -127,6 +133,7 @@ void Proxy::admit(int descriptor, Nanos now) {
   if (epoll_ctl(epoll_, EPOLL_CTL_ADD, descriptor, &event) != 0) {
     abort(connection, ProxyCounter::kCloseReset);
   }
+  return connection;
 }
 
 std::string_view Proxy::stored_input(const Connection& connection) const {
@@ -156,6 +163,21 @@ Proxy::Progress Proxy::serve(Connection& connection, Nanos now) {
   return progress;
 }
 
+inline std::optional<std::size_t> Proxy::read_plain(Connection& connection, std::span<char> into) {
+  const ssize_t got = recv(connection.descriptor, into.data(), into.size(), 0);
+  const std::size_t added = got > 0 ? static_cast<std::size_t>(got) : 0;
+  if (got == 0) {
+    connection.ended = true;
+    connection.readable = false;
+  } else if (got < 0 && errno != EAGAIN && errno != EWOULDBLOCK && errno != EINTR) {
+    abort(connection, ProxyCounter::kCloseReset);
+    return std::nullopt;
+  } else if (added < into.size() && !connection.hung_up) {
+    connection.readable = false;  // emptied; epoll reports what comes next
+  }
+  return added;
+}
+
 /// One read, and the commands in it. What is not consumed is kept in the connection's block.
 Proxy::Progress Proxy::receive(Connection& connection, Nanos now) {
   const std::string_view stored = stored_input(connection);
@@ -165,17 +187,11 @@ Proxy::Progress Proxy::receive(Connection& connection, Nanos now) {
   if (shared || connection.input_begin > 0) std::memmove(base, stored.data(), stored.size());
   const std::size_t room =
       shared ? kReadBytes : std::min<std::size_t>(kReadBytes, kInputBytesMax - stored.size());
-  const ssize_t got = recv(connection.descriptor, base + stored.size(), room, 0);
-  const std::size_t added = got > 0 ? static_cast<std::size_t>(got) : 0;
-  if (got == 0) {
-    connection.ended = true;
-    connection.readable = false;
-  } else if (got < 0 && errno != EAGAIN && errno != EWOULDBLOCK && errno != EINTR) {
-    abort(connection, ProxyCounter::kCloseReset);
-    return Progress::kClosing;
-  } else if (added < room && !connection.hung_up) {
-    connection.readable = false;  // emptied; epoll reports what comes next
-  }
+  const std::span<char> into(base + stored.size(), room);
+  const std::optional<std::size_t> got =
+      connection.tls == nullptr ? read_plain(connection, into) : read_tls(connection, into);
+  if (!got) return Progress::kClosing;
+  const std::size_t added = *got;
   counters_[ProxyCounter::kBytesIn].add(added);
   connection.active_at = now;
   std::string_view input(base, stored.size() + added);
@@ -225,32 +241,39 @@ void Proxy::flush_dirty(Nanos now) {
   }
 }
 
+inline std::optional<std::size_t> Proxy::write_plain(Connection& connection) {
+  std::array<iovec, kPiecesPerWrite> pieces;
+  msghdr message{};
+  message.msg_iov = pieces.data();
+  message.msg_iovlen = connection.out.pieces(pieces);
+  std::size_t offered = 0;
+  for (std::size_t i = 0; i < message.msg_iovlen; ++i) offered += pieces[i].iov_len;
+  const ssize_t sent =
+      message.msg_iovlen == 1
+          ? send(connection.descriptor, pieces[0].iov_base, pieces[0].iov_len, MSG_NOSIGNAL)
+          : sendmsg(connection.descriptor, &message, MSG_NOSIGNAL);
+  if (sent < 0 && errno != EAGAIN && errno != EWOULDBLOCK && errno != EINTR) {
+    destroy(connection, ProxyCounter::kCloseReset);
+    return std::nullopt;
+  }
+  const std::size_t taken = sent > 0 ? static_cast<std::size_t>(sent) : 0;
+  connection.bytes_sent += taken;
+  connection.write_blocked = taken < offered;
+  return taken;
+}
+
 void Proxy::flush(Connection& connection, Nanos now) {
   if (connection.aborted) {
     destroy(connection, connection.close_reason);
     return;
   }
   if (!connection.out.empty() && !connection.write_blocked) {
-    std::array<iovec, kPiecesPerWrite> pieces;
-    msghdr message{};
-    message.msg_iov = pieces.data();
-    message.msg_iovlen = connection.out.pieces(pieces);
-    std::size_t offered = 0;
-    for (std::size_t i = 0; i < message.msg_iovlen; ++i) offered += pieces[i].iov_len;
-    const ssize_t sent =
-        message.msg_iovlen == 1
-            ? send(connection.descriptor, pieces[0].iov_base, pieces[0].iov_len, MSG_NOSIGNAL)
-            : sendmsg(connection.descriptor, &message, MSG_NOSIGNAL);
-    if (sent < 0 && errno != EAGAIN && errno != EWOULDBLOCK && errno != EINTR) {
-      destroy(connection, ProxyCounter::kCloseReset);
-      return;
-    }
-    const std::size_t taken = sent > 0 ? static_cast<std::size_t>(sent) : 0;
-    connection.out.consume(chunks_, taken);
-    connection.bytes_sent += taken;
-    counters_[ProxyCounter::kBytesOut].add(taken);
-    if (taken < offered) {
-      connection.write_blocked = true;
+    const std::optional<std::size_t> taken =
+        connection.tls == nullptr ? write_plain(connection) : write_tls(connection);
+    if (!taken) return;
+    connection.out.consume(chunks_, *taken);
+    counters_[ProxyCounter::kBytesOut].add(*taken);
+    if (connection.write_blocked) {
       if (!connection.in_stalled) watch_stalled(connection, now);
     } else if (!connection.out.empty()) {
       mark_dirty(connection);
@@ -289,6 +312,10 @@ void Proxy::destroy(Connection& connection, ProxyCounter reason) {
   counters_[reason].add();
   counters_[ProxyCounter::kConnectionsOpen].set(counters_[ProxyCounter::kConnectionsOpen].get() -
                                                 1);
+  // close_notify tells the client that no reply was cut off.
+  if (connection.tls != nullptr && !connection.aborted && connection.out.empty()) {
+    connection.tls->finish();
+  }
   close(connection.descriptor);
   connection.out.clear(chunks_);
   connection.transaction.clear(chunks_);

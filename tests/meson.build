@@ -54,6 +54,8 @@ test('redis_differential_partitions', python,
      args: [files('proxy/redis_differential.py'), annulus, 'dev', '--port', '{port}',
             '--partitions', '4'],
      suite: 'cluster', timeout: 300)
+test('redis_tls', python, args: [files('proxy/redis_tls.py'), annulus], suite: 'cluster',
+     timeout: 300)
 foreach name : ['django', 'node', 'php']
   test('application_' + name, python,
        args: [files('apps/applications.py'), annulus, name], suite: 'cluster', timeout: 120)

@@ -59,7 +59,11 @@ std::string faults(const Result<Config>& config, const std::string& name) {
 
 int check(const Arguments& arguments) {
   const Result<Config> config = load_config(arguments.file);
-  const std::vector<std::string> warnings = config ? config->warnings : std::vector<std::string>{};
+  std::vector<std::string> warnings;
+  if (config) {
+    warnings = warnings_here(*config, arguments.name);
+    warnings.insert(warnings.begin(), config->warnings.begin(), config->warnings.end());
+  }
   const std::string wrong = faults(config, arguments.name);
   if (arguments.json) {
     nlohmann::json report = {

@@ -3,12 +3,14 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include <ctime>
 #include <filesystem>
 
 #include "dataplane/frame.h"
 #include "dataplane/udp/udp_socket.h"
 #include "node/server.h"
 #include "proxy/password.h"
+#include "proxy/tls_context.h"
 #include "tools/telemetry.h"
 
 namespace annulus::tools {
@@ -32,6 +34,10 @@ std::string directory_fault(const std::string& path) {
          "'; name a directory that it may write to, or check as the user that runs the node";
 }
 
+Result<std::unique_ptr<proxy::TlsContext>> load_tls(const TlsOptions& tls) {
+  return proxy::TlsContext::load({tls.cert_file, tls.key_file, tls.client_ca_file});
+}
+
 /// Of a node that is to run here.
 std::vector<std::string> faults_of(const Config& config, const NodeConfig& node) {
   std::vector<std::string> found;
@@ -48,6 +54,9 @@ std::vector<std::string> faults_of(const Config& config, const NodeConfig& node)
   if (!node.password_file.empty()) {
     const auto password = proxy::password_of_file(node.password_file);
     if (!password) found.push_back("'password_file': " + password.error().message);
+  }
+  if (!node.tls.cert_file.empty()) {
+    if (const auto tls = load_tls(node.tls); !tls) found.push_back(tls.error().message);
   }
   const std::string socket = telemetry_path(config.process.runtime, node.name);
   const std::string fault = directory_fault(std::filesystem::path(socket).parent_path());
@@ -85,6 +94,19 @@ std::vector<std::string> faults_here(const Config& config, const std::string& na
     for (const std::string& fault : faults_of(config, *node)) {
       all.push_back(config.path + ": " + node->name + ": " + fault);
     }
+  }
+  return all;
+}
+
+std::vector<std::string> warnings_here(const Config& config, const std::string& name) {
+  std::vector<std::string> all;
+  if (config.cluster.transport == TransportKind::kDpdk && name.empty()) return all;
+  for (const NodeConfig* node : nodes_here(config, name)) {
+    if (node->tls.cert_file.empty()) continue;
+    const auto tls = load_tls(node->tls);
+    if (!tls) continue;  // faults_here() reports it
+    const std::string problem = (*tls)->validity().problem(node->tls.cert_file, std::time(nullptr));
+    if (!problem.empty()) all.push_back(node->name + ": " + problem);
   }
   return all;
 }

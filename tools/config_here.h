@@ -17,4 +17,8 @@ std::vector<const NodeConfig*> nodes_here(const Config& config, const std::strin
 /// One line for each fault, of those nodes; over dpdk only of `name`. Changes nothing.
 std::vector<std::string> faults_here(const Config& config, const std::string& name = "");
 
+/// One line for each problem that does not keep those nodes from starting, such as an expired
+/// certificate.
+std::vector<std::string> warnings_here(const Config& config, const std::string& name = "");
+
 }  // namespace annulus::tools

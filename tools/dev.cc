@@ -40,6 +40,7 @@ struct Arguments {
   std::string idle = "doze";
   std::string runtime;
   std::string password_file;
+  TlsOptions tls;
 };
 
 /// The acceptors' logs as they are, and as they are to be.
@@ -77,6 +78,25 @@ Result<bool> reply_arrives(const RedisLink& link, const std::function<Status()>&
   return false;
 }
 
+/// A TLS port may require a client certificate, so this asks the proxy's counters instead of the
+/// port. The proxy opens its sessions with commands, and serves once a replica has answered one.
+Status wait_for_proxy_sessions(Cluster& cluster, const StopSignals& signals) {
+  const auto answered = [](const dataplane::Registry::Group& group) {
+    for (std::size_t i = 0; group.stage == "client" && i < group.names.size(); ++i) {
+      if (std::string_view(group.names[i]) == "reply_streams") return group.values[i].get() != 0;
+    }
+    return false;
+  };
+  const int within_s = served_within_s(cluster.config());
+  for (int attempt = 0; attempt < 50 * within_s; ++attempt) {
+    if (std::ranges::any_of(cluster.registry().groups(), answered)) return {};
+    if (Status goes_on = watch_embedded_start(cluster); !goes_on) return goes_on;
+    if (signals.wait(20)) return Error{"interrupted before the cluster served"};
+  }
+  return Error{"the cluster does not serve after " + std::to_string(within_s) +
+               " s; 'annulus top' shows what its nodes wait for"};
+}
+
 Status run_embedded(const Arguments& arguments, const StopSignals& signals) {
   const std::uint16_t port = arguments.port;
   ClusterOptions options;
@@ -102,7 +122,8 @@ Status run_embedded(const Arguments& arguments, const StopSignals& signals) {
   if (!made) return made.error();
   Cluster& cluster = *made.value();
   const dataplane::Endpoint listen{kLoopback, port};
-  if (Status added = cluster.add_proxy(listen, arguments.password_file); !added) return added;
+  if (Status added = cluster.add_proxy(listen, arguments.password_file, arguments.tls); !added)
+    return added;
   cluster.registry().add({"dev", "cluster", "output_lines_dropped", log_lines_dropped});
   auto telemetry = TelemetryServer::start(cluster.registry(), "dev-" + std::to_string(port),
                                           options.process.runtime, {});
@@ -120,6 +141,7 @@ Status run_embedded(const Arguments& arguments, const StopSignals& signals) {
   std::fflush(stdout);
   // `annulus top` shows meanwhile how far a recovery is.
   auto awaited = std::async(std::launch::async, [&] {
+    if (!arguments.tls.cert_file.empty()) return wait_for_proxy_sessions(cluster, signals);
     return wait_until_served(
         listen, signals, served_within_s(cluster.config()),
         [&] { return watch_embedded_start(cluster); }, arguments.password_file);
@@ -168,7 +190,8 @@ int run(const Arguments& arguments) {
                                 .hub_ports_more = offers_redis() ? 0u : 1u,
                                 .servers = !arguments.per_node,
                                 .mtu = arguments.mtu,
-                                .idle = arguments.idle},
+                                .idle = arguments.idle,
+                                .tls = arguments.tls},
                                signals);
   }
   if (status) return 0;
@@ -185,6 +208,15 @@ void add_redis_options(CLI::App& dev, Arguments& arguments, CLI::Option* process
                  "File whose only line is the clients' password. The default is $ANNULUS_PASSWORD, "
                  "or no password")
       ->check(CLI::ExistingFile);
+  CLI::Option* certificate =
+      dev.add_option("--tls-cert-file", arguments.tls.cert_file,
+                     "PEM certificate; the Redis port then accepts only TLS");
+  CLI::Option* key =
+      dev.add_option("--tls-key-file", arguments.tls.key_file, "PEM key of that certificate");
+  CLI::Option* client_ca = dev.add_option("--tls-client-ca-file", arguments.tls.client_ca_file,
+                                          "Require client certificates that this CA has signed");
+  certificate->check(CLI::ExistingFile)->needs(key);
+  for (CLI::Option* option : {key, client_ca}) option->check(CLI::ExistingFile)->needs(certificate);
   CLI::Option* runtime = dev.add_option(
       "--runtime", arguments.runtime,
       "Directory for the telemetry socket that `annulus top` reads; with --processes it is DIR");

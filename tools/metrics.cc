@@ -99,6 +99,14 @@ constexpr Metric kMetrics[] = {
     {"proxy", "clock_skew_seconds", "", "clock_skew_seconds", "gauge", 1,
      "How far the proxy's machine is from the cluster's clock; 0 if within 10 s."},
     {"proxy", "connections_open", "", "connections", "gauge", 1, "Redis clients connected now."},
+    {"tls", "certificate_expiry", "", "tls_certificate_expiry_timestamp_seconds", "gauge", 1,
+     "When the certificate that the proxy presents expires, in seconds since 1970."},
+    {"tls", "reloads", "", "tls_reloads_total", "counter", 1,
+     "Times that the proxy has loaded changed TLS files."},
+    {"tls", "reload_failing", "", "tls_reload_failing", "gauge", 1,
+     "1 while the proxy's TLS files cannot be used; it keeps the previous certificate."},
+    {"proxy", "tls_handshakes", "", "tls_handshakes_total", "counter", 1,
+     "TLS handshakes that the proxy has completed."},
 };
 
 const Metric* find(const std::string& stage, const std::string& figure) {
@@ -143,6 +151,12 @@ class Page {
       sample("dropped_total", "counter",
              "Frames and messages that were dropped, by reason; a few are usual at every start.",
              "", labels(node, stage, "reason", figure), std::to_string(value));
+      return;
+    }
+    if (constexpr std::string_view kPrefix = "tls_refuse_"; figure.starts_with(kPrefix)) {
+      sample("tls_refused_total", "counter", "Connections whose TLS handshakes failed, by reason.",
+             "", labels(node, stage, "reason", figure.substr(kPrefix.size())),
+             std::to_string(value));
       return;
     }
     sample("internal", "untyped",

@@ -283,8 +283,15 @@ Result<ProcessCluster> ProcessCluster::prepare(const ProcessClusterOptions& opti
   }
   if (!options.recovery.empty()) cluster.config_.process.recovery = options.recovery;
   for (NodeConfig& node : nodes.nodes) {
-    if (node.kind != NodeKind::kProxy || options.password_file.empty()) continue;
-    node.password_file = std::filesystem::absolute(options.password_file);
+    if (node.kind != NodeKind::kProxy) continue;
+    const auto set = [](std::string& path, const std::string& wanted) {
+      if (!wanted.empty()) path = std::filesystem::absolute(wanted);
+    };
+    set(node.password_file, options.password_file);
+    if (!options.tls.cert_file.empty()) node.tls = {};
+    set(node.tls.cert_file, options.tls.cert_file);
+    set(node.tls.key_file, options.tls.key_file);
+    set(node.tls.client_ca_file, options.tls.client_ca_file);
   }
   if (cluster.again_ && !options.memif) {
     if (Status renewed = renew_ports(nodes); !renewed) return renewed.error();
@@ -393,7 +400,8 @@ Status ProcessCluster::start(ProcessFamily& family, const StopSignals& signals) 
   const int within_s = served_within_s(config_.cluster);
   const auto watch = [&] { return watch_start(family, config_.cluster); };
   for (const NodeConfig& node : config_.cluster.nodes) {
-    if (node.kind != NodeKind::kProxy) continue;
+    // A TLS port may require a client certificate, so there the proxy's own word has to do.
+    if (node.kind != NodeKind::kProxy || !node.tls.cert_file.empty()) continue;
     Status served = wait_until_served(node.listen, signals, within_s, watch, node.password_file);
     // A majority serves, but a new cluster bears no loss before the rest have begun, too.
     if (!served || again_) return served;

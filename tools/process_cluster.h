@@ -41,6 +41,7 @@ struct ProcessClusterOptions {
   /// The keys of ProcessConfig with these names. An empty one stays as it was.
   std::optional<bool> speculation = {};
   std::string speculate_writes = {};
+  TlsOptions tls = {};  // of the Redis port; without a certificate: as it was
 };
 
 /// The addresses of a native client that is none of the nodes, on the hub's next port.

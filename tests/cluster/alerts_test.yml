@@ -16,6 +16,9 @@ tests:
       - {series: 'annulus_delivered_instance{job="annulus-good",node="replica1"}', values: 90000x9}
       - {series: 'annulus_log_used_ratio{job="annulus-good",node="acceptor1"}', values: 0.5x9}
       - {series: 'annulus_outcome_unknown_total{job="annulus-good",node="proxy1"}', values: 7x9}
+      - series: 'annulus_tls_certificate_expiry_timestamp_seconds{job="annulus-good",node="proxy1"}'
+        values: 700000x9
+      - {series: 'annulus_tls_reload_failing{job="annulus-good",node="proxy1"}', values: 0x9}
 
       - {series: 'up{job="annulus-lost",instance="l"}', values: 0x9}
 
@@ -32,6 +35,9 @@ tests:
       - {series: 'annulus_outcome_unknown_total{job="annulus-ill",node="proxy1"}', values: 0+5x9}
       - series: 'annulus_output_lines_dropped_total{job="annulus-ill",node="proxy1"}'
         values: 0+5x9
+      - series: 'annulus_tls_certificate_expiry_timestamp_seconds{job="annulus-ill",node="proxy1"}'
+        values: 500000x9
+      - {series: 'annulus_tls_reload_failing{job="annulus-ill",node="proxy1"}', values: 1x9}
 
       - {series: 'up{job="database",instance="d"}', values: 0x9}
     promql_expr_test:
@@ -50,4 +56,6 @@ tests:
           - {labels: '{job="annulus-ill",alertname="AnnulusLogNearlyFull"}', value: 1}
           - {labels: '{job="annulus-ill",alertname="AnnulusCheckpointFails"}', value: 1}
           - {labels: '{job="annulus-ill",alertname="AnnulusCommandsTimeOut"}', value: 1}
+          - {labels: '{job="annulus-ill",alertname="AnnulusCertificateExpires"}', value: 1}
+          - {labels: '{job="annulus-ill",alertname="AnnulusCertificateReloadFails"}', value: 1}
           - {labels: '{job="annulus-ill",alertname="AnnulusLogLinesDropped"}', value: 1}

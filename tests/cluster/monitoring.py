@@ -106,6 +106,7 @@ def names_exist(pages):
                 if re.match("annulus_(log|checkpoint|history|files)_", name)}
         proxy = {"annulus_connections", "annulus_outcome_unknown_total",
                  "annulus_clock_skew_seconds"}
+        proxy |= {name for name in named if name.startswith("annulus_tls_")}  # see redis_tls.py
         assert named - disk - proxy <= served, named - served
 
 

@@ -103,6 +103,17 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.node }} of {{ $labels.job }} uses {{ $value | humanizePercentage }} of a memory limit"
+      - alert: AnnulusCertificateExpires
+        expr: annulus_tls_certificate_expiry_timestamp_seconds - time() < 7 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "The TLS certificate of {{ $labels.node }} of {{ $labels.job }} must be renewed"
+      - alert: AnnulusCertificateReloadFails
+        expr: annulus_tls_reload_failing > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.node }} of {{ $labels.job }} cannot load its TLS files"
       - alert: AnnulusClockSkew
         expr: annulus_clock_skew_seconds > 0
         for: 15s
