@@ -46,6 +46,8 @@ struct CoordinatorOptions {
   SubmitOptions submit;
   Nanos heartbeat = 20 * kMillisecond;  // longest silence of an idle coordinator
   Nanos replica_gone = kSecond;         // one that is silent for so long holds up no log
+  /// What a new cluster runs. If that is more than the first versions, its first value says so.
+  Versions founding_versions = {};
 };
 
 enum class CoordinatorCounter : std::uint8_t {
@@ -182,6 +184,7 @@ class Coordinator {
   }
   void end_term();
   void begin_phase1(Nanos now, Effects& effects);
+  void want_founding_versions();
   bool propose_change(Nanos now, Effects& effects);
   void send_phase1a(Nanos now, Effects& effects);
   void retry_phase1(Nanos now, Effects& effects);

@@ -145,8 +145,18 @@ void Coordinator::finish_move(Nanos now) {
   if (any) wanted_ = Change{raw(ballot_), ChangeVerb::kMoved, JoinKind::kReplica};
 }
 
+/// Nobody is asked, since a cluster may begin while some of its founders are down.
+void Coordinator::want_founding_versions() {
+  if (configuration_.versions.covers(options_.founding_versions)) return;
+  wanted_ = Change{.operation = raw(ballot_),
+                   .verb = ChangeVerb::kUpgrade,
+                   .kind = JoinKind::kAcceptor,
+                   .versions = options_.founding_versions};
+}
+
 /// (Configurations are the one thing that is allocated: members seldom change.)
 bool Coordinator::propose_change(Nanos now, Effects& effects) {
+  if (wanted_->verb == ChangeVerb::kUpgrade && decided_below_ != next_) return false;
   Slice bytes = pool_.allocate();
   if (!bytes) return false;
   const Configuration next = changed(configuration_, *wanted_, next_, acceptor_.trimmed_below());

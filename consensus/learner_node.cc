@@ -45,6 +45,7 @@ LearnerNode::LearnerNode(const LearnerNodeOptions& options, const Configuration&
         {configuration_, self_, learner_, history_check_, *rings_.state, rings_.deliveries, pool_});
   }
   if (options.durable && !options.client_server) history_check_.start();
+  if (configuration_.epoch > 1) expect_support(configuration_.versions);
 }
 
 dataplane::PollResult LearnerNode::poll(Nanos now, std::uint32_t budget) {
@@ -52,6 +53,10 @@ dataplane::PollResult LearnerNode::poll(Nanos now, std::uint32_t budget) {
     stop(Stop::kDiverged,
          "its state does not match the hash that it has maintained while executing. Either its "
          "memory is faulty, or a service changes its state without updating its hash");
+  }
+  if (const Versions* const lacked =
+          rings_.state != nullptr ? rings_.state->unsupported() : nullptr) {
+    expect_support(*lacked);
   }
   if (removed() || refused() || diverged())
     return port_.finish_turn(now, {poll_stopped(now), kNever});
@@ -132,6 +137,14 @@ void LearnerNode::stop(Stop reason, const std::string& why) {
   stop_.store(reason, std::memory_order_relaxed);
 }
 
+void LearnerNode::expect_support(const Versions& versions) {
+  if (refused() || diverged()) return;
+  const std::optional<std::string> refusal = options_.identity.support.refusal(versions);
+  if (!refusal) return;
+  if (options_.report) options_.report("has stopped, because the cluster " + *refusal);
+  stop_.store(Stop::kRefused, std::memory_order_relaxed);
+}
+
 void LearnerNode::handle(const Received& in, Nanos now) {
   const Upkeep upkeep(in.type == MessageType::kValue || in.type == MessageType::kTrimmed,
                       counters_);
@@ -174,6 +187,10 @@ void LearnerNode::handle(const Received& in, Nanos now) {
     case MessageType::kRead:
     case MessageType::kStaleRead:
       on_query(in, now);
+      break;
+    case MessageType::kSupportAsk:
+      if (effects_.room() == 0) port_.send(now, effects_);
+      SupportPoll::answer(in, options_.identity.support.newest, effects_);
       break;
     case MessageType::kIndexAnswer:
       reads_.on_answer(in);

@@ -133,8 +133,33 @@ void begin_move(Configuration& next, const Change& change) {
   }
 }
 
-GroupMerge merge_at_end_of(std::span<const std::byte> bytes) {
-  const auto& m = *reinterpret_cast<const WireMerge*>(bytes.last(sizeof(WireMerge)).data());
+std::size_t merge_offset(const WireConfiguration& m) {
+  return sizeof m + (std::size_t{m.acceptors} + m.learners) * sizeof(WireMember) +
+         std::size_t{m.retired} * m.learners * sizeof(u64le);
+}
+
+std::size_t versions_offset(const WireConfiguration& m) {
+  return merge_offset(m) +
+         ((m.trailers & WireConfiguration::kHasMerge) != 0 ? sizeof(WireMerge) : 0);
+}
+
+Versions versions_at(std::span<const std::byte> bytes, const WireConfiguration& m) {
+  if ((m.trailers & WireConfiguration::kHasVersions) == 0) return {};
+  return from_wire(*reinterpret_cast<const WireVersions*>(&bytes[versions_offset(m)]));
+}
+
+/// A later feature level may append to a configuration, and its number must still be read.
+bool has_valid_size(std::span<const std::byte> bytes, const WireConfiguration& m) {
+  const bool has_versions = (m.trailers & WireConfiguration::kHasVersions) != 0;
+  const std::size_t size = versions_offset(m) + (has_versions ? sizeof(WireVersions) : 0);
+  if (bytes.size() < size || !versions_at(bytes, m).covers({})) return false;
+  return versions_at(bytes, m).level() > kNewestLevel ||
+         (bytes.size() == size &&
+          m.trailers <= (WireConfiguration::kHasMerge | WireConfiguration::kHasVersions));
+}
+
+GroupMerge merge_in(std::span<const std::byte> bytes, const WireConfiguration& head) {
+  const auto& m = *reinterpret_cast<const WireMerge*>(&bytes[merge_offset(head)]);
   return {static_cast<std::uint16_t>(m.number), PartitionMask{m.givers.get()},
           PartitionMask{m.takers.get()}};
 }
@@ -154,9 +179,9 @@ bool valid_configuration(std::span<const std::byte> bytes) {
   if (m.acceptors == 0 || m.acceptors > kAcceptorsMax) return false;
   if (m.learners == 0 || m.learners > kLearnersMax) return false;
   const std::size_t count = std::size_t{m.acceptors} + m.learners;
-  const std::size_t rest = m.retired * m.learners * sizeof(u64le) + m.merged * sizeof(WireMerge);
-  if (bytes.size() != sizeof(WireConfiguration) + count * sizeof(WireMember) + rest) return false;
-  if (m.merged > 1 || (m.merged == 1 && !is_valid(merge_at_end_of(bytes)))) return false;
+  if (!has_valid_size(bytes, m)) return false;
+  if ((m.trailers & WireConfiguration::kHasMerge) != 0 && !is_valid(merge_in(bytes, m)))
+    return false;
   const WireMember* member = members(bytes);
   for (std::size_t i = 0; i < count; ++i) {
     const bool empty = member[i].id == 0;
@@ -183,7 +208,8 @@ std::size_t encode(const Configuration& configuration, std::span<std::byte> out)
   m.retired = std::any_of(configuration.learners.begin(), configuration.learners.end(),
                           [](const LearnerMember& each) { return each.retired != Instance{}; });
   const GroupMerge& merge = configuration.merge;
-  m.merged = merge.number != 0 ? 1 : 0;
+  if (merge.number != 0) m.trailers |= WireConfiguration::kHasMerge;
+  if (configuration.versions != Versions{}) m.trailers |= WireConfiguration::kHasVersions;
   std::memcpy(out.data(), &m, sizeof m);
   std::size_t at = sizeof m;
   const auto put = [&](const auto& member) {
@@ -201,10 +227,11 @@ std::size_t encode(const Configuration& configuration, std::span<std::byte> out)
   for (const LearnerMember& each : configuration.learners) {
     if (m.retired != 0) put(u64le{raw(each.retired)});
   }
-  if (m.merged != 0) {
+  if ((m.trailers & WireConfiguration::kHasMerge) != 0) {
     put(WireMerge{merge.number, static_cast<std::uint16_t>(merge.givers),
                   static_cast<std::uint16_t>(merge.takers)});
   }
+  if ((m.trailers & WireConfiguration::kHasVersions) != 0) put(to_wire(configuration.versions));
   return at;
 }
 
@@ -234,8 +261,14 @@ Configuration decode(std::span<const std::byte> bytes, const Configuration& curr
   for (std::uint32_t i = 0; i < m.learners && m.retired != 0; ++i) {
     next.learners[i].retired = Instance{retired[i].get()};
   }
-  if (m.merged != 0) next.merge = merge_at_end_of(bytes);
+  if ((m.trailers & WireConfiguration::kHasMerge) != 0) next.merge = merge_in(bytes, m);
+  next.versions = versions_at(bytes, m);
   return next;
+}
+
+Versions versions_in(std::span<const std::byte> bytes) {
+  if (!valid_configuration(bytes)) return {};
+  return versions_at(bytes, *reinterpret_cast<const WireConfiguration*>(bytes.data()));
 }
 
 std::uint64_t fingerprint(const Configuration& configuration, std::uint64_t settings) {
@@ -255,6 +288,7 @@ ChangeRequest to_wire(const Change& change) {
   wire.verb = static_cast<std::uint8_t>(change.verb);
   wire.kind = static_cast<std::uint8_t>(change.kind);
   wire.takers = change.takers;
+  wire.versions = to_wire(change.versions);
   return wire;
 }
 
@@ -265,7 +299,8 @@ Change from_wire(const ChangeRequest& wire) {
           NodeId{wire.member.get()},
           {kNoNode, {wire.address, wire.port}, wire.incarnation},
           PartitionMask{wire.partitions.get()},
-          wire.takers};
+          wire.takers,
+          from_wire(wire.versions)};
 }
 
 const char* to_string(ChangeVerdict verdict) {
@@ -302,6 +337,11 @@ ChangeVerdict judge(const Configuration& current, const Change& change) {
   if (std::find(done.begin(), done.end(), change.operation) != done.end()) {
     return ChangeVerdict::kDone;
   }
+  if (change.verb == ChangeVerb::kUpgrade) {
+    if (current.versions.covers(change.versions)) return ChangeVerdict::kDone;
+    // The givers of a merge execute nothing any more, so they could not follow.
+    return current.merge.is_under_way() ? ChangeVerdict::kBusy : ChangeVerdict::kAllowed;
+  }
   if (change.verb == ChangeVerb::kMove) return judge_move(current, change);
   if (change.verb == ChangeVerb::kMoved) return ChangeVerdict::kAllowed;
   const bool acceptor = change.kind == JoinKind::kAcceptor;
@@ -331,6 +371,10 @@ Configuration changed(const Configuration& current, const Change& change, Instan
   std::copy_backward(current.operations.begin(), current.operations.end() - 1,
                      next.operations.end());
   next.operations[0] = change.operation;
+  if (change.verb == ChangeVerb::kUpgrade) {
+    next.versions.raise_to(change.versions);
+    return next;
+  }
   Member comes = change.comes;
   comes.id = NodeId{kFirstAssignedId + next.epoch};
   if (change.kind == JoinKind::kAcceptor) {

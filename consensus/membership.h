@@ -18,6 +18,8 @@
 //   Phase 1 proposes them again: they change nothing, and nothing waits for them.
 //   Who goes by the order, as acceptors do, sees which was first; replicas, which may come to a
 //   place in it with somebody's state, go by the news.
+// - An upgrade (versions.h) is proposed only when all before it is decided, so no other change can
+//   overtake it. Replicas therefore carry out every upgrade that they find in the order.
 // - One member changes at a time, and an identity is never used twice: a node whose memory is lost
 //   is another node. (Replicas vote on nothing: one comes back as who it was, candidate.h.)
 //
@@ -50,12 +52,15 @@ struct WireConfiguration {
   u32le epoch;
   std::uint8_t acceptors;
   std::uint8_t learners;
-  std::uint8_t retired;  // 1: after the members is, for each learner, where it was retired
-  std::uint8_t merged;   // 1: a WireMerge is at the end
+  std::uint8_t retired;   // 1: after the members is, for each learner, where it was retired
+  std::uint8_t trailers;  // kHasMerge, kHasVersions
   u64le from;
   u64le base;
   std::array<u64le, 8> operations;
-  // WireMember[acceptors + learners], u64le[learners] if any is retired
+  // WireMember[acceptors + learners], u64le[learners] if any is retired, the trailers
+
+  static constexpr std::uint8_t kHasMerge = 1;     // WireMerge
+  static constexpr std::uint8_t kHasVersions = 2;  // WireVersions; without it, all are 1
 };
 struct WireMember {
   u32le id;
@@ -71,9 +76,9 @@ struct WireMerge {
   u16le takers;
 };
 /// As a message, and as the bytes of a value: it fits one frame.
-constexpr std::size_t kConfigurationBytesMax = sizeof(WireConfiguration) +
-                                               (kAcceptorsMax + kLearnersMax) * sizeof(WireMember) +
-                                               kLearnersMax * sizeof(u64le) + sizeof(WireMerge);
+constexpr std::size_t kConfigurationBytesMax =
+    sizeof(WireConfiguration) + (kAcceptorsMax + kLearnersMax) * sizeof(WireMember) +
+    kLearnersMax * sizeof(u64le) + sizeof(WireMerge) + sizeof(WireVersions);
 static_assert(kConfigurationBytesMax <= dataplane::kMessageBytesMax);
 
 bool valid_configuration(std::span<const std::byte> bytes);
@@ -81,6 +86,8 @@ bool valid_configuration(std::span<const std::byte> bytes);
 std::size_t encode(const Configuration& configuration, std::span<std::byte> out);
 /// What the bytes, which are valid, change of `current`.
 Configuration decode(std::span<const std::byte> bytes, const Configuration& current);
+/// The versions of an encoded configuration, or the first ones if it is not valid.
+Versions versions_in(std::span<const std::byte> bytes);
 
 struct Change {
   std::uint64_t operation = 0;
@@ -90,6 +97,7 @@ struct Change {
   Member comes{};   // its id is given to it
   PartitionMask partitions = kAllPartitions;
   std::uint32_t takers = 0;  // kMove: a bit for each learner's index
+  Versions versions = {};    // kUpgrade
 };
 ChangeRequest to_wire(const Change& change);
 Change from_wire(const ChangeRequest& wire);

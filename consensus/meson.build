@@ -19,6 +19,8 @@ consensus_sources = {
     'election.cc',
     'membership.cc',
     'submit_streams.cc',
+    'support_poll.cc',
+    'versions.cc',
   ),
   'learner': files(
     'learner.cc',
@@ -54,6 +56,7 @@ public_headers += {'consensus': files(
   'client_counters.h',
   'ring.h',
   'types.h',
+  'versions.h',
 )}
 
 unit_tests += {
@@ -64,6 +67,7 @@ unit_tests += {
       'acceptor_test.cc',
       'assembly_test.cc',
       'candidate_test.cc',
+      'versions_test.cc',
       'coordinator_durable_test.cc',
       'coordinator_full_log_test.cc',
       'coordinator_phase1_test.cc',

@@ -4,6 +4,7 @@
 
 #include "consensus/check_messages.h"
 #include "consensus/membership.h"
+#include "consensus/support_poll.h"
 
 namespace annulus::consensus {
 namespace {
@@ -103,8 +104,9 @@ bool valid_join(const Join& m) {
 
 bool valid_change(const ChangeRequest& m) {
   const bool moves = m.verb == static_cast<std::uint8_t>(ChangeVerb::kMove);
+  const bool upgrades = m.verb == static_cast<std::uint8_t>(ChangeVerb::kUpgrade);
   return m.operation != 0 && valid_kind(m.kind) &&
-         (moves || (m.verb >= 1 && m.verb <= 3 && m.takers == 0));
+         (moves || ((upgrades || (m.verb >= 1 && m.verb <= 3)) && m.takers == 0));
 }
 
 bool valid_manifest(const StateManifest& m) {
@@ -182,6 +184,10 @@ bool valid_check_message(const Frame& frame) {
              m.verdict <= static_cast<std::uint8_t>(AnchorVerdict::kDiffers) &&
              m.reserved == decltype(m.reserved){};
     }
+    case MessageType::kSupportAsk:
+      return bare<SupportAsk>(frame);
+    case MessageType::kSupportAnswer:
+      return bare<SupportAnswer>(frame);
     case MessageType::kStateHash:
       return bare<StateHash>(frame) &&
              message<StateHash>(frame).from <= message<StateHash>(frame).through;
@@ -256,7 +262,9 @@ const char* to_string(MessageType type) {
                                            "submit_probe",
                                            "history_ask",
                                            "history_answer",
-                                           "state_hash"};
+                                           "state_hash",
+                                           "support_ask",
+                                           "support_answer"};
   static_assert(std::size(kNames) == kMessageTypeLast + 1);
   const auto index = static_cast<std::size_t>(type);
   return index <= kMessageTypeLast ? kNames[index] : "unknown";
@@ -291,6 +299,7 @@ bool validate(const Frame& frame, std::uint32_t value_bytes_max) {
     case MessageType::kPhase2B:
       return valid_phase2b(frame);
     case MessageType::kDecision:
+    case MessageType::kTestLevelDecision:
       return bare<Decision>(frame) && valid_decided(message<Decision>(frame).decided);
     case MessageType::kReject:
       return bare<Reject>(frame);

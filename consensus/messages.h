@@ -39,6 +39,7 @@
 #include <span>
 
 #include "consensus/types.h"
+#include "consensus/versions.h"
 #include "dataplane/clock.h"
 #include "dataplane/frame.h"
 #include "dataplane/transport.h"
@@ -88,8 +89,11 @@ enum class MessageType : std::uint8_t {
   kHistoryAsk = 37,     // node -> acceptors: is your order the same as mine? (check_messages.h)
   kHistoryAnswer = 38,  // and back
   kStateHash = 39,      // replica -> replicas: the hash of my state at an instance
+  kSupportAsk = 40,     // coordinator -> members: which versions can you run? (support_poll.h)
+  kSupportAnswer = 41,  // and back
+  kTestLevelDecision = 199,  // a Decision while kTestLevel is active (versions.h)
 };
-constexpr std::uint8_t kMessageTypeLast = 39;
+constexpr std::uint8_t kMessageTypeLast = 41;
 const char* to_string(MessageType type);
 
 constexpr std::uint32_t kAcceptorsMax = 15;
@@ -241,9 +245,10 @@ enum class ChangeVerb : std::uint8_t {
   kAdd = 1,
   kRemove = 2,
   kReplace = 3,
-  kRetire = 4,  // a replica that is gone: no log is kept for it. By coordinators only
-  kMove = 5,    // some replicas are to take partitions over: see partitions.h
-  kMoved = 6,   // they do. By coordinators only
+  kRetire = 4,   // a replica that is gone: no log is kept for it. By coordinators only
+  kMove = 5,     // some replicas are to take partitions over: see partitions.h
+  kMoved = 6,    // they do. By coordinators only
+  kUpgrade = 7,  // raises the feature level or the versions of services: see versions.h
 };
 /// One member comes, goes, or comes for another. Done at most once per operation id.
 struct ChangeRequest {
@@ -254,8 +259,9 @@ struct ChangeRequest {
   u32le address;      // of who comes
   u16le port;
   std::uint8_t verb;
-  std::uint8_t kind;  // JoinKind
-  u32le takers;       // of partitions that move: a bit for each learner's index
+  std::uint8_t kind;      // JoinKind
+  u32le takers;           // of partitions that move: a bit for each learner's index
+  WireVersions versions;  // of an upgrade
 };
 
 struct Reject {

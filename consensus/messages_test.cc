@@ -3,6 +3,7 @@
 #include "consensus/messages.h"
 
 #include "consensus/membership.h"
+#include "consensus/support_poll.h"
 
 #include <gtest/gtest.h>
 
@@ -98,6 +99,8 @@ class MessagesTest : public testing::Test {
     add(MessageType::kHistoryAsk, HistoryAsk{7ull});
     add(MessageType::kHistoryAnswer, HistoryAnswer{7ull, 8ull, 5ull, 9ull, 1, 0, 0, {}});
     add(MessageType::kStateHash, StateHash{7ull, 8ull, 1ull, 5ull});
+    add(MessageType::kSupportAsk, SupportAsk{7ull, 8ull});
+    add(MessageType::kSupportAnswer, SupportAnswer{{7ull, 8ull}, to_wire(Versions{})});
   }
   static StateManifest manifest() {
     return {3ull, 7ull, 5'000ull, {}, 1'000u, static_cast<std::uint8_t>(StateOffer::kHere), {}};

@@ -55,6 +55,7 @@ AcceptorNode::AcceptorNode(const AcceptorNodeOptions& options, const Configurati
     history_check_.start();
   }
   take_place();
+  expect_level_of(configuration_);
   board_.publish(configuration_);
 }
 
@@ -80,7 +81,6 @@ Nanos AcceptorNode::submit_log(Nanos now) {
 
 /// False once the log has failed: no promise and no vote of this node is worth anything then.
 bool AcceptorNode::poll_log(Nanos now) {
-  if (failed()) return false;
   progress_ = log_->poll(now);
   if (progress_.failed) {
     failed_.store(true, std::memory_order_relaxed);
@@ -126,7 +126,7 @@ bool AcceptorNode::check_history(Nanos now) {
 
 dataplane::PollResult AcceptorNode::poll(Nanos now, std::uint32_t budget) {
   std::uint32_t work = 0;
-  if (log_ != nullptr && !poll_log(now)) {
+  if (failed() || (log_ != nullptr && !poll_log(now))) {
     Port::release(port_.receive(now));
     return port_.finish_turn(now, {});
   }
@@ -264,12 +264,6 @@ void AcceptorNode::take(const Received& in, Nanos now) {
     case MessageType::kReject:
       coordinator_.on_reject(in, now);
       break;
-    case MessageType::kJoin:
-      on_join(in, now);
-      break;
-    case MessageType::kChange:
-      on_change(from_wire(message<ChangeRequest>(in.frame)), now);
-      break;
     case MessageType::kPull:
       on_pull(in, now);
       break;
@@ -297,7 +291,7 @@ void AcceptorNode::take(const Received& in, Nanos now) {
       election_.on_pre_vote_answer(in, now);
       break;
     default:
-      counters_[NodeCounter::kDropNotForUs].add();
+      if (!take_request(in, now)) counters_[NodeCounter::kDropNotForUs].add();
       break;
   }
 }

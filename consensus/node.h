@@ -22,6 +22,7 @@
 #include "consensus/read_index.h"
 #include "consensus/replica_recovery.h"
 #include "consensus/state_comparison.h"
+#include "consensus/support_poll.h"
 #include "dataplane/clock.h"
 #include "dataplane/spsc_ring.h"
 #include "dataplane/stage.h"
@@ -141,7 +142,8 @@ class AcceptorNode final : public dataplane::Stage {
   /// has it. One thread at a time; false while it is still at the last one.
   bool ask_change(const Change& change);
 
-  /// Its log has failed or holds another history: it says nothing any more. Any thread.
+  /// Its log has failed or holds another history, or it lacks the cluster's feature level: it says
+  /// nothing any more. Any thread.
   bool failed() const { return failed_.load(std::memory_order_relaxed); }
   /// Any thread.
   Standing standing() const { return standing_.load(std::memory_order_relaxed); }
@@ -185,6 +187,7 @@ class AcceptorNode final : public dataplane::Stage {
   static bool concerns_votes(MessageType type);
   bool may_vote(const Received& in, Nanos now);
   bool passes_over(const Received& in, Nanos now);
+  bool expect_level_of(const Configuration& members);
   void adopt(const Configuration& next, Nanos now);
   void adopt_chosen(Nanos now);
   void keep_adopted(Nanos now);
@@ -193,6 +196,7 @@ class AcceptorNode final : public dataplane::Stage {
   void begin_membership(Nanos now);
   void on_configuration_news(const Received& in, Nanos now);
   Nanos poll_stranger(Nanos now);
+  bool take_request(const Received& in, Nanos now);
   void on_join(const Received& in, Nanos now);
   void note_lost(const Endpoint& endpoint, Nanos now);
   bool majority_left(Nanos now) const;
@@ -251,6 +255,8 @@ class AcceptorNode final : public dataplane::Stage {
   std::array<Candidate, 8> candidates_{};
   dataplane::SpscRing<Change> changes_{2};  // from ask_change()
   Nanos change_at_ = kNever;
+  Nanos change_since_ = 0;
+  SupportPoll support_poll_{configuration_, port_.identity()};
   Nanos figures_at_ = 0;
   dataplane::Counters<OrderFigure> figures_;
   dataplane::Counters<NodeCounter> counters_;
@@ -297,8 +303,8 @@ class LearnerNode final : public dataplane::Stage {
   bool current() const { return standing().is_current; }
   /// The members do not list it any more: it says nothing, and executes nothing. Any thread.
   bool removed() const { return removed_.load(std::memory_order_relaxed); }
-  /// It holds another history than the acceptors, or its state does not fit it, and it has
-  /// stopped. Any thread.
+  /// It holds another history than the acceptors, its state does not fit it, or it lacks the
+  /// cluster's versions, and it has stopped. Any thread.
   bool refused() const { return stop_.load(std::memory_order_relaxed) == Stop::kRefused; }
   /// Its state was found to be wrong, and it has stopped. Any thread.
   bool diverged() const { return stop_.load(std::memory_order_relaxed) == Stop::kDiverged; }
@@ -329,6 +335,7 @@ class LearnerNode final : public dataplane::Stage {
   std::uint32_t poll_stopped(Nanos now);
   Nanos run_checks(Nanos now);
   void stop(Stop reason, const std::string& why);
+  void expect_support(const Versions& versions);
   bool next_learned(Delivery& delivery);
   std::uint32_t deliver_directly(std::uint32_t room);
   Nanos tick_recovery(Nanos now, bool heard);

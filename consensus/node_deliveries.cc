@@ -36,10 +36,12 @@ void LearnerNode::tell_ahead() {
 
 /// The next value for the worker. Changes of members are passed over: one that came to this place
 /// with the state of another replica cannot tell whether another change has overtaken it. Whoever
-/// acts under new members tells of them.
+/// acts under new members tells of them. Only the versions in them concern the worker.
 bool LearnerNode::next_learned(Delivery& delivery) {
   while (learner_.next(delivery)) {
-    if (!delivery.value.membership()) return true;
+    if (!delivery.value.membership() || versions_in(delivery.bytes.bytes()) != Versions{}) {
+      return true;
+    }
   }
   return false;
 }

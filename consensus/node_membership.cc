@@ -12,6 +12,8 @@ constexpr Nanos kJoinInterval = 5 * kMillisecond;
 /// A member that asked to be admitted anew this long ago is taken to wait still.
 constexpr Nanos kLostFor = 2 * kSecond;
 constexpr Nanos kChangeInterval = 20 * kMillisecond;
+/// An upgrade ends the way back, so a request for one must not wait until its operator has left.
+constexpr Nanos kUpgradeWaitsMax = 2 * kSecond;
 /// A candidate that has not asked for this long is not admitted: it would be a member that is dead.
 constexpr Nanos kCandidateFor = 100 * kJoinInterval;
 
@@ -82,7 +84,7 @@ bool AcceptorNode::passes_over(const Received& in, Nanos now) {
 /// only one that knew what had been decided be gone.
 void AcceptorNode::on_configuration_news(const Received& in, Nanos now) {
   const Configuration heard = decode(in.frame.message, configuration_);
-  if (heard.epoch <= configuration_.epoch) return;
+  if (heard.epoch <= configuration_.epoch || !expect_level_of(heard)) return;
   const bool takes_part = member() && acceptor_.settled();
   if (!takes_part || acceptor_.chosen_below() >= heard.from) return adopt(heard, now);
   // An older one than was heard of before may be that of those who are left.
@@ -98,10 +100,27 @@ void AcceptorNode::adopt_chosen(Nanos now) {
   adopt(decode(bytes->bytes(), configuration_), now);
 }
 
+/// Stops the node and returns false unless it can run the feature level. The founders' is not
+/// judged, since a new cluster leaves it with its first value.
+bool AcceptorNode::expect_level_of(const Configuration& members) {
+  const VersionSupport& support = port_.identity().support;
+  Versions versions = support.newest;  // An acceptor executes no service.
+  versions.of[0] = members.versions.level();
+  if (members.epoch == 1 || support.includes(versions)) return true;
+  if (standing() == Standing::kRemoved || failed_.exchange(true, std::memory_order_relaxed)) {
+    return false;
+  }
+  if (options_.report) {
+    options_.report("has stopped, because the cluster " + *support.refusal(versions));
+  }
+  return false;
+}
+
 /// With a log, the configuration is on disk before this node acts under it: else it could come back
 /// under an earlier one, whose majorities no longer count.
 void AcceptorNode::adopt(const Configuration& next, Nanos now) {
   if (next.epoch <= configuration_.epoch || (adopting_ && next.epoch <= adopting_->epoch)) return;
+  if (!expect_level_of(next)) return;
   if (log_ == nullptr || DEFECT(kConfigurationNotKept)) return carry_out(next, now);
   adopting_ = next;
   kept_ = false;
@@ -232,6 +251,26 @@ Nanos AcceptorNode::poll_stranger(Nanos now) {
   return join_at_;
 }
 
+/// Returns false unless the message belongs to a request for a change.
+bool AcceptorNode::take_request(const Received& in, Nanos now) {
+  switch (in.type) {
+    case MessageType::kJoin:
+      on_join(in, now);
+      return true;
+    case MessageType::kChange:
+      on_change(from_wire(message<ChangeRequest>(in.frame)), now);
+      return true;
+    case MessageType::kSupportAsk:
+      SupportPoll::answer(in, port_.identity().support.newest, effects_);
+      return true;
+    case MessageType::kSupportAnswer:
+      support_poll_.on_answer(in);
+      return true;
+    default:
+      return false;
+  }
+}
+
 void AcceptorNode::on_join(const Received& in, Nanos now) {
   counters_[NodeCounter::kJoinsSeen].add();
   const auto& m = message<Join>(in.frame);
@@ -303,6 +342,10 @@ void AcceptorNode::on_change(Change change, Nanos now) {
     if (found == candidates_.end()) return;  // until it asks to be admitted
     change.comes.incarnation = found->incarnation;
   }
+  if (change.verb == ChangeVerb::kUpgrade && !DEFECT(kUpgradeUnasked)) {
+    drain(now);
+    if (!support_poll_.all_support(change.versions, now, effects_)) return;
+  }
   const ChangeVerdict verdict = coordinator_.change(change, now);
   if (verdict != ChangeVerdict::kAllowed) counters_[NodeCounter::kChangesRefused].add();
 }
@@ -317,9 +360,13 @@ void AcceptorNode::forward_change(Nanos now) {
   const Change* change = changes_.front();
   if (change == nullptr || (change_at_ != kNever && now < change_at_)) return;
   const ChangeVerdict verdict = judge(configuration_, *change);
-  // A merge waits for replicas that may be dead, and the next change may be their removal.
-  const bool gives_way =
-      change->verb == ChangeVerb::kMove && changes_.size() > 1 && change_at_ != kNever;
+  if (change_at_ == kNever) change_since_ = now;
+  // A merge or an upgrade waits for members that may be dead, and the next change may be their
+  // removal.
+  const bool is_upgrade = change->verb == ChangeVerb::kUpgrade;
+  const bool gives_way = ((is_upgrade || change->verb == ChangeVerb::kMove) &&
+                          changes_.size() > 1 && change_at_ != kNever) ||
+                         (is_upgrade && now - change_since_ >= kUpgradeWaitsMax);
   if (verdict != ChangeVerdict::kAllowed || gives_way) {
     changes_.pop();
     change_at_ = kNever;
@@ -344,6 +391,7 @@ void LearnerNode::adopt(const Received& in) {
   if (next.epoch > configuration_.epoch) {
     counters_[NodeCounter::kConfigurations].add();
     configuration_ = next;
+    expect_support(next.versions);
     reads_.on_configuration();
     const auto self = configuration_.learner_index(options_.identity.node);
     removed_.store(self != self_, std::memory_order_relaxed);

@@ -47,6 +47,8 @@ dataplane::Priority priority_of(MessageType type) {
     case MessageType::kHistoryAsk:
     case MessageType::kHistoryAnswer:
     case MessageType::kStateHash:
+    case MessageType::kSupportAsk:
+    case MessageType::kSupportAnswer:
       return dataplane::Priority::kDatagram;
     default:
       return dataplane::Priority::kControl;
@@ -81,13 +83,16 @@ std::span<Received> Port::receive(Nanos now) {
       counters_[PortCounter::kDropOwnFrame].add();
       continue;
     }
-    if (!validate(out.frame, value_bytes_max_)) {
+    out.type = static_cast<MessageType>(out.frame.header->type);
+    const bool is_of_test_level = out.type == MessageType::kTestLevelDecision;
+    if (!validate(out.frame, value_bytes_max_) ||
+        (is_of_test_level && identity_.support.newest.level() < kTestLevel)) {
       counters_[PortCounter::kDropBadMessage].add();
       continue;
     }
     out.from = rx.from;
     out.head = std::move(rx.head);
-    out.type = static_cast<MessageType>(out.frame.header->type);
+    if (is_of_test_level) out.type = MessageType::kDecision;
     if (out.type == MessageType::kGreeting || out.type == MessageType::kGreetingAnswer) {
       if (greeter != nullptr) greeter->on_greeting(out, *this, now);
       continue;
@@ -192,7 +197,10 @@ void Port::seal(Outgoing& out, std::uint16_t flags) {
     out.payload_hash = dataplane::hash_bytes(out.payload.bytes());
   }
   auto& header = *reinterpret_cast<dataplane::FrameHeader*>(out.head.data());
-  seal_frame(header, static_cast<std::uint8_t>(out.type), out.message_bytes, out.payload.size(),
+  const bool is_of_test_level =
+      out.type == MessageType::kDecision && configuration_.versions.level() >= kTestLevel;
+  const MessageType type = is_of_test_level ? MessageType::kTestLevelDecision : out.type;
+  seal_frame(header, static_cast<std::uint8_t>(type), out.message_bytes, out.payload.size(),
              out.payload_hash,
              {.cluster = identity_.cluster,
               .sender = raw(identity_.node),

@@ -26,6 +26,7 @@ struct PortIdentity {
   NodeId node = kNoNode;
   std::uint64_t epoch = 0;     // of this sender: its sequence starts at 1 under it
   Greeter* greeter = nullptr;  // null: it neither greets others nor tells whom it refuses, and why
+  VersionSupport support = {};
 };
 
 /// A validated frame; `head` keeps header and message alive.

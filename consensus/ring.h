@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "consensus/types.h"
+#include "consensus/versions.h"
 #include "dataplane/transport.h"
 
 namespace annulus::consensus {
@@ -86,6 +87,8 @@ struct Configuration {
   // Not subject to change.
   Endpoint group;  // multicast group of the ring
   Dissemination dissemination = Dissemination::kMulticast;
+  /// An upgrade raises them. They come last, since programs may initialize the others by position.
+  Versions versions;
 
   int majority() const { return static_cast<int>(acceptors.size()) / 2 + 1; }
   std::optional<std::uint32_t> acceptor_index(NodeId id) const;

@@ -108,6 +108,8 @@ enum class Defect : std::uint8_t {
   kMergeForgetsAnswers,   // a merge loses the answers that are cached in the other group's classes
   kGiverGoesOn,           // a giver executes values that follow the merge
   kMergedClassNotStored,  // a taker writes no images of the classes that it has taken
+  kUpgradeUnasked,        // the level is raised although a member does not support it
+  kTailAtLatestLevel,     // writes of before an upgrade are replayed at the new level
   kHeadBeforeData,        // a root is written before all that it names is on disk
   kSpaceReusedEarly,      // blocks of the durable root are written over
   kCount,
@@ -211,6 +213,8 @@ constexpr std::array<const char*, static_cast<std::size_t>(Defect::kCount)> kDef
     "merge-forgets-answers",
     "giver-goes-on",
     "merged-class-not-stored",
+    "upgrade-unasked",
+    "tail-at-latest-level",
     "head-before-data",
     "space-reused-early",
 };

@@ -8,10 +8,12 @@
 #include "node/cluster_cores.h"
 #include "node/cluster_layout.h"
 #include "node/cluster_progress.h"
+#include "node/cluster_upgrade.h"
 #include "node/log_file.h"
 #include "node/node.h"
 #include "node/partitions.h"
 #include "node/routing.h"
+#include "node/version_support.h"
 #include "recovery/uring_disk.h"
 
 namespace annulus::tools {
@@ -43,6 +45,7 @@ struct Cluster::Impl {
   dataplane::Registry registry;
   dataplane::LocalSwitch network;
   const ServiceFactory services;
+  const std::vector<ServiceVersions> service_versions;
   std::shared_ptr<const statemachine::RoutingServices> routing;
   std::vector<std::unique_ptr<Node>> nodes;
   // Replaced replicas stay, because others may still refer to the frames that they sent.
@@ -61,6 +64,7 @@ Cluster::Impl::Impl(const ClusterOptions& options)
       clients_max(options.clients_max),
       network(local_endpoints(config, clients_max), {.mtu = config.mtu}),
       services(options.services),
+      service_versions(options.service_versions),
       cores(process, registry, options.gated) {}
 
 /// An existing log says which cluster this is, and that it is not a new one.
@@ -97,7 +101,8 @@ Result<std::unique_ptr<Node>> Cluster::Impl::make(std::uint32_t index,
                     .verify_state = process.verify_state,
                     .compress = process.compress,
                     .reads = process.reads,
-                    .batch_commands = process.batch_commands},
+                    .batch_commands = process.batch_commands,
+                    .service_versions = service_versions},
                    factory);
 }
 
@@ -163,6 +168,7 @@ Cluster::Cluster(const ClusterOptions& options) : impl_(std::make_unique<Impl>(o
 
 Result<std::unique_ptr<Cluster>> Cluster::create(const ClusterOptions& options) {
   if (Status valid = check_cluster_options(options); !valid) return valid.error();
+  if (Status valid = check_versions(options.service_versions); !valid) return valid.error();
   std::unique_ptr<Cluster> cluster(new Cluster(options));
   if (Status found = cluster->impl_->find_logs(); !found) return found.error();
   if (Status made = cluster->impl_->make_nodes(); !made) return made.error();
@@ -235,6 +241,13 @@ Status Cluster::restart_replica(const std::string& name) {
   impl_->retired_nodes.push_back(std::exchange(impl_->nodes[index], std::move(made).value()));
   impl_->nodes[index]->add_counters(registry());
   return start();
+}
+
+Status Cluster::upgrade(Nanos patience) {
+  const auto& given = impl_->service_versions;
+  const consensus::VersionSupport support =
+      version_support(given.empty() ? offered_versions(config().services) : given);
+  return upgrade_nodes(impl_->nodes, support.newest, impl_->clock, patience);
 }
 
 Gate& Cluster::gate(const std::string& node) { return impl_->cores.gate(node); }

@@ -65,6 +65,8 @@ struct ClusterOptions {
   /// With durability disk. If false, replicas have no directory and write no checkpoints, so the
   /// logs are never trimmed and the cluster stops when they are full.
   bool checkpoints = true;
+  /// The versions of the services with ids 1, 2 and so on. Those that are left out have version 1.
+  std::vector<ServiceVersions> service_versions = {};
 };
 
 class Cluster {
@@ -112,6 +114,11 @@ class Cluster {
   /// place of the one of that name, which fetches its state from another one. All threads stop for
   /// a moment. Of a running cluster; what the old replica took of memory stays taken.
   Status restart_replica(const std::string& node);
+
+  /// Raises the feature level and the services' versions to the newest that this program has. A
+  /// cluster whose directory was made by an earlier program runs as that did until then; afterwards
+  /// that program cannot open it any more. Call it after start(), from one thread at a time.
+  Status upgrade(Nanos patience = 10 * kSecond);
 
   /// Makes the node "acceptor1", "replica2" ... fail. Any thread; of a gated cluster only.
   Gate& gate(const std::string& node);

@@ -4,6 +4,7 @@ embed = static_library('embed', files(
     'cluster_cores.cc',
     'cluster_layout.cc',
     'cluster_progress.cc',
+    'cluster_upgrade.cc',
     'config.cc',
     'guarded_service.cc',
     'log_file.cc',
@@ -16,6 +17,7 @@ embed = static_library('embed', files(
     'replica_settings.cc',
     'routing.cc',
     'services.cc',
+    'version_support.cc',
   ), link_with: [proxy, recovery], kwargs: here)
 
 # Clusters of several processes: their configuration file, their transports, their clients.
@@ -44,6 +46,7 @@ public_headers += {'node': files(
 unit_tests += {
   'embedded': [files(
       'cluster_test.cc',
+      'cluster_upgrade_test.cc',
       'host_program_test.cc',
       'partitions_test.cc',
       '../tools/traffic.cc',

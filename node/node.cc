@@ -19,6 +19,7 @@
 #include "node/recorded_settings.h"
 #include "node/replica_settings.h"
 #include "node/routing.h"
+#include "node/version_support.h"
 #include "proxy/proxy.h"
 #include "recovery/recovery_roles.h"
 
@@ -110,6 +111,11 @@ LearnerNodeOptions learner_options(const ClusterConfig& cluster, const NodeConfi
   return options;
 }
 
+consensus::VersionSupport support_of(const NodeSetup& setup) {
+  return version_support(setup.service_versions.empty() ? offered_versions(setup.cluster.services)
+                                                        : setup.service_versions);
+}
+
 consensus::ReportError report_on_stderr(const std::string& node) {
   return [node](const std::string& text) {
     std::fprintf(stderr, "error: %s: %s\n", node.c_str(), text.c_str());
@@ -150,6 +156,8 @@ class AcceptorHost final : public Node {
     AcceptorNodeOptions options = acceptor_options(setup.cluster, setup.node);
     options.identity.epoch = log != nullptr ? log->epoch() : dataplane::random_epoch();
     options.identity.greeter = setup.greeter;
+    options.identity.support = support_of(setup);
+    options.coordinator.founding_versions = options.identity.support.newest;
     options.report = report_on_stderr(setup.node.name);
     options.acceptor.fragment_bytes = consensus::fragment_bytes(setup.transport.frame_bytes_max());
     options.coordinator.fragment_bytes = options.acceptor.fragment_bytes;
@@ -237,6 +245,7 @@ class ReplicaHost final : public Node {
     LearnerNodeOptions options = learner_options(setup.cluster, setup.node);
     options.identity.epoch = epoch_;
     options.identity.greeter = setup.greeter;
+    options.identity.support = support_of(setup);
     options.durable = setup.cluster.durability == Durability::kDisk;
     options.report = report_on_stderr(setup.node.name);
     return options;
@@ -248,6 +257,8 @@ class ReplicaHost final : public Node {
     options.speculate = what_to_speculate(setup);
     if (setup.verify_state) options.audit_period = statemachine::kAuditPeriod;
     options.epoch = epoch_;
+    options.support = support_of(setup);
+    options.is_unreplicated = setup.cluster.mode == Mode::kClientServer;
     options.limits = recorded.limit_options(setup);
     const auto replica = setup.ring.learner_index(setup.node.id);
     CHECK(replica.has_value());
@@ -371,6 +382,7 @@ statemachine::ClientOptions client_options(const ClusterConfig& cluster,
 
 Result<std::unique_ptr<Node>> make_node(const NodeSetup& setup, const ServiceFactory& services) {
   if (setup.node.kind == NodeKind::kProxy) return make_proxy(setup);
+  if (Status fit = check_versioned_services(setup.cluster.services); !fit) return fit.error();
   const auto recorded = RecordedSettings::check(setup);
   if (!recorded) return recorded.error();
   auto node = setup.node.kind == NodeKind::kAcceptor

@@ -54,6 +54,8 @@ struct NodeSetup {
   consensus::Greeter* greeter = nullptr;
   /// Acceptors of a disk cluster: `ring` has the present members in the place of the founders.
   bool founders_unknown = false;
+  /// By service id, from 1. If it is empty, the program's offered services say which they have.
+  std::vector<ServiceVersions> service_versions = {};
 };
 
 /// The stages of one node, without threads.

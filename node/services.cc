@@ -6,6 +6,7 @@
 
 #include "node/config.h"
 #include "node/guarded_service.h"
+#include "node/version_support.h"
 #include "statemachine/services/btree/btree.h"
 #include "statemachine/services/btree/btree_classes.h"
 #include "statemachine/services/kv/kv.h"
@@ -92,6 +93,7 @@ Status offer_services(std::vector<ServiceMaker> makers) {
   if (makers.empty()) return Error{"a program without services has nothing to replicate"};
   for (const ServiceMaker& maker : makers) {
     if (Status named = check_name(maker, makers); !named) return named;
+    if (Status valid = check_versions(maker.name, maker.versions); !valid) return valid;
   }
   offer() = make_offer(std::move(makers));
   return {};

@@ -23,6 +23,13 @@ struct ServiceSetup {
   std::uint64_t memory_bytes = 0;  // state it may hold, as the configuration says
 };
 
+/// The versions of a service that a program can execute; see Replies::version(). A new cluster
+/// begins with the newest.
+struct ServiceVersions {
+  std::uint16_t oldest = 1;
+  std::uint16_t newest = 1;
+};
+
 /// A service that a program has, so that [[services]] may name it.
 struct ServiceMaker {
   std::string name;  // letters, digits, '-' and '_'; "kv" and "btree" are taken
@@ -40,6 +47,7 @@ struct ServiceMaker {
   /// Clients make an instance of their own, and ask its route() for the key class of each command.
   /// That takes work off the one core of a replica that does not scale. Only for an OwnedService.
   bool routes_in_clients = false;
+  ServiceVersions versions = {};
 };
 /// Of a class that keeps its state in ordinary containers, made anew for each state it is to load.
 template <std::derived_from<statemachine::StateMachine> Machine>
@@ -49,6 +57,12 @@ ServiceMaker state_machine(std::string name) {
         name, setup.id, [] { return std::make_unique<Machine>(); }, setup.memory_bytes);
   };
   return {.name = std::move(name), .make = make, .memory_decides_results = false};
+}
+template <std::derived_from<statemachine::StateMachine> Machine>
+ServiceMaker state_machine(std::string name, const ServiceVersions& versions) {
+  ServiceMaker maker = state_machine<Machine>(std::move(name));
+  maker.versions = versions;
+  return maker;
 }
 ServiceMaker kv_service();
 ServiceMaker btree_service();

@@ -16,6 +16,7 @@ experiments = {
   'catchup': ['--keys', '20000', '--rounds', '1', '--warmup', '0.3', '--load', '0.2', '--pauses', '3'],
   'failover': ['--keys', '2000', '--faults', '1', '--warmup', '0.3'],
   'takeover': ['--faults', '1'] + (dpdk.found() ? [] : ['--transport', 'udp']),
+  'upgrade': ['--rounds', '1', '--transport', 'udp'],
   'network': ['--rounds', '1', '--keys', '1000', '--seconds', '0.2', '--warmup', '0.05',
               '--plot', 'network.png'],
   'updates': ['--keys', '20000', '--seconds', '0.3', '--warmup', '0.1'],

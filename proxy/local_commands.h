@@ -17,7 +17,7 @@ namespace annulus::proxy {
 
 /// The Redis release whose replies and error texts these are.
 constexpr std::string_view kRedisVersion = "7.0.15";
-constexpr std::string_view kVersion = "0.1.0";
+constexpr std::string_view kVersion = "0.2.0";
 
 /// What the commands report about the proxy.
 struct ProxyFacts {

@@ -58,6 +58,7 @@ unit_tests += {
       'loader/loader_test.cc',
       'store/space_map_test.cc',
       'store/store_test.cc',
+      'store/upgrade_test.cc',
     ), [recovery]],
   'pauses': [files('store/pauses_test.cc'), [recovery],
              declare_dependency(link_args: '-Wl,--wrap=memcpy,--wrap=memmove')],

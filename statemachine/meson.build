@@ -63,6 +63,7 @@ statemachine_sources = {
     'execution/sequencer.cc',
     'execution/state_checks.cc',
     'execution/system_commands.cc',
+    'execution/upgrades.cc',
     'execution/worker_counters.cc',
   ),
   'worker': files(

@@ -5,10 +5,10 @@
 // session is executed at most once; nothing else touches the service's segments.
 //
 // Required of the service: the outcome of a command and the state it leaves depend only on the
-// command's bytes and on the state that its footprint names. No clock, no randomness, no threads,
-// no iteration in an order that differs between replicas (addresses, hash seeds), no floating point
-// whose result depends on the machine. All state that matters lives in segments (segment.h).
-// footprint() names every key that execute() reads or writes.
+// command's bytes, on the state that its footprint names, and on Replies::version(). No clock, no
+// randomness, no threads, no iteration in an order that differs between replicas (addresses, hash
+// seeds), no floating point whose result depends on the machine. All state that matters lives in
+// segments (segment.h). footprint() names every key that execute() reads or writes.
 //
 // Not guaranteed: that a read-only command runs on every replica (one suffices), or that execute()
 // is called with more than one command at a time.
@@ -109,6 +109,16 @@ class Replies {
   std::span<std::byte> written() const { return memory_.first(used_); }
   void clear() { used_ = 0, count_ = 0; }
 
+  /// The version of the service under which these commands are executed, on every replica and in
+  /// every replay. `annulus cluster upgrade` raises it once all replicas have the new code.
+  std::uint16_t version() const { return version_; }
+  /// The feature level of the cluster at the commands' place in the order.
+  std::uint16_t feature_level() const { return feature_level_; }
+  void set_versions(std::uint16_t feature_level, std::uint16_t version) {
+    feature_level_ = feature_level;
+    version_ = version;
+  }
+
  private:
   std::span<std::byte> memory_;
   std::span<Entry> entries_;
@@ -116,6 +126,8 @@ class Replies {
   std::uint32_t head_bytes_;
   std::size_t used_ = 0;
   std::uint32_t count_ = 0;
+  std::uint16_t feature_level_ = 1;
+  std::uint16_t version_ = 1;
 };
 
 class MemoryLimit;

@@ -13,6 +13,7 @@
 #include <string>
 #include <vector>
 
+#include "consensus/versions.h"
 #include "statemachine/copy_check.h"
 #include "statemachine/owned_service.h"
 #include "statemachine/state_machine.h"
@@ -31,6 +32,9 @@ class ServiceHarness {
  public:
   explicit ServiceHarness(std::uint32_t reply_bytes_max = 64 * 1024)
       : reply_bytes_max_(reply_bytes_max) {}
+
+  /// Later commands are executed under this version of the service; see Replies::version().
+  void set_version(std::uint16_t version) { version_ = version; }
 
   Answer run(Service& service, const std::string& body) { return run_all(service, {body})[0]; }
 
@@ -56,6 +60,7 @@ class ServiceHarness {
     }
     std::vector<Replies::Entry> entries(bodies.size());
     Replies replies({memory_.get(), memory_bytes_}, entries, reply_bytes_max_);
+    replies.set_versions(consensus::kNewestLevel, version_);
     std::vector<CommandHeader> headers(bodies.size());
     std::vector<Command> commands(bodies.size());
     for (std::size_t i = 0; i < bodies.size(); ++i) {
@@ -79,6 +84,7 @@ class ServiceHarness {
   std::uint32_t reply_bytes_max_;
   std::unique_ptr<std::byte[]> memory_;
   std::size_t memory_bytes_ = 0;
+  std::uint16_t version_ = 1;
 };
 
 /// Whether a service's incremental hashes equal those recomputed from its segments.

@@ -50,6 +50,21 @@ class StateMachine {
 
   /// Into an object that was just made.
   virtual void load(StateReader& in) = 0;
+
+  /// For execute(): the version of the service under which the command is executed, as in
+  /// Replies::version(). It is 0 elsewhere, because what save() writes has to follow from the state
+  /// alone.
+  std::uint16_t service_version() const { return service_version_; }
+  /// Calls execute() as a replica does under that version.
+  Reply execute_at_version(std::uint16_t version, std::string_view command) {
+    service_version_ = version;
+    Reply reply = execute(command);
+    service_version_ = 0;
+    return reply;
+  }
+
+ private:
+  std::uint16_t service_version_ = 0;
 };
 
 using MakeStateMachine = std::function<std::unique_ptr<StateMachine>()>;

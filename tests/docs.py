@@ -16,7 +16,8 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parent.parent
 TYPISTS = [ROOT / "tests/install/debian.py", ROOT / "tests/qemu/servers.py",
            ROOT / "tests/proxy/redis_tls.py",
-           ROOT / "tests/cluster/runbooks.py"]
+           ROOT / "tests/cluster/runbooks.py",
+           ROOT / "tests/cluster/upgrade.py"]
 FOLLOWED = ["embedding.md"]  # from its first command to its last, by tests/install/install.py
 CODE = r"^ {4}(?: {3})?"  # A code block is indented by three more inside a numbered list.
 COMMAND = CODE + r"(?:build/)?annulus (.*)$"

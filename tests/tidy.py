@@ -35,7 +35,7 @@ OFFERED = {
 # The headers that the offered ones may include, because they define the types in their signatures
 # or members. Every other header belongs to the engine. Adding one here commits us to keeping it.
 SUPPORTING = {
-    "consensus": "client_counters ring types",
+    "consensus": "client_counters ring types versions",
     "dataplane": "buffer clock counters frame local/local_transport result spsc_ring stage "
                  "transport wire_int",
     "node": "cluster config gate remote_cluster services",

@@ -17,6 +17,7 @@
 #include "tools/member_changes.h"
 #include "tools/move_command.h"
 #include "tools/telemetry.h"
+#include "tools/upgrade_command.h"
 
 namespace annulus::tools {
 namespace {
@@ -61,6 +62,7 @@ int show_status(const ClusterArguments& arguments, const Config& config) {
     std::printf("%s\n", report.dump().c_str());
   } else if (!nothing_known) {
     print_report(report);
+    std::printf("%s\n", versions_line(config, report).c_str());
   }
   if (nothing_known) {
     print_error(no_answer_text(config));
@@ -261,6 +263,7 @@ void add_cluster_command(CLI::App& app, int& status) {
   changer("remove", "Remove an acceptor or a replica", ChangeVerb::kRemove);
   changer("replace", "Replace an acceptor or a replica with another one", ChangeVerb::kReplace);
   add_move_command(*cluster, status);
+  add_upgrade_command(*cluster, status);
 }
 
 }  // namespace annulus::tools

@@ -1,5 +1,6 @@
 #include "tools/members_answer.h"
 
+#include <algorithm>
 #include <cstdlib>
 #include <map>
 #include <nlohmann/json.hpp>
@@ -29,8 +30,16 @@ bool parse(const std::string& query, Change& change) {
   const std::uint64_t verb = all["verb"];
   const std::uint64_t kind = all["kind"];
   const bool moves = verb == static_cast<std::uint64_t>(consensus::ChangeVerb::kMove);
-  if (all["operation"] == 0 || verb < 1 || (verb > 3 && !moves) || kind < 1 || kind > 2)
+  const bool upgrades = verb == static_cast<std::uint64_t>(consensus::ChangeVerb::kUpgrade);
+  if (all["operation"] == 0 || verb < 1 || (verb > 3 && !moves && !upgrades) || kind < 1 ||
+      kind > 2) {
     return false;
+  }
+  for (std::size_t i = 0; upgrades && i < change.versions.of.size(); ++i) {
+    const std::uint64_t version = all["version" + std::to_string(i)];
+    change.versions.of[i] =
+        static_cast<std::uint16_t>(std::clamp<std::uint64_t>(version, 1, UINT16_MAX));
+  }
   change.operation = all["operation"];
   change.verb = static_cast<consensus::ChangeVerb>(verb);
   change.kind = static_cast<consensus::JoinKind>(kind);
@@ -58,9 +67,27 @@ const char* to_string(consensus::Standing standing) {
   return "unknown";
 }
 
+json service_versions_json(const consensus::Versions& versions) {
+  json list = json::array();
+  for (std::size_t id = 1; id < versions.of.size(); ++id) list.push_back(versions.of[id]);
+  while (!list.empty() && list.back() == 1) list.erase(list.size() - 1);
+  return list;
+}
+
+consensus::Versions versions_of(const json& told) {
+  auto versions = consensus::Versions::at_level(told.value("feature_level", std::uint16_t{1}));
+  const json services = told.value("service_versions", json::array());
+  for (std::size_t i = 0; i < std::min(services.size(), consensus::kVersionedServicesMax); ++i) {
+    versions.of[i + 1] = services[i];
+  }
+  return versions;
+}
+
 json to_json(const consensus::Configuration& configuration) {
   json told = {{"epoch", configuration.epoch},
                {"from", raw(configuration.from)},
+               {"feature_level", configuration.versions.level()},
+               {"service_versions", service_versions_json(configuration.versions)},
                {"operations", json::array()},
                {"acceptors", json::array()},
                {"replicas", json::array()}};
@@ -87,7 +114,12 @@ json to_json(const consensus::Configuration& configuration) {
 }
 
 std::string to_query(const Change& change) {
-  return "operation=" + std::to_string(change.operation) +
+  std::string versions;
+  for (std::size_t i = 0; i < change.versions.of.size(); ++i) {
+    if (change.versions.of[i] == 1) continue;
+    versions += "&version" + std::to_string(i) + "=" + std::to_string(change.versions.of[i]);
+  }
+  return "operation=" + std::to_string(change.operation) + versions +
          "&verb=" + std::to_string(static_cast<int>(change.verb)) +
          "&kind=" + std::to_string(static_cast<int>(change.kind)) +
          "&member=" + std::to_string(raw(change.member)) +

@@ -29,7 +29,11 @@ class MembersAnswer {
 std::string to_query(const consensus::Change& change);
 /// "member", "joining", "removed", "majority lost".
 const char* to_string(consensus::Standing standing);
-/// {"epoch", "from", "operations", "acceptors", "replicas"}, as above.
+/// {"epoch", "from", "feature_level", "service_versions", "operations", "acceptors", "replicas"}.
 nlohmann::json to_json(const consensus::Configuration& configuration);
+/// The versions of the services from id 1 on, without the ones at the end that are 1.
+nlohmann::json service_versions_json(const consensus::Versions& versions);
+/// Reads "feature_level" and "service_versions" of an object.
+consensus::Versions versions_of(const nlohmann::json& told);
 
 }  // namespace annulus::tools

@@ -21,6 +21,7 @@ foreach name, sources : {
     'merge_plan.cc',
     'move_command.cc',
     'process_cluster.cc',
+    'upgrade_command.cc',
   ),
   'development': files(
     'dev.cc',

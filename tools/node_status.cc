@@ -9,6 +9,7 @@
 #include "consensus/membership.h"
 #include "node/node_checkpoint.h"
 #include "node/partitions.h"
+#include "node/version_support.h"
 #include "tools/config_command.h"
 #include "tools/members_answer.h"
 #include "tools/node_faults.h"
@@ -49,6 +50,14 @@ std::string fitting(json told) {
   if (text.size() <= consensus::kSettingsBytesMax) return text;
   told.erase("stores");
   return told.dump(-1, ' ', true);
+}
+
+json support_json(const Config& config) {
+  const consensus::VersionSupport support =
+      version_support(offered_versions(config.cluster.services));
+  return {{"oldest_feature_level", support.oldest.level()},
+          {"feature_level", support.newest.level()},
+          {"service_versions", service_versions_json(support.newest)}};
 }
 
 /// The name in the configuration file, or else the address.
@@ -147,6 +156,7 @@ void NodeStatus::renew() {
                {"kind", to_string(node_.kind)},
                {"address", dataplane::to_string(node_.address)},
                {"release", release()},
+               {"supports", support_json(config_)},
                {"waits", waits_},
                {"silent", peers_.silent()}};
   follow_faults();

@@ -18,7 +18,7 @@
 
 namespace annulus::tools {
 
-/// Which release this program is, as its nodes say it: "0.1.0, commit 0123456". At start.
+/// Which release this program is, as its nodes say it: "0.2.0, commit 0123456". At start.
 void name_release(const std::string& release);
 
 /// Of a replica that has no place among the members yet.
@@ -44,10 +44,10 @@ class NodeStatus {
   bool gives_state() const { return given_.within(std::chrono::seconds(2)); }
 
   /// {"name", "kind", "address", "release", "waits", "silent": {address: seconds},
-  /// "faults": [NodeFault::key()...] if there are any}, and
-  /// of an acceptor {"standing", "epoch", "settled", "majority_lost", "coordinator", "coordinates",
-  /// "decided", "floor", "log": {"free_bytes", "full_percent", "full"}},
-  /// of a replica {"decided", "position", "recovering", "gets_nothing",
+  /// "supports": {"oldest_feature_level", "feature_level", "service_versions"}, "faults":
+  /// [NodeFault::key()...] if there are any}, and of an acceptor {"standing", "epoch", "settled",
+  /// "majority_lost", "coordinator", "coordinates", "decided", "floor", "log": {"free_bytes",
+  /// "full_percent", "full"}}, of a replica {"decided", "position", "recovering", "gets_nothing",
   /// "cannot_write", "checkpoint": {"instance", "bytes", "age_seconds"},
   /// "stores": {service: {"used_bytes", "limit_bytes"}}}.
   const std::string& text() const { return text_; }

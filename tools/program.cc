@@ -13,6 +13,7 @@
 #include "annulus/main.h"
 #include "dataplane/frame.h"
 #include "dataplane/mapping.h"
+#include "node/version_support.h"
 #include "tools/cluster_command.h"
 #include "tools/command_line.h"
 #include "tools/config_command.h"
@@ -76,7 +77,8 @@ int main(int argc, char** argv, std::vector<ServiceMaker> services,
       tools::program_name());
   app.require_subcommand(1);
   app.set_version_flag("--version", "annulus " + release + ", wire version " +
-                                        std::to_string(dataplane::kWireVersion));
+                                        std::to_string(dataplane::kWireVersion) + ", " +
+                                        tools::feature_levels_text());
   int status = 0;
   for (const AddCommand& add : more) add(app, status);
   tools::add_dev_command(app, status);

@@ -41,7 +41,8 @@ std::vector<Experiment> every_experiment() {
           ycsb_experiment(),       durable_experiment(),     failover_experiment(),
           takeover_experiment(),   catchup_experiment(),     recovery_experiment(),
           checkpoint_experiment(), compression_experiment(), reads_experiment(),
-          partitions_experiment(), speculation_experiment(), network_experiment()};
+          partitions_experiment(), speculation_experiment(), network_experiment(),
+          upgrade_experiment()};
 }
 
 void add_all(CLI::App& bench, int& status) {

@@ -34,6 +34,7 @@ Experiment redis_experiment();
 Experiment ycsb_experiment();
 Experiment failover_experiment();
 Experiment takeover_experiment();
+Experiment upgrade_experiment();
 Experiment network_experiment();
 Experiment durable_experiment();
 Experiment catchup_experiment();

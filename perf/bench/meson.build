@@ -16,6 +16,8 @@ foreach name, sources : {
   'faults': files(
     'catchup.cc',
     'failover.cc',
+    'open_loop.cc',
+    'rolling_upgrade.cc',
     'takeover.cc',
   ),
   'load': files(

@@ -79,6 +79,7 @@ Engine::Engine(const EngineOptions& options, const std::vector<Service*>& servic
       publisher_(context_, *parallelizer_, mode_.has_owners, counters_),
       sequencer_(context_, publisher_, system_,
                  mode_.has_owners ? options.speculate : Speculate::kNothing, counters_),
+      upgrades_(context_, sequencer_, rings.state, counters_),
       checks_(context_, sequencer_, publisher_, rings.state, counters_),
       cuts_(context_, sequencer_, mode_.has_owners, counters_),
       restorer_(context_, sequencer_, *executors_[0],
@@ -128,6 +129,7 @@ void Engine::adopt_state(consensus::Instance instance, bool is_recorded) {
   cuts_.restart(instance, is_recorded);
   if (division_ != nullptr) division_->follow_state(instance);
   limits_.apply();
+  upgrades_.follow_state();
   idle_.forget_proposal();
   installed_.store(raw(instance), std::memory_order_release);
   sequencer_.jump_to(instance);
@@ -212,7 +214,7 @@ bool Engine::take(consensus::Delivery& delivery, Nanos now) {
       return true;
     case DeliveryKind::kDecided:
     case DeliveryKind::kDirect:
-      if (!checks_.may_take(delivery.instance, now)) return false;
+      if (!checks_.may_take(delivery.instance, now) || !upgrades_.may_take(delivery)) return false;
       idle_.on_delivered(delivery.value.id);
       break;
     default:

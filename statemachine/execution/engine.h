@@ -18,6 +18,7 @@
 #include "statemachine/execution/executor.h"
 #include "statemachine/execution/state_checks.h"
 #include "statemachine/execution/state_restorer.h"
+#include "statemachine/execution/upgrades.h"
 #include "statemachine/sessions/idle_sessions.h"
 #include "statemachine/storage/state_parts.h"
 
@@ -104,6 +105,7 @@ class Engine final : public dataplane::Stage {
   SystemCommands system_;
   Publisher publisher_;
   Sequencer sequencer_;
+  Upgrades upgrades_;
   StateChecks checks_;
   CutMaker cuts_;
   StateRestorer restorer_;

@@ -5,6 +5,7 @@
 #include <string>
 #include <vector>
 
+#include "consensus/versions.h"
 #include "statemachine/execution/replicated_limits.h"
 #include "statemachine/execution/reply_writer.h"
 #include "statemachine/partition_map.h"
@@ -32,6 +33,9 @@ struct EngineOptions {
   // The others may differ between replicas.
   consensus::NodeId node{};
   std::uint64_t epoch = 0;  // names the values that the replica proposes itself
+  consensus::VersionSupport support = {};
+  /// No upgrade is ever ordered, so the engine runs the newest versions from the start.
+  bool is_unreplicated = false;
   ReplyWriterOptions replies = {};
   LimitOptions limits = {};
   /// The replica proposes to expire a session that has had no activity for so long.

@@ -139,6 +139,8 @@ void Sequencer::take_ordered(Delivery&& delivery, bool is_backlogged) {
   cancel_speculation();
   if (importer_ != nullptr && sequenced_ > importer_->through()) finish_import();
   const Instance activity = activity_of(delivery);
+  const bool is_membership = delivery.value.membership();
+  if (is_membership) delivery.bytes.reset();  // They are no batch.
   const bool is_open = open(std::move(delivery), DEFECT(kPackedRefusedIfBusy) && is_backlogged) &&
                        !(DEFECT(kReplicaSkipsWrite) && is_backlogged);
   value_.is_ordered = true;
@@ -153,7 +155,7 @@ void Sequencer::take_ordered(Delivery&& delivery, bool is_backlogged) {
     publish(describe_indexed(index), true);
   } else if (!is_open || !begin_judging({.activity = activity, .importer = importer_.get()})) {
     // An empty descriptor moves executed() on.
-    counters_[WorkerCounter::kDropMalformedValue].add();
+    counters_[WorkerCounter::kDropMalformedValue].add(is_membership ? 0 : 1);
     value_.header = nullptr;
     publish(begin_descriptor(), true);
   }

@@ -31,11 +31,14 @@ std::uint64_t ServiceCaller::memory_bytes(std::uint32_t reply_bytes_max) {
   return ReplyMemory::bytes(1, kCommandsMax, reply_bytes_max) + reply_bytes_max;
 }
 
-void ServiceCaller::clear_replies() {
+void ServiceCaller::begin_replies(std::uint8_t service) {
   if (replies_.written().size() > kReplyBytesWorthRenewing) {
     memory_.renew(scratch_, replies_.written().size());
   }
   replies_.clear();
+  const consensus::Versions& versions =
+      replayed_ != nullptr ? *replayed_ : context_.state.versions.active();
+  replies_.set_versions(versions.level(), versions.of_service(service));
 }
 
 Outcome ServiceCaller::only_reply() const {
@@ -44,7 +47,7 @@ Outcome ServiceCaller::only_reply() const {
 }
 
 const Replies& ServiceCaller::execute(std::uint8_t service, std::span<const Command> commands) {
-  clear_replies();
+  begin_replies(service);
   Service& callee = *context_.executing[service];
   const bool is_alone =
       mode_ == Mode::kExclusive ||
@@ -71,7 +74,7 @@ Outcome ServiceCaller::execute(std::uint8_t service, const Command& command, boo
 
 Outcome ServiceCaller::execute_part(std::uint8_t service, const Command& command,
                                     const KeyClasses& classes, bool records) {
-  clear_replies();
+  begin_replies(service);
   context_.executing[service]->owned()->execute_part(worker_, command, classes, replies_);
   counters_[WorkerCounter::kRuns].add();
   counters_[WorkerCounter::kExecuted].add();
@@ -83,7 +86,7 @@ Outcome ServiceCaller::execute_part(std::uint8_t service, const Command& command
 
 Outcome ServiceCaller::merge(std::uint8_t service, const Command& command,
                              std::span<const PartAnswer> parts) {
-  clear_replies();
+  begin_replies(service);
   context_.executing[service]->owned()->merge(command, parts, replies_);
   return only_reply();
 }

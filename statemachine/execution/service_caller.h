@@ -34,6 +34,8 @@ class ServiceCaller {
   static std::uint64_t memory_bytes(std::uint32_t reply_bytes_max);
 
   void set_mode(Mode mode) { mode_ = mode; }
+  /// Commands are executed under these versions instead of the active ones. Null ends that.
+  void replay_under(const consensus::Versions* versions) { replayed_ = versions; }
   TailWriter& tails() { return tails_; }
   Router& router() { return router_; }
 
@@ -50,7 +52,7 @@ class ServiceCaller {
   dataplane::Slice take_replies();
 
  private:
-  void clear_replies();
+  void begin_replies(std::uint8_t service);
   Outcome only_reply() const;
   Outcome execute_group(std::span<const std::byte> body, bool read_only);
   bool has_room_for(std::span<const AtomicCommand> group) const;
@@ -62,6 +64,7 @@ class ServiceCaller {
   Router router_;
   TailWriter tails_;
   Mode mode_ = Mode::kShared;
+  const consensus::Versions* replayed_ = nullptr;
   ReplyMemory memory_;
   dataplane::Slice scratch_;
   std::array<Replies::Entry, kCommandsMax> entries_{};

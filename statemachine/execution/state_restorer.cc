@@ -84,6 +84,10 @@ bool StateRestorer::meet_need(Division& division) {
 /// A whole service stays as it is until its image comes. If the root has none, it is emptied,
 /// unless it still has the state that it was constructed with.
 Status StateRestorer::replace_state() {
+  const consensus::Versions versions = EngineState::versions_in(link_.root.directory);
+  if (!context_.options.support.newest.covers(versions)) {
+    return Error{"it " + *context_.options.support.refusal(versions)};
+  }
   for (ImageCopy& image : link_.images) image.cancel();
   context_.state.clear();
   for (std::size_t id = 1; id < context_.services.size(); ++id) {

@@ -93,6 +93,7 @@ void UnitBuilder::clear(std::uint32_t unit) {
 Status UnitBuilder::read_records(const LoadStep& step, Unfinished& unit) {
   std::vector<std::byte>& partial = unit.partial_record;
   Status status;
+  caller_.replay_under(&versions_);
   for (std::span<const std::byte> rest = step.bytes; status && !rest.empty();) {
     if (const std::size_t size = record_size(rest); partial.empty() && size <= rest.size()) {
       status = apply(step, *reinterpret_cast<const RecordHead*>(rest.data()), unit);
@@ -109,6 +110,7 @@ Status UnitBuilder::read_records(const LoadStep& step, Unfinished& unit) {
     partial.clear();
   }
   replay_queued();
+  caller_.replay_under(nullptr);
   return status;
 }
 
@@ -122,6 +124,9 @@ Status UnitBuilder::apply(const LoadStep& step, const RecordHead& record, Unfini
   if (context_.storage.units.unit_of(id) != step.unit) return kMalformedRecord;
   const Instance instance = step.piece_after + record.instance;
   if (!is_image && (instance <= step.after || instance > step.through)) return {};
+  if (record.kind == RecordKind::kCommand || record.kind == RecordKind::kWrite) {
+    if (Status supported = use_versions_of(instance); !supported) return supported;
+  }
   if (record.kind == RecordKind::kAnswer) {
     const auto* const answer = reinterpret_cast<const CachedAnswer*>(payload.data());
     if (payload.size() < sizeof *answer || payload.size() != sizeof *answer + answer->bytes) {
@@ -148,6 +153,19 @@ Status UnitBuilder::install(std::uint8_t service, std::span<const std::byte> seg
   if (!id) return Error{"there is too little memory for it; raise the service's memory_mb"};
   unit.segments.push_back(*id);
   return owner.on_segment_installed(*id);
+}
+
+Status UnitBuilder::use_versions_of(Instance instance) {
+  const VersionHistory& history = context_.state.versions;
+  const consensus::Versions versions =
+      DEFECT(kTailAtLatestLevel) ? history.active() : history.at(instance);
+  const consensus::VersionSupport& support = context_.options.support;
+  if (versions != versions_) {
+    replay_queued();
+    versions_ = versions;
+    are_versions_supported_ = support.includes(versions);
+  }
+  return are_versions_supported_ ? Status() : Error{"its tail " + *support.refusal(versions)};
 }
 
 bool UnitBuilder::replay(const RecordHead& record) {

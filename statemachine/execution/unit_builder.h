@@ -61,6 +61,7 @@ class UnitBuilder {
   Status read_records(const LoadStep& step, Unfinished& unit);
   Status apply(const LoadStep& step, const RecordHead& record, Unfinished& unit);
   Status install(std::uint8_t service, std::span<const std::byte> segment, Unfinished& unit);
+  Status use_versions_of(consensus::Instance instance);
   bool replay(const RecordHead& record);
   void replay_queued();
   void keep_answer(ClassId home, const CachedAnswer& answer, const std::byte* reply);
@@ -73,6 +74,8 @@ class UnitBuilder {
   StorageLink::LoadRings& rings_;
   LoadProgress& progress_;
   std::map<std::uint32_t, Unfinished> unfinished_;  // by unit
+  consensus::Versions versions_;                    // of the writes that are being replayed
+  bool are_versions_supported_ = context_.options.support.includes(versions_);
   // Consecutive commands are replayed together, so that their cache misses overlap.
   std::uint32_t queued_ = 0;
   std::array<Command, ServiceCaller::kCommandsMax> commands_;

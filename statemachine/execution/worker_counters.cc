@@ -56,6 +56,7 @@ const std::array<const char*, static_cast<std::size_t>(statemachine::WorkerCount
                                                         "divisions",
                                                         "cannot_merge",
                                                         "partitions_held",
+                                                        "feature_level",
                                                         "classes_missing",
                                                         "commands_waiting",
                                                         "run_before_tail",

@@ -63,6 +63,7 @@ enum class WorkerCounter : std::uint8_t {
   kDivisions,       // times that partitions were divided, or groups of replicas merged
   kCannotMerge,     // 1: a divided service is stored as one unit
   kPartitionsHeld,  // a bit for each; 0 if the state is not divided
+  kFeatureLevel,    // at which commands are executed now
 
   kClassesMissing,   // units that are still to be loaded
   kCommandsWaiting,  // for those

@@ -131,7 +131,8 @@ class MachineService final : public Service {
   void execute(std::span<const Command> commands, Replies& replies) override {
     for (const Command& command : commands) {
       if (!machine_->reads_only(text(command.body))) hash_.reset();
-      const StateMachine::Reply reply = machine_->execute(text(command.body));
+      const StateMachine::Reply reply =
+          machine_->execute_at_version(replies.version(), text(command.body));
       const auto bytes =
           static_cast<std::uint32_t>(std::min<std::size_t>(reply.bytes.size(), ~std::uint32_t{0}));
       const std::span<std::byte> room = replies.reserve(bytes);

@@ -14,14 +14,18 @@ namespace {
 
 constexpr std::size_t kSavedBytesPerStep = 256U << 10U;
 
-/// The stream begins with this. The lists that it counts follow in the same order, and the cached
-/// answers fill the rest, each after its ClassId.
+/// The stream begins with this. With kHasUpgrades, a u32le count and so many
+/// VersionHistory::Upgrade follow; otherwise all versions are 1. Then come the lists that it
+/// counts, in the same order, and the cached answers fill the rest, each after its ClassId.
 struct SavedRoot {
+  static constexpr std::uint8_t kIsGiven = 1;
+  static constexpr std::uint8_t kHasUpgrades = 2;
+
   u64le partitions;
   u64le held_since;
   u64le ever_opened;
   std::uint8_t limits;  // LimitEntry
-  std::uint8_t is_given;
+  std::uint8_t flags;
   u16le merges;
   u32le slabs;           // SavedSlab
   u32le sessions;        // SessionRecord
@@ -79,6 +83,15 @@ class StreamParser {
   std::span<const std::byte> rest_;
 };
 
+bool parse_upgrades(StreamParser& in, const SavedRoot& root, VersionHistory& versions) {
+  if ((root.flags & SavedRoot::kHasUpgrades) == 0) return true;
+  const auto* const count = in.peek<u32le>();
+  if (count == nullptr) return false;
+  in.take(sizeof *count);
+  return in.take_each<VersionHistory::Upgrade>(
+      *count, [&versions](const VersionHistory::Upgrade& each) { return versions.add(each); });
+}
+
 bool parse_sessions(StreamParser& in, const SavedRoot& root, SessionDirectory& sessions) {
   const auto slab = [&](const SavedSlab& saved) {
     return sessions.memory().restore_segments({saved.group, saved.bytes}, saved.segments);
@@ -132,6 +145,7 @@ void EngineState::clear() {
   merges = 0;
   is_given = false;
   limits.clear();
+  versions = {};
 }
 
 std::uint64_t EngineState::hash(bool recompute) {
@@ -141,6 +155,9 @@ std::uint64_t EngineState::hash(bool recompute) {
   }
   for (const auto& [session, sequence] : sessions.executed_unordered()) {
     sum.add(dataplane::hash_bytes(wire_bytes(SavedName{session, sequence})));
+  }
+  for (const VersionHistory::Upgrade& upgrade : versions.upgrades()) {
+    sum.add(dataplane::hash_bytes(wire_bytes(upgrade)));
   }
   const SegmentStore& pieces = sessions.piece_segments();
   if (!recompute) sum += sessions.long_commands().hash();
@@ -161,17 +178,24 @@ void EngineState::begin_save(std::vector<std::byte>& stream) {
   SegmentStore& pieces = sessions.piece_segments();
   const auto& slabs = sessions.memory().slabs();
   const auto& unordered = sessions.executed_unordered();
+  const std::span<const VersionHistory::Upgrade> upgrades = versions.upgrades();
+  const auto flags = static_cast<std::uint8_t>((is_given ? SavedRoot::kIsGiven : 0) |
+                                               (upgrades.empty() ? 0 : SavedRoot::kHasUpgrades));
   stream.clear();
   put_bytes(stream, wire_bytes(SavedRoot{.partitions = raw(held.partitions),
                                          .held_since = raw(held.since),
                                          .ever_opened = sessions.ever_opened(),
                                          .limits = static_cast<std::uint8_t>(limits.size()),
-                                         .is_given = is_given,
+                                         .flags = flags,
                                          .merges = merges,
                                          .slabs = static_cast<std::uint32_t>(slabs.size()),
                                          .sessions = omits_sessions ? 0 : sessions.count(),
                                          .unordered = static_cast<std::uint32_t>(unordered.size()),
                                          .piece_segments = pieces.count()}));
+  if (!upgrades.empty()) {
+    put_bytes(stream, wire_bytes(u32le{static_cast<std::uint32_t>(upgrades.size())}));
+    put_bytes(stream, std::as_bytes(upgrades));
+  }
   put_bytes(stream, std::as_bytes(std::span{limits}));
   for (const auto& [kind, slab] : slabs) {
     put_bytes(stream, wire_bytes(SavedSlab{kind.group, kind.bytes, slab.segments}));
@@ -243,14 +267,24 @@ bool EngineState::parse(std::span<const std::byte> stream) {
           consensus::Instance{root->held_since.get()}};
   if (held.partitions != consensus::kAllPartitions && !is_run(held.partitions)) return false;
   merges = root->merges;
-  is_given = root->is_given != 0;
+  is_given = (root->flags & SavedRoot::kIsGiven) != 0;
   sessions.clear(root->ever_opened);
   const auto limit = [this](const LimitEntry& entry) {
     limits.push_back(entry);
     return true;
   };
-  return in.take_each<LimitEntry>(root->limits, limit) && parse_sessions(in, *root, sessions) &&
-         parse_answers(in, answers);
+  return parse_upgrades(in, *root, versions) && in.take_each<LimitEntry>(root->limits, limit) &&
+         parse_sessions(in, *root, sessions) && parse_answers(in, answers);
+}
+
+consensus::Versions EngineState::versions_in(std::span<const std::byte> saved) {
+  StreamParser in(saved);
+  VersionHistory history;
+  if (const auto* const root = in.peek<SavedRoot>()) {
+    in.take(sizeof *root);
+    parse_upgrades(in, *root, history);
+  }
+  return history.active();
 }
 
 consensus::PartitionMask EngineState::partitions_in(std::span<const std::byte> saved) {

@@ -1,5 +1,6 @@
-// The replicated state that belongs to no service: sessions, cached answers, the memory limits and
-// the partitions that the replica holds. Only saving is possible while workers execute.
+// The replicated state that belongs to no service: sessions, cached answers, the memory limits, the
+// versions, and the partitions that the replica holds. Only saving is possible while workers
+// execute.
 #pragma once
 
 #include <cstdint>
@@ -11,6 +12,7 @@
 #include "statemachine/sessions/answer_cache.h"
 #include "statemachine/sessions/session_directory.h"
 #include "statemachine/storage/image_copy.h"
+#include "statemachine/storage/version_history.h"
 
 namespace annulus::statemachine {
 
@@ -49,6 +51,8 @@ class EngineState {
   Status load(std::span<const std::byte> saved);
   /// The partitions of a saved state.
   static consensus::PartitionMask partitions_in(std::span<const std::byte> saved);
+  /// The versions that are active in a saved state. They can be read whatever its feature level is.
+  static consensus::Versions versions_in(std::span<const std::byte> saved);
 
   SessionDirectory sessions;
   AnswerCache answers;
@@ -57,6 +61,7 @@ class EngineState {
   /// Another group has taken its partitions, and it stays as it was at that instance.
   bool is_given = false;
   std::vector<LimitEntry> limits;
+  VersionHistory versions;
 
  private:
   bool parse(std::span<const std::byte> stream);

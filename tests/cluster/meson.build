@@ -4,6 +4,7 @@ test('demo', typed ? find_program('../../tools/demo') : annulus,
      args: [typed ? [] : 'demo', '--seconds', '1'], depends: annulus, suite: 'cluster',
      is_parallel: false, timeout: 600)
 fragile = executable('fragile', 'fragile.cc', dependencies: annulus_dep)
+two_releases = executable('two_releases', 'two_releases.cc', dependencies: annulus_dep)
 # Side by side with others: these wait more than they compute, and how long they take proves nothing.
 foreach name, command : {
   'checkpoints': [files('checkpoints.py'), annulus],
@@ -45,6 +46,8 @@ foreach name, command : {
   'tidied_config_disk': [files('tidied_config.py'), annulus, 'disk'],
   'tidied_config_memory': [files('tidied_config.py'), annulus, 'memory'],
   'transfer_sources': [files('transfer_sources.py'), annulus],
+  'upgrade_disk': [files('upgrade.py'), two_releases, 'disk'],
+  'upgrade_memory': [files('upgrade.py'), two_releases, 'memory'],
   'workers': [files('workers.py'), annulus],
 } + (dpdk.found() ? {
   'dev_idle_memif': [files('dev_idle.py'), annulus, '--processes', '--transport', 'memif'],

@@ -170,7 +170,7 @@ def backup_and_restore(cluster):
 
 def upgrade(cluster):
     """The data survives a full stop. released_log.py covers the files of earlier releases."""
-    check_file, start, check = PAGE.commands("Upgrading")
+    check_file, start, check = Page(ROOT, "docs/upgrading.md").commands("Upgrading from 0.1")
     cluster.shut_down(1, 2, 3)
     cluster.type(check_file, 1, 2, 3)
     cluster.type(start, 1, 2, 3)

@@ -158,6 +158,7 @@ class Witness {
       }
       const Operation& operation = *found->second;
       if (const auto& limits = order_[i].limits) model_.set_limits(*limits);
+      model_.set_feature_level(order_[i].feature_level);
       if (changes_nothing(operation.service, as_bytes(operation.body))) {
         if (!judge_time(operation, taken_[i]) && !judge_reply(operation)) {
           open_reads_.push_back(&operation);

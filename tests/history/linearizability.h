@@ -45,6 +45,7 @@ struct Placed {
   std::uint64_t operation = 0;  // Operation::id
   Nanos latest = 0;
   std::optional<Limits> limits = {};  // in force at this place, if any were ordered before it
+  std::uint16_t feature_level = 1;    // under which a write is executed
 };
 
 /// Verifies that executing `order` explains every reply, and that each operation's place was taken

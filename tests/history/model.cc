@@ -4,6 +4,7 @@
 #include <charconv>
 #include <optional>
 
+#include "consensus/versions.h"
 #include "dataplane/hash.h"
 #include "dataplane/result.h"
 #include "statemachine/btree/btree_codec.h"
@@ -155,7 +156,8 @@ Outcome Model::increment(const std::string& key, std::int64_t by) {
   const auto before = found == kv_.end() ? std::int64_t{0} : parse_integer(found->second);
   std::int64_t after = 0;
   if (!before) return {CommandStatus::kRefused, std::string(1, '\1')};
-  if (__builtin_add_overflow(*before, by, &after)) {
+  const std::int64_t extra = feature_level_ >= consensus::kTestLevel ? 1 : 0;
+  if (__builtin_add_overflow(*before, by, &after) || __builtin_add_overflow(after, extra, &after)) {
     return {CommandStatus::kRefused, std::string(1, '\2')};
   }
   if (!store(key, std::to_string(after), end_of(key))) return {CommandStatus::kNoSpace, ""};

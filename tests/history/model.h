@@ -42,6 +42,7 @@ class Model {
       : reply_bytes_max_(reply_bytes_max), limits_(limits) {}
 
   void set_limits(const Limits& limits) { limits_ = limits; }
+  void set_feature_level(std::uint16_t level) { feature_level_ = level; }
 
   /// Executes one command of a service, or an atomic group of the engine.
   Outcome apply(std::uint8_t service, Bytes body);
@@ -94,6 +95,7 @@ class Model {
   std::map<std::uint64_t, std::string> btree_;
   std::uint32_t reply_bytes_max_;
   Limits limits_;
+  std::uint16_t feature_level_ = 1;
   std::uint64_t kv_weight_ = 0;
   std::uint64_t btree_weight_ = 0;
 };

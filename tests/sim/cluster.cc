@@ -86,6 +86,7 @@ Cluster::Cluster(World& world, const ClusterPlan& plan, const LoadPlan& load, Rn
       transfers_([this](const Fault& fault, NodeId asked, std::uint32_t asking) {
         lose_source(fault, asked, asking);
       }),
+      upgrade_(*this, plan_, world, Rng(Rng(rng_).next() ^ 0x0b9ade)),
       members_(configuration_) {
   store_failure = &world.failure();
   add_acceptors();
@@ -164,9 +165,14 @@ std::uint32_t Cluster::acceptor_buffers() const {
   return (plan_.durable ? 2 : 1) * plan_.retain + 4 * plan_.window + 512;
 }
 
-void Cluster::start_acceptor(std::uint32_t acceptor,
-                             const consensus::AcceptorNodeOptions& options) {
+void Cluster::start_acceptor(std::uint32_t acceptor, consensus::AcceptorNodeOptions options) {
   AcceptorMachine& machine = acceptors_[acceptor];
+  // One that waits to be admitted would hear of an upgrade that it was not asked about.
+  const bool is_member = options.incarnation == 0 && !plan_.changes;
+  options.identity.support = upgrade_.choose_release(acceptor, is_member);
+  if (plan_.is_founded_upgraded) {
+    options.coordinator.founding_versions = options.identity.support.newest;
+  }
   machine.node = std::make_unique<consensus::AcceptorNode>(options, configuration_,
                                                            *machine.transport, machine.log.get());
   machine.node->add_counters(registry_, "acceptor" + std::to_string(acceptor));
@@ -201,7 +207,9 @@ void Cluster::start_learner(std::uint32_t learner, std::uint32_t node) {
   if (!options.divided) options.learner.partitions = plan_.learners[i];
   machine.state = std::make_unique<consensus::StateExchange>();
   machine.tapped = std::make_unique<DeliveryTap::Ring>(plan_.ring_capacity);
-  add_replica(i, machine);
+  const bool returns = plan_.durable || std::ranges::count(returning_nodes(), node) != 0;
+  options.identity.support = upgrade_.choose_release(node, returns && !plan_.changes);
+  add_replica(i, options.identity.support);
   const recovery::RecoveryOptions recovery = recovery_options(learner);
   const auto roles = recovery::recovery_roles(machine.replica->engine.storage(),
                                               open_checkpoints(learner, recovery.store), recovery);
@@ -295,9 +303,12 @@ statemachine::EngineOptions Cluster::engine_options(std::uint32_t learner,
   return options;
 }
 
-void Cluster::add_replica(std::uint32_t learner, LearnerMachine& machine) {
+void Cluster::add_replica(std::uint32_t learner, const consensus::VersionSupport& support) {
+  LearnerMachine& machine = learners_[learner];
+  statemachine::EngineOptions options = engine_options(learner, machine.incarnation);
+  options.support = support;
   machine.replica = std::make_unique<Replica>(
-      engine_options(learner, machine.incarnation), plan_,
+      options, plan_,
       Replica::Rings{*machine.tapped, *machine.replies, *machine.proposals, machine.state.get()});
   machine.replica->engine.add_counters(registry_, "learner" + std::to_string(learner));
 }

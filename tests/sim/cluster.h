@@ -23,6 +23,7 @@
 #include "tests/sim/foreigner.h"
 #include "tests/sim/node_transport.h"
 #include "tests/sim/raw_client.h"
+#include "tests/sim/rolling_upgrade.h"
 #include "tests/sim/transfer_watch.h"
 #include "tests/sim/worker_turns.h"
 #include "tests/sim/world.h"
@@ -107,6 +108,10 @@ struct ClusterPlan {
   /// partitions merged.
   Nanos merges_at = 0;
   bool merges_upwards = false;  // The replicas of the last partition are the takers.
+  /// Not 0: nodes run two releases, and from this time on an operator wants the level raised.
+  Nanos upgrades_at = 0;
+  bool is_founded_upgraded = false;  // All nodes have the next release from the start.
+  bool has_next_release() const { return upgrades_at != 0; }
   consensus::GroupMerge merge() const;
   bool divided() const { return !starts.empty(); }
   std::uint32_t partitions() const {
@@ -276,6 +281,8 @@ class Cluster {
   std::vector<std::uint32_t> returning_nodes() const;
   std::uint32_t nodes() const { return nodes_; }
   std::uint32_t replicas() const { return static_cast<std::uint32_t>(learners_.size()); }
+  /// The newest that anybody acts under.
+  const consensus::Configuration& members() const;
   const AcceptorMachine& acceptor(std::uint32_t index) const { return acceptors_[index]; }
   const LearnerMachine& learner(std::uint32_t index) const { return learners_[index]; }
   /// The observer outlives the last turn of the cluster.
@@ -301,7 +308,6 @@ class Cluster {
     Nanos next_ = 0;
   };
 
-  const consensus::Configuration& members() const;
   bool member_of(const consensus::Configuration& members, std::uint32_t acceptor) const;
   std::size_t whole_members(const consensus::Configuration& members, std::uint32_t without) const;
   bool joins(const AcceptorMachine& machine) const;
@@ -337,7 +343,7 @@ class Cluster {
   std::uint32_t newest_epoch() const;
   void add_platter(std::uint32_t acceptor, std::uint64_t incarnation = 0);
   bool open_log(std::uint32_t acceptor);
-  void start_acceptor(std::uint32_t acceptor, const consensus::AcceptorNodeOptions& options);
+  void start_acceptor(std::uint32_t acceptor, consensus::AcceptorNodeOptions options);
   void restart(std::uint32_t node);
   void restart_acceptor(std::uint32_t acceptor);
   void restart_learner(std::uint32_t learner);
@@ -356,7 +362,7 @@ class Cluster {
   };
   const Reference& reference(consensus::PartitionMask partitions);
   void check_sessions();
-  void add_replica(std::uint32_t learner, LearnerMachine& machine);
+  void add_replica(std::uint32_t learner, const consensus::VersionSupport& support);
   void add_clients(const LoadPlan& load);
   SimClientOptions client_options(std::uint32_t index, const LoadPlan& load);
   void check_linearizable();
@@ -388,6 +394,7 @@ class Cluster {
   std::map<std::uint64_t, std::uint32_t> client_of_epoch_;
   std::map<std::string, std::uint64_t> counted_;
   TransferWatch transfers_;
+  RollingUpgrade upgrade_;
   std::unique_ptr<SimTransport> foreign_transport_;
   std::unique_ptr<Foreigner> foreigner_;
   std::unique_ptr<Operator> operator_;

@@ -300,6 +300,7 @@ void Cluster::add_bystanders() {
     operator_ = std::make_unique<Operator>(*this, rng_.fork());
     world_.add_stage(operator_.get(), nodes_ + 1, kNoEnd);
   }
+  if (plan_.has_next_release()) world_.add_stage(&upgrade_, nodes_ + 1, kNoEnd);
   observers_.push_back(&transfers_);
 }
 

@@ -240,6 +240,7 @@ bool Cluster::open_log(std::uint32_t acceptor) {
 
 void Cluster::restart_all() {
   transfers_.disarm();
+  upgrade_.end_restarts();
   healed_ = true;
   if (!plan_.durable) return;
   for (AcceptorMachine& machine : acceptors_) {

@@ -69,6 +69,7 @@ LoneReplica::LoneReplica(const statemachine::EngineOptions& options, const Clust
   its.workers = 1;
   its.speculate = statemachine::Speculate::kNothing;
   its.audit_period = 0;
+  its.support.newest = consensus::Versions::at_level(consensus::kTestLevel);
   state.partitions().assign({partitions});
   replica.emplace(its, plan, Replica::Rings{deliveries, replies, proposals, &state});
 }
@@ -107,7 +108,7 @@ bool Cluster::caught_up() const {
   }
   // Whoever lost its memory is a member again, and holds what the others hold; who was taken out
   // or waits to be taken in is none. A log that is full cannot take what its acceptor lacks.
-  if (changing_ || !partitions_settled()) return false;
+  if (changing_ || !partitions_settled() || !upgrade_.is_settled()) return false;
   const consensus::Configuration& newest = members();
   for (std::uint32_t i = 0; i < acceptors_.size(); ++i) {
     const AcceptorMachine& machine = acceptors_[i];
@@ -224,7 +225,8 @@ void Cluster::check_linearizable() {
   const std::string stale =
       check_stale_reads(history_, replay, plan_.reply_bytes_max, plan_.limits);
   if (!stale.empty()) return world_.failure().set("stale read: " + stale);
-  if (plan_.crowded) return;  // keys that share little room are in no independent parts
+  if (plan_.crowded) return;             // keys that share little room are in no independent parts
+  if (plan_.has_next_release()) return;  // Results depend on the place in the order.
   // A second opinion, which knows nothing of the order, on the parts short enough for it.
   for (const auto& part : independent_parts(replay.operations())) {
     if (part.size() > 40) continue;
@@ -398,6 +400,7 @@ void Cluster::check_memory() {
 
 void Cluster::count(std::map<std::string, std::uint64_t>& counters) const {
   for (const auto& [name, value] : counted_) counters[name] += value;
+  upgrade_.count(counters);
   counters["history.completed"] = history_.completed;
   counters["history.unknown"] = history_.unknown;
   counters["history.replies_dropped"] = history_.replies_dropped;

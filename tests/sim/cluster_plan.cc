@@ -52,6 +52,9 @@ std::string ClusterPlan::describe() const {
          " ppm" + (crowded ? ", a crowded state" : "") +
          (limits_differ ? ", local limits that differ" : "") + (divided() ? ", divided" : "") +
          (moves_at != 0 ? " by a move" : "") + (merges_at != 0 ? ", then merged" : "") +
+         (is_founded_upgraded  ? ", founded at the test level"
+          : has_next_release() ? ", two releases"
+                               : "") +
          (compress_from != 0 ? ", compressed batches" : "") +
          (reads == statemachine::Reads::kIndex ? ", reads by index" : "") +
          (stale_ppm != 0 ? ", stale reads" : "") + (audit_period != 0 ? ", audits" : "") +
@@ -228,6 +231,13 @@ void draw_network(Rng rng, ClusterPlan& plan) {
   plan.host.receive_frames = pick(rng, {32u, 128u, 1'024u});
 }
 
+/// One seed in five has the next release.
+void draw_releases(Rng rng, ClusterPlan& plan) {
+  if (!rng.chance(200'000)) return;
+  plan.upgrades_at = rng.between(1, 120) * kMillisecond;
+  plan.is_founded_upgraded = rng.chance(200'000);
+}
+
 }  // namespace
 
 ClusterPlan draw_plan(Rng& rng) {
@@ -286,6 +296,7 @@ ClusterPlan draw_plan(Rng& rng) {
   draw_engines(Rng(Rng(rng).next() ^ 0x30de5), plan);
   draw_recovery(Rng(Rng(rng).next() ^ 0x4ec0), plan);
   draw_network(Rng(Rng(rng).next() ^ 0x11c5), plan);
+  draw_releases(Rng(Rng(rng).next() ^ 0x4e1ea5e), plan);
   plan.limits_differ = plan.crowded && !plan.partitioned() && !plan.divided() &&
                        Rng(Rng(rng).next() ^ 0x114fb).coin();
   return plan;

@@ -13,6 +13,7 @@ foreach name, sources : {
     'client.cc',
     'cluster.cc',
     'cluster_changes.cc',
+    'rolling_upgrade.cc',
     'cluster_crash.cc',
     'cluster_end.cc',
     'cluster_plan.cc',

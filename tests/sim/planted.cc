@@ -126,6 +126,8 @@ constexpr Found kRecorded[] = {
     {Defect::kAnswerNotInTail, 10},
     {Defect::kAnswersNotInImage, 151},
     {Defect::kWaitingCommandOvertaken, 58},
+    {Defect::kUpgradeUnasked, 12},
+    {Defect::kTailAtLatestLevel, 139},
     {Defect::kHeadBeforeData, 14},
     {Defect::kSpaceReusedEarly, 104},
 };
@@ -214,6 +216,10 @@ bool may_show_in_recovery(Defect defect, const ClusterPlan& plan) {
       return plan.checkpoints && has_engine(plan, [](const EnginePlan& engine) {
                return engine.recovery == "speedy" || engine.recovery == "ondemand";
              });
+    case Defect::kUpgradeUnasked:
+      return plan.has_next_release() && !plan.is_founded_upgraded;
+    case Defect::kTailAtLatestLevel:
+      return plan.checkpoints && plan.has_next_release() && !plan.is_founded_upgraded;
     case Defect::kDroppedClassStaysStored:
       return plan.checkpoints && plan.moves_at != 0;
     case Defect::kMergeLeavesLearnerNarrow:

@@ -80,6 +80,12 @@ void ProtocolChecker::on_transmit(Nanos now, std::uint32_t sender, const Endpoin
       return on_phase2b(acceptor, header, message<consensus::Phase2B>(head));
     case MessageType::kConfiguration:
       return check_news(acceptor, head.subspan(sizeof(FrameHeader)));
+    case MessageType::kTestLevelDecision:
+      if (const consensus::Configuration* members = members_of(header.config_epoch);
+          members == nullptr || members->versions.level() < consensus::kTestLevel) {
+        return failure_.set("upgrade: a message of a feature level that is not active is sent");
+      }
+      [[fallthrough]];
     case MessageType::kDecision:
       return on_decided(message<consensus::Decision>(head).decided);
     default:

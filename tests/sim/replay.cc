@@ -5,6 +5,7 @@
 #include <cstdlib>
 #include <cstring>
 
+#include "consensus/membership.h"
 #include "statemachine/batch.h"
 #include "statemachine/batch/batch_index.h"
 #include "tests/history/body_reader.h"
@@ -111,6 +112,7 @@ void Replay::run(const std::vector<ProtocolChecker::Chosen>& order) {
 
 std::vector<Replay::Command> Replay::commands_of(const ProtocolChecker::Chosen& value) {
   std::vector<Command> commands;
+  if (value.value.membership()) return commands;
   std::string bytes = value.bytes;
   if (const std::span packed = std::as_bytes(std::span(value.bytes));
       statemachine::BatchUnpacker::packed(packed)) {
@@ -146,6 +148,10 @@ std::vector<Replay::Command> Replay::commands_of(const ProtocolChecker::Chosen& 
 }
 
 void Replay::run_value(std::uint64_t instance, const ProtocolChecker::Chosen& value) {
+  if (value.value.membership()) {
+    const consensus::Versions versions = consensus::versions_in(as_bytes(value.bytes));
+    feature_level_ = std::max(feature_level_, versions.level());
+  }
   const auto client = client_of_epoch_.find(value.value.id.epoch);
   for (const Command& command : commands_of(value)) {
     if (command.system()) {
@@ -322,7 +328,7 @@ void Replay::run_command(std::uint32_t client, std::uint64_t instance, const Com
     if (crossed != borders_crossed_.end() && (crossed->second & borders_) != 0) {
       expect_refused(operations_[id - 1]);
     } else {
-      placed_.push_back({id, delivered, limits_});
+      placed_.push_back({id, delivered, limits_, feature_level_});
       placed_at_.push_back(instance);
     }
     go_on(session, command.sequence + 1, instance, delivered);

@@ -91,6 +91,7 @@ class Replay {
   std::map<CommandName, std::string> long_bodies_;                          // of their pieces
   std::map<std::uint8_t, std::map<std::uint32_t, std::uint64_t>> reports_;  // by service, replica
   std::optional<Limits> limits_;
+  std::uint16_t feature_level_ = 1;
   std::set<std::uint64_t> reads_seen_;
   /// By id, for commands that need several partitions at once: the borders between these.
   std::map<std::uint64_t, std::uint64_t> borders_crossed_;

@@ -60,6 +60,7 @@ std::string check_stale_reads(const History& history, const Replay& replay,
     if (end) break;
     const Operation& placed = history.operations[replay.placed()[i].operation - 1].operation;
     if (const auto& changed = replay.placed()[i].limits) model.set_limits(*changed);
+    model.set_feature_level(replay.placed()[i].feature_level);
     model.apply(placed.service, as_bytes(placed.body));
   }
   return check_order(history, replay);

@@ -34,6 +34,8 @@ struct ReplicaOptions {
   std::uint32_t batches_per_balance = 2'048;
   std::uint64_t cut_allowance_bytes = EngineOptions{}.cut_allowance_bytes;
   std::uint32_t sessions_max = 2'048;
+  consensus::VersionSupport support = {.newest =
+                                           consensus::Versions::at_level(consensus::kTestLevel)};
 };
 
 inline std::vector<Service*> borrow_services(const std::vector<std::unique_ptr<Service>>& owned) {
@@ -68,6 +70,7 @@ class Replica {
     EngineOptions options;
     options.node = NodeId{20U + index};
     options.epoch = 1;
+    options.support = wanted.support;
     options.sessions = {.sessions_max = wanted.sessions_max,
                         .segment_bytes = 1U << 18U,
                         .segments_max = wanted.session_segments};

@@ -127,7 +127,9 @@ class StoreFixture : public testing::TestWithParam<StoreSetup> {
         statemachine::kv::decode_integer(statemachine::kv::bytes(opened.bytes)));
   }
 
-  static std::unique_ptr<StoredReplica> start_on(std::shared_ptr<support::Platter> platter) {
+  static std::unique_ptr<StoredReplica> start_on(
+      std::shared_ptr<support::Platter> platter,
+      const consensus::VersionSupport& versions = statemachine::ReplicaOptions{}.support) {
     const StoreSetup& setup = GetParam();
     StoreOptions options{.tell = [](const std::string& text) { store_messages() += text + "\n"; }};
     if (!setup.has_default_sizes) {
@@ -139,7 +141,8 @@ class StoreFixture : public testing::TestWithParam<StoreSetup> {
         statemachine::ReplicaOptions{.workers = setup.workers,
                                      .execution = setup.execution,
                                      .cut_allowance_bytes = setup.cut_allowance_bytes,
-                                     .sessions_max = statemachine::SessionOptions{}.sessions_max},
+                                     .sessions_max = statemachine::SessionOptions{}.sessions_max,
+                                     .support = versions},
         setup.mode, options);
   }
   void restart() {

@@ -4,6 +4,7 @@
 #include <charconv>
 #include <cstring>
 
+#include "consensus/versions.h"
 #include "statemachine/services/kv/kv_answers.h"
 #include "statemachine/services/kv/kv_decimal.h"
 #include "statemachine/services/kv/kv_executor_items.h"
@@ -298,7 +299,9 @@ void KvExecutor::increment(const KvCommand& command, const KvTable::Probe& probe
   if (entry != nullptr && (entry->pieces() != 0 || !parse_integer(entry->tail_span(), value))) {
     return answer_refusal(replies, KvRefusal::kNotInteger);
   }
-  if (__builtin_add_overflow(value, command.first, &value)) {
+  if (__builtin_add_overflow(value, command.first, &value) ||
+      (replies.feature_level() >= consensus::kTestLevel &&
+       __builtin_add_overflow(value, 1, &value))) {
     return answer_refusal(replies, KvRefusal::kOverflow);
   }
   char text[kIntegerBytesMax];

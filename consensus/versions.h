@@ -1,0 +1,75 @@
+// The feature level of a cluster, and the versions of its services. They are part of the replicated
+// membership and only ever rise, so that two releases can run side by side (docs/upgrading.md).
+//
+// A change to what is sent, stored or executed takes a new level, and follows these rules:
+// - A node sends and stores a new form only while Configuration::versions says that its level is
+//   active. It accepts every form that it knows at any time, because others may hear of an upgrade
+//   sooner than it does.
+// - Execution goes by Replies::feature_level(), which is the level at the command's instance. That
+//   holds for the correction of a wrong result, too.
+// - A node that meets a level which it does not know stops. So that it can, the encoding of a
+//   configuration and the start of a root stay as they are, and later levels only append to them.
+//
+// Level 1 is what release 0.2 does.
+#pragma once
+
+#include <algorithm>
+#include <array>
+#include <cstdint>
+#include <functional>
+#include <optional>
+#include <string>
+
+#include "dataplane/wire_int.h"
+
+namespace annulus::consensus {
+
+constexpr std::uint16_t kOldestLevel = 1;
+constexpr std::uint16_t kNewestLevel = 1;
+/// Stands for the next release in tests, and no released program offers it. Its decisions have a
+/// message type of their own, and an increment of the key-value store adds one more than it says.
+constexpr std::uint16_t kTestLevel = kNewestLevel + 1;
+
+/// Services with higher ids stay at version 1.
+constexpr std::size_t kVersionedServicesMax = 15;
+
+struct Versions {
+  /// The feature level, and then the version of each service by its id.
+  std::array<std::uint16_t, 1 + kVersionedServicesMax> of = {1, 1, 1, 1, 1, 1, 1, 1,
+                                                             1, 1, 1, 1, 1, 1, 1, 1};
+
+  static Versions at_level(std::uint16_t level) {
+    Versions versions;
+    versions.of[0] = level;
+    return versions;
+  }
+  std::uint16_t level() const { return of[0]; }
+  std::uint16_t of_service(std::uint8_t id) const { return id < of.size() ? of[id] : 1; }
+  /// Whether none of these is lower than the other's.
+  bool covers(const Versions& other) const {
+    return std::ranges::equal(of, other.of, std::greater_equal());
+  }
+  void raise_to(const Versions& other) {
+    for (std::size_t i = 0; i < of.size(); ++i) of[i] = std::max(of[i], other.of[i]);
+  }
+  bool operator==(const Versions&) const = default;
+};
+
+using WireVersions = std::array<u16le, 1 + kVersionedServicesMax>;
+WireVersions to_wire(const Versions& versions);
+Versions from_wire(const WireVersions& wire);
+
+/// What a program can run.
+struct VersionSupport {
+  Versions oldest = Versions::at_level(kOldestLevel);
+  Versions newest = Versions::at_level(kNewestLevel);
+
+  bool includes(const Versions& versions) const {
+    return versions.covers(oldest) && newest.covers(versions);
+  }
+  /// Completes the sentence "The cluster ..." with what is not supported, and what to do about it.
+  /// Returns nothing if all of `versions` are.
+  std::optional<std::string> refusal(const Versions& versions) const;
+};
+
+}  // namespace annulus::consensus

@@ -1,0 +1,179 @@
+// Feature levels in the membership: their encoding, and when a coordinator raises them.
+#include "consensus/versions.h"
+
+#include <gtest/gtest.h>
+
+#include "consensus/support_poll.h"
+#include "tests/support/coordinator_fixture.h"
+
+namespace annulus::consensus {
+namespace {
+
+using namespace support;
+
+Change upgrade_to(const Versions& versions) {
+  return {.operation = 7,
+          .verb = ChangeVerb::kUpgrade,
+          .kind = JoinKind::kAcceptor,
+          .versions = versions};
+}
+
+Versions with_service(std::uint8_t id, std::uint16_t version) {
+  Versions versions;
+  versions.of[id] = version;
+  return versions;
+}
+
+std::vector<std::byte> encoded(const Configuration& members) {
+  std::vector<std::byte> bytes(kConfigurationBytesMax);
+  bytes.resize(encode(members, bytes));
+  return bytes;
+}
+
+TEST(Versions, AnUpgradeChangesNothingElseAndLowersNothing) {
+  Configuration before = configuration(3);
+  before.merge.number = 2;
+  before.versions = with_service(3, 5);
+  before.learners[0].partitions = PartitionMask{3};
+  before.learners[0].keeps = PartitionMask{1};
+  const auto bytes = encoded(changed(before, upgrade_to(with_service(1, 2)), at(40), at(5)));
+  ASSERT_TRUE(valid_configuration(bytes));
+  const Configuration after = decode(bytes, {});
+  EXPECT_EQ(after.versions.of_service(1), 2);
+  EXPECT_EQ(after.versions.of_service(3), 5);
+  EXPECT_EQ(after.versions.of_service(200), 1);
+  EXPECT_EQ(after.merge, before.merge);
+  EXPECT_EQ(after.learners, before.learners);
+  EXPECT_EQ(judge(after, {8, ChangeVerb::kUpgrade}), ChangeVerdict::kDone);
+}
+
+TEST(Versions, TheLevelOfALaterReleaseIsReadWhateverThatAppends) {
+  Configuration members = configuration(3);
+  members.versions = with_service(1, 2);
+  std::vector<std::byte> bytes = encoded(members);
+  bytes.resize(bytes.size() + 9);
+  EXPECT_FALSE(valid_configuration(bytes));
+  members.versions = Versions::at_level(kNewestLevel + 5);
+  bytes = encoded(members);
+  EXPECT_FALSE(valid_configuration(std::span(bytes).first(bytes.size() - 1)));
+  bytes.resize(bytes.size() + 9);
+  EXPECT_EQ(versions_in(bytes).level(), kNewestLevel + 5);
+}
+
+TEST(Versions, AnUpgradeWaitsForAMerge) {
+  Configuration members = configuration(3);
+  members.merge = {1, PartitionMask{1}, PartitionMask{2}};
+  EXPECT_EQ(judge(members, upgrade_to(with_service(1, 2))), ChangeVerdict::kBusy);
+}
+
+TEST(Versions, ARefusalNamesWhatIsLacking) {
+  const VersionSupport support{with_service(2, 3), with_service(2, 4)};
+  EXPECT_FALSE(support.refusal(with_service(2, 3)));
+  EXPECT_TRUE(support.refusal(with_service(2, 5))->starts_with("uses version 5 of service 2"));
+  EXPECT_TRUE(support.refusal(with_service(2, 2))->starts_with("still needs version 2"));
+  EXPECT_TRUE(support.refusal(Versions::at_level(9))->starts_with("uses feature level 9"));
+}
+
+using UpgradeProposal = CoordinatorTest;
+
+TEST_F(UpgradeProposal, WaitsUntilAllBeforeItIsDecided) {
+  start(3);
+  elect();
+  submit(1, 2);
+  turn();
+  ASSERT_EQ(coordinator_->change(upgrade_to(with_service(1, 2)), now_), ChangeVerdict::kAllowed);
+  submit(3, 3);
+  vote_for(1, 1);
+  turn();
+  EXPECT_EQ(coordinator_->next_instance(), at(3));
+  vote_for(2, 2);
+  turn();
+  ASSERT_EQ(coordinator_->next_instance(), at(4));
+  EXPECT_TRUE(acceptor_->accepted(at(3)).value->membership());
+}
+
+TEST_F(UpgradeProposal, IsTheFirstValueOfANewCluster) {
+  start(3, {.founding_versions = with_service(1, 2)});
+  submit(1, 1);
+  elect();
+  submit(1, 1);
+  turn();
+  ASSERT_EQ(coordinator_->next_instance(), at(2));
+  EXPECT_TRUE(acceptor_->accepted(at(1)).value->membership());
+}
+
+TEST_F(UpgradeProposal, IsNotMadeUnaskedInAClusterThatHasOrderedAnything) {
+  start(3, {.founding_versions = with_service(1, 2)});
+  coordinator_->start(now_, effects_);
+  const Content first = frames_.content(1);
+  promise(1, {accepted(at(1), Ballot{1}, first.value)});
+  value(1, at(1), Ballot{1}, first);
+  turn();
+  vote_for(1, 1);
+  pass(kMillisecond);
+  EXPECT_EQ(coordinator_->next_instance(), at(2));
+  EXPECT_FALSE(acceptor_->accepted(at(1)).value->membership());
+}
+
+class SupportPollTest : public testing::Test {
+ protected:
+  static Versions next_release() {
+    Versions versions = with_service(1, 2);
+    versions.of[0] = kTestLevel;
+    return versions;
+  }
+  bool all_support() {
+    effects_.clear();
+    const bool result = poll_.all_support(next_release(), now_, effects_);
+    const auto asked = sent(effects_, MessageType::kSupportAsk);
+    if (!asked.empty()) question_ = message_of<SupportAsk>(*asked[0]);
+    return result;
+  }
+  void answer(NodeId sender, const Versions& newest) {
+    poll_.on_answer(frames_.frame(sender, MessageType::kSupportAnswer,
+                                  SupportAnswer{question_, to_wire(newest)}));
+  }
+  void all_but_the_first_replica_answer() {
+    answer(acceptor_id(1), Versions::at_level(kTestLevel));
+    answer(acceptor_id(2), Versions::at_level(kTestLevel));
+    for (std::uint32_t i = 1; i < members_.learners.size(); ++i) {
+      answer(learner_id(i), next_release());
+    }
+  }
+
+  Frames frames_;
+  Effects effects_;
+  const Configuration members_ = configuration(3);
+  PortIdentity asker_{.node = acceptor_id(0), .epoch = 5, .support = {.newest = next_release()}};
+  SupportPoll poll_{members_, asker_};
+  SupportAsk question_{};
+  Nanos now_ = kSecond;
+};
+
+TEST_F(SupportPollTest, NeedsEveryMemberAndTheServicesOfEveryReplica) {
+  EXPECT_FALSE(all_support());
+  all_but_the_first_replica_answer();
+  EXPECT_FALSE(all_support());
+  EXPECT_EQ(sent(effects_, MessageType::kSupportAsk).size(), 1U);
+  answer(learner_id(0), Versions::at_level(kTestLevel));
+  EXPECT_FALSE(all_support());
+  answer(learner_id(0), next_release());
+  EXPECT_TRUE(all_support());
+  asker_.support = {};
+  EXPECT_FALSE(all_support());
+}
+
+TEST_F(SupportPollTest, OldAnswersDoNotCount) {
+  EXPECT_FALSE(all_support());
+  all_but_the_first_replica_answer();
+  const SupportAsk old = question_;
+  now_ += SupportPoll::kRound;
+  EXPECT_FALSE(all_support());
+  answer(learner_id(0), next_release());
+  question_ = old;
+  all_but_the_first_replica_answer();
+  EXPECT_FALSE(all_support());
+}
+
+}  // namespace
+}  // namespace annulus::consensus

@@ -1,0 +1,21 @@
+// `annulus cluster upgrade`: raises the feature level and the services' versions to what all
+// members support (docs/upgrading.md).
+#pragma once
+
+#include <nlohmann/json_fwd.hpp>
+#include <string>
+
+#include "node/config.h"
+
+namespace CLI {
+class App;
+}
+
+namespace annulus::tools {
+
+void add_upgrade_command(CLI::App& cluster, int& status);
+
+/// For `cluster status`: the active versions in a report, and whether an upgrade is under way.
+std::string versions_line(const Config& config, const nlohmann::json& report);
+
+}  // namespace annulus::tools
