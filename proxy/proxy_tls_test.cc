@@ -249,6 +249,47 @@ TEST_F(ProxyTlsTest, AnswersAfterAKeyUpdateAndAfterCloseNotify) {
   EXPECT_EQ(count(ProxyCounter::kCloseByClient), 1u);
 }
 
+TEST_F(ProxyTlsTest, DeliversAllRepliesIfCloseNotifyFollowsQuit) {
+  start();
+  TlsSocket client(proxy_->port(), 4'096);
+  connect(client);
+  const std::string value(20'000, 'v');
+  expect_reply(client, encode({"SET", "k", value}), "+OK\r\n");
+  client.received.clear();
+  // Without the cluster, the proxy takes both commands but cannot answer them yet.
+  alive_ = false;
+  const std::uint64_t before = count(ProxyCounter::kBytesIn);
+  client.write(encode({"GETSET", "k", "w"}) + encode({"QUIT"}));
+  client.send_some();
+  ASSERT_TRUE(run_until({}, [&] { return count(ProxyCounter::kBytesIn) > before; }));
+  SSL_shutdown(client.ssl());
+  client.send_some();
+  alive_ = true;
+  // The reply exceeds the client's window, so its rest waits in the proxy's kernel.
+  ASSERT_TRUE(run_until({}, [&] { return count(ProxyCounter::kConnectionsOpen) == 0; }));
+  ASSERT_TRUE(exchange_until(client, [&] { return client.socket.closed; }));
+  EXPECT_TRUE(client.received == "$20000\r\n" + value + "\r\n+OK\r\n") << client.received.size();
+  EXPECT_TRUE(client.got_close_notify());
+}
+
+TEST(TlsReloaderTest, TakesNoSignalThatTheProgramBlocksLater) {
+  const PemFile pem;
+  const auto reloader = TlsReloader::start(pem.files());
+  ASSERT_TRUE(reloader.ok()) << reloader.error().message;
+  sigset_t awaited;
+  sigset_t before;
+  sigemptyset(&awaited);
+  sigaddset(&awaited, SIGUSR1);
+  pthread_sigmask(SIG_BLOCK, &awaited, &before);
+  EXPECT_EQ(sigismember(&before, SIGUSR1), 0);
+  // This ends the process if any thread has not blocked the signal. A new thread blocks all signals
+  // until it runs, so it gets some time first.
+  usleep(50'000);
+  kill(getpid(), SIGUSR1);
+  EXPECT_EQ(sigwaitinfo(&awaited, nullptr), SIGUSR1);
+  pthread_sigmask(SIG_SETMASK, &before, nullptr);
+}
+
 /// A stream after its handshake, on a pair of sockets.
 class TlsStreamTest : public testing::Test {
  protected:

@@ -1,6 +1,9 @@
 #include "proxy/tls_reloader.h"
 
+#include <pthread.h>
+
 #include <chrono>
+#include <csignal>
 #include <cstdio>
 #include <ctime>
 #include <utility>
@@ -29,7 +32,13 @@ TlsReloader::TlsReloader(TlsFiles files, TlsContents contents, std::unique_ptr<T
       validity_(current_->validity()) {
   counters_[TlsFileCounter::kCertificateExpiry].set(static_cast<std::uint64_t>(validity_.end));
   warn_of_dates();
+  // The thread inherits this mask. It must not receive signals that the program waits for later.
+  sigset_t all;
+  sigset_t before;
+  sigfillset(&all);
+  pthread_sigmask(SIG_SETMASK, &all, &before);
   thread_ = std::thread([this] { watch(); });
+  pthread_sigmask(SIG_SETMASK, &before, nullptr);
 }
 
 TlsReloader::~TlsReloader() {

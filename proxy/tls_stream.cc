@@ -105,6 +105,10 @@ void TlsStream::finish(std::string_view message) {
     SSL_shutdown(ssl_);
   }
   ERR_clear_error();
+  // A client's close_notify may follow its QUIT. Closing the socket with that unread would reset
+  // the connection, and discard the replies that the kernel has not sent yet.
+  std::array<char, kRecordBytesMax> unread;
+  recv(descriptor_, unread.data(), unread.size(), MSG_DONTWAIT);
 }
 
 void TlsStream::begin_call(std::uint32_t reads_max, bool hung_up) {
