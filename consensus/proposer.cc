@@ -31,6 +31,7 @@ Proposer::Proposer(const ProposerOptions& options, const Configuration& configur
                    const dataplane::Transport* transport)
     : options_(options),
       configuration_(configuration),
+      contacts_(configuration.epoch == 0 ? configuration.acceptors : std::vector<Member>()),
       transport_(transport),
       fragment_bytes_(fragment_bytes(options.frame_bytes_max)),
       mask_(options.window - 1),
@@ -203,6 +204,13 @@ Nanos Proposer::probe_if_late(Nanos now, Effects& effects) {
   for (const Member& acceptor : configuration_.acceptors) {
     if (options_.client_server || acceptor.id == target()) continue;
     effects.send_now(acceptor.endpoint, MessageType::kSubmitProbe, probe);
+  }
+  // A client that was idle may have missed changes of members, and know only ones that are down.
+  if (unheard_ >= kUnheardUntilSilent && !options_.client_server && !contacts_.empty()) {
+    const Endpoint& contact = contacts_[unheard_ % contacts_.size()].endpoint;
+    const bool asked =
+        std::ranges::count(configuration_.acceptors, contact, &Member::endpoint) != 0;
+    if (!asked && effects.room() != 0) effects.send_now(contact, MessageType::kSubmitProbe, probe);
   }
   counters_[ProposerCounter::kProbes].add();
   if (++unheard_ == kUnheardUntilSilent + 1) counters_[ProposerCounter::kTargetSilent].add();

@@ -141,6 +141,8 @@ class Proposer {
 
   const ProposerOptions options_;
   const Configuration& configuration_;
+  /// The acceptors of the client's file, which are also asked when no known member answers.
+  const std::vector<Member> contacts_;
   const dataplane::Transport* const transport_;
   const std::uint32_t fragment_bytes_;
   const std::uint64_t mask_;
