@@ -5,6 +5,7 @@ consensus_sources = {
     'acceptor_membership.cc',
     'acceptor_repair.cc',
     'acceptor_retention.cc',
+    'address_book.cc',
     'anchor_lookup.cc',
     'assembly.cc',
     'history_check.cc',
@@ -60,6 +61,7 @@ public_headers += {'consensus': files(
 )}
 
 unit_tests += {
+  'address_book': [files('address_book_test.cc'), [consensus]],
   'consensus': [files(
       'acceptor_durable_test.cc',
       'acceptor_repair_test.cc',

@@ -29,7 +29,7 @@ AcceptorOptions durable(AcceptorOptions options, bool durable) {
   return options;
 }
 
-/// With a log, what that knows counts: the file may be older.
+/// With a log, the members that it knows count: the file may be older.
 Configuration last_kept(const Configuration& configuration, const AcceptorLog* log) {
   if (log == nullptr || log->recovered().configuration.empty()) return configuration;
   return decode(log->recovered().configuration, configuration);
@@ -39,7 +39,7 @@ Configuration last_kept(const Configuration& configuration, const AcceptorLog* l
 
 AcceptorNode::AcceptorNode(const AcceptorNodeOptions& options, const Configuration& configuration,
                            dataplane::Transport& transport, AcceptorLog* log)
-    : configuration_(last_kept(configuration, log)),
+    : configuration_(options.addresses.apply(last_kept(configuration, log))),
       options_(options),
       self_(kAcceptorsMax),
       pool_(acceptor_assemblies(options), options.value_bytes_max),
@@ -211,6 +211,11 @@ bool AcceptorNode::passes_history_check(const Received& in, Nanos now) {
 
 void AcceptorNode::handle(const Received& in, Nanos now) {
   const Upkeep upkeep(is_upkeep(in), counters_);
+  if (in.type == MessageType::kJoin) {
+    const auto& join = message<Join>(in.frame);
+    const std::uint32_t epoch = std::max<std::uint32_t>(join.config_epoch, configuration_.epoch);
+    addresses_.on_join(join.incarnation, in.from, epoch);
+  }
   if (log_ != nullptr && !passes_history_check(in, now)) return;
   if (in.type == MessageType::kConfiguration) return on_configuration_news(in, now);
   // Who was taken out may be the only one yet who knows: he tells the others, but never again once

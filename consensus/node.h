@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "consensus/acceptor.h"
+#include "consensus/address_book.h"
 #include "consensus/anchor_lookup.h"
 #include "consensus/coordinator.h"
 #include "consensus/delivery.h"
@@ -106,6 +107,8 @@ struct AcceptorNodeOptions {
   /// bootstrap of a new cluster starts acceptors that speak at once.
   std::uint64_t incarnation = 0;
   ReportError report = {};
+  /// Overrides the addresses in every configuration that the node reads or hears of.
+  AddressBook addresses = {};
 };
 
 /// A node's place among the members.
@@ -214,6 +217,7 @@ class AcceptorNode final : public dataplane::Stage {
 
   Configuration configuration_;
   const AcceptorNodeOptions options_;
+  AddressBook addresses_ = options_.addresses;
   std::uint32_t self_;  // as long as it is a member
   dataplane::BufferPool pool_;
   Port port_;

@@ -83,7 +83,7 @@ bool AcceptorNode::passes_over(const Received& in, Nanos now) {
 /// before the next. Else all could have heard of a configuration in which none may vote, and the
 /// only one that knew what had been decided be gone.
 void AcceptorNode::on_configuration_news(const Received& in, Nanos now) {
-  const Configuration heard = decode(in.frame.message, configuration_);
+  const Configuration heard = addresses_.apply(decode(in.frame.message, configuration_));
   if (heard.epoch <= configuration_.epoch || !expect_level_of(heard)) return;
   const bool takes_part = member() && acceptor_.settled();
   if (!takes_part || acceptor_.chosen_below() >= heard.from) return adopt(heard, now);
@@ -97,7 +97,7 @@ void AcceptorNode::adopt_chosen(Nanos now) {
   const Slice* bytes = acceptor_.chosen_configuration();
   if (bytes == nullptr) return;
   CHECK(valid_configuration(bytes->bytes()));
-  adopt(decode(bytes->bytes(), configuration_), now);
+  adopt(addresses_.apply(decode(bytes->bytes(), configuration_)), now);
 }
 
 /// Stops the node and returns false unless it can run the feature level. The founders' is not

@@ -1,7 +1,6 @@
 #include "node/log_file.h"
 
 #include <fcntl.h>
-#include <sys/random.h>
 #include <unistd.h>
 
 #include <cerrno>
@@ -9,8 +8,10 @@
 #include <cstring>
 #include <filesystem>
 
+#include "consensus/address_book.h"
 #include "dataplane/hash.h"
 #include "dataplane/local/local_transport.h"
+#include "dataplane/random_epoch.h"
 #include "node/recorded_settings.h"
 #include "recovery/directory.h"
 #include "recovery/log/log_scan.h"
@@ -178,10 +179,9 @@ Result<std::unique_ptr<AcceptorLog>> open_log(const ClusterConfig& cluster, std:
                  "member. A new cluster is created with --bootstrap on all its acceptors"};
   }
   if (!exists) {
-    std::uint64_t incarnation = 0;
-    while (start == LogStart::kJoin && incarnation == 0) {
-      CHECK(getrandom(&incarnation, sizeof incarnation, 0) == sizeof incarnation);
-    }
+    const auto random = static_cast<std::uint32_t>(dataplane::random_epoch());
+    const std::uint64_t incarnation =
+        start == LogStart::kJoin ? consensus::make_incarnation(node.id, random) : 0;
     if (Status made = make_directory(node.directory); !made) return made.error();
     Status created = create(path, log_bytes(node), identity, incarnation);
     if (!created) return created.error();

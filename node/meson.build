@@ -8,6 +8,7 @@ embed = static_library('embed', files(
     'config.cc',
     'guarded_service.cc',
     'log_file.cc',
+    'member_addresses.cc',
     'node.cc',
     'node_cores.cc',
     'node_checkpoint.cc',
@@ -57,6 +58,7 @@ unit_tests += {
   'node': [files(
       'config_names_test.cc',
       'guarded_service_test.cc',
+      'member_addresses_test.cc',
       'remote_cluster_test.cc',
       'server_test.cc',
     ), [remote]],

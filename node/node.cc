@@ -13,6 +13,7 @@
 #include "dataplane/random_epoch.h"
 #include "dataplane/spsc_ring.h"
 #include "node/log_file.h"
+#include "node/member_addresses.h"
 #include "node/node_checkpoint.h"
 #include "node/node_log.h"
 #include "node/partitions.h"
@@ -125,10 +126,11 @@ consensus::ReportError report_on_stderr(const std::string& node) {
 class AcceptorHost final : public Node {
  public:
   /// `log` is null of a memory cluster.
-  AcceptorHost(const NodeSetup& setup, std::unique_ptr<recovery::AcceptorLog> log)
+  AcceptorHost(const NodeSetup& setup, std::unique_ptr<recovery::AcceptorLog> log,
+               const consensus::AddressBook& addresses)
       : Node(setup.node.name),
         log_(std::move(log)),
-        stage_(options(setup, log_.get()), setup.ring, setup.transport, log_.get()) {
+        stage_(options(setup, log_.get(), addresses), setup.ring, setup.transport, log_.get()) {
     if (setup.bootstrap) touch_memory(setup);
   }
   bool failed() const override { return stage_.failed(); }
@@ -152,8 +154,10 @@ class AcceptorHost final : public Node {
       stage_.touch_memory(bytes);
     }
   }
-  static AcceptorNodeOptions options(const NodeSetup& setup, const recovery::AcceptorLog* log) {
+  static AcceptorNodeOptions options(const NodeSetup& setup, const recovery::AcceptorLog* log,
+                                     const consensus::AddressBook& addresses) {
     AcceptorNodeOptions options = acceptor_options(setup.cluster, setup.node);
+    options.addresses = addresses;
     options.identity.epoch = log != nullptr ? log->epoch() : dataplane::random_epoch();
     options.identity.greeter = setup.greeter;
     options.identity.support = support_of(setup);
@@ -178,12 +182,16 @@ Result<std::unique_ptr<Node>> make_acceptor(const NodeSetup& setup,
                  "--bootstrap, and add it with `annulus cluster add`"};
   }
   std::unique_ptr<recovery::AcceptorLog> log;
+  consensus::AddressBook addresses;
   if (setup.cluster.durability == Durability::kDisk) {
     auto opened = open_node_log(setup, recorded);
     if (!opened) return opened.error();
     log = std::move(opened).value();
+    auto book = load_address_book(setup.cluster, setup.node, log->recovered());
+    if (!book) return book.error();
+    addresses = std::move(book).value();
   }
-  return std::unique_ptr<Node>(std::make_unique<AcceptorHost>(setup, std::move(log)));
+  return std::unique_ptr<Node>(std::make_unique<AcceptorHost>(setup, std::move(log), addresses));
 }
 
 class ReplicaHost final : public Node {

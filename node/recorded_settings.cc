@@ -21,6 +21,9 @@ namespace {
 
 using SettingLines = std::vector<std::string>;
 
+constexpr const char* kSettingsHeading =
+    "# Annulus wrote the data in this directory with these settings.\n";
+
 /// This setting may grow. The log may hold values that a smaller one has no room for.
 constexpr std::string_view kValueBytesKey = "[limits] value_bytes = ";
 
@@ -88,6 +91,8 @@ Error changed_setting(const std::string& path, const std::string& recorded,
       "Restore the setting, or see \"Settings that cannot change\" in the manual"};
 }
 
+}  // namespace
+
 Status write_durably(const std::string& path, const std::string& text) {
   const std::string draft = path + ".new";
   const int file = open(draft.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0644);
@@ -100,7 +105,18 @@ Status write_durably(const std::string& path, const std::string& text) {
                "; the directory needs free space, and this user must be able to write to it"};
 }
 
-}  // namespace
+Status record_cluster_id(const std::string& directory, std::uint64_t id) {
+  const auto lines = read_settings(settings_path(directory));
+  if (!lines) return lines.error();
+  if (lines->empty()) return {};
+  const std::string key = "[cluster] id = ";
+  std::string text = kSettingsHeading;
+  for (const std::string& line : *lines) {
+    text += (line.starts_with(key) ? key + std::to_string(id) : line) + "\n";
+  }
+  if (Status written = write_durably(settings_path(directory), text); !written) return written;
+  return recovery::sync_directory(directory);
+}
 
 Result<RecordedSettings> RecordedSettings::check(const NodeSetup& setup) {
   const ClusterConfig& cluster = setup.cluster;
@@ -190,7 +206,7 @@ RecordedSettings::OpenDisk RecordedSettings::restore_with(OpenDisk open) const {
 }
 
 Status RecordedSettings::write_file() const {
-  std::string text = "# Annulus wrote the data in this directory with these settings.\n";
+  std::string text = kSettingsHeading;
   for (const std::string& line : lines_) text += line + "\n";
   if (Status written = write_durably(settings_path(directory_), text); !written) return written;
   return recovery::sync_directory(directory_);

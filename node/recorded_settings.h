@@ -43,4 +43,10 @@ class RecordedSettings {
   std::vector<std::uint64_t> upgrade_bytes_;
 };
 
+/// Changes the cluster id in the directory's settings, if it has any, and keeps the other settings.
+Status record_cluster_id(const std::string& directory, std::uint64_t id);
+
+/// Replaces a small file atomically. The caller syncs the directory.
+Status write_durably(const std::string& path, const std::string& text);
+
 }  // namespace annulus::tools

@@ -8,6 +8,7 @@
 #include "dataplane/random_epoch.h"
 #include "node/founders.h"
 #include "node/log_file.h"
+#include "node/member_addresses.h"
 
 namespace annulus::tools {
 namespace {
@@ -75,6 +76,11 @@ void choose_for_acceptor(NodeContext& context) {
     // this.
     if (count_founders(cluster, NodeKind::kAcceptor) < cluster.count(NodeKind::kAcceptor)) {
       context.ring = client_configuration(cluster);
+    }
+    // Greetings list the addresses of founders only, so they would not show this mistake.
+    if (log && log->configuration_bytes != 0 && context.node.joins) {
+      const auto members = ask_for_members(context, kReplicaWaitsAfterChange);
+      if (members) warn_if_misplaced(context.node, *members);
     }
     return;
   }

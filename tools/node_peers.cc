@@ -6,6 +6,7 @@
 #include <sstream>
 
 #include "node/founders.h"
+#include "node/member_addresses.h"
 #include "tools/config_command.h"
 
 namespace annulus::tools {
@@ -43,6 +44,15 @@ std::string settings_where(std::string_view settings, bool (*wanted)(const std::
   return found;
 }
 
+/// The address that shared_settings() list for the founder with this id; empty if they list none.
+std::string founder_address(std::string_view settings, consensus::NodeId id) {
+  const std::string key = " " + std::to_string(raw(id)) + " at ";
+  const std::size_t found = settings.find(key, settings.find("\n[[acceptors]] ="));
+  if (found == std::string_view::npos) return "";
+  const std::string_view rest = settings.substr(found + key.size());
+  return std::string(rest.substr(0, rest.find_first_of(", \n")));
+}
+
 }  // namespace
 
 Peers::Peers(const Config& config, const NodeConfig& node, consensus::Greeter& greeter)
@@ -65,19 +75,41 @@ std::string Peers::name_of(const consensus::Endpoint& endpoint) const {
          " does not list,";
 }
 
+/// Says so if the peer is a member that runs at another address than this node expects.
+std::string Peers::misplacement(const Heard& heard) const {
+  if (!heard.role || std::ranges::count(heard.members, heard.from) != 0) return "";
+  return name_of(heard.from) + " speaks as member " + std::to_string(raw(heard.node)) + ", which " +
+         node_.name + " expects at another address. " + kHowAddressesChange;
+}
+
+/// This is no refusal: the acceptor may have admitted this node after it had read its file.
+void Peers::check_own_address(const Heard& heard) {
+  if (told_own_address_ || heard.role != consensus::JoinKind::kAcceptor) return;
+  if (node_.joins || node_.kind == NodeKind::kProxy) return;
+  const std::string expected = founder_address(heard.text(), config_.cluster.find(node_.name)->id);
+  const std::string own = dataplane::to_string(node_.address);
+  if (expected.empty() || expected == own) return;
+  told_own_address_ = true;
+  std::fprintf(stderr, "warning: %s runs at %s, but the file of %s lists it at %s. %s\n",
+               node_.name.c_str(), own.c_str(), name_of(heard.from).c_str(), expected.c_str(),
+               kHowAddressesChange);
+}
+
 /// Why the two cannot work together, and what mends it.
 std::string Peers::refusal(const Heard& heard) const {
   const std::string what = name_of(heard.from) + " ";
   switch (heard.discord) {
     case Discord::kNone:
-      return "";
+      return misplacement(heard);
     case Discord::kSettings: {
       const std::string apart = settings_apart(ours_, heard.text(), !heard.members_known);
-      if (apart.empty()) return "";
+      const std::string misplaced = misplacement(heard);
+      if (apart.empty()) return misplaced;
       return what + "and " + node_.name +
              " have different settings, so they ignore each other's promises: " + apart +
              ". Make these settings equal in the files of all nodes, and restart the node that was "
-             "wrong";
+             "wrong" +
+             (misplaced.empty() ? "" : std::string(". ") + kHowAddressesChange);
     }
     case Discord::kWireVersion:
       return what + to_string(heard, config_.cluster.id) +
@@ -112,6 +144,7 @@ void Peers::hear() {
       members_ = heard.members;
       votes_ = heard.votes;
     }
+    check_own_address(heard);
     const std::string before = std::exchange(peer.refusal, refusal(heard));
     if (peer.refusal == before) continue;
     if (!peer.refusal.empty()) {
@@ -176,6 +209,7 @@ void Peers::watch(Clock::time_point now) {
   });
   const Clock::duration away = now - std::exchange(watched_, now);
   for (auto& [place, peer] : peers_) {
+    if (place == node_.address) continue;  // An acceptor greets itself while it waits to join.
     if (away > kAbsentAfter) peer.heard = std::min(now, peer.heard + away);
     const bool silent = now - peer.heard > kSilentAfter;
     if (silent == peer.silent || (!peer.role && !listed(place))) continue;

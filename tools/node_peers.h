@@ -67,6 +67,8 @@ class Peers {
   };
 
   std::string name_of(const consensus::Endpoint& endpoint) const;
+  std::string misplacement(const consensus::Heard& heard) const;
+  void check_own_address(const consensus::Heard& heard);
   std::string refusal(const consensus::Heard& heard) const;
   std::size_t count(bool refusing) const;
   bool present(const Peer& peer) const;
@@ -90,6 +92,7 @@ class Peers {
   Need replica_;
   Clock::time_point watched_;
   bool remember_ = false;
+  bool told_own_address_ = false;
   bool confirmed_member_ = false;
 };
 

@@ -7,6 +7,7 @@
 #include "consensus/candidate.h"
 #include "dataplane/random_epoch.h"
 #include "node/log_file.h"
+#include "node/member_addresses.h"
 #include "node/node_checkpoint.h"
 #include "tools/config_command.h"
 #include "tools/node_members.h"
@@ -62,7 +63,10 @@ bool find_place(NodeContext& context) {
   NodeConfig& node = context.node;
   consensus::Configuration& ring = context.ring;
   const Config& config = context.config;
-  const std::uint64_t incarnation = dataplane::random_epoch();
+  // A replica that starts again within its process has its assigned id already.
+  const NodeConfig& table = *config.cluster.find(node.name);
+  const std::uint64_t incarnation =
+      consensus::make_incarnation(table.id, static_cast<std::uint32_t>(dataplane::random_epoch()));
   std::vector<dataplane::Endpoint> acceptors;
   for (const NodeConfig& each : config.cluster.nodes) {
     if (each.kind == NodeKind::kAcceptor) acceptors.push_back(each.address);
@@ -74,6 +78,7 @@ bool find_place(NodeContext& context) {
   dataplane::TscClock clock;
   context.greeter.publish(candidate_status(node));
   auto told = consensus::Standing::kMember;
+  bool warned = false;
   for (const Nanos begun = clock.now(); pause_unless_cancelled(context);) {
     const Nanos now = clock.now();
     candidate.poll(now);
@@ -86,6 +91,7 @@ bool find_place(NodeContext& context) {
       tell_standing(node.name, consensus::Standing::kMember, told);
       return true;
     }
+    warned = warned || warn_if_misplaced(table, candidate.configuration());
     // A restarted member learns at once that it is a member, so only a longer wait is reported.
     if (now - begun > 100 * kMillisecond) {
       tell_standing(node.name, consensus::Standing::kJoining, told);
@@ -180,8 +186,8 @@ void tell_standing(const std::string& name, consensus::Standing now, consensus::
       break;
     case consensus::Standing::kMajorityLost:
       text =
-          "too many acceptors have lost their votes, so nothing can be decided. The replicas hold "
-          "all acknowledged writes: read the data from them, and start a new cluster";
+          "too many acceptors have lost their votes, so nothing can be decided. Keep the replicas "
+          "running, and see \"Losing a majority\" in the manual";
       break;
   }
   std::printf("%s: %s\n", name.c_str(), text);
