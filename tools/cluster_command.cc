@@ -16,6 +16,7 @@
 #include "tools/config_command.h"
 #include "tools/member_changes.h"
 #include "tools/move_command.h"
+#include "tools/recover/recover_command.h"
 #include "tools/telemetry.h"
 #include "tools/upgrade_command.h"
 
@@ -264,6 +265,7 @@ void add_cluster_command(CLI::App& app, int& status) {
   changer("replace", "Replace an acceptor or a replica with another one", ChangeVerb::kReplace);
   add_move_command(*cluster, status);
   add_upgrade_command(*cluster, status);
+  add_recover_command(*cluster, status);
 }
 
 }  // namespace annulus::tools

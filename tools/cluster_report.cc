@@ -292,6 +292,18 @@ bool blocked_by_full_logs(const json& nodes, std::size_t acceptors) {
   return full != 0 && 2 * acceptors_running(nodes) <= acceptors + 2 * full;
 }
 
+/// What to do if the missing acceptors cannot simply be started again.
+std::string advice_without_majority(const ClusterConfig& cluster) {
+  const std::string section = "see \"Losing a majority\" in the manual";
+  if (cluster.durability == Durability::kMemory) {
+    return "if a majority of the acceptors has ended, keep the replicas running and save their "
+           "state with " +
+           program_name() + " backup --without-quorum; " + section;
+  }
+  return "if the missing acceptors have lost their logs for good, continue from the others with " +
+         program_name() + " cluster recover; " + section;
+}
+
 /// A proxy cannot serve if the cluster does not, whatever it says about itself.
 void correct_proxies(json& nodes) {
   for (json& node : nodes) {
@@ -342,6 +354,9 @@ json make_report(const Config& config, const ClusterAnswers& answers) {
   report["waits"] = json::array();
   add_problems(report, ordered);
   add_disks(report);
+  if (!report["majority"].get<bool>() && answers.network_reached) {
+    report["advice"] = advice_without_majority(config.cluster);
+  }
   if (config.cluster.partitions > 1) add_partitions(report, config.cluster.partitions);
   if (answers.probed && !report["serves"].get<bool>()) correct_proxies(report["nodes"]);
   report["healthy"] = report["serves"].get<bool>() && report["waits"].empty();

@@ -128,6 +128,7 @@ void print_report(const json& report) {
         "log\n",
         name.c_str(), answer["standing"].get<std::string>().c_str());
   }
+  if (report.contains("advice")) std::printf("%s\n", report["advice"].get<std::string>().c_str());
   for (const auto& [name, refused] : report["refusals"].items()) {
     for (const json& each : refused) {
       std::printf("%s: %s\n", name.c_str(), each["refusal"].get<std::string>().c_str());

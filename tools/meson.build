@@ -40,6 +40,14 @@ foreach name, sources : {
     'node_status.cc',
     'process_family.cc',
   ),
+  'recover': files(
+    'recover/log_writer.cc',
+    'recover/recover_command.cc',
+    'recover/recovery_plan.cc',
+    'recover/stopped_checkpoint.cc',
+    'recover/stopped_log.cc',
+    'recover/survivors.cc',
+  ),
   'server': files(
     'cluster_answers.cc',
     'node_command.cc',
@@ -89,6 +97,7 @@ public_headers += {'tools': files(
 )}
 
 unit_tests += {
+  'recovery_plan': [files('recover/recovery_plan_test.cc'), [tools]],
   'tools': [files(
       'config_test.cc',
       'doctor/machine_test.cc',

@@ -78,9 +78,9 @@ void tell_in_vain(const NodeConfig& node, const consensus::AcceptorNode* accepto
               "decided. " +
               (memory
                    ? "With durability memory the cluster's data is gone, unless a replica is still "
-                     "running; then read it from that replica. "
-                   : "Restore the directories with their logs. If these are lost, so is the data, "
-                     "unless a replica is still running; then read it from that replica. ") +
+                     "running; then save it with `backup --without-quorum`. "
+                   : "Restore the directories with their logs. If these are lost, continue from "
+                     "the remaining ones with `cluster recover`. ") +
               "To start over, stop all nodes and start the acceptors with --bootstrap");
 }
 
