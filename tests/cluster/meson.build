@@ -7,6 +7,7 @@ fragile = executable('fragile', 'fragile.cc', dependencies: annulus_dep)
 two_releases = executable('two_releases', 'two_releases.cc', dependencies: annulus_dep)
 # Side by side with others: these wait more than they compute, and how long they take proves nothing.
 foreach name, command : {
+  'addresses': [files('addresses.py'), annulus],
   'checkpoints': [files('checkpoints.py'), annulus],
   'clocks': [files('clocks.py'), annulus],
   'cluster_status': [files('status.py'), annulus],
@@ -25,6 +26,7 @@ foreach name, command : {
   'identity': [files('identity.py'), annulus],
   'kv_client': [files('kv_client.py'), annulus, kv_client],
   'lost_files': [files('lost_files.py'), annulus],
+  'lost_majority': [files('lost_majority.py'), annulus],
   'members_disk': [files('members.py'), annulus, 'disk'],
   'members_memory': [files('members.py'), annulus, 'memory'],
   'memory_limit': [files('memory_limit.py'), annulus],

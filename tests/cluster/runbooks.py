@@ -178,6 +178,39 @@ def upgrade(cluster):
     cluster.serves(2)
 
 
+def changed_addresses(cluster):
+    """All servers go on at other addresses."""
+    check_file, start, check = PAGE.commands("Changing addresses")
+    cluster.shut_down(1, 2, 3)
+    file = cluster.path("all")
+    file.write_text(re.sub(r'(?<=address = "127.0.0.1:)\d+', lambda _: str(free_port()),
+                           file.read_text()))
+    cluster.type(check_file, 1, 2, 3)
+    cluster.type(start, 1, 2, 3)
+    cluster.type(check)
+    cluster.serves(1)
+
+
+def recovered_majority(cluster):
+    """The first server goes on alone, and the others join it with empty disks."""
+    show, confirm, empty, start, join, add, check = PAGE.commands("Recovering from the survivors")
+    cluster.serves(1)
+    cluster.shut_down(2, 3)
+    cluster.shut_down(1)
+    number = re.search(r"--confirm (\d+)", cluster.run([cluster.annulus, *show.split()[1:]]).stdout)
+    cluster.type(re.sub(r"--confirm \d+", number[0], confirm))
+    file = cluster.path("all")
+    file.write_text(re.sub(r"id = \d+", f"id = {number[1]}", file.read_text(), count=1))
+    cluster.type(empty, 2, 3)
+    cluster.type(start)
+    cluster.serves(1)
+    for other in "23":
+        cluster.type(join.replace("2", other))
+        cluster.type(add.replace("2", other))
+    cluster.type(check)
+    cluster.serves(3)
+
+
 def new_address(cluster):
     """A fourth server replaces the third, and then forms a quorum with the second."""
     start, *replace, check = PAGE.commands("With a new address")
@@ -195,4 +228,5 @@ def new_address(cluster):
 if __name__ == "__main__":
     require_clients()
     sys.exit(perform(Servers(str(Path(sys.argv[1]).resolve())), first_start, rolling_restart,
-                     same_address, lost_majority, backup_and_restore, upgrade, new_address))
+                     same_address, lost_majority, backup_and_restore, upgrade, changed_addresses,
+                     recovered_majority, new_address))
