@@ -53,6 +53,9 @@ AcceptorNode::AcceptorNode(const AcceptorNodeOptions& options, const Configurati
   if (log_ != nullptr) {
     acceptor_.restore(log_->recovered());
     history_check_.start();
+  } else if (options.incarnation == 0 && configuration_.from != kFirstInstance) {
+    // The order of a cluster that is restored from a backup begins after the backup's instance.
+    acceptor_.on_trimmed({raw(configuration_.from)}, 0);
   }
   take_place();
   expect_level_of(configuration_);

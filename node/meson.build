@@ -16,6 +16,7 @@ embed = static_library('embed', files(
     'partitions.cc',
     'recorded_settings.cc',
     'replica_settings.cc',
+    'restore.cc',
     'routing.cc',
     'services.cc',
     'version_support.cc',

@@ -19,6 +19,7 @@
 #include "node/partitions.h"
 #include "node/recorded_settings.h"
 #include "node/replica_settings.h"
+#include "node/restore.h"
 #include "node/routing.h"
 #include "node/version_support.h"
 #include "proxy/proxy.h"
@@ -206,8 +207,10 @@ class ReplicaHost final : public Node {
     auto file =
         open_node_checkpoint(setup.cluster, setup.node, options.store, host->engine_, recorded);
     if (!file) return file.error();
-    host->learn(
-        setup, recovery::recovery_roles(host->engine_.storage(), std::move(file).value(), options));
+    auto restored = read_restored_state(setup, host->engine_.storage().units);
+    if (!restored) return restored.error();
+    host->learn(setup, recovery::recovery_roles(host->engine_.storage(), std::move(file).value(),
+                                                options, std::move(restored).value()));
     return std::unique_ptr<Node>(std::move(host));
   }
 

@@ -56,6 +56,8 @@ struct NodeSetup {
   bool founders_unknown = false;
   /// By service id, from 1. If it is empty, the program's offered services say which they have.
   std::vector<ServiceVersions> service_versions = {};
+  /// Replicas without a disk: the directory of the backup that they begin with, if there is one.
+  std::string restore = {};
 };
 
 /// The stages of one node, without threads.

@@ -26,20 +26,22 @@ bool checkpoint_is_unused(const NodeConfig& node) {
   return true;
 }
 
+Result<std::unique_ptr<recovery::Disk>> open_growing_checkpoint(const std::string& path) {
+  // The file takes space only as far as it is written, so its file system is the real limit.
+  constexpr std::uint64_t kFileBytesMax = std::uint64_t{1} << 50U;
+  return recovery::UringDisk::open_growing(path, recovery::kSegmentsAt * recovery::kBlockBytes,
+                                           kFileBytesMax);
+}
+
 Result<std::optional<recovery::OpenedFile>> open_node_checkpoint(
     const ClusterConfig& cluster, const NodeConfig& node, const recovery::StoreOptions& options,
     statemachine::Engine& engine, const RecordedSettings& settings) {
-  // The file takes space only as far as it is written, so its file system is the real limit.
-  constexpr std::uint64_t kFileBytesMax = std::uint64_t{1} << 50U;
   if (cluster.durability != Durability::kDisk || node.directory.empty()) {
     return std::optional<recovery::OpenedFile>();
   }
   if (Status made = recovery::make_directory(node.directory); !made) return made.error();
   const auto health = std::make_shared<recovery::StorageHealth>();
-  const auto open_state = [path = checkpoint_path(node)] {
-    return recovery::UringDisk::open_growing(path, recovery::kSegmentsAt * recovery::kBlockBytes,
-                                             kFileBytesMax);
-  };
+  const auto open_state = [path = checkpoint_path(node)] { return open_growing_checkpoint(path); };
   auto disk = recovery::open_watched({.open = settings.restore_with(open_state), .health = health});
   if (!disk) return disk.error();
   if (Status named = recovery::sync_directory(node.directory); !named) return named.error();

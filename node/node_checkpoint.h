@@ -17,6 +17,9 @@ std::string checkpoint_path(const NodeConfig& node);
 /// True if the replica has never written a checkpoint into its directory.
 bool checkpoint_is_unused(const NodeConfig& node);
 
+/// Creates the file if it does not exist.
+Result<std::unique_ptr<recovery::Disk>> open_growing_checkpoint(const std::string& path);
+
 /// Opens it as recovery::open_state_file() does. Returns nothing if the replica has no disk.
 Result<std::optional<recovery::OpenedFile>> open_node_checkpoint(
     const ClusterConfig& cluster, const NodeConfig& node, const recovery::StoreOptions& options,

@@ -153,6 +153,21 @@ Result<RecordedSettings> RecordedSettings::check(const NodeSetup& setup) {
   return settings;
 }
 
+Status RecordedSettings::write_restored(const ClusterConfig& cluster, const NodeConfig& node) {
+  RecordedSettings settings;
+  settings.directory_ = node.directory;
+  settings.lines_ = execution_settings(cluster, node);
+  return settings.write_file();
+}
+
+std::vector<std::string> RecordedSettings::of_state(const ClusterConfig& cluster) {
+  SettingLines lines = execution_settings(cluster, {});
+  std::erase_if(lines, [](const std::string& line) {
+    return line.starts_with("[cluster] id = ") || line.starts_with(kValueBytesKey);
+  });
+  return lines;
+}
+
 /// The value is "unknown" until the operator puts in a number, which a replica asks for only if the
 /// old log does not fit into its memory_mb.
 void RecordedSettings::note_upgrade(std::size_t services_upgraded) {

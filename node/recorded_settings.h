@@ -20,6 +20,10 @@ class RecordedSettings {
   /// Reads the node's file, if it has one. Fails if a recorded setting has changed. Additions, such
   /// as one more service or one more skipped command, are accepted.
   static Result<RecordedSettings> check(const NodeSetup& setup);
+  /// Records the settings of a node whose directory is being made from a backup.
+  static Status write_restored(const ClusterConfig& cluster, const NodeConfig& node);
+  /// Those of the settings that a replica's stored state depends on in any cluster, a line each.
+  static std::vector<std::string> of_state(const ClusterConfig& cluster);
 
   /// Records the present settings durably. Call it once the node has opened its data, so that
   /// settings under which the data did not open are not recorded.

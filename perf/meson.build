@@ -17,6 +17,8 @@ experiments = {
   'failover': ['--keys', '2000', '--faults', '1', '--warmup', '0.3'],
   'takeover': ['--faults', '1'] + (dpdk.found() ? [] : ['--transport', 'udp']),
   'upgrade': ['--rounds', '1', '--transport', 'udp'],
+  'backup': ['--rounds', '1', '--keys', '2000', '--seconds', '0.3', '--log-mb', '64',
+             '--transport', 'udp'],
   'network': ['--rounds', '1', '--keys', '1000', '--seconds', '0.2', '--warmup', '0.05',
               '--plot', 'network.png'],
   'updates': ['--keys', '20000', '--seconds', '0.3', '--warmup', '0.1'],

@@ -43,6 +43,14 @@ recovery_parts = []
 foreach name, sources : recovery_sources
   recovery_parts += static_library(name, sources, kwargs: library)
 endforeach
+recovery_parts += static_library('backup', files(
+    'backup/backup.cc',
+    'backup/backup_file.cc',
+    'backup/backup_writer.cc',
+    'backup/group_root.cc',
+    'backup/manifest.cc',
+    'backup/restored_store.cc',
+  ), kwargs: library)
 recovery = static_library('recovery', files(
     'directory.cc',
     'held_file.cc',
@@ -60,6 +68,7 @@ unit_tests += {
       'store/store_test.cc',
       'store/upgrade_test.cc',
     ), [recovery]],
+  'backup': [files('backup/backup_test.cc', 'transfer/backup_marker_test.cc'), [recovery]],
   'pauses': [files('store/pauses_test.cc'), [recovery],
              declare_dependency(link_args: '-Wl,--wrap=memcpy,--wrap=memmove')],
   'recovery': [files(

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "recovery/loader/recoverer.h"
+#include "recovery/transfer/backup_marker.h"
 #include "recovery/transfer/state_server.h"
 
 namespace annulus::recovery {
@@ -32,13 +33,14 @@ RecoveryOptions completed(RecoveryOptions options, bool has_disk) {
 class RecoveryRoles final : public consensus::ReplicaRecovery {
  public:
   RecoveryRoles(const Setting& setting, statemachine::StorageLink& link,
-                std::optional<OpenedFile> file, const RecoveryOptions& options)
+                std::optional<OpenedFile> file, const RecoveryOptions& options,
+                std::unique_ptr<RestoredState> restored)
       : setting_(setting),
         link_(link),
         options_(completed(options, file.has_value())),
         checkpointer_(setting, link, std::move(file), options_.store),
         recoverer_(setting, link, checkpointer_, mode_named(options.mode), options_.store,
-                   options_.transfer),
+                   options_.transfer, std::move(restored)),
         server_(checkpointer_, options_.transfer),
         buffer_(recoverer_.buffer()) {}
 
@@ -55,8 +57,9 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
       checkpointer_.on_hold(consensus::message<consensus::Hold>(in.frame));
       return true;
     }
-    const auto sender =
-        setting_.configuration.learner_index(consensus::NodeId{in.frame.header->sender.get()});
+    const consensus::NodeId node{in.frame.header->sender.get()};
+    if (node == consensus::kNoNode) return on_backup_message(in, now, effects);
+    const auto sender = setting_.configuration.learner_index(node);
     if (!sender) return false;
     Peer& peer = recoverer_.peer(*sender);
     if (in.type == MessageType::kStateAsk) {
@@ -123,6 +126,13 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
   }
 
  private:
+  bool on_backup_message(const consensus::Received& in, Nanos now, consensus::Effects& effects) {
+    if (in.type == MessageType::kStatePull) server_.on_pull(in, now, effects);
+    if (in.type == MessageType::kStateAsk && setting_.check.may_copy_state()) {
+      server_.on_ask(in, can_cut(), now, effects);
+    }
+    return in.type == MessageType::kStatePull || in.type == MessageType::kStateAsk;
+  }
   bool is_importing() const {
     return link_.phase.load(std::memory_order_relaxed) ==
            statemachine::StorageLink::Phase::kImporting;
@@ -143,12 +153,22 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
   bool can_cut() const { return recoverer_.is_whole() && !is_importing(); }
   /// A cut that is due goes first, since under load the ring has no room at the end of a turn.
   bool engine_has_room() {
-    if (checkpointer_.has_due_cut() && can_cut()) checkpointer_.cut_if_due(position_);
-    return setting_.deliveries.room() > 0 && recoverer_.has_room() && checkpointer_.keeps_up();
+    if (checkpointer_.has_due_cut() || checkpointer_.awaits_exact_cut()) {
+      if (can_cut()) {
+        checkpointer_.cut_if_due(position_);
+      } else {
+        checkpointer_.give_up_exact_cut();
+      }
+    }
+    return setting_.deliveries.room() > 0 && recoverer_.has_room() && checkpointer_.keeps_up() &&
+           !checkpointer_.awaits_exact_cut();
   }
   void deliver(Delivery&& delivery) {
     position_ = delivery.instance;
     checkpointer_.on_delivered(delivery.bytes.size());
+    if (delivery.value.mask == kBackupMask && can_cut()) [[unlikely]] {
+      server_.on_marker(delivery.value.id, position_);
+    }
     CHECK(setting_.deliveries.push(std::move(delivery)));
     if (can_cut()) checkpointer_.cut_if_due(position_);
   }
@@ -171,10 +191,13 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
 
 consensus::ReplicaRecovery::Maker recovery_roles(statemachine::StorageLink& link,
                                                  std::optional<OpenedFile> file,
-                                                 const RecoveryOptions& options) {
-  auto shared = std::make_shared<std::optional<OpenedFile>>(std::move(file));
+                                                 const RecoveryOptions& options,
+                                                 std::unique_ptr<RestoredState> restored) {
+  auto shared = std::make_shared<std::pair<decltype(file), decltype(restored)>>(
+      std::move(file), std::move(restored));
   return [&link, shared, options](const consensus::ReplicaRecovery::Setting& setting) {
-    return std::make_unique<RecoveryRoles>(setting, link, std::move(*shared), options);
+    return std::make_unique<RecoveryRoles>(setting, link, std::move(shared->first), options,
+                                           std::move(shared->second));
   };
 }
 

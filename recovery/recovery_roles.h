@@ -1,10 +1,12 @@
 // Puts a replica's store, loader and state transfer together for its network stage.
 #pragma once
 
+#include <memory>
 #include <optional>
 #include <string>
 
 #include "consensus/replica_recovery.h"
+#include "recovery/loader/restored_state.h"
 #include "recovery/store/store.h"
 #include "recovery/transfer/transfer_options.h"
 
@@ -16,11 +18,12 @@ struct RecoveryOptions {
   TransferOptions transfer = {};
 };
 
-/// Without a file the replica has no disk. The link outlives what the result makes, which it does
-/// only once.
+/// Without a file the replica has no disk, and may begin with a `restored` state. The link outlives
+/// what the result makes, which it does only once.
 consensus::ReplicaRecovery::Maker recovery_roles(statemachine::StorageLink& link,
                                                  std::optional<OpenedFile> file,
-                                                 const RecoveryOptions& options);
+                                                 const RecoveryOptions& options,
+                                                 std::unique_ptr<RestoredState> restored = nullptr);
 
 /// The bytes of its buffers, a line for each.
 std::string recovery_memory_plan(const RecoveryOptions& options);

@@ -15,6 +15,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 TYPISTS = [ROOT / "tests/install/debian.py", ROOT / "tests/qemu/servers.py",
+           ROOT / "tests/cluster/backup.py",
            ROOT / "tests/proxy/redis_tls.py",
            ROOT / "tests/cluster/runbooks.py",
            ROOT / "tests/cluster/upgrade.py"]
@@ -80,11 +81,18 @@ def known(annulus, *subcommands):
                           timeout=60).stdout
 
 
+def is_command_itself(annulus, *command):
+    """Whether it can be run without any of its subcommands."""
+    return "[SUBCOMMAND]" in known(annulus, *command)
+
+
 def understood(annulus, words):
     """Whether the program has these subcommands, and the last of them these options."""
     subcommands = []
     while listed := re.search(r"\nSubcommands:\n(.*)", known(annulus, *subcommands), re.S):
         word = words[len(subcommands)] if len(subcommands) < len(words) else ""
+        if word.startswith("--") and is_command_itself(annulus, *subcommands):
+            break
         if not word or not re.search(rf"^  {re.escape(word)}\s", listed[1], re.M):
             return False
         subcommands.append(word)
@@ -96,11 +104,12 @@ def options_by_command(annulus, *command):
     """Maps every command that --help leads to, such as "cluster add", to its options."""
     text = known(annulus, *command)
     listed = re.search(r"\nSubcommands:\n(.*?)(?:\n\n|\Z)", text, re.S)
-    if listed:
-        return {name: options for word in re.findall(r"^  (\S+)", listed[1], re.M)
-                for name, options in options_by_command(annulus, *command, word).items()}
-    names = " ".join(re.findall(r"^  (-\S+)", text, re.M))
-    return {" ".join(command): set(re.findall(OPTION, names)) - {"--help"}}
+    found = {name: options for word in re.findall(r"^  (\S+)", listed[1] if listed else "", re.M)
+             for name, options in options_by_command(annulus, *command, word).items()}
+    if not listed or is_command_itself(annulus, *command):
+        names = " ".join(re.findall(r"^  (-\S+)", text, re.M))
+        found[" ".join(command)] = set(re.findall(OPTION, names)) - {"--help"}
+    return found
 
 
 def differences(what, documented, actual):

@@ -16,6 +16,8 @@ class TelemetryReply {
   /// Answers, and closes the connection. Takes a second at most.
   void send(const std::string& body, const std::string& type = "application/json",
             const std::string& status = "200 OK");
+  /// Hands the connection over to another protocol. It does not block.
+  dataplane::Descriptor release() { return std::move(client_); }
 
  private:
   dataplane::Descriptor client_;

@@ -23,6 +23,15 @@ foreach name, sources : {
     'process_cluster.cc',
     'upgrade_command.cc',
   ),
+  'backup': files(
+    'backup/backup_attempt.cc',
+    'backup/backup_command.cc',
+    'backup/backup_sources.cc',
+    'backup/packet_tunnel.cc',
+    'backup/progress_bar.cc',
+    'backup/restore_command.cc',
+    'backup/source_link.cc',
+  ),
   'development': files(
     'dev.cc',
     'dev_processes.cc',

@@ -4,6 +4,7 @@
 
 #include "node/founders.h"
 #include "node/program_name.h"
+#include "node/restore.h"
 #include "tools/config_command.h"
 #include "tools/server_process.h"
 
@@ -26,7 +27,26 @@ Status expect_only_proxies(const Config& config, const Server& server) {
   return {};
 }
 
-int run_command(const Arguments& arguments, bool proxy_only) {
+/// An empty node must never take part in the creation of a restored cluster.
+Status expect_fitting_start(const Config& config, const StartFlags& flags) {
+  const bool on_disk = config.cluster.durability == Durability::kDisk;
+  const std::string how = on_disk ? "prepare the directories with `" + program_name() +
+                                        " restore`, and start the nodes without options"
+                                  : "start all servers with --restore DIR instead";
+  if (flags.restore.empty()) {
+    if (!flags.bootstrap || !is_restored_id(config.cluster.id)) return {};
+    return Error{config.path +
+                 ": the cluster's id is that of a restored backup, but --bootstrap creates an "
+                 "empty cluster; " +
+                 how + ". For an empty cluster, choose another id"};
+  }
+  if (on_disk) return Error{config.path + ": --restore is for durability memory; " + how};
+  const auto backup = recovery::Backup::open(flags.restore);
+  if (!backup) return backup.error();
+  return expect_restorable(config, backup->manifest());
+}
+
+int run_command(Arguments arguments, bool proxy_only) {
   const auto refuse = [](const Error& error) {
     print_error(error.message);
     return 1;
@@ -38,6 +58,10 @@ int run_command(const Arguments& arguments, bool proxy_only) {
   if (const Status fits = proxy_only ? expect_only_proxies(*config, *server) : Status(); !fits) {
     return refuse(fits.error());
   }
+  if (const Status fits = expect_fitting_start(*config, arguments.flags); !fits) {
+    return refuse(fits.error());
+  }
+  arguments.flags.bootstrap |= !arguments.flags.restore.empty();
   if (arguments.flags.bootstrap && server->has(NodeKind::kAcceptor)) {
     if (const Status founders = check_founders(config->cluster); !founders) {
       return refuse(Error{config->path + ": " + founders.error().message});
@@ -73,6 +97,10 @@ void add_node_commands(CLI::App& app, int& status) {
   node->add_flag("--join", arguments->flags.join,
                  "Start an acceptor that has no log. It asks to be admitted, either in place of "
                  "the member with its address or after `cluster add`");
+  node->add_option("--restore", arguments->flags.restore,
+                   "Create a new cluster with durability memory from the backup in this directory. "
+                   "Use it only at the first start, on all servers, in place of --bootstrap")
+      ->excludes("--join");
   node->callback([arguments, &status] { status = run_command(*arguments, false); });
 }
 

@@ -43,7 +43,9 @@ void print_start(const NodeContext& context) {
         name);
   }
   if (node.kind == NodeKind::kAcceptor && bootstrap) {
-    std::printf("%s: creates the cluster, empty; leave out --bootstrap from now on\n", name);
+    std::printf("%s: creates the cluster%s from now on\n", name,
+                context.flags.restore.empty() ? ", empty; leave out --bootstrap"
+                                              : " from a backup; leave out --restore");
     if (has_joiners(config.cluster)) {
       std::printf(
           "%s: nodes with joins = true are not part of the new cluster; it begins with %u of the "

@@ -9,6 +9,7 @@
 #include "node/log_file.h"
 #include "node/member_addresses.h"
 #include "node/node_checkpoint.h"
+#include "node/restore.h"
 #include "tools/config_command.h"
 #include "tools/node_members.h"
 #include "tools/node_status.h"
@@ -119,7 +120,8 @@ Result<std::unique_ptr<Node>> make_from(NodeContext& context, Services& services
                     .reads = process.reads,
                     .batch_commands = process.batch_commands,
                     .greeter = &context.greeter,
-                    .founders_unknown = context.founders_unknown},
+                    .founders_unknown = context.founders_unknown,
+                    .restore = context.flags.restore},
                    [&] { return std::move(services); });
 }
 
@@ -128,6 +130,9 @@ Result<std::unique_ptr<Node>> make_from(NodeContext& context, Services& services
 StartFlags flags_for(const ClusterConfig& cluster, const Server& server, const NodeConfig& node,
                      StartFlags given) {
   if (node.kind == NodeKind::kAcceptor) return given;
+  if (node.kind == NodeKind::kReplica && !node.joins && !given.restore.empty()) {
+    return {.restore = given.restore};
+  }
   const bool records = node.kind == NodeKind::kReplica && cluster.durability == Durability::kDisk &&
                        !node.directory.empty();
   // Without an acceptor, nothing here tells whether the cluster has data.
@@ -143,13 +148,20 @@ NodeContext::NodeContext(const Config& file, NodeConfig listed,
     : config(file),
       node(std::move(listed)),
       transport(std::move(opened)),
-      flags(given),
+      flags(std::move(given)),
       ring(node.kind == NodeKind::kProxy ? client_configuration(config.cluster)
                                          : ring_configuration(config.cluster)),
       greeter(shared_settings(config.cluster)),
       peers(config, node, greeter) {}
 
 Result<std::unique_ptr<Node>> start_node(NodeContext& context, Services services) {
+  if (!context.flags.restore.empty()) {
+    const auto backup = recovery::Backup::open(context.flags.restore);
+    if (!backup) return backup.error();
+    auto first = first_configuration(context.config.cluster, *backup);
+    if (!first) return first.error();
+    if (context.node.kind == NodeKind::kAcceptor) context.ring = std::move(first).value();
+  }
   choose_members(context);
   if (context.node.kind == NodeKind::kReplica && context.node.joins && !find_place(context)) {
     if (Status same = context.peers.expect_same_settings(); !same) return same.error();

@@ -17,6 +17,8 @@ namespace annulus::tools {
 struct StartFlags {
   bool bootstrap = false;
   bool join = false;
+  /// The directory of the backup that a new cluster in memory begins with.
+  std::string restore = {};
 };
 
 /// Which of the flags `given` to `server` apply to `node`. They are meant for acceptors. A replica

@@ -19,7 +19,7 @@ static_assert(sizeof(ProbeBatch) == kOrderProbeBytes);
 }  // namespace
 
 OrderProbe make_order_probe(const consensus::ValueId& id, const dataplane::Endpoint& reply_to,
-                            dataplane::BufferPool& pool) {
+                            dataplane::BufferPool& pool, consensus::PartitionMask mask) {
   OrderProbe probe{.payload = pool.allocate()};
   if (!probe.payload) return probe;
   const ProbeBatch bytes{
@@ -28,7 +28,7 @@ OrderProbe make_order_probe(const consensus::ValueId& id, const dataplane::Endpo
                 .proposer = raw(id.proposer),
                 .epoch = id.epoch,
                 .sequence = id.sequence,
-                .mask = raw(consensus::kAllPartitions),
+                .mask = raw(mask),
                 .reply_address = reply_to.address,
                 .reply_port = reply_to.port,
                 .replier = statemachine::kAnyReplica},
@@ -37,7 +37,7 @@ OrderProbe make_order_probe(const consensus::ValueId& id, const dataplane::Endpo
       .body = {.kind = static_cast<std::uint8_t>(statemachine::SystemCommand::kDivide)}};
   probe.payload.truncate(kOrderProbeBytes);
   std::memcpy(probe.payload.mutable_data(), &bytes, sizeof bytes);
-  consensus::Value value{.id = id, .mask = consensus::kAllPartitions};
+  consensus::Value value{.id = id, .mask = mask};
   value.bytes = kOrderProbeBytes;
   value.content_hash = dataplane::hash_bytes(probe.payload.bytes());
   probe.message.value = consensus::to_wire(value);

@@ -19,6 +19,7 @@ constexpr std::uint32_t kOrderProbeBytes = 72;
 
 /// `id` must differ from that of any other value. `pool` has buffers of kOrderProbeBytes.
 OrderProbe make_order_probe(const consensus::ValueId& id, const dataplane::Endpoint& reply_to,
-                            dataplane::BufferPool& pool);
+                            dataplane::BufferPool& pool,
+                            consensus::PartitionMask mask = consensus::kAllPartitions);
 
 }  // namespace annulus::tools

@@ -14,6 +14,8 @@
 #include "dataplane/frame.h"
 #include "dataplane/mapping.h"
 #include "node/version_support.h"
+#include "tools/backup/backup_command.h"
+#include "tools/backup/restore_command.h"
 #include "tools/cluster_command.h"
 #include "tools/command_line.h"
 #include "tools/config_command.h"
@@ -84,6 +86,8 @@ int main(int argc, char** argv, std::vector<ServiceMaker> services,
   tools::add_dev_command(app, status);
   tools::add_node_commands(app, status);
   tools::add_cluster_command(app, status);
+  tools::add_backup_command(app, status, release);
+  tools::add_restore_command(app, status);
   tools::add_hub_command(app, status);
   tools::add_top_command(app, status);
   tools::add_config_command(app, status);

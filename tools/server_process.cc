@@ -6,6 +6,7 @@
 
 #include "dataplane/dpdk/dpdk.h"
 #include "node/transports.h"
+#include "tools/backup/packet_tunnel.h"
 #include "tools/config_command.h"
 #include "tools/node_runner.h"
 #include "tools/predecessor.h"
@@ -39,7 +40,7 @@ MetricsAddress metrics_address(const Config& config, const Server& server) {
 class ServerProcess {
  public:
   ServerProcess(const Config& config, const Server& server, StartFlags flags)
-      : config_(config), server_(server), flags_(flags) {}
+      : config_(config), server_(server), flags_(std::move(flags)) {}
   ServerProcess(const ServerProcess&) = delete;
   ServerProcess& operator=(const ServerProcess&) = delete;
   ~ServerProcess() {
@@ -69,6 +70,7 @@ class ServerProcess {
   dataplane::Registry registry_;
   Transports transports_;  // by node, until it is started
   std::unique_ptr<SurveyRelay> relay_;
+  std::unique_ptr<TunnelServer> tunnel_;
   std::unique_ptr<Cores> cores_;
   std::unique_ptr<TelemetryServer> telemetry_;
   std::vector<std::unique_ptr<NodeRunner>> runners_;
@@ -82,12 +84,16 @@ class ServerProcess {
 
 Status ServerProcess::open_network() {
   std::vector<dataplane::Endpoint> tools;
-  if (over_dpdk()) tools.push_back(relay_endpoint(config_.cluster, server_));
+  if (over_dpdk()) {
+    const dataplane::Endpoint relay = relay_endpoint(config_.cluster, server_);
+    tools = {relay_endpoint(config_.cluster, server_, relay.port - 1), relay};
+  }
   auto opened = open_transports(config_.cluster, server_, tools);
   if (!opened) return opened.error();
   transports_ = std::move(opened).value();
   if (!over_dpdk()) return {};
   relay_ = std::make_unique<SurveyRelay>(config_.cluster, std::move(transports_.back()));
+  tunnel_ = std::make_unique<TunnelServer>(std::move(transports_[server_.nodes.size()]));
   return dataplane::serve_registry_on_telemetry(registry_);
 }
 
@@ -105,6 +111,9 @@ Status ServerProcess::open() {
   if (relay_ != nullptr) {
     telemetry_->answer_later(kSurveyPath, [this](const std::string& query, TelemetryReply reply) {
       relay_->ask(query, std::move(reply));
+    });
+    telemetry_->answer_later(kTunnelPath, [this](const std::string&, TelemetryReply reply) {
+      tunnel_->accept(reply.release());
     });
   }
   for (const std::string& warning : config_.warnings) {
@@ -151,10 +160,11 @@ int ServerProcess::run() {
 void ServerProcess::step() {
   std::chrono::milliseconds wait = std::chrono::seconds(1);
   for (const auto& runner : runners_) wait = std::min(wait, runner->next_step_in());
-  if (relay_ != nullptr && relay_->busy()) wait = std::chrono::milliseconds(1);
+  if (relay_ != nullptr && (relay_->busy() || tunnel_->busy())) wait = std::chrono::milliseconds(1);
   const int signal_descriptor = stopping_ ? -1 : signals_.descriptor();
   if (telemetry_->serve(signal_descriptor, static_cast<int>(wait.count()))) stop();
   if (relay_ != nullptr) relay_->poll();
+  if (tunnel_ != nullptr) tunnel_->poll();
   for (const auto& runner : runners_) step(*runner);
   if (!stopping_ && runners_.size() == server_.nodes.size()) announce();
   std::fflush(stdout);
@@ -218,7 +228,7 @@ int run_server(const Config& config, const Server& server, StartFlags flags) {
     print_error(claim.error().message);
     return 1;
   }
-  ServerProcess process(config, server, flags);
+  ServerProcess process(config, server, std::move(flags));
   if (const Status opened = process.open(); !opened) {
     print_error(opened.error().message);
     return 1;

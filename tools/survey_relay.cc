@@ -59,8 +59,9 @@ std::string survey_text(const Survey& survey) {
 
 }  // namespace
 
-dataplane::Endpoint relay_endpoint(const ClusterConfig& cluster, const Server& server) {
-  dataplane::Endpoint endpoint{server.nodes.front().address.address, 65'535};
+dataplane::Endpoint relay_endpoint(const ClusterConfig& cluster, const Server& server,
+                                   std::uint16_t port_max) {
+  dataplane::Endpoint endpoint{server.nodes.front().address.address, port_max};
   while (endpoint.port == cluster.group.port ||
          std::ranges::count(cluster.nodes, endpoint, &NodeConfig::address) != 0) {
     --endpoint.port;

@@ -13,8 +13,10 @@ namespace annulus::tools {
 
 constexpr const char* kSurveyPath = "/cluster";
 
-/// Where the server asks from: its IP address, and the highest UDP port that no node there has.
-dataplane::Endpoint relay_endpoint(const ClusterConfig& cluster, const Server& server);
+/// Where the server asks from: its IP address, and the highest UDP port that no node there has, up
+/// to `port_max`.
+dataplane::Endpoint relay_endpoint(const ClusterConfig& cluster, const Server& server,
+                                   std::uint16_t port_max = 65'535);
 
 /// The server's side. One thread.
 class SurveyRelay {

@@ -236,35 +236,53 @@ bool TelemetryServer::answer_one(const std::string& node, const Socket& socket) 
   return false;
 }
 
-Result<std::string> fetch_telemetry(const std::string& socket_path, const std::string& what,
-                                    std::chrono::milliseconds patience) {
-  const Result<sockaddr_un> address = unix_address(socket_path);
-  if (!address) return address.error();
-  const int server = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
-  const timeval limit{patience.count() / 1'000, patience.count() % 1'000 * 1'000};
-  setsockopt(server, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit);
-  setsockopt(server, SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof limit);
-  std::string reply;
-  errno = 0;
-  const bool asked = connect(server, reinterpret_cast<const sockaddr*>(&address.value()),
-                             sizeof(sockaddr_un)) == 0 &&
-                     send_all(server, "GET " + what + " HTTP/1.0\r\n\r\n");
-  char part[16'384];
-  for (ssize_t n = 0; asked && (n = recv(server, part, sizeof part, 0)) > 0;) {
-    reply.append(part, static_cast<std::size_t>(n));
-  }
-  const bool late = errno == EAGAIN;  // of a socket with a time limit
-  close(server);
-  if (late) {
+namespace {
+
+/// `is_late` says that a call on the socket has reached its time limit.
+Error no_answer(const std::string& socket_path, std::chrono::milliseconds patience, bool is_late) {
+  if (is_late) {
     return Error{socket_path + ": its process has not answered within " +
                  std::to_string(patience.count()) +
                  " ms; it is suspended or gets no CPU time; try again"};
   }
+  return Error{socket_path +
+               ": no process answers there; it has stopped, or is another "
+               "program's socket"};
+}
+
+}  // namespace
+
+Result<dataplane::Descriptor> request_telemetry(const std::string& socket_path,
+                                                const std::string& what,
+                                                std::chrono::milliseconds patience) {
+  const Result<sockaddr_un> address = unix_address(socket_path);
+  if (!address) return address.error();
+  dataplane::Descriptor server(socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0));
+  const timeval limit{patience.count() / 1'000, patience.count() % 1'000 * 1'000};
+  setsockopt(server.get(), SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit);
+  setsockopt(server.get(), SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof limit);
+  errno = 0;
+  const bool asked = connect(server.get(), reinterpret_cast<const sockaddr*>(&address.value()),
+                             sizeof(sockaddr_un)) == 0 &&
+                     send_all(server.get(), "GET " + what + " HTTP/1.0\r\n\r\n");
+  if (!asked) return no_answer(socket_path, patience, errno == EAGAIN);
+  return server;
+}
+
+Result<std::string> fetch_telemetry(const std::string& socket_path, const std::string& what,
+                                    std::chrono::milliseconds patience) {
+  const auto server = request_telemetry(socket_path, what, patience);
+  if (!server) return server.error();
+  std::string reply;
+  errno = 0;
+  char part[16'384];
+  for (ssize_t n = 0; (n = recv(server->get(), part, sizeof part, 0)) > 0;) {
+    reply.append(part, static_cast<std::size_t>(n));
+  }
+  const bool late = errno == EAGAIN;
   const std::size_t body = reply.find("\r\n\r\n");
-  if (reply.rfind("HTTP/1.0 200", 0) != 0 || body == std::string::npos) {
-    return Error{socket_path +
-                 ": no process answers there; it has stopped, or is another "
-                 "program's socket"};
+  if (late || reply.rfind("HTTP/1.0 200", 0) != 0 || body == std::string::npos) {
+    return no_answer(socket_path, patience, late);
   }
   return reply.substr(body + 4);
 }

@@ -118,6 +118,10 @@ class TelemetryServer {
   std::map<std::string, LaterAnswer> later_answers_;
 };
 
+/// Sends `GET what`, and returns the connection for the reply. Its calls block for `patience`.
+Result<dataplane::Descriptor> request_telemetry(const std::string& socket_path,
+                                                const std::string& what,
+                                                std::chrono::milliseconds patience);
 /// The JSON snapshot of the process behind a socket, or what else it is asked for.
 Result<std::string> fetch_telemetry(const std::string& socket_path,
                                     const std::string& what = "/json",

@@ -40,6 +40,7 @@ Experiment durable_experiment();
 Experiment catchup_experiment();
 Experiment recovery_experiment();
 Experiment checkpoint_experiment();
+Experiment backup_experiment();
 Experiment endurance_experiment();
 Experiment compression_experiment();
 Experiment reads_experiment();

@@ -37,6 +37,7 @@ foreach name, sources : {
     'workload.cc',
   ),
   'network': files(
+    'backup.cc',
     'network.cc',
     'network_run.cc',
     'udp_loss.cc',

@@ -113,6 +113,7 @@ class Rig {
   /// For experiments that do something meanwhile: the load runs until rest().
   Status run(double rate, Timeline* timeline);
   Status rest();
+  std::uint64_t commands_done() const { return load_.counters()[LoadCounter::kCommands].get(); }
   /// These two need the transport "local".
   tools::Cluster& cluster() { return *cluster_; }
   Reading reading() const;

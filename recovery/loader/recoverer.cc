@@ -32,7 +32,7 @@ constexpr std::uint64_t kAllOld = ~std::uint64_t{0};
 Recoverer::Recoverer(const consensus::ReplicaRecovery::Setting& setting,
                      statemachine::StorageLink& link, Checkpointer& checkpointer,
                      const RecoveryMode& mode, const StoreOptions& store_options,
-                     const TransferOptions& options)
+                     const TransferOptions& options, std::unique_ptr<RestoredState> restored)
     : setting_(setting),
       link_(link),
       checkpointer_(checkpointer),
@@ -43,7 +43,12 @@ Recoverer::Recoverer(const consensus::ReplicaRecovery::Setting& setting,
       loader_(link, store_options),
       merger_(setting, link, loader_, options, counters_),
       no_root_(link.units.count()),
+      restored_(std::move(restored)),
       nothing_{.catalog = &no_root_} {
+  if (restored_ != nullptr) {
+    own_ = {&restored_->disk, &restored_->catalog, true, "the backup"};
+    choose(own_);
+  }
   if (!checkpointer.has_disk()) return;
   Store& store = *checkpointer.store();
   own_ = {&store.disk(), &store.catalog(), true, store.disk().disk().name()};
@@ -193,7 +198,7 @@ void Recoverer::deliver_root(Nanos now) {
 
 std::vector<Source*> Recoverer::own_sources() {
   if (origin_ == &previous_) return {&own_, &previous_};
-  return checkpointer_.has_disk() ? std::vector{&own_} : std::vector<Source*>();
+  return own_.catalog != nullptr ? std::vector{&own_} : std::vector<Source*>();
 }
 
 void Recoverer::begin_load(Nanos now) {
@@ -244,6 +249,7 @@ void Recoverer::load(Nanos now) {
   own_.unusable.clear();
   previous_.catalog = nullptr;
   previous_root_.reset();
+  if (std::exchange(restored_, nullptr) != nullptr) own_ = {};
   stage_ = Stage::kWhole;
 }
 
@@ -277,7 +283,7 @@ void Recoverer::find_stuck_units(Nanos now) {
 
 /// An earlier state of its own will do if the acceptors' logs continue from it.
 void Recoverer::go_back(std::uint32_t unit) {
-  if (origin_ != &own_ && origin_ != &previous_) return;
+  if (!checkpointer_.has_disk() || (origin_ != &own_ && origin_ != &previous_)) return;
   if (previous_.reader == nullptr) {
     previous_root_ = read_previous_root(*checkpointer_.store(), link_.units);
     previous_ = {own_.reader, previous_root_ ? &*previous_root_ : nullptr, false, own_.name,
@@ -304,6 +310,7 @@ Nanos Recoverer::tick(Nanos now, consensus::Effects& effects, bool heard) {
     return deadline;
   }
   has_asked_ = true;
+  if (restored_ != nullptr) restored_->disk.poll();
   const bool is_behind =
       raw(setting_.learner.delivered_below()) < link_.old_below.load(std::memory_order_relaxed);
   deadline = std::min(deadline, loader_.poll(now, is_behind));

@@ -12,10 +12,12 @@
 #pragma once
 
 #include <cstdint>
+#include <memory>
 #include <optional>
 #include <string>
 
 #include "recovery/loader/group_merger.h"
+#include "recovery/loader/restored_state.h"
 #include "recovery/store/checkpointer.h"
 #include "recovery/transfer/order_buffer.h"
 #include "recovery/transfer/peer_set.h"
@@ -27,7 +29,7 @@ class Recoverer {
   /// The references outlive it.
   Recoverer(const consensus::ReplicaRecovery::Setting& setting, statemachine::StorageLink& link,
             Checkpointer& checkpointer, const RecoveryMode& mode, const StoreOptions& store_options,
-            const TransferOptions& options);
+            const TransferOptions& options, std::unique_ptr<RestoredState> restored);
 
   OrderBuffer& buffer() { return buffer_; }
   dataplane::Counters<ReceiverCounter>& counters() { return counters_; }
@@ -88,6 +90,7 @@ class Recoverer {
   GroupMerger merger_;
   const Catalog no_root_;
   std::optional<Catalog> previous_root_;
+  std::unique_ptr<RestoredState> restored_;  // stands for the own store until the state is whole
   Source own_;
   Source previous_;  // Its reader is set once previous_root_ was looked for.
   Source nothing_;

@@ -62,8 +62,11 @@ struct AcceptorLogOptions {
 class AcceptorLog final : public consensus::AcceptorLog {
  public:
   /// Makes an empty log, epoch 0, of everything past the disk's current contents. `incarnation`: of
-  /// an acceptor that is to be admitted, a random number.
-  static Status format(Disk& disk, const LogIdentity& identity, std::uint64_t incarnation = 0);
+  /// an acceptor that is to be admitted, a random number. The instances before `first` count as
+  /// decided and trimmed. `configuration` is encoded, and empty for that of the bootstrap.
+  static Status format(Disk& disk, const LogIdentity& identity, std::uint64_t incarnation = 0,
+                       Instance first = consensus::kFirstInstance,
+                       std::span<const std::byte> configuration = {});
   /// Reads it back, and begins a new durable epoch.
   static Result<std::unique_ptr<AcceptorLog>> open(std::unique_ptr<Disk> disk,
                                                    const LogIdentity& identity,

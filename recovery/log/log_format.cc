@@ -55,6 +55,16 @@ void seal_block(std::span<std::byte> block, BlockKind kind, const LogIdentity& i
   header.checksum = block_checksum(block);
 }
 
+std::vector<std::byte> empty_superblock(Instance first, std::span<const std::byte> configuration) {
+  std::vector<std::byte> block(kBlockBytes);
+  auto& superblock = *reinterpret_cast<Superblock*>(block.data());
+  superblock.chosen_below = superblock.accepted_below = raw(first);
+  superblock.configuration_bytes = static_cast<std::uint32_t>(configuration.size());
+  reinterpret_cast<LogBegin*>(&superblock + 1)->instance = raw(first);
+  std::ranges::copy(configuration, block.begin() + sizeof superblock + sizeof(LogBegin));
+  return block;
+}
+
 void store_mark(const consensus::OrderMark& mark, std::span<std::byte> superblock) {
   const StoredMark stored{raw(mark.below), raw(mark.hash)};
   std::memcpy(&superblock[kMarkAt], &stored, sizeof stored);

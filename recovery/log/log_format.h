@@ -7,6 +7,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <span>
+#include <vector>
 
 #include "consensus/log.h"
 #include "consensus/membership.h"
@@ -107,6 +108,9 @@ inline LogBegin log_begin(std::span<const std::byte> block) {
 inline std::size_t configuration_at(const Superblock& superblock) {
   return sizeof(Superblock) + (superblock.header.version == 1 ? 0 : sizeof(LogBegin));
 }
+
+/// The block of a superblock, not sealed yet, for a log that has no records and begins at `first`.
+std::vector<std::byte> empty_superblock(Instance first, std::span<const std::byte> configuration);
 
 struct LogBlock {
   BlockHeader header;

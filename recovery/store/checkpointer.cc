@@ -38,7 +38,7 @@ Checkpointer::Checkpointer(const consensus::ReplicaRecovery::Setting& setting,
 void Checkpointer::begin_state(const Catalog& root) {
   order_bytes_ = order_bytes_at_cut_ = root.order_bytes;
   cut_position_ = root.through;
-  has_due_cut_ = false;
+  has_due_cut_ = awaits_exact_cut_ = false;
   if (!has_disk()) return release_memory();
   store_->begin_state(root, link_.loads_begun.load(std::memory_order_relaxed) + 1);
 }
@@ -57,6 +57,10 @@ void Checkpointer::want_root(Instance instance) {
                    memory_counters_);
   }
   wanted_ = std::min(instance, wanted_.value_or(instance));
+}
+
+void Checkpointer::want_exact_root(Instance position) {
+  awaits_exact_cut_ = store_ && store_->stop_root_at(position);
 }
 
 void Checkpointer::release_memory() {
@@ -98,6 +102,7 @@ bool Checkpointer::keeps_up() const {
 bool Checkpointer::cut_if_due(Instance position) {
   has_due_cut_ = false;
   const bool records = link_.records.load(std::memory_order_relaxed);
+  if (!records) awaits_exact_cut_ = false;
   if (!records && !engine_records_) return false;
   const std::size_t under_way = cuts_delivered_.size() + (store_ ? store_->cuts_waiting() : 0);
   if (under_way >= statemachine::kCutsUnderWayMax) return false;
@@ -105,12 +110,13 @@ bool Checkpointer::cut_if_due(Instance position) {
     store_->demand_root(*wanted_);
     wanted_.reset();
   }
-  const bool is_due = !records || bytes_since_cut() >= cut_bytes() ||
+  const bool is_due = !records || awaits_exact_cut_ || bytes_since_cut() >= cut_bytes() ||
                       position - cut_position_ >= kInstancesPerCutMax ||
                       (under_way == 0 && store_->needs_cut(position));
   if (!is_due) return false;
   has_due_cut_ = !setting_.deliveries.push({consensus::DeliveryKind::kCut, position});
   if (has_due_cut_) return true;
+  awaits_exact_cut_ = false;
   cuts_delivered_.push_back(order_bytes_);
   order_bytes_at_cut_ = order_bytes_;
   recorded_bytes_at_cut_ = link_.recorded_bytes.load(std::memory_order_relaxed);

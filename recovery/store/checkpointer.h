@@ -54,6 +54,11 @@ class Checkpointer {
   /// Returns true if one was due.
   bool cut_if_due(consensus::Instance position);
   bool has_due_cut() const { return has_due_cut_; }
+  /// Makes a cut due at `position`, and has a root written of exactly that cut if the store can.
+  void want_exact_root(consensus::Instance position);
+  /// No later value may go to the engine until that cut has, or has been given up.
+  bool awaits_exact_cut() const { return awaits_exact_cut_; }
+  void give_up_exact_cut() { awaits_exact_cut_ = false; }
 
   /// Nothing is reported unless the stored state `is_verified`. Returns when to be called again.
   Nanos tick(Nanos now, bool is_verified, consensus::Effects& effects);
@@ -82,6 +87,7 @@ class Checkpointer {
   std::deque<std::uint64_t> cuts_delivered_;  // their order bytes, until the engine returns them
   bool engine_records_ = false;
   bool has_due_cut_ = false;  // for which the ring had no room
+  bool awaits_exact_cut_ = false;
   std::optional<consensus::Instance> wanted_;
   std::uint64_t paid_by_root_ = 0;  // the revision that pays what is owed; 0 if nothing is
   consensus::Instance reported_{};

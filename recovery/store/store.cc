@@ -60,6 +60,12 @@ void Store::begin_state(const Catalog& root, std::uint64_t loads) {
 
 void Store::mark_missing(std::uint32_t unit) { images_.mark_gap(unit, last_cut_ + 1); }
 
+bool Store::stop_root_at(consensus::Instance instance) {
+  if (root_stop_ || retry_at_ != kNever) return false;
+  root_stop_ = instance;
+  return true;
+}
+
 void Store::renew_root() {
   roots_.distrust_manifests();
   demand_root();
@@ -168,9 +174,12 @@ bool Store::poll(Nanos now, const std::optional<consensus::OrderMark>& mark) {
 
 /// Begins a root at the newest durable cut, if every unit can be rebuilt as of that.
 void Store::commit(const consensus::OrderMark& mark, Nanos now) {
+  if (root_stop_ && (written_.front().through > *root_stop_ || images_.has_gaps())) {
+    root_stop_.reset();
+  }
   const auto end = std::ranges::find_if(written_, [this](const WrittenCut& cut) {
     return (!writer_.has_written(cut.writes_awaited) && !DEFECT(kHeadBeforeData)) ||
-           images_.postpones(cut.number);
+           images_.postpones(cut.number) || (root_stop_ && cut.through > *root_stop_);
   });
   if (end == written_.begin()) return;
   WrittenCut& last = *std::prev(end);
@@ -210,6 +219,7 @@ void Store::commit(const consensus::OrderMark& mark, Nanos now) {
   roots_.begin(catalog_, last.number, std::move(added), mark);
   written_.erase(written_.begin(), end);
   if (demanded_ && *demanded_ <= catalog_.through) demanded_.reset();
+  if (root_stop_ == catalog_.through) root_stop_.reset();
   root_begun_at_ = now;
   counters_.checkpoint[CheckpointCounter::kBegun].add();
 }
@@ -229,6 +239,7 @@ void Store::drop_uncommitted() {
     for (const Extent& piece : cut.pieces) space_.release(piece.offset);
   }
   loaded_summaries_.clear();
+  root_stop_.reset();
   images_.reset();
 }
 

@@ -51,6 +51,10 @@ class Store {
   void demand_root(consensus::Instance instance = {}) {
     demanded_ = std::max(instance, demanded_.value_or(instance));
   }
+  /// Keeps the next roots from going beyond `instance`, at which a cut is to follow, so that one is
+  /// exactly as of it. Returns false if that is asked for another instance already. A unit that has
+  /// a gap by then ends the attempt, because its image needs a later cut.
+  bool stop_root_at(consensus::Instance instance);
   /// Demands a root whose parts are all written anew.
   void renew_root();
   /// Whether a cut at `position` is needed for the next root.
@@ -109,6 +113,7 @@ class Store {
   std::deque<WrittenCut> written_;  // not in a root yet
   std::vector<std::pair<std::uint32_t, statemachine::ClassSummary>> loaded_summaries_;
   std::optional<consensus::Instance> demanded_;
+  std::optional<consensus::Instance> root_stop_;
   bool has_told_failure_ = false;
   Nanos root_begun_at_ = 0;
   Nanos retry_at_ = kNever;  // while it has failed

@@ -14,6 +14,7 @@ using consensus::StateManifest;
 using consensus::StateOffer;
 
 constexpr std::size_t kReadingsMax = 48;
+constexpr std::ptrdiff_t kBackupsMax = 4;  // at one time
 constexpr std::uint32_t kChunksPerTurn = 16;
 /// What was not sent while nothing was asked for may be made up for, up to this.
 constexpr Nanos kAllowanceMax = 2 * kMillisecond;
@@ -24,20 +25,37 @@ StateManifest manifest_of(StateOffer offer, std::uint64_t lease = 0) {
 
 }  // namespace
 
-/// A peer that asks from instance 0 only wants to know how far the newest root is.
+StateServer::Reader StateServer::reader_of(const consensus::Received& in) {
+  const consensus::NodeId node{in.frame.header->sender.get()};
+  return {node, node == consensus::kNoNode ? in.frame.header->sender_epoch.get() : 0};
+}
+
+bool StateServer::admits(const Reader& reader) const {
+  return !is_backup(reader) || leases_.contains(reader) ||
+         std::ranges::count_if(leases_, [](const auto& each) { return is_backup(each.first); }) <
+             kBackupsMax;
+}
+
+/// A peer that asks from instance 0 only wants to know how far the newest root is. A backup that
+/// does so has finished.
 void StateServer::on_ask(const consensus::Received& in, bool can_cut, Nanos now,
                          consensus::Effects& effects) {
   counters_[SourceCounter::kAsked].add();
   const consensus::Instance from{consensus::message<consensus::StateAsk>(in.frame).from.get()};
+  const Reader reader = reader_of(in);
+  if (is_backup(reader) && raw(from) == 0) {
+    leases_.erase(reader);
+    return;
+  }
   const Store* const store = checkpointer_.store();
   const bool has_root = store != nullptr && store->has_root();
   const bool makes_root = can_cut && raw(from) != 0 && (!has_root || store->held() < from);
-  if (!has_root && !makes_root) {
+  if ((!has_root && !makes_root) || !admits(reader)) {
     counters_[SourceCounter::kHadNone].add();
     effects.send_now(in.from, MessageType::kStateManifest, manifest_of(StateOffer::kNone));
     return;
   }
-  Lease& lease = leases_[in.frame.header->sender];
+  Lease& lease = leases_[reader];
   lease.used_at = now;
   if (makes_root) {
     counters_[SourceCounter::kToldToWait].add();
@@ -52,17 +70,19 @@ void StateServer::on_ask(const consensus::Received& in, bool can_cut, Nanos now,
   }
   counters_[SourceCounter::kOffered].add();
   StateManifest manifest = manifest_of(StateOffer::kHere, lease.id);
-  manifest.instance = raw(store->held());
-  manifest.order_bytes = store->head().order_bytes;
+  const RootHead& root =
+      lease.marked_root && lease.marked >= from ? *lease.marked_root : store->head();
+  manifest.instance = root.prefix.instance;
+  manifest.order_bytes = root.order_bytes;
   manifest.chunk_bytes = options_.chunk_bytes;
   static_assert(sizeof manifest.index == sizeof(Extent));
-  std::memcpy(manifest.index.data(), &store->head().index, sizeof(Extent));
+  std::memcpy(manifest.index.data(), &root.index, sizeof(Extent));
   effects.send_now(in.from, MessageType::kStateManifest, manifest);
 }
 
 void StateServer::on_pull(const consensus::Received& in, Nanos now, consensus::Effects& effects) {
   const auto& pull = consensus::message<consensus::StatePull>(in.frame);
-  const auto lease = leases_.find(in.frame.header->sender);
+  const auto lease = leases_.find(reader_of(in));
   if (lease == leases_.end() || lease->second.id != pull.lease) {
     counters_[SourceCounter::kDropUnknownImage].add();
     effects.send_now(in.from, MessageType::kStateManifest,
@@ -79,6 +99,18 @@ void StateServer::on_pull(const consensus::Received& in, Nanos now, consensus::E
   checkpointer_.store()->disk().start(readings_.back().io);
 }
 
+/// A change of the coordinator may get a marker ordered twice.
+void StateServer::on_marker(const consensus::ValueId& marker, consensus::Instance instance) {
+  const auto found = leases_.find({consensus::kNoNode, marker.epoch});
+  if (found == leases_.end()) return;
+  Lease& lease = found->second;
+  if (lease.id == 0 || marker.sequence <= lease.marker_sequence) return;
+  lease.marker_sequence = marker.sequence;
+  lease.marked = instance;
+  lease.marked_root.reset();
+  checkpointer_.want_exact_root(instance);
+}
+
 void StateServer::forget() {
   leases_.clear();
   readings_.clear();
@@ -93,12 +125,17 @@ Nanos StateServer::keep_leases(Nanos now) {
     Lease& lease = each->second;
     // If this replica has stood still, so may its peer have.
     if (consensus::stood_still(deadline_, now)) lease.used_at = now;
-    if (now - lease.used_at >= options_.lease) {
+    const Nanos duration = is_backup(each->first) ? options_.backup_lease : options_.lease;
+    if (now - lease.used_at >= duration) {
       each = leases_.erase(each);
       continue;
     }
+    // A root stays the newest one for more than one turn.
+    if (lease.marker_sequence != 0 && store->held() == lease.marked) {
+      lease.marked_root = store->head();
+    }
     if (lease.id != 0) oldest = std::min(lease.revision, oldest.value_or(lease.revision));
-    expires_at = std::min(expires_at, lease.used_at + options_.lease);
+    expires_at = std::min(expires_at, lease.used_at + duration);
     ++each;
   }
   // The store replaces about twice what is ordered. So this suffices unless more than twice the
@@ -106,15 +143,20 @@ Nanos StateServer::keep_leases(Nanos now) {
   const Catalog& catalog = store->catalog();
   const std::uint64_t bytes_max =
       4 * (options_.waiting_bytes + catalog.image_bytes + catalog.piece_bytes);
-  if (!store->keep_from(oldest, bytes_max) && oldest) {
-    counters_[SourceCounter::kCopiesGivenUp].add(leases_.size());
-    forget();
-  }
+  if (!store->keep_from(oldest, bytes_max) && oldest) end_leases_that_keep_too_much();
   if (leases_.empty() && !checkpointer_.has_disk()) {
     forget();
     checkpointer_.release_memory();
   }
   return expires_at;
+}
+
+/// Backups go first, so that a slow one does not cost a recovering replica its source.
+void StateServer::end_leases_that_keep_too_much() {
+  const std::size_t backups =
+      std::erase_if(leases_, [](const auto& each) { return is_backup(each.first); });
+  counters_[SourceCounter::kCopiesGivenUp].add(backups != 0 ? backups : leases_.size());
+  if (backups == 0) forget();
 }
 
 /// Returns true when all chunks are sent. A chunk without bytes says that the disk has failed.

@@ -1,12 +1,14 @@
-// Lets other replicas read this one's store. A peer that asks gets a root under a lease, which
-// keeps that root's blocks from being used again. The engine does nothing for it but make a cut.
-// The network stage's core owns it.
+// Lets other replicas and backups read this one's store. A reader that asks gets a root under a
+// lease, which keeps that root's blocks from being used again. The engine does nothing for it but
+// make a cut. The network stage's core owns it.
 #pragma once
 
 #include <cstdint>
 #include <list>
 #include <map>
 #include <memory>
+#include <optional>
+#include <utility>
 
 #include "consensus/effects.h"
 #include "consensus/port.h"
@@ -26,6 +28,8 @@ class StateServer {
   /// Unless the replica `can_cut`, it offers only the root that it has.
   void on_ask(const consensus::Received& in, bool can_cut, Nanos now, consensus::Effects& effects);
   void on_pull(const consensus::Received& in, Nanos now, consensus::Effects& effects);
+  /// The marker of a backup (backup_marker.h) has just gone to an engine that can cut.
+  void on_marker(const consensus::ValueId& marker, consensus::Instance instance);
   /// Ends all leases, because the store in memory is about to go.
   void forget();
   /// Returns when to be called again.
@@ -34,10 +38,16 @@ class StateServer {
   dataplane::Counters<SourceCounter>& counters() { return counters_; }
 
  private:
+  /// A replica's node id and 0, or kNoNode and the epoch of a backup.
+  using Reader = std::pair<consensus::NodeId, std::uint64_t>;
   struct Lease {
     std::uint64_t id = 0;  // 0 while the peer waits for a root
     std::uint64_t revision = 0;
     Nanos used_at = 0;
+    // Of a backup: its newest marker, and the root as of that once there is one.
+    std::uint64_t marker_sequence = 0;
+    consensus::Instance marked{};
+    std::optional<RootHead> marked_root = {};
   };
   struct Reading {
     consensus::Endpoint to;
@@ -45,13 +55,17 @@ class StateServer {
     std::shared_ptr<Io> io;
   };
 
+  static Reader reader_of(const consensus::Received& in);
+  static bool is_backup(const Reader& reader) { return reader.first == consensus::kNoNode; }
+  bool admits(const Reader& reader) const;
   Nanos keep_leases(Nanos now);
+  void end_leases_that_keep_too_much();
   bool send(Reading& reading, consensus::Effects& effects, std::uint32_t& budget);
 
   Checkpointer& checkpointer_;
   const TransferOptions& options_;
-  dataplane::BufferPool pool_;             // chunks on their way
-  std::map<std::uint32_t, Lease> leases_;  // by node
+  dataplane::BufferPool pool_;  // chunks on their way
+  std::map<Reader, Lease> leases_;
   std::uint64_t leases_given_ = 0;
   std::list<Reading> readings_;
   std::uint64_t allowance_ = 0;  // bytes that may be sent now

@@ -21,6 +21,8 @@ struct TransferOptions {
   Nanos peer_silent = 500 * kMillisecond;
   /// A root is kept for a peer that has read nothing for so long.
   Nanos lease = 2 * kSecond;
+  /// A backup has longer, because it may have to wait for the disk that it writes to.
+  Nanos backup_lease = 10 * kSecond;
   std::uint32_t value_bytes_max = 65'536;
   /// The values that are ordered while a replica asks for a root wait in so much memory.
   std::uint64_t log_bytes = 64U << 20U;

@@ -287,6 +287,10 @@ consensus::Versions EngineState::versions_in(std::span<const std::byte> saved) {
   return history.active();
 }
 
+void EngineState::forget_merges(std::span<std::byte> saved) {
+  if (saved.size() >= sizeof(SavedRoot)) reinterpret_cast<SavedRoot*>(saved.data())->merges = 0;
+}
+
 consensus::PartitionMask EngineState::partitions_in(std::span<const std::byte> saved) {
   const auto* const root = StreamParser(saved).peek<SavedRoot>();
   return root == nullptr ? consensus::kAllPartitions

@@ -49,6 +49,8 @@ class EngineState {
   std::vector<std::byte> save();
   /// Loads what was saved, after clear().
   Status load(std::span<const std::byte> saved);
+  /// Makes a saved state fit for a new cluster, whose members have been through no merge.
+  static void forget_merges(std::span<std::byte> saved);
   /// The partitions of a saved state.
   static consensus::PartitionMask partitions_in(std::span<const std::byte> saved);
   /// The versions that are active in a saved state. They can be read whatever its feature level is.

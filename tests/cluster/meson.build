@@ -8,6 +8,8 @@ two_releases = executable('two_releases', 'two_releases.cc', dependencies: annul
 # Side by side with others: these wait more than they compute, and how long they take proves nothing.
 foreach name, command : {
   'addresses': [files('addresses.py'), annulus],
+  'backup_versions_disk': [files('backup_versions.py'), two_releases, 'disk'],
+  'backup_versions_memory': [files('backup_versions.py'), two_releases, 'memory'],
   'checkpoints': [files('checkpoints.py'), annulus],
   'clocks': [files('clocks.py'), annulus],
   'cluster_status': [files('status.py'), annulus],
@@ -70,7 +72,13 @@ foreach durability : ['memory', 'disk']
        args: [files('move.py'), annulus, durability], suite: 'cluster', timeout: 600)
   test('merge_' + durability, find_program('/usr/bin/python3', 'python3'),
        args: [files('merge.py'), annulus, durability], suite: 'cluster', timeout: 600)
+  test('backup_' + durability, find_program('/usr/bin/python3', 'python3'),
+       args: [files('backup.py'), annulus, 'udp', durability], suite: 'cluster', timeout: 600)
 endforeach
+if dpdk.found()
+  test('backup_memif', find_program('/usr/bin/python3', 'python3'),
+       args: [files('backup.py'), annulus, 'memif', 'disk'], suite: 'cluster', timeout: 600)
+endif
 
 # By themselves: how soon a cluster answers, or gets over faults.
 test('neighbours', python, args: [files('neighbours.py'), annulus], suite: 'cluster',

@@ -166,7 +166,7 @@ def grows(cluster):
 
 
 def is_restored(cluster):
-    """From a backup, as docs/runbooks.md has it."""
+    """From the directories of a majority of the acceptors, and of one replica of each group."""
     names = list(cluster.running)
     copied = ["acceptor1", "acceptor2", "replica1", "replica3", "replica5"]
     cluster.stop()

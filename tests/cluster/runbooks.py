@@ -26,6 +26,7 @@ from page import Page  # noqa: E402
 
 PAGE = Page(ROOT, "docs/runbooks.md")
 DATA = "/var/lib/annulus"
+BACKUP = "/var/backups/annulus"
 
 
 class Servers(Nodes):
@@ -62,9 +63,12 @@ class Servers(Nodes):
             file.write(text if joins else text.replace("joins = true\n", ""))
 
     def type(self, command, *numbers, status=0):
-        """Runs a command as on each of these servers. The page writes most of them for server1."""
+        """Runs a command as on each of these servers. The page writes most of them for server1.
+        Returns the last output of one that ends."""
+        output = ""
         for number in numbers or (1,):
             typed = re.sub(r"(server|acceptor|replica)1\b", rf"\g<1>{number}", command)
+            typed = typed.replace(BACKUP, str(self.directory / "backup"))
             words = shlex.split(typed.replace(DATA, str(self.data(number))))
             words[0] = self.annulus if words[0] == "annulus" else words[0]
             if words[1] == "node":
@@ -78,6 +82,8 @@ class Servers(Nodes):
             else:
                 done = self.run(words)
                 assert done.returncode == status, done
+                output = done.stdout
+        return output
 
     def run(self, words):
         return subprocess.run(words, cwd=self.directory, capture_output=True, text=True,
@@ -151,20 +157,37 @@ def lost_majority(cluster):
 
 
 def backup_and_restore(cluster):
-    """The archives of two servers bring back the state of the backup on all three."""
-    empty, unpack, start, join, check = PAGE.commands("Restore")
-    cluster.shut_down(1, 2, 3)
+    """A backup of the running cluster brings its state back, under a new id."""
+    verify, restore, start, check = PAGE.commands("Restore")
     for command in PAGE.commands("Backup"):
-        cluster.type(command, 1, 2)
-    cluster.type(start, 1, 2, 3)
+        cluster.type(command)
     cluster.serves(1)
     cluster.shut_down(1, 2, 3)
     cluster.writes -= 1
-    cluster.type(empty, 1, 2, 3)
-    cluster.type(unpack, 1, 2)
-    cluster.type(start, 1, 2)
-    cluster.type(join)
+    new_id = re.search(r"id = 0x\w+", cluster.type(verify))[0]
+    cluster.path("all").write_text(cluster.path("all").read_text().replace("id = 7311", new_id))
+    for number in (1, 2, 3):
+        cluster.data(number).rename(cluster.directory / f"old{number}")
+    cluster.type(restore, 1, 2, 3)
+    cluster.type(start, 1, 2, 3)
     cluster.type(check)
+    cluster.serves(3)
+
+
+def stopped_directories(cluster):
+    """The archives bring back the state that the servers were stopped with."""
+    pack, *unpack = PAGE.commands("Copying stopped directories")
+    cluster.shut_down(1, 2, 3)
+    cluster.type(pack, 1, 2, 3)
+    for number in (1, 2, 3):
+        cluster.start(f"server{number}")
+    cluster.serves(1)
+    cluster.shut_down(1, 2, 3)
+    cluster.writes -= 1
+    for command in unpack:
+        cluster.type(command, 1, 2, 3)
+    for number in (1, 2, 3):
+        cluster.start(f"server{number}")
     cluster.serves(3)
 
 
@@ -200,7 +223,7 @@ def recovered_majority(cluster):
     number = re.search(r"--confirm (\d+)", cluster.run([cluster.annulus, *show.split()[1:]]).stdout)
     cluster.type(re.sub(r"--confirm \d+", number[0], confirm))
     file = cluster.path("all")
-    file.write_text(re.sub(r"id = \d+", f"id = {number[1]}", file.read_text(), count=1))
+    file.write_text(re.sub(r"id = \w+", f"id = {number[1]}", file.read_text(), count=1))
     cluster.type(empty, 2, 3)
     cluster.type(start)
     cluster.serves(1)
@@ -228,5 +251,5 @@ def new_address(cluster):
 if __name__ == "__main__":
     require_clients()
     sys.exit(perform(Servers(str(Path(sys.argv[1]).resolve())), first_start, rolling_restart,
-                     same_address, lost_majority, backup_and_restore, upgrade, changed_addresses,
-                     recovered_majority, new_address))
+                     same_address, lost_majority, backup_and_restore, stopped_directories, upgrade,
+                     changed_addresses, recovered_majority, new_address))

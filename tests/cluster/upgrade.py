@@ -61,6 +61,11 @@ class Releases(Servers):
         self.type(START + options, number)
         os.environ.pop("NEXT_RELEASE", None)
 
+    def start_native(self):
+        with open(self.log("native"), "w") as log:
+            self.native = subprocess.Popen([self.annulus, "count", self.path("all")],
+                                           stdin=subprocess.PIPE, stdout=log)
+
     def told(self, command, status=0):
         done = self.run([self.annulus, *command.split()[1:]])
         assert done.returncode == status, done
@@ -112,9 +117,7 @@ def the_old_release_serves(cluster):
         cluster.start_release("old", number, " --bootstrap")
     cluster.type(WAIT)
     cluster.writers = [Writer(cluster, f"n{i}") for i in range(3)]
-    with open(cluster.log("native"), "w") as log:
-        cluster.native = subprocess.Popen([cluster.annulus, "count", cluster.path("all")],
-                                          stdin=subprocess.PIPE, stdout=log)
+    cluster.start_native()
     expect(cluster.told(UPGRADE), "the cluster is already at feature level 1\n")
     assert "no node supports feature level 2" in cluster.told(UPGRADE + " --level 2", 1)
     cluster.expect_steps(1)

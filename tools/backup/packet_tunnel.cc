@@ -1,0 +1,161 @@
+#include "tools/backup/packet_tunnel.h"
+
+#include <sys/socket.h>
+
+#include <array>
+#include <cerrno>
+
+#include "dataplane/wire_int.h"
+#include "tools/telemetry.h"
+
+namespace annulus::tools {
+namespace {
+
+constexpr std::size_t kUnsentBytesMax = 8U << 20U;
+constexpr std::size_t kReceiveBytes = 256U << 10U;
+/// The server's thread has other duties, so one poll moves no more packets in each direction.
+constexpr std::size_t kPacketsPerPoll = 1'024;
+
+struct TunnelPacketHead {
+  u32le address;
+  u16le port;
+  u16le bytes;
+};
+
+/// The server's first bytes describe its device. If it has a tunnel already, it closes instead.
+struct TunnelWelcome {
+  static constexpr std::uint32_t kMagic = 0x4e555441;  // "ATUN"
+  u32le magic;
+  u32le address;
+  u32le port;
+  u32le frame_bytes_max;
+  u32le receive_queue_frames;
+};
+
+class TunnelTransport final : public dataplane::Transport {
+ public:
+  TunnelTransport(dataplane::Descriptor socket, const TunnelWelcome& welcome)
+      : stream_(std::move(socket)), welcome_(welcome) {}
+
+  std::uint32_t receive(Nanos /*now*/, std::span<dataplane::RxFrame> frames) override {
+    std::uint32_t count = 0;
+    while (count < frames.size() && stream_.next(frames[count])) ++count;
+    return count;
+  }
+  void transmit(Nanos /*now*/, std::span<dataplane::TxFrame> frames) override {
+    for (dataplane::TxFrame& frame : frames) {
+      stream_.queue(frame.to, frame.head, frame.payload.bytes());
+      frame.payload.reset();
+    }
+    stream_.flush();
+  }
+  Nanos flush(Nanos /*now*/) override {
+    stream_.flush();
+    return kNever;
+  }
+  Status join(const dataplane::Endpoint& /*group*/) override {
+    return Error{"a tunnel carries no multicast"};
+  }
+  dataplane::Endpoint endpoint() const override {
+    return {welcome_.address, static_cast<std::uint16_t>(welcome_.port)};
+  }
+  std::uint32_t frame_bytes_max() const override { return welcome_.frame_bytes_max; }
+  std::uint32_t receive_queue_frames() const override { return welcome_.receive_queue_frames; }
+  /// A closed socket would always be readable.
+  int wait_descriptor() const override { return stream_.is_closed() ? -1 : stream_.descriptor(); }
+
+ private:
+  PacketStream stream_;
+  const TunnelWelcome welcome_;
+};
+
+}  // namespace
+
+void PacketStream::queue(const dataplane::Endpoint& peer, std::span<const std::byte> head,
+                         std::span<const std::byte> payload) {
+  const std::size_t bytes = head.size() + payload.size();
+  if (unsent_.size() > kUnsentBytesMax || bytes > UINT16_MAX) return;
+  const TunnelPacketHead packet{peer.address, peer.port, static_cast<std::uint16_t>(bytes)};
+  for (const std::span<const std::byte> part :
+       {std::as_bytes(std::span{&packet, 1}), head, payload}) {
+    unsent_.insert(unsent_.end(), part.begin(), part.end());
+  }
+}
+
+void PacketStream::flush() {
+  if (unsent_.empty()) return;
+  const ssize_t sent =
+      send(socket_.get(), unsent_.data(), unsent_.size(), MSG_NOSIGNAL | MSG_DONTWAIT);
+  if (sent > 0) unsent_.erase(unsent_.begin(), unsent_.begin() + sent);
+  is_closed_ |= sent < 0 && errno != EAGAIN && errno != EINTR;
+}
+
+bool PacketStream::next(dataplane::RxFrame& packet) {
+  while (true) {
+    const std::span<const std::byte> left = std::span{received_}.subspan(taken_);
+    const auto* const head = reinterpret_cast<const TunnelPacketHead*>(left.data());
+    if (left.size() >= sizeof *head && left.size() - sizeof *head >= head->bytes) {
+      packet = {{head->address, head->port},
+                dataplane::copy_to_heap(left.subspan(sizeof *head, head->bytes))};
+      taken_ += sizeof *head + head->bytes;
+      return true;
+    }
+    std::array<std::byte, kReceiveBytes> part;
+    const ssize_t count = recv(socket_.get(), part.data(), part.size(), MSG_DONTWAIT);
+    is_closed_ |= count == 0 || (count < 0 && errno != EAGAIN && errno != EINTR);
+    if (count <= 0) return false;
+    received_.erase(received_.begin(), received_.end() - std::ssize(left));
+    received_.insert(received_.end(), part.begin(), part.begin() + count);
+    taken_ = 0;
+  }
+}
+
+void TunnelServer::accept(dataplane::Descriptor connection) {
+  poll();  // The previous backup may have just ended.
+  if (busy()) return;
+  const dataplane::Endpoint own = device_->endpoint();
+  const TunnelWelcome welcome{TunnelWelcome::kMagic, own.address, std::uint32_t{own.port},
+                              device_->frame_bytes_max(), device_->receive_queue_frames()};
+  if (send(connection.get(), &welcome, sizeof welcome, MSG_NOSIGNAL) == sizeof welcome) {
+    stream_.emplace(std::move(connection));
+  }
+}
+
+void TunnelServer::poll() {
+  if (!stream_) return;
+  PacketStream& stream = *stream_;
+  const Nanos now = clock_.now();
+  dataplane::RxFrame outbound;
+  for (std::size_t i = 0; i < kPacketsPerPoll && stream.next(outbound); ++i) {
+    dataplane::TxFrame frame{outbound.from, outbound.head.bytes()};
+    if (!frame.to.multicast()) device_->transmit(now, {&frame, 1});
+  }
+  device_->flush(now);
+  for (std::size_t moved = 0; moved < kPacketsPerPoll;) {
+    std::array<dataplane::RxFrame, 32> burst;
+    const std::uint32_t count = device_->receive(now, burst);
+    if (count == 0) break;
+    for (const dataplane::RxFrame& frame : std::span{burst}.first(count)) {
+      stream.queue(frame.from, frame.head.bytes(), frame.payload.bytes());
+    }
+    moved += count;
+  }
+  stream.flush();
+  if (stream.is_closed()) stream_.reset();
+}
+
+Result<std::unique_ptr<dataplane::Transport>> open_tunnel(const std::string& socket_path) {
+  auto socket = request_telemetry(socket_path, kTunnelPath, std::chrono::seconds(5));
+  if (!socket) return socket.error();
+  TunnelWelcome welcome{};
+  if (recv(socket->get(), &welcome, sizeof welcome, MSG_WAITALL) != sizeof welcome ||
+      welcome.magic != TunnelWelcome::kMagic) {
+    return Error{
+        socket_path +
+        ": the server gives no access to its DPDK port, which serves one backup at a time"};
+  }
+  return std::unique_ptr<dataplane::Transport>(
+      std::make_unique<TunnelTransport>(std::move(socket).value(), welcome));
+}
+
+}  // namespace annulus::tools

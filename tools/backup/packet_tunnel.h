@@ -1,0 +1,60 @@
+// Where a server's only cluster port belongs to DPDK, a backup on that machine cannot reach the
+// cluster. It sends `GET /tunnel` to a node's telemetry socket, and the server then passes packets
+// between that connection and a spare UDP port. This file has both sides. Each has one thread.
+#pragma once
+
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "dataplane/transport.h"
+#include "dataplane/udp/udp_socket.h"
+
+namespace annulus::tools {
+
+constexpr const char* kTunnelPath = "/tunnel";
+
+/// Packets on a stream socket, each behind its length and the other side's endpoint. Never blocks.
+class PacketStream {
+ public:
+  explicit PacketStream(dataplane::Descriptor socket) : socket_(std::move(socket)) {}
+
+  int descriptor() const { return socket_.get(); }
+  bool is_closed() const { return is_closed_; }
+  /// Drops the packet if too many wait, as a network would.
+  void queue(const dataplane::Endpoint& peer, std::span<const std::byte> head,
+             std::span<const std::byte> payload);
+  void flush();
+  /// Returns false if no whole packet has arrived.
+  bool next(dataplane::RxFrame& packet);
+
+ private:
+  dataplane::Descriptor socket_;
+  std::vector<std::byte> unsent_;
+  std::vector<std::byte> received_;
+  std::size_t taken_ = 0;  // of received_
+  bool is_closed_ = false;
+};
+
+/// The server's side. It has one connection at a time.
+class TunnelServer {
+ public:
+  explicit TunnelServer(std::unique_ptr<dataplane::Transport> device)
+      : device_(std::move(device)) {}
+
+  void accept(dataplane::Descriptor connection);
+  /// Call it every millisecond or so while busy().
+  void poll();
+  bool busy() const { return stream_.has_value(); }
+
+ private:
+  std::unique_ptr<dataplane::Transport> device_;
+  std::optional<PacketStream> stream_;
+  dataplane::TscClock clock_;
+};
+
+/// The backup's side: a device that sends from the spare port of the server behind `socket_path`.
+Result<std::unique_ptr<dataplane::Transport>> open_tunnel(const std::string& socket_path);
+
+}  // namespace annulus::tools
