@@ -69,7 +69,6 @@ unit_tests += {
       'acceptor_test.cc',
       'assembly_test.cc',
       'candidate_test.cc',
-      'versions_test.cc',
       'coordinator_durable_test.cc',
       'coordinator_full_log_test.cc',
       'coordinator_phase1_test.cc',
@@ -95,5 +94,6 @@ unit_tests += {
       'ring_test.cc',
       'state_comparison_test.cc',
       'submit_streams_test.cc',
+      'versions_test.cc',
     ), [consensus]],
 }

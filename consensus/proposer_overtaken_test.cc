@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "consensus/proposer.h"
+#include "tests/support/frames.h"
 #include "tests/support/proposer_fixture.h"
 
 namespace annulus::consensus {
