@@ -28,7 +28,6 @@ using tools::btree_service;
 using tools::kv_service;
 using tools::ServiceMaker;
 using tools::ServiceSetup;
-using tools::ServiceVersions;
 using tools::state_machine;
 
 /// Adds a subcommand to the program's, which are made with CLI11. What it leaves in `status` is the

@@ -53,6 +53,7 @@ using statemachine::SegmentHeader;
 using statemachine::SegmentId;
 using statemachine::SegmentStore;
 using statemachine::Service;
+using statemachine::ServiceVersions;
 using statemachine::StateMachine;
 using statemachine::StateReader;
 using statemachine::StateWriter;

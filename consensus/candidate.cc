@@ -45,6 +45,8 @@ Nanos ReplicaCandidate::poll(Nanos now) {
     }
     Port::release(burst);
   }
+  // It would take the place of a replica that works, and then stop.
+  if (refusal()) return port_.finish_turn(now, {0, kNever}).deadline;
   if (now >= ask_at_) {
     ask_at_ = now + kAskInterval;
     const Join join{
@@ -56,6 +58,11 @@ Nanos ReplicaCandidate::poll(Nanos now) {
     port_.send(now, effects_);
   }
   return port_.finish_turn(now, {0, ask_at_}).deadline;
+}
+
+std::optional<std::string> ReplicaCandidate::refusal() const {
+  if (configuration_.epoch == 1) return {};
+  return port_.identity().support.refusal(configuration_.versions);
 }
 
 std::optional<std::uint32_t> ReplicaCandidate::admitted() const {

@@ -27,6 +27,8 @@ class ReplicaCandidate {
   Nanos poll(Nanos now);
   /// Which learner of configuration() it is; nothing before it is admitted.
   std::optional<std::uint32_t> admitted() const;
+  /// Why this program cannot run the cluster's versions, if it cannot. It then stops asking.
+  std::optional<std::string> refusal() const;
   const Configuration& configuration() const { return configuration_; }
 
  private:

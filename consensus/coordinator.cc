@@ -75,11 +75,10 @@ void Coordinator::propose_all(Nanos now, Effects& effects) {
     if (next_ >= barrier_ && !DEFECT(kProposesPastChange)) break;
     const bool recovering = next_ < recovered_below_ &&
                             !(DEFECT(kHoleTakesCommand) && recovered(next_).ballot == kNoBallot);
-    if (next_ == kFirstInstance && !recovering) [[unlikely]] {
-      want_founding_versions();
-    }
     const SubmitStreams::Ready* ready = recovering ? nullptr : streams_.front();
     if (!recovering && ready == nullptr && !wanted_) break;
+    // Not sooner, because a first start can be repeated as long as the logs are empty.
+    if (next_ == kFirstInstance && !recovering) want_founding_versions();
     if (next_ - decided_below_ >= options_.window) {
       counters_[CoordinatorCounter::kWindowFull].add();
       break;

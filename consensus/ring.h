@@ -88,7 +88,7 @@ struct Configuration {
   Endpoint group;  // multicast group of the ring
   Dissemination dissemination = Dissemination::kMulticast;
   /// An upgrade raises them. They come last, since programs may initialize the others by position.
-  Versions versions;
+  Versions versions = {};
 
   int majority() const { return static_cast<int>(acceptors.size()) / 2 + 1; }
   std::optional<std::uint32_t> acceptor_index(NodeId id) const;

@@ -94,8 +94,8 @@ TEST_F(UpgradeProposal, WaitsUntilAllBeforeItIsDecided) {
 
 TEST_F(UpgradeProposal, IsTheFirstValueOfANewCluster) {
   start(3, {.founding_versions = with_service(1, 2)});
-  submit(1, 1);
   elect();
+  EXPECT_EQ(coordinator_->next_instance(), at(1));
   submit(1, 1);
   turn();
   ASSERT_EQ(coordinator_->next_instance(), at(2));

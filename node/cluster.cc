@@ -45,7 +45,7 @@ struct Cluster::Impl {
   dataplane::Registry registry;
   dataplane::LocalSwitch network;
   const ServiceFactory services;
-  const std::vector<ServiceVersions> service_versions;
+  std::vector<ServiceVersions> service_versions;  // as the first replica's services say
   std::shared_ptr<const statemachine::RoutingServices> routing;
   std::vector<std::unique_ptr<Node>> nodes;
   // Replaced replicas stay, because others may still refer to the frames that they sent.
@@ -64,7 +64,6 @@ Cluster::Impl::Impl(const ClusterOptions& options)
       clients_max(options.clients_max),
       network(local_endpoints(config, clients_max), {.mtu = config.mtu}),
       services(options.services),
-      service_versions(options.service_versions),
       cores(process, registry, options.gated) {}
 
 /// An existing log says which cluster this is, and that it is not a new one.
@@ -112,16 +111,21 @@ Status Cluster::Impl::make_nodes() {
   for (std::uint32_t i = 0; i < count && config.group.port != 0; ++i) {
     if (Status joined = network.transport(i).join(config.group); !joined) return joined;
   }
+  // Whoever makes services need not expect to be called by several threads at once.
+  std::vector<Services> services_by_node(count);
+  for (std::uint32_t i = 0; i < count; ++i) {
+    if (config.nodes[i].kind != NodeKind::kReplica) continue;
+    services_by_node[i] = services();
+    if (routing == nullptr) routing = routing_like(services_by_node[i], config.partitions);
+    if (service_versions.empty()) service_versions = versions_of(services_by_node[i]);
+  }
+  if (Status valid = check_versions(service_versions); !valid) return valid;
   std::vector<std::optional<Result<std::unique_ptr<Node>>>> made(count);
   {
     std::vector<std::jthread> threads;
     for (std::uint32_t i = 0; i < count; ++i) {
-      // Whoever makes services need not expect to be called by several threads at once.
-      const bool replica = config.nodes[i].kind == NodeKind::kReplica;
-      const auto its_services = std::make_shared<Services>(replica ? services() : Services());
-      if (replica && routing == nullptr) routing = routing_like(*its_services, config.partitions);
-      const auto make_one = [this, &made, i, its_services] {
-        made[i].emplace(make(i, [&] { return std::move(*its_services); }));
+      const auto make_one = [this, &made, i, &its_services = services_by_node[i]] {
+        made[i].emplace(make(i, [&] { return std::move(its_services); }));
       };
       if (config.durability == Durability::kDisk) {
         threads.emplace_back(make_one);
@@ -168,7 +172,6 @@ Cluster::Cluster(const ClusterOptions& options) : impl_(std::make_unique<Impl>(o
 
 Result<std::unique_ptr<Cluster>> Cluster::create(const ClusterOptions& options) {
   if (Status valid = check_cluster_options(options); !valid) return valid.error();
-  if (Status valid = check_versions(options.service_versions); !valid) return valid.error();
   std::unique_ptr<Cluster> cluster(new Cluster(options));
   if (Status found = cluster->impl_->find_logs(); !found) return found.error();
   if (Status made = cluster->impl_->make_nodes(); !made) return made.error();
@@ -244,9 +247,7 @@ Status Cluster::restart_replica(const std::string& name) {
 }
 
 Status Cluster::upgrade(Nanos patience) {
-  const auto& given = impl_->service_versions;
-  const consensus::VersionSupport support =
-      version_support(given.empty() ? offered_versions(config().services) : given);
+  const consensus::VersionSupport support = version_support(impl_->service_versions);
   return upgrade_nodes(impl_->nodes, support.newest, impl_->clock, patience);
 }
 

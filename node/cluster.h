@@ -65,8 +65,6 @@ struct ClusterOptions {
   /// With durability disk. If false, replicas have no directory and write no checkpoints, so the
   /// logs are never trimmed and the cluster stops when they are full.
   bool checkpoints = true;
-  /// The versions of the services with ids 1, 2 and so on. Those that are left out have version 1.
-  std::vector<ServiceVersions> service_versions = {};
 };
 
 class Cluster {

@@ -15,8 +15,9 @@ class EmbeddedUpgrade : public testing::Test {
  protected:
   ClusterOptions options_for(const ServiceVersions& versions) const {
     ClusterOptions options;
-    options.services = services_of({state_machine<support::VersionedCounter>("counter")});
-    options.service_versions = {versions};
+    ServiceMaker counter = state_machine<support::VersionedCounter>("counter");
+    counter.versions = versions;
+    options.services = services_of({counter});
     options.durability = Durability::kDisk;
     options.directory = directory_.path();
     options.log_mb = 16;

@@ -209,8 +209,10 @@ class FirstCopy {
 template <typename Base>
 class Guarded : public Base {
  public:
-  Guarded(std::unique_ptr<Service> service, Guard guard, MakeService make)
-      : service_(std::move(service)),
+  Guarded(std::unique_ptr<Service> service, Guard guard, MakeService make,
+          const statemachine::ServiceVersions& versions)
+      : versions_(versions),
+        service_(std::move(service)),
         guard_(std::move(guard)),
         first_copy_(*service_, std::move(make)) {}
 
@@ -246,8 +248,13 @@ class Guarded : public Base {
   std::optional<statemachine::ContentHash> recompute_hash(std::uint32_t key_class) const override {
     return service_->recompute_hash(key_class);
   }
+  statemachine::ServiceVersions supported_service_versions() const override {
+    return versions_ == statemachine::ServiceVersions{} ? service_->supported_service_versions()
+                                                        : versions_;
+  }
 
  protected:
+  const statemachine::ServiceVersions versions_;
   const std::unique_ptr<Service> service_;
   const Guard guard_;
   FirstCopy first_copy_;
@@ -391,12 +398,15 @@ Status check_command_name(const std::string& name) {
 }
 
 std::unique_ptr<Service> guard_service(std::unique_ptr<Service> service, const std::string& name,
-                                       std::vector<std::string> skip, MakeService make) {
+                                       std::vector<std::string> skip, MakeService make,
+                                       const statemachine::ServiceVersions& versions) {
   Guard guard(name, std::move(skip));
   if (service->owned() != nullptr) {
-    return std::make_unique<GuardedOwned>(std::move(service), std::move(guard), std::move(make));
+    return std::make_unique<GuardedOwned>(std::move(service), std::move(guard), std::move(make),
+                                          versions);
   }
-  return std::make_unique<Guarded<Service>>(std::move(service), std::move(guard), std::move(make));
+  return std::make_unique<Guarded<Service>>(std::move(service), std::move(guard), std::move(make),
+                                            versions);
 }
 
 }  // namespace annulus::tools

@@ -27,10 +27,10 @@ using MakeService = std::function<std::unique_ptr<statemachine::Service>()>;
 
 /// `service` as `name`, refusing the commands in `skip`. All replicas must be given the same.
 /// `make` makes another one, into which the first copy of the state is put, to see that it is
-/// whole.
-std::unique_ptr<statemachine::Service> guard_service(std::unique_ptr<statemachine::Service> service,
-                                                     const std::string& name,
-                                                     std::vector<std::string> skip,
-                                                     MakeService make = {});
+/// whole. `versions` are those that the service is offered with.
+std::unique_ptr<statemachine::Service> guard_service(
+    std::unique_ptr<statemachine::Service> service, const std::string& name,
+    std::vector<std::string> skip, MakeService make = {},
+    const statemachine::ServiceVersions& versions = {});
 
 }  // namespace annulus::tools

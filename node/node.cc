@@ -199,6 +199,11 @@ class ReplicaHost final : public Node {
  public:
   static Result<std::unique_ptr<Node>> make(const NodeSetup& setup, Services services,
                                             const RecordedSettings& recorded) {
+    if (version_support(versions_of(services)).newest != support_of(setup).newest) {
+      return Error{setup.node.name +
+                   ": a service has versions that its ServiceMaker does not declare. Set "
+                   "ServiceMaker::versions, which the acceptors go by"};
+    }
     auto host = std::make_unique<ReplicaHost>(setup, std::move(services), recorded);
     recovery::RecoveryOptions options = recovery_options(setup.cluster);
     options.mode = setup.recovery;

@@ -23,12 +23,7 @@ struct ServiceSetup {
   std::uint64_t memory_bytes = 0;  // state it may hold, as the configuration says
 };
 
-/// The versions of a service that a program can execute; see Replies::version(). A new cluster
-/// begins with the newest.
-struct ServiceVersions {
-  std::uint16_t oldest = 1;
-  std::uint16_t newest = 1;
-};
+using statemachine::ServiceVersions;
 
 /// A service that a program has, so that [[services]] may name it.
 struct ServiceMaker {
@@ -57,12 +52,6 @@ ServiceMaker state_machine(std::string name) {
         name, setup.id, [] { return std::make_unique<Machine>(); }, setup.memory_bytes);
   };
   return {.name = std::move(name), .make = make, .memory_decides_results = false};
-}
-template <std::derived_from<statemachine::StateMachine> Machine>
-ServiceMaker state_machine(std::string name, const ServiceVersions& versions) {
-  ServiceMaker maker = state_machine<Machine>(std::move(name));
-  maker.versions = versions;
-  return maker;
 }
 ServiceMaker kv_service();
 ServiceMaker btree_service();

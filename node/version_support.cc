@@ -33,6 +33,15 @@ std::vector<ServiceVersions> offered_versions(const std::vector<ServiceConfig>& 
   return versions;
 }
 
+std::vector<ServiceVersions> versions_of(const Services& services) {
+  std::vector<ServiceVersions> versions;
+  for (std::size_t id = 1; id < services.size(); ++id) {
+    versions.push_back(services[id] ? services[id]->supported_service_versions()
+                                    : ServiceVersions{});
+  }
+  return versions;
+}
+
 std::string feature_levels_text() {
   const std::string oldest = std::to_string(consensus::kOldestLevel);
   if (newest_level() == consensus::kOldestLevel) return "feature level " + oldest;

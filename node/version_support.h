@@ -20,6 +20,8 @@ consensus::VersionSupport version_support(std::span<const ServiceVersions> servi
 /// What the program's offered services have, in the order of a configuration. One that the program
 /// lacks has version 1.
 std::vector<ServiceVersions> offered_versions(const std::vector<ServiceConfig>& services);
+/// What the services of a replica say of themselves.
+std::vector<ServiceVersions> versions_of(const Services& services);
 /// "feature level 1", or "feature levels 1 to 2".
 std::string feature_levels_text();
 

@@ -30,6 +30,11 @@ class OwnedHarness {
     service.set_owners(owners);
   }
 
+  /// Later commands are executed under this version of the service; see Replies::version().
+  void set_version(std::uint16_t version) {
+    for (ServiceHarness& harness : harnesses_) harness.set_version(version);
+  }
+
   /// Commands that touch one owner's classes, and for which there is room, run beside others; each
   /// of the rest runs alone, once all before it are done.
   std::vector<Answer> run_all(const std::vector<std::string>& bodies) {

@@ -130,6 +130,14 @@ class Replies {
   std::uint16_t version_ = 1;
 };
 
+/// The versions of a service that a program can execute; see Replies::version(). A new cluster
+/// begins with the newest.
+struct ServiceVersions {
+  std::uint16_t oldest = 1;
+  std::uint16_t newest = 1;
+  bool operator==(const ServiceVersions&) const = default;
+};
+
 class MemoryLimit;
 class OwnedService;
 
@@ -192,6 +200,10 @@ class Service {
   virtual std::optional<ContentHash> recompute_hash(std::uint32_t /*key_class*/) const {
     return {};
   }
+
+  /// ServiceMaker::versions takes the place of this, so only a service that an embedded cluster
+  /// gets from a factory of your own needs it.
+  virtual ServiceVersions supported_service_versions() const { return {}; }
 };
 
 }  // namespace annulus::statemachine

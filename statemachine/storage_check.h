@@ -20,6 +20,8 @@ struct StorageCheckOptions {
   std::uint32_t loads = 4;
   /// If this is set, the check passes these classes to OwnedService::hold() of each service.
   std::optional<KeyClasses> held = std::nullopt;
+  /// The version of the service under which the commands are executed.
+  std::uint16_t version = 1;
 };
 
 /// Executes `bodies` on a service that `make` makes, and returns the first fault, or "" if there is

@@ -10,6 +10,7 @@
 #include "node/member_addresses.h"
 #include "node/node_checkpoint.h"
 #include "node/restore.h"
+#include "node/version_support.h"
 #include "tools/config_command.h"
 #include "tools/node_members.h"
 #include "tools/node_status.h"
@@ -60,7 +61,7 @@ bool first_start(NodeContext& context) {
 
 /// Waits until the cluster has a place for a replica that is new to it: then `ring` are the
 /// members, and `node` has the id that they gave it. False if the process is to stop first.
-bool find_place(NodeContext& context) {
+Result<bool> find_place(NodeContext& context) {
   NodeConfig& node = context.node;
   consensus::Configuration& ring = context.ring;
   const Config& config = context.config;
@@ -73,7 +74,10 @@ bool find_place(NodeContext& context) {
     if (each.kind == NodeKind::kAcceptor) acceptors.push_back(each.address);
   }
   const consensus::PortIdentity identity{
-      .cluster = config.cluster.id, .epoch = incarnation, .greeter = &context.greeter};
+      .cluster = config.cluster.id,
+      .epoch = incarnation,
+      .greeter = &context.greeter,
+      .support = version_support(offered_versions(config.cluster.services))};
   consensus::ReplicaCandidate candidate(identity, ring, std::move(acceptors), node.address,
                                         incarnation, *context.transport);
   dataplane::TscClock clock;
@@ -86,6 +90,9 @@ bool find_place(NodeContext& context) {
     context.transport->flush(now);
     context.peers.hear();
     if (!context.peers.expect_same_settings()) break;
+    if (const auto refusal = candidate.refusal()) {
+      return Error{node.name + " cannot join, because the cluster " + *refusal};
+    }
     if (const auto place = candidate.admitted()) {
       ring = candidate.configuration();
       node.id = ring.learners[*place].id;
@@ -163,9 +170,13 @@ Result<std::unique_ptr<Node>> start_node(NodeContext& context, Services services
     if (context.node.kind == NodeKind::kAcceptor) context.ring = std::move(first).value();
   }
   choose_members(context);
-  if (context.node.kind == NodeKind::kReplica && context.node.joins && !find_place(context)) {
-    if (Status same = context.peers.expect_same_settings(); !same) return same.error();
-    return std::unique_ptr<Node>();
+  if (context.node.kind == NodeKind::kReplica && context.node.joins) {
+    const Result<bool> is_admitted = find_place(context);
+    if (!is_admitted) return is_admitted.error();
+    if (!*is_admitted) {
+      if (Status same = context.peers.expect_same_settings(); !same) return same.error();
+      return std::unique_ptr<Node>();
+    }
   }
   auto made = make_from(context, services);
   if (!made) return made;

@@ -63,10 +63,13 @@ class UnwantedEffects final : public EffectSink {
 /// Makes one call of a service at a time, and returns its answer.
 class Caller {
  public:
+  explicit Caller(std::uint16_t version) : version_(version) {}
+
   template <typename Call>
   Answer operator()(Call call) {
     Replies::Entry entry{};
     Replies replies(memory_, {&entry, 1}, kCheckReplyBytes);
+    replies.set_versions(consensus::kNewestLevel, version_);
     call(replies);
     CHECK(replies.count() == 1);
     const std::span<const std::byte> bytes = replies.bytes(entry);
@@ -74,6 +77,7 @@ class Caller {
   }
 
  private:
+  const std::uint16_t version_;
   std::vector<std::byte> memory_ = std::vector<std::byte>(kCheckReplyBytes);
 };
 
@@ -84,12 +88,14 @@ Status with_context(const std::string& context, const Status& status) {
 /// Executes commands on the original service, and keeps an image and a tail of each class.
 class Recorder {
  public:
-  Recorder(OwnedService& service, const KeyClasses& held, std::mt19937_64& random)
+  Recorder(OwnedService& service, const KeyClasses& held, std::mt19937_64& random,
+           std::uint16_t version)
       : service_(service),
         held_(held),
         random_(random),
         watch_(service.segments(), service.key_classes()),
-        stored_(service.key_classes()) {
+        stored_(service.key_classes()),
+        call_(version) {
     for (std::uint32_t c = 0; c < stored_.size(); ++c) stored_[c].state = {service, c};
   }
 
@@ -232,7 +238,7 @@ class Recorder {
 /// Loads stored classes into a new service, one at a time.
 class Rebuilder {
  public:
-  explicit Rebuilder(OwnedService& service) : service_(service) {}
+  Rebuilder(OwnedService& service, std::uint16_t version) : service_(service), call_(version) {}
 
   Status load(std::uint32_t owner, std::uint32_t key_class, const StoredClass& stored) {
     if (Status loaded = load_image(owner, key_class, stored); !loaded) return loaded;
@@ -287,7 +293,7 @@ class StorageCheck {
  public:
   StorageCheck(const std::function<std::unique_ptr<Service>()>& make,
                const StorageCheckOptions& options)
-      : make_(make), options_(options), random_(options.seed) {}
+      : make_(make), options_(options), random_(options.seed), call_(options.version) {}
 
   Status run(const std::vector<std::string>& bodies) {
     original_ = make_();
@@ -296,7 +302,7 @@ class StorageCheck {
     }
     if (Status prepared = prepare(*original_->owned()); !prepared) return prepared;
     empty_room_ = original_->owned()->room();
-    Recorder recorder(*original_->owned(), held(), random_);
+    Recorder recorder(*original_->owned(), held(), random_, options_.version);
     const std::size_t loads = std::max(options_.loads, 1u);
     for (std::size_t load = 0; load < loads; ++load) {
       const std::size_t end = bodies.size() * (load + 1) / loads;
@@ -354,7 +360,7 @@ class StorageCheck {
     Status status = with_context("an empty service is refused: ", service.on_segments_installed());
     if (status) status = prepare(service);
     if (!status) return status;
-    Rebuilder rebuilder(service);
+    Rebuilder rebuilder(service, options_.version);
     for (const std::uint32_t c : shuffled_classes()) {
       status = rebuild_class(rebuilder, c, recorder.stored(c));
       if (!status) return with_context("key class " + std::to_string(c) + ": ", status);

@@ -37,11 +37,9 @@ int count(const std::vector<std::string>& arguments) {
 int main(int argc, char** argv) {
   const bool is_next = secure_getenv("NEXT_RELEASE") != nullptr;
   if (is_next) annulus::tools::offer_test_level();
-  const annulus::ServiceVersions versions{.newest = static_cast<std::uint16_t>(is_next ? 2 : 1)};
-  return annulus::main(
-      argc, argv,
-      {annulus::kv_service(),
-       annulus::state_machine<annulus::support::VersionedCounter>("counter", versions),
-       annulus::btree_service()},
-      {annulus::command("count", "CONFIG", count)});
+  annulus::ServiceMaker counter =
+      annulus::state_machine<annulus::support::VersionedCounter>("counter");
+  counter.versions.newest = is_next ? 2 : 1;
+  return annulus::main(argc, argv, {annulus::kv_service(), counter, annulus::btree_service()},
+                       {annulus::command("count", "CONFIG", count)});
 }

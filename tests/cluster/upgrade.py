@@ -16,6 +16,7 @@ import time
 from pathlib import Path
 
 from nodes import perform
+from processes import free_port
 from redis_clients import expect, require_clients
 from redis_nodes import Client
 from runbooks import ROOT, Page, Servers
@@ -172,6 +173,18 @@ def the_old_release_stops(cluster):
     cluster.expect_steps(1, 2)
 
 
+def the_old_release_cannot_join(cluster):
+    """It must not take the place of a replica that works."""
+    tables = cluster.path("all").read_text()
+    cluster.path("all").write_text(
+        f'{tables}[[replicas]]\nname = "late"\nid = 99\njoins = true\n'
+        f'address = "127.0.0.1:{free_port()}"\n' +
+        f'directory = "{cluster.data(4)}"\n' * cluster.disk)
+    told = cluster.told(START.replace("server1", "late"), 1)
+    assert "late cannot join, because the cluster uses feature level 2" in told, told
+    cluster.path("all").write_text(tables)
+
+
 def the_replicas_agree(cluster):
     """On disk they do so after a power failure, too."""
     cluster.stop_clients()
@@ -210,4 +223,5 @@ if __name__ == "__main__":
     sys.exit(perform(Releases(str(Path(sys.argv[1]).resolve()), sys.argv[2]),
                      the_old_release_serves, a_mixed_cluster_is_not_upgraded, a_server_goes_back,
                      a_member_that_is_down_holds_the_upgrade_up, the_level_is_raised,
-                     the_old_release_stops, the_replicas_agree, a_new_cluster_begins_upgraded))
+                     the_old_release_stops, the_old_release_cannot_join, the_replicas_agree,
+                     a_new_cluster_begins_upgraded))
