@@ -37,6 +37,15 @@ std::optional<NodeId> table_of(std::uint64_t incarnation) {
 }
 
 Configuration AddressBook::apply(Configuration configuration) const {
+  if (!replicas_.empty()) {
+    const Configuration stored = configuration;
+    configuration.learners = replicas_;
+    for (LearnerMember& each : configuration.learners) {
+      if (const auto index = stored.learner_index(each.id)) {
+        each.retired = stored.learners[*index].retired;
+      }
+    }
+  }
   std::vector<const Endpoint*> listed;
   for (const Table& table : tables_) {
     Endpoint* const address = table.kind == JoinKind::kAcceptor

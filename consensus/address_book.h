@@ -39,12 +39,16 @@ class AddressBook {
   /// addresses. If such an address has been given away, its port becomes 0, which reaches nobody.
   Configuration apply(Configuration configuration) const;
 
+  /// For a cluster in one process, whose replicas are those that its program makes at each start.
+  void replace_replicas(std::vector<LearnerMember> replicas) { replicas_ = std::move(replicas); }
+
   /// A node asks to be admitted while this one is in `epoch`. If its table has another address
   /// here, the file has been edited since it was read, and must not move that node.
   void on_join(std::uint64_t incarnation, const Endpoint& from, std::uint32_t epoch);
 
  private:
   std::vector<Table> tables_;
+  std::vector<LearnerMember> replicas_;  // Empty unless they replace the stored ones.
 };
 
 }  // namespace annulus::consensus

@@ -70,6 +70,19 @@ TEST_F(EmbeddedUpgrade, ANewClusterBeginsWithTheNewestVersion) {
   EXPECT_EQ(count(), "3");
 }
 
+TEST_F(EmbeddedUpgrade, AReplicaCanBeAddedAfterAnUpgrade) {
+  ClusterOptions options = options_for({.newest = 3});
+  options.replicas = 1;
+  start(options);
+  EXPECT_EQ(count(), "3");
+  options.replicas = 2;
+  start(options);
+  EXPECT_EQ(count(), "6");
+  const auto hashes = cluster_->state_hashes(60 * kSecond);
+  ASSERT_TRUE(hashes) << hashes.error().message;
+  EXPECT_EQ(hashes->at(0).recomputed, hashes->at(1).recomputed);
+}
+
 TEST_F(EmbeddedUpgrade, AnUnreplicatedServiceRunsTheNewestVersion) {
   ClusterOptions options = options_for({.oldest = 2, .newest = 3});
   options.mode = Mode::kClientServer;

@@ -191,6 +191,9 @@ Result<std::unique_ptr<Node>> make_acceptor(const NodeSetup& setup,
     auto book = load_address_book(setup.cluster, setup.node, log->recovered());
     if (!book) return book.error();
     addresses = std::move(book).value();
+    if (setup.cluster.transport == TransportKind::kLocal) {
+      addresses.replace_replicas(setup.ring.learners);
+    }
   }
   return std::unique_ptr<Node>(std::make_unique<AcceptorHost>(setup, std::move(log), addresses));
 }

@@ -30,6 +30,18 @@ struct LogUse {
   bool members_changed = false;
 };
 
+/// A log also stores the members after an upgrade, which admits nobody.
+bool lists_admitted_members(std::span<const std::byte> block, const recovery::Superblock& head) {
+  const auto stored = block.subspan(
+      recovery::configuration_at(head),
+      std::min<std::size_t>(head.configuration_bytes, consensus::kConfigurationBytesMax));
+  if (!consensus::valid_configuration(stored)) return !stored.empty();
+  const consensus::Configuration members = consensus::decode(stored, {});
+  const auto was_admitted = [](const auto& each) { return each.incarnation != 0; };
+  return std::ranges::any_of(members.acceptors, was_admitted) ||
+         std::ranges::any_of(members.learners, was_admitted);
+}
+
 /// Nothing if there is no log, or none that can be read: who opens it says why.
 std::optional<LogUse> log_use(const NodeConfig& node) {
   if (node.directory.empty() || !std::filesystem::exists(log_path(node))) return std::nullopt;
@@ -48,7 +60,7 @@ std::optional<LogUse> log_use(const NodeConfig& node) {
     const std::uint64_t begin = recovery::log_begin(block).block;
     if (!newest || found.revision > newest->revision) {
       newest = LogUse{found.revision, found.blocks, found.covered - begin,
-                      found.configuration_bytes != 0};
+                      lists_admitted_members(block, found)};
     }
   }
   return newest;

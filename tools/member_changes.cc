@@ -53,15 +53,21 @@ Result<json> newest(const Config& config, const std::map<std::string, json>& ans
                "; run this where one of them runs, as the same user"};
 }
 
-/// A majority of the acceptors acts under a configuration that has the operation.
-bool in_force(const Config& config, std::uint64_t operation, json& best) {
+/// An upgrade is also done if somebody else has asked for the same one.
+bool has_change(const json& members, const consensus::Change& change) {
+  if (change.verb == consensus::ChangeVerb::kUpgrade)
+    return versions_of(members).covers(change.versions);
+  const json& done = members["operations"];
+  return std::find(done.begin(), done.end(), change.operation) != done.end();
+}
+
+/// A majority of the acceptors acts under a configuration that has the change.
+bool in_force(const Config& config, const consensus::Change& change, json& best) {
   const auto answers = ask_all(config);
   const auto known = newest(config, answers);
   // The change may have removed the only acceptor of this machine.
   best = known ? *known : ask_cluster(config, kAskBriefly).members;
-  if (best.is_null()) return false;
-  const auto& done = best["operations"];
-  if (std::find(done.begin(), done.end(), operation) == done.end()) return false;
+  if (best.is_null() || !has_change(best, change)) return false;
   const auto is_majority = [&best](const json& acceptors) {
     std::size_t settled = 0;
     for (const json& each : acceptors) {
@@ -157,7 +163,10 @@ int carry_out(const Config& config, const consensus::Change& change, const Patie
   for (const auto& [name, answer] : ask_all(config, to_query(change))) {
     if (answer["standing"] == "member") verdict = answer["verdict"];
   }
-  if (verdict != "allowed" && verdict != "done") {
+  const bool is_upgrade = change.verb == consensus::ChangeVerb::kUpgrade;
+  const bool may_be_same_upgrade =
+      is_upgrade && verdict == to_string(consensus::ChangeVerdict::kBusy);
+  if (verdict != "allowed" && verdict != "done" && !may_be_same_upgrade) {
     print_error("refused: " + verdict);
     return 1;
   }
@@ -167,8 +176,17 @@ int carry_out(const Config& config, const consensus::Change& change, const Patie
     keep_names(config);
   }
   do {
-    if (in_force(config, change.operation, members)) return 0;
+    if (in_force(config, change, members)) return 0;
+    // An acceptor soon drops an upgrade that it cannot carry out.
+    if (is_upgrade) ask_all(config, to_query(change));
   } while (patience.wait());
+  if (is_upgrade) {
+    print_error(
+        "the upgrade is not done: it needs all members to answer, and no merge of groups to be "
+        "under way. Check " +
+        program_name() + " cluster status, and run this command again");
+    return kNotDone;
+  }
   const bool comes = change.verb == ChangeVerb::kAdd || change.verb == ChangeVerb::kReplace;
   const std::string number = std::to_string(change.operation);
   print_error("operation " + number + " is not done yet" +

@@ -13,6 +13,7 @@ import subprocess
 import sys
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from nodes import perform
@@ -154,7 +155,9 @@ def a_member_that_is_down_holds_the_upgrade_up(cluster):
 
 def the_level_is_raised(cluster):
     """The results change once, for every client."""
-    expect(cluster.told(UPGRADE), "the cluster is now at feature level 2, counter version 2\n")
+    with ThreadPoolExecutor() as pool:  # as when it is run on every machine at once
+        told = list(pool.map(cluster.told, [UPGRADE + " --seconds 60"] * 3))
+    assert "the cluster is now at feature level 2, counter version 2\n" in told, told
     cluster.expect_steps(1, 2)
     expect(json.loads(cluster.told(UPGRADE + " --json")),
            {"feature_level": 2, "service_versions": [1, 2], "changed": False})
