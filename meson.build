@@ -35,6 +35,7 @@ endif
 alone = not meson.is_subproject()
 threads = dependency('threads')
 libcrypto = dependency('libcrypto', version: '>=3.0')
+ciphers = [libcrypto, compiler.find_library('IPSec_MB', has_headers: 'intel-ipsec-mb.h')]
 libssl = dependency('libssl', version: '>=3.0')
 # The sanitizers bring allocators of their own.
 jemalloc = dependency(get_option('jemalloc') and not sanitized ? 'jemalloc' : '',
@@ -99,7 +100,7 @@ import('pkgconfig').generate(
   name: 'annulus', description: 'State-machine replication by Ring Paxos', subdirs: 'annulus',
   requires: ['libcrypto', 'liblz4', 'libssl', 'liburing', 'libzstd', 'ncurses', 'tomlplusplus'],
   variables: {'allocator': jemalloc.found() ? '-ljemalloc' : '-lc'},
-  libraries: ['-L${libdir}', '-lannulus', '-Wl,--as-needed', '${allocator}'] +
+  libraries: ['-L${libdir}', '-lannulus', '-Wl,--as-needed', '${allocator}', '-lIPSec_MB'] +
              (dpdk.found() ? dpdk_libraries : []) + ['-pthread'],
   extra_cflags: '-pthread')
 install_data('tools/annulus-config.cmake', install_dir: get_option('libdir') / 'cmake/annulus')

@@ -33,8 +33,9 @@ enum class PortCounter : std::uint8_t {
   kDropTrailingBytes,
   kDropBadChecksum,
   kDropBadPayloadHash,
-  kDropBadMessage,  // the type's own validation failed
-  kDropOwnFrame,    // came back to its sender
+  kDropSecretMismatch,  // sealed with a secret that this side lacks, or a notice about a secret
+  kDropBadMessage,      // the type's own validation failed
+  kDropOwnFrame,        // came back to its sender
   kRelayed,
   kCount,
 };

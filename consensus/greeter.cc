@@ -4,10 +4,16 @@
 #include <cstdio>
 #include <cstring>
 
+#include "dataplane/auth/envelope.h"
+#include "dataplane/auth/keyring.h"
+
 namespace annulus::consensus {
 
 using dataplane::FrameFault;
 using dataplane::FrameHeader;
+
+static_assert(dataplane::auth::kNoticeType ==
+              static_cast<std::uint8_t>(MessageType::kGreetingAnswer));
 
 std::string to_string(const Heard& heard, std::uint64_t own_cluster) {
   const auto hex = [](std::uint64_t id) {
@@ -15,6 +21,7 @@ std::string to_string(const Heard& heard, std::uint64_t own_cluster) {
     std::snprintf(text, sizeof text, "0x%llx", static_cast<unsigned long long>(id));
     return std::string(text);
   };
+  const std::string key = dataplane::auth::key_name(static_cast<std::uint16_t>(heard.theirs));
   switch (heard.discord) {
     case Discord::kWireVersion:
       return "uses wire version " + std::to_string(heard.theirs) + ", but this release uses " +
@@ -25,11 +32,37 @@ std::string to_string(const Heard& heard, std::uint64_t own_cluster) {
     case Discord::kRing:
       return "belongs to ring " + std::to_string(heard.theirs) +
              " of the cluster, which is not the local ring";
+    case Discord::kSecretOnlyHere:
+      return "has no cluster secret, but this process has one";
+    case Discord::kSecretOnlyThere:
+      return "has a cluster secret, but this process has none";
+    case Discord::kKeyOnlyHere:
+      return "does not have key " + key + ", which is the current key of this process";
+    case Discord::kKeyOnlyThere:
+      return "uses key " + key + ", which the secret file of this process does not have";
+    case Discord::kBadTag:
+      return "and this process cannot verify some of each other's packets";
     case Discord::kNone:
     case Discord::kSettings:
       break;
   }
   return "";
+}
+
+std::string secret_remedy(Discord discord) {
+  switch (discord) {
+    case Discord::kSecretOnlyHere:
+    case Discord::kSecretOnlyThere:
+      return "set 'secret_file' in [cluster] for all nodes and clients";
+    case Discord::kKeyOnlyHere:
+    case Discord::kKeyOnlyThere:
+      return "copy the same secret file to all nodes and clients";
+    case Discord::kBadTag:
+      return "set the same 'id' in [cluster] on both sides; if it is the same, the packets are "
+             "forged, damaged, or changed by address translation";
+    default:
+      return "";
+  }
 }
 
 Greeter::Greeter(std::string_view settings) {
@@ -45,7 +78,7 @@ void Greeter::publish(std::string_view standing) {
 
 void Greeter::send(const Endpoint& to, MessageType type, bool remembers, std::string_view text,
                    Port& port, Nanos now) {
-  const Greeting m{serves_, remembers, static_cast<std::uint16_t>(text.size()), 0u};
+  const Greeting m{serves_, remembers, static_cast<std::uint16_t>(text.size()), {}};
   out_.to = to;
   out_.type = type;
   out_.message_bytes = static_cast<std::uint16_t>(sizeof m + text.size());
@@ -160,7 +193,37 @@ bool Greeter::take_notice(const Endpoint& from, Nanos now) {
   return true;
 }
 
+/// `rx` is a notice, or else a sealed datagram that came here because this side has no secret.
+void Greeter::on_secret_mismatch(const dataplane::RxFrame& rx, Port& port, Nanos now) {
+  using dataplane::auth::Mismatch;
+  if (!take_notice(rx.from, now)) return;
+  Heard heard;
+  heard.from = rx.from;
+  heard.unverified = true;
+  heard.discord = Discord::kSecretOnlyThere;
+  if (const auto* const notice = dataplane::auth::parse_notice(rx.head.bytes())) {
+    const bool refused_here = notice->type == dataplane::auth::kReportType;
+    heard.theirs = notice->detail;
+    if (notice->mismatch == Mismatch::kWireVersion) {
+      heard.discord = Discord::kWireVersion;
+    } else if (notice->mismatch == Mismatch::kNoSecret) {
+      heard.discord = refused_here ? Discord::kSecretOnlyHere : Discord::kSecretOnlyThere;
+    } else if (notice->mismatch == Mismatch::kUnknownKey) {
+      heard.discord = refused_here ? Discord::kKeyOnlyThere : Discord::kKeyOnlyHere;
+    } else if (notice->cluster == port.identity().cluster) {
+      heard.discord = Discord::kBadTag;
+    } else {
+      heard.discord = Discord::kCluster;
+      heard.theirs = notice->cluster;
+    }
+  } else if (settings_bytes_ != 0) {
+    greet(rx.from, MessageType::kGreetingAnswer, false, port, now);
+  }
+  heard_.push(std::move(heard));
+}
+
 void Greeter::on_refused(const dataplane::RxFrame& rx, FrameFault fault, Port& port, Nanos now) {
+  if (fault == FrameFault::kSecretMismatch) return on_secret_mismatch(rx, port, now);
   const bool version = fault == FrameFault::kBadVersion;
   if (!version && fault != FrameFault::kForeignCluster && fault != FrameFault::kForeignRing) return;
   if (!take_notice(rx.from, now)) return;

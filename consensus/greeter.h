@@ -21,14 +21,26 @@
 namespace annulus::consensus {
 
 /// Why two nodes cannot work together.
-enum class Discord : std::uint8_t { kNone, kSettings, kWireVersion, kCluster, kRing };
+enum class Discord : std::uint8_t {
+  kNone,
+  kSettings,
+  kWireVersion,
+  kCluster,
+  kRing,
+  kSecretOnlyHere,
+  kSecretOnlyThere,
+  kKeyOnlyHere,  // Both have a secret, but the other lacks the key with which this side seals.
+  kKeyOnlyThere,
+  kBadTag,
+};
 
 /// What another node, or a client, said of itself.
 struct Heard {
   Endpoint from;
   NodeId node = kNoNode;  // as whom it speaks, if that could be read
   Discord discord{};
-  std::uint64_t theirs = 0;    // its wire version, cluster or ring
+  std::uint64_t theirs = 0;    // its wire version, cluster or ring, or the id of the key
+  bool unverified = false;     // Anybody may have sent it, so it must lead to nothing but a text.
   bool members_known = false;  // it goes, or this node does, by other members than the founders
   bool same_members = false;   // both go by the same configuration
   bool answer = false;         // it answered this node
@@ -45,6 +57,8 @@ struct Heard {
 };
 /// "speaks wire version 2, and this release 1"; empty without discord, or of settings.
 std::string to_string(const Heard& heard, std::uint64_t own_cluster);
+/// What to do about a discord that concerns the secret; empty for any other.
+std::string secret_remedy(Discord discord);
 
 class Greeter {
  public:
@@ -94,6 +108,7 @@ class Greeter {
   bool tell_standing(const Endpoint& to, Port& port, Nanos now);
   bool forgot(const dataplane::FrameHeader& header, const Configuration& members, bool asks) const;
   void note_life(const dataplane::FrameHeader& header);
+  void on_secret_mismatch(const dataplane::RxFrame& rx, Port& port, Nanos now);
   bool take_notice(const Endpoint& from, Nanos now);
 
   std::array<char, kSettingsBytesMax> settings_{};

@@ -129,7 +129,7 @@ bool valid_state_pull(const Frame& frame) {
 bool valid_greeting(const Frame& frame) {
   if (frame.message.size() < sizeof(Greeting) || frame.payload) return false;
   const auto& m = message<Greeting>(frame);
-  if (m.serves > 1 || m.remembers > 1 || m.reserved != 0) return false;
+  if (m.serves > 1 || m.remembers > 1 || m.reserved != decltype(m.reserved){}) return false;
   if (m.settings_bytes > kSettingsBytesMax) return false;
   if (!exact_list<Greeting, char>(frame, m.settings_bytes)) return false;
   const auto text = entries<char>(m, m.settings_bytes);

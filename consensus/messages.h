@@ -404,11 +404,13 @@ struct Greeting {
   std::uint8_t serves;     // 1: takes part as who it is; 0: has said nothing but this
   std::uint8_t remembers;  // of an answer, 1: who asked took part before, and forgot it
   u16le settings_bytes;
-  u32le reserved;
+  std::array<std::uint8_t, 12> reserved;
   // char[settings_bytes]: lines of text
 };
 constexpr std::uint32_t kSettingsBytesMax = 1'024;
-static_assert(sizeof(Greeting) + kSettingsBytesMax <= dataplane::kMessageBytesMax);
+static_assert(sizeof(Greeting) + kSettingsBytesMax + dataplane::kEnvelopeBytes <=
+              dataplane::kMessageBytesMax);
+static_assert(sizeof(dataplane::FrameHeader) + sizeof(Greeting) >= dataplane::kRecognizedBytesMin);
 
 /// How many bytes of message may precede a list, and how many entries then fit into one frame.
 template <typename Head, typename Entry>

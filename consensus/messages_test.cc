@@ -81,7 +81,7 @@ class MessagesTest : public testing::Test {
     add(MessageType::kStateChunk, StateChunk{3ull, 4u, 100u}, content.bytes.part(0, 100));
     const std::vector<char> settings = {'a', ' ', '=', '\n'};
     for (const MessageType type : {MessageType::kGreeting, MessageType::kGreetingAnswer}) {
-      add(frames_.list(learner_id(0), type, Greeting{1, 0, std::uint16_t{4}, 0u}, settings));
+      add(frames_.list(learner_id(0), type, Greeting{1, 0, std::uint16_t{4}, {}}, settings));
     }
     add(MessageType::kHeld, Held{7ull});
     add(MessageType::kHold, Hold{7ull, 20ull});

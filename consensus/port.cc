@@ -11,8 +11,8 @@ using dataplane::FrameFault;
 
 static_assert(static_cast<int>(PortCounter::kDropTruncated) ==
                   static_cast<int>(FrameFault::kTruncated) - 1 &&
-              static_cast<int>(PortCounter::kDropBadPayloadHash) ==
-                  static_cast<int>(FrameFault::kBadPayloadHash) - 1);
+              static_cast<int>(PortCounter::kDropSecretMismatch) ==
+                  static_cast<int>(FrameFault::kSecretMismatch) - 1);
 
 namespace {
 
@@ -269,9 +269,18 @@ namespace annulus::dataplane {
 
 template <>
 const std::array<const char*, static_cast<std::size_t>(consensus::PortCounter::kCount)>
-    CounterNames<consensus::PortCounter>::names = {
-        "drop_truncated",        "drop_bad_magic",    "drop_bad_version",    "drop_bad_flags",
-        "drop_foreign_cluster",  "drop_foreign_ring", "drop_trailing_bytes", "drop_bad_checksum",
-        "drop_bad_payload_hash", "drop_bad_message",  "drop_own_frame",      "relayed"};
+    CounterNames<consensus::PortCounter>::names = {"drop_truncated",
+                                                   "drop_bad_magic",
+                                                   "drop_bad_version",
+                                                   "drop_bad_flags",
+                                                   "drop_foreign_cluster",
+                                                   "drop_foreign_ring",
+                                                   "drop_trailing_bytes",
+                                                   "drop_bad_checksum",
+                                                   "drop_bad_payload_hash",
+                                                   "drop_secret_mismatch",
+                                                   "drop_bad_message",
+                                                   "drop_own_frame",
+                                                   "relayed"};
 
 }  // namespace annulus::dataplane

@@ -58,6 +58,10 @@ enum class Defect : std::uint8_t {
   kImageTorn,                  // T13: a segment changes before it is copied for its image
   kImageOffByOne,              // a peer's root is taken to contain the instance after its own
   kHalfImageInstalled,         // what a loader has read is used although its checksum is wrong
+  kTagIgnored,                 // a datagram with a wrong authentication tag is accepted
+  kDestinationIgnored,         // a datagram that was sealed for another receiver is accepted
+  kReplayAccepted,             // a datagram is accepted although the replay window has it
+  kRestartReopensWindow,       // a new receiver accepts what a sender sealed before it started
   kWireVersionIgnored,         // a frame of another wire version is acted on
   kRemovedVotes,               // T5b: an acceptor that was taken out goes on at its former place
   kHalfEnough,                 // T5b: half of an even number of acceptors decides
@@ -163,6 +167,10 @@ constexpr std::array<const char*, static_cast<std::size_t>(Defect::kCount)> kDef
     "image-torn",
     "image-off-by-one",
     "half-image-installed",
+    "tag-ignored",
+    "destination-ignored",
+    "replay-accepted",
+    "restart-reopens-window",
     "wire-version-ignored",
     "removed-votes",
     "half-enough",

@@ -22,9 +22,9 @@ std::uint64_t frame_checksum(const FrameHeader& header, std::uint32_t message_by
 
 const char* to_string(FrameFault fault) {
   static constexpr const char* kNames[] = {
-      "none",         "truncated",       "bad_magic",    "bad_version",
-      "bad_flags",    "foreign_cluster", "foreign_ring", "trailing_bytes",
-      "bad_checksum", "bad_payload_hash"};
+      "none",         "truncated",        "bad_magic",      "bad_version",
+      "bad_flags",    "foreign_cluster",  "foreign_ring",   "trailing_bytes",
+      "bad_checksum", "bad_payload_hash", "secret_mismatch"};
   static_assert(std::size(kNames) == static_cast<std::size_t>(FrameFault::kCount));
   return kNames[static_cast<std::size_t>(fault)];
 }
@@ -36,7 +36,9 @@ FrameFault open_frame(const Slice& head, const Slice& payload, const FrameFilter
   if (header->magic != kFrameMagic) return FrameFault::kBadMagic;
   if (header->version != kWireVersion && !DEFECT(kWireVersionIgnored))
     return FrameFault::kBadVersion;
-  if ((header->flags & ~kRelay) != 0) return FrameFault::kBadFlags;
+  if ((header->flags & ~kRelay) != 0) {
+    return header->flags == kNeedsSecret ? FrameFault::kSecretMismatch : FrameFault::kBadFlags;
+  }
   if (header->cluster != filter.cluster) return FrameFault::kForeignCluster;
   if (header->ring != filter.ring) return FrameFault::kForeignRing;
   const std::uint32_t message_bytes = header->message_bytes;
@@ -46,9 +48,7 @@ FrameFault open_frame(const Slice& head, const Slice& payload, const FrameFilter
   const std::uint64_t received = std::uint64_t{head.size()} + payload.size();
   if (received < expected || head.size() < head_bytes) return FrameFault::kTruncated;
   if (received > expected) return FrameFault::kTrailingBytes;
-  if ((header->tag != decltype(header->tag){} ||
-       frame_checksum(*header, message_bytes) != header->checksum) &&
-      !DEFECT(kChecksumIgnored)) {
+  if (frame_checksum(*header, message_bytes) != header->checksum && !DEFECT(kChecksumIgnored)) {
     return FrameFault::kBadChecksum;
   }
   frame.header = header;
@@ -77,7 +77,6 @@ void seal_frame(FrameHeader& header, std::uint8_t type, std::uint32_t message_by
   header.version = kWireVersion;
   header.type = type;
   header.flags = flags;
-  header.tag = {};
   header.cluster = seal.cluster;
   header.sender = seal.sender;
   header.ring = seal.ring;

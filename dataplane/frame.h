@@ -16,15 +16,21 @@
 namespace annulus::dataplane {
 
 constexpr std::uint32_t kFrameMagic = 0x554e4e41;  // "ANNU"
-constexpr std::uint8_t kWireVersion = 11;
+constexpr std::uint8_t kWireVersion = 12;
 /// Ethernet 14 is not counted: an MTU is what IPv4 may carry.
 constexpr std::uint32_t kIpUdpHeaderBytes = 20 + 8;
 constexpr std::uint32_t kMtuMin = 1280;
 /// The largest IPv4 datagram; `local` and memif carry it.
 constexpr std::uint32_t kMtuMax = 65'535;
+/// What a cluster's secret adds to every datagram.
+constexpr std::uint32_t kEnvelopeBytes = 56;
+/// Earlier releases report another wire version only for datagrams of at least this size.
+constexpr std::uint32_t kRecognizedBytesMin = 80;
 
 /// Dissemination by ring: each receiver passes the frame on to the next node, unchanged.
 constexpr std::uint16_t kRelay = 1;
+/// Marks the datagrams of a sender that has a secret (auth/envelope.h). No frame has this flag.
+constexpr std::uint16_t kNeedsSecret = 2;
 
 struct FrameHeader {
   u32le magic;
@@ -33,9 +39,8 @@ struct FrameHeader {
   u16le flags;        // kRelay or zero
   u64le checksum;  // XXH3 of everything from `cluster` to the message's end, seeded by the 8 bytes
                    // above
-  std::array<std::uint8_t, 16> tag;  // authentication tag; zero while frames are not authenticated
-  u64le cluster;                     // random id of the cluster, from its config
-  u32le sender;                      // node id; 0 is a client that the config does not list
+  u64le cluster;   // random id of the cluster, from its config
+  u32le sender;    // node id; 0 is a client that the config does not list
   u16le ring;
   u16le message_bytes;
   u32le config_epoch;
@@ -44,7 +49,7 @@ struct FrameHeader {
   u64le sequence;
   u64le payload_hash;  // XXH3 of the payload; 0 without payload
 };
-static_assert(sizeof(FrameHeader) == 80 && alignof(FrameHeader) == 1);
+static_assert(sizeof(FrameHeader) == 64 && alignof(FrameHeader) == 1);
 
 /// Header and message of one outgoing frame, in place: the message is written first, then sealed.
 constexpr std::uint32_t kMessageBytesMax = kMtuMin - kIpUdpHeaderBytes - sizeof(FrameHeader);
@@ -60,8 +65,9 @@ enum class FrameFault : std::uint8_t {
   kForeignCluster,
   kForeignRing,
   kTrailingBytes,  // longer than its lengths say
-  kBadChecksum,    // or a tag where none is due
+  kBadChecksum,
   kBadPayloadHash,
+  kSecretMismatch,  // has the flag kNeedsSecret
   kCount,
 };
 const char* to_string(FrameFault fault);

@@ -1,4 +1,15 @@
 dataplane_sources = {
+  'auth': files(
+    'auth/admission.cc',
+    'auth/authenticated_transport.cc',
+    'auth/cipher.cc',
+    'auth/envelope.cc',
+    'auth/key_schedule.cc',
+    'auth/keyring.cc',
+    'auth/refusals.cc',
+    'auth/sealer.cc',
+    'auth/sender_table.cc',
+  ),
   'cores': files(
     'buffer.cc',
     'clock.cc',
@@ -41,8 +52,8 @@ dataplane_parts = []
 foreach name, sources : dataplane_sources
   dataplane_parts += static_library(name, sources, kwargs: library)
 endforeach
-dataplane = static_library('dataplane', link_whole: dataplane_parts, dependencies: threads,
-                           kwargs: library)
+dataplane = static_library('dataplane', link_whole: dataplane_parts,
+                           dependencies: [ciphers, threads], kwargs: library)
 subdir('dpdk')
 
 public_headers += {'dataplane': files(
@@ -76,6 +87,12 @@ unit_tests += {
       'transport_test.cc',
       'udp/udp_transport_test.cc',
       'wire_int_test.cc',
+    ), [dataplane]],
+  'auth': [files(
+      'auth/authenticated_transport_test.cc',
+      'auth/cipher_test.cc',
+      'auth/keyring_test.cc',
+      'auth/replay_window_test.cc',
     ), [dataplane]],
   'doze': [files('doze_test.cc'), [dataplane]],
   'link': [files(

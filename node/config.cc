@@ -88,6 +88,10 @@ class Writer {
     if (cluster.group.port != 0) out_ << "group = \"" << to_string(cluster.group) << "\"\n";
     out_ << "mtu = " << cluster.mtu << "\n";
     if (cluster.partitions > 1) out_ << "partitions = " << cluster.partitions << "\n";
+    if (!shared && !cluster.secret_file.empty()) {
+      out_ << "secret_file = " << quoted(cluster.secret_file)
+           << "\nencrypt = " << (cluster.encrypt ? "true" : "false") << "\n";
+    }
     out_ << "\n[limits]\n";
     const Limits& limits = cluster.limits;
     out_ << "window = " << limits.window << "\nretain = " << limits.retain

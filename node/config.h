@@ -125,6 +125,10 @@ struct ClusterConfig {
   std::vector<NodeConfig> nodes;  // acceptors, then replicas, then proxies; each in file order
   std::uint32_t partitions = 1;   // in which the services' state is divided among the replicas
   std::vector<ServerConfig> servers = {};
+  /// The file with the secret that authenticates all packets; "" if there is none. This and
+  /// `encrypt` may differ between processes.
+  std::string secret_file = {};
+  bool encrypt = false;
 
   std::uint32_t count(NodeKind kind) const;
   const NodeConfig* find(const std::string& name) const;

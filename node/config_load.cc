@@ -17,6 +17,7 @@
 #include "node/guarded_service.h"
 #include "node/partitions.h"
 #include "node/program_name.h"
+#include "node/secret_file.h"
 #include "node/server_tables.h"
 #include "node/services.h"
 #include "node/toml_reader.h"
@@ -112,7 +113,23 @@ class Loader {
                   "'group' has no meaning without dissemination = \"multicast\"; remove "
                   "it");
     }
+    secret(reader);
     reader.finish();
+  }
+
+  void secret(TomlReader& reader) {
+    ClusterConfig& out = config_.cluster;
+    reader.text("secret_file", out.secret_file);
+    reader.boolean("encrypt", out.encrypt);
+    if (!out.secret_file.empty()) {
+      out.secret_file = resolve_secret_path(config_.path, out.secret_file);
+    } else if (reader.has("secret_file")) {
+      reader.note("secret_file",
+                  "'secret_file' in [cluster] names no file; name one, or remove it");
+    } else if (out.encrypt) {
+      reader.note("encrypt", "'encrypt' in [cluster] needs a 'secret_file'; create one with `" +
+                                 program_name() + " keygen FILE`");
+    }
   }
 
   void limits() {

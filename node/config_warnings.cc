@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "node/founders.h"
+#include "node/program_name.h"
 
 namespace annulus::tools {
 namespace {
@@ -38,6 +39,15 @@ std::string diskless_warning(const ClusterConfig& cluster) {
          diskless.front() + "\"";
 }
 
+/// Whether other machines can send to some node.
+bool is_on_network(const ClusterConfig& cluster) {
+  return cluster.transport != TransportKind::kLocal &&
+         std::ranges::any_of(cluster.nodes, [](const NodeConfig& node) {
+           return node.address.address >> 24U != dataplane::kLoopback >> 24U &&
+                  !node.device.starts_with("net_memif");
+         });
+}
+
 }  // namespace
 
 std::vector<std::string> config_warnings(const ClusterConfig& cluster,
@@ -51,6 +61,12 @@ std::vector<std::string> config_warnings(const ClusterConfig& cluster,
   }
   if (std::string warning = diskless_warning(cluster); !warning.empty()) {
     warnings.push_back(std::move(warning));
+  }
+  if (cluster.secret_file.empty() && is_on_network(cluster)) {
+    warnings.push_back(
+        "there is no 'secret_file' in [cluster], so whoever can send packets to the nodes can read "
+        "and change all data; create one with `" +
+        program_name() + " keygen FILE`");
   }
   if (has_joiners(cluster) && !unnamed.empty()) {
     warnings.push_back("the names " + comma_list(unnamed) +

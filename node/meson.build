@@ -30,6 +30,7 @@ remote = static_library('remote', files(
     'founders.cc',
     'program_name.cc',
     'remote_cluster.cc',
+    'secret_file.cc',
     'server.cc',
     'server_tables.cc',
     'toml_reader.cc',
@@ -61,6 +62,7 @@ unit_tests += {
       'guarded_service_test.cc',
       'member_addresses_test.cc',
       'remote_cluster_test.cc',
+      'secret_file_test.cc',
       'server_test.cc',
     ), [remote]],
 }

@@ -9,6 +9,7 @@
 
 #include "dataplane/udp/udp_socket.h"
 #include "node/node.h"
+#include "node/secret_file.h"
 #include "node/services.h"
 #include "node/transports.h"
 
@@ -84,6 +85,10 @@ Result<std::unique_ptr<RemoteCluster>> RemoteCluster::open(const std::string& co
                                                            const RemoteOptions& options) {
   auto config = load_config(config_path, ServiceNames::kAny);
   if (!config) return config.error();
+  if (!options.secret_file.empty()) config->cluster.secret_file = options.secret_file;
+  if (!config->cluster.secret_file.empty()) {
+    if (const auto keys = read_secret_file(config->cluster.secret_file); !keys) return keys.error();
+  }
   if (config->cluster.transport == TransportKind::kDpdk &&
       (options.device.empty() || options.address.empty())) {
     return Error{config_path +

@@ -42,6 +42,8 @@ struct RemoteOptions {
   /// With an `address`: how many clients may be made, including the one that call() uses. They take
   /// consecutive UDP ports from that of `address` on, and over dpdk share the device.
   std::uint32_t clients_max = 1;
+  /// Where this machine has the cluster's secret, if not at the configuration's `secret_file`.
+  std::string secret_file = {};
 };
 
 class RemoteCluster {

@@ -3,10 +3,12 @@
 #include <algorithm>
 #include <cstdio>
 
+#include "dataplane/auth/authenticated_transport.h"
 #include "dataplane/dpdk/dpdk.h"
 #include "dataplane/link/link_transport.h"
 #include "dataplane/random_epoch.h"
 #include "dataplane/udp/udp_transport.h"
+#include "node/secret_file.h"
 
 namespace annulus::tools {
 namespace {
@@ -71,6 +73,18 @@ Result<Transports> open_port(const ClusterConfig& cluster, const NodeConfig& fir
   return dataplane::open_dpdk_transports(config, endpoints);
 }
 
+/// Puts the authentication of the cluster's secret, if it has one, on top of a device.
+TransportResult protect(const ClusterConfig& cluster, std::unique_ptr<dataplane::Transport> device,
+                        std::uint32_t frames) {
+  if (cluster.secret_file.empty()) return device;
+  const Result<WatchedSecret> secret = watch_secret_file(cluster.secret_file);
+  if (!secret) return secret.error();
+  dataplane::AuthOptions options{
+      .keyring = *secret, .cluster = cluster.id, .encrypt = cluster.encrypt, .buffers = frames};
+  dataplane::auth::fill_random(options.salt);
+  return {std::make_unique<dataplane::AuthenticatedTransport>(std::move(device), options)};
+}
+
 /// An acceptor's log and the values that wait for the coordinator hold frames too, so the links get
 /// twice the buffers. They take memory only as they are used.
 std::unique_ptr<dataplane::Transport> with_links(std::unique_ptr<dataplane::Transport> device,
@@ -112,6 +126,11 @@ Result<Transports> open_transports(const ClusterConfig& cluster, const Server& s
                                   ? open_sockets(cluster, endpoints, frames)
                                   : open_port(cluster, server.nodes.front(), endpoints, frames);
   if (!opened) return opened;
+  for (std::size_t i = 0; i < endpoints.size(); ++i) {
+    TransportResult device = protect(cluster, std::move(opened.value()[i]), frames[i]);
+    if (!device) return device.error();
+    opened.value()[i] = std::move(device).value();
+  }
   for (std::size_t i = 0; i < server.nodes.size(); ++i) {
     if (server.nodes[i].kind == NodeKind::kProxy || cluster.group.port == 0) continue;
     if (Status joined = opened.value()[i]->join(cluster.group); !joined) return joined.error();
@@ -126,6 +145,19 @@ TransportResult open_transport(const ClusterConfig& cluster, const NodeConfig& n
   Result<Transports> opened = open_transports(cluster, {node.name, {node}});
   if (!opened) return opened.error();
   return std::move(opened.value().front());
+}
+
+TransportResult open_tool_socket(const ClusterConfig& cluster, const dataplane::Endpoint& local,
+                                 std::uint32_t frames) {
+  // The kernel's interface on a DPDK network may have a smaller MTU than the ports.
+  dataplane::UdpOptions options{.local = local, .mtu = cluster.mtu, .receive_buffers = frames};
+  auto opened = dataplane::UdpTransport::open(options);
+  if (!opened && cluster.mtu > dataplane::UdpOptions{}.mtu) {
+    options.mtu = dataplane::UdpOptions{}.mtu;
+    opened = dataplane::UdpTransport::open(options);
+  }
+  if (!opened) return opened.error();
+  return protect(cluster, std::move(opened).value(), frames);
 }
 
 dataplane::Host host_of(const ClusterConfig& cluster, const Server& server) {

@@ -1,4 +1,5 @@
-// Opens the transports that a configuration names for the nodes of a process.
+// Opens the transports that a configuration names for the nodes of a process. Nothing else opens a
+// socket or a DPDK port to a cluster, so that every packet is protected by the cluster's secret.
 #pragma once
 
 #include <memory>
@@ -26,6 +27,11 @@ Result<Transports> open_transports(const ClusterConfig& cluster, const Server& s
 /// The transport of a node or client that is alone in its process, or over `udp`.
 Result<std::unique_ptr<dataplane::Transport>> open_transport(const ClusterConfig& cluster,
                                                              const NodeConfig& node);
+
+/// A kernel socket at `local` for a tool, whichever transport the cluster has. It has no links.
+Result<std::unique_ptr<dataplane::Transport>> open_tool_socket(const ClusterConfig& cluster,
+                                                               const dataplane::Endpoint& local,
+                                                               std::uint32_t frames);
 
 /// Frames that a node's window, log and assembly may hold at once.
 std::uint32_t frames_held(const ClusterConfig& cluster, const NodeConfig& node);

@@ -21,6 +21,7 @@ experiments = {
              '--transport', 'udp'],
   'network': ['--rounds', '1', '--keys', '1000', '--seconds', '0.2', '--warmup', '0.05',
               '--plot', 'network.png'],
+  'security': ['--rounds', '1', '--seconds', '0.2', '--warmup', '0.05'],
   'updates': ['--keys', '20000', '--seconds', '0.3', '--warmup', '0.1'],
   'btree': ['--keys', '20000', '--seconds', '0.3', '--warmup', '0.1'],
   'ycsb': ['--keys', '2000', '--seconds', '0.2', '--warmup', '0.1'],

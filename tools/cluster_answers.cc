@@ -3,10 +3,13 @@
 #include <poll.h>
 
 #include <algorithm>
+#include <cstdio>
 #include <future>
+#include <mutex>
 
-#include "dataplane/udp/udp_transport.h"
 #include "node/remote_cluster.h"
+#include "node/secret_file.h"
+#include "node/transports.h"
 #include "tools/members_answer.h"
 #include "tools/survey_relay.h"
 #include "tools/telemetry.h"
@@ -52,14 +55,29 @@ LocalAnswer ask_here(const std::string& socket, const NodeConfig& node,
   return answer;
 }
 
+/// Commands ask in rounds, so this warns only once.
+void warn_of_unreadable_secret(const ClusterConfig& cluster) {
+  if (cluster.secret_file.empty()) return;
+  const auto keyring = read_secret_file(cluster.secret_file);
+  if (keyring) return;
+  static std::once_flag warned;
+  std::call_once(warned, [&] {
+    std::fprintf(stderr, "warning: no node can be asked over the network: %s\n",
+                 keyring.error().message.c_str());
+  });
+}
+
 /// Returns false if no node answers.
 bool ask_by_kernel(const Config& config, std::chrono::milliseconds patience,
                    ClusterAnswers& answers) {
   if (!on_network(config.cluster)) return false;
   const auto from = address_towards(config.cluster.nodes.front().address);
   if (!from) return false;
-  auto transport = dataplane::UdpTransport::open({.local = *from, .receive_buffers = kBuffers});
-  if (!transport) return false;
+  auto transport = open_tool_socket(config.cluster, *from, kBuffers);
+  if (!transport) {
+    warn_of_unreadable_secret(config.cluster);
+    return false;
+  }
   Surveyor surveyor(config.cluster, *transport.value());
   Survey survey{std::move(answers.nodes), Survey::Clock::now() + patience};
   if (answers.probed) survey.probe.emplace();

@@ -8,6 +8,7 @@
 
 #include "dataplane/frame.h"
 #include "dataplane/udp/udp_socket.h"
+#include "node/secret_file.h"
 #include "node/server.h"
 #include "proxy/password.h"
 #include "proxy/tls_context.h"
@@ -90,6 +91,12 @@ std::vector<std::string> faults_here(const Config& config, const std::string& na
   }
   std::vector<std::string> all;
   if (config.cluster.transport == TransportKind::kDpdk && name.empty()) return all;
+  const std::string& secret = config.cluster.secret_file;
+  if (!secret.empty() && !nodes_here(config, name).empty()) {
+    if (const auto keyring = read_secret_file(secret); !keyring) {
+      all.push_back(config.path + ": 'secret_file': " + keyring.error().message);
+    }
+  }
   for (const NodeConfig* node : nodes_here(config, name)) {
     for (const std::string& fault : faults_of(config, *node)) {
       all.push_back(config.path + ": " + node->name + ": " + fault);

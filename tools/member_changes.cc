@@ -14,6 +14,7 @@
 #include "tools/cluster_report.h"
 #include "tools/config_command.h"
 #include "tools/members_answer.h"
+#include "tools/request_proof.h"
 #include "tools/telemetry.h"
 
 namespace annulus::tools {
@@ -30,8 +31,12 @@ std::map<std::string, json> ask_all(const Config& config, const std::string& que
   std::map<std::string, json> answers;
   for (const NodeConfig& node : config.cluster.nodes) {
     if (node.kind != NodeKind::kAcceptor) continue;
-    const auto text = fetch_telemetry(telemetry_path(config.process.runtime, node.name),
-                                      query.empty() ? "/members" : "/members?" + query);
+    const std::string socket = telemetry_path(config.process.runtime, node.name);
+    const Result<std::string> request =
+        query.empty() ? std::string("/members")
+                      : prove_request(config.cluster, socket, "/members", query);
+    if (!request) continue;
+    const auto text = fetch_telemetry(socket, *request);
     if (!text) continue;
     const json answer = json::parse(*text, nullptr, false);
     if (answer.is_object()) answers[node.name] = answer;
@@ -160,6 +165,9 @@ std::uint64_t new_operation() {
 int carry_out(const Config& config, const consensus::Change& change, const Patience& patience,
               json& members) {
   std::string verdict = "no acceptor that is a member answers here";
+  if (const std::string& file = config.cluster.secret_file; !file.empty()) {
+    if (const auto keyring = read_secret_file(file); !keyring) verdict = keyring.error().message;
+  }
   for (const auto& [name, answer] : ask_all(config, to_query(change))) {
     if (answer["standing"] == "member") verdict = answer["verdict"];
   }

@@ -5,6 +5,8 @@
 #include <map>
 #include <nlohmann/json.hpp>
 
+#include "tools/request_proof.h"
+
 namespace annulus::tools {
 namespace {
 
@@ -136,7 +138,10 @@ std::string MembersAnswer::operator()(const std::string& query) {
   answer["standing"] = to_string(node_.standing());
   answer["majority_lost"] = node_.majority_lost();
   Change change;
-  if (!query.empty()) {
+  if (const Status admitted = query.empty() ? Status{} : guard_.admit("/members", query);
+      !admitted) {
+    answer["verdict"] = admitted.error().message;
+  } else if (!query.empty()) {
     consensus::ChangeVerdict verdict = consensus::ChangeVerdict::kBusy;
     if (parse(query, change)) {
       verdict = consensus::judge(now, change);

@@ -10,20 +10,25 @@
 
 namespace annulus::tools {
 
-/// One thread. Both outlive it.
+class RequestGuard;
+
+/// One thread. The arguments outlive it.
 class MembersAnswer {
  public:
-  MembersAnswer(consensus::AcceptorNode& node, const consensus::Configuration& ring)
-      : node_(node), ring_(ring) {}
+  MembersAnswer(consensus::AcceptorNode& node, const consensus::Configuration& ring,
+                RequestGuard& guard)
+      : node_(node), ring_(ring), guard_(guard) {}
 
   /// {"epoch", "from", "settled", "standing", "majority_lost", "operations", "verdict",
   ///  "acceptors": [{"id", "address"}], "replicas": [{"id", "address", "partitions"}]}.
   /// With a query, which is a change as to_query() writes it, the node is asked for that as well.
+  /// That needs a proof of the cluster's secret (request_proof.h).
   std::string operator()(const std::string& query);
 
  private:
   consensus::AcceptorNode& node_;
   const consensus::Configuration& ring_;
+  RequestGuard& guard_;
 };
 
 std::string to_query(const consensus::Change& change);

@@ -42,6 +42,10 @@ constexpr Metric kMetrics[] = {
     {"order", "recovering", "learner", "recovering", "gauge", 1,
      "1 while the replica lacks or is loading its state, or has not saved a state that it "
      "fetched."},
+    {"auth", "current_key", "", "secret_current_key", "gauge", 1,
+     "The id of the key with which the node seals its packets."},
+    {"auth", "keys", "", "secret_keys", "gauge", 1,
+     "How many keys the node accepts: 2 during a rotation, and otherwise 1."},
     {"history", "conflicts", "", "history_conflicts", "gauge", 1,
      "Acceptors that hold other commands than this node for the same instances."},
     {"comparison", "differing", "", "state_differing_replicas", "gauge", 1,

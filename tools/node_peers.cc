@@ -16,6 +16,9 @@ using consensus::Discord;
 using consensus::Heard;
 
 constexpr std::chrono::minutes kNewsAgainAfter{10};
+/// Strangers can provoke suspicions at will, so the log gets a line a minute for each of a few.
+constexpr std::chrono::minutes kSuspicionLasts{1};
+constexpr std::size_t kUnlistedSuspectsMax = 32;
 /// Nodes greet each other every second.
 constexpr std::chrono::seconds kSilentAfter{3};
 /// Whoever looks at its peers so late did not run itself.
@@ -117,15 +120,35 @@ std::string Peers::refusal(const Heard& heard) const {
     case Discord::kCluster:
     case Discord::kRing:
       break;
+    default:
+      return what + to_string(heard, config_.cluster.id) +
+             ", so these packets are dropped. To fix this, " + secret_remedy(heard.discord);
   }
   return what + to_string(heard, config_.cluster.id) +
          ": they ignore each other's messages. If they belong to one cluster, set the same 'id' in "
          "[cluster] in both files; if not, give each cluster its own addresses and 'group'";
 }
 
+void Peers::suspect(const Heard& heard, Clock::time_point now) {
+  const bool is_new = !suspicions_.contains(heard.from);
+  if (is_new && !listed(heard.from) && suspicions_.size() >= kUnlistedSuspectsMax) return;
+  Suspicion& suspicion = suspicions_[heard.from];
+  suspicion.refusal = refusal(heard);
+  suspicion.heard = now;
+  if (!is_new && now - suspicion.printed < kSuspicionLasts) return;
+  suspicion.printed = now;
+  print_error(node_.name + ": " + suspicion.refusal);
+}
+
 void Peers::hear() {
   const Clock::time_point now = Clock::now();
+  std::erase_if(suspicions_,
+                [&](const auto& each) { return now - each.second.heard > kSuspicionLasts; });
   for (Heard heard; greeter_.next(heard);) {
+    if (heard.unverified) {
+      suspect(heard, now);
+      continue;
+    }
     remember_ |= heard.remembers;
     confirmed_member_ |= heard.same_members && heard.role == consensus::JoinKind::kAcceptor &&
                          std::ranges::count(heard.members, node_.address) != 0;
@@ -290,16 +313,23 @@ std::uint32_t Peers::answered(bool acceptors) const {
 
 std::string Peers::operator()(const std::string&) const {
   nlohmann::json all = nlohmann::json::array();
-  for (const auto& [place, peer] : peers_) {
-    const consensus::Endpoint endpoint = place;  // lambdas do not capture bindings
-    if (peer.refusal.empty() || !present(peer)) continue;
+  const auto add = [&](const consensus::Endpoint& endpoint, const std::string& refusal) {
     const auto& nodes = config_.cluster.nodes;
     const auto node = std::find_if(nodes.begin(), nodes.end(), [&](const NodeConfig& each) {
       return each.address == endpoint;
     });
     all.push_back({{"name", node == nodes.end() ? "" : node->name},
                    {"address", dataplane::to_string(endpoint)},
-                   {"refusal", peer.refusal}});
+                   {"refusal", refusal}});
+  };
+  for (const auto& [place, peer] : peers_) {
+    if (!peer.refusal.empty() && present(peer)) add(place, peer.refusal);
+  }
+  for (const auto& [place, suspicion] : suspicions_) {
+    // A stranger must not be able to make a working peer look refused.
+    const auto peer = peers_.find(place);
+    const bool works = peer != peers_.end() && Clock::now() - peer->second.heard < kSilentAfter;
+    if (!works && Clock::now() - suspicion.heard < kSilentAfter) add(place, suspicion.refusal);
   }
   return all.dump();
 }

@@ -60,6 +60,12 @@ class Peers {
     bool silent = false;
     Clock::time_point silent_since;
   };
+  /// What packets that could not be verified suggest about an address. It decides nothing.
+  struct Suspicion {
+    std::string refusal;
+    Clock::time_point heard;
+    Clock::time_point printed;
+  };
   /// Something that the cluster cannot do without, and whether this node knows it there.
   struct Need {
     bool met = false;
@@ -70,6 +76,7 @@ class Peers {
   std::string misplacement(const consensus::Heard& heard) const;
   void check_own_address(const consensus::Heard& heard);
   std::string refusal(const consensus::Heard& heard) const;
+  void suspect(const consensus::Heard& heard, Clock::time_point now);
   std::size_t count(bool refusing) const;
   bool present(const Peer& peer) const;
   bool listed(const consensus::Endpoint& endpoint) const;
@@ -85,6 +92,7 @@ class Peers {
   consensus::Greeter& greeter_;
   const std::string ours_;
   std::map<consensus::Endpoint, Peer> peers_;
+  std::map<consensus::Endpoint, Suspicion> suspicions_;
   decltype(consensus::Heard::members) members_{};
   std::uint32_t acceptors_ = 0;
   bool votes_;  // this node is one of them

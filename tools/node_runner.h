@@ -9,6 +9,7 @@
 
 #include "tools/node_start.h"
 #include "tools/node_status.h"
+#include "tools/request_proof.h"
 #include "tools/telemetry.h"
 
 namespace annulus::tools {
@@ -79,6 +80,7 @@ class NodeRunner {
   std::unique_ptr<NodeContext> context_;
   std::future<Result<std::unique_ptr<Node>>> start_;
   std::unique_ptr<Node> node_;
+  RequestGuard guard_;
   std::optional<NodeStatus> status_;
   std::optional<Readiness> readiness_;
   Phase phase_ = Phase::kStarting;

@@ -12,6 +12,7 @@
 
 #include "dataplane/udp/udp_socket.h"
 #include "node/log_file.h"
+#include "node/secret_file.h"
 #include "node/services.h"
 #include "recovery/directory.h"
 #include "tools/config_command.h"
@@ -88,6 +89,16 @@ void connect_to_hub(ClusterConfig& cluster, const std::string& directory) {
       node.address.port = udp_port++;
     }
   }
+}
+
+Status add_secret(const ProcessClusterOptions& options, const std::string& directory,
+                  ClusterConfig& cluster) {
+  if (!options.secret) return {};
+  cluster.secret_file = directory + "/cluster.key";
+  cluster.encrypt = options.encrypt;
+  dataplane::auth::Keyring keyring;
+  dataplane::auth::fill_random(keyring.current);
+  return create_secret_file(cluster.secret_file, keyring);
 }
 
 Config make_config(const ProcessClusterOptions& options, const std::string& directory) {
@@ -267,6 +278,9 @@ Result<ProcessCluster> ProcessCluster::prepare(const ProcessClusterOptions& opti
   if (!cluster.again_) {
     cluster.config_ = make_config(options, directory);
     if (Status free = cluster.expect_no_logs(); !free) return free.error();
+    if (Status added = add_secret(options, directory, cluster.config_.cluster); !added) {
+      return added.error();
+    }
   }
   if (Status alone = cluster.expect_no_others(); !alone) return alone.error();
   ClusterConfig& nodes = cluster.config_.cluster;

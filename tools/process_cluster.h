@@ -42,6 +42,9 @@ struct ProcessClusterOptions {
   std::optional<bool> speculation = {};
   std::string speculate_writes = {};
   TlsOptions tls = {};  // of the Redis port; without a certificate: as it was
+  /// A new cluster gets a secret in its directory, and may encrypt with it.
+  bool secret = false;
+  bool encrypt = false;
 };
 
 /// The addresses of a native client that is none of the nodes, on the hub's next port.

@@ -23,6 +23,7 @@
 #include "tools/doctor/doctor_command.h"
 #include "tools/hub.h"
 #include "tools/inspect_command.h"
+#include "tools/keygen_command.h"
 #include "tools/node_command.h"
 #include "tools/node_status.h"
 #include "tools/sample_command.h"
@@ -91,6 +92,7 @@ int main(int argc, char** argv, std::vector<ServiceMaker> services,
   tools::add_hub_command(app, status);
   tools::add_top_command(app, status);
   tools::add_config_command(app, status);
+  tools::add_keygen_command(app, status);
   tools::add_inspect_command(app, status);
   doctor::add_doctor_command(app, status);
   tools::add_sample_command(app, status);

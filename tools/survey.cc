@@ -39,7 +39,7 @@ void note_members(Survey& survey, const consensus::Configuration& told) {
 
 void note_answer(Survey& survey, const consensus::Heard& heard, std::uint64_t cluster) {
   NodeAnswer* const node = node_at(survey, heard.from);
-  if (node == nullptr) return;
+  if (node == nullptr || (heard.unverified && !node->told.is_null())) return;
   node->refusal = to_string(heard, cluster);
   if (heard.discord != consensus::Discord::kNone) return;
   const nlohmann::json told = nlohmann::json::parse(heard.text(), nullptr, false);

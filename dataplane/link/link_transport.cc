@@ -20,7 +20,7 @@ LinkTransport::LinkTransport(Transport& device, const LinkOptions& options)
       links_(device, options.incarnation, options.peers_max, inbound_),
       bursts_max_(device.receive_queue_frames() / kBurst + 1) {
   CHECK(options.incarnation != 0 && options.frame_bytes_max <= kLinkFrameBytesMax);
-  CHECK(device.frame_bytes_max() >= kMtuMin - kIpUdpHeaderBytes);
+  CHECK(device.frame_bytes_max() >= kMtuMin - kIpUdpHeaderBytes - kEnvelopeBytes);
   received_.reserve(1'024);
 }
 

@@ -19,7 +19,7 @@ TEST_F(LinkTest, FramesOfEverySizeArriveWhole) {
   for (std::uint32_t bytes = 1'380; bytes < 1'440; ++bytes) {
     frames.push_back(send(0, address(1), bytes));
   }
-  for (const std::uint32_t bytes : {80U, 81U, 2'807U, 2'808U, 2'809U, kLinkFrameBytesMax}) {
+  for (const std::uint32_t bytes : {64U, 65U, 2'839U, 2'840U, 2'841U, kLinkFrameBytesMax}) {
     frames.push_back(send(0, address(1), bytes));
   }
   send(0, address(1), kLinkFrameBytesMax + 1);

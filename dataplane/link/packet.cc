@@ -70,7 +70,6 @@ bool parse_link_packet(std::span<const std::byte> head, std::uint32_t total_byte
   if (packet.has(kAcksGroup) && !take_ack(head, offset, packet.group_ack)) return false;
   packet.body_offset = offset;
   return packet.header->checksum == headers_checksum(head.first(offset)) &&
-         packet.header->tag == decltype(PacketHeader::tag){} &&
          data_is_consistent(packet, total_bytes - offset);
 }
 

@@ -5,7 +5,6 @@
 // The body is one or more whole frames (frame.h), or one segment of a longer frame.
 #pragma once
 
-#include <array>
 #include <cstdint>
 #include <span>
 
@@ -35,11 +34,10 @@ struct PacketHeader {
   std::uint8_t type;
   std::uint8_t version_min;  // The oldest wire version that the sender accepts.
   std::uint8_t flags;
-  u32le checksum;  // Covers everything before the body. Frames carry their own checksums.
-  u32le sent_at;   // The low bits of the sender's clock, in nanoseconds.
-  std::array<std::uint8_t, 16> tag;  // Reserved for authentication; zero.
-  u64le incarnation;                 // Names one start of the sender.
-  u64le number;  // Counts all packets of the incarnation. A repair takes a new number.
+  u32le checksum;     // Covers everything before the body. Frames carry their own checksums.
+  u32le sent_at;      // The low bits of the sender's clock, in nanoseconds.
+  u64le incarnation;  // Names one start of the sender.
+  u64le number;       // Counts all packets of the incarnation. A repair takes a new number.
 };
 
 struct DataHeader {
@@ -71,9 +69,9 @@ constexpr std::uint32_t kBitmapWordsMax = kSequenceSpan / 64;
 constexpr std::uint32_t kAckBytesMax = sizeof(AckHeader) + kBitmapWordsMax * sizeof(u64le);
 constexpr std::uint32_t kFramesOverhead = sizeof(PacketHeader) + sizeof(DataHeader);
 constexpr std::uint32_t kSegmentOverhead = kFramesOverhead + sizeof(SegmentHeader);
-static_assert(kSegmentOverhead == 68 && sizeof(AckHeader) == 44);
-// Earlier releases report a wrong version only for datagrams that could hold a frame header.
-static_assert(sizeof(PacketHeader) + sizeof(AckHeader) >= sizeof(FrameHeader));
+static_assert(kSegmentOverhead == 52 && sizeof(AckHeader) == 44);
+// An acknowledgement may be shorter, because it answers only senders of the same wire version.
+static_assert(kFramesOverhead + sizeof(FrameHeader) >= kRecognizedBytesMin);
 
 struct Ack {
   const AckHeader* header = nullptr;  // Null if the packet has no such acknowledgement.

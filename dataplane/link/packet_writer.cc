@@ -18,7 +18,6 @@ PacketHeader& PacketWriter::write_header(std::byte* head, std::uint8_t flags, Na
                                                    .flags = flags,
                                                    .checksum = 0U,
                                                    .sent_at = static_cast<std::uint32_t>(now),
-                                                   .tag = {},
                                                    .incarnation = incarnation_,
                                                    .number = next_number_++};
 }

@@ -14,7 +14,7 @@ namespace annulus::dataplane::links {
 /// One long frame, or as many short frames as fit one packet. Its bytes are `head`, which is a
 /// copy, followed by `payload`, which is a reference.
 struct Parcel {
-  static constexpr std::uint32_t kHeadCapacity = 1'408;
+  static constexpr std::uint32_t kHeadCapacity = 1'428;
   static_assert(kHeadCapacity >= kHeadBytesMax);
 
   Slice self;  // The memory of this object.

@@ -67,7 +67,13 @@ Result<std::unique_ptr<UdpTransport>> UdpTransport::open(const UdpOptions& optio
   if (!unicast) return unicast.error();
   Descriptor epoll(epoll_create1(EPOLL_CLOEXEC));
   if (epoll.get() < 0) return Error{std::string("cannot make an epoll: ") + std::strerror(errno)};
-  std::unique_ptr<UdpTransport> made(new UdpTransport(options, std::move(epoll)));
+  // With port 0 the kernel has chosen one, and endpoint() must name it.
+  sockaddr_in address{};
+  socklen_t length = sizeof address;
+  CHECK(getsockname(unicast->get(), reinterpret_cast<sockaddr*>(&address), &length) == 0);
+  UdpOptions bound = options;
+  bound.local.port = ntohs(address.sin_port);
+  std::unique_ptr<UdpTransport> made(new UdpTransport(bound, std::move(epoll)));
   if (Status status = made->add(std::move(*unicast), {}); !status) return status.error();
   return made;
 }

@@ -36,6 +36,7 @@ Experiment failover_experiment();
 Experiment takeover_experiment();
 Experiment upgrade_experiment();
 Experiment network_experiment();
+Experiment security_experiment();
 Experiment durable_experiment();
 Experiment catchup_experiment();
 Experiment recovery_experiment();

@@ -40,6 +40,7 @@ foreach name, sources : {
     'backup.cc',
     'network.cc',
     'network_run.cc',
+    'security.cc',
     'udp_loss.cc',
   ),
   'restarts': files(

@@ -293,7 +293,9 @@ Status Rig::start_servers() {
                                   .memory_mb = service_memory_mb(options_.load),
                                   .mtu = mtu_of(options_),
                                   .speculation = options_.speculation,
-                                  .speculate_writes = options_.speculate_writes},
+                                  .speculate_writes = options_.speculate_writes,
+                                  .secret = options_.secret,
+                                  .encrypt = options_.encrypt},
                                  tools::StopSignals());
   if (!started) return started.error();
   pthread_sigmask(SIG_SETMASK, &blocked_before, nullptr);

@@ -54,6 +54,8 @@ struct WorkloadOptions {
   bool separate_stalls = false;
   bool gated = false;       // nodes can be made to fail
   bool checkpoints = true;  // see ClusterOptions; only with the transport "local"
+  bool secret = false;      // with server processes only
+  bool encrypt = false;
 };
 
 /// The conditions of a measurement, for Result::config.

@@ -88,10 +88,14 @@ Client::Impl::Impl(const ClientOptions& options, const consensus::Configuration&
 const std::string& Client::Impl::refusal() {
   for (consensus::Heard heard; greeter_.next(heard);) {
     if (heard.discord == consensus::Discord::kNone) continue;
-    refusal_ = dataplane::to_string(heard.from) + " " + to_string(heard, options_.cluster) +
-               (heard.discord == consensus::Discord::kWireVersion
-                    ? ": use the client of the cluster's release"
-                    : ": set ClientOptions::cluster to the 'id' of the cluster's configuration");
+    std::string remedy = secret_remedy(heard.discord);
+    if (remedy.empty()) {
+      remedy = heard.discord == consensus::Discord::kWireVersion
+                   ? "use the client of the cluster's release"
+                   : "set ClientOptions::cluster to the 'id' of the cluster's configuration";
+    }
+    refusal_ =
+        dataplane::to_string(heard.from) + " " + to_string(heard, options_.cluster) + ": " + remedy;
   }
   return refusal_;
 }

@@ -38,6 +38,10 @@ tests:
       - series: 'annulus_tls_certificate_expiry_timestamp_seconds{job="annulus-ill",node="proxy1"}'
         values: 500000x9
       - {series: 'annulus_tls_reload_failing{job="annulus-ill",node="proxy1"}', values: 1x9}
+      - series: 'annulus_dropped_total{job="annulus-ill",node="a",stage="auth",reason="drop_bad_tag"}'
+        values: 0+5x9
+      - series: 'annulus_dropped_total{job="annulus-ill",node="b",stage="auth",reason="drop_stale"}'
+        values: 0+5x9
 
       - {series: 'up{job="database",instance="d"}', values: 0x9}
     promql_expr_test:
@@ -59,3 +63,4 @@ tests:
           - {labels: '{job="annulus-ill",alertname="AnnulusCertificateExpires"}', value: 1}
           - {labels: '{job="annulus-ill",alertname="AnnulusCertificateReloadFails"}', value: 1}
           - {labels: '{job="annulus-ill",alertname="AnnulusLogLinesDropped"}', value: 1}
+          - {labels: '{job="annulus-ill",alertname="AnnulusPacketsRefused"}', value: 1}

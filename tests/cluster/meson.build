@@ -43,6 +43,7 @@ foreach name, command : {
   'replica_disks': [files('replica_disks.py'), annulus],
   'replica_gone': [files('replica_gone.py'), annulus],
   'runbooks': [files('runbooks.py'), annulus],
+  'secret_udp': [files('secret_udp.py'), annulus, kv_client],
   'server_start': [files('server_start.py'), annulus],
   'servers_udp': [files('three_servers.py'), annulus, 'udp'],
   'state_machine': [files('state_machine.py'), seats],
@@ -147,6 +148,11 @@ if dpdk.found()
          args: ['--kernel', '7', '7', '1500', python.full_path(),
                 files('netns_cluster_test.py'), annulus, device],
          suite: 'cluster', timeout: 300, is_parallel: false)
+  endforeach
+  foreach mode : ['plain', 'encrypted']
+    test('secret_dpdk_' + mode, netns,
+         args: ['--kernel', '4', '4', '1500', python.full_path(), files('secret_dpdk.py'), annulus,
+                mode], suite: 'cluster', timeout: 300, is_parallel: false)
   endforeach
   test('chaos_veth', netns,
        args: ['--kernel', '6', '6', '1500', python.full_path(), files('chaos.py'),

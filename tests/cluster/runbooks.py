@@ -38,6 +38,7 @@ class Servers(Nodes):
         self.clients, self.writes = {}, 0
         self.path("all").write_text(
             f'[cluster]\nid = 7311\ndissemination = "fanout"\ndurability = "disk"\n'
+            'secret_file = "cluster.key"\n'
             f'[process]\nruntime = "{self.directory}"\nidle = "sleep"\n')
         for number in (1, 2, 3):
             self.add_tables(number, joins=False)
@@ -105,7 +106,8 @@ class Servers(Nodes):
 
 def first_start(cluster):
     """Three servers form a cluster."""
-    check_file, doctor, start, check = PAGE.commands("First start")
+    keygen, check_file, doctor, start, check = PAGE.commands("First start")
+    cluster.type(keygen)
     for command in (check_file, doctor, start):
         cluster.type(command, 1, 2, 3)
     cluster.type(check)

@@ -33,6 +33,7 @@ class Example(Nodes):
         text = text.replace(":4100", f":{free_port()}")
         self.path("all").write_text(f"{text}command_deadline_ms = {DEADLINE_MS}\n"
                                     f'[process]\nruntime = "{self.directory}"\n')
+        subprocess.run([annulus, "keygen", self.directory / "cluster.key"], check=True)
 
     def path(self, name):
         return self.directory / "cluster.toml"

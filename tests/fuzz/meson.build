@@ -1,6 +1,7 @@
 # Fuzz targets, one a parser: each runs for a few seconds as a test.
 if get_option('fuzz')
   foreach name, parts : {
+    'auth': [files('auth_fuzz.cc'), [dataplane]],
     'backup': [files('backup_fuzz.cc'), [recovery]],
     'batch': [files('batch_fuzz.cc'), [statemachine]],
     'frame': [files('frame_fuzz.cc'), [consensus]],

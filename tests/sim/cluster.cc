@@ -89,6 +89,7 @@ Cluster::Cluster(World& world, const ClusterPlan& plan, const LoadPlan& load, Rn
       upgrade_(*this, plan_, world, Rng(Rng(rng_).next() ^ 0x0b9ade)),
       members_(configuration_) {
   store_failure = &world.failure();
+  if (plan.secret) intruder_ = std::make_unique<Intruder>(world, kCluster, network_rng_.fork());
   add_acceptors();
   add_learners();
   add_clients(load);
@@ -112,7 +113,7 @@ std::unique_ptr<NodeTransport> Cluster::attach(const Endpoint& endpoint, std::ui
 
 std::unique_ptr<NodeTransport> Cluster::transport_of(std::uint32_t end, std::uint32_t buffers) {
   const NodeTransportOptions options{plan_.links, plan_.frame_bytes_max, plan_.split_payloads,
-                                     buffers};
+                                     buffers,     intruder_.get(),       plan_.encrypt};
   return std::make_unique<NodeTransport>(world_.network(), end, options, observers_,
                                          network_rng_.fork());
 }

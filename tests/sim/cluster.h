@@ -64,6 +64,8 @@ struct ClusterPlan {
   std::array<EnginePlan, kReplicasMax> engines;  // by learner
   consensus::Dissemination dissemination{};
   Links links = Links::kNone;
+  bool secret = false;  // and with it an intruder; only with links
+  bool encrypt = false;
   std::uint32_t packet_bytes_max = 1'252;  // the MTU less the IPv4 and UDP headers
   std::uint32_t frame_bytes_max = 1'252;   // as the roles see it; without links, that of a packet
   HostQuality host;                        // of most hosts
@@ -381,6 +383,7 @@ class Cluster {
   ClusterPlan plan_;
   Rng rng_;
   Rng network_rng_;  // apart, so that the kind of network shifts nothing else in a seed
+  std::unique_ptr<Intruder> intruder_;
   std::vector<NetworkObserver*> observers_;
   consensus::Configuration configuration_;
   ProtocolChecker checker_;

@@ -146,6 +146,7 @@ void Cluster::bury_acceptor(std::uint32_t acceptor) {
   machine.node.reset();
   machine.log.reset();
   machine.transport = transport_of(end, acceptor_buffers());
+  CHECK(machine.transport->join(configuration_.group).ok());
   ++machine.incarnation;
 }
 
@@ -289,6 +290,7 @@ void Cluster::restart_learner(std::uint32_t learner) {
   machine.deliveries.reset();  // what lies in a ring is memory of the transport
   machine.tapped.reset();
   machine.transport = transport_of(end, learner_buffers());
+  CHECK(machine.transport->join(configuration_.group).ok());
   world_.network().revive(end);
   ++machine.incarnation;
   machine.crashed = false;

@@ -415,6 +415,7 @@ void Cluster::count(std::map<std::string, std::uint64_t>& counters) const {
   counters["order.restarts"] = checker_.restarts();
   counters["order.admitted"] = checker_.admitted();
   counters["foreigner.spoken"] = foreigner_ != nullptr ? foreigner_->spoken() : 0;
+  if (intruder_ != nullptr) intruder_->count(counters);
   counters["raw.retransmitted"] = raw_retransmitted();
   for (const LearnerMachine& machine : learners_) count_reuse(*machine.replica, counters);
   for (const AcceptorMachine& machine : acceptors_) {

@@ -31,7 +31,8 @@ consensus::GroupMerge ClusterPlan::merge() const {
 
 std::string ClusterPlan::describe_network() const {
   if (links == Links::kNone) return "no links";
-  return std::string(links == Links::kLeaky ? "leaky links" : "links") + " at " +
+  return std::string(links == Links::kLeaky ? "leaky links" : "links") +
+         (secret ? " with a secret" : "") + (encrypt ? " and encryption" : "") + " at " +
          std::to_string(host.megabits_per_second) + " Mbit/s, packets " +
          std::to_string(packet_bytes_max) + " B, queues " + std::to_string(host.transmit_frames) +
          "/" + std::to_string(host.switch_frames) + "/" + std::to_string(host.receive_frames);
@@ -229,6 +230,8 @@ void draw_network(Rng rng, ClusterPlan& plan) {
   plan.host.transmit_frames = pick(rng, {8u, 128u, 1'024u});
   plan.host.switch_frames = pick(rng, {16u, 128u, 1'024u});
   plan.host.receive_frames = pick(rng, {32u, 128u, 1'024u});
+  plan.secret = rng.chance(350'000);
+  plan.encrypt = plan.secret && rng.coin();
 }
 
 /// One seed in five has the next release.

@@ -21,10 +21,12 @@ foreach name, sources : {
     'faults.cc',
     'faults_apply.cc',
     'foreigner.cc',
+    'intruder.cc',
     'network.cc',
     'node_transport.cc',
     'raw_client.cc',
     'transfer_watch.cc',
+    'watched_transport.cc',
     'worker_turns.cc',
     'world.cc',
   ),
@@ -48,8 +50,8 @@ foreach name, sources : {
   simulation_parts += static_library(name, sources, kwargs: simulated)
 endforeach
 simulation = static_library('annulus_sim', link_whole: simulation_parts,
-                            link_with: sanitized ? [recovery] : [], dependencies: [codecs, threads],
-                            kwargs: simulated)
+                            link_with: sanitized ? [recovery] : [],
+                            dependencies: [ciphers, codecs, threads], kwargs: simulated)
 
 # The throughput gates run production's own objects, and are optimized like them.
 if gtest.found() and not sanitized

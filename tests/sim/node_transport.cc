@@ -23,7 +23,7 @@ bool is_intact(const RxFrame& frame) {
   if (head.size() < sizeof(FrameHeader)) return false;
   const auto& header = *reinterpret_cast<const FrameHeader*>(head.data());
   const std::size_t head_bytes = sizeof header + header.message_bytes;
-  if (head.size() < head_bytes || header.tag != decltype(header.tag){}) return false;
+  if (head.size() < head_bytes) return false;
   std::uint64_t seed = 0;
   std::memcpy(&seed, head.data(), sizeof seed);
   const auto hashed = head.first(head_bytes).subspan(offsetof(FrameHeader, cluster));
@@ -48,15 +48,22 @@ NodeTransport::NodeTransport(SimNetwork& network, std::uint32_t end,
           options.links == Links::kNone ? options.buffers : kLinkPacketBuffers)),
       inner_(device_.get()) {
   if (options.links == Links::kNone) return;
+  if (options.intruder != nullptr) {
+    watched_ = std::make_unique<WatchedTransport>(network, *device_, *options.intruder,
+                                                  options.encrypt, rng_.fork());
+    inner_ = watched_.get();
+  }
   inner_ =
-      &links_.emplace(*device_, dataplane::LinkOptions{.incarnation = rng_.next() | 1,
-                                                       .frame_bytes_max = options.frame_bytes_max,
-                                                       .reassembly_buffers = 512,
-                                                       .peers_max = 64});
+      &links_.emplace(*inner_, dataplane::LinkOptions{.incarnation = rng_.next() | 1,
+                                                      .frame_bytes_max = options.frame_bytes_max,
+                                                      .reassembly_buffers = 512,
+                                                      .peers_max = 64});
 }
 
 std::uint32_t NodeTransport::buffers_held() const {
-  return copies_.held() + device_->buffers_held();
+  // A datagram that waits for a challenge has up to two buffers, and a timer frees them.
+  const std::uint32_t waiting = watched_ != nullptr ? 2 * watched_->waiting() : 0;
+  return copies_.held() + device_->buffers_held() - std::min(waiting, device_->buffers_held());
 }
 
 bool NodeTransport::ran_out_of_buffers() const {

@@ -13,6 +13,7 @@
 
 #include "dataplane/link/link_transport.h"
 #include "tests/sim/network.h"
+#include "tests/sim/watched_transport.h"
 
 namespace annulus::sim {
 
@@ -38,6 +39,8 @@ struct NodeTransportOptions {
   std::uint32_t frame_bytes_max = 0;  // with links; without, it is that of the network
   bool split = false;                 // hand over head and payload apart
   std::uint32_t buffers = 0;          // for received frames that the roles hold
+  Intruder* intruder = nullptr;       // with links: null unless the cluster has a secret
+  bool encrypt = false;
 };
 
 class NodeTransport final : public dataplane::Transport {
@@ -80,6 +83,7 @@ class NodeTransport final : public dataplane::Transport {
   bool copy_failed_ = false;
   std::multimap<Nanos, dataplane::RxFrame> pending_;  // by when the roles get them
   std::unique_ptr<SimTransport> device_;
+  std::unique_ptr<WatchedTransport> watched_;
   std::optional<dataplane::LinkTransport> links_;
   dataplane::Transport* inner_;  // the links, or the device
 };

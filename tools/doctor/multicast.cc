@@ -13,7 +13,7 @@
 
 #include "consensus/greeter.h"
 #include "dataplane/udp/udp_socket.h"
-#include "dataplane/udp/udp_transport.h"
+#include "node/transports.h"
 
 namespace annulus::doctor {
 namespace {
@@ -82,7 +82,7 @@ std::map<Endpoint, std::string> ask_nodes(const tools::ClusterConfig& cluster, s
   constexpr std::chrono::seconds kPatience{1};
   constexpr int kAskAgainMs = 50;
   std::map<Endpoint, std::string> answers;
-  const auto transport = dataplane::UdpTransport::open({.local = {own, 0}, .receive_buffers = 512});
+  const auto transport = tools::open_tool_socket(cluster, {own, 0}, 512);
   if (!transport) return answers;
   const consensus::Configuration founders = tools::ring_configuration(cluster);
   const auto epoch = static_cast<std::uint64_t>(Clock::now().time_since_epoch().count());

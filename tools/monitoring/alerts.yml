@@ -85,6 +85,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.node }} of {{ $labels.job }} cannot write to its stdout or stderr"
+      - alert: AnnulusPacketsRefused
+        expr: >
+          sum by (job, node) (increase(annulus_dropped_total{
+            stage="auth", reason=~"drop_(no_secret|unknown_key|bad_tag|misdirected)"}[2m])) > 0
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.node }} of {{ $labels.job }} keeps getting packets without its secret"
       - alert: AnnulusStateDiverged
         expr: annulus_state_differing_replicas + annulus_state_outvoted + annulus_state_corrupt > 0
         labels: {severity: critical}

@@ -1,0 +1,51 @@
+#include "dataplane/auth/cipher.h"
+
+#include <gtest/gtest.h>
+
+#include <vector>
+
+namespace annulus::dataplane::auth {
+namespace {
+
+std::vector<std::byte> counting(std::size_t first, std::size_t count) {
+  std::vector<std::byte> bytes(count);
+  for (std::size_t i = 0; i < count; ++i) bytes[i] = static_cast<std::byte>(first + i);
+  return bytes;
+}
+
+TEST(Cipher, HkdfGivesTheFirstVectorOfRfc5869EveryTime) {
+  Hkdf hkdf(std::vector(22, std::byte{0x0b}), counting(0, 13));
+  for (int i = 0; i < 2; ++i) {
+    EXPECT_EQ(to_hex(hkdf.derive(counting(0xf0, 10))),
+              "3cb25f25faacd57a90434f64d0362f2a2d2d0a90cf1a5a4c5db02d56ecc4c5bf");
+  }
+}
+
+TEST(Cipher, GcmGivesTheVectorsOfItsSpecification) {
+  PacketKey key;
+  key.set({});
+  EXPECT_EQ(to_hex(key.authenticate({}, {}, {})), "530f8afbc74536b9a963b4f1c4cb738b");
+  std::array<std::byte, 16> text{};
+  const Tag tag = key.encrypt({}, {}, text);
+  EXPECT_EQ(to_hex(text), "cea7403d4d606b6e074ec5d3baf39d18");
+  EXPECT_EQ(to_hex(tag), "d0d1c8a799996bf0265b98b5d48ab919");
+  std::array<std::byte, 16> decrypted{std::byte{1}};
+  EXPECT_EQ(key.decrypt({}, {}, text, decrypted.data()), tag);
+  EXPECT_EQ(to_hex(decrypted), std::string(32, '0'));
+}
+
+TEST(Cipher, ATagDoesNotDependOnWhereTheBytesAreSplit) {
+  PacketKey key;
+  key.set({std::byte{7}});
+  for (const std::size_t size : {33U, 100U, 1'448U, 9'000U}) {
+    const std::vector<std::byte> bytes = counting(3, size);
+    const Tag whole = key.authenticate({}, bytes, {});
+    for (std::size_t at = 1; at < size; ++at) {
+      ASSERT_EQ(key.authenticate({}, ByteSpan(bytes).first(at), ByteSpan(bytes).subspan(at)), whole)
+          << at << " of " << size;
+    }
+  }
+}
+
+}  // namespace
+}  // namespace annulus::dataplane::auth

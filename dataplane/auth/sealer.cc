@@ -1,0 +1,86 @@
+#include "dataplane/auth/sealer.h"
+
+#include <algorithm>
+#include <utility>
+
+namespace annulus::dataplane::auth {
+namespace {
+
+/// This holds a full burst at an MTU of 1,500, and two datagrams of any size.
+constexpr std::size_t kHeadsBytes = std::size_t{128} * 1'024;
+
+}  // namespace
+
+Sealer::Sealer(Transport& device, KeySchedule& keys, const Salt& salt, AuthCounters& counters)
+    : device_(device),
+      keys_(keys),
+      counters_(counters),
+      name_{device.endpoint(), salt},
+      body_bytes_max_(device.frame_bytes_max() - kEnvelopeBytes),
+      heads_(kHeadsBytes) {}
+
+void Sealer::transmit(Nanos now, std::uint8_t type, std::span<TxFrame> datagrams) {
+  if (newer_.number == 0 || now - newer_.at >= kMarkEvery) {
+    older_ = std::exchange(newer_, {now, next_number_});
+  }
+  const PacketKey& key = keys_.key(KeySchedule::kCurrentSlot, name_, key_);
+  for (TxFrame& datagram : datagrams) {
+    const std::size_t body_bytes = datagram.head.size() + datagram.payload.size();
+    if (body_bytes > body_bytes_max_) {
+      device_.counters()[TransportCounter::kTxDropTooLong].add();
+      datagram.payload.reset();
+      continue;
+    }
+    // A payload is shared and immutable, so encryption needs a copy of it. Authentication does not.
+    const std::size_t bytes =
+        sizeof(Envelope) + (type == kEncryptedType ? body_bytes : datagram.head.size());
+    if (count_ == kBurst || heads_used_ + bytes > heads_.size()) flush(now);
+    seal(key, type, datagram, std::span(heads_).subspan(heads_used_, bytes));
+    heads_used_ += bytes;
+  }
+  flush(now);
+}
+
+void Sealer::seal(const PacketKey& key, std::uint8_t type, TxFrame& datagram,
+                  std::span<std::byte> head) {
+  auto& envelope = *reinterpret_cast<Envelope*>(head.data());
+  envelope = {.magic = kFrameMagic,
+              .version = kWireVersion,
+              .type = type,
+              .flags = kNeedsSecret,
+              .tag = {},
+              .to_address = datagram.to.address,
+              .to_port = datagram.to.port,
+              .key = keys_.current_id(),
+              .number = next_number_++,
+              .salt = name_.salt};
+  const Nonce nonce = envelope.nonce();
+  const std::span<std::byte> body = head.subspan(sizeof envelope);
+  const auto behind_head = std::copy(datagram.head.begin(), datagram.head.end(), body.begin());
+  const ByteSpan payload = datagram.payload.bytes();
+  if (type == kEncryptedType) {
+    std::copy(payload.begin(), payload.end(), behind_head);
+    datagram.payload.reset();
+    envelope.tag = key.encrypt(nonce, head.first(sizeof envelope).subspan(kTaggedFrom), body);
+  } else {
+    envelope.tag = key.authenticate(nonce, head.subspan(kTaggedFrom), payload);
+  }
+  burst_[count_++] = {datagram.to, head, std::move(datagram.payload), datagram.priority};
+}
+
+void Sealer::flush(Nanos now) {
+  if (count_ == 0) return;
+  counters_[AuthCounter::kSealed].add(count_);
+  device_.transmit(now, {burst_.data(), count_});
+  count_ = 0;
+  heads_used_ = 0;
+}
+
+std::uint64_t Sealer::first_number_within(Nanos period, Nanos now) const {
+  for (const Mark& mark : {older_, newer_}) {
+    if (mark.number != 0 && now - mark.at <= period) return mark.number;
+  }
+  return next_number_;
+}
+
+}  // namespace annulus::dataplane::auth
