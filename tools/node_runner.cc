@@ -177,16 +177,13 @@ void NodeRunner::finish_start() {
 }
 
 Status NodeRunner::open_telemetry() {
-  Result<RequestGuard> guard = RequestGuard::open(context_->config.cluster);
-  if (!guard) return guard.error();
-  guard_ = std::move(guard).value();
   TelemetryServer::Answers answers;
-  answers[kChallengePath] = [this](const std::string&) { return guard_.challenge(); };
+  answers[kChallengePath] = [this](const std::string&) { return shared_.guard.challenge(); };
   if (statemachine::Engine* const worker = node_->worker(); worker != nullptr) {
     answers["/state"] = StateAnswer(*worker);
   }
   if (consensus::AcceptorNode* const acceptor = node_->acceptor(); acceptor != nullptr) {
-    answers["/members"] = MembersAnswer(*acceptor, context_->ring, guard_);
+    answers["/members"] = MembersAnswer(*acceptor, context_->ring, shared_.guard);
   }
   answers["/peers"] = [this](const std::string& query) { return context_->peers(query); };
   answers["/status"] = [this](const std::string&) { return status_->text(); };

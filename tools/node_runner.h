@@ -19,6 +19,7 @@ struct SharedByNodes {
   Cores& cores;
   dataplane::Registry& registry;
   TelemetryServer& telemetry;
+  RequestGuard& guard;
 };
 
 /// Main thread only.
@@ -80,7 +81,6 @@ class NodeRunner {
   std::unique_ptr<NodeContext> context_;
   std::future<Result<std::unique_ptr<Node>>> start_;
   std::unique_ptr<Node> node_;
-  RequestGuard guard_;
   std::optional<NodeStatus> status_;
   std::optional<Readiness> readiness_;
   Phase phase_ = Phase::kStarting;

@@ -72,6 +72,7 @@ class ServerProcess {
   std::unique_ptr<SurveyRelay> relay_;
   std::unique_ptr<TunnelServer> tunnel_;
   std::unique_ptr<Cores> cores_;
+  RequestGuard guard_;
   std::unique_ptr<TelemetryServer> telemetry_;
   std::vector<std::unique_ptr<NodeRunner>> runners_;
   std::set<std::string> told_ready_;
@@ -98,6 +99,9 @@ Status ServerProcess::open_network() {
 }
 
 Status ServerProcess::open() {
+  Result<RequestGuard> guard = RequestGuard::open(config_.cluster);
+  if (!guard) return guard.error();
+  guard_ = std::move(guard).value();
   if (Status opened = open_network(); !opened) return opened;
   const ProcessConfig& process = config_.process;
   auto cores = Cores::plan_nodes(server_.nodes, process, host_of(config_.cluster, server_));
@@ -112,7 +116,10 @@ Status ServerProcess::open() {
     telemetry_->answer_later(kSurveyPath, [this](const std::string& query, TelemetryReply reply) {
       relay_->ask(query, std::move(reply));
     });
-    telemetry_->answer_later(kTunnelPath, [this](const std::string&, TelemetryReply reply) {
+    telemetry_->answer_later(kTunnelPath, [this](const std::string& query, TelemetryReply reply) {
+      // The server seals whatever comes through the tunnel.
+      const Status admitted = guard_.admit(kTunnelPath, query);
+      if (!admitted) return reply.send(admitted.error().message, "text/plain", "403 Forbidden");
       tunnel_->accept(reply.release());
     });
   }
@@ -129,7 +136,7 @@ void ServerProcess::start_nodes(NodeKind kind) {
     runners_.push_back(std::make_unique<NodeRunner>(
         std::make_unique<NodeContext>(config_, node, std::move(transports_[i]),
                                       flags_for(config_.cluster, server_, node, flags_)),
-        SharedByNodes{*cores_, registry_, *telemetry_}));
+        SharedByNodes{*cores_, registry_, *telemetry_, guard_}));
   }
 }
 

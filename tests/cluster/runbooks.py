@@ -38,7 +38,6 @@ class Servers(Nodes):
         self.clients, self.writes = {}, 0
         self.path("all").write_text(
             f'[cluster]\nid = 7311\ndissemination = "fanout"\ndurability = "disk"\n'
-            'secret_file = "cluster.key"\n'
             f'[process]\nruntime = "{self.directory}"\nidle = "sleep"\n')
         for number in (1, 2, 3):
             self.add_tables(number, joins=False)
@@ -108,6 +107,8 @@ def first_start(cluster):
     """Three servers form a cluster."""
     keygen, check_file, doctor, start, check = PAGE.commands("First start")
     cluster.type(keygen)
+    file = cluster.path("all")
+    file.write_text(file.read_text().replace("[process]", 'secret_file = "cluster.key"\n[process]'))
     for command in (check_file, doctor, start):
         cluster.type(command, 1, 2, 3)
     cluster.type(check)

@@ -67,6 +67,16 @@ class SecretCluster(Nodes):
         assert status in (None, done.returncode), done
         return done.stdout + done.stderr
 
+    def stranger(self, text, own_key=False):
+        """A machine with another configuration, and with the cluster's secret or its own."""
+        (self.directory / "stranger").mkdir(exist_ok=True)
+        self.path("stranger").write_text(text)
+        self.secret("stranger").unlink(missing_ok=True)
+        if own_key:
+            self.type("annulus keygen cluster.key", "stranger")
+        else:
+            self.copy_secret("stranger")
+
     def snapshots(self, server):
         return [eventually(f"{node} answers", lambda: ask(self.directory, node, "/json"))
                 for node in self.nodes[server]]
@@ -110,6 +120,17 @@ def servers_start(cluster):
     for server in SERVERS:
         assert "secret" not in cluster.said(server, "\nready\n", seconds=100)
     cluster.is_healthy()
+
+
+def backup_needs_the_secret(cluster):
+    """Access to the servers' sockets is not enough for one."""
+    backup = "annulus backup --config cluster.toml --to backup --seconds"
+    cluster.stranger(cluster.text, own_key=True)
+    told = cluster.type(f"{backup} 1", "stranger", status=1)
+    assert not list((cluster.directory / "stranger/backup").glob("manifest*")), told
+    print(told)
+    cluster.type(f"{backup} 60")
+    cluster.type("annulus backup verify backup")
 
 
 def key_is_rotated_under_load(cluster):

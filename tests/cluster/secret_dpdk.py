@@ -17,11 +17,11 @@ from contextlib import contextmanager, suppress
 from namespaces import DEVICES, in_namespace
 from nodes import perform
 from redis_clients import RedisClients, expect, require_clients
-from secret_cluster import ROOT, SERVERS, SecretCluster, key_is_rotated_under_load, servers_start
+from secret_cluster import (ROOT, SERVERS, SecretCluster, backup_needs_the_secret,
+                            key_is_rotated_under_load, servers_start)
 from telemetry import ask
 from waiting import eventually
 
-MACHINES = [*SERVERS, "admin"]
 VICTIM = "server3"
 HEADERS = 14 + 20 + 8  # Ethernet, IPv4 and UDP
 ENVELOPE, KEY_AT, NUMBER_AT, TYPE_AT = 56, 30, 32, 5  # See dataplane/auth/envelope.h.
@@ -56,7 +56,7 @@ class Network(SecretCluster):
         self.clients = RedisClients(6379, self.on("server1"))
 
     def on(self, machine):
-        return in_namespace(MACHINES.index(machine) + 1)
+        return in_namespace(SERVERS.index(machine) + 1 if machine in SERVERS else 4)
 
     def connect(self):
         with namespace(1):
@@ -66,7 +66,7 @@ class Network(SecretCluster):
         """The bridge's port towards the victim."""
         with namespace("bridge"):
             tap = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0)
-        tap.bind((f"port{MACHINES.index(VICTIM) + 1}", 0x0003))
+        tap.bind((f"port{SERVERS.index(VICTIM) + 1}", 0x0003))
         tap.setblocking(False)
         return tap
 
@@ -158,7 +158,7 @@ def main():
     require_clients()
     return perform(Network(*sys.argv[1:3]), servers_start, traffic_is_recorded,
                    forgeries_are_refused, replays_after_a_restart_are_refused,
-                   key_is_rotated_under_load)
+                   backup_needs_the_secret, key_is_rotated_under_load)
 
 
 if __name__ == "__main__":

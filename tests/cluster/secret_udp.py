@@ -15,8 +15,8 @@ import tomllib
 from nodes import perform
 from processes import free_port
 from redis_clients import RedisClients, expect, require_clients
-from secret_cluster import (PAGE, ROOT, SERVERS, SecretCluster, key_is_rotated_under_load,
-                            servers_start)
+from secret_cluster import (PAGE, ROOT, SERVERS, SecretCluster, backup_needs_the_secret,
+                            key_is_rotated_under_load, servers_start)
 from telemetry import ask
 from waiting import eventually
 
@@ -40,16 +40,6 @@ class Loopback(SecretCluster):
         self.kill(server)
         self.path(server).write_text(text)
         self.start(server)
-
-    def stranger(self, text, own_key=False):
-        """A machine with another configuration, and with the cluster's secret or its own."""
-        (self.directory / "stranger").mkdir(exist_ok=True)
-        self.path("stranger").write_text(text)
-        self.secret("stranger").unlink(missing_ok=True)
-        if own_key:
-            self.type("annulus keygen cluster.key", "stranger")
-        else:
-            self.copy_secret("stranger")
 
 
 def bad_files_are_refused(cluster):
@@ -147,9 +137,9 @@ def main():
     require_clients()
     return perform(Loopback(*sys.argv[1:3]), bad_files_are_refused, servers_start,
                    native_client_has_the_secret, strangers_are_told_why, other_release_is_told,
-                   changes_need_the_secret, key_is_rotated_under_load, damaged_file_changes_nothing,
-                   server_without_the_secret_stays_out, encryption_is_turned_on,
-                   holder_changes_the_members)
+                   changes_need_the_secret, backup_needs_the_secret, key_is_rotated_under_load,
+                   damaged_file_changes_nothing, server_without_the_secret_stays_out,
+                   encryption_is_turned_on, holder_changes_the_members)
 
 
 if __name__ == "__main__":

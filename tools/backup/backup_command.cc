@@ -8,10 +8,10 @@
 #include <ctime>
 #include <thread>
 
-#include "dataplane/udp/udp_transport.h"
 #include "node/recorded_settings.h"
 #include "node/remote_cluster.h"
 #include "node/restore.h"
+#include "node/transports.h"
 #include "tools/backup/backup_attempt.h"
 #include "tools/backup/packet_tunnel.h"
 #include "tools/backup/progress_bar.h"
@@ -56,16 +56,15 @@ Result<std::unique_ptr<dataplane::Transport>> open_backup_device(const Config& c
   for (const NodeConfig& node : cluster.nodes) {
     const std::string socket = telemetry_path(config.process.runtime, node.name);
     if (cluster.transport != TransportKind::kDpdk || !telemetry_served(socket)) continue;
-    auto tunnel = open_tunnel(socket);
+    auto tunnel = open_tunnel(cluster, socket);
     if (tunnel) return tunnel;
     refusal = tunnel.error();
   }
   if (refusal) return *refusal;
   const auto from = address_towards(plan.sources.front().address);
   if (!from) return from.error();
-  auto socket = dataplane::UdpTransport::open({.local = *from, .mtu = cluster.mtu});
-  if (!socket) return socket.error();
-  return std::unique_ptr<dataplane::Transport>(std::move(socket).value());
+  constexpr std::uint32_t kBuffers = 4'096;
+  return open_tool_socket(cluster, *from, kBuffers);
 }
 
 Status expect_any_answer(const Config& config, const ClusterAnswers& answers) {

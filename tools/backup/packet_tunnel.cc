@@ -6,6 +6,7 @@
 #include <cerrno>
 
 #include "dataplane/wire_int.h"
+#include "tools/request_proof.h"
 #include "tools/telemetry.h"
 
 namespace annulus::tools {
@@ -68,6 +69,16 @@ class TunnelTransport final : public dataplane::Transport {
   PacketStream stream_;
   const TunnelWelcome welcome_;
 };
+
+/// A server that refuses the proof says why in an HTTP reply. One that is busy only closes.
+std::string why_no_tunnel(int socket) {
+  std::array<char, 1'024> rest{};
+  recv(socket, rest.data(), rest.size() - 1, MSG_WAITALL);
+  const std::string reply = rest.data();
+  const std::size_t body = reply.find("\r\n\r\n");
+  if (body != std::string::npos) return reply.substr(body + 4);
+  return "the server gives no access to its DPDK port, which serves one backup at a time";
+}
 
 }  // namespace
 
@@ -144,15 +155,16 @@ void TunnelServer::poll() {
   if (stream.is_closed()) stream_.reset();
 }
 
-Result<std::unique_ptr<dataplane::Transport>> open_tunnel(const std::string& socket_path) {
-  auto socket = request_telemetry(socket_path, kTunnelPath, std::chrono::seconds(5));
+Result<std::unique_ptr<dataplane::Transport>> open_tunnel(const ClusterConfig& cluster,
+                                                          const std::string& socket_path) {
+  const Result<std::string> request = prove_request(cluster, socket_path, kTunnelPath, "");
+  if (!request) return request.error();
+  auto socket = request_telemetry(socket_path, *request, std::chrono::seconds(5));
   if (!socket) return socket.error();
   TunnelWelcome welcome{};
   if (recv(socket->get(), &welcome, sizeof welcome, MSG_WAITALL) != sizeof welcome ||
       welcome.magic != TunnelWelcome::kMagic) {
-    return Error{
-        socket_path +
-        ": the server gives no access to its DPDK port, which serves one backup at a time"};
+    return Error{socket_path + ": " + why_no_tunnel(socket->get())};
   }
   return std::unique_ptr<dataplane::Transport>(
       std::make_unique<TunnelTransport>(std::move(socket).value(), welcome));

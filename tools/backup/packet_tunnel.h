@@ -10,6 +10,7 @@
 
 #include "dataplane/transport.h"
 #include "dataplane/udp/udp_socket.h"
+#include "node/config.h"
 
 namespace annulus::tools {
 
@@ -55,6 +56,8 @@ class TunnelServer {
 };
 
 /// The backup's side: a device that sends from the spare port of the server behind `socket_path`.
-Result<std::unique_ptr<dataplane::Transport>> open_tunnel(const std::string& socket_path);
+/// That server wants a proof of the cluster's secret, and then seals the packets itself.
+Result<std::unique_ptr<dataplane::Transport>> open_tunnel(const ClusterConfig& cluster,
+                                                          const std::string& socket_path);
 
 }  // namespace annulus::tools
