@@ -24,6 +24,17 @@ TablesOfMembers read_tables_of_members(const std::string& path) {
   return found;
 }
 
+/// Whether the table is that of a founder whose address has gone to another table. Its own address
+/// then says nothing about the member that had it before.
+template <typename Members>
+bool has_swapped(const AddressBook::Table& table, const Members& members,
+                 const std::vector<AddressBook::Table>& tables) {
+  return std::ranges::any_of(members, [&](const auto& each) {
+    return each.id == table.id &&
+           std::ranges::count(tables, each.endpoint, &AddressBook::Table::address) != 0;
+  });
+}
+
 template <typename Members>
 void recognize_older_members(const Members& members, consensus::JoinKind kind,
                              std::vector<AddressBook::Table>& tables, TablesOfMembers& recorded) {
@@ -31,9 +42,9 @@ void recognize_older_members(const Members& members, consensus::JoinKind kind,
     if (each.incarnation == 0 || consensus::table_of(each.incarnation)) continue;
     const auto known = recorded.find(raw(each.id));
     const auto table = std::ranges::find_if(tables, [&](const AddressBook::Table& candidate) {
-      return candidate.kind == kind &&
-             (known != recorded.end() ? raw(candidate.id) == known->second
-                                      : candidate.address == each.endpoint);
+      if (candidate.kind != kind) return false;
+      if (known != recorded.end()) return raw(candidate.id) == known->second;
+      return candidate.address == each.endpoint && !has_swapped(candidate, members, tables);
     });
     if (table == tables.end()) continue;
     table->member = each.id;

@@ -39,5 +39,35 @@ TEST(MemberAddresses, MembersOfEarlierReleasesMoveOnceTheyWereSeenInPlace) {
   EXPECT_EQ(swapped->apply(stored).learners[0].endpoint.port, 10);
 }
 
+TEST(MemberAddresses, ASwapWithAFounderBeforeThatCanBeUndone) {
+  using consensus::NodeId;
+  std::string directory = std::filesystem::temp_directory_path() / "annulus-XXXXXX";
+  ASSERT_NE(mkdtemp(directory.data()), nullptr);
+  const consensus::Configuration stored{
+      .epoch = 2,
+      .acceptors = {{NodeId{1}, {1, 10}}},
+      .learners = {{NodeId{2}, {1, 20}},
+                   {NodeId{consensus::kFirstAssignedId + 2}, {1, 30}, {}, 88}}};
+  consensus::RecoveredAcceptor known;
+  known.configuration.resize(consensus::kConfigurationBytesMax);
+  known.configuration.resize(encode(stored, known.configuration));
+  const auto ports_at = [&](std::uint16_t founder, std::uint16_t joiner) {
+    ClusterConfig cluster;
+    cluster.nodes = {{NodeKind::kAcceptor, NodeId{1}, "acceptor1", {1, 10}},
+                     {NodeKind::kReplica, NodeId{2}, "replica1", {1, founder}},
+                     {NodeKind::kReplica, NodeId{3}, "replica2", {1, joiner}}};
+    cluster.nodes[0].directory = directory;
+    cluster.nodes[2].joins = true;
+    const auto members = load_address_book(cluster, cluster.nodes[0], known)->apply(stored);
+    return std::pair<int, int>(members.learners[0].endpoint.port,
+                               members.learners[1].endpoint.port);
+  };
+
+  EXPECT_EQ(ports_at(30, 20), std::pair(30, 0));
+  EXPECT_EQ(ports_at(20, 30), std::pair(20, 30));
+  EXPECT_EQ(ports_at(30, 20), std::pair(30, 20));
+  std::filesystem::remove_all(directory);
+}
+
 }  // namespace
 }  // namespace annulus::tools
