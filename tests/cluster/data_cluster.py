@@ -67,7 +67,10 @@ class DataCluster(FileCluster):
         return json.loads(self.run("inspect", kind, self.directory / name, "--json", code=None))
 
     def checkpoint_instance(self, name):
-        return self.inspect("checkpoint", name).get("checkpoints", [{}])[0].get("instance", 0)
+        """Returns 0 until the replica has written one."""
+        told = self.run("inspect", "checkpoint", self.directory / name, "--json", code=None)
+        copies = json.loads(told).get("checkpoints") if told.startswith("{") else None
+        return copies[0].get("instance", 0) if copies else 0
 
     def kill_all(self):
         """Returns the names of those that ran."""

@@ -78,6 +78,12 @@ def is_refused_without_need(cluster):
     assert "which is a majority" in recover(cluster, "acceptor1,acceptor2", code=1)
     assert "lists no acceptor" in recover(cluster, "replica1", code=1)
     assert "acceptor9" in recover(cluster, "acceptor9", code=1)
+    whole, ports = cluster.file.read_text(), dict(cluster.ports)
+    cluster.delete_table("acceptor2")
+    cluster.delete_table("acceptor3")
+    assert "tables of the lost ones back" in recover(cluster, "acceptor1", code=1)
+    cluster.file.write_text(whole)
+    cluster.ports = ports
     before = (cluster.directory / "acceptor1/acceptor.log").read_bytes()
     assert "nothing has been changed" in recover(cluster, "acceptor1", "--confirm", "2", code=1)
     assert (cluster.directory / "acceptor1/acceptor.log").read_bytes() == before
@@ -158,6 +164,47 @@ def a_replica_is_ahead_of_the_log(cluster):
     cluster.has_all()
 
 
+def start_anew(cluster):
+    """Creates an empty cluster with the same id."""
+    cluster.kill_all()
+    for name in cluster.ports:
+        shutil.rmtree(cluster.directory / name, ignore_errors=True)
+    cluster.data.clear()
+    is_created(cluster)
+
+
+def a_checkpoint_of_another_history_is_refused(cluster):
+    """It is left over from an earlier cluster with the same id, and fits the log's numbers."""
+    cluster.write_until("a checkpoint", lambda: cluster.checkpoint_instance("replica2") > 0)
+    cluster.kill_all()
+    stale = cluster.checkpoint_instance("replica2")
+    (cluster.directory / "replica2").rename(cluster.directory / "stale")
+    start_anew(cluster)
+    eventually("the log is further", lambda: cluster.write(50) or
+               cluster.report()["decided"] > stale + 10, seconds=180)
+    wait_for_logs(cluster, "acceptor1")
+    cluster.kill_all()
+    shutil.rmtree(cluster.directory / "replica2")
+    (cluster.directory / "stale").rename(cluster.directory / "replica2")
+    assert "hold different commands" in recover(cluster, "acceptor1,replica2", code=1)
+    _, number = plan(cluster, "acceptor1,replica1")
+    recover(cluster, "acceptor1,replica1", "--confirm", number)
+    start_recovered(cluster, number, ["acceptor1", "replica1"])
+
+
+def an_unused_checkpoint_is_ahead(cluster):
+    """The log has missed its replica's admission, and the plan says that its writes are lost."""
+    wait_for_logs(cluster, "acceptor3")
+    cluster.kill("acceptor3")
+    cluster.add_joiner("replica3")
+    cluster.change("add", "replica3")
+    missed = cluster.report()["decided"]
+    cluster.write_until("a checkpoint", lambda: cluster.checkpoint_instance("replica3") > missed)
+    cluster.kill_all()
+    told, _ = plan(cluster, "acceptor3,replica3")
+    assert "WILL BE LOST: replica3" in told, told
+
+
 def two_of_five_with_partitions(cluster):
     """The survivor that lags continues, with the other's values and an undecided change."""
     cluster.add_joiner("replica3", "partitions = [1]\n")
@@ -191,5 +238,7 @@ if __name__ == "__main__":
     require_clients()
     perform(DataCluster(sys.argv[1]), is_created, is_refused_without_need, lost_members_stay_out,
             survives_being_killed, a_replica_is_ahead_of_the_log)
+    perform(DataCluster(sys.argv[1]), is_created, a_checkpoint_of_another_history_is_refused)
+    perform(DataCluster(sys.argv[1]), is_created, an_unused_checkpoint_is_ahead)
     sys.exit(perform(DataCluster(sys.argv[1], 2, ("acceptor4", "acceptor5")), is_created,
                      two_of_five_with_partitions))

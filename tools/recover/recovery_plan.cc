@@ -148,6 +148,10 @@ CheckpointUse SurvivingLogs::judge(const SurvivingCheckpoint& checkpoint,
   if (!contains(checkpoint.partitions, members.learners[*replica].side())) {
     return CheckpointUse::kOtherPartitions;
   }
+  if (checkpoint.last_instance > checkpoint.instance &&
+      checkpoint.last_instance >= decided_below_) {
+    return CheckpointUse::kIncomplete;
+  }
   if (groups_of(members).size() == 1) return CheckpointUse::kKept;
   if (checkpoint.instance >= end()) return CheckpointUse::kAhead;
   return agrees_with(checkpoint) ? CheckpointUse::kKept : CheckpointUse::kOtherHistory;
@@ -166,7 +170,8 @@ Result<RecoveryPlan> SurvivingLogs::plan(const Configuration& founders,
                  std::to_string(stored.acceptors.size()) +
                  " acceptors, which is a majority. Start them as usual, and nothing is lost"};
   }
-  RecoveryPlan plan{.members = with_accepted_changes(stored), .end = end()};
+  RecoveryPlan plan{
+      .members = with_accepted_changes(stored), .end = end(), .certain_below = decided_below_};
   for (const SurvivingCheckpoint& each : checkpoints) {
     plan.checkpoints.push_back(judge(each, plan.members));
     if (plan.checkpoints.back() != CheckpointUse::kKept || each.instance < plan.end) continue;
@@ -190,6 +195,7 @@ Result<RecoveryPlan> SurvivingLogs::plan(const Configuration& founders,
     if (needed < unbroken_from) return no_state_for(group, unbroken_from, plan.end);
     plan.first = std::min(plan.first, needed);
   }
+  plan.certain_below = std::max(plan.certain_below, plan.first);
   return plan;
 }
 

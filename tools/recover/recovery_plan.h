@@ -27,6 +27,8 @@ struct SurvivingCheckpoint {
   /// Without a hash, it cannot be compared with the logs, and is taken to agree with them.
   consensus::OrderMark mark = {};
   consensus::Versions versions = {};
+  /// Earlier releases wrote parts of the state as of later instances, up to this one.
+  consensus::Instance last_instance{};
 };
 
 enum class CheckpointUse : std::uint8_t {
@@ -35,6 +37,7 @@ enum class CheckpointUse : std::uint8_t {
   kOtherPartitions,  // It lacks partitions that its replica is to hold.
   kAhead,            // Other partitions cannot get as far.
   kOtherHistory,     // It has executed other values than the logs hold as undecided.
+  kIncomplete,       // It needs values that the logs do not hold as decided.
 };
 
 struct RecoveryPlan {
@@ -44,6 +47,8 @@ struct RecoveryPlan {
   /// The new log holds the instances from `first` to before `end`, and new ones follow.
   consensus::Instance first{};
   consensus::Instance end{};
+  /// From here on, the lost majority may have decided other values than those that are kept.
+  consensus::Instance certain_below{};
   std::vector<CheckpointUse> checkpoints;
 };
 

@@ -99,6 +99,27 @@ TEST(RecoveryPlan, ACheckpointAheadOfTheLogsIsKept) {
   EXPECT_EQ(kept(logs.plan(five_acceptors(), checkpoints)), std::pair(21, 22));
 }
 
+TEST(RecoveryPlan, OnlyDecidedOrExecutedValuesAreCertain) {
+  const SurvivingLogs logs({accepting(decided_log(1, 1, 10), {10, 11, 12})});
+  EXPECT_EQ(logs.plan(five_acceptors(), {})->certain_below, Instance{10});
+  const Checkpoints checkpoints{{kReplicaA, Instance{11}}};
+  EXPECT_EQ(logs.plan(five_acceptors(), checkpoints)->certain_below, Instance{12});
+  EXPECT_EQ(logs.plan(five_acceptors(true), checkpoints)->certain_below, Instance{10});
+}
+
+TEST(RecoveryPlan, ACheckpointOfAnEarlierReleaseNeedsAllThatItSpans) {
+  const SurvivingLogs logs({accepting(decided_log(1, 1, 10), {10})});
+  const auto use = [&logs](std::uint64_t first, std::uint64_t last) {
+    const Checkpoints checkpoints{
+        {.member = kReplicaA, .instance = Instance{first}, .last_instance = Instance{last}}};
+    return logs.plan(five_acceptors(), checkpoints)->checkpoints[0];
+  };
+  EXPECT_EQ(use(5, 9), CheckpointUse::kKept);
+  EXPECT_EQ(use(5, 10), CheckpointUse::kIncomplete);
+  EXPECT_EQ(use(20, 25), CheckpointUse::kIncomplete);
+  EXPECT_EQ(use(20, 20), CheckpointUse::kKept);
+}
+
 TEST(RecoveryPlan, AnUpgradeThatOnlyACheckpointKnowsOfIsKept) {
   const SurvivingLogs logs({decided_log(1, 1, 10)});
   const auto upgraded = consensus::Versions::at_level(2);

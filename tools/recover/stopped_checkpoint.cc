@@ -4,6 +4,7 @@
 #include <array>
 #include <nlohmann/json.hpp>
 
+#include "recovery/import/old_format.h"
 #include "recovery/store/catalog.h"
 #include "recovery/store/store_disk.h"
 #include "recovery/uring_disk.h"
@@ -56,7 +57,11 @@ Result<StoppedCheckpoint> StoppedCheckpoint::open(const std::string& path) {
     file.state_id_ = head.prefix.cluster;
     file.intact_ = {consensus::NodeId{head.prefix.node.get()},
                     consensus::Instance{head.prefix.instance.get()}};
-    if (head.prefix.version <= recovery::kImportedVersionLast) continue;
+    if (head.prefix.version <= recovery::kImportedVersionLast) {
+      file.intact_->last_instance =
+          recovery::last_instance(*reinterpret_cast<const recovery::CheckpointHead*>(block.data()));
+      continue;
+    }
     const auto saved = read_saved_directory(*file.disk_, head);
     if (!saved) return Error{path + ": " + saved.error().message};
     file.intact_->partitions = statemachine::EngineState::partitions_in(*saved);

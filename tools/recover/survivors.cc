@@ -8,6 +8,7 @@
 #include <filesystem>
 
 #include "consensus/address_book.h"
+#include "consensus/order_history.h"
 #include "dataplane/hash.h"
 #include "dataplane/random_epoch.h"
 #include "node/log_file.h"
@@ -37,6 +38,9 @@ const char* fate_of(CheckpointUse use) {
       return "is NOT USED, because the logs cannot bring the other partitions as far";
     case CheckpointUse::kOtherHistory:
       return "is NOT USED, because it may contain other commands than the surviving logs";
+    case CheckpointUse::kIncomplete:
+      return "is NOT USED, because an earlier release wrote it, and it needs decided values that "
+             "the logs lack";
   }
   return "";
 }
@@ -52,6 +56,20 @@ Status copy_owner(const std::string& from, const std::string& to) {
 Status record_new_id(const NodeConfig& node, std::uint64_t id) {
   if (Status recorded = record_cluster_id(node.directory, id); !recorded) return recorded;
   return copy_owner(node.directory, node.directory + "/settings");
+}
+
+/// Until the members have changed, only the file says who they are and what a majority is.
+Status expect_founders(const std::vector<StoppedLog>& logs,
+                       const consensus::Configuration& founders) {
+  bool differ = false;
+  for (const StoppedLog& log : logs) {
+    if (!log.known().configuration.empty()) return {};
+    differ |= log.known().incarnation == 0 && log.identity().members != founders_hash(founders);
+  }
+  if (!differ) return {};
+  return Error{
+      "the file lists other acceptors than the cluster was created with. Put the tables of the "
+      "lost ones back, and give new ones 'joins = true'"};
 }
 
 Status replace_log(const std::string& path, const std::string& draft, const std::string& former) {
@@ -81,7 +99,54 @@ Result<Survivors> Survivors::open(const ClusterConfig& cluster,
     if (node->kind != NodeKind::kReplica) continue;
     if (Status opened = survivors.open_checkpoint(*node); !opened) return opened.error();
   }
+  if (Status same = survivors.expect_one_history(); !same) return same.error();
   return survivors;
+}
+
+/// Running nodes refuse data of another cluster with the same id by the hash of the order. A
+/// recovery drops that hash, so this is the last chance to notice.
+Status Survivors::expect_one_history() {
+  std::vector<std::pair<const NodeConfig*, consensus::OrderMark>> marks;
+  marks.reserve(files_.size() + replicas_.size());
+  for (std::size_t i = 0; i < files_.size(); ++i) {
+    marks.emplace_back(acceptors_[i], files_[i].known().mark);
+  }
+  for (const Replica& each : replicas_) marks.emplace_back(each.node, each.file.intact()->mark);
+  for (std::size_t log = 0; log < files_.size(); ++log) {
+    for (std::size_t other = log + 1; other < marks.size(); ++other) {
+      const Result<bool> differ = contradict(marks[log].second, marks[other].second);
+      if (!differ) return differ.error();
+      if (!*differ) continue;
+      return Error{marks[log].first->directory + " and " + marks[other].first->directory +
+                   " hold different commands for the same instances, so one of them is from "
+                   "another cluster with the same id, or from before a restore. Leave that one out "
+                   "of --name"};
+    }
+  }
+  return {};
+}
+
+/// Returns true if the decided values between two marks do not lead from one to the other, and
+/// false if they do or if the marks cannot be compared.
+Result<bool> Survivors::contradict(consensus::OrderMark from, consensus::OrderMark to) {
+  if (to.below < from.below) std::swap(from, to);
+  if (from.hash == consensus::kNoOrderHash ||
+      consensus::origin_of(from.hash) != consensus::origin_of(to.hash) ||
+      to.below > logs_->decided_below()) {
+    return false;
+  }
+  consensus::OrderHistory history;
+  history.restart(from.below);
+  history.resume(from);
+  std::vector<std::byte> bytes(cluster_->limits.value_bytes);
+  while (history.below() < to.below) {
+    const auto source = logs_->source_of(history.below());
+    if (!source) return false;
+    const auto record = files_[*source].read(history.below(), bytes);
+    if (!record) return record.error();
+    history.append(from_wire(record->value));
+  }
+  return history.mark() != to;
 }
 
 Status Survivors::open_logs(const std::vector<const NodeConfig*>& nodes) {
@@ -145,10 +210,12 @@ std::uint64_t Survivors::new_state_id() const {
 }
 
 Result<RecoveryPlan> Survivors::plan() const {
+  const consensus::Configuration founders = ring_configuration(*cluster_);
+  if (Status listed = expect_founders(files_, founders); !listed) return listed.error();
   std::vector<SurvivingCheckpoint> checkpoints;
   checkpoints.reserve(replicas_.size());
   for (const Replica& each : replicas_) checkpoints.push_back(*each.file.intact());
-  auto made = logs_->plan(ring_configuration(*cluster_), checkpoints);
+  auto made = logs_->plan(founders, checkpoints);
   // A later level may have fields that this release would drop from the members.
   if (made && made->members.versions.level() > version_support({}).newest.level()) {
     return Error{"the cluster uses feature level " +
@@ -174,15 +241,25 @@ std::string Survivors::describe(const RecoveryPlan& plan) const {
   if (plan.end > logs_->end()) {
     text += "  The logs end at " + instance_before(logs_->end()) +
             ", and a checkpoint reaches further.\n";
-  } else if (plan.end > logs_->decided_below()) {
-    text += "  The values after " + instance_before(logs_->decided_below()) +
-            " are not known to be decided. They may include writes that timed out.\n";
   }
-  text += "May be lost: writes that were acknowledged after " + instance_before(plan.end) +
-          ". The survivors cannot tell whether there were any.\n";
+  if (plan.end > plan.certain_below) {
+    text += "  The values after " + instance_before(plan.certain_below) +
+            " are not known to be decided. They may include writes that timed out, and the lost "
+            "acceptors may have decided others in their place.\n";
+  }
+  text += "May be lost: writes that were acknowledged after " +
+          instance_before(plan.certain_below) + ". The logs cannot tell whether there were any.\n";
   if (const std::uint64_t dropped = logs_->count_from(plan.end); dropped != 0) {
     text += "  The logs hold " + std::to_string(dropped) +
             " later values behind a gap, which are dropped.\n";
+  }
+  for (std::size_t i = 0; i < replicas_.size(); ++i) {
+    const SurvivingCheckpoint& checkpoint = *replicas_[i].file.intact();
+    const consensus::Instance last = std::max(checkpoint.instance, checkpoint.last_instance);
+    if (last < plan.end) continue;
+    text += "WILL BE LOST: " + replicas_[i].node->name + " has executed up to " +
+            instance_before(last + 1) + ", which is more than is kept. Save a copy of its " +
+            "directory before you empty it.\n";
   }
   return text + "Members: " + acceptor().name +
          " becomes the only acceptor, and all replicas stay members.\n";
@@ -211,6 +288,14 @@ Status Survivors::carry_out(const RecoveryPlan& plan) {
     std::filesystem::remove(draft, ignored);
     return written;
   }
+  const Status converted = convert(plan, draft);
+  if (converted) return {};
+  return Error{converted.error().message +
+               "\nThe recovery is incomplete. Correct this, and repeat the same command before "
+               "you start any node"};
+}
+
+Status Survivors::convert(const RecoveryPlan& plan, const std::string& draft) {
   for (std::size_t i = 0; i < replicas_.size(); ++i) {
     if (plan.checkpoints[i] != CheckpointUse::kKept) continue;
     if (Status handed = replicas_[i].file.hand_over(new_state_id()); !handed) return handed;

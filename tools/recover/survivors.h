@@ -41,6 +41,9 @@ class Survivors {
   explicit Survivors(const ClusterConfig& cluster) : cluster_(&cluster) {}
   Status open_logs(const std::vector<const NodeConfig*>& nodes);
   Status open_checkpoint(const NodeConfig& node);
+  Status expect_one_history();
+  Result<bool> contradict(consensus::OrderMark from, consensus::OrderMark to);
+  Status convert(const RecoveryPlan& plan, const std::string& draft);
   std::uint64_t new_state_id() const;
   Status write_log(const RecoveryPlan& plan, const std::string& path);
 
