@@ -27,7 +27,7 @@ foreach name, sources : {
     'backup/backup_attempt.cc',
     'backup/backup_command.cc',
     'backup/backup_sources.cc',
-    'backup/packet_tunnel.cc',
+    'backup/frame_tunnel.cc',
     'backup/progress_bar.cc',
     'backup/restore_command.cc',
     'backup/source_link.cc',

@@ -6,7 +6,7 @@
 
 #include "dataplane/dpdk/dpdk.h"
 #include "node/transports.h"
-#include "tools/backup/packet_tunnel.h"
+#include "tools/backup/frame_tunnel.h"
 #include "tools/config_command.h"
 #include "tools/node_runner.h"
 #include "tools/predecessor.h"

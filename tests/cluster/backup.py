@@ -53,6 +53,7 @@ class Site(Nodes):
         self.memif = run.transport == "memif"
         text = (f'[cluster]\nid = {cluster_id}\ntransport = "{"dpdk" if self.memif else "udp"}"\n'
                 f'dissemination = "fanout"\ndurability = "{durability}"\npartitions = 4\n'
+                'secret_file = "cluster.key"\nencrypt = true\n'
                 f'[process]\nruntime = "{self.directory}"\nidle = "sleep"\n[[services]]\n'
                 'name = "kv"\n[[services]]\nname = "btree"\npartitions_begin = [256, 512, 768]\n')
         ids, replicas = itertools.count(1), itertools.count(1)
@@ -71,6 +72,7 @@ class Site(Nodes):
                 if self.disk and node != "proxy1":
                     text += f'directory = "{self.directory}/{node}"\n'
         self.path().write_text(text)
+        self.type("annulus keygen cluster.key")
         run.sites.append(self)
 
     def path(self, name=None):
@@ -274,6 +276,18 @@ def mistakes_keep_the_backup(run):
     assert run.files() == before
 
 
+def secret_is_needed(run):
+    """Without the cluster's secret, or with another one, nothing can be read."""
+    site, before = run.old, run.files()
+    site.type("annulus keygen other.key")
+    right = site.path().read_text()
+    for wrong in (right.replace("cluster.key", "other.key"),
+                  re.sub(r"(secret_file|encrypt) = .*", "", right)):
+        (site.directory / "wrong.toml").write_text(wrong)
+        told = site.type(BACKUP.replace("cluster.toml", "wrong.toml") + " --seconds 1", 1)
+        assert "secret" in told and run.files() == before, told
+
+
 def interruptions_keep_the_backup(run):
     """Neither a full disk nor kill -9 touches the earlier one. Two at once are refused."""
     fill(run.old)
@@ -420,12 +434,13 @@ def main():
     run = Run(str(Path(sys.argv[1]).resolve()), *sys.argv[2:4])
     on_disk = [second_backup_copies_little] if run.durability == "disk" else []
     if run.transport == "memif":
-        return perform(run, is_filled, is_backed_up_under_load, interruptions_keep_the_backup,
-                       source_is_killed, new_cluster_is_configured, is_restored_elsewhere)
+        return perform(run, is_filled, is_backed_up_under_load, secret_is_needed,
+                       interruptions_keep_the_backup, source_is_killed, new_cluster_is_configured,
+                       is_restored_elsewhere)
     return perform(run, is_filled, is_backed_up_under_load, *on_disk, mistakes_keep_the_backup,
-                   interruptions_keep_the_backup, source_is_killed, new_cluster_is_configured,
-                   damage_is_refused, mistakes_in_a_restore_are_named, is_restored_elsewhere,
-                   old_nodes_are_refused, goes_on_and_restarts,
+                   secret_is_needed, interruptions_keep_the_backup, source_is_killed,
+                   new_cluster_is_configured, damage_is_refused, mistakes_in_a_restore_are_named,
+                   is_restored_elsewhere, old_nodes_are_refused, goes_on_and_restarts,
                    is_restored_with_the_other_durability)
 
 

@@ -21,12 +21,13 @@ using recovery::Io;
 constexpr Nanos kMarkerAgain = 500 * kMillisecond;
 /// The link to a silent acceptor keeps every marker.
 constexpr std::uint32_t kMarkerBuffers = 64;
-constexpr std::uint32_t kBackupPeersMax = 64;
-constexpr std::uint32_t kBackupReassemblies = 1'024;
 constexpr std::size_t kReadsUnderWayMax = 32;
 constexpr std::uint64_t kBytesUnderWayMax = 2U << 20U;
 /// A copy that has fallen behind its rate makes up for no more than this.
 constexpr Nanos kCatchUpMax = 10 * kMillisecond;
+
+constexpr const char* kNoCheckpointInTime =
+    "has not offered a checkpoint in time; see `cluster status`, or raise --seconds";
 
 consensus::Configuration configuration_of(const std::vector<BackupSource>& sources) {
   consensus::Configuration configuration{.epoch = 0};
@@ -61,18 +62,16 @@ std::deque<ExtentRead> missing_extents(const std::vector<GroupRoot>& roots,
 }  // namespace
 
 BackupAttempt::BackupAttempt(const Config& config, const statemachine::UnitTable& units,
-                             const BackupPlan& plan, dataplane::Transport& device)
+                             const BackupPlan& plan, std::unique_ptr<dataplane::Transport> links)
     : config_(config),
       units_(units),
       acceptors_(plan.acceptors),
       greeted_(configuration_of(plan.sources)),
       marker_buffers_(kMarkerBuffers, kOrderProbeBytes),
-      links_(device, {.incarnation = dataplane::random_epoch(),
-                      .reassembly_buffers = kBackupReassemblies,
-                      .peers_max = kBackupPeersMax}),
+      links_(std::move(links)),
       greeter_(shared_settings(config.cluster)),
       port_(
-          links_,
+          *links_,
           {.cluster = config.cluster.id, .epoch = dataplane::random_epoch(), .greeter = &greeter_},
           greeted_, config.cluster.limits.value_bytes) {
   for (const BackupSource& source : plan.sources)
@@ -82,12 +81,15 @@ BackupAttempt::BackupAttempt(const Config& config, const statemachine::UnitTable
 BackupAttempt::~BackupAttempt() {
   for (const SourceLink& source : sources_) source.release(effects_);
   port_.send(clock_.now(), effects_);
-  links_.flush(clock_.now());
+  links_->flush(clock_.now());
 }
 
 Error BackupAttempt::blame(const SourceLink& link, const std::string& what) {
   culprit_ = &link.source();
-  return Error{culprit_->name + " at " + dataplane::to_string(culprit_->address) + " " + what};
+  const auto refusal = refusals_.find(culprit_->address);
+  const bool is_refused = refusal != refusals_.end() && !link.is_prepared();
+  return Error{culprit_->name + " at " + dataplane::to_string(culprit_->address) + " " +
+               (is_refused ? refusal->second : what)};
 }
 
 void BackupAttempt::receive(const consensus::Received& in, Nanos now) {
@@ -103,11 +105,19 @@ void BackupAttempt::receive(const consensus::Received& in, Nanos now) {
 }
 
 /// The manifest has the settings of the file, so these have to be the ones that the cluster runs.
-Status BackupAttempt::compare_settings() {
+Status BackupAttempt::hear_greetings() {
   for (consensus::Heard heard; greeter_.next(heard);) {
-    const bool tells_settings = heard.discord == consensus::Discord::kNone ||
-                                heard.discord == consensus::Discord::kSettings;
-    if (!heard.answer || !tells_settings) continue;
+    if (std::ranges::count(greeted_.learners, heard.from, &consensus::LearnerMember::endpoint) ==
+        0) {
+      continue;
+    }
+    if (std::string refusal = to_string(heard, config_.cluster.id); !refusal.empty()) {
+      const std::string remedy = secret_remedy(heard.discord);
+      if (!remedy.empty()) refusal.append("; ").append(remedy);
+      refusals_[heard.from] = std::move(refusal);
+      continue;
+    }
+    if (!heard.answer) continue;
     are_settings_compared_ = true;
     const std::string apart = settings_apart(shared_settings(config_.cluster), heard.text(), false);
     if (apart.empty()) continue;
@@ -130,8 +140,8 @@ Status BackupAttempt::step() {
   };
   std::size_t frames = take_burst();
   if (frames == 0) {
-    links_.flush(clock_.now());
-    pollfd waiting{links_.wait_descriptor(), POLLIN, 0};
+    links_->flush(clock_.now());
+    pollfd waiting{links_->wait_descriptor(), POLLIN, 0};
     poll(&waiting, 1, 1);
     frames = take_burst();
   }
@@ -140,15 +150,15 @@ Status BackupAttempt::step() {
     port_.send(clock_.now(), effects_);
     if (!source.failure().empty()) return blame(source, source.failure());
   }
-  links_.flush(clock_.now());
-  return compare_settings();
+  links_->flush(clock_.now());
+  return hear_greetings();
 }
 
 Status BackupAttempt::prepare(Nanos deadline) {
   for (const SourceLink& source : sources_) {
     while (!source.is_prepared() || !are_settings_compared_) {
       if (Status stepped = step(); !stepped) return stepped;
-      if (clock_.now() > deadline) return blame(source, "has not written a checkpoint in time");
+      if (clock_.now() > deadline) return blame(source, kNoCheckpointInTime);
     }
   }
   return {};
@@ -163,7 +173,7 @@ Status BackupAttempt::order_marker(Nanos deadline) {
       send_at = now + (kMarkerAgain << markers_sent_);
       const OrderProbe marker =
           make_order_probe({consensus::kNoNode, port_.identity().epoch, ++markers_sent_},
-                           links_.endpoint(), marker_buffers_, recovery::kBackupMask);
+                           links_->endpoint(), marker_buffers_, recovery::kBackupMask);
       for (const dataplane::Endpoint& to : acceptors_) {
         effects_.send_now(to, consensus::MessageType::kSubmit, marker.message).payload =
             marker.payload;
@@ -190,7 +200,7 @@ Result<std::vector<GroupRoot>> BackupAttempt::take_roots(Nanos patience) {
   for (SourceLink& source : sources_) {
     while (source.catalog() == nullptr) {
       if (Status stepped = step(); !stepped) return stepped.error();
-      if (clock_.now() > deadline) return blame(source, "has not written a checkpoint in time");
+      if (clock_.now() > deadline) return blame(source, kNoCheckpointInTime);
     }
     const recovery::Catalog& catalog = *source.catalog();
     if (sources_.size() == 1) instance_ = catalog.through;

@@ -4,11 +4,12 @@
 #pragma once
 
 #include <deque>
+#include <map>
+#include <memory>
 #include <string>
 #include <vector>
 
 #include "consensus/greeter.h"
-#include "dataplane/link/link_transport.h"
 #include "recovery/backup/backup_writer.h"
 #include "tools/backup/source_link.h"
 
@@ -16,9 +17,9 @@ namespace annulus::tools {
 
 class BackupAttempt {
  public:
-  /// The references outlive it. `device` carries single packets.
+  /// The references outlive it. `links` has links, or leads to a server that has them.
   BackupAttempt(const Config& config, const statemachine::UnitTable& units, const BackupPlan& plan,
-                dataplane::Transport& device);
+                std::unique_ptr<dataplane::Transport> links);
   BackupAttempt(const BackupAttempt&) = delete;
   BackupAttempt& operator=(const BackupAttempt&) = delete;
   /// Ends the leases.
@@ -39,7 +40,7 @@ class BackupAttempt {
  private:
   Status step();
   void receive(const consensus::Received& in, Nanos now);
-  Status compare_settings();
+  Status hear_greetings();
   Status prepare(Nanos deadline);
   Status order_marker(Nanos deadline);
   Error blame(const SourceLink& link, const std::string& what);
@@ -49,13 +50,14 @@ class BackupAttempt {
   const std::vector<dataplane::Endpoint> acceptors_;
   const consensus::Configuration greeted_;  // the sources, as the greeter's only members
   dataplane::BufferPool marker_buffers_;
-  dataplane::LinkTransport links_;
+  const std::unique_ptr<dataplane::Transport> links_;  // may hold markers, so it ends before them
   consensus::Greeter greeter_;
   consensus::Port port_;
   consensus::Effects effects_;
   dataplane::TscClock clock_;
   std::deque<SourceLink> sources_;
   bool are_settings_compared_ = false;
+  std::map<dataplane::Endpoint, std::string> refusals_;  // why sources ignore this backup
   std::uint64_t markers_sent_ = 0;
   consensus::Instance instance_{};
   bool is_hopeless_ = false;

@@ -11,9 +11,10 @@
 #include "node/recorded_settings.h"
 #include "node/remote_cluster.h"
 #include "node/restore.h"
+#include "node/secret_file.h"
 #include "node/transports.h"
 #include "tools/backup/backup_attempt.h"
-#include "tools/backup/packet_tunnel.h"
+#include "tools/backup/frame_tunnel.h"
 #include "tools/backup/progress_bar.h"
 #include "tools/config_command.h"
 #include "tools/telemetry.h"
@@ -49,8 +50,8 @@ std::string utc_now() {
 }
 
 /// A DPDK server of this machine is preferred, as in `cluster status`.
-Result<std::unique_ptr<dataplane::Transport>> open_backup_device(const Config& config,
-                                                                 const BackupPlan& plan) {
+Result<std::unique_ptr<dataplane::Transport>> open_backup_links(const Config& config,
+                                                                const BackupPlan& plan) {
   const ClusterConfig& cluster = config.cluster;
   std::optional<Error> refusal;
   for (const NodeConfig& node : cluster.nodes) {
@@ -64,7 +65,10 @@ Result<std::unique_ptr<dataplane::Transport>> open_backup_device(const Config& c
   const auto from = address_towards(plan.sources.front().address);
   if (!from) return from.error();
   constexpr std::uint32_t kBuffers = 4'096;
-  return open_tool_socket(cluster, *from, kBuffers);
+  auto socket = open_tool_socket(cluster, *from, kBuffers);
+  if (!socket) return socket;
+  return {
+      std::make_unique<dataplane::LinkTransport>(std::move(socket).value(), backup_link_options())};
 }
 
 Status expect_any_answer(const Config& config, const ClusterAnswers& answers) {
@@ -171,9 +175,9 @@ Status BackupRun::attempt(const ClusterAnswers& answers) {
   const bool without_quorum = arguments_.without_quorum && !has_coordinator(answers);
   const auto plan = plan_backup(config_.cluster, answers, ranks_, without_quorum);
   if (!plan) return plan.error();
-  const auto device = open_backup_device(config_, *plan);
-  if (!device) return device.error();
-  BackupAttempt attempt(config_, units_, *plan, **device);
+  auto links = open_backup_links(config_, *plan);
+  if (!links) return links.error();
+  BackupAttempt attempt(config_, units_, *plan, std::move(links).value());
   Status outcome = copy_from(*plan, attempt);
   is_hopeless_ |= attempt.is_hopeless();
   if (const BackupSource* const culprit = attempt.culprit()) {
@@ -220,6 +224,9 @@ Status take_backup(const BackupArguments& arguments) {
     return Error{config->path +
                  ": only a cluster with mode \"smr\" and transport \"udp\" or \"dpdk\" can be "
                  "backed up while it runs"};
+  }
+  if (!config->cluster.secret_file.empty()) {
+    if (const auto keys = read_secret_file(config->cluster.secret_file); !keys) return keys.error();
   }
   const auto writer = recovery::BackupWriter::open(arguments.directory);
   if (!writer) return writer.error();

@@ -1,5 +1,5 @@
 // Where a server's only cluster port belongs to DPDK, a backup on that machine cannot reach the
-// cluster. It sends `GET /tunnel` to a node's telemetry socket, and the server then passes packets
+// cluster. It sends `GET /tunnel` to a node's telemetry socket, and the server then passes frames
 // between that connection and a spare UDP port. This file has both sides. Each has one thread.
 #pragma once
 
@@ -8,7 +8,7 @@
 #include <string>
 #include <vector>
 
-#include "dataplane/transport.h"
+#include "dataplane/link/link_transport.h"
 #include "dataplane/udp/udp_socket.h"
 #include "node/config.h"
 
@@ -16,19 +16,22 @@ namespace annulus::tools {
 
 constexpr const char* kTunnelPath = "/tunnel";
 
-/// Packets on a stream socket, each behind its length and the other side's endpoint. Never blocks.
-class PacketStream {
+/// The links of a backup over a device that carries single packets.
+dataplane::LinkOptions backup_link_options();
+
+/// Frames on a stream socket, each behind its length and the other side's endpoint. Never blocks.
+class FrameStream {
  public:
-  explicit PacketStream(dataplane::Descriptor socket) : socket_(std::move(socket)) {}
+  explicit FrameStream(dataplane::Descriptor socket) : socket_(std::move(socket)) {}
 
   int descriptor() const { return socket_.get(); }
   bool is_closed() const { return is_closed_; }
-  /// Drops the packet if too many wait, as a network would.
+  /// Drops the frame if too many wait, as a network would.
   void queue(const dataplane::Endpoint& peer, std::span<const std::byte> head,
-             std::span<const std::byte> payload);
+             std::span<const std::byte> payload, dataplane::Priority priority = {});
   void flush();
-  /// Returns false if no whole packet has arrived.
-  bool next(dataplane::RxFrame& packet);
+  /// Returns false if no whole frame has arrived.
+  bool next(dataplane::RxFrame& frame, dataplane::Priority& priority);
 
  private:
   dataplane::Descriptor socket_;
@@ -38,7 +41,8 @@ class PacketStream {
   bool is_closed_ = false;
 };
 
-/// The server's side. It has one connection at a time.
+/// The server's side. It has one connection at a time. The links end here, because a link that went
+/// through the tunnel would take the pauses between polls for congestion.
 class TunnelServer {
  public:
   explicit TunnelServer(std::unique_ptr<dataplane::Transport> device)
@@ -51,12 +55,15 @@ class TunnelServer {
 
  private:
   std::unique_ptr<dataplane::Transport> device_;
-  std::optional<PacketStream> stream_;
+  // Both exist only while busy(): nobody would keep the links alive in between.
+  std::optional<dataplane::LinkTransport> links_;
+  std::optional<FrameStream> stream_;
   dataplane::TscClock clock_;
 };
 
-/// The backup's side: a device that sends from the spare port of the server behind `socket_path`.
-/// That server wants a proof of the cluster's secret, and then seals the packets itself.
+/// The backup's side: a transport that sends from the spare port of the server behind
+/// `socket_path`. That server wants a proof of the cluster's secret, and then seals the packets
+/// itself.
 Result<std::unique_ptr<dataplane::Transport>> open_tunnel(const ClusterConfig& cluster,
                                                           const std::string& socket_path);
 

@@ -1,10 +1,11 @@
-#include "tools/backup/packet_tunnel.h"
+#include "tools/backup/frame_tunnel.h"
 
 #include <sys/socket.h>
 
 #include <array>
 #include <cerrno>
 
+#include "dataplane/random_epoch.h"
 #include "dataplane/wire_int.h"
 #include "tools/request_proof.h"
 #include "tools/telemetry.h"
@@ -14,13 +15,14 @@ namespace {
 
 constexpr std::size_t kUnsentBytesMax = 8U << 20U;
 constexpr std::size_t kReceiveBytes = 256U << 10U;
-/// The server's thread has other duties, so one poll moves no more packets in each direction.
-constexpr std::size_t kPacketsPerPoll = 1'024;
+/// The server's thread has other duties, so one poll moves no more frames in each direction.
+constexpr std::size_t kFramesPerPoll = 128;
 
-struct TunnelPacketHead {
+struct TunnelFrameHead {
   u32le address;
   u16le port;
   u16le bytes;
+  dataplane::Priority priority;
 };
 
 /// The server's first bytes describe its device. If it has a tunnel already, it closes instead.
@@ -29,8 +31,6 @@ struct TunnelWelcome {
   u32le magic;
   u32le address;
   u32le port;
-  u32le frame_bytes_max;
-  u32le receive_queue_frames;
 };
 
 class TunnelTransport final : public dataplane::Transport {
@@ -40,12 +40,13 @@ class TunnelTransport final : public dataplane::Transport {
 
   std::uint32_t receive(Nanos /*now*/, std::span<dataplane::RxFrame> frames) override {
     std::uint32_t count = 0;
-    while (count < frames.size() && stream_.next(frames[count])) ++count;
+    dataplane::Priority unused{};
+    while (count < frames.size() && stream_.next(frames[count], unused)) ++count;
     return count;
   }
   void transmit(Nanos /*now*/, std::span<dataplane::TxFrame> frames) override {
     for (dataplane::TxFrame& frame : frames) {
-      stream_.queue(frame.to, frame.head, frame.payload.bytes());
+      stream_.queue(frame.to, frame.head, frame.payload.bytes(), frame.priority);
       frame.payload.reset();
     }
     stream_.flush();
@@ -60,13 +61,12 @@ class TunnelTransport final : public dataplane::Transport {
   dataplane::Endpoint endpoint() const override {
     return {welcome_.address, static_cast<std::uint16_t>(welcome_.port)};
   }
-  std::uint32_t frame_bytes_max() const override { return welcome_.frame_bytes_max; }
-  std::uint32_t receive_queue_frames() const override { return welcome_.receive_queue_frames; }
+  std::uint32_t frame_bytes_max() const override { return dataplane::kLinkFrameBytesMax; }
   /// A closed socket would always be readable.
   int wait_descriptor() const override { return stream_.is_closed() ? -1 : stream_.descriptor(); }
 
  private:
-  PacketStream stream_;
+  FrameStream stream_;
   const TunnelWelcome welcome_;
 };
 
@@ -82,18 +82,23 @@ std::string why_no_tunnel(int socket) {
 
 }  // namespace
 
-void PacketStream::queue(const dataplane::Endpoint& peer, std::span<const std::byte> head,
-                         std::span<const std::byte> payload) {
+dataplane::LinkOptions backup_link_options() {
+  return {.incarnation = dataplane::random_epoch(), .reassembly_buffers = 256, .peers_max = 64};
+}
+
+void FrameStream::queue(const dataplane::Endpoint& peer, std::span<const std::byte> head,
+                        std::span<const std::byte> payload, dataplane::Priority priority) {
   const std::size_t bytes = head.size() + payload.size();
   if (unsent_.size() > kUnsentBytesMax || bytes > UINT16_MAX) return;
-  const TunnelPacketHead packet{peer.address, peer.port, static_cast<std::uint16_t>(bytes)};
+  const TunnelFrameHead prefix{peer.address, peer.port, static_cast<std::uint16_t>(bytes),
+                               priority};
   for (const std::span<const std::byte> part :
-       {std::as_bytes(std::span{&packet, 1}), head, payload}) {
+       {std::as_bytes(std::span{&prefix, 1}), head, payload}) {
     unsent_.insert(unsent_.end(), part.begin(), part.end());
   }
 }
 
-void PacketStream::flush() {
+void FrameStream::flush() {
   if (unsent_.empty()) return;
   const ssize_t sent =
       send(socket_.get(), unsent_.data(), unsent_.size(), MSG_NOSIGNAL | MSG_DONTWAIT);
@@ -101,13 +106,14 @@ void PacketStream::flush() {
   is_closed_ |= sent < 0 && errno != EAGAIN && errno != EINTR;
 }
 
-bool PacketStream::next(dataplane::RxFrame& packet) {
+bool FrameStream::next(dataplane::RxFrame& frame, dataplane::Priority& priority) {
   while (true) {
     const std::span<const std::byte> left = std::span{received_}.subspan(taken_);
-    const auto* const head = reinterpret_cast<const TunnelPacketHead*>(left.data());
+    const auto* const head = reinterpret_cast<const TunnelFrameHead*>(left.data());
     if (left.size() >= sizeof *head && left.size() - sizeof *head >= head->bytes) {
-      packet = {{head->address, head->port},
-                dataplane::copy_to_heap(left.subspan(sizeof *head, head->bytes))};
+      priority = head->priority;
+      frame = {{head->address, head->port},
+               dataplane::copy_to_heap(left.subspan(sizeof *head, head->bytes))};
       taken_ += sizeof *head + head->bytes;
       return true;
     }
@@ -125,34 +131,34 @@ void TunnelServer::accept(dataplane::Descriptor connection) {
   poll();  // The previous backup may have just ended.
   if (busy()) return;
   const dataplane::Endpoint own = device_->endpoint();
-  const TunnelWelcome welcome{TunnelWelcome::kMagic, own.address, std::uint32_t{own.port},
-                              device_->frame_bytes_max(), device_->receive_queue_frames()};
+  const TunnelWelcome welcome{TunnelWelcome::kMagic, own.address, std::uint32_t{own.port}};
   if (send(connection.get(), &welcome, sizeof welcome, MSG_NOSIGNAL) == sizeof welcome) {
+    links_.emplace(*device_, backup_link_options());
     stream_.emplace(std::move(connection));
   }
 }
 
 void TunnelServer::poll() {
-  if (!stream_) return;
-  PacketStream& stream = *stream_;
+  if (!stream_ || !links_) return;
+  FrameStream& stream = *stream_;
   const Nanos now = clock_.now();
+  std::array<dataplane::RxFrame, kFramesPerPoll> frames;
+  for (dataplane::RxFrame& frame : std::span{frames}.first(links_->receive(now, frames))) {
+    stream.queue(frame.from, frame.head.bytes(), frame.payload.bytes());
+    frame = {};
+  }
   dataplane::RxFrame outbound;
-  for (std::size_t i = 0; i < kPacketsPerPoll && stream.next(outbound); ++i) {
-    dataplane::TxFrame frame{outbound.from, outbound.head.bytes()};
-    if (!frame.to.multicast()) device_->transmit(now, {&frame, 1});
+  dataplane::Priority priority{};
+  for (std::size_t i = 0; i < kFramesPerPoll && stream.next(outbound, priority); ++i) {
+    // All frames of a backup are short enough to count as a head.
+    dataplane::TxFrame frame{outbound.from, outbound.head.bytes(), {}, priority};
+    if (!frame.to.multicast()) links_->transmit(now, {&frame, 1});
   }
-  device_->flush(now);
-  for (std::size_t moved = 0; moved < kPacketsPerPoll;) {
-    std::array<dataplane::RxFrame, 32> burst;
-    const std::uint32_t count = device_->receive(now, burst);
-    if (count == 0) break;
-    for (const dataplane::RxFrame& frame : std::span{burst}.first(count)) {
-      stream.queue(frame.from, frame.head.bytes(), frame.payload.bytes());
-    }
-    moved += count;
-  }
+  links_->flush(now);
   stream.flush();
-  if (stream.is_closed()) stream_.reset();
+  if (!stream.is_closed()) return;
+  stream_.reset();
+  links_.reset();
 }
 
 Result<std::unique_ptr<dataplane::Transport>> open_tunnel(const ClusterConfig& cluster,
