@@ -197,7 +197,8 @@ class Comparison {
   void warm_up() {
     OrderedBatches::Form form = bodies_.form();
     form.commands_of_batch = std::min(kCommandsOfBalancingBatch, batch_);
-    const std::uint64_t period = statemachine::EngineOptions{}.batches_per_balance;
+    static const statemachine::EngineOptions kDefaults;
+    const std::uint64_t period = kDefaults.batches_per_balance;
     execute_untimed(form, kBalancingPeriods * period * form.commands_of_batch,
                     [&](std::span<std::byte> body) { bodies_.next(body); });
     for (std::uint32_t i = 0; i < kWarmupRounds; ++i) {
