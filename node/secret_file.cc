@@ -164,14 +164,15 @@ Status replace_secret_file(const std::string& path, const Keyring& keyring) {
 
 Result<WatchedSecret> watch_secret_file(const std::string& path) {
   static std::mutex mutex;
-  static std::map<std::string, std::weak_ptr<SecretWatcher>> watchers;
+  // A forked process inherits the map, but not the watchers' threads.
+  static std::map<std::pair<pid_t, std::string>, std::weak_ptr<SecretWatcher>> watchers;
   const std::lock_guard lock(mutex);
-  std::shared_ptr<SecretWatcher> watcher = watchers[path].lock();
+  std::shared_ptr<SecretWatcher> watcher = watchers[{getpid(), path}].lock();
   if (watcher == nullptr) {
     if (const Status usable = dataplane::auth::check_cipher(); !usable) return usable.error();
     const Result<Keyring> keyring = read_secret_file(path);
     if (!keyring) return keyring.error();
-    watchers[path] = watcher = std::make_shared<SecretWatcher>(path, *keyring);
+    watchers[{getpid(), path}] = watcher = std::make_shared<SecretWatcher>(path, *keyring);
   }
   return WatchedSecret(watcher, &watcher->keyring());
 }

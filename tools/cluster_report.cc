@@ -354,7 +354,11 @@ json make_report(const Config& config, const ClusterAnswers& answers) {
   report["waits"] = json::array();
   add_problems(report, ordered);
   add_disks(report);
-  if (!report["majority"].get<bool>() && answers.network_reached) {
+  // An acceptor that refuses this machine's questions may be serving everybody else.
+  const bool any_refuses = std::ranges::any_of(answers.nodes, [](const NodeAnswer& node) {
+    return node.kind == "acceptor" && !node.refusal.empty();
+  });
+  if (!report["majority"].get<bool>() && answers.network_reached && !any_refuses) {
     report["advice"] = advice_without_majority(config.cluster);
   }
   if (config.cluster.partitions > 1) add_partitions(report, config.cluster.partitions);

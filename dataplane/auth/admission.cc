@@ -99,7 +99,8 @@ void Admission::send(const Endpoint& to, bool asks, const Origin* asker, const C
         std::min<std::uint64_t>(question->remembers_ns / 2, 2 * Sealer::kMarkEvery);
     challenge.answers = 1;
     challenge.asker = asker->sender.salt;
-    challenge.echoed_at = question->asked_at;
+    // The asker may forget a sender while this is on its way, so it has to judge the whole period.
+    challenge.echoed_at = question->asked_at - period;
     challenge.first_number = sealer_.first_number_within(static_cast<Nanos>(period), now);
   }
   TxFrame datagram{to, std::as_bytes(std::span(&challenge, 1)), {}, Priority::kDatagram};

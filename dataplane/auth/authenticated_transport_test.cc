@@ -212,6 +212,25 @@ TEST_P(AuthTest, ARecordingOfASenderThatIsGoneAdmitsNobody) {
   EXPECT_EQ(host(1).transport->waiting(), 0U);
 }
 
+TEST_P(AuthTest, AWithheldAnswerDoesNotBringAFormerStartBack) {
+  const QueuedDatagram recording = send(0, 1, "first start");
+  restart(0);
+  run(10 * kSecond);
+  send(0, 1, "second start");
+  const QueuedDatagram old = send(0, 1, "old");
+  host(1).inbox.push_back(recording);
+  poll(host(1));
+  host(0).inbox.swap(wire_);
+  poll(host(0));
+  const support::DatagramQueue withheld = std::exchange(wire_, {});
+  ASSERT_EQ(withheld.size(), 1U);
+  restart(0);
+  send(0, 1, "third start");
+  deliver(1, withheld.front());
+  deliver(1, old);
+  EXPECT_EQ(host(1).received, (Texts{"first start", "second start", "old", "third start"}));
+}
+
 TEST_P(AuthTest, EvictionDoesNotReopenTheWindow) {
   restart(1, {.cluster = 1, .senders_max = 2});
   run(10 * kSecond);

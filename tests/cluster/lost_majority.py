@@ -69,6 +69,13 @@ def is_refused_without_need(cluster):
     wait_for_logs(cluster, "acceptor1")
     cluster.kill("acceptor1")
     assert "running: acceptor2 acceptor3" in recover(cluster, "acceptor1", code=1)
+    whole, key = cluster.file.read_text(), cluster.directory / "stale.key"
+    cluster.edit("[cluster]\n", f'[cluster]\nsecret_file = "{key}"\n')
+    assert "stale.key" in recover(cluster, "acceptor1", code=1)
+    cluster.run("keygen", key)
+    assert "may be part of a majority" in recover(cluster, "acceptor1", code=1)
+    assert "cluster recover" not in cluster.check()[1]
+    cluster.file.write_text(whole)
     cluster.kill("acceptor2")
     assert "cluster recover" in cluster.check()[1]
     assert "running: acceptor3" in recover(cluster, "acceptor3", code=1)

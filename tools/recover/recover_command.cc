@@ -7,6 +7,7 @@
 #include <sstream>
 
 #include "node/log_file.h"
+#include "node/secret_file.h"
 #include "node/server.h"
 #include "tools/cluster_answers.h"
 #include "tools/config_command.h"
@@ -58,8 +59,13 @@ Status expect_stopped(const ClusterAnswers& answers, const NamedNodes& named) {
   std::string survivors;
   for (const NodeAnswer& node : answers.nodes) {
     const bool is_starting = node.refusal.starts_with("runs but");
-    if (node.told.is_null() && !is_starting) continue;
     const std::string& name = node.name == "-" ? node.address : node.name;
+    const bool is_of_other_cluster = node.refusal.find("belongs to cluster") != std::string::npos;
+    if (node.kind == "acceptor" && !node.refusal.empty() && !is_starting && !is_of_other_cluster) {
+      return Error{name + " is running, and may be part of a majority: it " + node.refusal +
+                   ". Correct that on this machine, or stop it"};
+    }
+    if (node.told.is_null() && !is_starting) continue;
     if (std::ranges::count(named, node.name, &NodeConfig::name) != 0) survivors += " " + name;
     if (node.kind == "acceptor" && (is_starting || node.told.value("standing", "") != "joining")) {
       acceptors += " " + name;
@@ -118,6 +124,10 @@ Result<int> recover_cluster(const RecoverArguments& arguments) {
     if (!id) continue;
     print_next_steps(*config, *node, *id);
     return 0;
+  }
+  if (const std::string& file = config->cluster.secret_file; !file.empty()) {
+    // Without the secret no running acceptor would be found.
+    if (const auto keyring = read_secret_file(file); !keyring) return keyring.error();
   }
   const ClusterAnswers answers = ask_cluster(*config);
   if (Status stopped = expect_stopped(answers, *nodes); !stopped) return stopped.error();
