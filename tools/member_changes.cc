@@ -11,6 +11,7 @@
 #include "node/config_names.h"
 #include "node/partitions.h"
 #include "node/program_name.h"
+#include "node/secret_file.h"
 #include "tools/cluster_report.h"
 #include "tools/config_command.h"
 #include "tools/members_answer.h"

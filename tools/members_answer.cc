@@ -5,7 +5,7 @@
 #include <map>
 #include <nlohmann/json.hpp>
 
-#include "tools/request_proof.h"
+#include "tools/request_guard.h"
 
 namespace annulus::tools {
 namespace {

@@ -22,7 +22,7 @@ class MembersAnswer {
   /// {"epoch", "from", "settled", "standing", "majority_lost", "operations", "verdict",
   ///  "acceptors": [{"id", "address"}], "replicas": [{"id", "address", "partitions"}]}.
   /// With a query, which is a change as to_query() writes it, the node is asked for that as well.
-  /// That needs a proof of the cluster's secret (request_proof.h).
+  /// That needs a proof of the cluster's secret (request_guard.h).
   std::string operator()(const std::string& query);
 
  private:

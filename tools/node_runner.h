@@ -9,7 +9,7 @@
 
 #include "tools/node_start.h"
 #include "tools/node_status.h"
-#include "tools/request_proof.h"
+#include "tools/request_guard.h"
 #include "tools/telemetry.h"
 
 namespace annulus::tools {

@@ -126,9 +126,9 @@ def backup_needs_the_secret(cluster):
     """Access to the servers' sockets is not enough for one."""
     backup = "annulus backup --config cluster.toml --to backup --seconds"
     cluster.stranger(cluster.text, own_key=True)
-    told = cluster.type(f"{backup} 1", "stranger", status=1)
-    assert not list((cluster.directory / "stranger/backup").glob("manifest*")), told
-    print(told)
+    told = cluster.type(f"{backup} 2", "stranger", status=1)
+    assert re.search("does not have key|not made with the secret", told), told
+    assert not (cluster.directory / "stranger/backup/manifest").exists()
     cluster.type(f"{backup} 60")
     cluster.type("annulus backup verify backup")
 

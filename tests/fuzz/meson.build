@@ -12,6 +12,8 @@ if get_option('fuzz')
     'log': [files('log_fuzz.cc'), [recovery]],
     'old_sessions': [files('old_sessions_fuzz.cc'), [recovery]],
     'store': [files('store_fuzz.cc'), [recovery, statemachine]],
+    'request': [files('request_fuzz.cc', '../../node/program_name.cc', '../../node/secret_file.cc',
+                      '../../tools/request_guard.cc'), [dataplane]],
     'resp': [files('resp_fuzz.cc'), [proxy, dataplane]],
   }
     target = executable(name + '_fuzz', parts[0], link_with: parts[1],

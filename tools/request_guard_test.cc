@@ -1,4 +1,4 @@
-#include "tools/request_proof.h"
+#include "tools/request_guard.h"
 
 #include <gtest/gtest.h>
 #include <unistd.h>
@@ -6,17 +6,17 @@
 namespace annulus::tools {
 namespace {
 
-class RequestProofTest : public ::testing::Test {
+class RequestGuardTest : public ::testing::Test {
  protected:
   static constexpr dataplane::auth::Secret kCurrent{std::byte{1}};
   static constexpr dataplane::auth::Secret kNext{std::byte{2}};
 
-  RequestProofTest() {
+  RequestGuardTest() {
     cluster_.secret_file = ::testing::TempDir() + "proof-" + std::to_string(getpid());
     CHECK(create_secret_file(cluster_.secret_file, {kCurrent, kNext}).ok());
     guard_ = RequestGuard::open(cluster_).value();
   }
-  ~RequestProofTest() override { unlink(cluster_.secret_file.c_str()); }
+  ~RequestGuardTest() override { unlink(cluster_.secret_file.c_str()); }
 
   std::string query(const dataplane::auth::Secret& secret) {
     const std::string request = proven_request(secret, "/members", "verb=2", guard_.challenge());
@@ -27,7 +27,7 @@ class RequestProofTest : public ::testing::Test {
   RequestGuard guard_;
 };
 
-TEST_F(RequestProofTest, EitherKeyAdmitsARequestOnce) {
+TEST_F(RequestGuardTest, EitherKeyAdmitsARequestOnce) {
   for (const auto& secret : {kCurrent, kNext}) {
     const std::string proven = query(secret);
     EXPECT_FALSE(RequestGuard::open(cluster_)->admit("/members", proven)) << "after a restart";
@@ -36,7 +36,7 @@ TEST_F(RequestProofTest, EitherKeyAdmitsARequestOnce) {
   }
 }
 
-TEST_F(RequestProofTest, AnyOtherRequestIsRefused) {
+TEST_F(RequestGuardTest, AnyOtherRequestIsRefused) {
   EXPECT_FALSE(guard_.admit("/members", "verb=2"));
   EXPECT_FALSE(guard_.admit("/members", query({std::byte{3}})));
   EXPECT_FALSE(guard_.admit("/other", query(kCurrent)));
@@ -49,13 +49,13 @@ TEST_F(RequestProofTest, AnyOtherRequestIsRefused) {
   }
 }
 
-TEST_F(RequestProofTest, OnlyTheNewestChallengesAreKept) {
+TEST_F(RequestGuardTest, OnlyTheNewestChallengesAreKept) {
   const std::string oldest = query(kCurrent);
   for (std::size_t i = 0; i < RequestGuard::kChallengesMax; ++i) guard_.challenge();
   EXPECT_FALSE(guard_.admit("/members", oldest));
 }
 
-TEST_F(RequestProofTest, WithoutASecretNoProofIsNeeded) {
+TEST_F(RequestGuardTest, WithoutASecretNoProofIsNeeded) {
   EXPECT_TRUE(RequestGuard::open({})->admit("/members", "verb=2"));
 }
 
