@@ -142,7 +142,8 @@ TEST_F(FrameTest, NamesEachFault) {
   header(sealed).version = kWireVersion + 1;
   EXPECT_EQ(open_joined(sealed), FrameFault::kBadVersion);
 
-  EXPECT_EQ(open_joined(seal("message", "payload", 2)), FrameFault::kBadFlags);
+  EXPECT_EQ(open_joined(seal("message", "payload", 4)), FrameFault::kBadFlags);
+  EXPECT_EQ(open_joined(seal("message", "payload", kNeedsSecret)), FrameFault::kSecretMismatch);
   sealed = seal("message", "payload");
   EXPECT_EQ(open_joined(sealed, {kFilter.cluster + 1, kFilter.ring}), FrameFault::kForeignCluster);
   EXPECT_EQ(open_joined(sealed, {kFilter.cluster, 4}), FrameFault::kForeignRing);
