@@ -30,6 +30,7 @@ foreach name, sources : {
     'backup/frame_tunnel.cc',
     'backup/progress_bar.cc',
     'backup/restore_command.cc',
+    'backup/same_history.cc',
     'backup/source_link.cc',
   ),
   'development': files(

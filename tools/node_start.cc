@@ -183,9 +183,9 @@ Result<std::unique_ptr<Node>> start_node(NodeContext& context, Services services
   const bool forgets = context.config.cluster.durability == Durability::kMemory;
   // Only now, for the memory that it touched had to be that of no frame yet.
   if (context.flags.bootstrap && forgets && !first_start(context)) {
-    print_error(context.node.name +
-                ": took part in this cluster before, so --bootstrap is ignored: remove it from the "
-                "command that starts this node");
+    print_error(context.node.name + ": took part in this cluster before, so " +
+                (context.flags.restore.empty() ? "--bootstrap" : "--restore") +
+                " is ignored: remove it from the command that starts this node");
     context.flags.bootstrap = false;
     made.value().reset();
     made = make_from(context, services);

@@ -8,6 +8,10 @@
 
 namespace annulus::recovery {
 
+dataplane::Descriptor open_backup_directory(const std::string& directory) {
+  return dataplane::Descriptor(open(directory.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+}
+
 Result<Manifest> read_manifest(const std::string& directory) {
   constexpr std::uint64_t kManifestBytesMax = 16U << 20U;
   const std::string path = directory + "/" + kManifestName;
@@ -38,10 +42,9 @@ Result<GroupRoot> read_group_root(const std::string& directory, const Manifest& 
   return root;
 }
 
-/// A copy of a backup may lack the lock's file, or lie on a file system that has no locks.
+/// A copy of a backup may lie on a file system that has no locks.
 Result<Backup> Backup::open(const std::string& directory) {
-  const std::string lock_path = directory + "/" + kBackupLockName;
-  dataplane::Descriptor lock(::open(lock_path.c_str(), O_RDONLY | O_CLOEXEC));
+  dataplane::Descriptor lock = open_backup_directory(directory);
   if (lock.get() >= 0 && flock(lock.get(), LOCK_SH | LOCK_NB) != 0 && errno == EWOULDBLOCK) {
     return Error{directory + ": a backup is being written into it; wait until that has ended"};
   }

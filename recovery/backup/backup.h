@@ -9,9 +9,6 @@
 
 namespace annulus::recovery {
 
-/// The file in a backup's directory that writers lock exclusively, and readers together.
-constexpr const char* kBackupLockName = "lock";
-
 class Backup {
  public:
   /// Reads the manifest only.
@@ -34,6 +31,10 @@ class Backup {
   dataplane::Descriptor lock_;
   Manifest manifest_;
 };
+
+/// Writers lock this descriptor exclusively, and readers together. A file would not do, because
+/// copies that are made of hard links would share it. It is invalid after a failure; see errno.
+dataplane::Descriptor open_backup_directory(const std::string& directory);
 
 // These take no lock.
 Result<Manifest> read_manifest(const std::string& directory);

@@ -17,6 +17,9 @@ namespace annulus::recovery {
 namespace {
 
 constexpr const char* kManifestDraftName = "manifest.new";
+/// This empty file precedes all others, and so identifies what an interrupted first backup has
+/// left.
+constexpr const char* kBegunName = "begun";
 /// A file is ended at this size, since it stays whole for as long as half of it is in use.
 constexpr std::uint64_t kBackupFileBytes = 256U << 20U;
 /// Frequent backups of few writes leave many small files, which are joined when there are so many.
@@ -33,15 +36,14 @@ std::vector<std::string> names_in(const std::string& directory) {
   return names;
 }
 
-/// Files of an interrupted first backup are recognized by the lock's file, which precedes them.
 Status expect_only_backup_files(const std::string& directory) {
   const std::vector<std::string> names = names_in(directory);
   const std::set<std::string> present(names.begin(), names.end());
   if (present.contains(kManifestName)) return {};
   for (const std::string& name : names) {
     const bool is_leftover =
-        name == kBackupLockName || name == kManifestDraftName || backup_file_number(name);
-    if (name == "lost+found" || (is_leftover && present.contains(kBackupLockName))) continue;
+        name == kBegunName || name == kManifestDraftName || backup_file_number(name);
+    if (name == "lost+found" || (is_leftover && present.contains(kBegunName))) continue;
     return Error{std::string(directory)
                      .append(": holds '")
                      .append(name)
@@ -55,15 +57,21 @@ Status expect_only_backup_files(const std::string& directory) {
 Result<std::unique_ptr<BackupWriter>> BackupWriter::open(const std::string& directory) {
   if (Status made = make_directory(directory); !made) return made.error();
   if (Status fits = expect_only_backup_files(directory); !fits) return fits.error();
-  const std::string lock_path = directory + "/" + kBackupLockName;
-  dataplane::Descriptor lock(::open(lock_path.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0644));
+  dataplane::Descriptor lock = open_backup_directory(directory);
   if (lock.get() < 0 || flock(lock.get(), LOCK_EX | LOCK_NB) != 0) {
     if (errno == EWOULDBLOCK) {
       return Error{directory +
                    ": another backup, a verification or a restore is using it; wait until that "
                    "has ended, or choose another directory"};
     }
-    return Error{lock_path + ": cannot be locked: " + std::generic_category().message(errno) +
+    return Error{directory + ": cannot be locked: " + std::generic_category().message(errno) +
+                 "; choose a directory that this user can read and write"};
+  }
+  const std::string begun_path = directory + "/" + kBegunName;
+  const dataplane::Descriptor begun(
+      ::open(begun_path.c_str(), O_WRONLY | O_CREAT | O_CLOEXEC, 0644));
+  if (begun.get() < 0) {
+    return Error{begun_path + ": cannot be written: " + std::generic_category().message(errno) +
                  "; choose a directory that this user can write to"};
   }
   std::optional<Manifest> manifest;

@@ -120,6 +120,8 @@ class Site(Nodes):
             return self.start_all(self.restore_command())
         for server in self.servers:
             self.type(self.restore_command().replace("server1", server))
+        expect_private(self.directory / "acceptor1")
+        expect_private(self.directory / "replica1")
         return self.start_all()
 
     def ask(self, *words):
@@ -137,6 +139,7 @@ class Site(Nodes):
 
 BACKUP, = PAGE.commands("Taking a backup")
 VERIFY, = PAGE.commands("Verifying")
+BOOTSTRAP = "annulus node --config cluster.toml --name server1 --bootstrap"
 RESTORE = "annulus restore --config cluster.toml --from /var/backups/annulus"
 
 
@@ -148,7 +151,7 @@ class Run:
         self.directory = Path(tempfile.mkdtemp(prefix="annulus-"))
         self.backup, self.sites = self.directory / "backup", []
         self.old = Site(self, "old", OLD_ID, durability, [[], HALVES, HALVES])
-        self.new = None
+        self.new = self.small = None
         self.acknowledged = {"spread": 0, "chain": 0}
         self.bounds = {}  # of the writers' steps in the backup
 
@@ -230,11 +233,16 @@ def fill(site):
     site.ask("EXPIRE", "fixed0", 100_000)
 
 
+def expect_private(directory):
+    for path in (directory, *directory.iterdir()):
+        assert path.stat().st_mode & 0o077 == 0, f"others have access to {path}"
+
+
 def is_filled(run):
     """Without a running cluster, there is no backup."""
     assert "no node answers" in run.old.type(BACKUP, 1)
     assert "holds no complete backup" in run.old.type(VERIFY, 1)
-    run.old.start_all("annulus node --config cluster.toml --name server1 --bootstrap")
+    run.old.start_all(BOOTSTRAP)
     fill(run.old)
     for key in range(0, 1_000, 10):
         run.old.ask("BT.INSERT", key, "v")
@@ -246,6 +254,7 @@ def is_backed_up_under_load(run):
         told = run.old.type(BACKUP)
     assert "could not write a checkpoint" not in told and "\r" not in told, told
     assert "is intact" in run.old.type(VERIFY)
+    expect_private(run.backup)
     shutil.copytree(run.backup, run.directory / "first")
 
 
@@ -272,8 +281,27 @@ def mistakes_keep_the_backup(run):
         (run.old.directory / "wrong.toml").write_text(wrong)
         assert named in run.old.type(BACKUP.replace("cluster.toml", "wrong.toml"), 1)
     assert "and no backup" in run.old.type("annulus backup --config cluster.toml --to .", 1)
+    (run.old.directory / "wrong.toml").write_text(right.replace("cluster.key", "missing.key"))
+    told = run.old.type(BACKUP.replace("cluster.toml", "wrong.toml"), 1)
+    assert "missing.key" in told and "trying again" not in told, told
     assert "--to DIR" in run.old.type("annulus backup --config cluster.toml", 1)
     assert run.files() == before
+
+
+def small_mtu_is_named(run):
+    """In a network namespace of its own, the command hears the nodes over their sockets only."""
+    isolated = ["unshare", "-rn", "sh", "-c", 'ip link set lo up mtu 1500 && exec "$@"', "sh"]
+    if subprocess.run([*isolated, "true"], check=False).returncode != 0:
+        print("The MTU is not tested, because this user cannot make a network namespace.")
+        return
+    site = run.old
+    (site.directory / "wrong.toml").write_text(
+        site.path().read_text().replace("[cluster]\n", "[cluster]\nmtu = 9000\n"))
+    told = subprocess.run([*isolated, *site.words(BACKUP.replace("cluster.toml", "wrong.toml"))],
+                          cwd=site.directory, text=True, capture_output=True, timeout=200,
+                          check=False)
+    assert told.returncode == 1 and "smaller MTU" in told.stderr, told
+    assert "smaller MTU" not in told.stdout, "it does not try again"
 
 
 def secret_is_needed(run):
@@ -289,7 +317,9 @@ def secret_is_needed(run):
 
 
 def interruptions_keep_the_backup(run):
-    """Neither a full disk nor kill -9 touches the earlier one. Two at once are refused."""
+    """Neither a full disk nor kill -9 touches the earlier one. Two at once are refused.
+    A copy that is made of hard links stays usable meanwhile."""
+    subprocess.run(["cp", "-al", run.backup, run.directory / "linked"], check=True)
     fill(run.old)
     before, manifest = run.files(), (run.backup / "manifest").read_text()
     told = run.old.type(BACKUP, 1, preexec_fn=lambda: resource.setrlimit(
@@ -300,19 +330,49 @@ def interruptions_keep_the_backup(run):
     run.old.running["backup"].send_signal(signal.SIGSTOP)
     assert "another backup" in run.old.type(BACKUP, 1)
     assert "is being written" in run.old.type(VERIFY, 1)
+    run.old.type(f"annulus backup verify {run.directory}/linked")
     run.old.kill("backup")
     assert (run.backup / "manifest").read_text() == manifest
     run.old.type(VERIFY)
 
 
 def source_is_killed(run):
-    """The backup goes on with the other replicas, while clients write."""
+    """The backup goes on with the other replicas, while clients write.
+    Without a disk it stops instead, because it may itself have ended the replica."""
     with run.load(run.old):
         run.old.kill("server2" if "replica1" in run.begin_slow_backup(3) else "server3")
-        assert run.old.running.pop("backup").wait(timeout=200) == 0
-    run.old.said("backup", "does not answer", "holds a backup of instance")
+        assert run.old.running.pop("backup").wait(timeout=200) == (0 if run.old.disk else 1)
+        if not run.old.disk:
+            told = run.old.said("backup", "does not answer", "out of memory")
+            assert "--without-quorum" not in told, told
+            run.old.type(BACKUP)
+    if run.old.disk:
+        run.old.said("backup", "does not answer", "holds a backup of instance")
     listed = re.findall(r"^file = (\S+)", (run.backup / "manifest").read_text(), re.M)
-    assert run.files().keys() == {"lock", "manifest", *listed}, "leftovers are removed"
+    assert run.files().keys() == {"begun", "manifest", *listed}, "leftovers are removed"
+
+
+def failover_keeps_the_quorum(run):
+    """--without-quorum has no effect while the other acceptors elect a coordinator."""
+    site = run.small = Site(run, "small", OLD_ID, "memory", [[[0, 1, 2, 3]]] * 3)
+    site.backup = run.directory / "small-backup"
+    site.start_all(BOOTSTRAP)
+    site.settle()
+    site.kill("server" + re.search(r"acceptor(\d) coordinates", site.status())[1])
+    assert "without a quorum" not in site.type(f"{BACKUP} --without-quorum")
+
+
+def cluster_created_anew_keeps_the_backup(run):
+    """It has the same id, and has passed the instance of the backup."""
+    site = run.small
+    manifest = (site.backup / "manifest").read_text()
+    site.stop()
+    site.start_all(BOOTSTRAP)
+    for step in range(int(re.search(r"instance = (\d+)", manifest)[1])):
+        site.ask("SET", "key", step)
+    assert "other sessions" in site.type(BACKUP, 1)
+    assert (site.backup / "manifest").read_text() == manifest
+    site.stop()
 
 
 def new_cluster_is_configured(run):
@@ -325,7 +385,7 @@ def new_cluster_is_configured(run):
 def damage_is_refused(run):
     """A changed, shortened or missing file is refused, whichever it is, and nothing is restored."""
     restore = run.new.restore_command()
-    for name in run.files().keys() - {"lock"}:
+    for name in run.files().keys() - {"begun"}:
         path = run.backup / name
         intact = path.read_bytes()
         middle = len(intact) // 2
@@ -369,6 +429,23 @@ def is_restored_elsewhere(run):
     eventually("the groups have split", lambda: run.new.groups().keys() == {"0", "1", "2-3"})
     if run.new.disk:
         assert "a restore replaces nothing" in run.new.type(f"{RESTORE} --name server1", 1)
+
+
+def one_server_is_not_restored_again(run):
+    """Its acceptor would take part without the votes that it has cast."""
+    site = run.new
+    site.kill("server3")
+    command = site.restore_command().replace("server1", "server3")
+    if not site.disk:
+        site.launch("server3", command)
+        site.said("server3", "--restore is ignored", "\nready\n", seconds=120)
+        site.settle()
+        return
+    (site.directory / "empty.toml").write_text(site.path().read_text().replace(
+        f'directory = "{site.directory}/', f'directory = "{site.directory}/empty/'))
+    assert "--join" in site.type(command.replace("cluster.toml", "empty.toml"), 1)
+    assert not (site.directory / "empty").exists()
+    site.start("server3")
 
 
 def old_nodes_are_refused(run):
@@ -437,11 +514,14 @@ def main():
         return perform(run, is_filled, is_backed_up_under_load, secret_is_needed,
                        interruptions_keep_the_backup, source_is_killed, new_cluster_is_configured,
                        is_restored_elsewhere)
-    return perform(run, is_filled, is_backed_up_under_load, *on_disk, mistakes_keep_the_backup,
+    in_memory = [] if on_disk else [failover_keeps_the_quorum,
+                                    cluster_created_anew_keeps_the_backup]
+    return perform(run, *in_memory, is_filled, is_backed_up_under_load, *on_disk,
+                   mistakes_keep_the_backup, small_mtu_is_named,
                    secret_is_needed, interruptions_keep_the_backup, source_is_killed,
                    new_cluster_is_configured, damage_is_refused, mistakes_in_a_restore_are_named,
-                   is_restored_elsewhere, old_nodes_are_refused, goes_on_and_restarts,
-                   is_restored_with_the_other_durability)
+                   is_restored_elsewhere, one_server_is_not_restored_again, old_nodes_are_refused,
+                   goes_on_and_restarts, is_restored_with_the_other_durability)
 
 
 if __name__ == "__main__":

@@ -88,6 +88,7 @@ Error BackupAttempt::blame(const SourceLink& link, const std::string& what) {
   culprit_ = &link.source();
   const auto refusal = refusals_.find(culprit_->address);
   const bool is_refused = refusal != refusals_.end() && !link.is_prepared();
+  may_culprit_have_ended_ = !is_refused && link.may_have_ended();
   return Error{culprit_->name + " at " + dataplane::to_string(culprit_->address) + " " +
                (is_refused ? refusal->second : what)};
 }

@@ -36,6 +36,8 @@ class BackupAttempt {
   bool is_hopeless() const { return is_hopeless_; }
   /// After a failure: the replica that has caused it, or null.
   const BackupSource* culprit() const { return culprit_; }
+  /// After a failure: whether the process of that replica may have ended during the attempt.
+  bool may_culprit_have_ended() const { return may_culprit_have_ended_; }
 
  private:
   Status step();
@@ -62,6 +64,7 @@ class BackupAttempt {
   consensus::Instance instance_{};
   bool is_hopeless_ = false;
   const BackupSource* culprit_ = nullptr;
+  bool may_culprit_have_ended_ = false;
 };
 
 }  // namespace annulus::tools

@@ -1,5 +1,7 @@
 #include "tools/backup/backup_command.h"
 
+#include <sys/stat.h>
+
 #include <CLI/CLI.hpp>
 #include <algorithm>
 #include <array>
@@ -16,6 +18,7 @@
 #include "tools/backup/backup_attempt.h"
 #include "tools/backup/frame_tunnel.h"
 #include "tools/backup/progress_bar.h"
+#include "tools/backup/same_history.h"
 #include "tools/config_command.h"
 #include "tools/telemetry.h"
 
@@ -27,6 +30,14 @@ using recovery::Manifest;
 /// So many attempts may fail while they copy. Each keeps what the earlier ones have got.
 constexpr int kCopyAttemptsMax = 5;
 constexpr std::chrono::milliseconds kPauseBetweenAttempts{300};
+/// A quorum counts as lost only if no survey finds one for so long.
+constexpr Nanos kQuorumAwaited = 3 * kSecond;
+
+constexpr const char* kMayLackMemory =
+    ". It has no disk and builds the checkpoint in memory, so it may have run out of memory. No "
+    "other replica is asked, because that one could end too. See its log, and repeat the backup "
+    "only when `cluster status` is healthy and each such replica has as much memory free as its "
+    "state takes";
 
 constexpr const char* kMayLackWrites =
     "warning: this backup was taken without a quorum. It has the commands up to its instance, and "
@@ -49,26 +60,16 @@ std::string utc_now() {
   return text.data();
 }
 
-/// A DPDK server of this machine is preferred, as in `cluster status`.
-Result<std::unique_ptr<dataplane::Transport>> open_backup_links(const Config& config,
-                                                                const BackupPlan& plan) {
+/// open_tool_socket() makes do with a smaller MTU, but replicas send packets of the full size.
+Status expect_cluster_mtu(const Config& config, const dataplane::Transport& socket) {
   const ClusterConfig& cluster = config.cluster;
-  std::optional<Error> refusal;
-  for (const NodeConfig& node : cluster.nodes) {
-    const std::string socket = telemetry_path(config.process.runtime, node.name);
-    if (cluster.transport != TransportKind::kDpdk || !telemetry_served(socket)) continue;
-    auto tunnel = open_tunnel(cluster, socket);
-    if (tunnel) return tunnel;
-    refusal = tunnel.error();
-  }
-  if (refusal) return *refusal;
-  const auto from = address_towards(plan.sources.front().address);
-  if (!from) return from.error();
-  constexpr std::uint32_t kBuffers = 4'096;
-  auto socket = open_tool_socket(cluster, *from, kBuffers);
-  if (!socket) return socket;
-  return {
-      std::make_unique<dataplane::LinkTransport>(std::move(socket).value(), backup_link_options())};
+  const std::uint32_t header_bytes =
+      dataplane::kIpUdpHeaderBytes + (cluster.secret_file.empty() ? 0 : dataplane::kEnvelopeBytes);
+  if (socket.frame_bytes_max() + header_bytes >= cluster.mtu) return {};
+  return Error{config.path + ": the cluster has mtu = " + std::to_string(cluster.mtu) +
+               ", but this machine's interface towards it has a smaller MTU, so the replicas' "
+               "packets cannot arrive; raise it with `ip link set`, or take the backup on one of "
+               "the servers"};
 }
 
 Status expect_any_answer(const Config& config, const ClusterAnswers& answers) {
@@ -90,9 +91,12 @@ class BackupRun {
 
  private:
   Status use_earlier_backup();
-  Status attempt(const ClusterAnswers& answers);
+  ClusterAnswers await_quorum(ClusterAnswers answers);
+  Status expect_no_replica_ended(ClusterAnswers& answers);
+  Result<std::unique_ptr<dataplane::Transport>> open_links(const BackupPlan& plan);
+  Status attempt(ClusterAnswers answers);
   Status copy_from(const BackupPlan& plan, BackupAttempt& attempt);
-  Status expect_not_older(consensus::Instance instance) const;
+  Status expect_successor(consensus::Instance instance, const recovery::GroupRoot& root) const;
   void renew_deadline() { deadline_ = clock_.now() + arguments_.seconds * kSecond; }
 
   const BackupArguments& arguments_;
@@ -102,6 +106,7 @@ class BackupRun {
   const statemachine::UnitTable units_ = unit_table_of(services_);
   dataplane::TscClock clock_;
   SourceRanks ranks_;
+  std::vector<BackupSource> last_sources_;  // of the previous attempt
   Nanos deadline_ = 0;
   int copy_attempts_ = 0;
   bool is_hopeless_ = false;
@@ -131,9 +136,18 @@ Status BackupRun::use_earlier_backup() {
   return {};
 }
 
-Status BackupRun::expect_not_older(consensus::Instance instance) const {
+Status BackupRun::expect_successor(consensus::Instance instance,
+                                   const recovery::GroupRoot& root) const {
   const std::optional<Manifest>& earlier = writer_.manifest();
-  if (!earlier || earlier->instance <= instance) return {};
+  if (!earlier) return {};
+  if (earlier->instance <= instance) {
+    const auto before = read_group_root(arguments_.directory, *earlier, earlier->groups.front());
+    if (!before || may_descend_from(config_.cluster, root, *before)) return {};
+    return Error{arguments_.directory +
+                 ": holds a backup with other sessions than the cluster has ever had, so the "
+                 "cluster was created anew with the same id. That backup is kept; restore it, or "
+                 "choose another directory"};
+  }
   return Error{arguments_.directory + ": holds a backup of instance " +
                std::to_string(raw(earlier->instance)) + ", and the cluster is only at " +
                std::to_string(raw(instance)) +
@@ -144,7 +158,7 @@ Status BackupRun::expect_not_older(consensus::Instance instance) const {
 Status BackupRun::copy_from(const BackupPlan& plan, BackupAttempt& attempt) {
   auto roots = attempt.take_roots(std::max(deadline_ - clock_.now(), kSecond));
   if (!roots) return roots.error();
-  if (Status newer = expect_not_older(attempt.instance()); !newer) {
+  if (Status newer = expect_successor(attempt.instance(), roots->front()); !newer) {
     is_hopeless_ = true;
     return newer;
   }
@@ -170,17 +184,69 @@ Status BackupRun::copy_from(const BackupPlan& plan, BackupAttempt& attempt) {
   return {};
 }
 
-/// Where there is a quorum, --without-quorum would only make the backup worse.
-Status BackupRun::attempt(const ClusterAnswers& answers) {
-  const bool without_quorum = arguments_.without_quorum && !has_coordinator(answers);
-  const auto plan = plan_backup(config_.cluster, answers, ranks_, without_quorum);
+/// A DPDK server of this machine is preferred, as in `cluster status`.
+Result<std::unique_ptr<dataplane::Transport>> BackupRun::open_links(const BackupPlan& plan) {
+  const ClusterConfig& cluster = config_.cluster;
+  std::optional<Error> refusal;
+  for (const NodeConfig& node : cluster.nodes) {
+    const std::string socket = telemetry_path(config_.process.runtime, node.name);
+    if (cluster.transport != TransportKind::kDpdk || !telemetry_served(socket)) continue;
+    auto tunnel = open_tunnel(cluster, socket);
+    if (tunnel) return tunnel;
+    refusal = tunnel.error();
+  }
+  if (refusal) return *refusal;
+  const auto from = address_towards(plan.sources.front().address);
+  if (!from) return from.error();
+  constexpr std::uint32_t kBuffers = 4'096;
+  auto socket = open_tool_socket(cluster, *from, kBuffers);
+  if (!socket) return socket;
+  if (Status fits = expect_cluster_mtu(config_, **socket); !fits) {
+    is_hopeless_ = true;
+    return fits.error();
+  }
+  return {
+      std::make_unique<dataplane::LinkTransport>(std::move(socket).value(), backup_link_options())};
+}
+
+/// One survey may miss acceptors that are merely busy.
+ClusterAnswers BackupRun::await_quorum(ClusterAnswers answers) {
+  const Nanos until = clock_.now() + kQuorumAwaited;
+  while (!has_quorum(answers) && clock_.now() < until) {
+    std::this_thread::sleep_for(kPauseBetweenAttempts);
+    answers = ask_cluster(config_);
+  }
+  return answers;
+}
+
+/// An attempt may fail for another reason before it notices that one of its sources has ended.
+Status BackupRun::expect_no_replica_ended(ClusterAnswers& answers) {
+  for (const BackupSource& source : std::exchange(last_sources_, {})) {
+    if (source.has_disk || is_whole(config_.cluster, answers, source)) continue;
+    answers = ask_cluster(config_, kProbeTimeout);
+    if (is_whole(config_.cluster, answers, source)) continue;
+    is_hopeless_ = true;
+    return Error{source.name + " does not answer, or has restarted" + kMayLackMemory};
+  }
+  return {};
+}
+
+Status BackupRun::attempt(ClusterAnswers answers) {
+  if (Status alive = expect_no_replica_ended(answers); !alive) return alive;
+  answers = await_quorum(std::move(answers));
+  const auto plan = plan_backup(config_.cluster, answers, ranks_, arguments_.without_quorum);
   if (!plan) return plan.error();
-  auto links = open_backup_links(config_, *plan);
+  auto links = open_links(*plan);
   if (!links) return links.error();
   BackupAttempt attempt(config_, units_, *plan, std::move(links).value());
   Status outcome = copy_from(*plan, attempt);
   is_hopeless_ |= attempt.is_hopeless();
+  last_sources_ = plan->sources;
   if (const BackupSource* const culprit = attempt.culprit()) {
+    if (!culprit->has_disk && attempt.may_culprit_have_ended()) {
+      is_hopeless_ = true;
+      return Error{outcome.error().message + kMayLackMemory};
+    }
     int& rank = ranks_[dataplane::to_string(culprit->address)];
     rank = std::max(rank, 0) + 1;
   }
@@ -228,6 +294,7 @@ Status take_backup(const BackupArguments& arguments) {
   if (!config->cluster.secret_file.empty()) {
     if (const auto keys = read_secret_file(config->cluster.secret_file); !keys) return keys.error();
   }
+  umask(S_IRWXG | S_IRWXO);  // The files contain all of the cluster's data.
   const auto writer = recovery::BackupWriter::open(arguments.directory);
   if (!writer) return writer.error();
   return BackupRun(arguments, *config, **writer).run();

@@ -23,8 +23,12 @@ std::vector<BackupSource> whole_replicas(const ClusterConfig& cluster,
       partitions = PartitionMask{node.told.value("partitions", std::uint64_t{0}) &
                                  raw(consensus::first_partitions(cluster.partitions))};
     }
+    const bool has_disk = cluster.durability == Durability::kDisk &&
+                          (listed == cluster.nodes.end() ? node.told.contains("checkpoint")
+                                                         : !listed->directory.empty());
     replicas.push_back({node.told.value("name", node.address), *address, partitions,
-                        consensus::Instance{node.told.value("position", std::uint64_t{0})}});
+                        consensus::Instance{node.told.value("position", std::uint64_t{0})},
+                        has_disk});
   }
   return replicas;
 }
@@ -79,23 +83,37 @@ Result<std::vector<BackupSource>> furthest_at_one_instance(const ClusterConfig& 
                "log, from which they can catch up"};
 }
 
+bool is_coordinating(const NodeAnswer& node) {
+  return node.told.is_object() && node.told.value("coordinates", false);
+}
+
 }  // namespace
 
-bool has_coordinator(const ClusterAnswers& answers) {
-  std::size_t members = 0;
-  bool coordinates = false;
+bool has_quorum(const ClusterAnswers& answers) {
+  std::size_t listed = 0;
+  std::size_t voters = 0;
   for (const NodeAnswer& node : answers.nodes) {
-    if (!node.told.is_object()) continue;
-    members += node.told.value("standing", "") == "member" ? 1 : 0;
-    coordinates |= node.told.value("coordinates", false);
+    listed += node.kind == to_string(NodeKind::kAcceptor) ? 1 : 0;
+    voters += node.told.is_object() && node.told.value("standing", "") == "member" ? 1 : 0;
   }
-  return coordinates && answers.members.is_object() &&
-         2 * members > answers.members.at("acceptors").size();
+  return 2 * voters >
+         (answers.members.is_object() ? answers.members.at("acceptors").size() : listed);
+}
+
+bool is_whole(const ClusterConfig& cluster, const ClusterAnswers& answers,
+              const BackupSource& replica) {
+  return std::ranges::count(whole_replicas(cluster, answers), replica.address,
+                            &BackupSource::address) != 0;
 }
 
 Result<BackupPlan> plan_backup(const ClusterConfig& cluster, const ClusterAnswers& answers,
                                const SourceRanks& ranks, bool without_quorum) {
-  if (!without_quorum && !has_coordinator(answers)) {
+  if (has_quorum(answers)) {
+    without_quorum = false;
+    if (std::ranges::none_of(answers.nodes, is_coordinating)) {
+      return Error{"no acceptor coordinates at the moment; see `cluster status`"};
+    }
+  } else if (!without_quorum) {
     return Error{
         "the cluster has no quorum, so it cannot agree on the instance of a backup; start more "
         "acceptors. If their votes are lost for good, --without-quorum saves what the surviving "

@@ -14,6 +14,7 @@ struct BackupSource {
   dataplane::Endpoint address;
   consensus::PartitionMask partitions{};
   consensus::Instance position{};  // It has executed at least so much.
+  bool has_disk = false;           // Otherwise it builds the checkpoint in memory.
 };
 
 struct BackupPlan {
@@ -26,11 +27,14 @@ struct BackupPlan {
 /// By address: the replica with the lowest number is preferred, and the default is 0.
 using SourceRanks = std::map<std::string, int>;
 
-/// Fails with what the cluster lacks at the moment.
+/// Fails with what the cluster lacks at the moment. `without_quorum` applies only if there is none.
 Result<BackupPlan> plan_backup(const ClusterConfig& cluster, const ClusterAnswers& answers,
                                const SourceRanks& ranks, bool without_quorum);
 
-/// Whether an acceptor coordinates, and so commands can be ordered.
-bool has_coordinator(const ClusterAnswers& answers);
+/// Whether a majority of the acceptors has answered, and has its votes.
+bool has_quorum(const ClusterAnswers& answers);
+/// Whether the replica has answered, and has its whole state.
+bool is_whole(const ClusterConfig& cluster, const ClusterAnswers& answers,
+              const BackupSource& replica);
 
 }  // namespace annulus::tools

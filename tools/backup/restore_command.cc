@@ -1,6 +1,9 @@
 #include "tools/backup/restore_command.h"
 
+#include <sys/stat.h>
+
 #include <CLI/CLI.hpp>
+#include <algorithm>
 #include <cstdio>
 
 #include "node/founders.h"
@@ -9,6 +12,7 @@
 #include "node/server.h"
 #include "tools/backup/backup_command.h"
 #include "tools/backup/progress_bar.h"
+#include "tools/cluster_answers.h"
 #include "tools/config_command.h"
 #include "tools/config_here.h"
 
@@ -40,6 +44,25 @@ Result<std::vector<NodeConfig>> nodes_to_restore(const Config& config, const std
   return Error{config.path + ": no acceptor or replica with a 'directory' " +
                (name.empty() ? "has an address of this machine" : "is among '" + name + "'") +
                "; name the server to restore with --name"};
+}
+
+/// A restored acceptor counts as one that has never voted. In the place of one that has, it could
+/// form a majority that does not know of acknowledged writes.
+Status expect_cluster_unused(const Config& config, const recovery::Manifest& manifest) {
+  constexpr std::chrono::seconds kPatience{2};
+  for (const NodeAnswer& node : ask_cluster(config, kPatience).nodes) {
+    if (!node.told.is_object()) continue;
+    const std::uint64_t reached = std::max(node.told.value("decided", std::uint64_t{0}),
+                                           node.told.value("position", std::uint64_t{0}));
+    if (reached <= raw(manifest.instance)) continue;
+    return Error{config.path + ": " + node.told.value("name", node.name) + " at " + node.address +
+                 " runs and has reached instance " + std::to_string(reached) +
+                 ", but the backup ends at " + std::to_string(raw(manifest.instance)) +
+                 ". A server that is restored into a cluster in use could lose acknowledged "
+                 "writes; start it with --join and empty directories instead. If that node is "
+                 "still one of the old cluster, stop it first"};
+  }
+  return {};
 }
 
 Status write_nodes(const ClusterConfig& cluster, const std::vector<NodeConfig>& nodes,
@@ -76,11 +99,16 @@ Status restore(const RestoreArguments& arguments) {
   const auto nodes = nodes_to_restore(*config, arguments.name);
   if (!nodes) return nodes.error();
   if (Status intact = verify_and_describe(*backup); !intact) return intact;
+  if (Status unused = expect_cluster_unused(*config, backup->manifest()); !unused) return unused;
+  umask(S_IRWXG | S_IRWXO);  // The files contain all of the cluster's data.
   if (Status written = write_nodes(config->cluster, *nodes, *backup); !written) return written;
   for (const NodeConfig& node : *nodes) {
     std::printf("%s: is restored in %s\n", node.name.c_str(), node.directory.c_str());
   }
-  std::puts("Restore the other machines too, and start all servers without options.");
+  std::puts(
+      "Restore the other machines too, and only then start all servers without options.\n"
+      "Once the cluster has run, never restore a single server again, because that can lose "
+      "acknowledged writes; replace it with --join.");
   return {};
 }
 

@@ -34,9 +34,12 @@ void SourceLink::on_frame(const consensus::Received& in, Nanos now) {
   const auto& manifest = consensus::message<consensus::StateManifest>(in.frame);
   const auto offer = static_cast<StateOffer>(manifest.offer);
   is_prepared_ |= offer == StateOffer::kHere;
+  has_accepted_ |= offer != StateOffer::kNone;
   if (offer == StateOffer::kNone) {
+    may_have_ended_ |= has_accepted_;
     failure_ = "has no state to give at the moment, or serves too many backups";
   } else if (offer == StateOffer::kExpired) {
+    may_have_ended_ = true;
     failure_ =
         "no longer keeps the state that was being read. It has restarted, or the cluster writes "
         "much faster than the backup reads, in which case a higher --max-rate helps";
@@ -46,6 +49,7 @@ void SourceLink::on_frame(const consensus::Received& in, Nanos now) {
 
 void SourceLink::tick(Nanos now, consensus::Effects& effects, bool heard) {
   if (heard && unanswered_since_ != kNever && now - unanswered_since_ > kSourceSilentMax) {
+    may_have_ended_ = true;
     failure_ = "does not answer";
   }
   if (now >= ask_at_) {
@@ -55,7 +59,10 @@ void SourceLink::tick(Nanos now, consensus::Effects& effects, bool heard) {
   }
   peer_.tick(source_.address, now, effects, heard);
   if (!failure_.empty()) return;
-  if (counters_[ReceiverCounter::kChangedMidway].get() != 0) failure_ = "does not answer";
+  if (counters_[ReceiverCounter::kChangedMidway].get() != 0) {
+    may_have_ended_ = true;
+    failure_ = "does not answer";
+  }
   if (counters_[ReceiverCounter::kRefused].get() != 0) {
     failure_ =
         "has a checkpoint that is damaged, or that does not fit this program's services. Take the "

@@ -25,6 +25,8 @@ class SourceLink {
   void read(std::shared_ptr<recovery::Io> io) { peer_.start(std::move(io)); }
   /// Why nothing more can be read from the replica; empty while all is well.
   const std::string& failure() const { return failure_; }
+  /// Whether that failure may mean that the replica's process has ended.
+  bool may_have_ended() const { return may_have_ended_; }
 
   void on_frame(const consensus::Received& in, Nanos now);
   /// `heard` says that all that has arrived was read.
@@ -39,6 +41,8 @@ class SourceLink {
   recovery::Peer peer_;
   consensus::Instance wanted_;
   bool is_prepared_ = false;
+  bool has_accepted_ = false;  // the request for a root
+  bool may_have_ended_ = false;
   Nanos ask_at_ = 0;
   Nanos unanswered_since_;
   std::string failure_;
