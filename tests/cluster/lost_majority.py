@@ -71,6 +71,7 @@ def is_refused_without_need(cluster):
     assert "running: acceptor2 acceptor3" in recover(cluster, "acceptor1", code=1)
     whole, key = cluster.file.read_text(), cluster.directory / "stale.key"
     cluster.edit("[cluster]\n", f'[cluster]\nsecret_file = "{key}"\n')
+    cluster.edit('runtime = "', 'runtime = "/nonexistent')  # as if the others ran elsewhere
     assert "stale.key" in recover(cluster, "acceptor1", code=1)
     cluster.run("keygen", key)
     assert "may be part of a majority" in recover(cluster, "acceptor1", code=1)

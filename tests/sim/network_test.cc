@@ -25,7 +25,7 @@ class NetworkTest : public testing::Test {
   }
 
   void send(std::uint32_t from, const Endpoint& to, std::byte mark) {
-    std::vector<std::byte> head(sizeof(dataplane::FrameHeader), mark);
+    std::vector<std::byte> head(80, mark);
     TxFrame frame{to, head, payloads_.allocate()};
     std::memset(frame.payload.mutable_data(), static_cast<int>(mark), 100);
     frame.payload.truncate(100);
