@@ -79,9 +79,9 @@ int main(int argc, char** argv, std::vector<ServiceMaker> services,
       "State-machine replication with Ring Paxos over DPDK or UDP. Services: " + names() + ".",
       tools::program_name());
   app.require_subcommand(1);
-  app.set_version_flag("--version", "annulus " + release + ", wire version " +
-                                        std::to_string(dataplane::kWireVersion) + ", " +
-                                        tools::feature_levels_text());
+  app.set_version_flag("--version", "annulus " + release + ", " + tools::feature_levels_text() +
+                                        ", wire version " +
+                                        std::to_string(dataplane::kWireVersion));
   int status = 0;
   for (const AddCommand& add : more) add(app, status);
   tools::add_dev_command(app, status);

@@ -44,7 +44,8 @@ def help_and_version_are_given(annulus):
         assert code == 0 and told in said, (words, said)
     code, said, _ = run(annulus, "--version")
     assert code == 0, said
-    assert re.fullmatch(r"annulus \d+\.\d+\.\d+, commit \S+, wire version \d+\n", said), said
+    assert re.fullmatch(r"annulus \d+\.\d+\.\d+, commit \S+, feature levels? \d+( to \d+)?, "
+                        r"wire version \d+\n", said), said
 
 
 def one_node_is_shown_by_itself(annulus, directory):
