@@ -72,8 +72,10 @@ void render_stages(const Interval& interval, std::vector<std::string>& out) {
   }
   const double hertz = interval.now["cycles_per_second"].get<double>();
   for (const auto& [key, items] : grown) {
-    const auto& [node, stage, name] = key;
-    if (name != "items") continue;
+    // clang 14 does not let a lambda capture a structured binding.
+    const auto& node = std::get<0>(key);
+    const auto& stage = std::get<1>(key);
+    if (std::get<2>(key) != "items") continue;
     const auto of = [&](const std::map<GroupKey, std::uint64_t>& from, const char* which) {
       const auto found = from.find({node, stage, which});
       return found == from.end() ? 0.0 : static_cast<double>(found->second);
