@@ -33,7 +33,8 @@ const recovery::BackupGroup* group_for(const ClusterConfig& cluster, const NodeC
 /// Fails unless the node's directory is absent, or has only what an interrupted restore has left.
 Status expect_empty_directory(const NodeConfig& node);
 /// Writes the files of acceptors and replicas, whose directories are empty. They get their names
-/// only when all are complete. `progress` is told of GroupRoot::extent_bytes() for each replica.
+/// only when all are complete. The bytes reported to `progress` add up to
+/// GroupRoot::extent_bytes() for each replica.
 Status restore_directories(const ClusterConfig& cluster, std::span<const NodeConfig> nodes,
                            const recovery::Backup& backup,
                            const recovery::BackupProgress& progress);

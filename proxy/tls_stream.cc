@@ -18,7 +18,7 @@ constexpr std::uint32_t kSocketReadsPerCall = 4;
 constexpr std::uint32_t kRecordsPerSend = 8;
 /// Bounds the work for a client that sends very small records.
 constexpr std::uint32_t kRecordsPerReceive = 256;
-/// Of a reply chain, looked at in one call. Full chunks fill kRecordsPerSend records.
+/// One call sends at most this many chunks of a reply chain, enough for kRecordsPerSend records.
 constexpr std::uint32_t kChunksPerSend = 65;
 
 bool socket_would_block() { return errno == EAGAIN || errno == EWOULDBLOCK || errno == EINTR; }

@@ -230,8 +230,8 @@ void set_callback(CLI::App* command, std::shared_ptr<ClusterArguments> arguments
 
 void add_cluster_command(CLI::App& app, int& status) {
   auto arguments = std::make_shared<ClusterArguments>();
-  CLI::App* cluster =
-      app.add_subcommand("cluster", "Check the health of a cluster, and change its members");
+  CLI::App* cluster = app.add_subcommand(
+      "cluster", "Check the health of a cluster, change its members, upgrade or recover it");
   cluster->require_subcommand(1);
   CLI::App* show = cluster->add_subcommand(
       "status", "Send a test command through the cluster and show the state of every node");

@@ -25,7 +25,8 @@ struct SenderName {
 /// A sender's key under one secret.
 struct DerivedKey {
   PacketKey key;
-  std::uint32_t generation = 0;  // Of the keyring; 0 if nothing has been derived.
+  /// The generation of the keyring that the key was derived from. It is 0 while there is no key.
+  std::uint32_t generation = 0;
 };
 
 class KeySchedule {

@@ -64,7 +64,7 @@ class OpenLoop {
   /// After run(): fails unless every key holds what was last written to it.
   Status check_values() const;
   const std::vector<Nanos>& completions() const { return completions_; }
-  /// Of commands meant to start within the time, in order of their start.
+  /// Returns the latencies of the commands that were due in [from, below), in that order.
   std::vector<double> took_us(Nanos from, Nanos below) const;
 
  private:

@@ -29,7 +29,7 @@ class BackupWriter {
   /// The backup that the directory holds.
   const std::optional<Manifest>& manifest() const { return manifest_; }
   /// Makes the extents in the intact files of that backup known to has(). Returns what is wrong
-  /// with the other files. `progress` is told of Manifest::bytes().
+  /// with the other files. The bytes reported to `progress` add up to Manifest::bytes().
   std::vector<std::string> reuse_earlier(const BackupProgress& progress);
 
   /// Whether an extent with the same name and content is there, wherever it lay in its store.

@@ -8,7 +8,8 @@
 namespace annulus::recovery {
 
 /// Returns the catalog of the root, which is durable then. Fails if the backup is damaged or does
-/// not fit the services, or if a write fails. `progress` is told of GroupRoot::extent_bytes().
+/// not fit the services, or if a write fails. The bytes reported to `progress` add up to
+/// GroupRoot::extent_bytes().
 Result<Catalog> write_restored_store(const Backup& backup, const GroupRoot& root,
                                      const statemachine::UnitTable& units,
                                      const CheckpointIdentity& identity, StoreDisk& disk,

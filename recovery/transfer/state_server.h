@@ -44,7 +44,7 @@ class StateServer {
     std::uint64_t id = 0;  // 0 while the peer waits for a root
     std::uint64_t revision = 0;
     Nanos used_at = 0;
-    // Of a backup: its newest marker, and the root as of that once there is one.
+    // Only a backup uses these: its newest marker, and the root at that marker once it is written.
     std::uint64_t marker_sequence = 0;
     consensus::Instance marked{};
     std::optional<RootHead> marked_root = {};
