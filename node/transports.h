@@ -37,6 +37,8 @@ Result<std::unique_ptr<dataplane::Transport>> open_tool_socket(const ClusterConf
 std::uint32_t frames_held(const ClusterConfig& cluster, const NodeConfig& node);
 /// Frames that a tool's endpoint may hold at once.
 constexpr std::uint32_t kToolFrames = 256;
+/// A server on DPDK has this many endpoints for tools: one for backups, and one for questions.
+constexpr std::uint32_t kServerToolEndpoints = 2;
 
 /// The node's DPDK options, with the default in place of each that the file leaves out.
 DpdkOptions effective_dpdk_options(const NodeConfig& node);

@@ -88,6 +88,7 @@ Status ServerProcess::open_network() {
   if (over_dpdk()) {
     const dataplane::Endpoint relay = relay_endpoint(config_.cluster, server_);
     tools = {relay_endpoint(config_.cluster, server_, relay.port - 1), relay};
+    CHECK(tools.size() == kServerToolEndpoints && "the doctor counts hugepages by this number");
   }
   auto opened = open_transports(config_.cluster, server_, tools);
   if (!opened) return opened.error();

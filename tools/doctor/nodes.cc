@@ -84,8 +84,8 @@ PciPort port_of(const tools::ClusterConfig& cluster, const Server& server,
   return port;
 }
 
-/// The memory that the server's process reserves for its port. It has one more role than nodes,
-/// which asks the cluster for local tools and holds few frames.
+/// The memory that the server's process reserves for its port. Beside its nodes it has the roles
+/// that serve local tools, which hold few frames.
 std::uint64_t port_memory_mib(const tools::ClusterConfig& cluster, const Server& server) {
   const tools::DpdkOptions options = tools::effective_dpdk_options(server.nodes.front());
   if (*options.memory_mib != 0) return *options.memory_mib;
@@ -94,9 +94,9 @@ std::uint64_t port_memory_mib(const tools::ClusterConfig& cluster, const Server&
                                .mtu = cluster.mtu,
                                .rx_queue_frames = *options.rx_queue_frames,
                                .tx_queue_frames = *options.tx_queue_frames,
-                               .rx_frames_held = tools::kToolFrames};
+                               .rx_frames_held = tools::kServerToolEndpoints * tools::kToolFrames};
   for (const NodeConfig& node : server.nodes) config.rx_frames_held += frames_held(cluster, node);
-  const auto roles = static_cast<std::uint32_t>(server.nodes.size() + 1);
+  const auto roles = static_cast<std::uint32_t>(server.nodes.size() + tools::kServerToolEndpoints);
   return dataplane::eal_memory_mib(dataplane::plan_dpdk_memory(config, roles).bytes());
 }
 
