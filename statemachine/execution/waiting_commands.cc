@@ -84,8 +84,8 @@ bool WaitingCommands::find_units(const SharedCommand& command) {
   touched_.clear();
   std::vector<std::uint32_t> classes;
   const AtomicCommand whole{command.service, command.command.body};
-  for (const AtomicCommand& part :
-       router.parts_of(whole).value_or(std::span<const AtomicCommand>())) {
+  const auto parts = router.parts_of(whole).value_or(std::span<const AtomicCommand>());
+  for (const AtomicCommand& part : parts) {
     const Route route = router.route(part);
     const KeyClasses held = context_.ownership.held(part.service);
     classes.clear();
