@@ -41,7 +41,8 @@ void Loader::begin(Source& origin, std::vector<Source*> sources, const RecoveryM
   units_to_load_ = units_left_ = images_left_ = static_cast<std::uint32_t>(background_.size());
   units_[statemachine::kSystemUnit].urgency = Urgency::kEverybody;
   requested_.push_back(statemachine::kSystemUnit);
-  if (mode_.uses_dependency_log) queue_dependencies(origin);
+  // With nothing to load the workers are done at once, and would never take the log's steps.
+  if (mode_.uses_dependency_log && units_to_load_ != 0) queue_dependencies(origin);
 }
 
 /// A piece whose cut has no dependency log may have written any key.

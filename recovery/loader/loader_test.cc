@@ -154,6 +154,14 @@ INSTANTIATE_TEST_SUITE_P(All, LoaderTest,
                                          StoreSetup{3, "ranges", kRecoveryModes[1]}),
                          testing::PrintToStringParamName());
 
+TEST_P(LoaderTest, ARootWithoutUnitsGivesTheWorkersNothingToDo) {
+  const Catalog empty(replica_->storage().units.count());
+  Source origin{.catalog = &empty};
+  Loader loader(replica_->storage(), replica_->options);
+  loader.begin(origin, {&origin}, GetParam().mode);
+  EXPECT_TRUE(loader.is_complete() && loader.is_idle());
+}
+
 TEST_P(LoaderTest, CommandsThatArriveDuringALoadGiveTheResultsOfTheirOrder) {
   restart();
   const std::uint64_t first = instance_ + 1;
