@@ -190,7 +190,9 @@ void Division::divide(PartitionMask side, Instance instance) {
   for (std::size_t id = 0; id < context_.services.size(); ++id) {
     before.push_back(context_.ownership.held(static_cast<std::uint8_t>(id)));
   }
-  follow_state(instance);
+  // This command may also begin a merge. The learner must not take the side for that one's outcome,
+  // or it would pass over the values of the givers' partitions.
+  follow_state(instance - 1);
   // No record says that these units were emptied.
   for (std::uint32_t unit = 1; context_.open_cut != nullptr && unit < units.count(); ++unit) {
     const std::uint8_t service = service_of(units.name(unit));

@@ -128,6 +128,18 @@ TEST_P(DivisionTest, AtAMergeTheGiverStopsAndTheTakerAsksForItsRoot) {
                second_.has_answer(value + 1));
 }
 
+TEST_P(DivisionTest, AMergeThatAlsoDividesDoesNotNarrowWhatFollowsIt) {
+  const consensus::GroupMerge merge{1, kUpper, kLower};
+  first_.exchange.partitions().assign({kLower, 0b0100, merge});
+  second_.exchange.partitions().assign({kUpper, 0b0100, merge});
+  const DivideState body{static_cast<std::uint8_t>(SystemCommand::kDivide),
+                         {0, consensus::pack_run(kUpper), consensus::pack_run(kLower), 1},
+                         0b0100};
+  decide({{0, 1, system_body(body), kSystemService}});
+  EXPECT_EQ(first_.storage().need, StorageLink::Need::kGiversRoot);
+  EXPECT_LT(raw(first_.exchange.partitions().held().since), instance_);
+}
+
 TEST_P(DivisionTest, AMergeThatIsFinishedCannotBeReplayed) {
   begin_merge({1});
   EXPECT_EQ(first_.storage().need, StorageLink::Need::kLaterRoot);
