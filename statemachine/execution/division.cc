@@ -190,8 +190,9 @@ void Division::divide(PartitionMask side, Instance instance) {
   for (std::size_t id = 0; id < context_.services.size(); ++id) {
     before.push_back(context_.ownership.held(static_cast<std::uint8_t>(id)));
   }
-  // This command may also begin a merge. The learner must not take the side for that one's outcome,
-  // or it would pass over the values of the givers' partitions.
+  // This command may also begin a merge. The learner takes partitions that are published as of a
+  // merge's instance for the result of that merge, and would then skip the givers' values. So they
+  // are published as of the instance before.
   follow_state(instance - 1);
   // No record says that these units were emptied.
   for (std::uint32_t unit = 1; context_.open_cut != nullptr && unit < units.count(); ++unit) {
