@@ -2,6 +2,9 @@
 
 #include <array>
 #include <cstring>
+#include <vector>
+
+#include "statemachine/services/kv/redis/command_table.h"
 
 namespace annulus::proxy {
 namespace {
@@ -205,13 +208,25 @@ constexpr CommandInfo kCommands[] = {
 };
 // clang-format on
 
+std::vector<CommandInfo> gather_commands() {
+  namespace redis = statemachine::kv::redis;
+  std::vector<CommandInfo> all(std::begin(kCommands), std::end(kCommands));
+  for (const redis::CommandInfo* row : redis::all_commands()) {
+    all.push_back({Id::kOnReplica, row->execute != nullptr ? kReplicated : kContainer, row->name,
+                   row->arity, static_cast<std::uint8_t>(row->traits & (kFastWrite | kReads)),
+                   row->keys.first, row->keys.last, row->keys.step, row->since, row->group,
+                   row->summary});
+  }
+  return all;
+}
+
 /// A name of up to 16 bytes, case folded, as two words: equal keys are equal names.
 struct NameKey {
   std::uint64_t low = 0;
   std::uint64_t high = 0;
   bool operator==(const NameKey&) const = default;
 };
-constexpr std::size_t kNameBytesMax = 16;
+constexpr std::size_t kNameBytesMax = 24;
 
 constexpr std::uint64_t fold_case(std::uint64_t word) {
   constexpr std::uint64_t kOnes = 0x0101010101010101ull;
@@ -245,14 +260,14 @@ std::uint64_t load_word(const char* text, std::size_t bytes) {
 NameKey key_of(std::string_view name) {
   if (name.size() <= 8) return {fold_case(load_word(name.data(), name.size())), 0};
   return {fold_case(load_word(name.data(), 8)),
-          fold_case(load_word(name.data() + 8, name.size() - 8))};
+          fold_case(load_word(name.data() + 8, std::min<std::size_t>(name.size() - 8, 8)))};
 }
 
 /// Open addressing, a quarter full at most: nearly every lookup ends at its first slot.
 class NameTable {
  public:
   NameTable() {
-    for (const CommandInfo& command : kCommands) {
+    for (const CommandInfo& command : all_commands()) {
       if (is_subcommand(command)) continue;
       const NameKey key = key_of(command.name);
       std::size_t at = slot_of(key);
@@ -266,28 +281,32 @@ class NameTable {
     for (std::size_t at = slot_of(key);; at = (at + 1) % kSlots) {
       const Slot& slot = slots_[at];
       if (slot.command == nullptr) return nullptr;
-      if (slot.key == key && slot.command->name.size() == name.size()) return slot.command;
+      if (slot.key == key && slot.command->name.size() == name.size() &&
+          (name.size() <= 16 || equals_ignoring_case(slot.command->name, name)))
+        return slot.command;
     }
   }
 
  private:
-  static constexpr std::size_t kSlots = 512;
+  static constexpr std::size_t kSlots = 2'048;
   struct Slot {
     NameKey key;
     const CommandInfo* command = nullptr;
   };
   static std::size_t slot_of(const NameKey& key) {
-    return ((key.low + key.high * 31) * 0x9e3779b97f4a7c15ull) >> 55;
+    return ((key.low + key.high * 31) * 0x9e3779b97f4a7c15ull) >> 53;
   }
   std::array<Slot, kSlots> slots_{};
 };
-static_assert(std::size(kCommands) * 4 < 512);
 
 const NameTable kTable;
 
 }  // namespace
 
-std::span<const CommandInfo> all_commands() { return kCommands; }
+std::span<const CommandInfo> all_commands() {
+  static const std::vector<CommandInfo> kAll = gather_commands();
+  return kAll;
+}
 
 bool is_subcommand(const CommandInfo& command) {
   return command.name.find('|') != std::string_view::npos;
@@ -297,7 +316,7 @@ const CommandInfo* find_command(std::string_view name) { return kTable.find(name
 
 const CommandInfo* find_subcommand(const CommandInfo& container, std::string_view name) {
   const std::size_t prefix = container.name.size();
-  for (const CommandInfo& command : kCommands) {
+  for (const CommandInfo& command : all_commands()) {
     if (command.name.size() == prefix + 1 + name.size() && command.name[prefix] == '|' &&
         command.name.starts_with(container.name) &&
         equals_ignoring_case(command.name.substr(prefix + 1), name)) {

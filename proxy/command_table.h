@@ -99,6 +99,7 @@ enum class CommandId : std::uint8_t {
   kBtDelete,
   kBtRange,
   kBtCount,
+  kOnReplica,  // a row of statemachine/services/kv/redis/command_table.h
 };
 
 enum class CommandKind : std::uint8_t {

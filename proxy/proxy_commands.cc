@@ -146,6 +146,7 @@ bool Proxy::execute_known(Connection& connection, const CommandInfo& command, Na
     close_after_replies(connection, ProxyCounter::kCloseQuit);
     return true;
   }
+  request_->set_resp3(connection.resp3);
   if (connection.transaction.open()) {
     queue_command(connection, command, now);
     return true;

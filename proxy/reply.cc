@@ -123,6 +123,8 @@ void render_ok(ReplyShape shape, std::span<const std::byte> reply, RespWriter& w
     case ReplyShape::kExpireTime:
     case ReplyShape::kPexpireTime:
       return render_expiry(shape, reply, writer);
+    case ReplyShape::kResp:
+      return writer.raw(text_of(reply));
     case ReplyShape::kType:
       return writer.simple("string");
     case ReplyShape::kTransaction:
@@ -169,6 +171,8 @@ std::string_view error_text(CommandStatus status) {
     case CommandStatus::kNoSpace:
       return "OOM command not allowed when used memory > 'maxmemory'. Delete keys, or raise the "
              "limit: memory_mb in [[services]], or CONFIG SET maxmemory";
+    case CommandStatus::kWrongType:
+      return "WRONGTYPE Operation against a key holding the wrong kind of value";
     case CommandStatus::kOutcomeUnknown:
       return "ERR outcome unknown: no reply before the deadline; the command may or may not have "
              "been executed";

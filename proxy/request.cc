@@ -82,8 +82,23 @@ void Request::prepare_status() {
   CHECK(finish_kv().empty());
 }
 
+void Request::prepare_redis(const CommandInfo& command, Strings arguments) {
+  service_ = services_.kv;
+  kv_ = {};
+  arguments_ = arguments;
+  redis_.seed = redis_.seed + 1;
+  redis_.time = static_cast<std::uint64_t>(time_.now_ms());
+  shape_ = ReplyShape::kResp;
+  flags_ = (command.traits & kWrites) != 0 ? 0 : statemachine::kReadOnly;
+  body_bytes_ = static_cast<std::uint32_t>(statemachine::kv::redis::body_bytes(arguments));
+}
+
 std::string_view Request::prepare(const CommandInfo& command, Strings arguments) {
   unsupported_ = false;
+  if (command.id == CommandId::kOnReplica) {
+    prepare_redis(command, arguments);
+    return {};
+  }
   if (command.id >= CommandId::kBtInsert) return prepare_btree(command.id, arguments);
   service_ = services_.kv;
   kv_ = {};
@@ -336,7 +351,9 @@ void Request::encode_clear_all(std::span<std::byte> body) const {
 }
 
 void Request::encode(std::span<std::byte> body) const {
-  if (shape_ == ReplyShape::kLimit) {
+  if (shape_ == ReplyShape::kResp) {
+    statemachine::kv::redis::encode(redis_, arguments_, body);
+  } else if (shape_ == ReplyShape::kLimit) {
     std::memcpy(body.data(), &limit_, sizeof(limit_));
   } else if (service_ == statemachine::kSystemService) {
     encode_clear_all(body);

@@ -14,6 +14,7 @@
 #include "proxy/scripts.h"
 #include "statemachine/btree/btree_codec.h"
 #include "statemachine/kv/kv_codec.h"
+#include "statemachine/services/kv/redis/body.h"
 
 namespace annulus::proxy {
 
@@ -50,6 +51,7 @@ enum class ReplyShape : std::uint8_t {
   kWatch,      // +OK; the proxy keeps the reply
   kLimit,      // +OK; refused with the largest possible limit
   kOffset,     // +OK; the proxy keeps the reply
+  kResp,       // the reply as it is
   // See transaction.h:
   kTransaction,  // an array of such replies
   kParts,        // such replies, one after the other
@@ -76,6 +78,9 @@ class Request {
   /// Reads the arguments (the command's name first; their number fits its arity). Empty on success,
   /// otherwise the error for the client, valid until the next call.
   std::string_view prepare(const CommandInfo& command, std::span<const std::string_view> arguments);
+
+  /// The following commands are of a client that speaks this protocol.
+  void set_resp3(bool resp3) { redis_.flags = resp3 ? statemachine::kv::redis::kResp3 : 0; }
 
   /// Asks for the number of keys, for a command of the proxy's own.
   void prepare_key_count();
@@ -104,6 +109,7 @@ class Request {
  private:
   using Strings = std::span<const std::string_view>;
 
+  void prepare_redis(const CommandInfo& command, Strings arguments);
   std::string_view prepare_kv(const CommandInfo& command, Strings arguments);
   std::string_view prepare_set(const CommandInfo& command, Strings arguments);
   std::string_view prepare_timed(const CommandInfo& command, Strings arguments);
@@ -140,6 +146,8 @@ class Request {
   std::uint32_t body_bytes_ = 0;
   statemachine::kv::KvRequest kv_;
   statemachine::btree::BtreeRequest btree_;
+  statemachine::kv::redis::BodyHead redis_;
+  Strings arguments_;
   statemachine::LimitCommand limit_;
   std::array<statemachine::kv::Bytes, kArgumentsMax> items_;
   std::array<char, 192> error_;

@@ -37,6 +37,9 @@ class EffectSink {
   /// call. The result is empty if the change need not be described, because the class is going to
   /// be copied instead. The command's further changes of that class may then be left out, too.
   virtual std::span<std::byte> add(std::uint32_t key_class, std::uint32_t bytes) = 0;
+  /// Has the class copied, for a change that is too large to describe. Returns false if this sink
+  /// cannot do that, which is never so in a replica.
+  virtual bool copy_instead(std::uint32_t /*key_class*/) { return false; }
 
  protected:
   ~EffectSink() = default;

@@ -66,8 +66,9 @@ const char* to_string(CommandStatus status) {
                                            "stale_sequence",
                                            "reply_dropped",
                                            "sessions_full",
-                                           "other_partition"};
-  static_assert(std::size(kNames) == static_cast<std::size_t>(CommandStatus::kOtherPartition) + 1);
+                                           "other_partition",
+                                           "wrong_type"};
+  static_assert(std::size(kNames) == static_cast<std::size_t>(CommandStatus::kWrongType) + 1);
   if (status == CommandStatus::kOutcomeUnknown) return "outcome_unknown";
   if (status == CommandStatus::kNotSent) return "not_sent";
   const auto index = static_cast<std::size_t>(status);

@@ -125,4 +125,11 @@ std::span<std::byte> TailWriter::add(std::uint32_t key_class, std::uint32_t byte
   return {reserve(cut_->pieces[link_.units.unit_of(id)], RecordKind::kEffect, id, bytes), bytes};
 }
 
+bool TailWriter::copy_instead(std::uint32_t key_class) {
+  const std::uint32_t unit = link_.units.unit_of(class_id(effects_.service, key_class));
+  cut_->pieces[unit].is_incomplete = true;
+  link_.images[unit].owe();
+  return true;
+}
+
 }  // namespace annulus::statemachine

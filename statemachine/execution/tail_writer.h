@@ -35,6 +35,7 @@ class TailWriter final : private EffectSink {
 
  private:
   std::span<std::byte> add(std::uint32_t key_class, std::uint32_t bytes) override;
+  bool copy_instead(std::uint32_t key_class) override;
   void add_effects(std::uint8_t service, const Command& command, CommandStatus status,
                    const KeyClasses& classes);
   bool charge(ClassId id, std::uint64_t bytes);

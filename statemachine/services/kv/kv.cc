@@ -4,6 +4,7 @@
 
 #include "statemachine/services/kv/kv_growth.h"
 #include "statemachine/services/kv/kv_plain_command.h"
+#include "statemachine/services/kv/redis/routing.h"
 
 namespace annulus::statemachine::kv {
 
@@ -27,6 +28,7 @@ bool for_each_key(const KvTable& table, const KvCommand& command, Visit&& visit)
 
 // The two functions for bodies that are not plain are out of line to keep their callers short.
 [[gnu::noinline]] Route decoded_route(const KvTable& table, Bytes body) {
+  if (redis::is_redis_body(body)) return redis::route_of(table, body);
   KvCommand command;
   if (decode(body, command) != CommandStatus::kOk) return {};
   Route route{kKeyClasses - 1, 0, growth_of(command)};
@@ -40,6 +42,7 @@ bool for_each_key(const KvTable& table, const KvCommand& command, Visit&& visit)
 
 [[gnu::noinline]] void add_decoded_footprint(const KvTable& table, Bytes body,
                                              Footprint& footprint) {
+  if (redis::is_redis_body(body)) return redis::add_footprint(table, body, footprint);
   KvCommand command;
   if (decode(body, command) != CommandStatus::kOk) return;
   const bool write = !read_only(command.op);
@@ -94,6 +97,7 @@ void KvService::route(std::span<const Command> commands, std::span<Route> routes
 }
 
 bool KvService::list_classes(const Command& command, std::vector<std::uint32_t>& classes) const {
+  if (redis::is_redis_body(command.body)) return redis::list_classes(table_, command.body, classes);
   KvCommand decoded;
   return decode(command.body, decoded) == CommandStatus::kOk &&
          for_each_key(table_, decoded,

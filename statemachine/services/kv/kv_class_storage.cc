@@ -277,9 +277,10 @@ Status KvClassStorage::load_class(std::uint32_t owner, std::uint32_t key_class,
   return table_.load_class(owners_[owner]->owner(), key_class, segments, clock.get(), counts);
 }
 
-void KvClassStorage::record_effects(std::uint32_t /*owner*/, const Command& command,
+void KvClassStorage::record_effects(std::uint32_t owner, const Command& command,
                                     CommandStatus status, const KeyClasses& classes,
                                     EffectSink& effects) {
+  if (redis::is_redis_body(command.body)) return owners_[owner]->journal().write_to(effects);
   KvCommand decoded;
   if (decode(command.body, decoded) != CommandStatus::kOk) return;
   const KeyClasses held{std::max(classes.first, held_.first),
@@ -290,6 +291,9 @@ void KvClassStorage::record_effects(std::uint32_t /*owner*/, const Command& comm
 bool KvClassStorage::apply_effect(std::uint32_t owner, std::uint32_t key_class,
                                   std::span<const std::byte> effect) {
   CHECK(key_class < kKeyClasses);
+  if (!effect.empty() && effect[0] >= std::byte{KvJournal::kFirstKind}) {
+    return KvJournal::apply(table_, owners_[owner]->owner(), key_class, effect);
+  }
   return EffectApplier(table_, owners_[owner]->owner(), key_class).apply(effect);
 }
 

@@ -8,6 +8,7 @@
 
 #include "dataplane/hash.h"
 #include "statemachine/kv/kv_codec.h"
+#include "statemachine/services/kv/collections/collection_head.h"
 #include "statemachine/storage/slab.h"
 
 namespace annulus::statemachine::kv {
@@ -28,8 +29,15 @@ using Expiry = std::uint64_t;
 constexpr Expiry kNoExpiry = 0;
 constexpr Expiry kExpiryMax = kTimeMax;
 
-/// The key follows, then the tail of the value, then, if extended(), 8 bytes: from the low end the
-/// Expiry, and a type, 0 for a string. Then, if there are pieces, a PieceRef of the first.
+/// An entry's Expiry, with its KvType in the top byte. A string that does not expire has none.
+using Extension = std::uint64_t;
+constexpr std::uint32_t kTypeShift = 56;
+constexpr Extension extension_of(KvType type, Expiry expiry) {
+  return Extension{static_cast<std::uint8_t>(type)} << kTypeShift | expiry;
+}
+
+/// The key follows, then the tail of the value, then the Extension if extended(). Then, if there
+/// are pieces, a PieceRef of the first. The value of a collection is in collection_head.h.
 struct KvEntry {
   std::uint64_t hash;        // of key, value and shape: this entry's part of the state hash
   std::uint32_t position;    // part of the key's hash
@@ -41,9 +49,9 @@ struct KvEntry {
   static constexpr std::uint32_t kPieceBits = 5;
   static constexpr std::uint32_t kExtensionBytes = 8;
   static constexpr std::uint16_t shape_of(std::size_t key_bytes, std::size_t value_bytes,
-                                          Expiry expiry) {
+                                          Extension extension) {
     return static_cast<std::uint16_t>((key_bytes - 1) | value_bytes / kPieceBytes << kKeyBits |
-                                      (expiry == kNoExpiry ? 0u : 1u) << (kKeyBits + kPieceBits));
+                                      (extension == 0 ? 0u : 1u) << (kKeyBits + kPieceBits));
   }
   std::uint32_t key_bytes() const { return (shape & ((1u << kKeyBits) - 1)) + 1; }
   std::uint32_t pieces() const { return shape >> kKeyBits & ((1u << kPieceBits) - 1); }
@@ -59,21 +67,23 @@ struct KvEntry {
   /// All of the value if pieces() is 0.
   Bytes tail_span() const { return {tail(), tail_bytes}; }
 
-  Expiry expiry() const {
+  Extension extension() const {
     u64le extension = 0;
     if (extended()) std::memcpy(&extension, tail() + tail_bytes, sizeof(extension));
     return extension;
   }
-  void set_expiry(Expiry expiry) {
-    const u64le extension = expiry;
-    std::memcpy(tail() + tail_bytes, &extension, sizeof(extension));
+  void set_extension(Extension extension) {
+    const u64le wire = extension;
+    std::memcpy(tail() + tail_bytes, &wire, sizeof(wire));
   }
+  Expiry expiry() const { return extension() & kExpiryMax; }
+  bool expires() const { return expiry() != kNoExpiry; }
   /// `now` is the ordered clock.
-  bool expired(std::uint64_t now) const { return extended() && expiry() <= now; }
-  /// Of foreign bytes: a string, with a time if there is room for one.
-  bool sound_extension() const {
-    return !extended() || (expiry() != kNoExpiry && expiry() <= kExpiryMax);
-  }
+  bool expired(std::uint64_t now) const { return expires() && expiry() <= now; }
+  KvType type() const { return static_cast<KvType>(extension() >> kTypeShift); }
+  bool is_collection() const { return type() != KvType::kString; }
+  /// Null unless it is a collection that is not packed.
+  const TreeHead* tree() const { return is_collection() ? tree_in(tail()) : nullptr; }
 
   PieceRef first_piece() const {
     PieceRef first = kNoPiece;
@@ -87,6 +97,11 @@ struct KvEntry {
   /// What `hash` must be, if that of the value's pieces is `pieces_hash` (0: none). The shape keeps
   /// ("a", "bc") apart from ("ab", "c").
   std::uint64_t computed_hash(std::uint64_t pieces_hash) const {
+    if (is_collection()) [[unlikely]] {
+      // The number of the root page differs between replicas.
+      return dataplane::hash_bytes({tail() + sizeof(TreeHead::root), end_of_content()},
+                                   dataplane::hash_bytes(key_span()));
+    }
     return dataplane::hash_bytes({key(), end_of_content()}, pieces_hash + shape + 1);
   }
   bool has_key(Bytes wanted) const {

@@ -25,6 +25,29 @@ bool parse_integer(Bytes text, std::int64_t& value) {
   return error == std::errc{} && end == last;
 }
 
+/// Whether the command fails on a collection. kRead checks that itself, to save a search.
+bool needs_string(const KvCommand& command) {
+  switch (command.op) {
+    case KvOp::kPut:
+    case KvOp::kPutTimed:
+      return (command.flags & kReturnOld) != 0;
+    case KvOp::kRead:
+    case KvOp::kRemove:
+    case KvOp::kExpire:
+    case KvOp::kExpiry:
+    case KvOp::kReadClock:
+      return false;
+    default:
+      return !command.key.empty();
+  }
+}
+
+bool has_wrong_type(const KvTable& table, const KvCommand& command, const KvTable::Probe& probe) {
+  if (!needs_string(command)) return false;
+  const KvEntry* const entry = table.find(probe, command.key);
+  return entry != nullptr && entry->is_collection();
+}
+
 /// Bytes of the entry that a command will read or write, for prefetching.
 std::uint32_t touched_bytes(const KvCommand& command) {
   return entry_bytes(command.key.size(), command.value.size(), 0);
@@ -76,12 +99,14 @@ std::uint32_t growth_of(const KvCommand& command) {
 }
 
 inline void KvExecutor::stage(Bytes body, bool holds_all_classes, Staged& staged) const {
+  staged.is_redis = false;
   if (const PlainCommand plain(body); plain.valid()) [[likely]] {
     plain.decode(staged.command);
     staged.status = CommandStatus::kOk;
     staged.single_key = true;
   } else {
-    staged.status = decode(body, staged.command);
+    staged.is_redis = redis::is_redis_body(body);
+    staged.status = decode(body, staged.command);  // kMalformed for a Redis command
     if (!holds_all_classes && staged.status == CommandStatus::kOk && !holds_all(staged.command)) {
       staged.status = CommandStatus::kOtherPartition;
     }
@@ -118,7 +143,8 @@ void KvExecutor::execute(std::span<const Command> commands, Replies& replies,
     for (std::size_t i = 0; i < size; ++i) {
       Staged& staged = staged_[i];
       if (staged.status != CommandStatus::kOk) {
-        replies.done(staged.status);
+        staged.is_redis ? redis_.execute(commands[begin + i].body, held_, weight_max, replies)
+                        : replies.done(staged.status);
         continue;
       }
       // Segments have split or merged since: what was found for the rest may have moved.
@@ -149,6 +175,7 @@ bool KvExecutor::holds_all(const KvCommand& command) const {
 }
 
 void KvExecutor::run(const KvCommand& command, const KvTable::Probe& probe, Replies& replies) {
+  if (has_wrong_type(table_, command, probe)) return replies.done(CommandStatus::kWrongType);
   switch (command.op) {
     case KvOp::kPut:
     case KvOp::kPutTimed:
@@ -166,14 +193,13 @@ void KvExecutor::run(const KvCommand& command, const KvTable::Probe& probe, Repl
     case KvOp::kIncrement:
       return increment(command, probe, replies);
     case KvOp::kAppend:
-      return write_range(command, probe, table_.value_of(table_.find(probe, command.key)).size(),
-                         replies);
+      return write_range(command, probe, length_of(command, probe), replies);
     case KvOp::kReadRange:
       return read_range(command, probe, replies);
     case KvOp::kWriteRange:
       return write_range(command, probe, static_cast<std::uint64_t>(command.first), replies);
     case KvOp::kLength:
-      return answer_integer(replies, table_.value_of(table_.find(probe, command.key)).size());
+      return answer_integer(replies, length_of(command, probe));
     case KvOp::kExist:
       return exist(command, replies);
     case KvOp::kReadMany:
@@ -253,6 +279,7 @@ void KvExecutor::put(const KvCommand& command, const KvTable::Probe& probe, Repl
 void KvExecutor::read(const KvCommand& command, const KvTable::Probe& probe, Replies& replies) {
   const KvEntry* const entry = table_.find(probe, command.key);
   if (entry == nullptr) return replies.done(CommandStatus::kNotFound);
+  if (entry->is_collection()) return replies.done(CommandStatus::kWrongType);
   answer(replies, CommandStatus::kOk, table_.value_of(entry), 0, entry->value_bytes());
 }
 
@@ -315,7 +342,7 @@ void KvExecutor::increment(const KvCommand& command, const KvTable::Probe& probe
 void KvExecutor::write_range(const KvCommand& command, const KvTable::Probe& probe,
                              std::uint64_t offset, Replies& replies) {
   if (command.op == KvOp::kWriteRange && command.value.empty()) {
-    return answer_integer(replies, table_.value_of(table_.find(probe, command.key)).size());
+    return answer_integer(replies, length_of(command, probe));
   }
   std::size_t bytes = 0;
   const CommandStatus status = overwrite(probe, command.key, offset, command.value, bytes);
@@ -358,7 +385,8 @@ void KvExecutor::read_many(const KvCommand& command, Replies& replies) {
   bool fits = true;
   const std::span<std::byte> room = replies.reserve(replies.reply_bytes_max());
   for_each_item(command, [&](Bytes key, Bytes, const KvTable::Probe& probe) {
-    const KvEntry* const entry = table_.find(probe, key);
+    const KvEntry* entry = table_.find(probe, key);
+    if (entry != nullptr && entry->is_collection()) entry = nullptr;
     const KvValue value = table_.value_of(entry);
     const u32le bytes = entry == nullptr ? ReadManyReply::kAbsent : value.size();
     fits = used + sizeof(bytes) + value.size() <= room.size();

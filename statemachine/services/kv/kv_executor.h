@@ -13,6 +13,7 @@
 #include "statemachine/services/kv/kv_command.h"
 #include "statemachine/services/kv/kv_inverse.h"
 #include "statemachine/services/kv/kv_table.h"
+#include "statemachine/services/kv/redis/executor.h"
 
 namespace annulus::statemachine::kv {
 
@@ -67,6 +68,7 @@ class alignas(64) KvExecutor {
   void tidy(const KeyClasses& classes) { table_.sweep(owner_, classes); }
 
   KvTable::Owner& owner() { return owner_; }
+  const KvJournal& journal() const { return redis_.journal(); }
   /// This owner's part in the weight of the state; see KvTable::Owner.
   std::int64_t weight() const { return owner_.weight; }
   void set_weight(std::int64_t weight) { owner_.weight = weight; }
@@ -81,6 +83,7 @@ class alignas(64) KvExecutor {
     KvCommand command;
     CommandStatus status{};
     bool single_key = false;  // the command is valid and has one key, so `probe` is used
+    bool is_redis = false;
     KvTable::Probe probe;
   };
 
@@ -117,6 +120,9 @@ class alignas(64) KvExecutor {
   bool store(const KvTable::Probe& probe, Bytes key, Bytes value, Expiry expiry = kNoExpiry) {
     return table_.store(owner_, probe, key, value, expiry);
   }
+  std::uint32_t length_of(const KvCommand& command, const KvTable::Probe& probe) const {
+    return table_.value_of(table_.find(probe, command.key)).size();
+  }
   /// By a command's arguments, as kv_codec.h has them.
   std::uint64_t now_for(const KvCommand& command, const KvTable::Probe& probe) const;
   Expiry wanted_expiry(const KvCommand& command, const KvTable::Probe& probe) const;
@@ -145,6 +151,7 @@ class alignas(64) KvExecutor {
   const MachineClock clock_;               // may be null
   const CommandHeader* header_ = nullptr;  // of the command being executed; may be null
   KvTable::Owner owner_;
+  redis::Executor redis_{table_, owner_};
   KeyClasses held_;
   KeyClasses classes_;              // of the items that are there
   std::optional<KeyClasses> part_;  // the worker's classes, during execute_part()

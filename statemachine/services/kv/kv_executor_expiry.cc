@@ -26,6 +26,12 @@ Expiry KvExecutor::wanted_expiry(const KvCommand& command, const KvTable::Probe&
 bool KvExecutor::set_expiry(const KvCommand& command, const KvTable::Probe& probe,
                             const KvEntry& entry, Expiry expiry) {
   if (ends_now(command, probe, expiry)) return table_.remove(owner_, probe, command.key);
+  if (entry.is_collection()) {
+    Collection collection;
+    collection.open(table_, owner_, as_text(command.key), probe.hash, entry.type(), &entry);
+    collection.set_expiry(expiry);
+    return collection.commit();
+  }
   const std::span<std::byte> tail = std::span{scratch_}.first(entry.tail_bytes);
   std::copy_n(entry.tail(), tail.size(), tail.begin());
   return table_.store(owner_, probe, command.key, tail, expiry, entry.pieces());
@@ -66,7 +72,7 @@ void KvExecutor::compare_and_end(const KvCommand& command, const KvTable::Probe&
   const KvEntry* const entry = table_.find(probe, command.key);
   if (entry == nullptr) return replies.done(CommandStatus::kNotFound);
   const bool prolongs = command.op == KvOp::kCompareAndExpire && (command.flags & kProlong) != 0;
-  if (!(table_.value_of(entry) == command.expected) || (prolongs && !entry->extended())) {
+  if (!(table_.value_of(entry) == command.expected) || (prolongs && !entry->expires())) {
     return replies.done(CommandStatus::kRefused);
   }
   if (command.op == KvOp::kCompareAndRemove) {

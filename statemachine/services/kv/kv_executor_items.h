@@ -12,12 +12,12 @@ namespace annulus::statemachine::kv {
 template <typename Visit>
 void KvExecutor::for_each_item(const KvCommand& command, Visit&& visit) {
   constexpr std::uint32_t kGroup = 32;
-  struct Item {
+  struct Located {
     Bytes key;
     Bytes value;
     KvTable::Probe probe;
   };
-  std::array<Item, kGroup> items;
+  std::array<Located, kGroup> items;
   ItemReader reader(command);
   for (std::uint32_t size = kGroup; size == kGroup;) {
     size = 0;
@@ -34,7 +34,7 @@ void KvExecutor::for_each_item(const KvCommand& command, Visit&& visit) {
     }
     const std::uint64_t version = owner_.version;
     for (std::uint32_t i = 0; i < size; ++i) {
-      Item& item = items[i];
+      Located& item = items[i];
       if (version != owner_.version) item.probe = table_.locate(item.probe.hash);
       if (!visit(item.key, item.value, item.probe)) return;
     }

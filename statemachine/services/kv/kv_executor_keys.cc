@@ -16,10 +16,6 @@ namespace {
 /// A pattern that few keys match does not let one command look at all of them.
 constexpr std::uint64_t kLookedAtMax = 4'096;
 
-std::string_view text_of(Bytes bytes) {
-  return {reinterpret_cast<const char*>(bytes.data()), bytes.size()};
-}
-
 /// Writes a KeysReply.
 class KeysWriter {
  public:
@@ -59,7 +55,7 @@ void KvExecutor::scan(const KvCommand& command, Replies& replies) {
   const std::uint64_t end = (std::uint64_t{std::min(held_.last, kKeyClasses - 1)} + 1) << 32;
   const bool all = command.last == kAllKeys;
   const std::uint64_t wanted = command.last < 1 ? 1 : static_cast<std::uint64_t>(command.last);
-  const std::string_view pattern = text_of(command.value);
+  const std::string_view pattern = as_text(command.value);
   const std::uint64_t most = pattern.empty() ? std::min(wanted, kLookedAtMax) : kLookedAtMax;
   KeysWriter keys(replies.reserve(replies.reply_bytes_max()));
   bool around = (command.flags & kAround) != 0;
@@ -81,7 +77,7 @@ void KvExecutor::scan(const KvCommand& command, Replies& replies) {
         }
       }
       ++looked_at;
-      if (!pattern.empty() && !matches_glob(pattern, text_of(entry->key_span()))) continue;
+      if (!pattern.empty() && !matches_glob(pattern, as_text(entry->key_span()))) continue;
       if (keys.add(entry->key_span())) {
         ++returned;
         continue;
@@ -110,6 +106,7 @@ void KvExecutor::move(const KvCommand& command, Replies& replies) {
   const auto locate = [this](Bytes key) { return table_.locate(table_.place_hash(key)); };
   const KvEntry* const entry = table_.find(locate(from), from);
   if (entry == nullptr) return replies.done(CommandStatus::kNotFound);
+  if (entry->is_collection()) return replies.done(CommandStatus::kWrongType);
   const bool taken = table_.find(locate(to), to) != nullptr;
   if (taken && (command.flags & kNotExists) != 0) return replies.done(CommandStatus::kRefused);
   if (std::ranges::equal(from, to)) return replies.done(CommandStatus::kOk);

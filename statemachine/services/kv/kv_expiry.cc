@@ -64,6 +64,7 @@ void KvTable::clear(Owner& owner, const KeyClasses& classes) {
   if (classes.has({0, kKeyClasses - 1})) directory_.clear();  // it also shortens its searches
   for (std::uint32_t c = classes.first; c < kKeyClasses && c <= classes.last; ++c) {
     directory_.clear(c);
+    trees_[c].clear();
     watch_tables_[c] = nullptr;
     segments_.before_class_emptied(c);
     for (const SegmentId id : segments_.segments_of(c)) {
@@ -116,6 +117,7 @@ void KvTable::restart_shared_counts(std::uint32_t key_class) {
 void KvTable::sweep(Owner& owner, const KeyClasses& classes) {
   for (std::uint32_t c = classes.first; c < kKeyClasses && c <= classes.last; ++c) {
     const KvClass& key_class = directory_.state(c);
+    trees_[c].collect();
     if (key_class.expiring == 0) continue;
     const std::uint64_t parts = key_class.entries / kSweptEntries + 1;
     const std::uint64_t width = (std::uint64_t{1} << 32) / parts;

@@ -40,7 +40,8 @@ GrowthBound::Size& GrowthBound::size_of(Bytes key) {
       sizes_.try_emplace({reinterpret_cast<const char*>(key.data()), key.size()});
   const std::uint64_t hash = table_.place_hash(key);
   if (!is_new || !held_.has(class_of(hash))) return at->second;
-  if (const KvEntry* const entry = table_.find(table_.locate(hash), key)) {
+  const KvEntry* const entry = table_.find(table_.locate(hash), key);
+  if (entry != nullptr && !entry->is_collection()) {
     at->second = {entry->value_bytes(), entry->extended(), KvTable::weight_of(*entry)};
   }
   return at->second;
@@ -119,8 +120,20 @@ bool group_fits(const KvTable& table, std::int64_t weight, const KeyClasses& hel
     sum += growth;
     uses_headroom &= command.uses_headroom;
   });
-  const std::int64_t room = (uses_headroom ? with_headroom(table.limit()) : table.limit()) - weight;
-  if (sum == 0 || sum <= room) return true;
+  std::int64_t redis_sum = 0;
+  for (const AtomicCommand& part : group) {
+    if (part.service != service) continue;
+    const redis::ParsedBody parsed(part.body);
+    if (!parsed.valid()) continue;
+    // What a command with unbounded growth needs shows only when it runs.
+    const std::uint32_t growth = redis::growth_of(parsed.command(), parsed.arguments());
+    if (growth == 0 || growth == redis::kUnboundedGrowth) continue;
+    redis_sum += growth;
+    uses_headroom &= !parsed.command().has(redis::kDenyOom);
+  }
+  const std::int64_t room =
+      (uses_headroom ? with_headroom(table.limit()) : table.limit()) - weight - redis_sum;
+  if (sum + redis_sum == 0 || sum <= room) return true;
   // This allocates, but only close to the limit or for groups with very large commands.
   GrowthBound bound(table, held);
   for_each_growing(service, group, [&](const KvCommand& command, auto) { bound.add(command); });

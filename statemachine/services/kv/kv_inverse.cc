@@ -22,7 +22,9 @@ bool save_key(const KvTable& table, Bytes key, std::uint64_t hash,
   // An expired entry still counts towards the hash and the weight, so it is restored too.
   const KvEntry* const entry = table.find_even_expired(table.locate(hash), key);
   const KvValue value = table.value_of(entry);
-  if (value.size() > kInverseValueBytesMax) return false;
+  if (value.size() > kInverseValueBytesMax || (entry != nullptr && entry->is_collection())) {
+    return false;
+  }
   const InverseHead head{.hash = hash,
                          .expiry = entry == nullptr ? kNoExpiry : entry->expiry(),
                          .counts = table.change_counts(hash),

@@ -13,7 +13,7 @@ namespace annulus::statemachine::kv {
 constexpr std::uint32_t kInverseValueBytesMax = 64 * 1024;
 
 /// Appends what restore_key() needs to bring `key` back to its present state. Returns false, with
-/// nothing appended, if its value is too long.
+/// nothing appended, if it is a collection or its value is too long.
 bool save_key(const KvTable& table, Bytes key, std::uint64_t hash, std::vector<std::byte>& inverse);
 
 /// Restores the key's entry and its counts of changes, whatever the memory limit is.

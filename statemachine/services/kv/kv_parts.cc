@@ -6,6 +6,7 @@
 
 #include "statemachine/services/kv/kv.h"
 #include "statemachine/services/kv/kv_answers.h"
+#include "statemachine/services/kv/redis/routing.h"
 
 namespace annulus::statemachine::kv {
 namespace {
@@ -115,6 +116,7 @@ bool KvService::hold(const KeyClasses& classes) {
 
 /// A scan goes through the key classes in order, from where it was.
 KeyClasses KvService::needs(const Command& command) const {
+  if (redis::is_redis_body(command.body)) return redis::needed_classes(table_, command.body);
   KvCommand decoded;
   if (decode(command.body, decoded) != CommandStatus::kOk) return {0, 0};
   if (decoded.op == KvOp::kScan && !of_all_keys(decoded)) {
@@ -124,6 +126,7 @@ KeyClasses KvService::needs(const Command& command) const {
 }
 
 bool KvService::spreads(const Command& command) const {
+  if (redis::is_redis_body(command.body)) return redis::spreads(command.body);
   KvCommand decoded;
   if (decode(command.body, decoded) != CommandStatus::kOk) return false;
   return keys_apart(decoded.op, decoded.flags) || (!has_items(decoded.op) && decoded.key.empty());
@@ -139,6 +142,7 @@ void KvService::merge(const Command& command, std::span<const PartAnswer> parts,
   for (const PartAnswer& part : parts) {
     if (part.status != CommandStatus::kOk) return replies.done(part.status);
   }
+  if (redis::is_redis_body(command.body)) return redis::merge(parts, replies);
   KvCommand decoded;
   CHECK(decode(command.body, decoded) == CommandStatus::kOk);
   if (decoded.op == KvOp::kReadMany) {

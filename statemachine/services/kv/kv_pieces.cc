@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "statemachine/services/kv/collections/page_heap.h"
 #include "statemachine/services/kv/kv_clock.h"
 #include "statemachine/services/kv/kv_tag.h"
 #include "statemachine/services/kv/kv_watch_table.h"
@@ -160,6 +161,9 @@ bool sound_segment(const std::byte* segment, bool by_tag) {
   }
   if (entries->kind == KvSegmentKind::kWatches) {
     return reinterpret_cast<const KvWatchTable*>(segment)->sound();
+  }
+  if (entries->kind == KvSegmentKind::kPages) {
+    return reinterpret_cast<const PageSegment*>(segment)->sound();
   }
   return reinterpret_cast<const KvPieceSegment*>(segment)->sound(by_tag);
 }

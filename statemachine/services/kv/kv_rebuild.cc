@@ -6,6 +6,7 @@
 #include <utility>
 #include <vector>
 
+#include "statemachine/services/kv/collections/tree_check.h"
 #include "statemachine/services/kv/kv_table.h"
 
 namespace annulus::statemachine::kv {
@@ -36,7 +37,8 @@ KvTable::Sum KvTable::sum_of(SegmentId id) const {
     sum.hash.add(entry.hash);
     sum.weight += weight_of(entry);
     sum.pieces += entry.pieces();
-    sum.expiring += entry.extended() ? 1 : 0;
+    sum.expiring += entry.expires() ? 1 : 0;
+    sum.trees += entry.tree() != nullptr ? 1 : 0;
   });
   return sum;
 }
@@ -60,6 +62,7 @@ Status KvTable::rebuild(std::int64_t& weight) {
 Status KvTable::rebuild_classes(std::int64_t& weight) {
   directory_.clear();
   watch_tables_.fill(nullptr);
+  for (ClassTrees& trees : trees_) trees.clear();
   weight = 0;
   std::optional<SegmentId> clock;
   std::vector<std::vector<SegmentId>> classes(kKeyClasses);
@@ -90,6 +93,7 @@ Status KvTable::load_class(Owner& owner, std::uint32_t key_class,
   owner.weight -= directory_.weight(key_class);
   ++owner.version;
   directory_.clear(key_class);
+  trees_[key_class].clear();
   watch_tables_[key_class] = nullptr;
   clocks_[key_class] = clock;
   shared_counts_[key_class] = counts;
@@ -107,6 +111,7 @@ Status KvTable::adopt_class(std::uint32_t key_class, std::span<const SegmentId> 
   std::vector<SegmentId> of_entries;
   std::vector<SegmentId> of_pieces;
   std::vector<SegmentId> of_long_values;
+  std::vector<SegmentId> of_pages;
   for (const SegmentId id : segments) {
     if (!checked_[static_cast<std::uint32_t>(id)] || is_clock(id) ||
         segments_.key_class(id) != key_class) {
@@ -117,14 +122,21 @@ Status KvTable::adopt_class(std::uint32_t key_class, std::span<const SegmentId> 
       continue;
     }
     checked_[static_cast<std::uint32_t>(id)].reset();
-    if (kind_of(id) != KvSegmentKind::kWatches) {
+    if (kind_of(id) == KvSegmentKind::kPages) {
+      of_pages.push_back(id);
+    } else if (kind_of(id) != KvSegmentKind::kWatches) {
       of_pieces.push_back(id);
     } else if (!adopt_watch_table(id)) {
       return Error{"key class " + std::to_string(key_class) + " has two tables of watched keys"};
     }
   }
-  const Status status = adopt_entries(key_class, of_entries, of_long_values, weight);
+  std::vector<ClassTrees::Tree> trees;
+  const Status status = adopt_entries(key_class, of_entries, of_long_values, trees, weight);
   if (!status) return status;
+  if (!trees_[key_class].adopt(of_pages, trees)) {
+    return Error{"a collection of key class " + std::to_string(key_class) +
+                 " is damaged: its pages are missing or do not match its hash"};
+  }
   if (weight > with_headroom(reserved_)) return too_little_memory();
   if (!link_pieces(of_long_values, of_pieces)) {
     return Error{
@@ -134,9 +146,10 @@ Status KvTable::adopt_class(std::uint32_t key_class, std::span<const SegmentId> 
   return {};
 }
 
-/// Finds out which of them have values with pieces, too.
+/// Finds out which of them have values with pieces, and which trees they have.
 Status KvTable::adopt_entries(std::uint32_t key_class, std::vector<SegmentId>& of_entries,
-                              std::vector<SegmentId>& of_long_values, std::int64_t& weight) {
+                              std::vector<SegmentId>& of_long_values,
+                              std::vector<ClassTrees::Tree>& trees, std::int64_t& weight) {
   std::sort(of_entries.begin(), of_entries.end(), [this](SegmentId a, SegmentId b) {
     return std::tuple(at(a).first_position, at(a).last_position) <
            std::tuple(at(b).first_position, at(b).last_position);
@@ -149,6 +162,10 @@ Status KvTable::adopt_entries(std::uint32_t key_class, std::vector<SegmentId>& o
     }
     weight += sum.weight;
     if (sum.pieces > 0) of_long_values.push_back(id);
+    if (sum.trees == 0) continue;
+    at(id).for_each([&trees](const KvEntry& entry, std::uint16_t) {
+      if (entry.tree() != nullptr) trees.push_back({*entry.tree(), entry.type() == KvType::kList});
+    });
   }
   if (!of_entries.empty() && at(of_entries.back()).last_position != ~0u) {
     return Error{"the last segment of key class " + std::to_string(key_class) + " is missing"};
@@ -236,9 +253,13 @@ ContentHash KvTable::recompute_hash(std::uint32_t key_class) const {
   ContentHash hash;
   if (key_class == kClockClass) hash += clock_hash();
   if (watch_tables_[key_class] != nullptr) hash += watch_tables_[key_class]->computed_hash();
+  TreeCheck check(trees_[key_class].heap());
   for (const SegmentId id : segments_.segments_of(key_class)) {
     if (kind_of(id) != KvSegmentKind::kEntries) continue;
     at(id).for_each([&](const KvEntry& entry, std::uint16_t) {
+      // An entry whose tree does not match is left out, so that the hashes differ.
+      const TreeHead* const tree = entry.tree();
+      if (tree != nullptr && !check.matches(*tree, entry.type() == KvType::kList)) return;
       hash.add(entry.computed_hash(pieces_.computed_hash(entry.first_piece())));
     });
   }

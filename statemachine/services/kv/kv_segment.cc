@@ -4,6 +4,8 @@
 #include <bit>
 
 #include "statemachine/execution/memory_limit.h"
+#include "statemachine/services/kv/collections/item_run.h"
+#include "statemachine/services/kv/kv_key_space.h"
 #include "statemachine/services/kv/kv_tag.h"
 
 namespace annulus::statemachine::kv {
@@ -11,6 +13,21 @@ namespace annulus::statemachine::kv {
 namespace {
 constexpr std::uint32_t kHeaderGranules = sizeof(KvSegment) / kGranuleBytes;
 constexpr std::uint32_t kBucketGranules = sizeof(KvBucket) / kGranuleBytes;
+
+/// For a collection this includes the value, but not the pages of a tree.
+bool has_sound_extension(const KvEntry& entry) {
+  if (!entry.is_collection()) return entry.extended() == entry.expires();
+  if (entry.type() > kLastType || entry.pieces() != 0 || entry.tail_bytes < sizeof(u32le)) {
+    return false;
+  }
+  if (const TreeHead* const head = entry.tree()) {
+    return entry.tail_bytes == sizeof(TreeHead) && head->weight > kPackedWeightMax &&
+           head->weight < std::uint64_t{1} << 40U;
+  }
+  const std::string_view run = as_text(entry.tail_span().subspan(sizeof(u32le)));
+  return run.size() <= sizeof(u16le) + kPackedWeightMax && RunView::sound(run, false) &&
+         RunView(run.data()).bytes() == run.size() && RunView(run.data()).count() != 0;
+}
 }  // namespace
 
 void KvSegment::init(std::uint32_t first, std::uint32_t last, std::uint32_t average_entry_bytes,
@@ -103,10 +120,10 @@ bool KvSegment::sound(bool by_tag) const {
       const KvEntry& entry = *this->entry(bucket.offset[i]);
       if (entry.key_bytes() > kKeyBytesMax || entry.tail_bytes >= kPieceBytes ||
           entry.value_bytes() > kValueBytesMax || !check.block(at, entry_size(entry).granules) ||
-          !entry.sound_extension()) {
+          !has_sound_extension(entry)) {
         return false;
       }
-      if (entry.extended() && (expiry_first == kNoExpiry || entry.expiry() < expiry_first)) {
+      if (entry.expires() && (expiry_first == kNoExpiry || entry.expiry() < expiry_first)) {
         return false;
       }
       const std::uint64_t key_hash = place_hash(entry.key_span(), by_tag);

@@ -62,7 +62,13 @@ struct alignas(64) KvBucket {
 static_assert(sizeof(KvBucket) == 64);
 
 /// What a segment of the service holds: this follows the common header.
-enum class KvSegmentKind : std::uint32_t { kEntries = 1, kPieces = 2, kClock = 3, kWatches = 4 };
+enum class KvSegmentKind : std::uint32_t {
+  kEntries = 1,
+  kPieces = 2,
+  kClock = 3,
+  kWatches = 4,
+  kPages = 5,
+};
 
 /// First bytes of a segment of entries, and what can be done with it.
 struct alignas(64) KvSegment {

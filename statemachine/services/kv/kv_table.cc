@@ -4,6 +4,8 @@
 #include <array>
 #include <bit>
 
+#include "statemachine/services/kv/kv_journal.h"
+
 namespace annulus::statemachine::kv {
 
 namespace {
@@ -12,9 +14,9 @@ namespace {
 /// what they hold; and each class may have one that is nearly empty, and two more while it splits
 /// or merges. Of segments with pieces, a fifth is in use at least. One has the clock, and each
 /// class may have a watch table. The factor also covers with_headroom(): 4 x 9/8 x 7/5 for entries,
-/// and 5 x 7/5 for pieces.
+/// 5 x 7/5 for pieces, and 3 x 4/3 x 7/5 for pages, of which a class may have three more segments.
 std::uint32_t segments_max(std::uint64_t limit) {
-  return static_cast<std::uint32_t>(7 * limit / kSegmentBytes + 4 * kKeyClasses + 1);
+  return static_cast<std::uint32_t>(7 * limit / kSegmentBytes + 7 * kKeyClasses + 1);
 }
 
 /// Average of the entries, or of what is about to come into an empty segment.
@@ -58,8 +60,14 @@ KvTable::KvTable(std::uint8_t service, std::uint64_t limit_bytes)
       segments_(service, kSegmentBytes, segments_max(limit_bytes)),
       pieces_(segments_, limit_bytes),
       directory_(segments_.count_max()),
+      live_page_bytes_(segments_.count_max()),
       shared_counts_(kKeyClasses),
-      checked_(segments_.count_max()) {}
+      checked_(segments_.count_max()) {
+  trees_.reserve(kKeyClasses);
+  for (std::uint32_t c = 0; c < kKeyClasses; ++c) {
+    trees_.emplace_back(PageHeap(segments_, live_page_bytes_, c, limit_bytes));
+  }
+}
 
 /// Moves `probe` to where the key is, if it is anywhere.
 KvSegment::Slot KvTable::find_slot(Probe& probe, Bytes key) const {
@@ -93,7 +101,7 @@ void KvTable::prefetch_entry(const Probe& probe, std::uint32_t entry_bytes) cons
 
 /// Writes what follows the key of an entry, and its hash. The pieces are written already.
 void KvTable::write_value(KvClass& key_class, KvEntry& entry, std::uint16_t shape, Bytes tail,
-                          Expiry expiry, PieceRef first_piece) {
+                          Extension extension, PieceRef first_piece) {
   entry.tail_bytes = static_cast<std::uint16_t>(tail.size());
   entry.shape = shape;
   if (tail.size() == 8) {
@@ -101,7 +109,7 @@ void KvTable::write_value(KvClass& key_class, KvEntry& entry, std::uint16_t shap
   } else if (!tail.empty()) {
     std::memcpy(entry.tail(), tail.data(), tail.size());
   }
-  if (expiry != kNoExpiry) entry.set_expiry(expiry);
+  if (extension != 0) entry.set_extension(extension);
   std::uint64_t pieces_hash = 0;
   if (first_piece != kNoPiece) {
     entry.set_first_piece(first_piece);
@@ -133,39 +141,73 @@ SlabOffset KvTable::allocate(Owner& owner, Probe& probe, KvSegment::Slot& slot, 
 
 bool KvTable::store(Owner& owner, Probe probe, Bytes key, Bytes value, Expiry expiry,
                     std::uint32_t pieces_kept) {
-  const std::uint32_t class_index = class_of(probe.hash);
-  KvClass& key_class = directory_.state(class_index);
-  KvSegment::Slot slot = find_slot(probe, key);
-  KvEntry* const present = slot ? probe.segment->entry(slot) : nullptr;
-  const std::size_t value_bytes = std::size_t{pieces_kept} * kPieceBytes + value.size();
-  const std::uint16_t shape = KvEntry::shape_of(key.size(), value_bytes, expiry);
-  if (present != nullptr && present->shape == shape && present->tail_bytes == value.size()) {
-    before_change(probe.segment);
-    note_change(probe.hash);
-    key_class.hash.remove(present->hash);  // the same length, and all pieces are kept
-    write_value(key_class, *present, shape, value, expiry, present->first_piece());
-    if (expiry != kNoExpiry) probe.segment->note_expiry(expiry);
-    return true;
+  if (!write_entry(owner, probe, key, value, expiry, pieces_kept)) return false;
+  if (owner.journal != nullptr) [[unlikely]] {
+    const KvEntry* const entry = find_even_expired(locate(probe.hash), key);
+    owner.journal->put(class_of(probe.hash), *entry, value_of(entry));
   }
-  const std::uint32_t extension_bytes = expiry == kNoExpiry ? 0 : KvEntry::kExtensionBytes;
-  const SlabSize size = entry_size(entry_bytes(key.size(), value_bytes, extension_bytes));
-  SlabSize old_size{};
-  PieceRef first_piece = kNoPiece;
-  std::int64_t growth = weight_of(key.size(), value_bytes + extension_bytes);
-  if (present != nullptr) {
-    growth -= weight_of(*present);
-    old_size = entry_size(*present);
-    first_piece = present->first_piece();
+  return true;
+}
+
+void KvTable::store_collection(Owner& owner, std::uint64_t hash, Bytes key, KvType type,
+                               Bytes value, Expiry expiry) {
+  owner.weight_max = kNoLimit;
+  if (value.empty()) {
+    erase(owner, locate(hash), key, true);
+  } else {
+    write_entry(owner, locate(hash), key, value, extension_of(type, expiry), 0);
   }
+}
+
+/// Counts the change from `present`, which may be null, to an entry of `weight`. Returns false,
+/// with nothing changed, if the owner's weight may not grow so far.
+inline bool KvTable::account(Owner& owner, std::uint64_t hash, const KvEntry* present,
+                             std::int64_t weight, Extension extension) {
+  const std::uint32_t class_index = class_of(hash);
+  const std::int64_t growth = weight - (present == nullptr ? 0 : weight_of(*present));
   if (growth > 0 && owner.weight + growth > owner.weight_max) {
     ++owner.refusals;
     return false;
   }
   owner.weight += growth;
   directory_.weight(class_index) += growth;
-  note_change(probe.hash);
-  key_class.expiring += expiry != kNoExpiry ? 1 : 0;
-  key_class.expiring -= present != nullptr && present->extended() ? 1 : 0;
+  note_change(hash);
+  KvClass& key_class = directory_.state(class_index);
+  key_class.expiring += (extension & kExpiryMax) != kNoExpiry ? 1 : 0;
+  if (present == nullptr || !present->extended()) return true;
+  key_class.expiring -= present->expires() ? 1 : 0;
+  // A collection has taken over the key's tree, unless it could not see it.
+  if (present->tree() != nullptr && (extension <= kExpiryMax || expired(*present, class_index))) {
+    trees_[class_index].discard(*present->tree());
+  }
+  return true;
+}
+
+bool KvTable::write_entry(Owner& owner, Probe probe, Bytes key, Bytes value, Extension extension,
+                          std::uint32_t pieces_kept) {
+  const Expiry expiry = extension & kExpiryMax;
+  const std::uint32_t class_index = class_of(probe.hash);
+  KvClass& key_class = directory_.state(class_index);
+  KvSegment::Slot slot = find_slot(probe, key);
+  KvEntry* const present = slot ? probe.segment->entry(slot) : nullptr;
+  const std::size_t value_bytes = std::size_t{pieces_kept} * kPieceBytes + value.size();
+  const std::uint16_t shape = KvEntry::shape_of(key.size(), value_bytes, extension);
+  if (present != nullptr && present->shape == shape && present->tail_bytes == value.size() &&
+      (extension | present->extension()) <= kExpiryMax) {
+    before_change(probe.segment);
+    note_change(probe.hash);
+    key_class.hash.remove(present->hash);  // the same length, and all pieces are kept
+    write_value(key_class, *present, shape, value, extension, present->first_piece());
+    if (expiry != kNoExpiry) probe.segment->note_expiry(expiry);
+    return true;
+  }
+  const std::uint32_t extension_bytes = extension == 0 ? 0 : KvEntry::kExtensionBytes;
+  std::int64_t weight = weight_of(key.size(), value_bytes + extension_bytes);
+  if (extension > kExpiryMax) weight += weight_of(tree_in(value.data()));
+  if (!account(owner, probe.hash, present, weight, extension)) return false;
+  const SlabSize size = entry_size(entry_bytes(key.size(), value_bytes, extension_bytes));
+  const SlabSize old_size = present == nullptr ? SlabSize{} : entry_size(*present);
+  PieceRef first_piece = present == nullptr ? kNoPiece : present->first_piece();
   if (first_piece != kNoPiece || value_bytes >= kPieceBytes) {
     pieces_.resize(key_class.pieces, class_index, key, first_piece,
                    static_cast<std::uint32_t>(value_bytes / kPieceBytes));
@@ -175,7 +217,7 @@ bool KvTable::store(Owner& owner, Probe probe, Bytes key, Bytes value, Expiry ex
   if (old_size.index == size.index) {
     before_change(probe.segment);
     key_class.hash.remove(present->hash);
-    write_value(key_class, *present, shape, tail, expiry, first_piece);
+    write_value(key_class, *present, shape, tail, extension, first_piece);
     if (expiry != kNoExpiry) probe.segment->note_expiry(expiry);
     return true;
   }
@@ -190,7 +232,7 @@ bool KvTable::store(Owner& owner, Probe probe, Bytes key, Bytes value, Expiry ex
   KvEntry& entry = *segment.entry(offset);
   entry.position = position_of(probe.hash);
   std::memcpy(entry.key(), key.data(), key.size());
-  write_value(key_class, entry, shape, tail, expiry, first_piece);
+  write_value(key_class, entry, shape, tail, extension, first_piece);
   segment.note_expiry(expiry);
   if (!slot) {
     segment.insert(offset, position_of(probe.hash), tag_of(probe.hash));
@@ -208,12 +250,20 @@ bool KvTable::store(Owner& owner, Probe probe, Bytes key, Bytes value, Expiry ex
 }
 
 bool KvTable::remove(Owner& owner, Probe probe, Bytes key) {
+  if (owner.journal != nullptr && find_even_expired(probe, key) != nullptr) [[unlikely]] {
+    owner.journal->remove(class_of(probe.hash), key);
+  }
+  return erase(owner, probe, key, false);
+}
+
+/// With `keeps_tree`, a collection has taken over the key's tree, unless it could not see it.
+bool KvTable::erase(Owner& owner, Probe probe, Bytes key, bool keeps_tree) {
   const KvSegment::Slot slot = find_slot(probe, key);
   if (!slot) return false;
   const std::uint32_t class_index = class_of(probe.hash);
   const bool visible = !expired(*probe.segment->entry(slot), class_index);
   note_change(probe.hash, visible);
-  take_out(owner, class_index, *probe.segment, slot);
+  take_out(owner, class_index, *probe.segment, slot, keeps_tree && visible);
   if (merge_around(class_index, probe.index)) {
     ++owner.version;
     ++owner.changes.merged;
@@ -222,7 +272,7 @@ bool KvTable::remove(Owner& owner, Probe probe, Bytes key) {
 }
 
 void KvTable::take_out(Owner& owner, std::uint32_t class_index, KvSegment& segment,
-                       const KvSegment::Slot& slot) {
+                       const KvSegment::Slot& slot, bool keeps_tree) {
   KvClass& key_class = directory_.state(class_index);
   before_change(&segment);
   const KvEntry& entry = *segment.entry(slot);
@@ -230,7 +280,8 @@ void KvTable::take_out(Owner& owner, std::uint32_t class_index, KvSegment& segme
   owner.weight -= weight_of(entry);
   directory_.weight(class_index) -= weight_of(entry);
   --key_class.entries;
-  key_class.expiring -= entry.extended() ? 1 : 0;
+  key_class.expiring -= entry.expires() ? 1 : 0;
+  if (entry.tree() != nullptr && !keeps_tree) trees_[class_index].discard(*entry.tree());
   PieceRef first_piece = entry.first_piece();
   if (first_piece != kNoPiece) {
     pieces_.resize(key_class.pieces, class_index, entry.key_span(), first_piece, 0);
@@ -343,6 +394,7 @@ std::int64_t KvTable::remove(const KeyClasses& classes) {
     }
     weight += directory_.weight(c);
     directory_.clear(c);
+    trees_[c].clear();
     watch_tables_[c] = nullptr;
     update_watched(c);
   }

@@ -5,7 +5,7 @@
 // segment is compacted or splits at its median; neighbours that together fill less than half of one
 // merge. So segments are at least a quarter full on average, and a limit on what all entries may
 // weigh (which depends on the content alone, and is the same on every replica) bounds the segments.
-// Of long values, only the end lies there (kv_pieces.h).
+// Of long values, only the end lies there (kv_pieces.h), and of large collections only the head.
 //
 // Entries may end at a time of the ordered clock (kv_clock.h). From then on they are as good as
 // absent; they still count, and weigh, until they are overwritten or swept out.
@@ -24,6 +24,7 @@
 #include "dataplane/prefetch.h"
 #include "statemachine/owned_service.h"
 #include "statemachine/segment.h"
+#include "statemachine/services/kv/collections/class_trees.h"
 #include "statemachine/services/kv/kv_clock.h"
 #include "statemachine/services/kv/kv_directory.h"
 #include "statemachine/services/kv/kv_pieces.h"
@@ -33,6 +34,8 @@
 #include "statemachine/storage/segment_changes.h"
 
 namespace annulus::statemachine::kv {
+
+class KvJournal;
 
 class KvTable {
  public:
@@ -55,6 +58,7 @@ class KvTable {
     std::uint64_t version = 0;           // changes whenever an entry's segment or bucket may have
     std::uint64_t refusals = 0;          // by store(), ever
     SegmentChanges changes;
+    KvJournal* journal = nullptr;  // If it is set, store() and remove() record what they do.
   };
 
   /// Where a key is or would be. Stale as soon as its owner's version has changed.
@@ -96,8 +100,9 @@ class KvTable {
     const std::size_t bytes = sizeof(KvEntry) + key_bytes + value_bytes;
     return granules_of(static_cast<std::uint32_t>(bytes)) * kGranuleBytes + 8;
   }
-  static std::uint32_t weight_of(const KvEntry& entry) {
-    return weight_of(entry.key_bytes(), entry.value_bytes() + entry.extension_bytes());
+  static std::int64_t weight_of(const KvEntry& entry) {
+    return weight_of(entry.key_bytes(), entry.value_bytes() + entry.extension_bytes()) +
+           weight_of(entry.tree());
   }
   /// The replicated limit, and the largest one that there are segments for.
   std::int64_t limit() const { return limit_; }
@@ -109,6 +114,11 @@ class KvTable {
   /// changed, when the owner's weight may not grow so far.
   bool store(Owner& owner, Probe probe, Bytes key, Bytes value, Expiry expiry = kNoExpiry,
              std::uint32_t pieces_kept = 0);
+  /// For Collection, which has taken over the tree that the key had. It ignores the limit and the
+  /// journal. An empty value removes the key.
+  void store_collection(Owner& owner, std::uint64_t hash, Bytes key, KvType type, Bytes value,
+                        Expiry expiry);
+  ClassTrees& trees(std::uint32_t key_class) { return trees_[key_class]; }
   /// Removes a key; false if it is absent, or has ended.
   bool remove(Owner& owner, Probe probe, Bytes key);
   /// Removes all entries of `classes`. Their clocks and watch tables stay.
@@ -193,7 +203,12 @@ class KvTable {
     std::int64_t weight = 0;
     std::uint32_t pieces = 0;  // that its long values have
     std::uint32_t expiring = 0;
+    std::uint32_t trees = 0;
   };
+
+  static std::int64_t weight_of(const TreeHead* tree) {
+    return tree == nullptr ? 0 : static_cast<std::int64_t>(tree->weight.get());
+  }
 
   KvSegment& at(SegmentId id) { return *reinterpret_cast<KvSegment*>(segments_.at(id)); }
   const KvSegment& at(SegmentId id) const {
@@ -219,12 +234,17 @@ class KvTable {
   KvSegment::Slot find_slot(Probe& probe, Bytes key) const;
 
   void write_value(KvClass& key_class, KvEntry& entry, std::uint16_t shape, Bytes tail,
-                   Expiry expiry, PieceRef first_piece);
+                   Extension extension, PieceRef first_piece);
+  bool account(Owner& owner, std::uint64_t hash, const KvEntry* present, std::int64_t weight,
+               Extension extension);
+  bool write_entry(Owner& owner, Probe probe, Bytes key, Bytes value, Extension extension,
+                   std::uint32_t pieces_kept);
+  bool erase(Owner& owner, Probe probe, Bytes key, bool keeps_tree);
   void take_out(Owner& owner, std::uint32_t class_index, KvSegment& segment,
-                const KvSegment::Slot& slot);
+                const KvSegment::Slot& slot, bool keeps_tree = false);
   /// Entries without an expiry time do not load the cache line of the class's clock.
   bool expired(const KvEntry& entry, std::uint32_t key_class) const {
-    return entry.extended() && entry.expiry() <= clocks_[key_class].now;
+    return entry.expires() && entry.expiry() <= clocks_[key_class].now;
   }
   void store_clock();
   bool is_own_clock(SegmentId id) const;
@@ -256,7 +276,8 @@ class KvTable {
   bool link_pieces(std::span<const SegmentId> of_long_values, std::span<const SegmentId> of_pieces);
   Status rebuild_classes(std::int64_t& weight);
   Status adopt_entries(std::uint32_t key_class, std::vector<SegmentId>& of_entries,
-                       std::vector<SegmentId>& of_long_values, std::int64_t& weight);
+                       std::vector<SegmentId>& of_long_values, std::vector<ClassTrees::Tree>& trees,
+                       std::int64_t& weight);
   bool merge_around(std::uint32_t key_class, std::uint32_t index);
   bool merge(std::uint32_t key_class, std::uint32_t index);
   SegmentId create(std::uint32_t key_class, std::uint32_t first, std::uint32_t last,
@@ -268,11 +289,13 @@ class KvTable {
   SegmentStore segments_;
   KvPieces pieces_;
   KvDirectory directory_;
+  SegmentTable<std::uint32_t> live_page_bytes_;
   // Each element of these arrays belongs to the owner of its class.
   std::array<KvClassClock, kKeyClasses> clocks_{};
   std::array<KvWatchTable*, kKeyClasses> watch_tables_{};  // null until a key is watched
   std::array<bool, kKeyClasses> watched_{};                // whether writes have to be counted
   std::vector<KvSharedCounts> shared_counts_;
+  std::vector<ClassTrees> trees_;
   std::uint32_t main_clock_class_ = kClockClass;
   KvClock* clock_ = nullptr;  // the clock segment; the owner of the main clock writes it
   // By segment, from check() until adopt_class(). It is never resized, because several threads

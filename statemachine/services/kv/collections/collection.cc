@@ -1,0 +1,145 @@
+#include "statemachine/services/kv/collections/collection.h"
+
+#include <cstring>
+
+#include "statemachine/services/kv/kv_journal.h"
+#include "statemachine/services/kv/kv_key_space.h"
+
+namespace annulus::statemachine::kv {
+
+void Collection::open(KvTable& table, KvTable::Owner& owner, std::string_view key,
+                      std::uint64_t hash, KvType type, const KvEntry* entry) {
+  table_ = &table;
+  owner_ = &owner;
+  key_ = key;
+  hash_ = hash;
+  type_ = type;
+  expiry_ = entry == nullptr ? kNoExpiry : entry->expiry();
+  is_changed_ = false;
+  tree_.reset();
+  if (long_items_read_ != 0) {
+    for (std::string& item : long_items_) std::string().swap(item);
+    long_items_read_ = 0;
+  }
+  if (entry == nullptr) {
+    std::memset(value_.data(), 0, sizeof(u32le) + sizeof(u16le));
+  } else if (const TreeHead* const head = entry->tree()) {
+    tree_.emplace(table.trees(class_of(hash)).heap(), *head, type == KvType::kList);
+  } else {
+    std::memcpy(value_.data(), entry->tail(), entry->tail_bytes);
+  }
+}
+
+bool Collection::commit() {
+  if (!is_changed_) return false;
+  is_changed_ = false;
+  if (owner_->journal != nullptr) {
+    owner_->journal->edit(class_of(hash_), key_, type_, expiry_, splices_);
+    splices_.clear();
+    if (splices_.capacity() > kSegmentBytes) splices_.shrink_to_fit();
+  }
+  const bool had_pages = tree_.has_value();
+  if (had_pages && weight() <= kPackedWeightMax) pack();
+  Bytes value;
+  if (tree_) {
+    value = std::as_bytes(std::span{&tree_->head(), 1});
+  } else if (!empty()) {
+    value = std::as_bytes(std::span{value_}).first(sizeof(u32le) + packed().bytes());
+  }
+  table_->store_collection(*owner_, hash_, as_bytes(key_), type_, value, expiry_);
+  if (had_pages) table_->trees(class_of(hash_)).heap().tidy();
+  return true;
+}
+
+void Collection::set_expiry(Expiry expiry) {
+  expiry_ = expiry;
+  is_changed_ = true;
+}
+
+void Collection::unpack() {
+  tree_.emplace(table_->trees(class_of(hash_)).heap(), TreeHead{}, type_ == KvType::kList);
+  const RunView run = packed();
+  for (std::uint32_t i = 0; i < run.count(); ++i) tree_->insert(i, decode_item(run[i]));
+}
+
+void Collection::pack() {
+  std::memset(value_.data(), 0, sizeof(u32le) + sizeof(u16le));
+  std::string scratch;
+  const auto count = static_cast<std::uint32_t>(size());
+  for (std::uint32_t i = 0; i < count; ++i) {
+    const Item item = tree_->at(i, scratch);
+    encode_item(item, edit_packed().insert(i, encoded_bytes(item.key.size(), item.value.size())));
+  }
+  tree_->erase(0, count);
+  tree_.reset();
+}
+
+void Collection::note(std::uint64_t rank, std::uint64_t erased, const Item* inserted) {
+  is_changed_ = true;
+  if (owner_->journal != nullptr) KvJournal::add_splice(splices_, rank, erased, inserted);
+}
+
+Item Collection::at(std::uint64_t rank) const {
+  CHECK(rank < size());
+  if (!tree_) return decode_item(packed()[static_cast<std::uint32_t>(rank)]);
+  const Item item = tree_->at(rank, long_items_[long_items_read_ % long_items_.size()]);
+  if (item.key.size() + item.value.size() > kPageContentBytesMax) ++long_items_read_;
+  return item;
+}
+
+void Collection::insert(std::uint64_t rank, const Item& item) {
+  CHECK(rank <= size());
+  note(rank, 0, &item);
+  if (!tree_ && weight() + item_weight(item) > kPackedWeightMax) unpack();
+  if (tree_) return tree_->insert(rank, item);
+  encode_item(item, edit_packed().insert(static_cast<std::uint32_t>(rank),
+                                         encoded_bytes(item.key.size(), item.value.size())));
+}
+
+void Collection::replace(std::uint64_t rank, const Item& item) {
+  CHECK(rank < size());
+  note(rank, 1, &item);
+  const auto index = static_cast<std::uint32_t>(rank);
+  const std::size_t bytes = encoded_bytes(item.key.size(), item.value.size());
+  if (!tree_ && weight() - packed()[index].size() + bytes > kPackedWeightMax) unpack();
+  if (tree_) return tree_->replace(rank, item);
+  encode_item(item, edit_packed().resize(index, bytes));
+}
+
+void Collection::erase(std::uint64_t first, std::uint64_t count) {
+  CHECK(first <= size() && count <= size() - first);
+  if (count == 0) return;
+  note(first, count, nullptr);
+  if (tree_) return tree_->erase(first, count);
+  edit_packed().erase(static_cast<std::uint32_t>(first), static_cast<std::uint32_t>(count));
+}
+
+Position Collection::search(std::string_view key) const {
+  if (tree_) return tree_->search(key);
+  return packed().search(
+      [key](std::string_view encoded) { return decode_item(encoded).key.compare(key); });
+}
+
+std::optional<std::string_view> Collection::find(std::string_view key) const {
+  const Position position = search(key);
+  if (!position.found) return std::nullopt;
+  return at(position.rank).value;
+}
+
+bool Collection::put(std::string_view key, std::string_view value) {
+  const Position position = search(key);
+  if (position.found) {
+    replace(position.rank, {key, value});
+  } else {
+    insert(position.rank, {key, value});
+  }
+  return !position.found;
+}
+
+bool Collection::remove(std::string_view key) {
+  const Position position = search(key);
+  if (position.found) erase(position.rank);
+  return position.found;
+}
+
+}  // namespace annulus::statemachine::kv

@@ -1,0 +1,138 @@
+// A sequence of items in one piece of memory: a whole small collection, or a leaf of a large one.
+//
+//   | u16 count | u16 end of each item, counted from the first item | the items |
+//
+// An item is the length of its key, the key, and the value. The length takes one byte below 128,
+// and otherwise two, the high one first and with its top bit set. In a leaf, an item that is too
+// long is replaced by an ItemStub, whose first byte is 0xff.
+#pragma once
+
+#include <array>
+#include <cstddef>
+#include <cstdint>
+#include <cstring>
+#include <span>
+#include <string_view>
+
+#include "dataplane/wire_int.h"
+
+namespace annulus::statemachine::kv {
+
+struct Item {
+  std::string_view key;
+  std::string_view value;
+};
+
+/// Stands for an item whose key and value lie in a chain of pages.
+struct ItemStub {
+  static constexpr std::uint8_t kMark = 0xff;
+
+  std::uint8_t mark = kMark;
+  u32le key_bytes{};
+  u32le value_bytes{};
+  u32le first_page{};
+  u64le hash{};
+  std::array<char, 32> key_prefix{};
+};
+static_assert(sizeof(ItemStub) == 53);
+
+constexpr std::size_t encoded_bytes(std::size_t key_bytes, std::size_t value_bytes) {
+  return (key_bytes < 0x80 ? 1 : 2) + key_bytes + value_bytes;
+}
+/// What an item counts towards the memory limit, wherever it lies. It is what it adds to a run.
+constexpr std::size_t item_weight(std::size_t key_bytes, std::size_t value_bytes) {
+  return sizeof(u16le) + encoded_bytes(key_bytes, value_bytes);
+}
+constexpr std::size_t item_weight(const Item& item) {
+  return item_weight(item.key.size(), item.value.size());
+}
+
+inline bool is_stub(std::string_view encoded) {
+  return static_cast<std::uint8_t>(encoded[0]) == ItemStub::kMark;
+}
+inline const ItemStub& stub_of(std::string_view encoded) {
+  return *reinterpret_cast<const ItemStub*>(encoded.data());
+}
+/// `encoded` is not a stub.
+inline Item decode_item(std::string_view encoded) {
+  std::size_t key_bytes = static_cast<std::uint8_t>(encoded[0]);
+  std::size_t begin = 1;
+  if (key_bytes >= 0x80) {
+    key_bytes = (key_bytes & 0x7fU) << 8U | static_cast<std::uint8_t>(encoded[begin++]);
+  }
+  const char* const key = encoded.data() + begin;
+  return {{key, key_bytes}, {key + key_bytes, encoded.size() - begin - key_bytes}};
+}
+void encode_item(const Item& item, char* to);
+
+/// Where a key is, or would be inserted.
+struct Position {
+  std::uint64_t rank = 0;
+  bool found = false;
+};
+
+/// Reads a run. It refers to the memory, at any alignment.
+class RunView {
+ public:
+  explicit RunView(const char* memory) : memory_(memory) {}
+
+  std::uint32_t count() const { return numbers()[0]; }
+  std::size_t bytes() const { return head_bytes() + begin_of(count()); }
+  /// The encoded item.
+  std::string_view operator[](std::uint32_t index) const {
+    return {memory_ + head_bytes() + begin_of(index), begin_of(index + 1) - begin_of(index)};
+  }
+
+  /// Finds the first item for which `compare(encoded)` is not below zero.
+  template <typename Compare>
+  Position search(const Compare& compare) const {
+    std::uint32_t low = 0;
+    for (std::uint32_t high = count(); low < high;) {
+      const std::uint32_t middle = (low + high) / 2;
+      const int order = compare((*this)[middle]);
+      if (order == 0) return {middle, true};
+      if (order < 0) {
+        low = middle + 1;
+      } else {
+        high = middle;
+      }
+    }
+    return {low, false};
+  }
+
+  /// Whether foreign bytes begin with a run that lies within them.
+  static bool sound(std::string_view bytes, bool allows_stubs);
+
+ protected:
+  const u16le* numbers() const { return reinterpret_cast<const u16le*>(memory_); }
+  std::size_t head_bytes() const { return sizeof(u16le) * (1 + count()); }
+  std::size_t begin_of(std::uint32_t index) const {
+    return index == 0 ? 0 : numbers()[index].get();
+  }
+
+ private:
+  const char* memory_;
+};
+
+/// Changes a run. The caller makes sure that the memory has room.
+class RunEditor : public RunView {
+ public:
+  explicit RunEditor(char* memory) : RunView(memory), memory_(memory) {}
+
+  void clear() { numbers()[0] = 0; }
+  /// Returns where the `bytes` of the new item go.
+  char* insert(std::uint32_t index, std::size_t bytes);
+  /// Gives an item another size, and returns where it goes.
+  char* resize(std::uint32_t index, std::size_t bytes);
+  void erase(std::uint32_t first, std::uint32_t erased);
+  /// Copies the items of another run from `first` on to the end of this one.
+  void append(const RunView& other, std::uint32_t first);
+
+ private:
+  u16le* numbers() { return reinterpret_cast<u16le*>(memory_); }
+  void shift_ends(std::uint32_t first, std::size_t by);
+
+  char* memory_;
+};
+
+}  // namespace annulus::statemachine::kv

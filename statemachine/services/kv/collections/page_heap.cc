@@ -1,0 +1,161 @@
+#include "statemachine/services/kv/collections/page_heap.h"
+
+#include <algorithm>
+#include <cstring>
+#include <utility>
+
+namespace annulus::statemachine::kv {
+namespace {
+
+constexpr std::uint32_t kPageAreaBytes = kSegmentBytes - sizeof(PageSegment);
+static_assert(64 * (sizeof(Page) + kNodeBytes) <= kPageAreaBytes &&
+              16 * (sizeof(Page) + kPageContentBytesMax) <= kPageAreaBytes);
+/// This allows for more than 100 GB in one class, and keeps a damaged number from taking all
+/// memory.
+constexpr PageNumber kPageNumberMax = 1U << 27U;
+
+std::uint32_t page_bytes_for(std::size_t content_bytes) {
+  DCHECK(content_bytes <= kPageContentBytesMax);
+  return static_cast<std::uint32_t>(sizeof(Page) + (content_bytes + 15) / 16 * 16);
+}
+
+template <typename Visit>
+void for_each_live_page(SegmentStore& store, SegmentId id, const Visit& visit) {
+  for (std::uint32_t at = sizeof(PageSegment); at < store.header(id).used_bytes;) {
+    Page& page = *reinterpret_cast<Page*>(store.at(id) + at);
+    at += page.bytes;
+    if (page.number != kNoPage) visit(page);
+  }
+}
+
+}  // namespace
+
+bool PageSegment::sound() const {
+  const std::uint32_t end = common.used_bytes;
+  if (end < sizeof(PageSegment) || end % sizeof(Page) != 0) return false;
+  for (std::uint32_t at = sizeof(PageSegment); at < end;) {
+    const Page& page = *reinterpret_cast<const Page*>(reinterpret_cast<const char*>(this) + at);
+    if (page.bytes < sizeof(Page) || page.bytes % sizeof(Page) != 0 || page.bytes > end - at ||
+        page.capacity() > kPageContentBytesMax || page.number > kPageNumberMax) {
+      return false;
+    }
+    at += page.bytes;
+  }
+  return true;
+}
+
+Page& PageHeap::place(std::uint32_t bytes) {
+  if (segments_.empty() || store_.header(segments_.back()).used_bytes + bytes > kSegmentBytes) {
+    const SegmentId id = create_segment(store_, key_class_, reserved_bytes_);
+    auto& fresh = *reinterpret_cast<PageSegment*>(store_.at(id));
+    fresh.kind = KvSegmentKind::kPages;
+    fresh.common.used_bytes = std::uint32_t{sizeof(PageSegment)};
+    live_bytes_of(id) = 0;
+    segments_.push_back(id);
+  }
+  const SegmentId id = segments_.back();
+  store_.before_change(id);
+  u32le& used_bytes = store_.header(id).used_bytes;
+  Page& page = *reinterpret_cast<Page*>(store_.at(id) + used_bytes);
+  used_bytes = used_bytes + bytes;
+  live_bytes_of(id) += bytes;
+  total_live_bytes_ += bytes;
+  return page;
+}
+
+void PageHeap::release(Page& page) {
+  page.number = kNoPage;
+  live_bytes_of(segment_of(&page)) -= page.bytes;
+  total_live_bytes_ -= page.bytes;
+  freed_bytes_ += page.bytes;
+}
+
+Page& PageHeap::allocate(PageKind kind, std::size_t content_bytes) {
+  if (free_numbers_.empty()) {
+    pages_.resize(std::max<std::size_t>(pages_.size(), 1) + 1);
+    free_numbers_.push_back(end() - 1);
+  }
+  const std::uint32_t bytes = page_bytes_for(content_bytes);
+  Page& page = place(bytes);
+  page = {.number = free_numbers_.back(), .bytes = bytes, .kind = kind, .next = kNoPage};
+  free_numbers_.pop_back();
+  pages_[page.number] = &page;
+  return page;
+}
+
+void PageHeap::free(PageNumber number) {
+  release(write(number));
+  pages_[number] = nullptr;
+  free_numbers_.push_back(number);
+}
+
+Page& PageHeap::resize(PageNumber number, std::size_t content_bytes) {
+  Page& old = write(number);
+  const std::uint32_t bytes = page_bytes_for(content_bytes);
+  DCHECK(bytes >= old.bytes);
+  Page& page = place(bytes);
+  std::memcpy(&page, &old, old.bytes);
+  page.bytes = bytes;
+  release(old);
+  pages_[number] = &page;
+  return page;
+}
+
+bool PageHeap::is_wasteful() const {
+  return segments_.size() > 1 &&
+         total_live_bytes_ < std::uint64_t{kPageAreaBytes} * (segments_.size() - 1) / 4 * 3;
+}
+
+void PageHeap::tidy() {
+  // Each evacuation gains at least a quarter of a segment.
+  std::uint64_t turns = 1 + 4 * std::exchange(freed_bytes_, 0) / kPageAreaBytes;
+  for (; turns > 0 && is_wasteful(); --turns) evacuate_emptiest();
+  if (total_live_bytes_ != 0 || segments_.size() != 1) return;
+  u32le& used_bytes = store_.header(segments_[0]).used_bytes;
+  if (used_bytes == sizeof(PageSegment)) return;
+  store_.before_change(segments_[0]);
+  used_bytes = std::uint32_t{sizeof(PageSegment)};
+}
+
+void PageHeap::evacuate_emptiest() {
+  const auto emptiest = std::min_element(
+      segments_.begin(), segments_.end() - 1,
+      [this](SegmentId a, SegmentId b) { return live_bytes_of(a) < live_bytes_of(b); });
+  const SegmentId id = *emptiest;
+  segments_.erase(emptiest);
+  total_live_bytes_ -= live_bytes_of(id);
+  for_each_live_page(store_, id, [this](const Page& old) {
+    Page& page = place(old.bytes);
+    std::memcpy(&page, &old, old.bytes);
+    pages_[page.number] = &page;
+  });
+  store_.destroy(id);
+}
+
+void PageHeap::clear() {
+  pages_ = {};
+  free_numbers_ = {};
+  segments_ = {};
+  total_live_bytes_ = 0;
+  freed_bytes_ = 0;
+}
+
+bool PageHeap::adopt(std::span<const SegmentId> segments) {
+  segments_.assign(segments.begin(), segments.end());
+  bool is_sound = true;
+  for (const SegmentId id : segments) {
+    live_bytes_of(id) = 0;
+    for_each_live_page(store_, id, [&](Page& page) {
+      if (page.number >= end()) pages_.resize(page.number + 1);
+      is_sound &= std::exchange(pages_[page.number], &page) == nullptr;
+      live_bytes_of(id) += page.bytes;
+    });
+    total_live_bytes_ += live_bytes_of(id);
+  }
+  for (PageNumber number = end(); number > 1; --number) {
+    if (!exists(number - 1)) free_numbers_.push_back(number - 1);
+  }
+  return is_sound;
+}
+
+}  // namespace annulus::statemachine::kv

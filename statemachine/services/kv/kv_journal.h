@@ -1,0 +1,55 @@
+// What one Redis command that spans several key classes did to each of them. The engine stores that
+// in place of the command, so that every class can be rebuilt alone (class_storage.h). Repeating a
+// record makes the same calls on the table, and so also repeats the counts of changes.
+#pragma once
+
+#include <bitset>
+#include <cstdint>
+#include <initializer_list>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "statemachine/class_storage.h"
+#include "statemachine/services/kv/collections/item_run.h"
+#include "statemachine/services/kv/kv_table.h"
+
+namespace annulus::statemachine::kv {
+
+class KvJournal {
+ public:
+  /// The first byte of a record is at least this, which tells it from the service's other effects.
+  static constexpr std::uint8_t kFirstKind = 0x80;
+
+  void clear();
+
+  /// A string was stored, and `entry` has it now.
+  void put(std::uint32_t key_class, const KvEntry& entry, const KvValue& value);
+  void remove(std::uint32_t key_class, Bytes key);
+  /// A collection was committed after the changes that add_splice() has collected in `splices`.
+  void edit(std::uint32_t key_class, std::string_view key, KvType type, Expiry expiry,
+            std::string_view splices);
+  static void add_splice(std::string& splices, std::uint64_t rank, std::uint64_t erased,
+                         const Item* inserted);
+  /// The class has changed so much that it is to be copied whole.
+  void copy_class(std::uint32_t key_class) { copied_.set(key_class); }
+
+  void write_to(EffectSink& effects) const;
+  /// Repeats one record. Returns false if it is malformed.
+  static bool apply(KvTable& table, KvTable::Owner& owner, std::uint32_t key_class, Bytes record);
+
+ private:
+  struct Record {
+    std::uint32_t key_class;
+    std::uint32_t bytes;
+  };
+
+  std::span<std::byte> add(std::uint32_t key_class, std::initializer_list<Bytes> fields,
+                           std::size_t more_bytes = 0);
+
+  std::vector<Record> records_;
+  std::vector<std::byte> bytes_;
+  std::bitset<kKeyClasses> copied_;
+};
+
+}  // namespace annulus::statemachine::kv

@@ -1,0 +1,69 @@
+// How the table holds several key spaces: the 16 databases of Redis, and one for the service's own
+// records. A key of database 0 is stored as it is. Every other key, and the empty key, is stored
+// behind a mark that names its space.
+#pragma once
+
+#include <array>
+#include <cstdint>
+#include <cstring>
+#include <string>
+#include <string_view>
+
+#include "statemachine/kv/kv_codec.h"
+
+namespace annulus::statemachine::kv {
+
+constexpr std::uint8_t kDatabases = 16;
+/// Clients cannot name the keys of this space, and they neither count them nor flush them.
+constexpr std::uint8_t kInternalSpace = kDatabases;
+constexpr std::uint8_t kKeySpaces = kInternalSpace + 1;
+
+/// The number of the space follows. These bytes are not valid UTF-8, and have no brace that would
+/// begin a hash tag.
+constexpr std::string_view kSpaceMark{"\xff\x00\xa7\x9d\xe3\xc1\xfe", 7};
+constexpr std::size_t kMarkedPrefixBytes = kSpaceMark.size() + 1;
+
+inline std::string_view as_text(Bytes bytes) {
+  return {reinterpret_cast<const char*>(bytes.data()), bytes.size()};
+}
+inline Bytes as_bytes(std::string_view text) {
+  return {reinterpret_cast<const std::byte*>(text.data()), text.size()};
+}
+
+inline bool is_marked(std::string_view stored) {
+  return stored.size() >= kMarkedPrefixBytes && stored.starts_with(kSpaceMark) &&
+         static_cast<std::uint8_t>(stored[kSpaceMark.size()]) < kKeySpaces;
+}
+inline std::uint8_t space_of(std::string_view stored) {
+  return is_marked(stored) ? static_cast<std::uint8_t>(stored[kSpaceMark.size()]) : 0;
+}
+/// The key as clients name it.
+inline std::string_view name_of(std::string_view stored) {
+  return is_marked(stored) ? stored.substr(kMarkedPrefixBytes) : stored;
+}
+
+inline bool needs_mark(std::uint8_t space, std::string_view name) {
+  return space != 0 || name.empty() || is_marked(name);
+}
+inline std::size_t stored_key_bytes(std::uint8_t space, std::string_view name) {
+  return name.size() + (needs_mark(space, name) ? kMarkedPrefixBytes : 0);
+}
+
+/// A key as the table has it. It may refer to the name, which must outlive it.
+class StoredKey {
+ public:
+  StoredKey(std::uint8_t space, std::string_view name) : name_(name) {
+    if (!needs_mark(space, name)) return;
+    marked_.reserve(kMarkedPrefixBytes + name.size());
+    marked_.append(kSpaceMark).append(1, static_cast<char>(space)).append(name);
+  }
+
+  std::string_view text() const { return marked_.empty() ? name_ : marked_; }
+  Bytes bytes() const { return as_bytes(text()); }
+
+ private:
+  std::string_view name_;
+  std::string marked_;
+};
+
+}  // namespace annulus::statemachine::kv

@@ -1,0 +1,70 @@
+// The body of a Redis command that replicas execute: a BodyHead, and then each argument behind its
+// length as a u32. It carries the sender's time and a random seed, so that the result depends on
+// nothing but the body and the keys. The reply under kOk is RESP, errors included.
+#pragma once
+
+#include <array>
+#include <cstdint>
+#include <span>
+#include <vector>
+
+#include "statemachine/kv/kv_codec.h"
+#include "statemachine/services/kv/redis/command.h"
+
+namespace annulus::statemachine::kv::redis {
+
+/// Below this feature level these bodies are malformed, and nobody may send one that writes.
+constexpr std::uint16_t kRedisLevel = 2;
+/// It stands where other bodies of the service have their KvOp.
+constexpr std::uint8_t kRedisOp = 0x80;
+
+enum BodyFlag : std::uint8_t {
+  kResp3 = 1,
+  /// The sender can wait. See Call::block().
+  kMayBlock = 2,
+};
+
+struct BodyHead {
+  std::uint8_t op = kRedisOp;
+  std::uint8_t flags = 0;
+  std::uint8_t database = 0;
+  std::uint8_t zero = 0;
+  u32le seed{};
+  u64le time{};  // on the ordered clock; see KvOp
+};
+static_assert(sizeof(BodyHead) == 16);
+
+inline bool is_redis_body(Bytes body) { return !body.empty() && body[0] == std::byte{kRedisOp}; }
+
+std::size_t body_bytes(Arguments arguments);
+/// `body` has body_bytes() bytes.
+void encode(const BodyHead& head, Arguments arguments, std::span<std::byte> body);
+
+/// See CommandInfo::growth.
+std::uint32_t growth_of(const CommandInfo& command, Arguments arguments);
+
+/// Reads a body from anyone. It refers to the body.
+class ParsedBody {
+ public:
+  explicit ParsedBody(Bytes body);
+  ParsedBody(const ParsedBody&) = delete;
+  ParsedBody& operator=(const ParsedBody&) = delete;
+
+  /// Whether it is a command that replicas execute, with the right number of arguments. Only then
+  /// may the other methods be called.
+  bool valid() const { return command_ != nullptr; }
+  const BodyHead& head() const { return *head_; }
+  const CommandInfo& command() const { return *command_; }
+  Arguments arguments() const { return arguments_; }
+
+ private:
+  bool split(Bytes rest);
+
+  const BodyHead* head_ = nullptr;
+  const CommandInfo* command_ = nullptr;
+  Arguments arguments_;
+  std::array<std::string_view, 12> few_;
+  std::vector<std::string_view> many_;
+};
+
+}  // namespace annulus::statemachine::kv::redis

@@ -1,0 +1,107 @@
+// What is known about one Redis command: a row of the command table. Proxies, routing, execution
+// and scripts all go by it.
+#pragma once
+
+#include <cstdint>
+#include <span>
+#include <string_view>
+#include <vector>
+
+namespace annulus::statemachine::kv::redis {
+
+class Call;
+
+/// The command's name comes first.
+using Arguments = std::span<const std::string_view>;
+
+/// A key as a command names it.
+struct Key {
+  static constexpr std::uint8_t kSelectedDatabase = 0xff;
+
+  Key(std::string_view its_name) : name(its_name) {}  // NOLINT(google-explicit-constructor)
+  Key(std::uint8_t its_space, std::string_view its_name) : space(its_space), name(its_name) {}
+
+  std::uint8_t space = kSelectedDatabase;  // see kv_key_space.h
+  std::string_view name;
+};
+
+enum Trait : std::uint32_t {
+  kWrites = 1U << 0U,
+  kReads = 1U << 1U,
+  /// It is refused at the memory limit. Other writes may use the headroom above it.
+  kDenyOom = 1U << 2U,
+  kFast = 1U << 3U,
+  kBlocking = 1U << 4U,
+  kNotInScripts = 1U << 5U,
+  /// It may touch any key of its partition, and so meets all of that partition's workers.
+  kAnyKey = 1U << 6U,
+  /// Every partition executes it. It also has kAnyKey.
+  kAllPartitions = 1U << 7U,
+};
+
+/// The growth of a command that cannot tell it from its arguments. It must call Call::reserve().
+constexpr std::uint32_t kUnboundedGrowth = 0xffffffff;
+inline std::uint32_t unbounded_growth(Arguments /*arguments*/) { return kUnboundedGrowth; }
+inline std::uint32_t no_growth(Arguments /*arguments*/) { return 0; }
+
+/// Which arguments are keys. `first` is 0 if none is, and a negative `last` counts from the end.
+struct KeyRange {
+  std::int8_t first = 0;
+  std::int8_t last = 0;
+  std::int8_t step = 0;
+};
+constexpr KeyRange kNoKeys{};
+constexpr KeyRange kFirstKey{1, 1, 1};
+constexpr KeyRange kFirstTwoKeys{1, 2, 1};
+constexpr KeyRange kOnlyKeys{1, -1, 1};
+
+struct CommandInfo {
+  std::string_view name;  // in lower case; a subcommand is "container|name"
+  std::int8_t arity;      // including the name; negative: at least
+  std::uint32_t traits;
+  KeyRange keys;
+  /// It is null for a container of subcommands.
+  void (*execute)(Call& call);
+  std::string_view since;
+  std::string_view group;
+  std::string_view summary;
+  /// By how many bytes the command can let the state grow at most. Without this function it is
+  /// ordinary_growth() of its body for a command with kDenyOom, and otherwise 0. That covers one
+  /// new collection, and for each argument an item of up to twice its size and 4 bytes more.
+  std::uint32_t (*growth)(Arguments arguments) = nullptr;
+  /// Takes the place of `keys`. The number of arguments fits the arity, but they may be wrong in
+  /// any other way. `execute` must touch no key that this leaves out.
+  void (*find_keys)(Arguments arguments, std::vector<Key>& keys) = nullptr;
+
+  bool has(Trait trait) const { return (traits & trait) != 0; }
+  bool accepts(std::size_t arguments) const {
+    return arity >= 0 ? arguments == static_cast<std::size_t>(arity)
+                      : arguments >= static_cast<std::size_t>(-arity);
+  }
+};
+
+/// Calls `visit(key)` for each key of a command whose number of arguments fits its arity.
+template <typename Visit>
+void for_each_key(const CommandInfo& command, Arguments arguments, const Visit& visit) {
+  if (command.find_keys != nullptr) {
+    std::vector<Key> keys;
+    command.find_keys(arguments, keys);
+    for (const Key& key : keys) visit(key);
+    return;
+  }
+  const auto size = static_cast<std::ptrdiff_t>(arguments.size());
+  const std::ptrdiff_t last = command.keys.last < 0 ? size + command.keys.last : command.keys.last;
+  for (std::ptrdiff_t i = command.keys.first; i != 0 && i <= last && i < size;
+       i += command.keys.step) {
+    visit(Key(arguments[static_cast<std::size_t>(i)]));
+  }
+}
+
+/// For CommandInfo::find_keys: adds the keys that follow their number, which is argument `index`.
+/// It adds none if that is not a number of keys that are there.
+void add_counted_keys(Arguments arguments, std::size_t index, std::vector<Key>& keys);
+
+/// Compares ASCII text, as Redis compares names and options.
+bool equals_ignoring_case(std::string_view a, std::string_view b);
+
+}  // namespace annulus::statemachine::kv::redis

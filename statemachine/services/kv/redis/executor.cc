@@ -1,0 +1,109 @@
+#include "statemachine/services/kv/redis/executor.h"
+
+#include <algorithm>
+#include <string>
+
+#include "statemachine/services/kv/redis/routing.h"
+
+namespace annulus::statemachine::kv::redis {
+
+void Executor::execute(Bytes body, const KeyClasses& held, std::int64_t weight_max,
+                       Replies& replies) {
+  journal_.clear();
+  const ParsedBody parsed(body);
+  if (!parsed.valid() || replies.feature_level() < kRedisLevel) {
+    return replies.done(CommandStatus::kMalformed);
+  }
+  if (!begin(parsed, held)) return replies.done(CommandStatus::kOtherPartition);
+  const std::uint32_t growth = growth_of(parsed.command(), parsed.arguments());
+  weight_max_ = weight_max;
+  declared_weight_max_ = owner_.weight + growth;
+  const std::span<std::byte> room = replies.reserve(replies.reply_bytes_max());
+  const std::uint8_t flags = parsed.head().flags;
+  Output reply({reinterpret_cast<char*>(room.data()), room.size()}, (flags & kResp3) != 0);
+  Call call(*this, parsed.command(), parsed.arguments(), reply, (flags & kMayBlock) != 0);
+  run(call, growth);
+  owner_.journal = nullptr;
+  DCHECK(owner_.weight <= declared_weight_max_);
+  if (call.outcome() == Call::Outcome::kNoSpace) return replies.done(CommandStatus::kNoSpace);
+  if (reply.overflowed()) return replies.done(CommandStatus::kTooLarge);
+  const bool is_blocked = call.outcome() == Call::Outcome::kBlocked;
+  replies.done(is_blocked ? CommandStatus::kNotFound : CommandStatus::kOk,
+               static_cast<std::uint32_t>(reply.written().size()));
+}
+
+/// Returns false if the command needs a class that this replica does not hold.
+bool Executor::begin(const ParsedBody& parsed, const KeyClasses& held) {
+  const CommandInfo& command = parsed.command();
+  ClassSet classes;
+  KeyClasses range{kKeyClasses, 0};
+  const auto add = [&](std::uint32_t key_class) {
+    classes.set(key_class);
+    range = {std::min(range.first, key_class), std::max(range.last, key_class)};
+  };
+  for_each_key_hash(table_, parsed, [&](std::uint64_t hash) { add(class_of(hash)); });
+  if (classes.none() && !command.has(kAllPartitions)) add(0);
+  if (command.has(kAnyKey) && held.first < kKeyClasses && held.first <= held.last) {
+    const std::uint32_t last = std::min(held.last, kKeyClasses - 1);
+    add(held.first);
+    add(last);
+    classes = ~ClassSet() >> (kKeyClasses - 1 - (last - held.first)) << held.first;
+  }
+  if (classes.none() || !held.has(range)) return false;
+  const BodyHead& head = parsed.head();
+  keys_.begin(classes, range.first, head.database, head.time);
+  random_ = head.time * 0x100000001b3 + head.seed;
+  if (command.has(kWrites) && (command.has(kAnyKey) || range.first != range.last)) {
+    owner_.journal = &journal_;
+  }
+  return true;
+}
+
+void Executor::run(Call& call, std::uint32_t growth) {
+  std::size_t too_long_bytes = 0;
+  for_each_key(call.command(), call.arguments(), [&](const Key& key) {
+    if (keys_.is_too_long(key)) too_long_bytes = key.name.size();
+  });
+  if (too_long_bytes != 0) {
+    return call.error("ERR key is too long: " + std::to_string(too_long_bytes) +
+                      " bytes, at most " + std::to_string(kKeyBytesMax) + " in database 0 and " +
+                      std::to_string(kKeyBytesMax - kMarkedPrefixBytes) + " in the others");
+  }
+  if (growth != 0 && growth != kUnboundedGrowth && !call.reserve(growth)) return;
+  call.command().execute(call);
+  keys_.commit();
+}
+
+void Executor::execute_nested(const CommandInfo& command, Arguments arguments, Output& reply) {
+  bool is_outside = false;
+  for_each_key(command, arguments, [&](const Key& key) {
+    is_outside |= !keys_.is_too_long(key) && !keys_.may_access(key);
+  });
+  if (is_outside) return reply.error("ERR Script attempted to access a non local key");
+  Call call(*this, command, arguments, reply, false);
+  run(call, growth_of(command, arguments));
+}
+
+/// Without a limit the engine has made sure that the declared growth fits, so the result is the
+/// same as with one.
+bool Executor::has_room(const CommandInfo& command, std::uint64_t bytes) {
+  if (bytes > kUnboundedGrowth) return false;
+  const std::int64_t wanted = owner_.weight + static_cast<std::int64_t>(bytes);
+  if (wanted > declared_weight_max_) return false;
+  if (weight_max_ == KvTable::kNoLimit ||
+      wanted <= (command.has(kDenyOom) ? weight_max_ : with_headroom(weight_max_))) {
+    return true;
+  }
+  ++owner_.refusals;
+  return false;
+}
+
+/// This is SplitMix64.
+std::uint64_t Executor::next_random() {
+  std::uint64_t bits = random_ += 0x9e3779b97f4a7c15;
+  bits = (bits ^ bits >> 30U) * 0xbf58476d1ce4e5b9;
+  bits = (bits ^ bits >> 27U) * 0x94d049bb133111eb;
+  return bits ^ bits >> 31U;
+}
+
+}  // namespace annulus::statemachine::kv::redis

@@ -1,0 +1,49 @@
+// Executes the bodies of Redis commands (body.h) for one owner: it checks their keys and the memory
+// limit, calls their function in the command table, and keeps the journal of what they changed.
+#pragma once
+
+#include <cstdint>
+
+#include "statemachine/owned_service.h"
+#include "statemachine/services/kv/kv_journal.h"
+#include "statemachine/services/kv/redis/body.h"
+#include "statemachine/services/kv/redis/call.h"
+#include "statemachine/services/kv/redis/keyspace.h"
+
+namespace annulus::statemachine::kv::redis {
+
+class Executor {
+ public:
+  Executor(KvTable& table, KvTable::Owner& owner)
+      : table_(table), owner_(owner), keys_(table, owner) {}
+
+  /// `held` are the classes of this replica. The owner's weight stays within `weight_max`, or
+  /// within its headroom for commands without kDenyOom.
+  void execute(Bytes body, const KeyClasses& held, std::int64_t weight_max, Replies& replies);
+  /// What the last command changed, if its route spans several classes.
+  const KvJournal& journal() const { return journal_; }
+
+  /// Executes a command within the one that is being executed, as scripts do. Its number of
+  /// arguments fits its arity. If it names a key that the outer command may not touch, or does not
+  /// fit into that one's growth, the reply is an error.
+  void execute_nested(const CommandInfo& command, Arguments arguments, Output& reply);
+
+  // These are for Call.
+  Keyspace& keys() { return keys_; }
+  bool has_room(const CommandInfo& command, std::uint64_t bytes);
+  std::uint64_t next_random();
+
+ private:
+  bool begin(const ParsedBody& parsed, const KeyClasses& held);
+  void run(Call& call, std::uint32_t growth);
+
+  KvTable& table_;
+  KvTable::Owner& owner_;
+  Keyspace keys_;
+  KvJournal journal_;
+  std::int64_t weight_max_ = 0;
+  std::int64_t declared_weight_max_ = 0;  // by the growth in the command's route
+  std::uint64_t random_ = 0;
+};
+
+}  // namespace annulus::statemachine::kv::redis

@@ -1,0 +1,12 @@
+// The rows of the command table. Each function is defined in the file of its command family.
+#pragma once
+
+#include <span>
+
+#include "statemachine/services/kv/redis/command.h"
+
+namespace annulus::statemachine::kv::redis {
+
+std::span<const CommandInfo> hash_commands();
+
+}  // namespace annulus::statemachine::kv::redis

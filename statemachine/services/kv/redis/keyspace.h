@@ -1,0 +1,95 @@
+// The keys as one Redis command sees them. It opens each collection once, and commits all of them
+// when the command ends. It ignores the memory limit, which is checked before a command starts.
+#pragma once
+
+#include <bitset>
+#include <cstdint>
+#include <memory>
+#include <optional>
+#include <string_view>
+#include <unordered_map>
+#include <vector>
+
+#include "statemachine/services/kv/collections/collection.h"
+#include "statemachine/services/kv/kv_key_space.h"
+#include "statemachine/services/kv/kv_table.h"
+#include "statemachine/services/kv/redis/command.h"
+
+namespace annulus::statemachine::kv::redis {
+
+using ClassSet = std::bitset<kKeyClasses>;
+
+/// A key that is passed to it must be one for which may_access() is true. That holds for the keys
+/// that the command's row names.
+class Keyspace {
+ public:
+  Keyspace(KvTable& table, KvTable::Owner& owner) : table_(table), owner_(owner) {}
+
+  /// Starts a command that owns `classes`, of which `home` is the first.
+  void begin(const ClassSet& classes, std::uint32_t home, std::uint8_t database,
+             std::uint64_t sender_time);
+  /// Writes the changes of all open collections, and closes them.
+  void commit();
+
+  std::uint8_t database() const { return database_; }
+  void select(std::uint8_t database) { database_ = database; }
+  bool is_too_long(const Key& key) const;
+  bool may_access(const Key& key) const;
+
+  /// The ordered clock, or the sender's time if that is later. Expiry times are on this clock.
+  std::uint64_t now() const;
+  /// The ordered clock minus calendar time.
+  std::int64_t clock_offset() const { return table_.clock(home_).offset; }
+  /// In milliseconds since 1970.
+  std::uint64_t calendar_time() const;
+
+  /// Returns null if the key has another type. The collection of an absent key is empty, and is
+  /// stored only if it gets items. One key gives the same collection until commit().
+  Collection* open(const Key& key, KvType type);
+  /// Removes the key, whatever its type, and opens it as an empty collection without an expiry
+  /// time.
+  Collection& overwrite(const Key& key, KvType type);
+
+  // These see the changes of open collections, too.
+  /// Returns nothing if the key is absent.
+  std::optional<KvType> type_of(const Key& key);
+  Expiry expiry_of(const Key& key);
+  /// Returns false if the key was absent. An open collection of the key becomes empty.
+  bool remove(const Key& key);
+
+  /// The key is absent or a string. The value is valid until any key is written or removed.
+  KvValue string(const Key& key);
+  /// Replaces whatever the key has. `value` has at most kValueBytesMax bytes, and does not lie in
+  /// the table. The key's collection must not be used afterwards.
+  void set_string(const Key& key, std::string_view value, Expiry expiry = kNoExpiry);
+
+  /// For commands about whole key spaces.
+  KvTable& table() { return table_; }
+  KvTable::Owner& owner() { return owner_; }
+  std::uint32_t home_class() const { return home_; }
+
+ private:
+  struct Located {
+    StoredKey key;
+    std::uint64_t hash;
+  };
+
+  Located locate(const Key& key) const;
+  const KvEntry* entry_of(const Located& located) const;
+  Collection* find_open(const Located& located) const;
+  void reopen(Collection& collection, KvType type);
+  Collection* settle(const Located& located);
+
+  KvTable& table_;
+  KvTable::Owner& owner_;
+  ClassSet classes_;
+  std::uint32_t home_ = 0;
+  std::uint8_t database_ = 0;
+  std::uint64_t sender_time_ = 0;
+  std::vector<std::unique_ptr<Collection>> collections_;  // The first `open_count_` are open.
+  std::size_t open_count_ = 0;
+  /// By key hash, those that are open beyond the first few. It is never iterated.
+  std::unordered_multimap<std::uint64_t, Collection*> many_open_;
+};
+
+}  // namespace annulus::statemachine::kv::redis

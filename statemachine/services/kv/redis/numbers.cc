@@ -1,0 +1,82 @@
+#include "statemachine/services/kv/redis/numbers.h"
+
+#include <cerrno>
+#include <charconv>
+#include <clocale>
+#include <cmath>
+#include <cstdlib>
+#include <limits>
+
+namespace annulus::statemachine::kv::redis {
+namespace {
+
+/// It holds the largest long double with 17 decimals.
+constexpr std::size_t kLongDoubleBytesMax = std::size_t{5} * 1'024;
+
+locale_t c_locale() {
+  static const locale_t kLocale =
+      newlocale(LC_ALL_MASK, "C", nullptr);  // NOLINT(misc-misplaced-const)
+  return kLocale;
+}
+
+template <typename Real>
+bool parse_real(std::string_view text, Real (*convert)(const char*, char**, locale_t),
+                Real& value) {
+  if (text.empty() || text[0] == ' ' || (text[0] >= '\t' && text[0] <= '\r')) return false;
+  const std::string terminated(text);
+  char* end = nullptr;
+  errno = 0;
+  value = convert(terminated.c_str(), &end, c_locale());
+  const bool is_out_of_range = errno == ERANGE && (std::isinf(value) || value == 0);
+  return end == terminated.c_str() + terminated.size() && !is_out_of_range && !std::isnan(value);
+}
+
+}  // namespace
+
+bool parse_integer(std::string_view text, std::int64_t& value) {
+  const std::string_view digits = text.substr(text.starts_with('-') ? 1 : 0);
+  if (digits.empty() || (digits[0] == '0' && text.size() > 1)) return false;
+  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
+  return error == std::errc{} && end == text.data() + text.size();
+}
+
+bool parse_double(std::string_view text, double& value) {
+  if (std::int64_t integer = 0; parse_integer(text, integer)) {
+    value = static_cast<double>(integer);
+    return true;
+  }
+  return parse_real(text, strtod_l, value);
+}
+
+bool parse_long_double(std::string_view text, long double& value) {
+  return text.size() < kLongDoubleBytesMax && parse_real(text, strtold_l, value);
+}
+
+std::string format_long_double(long double value) {
+  std::array<char, kLongDoubleBytesMax> room{};
+  std::string text(
+      room.data(),
+      std::to_chars(room.begin(), room.end(), value, std::chars_format::fixed, 17).ptr);
+  text.erase(text.find_last_not_of('0') + 1);
+  if (text.back() == '.') text.pop_back();
+  return text == "-0" ? "0" : text;
+}
+
+template <typename... Arguments>
+void NumberText::write(Arguments... arguments) {
+  const char* const end = std::to_chars(text_.begin(), text_.end(), arguments...).ptr;
+  bytes_ = static_cast<std::size_t>(end - text_.data());
+}
+
+NumberText::NumberText(std::int64_t value) { write(value); }
+NumberText::NumberText(std::uint64_t value) { write(value); }
+
+NumberText::NumberText(double value) {
+  if (value != 0 && std::abs(value) < 1e15 && value == std::floor(value)) {
+    write(static_cast<std::int64_t>(value));
+  } else {
+    write(value, std::chars_format::general, std::numeric_limits<double>::max_digits10);
+  }
+}
+
+}  // namespace annulus::statemachine::kv::redis

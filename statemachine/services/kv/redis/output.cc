@@ -1,0 +1,86 @@
+#include "statemachine/services/kv/redis/output.h"
+
+#include <algorithm>
+#include <array>
+#include <charconv>
+#include <cstring>
+
+#include "statemachine/services/kv/redis/numbers.h"
+
+namespace annulus::statemachine::kv::redis {
+namespace {
+
+constexpr std::size_t kHeaderBytesMax = 24;
+
+}  // namespace
+
+char* Output::take(std::size_t bytes) {
+  overflowed_ |= bytes > memory_.size() - used_;
+  if (overflowed_) return nullptr;
+  used_ += bytes;
+  return memory_.data() + used_ - bytes;
+}
+
+void Output::raw(std::string_view bytes) {
+  if (char* const to = take(bytes.size())) bytes.copy(to, bytes.size());
+}
+
+void Output::line(char type, std::string_view text) {
+  char* to = take(text.size() + 3);
+  if (to == nullptr) return;
+  *to++ = type;
+  for (const char c : text) *to++ = c == '\r' || c == '\n' ? ' ' : c;
+  to[0] = '\r';
+  to[1] = '\n';
+}
+
+void Output::header(char type, std::int64_t value) {
+  std::array<char, kHeaderBytesMax> text{type};
+  char* end = std::to_chars(&text[1], &text[kHeaderBytesMax - 2], value).ptr;
+  *end++ = '\r';
+  *end++ = '\n';
+  raw({text.data(), end});
+}
+
+std::span<char> Output::bulk_of(std::size_t bytes) {
+  header('$', static_cast<std::int64_t>(bytes));
+  char* const to = take(bytes + 2);
+  if (to == nullptr) return {};
+  to[bytes] = '\r';
+  to[bytes + 1] = '\n';
+  return {to, bytes};
+}
+
+void Output::bulk(std::string_view bytes) {
+  const std::span<char> to = bulk_of(bytes.size());
+  bytes.copy(to.data(), to.size());
+}
+
+void Output::real(double value) {
+  const NumberText text(value);
+  if (resp3_) return line(',', text.view());
+  bulk(text.view());
+}
+
+void Output::array_at(std::size_t mark, std::uint64_t count) {
+  const std::size_t header_begin = used_;
+  array(count);
+  move_to_mark(mark, header_begin);
+}
+
+void Output::map_at(std::size_t mark, std::uint64_t count) {
+  const std::size_t header_begin = used_;
+  map(count);
+  move_to_mark(mark, header_begin);
+}
+
+void Output::move_to_mark(std::size_t mark, std::size_t header_begin) {
+  if (overflowed_) return;
+  std::array<char, kHeaderBytesMax> text{};
+  const std::size_t bytes = used_ - header_begin;
+  std::copy_n(&memory_[header_begin], bytes, text.begin());
+  std::memmove(memory_.data() + mark + bytes, &memory_[mark], header_begin - mark);
+  std::copy_n(text.begin(), bytes, &memory_[mark]);
+}
+
+}  // namespace annulus::statemachine::kv::redis

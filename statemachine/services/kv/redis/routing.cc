@@ -1,0 +1,68 @@
+#include "statemachine/services/kv/redis/routing.h"
+
+#include <algorithm>
+
+#include "statemachine/services/kv/kv_answers.h"
+
+namespace annulus::statemachine::kv::redis {
+namespace {
+
+constexpr KeyClasses kAllClasses{0, kKeyClasses - 1};
+
+KeyClasses classes_of_keys(const KvTable& table, const ParsedBody& parsed) {
+  KeyClasses classes{kKeyClasses, 0};
+  for_each_key_hash(table, parsed, [&classes](std::uint64_t hash) {
+    classes = {std::min(classes.first, class_of(hash)), std::max(classes.last, class_of(hash))};
+  });
+  return {std::min(classes.first, classes.last), classes.last};
+}
+
+}  // namespace
+
+Route route_of(const KvTable& table, Bytes body) {
+  const ParsedBody parsed(body);
+  if (!parsed.valid()) return {};
+  const KeyClasses classes =
+      parsed.command().has(kAnyKey) ? kAllClasses : classes_of_keys(table, parsed);
+  return {classes.first, classes.last, growth_of(parsed.command(), parsed.arguments())};
+}
+
+void add_footprint(const KvTable& table, Bytes body, Footprint& footprint) {
+  const ParsedBody parsed(body);
+  if (!parsed.valid()) return;
+  const bool writes = parsed.command().has(kWrites);
+  if (parsed.command().has(kAnyKey)) return footprint.add({0, ~std::uint64_t{0}, writes});
+  bool has_keys = false;
+  for_each_key_hash(table, parsed, [&](std::uint64_t hash) {
+    footprint.add({hash, hash, writes});
+    has_keys = true;
+  });
+  if (!has_keys) footprint.add({0, 0, writes});  // It may read the clock of class 0.
+}
+
+bool list_classes(const KvTable& table, Bytes body, std::vector<std::uint32_t>& classes) {
+  const ParsedBody parsed(body);
+  if (!parsed.valid() || parsed.command().has(kAnyKey)) return false;
+  for_each_key_hash(table, parsed, [&](std::uint64_t hash) { classes.push_back(class_of(hash)); });
+  return true;
+}
+
+KeyClasses needed_classes(const KvTable& table, Bytes body) {
+  const ParsedBody parsed(body);
+  if (!parsed.valid()) return {0, 0};
+  return parsed.command().has(kAllPartitions) ? kAllClasses : classes_of_keys(table, parsed);
+}
+
+bool spreads(Bytes body) {
+  const ParsedBody parsed(body);
+  return parsed.valid() && parsed.command().has(kAllPartitions);
+}
+
+/// The first error, or else the first answer.
+void merge(std::span<const PartAnswer> parts, Replies& replies) {
+  const auto error = std::ranges::find_if(
+      parts, [](const PartAnswer& part) { return as_text(part.bytes).starts_with('-'); });
+  answer(replies, CommandStatus::kOk, error == parts.end() ? parts[0].bytes : error->bytes);
+}
+
+}  // namespace annulus::statemachine::kv::redis

@@ -1,0 +1,35 @@
+// Where a Redis command belongs, from its body alone: the Redis side of OwnedService's pure calls.
+#pragma once
+
+#include <cstdint>
+#include <vector>
+
+#include "statemachine/owned_service.h"
+#include "statemachine/services/kv/kv_key_space.h"
+#include "statemachine/services/kv/kv_table.h"
+#include "statemachine/services/kv/redis/body.h"
+
+namespace annulus::statemachine::kv::redis {
+
+inline std::uint8_t space_for(const Key& key, std::uint8_t database) {
+  return key.space == Key::kSelectedDatabase ? database : key.space;
+}
+
+/// Calls `visit(hash)` for each key that a valid command names.
+template <typename Visit>
+void for_each_key_hash(const KvTable& table, const ParsedBody& parsed, const Visit& visit) {
+  for_each_key(parsed.command(), parsed.arguments(), [&](const Key& key) {
+    visit(table.place_hash(StoredKey(space_for(key, parsed.head().database), key.name).bytes()));
+  });
+}
+
+/// A command without keys belongs to class 0, as does a malformed one.
+Route route_of(const KvTable& table, Bytes body);
+void add_footprint(const KvTable& table, Bytes body, Footprint& footprint);
+bool list_classes(const KvTable& table, Bytes body, std::vector<std::uint32_t>& classes);
+KeyClasses needed_classes(const KvTable& table, Bytes body);
+bool spreads(Bytes body);
+/// Answers a command with kAllPartitions from the answers of all partitions, which are kOk.
+void merge(std::span<const PartAnswer> parts, Replies& replies);
+
+}  // namespace annulus::statemachine::kv::redis
