@@ -55,6 +55,11 @@ test('redis_differential_partitions', python,
      args: [files('proxy/redis_differential.py'), annulus, 'dev', '--port', '{port}',
             '--partitions', '4'],
      suite: 'cluster', timeout: 300)
+foreach name, options : {'': [], '_workers': ['--workers', '0-1'], '_partitions': ['--partitions', '4']}
+  test('redis_families' + name, python,
+       args: [files('proxy/redis_families.py'), '--', annulus, 'dev', '--port', '{port}'] + options,
+       suite: 'cluster', timeout: 600)
+endforeach
 test('redis_tls', python, args: [files('proxy/redis_tls.py'), annulus], suite: 'cluster',
      timeout: 300)
 foreach name : ['django', 'node', 'php']

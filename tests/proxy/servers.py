@@ -99,7 +99,7 @@ def reply_end(data, at):
             return after
         end = after + int(rest) + 2
         return end if end <= len(data) else None
-    if kind in b"*~%":
+    if kind in b"*~%>":
         for _ in range(max(int(rest), 0) * (2 if kind == b"%" else 1)):
             after = reply_end(data, after)
             if after is None:

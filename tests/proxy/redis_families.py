@@ -1,0 +1,73 @@
+#!/usr/bin/env python3
+"""Sends the same random commands to Debian's redis-server and to Annulus, in RESP2 and in RESP3,
+and compares the replies. Each module in families/ makes up the commands of one family: its
+`commands(draw)` returns a list of Command. The families run alone, and then all on the same keys.
+
+Usage: redis_families.py [--only FAMILY,...] [--commands N] [--seed N] -- COMMAND...
+       COMMAND starts Annulus, and {port} in it is replaced.
+"""
+
+import argparse
+import importlib
+import sys
+from pathlib import Path
+
+from families import Draw, parse_reply
+from servers import Connection, Server, encode, proxy_server, redis_server
+
+PIPELINE = 50
+
+
+def all_families():
+    paths = sorted((Path(__file__).parent / "families").glob("[a-z]*.py"))
+    return {path.stem: importlib.import_module(f"families.{path.stem}") for path in paths}
+
+
+def replies(connection, commands):
+    connection.send(b"".join(encode(*command.words) for command in commands))
+    return [parse_reply(connection.reply()) for _ in commands]
+
+
+def compare(servers: list[Server], families, protocol, draw, count):
+    """Returns a description of the first difference, or None."""
+    with Connection(servers[0].port) as redis, Connection(servers[1].port) as annulus:
+        for connection in (redis, annulus):
+            connection.call("HELLO", protocol)
+            connection.call("FLUSHALL")
+        for done in range(0, count, PIPELINE):
+            commands = []
+            while len(commands) < PIPELINE:
+                commands += draw.choice(families).commands(draw)
+            answers = zip(commands, replies(redis, commands), replies(annulus, commands))
+            for command, wanted, got in answers:
+                if command.comparable(wanted) != command.comparable(got):
+                    return (f"after about {done} commands: {command.words!r:.600}\n"
+                            f"  redis-server: {wanted!r:.600}\n  Annulus:      {got!r:.600}")
+    return None
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--only")
+    parser.add_argument("--commands", type=int, default=3_000)
+    parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("command", nargs="+")
+    options = parser.parse_args()
+    known = all_families()
+    names = options.only.split(",") if options.only else list(known)
+    runs = [[name] for name in names] + ([names] if len(names) > 1 else [])
+    failed = False
+    with redis_server() as redis, proxy_server(options.command) as annulus:
+        for run in runs:
+            for protocol in (2, 3):
+                draw = Draw(options.seed + protocol)
+                draw.spread = "--partitions" not in options.command
+                difference = compare([redis, annulus], [known[name] for name in run], protocol,
+                                     draw, options.commands * len(run))
+                print(f"{' '.join(run)}, RESP{protocol}: {difference or 'equal'}", flush=True)
+                failed |= difference is not None
+    return 1 if failed else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
