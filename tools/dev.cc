@@ -150,6 +150,10 @@ Status run_embedded(const Arguments& arguments, const StopSignals& signals) {
     telemetry.value()->serve(-1, 2);
   }
   if (Status served = awaited.get(); !served) return served;
+  // `annulus cluster upgrade` cannot reach a cluster within one process.
+  if (Status upgraded = cluster.upgrade(); !upgraded) {
+    std::fprintf(stderr, "warning: %s\n", upgraded.error().message.c_str());
+  }
   std::printf("ready\n");
   std::fflush(stdout);
   telemetry.value()->serve(signals.descriptor(), -1);

@@ -73,7 +73,8 @@ TEST_P(StoredUpgrade, ARootOfAnUnknownLevelIsRefused) {
   statemachine::Replica old(0, {.support = {}});
   statemachine::RootToLoad root = replica_->store->catalog().to_load(false);
   EXPECT_FALSE(old.begin_load(std::move(root), consensus::Instance{instance_}));
-  EXPECT_TRUE(old.storage().refusal.starts_with("it uses feature level 2"))
+  EXPECT_TRUE(old.storage().refusal.starts_with("it uses feature level " +
+                                                std::to_string(consensus::kTestLevel)))
       << old.storage().refusal;
 }
 

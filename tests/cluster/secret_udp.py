@@ -88,13 +88,14 @@ def other_release_is_told(cluster):
 def changes_need_the_secret(cluster):
     """The socket alone does not remove a member."""
     remove = "annulus cluster remove replica2 --config cluster.toml"
+    epoch = ask(cluster.directory, "acceptor1", "/members")["epoch"]
     cluster.stranger(re.sub(SECRET_LINE, "", cluster.text))
     assert "needs the cluster's secret" in cluster.type(remove, "stranger", status=1)
     cluster.stranger(cluster.text, own_key=True)
     assert "not made with the secret" in cluster.type(remove, "stranger", status=1)
     cluster.secret("stranger").unlink()
     assert "secret cannot be read" in cluster.type(remove, "stranger", status=1)
-    expect(ask(cluster.directory, "acceptor1", "/members")["epoch"], 1)
+    expect(ask(cluster.directory, "acceptor1", "/members")["epoch"], epoch)
 
 
 def damaged_file_changes_nothing(cluster):

@@ -26,6 +26,7 @@ from waiting import eventually
 
 WAIT, START, UPGRADE = Page(ROOT, "docs/upgrading.md").commands("Rolling upgrade")
 REPLICAS = ["replica1", "replica2", "replica3"]
+OLD, NEW = 2, 3  # kNewestLevel and kTestLevel of consensus/versions.h
 
 
 class Writer(threading.Thread):
@@ -120,8 +121,8 @@ def the_old_release_serves(cluster):
     cluster.type(WAIT)
     cluster.writers = [Writer(cluster, f"n{i}") for i in range(3)]
     cluster.start_native()
-    expect(cluster.told(UPGRADE), "the cluster is already at feature level 1\n")
-    assert "no node supports feature level 2" in cluster.told(UPGRADE + " --level 2", 1)
+    expect(cluster.told(UPGRADE), f"the cluster is already at feature level {OLD}\n")
+    assert f"no node supports feature level {NEW}" in cluster.told(UPGRADE + f" --level {NEW}", 1)
     cluster.expect_steps(1)
 
 
@@ -129,9 +130,9 @@ def a_mixed_cluster_is_not_upgraded(cluster):
     """The command and the status name the nodes that are behind."""
     cluster.switch(1, "new")
     cluster.switch(2, "new")
-    for options in ("", " --level 2"):
+    for options in ("", f" --level {NEW}"):
         told = cluster.told(UPGRADE + options, 1)
-        assert "feature level 2, counter version 2: acceptor3, replica3, proxy3." in told, told
+        assert f"feature level {NEW}, counter version 2: acceptor3, replica3, proxy3." in told, told
     assert "waits for acceptor3, replica3, proxy3\n" in cluster.status()
     cluster.expect_steps(1)
 
@@ -139,7 +140,7 @@ def a_mixed_cluster_is_not_upgraded(cluster):
 def a_server_goes_back(cluster):
     """The old release runs on what the new one has stored."""
     cluster.switch(3, "new")
-    assert "can be upgraded to feature level 2" in cluster.told(UPGRADE + " --dry-run")
+    assert f"can be upgraded to feature level {NEW}" in cluster.told(UPGRADE + " --dry-run")
     cluster.switch(1, "old")
     cluster.expect_steps(1)
 
@@ -157,18 +158,18 @@ def the_level_is_raised(cluster):
     """The results change once, for every client."""
     with ThreadPoolExecutor() as pool:  # as when it is run on every machine at once
         told = list(pool.map(cluster.told, [UPGRADE + " --seconds 60"] * 3))
-    assert "the cluster is now at feature level 2, counter version 2\n" in told, told
+    assert f"the cluster is now at feature level {NEW}, counter version 2\n" in told, told
     cluster.expect_steps(1, 2)
     expect(json.loads(cluster.told(UPGRADE + " --json")),
-           {"feature_level": 2, "service_versions": [1, 2], "changed": False})
-    assert "cannot be lowered" in cluster.told(UPGRADE + " --level 1", 1)
+           {"feature_level": NEW, "service_versions": [1, 2], "changed": False})
+    assert "cannot be lowered" in cluster.told(UPGRADE + f" --level {OLD}", 1)
 
 
 def the_old_release_stops(cluster):
     """It says why, and the new one then replays the writes of both levels."""
     cluster.take_down(2)
     cluster.start_release("old", 2)
-    cluster.said("server2", "uses feature level 2, but this program supports only up to 1")
+    cluster.said("server2", f"uses feature level {NEW}, but this program supports only up to {OLD}")
     cluster.said("server2", "acceptor2 has stopped", "replica2 has stopped")
     cluster.shut_down(2)
     cluster.start_release("new", 2)
@@ -184,7 +185,7 @@ def the_old_release_cannot_join(cluster):
         f'address = "127.0.0.1:{free_port()}"\n' +
         f'directory = "{cluster.data(4)}"\n' * cluster.disk)
     told = cluster.told(START.replace("server1", "late"), 1)
-    assert "late cannot join, because the cluster uses feature level 2" in told, told
+    assert f"late cannot join, because the cluster uses feature level {NEW}" in told, told
     cluster.path("all").write_text(tables)
 
 
