@@ -64,6 +64,10 @@ statemachine_sources = {
     'services/kv/redis/output.cc',
     'services/kv/redis/routing.cc',
   ),
+  'redis_lists': files(
+    'services/kv/redis/lists.cc',
+    'services/kv/redis/sets.cc',
+  ),
   'redis_hashes': files(
     'services/kv/redis/elements.cc',
     'services/kv/redis/hashes.cc',
@@ -221,6 +225,10 @@ unit_tests += {
       'services/btree/btree_owners_test.cc',
       'services/btree/btree_storage_test.cc',
       'services/kv/kv_owners_test.cc',
+    ), [statemachine]],
+  'redis_lists': [files(
+      'services/kv/redis/lists_test.cc',
+      'services/kv/redis/sets_test.cc',
     ), [statemachine]],
   'collections': [files(
       'services/kv/collections/collection_test.cc',

@@ -12,6 +12,8 @@ namespace {
 
 constexpr std::array kFamilies = {
     hash_commands,
+    list_commands,
+    set_commands,
 };
 
 /// Open addressing, at most a quarter full, so that nearly every search ends at its first slot.

@@ -8,5 +8,7 @@
 namespace annulus::statemachine::kv::redis {
 
 std::span<const CommandInfo> hash_commands();
+std::span<const CommandInfo> list_commands();
+std::span<const CommandInfo> set_commands();
 
 }  // namespace annulus::statemachine::kv::redis

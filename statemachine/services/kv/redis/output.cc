@@ -74,6 +74,12 @@ void Output::map_at(std::size_t mark, std::uint64_t count) {
   move_to_mark(mark, header_begin);
 }
 
+void Output::set_at(std::size_t mark, std::uint64_t count) {
+  const std::size_t header_begin = used_;
+  set(count);
+  move_to_mark(mark, header_begin);
+}
+
 void Output::move_to_mark(std::size_t mark, std::size_t header_begin) {
   if (overflowed_) return;
   std::array<char, kHeaderBytesMax> text{};

@@ -45,11 +45,12 @@ class Output {
   /// Bytes that are RESP already.
   void raw(std::string_view bytes);
 
-  /// For an array or map whose length is known only at its end: take a mark, write the elements,
+  /// For an aggregate whose length is known only at its end: take a mark, write the elements,
   /// and then put the header in front of them. Inner ones are finished first.
   std::size_t mark() const { return used_; }
   void array_at(std::size_t mark, std::uint64_t count);
   void map_at(std::size_t mark, std::uint64_t count);
+  void set_at(std::size_t mark, std::uint64_t count);
   /// Takes back what was written since `mark`.
   void rewind(std::size_t mark) { used_ = mark; }
 
