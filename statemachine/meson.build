@@ -72,6 +72,15 @@ statemachine_sources = {
     'services/kv/redis/elements.cc',
     'services/kv/redis/hashes.cc',
   ),
+  'redis_sorted_sets': files(
+    'services/kv/redis/score_code.cc',
+    'services/kv/redis/sorted_set.cc',
+    'services/kv/redis/sorted_set_algebra.cc',
+    'services/kv/redis/sorted_set_calls.cc',
+    'services/kv/redis/sorted_set_members.cc',
+    'services/kv/redis/sorted_set_pops.cc',
+    'services/kv/redis/sorted_set_ranges.cc',
+  ),
   'partitions': files(
     'client/gathering.cc',
     'client/lane_transports.cc',
@@ -142,9 +151,14 @@ statemachine_sources = {
     'storage/storage_check.cc',
   ),
 }
+# These parts compute with floating-point numbers. All replicas must get the same results, whether or
+# not their processors can fuse a multiplication with an addition.
+exact_arithmetic = ['-ffp-contract=off']
+part_args = {'redis_sorted_sets': exact_arithmetic}
 statemachine_parts = []
 foreach name, sources : statemachine_sources
-  statemachine_parts += static_library(name, sources, kwargs: library)
+  part = library + {'cpp_args': library['cpp_args'] + part_args.get(name, [])}
+  statemachine_parts += static_library(name, sources, kwargs: part)
 endforeach
 codecs = [dependency('liblz4'), dependency('libzstd')]
 statemachine = static_library('statemachine', link_whole: statemachine_parts, link_with: consensus,
@@ -234,6 +248,7 @@ unit_tests += {
       'services/kv/collections/collection_test.cc',
       'services/kv/redis/hashes_test.cc',
     ), [statemachine]],
+  'sorted_sets': [files('services/kv/redis/sorted_sets_test.cc'), [statemachine]],
   'kv_storage': [files('services/kv/kv_class_storage_test.cc'), [statemachine]],
   'kv_classes': [files(
       'services/kv/kv_parallel_test.cc',

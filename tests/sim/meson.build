@@ -4,7 +4,8 @@ simulated = library + {'cpp_args': library['cpp_args'] + sim_args}
 simulation_parts = []
 if not sanitized
   foreach name, sources : dataplane_sources + consensus_sources + statemachine_sources + recovery_sources
-    simulation_parts += static_library(name, sources, kwargs: simulated)
+    part = simulated + {'cpp_args': simulated['cpp_args'] + part_args.get(name, [])}
+    simulation_parts += static_library(name, sources, kwargs: part)
   endforeach
 endif
 foreach name, sources : {

@@ -14,6 +14,10 @@ constexpr std::array kFamilies = {
     hash_commands,
     list_commands,
     set_commands,
+    sorted_set_algebra_commands,
+    sorted_set_member_commands,
+    sorted_set_pop_commands,
+    sorted_set_range_commands,
 };
 
 /// Open addressing, at most a quarter full, so that nearly every search ends at its first slot.

@@ -9,7 +9,10 @@
 #include "statemachine/services/kv/kv_glob.h"
 
 namespace annulus::statemachine::kv::redis {
-namespace {
+
+std::uint32_t element_hash(std::string_view element) {
+  return static_cast<std::uint32_t>(dataplane::hash_bytes(as_bytes(element)));
+}
 
 void append_element_hash(std::string& key, std::uint32_t hash) {
   for (int shift = 24; shift >= 0; shift -= 8) key.push_back(static_cast<char>(hash >> shift));
@@ -23,46 +26,45 @@ std::uint32_t element_hash_in(std::string_view key, std::size_t prefix_bytes) {
   return hash;
 }
 
-struct ElementScan {
-  std::int64_t count = 10;
-  std::optional<std::string_view> pattern;
-
-  bool parse_options(Call& call) {
-    for (std::size_t i = 3; i < call.size(); i += 2) {
-      const bool is_count = call.is(i, "count");
-      if (i + 1 < call.size() && is_count && !call.integer(i + 1, count)) return false;
-      if (i + 1 == call.size() || count < 1 || (!is_count && !call.is(i, "match"))) {
-        call.error(kSyntaxError);
-        return false;
-      }
-      if (!is_count) pattern = call[i + 1];
-    }
-    return true;
-  }
-};
-
-bool parse_element_cursor(std::string_view text, std::uint64_t& cursor) {
+bool ElementScan::parse_cursor(Call& call) {
+  const std::string_view text = call[2];
   const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), cursor);
-  return error == std::errc{} && end == text.data() + text.size();
+  if (error == std::errc{} && end == text.data() + text.size()) return true;
+  call.error("ERR invalid cursor");
+  return false;
 }
 
-}  // namespace
+bool ElementScan::parse_options(Call& call) {
+  for (std::size_t i = 3; i < call.size(); i += 2) {
+    const bool is_count = call.is(i, "count");
+    if (i + 1 < call.size() && is_count && !call.integer(i + 1, count)) return false;
+    if (i + 1 == call.size() || count < 1 || (!is_count && !call.is(i, "match"))) {
+      call.error(kSyntaxError);
+      return false;
+    }
+    if (!is_count) pattern = call[i + 1];
+  }
+  return true;
+}
+
+bool ElementScan::matches(std::string_view element) const {
+  return !pattern || pattern == "*" || matches_glob(*pattern, element);
+}
 
 std::string_view ElementKey::of(std::string_view element) {
   key_.resize(prefix_bytes_);
-  append_element_hash(key_, static_cast<std::uint32_t>(dataplane::hash_bytes(as_bytes(element))));
+  append_element_hash(key_, element_hash(element));
   return key_.append(element);
 }
 
 void scan_elements(Call& call, KvType type, std::string_view prefix,
                    void (*write_value)(Output& reply, std::string_view value)) {
-  std::uint64_t cursor = 0;
-  if (!parse_element_cursor(call[2], cursor)) return call.error("ERR invalid cursor");
-  const Collection* const collection = call.open(1, type);
   ElementScan scan;
+  if (!scan.parse_cursor(call)) return;
+  const Collection* const collection = call.open(1, type);
   if (collection == nullptr || (!collection->empty() && !scan.parse_options(call))) return;
   std::string start(prefix);
-  append_element_hash(start, static_cast<std::uint32_t>(cursor));
+  append_element_hash(start, static_cast<std::uint32_t>(scan.cursor));
   // As in Redis, a small collection is returned at once.
   const std::uint64_t most =
       collection->is_packed() ? collection->size() : static_cast<std::uint64_t>(scan.count);
@@ -87,7 +89,7 @@ void scan_elements(Call& call, KvType type, std::string_view prefix,
   for (std::uint64_t rank = first; rank < end && !reply.overflowed(); ++rank) {
     const Item item = collection->at(rank);
     const std::string_view element = element_in(item.key, prefix.size());
-    if (scan.pattern && scan.pattern != "*" && !matches_glob(*scan.pattern, element)) continue;
+    if (!scan.matches(element)) continue;
     reply.bulk(element);
     if (write_value != nullptr) write_value(reply, item.value);
     written += write_value != nullptr ? 2 : 1;

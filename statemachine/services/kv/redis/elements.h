@@ -15,6 +15,11 @@ namespace annulus::statemachine::kv::redis {
 
 constexpr std::size_t kElementHashBytes = 4;
 
+std::uint32_t element_hash(std::string_view element);
+/// Appends a hash with its high byte first.
+void append_element_hash(std::string& key, std::uint32_t hash);
+std::uint32_t element_hash_in(std::string_view key, std::size_t prefix_bytes);
+
 /// The key of an element's item: `prefix`, the element's hash with its high byte first, and the
 /// element. One object serves for several elements in turn.
 class ElementKey {
@@ -32,6 +37,19 @@ class ElementKey {
 inline std::string_view element_in(std::string_view key, std::size_t prefix_bytes = 0) {
   return key.substr(prefix_bytes + kElementHashBytes);
 }
+
+/// The arguments of HSCAN and its like.
+struct ElementScan {
+  std::uint64_t cursor = 0;
+  std::int64_t count = 10;
+  std::optional<std::string_view> pattern;
+
+  // Each of these replies with an error if it returns false.
+  bool parse_cursor(Call& call);
+  bool parse_options(Call& call);
+
+  bool matches(std::string_view element) const;
+};
 
 /// Executes HSCAN and its like on the key in argument 1. The elements are the items whose keys
 /// begin with `prefix`. `write_value` writes what follows an element in the reply; it is null for

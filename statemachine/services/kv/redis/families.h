@@ -10,5 +10,9 @@ namespace annulus::statemachine::kv::redis {
 std::span<const CommandInfo> hash_commands();
 std::span<const CommandInfo> list_commands();
 std::span<const CommandInfo> set_commands();
+std::span<const CommandInfo> sorted_set_algebra_commands();
+std::span<const CommandInfo> sorted_set_member_commands();
+std::span<const CommandInfo> sorted_set_pop_commands();
+std::span<const CommandInfo> sorted_set_range_commands();
 
 }  // namespace annulus::statemachine::kv::redis
