@@ -81,6 +81,17 @@ statemachine_sources = {
     'services/kv/redis/sorted_set_pops.cc',
     'services/kv/redis/sorted_set_ranges.cc',
   ),
+  'redis_streams': files(
+    'services/kv/redis/stream.cc',
+    'services/kv/redis/stream_call.cc',
+    'services/kv/redis/stream_claims.cc',
+    'services/kv/redis/stream_group.cc',
+    'services/kv/redis/stream_groups.cc',
+    'services/kv/redis/stream_id.cc',
+    'services/kv/redis/stream_info.cc',
+    'services/kv/redis/stream_reads.cc',
+    'services/kv/redis/streams.cc',
+  ),
   'partitions': files(
     'client/gathering.cc',
     'client/lane_transports.cc',
@@ -249,6 +260,7 @@ unit_tests += {
       'services/kv/redis/hashes_test.cc',
     ), [statemachine]],
   'sorted_sets': [files('services/kv/redis/sorted_sets_test.cc'), [statemachine]],
+  'redis_streams': [files('services/kv/redis/streams_test.cc'), [statemachine]],
   'kv_storage': [files('services/kv/kv_class_storage_test.cc'), [statemachine]],
   'kv_classes': [files(
       'services/kv/kv_parallel_test.cc',

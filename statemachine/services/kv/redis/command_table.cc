@@ -18,6 +18,11 @@ constexpr std::array kFamilies = {
     sorted_set_member_commands,
     sorted_set_pop_commands,
     sorted_set_range_commands,
+    stream_commands,
+    stream_read_commands,
+    stream_group_commands,
+    stream_claim_commands,
+    stream_info_commands,
 };
 
 /// Open addressing, at most a quarter full, so that nearly every search ends at its first slot.

@@ -14,5 +14,10 @@ std::span<const CommandInfo> sorted_set_algebra_commands();
 std::span<const CommandInfo> sorted_set_member_commands();
 std::span<const CommandInfo> sorted_set_pop_commands();
 std::span<const CommandInfo> sorted_set_range_commands();
+std::span<const CommandInfo> stream_commands();
+std::span<const CommandInfo> stream_read_commands();
+std::span<const CommandInfo> stream_group_commands();
+std::span<const CommandInfo> stream_claim_commands();
+std::span<const CommandInfo> stream_info_commands();
 
 }  // namespace annulus::statemachine::kv::redis
