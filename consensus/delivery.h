@@ -6,6 +6,7 @@
 #include <memory>
 #include <vector>
 
+#include "consensus/hint_board.h"
 #include "consensus/messages.h"
 #include "consensus/types.h"
 #include "dataplane/buffer.h"
@@ -47,13 +48,14 @@ struct ReplyFrame {
 /// consumes from all of them.
 class ReplyRings {
  public:
-  explicit ReplyRings(std::uint32_t capacity, std::uint32_t workers = 1) {
+  explicit ReplyRings(std::uint32_t capacity, std::uint32_t workers = 1) : hints_(workers) {
     for (std::uint32_t i = 0; i < workers; ++i) {
       rings_.push_back(std::make_unique<dataplane::SpscRing<ReplyFrame>>(capacity));
     }
   }
 
   dataplane::SpscRing<ReplyFrame>& ring(std::uint32_t worker) { return *rings_.at(worker); }
+  HintBoard& hints() { return hints_; }
 
   /// Consumer only: the next frame to send, or null. It stays valid until pop().
   ReplyFrame* front() {
@@ -89,6 +91,7 @@ class ReplyRings {
  private:
   void advance() { current_ = current_ + 1 == rings_.size() ? 0 : current_ + 1; }
 
+  HintBoard hints_;
   std::vector<std::unique_ptr<dataplane::SpscRing<ReplyFrame>>> rings_;
   std::size_t current_ = 0;
 };

@@ -88,7 +88,7 @@ dataplane::PollResult LearnerNode::poll(Nanos now, std::uint32_t budget) {
     if (now >= figures_at_) renew_figures(now);
   }
   port_.send(now, effects_);
-  return port_.finish_turn(now, {work, deadline});
+  return port_.finish_turn(now, {work, std::min(deadline, hints_.tick(now))});
 }
 
 /// Returns when to be called again, also for the learner, which may have been sent elsewhere.
@@ -148,6 +148,10 @@ void LearnerNode::expect_support(const Versions& versions) {
 void LearnerNode::handle(const Received& in, Nanos now) {
   const Upkeep upkeep(in.type == MessageType::kValue || in.type == MessageType::kTrimmed,
                       counters_);
+  if (in.type == MessageType::kListen) {
+    hints_.on_listen(in.from, message<Listen>(in.frame), now);
+    return send_hints(now);
+  }
   if (options_.client_server) {
     if (in.type == MessageType::kSubmit) direct_.on_submit(in, now);
     if (in.type == MessageType::kSubmitProbe) direct_.on_probe(in, now);
@@ -213,6 +217,8 @@ std::uint32_t LearnerNode::send_replies(Nanos now, std::uint32_t budget) {
   }
   for (; sent < budget; ++sent) {
     ReplyFrame* reply = rings_.replies.front();
+    // A client that has the reply to a command must not be ahead of those that it has woken.
+    if (hints_.has_listeners()) send_hints(now);
     if (reply == nullptr) break;
     if (effects_.room() == 0) port_.send(now, effects_);
     Outgoing& out = reply->stale == Instance{}
@@ -225,6 +231,12 @@ std::uint32_t LearnerNode::send_replies(Nanos now, std::uint32_t budget) {
   counters_[NodeCounter::kRepliesSent].add(sent);
   port_.send(now, effects_);
   return sent;
+}
+
+/// It leaves as much room in the effects as the handler of a message needs.
+void LearnerNode::send_hints(Nanos now) {
+  while (!hints_.send(effects_)) port_.send(now, effects_);
+  if (effects_.room() < Effects::kPerStepMax) port_.send(now, effects_);
 }
 
 void LearnerNode::send_proposals(Nanos now) {
@@ -267,6 +279,7 @@ void LearnerNode::add_counters(dataplane::Registry& registry, const std::string&
     registry.add(node, "learner", learner_.counters());
   }
   registry.add(node, "read_index", reads_.counters());
+  registry.add(node, "hints", hints_.counters());
   if (options_.durable) registry.add(node, "history", history_check_.counters());
   registry.add(node, "comparison", comparison_.counters());
   if (recovery_ != nullptr) recovery_->add_counters(registry, node);

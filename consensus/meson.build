@@ -24,6 +24,8 @@ consensus_sources = {
     'versions.cc',
   ),
   'learner': files(
+    'hint_listener.cc',
+    'hint_sender.cc',
     'learner.cc',
     'proposer.cc',
     'read_index.cc',
@@ -62,6 +64,7 @@ public_headers += {'consensus': files(
 
 unit_tests += {
   'address_book': [files('address_book_test.cc'), [consensus]],
+  'hints': [files('hints_test.cc'), [consensus]],
   'consensus': [files(
       'acceptor_durable_test.cc',
       'acceptor_repair_test.cc',

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "consensus/check_messages.h"
+#include "consensus/hint_messages.h"
 #include "consensus/membership.h"
 #include "consensus/support_poll.h"
 
@@ -196,6 +197,16 @@ bool valid_check_message(const Frame& frame) {
   }
 }
 
+bool valid_hint_message(const Frame& frame) {
+  const auto type = static_cast<MessageType>(frame.header->type);
+  if (type == MessageType::kListen) return bare<Listen>(frame);
+  if (type != MessageType::kHints || frame.message.size() < sizeof(Hints) || frame.payload) {
+    return false;
+  }
+  const std::uint32_t count = message<Hints>(frame).count;
+  return count != 0 && count <= Hints::kTopicsMax && exact_list<Hints, u64le>(frame, count);
+}
+
 /// Of state transfer.
 bool valid_state_message(const Frame& frame) {
   switch (static_cast<MessageType>(frame.header->type)) {
@@ -218,6 +229,11 @@ bool valid_state_message(const Frame& frame) {
     default:
       return false;
   }
+}
+
+bool valid_other_message(const Frame& frame) {
+  return valid_index_message(frame) || valid_check_message(frame) || valid_state_message(frame) ||
+         valid_hint_message(frame);
 }
 
 }  // namespace
@@ -264,7 +280,9 @@ const char* to_string(MessageType type) {
                                            "history_answer",
                                            "state_hash",
                                            "support_ask",
-                                           "support_answer"};
+                                           "support_answer",
+                                           "listen",
+                                           "hints"};
   static_assert(std::size(kNames) == kMessageTypeLast + 1);
   const auto index = static_cast<std::size_t>(type);
   return index <= kMessageTypeLast ? kNames[index] : "unknown";
@@ -339,7 +357,7 @@ bool validate(const Frame& frame, std::uint32_t value_bytes_max) {
     case MessageType::kGreetingAnswer:
       return valid_greeting(frame);
     default:
-      return valid_index_message(frame) || valid_check_message(frame) || valid_state_message(frame);
+      return valid_other_message(frame);
   }
 }
 

@@ -91,9 +91,11 @@ enum class MessageType : std::uint8_t {
   kStateHash = 39,      // replica -> replicas: the hash of my state at an instance
   kSupportAsk = 40,     // coordinator -> members: which versions can you run? (support_poll.h)
   kSupportAnswer = 41,  // and back
+  kListen = 42,         // client -> replicas: tell me of these topics (hint_messages.h)
+  kHints = 43,          // and back: these may have changed
   kTestLevelDecision = 199,  // a Decision while kTestLevel is active (versions.h)
 };
-constexpr std::uint8_t kMessageTypeLast = 41;
+constexpr std::uint8_t kMessageTypeLast = 43;
 const char* to_string(MessageType type);
 
 constexpr std::uint32_t kAcceptorsMax = 15;

@@ -2,6 +2,7 @@
 // layer would refuse what was changed after it was sealed: this is the line of defence behind it.
 #include "consensus/messages.h"
 
+#include "consensus/hint_messages.h"
 #include "consensus/membership.h"
 #include "consensus/support_poll.h"
 
@@ -101,6 +102,12 @@ class MessagesTest : public testing::Test {
     add(MessageType::kStateHash, StateHash{7ull, 8ull, 1ull, 5ull});
     add(MessageType::kSupportAsk, SupportAsk{7ull, 8ull});
     add(MessageType::kSupportAnswer, SupportAnswer{{7ull, 8ull}, to_wire(Versions{})});
+    add(MessageType::kListen, Listen{7ull, {}, {}});
+    struct OneHint {
+      Hints head;
+      u64le topic;
+    };
+    add(MessageType::kHints, OneHint{{7ull, 3u, std::uint16_t{1}}, 9ull});
   }
   static StateManifest manifest() {
     return {3ull, 7ull, 5'000ull, {}, 1'000u, static_cast<std::uint8_t>(StateOffer::kHere), {}};

@@ -16,6 +16,7 @@
 #include "consensus/coordinator.h"
 #include "consensus/delivery.h"
 #include "consensus/election.h"
+#include "consensus/hint_sender.h"
 #include "consensus/history_check.h"
 #include "consensus/learner.h"
 #include "consensus/membership.h"
@@ -328,6 +329,7 @@ class LearnerNode final : public dataplane::Stage {
   void on_query(const Received& in, Nanos now);
   Nanos serve_reads(Nanos now);
   std::uint32_t send_replies(Nanos now, std::uint32_t budget);
+  void send_hints(Nanos now);
   void send_proposals(Nanos now);
   std::uint32_t deliver();
   void tell_ahead();
@@ -364,6 +366,7 @@ class LearnerNode final : public dataplane::Stage {
   ReadIndex reads_;
   bool was_level_ = false;  // since its start, with as much of the order as it had heard of
   const Rings rings_;
+  HintSender hints_{rings_.replies.hints()};
   std::unique_ptr<ReplicaRecovery> recovery_;  // may be null
   Effects effects_;
   Nanos figures_at_ = 0;

@@ -35,6 +35,7 @@ dataplane::Priority priority_of(MessageType type) {
       return dataplane::Priority::kNormal;
     case MessageType::kReply:
     case MessageType::kStaleReply:
+    case MessageType::kHints:
       return dataplane::Priority::kReply;
     case MessageType::kValue:
     case MessageType::kStateChunk:
@@ -49,6 +50,7 @@ dataplane::Priority priority_of(MessageType type) {
     case MessageType::kStateHash:
     case MessageType::kSupportAsk:
     case MessageType::kSupportAnswer:
+    case MessageType::kListen:
       return dataplane::Priority::kDatagram;
     default:
       return dataplane::Priority::kControl;

@@ -118,4 +118,7 @@ struct Position {
   auto operator<=>(const Position&) const = default;
 };
 
+/// The topic of a hint that concerns every listener; see statemachine::HintSink.
+constexpr std::uint64_t kEveryTopic = 0;
+
 }  // namespace annulus::consensus

@@ -123,6 +123,8 @@ class CompletionSink {
  public:
   virtual ~CompletionSink() = default;
   virtual void on_completions(std::span<const Completion> completions, Nanos now) = 0;
+  /// Topics that may have changed; see Client::listen(). consensus::kEveryTopic stands for all.
+  virtual void on_hints(std::span<const std::uint64_t> /*topics*/, Nanos /*now*/) {}
 };
 
 enum class SubmitOutcome : std::uint8_t {
@@ -185,6 +187,13 @@ class Client final : public dataplane::Stage {
   SubmitOutcome submit(SessionHandle session, std::uint8_t service, std::uint8_t flags,
                        std::uint32_t body_bytes, std::uint64_t tag, Nanos now,
                        std::span<std::byte>& body, Nanos deadline = 0, std::uint32_t stream = 0);
+
+  /// Asks for a hint whenever a service raises `topic` (see HintSink), from feature level 2 on.
+  /// Listen first, then look at the state, and look again upon each hint. Hints may be spurious, be
+  /// about other topics, or get lost, so look now and then without one. Each listen() needs its own
+  /// unlisten().
+  void listen(std::uint64_t topic);
+  void unlisten(std::uint64_t topic);
 
   dataplane::PollResult poll(Nanos now, std::uint32_t budget) override;
   const char* name() const override { return "client"; }

@@ -60,6 +60,17 @@ class Footprint {
 /// The limit on replies is at least this: counts and the like need not ask whether they fit.
 constexpr std::uint32_t kReplyBytesLeast = 64;
 
+/// Tells clients that listen (Client::listen()) that something may have changed. A topic is any
+/// number on which the service and its clients agree; consensus::kEveryTopic reaches all listeners.
+/// A hint is sent once its command is decided. It may be lost, or merged with others.
+class HintSink {
+ public:
+  virtual void raise(std::uint64_t topic) = 0;
+
+ protected:
+  ~HintSink() = default;
+};
+
 /// Where execute() puts its answers: one for each command, in order. Written by the worker's core
 /// only. Bytes live until the worker has cached and sent them.
 class Replies {
@@ -119,6 +130,11 @@ class Replies {
     version_ = version;
   }
 
+  /// Null unless this replica has listeners to tell. Replicas differ in that, so neither a reply
+  /// nor the state may depend on it.
+  HintSink* hints() const { return hints_; }
+  void set_hints(HintSink* hints) { hints_ = hints; }
+
  private:
   std::span<std::byte> memory_;
   std::span<Entry> entries_;
@@ -128,6 +144,7 @@ class Replies {
   std::uint32_t count_ = 0;
   std::uint16_t feature_level_ = 1;
   std::uint16_t version_ = 1;
+  HintSink* hints_ = nullptr;
 };
 
 /// The versions of a service that a program can execute; see Replies::version(). A new cluster

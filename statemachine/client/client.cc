@@ -297,6 +297,14 @@ BatchHeader Client::Impl::batch_header(std::uint64_t sequence, std::uint32_t cou
           .replier = replier};
 }
 
+consensus::HintListener& Client::Impl::listener() {
+  if (listener_ == nullptr) {
+    listener_ = std::make_unique<consensus::HintListener>(configuration_, options_.epoch,
+                                                          options_.client_server);
+  }
+  return *listener_;
+}
+
 void Client::Impl::touch_memory() {
   arena_.touch(options_.buffer_bytes);
   if (options_.reads == Reads::kIndex && reads_ != nullptr) reads_->touch_memory();
@@ -313,6 +321,10 @@ dataplane::PollResult Client::Impl::poll(Nanos now, std::uint32_t budget) {
     check_deadlines(now);
     check_unanswered(now);
     keep_sessions_alive(now);
+  }
+  if (listener_ != nullptr) {
+    if (effects_.room() < Effects::kPerStepMax) port_.send(now, effects_);
+    due = std::min(due, listener_->poll(now, effects_));
   }
   if (!long_.empty()) due = std::min(due, send_long(now));
   if (reads_ != nullptr) due = std::min(due, send_reads(drained, now));
@@ -343,6 +355,8 @@ SubmitOutcome Client::submit(SessionHandle session, std::uint8_t service, std::u
                              std::span<std::byte>& body, Nanos deadline, std::uint32_t stream) {
   return impl_->submit(session, service, flags, body_bytes, tag, now, body, deadline, stream);
 }
+void Client::listen(std::uint64_t topic) { impl_->listener().listen(topic); }
+void Client::unlisten(std::uint64_t topic) { impl_->listener().unlisten(topic); }
 dataplane::PollResult Client::poll(Nanos now, std::uint32_t budget) {
   return impl_->poll(now, budget);
 }

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "consensus/greeter.h"
+#include "consensus/hint_listener.h"
 #include "consensus/membership.h"
 #include "consensus/port.h"
 #include "consensus/proposer.h"
@@ -36,6 +37,7 @@ class Client::Impl {
                        std::span<std::byte>& body, Nanos deadline, std::uint32_t stream);
   dataplane::PollResult poll(Nanos now, std::uint32_t budget);
 
+  consensus::HintListener& listener();
   void touch_memory();
   std::uint32_t outstanding() const { return outstanding_; }
   std::uint32_t acceptors() const {
@@ -226,10 +228,11 @@ class Client::Impl {
   ClientSessions sessions_;
   ReplyAssembly assembly_;
   BatchIndexer indexer_;
-  const std::unique_ptr<Gathering> gathering_;     // null: one replica answers
-  const std::unique_ptr<ReadBatches> reads_;       // null: all are ordered
-  const std::unique_ptr<BatchPacker> packer_;      // null: nothing is compressed
-  const std::unique_ptr<BatchUnpacker> unpacker_;  // the same
+  const std::unique_ptr<Gathering> gathering_;         // null: one replica answers
+  const std::unique_ptr<ReadBatches> reads_;           // null: all are ordered
+  const std::unique_ptr<BatchPacker> packer_;          // null: nothing is compressed
+  const std::unique_ptr<BatchUnpacker> unpacker_;      // the same
+  std::unique_ptr<consensus::HintListener> listener_;  // null until the first listen()
   std::vector<Batch> batches_;
   std::uint32_t used_ = 0;  // bytes of the batch being filled; 0: none
   Nanos fill_began_ = 0;

@@ -60,6 +60,10 @@ std::uint32_t Client::Impl::receive(Nanos now, std::uint32_t budget, bool& drain
       } else if (in.type == MessageType::kSubmitAck) {
         proposer_.on_submit_ack(consensus::NodeId{in.frame.header->sender.get()},
                                 consensus::message<consensus::SubmitAck>(in.frame), now);
+      } else if (in.type == MessageType::kHints && listener_ != nullptr) {
+        sink_.on_hints(listener_->on_hints(consensus::NodeId{in.frame.header->sender.get()},
+                                           consensus::message<consensus::Hints>(in.frame)),
+                       now);
       } else {
         counters_[ClientCounter::kMessageDropUnwanted].add();
       }

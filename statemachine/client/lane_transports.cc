@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <array>
 
+#include "consensus/hint_messages.h"
 #include "consensus/messages.h"
 #include "dataplane/frame.h"
 
@@ -23,6 +24,9 @@ std::uint64_t answered_epoch(const dataplane::RxFrame& frame) {
   const auto type = static_cast<MessageType>(header.type);
   if (type == MessageType::kSubmitAck && message.size() >= sizeof(consensus::SubmitAck)) {
     return reinterpret_cast<const consensus::SubmitAck*>(message.data())->epoch;
+  }
+  if (type == MessageType::kHints && message.size() >= sizeof(consensus::Hints)) {
+    return reinterpret_cast<const consensus::Hints*>(message.data())->epoch;
   }
   // A stale reply begins as any does.
   const bool reply = type == MessageType::kReply || type == MessageType::kStaleReply;

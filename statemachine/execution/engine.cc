@@ -112,8 +112,7 @@ std::vector<std::unique_ptr<Executor>> Engine::make_executors() {
   std::vector<std::unique_ptr<Executor>> executors;
   for (std::uint32_t number = 0; number < context_.options.workers; ++number) {
     WorkerCounters& counters = number == 0 ? counters_ : other_counters_[number - 1];
-    executors.push_back(
-        std::make_unique<Executor>(context_, number, rings_.replies.ring(number), counters));
+    executors.push_back(std::make_unique<Executor>(context_, number, rings_.replies, counters));
   }
   return executors;
 }

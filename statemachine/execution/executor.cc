@@ -13,12 +13,12 @@ constexpr std::size_t kInPlaceBytesLeast = 4'096;
 
 }  // namespace
 
-Executor::Executor(ExecutionContext& context, std::uint32_t worker,
-                   dataplane::SpscRing<consensus::ReplyFrame>& replies, WorkerCounters& counters)
+Executor::Executor(ExecutionContext& context, std::uint32_t worker, consensus::ReplyRings& replies,
+                   WorkerCounters& counters)
     : context_(context),
       counters_(counters),
-      caller_(context, worker, counters),
-      writer_(context.options.replies, replies, counters) {}
+      caller_(context, worker, replies.hints(), counters),
+      writer_(context.options.replies, replies.ring(worker), counters) {}
 
 void Executor::select(const Descriptor& descriptor, ServiceCaller::Mode mode) {
   DCHECK(queued_ == 0);
@@ -26,6 +26,7 @@ void Executor::select(const Descriptor& descriptor, ServiceCaller::Mode mode) {
   replying_ = descriptor.replying;
   caller_.set_mode(mode);
   caller_.tails().select(descriptor);
+  caller_.hints().begin(replying_);
 }
 
 /// The recipient is read only now, because that of a proposed batch changes when it is decided.
@@ -112,6 +113,8 @@ void Executor::repeat(const Task& task) {
     cached = answers.find(task.key_class, header.session, header.sequence);
   }
   if (cached == nullptr) return;
+  // The replica that was to answer may have died, and the command's hints with it.
+  caller_.hints().raise(consensus::kEveryTopic);
   writer().add(task.index, cached->status, cached->reply(), cached->partitions);
 }
 

@@ -18,8 +18,8 @@ namespace annulus::statemachine {
 
 class alignas(64) Executor {
  public:
-  Executor(ExecutionContext& context, std::uint32_t worker,
-           dataplane::SpscRing<consensus::ReplyFrame>& replies, WorkerCounters& counters);
+  Executor(ExecutionContext& context, std::uint32_t worker, consensus::ReplyRings& replies,
+           WorkerCounters& counters);
 
   /// Sends the replies that are complete. A new batch may be begun only when this returns true.
   bool is_ready() { return writer_.flush(); }

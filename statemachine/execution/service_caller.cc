@@ -15,12 +15,13 @@ constexpr std::size_t kReplyBytesWorthRenewing = 1U << 20U;
 }  // namespace
 
 ServiceCaller::ServiceCaller(ExecutionContext& context, std::uint32_t worker,
-                             WorkerCounters& counters)
+                             consensus::HintBoard& hints, WorkerCounters& counters)
     : context_(context),
       worker_(worker),
       counters_(counters),
       router_(context.make_router()),
       tails_(context, worker),
+      hints_(hints, worker),
       memory_(1, kCommandsMax, context.options.reply_bytes_max),
       scratch_(memory_.take()),
       replies_({scratch_.mutable_data(), scratch_.size()}, entries_,
@@ -39,6 +40,7 @@ void ServiceCaller::begin_replies(std::uint8_t service) {
   const consensus::Versions& versions =
       replayed_ != nullptr ? *replayed_ : context_.state.versions.active();
   replies_.set_versions(versions.level(), versions.of_service(service));
+  replies_.set_hints(hints_.sink());
 }
 
 Outcome ServiceCaller::only_reply() const {

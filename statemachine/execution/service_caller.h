@@ -8,6 +8,7 @@
 
 #include "dataplane/mapping.h"
 #include "statemachine/execution/execution_context.h"
+#include "statemachine/execution/hint_writer.h"
 #include "statemachine/execution/reply_memory.h"
 #include "statemachine/execution/tail_writer.h"
 #include "statemachine/execution/worker_counters.h"
@@ -30,13 +31,15 @@ class ServiceCaller {
     kLoading,    // kShared for the services that are stored by class, and kExclusive for the others
   };
 
-  ServiceCaller(ExecutionContext& context, std::uint32_t worker, WorkerCounters& counters);
+  ServiceCaller(ExecutionContext& context, std::uint32_t worker, consensus::HintBoard& hints,
+                WorkerCounters& counters);
   static std::uint64_t memory_bytes(std::uint32_t reply_bytes_max);
 
   void set_mode(Mode mode) { mode_ = mode; }
   /// Commands are executed under these versions instead of the active ones. Null ends that.
   void replay_under(const consensus::Versions* versions) { replayed_ = versions; }
   TailWriter& tails() { return tails_; }
+  HintWriter& hints() { return hints_; }
   Router& router() { return router_; }
 
   /// Before each reply there is room for its ReplyEntry. It records nothing.
@@ -63,6 +66,7 @@ class ServiceCaller {
   WorkerCounters& counters_;
   Router router_;
   TailWriter tails_;
+  HintWriter hints_;
   Mode mode_ = Mode::kShared;
   const consensus::Versions* replayed_ = nullptr;
   ReplyMemory memory_;

@@ -23,8 +23,10 @@ bool Speculation::execute(std::uint64_t position, const Task& task) {
   if (!is_read(header) && (would_record || !keep_inverse(batch, header.service, command))) {
     return false;
   }
+  executor_.caller().hints().hold_in(&batch.hints);
   // A write is passed off as a read, so that it is recorded only when it is committed.
   const Outcome outcome = executor_.caller().execute(header.service, command, true);
+  executor_.caller().hints().hold_in(nullptr);
   executor_.counters()[WorkerCounter::kEarly].add();
   const HeldAnswer answer{.header = &header,
                           .home = shared != nullptr ? shared->home : task.key_class,
@@ -52,6 +54,7 @@ Speculation::Batch& Speculation::batch_at(std::uint64_t position) {
   batch.answer_bytes.clear();
   batch.inverses.clear();
   batch.inverse_bytes.clear();
+  batch.hints.clear();
   return batch;
 }
 
@@ -83,6 +86,7 @@ bool Speculation::settle() {
 }
 
 void Speculation::commit(const Batch& batch) {
+  for (const std::uint64_t topic : batch.hints) executor_.caller().hints().raise(topic);
   const std::byte* bytes = batch.answer_bytes.data();
   for (const HeldAnswer& answer : batch.answers) {
     executor_.commit(answer.index, Task{.header = answer.header}.command(), answer.home,

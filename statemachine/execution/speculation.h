@@ -54,6 +54,7 @@ class Speculation {
     std::vector<std::byte> answer_bytes;
     std::vector<Inverse> inverses;
     std::vector<std::byte> inverse_bytes;
+    std::vector<std::uint64_t> hints;
   };
 
   Batch& at(std::uint64_t number) { return batches_[number % kUndecidedBatchesMax]; }

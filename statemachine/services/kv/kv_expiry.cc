@@ -59,6 +59,7 @@ void KvTable::adopt_clock(std::optional<SegmentId> id) {
 }
 
 void KvTable::clear(Owner& owner, const KeyClasses& classes) {
+  if (owner.hints != nullptr) owner.hints->raise(consensus::kEveryTopic);
   owner.weight -= weight(classes);
   ++owner.version;
   if (classes.has({0, kKeyClasses - 1})) directory_.clear();  // it also shortens its searches

@@ -5,6 +5,7 @@
 #include <bit>
 
 #include "statemachine/services/kv/kv_journal.h"
+#include "statemachine/services/kv/kv_topics.h"
 
 namespace annulus::statemachine::kv {
 
@@ -17,6 +18,10 @@ namespace {
 /// 5 x 7/5 for pieces, and 3 x 4/3 x 7/5 for pages, of which a class may have three more segments.
 std::uint32_t segments_max(std::uint64_t limit) {
   return static_cast<std::uint32_t>(7 * limit / kSegmentBytes + 7 * kKeyClasses + 1);
+}
+
+void raise_hint(const KvTable::Owner& owner, std::uint64_t hash) {
+  if (owner.hints != nullptr) owner.hints->raise(topic_of_hash(hash));
 }
 
 /// Average of the entries, or of what is about to come into an empty segment.
@@ -174,7 +179,9 @@ inline bool KvTable::account(Owner& owner, std::uint64_t hash, const KvEntry* pr
   note_change(hash);
   KvClass& key_class = directory_.state(class_index);
   key_class.expiring += (extension & kExpiryMax) != kNoExpiry ? 1 : 0;
+  if (extension > kExpiryMax) raise_hint(owner, hash);
   if (present == nullptr || !present->extended()) return true;
+  if (present->is_collection()) raise_hint(owner, hash);
   key_class.expiring -= present->expires() ? 1 : 0;
   // A collection has taken over the key's tree, unless it could not see it.
   if (present->tree() != nullptr && (extension <= kExpiryMax || expired(*present, class_index))) {
@@ -263,6 +270,7 @@ bool KvTable::erase(Owner& owner, Probe probe, Bytes key, bool keeps_tree) {
   const std::uint32_t class_index = class_of(probe.hash);
   const bool visible = !expired(*probe.segment->entry(slot), class_index);
   note_change(probe.hash, visible);
+  if (probe.segment->entry(slot)->is_collection()) raise_hint(owner, probe.hash);
   take_out(owner, class_index, *probe.segment, slot, keeps_tree && visible);
   if (merge_around(class_index, probe.index)) {
     ++owner.version;

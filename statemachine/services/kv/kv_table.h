@@ -59,6 +59,7 @@ class KvTable {
     std::uint64_t refusals = 0;          // by store(), ever
     SegmentChanges changes;
     KvJournal* journal = nullptr;  // If it is set, store() and remove() record what they do.
+    HintSink* hints = nullptr;     // If it is set, it hears of changes; see kv_topics.h.
   };
 
   /// Where a key is or would be. Stale as soon as its owner's version has changed.
