@@ -27,13 +27,15 @@ OPTION = r"--[a-z][\w-]*"
 # By page and heading: code blocks that the former leave out, and what becomes of them instead.
 ELSEWHERE = {
     ("README.md", "Over DPDK, without a NIC"): "by tests/cluster/readme_dpdk.py",
+    ("applications.md", "Job queues"): "settings, which tests/apps/libraries.py uses",
+    ("applications.md", "Messaging and rate limits"): "settings, which libraries.py uses",
+    ("applications.md", "Sessions and caches"): "settings, which tests/apps/applications.py uses",
     ("architecture.md", "Architecture"): "a drawing",
     ("install.md", "Installing"): "what is tested was built so",
     ("install.md", "What is installed"): "by install.py, into a directory of its own",
     ("partitions.md", "Partitions"): "by the test redis_differential_partitions",
     ("partitions.md", "Moving partitions"): "by tests/cluster/move.py, as it stands",
     ("partitions.md", "Merging groups"): "by tests/cluster/merge.py, as it stands",
-    ("redis.md", "Applications"): "settings, which tests/apps/applications.py uses as they stand",
     ("testing.md", "Testing"): "runs this test",
     ("testing.md", "Simulator"): "by the tests sim_*",
     ("testing.md", "Chaos"): "by the tests chaos_*, for seconds",

@@ -66,6 +66,12 @@ foreach name : ['django', 'node', 'php']
   test('application_' + name, python,
        args: [files('apps/applications.py'), annulus, name], suite: 'cluster', timeout: 120)
 endforeach
+foreach name : ['bullmq', 'celery', 'rq', 'sidekiq', 'socketio', 'rate_limiter']
+  test('application_' + name, python,
+       args: [files('apps/libraries.py'), annulus, name], suite: 'cluster', timeout: 400)
+endforeach
+test('application_job_failures', python, args: [files('apps/job_failures.py'), annulus],
+     suite: 'cluster', is_parallel: false, timeout: 900)
 
 subdir('install')
 subdir('qemu')

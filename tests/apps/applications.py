@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """A web application that keeps its sessions and its cache behind the Redis port, with the settings
-of docs/redis.md as they stand there: its cache does all that it offers, and whoever is logged in
-stays so when the cluster is killed and started again from its directory.
+of docs/applications.md as they stand there: its cache does all that it offers, and whoever is
+logged in stays so when the cluster is killed and started again from its directory.
 
 usage: applications.py ANNULUS django|node|php
 """
@@ -37,10 +37,10 @@ def skip(reason):
 
 def settings(containing, port):
     """The one code block of the page that has these words, for this port and password."""
-    page = (HERE.parent.parent / "docs" / "redis.md").read_text()
+    page = (HERE.parent.parent / "docs" / "applications.md").read_text()
     blocks = re.findall(r"(?:^(?: {4}.*)?\n)+", page, re.M)
     found = [block for block in blocks if containing in block]
-    assert len(found) == 1, f"docs/redis.md has {len(found)} code blocks with {containing!r}"
+    assert len(found) == 1, f"applications.md has {len(found)} code blocks with {containing!r}"
     block = re.sub(r"^ {4}", "", found[0], flags=re.M)
     quoted = urllib.parse.quote(PASSWORD, safe="")
     for typed, meant in ((":secret@", f":{quoted}@"), ("auth=secret", f"auth={quoted}"),
@@ -98,7 +98,7 @@ def django(directory, port, served):
     return [python, str(HERE / "django_application.py"), str(served)], environment
 
 
-def node(directory, port, served):
+def install_node_packages(directory, packages):
     for tool in ("node", "npm"):
         if shutil.which(tool) is None:
             skip(f"{tool} is missing: apt-get install nodejs npm")
@@ -106,17 +106,26 @@ def node(directory, port, served):
     if subprocess.run(["npm", "ping", "--fetch-timeout=10000", *quiet], cwd=directory,
                       capture_output=True).returncode != 0:
         skip("npm cannot reach its registry, from which this test installs packages")
-    shutil.copy(PACKAGES, f"{directory}/package.json")
+    shutil.copy(packages, f"{directory}/package.json")
     installed = subprocess.run(["npm", "install", "--ignore-scripts", "--prefer-offline",
                                 f"--before={PACKAGES_BEFORE}", *quiet], cwd=directory, text=True,
                                stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
     assert installed.returncode == 0, installed.stdout
-    text = (HERE / "node_application.mjs").read_text()
-    place = "// Here stand the settings of docs/redis.md.\n"
+
+
+def node_command(directory, name, its_settings):
+    """Copies a program next to the installed packages, with the settings in their place."""
+    text = (HERE / name).read_text()
+    place = "// Here stand the settings of docs/applications.md.\n"
     assert text.count(place) == 1
-    Path(directory, "application.mjs").write_text(
-        text.replace(place, settings("createClient(", port)))
-    return ["node", f"{directory}/application.mjs", str(served)], os.environ
+    Path(directory, name).write_text(text.replace(place, its_settings))
+    return ["node", f"{directory}/{name}"]
+
+
+def node(directory, port, served):
+    install_node_packages(directory, PACKAGES)
+    command = node_command(directory, "node_application.mjs", settings("createClient(", port))
+    return [*command, str(served)], os.environ
 
 
 def php(directory, port, served):

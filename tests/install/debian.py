@@ -75,7 +75,7 @@ class Services:
 
 
 def serve_application(machine, source):
-    """Django with its sessions and its cache in the cluster, by the settings of docs/redis.md."""
+    """Django with its sessions and its cache in the cluster, as docs/applications.md says."""
     sys.path.insert(0, f"{source}/tests/apps")
     import applications
     told = Path(machine.root, "etc/default/annulus").read_text()

@@ -1,0 +1,143 @@
+#!/usr/bin/env python3
+"""Runs a library that is built on Redis, unchanged and with the settings of docs/applications.md.
+Each library has a program next to this file that uses it and checks the results.
+
+usage: libraries.py ANNULUS|--redis-server bullmq|celery|rq|sidekiq|socketio|rate_limiter
+"""
+
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+from contextlib import ExitStack, suppress
+from pathlib import Path
+
+from applications import (HERE, PASSWORD, Cluster, free_port, install_node_packages, node_command,
+                          settings, skip)
+
+PACKAGES = HERE / "library_packages.json"
+PYTHON = "/usr/bin/python3"  # Debian's packages belong to Debian's own interpreter.
+
+
+class RedisServer:
+    """Stands in for Cluster, to show that a test is right about what Redis does."""
+
+    def __init__(self, directory):
+        if shutil.which("redis-server") is None:
+            skip("redis-server is missing: apt-get install redis-server")
+        self.port = free_port()
+        self.command = ["redis-server", "--bind", "127.0.0.1", "--port", str(self.port), "--dir",
+                        directory, "--save", "", "--appendonly", "yes", "--appendfsync", "always",
+                        "--requirepass", PASSWORD]
+
+    def start(self):
+        self.process = subprocess.Popen(self.command, stdout=subprocess.PIPE, text=True)
+        assert any("Ready to accept" in line for line in self.process.stdout), "it did not start"
+
+    def kill(self):
+        self.process.kill()
+        self.process.wait()
+        self.process.stdout.close()
+
+
+class Program:
+    """A process with its children, which all end with the block. A failure shows their output."""
+
+    def __init__(self, directory, name, command):
+        self.directory, self.name, self.command = directory, name, command
+        self.log = Path(directory, f"{name}.output")
+
+    def start(self):
+        environment = {**os.environ, "PYTHONPATH": f"{self.directory}:{HERE}",
+                       "PYTHONDONTWRITEBYTECODE": "1"}
+        with open(self.log, "a") as log:
+            self.process = subprocess.Popen(self.command, cwd=self.directory, env=environment,
+                                            stdout=log, stderr=log, start_new_session=True)
+
+    def kill(self):
+        with suppress(ProcessLookupError):
+            os.killpg(self.process.pid, signal.SIGKILL)
+        self.process.wait()
+
+    def __enter__(self):
+        self.start()
+        return self
+
+    def __exit__(self, failure, *_):
+        self.kill()
+        if failure:
+            print(f"--- {self.name}\n{self.log.read_text(errors='replace')[-5000:]}")
+
+
+def require_python_package(name):
+    if subprocess.run([PYTHON, "-c", f"import {name}"], capture_output=True).returncode != 0:
+        skip(f"{name} is missing: apt-get install python3-{name} python3-redis")
+
+
+# Each of these prepares the directory. It returns the command of the program that checks, followed
+# by that of the worker, if there is one.
+def node_library(program, settings_with):
+    def prepare(directory, port):
+        install_node_packages(directory, PACKAGES)
+        return [node_command(directory, program, settings(settings_with, port))]
+    return prepare
+
+
+def celery(directory, port):
+    require_python_package("celery")
+    Path(directory, "celeryconfig.py").write_text(settings("broker_url", port))
+    return [[PYTHON, "-c", "import celery_application; celery_application.check()"],
+            [PYTHON, "-m", "celery", "--app", "celery_application", "worker", "--concurrency", "2",
+             "--loglevel", "info"]]
+
+
+def rq(directory, port):
+    require_python_package("rq")
+    Path(directory, "rq_settings.py").write_text(settings("REDIS_URL", port))
+    return [[PYTHON, "-c", "import rq_application; rq_application.check()"],
+            [PYTHON, "-c", "from rq.cli import main; main()", "worker", "--config", "rq_settings",
+             "--with-scheduler", "urgent", "default"]]
+
+
+def sidekiq(directory, port):
+    if shutil.which("sidekiq") is None:
+        skip("Sidekiq is missing: apt-get install ruby-sidekiq")
+    Path(directory, "sidekiq_settings.rb").write_text(settings("Sidekiq.configure_server", port))
+    program = str(HERE / "sidekiq_application.rb")
+    return [["ruby", program], ["sidekiq", "--require", program, "--concurrency", "3"]]
+
+
+LIBRARIES = {
+    "bullmq": node_library("bullmq_application.mjs", "const connection ="),
+    "celery": celery,
+    "rq": rq,
+    "sidekiq": sidekiq,
+    "socketio": node_library("socketio_application.mjs", "createAdapter("),
+    "rate_limiter": node_library("rate_limiter_application.mjs", "new RateLimiterRedis("),
+}
+
+
+def main():
+    if len(sys.argv) != 3 or sys.argv[2] not in LIBRARIES:
+        sys.exit(__doc__)
+    annulus, name = sys.argv[1:]
+    with ExitStack() as stack:
+        directory = stack.enter_context(tempfile.TemporaryDirectory(prefix="annulus-libraries-"))
+        server = (RedisServer(directory) if annulus == "--redis-server" else
+                  Cluster(annulus, directory))
+        check, *workers = LIBRARIES[name](directory, server.port)
+        server.start()
+        stack.callback(server.kill)
+        for worker in workers:
+            stack.enter_context(Program(directory, "worker", worker))
+        program = stack.enter_context(Program(directory, name, check))
+        assert program.process.wait(240) == 0, f"{name} failed"
+        # A program that awaits what can no longer happen may end without an error.
+        assert "all checks passed" in program.log.read_text(), f"{name} ended early"
+        print(f"{name} works")
+
+
+if __name__ == "__main__":
+    main()
