@@ -67,6 +67,7 @@ statemachine_sources = {
   'redis_lists': files(
     'services/kv/redis/lists.cc',
     'services/kv/redis/sets.cc',
+    'services/kv/redis/sort.cc',
   ),
   'redis_hashes': files(
     'services/kv/redis/elements.cc',
@@ -254,6 +255,7 @@ unit_tests += {
   'redis_lists': [files(
       'services/kv/redis/lists_test.cc',
       'services/kv/redis/sets_test.cc',
+      'services/kv/redis/sort_test.cc',
     ), [statemachine]],
   'collections': [files(
       'services/kv/collections/collection_test.cc',

@@ -58,7 +58,7 @@ class Call {
   bool timeout(std::size_t index, std::uint64_t& milliseconds);
   /// Opens the key in an argument; see Keyspace::open().
   Collection* open(std::size_t index, KvType type);
-  /// A command with kUnboundedGrowth calls this once, before it changes anything, with the sum of
+  /// A command with kUnboundedGrowth calls this before it changes anything, with the sum of
   /// item_weight() over the items that it adds and kNewKeyGrowth for each key that it writes.
   bool reserve(std::uint64_t bytes);
   static constexpr std::uint64_t kNewKeyGrowth = kKeyBytesMax + 96;

@@ -72,8 +72,14 @@ struct CommandInfo {
   /// Takes the place of `keys`. The number of arguments fits the arity, but they may be wrong in
   /// any other way. `execute` must touch no key that this leaves out.
   void (*find_keys)(Arguments arguments, std::vector<Key>& keys) = nullptr;
+  /// For a command that behaves as if it had kAnyKey only with certain arguments. It must ask
+  /// Keyspace::may_access() about each key that it does not name.
+  bool (*needs_any_key)(Arguments arguments) = nullptr;
 
   bool has(Trait trait) const { return (traits & trait) != 0; }
+  bool may_touch_any_key(Arguments arguments) const {
+    return has(kAnyKey) || (needs_any_key != nullptr && needs_any_key(arguments));
+  }
   bool accepts(std::size_t arguments) const {
     return arity >= 0 ? arguments == static_cast<std::size_t>(arity)
                       : arguments >= static_cast<std::size_t>(-arity);

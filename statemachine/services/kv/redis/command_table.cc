@@ -23,6 +23,7 @@ constexpr std::array kFamilies = {
     stream_group_commands,
     stream_claim_commands,
     stream_info_commands,
+    sort_commands,
 };
 
 /// Open addressing, at most a quarter full, so that nearly every search ends at its first slot.

@@ -43,7 +43,8 @@ bool Executor::begin(const ParsedBody& parsed, const KeyClasses& held) {
   };
   for_each_key_hash(table_, parsed, [&](std::uint64_t hash) { add(class_of(hash)); });
   if (classes.none() && !command.has(kAllPartitions)) add(0);
-  if (command.has(kAnyKey) && held.first < kKeyClasses && held.first <= held.last) {
+  const bool has_any_key = command.may_touch_any_key(parsed.arguments());
+  if (has_any_key && held.first < kKeyClasses && held.first <= held.last) {
     const std::uint32_t last = std::min(held.last, kKeyClasses - 1);
     add(held.first);
     add(last);
@@ -53,7 +54,7 @@ bool Executor::begin(const ParsedBody& parsed, const KeyClasses& held) {
   const BodyHead& head = parsed.head();
   keys_.begin(classes, range.first, head.database, head.time);
   random_ = head.time * 0x100000001b3 + head.seed;
-  if (command.has(kWrites) && (command.has(kAnyKey) || range.first != range.last)) {
+  if (command.has(kWrites) && (has_any_key || range.first != range.last)) {
     owner_.journal = &journal_;
   }
   return true;

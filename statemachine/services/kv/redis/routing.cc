@@ -9,6 +9,10 @@ namespace {
 
 constexpr KeyClasses kAllClasses{0, kKeyClasses - 1};
 
+bool may_touch_any_key(const ParsedBody& parsed) {
+  return parsed.command().may_touch_any_key(parsed.arguments());
+}
+
 KeyClasses classes_of_keys(const KvTable& table, const ParsedBody& parsed) {
   KeyClasses classes{kKeyClasses, 0};
   for_each_key_hash(table, parsed, [&classes](std::uint64_t hash) {
@@ -23,7 +27,7 @@ Route route_of(const KvTable& table, Bytes body) {
   const ParsedBody parsed(body);
   if (!parsed.valid()) return {};
   const KeyClasses classes =
-      parsed.command().has(kAnyKey) ? kAllClasses : classes_of_keys(table, parsed);
+      may_touch_any_key(parsed) ? kAllClasses : classes_of_keys(table, parsed);
   return {classes.first, classes.last, growth_of(parsed.command(), parsed.arguments())};
 }
 
@@ -31,7 +35,7 @@ void add_footprint(const KvTable& table, Bytes body, Footprint& footprint) {
   const ParsedBody parsed(body);
   if (!parsed.valid()) return;
   const bool writes = parsed.command().has(kWrites);
-  if (parsed.command().has(kAnyKey)) return footprint.add({0, ~std::uint64_t{0}, writes});
+  if (may_touch_any_key(parsed)) return footprint.add({0, ~std::uint64_t{0}, writes});
   bool has_keys = false;
   for_each_key_hash(table, parsed, [&](std::uint64_t hash) {
     footprint.add({hash, hash, writes});
@@ -42,7 +46,7 @@ void add_footprint(const KvTable& table, Bytes body, Footprint& footprint) {
 
 bool list_classes(const KvTable& table, Bytes body, std::vector<std::uint32_t>& classes) {
   const ParsedBody parsed(body);
-  if (!parsed.valid() || parsed.command().has(kAnyKey)) return false;
+  if (!parsed.valid() || may_touch_any_key(parsed)) return false;
   for_each_key_hash(table, parsed, [&](std::uint64_t hash) { classes.push_back(class_of(hash)); });
   return true;
 }
