@@ -13,40 +13,47 @@ namespace {
 std::vector<const CommandInfo*> subcommands_of(const CommandInfo& container) {
   std::vector<const CommandInfo*> found;
   const std::string prefix = std::string(container.name) + "|";
-  for (const CommandInfo& command : all_commands()) {
-    if (command.name.starts_with(prefix)) found.push_back(&command);
+  for (const CommandInfo* command : all_commands()) {
+    if (command->name.starts_with(prefix)) found.push_back(command);
   }
   return found;
 }
 
 std::uint64_t count_commands() {
   std::uint64_t count = 0;
-  for (const CommandInfo& command : all_commands()) count += is_subcommand(command) ? 0 : 1;
+  for (const CommandInfo* command : all_commands()) count += command->is_subcommand() ? 0 : 1;
   return count;
 }
 
 /// What a command is about, as Redis' access categories name it; empty where they name nothing.
 std::string_view subject_of(const CommandInfo& command) {
   if (command.name.starts_with("command")) return "connection";
-  if (command.kind == CommandKind::kContainer) return {};
+  if (command.is_container()) return {};
   if (command.group == "transactions") return "transaction";
   if (command.group == "cluster" || command.id == CommandId::kWait) return "connection";
-  for (const std::string_view group : {"string", "connection", "btree", "bitmap", "scripting"}) {
-    if (command.group == group) return group;
-  }
-  const bool admin = (command.traits & kAdmin) != 0;
-  return command.kind == CommandKind::kReplicated && !admin ? "keyspace" : "";
+  if (command.group == "sorted-set" || command.group == "sorted_set") return "sortedset";
+  if (command.group != "generic" && command.group != "server") return command.group;
+  const bool admin = command.has(redis::kAdmin);
+  return is_replicated(command) && !admin && command.name != "time" ? "keyspace" : "";
 }
 
 std::vector<std::string_view> categories_of(const CommandInfo& command) {
   std::vector<std::string_view> categories;
   if (!subject_of(command).empty()) categories.push_back(subject_of(command));
-  if (command.traits & kReads) categories.push_back("read");
-  if (command.traits & kWrites) categories.push_back("write");
-  if (command.traits & kAdmin) categories.push_back("admin");
-  if (command.traits & (kAdmin | kDangerous)) categories.push_back("dangerous");
-  categories.push_back(command.traits & kFast ? "fast" : "slow");
+  if (command.has(redis::kReads)) categories.push_back("read");
+  if (command.has(redis::kWrites)) categories.push_back("write");
+  if (command.has(redis::kAdmin)) categories.push_back("admin");
+  if (command.has(redis::kAdmin) || command.has(redis::kDangerous))
+    categories.push_back("dangerous");
+  categories.push_back(command.has(redis::kFast) ? "fast" : "slow");
+  if (command.has(redis::kBlocking)) categories.push_back("blocking");
   return categories;
+}
+
+/// Some commands have `find_keys` only to name another database or an internal key.
+bool has_movable_keys(const CommandInfo& command) {
+  return command.find_keys != nullptr && command.name != "move" && command.name != "copy" &&
+         !command.name.starts_with("script") && command.group != "pubsub";
 }
 
 void write_info(const CommandInfo& command, RespWriter& writer) {
@@ -54,18 +61,21 @@ void write_info(const CommandInfo& command, RespWriter& writer) {
   writer.bulk(command.name);
   writer.integer(command.arity);
   std::vector<std::string_view> flags;
-  if (command.traits & kWrites) flags.push_back("write");
-  if (command.traits & kReads) flags.push_back("readonly");
-  if (command.traits & kDenyOom) flags.push_back("denyoom");
-  if (command.traits & kFast) flags.push_back("fast");
-  if (command.traits & kAdmin) flags.push_back("admin");
-  if (command.traits & kNotInMulti) flags.push_back("no_multi");
-  if (command.traits & kNoAuth) flags.push_back("no_auth");
+  if (command.has(redis::kWrites)) flags.push_back("write");
+  if (command.has(redis::kReads)) flags.push_back("readonly");
+  if (command.has(redis::kDenyOom)) flags.push_back("denyoom");
+  if (command.has(redis::kFast)) flags.push_back("fast");
+  if (command.has(redis::kAdmin)) flags.push_back("admin");
+  if (command.has(redis::kNotInScripts)) flags.push_back("noscript");
+  if (command.has(redis::kBlocking)) flags.push_back("blocking");
+  if (has_movable_keys(command)) flags.push_back("movablekeys");
+  if (command.has(redis::kNotInMulti)) flags.push_back("no_multi");
+  if (command.has(redis::kNoAuth)) flags.push_back("no_auth");
   writer.set(flags.size());
   for (std::string_view flag : flags) writer.simple(flag);
-  writer.integer(command.first_key);
-  writer.integer(command.last_key);
-  writer.integer(command.key_step);
+  writer.integer(command.keys.first);
+  writer.integer(command.keys.last);
+  writer.integer(command.keys.step);
   const auto categories = categories_of(command);
   writer.set(categories.size());
   for (std::string_view category : categories) {
@@ -104,8 +114,8 @@ const CommandInfo* find_any(std::string_view name) {
 
 void write_all_info(RespWriter& writer) {
   writer.array(count_commands());
-  for (const CommandInfo& command : all_commands()) {
-    if (!is_subcommand(command)) write_info(command, writer);
+  for (const CommandInfo* command : all_commands()) {
+    if (!command->is_subcommand()) write_info(*command, writer);
   }
 }
 
@@ -120,7 +130,8 @@ void write_list(std::span<const std::string_view> options, RespWriter& writer) {
   }
   const std::string pattern(options.empty() ? std::string_view("*") : options[2]);
   std::vector<std::string_view> names;
-  for (const CommandInfo& command : all_commands()) {
+  for (const CommandInfo* row : all_commands()) {
+    const CommandInfo& command = *row;
     const auto categories = categories_of(command);
     const bool listed =
         by_category ? std::any_of(categories.begin(), categories.end(),
@@ -131,6 +142,29 @@ void write_list(std::span<const std::string_view> options, RespWriter& writer) {
   }
   writer.array(names.size());
   for (std::string_view name : names) writer.bulk(name);
+}
+
+/// COMMAND GETKEYS
+void write_keys(std::span<const std::string_view> arguments, RespWriter& writer) {
+  const CommandInfo* const command = find_command(arguments);
+  if (command == nullptr) return writer.error("ERR Invalid command specified");
+  if (command->keys.first == 0 && !has_movable_keys(*command)) {
+    return writer.error("ERR The command has no key arguments");
+  }
+  if (!command->accepts(arguments.size())) {
+    return writer.error("ERR Invalid number of arguments specified for command");
+  }
+  std::vector<std::string_view> names;
+  redis::for_each_key(*command, arguments, [&](const redis::Key& key) {
+    // MOVE names one argument in two databases.
+    const bool is_repeated = !names.empty() && names.back().data() == key.name.data();
+    if (key.space != statemachine::kv::kInternalSpace && !is_repeated) names.push_back(key.name);
+  });
+  if (names.empty() && command->group != "scripting") {
+    return writer.error("ERR Invalid arguments specified for command");
+  }
+  writer.array(names.size());
+  for (const std::string_view name : names) writer.bulk(name);
 }
 
 /// What may follow a subcommand's name.
@@ -150,6 +184,8 @@ std::string_view operands_of(CommandId id) {
     case CommandId::kCommandDocs:
     case CommandId::kCommandInfo:
       return " [<command-name> ...]";
+    case CommandId::kCommandGetKeys:
+      return " <full-command>";
     case CommandId::kCommandList:
       return " [FILTERBY (MODULE <name>|ACLCAT <category>|PATTERN <pattern>)]";
     case CommandId::kConfigGet:
@@ -187,6 +223,8 @@ void command_introspection(const CommandInfo& command, std::span<const std::stri
   switch (command.id) {
     case CommandId::kCommandCount:
       return writer.integer(static_cast<std::int64_t>(count_commands()));
+    case CommandId::kCommandGetKeys:
+      return write_keys(named, writer);
     case CommandId::kCommandList:
       return write_list(named, writer);
     case CommandId::kCommandInfo:
@@ -199,8 +237,8 @@ void command_introspection(const CommandInfo& command, std::span<const std::stri
       return;
     case CommandId::kCommandDocs: {
       std::vector<const CommandInfo*> found;
-      for (const CommandInfo& each : all_commands()) {
-        if (named.empty() && !is_subcommand(each)) found.push_back(&each);
+      for (const CommandInfo* each : all_commands()) {
+        if (named.empty() && !each->is_subcommand()) found.push_back(each);
       }
       for (std::string_view name : named) {
         if (const CommandInfo* each = find_any(name)) found.push_back(each);

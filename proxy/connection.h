@@ -65,6 +65,8 @@ struct Connection {
   bool logged_in = false;
   bool resp3 = false;
   bool stale_reads = false;  // READONLY
+  std::uint8_t database = 0;
+  std::uint8_t queued_database = 0;  // after the SELECTs that the open transaction has queued
   ProxyCounter close_reason = ProxyCounter::kCloseByClient;
 
   // CLIENT REPLY: no replies at all; none to this command; none to the next.

@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "statemachine/kv/kv_codec.h"
+#include "statemachine/services/kv/redis/databases.h"
 
 namespace annulus::proxy {
 namespace {
@@ -43,17 +44,9 @@ void ping(std::span<const std::string_view> arguments, RespWriter& writer) {
   }
 }
 
-void select(std::span<const std::string_view> arguments, RespWriter& writer) {
-  std::int64_t index = 0;
-  if (!parse_integer(arguments[1], index)) {
-    writer.error("ERR value is not an integer or out of range");
-  } else if (index > INT32_MAX || index < INT32_MIN) {
-    writer.error("ERR value is out of range, value must between -2147483648 and 2147483647");
-  } else if (index != 0) {
-    writer.error("ERR DB index is out of range");
-  } else {
-    writer.ok();
-  }
+void select(std::string_view index, Connection& connection, RespWriter& writer) {
+  const std::string_view error = redis::parse_database(index, connection.database);
+  error.empty() ? writer.ok() : writer.error(error);
 }
 
 }  // namespace
@@ -151,7 +144,7 @@ void LocalCommands::execute(const CommandInfo& command, Strings arguments, Conne
     case CommandId::kScriptFlush:
       return script(command, arguments, writer);
     case CommandId::kSelect:
-      return select(arguments, writer);
+      return select(arguments[1], connection, writer);
     case CommandId::kInfo:
       return info(arguments, now, store, writer);
     case CommandId::kHelp:
@@ -161,6 +154,7 @@ void LocalCommands::execute(const CommandInfo& command, Strings arguments, Conne
     case CommandId::kCommand:
     case CommandId::kCommandCount:
     case CommandId::kCommandDocs:
+    case CommandId::kCommandGetKeys:
     case CommandId::kCommandInfo:
     case CommandId::kCommandList:
       return command_introspection(command, arguments, writer);
@@ -284,7 +278,7 @@ std::string LocalCommands::client_line(const Connection& connection, Nanos now) 
                             (connection.stale_reads ? "r" : "") +
                             (connection.keep_unread ? "e" : "");
   field("flags", flags.empty() ? "N" : flags);
-  field("db", "0");
+  field("db", std::to_string(connection.database));
   field("multi", connection.transaction.open() ? std::to_string(connection.transaction.count())
                                                : std::string("-1"));
   field("qbuf", std::to_string(connection.input_end - connection.input_begin));
@@ -348,7 +342,7 @@ void LocalCommands::config_get(Strings arguments, const StoreFacts& store,
       // No client is closed because of how much it has not read alone.
       {"client-output-buffer-limit", "normal 0 0 0 slave 0 0 0 pubsub 0 0 0"},
       {"client-query-buffer-limit", std::to_string(kCommandBytesMax)},
-      {"databases", "1"},
+      {"databases", std::to_string(statemachine::kv::kDatabases)},
       {"maxclients", std::to_string(facts_.clients_max)},
       {"maxmemory", store.status ? std::to_string(store.status->limit_bytes.get()) : ""},
       {"maxmemory-clients", std::to_string(facts_.reply_bytes_max)},

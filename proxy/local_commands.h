@@ -31,7 +31,8 @@ struct ProxyFacts {
 
 /// What the cluster has said about the key-value store for one command, if it has answered.
 struct StoreFacts {
-  std::optional<std::uint64_t> keys;
+  std::optional<std::uint64_t> keys;  // below redis::kRedisLevel, in place of `databases`
+  std::optional<statemachine::kv::KvDatabaseCounts> databases;
   std::optional<statemachine::kv::KvStatus> status;
 };
 

@@ -199,6 +199,7 @@ dataplane::PollResult Proxy::poll(Nanos now, std::uint32_t budget) {
   retry_waiting(waiting_long_, now);
   work += serve_ready(now);
   watch_time(now);
+  if (level_.wants_probe()) probe_level(now);
   const dataplane::PollResult client = client_.poll(now, budget);
   local_.set_acceptors(client_.acceptors());
   work += client.work + dirty_.size();

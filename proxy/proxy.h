@@ -2,8 +2,8 @@
 // native client of the cluster. One core owns it. Many connections share a few sessions; commands
 // of one connection are ordered as sent, because one client submits them all in that order.
 //
-// Key-value and B-tree commands work on separate key spaces, so WRONGTYPE does not arise, and
-// FLUSHDB empties the first only; FLUSHALL empties both, as one atomic command.
+// Key-value and B-tree commands work on separate key spaces. FLUSHDB empties one database of the
+// first only; FLUSHALL empties both, as one atomic command.
 #pragma once
 
 #include <sys/epoll.h>
@@ -18,6 +18,7 @@
 
 #include "dataplane/counters.h"
 #include "dataplane/stage.h"
+#include "proxy/cluster_level.h"
 #include "proxy/connection.h"
 #include "proxy/index_queue.h"
 #include "proxy/local_commands.h"
@@ -143,7 +144,7 @@ class Proxy final : public dataplane::Stage, private statemachine::CompletionSin
   // proxy_transactions.cc: MULTI and EXEC, and how the cluster's answers are written.
   bool control_transaction(Connection& connection, const CommandInfo& command, Nanos now);
   bool run_transaction(Connection& connection, Nanos now);
-  void queue_command(Connection& connection, const CommandInfo& command, Nanos now);
+  bool queue_command(Connection& connection, const CommandInfo& command, Nanos now);
   bool run_info(Connection& connection, const CommandInfo& command, Nanos now);
   statemachine::SubmitOutcome submit_transaction(Connection& connection, Transaction& transaction,
                                                  ReplyShape shape, Nanos now);
@@ -183,6 +184,22 @@ class Proxy final : public dataplane::Stage, private statemachine::CompletionSin
   void keep_watched(Connection& connection, const statemachine::Completion& completion);
   bool add_watched(Connection& connection);
   void forget_watched(Connection& connection);
+
+  // proxy_level.cc: what has to wait for the cluster's feature level.
+  enum class Gate : std::uint8_t {
+    kOpen,     // The command goes on.
+    kWait,     // The connection must wait, and the command be looked at again.
+    kRefused,  // The command was answered with an error.
+  };
+  Gate pass_level(Connection& connection, redis::LevelUse use, Nanos now) {
+    if (use == redis::LevelUse::kNone || level_.is_reached()) return Gate::kOpen;
+    return ask_level(connection, use, now);
+  }
+  Gate ask_level(Connection& connection, redis::LevelUse use, Nanos now);
+  Gate pass_level_locally(Connection& connection, const CommandInfo& command, Nanos now);
+  void probe_level(Nanos now);
+  void learn_level(const statemachine::Completion& completion, Nanos now);
+  static constexpr std::uint64_t kLevelTag = std::uint64_t{16} << 32 | kNone;
 
   // proxy_time.cc: what makes keys expire.
   void tell_time(const Connection& connection, std::uint32_t place, std::uint32_t stream,
@@ -235,7 +252,11 @@ class Proxy final : public dataplane::Stage, private statemachine::CompletionSin
   Nanos sessions_checked_at_ = 0;
   bool cluster_silent_ = false;  // it let a command's time pass; until it answers one, do not wait
 
+  ClusterLevel level_;
   ClusterTime time_;
+  /// Any key will do, because all classes have a clock. `annulus dev` reads this one when it
+  /// starts, so a loading replica is asked for one class instead of two.
+  static constexpr std::string_view kClockKey = "annulus:ready";
   static constexpr Nanos kLongAgo = -3'600 * kSecond;
   std::vector<Nanos> time_told_at_;   // last, to each partition, and to all
   Nanos expiry_set_at_ = kLongAgo;    // by a command of this proxy, last

@@ -117,7 +117,7 @@ bool Proxy::execute(Connection& connection, Nanos now) {
     }
     return true;
   }
-  if (command->kind == CommandKind::kContainer && arguments_->size() > 1) {
+  if (command->is_container() && arguments_->size() > 1) {
     const CommandInfo* subcommand = find_subcommand(*command, (*arguments_)[1]);
     if (subcommand == nullptr) {
       reject_unknown(connection, command);
@@ -126,11 +126,11 @@ bool Proxy::execute(Connection& connection, Nanos now) {
     command = subcommand;
   }
   connection.last_command = command;
-  if (!arity_matches(*command, arguments_->size())) {
+  if (!command->accepts(arguments_->size())) {
     reject_arity(connection, *command);
     return true;
   }
-  if (!options_.password.empty() && !connection.logged_in && (command->traits & kNoAuth) == 0) {
+  if (!options_.password.empty() && !connection.logged_in && !command->has(redis::kNoAuth)) {
     reject(connection, "NOAUTH Authentication required.");
     return true;
   }
@@ -138,7 +138,7 @@ bool Proxy::execute(Connection& connection, Nanos now) {
 }
 
 bool Proxy::execute_known(Connection& connection, const CommandInfo& command, Nanos now) {
-  if (command.kind == CommandKind::kTransaction) {
+  if (command.has(redis::kControlsTransaction)) {
     return control_transaction(connection, command, now);
   }
   if (command.id == CommandId::kQuit) {
@@ -147,12 +147,13 @@ bool Proxy::execute_known(Connection& connection, const CommandInfo& command, Na
     return true;
   }
   request_->set_resp3(connection.resp3);
-  if (connection.transaction.open()) {
-    queue_command(connection, command, now);
-    return true;
-  }
-  if (command.kind != CommandKind::kReplicated) return execute_local(connection, command, now);
+  if (connection.transaction.open()) return queue_command(connection, command, now);
+  if (!is_replicated(command)) return execute_local(connection, command, now);
+  request_->set_database(connection.database);
   const std::string_view error = request_->prepare(command, arguments_->all());
+  if (const Gate gate = pass_level(connection, request_->level_use(), now); gate != Gate::kOpen) {
+    return gate == Gate::kRefused;
+  }
   if (request_->sets_expiry()) expiry_set_at_ = now;
   if (!error.empty()) {
     answer_error(connection, error);
@@ -167,16 +168,10 @@ bool Proxy::execute_known(Connection& connection, const CommandInfo& command, Na
 
 namespace {
 
-/// Calls `visit(key)` for each key of a command, until that returns true; false if it never does.
-template <typename Visit>
-bool any_key(const CommandInfo& command, std::span<const std::string_view> arguments,
-             Visit&& visit) {
-  const auto size = static_cast<int>(arguments.size());
-  const int last = command.last_key < 0 ? size + command.last_key : command.last_key;
-  for (int i = command.first_key; i <= last && i < size; i += command.key_step) {
-    if (visit(arguments[static_cast<std::size_t>(i)])) return true;
-  }
-  return false;
+/// Whether the row of a command names all the keys that it touches. It may be null.
+bool names_its_keys(const CommandInfo* command, redis::Arguments arguments) {
+  return command != nullptr && !command->may_touch_any_key(arguments) &&
+         (command->keys.first != 0 || command->find_keys != nullptr);
 }
 
 }  // namespace
@@ -186,10 +181,12 @@ bool any_key(const CommandInfo& command, std::span<const std::string_view> argum
 bool Proxy::overtakes_read(Connection& connection, const CommandInfo* command) {
   if (connection.pending == 0) connection.reads.clear();
   if (!connection.reads.any()) return false;
-  const bool named = command != nullptr && command->first_key != 0;
-  if (named && !any_key(*command, arguments_->all(),
-                        [&](std::string_view key) { return connection.reads.has(key); })) {
-    return false;
+  if (names_its_keys(command, arguments_->all())) {
+    bool is_read = false;
+    redis::for_each_key(*command, arguments_->all(), [&](const redis::Key& key) {
+      is_read = is_read || connection.reads.has(key.name);
+    });
+    if (!is_read) return false;
   }
   connection.settling = true;
   return true;
@@ -197,14 +194,15 @@ bool Proxy::overtakes_read(Connection& connection, const CommandInfo* command) {
 
 void Proxy::note_read(Connection& connection, const CommandInfo* command) {
   if (connection.pending == 1) connection.reads.clear();  // this is the only one
-  if (command == nullptr || command->first_key == 0) return connection.reads.add_all();
-  any_key(*command, arguments_->all(), [&](std::string_view key) {
-    connection.reads.add(key);
-    return false;
-  });
+  if (!names_its_keys(command, arguments_->all())) return connection.reads.add_all();
+  redis::for_each_key(*command, arguments_->all(),
+                      [&](const redis::Key& key) { connection.reads.add(key.name); });
 }
 
 bool Proxy::execute_local(Connection& connection, const CommandInfo& command, Nanos now) {
+  if (const Gate gate = pass_level_locally(connection, command, now); gate != Gate::kOpen) {
+    return gate == Gate::kRefused;
+  }
   if (command.id == CommandId::kClientReply) {
     choose_replies(connection, (*arguments_)[2]);
     return true;

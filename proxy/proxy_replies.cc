@@ -127,7 +127,9 @@ void Proxy::on_completions(std::span<const Completion> completions, Nanos now) {
 
 void Proxy::complete(const Completion& completion, Nanos now) {
   const auto index = static_cast<std::uint32_t>(completion.tag);
-  if (index == kNone) return learn_time(completion, now);
+  if (index == kNone) {
+    return completion.tag == kLevelTag ? learn_level(completion, now) : learn_time(completion, now);
+  }
   Slot& slot = slots_[index];
   if (completion.status != CommandStatus::kOk && completion.status != CommandStatus::kNotFound &&
       completion.status != CommandStatus::kRefused) {

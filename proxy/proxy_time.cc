@@ -21,9 +21,6 @@ constexpr Nanos kAskInterval = kSecond;
 constexpr std::uint64_t kStatusTag = std::uint64_t{1} << 32 | kNone;
 constexpr std::uint64_t kRepairTag = std::uint64_t{2} << 32 | kNone;
 constexpr std::uint64_t kClockTag = std::uint64_t{3} << 32 | kNone;
-/// Any key will do, because all classes have a clock. `annulus dev` reads this one when it starts,
-/// so a loading replica is asked for one class instead of two.
-constexpr std::string_view kClockKey = "annulus:ready";
 /// Proxies on machines that disagree must not keep the cluster busy with repairs.
 constexpr Nanos kRepairInterval = 60 * kSecond;
 

@@ -5,6 +5,7 @@
 
 #include "proxy/proxy.h"
 #include "proxy/reply.h"
+#include "statemachine/services/kv/redis/databases.h"
 
 namespace annulus::proxy {
 namespace {
@@ -30,20 +31,15 @@ class Proxy::InTransaction final : public LocalExecutor {
   InTransaction(Proxy& proxy, Connection& connection, Nanos now)
       : proxy_(proxy), connection_(connection), now_(now) {}
   void execute(std::span<const std::string_view> arguments, RespWriter& writer) override {
-    const CommandInfo* command = find_command(arguments[0]);
-    if (command->kind == CommandKind::kContainer && arguments.size() > 1) {
-      command = find_subcommand(*command, arguments[1]);
-    }
-    if (command->kind == CommandKind::kReplicated) {
-      // Queued like this because its arguments are wrong.
-      writer.error(proxy_.request_->prepare(*command, arguments));
-    } else {
-      proxy_.local_.execute(*command, arguments, connection_, now_, writer, store_);
-    }
+    proxy_.local_.execute(*find_command(arguments), arguments, connection_, now_, writer, store_);
   }
   void learn(ReplyShape shape, std::span<const std::byte> reply) override {
     namespace kv = statemachine::kv;
-    if (shape == ReplyShape::kKeyCount) store_.keys = kv::decode_integer(reply);
+    if (shape == ReplyShape::kKeyCount && reply.size() == sizeof(kv::KvDatabaseCounts)) {
+      store_.databases = kv::decode_as<kv::KvDatabaseCounts>(reply);
+    } else if (shape == ReplyShape::kKeyCount) {
+      store_.keys = kv::decode_integer(reply);
+    }
     if (shape == ReplyShape::kStatus) store_.status = kv::decode_as<kv::KvStatus>(reply);
   }
 
@@ -54,27 +50,36 @@ class Proxy::InTransaction final : public LocalExecutor {
   StoreFacts store_;
 };
 
-void Proxy::queue_command(Connection& connection, const CommandInfo& command, Nanos now) {
+/// False when the connection must wait.
+bool Proxy::queue_command(Connection& connection, const CommandInfo& command, Nanos now) {
   Transaction& transaction = connection.transaction;
-  if (command.traits & kNotInMulti) {
+  if (command.has(redis::kNotInMulti)) {
     reject(connection, "ERR Command not allowed inside a transaction");
-    return;
+    return true;
   }
-  const bool replicated = command.kind == CommandKind::kReplicated;
+  const bool replicated = is_replicated(command);
+  request_->set_database(connection.queued_database);
   const std::string_view error =
       replicated ? request_->prepare(command, arguments_->all()) : std::string_view();
+  const Gate gate = replicated ? pass_level(connection, request_->level_use(), now)
+                               : pass_level_locally(connection, command, now);
+  if (gate != Gate::kOpen) return gate == Gate::kRefused;
+  if (command.id == CommandId::kSelect) {
+    redis::parse_database((*arguments_)[1], connection.queued_database);
+  }
   if (!error.empty() && request_->unsupported()) {
     // Redis would execute it, and its client counts on all or nothing.
     reject(connection, error);
-    return;
+    return true;
   }
   bool queued = true;
   if (!transaction.failed()) {
     const auto scratch = std::as_writable_bytes(std::span(scratch_));
     // What a long one holds may be needed for the replies of others.
     const bool room = transaction.body_bytes() <= value_body_bytes_ || !room_is_short();
-    queued = room && (replicated && error.empty() ? transaction.add(chunks_, *request_, scratch)
-                                                  : queue_local(transaction, command));
+    queued = room && (!error.empty() ? transaction.add_error(chunks_, error)
+                      : replicated   ? transaction.add(chunks_, *request_, scratch)
+                                     : queue_local(transaction, command));
     if (replicated && error.empty()) {
       if (request_->sets_expiry()) expiry_set_at_ = now;
       longest_value_ = std::max(longest_value_, request_->long_value_bytes());
@@ -86,9 +91,10 @@ void Proxy::queue_command(Connection& connection, const CommandInfo& command, Na
     transaction.fail_too_large();
     answer_error(connection, "ERR " + too_large());
   }
+  return true;
 }
 
-/// A command that the proxy answers itself, or that is an error.
+/// A command that the proxy answers itself.
 bool Proxy::queue_local(Transaction& transaction, const CommandInfo& command) {
   const auto scratch = std::as_writable_bytes(std::span(scratch_));
   if (LocalCommands::reports_keys(command, arguments_->all())) {
@@ -110,6 +116,7 @@ bool Proxy::control_transaction(Connection& connection, const CommandInfo& comma
       answer_error(connection, "ERR MULTI calls can not be nested");
     } else {
       transaction.begin();
+      connection.queued_database = connection.database;
       answer_ok(connection);
     }
   } else if (!transaction.open()) {

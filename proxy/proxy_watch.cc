@@ -15,7 +15,12 @@ bool Proxy::watch(Connection& connection, Nanos now) {
     answer_error(connection, "ERR WATCH inside MULTI is not allowed");
     return true;
   }
+  request_->set_database(connection.database);
   const std::string_view error = request_->prepare_watch(arguments_->all());
+  if (const Gate gate = pass_level(connection, request_->level_use(), now); gate != Gate::kOpen) {
+    connection.watch_failed |= gate == Gate::kRefused;
+    return gate == Gate::kRefused;
+  }
   const std::uint32_t keys = arguments_->size() - 1;
   if (!error.empty() || connection.watched_keys + keys > kWatchedKeysMax) {
     answer_error(connection, error.empty()

@@ -2,6 +2,7 @@
 // arguments it was prepared from and is used at once.
 #pragma once
 
+#include <algorithm>
 #include <array>
 #include <cstdint>
 #include <memory>
@@ -15,6 +16,7 @@
 #include "statemachine/btree/btree_codec.h"
 #include "statemachine/kv/kv_codec.h"
 #include "statemachine/services/kv/redis/body.h"
+#include "statemachine/services/kv/redis/translation.h"
 
 namespace annulus::proxy {
 
@@ -26,32 +28,12 @@ struct ServiceIds {
 
 /// How the cluster's answer becomes a Redis reply (see render_reply()).
 enum class ReplyShape : std::uint8_t {
-  kOk,          // +OK
-  kOkOrNull,    // +OK, or null when a condition was not met
-  kOneOrZero,   // 1, or 0 when a condition was not met or the key was absent
-  kInteger,     // the number in the reply
-  kIncrement,   // the same, or null when the key was absent; refused with Redis' texts
-  kDecrement,   // the same, or NEX when the key was absent
-  kBulk,        // the bytes, or null when the key was absent
-  kOldValue,    // the value before the command, or null
-  kValues,      // an array of bulk strings and nulls
-  kBtreeRange,  // an array of keys and values
-  // When a key expires: -2 when it is absent, -1 when it does not.
-  kTtl,
-  kPttl,
-  kExpireTime,
-  kPexpireTime,
-  kType,       // "string" or "none"
-  kScan,       // where to go on, and keys
-  kKeys,       // an array of keys
-  kRandomKey,  // the first of them, or null
-  kRename,     // +OK; an error when the key was absent
-  kRenameNx,   // 1, or 0 when a condition was not met; an error when the key was absent
-  kDecimal,    // a number as a bulk string; refused with Redis' texts
-  kWatch,      // +OK; the proxy keeps the reply
-  kLimit,      // +OK; refused with the largest possible limit
-  kOffset,     // +OK; the proxy keeps the reply
-  kResp,       // the reply as it is
+  kFirstOwn = 64,  // Those below it are a redis::NativeShape; see native_shape().
+  kBtreeRange,     // an array of keys and values
+  kWatch,          // +OK; the proxy keeps the reply
+  kLimit,          // +OK; refused with the largest possible limit
+  kOffset,         // +OK; the proxy keeps the reply
+  kResp,           // the reply as it is
   // See transaction.h:
   kTransaction,  // an array of such replies
   kParts,        // such replies, one after the other
@@ -63,17 +45,14 @@ enum class ReplyShape : std::uint8_t {
 /// Replies are taken to hold no longer values until one is seen.
 constexpr std::uint32_t kOrdinaryValueBytes = 48 * 1024;
 
-/// How a command says when a key expires.
-struct TimeForm {
-  bool seconds;
-  bool absolute;
-};
+constexpr ReplyShape native_shape(redis::NativeShape shape) {
+  return static_cast<ReplyShape>(shape);
+}
 
-class Request {
+class Request final : private redis::SenderClock {
  public:
   /// `time` and `scripts` outlive this.
-  Request(ServiceIds services, ClusterTime& time, Scripts& scripts)
-      : services_(services), time_(time), scripts_(scripts) {}
+  Request(ServiceIds services, ClusterTime& time, Scripts& scripts);
 
   /// Reads the arguments (the command's name first; their number fits its arity). Empty on success,
   /// otherwise the error for the client, valid until the next call.
@@ -82,7 +61,21 @@ class Request {
   /// The following commands are of a client that speaks this protocol.
   void set_resp3(bool resp3) { redis_.flags = resp3 ? statemachine::kv::redis::kResp3 : 0; }
 
-  /// Asks for the number of keys, for a command of the proxy's own.
+  /// The following commands are for this database.
+  void set_database(std::uint8_t database) {
+    redis_.database = database;
+    native_.set_database(database);
+  }
+  /// The cluster has reached redis::kRedisLevel. Until then commands are prepared for the level
+  /// before it, and the caller must mind level_use().
+  void on_redis_level() {
+    at_redis_level_ = true;
+    native_.set_redis_level(true);
+  }
+  redis::LevelUse level_use() const { return std::max(level_use_, native_.level_use()); }
+
+  /// Asks for the number of keys, or at redis::kRedisLevel for the KvDatabaseCounts, for a command
+  /// of the proxy's own.
   void prepare_key_count();
   /// Asks for the store's KvStatus, for a command of the proxy's own.
   void prepare_status();
@@ -90,7 +83,7 @@ class Request {
   std::string_view prepare_watch(std::span<const std::string_view> arguments);
   /// Why the last prepare() failed: what Redis would have executed has no counterpart here. False:
   /// Redis answers an error, too.
-  bool unsupported() const { return unsupported_; }
+  bool unsupported() const { return unsupported_ || native_.is_beyond_limits(); }
 
   /// The system service for what is an atomic command itself (FLUSHALL), and for a limit.
   std::uint8_t service() const { return service_; }
@@ -109,32 +102,20 @@ class Request {
  private:
   using Strings = std::span<const std::string_view>;
 
+  std::int64_t now_ms() override { return time_.now_ms(); }
+  std::int64_t offset_ms() override { return time_.offset_ms(); }
+  bool is_wrong() override { return time_.cluster_is_wrong(); }
+
+  void begin(const CommandInfo& command, Strings arguments);
   void prepare_redis(const CommandInfo& command, Strings arguments);
-  std::string_view prepare_kv(const CommandInfo& command, Strings arguments);
-  std::string_view prepare_set(const CommandInfo& command, Strings arguments);
-  std::string_view prepare_timed(const CommandInfo& command, Strings arguments);
-  std::string_view prepare_rare(CommandId id, Strings arguments);
-  std::string_view prepare_getex(const CommandInfo& command, Strings arguments);
-  std::string_view prepare_expire(const CommandInfo& command, Strings arguments);
-  std::string_view prepare_expiry(CommandId id, Strings arguments);
-  std::string_view prepare_keys(CommandId id, Strings arguments);
-  std::string_view prepare_scan(Strings arguments);
-  std::string_view prepare_copy(Strings arguments);
+  std::string_view prepare_own(const CommandInfo& command, Strings arguments);
   std::string_view prepare_script(CommandId id, Strings arguments);
   std::string_view prepare_comparison(KnownScript script, Strings arguments);
   std::string_view prepare_config_set(Strings arguments);
-  std::string_view prepare_bits(CommandId id, Strings arguments);
-  std::string_view read_time(const CommandInfo& command, TimeForm form, std::string_view amount,
-                             bool any);
-  std::string_view prepare_sum(CommandId id, Strings arguments);
-  std::string_view prepare_range(CommandId id, Strings arguments);
-  std::string_view prepare_flush(CommandId id, Strings arguments);
-  std::string_view prepare_many(CommandId id, Strings arguments);
   std::string_view prepare_btree(CommandId id, Strings arguments);
-  std::string_view finish_kv();
+  std::string_view finish_kv(std::string_view error = {});
+  void add_btree_clear();
   void encode_clear_all(std::span<std::byte> body) const;
-  std::string_view key_error(std::size_t bytes);
-  std::string_view value_error(std::size_t bytes, std::uint32_t bytes_max);
 
   ServiceIds services_;
   ClusterTime& time_;
@@ -144,14 +125,12 @@ class Request {
   std::uint8_t flags_ = 0;
   ReplyShape shape_{};
   std::uint32_t body_bytes_ = 0;
-  statemachine::kv::KvRequest kv_;
+  bool at_redis_level_ = false;
+  redis::LevelUse level_use_{};
+  redis::Translation native_{*this};
   statemachine::btree::BtreeRequest btree_;
   statemachine::kv::redis::BodyHead redis_;
-  Strings arguments_;
   statemachine::LimitCommand limit_;
-  std::array<statemachine::kv::Bytes, kArgumentsMax> items_;
-  std::array<char, 192> error_;
-  std::uint64_t random_ = 0x9e3779b97f4a7c15;
 };
 
 }  // namespace annulus::proxy

@@ -1,7 +1,7 @@
 // CONFIG SET, for the few parameters that are part of the replicated state.
 #include <algorithm>
 #include <charconv>
-#include <cstdio>
+#include <string>
 #include <utility>
 
 #include "proxy/request.h"
@@ -27,24 +27,21 @@ bool parse_bytes(std::string_view text, std::int64_t& bytes) {
 std::string_view Request::prepare_config_set(Strings arguments) {
   if (arguments.size() != 4) return "ERR CONFIG SET takes one parameter and its value at a time";
   const std::string_view name = arguments[2];
-  kv_.key = {};
   if (equals_ignoring_case(name, "cluster-time")) {
     if (!equals_ignoring_case(arguments[3], "now")) {
       return "ERR cluster-time can only be set to 'now', which is the time on this proxy's machine";
     }
-    kv_.op = statemachine::kv::KvOp::kSetOffset;
-    kv_.first = time_.offset_to_machine();
+    native_.request = {.op = statemachine::kv::KvOp::kSetOffset,
+                       .first = time_.offset_to_machine()};
+    finish_kv();
     shape_ = ReplyShape::kOffset;
-    return finish_kv();
+    return {};
   }
   const bool btree = equals_ignoring_case(name, "btree-maxmemory") && services_.btree != 0;
   if (!btree && !equals_ignoring_case(name, "maxmemory")) {
-    const int length = std::snprintf(
-        error_.data(), error_.size(),
-        "ERR Unknown option or number of arguments for CONFIG SET - '%.*s'; only maxmemory, "
-        "btree-maxmemory and cluster-time can be set",
-        static_cast<int>(std::min<std::size_t>(name.size(), 48)), name.data());
-    return {error_.data(), static_cast<std::size_t>(length)};
+    return native_.error("ERR Unknown option or number of arguments for CONFIG SET - '" +
+                         std::string(name.substr(0, 48)) +
+                         "'; only maxmemory, btree-maxmemory and cluster-time can be set");
   }
   std::int64_t bytes = 0;
   if (!parse_bytes(arguments[3], bytes)) {

@@ -1,10 +1,12 @@
 // EVAL and EVALSHA: each script that is known here is one command of the key-value store.
 #include "proxy/request.h"
-#include "proxy/request_texts.h"
 
 namespace annulus::proxy {
 namespace {
 
+using redis::kNotInteger;
+using redis::NativeShape;
+using statemachine::kv::as_bytes;
 using statemachine::kv::KvOp;
 
 /// Those of the script itself, behind its key.
@@ -37,29 +39,29 @@ std::string_view Request::prepare_script(CommandId id, Strings arguments) {
     return kUnsupportedScript;
   }
   if (whole) scripts_.load(arguments[1]);
-  kv_.key = bytes_of(arguments[3]);
   switch (script) {
     case KnownScript::kAdd:
     case KnownScript::kLock: {
       const bool seconds = script == KnownScript::kAdd;
-      kv_.op = KvOp::kPutTimed;
-      kv_.flags = statemachine::kv::kNotExists;
-      kv_.value = bytes_of(arguments[4]);
-      shape_ = seconds ? ReplyShape::kOkOrNull : ReplyShape::kOneOrZero;
-      const auto error = read_time(*find_command("setex"), {seconds, false}, arguments[5], false);
-      return error.empty() ? finish_kv() : error;
+      native_.request.op = KvOp::kPutTimed;
+      native_.request.flags = statemachine::kv::kNotExists;
+      native_.request.value = as_bytes(arguments[4]);
+      native_.shape = seconds ? NativeShape::kOkOrNull : NativeShape::kOneOrZero;
+      const auto error = native_.read_time({seconds, false}, arguments[5], false);
+      return error.empty() ? finish_kv(native_.finish(native_.request.op, native_.shape, 3))
+                           : error;
     }
     case KnownScript::kIncrement:
     case KnownScript::kIncrementPresent:
     case KnownScript::kDecrementPresent: {
       const bool down = script == KnownScript::kDecrementPresent;
-      kv_.op = KvOp::kIncrement;
-      kv_.flags = script == KnownScript::kIncrement ? 0 : statemachine::kv::kExists;
-      shape_ = down ? ReplyShape::kDecrement : ReplyShape::kIncrement;
-      if (!parse_integer(arguments[4], kv_.first)) return kNotInteger;
-      if (down && kv_.first == INT64_MIN) return "ERR decrement would overflow";
-      if (down) kv_.first = -kv_.first;
-      return finish_kv();
+      native_.request.op = KvOp::kIncrement;
+      native_.request.flags = script == KnownScript::kIncrement ? 0 : statemachine::kv::kExists;
+      native_.shape = down ? NativeShape::kDecrement : NativeShape::kIncrement;
+      if (!parse_integer(arguments[4], native_.request.first)) return kNotInteger;
+      if (down && native_.request.first == INT64_MIN) return "ERR decrement would overflow";
+      if (down) native_.request.first = -native_.request.first;
+      return finish_kv(native_.finish(native_.request.op, native_.shape, 3));
     }
     default:
       return prepare_comparison(script, arguments);
@@ -68,24 +70,25 @@ std::string_view Request::prepare_script(CommandId id, Strings arguments) {
 
 /// What is done only if the key holds the first value.
 std::string_view Request::prepare_comparison(KnownScript script, Strings arguments) {
-  kv_.expected = bytes_of(arguments[4]);
-  shape_ = ReplyShape::kOneOrZero;
+  native_.request.expected = as_bytes(arguments[4]);
+  native_.shape = NativeShape::kOneOrZero;
   if (script == KnownScript::kDelete) {
-    kv_.op = KvOp::kCompareAndRemove;
-    return finish_kv();
+    native_.request.op = KvOp::kCompareAndRemove;
+    return finish_kv(native_.finish(native_.request.op, native_.shape, 3));
   }
   if (script == KnownScript::kReplace) {
-    kv_.op = KvOp::kCompareAndSet;
-    kv_.flags = statemachine::kv::kForever;
-    kv_.value = bytes_of(arguments[5]);
-    return finish_kv();
+    native_.request.op = KvOp::kCompareAndSet;
+    native_.request.flags = statemachine::kv::kForever;
+    native_.request.value = as_bytes(arguments[5]);
+    return finish_kv(native_.finish(native_.request.op, native_.shape, 3));
   }
-  kv_.op = KvOp::kCompareAndExpire;
+  native_.request.op = KvOp::kCompareAndExpire;
   const bool prolongs = script == KnownScript::kExtend && arguments[6] == "0";
-  kv_.flags = prolongs ? statemachine::kv::kProlong : 0;
+  native_.request.flags =
+      statemachine::kv::kUsesHeadroom | (prolongs ? statemachine::kv::kProlong : 0);
   const bool seconds = script == KnownScript::kExpireSeconds;
-  const auto error = read_time(*find_command("expire"), {seconds, false}, arguments[5], true);
-  return error.empty() ? finish_kv() : error;
+  const auto error = native_.read_time({seconds, false}, arguments[5], true);
+  return error.empty() ? finish_kv(native_.finish(native_.request.op, native_.shape, 3)) : error;
 }
 
 }  // namespace annulus::proxy

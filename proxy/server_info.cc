@@ -73,6 +73,23 @@ void describe_memory(const StoreFacts& store, Text& text) {
   text.field("used_memory_rss", resident_bytes());
 }
 
+/// `expiring` is used only if the cluster has not counted by database.
+void describe_keyspace(const StoreFacts& store, std::uint64_t expiring, Text& text) {
+  if (!store.keys && !store.databases) return;
+  auto counts = store.databases.value_or(statemachine::kv::KvDatabaseCounts{});
+  if (store.keys) {
+    counts.keys[0] = *store.keys;
+    counts.expiring[0] = std::min(expiring, *store.keys);
+  }
+  text.section("Keyspace");
+  for (std::size_t i = 0; i < counts.keys.size(); ++i) {
+    if (counts.keys[i] == 0) continue;
+    text.field("db" + std::to_string(i),
+               "keys=" + std::to_string(counts.keys[i].get()) +
+                   ",expires=" + std::to_string(counts.expiring[i].get()) + ",avg_ttl=0");
+  }
+}
+
 }  // namespace
 
 bool LocalCommands::reports_keys(const CommandInfo& command, Strings arguments) {
@@ -134,13 +151,7 @@ void LocalCommands::info(Strings arguments, Nanos now, const StoreFacts& store,
       text.field(names[i], counters_.values()[i].get());
     }
   }
-  if (const auto& keys = store.keys; keys && wanted(arguments, "keyspace")) {
-    text.section("Keyspace");
-    const std::string counts = "keys=" + std::to_string(*keys) +
-                               ",expires=" + std::to_string(std::min(expiring_, *keys)) +
-                               ",avg_ttl=0";
-    if (*keys > 0) text.field("db0", counts);
-  }
+  if (wanted(arguments, "keyspace")) describe_keyspace(store, expiring_, text);
   writer.verbatim(text.text());
 }
 

@@ -1,6 +1,7 @@
 #include "proxy/transaction.h"
 
 #include <algorithm>
+#include <array>
 #include <cstring>
 #include <vector>
 
@@ -23,6 +24,9 @@ struct Note {
   u16le replies;  // parts of the atomic command that it stands for
   u16le arguments;
 };
+
+/// No command has this name. In a local note, the text of an error follows it.
+constexpr std::string_view kErrorName = "-";
 
 std::string_view view_of(const void* from, std::size_t bytes) {
   return {static_cast<const char*>(from), bytes};
@@ -116,8 +120,9 @@ bool Transaction::add(ChunkPool& pool, const Request& request, std::span<std::by
   note.shape = static_cast<std::uint8_t>(request.shape());
   note.replies = compound ? compound_parts(scratch) : std::uint16_t{1};
   const ReplyShape shape = request.shape();
-  const bool number = shape == ReplyShape::kInteger || shape == ReplyShape::kIncrement ||
-                      shape == ReplyShape::kDecrement;
+  const bool number = shape == native_shape(redis::NativeShape::kInteger) ||
+                      shape == native_shape(redis::NativeShape::kIncrement) ||
+                      shape == native_shape(redis::NativeShape::kDecrement);
   const std::uint32_t least = reply_bytes_least_ +
                               note.replies * static_cast<std::uint32_t>(sizeof(ReplyEntry)) +
                               (number ? 8 : 0);
@@ -161,6 +166,10 @@ bool Transaction::add_local(ChunkPool& pool, std::span<const std::string_view> a
   ++count_;
   ++locals_;
   return fits;
+}
+
+bool Transaction::add_error(ChunkPool& pool, std::string_view error) {
+  return add_local(pool, std::array{kErrorName, error});
 }
 
 bool Transaction::add_condition(ChunkPool& pool, std::uint8_t service, ByteChain& items,
@@ -245,7 +254,7 @@ void render_replies(std::span<const char> flat, std::span<const std::byte> reply
     CommandStatus one{};
     std::span<const std::byte> answer;
     if (note.local != 0) {
-      local.execute(arguments, writer);
+      arguments[0] == kErrorName ? writer.error(arguments[1]) : local.execute(arguments, writer);
     } else if (!answered(note)) {
       if (next_replies(reply, note.replies, one, answer) && one == CommandStatus::kOk) {
         local.learn(static_cast<ReplyShape>(note.shape), answer);

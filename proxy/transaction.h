@@ -35,6 +35,8 @@ class Transaction {
            std::uint32_t body_bytes_max = statemachine::kBodyBytesMax);
   /// A command that the proxy answers itself, when the transaction is executed.
   bool add_local(ChunkPool& pool, std::span<const std::string_view> arguments);
+  /// A command whose arguments are wrong, which is answered with `error` then.
+  bool add_error(ChunkPool& pool, std::string_view error);
 
   /// Makes all of it depend on that no watched key has changed: `items` are those of a
   /// KvOp::kUnchanged, so many, which it takes. False if memory ran out: it cannot go on.

@@ -23,6 +23,7 @@ statemachine_sources = {
   'kv': files(
     'services/kv/kv.cc',
     'services/kv/kv_class_storage.cc',
+    'services/kv/kv_clearing.cc',
     'services/kv/kv_command.cc',
     'services/kv/kv_decimal.cc',
     'services/kv/kv_directory.cc',
@@ -60,6 +61,7 @@ statemachine_sources = {
     'services/kv/redis/command_table.cc',
     'services/kv/redis/executor.cc',
     'services/kv/redis/keyspace.cc',
+    'services/kv/redis/native_runner.cc',
     'services/kv/redis/numbers.cc',
     'services/kv/redis/output.cc',
     'services/kv/redis/routing.cc',
@@ -69,6 +71,15 @@ statemachine_sources = {
     'services/kv/redis/sets.cc',
     'services/kv/redis/sort.cc',
   ),
+  'redis_keys': files(
+    'services/kv/redis/bits.cc',
+    'services/kv/redis/databases.cc',
+    'services/kv/redis/expiry.cc',
+    'services/kv/redis/keys.cc',
+    'services/kv/redis/strings.cc',
+    'services/kv/redis/translation.cc',
+  ),
+  'redis_proxy_rows': files('services/kv/redis/proxy_rows.cc'),
   'redis_hashes': files(
     'services/kv/redis/elements.cc',
     'services/kv/redis/hashes.cc',

@@ -71,7 +71,7 @@ def redis_server():
     if shutil.which("redis-server") is None:
         print("redis-server is missing: apt-get install redis-server")
         sys.exit(SKIPPED)
-    return Server(["redis-server", "--port", "{port}", "--databases", "1", "--save", "",
+    return Server(["redis-server", "--port", "{port}", "--save", "",
                    "--appendonly", "no", "--daemonize", "no", "--dir", "/tmp"])
 
 

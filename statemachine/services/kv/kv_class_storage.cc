@@ -16,7 +16,7 @@ enum class EffectKind : std::uint8_t {
   kTick = 1,          // the time, as a number
   kTickAndWatch = 2,  // the time, as a number
   kSetOffset = 3,     // the offset, as a number
-  kClear = 4,         // nothing follows
+  kClear = 4,         // nothing, or the u32 SpaceMask of what is kept
   kPut = 5,           // u16 length of the key, the key, the value
   kPutTimed = 6,      // u64 expiry time, then what kPut has
   kRemove = 7,        // the key
@@ -51,6 +51,7 @@ class EffectWriter {
   std::span<std::byte> add(std::uint32_t key_class, EffectKind kind,
                            std::initializer_list<Bytes> fields, std::size_t more_bytes = 0);
   void add_to_all(EffectKind kind, std::int64_t number);
+  void record_clear();
   void record_items(const KvCommand& command, EffectKind kind);
   void record_move(const KvCommand& command, CommandStatus status);
   void record_entry(Bytes key);
@@ -91,7 +92,7 @@ void EffectWriter::record(const KvCommand& command, CommandStatus status) {
     case KvOp::kSetOffset:
       return add_to_all(EffectKind::kSetOffset, command.first);
     case KvOp::kClear:
-      return add_to_all(EffectKind::kClear, 0);
+      return record_clear();
     case KvOp::kPutMany:
       return record_items(command, EffectKind::kPut);
     case KvOp::kRemoveMany:
@@ -100,6 +101,14 @@ void EffectWriter::record(const KvCommand& command, CommandStatus status) {
       return record_items(command, EffectKind::kWatch);
     default:
       CHECK((read_only(command.op) || has_key(command.op)) && "a write across classes has effects");
+  }
+}
+
+/// The command has kept exactly the spaces that still have entries.
+void EffectWriter::record_clear() {
+  for (std::uint32_t c = classes_.first; c <= classes_.last; ++c) {
+    const u32le kept = table_.used_spaces(c);
+    add(c, EffectKind::kClear, {kept == 0 ? Bytes{} : stored_bytes(kept)});
   }
 }
 
@@ -178,10 +187,13 @@ bool EffectApplier::apply(Bytes effect) {
     case EffectKind::kTickAndWatch:
     case EffectKind::kSetOffset:
       return set_clock(kind, effect);
-    case EffectKind::kClear:
-      if (!effect.empty()) return false;
-      table_.clear(owner_, class_);
+    case EffectKind::kClear: {
+      u32le kept = 0;
+      take_front(effect, kept);
+      if (!effect.empty() || kept > kAllSpaces) return false;
+      table_.clear(owner_, class_, kept);
       return true;
+    }
     case EffectKind::kPut:
     case EffectKind::kPutTimed:
       return put(kind, effect);

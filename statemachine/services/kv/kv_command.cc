@@ -1,5 +1,7 @@
 #include "statemachine/services/kv/kv_command.h"
 
+#include "statemachine/services/kv/collections/collection_head.h"
+
 namespace annulus::statemachine::kv {
 
 namespace {
@@ -69,6 +71,14 @@ bool read_lengths(const KvHead& head, Bytes& rest, std::size_t& key_bytes, std::
   return lengths.zero == decltype(lengths.zero){};
 }
 
+bool has_valid_scope(const KvCommand& command) {
+  if (command.expected.size() != sizeof(KvScope)) return command.expected.empty();
+  const KvScope scope = scope_of(command);
+  const bool scans = command.op == KvOp::kScan;
+  return (scope.database < kDatabases || (scope.database == KvScope::kEvery && !scans)) &&
+         (scope.type == KvScope::kEvery || (scans && KvType{scope.type} <= kLastType));
+}
+
 }  // namespace
 
 CommandStatus decode(Bytes body, KvCommand& command) {
@@ -98,7 +108,7 @@ CommandStatus decode(Bytes body, KvCommand& command) {
   const std::uint32_t arguments = argument_count(command.op);
   if (rest.size() != arguments * 8 + key_bytes + value_bytes + expected_bytes ||
       (key_bytes != 0) != shape.key || (value_bytes != 0 && !shape.value) ||
-      (expected_bytes != 0 && !compares(command.op))) {
+      (expected_bytes != 0 && !compares(command.op) && !takes_scope(command.op))) {
     return CommandStatus::kMalformed;
   }
   if (arguments >= 1) command.first = read_integer(rest.data());
@@ -107,6 +117,7 @@ CommandStatus decode(Bytes body, KvCommand& command) {
   command.key = rest.first(key_bytes);
   command.value = rest.subspan(key_bytes, value_bytes);
   command.expected = rest.subspan(key_bytes + value_bytes);
+  if (takes_scope(command.op) && !has_valid_scope(command)) return CommandStatus::kMalformed;
   const bool offset = command.op == KvOp::kWriteRange || command.op == KvOp::kWriteBit ||
                       command.op == KvOp::kReadBit || command.op == KvOp::kScan;
   if (offset && command.first < 0) return CommandStatus::kMalformed;

@@ -1,9 +1,11 @@
 // Reads the body of a key-value command, from anyone: the other side of kv_codec.h.
 #pragma once
 
+#include <array>
 #include <cstdint>
 
 #include "statemachine/kv/kv_codec.h"
+#include "statemachine/services/kv/kv_key_space.h"
 
 namespace annulus::statemachine::kv {
 
@@ -80,6 +82,25 @@ constexpr bool compares(KvOp op) {
          op == KvOp::kCompareAndExpire;
 }
 
+/// Which keys kCount, kClear and kScan are about. From feature level 2 on they may have this in
+/// `expected`. Without it they are about database 0, as is kCountExpiring.
+struct KvScope {
+  static constexpr std::uint8_t kEvery = 0xff;
+
+  std::uint8_t database = 0;   // kEvery is not for kScan
+  std::uint8_t type = kEvery;  // a KvType, for kScan only
+  bool operator==(const KvScope&) const = default;
+};
+constexpr bool takes_scope(KvOp op) {
+  return op == KvOp::kCount || op == KvOp::kClear || op == KvOp::kScan;
+}
+
+/// The reply of kCount for every database.
+struct KvDatabaseCounts {
+  std::array<u64le, kDatabases> keys;
+  std::array<u64le, kDatabases> expiring;
+};
+
 /// A checked command. Its spans refer to the body.
 struct KvCommand {
   KvOp op{};
@@ -98,6 +119,13 @@ struct KvCommand {
 /// Fills all of `command`. kOk, or kMalformed or kTooLarge for a body that is no command, whatever
 /// its bytes.
 CommandStatus decode(Bytes body, KvCommand& command);
+
+/// `command.op` has no key.
+inline KvScope scope_of(const KvCommand& command) {
+  if (command.expected.size() != sizeof(KvScope)) return {};
+  return {std::to_integer<std::uint8_t>(command.expected[0]),
+          std::to_integer<std::uint8_t>(command.expected[1])};
+}
 
 /// A command with several keys is what commands with one each would be.
 inline bool keys_apart(KvOp op, std::uint8_t flags) {

@@ -89,7 +89,7 @@ void KvDirectory::clear(std::uint32_t key_class) {
   std::fill_n(rows_[key_class]->places(), state(key_class).places, kNoPlace);
   rows_[key_class] = near_row(key_class);
   state(key_class) = {};
-  weight(key_class) = 0;
+  weights_[key_class] = {};
 }
 
 void KvDirectory::clear() {

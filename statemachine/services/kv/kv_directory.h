@@ -11,6 +11,7 @@
 
 #include "dataplane/mapping.h"
 #include "statemachine/segment.h"
+#include "statemachine/services/kv/kv_key_space.h"
 #include "statemachine/services/kv/kv_pieces.h"
 #include "statemachine/services/kv/kv_segment.h"
 
@@ -50,6 +51,13 @@ struct KvClass {
   bool operator==(const KvClass&) const = default;
 };
 
+/// How many entries a key class has in each key space, and how many of them have an expiry time.
+/// Space 0 is not counted here, because it has the rest of what KvClass counts.
+struct KvSpaceCounts {
+  std::array<std::uint32_t, kKeySpaces> entries{};
+  std::array<std::uint32_t, kKeySpaces> expiring{};
+};
+
 class KvDirectory {
  public:
   /// For `segments_max` in all, even if they are of one class. Address space is reserved for that;
@@ -78,6 +86,8 @@ class KvDirectory {
   const KvClass& state(std::uint32_t key_class) const { return near_row(key_class)->state; }
   /// Of its entries.
   std::int64_t& weight(std::uint32_t key_class) { return weights_[key_class].bytes; }
+  KvSpaceCounts& spaces(std::uint32_t key_class) { return weights_[key_class].spaces; }
+  const KvSpaceCounts& spaces(std::uint32_t key_class) const { return weights_[key_class].spaces; }
   /// Empties all classes, or one; nobody else uses the directory meanwhile.
   void clear();
   void clear(std::uint32_t key_class);
@@ -119,6 +129,7 @@ class KvDirectory {
   // Not in the rows, whose first cache line is for what every command needs.
   struct alignas(64) Weight {
     std::int64_t bytes = 0;
+    KvSpaceCounts spaces;
   };
   std::array<Weight, kKeyClasses> weights_;
   // No class in a near row has or had 2^steps segments. Only grows, and rarely: every owner may

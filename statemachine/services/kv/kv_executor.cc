@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <charconv>
 #include <cstring>
+#include <utility>
 
 #include "consensus/versions.h"
 #include "statemachine/services/kv/kv_answers.h"
@@ -165,6 +166,16 @@ void KvExecutor::execute(std::span<const Command> commands, Replies& replies,
   owner_.hints = nullptr;
 }
 
+void KvExecutor::execute_nested(const KvCommand& command, Replies& replies) {
+  const std::optional<KeyClasses> outer_part = std::exchange(part_, classes_);
+  header_ = nullptr;
+  owner_.weight_max = KvTable::kNoLimit;
+  run(command,
+      command.key.empty() ? KvTable::Probe{} : table_.locate(table_.place_hash(command.key)),
+      replies);
+  part_ = outer_part;
+}
+
 /// Or need not, for others execute the rest.
 bool KvExecutor::holds_all(const KvCommand& command) const {
   if (!has_items(command.op) || keys_apart(command.op, command.flags)) return true;
@@ -211,7 +222,9 @@ void KvExecutor::run(const KvCommand& command, const KvTable::Probe& probe, Repl
     case KvOp::kRemoveMany:
       return remove_many(command, replies);
     case KvOp::kCount:
-      return answer_integer(replies, table_.count(classes_));
+    case KvOp::kScan:
+    case KvOp::kClear:
+      return run_in_scope(command, replies);
     case KvOp::kTime:
     case KvOp::kSetOffset:
       return set_clock(command, replies);
@@ -225,8 +238,6 @@ void KvExecutor::run(const KvCommand& command, const KvTable::Probe& probe, Repl
       return read_and_expire(command, probe, replies);
     case KvOp::kExpiry:
       return read_expiry(command, probe, replies);
-    case KvOp::kScan:
-      return scan(command, replies);
     case KvOp::kMove:
     case KvOp::kCopy:
       return move(command, replies);
@@ -243,9 +254,6 @@ void KvExecutor::run(const KvCommand& command, const KvTable::Probe& probe, Repl
       return versions(command, replies);
     case KvOp::kUnchanged:
       return unchanged(command, replies);
-    case KvOp::kClear:
-      table_.clear(owner_, clock_classes());
-      return replies.done(CommandStatus::kOk);
   }
 }
 

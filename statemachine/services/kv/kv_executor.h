@@ -34,6 +34,11 @@ struct KvStatusPart {
 };
 static_assert(sizeof(KvStatusPart) <= kReplyBytesLeast);
 
+/// Below feature level 2 there is one key space, and a key that looks marked is like any other.
+inline SpaceMask spaces_at_level(const Replies& replies, SpaceMask spaces) {
+  return replies.feature_level() < redis::kRedisLevel ? kAllSpaces : spaces;
+}
+
 /// Returns the calendar time of this machine in ms since 1970.
 using MachineClock = std::uint64_t (*)();
 
@@ -59,6 +64,10 @@ class alignas(64) KvExecutor {
     execute(commands, replies, KvTable::kNoLimit);
     classes_ = held_;
   }
+
+  /// Executes one command from within a Redis command that execute() is running, which has checked
+  /// its keys and the memory limit.
+  void execute_nested(const KvCommand& command, Replies& replies);
 
   void apply_inverse(Bytes inverse) { restore_key(table_, owner_, inverse); }
 
@@ -102,7 +111,9 @@ class alignas(64) KvExecutor {
   void set_clock(const KvCommand& command, Replies& replies);
   KvStatus clock_status(const KvClassClock& clock) const;
   void report(KvOp op, const KvTable::Probe& probe, Replies& replies);
-  void scan(const KvCommand& command, Replies& replies);
+  void run_in_scope(const KvCommand& command, Replies& replies);
+  void count_databases(Replies& replies);
+  void scan(const KvCommand& command, SpaceMask spaces, Replies& replies);
   void move(const KvCommand& command, Replies& replies);
   void versions(const KvCommand& command, Replies& replies);
   void unchanged(const KvCommand& command, Replies& replies);
@@ -151,7 +162,7 @@ class alignas(64) KvExecutor {
   const MachineClock clock_;               // may be null
   const CommandHeader* header_ = nullptr;  // of the command being executed; may be null
   KvTable::Owner owner_;
-  redis::Executor redis_{table_, owner_};
+  redis::Executor redis_{table_, owner_, *this};
   KeyClasses held_;
   KeyClasses classes_;              // of the items that are there
   std::optional<KeyClasses> part_;  // the worker's classes, during execute_part()

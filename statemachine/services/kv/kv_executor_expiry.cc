@@ -133,12 +133,15 @@ KvStatus KvExecutor::clock_status(const KvClassClock& clock) const {
 
 /// kCountExpiring, kStatus, kReadClock.
 void KvExecutor::report(KvOp op, const KvTable::Probe& probe, Replies& replies) {
-  if (op == KvOp::kCountExpiring) return answer_integer(replies, table_.count_expiring(classes_));
+  if (op == KvOp::kCountExpiring) {
+    const SpaceMask spaces = spaces_at_level(replies, mask_of_space(0));
+    return answer_integer(replies, table_.count_expiring(classes_, spaces));
+  }
   if (op == KvOp::kReadClock) return answer_with(replies, clock_status(clock_of(probe)));
   KvStatus status = clock_status(reported_clock());
   status.used_bytes = status.total_bytes = static_cast<std::uint64_t>(table_.weight(classes_));
   status.limit_bytes = static_cast<std::uint64_t>(table_.limit());
-  status.expiring = table_.count_expiring(classes_);
+  status.expiring = table_.count_expiring(classes_, spaces_at_level(replies, kAllDatabases));
   if (part_) return answer_with(replies, KvStatusPart{status, 0});
   answer_with(replies, status);
 }

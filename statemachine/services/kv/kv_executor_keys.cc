@@ -24,7 +24,7 @@ class KeysWriter {
     const u16le bytes = static_cast<std::uint16_t>(key.size());
     if (used_ + sizeof(bytes) + key.size() > room_.size()) return false;
     std::memcpy(&room_[used_], &bytes, sizeof(bytes));
-    std::memcpy(&room_[used_ + sizeof(bytes)], key.data(), key.size());
+    std::memcpy(room_.data() + used_ + sizeof(bytes), key.data(), key.size());
     used_ += sizeof(bytes) + key.size();
     return true;
   }
@@ -42,12 +42,58 @@ class KeysWriter {
   std::size_t used_ = sizeof(u64le);
 };
 
+/// Which entries a scan returns, and under which name.
+struct ScanFilter {
+  SpaceMask spaces;
+  std::uint8_t type;
+  std::string_view pattern;
+
+  std::optional<std::string_view> name_if_wanted(const KvEntry& entry) const {
+    std::string_view name = as_text(entry.key_span());
+    if ((spaces & mask_of_space(space_of(name))) == 0) return std::nullopt;
+    if (type != KvScope::kEvery && entry.type() != KvType{type}) return std::nullopt;
+    if (spaces != kAllSpaces) name = name_of(name);
+    if (!pattern.empty() && !matches_glob(pattern, name)) return std::nullopt;
+    return name;
+  }
+  bool wants_all_of(SpaceMask used) const {
+    return pattern.empty() && type == KvScope::kEvery && (used & ~spaces) == 0;
+  }
+};
+
 }  // namespace
+
+/// kCount, kClear, kScan.
+void KvExecutor::run_in_scope(const KvCommand& command, Replies& replies) {
+  if (!command.expected.empty() && replies.feature_level() < redis::kRedisLevel) {
+    return replies.done(CommandStatus::kMalformed);
+  }
+  const std::uint8_t database = scope_of(command).database;
+  const bool is_every = database == KvScope::kEvery;
+  const SpaceMask spaces =
+      spaces_at_level(replies, is_every ? kAllDatabases : mask_of_space(database));
+  if (command.op == KvOp::kScan) return scan(command, spaces, replies);
+  if (command.op == KvOp::kClear) {
+    table_.clear(owner_, clock_classes(), kAllSpaces & ~spaces);
+    return replies.done(CommandStatus::kOk);
+  }
+  is_every ? count_databases(replies) : answer_integer(replies, table_.count(classes_, spaces));
+}
+
+void KvExecutor::count_databases(Replies& replies) {
+  KvDatabaseCounts counts{};
+  if (replies.reply_bytes_max() < sizeof(counts)) return replies.done(CommandStatus::kTooLarge);
+  for (std::uint8_t database = 0; database < kDatabases; ++database) {
+    counts.keys[database] = table_.count(classes_, mask_of_space(database));
+    counts.expiring[database] = table_.count_expiring(classes_, mask_of_space(database));
+  }
+  answer_with(replies, counts);
+}
 
 /// Where keys are divided among replicas, one that comes to the end of those here goes on at the
 /// next ones. It stops before an entry, and never at the end of a segment, because replicas that
 /// have rolled writes back may have other segments and must still give the same answer.
-void KvExecutor::scan(const KvCommand& command, Replies& replies) {
+void KvExecutor::scan(const KvCommand& command, SpaceMask spaces, Replies& replies) {
   if (!of_all_keys(command) && held_.last < class_of_scan(command)) {
     return replies.done(CommandStatus::kOtherPartition);
   }
@@ -55,16 +101,22 @@ void KvExecutor::scan(const KvCommand& command, Replies& replies) {
   const std::uint64_t end = (std::uint64_t{std::min(held_.last, kKeyClasses - 1)} + 1) << 32;
   const bool all = command.last == kAllKeys;
   const std::uint64_t wanted = command.last < 1 ? 1 : static_cast<std::uint64_t>(command.last);
-  const std::string_view pattern = as_text(command.value);
-  const std::uint64_t most = pattern.empty() ? std::min(wanted, kLookedAtMax) : kLookedAtMax;
+  const ScanFilter filter{spaces, scope_of(command).type, as_text(command.value)};
   KeysWriter keys(replies.reserve(replies.reply_bytes_max()));
   bool around = (command.flags & kAround) != 0;
+  // A random key must be found among any number of keys of other databases.
+  const bool must_find_one = around && filter.pattern.empty();
   std::uint64_t looked_at = 0;
   std::uint64_t returned = 0;
   auto at = std::max(static_cast<std::uint64_t>(command.first), start);
   if (around && at >= end) at = start;
   while (at < end) {
-    const std::uint64_t next = table_.list(at, most, found_);
+    const SpaceMask used = table_.used_spaces(static_cast<std::uint32_t>(at >> 32));
+    const std::uint64_t most =
+        filter.wants_all_of(used) ? std::min(wanted, kLookedAtMax) : kLookedAtMax;
+    found_.clear();
+    const std::uint64_t next =
+        (used & spaces) == 0 ? ((at >> 32) + 1) << 32 : table_.list(at, most, found_);
     std::size_t begin = keys.used();  // of what lies in the same position, in the reply
     std::optional<std::uint32_t> position;
     std::uint64_t cursor = 0;
@@ -72,13 +124,15 @@ void KvExecutor::scan(const KvCommand& command, Replies& replies) {
       if (std::exchange(position, entry->position) != entry->position) {
         begin = keys.used();
         cursor = (at >> 32 << 32) + entry->position;
-        if (!all && (returned >= wanted || looked_at >= kLookedAtMax)) {
+        const bool has_seen_enough = looked_at >= kLookedAtMax && (returned != 0 || !must_find_one);
+        if (!all && (returned >= wanted || has_seen_enough)) {
           return replies.done(CommandStatus::kOk, keys.finish(cursor));
         }
       }
       ++looked_at;
-      if (!pattern.empty() && !matches_glob(pattern, as_text(entry->key_span()))) continue;
-      if (keys.add(entry->key_span())) {
+      const std::optional<std::string_view> name = filter.name_if_wanted(*entry);
+      if (!name) continue;
+      if (keys.add(as_bytes(*name))) {
         ++returned;
         continue;
       }

@@ -58,29 +58,6 @@ void KvTable::adopt_clock(std::optional<SegmentId> id) {
   complete_clock_segment();
 }
 
-void KvTable::clear(Owner& owner, const KeyClasses& classes) {
-  if (owner.hints != nullptr) owner.hints->raise(consensus::kEveryTopic);
-  owner.weight -= weight(classes);
-  ++owner.version;
-  if (classes.has({0, kKeyClasses - 1})) directory_.clear();  // it also shortens its searches
-  for (std::uint32_t c = classes.first; c < kKeyClasses && c <= classes.last; ++c) {
-    directory_.clear(c);
-    trees_[c].clear();
-    watch_tables_[c] = nullptr;
-    segments_.before_class_emptied(c);
-    for (const SegmentId id : segments_.segments_of(c)) {
-      if (kind_of(id) == KvSegmentKind::kWatches) {
-        CHECK(adopt_watch_table(id));
-      } else {
-        segments_.destroy(id);
-      }
-    }
-    // Shared counts begin anew, so that whoever relies on them sees a change.
-    if (clocks_[c].watched_until != 0) restart_shared_counts(c);
-  }
-  if (classes.has(main_clock_class_)) store_clock();
-}
-
 void KvTable::advance(std::uint64_t now, const KeyClasses& classes, bool watch) {
   for (std::uint32_t c = classes.first; c < kKeyClasses && c <= classes.last; ++c) {
     KvClassClock& clock = clocks_[c];
@@ -165,14 +142,6 @@ bool KvTable::sweep(Owner& owner, std::uint32_t class_index, KvSegment& segment,
     }
   });
   return segment.entry_count != before;
-}
-
-std::uint64_t KvTable::count_expiring(const KeyClasses& classes) const {
-  std::uint64_t sum = 0;
-  for (std::uint32_t c = classes.first; c < kKeyClasses && c <= classes.last; ++c) {
-    sum += directory_.state(c).expiring;
-  }
-  return sum;
 }
 
 }  // namespace annulus::statemachine::kv

@@ -14,7 +14,8 @@ constexpr std::size_t kJournalBytesMax = std::size_t{32} << 20U;
 enum class JournalKind : std::uint8_t {
   kPut = KvJournal::kFirstKind,  // The value follows the key.
   kRemove,
-  kEdit,  // Splices follow the key.
+  kEdit,   // Splices follow the key.
+  kClear,  // It has a ClearRecord in place of a JournalHead.
 };
 
 /// The key follows.
@@ -25,6 +26,12 @@ struct JournalHead {
   u64le expiry;
 };
 static_assert(sizeof(JournalHead) == 12);
+
+struct ClearRecord {
+  JournalKind kind;
+  u32le kept;  // a SpaceMask
+};
+static_assert(sizeof(ClearRecord) == 5);
 
 /// It erases items from `rank` on, and may then insert one there, whose key and value follow.
 struct SpliceHead {
@@ -113,6 +120,11 @@ void KvJournal::remove(std::uint32_t key_class, Bytes key) {
   add(key_class, {bytes_of_head(head), key});
 }
 
+void KvJournal::clear_class(std::uint32_t key_class, SpaceMask kept) {
+  const ClearRecord record{JournalKind::kClear, kept};
+  add(key_class, {bytes_of_head(record)});
+}
+
 void KvJournal::edit(std::uint32_t key_class, std::string_view key, KvType type, Expiry expiry,
                      std::string_view splices) {
   const JournalHead head = journal_head(JournalKind::kEdit, type, key.size(), expiry);
@@ -147,6 +159,12 @@ void KvJournal::write_to(EffectSink& effects) const {
 
 bool KvJournal::apply(KvTable& table, KvTable::Owner& owner, std::uint32_t key_class,
                       Bytes record) {
+  if (record.size() == sizeof(ClearRecord)) {
+    const auto& clearing = *reinterpret_cast<const ClearRecord*>(record.data());
+    if (clearing.kind != JournalKind::kClear || clearing.kept > kAllSpaces) return false;
+    table.clear(owner, {key_class, key_class}, clearing.kept);
+    return true;
+  }
   if (record.size() < sizeof(JournalHead)) return false;
   const auto& head = *reinterpret_cast<const JournalHead*>(record.data());
   if (head.key_bytes == 0 || head.key_bytes > kKeyBytesMax || head.expiry > kExpiryMax ||

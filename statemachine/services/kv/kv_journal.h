@@ -26,6 +26,8 @@ class KvJournal {
   /// A string was stored, and `entry` has it now.
   void put(std::uint32_t key_class, const KvEntry& entry, const KvValue& value);
   void remove(std::uint32_t key_class, Bytes key);
+  /// See KvTable::clear().
+  void clear_class(std::uint32_t key_class, SpaceMask kept);
   /// A collection was committed after the changes that add_splice() has collected in `splices`.
   void edit(std::uint32_t key_class, std::string_view key, KvType type, Expiry expiry,
             std::string_view splices);

@@ -18,6 +18,12 @@ constexpr std::uint8_t kDatabases = 16;
 constexpr std::uint8_t kInternalSpace = kDatabases;
 constexpr std::uint8_t kKeySpaces = kInternalSpace + 1;
 
+/// A set of key spaces, with one bit for each.
+using SpaceMask = std::uint32_t;
+constexpr SpaceMask mask_of_space(std::uint8_t space) { return SpaceMask{1} << space; }
+constexpr SpaceMask kAllSpaces = mask_of_space(kKeySpaces) - 1;
+constexpr SpaceMask kAllDatabases = mask_of_space(kDatabases) - 1;
+
 /// The number of the space follows. These bytes are not valid UTF-8, and have no brace that would
 /// begin a hash tag.
 constexpr std::string_view kSpaceMark{"\xff\x00\xa7\x9d\xe3\xc1\xfe", 7};

@@ -94,6 +94,18 @@ KvStatus merge_status(const KeyClasses& held, std::span<const PartAnswer> parts)
   return all;
 }
 
+KvDatabaseCounts merge_database_counts(std::span<const PartAnswer> parts) {
+  KvDatabaseCounts all{};
+  for (const PartAnswer& part : parts) {
+    const auto one = decode_as<KvDatabaseCounts>(part.bytes);
+    for (std::size_t i = 0; i < kDatabases; ++i) {
+      all.keys[i] = all.keys[i] + one.keys[i];
+      all.expiring[i] = all.expiring[i] + one.expiring[i];
+    }
+  }
+  return all;
+}
+
 }  // namespace
 
 bool KvService::divides(const Command& command) const {
@@ -159,6 +171,9 @@ void KvService::merge(const Command& command, std::span<const PartAnswer> parts,
     std::int64_t latest = 0;
     for (const PartAnswer& part : parts) latest = std::max(latest, decode_integer(part.bytes));
     return answer_integer(replies, static_cast<std::uint64_t>(latest));
+  }
+  if (scope_of(decoded).database == KvScope::kEvery) {
+    return answer_with(replies, merge_database_counts(parts));
   }
   std::uint64_t sum = 0;
   for (const PartAnswer& part : parts) {

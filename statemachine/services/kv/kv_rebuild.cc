@@ -38,6 +38,7 @@ KvTable::Sum KvTable::sum_of(SegmentId id) const {
     sum.weight += weight_of(entry);
     sum.pieces += entry.pieces();
     sum.expiring += entry.expires() ? 1 : 0;
+    sum.has_other_spaces |= space_of(as_text(entry.key_span())) != 0;
     sum.trees += entry.tree() != nullptr ? 1 : 0;
   });
   return sum;
@@ -162,8 +163,9 @@ Status KvTable::adopt_entries(std::uint32_t key_class, std::vector<SegmentId>& o
     }
     weight += sum.weight;
     if (sum.pieces > 0) of_long_values.push_back(id);
-    if (sum.trees == 0) continue;
-    at(id).for_each([&trees](const KvEntry& entry, std::uint16_t) {
+    if (sum.trees == 0 && !sum.has_other_spaces) continue;
+    at(id).for_each([&](const KvEntry& entry, std::uint16_t) {
+      count_in_space(key_class, entry.key_span(), entry.expires(), 1);
       if (entry.tree() != nullptr) trees.push_back({*entry.tree(), entry.type() == KvType::kList});
     });
   }

@@ -212,6 +212,8 @@ bool KvTable::write_entry(Owner& owner, Probe probe, Bytes key, Bytes value, Ext
   std::int64_t weight = weight_of(key.size(), value_bytes + extension_bytes);
   if (extension > kExpiryMax) weight += weight_of(tree_in(value.data()));
   if (!account(owner, probe.hash, present, weight, extension)) return false;
+  if (present != nullptr) count_in_space(class_index, key, present->expires(), -1);
+  count_in_space(class_index, key, expiry != kNoExpiry, 1);
   const SlabSize size = entry_size(entry_bytes(key.size(), value_bytes, extension_bytes));
   const SlabSize old_size = present == nullptr ? SlabSize{} : entry_size(*present);
   PieceRef first_piece = present == nullptr ? kNoPiece : present->first_piece();
@@ -288,6 +290,7 @@ void KvTable::take_out(Owner& owner, std::uint32_t class_index, KvSegment& segme
   owner.weight -= weight_of(entry);
   directory_.weight(class_index) -= weight_of(entry);
   --key_class.entries;
+  count_in_space(class_index, entry.key_span(), entry.expires(), -1);
   key_class.expiring -= entry.expires() ? 1 : 0;
   if (entry.tree() != nullptr && !keeps_tree) trees_[class_index].discard(*entry.tree());
   PieceRef first_piece = entry.first_piece();
@@ -407,14 +410,6 @@ std::int64_t KvTable::remove(const KeyClasses& classes) {
     update_watched(c);
   }
   return weight;
-}
-
-std::uint64_t KvTable::count(const KeyClasses& classes) const {
-  std::uint64_t sum = 0;
-  for (std::uint32_t c = classes.first; c < kKeyClasses && c <= classes.last; ++c) {
-    sum += directory_.state(c).entries;
-  }
-  return sum;
 }
 
 std::int64_t KvTable::weight(const KeyClasses& classes) {

@@ -48,6 +48,8 @@ class KvTable {
   std::uint64_t place_hash(Bytes key) const { return kv::place_hash(key, by_tag_); }
   /// While the table is empty: keys with the same tag are of one key class from now on.
   void place_by_tag() { by_tag_ = true; }
+  /// That is so on every replica of a cluster with partitions.
+  bool is_placed_by_tag() const { return by_tag_; }
 
   /// What a worker keeps for itself beside its classes.
   struct Owner {
@@ -122,8 +124,9 @@ class KvTable {
   ClassTrees& trees(std::uint32_t key_class) { return trees_[key_class]; }
   /// Removes a key; false if it is absent, or has ended.
   bool remove(Owner& owner, Probe probe, Bytes key);
-  /// Removes all entries of `classes`. Their clocks and watch tables stay.
-  void clear(Owner& owner, const KeyClasses& classes);
+  /// Removes the entries of `classes` that are not in the spaces `kept`. Clocks and watch tables
+  /// stay. It looks at single entries only in classes that have some of both kinds.
+  void clear(Owner& owner, const KeyClasses& classes, SpaceMask kept = 0);
   /// Removes the entries and watch tables of some classes, while nobody else uses the table.
   /// Returns what the entries weighed.
   std::int64_t remove(const KeyClasses& classes);
@@ -170,9 +173,11 @@ class KvTable {
                      std::vector<const KvEntry*>& entries) const;
 
   /// Entries, also those that have ended but are still here.
-  std::uint64_t count(const KeyClasses& classes = {}) const;
+  std::uint64_t count(const KeyClasses& classes = {}, SpaceMask spaces = kAllSpaces) const;
   /// How many of them end at some time.
-  std::uint64_t count_expiring(const KeyClasses& classes) const;
+  std::uint64_t count_expiring(const KeyClasses& classes, SpaceMask spaces = kAllSpaces) const;
+  /// The spaces in which a class has entries.
+  SpaceMask used_spaces(std::uint32_t key_class) const;
   /// What the entries weigh.
   std::int64_t weight(const KeyClasses& classes = {});
   SegmentStore& segments() { return segments_; }
@@ -205,6 +210,7 @@ class KvTable {
     std::uint32_t pieces = 0;  // that its long values have
     std::uint32_t expiring = 0;
     std::uint32_t trees = 0;
+    bool has_other_spaces = false;  // than space 0
   };
 
   static std::int64_t weight_of(const TreeHead* tree) {
@@ -247,6 +253,17 @@ class KvTable {
   bool expired(const KvEntry& entry, std::uint32_t key_class) const {
     return entry.expires() && entry.expiry() <= clocks_[key_class].now;
   }
+  /// Adds `change` to the counts of a key's space.
+  void count_in_space(std::uint32_t key_class, Bytes key, bool expires, int change) {
+    const std::uint8_t space = space_of(as_text(key));
+    if (space == 0) [[likely]]
+      return;
+    KvSpaceCounts& counts = directory_.spaces(key_class);
+    counts.entries[space] += static_cast<std::uint32_t>(change);
+    if (expires) counts.expiring[space] += static_cast<std::uint32_t>(change);
+  }
+  void empty_class(Owner& owner, std::uint32_t key_class);
+  void remove_entries(Owner& owner, std::uint32_t key_class, SpaceMask kept);
   void store_clock();
   bool is_own_clock(SegmentId id) const;
   KvWatchTable& mutable_watch_table(std::uint32_t key_class);

@@ -25,6 +25,7 @@ void encode(const BodyHead& head, Arguments arguments, std::span<std::byte> body
 }
 
 std::uint32_t growth_of(const CommandInfo& command, Arguments arguments) {
+  if (command.execute == nullptr) return command.has(kWrites) ? kUnboundedGrowth : 0;
   if (command.growth != nullptr) return command.growth(arguments);
   if (!command.has(kDenyOom)) return 0;
   return static_cast<std::uint32_t>(
@@ -40,7 +41,7 @@ ParsedBody::ParsedBody(Bytes body) {
     return;
   }
   const CommandInfo* const command = find_command(arguments_);
-  if (command != nullptr && command->execute != nullptr && command->accepts(arguments_.size())) {
+  if (command != nullptr && command->runs_on_replicas() && command->accepts(arguments_.size())) {
     command_ = command;
   }
 }

@@ -40,7 +40,7 @@ std::size_t body_bytes(Arguments arguments);
 /// `body` has body_bytes() bytes.
 void encode(const BodyHead& head, Arguments arguments, std::span<std::byte> body);
 
-/// See CommandInfo::growth.
+/// See CommandInfo::growth. A command that is only translated reserves its growth when it runs.
 std::uint32_t growth_of(const CommandInfo& command, Arguments arguments);
 
 /// Reads a body from anyone. It refers to the body.

@@ -7,6 +7,7 @@
 #include <string_view>
 
 #include "statemachine/services/kv/redis/command.h"
+#include "statemachine/services/kv/redis/errors.h"
 #include "statemachine/services/kv/redis/keyspace.h"
 #include "statemachine/services/kv/redis/numbers.h"
 #include "statemachine/services/kv/redis/output.h"
@@ -14,13 +15,6 @@
 namespace annulus::statemachine::kv::redis {
 
 class Executor;
-
-constexpr std::string_view kSyntaxError = "ERR syntax error";
-constexpr std::string_view kNotInteger = "ERR value is not an integer or out of range";
-constexpr std::string_view kNotFloat = "ERR value is not a valid float";
-constexpr std::string_view kNoSuchKey = "ERR no such key";
-constexpr std::string_view kWrongTypeError =
-    "WRONGTYPE Operation against a key holding the wrong kind of value";
 
 /// What a sender that waits gets under kNotFound. The body of a command without its BodyHead
 /// follows, if the sender is to repeat that one in place of its own.

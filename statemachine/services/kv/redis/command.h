@@ -10,6 +10,8 @@
 namespace annulus::statemachine::kv::redis {
 
 class Call;
+class Translation;
+enum class CommandId : std::uint8_t;  // see command_id.h
 
 /// The command's name comes first.
 using Arguments = std::span<const std::string_view>;
@@ -37,6 +39,18 @@ enum Trait : std::uint32_t {
   kAnyKey = 1U << 6U,
   /// Every partition executes it. It also has kAnyKey.
   kAllPartitions = 1U << 7U,
+  kNotInMulti = 1U << 16U,
+  kAdmin = 1U << 17U,
+  kDangerous = 1U << 18U,
+  /// A client may send it before it has logged in.
+  kNoAuth = 1U << 19U,
+  /// It has subcommands although it is a command by itself, too.
+  kHasSubcommands = 1U << 20U,
+  // These say what a proxy does with a command that has a CommandId, if it does not just answer it.
+  /// It makes a command of its own for the cluster.
+  kOrdered = 1U << 21U,
+  /// It executes the command at once, also after MULTI.
+  kControlsTransaction = 1U << 22U,
 };
 
 /// The growth of a command that cannot tell it from its arguments. It must call Call::reserve().
@@ -55,12 +69,15 @@ constexpr KeyRange kFirstKey{1, 1, 1};
 constexpr KeyRange kFirstTwoKeys{1, 2, 1};
 constexpr KeyRange kOnlyKeys{1, -1, 1};
 
+/// Returns the error for the client, or nothing. See translation.h.
+using Translate = std::string_view (*)(Translation& translation);
+
 struct CommandInfo {
   std::string_view name;  // in lower case; a subcommand is "container|name"
   std::int8_t arity;      // including the name; negative: at least
   std::uint32_t traits;
   KeyRange keys;
-  /// It is null for a container of subcommands.
+  /// Executes it on a replica. A row without this, `translate` and `id` contains subcommands.
   void (*execute)(Call& call);
   std::string_view since;
   std::string_view group;
@@ -75,7 +92,16 @@ struct CommandInfo {
   /// For a command that behaves as if it had kAnyKey only with certain arguments. It must ask
   /// Keyspace::may_access() about each key that it does not name.
   bool (*needs_any_key)(Arguments arguments) = nullptr;
+  /// Makes a native request of it. If there is `execute` too, this serves only below kRedisLevel.
+  Translate translate = nullptr;
+  /// If it is set, a proxy implements the command itself, and `execute` is for scripts.
+  CommandId id{};
 
+  bool runs_on_replicas() const { return execute != nullptr || translate != nullptr; }
+  bool is_container() const {
+    return has(kHasSubcommands) || (!runs_on_replicas() && id == CommandId{});
+  }
+  bool is_subcommand() const { return name.find('|') != std::string_view::npos; }
   bool has(Trait trait) const { return (traits & trait) != 0; }
   bool may_touch_any_key(Arguments arguments) const {
     return has(kAnyKey) || (needs_any_key != nullptr && needs_any_key(arguments));
@@ -85,6 +111,11 @@ struct CommandInfo {
                       : arguments >= static_cast<std::size_t>(-arity);
   }
 };
+
+constexpr CommandInfo translated(Translate translate, CommandInfo row) {
+  row.translate = translate;
+  return row;
+}
 
 /// Calls `visit(key)` for each key of a command whose number of arguments fits its arity.
 template <typename Visit>

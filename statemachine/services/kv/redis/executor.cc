@@ -16,6 +16,7 @@ void Executor::execute(Bytes body, const KeyClasses& held, std::int64_t weight_m
   }
   if (!begin(parsed, held)) return replies.done(CommandStatus::kOtherPartition);
   const std::uint32_t growth = growth_of(parsed.command(), parsed.arguments());
+  native_.begin(replies);
   weight_max_ = weight_max;
   declared_weight_max_ = owner_.weight + growth;
   const std::span<std::byte> room = replies.reserve(replies.reply_bytes_max());
@@ -53,6 +54,7 @@ bool Executor::begin(const ParsedBody& parsed, const KeyClasses& held) {
   if (classes.none() || !held.has(range)) return false;
   const BodyHead& head = parsed.head();
   keys_.begin(classes, range.first, head.database, head.time);
+  owns_partition_ = has_any_key;
   random_ = head.time * 0x100000001b3 + head.seed;
   if (command.has(kWrites) && (has_any_key || range.first != range.last)) {
     owner_.journal = &journal_;
@@ -61,22 +63,18 @@ bool Executor::begin(const ParsedBody& parsed, const KeyClasses& held) {
 }
 
 void Executor::run(Call& call, std::uint32_t growth) {
-  std::size_t too_long_bytes = 0;
+  std::string error;
   for_each_key(call.command(), call.arguments(), [&](const Key& key) {
-    if (keys_.is_too_long(key)) too_long_bytes = key.name.size();
+    if (keys_.is_too_long(key)) error = long_key_error(space_for(key, keys_.database()), key.name);
   });
-  if (too_long_bytes != 0) {
-    return call.error("ERR key is too long: " + std::to_string(too_long_bytes) +
-                      " bytes, at most " + std::to_string(kKeyBytesMax) + " in database 0 and " +
-                      std::to_string(kKeyBytesMax - kMarkedPrefixBytes) + " in the others");
-  }
+  if (!error.empty()) return call.error(error);
   if (growth != 0 && growth != kUnboundedGrowth && !call.reserve(growth)) return;
-  call.command().execute(call);
+  call.command().execute != nullptr ? call.command().execute(call) : native_.run(call);
   keys_.commit();
 }
 
 void Executor::execute_nested(const CommandInfo& command, Arguments arguments, Output& reply) {
-  bool is_outside = false;
+  bool is_outside = command.has(kAnyKey) && !owns_partition_;
   for_each_key(command, arguments, [&](const Key& key) {
     is_outside |= !keys_.is_too_long(key) && !keys_.may_access(key);
   });

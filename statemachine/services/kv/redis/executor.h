@@ -9,13 +9,15 @@
 #include "statemachine/services/kv/redis/body.h"
 #include "statemachine/services/kv/redis/call.h"
 #include "statemachine/services/kv/redis/keyspace.h"
+#include "statemachine/services/kv/redis/native_runner.h"
 
 namespace annulus::statemachine::kv::redis {
 
 class Executor {
  public:
-  Executor(KvTable& table, KvTable::Owner& owner)
-      : table_(table), owner_(owner), keys_(table, owner) {}
+  /// `native` executes the translated commands of the same owner.
+  Executor(KvTable& table, KvTable::Owner& owner, KvExecutor& native)
+      : table_(table), owner_(owner), keys_(table, owner), native_(native) {}
 
   /// `held` are the classes of this replica. The owner's weight stays within `weight_max`, or
   /// within its headroom for commands without kDenyOom.
@@ -23,9 +25,9 @@ class Executor {
   /// What the last command changed, if its route spans several classes.
   const KvJournal& journal() const { return journal_; }
 
-  /// Executes a command within the one that is being executed, as scripts do. Its number of
-  /// arguments fits its arity. If it names a key that the outer command may not touch, or does not
-  /// fit into that one's growth, the reply is an error.
+  /// Executes a command within the one that is being executed, as scripts do. It
+  /// runs_on_replicas(), and its number of arguments fits its arity. If it names a key that the
+  /// outer command may not touch, or does not fit into that one's growth, the reply is an error.
   void execute_nested(const CommandInfo& command, Arguments arguments, Output& reply);
 
   // These are for Call.
@@ -40,7 +42,9 @@ class Executor {
   KvTable& table_;
   KvTable::Owner& owner_;
   Keyspace keys_;
+  NativeRunner native_;
   KvJournal journal_;
+  bool owns_partition_ = false;  // The outer command has kAnyKey.
   std::int64_t weight_max_ = 0;
   std::int64_t declared_weight_max_ = 0;  // by the growth in the command's route
   std::uint64_t random_ = 0;

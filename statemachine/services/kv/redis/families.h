@@ -7,6 +7,12 @@
 
 namespace annulus::statemachine::kv::redis {
 
+std::span<const CommandInfo> string_commands();
+std::span<const CommandInfo> expiry_commands();
+std::span<const CommandInfo> key_commands();
+std::span<const CommandInfo> database_commands();
+std::span<const CommandInfo> bit_commands();
+std::span<const CommandInfo> proxy_commands();
 std::span<const CommandInfo> hash_commands();
 std::span<const CommandInfo> list_commands();
 std::span<const CommandInfo> set_commands();

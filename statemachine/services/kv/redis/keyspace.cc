@@ -132,6 +132,13 @@ KvValue Keyspace::string(const Key& key) {
   return table_.value_of(entry);
 }
 
+std::string Keyspace::copy_of_string(const Key& key) {
+  const KvValue value = string(key);
+  std::string copy(value.size(), '\0');
+  value.copy(0, std::as_writable_bytes(std::span{copy}));
+  return copy;
+}
+
 void Keyspace::set_string(const Key& key, std::string_view value, Expiry expiry) {
   const Located located = locate(key);
   if (Collection* const collection = settle(located)) reopen(*collection, collection->type());

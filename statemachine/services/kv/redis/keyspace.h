@@ -6,6 +6,7 @@
 #include <cstdint>
 #include <memory>
 #include <optional>
+#include <string>
 #include <string_view>
 #include <unordered_map>
 #include <vector>
@@ -59,6 +60,7 @@ class Keyspace {
 
   /// The key is absent or a string. The value is valid until any key is written or removed.
   KvValue string(const Key& key);
+  std::string copy_of_string(const Key& key);
   /// Replaces whatever the key has. `value` has at most kValueBytesMax bytes, and does not lie in
   /// the table. The key's collection must not be used afterwards.
   void set_string(const Key& key, std::string_view value, Expiry expiry = kNoExpiry);

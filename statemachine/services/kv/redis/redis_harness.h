@@ -15,6 +15,8 @@
 #include "statemachine/services/kv/kv.h"
 #include "statemachine/services/kv/kv_key_space.h"
 #include "statemachine/services/kv/redis/body.h"
+#include "statemachine/services/kv/redis/command_table.h"
+#include "statemachine/services/kv/redis/translation.h"
 
 namespace annulus::statemachine::kv::redis {
 
@@ -42,7 +44,7 @@ inline std::string show_reply(std::string_view& resp) {  // NOLINT(misc-no-recur
   return (type == '~' ? "~" : "") + all + (type == '%' ? "}" : "]");
 }
 
-class RedisHarness {
+class RedisHarness final : private SenderClock {
  public:
   explicit RedisHarness(std::uint64_t limit_bytes = 256U << 20U,
                         std::uint32_t reply_bytes_max = 1U << 20U)
@@ -56,6 +58,9 @@ class RedisHarness {
   /// The flags, the database and the time of the following commands.
   BodyHead& head() { return head_; }
   KvService& service() { return service_; }
+  /// Commands with only a translation are sent as a proxy sends them. After this they go as their
+  /// arguments, and take the way that they take in scripts.
+  void translate_on_replica() { translates_ = false; }
 
   /// Executes a command whose arguments are separated by spaces.
   std::string operator()(const std::string& line) {
@@ -66,7 +71,11 @@ class RedisHarness {
   }
   /// A status other than kOk is shown in parentheses, such as "(no_space)".
   std::string run(const std::vector<std::string>& words) {
-    const Answer answer = run_body(body_of(words));
+    const std::vector<std::string_view> arguments(words.begin(), words.end());
+    const CommandInfo* const command = find_command(arguments);
+    const bool is_native = translates_ && command != nullptr && command->execute == nullptr &&
+                           command->translate != nullptr && command->accepts(words.size());
+    const Answer answer = is_native ? run_native(*command, arguments) : run_body(body_of(words));
     if (answer.status != CommandStatus::kOk)
       return std::string("(") + to_string(answer.status) + ")";
     std::string_view resp = answer.bytes;
@@ -114,6 +123,30 @@ class RedisHarness {
     std::vector<std::pair<std::uint32_t, std::vector<std::byte>>> effects;
   };
 
+  std::int64_t now_ms() override { return static_cast<std::int64_t>(head_.time.get()); }
+  std::int64_t offset_ms() override { return 0; }
+  bool is_wrong() override { return false; }
+
+  /// Under kOk the answer is RESP.
+  Answer run_native(const CommandInfo& command, Arguments arguments) {
+    translation_.set_redis_level(true);
+    translation_.set_database(head_.database);
+    const std::string error(translation_.translate(command, arguments));
+    if (!error.empty()) return {CommandStatus::kOk, "-" + error + "\r\n"};
+    std::string body(kv::body_bytes(translation_.request), '\0');
+    kv::encode(translation_.request, std::as_writable_bytes(std::span{body}));
+    Answer answer = run_body(body);
+    std::string memory(4 * answer.bytes.size() + 256, '\0');
+    Output reply(memory, (head_.flags & kResp3) != 0);
+    if (answer.status == CommandStatus::kWrongType) {
+      reply.error(kWrongTypeError);
+    } else if (!write_native_reply(translation_.shape, answer.status, as_bytes(answer.bytes),
+                                   reply)) {
+      return answer;
+    }
+    return {CommandStatus::kOk, std::string(reply.written())};
+  }
+
   static std::vector<ContentHash> hashes_of(const KvService& service) {
     std::vector<ContentHash> hashes(kKeyClasses);
     service.hashes(hashes);
@@ -139,6 +172,8 @@ class RedisHarness {
   KvService replayed_;
   ServiceHarness harness_;
   BodyHead head_{.time = 1'000'000};
+  Translation translation_{*this};
+  bool translates_ = true;
 };
 
 }  // namespace annulus::statemachine::kv::redis

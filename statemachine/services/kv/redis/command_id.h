@@ -1,0 +1,55 @@
+// Names the commands that a proxy implements itself, whose rows are in proxy_rows.cc. The numbers
+// are neither sent nor stored.
+#pragma once
+
+#include <cstdint>
+
+namespace annulus::statemachine::kv::redis {
+
+enum class CommandId : std::uint8_t {
+  kNone,  // The row is of another family.
+  kEval,
+  kEvalSha,
+  kBtInsert,
+  kBtDelete,
+  kBtRange,
+  kBtCount,
+  kMulti,
+  kExec,
+  kDiscard,
+  kWatch,
+  kUnwatch,
+  kWait,
+  kPing,
+  kEcho,
+  kHello,
+  kAuth,
+  kReadOnly,
+  kReadWrite,
+  kSelect,
+  kQuit,
+  kInfo,
+  kCommand,
+  kScriptLoad,
+  kScriptExists,
+  kScriptFlush,
+  kHelp,
+  kClientId,
+  kClientGetName,
+  kClientSetName,
+  kClientSetInfo,
+  kClientList,
+  kClientInfo,
+  kClientNoEvict,
+  kClientNoTouch,
+  kClientReply,
+  kCommandCount,
+  kCommandDocs,
+  kCommandGetKeys,
+  kCommandInfo,
+  kCommandList,
+  kConfigGet,
+  kConfigSet,
+};
+
+}  // namespace annulus::statemachine::kv::redis

@@ -1,0 +1,80 @@
+#include "statemachine/services/kv/redis/native_runner.h"
+
+#include <array>
+#include <string>
+#include <vector>
+
+#include "statemachine/services/kv/kv_executor.h"
+#include "statemachine/services/kv/redis/call.h"
+#include "statemachine/services/kv/redis/translation.h"
+
+namespace annulus::statemachine::kv::redis {
+namespace {
+
+/// The memory that a longer request or answer has touched is given back.
+constexpr std::size_t kWorkspaceBytesKept = std::size_t{1} << 20U;
+
+}  // namespace
+
+class NativeRunner::Workspace final : public SenderClock {
+ public:
+  Workspace(const Keyspace& keys, std::size_t its_answer_bytes)
+      : answer_bytes(its_answer_bytes),
+        answer(std::make_unique_for_overwrite<std::byte[]>(its_answer_bytes)),
+        keys_(keys) {
+    translation.set_redis_level(true);
+  }
+
+  std::int64_t now_ms() override { return static_cast<std::int64_t>(keys_.now()); }
+  std::int64_t offset_ms() override { return keys_.clock_offset(); }
+  bool is_wrong() override { return false; }
+
+  Translation translation{*this};
+  std::vector<std::byte> body;
+  const std::size_t answer_bytes;
+  const std::unique_ptr<std::byte[]> answer;
+
+ private:
+  const Keyspace& keys_;
+};
+
+NativeRunner::NativeRunner(KvExecutor& executor) : executor_(executor) {}
+NativeRunner::~NativeRunner() = default;
+
+void NativeRunner::run(Call& call) {
+  const std::uint32_t answer_bytes_max = outer_->reply_bytes_max();
+  if (workspace_ == nullptr || workspace_->answer_bytes < padded(answer_bytes_max)) {
+    workspace_ = std::make_unique<Workspace>(call.keys(), padded(answer_bytes_max));
+  }
+  Translation& translation = workspace_->translation;
+  translation.set_database(call.keys().database());
+  translation.set_seed(call.random(UINT64_MAX));
+  const std::string_view error = translation.translate(call.command(), call.arguments());
+  if (!error.empty()) return call.error(error);
+  std::vector<std::byte>& body = workspace_->body;
+  body.resize(kv::body_bytes(translation.request));
+  kv::encode(translation.request, body);
+  KvCommand command;
+  CHECK(decode(body, command) == CommandStatus::kOk);
+  const std::uint32_t growth = kv::growth_of(command);
+  if (growth != 0 && !call.reserve(growth)) return;
+
+  std::array<Replies::Entry, 1> entry{};
+  Replies replies({workspace_->answer.get(), workspace_->answer_bytes}, entry, answer_bytes_max);
+  replies.set_versions(outer_->feature_level(), outer_->version());
+  executor_.execute_nested(command, replies);
+  const CommandStatus status = entry[0].status;
+  if (status == CommandStatus::kWrongType) {
+    call.error(kWrongTypeError);
+  } else if (!write_native_reply(translation.shape, status, replies.bytes(entry[0]),
+                                 call.reply())) {
+    call.error("ERR value or reply is too large: a value has at most " +
+               std::to_string(kValueBytesMax) + " bytes, and a reply " +
+               std::to_string(answer_bytes_max));
+  }
+  if (status == CommandStatus::kTooLarge || body.size() + entry[0].bytes > kWorkspaceBytesKept) {
+    workspace_.reset();
+  }
+}
+
+}  // namespace annulus::statemachine::kv::redis

@@ -1,0 +1,160 @@
+// The rows of the commands that a proxy implements itself. Scripts can call only those that also
+// have a function here.
+#include <array>
+
+#include "statemachine/services/kv/redis/call.h"
+#include "statemachine/services/kv/redis/command_id.h"
+#include "statemachine/services/kv/redis/databases.h"
+#include "statemachine/services/kv/redis/families.h"
+
+namespace annulus::statemachine::kv::redis {
+namespace {
+
+using Id = CommandId;
+
+constexpr CommandInfo in_proxy(CommandId id, CommandInfo row) {
+  row.id = id;
+  if (row.execute == nullptr) row.traits |= kNotInScripts;
+  return row;
+}
+
+void ping_in_script(Call& call) {
+  if (call.size() > 2) return call.arity_error();
+  call.size() == 2 ? call.reply().bulk(call[1]) : call.reply().simple("PONG");
+}
+
+void echo_in_script(Call& call) { call.reply().bulk(call[1]); }
+
+/// The choice lasts until the script ends.
+void select_in_script(Call& call) {
+  std::uint8_t database = 0;
+  const std::string_view error = parse_database(call[1], database);
+  if (!error.empty()) return call.error(error);
+  call.keys().select(database);
+  call.reply().ok();
+}
+
+/// The cluster's calendar time, which has whole milliseconds.
+void time_on_replica(Call& call) {
+  const std::uint64_t ms = call.keys().calendar_time();
+  call.reply().array(2);
+  call.reply().bulk(NumberText(ms / 1'000).view());
+  call.reply().bulk(NumberText(ms % 1'000 * 1'000).view());
+}
+
+// clang-format off
+constexpr auto kProxyCommands = std::to_array<CommandInfo>({
+    in_proxy(Id::kEval, {"eval", -3, kOrdered, kNoKeys, nullptr, "2.6.0", "scripting",
+     "Run one of the known lock and counter scripts; others are refused"}),
+    in_proxy(Id::kEvalSha, {"evalsha", -3, kOrdered, kNoKeys, nullptr, "2.6.0", "scripting",
+     "Run a known script by its SHA-1 digest"}),
+    in_proxy(Id::kBtInsert,
+     {"bt.insert", 3, kWrites | kDenyOom | kFast | kOrdered, kNoKeys, nullptr, "0.1.0", "btree",
+     "Insert a 64-bit key, or replace its value: 1 if it is new, 0 if not"}),
+    in_proxy(Id::kBtDelete,
+     {"bt.delete", 2, kWrites | kFast | kOrdered, kNoKeys, nullptr, "0.1.0", "btree",
+     "Delete a 64-bit key: 1 if it was present, 0 if not"}),
+    in_proxy(Id::kBtRange, {"bt.range", -3, kReads | kOrdered, kNoKeys, nullptr, "0.1.0", "btree",
+     "The entries from one key to another, both included; LIMIT count ends it earlier"}),
+    in_proxy(Id::kBtCount, {"bt.count", 3, kReads | kOrdered, kNoKeys, nullptr, "0.1.0", "btree",
+     "How many keys lie from one key to another, both included"}),
+    in_proxy(Id::kMulti,
+     {"multi", 1, kFast | kControlsTransaction, kNoKeys, nullptr, "1.2.0", "transactions",
+     "Begin queuing commands for a transaction"}),
+    in_proxy(Id::kExec, {"exec", 1, kControlsTransaction, kNoKeys, nullptr, "1.2.0", "transactions",
+     "Run the queued commands as one transaction"}),
+    in_proxy(Id::kDiscard,
+     {"discard", 1, kFast | kControlsTransaction, kNoKeys, nullptr, "2.0.0", "transactions",
+     "Drop the queued commands"}),
+    in_proxy(Id::kWatch,
+     {"watch", -2, kFast | kControlsTransaction, kOnlyKeys, nullptr, "2.2.0", "transactions",
+     "Make the next EXEC fail if one of these keys changes first"}),
+    in_proxy(Id::kUnwatch, {"unwatch", 1, kFast, kNoKeys, nullptr, "2.2.0", "transactions",
+     "Stop watching keys"}),
+    in_proxy(Id::kWait, {"wait", 3, 0, kNoKeys, nullptr, "3.0.0", "generic",
+     "Return at once, because acknowledged writes are already replicated"}),
+    in_proxy(Id::kPing, {"ping", -1, kFast, kNoKeys, ping_in_script, "1.0.0", "connection",
+     "Check that the proxy answers"}),
+    in_proxy(Id::kEcho, {"echo", 2, kFast, kNoKeys, echo_in_script, "1.0.0", "connection",
+     "Return the argument"}),
+    in_proxy(Id::kHello, {"hello", -1, kFast | kNoAuth, kNoKeys, nullptr, "6.0.0", "connection",
+     "Choose the protocol version, and optionally authenticate"}),
+    in_proxy(Id::kAuth, {"auth", -2, kFast | kNoAuth, kNoKeys, nullptr, "1.0.0", "connection",
+     "Give the password"}),
+    in_proxy(Id::kReadOnly, {"readonly", 1, kFast, kNoKeys, nullptr, "3.0.0", "cluster",
+     "Allow stale reads on this connection"}),
+    in_proxy(Id::kReadWrite, {"readwrite", 1, kFast, kNoKeys, nullptr, "3.0.0", "cluster",
+     "Make this connection's reads linearizable again"}),
+    in_proxy(Id::kSelect, {"select", 2, kFast, kNoKeys, select_in_script, "1.0.0", "connection",
+     "Choose one of the databases 0 to 15"}),
+    in_proxy(Id::kQuit, {"quit", -1, kFast | kNoAuth, kNoKeys, nullptr, "1.0.0", "connection",
+     "End this connection"}),
+    {"time", 1, kFast, kNoKeys, time_on_replica, "2.6.0", "server",
+     "Return the Unix time in seconds and microseconds"},
+    in_proxy(Id::kInfo, {"info", -1, kDangerous, kNoKeys, nullptr, "1.0.0", "server",
+     "Describe the proxy and the store"}),
+    {"client", -2, 0, kNoKeys, nullptr, "2.4.0", "connection",
+     "Inspect or change connections"},
+    in_proxy(Id::kCommand, {"command", -1, kHasSubcommands, kNoKeys, nullptr, "2.8.13", "server",
+     "Describe the commands that the proxy supports"}),
+    {"config", -2, 0, kNoKeys, nullptr, "2.0.0", "server",
+     "Read or change settings"},
+    {"script", -2, 0, kNoKeys, nullptr, "2.6.0", "scripting",
+     "Load or look up scripts"},
+    in_proxy(Id::kScriptLoad, {"script|load", 3, 0, kNoKeys, nullptr, "2.6.0", "scripting",
+     "Return the digest of a known script; others are refused"}),
+    in_proxy(Id::kScriptExists, {"script|exists", -3, 0, kNoKeys, nullptr, "2.6.0", "scripting",
+     "Say for each digest whether its script is known"}),
+    in_proxy(Id::kScriptFlush, {"script|flush", -2, 0, kNoKeys, nullptr, "2.6.0", "scripting",
+     "Forget the scripts that were loaded"}),
+    in_proxy(Id::kHelp, {"script|help", 2, 0, kNoKeys, nullptr, "5.0.0", "scripting",
+     "List the subcommands of SCRIPT"}),
+    in_proxy(Id::kClientId, {"client|id", 2, 0, kNoKeys, nullptr, "5.0.0", "connection",
+     "Return this connection's id"}),
+    in_proxy(Id::kClientGetName, {"client|getname", 2, 0, kNoKeys, nullptr, "2.6.9", "connection",
+     "Return this connection's name"}),
+    in_proxy(Id::kClientSetName, {"client|setname", 3, 0, kNoKeys, nullptr, "2.6.9", "connection",
+     "Give this connection a name"}),
+    in_proxy(Id::kClientSetInfo, {"client|setinfo", 4, 0, kNoKeys, nullptr, "7.2.0", "connection",
+     "Record the name or version of the client library"}),
+    in_proxy(Id::kClientList, {"client|list", -2, kAdmin, kNoKeys, nullptr, "2.4.0", "connection",
+     "Describe the connections of this proxy"}),
+    in_proxy(Id::kClientInfo, {"client|info", 2, 0, kNoKeys, nullptr, "6.2.0", "connection",
+     "Describe this connection"}),
+    in_proxy(Id::kClientNoEvict,
+     {"client|no-evict", 3, kAdmin, kNoKeys, nullptr, "7.0.0", "connection",
+     "Keep this connection open while its replies are unread"}),
+    in_proxy(Id::kClientNoTouch, {"client|no-touch", 3, 0, kNoKeys, nullptr, "7.2.0", "connection",
+     "Do nothing; accepted for compatibility"}),
+    in_proxy(Id::kClientReply,
+     {"client|reply", 3, kNotInMulti, kNoKeys, nullptr, "3.2.0", "connection",
+     "Turn this connection's replies on or off"}),
+    in_proxy(Id::kHelp, {"client|help", 2, 0, kNoKeys, nullptr, "5.0.0", "connection",
+     "List the subcommands of CLIENT"}),
+    in_proxy(Id::kCommandCount, {"command|count", 2, 0, kNoKeys, nullptr, "2.8.13", "server",
+     "Count the supported commands"}),
+    in_proxy(Id::kCommandDocs, {"command|docs", -2, 0, kNoKeys, nullptr, "7.0.0", "server",
+     "Return the summaries of commands"}),
+    in_proxy(Id::kCommandGetKeys, {"command|getkeys", -3, 0, kNoKeys, nullptr, "2.8.13", "server",
+     "Return the keys among the arguments of a command"}),
+    in_proxy(Id::kCommandInfo, {"command|info", -2, 0, kNoKeys, nullptr, "2.8.13", "server",
+     "Return the arity, flags and key positions of commands"}),
+    in_proxy(Id::kCommandList, {"command|list", -2, 0, kNoKeys, nullptr, "7.0.0", "server",
+     "List the names of the supported commands"}),
+    in_proxy(Id::kHelp, {"command|help", 2, 0, kNoKeys, nullptr, "5.0.0", "server",
+     "List the subcommands of COMMAND"}),
+    in_proxy(Id::kConfigGet, {"config|get", -3, kAdmin, kNoKeys, nullptr, "2.0.0", "server",
+     "Return the settings that match a pattern"}),
+    in_proxy(Id::kConfigSet,
+     {"config|set", -4, kAdmin | kNotInMulti | kOrdered, kNoKeys, nullptr, "2.0.0", "server",
+     "Set the cluster's memory limit or its time"}),
+    in_proxy(Id::kHelp, {"config|help", 2, 0, kNoKeys, nullptr, "5.0.0", "server",
+     "List the subcommands of CONFIG"}),
+});
+// clang-format on
+
+}  // namespace
+
+std::span<const CommandInfo> proxy_commands() { return kProxyCommands; }
+
+}  // namespace annulus::statemachine::kv::redis
