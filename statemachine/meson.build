@@ -84,6 +84,17 @@ statemachine_sources = {
     'services/kv/redis/elements.cc',
     'services/kv/redis/hashes.cc',
   ),
+  'redis_geo': files(
+    'services/kv/redis/geo_calls.cc',
+    'services/kv/redis/geo_members.cc',
+    'services/kv/redis/geo_point.cc',
+    'services/kv/redis/geo_search.cc',
+    'services/kv/redis/trigonometry.cc',
+  ),
+  'redis_hyperloglog': files(
+    'services/kv/redis/hyperloglog.cc',
+    'services/kv/redis/hyperloglog_commands.cc',
+  ),
   'redis_sorted_sets': files(
     'services/kv/redis/score_code.cc',
     'services/kv/redis/sorted_set.cc',
@@ -177,7 +188,11 @@ statemachine_sources = {
 # These parts compute with floating-point numbers. All replicas must get the same results, whether or
 # not their processors can fuse a multiplication with an addition.
 exact_arithmetic = ['-ffp-contract=off']
-part_args = {'redis_sorted_sets': exact_arithmetic}
+part_args = {
+  'redis_geo': exact_arithmetic,
+  'redis_hyperloglog': exact_arithmetic,
+  'redis_sorted_sets': exact_arithmetic,
+}
 statemachine_parts = []
 foreach name, sources : statemachine_sources
   part = library + {'cpp_args': library['cpp_args'] + part_args.get(name, [])}
@@ -272,7 +287,11 @@ unit_tests += {
       'services/kv/collections/collection_test.cc',
       'services/kv/redis/hashes_test.cc',
     ), [statemachine]],
-  'sorted_sets': [files('services/kv/redis/sorted_sets_test.cc'), [statemachine]],
+  'sorted_sets': [files(
+      'services/kv/redis/geo_test.cc',
+      'services/kv/redis/hyperloglog_test.cc',
+      'services/kv/redis/sorted_sets_test.cc',
+    ), [statemachine]],
   'redis_streams': [files('services/kv/redis/streams_test.cc'), [statemachine]],
   'kv_storage': [files('services/kv/kv_class_storage_test.cc'), [statemachine]],
   'kv_classes': [files(
