@@ -20,6 +20,7 @@ enum class ProxyCounter : std::uint8_t {
   kCloseOutputStalled,  // did not read its replies, and others needed the memory
   kCloseNoMemory,       // the pool of reply memory ran empty
   kCloseShutdown,       // the proxy ended
+  kCloseKilled,         // CLIENT KILL
   kRefuseClientsMax,    // over the limit of connections
   kRefuseNoDescriptor,  // accept failed: no file descriptor, no kernel memory
   kBytesIn,
@@ -65,6 +66,7 @@ struct annulus::dataplane::CounterNames<annulus::proxy::ProxyCounter> {
                "close_output_stalled",
                "close_no_memory",
                "close_shutdown",
+               "close_killed",
                "refuse_clients_max",
                "refuse_no_descriptor",
                "bytes_in",

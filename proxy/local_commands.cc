@@ -1,12 +1,12 @@
 #include "proxy/local_commands.h"
 
-#include <arpa/inet.h>
 #include <fnmatch.h>
 
 #include <algorithm>
 #include <utility>
 #include <vector>
 
+#include "proxy/client_filter.h"
 #include "statemachine/kv/kv_codec.h"
 #include "statemachine/services/kv/redis/databases.h"
 
@@ -121,7 +121,7 @@ void LocalCommands::wait(Strings arguments, RespWriter& writer) const {
 }
 
 void LocalCommands::execute(const CommandInfo& command, Strings arguments, Connection& connection,
-                            Nanos now, RespWriter& writer, const StoreFacts& store) const {
+                            Nanos now, RespWriter& writer, const StoreFacts& store) {
   switch (command.id) {
     case CommandId::kPing:
       return ping(arguments, writer);
@@ -151,6 +151,10 @@ void LocalCommands::execute(const CommandInfo& command, Strings arguments, Conne
       return command_help(command.name.substr(0, command.name.find('|')), writer);
     case CommandId::kConfigGet:
       return config_get(arguments, store, writer);
+    case CommandId::kConfigSet:
+      return server_.config_set(plan_config_set(arguments), writer);
+    case CommandId::kServer:
+      return server_.execute(command, arguments, writer);
     case CommandId::kCommand:
     case CommandId::kCommandCount:
     case CommandId::kCommandDocs:
@@ -258,8 +262,6 @@ void LocalCommands::client(const CommandInfo& command, Strings arguments, Connec
 }
 
 std::string LocalCommands::client_line(const Connection& connection, Nanos now) const {
-  char peer[INET_ADDRSTRLEN] = "";
-  inet_ntop(AF_INET, &connection.peer.sin_addr, peer, sizeof(peer));
   std::string line = "id=" + std::to_string(connection.id);
   const auto field = [&line](const char* name, const std::string& value) {
     line += ' ';
@@ -268,7 +270,7 @@ std::string LocalCommands::client_line(const Connection& connection, Nanos now) 
     line += value;
   };
   const auto seconds = [now](Nanos since) { return std::to_string((now - since) / kSecond); };
-  field("addr", std::string(peer) + ":" + std::to_string(ntohs(connection.peer.sin_port)));
+  field("addr", peer_text(connection.peer));
   field("laddr", facts_.address + ":" + std::to_string(facts_.port));
   field("fd", std::to_string(connection.descriptor));
   field("name", connection.name);
@@ -334,9 +336,8 @@ bool asks_for(std::span<const std::string_view> arguments, const char* parameter
   });
 }
 
-void LocalCommands::config_get(Strings arguments, const StoreFacts& store,
-                               RespWriter& writer) const {
-  const std::pair<std::string_view, std::string> parameters[] = {
+std::vector<Settings::Parameter> LocalCommands::fixed_parameters(const StoreFacts& store) const {
+  return {
       {"appendonly", "no"},
       {"bind", facts_.address},
       // No client is closed because of how much it has not read alone.
@@ -347,6 +348,8 @@ void LocalCommands::config_get(Strings arguments, const StoreFacts& store,
       {"maxmemory", store.status ? std::to_string(store.status->limit_bytes.get()) : ""},
       {"maxmemory-clients", std::to_string(facts_.reply_bytes_max)},
       {"maxmemory-policy", "noeviction"},
+      {"min-replicas-to-write", "0"},
+      {"notify-keyspace-events", ""},
       {"port", std::to_string(facts_.port)},
       {"proto-max-bulk-len", std::to_string(statemachine::kv::kValueBytesMax)},
       {"requirepass", facts_.password},
@@ -354,7 +357,13 @@ void LocalCommands::config_get(Strings arguments, const StoreFacts& store,
       {"tcp-keepalive", "60"},
       {"timeout", "0"},
   };
-  std::vector<const std::pair<std::string_view, std::string>*> matches;
+}
+
+void LocalCommands::config_get(Strings arguments, const StoreFacts& store,
+                               RespWriter& writer) const {
+  std::vector<Settings::Parameter> parameters = fixed_parameters(store);
+  server_.settings().list(parameters);
+  std::vector<const Settings::Parameter*> matches;
   for (const auto& parameter : parameters) {
     if (parameter.first == "maxmemory" && !store.status) continue;
     if (asks_for(arguments, parameter.first.data())) matches.push_back(&parameter);

@@ -6,11 +6,13 @@
 #include <span>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "dataplane/counters.h"
 #include "proxy/connection.h"
 #include "proxy/resp_writer.h"
 #include "proxy/scripts.h"
+#include "proxy/server_commands.h"
 #include "statemachine/kv/kv_codec.h"
 
 namespace annulus::proxy {
@@ -50,11 +52,16 @@ class LocalCommands {
   /// How many acceptors the cluster has; 0 if that is not known.
   void set_acceptors(std::uint32_t acceptors) { acceptors_ = acceptors; }
 
-  /// Answers one command whose name and arity were checked. kQuit and kClientReply are the proxy's
-  /// own. `store` has what reports_keys() and reports_memory() ask for.
+  /// Answers one command whose name and arity were checked. kQuit, kClientReply, kClientKill and
+  /// a CONFIG SET for the cluster are the proxy's own. `store` has what reports_keys() and
+  /// reports_memory() ask for.
   void execute(const CommandInfo& command, std::span<const std::string_view> arguments,
-               Connection& connection, Nanos now, RespWriter& writer,
-               const StoreFacts& store = {}) const;
+               Connection& connection, Nanos now, RespWriter& writer, const StoreFacts& store = {});
+
+  Settings::Change plan_config_set(std::span<const std::string_view> arguments) const {
+    return server_.settings().plan(arguments, fixed_parameters({}));
+  }
+  ServerCommands& server() { return server_; }
 
   /// Whether the command's reply has the number of keys, or the store's memory.
   static bool reports_keys(const CommandInfo& command, std::span<const std::string_view> arguments);
@@ -73,6 +80,7 @@ class LocalCommands {
   void client(const CommandInfo& command, Strings arguments, Connection& connection, Nanos now,
               RespWriter& writer) const;
   void client_list(Strings arguments, Nanos now, RespWriter& writer) const;
+  std::vector<Settings::Parameter> fixed_parameters(const StoreFacts& store) const;
   void config_get(Strings arguments, const StoreFacts& store, RespWriter& writer) const;
   void info(Strings arguments, Nanos now, const StoreFacts& store, RespWriter& writer) const;
   std::string client_line(const Connection& connection, Nanos now) const;
@@ -81,6 +89,7 @@ class LocalCommands {
   const dataplane::Counters<ProxyCounter>& counters_;
   Scripts& scripts_;
   ProxyFacts facts_;
+  ServerCommands server_{counters_};
   Nanos started_ = 0;
   std::uint64_t expiring_ = 0;
   std::uint32_t acceptors_ = 0;

@@ -8,6 +8,7 @@ foreach name, sources : {
     'partition_room.cc',
     'password.cc',
     'proxy.cc',
+    'proxy_administration.cc',
     'proxy_commands.cc',
     'proxy_connections.cc',
     'proxy_level.cc',
@@ -19,6 +20,13 @@ foreach name, sources : {
     'proxy_watch.cc',
     'server_info.cc',
     'transaction.cc',
+  ),
+  'administration': files(
+    'client_filter.cc',
+    'command_statistics.cc',
+    'server_commands.cc',
+    'settings.cc',
+    'slow_log.cc',
   ),
   'requests': files(
     'command_introspection.cc',
@@ -53,5 +61,6 @@ unit_tests += {
       'proxy_watch_test.cc',
       'resp_parser_test.cc',
     ), [proxy]],
+  'proxy_administration': [files('proxy_administration_test.cc'), [proxy]],
   'tls': [files('proxy_tls_test.cc'), [proxy], [libssl, libcrypto]],
 }

@@ -189,6 +189,7 @@ dataplane::PollResult Proxy::poll(Nanos now, std::uint32_t budget) {
   }
   if (now - sessions_checked_at_ >= kSessionCheckInterval) {
     sessions_checked_at_ = now;
+    local_.server().statistics().sample(now);
     keep_sessions(sessions_, options_.sessions, options_.session_window, kReplyBytesKept, now);
     keep_sessions(long_sessions_, kLongSessions, kLongWindow, kLongReplyBytesKept, now);
   }

@@ -179,6 +179,13 @@ class Proxy final : public dataplane::Stage, private statemachine::CompletionSin
   void reject_arity(Connection& connection, const CommandInfo& command);
   void reject_unknown(Connection& connection, const CommandInfo* container);
 
+  // proxy_administration.cc: statistics, CONFIG SET for the cluster, and CLIENT KILL.
+  bool execute_recorded(Connection& connection, const CommandInfo& command, Nanos now);
+  void record_completion(const statemachine::Completion& completion, bool wrote_error, Nanos now);
+  bool set_cluster_parameter(Connection& connection, const CommandInfo& command,
+                             std::size_t argument, Nanos now);
+  void kill_clients(Connection& caller);
+
   // proxy_watch.cc: WATCH, and what EXEC makes of it.
   bool watch(Connection& connection, Nanos now);
   void keep_watched(Connection& connection, const statemachine::Completion& completion);
@@ -277,6 +284,7 @@ class Proxy final : public dataplane::Stage, private statemachine::CompletionSin
   ChunkPool chunks_;
   std::uint32_t longest_value_ = 0;  // ever sent or received, more or less
   std::vector<Slot> slots_;
+  std::vector<CommandTrace> traces_ = std::vector<CommandTrace>(slots_.size());  // by slot
   std::uint32_t slots_free_ = kNone;
   std::vector<Connection> connections_;
   std::vector<std::uint32_t> connections_free_;

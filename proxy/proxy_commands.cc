@@ -127,19 +127,25 @@ bool Proxy::execute(Connection& connection, Nanos now) {
   }
   connection.last_command = command;
   if (!command->accepts(arguments_->size())) {
+    local_.server().statistics().count_rejected(*command);
     reject_arity(connection, *command);
     return true;
   }
   if (!options_.password.empty() && !connection.logged_in && !command->has(redis::kNoAuth)) {
+    local_.server().statistics().count_rejected(*command);
     reject(connection, "NOAUTH Authentication required.");
     return true;
   }
-  return execute_known(connection, *command, now);
+  return execute_recorded(connection, *command, now);
 }
 
 bool Proxy::execute_known(Connection& connection, const CommandInfo& command, Nanos now) {
   if (command.has(redis::kControlsTransaction)) {
     return control_transaction(connection, command, now);
+  }
+  if (command.id == CommandId::kConfigSet) {
+    const std::size_t argument = local_.plan_config_set(arguments_->all()).cluster_argument;
+    if (argument != 0) return set_cluster_parameter(connection, command, argument, now);
   }
   if (command.id == CommandId::kQuit) {
     answer_ok(connection);
@@ -205,6 +211,10 @@ bool Proxy::execute_local(Connection& connection, const CommandInfo& command, Na
   }
   if (command.id == CommandId::kClientReply) {
     choose_replies(connection, (*arguments_)[2]);
+    return true;
+  }
+  if (command.id == CommandId::kClientKill) {
+    kill_clients(connection);
     return true;
   }
   if (command.id == CommandId::kUnwatch) forget_watched(connection);

@@ -71,7 +71,8 @@ void Proxy::keep_reply(Slot& slot, ByteChain& reply) {
 RespWriter Proxy::begin_answer(Connection& connection) {
   counters_[ProxyCounter::kCommandsLocal].add();
   const bool straight = connection.pending == 0 && !connection.muted();
-  return {straight ? connection.out : scratch_reply_, chunks_, connection.resp3};
+  return {straight ? connection.out : scratch_reply_, chunks_, connection.resp3,
+          &local_.server().statistics().errors()};
 }
 
 /// run() saw to a slot.
@@ -137,6 +138,7 @@ void Proxy::complete(const Completion& completion, Nanos now) {
   }
   if (completion.status != CommandStatus::kOutcomeUnknown) cluster_silent_ = false;
   if (slot.connection == kNone) {  // its client is gone
+    record_completion(completion, false, now);
     give_back(index);
     return;
   }
@@ -152,8 +154,10 @@ void Proxy::complete(const Completion& completion, Nanos now) {
   }
   const bool first = connection.slots_first == index;
   const bool muted = slot.muted;
-  RespWriter writer(first && !muted ? connection.out : scratch_reply_, chunks_, slot.resp3);
+  RespWriter writer(first && !muted ? connection.out : scratch_reply_, chunks_, slot.resp3,
+                    &local_.server().statistics().errors());
   render(connection, slot, completion, now, writer);
+  record_completion(completion, writer.wrote_error(), now);
   if (muted) scratch_reply_.clear(chunks_);
   if (first) {
     pop_slot(connection);

@@ -87,6 +87,7 @@ void Proxy::watch_time(Nanos now) {
     skew_checked_at_ = now;
     const auto skew_ms = static_cast<std::uint64_t>(std::abs(time_.skew_ms()));
     counters_[ProxyCounter::kClockSkewSeconds].set(skew_ms / 1'000);
+    local_.server().set_skew_ms(time_.skew_ms());
     status_wanted_ |= skew_ms != 0;
   }
   if (status_pending_ || repairing_time_) return;

@@ -41,7 +41,7 @@ void render_ok(ReplyShape shape, std::span<const std::byte> reply, RespWriter& w
     case ReplyShape::kBtreeRange:
       return render_range(reply, writer);
     case ReplyShape::kResp:
-      return writer.raw(text_of(reply));
+      return writer.encoded(text_of(reply));
     default:
       CHECK(false);  // transaction.h renders the others
   }

@@ -109,7 +109,7 @@ std::string_view Request::prepare(const CommandInfo& command, Strings arguments)
   return {};
 }
 
-/// For the commands with redis::kOrdered.
+/// For the commands with redis::kOrdered, and a CONFIG SET for the cluster.
 std::string_view Request::prepare_own(const CommandInfo& command, Strings arguments) {
   switch (command.id) {
     case CommandId::kEval:

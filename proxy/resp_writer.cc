@@ -10,7 +10,13 @@ void RespWriter::framed(char type, std::string_view text) {
   raw("\r\n");
 }
 
+void RespWriter::count_error(std::string_view text) {
+  wrote_error_ = true;
+  if (errors_ != nullptr) errors_->add(text);
+}
+
 void RespWriter::error(std::string_view text) {
+  count_error(text);
   raw("-");
   while (!text.empty()) {
     const std::size_t line = std::min(text.find_first_of("\r\n"), text.size());

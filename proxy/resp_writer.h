@@ -7,19 +7,21 @@
 #include <string_view>
 
 #include "proxy/byte_chain.h"
+#include "proxy/error_counts.h"
 
 namespace annulus::proxy {
 
 class RespWriter {
  public:
-  RespWriter(ByteChain& out, ChunkPool& pool, bool resp3)
-      : out_(&out), pool_(&pool), resp3_(resp3) {}
+  RespWriter(ByteChain& out, ChunkPool& pool, bool resp3, ErrorCounts* errors = nullptr)
+      : out_(&out), pool_(&pool), errors_(errors), resp3_(resp3) {}
 
   bool resp3() const { return resp3_; }
   /// HELLO answers in the protocol it switches to.
   void set_resp3(bool resp3) { resp3_ = resp3; }
   /// The pool ran empty: what was written is incomplete and the connection cannot go on.
   bool failed() const { return failed_; }
+  bool wrote_error() const { return wrote_error_; }
 
   void ok() { raw("+OK\r\n"); }
   void simple(std::string_view text) { framed('+', text); }
@@ -45,6 +47,11 @@ class RespWriter {
     header(resp3_ ? '%' : '*', static_cast<std::int64_t>(resp3_ ? count : 2 * count));
   }
   void set(std::uint64_t count) { header(resp3_ ? '~' : '*', static_cast<std::int64_t>(count)); }
+  /// A whole reply that is RESP already. It is counted if it is an error.
+  void encoded(std::string_view reply) {
+    if (reply.starts_with('-')) count_error(reply.substr(1));
+    raw(reply);
+  }
   /// Bytes that are RESP already.
   void raw(std::string_view bytes) {
     if (!out_->append(*pool_, bytes)) failed_ = true;
@@ -54,6 +61,7 @@ class RespWriter {
   static constexpr std::uint32_t kInlineBytes = 1'536;
   static constexpr std::uint32_t kHeaderBytes = 24;
 
+  void count_error(std::string_view text);
   void framed(char type, std::string_view text);
   static char* put_header(char* to, char type, std::int64_t value) {
     *to++ = type;
@@ -88,7 +96,9 @@ class RespWriter {
 
   ByteChain* out_;
   ChunkPool* pool_;
+  ErrorCounts* errors_;  // may be null
   bool resp3_;
+  bool wrote_error_ = false;
   bool failed_ = false;
 };
 

@@ -50,6 +50,8 @@ enum class CommandId : std::uint8_t {
   kCommandList,
   kConfigGet,
   kConfigSet,
+  kClientKill,
+  kServer,  // proxy::ServerCommands tells these apart by name.
 };
 
 }  // namespace annulus::statemachine::kv::redis

@@ -1,0 +1,49 @@
+// The parameters of CONFIG GET and CONFIG SET. A proxy keeps some until it restarts: those of its
+// slow log, and tuning knobs of Redis that have no effect here. Others are fixed and accept only
+// the value that they have. The cluster's own are checked here and set through the order.
+#pragma once
+
+#include <cstdint>
+#include <span>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+namespace annulus::proxy {
+
+/// Parses a size as Redis writes it: "1000", "64mb" or "1G".
+bool parse_memory_value(std::string_view text, std::int64_t& bytes);
+
+class Settings {
+ public:
+  /// A name and a value.
+  using Parameter = std::pair<std::string_view, std::string>;
+
+  /// What a CONFIG SET would do. If there is an error, it does nothing.
+  struct Change {
+    std::string error;
+    /// The argument that names a parameter of the cluster, or 0. Nothing else changes with one.
+    std::size_t cluster_argument = 0;
+    std::vector<std::int64_t> values;
+  };
+
+  Settings();
+
+  /// `fixed` has the parameters that describe the proxy and cannot be changed.
+  Change plan(std::span<const std::string_view> arguments, std::span<const Parameter> fixed) const;
+  void apply(const Change& change) { values_ = change.values; }
+
+  /// Appends the parameters that the proxy keeps, under each of their names.
+  void list(std::vector<Parameter>& parameters) const;
+  /// The name of a parameter that a restart would change, or nothing.
+  std::string_view first_changed() const;
+
+  std::int64_t slow_log_threshold_us() const { return values_[0]; }
+  std::size_t slow_log_entries_max() const { return static_cast<std::size_t>(values_[1]); }
+
+ private:
+  std::vector<std::int64_t> values_;
+};
+
+}  // namespace annulus::proxy
