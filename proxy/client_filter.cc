@@ -58,7 +58,7 @@ bool ClientFilter::matches(const Connection& connection, const Connection& calle
   if (!connection.open() || connection.aborted || other_listener_) return false;
   if (skips_caller_ && &connection == &caller) return false;
   if (id_ != 0 && connection.id != id_) return false;
-  if (!type_.empty() && type_ != "normal") return false;
+  if (!type_.empty() && type_ != (connection.subscribes() ? "pubsub" : "normal")) return false;
   return !peer_ || *peer_ == peer_text(connection.peer);
 }
 

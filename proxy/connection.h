@@ -4,6 +4,7 @@
 
 #include <netinet/in.h>
 
+#include <array>
 #include <cstdint>
 #include <memory>
 #include <string>
@@ -62,6 +63,8 @@ struct Connection {
   bool wants_long = false;       // what it waits with is sent in pieces
   bool settling = false;         // take no command before those pending are answered
   bool keep_unread = false;      // CLIENT NO-EVICT: is not closed to make room for others
+  bool parked = false;   // it waits in a blocking command, or for a change of its subscriptions
+  bool blocked = false;  // its blocking command has found nothing
   bool logged_in = false;
   bool resp3 = false;
   bool stale_reads = false;  // READONLY
@@ -99,6 +102,10 @@ struct Connection {
   std::uint64_t bytes_sent = 0;            // as the socket counts them, so after encryption
   Nanos waiting_since = 0;
   ReadMarks reads;  // among the pending
+
+  std::uint64_t waiter = 0;                      // its ticket in BlockedCommands, or 0
+  std::array<std::uint32_t, 3> subscriptions{};  // by ChannelKind
+  bool subscribes() const { return (subscriptions[0] | subscriptions[1] | subscriptions[2]) != 0; }
 
   Transaction transaction;
   // WATCH: what the cluster said of the keys, for EXEC.

@@ -11,18 +11,20 @@ namespace annulus::proxy {
 enum class ProxyCounter : std::uint8_t {
   kConnectionsAccepted,
   kConnectionsOpen,
-  kCloseByClient,       // end of stream, everything answered
-  kCloseReset,          // the network or the client broke the connection
-  kCloseQuit,           // QUIT
-  kCloseProtocolError,  // the stream could not be followed
-  kCloseHttp,           // a request of HTTP, which a web page may have sent
-  kCloseOutputFull,     // more unread replies than a connection may hold
-  kCloseOutputStalled,  // did not read its replies, and others needed the memory
-  kCloseNoMemory,       // the pool of reply memory ran empty
-  kCloseShutdown,       // the proxy ended
-  kCloseKilled,         // CLIENT KILL
-  kRefuseClientsMax,    // over the limit of connections
-  kRefuseNoDescriptor,  // accept failed: no file descriptor, no kernel memory
+  kCloseByClient,          // end of stream, everything answered
+  kCloseReset,             // the network or the client broke the connection
+  kCloseQuit,              // QUIT
+  kCloseProtocolError,     // the stream could not be followed
+  kCloseHttp,              // a request of HTTP, which a web page may have sent
+  kCloseOutputFull,        // more unread replies than a connection may hold
+  kCloseOutputStalled,     // did not read its replies, and others needed the memory
+  kCloseNoMemory,          // the pool of reply memory ran empty
+  kCloseShutdown,          // the proxy ended
+  kCloseKilled,            // CLIENT KILL
+  kCloseSlowSubscriber,    // it has not read its messages
+  kCloseSubscriptionLost,  // the proxy cannot deliver all of its messages
+  kRefuseClientsMax,       // over the limit of connections
+  kRefuseNoDescriptor,     // accept failed: no file descriptor, no kernel memory
   kBytesIn,
   kBytesOut,
   kCommandsLocal,       // answered by the proxy itself, errors included
@@ -67,6 +69,8 @@ struct annulus::dataplane::CounterNames<annulus::proxy::ProxyCounter> {
                "close_no_memory",
                "close_shutdown",
                "close_killed",
+               "close_slow_subscriber",
+               "close_subscription_lost",
                "refuse_clients_max",
                "refuse_no_descriptor",
                "bytes_in",

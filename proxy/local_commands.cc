@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "proxy/client_filter.h"
+#include "proxy/connection_outlet.h"
 #include "statemachine/kv/kv_codec.h"
 #include "statemachine/services/kv/redis/databases.h"
 
@@ -276,11 +277,15 @@ std::string LocalCommands::client_line(const Connection& connection, Nanos now) 
   field("name", connection.name);
   field("age", seconds(connection.opened_at));
   field("idle", seconds(connection.active_at));
-  const std::string flags = std::string(connection.transaction.open() ? "x" : "") +
-                            (connection.stale_reads ? "r" : "") +
+  const std::string flags = std::string(connection.subscribes() ? "P" : "") +
+                            (connection.transaction.open() ? "x" : "") +
+                            (connection.blocked ? "b" : "") + (connection.stale_reads ? "r" : "") +
                             (connection.keep_unread ? "e" : "");
   field("flags", flags.empty() ? "N" : flags);
   field("db", std::to_string(connection.database));
+  field("sub", std::to_string(connection.subscriptions[0]));
+  field("psub", std::to_string(connection.subscriptions[1]));
+  field("ssub", std::to_string(connection.subscriptions[2]));
   field("multi", connection.transaction.open() ? std::to_string(connection.transaction.count())
                                                : std::string("-1"));
   field("qbuf", std::to_string(connection.input_end - connection.input_begin));
@@ -302,11 +307,9 @@ void LocalCommands::client_list(Strings arguments, Nanos now, RespWriter& writer
   const bool of_type = arguments.size() == 4 && equals_ignoring_case(arguments[2], "TYPE");
   const bool by_id = arguments.size() > 3 && equals_ignoring_case(arguments[2], "ID");
   if (!all && !of_type && !by_id) return writer.error(kSyntaxError);
-  bool normal = true;
   if (of_type) {
-    normal = equals_ignoring_case(arguments[3], "normal");
-    bool known = normal;
-    for (std::string_view type : {"master", "slave", "replica", "pubsub"}) {
+    bool known = false;
+    for (std::string_view type : {"normal", "master", "slave", "replica", "pubsub"}) {
       known = known || equals_ignoring_case(arguments[3], type);
     }
     if (!known) return writer.error(quoted_error("ERR Unknown client type '", arguments[3]));
@@ -317,7 +320,9 @@ void LocalCommands::client_list(Strings arguments, Nanos now, RespWriter& writer
   }
   std::string text;
   for (const Connection& connection : connections_) {
-    if (!connection.open() || !normal || by_id) continue;
+    if (!connection.open() || by_id) continue;
+    const std::string_view type = connection.subscribes() ? "pubsub" : "normal";
+    if (of_type && !equals_ignoring_case(arguments[3], type)) continue;
     text += client_line(connection, now);
   }
   for (const std::int64_t id : ids) {
@@ -340,8 +345,9 @@ std::vector<Settings::Parameter> LocalCommands::fixed_parameters(const StoreFact
   return {
       {"appendonly", "no"},
       {"bind", facts_.address},
-      // No client is closed because of how much it has not read alone.
-      {"client-output-buffer-limit", "normal 0 0 0 slave 0 0 0 pubsub 0 0 0"},
+      // Only a subscriber is closed because of how much it has not read alone.
+      {"client-output-buffer-limit",
+       "normal 0 0 0 slave 0 0 0 pubsub " + std::to_string(kSubscriberOutputBytesMax) + " 0 0"},
       {"client-query-buffer-limit", std::to_string(kCommandBytesMax)},
       {"databases", std::to_string(statemachine::kv::kDatabases)},
       {"maxclients", std::to_string(facts_.clients_max)},

@@ -17,6 +17,7 @@ foreach name, sources : {
     'proxy_time.cc',
     'proxy_tls.cc',
     'proxy_transactions.cc',
+    'proxy_waiting.cc',
     'proxy_watch.cc',
     'server_info.cc',
     'transaction.cc',
@@ -37,6 +38,12 @@ foreach name, sources : {
     'resp_parser.cc',
     'resp_writer.cc',
     'scripts.cc',
+  ),
+  'waiting': files(
+    'blocked_commands.cc',
+    'hub_member.cc',
+    'patient_sessions.cc',
+    'subscribers.cc',
   ),
   'tls': files(
     'tls_context.cc',
@@ -62,5 +69,6 @@ unit_tests += {
       'resp_parser_test.cc',
     ), [proxy]],
   'proxy_administration': [files('proxy_administration_test.cc'), [proxy]],
+  'proxy_waiting': [files('proxy_waiting_test.cc'), [proxy]],
   'tls': [files('proxy_tls_test.cc'), [proxy], [libssl, libcrypto]],
 }

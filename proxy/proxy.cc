@@ -58,8 +58,12 @@ ProxyOptions effective(ProxyOptions options) {
 
 statemachine::ClientOptions with_sessions(statemachine::ClientOptions client,
                                           const ProxyOptions& options) {
-  client.sessions_max = std::max(client.sessions_max, 2 * (options.sessions + kLongSessions));
-  client.session_window_max = std::max(client.session_window_max, options.session_window);
+  const std::uint32_t sessions = options.sessions + kLongSessions +
+                                 BlockedCommands::kSessions.sessions_max +
+                                 HubMember::kSessions.sessions_max;
+  client.sessions_max = std::max(client.sessions_max, 2 * sessions);
+  client.session_window_max =
+      std::max({client.session_window_max, options.session_window, HubMember::kSessions.window});
   client.streams = options.clients_max + 1;  // a connection is one, and one is nobody's
   return client;
 }
@@ -196,6 +200,8 @@ dataplane::PollResult Proxy::poll(Nanos now, std::uint32_t budget) {
   if (std::exchange(repair_wanted_, false)) repair_time(now);
   std::uint32_t work = take_events(now);
   if (handshakes_ != nullptr) continue_handshakes(now);
+  blocked_.poll(now);
+  subscribers_.poll(now);
   retry_waiting(waiting_, now);
   retry_waiting(waiting_long_, now);
   work += serve_ready(now);
@@ -213,6 +219,7 @@ dataplane::PollResult Proxy::poll(Nanos now, std::uint32_t budget) {
 Nanos Proxy::next_deadline(Nanos now, Nanos client_deadline) const {
   if (!ready_.empty() || !dirty_.empty()) return now;
   Nanos deadline = std::min(client_deadline, sessions_checked_at_ + kSecond);
+  deadline = std::min({deadline, blocked_.deadline(now), subscribers_.deadline(now)});
   for (const IndexQueue* waiting : {&waiting_, &waiting_long_}) {
     if (waiting->empty()) continue;
     deadline = std::min(deadline, connections_[waiting->front()].waiting_since + options_.deadline);

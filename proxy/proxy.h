@@ -18,6 +18,7 @@
 
 #include "dataplane/counters.h"
 #include "dataplane/stage.h"
+#include "proxy/blocked_commands.h"
 #include "proxy/cluster_level.h"
 #include "proxy/connection.h"
 #include "proxy/index_queue.h"
@@ -25,6 +26,7 @@
 #include "proxy/partition_room.h"
 #include "proxy/password.h"
 #include "proxy/request.h"
+#include "proxy/subscribers.h"
 #include "proxy/tls_handshakes.h"
 #include "statemachine/partitioned_client.h"
 
@@ -208,6 +210,17 @@ class Proxy final : public dataplane::Stage, private statemachine::CompletionSin
   void learn_level(const statemachine::Completion& completion, Nanos now);
   static constexpr std::uint64_t kLevelTag = std::uint64_t{16} << 32 | kNone;
 
+  // proxy_waiting.cc: blocking commands and pub/sub.
+  class Outlet;
+  std::unique_ptr<ConnectionOutlet> make_outlet();
+  Gate prepare_to_park(Connection& connection, Nanos now);
+  bool start_blocking(Connection& connection, Nanos now);
+  bool change_subscriptions(Connection& connection, const CommandInfo& command, Nanos now);
+  bool answer_in_subscriber_mode(Connection& connection, const CommandInfo& command);
+  bool reset(Connection& connection);
+  void unblock_client(Connection& caller);
+  void on_hints(std::span<const std::uint64_t> topics, Nanos now) override;
+
   // proxy_time.cc: what makes keys expire.
   void tell_time(const Connection& connection, std::uint32_t place, std::uint32_t stream,
                  Nanos now);
@@ -280,6 +293,10 @@ class Proxy final : public dataplane::Stage, private statemachine::CompletionSin
   bool expiry_in_use_ = false;  // as the cluster said last
 
   PartitionRoom room_;
+
+  const std::unique_ptr<ConnectionOutlet> outlet_ = make_outlet();
+  BlockedCommands blocked_{client_, options_.services.kv, time_, *outlet_, options_.deadline};
+  Subscribers subscribers_{client_, options_.services.kv, options_.clients_max, time_, *outlet_};
 
   ChunkPool chunks_;
   std::uint32_t longest_value_ = 0;  // ever sent or received, more or less

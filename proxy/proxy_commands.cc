@@ -108,7 +108,7 @@ void Proxy::reject_unknown(Connection& connection, const CommandInfo* container)
 bool Proxy::execute(Connection& connection, Nanos now) {
   const std::string_view name = (*arguments_)[0];
   const CommandInfo* command = find_command(name);
-  if (command == nullptr) {
+  if (command == nullptr || command->has(redis::kInternal)) {
     // Any web page can make a browser post to this port, with commands as the lines of the body.
     if (equals_ignoring_case(name, "POST") || equals_ignoring_case(name, "Host:")) {
       abort(connection, ProxyCounter::kCloseHttp);
@@ -136,6 +136,10 @@ bool Proxy::execute(Connection& connection, Nanos now) {
     reject(connection, "NOAUTH Authentication required.");
     return true;
   }
+  if (connection.subscribes() && !connection.resp3 &&
+      answer_in_subscriber_mode(connection, *command)) {
+    return true;
+  }
   return execute_recorded(connection, *command, now);
 }
 
@@ -147,6 +151,7 @@ bool Proxy::execute_known(Connection& connection, const CommandInfo& command, Na
     const std::size_t argument = local_.plan_config_set(arguments_->all()).cluster_argument;
     if (argument != 0) return set_cluster_parameter(connection, command, argument, now);
   }
+  if (command.id == CommandId::kReset) return reset(connection);
   if (command.id == CommandId::kQuit) {
     answer_ok(connection);
     close_after_replies(connection, ProxyCounter::kCloseQuit);
@@ -165,6 +170,8 @@ bool Proxy::execute_known(Connection& connection, const CommandInfo& command, Na
     answer_error(connection, error);
     return true;
   }
+  if (BlockedCommands::may_block(command, arguments_->all()))
+    return start_blocking(connection, now);
   const bool reads = (request_->flags() & statemachine::kReadOnly) != 0;
   if (!reads && overtakes_read(connection, &command)) return false;
   if (!submit_request(connection, now)) return false;
@@ -215,6 +222,13 @@ bool Proxy::execute_local(Connection& connection, const CommandInfo& command, Na
   }
   if (command.id == CommandId::kClientKill) {
     kill_clients(connection);
+    return true;
+  }
+  if (command.id == CommandId::kSubscribe || command.id == CommandId::kUnsubscribe) {
+    return change_subscriptions(connection, command, now);
+  }
+  if (command.id == CommandId::kClientUnblock) {
+    unblock_client(connection);
     return true;
   }
   if (command.id == CommandId::kUnwatch) forget_watched(connection);

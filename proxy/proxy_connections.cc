@@ -69,6 +69,9 @@ std::uint32_t Proxy::take_events(Nanos now) {
       if (event.events & (EPOLLRDHUP | EPOLLHUP | EPOLLERR)) connection.hung_up = true;
       mark_ready(connection);
     }
+    if (connection.hung_up && connection.waiter != 0) {
+      close_after_replies(connection, ProxyCounter::kCloseByClient);
+    }
     if (event.events & (EPOLLHUP | EPOLLERR)) abort(connection, ProxyCounter::kCloseReset);
     if ((event.events & EPOLLOUT) && connection.write_blocked) {
       connection.write_blocked = false;
@@ -280,7 +283,7 @@ void Proxy::flush(Connection& connection, Nanos now) {
     }
   }
   if (connection.closing) {
-    if (connection.pending == 0 && connection.out.empty()) {
+    if (connection.pending == 0 && !connection.parked && connection.out.empty()) {
       destroy(connection, connection.close_reason);
     }
     return;
@@ -298,6 +301,7 @@ void Proxy::close_after_replies(Connection& connection, ProxyCounter reason) {
   connection.closing = true;
   connection.close_reason = reason;
   mark_dirty(connection);
+  if (connection.waiter != 0) blocked_.abandon(connection);
 }
 
 /// Closes without sending what is left, at the end of the turn.
@@ -317,6 +321,8 @@ void Proxy::destroy(Connection& connection, ProxyCounter reason) {
     connection.tls->finish();
   }
   close(connection.descriptor);
+  if (connection.waiter != 0) blocked_.forget(connection);
+  subscribers_.forget(connection);
   connection.out.clear(chunks_);
   connection.transaction.clear(chunks_);
   connection.watched.clear(chunks_);

@@ -127,6 +127,9 @@ void Proxy::on_completions(std::span<const Completion> completions, Nanos now) {
 }
 
 void Proxy::complete(const Completion& completion, Nanos now) {
+  if ((completion.tag & BlockedCommands::kTagBit) != 0) return blocked_.on_answer(completion, now);
+  if ((completion.tag & HubMember::kTagBit) != 0)
+    return subscribers_.member().on_answer(completion, now);
   const auto index = static_cast<std::uint32_t>(completion.tag);
   if (index == kNone) {
     return completion.tag == kLevelTag ? learn_level(completion, now) : learn_time(completion, now);

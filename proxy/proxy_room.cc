@@ -58,6 +58,7 @@ std::uint8_t Proxy::long_reply_units(const Connection& connection, std::uint32_t
 }
 
 bool Proxy::may_take_command(Connection& connection) {
+  if (connection.parked) return false;
   if (connection.settling) {
     if (connection.pending > 0) return false;
     connection.settling = false;

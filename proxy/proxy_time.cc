@@ -122,6 +122,7 @@ void Proxy::learn_time(const statemachine::Completion& completion, Nanos now) {
   if (completion.tag == kClockTag) return;
   status_known_ = true;
   room_.learn(status, status_asked_at_);
+  subscribers_.member().set_store_limit(status.limit_bytes);
   expiry_in_use_ = status.expiring != 0;
   local_.set_expiring(status.expiring);
   // While no key has an expiry time, there is nothing for an operator to weigh up.

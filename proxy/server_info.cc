@@ -202,7 +202,8 @@ void LocalCommands::info(Strings arguments, Nanos now, const StoreFacts& store,
     text.section("Clients");
     text.field("connected_clients", count(ProxyCounter::kConnectionsOpen));
     text.field("maxclients", facts_.clients_max);
-    text.field("blocked_clients", 0);
+    const auto blocked = std::ranges::count_if(connections_, &Connection::blocked);
+    text.field("blocked_clients", static_cast<std::uint64_t>(blocked));
   }
   if (wanted(arguments, "memory")) describe_memory(store, text);
   if (wanted(arguments, "persistence")) describe_persistence(server_, text);

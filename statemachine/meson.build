@@ -115,6 +115,10 @@ statemachine_sources = {
     'services/kv/redis/stream_reads.cc',
     'services/kv/redis/streams.cc',
   ),
+  'redis_pubsub': files(
+    'services/kv/redis/pubsub.cc',
+    'services/kv/redis/pubsub_hub.cc',
+  ),
   'partitions': files(
     'client/gathering.cc',
     'client/lane_transports.cc',
@@ -245,6 +249,7 @@ unit_tests += {
       'execution/worker_test.cc',
       'sessions/long_commands_test.cc',
     ), [statemachine]],
+  'engine_hints': [files('execution/hint_writer_test.cc'), [statemachine]],
   'parallel': [files('execution/parallelizer_test.cc'), [statemachine]],
   'storage_check': [files('storage/storage_check_test.cc'), [statemachine]],
   'gathering': [files('client/gathering_test.cc'), [statemachine]],
@@ -293,6 +298,7 @@ unit_tests += {
       'services/kv/redis/sorted_sets_test.cc',
     ), [statemachine]],
   'redis_streams': [files('services/kv/redis/streams_test.cc'), [statemachine]],
+  'redis_pubsub': [files('services/kv/redis/pubsub_test.cc'), [statemachine]],
   'kv_storage': [files('services/kv/kv_class_storage_test.cc'), [statemachine]],
   'kv_classes': [files(
       'services/kv/kv_parallel_test.cc',

@@ -53,6 +53,8 @@ foreach name, command : {
   'transfer_sources': [files('transfer_sources.py'), annulus],
   'upgrade_disk': [files('upgrade.py'), two_releases, 'disk'],
   'upgrade_memory': [files('upgrade.py'), two_releases, 'memory'],
+  'waiting_clients': [files('waiting_clients.py'), annulus],
+  'waiting_clients_partitions': [files('waiting_clients.py'), annulus, 'partitions'],
   'workers': [files('workers.py'), annulus],
 } + (dpdk.found() ? {
   'dev_idle_memif': [files('dev_idle.py'), annulus, '--processes', '--transport', 'memif'],

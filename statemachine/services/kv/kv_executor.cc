@@ -125,7 +125,9 @@ void KvExecutor::execute(std::span<const Command> commands, Replies& replies,
   const std::int64_t headroom_max =
       weight_max == KvTable::kNoLimit ? weight_max : with_headroom(weight_max);
   const bool whole = held_.has({0, kKeyClasses - 1});
-  owner_.hints = replies.hints();
+  // A script's commands come here with replies of their own.
+  HintSink* const outer_hints = owner_.hints;
+  if (outer_hints == nullptr) owner_.hints = replies.hints();
   for (std::size_t begin = 0; begin < commands.size(); begin += kStaged) {
     const std::size_t size = std::min<std::size_t>(commands.size() - begin, kStaged);
     // Loop by loop over all commands, so that each loop's cache misses overlap.
@@ -163,7 +165,7 @@ void KvExecutor::execute(std::span<const Command> commands, Replies& replies,
       run(staged.command, staged.probe, replies);
     }
   }
-  owner_.hints = nullptr;
+  owner_.hints = outer_hints;
 }
 
 void KvExecutor::execute_nested(const KvCommand& command, Replies& replies) {

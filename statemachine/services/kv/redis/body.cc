@@ -35,7 +35,7 @@ std::uint32_t growth_of(const CommandInfo& command, Arguments arguments) {
 ParsedBody::ParsedBody(Bytes body) {
   if (body.size() < sizeof(BodyHead)) return;
   head_ = reinterpret_cast<const BodyHead*>(body.data());
-  if (head_->op != kRedisOp || (head_->flags & ~(kResp3 | kMayBlock)) != 0 ||
+  if (head_->op != kRedisOp || (head_->flags & ~(kResp3 | kMayBlock | kHasWaited)) != 0 ||
       head_->database >= kDatabases || head_->zero != 0 || head_->time > kTimeMax ||
       !split(body.subspan(sizeof(BodyHead)))) {
     return;

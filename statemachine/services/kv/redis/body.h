@@ -22,6 +22,8 @@ enum BodyFlag : std::uint8_t {
   kResp3 = 1,
   /// The sender can wait. See Call::block().
   kMayBlock = 2,
+  /// The sender repeats a command that has blocked. See Call::has_waited().
+  kHasWaited = 4,
 };
 
 struct BodyHead {

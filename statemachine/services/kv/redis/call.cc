@@ -77,6 +77,8 @@ bool Call::block(std::uint64_t timeout_ms, Arguments retry) {
   return true;
 }
 
+bool Call::has_waited() const { return may_block_ && executor_.has_waited(); }
+
 std::uint64_t Call::random(std::uint64_t bound) {
   return static_cast<std::uint64_t>(Uint128{executor_.next_random()} * bound >> 64U);
 }

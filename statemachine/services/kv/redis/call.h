@@ -62,6 +62,12 @@ class Call {
   /// that finds something. In a transaction or a script this returns false, and the command replies
   /// null.
   bool block(std::uint64_t timeout_ms, Arguments retry = {});
+  /// Whether this is such a repetition.
+  bool has_waited() const;
+  /// Whether an argument is a key that has got another type during the wait, which goes on.
+  bool waits_past(std::size_t index, KvType type) {
+    return has_waited() && keys_.type_of(arguments_[index]).value_or(type) != type;
+  }
 
   /// A number below `bound`, which is the same on all replicas.
   std::uint64_t random(std::uint64_t bound);

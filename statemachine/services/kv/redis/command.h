@@ -39,6 +39,8 @@ enum Trait : std::uint32_t {
   kAnyKey = 1U << 6U,
   /// Every partition executes it. It also has kAnyKey.
   kAllPartitions = 1U << 7U,
+  /// Only proxies send it. To clients it is unknown.
+  kInternal = 1U << 15U,
   kNotInMulti = 1U << 16U,
   kAdmin = 1U << 17U,
   kDangerous = 1U << 18U,

@@ -35,6 +35,7 @@ constexpr std::array kFamilies = {
     stream_claim_commands,
     stream_info_commands,
     sort_commands,
+    pubsub_commands,
 };
 // clang-format on
 
@@ -104,7 +105,7 @@ class CommandTable {
   };
 
   void add(const CommandInfo& command) {
-    commands_.push_back(&command);
+    if (!command.has(kInternal)) commands_.push_back(&command);
     if (command.is_subcommand()) return;
     CHECK(find(command.name) == nullptr);
     slots_[slot_of(command.name)] = {name_key_of(command.name), &command};

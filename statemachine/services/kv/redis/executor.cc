@@ -55,6 +55,7 @@ bool Executor::begin(const ParsedBody& parsed, const KeyClasses& held) {
   const BodyHead& head = parsed.head();
   keys_.begin(classes, range.first, head.database, head.time);
   owns_partition_ = has_any_key;
+  has_waited_ = (head.flags & kHasWaited) != 0;
   random_ = head.time * 0x100000001b3 + head.seed;
   if (command.has(kWrites) && (has_any_key || range.first != range.last)) {
     owner_.journal = &journal_;
@@ -76,6 +77,8 @@ void Executor::run(Call& call, std::uint32_t growth) {
 void Executor::execute_nested(const CommandInfo& command, Arguments arguments, Output& reply) {
   bool is_outside = command.has(kAnyKey) && !owns_partition_;
   for_each_key(command, arguments, [&](const Key& key) {
+    // Every partition has a pub/sub hub, which stands in for the one that the row names.
+    if (owns_partition_ && command.group == "pubsub") return;
     is_outside |= !keys_.is_too_long(key) && !keys_.may_access(key);
   });
   if (is_outside) return reply.error("ERR Script attempted to access a non local key");

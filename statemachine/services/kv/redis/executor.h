@@ -32,6 +32,7 @@ class Executor {
 
   // These are for Call.
   Keyspace& keys() { return keys_; }
+  bool has_waited() const { return has_waited_; }
   bool has_room(const CommandInfo& command, std::uint64_t bytes);
   std::uint64_t next_random();
 
@@ -45,6 +46,7 @@ class Executor {
   NativeRunner native_;
   KvJournal journal_;
   bool owns_partition_ = false;  // The outer command has kAnyKey.
+  bool has_waited_ = false;
   std::int64_t weight_max_ = 0;
   std::int64_t declared_weight_max_ = 0;  // by the growth in the command's route
   std::uint64_t random_ = 0;

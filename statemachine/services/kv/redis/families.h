@@ -29,5 +29,6 @@ std::span<const CommandInfo> stream_group_commands();
 std::span<const CommandInfo> stream_claim_commands();
 std::span<const CommandInfo> stream_info_commands();
 std::span<const CommandInfo> sort_commands();
+std::span<const CommandInfo> pubsub_commands();
 
 }  // namespace annulus::statemachine::kv::redis

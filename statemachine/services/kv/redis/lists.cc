@@ -114,7 +114,7 @@ struct FirstListPop {
     Output& reply = call.reply();
     for (std::size_t i = first_key; i < first_key + key_count; ++i) {
       // Each key that is opened takes memory until the command ends.
-      if (!call.keys().type_of(call[i])) continue;
+      if (!call.keys().type_of(call[i]) || call.waits_past(i, KvType::kList)) continue;
       Collection* const list = call.open(i, KvType::kList);
       if (list == nullptr) return;
       reply.array(2);
@@ -179,6 +179,7 @@ void move_element(Call& call, ListEnd from, ListEnd to) {
   const bool is_blocking = call.command().has(kBlocking);
   std::uint64_t timeout_ms = 0;
   if (is_blocking && !call.timeout(call.size() - 1, timeout_ms)) return;
+  if (call.waits_past(1, KvType::kList) && call.block(timeout_ms)) return;
   Collection* const source = call.open(1, KvType::kList);
   if (source == nullptr) return;
   if (source->empty()) {

@@ -49,6 +49,7 @@ template <typename Pop>
 void pop_from_first_sorted_set(Call& call, std::size_t first, std::size_t end,
                                std::optional<std::uint64_t> timeout_ms, const Pop& pop) {
   for (std::size_t i = first; i < end; ++i) {
+    if (call.waits_past(i, KvType::kSortedSet)) continue;
     std::optional<SortedSet> set = open_sorted_set(call, i);
     if (!set) return;
     if (!set->empty()) return pop(call[i], *set);

@@ -90,7 +90,7 @@ void find_read_keys(Arguments arguments, std::vector<Key>& keys) {
 /// One of the streams that a command reads.
 struct ReadSource {
   std::string_view key;
-  Collection* items = nullptr;
+  Collection* items = nullptr;  // null if XREAD has waited and the key is no stream
   StreamId after;
   bool reads_history = false;  // the consumer's pending entries, and not new ones
   bool is_in_reply = false;
@@ -105,10 +105,15 @@ bool resolve_source(Call& call, const ReadRequest& request, std::string_view id,
     call.error(error);
     return false;
   };
+  const std::optional<StreamId> parsed = StreamId::parse(id);
+  if (call.has_waited() && call.keys().type_of(source.key) != KvType::kStream) {
+    if (request.group) return fail("UNBLOCKED the stream key no longer exists");
+    source.after = parsed.value_or(StreamId{});
+    return true;
+  }
   source.items = call.keys().open(source.key, KvType::kStream);
   if (source.items == nullptr) return fail(kWrongTypeError);
   Stream stream(*source.items);
-  const std::optional<StreamId> parsed = StreamId::parse(id);
   if (!request.group) {
     if (id == ">") {
       return fail(
@@ -120,6 +125,9 @@ bool resolve_source(Call& call, const ReadRequest& request, std::string_view id,
     return true;
   }
   const std::optional<StreamGroup> group = StreamGroup::find(stream, *request.group);
+  if (!group && call.has_waited()) {
+    return fail("NOGROUP the consumer group this client was blocked on no longer exists");
+  }
   if (!group) {
     return fail("NOGROUP No such key '" + std::string(source.key) + "' or consumer group '" +
                 std::string(*request.group) + "' in XREADGROUP with GROUP option");
@@ -165,6 +173,7 @@ bool write_sources(Output& reply, const ReadRequest& request, std::span<ReadSour
   const std::size_t mark = reply.mark();
   std::uint64_t listed = 0;
   for (ReadSource& source : sources) {
+    if (source.items == nullptr) continue;
     Stream stream(*source.items);
     if (!source.reads_history) {
       const auto earlier = delivered.find(source.key);

@@ -1,0 +1,277 @@
+#include "proxy/blocked_commands.h"
+
+#include <algorithm>
+#include <cstring>
+
+#include "statemachine/services/kv/kv_topics.h"
+#include "statemachine/services/kv/redis/body.h"
+#include "statemachine/services/kv/redis/call.h"
+
+namespace annulus::proxy {
+namespace {
+
+namespace kv = statemachine::kv;
+
+constexpr Nanos kAttemptInterval = kSecond;
+constexpr Nanos kDeferredMax = 10 * kMillisecond;
+/// A failover gives many hints for every topic, and each costs an attempt for every line.
+constexpr Nanos kWakeAllInterval = 100 * kMillisecond;
+constexpr std::uint32_t kWokenTogetherMax = 32;
+/// Longer timeouts are as good as none, and would overflow.
+constexpr std::uint64_t kTimeoutMsMax = std::uint64_t{1} << 40U;
+
+/// Commands with the same number compete: if one finds nothing in a key, neither do the others.
+std::uint64_t demand_of(const kv::redis::ParsedBody& parsed, std::uint64_t ticket) {
+  const auto hash = [](std::string_view text) { return dataplane::hash_bytes(kv::as_bytes(text)); };
+  const kv::redis::Arguments arguments = parsed.arguments();
+  if (parsed.command().name == "xread") return ticket;
+  if (parsed.command().name != "xreadgroup") return hash(parsed.command().group);
+  const bool names_group_first = kv::redis::equals_ignoring_case(arguments[1], "group");
+  return names_group_first ? ~hash(arguments[2]) : ticket;
+}
+
+kv::redis::BodyHead& head_of(std::vector<std::byte>& body) {
+  return *reinterpret_cast<kv::redis::BodyHead*>(body.data());
+}
+
+}  // namespace
+
+BlockedCommands::BlockedCommands(statemachine::PartitionedClient& client, std::uint8_t service,
+                                 ClusterTime& time, ConnectionOutlet& outlet, Nanos patience)
+    : client_(client),
+      time_(time),
+      outlet_(outlet),
+      patience_(patience),
+      sessions_(client, service, kSessions) {}
+
+void BlockedCommands::start(Connection& connection, std::uint32_t place,
+                            std::vector<std::byte> body, Nanos now) {
+  if (connection.hung_up)
+    return outlet_.disconnect(connection, ProxyCounter::kCloseByClient, false);
+  connection.parked = true;
+  connection.waiter = ++ticket_last_;
+  Waiter& waiter = waiters_[ticket_last_];
+  waiter.ticket = ticket_last_;
+  waiter.connection = &connection;
+  waiter.body = std::move(body);
+  waiter.place = place;
+  waiter.muted = connection.muted();
+  waiter.arrived_at = now;
+  waiter.ends_at = now + patience_;
+  head_of(waiter.body).flags |= kv::redis::kMayBlock;
+  join_lines(waiter);
+  if (std::ranges::any_of(waiter.lines,
+                          [this](auto line) { return is_being_woken(line->second); })) {
+    return set_timer(waiter, now + kDeferredMax);
+  }
+  queue(waiter);
+  send_queued(now);
+}
+
+void BlockedCommands::join_lines(Waiter& waiter) {
+  const kv::redis::ParsedBody parsed(waiter.body);
+  CHECK(parsed.valid());
+  const kv::redis::CommandInfo& command = parsed.command();
+  waiter.flags = command.has(kv::redis::kWrites) ? 0 : statemachine::kReadOnly;
+  const std::uint64_t demand = demand_of(parsed, waiter.ticket);
+  const bool has_destination = command.name == "blmove" || command.name == "brpoplpush";
+  for_each_key(command, parsed.arguments(), [&](const kv::redis::Key& key) {
+    if (has_destination && !waiter.lines.empty()) return;
+    const std::uint64_t topic = kv::topic_of(kv::StoredKey(parsed.head().database, key.name));
+    const auto [line, is_new] = lines_.try_emplace({topic, demand});
+    if (is_new) client_.listen(topic);
+    if (line->second.waiters.insert(waiter.ticket).second) waiter.lines.push_back(line);
+  });
+}
+
+bool BlockedCommands::is_being_woken(const Line& line) const {
+  const Waiter& first = waiters_.at(*line.waiters.begin());
+  return first.connection->blocked && (line.may_have_changed || first.is_attempting());
+}
+
+void BlockedCommands::unblock(Connection& connection, bool with_error) {
+  end_early(connection, with_error ? Ending::kUnblockedError : Ending::kTimeout);
+}
+
+void BlockedCommands::abandon(Connection& connection) { end_early(connection, Ending::kHungUp); }
+
+void BlockedCommands::end_early(Connection& connection, Ending ending) {
+  Waiter& waiter = waiters_.at(connection.waiter);
+  waiter.ending = std::max(waiter.ending, ending);
+  waiter.ends_at = 0;
+  if (waiter.state != State::kInFlight) end_unserved(waiter);
+}
+
+void BlockedCommands::forget(Connection& connection) { remove(waiters_.at(connection.waiter)); }
+
+void BlockedCommands::on_hint(std::uint64_t topic, Nanos now) {
+  if (topic == consensus::kEveryTopic && !lines_.empty()) {
+    wake_all_at_ = std::max(now, woke_all_at_ + kWakeAllInterval);
+  }
+  for (auto line = lines_.lower_bound({topic, 0});
+       line != lines_.end() && line->first.first == topic; ++line) {
+    note_change(line);
+  }
+}
+
+void BlockedCommands::note_change(Lines::iterator line) {
+  line->second.may_have_changed = true;
+  lines_to_wake_.push_back(line->first);
+}
+
+void BlockedCommands::poll(Nanos now) {
+  if (now >= wake_all_at_) {
+    wake_all_at_ = kNever;
+    woke_all_at_ = now;
+    for (auto line = lines_.begin(); line != lines_.end(); ++line) note_change(line);
+  }
+  while (!timers_.empty() && timers_.begin()->first <= now) {
+    on_timer(waiters_.at(timers_.begin()->second), now);
+  }
+  for (const Lines::key_type& key : lines_to_wake_) {
+    if (const auto line = lines_.find(key); line != lines_.end()) wake(line->second);
+  }
+  lines_to_wake_.clear();
+  send_queued(now);
+}
+
+Nanos BlockedCommands::deadline(Nanos now) const {
+  if (!lines_to_wake_.empty()) return now;
+  const Nanos timer = timers_.empty() ? kNever : timers_.begin()->first;
+  return std::min({timer, wake_all_at_, queued_.empty() ? kNever : now + kMillisecond});
+}
+
+/// Nobody overtakes a waiter whose attempt may have come too early. Its answer wakes the line
+/// again.
+void BlockedCommands::wake(Line& line) {
+  if (!line.may_have_changed) return;
+  std::uint32_t left = std::max(line.successes, 1U);
+  for (const Ticket ticket : line.waiters) {
+    Waiter& waiter = waiters_.at(ticket);
+    if (left-- == 0 || waiter.is_attempting()) break;
+    queue(waiter);
+  }
+}
+
+void BlockedCommands::queue(Waiter& waiter) {
+  for (const Lines::iterator line : waiter.lines) {
+    if (*line->second.waiters.begin() == waiter.ticket) line->second.may_have_changed = false;
+  }
+  waiter.state = State::kQueued;
+  set_timer(waiter, waiter.ends_at);
+  queued_.push_back(waiter.ticket);
+}
+
+void BlockedCommands::send_queued(Nanos now) {
+  for (; !queued_.empty(); queued_.pop_front()) {
+    const auto found = waiters_.find(queued_.front());
+    if (found == waiters_.end()) continue;
+    Waiter& waiter = found->second;
+    head_of(waiter.body).time = static_cast<std::uint64_t>(time_.now_ms());
+    const statemachine::SubmitOutcome outcome =
+        sessions_.submit({waiter.place, waiter.flags, waiter.connection->index,
+                          kTagBit | waiter.ticket, waiter.body},
+                         now);
+    if (outcome == statemachine::SubmitOutcome::kBusy) return;
+    waiter.state = State::kInFlight;
+    set_timer(waiter, kNever);
+    if (outcome == statemachine::SubmitOutcome::kTooLarge) {
+      on_answer({.tag = waiter.ticket, .status = statemachine::CommandStatus::kTooLarge}, now);
+    }
+  }
+}
+
+void BlockedCommands::on_answer(const statemachine::Completion& completion, Nanos now) {
+  using statemachine::CommandStatus;
+  const auto found = waiters_.find(completion.tag & ~kTagBit);
+  if (found == waiters_.end()) return;
+  Waiter& waiter = found->second;
+  if (completion.status == CommandStatus::kNoSuchSession) {  // It was not executed.
+    return now >= waiter.ends_at ? end_unserved(waiter) : queue(waiter);
+  }
+  if (completion.status == CommandStatus::kNotFound &&
+      completion.reply.size() >= sizeof(kv::redis::BlockedHead)) {
+    return keep_waiting(waiter, kv::as_text(completion.reply), now);
+  }
+  for (const Lines::iterator line : waiter.lines) {
+    line->second.successes = std::min(line->second.successes + 1, kWokenTogetherMax);
+  }
+  if (!waiter.muted) outlet_.send_answer(*waiter.connection, completion);
+  remove(waiter);
+}
+
+void BlockedCommands::keep_waiting(Waiter& waiter, std::string_view answer, Nanos now) {
+  kv::redis::BlockedHead head{};
+  std::memcpy(&head, answer.data(), sizeof head);
+  if (const kv::Bytes retry = kv::as_bytes(answer.substr(sizeof head)); !retry.empty()) {
+    waiter.body.resize(sizeof(kv::redis::BodyHead));
+    waiter.body.insert(waiter.body.end(), retry.begin(), retry.end());
+  }
+  head_of(waiter.body).flags |= kv::redis::kHasWaited;
+  if (!std::exchange(waiter.connection->blocked, true) && waiter.ending != Ending::kHungUp) {
+    const std::uint64_t timeout_ms = head.timeout_ms;
+    waiter.ends_at = timeout_ms == 0 || timeout_ms > kTimeoutMsMax
+                         ? kNever
+                         : waiter.arrived_at + static_cast<Nanos>(timeout_ms) * kMillisecond;
+  }
+  waiter.state = State::kWaiting;
+  for (const Lines::iterator line : waiter.lines) {
+    line->second.successes = 0;
+    if (line->second.may_have_changed) lines_to_wake_.push_back(line->first);
+  }
+  if (now >= waiter.ends_at) return end_unserved(waiter);
+  set_timer(waiter, std::min(waiter.ends_at, now + kAttemptInterval));
+}
+
+void BlockedCommands::set_timer(Waiter& waiter, Nanos at) {
+  if (waiter.timer != kNever) timers_.erase({waiter.timer, waiter.ticket});
+  waiter.timer = at;
+  if (at != kNever) timers_.emplace(at, waiter.ticket);
+}
+
+void BlockedCommands::on_timer(Waiter& waiter, Nanos now) {
+  if (waiter.state == State::kDeferred) {
+    waiter.ends_at = now + patience_;
+    return queue(waiter);
+  }
+  if (now >= waiter.ends_at) return end_unserved(waiter);
+  for (const Lines::iterator line : waiter.lines) {
+    if (*line->second.waiters.begin() == waiter.ticket) note_change(line);
+  }
+  set_timer(waiter, std::min(waiter.ends_at, now + kAttemptInterval));
+}
+
+void BlockedCommands::end_unserved(Waiter& waiter) {
+  Connection& connection = *waiter.connection;
+  std::string_view reply = connection.resp3 ? "_\r\n" : "*-1\r\n";
+  if (waiter.ending == Ending::kUnblockedError) {
+    reply = "-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n";
+  } else if (!connection.blocked) {
+    reply =
+        "-ERR not executed: the cluster did not take the command in time; see that a coordinator "
+        "and replicas run, that the proxy reaches them, and that session_memory_mb is not used "
+        "up\r\n";
+  }
+  if (waiter.ending != Ending::kHungUp && !waiter.muted) outlet_.send(connection, reply);
+  remove(waiter);
+}
+
+void BlockedCommands::remove(Waiter& waiter) {
+  for (const Lines::iterator line : waiter.lines) {
+    line->second.waiters.erase(waiter.ticket);
+    if (line->second.waiters.empty()) {
+      client_.unlisten(line->first.first);
+      lines_.erase(line);
+    } else if (line->second.may_have_changed || waiter.is_attempting()) {
+      // Its attempt stood for the whole line, and has not shown that the key is empty.
+      note_change(line);
+    }
+  }
+  set_timer(waiter, kNever);
+  waiter.connection->waiter = 0;
+  waiter.connection->blocked = false;
+  outlet_.resume(*waiter.connection);
+  waiters_.erase(Ticket{waiter.ticket});
+}
+
+}  // namespace annulus::proxy

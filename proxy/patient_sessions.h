@@ -1,0 +1,45 @@
+// Sessions for commands that the proxy never gives up, however long the cluster takes. They are
+// apart from the others, where one command's deadline holds up the rest, and are opened on demand.
+#pragma once
+
+#include <cstdint>
+#include <span>
+#include <vector>
+
+#include "statemachine/partitioned_client.h"
+
+namespace annulus::proxy {
+
+class PatientSessions {
+ public:
+  struct Options {
+    std::uint32_t sessions_max = 1;  // Only with 1 do commands keep their order in a failover.
+    std::uint32_t window = 0;
+    std::uint32_t reply_bytes = 0;  // The cluster reserves memory to keep replies up to this size.
+  };
+  struct Command {
+    std::uint32_t place = 0;  // among partitions
+    std::uint8_t flags = 0;
+    std::uint32_t stream = 0;
+    std::uint64_t tag = 0;
+    std::span<const std::byte> body;
+  };
+
+  PatientSessions(statemachine::PartitionedClient& client, std::uint8_t service,
+                  const Options& options)
+      : client_(client), service_(service), options_(options) {}
+
+  /// Returns kAccepted, kTooLarge, or kBusy if it is to be tried again.
+  statemachine::SubmitOutcome submit(const Command& command, Nanos now);
+
+ private:
+  void open_another(Nanos now);
+
+  statemachine::PartitionedClient& client_;
+  const std::uint8_t service_;
+  const Options options_;
+  std::vector<statemachine::SessionHandle> sessions_;
+  Nanos open_again_at_ = 0;
+};
+
+}  // namespace annulus::proxy

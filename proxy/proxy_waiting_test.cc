@@ -1,0 +1,264 @@
+// Blocking commands and pub/sub, as the clients of a proxy see them. Time moves by hand, so a test
+// that takes less than a second of it has been served by hints and not by retries.
+#include "tests/support/proxy_fixture.h"
+
+namespace annulus::proxy {
+namespace {
+
+class WaitingTest : public ProxyTest {
+ protected:
+  WaitingTest() {
+    consensus::AcceptorNodeOptions options{.coordinate = true};
+    options.coordinator.founding_versions = consensus::Versions::at_level(consensus::kNewestLevel);
+    ring_.acceptors[0] = ring_.make_acceptor(0, options);
+  }
+  void SetUp() override {
+    start();
+    admin_ = &connect();
+    ASSERT_EQ(call(*admin_, "LLEN none"), ":0\r\n");
+  }
+  void TearDown() override {
+    if (stopped_ != nullptr) replicas_.push_back(std::move(stopped_));
+  }
+
+  Socket& connect(int receive_buffer = 0) {
+    return *sockets_.emplace_back(std::make_unique<Socket>(proxy_->port(), receive_buffer));
+  }
+  void hang_up(const Socket& socket) {
+    std::erase_if(sockets_, [&](const auto& each) { return each.get() == &socket; });
+  }
+  std::string call(Socket& socket, const std::string& line) {
+    const std::string end = "$3\r\nend\r\n";
+    socket.received.clear();
+    socket.queue(line + "\r\nECHO end\r\n");
+    EXPECT_TRUE(run_until({&socket}, [&] { return socket.received.ends_with(end); })) << line;
+    const std::string reply = std::exchange(socket.received, {});
+    return reply.substr(0, reply.size() - end.size());
+  }
+  std::string call(const std::string& line) { return call(*admin_, line); }
+  void pass(Nanos time, Socket* socket = nullptr) {
+    const Nanos until = now_ + time;
+    const auto reading = socket != nullptr ? std::vector{socket} : std::vector<Socket*>();
+    run_until(
+        reading, [&] { return now_ >= until; }, 1'000'000, std::min(time / 200, kMillisecond));
+  }
+  /// A new client, after its command has had 5 ms.
+  Socket& send(const std::string& line) {
+    Socket& socket = connect();
+    socket.queue(line + "\r\n");
+    pass(5 * kMillisecond, &socket);
+    return socket;
+  }
+  /// What it has been sent after 5 ms more.
+  std::string received(Socket& socket) {
+    pass(5 * kMillisecond, &socket);
+    return std::exchange(socket.received, {});
+  }
+  std::uint64_t commands_sent() const {
+    return proxy_->client().lanes()[0]->counters()[statemachine::ClientCounter::kCommands].get();
+  }
+  bool info_has(const std::string& line) {
+    return call("INFO").find(line + "\r\n") != std::string::npos;
+  }
+  static std::string confirmed(const std::string& verb, const std::string& name, int count) {
+    return "*3" + encode({verb, name}).substr(2) + ":" + std::to_string(count) + "\r\n";
+  }
+
+  Socket* admin_ = nullptr;
+  std::vector<std::unique_ptr<Socket>> sockets_;
+  std::unique_ptr<Replica> stopped_;
+};
+
+TEST_F(WaitingTest, WaitersAreServedInTheOrderInWhichTheyCame) {
+  std::vector<Socket*> waiters;
+  for (int i = 0; i < 6; ++i) waiters.push_back(&send(i % 2 == 0 ? "BLPOP q 0" : "BLPOP p q 0"));
+  EXPECT_TRUE(info_has("blocked_clients:6"));
+  EXPECT_NE(call("CLIENT LIST").find("flags=b"), std::string::npos);
+  call("RPUSH q 0 1 2 3 4");
+  for (std::size_t i = 0; i < 5; ++i) {
+    EXPECT_EQ(received(*waiters[i]), encode({"q", std::to_string(i)}));
+  }
+  EXPECT_EQ(received(*waiters[5]), "");
+  EXPECT_TRUE(info_has("blocked_clients:1"));
+}
+
+TEST_F(WaitingTest, OneElementDoesNotWakeAllWaiters) {
+  for (int i = 0; i < 30; ++i) send("BLPOP q 0");
+  const std::uint64_t before = commands_sent();
+  call("RPUSH q x");
+  pass(10 * kMillisecond);
+  EXPECT_LE(commands_sent() - before, 8U);
+}
+
+TEST_F(WaitingTest, PushersNextCommandComesAfterTheWaiter) {
+  Socket& waiter = send("BLMOVE from to LEFT LEFT 0");
+  Socket& next = send("BLPOP to 0");
+  call("RPUSH from x");
+  EXPECT_EQ(call("LLEN from"), ":0\r\n");
+  EXPECT_EQ(received(waiter), "$1\r\nx\r\n");
+  EXPECT_EQ(received(next), encode({"to", "x"}));
+}
+
+TEST_F(WaitingTest, PipelinedCommandsKeepTheirPlaces) {
+  Socket& waiter = send("INCR n\r\nBLPOP q 0.1\r\nINCR n");
+  EXPECT_EQ(received(waiter), ":1\r\n");
+  EXPECT_EQ(call("GET n"), "$1\r\n1\r\n");
+  pass(100 * kMillisecond);
+  EXPECT_EQ(received(waiter), "*-1\r\n:2\r\n");
+}
+
+TEST_F(WaitingTest, NothingBlocksInATransaction) {
+  EXPECT_EQ(call("MULTI\r\nBLPOP q 0\r\nEXEC"), "+OK\r\n+QUEUED\r\n*1\r\n*-1\r\n");
+}
+
+TEST_F(WaitingTest, ClientThatHasHungUpTakesNothing) {
+  Socket& gone = send("BLPOP q 0");
+  Socket& stays = send("BLPOP q 0");
+  hang_up(gone);
+  call("RPUSH q x y");
+  EXPECT_EQ(received(stays), encode({"q", "x"}));
+  EXPECT_EQ(call("LLEN q"), ":1\r\n");
+  EXPECT_TRUE(info_has("blocked_clients:0"));
+}
+
+TEST_F(WaitingTest, AttemptOutlastsItsTimeoutAndTheProxysDeadline) {
+  send("BLPOP other 0.001");
+  call("RPUSH q x");
+  alive_ = false;
+  Socket& waiter = send("BLPOP q 1");
+  pass(2 * options_.deadline, &waiter);
+  EXPECT_EQ(waiter.received, "");
+  alive_ = true;
+  pass(2 * kSecond);
+  EXPECT_EQ(received(waiter), encode({"q", "x"}));
+}
+
+TEST_F(WaitingTest, WaiterIsWokenSoonWhenTheReplicaThatWasToHintIsDead) {
+  Socket& waiter = send("BLPOP q 0\r\nBLPOP q 0\r\nBLPOP q 0");
+  stopped_ = std::move(replicas_.back());
+  replicas_.pop_back();
+  for (const std::string element : {"x", "y", "z"}) {
+    call("RPUSH q " + element);
+    pass(200 * kMillisecond);
+    EXPECT_EQ(received(waiter), encode({"q", element}));
+  }
+}
+
+TEST_F(WaitingTest, KeyOfAnotherTypeDoesNotEndTheWait) {
+  Socket& list = send("BLPOP a b 0");
+  Socket& sorted = send("BZPOPMIN a 0");
+  call("SADD a x");
+  call("RPUSH b y");
+  EXPECT_EQ(received(list), encode({"b", "y"}));
+  EXPECT_EQ(received(sorted), "");
+  call("DEL a\r\nZADD a 1 m");
+  EXPECT_EQ(received(sorted), encode({"a", "m", "1"}));
+}
+
+TEST_F(WaitingTest, StreamEntryReachesAllReadersAndOneConsumerOfEachGroup) {
+  call("XGROUP CREATE s g $ MKSTREAM\r\nXGROUP CREATE s h $");
+  const std::vector<Socket*> served = {&send("XREAD BLOCK 0 STREAMS s $"),
+                                       &send("XREAD BLOCK 0 STREAMS s $"),
+                                       &send("XREADGROUP GROUP g a BLOCK 0 STREAMS s >"),
+                                       &send("XREADGROUP GROUP h a BLOCK 0 STREAMS s >")};
+  Socket& second = send("XREADGROUP GROUP g b BLOCK 0 STREAMS s >");
+  call("XADD s 7-7 f v");
+  for (Socket* each : served) EXPECT_NE(received(*each).find("7-7"), std::string::npos);
+  EXPECT_EQ(received(second), "");
+  call("FLUSHALL");
+  EXPECT_EQ(received(second), "-UNBLOCKED the stream key no longer exists\r\n");
+}
+
+TEST_F(WaitingTest, ClientUnblockEndsAWait) {
+  Socket& waiter = send("CLIENT ID\r\nBLPOP q 0\r\nBLPOP q 0");
+  const std::string id = std::to_string(std::stoi(received(waiter).substr(1)));
+  EXPECT_EQ(call("CLIENT UNBLOCK " + id), ":1\r\n");
+  EXPECT_EQ(received(waiter), "*-1\r\n");
+  EXPECT_EQ(call("CLIENT UNBLOCK " + id + " ERROR"), ":1\r\n");
+  EXPECT_EQ(received(waiter), "-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n");
+  EXPECT_EQ(call("CLIENT UNBLOCK " + id), ":0\r\n");
+}
+
+TEST_F(WaitingTest, SubscriberGetsMessagesUntilItsUnsubscribeIsAnswered) {
+  Socket& subscriber = send("SUBSCRIBE a\r\nPSUBSCRIBE a*");
+  EXPECT_EQ(received(subscriber),
+            confirmed("subscribe", "a", 1) + confirmed("psubscribe", "a*", 2));
+  EXPECT_EQ(call("MULTI\r\nPUBLISH a 1\r\nEXEC"), "+OK\r\n+QUEUED\r\n*1\r\n:2\r\n");
+  subscriber.queue("UNSUBSCRIBE\r\n");
+  EXPECT_EQ(received(subscriber), encode({"message", "a", "1"}) +
+                                      encode({"pmessage", "a*", "a", "1"}) +
+                                      confirmed("unsubscribe", "a", 1));
+  EXPECT_EQ(call("PUBLISH a 2"), ":1\r\n");
+  EXPECT_EQ(received(subscriber), encode({"pmessage", "a*", "a", "2"}));
+}
+
+TEST_F(WaitingTest, SubscriberModeLimitsCommandsOnlyInResp2) {
+  Socket& old = send("SUBSCRIBE a");
+  received(old);
+  old.queue("GET k\r\n");
+  EXPECT_TRUE(received(old).starts_with("-ERR Can't execute 'get'"));
+  old.queue("PING\r\nRESET\r\nPING\r\n");
+  EXPECT_EQ(received(old), encode({"pong", ""}) + "+RESET\r\n+PONG\r\n");
+  Socket& modern = send("HELLO 3\r\nSSUBSCRIBE a\r\nGET k");
+  EXPECT_TRUE(
+      received(modern).ends_with(">" + confirmed("ssubscribe", "a", 1).substr(1) + "_\r\n"));
+  EXPECT_EQ(call("PUBLISH a 1\r\nSPUBLISH a 2"), ":0\r\n:1\r\n");
+  EXPECT_EQ(received(modern), ">" + encode({"smessage", "a", "2"}).substr(1));
+}
+
+TEST_F(WaitingTest, ClientsCannotSendTheProxysOwnCommands) {
+  EXPECT_TRUE(call("pubsub-read x").starts_with("-ERR unknown command"));
+  EXPECT_EQ(call("COMMAND LIST").find("pubsub-"), std::string::npos);
+}
+
+TEST_F(WaitingTest, SlowSubscriberIsCutOffAndOthersGoOn) {
+  Socket& slow = connect(4'096);
+  slow.queue("SUBSCRIBE a\r\n");
+  received(slow);
+  Socket& fast = send("SUBSCRIBE a");
+  received(fast);
+  const std::string payload(1'000'000, 'm');
+  const std::string message = encode({"message", "a", payload});
+  int sent = 0;
+  for (; sent < 64 && count(ProxyCounter::kCloseSlowSubscriber) == 0; ++sent) {
+    ASSERT_EQ(ask(*admin_, encode({"PUBLISH", "a", payload}), 4), ":2\r\n");
+    ASSERT_TRUE(ask(fast, "", message.size()) == message);
+  }
+  EXPECT_GT(sent, 32);
+  pass(5 * kMillisecond);
+  EXPECT_EQ(call("PUBLISH a x"), ":1\r\n");
+}
+
+TEST_F(WaitingTest, SubscribersOutlastAShortOutageAndAreClosedInALongOne) {
+  Socket& subscriber = send("SUBSCRIBE a");
+  received(subscriber);
+  alive_ = false;
+  pass(7 * kSecond);
+  alive_ = true;
+  pass(2 * kSecond);
+  call("PUBLISH a 1");
+  EXPECT_EQ(received(subscriber), encode({"message", "a", "1"}));
+  alive_ = false;
+  pass(17 * kSecond, &subscriber);
+  EXPECT_TRUE(subscriber.closed);
+  alive_ = true;
+  pass(2 * kSecond);
+  Socket& again = send("SUBSCRIBE a");
+  EXPECT_EQ(received(again), confirmed("subscribe", "a", 1));
+  EXPECT_EQ(call("PUBLISH a 2"), ":1\r\n");
+}
+
+TEST_F(WaitingTest, ProxyFallsSilentAfterItsLastWaiterAndSubscriber) {
+  Socket& waiter = send("BLPOP q 0");
+  Socket& subscriber = send("SUBSCRIBE a");
+  hang_up(waiter);
+  hang_up(subscriber);
+  pass(2 * kSecond);
+  const std::uint64_t before = commands_sent();
+  pass(3 * kSecond);
+  EXPECT_EQ(commands_sent(), before);
+  EXPECT_EQ(call("PUBSUB CHANNELS"), "*0\r\n");
+}
+
+}  // namespace
+}  // namespace annulus::proxy

@@ -1,0 +1,81 @@
+// A pub/sub hub (pubsub_protocol.h) in a collection. The keys of its items begin with a section:
+//   '0'                                    -> Head
+//   '1' member                             -> Member
+//   '2' kind, length of name, name, member -> how many of the member's clients subscribe, as a u32
+//   '3' number                             -> HubMessage, channel, payload
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "statemachine/services/kv/collections/collection.h"
+#include "statemachine/services/kv/redis/pubsub_protocol.h"
+
+namespace annulus::statemachine::kv::redis {
+
+/// Numbers in keys are big-endian. A hub without members has no items. Members whose lease has
+/// ended count for nothing, and the next write drops them.
+class PubsubHub {
+ public:
+  /// By how much an item weighs more than the name or the message in it, at most.
+  static constexpr std::uint32_t kItemOverhead = 48;
+
+  PubsubHub(Collection& items, std::uint64_t now_ms);
+
+  /// Returns how many subscriptions match.
+  std::uint64_t publish(ChannelKind kind, std::string_view channel, std::string_view payload);
+
+  /// Renews the member's lease and notes its cursor. Returns false if it is no member and cannot
+  /// become one.
+  bool renew(const HubRequest& request);
+  /// `member` has just been renewed.
+  void set_clients(std::uint64_t member, const HubSubscription& subscription, std::string_view name,
+                   bool may_add);
+  void leave(std::uint64_t member);
+  std::uint64_t log_next() const { return head_.log_next; }
+
+  /// Returns nothing if the member is unknown, or the log has dropped messages that it has not
+  /// read.
+  std::optional<std::string> read(std::uint64_t member, std::uint64_t cursor) const;
+  std::uint64_t clients_of(ChannelKind kind, std::string_view name) const;
+  /// Visits each name that has subscribers once.
+  void for_each_name(ChannelKind kind, const std::function<void(std::string_view)>& visit) const;
+
+ private:
+  struct Head {
+    u64le log_first{};
+    u64le log_next{};
+    u64le log_bytes{};
+    u32le log_bytes_max{};
+  };
+  struct Member {
+    u64le lease_end_ms{};
+    u64le cursor{};
+    u64le subscriptions{};
+  };
+  struct Subscription {
+    std::string_view name;
+    std::uint64_t member = 0;
+    std::uint32_t clients = 0;
+  };
+
+  std::optional<Member> find_member(std::uint64_t id) const;
+  template <typename Visit>
+  void for_each_subscription(std::string_view prefix, const Visit& visit) const;
+  void drop_lapsed_members();
+  void drop_member(std::uint64_t id);
+  std::uint64_t rank_of_message(std::uint64_t number) const;
+  void trim_log_and_store_head();
+
+  Collection& items_;
+  const std::uint64_t now_ms_;
+  Head head_;
+  std::vector<std::uint64_t> lapsed_;
+  std::uint32_t members_ = 0;  // including those
+};
+
+}  // namespace annulus::statemachine::kv::redis
