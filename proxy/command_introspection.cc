@@ -210,7 +210,7 @@ void command_help(std::string_view container, RespWriter& writer) {
                                     " <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"};
   for (const CommandInfo* command : subcommands_of(*find_command(container))) {
     lines.push_back(upper(command->name.substr(container.size() + 1)) +
-                    std::string(operands_of(command->id)));
+                    std::string(command->keys.first == 2 ? " <key>" : operands_of(command->id)));
     lines.push_back("    " + std::string(command->summary));
   }
   writer.array(lines.size());

@@ -72,10 +72,14 @@ statemachine_sources = {
     'services/kv/redis/sort.cc',
   ),
   'redis_keys': files(
+    'services/kv/redis/bit_fields.cc',
     'services/kv/redis/bits.cc',
     'services/kv/redis/databases.cc',
     'services/kv/redis/expiry.cc',
+    'services/kv/redis/key_transfer.cc',
     'services/kv/redis/keys.cc',
+    'services/kv/redis/lcs.cc',
+    'services/kv/redis/objects.cc',
     'services/kv/redis/strings.cc',
     'services/kv/redis/translation.cc',
   ),
@@ -299,6 +303,10 @@ unit_tests += {
     ), [statemachine]],
   'redis_streams': [files('services/kv/redis/streams_test.cc'), [statemachine]],
   'redis_pubsub': [files('services/kv/redis/pubsub_test.cc'), [statemachine]],
+  'redis_keys': [files(
+      'services/kv/redis/keys_test.cc',
+      'services/kv/redis/strings_test.cc',
+    ), [statemachine]],
   'kv_storage': [files('services/kv/kv_class_storage_test.cc'), [statemachine]],
   'kv_classes': [files(
       'services/kv/kv_parallel_test.cc',

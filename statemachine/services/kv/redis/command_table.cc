@@ -18,6 +18,7 @@ constexpr std::array kFamilies = {
     key_commands,
     database_commands,
     bit_commands,
+    object_commands,
     proxy_commands,
     hash_commands,
     list_commands,

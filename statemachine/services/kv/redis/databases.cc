@@ -3,9 +3,12 @@
 
 #include <algorithm>
 #include <charconv>
+#include <string>
+#include <vector>
 
 #include "statemachine/services/kv/redis/call.h"
 #include "statemachine/services/kv/redis/families.h"
+#include "statemachine/services/kv/redis/key_transfer.h"
 #include "statemachine/services/kv/redis/translation.h"
 
 namespace annulus::statemachine::kv::redis {
@@ -83,6 +86,61 @@ std::string_view translate_randomkey(Translation& t) {
   return t.finish_scope(KvOp::kScan, NativeShape::kRandomKey, {t.database()});
 }
 
+/// The names that exist in either of two databases, sorted and each once.
+std::vector<std::string> names_in(const KvTable& table, SpaceMask databases) {
+  std::vector<std::string> names;
+  std::vector<const KvEntry*> entries;
+  for (std::uint64_t at = 0; at < KvTable::kEnd;) {
+    at = table.list(at, SIZE_MAX, entries);
+    for (const KvEntry* const entry : entries) {
+      const std::string_view stored = as_text(entry->key_span());
+      if ((databases & mask_of_space(space_of(stored))) != 0) names.emplace_back(name_of(stored));
+    }
+  }
+  std::ranges::sort(names);
+  names.erase(std::unique(names.begin(), names.end()), names.end());
+  return names;
+}
+
+void swap_keys(Keyspace& keys, const Key& one, const Key& other) {
+  if (!keys.type_of(one)) return move_key(keys, other, one);
+  if (!keys.type_of(other)) return move_key(keys, one, other);
+  const Key parked(kInternalSpace, "swapdb");
+  move_key(keys, one, parked);
+  move_key(keys, other, one);
+  move_key(keys, parked, other);
+}
+
+/// A key's database is part of its stored name, so every key is moved.
+void swapdb(Call& call) {
+  std::uint8_t one = 0;
+  std::uint8_t other = 0;
+  const std::string_view first_error = parse_database(call[1], one);
+  const std::string_view second_error = parse_database(call[2], other);
+  if (!first_error.empty() && first_error != kNoSuchDatabase) {
+    return call.error("ERR invalid first DB index");
+  }
+  if (!second_error.empty() && second_error != kNoSuchDatabase) {
+    return call.error("ERR invalid second DB index");
+  }
+  if (!first_error.empty() || !second_error.empty()) return call.error(kNoSuchDatabase);
+  Keyspace& keys = call.keys();
+  if (keys.table().is_placed_by_tag()) {
+    return call.error("ERR SWAPDB is not allowed in a cluster with partitions");
+  }
+  if (one == other) return call.reply().ok();
+  const std::vector<std::string> names =
+      names_in(keys.table(), mask_of_space(one) | mask_of_space(other));
+  const std::uint8_t marked = std::max(one, other);
+  for (const std::string& name : names) {
+    if (keys.is_too_long({marked, name})) return call.error(long_key_error(marked, name));
+  }
+  const bool adds_marks = one == 0 || other == 0;
+  if (adds_marks && !call.reserve(names.size() * kGranuleBytes)) return;
+  for (const std::string& name : names) swap_keys(keys, {one, name}, {other, name});
+  call.reply().ok();
+}
+
 // clang-format off
 constexpr auto kDatabaseCommands = std::to_array<CommandInfo>({
     translated(translate_dbsize,
@@ -102,6 +160,8 @@ constexpr auto kDatabaseCommands = std::to_array<CommandInfo>({
     translated(translate_randomkey,
      {"randomkey", 1, kReads | kAnyKey, kNoKeys, nullptr, "1.0.0", "generic",
      "Return the name of an arbitrary key"}),
+    {"swapdb", 3, kWrites | kFast | kDangerous | kAnyKey, kNoKeys, swapdb, "4.0.0", "server",
+     "Exchange the keys of two databases, one key at a time", unbounded_growth},
 });
 // clang-format on
 

@@ -1,9 +1,11 @@
 // The commands that find, remove, rename and copy keys of any type.
 #include <array>
+#include <vector>
 
 #include "statemachine/services/kv/redis/call.h"
 #include "statemachine/services/kv/redis/databases.h"
 #include "statemachine/services/kv/redis/families.h"
+#include "statemachine/services/kv/redis/key_transfer.h"
 #include "statemachine/services/kv/redis/translation.h"
 
 namespace annulus::statemachine::kv::redis {
@@ -36,6 +38,44 @@ std::string_view translate_rename(Translation& t) {
   return t.finish_items(KvOp::kMove, kShape, t.arguments().subspan(1));
 }
 
+void rename_command(Call& call) {
+  if (!call.keys().type_of(call[1])) return call.error(kNoSuchKey);
+  if (call[1] != call[2]) move_key(call.keys(), call[1], call[2]);
+  call.reply().ok();
+}
+
+/// Moves the key in argument 1, unless `target` exists.
+void move_to_absent_key(Call& call, const Key& target) {
+  const bool moves = call.keys().type_of(call[1]) && !call.keys().type_of(target);
+  if (moves) move_key(call.keys(), call[1], target);
+  call.reply().integer(moves ? 1 : 0);
+}
+
+void renamenx(Call& call) {
+  if (!call.keys().type_of(call[1])) return call.error(kNoSuchKey);
+  move_to_absent_key(call, call[2]);
+}
+
+std::uint32_t rename_growth(Arguments arguments) {
+  return static_cast<std::uint32_t>(arguments[2].size()) + kMoveGrowth;
+}
+
+void move_command(Call& call) {
+  std::uint8_t database = 0;
+  const std::string_view error = parse_database(call[2], database);
+  if (!error.empty()) return call.error(error);
+  if (database == call.keys().database()) return call.error(kSameObjects);
+  move_to_absent_key(call, {database, call[1]});
+}
+
+void keys_of_move(Arguments arguments, std::vector<Key>& keys) {
+  keys.emplace_back(arguments[1]);
+  std::uint8_t database = 0;
+  if (parse_database(arguments[2], database).empty()) keys.emplace_back(database, arguments[1]);
+}
+
+std::uint32_t move_growth(Arguments /*arguments*/) { return kMoveGrowth; }
+
 struct CopyOptions {
   std::uint8_t database = Key::kSelectedDatabase;
   bool replaces = false;
@@ -64,6 +104,29 @@ std::string_view translate_copy(Translation& t) {
   return t.finish_items(KvOp::kCopy, NativeShape::kOneOrZero, t.arguments().subspan(1, 2));
 }
 
+void copy_command(Call& call) {
+  Keyspace& keys = call.keys();
+  CopyOptions options{.database = keys.database()};
+  const std::string_view error = options.parse(call.arguments());
+  if (!error.empty()) return call.error(error);
+  if (options.database == keys.database() && call[1] == call[2]) return call.error(kSameObjects);
+  const Key target(options.database, call[2]);
+  const bool is_taken = !options.replaces && keys.type_of(target);
+  const KvEntry* const source = find_entry(keys, call[1]);
+  if (source == nullptr || is_taken) return call.reply().integer(0);
+  const auto weight = static_cast<std::uint64_t>(KvTable::weight_of(*source));
+  if (!call.reserve(weight + rename_growth(call.arguments()))) return;
+  copy_key(keys, call[1], target);
+  call.reply().integer(1);
+}
+
+void keys_of_copy(Arguments arguments, std::vector<Key>& keys) {
+  CopyOptions options;
+  options.parse(arguments);
+  keys.emplace_back(arguments[1]);
+  keys.emplace_back(options.database, arguments[2]);
+}
+
 // clang-format off
 constexpr auto kKeyCommands = std::to_array<CommandInfo>({
     translated(translate_del, {"del", -2, kWrites, kOnlyKeys, nullptr, "1.0.0", "generic",
@@ -81,14 +144,16 @@ constexpr auto kKeyCommands = std::to_array<CommandInfo>({
      {"type", 2, kReads | kFast, kFirstKey, type_command, "1.0.0", "generic",
      "Return the type of a key's value, or 'none'"}),
     translated(translate_rename<NativeShape::kRename, 0>,
-     {"rename", 3, kWrites, kFirstTwoKeys, nullptr, "1.0.0", "generic",
-     "Move a value to another key, replacing what that key held"}),
+     {"rename", 3, kWrites, kFirstTwoKeys, rename_command, "1.0.0", "generic",
+     "Move a value to another key, replacing what that key held", rename_growth}),
     translated(translate_rename<NativeShape::kRenameNx, kNotExists>,
-     {"renamenx", 3, kWrites | kFast, kFirstTwoKeys, nullptr, "1.0.0", "generic",
-     "Move a value to another key, unless that key exists"}),
+     {"renamenx", 3, kWrites | kFast, kFirstTwoKeys, renamenx, "1.0.0", "generic",
+     "Move a value to another key, unless that key exists", rename_growth}),
     translated(translate_copy,
-     {"copy", -3, kWrites | kDenyOom, kFirstTwoKeys, nullptr, "6.2.0", "generic",
-     "Store a key's value under a second key too"}),
+     {"copy", -3, kWrites | kDenyOom, kFirstTwoKeys, copy_command, "6.2.0", "generic",
+     "Store a key's value under a second key too", unbounded_growth, keys_of_copy}),
+    {"move", 3, kWrites | kFast, kFirstKey, move_command, "1.0.0", "generic",
+     "Move a key to another database, unless it exists there", move_growth, keys_of_move},
 });
 // clang-format on
 

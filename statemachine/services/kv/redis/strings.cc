@@ -6,6 +6,7 @@
 
 #include "statemachine/services/kv/redis/call.h"
 #include "statemachine/services/kv/redis/families.h"
+#include "statemachine/services/kv/redis/lcs.h"
 #include "statemachine/services/kv/redis/translation.h"
 
 namespace annulus::statemachine::kv::redis {
@@ -242,6 +243,8 @@ constexpr auto kStringCommands = std::to_array<CommandInfo>({
      "Return the bytes of a key's value between two offsets"}),
     translated(translate_getrange, {"substr", 4, kReads, kFirstKey, nullptr, "1.0.0", "string",
      "Return the bytes of a key's value between two offsets, as GETRANGE does"}),
+    {"lcs", -3, kReads, kFirstTwoKeys, lcs, "7.0.0", "string",
+     "Return the longest sequence of bytes that two values have in the same order"},
 });
 // clang-format on
 

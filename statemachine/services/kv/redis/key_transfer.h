@@ -1,0 +1,23 @@
+// Moves or copies the value and the expiry time of a key of any type to another key.
+#pragma once
+
+#include <cstdint>
+
+#include "statemachine/services/kv/redis/keyspace.h"
+
+namespace annulus::statemachine::kv::redis {
+
+/// Returns null if the key is absent. It closes all open collections first. The entry is valid
+/// until any key is written or removed.
+const KvEntry* find_entry(Keyspace& keys, const Key& key);
+
+// In both functions `from` exists, `to` is another key, and what `to` had is removed. They close
+// all open collections.
+/// The state grows by the weight of `from`, and by as much as move_key() would add.
+void copy_key(Keyspace& keys, const Key& from, const Key& to);
+/// The state grows by the size of the new name and kMoveGrowth at most. It takes time in proportion
+/// to the size of the value, except for a collection in a command that has only one key class.
+void move_key(Keyspace& keys, const Key& from, const Key& to);
+constexpr std::uint32_t kMoveGrowth = kMarkedPrefixBytes + kGranuleBytes;
+
+}  // namespace annulus::statemachine::kv::redis
