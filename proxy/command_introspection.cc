@@ -32,9 +32,9 @@ std::string_view subject_of(const CommandInfo& command) {
   if (command.group == "transactions") return "transaction";
   if (command.group == "cluster" || command.id == CommandId::kWait) return "connection";
   if (command.group == "sorted-set" || command.group == "sorted_set") return "sortedset";
-  if (command.group != "generic" && command.group != "server") return command.group;
-  const bool admin = command.has(redis::kAdmin);
-  return is_replicated(command) && !admin && command.name != "time" ? "keyspace" : "";
+  if (command.group == "generic") return command.name.starts_with("sort") ? "list" : "keyspace";
+  if (command.group == "server") return command.has(redis::kAnyKey) ? "keyspace" : "";
+  return command.group;
 }
 
 std::vector<std::string_view> categories_of(const CommandInfo& command) {

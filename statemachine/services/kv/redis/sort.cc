@@ -291,10 +291,10 @@ bool sort_has_key_patterns(Arguments arguments) {
 
 // clang-format off
 constexpr auto kSortCommands = std::to_array<CommandInfo>({
-    {"sort", -2, kWrites | kDenyOom, kFirstKey, sort_key, "1.0.0", "generic",
+    {"sort", -2, kWrites | kDenyOom | kDangerous, kFirstKey, sort_key, "1.0.0", "generic",
      "Return or store the elements of a list, set or sorted set in a chosen order",
      sort_growth, sort_keys, sort_has_key_patterns},
-    {"sort_ro", -2, kReads, kFirstKey, sort_key, "7.0.0", "generic",
+    {"sort_ro", -2, kReads | kDangerous, kFirstKey, sort_key, "7.0.0", "generic",
      "Return the elements of a list, set or sorted set in a chosen order",
      nullptr, nullptr, sort_has_key_patterns},
 });
