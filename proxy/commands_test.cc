@@ -12,6 +12,7 @@
 #include "proxy/request.h"
 #include "proxy/resp_writer.h"
 #include "proxy/transaction.h"
+#include "statemachine/services/kv/redis/lua/sha1.h"
 
 namespace annulus::proxy {
 namespace {
@@ -146,9 +147,8 @@ class Preparer {
     return error;
   }
   ClusterTime time;
-  Scripts scripts;
   std::unique_ptr<Request> request =
-      std::make_unique<Request>(ServiceIds{.kv = 1, .btree = 2}, time, scripts);
+      std::make_unique<Request>(ServiceIds{.kv = 1, .btree = 2}, time);
   std::string body;
 
  private:
@@ -219,50 +219,26 @@ TEST(Request, TellsWhatIsMissingHereFromWhatRedisRefusesToo) {
   }
 }
 
-TEST(Scripts, AreKnownByTheirTextAndThenByTheirDigest) {
-  const std::string release =
-      "if redis.call(\"get\",KEYS[1]) == ARGV[1] then return redis.call(\"del\",KEYS[1]) else "
-      "return 0 end";
-  EXPECT_EQ(digest_of(""), "da39a3ee5e6b4b0d3255bfef95601890afd80709");
-  EXPECT_EQ(digest_of(std::string(119, 'a')), "ee971065aaa017e0632a8ca6c77bb3bf8b1dfc56");
+TEST(Request, SendsAScriptWithDeclaredKeysAsItsTextOnceThatIsKnown) {
   Preparer p;
-  const std::string digest = digest_of(release);
-  EXPECT_EQ(p.prepare({"EVALSHA", digest, "1", "k", "t"}).substr(0, 8), "NOSCRIPT");
-  EXPECT_EQ(p.scripts.load(release), digest);
-  EXPECT_EQ(p.prepare({"EVALSHA", digest, "1", "k", "t"}), "");
-  const std::string by_digest = p.body;
-  EXPECT_EQ(p.prepare({"EVAL", release, "1", "k", "t"}), "");
-  EXPECT_EQ(p.body, by_digest);
-  EXPECT_NE(p.prepare({"EVAL", release, "2", "k", "l", "t"}), "");
-  const std::string count = "return redis.call('INCRBY', KEYS[1], ARGV[1])";
-  EXPECT_EQ(p.prepare({"EVAL", count, "1", "k", "7"}), "");
-  const std::string counted = p.body;
-  EXPECT_EQ(p.prepare({"INCRBY", "k", "7"}), "");
-  EXPECT_EQ(p.body, counted);
-  EXPECT_NE(p.prepare({"EVAL", count, "1", "k", "x"}), "");
-  EXPECT_NE(p.prepare({"EVAL", "return 1", "0"}), "");
-  EXPECT_TRUE(p.request->unsupported());
-}
-
-TEST(Scripts, ThatOnlyLookLikeKnownOnesAreRefused) {
-  const std::string count = "return redis.call('incrby',KEYS[1],ARGV[1])";
-  const std::string down =
-      "if redis.call('exists', KEYS[1]) == 1 then return redis.call('decrby', KEYS[1], ARGV[1]) "
-      "else return ";
-  for (const std::string& same :
-       {count, "-- adds\r\n" + count + "; -- done", down + "\"NEX\" end"}) {
-    EXPECT_NE(Scripts::recognise(same), KnownScript::kUnknown) << same;
-  }
-  for (const std::string& other : std::vector<std::string>{
-           count + " --[[ cents ]] * 100", "--[[\n" + count + "\n--]]",
-           "--[=[\n" + count + "\n--]=]", count + " -- cents\r* 100", ";" + count, count + ";;",
-           "RETURN" + count.substr(6), "returnredis.call('incrby',KEYS[1],ARGV[1])",
-           "return redis.call('incr by',KEYS[1],ARGV[1])",
-           "return redis.call('incrby\",KEYS[1],ARGV[1])",
-           "return redis.call('incrby',keys[1],argv[1])", down + "'nex' end", down + "'N EX' end",
-           down + "'NEX", ""}) {
-    EXPECT_EQ(Scripts::recognise(other), KnownScript::kUnknown) << other;
-    EXPECT_EQ(Scripts().load(other), "") << other;
+  const auto sent_as = [&p](const std::vector<std::string>& words) {
+    EXPECT_EQ(p.prepare(words), "");
+    return redis::ParsedBody(statemachine::kv::as_bytes(p.body)).command().name;
+  };
+  const std::string script = "#!lua flags=declared-keys\nreturn 1";
+  const std::string digest(redis::lua::sha1(script).text());
+  EXPECT_EQ(sent_as({"EVALSHA", digest, "1", "k"}), "evalsha");
+  EXPECT_EQ(sent_as({"EVAL", script, "1", "k"}), "eval");
+  EXPECT_EQ(sent_as({"EVAL", script, "1", "k"}), "eval_keys");
+  EXPECT_EQ(sent_as({"EVALSHA", digest, "1", "k"}), "eval_keys");
+  EXPECT_NE(p.body.find(script), std::string::npos);
+  EXPECT_EQ(sent_as({"EVALSHA_RO", digest, "1", "k"}), "eval_keys_ro");
+  EXPECT_EQ(p.request->flags(), statemachine::kReadOnly);
+  sent_as({"SCRIPT", "FLUSH"});
+  EXPECT_EQ(sent_as({"EVALSHA", digest, "1", "k"}), "evalsha");
+  for (const std::string other : {"return 1", "#!lua flags=declared-keys,allow-oom\nreturn 1"}) {
+    sent_as({"SCRIPT", "LOAD", other});
+    EXPECT_EQ(sent_as({"EVAL", other, "1", "k"}), "eval");
   }
 }
 
@@ -307,8 +283,7 @@ TEST(Reply, StatusesBecomeRedisReplies) {
 TEST(Wait, CountsTheAcceptorsOfAMajorityButOne) {
   ChunkPool pool(64);
   const dataplane::Counters<ProxyCounter> counters;
-  Scripts scripts;
-  LocalCommands local({}, counters, scripts);
+  LocalCommands local({}, counters);
   ProxyFacts facts;
   facts.mode = "replicated";
   local.set_facts(facts);
@@ -389,7 +364,7 @@ TEST(Request, FlushAllIsOneAtomicCommandOfBothServices) {
 
   EXPECT_EQ(p.prepare({"FLUSHDB"}), "");
   EXPECT_EQ(p.request->service(), 1);
-  p.request = std::make_unique<Request>(ServiceIds{.kv = 1}, p.time, p.scripts);
+  p.request = std::make_unique<Request>(ServiceIds{.kv = 1}, p.time);
   EXPECT_EQ(p.prepare({"FLUSHALL"}), "");
   EXPECT_EQ(p.request->service(), 1);
 }

@@ -53,8 +53,8 @@ void select(std::string_view index, Connection& connection, RespWriter& writer) 
 }  // namespace
 
 LocalCommands::LocalCommands(std::span<const Connection> connections,
-                             const dataplane::Counters<ProxyCounter>& counters, Scripts& scripts)
-    : connections_(connections), counters_(counters), scripts_(scripts) {}
+                             const dataplane::Counters<ProxyCounter>& counters)
+    : connections_(connections), counters_(counters) {}
 
 /// There is one user. Without a password, it logs in with any.
 bool LocalCommands::knows(std::string_view user, std::string_view password) const {
@@ -81,28 +81,6 @@ void LocalCommands::auth(Strings arguments, Connection& connection, RespWriter& 
     return writer.error(kWrongPassword);
   }
   connection.logged_in = true;
-  writer.ok();
-}
-
-/// SCRIPT LOAD, EXISTS and FLUSH.
-void LocalCommands::script(const CommandInfo& command, Strings arguments,
-                           RespWriter& writer) const {
-  if (command.id == CommandId::kScriptLoad) {
-    const std::string digest = scripts_.load(arguments[2]);
-    return digest.empty() ? writer.error(kUnsupportedScript) : writer.bulk(digest);
-  }
-  if (command.id == CommandId::kScriptExists) {
-    writer.array(arguments.size() - 2);
-    for (const std::string_view digest : arguments.subspan(2)) {
-      writer.integer(scripts_.find(digest) == KnownScript::kUnknown ? 0 : 1);
-    }
-    return;
-  }
-  const bool known = arguments.size() == 2 ||
-                     (arguments.size() == 3 && (equals_ignoring_case(arguments[2], "ASYNC") ||
-                                                equals_ignoring_case(arguments[2], "SYNC")));
-  if (!known) return writer.error("ERR SCRIPT FLUSH only support SYNC|ASYNC option");
-  scripts_.forget_all();
   writer.ok();
 }
 
@@ -140,10 +118,6 @@ void LocalCommands::execute(const CommandInfo& command, Strings arguments, Conne
       return wait(arguments, writer);
     case CommandId::kUnwatch:
       return writer.ok();
-    case CommandId::kScriptLoad:
-    case CommandId::kScriptExists:
-    case CommandId::kScriptFlush:
-      return script(command, arguments, writer);
     case CommandId::kSelect:
       return select(arguments[1], connection, writer);
     case CommandId::kInfo:

@@ -11,7 +11,6 @@
 #include "dataplane/counters.h"
 #include "proxy/connection.h"
 #include "proxy/resp_writer.h"
-#include "proxy/scripts.h"
 #include "proxy/server_commands.h"
 #include "statemachine/kv/kv_codec.h"
 
@@ -42,7 +41,7 @@ class LocalCommands {
  public:
   /// All are the proxy's and outlive this.
   LocalCommands(std::span<const Connection> connections,
-                const dataplane::Counters<ProxyCounter>& counters, Scripts& scripts);
+                const dataplane::Counters<ProxyCounter>& counters);
 
   /// Known once the proxy listens.
   void set_facts(ProxyFacts facts) { facts_ = std::move(facts); }
@@ -74,7 +73,6 @@ class LocalCommands {
   /// Whether a client may log in like that.
   bool knows(std::string_view user, std::string_view password) const;
   void auth(Strings arguments, Connection& connection, RespWriter& writer) const;
-  void script(const CommandInfo& command, Strings arguments, RespWriter& writer) const;
   void wait(Strings arguments, RespWriter& writer) const;
   void hello(Strings arguments, Connection& connection, RespWriter& writer) const;
   void client(const CommandInfo& command, Strings arguments, Connection& connection, Nanos now,
@@ -87,7 +85,6 @@ class LocalCommands {
 
   std::span<const Connection> connections_;
   const dataplane::Counters<ProxyCounter>& counters_;
-  Scripts& scripts_;
   ProxyFacts facts_;
   ServerCommands server_{counters_};
   Nanos started_ = 0;

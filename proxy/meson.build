@@ -31,13 +31,12 @@ foreach name, sources : {
   ),
   'requests': files(
     'command_introspection.cc',
+    'parallel_scripts.cc',
     'reply.cc',
     'request.cc',
     'request_config.cc',
-    'request_scripts.cc',
     'resp_parser.cc',
     'resp_writer.cc',
-    'scripts.cc',
   ),
   'waiting': files(
     'blocked_commands.cc',

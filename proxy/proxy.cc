@@ -89,9 +89,9 @@ Proxy::Proxy(const ProxyOptions& options, const statemachine::ClientOptions& cli
       stalled_(options_.clients_max),
       stalls_(options_.clients_max),
       paused_(options_.clients_max),
-      local_(connections_, counters_, scripts_),
+      local_(connections_, counters_),
       arguments_(std::make_unique<Arguments>()),
-      request_(std::make_unique<Request>(options.services, time_, scripts_)) {
+      request_(std::make_unique<Request>(options.services, time_)) {
   for (std::uint32_t i = 0; i < slots_.size(); ++i) give_back(i);
   for (std::uint32_t i = options_.clients_max; i-- > 0;) {
     connections_[i].index = i;

@@ -324,7 +324,6 @@ class Proxy final : public dataplane::Stage, private statemachine::CompletionSin
 
   dataplane::Counters<ProxyCounter> counters_;
   std::unique_ptr<TlsHandshakes> handshakes_;  // null without TLS
-  Scripts scripts_;
   LocalCommands local_;
   // Used within one call at a time; kept here because of their size.
   std::unique_ptr<Arguments> arguments_;

@@ -159,7 +159,9 @@ bool Proxy::execute_known(Connection& connection, const CommandInfo& command, Na
   }
   request_->set_resp3(connection.resp3);
   if (connection.transaction.open()) return queue_command(connection, command, now);
-  if (!is_replicated(command)) return execute_local(connection, command, now);
+  if (!is_replicated(command) && !configures_script_budget(command, arguments_->all())) {
+    return execute_local(connection, command, now);
+  }
   request_->set_database(connection.database);
   const std::string_view error = request_->prepare(command, arguments_->all());
   if (const Gate gate = pass_level(connection, request_->level_use(), now); gate != Gate::kOpen) {

@@ -41,8 +41,7 @@ void write_part(std::uint8_t service, const AnyRequest& request, std::byte* to) 
 
 }  // namespace
 
-Request::Request(ServiceIds services, ClusterTime& time, Scripts& scripts)
-    : services_(services), time_(time), scripts_(scripts) {
+Request::Request(ServiceIds services, ClusterTime& time) : services_(services), time_(time) {
   std::random_device entropy;
   redis_.seed = entropy();
   native_.set_seed(entropy());
@@ -105,21 +104,19 @@ std::string_view Request::prepare(const CommandInfo& command, Strings arguments)
     return error;
   }
   if (command.id != CommandId::kNone) return prepare_own(command, arguments);
-  prepare_redis(command, arguments);
+  if (command.group == "scripting") {
+    const Strings sent = scripts_.rewrite(command, arguments);
+    begin(*redis::find_command(sent), sent);
+  }
+  prepare_redis(native_.command(), native_.arguments());
   return {};
 }
 
 /// For the commands with redis::kOrdered, and a CONFIG SET for the cluster.
 std::string_view Request::prepare_own(const CommandInfo& command, Strings arguments) {
-  switch (command.id) {
-    case CommandId::kEval:
-    case CommandId::kEvalSha:
-      return prepare_script(command.id, arguments);
-    case CommandId::kConfigSet:
-      return prepare_config_set(arguments);
-    default:
-      return prepare_btree(command.id, arguments);
-  }
+  if (configures_script_budget(command, arguments)) return prepare_script_budget(arguments);
+  if (command.id == CommandId::kConfigSet) return prepare_config_set(arguments);
+  return prepare_btree(command.id, arguments);
 }
 
 /// FLUSHALL empties both services in one atomic command.
@@ -133,8 +130,7 @@ void Request::add_btree_clear() {
 bool Request::sets_expiry() const {
   if (shape_ == ReplyShape::kResp) return native_.command().group == "scripting";
   const KvOp op = native_.request.op;
-  return op == KvOp::kPutTimed || op == KvOp::kExpire || op == KvOp::kReadAndExpire ||
-         op == KvOp::kCompareAndExpire;
+  return op == KvOp::kPutTimed || op == KvOp::kExpire || op == KvOp::kReadAndExpire;
 }
 
 std::string_view Request::prepare_btree(CommandId id, Strings arguments) {

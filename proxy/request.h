@@ -11,8 +11,8 @@
 
 #include "proxy/cluster_time.h"
 #include "proxy/command_table.h"
+#include "proxy/parallel_scripts.h"
 #include "proxy/resp_parser.h"
-#include "proxy/scripts.h"
 #include "statemachine/btree/btree_codec.h"
 #include "statemachine/kv/kv_codec.h"
 #include "statemachine/services/kv/redis/body.h"
@@ -49,10 +49,13 @@ constexpr ReplyShape native_shape(redis::NativeShape shape) {
   return static_cast<ReplyShape>(shape);
 }
 
+/// Whether it is a CONFIG GET or CONFIG SET of one script budget, which becomes SCRIPT BUDGET.
+bool configures_script_budget(const CommandInfo& command, redis::Arguments arguments);
+
 class Request final : private redis::SenderClock {
  public:
-  /// `time` and `scripts` outlive this.
-  Request(ServiceIds services, ClusterTime& time, Scripts& scripts);
+  /// `time` outlives this.
+  Request(ServiceIds services, ClusterTime& time);
 
   /// Reads the arguments (the command's name first; their number fits its arity). Empty on success,
   /// otherwise the error for the client, valid until the next call.
@@ -109,9 +112,8 @@ class Request final : private redis::SenderClock {
   void begin(const CommandInfo& command, Strings arguments);
   void prepare_redis(const CommandInfo& command, Strings arguments);
   std::string_view prepare_own(const CommandInfo& command, Strings arguments);
-  std::string_view prepare_script(CommandId id, Strings arguments);
-  std::string_view prepare_comparison(KnownScript script, Strings arguments);
   std::string_view prepare_config_set(Strings arguments);
+  std::string_view prepare_script_budget(Strings arguments);
   std::string_view prepare_btree(CommandId id, Strings arguments);
   std::string_view finish_kv(std::string_view error = {});
   void add_btree_clear();
@@ -119,7 +121,9 @@ class Request final : private redis::SenderClock {
 
   ServiceIds services_;
   ClusterTime& time_;
-  Scripts& scripts_;
+  ParallelScripts scripts_;
+  std::array<std::string_view, 4> budget_arguments_;
+  std::string budget_value_;
   bool unsupported_ = false;
   std::uint8_t service_ = 0;
   std::uint8_t flags_ = 0;

@@ -3,8 +3,27 @@
 
 #include "proxy/request.h"
 #include "proxy/settings.h"
+#include "statemachine/services/kv/redis/lua/budgets.h"
 
 namespace annulus::proxy {
+
+bool configures_script_budget(const CommandInfo& command, redis::Arguments arguments) {
+  return ((command.id == CommandId::kConfigGet && arguments.size() == 3) ||
+          (command.id == CommandId::kConfigSet && arguments.size() == 4)) &&
+         (equals_ignoring_case(arguments[2], redis::lua::kInstructionsParameter) ||
+          equals_ignoring_case(arguments[2], redis::lua::kMemoryParameter));
+}
+
+std::string_view Request::prepare_script_budget(Strings arguments) {
+  std::int64_t value = 0;
+  const bool has_number = arguments.size() == 4 && parse_memory_value(arguments[3], value);
+  budget_value_ = has_number ? std::to_string(value) : "";  // The replicas refuse an empty one.
+  budget_arguments_ = {"script", "budget", arguments[2], budget_value_};
+  const Strings sent(budget_arguments_.data(), arguments.size());
+  begin(*redis::find_command(sent), sent);
+  prepare_redis(native_.command(), sent);
+  return {};
+}
 
 /// `arguments` have one parameter and its value; see Proxy::set_cluster_parameter().
 std::string_view Request::prepare_config_set(Strings arguments) {

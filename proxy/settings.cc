@@ -51,7 +51,9 @@ constexpr std::string_view kDurabilityReason =
     "Annulus writes no RDB or AOF files; set durability = \"disk\" in the cluster's configuration, "
     "and take backups with 'annulus backup'";
 constexpr std::string_view kScriptTimeReason =
-    "scripts are limited by a budget of instructions, because time differs between replicas";
+    "scripts are limited by script-instruction-budget, because time differs between replicas";
+constexpr std::string_view kScriptBudgetReason =
+    "it applies to the whole cluster, so change it with a CONFIG SET of its own, outside MULTI";
 constexpr std::pair<std::string_view, std::string_view> kRefusalReasons[] = {
     {"appendfsync", kDurabilityReason},
     {"appendonly", kDurabilityReason},
@@ -62,6 +64,8 @@ constexpr std::pair<std::string_view, std::string_view> kRefusalReasons[] = {
     {"min-replicas-to-write", "every write already waits for a majority of the acceptors"},
     {"notify-keyspace-events", "keyspace notifications are not supported"},
     {"requirepass", "set password_file in [[proxies]] and restart the proxy"},
+    {"script-instruction-budget", kScriptBudgetReason},
+    {"script-memory-budget", kScriptBudgetReason},
 };
 
 const KeptParameter* find_kept(std::string_view name) {

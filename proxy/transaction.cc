@@ -121,8 +121,7 @@ bool Transaction::add(ChunkPool& pool, const Request& request, std::span<std::by
   note.replies = compound ? compound_parts(scratch) : std::uint16_t{1};
   const ReplyShape shape = request.shape();
   const bool number = shape == native_shape(redis::NativeShape::kInteger) ||
-                      shape == native_shape(redis::NativeShape::kIncrement) ||
-                      shape == native_shape(redis::NativeShape::kDecrement);
+                      shape == native_shape(redis::NativeShape::kIncrement);
   const std::uint32_t least = reply_bytes_least_ +
                               note.replies * static_cast<std::uint32_t>(sizeof(ReplyEntry)) +
                               (number ? 8 : 0);

@@ -123,6 +123,34 @@ statemachine_sources = {
     'services/kv/redis/pubsub.cc',
     'services/kv/redis/pubsub_hub.cc',
   ),
+  'redis_lua': files(
+    'services/kv/redis/lua/bit_library.cc',
+    'services/kv/redis/lua/conversions.cc',
+    'services/kv/redis/lua/heap.cc',
+    'services/kv/redis/lua/hidden_work.cc',
+    'services/kv/redis/lua/json_decoder.cc',
+    'services/kv/redis/lua/json_encoder.cc',
+    'services/kv/redis/lua/json_library.cc',
+    'services/kv/redis/lua/library.cc',
+    'services/kv/redis/lua/machine.cc',
+    'services/kv/redis/lua/msgpack_library.cc',
+    'services/kv/redis/lua/pattern.cc',
+    'services/kv/redis/lua/sandbox.cc',
+    'services/kv/redis/lua/sha1.cc',
+    'services/kv/redis/lua/shebang.cc',
+    'services/kv/redis/lua/string_library.cc',
+    'services/kv/redis/lua/struct_library.cc',
+    'services/kv/redis/lua/table_library.cc',
+  ),
+  'redis_scripts': files(
+    'services/kv/redis/lua/bridge.cc',
+    'services/kv/redis/lua/interpreter.cc',
+    'services/kv/redis/lua/lazy_interpreter.cc',
+    'services/kv/redis/lua/math_library.cc',
+    'services/kv/redis/lua/redis_library.cc',
+    'services/kv/redis/lua/script_commands.cc',
+    'services/kv/redis/lua/script_store.cc',
+  ),
   'partitions': files(
     'client/gathering.cc',
     'client/lane_transports.cc',
@@ -199,6 +227,8 @@ exact_arithmetic = ['-ffp-contract=off']
 part_args = {
   'redis_geo': exact_arithmetic,
   'redis_hyperloglog': exact_arithmetic,
+  'redis_lua': exact_arithmetic,
+  'redis_scripts': exact_arithmetic,
   'redis_sorted_sets': exact_arithmetic,
 }
 statemachine_parts = []
@@ -207,8 +237,9 @@ foreach name, sources : statemachine_sources
   statemachine_parts += static_library(name, sources, kwargs: part)
 endforeach
 codecs = [dependency('liblz4'), dependency('libzstd')]
+lua = dependency('lua5.1')
 statemachine = static_library('statemachine', link_whole: statemachine_parts, link_with: consensus,
-                              dependencies: codecs, kwargs: library)
+                              dependencies: [codecs, lua], kwargs: library)
 
 public_headers += {'statemachine': files(
   'batch.h',
@@ -306,6 +337,10 @@ unit_tests += {
   'redis_keys': [files(
       'services/kv/redis/keys_test.cc',
       'services/kv/redis/strings_test.cc',
+    ), [statemachine]],
+  'scripts': [files(
+      'services/kv/redis/lua/interpreter_test.cc',
+      'services/kv/redis/lua/script_commands_test.cc',
     ), [statemachine]],
   'kv_storage': [files('services/kv/kv_class_storage_test.cc'), [statemachine]],
   'kv_classes': [files(

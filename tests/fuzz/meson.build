@@ -10,6 +10,7 @@ if get_option('fuzz')
     'kv': [files('kv_fuzz.cc'), [statemachine]],
     'link': [files('link_fuzz.cc'), [dataplane]],
     'log': [files('log_fuzz.cc'), [recovery]],
+    'lua': [files('lua_fuzz.cc'), [statemachine]],
     'old_sessions': [files('old_sessions_fuzz.cc'), [recovery]],
     'store': [files('store_fuzz.cc'), [recovery, statemachine]],
     'request': [files('request_fuzz.cc', '../../node/program_name.cc', '../../node/secret_file.cc',

@@ -308,7 +308,7 @@ def a_writer_that_wants_no_replies_may_leave_when_it_has_sent(port):
 def what_is_missing_here_spoils_the_whole_transaction(port):
     """Redis would execute these: to drop one and run the others would break all or nothing."""
     missing = [["LPUSH", "t", "1"], ["SET", "t", "v" * 1_048_577],
-               ["SETRANGE", "t", 1_048_576, "x"], ["INCR", "k" * 1_025], ["EVAL", "return 1", "0"]]
+               ["SETRANGE", "t", 1_048_576, "x"], ["INCR", "k" * 1_025]]
     with Connection(port) as connection:
         connection.call("DEL", "t", "u")
         for words in missing:

@@ -52,7 +52,7 @@ foreach name, sources : {
 endforeach
 simulation = static_library('annulus_sim', link_whole: simulation_parts,
                             link_with: sanitized ? [recovery] : [],
-                            dependencies: [ciphers, codecs, threads], kwargs: simulated)
+                            dependencies: [ciphers, codecs, lua, threads], kwargs: simulated)
 
 # The throughput gates run production's own objects, and are optimized like them.
 if gtest.found() and not sanitized

@@ -76,10 +76,12 @@ void Collection::pack() {
 
 void Collection::note(std::uint64_t rank, std::uint64_t erased, const Item* inserted) {
   is_changed_ = true;
+  ++owner_->item_accesses;
   if (owner_->journal != nullptr) KvJournal::add_splice(splices_, rank, erased, inserted);
 }
 
 Item Collection::at(std::uint64_t rank) const {
+  ++owner_->item_accesses;
   CHECK(rank < size());
   if (!tree_) return decode_item(packed()[static_cast<std::uint32_t>(rank)]);
   const Item item = tree_->at(rank, long_items_[long_items_read_ % long_items_.size()]);
@@ -115,6 +117,7 @@ void Collection::erase(std::uint64_t first, std::uint64_t count) {
 }
 
 Position Collection::search(std::string_view key) const {
+  ++owner_->item_accesses;
   if (tree_) return tree_->search(key);
   return packed().search(
       [key](std::string_view encoded) { return decode_item(encoded).key.compare(key); });

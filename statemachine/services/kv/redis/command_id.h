@@ -8,8 +8,6 @@ namespace annulus::statemachine::kv::redis {
 
 enum class CommandId : std::uint8_t {
   kNone,  // The row is of another family.
-  kEval,
-  kEvalSha,
   kBtInsert,
   kBtDelete,
   kBtRange,
@@ -33,9 +31,6 @@ enum class CommandId : std::uint8_t {
   kUnsubscribe,
   kInfo,
   kCommand,
-  kScriptLoad,
-  kScriptExists,
-  kScriptFlush,
   kHelp,
   kClientId,
   kClientGetName,

@@ -21,6 +21,7 @@ constexpr std::array kFamilies = {
     object_commands,
     proxy_commands,
     hash_commands,
+    script_commands,
     list_commands,
     set_commands,
     sorted_set_algebra_commands,

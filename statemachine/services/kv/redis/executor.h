@@ -9,6 +9,7 @@
 #include "statemachine/services/kv/redis/body.h"
 #include "statemachine/services/kv/redis/call.h"
 #include "statemachine/services/kv/redis/keyspace.h"
+#include "statemachine/services/kv/redis/lua/lazy_interpreter.h"
 #include "statemachine/services/kv/redis/native_runner.h"
 
 namespace annulus::statemachine::kv::redis {
@@ -30,6 +31,8 @@ class Executor {
   /// outer command may not touch, or does not fit into that one's growth, the reply is an error.
   void execute_nested(const CommandInfo& command, Arguments arguments, Output& reply);
 
+  lua::Interpreter& interpreter() { return interpreter_.get(); }
+
   // These are for Call.
   Keyspace& keys() { return keys_; }
   bool has_waited() const { return has_waited_; }
@@ -45,6 +48,7 @@ class Executor {
   Keyspace keys_;
   NativeRunner native_;
   KvJournal journal_;
+  lua::LazyInterpreter interpreter_;
   bool owns_partition_ = false;  // The outer command has kAnyKey.
   bool has_waited_ = false;
   std::int64_t weight_max_ = 0;

@@ -18,6 +18,7 @@ std::span<const CommandInfo> geo_member_commands();
 std::span<const CommandInfo> geo_search_commands();
 std::span<const CommandInfo> hash_commands();
 std::span<const CommandInfo> hyperloglog_commands();
+std::span<const CommandInfo> script_commands();
 std::span<const CommandInfo> list_commands();
 std::span<const CommandInfo> set_commands();
 std::span<const CommandInfo> sorted_set_algebra_commands();

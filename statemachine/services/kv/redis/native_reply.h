@@ -17,7 +17,6 @@ enum class NativeShape : std::uint8_t {
   kOneOrZero,  // 1, or 0 when a condition was not met or the key was absent
   kInteger,    // the number in the answer
   kIncrement,  // a number, or null when the key was absent
-  kDecrement,  // a number, or NEX when the key was absent
   kBulk,       // the bytes, or null when the key was absent
   kOldValue,   // the value before the command, or null
   kValues,     // an array of bulk strings and nulls
@@ -84,7 +83,6 @@ void write_native_success(NativeShape shape, Bytes answer, Writer& writer) {
       return writer.integer(1);
     case NativeShape::kInteger:
     case NativeShape::kIncrement:
-    case NativeShape::kDecrement:
       return writer.integer(decode_integer(answer));
     case NativeShape::kBulk:
     case NativeShape::kDecimal:
@@ -131,8 +129,7 @@ void write_native_refusal(NativeShape shape, bool is_absent, Bytes answer, Write
     case NativeShape::kDecimal:
       return writer.error(overflows ? "ERR increment would produce NaN or Infinity" : kNotFloat);
     case NativeShape::kIncrement:
-    case NativeShape::kDecrement:
-      if (is_absent) return shape == NativeShape::kIncrement ? writer.null() : writer.bulk("NEX");
+      if (is_absent) return writer.null();
       return writer.error(overflows ? "ERR increment or decrement would overflow" : kNotInteger);
     default:
       return writer.null();

@@ -45,10 +45,6 @@ void time_on_replica(Call& call) {
 
 // clang-format off
 constexpr auto kProxyCommands = std::to_array<CommandInfo>({
-    in_proxy(Id::kEval, {"eval", -3, kOrdered, kNoKeys, nullptr, "2.6.0", "scripting",
-     "Run one of the known lock and counter scripts; others are refused"}),
-    in_proxy(Id::kEvalSha, {"evalsha", -3, kOrdered, kNoKeys, nullptr, "2.6.0", "scripting",
-     "Run a known script by its SHA-1 digest"}),
     in_proxy(Id::kBtInsert,
      {"bt.insert", 3, kWrites | kDenyOom | kFast | kOrdered, kNoKeys, nullptr, "0.1.0", "btree",
      "Insert a 64-bit key, or replace its value: 1 if it is new, 0 if not"}),
@@ -102,14 +98,6 @@ constexpr auto kProxyCommands = std::to_array<CommandInfo>({
      "Describe the commands that the proxy supports"}),
     {"config", -2, 0, kNoKeys, nullptr, "2.0.0", "server",
      "Read or change settings"},
-    {"script", -2, 0, kNoKeys, nullptr, "2.6.0", "scripting",
-     "Load or look up scripts"},
-    in_proxy(Id::kScriptLoad, {"script|load", 3, 0, kNoKeys, nullptr, "2.6.0", "scripting",
-     "Return the digest of a known script; others are refused"}),
-    in_proxy(Id::kScriptExists, {"script|exists", -3, 0, kNoKeys, nullptr, "2.6.0", "scripting",
-     "Say for each digest whether its script is known"}),
-    in_proxy(Id::kScriptFlush, {"script|flush", -2, 0, kNoKeys, nullptr, "2.6.0", "scripting",
-     "Forget the scripts that were loaded"}),
     in_proxy(Id::kHelp, {"script|help", 2, 0, kNoKeys, nullptr, "5.0.0", "scripting",
      "List the subcommands of SCRIPT"}),
     in_proxy(Id::kHelp, {"object|help", 2, 0, kNoKeys, nullptr, "6.2.0", "generic",

@@ -1,0 +1,133 @@
+#include "statemachine/services/kv/redis/lua/bridge.h"
+
+#include <algorithm>
+#include <array>
+
+#include "statemachine/batch/batch_index.h"
+#include "statemachine/services/kv/redis/command_table.h"
+#include "statemachine/services/kv/redis/executor.h"
+
+namespace annulus::statemachine::kv::redis::lua {
+namespace {
+
+constexpr std::uint64_t kCommandPrice = 50;
+constexpr std::uint64_t kItemPrice = 8;
+
+/// Their work follows the size of strings, which shows neither in items nor in the reply.
+constexpr auto kStringScanners = std::to_array<std::string_view>(
+    {"bitcount", "bitfield", "bitop", "bitpos", "copy", "lcs", "move", "pfcount", "pfmerge",
+     "rename", "renamenx", "setbit", "setrange"});
+
+/// Whether XREAD or XREADGROUP has the option BLOCK.
+bool asks_to_block(Arguments arguments) {
+  for (std::size_t i = 1; i + 1 < arguments.size(); ++i) {
+    if (equals_ignoring_case(arguments[i], "streams")) break;
+    if (equals_ignoring_case(arguments[i], "block")) return true;
+    if (equals_ignoring_case(arguments[i], "group")) i += 2;
+  }
+  return false;
+}
+
+std::uint32_t growth_by_size(Arguments arguments) {
+  return static_cast<std::uint32_t>(
+      std::min<std::uint64_t>(ordinary_growth(body_bytes(arguments)), kUnboundedGrowth - 1));
+}
+
+}  // namespace
+
+Bridge::Bridge(Call& script, Arguments keys, const Permissions& permissions, std::span<char> memory)
+    : script_(script), permissions_(permissions), memory_(memory) {
+  if (!permissions.has_declared_keys) return;
+  sorted_keys_.assign(keys.begin(), keys.end());
+  std::sort(sorted_keys_.begin(), sorted_keys_.end());
+}
+
+Bridge::Executed Bridge::execute() {
+  Output reply(memory_, resp3_);
+  std::uint64_t price = kCommandPrice;
+  const CommandInfo* const command = find_command(arguments_);
+  if (const std::string_view error = refusal(command); !error.empty()) {
+    reply.error(error);
+    return {reply.written(), price};
+  }
+  price += price_of_scanning(*command);
+  const std::uint64_t items_before = script_.keys().owner().item_accesses;
+  run(*command, reply);
+  price += kItemPrice * (script_.keys().owner().item_accesses - items_before);
+  price += reply.written().size() / 16;
+  if (reply.overflowed()) {
+    reply.clear();
+    reply.error("ERR the reply of a command that a script calls may have at most 64 MiB");
+  }
+  return {reply.written(), price};
+}
+
+/// Returns nothing if the script may call the command.
+std::string_view Bridge::refusal(const CommandInfo* command) const {
+  if (command == nullptr) return "ERR Unknown Redis command called from script";
+  if (!command->accepts(arguments_.size())) {
+    return "ERR Wrong number of args calling Redis command from script";
+  }
+  if (command->has(kNotInScripts) || !command->runs_on_replicas()) {
+    return "ERR This Redis command is not allowed from script";
+  }
+  if (command->has(kWrites) && !permissions_.may_write) {
+    return "ERR Write commands are not allowed from read-only scripts.";
+  }
+  if (command->name.starts_with("xread") && asks_to_block(arguments_)) {
+    return command->has(kWrites)
+               ? "ERR xreadgroup command is not allowed with BLOCK option from scripts"
+               : "ERR xread command is not allowed with BLOCK option from scripts";
+  }
+  if (permissions_.has_declared_keys && !stays_within_keys(*command)) {
+    return "ERR a script with the flag declared-keys may touch only its KEYS; pass the key there, "
+           "or remove the flag";
+  }
+  return {};
+}
+
+bool Bridge::stays_within_keys(const CommandInfo& command) const {
+  bool stays = !command.may_touch_any_key(arguments_) && command.name != "select";
+  for_each_key(command, arguments_, [&](const Key& key) {
+    stays &= (key.space == Key::kSelectedDatabase || key.space == script_.keys().database()) &&
+             std::binary_search(sorted_keys_.begin(), sorted_keys_.end(), key.name);
+  });
+  return stays;
+}
+
+std::uint64_t Bridge::price_of_scanning(const CommandInfo& command) {
+  constexpr std::uint64_t kKeySpacePrice = 100'000;
+  if (command.name == "keys" || command.name.starts_with("flush")) return kKeySpacePrice;
+  if (std::ranges::find(kStringScanners, command.name) == kStringScanners.end()) {
+    return 0;
+  }
+  std::uint64_t bytes = 0;
+  Keyspace& keys = script_.keys();
+  for_each_key(command, arguments_, [&](const Key& key) {
+    if (keys.may_access(key) && keys.type_of(key) == KvType::kString) {
+      bytes += keys.string(key).size();
+    }
+  });
+  return bytes / 128;
+}
+
+void Bridge::run(const CommandInfo& command, Output& reply) {
+  if (command.has(kDenyOom) && (has_written_ || permissions_.may_exceed_limit)) {
+    // Nothing takes back the earlier writes, so the script may use the headroom to finish.
+    CommandInfo lenient = command;
+    lenient.traits &= ~kDenyOom;
+    if (lenient.growth == nullptr) lenient.growth = growth_by_size;
+    script_.executor().execute_nested(lenient, arguments_, reply);
+  } else {
+    script_.executor().execute_nested(command, arguments_, reply);
+  }
+  has_written_ |= command.has(kWrites) && !reply.written().starts_with('-');
+  if (!script_.command().has(kAnyKey) && reply.written().starts_with("-OOM")) {
+    reply.clear();
+    reply.error(
+        "ERR a script with the flag declared-keys may add at most 64 KiB and four times the size "
+        "of its text and arguments; remove the flag");
+  }
+}
+
+}  // namespace annulus::statemachine::kv::redis::lua

@@ -1,0 +1,28 @@
+// How much one script may do. Every replica counts in the same way, so a script that exceeds a
+// budget ends at the same point everywhere.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <string_view>
+
+namespace annulus::statemachine::kv::redis::lua {
+
+struct Budgets {
+  /// Instructions of the Lua machine. The work of libraries and commands is converted to these.
+  std::uint64_t instructions = 100'000'000;
+  /// All that the script allocates, since nothing is collected while it runs.
+  std::uint64_t memory_bytes = 256U << 20U;
+};
+
+constexpr Budgets kSmallestBudgets{10'000, 1U << 20U};
+constexpr Budgets kLargestBudgets{10'000'000'000, 1U << 30U};
+
+// The names of the budgets in CONFIG GET and CONFIG SET, which SCRIPT BUDGET accepts too.
+constexpr std::string_view kInstructionsParameter = "script-instruction-budget";
+constexpr std::string_view kMemoryParameter = "script-memory-budget";
+
+/// This also limits the text that `loadstring` compiles.
+constexpr std::size_t kScriptBytesMax = 1U << 20U;
+
+}  // namespace annulus::statemachine::kv::redis::lua

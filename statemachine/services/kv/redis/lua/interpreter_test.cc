@@ -1,0 +1,153 @@
+#include <array>
+
+#include "statemachine/services/kv/redis/lua/script_harness.h"
+
+namespace annulus::statemachine::kv::redis {
+namespace {
+
+constexpr const char* kSmallBudgets = "SCRIPT BUDGET INSTRUCTIONS 300000 MEMORY 2000000";
+
+/// Each records in the key "n" how far it has come, or returns what depends on addresses.
+constexpr auto kHistorySensitive = std::to_array<const char*>({
+    "for i = 1, 1e9 do redis.call('SET', 'n', i) for j = 1, i do end end",
+    "local t = {} for i = 1, 1e9 do t[i] = string.rep('x', 999) .. i redis.call('SET', 'n', i) end",
+    "local t, order = {}, '' for i = 1, 50 do t[{}] = i t[function() end] = -i t['k' .. i] = i end "
+    "t[cjson.encode] = 99 t[coroutine.create(function() end)] = 98 "
+    "for _, v in pairs(t) do order = order .. v end return order",
+    "return {tostring({}), tostring(type), tostring(coroutine.create(function() end))}",
+    "return {math.random(1e9), cjson.encode(1 / 3), redis.call('GET', 'n')}",
+    "local depth = 0 local function f() depth = depth + 1 pcall(f) end f() return depth",
+});
+
+TEST(Interpreter, ServicesWithDifferentHistoriesAgreeAlsoOnWhereABudgetEnds) {
+  ScriptHarness fresh;
+  ScriptHarness used;
+  fresh(kSmallBudgets);
+  used(kSmallBudgets);
+  for (const char* script : kHistorySensitive) {
+    used.eval(script, {}, {}, "EVAL_RO");
+    used.eval(
+        "cjson.encode_number_precision(3) math.randomseed(1) setfenv(0, {}) local t = {} "
+        "while true do t[#t + 1] = string.rep('x', 999) .. #t end",
+        {}, {}, "EVAL_RO");
+    used->head().seed = fresh->head().seed;
+    EXPECT_EQ(fresh.eval(script), used.eval(script)) << script;
+    EXPECT_EQ(fresh("GET n"), used("GET n")) << script;
+  }
+}
+
+// Replicas of different releases run the same scripts. If one of these results changes, the change
+// needs a new feature level.
+TEST(Interpreter, PricesAndAllocationsAreThoseOfFeatureLevel2) {
+  ScriptHarness redis;
+  redis(kSmallBudgets);
+  EXPECT_CONTAINS(redis.eval(kHistorySensitive[0]), "300000 instructions");
+  EXPECT_EQ(redis("GET n"), "688");
+  EXPECT_CONTAINS(redis.eval(kHistorySensitive[1]), "exceeded its budget");
+  EXPECT_EQ(redis("GET n"), "757");
+  EXPECT_EQ(redis.eval("return tostring({})"), "table: 0x00009490");
+}
+
+TEST(Interpreter, NothingSwallowsTheEndOfABudget) {
+  ScriptHarness redis;
+  redis(kSmallBudgets);
+  for (const std::string work : {"while true do end", "string.rep('x', 3e6)"}) {
+    for (const std::string guard : {"pcall(f)", "xpcall(f, function() end)", "xpcall(error, f)",
+                                    "coroutine.resume(coroutine.create(f))", "pcall(load, f)",
+                                    "pcall(string.gsub, 'a', 'a', f)"}) {
+      EXPECT_CONTAINS(redis.eval("local function f() " + work + " end " + guard +
+                                 " redis.call('SET', 'survived', 1)"),
+                      "has exceeded its budget");
+    }
+  }
+  EXPECT_EQ(redis("EXISTS survived"), ":0");
+}
+
+// Each script has too few instructions to reach the budget by their number.
+TEST(Interpreter, WorkOutsideTheInstructionsIsCharged) {
+  ScriptHarness redis;
+  redis.eval(
+      "for i = 1, 5000 do redis.call('RPUSH', 'list', i) end redis.call('SETRANGE', 's', 1e5, 1)");
+  redis("SCRIPT BUDGET INSTRUCTIONS 1000000");
+  const std::string setup =
+      "local s, t = string.rep('1', 1e5), {} for i = 1, 5000 do t[i] = i end ";
+  EXPECT_EQ(redis.eval(setup + "for i = 1, 5000 do local _ = #s end return 1"), ":1");
+  for (const std::string work : {"s .. 'x'",
+                                 "s < s",
+                                 "s + 1",
+                                 "s:find('2')",
+                                 "s:find('.-2')",
+                                 "s:upper()",
+                                 "s:sub(2)",
+                                 "tonumber(s)",
+                                 "('%s'):format(s)",
+                                 "table.concat(t)",
+                                 "table.sort(t)",
+                                 "table.insert(t, 1, 0)",
+                                 "table.maxn(t)",
+                                 "unpack(t)",
+                                 "cjson.encode(t)",
+                                 "cjson.decode(s)",
+                                 "cmsgpack.pack(t)",
+                                 "struct.pack('s', s)",
+                                 "redis.sha1hex(s)",
+                                 "loadstring(s)",
+                                 "redis.call('LPOS', 'list', 0)",
+                                 "redis.call('BITCOUNT', 's')",
+                                 "redis.call('GET', 's')"}) {
+    EXPECT_CONTAINS(redis.eval(setup + "for i = 1, 5000 do local _ = " + work + " end"),
+                    "1000000 instructions")
+        << work;
+  }
+  EXPECT_CONTAINS(redis.eval("local t = {} for i = 1, 60 do t = {t, t} end return cjson.encode(t)"),
+                  "instructions");
+  // Lua's hash of these strings skips all the bytes in which they differ.
+  EXPECT_CONTAINS(
+      redis.eval("local s = ('x'):rep(300) for i = 1e4, 14000 do local _ = s .. i .. 'x' end"),
+      "instructions");
+}
+
+TEST(Interpreter, DeepRecursionAndHugeRangesAreErrors) {
+  ScriptHarness redis;
+  const std::array<std::pair<const char*, const char*>, 9> cases = {{
+      {"local function f() return 1 + f() end f()", "stack overflow"},
+      {"local function f() ('a'):gsub('a', f) end f()", "C stack overflow"},
+      {"('a'):rep(1e4):find(('a?'):rep(1e4))", "pattern too complex"},
+      {"cjson.decode_max_depth(1e9) cjson.decode(('['):rep(1e6))", "too many nested"},
+      {"cmsgpack.unpack(('\\145'):rep(1e6))", "nested more than 1000"},
+      {"unpack({}, -2^31, 2^31 - 1)", "too many results"},
+      {"struct.unpack('bc0', '\\255')", "data string too short"},
+      {"error(bit.tohex(255, -2^31))", "000000FF"},
+      {"local t = {} t[1] = t return t", "reached lua stack limit"},
+  }};
+  for (const auto& [script, error] : cases) EXPECT_CONTAINS(redis.eval(script), error);
+}
+
+TEST(Sandbox, GlobalsAndLibrariesAreReadOnly) {
+  ScriptHarness redis;
+  for (const char* script :
+       {"x = 1", "redis.call = nil", "rawset(_G, 'x', 1)", "setmetatable(string, {})",
+        "getmetatable(_G).__index = {}", "getmetatable('').__index.rep = nil",
+        "getfenv(type).x = 1", "table.insert(math, 1)", "loadstring('x = 1')()",
+        "coroutine.wrap(function() x = 1 end)()"}) {
+    EXPECT_CONTAINS(redis.eval(script), "Attempt to modify a readonly table") << script;
+  }
+  EXPECT_EQ(redis.eval("local n = 0 for _ in pairs(struct) do n = n + 1 end return n"), ":3");
+}
+
+TEST(Sandbox, HasNoWayOutAndNoCollector) {
+  ScriptHarness redis;
+  for (const std::string name : {"os", "io", "package", "require", "debug", "dofile", "loadfile",
+                                 "print", "collectgarbage", "gcinfo", "newproxy"}) {
+    EXPECT_CONTAINS(redis.eval("return " + name), "nonexistent global variable '" + name + "'");
+  }
+  EXPECT_CONTAINS(redis.eval("return select(2, loadstring(string.dump(function() end)))"),
+                  "bytecode");
+  EXPECT_CONTAINS(redis.eval("\033Lua"), "bytecode");
+  EXPECT_EQ(redis.eval("local weak = setmetatable({{}}, {__mode = 'v'}) "
+                       "for i = 1, 1e5 do local _ = {} end return #weak"),
+            ":1");
+}
+
+}  // namespace
+}  // namespace annulus::statemachine::kv::redis

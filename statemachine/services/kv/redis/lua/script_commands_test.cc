@@ -1,0 +1,121 @@
+#include "statemachine/services/kv/redis/lua/script_harness.h"
+
+namespace annulus::statemachine::kv::redis {
+namespace {
+
+const std::string kDeclared = "#!lua flags=declared-keys\n";
+
+TEST(Scripts, ConvertValuesInBothProtocols) {
+  ScriptHarness redis;
+  const std::string values = "return {1.9, 'a', true, false, {ok='OK'}, {double=1.5}, {map={k=1}}}";
+  EXPECT_EQ(redis.eval(values), "[:1 a :1 nil OK 1.5 [k :1]]");
+  redis->head().flags = kResp3;
+  EXPECT_EQ(redis.eval(values), "[:1 a :1 nil OK ,1.5 {k :1}]");
+  redis("HSET h f v");
+  EXPECT_EQ(redis.eval("return redis.call('HGETALL', KEYS[1])", {"h"}), "[f v]");
+  EXPECT_EQ(redis.eval("redis.setresp(3) return {redis.call('HGETALL', 'h'), false}"),
+            "[{f v} #f]");
+  EXPECT_EQ(redis.eval("redis.call('SET', 'n', 2^53 - 1) return redis.call('GET', 'n')"),
+            "9007199254740991");
+}
+
+TEST(Scripts, AnErrorNamesTheScriptAndTheLineAndKeepsEarlierWrites) {
+  ScriptHarness redis;
+  const std::string script = "redis.call('HSET', 'h', 'f', 'v')\nredis.call('INCR', 'h')";
+  const std::string digest = redis->run({"SCRIPT", "LOAD", script});
+  EXPECT_EQ(redis.eval(script),
+            "-" + std::string(kWrongTypeError) + " script: " + digest + ", on @user_script:2.");
+  EXPECT_EQ(redis("HGET h f"), "v");
+  EXPECT_CONTAINS(redis.eval("error({})"), "-ERR unknown error script: ");
+  EXPECT_CONTAINS(redis.eval("error(setmetatable({}, {__index=error}))"), "-ERR unknown error");
+  EXPECT_CONTAINS(redis.eval("return +"), "-ERR Error compiling script");
+  EXPECT_CONTAINS(redis.eval("return redis.call('EVAL', 'return 1', 0)"),
+                  "not allowed from script");
+}
+
+TEST(Scripts, AreStoredUntilTheyAreFlushed) {
+  ScriptHarness redis;
+  const std::string digest = "e0e1f9fabfc9d4800c877a703b823ac0578ff8db";
+  EXPECT_CONTAINS(redis("EVALSHA " + digest + " 0"), "-NOSCRIPT");
+  EXPECT_EQ(redis.eval("return 1"), ":1");
+  EXPECT_EQ(redis("FLUSHALL"), "OK");
+  EXPECT_EQ(redis("DBSIZE"), ":0");
+  EXPECT_EQ(redis("EVALSHA E0E1F9FABFC9D4800C877A703B823AC0578FF8DB 0"), ":1");
+  EXPECT_EQ(redis("SCRIPT EXISTS none " + digest), "[:0 :1]");
+  const std::string long_digest =
+      redis->run({"SCRIPT", "LOAD", std::string(90'000, ' ') + "return 2"});
+  EXPECT_EQ(redis("EVALSHA_RO " + long_digest + " 0"), ":2");
+  EXPECT_EQ(redis("SCRIPT FLUSH"), "OK");
+  EXPECT_CONTAINS(redis("EVALSHA " + digest + " 0"), "-NOSCRIPT");
+  EXPECT_EQ(redis->service().used_bytes(), 0U);
+}
+
+TEST(Scripts, ThoseThatOnlyReadCannotWrite) {
+  ScriptHarness redis;
+  const std::string write = "return redis.pcall('SET', 'k', 1)";
+  const std::string refusal = "-ERR Write commands are not allowed from read-only scripts.";
+  EXPECT_EQ(redis.eval(write, {}, {}, "EVAL_RO"), refusal);
+  EXPECT_EQ(redis->service().used_bytes(), 0U);
+  EXPECT_EQ(redis.eval("#!lua flags=no-writes\n" + write), refusal);
+  EXPECT_CONTAINS(redis.eval("#!lua\nreturn 1", {}, {}, "EVAL_RO"), "with write flag");
+}
+
+TEST(Scripts, InAFullStoreOneCanDeleteAndOneThatHasWrittenCanFinish) {
+  ScriptHarness redis(1U << 20U);
+  const std::string value(100, 'v');
+  const std::string set = "return redis.call('SET', KEYS[1], ARGV[1])";
+  EXPECT_CONTAINS(redis.eval("for i = 1, 1e5 do redis.call('SET', i, ARGV[1]) end", {}, {value}),
+                  "-OOM");
+  EXPECT_CONTAINS(redis.eval(set, {"new"}, {value}), "-OOM command not allowed");
+  EXPECT_CONTAINS(redis.eval("#!lua\nreturn 1"), "-OOM allow-oom flag is not set");
+  EXPECT_EQ(redis.eval("return redis.call('DEL', 1, 2, 3, 4)"), ":4");
+  EXPECT_EQ(redis.eval("redis.call('DEL', 5) " + set, {"new"}, {value}), "OK");
+  EXPECT_EQ(redis.eval("#!lua flags=allow-oom\n" + set, {"newer"}, {value}), "OK");
+}
+
+TEST(Scripts, AReplyThatDoesNotFitSaysThatTheScriptHasRun) {
+  ScriptHarness redis(256U << 20U, 1'000U);
+  EXPECT_CONTAINS(redis.eval("redis.call('SET', 'k', 1) return string.rep('x', 1e3)"), "has run");
+}
+
+TEST(Scripts, BudgetsAreCheckedAndStored) {
+  ScriptHarness redis;
+  EXPECT_EQ(redis("SCRIPT BUDGET"), "[instructions :100000000 memory :268435456]");
+  EXPECT_CONTAINS(redis("SCRIPT BUDGET MEMORY 2000000 INSTRUCTIONS -1"), "from 10000 to");
+  EXPECT_CONTAINS(redis("SCRIPT BUDGET MEMORY 2000000 INSTRUCTIONS"), "syntax error");
+  EXPECT_EQ(redis("SCRIPT BUDGET script-memory-budget"), "[script-memory-budget 268435456]");
+  EXPECT_EQ(redis("SCRIPT BUDGET INSTRUCTIONS 20000"), "OK");
+  EXPECT_EQ(redis("SCRIPT BUDGET"), "[instructions :20000 memory :268435456]");
+  EXPECT_CONTAINS(redis.eval("for i = 1, 1e5 do end"), "budget of 20000 instructions");
+}
+
+TEST(DeclaredKeys, TheRouteIsThatOfTheKeysAndHasABound) {
+  ScriptHarness redis;
+  const std::string body = redis->body_of({"EVAL_KEYS", "return 1", "1", "k"});
+  const Command command{nullptr, as_bytes(body)};
+  Route route;
+  redis->service().route({&command, 1}, {&route, 1});
+  EXPECT_EQ(route.first_class, route.last_class);
+  EXPECT_LT(route.growth, 70'000U);
+  EXPECT_CONTAINS(
+      redis.eval("for i = 1, 1e5 do redis.call('RPUSH', KEYS[1], i) end", {"k"}, {}, "EVAL_KEYS"),
+      "may add at most 64 KiB");
+}
+
+TEST(DeclaredKeys, BothRowsRefuseOtherKeysAndIgnoreTheStoredBudgets) {
+  ScriptHarness redis;
+  redis("SCRIPT BUDGET INSTRUCTIONS 10000");
+  for (const char* command : {"EVAL", "EVAL_KEYS"}) {
+    for (const char* call : {"'GET', 'other'", "'DBSIZE'", "'SELECT', 1", "'RENAME', 'a', 'c'"}) {
+      EXPECT_CONTAINS(redis.eval(kDeclared + "redis.call(" + call + ")", {"a", "b"}, {}, command),
+                      "may touch only its KEYS");
+    }
+    EXPECT_EQ(
+        redis.eval(kDeclared + "for i = 1, 1e5 do end return redis.call('MSET', 'a', 1, 'b', 2)",
+                   {"b", "a"}, {}, command),
+        "OK");
+  }
+}
+
+}  // namespace
+}  // namespace annulus::statemachine::kv::redis

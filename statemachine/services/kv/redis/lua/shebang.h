@@ -1,0 +1,23 @@
+// The first line of a script, such as `#!lua flags=no-writes`. Proxies read it too.
+#pragma once
+
+#include <cstddef>
+#include <string>
+#include <string_view>
+
+namespace annulus::statemachine::kv::redis::lua {
+
+struct Shebang {
+  /// Without the line end, which stays in the source so that line numbers hold. 0 if there is none.
+  std::size_t bytes = 0;
+  bool no_writes = false;
+  bool allow_oom = false;
+  /// The script touches only the keys that it is given, so it can run beside other commands.
+  bool declared_keys = false;
+  /// The error reply, if the line is wrong.
+  std::string error;
+};
+
+Shebang parse_shebang(std::string_view script);
+
+}  // namespace annulus::statemachine::kv::redis::lua
