@@ -6,6 +6,12 @@
 #include "statemachine/services/kv/kv_key_space.h"
 
 namespace annulus::statemachine::kv {
+namespace {
+
+/// The root's number and the count of the run.
+constexpr std::size_t kEmptyPackedBytes = sizeof(u32le) + sizeof(u16le);
+
+}  // namespace
 
 void Collection::open(KvTable& table, KvTable::Owner& owner, std::string_view key,
                       std::uint64_t hash, KvType type, const KvEntry* entry) {
@@ -21,11 +27,13 @@ void Collection::open(KvTable& table, KvTable::Owner& owner, std::string_view ke
     for (std::string& item : long_items_) std::string().swap(item);
     long_items_read_ = 0;
   }
+  make_room(kEmptyPackedBytes);
   if (entry == nullptr) {
-    std::memset(value_.data(), 0, sizeof(u32le) + sizeof(u16le));
+    std::memset(value_.data(), 0, kEmptyPackedBytes);
   } else if (const TreeHead* const head = entry->tree()) {
     tree_.emplace(table.trees(class_of(hash)).heap(), *head, type == KvType::kList);
   } else {
+    make_room(entry->tail_bytes);
     std::memcpy(value_.data(), entry->tail(), entry->tail_bytes);
   }
 }
@@ -56,6 +64,15 @@ void Collection::set_expiry(Expiry expiry) {
   is_changed_ = true;
 }
 
+void Collection::make_room(std::size_t bytes) {
+  if (value_.size() < bytes) value_.resize(bytes);
+}
+
+RunEditor Collection::edit_packed() {
+  make_room(kEmptyPackedBytes + kPackedWeightMax);
+  return RunEditor(&value_[sizeof(u32le)]);
+}
+
 void Collection::unpack() {
   tree_.emplace(table_->trees(class_of(hash_)).heap(), TreeHead{}, type_ == KvType::kList);
   const RunView run = packed();
@@ -63,7 +80,7 @@ void Collection::unpack() {
 }
 
 void Collection::pack() {
-  std::memset(value_.data(), 0, sizeof(u32le) + sizeof(u16le));
+  std::memset(value_.data(), 0, kEmptyPackedBytes);
   std::string scratch;
   const auto count = static_cast<std::uint32_t>(size());
   for (std::uint32_t i = 0; i < count; ++i) {
@@ -87,6 +104,15 @@ Item Collection::at(std::uint64_t rank) const {
   const Item item = tree_->at(rank, long_items_[long_items_read_ % long_items_.size()]);
   if (item.key.size() + item.value.size() > kPageContentBytesMax) ++long_items_read_;
   return item;
+}
+
+std::string_view Collection::key_at(std::uint64_t rank, std::size_t bytes_max) const {
+  CHECK(rank < size());
+  if (!tree_) return at(rank).key.substr(0, bytes_max);
+  const std::string_view key =
+      tree_->key_at(rank, bytes_max, long_items_[long_items_read_ % long_items_.size()]);
+  if (key.size() > kPageContentBytesMax) ++long_items_read_;
+  return key;
 }
 
 void Collection::insert(std::uint64_t rank, const Item& item) {

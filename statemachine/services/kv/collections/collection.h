@@ -8,6 +8,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "statemachine/services/kv/collections/page_tree.h"
 #include "statemachine/services/kv/kv_table.h"
@@ -43,6 +44,8 @@ class Collection {
 
   /// Reading neighbouring ranks in either direction takes constant time for each.
   Item at(std::uint64_t rank) const;
+  /// The first `bytes_max` bytes of an item's key. Unlike at(), it copies no more of a long item.
+  std::string_view key_at(std::uint64_t rank, std::size_t bytes_max = SIZE_MAX) const;
   void insert(std::uint64_t rank, const Item& item);
   void replace(std::uint64_t rank, const Item& item);
   void erase(std::uint64_t first, std::uint64_t count = 1);
@@ -59,7 +62,8 @@ class Collection {
 
  private:
   RunView packed() const { return RunView(&value_[sizeof(u32le)]); }
-  RunEditor edit_packed() { return RunEditor(&value_[sizeof(u32le)]); }
+  RunEditor edit_packed();
+  void make_room(std::size_t bytes);
   void unpack();
   void pack();
   void note(std::uint64_t rank, std::uint64_t erased, const Item* inserted);
@@ -75,8 +79,9 @@ class Collection {
   std::string splices_;  // for the journal
   mutable std::array<std::string, 5> long_items_;
   mutable std::size_t long_items_read_ = 0;
-  /// A copy of the entry's value while the collection is packed, because entries move.
-  std::array<char, sizeof(u32le) + sizeof(u16le) + kPackedWeightMax> value_;
+  /// A copy of the entry's value while the collection is packed, because entries move. It gets its
+  /// full size only for a change, because one command may open very many keys.
+  std::vector<char> value_;
 };
 
 }  // namespace annulus::statemachine::kv

@@ -59,6 +59,27 @@ std::string random_text(std::mt19937_64& random) {
   return text + std::to_string(random() % 1'000).substr(random() % 2);
 }
 
+TEST(Collection, ReadsTheBeginningOfAKeyInEveryRepresentation) {
+  for (const std::size_t bytes : {10, 1'500, 40'000}) {
+    auto keys = std::make_unique<OneKeyTable>();
+    Collection& collection = keys->open(KvType::kHash);
+    const std::string first = "a" + std::string(bytes, 'k');
+    const std::string second = "b" + std::string(bytes, 'k');
+    collection.put(first, std::string(bytes, 'v'));
+    collection.put(second, "");
+    const std::string_view whole = collection.key_at(0);
+    EXPECT_EQ(collection.key_at(1, bytes), second.substr(0, bytes));
+    EXPECT_EQ(collection.key_at(0, 3), "akk");
+    EXPECT_EQ(collection.key_at(0, bytes + 2), first);
+    EXPECT_EQ(whole, first);
+    collection.commit();
+  }
+}
+
+TEST(Collection, IsSmallBecauseACommandOpensOneForEachKey) {
+  EXPECT_LE(sizeof(Collection), kPackedWeightMax / 4);
+}
+
 TEST(Collection, KeepsSortedItemsLikeAMap) {
   std::mt19937_64 random(1);
   auto keys = std::make_unique<OneKeyTable>();

@@ -98,6 +98,14 @@ std::string_view PageTree::encoded_at(std::uint64_t rank) const {
   return run_of(heap_->read(last_read_.leaf))[static_cast<std::uint32_t>(rank - last_read_.first)];
 }
 
+std::string_view PageTree::key_at(std::uint64_t rank, std::size_t bytes_max,
+                                  std::string& scratch) const {
+  const std::string_view encoded = encoded_at(rank);
+  if (!is_stub(encoded)) return decode_item(encoded).key.substr(0, bytes_max);
+  const ItemStub& stub = stub_of(encoded);
+  return read_chain(*heap_, stub, std::min<std::size_t>(stub.key_bytes, bytes_max), scratch);
+}
+
 std::uint64_t PageTree::hash_before(std::uint64_t rank) const {
   return is_sequence_ && rank > 0 ? hash_of_encoded(encoded_at(rank - 1)) : 0;
 }

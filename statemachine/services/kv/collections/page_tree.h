@@ -26,6 +26,7 @@ class PageTree {
   Item at(std::uint64_t rank, std::string& scratch) const {
     return read_item(*heap_, encoded_at(rank), scratch);
   }
+  std::string_view key_at(std::uint64_t rank, std::size_t bytes_max, std::string& scratch) const;
 
   /// The item must not lie in this tree.
   void insert(std::uint64_t rank, const Item& item);

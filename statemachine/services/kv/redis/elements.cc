@@ -72,7 +72,7 @@ void scan_elements(Call& call, KvType type, std::string_view prefix,
   std::uint64_t end = first;
   std::uint64_t next = 0;
   for (std::uint32_t last_hash = 0; end < collection->size(); ++end) {
-    const std::string_view key = collection->at(end).key;
+    const std::string_view key = collection->key_at(end, start.size());
     if (!key.starts_with(prefix)) break;
     const std::uint32_t hash = element_hash_in(key, prefix.size());
     if (end - first >= most && hash != last_hash) {

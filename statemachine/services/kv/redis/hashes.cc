@@ -87,13 +87,18 @@ void hexists(Call& call) {
   call.reply().integer(hash->search(ElementKey().of(call[2])).found ? 1 : 0);
 }
 
+/// A value that the reply leaves out is not read, because the reply limit would not bound that.
+Item hash_item(const Collection& hash, std::uint64_t rank, bool with_value) {
+  return with_value ? hash.at(rank) : Item{hash.key_at(rank), {}};
+}
+
 void write_hash(Call& call, bool with_fields, bool with_values) {
   const Collection* const hash = call.open(1, KvType::kHash);
   if (hash == nullptr) return;
   Output& reply = call.reply();
   with_fields&& with_values ? reply.map(hash->size()) : reply.array(hash->size());
   for (std::uint64_t rank = 0; rank < hash->size() && !reply.overflowed(); ++rank) {
-    const Item item = hash->at(rank);
+    const Item item = hash_item(*hash, rank, with_values);
     if (with_fields) reply.bulk(element_in(item.key));
     if (with_values) reply.bulk(item.value);
   }
@@ -136,8 +141,8 @@ void hincrbyfloat(Call& call) {
   sum += summand;
   if (!std::isfinite(sum)) return call.error("ERR increment would produce NaN or Infinity");
   const std::string text = format_long_double(sum);
-  hash->put(field, text);
   call.reply().bulk(text);
+  if (!call.reply().overflowed()) hash->put(field, text);
 }
 
 /// A short number with an exponent can give a sum of nearly 5,000 digits.
@@ -153,10 +158,10 @@ void hrandfield(Call& call) {
   Output& reply = call.reply();
   if (!count) {
     if (hash->empty()) return reply.null();
-    return reply.bulk(element_in(hash->at(call.random(hash->size())).key));
+    return reply.bulk(element_in(hash->key_at(call.random(hash->size()))));
   }
   count->reply(call, hash->size(), [&](std::uint64_t rank) {
-    const Item item = hash->at(rank);
+    const Item item = hash_item(*hash, rank, count->with_values);
     reply.bulk(element_in(item.key));
     if (count->with_values) reply.bulk(item.value);
   });

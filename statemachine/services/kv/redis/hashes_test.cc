@@ -54,6 +54,21 @@ TEST(Hashes, RandomFieldsRepeatOnlyForANegativeCount) {
   EXPECT_EQ(redis("HRANDFIELD h -4000000000000"), "(too_large)");
 }
 
+// Reading the value for each field would copy a terabyte.
+TEST(Hashes, RandomFieldsAreChosenWithoutReadingTheirValues) {
+  RedisHarness redis;
+  redis.run({"HSET", "h", "a", std::string(8U << 20U, 'v')});
+  EXPECT_EQ(redis("HRANDFIELD h -4000000000000"), "(too_large)");
+  EXPECT_EQ(redis("HRANDFIELD h -2"), "[a a]");
+  EXPECT_EQ(redis("HKEYS h"), "[a]");
+}
+
+TEST(Hashes, ASumWhoseReplyDoesNotFitIsNotStored) {
+  RedisHarness redis(1U << 20U, 4'096);
+  EXPECT_EQ(redis("HINCRBYFLOAT h f 1e4500"), "(too_large)");
+  EXPECT_EQ(redis("HLEN h"), ":0");
+}
+
 TEST(RedisCommands, StringsAndCollectionsRefuseEachOthersCommands) {
   RedisHarness redis;
   redis.run({"HSET", "h", "a", std::string(5'000, 'v')});

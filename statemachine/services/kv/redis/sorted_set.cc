@@ -56,7 +56,8 @@ ScoredMember SortedSet::at(std::uint64_t rank) const {
 std::optional<std::uint64_t> SortedSet::rank_of(std::string_view member) const {
   if (const std::optional<std::uint64_t> rank = search_index(member)) return rank;
   for (std::uint64_t rank = 0, border = index_border(size_); rank < border; ++rank) {
-    const std::string_view key = items_->at(rank).key;
+    // A key that is cut off here is too long to pass the comparison.
+    const std::string_view key = items_->key_at(rank, kScoreCodeBytesMax + member.size() + 1);
     if (key.ends_with(member) && score_code_bytes(key) + member.size() == key.size()) return rank;
   }
   return std::nullopt;
@@ -135,13 +136,13 @@ void SortedSet::erase(std::uint64_t first, std::uint64_t count) {
 }
 
 bool SortedSet::has_code(std::uint64_t rank, std::string_view code) const {
-  return rank < size_ && items_->at(rank).key.starts_with(code);
+  return rank < size_ && items_->key_at(rank, code.size()) == code;
 }
 
 /// The key of the index entry that belongs to a member. It is empty if the member has none.
 std::string SortedSet::entry_key(std::uint64_t rank, bool is_rank_indexed) const {
-  const std::string_view previous = rank == 0 ? "" : items_->at(rank - 1).key;
-  const std::string_view key = items_->at(rank).key;
+  const std::string_view key = items_->key_at(rank);
+  const std::string_view previous = rank == 0 ? "" : items_->key_at(rank - 1, key.size());
   const std::size_t code_bytes = score_code_bytes(key);
   const auto common_bytes = static_cast<std::size_t>(
       std::mismatch(key.begin(), key.end(), previous.begin(), previous.end()).first - key.begin());

@@ -5,6 +5,7 @@
 #include <array>
 #include <cmath>
 #include <map>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -50,7 +51,9 @@ class ScoredCombination {
   void execute() {
     const std::size_t first_key = result_ == ScoredResult::kStored ? 3 : 2;
     if (!open_operands(first_key) || !parse_options(first_key + operands_.size())) return;
-    if (operation_ != ScoredOperation::kDifference) {
+    if (operation_ == ScoredOperation::kDifference) {
+      exclude_small_operands();
+    } else {
       // This also fixes the order in which scores are added, which affects their rounding.
       std::stable_sort(operands_.begin(), operands_.end(),
                        [](const auto& a, const auto& b) { return a.size() < b.size(); });
@@ -148,9 +151,25 @@ class ScoredCombination {
     return members;
   }
 
+  /// Reads the small operands of a difference once. Searching each of them for every member of the
+  /// first would take the product of its size and their number.
+  void exclude_small_operands() {
+    const auto is_small = [first_size = operands_[0].size()](const ScoredOperand& operand) {
+      return 2 * operand.size() < first_size;
+    };
+    for (const ScoredOperand& operand : operands_) {
+      if (!is_small(operand)) continue;
+      for (std::uint64_t rank = 0; rank < operand.size(); ++rank) {
+        excluded_.insert(operand.at(rank).member);
+      }
+    }
+    std::erase_if(operands_, is_small);
+  }
+
   /// Returns a member of the first operand if it belongs to the intersection or the difference.
   std::optional<CopiedMember> filter(std::uint64_t rank) const {
     CopiedMember copy = operands_[0].at(rank);
+    if (excluded_.contains(copy.member)) return std::nullopt;
     copy.score = zero_if_nan(copy.score * operands_[0].weight);
     for (std::size_t i = 1; i < operands_.size(); ++i) {
       const std::optional<double> score = operands_[i].score_of(copy.member);
@@ -181,6 +200,7 @@ class ScoredCombination {
   ScoredOperation operation_;
   ScoredResult result_;
   std::vector<ScoredOperand> operands_;
+  std::set<std::string> excluded_;  // from a difference
   Aggregate aggregate_ = Aggregate::kSum;
   bool with_scores_ = false;
   std::int64_t limit_ = 0;

@@ -106,6 +106,32 @@ TEST(SortedSets, CombineWithWeights) {
   EXPECT_EQ(redis("ZCARD x"), ":0");
 }
 
+// Searching every operand for every member would take billions of searches.
+TEST(SortedSets, ADifferenceReadsSmallOperandsOnce) {
+  RedisHarness redis;
+  std::vector<std::string> add{"ZADD", "x"};
+  for (int i = 0; i < 20'000; ++i) add.insert(add.end(), {"1", std::to_string(i)});
+  redis.run(add);
+  redis("ZADD sorted 5 7 5 other");
+  redis("SADD plain 7 8");
+  std::vector<std::string> subtract{"ZDIFFSTORE", "y", "100003", "x", "plain", "absent"};
+  subtract.insert(subtract.end(), 100'000, "sorted");
+  EXPECT_EQ(redis.run(subtract), ":19998");
+  EXPECT_EQ(redis("ZMSCORE y 6 7 8 other"), "[1 nil nil nil]");
+}
+
+// Reading the long members in each search would copy nearly a terabyte.
+TEST(SortedSets, ASearchWithoutTheIndexDoesNotReadLongMembers) {
+  RedisHarness redis;
+  const std::string long_member(4U << 20U, 'm');
+  redis.run({"ZADD", "z", "1", long_member, "2", long_member + "m", "3", "m"});
+  std::vector<std::string> remove{"ZREM", "z"};
+  remove.insert(remove.end(), 100'000, "mm");
+  EXPECT_EQ(redis.run(remove), ":0");
+  EXPECT_EQ(redis("ZRANK z m"), ":2");
+  EXPECT_EQ(redis.run({"ZRANK", "z", long_member + "m"}), ":1");
+}
+
 TEST(SortedSets, AWeightedScoreIsRoundedBeforeItIsAdded) {
   RedisHarness redis;
   redis("ZADD x -1 a");

@@ -74,7 +74,7 @@ std::uint64_t Stream::template_for(std::string_view names) {
 }
 
 StreamId Stream::id_at(std::uint64_t index) const {
-  std::string_view key = items_->at(first_rank() + index).key;
+  std::string_view key = items_->key_at(first_rank() + index);
   return stream_items::take_id(key);
 }
 
