@@ -3,6 +3,7 @@
 #include <fnmatch.h>
 
 #include <algorithm>
+#include <map>
 #include <utility>
 #include <vector>
 
@@ -293,17 +294,18 @@ void LocalCommands::client_list(Strings arguments, Nanos now, RespWriter& writer
     if (!parse_integer(arguments[i + 3], ids[i])) return writer.error("ERR Invalid client ID");
   }
   std::string text;
+  std::map<std::uint64_t, const Connection*> unlisted;
   for (const Connection& connection : connections_) {
+    if (connection.open() && by_id) unlisted.emplace(connection.id, &connection);
     if (!connection.open() || by_id) continue;
     const std::string_view type = connection.subscribes() ? "pubsub" : "normal";
     if (of_type && !equals_ignoring_case(arguments[3], type)) continue;
     text += client_line(connection, now);
   }
+  // Each is listed once, so that repeated ids cannot make the text grow without a bound.
   for (const std::int64_t id : ids) {
-    for (const Connection& connection : connections_) {
-      if (connection.open() && connection.id == static_cast<std::uint64_t>(id)) {
-        text += client_line(connection, now);
-      }
+    if (const auto found = unlisted.extract(static_cast<std::uint64_t>(id))) {
+      text += client_line(*found.mapped(), now);
     }
   }
   writer.verbatim(text);

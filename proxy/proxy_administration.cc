@@ -69,7 +69,10 @@ void Proxy::kill_clients(Connection& caller) {
   for (Connection& connection : connections_) {
     if (!filter.matches(connection, caller)) continue;
     ++killed;
-    if (&connection == &caller) {
+    // A blocking command's attempt in flight may take an element, which its client must get.
+    const bool may_take_element =
+        connection.waiter != 0 && !connection.closing && !connection.write_blocked;
+    if (&connection == &caller || may_take_element) {
       close_after_replies(connection, ProxyCounter::kCloseKilled);
     } else {
       abort(connection, ProxyCounter::kCloseKilled);

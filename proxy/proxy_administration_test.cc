@@ -48,6 +48,23 @@ TEST_F(AdministrationTest, ConfigSetChangesAllOfItsParametersOrNone) {
   expect_parts(call(socket, "CONFIG REWRITE"), {"-ERR", "'slowlog-max-len'"});
 }
 
+TEST_F(AdministrationTest, ReportsDoNotShowWhatIsPipelinedBehindThem) {
+  start();
+  Socket socket(proxy_->port());
+  expect_parts(call(socket, "CONFIG GET maxmemory slowlog-max-len\r\nCONFIG SET slowlog-max-len 5"),
+               {"\r\n128\r\n"});
+  expect_parts(call(socket, "ECHO\r\nINFO\r\nCONFIG RESETSTAT"), {"errorstat_ERR:count=1"});
+}
+
+TEST_F(AdministrationTest, ClientListShowsARepeatedIdOnce) {
+  start();
+  Socket socket(proxy_->port());
+  const std::string id = after(call(socket, "CLIENT ID"), ":");
+  const std::string list = call(socket, "CLIENT LIST ID " + id + " 999 " + id);
+  expect_parts(list, {"id=" + id + " "});
+  EXPECT_EQ(list.find(" laddr="), list.rfind(" laddr="));
+}
+
 TEST_F(AdministrationTest, AParameterOfTheClusterGoesThroughTheOrder) {
   start();
   Socket socket(proxy_->port());

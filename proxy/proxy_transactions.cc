@@ -219,7 +219,11 @@ bool Proxy::run_info(Connection& connection, const CommandInfo& command, Nanos n
   const SubmitOutcome outcome = fits ? submit_transaction(connection, info, ReplyShape::kParts, now)
                                      : SubmitOutcome::kTooLarge;
   info.clear(chunks_);
-  if (outcome == SubmitOutcome::kAccepted) return true;
+  if (outcome == SubmitOutcome::kAccepted) {
+    // The reply is written when the cluster answers, and must not show what later commands change.
+    connection.settling = true;
+    return true;
+  }
   if (outcome != SubmitOutcome::kTooLarge && outcome != SubmitOutcome::kSessionNotReady) {
     return false;
   }

@@ -121,6 +121,23 @@ TEST_F(WaitingTest, ClientThatHasHungUpTakesNothing) {
   EXPECT_TRUE(info_has("blocked_clients:0"));
 }
 
+TEST_F(WaitingTest, KilledClientGetsWhatItsAttemptHasTakenAndNoMore) {
+  Socket& idle = send("CLIENT ID\r\nBLPOP q 0");
+  EXPECT_EQ(call("CLIENT KILL ID " + std::to_string(std::stoi(received(idle).substr(1)))),
+            ":1\r\n");
+  call("RPUSH q x y");
+  EXPECT_EQ(received(idle), "");
+  EXPECT_TRUE(idle.closed);
+  alive_ = false;
+  Socket& attempting = send("BLPOP q 0\r\nBLPOP q 0");
+  EXPECT_EQ(call("CLIENT KILL TYPE normal"), ":1\r\n");
+  alive_ = true;
+  pass(2 * kSecond);
+  EXPECT_EQ(received(attempting), encode({"q", "x"}));
+  EXPECT_TRUE(attempting.closed);
+  EXPECT_EQ(call("LLEN q"), ":1\r\n");
+}
+
 TEST_F(WaitingTest, AttemptOutlastsItsTimeoutAndTheProxysDeadline) {
   send("BLPOP other 0.001");
   call("RPUSH q x");
