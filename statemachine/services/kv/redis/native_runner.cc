@@ -5,6 +5,7 @@
 #include <vector>
 
 #include "statemachine/services/kv/kv_executor.h"
+#include "statemachine/services/kv/redis/body.h"
 #include "statemachine/services/kv/redis/call.h"
 #include "statemachine/services/kv/redis/translation.h"
 
@@ -42,6 +43,11 @@ NativeRunner::NativeRunner(KvExecutor& executor) : executor_(executor) {}
 NativeRunner::~NativeRunner() = default;
 
 void NativeRunner::run(Call& call) {
+  // A script can pass one long string many times, and the size of a request has only 32 bits.
+  if (redis::body_bytes(call.arguments()) > kBodyBytesMax) {
+    return call.error("ERR command is too large: its arguments may have " +
+                      std::to_string(kBodyBytesMax) + " bytes together; name fewer keys at a time");
+  }
   const std::uint32_t answer_bytes_max = outer_->reply_bytes_max();
   if (workspace_ == nullptr || workspace_->answer_bytes < padded(answer_bytes_max)) {
     workspace_ = std::make_unique<Workspace>(call.keys(), padded(answer_bytes_max));

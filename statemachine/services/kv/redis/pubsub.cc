@@ -1,6 +1,7 @@
 // The pub/sub commands: those that replicas execute on a hub (pubsub_hub.h), and the rows of those
 // that proxies implement.
 #include <array>
+#include <optional>
 #include <string>
 
 #include "statemachine/services/kv/kv_glob.h"
@@ -16,13 +17,20 @@ Key hub_in(std::uint32_t key_class) {
   return {kInternalSpace, hub_key(static_cast<std::uint8_t>(key_class))};
 }
 
-PubsubHub open_hub(Call& call, const Key& key) {
-  Collection* const items = call.keys().open(key, KvType::kHash);
-  return {items != nullptr ? *items : call.keys().overwrite(key, KvType::kHash), call.keys().now()};
+/// A native client can have stored a string under the key. A write replaces that. A read, which
+/// only one replica executes, must not: it gets nothing, and has replied with an error.
+std::optional<PubsubHub> open_hub(Call& call, const Key& key) {
+  Collection* items = call.keys().open(key, KvType::kHash);
+  if (items == nullptr && !call.command().has(kWrites)) {
+    call.error("ERR a native client has overwritten the pub/sub hub; any PUBLISH repairs it");
+    return std::nullopt;
+  }
+  if (items == nullptr) items = &call.keys().overwrite(key, KvType::kHash);
+  return PubsubHub(*items, call.keys().now());
 }
 
 /// Clients' commands use the hub in class 0, except in a script whose replica does not hold that.
-PubsubHub open_nearest_hub(Call& call) {
+std::optional<PubsubHub> open_nearest_hub(Call& call) {
   const bool has_first = call.keys().may_access(hub_in(0));
   return open_hub(call, hub_in(has_first ? 0 : call.keys().home_class()));
 }
@@ -40,7 +48,7 @@ void publish(Call& call) {
                       " bytes, at most " + std::to_string(kPublishedBytesMax) +
                       "; store it in a key, and publish the key's name");
   }
-  call.reply().count(open_nearest_hub(call).publish(kKind, call[1], call[2]));
+  call.reply().count(open_nearest_hub(call)->publish(kKind, call[1], call[2]));
 }
 
 /// The entry of a hub may be rounded up when it grows.
@@ -56,10 +64,12 @@ void list_channels(Call& call) {
     return call.error("ERR unknown subcommand or wrong number of arguments for '" +
                       std::string(call[1]) + "'. Try PUBSUB HELP.");
   }
+  const std::optional<PubsubHub> hub = open_nearest_hub(call);
+  if (!hub) return;
   Output& reply = call.reply();
   const std::size_t mark = reply.mark();
   std::uint64_t count = 0;
-  open_nearest_hub(call).for_each_name(kKind, [&](std::string_view name) {
+  hub->for_each_name(kKind, [&](std::string_view name) {
     if (reply.overflowed() || (call.size() == 3 && !matches_glob(call[2], name))) return;
     reply.bulk(name);
     ++count;
@@ -69,17 +79,20 @@ void list_channels(Call& call) {
 
 template <ChannelKind kKind>
 void count_subscribers(Call& call) {
-  const PubsubHub hub = open_nearest_hub(call);
+  const std::optional<PubsubHub> hub = open_nearest_hub(call);
+  if (!hub) return;
   call.reply().array(2 * (call.size() - 2));
   for (const std::string_view name : call.arguments().subspan(2)) {
     call.reply().bulk(name);
-    call.reply().count(hub.clients_of(kKind, name));
+    call.reply().count(hub->clients_of(kKind, name));
   }
 }
 
 void count_patterns(Call& call) {
+  const std::optional<PubsubHub> hub = open_nearest_hub(call);
+  if (!hub) return;
   std::uint64_t count = 0;
-  open_nearest_hub(call).for_each_name(ChannelKind::kPattern, [&count](auto) { ++count; });
+  hub->for_each_name(ChannelKind::kPattern, [&count](auto) { ++count; });
   call.reply().count(count);
 }
 
@@ -112,7 +125,7 @@ void update_hub(Call& call) {
   if (!request || !std::ranges::all_of(subscriptions, is_valid)) {
     return call.error(kMalformedHubRequest);
   }
-  PubsubHub hub = open_hub(call, hub_in(request->key_class));
+  PubsubHub hub = *open_hub(call, hub_in(request->key_class));
   if (request->action == HubAction::kLeave) {
     hub.leave(request->member);
     return call.reply().count(hub.log_next());
@@ -138,8 +151,9 @@ std::uint32_t update_hub_growth(Arguments arguments) {
 void read_hub(Call& call) {
   const std::optional<HubRequest> request = hub_request_in(call.arguments());
   if (!request) return call.error(kMalformedHubRequest);
-  const std::optional<std::string> reading =
-      open_hub(call, hub_in(request->key_class)).read(request->member, request->cursor);
+  const std::optional<PubsubHub> hub = open_hub(call, hub_in(request->key_class));
+  if (!hub) return;
+  const std::optional<std::string> reading = hub->read(request->member, request->cursor);
   reading ? call.reply().bulk(*reading) : call.error("ERR the proxy has missed pub/sub messages");
 }
 

@@ -135,5 +135,19 @@ TEST_F(PubsubTest, BadInputChangesNothing) {
   EXPECT_EQ(redis_("PUBSUB CHANNELS"), "[a]");
 }
 
+TEST_F(PubsubTest, OnlyAWriteReplacesAStringThatANativeClientPutInPlaceOfTheHub) {
+  const StoredKey key(kInternalSpace, hub_key(0));
+  const KvRequest put{.op = KvOp::kPut, .key = key.bytes(), .value = as_bytes("x")};
+  std::string body(kv::body_bytes(put), '\0');
+  kv::encode(put, std::as_writable_bytes(std::span{body}));
+  ASSERT_EQ(redis_.run_body(body).status, CommandStatus::kOk);
+  for (const char* line : {"PUBSUB CHANNELS", "PUBSUB NUMSUB a", "PUBSUB NUMPAT"}) {
+    EXPECT_TRUE(redis_(line).starts_with("-ERR a native client")) << line;
+  }
+  EXPECT_TRUE(read(1, 0).starts_with("-ERR a native client"));
+  EXPECT_EQ(redis_("PUBLISH a x"), ":0");
+  EXPECT_EQ(redis_("PUBSUB NUMPAT"), ":0");
+}
+
 }  // namespace
 }  // namespace annulus::statemachine::kv::redis

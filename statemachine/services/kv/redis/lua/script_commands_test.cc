@@ -102,6 +102,15 @@ TEST(DeclaredKeys, TheRouteIsThatOfTheKeysAndHasABound) {
       "may add at most 64 KiB");
 }
 
+TEST(NestedCommands, OneLongStringCannotMakeARequestOfAnySize) {
+  ScriptHarness redis;
+  EXPECT_CONTAINS(redis.eval("local value, all = string.rep('v', 1e6), {} "
+                             "for i = 1, 40 do all[2 * i - 1], all[2 * i] = 'k', value end "
+                             "return redis.call('MSET', unpack(all))"),
+                  "command is too large");
+  EXPECT_EQ(redis("EXISTS k"), ":0");
+}
+
 TEST(DeclaredKeys, BothRowsRefuseOtherKeysAndIgnoreTheStoredBudgets) {
   ScriptHarness redis;
   redis("SCRIPT BUDGET INSTRUCTIONS 10000");
