@@ -43,7 +43,9 @@ std::vector<std::string_view> categories_of(const CommandInfo& command) {
   // Redis judges a script by the commands that it calls.
   const bool is_about_scripts = command.group == "scripting" && is_replicated(command);
   if (command.has(redis::kReads) && !is_about_scripts) categories.push_back("read");
-  if (command.has(redis::kWrites) && !is_about_scripts) categories.push_back("write");
+  if (command.has(redis::kWrites) && !is_about_scripts && command.group != "pubsub") {
+    categories.push_back("write");
+  }
   if (command.has(redis::kAdmin)) categories.push_back("admin");
   if (command.has(redis::kAdmin) || command.has(redis::kDangerous))
     categories.push_back("dangerous");

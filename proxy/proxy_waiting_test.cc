@@ -168,7 +168,7 @@ TEST_F(WaitingTest, KeyOfAnotherTypeDoesNotEndTheWait) {
   call("RPUSH b y");
   EXPECT_EQ(received(list), encode({"b", "y"}));
   EXPECT_EQ(received(sorted), "");
-  call("DEL a\r\nZADD a 1 m");
+  call("ZADD z 1 m\r\nRENAME z a");
   EXPECT_EQ(received(sorted), encode({"a", "m", "1"}));
 }
 
@@ -207,6 +207,17 @@ TEST_F(WaitingTest, SubscriberGetsMessagesUntilItsUnsubscribeIsAnswered) {
                                       confirmed("unsubscribe", "a", 1));
   EXPECT_EQ(call("PUBLISH a 2"), ":1\r\n");
   EXPECT_EQ(received(subscriber), encode({"pmessage", "a*", "a", "2"}));
+}
+
+TEST_F(WaitingTest, ScriptWakesWaitersAndSubscribers) {
+  Socket& waiter = send("BLPOP q 0");
+  Socket& subscriber = send("SUBSCRIBE a");
+  received(subscriber);
+  EXPECT_EQ(call("EVAL \"redis.call('set', 'k', 1) "
+                 "redis.call('rpush', 'q', 'x') return redis.call('publish', 'a', 'y')\" 0"),
+            ":1\r\n");
+  EXPECT_EQ(received(waiter), encode({"q", "x"}));
+  EXPECT_EQ(received(subscriber), encode({"message", "a", "y"}));
 }
 
 TEST_F(WaitingTest, SubscriberModeLimitsCommandsOnlyInResp2) {
