@@ -42,6 +42,15 @@ struct ReplyFrame {
   Reply message;
   dataplane::Slice payload;
   Instance stale{};  // not 0: a StaleReply, as of this instance
+  /// The other kinds are described in long_reply_messages.h.
+  enum class Kind : std::uint8_t {
+    kStream,
+    /// The payload is a reply that the next frame offers, and is not sent. `content_hash` is its
+    /// ticket, and `fragment.bytes` the size of its chunks.
+    kOffered,
+    kQueryDone,  // Only `message.value` is set.
+  };
+  Kind kind = Kind::kStream;
 };
 
 /// The frames of all workers. Each worker produces into a ring of its own, and the network stage

@@ -73,7 +73,7 @@ dataplane::PollResult LearnerNode::poll(Nanos now, std::uint32_t budget) {
   if (options_.divided && work != 0) follow_partitions(now);
   work += deliver();
   if (rings_.looks_ahead != nullptr) tell_ahead();
-  Nanos deadline = kNever;
+  Nanos deadline = offered_.expire(now);
   if (options_.client_server) {
     direct_.flush(make_ballot(0, options_.identity.node), now, effects_);
   } else {
@@ -83,7 +83,7 @@ dataplane::PollResult LearnerNode::poll(Nanos now, std::uint32_t budget) {
     learner_.set_lacks_state(learner_.behind_log() || own.lacks_state);
     learner_.set_merges(own.merges);
     learner_.tick(now, effects_, heard);
-    deadline = tick_recovery(now, heard);
+    deadline = std::min(deadline, tick_recovery(now, heard));
     deadline = std::min({deadline, serve_reads(now), run_checks(now)});
     if (now >= figures_at_) renew_figures(now);
   }
@@ -152,6 +152,7 @@ void LearnerNode::handle(const Received& in, Nanos now) {
     hints_.on_listen(in.from, message<Listen>(in.frame), now);
     return send_hints(now);
   }
+  if (in.type == MessageType::kReplyPull) return on_reply_pull(in, now);
   if (options_.client_server) {
     if (in.type == MessageType::kSubmit) direct_.on_submit(in, now);
     if (in.type == MessageType::kSubmitProbe) direct_.on_probe(in, now);
@@ -221,6 +222,11 @@ std::uint32_t LearnerNode::send_replies(Nanos now, std::uint32_t budget) {
     if (hints_.has_listeners()) send_hints(now);
     if (reply == nullptr) break;
     if (effects_.room() == 0) port_.send(now, effects_);
+    if (reply->kind != ReplyFrame::Kind::kStream) [[unlikely]] {
+      take_notice(*reply, now);
+      rings_.replies.pop();
+      continue;
+    }
     Outgoing& out = reply->stale == Instance{}
                         ? effects_.send_now(reply->to, MessageType::kReply, reply->message)
                         : effects_.send_now(reply->to, MessageType::kStaleReply,

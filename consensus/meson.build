@@ -27,10 +27,12 @@ consensus_sources = {
     'hint_listener.cc',
     'hint_sender.cc',
     'learner.cc',
+    'offered_replies.cc',
     'proposer.cc',
     'read_index.cc',
     'reader.cc',
     'repliers.cc',
+    'reply_fetch.cc',
     'reply_timer.cc',
     'state_comparison.cc',
   ),
@@ -65,6 +67,7 @@ public_headers += {'consensus': files(
 unit_tests += {
   'address_book': [files('address_book_test.cc'), [consensus]],
   'hints': [files('hints_test.cc'), [consensus]],
+  'offered_replies': [files('offered_replies_test.cc'), [consensus]],
   'consensus': [files(
       'acceptor_durable_test.cc',
       'acceptor_repair_test.cc',

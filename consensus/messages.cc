@@ -4,6 +4,7 @@
 
 #include "consensus/check_messages.h"
 #include "consensus/hint_messages.h"
+#include "consensus/long_reply_messages.h"
 #include "consensus/membership.h"
 #include "consensus/support_poll.h"
 
@@ -197,6 +198,21 @@ bool valid_check_message(const Frame& frame) {
   }
 }
 
+bool valid_long_reply_message(const Frame& frame) {
+  switch (static_cast<MessageType>(frame.header->type)) {
+    case MessageType::kReplyPull:
+      return bare<ReplyPull>(frame) && message<ReplyPull>(frame).releases <= 1 &&
+             message<ReplyPull>(frame).reserved == decltype(ReplyPull::reserved){};
+    case MessageType::kReplyChunk:
+      return frame.message.size() == sizeof(ReplyChunk) &&
+             message<ReplyChunk>(frame).bytes == frame.payload.size();
+    case MessageType::kQueryDone:
+      return bare<QueryDone>(frame);
+    default:
+      return false;
+  }
+}
+
 bool valid_hint_message(const Frame& frame) {
   const auto type = static_cast<MessageType>(frame.header->type);
   if (type == MessageType::kListen) return bare<Listen>(frame);
@@ -233,7 +249,7 @@ bool valid_state_message(const Frame& frame) {
 
 bool valid_other_message(const Frame& frame) {
   return valid_index_message(frame) || valid_check_message(frame) || valid_state_message(frame) ||
-         valid_hint_message(frame);
+         valid_hint_message(frame) || valid_long_reply_message(frame);
 }
 
 }  // namespace
@@ -282,7 +298,10 @@ const char* to_string(MessageType type) {
                                            "support_ask",
                                            "support_answer",
                                            "listen",
-                                           "hints"};
+                                           "hints",
+                                           "reply_pull",
+                                           "reply_chunk",
+                                           "query_done"};
   static_assert(std::size(kNames) == kMessageTypeLast + 1);
   const auto index = static_cast<std::size_t>(type);
   return index <= kMessageTypeLast ? kNames[index] : "unknown";

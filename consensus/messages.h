@@ -93,9 +93,12 @@ enum class MessageType : std::uint8_t {
   kSupportAnswer = 41,  // and back
   kListen = 42,         // client -> replicas: tell me of these topics (hint_messages.h)
   kHints = 43,          // and back: these may have changed
+  kReplyPull = 44,      // client -> replica: send chunks of a long reply (long_reply_messages.h)
+  kReplyChunk = 45,     // and back
+  kQueryDone = 46,      // replica -> proposer: I have dealt with your query
   kTestLevelDecision = 199,  // a Decision while kTestLevel is active (versions.h)
 };
-constexpr std::uint8_t kMessageTypeLast = 43;
+constexpr std::uint8_t kMessageTypeLast = 46;
 const char* to_string(MessageType type);
 
 constexpr std::uint32_t kAcceptorsMax = 15;

@@ -3,6 +3,7 @@
 #include "consensus/messages.h"
 
 #include "consensus/hint_messages.h"
+#include "consensus/long_reply_messages.h"
 #include "consensus/membership.h"
 #include "consensus/support_poll.h"
 
@@ -93,6 +94,7 @@ class MessagesTest : public testing::Test {
     add(MessageType::kStaleRead, StaleRead{to_wire(content.value), to_wire(fragment), 7ull},
         content.bytes.part(0, fragment.bytes));
     add(MessageType::kStaleReply, StaleReply{reply.message, 7ull}, reply.payload);
+    add(MessageType::kReplyChunk, ReplyChunk{7ull, 9ull, 2u, 100u}, content.bytes.part(0, 100));
     add_checks();
   }
   void add_checks() {
@@ -108,6 +110,8 @@ class MessagesTest : public testing::Test {
       u64le topic;
     };
     add(MessageType::kHints, OneHint{{7ull, 3u, std::uint16_t{1}}, 9ull});
+    add(MessageType::kReplyPull, ReplyPull{7ull, 9ull, 3ull, 2u, 0, {}});
+    add(MessageType::kQueryDone, QueryDone{{7u, 8ull, 2ull}});
   }
   static StateManifest manifest() {
     return {3ull, 7ull, 5'000ull, {}, 1'000u, static_cast<std::uint8_t>(StateOffer::kHere), {}};

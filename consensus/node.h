@@ -20,6 +20,7 @@
 #include "consensus/history_check.h"
 #include "consensus/learner.h"
 #include "consensus/membership.h"
+#include "consensus/offered_replies.h"
 #include "consensus/port.h"
 #include "consensus/read_index.h"
 #include "consensus/replica_recovery.h"
@@ -327,6 +328,8 @@ class LearnerNode final : public dataplane::Stage {
 
   void handle(const Received& in, Nanos now);
   void on_query(const Received& in, Nanos now);
+  void on_reply_pull(const Received& in, Nanos now);
+  void take_notice(ReplyFrame& notice, Nanos now);
   Nanos serve_reads(Nanos now);
   std::uint32_t send_replies(Nanos now, std::uint32_t budget);
   void send_hints(Nanos now);
@@ -363,6 +366,7 @@ class LearnerNode final : public dataplane::Stage {
   Instance direct_next_ = kFirstInstance;
   std::array<PendingQuery, kQueriesMax> queries_;
   std::uint64_t query_turn_ = 0;
+  OfferedReplies offered_;
   ReadIndex reads_;
   bool was_level_ = false;  // since its start, with as much of the order as it had heard of
   const Rings rings_;

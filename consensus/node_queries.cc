@@ -48,6 +48,23 @@ void LearnerNode::on_query(const Received& in, Nanos now) {
   *place = PendingQuery{};
 }
 
+/// Takes a frame of a worker that is no part of a reply stream.
+void LearnerNode::take_notice(ReplyFrame& notice, Nanos now) {
+  const Reply& reply = notice.message;
+  if (notice.kind == ReplyFrame::Kind::kQueryDone) {
+    effects_.send_now(notice.to, MessageType::kQueryDone, QueryDone{reply.value});
+  } else {
+    offered_.add(notice.to, reply.content_hash, reply.fragment.bytes, std::move(notice.payload),
+                 now);
+  }
+}
+
+void LearnerNode::on_reply_pull(const Received& in, Nanos now) {
+  if (effects_.room() < Effects::kPerStepMax) port_.send(now, effects_);
+  offered_.on_pull(in.from, message<ReplyPull>(in.frame), now, effects_);
+  port_.send(now, effects_);
+}
+
 /// Asks how far reads have to wait, and hands those on that need not any more. What was delivered
 /// before them lies before them in the ring. Returns when to be called again.
 Nanos LearnerNode::serve_reads(Nanos now) {

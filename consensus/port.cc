@@ -33,12 +33,14 @@ dataplane::Priority priority_of(MessageType type) {
     case MessageType::kRead:
     case MessageType::kStaleRead:
       return dataplane::Priority::kNormal;
+    case MessageType::kQueryDone:
     case MessageType::kReply:
     case MessageType::kStaleReply:
     case MessageType::kHints:
       return dataplane::Priority::kReply;
     case MessageType::kValue:
     case MessageType::kStateChunk:
+    case MessageType::kReplyChunk:
       return dataplane::Priority::kBulk;
     // Other releases must recognize greetings, and a node that waits to join asks again anyway.
     case MessageType::kGreeting:

@@ -24,6 +24,10 @@ constexpr std::uint32_t kUnheardUntilSilent = 8;
 constexpr std::uint32_t kCheapQueryBytes = 1'200;
 /// A longer value is given the time to cross two links of 100 Mbit/s before it is asked for.
 constexpr Nanos kTransferPerByte = 200;
+/// From this feature level on, replicas say when they have dealt with a query.
+constexpr std::uint16_t kQueryDoneLevel = 2;
+/// How long that is waited for at first. The wait grows by as much each time.
+constexpr Nanos kQueryDoneWithin = 500 * kMillisecond;
 
 }  // namespace
 
@@ -245,6 +249,13 @@ void Proposer::on_reply(std::uint64_t sequence, const ReplyPart& part, Nanos now
   next_due_ = std::min(next_due_, now + timer_.timeout());
 }
 
+void Proposer::on_query_done(std::uint64_t sequence, NodeId replica, Nanos now) {
+  const auto index = configuration_.learner_index(replica);
+  if (!outstanding(sequence) || (!index && !options_.client_server)) return;
+  at(sequence).busy &= ~(1U << (options_.client_server ? 0 : *index));
+  next_due_ = std::min(next_due_, now + timer_.timeout());
+}
+
 void Proposer::on_replied(std::uint64_t sequence, Nanos now) {
   counters_[ProposerCounter::kReplied].add();
   if (sequence == oldest_) {
@@ -299,9 +310,22 @@ Nanos Proposer::reply_late_at(const Outstanding& value, Nanos now) {
   return late_at;
 }
 
+/// Replicas that are silent may all be executing a slow read. Further queries, and the reordering
+/// that follows them, would each have it executed once more.
+bool Proposer::waits_for_busy_replicas(Outstanding& value, Nanos now) const {
+  if (value.busy == 0) return false;
+  if (now < value.busy_until) {
+    return options_.client_server || !repliers_.can_do_without(value.busy);
+  }
+  value.busy = 0;
+  ++value.busy_timeouts;
+  return false;
+}
+
 Nanos Proposer::query_if_late(Outstanding& value, Nanos now, Effects& effects) {
   const Nanos due = reply_late_at(value, now);
   if (now < due) return due;
+  if (waits_for_busy_replicas(value, now)) return value.busy_until;
   if (effects.room() < Effects::kPerStepMax) return now;
   if (++value.queries == 1 && !options_.client_server) {
     if (repliers_.suspect(value.replier, timer_.timeout(), now)) {
@@ -309,7 +333,15 @@ Nanos Proposer::query_if_late(Outstanding& value, Nanos now, Effects& effects) {
     }
     if (value.value.id.sequence < overtaken_below_) counters_[ProposerCounter::kOvertaken].add();
   }
-  value.awaited = options_.client_server ? 0 : repliers_.for_query(value.replier, value.queries);
+  std::uint32_t turn = value.queries;
+  do {
+    value.awaited = options_.client_server ? 0 : repliers_.for_query(value.replier, turn++);
+  } while ((value.busy >> value.awaited & 1U) != 0);
+  // Without replication there are no upgrades, and the newest level is always active.
+  if (options_.client_server || configuration_.versions.level() >= kQueryDoneLevel) {
+    value.busy |= 1U << value.awaited;
+    value.busy_until = now + kQueryDoneWithin * (value.busy_timeouts + 1);
+  }
   value.asked_at = now;
   value.arriving = false;
   send_fragments(configuration_.learners[value.awaited].endpoint, MessageType::kQuery, Query{},

@@ -73,6 +73,9 @@ class Proposer {
   };
   void on_reply(std::uint64_t sequence, const ReplyPart& part, Nanos now);
 
+  /// The replica has dealt with a query for the value; see QueryDone.
+  void on_query_done(std::uint64_t sequence, NodeId replica, Nanos now);
+
   /// The value is answered in full.
   void on_replied(std::uint64_t sequence, Nanos now);
 
@@ -115,7 +118,10 @@ class Proposer {
     std::uint16_t awaited = 0;  // The replica that was asked last, or is sending the reply.
     std::uint32_t queries = 0;
     std::uint32_t attempts = 0;  // Queries since the cluster last showed that it works.
-    bool done = true;            // Answered or abandoned.
+    std::uint32_t busy = 0;      // A bit for each replica that has yet to deal with a query.
+    std::uint32_t busy_timeouts = 0;
+    Nanos busy_until = 0;
+    bool done = true;  // Answered or abandoned.
     bool repeated = false;
     bool measured = false;  // Its replier has answered.
     bool arriving = false;  // The last frame from `awaited` was not the end of its reply.
@@ -135,6 +141,7 @@ class Proposer {
   std::uint64_t delivered_below() const;
   Nanos probe_if_late(Nanos now, Effects& effects);
   Nanos query_if_late(Outstanding& value, Nanos now, Effects& effects);
+  bool waits_for_busy_replicas(Outstanding& value, Nanos now) const;
   Nanos reply_late_at(const Outstanding& value, Nanos now);
   Nanos backoff(std::uint32_t attempts) const;
   void finish(std::uint64_t sequence);

@@ -16,6 +16,7 @@ constexpr Nanos kReadTimeoutMax = 100 * kMillisecond;
 constexpr Nanos kAvoidFirst = kMillisecond;
 constexpr Nanos kAvoidMax = 10 * kSecond;
 constexpr Nanos kAvoidGrowth = 4;
+constexpr Nanos kReadBackoffMax = 250 * kMillisecond;
 
 }  // namespace
 
@@ -74,6 +75,7 @@ std::uint64_t Reader::begin() {
   batch.replica = kNobody;
   batch.due = kNever;
   batch.repeated = false;
+  batch.sends = 0;
   batch.stale_from = {};
   used_ |= place_bit(batch.sequence);
   return batch.sequence;
@@ -116,7 +118,10 @@ void Reader::send_to(std::uint16_t replica, Batch& batch, Nanos now, Effects& ef
   }
   batch.replica = replica;
   batch.sent_at = now;
-  batch.due = now + timer_.timeout();
+  if (batch.sends++ == 0) batch.first_sent_at = now;
+  // Once every replica has had its turn, they may all be executing a slow read.
+  const Nanos backoff = batch.sends > answerers_.size() ? 3 * (now - batch.first_sent_at) : 0;
+  batch.due = now + std::max(timer_.timeout(), std::min(backoff, kReadBackoffMax));
   next_due_ = std::min(next_due_, batch.due);
   const Endpoint& to = configuration_.learners[replica].endpoint;
   const std::uint32_t bytes = fragment_bytes(options_.frame_bytes_max);

@@ -98,6 +98,8 @@ class Reader {
     Slice bytes;
     Nanos sent_at = 0;
     Nanos due = kNever;
+    Nanos first_sent_at = 0;
+    std::uint32_t sends = 0;
     std::uint16_t replica = kNobody;
     bool repeated = false;
     Instance stale_from{};

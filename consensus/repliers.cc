@@ -66,6 +66,21 @@ std::uint16_t Repliers::for_query(std::uint16_t replier, std::uint32_t attempt) 
   return attempt == 1 && suspects(in_turn) ? last_heard(replier) : in_turn;
 }
 
+bool Repliers::can_do_without(std::uint32_t replicas) const {
+  std::uint64_t all = 0;
+  std::uint64_t left = 0;
+  for (const std::uint16_t candidate : candidates_) {
+    const bool is_divided = divided_ && candidate < configuration_.learners.size();
+    const std::uint64_t held =
+        is_divided
+            ? raw(configuration_.merge.outcome_for(configuration_.learners[candidate].partitions))
+            : 1;
+    all |= held;
+    if ((replicas >> candidate & 1U) == 0) left |= held;
+  }
+  return left != 0 && left == all;
+}
+
 std::uint16_t Repliers::last_heard(std::uint16_t except) const {
   const auto heard_at = [&](std::uint16_t replica) {
     return replica == except ? Nanos{-1} : replicas_[replica].heard_at;

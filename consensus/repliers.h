@@ -28,6 +28,9 @@ class Repliers {
   /// The replica for the `attempt`th query (from 1) about a value that `replier` did not answer.
   std::uint16_t for_query(std::uint16_t replier, std::uint32_t attempt) const;
 
+  /// Whether each partition has a candidate that is not among `replicas`, which has a bit for each.
+  bool can_do_without(std::uint32_t replicas) const;
+
   bool suspects(std::uint16_t replica) const { return replicas_[replica].avoided_until != 0; }
   /// Avoids the replica, at first for a few times `timeout`. Returns false if it is avoided
   /// already.

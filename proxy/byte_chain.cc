@@ -16,6 +16,16 @@ ChunkPool::ChunkPool(std::uint32_t count) : count_(count), available_(count) {
 
 ChunkPool::~ChunkPool() { munmap(memory_, std::size_t{count_} * sizeof(Chunk)); }
 
+bool ChunkPool::trim() {
+  constexpr std::uint32_t kChunksKept = 8'192;
+  if (available_ != count_) return false;
+  if (fresh_ <= 2 * kChunksKept) return true;
+  madvise(memory_ + kChunksKept, std::size_t{fresh_ - kChunksKept} * sizeof(Chunk), MADV_DONTNEED);
+  free_ = nullptr;
+  fresh_ = 0;
+  return true;
+}
+
 bool ByteChain::grow(ChunkPool& pool) {
   Chunk* chunk = pool.allocate();
   if (chunk == nullptr) return false;

@@ -48,6 +48,8 @@ class ChunkPool {
     free_ = chunk;
     ++available_;
   }
+  /// Gives the memory of a large peak back to the system. Returns false if any chunk is in use.
+  bool trim();
   std::uint32_t available() const { return available_; }
   std::uint32_t count() const { return count_; }
 

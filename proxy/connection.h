@@ -13,6 +13,7 @@
 #include "proxy/byte_chain.h"
 #include "proxy/command_table.h"
 #include "proxy/counters.h"
+#include "proxy/long_input.h"
 #include "proxy/read_marks.h"
 #include "proxy/resp_parser.h"
 #include "proxy/tls_stream.h"
@@ -23,8 +24,8 @@ namespace annulus::proxy {
 
 constexpr std::uint32_t kNone = 0xffffffff;
 
-/// Distance of two connections' input blocks: whole pages.
-constexpr std::uint32_t kInputStride = (kInputBytesMax + 4'095) / 4'096 * 4'096;
+/// The size of a connection's input block, in whole pages. A longer command needs a LongInput.
+constexpr std::uint32_t kInputStride = 1'216 * 1'024;
 
 /// One command that its connection has not been answered yet. Slots of a connection form a queue in
 /// the order of its commands; a slot's index is the command's tag at the cluster's client.
@@ -89,6 +90,7 @@ struct Connection {
   std::uint32_t input_begin = 0;  // unconsumed bytes, in the connection's own input block
   std::uint32_t input_end = 0;
   std::uint32_t input_high = 0;  // most bytes the block has held
+  LongInput long_input;          // takes the place of the block while it has memory
 
   ByteChain out;
   std::uint32_t slots_first = kNone;

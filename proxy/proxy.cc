@@ -180,6 +180,7 @@ Proxy::~Proxy() {
 }
 
 char* Proxy::input_block(const Connection& connection) const {
+  if (char* const memory = connection.long_input.data()) return memory;
   return input_blocks_ + std::size_t{connection.index} * kInputStride;
 }
 
@@ -196,6 +197,7 @@ dataplane::PollResult Proxy::poll(Nanos now, std::uint32_t budget) {
     local_.server().statistics().sample(now);
     keep_sessions(sessions_, options_.sessions, options_.session_window, kReplyBytesKept, now);
     keep_sessions(long_sessions_, kLongSessions, kLongWindow, kLongReplyBytesKept, now);
+    trim_memory(now);
   }
   if (std::exchange(repair_wanted_, false)) repair_time(now);
   std::uint32_t work = take_events(now);
@@ -230,6 +232,13 @@ Nanos Proxy::next_deadline(Nanos now, Nanos client_deadline) const {
   if (handshakes_ != nullptr) deadline = std::min(deadline, handshakes_->deadline());
   if (transport_descriptor_ < 0) deadline = std::min(deadline, now + kBlindRestMax);
   return std::min(deadline, accept_again_at_);
+}
+
+/// Gives back the memory that long replies and commands have touched.
+void Proxy::trim_memory(Nanos now) {
+  if (now - memory_trimmed_at_ < kSecond) return;
+  if (placed_.capacity() > kInputStride) placed_ = std::vector<std::byte>();
+  if (chunks_.trim()) memory_trimmed_at_ = now;
 }
 
 /// Opens the sessions, and replaces those that the cluster forgot.

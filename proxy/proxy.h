@@ -47,6 +47,8 @@ struct ProxyOptions {
   /// 4,096 commands outstanding (sessions x window) with replies of 64 KiB each, 256 MiB; the other
   /// half for clients that send all their commands before they read (see Proxy::reply_room()).
   std::uint32_t output_chunks = 262'144;
+  /// For the commands above kInputStride that all connections are sending. Others are refused.
+  std::uint64_t long_input_bytes = std::uint64_t{1} << 30;
   ServiceIds services;
   /// What AUTH wants; empty: anybody may do everything.
   std::string password;
@@ -103,6 +105,7 @@ class Proxy final : public dataplane::Stage, private statemachine::CompletionSin
   IndexQueue& queue_of(const Connection& connection) {
     return connection.wants_long ? waiting_long_ : waiting_;
   }
+  void trim_memory(Nanos now);
   void retry_waiting(IndexQueue& waiting, Nanos now);
   std::uint32_t serve_ready(Nanos now);
   Nanos next_deadline(Nanos now, Nanos client_deadline) const;
@@ -116,6 +119,7 @@ class Proxy final : public dataplane::Stage, private statemachine::CompletionSin
   // These two return the bytes moved, or nothing if the connection has failed.
   std::optional<std::size_t> read_plain(Connection& connection, std::span<char> into);
   std::optional<std::size_t> write_plain(Connection& connection);
+  bool grow_input(Connection& connection);
   void keep_input(Connection& connection, std::string_view left);
   void empty_input(Connection& connection);
   void give_back_input(Connection& connection);
@@ -139,6 +143,8 @@ class Proxy final : public dataplane::Stage, private statemachine::CompletionSin
   bool room_is_short() const;
   static std::uint8_t long_reply_units(const Connection& connection, std::uint32_t bytes_max);
   bool may_take_command(Connection& connection);
+  bool has_room_for(std::uint64_t tag, std::uint64_t bytes) override;
+  void note_value(std::uint32_t bytes);
   void watch_stalled(Connection& connection, Nanos now);
   void drop_stalled(Nanos now);
   void resume_paused();
@@ -307,6 +313,8 @@ class Proxy final : public dataplane::Stage, private statemachine::CompletionSin
   std::vector<std::uint32_t> connections_free_;
   std::uint64_t connection_id_last_ = 0;
   char* input_blocks_ = nullptr;
+  std::uint64_t long_input_budget_ = options_.long_input_bytes;
+  Nanos memory_trimmed_at_ = 0;
 
   IndexQueue ready_;         // have input to look at
   IndexQueue waiting_;       // stopped at a command that the cluster did not take, oldest first
@@ -330,7 +338,7 @@ class Proxy final : public dataplane::Stage, private statemachine::CompletionSin
   std::unique_ptr<Request> request_;
   ByteChain scratch_reply_;
   std::array<epoll_event, 256> events_;
-  std::array<char, kCommandBytesMax> scratch_;
+  std::array<char, kInputStride> scratch_;
   std::vector<char> notes_;        // of the transaction that is being answered
   std::vector<std::byte> placed_;  // a body, to see where it belongs
   std::array<char, 4'096 + 65'536> receive_buffer_;

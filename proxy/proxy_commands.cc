@@ -14,8 +14,8 @@ using statemachine::PartitionMap;
 using statemachine::SubmitOutcome;
 
 constexpr std::uint32_t kCommandsPerServe = 256;
-static_assert(kArgumentBytesMax == 1'114'112 && kCommandBytesMax == 1'179'648 &&
-                  kArgumentsMax == 8'192,
+static_assert(kArgumentBytesMax == 16'842'752 && kCommandBytesMax == 33'554'432 &&
+                  kArgumentsMax == 1'048'576,
               "an error below names them");
 
 }  // namespace
@@ -44,9 +44,9 @@ Proxy::Progress Proxy::run(Connection& connection, std::string_view input, std::
       case ParseOutcome::kTooLarge:
         counters_[ProxyCounter::kOversizedSkipped].add();
         reject(connection,
-               "ERR command is too large: an argument has at most 1114112 bytes, a command 1179648 "
-               "bytes and 8192 arguments; keep a long value in several keys, and name fewer keys "
-               "at a time");
+               "ERR command is too large: an argument has at most 16842752 bytes, a command "
+               "33554432 bytes and 1048576 arguments, and less while the proxy is short of memory; "
+               "keep a long value in several keys, and name fewer keys at a time");
         break;
       case ParseOutcome::kCommand:
         if (arguments_->size() > 0 && !execute(connection, now)) {
@@ -291,7 +291,7 @@ bool Proxy::submit_request(Connection& connection, Nanos now) {
       request_->encode(body);
       if (place == PartitionMap::kSeveral) room_.grant_headroom(body);
       slots_[index].shape = request_->shape();
-      longest_value_ = std::max(longest_value_, request_->long_value_bytes());
+      note_value(request_->long_value_bytes());
       return true;
     case SubmitOutcome::kTooLarge:
       answer_too_large(connection, bytes);

@@ -29,6 +29,10 @@ void set_option(int descriptor, int level, int option, int value) {
   setsockopt(descriptor, level, option, &value, sizeof(value));
 }
 
+std::uint32_t input_capacity(const Connection& connection) {
+  return std::max(connection.long_input.capacity(), kInputStride);
+}
+
 }  // namespace
 
 void Proxy::mark_ready(Connection& connection) {
@@ -183,13 +187,18 @@ inline std::optional<std::size_t> Proxy::read_plain(Connection& connection, std:
 
 /// One read, and the commands in it. What is not consumed is kept in the connection's block.
 Proxy::Progress Proxy::receive(Connection& connection, Nanos now) {
+  if (connection.input_end - connection.input_begin == input_capacity(connection) &&
+      !grow_input(connection)) {
+    return Progress::kQuantum;
+  }
   const std::string_view stored = stored_input(connection);
   char* const block = input_block(connection);
   const bool shared = stored.size() <= kCopiedInputMax;
   char* base = shared ? receive_buffer_.data() : block;
   if (shared || connection.input_begin > 0) std::memmove(base, stored.data(), stored.size());
   const std::size_t room =
-      shared ? kReadBytes : std::min<std::size_t>(kReadBytes, kInputBytesMax - stored.size());
+      shared ? kReadBytes
+             : std::min<std::size_t>(kReadBytes, input_capacity(connection) - stored.size());
   const std::span<char> into(base + stored.size(), room);
   const std::optional<std::size_t> got =
       connection.tls == nullptr ? read_plain(connection, into) : read_tls(connection, into);
@@ -207,10 +216,17 @@ Proxy::Progress Proxy::receive(Connection& connection, Nanos now) {
   return progress;
 }
 
+/// One command fills all of the connection's input memory. Without more, it is skipped.
+bool Proxy::grow_input(Connection& connection) {
+  if (connection.long_input.grow(stored_input(connection), long_input_budget_)) return true;
+  connection.parser.skip_command();
+  return false;
+}
+
 /// `left` lies in the receive buffer or at any place of the connection's own block.
 void Proxy::keep_input(Connection& connection, std::string_view left) {
   char* const block = input_block(connection);
-  const bool own = left.data() >= block && left.data() <= block + kInputBytesMax;
+  const bool own = left.data() >= block && left.data() <= block + input_capacity(connection);
   if (own && !left.empty()) {
     connection.input_begin = static_cast<std::uint32_t>(left.data() - block);
   } else {
@@ -230,6 +246,10 @@ void Proxy::empty_input(Connection& connection) {
 }
 
 void Proxy::give_back_input(Connection& connection) {
+  if (connection.long_input.data() != nullptr) {
+    connection.long_input.release(long_input_budget_);
+    arguments_->shrink();
+  }
   madvise(input_block(connection), kInputStride, MADV_DONTNEED);
   connection.input_high = 0;
 }

@@ -153,7 +153,7 @@ void Proxy::complete(const Completion& completion, Nanos now) {
   } else {
     connection.reply_bytes_expected =
         std::max(bytes, connection.reply_bytes_expected - connection.reply_bytes_expected / 16);
-    longest_value_ = std::max(longest_value_, bytes);
+    note_value(bytes);
   }
   const bool first = connection.slots_first == index;
   const bool muted = slot.muted;

@@ -85,6 +85,24 @@ bool Proxy::may_take_command(Connection& connection) {
   return false;
 }
 
+/// A long reply stays with the cluster until its connection can send it on, and until it leaves a
+/// quarter of the memory to others. As RESP it may be twice as long.
+bool Proxy::has_room_for(std::uint64_t tag, std::uint64_t bytes) {
+  // Larger tags are those of the proxy's own commands.
+  if (tag >= slots_.size() || slots_[tag].connection == kNone) return true;
+  const Connection& connection = connections_[slots_[tag].connection];
+  if (connection.slots_first != tag) return false;
+  const std::uint64_t free = std::uint64_t{chunks_.available()} * Chunk::kBytes;
+  const std::uint64_t all = std::uint64_t{chunks_.count()} * Chunk::kBytes;
+  return (connection.out.empty() || connection.out.bytes() + 2 * bytes <= reply_room()) &&
+         free >= all / 4 + std::min(2 * bytes, all * 5 / 8);
+}
+
+/// A longer value is fetched only when there is room, so it need not slow all connections down.
+void Proxy::note_value(std::uint32_t bytes) {
+  if (bytes <= statemachine::kReplyBytesMax) longest_value_ = std::max(longest_value_, bytes);
+}
+
 /// The kernel takes no more of its replies.
 void Proxy::watch_stalled(Connection& connection, Nanos now) {
   connection.in_stalled = true;

@@ -17,9 +17,11 @@ using statemachine::SubmitOutcome;
 std::string too_large() {
   return "the transaction is too large: it has at most " +
          std::to_string(statemachine::kAtomicPartsMax) + " commands, of " +
-         std::to_string(statemachine::kBodyBytesMax) + " bytes together, with answers of at most " +
+         std::to_string(statemachine::kBodyBytesMax) +
+         " bytes together; of its answers, each number counts 16 bytes and any other 8, and they "
+         "have at most " +
          std::to_string(statemachine::kReplyBytesMax) +
-         " bytes, and less while the proxy is short of memory; send several "
+         " bytes; it must be smaller while the proxy is short of memory; send several "
          "transactions, or a pipeline without one (redis-py: pipeline(transaction=False))";
 }
 
@@ -82,7 +84,7 @@ bool Proxy::queue_command(Connection& connection, const CommandInfo& command, Na
                                      : queue_local(transaction, command));
     if (replicated && error.empty()) {
       if (request_->sets_expiry()) expiry_set_at_ = now;
-      longest_value_ = std::max(longest_value_, request_->long_value_bytes());
+      note_value(request_->long_value_bytes());
     }
   }
   if (queued) {

@@ -4,6 +4,7 @@
 #include <charconv>
 #include <climits>
 #include <cstring>
+#include <utility>
 
 namespace annulus::proxy {
 namespace {
@@ -143,8 +144,8 @@ ParseOutcome RespParser::incomplete(std::size_t position, std::size_t needed) {
 ParseOutcome RespParser::next(std::string_view input, Arguments& arguments, std::size_t& consumed) {
   consumed = 0;
   needed_ = 0;
-  arguments.count_ = 0;
-  if (skipping_) return skip(input, 0, consumed);
+  arguments.clear();
+  if (skipping_) return skip(input, std::exchange(walked_, 0), consumed);
   if (input.empty()) return incomplete(0, 1);
   if (input[0] != '*') return inline_command(input, arguments, consumed);
   if (walked_ != 0) {
@@ -224,7 +225,7 @@ ParseOutcome RespParser::walk(std::string_view input, Arguments* arguments, std:
     }
     if (after > input.size()) return incomplete(at, after);
     if (arguments != nullptr) {
-      arguments->items_[arguments->count_++] = input.substr(begin, after - 2 - begin);
+      arguments->items_.emplace_back(input.data() + begin, after - 2 - begin);
     }
     arguments_left_ -= 1;
     at = after;

@@ -11,14 +11,15 @@
 #include <memory>
 #include <span>
 #include <string_view>
+#include <vector>
 
 namespace annulus::proxy {
 
 /// One argument longer than this is skipped as it arrives; no command accepts it.
-constexpr std::uint32_t kArgumentBytesMax = 1'114'112;
+constexpr std::uint32_t kArgumentBytesMax = (16u << 20) + 65'536;
 /// A command, with its protocol framing, longer than this is skipped as it arrives.
-constexpr std::uint32_t kCommandBytesMax = 1'179'648;
-constexpr std::uint32_t kArgumentsMax = 8'192;
+constexpr std::uint32_t kCommandBytesMax = 32u << 20;
+constexpr std::uint32_t kArgumentsMax = 1u << 20;
 /// A line (inline command, count or length) without an end after this many bytes is an error.
 constexpr std::uint32_t kLineBytesMax = 65'536;
 /// Input that a caller must be able to hold for one connection: whatever next() leaves unconsumed
@@ -28,20 +29,27 @@ constexpr std::uint32_t kInputBytesMax = kCommandBytesMax + kLineBytesMax + 64;
 /// The arguments of one command. Valid while the input they point into is.
 class Arguments {
  public:
-  std::uint32_t size() const { return count_; }
+  Arguments() { items_.reserve(kUsual); }
+  std::uint32_t size() const { return static_cast<std::uint32_t>(items_.size()); }
   std::string_view operator[](std::uint32_t i) const { return items_[i]; }
-  std::span<const std::string_view> all() const { return {items_.data(), count_}; }
-  void clear() { count_ = 0; }
+  std::span<const std::string_view> all() const { return items_; }
+  void clear() { items_.clear(); }
   bool add(std::string_view argument) {
-    if (count_ == kArgumentsMax) return false;
-    items_[count_++] = argument;
+    if (items_.size() == kArgumentsMax) return false;
+    items_.push_back(argument);
     return true;
+  }
+  /// Clears them, and gives back the memory that very many have taken.
+  void shrink() {
+    items_ = std::vector<std::string_view>();
+    items_.reserve(kUsual);
   }
 
  private:
   friend class RespParser;
-  std::uint32_t count_ = 0;
-  std::array<std::string_view, kArgumentsMax> items_;
+  static constexpr std::uint32_t kUsual = 8'192;
+
+  std::vector<std::string_view> items_;
   std::array<char, kLineBytesMax + 1> unquoted_;  // arguments of an inline command, quotes removed
 };
 
@@ -64,6 +72,12 @@ class RespParser {
 
   /// After kIncomplete: input shorter than this cannot hold the command; no need to call before.
   std::size_t needed() const { return needed_; }
+
+  /// After kIncomplete within an array: the command is skipped, and ends as kTooLarge.
+  void skip_command() {
+    skipping_ = true;
+    needed_ = 0;
+  }
 
  private:
   ParseOutcome inline_command(std::string_view input, Arguments& arguments, std::size_t& consumed);

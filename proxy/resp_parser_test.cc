@@ -151,12 +151,12 @@ TEST(RespParser, NegativeCountsAreIgnored) {
 
 TEST(RespParser, OversizedCommandsAreSkippedWithoutBeingHeld) {
   const std::string good = encode({"GET", "k"});
+  const std::string half(kCommandBytesMax / 2, 'v');
   const std::vector<std::string> bad = {
       encode({"SET", "k", std::string(kArgumentBytesMax + 1, 'v')}),
       encode({"SET", std::string(2 * kArgumentBytesMax, 'k'), "v", "w"}),
       encode(Command(kArgumentsMax + 1, "a")),
-      encode({"MSET", "a", std::string(500'000, 'v'), "b", std::string(500'000, 'v'), "c",
-              std::string(500'000, 'v')}),
+      encode({"MSET", "a", half, "b", half, "c", "v"}),
   };
   for (const std::string& stream : bad) {
     for (std::size_t piece : {std::size_t{1'000}, std::size_t{65'536}, stream.size() * 2}) {

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <array>
 #include <cstring>
+#include <memory>
 #include <vector>
 
 #include "proxy/reply.h"
@@ -113,7 +114,12 @@ bool Transaction::add(ChunkPool& pool, const Request& request, std::span<std::by
   const std::uint32_t padding = statemachine::padded(bytes) - bytes;
   const std::uint64_t total =
       std::uint64_t{body_bytes()} + bytes + padding + (compound ? 0 : sizeof(AtomicPart));
-  if (bytes > scratch.size() || total > body_bytes_max) return false;
+  if (total > body_bytes_max) return false;
+  std::unique_ptr<std::byte[]> long_scratch;
+  if (bytes > scratch.size()) {
+    long_scratch = std::make_unique_for_overwrite<std::byte[]>(bytes);
+    scratch = {long_scratch.get(), bytes};
+  }
   if (notes_.bytes() + sizeof(Note) > kNotesBytesMax) return false;
   request.encode(scratch.first(bytes));
   Note note{};
@@ -152,7 +158,7 @@ bool Transaction::add(ChunkPool& pool, const Request& request, std::span<std::by
 bool Transaction::add_local(ChunkPool& pool, std::span<const std::string_view> arguments) {
   std::uint64_t total = notes_.bytes() + sizeof(Note);
   for (std::string_view argument : arguments) total += argument.size() + sizeof(u32le);
-  if (total > kNotesBytesMax) return false;
+  if (total > kNotesBytesMax || arguments.size() > UINT16_MAX) return false;
   Note note{};
   note.local = 1;
   note.arguments = static_cast<std::uint16_t>(arguments.size());

@@ -30,7 +30,7 @@ class Transaction {
   std::uint8_t flags() const { return writes_ ? 0 : statemachine::kReadOnly; }
 
   /// False when the transaction would become too large, or memory ran out: it cannot go on.
-  /// `scratch` holds the request's body for a moment.
+  /// `scratch` holds the request's body for a moment, if it is large enough.
   bool add(ChunkPool& pool, const Request& request, std::span<std::byte> scratch,
            std::uint32_t body_bytes_max = statemachine::kBodyBytesMax);
   /// A command that the proxy answers itself, when the transaction is executed.

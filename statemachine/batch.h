@@ -18,10 +18,15 @@ constexpr std::uint32_t kCommandsPerBatchMax = 1'024;
 constexpr std::uint32_t kSessionWindowMax = 4'096;
 constexpr std::uint32_t kAtomicPartsMax = 131'072;  // fewer where their replies have less room
 /// Of one command's body. What fits no value travels in pieces; see SystemCommand::kPiece.
-constexpr std::uint32_t kBodyBytesMax = 16u << 20;
-/// Of one command's reply; what would be longer is answered kTooLarge. A value of 1 MiB, with what
-/// says that it is there, also as part of an atomic command.
+constexpr std::uint32_t kBodyBytesMax = 32u << 20;
+constexpr std::uint32_t kBodyBytesMaxAtLevel1 = 16u << 20;
+/// Of one command's reply at feature level 1; what would be longer is answered kTooLarge. A value
+/// of 1 MiB, with what says that it is there, also as part of an atomic command.
 constexpr std::uint32_t kReplyBytesMax = (1u << 20) + 4'096;
+/// The limit on a reply from kLargeLevel on. The client fetches one that exceeds kReplyBytesMax.
+constexpr std::uint32_t kLongReplyBytesMax = (64u << 20) + 4'096;
+/// The feature level that raises the limits on bodies, replies and values.
+constexpr std::uint16_t kLargeLevel = 2;
 
 /// First bytes of every value. Repeats the value's id and mask, so that the content hash covers
 /// them.

@@ -123,6 +123,9 @@ class CompletionSink {
  public:
   virtual ~CompletionSink() = default;
   virtual void on_completions(std::span<const Completion> completions, Nanos now) = 0;
+  /// Asked in every turn before a reply above kReplyBytesMax is fetched. `bytes` counts it and
+  /// those that are being fetched already. The command's deadline runs while the answer is no.
+  virtual bool has_room_for(std::uint64_t /*tag*/, std::uint64_t /*bytes*/) { return true; }
   /// Topics that may have changed; see Client::listen(). consensus::kEveryTopic stands for all.
   virtual void on_hints(std::span<const std::uint64_t> /*topics*/, Nanos /*now*/) {}
 };
@@ -157,6 +160,8 @@ enum class ClientCounter : std::uint8_t {
   kReadsByIndex,         // sent to a replica, without a place in the order
   kReadsReordered,       // of them: put into the order, for no replica answered in time
   kStaleReads,           // answered, perhaps stale
+  kRepliesFetched,       // that were above kReplyBytesMax
+  kFetchesRetried,       // commands that were sent again, because their long reply was lost
   kCount,
 };
 

@@ -8,6 +8,7 @@ statemachine_sources = {
   ),
   'client': files(
     'client/client.cc',
+    'client/client_fetches.cc',
     'client/client_long.cc',
     'client/client_replies.cc',
     'client/reply_assembly.cc',
@@ -267,6 +268,7 @@ public_headers += {'statemachine': files(
 unit_tests += {
   'clients': [files(
       'batch/batch_test.cc',
+      'client/client_fetches_test.cc',
       'client/client_long_test.cc',
       'client/client_reads_test.cc',
       'client/client_test.cc',

@@ -53,7 +53,10 @@ class PartitionMap {
     std::span<const std::byte> bytes;  // valid until the next call, and as long as the parts are
   };
   /// `parts`: of all partitions, each once, the lowest first.
-  Answer merge(std::uint8_t service, std::span<const std::byte> body, std::span<const Part> parts);
+  Answer merge(std::uint8_t service, std::span<const std::byte> body, std::span<const Part> parts,
+               std::uint32_t reply_bytes_max = kReplyBytesMax);
+  /// Gives back the memory that a long answer has taken. The answer is not valid after that.
+  void release();
 
  private:
   std::uint32_t place_of_group(std::span<const std::byte> body) const;
@@ -71,7 +74,9 @@ class PartitionMap {
   const std::vector<PartitionStarts> starts_;
   std::vector<bool> divides_;             // by service
   std::unique_ptr<std::byte[]> scratch_;  // an answer that is put together
-  std::vector<std::byte> group_;          // of an atomic group
+  std::uint32_t scratch_bytes_ = kReplyBytesMax;
+  std::uint32_t reply_bytes_max_ = kReplyBytesMax;  // of the present merge()
+  std::vector<std::byte> group_;                    // of an atomic group
   std::vector<PartAnswer> answers_;
 };
 

@@ -71,6 +71,16 @@ class HintSink {
   ~HintSink() = default;
 };
 
+/// The engine's place for replies that are too long to stay where the service wrote them.
+class LongReplySink {
+ public:
+  virtual ~LongReplySink() = default;
+  /// Copies the reply to the `command`th command, and returns a number for it if there is memory.
+  virtual std::optional<std::uint32_t> keep(std::uint32_t command,
+                                            std::span<const std::byte> reply) = 0;
+  virtual std::span<const std::byte> bytes(std::uint32_t number) const = 0;
+};
+
 /// Where execute() puts its answers: one for each command, in order. Written by the worker's core
 /// only. Bytes live until the worker has cached and sent them.
 class Replies {
@@ -89,6 +99,7 @@ class Replies {
       : memory_(memory),
         entries_(entries),
         reply_bytes_max_(reply_bytes_max),
+        short_bytes_max_(reply_bytes_max),
         head_bytes_(head_bytes) {
     CHECK(reply_bytes_max >= kReplyBytesLeast &&
           memory.size() >= (std::uint64_t{head_bytes} + padded(reply_bytes_max)) * entries.size());
@@ -102,23 +113,40 @@ class Replies {
     return memory_.subspan(used_ + head_bytes_,
                            wanted < reply_bytes_max_ ? wanted : reply_bytes_max_);
   }
+  /// The limit is the same on all replicas, and rises with the feature level.
   std::uint32_t reply_bytes_max() const { return reply_bytes_max_; }
   /// Ends the current command's reply: status and the first `bytes` of what reserve() returned.
   void done(CommandStatus status, std::uint32_t bytes = 0) {
     DCHECK(count_ < entries_.size() && bytes <= reply_bytes_max_);
     used_ += head_bytes_;
+    if (bytes > short_bytes_max_ || status == CommandStatus::kTooLarge) [[unlikely]] {
+      return done_long(status, bytes);
+    }
     entries_[count_++] = {status, static_cast<std::uint32_t>(used_), bytes};
     used_ += padded(bytes);
   }
   std::uint32_t count() const { return count_; }
   std::span<const Entry> entries() const { return entries_.first(count_); }
   std::span<const std::byte> bytes(const Entry& entry) const {
+    if (is_long(entry)) return long_replies_->bytes(entry.offset);
     return memory_.subspan(entry.offset, entry.bytes);
   }
   /// All replies with what was left free before them. Behind each, up to a multiple of 8, lies
   /// anything.
   std::span<std::byte> written() const { return memory_.first(used_); }
-  void clear() { used_ = 0, count_ = 0; }
+  void clear() { used_ = 0, count_ = 0, has_used_long_room_ = false; }
+
+  /// For the engine: sets the limit to `bytes_max`, for which the memory has room in addition.
+  /// Replies above the constructor's limit go to `sink`, or become kReplyDropped.
+  void allow_long_replies(LongReplySink& sink, std::uint32_t bytes_max) {
+    long_replies_ = &sink;
+    reply_bytes_max_ = bytes_max;
+  }
+  /// The offset of such an entry is the sink's number for it.
+  bool is_long(const Entry& entry) const { return entry.bytes > short_bytes_max_; }
+  /// Whether a command may have written beyond the constructor's limit. Then written() is
+  /// incomplete.
+  bool has_used_long_room() const { return has_used_long_room_; }
 
   /// The version of the service under which these commands are executed, on every replica and in
   /// every replay. `annulus cluster upgrade` raises it once all replicas have the new code.
@@ -136,9 +164,26 @@ class Replies {
   void set_hints(HintSink* hints) { hints_ = hints; }
 
  private:
+  [[gnu::noinline]] void done_long(CommandStatus status, std::uint32_t bytes) {
+    has_used_long_room_ = reply_bytes_max_ > short_bytes_max_;
+    Entry& entry = entries_[count_++];
+    entry = {status, static_cast<std::uint32_t>(used_), bytes};
+    if (!is_long(entry)) {
+      used_ += padded(bytes);
+      return;
+    }
+    CHECK(bytes <= reply_bytes_max_);
+    const auto number = long_replies_->keep(count_ - 1, memory_.subspan(used_, bytes));
+    entry = number ? Entry{status, *number, bytes}
+                   : Entry{CommandStatus::kReplyDropped, entry.offset, 0};
+  }
+
   std::span<std::byte> memory_;
   std::span<Entry> entries_;
   std::uint32_t reply_bytes_max_;
+  std::uint32_t short_bytes_max_;
+  LongReplySink* long_replies_ = nullptr;
+  bool has_used_long_room_ = false;
   std::uint32_t head_bytes_;
   std::size_t used_ = 0;
   std::uint32_t count_ = 0;

@@ -60,6 +60,15 @@ foreach name, options : {'': [], '_workers': ['--workers', '0-1'], '_partitions'
        args: [files('proxy/redis_families.py'), '--', annulus, 'dev', '--port', '{port}'] + options,
        suite: 'cluster', timeout: 600)
 endforeach
+foreach name, options : {
+  '': [],
+  '_workers': ['--workers', '0-1'],
+  '_partitions': ['--partitions', '4'],
+} + (dpdk.found() ? {'_memif': ['--processes', '--transport', 'memif']} : {})
+  test('redis_large' + name, python,
+       args: [files('proxy/redis_large.py'), annulus, 'dev', '--port', '{port}'] + options,
+       suite: 'cluster', is_parallel: false, timeout: 300)
+endforeach
 test('redis_tls', python, args: [files('proxy/redis_tls.py'), annulus], suite: 'cluster',
      timeout: 300)
 foreach name : ['django', 'node', 'php']

@@ -57,7 +57,7 @@ QUICK = ["release/suite:unit", "release/tidy", "release/sim_few_seeds",
 TIERS = {
     "quick": QUICK,
     "default": [
-        *QUICK, "release/lint", "release/docs", "release/redis_families",
+        *QUICK, "release/lint", "release/docs", "release/redis_families", "release/redis_large",
         # One test each of failover, chaos, restart from disk, old data and DPDK.
         "release/failover_udp", "release/chaos_memif", "release/durable", "release/released_log",
         "release/servers_memif", "release/sim_throughput",

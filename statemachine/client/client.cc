@@ -326,6 +326,7 @@ dataplane::PollResult Client::Impl::poll(Nanos now, std::uint32_t budget) {
     if (effects_.room() < Effects::kPerStepMax) port_.send(now, effects_);
     due = std::min(due, listener_->poll(now, effects_));
   }
+  if (!fetches_.empty()) due = std::min(due, advance_fetches(now));
   if (!long_.empty()) due = std::min(due, send_long(now));
   if (reads_ != nullptr) due = std::min(due, send_reads(drained, now));
   if (sessions_.any_asked()) send_session_commands(now);
@@ -409,6 +410,8 @@ const std::array<const char*, static_cast<std::size_t>(statemachine::ClientCount
                                                         "bytes_saved",
                                                         "reads_by_index",
                                                         "reads_reordered",
-                                                        "stale_reads"};
+                                                        "stale_reads",
+                                                        "replies_fetched",
+                                                        "fetches_retried"};
 
 }  // namespace annulus::dataplane

@@ -4,6 +4,7 @@
 #include <array>
 #include <bitset>
 #include <cstdint>
+#include <list>
 #include <map>
 #include <memory>
 #include <vector>
@@ -14,6 +15,7 @@
 #include "consensus/port.h"
 #include "consensus/proposer.h"
 #include "consensus/reader.h"
+#include "consensus/reply_fetch.h"
 #include "statemachine/batch/batch_indexer.h"
 #include "statemachine/batch/block_arena.h"
 #include "statemachine/batch/packed_batch.h"
@@ -112,6 +114,18 @@ class Client::Impl {
     Nanos again_after = 0;
   };
 
+  /// A command whose reply is long; see client_fetches.cc.
+  struct Fetch {
+    Batch batch;  // of this command alone
+    Gathering::Command answer;
+    /// One for each part of the answer with kOfferedPart. Empty while the command waits for its
+    /// retry.
+    std::vector<consensus::ReplyFetch> offers;
+    std::uint64_t bytes = 0;
+    Nanos since = 0;  // when the offers came, or were given up
+    bool is_started = false;
+  };
+
   /// What of a stream's commands has no answer yet.
   struct Stream {
     std::uint32_t ordered = 0;
@@ -185,6 +199,14 @@ class Client::Impl {
   void forget_long(std::map<std::uint64_t, Long>::iterator at);
   void end_long(std::map<std::uint64_t, Long>::iterator at, CommandStatus status, Nanos now);
 
+  void on_offer(const consensus::Received& in, bool is_awaited, Nanos now);
+  void begin_fetch(Batch& batch, std::uint32_t index, Gathering::Command answer, Nanos now);
+  void on_chunk(const consensus::Received& in, Nanos now);
+  Nanos advance_fetches(Nanos now);
+  bool pull(Fetch& fetch, bool is_wanted, Nanos now, Nanos& due);
+  void complete_fetch(Fetch& fetch, Nanos now);
+  bool retry_fetch(Fetch& fetch, bool is_wanted, Nanos now);
+
   std::uint32_t receive(Nanos now, std::uint32_t budget, bool& drained);
   void adopt(const consensus::Received& in, Nanos now);
   void on_reply(const consensus::Received& in, Nanos now);
@@ -197,7 +219,8 @@ class Client::Impl {
   static std::uint32_t index_of(const Batch& batch, const Pending& pending) {
     return static_cast<std::uint32_t>(&pending - batch.commands.data());
   }
-  void gather(Batch& batch, const ReplyEntry& entry, std::span<const std::byte> reply,
+  bool is_of_others(const ReplyEntry& entry) const;
+  bool gather(Batch& batch, const ReplyEntry& entry, std::span<const std::byte> reply,
               std::uint8_t partitions, consensus::Instance as_of, Nanos now);
   void finish(Batch& batch, Pending& pending, CommandStatus status,
               std::span<const std::byte> reply, Nanos now);
@@ -209,6 +232,8 @@ class Client::Impl {
   void check_unanswered(Nanos now);
   bool awaits_replier(const Batch& batch, Nanos now);
   void reorder(Batch& batch, Nanos now);
+  void copy_unanswered(const Batch& batch, Nanos now);
+  dataplane::Slice unpacked(const Batch& batch);
   CommandHeader renew(const CommandHeader& header, const Pending& pending);
   void send_session_commands(Nanos now);
   bool send_own(std::uint32_t index, Kind kind, std::span<const std::byte> body, Nanos now);
@@ -239,6 +264,8 @@ class Client::Impl {
   std::map<std::uint64_t, Long> long_;  // by number, which the tags of its pieces are
   std::uint64_t longs_ = 0;             // ever begun
   std::uint64_t long_bytes_ = 0;
+  std::list<Fetch> fetches_;
+  Nanos fetch_retried_at_ = 0;
   std::vector<Completion> completions_;  // not handed over yet
   std::uint32_t outstanding_ = 0;
   Nanos next_deadline_ = kNever;

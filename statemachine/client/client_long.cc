@@ -162,6 +162,8 @@ void Client::Impl::on_piece(const Pending& pending, CommandStatus status, Nanos 
     one.sent = 0;  // it was the first
     one.again_after = std::clamp(2 * one.again_after, kRoomAgain, kRoomAgainMax);
     one.again_at = now + one.again_after;
+  } else if (status == CommandStatus::kMalformed && one.bytes > kBodyBytesMaxAtLevel1) {
+    end_long(at, CommandStatus::kTooLarge, now);
   } else {
     // Without all of its pieces it was and will be executed by nobody.
     end_long(at, status == CommandStatus::kOutcomeUnknown ? CommandStatus::kNotSent : status, now);

@@ -40,6 +40,12 @@ std::uint16_t replier_of(const dataplane::Slice& batch, std::uint16_t answers) {
   return replier == kAnyReplica ? answers : replier;
 }
 
+bool is_offer(const consensus::Reply& message, std::span<const std::byte> stream) {
+  return stream.size() == sizeof(ReplyEntry) + sizeof(consensus::ReplyOffer) &&
+         message.fragment.count == 1 &&
+         reinterpret_cast<const ReplyEntry*>(stream.data())->status == consensus::kOfferStatus;
+}
+
 void mark_expired(ClientSession& session) {
   if (session.state == SessionState::kReady) session.state = SessionState::kExpired;
 }
@@ -55,6 +61,14 @@ std::uint32_t Client::Impl::receive(Nanos now, std::uint32_t budget, bool& drain
       news_.on_frame(in, configuration_, false, now, effects_);
       if (in.type == MessageType::kReply || in.type == MessageType::kStaleReply) {
         on_reply(in, now);
+      } else if (in.type == MessageType::kReplyChunk) {
+        on_chunk(in, now);
+      } else if (in.type == MessageType::kQueryDone) {
+        const consensus::WireValueId& value =
+            consensus::message<consensus::QueryDone>(in.frame).value;
+        if (value.epoch != options_.epoch) continue;
+        proposer_.on_query_done(value.sequence, consensus::NodeId{in.frame.header->sender.get()},
+                                now);
       } else if (in.type == MessageType::kConfiguration) {
         adopt(in, now);
       } else if (in.type == MessageType::kSubmitAck) {
@@ -106,11 +120,12 @@ void Client::Impl::on_reply(const Received& in, Nanos now) {
   } else if (own) {
     proposer_.on_reply(sequence, {message.learner(), message.fetches(), more_follows}, now);
   }
+  if (awaited) note_as_of(read ? reads_->at(sequence) : at(sequence), in);
+  if (is_offer(message, in.frame.payload.bytes())) return on_offer(in, awaited, now);
   if (!awaited) {
     counters_[ClientCounter::kReplyDropUnknown].add();
     return;
   }
-  note_as_of(read ? reads_->at(sequence) : at(sequence), in);
   if (message.fragment.count == 1) {
     take_stream(message, in.frame.payload.bytes(), now);
     return;
@@ -151,10 +166,7 @@ void Client::Impl::take_stream(const consensus::Reply& message, std::span<const 
         static_cast<CommandStatus>(entry.status) == CommandStatus::kReplyDropped &&
         !batch.reordered && message.learner() != replier_of(batch.bytes, message.learner());
     if (elsewhere && batch.executed_at == 0) batch.executed_at = now;
-    // After a merge, a replica also has the answers that the other group gave.
-    const bool is_of_others = options_.map != nullptr && gathering_ == nullptr &&
-                              !contains(consensus::unpack_run(entry.reserved), options_.partitions);
-    if (pending.done || elsewhere || is_of_others) {
+    if (pending.done || elsewhere || is_of_others(entry)) {
       counters_[ClientCounter::kReplyDropUnwanted].add();
     } else if (gathering_ != nullptr) {
       gather(batch, entry, stream.subspan(next, bytes), message.partitions(), as_of, now);
@@ -168,23 +180,38 @@ void Client::Impl::take_stream(const consensus::Reply& message, std::span<const 
   hand_over(now);
 }
 
+/// After a merge, a replica also has the answers that the other group gave.
+bool Client::Impl::is_of_others(const ReplyEntry& entry) const {
+  return options_.map != nullptr && gathering_ == nullptr &&
+         !contains(consensus::unpack_run(entry.reserved), options_.partitions);
+}
+
 /// One partition has answered; with the last one, the command is. Of the client's own commands all
-/// answer the same, or one has no room.
-void Client::Impl::gather(Batch& batch, const ReplyEntry& entry, std::span<const std::byte> reply,
+/// answer the same, or one has no room. Returns false if this answer was of no use.
+bool Client::Impl::gather(Batch& batch, const ReplyEntry& entry, std::span<const std::byte> reply,
                           std::uint8_t partitions, consensus::Instance as_of, Nanos now) {
   const std::uint32_t command = entry.command;
   Pending& pending = batch.commands[command];
   const std::byte* const at = batch.bytes.data() + batch.offsets[command];
   const auto& header = *reinterpret_cast<const CommandHeader*>(at);
-  const auto whole =
-      gathering_->add({batch.sequence, command}, header.service, {at + sizeof header, header.bytes},
-                      (header.flags & kReadOnly) != 0 ? as_of : consensus::Instance{},
-                      {consensus::unpack_run(entry.reserved != 0 ? entry.reserved : partitions),
-                       static_cast<CommandStatus>(entry.status),
-                       {reply.begin(), reply.end()}});
-  if (!whole) return;
+  const Gathering::Place place{batch.sequence, command};
+  const auto held = consensus::unpack_run(entry.reserved != 0 ? entry.reserved : partitions);
+  if ((header.flags & kReadOnly) == 0) as_of = {};
+  if (!gathering_->wants(place, as_of, held)) return false;
+  const bool is_large = configuration_.versions.level() >= kLargeLevel;
+  const auto whole = gathering_->add(
+      place, header.service, {at + sizeof header, header.bytes}, as_of,
+      {held, static_cast<CommandStatus>(entry.status), {reply.begin(), reply.end()}},
+      is_large ? kLongReplyBytesMax : kReplyBytesMax);
+  if (!whole) return true;
+  if (whole->status == kOfferedPart) {
+    begin_fetch(batch, command, gathering_->take_answered(), now);
+    return true;
+  }
   finish(batch, pending, whole->status, whole->bytes, now);
   hand_over(now);  // the next answer takes the place of this one
+  gathering_->release();
+  return true;
 }
 
 void Client::Impl::finish(Batch& batch, Pending& pending, CommandStatus status,
@@ -356,8 +383,20 @@ CommandHeader Client::Impl::renew(const CommandHeader& header, const Pending& pe
 
 void Client::Impl::reorder(Batch& batch, Nanos now) {
   counters_[ClientCounter::kReordered].add();
+  copy_unanswered(batch, now);
+  batch.left = 0;
+  drop_batch(batch);
+  propose_batch(now);
+}
+
+dataplane::Slice Client::Impl::unpacked(const Batch& batch) {
   const bool packed = BatchUnpacker::packed(batch.bytes.bytes());
-  const dataplane::Slice whole = packed ? unpacker_->unpack(batch.bytes.bytes()) : batch.bytes;
+  return packed ? unpacker_->unpack(batch.bytes.bytes()) : batch.bytes;
+}
+
+/// Copies the commands that have no answer into the batch being filled, which is empty.
+void Client::Impl::copy_unanswered(const Batch& batch, Nanos now) {
+  const dataplane::Slice whole = unpacked(batch);
   const std::byte* from = whole.data() + sizeof(BatchHeader);
   for (std::uint32_t i = 0; i < batch.count; ++i) {
     const auto& header = *reinterpret_cast<const CommandHeader*>(from);
@@ -378,9 +417,6 @@ void Client::Impl::reorder(Batch& batch, Nanos now) {
   filling().reordered = true;
   filling().reorder_at = now + std::min(now - batch.commands[0].submitted, kReorderWaitMax);
   filling().deadline = batch.deadline;
-  batch.left = 0;
-  drop_batch(batch);
-  propose_batch(now);
 }
 
 void Client::Impl::send_session_commands(Nanos now) {

@@ -7,23 +7,35 @@
 
 namespace annulus::statemachine {
 
+bool Gathering::wants(Place place, consensus::Instance as_of,
+                      consensus::PartitionMask partitions) const {
+  const auto at = commands_.find(place.key());
+  if (at == commands_.end()) return true;
+  const Command& command = at->second;
+  if (as_of != command.as_of && !DEFECT(kMergeOfTwoInstances)) return as_of > command.as_of;
+  // Another replica of the same partitions may have answered.
+  return std::ranges::none_of(command.parts, [partitions](const PartitionMap::Part& each) {
+    return intersects(each.partitions, partitions);
+  });
+}
+
 std::optional<PartitionMap::Answer> Gathering::add(Place place, std::uint8_t service,
                                                    std::span<const std::byte> body,
                                                    consensus::Instance as_of,
-                                                   PartitionMap::Part&& part) {
+                                                   PartitionMap::Part&& part,
+                                                   std::uint32_t reply_bytes_max) {
+  if (!wants(place, as_of, part.partitions)) return {};
   const std::uint64_t all = raw(first_partitions(map_.partitions()));
   part.partitions = consensus::PartitionMask{raw(part.partitions) & all};
   Command& command = commands_[place.key()];
   // Two coordinators may each have ordered the value. Then all answer twice, with writes in
   // between.
   if (as_of != command.as_of && !DEFECT(kMergeOfTwoInstances)) {
-    if (as_of < command.as_of) return {};
     command.parts.clear();
     command.as_of = as_of;
   }
   std::uint64_t answered = 0;
   for (const PartitionMap::Part& each : command.parts) answered |= raw(each.partitions);
-  if ((answered & raw(part.partitions)) != 0) return {};  // another replica has said it
   answered |= raw(part.partitions);
   command.parts.push_back(std::move(part));
   if (answered != all) return {};
@@ -31,8 +43,18 @@ std::optional<PartitionMap::Answer> Gathering::add(Place place, std::uint8_t ser
                     [](const PartitionMap::Part& each) { return raw(each.partitions); });
   answered_ = std::move(command);
   commands_.erase(place.key());
-  if (answered_.body == nullptr) return map_.merge(service, body, answered_.parts);
-  return map_.merge(answered_.service, {answered_.body.get(), answered_.bytes}, answered_.parts);
+  if (std::ranges::count(answered_.parts, kOfferedPart, &PartitionMap::Part::status) != 0) {
+    return PartitionMap::Answer{kOfferedPart, {}};
+  }
+  return merge(answered_, service, body, reply_bytes_max);
+}
+
+PartitionMap::Answer Gathering::merge(const Command& command, std::uint8_t service,
+                                      std::span<const std::byte> body,
+                                      std::uint32_t reply_bytes_max) {
+  if (command.body == nullptr) return map_.merge(service, body, command.parts, reply_bytes_max);
+  return map_.merge(command.service, {command.body.get(), command.bytes}, command.parts,
+                    reply_bytes_max);
 }
 
 void Gathering::move(Place from, Place to) {

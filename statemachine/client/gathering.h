@@ -9,9 +9,13 @@
 #include <unordered_map>
 #include <vector>
 
+#include "consensus/long_reply_messages.h"
 #include "statemachine/partition_map.h"
 
 namespace annulus::statemachine {
+
+/// The status of a part whose bytes have yet to be fetched.
+constexpr CommandStatus kOfferedPart{consensus::kOfferStatus};
 
 class Gathering {
  public:
@@ -20,6 +24,14 @@ class Gathering {
     std::uint64_t value = 0;
     std::uint32_t command = 0;
     std::uint64_t key() const { return value * kCommandsPerBatchMax + command; }
+  };
+
+  struct Command {
+    std::vector<PartitionMap::Part> parts;
+    consensus::Instance as_of{};  // all of them
+    std::unique_ptr<std::byte[]> body;
+    std::uint32_t bytes = 0;
+    std::uint8_t service = 0;
   };
 
   explicit Gathering(PartitionMap& map) : map_(map) {}
@@ -33,26 +45,31 @@ class Gathering {
     command.bytes = bytes;
   }
 
+  /// Whether add() would have a use for an answer of these partitions.
+  bool wants(Place place, consensus::Instance as_of, consensus::PartitionMask partitions) const;
   /// Takes what a replica has answered that holds `part.partitions`. The answer of all, once it is
   /// the last; valid until the next call. `service` and `body` are the command's. `as_of`: of a
-  /// read, the instance that it was answered at; 0 of a write, whose answer never changes.
+  /// read, the instance that it was answered at; 0 of a write, whose answer never changes. If any
+  /// part is kOfferedPart, so is the answer: the caller fetches those of take_answered(), and
+  /// merges them.
   std::optional<PartitionMap::Answer> add(Place place, std::uint8_t service,
                                           std::span<const std::byte> body,
-                                          consensus::Instance as_of, PartitionMap::Part&& part);
+                                          consensus::Instance as_of, PartitionMap::Part&& part,
+                                          std::uint32_t reply_bytes_max = kReplyBytesMax);
+  Command take_answered() { return std::move(answered_); }
+  PartitionMap::Answer merge(const Command& command, std::uint8_t service,
+                             std::span<const std::byte> body, std::uint32_t reply_bytes_max);
+  /// Frees the memory of the last answer.
+  void release() {
+    answered_ = {};
+    map_.release();
+  }
   /// It is in another value from now on, which is answered anew: answers as of two places in the
   /// order do not fit each other.
   void move(Place from, Place to);
   void forget(Place place) { commands_.erase(place.key()); }
 
  private:
-  struct Command {
-    std::vector<PartitionMap::Part> parts;
-    consensus::Instance as_of{};  // all of them
-    std::unique_ptr<std::byte[]> body;
-    std::uint32_t bytes = 0;
-    std::uint8_t service = 0;
-  };
-
   PartitionMap& map_;
   std::unordered_map<std::uint64_t, Command> commands_;
   Command answered_;  // last

@@ -4,6 +4,7 @@
 #include <array>
 
 #include "consensus/hint_messages.h"
+#include "consensus/long_reply_messages.h"
 #include "consensus/messages.h"
 #include "dataplane/frame.h"
 
@@ -27,6 +28,9 @@ std::uint64_t answered_epoch(const dataplane::RxFrame& frame) {
   }
   if (type == MessageType::kHints && message.size() >= sizeof(consensus::Hints)) {
     return reinterpret_cast<const consensus::Hints*>(message.data())->epoch;
+  }
+  if (type == MessageType::kReplyChunk && message.size() >= sizeof(consensus::ReplyChunk)) {
+    return reinterpret_cast<const consensus::ReplyChunk*>(message.data())->epoch;
   }
   // A stale reply begins as any does.
   const bool reply = type == MessageType::kReply || type == MessageType::kStaleReply;

@@ -104,7 +104,17 @@ std::uint32_t PartitionMap::place_of_group(std::span<const std::byte> body) cons
 }
 
 PartitionMap::Answer PartitionMap::merge(std::uint8_t service, std::span<const std::byte> body,
-                                         std::span<const Part> parts) {
+                                         std::span<const Part> parts,
+                                         std::uint32_t reply_bytes_max) {
+  std::size_t bytes = 0;
+  for (const Part& part : parts) bytes += part.bytes.size();
+  // Short parts make a short answer, for which the usual memory is enough.
+  reply_bytes_max_ =
+      bytes > kReplyBytesMax / 2 ? reply_bytes_max : std::min(reply_bytes_max, kReplyBytesMax);
+  if (reply_bytes_max_ > scratch_bytes_) {
+    scratch_bytes_ = reply_bytes_max_;
+    scratch_ = std::make_unique_for_overwrite<std::byte[]>(padded(scratch_bytes_));
+  }
   if (service == kSystemService) return merge_group(body, parts);
   std::vector<PartAnswer> answers;
   for (const Part& part : parts) {
@@ -115,6 +125,13 @@ PartitionMap::Answer PartitionMap::merge(std::uint8_t service, std::span<const s
     answers.push_back({classes, part.status, part.bytes});
   }
   return merge_one(service, body, answers);
+}
+
+void PartitionMap::release() {
+  if (scratch_bytes_ == kReplyBytesMax) return;
+  scratch_bytes_ = kReplyBytesMax;
+  scratch_ = std::make_unique_for_overwrite<std::byte[]>(padded(scratch_bytes_));
+  group_ = std::vector<std::byte>();
 }
 
 /// What some say that they have no part in is what the others say.
@@ -133,7 +150,7 @@ PartitionMap::Answer PartitionMap::merge_one(std::uint8_t service, std::span<con
     if (part.status != CommandStatus::kOk) return {part.status, part.bytes};
   }
   std::array<Replies::Entry, 1> entries;
-  Replies replies({scratch_.get(), padded(kReplyBytesMax)}, entries, kReplyBytesMax);
+  Replies replies({scratch_.get(), padded(scratch_bytes_)}, entries, reply_bytes_max_);
   owned->merge(command, answers_, replies);
   CHECK(replies.count() == 1);
   return {entries[0].status, replies.bytes(entries[0])};
@@ -171,7 +188,7 @@ PartitionMap::Answer PartitionMap::merge_group(std::span<const std::byte> body,
     }
     const Answer answer = merge_one(service, commands[i].body, answers);
     // As one replica would have answered: with what fits.
-    const std::size_t room = kReplyBytesMax - group_.size() - (count - i) * sizeof(ReplyEntry);
+    const std::size_t room = reply_bytes_max_ - group_.size() - (count - i) * sizeof(ReplyEntry);
     const bool fits = padded(static_cast<std::uint32_t>(answer.bytes.size())) <= room;
     const std::span<const std::byte> bytes = fits ? answer.bytes : std::span<const std::byte>();
     const ReplyEntry entry{

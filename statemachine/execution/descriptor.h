@@ -113,6 +113,7 @@ struct alignas(64) Descriptor {
   bool is_ordered = false;
   bool ends_value = false;     // It is the last descriptor of a value of the order.
   std::uint32_t commands = 0;  // of that value
+  bool ends_query = false;     // It is the last descriptor of a query.
   Nanos received = 0;
 
   /// The batch up to the end of this descriptor's commands.
@@ -153,7 +154,7 @@ struct alignas(64) Descriptor {
     growth = {};
     own_entries.clear();
     long_bodies.clear();
-    ends_value = false;
+    ends_value = ends_query = false;
     seals = nullptr;
   }
 };

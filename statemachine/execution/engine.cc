@@ -88,6 +88,9 @@ Engine::Engine(const EngineOptions& options, const std::vector<Service*>& servic
                 }),
       builder_(context_, executors_[0]->caller(), 0, restorer_.progress()) {
   CHECK(options.reply_bytes_max <= kReplyBytesMax && options.reply_bytes_max % 8 == 0);
+  CHECK(options.reply_bytes_max <= options.long_reply_bytes_max &&
+        options.long_reply_bytes_max <= kLongReplyBytesMax &&
+        options.long_reply_bytes_max % 8 == 0);
   CHECK(services.empty() || services[kSystemService] == nullptr);
   const std::uint32_t workers = context_.options.workers;
   for (std::uint32_t number = 1; number < workers; ++number) {
@@ -161,12 +164,17 @@ dataplane::PollResult Engine::poll(Nanos now, std::uint32_t budget) {
     work += retired;
     add_up_counters();
   }
+  for (std::vector<Recipient>& queries = publisher_.finished_queries();
+       !queries.empty() && executors_[0]->confirm_query(queries.back()); ++work) {
+    queries.pop_back();
+  }
   work += first_worker.work + (cuts_.poll() ? 1 : 0);
   if (!may_execute) return {work, now};
   if (sequencer_.is_loading()) return after_loading_turn(work, now);
   const Nanos deadline = std::min(
       {do_own_work(now), first_worker.deadline, checks_.deadline(), sequencer_.deadline()});
-  const bool is_busy = sequencer_.is_busy() || rings_.deliveries.front() != nullptr || is_held_up();
+  const bool is_busy = sequencer_.is_busy() || rings_.deliveries.front() != nullptr ||
+                       is_held_up() || !publisher_.finished_queries().empty();
   return {work, is_busy ? now : std::max(deadline, now)};
 }
 
@@ -279,8 +287,10 @@ std::string Engine::memory_plan(const EngineOptions& options) {
               "sessions, cached answers and pieces of long commands, taken as they grow") +
          line(workers * options.replies.block_bytes * options.replies.blocks,
               "replies on their way to clients, touched as they queue up") +
-         line(workers * ServiceCaller::memory_bytes(options.reply_bytes_max),
+         line(workers * ServiceCaller::memory_bytes(options),
               "replies of commands that are executed together, touched as they grow") +
+         line(workers * options.replies.offered_bytes_max,
+              "long replies that clients are fetching, taken as they come") +
          line((batches + 1) * kUnpackedBytesMax,
               "batches that came compressed, touched as they are unpacked") +
          line(std::uint64_t{options.recent_values} * sizeof(consensus::ValueId),

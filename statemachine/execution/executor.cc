@@ -214,6 +214,9 @@ inline void Executor::cache(ClassId home, const Command& write, bool is_unrecord
 
 /// The service has left room before each reply, so writing the entries there makes a stream.
 void Executor::answer_queued(const Replies& replies) {
+  if (replies.has_used_long_room()) [[unlikely]] {
+    return answer_one_by_one(replies);
+  }
   const std::span<std::byte> stream = replies.written();
   const Command* command = commands_.data();
   const Place* place = places_.data();
@@ -233,6 +236,23 @@ void Executor::answer_queued(const Replies& replies) {
       stream.size() >= kInPlaceBytesLeast ? caller_.take_replies() : dataplane::Slice();
   if (in_place) return writer().add_in_place(in_place);
   writer().add_entries(stream);
+}
+
+void Executor::answer_one_by_one(const Replies& replies) {
+  for (std::uint32_t i = 0; i < replies.count(); ++i) {
+    const Replies::Entry& reply = replies.entries()[i];
+    const Outcome outcome{reply.status, replies.bytes(reply)};
+    const bool reads = is_read(*commands_[i].header);
+    if (!reads) cache(places_[i].key_class, commands_[i], true, outcome);
+    if (!replying_) continue;
+    if (reply.bytes > kReplyBytesMax) {
+      writer().offer(places_[i].index, reply.status, caller_.long_reply(reply));
+    } else if (reads && reply.status == CommandStatus::kReplyDropped) {
+      writer().offer(places_[i].index, reply.status, {});
+    } else {
+      writer().add(places_[i].index, outcome.status, outcome.bytes);
+    }
+  }
 }
 
 void Executor::answer(std::uint32_t index, const CommandHeader& header, ClassId home,

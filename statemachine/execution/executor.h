@@ -25,9 +25,12 @@ class alignas(64) Executor {
   bool is_ready() { return writer_.flush(); }
   /// Sends all replies so far. Nothing may be queued. Returns is_ready().
   bool send() {
+    caller_.release_replies();
     writer_.end_stream();
     return writer_.flush();
   }
+  /// Tells a client that all workers have dealt with its query. Returns false if that has to wait.
+  bool confirm_query(const Recipient& recipient) { return writer_.confirm_query(recipient); }
 
   /// The following calls concern this descriptor. Nothing may be queued.
   void select(const Descriptor& descriptor) {
@@ -75,6 +78,7 @@ class alignas(64) Executor {
   void execute_queued();
   std::uint32_t drop_invalid(std::uint32_t count);
   void answer_queued(const Replies& replies);
+  void answer_one_by_one(const Replies& replies);
   void cache(ClassId home, const Command& write, bool is_unrecorded, const Outcome& outcome);
   ReplyWriter& writer();
 

@@ -26,7 +26,8 @@ class MemoryLimit {
   virtual void set_limit(std::uint64_t bytes) = 0;
   /// True if none of this service's commands in `group` would be refused for lack of memory. The
   /// answer may err towards false, but it depends on the replicated state only.
-  virtual bool has_room_for(std::span<const AtomicCommand> group) const = 0;
+  virtual bool has_room_for(std::span<const AtomicCommand> group,
+                            std::uint16_t feature_level) const = 0;
 };
 
 /// Ends the process with a message that says which setting to raise, and to what.

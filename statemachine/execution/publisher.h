@@ -5,6 +5,7 @@
 
 #include <atomic>
 #include <cstdint>
+#include <vector>
 
 #include "statemachine/execution/execution_context.h"
 #include "statemachine/execution/parallelizer.h"
@@ -33,6 +34,8 @@ class Publisher {
 
   /// Retires the finished descriptors, and returns their number.
   std::uint32_t retire(Nanos now);
+  /// The clients of the queries that were retired. The caller removes those that it has told.
+  std::vector<Recipient>& finished_queries() { return finished_queries_; }
   /// Whether the workers have finished all that was published. Call it only in order to wait for
   /// that, since it counts the waits.
   bool await_idle();
@@ -75,6 +78,7 @@ class Publisher {
   const bool moves_classes_;
   WorkerCounters& counters_;
   RoomLedger ledger_;
+  std::vector<Recipient> finished_queries_;
   bool is_waiting_ = false;       // for idle workers, before or after an exclusive descriptor
   bool has_unpublished_ = false;  // the ring's next descriptor is filled
   bool is_counted_wait_ = false;

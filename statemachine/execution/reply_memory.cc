@@ -10,7 +10,7 @@ namespace annulus::statemachine {
 namespace {
 
 /// A piece that held more gives its memory back.
-constexpr std::uint64_t kBytesKept = 8u << 20;
+constexpr std::uint32_t kBytesKept = 8u << 20;
 constexpr std::uintptr_t kPageBytes = 4'096;
 
 /// Whole pages only. It is no fault if they stay: they are written to again.
@@ -24,9 +24,11 @@ void give_back(const dataplane::Slice& piece) {
 
 }  // namespace
 
-std::uint32_t ReplyMemory::bytes_of(std::uint32_t replies, std::uint32_t reply_bytes_max) {
+std::uint32_t ReplyMemory::bytes_of(std::uint32_t replies, std::uint32_t reply_bytes_max,
+                                    std::uint32_t long_bytes_max) {
   const std::uint64_t bytes =
-      std::uint64_t{replies} * (sizeof(ReplyEntry) + padded(reply_bytes_max));
+      std::uint64_t{replies} * (sizeof(ReplyEntry) + padded(reply_bytes_max)) +
+      padded(long_bytes_max) - padded(reply_bytes_max);
   CHECK(bytes <= ~std::uint32_t{0});
   return static_cast<std::uint32_t>(bytes);
 }
@@ -40,6 +42,10 @@ dataplane::Slice ReplyMemory::take() {
     large_.erase(large);
   }
   return piece;
+}
+
+void ReplyMemory::shrink(const dataplane::Slice& piece) {
+  if (piece.size() > 2 * kBytesKept) give_back(piece.part(kBytesKept, piece.size() - kBytesKept));
 }
 
 bool ReplyMemory::may_stay() {

@@ -12,13 +12,13 @@ namespace annulus::statemachine {
 
 class ReplyMemory {
  public:
-  /// `pieces` in use at a time, each with room for `replies` of `reply_bytes_max`. Memory is
-  /// touched as it is written to.
-  ReplyMemory(std::uint32_t pieces, std::uint32_t replies, std::uint32_t reply_bytes_max)
-      : pool_(pieces + kSpare, bytes_of(replies, reply_bytes_max)) {}
-  static std::uint64_t bytes(std::uint32_t pieces, std::uint32_t replies,
-                             std::uint32_t reply_bytes_max) {
-    return std::uint64_t{pieces + kSpare} * bytes_of(replies, reply_bytes_max);
+  /// One piece is in use at a time. It has room for `replies` of `reply_bytes_max`, of which any
+  /// one may have `long_bytes_max` for a moment. Memory is touched as it is written to.
+  ReplyMemory(std::uint32_t replies, std::uint32_t reply_bytes_max, std::uint32_t long_bytes_max)
+      : pool_(1 + kSpare, bytes_of(replies, reply_bytes_max, long_bytes_max)) {}
+  static std::uint64_t bytes(std::uint32_t replies, std::uint32_t reply_bytes_max,
+                             std::uint32_t long_bytes_max) {
+    return std::uint64_t{1 + kSpare} * bytes_of(replies, reply_bytes_max, long_bytes_max);
   }
 
   dataplane::Slice take();
@@ -27,10 +27,13 @@ class ReplyMemory {
   /// `piece` can be written to again, after it held `bytes` of answers. If any of them are still
   /// being sent from there it is another one.
   void renew(dataplane::Slice& piece, std::uint64_t bytes);
+  /// Gives back the memory that long replies have touched. Nothing is being sent from `piece`.
+  static void shrink(const dataplane::Slice& piece);
 
  private:
   static constexpr std::uint32_t kSpare = 6;
-  static std::uint32_t bytes_of(std::uint32_t replies, std::uint32_t reply_bytes_max);
+  static std::uint32_t bytes_of(std::uint32_t replies, std::uint32_t reply_bytes_max,
+                                std::uint32_t long_bytes_max);
 
   dataplane::BufferPool pool_;
   dataplane::Slice next_;                // the spare one, once it was asked for

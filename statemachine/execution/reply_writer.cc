@@ -4,6 +4,7 @@
 #include <cstring>
 #include <utility>
 
+#include "consensus/long_reply_messages.h"
 #include "dataplane/hash.h"
 
 namespace annulus::statemachine {
@@ -13,6 +14,7 @@ using consensus::kReplyStreamBytesMax;
 namespace {
 
 static_assert(kReplyStreamBytesMax == kReplyBytesMax + sizeof(ReplyEntry));
+static_assert(consensus::kOfferBytesMax == kLongReplyBytesMax);
 
 /// Each reply of a batch may be a stream, and one of the batch before may still have been open.
 constexpr std::uint32_t kStreamsPendingMax = 2 * kCommandsPerBatchMax;
@@ -32,6 +34,27 @@ std::uint32_t entries_within(std::span<const std::byte> entries, std::uint32_t r
   return bytes;
 }
 
+/// Returns a reference to `reply` that counts towards `total` for as long as anybody holds it.
+dataplane::Slice counted(const dataplane::Slice& reply,
+                         const std::shared_ptr<std::atomic<std::uint64_t>>& total) {
+  struct Counted : dataplane::Buffer {
+    dataplane::Slice reply;
+    std::shared_ptr<std::atomic<std::uint64_t>> total;
+  };
+  auto* const buffer = new Counted;
+  buffer->reply = reply;
+  buffer->total = total;
+  buffer->references.store(1, std::memory_order_relaxed);
+  buffer->capacity = reply.size();
+  buffer->data = buffer->reply.mutable_data();
+  buffer->release = [](dataplane::Buffer* released) {
+    const std::unique_ptr<Counted> own(static_cast<Counted*>(released));
+    own->total->fetch_sub(own->capacity, std::memory_order_relaxed);
+  };
+  total->fetch_add(reply.size(), std::memory_order_relaxed);
+  return dataplane::Slice::adopt(buffer, 0, reply.size());
+}
+
 }  // namespace
 
 ReplyWriter::ReplyWriter(const ReplyWriterOptions& options,
@@ -40,7 +63,8 @@ ReplyWriter::ReplyWriter(const ReplyWriterOptions& options,
       fragment_bytes_(consensus::fragment_bytes(options.frame_bytes_max)),
       out_(out),
       counters_(counters),
-      arena_(options.blocks, options.block_bytes) {
+      arena_(options.blocks, options.block_bytes),
+      offered_bytes_max_(options.offered_bytes_max) {
   CHECK(options.block_bytes >= kReplyStreamBytesMax && options.blocks >= 2);
   CHECK(consensus::cut(kReplyStreamBytesMax, fragment_bytes_, 0).count < 0xffff);
   pending_.reserve(kStreamsPendingMax);
@@ -63,6 +87,11 @@ bool ReplyWriter::make_room(std::uint32_t bytes) {
 
 void ReplyWriter::add(std::uint32_t command, CommandStatus status, std::span<const std::byte> reply,
                       std::uint8_t partitions) {
+  if (reply.size() > kReplyBytesMax) [[unlikely]] {
+    const bool has_room = may_offer(reply.size());
+    return offer(command, status, has_room ? dataplane::copy_to_heap(reply) : dataplane::Slice(),
+                 partitions);
+  }
   const auto bytes = static_cast<std::uint32_t>(reply.size());
   const std::uint32_t needed = std::uint32_t{sizeof(ReplyEntry)} + padded(bytes);
   if (!make_room(needed)) return;
@@ -75,6 +104,37 @@ void ReplyWriter::add(std::uint32_t command, CommandStatus status, std::span<con
     std::memcpy(place + sizeof entry, reply.data(), bytes);
   }
   written_ += needed;
+}
+
+bool ReplyWriter::may_offer(std::size_t bytes) const {
+  return offered_bytes_->load(std::memory_order_relaxed) + bytes <= offered_bytes_max_;
+}
+
+void ReplyWriter::offer(std::uint32_t command, CommandStatus status, const dataplane::Slice& reply,
+                        std::uint8_t partitions) {
+  const bool is_kept = reply && may_offer(reply.size());
+  counters_[is_kept ? WorkerCounter::kRepliesOffered : WorkerCounter::kReplyDropNoBuffer].add();
+  const std::uint64_t ticket =
+      is_kept ? dataplane::hash_bytes(reply.bytes(), recipient_.value.epoch) | 1U : 0;
+  const consensus::ReplyOffer offered{
+      ticket, reply.size(), fragment_bytes_, static_cast<std::uint8_t>(status), {}};
+  end_stream();
+  add(command, CommandStatus{consensus::kOfferStatus}, std::as_bytes(std::span{&offered, 1}),
+      partitions);
+  const bool is_written = written_ != 0;
+  end_stream();
+  if (!is_written || !is_kept) return;
+  Pending& pending = pending_[pending_first_ + pending_count_ - 1];
+  pending.offered = counted(reply, offered_bytes_);
+  pending.ticket = ticket;
+}
+
+bool ReplyWriter::confirm_query(const Recipient& recipient) {
+  if (!flush() || out_.full()) return false;
+  consensus::ReplyFrame frame{.to = recipient.to, .kind = consensus::ReplyFrame::Kind::kQueryDone};
+  frame.message.value = consensus::to_wire(recipient.value);
+  out_.push(std::move(frame));
+  return true;
 }
 
 void ReplyWriter::add_entries(std::span<const std::byte> entries) {
@@ -130,6 +190,15 @@ bool ReplyWriter::push_pending() {
 }
 
 bool ReplyWriter::push_fragments(Pending& pending) {
+  if (pending.offered) [[unlikely]] {
+    if (out_.full()) return false;
+    consensus::ReplyFrame frame{.to = pending.frame.to,
+                                .payload = std::move(pending.offered),
+                                .kind = consensus::ReplyFrame::Kind::kOffered};
+    frame.message.content_hash = pending.ticket;
+    frame.message.fragment.bytes = fragment_bytes_;
+    out_.push(std::move(frame));
+  }
   const std::uint32_t bytes = pending.frame.message.bytes;
   const std::uint32_t count = consensus::cut(bytes, fragment_bytes_, 0).count;
   for (; pending.next_fragment < count; ++pending.next_fragment) {

@@ -314,6 +314,7 @@ void Sequencer::publish(Descriptor& descriptor, bool is_last) {
   descriptor.is_ordered = value_.is_ordered;
   descriptor.ends_value = is_last && value_.is_ordered;
   if (value_.delivery.kind == DeliveryKind::kQuery) {
+    descriptor.ends_query = is_last && context_.state.versions.active().level() >= kLargeLevel;
     counters_[has_answers(descriptor) ? WorkerCounter::kQueriesAnswered
                                       : WorkerCounter::kQueriesUnanswered]
         .add();

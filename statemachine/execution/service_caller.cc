@@ -22,25 +22,42 @@ ServiceCaller::ServiceCaller(ExecutionContext& context, std::uint32_t worker,
       router_(context.make_router()),
       tails_(context, worker),
       hints_(hints, worker),
-      memory_(1, kCommandsMax, context.options.reply_bytes_max),
+      memory_(kCommandsMax, context.options.reply_bytes_max, context.options.long_reply_bytes_max),
       scratch_(memory_.take()),
       replies_({scratch_.mutable_data(), scratch_.size()}, entries_,
                context.options.reply_bytes_max, sizeof(ReplyEntry)),
-      group_reply_(context.options.reply_bytes_max) {}
+      group_reply_(context.options.long_reply_bytes_max) {}
 
-std::uint64_t ServiceCaller::memory_bytes(std::uint32_t reply_bytes_max) {
-  return ReplyMemory::bytes(1, kCommandsMax, reply_bytes_max) + reply_bytes_max;
+std::uint64_t ServiceCaller::memory_bytes(const EngineOptions& options) {
+  return ReplyMemory::bytes(kCommandsMax, options.reply_bytes_max, options.long_reply_bytes_max) +
+         options.long_reply_bytes_max;
 }
 
 void ServiceCaller::begin_replies(std::uint8_t service) {
+  if (replies_.has_used_long_room()) release_long_replies();
   if (replies_.written().size() > kReplyBytesWorthRenewing) {
     memory_.renew(scratch_, replies_.written().size());
   }
   replies_.clear();
-  const consensus::Versions& versions =
-      replayed_ != nullptr ? *replayed_ : context_.state.versions.active();
-  replies_.set_versions(versions.level(), versions.of_service(service));
+  const consensus::Versions& active = versions();
+  const EngineOptions& options = context_.options;
+  replies_.allow_long_replies(long_replies_, active.level() >= kLargeLevel
+                                                 ? options.long_reply_bytes_max
+                                                 : options.reply_bytes_max);
+  long_replies_.expect({});
+  replies_.set_versions(active.level(), active.of_service(service));
   replies_.set_hints(hints_.sink());
+}
+
+void ServiceCaller::release_long_replies() {
+  long_replies_.clear();
+  ReplyMemory::shrink(scratch_);
+  replies_.clear();
+}
+
+void ServiceCaller::release_long_group() {
+  group_reply_.give_back(dataplane::Mapping::kGrain, group_reply_.size());
+  has_long_group_ = false;
 }
 
 Outcome ServiceCaller::only_reply() const {
@@ -50,6 +67,7 @@ Outcome ServiceCaller::only_reply() const {
 
 const Replies& ServiceCaller::execute(std::uint8_t service, std::span<const Command> commands) {
   begin_replies(service);
+  long_replies_.expect(commands);
   Service& callee = *context_.executing[service];
   const bool is_alone =
       mode_ == Mode::kExclusive ||
@@ -116,6 +134,7 @@ Outcome ServiceCaller::execute_group(std::span<const std::byte> body, bool read_
     return {CommandStatus::kNoSpace, {}};
   }
   std::uint32_t used = 0;
+  bool drops_long = false;
   // Effects are read from the state, so they are recorded before the next part changes it.
   const bool records = !read_only && tails_.is_recording();
   bool is_condition = conditional(head);
@@ -133,26 +152,29 @@ Outcome ServiceCaller::execute_group(std::span<const std::byte> body, bool read_
     if (is_condition && entries_[0].status != CommandStatus::kOk) {
       return {CommandStatus::kRefused, {}};
     }
-    append_to_group(rest.size(), used);
+    append_to_group(rest.size(), used, drops_long);
+    has_long_group_ |= used > dataplane::Mapping::kGrain;
     rest = rest.subspan(count);
   }
   return {CommandStatus::kOk, {group_reply_.data(), used}};
 }
 
 bool ServiceCaller::has_room_for(std::span<const AtomicCommand> group) const {
-  return std::ranges::all_of(context_.services, [group](Service* service) {
+  return std::ranges::all_of(context_.services, [&](Service* service) {
     const MemoryLimit* const limit = service == nullptr ? nullptr : service->memory_limit();
-    return limit == nullptr || limit->has_room_for(group);
+    return limit == nullptr || limit->has_room_for(group, versions().level());
   });
 }
 
 /// Appends the last replies to the group's. One that would leave no room for the entries of all
-/// `parts_left`, which include these, becomes kReplyDropped.
-void ServiceCaller::append_to_group(std::size_t parts_left, std::uint32_t& used) {
+/// `parts_left`, which include these, becomes kReplyDropped. After a long one, all later long ones
+/// do, because whether these were kept depends on how the parts were grouped into calls.
+void ServiceCaller::append_to_group(std::size_t parts_left, std::uint32_t& used, bool& drops_long) {
   for (const Replies::Entry& part : replies_.entries()) {
-    const std::size_t room =
-        context_.options.reply_bytes_max - used - parts_left-- * sizeof(ReplyEntry);
-    const bool fits = padded(part.bytes) <= room;
+    const std::size_t room = replies_.reply_bytes_max() - used - parts_left-- * sizeof(ReplyEntry);
+    const bool is_long = replies_.is_long(part);
+    const bool fits = padded(part.bytes) <= room && !(is_long && drops_long);
+    drops_long |= is_long && !fits;
     const CommandStatus status = fits ? part.status : CommandStatus::kReplyDropped;
     const ReplyEntry entry{0, static_cast<std::uint8_t>(status), 0, fits ? part.bytes : 0};
     std::byte* const place = group_reply_.data() + used;

@@ -9,6 +9,7 @@
 #include "dataplane/mapping.h"
 #include "statemachine/execution/execution_context.h"
 #include "statemachine/execution/hint_writer.h"
+#include "statemachine/execution/long_reply_keeper.h"
 #include "statemachine/execution/reply_memory.h"
 #include "statemachine/execution/tail_writer.h"
 #include "statemachine/execution/worker_counters.h"
@@ -33,7 +34,7 @@ class ServiceCaller {
 
   ServiceCaller(ExecutionContext& context, std::uint32_t worker, consensus::HintBoard& hints,
                 WorkerCounters& counters);
-  static std::uint64_t memory_bytes(std::uint32_t reply_bytes_max);
+  static std::uint64_t memory_bytes(const EngineOptions& options);
 
   void set_mode(Mode mode) { mode_ = mode; }
   /// Commands are executed under these versions instead of the active ones. Null ends that.
@@ -53,13 +54,27 @@ class ServiceCaller {
 
   /// Takes the memory of the last replies, if there is other memory to go on with.
   dataplane::Slice take_replies();
+  /// One of the last replies, for which Replies::is_long() holds.
+  const dataplane::Slice& long_reply(const Replies::Entry& entry) const {
+    return long_replies_.slice(entry.offset);
+  }
+  /// Ends the validity of the last replies, and gives back the memory of long ones.
+  void release_replies() {
+    if (replies_.has_used_long_room()) release_long_replies();
+    if (has_long_group_) release_long_group();
+  }
 
  private:
   void begin_replies(std::uint8_t service);
+  void release_long_replies();
+  void release_long_group();
+  const consensus::Versions& versions() const {
+    return replayed_ != nullptr ? *replayed_ : context_.state.versions.active();
+  }
   Outcome only_reply() const;
   Outcome execute_group(std::span<const std::byte> body, bool read_only);
   bool has_room_for(std::span<const AtomicCommand> group) const;
-  void append_to_group(std::size_t parts_left, std::uint32_t& used);
+  void append_to_group(std::size_t parts_left, std::uint32_t& used, bool& drops_long);
 
   const ExecutionContext& context_;
   const std::uint32_t worker_;
@@ -73,7 +88,9 @@ class ServiceCaller {
   dataplane::Slice scratch_;
   std::array<Replies::Entry, kCommandsMax> entries_{};
   Replies replies_;
+  LongReplyKeeper long_replies_;
   dataplane::Mapping group_reply_;
+  bool has_long_group_ = false;  // has touched more of group_reply_ than is kept
   std::array<Command, kCommandsMax> group_commands_;
 };
 

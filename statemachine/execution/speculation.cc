@@ -8,6 +8,10 @@ namespace {
 /// A batch that holds more than this in answers and inverses waits for its decision.
 constexpr std::size_t kHeldBytesMax = 1U << 20U;
 
+void release_long_answers(std::vector<std::byte>& bytes) {
+  if (bytes.capacity() > 4 * kHeldBytesMax) bytes = std::vector<std::byte>();
+}
+
 }  // namespace
 
 bool Speculation::execute(std::uint64_t position, const Task& task) {
@@ -75,11 +79,15 @@ bool Speculation::settle() {
       return false;
     case Descriptor::State::kDecided:
       executor_.select(descriptor);
-      commit(at(first_++));
+      commit(at(first_));
+      release_long_answers(at(first_++).answer_bytes);
       break;
     case Descriptor::State::kCancelled:
       // The sequencer cancels all undecided batches together.
-      while (!empty()) roll_back(at(--end_));
+      while (!empty()) {
+        roll_back(at(--end_));
+        release_long_answers(at(end_).answer_bytes);
+      }
       break;
   }
   return true;

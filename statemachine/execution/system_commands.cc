@@ -116,8 +116,13 @@ CommandStatus SystemCommands::keep_alive(const Command& command, consensus::Inst
 
 CommandStatus SystemCommands::keep_piece(const Command& command, consensus::Instance activity) {
   if (command.body.size() <= sizeof(PieceHead)) return CommandStatus::kMalformed;
-  const auto& head = *reinterpret_cast<const PieceHead*>(command.body.data());
+  PieceHead head = *reinterpret_cast<const PieceHead*>(command.body.data());
   if (!has_zero_padding(head)) return CommandStatus::kMalformed;
+  // An impossible length is refused only after the session has been looked at, as at level 1.
+  if (head.total > kBodyBytesMaxAtLevel1 &&
+      context_.state.versions.active().level() < kLargeLevel) {
+    head.total = 0;
+  }
   counters_[WorkerCounter::kPieces].add();
   return sessions_.add_piece(*command.header, head, command.body.subspan(sizeof head), activity);
 }

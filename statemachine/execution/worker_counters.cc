@@ -13,6 +13,7 @@ const std::array<const char*, static_cast<std::size_t>(statemachine::WorkerCount
                                                         "reply_frames",
                                                         "reply_ring_full",
                                                         "reply_drop_no_buffer",
+                                                        "replies_offered",
                                                         "answers_dropped",
                                                         "early",
                                                         "answered_early",

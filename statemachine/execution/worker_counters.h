@@ -18,6 +18,7 @@ enum class WorkerCounter : std::uint8_t {
   kReplyFrames,
   kReplyRingFull,      // turns that ended because the ring for replies was full
   kReplyDropNoBuffer,  // replies that their client has to ask for again
+  kRepliesOffered,     // long replies, which their clients fetch
   kAnswersDropped,     // long answers that were not cached, for lack of session memory
   kEarly,              // commands executed before they were decided
   kAnsweredEarly,      // those of them that were then decided as they had been executed

@@ -46,7 +46,7 @@ std::uint64_t hash_piece(const LongSegmentHeader& head, std::uint32_t piece,
 
 bool possible(std::uint32_t total, std::uint32_t piece_bytes) {
   return total != 0 && total <= kBodyBytesMax && piece_bytes % 8 == 0 &&
-         piece_bytes >= kPieceBytesLeast && piece_bytes <= kBodyBytesMax;
+         piece_bytes >= kPieceBytesLeast && piece_bytes <= kBodyBytesMaxAtLevel1;
 }
 
 }  // namespace

@@ -137,9 +137,9 @@ TEST_P(LongCommandTest, PiecesThatDoNotFitTogetherAreRefused) {
   EXPECT_TRUE(refused({0, {}, 1'000, 512, 0}, 0)) << "empty";
   EXPECT_TRUE(refused({0, {}, 1'000, 511, 0}, 511)) << "not a multiple of eight";
   EXPECT_TRUE(refused({0, {}, 1'000, 8, 0}, 8)) << "too many";
-  EXPECT_TRUE(refused({0, {}, kBodyBytesMax + 1, 40'000, 0}, 40'000)) << "too long";
+  EXPECT_TRUE(refused({0, {}, kBodyBytesMaxAtLevel1 + 1, 40'000, 0}, 40'000)) << "too long";
   const PieceHead all{
-      static_cast<std::uint8_t>(SystemCommand::kPiece), {}, kBodyBytesMax, 40'000, 0};
+      static_cast<std::uint8_t>(SystemCommand::kPiece), {}, kBodyBytesMaxAtLevel1, 40'000, 0};
   Bytes first = system_body(all);
   first.resize(first.size() + 40'000);
   EXPECT_EQ(first_.answer(decide({{session_, 2, first, kSystemService}})).status,

@@ -125,7 +125,8 @@ bool parse_answers(StreamParser& in, AnswerCache& answers) {
     if (saved_class == nullptr) return false;
     in.take(sizeof *saved_class);
     const auto* const answer = in.peek<CachedAnswer>();
-    if (answer == nullptr || answer->bytes > kReplyBytesMax || in.take(answer->size()).empty()) {
+    if (answer == nullptr || answer->bytes > kLongReplyBytesMax ||
+        in.take(answer->size()).empty()) {
       return false;
     }
     // A later version of a service may have fewer classes.

@@ -144,18 +144,18 @@ def increments_of_many_connections_add_up(port):
 @check
 def oversized_commands_are_refused_and_the_stream_goes_on(port):
     with Connection(port) as connection:
-        for words in (["SET", "k", "v" * 1_114_113], ["SET", "k", "v" * 3_000_000],
-                      ["DEL"] + ["k"] * 9_000):
+        for words in (["SET", "k", "v" * 16_842_753], ["SET", "k", "v" * 40_000_000],
+                      ["DEL"] + ["k"] * 1_048_576):
             reply = connection.call(*words)
             if not reply.startswith(b"-ERR command is too large"):
                 raise AssertionError(f"got {reply!r}")
-        expect(connection.call("SET", "k", "v" * 1_048_577),
-               b"-ERR value is too large: 1048577 bytes, at most 1048576; keep it in several keys"
-               b"\r\n")
+        expect(connection.call("SET", "k", "v" * 16_777_217),
+               b"-ERR value is too large: 16777217 bytes, at most 16777216; keep it in several "
+               b"keys\r\n")
         expect(connection.call("SET", "k" * 1_025, "v"),
                b"-ERR key is too long: 1025 bytes, at most 1024\r\n")
         expect(connection.call("MULTI"), b"+OK\r\n")
-        connection.call("SET", "k", "v" * 1_114_113)
+        connection.call("SET", "k", "v" * 16_842_753)
         reply = connection.call("EXEC")
         if not reply.startswith(b"-EXECABORT"):
             raise AssertionError(f"got {reply!r}")
@@ -307,8 +307,8 @@ def a_writer_that_wants_no_replies_may_leave_when_it_has_sent(port):
 @check
 def what_is_missing_here_spoils_the_whole_transaction(port):
     """Redis would execute these: to drop one and run the others would break all or nothing."""
-    missing = [["LPUSH", "t", "1"], ["SET", "t", "v" * 1_048_577],
-               ["SETRANGE", "t", 1_048_576, "x"], ["INCR", "k" * 1_025]]
+    missing = [["LPUSH", "t", "1"], ["SET", "t", "v" * 16_777_217],
+               ["SETRANGE", "t", 16_777_216, "x"], ["INCR", "k" * 1_025]]
     with Connection(port) as connection:
         connection.call("DEL", "t", "u")
         for words in missing:

@@ -276,7 +276,7 @@ statemachine::EngineOptions Cluster::engine_options(std::uint32_t learner,
   options.starts = plan_.starts;
   options.sessions = plan_.sessions;
   options.sessions.partial = plan_.divided();
-  options.reply_bytes_max = plan_.reply_bytes_max;
+  options.reply_bytes_max = options.long_reply_bytes_max = plan_.reply_bytes_max;
   options.replies.replica = static_cast<std::uint16_t>(learner);
   options.replies.frame_bytes_max = plan_.frame_bytes_max;
   if (plan_.crowded) {

@@ -52,6 +52,7 @@ class PolledReplica {
     options.node = id;
     options.epoch = 1;
     options.sessions = sessions;
+    options.is_unreplicated = client_server;
     options.replies.replica = index;
     options.replies.frame_bytes_max = transport.frame_bytes_max();
     options.workers = kWorkers[index];
@@ -89,8 +90,10 @@ struct Ended {
 /// `client_server` is the test's parameter.
 class ClientTest : public testing::TestWithParam<bool>, public CompletionSink {
  protected:
-  explicit ClientTest(const SessionOptions& sessions = {
-                          .sessions_max = 1'024, .segment_bytes = 1u << 20, .segments_max = 64}) {
+  explicit ClientTest(const SessionOptions& sessions = {.sessions_max = 1'024,
+                                                        .segment_bytes = 1u << 20,
+                                                        .segments_max = 64},
+                      std::uint16_t level = 1) {
     configuration_.group = kGroup;
     std::vector<Endpoint> endpoints;
     for (std::uint32_t i = 0; i < 6; ++i) endpoints.push_back(endpoint_of(i));
@@ -107,6 +110,7 @@ class ClientTest : public testing::TestWithParam<bool>, public CompletionSink {
       consensus::AcceptorNodeOptions options;
       options.identity = {kCluster, 0, NodeId{i + 1}, 1};
       options.coordinate = i == 0;
+      options.coordinator.founding_versions = consensus::Versions::at_level(level);
       acceptors_.push_back(std::make_unique<consensus::AcceptorNode>(options, configuration_,
                                                                      switch_->transport(i)));
     }

@@ -276,7 +276,7 @@ class EngineOracle {
     if (command.service != kSystemService) return execute_part(parts[0]);
     const auto& head = *reinterpret_cast<const AtomicHead*>(command.body.data());
     for (const std::uint8_t service : {kKv, kBtree}) {
-      if (all_or_nothing(head) && !services_[service]->memory_limit()->has_room_for(parts)) {
+      if (all_or_nothing(head) && !services_[service]->memory_limit()->has_room_for(parts, 1)) {
         return {CommandStatus::kNoSpace, ""};
       }
     }

@@ -127,6 +127,7 @@ class Replica {
   bool take_replies() {
     const bool any = replies.front() != nullptr;
     for (const consensus::ReplyFrame* frame; (frame = replies.front()) != nullptr; replies.pop()) {
+      if (frame->kind != consensus::ReplyFrame::Kind::kStream) continue;
       const consensus::Reply& message = frame->message;
       const StreamName name{message.value.sequence, message.content_hash};
       if (message.fragment.count == 1) {

@@ -61,7 +61,8 @@ bool is_empty_range(const BtreeRequest& request) {
 }
 
 std::uint32_t range_bytes(const BtreeRequest& request, const Replies& replies) {
-  const std::uint32_t most = replies.reply_bytes_max();
+  // A range goes on in the next command, so it needs no reply that has to be fetched.
+  const std::uint32_t most = std::min(replies.reply_bytes_max(), kReplyBytesMax);
   return request.bytes_limit == 0 ? most
                                   : std::min(std::max(request.bytes_limit, kRangeBytesLeast), most);
 }
@@ -187,7 +188,8 @@ void BtreeService::set_limit(std::uint64_t bytes) {
   owners_[0].part.room += local_limit() - before;
 }
 
-bool BtreeService::has_room_for(std::span<const AtomicCommand> group) const {
+bool BtreeService::has_room_for(std::span<const AtomicCommand> group,
+                                std::uint16_t /*feature_level*/) const {
   std::uint64_t growth = 0;
   for (const AtomicCommand& part : group) {
     if (part.service != service_) continue;

@@ -135,8 +135,9 @@ void KvService::execute(std::span<const Command> commands, Replies& replies) {
   }
 }
 
-bool KvService::has_room_for(std::span<const AtomicCommand> group) const {
-  return group_fits(table_, total_weight(), held_, options_.service, group);
+bool KvService::has_room_for(std::span<const AtomicCommand> group,
+                             std::uint16_t feature_level) const {
+  return group_fits(table_, total_weight(), held_, options_.service, group, feature_level);
 }
 
 void KvService::execute_owned(std::uint32_t owner, std::span<const Command> commands,

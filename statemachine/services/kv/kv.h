@@ -66,7 +66,8 @@ class KvService final : public OwnedService, public OnDemandState, public Memory
   void set_limit(std::uint64_t bytes) override {
     table_.set_limit(static_cast<std::int64_t>(bytes));
   }
-  bool has_room_for(std::span<const AtomicCommand> group) const override;
+  bool has_room_for(std::span<const AtomicCommand> group,
+                    std::uint16_t feature_level) const override;
 
   OnDemandState* on_demand() override { return this; }
   bool by_class() const override { return false; }

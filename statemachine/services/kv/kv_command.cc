@@ -15,12 +15,13 @@ struct Limits {
   std::size_t key_bytes;
   std::size_t value_bytes;
 };
-constexpr Limits limits_of(bool wide) {
-  return wide ? Limits{kKeyBytesMax, kValueBytesMax}
+constexpr Limits limits_of(bool wide, std::uint32_t value_bytes_max) {
+  return wide ? Limits{kKeyBytesMax, value_bytes_max}
               : Limits{kNarrowKeyBytesMax, kNarrowValueBytesMax};
 }
 
-CommandStatus decode_items(Bytes rest, const KvHead& head, KvCommand& command) {
+CommandStatus decode_items(Bytes rest, const KvHead& head, KvCommand& command,
+                           std::uint32_t value_bytes_max) {
   const bool pairs = has_pairs(command.op);
   const bool wide = head.wide != 0;
   const bool two = command.op == KvOp::kMove || command.op == KvOp::kCopy;
@@ -30,7 +31,7 @@ CommandStatus decode_items(Bytes rest, const KvHead& head, KvCommand& command) {
   command.items = rest;
   command.item_count = head.extra;
   command.wide_items = wide;
-  const Limits limits = limits_of(wide);
+  const Limits limits = limits_of(wide, value_bytes_max);
   bool too_large = false;
   for (std::uint32_t i = 0; i < head.extra; ++i) {
     if (rest.size() < (wide ? sizeof(KvWideItem) : sizeof(KvItem))) {
@@ -81,7 +82,7 @@ bool has_valid_scope(const KvCommand& command) {
 
 }  // namespace
 
-CommandStatus decode(Bytes body, KvCommand& command) {
+CommandStatus decode(Bytes body, KvCommand& command, std::uint32_t value_bytes_max) {
   if (body.size() < sizeof(KvHead)) return CommandStatus::kMalformed;
   const auto& head = *reinterpret_cast<const KvHead*>(body.data());
   const Shape shape = shape_of(head.op);
@@ -97,7 +98,7 @@ CommandStatus decode(Bytes body, KvCommand& command) {
   command.first = command.last = 0;
   command.item_count = 0;
   Bytes rest = body.subspan(sizeof(KvHead));
-  if (has_items(command.op)) return decode_items(rest, head, command);
+  if (has_items(command.op)) return decode_items(rest, head, command, value_bytes_max);
 
   std::size_t key_bytes = 0;
   std::size_t value_bytes = 0;
@@ -127,7 +128,7 @@ CommandStatus decode(Bytes body, KvCommand& command) {
   if (command.op == KvOp::kSetOffset && (command.first < -kTimeMax || command.first > kTimeMax)) {
     return CommandStatus::kMalformed;
   }
-  const Limits limits = limits_of(head.wide != 0);
+  const Limits limits = limits_of(head.wide != 0, value_bytes_max);
   if (key_bytes > limits.key_bytes || value_bytes > limits.value_bytes ||
       expected_bytes > limits.value_bytes) {
     return CommandStatus::kTooLarge;

@@ -118,7 +118,8 @@ struct KvCommand {
 
 /// Fills all of `command`. kOk, or kMalformed or kTooLarge for a body that is no command, whatever
 /// its bytes.
-CommandStatus decode(Bytes body, KvCommand& command);
+CommandStatus decode(Bytes body, KvCommand& command,
+                     std::uint32_t value_bytes_max = kValueBytesMax);
 
 /// `command.op` has no key.
 inline KvScope scope_of(const KvCommand& command) {

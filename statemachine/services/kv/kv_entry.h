@@ -2,6 +2,7 @@
 // have no meaning yet are zero, part of the hash, and checked.
 #pragma once
 
+#include <algorithm>
 #include <cstddef>
 #include <cstdint>
 #include <cstring>
@@ -37,24 +38,40 @@ constexpr Extension extension_of(KvType type, Expiry expiry) {
 }
 
 /// The key follows, then the tail of the value, then the Extension if extended(). Then, if there
-/// are pieces, a PieceRef of the first. The value of a collection is in collection_head.h.
+/// are pieces, a PieceRef of the first, and from kManyPieces on their number as a u32. The value of
+/// a collection is in collection_head.h.
 struct KvEntry {
   std::uint64_t hash;        // of key, value and shape: this entry's part of the state hash
   std::uint32_t position;    // part of the key's hash
   std::uint16_t tail_bytes;  // of the value: what whole pieces leave
   std::uint16_t shape;  // from the low end: 10 bits: bytes of the key, less one; 5 bits: number
-                        // of pieces; 1 bit: extended()
+                        // of pieces, at most kManyPieces; 1 bit: extended()
 
   static constexpr std::uint32_t kKeyBits = 10;
   static constexpr std::uint32_t kPieceBits = 5;
+  static constexpr std::uint32_t kManyPieces = (1u << kPieceBits) - 1;
   static constexpr std::uint32_t kExtensionBytes = 8;
   static constexpr std::uint16_t shape_of(std::size_t key_bytes, std::size_t value_bytes,
                                           Extension extension) {
-    return static_cast<std::uint16_t>((key_bytes - 1) | value_bytes / kPieceBytes << kKeyBits |
+    const std::size_t pieces = std::min<std::size_t>(value_bytes / kPieceBytes, kManyPieces);
+    return static_cast<std::uint16_t>((key_bytes - 1) | pieces << kKeyBits |
                                       (extension == 0 ? 0u : 1u) << (kKeyBits + kPieceBits));
   }
   std::uint32_t key_bytes() const { return (shape & ((1u << kKeyBits) - 1)) + 1; }
-  std::uint32_t pieces() const { return shape >> kKeyBits & ((1u << kPieceBits) - 1); }
+  /// The number of pieces as far as the shape tells it, which decides the size of the entry.
+  std::uint32_t pieces_in_shape() const { return shape >> kKeyBits & kManyPieces; }
+  std::uint32_t pieces() const {
+    if (pieces_in_shape() != kManyPieces) [[likely]] {
+      return pieces_in_shape();
+    }
+    return *reinterpret_cast<const u32le*>(end_of_content() + sizeof(PieceRef));
+  }
+  /// The shape, the length of the tail and the extension are set already.
+  void set_pieces(std::uint32_t count) {
+    if (count < kManyPieces) return;
+    const u32le wire = count;
+    std::memcpy(const_cast<std::byte*>(end_of_content()) + sizeof(PieceRef), &wire, sizeof(wire));
+  }
   std::uint32_t value_bytes() const { return pieces() * kPieceBytes + tail_bytes; }
   bool extended() const { return shape >> (kKeyBits + kPieceBits) != 0; }
   std::uint32_t extension_bytes() const { return extended() ? kExtensionBytes : 0; }
@@ -87,7 +104,7 @@ struct KvEntry {
 
   PieceRef first_piece() const {
     PieceRef first = kNoPiece;
-    if (pieces() != 0) std::memcpy(&first, end_of_content(), sizeof(first));
+    if (pieces_in_shape() != 0) std::memcpy(&first, end_of_content(), sizeof(first));
     return first;
   }
   void set_first_piece(PieceRef first) {
@@ -115,16 +132,18 @@ struct KvEntry {
 };
 static_assert(sizeof(KvEntry) == 16);
 static_assert(kKeyBytesMax <= 1u << KvEntry::kKeyBits);
-static_assert(kValueBytesMax / kPieceBytes < 1u << KvEntry::kPieceBits);
+static_assert(kValueBytesMaxAtLevel1 / kPieceBytes < KvEntry::kManyPieces);
 
 constexpr std::uint32_t entry_bytes(std::size_t key_bytes, std::size_t value_bytes,
                                     std::uint32_t extension_bytes) {
-  const std::size_t ref = value_bytes < kPieceBytes ? 0 : sizeof(PieceRef);
+  std::size_t ref = value_bytes < kPieceBytes ? 0 : sizeof(PieceRef);
+  if (value_bytes >= std::size_t{KvEntry::kManyPieces} * kPieceBytes) ref += sizeof(u32le);
   return static_cast<std::uint32_t>(sizeof(KvEntry) + key_bytes + tail_bytes_of(value_bytes) +
                                     extension_bytes + ref);
 }
 inline std::uint32_t entry_bytes(const KvEntry& entry) {
-  return entry_bytes(entry.key_bytes(), entry.value_bytes(), entry.extension_bytes());
+  return entry_bytes(entry.key_bytes(), entry.pieces_in_shape() * kPieceBytes + entry.tail_bytes,
+                     entry.extension_bytes());
 }
 constexpr std::uint32_t kEntryBytesMin = 32;  // a key has a byte, a block whole granules
 constexpr SlabSize entry_size(std::uint32_t entry_bytes) {
@@ -132,7 +151,7 @@ constexpr SlabSize entry_size(std::uint32_t entry_bytes) {
 }
 inline SlabSize entry_size(const KvEntry& entry) { return entry_size(entry_bytes(entry)); }
 /// The greatest one there can be.
-constexpr SlabSize kEntrySizeMax =
-    entry_size(entry_bytes(kKeyBytesMax, 2 * kPieceBytes - 1, KvEntry::kExtensionBytes));
+constexpr SlabSize kEntrySizeMax = entry_size(entry_bytes(
+    kKeyBytesMax, (KvEntry::kManyPieces + 1) * kPieceBytes - 1, KvEntry::kExtensionBytes));
 
 }  // namespace annulus::statemachine::kv

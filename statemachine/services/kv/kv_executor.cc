@@ -56,7 +56,7 @@ std::uint32_t touched_bytes(const KvCommand& command) {
 
 }  // namespace
 
-std::uint32_t growth_of(const KvCommand& command) {
+std::uint32_t growth_of(const KvCommand& command, std::uint32_t value_bytes_max) {
   switch (command.op) {
     case KvOp::kPut:
     case KvOp::kCompareAndSet:
@@ -74,16 +74,16 @@ std::uint32_t growth_of(const KvCommand& command) {
     case KvOp::kAddDecimal:
       return KvTable::weight_of(command.key.size(), kDecimalBytesMax);
     case KvOp::kWriteBit: {
-      const std::int64_t end = std::min<std::int64_t>(command.first / 8, kValueBytesMax) + 1;
+      const std::int64_t end = std::min<std::int64_t>(command.first / 8, value_bytes_max) + 1;
       return KvTable::weight_of(command.key.size(), static_cast<std::size_t>(end));
     }
     case KvOp::kMove:  // the value is there already
       return KvTable::weight_of(kKeyBytesMax, 0);
     case KvOp::kCopy:
-      return KvTable::weight_of(kKeyBytesMax, kValueBytesMax + KvEntry::kExtensionBytes);
+      return KvTable::weight_of(kKeyBytesMax, value_bytes_max + KvEntry::kExtensionBytes);
     case KvOp::kWriteRange: {
       const std::uint64_t end = static_cast<std::uint64_t>(command.first) + command.value.size();
-      return KvTable::weight_of(command.key.size(), std::min<std::uint64_t>(end, kValueBytesMax));
+      return KvTable::weight_of(command.key.size(), std::min<std::uint64_t>(end, value_bytes_max));
     }
     case KvOp::kPutMany: {
       std::uint32_t sum = 0;
@@ -107,7 +107,8 @@ inline void KvExecutor::stage(Bytes body, bool holds_all_classes, Staged& staged
     staged.single_key = true;
   } else {
     staged.is_redis = redis::is_redis_body(body);
-    staged.status = decode(body, staged.command);  // kMalformed for a Redis command
+    staged.status =
+        decode(body, staged.command, value_bytes_max_);  // kMalformed for a Redis command
     if (!holds_all_classes && staged.status == CommandStatus::kOk && !holds_all(staged.command)) {
       staged.status = CommandStatus::kOtherPartition;
     }
@@ -124,6 +125,7 @@ void KvExecutor::execute(std::span<const Command> commands, Replies& replies,
                          std::int64_t weight_max) {
   const std::int64_t headroom_max =
       weight_max == KvTable::kNoLimit ? weight_max : with_headroom(weight_max);
+  value_bytes_max_ = value_bytes_max_at(replies.feature_level());
   const bool whole = held_.has({0, kKeyClasses - 1});
   // A script's commands come here with replies of their own.
   HintSink* const outer_hints = owner_.hints;
@@ -166,6 +168,13 @@ void KvExecutor::execute(std::span<const Command> commands, Replies& replies,
     }
   }
   owner_.hints = outer_hints;
+  long_scratch_.reset();
+}
+
+std::span<std::byte> KvExecutor::scratch(std::size_t bytes) {
+  if (bytes <= short_scratch_.size()) return {short_scratch_.data(), bytes};
+  long_scratch_ = std::make_unique_for_overwrite<std::byte[]>(bytes);
+  return {long_scratch_.get(), bytes};
 }
 
 void KvExecutor::execute_nested(const KvCommand& command, Replies& replies) {
@@ -365,7 +374,7 @@ void KvExecutor::write_range(const KvCommand& command, const KvTable::Probe& pro
 /// Writes part of a key's value, which then has so many `bytes`. What lacks before becomes zeros.
 CommandStatus KvExecutor::overwrite(const KvTable::Probe& probe, Bytes key, std::uint64_t offset,
                                     Bytes value, std::size_t& bytes) {
-  if (offset > kValueBytesMax || offset + value.size() > kValueBytesMax) {
+  if (offset > value_bytes_max_ || offset + value.size() > value_bytes_max_) {
     return CommandStatus::kTooLarge;
   }
   const KvEntry* const entry = table_.find(probe, key);
@@ -375,7 +384,7 @@ CommandStatus KvExecutor::overwrite(const KvTable::Probe& probe, Bytes key, std:
   const auto pieces_kept =
       static_cast<std::uint32_t>(std::min<std::uint64_t>(offset, old.size()) / kPieceBytes);
   const std::size_t kept = std::size_t{pieces_kept} * kPieceBytes;
-  const std::span<std::byte> rest = std::span{scratch_}.first(bytes - kept);
+  const std::span<std::byte> rest = scratch(bytes - kept);
   old.copy(kept, rest.first(old.size() - kept));
   if (offset > old.size()) std::memset(&rest[old.size() - kept], 0, offset - old.size());
   if (!value.empty()) std::memcpy(&rest[offset - kept], value.data(), value.size());

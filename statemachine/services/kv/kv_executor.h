@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <array>
 #include <cstdint>
+#include <memory>
 #include <optional>
 #include <span>
 #include <vector>
@@ -18,7 +19,7 @@
 namespace annulus::statemachine::kv {
 
 /// By how much a command lets the state weigh more at most, whatever that holds.
-std::uint32_t growth_of(const KvCommand& command);
+std::uint32_t growth_of(const KvCommand& command, std::uint32_t value_bytes_max = kValueBytesMax);
 
 /// The key class at which a scan begins.
 inline std::uint32_t class_of_scan(const KvCommand& scan) {
@@ -155,6 +156,8 @@ class alignas(64) KvExecutor {
   CommandStatus overwrite(const KvTable::Probe& probe, Bytes key, std::uint64_t offset, Bytes value,
                           std::size_t& bytes);
   bool holds_all(const KvCommand& command) const;
+  /// Memory for one value, valid until the next call or the end of execute().
+  std::span<std::byte> scratch(std::size_t bytes);
   template <typename Visit>
   void for_each_item(const KvCommand& command, Visit&& visit);
 
@@ -167,8 +170,10 @@ class alignas(64) KvExecutor {
   KeyClasses classes_;              // of the items that are there
   std::optional<KeyClasses> part_;  // the worker's classes, during execute_part()
   std::array<Staged, kStaged> staged_;
-  std::array<std::byte, kValueBytesMax> scratch_;  // one value; touched as far as it is used
-  std::vector<const KvEntry*> found_;              // by a scan
+  std::uint32_t value_bytes_max_ = kValueBytesMax;  // at the level of the present commands
+  std::array<std::byte, kValueBytesMaxAtLevel1> short_scratch_;  // touched as far as it is used
+  std::unique_ptr<std::byte[]> long_scratch_;
+  std::vector<const KvEntry*> found_;  // by a scan
 };
 
 }  // namespace annulus::statemachine::kv

@@ -32,7 +32,7 @@ bool KvExecutor::set_expiry(const KvCommand& command, const KvTable::Probe& prob
     collection.set_expiry(expiry);
     return collection.commit();
   }
-  const std::span<std::byte> tail = std::span{scratch_}.first(entry.tail_bytes);
+  const std::span<std::byte> tail = scratch(entry.tail_bytes);
   std::copy_n(entry.tail(), tail.size(), tail.begin());
   return table_.store(owner_, probe, command.key, tail, expiry, entry.pieces());
 }

@@ -164,7 +164,7 @@ void KvExecutor::move(const KvCommand& command, Replies& replies) {
   const bool taken = table_.find(locate(to), to) != nullptr;
   if (taken && (command.flags & kNotExists) != 0) return replies.done(CommandStatus::kRefused);
   if (std::ranges::equal(from, to)) return replies.done(CommandStatus::kOk);
-  const std::span<std::byte> value = std::span{scratch_}.first(entry->value_bytes());
+  const std::span<std::byte> value = scratch(entry->value_bytes());
   table_.value_of(entry).copy(0, value);
   const Expiry expiry = entry->expiry();
   const bool moves = command.op == KvOp::kMove;

@@ -63,7 +63,7 @@ void KvExecutor::count_bits(const KvCommand& command, const KvTable::Probe& prob
   if (!cut(value.size() * unit, first, last)) return answer_integer(replies, 0);
   const std::int64_t first_byte = first / unit;
   const std::span<std::byte> bytes =
-      std::span{scratch_}.first(static_cast<std::size_t>(last / unit - first_byte + 1));
+      scratch(static_cast<std::size_t>(last / unit - first_byte + 1));
   value.copy(static_cast<std::size_t>(first_byte), bytes);
   if (unit == 8) {
     bytes.front() &= static_cast<std::byte>(0xff >> first % 8);

@@ -14,7 +14,8 @@ namespace {
 /// group that copies small values, or that writes to the same large value many times.
 class GrowthBound {
  public:
-  GrowthBound(const KvTable& table, const KeyClasses& held) : table_(table), held_(held) {}
+  GrowthBound(const KvTable& table, const KeyClasses& held, std::uint32_t value_bytes_max)
+      : table_(table), held_(held), value_bytes_max_(value_bytes_max) {}
 
   void add(const KvCommand& command);
   std::int64_t bytes() const { return bytes_; }
@@ -31,6 +32,7 @@ class GrowthBound {
 
   const KvTable& table_;
   const KeyClasses held_;
+  const std::uint32_t value_bytes_max_;
   std::map<std::string_view, Size> sizes_;
   std::int64_t bytes_ = 0;
 };
@@ -50,7 +52,7 @@ GrowthBound::Size& GrowthBound::size_of(Bytes key) {
 void GrowthBound::grow(Bytes key, std::uint64_t value_bytes, bool expires) {
   if (!held_.has(class_of(table_.place_hash(key)))) return;
   Size& size = size_of(key);
-  size.value_bytes = std::clamp<std::uint64_t>(value_bytes, size.value_bytes, kValueBytesMax);
+  size.value_bytes = std::clamp<std::uint64_t>(value_bytes, size.value_bytes, value_bytes_max_);
   size.expires |= expires;
   const std::int64_t weight = KvTable::weight_of(
       key.size(), size.value_bytes + (size.expires ? KvEntry::kExtensionBytes : 0));
@@ -102,24 +104,31 @@ void GrowthBound::add(const KvCommand& command) {
 
 /// Calls `visit` with each command of the group that may let this service's state grow.
 template <typename Visit>
-void for_each_growing(std::uint8_t service, std::span<const AtomicCommand> group, Visit&& visit) {
+void for_each_growing(std::uint8_t service, std::span<const AtomicCommand> group,
+                      std::uint32_t value_bytes_max, Visit&& visit) {
   for (const AtomicCommand& part : group) {
     KvCommand command;
-    if (part.service != service || decode(part.body, command) != CommandStatus::kOk) continue;
-    if (const std::uint32_t growth = growth_of(command); growth != 0) visit(command, growth);
+    if (part.service != service ||
+        decode(part.body, command, value_bytes_max) != CommandStatus::kOk)
+      continue;
+    if (const std::uint32_t growth = growth_of(command, value_bytes_max); growth != 0)
+      visit(command, growth);
   }
 }
 
 }  // namespace
 
 bool group_fits(const KvTable& table, std::int64_t weight, const KeyClasses& held,
-                std::uint8_t service, std::span<const AtomicCommand> group) {
+                std::uint8_t service, std::span<const AtomicCommand> group,
+                std::uint16_t feature_level) {
+  const std::uint32_t value_bytes_max = value_bytes_max_at(feature_level);
   std::int64_t sum = 0;
   bool uses_headroom = true;
-  for_each_growing(service, group, [&](const KvCommand& command, std::uint32_t growth) {
-    sum += growth;
-    uses_headroom &= command.uses_headroom;
-  });
+  for_each_growing(service, group, value_bytes_max,
+                   [&](const KvCommand& command, std::uint32_t growth) {
+                     sum += growth;
+                     uses_headroom &= command.uses_headroom;
+                   });
   std::int64_t redis_sum = 0;
   for (const AtomicCommand& part : group) {
     if (part.service != service) continue;
@@ -135,8 +144,9 @@ bool group_fits(const KvTable& table, std::int64_t weight, const KeyClasses& hel
       (uses_headroom ? with_headroom(table.limit()) : table.limit()) - weight - redis_sum;
   if (sum + redis_sum == 0 || sum <= room) return true;
   // This allocates, but only close to the limit or for groups with very large commands.
-  GrowthBound bound(table, held);
-  for_each_growing(service, group, [&](const KvCommand& command, auto) { bound.add(command); });
+  GrowthBound bound(table, held, value_bytes_max);
+  for_each_growing(service, group, value_bytes_max,
+                   [&](const KvCommand& command, auto) { bound.add(command); });
   return bound.bytes() <= room;
 }
 

@@ -93,6 +93,7 @@ bool apply_splices(Collection& collection, std::string_view splices) {
 void KvJournal::clear() {
   records_.clear();
   bytes_.clear();
+  if (bytes_.capacity() > kJournalBytesMax / 8) bytes_.shrink_to_fit();
   copied_.reset();
 }
 

@@ -45,7 +45,7 @@ TEST_F(KvLongTest, AnyLengthFollowsAnyOther) {
   constexpr std::size_t kPiece = kPieceBytes;
   const std::size_t lengths[] = {
       0,          1,          kPiece - 1,     kPiece,          kPiece + 1,
-      2 * kPiece, 3 * kPiece, 3 * kPiece + 7, 10 * kPiece - 1, kValueBytesMax};
+      2 * kPiece, 3 * kPiece, 3 * kPiece + 7, 10 * kPiece - 1, kValueBytesMaxAtLevel1};
   const std::string key(kKeyBytesMax, 'k');
   std::string before;
   for (const std::size_t from : lengths) {
@@ -65,6 +65,40 @@ TEST_F(KvLongTest, AnyLengthFollowsAnyOther) {
   EXPECT_EQ(run(key_body(KvOp::kReadAndRemove, key)).bytes, before);
   EXPECT_EQ(service_.segments().count(), 1u) << "a piece is left";
   EXPECT_EQ(service_.room(), kOptions.limit_bytes);
+}
+
+// From 31 pieces on, the shape of an entry is the same for all their numbers.
+TEST_F(KvLongTest, NumberOfManyPiecesIsKeptBehindTheEntry) {
+  harness_ = ServiceHarness(kLongReplyBytesMax);
+  constexpr std::size_t kPiece = kPieceBytes;
+  const std::string all = random_text(random_, kValueBytesMax);
+  KvService other(kOptions);
+  for (const std::size_t length : {31 * kPiece - 1, 31 * kPiece + 5, 33 * kPiece + 5,
+                                   31 * kPiece + 5, all.size(), std::size_t{5}, 32 * kPiece}) {
+    const std::string value = all.substr(all.size() - length);
+    ASSERT_EQ(run(put_body("k", value)), kDone);
+    ASSERT_TRUE(get("k") == value) << length;
+    ASSERT_EQ(run(body_of({.op = KvOp::kExpire, .key = bytes("k"), .first = 1, .last = 1'000})),
+              kDone);
+    copy(service_, other);
+    ASSERT_TRUE(other.on_segments_installed().ok()) << length;
+    ASSERT_TRUE(harness_.run(other, key_body(KvOp::kRead, "k")).bytes == value) << length;
+    ASSERT_TRUE(hashes_agree(other));
+    ASSERT_EQ(other.room(), service_.room());
+  }
+  run(key_body(KvOp::kRemove, "k"));
+  EXPECT_EQ(service_.room(), kOptions.limit_bytes);
+}
+
+TEST_F(KvLongTest, ManyPiecesOfTheSameShapeReplaceEachOther) {
+  harness_ = ServiceHarness(kLongReplyBytesMax);
+  std::string value = random_text(random_, 40 * kPieceBytes + 5);
+  run(put_body("k", value));
+  const std::string more = random_text(random_, kPieceBytes);
+  run(body_of({.op = KvOp::kAppend, .key = bytes("k"), .value = bytes(more)}));
+  EXPECT_TRUE(get("k") == value + more);
+  EXPECT_TRUE(hashes_agree(service_));
+  EXPECT_TRUE(all_sound(service_));
 }
 
 TEST_F(KvLongTest, PartsAreReadWrittenAndCompared) {
@@ -109,7 +143,8 @@ TEST_F(KvLongTest, PartsAreReadWrittenAndCompared) {
 TEST_F(KvLongTest, PiecesAreFoundByContentOnAnotherReplica) {
   std::vector<std::string> values;
   for (int i = 0; i < 200; ++i) {
-    values.push_back(random_text(random_, random_() % (i % 20 == 0 ? kValueBytesMax : 200'000)));
+    values.push_back(
+        random_text(random_, random_() % (i % 20 == 0 ? kValueBytesMaxAtLevel1 : 200'000)));
     run(put_body(std::to_string(i), values.back()));
   }
   for (int i = 0; i < 200; i += 3) run(key_body(KvOp::kRemove, std::to_string(i)));

@@ -32,7 +32,7 @@ void KvPieces::resize(Room& room, std::uint32_t key_class, Bytes key, PieceRef& 
     KvPiece& piece = mutable_at(fresh);
     piece.next = kNoPiece;
     piece.key_bytes = static_cast<std::uint16_t>(key.size());
-    piece.index = static_cast<std::uint8_t>(index);
+    piece.index = static_cast<std::uint16_t>(index);
     std::memcpy(piece.key.data(), key.data(), key.size());
     hang(fresh);
     last = fresh;
@@ -118,7 +118,7 @@ bool KvPieceSegment::sound(bool by_tag) const {
       ++free_pieces;
       continue;
     }
-    if (piece.key_bytes > kKeyBytesMax || piece.zero != 0 ||
+    if (piece.key_bytes > kKeyBytesMax || piece.index >= kValueBytesMax / kPieceBytes ||
         class_of(place_hash(piece.key_span(), by_tag)) != common.key_class ||
         piece.hash != piece.computed_hash()) {
       return false;

@@ -19,8 +19,7 @@ struct KvPiece {
   std::uint64_t hash;       // of the data
   PieceRef next;            // of the same value; has a meaning in this process only
   std::uint16_t key_bytes;  // 0: free
-  std::uint8_t index;       // in the value
-  std::uint8_t zero;
+  u16le index;              // in the value
   std::array<std::byte, 1'136> key;
   std::array<std::byte, kPieceBytes> data;
 
@@ -66,6 +65,11 @@ class KvPieces {
   /// Writes the pieces of a value from number `index` on: whole ones of `bytes`, which may be more.
   void write(PieceRef first, std::uint32_t index, Bytes bytes);
 
+  std::uint32_t count(PieceRef first) const {
+    std::uint32_t pieces = 0;
+    for (; first != kNoPiece; first = at(first).next) ++pieces;
+    return pieces;
+  }
   /// One hash of all pieces from `first` on, 0 without any: from the hashes kept with them, or from
   /// their data.
   std::uint64_t hash(PieceRef first) const;

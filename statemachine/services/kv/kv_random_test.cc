@@ -49,7 +49,7 @@ std::string random_value(std::mt19937_64& random) {
   const std::uint64_t most = kind < 60   ? 40
                              : kind < 95 ? 1'500
                              : kind < 99 ? 3 * kPieceBytes
-                                         : kValueBytesMax + 1;
+                                         : kValueBytesMaxAtLevel1 + 1;
   return std::string(random() % most, static_cast<char>('a' + random() % 26));
 }
 

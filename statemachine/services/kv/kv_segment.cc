@@ -14,6 +14,12 @@ namespace {
 constexpr std::uint32_t kHeaderGranules = sizeof(KvSegment) / kGranuleBytes;
 constexpr std::uint32_t kBucketGranules = sizeof(KvBucket) / kGranuleBytes;
 
+/// The entry lies within its segment.
+bool has_sound_length(const KvEntry& entry) {
+  return entry.pieces() >= entry.pieces_in_shape() &&
+         std::uint64_t{entry.pieces()} * kPieceBytes + entry.tail_bytes <= kValueBytesMax;
+}
+
 /// For a collection this includes the value, but not the pages of a tree.
 bool has_sound_extension(const KvEntry& entry) {
   if (!entry.is_collection()) return entry.extended() == entry.expires();
@@ -119,7 +125,7 @@ bool KvSegment::sound(bool by_tag) const {
       if (at < heap.begin || at >= heap.top) return false;
       const KvEntry& entry = *this->entry(bucket.offset[i]);
       if (entry.key_bytes() > kKeyBytesMax || entry.tail_bytes >= kPieceBytes ||
-          entry.value_bytes() > kValueBytesMax || !check.block(at, entry_size(entry).granules) ||
+          !check.block(at, entry_size(entry).granules) || !has_sound_length(entry) ||
           !has_sound_extension(entry)) {
         return false;
       }

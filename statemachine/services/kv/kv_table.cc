@@ -118,6 +118,7 @@ void KvTable::write_value(KvClass& key_class, KvEntry& entry, std::uint16_t shap
   std::uint64_t pieces_hash = 0;
   if (first_piece != kNoPiece) {
     entry.set_first_piece(first_piece);
+    entry.set_pieces(pieces_.count(first_piece));
     pieces_hash = pieces_.hash(first_piece);
   }
   entry.hash = entry.computed_hash(pieces_hash);
@@ -200,7 +201,7 @@ bool KvTable::write_entry(Owner& owner, Probe probe, Bytes key, Bytes value, Ext
   const std::size_t value_bytes = std::size_t{pieces_kept} * kPieceBytes + value.size();
   const std::uint16_t shape = KvEntry::shape_of(key.size(), value_bytes, extension);
   if (present != nullptr && present->shape == shape && present->tail_bytes == value.size() &&
-      (extension | present->extension()) <= kExpiryMax) {
+      present->pieces() == pieces_kept && (extension | present->extension()) <= kExpiryMax) {
     before_change(probe.segment);
     note_change(probe.hash);
     key_class.hash.remove(present->hash);  // the same length, and all pieces are kept

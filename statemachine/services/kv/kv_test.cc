@@ -167,6 +167,7 @@ TEST_F(KvTest, ManyKeys) {
 TEST_F(KvTest, LimitsOfKeysValuesAndReplies) {
   const std::string key(kKeyBytesMax, 'k');
   const std::string value(kValueBytesMax, 'v');
+  harness_ = ServiceHarness(kValueBytesMax + 4'096);
   EXPECT_EQ(run(put_body(key, value)), kDone);
   EXPECT_EQ(get(key), value);
   EXPECT_EQ(run(body_of({.op = KvOp::kAppend, .key = bytes(key), .value = bytes("x")})).status,

@@ -29,7 +29,7 @@ std::string_view translate_setbit(Translation& t) {
     return "ERR bit is not an integer or out of range";
   }
   const auto bytes = static_cast<std::size_t>(t.request.first / 8 + 1);
-  if (bytes > kValueBytesMax) return t.value_error(bytes);
+  if (t.is_too_long(bytes)) return t.value_error(bytes);
   return t.finish(KvOp::kWriteBit, NativeShape::kInteger);
 }
 

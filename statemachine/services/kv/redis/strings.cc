@@ -143,7 +143,7 @@ std::string_view translate_setrange(Translation& t) {
   if (end > kStringBytesOfRedis) {
     return "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
   }
-  if (end > kValueBytesMax) return t.value_error(end);
+  if (t.is_too_long(end)) return t.value_error(end);
   return t.finish(KvOp::kWriteRange, NativeShape::kInteger);
 }
 

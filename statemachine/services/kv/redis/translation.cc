@@ -26,6 +26,10 @@ bool Translation::at_redis_level() {
 
 std::string_view Translation::error(std::string text) { return error_ = std::move(text); }
 
+std::string_view Translation::value_error(std::size_t bytes) {
+  return value_error(bytes, at_redis_level() ? kValueBytesMax : kValueBytesMaxAtLevel1);
+}
+
 std::string_view Translation::value_error(std::size_t bytes, std::size_t bytes_max) {
   is_beyond_limits_ = true;
   return error("ERR value is too large: " + std::to_string(bytes) + " bytes, at most " +
@@ -74,7 +78,7 @@ Bytes Translation::mark(std::string_view name) {
 
 std::string_view Translation::finish_unusual(std::string_view name) {
   const std::size_t longest = std::max(request.value.size(), request.expected.size());
-  if (longest > kValueBytesMax) return value_error(longest);
+  if (is_too_long(longest)) return value_error(longest);
   if (stored_key_bytes(database_, name) > kKeyBytesMax) return key_error(name);
   marked_keys_.clear();
   marked_keys_.reserve(kKeyBytesMax);
@@ -94,7 +98,7 @@ std::string_view Translation::finish_items(KvOp op, NativeShape its_shape, Argum
   for (std::size_t i = 0; i < items.size(); i += step) {
     const std::size_t bytes = stored_key_bytes(database_, items[i]);
     if (bytes > kKeyBytesMax) return key_error(items[i]);
-    if (step == 2 && items[i + 1].size() > kValueBytesMax) return value_error(items[i + 1].size());
+    if (step == 2 && is_too_long(items[i + 1].size())) return value_error(items[i + 1].size());
     if (bytes != items[i].size()) marked_bytes += bytes;
   }
   marked_keys_.clear();
@@ -111,7 +115,7 @@ std::string_view Translation::finish_items(KvOp op, NativeShape its_shape, Argum
 std::string_view Translation::finish_scope(KvOp op, NativeShape its_shape, KvScope scope) {
   request.op = op;
   shape = its_shape;
-  if (request.value.size() > kValueBytesMax) return value_error(request.value.size());
+  if (is_too_long(request.value.size())) return value_error(request.value.size());
   if (scope == KvScope{}) return {};
   level_use_ = LevelUse::kRequires;
   scope_ = scope;

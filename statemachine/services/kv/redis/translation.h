@@ -89,7 +89,13 @@ class Translation {
   /// Reads into the request when the key expires. Zero or less is an error unless `allows_past`.
   std::string_view read_time(TimeForm form, std::string_view amount, bool allows_past);
   std::string_view error(std::string text);
-  std::string_view value_error(std::size_t bytes, std::size_t bytes_max = kValueBytesMax);
+  /// Above the limit of level 1, asking makes the request depend on the level.
+  bool is_too_long(std::uint64_t value_bytes) {
+    return value_bytes > kValueBytesMaxAtLevel1 &&
+           (!at_redis_level() || value_bytes > kValueBytesMax);
+  }
+  std::string_view value_error(std::size_t bytes);
+  std::string_view value_error(std::size_t bytes, std::size_t bytes_max);
 
   /// For an op with one key.
   std::string_view finish(KvOp op, NativeShape its_shape, std::size_t key_index = 1) {
@@ -98,7 +104,8 @@ class Translation {
     const std::string_view name = arguments_[key_index];
     request.key = as_bytes(name);
     const bool is_plain = !needs_mark(database_, name) && name.size() <= kKeyBytesMax &&
-                          request.value.size() <= kValueBytesMax && request.expected.empty();
+                          request.value.size() <= kValueBytesMaxAtLevel1 &&
+                          request.expected.empty();
     return is_plain ? std::string_view() : finish_unusual(name);
   }
   /// For an op whose items are `items`.

@@ -1,0 +1,170 @@
+// Replies that fit no stream, from the service to the client.
+#include <random>
+
+#include "tests/support/client_fixture.h"
+
+namespace annulus::statemachine {
+namespace {
+
+constexpr std::size_t kLongValueBytes = 2U << 20U;
+
+class ClientFetchTest : public ClientTest {
+ protected:
+  explicit ClientFetchTest(std::uint16_t level = kLargeLevel)
+      : ClientTest({.sessions_max = 64, .segment_bytes = 1U << 20U, .segments_max = 256}, level) {}
+
+  std::string random_value(std::size_t size = kLongValueBytes) {
+    std::string value(size, '\0');
+    for (std::size_t i = 0; i < size; i += 61) value[i] = static_cast<char>(random_());
+    return value;
+  }
+  std::string put_long(const std::string& key) {
+    std::string value = random_value();
+    EXPECT_EQ(end_of(put(key, value)).status, CommandStatus::kOk);
+    return value;
+  }
+  std::uint64_t read_many(const std::string& key, std::size_t times) {
+    const std::vector<kv::Bytes> items(times, bytes(key));
+    return submit({.op = kv::KvOp::kReadMany, .items = items});
+  }
+  std::uint64_t offered_by(std::size_t replica) {
+    return replicas_[replica]->engine().counters()[WorkerCounter::kRepliesOffered].get();
+  }
+  /// Runs until the client has an offer that it does not fetch yet.
+  void await_offer() {
+    has_room_ = was_asked_ = false;
+    ASSERT_TRUE(run_until([this] { return was_asked_; }));
+  }
+  bool has_room_for(std::uint64_t /*tag*/, std::uint64_t /*bytes*/) override {
+    was_asked_ = true;
+    return has_room_;
+  }
+
+  bool has_room_ = true;
+  bool was_asked_ = false;
+  std::mt19937_64 random_{1};
+};
+
+INSTANTIATE_TEST_SUITE_P(Modes, ClientFetchTest, testing::Bool(), [](const auto& parameter) {
+  return parameter.param ? "ClientServer" : "Replicated";
+});
+
+TEST_P(ClientFetchTest, LongAndShortRepliesOfOneBatchAllArrive) {
+  start();
+  const std::string first = put_long("a");
+  const std::string second = put_long("b");
+  end_of(put("short", "v"));
+  const std::array tags{read("short"), read("a"), read("b"), read("a"), read("short")};
+  const std::array<std::string, 5> wanted{"v", first, second, first, "v"};
+  for (std::size_t i = 0; i < tags.size(); ++i)
+    EXPECT_TRUE(end_of(tags[i]).reply == wanted[i]) << i;
+  EXPECT_EQ(count(ClientCounter::kRepliesFetched), 3u);
+  EXPECT_EQ(count(ClientCounter::kFetchesRetried), 0u);
+  expect_replicas_equal();
+}
+
+TEST_P(ClientFetchTest, TheLimitHoldsExactly) {
+  start();
+  const std::size_t each = kLongReplyBytesMax / 32 - sizeof(u32le);
+  end_of(put("k", random_value(each)));
+  EXPECT_EQ(end_of(read_many("k", 32)).reply.size(), kLongReplyBytesMax);
+  end_of(submit({.op = kv::KvOp::kAppend, .key = bytes("k"), .value = bytes("x")}));
+  EXPECT_EQ(end_of(read_many("k", 32)).status, CommandStatus::kTooLarge);
+}
+
+TEST_P(ClientFetchTest, WriteIsExecutedOnceThroughLossDuplicationAndReordering) {
+  start();
+  const std::string value = put_long("k");
+  lossy_->set({.loss = 0.05, .duplicate = 0.1, .reorder = 0.1});
+  const Ended removed = end_of(submit({.op = kv::KvOp::kReadAndRemove, .key = bytes("k")}));
+  lossy_->set({});
+  EXPECT_EQ(removed.status, CommandStatus::kOk);
+  EXPECT_TRUE(removed.reply == value);
+  expect_replicas_equal();
+}
+
+TEST_P(ClientFetchTest, OtherCommandsDoNotWaitForIt) {
+  start();
+  const std::string value = put_long("k");
+  const std::uint64_t tag = read("k");
+  await_offer();
+  for (std::uint32_t i = 0; i < 3 * options_.batches_in_flight; ++i) end_of(increment("n"));
+  EXPECT_FALSE(ended_.contains(tag));
+  has_room_ = true;
+  EXPECT_TRUE(end_of(tag).reply == value);
+  EXPECT_EQ(count(ClientCounter::kFetchesRetried), 0u);
+}
+
+TEST_P(ClientFetchTest, ReplyThatIsNeverWantedEndsAtTheDeadline) {
+  start();
+  put_long("k");
+  const std::uint64_t tag =
+      submit({.op = kv::KvOp::kRead, .key = bytes("k")}, 1'100 * kMillisecond);
+  await_offer();
+  EXPECT_EQ(end_of(tag).status, CommandStatus::kOutcomeUnknown);
+  EXPECT_EQ(client_->outstanding(), 0u);
+}
+
+TEST_P(ClientFetchTest, ReplicasThatTakeLongAreAskedOnceEach) {
+  start();
+  end_of(put("k", "v"));
+  for (auto& replica : replicas_) replica->stopped = true;
+  const std::uint64_t tag = read("k");
+  run_until([] { return false; }, 400 * kMillisecond);
+  EXPECT_EQ(count(consensus::ProposerCounter::kQueries), GetParam() ? 1u : 2u);
+  EXPECT_EQ(count(ClientCounter::kReordered), 0u);
+  for (auto& replica : replicas_) replica->stopped = false;
+  EXPECT_EQ(end_of(tag).reply, "v");
+}
+
+class ReplicatedFetchTest : public ClientFetchTest {};
+INSTANTIATE_TEST_SUITE_P(Replicated, ReplicatedFetchTest, testing::Values(false));
+
+TEST_P(ReplicatedFetchTest, AnotherReplicaGivesTheReplyToAWriteWhoseReplierDies) {
+  start();
+  const std::string value = put_long("k");
+  const std::uint64_t tag = submit({.op = kv::KvOp::kReadAndRemove, .key = bytes("k")});
+  await_offer();
+  ASSERT_EQ(offered_by(0) + offered_by(1), 1u);
+  replicas_[offered_by(0) == 1 ? 0 : 1]->stopped = true;
+  has_room_ = true;
+  const Ended removed = end_of(tag);
+  EXPECT_EQ(removed.status, CommandStatus::kOk) << "a second execution would find nothing";
+  EXPECT_TRUE(removed.reply == value);
+  EXPECT_EQ(count(ClientCounter::kFetchesRetried), 1u);
+}
+
+TEST_P(ReplicatedFetchTest, ReadWithoutAPlaceInTheOrderIsFetchedToo) {
+  options_.reads = Reads::kIndex;
+  start();
+  const std::string value = put_long("k");
+  EXPECT_TRUE(end_of(read("k")).reply == value);
+  EXPECT_EQ(count(ClientCounter::kReadsByIndex), 1u);
+  EXPECT_EQ(end_of(put("k", "v")).status, CommandStatus::kOk);
+  EXPECT_EQ(end_of(read("k")).reply, "v");
+}
+
+class LevelOneLimitsTest : public ClientFetchTest {
+ protected:
+  LevelOneLimitsTest() : ClientFetchTest(1) {}
+};
+INSTANTIATE_TEST_SUITE_P(Replicated, LevelOneLimitsTest, testing::Values(false));
+
+TEST_P(LevelOneLimitsTest, ValuesRepliesAndBodiesKeepTheirLimits) {
+  start();
+  const std::string value = random_value(kv::kValueBytesMaxAtLevel1);
+  EXPECT_EQ(end_of(put("k", value + "x")).status, CommandStatus::kTooLarge);
+  EXPECT_EQ(end_of(put("k", value)).status, CommandStatus::kOk);
+  EXPECT_EQ(
+      end_of(submit({.op = kv::KvOp::kAppend, .key = bytes("k"), .value = bytes("x")})).status,
+      CommandStatus::kTooLarge);
+  EXPECT_EQ(end_of(read_many("k", 2)).status, CommandStatus::kTooLarge);
+  std::vector<kv::Bytes> pairs;
+  for (int i = 0; i < 16; ++i) pairs.insert(pairs.end(), {bytes(value).first(8), bytes(value)});
+  EXPECT_EQ(end_of(submit({.op = kv::KvOp::kPutMany, .items = pairs})).status,
+            CommandStatus::kTooLarge);
+  EXPECT_EQ(offered_by(0) + offered_by(1), 0u);
+}
+
+}  // namespace
+}  // namespace annulus::statemachine
