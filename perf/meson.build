@@ -28,6 +28,7 @@ experiments = {
 }
 if find_program('redis-server', required: get_option('tests')).found()
   experiments += {'redis': ['--rounds', '1', '--run-seconds', '0.02'],
+                  'elements': ['--elements', '2000'],
                   'recovery': ['--rounds', '1', '--state-mb', '20', '--log-mb', '128',
                                '--old-batches', '200', '--dependent', '5']}
 endif
@@ -71,3 +72,6 @@ if compiler.has_header('valgrind/callgrind.h')
 endif
 test('instructions', python, depends: instruction_driver, suite: 'perf', timeout: 600,
      args: [files('instructions.py'), '--build', meson.project_build_root(), '--smoke'])
+test('collection_growth',
+     executable('collection_growth', 'collection_growth.cc', link_with: statemachine, kwargs: here),
+     suite: 'perf', timeout: 1800)

@@ -36,13 +36,14 @@ void add_experiment(CLI::App& bench, const Experiment& experiment, int& status) 
 
 /// Those of `annulus bench all`, in its order.
 std::vector<Experiment> every_experiment() {
-  return {ordering_experiment(),   execution_experiment(),   latency_experiment(),
-          updates_experiment(),    btree_experiment(),       redis_experiment(),
-          ycsb_experiment(),       durable_experiment(),     failover_experiment(),
-          takeover_experiment(),   catchup_experiment(),     recovery_experiment(),
-          checkpoint_experiment(), compression_experiment(), reads_experiment(),
-          partitions_experiment(), speculation_experiment(), network_experiment(),
-          upgrade_experiment(),    backup_experiment(),      security_experiment()};
+  return {ordering_experiment(), execution_experiment(),  latency_experiment(),
+          updates_experiment(),  btree_experiment(),      redis_experiment(),
+          elements_experiment(), ycsb_experiment(),       durable_experiment(),
+          failover_experiment(), takeover_experiment(),   catchup_experiment(),
+          recovery_experiment(), checkpoint_experiment(), compression_experiment(),
+          reads_experiment(),    partitions_experiment(), speculation_experiment(),
+          network_experiment(),  upgrade_experiment(),    backup_experiment(),
+          security_experiment()};
 }
 
 void add_all(CLI::App& bench, int& status) {

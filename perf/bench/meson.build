@@ -31,6 +31,7 @@ foreach name, sources : {
     'lone_replica.cc',
     'ordered_batches.cc',
     'ordering.cc',
+    'elements.cc',
     'redis.cc',
     'reply_tally.cc',
     'report.cc',

@@ -23,6 +23,8 @@ constexpr int kServerPatienceSeconds = 60;  // for a server to serve, and for on
 /// where starting servers and finding out the requests takes long.
 constexpr std::chrono::seconds kDuelMax{72};
 
+constexpr std::uint64_t kRequestsOfEachTest = 10'000;
+
 struct RedisOptions {
   std::uint32_t rounds = 5;
   double seconds = 1.2;  // of SET and GET together, each run
@@ -31,6 +33,7 @@ struct RedisOptions {
   bool embedded = true;
   bool processes = true;
   std::uint32_t neighbours = 0;
+  bool all_tests = false;
 };
 
 /// What redis-benchmark is told, and the requests that fill a run with a given server.
@@ -38,6 +41,7 @@ struct Setting {
   std::uint32_t pipeline;
   std::uint32_t value_bytes;
   std::uint64_t requests = 0;
+  bool all_tests = false;  // of redis-benchmark, instead of SET and GET
 };
 
 /// One line of redis-benchmark.
@@ -46,7 +50,7 @@ struct RedisFigures {
   double p50_us = 0;
   double p99_us = 0;
 };
-using Tests = std::map<std::string, RedisFigures>;  // "SET", "GET"
+using Tests = std::map<std::string, RedisFigures>;  // by name, such as "SET"
 
 struct Contestant {
   std::string name;
@@ -65,31 +69,53 @@ annulus::Result<Tests> parse_csv(const std::string& text) {
     std::istringstream cells(line);
     std::vector<std::string> row;
     for (std::string cell; std::getline(cells, cell, ',');) row.push_back(cell);
-    if (row.size() != 8 || (row[0] != "SET" && row[0] != "GET")) continue;
+    if (row.size() != 8 || row[0] == "test") continue;
+    // The list that the LRANGE tests read is filled by a second LPUSH test.
+    row[0] = row[0].substr(0, row[0].find(' '));
+    if (tests.contains(row[0])) continue;
     const auto number = [&](std::size_t i) { return std::strtod(row[i].c_str(), nullptr); };
     tests[row[0]] = {number(1), number(4) * 1e3, number(6) * 1e3};
   }
-  if (tests.size() == 2 && tests["SET"].per_second > 0 && tests["GET"].per_second > 0) return tests;
+  if (tests["SET"].per_second > 0 && tests["GET"].per_second > 0) return tests;
   return Error{"redis-benchmark printed no figures for SET and GET: " + text};
 }
 
 annulus::Result<Tests> run_benchmark(const std::string& port, const Setting& setting) {
-  Child benchmark({"redis-benchmark", "-h", "127.0.0.1", "-p", port, "-t", "set,get", "-c", "50",
-                   "-P", std::to_string(setting.pipeline), "-d",
-                   std::to_string(setting.value_bytes), "-n", std::to_string(setting.requests),
-                   "--csv"});
+  std::vector<std::string> command{"redis-benchmark",
+                                   "-h",
+                                   "127.0.0.1",
+                                   "-p",
+                                   port,
+                                   "-c",
+                                   "50",
+                                   "-P",
+                                   std::to_string(setting.pipeline),
+                                   "-d",
+                                   std::to_string(setting.value_bytes),
+                                   "-n",
+                                   std::to_string(setting.requests),
+                                   "--csv"};
+  if (!setting.all_tests) command.insert(command.end(), {"-t", "set,get"});
+  Child benchmark(std::move(command));
   auto output = benchmark.finish(kServerPatienceSeconds);
   if (!output) return output.error();
   return parse_csv(output.value());
 }
 
-/// redis-benchmark counts replies and gives up at an error; this says that the value is there.
+/// redis-benchmark counts replies and gives up at an error; this says that what it wrote is there.
 Status check_value(const std::string& port, const Setting& setting) {
   auto link = tools::RedisLink::connect(
       {dataplane::kLoopback, static_cast<std::uint16_t>(std::strtoul(port.c_str(), nullptr, 10))});
   if (!link) return link.error();
-  const auto replies = std::move(link).value().call({{"STRLEN", "key:__rand_int__"}});
+  const auto replies = std::move(link).value().call({{"STRLEN", "key:__rand_int__"},
+                                                     {"INCRBY", "counter:__rand_int__", "0"},
+                                                     {"LLEN", "mylist"}});
   if (!replies) return replies.error();
+  const std::string requests = ":" + std::to_string(setting.requests);
+  if (setting.all_tests && (replies.value()[1] != requests || replies.value()[2] != requests)) {
+    return Error{"the benchmark's counter is " + replies.value()[1] + " and its list has " +
+                 replies.value()[2] + " elements, not " + requests};
+  }
   const std::string wanted = ":" + std::to_string(setting.value_bytes);
   if (replies.value()[0] == wanted) return {};
   return Error{"the benchmark's key has a value of " + replies.value()[0] + " bytes, not " +
@@ -135,7 +161,11 @@ std::vector<double> collect(const std::vector<std::vector<Tests>>& rounds, std::
   return values;
 }
 
-Target target_of(bool processes, std::uint32_t pipeline, std::uint32_t neighbours, double ratio) {
+Target target_of(bool processes, const Setting& setting, std::uint32_t neighbours, double ratio) {
+  if (setting.all_tests) {
+    return {"ratio at least 1.0", "without a pipeline, system calls cost both the most",
+            ratio >= 1};
+  }
   if (neighbours != 0 && !processes) {
     return {"ratio at least 0.7",
             "both wait for a core as often as they wake; ours works a little longer each time: 0.9",
@@ -146,7 +176,7 @@ Target target_of(bool processes, std::uint32_t pipeline, std::uint32_t neighbour
             "six processes on two cores: 2-5 us a hop and switch, shared by a batch: 0.4-0.6",
             ratio >= 0.4};
   }
-  if (pipeline == 1) {
+  if (setting.pipeline == 1) {
     return {"ratio at least 0.85",
             "system calls cost both 8-10 us a request, order and execution add 1: 0.9",
             ratio >= 0.85};
@@ -172,7 +202,8 @@ Status run_duel(Contestant& redis, Contestant& ours, bool processes, const Redis
     our_rounds.push_back(std::move(own).value());
   }
   for (std::size_t i = 0; i < ours.settings.size(); ++i) {
-    for (const char* test : {"SET", "GET"}) {
+    for (const auto& figures : our_rounds[0][i]) {
+      const std::string& test = figures.first;
       const Setting& setting = ours.settings[i];
       const std::vector<double> rates = collect(our_rounds, i, test, &RedisFigures::per_second);
       const std::vector<double> others = collect(theirs_rounds, i, test, &RedisFigures::per_second);
@@ -209,7 +240,7 @@ Status run_duel(Contestant& redis, Contestant& ours, bool processes, const Redis
         result.extra[prefix + "p99_us"] =
             median_of(collect(*rounds, i, test, &RedisFigures::p99_us));
       }
-      result.targets.push_back(target_of(processes, setting.pipeline, options.neighbours, ratio));
+      result.targets.push_back(target_of(processes, setting, options.neighbours, ratio));
       if (Status added = report.add(result); !added) return added;
     }
   }
@@ -232,6 +263,8 @@ Status run_redis(const RedisOptions& options, Report& report) {
   for (const std::uint32_t pipeline : options.pipelines) {
     for (const std::uint32_t bytes : options.value_bytes) settings.push_back({pipeline, bytes});
   }
+  // These are redis-benchmark's defaults, except for fewer requests.
+  if (options.all_tests) settings = {{1, 3, kRequestsOfEachTest, true}};
   Contestant redis{"redis-server",
                    [](const std::string& port) -> std::vector<std::string> {
                      return {"redis-server", "--port", port,    "--bind", "127.0.0.1", "--save", "",
@@ -285,6 +318,8 @@ Experiment redis_experiment() {
                        "Number of busy processes that compete with the servers and clients for CPU")
             ->check(CLI::Range(0, 1'000))
             ->capture_default_str();
+        app.add_flag("--all-tests", options->all_tests,
+                     "Run all of redis-benchmark's default tests, with its default settings");
         app.add_flag("!--no-embedded", options->embedded, "Skip the embedded cluster");
         app.add_flag("!--no-processes", options->processes,
                      "Skip the cluster with one process per node");

@@ -53,7 +53,7 @@ def bootstrap_again(nodes):
     nodes.start("acceptor2", "--bootstrap")
     nodes.said("acceptor2", "took part in this cluster before, so --bootstrap is ignored",
                "is a member of the cluster", "\nready\n")
-    assert json.loads(nodes.status("--json"))["members"]["epoch"] > 2  # the founding upgrade gives 2
+    assert json.loads(nodes.status("--json"))["members"]["epoch"] > 2  # 2 is the founding upgrade
 
 
 def other_results(nodes):

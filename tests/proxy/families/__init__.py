@@ -53,8 +53,8 @@ class Command:
 
 
 class Draw(random.Random):
-    """Draws arguments from so few that commands meet, and now and then a wrong one. All keys have
-    one hash tag, unless `spread` is set, so that commands with several keys work with partitions."""
+    """Draws arguments from so few that commands meet, and now and then a wrong one. Without
+    `spread` all keys have one hash tag, so that commands with several work with partitions."""
 
     spread = True
 
