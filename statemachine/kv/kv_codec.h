@@ -60,8 +60,8 @@ enum class KvOp : std::uint8_t {
   kPutMany = 13,  // items: key, value, key, value …; nothing. kNotExists: kRefused, with nothing
                   // changed, if any key is present
   kRemoveMany = 14,  // items: keys; decode_integer(): how many were present
-  kCount = 15,       // no key; decode_integer(): keys in the service
-  kClear = 16,       // no key; nothing: removes every key
+  kCount = 15,       // no key; decode_integer(): keys in Redis's database 0
+  kClear = 16,       // no key; nothing: removes every key of database 0
   kTime = 17,        // no key; first: a time, which the ordered clock shows from now on, unless it
                      // is ahead; decode_integer(): what it shows
   kPutTimed = 18,    // as kPut, and `first`, `last`. kKeepExpiry: in place of these, the end of

@@ -212,6 +212,19 @@ TEST(Collection, AnExpiredOneIsReplacedByAnEmptyOne) {
   for (PageNumber number = 0; number < heap.end(); ++number) EXPECT_FALSE(heap.exists(number));
 }
 
+TEST(Collection, IsEmptyOnceItIsCommittedWithATimeThatHasPassed) {
+  OneKeyTable keys;
+  keys.table.advance(10);
+  keys.fill(KvType::kHash, 100);
+  keys.collection.set_expiry(5);
+  keys.collection.commit();
+  EXPECT_TRUE(keys.collection.empty());
+  keys.collection.put("field", std::string(5'000, 'v'));
+  keys.collection.commit();
+  EXPECT_EQ(keys.open(KvType::kHash).size(), 1U);
+  EXPECT_TRUE(keys.hashes_agree());
+}
+
 TEST(Collection, DamagedPagesAreRefusedOrHarmless) {
   OneKeyTable keys;
   keys.fill(KvType::kHash, 100);
