@@ -89,6 +89,20 @@ statemachine_sources = {
     'services/kv/redis/elements.cc',
     'services/kv/redis/hashes.cc',
   ),
+  'redis_dump': files(
+    'services/kv/redis/dump.cc',
+    'services/kv/redis/restore.cc',
+  ),
+  'redis_rdb': files(
+    'services/kv/redis/rdb/crc64.cc',
+    'services/kv/redis/rdb/encoder.cc',
+    'services/kv/redis/rdb/file_reader.cc',
+    'services/kv/redis/rdb/input.cc',
+    'services/kv/redis/rdb/packed_reader.cc',
+    'services/kv/redis/rdb/stream_reader.cc',
+    'services/kv/redis/rdb/value_reader.cc',
+    'services/kv/redis/rdb/value_writer.cc',
+  ),
   'redis_geo': files(
     'services/kv/redis/geo_calls.cc',
     'services/kv/redis/geo_members.cc',
@@ -237,7 +251,7 @@ foreach name, sources : statemachine_sources
   part = library + {'cpp_args': library['cpp_args'] + part_args.get(name, [])}
   statemachine_parts += static_library(name, sources, kwargs: part)
 endforeach
-codecs = [dependency('liblz4'), dependency('libzstd')]
+codecs = [dependency('liblz4'), dependency('liblzf'), dependency('libzstd')]
 lua = dependency('lua5.1')
 statemachine = static_library('statemachine', link_whole: statemachine_parts, link_with: consensus,
                               dependencies: [codecs, lua], kwargs: library)
@@ -343,6 +357,10 @@ unit_tests += {
   'scripts': [files(
       'services/kv/redis/lua/interpreter_test.cc',
       'services/kv/redis/lua/script_commands_test.cc',
+    ), [statemachine]],
+  'redis_dump': [files(
+      'services/kv/redis/rdb/reader_test.cc',
+      'services/kv/redis/restore_test.cc',
     ), [statemachine]],
   'kv_storage': [files('services/kv/kv_class_storage_test.cc'), [statemachine]],
   'kv_classes': [files(

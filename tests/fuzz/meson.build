@@ -15,6 +15,7 @@ if get_option('fuzz')
     'store': [files('store_fuzz.cc'), [recovery, statemachine]],
     'request': [files('request_fuzz.cc', '../../node/program_name.cc', '../../node/secret_file.cc',
                       '../../tools/request_guard.cc'), [dataplane]],
+    'rdb': [files('rdb_fuzz.cc'), [statemachine]],
     'resp': [files('resp_fuzz.cc'), [proxy, dataplane]],
   }
     target = executable(name + '_fuzz', parts[0], link_with: parts[1],

@@ -17,6 +17,8 @@ constexpr std::array kFamilies = {
     expiry_commands,
     key_commands,
     database_commands,
+    dump_commands,
+    restore_commands,
     bit_commands,
     object_commands,
     proxy_commands,

@@ -1,0 +1,70 @@
+// Reads the numbers and strings of Redis's serialization from bytes that may be anything.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <span>
+#include <string>
+#include <string_view>
+
+#include "dataplane/result.h"
+
+namespace annulus::statemachine::kv::redis::rdb {
+
+/// The first failure is kept, and every read after it returns zero or nothing. A loop whose count
+/// comes from the input must therefore also test ok().
+class Input {
+ public:
+  /// Fills all of `to` with the next bytes.
+  using Source = std::function<Status(std::span<char> to)>;
+
+  explicit Input(std::string_view bytes) : window_(bytes), size_(bytes.size()) {}
+  Input(Source source, std::uint64_t size) : source_(std::move(source)), size_(size) {}
+  Input(const Input&) = delete;
+  Input& operator=(const Input&) = delete;
+
+  bool ok() const { return status_.ok(); }
+  const Status& status() const { return status_; }
+  /// Whether the failure is that the bytes do not follow the format.
+  bool is_malformed() const { return is_malformed_; }
+  void malformed(std::string_view problem);
+  /// Stops at something that is well-formed but cannot be used.
+  void refuse(std::string reason);
+  void stop_unless(const Status& status);
+
+  std::uint64_t offset() const { return window_offset_ + used_; }
+  std::uint64_t remaining() const { return size_ - offset(); }
+  /// The checksum of all that was read.
+  std::uint64_t checksum() const;
+
+  /// The result is valid until the next read.
+  std::string_view bytes(std::uint64_t count);
+  std::uint8_t byte() { return static_cast<std::uint8_t>(little_endian(1)); }
+  std::uint64_t little_endian(std::size_t count);
+  std::int64_t signed_little_endian(std::size_t count);
+  std::uint64_t big_endian(std::size_t count);
+  std::uint64_t length() { return length_from(byte()); }
+  /// Reads a string that is plain, compressed or an integer. It has at most kStringBytesMax bytes.
+  void string(std::string& to);
+
+ private:
+  std::uint64_t length_from(std::uint8_t first);
+  bool may_allocate(std::uint64_t count);
+  void decompress(std::string& to);
+  void refill(std::uint64_t count);
+
+  Source source_;
+  std::string buffer_;
+  std::string_view window_;  // all bytes, or those in `buffer_`
+  std::size_t used_ = 0;
+  std::uint64_t window_offset_ = 0;
+  std::uint64_t checksum_before_window_ = 0;
+  std::uint64_t size_;
+  Status status_;
+  bool is_malformed_ = false;
+};
+
+/// A name for a message: in quotes, with unprintable bytes escaped, and cut off if it is long.
+std::string quoted_name(std::string_view name);
+
+}  // namespace annulus::statemachine::kv::redis::rdb

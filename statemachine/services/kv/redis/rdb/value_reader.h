@@ -1,0 +1,49 @@
+// Reads one value in any encoding of Redis up to 8.8, from a file or from a payload of DUMP.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <string_view>
+
+#include "statemachine/services/kv/collections/collection_head.h"
+#include "statemachine/services/kv/redis/rdb/format.h"
+#include "statemachine/services/kv/redis/rdb/input.h"
+#include "statemachine/services/kv/redis/rdb/value_sink.h"
+
+namespace annulus::statemachine::kv::redis::rdb {
+
+/// Fails `input` if Annulus has no type for this encoding.
+KvType type_of(Encoding encoding, Input& input);
+
+/// The result is in `input`. A duplicate is found only after the sink has received it, so a caller
+/// that must change nothing on failure reads the value twice. A collection may be empty.
+///
+/// It needs memory for a few strings of kStringBytesMax, 16 bytes for each member or field, and one
+/// consumer group.
+void read_value(Encoding encoding, Input& input, ValueSink& sink);
+
+/// Reads the id of a module's data type, and returns the type's name.
+std::string read_module_type(Input& input);
+
+/// What DUMP returns and RESTORE takes. It refers to the bytes.
+class Payload {
+ public:
+  explicit Payload(std::string_view bytes);
+
+  /// Whether the version and the checksum are right. Reading is safe even if they are not.
+  bool has_valid_footer() const;
+  /// Returns nothing if Annulus has no such type.
+  std::optional<KvType> type() const;
+  /// As read_value(). It may be called several times.
+  Status read(ValueSink& sink);
+  /// After read() has failed; see Input::is_malformed().
+  bool is_malformed() const { return is_malformed_; }
+
+ private:
+  std::string_view bytes_;
+  std::string_view value_;
+  bool is_malformed_ = false;
+};
+
+}  // namespace annulus::statemachine::kv::redis::rdb

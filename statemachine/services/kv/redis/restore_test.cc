@@ -1,0 +1,180 @@
+#include <gtest/gtest.h>
+
+#include <string>
+#include <vector>
+
+#include "statemachine/services/kv/redis/rdb/crc64.h"
+#include "statemachine/services/kv/redis/rdb/value_writer.h"
+#include "statemachine/services/kv/redis/redis_harness.h"
+
+namespace annulus::statemachine::kv::redis {
+namespace {
+
+std::string sealed(std::string value, std::uint16_t version = rdb::kWrittenVersion) {
+  rdb::append_little_endian(value, version, 2);
+  rdb::append_little_endian(value, rdb::crc64(value), 8);
+  return value;
+}
+
+std::string long_name(int number, std::size_t bytes) {
+  return std::to_string(number) + std::string(bytes, 'x');
+}
+
+/// Makes a key of each type, and returns the commands that show them.
+std::vector<std::string> fill_every_type(RedisHarness& redis, int elements, std::size_t bytes) {
+  redis.run({"set", "string", long_name(0, bytes)});
+  std::vector<std::vector<std::string>> commands = {
+      {"rpush", "list"}, {"sadd", "set"}, {"hset", "hash"}, {"zadd", "zset"}};
+  for (int i = 1; i <= elements; ++i) {
+    const std::string name = long_name(i, bytes);
+    commands[2].push_back(std::to_string(i));
+    commands[3].push_back(i % 3 == 0 ? "-0" : std::to_string(i % 7) + ".25");
+    for (auto& command : commands) command.push_back(name);
+    redis.run({"xadd", "stream", std::to_string(i * i) + "-" + std::to_string(i % 5),
+               i % 4 == 0 ? "other" : "field", name});
+  }
+  for (const auto& command : commands) redis.run(command);
+  redis("xgroup create stream idle $");
+  redis("xgroup create stream workers 0");
+  redis("xreadgroup group workers ann count 2 streams stream >");
+  redis("xreadgroup group workers bob count 1 streams stream >");
+  redis("xdel stream 4-2");
+  return {"get string",
+          "lrange list 0 -1",
+          "smembers set",
+          "hgetall hash",
+          "zrange zset 0 -1 withscores",
+          "xinfo stream stream full count 0"};
+}
+
+constexpr std::array kKeyOfEachType = {"string", "list", "set", "hash", "zset", "stream"};
+
+TEST(Restore, GivesBackWhatDumpHasReturned) {
+  for (const int elements : {4, 300}) {
+    RedisHarness source;
+    RedisHarness target;
+    const std::vector<std::string> queries = fill_every_type(source, elements, 20);
+    for (const std::string key : kKeyOfEachType) {
+      const std::string payload = source("dump " + key);
+      EXPECT_EQ(target.run({"restore", key, "0", payload}), "OK");
+      EXPECT_EQ(target("dump " + key), payload);
+    }
+    for (const std::string& query : queries) EXPECT_EQ(target(query), source(query));
+    EXPECT_EQ(source("dump absent"), "nil");
+  }
+}
+
+TEST(Restore, PiecesAddUpToTheKey) {
+  for (const auto& [elements, bytes] : {std::pair{40, 20'000}, std::pair{700, 800}}) {
+    RedisHarness source;
+    RedisHarness target;
+    const std::vector<std::string> queries = fill_every_type(source, elements, bytes);
+    for (const std::string key : kKeyOfEachType) {
+      int pieces = 0;
+      for (std::string cursor = "0"; pieces == 0 || cursor != "0"; ++pieces) {
+        const std::string reply = source.run({"dump.piece", key, cursor});
+        const std::size_t end = reply.find(" :-1 ");
+        cursor = reply.substr(1, end - 1);
+        const std::string payload = reply.substr(end + 5, reply.size() - end - 6);
+        ASSERT_EQ(pieces == 0 ? target.run({"restore", key, "0", payload})
+                              : target.run({"restore.piece", key, payload}),
+                  "OK");
+      }
+      EXPECT_EQ(pieces > 2, key != "string") << key;
+    }
+    for (const std::string& query : queries) EXPECT_TRUE(target(query) == source(query)) << query;
+  }
+}
+
+TEST(Restore, APieceNeedsAKeyThatItCanFollow) {
+  RedisHarness redis;
+  fill_every_type(redis, 4, 1);
+  EXPECT_EQ(redis.run({"restore.piece", "absent", redis("dump set")}), "-ERR no such key");
+  EXPECT_TRUE(redis.run({"restore.piece", "list", redis("dump set")}).starts_with("-WRONGTYPE"));
+  EXPECT_EQ(redis.run({"restore.piece", "stream", redis("dump stream")}),
+            "-ERR the ids of the piece are not above the last id of the stream");
+  EXPECT_EQ(redis("dump.piece set x"), "-ERR invalid cursor");
+}
+
+TEST(Restore, HasTheOptionsOfRedis) {
+  RedisHarness redis;
+  redis.set_time(1'000'000);
+  redis("rpush list a");
+  const std::string list = redis("dump list");
+  EXPECT_EQ(redis.run({"restore", "k", "5000", list, "idletime", "7"}), "OK");
+  EXPECT_EQ(redis("pexpiretime k"), ":1005000");
+  EXPECT_EQ(redis.run({"restore", "k", "0", list}), "-BUSYKEY Target key name already exists.");
+  EXPECT_EQ(redis.run({"restore", "k", "2000000", list, "replace", "absttl", "freq", "9"}), "OK");
+  EXPECT_EQ(redis("pexpiretime k") + redis("llen k"), ":2000000:1");
+  EXPECT_EQ(redis.run({"restore", "k", "0", list, "replace"}), "OK");
+  EXPECT_EQ(redis("ttl k"), ":-1");
+  EXPECT_EQ(redis.run({"restore", "k", "5", list, "replace", "absttl"}), "OK");
+  EXPECT_EQ(redis("exists k"), ":0");
+  EXPECT_EQ(redis.run({"restore", "k", "-1", list}), "-ERR Invalid TTL value, must be >= 0");
+  EXPECT_EQ(redis.run({"restore", "k", "9223372036854775807", list}),
+            "-ERR invalid expire time in 'restore' command");
+  EXPECT_EQ(redis.run({"restore", "k", "0", list, "freq", "1", "idletime", "1"}),
+            "-ERR syntax error");
+}
+
+TEST(Restore, ARefusalChangesNothing) {
+  RedisHarness redis(1U << 20U);
+  redis("set k old");
+  const auto replace = [&redis](const std::string& payload) {
+    std::string reply = redis.run({"restore", "k", "0", payload, "replace"});
+    EXPECT_EQ(redis("get k"), "old");
+    return reply;
+  };
+  const std::string wrong_footer = "-ERR DUMP payload version or checksum are wrong";
+  EXPECT_EQ(replace(""), wrong_footer);
+  EXPECT_EQ(replace(sealed("\x01\x01\x01x") + "x"), wrong_footer);
+  EXPECT_EQ(replace(sealed("\x01\x01\x01x", 999)), wrong_footer);
+  EXPECT_EQ(replace(sealed("\x02\x02\x01x\x01x")), "-ERR Bad data format");
+  EXPECT_EQ(replace(sealed({'\x01', '\0'})), "-ERR Bad data format");
+  EXPECT_TRUE(replace(sealed("\x18")).starts_with("-ERR cannot restore 'k': it is a hash"));
+  rdb::ValueWriter large(KvType::kList);
+  for (int i = 0; i < 2'000; ++i) large.add_element(long_name(i, 1'000));
+  EXPECT_EQ(replace(large.finish_payload()), "(no_space)");
+}
+
+TEST(Restore, CompressionCannotExpandBeyondTheLimits) {
+  constexpr std::size_t kRuns = kValueBytesMax / 264 + 1;
+  std::string compressed{'\0', 'x'};
+  for (std::size_t i = 0; i < kRuns; ++i) compressed += {'\xe0', '\xff', '\0'};
+  std::string string = "\xc3";
+  rdb::append_length(string, compressed.size());
+  rdb::append_length(string, 1 + kRuns * 264);
+  string += compressed;
+  RedisHarness redis;
+  EXPECT_TRUE(redis.run({"restore", "k", "0", sealed('\0' + string)})
+                  .starts_with("-ERR cannot restore 'k': it is a string of "));
+  std::string list = "\x01";
+  const std::size_t elements = (256U << 20U) / kValueBytesMax;
+  rdb::append_length(list, elements);
+  for (std::size_t i = 0; i < elements; ++i) list += string;
+  EXPECT_TRUE(redis.run({"restore", "k", "0", sealed(list)}).ends_with("use 'annulus import'"));
+}
+
+TEST(Restore, NoChangedByteHarmsTheReplica) {
+  RedisHarness redis;
+  const std::vector<std::string> queries = fill_every_type(redis, 4, 1);
+  int accepted = 0;
+  for (std::size_t type = 0; type < queries.size(); ++type) {
+    const std::string key = kKeyOfEachType[type];
+    const std::string payload = redis("dump " + key);
+    for (std::size_t i = 0; i + rdb::kPayloadFooterBytes < payload.size(); ++i) {
+      for (const int bits : {0x01, 0xff}) {
+        std::string value = payload.substr(0, payload.size() - rdb::kPayloadFooterBytes);
+        value[i] = static_cast<char>(value[i] ^ bits);
+        if (redis.run({"restore", key, "0", sealed(value), "replace"}) != "OK") continue;
+        ++accepted;
+        redis(queries[type]);
+        EXPECT_EQ(redis.run({"restore", "copy", "0", redis("dump " + key), "replace"}), "OK");
+      }
+    }
+  }
+  EXPECT_GT(accepted, 100);
+}
+
+}  // namespace
+}  // namespace annulus::statemachine::kv::redis
