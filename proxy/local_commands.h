@@ -28,6 +28,7 @@ struct ProxyFacts {
   std::string mode;                   // "replicated" or "client-server"
   std::uint64_t reply_bytes_max = 0;  // of all clients together
   std::string password;               // empty: none
+  std::uint32_t partitions = 1;
 };
 
 /// What the cluster has said about the key-value store for one command, if it has answered.

@@ -110,10 +110,11 @@ Result<std::unique_ptr<Proxy>> Proxy::create(const ProxyOptions& options,
     proxy->handshakes_ = std::move(handshakes).value();
   }
   if (Status listening = proxy->listen(); !listening) return listening.error();
+  const statemachine::PartitionMap* const map = proxy->client_.map();
   proxy->local_.set_facts({options.address, proxy->port_, proxy->options_.clients_max,
                            client_options.client_server ? "client-server" : "replicated",
                            std::uint64_t{proxy->chunks_.count()} * Chunk::kBytes,
-                           proxy->options_.password});
+                           proxy->options_.password, map == nullptr ? 1 : map->partitions()});
   return proxy;
 }
 

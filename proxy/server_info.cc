@@ -223,6 +223,7 @@ void LocalCommands::info(Strings arguments, Nanos now, const StoreFacts& store,
   }
   if (wanted(arguments, "annulus")) {
     text.section("Annulus");
+    text.field("partitions", facts_.partitions);
     const auto names = dataplane::Counters<ProxyCounter>::names();
     for (std::size_t i = 0; i < names.size(); ++i) {
       text.field(names[i], counters_.values()[i].get());

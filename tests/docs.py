@@ -17,6 +17,7 @@ ROOT = Path(__file__).resolve().parent.parent
 TYPISTS = [ROOT / "tests/install/debian.py", ROOT / "tests/qemu/servers.py",
            ROOT / "tests/cluster/backup.py",
            ROOT / "tests/cluster/secret_cluster.py",
+           ROOT / "tests/proxy/redis_migration.py",
            ROOT / "tests/proxy/redis_tls.py",
            ROOT / "tests/cluster/runbooks.py",
            ROOT / "tests/cluster/upgrade.py"]

@@ -32,6 +32,16 @@ foreach name, sources : {
     'backup/restore_command.cc',
     'backup/same_history.cc',
     'backup/source_link.cc',
+    'migrate/migrate_commands.cc',
+  ),
+  'migrate': files(
+    'migrate/key_uploader.cc',
+    'migrate/piece_cutter.cc',
+    'migrate/piece_joiner.cc',
+    'migrate/rdb_export.cc',
+    'migrate/rdb_file.cc',
+    'migrate/rdb_import.cc',
+    'migrate/redis_port.cc',
   ),
   'development': files(
     'dev.cc',

@@ -24,6 +24,7 @@
 #include "tools/hub.h"
 #include "tools/inspect_command.h"
 #include "tools/keygen_command.h"
+#include "tools/migrate/migrate_commands.h"
 #include "tools/node_command.h"
 #include "tools/node_status.h"
 #include "tools/sample_command.h"
@@ -89,6 +90,7 @@ int main(int argc, char** argv, std::vector<ServiceMaker> services,
   tools::add_cluster_command(app, status);
   tools::add_backup_command(app, status, release);
   tools::add_restore_command(app, status);
+  tools::add_migrate_commands(app, status);
   tools::add_hub_command(app, status);
   tools::add_top_command(app, status);
   tools::add_config_command(app, status);

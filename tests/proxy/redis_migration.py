@@ -1,0 +1,295 @@
+#!/usr/bin/env python3
+"""Moves keys of every type and encoding from Debian's redis-server to Annulus and back, with the
+commands of docs/migrating.md, and with MIGRATE, DUMP and RESTORE. It also tries what can go wrong.
+
+usage: redis_migration.py ANNULUS
+"""
+
+import os
+import random
+import resource
+import shlex
+import shutil
+import socket
+import subprocess
+import sys
+import tempfile
+import threading
+from contextlib import suppress
+from pathlib import Path
+
+from families import parse_reply
+from servers import SKIPPED, Connection, Server, encode, free_port
+
+ROOT = Path(__file__).resolve().parents[2]
+sys.path += [str(ROOT / "tests/install"), str(ROOT / "tests/cluster")]
+from page import Page  # noqa: E402
+from waiting import eventually  # noqa: E402
+
+PAGE = Page(ROOT, "docs/migrating.md")
+ANNULUS = os.path.abspath(sys.argv[1])
+REDIS_OPTIONS = ["--bind", "127.0.0.1", "--save", "", "--enable-debug-command", "local",
+                 "--repl-diskless-sync-delay", "0", "--sanitize-dump-payload", "yes"]
+DATABASES = (0, 3, 15)
+LARGE = 30_000  # elements, which make several pieces
+
+
+def plain(reply):
+    kind, content = reply
+    return [plain(part) for part in content] if isinstance(content, list) else (
+        b"-" + content if kind == "-" else content)
+
+
+class Client(Connection):
+    def __init__(self, server):
+        super().__init__(server.port, timeout=120)
+        self.port = server.port
+
+    def __call__(self, *words):
+        return plain(parse_reply(self.call(*words)))
+
+    def run_all(self, commands):
+        for at in range(0, len(commands), 500):
+            self.send(b"".join(encode(*command) for command in commands[at:at + 500]))
+            for command in commands[at:at + 500]:
+                reply = self.reply()
+                assert not reply.startswith(b"-"), (command[:2], reply)
+
+    def key_count(self):
+        lines = self("INFO", "keyspace").decode().splitlines()
+        return sum(int(line.split("=")[1].split(",")[0]) for line in lines if "keys=" in line)
+
+
+def collections(name, elements):
+    commands = []
+    for at in range(0, len(elements), 1_000):
+        part = elements[at:at + 1_000]
+        scores = ["inf", "-inf", 0, 7, -2.5, 1e300, 0.1]
+        scored = [word for i, e in enumerate(part) for word in (scores[i % len(scores)], e)]
+        commands += [["RPUSH", f"list:{name}", *part], ["SADD", f"set:{name}", *part],
+                     ["HSET", f"hash:{name}", *(word for e in part for word in (e, e))],
+                     ["ZADD", f"zset:{name}", *scored]]
+    return commands
+
+
+def stream(key, length):
+    """Some of its pending entries are deleted or trimmed, and one consumer has none."""
+    commands = [["XADD", key, f"{i * i}-{i % 3 * 2**62}", "field", i, *(["more", "x"] * (i % 2))]
+                for i in range(1, length + 1)]
+    return commands + [
+        ["XGROUP", "CREATE", key, "late", "$"], ["XGROUP", "CREATE", key, "workers", 0],
+        ["XGROUP", "CREATECONSUMER", key, "workers", "idle"],
+        ["XREADGROUP", "GROUP", "workers", "ann", "COUNT", 3, "STREAMS", key, ">"],
+        ["XREADGROUP", "GROUP", "workers", "bob", "COUNT", length // 2, "STREAMS", key, ">"],
+        ["XDEL", key, "9-0"], ["XTRIM", key, "MINID", 2]]
+
+
+def fill(redis):
+    noise = random.Random(1).randbytes
+    numbers = [sign * 2**bits - 1 for bits in (3, 7, 12, 15, 23, 31, 63) for sign in (1, -1)][:-1]
+    strings = [b"", b"\0\r\n", b"abc" * 5_000, noise(70), noise(5_000), noise(600_000), *numbers]
+    commands = [["SET", f"string:{i}", value] for i, value in enumerate(strings)]
+    commands += [["SET", "", "empty"], ["SET", b"\xff\0", "binary"], ["PFADD", "counted", 1, 2]]
+    commands += collections("short", [1, 2, 3]) + collections("numbers", numbers)
+    commands += collections("mixed", ["", "a", 5]) + collections("long", strings[:5])
+    commands += stream("stream:small", 10) + [["XGROUP", "CREATE", "stream:empty", "g", 0,
+                                               "MKSTREAM"]]
+    commands += [["EXPIRE", key, 10_000] for key in ("string:1", "hash:short", "stream:small")]
+    for database in reversed(DATABASES):
+        redis.run_all([["SELECT", database], *commands])
+    redis.run_all([["CONFIG", "SET", "list-compress-depth", 1],
+                   ["DEBUG", "QUICKLIST-PACKED-THRESHOLD", 10_000],
+                   ["RPUSH", "list:plain", "a", strings[2], "b", strings[5], "c"],
+                   *collections("large", [f"element:{i:012}" for i in range(LARGE)]),
+                   *stream("stream:large", LARGE // 2), ["EXPIRE", "set:large", 10_000],
+                   *(["SET", f"many:{i}", i] for i in range(1_500))])
+
+
+def content(client, key):
+    kind = client("TYPE", key)
+    if kind == b"stream":
+        facts = client("XINFO", "STREAM", key, "FULL", "COUNT", 1)
+        return (facts[:2], facts[6:], client("XINFO", "GROUPS", key),
+                [entry[:2] + entry[3:] for group in facts[-1]
+                 for entry in client("XPENDING", key, group[1], "-", "+", LARGE)],
+                client("XRANGE", key, "-", "+", "COUNT", 1_000))
+    if kind == b"hash":
+        words = client("HGETALL", key)
+        return dict(zip(words[::2], words[1::2]))
+    if kind == b"set":
+        return set(client("SMEMBERS", key))
+    query = {b"string": ["GET"], b"list": ["LRANGE", 0, -1],
+             b"zset": ["ZRANGE", 0, -1, "WITHSCORES"]}[kind]
+    return client(query[0], key, *query[1:])
+
+
+def everything(client):
+    """Large keys and the many small ones are left to DEBUG DIGEST, which does not see groups."""
+    found = {}
+    for database in reversed(DATABASES):
+        client("SELECT", database)
+        for key in client("KEYS", "*"):
+            if key == b"stream:large" or not (key.endswith(b":large") or key.startswith(b"many:")):
+                found[database, key] = content(client, key), client("PEXPIRETIME", key)
+    return found
+
+
+def expect_same(wanted, got):
+    assert wanted.keys() == got.keys(), wanted.keys() ^ got.keys()
+    for key in wanted:
+        assert wanted[key] == got[key], f"{key}:\n{wanted[key]!r:.900}\n{got[key]!r:.900}"
+
+
+def run(*words, code=0, **options):
+    done = subprocess.run([str(word) for word in words], capture_output=True, text=True,
+                          timeout=300, **options)
+    assert done.returncode == code, (words, done)
+    return done.stdout + done.stderr
+
+
+def expect(text, *parts):
+    assert all(part in text for part in parts), (parts, text)
+
+
+def typed(command, redis_port, annulus_port):
+    replaced = {"annulus": ANNULUS, "6380": str(redis_port), "6379": str(annulus_port)}
+    return [replaced.get(word, word) for word in shlex.split(command)]
+
+
+def clock_ms(client):
+    seconds, microseconds = client("TIME")
+    return int(seconds) * 1_000 + int(microseconds) // 1_000
+
+
+def round_trip(redis, annulus):
+    fill(redis)
+    wanted, digest, keys = everything(redis), redis("DEBUG", "DIGEST"), redis.key_count()
+    redis.run_all([["DEBUG", "SET-ACTIVE-EXPIRE", 0], ["SET", "expired", "v", "PX", 1]])
+    expiry = clock_ms(redis) + 1
+    fetch, import_ = (typed(line, redis.port, annulus.port) for line in PAGE.commands("Moving in"))
+    run(*fetch)
+    eventually("the key's time has passed", lambda: clock_ms(annulus) > expiry)
+    expect(run(*import_), f"Imported {keys} keys", "skipped 1 key that")
+    expect_same(wanted, everything(annulus))
+    export, load = (typed(line, "{port}", annulus.port) for line in PAGE.commands("Moving out"))
+    expect(run(*export), f"Exported {keys} keys", "not a snapshot")
+    with Server(load + REDIS_OPTIONS) as server, Client(server) as loaded:
+        assert loaded("DEBUG", "DIGEST") == digest
+        expect_same(wanted, everything(loaded))
+
+
+def single_keys(redis, annulus):
+    redis.run_all([["SELECT", 0], ["SET", "greeting", "hello"]])
+    run(*typed(*PAGE.commands("Single keys"), redis.port, annulus.port))
+    assert (annulus("GET", "greeting"), redis("EXISTS", "greeting")) == (b"hello", b"0")
+    redis("SELECT", 3)
+    annulus("SELECT", 7)
+    keys = [key for key in redis("KEYS", "*") if key != b"string:5"]
+    migrate = ["MIGRATE", "127.0.0.1", annulus.port, "", 7, 60_000, "COPY", "KEYS", *keys]
+    assert redis(*migrate) == b"OK"
+    assert b"BUSYKEY" in redis(*migrate)
+    assert 9_000 < int(annulus("TTL", "hash:short")) <= 10_000
+    for key in keys:
+        assert redis("RESTORE", "copy", 0, annulus("DUMP", key), "REPLACE") == b"OK", key
+        assert content(redis, "copy") == content(annulus, key) == content(redis, key), key
+    annulus("SELECT", 0)
+
+
+def refused_imports(redis, annulus):
+    """None of these may change the cluster, even with --replace."""
+    keys = annulus.key_count()
+
+    def refused(file, *options, port=annulus.port):
+        return run(ANNULUS, "import", file, "--port", port, *options, code=1)
+
+    expect(refused("dump.rdb"), f"already has {keys} keys", "--merge")
+    expect(refused("absent.rdb"), "absent.rdb: cannot open")
+    expect(refused("dump.rdb", port=free_port()), "cannot connect")
+    expect(refused("dump.rdb", "--replace", port=redis.port), "not a proxy of Annulus")
+    good = Path("dump.rdb").read_bytes()
+    for data, message in [(good[:len(good) // 2], "ends too early"), (b"", "not an RDB file"),
+                          (good.replace(b"binary", b"binarx"), "checksum is wrong")]:
+        Path("bad.rdb").write_bytes(data)
+        expect(refused("bad.rdb", "--replace"), message, "Nothing was written")
+    library = "#!lua name=mine\nredis.register_function('f', function() end)"
+    for command, message in [(["SET", "k" * 2_000, "v"], "its name has 2000 bytes"),
+                             (["SETRANGE", "huge", 17 << 20, "v"], "key 'huge' in database 3"),
+                             (["FUNCTION", "LOAD", library], "name=mine")]:
+        redis.run_all([["FLUSHALL"], command, ["CONFIG", "SET", "dbfilename", "bad.rdb"], ["SAVE"]])
+        expect(refused("bad.rdb", "--replace"), message, "Nothing was written")
+    annulus.run_all([["CONFIG", "SET", "maxmemory", "100kb"]])
+    expect(refused("dump.rdb", "--replace"), "memory limit is", "Nothing was written")
+    annulus.run_all([["CONFIG", "SET", "maxmemory", "256mb"]])
+    assert annulus.key_count() == keys
+
+
+def cut_off_port(target, bytes_max):
+    """A port that forwards one connection, until so many bytes have passed in one direction."""
+    listener = socket.create_server(("127.0.0.1", free_port()))
+
+    def forward(source, sink):
+        passed = 0
+        with suppress(OSError):
+            while passed < bytes_max and (data := source.recv(1 << 16)):
+                passed += len(data)
+                sink.sendall(data)
+        for end in (source, sink):
+            with suppress(OSError):
+                end.shutdown(socket.SHUT_RDWR)
+
+    def serve():
+        with listener.accept()[0] as near, socket.create_connection(("127.0.0.1", target)) as far:
+            threading.Thread(target=forward, args=(far, near), daemon=True).start()
+            forward(near, far)
+
+    threading.Thread(target=serve, daemon=True).start()
+    return listener.getsockname()[1]
+
+
+def failed_exports(annulus):
+    before = Path("out.rdb").read_bytes()
+    export = [ANNULUS, "export", "out.rdb", "--port"]
+    expect(run(*export, annulus.port, code=1,
+               preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_FSIZE, (1 << 20, 1 << 20))),
+           "cannot write it", "out.rdb was not written")
+    expect(run(*export, cut_off_port(annulus.port, 1 << 20), code=1), "closed the connection")
+    assert Path("out.rdb").read_bytes() == before and not Path("out.rdb.partial").exists()
+
+
+def failed_imports(redis, annulus):
+    redis.run_all([["FUNCTION", "FLUSH"], ["FLUSHALL"], ["SELECT", 0],
+                   *(["SADD", "large", *range(at, at + 5_000)] for at in range(0, 100_000, 5_000)),
+                   ["CONFIG", "SET", "dbfilename", "set.rdb"], ["SAVE"]])
+    import_ = [ANNULUS, "import", "set.rdb", "--port"]
+    annulus.run_all([["CONFIG", "SET", "maxmemory", "900kb"]])
+    expect(run(*import_, annulus.port, "--replace", code=1), "the store is full at key 'large'",
+           "0 of 1 key", "has been removed")
+    assert annulus.key_count() == 0
+    annulus.run_all([["CONFIG", "SET", "maxmemory", "256mb"], ["SET", "other", "v"]])
+    expect(run(*import_, cut_off_port(annulus.port, 400_000), "--merge", code=1),
+           "closed the connection", "key 'large' in database 0 may be incomplete")
+    run(*import_, annulus.port, "--merge")
+    assert (annulus("SCARD", "large"), annulus("GET", "other")) == (b"100000", b"v")
+
+
+def main():
+    if shutil.which("redis-server") is None:
+        print("redis-server is missing: apt-get install redis-server")
+        return SKIPPED
+    with tempfile.TemporaryDirectory(prefix="annulus-migration-") as directory:
+        os.chdir(directory)
+        source = ["redis-server", "--port", "{port}", "--dbfilename", "own.rdb", *REDIS_OPTIONS,
+                  "--enable-protected-configs", "local"]
+        with (Server(source) as first, Client(first) as redis,
+              Server([ANNULUS, "dev", "--port", "{port}"]) as second,
+              Client(second) as annulus):
+            round_trip(redis, annulus)
+            single_keys(redis, annulus)
+            refused_imports(redis, annulus)
+            failed_exports(annulus)
+            failed_imports(redis, annulus)
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,68 @@
+#include "tools/migrate/migrate_commands.h"
+
+#include <CLI/CLI.hpp>
+#include <cstdio>
+#include <memory>
+
+#include "node/program_name.h"
+#include "tools/migrate/rdb_export.h"
+#include "tools/migrate/rdb_import.h"
+
+namespace annulus::tools {
+namespace {
+
+void add_port_options(CLI::App& command, RedisPortOptions& options) {
+  command.add_option("--host", options.host, "Host of a proxy")->capture_default_str();
+  command.add_option("--port", options.port, "Its Redis port")
+      ->check(CLI::Range(1, 65'535))
+      ->capture_default_str();
+  command.add_option("--password-file", options.password_file,
+                     "File with its password; by default, ANNULUS_PASSWORD is used");
+}
+
+int report_migration(const Status& outcome) {
+  std::fflush(stdout);
+  if (!outcome) print_error(outcome.error().message);
+  return outcome ? 0 : 1;
+}
+
+/// A program with its own services may have a command of this name, which then takes precedence.
+CLI::App* add_unless_taken(CLI::App& app, const std::string& name, const std::string& summary) {
+  const auto has_name = [&name](const CLI::App* other) { return other->check_name(name); };
+  return app.get_subcommands(has_name).empty() ? app.add_subcommand(name, summary) : nullptr;
+}
+
+void add_import_command(CLI::App& app, int& status) {
+  CLI::App* const command =
+      add_unless_taken(app, "import", "Write the keys of an RDB file of Redis to a cluster");
+  if (command == nullptr) return;
+  auto options = std::make_shared<ImportOptions>();
+  command->add_option("file", options->file, "The RDB file")->required();
+  add_port_options(*command, options->port);
+  CLI::Option* const replace = command->add_flag(
+      "--replace", options->replaces, "Delete all keys of the cluster once the file is checked");
+  command
+      ->add_flag("--merge", options->merges,
+                 "Keep the cluster's keys, and overwrite those that the file has")
+      ->excludes(replace);
+  command->callback([options, &status] { status = report_migration(import_rdb(*options)); });
+}
+
+void add_export_command(CLI::App& app, int& status) {
+  CLI::App* const command =
+      add_unless_taken(app, "export", "Write the keys of a cluster to an RDB file for Redis");
+  if (command == nullptr) return;
+  auto options = std::make_shared<ExportOptions>();
+  command->add_option("file", options->file, "The RDB file to create or replace")->required();
+  add_port_options(*command, options->port);
+  command->callback([options, &status] { status = report_migration(export_rdb(*options)); });
+}
+
+}  // namespace
+
+void add_migrate_commands(CLI::App& app, int& status) {
+  add_import_command(app, status);
+  add_export_command(app, status);
+}
+
+}  // namespace annulus::tools
