@@ -41,7 +41,9 @@ std::vector<std::string_view> categories_of(const CommandInfo& command) {
   std::vector<std::string_view> categories;
   if (!subject_of(command).empty()) categories.push_back(subject_of(command));
   // Redis judges a script by the commands that it calls.
-  const bool is_about_scripts = command.group == "scripting" && is_replicated(command);
+  const bool is_about_scripts =
+      command.group == "scripting" && is_replicated(command) &&
+      !(command.name.starts_with("function|") && command.has(redis::kWrites));
   if (command.has(redis::kReads) && !is_about_scripts) categories.push_back("read");
   if (command.has(redis::kWrites) && !is_about_scripts && command.group != "pubsub") {
     categories.push_back("write");

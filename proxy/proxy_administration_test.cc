@@ -205,7 +205,7 @@ TEST_F(AdministrationTest, EveryAdministrativeCommandAnswers) {
     for (int i = command->is_subcommand() ? 2 : 1; i < std::abs(command->arity); ++i) line += " x";
     EXPECT_NE(call(socket, line), "") << line;
   }
-  expect_parts(call(socket, "FUNCTION LOAD code"), {"-ERR functions are not supported"});
+  expect_parts(call(socket, "CLUSTER INFO"), {"-ERR", "cluster support disabled"});
   expect_parts(call(socket, "BGSAVE"), {"-ERR", "annulus backup"});
 }
 

@@ -15,30 +15,6 @@ std::string random_run_id() {
   return id;
 }
 
-/// No function can be loaded, so these answer as a Redis that has none.
-void answer_function(std::string_view name, std::span<const std::string_view> arguments,
-                     RespWriter& writer) {
-  if (name == "function|load") {
-    writer.error("ERR functions are not supported; send the code as a script with EVAL");
-  } else if (name == "function|delete") {
-    writer.error("ERR Library not found");
-  } else if (name == "function|flush") {
-    const bool known = arguments.size() == 2 ||
-                       (arguments.size() == 3 && (equals_ignoring_case(arguments[2], "SYNC") ||
-                                                  equals_ignoring_case(arguments[2], "ASYNC")));
-    known ? writer.ok() : writer.error("ERR FUNCTION FLUSH only supports SYNC|ASYNC option");
-  } else {
-    for (std::size_t i = 2; i < arguments.size(); ++i) {
-      if (equals_ignoring_case(arguments[i], "LIBRARYNAME")) {
-        if (++i == arguments.size()) return writer.error("ERR library name argument was not given");
-      } else if (!equals_ignoring_case(arguments[i], "WITHCODE")) {
-        return writer.error("ERR Unknown argument " + std::string(arguments[i].substr(0, 128)));
-      }
-    }
-    writer.array(0);
-  }
-}
-
 /// Answers the commands whose reply depends on no state.
 void answer_constant(std::string_view name, RespWriter& writer) {
   if (name == "role") {
@@ -51,6 +27,8 @@ void answer_constant(std::string_view name, RespWriter& writer) {
     writer.array(0);
   } else if (name == "latency|histogram") {
     writer.map(0);
+  } else if (name == "cluster") {
+    writer.error("ERR This instance has cluster support disabled");
   } else if (name == "shutdown") {
     writer.error("ERR clients cannot stop a node; send SIGTERM to its process, or use systemctl");
   } else {
@@ -91,8 +69,6 @@ void ServerCommands::execute(const CommandInfo& command,
     writer.ok();
   } else if (name == "config|rewrite") {
     config_rewrite(writer);
-  } else if (name.starts_with("function|")) {
-    answer_function(name, arguments, writer);
   } else {
     answer_constant(name, writer);
   }

@@ -159,10 +159,14 @@ statemachine_sources = {
   ),
   'redis_scripts': files(
     'services/kv/redis/lua/bridge.cc',
+    'services/kv/redis/lua/function_commands.cc',
+    'services/kv/redis/lua/function_registry.cc',
+    'services/kv/redis/lua/function_store.cc',
     'services/kv/redis/lua/interpreter.cc',
     'services/kv/redis/lua/lazy_interpreter.cc',
     'services/kv/redis/lua/math_library.cc',
     'services/kv/redis/lua/redis_library.cc',
+    'services/kv/redis/lua/script_call.cc',
     'services/kv/redis/lua/script_commands.cc',
     'services/kv/redis/lua/script_store.cc',
   ),
@@ -355,6 +359,7 @@ unit_tests += {
       'services/kv/redis/strings_test.cc',
     ), [statemachine]],
   'scripts': [files(
+      'services/kv/redis/lua/function_commands_test.cc',
       'services/kv/redis/lua/interpreter_test.cc',
       'services/kv/redis/lua/script_commands_test.cc',
     ), [statemachine]],

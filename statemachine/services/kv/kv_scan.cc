@@ -1,6 +1,7 @@
 // Walks over all entries, some at a time, while the table changes in between.
 #include <algorithm>
 
+#include "statemachine/services/kv/kv_key_space.h"
 #include "statemachine/services/kv/kv_table.h"
 
 namespace annulus::statemachine::kv {
@@ -24,7 +25,11 @@ std::uint64_t KvTable::list(std::uint64_t from, std::size_t most,
     at(id_of(place[i])).for_each(keep);
     if (i == 0 || start_of(place[i - 1]) != start_of(place[i])) break;
   }
-  const auto before = [](const KvEntry* a, const KvEntry* b) { return a->position < b->position; };
+  // Names decide between equal positions, because the order within segments differs among replicas.
+  const auto before = [](const KvEntry* a, const KvEntry* b) {
+    if (a->position != b->position) return a->position < b->position;
+    return as_text(a->key_span()) < as_text(b->key_span());
+  };
   std::uint64_t next = last + 1;
   if (entries.size() > most) {
     // All of one position stay together.

@@ -80,8 +80,26 @@ def library_call(draw):
     ])
 
 
+def function_commands(draw, key):
+    """A library has one function and the list names one library, so that order plays no part."""
+    library, function = draw.choice(["one", "two"]), draw.choice(["f", "g"])
+    flags = draw.choice(["", "'no-writes'", "'allow-oom', 'allow-stale'", "'unknown'"])
+    body = draw.choice(["{keys, values}", "redis.call('INCR', keys[1])", "missing"])
+    text = (f"#!lua name={library}\nredis.register_function{{function_name='{function}', "
+            f"flags={{{flags}}}, callback=function(keys, values) return {body} end}}")
+    return [
+        Command(["FUNCTION", "DELETE", library] if draw.rarely(3)
+                else ["FUNCTION", "LOAD", "REPLACE", text]),
+        Command([draw.choice(["FCALL", "FCALL_RO"]), function, 1, key, draw.element()]),
+        Command(["FUNCTION", "LIST", "WITHCODE", "LIBRARYNAME", library]),
+        Command(["FUNCTION", "STATS"]),
+    ]
+
+
 def commands(draw):
     key = draw.key("script")
+    if draw.rarely(8):
+        return function_commands(draw, key)
     choose_protocol = draw.choice(["", "redis.setresp(3) "])
     if draw.rarely(2):
         expression, *values = library_call(draw)

@@ -8,6 +8,9 @@
 namespace annulus::statemachine::kv {
 namespace {
 
+/// Reading a long item copies it, and so counts as several accesses.
+constexpr std::size_t kBytesPerAccess = 1'024;
+
 /// The root's number and the count of the run.
 constexpr std::size_t kEmptyPackedBytes = sizeof(u32le) + sizeof(u16le);
 
@@ -107,6 +110,7 @@ Item Collection::at(std::uint64_t rank) const {
   if (!tree_) return decode_item(packed()[static_cast<std::uint32_t>(rank)]);
   const Item item = tree_->at(rank, long_items_[long_items_read_ % long_items_.size()]);
   if (item.key.size() + item.value.size() > kPageContentBytesMax) ++long_items_read_;
+  owner_->item_accesses += (item.key.size() + item.value.size()) / kBytesPerAccess;
   return item;
 }
 
@@ -116,6 +120,7 @@ std::string_view Collection::key_at(std::uint64_t rank, std::size_t bytes_max) c
   const std::string_view key =
       tree_->key_at(rank, bytes_max, long_items_[long_items_read_ % long_items_.size()]);
   if (key.size() > kPageContentBytesMax) ++long_items_read_;
+  owner_->item_accesses += 1 + key.size() / kBytesPerAccess;
   return key;
 }
 

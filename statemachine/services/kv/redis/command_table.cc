@@ -24,6 +24,7 @@ constexpr std::array kFamilies = {
     proxy_commands,
     hash_commands,
     script_commands,
+    function_commands,
     list_commands,
     set_commands,
     sorted_set_algebra_commands,

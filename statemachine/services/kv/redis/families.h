@@ -21,6 +21,7 @@ std::span<const CommandInfo> geo_search_commands();
 std::span<const CommandInfo> hash_commands();
 std::span<const CommandInfo> hyperloglog_commands();
 std::span<const CommandInfo> script_commands();
+std::span<const CommandInfo> function_commands();
 std::span<const CommandInfo> list_commands();
 std::span<const CommandInfo> set_commands();
 std::span<const CommandInfo> sorted_set_algebra_commands();

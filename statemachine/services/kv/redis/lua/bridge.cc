@@ -50,10 +50,12 @@ Bridge::Executed Bridge::execute() {
     reply.error(error);
     return {reply.written(), price};
   }
-  price += price_of_scanning(*command);
+  const std::uint64_t scanning_before = price_of_scanning(*command);
   const std::uint64_t items_before = script_.keys().owner().item_accesses;
   run(*command, reply);
   price += kItemPrice * (script_.keys().owner().item_accesses - items_before);
+  // A few bytes of arguments can make a long string, and a command can remove what it has read.
+  price += std::max(scanning_before, price_of_scanning(*command));
   price += reply.written().size() / 16;
   if (reply.overflowed()) {
     reply.clear();

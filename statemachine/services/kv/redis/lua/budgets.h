@@ -17,6 +17,8 @@ struct Budgets {
 
 constexpr Budgets kSmallestBudgets{10'000, 1U << 20U};
 constexpr Budgets kLargestBudgets{10'000'000'000, 1U << 30U};
+/// For the top-level code of a library. Every call of a function copies what that has allocated.
+constexpr Budgets kLibraryBudgets{10'000'000, 16U << 20U};
 
 // The names of the budgets in CONFIG GET and CONFIG SET, which SCRIPT BUDGET accepts too.
 constexpr std::string_view kInstructionsParameter = "script-instruction-budget";

@@ -10,11 +10,10 @@
 namespace annulus::statemachine::kv::redis::lua {
 namespace {
 
-/// The stack of the main thread in the image of a script.
+/// The stack of the main thread in the image of a script. That of a library has no script.
 enum StackSlot : int { kGlobalsSlot = 1, kHandlerSlot, kScriptSlot };
 
-constexpr const char* kChunkName = "@user_script";
-/// When the compiled scripts of an owner exceed this, it drops them all.
+/// When the compiled scripts and libraries of an owner exceed this, it drops them all.
 constexpr std::size_t kCompiledBytesMax = 32U << 20U;
 
 /// Turns an error into a table of its text, and of the source and the line where it was raised.
@@ -42,7 +41,7 @@ int describe_error(lua_State* state) {
   return 1;
 }
 
-void write_error(lua_State* state, const Digest& digest, Output& reply) {
+void write_error(lua_State* state, std::string_view name, Output& reply) {
   TextBuilder text(state);
   const int error = lua_gettop(state);
   if (lua_istable(state, error)) {
@@ -51,39 +50,44 @@ void write_error(lua_State* state, const Digest& digest, Output& reply) {
     text.add(message);
     lua_rawgeti(state, error, 2);
     if (!lua_isnil(state, -1)) {
-      for (const std::string_view part : {std::string_view(" script: "), digest.text(),
-                                          std::string_view(", on "), text_at(state, -1)}) {
+      for (const std::string_view part :
+           {std::string_view(" script: "), name, std::string_view(", on "), text_at(state, -1)}) {
         text.add(part);
       }
       text.add('.');
     }
   } else {  // The handler has failed too.
     text.add("ERR Error running script ");
-    text.add(digest.text());
+    text.add(name);
     text.add(", error in error handling");
   }
   text.push();
   reply.error(text_at(state, -1));
 }
 
-void set_global_array(lua_State* state, const char* name, Arguments elements) {
+void push_array(lua_State* state, Arguments elements) {
   lua_createtable(state, static_cast<int>(elements.size()), 0);
   int index = 0;
   for (const std::string_view element : elements) {
     push_text(state, element);
     lua_rawseti(state, -2, ++index);
   }
-  lua_setfield(state, kGlobalsSlot, name);
 }
 
-std::string budget_error(Ending ending, const Budgets& budgets, const Script& script) {
+std::string budget_error(Ending ending, const Invocation& invocation, std::string_view name) {
+  const Budgets& budgets = invocation.budgets;
   const bool is_memory = ending == Ending::kOutOfMemory;
-  return "ERR script " + std::string(script.digest.text()) + " has exceeded its budget of " +
+  return "ERR script " + std::string(name) + " has exceeded its budget of " +
          std::to_string(is_memory ? budgets.memory_bytes : budgets.instructions) +
          (is_memory ? " allocated bytes" : " instructions") +
          ", and what it has written stays; split its work, or " +
-         (script.shebang.declared_keys ? "remove the flag declared-keys and " : "") +
+         (invocation.permissions.has_declared_keys ? "remove the flag declared-keys and " : "") +
          "raise the budget with SCRIPT BUDGET";
+}
+
+std::string length_error(std::string_view subject, std::string_view text) {
+  return "ERR " + std::string(subject) + " is too long: " + std::to_string(text.size()) +
+         " bytes, at most " + std::to_string(kScriptBytesMax);
 }
 
 }  // namespace
@@ -105,28 +109,66 @@ const Script* Interpreter::compile(std::string_view text, Output& reply) {
     return &found->second;
   }
   if (text.size() > kScriptBytesMax) {
-    reply.error("ERR script is too long: " + std::to_string(text.size()) + " bytes, at most " +
-                std::to_string(kScriptBytesMax));
+    reply.error(length_error("script", text));
     return nullptr;
   }
   Script script{std::string(text), sha1(text), parse_shebang(text), {}};
   std::string error = script.shebang.error;
-  if (error.empty()) script.image = build_image(text.substr(script.shebang.bytes), error);
+  if (error.empty()) {
+    script.image = build_image(text.substr(script.shebang.bytes), "@user_script",
+                               "ERR Error compiling script (new function): ", error);
+  }
   if (!error.empty()) {
     reply.error(error);
     return nullptr;
   }
-  if (scripts_bytes_ > kCompiledBytesMax) {
-    scripts_.clear();
-    scripts_bytes_ = 0;
-  }
-  scripts_bytes_ += script.text.size() + script.image.size();
+  make_room(script.text.size() + script.image.size());
   return &(scripts_[hash] = std::move(script));
+}
+
+const Library* Interpreter::compile_library(std::string_view text, Output& reply) {
+  const std::uint64_t hash = dataplane::hash_bytes(as_bytes(text));
+  if (const auto found = libraries_.find(hash);
+      found != libraries_.end() && found->second.text == text) {
+    return &found->second;
+  }
+  if (text.size() > kScriptBytesMax) {
+    reply.error(length_error("library", text));
+    return nullptr;
+  }
+  const Shebang shebang = parse_library_shebang(text);
+  Library library{std::string(text), shebang.name, {}, {}};
+  std::string error = shebang.error;
+  if (error.empty()) {
+    library.image = build_image(text.substr(shebang.bytes), "@user_function",
+                                "ERR Error compiling function: ", error);
+  }
+  if (error.empty()) error = register_functions(library);
+  if (!error.empty()) {
+    reply.error(error);
+    return nullptr;
+  }
+  std::size_t bytes = library.text.size() + library.image.size();
+  for (const auto& [name, function] : library.functions.by_name) {
+    bytes += sizeof(function) + 2 * name.size() + function.description.value_or("").size();
+  }
+  make_room(bytes);
+  return &(libraries_[hash] = std::move(library));
+}
+
+void Interpreter::make_room(std::size_t bytes) {
+  if (compiled_bytes_ > kCompiledBytesMax) {
+    scripts_.clear();
+    libraries_.clear();
+    compiled_bytes_ = 0;
+  }
+  compiled_bytes_ += bytes;
 }
 
 /// The compiler leaves much garbage, which every run would copy. So the image is made by loading
 /// the compiler's output into a fresh state.
-std::string Interpreter::build_image(std::string_view source, std::string& error) {
+std::string Interpreter::build_image(std::string_view source, const char* chunk_name,
+                                     std::string_view error_prefix, std::string& error) {
   std::string bytecode;
   const char* message = nullptr;
   machine_.heap().restore(sandbox_image_);
@@ -135,7 +177,7 @@ std::string Interpreter::build_image(std::string_view source, std::string& error
       static_cast<std::string*>(to)->append(static_cast<const char*>(bytes), size);
       return 0;
     };
-    if (load_source(state, source, kChunkName)) {
+    if (load_source(state, source, chunk_name)) {
       lua_dump(state, append, &bytecode);
     } else {
       message = lua_tostring(state, -1);
@@ -144,28 +186,60 @@ std::string Interpreter::build_image(std::string_view source, std::string& error
   if (ending == Ending::kFinished && message == nullptr) {
     machine_.heap().restore(sandbox_image_);
     ending = machine_.run({}, [&](lua_State* state) {
-      if (luaL_loadbuffer(state, bytecode.data(), bytecode.size(), kChunkName) == 0) return;
+      if (luaL_loadbuffer(state, bytecode.data(), bytecode.size(), chunk_name) == 0) return;
       message = lua_tostring(state, -1);
     });
   }
   if (ending != Ending::kFinished) message = "it is too complex; split it";
-  if (message != nullptr)
-    error.append("ERR Error compiling script (new function): ").append(message);
+  if (message != nullptr) error.append(error_prefix).append(message);
   std::string image(error.empty() ? machine_.heap().image() : "");
   machine_.heap().trim();
   return image;
 }
 
-void Interpreter::run(const Script& script, const Invocation& invocation, Call& call) {
+/// Runs the top-level code, and replaces the image by its result. Returns an error, or nothing. The
+/// budgets are fixed, because any replica may have to repeat this for a later call.
+std::string Interpreter::register_functions(Library& library) {
+  constexpr std::size_t kMessageBytesMax = 1'024;
+  const char* message = nullptr;
+  machine_.set_registry(&library.functions);
+  machine_.heap().restore(library.image);
+  const Ending ending = machine_.run(kLibraryBudgets, [&message](lua_State* state) {
+    if (lua_pcall(state, 0, 0, kHandlerSlot) == 0) return;
+    if (lua_istable(state, -1)) lua_rawgeti(state, -1, 1);
+    message = lua_tostring(state, -1);
+  });
+  machine_.set_registry(nullptr);
+  std::string error;
+  if (ending != Ending::kFinished) {
+    error = "ERR the top-level code of the library has exceeded its budget of " +
+            std::to_string(kLibraryBudgets.instructions) + " instructions and " +
+            std::to_string(kLibraryBudgets.memory_bytes) + " bytes; move work into its functions";
+  } else if (message != nullptr) {
+    error.append("ERR Error registering functions: ")
+        .append(std::string_view(message).substr(0, kMessageBytesMax));
+  } else if (library.functions.by_name.empty()) {
+    error = "ERR No functions registered";
+  } else {
+    library.image = machine_.heap().image();
+  }
+  machine_.heap().trim();
+  return error;
+}
+
+template <typename Prepare>
+void Interpreter::run_image(std::string_view image, std::string_view name,
+                            const Invocation& invocation, Call& call, const Prepare& prepare) {
   Bridge bridge(call, invocation.keys, invocation.permissions,
                 {command_reply_.get(), Bridge::kCommandReplyBytesMax});
   Output& reply = call.reply();
   machine_.set_bridge(&bridge);
-  machine_.heap().restore(script.image);
+  machine_.heap().restore(image);
   const Ending ending = machine_.run(invocation.budgets, [&](lua_State* state) {
-    set_global_array(state, "KEYS", invocation.keys);
-    set_global_array(state, "ARGV", invocation.values);
-    if (lua_pcall(state, 0, 1, kHandlerSlot) != 0) return write_error(state, script.digest, reply);
+    prepare(state);
+    if (lua_pcall(state, lua_gettop(state) - kScriptSlot, 1, kHandlerSlot) != 0) {
+      return write_error(state, name, reply);
+    }
     write_reply(state, bridge.resp3(), reply);
   });
   machine_.set_bridge(nullptr);
@@ -174,8 +248,26 @@ void Interpreter::run(const Script& script, const Invocation& invocation, Call& 
   // The status for a reply that is too large would tell the client that nothing has changed.
   reply.clear();
   reply.error(ending != Ending::kFinished
-                  ? budget_error(ending, invocation.budgets, script)
+                  ? budget_error(ending, invocation, name)
                   : "ERR the script has run, but its reply is too large; let it return less");
+}
+
+void Interpreter::run(const Script& script, const Invocation& invocation, Call& call) {
+  run_image(script.image, script.digest.text(), invocation, call, [&](lua_State* state) {
+    push_array(state, invocation.keys);
+    lua_setfield(state, kGlobalsSlot, "KEYS");
+    push_array(state, invocation.values);
+    lua_setfield(state, kGlobalsSlot, "ARGV");
+  });
+}
+
+void Interpreter::run(const Library& library, const Function& function,
+                      const Invocation& invocation, Call& call) {
+  run_image(library.image, function.name, invocation, call, [&](lua_State* state) {
+    lua_rawgeti(state, LUA_REGISTRYINDEX, function.callback);
+    push_array(state, invocation.keys);
+    push_array(state, invocation.values);
+  });
 }
 
 }  // namespace annulus::statemachine::kv::redis::lua

@@ -1,7 +1,7 @@
-// Compiles and runs scripts for one owner. A compiled script is an image of a whole Lua state,
-// which follows from the script's text alone, and every run starts from a copy of it. So nothing
-// that this owner has compiled or run before can affect a result, or the point at which a budget
-// ends it.
+// Compiles and runs scripts and functions for one owner. A compiled script or library is an image
+// of a whole Lua state, which follows from its text alone, and every run starts from a copy of it.
+// So nothing that this owner has compiled or run before can affect a result, or the point at which
+// a budget ends it.
 #pragma once
 
 #include <cstdint>
@@ -12,6 +12,7 @@
 
 #include "statemachine/services/kv/redis/call.h"
 #include "statemachine/services/kv/redis/lua/bridge.h"
+#include "statemachine/services/kv/redis/lua/function_registry.h"
 #include "statemachine/services/kv/redis/lua/machine.h"
 #include "statemachine/services/kv/redis/lua/sha1.h"
 #include "statemachine/services/kv/redis/lua/shebang.h"
@@ -22,6 +23,14 @@ struct Script {
   std::string text;
   Digest digest;
   Shebang shebang;
+  std::string image;
+};
+
+struct Library {
+  std::string text;
+  std::string name;
+  FunctionRegistry functions;
+  /// The state after the top-level code has run.
   std::string image;
 };
 
@@ -36,19 +45,31 @@ class Interpreter {
  public:
   Interpreter();
 
-  /// The script is valid until the next call. If this returns null, it has written an error.
+  // The result is valid until one of these is called again. If it is null, an error was written.
   const Script* compile(std::string_view text, Output& reply);
-  /// Writes the reply of `call`. An error or an exceeded budget leaves earlier writes in place.
+  const Library* compile_library(std::string_view text, Output& reply);
+
+  // These write the reply of `call`. An error or an exceeded budget leaves earlier writes in place.
   void run(const Script& script, const Invocation& invocation, Call& call);
+  void run(const Library& library, const Function& function, const Invocation& invocation,
+           Call& call);
 
  private:
-  std::string build_image(std::string_view source, std::string& error);
+  std::string build_image(std::string_view source, const char* chunk_name,
+                          std::string_view error_prefix, std::string& error);
+  std::string register_functions(Library& library);
+  void make_room(std::size_t bytes);
+  /// `prepare(state)` leaves a function and its arguments above the error handler.
+  template <typename Prepare>
+  void run_image(std::string_view image, std::string_view name, const Invocation& invocation,
+                 Call& call, const Prepare& prepare);
 
   Machine machine_;
   std::string sandbox_image_;
-  /// By the hash of the text. It is never iterated.
+  /// By the hash of the text. They are never iterated.
   std::unordered_map<std::uint64_t, Script> scripts_;
-  std::size_t scripts_bytes_ = 0;
+  std::unordered_map<std::uint64_t, Library> libraries_;
+  std::size_t compiled_bytes_ = 0;
   /// Only the pages that replies reach are ever committed.
   std::unique_ptr<char[]> command_reply_;
 };

@@ -1,3 +1,4 @@
+#include <algorithm>
 #include <array>
 
 #include "statemachine/services/kv/redis/lua/script_harness.h"
@@ -45,7 +46,7 @@ TEST(Interpreter, PricesAndAllocationsAreThoseOfFeatureLevel2) {
   EXPECT_EQ(redis("GET n"), "688");
   EXPECT_CONTAINS(redis.eval(kHistorySensitive[1]), "exceeded its budget");
   EXPECT_EQ(redis("GET n"), "757");
-  EXPECT_EQ(redis.eval("return tostring({})"), "table: 0x00009490");
+  EXPECT_EQ(redis.eval("return tostring({})"), "table: 0x00009520");
 }
 
 TEST(Interpreter, NothingSwallowsTheEndOfABudget) {
@@ -92,6 +93,7 @@ TEST(Interpreter, WorkOutsideTheInstructionsIsCharged) {
                                  "struct.pack('s', s)",
                                  "redis.sha1hex(s)",
                                  "loadstring(s)",
+                                 "pcall(assert, false, s)",
                                  "redis.call('LPOS', 'list', 0)",
                                  "redis.call('BITCOUNT', 's')",
                                  "redis.call('GET', 's')"}) {
@@ -105,6 +107,40 @@ TEST(Interpreter, WorkOutsideTheInstructionsIsCharged) {
   EXPECT_CONTAINS(
       redis.eval("local s = ('x'):rep(300) for i = 1e4, 14000 do local _ = s .. i .. 'x' end"),
       "instructions");
+}
+
+TEST(Interpreter, CommandsAreChargedForLargeDataThatTheirRepliesDoNotShow) {
+  ScriptHarness redis;
+  redis.eval("redis.call('RPUSH', 'list', ('x'):rep(1e5))");
+  redis("SCRIPT BUDGET INSTRUCTIONS 100000");
+  for (const std::string work :
+       {"redis.call('SETRANGE', 's', 1e5, 1) redis.call('DEL', 's')",
+        "redis.call('COPY', 'list', 'copy', 'REPLACE')", "redis.call('LPOS', 'list', 'y')"}) {
+    EXPECT_CONTAINS(redis.eval("for i = 1, 200 do " + work + " end"), "100000 instructions")
+        << work;
+  }
+}
+
+// Replicas can have other segments, so the order must not depend on which keys lie nearby.
+TEST(Interpreter, KeysWithTheSamePositionAreListedByName) {
+  std::vector<std::pair<std::uint64_t, int>> places;
+  for (int i = 0; i < 2'000'000; ++i) {
+    const std::uint64_t hash = KvTable::hash_of(as_bytes(std::to_string(i)));
+    places.emplace_back(std::uint64_t{class_of(hash)} << 32U | position_of(hash), i);
+  }
+  std::sort(places.begin(), places.end());
+  const auto twin =
+      std::adjacent_find(places.begin() + 64, places.end() - 64,
+                         [](auto one, auto other) { return one.first == other.first; });
+  ASSERT_NE(twin, places.end() - 64);
+  std::vector<std::string> twins = {std::to_string(twin[0].second), std::to_string(twin[1].second)};
+  std::sort(twins.begin(), twins.end());
+  ScriptHarness redis;
+  redis->run({"MSET", twins[0], "v", twins[1], "v"});
+  for (int i = 1; i <= 60; ++i) {
+    redis->run({"SET", std::to_string(twin[i % 2 == 0 ? -i : i + 1].second), "v"});
+    EXPECT_CONTAINS(redis.eval("return redis.call('KEYS', '*')"), twins[0] + " " + twins[1]);
+  }
 }
 
 TEST(Interpreter, DeepRecursionAndHugeRangesAreErrors) {

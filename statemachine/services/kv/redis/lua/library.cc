@@ -14,6 +14,14 @@ void charge_top_values(lua_State* state, int count) {
 
 }  // namespace
 
+Bridge& bridge_of(lua_State* state) {
+  Bridge* const bridge = Machine::of(state).bridge();
+  if (bridge == nullptr) {
+    fail(state, "a library can use commands and random numbers only inside a function");
+  }
+  return *bridge;
+}
+
 std::string_view text_at(lua_State* state, int index) {
   std::size_t bytes = 0;
   const char* const text = lua_tolstring(state, index, &bytes);

@@ -37,6 +37,9 @@ template <typename... Values>
   __builtin_unreachable();
 }
 
+/// Raises an error in the top-level code of a library, whose result must follow from its text.
+Bridge& bridge_of(lua_State* state);
+
 /// The value must be a string or a number. A zero byte follows the text.
 std::string_view text_at(lua_State* state, int index);
 std::string_view check_text(lua_State* state, int argument);

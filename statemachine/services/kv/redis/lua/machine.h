@@ -18,6 +18,7 @@
 namespace annulus::statemachine::kv::redis::lua {
 
 class Bridge;
+struct FunctionRegistry;
 
 enum class Ending : std::uint8_t { kFinished, kOutOfInstructions, kOutOfMemory };
 
@@ -49,9 +50,12 @@ class Machine {
   void seal() { sealed_bytes_ = heap_.image().size(); }
   bool is_sealed(const void* object) const { return Heap::offset_of(object) < sealed_bytes_; }
 
-  /// The way to the commands for the script that is running.
-  Bridge& bridge() { return *bridge_; }
+  /// The way to the commands for the script that is running. It is null while the top-level code
+  /// of a library runs, and only then is there a registry.
+  Bridge* bridge() { return bridge_; }
   void set_bridge(Bridge* bridge) { bridge_ = bridge; }
+  FunctionRegistry* registry() { return registry_; }
+  void set_registry(FunctionRegistry* registry) { registry_ = registry; }
 
   // These may be called only within run(), and do not return if a budget is exceeded.
   void charge(std::uint64_t instructions) {
@@ -79,6 +83,7 @@ class Machine {
   locale_t c_locale_;
   lua_State* state_ = nullptr;
   Bridge* bridge_ = nullptr;
+  FunctionRegistry* registry_ = nullptr;
   std::size_t sealed_bytes_ = 0;
   std::uint64_t instructions_left_ = kLargestBudgets.instructions;
   std::uint32_t interval_seed_ = 0;

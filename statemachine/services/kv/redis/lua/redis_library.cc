@@ -6,6 +6,7 @@
 #include "statemachine/services/kv/redis/command_table.h"
 #include "statemachine/services/kv/redis/lua/bridge.h"
 #include "statemachine/services/kv/redis/lua/conversions.h"
+#include "statemachine/services/kv/redis/lua/function_registry.h"
 #include "statemachine/services/kv/redis/lua/library.h"
 #include "statemachine/services/kv/redis/lua/sha1.h"
 
@@ -47,7 +48,7 @@ std::string_view collect_arguments(lua_State* state, Bridge& bridge) {
 
 template <bool kRaisesErrors>
 int redis_call(lua_State* state) {
-  Bridge& bridge = Machine::of(state).bridge();
+  Bridge& bridge = bridge_of(state);
   if (const std::string_view error = collect_arguments(state, bridge); !error.empty()) {
     push_error(state, error);
     return kRaisesErrors ? lua_error(state) : 1;
@@ -62,7 +63,7 @@ int redis_call(lua_State* state) {
 
 /// There is one user, who may do everything.
 int redis_acl_check_cmd(lua_State* state) {
-  Bridge& bridge = Machine::of(state).bridge();
+  Bridge& bridge = bridge_of(state);
   if (const std::string_view error = collect_arguments(state, bridge); !error.empty()) {
     return raise_error(state, error);
   }
@@ -112,7 +113,7 @@ int redis_setresp(lua_State* state) {
     return raise_error(state, "ERR redis.setresp() requires one argument.");
   const std::int64_t version = to_integer(lua_tonumber(state, 1));
   if (version != 2 && version != 3) return raise_error(state, "ERR RESP version must be 2 or 3.");
-  Machine::of(state).bridge().set_resp3(version == 3);
+  bridge_of(state).set_resp3(version == 3);
   return 0;
 }
 
@@ -158,6 +159,7 @@ void push_redis_library(lua_State* state) {
                         {"error_reply", redis_make_reply<true>},
                         {"log", redis_log},
                         {"pcall", redis_call<false>},
+                        {"register_function", register_function},
                         {"replicate_commands", return_boolean<true>},
                         {"set_repl", redis_set_repl},
                         {"setresp", redis_setresp},

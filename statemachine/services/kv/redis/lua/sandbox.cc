@@ -67,6 +67,12 @@ int base_write(lua_State* state) {
   return call_original(state);
 }
 
+int base_assert(lua_State* state) {
+  const bool copies_message = lua_toboolean(state, 1) == 0 && lua_type(state, 2) == LUA_TSTRING;
+  if (copies_message) charge_bytes(state, lua_objlen(state, 2));
+  return call_original(state);
+}
+
 int base_tostring(lua_State* state) {
   luaL_checkany(state, 1);
   push_description(state, 1);
@@ -151,6 +157,7 @@ void push_base_library(lua_State* state) {
   lua_getfield(state, -1, "next");
   lua_pushcclosure(state, base_pairs, 1);
   lua_setfield(state, -2, "pairs");
+  wrap_function(state, "assert", base_assert);
   wrap_function(state, "rawget", base_rawget);
   wrap_function(state, "rawset", base_write);
   wrap_function(state, "setmetatable", base_write);

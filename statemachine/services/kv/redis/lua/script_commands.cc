@@ -8,57 +8,24 @@
 #include "statemachine/services/kv/redis/executor.h"
 #include "statemachine/services/kv/redis/families.h"
 #include "statemachine/services/kv/redis/lua/interpreter.h"
+#include "statemachine/services/kv/redis/lua/script_call.h"
 #include "statemachine/services/kv/redis/lua/script_store.h"
 
 namespace annulus::statemachine::kv::redis {
 namespace {
 
-constexpr std::size_t kFirstScriptKey = 3;
 constexpr std::string_view kNoScript = "NOSCRIPT No matching script. Please use EVAL.";
-
-void script_keys(Arguments arguments, std::vector<Key>& keys) {
-  add_counted_keys(arguments, kFirstScriptKey - 1, keys);
-}
 
 std::uint32_t declared_script_growth(Arguments arguments) {
   return static_cast<std::uint32_t>(
       std::min<std::uint64_t>((64U << 10U) + 4 * body_bytes(arguments), kUnboundedGrowth - 1));
 }
 
-/// Whether these bytes fit below the memory limit, without its headroom.
-bool fits_below_limit(Call& call, std::uint64_t bytes) {
-  CommandInfo strict = call.command();
-  strict.traits |= kDenyOom;
-  return call.executor().has_room(strict, bytes);
-}
-
-bool split_arguments(Call& call, lua::Invocation& invocation) {
-  std::int64_t count = 0;
-  if (!call.integer(kFirstScriptKey - 1, count)) return false;
-  const Arguments rest = call.arguments().subspan(kFirstScriptKey);
-  if (count < 0 || count > std::ssize(rest)) {
-    call.error(count < 0 ? "ERR Number of keys can't be negative"
-                         : "ERR Number of keys can't be greater than number of args");
-    return false;
-  }
-  invocation.keys = rest.first(static_cast<std::size_t>(count));
-  invocation.values = rest.subspan(static_cast<std::size_t>(count));
-  return true;
-}
-
 void run_script(Call& call, const lua::Script& script, lua::Invocation& invocation) {
   const lua::Shebang& shebang = script.shebang;
   const bool meets_all_owners = call.command().has(kAnyKey);
-  if (shebang.bytes != 0 && !shebang.no_writes) {
-    if (!call.command().has(kWrites)) {
-      return call.error("ERR Can not execute a script with write flag using *_ro command.");
-    }
-    // A store that has no room for one more key counts as full.
-    if (meets_all_owners && !shebang.allow_oom && !fits_below_limit(call, Call::kNewKeyGrowth)) {
-      return call.error(
-          "OOM allow-oom flag is not set on the script, can not run it when used "
-          "memory > 'maxmemory'");
-    }
+  if (shebang.bytes != 0 && !shebang.no_writes && !lua::admit_writer(call, shebang.allow_oom)) {
+    return;
   }
   invocation.permissions = {.may_write = call.command().has(kWrites) && !shebang.no_writes,
                             .may_exceed_limit = shebang.allow_oom,
@@ -71,7 +38,7 @@ void run_script(Call& call, const lua::Script& script, lua::Invocation& invocati
 
 void eval(Call& call) {
   lua::Invocation invocation;
-  if (!split_arguments(call, invocation)) return;
+  if (!lua::split_arguments(call, invocation, kNotInteger)) return;
   const lua::Script* const script = call.executor().interpreter().compile(call[1], call.reply());
   if (script == nullptr) return;
   if (call.command().has(kAnyKey) && call.command().has(kWrites)) {
@@ -79,7 +46,7 @@ void eval(Call& call) {
     lua::ScriptStore store(call.keys());
     const std::string_view digest = script->digest.text();
     if (!store.has(digest) &&
-        fits_below_limit(call, lua::ScriptStore::growth_of(digest, call[1]))) {
+        lua::fits_below_limit(call, lua::ScriptStore::growth_of(digest, call[1]))) {
       store.add(digest, call[1]);
     }
   }
@@ -93,7 +60,7 @@ void evalsha(Call& call) {
     return digit >= 'A' && digit <= 'F' ? static_cast<char>(digit - 'A' + 'a') : digit;
   });
   lua::Invocation invocation;
-  if (!split_arguments(call, invocation)) return;
+  if (!lua::split_arguments(call, invocation, kNotInteger)) return;
   const auto text = lua::ScriptStore(call.keys()).find(digest.text());
   if (!text) return call.error(kNoScript);
   const lua::Script* const script = call.executor().interpreter().compile(*text, call.reply());
@@ -188,18 +155,18 @@ constexpr std::uint32_t kEverywhere = kAnyScript | kAllPartitions;
 // clang-format off
 constexpr auto kScriptCommands = std::to_array<CommandInfo>({
     {"eval", -3, kWrites | kAnyScript, kNoKeys, eval, "2.6.0", "scripting",
-     "Run a Lua script", unbounded_growth, script_keys},
+     "Run a Lua script", unbounded_growth, lua::script_keys},
     {"evalsha", -3, kWrites | kAnyScript, kNoKeys, evalsha, "2.6.0", "scripting",
-     "Run a stored script, named by its SHA-1 digest", unbounded_growth, script_keys},
+     "Run a stored script, named by its SHA-1 digest", unbounded_growth, lua::script_keys},
     {"eval_ro", -3, kReads | kAnyScript, kNoKeys, eval, "7.0.0", "scripting",
-     "Run a Lua script that only reads", nullptr, script_keys},
+     "Run a Lua script that only reads", nullptr, lua::script_keys},
     {"evalsha_ro", -3, kReads | kAnyScript, kNoKeys, evalsha, "7.0.0", "scripting",
-     "Run a stored script that only reads", nullptr, script_keys},
+     "Run a stored script that only reads", nullptr, lua::script_keys},
     // With kDenyOom, no command in the script can meet the memory limit, which a replay lacks.
     {"eval_keys", -3, kWrites | kDenyOom | kNotInScripts, kNoKeys, eval, "7.0.0", "scripting",
-     "Run a Lua script that touches only its keys", declared_script_growth, script_keys},
+     "Run a Lua script that touches only its keys", declared_script_growth, lua::script_keys},
     {"eval_keys_ro", -3, kReads | kNotInScripts, kNoKeys, eval, "7.0.0", "scripting",
-     "Run a Lua script that only reads its keys", nullptr, script_keys},
+     "Run a Lua script that only reads its keys", nullptr, lua::script_keys},
     {"script", -2, kNotInScripts, kNoKeys, nullptr, "2.6.0", "scripting",
      "Manage the stored scripts"},
     {"script|load", 3, kWrites | kEverywhere, kNoKeys, script_load, "2.6.0", "scripting",

@@ -33,6 +33,15 @@ TEST(Scripts, AnErrorNamesTheScriptAndTheLineAndKeepsEarlierWrites) {
                   "not allowed from script");
 }
 
+TEST(Scripts, PassAsManyArgumentsAndPackTablesInTheSameOrderAsRedis) {
+  ScriptHarness redis;
+  EXPECT_EQ(redis.eval("local t = {} for i = 1, 7999 do t[i] = i end "
+                       "return redis.call('RPUSH', 'list', unpack(t))"),
+            ":7999");
+  EXPECT_EQ(redis.eval("local t = {x = nil, y = 5} t.x = 1 return cmsgpack.pack(t)"),
+            "\x82\xa1y\x05\xa1x\x01");
+}
+
 TEST(Scripts, AreStoredUntilTheyAreFlushed) {
   ScriptHarness redis;
   const std::string digest = "e0e1f9fabfc9d4800c877a703b823ac0578ff8db";

@@ -1,11 +1,15 @@
 #include "statemachine/services/kv/redis/lua/shebang.h"
 
 #include <algorithm>
+#include <optional>
+
+#include "statemachine/services/kv/redis/command.h"
 
 namespace annulus::statemachine::kv::redis::lua {
 namespace {
 
 constexpr std::string_view kShebangSpaces = " \t\r";
+constexpr std::size_t kQuotedWordBytesMax = 128;
 
 /// Takes what precedes the first separator off the front, and that separator.
 std::string_view take_until(std::string_view& text, std::string_view separators) {
@@ -15,8 +19,7 @@ std::string_view take_until(std::string_view& text, std::string_view separators)
 }
 
 Shebang wrong_shebang(std::string_view reason, std::string_view word = {}) {
-  constexpr std::size_t kQuotedBytesMax = 128;
-  return {.error = std::string("ERR ").append(reason).append(word.substr(0, kQuotedBytesMax))};
+  return {.error = std::string("ERR ").append(reason).append(word.substr(0, kQuotedWordBytesMax))};
 }
 
 bool set_flag(Shebang& shebang, std::string_view flag) {
@@ -48,6 +51,43 @@ Shebang parse_shebang(std::string_view script) {
     }
   }
   return shebang;
+}
+
+Shebang parse_library_shebang(std::string_view library) {
+  constexpr std::string_view kNameOption = "name=";
+  if (!library.starts_with("#!")) return wrong_shebang("Missing library metadata");
+  const std::size_t bytes = library.find('\n');
+  if (bytes == std::string_view::npos) return wrong_shebang("Invalid library metadata");
+  std::string_view line = library.substr(2, bytes - 2);
+  const std::string_view engine = take_until(line, kShebangSpaces);
+  std::optional<std::string_view> name;
+  while (!line.empty()) {
+    const std::string_view option = take_until(line, kShebangSpaces);
+    if (option.empty()) continue;
+    if (!equals_ignoring_case(option.substr(0, kNameOption.size()), kNameOption)) {
+      return wrong_shebang("Invalid metadata value given: ", option);
+    }
+    if (name)
+      return wrong_shebang("Invalid metadata value, name argument was given multiple times");
+    name = option.substr(kNameOption.size());
+  }
+  if (!name) return wrong_shebang("Library name was not given");
+  if (!name_error(*name).empty()) return {.error = std::string(name_error(*name))};
+  if (!equals_ignoring_case(engine, "lua")) {
+    return wrong_shebang("Engine '" + std::string(engine.substr(0, kQuotedWordBytesMax)) +
+                         "' not found");
+  }
+  return {.bytes = bytes, .name = std::string(*name)};
+}
+
+std::string_view name_error(std::string_view name) {
+  constexpr std::size_t kNameBytesMax = 255;
+  constexpr std::string_view kAllowed =
+      "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_";
+  if (name.size() > kNameBytesMax) return "ERR a library or function name has at most 255 bytes";
+  if (!name.empty() && name.find_first_not_of(kAllowed) == std::string_view::npos) return {};
+  return "ERR Library names can only contain letters, numbers, or underscores(_) and must be at "
+         "least one character long";
 }
 
 }  // namespace annulus::statemachine::kv::redis::lua

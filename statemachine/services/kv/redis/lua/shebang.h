@@ -1,4 +1,5 @@
-// The first line of a script, such as `#!lua flags=no-writes`. Proxies read it too.
+// The first line of a script, such as `#!lua flags=no-writes`, which proxies read too, and that of
+// a library, such as `#!lua name=queues`.
 #pragma once
 
 #include <cstddef>
@@ -14,10 +15,16 @@ struct Shebang {
   bool allow_oom = false;
   /// The script touches only the keys that it is given, so it can run beside other commands.
   bool declared_keys = false;
+  /// Only a library has one.
+  std::string name;
   /// The error reply, if the line is wrong.
   std::string error;
 };
 
 Shebang parse_shebang(std::string_view script);
+Shebang parse_library_shebang(std::string_view library);
+
+/// Returns the error reply if a library or a function cannot have this name, or else nothing.
+std::string_view name_error(std::string_view name);
 
 }  // namespace annulus::statemachine::kv::redis::lua
