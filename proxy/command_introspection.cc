@@ -33,7 +33,9 @@ std::string_view subject_of(const CommandInfo& command) {
   if (command.group == "cluster" || command.id == CommandId::kWait) return "connection";
   if (command.group == "sorted-set" || command.group == "sorted_set") return "sortedset";
   if (command.group == "generic") return command.name.starts_with("sort") ? "list" : "keyspace";
-  if (command.group == "server") return command.has(redis::kAnyKey) ? "keyspace" : "";
+  if (command.group == "server") {
+    return command.has(redis::kAnyKey) || command.name == "restore-asking" ? "keyspace" : "";
+  }
   return command.group;
 }
 
