@@ -150,6 +150,8 @@ statemachine_sources = {
     'services/kv/redis/lua/machine.cc',
     'services/kv/redis/lua/msgpack_library.cc',
     'services/kv/redis/lua/pattern.cc',
+    'services/kv/redis/lua/power_operator.cc',
+    'services/kv/redis/lua/rounded_math.cc',
     'services/kv/redis/lua/sandbox.cc',
     'services/kv/redis/lua/sha1.cc',
     'services/kv/redis/lua/shebang.cc',
@@ -256,7 +258,7 @@ foreach name, sources : statemachine_sources
   statemachine_parts += static_library(name, sources, kwargs: part)
 endforeach
 codecs = [dependency('liblz4'), dependency('liblzf'), dependency('libzstd')]
-lua = dependency('lua5.1')
+lua = [dependency('lua5.1'), dependency('mpfr')]
 statemachine = static_library('statemachine', link_whole: statemachine_parts, link_with: consensus,
                               dependencies: [codecs, lua], kwargs: library)
 
@@ -361,6 +363,7 @@ unit_tests += {
   'scripts': [files(
       'services/kv/redis/lua/function_commands_test.cc',
       'services/kv/redis/lua/interpreter_test.cc',
+      'services/kv/redis/lua/rounded_math_test.cc',
       'services/kv/redis/lua/script_commands_test.cc',
     ), [statemachine]],
   'redis_dump': [files(

@@ -130,6 +130,7 @@ void KvExecutor::scan(const KvCommand& command, SpaceMask spaces, Replies& repli
         }
       }
       ++looked_at;
+      ++owner_.item_accesses;
       const std::optional<std::string_view> name = filter.name_if_wanted(*entry);
       if (!name) continue;
       if (keys.add(as_bytes(*name))) {

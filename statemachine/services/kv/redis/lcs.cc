@@ -8,8 +8,6 @@
 namespace annulus::statemachine::kv::redis {
 namespace {
 
-constexpr std::uint64_t kLcsCellsMax = std::uint64_t{1} << 27U;
-
 /// Bytes that lie next to each other in both strings.
 struct CommonRun {
   std::size_t in_first;

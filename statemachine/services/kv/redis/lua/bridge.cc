@@ -6,6 +6,7 @@
 #include "statemachine/batch/batch_index.h"
 #include "statemachine/services/kv/redis/command_table.h"
 #include "statemachine/services/kv/redis/executor.h"
+#include "statemachine/services/kv/redis/lcs.h"
 
 namespace annulus::statemachine::kv::redis::lua {
 namespace {
@@ -15,8 +16,8 @@ constexpr std::uint64_t kItemPrice = 8;
 
 /// Their work follows the size of strings, which shows neither in items nor in the reply.
 constexpr auto kStringScanners = std::to_array<std::string_view>(
-    {"bitcount", "bitfield", "bitop", "bitpos", "copy", "lcs", "move", "pfcount", "pfmerge",
-     "rename", "renamenx", "setbit", "setrange"});
+    {"bitcount", "bitfield", "bitop", "bitpos", "copy", "move", "pfcount", "pfmerge", "rename",
+     "renamenx", "setbit", "setrange"});
 
 /// Whether XREAD or XREADGROUP has the option BLOCK.
 bool asks_to_block(Arguments arguments) {
@@ -99,18 +100,27 @@ bool Bridge::stays_within_keys(const CommandInfo& command) const {
 
 std::uint64_t Bridge::price_of_scanning(const CommandInfo& command) {
   constexpr std::uint64_t kKeySpacePrice = 100'000;
-  if (command.name == "keys" || command.name.starts_with("flush")) return kKeySpacePrice;
-  if (std::ranges::find(kStringScanners, command.name) == kStringScanners.end()) {
-    return 0;
+  // These sort the keys of a segment, however few of them they visit.
+  constexpr std::uint64_t kSegmentPrice = 400;
+  const std::string_view name = command.name;
+  if (name == "keys" || name == "swapdb" || name.starts_with("flush")) return kKeySpacePrice;
+  if (name == "scan" || name == "randomkey") return kSegmentPrice;
+  if (name == "lcs") {
+    const std::uint64_t cells =
+        (string_bytes(arguments_[1]) + 1) * (string_bytes(arguments_[2]) + 1);
+    return std::min(cells, kLcsCellsMax) / 4;
   }
+  if (std::ranges::find(kStringScanners, name) == kStringScanners.end()) return 0;
   std::uint64_t bytes = 0;
-  Keyspace& keys = script_.keys();
-  for_each_key(command, arguments_, [&](const Key& key) {
-    if (keys.may_access(key) && keys.type_of(key) == KvType::kString) {
-      bytes += keys.string(key).size();
-    }
-  });
+  for_each_key(command, arguments_, [&](const Key& key) { bytes += string_bytes(key); });
   return bytes / 128;
+}
+
+/// Returns 0 unless the key is a string that the script may touch.
+std::uint64_t Bridge::string_bytes(const Key& key) {
+  Keyspace& keys = script_.keys();
+  const bool is_string = keys.may_access(key) && keys.type_of(key) == KvType::kString;
+  return is_string ? keys.string(key).size() : 0;
 }
 
 void Bridge::run(const CommandInfo& command, Output& reply) {

@@ -44,6 +44,7 @@ class Bridge {
   std::string_view refusal(const CommandInfo* command) const;
   bool stays_within_keys(const CommandInfo& command) const;
   std::uint64_t price_of_scanning(const CommandInfo& command);
+  std::uint64_t string_bytes(const Key& key);
   void run(const CommandInfo& command, Output& reply);
 
   Call& script_;

@@ -46,7 +46,7 @@ TEST(Interpreter, PricesAndAllocationsAreThoseOfFeatureLevel2) {
   EXPECT_EQ(redis("GET n"), "688");
   EXPECT_CONTAINS(redis.eval(kHistorySensitive[1]), "exceeded its budget");
   EXPECT_EQ(redis("GET n"), "757");
-  EXPECT_EQ(redis.eval("return tostring({})"), "table: 0x00009520");
+  EXPECT_EQ(redis.eval("return tostring({})"), "table: 0x00009750");
 }
 
 TEST(Interpreter, NothingSwallowsTheEndOfABudget) {
@@ -121,6 +121,19 @@ TEST(Interpreter, CommandsAreChargedForLargeDataThatTheirRepliesDoNotShow) {
   }
 }
 
+TEST(Interpreter, CommandsAreChargedForTheKeysThatTheyVisitAndLcsForItsTable) {
+  ScriptHarness redis;
+  redis.eval("for i = 1, 3000 do redis.call('SET', i, 1) end redis.call('SETRANGE', 's', 300, 1)");
+  redis("SCRIPT BUDGET INSTRUCTIONS 400000");
+  for (const std::string loop :
+       {"30 do redis.call('SCAN', 0, 'MATCH', 'none')", "1000 do redis.call('RANDOMKEY')",
+        "30 do redis.call('SWAPDB', 1, 2)", "30 do redis.call('LCS', 's', 's', 'LEN')"}) {
+    EXPECT_CONTAINS(redis.eval("for i = 1, " + loop + " end"), "400000 instructions") << loop;
+  }
+  EXPECT_EQ(redis.eval("local at = 0 repeat at = redis.call('SCAN', at)[1] until at == '0'"),
+            "nil");
+}
+
 // Replicas can have other segments, so the order must not depend on which keys lie nearby.
 TEST(Interpreter, KeysWithTheSamePositionAreListedByName) {
   std::vector<std::pair<std::uint64_t, int>> places;
@@ -183,6 +196,25 @@ TEST(Sandbox, HasNoWayOutAndNoCollector) {
   EXPECT_EQ(redis.eval("local weak = setmetatable({{}}, {__mode = 'v'}) "
                        "for i = 1, 1e5 do local _ = {} end return #weak"),
             ":1");
+}
+
+// CVE-2025-49844 needs a collection while the compiler runs, and memory that is used again. A
+// collection would remove the element of the weak table.
+TEST(Sandbox, NothingIsCollectedOrReusedWhileTheCompilerRuns) {
+  const std::string check =
+      "local weak = setmetatable({{}}, {__mode = 'v'}) local seen = {} "
+      "for i = 1, 100 do "
+      "  local chunk = loadstring(('do local t = {%d} end '):format(i):rep(50) .. 'error(0)', '=n' "
+      ".. i) "
+      "  assert(select(2, pcall(chunk)) == 'n' .. i .. ':1: 0') "
+      "  assert(not seen[tostring(chunk)]) seen[tostring(chunk)] = true "
+      "end "
+      "assert(#weak == 1) ";
+  ScriptHarness redis;
+  EXPECT_EQ(redis.eval(check + "return 1"), ":1");
+  EXPECT_EQ(redis->run({"FUNCTION", "LOAD",
+                        "#!lua name=a\n" + check + "redis.register_function('f', type)"}),
+            "a");
 }
 
 }  // namespace

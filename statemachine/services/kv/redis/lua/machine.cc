@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "dataplane/result.h"
+#include "statemachine/services/kv/redis/lua/power_operator.h"
 
 namespace annulus::statemachine::kv::redis::lua {
 
@@ -31,6 +32,7 @@ Ending Machine::run_erased(const Budgets& budgets, const void* work,
   strings_.reset();
   ending_ = Ending::kFinished;
   lua_sethook(state_, on_count, LUA_MASKCOUNT, next_interval());
+  const PowerOperatorScope power_operator(*this);
   const locale_t previous = uselocale(c_locale_);
   call_abandonably(work, call);
   uselocale(previous);

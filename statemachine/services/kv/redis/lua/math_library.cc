@@ -1,9 +1,10 @@
-// The library `math`: Lua's own, with random numbers that are the same on all replicas. After
-// `randomseed` they are those of lrand48(), as in Redis.
+// The library `math`: Lua's own, with rounded results and random numbers that are the same on all
+// replicas. After `randomseed` those numbers are the ones of lrand48(), as in Redis.
 #include <cmath>
 
 #include "statemachine/services/kv/redis/lua/bridge.h"
 #include "statemachine/services/kv/redis/lua/library.h"
+#include "statemachine/services/kv/redis/lua/rounded_math.h"
 
 namespace annulus::statemachine::kv::redis::lua {
 namespace {
@@ -48,10 +49,38 @@ int math_randomseed(lua_State* state) {
   return 0;
 }
 
+template <UnaryMpfrFunction kFunction>
+int math_unary(lua_State* state) {
+  lua_pushnumber(state, rounded_result(Machine::of(state), kFunction, luaL_checknumber(state, 1)));
+  return 1;
+}
+
+template <double (*kFunction)(Machine&, double, double)>
+int math_binary(lua_State* state) {
+  const double first = luaL_checknumber(state, 1);
+  lua_pushnumber(state, kFunction(Machine::of(state), first, luaL_checknumber(state, 2)));
+  return 1;
+}
+
 }  // namespace
 
 void push_math_library(lua_State* state) {
   push_standard_library(state, luaopen_math);
+  // IEEE 754 defines the results of the other functions exactly.
+  set_functions(state, {{"acos", math_unary<mpfr_acos>},
+                        {"asin", math_unary<mpfr_asin>},
+                        {"atan", math_unary<mpfr_atan>},
+                        {"atan2", math_binary<rounded_atan2>},
+                        {"cos", math_unary<mpfr_cos>},
+                        {"cosh", math_unary<mpfr_cosh>},
+                        {"exp", math_unary<mpfr_exp>},
+                        {"log", math_unary<mpfr_log>},
+                        {"log10", math_unary<mpfr_log10>},
+                        {"pow", math_binary<rounded_power>},
+                        {"sin", math_unary<mpfr_sin>},
+                        {"sinh", math_unary<mpfr_sinh>},
+                        {"tan", math_unary<mpfr_tan>},
+                        {"tanh", math_unary<mpfr_tanh>}});
   *static_cast<Generator*>(lua_newuserdata(state, sizeof(Generator))) = {false, 0};
   lua_pushvalue(state, -1);
   lua_pushcclosure(state, math_random, 1);
