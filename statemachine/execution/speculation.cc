@@ -22,6 +22,10 @@ bool Speculation::execute(std::uint64_t position, const Task& task) {
   const CommandHeader& header = *command.header;
   Batch& batch = batch_at(position);
   if (batch.answer_bytes.size() + batch.inverse_bytes.size() > kHeldBytesMax) return false;
+  // The last answer of a batch may have any length, so only one batch may exceed the limit.
+  for (std::uint64_t earlier = first_; batch.answers.empty() && earlier + 1 < end_; ++earlier) {
+    if (at(earlier).answer_bytes.size() > kHeldBytesMax) return false;
+  }
   // The effects of a shared write would have to be recorded at once, before they are decided.
   const bool would_record = shared != nullptr && executor_.caller().tails().is_recording();
   if (!is_read(header) && (would_record || !keep_inverse(batch, header.service, command))) {

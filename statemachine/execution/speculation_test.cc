@@ -54,6 +54,18 @@ TEST_P(SpeculationTest, NothingIsAnsweredBeforeItIsDecided) {
   expect_same_state();
 }
 
+TEST_P(SpeculationTest, BatchesBehindOneThatHoldsLongAnswersWaitForItsDecision) {
+  decide({put(2, "k", std::string(60'000, 'v'))});
+  const std::vector<TestCommand> long_batch(18, read("k"));
+  propose(long_batch, sequence_ + 1);
+  propose({append(3, "!")}, sequence_ + 2, 2);
+  EXPECT_EQ(stored("k").size(), 60'000u);
+  decide(long_batch);
+  EXPECT_EQ(stored("k").size(), 60'001u);
+  decide({append(3, "!")});
+  expect_same_state();
+}
+
 TEST_P(SpeculationTest, ConfirmedWriteIsExecutedOnceAndItsAnswerIsCached) {
   propose({append(2, "!")}, sequence_ + 1);
   decide({append(2, "!")});
