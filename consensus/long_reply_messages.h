@@ -10,8 +10,8 @@
 
 namespace annulus::consensus {
 
-/// The status of an entry in a reply stream whose bytes are a ReplyOffer. It is alone in its
-/// stream.
+/// Marks a ReplyOffer inside a client. On the wire, an offer is the only entry of its stream, and
+/// has the status kReplyDropped, so that a client of level 1 knows that the command was executed.
 constexpr std::uint8_t kOfferStatus = 200;
 /// The longest reply that can be offered; see statemachine::kLongReplyBytesMax.
 constexpr std::uint32_t kOfferBytesMax = (64U << 20U) + 4'096;

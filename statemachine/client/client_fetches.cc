@@ -34,7 +34,8 @@ struct ReceivedOffer {
 void Client::Impl::on_offer(const consensus::Received& in, bool is_awaited, Nanos now) {
   const auto& message = consensus::message<consensus::Reply>(in.frame);
   const std::span<const std::byte> stream = in.frame.payload.bytes();
-  const auto& entry = *reinterpret_cast<const ReplyEntry*>(stream.data());
+  ReplyEntry entry = *reinterpret_cast<const ReplyEntry*>(stream.data());
+  entry.status = consensus::kOfferStatus;
   const ReceivedOffer received{
       *reinterpret_cast<const consensus::ReplyOffer*>(stream.data() + sizeof entry), in.from};
   const std::span<const std::byte> bytes = std::as_bytes(std::span{&received, 1});

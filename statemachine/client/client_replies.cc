@@ -41,9 +41,10 @@ std::uint16_t replier_of(const dataplane::Slice& batch, std::uint16_t answers) {
 }
 
 bool is_offer(const consensus::Reply& message, std::span<const std::byte> stream) {
-  return stream.size() == sizeof(ReplyEntry) + sizeof(consensus::ReplyOffer) &&
-         message.fragment.count == 1 &&
-         reinterpret_cast<const ReplyEntry*>(stream.data())->status == consensus::kOfferStatus;
+  if (stream.size() != sizeof(ReplyEntry) + sizeof(consensus::ReplyOffer)) return false;
+  const auto& entry = *reinterpret_cast<const ReplyEntry*>(stream.data());
+  return message.fragment.count == 1 && entry.bytes == sizeof(consensus::ReplyOffer) &&
+         static_cast<CommandStatus>(entry.status) == CommandStatus::kReplyDropped;
 }
 
 void mark_expired(ClientSession& session) {

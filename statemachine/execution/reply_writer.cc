@@ -119,8 +119,7 @@ void ReplyWriter::offer(std::uint32_t command, CommandStatus status, const datap
   const consensus::ReplyOffer offered{
       ticket, reply.size(), fragment_bytes_, static_cast<std::uint8_t>(status), {}};
   end_stream();
-  add(command, CommandStatus{consensus::kOfferStatus}, std::as_bytes(std::span{&offered, 1}),
-      partitions);
+  add(command, CommandStatus::kReplyDropped, std::as_bytes(std::span{&offered, 1}), partitions);
   const bool is_written = written_ != 0;
   end_stream();
   if (!is_written || !is_kept) return;

@@ -56,6 +56,15 @@ TEST_F(ReplyRingsTest, StreamThatIsLongerThanTheRingDoesNotHoldOthersUp) {
   EXPECT_FALSE(take_all().empty());
 }
 
+TEST_F(ReplyRingsTest, OfferTellsAClientThatCannotFetchThatItsCommandWasExecuted) {
+  reply(0, 1, kReplyBytesMax + 1);
+  ASSERT_EQ(rings_.size(), 2u);
+  EXPECT_EQ(rings_.front()->kind, consensus::ReplyFrame::Kind::kOffered);
+  rings_.pop();
+  const auto& entry = *reinterpret_cast<const ReplyEntry*>(rings_.front()->payload.data());
+  EXPECT_EQ(static_cast<CommandStatus>(entry.status), CommandStatus::kReplyDropped);
+}
+
 TEST_F(ReplyRingsTest, OldestFramesOfFullRingsAreDropped) {
   for (std::uint64_t value = 1; value <= 8; ++value) reply(0, value);
   reply(1, 9);
