@@ -17,6 +17,8 @@ static_assert(kFetchWindowChunksMax <= Effects::kPerStepMax);
 constexpr Nanos kChunkPatienceFirst = 20 * kMillisecond;
 constexpr Nanos kChunkPatienceMax = 250 * kMillisecond;
 constexpr std::uint32_t kChunkTimeoutsMax = 10;
+/// A replica that has sent anything within this time is alive, and its link may only be slow.
+constexpr Nanos kSilentAfter = kSecond;
 constexpr Nanos kRemindReplicaEvery = OfferedReplies::kKeptFor / 8;
 
 std::uint64_t lowest_bits(std::uint32_t count) {
@@ -51,7 +53,9 @@ Nanos ReplyFetch::patience() const {
 
 void ReplyFetch::on_chunk(const Endpoint& from, const ReplyChunk& chunk,
                           std::span<const std::byte> payload, Nanos now) {
-  if (chunk.ticket != offer_.ticket || from != replica_ || state_ == State::kComplete) return;
+  if (from != replica_ || has_ended()) return;
+  heard_at_ = now;
+  if (chunk.ticket != offer_.ticket) return;
   if (payload.empty()) state_ = State::kFailed;
   if (state_ != State::kPulling || chunk.index < missing_ || chunk.index >= asked_below_) return;
   const std::uint32_t offset = chunk.index * offer_.chunk_bytes;
@@ -67,8 +71,12 @@ void ReplyFetch::on_chunk(const Endpoint& from, const ReplyChunk& chunk,
   if (missing_ == count_) state_ = State::kComplete;
 }
 
+void ReplyFetch::on_silence(const Endpoint& replica) {
+  if (replica == replica_ && !has_ended()) state_ = State::kSilent;
+}
+
 Nanos ReplyFetch::poll(Nanos now, const dataplane::LinkState& link, Effects& effects) {
-  if (state_ == State::kComplete || state_ == State::kFailed) return kNever;
+  if (has_ended()) return kNever;
   const std::uint32_t asked = asked_below_ - missing_;
   if (state_ == State::kWaiting) {
     if (now < due_) return due_;
@@ -86,7 +94,8 @@ Nanos ReplyFetch::poll(Nanos now, const dataplane::LinkState& link, Effects& eff
   // A link that is still delivering is only slow, and a whole window more would make that worse.
   const bool is_slow = link.received_at + patience() > now;
   if (++timeouts_ > kChunkTimeoutsMax) {
-    state_ = State::kFailed;
+    const bool is_silent = now - std::max(heard_at_, link.received_at) >= kSilentAfter;
+    state_ = is_silent ? State::kSilent : State::kFailed;
     return kNever;
   }
   pull(is_slow ? 1 : lowest_bits(asked) & ~arrived_, false, effects);

@@ -18,7 +18,8 @@ class ReplyFetch {
     kWaiting,  // It only has the replica keep the reply.
     kPulling,
     kComplete,
-    kFailed,  // The replica does not have the reply, or does not answer.
+    kFailed,  // The replica does not have the reply, or does not get it across.
+    kSilent,  // The replica has sent no chunk of any reply for long, and may be dead.
   };
 
   /// `offer` may hold any bytes. `epoch` is the client's.
@@ -29,9 +30,11 @@ class ReplyFetch {
   const Endpoint& replica() const { return replica_; }
 
   void start();
-  /// Ignores the chunks of other replies.
+  /// A chunk of another reply only shows that its replica is alive.
   void on_chunk(const Endpoint& from, const ReplyChunk& chunk, std::span<const std::byte> payload,
                 Nanos now);
+  /// Another fetch has found that replica silent.
+  void on_silence(const Endpoint& replica);
   /// `link` leads to the replica. Returns when to be called again.
   Nanos poll(Nanos now, const dataplane::LinkState& link, Effects& effects);
   /// Tells the replica that it need not keep the reply.
@@ -40,6 +43,7 @@ class ReplyFetch {
   std::vector<std::byte> take() { return std::move(reply_); }
 
  private:
+  bool has_ended() const { return state_ != State::kWaiting && state_ != State::kPulling; }
   Nanos patience() const;
   void pull(std::uint64_t chunks, bool releases, Effects& effects) const;
 
@@ -54,6 +58,7 @@ class ReplyFetch {
   std::uint32_t asked_below_ = 0;  // `reply_` has room for these.
   std::uint32_t timeouts_ = 0;     // since a chunk last arrived
   Nanos due_ = 0;
+  Nanos heard_at_ = 0;  // when a chunk of any reply last came from the replica
   std::vector<std::byte> reply_;
 };
 

@@ -22,6 +22,8 @@ constexpr Nanos kUnwantedReadKeptFor = kSecond;
 constexpr Nanos kFetchRecheck = kMillisecond;
 /// Each retry of a read costs the replica its execution, so they are spaced out.
 constexpr Nanos kFetchRetryGap = 20 * kMillisecond;
+/// A command whose replica falls silent has at least this time left to get another one's reply.
+constexpr Nanos kRetryAfterSilenceWithin = 3 * kSecond;
 
 /// What a part with kOfferedPart holds.
 struct ReceivedOffer {
@@ -138,14 +140,22 @@ Nanos Client::Impl::advance_fetches(Nanos now) {
 /// Returns true if the command has ended. Lowers `due` to when it is to be called again.
 bool Client::Impl::pull(Fetch& fetch, bool is_wanted, Nanos now, Nanos& due) {
   using State = ReplyFetch::State;
-  const Pending& pending = fetch.batch.commands[0];
+  Pending& pending = fetch.batch.commands[0];
   const bool is_read = pending.sequence == 0;
   bool has_failed =
       !is_wanted && now >= (is_read ? fetch.since + kUnwantedReadKeptFor : pending.deadline);
   bool is_complete = true;
   for (ReplyFetch& offer : fetch.offers) {
+    const State before = offer.state();
     due = std::min(due, offer.poll(now, transport_.link_state(offer.replica()), effects_));
-    has_failed |= offer.state() == State::kFailed;
+    if (offer.state() == State::kSilent) {
+      if (before != State::kSilent) give_up_offers_of(offer.replica());
+      // Finding that out may have taken all of the command's time.
+      if (!std::exchange(pending.spared, true)) {
+        pending.deadline = std::max(pending.deadline, now + kRetryAfterSilenceWithin);
+      }
+    }
+    has_failed |= offer.state() == State::kFailed || offer.state() == State::kSilent;
     is_complete &= offer.state() == State::kComplete;
   }
   if (!is_complete && !has_failed) return false;
@@ -160,6 +170,13 @@ bool Client::Impl::pull(Fetch& fetch, bool is_wanted, Nanos now, Nanos& due) {
   fetch.is_started = false;
   fetch.since = now;
   return false;
+}
+
+/// Only a few replies are pulled at a time, so the others would each find the silence much later.
+void Client::Impl::give_up_offers_of(const dataplane::Endpoint& replica) {
+  for (Fetch& fetch : fetches_) {
+    for (ReplyFetch& offer : fetch.offers) offer.on_silence(replica);
+  }
 }
 
 void Client::Impl::complete_fetch(Fetch& fetch, Nanos now) {

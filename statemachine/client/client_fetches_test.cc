@@ -134,6 +134,31 @@ TEST_P(ReplicatedFetchTest, AnotherReplicaGivesTheReplyToAWriteWhoseReplierDies)
   EXPECT_EQ(count(ClientCounter::kFetchesRetried), 1u);
 }
 
+TEST_P(ReplicatedFetchTest, AllRepliesOfADeadReplicaAreAskedForAgainTogether) {
+  start();
+  const std::string value = put_long("k");
+  std::array<std::uint64_t, 16> tags{};
+  for (std::uint64_t& tag : tags) tag = read("k");
+  await_offer();
+  ASSERT_TRUE(run_until([&] { return offered_by(0) + offered_by(1) == tags.size(); }));
+  ASSERT_EQ(offered_by(0) * offered_by(1), 0u);
+  for (int i = 0; i < 100; ++i) turn();
+  replicas_[offered_by(0) != 0 ? 0 : 1]->stopped = true;
+  has_room_ = true;
+  EXPECT_TRUE(all_ended(3 * kSecond));
+  for (const std::uint64_t tag : tags) EXPECT_TRUE(end_of(tag).reply == value) << tag;
+}
+
+TEST_P(ReplicatedFetchTest, FindingItsReplierDeadDoesNotUseUpTheTimeOfAWrite) {
+  start();
+  const std::string value = put_long("k");
+  const std::uint64_t tag = submit({.op = kv::KvOp::kReadAndRemove, .key = bytes("k")}, kSecond);
+  await_offer();
+  replicas_[offered_by(0) == 1 ? 0 : 1]->stopped = true;
+  has_room_ = true;
+  EXPECT_TRUE(end_of(tag).reply == value);
+}
+
 TEST_P(ReplicatedFetchTest, ReadWithoutAPlaceInTheOrderIsFetchedToo) {
   options_.reads = Reads::kIndex;
   start();

@@ -204,6 +204,7 @@ class Client::Impl {
   void on_chunk(const consensus::Received& in, Nanos now);
   Nanos advance_fetches(Nanos now);
   bool pull(Fetch& fetch, bool is_wanted, Nanos now, Nanos& due);
+  void give_up_offers_of(const dataplane::Endpoint& replica);
   void complete_fetch(Fetch& fetch, Nanos now);
   bool retry_fetch(Fetch& fetch, bool is_wanted, Nanos now);
 
