@@ -15,11 +15,11 @@ namespace annulus::statemachine::kv::redis::rdb {
 /// It compares 128 bits of hashes, so it never misses a duplicate.
 class DuplicateFinder {
  public:
-  /// Names in different scopes differ.
+  /// Names in different scopes differ. The scope must not be a seed, because the hash of a short
+  /// name under one seed often equals that of a similar name under another.
   void add(std::string_view name, std::uint64_t scope = 0) {
     const auto bytes = std::as_bytes(std::span(name));
-    hashes_.emplace_back(dataplane::hash_bytes(bytes, 2 * scope),
-                         dataplane::hash_bytes(bytes, 2 * scope + 1));
+    hashes_.emplace_back(dataplane::hash_bytes(bytes, 0), dataplane::hash_bytes(bytes, 1) + scope);
   }
 
   bool has_duplicate() {

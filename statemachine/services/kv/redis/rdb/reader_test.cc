@@ -200,6 +200,15 @@ TEST(RdbReader, NamesWhatAnnulusCannotHold) {
   EXPECT_FAILS(shown_file(file_of("\xf5" + with_length("#!lua name=x\ncode"))), "'#!lua name=x'");
 }
 
+TEST(RdbReader, SimilarKeysOfDifferentDatabasesAreNoDuplicates) {
+  std::string records;
+  for (char database = 0; database < 16; ++database) {
+    records += {'\xfe', database};
+    for (int key = 100; key < 200; ++key) records += "\0\x03"s + std::to_string(key) + "\x01v";
+  }
+  EXPECT_TRUE(shown_file(file_of(records)).ends_with("[15 199 -1] v"));
+}
+
 TEST(RdbReader, EveryChangedByteAndEveryCutOfAFileIsNoticed) {
   const std::string file =
       file_of("\x0f\x01s" + stream_node("1") + "\x02\x06\0\0\x10\x01h"s + listpack({"k", "v"}));
