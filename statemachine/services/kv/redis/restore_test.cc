@@ -155,6 +155,52 @@ TEST(Restore, CompressionCannotExpandBeyondTheLimits) {
   EXPECT_TRUE(redis.run({"restore", "k", "0", sealed(list)}).ends_with("use 'annulus import'"));
 }
 
+/// A node of a stream with the id 1-0. Its entries have one field, and ids that rise from there.
+std::string node_of_entries(const std::string& field, std::uint64_t entries, bool are_deleted) {
+  rdb::ListpackWriter node;
+  node.add_integer(are_deleted ? 0 : entries);
+  node.add_integer(are_deleted ? entries : 0);
+  node.add_integer(1);
+  node.add(field);
+  node.add_integer(0);
+  for (std::uint64_t i = 0; i < entries; ++i) {
+    node.add_integer(rdb::kEntryHasNodeFields | (are_deleted ? rdb::kEntryIsDeleted : 0));
+    for (const std::uint64_t number : std::array<std::uint64_t, 4>{0, i, 7, 4}) {
+      node.add_integer(number);
+    }
+  }
+  const std::string plain = node.finish();
+  std::string compressed;
+  for (std::size_t at = 0; at < plain.size();) {
+    const bool is_run = at > 0 && plain.compare(at - 1, 265, std::string(265, 'x')) == 0;
+    compressed += is_run ? std::string{'\xe0', '\xff', '\0'} : std::string{'\0', plain[at]};
+    at += is_run ? 264 : 1;
+  }
+  std::string bytes = "\x10";
+  rdb::append_big_endian(bytes, 1, 8);
+  bytes += std::string(8, '\0') + '\xc3';
+  rdb::append_length(bytes, compressed.size());
+  rdb::append_length(bytes, plain.size());
+  return bytes + compressed;
+}
+
+TEST(Restore, AStreamCannotHideWorkFromTheLimits) {
+  const std::string field(8U << 20U, 'x');
+  RedisHarness redis;
+  const auto restore = [&redis](const std::string& node, std::uint64_t nodes) {
+    std::string stream(1, static_cast<char>(rdb::Encoding::kStream1));
+    rdb::append_length(stream, nodes);
+    for (std::uint64_t i = 0; i < nodes; ++i) stream += node;
+    return redis.run({"restore", "k", "0", sealed(stream + std::string(4, '\0')), "replace"});
+  };
+  const std::string deleted = node_of_entries(field, 1, true);
+  EXPECT_EQ(restore(deleted, 2), "OK");
+  EXPECT_PRED_FORMAT2(testing::IsSubstring, "bytes after decompression", restore(deleted, 33));
+  // Each entry stands for the field's name, which the node has only once.
+  EXPECT_PRED_FORMAT2(testing::IsSubstring, "elements or 268435456 bytes",
+                      restore(node_of_entries(field, 33, false), 1));
+}
+
 TEST(Restore, NoChangedByteHarmsTheReplica) {
   RedisHarness redis;
   const std::vector<std::string> queries = fill_every_type(redis, 4, 1);

@@ -17,6 +17,9 @@ constexpr std::uint16_t kReadVersionMax = 79;
 
 /// The most memory for one string after decompression, which may be a packed sequence of elements.
 constexpr std::size_t kStringBytesMax = std::size_t{128} << 20U;
+/// What the compressed strings of one payload may stand for. This bounds the work of reading it,
+/// also for parts that no sink receives, such as the deleted entries of a stream.
+constexpr std::uint64_t kPayloadExpansionBytesMax = 256U << 20U;
 
 /// The byte before a key in a file, and the first byte of a payload.
 enum class Encoding : std::uint8_t {

@@ -112,6 +112,11 @@ void Input::decompress(std::string& to) {
     return malformed("a compressed string has an impossible size");
   }
   if (!may_allocate(std::max(plain_bytes, compressed_bytes))) return;
+  expansion_bytes_ += plain_bytes;
+  if (expansion_bytes_ > expansion_bytes_max_) {
+    return refuse("it has more than " + std::to_string(expansion_bytes_max_) +
+                  " bytes after decompression; use 'annulus import'");
+  }
   const std::string_view compressed = bytes(compressed_bytes);
   if (!ok()) return;
   to.resize(plain_bytes);

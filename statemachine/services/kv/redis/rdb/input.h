@@ -31,6 +31,8 @@ class Input {
   /// Stops at something that is well-formed but cannot be used.
   void refuse(std::string reason);
   void stop_unless(const Status& status);
+  /// Refuses compressed strings once they stand for more than this in all.
+  void limit_expansion(std::uint64_t bytes) { expansion_bytes_max_ = bytes; }
 
   std::uint64_t offset() const { return window_offset_ + used_; }
   std::uint64_t remaining() const { return size_ - offset(); }
@@ -60,6 +62,8 @@ class Input {
   std::uint64_t window_offset_ = 0;
   std::uint64_t checksum_before_window_ = 0;
   std::uint64_t size_;
+  std::uint64_t expansion_bytes_ = 0;
+  std::uint64_t expansion_bytes_max_ = UINT64_MAX;
   Status status_;
   bool is_malformed_ = false;
 };

@@ -191,6 +191,7 @@ std::optional<KvType> Payload::type() const {
 
 Status Payload::read(ValueSink& sink) {
   Input input(value_);
+  input.limit_expansion(kPayloadExpansionBytesMax);
   read_value(Encoding{input.byte()}, input, sink);
   if (input.remaining() != 0) input.malformed("more data follows the value");
   is_malformed_ = input.is_malformed();
