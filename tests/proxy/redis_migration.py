@@ -32,6 +32,9 @@ REDIS_OPTIONS = ["--bind", "127.0.0.1", "--save", "", "--enable-debug-command", 
                  "--repl-diskless-sync-delay", "0", "--sanitize-dump-payload", "yes"]
 DATABASES = (0, 3, 15)
 LARGE = 30_000  # elements, which make several pieces
+# Its names are also a label in the reply from which the export takes the code.
+LIBRARY = ("#!lua name=library_code\nredis.register_function{function_name='library_code', "
+           "description='#!', callback=function() return %d end}")
 
 
 def plain(reply):
@@ -163,18 +166,22 @@ def clock_ms(client):
 
 def round_trip(redis, annulus):
     fill(redis)
+    redis.run_all([["FUNCTION", "LOAD", LIBRARY % 7],
+                   ["FUNCTION", "LOAD", LIBRARY.replace("library_code", "second") % 8]])
     wanted, digest, keys = everything(redis), redis("DEBUG", "DIGEST"), redis.key_count()
     redis.run_all([["DEBUG", "SET-ACTIVE-EXPIRE", 0], ["SET", "expired", "v", "PX", 1]])
     expiry = clock_ms(redis) + 1
     fetch, import_ = (typed(line, redis.port, annulus.port) for line in PAGE.commands("Moving in"))
     run(*fetch)
     eventually("the key's time has passed", lambda: clock_ms(annulus) > expiry)
-    expect(run(*import_), f"Imported {keys} keys", "skipped 1 key that")
+    expect(run(*import_), f"Imported {keys} keys", "skipped 1 key that", "2 function libraries")
+    assert [annulus("FCALL", name, 0) for name in ("library_code", "second")] == [b"7", b"8"]
     expect_same(wanted, everything(annulus))
     export, load = (typed(line, "{port}", annulus.port) for line in PAGE.commands("Moving out"))
-    expect(run(*export), f"Exported {keys} keys", "not a snapshot")
+    expect(run(*export), f"Exported {keys} keys and 2 function libraries", "not a snapshot")
     with Server(load + REDIS_OPTIONS) as server, Client(server) as loaded:
         assert loaded("DEBUG", "DIGEST") == digest
+        assert [loaded("FCALL", name, 0) for name in ("library_code", "second")] == [b"7", b"8"]
         expect_same(wanted, everything(loaded))
 
 
@@ -211,12 +218,13 @@ def refused_imports(redis, annulus):
                           (good.replace(b"binary", b"binarx"), "checksum is wrong")]:
         Path("bad.rdb").write_bytes(data)
         expect(refused("bad.rdb", "--replace"), message, "Nothing was written")
-    library = "#!lua name=mine\nredis.register_function('f', function() end)"
+    library = "#!lua name=mine\nredis.register_function('f', function() end) --" + "x" * (1 << 20)
     for command, message in [(["SET", "k" * 2_000, "v"], "its name has 2000 bytes"),
-                             (["SETRANGE", "huge", 17 << 20, "v"], "key 'huge' in database 3"),
-                             (["FUNCTION", "LOAD", library], "name=mine")]:
+                             (["SETRANGE", "huge", 17 << 20, "v"], "key 'huge' in database 3")]:
         redis.run_all([["FLUSHALL"], command, ["CONFIG", "SET", "dbfilename", "bad.rdb"], ["SAVE"]])
         expect(refused("bad.rdb", "--replace"), message, "Nothing was written")
+    redis.run_all([["FLUSHALL"], ["FUNCTION", "LOAD", library], ["SAVE"]])
+    expect(refused("bad.rdb", "--replace"), "'#!lua name=mine' is refused", "No key was changed")
     annulus.run_all([["CONFIG", "SET", "maxmemory", "100kb"]])
     expect(refused("dump.rdb", "--replace"), "memory limit is", "Nothing was written")
     annulus.run_all([["CONFIG", "SET", "maxmemory", "256mb"]])
@@ -272,6 +280,17 @@ def failed_imports(redis, annulus):
     assert (annulus("SCARD", "large"), annulus("GET", "other")) == (b"100000", b"v")
 
 
+def libraries_at_the_memory_limit(redis, annulus):
+    redis.run_all([["FLUSHALL"], ["FUNCTION", "LOAD", LIBRARY % 9],
+                   ["CONFIG", "SET", "dbfilename", "library.rdb"], ["SAVE"]])
+    import_ = [ANNULUS, "import", "library.rdb", "--port", annulus.port]
+    annulus.run_all([["CONFIG", "SET", "maxmemory", "500kb"]])
+    expect(run(*import_, "--merge", code=1), "too full for the function libraries")
+    run(*import_, "--replace")
+    assert [annulus("FCALL", name, 0) for name in ("library_code", "second")] == [b"9", b"8"]
+    expect(run(*import_, code=1), "already exists", "FUNCTION DELETE")
+
+
 def main():
     if shutil.which("redis-server") is None:
         print("redis-server is missing: apt-get install redis-server")
@@ -288,6 +307,7 @@ def main():
             refused_imports(redis, annulus)
             failed_exports(annulus)
             failed_imports(redis, annulus)
+            libraries_at_the_memory_limit(redis, annulus)
     return 0
 
 

@@ -192,8 +192,29 @@ class KeyDownloader {
   std::uint64_t written_keys_ = 0;
 };
 
-/// Returns the number of keys. The checksum is left zero.
-Result<std::uint64_t> write_draft(RedisPort& port, RdbFile& file, const StopSignals& signals) {
+struct ExportCounts {
+  std::uint64_t keys = 0;
+  std::uint64_t libraries = 0;
+};
+
+/// Returns their number.
+Result<std::uint64_t> write_libraries(RedisPort& port, RdbFile& file) {
+  const Result<FlatReply> listed = port.call({"FUNCTION", "LIST", "WITHCODE"});
+  if (!listed) return listed.error();
+  std::uint64_t count = 0;
+  for (std::size_t i = 1; i < listed->values.size(); ++i) {
+    // A name or a description may equal this label, but then another label follows it.
+    if (listed->values[i - 1] != "library_code" || !listed->values[i].starts_with("#!")) continue;
+    std::string record(1, static_cast<char>(rdb::Opcode::kFunction));
+    rdb::append_string(record, listed->values[i]);
+    if (Status written = file.append(record); !written) return written.error();
+    ++count;
+  }
+  return count;
+}
+
+/// The checksum is left zero.
+Result<ExportCounts> write_draft(RedisPort& port, RdbFile& file, const StopSignals& signals) {
   static_assert(rdb::kWrittenVersion == 10);
   const auto counts = port.key_counts();
   if (!counts) return counts.error();
@@ -203,6 +224,8 @@ Result<std::uint64_t> write_draft(RedisPort& port, RdbFile& file, const StopSign
                            std::accumulate(counts->begin(), counts->end(), std::uint64_t{0}),
                            *stored_bytes);
   Status written = file.append(std::string(rdb::kMagic) + "0010");
+  const Result<std::uint64_t> libraries = written ? write_libraries(port, file) : written.error();
+  if (!libraries) return libraries.error();
   for (std::size_t database = 0; database < counts->size() && written; ++database) {
     if ((*counts)[database] != 0) written = downloader.write_database(database);
   }
@@ -211,7 +234,7 @@ Result<std::uint64_t> write_draft(RedisPort& port, RdbFile& file, const StopSign
         file.append(static_cast<char>(rdb::Opcode::kEnd) + std::string(rdb::kChecksumBytes, 0));
   }
   if (!written) return written.error();
-  return downloader.written_keys();
+  return ExportCounts{downloader.written_keys(), *libraries};
 }
 
 /// The checksum needs a second pass, because counts are filled in late. That pass checks all keys.
@@ -242,15 +265,18 @@ Status export_rdb(const ExportOptions& options) {
   const StopSignals signals;
   Result<RdbFile> file = RdbFile::create_draft(options.file);
   if (!file) return file.error();
-  const Result<std::uint64_t> keys = write_draft(*port, *file, signals);
-  if (const Status sealed = keys ? verify_and_seal(*file, signals) : keys.error(); !sealed) {
+  const Result<ExportCounts> counts = write_draft(*port, *file, signals);
+  if (const Status sealed = counts ? verify_and_seal(*file, signals) : counts.error(); !sealed) {
     return Error{sealed.error().message + ". " + options.file + " was not written."};
   }
   if (Status published = file->publish(); !published) return published;
+  const std::string content =
+      keys_text(counts->keys) +
+      (counts->libraries == 0 ? "" : " and " + libraries_text(counts->libraries));
   std::printf(
       "Exported %s to %s (%s).\nIf clients were writing meanwhile, it is not a snapshot of one "
       "instant; '%s backup' takes one.\n",
-      keys_text(*keys).c_str(), options.file.c_str(), mebibytes_text(file->size()).c_str(),
+      content.c_str(), options.file.c_str(), mebibytes_text(file->size()).c_str(),
       program_name().c_str());
   return {};
 }

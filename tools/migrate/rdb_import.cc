@@ -4,6 +4,7 @@
 #include <chrono>
 #include <cstdio>
 #include <numeric>
+#include <vector>
 
 #include "statemachine/services/kv/kv_key_space.h"
 #include "tools/backup/progress_bar.h"
@@ -21,6 +22,7 @@ struct FileSummary {
   std::uint64_t expired_keys = 0;
   std::uint64_t stored_bytes_min = 0;
   bool has_checksum = false;
+  std::vector<std::string> libraries;
 };
 
 using PieceTarget = std::function<Status(const rdb::FileKey& key, const std::string& payload,
@@ -73,6 +75,7 @@ Result<FileSummary> read_pieces(const RdbFile& file, const std::string& activity
   if (Status read = reader.status(); !read) return read.error();
   show();
   summary.has_checksum = reader.has_checksum();
+  summary.libraries = reader.libraries();
   return summary;
 }
 
@@ -108,6 +111,44 @@ Status delete_all_keys(RedisPort& port) {
   return {};
 }
 
+/// Returns false if the store is full.
+Result<bool> load_libraries(RedisPort& port, const std::vector<std::string>& libraries,
+                            bool may_replace) {
+  for (const std::string& code : libraries) {
+    may_replace ? port.queue({"FUNCTION", "LOAD", "REPLACE", code})
+                : port.queue({"FUNCTION", "LOAD", code});
+    const Status sent = port.flush();
+    const Result<FlatReply> reply = sent ? port.receive() : sent.error();
+    if (!reply) return reply.error();
+    if (reply->error.empty()) continue;
+    if (reply->error.starts_with("OOM")) return false;
+    return Error{"the function library " + rdb::quoted_name(code.substr(0, code.find('\n'))) +
+                 " is refused (" + reply->error + "); " +
+                 (reply->error.ends_with("already exists")
+                      ? "remove the cluster's own with FUNCTION DELETE"
+                      : "change or delete it in Redis, and save again")};
+  }
+  return true;
+}
+
+/// Only the cluster can tell whether it accepts a library. So the libraries are loaded before any
+/// key is deleted, unless there is no room for them until then.
+Status prepare_cluster(RedisPort& port, const ImportOptions& options,
+                       const std::vector<std::string>& libraries) {
+  const bool may_replace = options.replaces || options.merges;
+  Result<bool> has_room = load_libraries(port, libraries, may_replace);
+  if (!has_room) return Error{has_room.error().message + ". No key was changed."};
+  if (options.replaces) {
+    if (Status deleted = delete_all_keys(port); !deleted) return deleted;
+    if (!*has_room) has_room = load_libraries(port, libraries, may_replace);
+    if (!has_room) return has_room.error();
+  }
+  if (*has_room) return {};
+  return Error{
+      "the store is too full for the function libraries; raise its limit with CONFIG SET "
+      "maxmemory, and run the import again with --merge or --replace"};
+}
+
 Status upload(const RdbFile& file, RedisPort& port, std::int64_t now_ms, std::uint64_t keys) {
   KeyUploader uploader(port);
   const Result<FileSummary> read =
@@ -139,13 +180,14 @@ Status import_rdb(const ImportOptions& options) {
   const Status fits = summary ? expect_memory(*port, summary->stored_bytes_min) : summary.error();
   if (!fits) return Error{options.file + ": " + fits.error().message + ". Nothing was written."};
   if (!summary->has_checksum) std::puts("The file has no checksum, so damage may go unnoticed.");
-  if (options.replaces) {
-    if (Status deleted = delete_all_keys(*port); !deleted) return deleted;
-  }
+  if (Status ready = prepare_cluster(*port, options, summary->libraries); !ready) return ready;
   if (Status uploaded = upload(*file, *port, now_ms, summary->keys); !uploaded) return uploaded;
   std::printf("Imported %s into %s, and skipped %s that had expired.\n",
               keys_text(summary->keys).c_str(), port->address().c_str(),
               keys_text(summary->expired_keys).c_str());
+  if (!summary->libraries.empty()) {
+    std::printf("Imported %s.\n", libraries_text(summary->libraries.size()).c_str());
+  }
   return {};
 }
 

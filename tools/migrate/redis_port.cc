@@ -135,4 +135,8 @@ std::string keys_text(std::uint64_t count) {
   return std::to_string(count) + (count == 1 ? " key" : " keys");
 }
 
+std::string libraries_text(std::uint64_t count) {
+  return std::to_string(count) + (count == 1 ? " function library" : " function libraries");
+}
+
 }  // namespace annulus::tools

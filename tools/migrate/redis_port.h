@@ -62,5 +62,7 @@ class RedisPort {
 
 /// "1 key", "2 keys"
 std::string keys_text(std::uint64_t count);
+/// "1 function library", "2 function libraries"
+std::string libraries_text(std::uint64_t count);
 
 }  // namespace annulus::tools

@@ -44,7 +44,6 @@ void FileReader::read(ValueSink& sink) { read_value(encoding_, input_, sink); }
 
 /// Returns false if a key or the end begins with this byte.
 bool FileReader::read_record(std::uint8_t first) {
-  std::string text;
   switch (Opcode{first}) {
     case Opcode::kDatabase:
       key_.database = input_.length();
@@ -68,14 +67,15 @@ bool FileReader::read_record(std::uint8_t first) {
       input_.byte();
       return true;
     case Opcode::kProperty:
-      input_.string(text);
-      input_.string(text);
+      read_property();
       return true;
     case Opcode::kFunction:
+      read_library();
+      return true;
     case Opcode::kOldFunction:
-      input_.string(text);
-      input_.refuse("it has the function library " + quoted_name(text.substr(0, text.find('\n'))) +
-                    ", and Annulus has no functions; save it again after FUNCTION FLUSH");
+      input_.refuse(
+          "it has a function in the format of a release candidate of Redis 7.0; save it again "
+          "after FUNCTION FLUSH");
       return true;
     case Opcode::kModuleData:
       input_.refuse("it has data of the type " + read_module_type(input_) +
@@ -83,6 +83,27 @@ bool FileReader::read_record(std::uint8_t first) {
       return true;
     default:
       return false;
+  }
+}
+
+void FileReader::read_property() {
+  std::string name;
+  std::string value;
+  input_.string(name);
+  input_.string(value);
+  if (name == "aof-base" && value == "1") {
+    input_.refuse(
+        "this is only the base of an append-only file, and lacks the writes that came later; let "
+        "Redis load the whole directory and SAVE");
+  }
+}
+
+void FileReader::read_library() {
+  input_.string(libraries_.emplace_back());
+  library_bytes_ += sizeof(std::string) + libraries_.back().size();
+  if (library_bytes_ > kStringBytesMax) {
+    input_.refuse("its function libraries have more than " + std::to_string(kStringBytesMax) +
+                  " bytes; remove some with FUNCTION DELETE, and save again");
   }
 }
 

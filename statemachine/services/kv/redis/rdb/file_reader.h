@@ -4,6 +4,7 @@
 #include <cstdint>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "statemachine/services/kv/redis/rdb/duplicate_finder.h"
 #include "statemachine/services/kv/redis/rdb/value_reader.h"
@@ -20,7 +21,7 @@ struct FileKey {
   std::string description() const;
 };
 
-/// Besides what read_value() needs, it keeps 16 bytes for each key.
+/// Besides what read_value() needs, it keeps 16 bytes for each key, and the function libraries.
 class FileReader {
  public:
   explicit FileReader(Input& input);
@@ -35,9 +36,13 @@ class FileReader {
   /// Redis can be told to write none.
   bool has_checksum() const { return has_checksum_; }
   std::uint64_t computed_checksum() const { return computed_checksum_; }
+  /// The code of each function library.
+  const std::vector<std::string>& libraries() const { return libraries_; }
 
  private:
   bool read_record(std::uint8_t first);
+  void read_property();
+  void read_library();
   void read_end();
 
   Input& input_;
@@ -48,6 +53,8 @@ class FileReader {
   bool has_checksum_ = false;
   std::uint64_t computed_checksum_ = 0;
   DuplicateFinder keys_;
+  std::vector<std::string> libraries_;
+  std::uint64_t library_bytes_ = 0;
 };
 
 }  // namespace annulus::statemachine::kv::redis::rdb

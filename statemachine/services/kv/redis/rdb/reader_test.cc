@@ -119,6 +119,9 @@ TEST(RdbReader, StringsMayBeIntegersOrCompressed) {
   EXPECT_EQ(shown(Encoding::kString, "\xc2\0\0\0\x80"s), "-2147483648");
   EXPECT_EQ(shown(Encoding::kString, "\xc3\x04\x06\0x\x60\0"s), "xxxxxx");
   EXPECT_FAILS(shown(Encoding::kString, "\xc3\x04\x07\0x\x60\0"s), "is invalid");
+  // A literal and a reference that reach beyond the compressed bytes.
+  EXPECT_FAILS(shown(Encoding::kString, "\xc3\x02\x03\x02xyz"s), "is invalid");
+  EXPECT_FAILS(shown(Encoding::kString, "\xc3\x03\x06\0x\x60\0"s), "is invalid");
 }
 
 TEST(RdbReader, ALengthAloneAllocatesNothing) {
@@ -197,7 +200,7 @@ TEST(RdbReader, NamesWhatAnnulusCannotHold) {
   EXPECT_FAILS(shown_file(file_of("\x07\x02k\n\x81\x45\xe2\x52\x38\xdf\x91\x2c\x03")),
                "key 'k\\x0a' in database 0: it has the type 'ReJSON-RL'");
   EXPECT_FAILS(shown_file(file_of("\x18\x01h")), "key 'h' in database 0: it is a hash whose");
-  EXPECT_FAILS(shown_file(file_of("\xf5" + with_length("#!lua name=x\ncode"))), "'#!lua name=x'");
+  EXPECT_FAILS(shown_file(file_of("\xf6")), "release candidate");
 }
 
 TEST(RdbReader, SimilarKeysOfDifferentDatabasesAreNoDuplicates) {
@@ -207,6 +210,12 @@ TEST(RdbReader, SimilarKeysOfDifferentDatabasesAreNoDuplicates) {
     for (int key = 100; key < 200; ++key) records += "\0\x03"s + std::to_string(key) + "\x01v";
   }
   EXPECT_TRUE(shown_file(file_of(records)).ends_with("[15 199 -1] v"));
+}
+
+TEST(RdbReader, RefusesTheBaseOfAnAppendOnlyFile) {
+  const std::string property = "\xfa" + with_length("aof-base") + "\xc0";
+  EXPECT_EQ(shown_file(file_of(property + '\0')), "");
+  EXPECT_FAILS(shown_file(file_of(property + '\1')), "lacks the writes that came later");
 }
 
 TEST(RdbReader, EveryChangedByteAndEveryCutOfAFileIsNoticed) {
