@@ -94,8 +94,8 @@ class MessagesTest : public testing::Test {
     add(MessageType::kStaleRead, StaleRead{to_wire(content.value), to_wire(fragment), 7ull},
         content.bytes.part(0, fragment.bytes));
     add(MessageType::kStaleReply, StaleReply{reply.message, 7ull}, reply.payload);
-    add(MessageType::kReplyChunk, ReplyChunk{7ull, 9ull, 2u, 100u}, content.bytes.part(0, 100));
     add_checks();
+    add_hints_and_long_replies(content.bytes.part(0, 100));
   }
   void add_checks() {
     add(MessageType::kSubmitProbe, SubmitProbe{7u, 8ull, 2ull, 5ull});
@@ -104,6 +104,8 @@ class MessagesTest : public testing::Test {
     add(MessageType::kStateHash, StateHash{7ull, 8ull, 1ull, 5ull});
     add(MessageType::kSupportAsk, SupportAsk{7ull, 8ull});
     add(MessageType::kSupportAnswer, SupportAnswer{{7ull, 8ull}, to_wire(Versions{})});
+  }
+  void add_hints_and_long_replies(const Slice& chunk) {
     add(MessageType::kListen, Listen{7ull, {}, {}});
     struct OneHint {
       Hints head;
@@ -111,6 +113,7 @@ class MessagesTest : public testing::Test {
     };
     add(MessageType::kHints, OneHint{{7ull, 3u, std::uint16_t{1}}, 9ull});
     add(MessageType::kReplyPull, ReplyPull{7ull, 9ull, 3ull, 2u, 0, {}});
+    add(MessageType::kReplyChunk, ReplyChunk{7ull, 9ull, 2u, 100u}, chunk);
     add(MessageType::kQueryDone, QueryDone{{7u, 8ull, 2ull}});
   }
   static StateManifest manifest() {

@@ -104,7 +104,7 @@ TEST_F(ReaderTest, LateOneThatMayBeStaleGoesToAnotherOnceItsOwnerSaysSo) {
   reader_.send(content.value, content.bytes, 1, now_, effects_, at(5));
   EXPECT_EQ(from_of(), 5u);
   for (const bool persistent : {false, true, true, true}) {
-    pass(200 * kMillisecond);
+    pass(300 * kMillisecond);
     EXPECT_TRUE(effects_.frames().empty());
     EXPECT_NE(reader_.given_up() & Reader::place_bit(sequence), 0u);
     if (persistent) {
@@ -114,6 +114,20 @@ TEST_F(ReaderTest, LateOneThatMayBeStaleGoesToAnotherOnceItsOwnerSaysSo) {
     EXPECT_EQ(from_of(), 8u);
     EXPECT_EQ(reader_.given_up(), 0u);
   }
+}
+
+TEST_F(ReaderTest, ASlowReadIsRepeatedMoreRarelyOnceEveryReplicaHasHadIt) {
+  const std::uint64_t sequence = reader_.begin();
+  Content content = frames_.content(sequence);
+  reader_.send(content.value, content.bytes, 1, now_, effects_, at(5));
+  std::uint32_t repeats = 0;
+  for (const Nanos end = now_ + 2 * kSecond; now_ < end; pass(kMillisecond)) {
+    if (reader_.given_up() != 0)
+      repeats += reader_.send_again(sequence, at(5), true, now_, effects_);
+    effects_.clear();
+  }
+  EXPECT_GE(repeats, 8u);
+  EXPECT_LE(repeats, 14u);
 }
 
 TEST_F(ReaderTest, WhereNobodyAnswersFewAreTried) {

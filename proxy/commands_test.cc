@@ -138,7 +138,7 @@ class Preparer {
   std::string prepare(const std::vector<std::string>& words) {
     words_ = words;
     views_.assign(words_.begin(), words_.end());
-    const CommandInfo* command = find_command(views_[0]);
+    const CommandInfo* command = redis::find_command(views_);
     const std::string error(request->prepare(*command, views_));
     if (error.empty()) {
       body.assign(request->body_bytes(), '\0');

@@ -22,7 +22,10 @@ def commands(draw):
     # Redis leaves the order open for equal texts under BY, and for a set that is not sorted.
     options += draw.choice([[], ["ALPHA"], ["BY", draw.choice(patterns[:-1])],
                             ["BY", "nosort"] if kind != "set" else []])
+    # Redis 7.0's SORT takes an ERANGE that another command left in errno for its own. Parsing a
+    # score clears it.
+    clear_errno = Command(["ZADD", f"{tag}sort:none", "XX", "1.5", "member"])
     if draw.rarely(3):
-        return [Command(["SORT", key, *options, "STORE", stored]),
+        return [clear_errno, Command(["SORT", key, *options, "STORE", stored]),
                 Command(["LRANGE", stored, 0, -1])]
-    return [Command([draw.choice(["SORT", "SORT_RO"]), key, *options])]
+    return [clear_errno, Command([draw.choice(["SORT", "SORT_RO"]), key, *options])]
