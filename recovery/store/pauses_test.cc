@@ -8,6 +8,7 @@
 #include <cstdio>
 #include <map>
 
+#include "statemachine/services/kv/redis/body.h"
 #include "tests/support/store_fixture.h"
 
 namespace {
@@ -79,6 +80,25 @@ class PausesTest : public StoreFixture {
     std::string& key = keys[{key_class, number}];
     if (key.empty()) key = sm::key_in_class(key_class, std::to_string(number) + "-");
     return put(key, value);
+  }
+  TestCommand redis_command(const std::vector<std::string_view>& words) {
+    sm::Bytes body(sm::kv::redis::body_bytes(words));
+    sm::kv::redis::encode({}, words, body);
+    return write(std::move(body));
+  }
+  /// Fills the hash "large" with 8 MB, and ends a cut that takes its image.
+  std::uint64_t cut_after_large_hash() {
+    order_upgrade(consensus::Versions::at_level(sm::kv::redis::kRedisLevel));
+    const std::string value(200, 'v');
+    for (std::uint32_t field = 0; field < 40'000;) {
+      std::vector<TestCommand> batch;
+      while (batch.size() < 100) {
+        batch.push_back(redis_command({"HSET", "large", std::to_string(field++), value}));
+      }
+      deliver(batch);
+      run_workers();
+    }
+    return deliver_cut({unit_of_key("large")});
   }
   std::uint32_t unit_of(std::uint8_t service, std::uint32_t key_class) const {
     return replica_->storage().units.unit_of(sm::class_id(service, key_class));
@@ -186,6 +206,26 @@ TEST_P(PausesTest, LargeClassOfTheKeyValueStoreIsCopiedAndLoadedInShortTurns) {
 
 TEST_P(PausesTest, LargeClassOfTheBtreeIsCopiedAndLoadedInShortTurns) {
   expect_short_turns_for_a_large_class(sm::kBtree, sm::btree::class_of(1ULL << 50U), 1'000);
+}
+
+TEST_P(PausesTest, LargeCollectionIsChangedDuringItsCheckpointInShortTurns) {
+  const std::uint64_t hash = cut_after_large_hash();
+  std::vector<TestCommand> batch;
+  for (std::uint32_t field = 0; field < 40'000; field += 400) {
+    batch.push_back(redis_command({"HDEL", "large", std::to_string(field)}));
+  }
+  deliver(batch);
+  expect_root_to_give(hash);
+  meter_.expect_short_turns(24'000'000);
+}
+
+TEST_P(PausesTest, LargeCollectionIsDeletedDuringItsCheckpointInShortTurns) {
+  const std::uint64_t hash = cut_after_large_hash();
+  const std::uint64_t deleting = deliver({write(sm::kv_body(sm::kv::KvOp::kRemove, "large"))});
+  run_workers();
+  EXPECT_EQ(replica_->answer(deleting).status, sm::CommandStatus::kOk);
+  expect_root_to_give(hash);
+  meter_.expect_short_turns(24'000'000);
 }
 
 TEST_P(PausesTest, CachedAnswersOfAClassAreCopiedInShortTurns) {

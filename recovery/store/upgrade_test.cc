@@ -1,5 +1,4 @@
 // An upgrade in the order: what the engine executes around it, and what a restart replays.
-#include "consensus/membership.h"
 #include "tests/support/store_fixture.h"
 
 namespace annulus::recovery {
@@ -11,18 +10,6 @@ const Versions kNextRelease = Versions::at_level(consensus::kTestLevel);
 
 class StoredUpgrade : public StoreFixture {
  protected:
-  void order_upgrade(const Versions& versions) {
-    consensus::Configuration members{.epoch = 2, .versions = versions};
-    members.acceptors.push_back({consensus::NodeId{1}});
-    members.learners.push_back({consensus::NodeId{20}});
-    std::vector<std::byte> bytes(consensus::kConfigurationBytesMax);
-    bytes.resize(encode(members, bytes));
-    ++instance_;
-    reference_.push(bytes, {consensus::kMembership, 1, 2}, instance_);
-    replica_->push(bytes, {consensus::kMembership, 1, 2}, instance_);
-    reference_.poll();
-    replica_->poll();
-  }
   std::int64_t increment() {
     const auto body = statemachine::kv_body(statemachine::kv::KvOp::kIncrement, "n", "", 1);
     const std::string reply = replica_->answer(decide({write(body)})).bytes;

@@ -10,6 +10,7 @@
 #include <utility>
 #include <vector>
 
+#include "consensus/membership.h"
 #include "recovery/loader/loader.h"
 #include "recovery/store/state_file.h"
 #include "tests/support/engine_fixture.h"
@@ -159,6 +160,18 @@ class StoreFixture : public testing::TestWithParam<StoreSetup> {
       each->poll();
     }
     return instance_;
+  }
+  void order_upgrade(const consensus::Versions& versions) {
+    consensus::Configuration members{.epoch = 2, .versions = versions};
+    members.acceptors.push_back({consensus::NodeId{1}});
+    members.learners.push_back({consensus::NodeId{20}});
+    std::vector<std::byte> bytes(consensus::kConfigurationBytesMax);
+    bytes.resize(encode(members, bytes));
+    ++instance_;
+    reference_.push(bytes, {consensus::kMembership, 1, 2}, instance_);
+    replica_->push(bytes, {consensus::kMembership, 1, 2}, instance_);
+    reference_.poll();
+    replica_->poll();
   }
   TestCommand write(statemachine::Bytes body, std::uint8_t service = statemachine::kKv) {
     ++commands_;

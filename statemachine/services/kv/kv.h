@@ -99,7 +99,9 @@ class KvService final : public OwnedService, public OnDemandState, public Memory
     table_.recompute_hashes(per_class);
   }
   std::optional<ContentHash> recompute_hash(std::uint32_t key_class) const override {
-    return table_.recompute_hash(key_class);
+    // All workers wait for this, so one huge collection must not be walked.
+    constexpr std::uint64_t kTreeWeightMax = 2U << 20U;
+    return table_.recompute_hash(key_class, kTreeWeightMax);
   }
 
  private:

@@ -251,7 +251,7 @@ void KvTable::recompute_hashes(std::span<ContentHash> per_class) const {
   for (std::uint32_t i = 0; i < per_class.size(); ++i) per_class[i] = recompute_hash(i);
 }
 
-ContentHash KvTable::recompute_hash(std::uint32_t key_class) const {
+ContentHash KvTable::recompute_hash(std::uint32_t key_class, std::uint64_t tree_weight_max) const {
   ContentHash hash;
   if (key_class == kClockClass) hash += clock_hash();
   if (watch_tables_[key_class] != nullptr) hash += watch_tables_[key_class]->computed_hash();
@@ -261,7 +261,8 @@ ContentHash KvTable::recompute_hash(std::uint32_t key_class) const {
     at(id).for_each([&](const KvEntry& entry, std::uint16_t) {
       // An entry whose tree does not match is left out, so that the hashes differ.
       const TreeHead* const tree = entry.tree();
-      if (tree != nullptr && !check.matches(*tree, entry.type() == KvType::kList)) return;
+      const bool is_walked = tree != nullptr && tree->weight <= tree_weight_max;
+      if (is_walked && !check.matches(*tree, entry.type() == KvType::kList)) return;
       hash.add(entry.computed_hash(pieces_.computed_hash(entry.first_piece())));
     });
   }

@@ -201,7 +201,9 @@ class KvTable {
   bool is_clock(SegmentId id) const { return kind_of(id) == KvSegmentKind::kClock; }
   void hashes(std::span<ContentHash> per_class) const;
   void recompute_hashes(std::span<ContentHash> per_class) const;
-  ContentHash recompute_hash(std::uint32_t key_class) const;
+  /// It trusts the head of a collection that weighs more than `tree_weight_max`.
+  ContentHash recompute_hash(std::uint32_t key_class,
+                             std::uint64_t tree_weight_max = UINT64_MAX) const;
 
  private:
   /// What a sound segment's entries add to its class.

@@ -188,6 +188,15 @@ TEST(Collection, ALargeKeyIsFreedInStepsAfterItIsDeleted) {
   EXPECT_LE(segments.count(), 2U);
 }
 
+TEST(Collection, ARecomputedHashCoversThePagesOfTreesUpToAWeight) {
+  OneKeyTable keys;
+  keys.fill(KvType::kHash, 1'000);
+  const std::uint64_t weight = keys.open(KvType::kHash).weight();
+  const_cast<char&>(keys.collection.at(500).value[0]) ^= 1;
+  EXPECT_NE(keys.table.recompute_hash(class_of(keys.hash), weight), keys.content_hash());
+  EXPECT_EQ(keys.table.recompute_hash(class_of(keys.hash), weight - 1), keys.content_hash());
+}
+
 TEST(Collection, ScatteredDeletesGiveSegmentsBack) {
   OneKeyTable keys;
   keys.fill(KvType::kHash, 50'000);
