@@ -69,6 +69,8 @@ foreach name, options : {
        args: [files('proxy/redis_large.py'), annulus, 'dev', '--port', '{port}'] + options,
        suite: 'cluster', is_parallel: false, timeout: 300)
 endforeach
+test('redis_restarts', python, args: [files('proxy/redis_restarts.py'), annulus],
+     suite: 'cluster', is_parallel: false, timeout: 900)
 test('redis_migration', python, args: [files('proxy/redis_migration.py'), annulus],
      suite: 'cluster', timeout: 600)
 test('redis_tls', python, args: [files('proxy/redis_tls.py'), annulus], suite: 'cluster',

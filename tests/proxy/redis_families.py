@@ -23,9 +23,21 @@ def all_families():
     return {path.stem: importlib.import_module(f"families.{path.stem}") for path in paths}
 
 
-def replies(connection, commands):
+def send(connection, commands):
     connection.send(b"".join(encode(*command.words) for command in commands))
+
+
+def receive(connection, commands):
     return [parse_reply(connection.reply()) for _ in commands]
+
+
+def first_difference(commands, from_redis, from_annulus):
+    """Describes the first command whose replies differ. Returns None if there is none."""
+    for command, wanted, got in zip(commands, from_redis, from_annulus):
+        if command.comparable(wanted) != command.comparable(got):
+            return (f"{command.words!r:.600}\n"
+                    f"  redis-server: {wanted!r:.600}\n  Annulus:      {got!r:.600}")
+    return None
 
 
 def compare(servers: list[Server], families, protocol, draw, count):
@@ -38,11 +50,12 @@ def compare(servers: list[Server], families, protocol, draw, count):
             commands = []
             while len(commands) < PIPELINE:
                 commands += draw.choice(families).commands(draw)
-            answers = zip(commands, replies(redis, commands), replies(annulus, commands))
-            for command, wanted, got in answers:
-                if command.comparable(wanted) != command.comparable(got):
-                    return (f"after about {done} commands: {command.words!r:.600}\n"
-                            f"  redis-server: {wanted!r:.600}\n  Annulus:      {got!r:.600}")
+            for connection in (redis, annulus):
+                send(connection, commands)
+            difference = first_difference(commands, receive(redis, commands),
+                                          receive(annulus, commands))
+            if difference:
+                return f"after about {done} commands: {difference}"
     return None
 
 

@@ -54,17 +54,24 @@ class Command:
 
 class Draw(random.Random):
     """Draws arguments from so few that commands meet, and now and then a wrong one. Without
-    `spread` all keys have one hash tag, so that commands with several work with partitions."""
+    `spread` every key has one of `tags`. These must be in one partition, so that commands with
+    several keys work."""
 
     spread = True
+    tags = ["{tag}"]
 
     def rarely(self, one_in=25):
         return self.randrange(one_in) == 0
 
+    def tag(self):
+        if self.spread:
+            return ""
+        return self.choice(self.tags) if len(self.tags) > 1 else self.tags[0]
+
     def key(self, family):
         """Mostly one of the family's own keys, and sometimes one that all families use."""
         name = "shared" if self.rarely(12) else family
-        return f"{'' if self.spread else '{tag}'}{name}{self.randrange(4)}"
+        return f"{self.tag()}{name}{self.randrange(4)}"
 
     def element(self):
         """There are enough of them that a collection outgrows its packed form."""

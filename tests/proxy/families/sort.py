@@ -4,7 +4,7 @@ from families import Command
 
 
 def commands(draw):
-    tag = "" if draw.spread else "{tag}"
+    tag = draw.tag()
     kind = draw.choice(["list", "set", "zset"])
     key, stored = f"{tag}sort:{kind}", f"{tag}sort:stored"
     element = "x" if draw.rarely(60) else draw.randrange(30)
