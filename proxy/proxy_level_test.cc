@@ -87,6 +87,22 @@ TEST_F(ProxyLevelTest, RefusesWhatIsNewUntilTheClusterIsUpgraded) {
   expect_answer(socket, "HSET h f v\r\nTYPE h\r\n", ":1\r\n+hash\r\n");
 }
 
+TEST_F(ProxyLevelTest, FlushesThatWereMadeForLevelOneKeepTheirMeaningAtLevelTwo) {
+  start();
+  Socket one(proxy_->port());
+  Socket all(proxy_->port());
+  Socket writer(proxy_->port());
+  expect_answer(one, "MULTI\r\nFLUSHDB\r\n", "+OK\r\n+QUEUED\r\n");
+  expect_answer(all, "MULTI\r\nFLUSHALL\r\n", "+OK\r\n+QUEUED\r\n");
+  upgrade();
+  pass(kSecond);
+  expect_answer(writer, "SELECT 5\r\nSET k v\r\n", "+OK\r\n+OK\r\n");
+  expect_answer(one, "EXEC\r\n", "*1\r\n+OK\r\n");
+  expect_answer(writer, "EXISTS k\r\n", ":1\r\n");
+  expect_answer(all, "EXEC\r\n", "*1\r\n+OK\r\n");
+  expect_answer(writer, "EXISTS k\r\n", ":0\r\n");
+}
+
 TEST_F(ProxyLevelTest, ATransactionWaitsForTheLevelAndFollowsSelect) {
   upgrade();
   start();

@@ -8,6 +8,7 @@
 #include "statemachine/services/kv/kv_answers.h"
 #include "statemachine/services/kv/kv_executor_items.h"
 #include "statemachine/services/kv/kv_glob.h"
+#include "statemachine/services/kv/redis/databases.h"
 
 namespace annulus::statemachine::kv {
 
@@ -69,7 +70,10 @@ void KvExecutor::run_in_scope(const KvCommand& command, Replies& replies) {
     return replies.done(CommandStatus::kMalformed);
   }
   const std::uint8_t database = scope_of(command).database;
-  const bool is_every = database == KvScope::kEvery;
+  static_assert(redis::kClearsEveryDatabase == kUsesHeadroom);
+  const bool is_every =
+      database == KvScope::kEvery ||
+      (command.op == KvOp::kClear && command.expected.empty() && command.uses_headroom);
   const SpaceMask spaces =
       spaces_at_level(replies, is_every ? kAllDatabases : mask_of_space(database));
   if (command.op == KvOp::kScan) return scan(command, spaces, replies);

@@ -24,6 +24,7 @@ template <bool kFlushesAll>
 std::string_view translate_flush(Translation& t) {
   if (t.size() > 2 || (t.size() == 2 && !t.is(1, "ASYNC") && !t.is(1, "SYNC"))) return kSyntaxError;
   const bool has_several = kFlushesAll && t.at_redis_level();
+  if (kFlushesAll && !has_several) t.request.flags = kClearsEveryDatabase;
   return t.finish_scope(KvOp::kClear, NativeShape::kOk,
                         {has_several ? KvScope::kEvery : t.database()});
 }
