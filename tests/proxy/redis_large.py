@@ -78,6 +78,16 @@ def transactions_have_long_commands_and_replies(connection, _):
 
 
 @check
+def a_transaction_says_which_commands_were_executed_without_room_for_their_replies(connection, _):
+    ask(connection, ["RPUSH", "queue", VALUE[:MIB], "next"], b":2\r\n")
+    connection.send(encode("MULTI") + encode("GET", "one") * 4 + encode("LPOP", "queue") +
+                    encode("LLEN", "queue") + encode("EXEC"))
+    receive(connection, b"+OK\r\n" + b"+QUEUED\r\n" * 6 + b"*6\r\n" + bulk(VALUES[0]) * 4)
+    assert connection.reply().startswith(b"-ERR executed, but its reply is no longer held")
+    assert connection.reply() == b":1\r\n"
+
+
+@check
 def a_million_elements_are_pushed_at_once_and_popped_once(connection, _):
     elements = [b"%07d" % i for i in range(1_000_000)]
     ask(connection, ["RPUSH", "list", *elements], b":1000000\r\n")
