@@ -19,6 +19,21 @@ constexpr Nanos kWakeAllInterval = 100 * kMillisecond;
 constexpr std::uint32_t kWokenTogetherMax = 32;
 /// Longer timeouts are as good as none, and would overflow.
 constexpr std::uint64_t kTimeoutMsMax = std::uint64_t{1} << 40U;
+/// Other commands with many keys have the same limit.
+constexpr std::uint64_t kBlockingKeysMax = 65'535;
+/// For each key a waiter has a line, a place in it, and entries in the lists of lines. The attempts
+/// of XREAD also have an id in place of each "$".
+constexpr std::uint64_t kBytesPerBlockedKey = 256;
+/// Every waiter may have so much, so that large commands cannot keep ordinary ones from waiting.
+constexpr std::uint64_t kUnchargedBytes = 16'384;
+
+std::uint64_t count_keys(std::span<const std::byte> body) {
+  const kv::redis::ParsedBody parsed(body);
+  CHECK(parsed.valid());
+  std::uint64_t keys = 0;
+  for_each_key(parsed.command(), parsed.arguments(), [&keys](const kv::redis::Key&) { ++keys; });
+  return keys;
+}
 
 /// Commands with the same number compete: if one finds nothing in a key, neither do the others.
 std::uint64_t demand_of(const kv::redis::ParsedBody& parsed, std::uint64_t ticket) {
@@ -37,23 +52,38 @@ kv::redis::BodyHead& head_of(std::vector<std::byte>& body) {
 }  // namespace
 
 BlockedCommands::BlockedCommands(statemachine::PartitionedClient& client, std::uint8_t service,
-                                 ClusterTime& time, ConnectionOutlet& outlet, Nanos patience)
+                                 ClusterTime& time, ConnectionOutlet& outlet, Nanos patience,
+                                 std::uint64_t& budget_bytes)
     : client_(client),
       time_(time),
       outlet_(outlet),
       patience_(patience),
+      budget_bytes_(budget_bytes),
       sessions_(client, service, kSessions) {}
 
-void BlockedCommands::start(Connection& connection, std::uint32_t place,
-                            std::vector<std::byte> body, Nanos now) {
-  if (connection.hung_up)
-    return outlet_.disconnect(connection, ProxyCounter::kCloseByClient, false);
+std::string_view BlockedCommands::start(Connection& connection, std::uint32_t place,
+                                        std::vector<std::byte> body, Nanos now) {
+  // A TLS client can end its stream without closing its side of the TCP connection.
+  if (connection.hung_up || connection.ended) {
+    outlet_.disconnect(connection, ProxyCounter::kCloseByClient, false);
+    return {};
+  }
+  const std::uint64_t keys = count_keys(body);
+  if (keys > kBlockingKeysMax) return "ERR too many keys: one command may name at most 65535";
+  const std::uint64_t bytes = body.size() + keys * kBytesPerBlockedKey;
+  const std::uint64_t charged_bytes = bytes - std::min(bytes, kUnchargedBytes);
+  if (charged_bytes > budget_bytes_) {
+    return "ERR command is too large: the proxy's memory for long and blocked commands is used "
+           "up; wait for fewer keys at a time, or try again later";
+  }
+  budget_bytes_ -= charged_bytes;
   connection.parked = true;
   connection.waiter = ++ticket_last_;
   Waiter& waiter = waiters_[ticket_last_];
   waiter.ticket = ticket_last_;
   waiter.connection = &connection;
   waiter.body = std::move(body);
+  waiter.charged_bytes = charged_bytes;
   waiter.place = place;
   waiter.muted = connection.muted();
   waiter.arrived_at = now;
@@ -62,15 +92,16 @@ void BlockedCommands::start(Connection& connection, std::uint32_t place,
   join_lines(waiter);
   if (std::ranges::any_of(waiter.lines,
                           [this](auto line) { return is_being_woken(line->second); })) {
-    return set_timer(waiter, now + kDeferredMax);
+    set_timer(waiter, now + kDeferredMax);
+  } else {
+    queue(waiter);
+    send_queued(now);
   }
-  queue(waiter);
-  send_queued(now);
+  return {};
 }
 
 void BlockedCommands::join_lines(Waiter& waiter) {
   const kv::redis::ParsedBody parsed(waiter.body);
-  CHECK(parsed.valid());
   const kv::redis::CommandInfo& command = parsed.command();
   waiter.flags = command.has(kv::redis::kWrites) ? 0 : statemachine::kReadOnly;
   const std::uint64_t demand = demand_of(parsed, waiter.ticket);
@@ -167,6 +198,10 @@ void BlockedCommands::send_queued(Nanos now) {
     const auto found = waiters_.find(queued_.front());
     if (found == waiters_.end()) continue;
     Waiter& waiter = found->second;
+    if (waiter.connection->closing) {  // It was aborted, and is not freed yet.
+      abandon(*waiter.connection);
+      continue;
+    }
     head_of(waiter.body).time = static_cast<std::uint64_t>(time_.now_ms());
     const statemachine::SubmitOutcome outcome =
         sessions_.submit({waiter.place, waiter.flags, waiter.connection->index,
@@ -268,6 +303,7 @@ void BlockedCommands::remove(Waiter& waiter) {
     }
   }
   set_timer(waiter, kNever);
+  budget_bytes_ += waiter.charged_bytes;
   waiter.connection->waiter = 0;
   waiter.connection->blocked = false;
   outlet_.resume(*waiter.connection);

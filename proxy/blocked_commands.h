@@ -11,6 +11,7 @@
 #include <map>
 #include <set>
 #include <span>
+#include <string_view>
 #include <unordered_map>
 #include <utility>
 #include <vector>
@@ -29,17 +30,20 @@ class BlockedCommands {
   static constexpr PatientSessions::Options kSessions{
       .sessions_max = 16, .window = 8, .reply_bytes = 65'000};
 
-  /// A command whose first attempt cannot be sent within `patience` fails.
+  /// A command whose first attempt cannot be sent within `patience` fails. Commands take their
+  /// memory from `budget_bytes` for as long as they wait, except for a small amount each.
   BlockedCommands(statemachine::PartitionedClient& client, std::uint8_t service, ClusterTime& time,
-                  ConnectionOutlet& outlet, Nanos patience);
+                  ConnectionOutlet& outlet, Nanos patience, std::uint64_t& budget_bytes);
 
   static bool may_block(const CommandInfo& command, redis::Arguments arguments) {
     const auto is_block = [](std::string_view word) { return equals_ignoring_case(word, "block"); };
     return command.has(redis::kBlocking) &&
            (command.group != "stream" || std::ranges::any_of(arguments, is_block));
   }
-  /// Parks a connection that has no other command pending. `body` is a valid Redis body.
-  void start(Connection& connection, std::uint32_t place, std::vector<std::byte> body, Nanos now);
+  /// Parks a connection that has no other command pending. `body` is a valid Redis body. Returns
+  /// the error for the client if the command exceeds a limit, and otherwise nothing.
+  std::string_view start(Connection& connection, std::uint32_t place, std::vector<std::byte> body,
+                         Nanos now);
   /// Ends the wait as a timeout does, or with an error. An attempt in flight may still succeed.
   void unblock(Connection& connection, bool with_error);
   /// The connection is closing, and gets no further attempt.
@@ -78,6 +82,7 @@ class BlockedCommands {
     Connection* connection = nullptr;
     std::vector<std::byte> body;
     std::vector<Lines::iterator> lines;
+    std::uint64_t charged_bytes = 0;  // taken from the budget
     std::uint32_t place = 0;
     std::uint8_t flags = 0;
     bool muted = false;
@@ -107,6 +112,7 @@ class BlockedCommands {
   ClusterTime& time_;
   ConnectionOutlet& outlet_;
   const Nanos patience_;
+  std::uint64_t& budget_bytes_;
   PatientSessions sessions_;
   Ticket ticket_last_ = 0;
   std::unordered_map<Ticket, Waiter> waiters_;

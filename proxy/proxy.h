@@ -47,7 +47,8 @@ struct ProxyOptions {
   /// 4,096 commands outstanding (sessions x window) with replies of 64 KiB each, 256 MiB; the other
   /// half for clients that send all their commands before they read (see Proxy::reply_room()).
   std::uint32_t output_chunks = 262'144;
-  /// For the commands above kInputStride that all connections are sending. Others are refused.
+  /// For the commands above kInputStride that all connections are sending, and for large blocking
+  /// commands while they wait. Others are refused.
   std::uint64_t long_input_bytes = std::uint64_t{1} << 30;
   ServiceIds services;
   /// What AUTH wants; empty: anybody may do everything.
@@ -300,8 +301,10 @@ class Proxy final : public dataplane::Stage, private statemachine::CompletionSin
 
   PartitionRoom room_;
 
+  std::uint64_t long_input_budget_ = options_.long_input_bytes;
   const std::unique_ptr<ConnectionOutlet> outlet_ = make_outlet();
-  BlockedCommands blocked_{client_, options_.services.kv, time_, *outlet_, options_.deadline};
+  BlockedCommands blocked_{client_,  options_.services.kv, time_,
+                           *outlet_, options_.deadline,    long_input_budget_};
   Subscribers subscribers_{client_, options_.services.kv, options_.clients_max, time_, *outlet_};
 
   ChunkPool chunks_;
@@ -313,7 +316,6 @@ class Proxy final : public dataplane::Stage, private statemachine::CompletionSin
   std::vector<std::uint32_t> connections_free_;
   std::uint64_t connection_id_last_ = 0;
   char* input_blocks_ = nullptr;
-  std::uint64_t long_input_budget_ = options_.long_input_bytes;
   Nanos memory_trimmed_at_ = 0;
 
   IndexQueue ready_;         // have input to look at

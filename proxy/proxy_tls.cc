@@ -57,7 +57,11 @@ std::optional<std::size_t> Proxy::read_tls(Connection& connection, std::span<cha
   }
   connection.readable = outcome == TlsOutcome::kMore;
   connection.read_needs_room = outcome == TlsOutcome::kNeedsRoom;
-  if (outcome == TlsOutcome::kEnded) connection.ended = true;
+  if (outcome == TlsOutcome::kEnded) {
+    connection.ended = true;
+    // No event reports close_notify as a hang-up.
+    if (connection.waiter != 0) close_after_replies(connection, ProxyCounter::kCloseByClient);
+  }
   return bytes;
 }
 

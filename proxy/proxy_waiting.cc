@@ -79,7 +79,8 @@ bool Proxy::start_blocking(Connection& connection, Nanos now) {
   tell_time(connection, place, connection.index, now);
   std::vector<std::byte> body(request_->body_bytes());
   request_->encode(body);
-  blocked_.start(connection, place, std::move(body), now);
+  const std::string_view error = blocked_.start(connection, place, std::move(body), now);
+  if (!error.empty()) answer_error(connection, error);
   return true;
 }
 

@@ -121,6 +121,119 @@ TEST_F(WaitingTest, ClientThatHasHungUpTakesNothing) {
   EXPECT_TRUE(info_has("blocked_clients:0"));
 }
 
+TEST_F(WaitingTest, HalfClosedClientTakesNothingAndItsLaterCommandsAreDropped) {
+  Socket& waiting = send("BLPOP q 0\r\nLPOP q");
+  waiting.end_sending();
+  call("RPUSH q x");
+  Socket& fresh = connect();
+  fresh.queue("INCR n\r\nBLPOP q 0\r\nLPOP q\r\n");
+  fresh.send_some();
+  fresh.end_sending();
+  EXPECT_EQ(received(fresh), ":1\r\n");
+  EXPECT_EQ(received(waiting), "");
+  EXPECT_TRUE(fresh.closed && waiting.closed);
+  EXPECT_EQ(call("LLEN q"), ":1\r\n");
+}
+
+TEST_F(WaitingTest, AttemptThatWaitsInTheProxyIsDroppedWithItsClient) {
+  call("RPUSH q x");
+  alive_ = false;  // The session for attempts cannot be opened.
+  hang_up(send("BLPOP q 0"));
+  pass(5 * kMillisecond);
+  alive_ = true;
+  pass(2 * kSecond);
+  EXPECT_EQ(call("LLEN q"), ":1\r\n");
+}
+
+TEST_F(WaitingTest, AttemptInFlightAtADisconnectIsTheLastOne) {
+  send("BLPOP other 0.001");
+  alive_ = false;
+  Socket& gone = send("BLPOP q 0");
+  gone.end_sending();
+  pass(5 * kMillisecond);
+  Socket& pusher = send("RPUSH q x");
+  alive_ = true;
+  pass(2 * kSecond, &gone);
+  EXPECT_EQ(received(pusher), ":1\r\n");
+  EXPECT_TRUE(gone.closed);
+  EXPECT_EQ(call("LLEN q"), ":1\r\n");
+}
+
+class WaitingWithLittleMemoryTest : public WaitingTest {
+ protected:
+  WaitingWithLittleMemoryTest() {
+    options_.output_chunks = 16'384;
+    options_.output_stall = 200 * kMillisecond;
+    options_.long_input_bytes = 32U << 20U;
+  }
+  static std::string pop_of_many(std::size_t keys) {
+    std::vector<std::string> words = {"BLPOP"};
+    for (std::size_t i = 0; i < keys; ++i) words.push_back("q" + std::to_string(i));
+    words.emplace_back("0");
+    return encode(words);
+  }
+  /// A new client, once its command has blocked or has been answered.
+  Socket& send_long(const std::string& command) {
+    const std::string blocked = "blocked_clients:" + std::to_string(blocked_clients() + 1);
+    Socket& socket = connect();
+    socket.queue(command);
+    for (int i = 0; i < 100 && socket.received.empty() && !info_has(blocked); ++i) {
+      pass(kMillisecond, &socket);
+    }
+    return socket;
+  }
+  int blocked_clients() {
+    const std::string info = call("INFO");
+    const std::string name = "blocked_clients:";
+    return std::stoi(info.substr(info.find(name) + name.size()));
+  }
+};
+
+TEST_F(WaitingWithLittleMemoryTest, ClientThatIsClosedForNotReadingTakesNothing) {
+  ASSERT_EQ(ask(*admin_, encode({"SET", "big", std::string(1'000'000, 'v')}), 5), "+OK\r\n");
+  Socket& stalled = connect(4'096);
+  for (int i = 0; i < 7; ++i) stalled.queue("GET big\r\n");
+  stalled.queue("BLPOP q 0\r\n");
+  stalled.send_some();
+  pass(50 * kMillisecond);
+  ASSERT_EQ(blocked_clients(), 1);
+  const std::string large = encode({"SET", "k", std::string(13U << 20U, 'v')});
+  ASSERT_EQ(ask(connect(), "MULTI\r\n" + large, 14), "+OK\r\n+QUEUED\r\n");
+  // The client reads for the last time, and the kernel gets real time to acknowledge that.
+  stalled.receive_some();
+  usleep(300'000);
+  turn(300 * kMillisecond);
+  admin_->received.clear();
+  admin_->queue("RPUSH q x\r\n");
+  admin_->send_some();
+  turn(300 * kMillisecond);  // The push is sent, and the proxy decides to close the client.
+  turn(600 * kMillisecond);  // Its next attempt is due before it is freed.
+  EXPECT_EQ(count(ProxyCounter::kCloseOutputStalled), 1U);
+  EXPECT_EQ(received(*admin_), ":1\r\n");
+  EXPECT_EQ(call("LLEN q"), ":1\r\n");
+}
+
+TEST_F(WaitingWithLittleMemoryTest, BlockingCommandNamesAtMost65535Keys) {
+  EXPECT_TRUE(send_long(pop_of_many(65'536)).received.starts_with("-ERR too many keys"));
+  Socket& waiter = send_long(pop_of_many(65'535));
+  EXPECT_EQ(blocked_clients(), 1);
+  call("RPUSH q65534 x");
+  const std::string wanted = encode({"q65534", "x"});
+  EXPECT_EQ(ask(waiter, "", wanted.size()), wanted);
+}
+
+TEST_F(WaitingWithLittleMemoryTest, KeysOfBlockedCommandsCountAsLongInput) {
+  const std::string command = pop_of_many(65'000);  // The memory is enough for one of these.
+  Socket& first = send_long(command);
+  EXPECT_TRUE(send_long(command).received.starts_with("-ERR command is too large"));
+  EXPECT_EQ(received(send("BLPOP a b 0")), "");
+  EXPECT_EQ(blocked_clients(), 2);
+  hang_up(first);
+  pass(5 * kMillisecond);
+  EXPECT_EQ(send_long(command).received, "");
+  EXPECT_EQ(blocked_clients(), 2);
+}
+
 TEST_F(WaitingTest, KilledClientGetsWhatItsAttemptHasTakenAndNoMore) {
   Socket& idle = send("CLIENT ID\r\nBLPOP q 0");
   EXPECT_EQ(call("CLIENT KILL ID " + std::to_string(std::stoi(received(idle).substr(1)))),

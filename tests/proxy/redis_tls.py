@@ -18,7 +18,7 @@ import tempfile
 import time
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from servers import SKIPPED, Connection, encode, free_port
@@ -152,6 +152,26 @@ def half_closed_clients_get_their_replies(port):
         expect(connection.until_closed(), b"".join(b":%d\r\n" % i for i in range(1, 501)))
 
 
+def close_notify_ends_a_blocking_command(port):
+    """It arrives together with a command, and the TCP connection stays open."""
+    for before, together in ((None, ["BLPOP", "queue", 0]), (["BLPOP", "queue", 0], ["PING"])):
+        with TlsConnection(port) as leaving, TlsConnection(port) as other:
+            expect(leaving.call("DEL", "queue")[:1], b":")
+            if before:
+                leaving.send(encode(*before))
+                eventually("it blocks",
+                           lambda: b"blocked_clients:1" in other.call("INFO", "clients"))
+            leaving.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)
+            leaving.send(encode(*together))
+            leaving.socket.setblocking(False)
+            with suppress(ssl.SSLWantReadError):
+                leaving.socket.unwrap()
+            leaving.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 0)
+            eventually("it is closed", lambda: counter(port, "connections_open") == 2, 20)
+            expect(other.call("RPUSH", "queue", "x"), b":1\r\n")
+            expect(other.call("LLEN", "queue"), b":1\r\n")
+
+
 def vanishing_clients_are_forgotten(port):
     for linger in (0, 1) * 5:
         with TlsConnection(port) as connection:
@@ -188,8 +208,8 @@ def trying_it():
         expect(shell("/usr/bin/" + adapted(python, port)), "b'v'")
         for check in (plaintext_clients_are_told, failed_handshakes_do_not_affect_others,
                       large_values_reach_a_slow_reader, long_pipelines_are_answered,
-                      half_closed_clients_get_their_replies, vanishing_clients_are_forgotten,
-                      many_clients_connect_at_once):
+                      half_closed_clients_get_their_replies, close_notify_ends_a_blocking_command,
+                      vanishing_clients_are_forgotten, many_clients_connect_at_once):
             check(port)
             print(check.__name__, flush=True)
         assert re.search(r"connection of 127.0.0.1:\d+: it does not use TLS", log.read_text())

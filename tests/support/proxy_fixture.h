@@ -93,6 +93,7 @@ class Socket {
     const ssize_t sent = send(descriptor_, unsent_.data(), unsent_.size(), MSG_NOSIGNAL);
     if (sent > 0) unsent_.erase(0, static_cast<std::size_t>(sent));
   }
+  void end_sending() { shutdown(descriptor_, SHUT_WR); }
   void receive_some() {
     char buffer[65'536];
     const ssize_t got = recv(descriptor_, buffer, sizeof(buffer), 0);
