@@ -22,6 +22,7 @@ class Reader {
     rest_ = rest_.subspan(bytes);
     return value;
   }
+  bool at_end() const { return rest_.empty(); }
   std::string text(std::size_t bytes) { return as_string(take(bytes)); }
   Bytes take(std::size_t bytes) {
     CHECK(rest_.size() >= bytes);

@@ -134,6 +134,17 @@ std::string printable(const std::string& bytes) {
   return text + (bytes.size() > 40 ? "..." : "") + " (" + std::to_string(bytes.size()) + " B)";
 }
 
+std::string printable_body(const Operation& operation) {
+  const Bytes body = as_bytes(operation.body);
+  if (operation.service != kKvService || !RedisRequest::is_one(body)) {
+    return printable(operation.body);
+  }
+  const RedisRequest request(body);
+  std::string text;
+  for (const std::string& word : request.words) text += word.substr(0, 24) + " ";
+  return text.substr(0, std::min<std::size_t>(text.size() - 1, 400));
+}
+
 /// Executes an order and judges each operation.
 class Witness {
  public:
@@ -257,7 +268,8 @@ class Witness {
 
   /// Executes it. True if the reply is what the state makes it.
   bool judge_reply(const Operation& operation) {
-    const Outcome outcome = model_.apply(operation.service, as_bytes(operation.body));
+    const Outcome outcome =
+        model_.apply(operation.service, as_bytes(operation.body), operation.outcome.reply);
     if (operation.returned == kNever || !operation.reply_known || outcome == operation.outcome) {
       explained_.insert(operation.id);
       return true;
@@ -334,7 +346,7 @@ std::string check_witness(std::span<const Operation> history, std::span<const Pl
 
 std::string describe(const Operation& operation) {
   std::string text = "operation " + std::to_string(operation.id) + " service " +
-                     std::to_string(operation.service) + " [" + printable(operation.body) +
+                     std::to_string(operation.service) + " [" + printable_body(operation) +
                      "] invoked " + std::to_string(operation.invoked) + " returned ";
   if (operation.returned == kNever) return text + "never";
   return text + std::to_string(operation.returned) + " status " +

@@ -32,6 +32,7 @@ struct Operation {
 enum class Verdict : std::uint8_t { kLinearizable, kNotLinearizable, kGaveUp };
 
 /// Searches for an order of `history`, starting from an empty model, in at most `steps_max` steps.
+/// The history has no Redis commands.
 Verdict search_order(std::span<const Operation> history, std::uint64_t steps_max,
                      std::uint32_t reply_bytes_max = 64 * 1024);
 

@@ -3,5 +3,8 @@ history_sources = files(
   'linearizability.cc',
   'model.cc',
   'model_keys.cc',
+  'redis_collections.cc',
+  'redis_model.cc',
+  'redis_streams.cc',
 )
 history = static_library('history', history_sources, link_with: statemachine, kwargs: library)

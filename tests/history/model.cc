@@ -60,9 +60,13 @@ bool is_atomic(Bytes body) {
 
 }  // namespace
 
-Outcome Model::apply(std::uint8_t service, Bytes body) {
+Outcome Model::apply(std::uint8_t service, Bytes body, std::string_view seen) {
   Outcome outcome;
-  if (service == kKvService) {
+  if (service == kKvService && RedisRequest::is_one(body)) {
+    outcome = redis_.apply(RedisRequest(body), seen);
+    // Only reads have such replies, so there is nothing to take back.
+    if (outcome.reply.size() > reply_bytes_max_) outcome = {CommandStatus::kTooLarge, ""};
+  } else if (service == kKvService) {
     outcome = statemachine::kv::has_items(kv_op(body)) ? apply_kv_items(body) : apply_kv(body);
   } else if (service == kBtreeService) {
     outcome = apply_btree(body);
@@ -111,6 +115,7 @@ Outcome Model::set_time(std::int64_t now) {
     if (end->second <= kv_now_) remove(kv_.find(end->first), true);
     end = next;
   }
+  redis_.set_time(kv_now_);
   return number(kv_now_);
 }
 
@@ -223,6 +228,7 @@ Outcome Model::apply_kv(Bytes body) {
   const std::string key = reader.text(key_bytes);
   const std::string value = reader.text(value_bytes);
   const std::string expected = reader.text(expected_bytes);
+  if (key.starts_with(kRedisKeyPrefix)) return redis_.apply_native(op, key, value, first, last);
   const auto found = kv_.find(key);
   const bool present = found != kv_.end();
   switch (op) {
@@ -272,8 +278,9 @@ Outcome Model::apply_kv(Bytes body) {
     case KvOp::kLength:
       return number(present ? found->second.size() : 0);
     case KvOp::kCount:
-      return number(kv_.size());
+      return number(kv_.size() + redis_.size());
     case KvOp::kClear:
+      redis_.clear();
       kv_.clear();
       kv_ends_.clear();
       kv_weight_ = 0;
@@ -419,6 +426,7 @@ Outcome Model::apply_atomic(Bytes body) {
 }
 
 std::uint64_t Model::hash() const {
+  CHECK(redis_.size() == 0);
   std::uint64_t sum = 0;
   for (const auto& [key, value] : kv_) {
     sum += dataplane::hash_bytes(as_bytes(value), dataplane::hash_bytes(as_bytes(key), 1)) *
@@ -439,6 +447,7 @@ std::uint64_t Model::hash() const {
 std::vector<std::string> touched(std::uint8_t service, Bytes body) {
   std::vector<std::string> keys;
   if (service == kKvService) {
+    if (RedisRequest::is_one(body)) return {"*kv"};
     const KvOp op = kv_op(body);
     if (op == KvOp::kCount || op == KvOp::kClear || op == KvOp::kTime || op == KvOp::kWatchKeys)
       return {"*kv"};
@@ -466,6 +475,7 @@ std::vector<std::string> touched(std::uint8_t service, Bytes body) {
 }
 
 bool changes_nothing(std::uint8_t service, Bytes body) {
+  if (service == kKvService && RedisRequest::is_one(body)) return !RedisRequest(body).writes();
   if (service == kKvService) return statemachine::kv::read_only(kv_op(body));
   if (service == kBtreeService) {
     return statemachine::btree::read_only(static_cast<BtreeOp>(body[0]));

@@ -7,10 +7,12 @@
 #include <map>
 #include <span>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "statemachine/batch.h"
 #include "statemachine/kv/kv_codec.h"
+#include "tests/history/redis_model.h"
 
 namespace annulus::history {
 
@@ -44,10 +46,13 @@ class Model {
   void set_limits(const Limits& limits) { limits_ = limits; }
   void set_feature_level(std::uint16_t level) { feature_level_ = level; }
 
-  /// Executes one command of a service, or an atomic group of the engine.
-  Outcome apply(std::uint8_t service, Bytes body);
+  /// Executes one command of a service, or an atomic group of the engine. `seen` is the reply that
+  /// its client got, if any. Where Redis leaves a choice, as of the member that SPOP takes or of
+  /// the order in SMEMBERS, the model makes the same one if that is allowed.
+  Outcome apply(std::uint8_t service, Bytes body, std::string_view seen = {});
 
-  /// Order of insertion does not matter; equal states have equal hashes.
+  /// Order of insertion does not matter; equal states have equal hashes. There must be no keys of
+  /// Redis commands.
   std::uint64_t hash() const;
   std::size_t entries() const { return kv_.size() + btree_.size(); }
 
@@ -92,6 +97,7 @@ class Model {
   };
   std::map<std::string, Watch> watches_;
   std::map<std::uint64_t, std::uint64_t> watch_calls_;  // by key class
+  RedisModel redis_;
   std::map<std::uint64_t, std::string> btree_;
   std::uint32_t reply_bytes_max_;
   Limits limits_;

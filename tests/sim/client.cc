@@ -15,6 +15,8 @@ namespace {
 
 /// A longer one may fit no value, and then goes another way.
 constexpr std::size_t kStaleBodyBytesMax = 1'000;
+/// The other commands keep the rest of the state changing, and let workers speculate.
+constexpr std::uint32_t kRedisPpm = 600'000;
 
 std::uint32_t sessions_of(ClientKind kind) { return kind == ClientKind::kPipelined ? 3 : 1; }
 std::uint32_t window_of(ClientKind kind) { return kind == ClientKind::kSingle ? 1 : 32; }
@@ -30,6 +32,7 @@ SimClient::SimClient(const SimClientOptions& options, const consensus::Configura
       trace_(trace),
       client_(options.client, configuration, transport, *this),
       sessions_(sessions_of(options.kind)) {
+  if (options.redis) redis_.emplace(rng_.fork(), options.space, *options.redis);
   open_sessions();
 }
 
@@ -67,6 +70,12 @@ bool SimClient::may_submit(const Draw& draw) const {
          place != statemachine::PartitionMap::kNowhere;
 }
 
+Draw SimClient::draw_any(const std::string& writer) {
+  if (options_.across) return workload_.draw_across(writer);
+  if (redis_ && options_.has_redis_level() && rng_.chance(kRedisPpm)) return redis_->draw(writer);
+  return workload_.draw(options_.space, writer);
+}
+
 void SimClient::draw_next() {
   history_.writers.push_back(0);
   next_writer_ = history_.writers.size();
@@ -75,8 +84,7 @@ void SimClient::draw_next() {
   next_session_ = rng_.below(sessions_.size());
   // A session's first command writes its writer's name, so that the session can be told.
   do {
-    next_ =
-        options_.across ? workload_.draw_across(writer) : workload_.draw(options_.space, writer);
+    next_ = draw_any(writer);
   } while (!may_submit(next_) ||
            (!sessions_[next_session_].used &&
             (next_.read_only || next_.body.find(writer) == std::string::npos)));
@@ -187,6 +195,7 @@ void SimClient::on_completions(std::span<const Completion> completions, Nanos no
     recorded.operation.returned = now;
     recorded.operation.outcome = {completion.status, as_string(completion.reply)};
     workload_.on_reply(recorded.operation);
+    if (redis_) redis_->on_reply(recorded.operation, history_.redis);
   }
 }
 

@@ -5,12 +5,15 @@
 #include <algorithm>
 #include <cstdint>
 #include <deque>
+#include <functional>
+#include <optional>
 #include <string>
 #include <vector>
 
 #include "statemachine/client.h"
 #include "tests/history/linearizability.h"
 #include "tests/sim/network.h"
+#include "tests/sim/redis_workload.h"
 #include "tests/sim/workload.h"
 
 namespace annulus::sim {
@@ -68,6 +71,7 @@ struct History {
   std::uint64_t refused_by_session = 0;
   std::uint64_t conditions_failed = 0;  // of transactions
   std::uint64_t refused_for_room = 0;   // replies known; parts of groups are not counted
+  RedisWorkload::Counts redis;
 };
 
 struct SimClientOptions {
@@ -82,6 +86,9 @@ struct SimClientOptions {
   Nanos think_max = kMillisecond;
   std::uint32_t stale_ppm = 0;  // of the reads: they may be stale
   WorkloadOptions workload;
+  /// If it is set, most commands are Redis's while `has_redis_level()` is true.
+  std::optional<RedisWorkloadOptions> redis;
+  std::function<bool()> has_redis_level;
 };
 
 class SimClient final : public dataplane::Stage, public statemachine::CompletionSink {
@@ -115,12 +122,14 @@ class SimClient final : public dataplane::Stage, public statemachine::Completion
   void open_sessions();
   bool submit_one(Nanos now);
   bool may_submit(const Draw& draw) const;
+  Draw draw_any(const std::string& writer);
   void draw_next();
   void retire(Session& session, Nanos now);
 
   SimClientOptions options_;
   Rng rng_;
   Workload workload_;
+  std::optional<RedisWorkload> redis_;
   History& history_;
   Trace& trace_;
   statemachine::Client client_;

@@ -39,6 +39,15 @@ Endpoint endpoint_of(std::uint32_t kind, std::uint32_t index) {
   return {0x0a000000 + (kind << 8) + index + 1, 7'000};
 }
 
+RedisWorkloadOptions redis_options(const ClusterPlan& plan) {
+  return {.body_bytes_max = plan.value_bytes_max * 5 / 8,
+          .has_one_clock = !plan.partitioned(),
+          .may_store_scripts = plan.moves_at == 0 && plan.merges_at == 0,
+          .has_one_script_store = !plan.partitioned() && !plan.divided(),
+          .has_long_list = plan.has_long_replies,
+          .is_unjudged = plan.redis_fills_store()};
+}
+
 consensus::Configuration configuration_of(const ClusterPlan& plan) {
   consensus::Configuration configuration;
   for (std::uint32_t i = 0; i < plan.acceptors; ++i) {
@@ -171,7 +180,8 @@ void Cluster::start_acceptor(std::uint32_t acceptor, consensus::AcceptorNodeOpti
   // One that waits to be admitted would hear of an upgrade that it was not asked about.
   const bool is_member = options.incarnation == 0 && !plan_.changes;
   options.identity.support = upgrade_.choose_release(acceptor, is_member);
-  if (plan_.is_founded_upgraded) {
+  // With two releases, Redis commands begin after the upgrade.
+  if (plan_.is_founded_upgraded || (plan_.has_redis && !plan_.has_next_release())) {
     options.coordinator.founding_versions = options.identity.support.newest;
   }
   machine.node = std::make_unique<consensus::AcceptorNode>(options, configuration_,
@@ -276,7 +286,8 @@ statemachine::EngineOptions Cluster::engine_options(std::uint32_t learner,
   options.starts = plan_.starts;
   options.sessions = plan_.sessions;
   options.sessions.partial = plan_.divided();
-  options.reply_bytes_max = options.long_reply_bytes_max = plan_.reply_bytes_max;
+  options.reply_bytes_max = plan_.reply_bytes_max;
+  options.long_reply_bytes_max = plan_.longest_reply_bytes();
   options.replies.replica = static_cast<std::uint16_t>(learner);
   options.replies.frame_bytes_max = plan_.frame_bytes_max;
   if (plan_.crowded) {
@@ -371,6 +382,8 @@ void Cluster::add_clients(const LoadPlan& load) {
       options.workload.kv_keys = 40;
       options.workload.btree_keys = 300;
     }
+    if (plan_.has_redis) options.redis = redis_options(plan_);
+    options.has_redis_level = [this] { return members().versions.level() >= kRedisLevel; };
     client_of_epoch_[options.client.epoch] = i;
     machine.client = std::make_unique<SimClient>(options, configuration_, *machine.transport,
                                                  rng_.fork(), history_, world_.trace());

@@ -31,6 +31,7 @@
 namespace annulus::sim {
 
 constexpr std::uint32_t kReplyBytesMax = 128 * 1024;
+constexpr std::uint32_t kLongReplyBytesMax = 4U << 20U;
 constexpr std::uint64_t kCluster = 0x5eed;
 /// The one counter that is of this machine, not of the simulated ones: it differs from run to run.
 constexpr const char* kHostCycles = "node.upkeep_cycles";
@@ -114,6 +115,14 @@ struct ClusterPlan {
   Nanos upgrades_at = 0;
   bool is_founded_upgraded = false;  // All nodes have the next release from the start.
   bool has_next_release() const { return upgrades_at != 0; }
+  bool has_redis = false;         // Most commands are Redis's; see redis_workload.h.
+  bool has_long_replies = false;  // Clients fetch them. Only with `has_redis`.
+  /// Redis commands meet the memory limit. The model does not know what collections weigh, so
+  /// replies are not judged, but only the states of the replicas.
+  bool redis_fills_store() const { return has_redis && limits.kv < ClusterPlan{}.limits.kv; }
+  std::uint32_t longest_reply_bytes() const {
+    return has_long_replies ? kLongReplyBytesMax : reply_bytes_max;
+  }
   consensus::GroupMerge merge() const;
   bool divided() const { return !starts.empty(); }
   std::uint32_t partitions() const {

@@ -15,21 +15,6 @@ namespace {
 
 constexpr std::uint16_t kAbsentReplica = 0x7fff;  // replies to nobody
 
-/// How many entries lie in another hash bucket than their own, because that one was full.
-std::uint64_t displaced_entries(statemachine::SegmentStore& segments) {
-  std::uint64_t count = 0;
-  for (std::uint32_t i = 0; i < segments.id_end(); ++i) {
-    const statemachine::SegmentId id{i};
-    if (!segments.live(id)) continue;
-    const auto& segment = *reinterpret_cast<const statemachine::kv::KvSegment*>(segments.at(id));
-    if (segment.kind != statemachine::kv::KvSegmentKind::kEntries) continue;
-    for (const auto& bucket : std::span(segment.buckets(), segment.bucket_count)) {
-      count += bucket.displaced;
-    }
-  }
-  return count;
-}
-
 /// The reference for a merged group is a replica that never lets go of either side.
 void keep_together(std::span<std::byte> value, PartitionMask partitions) {
   constexpr std::size_t kBodyAt =
@@ -218,15 +203,16 @@ void Cluster::check_linearizable() {
   counted_["history.unjudged"] = replay.unjudged();
   counted_["history.of_several_partitions"] = replay.of_several();
   counted_["history.refused_by_partitions"] = replay.refused_by_partitions();
-  if (world_.failure().failed()) return;
+  if (world_.failure().failed() || plan_.redis_fills_store()) return;
+  const std::uint32_t reply_bytes_max = plan_.longest_reply_bytes();
   const std::string wrong =
-      check_witness(replay.operations(), replay.placed(), plan_.reply_bytes_max, plan_.limits);
+      check_witness(replay.operations(), replay.placed(), reply_bytes_max, plan_.limits);
   if (!wrong.empty()) return world_.failure().set("linearizability: " + wrong);
-  const std::string stale =
-      check_stale_reads(history_, replay, plan_.reply_bytes_max, plan_.limits);
+  const std::string stale = check_stale_reads(history_, replay, reply_bytes_max, plan_.limits);
   if (!stale.empty()) return world_.failure().set("stale read: " + stale);
   if (plan_.crowded) return;             // keys that share little room are in no independent parts
   if (plan_.has_next_release()) return;  // Results depend on the place in the order.
+  if (plan_.has_redis) return;
   // A second opinion, which knows nothing of the order, on the parts short enough for it.
   for (const auto& part : independent_parts(replay.operations())) {
     if (part.size() > 40) continue;
@@ -341,21 +327,6 @@ std::string Cluster::check_segments(Replica& replica) {
   return wrong.empty() ? check(replica.btree) : wrong;
 }
 
-void Cluster::count_reuse(Replica& replica, std::map<std::string, std::uint64_t>& counters) {
-  const auto add = [&](const std::string& service, const statemachine::SegmentChanges& changes) {
-    counters[service + ".segments_split"] += changes.split;
-    counters[service + ".segments_merged"] += changes.merged;
-    counters[service + ".segments_compacted"] += changes.compacted;
-  };
-  add("kv", replica.kv.changes());
-  counters["kv.entries_displaced"] += displaced_entries(replica.kv.segments());
-  add("btree", replica.btree.changes());
-  const std::uint64_t opened =
-      replica.engine.counters()[statemachine::WorkerCounter::kSessionsOpened].get();
-  const std::uint64_t places = replica.engine.state().engine.sessions.records().size();
-  counters["sessions.places_used_again"] += opened - std::min(opened, places);
-}
-
 /// At rest, nodes hold what they retain and nothing else; a learner that waits for good for what
 /// the acceptors retain no more also what has come since.
 void Cluster::check_memory() {
@@ -396,41 +367,6 @@ void Cluster::check_memory() {
   for (std::uint32_t i = 0; i < clients_.size(); ++i) {
     check("client " + std::to_string(i), *clients_[i].transport, 16);
   }
-}
-
-void Cluster::count(std::map<std::string, std::uint64_t>& counters) const {
-  for (const auto& [name, value] : counted_) counters[name] += value;
-  upgrade_.count(counters);
-  counters["history.completed"] = history_.completed;
-  counters["history.unknown"] = history_.unknown;
-  counters["history.replies_dropped"] = history_.replies_dropped;
-  counters["history.refused_by_session"] = history_.refused_by_session;
-  counters["history.refused_for_room"] = history_.refused_for_room;
-  counters["history.conditions_failed"] = history_.conditions_failed;
-  counters["order.delivered"] = checker_.delivered();
-  counters["order.ballots"] = checker_.ballots();
-  counters["order.masked"] = checker_.masked_deliveries();
-  counters["order.repeated_values"] = checker_.repeated_values();
-  counters["order.proposer_reorders"] = checker_.proposer_reorders();
-  counters["order.restarts"] = checker_.restarts();
-  counters["order.admitted"] = checker_.admitted();
-  counters["foreigner.spoken"] = foreigner_ != nullptr ? foreigner_->spoken() : 0;
-  if (intruder_ != nullptr) intruder_->count(counters);
-  counters["raw.retransmitted"] = raw_retransmitted();
-  for (const LearnerMachine& machine : learners_) count_reuse(*machine.replica, counters);
-  for (const AcceptorMachine& machine : acceptors_) {
-    for (std::size_t i = 0;
-         machine.platter != nullptr && i < static_cast<std::size_t>(DiskEvent::kCount); ++i) {
-      const auto event = static_cast<DiskEvent>(i);
-      counters[std::string("disk.") + to_string(event)] += machine.platter->count(event);
-    }
-  }
-}
-
-std::uint64_t Cluster::raw_retransmitted() const {
-  std::uint64_t sum = 0;
-  for (const RawMachine& machine : raw_clients_) sum += machine.client->retransmitted();
-  return sum;
 }
 
 std::string Cluster::describe_unfinished() const {

@@ -56,6 +56,8 @@ std::string ClusterPlan::describe() const {
          (is_founded_upgraded  ? ", founded at the test level"
           : has_next_release() ? ", two releases"
                                : "") +
+         (has_redis ? ", Redis commands" : "") + (has_long_replies ? " with long replies" : "") +
+         (redis_fills_store() ? " in a full store" : "") +
          (compress_from != 0 ? ", compressed batches" : "") +
          (reads == statemachine::Reads::kIndex ? ", reads by index" : "") +
          (stale_ppm != 0 ? ", stale reads" : "") + (audit_period != 0 ? ", audits" : "") +
@@ -130,9 +132,9 @@ void draw_recovery(Rng rng, ClusterPlan& plan) {
   }
 }
 
-/// One seed in three has disks.
+/// One seed in three has disks, and two in three of those with Redis commands.
 void draw_disks(Rng rng, ClusterPlan& plan) {
-  plan.durable = rng.chance(333'333);
+  plan.durable = rng.chance(plan.has_redis ? 666'666 : 333'333);
   plan.disk.latency_min = rng.between(5, 50) * kMicrosecond;
   plan.disk.latency_max = plan.disk.latency_min + rng.between(1, 300) * kMicrosecond;
   if (rng.coin()) plan.disk.slow_ppm = static_cast<std::uint32_t>(rng.below(20'000));
@@ -173,9 +175,10 @@ void draw_state(Rng rng, ClusterPlan& plan) {
     plan.sessions = {plan.sessions.sessions_max, 64U << 10U, 52};
 }
 
-/// One seed in seven has two to four partitions, each of them held by two replicas.
+/// One seed in seven has two to four partitions, each of them held by two replicas. With Redis
+/// commands, twice as many have.
 void draw_division(Rng rng, ClusterPlan& plan) {
-  if (!rng.chance(150'000)) return;
+  if (!rng.chance(plan.has_redis ? 300'000 : 150'000)) return;
   const std::uint32_t partitions = Rng(Rng(rng).next() ^ 0x9a47).chance(400'000)
                                        ? 2
                                        : 3 + static_cast<std::uint32_t>(Rng(rng).next() % 2);
@@ -241,12 +244,28 @@ void draw_releases(Rng rng, ClusterPlan& plan) {
   plan.is_founded_upgraded = rng.chance(200'000);
 }
 
+/// A good quarter of the seeds has Redis commands. The constant is chosen so that the seeds which
+/// planted.cc and tests/meson.build record for other purposes have none.
+bool draw_has_redis(Rng rng) { return Rng(rng.next() ^ 0x7d64cc5U).chance(270'000); }
+
+/// Half of the small stores stay small. Long replies need the feature level from the start, a
+/// script to make a long list, and a network that carries them in the time that a run may take.
+void draw_redis_sizes(Rng rng, ClusterPlan& plan) {
+  if (!plan.has_redis) return;
+  if (rng.coin()) plan.limits.kv = ClusterPlan{}.limits.kv;
+  plan.limits_differ &= plan.redis_fills_store();
+  const bool is_slow = plan.links != Links::kNone && plan.host.megabits_per_second < 1'000;
+  if (plan.crowded || plan.has_next_release() || plan.moves_at != 0 || plan.merges_at != 0) return;
+  plan.has_long_replies = !is_slow;
+}
+
 }  // namespace
 
 ClusterPlan draw_plan(Rng& rng) {
   ClusterPlan plan;
+  plan.has_redis = draw_has_redis(rng);
   plan.acceptors = rng.chance(700'000) ? 3 : 5;
-  if (rng.chance(600'000)) {
+  if (rng.chance(plan.has_redis ? 200'000 : 600'000)) {
     plan.learners = {PartitionMask{1}, PartitionMask{2}, PartitionMask{3}, PartitionMask{3}};
   } else {
     plan.learners = {consensus::kAllPartitions, consensus::kAllPartitions};
@@ -302,6 +321,7 @@ ClusterPlan draw_plan(Rng& rng) {
   draw_releases(Rng(Rng(rng).next() ^ 0x4e1ea5e), plan);
   plan.limits_differ = plan.crowded && !plan.partitioned() && !plan.divided() &&
                        Rng(Rng(rng).next() ^ 0x114fb).coin();
+  draw_redis_sizes(Rng(Rng(rng).next() ^ 0x4ed15), plan);
   return plan;
 }
 

@@ -15,6 +15,7 @@ foreach name, sources : {
     'cluster.cc',
     'cluster_changes.cc',
     'rolling_upgrade.cc',
+    'cluster_counts.cc',
     'cluster_crash.cc',
     'cluster_end.cc',
     'cluster_plan.cc',
@@ -45,6 +46,7 @@ foreach name, sources : {
     'workload.cc',
     'workload_crowded.cc',
   ),
+  'redis_workload': files('redis_commands.cc', 'redis_workload.cc'),
   'incidents': files('incidents.cc', 'load_client.cc', 'testbed.cc'),
   'seen': history_sources,
 }

@@ -140,6 +140,17 @@ constexpr RarePath kRarePaths[] = {
     {"batch executed alone, close to the limit", "worker.exclusive"},
     {"duplicate of a write recognized", "worker.repeated"},
     {"key classes given to another worker", "worker.owners_moved"},
+    {"collection grown into a tree", "kv.segments_of_pages"},
+    {"tree removed that is freed in steps", "redis.long_lists_removed"},
+    {"Redis command for a key of another type", "redis.type_errors"},
+    {"Redis command refused for room", "redis.refused_for_room"},
+    {"blocking command found nothing", "redis.blocked"},
+    {"blocking command served after waiting", "redis.served_after_waiting"},
+    {"stream entry acknowledged", "redis.entries_acknowledged"},
+    {"script with undeclared keys", "redis.scripts"},
+    {"script within its declared keys", "redis.declared_scripts"},
+    {"stored script run by its digest", "redis.stored_scripts"},
+    {"long reply fetched", "client.replies_fetched"},
 };
 
 }  // namespace annulus::sim

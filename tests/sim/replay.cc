@@ -25,11 +25,28 @@ namespace {
 std::uint64_t borders_between_keys(const statemachine::PartitionMap& map,
                                    const Operation& command) {
   std::uint64_t partitions = 0;
-  for_items(as_bytes(command.body), [&](const std::string& key, const std::string&) {
+  const auto add = [&](const std::string& key, const std::string& /*value*/) {
     const Draw read = to_draw(statemachine::kv::KvOp::kExist, {key});
     partitions |= std::uint64_t{1} << map.place(kKvService, as_bytes(read.body));
-  });
+  };
+  const Bytes body = as_bytes(command.body);
+  if (RedisRequest::is_one(body)) {
+    for (const std::string& key : RedisRequest(body).keys()) add(key, {});
+  } else {
+    for_items(body, add);
+  }
   return 2 * (std::bit_floor(partitions) - (std::uint64_t{1} << std::countr_zero(partitions)));
+}
+
+/// The number in the first "<client.number>" of a body, or 0. Binary fields may hold a '<', too.
+std::uint64_t writer_in(const std::string& body) {
+  for (std::size_t at = body.find('<'); at != std::string::npos; at = body.find('<', at + 1)) {
+    if (at + 3 >= body.size() || body[at + 2] != '.') continue;
+    char* end = nullptr;
+    const std::uint64_t writer = std::strtoull(body.c_str() + at + 3, &end, 10);
+    if (*end == '>') return writer;
+  }
+  return 0;
 }
 
 }  // namespace
@@ -150,6 +167,7 @@ std::vector<Replay::Command> Replay::commands_of(const ProtocolChecker::Chosen& 
 void Replay::run_value(std::uint64_t instance, const ProtocolChecker::Chosen& value) {
   if (value.value.membership()) {
     const consensus::Versions versions = consensus::versions_in(as_bytes(value.bytes));
+    if (feature_level_ < kRedisLevel && versions.level() >= kRedisLevel) redis_from_ = instance;
     feature_level_ = std::max(feature_level_, versions.level());
   }
   const auto client = client_of_epoch_.find(value.value.id.epoch);
@@ -229,9 +247,7 @@ void Replay::find_log(const Command& command) {
   if (command.system() || command.read_only()) return;
   Session& session = sessions_[command.session];
   if (session.log != kUnknownLog) return;
-  const std::size_t dot = command.body.find('.', command.body.find('<'));
-  if (dot == std::string::npos) return;
-  const std::uint64_t writer = std::strtoull(command.body.c_str() + dot + 1, nullptr, 10);
+  const std::uint64_t writer = writer_in(command.body);
   if (writer == 0 || writer > history_.writers.size() || history_.writers[writer - 1] == 0) return;
   session.log = history_.operations[history_.writers[writer - 1] - 1].log;
 }

@@ -31,6 +31,8 @@ class Replay {
   const std::vector<Placed>& placed() const { return placed_; }
   /// The instance of each of them.
   const std::vector<std::uint64_t>& placed_at() const { return placed_at_; }
+  /// The instance at which the feature level of Redis commands was reached, or 0.
+  std::uint64_t redis_from() const { return redis_from_; }
 
   std::uint64_t duplicates() const { return duplicates_; }
   std::uint64_t repeated_reads() const { return repeated_reads_; }
@@ -92,6 +94,7 @@ class Replay {
   std::map<std::uint8_t, std::map<std::uint32_t, std::uint64_t>> reports_;  // by service, replica
   std::optional<Limits> limits_;
   std::uint16_t feature_level_ = 1;
+  std::uint64_t redis_from_ = 0;
   std::set<std::uint64_t> reads_seen_;
   /// By id, for commands that need several partitions at once: the borders between these.
   std::map<std::uint64_t, std::uint64_t> borders_crossed_;

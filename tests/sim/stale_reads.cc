@@ -54,7 +54,12 @@ std::string check_stale_reads(const History& history, const Replay& replay,
     const bool end = i == replay.placed().size();
     for (; next != reads.end() && (end || next->first < replay.placed_at()[i]); ++next) {
       const Operation& read = *next->second;
-      if (model.apply(read.service, as_bytes(read.body)) == read.outcome) continue;
+      // A replica that is behind the upgrade refuses Redis commands, which the model does not know.
+      if (next->first <= replay.redis_from() &&
+          read.body.find(kRedisKeyPrefix) != std::string::npos)
+        continue;
+      if (model.apply(read.service, as_bytes(read.body), read.outcome.reply) == read.outcome)
+        continue;
       return "not the state as of instance " + std::to_string(next->first) + ": " + describe(read);
     }
     if (end) break;
