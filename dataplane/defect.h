@@ -116,6 +116,10 @@ enum class Defect : std::uint8_t {
   kTailAtLatestLevel,     // writes of before an upgrade are replayed at the new level
   kHeadBeforeData,        // a root is written before all that it names is on disk
   kSpaceReusedEarly,      // blocks of the durable root are written over
+  kMovedElementStays,     // LMOVE leaves the element in its source
+  kErasureNotJournaled,   // the tail lacks what a command of several classes took from a collection
+  kPageNotProtected,      // a page of a collection changes while an image of its class is written
+  kCollectionNotUndone,   // a rollback takes a key that held a collection for an absent one
   kCount,
 };
 
@@ -225,6 +229,10 @@ constexpr std::array<const char*, static_cast<std::size_t>(Defect::kCount)> kDef
     "tail-at-latest-level",
     "head-before-data",
     "space-reused-early",
+    "moved-element-stays",
+    "erasure-not-journaled",
+    "page-not-protected",
+    "collection-not-undone",
 };
 
 #ifdef ANNULUS_SIMULATION

@@ -134,6 +134,10 @@ constexpr Found kRecorded[] = {
     {Defect::kTailAtLatestLevel, 139},
     {Defect::kHeadBeforeData, 22},
     {Defect::kSpaceReusedEarly, 104},
+    {Defect::kMovedElementStays, 13},
+    {Defect::kErasureNotJournaled, 40},
+    {Defect::kPageNotProtected, 56},
+    {Defect::kCollectionNotUndone, 19},
 };
 
 void print(Defect defect, std::uint64_t seed, const std::string& how) {
@@ -220,6 +224,9 @@ bool may_show_in_recovery(Defect defect, const ClusterPlan& plan) {
       return plan.checkpoints && has_engine(plan, [](const EnginePlan& engine) {
                return engine.recovery == "speedy" || engine.recovery == "ondemand";
              });
+    case Defect::kErasureNotJournaled:
+    case Defect::kPageNotProtected:
+      return plan.checkpoints && plan.has_redis;
     case Defect::kUpgradeUnasked:
       return plan.has_next_release() && !plan.is_founded_upgraded;
     case Defect::kTailAtLatestLevel:
@@ -253,6 +260,10 @@ bool may_show(Defect defect, std::uint64_t seed) {
     case Defect::kInverseMissed:
     case Defect::kInversesMisordered:
       return speculates_writes(plan);
+    case Defect::kCollectionNotUndone:
+      return speculates_writes(plan) && plan.has_redis;
+    case Defect::kMovedElementStays:
+      return plan.has_redis && !plan.redis_fills_store();
     case Defect::kSpeculationCopied:
       return speculates_writes(plan) && plan.checkpoints && !plan.divided();
     case Defect::kGrowthNotCharged:

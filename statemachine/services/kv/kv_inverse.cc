@@ -2,6 +2,8 @@
 
 #include <cstring>
 
+#include "dataplane/defect.h"
+
 namespace annulus::statemachine::kv {
 
 namespace {
@@ -20,7 +22,8 @@ struct InverseHead {
 bool save_key(const KvTable& table, Bytes key, std::uint64_t hash,
               std::vector<std::byte>& inverse) {
   // An expired entry still counts towards the hash and the weight, so it is restored too.
-  const KvEntry* const entry = table.find_even_expired(table.locate(hash), key);
+  const KvEntry* entry = table.find_even_expired(table.locate(hash), key);
+  if (DEFECT(kCollectionNotUndone) && entry != nullptr && entry->is_collection()) entry = nullptr;
   const KvValue value = table.value_of(entry);
   if (value.size() > kInverseValueBytesMax || (entry != nullptr && entry->is_collection())) {
     return false;

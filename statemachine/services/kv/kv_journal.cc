@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "dataplane/defect.h"
 #include "statemachine/services/kv/collections/collection.h"
 #include "statemachine/services/kv/kv_key_space.h"
 
@@ -135,6 +136,7 @@ void KvJournal::edit(std::uint32_t key_class, std::string_view key, KvType type,
 void KvJournal::add_splice(std::string& splices, std::uint64_t rank, std::uint64_t erased,
                            const Item* inserted) {
   if (splices.size() > kJournalBytesMax) return;  // edit() will not use them
+  if (DEFECT(kErasureNotJournaled) && inserted == nullptr) return;
   SpliceHead head{rank, erased, SpliceHead::kNoItem, 0};
   if (inserted != nullptr) {
     head.key_bytes = static_cast<std::uint32_t>(inserted->key.size());

@@ -8,6 +8,7 @@
 #include <span>
 #include <vector>
 
+#include "dataplane/defect.h"
 #include "statemachine/segment.h"
 #include "statemachine/services/kv/kv_segment.h"
 
@@ -65,7 +66,7 @@ class alignas(64) PageHeap {
   const Page& read(PageNumber number) const { return *pages_[number]; }
   /// Every change goes through this, so that a checkpoint can copy the segment first.
   Page& write(PageNumber number) {
-    store_.before_change(segment_of(pages_[number]));
+    if (!DEFECT(kPageNotProtected)) store_.before_change(segment_of(pages_[number]));
     return *pages_[number];
   }
   bool exists(PageNumber number) const { return number < end() && pages_[number] != nullptr; }

@@ -5,6 +5,7 @@
 #include <optional>
 #include <string>
 
+#include "dataplane/defect.h"
 #include "statemachine/services/kv/redis/counts.h"
 #include "statemachine/services/kv/redis/families.h"
 #include "statemachine/services/kv/redis/move_growth.h"
@@ -191,7 +192,7 @@ void move_element(Call& call, ListEnd from, ListEnd to) {
   const std::uint64_t rank = rank_from(*source, from, 0);
   const std::string_view element = source->at(rank).value;
   call.reply().bulk(element);
-  if (call.reply().overflowed()) return;
+  if (call.reply().overflowed() || DEFECT(kMovedElementStays)) return;
   if (source == destination) {
     const std::string copy(element);
     source->erase(rank);
