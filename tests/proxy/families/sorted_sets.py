@@ -85,7 +85,8 @@ def of_ranges(draw, key):
 
 def of_several_keys(draw):
     keys = [draw.key("zset") for _ in range(draw.randint(1, 3))]
-    counted = [draw.integer() if draw.rarely() else len(keys), *keys]
+    # With a wrong count, options are taken for keys, and those have no hash tag.
+    counted = [draw.integer() if draw.rarely() and draw.spread else len(keys), *keys]
     weights = ["WEIGHTS", *(draw.choice([1, 2, 0.1, -3, 0, "inf"]) for _ in keys)]
     options = draw.some(weights, ["AGGREGATE", draw.choice(["SUM", "MIN", "MAX", "NOPE"])])
     name = draw.choice(["ZUNION", "ZUNION", "ZINTER", "ZDIFF"])
