@@ -130,9 +130,14 @@ Status Survivors::expect_one_history() {
 /// false if they do or if the marks cannot be compared.
 Result<bool> Survivors::contradict(consensus::OrderMark from, consensus::OrderMark to) {
   if (to.below < from.below) std::swap(from, to);
+  // A log's mark covers only decided values, and can be newer than what its records say is decided.
+  consensus::Instance decided_below = logs_->decided_below();
+  for (const StoppedLog& log : files_) {
+    decided_below = std::max(decided_below, log.known().mark.below);
+  }
   if (from.hash == consensus::kNoOrderHash ||
       consensus::origin_of(from.hash) != consensus::origin_of(to.hash) ||
-      to.below > logs_->decided_below()) {
+      to.below > decided_below) {
     return false;
   }
   consensus::OrderHistory history;
