@@ -64,7 +64,7 @@ foreach name, options : {
   '': [],
   '_workers': ['--workers', '0-1'],
   '_partitions': ['--partitions', '4'],
-} + (dpdk.found() ? {'_memif': ['--processes', '--transport', 'memif']} : {})
+} + (dpdk.found() ? {'_memif': ['--processes', '--transport', 'memif', '--dir', '{directory}']} : {})
   test('redis_large' + name, python,
        args: [files('proxy/redis_large.py'), annulus, 'dev', '--port', '{port}'] + options,
        suite: 'cluster', is_parallel: false, timeout: 300)

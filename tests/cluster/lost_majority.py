@@ -89,12 +89,22 @@ def is_refused_without_need(cluster):
     whole, ports = cluster.file.read_text(), dict(cluster.ports)
     cluster.delete_table("acceptor2")
     cluster.delete_table("acceptor3")
-    assert "tables of the lost ones back" in recover(cluster, "acceptor1", code=1)
+    assert "May be lost" in plan(cluster, "acceptor1")[0], "the log knows that there were three"
     cluster.file.write_text(whole)
     cluster.ports = ports
     before = (cluster.directory / "acceptor1/acceptor.log").read_bytes()
     assert "nothing has been changed" in recover(cluster, "acceptor1", "--confirm", "2", code=1)
     assert (cluster.directory / "acceptor1/acceptor.log").read_bytes() == before
+
+
+def a_log_without_members_needs_the_founders_tables(cluster):
+    """Until the order has stated the members, only the file says what a majority is."""
+    cluster.start("acceptor1", "--bootstrap")
+    cluster.said("acceptor1", "ready\n")
+    cluster.kill_all()
+    cluster.delete_table("acceptor2")
+    cluster.delete_table("acceptor3")
+    assert "tables of the lost ones back" in recover(cluster, "acceptor1", code=1)
 
 
 def lost_members_stay_out(cluster):
@@ -247,6 +257,7 @@ if __name__ == "__main__":
     perform(DataCluster(sys.argv[1]), is_created, is_refused_without_need, lost_members_stay_out,
             survives_being_killed, a_replica_is_ahead_of_the_log)
     perform(DataCluster(sys.argv[1]), is_created, a_checkpoint_of_another_history_is_refused)
+    perform(DataCluster(sys.argv[1]), a_log_without_members_needs_the_founders_tables)
     perform(DataCluster(sys.argv[1]), is_created, an_unused_checkpoint_is_ahead)
     sys.exit(perform(DataCluster(sys.argv[1], 2, ("acceptor4", "acceptor5")), is_created,
                      two_of_five_with_partitions))

@@ -307,7 +307,7 @@ def a_writer_that_wants_no_replies_may_leave_when_it_has_sent(port):
 @check
 def what_is_missing_here_spoils_the_whole_transaction(port):
     """Redis would execute these: to drop one and run the others would break all or nothing."""
-    missing = [["LPUSH", "t", "1"], ["SET", "t", "v" * 16_777_217],
+    missing = [["ACL", "WHOAMI"], ["SET", "t", "v" * 16_777_217],
                ["SETRANGE", "t", 16_777_216, "x"], ["INCR", "k" * 1_025]]
     with Connection(port) as connection:
         connection.call("DEL", "t", "u")
@@ -324,7 +324,7 @@ def a_transaction_that_is_too_large_says_so_twice(port):
     """Libraries show the error of a queued command, or the answer to EXEC."""
     with Connection(port) as connection:
         connection.call("MULTI")
-        replies = [connection.call("SET", f"t{i}", "v" * 49_000) for i in range(350)]
+        replies = [connection.call("SET", f"t{i}", "v" * 49_000) for i in range(700)]
         refused = [reply for reply in replies if reply != b"+QUEUED\r\n"]
         if len(refused) != 1:
             raise AssertionError(f"{len(refused)} of {len(replies)} commands were refused")

@@ -6,6 +6,7 @@ import shutil
 import socket
 import subprocess
 import sys
+import tempfile
 import time
 
 SKIPPED = 77
@@ -37,7 +38,9 @@ class Server:
 
     def __init__(self, command):
         self.port = free_port()
-        self.command = [part.replace("{port}", str(self.port)) for part in command]
+        self.directory = tempfile.TemporaryDirectory(prefix="annulus-")
+        self.command = [part.replace("{port}", str(self.port))
+                        .replace("{directory}", self.directory.name) for part in command]
 
     def __enter__(self):
         self.process = subprocess.Popen(self.command, stdout=subprocess.DEVNULL)
@@ -64,6 +67,7 @@ class Server:
         except subprocess.TimeoutExpired:
             self.process.kill()
             self.process.wait()
+        self.directory.cleanup()
 
 
 def redis_server():
@@ -76,7 +80,8 @@ def redis_server():
 
 
 def proxy_server(arguments):
-    """The server under test: the command line to start it, with {port} in it."""
+    """The server under test: the command line to start it, with {port} in it, and
+    {directory} if it needs one."""
     if not arguments:
         sys.exit("usage: TEST COMMAND... with {port} where the port belongs")
     return Server(arguments)
