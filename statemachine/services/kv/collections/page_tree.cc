@@ -17,13 +17,26 @@ std::string_view first_item_under(const PageHeap& heap, PageNumber number) {
   return run_of(*page)[0];
 }
 
+/// Compares as memcmp() does. Nearly all comparisons of a search end within the first eight bytes,
+/// and a call would cost more than they do.
+int compare_bytes(std::string_view left, std::string_view right) {
+  std::array<std::uint64_t, 2> words{};
+  if (std::min(left.size(), right.size()) < sizeof(words[0])) return left.compare(right);
+  std::memcpy(words.data(), left.data(), sizeof(words[0]));
+  std::memcpy(&words[1], right.data(), sizeof(words[1]));
+  if (words[0] == words[1]) return left.compare(right);
+  return __builtin_bswap64(words[0]) < __builtin_bswap64(words[1]) ? -1 : 1;
+}
+
+std::string_view text_of(const KeyPrefix& prefix) { return {prefix.data(), prefix.size()}; }
+
 /// The last child whose first key is not above `key`, or else the first child.
 std::uint32_t child_for(const PageHeap& heap, const Branch& branch, std::string_view key,
                         const KeyPrefix& prefix) {
   std::uint32_t low = 0;
   for (std::uint32_t high = branch.size - 1; low < high;) {
     const std::uint32_t middle = (low + high + 1) / 2;
-    int order = std::memcmp(branch.prefixes[middle].data(), prefix.data(), prefix.size());
+    int order = compare_bytes(text_of(branch.prefixes[middle]), text_of(prefix));
     if (order == 0) order = compare_key(heap, first_item_under(heap, branch.children[middle]), key);
     if (order <= 0) {
       low = middle;
@@ -61,8 +74,10 @@ Position PageTree::search(std::string_view key) const {
   }
   const RunView run = run_of(*page);
   last_read_ = {page->number, first, run.count()};
-  const Position within =
-      run.search([&](std::string_view encoded) { return compare_key(*heap_, encoded, key); });
+  const Position within = run.search([&](std::string_view encoded) {
+    return is_stub(encoded) ? compare_key(*heap_, encoded, key)
+                            : compare_bytes(decode_item(encoded).key, key);
+  });
   return {first + within.rank, within.found};
 }
 
