@@ -23,7 +23,9 @@ constexpr int kServerPatienceSeconds = 60;  // for a server to serve, and for on
 /// where starting servers and finding out the requests takes long.
 constexpr std::chrono::seconds kDuelMax{72};
 
-constexpr std::uint64_t kRequestsOfEachTest = 10'000;
+/// These are redis-benchmark's own default, and the time that all of its tests may take with it.
+constexpr std::uint64_t kRequestsOfEachTest = 100'000;
+constexpr int kAllTestsPatienceSeconds = 600;
 
 struct RedisOptions {
   std::uint32_t rounds = 5;
@@ -97,7 +99,8 @@ annulus::Result<Tests> run_benchmark(const std::string& port, const Setting& set
                                    "--csv"};
   if (!setting.all_tests) command.insert(command.end(), {"-t", "set,get"});
   Child benchmark(std::move(command));
-  auto output = benchmark.finish(kServerPatienceSeconds);
+  auto output =
+      benchmark.finish(setting.all_tests ? kAllTestsPatienceSeconds : kServerPatienceSeconds);
   if (!output) return output.error();
   return parse_csv(output.value());
 }
@@ -193,7 +196,7 @@ Status run_duel(Contestant& redis, Contestant& ours, bool processes, const Redis
   std::vector<std::vector<Tests>> our_rounds;
   const auto end = std::chrono::steady_clock::now() + kDuelMax;
   for (std::uint32_t i = 0; i < options.rounds; ++i) {
-    if (i > 0 && std::chrono::steady_clock::now() > end) break;
+    if (i > 0 && !options.all_tests && std::chrono::steady_clock::now() > end) break;
     auto theirs = run_round(redis, options);
     if (!theirs) return theirs.error();
     auto own = run_round(ours, options);
@@ -263,7 +266,7 @@ Status run_redis(const RedisOptions& options, Report& report) {
   for (const std::uint32_t pipeline : options.pipelines) {
     for (const std::uint32_t bytes : options.value_bytes) settings.push_back({pipeline, bytes});
   }
-  // These are redis-benchmark's defaults, except for fewer requests.
+  // These are redis-benchmark's defaults.
   if (options.all_tests) settings = {{1, 3, kRequestsOfEachTest, true}};
   Contestant redis{"redis-server",
                    [](const std::string& port) -> std::vector<std::string> {
@@ -319,7 +322,8 @@ Experiment redis_experiment() {
             ->check(CLI::Range(0, 1'000))
             ->capture_default_str();
         app.add_flag("--all-tests", options->all_tests,
-                     "Run all of redis-benchmark's default tests, with its default settings");
+                     "Run all of redis-benchmark's default tests, with its default settings; a "
+                     "round then takes about 3 minutes");
         app.add_flag("!--no-embedded", options->embedded, "Skip the embedded cluster");
         app.add_flag("!--no-processes", options->processes,
                      "Skip the cluster with one process per node");
