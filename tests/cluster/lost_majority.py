@@ -172,6 +172,9 @@ def a_replica_is_ahead_of_the_log(cluster):
     cluster.kill("replica1")
     cluster.pipeline(repeated[:1])
     cluster.kill("acceptor1", "acceptor2", "proxy1")
+    # A node renews its status only every 20 ms, so the first plan may not know of the last write.
+    eventually("the plan warns of replica2",
+               lambda: "WILL BE LOST: replica2" in plan(cluster, "acceptor3,replica1")[0])
     told, number = plan(cluster, "acceptor3,replica1")
     assert "a checkpoint reaches further" in told and "WILL BE LOST: replica2" in told, told
     cluster.kill("replica2")
