@@ -32,9 +32,10 @@ if find_program('redis-server', required: get_option('tests')).found()
                   'recovery': ['--rounds', '1', '--state-mb', '20', '--log-mb', '128',
                                '--old-batches', '200', '--dependent', '5']}
 endif
+# An experiment waits 300 s for a silent server, and needs time after that to say which one it was.
 foreach name, arguments : experiments
   test('bench_' + name, annulus, args: ['bench', name] + arguments, depends: annulus_bench,
-       suite: 'perf', timeout: 300)
+       suite: 'perf', timeout: 450)
 endforeach
 foreach transport : ['udp'] + (dpdk.found() ? ['memif'] : [])
   test('bench_workload_' + transport, annulus, depends: annulus_bench, suite: 'perf', timeout: 300,
