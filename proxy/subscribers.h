@@ -20,7 +20,7 @@ namespace annulus::proxy {
 
 class Subscribers final : private HubMember::Sink {
  public:
-  /// Of all clients of one proxy together.
+  /// The clients of one proxy may have this many subscriptions in total.
   static constexpr std::size_t kSubscriptionsMax = 1'000'000;
 
   Subscribers(statemachine::PartitionedClient& client, std::uint8_t service, std::uint32_t stream,
@@ -45,7 +45,7 @@ class Subscribers final : private HubMember::Sink {
   using ByKind = std::array<Value, statemachine::kv::redis::kChannelKinds>;
 
   struct Channel {
-    std::uint32_t clients = 0;  // as the cluster is told
+    std::uint32_t clients = 0;  // The proxy reports this number to the cluster.
     /// They follow `clients` when a change is confirmed.
     std::set<Connection*> receivers;
   };

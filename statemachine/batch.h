@@ -20,8 +20,8 @@ constexpr std::uint32_t kAtomicPartsMax = 131'072;  // fewer where their replies
 /// Of one command's body. What fits no value travels in pieces; see SystemCommand::kPiece.
 constexpr std::uint32_t kBodyBytesMax = 32u << 20;
 constexpr std::uint32_t kBodyBytesMaxAtLevel1 = 16u << 20;
-/// Of one command's reply at feature level 1; what would be longer is answered kTooLarge. A value
-/// of 1 MiB, with what says that it is there, also as part of an atomic command.
+/// At feature level 1, a command with a longer reply gets the status kTooLarge. The limit fits a
+/// value of 1 MiB and its headers, also inside an atomic command.
 constexpr std::uint32_t kReplyBytesMax = (1u << 20) + 4'096;
 /// The limit on a reply from kLargeLevel on. The client fetches one that exceeds kReplyBytesMax.
 constexpr std::uint32_t kLongReplyBytesMax = (64u << 20) + 4'096;

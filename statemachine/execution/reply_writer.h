@@ -39,7 +39,7 @@ class ReplyWriter {
   void add(std::uint32_t command, CommandStatus status, std::span<const std::byte> reply,
            std::uint8_t partitions = 0);
   /// Answers with an offer to fetch `reply` (consensus/long_reply_messages.h). If `reply` is empty,
-  /// or too much is on offer already, the client is told to ask again.
+  /// or unfetched replies already use too much memory, the client must repeat its request.
   void offer(std::uint32_t command, CommandStatus status, const dataplane::Slice& reply,
              std::uint8_t partitions = 0);
   /// Copies replies that are already laid out as a stream.

@@ -64,7 +64,7 @@ bool is_empty_collection(const Entry& entry) {
          std::visit([](const auto& collection) { return collection.empty(); }, entry.value);
 }
 
-/// What a sender that waits is told: its timeout in ms, and for XREADGROUP what to send again.
+/// A blocked command returns its timeout in ms, and XREADGROUP also the arguments for its retry.
 std::string blocked_reply(const Words& words) {
   std::string reply;
   if (words[0] != "xreadgroup") {

@@ -5,7 +5,7 @@
 // segment is compacted or splits at its median; neighbours that together fill less than half of one
 // merge. So segments are at least a quarter full on average, and a limit on what all entries may
 // weigh (which depends on the content alone, and is the same on every replica) bounds the segments.
-// Of long values, only the end lies there (kv_pieces.h), and of large collections only the head.
+// An entry holds only the end of a long value (kv_pieces.h), or the head of a large collection.
 //
 // Entries may end at a time of the ordered clock (kv_clock.h). From then on they are as good as
 // absent; they still count, and weigh, until they are overwritten or swept out.

@@ -18,7 +18,7 @@ constexpr std::size_t kQuotedArgumentBytesMax = 128;
 /// If this returns null, it has written an error.
 const lua::Library* library_with(Call& call, std::string_view function) {
   lua::FunctionStore store(call.keys());
-  const std::optional<std::string> name = store.library_of(function);
+  const std::optional<std::string> name = store.find_library_of(function);
   const std::optional<std::string_view> code = name ? store.code_of(*name) : std::nullopt;
   if (code) return call.executor().interpreter().compile_library(*code, call.reply());
   call.error("ERR Function not found");
@@ -58,7 +58,7 @@ void function_load(Call& call) {
     return call.error("ERR Library '" + library->name + "' already exists");
   }
   for (const auto& [lower_name, function] : library->functions.by_name) {
-    if (store.library_of(lower_name).value_or(library->name) == library->name) continue;
+    if (store.find_library_of(lower_name).value_or(library->name) == library->name) continue;
     return call.error("ERR Function " + function.name + " already exists");
   }
   if (!call.reserve(store.growth_of(*library))) return;
@@ -130,10 +130,10 @@ void function_list(Call& call) {
   lua::FunctionStore store(call.keys());
   Output& reply = call.reply();
   const std::size_t mark = reply.mark();
-  const std::uint64_t libraries = store.library_count();
+  const std::uint64_t libraries = store.count_libraries();
   std::uint64_t listed = 0;
   for (std::uint64_t rank = 0; rank < libraries && !reply.overflowed(); ++rank) {
-    const std::string name = store.library_at(rank);
+    const std::string name = store.name_at(rank);
     if (pattern && !matches_glob(*pattern, lua::in_lower_case(name))) continue;
     write_library(store, name, with_code, reply);
     ++listed;
@@ -153,7 +153,7 @@ void function_stats(Call& call) {
   reply.bulk("LUA");
   reply.map(2);
   reply.bulk("libraries_count");
-  reply.count(store.library_count());
+  reply.count(store.count_libraries());
   reply.bulk("functions_count");
   reply.count(store.function_count());
 }

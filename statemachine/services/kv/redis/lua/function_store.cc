@@ -94,7 +94,7 @@ Collection* FunctionStore::first_copy() {
   return held.empty() ? nullptr : keys_.open(held.front(), KvType::kHash);
 }
 
-std::uint64_t FunctionStore::library_count() {
+std::uint64_t FunctionStore::count_libraries() {
   const Collection* const copy = first_copy();
   return copy == nullptr ? 0 : copy->lower_bound(kDetailsSection);
 }
@@ -104,7 +104,7 @@ std::uint64_t FunctionStore::function_count() {
   return copy == nullptr ? 0 : copy->size() - copy->lower_bound(kFunctionSection);
 }
 
-std::string FunctionStore::library_at(std::uint64_t rank) {
+std::string FunctionStore::name_at(std::uint64_t rank) {
   const std::string_view key = first_copy()->key_at(rank);
   return std::string(key.starts_with(kCodeSection) ? key.substr(kCodeSection.size()) : key);
 }
@@ -114,7 +114,7 @@ std::optional<std::string_view> FunctionStore::code_of(std::string_view library)
   return copy == nullptr ? std::nullopt : copy->find(code_key(library));
 }
 
-std::optional<std::string> FunctionStore::library_of(std::string_view function) {
+std::optional<std::string> FunctionStore::find_library_of(std::string_view function) {
   const Collection* const copy = first_copy();
   if (copy == nullptr) return std::nullopt;
   return std::optional<std::string>(copy->find(function_key(function)));

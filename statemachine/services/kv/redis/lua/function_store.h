@@ -24,13 +24,13 @@ class FunctionStore {
   /// string under that key or by making a partition of fewer than 16 classes.
   bool is_usable() { return first_copy() != nullptr; }
 
-  std::uint64_t library_count();
+  std::uint64_t count_libraries();
   std::uint64_t function_count();
   /// Libraries are sorted by name.
-  std::string library_at(std::uint64_t rank);
+  std::string name_at(std::uint64_t rank);
   /// The text is valid until the next call.
   std::optional<std::string_view> code_of(std::string_view library);
-  std::optional<std::string> library_of(std::string_view function);
+  std::optional<std::string> find_library_of(std::string_view function);
   /// They have no callbacks.
   std::vector<Function> functions_of(std::string_view library);
 
