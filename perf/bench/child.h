@@ -3,7 +3,6 @@
 
 #include <sys/types.h>
 
-#include <chrono>
 #include <string>
 #include <vector>
 
@@ -33,7 +32,7 @@ class Child {
   /// takes longer is stopped.
   annulus::Result<std::string> finish(int timeout_seconds);
   /// Whether it has, without waiting for it; and what it had written when that was asked.
-  bool ended();
+  bool ended() { return ends_within(0); }
   const std::string& output() const { return text_; }
   /// SIGKILL, at once.
   void end_at_once();
@@ -41,13 +40,14 @@ class Child {
   void stop();
 
  private:
-  using Time = std::chrono::steady_clock::time_point;
-  /// False at the end of the output, or when it is `until`.
-  bool read_more(Time until);
+  /// Waits for the program's end, and then reads what it has written in either case.
+  bool ends_within(int milliseconds);
 
   std::string name_;
   pid_t pid_ = -1;
-  int output_ = -1;
+  int process_ = -1;  // a descriptor that becomes readable when the program ends
+  int status_ = 0;    // as waitpid() gave it
+  int output_ = -1;   // a file in memory
   std::string text_;  // output so far
 };
 

@@ -72,6 +72,7 @@ bench = static_library('bench', link_whole: bench_parts, link_with: tools,
 
 unit_tests += {
   'bench': [files(
+      'child_test.cc',
       'key_chooser_test.cc',
       'udp_loss_test.cc',
     ), [bench]],
