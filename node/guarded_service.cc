@@ -299,6 +299,12 @@ class GuardedStorage final : public statemachine::ClassStorage {
     });
     return applied;
   }
+  bool free_some(std::uint32_t key_class) override {
+    bool freed = false;
+    guard_.about_class("free_some()", key_class,
+                       [&] { freed = service_.class_storage()->free_some(key_class); });
+    return freed;
+  }
 
  private:
   statemachine::OwnedService& service_;
@@ -360,6 +366,7 @@ class GuardedOwned final : public Guarded<statemachine::OwnedService> {
     return service_->owned()->spreads(command);
   }
   std::uint64_t room() const override { return service_->owned()->room(); }
+  std::uint64_t unfreed_bytes() const override { return service_->owned()->unfreed_bytes(); }
   statemachine::OnDemandState* on_demand() override { return service_->owned()->on_demand(); }
   statemachine::ClassStorage* class_storage() override {
     return service_->owned()->class_storage() == nullptr ? nullptr : &storage_;

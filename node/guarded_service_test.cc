@@ -110,6 +110,8 @@ class ThrowingStorage final : public ThrowingInverse, public statemachine::Class
   bool apply_effect(std::uint32_t, std::uint32_t, std::span<const std::byte>) override {
     return fail();
   }
+  bool free_some(std::uint32_t /*key_class*/) override { return fail(); }
+  std::uint64_t unfreed_bytes() const override { return 7; }
 
  private:
   static bool fail() { return std::string().at(1) == 0; }
@@ -124,6 +126,8 @@ TEST(GuardedServiceDeathTest, NamesTheStorageCallThatCrashes) {
   EXPECT_DEATH(storage.summarize(3, nullptr), "it threw: .* in summarize\\(\\) of key class 3");
   EXPECT_DEATH((void)storage.load_class(0, 4, {}, {}), "in load_class\\(\\) of key class 4");
   EXPECT_DEATH(storage.apply_effect(0, 5, {}), "in apply_effect\\(\\) of key class 5");
+  EXPECT_DEATH(storage.free_some(6), "in free_some\\(\\) of key class 6");
+  EXPECT_EQ(service->owned()->unfreed_bytes(), 7U);
   CommandHeader header{};
   header.session = 81;
   header.sequence = 5;

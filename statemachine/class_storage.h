@@ -74,6 +74,10 @@ class ClassStorage {
   /// Returns false if the bytes are malformed.
   virtual bool apply_effect(std::uint32_t owner, std::uint32_t key_class,
                             std::span<const std::byte> effect) = 0;
+
+  /// Does a short step of freeing what OwnedService::unfreed_bytes() counts of the class. Returns
+  /// false if there was nothing. It is called while a tail is replayed, when no limit applies.
+  virtual bool free_some(std::uint32_t /*key_class*/) { return false; }
 };
 
 }  // namespace annulus::statemachine

@@ -64,6 +64,11 @@ class OwnedService : public Service {
   /// By how many bytes the state may grow before execute() answers kNoSpace. Called while nothing
   /// is executed. Follows from the state's content alone, so that it is the same on all replicas.
   virtual std::uint64_t room() const = 0;
+  /// For a service that frees removed state later: how much of room() that state still occupies. It
+  /// may differ between replicas. Workers run in parallel only while their growth fits into the
+  /// rest of room(). Otherwise execute() is called, which must free at least as much as its
+  /// commands add.
+  virtual std::uint64_t unfreed_bytes() const { return 0; }
 
   /// Whether a command that touches what several workers own can be executed by each of them for
   /// its own classes, at any time after what came before there. Pure.

@@ -71,6 +71,7 @@ class TimedService final : public statemachine::OwnedService {
     service_.merge(command, parts, replies);
   }
   std::uint64_t room() const override { return service_.room(); }
+  std::uint64_t unfreed_bytes() const override { return service_.unfreed_bytes(); }
   statemachine::ClassStorage* class_storage() override { return service_.class_storage(); }
   statemachine::MemoryLimit* memory_limit() override { return service_.memory_limit(); }
   statemachine::SegmentStore& segments() override { return service_.segments(); }

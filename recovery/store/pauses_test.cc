@@ -8,7 +8,7 @@
 #include <cstdio>
 #include <map>
 
-#include "statemachine/services/kv/redis/body.h"
+#include "tests/support/redis_body.h"
 #include "tests/support/store_fixture.h"
 
 namespace {
@@ -82,9 +82,7 @@ class PausesTest : public StoreFixture {
     return put(key, value);
   }
   TestCommand redis_command(const std::vector<std::string_view>& words) {
-    sm::Bytes body(sm::kv::redis::body_bytes(words));
-    sm::kv::redis::encode({}, words, body);
-    return write(std::move(body));
+    return write(sm::redis_body(words));
   }
   /// Fills the hash "large" with 8 MB, and ends a cut that takes its image.
   std::uint64_t cut_after_large_hash() {
@@ -225,6 +223,18 @@ TEST_P(PausesTest, LargeCollectionIsDeletedDuringItsCheckpointInShortTurns) {
   run_workers();
   EXPECT_EQ(replica_->answer(deleting).status, sm::CommandStatus::kOk);
   expect_root_to_give(hash);
+  meter_.expect_short_turns(24'000'000);
+}
+
+/// No limit applies to a replay, so the garbage of all tails could otherwise exceed the memory.
+TEST_P(PausesTest, LargeCollectionThatATailDeletesIsFreedInShortTurnsWhileItIsLoaded) {
+  expect_root_to_give(cut_after_large_hash());
+  deliver({write(sm::kv_body(sm::kv::KvOp::kRemove, "large"))});
+  run_workers();
+  ASSERT_GT(replica_->kv().unfreed_bytes(), 7'000'000U);
+  expect_root_to_give(deliver_cut({}));
+  EXPECT_EQ(replica_->kv().unfreed_bytes(), 0U);
+  EXPECT_LE(replica_->kv().segments().count(), 4U);
   meter_.expect_short_turns(24'000'000);
 }
 

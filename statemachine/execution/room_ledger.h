@@ -27,14 +27,16 @@ class RoomLedger {
     return true;
   }
 
-  /// Asks the services for their exact room. The workers must be idle.
+  /// Asks the services for the room that is really free. The workers must be idle.
   void refresh(const std::vector<Service*>& services) {
     accounts_.clear();
     for (std::size_t id = 0; id < services.size(); ++id) {
       // Any other service checks its limit itself, on the one worker that executes it.
       const OwnedService* const owned = services[id] == nullptr ? nullptr : services[id]->owned();
       if (owned == nullptr) continue;
-      accounts_.push_back({service_bit(static_cast<std::uint8_t>(id)), owned->room()});
+      const std::uint64_t room = owned->room();
+      accounts_.push_back({service_bit(static_cast<std::uint8_t>(id)),
+                           room - std::min(room, owned->unfreed_bytes())});
     }
     is_known_ = true;
   }

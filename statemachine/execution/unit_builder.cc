@@ -32,6 +32,10 @@ std::uint32_t UnitBuilder::take_steps() {
     if (step == nullptr) break;
     std::atomic<bool>& latch = progress_.latches[step->unit];
     if (latch.exchange(true, std::memory_order_acquire)) break;
+    if (frees_before(*step)) {
+      latch.store(false, std::memory_order_release);
+      return steps + 1;
+    }
     LoadResult result = take(*step);
     latch.store(false, std::memory_order_release);
     if (result.outcome != LoadResult::Outcome::kDone) unfinished_.erase(step->unit);
@@ -40,6 +44,17 @@ std::uint32_t UnitBuilder::take_steps() {
     CHECK(rings_.results.push(std::move(result)));
   }
   return steps;
+}
+
+/// What a tail removes is freed before more is replayed, because nothing else bounds its memory.
+/// Returns true if that has taken this turn.
+bool UnitBuilder::frees_before(const LoadStep& step) {
+  using Kind = LoadStep::Kind;
+  if (step.kind != Kind::kTail && step.kind != Kind::kEnd) return false;
+  if (step.unit == kSystemUnit || !unfinished_.contains(step.unit)) return false;
+  const ClassId id = context_.storage.units.name(step.unit);
+  ClassStorage* const storage = context_.storage.units.storage(service_of(id));
+  return storage != nullptr && storage->free_some(key_class_of(id));
 }
 
 LoadResult UnitBuilder::take(const LoadStep& step) {

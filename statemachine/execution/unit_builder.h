@@ -56,6 +56,7 @@ class UnitBuilder {
   };
 
   std::uint32_t take_steps();
+  bool frees_before(const LoadStep& step);
   LoadResult take(const LoadStep& step);
   void clear(std::uint32_t unit);
   Status read_records(const LoadStep& step, Unfinished& unit);

@@ -10,6 +10,7 @@
 #include <utility>
 #include <vector>
 
+#include "consensus/membership.h"
 #include "statemachine/execution/engine.h"
 #include "statemachine/service_harness.h"
 #include "tests/support/state_copy.h"
@@ -108,6 +109,15 @@ class Replica {
     const consensus::Value value{id, dataplane::hash_bytes(bytes), consensus::kAllPartitions,
                                  slice.size()};
     CHECK(deliveries.push({kind, Instance{instance}, value, std::move(slice), 0}));
+  }
+  /// Pushes the change of membership that activates these versions.
+  void push_upgrade(const consensus::Versions& versions, std::uint64_t instance) {
+    consensus::Configuration members{.epoch = 2, .versions = versions};
+    members.acceptors.push_back({consensus::NodeId{1}});
+    members.learners.push_back({consensus::NodeId{20}});
+    Bytes bytes(consensus::kConfigurationBytesMax);
+    bytes.resize(encode(members, bytes));
+    push(bytes, {consensus::kMembership, 1, 2}, instance);
   }
 
   /// Polls each worker that is not stalled once. Returns false if none had anything to do.

@@ -10,7 +10,6 @@
 #include <utility>
 #include <vector>
 
-#include "consensus/membership.h"
 #include "recovery/loader/loader.h"
 #include "recovery/store/state_file.h"
 #include "tests/support/engine_fixture.h"
@@ -162,14 +161,9 @@ class StoreFixture : public testing::TestWithParam<StoreSetup> {
     return instance_;
   }
   void order_upgrade(const consensus::Versions& versions) {
-    consensus::Configuration members{.epoch = 2, .versions = versions};
-    members.acceptors.push_back({consensus::NodeId{1}});
-    members.learners.push_back({consensus::NodeId{20}});
-    std::vector<std::byte> bytes(consensus::kConfigurationBytesMax);
-    bytes.resize(encode(members, bytes));
     ++instance_;
-    reference_.push(bytes, {consensus::kMembership, 1, 2}, instance_);
-    replica_->push(bytes, {consensus::kMembership, 1, 2}, instance_);
+    reference_.push_upgrade(versions, instance_);
+    replica_->push_upgrade(versions, instance_);
     reference_.poll();
     replica_->poll();
   }

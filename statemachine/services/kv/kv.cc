@@ -12,6 +12,9 @@ namespace {
 
 /// The bits in which the hashes of one key class differ.
 constexpr std::uint64_t kWithinClass = ~std::uint64_t{0} / kKeyClasses;
+/// A command that runs alone frees this much garbage beyond what it adds, so that the room for
+/// parallel execution comes back even if nothing grows.
+constexpr std::int64_t kReclaimedPerCommand = 256;
 
 /// Calls `visit(hash)` for each key. Returns false if the command has none, and so touches all.
 template <typename Visit>
@@ -129,7 +132,13 @@ void KvService::set_owners(std::uint32_t owners) {
 void KvService::execute(std::span<const Command> commands, Replies& replies) {
   if (owners_.size() > 1) set_weight(total_weight());
   const std::uint64_t before = owners_[0]->refusals();
+  const std::int64_t occupied_before = owners_[0]->owner().occupied();
   owners_[0]->execute(commands, replies, local_limit());
+  if (table_.trees().garbage_weight() != 0) [[unlikely]] {
+    const std::int64_t added = owners_[0]->owner().occupied() - occupied_before;
+    table_.trees().reclaim(~ClassSet(), std::max<std::int64_t>(added, 0) +
+                                            kReclaimedPerCommand * std::ssize(commands));
+  }
   if (table_.limit() > table_.reserved() && owners_[0]->refusals() != before) {
     exit_for_lack_of_memory(name(), reserved_bytes(), static_cast<std::uint64_t>(table_.limit()));
   }

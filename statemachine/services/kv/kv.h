@@ -55,6 +55,9 @@ class KvService final : public OwnedService, public OnDemandState, public Memory
   std::uint64_t room() const override {
     return static_cast<std::uint64_t>(std::max<std::int64_t>(local_limit() - total_weight(), 0));
   }
+  std::uint64_t unfreed_bytes() const override {
+    return static_cast<std::uint64_t>(table_.trees().garbage_weight());
+  }
   ClassStorage* class_storage() override { return &class_storage_; }
   SegmentChanges changes() const;
 

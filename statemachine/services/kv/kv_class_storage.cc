@@ -309,4 +309,10 @@ bool KvClassStorage::apply_effect(std::uint32_t owner, std::uint32_t key_class,
   return EffectApplier(table_, owners_[owner]->owner(), key_class).apply(effect);
 }
 
+bool KvClassStorage::free_some(std::uint32_t key_class) {
+  if (table_.trees()[key_class].garbage_weight() == 0) return false;
+  table_.trees().collect({key_class, key_class});
+  return true;
+}
+
 }  // namespace annulus::statemachine::kv

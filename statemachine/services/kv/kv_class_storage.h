@@ -32,6 +32,7 @@ class KvClassStorage final : public ClassStorage {
                       const KeyClasses& classes, EffectSink& effects) override;
   bool apply_effect(std::uint32_t owner, std::uint32_t key_class,
                     std::span<const std::byte> effect) override;
+  bool free_some(std::uint32_t key_class) override;
 
  private:
   KvTable& table_;

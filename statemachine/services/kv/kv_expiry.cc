@@ -93,9 +93,9 @@ void KvTable::restart_shared_counts(std::uint32_t key_class) {
 }
 
 void KvTable::sweep(Owner& owner, const KeyClasses& classes) {
+  trees_.collect(classes);
   for (std::uint32_t c = classes.first; c < kKeyClasses && c <= classes.last; ++c) {
     const KvClass& key_class = directory_.state(c);
-    trees_[c].collect();
     if (key_class.expiring == 0) continue;
     const std::uint64_t parts = key_class.entries / kSweptEntries + 1;
     const std::uint64_t width = (std::uint64_t{1} << 32) / parts;

@@ -63,7 +63,7 @@ Status KvTable::rebuild(std::int64_t& weight) {
 Status KvTable::rebuild_classes(std::int64_t& weight) {
   directory_.clear();
   watch_tables_.fill(nullptr);
-  for (ClassTrees& trees : trees_) trees.clear();
+  trees_.clear();
   weight = 0;
   std::optional<SegmentId> clock;
   std::vector<std::vector<SegmentId>> classes(kKeyClasses);

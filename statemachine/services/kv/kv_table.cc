@@ -65,14 +65,9 @@ KvTable::KvTable(std::uint8_t service, std::uint64_t limit_bytes)
       segments_(service, kSegmentBytes, segments_max(limit_bytes)),
       pieces_(segments_, limit_bytes),
       directory_(segments_.count_max()),
-      live_page_bytes_(segments_.count_max()),
+      trees_(segments_, limit_bytes),
       shared_counts_(kKeyClasses),
-      checked_(segments_.count_max()) {
-  trees_.reserve(kKeyClasses);
-  for (std::uint32_t c = 0; c < kKeyClasses; ++c) {
-    trees_.emplace_back(PageHeap(segments_, live_page_bytes_, c, limit_bytes));
-  }
-}
+      checked_(segments_.count_max()) {}
 
 /// Moves `probe` to where the key is, if it is anywhere.
 KvSegment::Slot KvTable::find_slot(Probe& probe, Bytes key) const {
@@ -186,7 +181,7 @@ inline bool KvTable::account(Owner& owner, std::uint64_t hash, const KvEntry* pr
   key_class.expiring -= present->expires() ? 1 : 0;
   // A collection has taken over the key's tree, unless it could not see it.
   if (present->tree() != nullptr && (extension <= kExpiryMax || expired(*present, class_index))) {
-    trees_[class_index].discard(*present->tree());
+    owner.discarded += trees_[class_index].discard(*present->tree());
   }
   return true;
 }
@@ -293,7 +288,9 @@ void KvTable::take_out(Owner& owner, std::uint32_t class_index, KvSegment& segme
   --key_class.entries;
   count_in_space(class_index, entry.key_span(), entry.expires(), -1);
   key_class.expiring -= entry.expires() ? 1 : 0;
-  if (entry.tree() != nullptr && !keeps_tree) trees_[class_index].discard(*entry.tree());
+  if (entry.tree() != nullptr && !keeps_tree) {
+    owner.discarded += trees_[class_index].discard(*entry.tree());
+  }
   PieceRef first_piece = entry.first_piece();
   if (first_piece != kNoPiece) {
     pieces_.resize(key_class.pieces, class_index, entry.key_span(), first_piece, 0);

@@ -24,7 +24,7 @@
 #include "dataplane/prefetch.h"
 #include "statemachine/owned_service.h"
 #include "statemachine/segment.h"
-#include "statemachine/services/kv/collections/class_trees.h"
+#include "statemachine/services/kv/collections/table_trees.h"
 #include "statemachine/services/kv/kv_clock.h"
 #include "statemachine/services/kv/kv_directory.h"
 #include "statemachine/services/kv/kv_pieces.h"
@@ -56,6 +56,8 @@ class KvTable {
     /// By how much the entries weigh more since it began; below zero if it removed more than it
     /// added. The sum over all owners is the weight of the state.
     std::int64_t weight = 0;
+    /// The weight that its commands have turned into garbage, less what they have reclaimed.
+    std::int64_t discarded = 0;
     std::int64_t weight_max = kNoLimit;  // store() lets it grow no further
     std::uint64_t version = 0;           // changes whenever an entry's segment or bucket may have
     std::uint64_t refusals = 0;          // by store(), ever
@@ -63,6 +65,9 @@ class KvTable {
     SegmentChanges changes;
     KvJournal* journal = nullptr;  // If it is set, store() and remove() record what they do.
     HintSink* hints = nullptr;     // If it is set, it hears of changes; see kv_topics.h.
+
+    /// It rises by what a command adds, and does not fall when a command leaves garbage.
+    std::int64_t occupied() const { return weight + discarded; }
   };
 
   /// Where a key is or would be. Stale as soon as its owner's version has changed.
@@ -122,7 +127,8 @@ class KvTable {
   /// journal. An empty value removes the key.
   void store_collection(Owner& owner, std::uint64_t hash, Bytes key, KvType type, Bytes value,
                         Expiry expiry);
-  ClassTrees& trees(std::uint32_t key_class) { return trees_[key_class]; }
+  TableTrees& trees() { return trees_; }
+  const TableTrees& trees() const { return trees_; }
   /// Removes a key; false if it is absent, or has ended.
   bool remove(Owner& owner, Probe probe, Bytes key);
   /// Removes the entries of `classes` that are not in the spaces `kept`. Clocks and watch tables
@@ -310,13 +316,12 @@ class KvTable {
   SegmentStore segments_;
   KvPieces pieces_;
   KvDirectory directory_;
-  SegmentTable<std::uint32_t> live_page_bytes_;
+  TableTrees trees_;
   // Each element of these arrays belongs to the owner of its class.
   std::array<KvClassClock, kKeyClasses> clocks_{};
   std::array<KvWatchTable*, kKeyClasses> watch_tables_{};  // null until a key is watched
   std::array<bool, kKeyClasses> watched_{};                // whether writes have to be counted
   std::vector<KvSharedCounts> shared_counts_;
-  std::vector<ClassTrees> trees_;
   std::uint32_t main_clock_class_ = kClockClass;
   KvClock* clock_ = nullptr;  // the clock segment; the owner of the main clock writes it
   // By segment, from check() until adopt_class(). It is never resized, because several threads

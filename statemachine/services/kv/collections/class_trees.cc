@@ -1,60 +1,77 @@
 #include "statemachine/services/kv/collections/class_trees.h"
 
 #include <algorithm>
-#include <limits>
 
 #include "statemachine/services/kv/collections/tree_check.h"
 
 namespace annulus::statemachine::kv {
 namespace {
 
-/// One step frees at most this many pages, which is two segments of nodes.
-constexpr std::uint64_t kPagesPerStep = 128;
 /// A page whose segment must first be copied for a checkpoint counts as this many.
-constexpr std::uint64_t kProtectedPageCost = kPagesPerStep / 2;
+constexpr std::int64_t kProtectedPageCost = FreeingBudget::kPagesPerStep / 2;
 
 }  // namespace
 
-void ClassTrees::discard(const TreeHead& head) {
-  const std::size_t older = garbage_.size();
+std::int64_t ClassTrees::discard(const TreeHead& head) {
+  const std::size_t older_pages = garbage_.size();
+  const std::int64_t older_weight = garbage_weight_;
   garbage_.push_back(head.root);
-  // Garbage does not count towards the memory limit, so it must not pile up in a store that is
-  // full.
-  free_garbage(
-      older, heap_.has_spare_memory() ? kPagesPerStep : std::numeric_limits<std::uint64_t>::max());
+  FreeingBudget budget = FreeingBudget::one_step();
+  free_garbage(older_pages, older_weight + static_cast<std::int64_t>(head.weight.get()), budget);
+  return garbage_weight_ - older_weight;
 }
 
-void ClassTrees::collect() { free_garbage(0, kPagesPerStep); }
-
-/// Leaves the first `keep` pages of the garbage alone.
-void ClassTrees::free_garbage(std::size_t keep, std::uint64_t budget) {
-  while (garbage_.size() > keep && budget > 0) {
+/// Leaves the first `keep` pages of the garbage alone. `weight` is that of all the garbage.
+void ClassTrees::free_garbage(std::size_t keep, std::int64_t weight, FreeingBudget& budget) {
+  while (garbage_.size() > keep && !budget.is_spent()) {
     const PageNumber number = garbage_.back();
     garbage_.pop_back();
     const Page& page = heap_.read(number);
-    if (page.kind == PageKind::kBranch) {
-      const Branch& branch = branch_of(page);
-      garbage_.insert(garbage_.end(), branch.children.begin(),
-                      branch.children.begin() + branch.size);
-    } else if (page.kind == PageKind::kLeaf) {
-      const RunView run = run_of(page);
-      for (std::uint32_t i = 0; i < run.count(); ++i) {
-        if (is_stub(run[i])) garbage_.push_back(stub_of(run[i]).first_page);
-      }
-    } else if (page.next != kNoPage) {
-      garbage_.push_back(page.next);
-    }
-    const std::uint64_t cost =
-        heap_.is_protected(number) ? kProtectedPageCost : 1 + page.capacity() / (kNodeBytes + 1);
-    budget -= std::min(budget, cost);
+    const std::int64_t freed = take_apart(page);
+    const auto nodes = static_cast<std::int64_t>(1 + page.capacity() / (kNodeBytes + 1));
+    weight -= freed;
+    budget.weight -= freed;
+    budget.pages -= heap_.is_protected(number) ? kProtectedPageCost : nodes;
     heap_.free(number);
   }
+  set_garbage_weight(garbage_.empty() ? 0 : std::max<std::int64_t>(weight, 1));
   heap_.tidy();
+}
+
+/// Adds the pages that `page` refers to to the garbage. Returns a lower bound on the weight that
+/// lies in the page itself.
+std::int64_t ClassTrees::take_apart(const Page& page) {
+  if (page.kind == PageKind::kBranch) {
+    const Branch& branch = branch_of(page);
+    garbage_.insert(garbage_.end(), branch.children.begin(), branch.children.begin() + branch.size);
+    return 0;
+  }
+  if (page.kind == PageKind::kChain) {
+    if (page.next != kNoPage) garbage_.push_back(page.next);
+    // The capacity was rounded up to the alignment.
+    return static_cast<std::int64_t>(page.capacity() - std::min(page.capacity(), alignof(Page)));
+  }
+  const RunView run = run_of(page);
+  std::size_t weight = run.bytes() - sizeof(u16le);
+  for (std::uint32_t i = 0; i < run.count(); ++i) {
+    if (!is_stub(run[i])) continue;
+    garbage_.push_back(stub_of(run[i]).first_page);
+    weight -= sizeof(ItemStub);
+  }
+  return static_cast<std::int64_t>(weight);
+}
+
+void ClassTrees::set_garbage_weight(std::int64_t weight) {
+  // Most trees are freed at once, and then the shared cache line is not written.
+  if (weight == garbage_weight_) return;
+  total_garbage_weight_.fetch_add(weight - garbage_weight_, std::memory_order_relaxed);
+  garbage_weight_ = weight;
 }
 
 void ClassTrees::clear() {
   heap_.clear();
   garbage_ = {};
+  set_garbage_weight(0);
 }
 
 bool ClassTrees::adopt(std::span<const SegmentId> segments, std::span<const Tree> trees) {

@@ -2,7 +2,9 @@
 // deleting a key of any size is quick, and it takes over the pages of a class that was loaded.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
+#include <limits>
 #include <span>
 #include <utility>
 #include <vector>
@@ -12,6 +14,18 @@
 
 namespace annulus::statemachine::kv {
 
+/// How much garbage may still be freed. Freeing stops when either member is used up.
+struct FreeingBudget {
+  /// This is two segments of nodes.
+  static constexpr std::int64_t kPagesPerStep = 128;
+
+  static FreeingBudget one_step() { return {.pages = kPagesPerStep}; }
+  bool is_spent() const { return pages <= 0 || weight <= 0; }
+
+  std::int64_t pages = std::numeric_limits<std::int64_t>::max();
+  std::int64_t weight = std::numeric_limits<std::int64_t>::max();
+};
+
 class ClassTrees {
  public:
   struct Tree {
@@ -19,15 +33,23 @@ class ClassTrees {
     bool is_sequence = false;
   };
 
-  explicit ClassTrees(PageHeap heap) : heap_(std::move(heap)) {}
+  /// `total_garbage_weight` is the sum of garbage_weight() over all classes.
+  ClassTrees(PageHeap heap, std::atomic<std::int64_t>& total_garbage_weight)
+      : heap_(std::move(heap)), total_garbage_weight_(total_garbage_weight) {}
 
   PageHeap& heap() { return heap_; }
   const PageHeap& heap() const { return heap_; }
+  /// An upper bound on what the unfreed items of discarded trees weighed. It is 0 only if all their
+  /// pages have been freed.
+  std::int64_t garbage_weight() const { return garbage_weight_; }
 
-  /// No key has this tree any more. Pages of other trees may move.
-  void discard(const TreeHead& head);
-  /// Frees some pages of discarded trees. Pages of other trees may move.
-  void collect();
+  /// No key has this tree any more. It frees one step of the tree at once, and returns the weight
+  /// of the rest. Pages of other trees may move.
+  std::int64_t discard(const TreeHead& head);
+  /// Frees pages of discarded trees, and takes them off the budget. Pages of other trees may move.
+  void collect(FreeingBudget& budget) {
+    if (garbage_weight_ != 0 && !budget.is_spent()) free_garbage(0, garbage_weight_, budget);
+  }
 
   /// Forgets everything, because the segments have been destroyed.
   void clear();
@@ -36,11 +58,15 @@ class ClassTrees {
   bool adopt(std::span<const SegmentId> segments, std::span<const Tree> trees);
 
  private:
-  void free_garbage(std::size_t keep, std::uint64_t budget);
+  void free_garbage(std::size_t keep, std::int64_t weight, FreeingBudget& budget);
+  std::int64_t take_apart(const Page& page);
+  void set_garbage_weight(std::int64_t weight);
 
   PageHeap heap_;
   /// Pages that are to be freed, with all that they refer to.
   std::vector<PageNumber> garbage_;
+  std::int64_t garbage_weight_ = 0;
+  std::atomic<std::int64_t>& total_garbage_weight_;
 };
 
 }  // namespace annulus::statemachine::kv

@@ -34,7 +34,7 @@ void Collection::open(KvTable& table, KvTable::Owner& owner, std::string_view ke
   if (entry == nullptr) {
     std::memset(value_.data(), 0, kEmptyPackedBytes);
   } else if (const TreeHead* const head = entry->tree()) {
-    tree_.emplace(table.trees(class_of(hash)).heap(), *head, type == KvType::kList);
+    tree_.emplace(table.trees()[class_of(hash)].heap(), *head, type == KvType::kList);
   } else {
     make_room(entry->tail_bytes);
     std::memcpy(value_.data(), entry->tail(), entry->tail_bytes);
@@ -58,7 +58,7 @@ bool Collection::commit() {
     value = std::as_bytes(std::span{value_}).first(sizeof(u32le) + packed().bytes());
   }
   table_->store_collection(*owner_, hash_, as_bytes(key_), type_, value, expiry_);
-  if (had_pages) table_->trees(class_of(hash_)).heap().tidy();
+  if (had_pages) table_->trees()[class_of(hash_)].heap().tidy();
   // The table frees the tree of a key that has expired, so further changes begin from nothing.
   if (expiry_ != kNoExpiry && expiry_ <= table_->clock(class_of(hash_)).now) {
     open(*table_, *owner_, std::string(key_), hash_, type_, nullptr);
@@ -81,7 +81,7 @@ RunEditor Collection::edit_packed() {
 }
 
 void Collection::unpack() {
-  tree_.emplace(table_->trees(class_of(hash_)).heap(), TreeHead{}, type_ == KvType::kList);
+  tree_.emplace(table_->trees()[class_of(hash_)].heap(), TreeHead{}, type_ == KvType::kList);
   const RunView run = packed();
   for (std::uint32_t i = 0; i < run.count(); ++i) tree_->insert(i, decode_item(run[i]));
 }

@@ -217,7 +217,7 @@ TEST(Collection, AnExpiredOneIsReplacedByAnEmptyOne) {
   EXPECT_TRUE(keys.open(KvType::kSet).empty());
   keys.fill(KvType::kSet, 1);
   EXPECT_EQ(keys.table.count_expiring({}), 0U);
-  const PageHeap& heap = keys.table.trees(class_of(keys.hash)).heap();
+  const PageHeap& heap = keys.table.trees()[class_of(keys.hash)].heap();
   for (PageNumber number = 0; number < heap.end(); ++number) EXPECT_FALSE(heap.exists(number));
 }
 

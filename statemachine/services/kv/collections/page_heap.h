@@ -76,8 +76,6 @@ class alignas(64) PageHeap {
   bool is_protected(PageNumber number) const {
     return store_.is_protected(segment_of(pages_[number]));
   }
-  /// Whether the store has enough unused segments that freeing may be put off.
-  bool has_spare_memory() const { return store_.count() < store_.count_max() / 4; }
 
   /// Keeps three quarters of the memory in use. Its work is in proportion to what has been freed.
   void tidy();

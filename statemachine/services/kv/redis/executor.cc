@@ -19,6 +19,7 @@ void Executor::execute(Bytes body, const KeyClasses& held, std::int64_t weight_m
   native_.begin(replies);
   weight_max_ = weight_max;
   declared_weight_max_ = owner_.weight + growth;
+  occupied_before_ = owner_.occupied();
   const std::span<std::byte> room = replies.reserve(replies.reply_bytes_max());
   const std::uint8_t flags = parsed.head().flags;
   Output reply({reinterpret_cast<char*>(room.data()), room.size()}, (flags & kResp3) != 0);
@@ -72,6 +73,16 @@ void Executor::run(Call& call, std::uint32_t growth) {
   if (growth != 0 && growth != kUnboundedGrowth && !call.reserve(growth)) return;
   call.command().execute != nullptr ? call.command().execute(call) : native_.run(call);
   keys_.commit();
+  if (table_.trees().garbage_weight() != 0) reclaim_what_was_added();
+}
+
+/// A command that writes a tree and discards it, or moves it, must not leave more garbage than its
+/// declared growth. A limit is only given while no other owner executes; see table_trees.h.
+void Executor::reclaim_what_was_added() {
+  const std::int64_t added = owner_.occupied() - occupied_before_;
+  if (added <= 0) return;
+  const bool is_alone = weight_max_ != KvTable::kNoLimit;
+  owner_.discarded -= table_.trees().reclaim(is_alone ? ~ClassSet() : keys_.classes(), added);
 }
 
 void Executor::execute_nested(const CommandInfo& command, Arguments arguments, Output& reply) {

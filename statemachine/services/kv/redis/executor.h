@@ -42,6 +42,7 @@ class Executor {
  private:
   bool begin(const ParsedBody& parsed, const KeyClasses& held);
   void run(Call& call, std::uint32_t growth);
+  void reclaim_what_was_added();
 
   KvTable& table_;
   KvTable::Owner& owner_;
@@ -53,6 +54,7 @@ class Executor {
   bool has_waited_ = false;
   std::int64_t weight_max_ = 0;
   std::int64_t declared_weight_max_ = 0;  // by the growth in the command's route
+  std::int64_t occupied_before_ = 0;      // by the owner, when the outer command began
   std::uint64_t random_ = 0;
 };
 

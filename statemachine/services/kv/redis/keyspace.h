@@ -2,7 +2,6 @@
 // when the command ends. It ignores the memory limit, which is checked before a command starts.
 #pragma once
 
-#include <bitset>
 #include <cstdint>
 #include <memory>
 #include <optional>
@@ -17,8 +16,6 @@
 #include "statemachine/services/kv/redis/command.h"
 
 namespace annulus::statemachine::kv::redis {
-
-using ClassSet = std::bitset<kKeyClasses>;
 
 /// A key that is passed to it must be one for which may_access() is true. That holds for the keys
 /// that the command's row names.
@@ -68,6 +65,7 @@ class Keyspace {
   /// For commands about whole key spaces.
   KvTable& table() { return table_; }
   KvTable::Owner& owner() { return owner_; }
+  const ClassSet& classes() const { return classes_; }
   std::uint32_t home_class() const { return home_; }
 
  private:

@@ -1,0 +1,33 @@
+#include "statemachine/services/kv/collections/table_trees.h"
+
+namespace annulus::statemachine::kv {
+
+TableTrees::TableTrees(SegmentStore& segments, std::uint64_t reserved_bytes)
+    : live_page_bytes_(segments.count_max()) {
+  classes_.reserve(kKeyClasses);
+  for (std::uint32_t c = 0; c < kKeyClasses; ++c) {
+    classes_.emplace_back(PageHeap(segments, live_page_bytes_, c, reserved_bytes), garbage_weight_);
+  }
+}
+
+void TableTrees::collect(const KeyClasses& classes) {
+  if (garbage_weight() == 0) return;
+  FreeingBudget budget = FreeingBudget::one_step();
+  for (std::uint32_t c = classes.first; c < kKeyClasses && c <= classes.last; ++c) {
+    classes_[c].collect(budget);
+  }
+}
+
+std::int64_t TableTrees::reclaim(const ClassSet& classes, std::int64_t weight) {
+  FreeingBudget budget{.weight = weight};
+  for (std::uint32_t c = 0; c < kKeyClasses && !budget.is_spent(); ++c) {
+    if (classes[c]) classes_[c].collect(budget);
+  }
+  return weight - budget.weight;
+}
+
+void TableTrees::clear() {
+  for (ClassTrees& trees : classes_) trees.clear();
+}
+
+}  // namespace annulus::statemachine::kv
