@@ -226,6 +226,23 @@ TEST_P(PausesTest, LargeCollectionIsDeletedDuringItsCheckpointInShortTurns) {
   meter_.expect_short_turns(24'000'000);
 }
 
+/// The leaves of a hash lie all over its segments, so nearly each one would need another copy.
+TEST_P(PausesTest, WritesDoNotCopyTheSegmentsOfADeletedCollectionDuringItsCheckpoint) {
+  const std::uint64_t hash = cut_after_large_hash();
+  deliver({write(sm::kv_body(sm::kv::KvOp::kRemove, "large"))});
+  deliver({write_in(sm::kKv, sm::key_class_of_key("large"), 0, 100'000)});
+  expect_root_to_give(hash);
+  meter_.expect_short_turns(24'000'000);
+}
+
+TEST_P(PausesTest, GarbageInAnImageIsFreedInShortTurnsWhileItIsLoaded) {
+  expect_root_to_give(cut_after_large_hash());
+  deliver({write(sm::kv_body(sm::kv::KvOp::kRemove, "large"))});
+  expect_root_to_give(deliver_cut({unit_of_key("large")}));
+  EXPECT_LE(replica_->kv().segments().count(), 4U);
+  meter_.expect_short_turns(40'000'000);
+}
+
 /// No limit applies to a replay, so the garbage of all tails could otherwise exceed the memory.
 TEST_P(PausesTest, LargeCollectionThatATailDeletesIsFreedInShortTurnsWhileItIsLoaded) {
   expect_root_to_give(cut_after_large_hash());

@@ -12,9 +12,9 @@ namespace {
 
 /// The bits in which the hashes of one key class differ.
 constexpr std::uint64_t kWithinClass = ~std::uint64_t{0} / kKeyClasses;
-/// A command that runs alone frees this much garbage beyond what it adds, so that the room for
+/// A command that runs alone frees garbage as if it had added this much more, so that the room for
 /// parallel execution comes back even if nothing grows.
-constexpr std::int64_t kReclaimedPerCommand = 256;
+constexpr std::int64_t kReclaimedPerCommand = 128;
 
 /// Calls `visit(hash)` for each key. Returns false if the command has none, and so touches all.
 template <typename Visit>

@@ -7,8 +7,10 @@
 namespace annulus::statemachine::kv {
 namespace {
 
-/// A page whose segment must first be copied for a checkpoint counts as this many.
-constexpr std::int64_t kProtectedPageCost = FreeingBudget::kPagesPerStep / 2;
+/// What a page costs if its segment must first be copied for a checkpoint. A smaller budget leaves
+/// the page until the checkpoint has copied it in the background.
+constexpr FreeingBudget kCostOfCopy{.pages = FreeingBudget::kPagesPerStep / 2,
+                                    .weight = kSegmentBytes};
 
 }  // namespace
 
@@ -25,13 +27,17 @@ std::int64_t ClassTrees::discard(const TreeHead& head) {
 void ClassTrees::free_garbage(std::size_t keep, std::int64_t weight, FreeingBudget& budget) {
   while (garbage_.size() > keep && !budget.is_spent()) {
     const PageNumber number = garbage_.back();
+    if (heap_.is_protected(number)) {
+      if (budget.weight < kCostOfCopy.weight) break;
+      budget.pages -= kCostOfCopy.pages;
+      budget.weight -= kCostOfCopy.weight;
+    }
     garbage_.pop_back();
     const Page& page = heap_.read(number);
     const std::int64_t freed = take_apart(page);
-    const auto nodes = static_cast<std::int64_t>(1 + page.capacity() / (kNodeBytes + 1));
     weight -= freed;
     budget.weight -= freed;
-    budget.pages -= heap_.is_protected(number) ? kProtectedPageCost : nodes;
+    budget.pages -= static_cast<std::int64_t>(1 + page.capacity() / (kNodeBytes + 1));
     heap_.free(number);
   }
   set_garbage_weight(garbage_.empty() ? 0 : std::max<std::int64_t>(weight, 1));
@@ -80,10 +86,18 @@ bool ClassTrees::adopt(std::span<const SegmentId> segments, std::span<const Tree
   for (const Tree& tree : trees) {
     if (!check.matches(tree.head, tree.is_sequence)) return false;
   }
-  // The other pages were garbage when the class was copied.
-  for (PageNumber number = 1; number < heap_.end(); ++number) {
-    if (heap_.exists(number) && !check.has_reached(number)) heap_.free(number);
+  // The other pages were garbage when the class was copied, and are garbage again. Nothing has
+  // checked what they refer to, so each becomes a chain of one page.
+  std::int64_t weight = 0;
+  for (PageNumber number = heap_.end(); number-- > 1;) {
+    if (!heap_.exists(number) || check.has_reached(number)) continue;
+    Page& page = heap_.write(number);
+    page.kind = PageKind::kChain;
+    page.next = kNoPage;
+    garbage_.push_back(number);
+    weight += page.bytes;
   }
+  set_garbage_weight(weight);
   return true;
 }
 

@@ -19,11 +19,12 @@ void TableTrees::collect(const KeyClasses& classes) {
 }
 
 std::int64_t TableTrees::reclaim(const ClassSet& classes, std::int64_t weight) {
-  FreeingBudget budget{.weight = weight};
+  // The surplus makes up for earlier writes that found only garbage that a checkpoint protected.
+  FreeingBudget budget{.weight = 2 * weight};
   for (std::uint32_t c = 0; c < kKeyClasses && !budget.is_spent(); ++c) {
     if (classes[c]) classes_[c].collect(budget);
   }
-  return weight - budget.weight;
+  return weight - budget.weight / 2;
 }
 
 void TableTrees::clear() {

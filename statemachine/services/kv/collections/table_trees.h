@@ -2,12 +2,12 @@
 //
 // Garbage does not count towards the memory limit, because replicas free it at different times. The
 // following rules still keep live items and garbage together near that limit, and none of them
-// makes a command do more than one step of work beyond what it writes:
+// takes more than one step for each deleted key, plus work in proportion to what is written:
 //
-//  - A command that adds weight frees as much garbage, in the classes that it may touch.
+//  - A command that adds weight frees twice as much garbage, in the classes that it may touch.
 //  - The engine takes the garbage off the room that lets workers run in parallel. When that room is
 //    used up, one worker executes alone, and so it may touch every class.
-//  - Each advance of the clock frees one step.
+//  - Each advance of the clock frees one step on each worker.
 //  - A class that is being loaded frees its garbage between the parts of its tail.
 #pragma once
 
@@ -37,7 +37,7 @@ class TableTrees {
   std::int64_t garbage_weight() const { return garbage_weight_.load(std::memory_order_relaxed); }
   /// Frees one step of garbage in all of `classes` together.
   void collect(const KeyClasses& classes);
-  /// Frees garbage of at least `weight` in `classes`, or all that they have. Returns its weight.
+  /// Frees garbage in `classes` for a write that added `weight`. Returns how much is paid for.
   std::int64_t reclaim(const ClassSet& classes, std::int64_t weight);
 
   /// Forgets the trees of all classes, because their segments have been destroyed.

@@ -76,8 +76,8 @@ void Executor::run(Call& call, std::uint32_t growth) {
   if (table_.trees().garbage_weight() != 0) reclaim_what_was_added();
 }
 
-/// A command that writes a tree and discards it, or moves it, must not leave more garbage than its
-/// declared growth. A limit is only given while no other owner executes; see table_trees.h.
+/// Frees garbage for what the outer command has added so far, so that a script that keeps writing
+/// and deleting cannot pile it up. The owner has a limit only while no other owner executes.
 void Executor::reclaim_what_was_added() {
   const std::int64_t added = owner_.occupied() - occupied_before_;
   if (added <= 0) return;
