@@ -66,7 +66,7 @@ class OwnedService : public Service {
   virtual std::uint64_t room() const = 0;
   /// For a service that frees removed state later: how much of room() that state still occupies. It
   /// may differ between replicas. Workers run in parallel only while their growth fits into the
-  /// rest of room(). Otherwise execute() is called, which must free at least as much as its
+  /// rest of room(). Otherwise execute() is called, which should free at least as much as its
   /// commands add.
   virtual std::uint64_t unfreed_bytes() const { return 0; }
 

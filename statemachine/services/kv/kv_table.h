@@ -66,7 +66,7 @@ class KvTable {
     KvJournal* journal = nullptr;  // If it is set, store() and remove() record what they do.
     HintSink* hints = nullptr;     // If it is set, it hears of changes; see kv_topics.h.
 
-    /// It rises by what a command adds, and does not fall when a command leaves garbage.
+    /// Live and discarded weight together. Only its change during a command has a meaning.
     std::int64_t occupied() const { return weight + discarded; }
   };
 

@@ -44,8 +44,8 @@ void ClassTrees::free_garbage(std::size_t keep, std::int64_t weight, FreeingBudg
   heap_.tidy();
 }
 
-/// Adds the pages that `page` refers to to the garbage. Returns a lower bound on the weight that
-/// lies in the page itself.
+/// Queues the children and overflow pages of `page` for freeing. Returns a lower bound on the
+/// weight that lies in the page itself.
 std::int64_t ClassTrees::take_apart(const Page& page) {
   if (page.kind == PageKind::kBranch) {
     const Branch& branch = branch_of(page);

@@ -16,7 +16,7 @@ namespace annulus::statemachine::kv {
 
 /// How much garbage may still be freed. Freeing stops when either member is used up.
 struct FreeingBudget {
-  /// This is two segments of nodes.
+  /// One step frees this many pages, which fill two segments.
   static constexpr std::int64_t kPagesPerStep = 128;
 
   static FreeingBudget one_step() { return {.pages = kPagesPerStep}; }
