@@ -25,7 +25,8 @@ void Keyspace::commit() {
   for (std::size_t i = 0; i < open_count_; ++i) collections_[i]->commit();
   if (open_count_ > kFewCollections) {
     collections_.resize(kFewCollections);
-    many_open_ = {};
+    // Assigning {} would keep the buckets, and each later command would clear them all again.
+    many_open_ = decltype(many_open_)();
   }
   open_count_ = 0;
 }
