@@ -50,6 +50,7 @@ statemachine_sources = {
     'services/kv/collections/class_trees.cc',
     'services/kv/collections/collection.cc',
     'services/kv/collections/item_run.cc',
+    'services/kv/collections/page_directory.cc',
     'services/kv/collections/page_heap.cc',
     'services/kv/collections/page_tree.cc',
     'services/kv/collections/table_trees.cc',
@@ -349,6 +350,7 @@ unit_tests += {
     ), [statemachine]],
   'collections': [files(
       'services/kv/collections/collection_test.cc',
+      'services/kv/collections/page_directory_test.cc',
       'services/kv/redis/hashes_test.cc',
     ), [statemachine]],
   'sorted_sets': [files(

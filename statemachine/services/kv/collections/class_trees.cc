@@ -11,6 +11,8 @@ namespace {
 /// the page until the checkpoint has copied it in the background.
 constexpr FreeingBudget kCostOfCopy{.pages = FreeingBudget::kPagesPerStep / 2,
                                     .weight = kSegmentBytes};
+/// An empty list of garbage keeps at most this capacity. A loaded class may list far more pages.
+constexpr std::size_t kRetainedGarbagePages = 1'024;
 
 }  // namespace
 
@@ -41,6 +43,7 @@ void ClassTrees::free_garbage(std::size_t keep, std::int64_t weight, FreeingBudg
     heap_.free(number);
   }
   set_garbage_weight(garbage_.empty() ? 0 : std::max<std::int64_t>(weight, 1));
+  if (garbage_.empty() && garbage_.capacity() > kRetainedGarbagePages) garbage_.shrink_to_fit();
   heap_.tidy();
 }
 
@@ -76,7 +79,8 @@ void ClassTrees::set_garbage_weight(std::int64_t weight) {
 
 void ClassTrees::clear() {
   heap_.clear();
-  garbage_ = {};
+  garbage_.clear();
+  garbage_.shrink_to_fit();
   set_garbage_weight(0);
 }
 

@@ -71,22 +71,15 @@ void PageHeap::release(Page& page) {
 }
 
 Page& PageHeap::allocate(PageKind kind, std::size_t content_bytes) {
-  if (free_numbers_.empty()) {
-    pages_.resize(std::max<std::size_t>(pages_.size(), 1) + 1);
-    free_numbers_.push_back(end() - 1);
-  }
   const std::uint32_t bytes = page_bytes_for(content_bytes);
   Page& page = place(bytes);
-  page = {.number = free_numbers_.back(), .bytes = bytes, .kind = kind, .next = kNoPage};
-  free_numbers_.pop_back();
-  pages_[page.number] = &page;
+  page = {.number = pages_.add(page), .bytes = bytes, .kind = kind, .next = kNoPage};
   return page;
 }
 
 void PageHeap::free(PageNumber number) {
   release(write(number));
-  pages_[number] = nullptr;
-  free_numbers_.push_back(number);
+  pages_.remove(number);
 }
 
 Page& PageHeap::resize(PageNumber number, std::size_t content_bytes) {
@@ -97,7 +90,7 @@ Page& PageHeap::resize(PageNumber number, std::size_t content_bytes) {
   std::memcpy(&page, &old, old.bytes);
   page.bytes = bytes;
   release(old);
-  pages_[number] = &page;
+  pages_.relocate(number, page);
   return page;
 }
 
@@ -127,15 +120,14 @@ void PageHeap::evacuate_emptiest() {
   for_each_live_page(store_, id, [this](const Page& old) {
     Page& page = place(old.bytes);
     std::memcpy(&page, &old, old.bytes);
-    pages_[page.number] = &page;
+    pages_.relocate(page.number, page);
   });
   store_.destroy(id);
 }
 
 void PageHeap::clear() {
   pages_ = {};
-  free_numbers_ = {};
-  segments_ = {};
+  segments_.clear();
   total_live_bytes_ = 0;
   freed_bytes_ = 0;
 }
@@ -146,14 +138,10 @@ bool PageHeap::adopt(std::span<const SegmentId> segments) {
   for (const SegmentId id : segments) {
     live_bytes_of(id) = 0;
     for_each_live_page(store_, id, [&](Page& page) {
-      if (page.number >= end()) pages_.resize(page.number + 1);
-      is_sound &= std::exchange(pages_[page.number], &page) == nullptr;
+      is_sound &= pages_.insert(page.number, page);
       live_bytes_of(id) += page.bytes;
     });
     total_live_bytes_ += live_bytes_of(id);
-  }
-  for (PageNumber number = end(); number > 1; --number) {
-    if (!exists(number - 1)) free_numbers_.push_back(number - 1);
   }
   return is_sound;
 }

@@ -10,12 +10,10 @@
 
 #include "dataplane/defect.h"
 #include "statemachine/segment.h"
+#include "statemachine/services/kv/collections/page_directory.h"
 #include "statemachine/services/kv/kv_segment.h"
 
 namespace annulus::statemachine::kv {
-
-using PageNumber = std::uint32_t;
-constexpr PageNumber kNoPage = 0;
 
 enum class PageKind : std::uint32_t { kLeaf = 1, kBranch = 2, kChain = 3 };
 
@@ -63,18 +61,19 @@ class alignas(64) PageHeap {
   /// Moves a page to a larger place.
   Page& resize(PageNumber number, std::size_t content_bytes);
 
-  const Page& read(PageNumber number) const { return *pages_[number]; }
+  const Page& read(PageNumber number) const { return pages_[number]; }
   /// Every change goes through this, so that a checkpoint can copy the segment first.
   Page& write(PageNumber number) {
-    if (!DEFECT(kPageNotProtected)) store_.before_change(segment_of(pages_[number]));
-    return *pages_[number];
+    Page& page = pages_[number];
+    if (!DEFECT(kPageNotProtected)) store_.before_change(segment_of(&page));
+    return page;
   }
-  bool exists(PageNumber number) const { return number < end() && pages_[number] != nullptr; }
+  bool exists(PageNumber number) const { return pages_.contains(number); }
   /// All numbers are below this.
-  PageNumber end() const { return static_cast<PageNumber>(pages_.size()); }
+  PageNumber end() const { return pages_.end(); }
   /// Whether a change of the page would first copy its segment for a checkpoint.
   bool is_protected(PageNumber number) const {
-    return store_.is_protected(segment_of(pages_[number]));
+    return store_.is_protected(segment_of(&pages_[number]));
   }
 
   /// Keeps three quarters of the memory in use. Its work is in proportion to what has been freed.
@@ -100,8 +99,7 @@ class alignas(64) PageHeap {
   SegmentTable<std::uint32_t>& live_bytes_;
   std::uint32_t key_class_;
   std::uint64_t reserved_bytes_;
-  std::vector<Page*> pages_;  // by number
-  std::vector<PageNumber> free_numbers_;
+  PageDirectory pages_;
   std::vector<SegmentId> segments_;  // The last one takes new pages.
   std::uint64_t total_live_bytes_ = 0;
   std::uint64_t freed_bytes_ = 0;  // since the last tidy()
