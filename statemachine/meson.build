@@ -310,7 +310,10 @@ unit_tests += {
     ), [statemachine]],
   'kv_garbage': [files('services/kv/collections/table_trees_test.cc'), [statemachine]],
   'engine_hints': [files('execution/hint_writer_test.cc'), [statemachine]],
-  'parallel': [files('execution/parallelizer_test.cc'), [statemachine]],
+  'parallel': [files(
+      'execution/parallelizer_test.cc',
+      'services/kv/collections/table_trees_threads_test.cc',
+    ), [statemachine]],
   'storage_check': [files('storage/storage_check_test.cc'), [statemachine]],
   'gathering': [files('client/gathering_test.cc'), [statemachine]],
   'statemachine': [files(
