@@ -1,6 +1,6 @@
 // Gives numbers to the pages of one key class, and finds a page by its number. The numbers are kept
-// in chunks, and a chunk is freed with its last page. So a class that once held a large collection
-// does not keep memory for it, which no limit would count.
+// in chunks, and a chunk is freed with its last page, because the memory limit does not count the
+// directory. A freed chunk leaves only its entries in the two containers, about 56 bytes.
 #pragma once
 
 #include <array>
@@ -34,7 +34,7 @@ class PageDirectory {
   bool contains(PageNumber number) const;
   /// All numbers are below this.
   PageNumber end() const { return static_cast<PageNumber>(1 + chunks_.size() * kPagesPerChunk); }
-  /// Counts the chunks that have memory, by looking at each.
+  /// Tests use this to see that memory is given back. It looks at every chunk.
   std::size_t count_allocated_chunks() const;
 
  private:
