@@ -11,7 +11,8 @@
 //   configuration and the start of a root stay as they are, and later levels only append to them.
 //
 // Level 1 is what release 0.2 does. Level 2 adds the Redis commands that replicas execute
-// (statemachine/services/kv/redis/), with their data types, and longer values and replies.
+// (statemachine/services/kv/redis/), with their data types, and longer values and replies. Level 3
+// changes what scripts pay for, and several limits; docs/upgrading.md lists the changes.
 #pragma once
 
 #include <algorithm>
@@ -26,7 +27,7 @@
 namespace annulus::consensus {
 
 constexpr std::uint16_t kOldestLevel = 1;
-constexpr std::uint16_t kNewestLevel = 2;
+constexpr std::uint16_t kNewestLevel = 3;
 /// Stands for the next release in tests, and no released program offers it. Its decisions have a
 /// message type of their own, and an increment of the key-value store adds one more than it says.
 constexpr std::uint16_t kTestLevel = kNewestLevel + 1;

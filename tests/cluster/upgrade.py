@@ -26,7 +26,7 @@ from waiting import eventually
 
 WAIT, START, UPGRADE = Page(ROOT, "docs/upgrading.md").commands("Rolling upgrade")
 REPLICAS = ["replica1", "replica2", "replica3"]
-OLD, NEW = 2, 3  # kNewestLevel and kTestLevel of consensus/versions.h
+OLD, NEW = 3, 4  # kNewestLevel and kTestLevel of consensus/versions.h
 
 
 class Writer(threading.Thread):
