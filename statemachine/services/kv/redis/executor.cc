@@ -16,6 +16,7 @@ void Executor::execute(Bytes body, const KeyClasses& held, std::int64_t weight_m
   }
   if (!begin(parsed, held)) return replies.done(CommandStatus::kOtherPartition);
   const std::uint32_t growth = growth_of(parsed.command(), parsed.arguments());
+  feature_level_ = replies.feature_level();
   native_.begin(replies);
   weight_max_ = weight_max;
   declared_weight_max_ = owner_.weight + growth;

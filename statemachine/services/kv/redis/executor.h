@@ -35,6 +35,8 @@ class Executor {
 
   // These are for Call.
   Keyspace& keys() { return keys_; }
+  /// The level at the instance of the command that is being executed.
+  std::uint16_t feature_level() const { return feature_level_; }
   bool has_waited() const { return has_waited_; }
   bool has_room(const CommandInfo& command, std::uint64_t bytes);
   std::uint64_t next_random();
@@ -52,6 +54,7 @@ class Executor {
   lua::LazyInterpreter interpreter_;
   bool owns_partition_ = false;  // The outer command has kAnyKey.
   bool has_waited_ = false;
+  std::uint16_t feature_level_ = 0;
   std::int64_t weight_max_ = 0;
   std::int64_t declared_weight_max_ = 0;  // by the growth in the command's route
   std::int64_t occupied_before_ = 0;      // by the owner, when the outer command began
