@@ -35,6 +35,8 @@ class ServiceHarness {
 
   /// Later commands are executed under this version of the service; see Replies::version().
   void set_version(std::uint16_t version) { version_ = version; }
+  /// Later commands are executed at this feature level instead of the newest one.
+  void set_feature_level(std::uint16_t level) { feature_level_ = level; }
 
   Answer run(Service& service, const std::string& body) { return run_all(service, {body})[0]; }
 
@@ -60,7 +62,7 @@ class ServiceHarness {
     }
     std::vector<Replies::Entry> entries(bodies.size());
     Replies replies({memory_.get(), memory_bytes_}, entries, reply_bytes_max_);
-    replies.set_versions(consensus::kNewestLevel, version_);
+    replies.set_versions(feature_level_, version_);
     std::vector<CommandHeader> headers(bodies.size());
     std::vector<Command> commands(bodies.size());
     for (std::size_t i = 0; i < bodies.size(); ++i) {
@@ -84,6 +86,7 @@ class ServiceHarness {
   std::uint32_t reply_bytes_max_;
   std::unique_ptr<std::byte[]> memory_;
   std::size_t memory_bytes_ = 0;
+  std::uint16_t feature_level_ = consensus::kNewestLevel;
   std::uint16_t version_ = 1;
 };
 

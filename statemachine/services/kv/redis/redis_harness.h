@@ -58,6 +58,7 @@ class RedisHarness final : private SenderClock {
   /// The flags, the database and the time of the following commands.
   BodyHead& head() { return head_; }
   KvService& service() { return service_; }
+  void set_feature_level(std::uint16_t level) { harness_.set_feature_level(level); }
   /// Commands with only a translation are sent as a proxy sends them. After this they go as their
   /// arguments, and take the way that they take in scripts.
   void translate_on_replica() { translates_ = false; }
