@@ -98,6 +98,7 @@ statemachine_sources = {
   'redis_rdb': files(
     'services/kv/redis/rdb/crc64.cc',
     'services/kv/redis/rdb/encoder.cc',
+    'services/kv/redis/rdb/extensions.cc',
     'services/kv/redis/rdb/file_reader.cc',
     'services/kv/redis/rdb/input.cc',
     'services/kv/redis/rdb/packed_reader.cc',

@@ -62,10 +62,12 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   if (!again.empty()) {
     CHECK(rdb::Payload(again).has_valid_footer() && rdb::Payload(again).read(ignored).ok());
   }
-  const std::string file = "REDIS0012" + bytes;
-  rdb::Input input(file);
-  rdb::FileReader reader(input);
-  while (reader.next() != nullptr) reader.read(ignored);
-  CHECK(!reader.status() || input.remaining() == 0);
+  for (const char* const header : {"REDIS0012", "VALKEY080"}) {
+    const std::string file = header + bytes;
+    rdb::Input input(file);
+    rdb::FileReader reader(input);
+    while (reader.next() != nullptr) reader.read(ignored);
+    CHECK(!reader.status() || input.remaining() == 0);
+  }
   return 0;
 }

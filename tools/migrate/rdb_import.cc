@@ -69,6 +69,7 @@ Result<FileSummary> read_pieces(const RdbFile& file, const std::string& activity
       return target(*key, payload, is_first, is_last);
     });
     reader.read(cutter);
+    if (!reader.unsupported().empty()) input.stop_unless(Error{reader.unsupported()});
     if (input.ok()) input.stop_unless(cutter.finish());
     summary.stored_bytes_min += key->name.size() + cutter.stored_bytes_min();
   }

@@ -7,6 +7,7 @@
 
 #include "statemachine/batch.h"
 #include "statemachine/services/kv/redis/elements.h"
+#include "statemachine/services/kv/redis/executor.h"
 #include "statemachine/services/kv/redis/families.h"
 #include "statemachine/services/kv/redis/rdb/value_reader.h"
 #include "statemachine/services/kv/redis/sorted_set.h"
@@ -18,6 +19,8 @@ namespace {
 static_assert(rdb::Group::kUnknownCount == Stream::kUnknownCount);
 
 constexpr std::string_view kBadPayload = "ERR Bad data format";
+/// From this feature level on, the payloads of Valkey 9 are accepted.
+constexpr std::uint16_t kValkeyPayloadLevel = 3;
 /// Compression lets a payload stand for far more than its size. These bound the work of a command.
 constexpr std::uint64_t kRestoredBytesMax = 256U << 20U;
 constexpr std::uint64_t kRestoredElementsMax = 8U << 20U;
@@ -171,12 +174,15 @@ class ValueStorer final : public rdb::ValueSink {
 
 /// Replies with an error if it returns nothing.
 std::optional<ValueScale> weigh_payload(Call& call, rdb::Payload& payload) {
-  if (!payload.has_valid_footer()) {
+  const bool is_known_dialect = payload.dialect() == rdb::Dialect::kRedis ||
+                                call.executor().feature_level() >= kValkeyPayloadLevel;
+  if (!is_known_dialect || !payload.has_valid_footer()) {
     call.error("ERR DUMP payload version or checksum are wrong");
     return std::nullopt;
   }
   ValueScale scale(payload.type());
-  const Status read = payload.read(scale);
+  Status read = payload.check_dialect();
+  if (read) read = payload.read(scale);
   if (read && !scale.is_empty()) return scale;
   call.error(read || payload.is_malformed()
                  ? std::string(kBadPayload)
@@ -190,6 +196,7 @@ void store_payload(Call& call, rdb::Payload& payload, Expiry expiry) {
   CHECK(stored.ok());
 }
 
+/// Routing does not know the feature level, so the result must be the same in every release.
 template <std::size_t kPayloadIndex>
 std::uint32_t payload_growth(Arguments arguments) {
   if (arguments[kPayloadIndex].size() > kRoutedPayloadBytesMax) return kUnboundedGrowth;

@@ -137,6 +137,24 @@ TEST(Restore, ARefusalChangesNothing) {
   EXPECT_EQ(replace(large.finish_payload()), "(no_space)");
 }
 
+TEST(Restore, AcceptsThePayloadsOfValkey9FromLevel3) {
+  constexpr std::uint16_t kValkey9 = 80;
+  RedisHarness redis;
+  const auto restore = [&redis](const std::string& value) {
+    return redis.run({"restore", "k", "0", sealed(value, kValkey9), "replace"});
+  };
+  redis.set_feature_level(2);
+  for (const std::string value : {"\x01\x01\x01x", "\x16", "\x1a"}) {
+    EXPECT_EQ(restore(value), "-ERR DUMP payload version or checksum are wrong");
+  }
+  redis.set_feature_level(3);
+  EXPECT_EQ(restore("\x01\x01\x01x"), "OK");
+  EXPECT_TRUE(restore("\x16").starts_with("-ERR cannot restore 'k': it is a hash"));
+  EXPECT_TRUE(
+      restore("\x1a").starts_with("-ERR cannot restore 'k': it has the type 26 of a newer"));
+  EXPECT_EQ(redis("lrange k 0 -1"), "[x]");
+}
+
 TEST(Restore, CompressionCannotExpandBeyondTheLimits) {
   constexpr std::size_t kRuns = kValueBytesMax / 264 + 1;
   std::string compressed{'\0', 'x'};

@@ -7,13 +7,19 @@
 
 namespace annulus::statemachine::kv::redis::rdb {
 
-/// A file begins with this and four decimal digits of its version.
+/// Redis and Valkey share the encodings up to kStream3, and number their later ones independently.
+enum class Dialect : std::uint8_t { kRedis, kValkey };
+
+/// A file begins with one of these, and decimal digits of its version fill up its header.
 constexpr std::string_view kMagic = "REDIS";
+constexpr std::string_view kValkeyMagic = "VALKEY";
+constexpr std::size_t kHeaderBytes = 9;
 /// The version of Redis 7.0.
 constexpr std::uint16_t kWrittenVersion = 10;
-/// Redis never changes what a type byte means, so a newer version is read as long as it has only
-/// known ones. Valkey numbers its own format from 80.
-constexpr std::uint16_t kReadVersionMax = 79;
+/// Neither server changes what a type byte means, so a newer version is read as long as it has only
+/// known ones. Valkey 9 has the version 80, and earlier releases write Redis's format.
+constexpr std::uint16_t kRedisVersionMax = 79;
+constexpr std::uint16_t kValkeyVersionMax = 99;
 
 /// The most memory for one string after decompression, which may be a packed sequence of elements.
 constexpr std::size_t kStringBytesMax = std::size_t{128} << 20U;
@@ -43,16 +49,21 @@ enum class Encoding : std::uint8_t {
   kListOfListpacks = 18,
   kStream2 = 19,  // adds the counters of the stream and of its groups
   kSetListpack = 20,
-  kStream3 = 21,  // adds the time at which a consumer was last active
-  kFirstExpiringHash = 22,
+  kStream3 = 21,            // adds the time at which a consumer was last active
+  kFirstExpiringHash = 22,  // the only one that Valkey has, with another layout
+  kOldExpiringHashListpack = 23,
+  kExpiringHash = 24,
   kLastExpiringHash = 25,
-  kStream4 = 26,        // adds the records of idempotent producers
-  kStream5 = 27,        // adds pending entries without a consumer
+  kStream4 = 26,  // adds the records of idempotent producers
+  kStream5 = 27,  // adds pending entries without a consumer
+  kArray = 28,
   kFirstUnlikely = 64,  // From here on, damage is a better explanation than a newer Redis.
 };
 
 /// In a file, these stand where an Encoding could.
 enum class Opcode : std::uint8_t {
+  kFlashAccessTime = 107,  // of Redis Enterprise
+  kKeyMetadata = 243,      // In Valkey's dialect, it stands for a slot that is being imported.
   kSlotSizes = 244,
   kFunction = 245,
   kOldFunction = 246,

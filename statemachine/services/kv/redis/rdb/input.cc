@@ -29,7 +29,16 @@ void Input::malformed(std::string_view problem) {
   status_ = Error{std::string(problem)};
 }
 
-void Input::refuse(std::string reason) { stop_unless(Error{std::move(reason)}); }
+void Input::refuse(std::string reason) {
+  if (!ok()) return;
+  is_refused_ = true;
+  status_ = Error{std::move(reason)};
+}
+
+void Input::unsupported(std::string reason) {
+  if (unsupported_ == nullptr) return refuse(std::move(reason));
+  if (unsupported_->empty()) *unsupported_ = std::move(reason);
+}
 
 void Input::stop_unless(const Status& status) {
   if (ok() && !status) status_ = status;
@@ -84,34 +93,36 @@ std::uint64_t Input::length_from(std::uint8_t first) {
   return 0;
 }
 
-bool Input::may_allocate(std::uint64_t count) {
-  if (count > kStringBytesMax) {
-    refuse("it has a string of " + std::to_string(count) + " bytes, which is too long");
-  }
-  return ok();
+bool Input::may_allocate(std::uint64_t count, std::uint64_t stored_bytes, IfTooLong if_too_long) {
+  if (count <= kStringBytesMax) return ok();
+  std::string reason = "it has a string of " + std::to_string(count) + " bytes, which is too long";
+  if_too_long == IfTooLong::kSkip ? unsupported(std::move(reason)) : refuse(std::move(reason));
+  while (ok() && stored_bytes > 0)
+    stored_bytes -= bytes(std::min(stored_bytes, kRefillBytes)).size();
+  return false;
 }
 
-void Input::string(std::string& to) {
+void Input::string(std::string& to, IfTooLong if_too_long) {
   to.clear();
   const std::uint8_t first = byte();
-  if (first == kCompressedString) return decompress(to);
+  if (first == kCompressedString) return decompress(to, if_too_long);
   if (first >= kInteger8String && first <= kInteger32String) {
     to = std::to_string(signed_little_endian(std::size_t{1} << (first - kInteger8String)));
     return;
   }
   const std::uint64_t count = length_from(first);
   if (count > remaining()) malformed("the data ends too early");
-  if (may_allocate(count)) to = bytes(count);
+  if (may_allocate(count, count, if_too_long)) to = bytes(count);
 }
 
-void Input::decompress(std::string& to) {
+void Input::decompress(std::string& to, IfTooLong if_too_long) {
   const std::uint64_t compressed_bytes = length();
   const std::uint64_t plain_bytes = length();
   if (compressed_bytes > remaining()) return malformed("the data ends too early");
   if (plain_bytes == 0 || plain_bytes > compressed_bytes * kLzfRatioMax) {
     return malformed("a compressed string has an impossible size");
   }
-  if (!may_allocate(std::max(plain_bytes, compressed_bytes))) return;
+  if (!may_allocate(std::max(plain_bytes, compressed_bytes), compressed_bytes, if_too_long)) return;
   expansion_bytes_ += plain_bytes;
   if (expansion_bytes_ > expansion_bytes_max_) {
     return refuse("it has more than " + std::to_string(expansion_bytes_max_) +

@@ -17,6 +17,7 @@ class Input {
  public:
   /// Fills all of `to` with the next bytes.
   using Source = std::function<Status(std::span<char> to)>;
+  enum class IfTooLong : std::uint8_t { kRefuse, kSkip };
 
   explicit Input(std::string_view bytes) : window_(bytes), size_(bytes.size()) {}
   Input(Source source, std::uint64_t size) : source_(std::move(source)), size_(size) {}
@@ -30,6 +31,13 @@ class Input {
   void malformed(std::string_view problem);
   /// Stops at something that is well-formed but cannot be used.
   void refuse(std::string reason);
+  /// Whether the failure came from refuse().
+  bool is_refused() const { return is_refused_; }
+  /// Reports something that cannot be used, but that the caller is able to read past. This is the
+  /// same as refuse(), unless `first_reason` was given to continue_after_unsupported().
+  void unsupported(std::string reason);
+  /// From now on, unsupported() only fills `first_reason` if that is empty.
+  void continue_after_unsupported(std::string* first_reason) { unsupported_ = first_reason; }
   void stop_unless(const Status& status);
   /// Refuses compressed strings once they stand for more than this in all.
   void limit_expansion(std::uint64_t bytes) { expansion_bytes_max_ = bytes; }
@@ -47,12 +55,13 @@ class Input {
   std::uint64_t big_endian(std::size_t count);
   std::uint64_t length() { return length_from(byte()); }
   /// Reads a string that is plain, compressed or an integer. It has at most kStringBytesMax bytes.
-  void string(std::string& to);
+  /// A longer one that is skipped is reported as unsupported, and leaves `to` empty.
+  void string(std::string& to, IfTooLong if_too_long = IfTooLong::kRefuse);
 
  private:
   std::uint64_t length_from(std::uint8_t first);
-  bool may_allocate(std::uint64_t count);
-  void decompress(std::string& to);
+  bool may_allocate(std::uint64_t count, std::uint64_t stored_bytes, IfTooLong if_too_long);
+  void decompress(std::string& to, IfTooLong if_too_long);
   void refill(std::uint64_t count);
 
   Source source_;
@@ -66,6 +75,8 @@ class Input {
   std::uint64_t expansion_bytes_max_ = UINT64_MAX;
   Status status_;
   bool is_malformed_ = false;
+  bool is_refused_ = false;
+  std::string* unsupported_ = nullptr;
 };
 
 /// A name for a message: in quotes, with unprintable bytes escaped, and cut off if it is long.

@@ -83,8 +83,8 @@ std::string stream_node(const std::string& distance) {
          listpack({"2", "0", "1", "f", "0", "2", "0", "0", "a", "4", "2", distance, "0", "b", "4"});
 }
 
-std::string file_of(const std::string& records) {
-  std::string file = "REDIS0012" + records + "\xff";
+std::string file_of(const std::string& records, const std::string& header = "REDIS0012") {
+  std::string file = header + records + "\xff";
   append_little_endian(file, crc64(file), 8);
   return file;
 }
@@ -103,6 +103,7 @@ std::string shown_file(const std::string& file) {
     sink.text += "[" + std::to_string(key->database) + " " + key->name + " " +
                  std::to_string(key->expiry_ms.value_or(-1)) + "]";
     reader.read(sink);
+    if (!reader.unsupported().empty()) sink.text += "(" + reader.unsupported() + ")";
   }
   return reader.status() ? sink.text : "failed: " + reader.status().error().message;
 }
@@ -196,11 +197,74 @@ TEST(RdbReader, AFileHasDatabasesAndExpiryTimes) {
   EXPECT_FAILS(shown_file(file_of("") + "*1\r\n"), "append-only file");
 }
 
-TEST(RdbReader, NamesWhatAnnulusCannotHold) {
-  EXPECT_FAILS(shown_file(file_of("\x07\x02k\n\x81\x45\xe2\x52\x38\xdf\x91\x2c\x03")),
+const std::string kModuleId = "\x81\x45\xe2\x52\x38\xdf\x91\x2c\x03";
+const std::string kModuleData = "\x01\x07\x02\x40\xff\x03....\x04........\x05\x02hi\0"s;
+const std::string kLastKey = "\0\x01z\x01v"s;
+
+TEST(RdbReader, NamesWhatAnnulusCannotHoldAndReadsOn) {
+  const auto shown_key = [](const std::string& record) {
+    const std::string text = shown_file(file_of(record + kLastKey));
+    EXPECT_TRUE(text.ends_with(")[0 z -1] v")) << text;
+    return text;
+  };
+  EXPECT_FAILS(shown_key("\x07\x01k" + kModuleId + kModuleData), "it has the type 'ReJSON-RL'");
+  EXPECT_FAILS(shown_key("\x1c\x01k\x02\x01\x01\0\x03\x01x\x01\x02........"s), "it is an array");
+  const std::string stream = "\x1b\x01k" + stream_node("1") + "\x02\x06\0\x05\0\0\0\x09"s;
+  EXPECT_FAILS(shown_key(stream + "\0\x01\x01\x01\x01p\x01\x01i\x05\0\x01\0"s), "IDMP");
+  EXPECT_FAILS(shown_key(stream + "\x01\x01g\x05\0\x08\x01"s + raw_id(5) + "........\x01\0\x01"s +
+                         raw_id(5) + "\x01\x01\0\0\0"s),
+               "XNACK");
+  std::string compressed = "\0\x01k\xc3"s;
+  append_length(compressed, kStringBytesMax / 64);
+  append_length(compressed, kStringBytesMax + 1);
+  EXPECT_FAILS(shown_key(compressed + std::string(kStringBytesMax / 64, 'x')), "too long");
+}
+
+TEST(RdbReader, NamesWhatItCannotReadPast) {
+  EXPECT_FAILS(shown_file(file_of("\x06\x02k\n" + kModuleId)),
                "key 'k\\x0a' in database 0: it has the type 'ReJSON-RL'");
-  EXPECT_FAILS(shown_file(file_of("\x18\x01h")), "key 'h' in database 0: it is a hash whose");
+  EXPECT_FAILS(shown_file(file_of("\x3f\x01k")), "delete it on the server");
   EXPECT_FAILS(shown_file(file_of("\xf6")), "release candidate");
+}
+
+TEST(RdbReader, AHashIsUnsupportedOnlyIfAFieldExpires) {
+  const std::string time(8, '\x01');
+  const auto hashes = [&time](char expiry) {
+    const std::string table = "\x01"s + expiry + "\x01k\x01v";
+    const std::string packed = listpack({"k", "v", std::to_string(expiry)});
+    return std::vector{
+        file_of("\x16\x01h" + table), file_of("\x17\x01h" + packed),
+        file_of("\x18\x01h" + time + table), file_of("\x19\x01h" + time + packed),
+        file_of("\x16\x01h\x01\x01k\x01v" + (expiry == 0 ? std::string(8, '\xff') : time),
+                "VALKEY080")};
+  };
+  for (const std::string& file : hashes(0)) EXPECT_EQ(shown_file(file), "[0 h -1] k=v");
+  for (const std::string& file : hashes(9)) {
+    EXPECT_FAILS(shown_file(file), "k=v(it is a hash whose field 'k' has its own expiry time");
+  }
+}
+
+TEST(RdbReader, SkipsDataThatModulesKeepBesideTheKeys) {
+  const std::string beside = "\xf7" + kModuleId + "\x02\x01" + kModuleData;
+  EXPECT_EQ(
+      shown_file(file_of(beside + "\xf3\x01name" + kModuleData + "\x6b\x05" + kLastKey + beside)),
+      "[0 z -1] v");
+  EXPECT_FAILS(shown_file(file_of("\xf7" + kModuleId + "\x09")), "damaged");
+}
+
+TEST(RdbReader, ReadsTheDialectOfValkey) {
+  EXPECT_EQ(shown_file(file_of(kLastKey, "VALKEY080")), "[0 z -1] v");
+  EXPECT_FAILS(shown_file(file_of("\x1a\x01k", "VALKEY081")), "type 26 of a newer Valkey");
+  EXPECT_FAILS(shown_file(file_of("\xf3", "VALKEY080")), "slots were being migrated");
+  EXPECT_FAILS(shown_file(file_of("", "REDIS0080")), "does not know the RDB version");
+}
+
+TEST(RdbReader, OnlyTheMarkOfATransferMayFollowASnapshot) {
+  const std::string mark = "dc08355bfde39820816a83e06aaf6d44b9fd24b5";
+  EXPECT_EQ(shown_file(file_of(kLastKey) + mark), "[0 z -1] v");
+  for (const std::string& rest : {mark + "0", mark.substr(1), "*" + mark.substr(1)}) {
+    EXPECT_FAILS(shown_file(file_of(kLastKey) + rest), "more data follows");
+  }
 }
 
 TEST(RdbReader, SimilarKeysOfDifferentDatabasesAreNoDuplicates) {

@@ -122,9 +122,12 @@ class StreamReader {
       group.pending.push_back({id, input_.little_endian(8), input_.length(), kNoConsumer});
     }
     read_consumers(group);
-    if (encoding_ >= Encoding::kStream5 && input_.length() != 0) {
-      input_.refuse("its group " + quoted_name(group.name) +
-                    " has entries that XNACK has released, which Annulus does not have");
+    const std::uint64_t released = encoding_ >= Encoding::kStream5 ? input_.length() : 0;
+    if (released != 0) {
+      input_.unsupported("its group " + quoted_name(group.name) +
+                         " has entries that XNACK has released, which Annulus does not have");
+      for (std::uint64_t left = released; left > 0 && input_.ok(); --left) read_raw_id(input_);
+      std::erase_if(group.pending, [](const auto& entry) { return entry.consumer == kNoConsumer; });
     }
     for (const Group::Pending& pending : group.pending) {
       if (pending.consumer == kNoConsumer) input_.malformed("a pending entry has no consumer");
@@ -164,8 +167,15 @@ class StreamReader {
   void read_producers() {
     input_.length();
     input_.length();
-    if (input_.length() != 0) {
-      input_.refuse("it has records of idempotent producers (IDMP), which Annulus does not have");
+    std::string name;
+    for (std::uint64_t producers = input_.length(); producers > 0 && input_.ok(); --producers) {
+      input_.unsupported(
+          "it has records of idempotent producers (IDMP), which Annulus does not have");
+      input_.string(name);
+      for (std::uint64_t left = input_.length(); left > 0 && input_.ok(); --left) {
+        input_.string(name);
+        read_id();
+      }
     }
     input_.length();
     input_.length();

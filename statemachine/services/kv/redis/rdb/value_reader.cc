@@ -151,12 +151,18 @@ KvType type_of(Encoding encoding, Input& input) {
   }
 }
 
+void refuse_newer_valkey_type(Encoding encoding, Input& input) {
+  if (encoding <= Encoding::kFirstExpiringHash || encoding >= Encoding::kFirstUnlikely) return;
+  input.refuse("it has the type " + std::to_string(static_cast<int>(encoding)) +
+               " of a newer Valkey, which Annulus does not have");
+}
+
 void read_value(Encoding encoding, Input& input, ValueSink& sink) {
   const KvType type = type_of(encoding, input);
   if (type == KvType::kStream) return read_stream(encoding, input, sink);
   if (type != KvType::kString) return CollectionReader(type, input, sink).read(encoding);
   std::string value;
-  input.string(value);
+  input.string(value, Input::IfTooLong::kSkip);
   if (input.ok()) input.stop_unless(sink.on_element(value));
 }
 
@@ -174,11 +180,16 @@ Payload::Payload(std::string_view bytes)
     : bytes_(bytes),
       value_(bytes.substr(0, bytes.size() - std::min(bytes.size(), kPayloadFooterBytes))) {}
 
+Dialect Payload::dialect() const {
+  Input footer(bytes_.substr(value_.size()));
+  return footer.little_endian(2) > kRedisVersionMax ? Dialect::kValkey : Dialect::kRedis;
+}
+
 bool Payload::has_valid_footer() const {
   Input footer(bytes_.substr(value_.size()));
   const std::uint64_t version = footer.little_endian(2);
   const std::uint64_t checksum = footer.little_endian(kChecksumBytes);
-  return footer.ok() && version <= kReadVersionMax &&
+  return footer.ok() && version <= kValkeyVersionMax &&
          checksum == crc64(bytes_.substr(0, bytes_.size() - kChecksumBytes));
 }
 
@@ -187,6 +198,12 @@ std::optional<KvType> Payload::type() const {
   const KvType type = type_of(Encoding{input.byte()}, input);
   if (!input.ok()) return std::nullopt;
   return type;
+}
+
+Status Payload::check_dialect() const {
+  Input input(value_);
+  if (dialect() == Dialect::kValkey) refuse_newer_valkey_type(Encoding{input.byte()}, input);
+  return input.is_refused() ? input.status() : Status();
 }
 
 Status Payload::read(ValueSink& sink) {

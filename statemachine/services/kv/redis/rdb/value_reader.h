@@ -16,6 +16,9 @@ namespace annulus::statemachine::kv::redis::rdb {
 /// Fails `input` if Annulus has no type for this encoding.
 KvType type_of(Encoding encoding, Input& input);
 
+/// Fails `input` if the encoding would have another meaning in Valkey's dialect than in Redis's.
+void refuse_newer_valkey_type(Encoding encoding, Input& input);
+
 /// The result is in `input`. A duplicate is found only after the sink has received it, so a caller
 /// that must change nothing on failure reads the value twice. A collection may be empty.
 ///
@@ -33,6 +36,10 @@ class Payload {
 
   /// Whether the version and the checksum are right. Reading is safe even if they are not.
   bool has_valid_footer() const;
+  Dialect dialect() const;
+  /// Fails if read() would mistake a type of Valkey for one of Redis. That method ignores the
+  /// footer.
+  Status check_dialect() const;
   /// Returns nothing if Annulus has no such type.
   std::optional<KvType> type() const;
   /// As read_value(). It may be called several times.
