@@ -40,6 +40,12 @@ class EffectSink {
   /// Has the class copied, for a change that is too large to describe. Returns false if this sink
   /// cannot do that, which is never so in a replica.
   virtual bool copy_instead(std::uint32_t /*key_class*/) { return false; }
+  /// Describes a change by the body of a write to this class alone, which is replayed with
+  /// execute_owned() and without a header. Returns false if this sink cannot do that, which is
+  /// never so in a replica.
+  virtual bool add_write(std::uint32_t key_class, std::span<const std::byte> /*body*/) {
+    return copy_instead(key_class);
+  }
 
  protected:
   ~EffectSink() = default;

@@ -117,12 +117,27 @@ void TailWriter::add_effects(std::uint8_t service, const Command& command, Comma
   link_.units.storage(service)->record_effects(worker_, command, status, classes, *this);
 }
 
-std::span<std::byte> TailWriter::add(std::uint32_t key_class, std::uint32_t bytes) {
-  const ClassId id = class_id(effects_.service, key_class);
+/// Returns false if the effect is to be left out.
+bool TailWriter::charge_effect(std::uint32_t key_class, std::size_t bytes) {
   if (std::exchange(effects_.key_class, key_class) != key_class) effects_.bytes = 0;
   effects_.bytes += bytes;
-  if (effects_.bytes > free_bytes_ + effects_.command_bytes && !charge(id, bytes)) return {};
+  return effects_.bytes <= free_bytes_ + effects_.command_bytes ||
+         charge(class_id(effects_.service, key_class), bytes);
+}
+
+std::span<std::byte> TailWriter::add(std::uint32_t key_class, std::uint32_t bytes) {
+  if (!charge_effect(key_class, bytes)) return {};
+  const ClassId id = class_id(effects_.service, key_class);
   return {reserve(cut_->pieces[link_.units.unit_of(id)], RecordKind::kEffect, id, bytes), bytes};
+}
+
+bool TailWriter::add_write(std::uint32_t key_class, std::span<const std::byte> body) {
+  const WriteHead head{};
+  if (charge_effect(key_class, sizeof head + body.size())) {
+    append(RecordKind::kWrite, class_id(effects_.service, key_class),
+           std::as_bytes(std::span{&head, 1}), body);
+  }
+  return true;
 }
 
 bool TailWriter::copy_instead(std::uint32_t key_class) {

@@ -36,6 +36,8 @@ class TailWriter final : private EffectSink {
  private:
   std::span<std::byte> add(std::uint32_t key_class, std::uint32_t bytes) override;
   bool copy_instead(std::uint32_t key_class) override;
+  bool add_write(std::uint32_t key_class, std::span<const std::byte> body) override;
+  bool charge_effect(std::uint32_t key_class, std::size_t bytes);
   void add_effects(std::uint8_t service, const Command& command, CommandStatus status,
                    const KeyClasses& classes);
   bool charge(ClassId id, std::uint64_t bytes);

@@ -37,6 +37,7 @@ struct TailRecord {
   std::size_t command = 0;  // counted from 1
   std::vector<std::byte> bytes;
   std::optional<Answer> answer;  // An effect has none.
+  bool is_write = false;         // The effect is described by a write.
 };
 
 struct StoredClass {
@@ -48,15 +49,23 @@ struct StoredClass {
 class EffectList final : public EffectSink {
  public:
   std::span<std::byte> add(std::uint32_t key_class, std::uint32_t bytes) override {
-    return effects.emplace_back(key_class, std::vector<std::byte>(bytes)).second;
+    return effects.emplace_back(key_class, TailRecord{0, std::vector<std::byte>(bytes), {}})
+        .second.bytes;
   }
-  std::vector<std::pair<std::uint32_t, std::vector<std::byte>>> effects;
+  bool add_write(std::uint32_t key_class, std::span<const std::byte> body) override {
+    effects.emplace_back(key_class, TailRecord{0, {body.begin(), body.end()}, {}, true});
+    return true;
+  }
+  std::vector<std::pair<std::uint32_t, TailRecord>> effects;
 };
 
 class UnwantedEffects final : public EffectSink {
  public:
   std::span<std::byte> add(std::uint32_t /*key_class*/, std::uint32_t /*bytes*/) override {
     return {};
+  }
+  bool add_write(std::uint32_t /*key_class*/, std::span<const std::byte> /*body*/) override {
+    return true;
   }
 };
 
@@ -217,12 +226,13 @@ class Recorder {
     // The engine rarely declines an effect, so a service that overlooks it is to fail here instead.
     UnwantedEffects unwanted;
     service_.class_storage()->record_effects(owner, step.command, status, classes, unwanted);
-    for (auto& [key_class, bytes] : list.effects) {
+    for (auto& [key_class, effect] : list.effects) {
       if (!classes.has(key_class) || !step.route.has(key_class)) {
         return Error{"records an effect for key class " + std::to_string(key_class) +
                      ", which is outside its route or part"};
       }
-      stored_[key_class].tail.push_back({step.number, std::move(bytes), std::nullopt});
+      effect.command = step.number;
+      stored_[key_class].tail.push_back(std::move(effect));
     }
     return {};
   }
@@ -275,13 +285,14 @@ class Rebuilder {
   }
 
   bool replay(std::uint32_t owner, std::uint32_t key_class, const TailRecord& record) {
-    if (!record.answer) {
+    if (!record.answer && !record.is_write) {
       return service_.class_storage()->apply_effect(owner, key_class, record.bytes);
     }
     const Command command{nullptr, record.bytes};
-    return *record.answer == call_([&](Replies& replies) {
+    const Answer answer = call_([&](Replies& replies) {
       service_.execute_owned(owner, {&command, 1}, replies);
     });
+    return record.is_write || *record.answer == answer;
   }
 
   OwnedService& service_;

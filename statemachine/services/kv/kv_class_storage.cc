@@ -23,6 +23,7 @@ enum class EffectKind : std::uint8_t {
   kWatch = 8,         // the key
   kSetCounts = 9,     // u32 shared count, u32 exact count, the key
 };
+static_assert(EffectKind::kSetCounts == EffectKind{KvJournal::kSetCountsKind});
 
 template <typename Value>
 Bytes stored_bytes(const Value& value) {

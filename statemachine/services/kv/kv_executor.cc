@@ -380,16 +380,22 @@ CommandStatus KvExecutor::overwrite(const KvTable::Probe& probe, Bytes key, std:
   const KvEntry* const entry = table_.find(probe, key);
   const KvValue old = table_.value_of(entry);
   bytes = std::max<std::size_t>(old.size(), offset + value.size());
-  // Pieces before the offset stay as they are.
-  const auto pieces_kept =
-      static_cast<std::uint32_t>(std::min<std::uint64_t>(offset, old.size()) / kPieceBytes);
+  // The pieces stay where they are, so only what lies behind them is stored anew.
+  const std::uint32_t pieces_kept = old.size() / kPieceBytes;
   const std::size_t kept = std::size_t{pieces_kept} * kPieceBytes;
+  const Bytes in_pieces = value.first(std::min(value.size(), kept - std::min(offset, kept)));
+  const Bytes behind = value.subspan(in_pieces.size());
   const std::span<std::byte> rest = scratch(bytes - kept);
   old.copy(kept, rest.first(old.size() - kept));
   if (offset > old.size()) std::memset(&rest[old.size() - kept], 0, offset - old.size());
-  if (!value.empty()) std::memcpy(&rest[offset - kept], value.data(), value.size());
-  const bool stored = table_.store(owner_, probe, key, rest, expiry_of(entry), pieces_kept);
-  return stored ? CommandStatus::kOk : CommandStatus::kNoSpace;
+  if (!behind.empty()) {
+    std::memcpy(&rest[offset + in_pieces.size() - kept], behind.data(), behind.size());
+  }
+  if (!table_.store(owner_, probe, key, rest, expiry_of(entry), pieces_kept)) {
+    return CommandStatus::kNoSpace;
+  }
+  if (!in_pieces.empty()) table_.patch_pieces(probe.hash, key, offset, in_pieces);
+  return CommandStatus::kOk;
 }
 
 void KvExecutor::exist(const KvCommand& command, Replies& replies) {

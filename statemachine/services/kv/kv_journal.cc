@@ -1,6 +1,7 @@
 #include "statemachine/services/kv/kv_journal.h"
 
 #include <algorithm>
+#include <array>
 
 #include "dataplane/defect.h"
 #include "statemachine/services/kv/collections/collection.h"
@@ -117,6 +118,17 @@ void KvJournal::put(std::uint32_t key_class, const KvEntry& entry, const KvValue
   value.copy(0, add(key_class, {bytes_of_head(head), entry.key_span()}, value.size()));
 }
 
+void KvJournal::write(std::uint32_t key_class, Bytes body) {
+  add(key_class, {body});
+  if (!copied_.test(key_class)) records_.back().is_write = true;
+}
+
+void KvJournal::set_counts(std::uint32_t key_class, Bytes key,
+                           const KvTable::ChangeCounts& counts) {
+  const std::array<u32le, 2> wire = {counts.shared, counts.exact};
+  add(key_class, {bytes_of_head(kSetCountsKind), bytes_of_head(wire), key});
+}
+
 void KvJournal::remove(std::uint32_t key_class, Bytes key) {
   const JournalHead head = journal_head(JournalKind::kRemove, {}, key.size(), kNoExpiry);
   add(key_class, {bytes_of_head(head), key});
@@ -149,11 +161,15 @@ void KvJournal::add_splice(std::string& splices, std::uint64_t rank, std::uint64
 void KvJournal::write_to(EffectSink& effects) const {
   const std::byte* next = bytes_.data();
   for (const Record& record : records_) {
-    if (!copied_.test(record.key_class)) {
-      const std::span<std::byte> room = effects.add(record.key_class, record.bytes);
-      std::copy_n(next, room.size(), room.begin());
-    }
+    const Bytes bytes{next, record.bytes};
     next += record.bytes;
+    if (copied_.test(record.key_class)) continue;
+    if (record.is_write) {
+      CHECK(effects.add_write(record.key_class, bytes));
+      continue;
+    }
+    const std::span<std::byte> room = effects.add(record.key_class, record.bytes);
+    std::copy_n(bytes.begin(), room.size(), room.begin());
   }
   for (std::uint32_t c = 0; copied_.any() && c < kKeyClasses; ++c) {
     if (copied_.test(c)) CHECK(effects.copy_instead(c));

@@ -20,11 +20,17 @@ class KvJournal {
  public:
   /// The first byte of a record is at least this, which tells it from the service's other effects.
   static constexpr std::uint8_t kFirstKind = 0x80;
+  /// The one kind of those other effects that a journal has too.
+  static constexpr std::uint8_t kSetCountsKind = 9;
 
   void clear();
 
   /// A string was stored, and `entry` has it now.
   void put(std::uint32_t key_class, const KvEntry& entry, const KvValue& value);
+  /// A native command with one key was executed. Its body describes a small change of a long value
+  /// in few bytes.
+  void write(std::uint32_t key_class, Bytes body);
+  void set_counts(std::uint32_t key_class, Bytes key, const KvTable::ChangeCounts& counts);
   void remove(std::uint32_t key_class, Bytes key);
   /// See KvTable::clear().
   void clear_class(std::uint32_t key_class, SpaceMask kept);
@@ -44,6 +50,7 @@ class KvJournal {
   struct Record {
     std::uint32_t key_class;
     std::uint32_t bytes;
+    bool is_write = false;
   };
 
   std::span<std::byte> add(std::uint32_t key_class, std::initializer_list<Bytes> fields,

@@ -49,6 +49,17 @@ void KvPieces::write(PieceRef first, std::uint32_t index, Bytes bytes) {
   }
 }
 
+void KvPieces::patch(PieceRef first, std::size_t offset, Bytes bytes) {
+  for (; offset >= kPieceBytes; offset -= kPieceBytes) first = at(first).next;
+  for (; !bytes.empty(); first = at(first).next, offset = 0) {
+    KvPiece& piece = mutable_at(first);
+    const std::size_t count = std::min(kPieceBytes - offset, bytes.size());
+    std::memcpy(&piece.data[offset], bytes.data(), count);
+    piece.hash = piece.computed_hash();
+    bytes = bytes.subspan(count);
+  }
+}
+
 namespace {
 std::uint64_t add_hash(std::uint64_t sum, std::uint64_t hash) {
   return dataplane::hash_bytes(std::as_bytes(std::span{&hash, 1}), sum);

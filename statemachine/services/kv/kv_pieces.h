@@ -64,6 +64,8 @@ class KvPieces {
   void resize(Room& room, std::uint32_t key_class, Bytes key, PieceRef& first, std::uint32_t count);
   /// Writes the pieces of a value from number `index` on: whole ones of `bytes`, which may be more.
   void write(PieceRef first, std::uint32_t index, Bytes bytes);
+  /// Overwrites bytes that lie in the pieces of a value, and changes no other piece.
+  void patch(PieceRef first, std::size_t offset, Bytes bytes);
 
   std::uint32_t count(PieceRef first) const {
     std::uint32_t pieces = 0;

@@ -150,6 +150,19 @@ bool KvTable::store(Owner& owner, Probe probe, Bytes key, Bytes value, Expiry ex
   return true;
 }
 
+void KvTable::patch_pieces(std::uint64_t hash, Bytes key, std::size_t offset, Bytes bytes) {
+  Probe probe = locate(hash);
+  const KvSegment::Slot slot = find_slot(probe, key);
+  KvEntry& entry = *probe.segment->entry(slot);
+  CHECK(offset + bytes.size() <= std::size_t{entry.pieces()} * kPieceBytes);
+  pieces_.patch(entry.first_piece(), offset, bytes);
+  before_change(probe.segment);
+  ContentHash& class_hash = directory_.state(class_of(hash)).hash;
+  class_hash.remove(entry.hash);
+  entry.hash = entry.computed_hash(pieces_.hash(entry.first_piece()));
+  class_hash.add(entry.hash);
+}
+
 void KvTable::store_collection(Owner& owner, std::uint64_t hash, Bytes key, KvType type,
                                Bytes value, Expiry expiry) {
   owner.weight_max = kNoLimit;

@@ -123,6 +123,9 @@ class KvTable {
   /// changed, when the owner's weight may not grow so far.
   bool store(Owner& owner, Probe probe, Bytes key, Bytes value, Expiry expiry = kNoExpiry,
              std::uint32_t pieces_kept = 0);
+  /// Overwrites bytes that lie in the pieces of a key's value. It completes a store() of that key,
+  /// so it counts no change of its own. It ignores the journal.
+  void patch_pieces(std::uint64_t hash, Bytes key, std::size_t offset, Bytes bytes);
   /// For Collection, which has taken over the tree that the key had. It ignores the limit and the
   /// journal. An empty value removes the key.
   void store_collection(Owner& owner, std::uint64_t hash, Bytes key, KvType type, Bytes value,

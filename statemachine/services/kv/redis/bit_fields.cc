@@ -2,8 +2,11 @@
 
 #include <algorithm>
 #include <array>
+#include <iterator>
+#include <map>
 #include <optional>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "statemachine/services/kv/kv_decimal.h"
@@ -25,6 +28,7 @@ struct FieldOperation {
   std::int64_t operand = 0;
 
   std::string_view parse_place(std::string_view type, std::string_view place);
+  std::uint64_t end_byte() const { return (offset + bits + 7) / 8; }
   /// The value that the lowest `bits` bits of `raw` stand for.
   std::int64_t value_of(std::uint64_t raw) const {
     raw <<= 64 - bits;
@@ -71,9 +75,7 @@ std::optional<std::int64_t> FieldOperation::result_from(std::int64_t old) const 
 
 struct FieldProgram {
   std::vector<FieldOperation> operations;
-  // The bytes that the operations may write. `written_end` is 0 if they only read.
-  std::uint64_t written_first = UINT64_MAX;
-  std::uint64_t written_end = 0;
+  std::uint64_t written_end = 0;  // of the bytes that they may write; 0 if they only read
 
   /// Returns the error for the client, or nothing.
   std::string_view parse(Arguments arguments);
@@ -102,8 +104,7 @@ std::string_view FieldProgram::parse(Arguments arguments) {
     if (!error.empty()) return error;
     if (writes) {
       if (!parse_integer(rest[3], operation.operand)) return kNotInteger;
-      written_first = std::min(written_first, operation.offset / 8);
-      written_end = std::max(written_end, (operation.offset + operation.bits + 7) / 8);
+      written_end = std::max(written_end, operation.end_byte());
     }
     operations.push_back(operation);
     rest = rest.subspan(words);
@@ -111,16 +112,31 @@ std::string_view FieldProgram::parse(Arguments arguments) {
   return {};
 }
 
-/// A string of which one range of bytes is copied, so that it can be changed. Behind its end are
-/// zeros.
+/// A string of which the ranges that a program may write are copied, so that they can be changed.
+/// Behind its end are zeros.
 class EditedBits {
  public:
-  EditedBits(const KvValue& value, std::uint64_t first, std::uint64_t end)
-      : value_(value), first_(std::min(first, end)), bytes_(end - first_, '\0') {
-    is_changed_ = end > value.size();
-    if (first_ >= value.size()) return;
-    const std::size_t present = std::min<std::uint64_t>(end, value.size()) - first_;
-    value.copy(first_, std::as_writable_bytes(std::span{bytes_}).first(present));
+  /// The copied bytes by their offset. At least kPieceBytes lie between two ranges.
+  using Ranges = std::map<std::uint64_t, std::string>;
+
+  EditedBits(const KvValue& value, const FieldProgram& program)
+      : value_(value), is_changed_(program.written_end > value.size()) {
+    std::vector<std::pair<std::uint64_t, std::uint64_t>> written;
+    for (const FieldOperation& operation : program.operations) {
+      if (operation.action == FieldAction::kGet) continue;
+      written.emplace_back(operation.offset / 8, operation.end_byte());
+    }
+    std::ranges::sort(written);
+    for (auto next = written.begin(); next != written.end();) {
+      auto [first, end] = *next;
+      for (; next != written.end() && next->first < end + kPieceBytes; ++next) {
+        end = std::max(end, next->second);
+      }
+      std::string& bytes = ranges_[first] = std::string(end - first, '\0');
+      if (first >= value.size()) continue;
+      const std::size_t present = std::min<std::uint64_t>(end, value.size()) - first;
+      value.copy(first, std::as_writable_bytes(std::span{bytes}).first(present));
+    }
   }
 
   std::uint64_t read(std::uint64_t offset, std::uint32_t bits) const {
@@ -133,8 +149,9 @@ class EditedBits {
     return raw;
   }
   void write(std::uint64_t offset, std::uint32_t bits, std::uint64_t raw) {
+    auto& [first, bytes] = *std::prev(ranges_.upper_bound(offset / 8));
     for (std::uint64_t at = offset + bits; at-- > offset; raw >>= 1U) {
-      char& byte = bytes_[at / 8 - first_];
+      char& byte = bytes[at / 8 - first];
       const auto mask = static_cast<char>(0x80U >> at % 8);
       if (((byte & mask) != 0) == ((raw & 1U) != 0)) continue;
       byte = static_cast<char>(byte ^ mask);
@@ -142,12 +159,13 @@ class EditedBits {
     }
   }
   bool is_changed() const { return is_changed_; }
-  std::string_view copied_bytes() const { return bytes_; }
+  const Ranges& ranges() const { return ranges_; }
 
  private:
   std::uint8_t byte_at(std::uint64_t index) const {
-    if (index >= first_ && index - first_ < bytes_.size()) {
-      return static_cast<std::uint8_t>(bytes_[index - first_]);
+    if (const auto behind = ranges_.upper_bound(index); behind != ranges_.begin()) {
+      const auto& [first, bytes] = *std::prev(behind);
+      if (index - first < bytes.size()) return static_cast<std::uint8_t>(bytes[index - first]);
     }
     std::byte byte{};
     if (index < value_.size()) value_.copy(index, {&byte, 1});
@@ -155,9 +173,8 @@ class EditedBits {
   }
 
   const KvValue value_;
-  const std::uint64_t first_;
-  std::string bytes_;
-  bool is_changed_ = false;
+  Ranges ranges_;
+  bool is_changed_;
 };
 
 void run_field_operation(const FieldOperation& operation, EditedBits& bits, Output& reply) {
@@ -169,16 +186,23 @@ void run_field_operation(const FieldOperation& operation, EditedBits& bits, Outp
   reply.integer(operation.action == FieldAction::kSet ? old : *result);
 }
 
-/// SETRANGE leaves most of a long value where it is. bitfield_growth() covers what it reserves.
-void write_bytes_back(Call& call, std::uint64_t offset, std::string_view bytes) {
-  const NumberText place(offset);
-  const std::array<std::string_view, 4> arguments = {"SETRANGE", call[1], place.view(), bytes};
+/// A SETRANGE of the last range gives the value its length, and is the only step that can fail.
+/// bitfield_growth() covers what it reserves.
+void write_ranges_back(Call& call, const EditedBits::Ranges& ranges) {
+  const auto last = std::prev(ranges.end());
+  const NumberText place(last->first);
+  const std::array<std::string_view, 4> arguments = {"SETRANGE", call[1], place.view(),
+                                                     last->second};
   std::array<char, 256> memory{};
   Output reply(memory, false);
   call.executor().execute_nested(*find_command(arguments[0]), arguments, reply);
-  if (!reply.written().starts_with('-')) return;
-  call.reply().clear();
-  call.reply().raw(reply.written());
+  if (reply.written().starts_with('-')) {
+    call.reply().clear();
+    return call.reply().raw(reply.written());
+  }
+  for (auto range = ranges.begin(); range != last; ++range) {
+    call.keys().amend_string(call[1], static_cast<std::uint32_t>(range->first), range->second);
+  }
 }
 
 }  // namespace
@@ -198,14 +222,12 @@ void bitfield(Call& call) {
                       " bytes, at most " + std::to_string(kValueBytesMax) +
                       "; keep it in several keys");
   }
-  EditedBits bits(call.keys().string(call[1]), program.written_first, program.written_end);
+  EditedBits bits(call.keys().string(call[1]), program);
   call.reply().array(program.operations.size());
   for (const FieldOperation& operation : program.operations) {
     run_field_operation(operation, bits, call.reply());
   }
-  if (bits.is_changed() && !call.reply().overflowed()) {
-    write_bytes_back(call, program.written_first, bits.copied_bytes());
-  }
+  if (bits.is_changed() && !call.reply().overflowed()) write_ranges_back(call, bits.ranges());
 }
 
 std::uint32_t bitfield_growth(Arguments arguments) {

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <string>
 
+#include "statemachine/services/kv/kv_journal.h"
 #include "statemachine/services/kv/redis/routing.h"
 
 namespace annulus::statemachine::kv::redis {
@@ -146,6 +147,21 @@ void Keyspace::set_string(const Key& key, std::string_view value, Expiry expiry)
   CHECK(value.size() <= kValueBytesMax);
   owner_.weight_max = KvTable::kNoLimit;
   table_.store(owner_, table_.locate(located.hash), located.key.bytes(), as_bytes(value), expiry);
+}
+
+void Keyspace::amend_string(const Key& key, std::uint32_t offset, std::string_view bytes) {
+  const Located located = locate(key);
+  const Bytes stored_key = located.key.bytes();
+  table_.patch_pieces(located.hash, stored_key, offset, as_bytes(bytes));
+  if (owner_.journal == nullptr) return;
+  const KvRequest request{
+      .op = KvOp::kWriteRange, .key = stored_key, .value = as_bytes(bytes), .first = offset};
+  std::vector<std::byte> body(kv::body_bytes(request));
+  kv::encode(request, body);
+  owner_.journal->write(class_of(located.hash), body);
+  // The replay of that write counts a change, which is taken back.
+  owner_.journal->set_counts(class_of(located.hash), stored_key,
+                             table_.change_counts(located.hash));
 }
 
 }  // namespace annulus::statemachine::kv::redis

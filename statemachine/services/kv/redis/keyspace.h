@@ -61,6 +61,9 @@ class Keyspace {
   /// Replaces whatever the key has. `value` has at most kValueBytesMax bytes, and does not lie in
   /// the table. The key's collection must not be used afterwards.
   void set_string(const Key& key, std::string_view value, Expiry expiry = kNoExpiry);
+  /// Overwrites bytes of a string that end at least kPieceBytes before it does. The command has
+  /// just written that string, and this counts as part of the same change.
+  void amend_string(const Key& key, std::uint32_t offset, std::string_view bytes);
 
   /// For commands about whole key spaces.
   KvTable& table() { return table_; }

@@ -102,12 +102,13 @@ void lcs(Call& call) {
   }
   LcsOptions options;
   if (!options.parse(call)) return;
-  const std::string first = keys.copy_of_string(call[1]);
-  const std::string second = keys.copy_of_string(call[2]);
-  if ((first.size() + 1) * (second.size() + 1) > kLcsCellsMax) {
+  const auto size_of = [&](std::size_t i) { return std::uint64_t{keys.string(call[i]).size()}; };
+  if ((size_of(1) + 1) * (size_of(2) + 1) > kLcsCellsMax) {
     return call.error(
         "ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len");
   }
+  const std::string first = keys.copy_of_string(call[1]);
+  const std::string second = keys.copy_of_string(call[2]);
   const std::vector<CommonRun> runs = common_runs(first, second);
   std::string common;
   for (auto run = runs.rbegin(); run != runs.rend(); ++run) {

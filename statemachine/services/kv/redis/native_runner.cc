@@ -2,6 +2,7 @@
 
 #include <array>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "statemachine/services/kv/kv_executor.h"
@@ -14,6 +15,12 @@ namespace {
 
 /// The memory that a longer request or answer has touched is given back.
 constexpr std::size_t kWorkspaceBytesKept = std::size_t{1} << 20U;
+
+/// Whether the command keeps most of a value, so that its body is a shorter record than the value.
+bool edits_in_place(KvOp op) {
+  return op == KvOp::kAppend || op == KvOp::kWriteRange || op == KvOp::kWriteBit ||
+         op == KvOp::kExpire || op == KvOp::kReadAndExpire;
+}
 
 }  // namespace
 
@@ -68,8 +75,16 @@ void NativeRunner::run(Call& call) {
   std::array<Replies::Entry, 1> entry{};
   Replies replies({workspace_->answer.get(), workspace_->answer_bytes}, entry, answer_bytes_max);
   replies.set_versions(outer_->feature_level(), outer_->version());
+  KvTable::Owner& owner = executor_.owner();
+  KvJournal* const journal =
+      edits_in_place(command.op) ? std::exchange(owner.journal, nullptr) : nullptr;
   executor_.execute_nested(command, replies);
   const CommandStatus status = entry[0].status;
+  if (journal != nullptr) {
+    owner.journal = journal;
+    const std::uint32_t key_class = class_of(call.keys().table().place_hash(command.key));
+    if (status == CommandStatus::kOk) journal->write(key_class, body);
+  }
   if (status == CommandStatus::kWrongType) {
     call.error(kWrongTypeError);
   } else if (!write_native_reply(translation.shape, status, replies.bytes(entry[0]),

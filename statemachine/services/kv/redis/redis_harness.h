@@ -59,6 +59,8 @@ class RedisHarness final : private SenderClock {
   BodyHead& head() { return head_; }
   KvService& service() { return service_; }
   void set_feature_level(std::uint16_t level) { harness_.set_feature_level(level); }
+  /// How much the engine would have stored so far of commands that span key classes.
+  std::uint64_t effect_bytes() const { return effect_bytes_; }
   /// Commands with only a translation are sent as a proxy sends them. After this they go as their
   /// arguments, and take the way that they take in scripts.
   void translate_on_replica() { translates_ = false; }
@@ -117,11 +119,21 @@ class RedisHarness final : private SenderClock {
   }
 
  private:
+  struct Effect {
+    std::uint32_t key_class;
+    std::string bytes;
+    bool is_write;
+  };
   struct EffectLog final : EffectSink {
     std::span<std::byte> add(std::uint32_t key_class, std::uint32_t bytes) override {
-      return effects.emplace_back(key_class, std::vector<std::byte>(bytes)).second;
+      effects.push_back({key_class, std::string(bytes, '\0'), false});
+      return std::as_writable_bytes(std::span{effects.back().bytes});
     }
-    std::vector<std::pair<std::uint32_t, std::vector<std::byte>>> effects;
+    bool add_write(std::uint32_t key_class, Bytes body) override {
+      effects.push_back({key_class, std::string(as_text(body)), true});
+      return true;
+    }
+    std::vector<Effect> effects;
   };
 
   std::int64_t now_ms() override { return static_cast<std::int64_t>(head_.time.get()); }
@@ -164,8 +176,11 @@ class RedisHarness final : private SenderClock {
     }
     EffectLog log;
     service_.class_storage()->record_effects(0, {nullptr, as_bytes(body)}, answer.status, {}, log);
-    for (const auto& [key_class, effect] : log.effects) {
-      EXPECT_TRUE(replayed_.class_storage()->apply_effect(0, key_class, effect));
+    for (const auto& [key_class, effect, is_write] : log.effects) {
+      effect_bytes_ += effect.size();
+      EXPECT_TRUE(is_write
+                      ? harness_.run_owned(replayed_, 0, {effect})[0].status == CommandStatus::kOk
+                      : replayed_.class_storage()->apply_effect(0, key_class, as_bytes(effect)));
     }
   }
 
@@ -175,6 +190,7 @@ class RedisHarness final : private SenderClock {
   BodyHead head_{.time = 1'000'000};
   Translation translation_{*this};
   bool translates_ = true;
+  std::uint64_t effect_bytes_ = 0;
 };
 
 }  // namespace annulus::statemachine::kv::redis

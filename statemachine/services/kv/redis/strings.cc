@@ -165,6 +165,8 @@ void incrbyfloat(Call& call) {
   Keyspace& keys = call.keys();
   const std::optional<KvType> type = keys.type_of(call[1]);
   if (type && *type != KvType::kString) return call.error(kWrongTypeError);
+  // No number is this long, so the value need not be copied.
+  if (keys.string(call[1]).size() >= kPieceBytes) return call.error(kNotFloat);
   long double sum = 0;
   long double summand = 0;
   if ((type && !parse_long_double(keys.copy_of_string(call[1]), sum)) ||

@@ -1,3 +1,4 @@
+#include "statemachine/services/kv/kv_bodies.h"
 #include "statemachine/services/kv/redis/redis_harness.h"
 
 namespace annulus::statemachine::kv::redis {
@@ -126,6 +127,78 @@ TEST(Bits, FieldsWrapSaturateOrFail) {
   EXPECT_EQ(redis("BITFIELD f SET u8 #9223372036854775807 1"),
             "-ERR bit offset is not an integer or out of range");
   EXPECT_EQ(redis("BITFIELD f SET u8 4000000000 1").substr(0, 23), "-ERR value is too large");
+}
+
+/// Counts the segments that a checkpoint would have to copy because a command changes them.
+class ChangedSegments final : private SegmentCopier {
+ public:
+  explicit ChangedSegments(SegmentStore& segments) : segments_(segments) {
+    for (std::uint32_t id = 0; id < segments.id_end(); ++id) {
+      if (segments.live(SegmentId{id})) segments.protect(SegmentId{id}, *this);
+    }
+  }
+  ~ChangedSegments() { cancel(); }
+  int count() const { return count_; }
+
+ private:
+  void copy_now(SegmentId id) override {
+    ++count_;
+    segments_.unprotect(id);
+  }
+  void cancel() override {
+    for (std::uint32_t id = 0; id < segments_.id_end(); ++id) segments_.unprotect(SegmentId{id});
+  }
+
+  SegmentStore& segments_;
+  int count_ = 0;
+};
+
+/// The parameter says whether commands are called by a script, whose effects are stored.
+class LongValue : public testing::TestWithParam<bool> {
+ protected:
+  LongValue() { redis.run({"SET", "k", value}); }
+
+  /// Checks that the command makes one small change.
+  std::string edit(const std::string& line) {
+    const std::uint64_t changes = changes_of_key();
+    const std::uint64_t effect_bytes = redis.effect_bytes();
+    const ChangedSegments changed(redis.service().segments());
+    const std::string script = "EVAL return(redis.call(unpack(ARGV))) 0 ";
+    std::string reply = redis(GetParam() ? script + line : line);
+    // They hold the watch table, the entry, and up to three pieces.
+    EXPECT_LE(changed.count(), 5) << line;
+    EXPECT_LT(redis.effect_bytes() - effect_bytes, 500U) << line;
+    EXPECT_EQ(changes_of_key(), changes + 1) << line;
+    return reply;
+  }
+  std::uint64_t changes_of_key() {
+    const std::string answer = redis.run_body(items_body(KvOp::kWatchKeys, {"k"})).bytes;
+    return decode_as<KvVersion>(as_bytes(answer).last(sizeof(KvVersion))).changes / 2;
+  }
+
+  std::string value = std::string(60 * kPieceBytes + 100, 'a');
+  RedisHarness redis{256U << 20U, 4U << 20U};
+};
+INSTANTIATE_TEST_SUITE_P(AloneAndInScript, LongValue, testing::Bool());
+
+TEST_P(LongValue, ASmallChangeCopiesAndStoresLittle) {
+  for (const std::size_t offset : {0U, kPieceBytes - 1, 60 * kPieceBytes - 1}) {
+    EXPECT_EQ(edit("SETRANGE k " + std::to_string(offset) + " xy"), ":3072100");
+    value.replace(offset, 2, "xy");
+  }
+  EXPECT_EQ(edit("SETBIT k 22 1"), ":0");
+  value[2] = 'c';
+  EXPECT_EQ(edit("APPEND k end"), ":3072103");
+  value += "end";
+  EXPECT_EQ(edit("BITFIELD k SET u8 #3072104 122 INCRBY u8 #5 1 SET u8 #1500000 48 GET u8 #5"),
+            "[:0 :98 :97 :98]");
+  value.append({'\0', 'z'});
+  value[5] = 'b';
+  value[1'500'000] = '0';
+  EXPECT_EQ(edit("EXPIRE k 100"), ":1");
+  EXPECT_EQ(edit("PERSIST k"), ":1");
+  EXPECT_TRUE(edit("GETEX k EX 50") == value);
+  EXPECT_EQ(redis("TTL k"), ":50");
 }
 
 }  // namespace
