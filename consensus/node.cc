@@ -96,6 +96,8 @@ bool AcceptorNode::poll_log(Nanos now) {
   coordinator_.on_log(progress_, now);
   coordinator_.on_durable(now, effects_);
   keep_adopted(now);
+  const bool is_overtaken = adopting_ || !acceptor_.accept_durable(acceptor_.chosen_below() - 1);
+  log_stall_.update({progress_.durable, acceptor_.awaits_log(), is_overtaken}, now);
   LogValue value;
   while (true) {
     if (effects_.room() < Effects::kPerStepMax) drain(now);

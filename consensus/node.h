@@ -19,6 +19,7 @@
 #include "consensus/hint_sender.h"
 #include "consensus/history_check.h"
 #include "consensus/learner.h"
+#include "consensus/log_stall.h"
 #include "consensus/membership.h"
 #include "consensus/offered_replies.h"
 #include "consensus/port.h"
@@ -66,7 +67,8 @@ enum class OrderFigure : std::uint8_t {
   kFloorInstance,      // of an acceptor: what is before is given up
   kLogFreeBytes,       // of its log
   kLogFullPercent,
-  kFloorHeldBy,  // the id of the replica that the log is kept for; 0: none
+  kFloorHeldBy,        // the id of the replica that the log is kept for; 0: none
+  kLogStalledSeconds,  // see LogStall::duration()
   kCount,
 };
 constexpr Nanos kOrderFiguresEvery = 10 * kMillisecond;
@@ -232,6 +234,7 @@ class AcceptorNode final : public dataplane::Stage {
   Effects effects_;
   AcceptorLog* const log_;  // null: votes live in memory
   LogProgress progress_;
+  LogStall log_stall_;
   std::atomic<bool> failed_{false};  // only ever becomes true: nothing is published through it
   bool start_election_;
 

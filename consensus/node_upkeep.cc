@@ -29,6 +29,7 @@ void AcceptorNode::renew_figures(Nanos now) {
   figures_[OrderFigure::kLogFreeBytes].set(progress_.space);
   figures_[OrderFigure::kLogFullPercent].set(progress_.full);
   figures_[OrderFigure::kFloorHeldBy].set(raw(acceptor_.floor_held_by()));
+  figures_[OrderFigure::kLogStalledSeconds].set(log_stall_.duration() / kSecond);
 }
 
 void LearnerNode::renew_figures(Nanos now) {
@@ -71,7 +72,8 @@ bool AcceptorNode::log_full() const {
 }
 
 void AcceptorNode::elect(Nanos now) {
-  const bool able = !log_full() && acceptor_.settled() && now >= coordinator_.yields_until();
+  const bool able = !log_full() && !log_stall_.must_yield() && acceptor_.settled() &&
+                    now >= coordinator_.yields_until();
   if (!able && !coordinator_.idle()) coordinator_.resign();
   const bool missed = election_.tick(!coordinator_.idle(), now, effects_, able);
   if ((!std::exchange(start_election_, false) && !missed) || !able) return;
@@ -112,7 +114,8 @@ namespace annulus::dataplane {
 template <>
 const std::array<const char*, static_cast<std::size_t>(consensus::OrderFigure::kCount)>
     CounterNames<consensus::OrderFigure>::names = {
-        "coordinator",    "coordinates",    "decided_instance", "delivered_instance", "recovering",
-        "floor_instance", "log_free_bytes", "log_full_percent", "floor_held_by"};
+        "coordinator",   "coordinates",        "decided_instance", "delivered_instance",
+        "recovering",    "floor_instance",     "log_free_bytes",   "log_full_percent",
+        "floor_held_by", "log_stalled_seconds"};
 
 }  // namespace annulus::dataplane

@@ -72,6 +72,8 @@ constexpr Metric kMetrics[] = {
      "Free space in the acceptor's log; at 0 it accepts nothing."},
     {"order", "log_full_percent", "log", "log_used_ratio", "gauge", 0.01,
      "How much of the acceptor's log is kept for replicas, from 0 to 1."},
+    {"order", "log_stalled_seconds", "log", "log_stalled_seconds", "gauge", 1,
+     "For how long no write to the acceptor's log has completed; 0 below three seconds."},
     {"checkpoint", "held_instance", "", "checkpoint_instance", "gauge", 1,
      "The last instance that the replica's newest checkpoint includes."},
     {"cluster", "checkpoint_age_seconds", "", "checkpoint_age_seconds", "gauge", 1,

@@ -7,6 +7,9 @@ constexpr NodeFault kNodeFaults[] = {
     {"cluster", "checkpoint_failing",
      "the replica cannot write its checkpoint; free space on its disk or replace the disk (its log "
      "has the reason)"},
+    {"order", "log_stalled_seconds",
+     "a write to the acceptor's log has not completed for seconds, so the acceptor does not vote; "
+     "stop no other acceptor, and check its disk and the kernel's log (dmesg)"},
     {"history", "conflicts",
      "an acceptor holds other commands than this node, so logs were restored from an old copy; "
      "start all acceptors, and the node that differs from the majority stops and says what to do"},

@@ -30,6 +30,7 @@ tests:
       - {series: 'annulus_decided_instance{job="annulus-ill",node="acceptor1"}', values: 20000x9}
       - {series: 'annulus_delivered_instance{job="annulus-ill",node="replica1"}', values: 0x9}
       - {series: 'annulus_log_used_ratio{job="annulus-ill",node="acceptor1"}', values: 0.9x9}
+      - {series: 'annulus_log_stalled_seconds{job="annulus-ill",node="acceptor1"}', values: 3+60x9}
       - series: 'annulus_checkpoint_failures_total{job="annulus-ill",node="replica1"}'
         values: 0+1x9
       - {series: 'annulus_outcome_unknown_total{job="annulus-ill",node="proxy1"}', values: 0+5x9}
@@ -58,6 +59,7 @@ tests:
           - {labels: '{job="annulus-ill",alertname="AnnulusNoReplica"}', value: 1}
           - {labels: '{job="annulus-ill",alertname="AnnulusReplicaBehind"}', value: 1}
           - {labels: '{job="annulus-ill",alertname="AnnulusLogNearlyFull"}', value: 1}
+          - {labels: '{job="annulus-ill",alertname="AnnulusLogStalled"}', value: 1}
           - {labels: '{job="annulus-ill",alertname="AnnulusCheckpointFails"}', value: 1}
           - {labels: '{job="annulus-ill",alertname="AnnulusCommandsTimeOut"}', value: 1}
           - {labels: '{job="annulus-ill",alertname="AnnulusCertificateExpires"}', value: 1}

@@ -64,6 +64,7 @@ if gtest.found() and not sanitized
       'faults_apply.cc',
       'load_client.cc',
       'network.cc',
+      'stalled_disk_test.cc',
       'testbed.cc',
       'throughput_test.cc',
       'worker_turns.cc',

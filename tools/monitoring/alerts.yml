@@ -58,6 +58,11 @@ groups:
           summary: >-
             The log of {{ $labels.node }} of {{ $labels.job }} is
             {{ $value | humanizePercentage }} full
+      - alert: AnnulusLogStalled
+        expr: annulus_log_stalled_seconds > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of {{ $labels.node }} of {{ $labels.job }} completes no writes"
       - alert: AnnulusFilesMissing
         expr: annulus_files_missing > 0
         for: 10s
