@@ -230,10 +230,10 @@ class Loader {
                                 "part of file names");
       }
       std::uint32_t id = 0;
-      reader.require("id", "1");
+      reader.require("id", std::to_string(node_tables_.size() + 1).c_str());
       reader.number("id", 1, consensus::kFirstAssignedId - 1, id);
       node.id = NodeId{id};
-      reader.require("address", "\"10.0.0.1:4000\"");
+      reader.require("address", example_address(kind).c_str());
       reader.endpoint("address", node.address);
       const std::uint32_t address = node.address.address;
       if (node.address.port != 0 && (address == 0 || address >> 28 >= 0xe)) {
@@ -258,6 +258,12 @@ class Loader {
       config_.cluster.nodes.push_back(node);
       node_tables_.push_back(table);
     }
+  }
+
+  /// Suggestions differ from table to table, so that whoever follows them gets a valid file.
+  std::string example_address(NodeKind kind) const {
+    return "\"10.0.0." + std::to_string(count(kind) + 1) + ":" +
+           std::to_string(4'000 + static_cast<int>(kind)) + "\"";
   }
 
   static void tls(TomlReader& reader, TlsOptions& out) {
@@ -296,7 +302,8 @@ class Loader {
     const bool log = node.kind == NodeKind::kAcceptor;
     reader.text("directory", node.directory);
     if (log) reader.number("log_mb", 1, 1u << 20, node.log_mb);
-    if (disk && log) reader.require("directory", "\"/var/lib/annulus/acceptor1\"");
+    if (disk && log)
+      reader.require("directory", quoted("/var/lib/annulus/" + node.name, '"').c_str());
     for (const char* key : {"directory", "log_mb"}) {
       if (!disk && reader.has(key)) {
         reader.note(key, quoted(key) + " has no meaning without durability = \"disk\"; remove it");

@@ -35,7 +35,7 @@ std::string diskless_warning(const ClusterConfig& cluster) {
           ? "the acceptors' logs are never trimmed, and the cluster stops when they are full"
           : "fewer disks have the state once the acceptors' logs are trimmed";
   return "durability is \"disk\", but there is no 'directory' for " + comma_list(diskless) +
-         ", so " + effect + "; give every replica one, such as directory = \"/var/lib/annulus/" +
+         ", so " + effect + "; give each its own, such as directory = \"/var/lib/annulus/" +
          diskless.front() + "\"";
 }
 
@@ -46,6 +46,38 @@ bool is_on_network(const ClusterConfig& cluster) {
            return node.address.address >> 24U != dataplane::kLoopback >> 24U &&
                   !node.device.starts_with("net_memif");
          });
+}
+
+/// A way to protect a proxy's Redis port.
+struct Protection {
+  const char* key;
+  bool (*is_set)(const NodeConfig& proxy);
+  const char* without;  // what the proxy does without it
+};
+constexpr Protection kProtections[] = {
+    {"password_file", [](const NodeConfig& proxy) { return !proxy.password_file.empty(); },
+     "asks for no password, unless ANNULUS_PASSWORD is set for it"},
+    {"tls_cert_file", [](const NodeConfig& proxy) { return !proxy.tls.cert_file.empty(); },
+     "serves its clients without TLS"},
+    {"tls_client_ca_file",
+     [](const NodeConfig& proxy) { return !proxy.tls.client_ca_file.empty(); },
+     "asks for no client certificate"},
+};
+
+/// Every proxy gives access to all data, so the least protected one decides how safe that is.
+void warn_of_weaker_proxies(const ClusterConfig& cluster, std::vector<std::string>& warnings) {
+  for (const Protection& protection : kProtections) {
+    const auto model = std::ranges::find_if(cluster.nodes, protection.is_set);
+    for (const NodeConfig& node : cluster.nodes) {
+      if (model == cluster.nodes.end() || node.kind != NodeKind::kProxy ||
+          protection.is_set(node)) {
+        continue;
+      }
+      warnings.push_back(node.name + " is less protected than " + model->name + ": it has no '" +
+                         protection.key + "', so it " + protection.without +
+                         "; add that key to its table");
+    }
+  }
 }
 
 }  // namespace
@@ -68,6 +100,7 @@ std::vector<std::string> config_warnings(const ClusterConfig& cluster,
         "and change all data; create one with `" +
         program_name() + " keygen FILE`");
   }
+  warn_of_weaker_proxies(cluster, warnings);
   if (has_joiners(cluster) && !unnamed.empty()) {
     warnings.push_back("the names " + comma_list(unnamed) +
                        " come from the order of the tables, so deleting a table would rename "

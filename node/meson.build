@@ -58,6 +58,7 @@ unit_tests += {
       'sessions_test.cc',
     ), [embed]],
   'node': [files(
+      'config_advice_test.cc',
       'config_names_test.cc',
       'guarded_service_test.cc',
       'member_addresses_test.cc',
