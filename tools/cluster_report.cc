@@ -162,7 +162,10 @@ std::string absence(const json& node, bool majority) {
     return name + " could not be asked from this machine; it may well be running";
   }
   if (node["refusal"] != "") return name + " " + node["refusal"].get<std::string>();
-  std::string text = silence(node) + ": start it again";
+  // A process that has ended looks the same from here as one that the network does not reach.
+  std::string text = silence(node) +
+                     ": it has stopped or is cut off. If its process runs, check the network and "
+                     "the firewall; if not, start it";
   if (majority && node["kind"] != "proxy") {
     text += ", or remove it with " + program_name() + " cluster remove " + name;
   }

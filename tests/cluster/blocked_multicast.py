@@ -62,6 +62,15 @@ def multicast_is_blocked(cluster):
     says(cluster, 0, "^serves: ")
 
 
+def one_machine_is_cut_off(cluster):
+    """Its process runs, so the operator must be sent to the network."""
+    route = [*in_namespace(3), "ip", "route"]
+    subprocess.run([*route, "add", "blackhole", "10.77.0.0/29"], check=True, timeout=30)
+    says(cluster, 4, "acceptor3 is silent[^\n]* cut off[^\n]* check the network")
+    subprocess.run([*route, "del", "blackhole", "10.77.0.0/29"], check=True, timeout=30)
+    says(cluster, 0, "^serves: ")
+
+
 def one_replica_is_cut_off(cluster):
     """It still answers the operator, but hears nothing from the acceptors."""
     pass_multicast("off", 5)
@@ -71,4 +80,5 @@ def one_replica_is_cut_off(cluster):
 
 
 if __name__ == "__main__":
-    sys.exit(perform(Switched(sys.argv[1]), multicast_is_blocked, one_replica_is_cut_off))
+    sys.exit(perform(Switched(sys.argv[1]), multicast_is_blocked, one_machine_is_cut_off,
+                     one_replica_is_cut_off))
