@@ -29,6 +29,7 @@ constexpr unsigned kTagShift = 44;
 constexpr unsigned kRandomBits = 16;
 
 constexpr const char* kRestoreSuffix = ".restoring";
+constexpr const char* kOnePartition = "[cluster] partitions = 1";
 
 std::uint64_t id_prefix_for(const Manifest& manifest) {
   constexpr unsigned kChecksumBits = kTagShift - kRandomBits;
@@ -48,20 +49,6 @@ std::string mistake_in_id(const ClusterConfig& cluster, const Manifest& manifest
             "with it, keep it, and use the backup that they have used";
   }
   return text.str();
-}
-
-void find_mistakes_in_settings(const ClusterConfig& cluster, const Manifest& manifest,
-                               std::vector<std::string>& mistakes) {
-  const std::vector<std::string> present = RecordedSettings::of_state(cluster);
-  for (const std::string& setting : manifest.settings) {
-    if (std::ranges::count(present, setting) != 0) continue;
-    const std::string key = setting.substr(0, setting.find(" = ")) + " = ";
-    const auto other =
-        std::ranges::find_if(present, [&key](const auto& line) { return line.starts_with(key); });
-    mistakes.push_back("the backup was taken with `" + setting + "`, but this file " +
-                       (other == present.end() ? "lacks that" : "says `" + *other + "`") +
-                       "; a restore cannot change that setting, so use the backup's value");
-  }
 }
 
 bool is_restored_replica(const ClusterConfig& cluster, const NodeConfig& node) {
@@ -161,11 +148,33 @@ const BackupGroup* group_for(const ClusterConfig& cluster, const NodeConfig& rep
   return found == manifest.groups.end() ? nullptr : &*found;
 }
 
+bool has_one_partition(const Manifest& manifest) {
+  return std::ranges::count(manifest.settings, kOnePartition) != 0 && manifest.groups.size() == 1 &&
+         manifest.groups.front().partitions == consensus::kAllPartitions;
+}
+
+std::vector<std::string> mistakes_in_settings(const ClusterConfig& cluster,
+                                              const Manifest& manifest) {
+  std::vector<std::string> mistakes;
+  const std::vector<std::string> present = RecordedSettings::of_state(cluster);
+  for (const std::string& setting : manifest.settings) {
+    if (std::ranges::count(present, setting) != 0) continue;
+    const std::string key = setting.substr(0, setting.find(" = ")) + " = ";
+    const auto other =
+        std::ranges::find_if(present, [&key](const auto& line) { return line.starts_with(key); });
+    mistakes.push_back("the backup was taken with `" + setting + "`, but this file " +
+                       (other == present.end() ? "lacks that" : "says `" + *other + "`") +
+                       (setting == kOnePartition
+                            ? "; convert the backup with `backup repartition` first"
+                            : "; a restore cannot change that setting, so use the backup's value"));
+  }
+  return mistakes;
+}
+
 Status expect_restorable(const Config& config, const Manifest& manifest) {
   const ClusterConfig& cluster = config.cluster;
-  std::vector<std::string> mistakes;
+  std::vector<std::string> mistakes = mistakes_in_settings(cluster, manifest);
   if (cluster.mode != Mode::kSmr) mistakes.emplace_back("a restore needs mode = \"smr\"");
-  find_mistakes_in_settings(cluster, manifest, mistakes);
   if (mistakes.empty()) find_mistakes_in_replicas(cluster, manifest, mistakes);
   if (std::string id = mistake_in_id(cluster, manifest); !id.empty()) {
     mistakes.push_back(std::move(id));

@@ -6,6 +6,8 @@
 #include <cstdint>
 #include <memory>
 #include <span>
+#include <string>
+#include <vector>
 
 #include "node/node.h"
 #include "recovery/backup/backup.h"
@@ -18,6 +20,12 @@ std::uint64_t new_restored_id(const recovery::Manifest& manifest);
 /// Whether the id is one for a restored cluster, of whichever backup.
 bool is_restored_id(std::uint64_t id);
 
+/// Whether it is the backup of a cluster whose state is not divided in any way.
+bool has_one_partition(const recovery::Manifest& manifest);
+
+/// A sentence for each setting of the backup that the cluster does not have.
+std::vector<std::string> mistakes_in_settings(const ClusterConfig& cluster,
+                                              const recovery::Manifest& manifest);
 /// Fails with a line for each thing that has to change in the configuration.
 Status expect_restorable(const Config& config, const recovery::Manifest& manifest);
 

@@ -48,6 +48,7 @@ recovery_parts += static_library('backup', files(
     'backup/backup_file.cc',
     'backup/backup_writer.cc',
     'backup/group_root.cc',
+    'backup/loaded_backup.cc',
     'backup/manifest.cc',
     'backup/restored_store.cc',
   ), kwargs: library)

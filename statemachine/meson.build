@@ -84,6 +84,7 @@ statemachine_sources = {
     'services/kv/redis/lcs.cc',
     'services/kv/redis/objects.cc',
     'services/kv/redis/strings.cc',
+    'services/kv/redis/tag_placement.cc',
     'services/kv/redis/translation.cc',
   ),
   'redis_proxy_rows': files('services/kv/redis/proxy_rows.cc'),

@@ -16,6 +16,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parent.parent
 TYPISTS = [ROOT / "tests/install/debian.py", ROOT / "tests/qemu/servers.py",
            ROOT / "tests/cluster/backup.py",
+           ROOT / "tests/cluster/growth.py",
            ROOT / "tests/cluster/secret_cluster.py",
            ROOT / "tests/proxy/redis_migration.py",
            ROOT / "tests/proxy/redis_tls.py",

@@ -29,6 +29,7 @@ foreach name, sources : {
     'backup/backup_sources.cc',
     'backup/frame_tunnel.cc',
     'backup/progress_bar.cc',
+    'backup/repartition.cc',
     'backup/restore_command.cc',
     'backup/same_history.cc',
     'backup/source_link.cc',

@@ -73,9 +73,8 @@ class Move {
   Status read_arguments() {
     if (config_.cluster.partitions == 1) {
       return Error{config_.path +
-                   ": this cluster has a single partition, which cannot be split. To allow for "
-                   "growth, create a cluster with partitions = N in [cluster]; the same replicas "
-                   "can hold all of them at first"};
+                   ": this cluster has a single partition. Give it more first; see \"Adding "
+                   "partitions\" in the manual"};
     }
     const auto moved = parse_partitions(arguments_.partitions, config_.cluster.partitions);
     if (!moved) return moved.error();

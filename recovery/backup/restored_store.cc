@@ -72,10 +72,8 @@ class BlockingWriter {
 
 }  // namespace
 
-Result<Catalog> write_restored_store(const Backup& backup, const GroupRoot& root,
-                                     const statemachine::UnitTable& units,
-                                     const CheckpointIdentity& identity, StoreDisk& disk,
-                                     const BackupProgress& progress) {
+Result<Catalog> catalog_without_extents(const Backup& backup, const GroupRoot& root,
+                                        const statemachine::UnitTable& units) {
   CatalogReader reader(units);
   if (Status fits = reader.add({.kind = ExtentKind::kUnits}, std::as_bytes(std::span{root.units}));
       !fits) {
@@ -85,6 +83,15 @@ Result<Catalog> write_restored_store(const Backup& backup, const GroupRoot& root
   Catalog catalog = reader.take(backup.manifest().instance, 0);
   catalog.directory = root.directory;
   statemachine::EngineState::forget_merges(catalog.directory);
+  return catalog;
+}
+
+Result<Catalog> write_restored_store(const Backup& backup, const GroupRoot& root,
+                                     const statemachine::UnitTable& units,
+                                     const CheckpointIdentity& identity, StoreDisk& disk,
+                                     const BackupProgress& progress) {
+  auto catalog = catalog_without_extents(backup, root, units);
+  if (!catalog) return catalog;
   BlockingWriter writer(disk);
   for (const Extent& extent : root.extents) {
     const auto stored = read_backup_extent(backup.directory(), extent);
@@ -94,7 +101,7 @@ Result<Catalog> write_restored_store(const Backup& backup, const GroupRoot& root
     }
     progress(extent.bytes);
   }
-  if (Status committed = writer.commit(catalog, units, identity); !committed) {
+  if (Status committed = writer.commit(catalog.value(), units, identity); !committed) {
     return committed.error();
   }
   return catalog;

@@ -7,6 +7,10 @@
 
 namespace annulus::recovery {
 
+/// The units and the directory of the root, for a new cluster. Fails if they do not fit `units`.
+Result<Catalog> catalog_without_extents(const Backup& backup, const GroupRoot& root,
+                                        const statemachine::UnitTable& units);
+
 /// Returns the catalog of the root, which is durable then. Fails if the backup is damaged or does
 /// not fit the services, or if a write fails. The bytes reported to `progress` add up to
 /// GroupRoot::extent_bytes().

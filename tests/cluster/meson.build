@@ -75,6 +75,8 @@ foreach durability : ['memory', 'disk']
        args: [files('move.py'), annulus, durability], suite: 'cluster', timeout: 600)
   test('merge_' + durability, find_program('/usr/bin/python3', 'python3'),
        args: [files('merge.py'), annulus, durability], suite: 'cluster', timeout: 600)
+  test('growth_' + durability, find_program('/usr/bin/python3', 'python3'),
+       args: [files('growth.py'), annulus, durability], suite: 'cluster', timeout: 600)
   test('backup_' + durability, find_program('/usr/bin/python3', 'python3'),
        args: [files('backup.py'), annulus, 'udp', durability], suite: 'cluster', timeout: 600)
 endforeach

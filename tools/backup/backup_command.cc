@@ -5,6 +5,7 @@
 #include <CLI/CLI.hpp>
 #include <algorithm>
 #include <array>
+#include <bit>
 #include <cinttypes>
 #include <cstdio>
 #include <ctime>
@@ -18,6 +19,7 @@
 #include "tools/backup/backup_attempt.h"
 #include "tools/backup/frame_tunnel.h"
 #include "tools/backup/progress_bar.h"
+#include "tools/backup/repartition.h"
 #include "tools/backup/same_history.h"
 #include "tools/config_command.h"
 #include "tools/telemetry.h"
@@ -300,12 +302,28 @@ Status take_backup(const BackupArguments& arguments) {
   return BackupRun(arguments, *config, **writer).run();
 }
 
+/// The groups of a divided state as the tables of replicas name them.
+std::string groups_text(const Manifest& manifest) {
+  std::string text;
+  for (const recovery::BackupGroup& group : manifest.groups) {
+    std::string numbers;
+    for (std::uint64_t left = raw(group.partitions); left != 0; left &= left - 1) {
+      numbers += (numbers.empty() ? "" : ", ") + std::to_string(std::countr_zero(left));
+    }
+    text += (text.empty() ? "" : " or ") + ("partitions = [" + numbers + "]");
+  }
+  return text;
+}
+
 Status verify_backup(const std::string& directory) {
   const auto backup = recovery::Backup::open(directory);
   if (!backup) return backup.error();
   if (Status intact = verify_and_describe(*backup); !intact) return intact;
   std::printf("A cluster that is restored from it can have id = 0x%" PRIx64 "\n",
               new_restored_id(backup->manifest()));
+  if (backup->manifest().groups.size() > 1) {
+    std::printf("Each of its replicas needs %s\n", groups_text(backup->manifest()).c_str());
+  }
   return {};
 }
 
@@ -348,9 +366,19 @@ void add_backup_command(CLI::App& app, int& status, const std::string& release) 
   CLI::App* verify = backup->add_subcommand(
       "verify", "Check every byte of a backup, and print an id for a cluster to restore it into");
   verify->add_option("directory", arguments->directory, "The backup's directory")->required();
-  backup->callback([arguments, verify, &status] {
-    const Status outcome =
-        verify->parsed() ? verify_backup(arguments->directory) : take_backup(*arguments);
+  auto conversion =
+      std::make_shared<RepartitionArguments>(RepartitionArguments{.release = release});
+  CLI::App* repartition = backup->add_subcommand(
+      "repartition", "Convert the backup of a cluster with one partition for one with several");
+  repartition->add_option("directory", conversion->from, "The backup's directory")->required();
+  repartition->add_option("--config", conversion->file, "Configuration file of the new cluster")
+      ->required();
+  repartition->add_option("--to", conversion->to, "An empty directory for the converted backup")
+      ->required();
+  backup->callback([arguments, conversion, verify, repartition, &status] {
+    const Status outcome = repartition->parsed() ? repartition_backup(*conversion)
+                           : verify->parsed()    ? verify_backup(arguments->directory)
+                                                 : take_backup(*arguments);
     std::fflush(stdout);
     if (!outcome) print_error(outcome.error().message);
     status = outcome ? 0 : 1;

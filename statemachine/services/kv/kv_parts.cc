@@ -7,6 +7,7 @@
 #include "statemachine/services/kv/kv.h"
 #include "statemachine/services/kv/kv_answers.h"
 #include "statemachine/services/kv/redis/routing.h"
+#include "statemachine/services/kv/redis/tag_placement.h"
 
 namespace annulus::statemachine::kv {
 namespace {
@@ -116,8 +117,9 @@ bool KvService::divides(const Command& command) const {
          op == KvOp::kCountExpiring || op == KvOp::kStatus || keys_apart(op, head.flags);
 }
 
+/// Unlike other services it may have a state at the first call, which is then converted.
 bool KvService::hold(const KeyClasses& classes) {
-  table_.place_by_tag();
+  if (!table_.is_placed_by_tag()) redis::place_keys_by_tag(table_, owners_[0]->owner());
   held_ = classes;
   table_.set_main_clock_class(std::min(classes.first, kKeyClasses - 1));
   if (classes.first != 0) forget({0, classes.first - 1});

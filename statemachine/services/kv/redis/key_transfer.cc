@@ -36,6 +36,8 @@ bool hand_over_tree(Keyspace& keys, const Key& from, const Key& to) {
   return true;
 }
 
+}  // namespace
+
 void move_items(Collection& source, Collection& target) {
   target.set_expiry(source.expiry());
   while (!source.empty()) {
@@ -49,8 +51,6 @@ void move_items(Collection& source, Collection& target) {
     target.commit();
   }
 }
-
-}  // namespace
 
 const KvEntry* find_entry(Keyspace& keys, const Key& key) {
   CHECK(keys.may_access(key));

@@ -11,8 +11,11 @@ namespace annulus::statemachine::kv::redis {
 /// until any key is written or removed.
 const KvEntry* find_entry(Keyspace& keys, const Key& key);
 
-// In both functions `from` exists, `to` is another key, and what `to` had is removed. They close
-// all open collections.
+/// Moves all items and the expiry time to an empty collection of another key, and commits both.
+void move_items(Collection& source, Collection& target);
+
+// In the following functions `from` exists, `to` is another key, and what `to` had is removed. They
+// close all open collections.
 /// The state grows by the weight of `from`, and by as much as move_key() would add.
 void copy_key(Keyspace& keys, const Key& from, const Key& to);
 /// The state grows by the size of the new name and kMoveGrowth at most. It takes time in proportion

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "consensus/partitions.h"
+#include "statemachine/services/kv/redis/key_transfer.h"
 
 namespace annulus::statemachine::kv::redis::lua {
 namespace {
@@ -150,6 +151,12 @@ void FunctionStore::remove(std::string_view library) {
     if (Collection* const copy = keys_.open(key, KvType::kHash)) remove_from(*copy, library);
     keys_.commit();
   }
+}
+
+void FunctionStore::fill_other_copies() {
+  const std::vector<Key> held = held_copies();
+  if (held.empty() || keys_.type_of(held.front()) != KvType::kHash) return;
+  for (std::size_t i = 1; i < held.size(); ++i) copy_key(keys_, held.front(), held[i]);
 }
 
 void FunctionStore::clear() {

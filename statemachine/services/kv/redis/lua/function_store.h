@@ -40,6 +40,8 @@ class FunctionStore {
   void put(const Library& library);
   void remove(std::string_view library);
   void clear();
+  /// Makes every held copy equal to the first, for a state that had one partition until now.
+  void fill_other_copies();
 
  private:
   std::vector<Key> held_copies() const;
