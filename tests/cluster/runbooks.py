@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
-"""Follows docs/runbooks.md on loopback, with logs on disk. The commands are those of the page; the
-steps that it gives in prose, such as stopping a server, are done here. Acknowledged writes must
-survive every procedure except a restore, which must bring back exactly the backup.
+"""Follows docs/runbooks.md on loopback, with docs/examples/servers-udp.toml. The commands are those
+of the page; the steps that it gives in prose, such as stopping a server, are done here.
+Acknowledged writes must survive every procedure except a restore, which must bring back exactly the
+backup.
 
 usage: runbooks.py ANNULUS
 """
@@ -13,8 +14,10 @@ import subprocess
 import sys
 import tempfile
 import textwrap
+import tomllib
 from pathlib import Path
 
+from example_file import EXAMPLE, on_loopback, without
 from nodes import Nodes, perform
 from processes import free_port
 from redis_clients import RedisClients, expect, require_clients
@@ -26,21 +29,38 @@ from page import Page  # noqa: E402
 
 PAGE = Page(ROOT, "docs/runbooks.md")
 DATA = "/var/lib/annulus"
+FILES = "/etc/annulus"
 BACKUP = "/var/backups/annulus"
+NEW_TABLES = textwrap.dedent(
+    re.search(r"```toml\n(.*?) *```", PAGE.sections["With a new address"], re.S)[1])
+
+
+class ProtectedClients(RedisClients):
+    """They have the password and a certificate, which are in the directory `files`."""
+
+    def __init__(self, port, files):
+        super().__init__(port)
+        self.files = files
+
+    def run(self, program, *words, **options):
+        return super().run(program, "--tls", "--cacert", self.files / "ca.crt", "--cert",
+                           self.files / "shop.crt", "--key", self.files / "shop.key", "-a",
+                           (self.files / "redis-password").read_text().strip(), *words, **options)
 
 
 class Servers(Nodes):
-    """Each server has its own directory in place of DATA, and free ports on loopback."""
+    """The example's cluster with TLS. Each server has its own directories in place of DATA and
+    FILES, and free ports on loopback."""
 
     def __init__(self, annulus):
         self.annulus, self.running = annulus, {}
         self.directory = Path(tempfile.mkdtemp(prefix="annulus-"))
         self.clients, self.writes = {}, 0
+        head, *servers = re.split(r"(?=\[\[servers]])", EXAMPLE.replace("# tls_", "tls_"))
         self.path("all").write_text(
-            f'[cluster]\nid = 7311\ndissemination = "fanout"\ndurability = "disk"\n'
-            f'[process]\nruntime = "{self.directory}"\nidle = "sleep"\n')
-        for number in (1, 2, 3):
-            self.add_tables(number, joins=False)
+            f'{on_loopback(head)}[process]\nruntime = "{self.directory}"\nidle = "sleep"\n')
+        for number, tables in enumerate(servers, 1):
+            self.add_tables(number, tables)
 
     def path(self, name):
         return self.directory / "cluster.toml"
@@ -48,19 +68,23 @@ class Servers(Nodes):
     def data(self, number):
         return self.directory / f"data{number}"
 
-    def add_tables(self, number, joins):
-        """Appends the page's tables of server4 to the file, adapted to this server."""
-        text = re.search(r"```toml\n(.*?)```", PAGE.sections["With a new address"], re.S)[1]
-        text = re.sub(r'(?<=[a-z])4"', f'{number}"', textwrap.dedent(text))
-        text = re.sub(r"^id = ", f"id = {number}", text, flags=re.M)
-        self.clients[number] = RedisClients(free_port())
-        text = text.replace("10.0.0.4:6379", f"127.0.0.1:{self.clients[number].port}")
-        text = re.sub(r"10\.0\.0\.4:\d+", lambda _: f"127.0.0.1:{free_port()}", text)
-        text = text.replace("[[acceptors]]\n", "[[acceptors]]\nlog_mb = 16\n")
-        text = text.replace(DATA, str(self.data(number)))
+    def files(self, number):
+        return self.directory / f"files{number}"
+
+    def add_tables(self, number, text):
+        text = on_loopback(text).replace("[[acceptors]]\n", "[[acceptors]]\nlog_mb = 16\n")
+        port = re.search(r'listen = "127.0.0.1:(\d+)"', text)[1]
+        self.clients[number] = ProtectedClients(port, self.files(1))
         self.data(number).mkdir()
+        text = text.replace(DATA, str(self.data(number))).replace(FILES, str(self.files(number)))
         with open(self.path("all"), "a") as file:
-            file.write(text if joins else text.replace("joins = true\n", ""))
+            file.write(text)
+
+    def copy_files(self, number, check):
+        """The command `check` fails until the server has the files of the first one."""
+        assert "password_file" in self.type(check, status=1)
+        shutil.copytree(self.files(1), self.files(number))
+        assert "warning" not in self.type(check)
 
     def type(self, command, *numbers, status=0):
         """Runs a command as on each of these servers. The page writes most of them for server1.
@@ -82,7 +106,7 @@ class Servers(Nodes):
             else:
                 done = self.run(words)
                 assert done.returncode == status, done
-                output = done.stdout
+                output = done.stdout + done.stderr
         return output
 
     def run(self, words):
@@ -103,19 +127,32 @@ class Servers(Nodes):
         expect(self.clients[number].cli("INCR", "writes"), str(self.writes))
 
 
+def new_server_is_like_the_others(cluster):
+    """The page's tables have the keys of the example's, so its proxy is as well protected."""
+    example = tomllib.loads(EXAMPLE.replace("# tls_", "tls_"))
+    for kind, (new,) in tomllib.loads(NEW_TABLES).items():
+        expect([table.keys() for table in example[kind]], [new.keys() - {"joins"}] * 3)
+
+
 def first_start(cluster):
     """Three servers form a cluster."""
-    keygen, check_file, doctor, start, check = PAGE.commands("First start")
+    keygen, password, check_file, doctor, start, check = PAGE.commands("First start")
     cluster.type(keygen)
-    file = cluster.path("all")
-    file.write_text(file.read_text().replace("[process]", 'secret_file = "cluster.key"\n[process]'))
+    tls = Page(ROOT, "docs/tls.md")
+    script = [password.replace(FILES, "."), *tls.commands("Trying it")[:4],
+              tls.commands("Client certificates")[0]]
+    cluster.files(1).mkdir()
+    subprocess.run(["sh", "-ec", "\n".join(script)], cwd=cluster.files(1), check=True, timeout=60,
+                   capture_output=True)
+    for number in (2, 3):
+        cluster.copy_files(number, check_file.replace("server1", f"server{number}"))
     for command in (check_file, doctor, start):
         cluster.type(command, 1, 2, 3)
     cluster.type(check)
     cluster.serves(1)
     # Filling the logs once makes the replicas write checkpoints, which the later steps need.
-    subprocess.run(["redis-benchmark", "-p", str(cluster.clients[1].port), "-t", "set", "-c", "2",
-                    "-d", "40000", "-n", "500"], check=True, stdout=subprocess.DEVNULL, timeout=120)
+    cluster.clients[1].run("redis-benchmark", "-t", "set", "-c", "2", "-d", "40000", "-n", "500",
+                           timeout=120)
     for number in (1, 2, 3):
         inspect = [cluster.annulus, "inspect", "checkpoint",
                    cluster.data(number) / f"replica{number}"]
@@ -134,11 +171,13 @@ def rolling_restart(cluster):
 
 
 def same_address(cluster):
-    """A server with empty disks takes its old place."""
-    start, check = PAGE.commands("With the same address")
+    """A new machine takes the place of a server."""
+    check_file, start, check = PAGE.commands("With the same address")
     cluster.shut_down(3)
     shutil.rmtree(cluster.data(3))
+    shutil.rmtree(cluster.files(3))
     cluster.data(3).mkdir()
+    cluster.copy_files(3, check_file)
     cluster.type(start)
     cluster.type(check)
     cluster.serves(3)
@@ -150,9 +189,8 @@ def lost_majority(cluster):
     cluster.serves(1)
     cluster.shut_down(2, 3)
     cluster.type(check, status=5)
-    eventually("a stale read", lambda: subprocess.run(
-        ["redis-cli", "-p", str(cluster.clients[1].port)], input="READONLY\nGET writes\n",
-        capture_output=True, text=True, timeout=60).stdout.split() == ["OK", str(cluster.writes)])
+    eventually("a stale read", lambda: cluster.clients[1].cli(
+        stdin="READONLY\nGET writes\n").split() == ["OK", str(cluster.writes)])
     cluster.type(start)
     cluster.serves(2)
     cluster.start("server3")
@@ -239,11 +277,11 @@ def recovered_majority(cluster):
 
 def new_address(cluster):
     """A fourth server replaces the third, and then forms a quorum with the second."""
-    start, *replace, check = PAGE.commands("With a new address")
+    check_file, start, *replace, check = PAGE.commands("With a new address")
     cluster.shut_down(3)
-    text = re.sub(r'\[\[proxies\]\]\nname = "proxy3"[^[]*', "", cluster.path("all").read_text())
-    cluster.path("all").write_text(text.replace(', "proxy3"', ""))
-    cluster.add_tables(4, joins=True)
+    cluster.path("all").write_text(without(cluster.path("all").read_text(), "proxy3"))
+    cluster.add_tables(4, NEW_TABLES)
+    cluster.copy_files(4, check_file)
     cluster.type(start)
     for command in (*replace, check):
         cluster.type(command)
@@ -253,6 +291,7 @@ def new_address(cluster):
 
 if __name__ == "__main__":
     require_clients()
-    sys.exit(perform(Servers(str(Path(sys.argv[1]).resolve())), first_start, rolling_restart,
-                     same_address, lost_majority, backup_and_restore, stopped_directories, upgrade,
-                     changed_addresses, recovered_majority, new_address))
+    sys.exit(perform(Servers(str(Path(sys.argv[1]).resolve())), new_server_is_like_the_others,
+                     first_start, rolling_restart, same_address, lost_majority, backup_and_restore,
+                     stopped_directories, upgrade, changed_addresses, recovered_majority,
+                     new_address))

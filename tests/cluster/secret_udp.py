@@ -12,10 +12,10 @@ import subprocess
 import sys
 import tomllib
 
+from example_file import small_example_in_memory
 from nodes import perform
-from processes import free_port
 from redis_clients import RedisClients, expect, require_clients
-from secret_cluster import (PAGE, ROOT, SERVERS, SecretCluster, backup_needs_the_secret,
+from secret_cluster import (PAGE, SERVERS, SecretCluster, backup_needs_the_secret,
                             key_is_rotated_under_load, servers_start)
 from telemetry import ask
 from waiting import eventually
@@ -27,10 +27,8 @@ GREETING_ANSWER = 25
 
 class Loopback(SecretCluster):
     def __init__(self, annulus, kv_client):
-        self.kv_client, self.clients = kv_client, RedisClients(free_port())
-        text = (ROOT / "docs/examples/servers-udp.toml").read_text()
-        text = re.sub(r'"10\.0\.0\.\d:\d+"', lambda _: f'"127.0.0.1:{free_port()}"', text)
-        text = text.replace(":6379", f":{self.clients.port}").replace(":4100", f":{free_port()}")
+        text, port = small_example_in_memory()
+        self.kv_client, self.clients = kv_client, RedisClients(port)
         super().__init__(annulus, text + 'command_deadline_ms = 60000\n[[services]]\nname = "kv"')
 
     def connect(self):

@@ -6,7 +6,6 @@ usage: server_start.py ANNULUS
 """
 
 import os
-import re
 import signal
 import socket
 import subprocess
@@ -15,11 +14,10 @@ import tempfile
 import time
 from pathlib import Path
 
+from example_file import small_example_in_memory
 from nodes import Nodes, perform
-from processes import free_port
 from redis_clients import RedisClients, expect, require_clients
 
-EXAMPLE = Path(__file__).resolve().parents[2] / "docs/examples/servers-udp.toml"
 DEADLINE_MS = 700
 
 
@@ -27,10 +25,8 @@ class Example(Nodes):
     def __init__(self, annulus):
         self.annulus, self.running = annulus, {}
         self.directory = Path(tempfile.mkdtemp(prefix="annulus-"))
-        self.clients = RedisClients(free_port())
-        text = EXAMPLE.read_text().replace(":6379", f":{self.clients.port}")
-        text = re.sub(r'"10\.0\.0\.\d:\d+"', lambda _: f'"127.0.0.1:{free_port()}"', text)
-        text = text.replace(":4100", f":{free_port()}")
+        text, port = small_example_in_memory()
+        self.clients = RedisClients(port)
         self.path("all").write_text(f"{text}command_deadline_ms = {DEADLINE_MS}\n"
                                     f'[process]\nruntime = "{self.directory}"\n')
         subprocess.run([annulus, "keygen", self.directory / "cluster.key"], check=True)
@@ -54,7 +50,7 @@ class Example(Nodes):
 def started_one_after_another(cluster):
     """The first server does not hold up the service manager, though its proxy cannot serve yet."""
     cluster.start_as_service("server3", "--bootstrap")
-    assert "\nready\n" not in cluster.said("server3", "proxy1: waits for a majority")
+    assert "\nready\n" not in cluster.said("server3", "proxy3: waits for a majority")
     for server in ("server1", "server2"):
         cluster.start_as_service(server, "--bootstrap")
     for server in cluster.running:

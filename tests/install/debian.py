@@ -48,8 +48,11 @@ def follow(machine, commands, config=""):
             machine.run(command)
 
 
-def ask(request, wanted):
-    with socket.create_connection(("127.0.0.1", 6379), timeout=30) as connection:
+def ask(request, wanted, host="127.0.0.1", password=None):
+    with socket.create_connection((host, 6379), timeout=30) as connection:
+        if password:
+            connection.sendall(b"AUTH %s\r\n" % password)
+            assert connection.recv(100) == b"+OK\r\n"
         connection.sendall(request)
         answer = connection.recv(100)
     assert answer == wanted, answer
@@ -116,9 +119,14 @@ def main():
     follow(machine, servers.commands("Limits"))
     machine.run("systemctl stop 'annulus@*'")
 
-    follow(machine, running.commands("On several machines"), several)
+    copy_example, *others = running.commands("On several machines")
+    machine.run(copy_example)
+    several = several.replace("[[acceptors]]\n", "[[acceptors]]\nlog_mb = 16\n")  # It is in memory.
+    (machine.home / "cluster.toml").write_text(several)
+    follow(machine, others, several)
     follow(machine, Page(source, "docs/monitoring.md").commands("Cluster status"))
-    ask(b"SET k v\r\n", b"+OK\r\n")
+    password = Path(machine.root, "etc/annulus/redis-password").read_bytes().strip()
+    ask(b"SET k v\r\n", b"+OK\r\n", "10.0.0.1", password)
     machine.stop()  # and once through a driver of DPDK that the package recommends
     machine.start("annulus dev --processes --transport memif --dir /tmp/memif", SERVES)
     ask(b"SET k v\r\n", b"+OK\r\n")
@@ -130,7 +138,8 @@ def main():
     machine.stop()
 
     page = Page(source, "docs/embedding.md")
-    own = re.sub(r"\[\[proxies\]\][^[]*", "", several).replace(', "proxy1"', "")
+    own = re.sub(r'\[\[proxies\]\][^[]*|, "proxy\d"', "", several)
+    own = own.replace("/var/lib/annulus", "/var/lib/seats")
     own += page.file("On several machines")
     (machine.home / "cluster.toml").write_text(own)
     machine.run("cp /usr/share/doc/libannulus-dev/examples/seats.cc .")
