@@ -34,13 +34,56 @@ const gcm_key_data* key_data(ByteSpan tables) {
   return reinterpret_cast<const gcm_key_data*>(tables.data());
 }
 
+/// The first vector of RFC 5869. Every key after the first reuses the context, so it is derived
+/// twice.
+bool derives_known_key() {
+  std::array<std::byte, 22> secret{};
+  std::array<std::byte, 13> salt{};
+  std::array<std::byte, 10> info{};
+  secret.fill(std::byte{0x0b});
+  for (std::size_t i = 0; i < salt.size(); ++i) salt[i] = static_cast<std::byte>(i);
+  for (std::size_t i = 0; i < info.size(); ++i) info[i] = static_cast<std::byte>(0xf0 + i);
+  Hkdf hkdf(secret, salt);
+  const Digest first = hkdf.derive(info);
+  return to_hex(first) == "3cb25f25faacd57a90434f64d0362f2a2d2d0a90cf1a5a4c5db02d56ecc4c5bf" &&
+         hkdf.derive(info) == first;
+}
+
+/// Test case 14 of the GCM specification.
+bool seals_known_packet() {
+  PacketKey key;
+  key.set({});
+  std::array<std::byte, 16> text{};
+  return to_hex(key.encrypt({}, {}, text)) == "d0d1c8a799996bf0265b98b5d48ab919";
+}
+
 }  // namespace
 
 Status check_cipher() {
-  if (gcm_functions() != nullptr) return {};
-  return Error{
-      "this CPU lacks the AES-NI and PCLMULQDQ instructions, which a cluster secret needs; in a "
-      "virtual machine, choose a CPU model that has them"};
+  if (gcm_functions() == nullptr) {
+    return Error{
+        "this CPU lacks the AES-NI and PCLMULQDQ instructions, which a cluster secret needs; in a "
+        "virtual machine, choose a CPU model that has them"};
+  }
+  const std::string openssl = OpenSSL_version(OPENSSL_VERSION);
+  EVP_MAC* const algorithm = EVP_MAC_fetch(nullptr, "HMAC", nullptr);
+  if (algorithm == nullptr) {
+    return Error{
+        openssl +
+        " offers no HMAC, which a cluster secret needs; check the providers in openssl.cnf"};
+  }
+  EVP_MAC_free(algorithm);
+  if (!derives_known_key()) {
+    return Error{openssl +
+                 " derives a wrong key from a test vector, so this process could not talk to the "
+                 "others; update the library libcrypto"};
+  }
+  if (!seals_known_packet()) {
+    return Error{
+        "AES-GCM gives a wrong result for a test vector, so this process could not talk to the "
+        "others; update the library libIPSec_MB"};
+  }
+  return {};
 }
 
 bool equal_in_constant_time(ByteSpan first, ByteSpan second) {
@@ -62,7 +105,7 @@ std::string to_hex(ByteSpan bytes) {
   return text;
 }
 
-Hmac::Hmac(ByteSpan key) : context_(nullptr, &EVP_MAC_CTX_free) {
+Hmac::Hmac(ByteSpan key) : key_(key.begin(), key.end()), context_(nullptr, &EVP_MAC_CTX_free) {
   EVP_MAC* const algorithm = EVP_MAC_fetch(nullptr, "HMAC", nullptr);
   CHECK(algorithm != nullptr);
   context_.reset(EVP_MAC_CTX_new(algorithm));
@@ -71,14 +114,16 @@ Hmac::Hmac(ByteSpan key) : context_(nullptr, &EVP_MAC_CTX_free) {
   const std::array parameters = {
       OSSL_PARAM_construct_utf8_string(OSSL_MAC_PARAM_DIGEST, digest.data(), 0),
       OSSL_PARAM_construct_end()};
-  CHECK(context_ != nullptr &&
-        EVP_MAC_init(context_.get(), octets(key.data()), key.size(), parameters.data()) == 1);
+  CHECK(!key_.empty() && context_ != nullptr &&
+        EVP_MAC_CTX_set_params(context_.get(), parameters.data()) == 1);
 }
 
 Digest Hmac::of(ByteSpan first, ByteSpan second) {
   Digest digest{};
   std::size_t written = 0;
-  CHECK(EVP_MAC_init(context_.get(), nullptr, 0, nullptr) == 1 &&
+  // Without a key, EVP_MAC_init() of OpenSSL 3.0.0 to 3.0.2 succeeds but does not reset the
+  // context.
+  CHECK(EVP_MAC_init(context_.get(), octets(key_.data()), key_.size(), nullptr) == 1 &&
         EVP_MAC_update(context_.get(), octets(first.data()), first.size()) == 1 &&
         EVP_MAC_update(context_.get(), octets(second.data()), second.size()) == 1 &&
         EVP_MAC_final(context_.get(), octets(digest.data()), &written, digest.size()) == 1);

@@ -7,6 +7,7 @@
 #include <memory>
 #include <span>
 #include <string>
+#include <vector>
 
 #include "dataplane/result.h"
 
@@ -19,7 +20,7 @@ using Digest = std::array<std::byte, 32>;
 using Nonce = std::array<std::byte, 12>;
 using Tag = std::array<std::byte, 16>;
 
-/// Fails if this CPU cannot run PacketKey.
+/// Fails if this CPU cannot run PacketKey, or if a library gets a known answer wrong.
 Status check_cipher();
 
 /// Compares in a time that depends only on the sizes.
@@ -30,7 +31,7 @@ void fill_random(std::span<std::byte> bytes);
 
 std::string to_hex(ByteSpan bytes);
 
-/// HMAC-SHA-256 under one key. One thread.
+/// HMAC-SHA-256 under one key, which must not be empty. One thread.
 class Hmac {
  public:
   explicit Hmac(ByteSpan key);
@@ -39,6 +40,7 @@ class Hmac {
   Digest of(ByteSpan first, ByteSpan second = {});
 
  private:
+  std::vector<std::byte> key_;
   std::unique_ptr<evp_mac_ctx_st, void (*)(evp_mac_ctx_st*)> context_;
 };
 

@@ -1,8 +1,26 @@
 #include "dataplane/auth/cipher.h"
 
+#include <dlfcn.h>
 #include <gtest/gtest.h>
+#include <openssl/evp.h>
 
 #include <vector>
+
+namespace {
+
+enum class OpenSslFault : std::uint8_t { kNone, kNoResetWithoutKey, kShortKey };
+OpenSslFault openssl_fault = OpenSslFault::kNone;
+
+}  // namespace
+
+// This takes the place of OpenSSL's function, so that a test can play a faulty release.
+extern "C" int EVP_MAC_init(EVP_MAC_CTX* context, const unsigned char* key, std::size_t bytes,
+                            const OSSL_PARAM* parameters) {
+  if (openssl_fault == OpenSslFault::kNoResetWithoutKey && key == nullptr) return 1;
+  if (openssl_fault == OpenSslFault::kShortKey) bytes /= 2;
+  static const auto kReal = reinterpret_cast<decltype(&EVP_MAC_init)>(dlsym(RTLD_NEXT, __func__));
+  return kReal(context, key, bytes, parameters);
+}
 
 namespace annulus::dataplane::auth {
 namespace {
@@ -19,6 +37,23 @@ TEST(Cipher, HkdfGivesTheFirstVectorOfRfc5869EveryTime) {
     EXPECT_EQ(to_hex(hkdf.derive(counting(0xf0, 10))),
               "3cb25f25faacd57a90434f64d0362f2a2d2d0a90cf1a5a4c5db02d56ecc4c5bf");
   }
+}
+
+TEST(Cipher, KeysAreRightIfOpenSslResetsNothingWithoutAKey) {
+  Hkdf sound(counting(1, 32), counting(0, 8));
+  const Digest expected = sound.derive(counting(7, 10));
+  openssl_fault = OpenSslFault::kNoResetWithoutKey;
+  Hkdf hkdf(counting(1, 32), counting(0, 8));
+  for (int i = 0; i < 3; ++i) EXPECT_EQ(hkdf.derive(counting(7, 10)), expected);
+  EXPECT_TRUE(check_cipher().ok());
+  openssl_fault = OpenSslFault::kNone;
+}
+
+TEST(Cipher, ALibraryThatDerivesWrongKeysIsRefusedAtStart) {
+  openssl_fault = OpenSslFault::kShortKey;
+  const std::string message = check_cipher().error().message;
+  openssl_fault = OpenSslFault::kNone;
+  EXPECT_NE(message.find("derives a wrong key"), std::string::npos) << message;
 }
 
 TEST(Cipher, GcmGivesTheVectorsOfItsSpecification) {
