@@ -48,7 +48,8 @@ dataplane_sources = {
     'udp/udp_transport.cc',
   ),
 }
-dataplane_parts = []
+# This file is compiled with exceptions, because it catches those of std::thread.
+dataplane_parts = [static_library('threads', 'threads.cc', kwargs: here)]
 foreach name, sources : dataplane_sources
   dataplane_parts += static_library(name, sources, kwargs: library)
 endforeach

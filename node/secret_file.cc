@@ -6,7 +6,6 @@
 
 #include <cerrno>
 #include <condition_variable>
-#include <csignal>
 #include <cstdio>
 #include <cstring>
 #include <filesystem>
@@ -14,6 +13,7 @@
 #include <thread>
 #include <utility>
 
+#include "dataplane/threads.h"
 #include "dataplane/udp/udp_socket.h"
 #include "node/program_name.h"
 
@@ -40,15 +40,7 @@ bool write_keys(int file, const Keyring& keyring) {
 class SecretWatcher {
  public:
   SecretWatcher(std::string path, const Keyring& keyring)
-      : path_(std::move(path)), keyring_(keyring) {
-    // The thread inherits the mask, so that it takes none of the program's signals.
-    sigset_t all;
-    sigset_t before;
-    sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &before);
-    thread_ = std::thread([this] { run(); });
-    pthread_sigmask(SIG_SETMASK, &before, nullptr);
-  }
+      : path_(std::move(path)), keyring_(keyring) {}
   SecretWatcher(const SecretWatcher&) = delete;
   SecretWatcher& operator=(const SecretWatcher&) = delete;
   ~SecretWatcher() {
@@ -57,9 +49,12 @@ class SecretWatcher {
       stopping_ = true;
     }
     wake_.notify_one();
-    thread_.join();
+    if (thread_.joinable()) thread_.join();
   }
 
+  Status start() {
+    return dataplane::start_background_thread(thread_, "to watch " + path_, [this] { run(); });
+  }
   const dataplane::auth::SharedKeyring& keyring() const { return keyring_; }
 
  private:
@@ -172,7 +167,9 @@ Result<WatchedSecret> watch_secret_file(const std::string& path) {
     if (const Status usable = dataplane::auth::check_cipher(); !usable) return usable.error();
     const Result<Keyring> keyring = read_secret_file(path);
     if (!keyring) return keyring.error();
-    watchers[{getpid(), path}] = watcher = std::make_shared<SecretWatcher>(path, *keyring);
+    watcher = std::make_shared<SecretWatcher>(path, *keyring);
+    if (Status started = watcher->start(); !started) return started.error();
+    watchers[{getpid(), path}] = watcher;
   }
   return WatchedSecret(watcher, &watcher->keyring());
 }

@@ -1,12 +1,11 @@
 #include "proxy/tls_reloader.h"
 
-#include <pthread.h>
-
 #include <chrono>
-#include <csignal>
 #include <cstdio>
 #include <ctime>
 #include <utility>
+
+#include "dataplane/threads.h"
 
 namespace annulus::proxy {
 namespace {
@@ -20,8 +19,12 @@ Result<std::unique_ptr<TlsReloader>> TlsReloader::start(const TlsFiles& files) {
   if (!contents) return contents.error();
   auto context = TlsContext::parse(files, *contents);
   if (!context) return context.error();
-  return std::unique_ptr<TlsReloader>(
+  std::unique_ptr<TlsReloader> reloader(
       new TlsReloader(files, std::move(contents).value(), std::move(context).value()));
+  const Status started = dataplane::start_background_thread(
+      reloader->thread_, "to watch the TLS files", [self = reloader.get()] { self->watch(); });
+  if (!started) return started.error();
+  return reloader;
 }
 
 TlsReloader::TlsReloader(TlsFiles files, TlsContents contents, std::unique_ptr<TlsContext> context)
@@ -32,13 +35,6 @@ TlsReloader::TlsReloader(TlsFiles files, TlsContents contents, std::unique_ptr<T
       validity_(current_->validity()) {
   counters_[TlsFileCounter::kCertificateExpiry].set(static_cast<std::uint64_t>(validity_.end));
   warn_of_dates();
-  // The thread inherits this mask. It must not receive signals that the program waits for later.
-  sigset_t all;
-  sigset_t before;
-  sigfillset(&all);
-  pthread_sigmask(SIG_SETMASK, &all, &before);
-  thread_ = std::thread([this] { watch(); });
-  pthread_sigmask(SIG_SETMASK, &before, nullptr);
 }
 
 TlsReloader::~TlsReloader() {
@@ -47,7 +43,7 @@ TlsReloader::~TlsReloader() {
     stopping_ = true;
   }
   stop_requested_.notify_one();
-  thread_.join();
+  if (thread_.joinable()) thread_.join();
   delete newer_.load(std::memory_order_relaxed);
 }
 

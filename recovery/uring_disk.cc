@@ -10,12 +10,15 @@
 #include <algorithm>
 #include <array>
 #include <cerrno>
+#include <chrono>
 #include <cstdio>
 #include <cstdlib>
 #include <cstring>
 #include <optional>
 #include <utility>
+#include <vector>
 
+#include "dataplane/threads.h"
 #include "recovery/log/shared_sync.h"
 
 namespace annulus::recovery {
@@ -25,6 +28,7 @@ constexpr std::size_t kFillBytes = 1u << 20;
 /// A growing file of this length and more is kept up to an eighth longer than what was written.
 constexpr std::uint64_t kGrowAheadFrom = 32u << 20;
 constexpr int kLockTries = 1'000;  // 10 ms apart
+constexpr std::chrono::minutes kWarnEvery{10};
 
 Error failed(const std::string& path, const std::string& what, int error,
              const std::string& remedy) {
@@ -64,7 +68,9 @@ int write_all(int file, const std::byte* from, std::size_t bytes, std::uint64_t 
 class FileDisk final : public Disk {
  public:
   FileDisk(std::string path, int file, std::uint64_t bytes, SyncMethod sync)
-      : path_(std::move(path)), file_(file), bytes_(bytes), sync_(sync) {}
+      : path_(std::move(path)), file_(file), bytes_(bytes), sync_(sync) {
+    for (std::uint32_t slot = 0; slot < requests_.size(); ++slot) free_slots_.push_back(slot);
+  }
   ~FileDisk() override {
     if (ring_made_) io_uring_queue_exit(&ring_);
     close(file_);
@@ -149,20 +155,24 @@ class FileDisk final : public Disk {
     } else {
       io_uring_prep_read(entry, 0, transfer.data, transfer.bytes, transfer.offset);
     }
-    const std::uint64_t about = transfer.token | std::uint64_t{transfer.bytes} << 32;
+    CHECK(!free_slots_.empty());
+    const std::uint32_t slot = free_slots_.back();
+    free_slots_.pop_back();
+    Request& request = requests_[slot] = {.transfer = transfer};
     entry->flags |= IOSQE_FIXED_FILE;
-    io_uring_sqe_set_data64(entry, about);
+    io_uring_sqe_set_data64(entry, slot);
     if (!transfer.write) return;
     if (sync_ == SyncMethod::kWriteThrough) {
       entry->rw_flags = RWF_DSYNC;
+      request.sync = SyncMethod::kWriteThrough;
     } else if (sync_ == SyncMethod::kLinkedSync || (linked_ == 0 && shared_.at_rest())) {
-      // Done is the pair: the write tells of a failure or a short write, the sync of success.
       entry->flags |= IOSQE_IO_LINK;
-      io_uring_sqe_set_data64(entry, about | kLinkedWrite);
-      start_sync(about | kLinkedFsync);
+      start_sync(slot | kLinkedFsync);
+      request.sync = SyncMethod::kLinkedSync;
+      request.completions_left = 2;
       ++linked_;
     } else {
-      io_uring_sqe_set_data64(entry, about | kWrite);
+      request.sync = SyncMethod::kSharedSync;
       shared_.write_begun();
     }
   }
@@ -183,35 +193,85 @@ class FileDisk final : public Disk {
     io_uring_cqe* entry = nullptr;
     while (count < into.size() && io_uring_peek_cqe(&ring_, &entry) == 0) {
       const std::uint64_t data = io_uring_cqe_get_data64(entry);
-      const TransferDone whole{static_cast<std::uint32_t>(data & 0xffff),
-                               static_cast<std::int64_t>(data >> 32)};
-      const std::int64_t result = entry->res;
       if ((data & kGrowth) != 0) {
         growing_ = false;  // if it has failed, the write that finds no room tells
       } else if ((data & kSharedFsync) != 0) {
         if (into.size() - count < shared_.covered()) break;
-        count += shared_.end(result, into.subspan(count));
-      } else if ((data & kLinkedFsync) != 0) {
-        --linked_;
-        // It is canceled if its write has failed, and that one has told of it.
-        if (result != -ECANCELED)
-          into[count++] = {whole.token, result == 0 ? whole.result : result};
-      } else if ((data & (kLinkedWrite | kWrite)) == 0 || result != whole.result) {
-        into[count++] = {whole.token, result};
+        count +=
+            shared_.end(entry->res == -ECANCELED ? sync_now() : entry->res, into.subspan(count));
+      } else {
+        const auto slot = static_cast<std::uint32_t>(data & ~kLinkedFsync);
+        Request& request = requests_[slot];
+        ((data & kLinkedFsync) != 0 ? request.sync_result : request.result) = entry->res;
+        if (--request.completions_left == 0) {
+          if (const std::optional<TransferDone> ended = finish(request)) into[count++] = *ended;
+          free_slots_.push_back(slot);
+        }
       }
-      if ((data & kWrite) != 0 && result == whole.result) shared_.write_ended(whole);
-      if ((data & kWrite) != 0 && result != whole.result) shared_.write_failed();
       io_uring_cqe_seen(&ring_, entry);
     }
     return count;
   }
 
  private:
-  static constexpr std::uint64_t kLinkedWrite = 1u << 16;
-  static constexpr std::uint64_t kLinkedFsync = 1u << 17;
-  static constexpr std::uint64_t kWrite = 1u << 18;  // durable with the next shared sync
-  static constexpr std::uint64_t kSharedFsync = 1u << 19;
-  static constexpr std::uint64_t kGrowth = 1u << 20;
+  // The user data of a ring entry is the slot of a request, with these flags.
+  static constexpr std::uint64_t kLinkedFsync = 1u << 16;
+  static constexpr std::uint64_t kSharedFsync = 1u << 17;
+  static constexpr std::uint64_t kGrowth = 1u << 18;
+
+  /// A transfer that the ring is working on.
+  struct Request {
+    Transfer transfer;
+    std::optional<SyncMethod> sync;  // how a write becomes durable
+    std::uint32_t completions_left = 1;
+    std::int64_t result = 0;
+    std::int64_t sync_result = 0;  // of a linked sync
+  };
+
+  /// Returns nothing for a write that still has to wait for a shared sync.
+  std::optional<TransferDone> finish(const Request& request) {
+    const bool cancelled = request.result == -ECANCELED;
+    const TransferDone ended{request.transfer.token,
+                             cancelled ? transfer_now(request.transfer) : request.result};
+    if (!request.sync) return ended;
+    if (request.sync == SyncMethod::kLinkedSync) --linked_;
+    if (ended.result != request.transfer.bytes) {
+      if (request.sync == SyncMethod::kSharedSync) shared_.write_failed();
+      return ended;
+    }
+    if (request.sync == SyncMethod::kSharedSync) {
+      shared_.write_ended(ended);
+      return std::nullopt;
+    }
+    const std::int64_t synced =
+        cancelled || request.sync_result == -ECANCELED ? sync_now() : request.sync_result;
+    return synced == 0 ? ended : TransferDone{ended.token, synced};
+  }
+
+  /// io_uring cancels what needs one of its worker threads when it cannot start one. The disk is
+  /// sound then, so this and sync_now() do the work with blocking calls. They return what the ring
+  /// would have.
+  std::int64_t transfer_now(const Transfer& transfer) {
+    warn_of_thread_limit();
+    const auto offset = static_cast<off_t>(transfer.offset);
+    const ssize_t moved =
+        TEMP_FAILURE_RETRY(transfer.write ? pwrite(file_, transfer.data, transfer.bytes, offset)
+                                          : pread(file_, transfer.data, transfer.bytes, offset));
+    return moved < 0 ? -errno : moved;
+  }
+  std::int64_t sync_now() {
+    warn_of_thread_limit();
+    return fdatasync(file_) == 0 ? 0 : -errno;
+  }
+  void warn_of_thread_limit() {
+    const auto now = std::chrono::steady_clock::now();
+    if (now < warn_at_) return;
+    warn_at_ = now + kWarnEvery;
+    std::fprintf(stderr,
+                 "warning: %s: io_uring has cancelled a request, as it does when it cannot start a "
+                 "thread. Nothing is lost, but the node now blocks while it writes; %s\n",
+                 path_.c_str(), dataplane::kRaiseThreadLimit);
+  }
 
   io_uring_sqe* next_entry() {
     io_uring_sqe* entry = io_uring_get_sqe(&ring_);
@@ -248,6 +308,9 @@ class FileDisk final : public Disk {
   SharedSync shared_;
   std::optional<std::uint64_t> length_;  // of a file that grows, as last asked for
   bool growing_ = false;
+  std::array<Request, kTransfersMax> requests_;
+  std::vector<std::uint32_t> free_slots_;  // of requests_
+  std::chrono::steady_clock::time_point warn_at_;
 };
 
 Result<int> open_file(const std::string& path, int flags) {

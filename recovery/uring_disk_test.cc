@@ -220,6 +220,52 @@ TEST_F(UringDiskTest, WhyThereIsNoRoomIsWhatTheSystemSays) {
   EXPECT_EQ(said([] { return forbid(SYS_fallocate, EOPNOTSUPP); }), "made");
 }
 
+/// Writes a group of blocks, each filled with its number, and returns what went wrong.
+std::string write_blocks(Disk& disk, std::byte* memory, std::uint32_t first, std::uint32_t count) {
+  for (std::uint32_t i = first; i < first + count; ++i) {
+    std::byte* const block = memory + std::size_t{i} * kBlockBytes;
+    std::memset(block, static_cast<int>(i), kBlockBytes);
+    disk.start({true, i, std::uint64_t{i} * kBlockBytes, block, kBlockBytes});
+  }
+  dataplane::TscClock clock;
+  for (const Nanos end = clock.now() + 30 * kSecond; count != 0; usleep(1'000)) {
+    if (clock.now() > end) return "a write never ends";
+    disk.submit();
+    std::array<TransferDone, Disk::kTransfersMax> done;
+    for (const TransferDone& each : std::span(done).first(disk.done(done))) {
+      if (each.result != kBlockBytes) return "a write gives " + std::to_string(each.result);
+      --count;
+    }
+  }
+  return "";
+}
+
+TEST_F(UringDiskTest, WritesSucceedWhenTheKernelGetsNoThreadForThem) {
+  constexpr std::uint32_t kBlocks = 9;
+  for (const SyncMethod sync :
+       {SyncMethod::kWriteThrough, SyncMethod::kLinkedSync, SyncMethod::kSharedSync}) {
+    const std::string outcome = in_child([&] {
+      auto disk = UringDisk::create(path_, 1u << 20, sync);
+      const Aligned memory = aligned(std::size_t{kBlocks} * kBlockBytes);
+      const rlimit none{0, 0};
+      constexpr uid_t kNobody = 65'534;  // The limit does not bind root.
+      if (!disk.ok() || (getuid() == 0 && setuid(kNobody) != 0) ||
+          setrlimit(RLIMIT_NPROC, &none) != 0 || !(*disk)->attach({}).ok()) {
+        return std::string("cannot be tested");
+      }
+      const std::string alone = write_blocks(**disk, memory.get(), 0, 1);
+      return alone.empty() ? write_blocks(**disk, memory.get(), 1, kBlocks - 1) : alone;
+    });
+    EXPECT_EQ(outcome, "");
+    const auto disk = UringDisk::open_to_read(path_);
+    std::vector<std::byte> block(kBlockBytes);
+    for (std::uint32_t i = 0; i < kBlocks; ++i) {
+      ASSERT_TRUE((*disk)->read(std::uint64_t{i} * kBlockBytes, block).ok());
+      EXPECT_EQ(block.back(), static_cast<std::byte>(i));
+    }
+  }
+}
+
 TEST_F(UringDiskTest, MissingDirectoryIsExplained) {
   const auto disk = UringDisk::create(directory_ + "/none/log", 1u << 20);
   ASSERT_FALSE(disk.ok());

@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "dataplane/counters.h"
+#include "dataplane/threads.h"
 #include "recovery/held_file.h"
 
 namespace annulus::recovery {
@@ -137,16 +138,18 @@ const char* describe(Place place) {
 class WatchedDisk final : public SwappableDisk {
  public:
   WatchedDisk(std::unique_ptr<Disk> disk, HeldFile file, WatchOptions options)
-      : SwappableDisk(std::move(disk)), options_(std::move(options)), file_(std::move(file)) {
-    thread_ = std::thread([this] { watch(); });
-  }
+      : SwappableDisk(std::move(disk)), options_(std::move(options)), file_(std::move(file)) {}
   ~WatchedDisk() override {
     {
       const std::lock_guard lock(ending_mutex_);
       ending_ = true;
     }
     ended_.notify_all();
-    thread_.join();
+    if (thread_.joinable()) thread_.join();
+  }
+
+  Status start_watching() {
+    return dataplane::start_thread(thread_, "to watch " + name(), [this] { watch(); });
   }
 
   void add_counters(dataplane::Registry& registry, const std::string& node) override {
@@ -242,8 +245,10 @@ Result<std::unique_ptr<Disk>> open_watched(WatchOptions options) {
   if (!disk) return disk;
   Result<HeldFile> file = HeldFile::open(disk.value()->name());
   if (!file) return file.error();
-  return std::unique_ptr<Disk>(std::make_unique<WatchedDisk>(
-      std::move(disk).value(), std::move(file).value(), std::move(options)));
+  auto watched = std::make_unique<WatchedDisk>(std::move(disk).value(), std::move(file).value(),
+                                               std::move(options));
+  if (Status started = watched->start_watching(); !started) return started.error();
+  return std::unique_ptr<Disk>(std::move(watched));
 }
 
 }  // namespace annulus::recovery

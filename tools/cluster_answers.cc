@@ -116,7 +116,8 @@ ClusterAnswers ask_cluster(const Config& config, std::chrono::milliseconds patie
   for (const NodeConfig& node : config.cluster.nodes) {
     answers.nodes.push_back(
         {node.name, to_string(node.kind), dataplane::to_string(node.address), {}, {}});
-    here.emplace_back(std::async(std::launch::async, ask_here,
+    // At the limit of threads, the nodes are asked one after another.
+    here.emplace_back(std::async(std::launch::async | std::launch::deferred, ask_here,
                                  telemetry_path(config.process.runtime, node.name), std::cref(node),
                                  patience));
   }

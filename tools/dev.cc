@@ -8,6 +8,7 @@
 #include <future>
 
 #include "dataplane/core_map.h"
+#include "dataplane/threads.h"
 #include "node/cluster.h"
 #include "statemachine/execution/parallelizer.h"
 #include "tools/command_line.h"
@@ -140,15 +141,22 @@ Status run_embedded(const Arguments& arguments, const StopSignals& signals) {
       arguments.durability.c_str(), cluster.plan().c_str(), telemetry.value()->path().c_str());
   std::fflush(stdout);
   // `annulus top` shows meanwhile how far a recovery is.
-  auto awaited = std::async(std::launch::async, [&] {
+  std::packaged_task<Status()> wait([&] {
     if (!arguments.tls.cert_file.empty()) return wait_for_proxy_sessions(cluster, signals);
     return wait_until_served(
         listen, signals, served_within_s(cluster.config()),
         [&] { return watch_embedded_start(cluster); }, arguments.password_file);
   });
+  std::future<Status> awaited = wait.get_future();
+  std::thread waiter;
+  if (Status started = dataplane::start_thread(waiter, "to wait for the cluster", std::ref(wait));
+      !started) {
+    return started;
+  }
   while (awaited.wait_for(std::chrono::seconds(0)) != std::future_status::ready) {
     telemetry.value()->serve(-1, 2);
   }
+  waiter.join();
   if (Status served = awaited.get(); !served) return served;
   // `annulus cluster upgrade` cannot reach a cluster within one process.
   if (Status upgraded = cluster.upgrade(); !upgraded) {

@@ -9,6 +9,7 @@
 #include "dataplane/core_loop.h"
 #include "dataplane/doze.h"
 #include "dataplane/dpdk/software_switch.h"
+#include "dataplane/threads.h"
 #include "tools/config_command.h"
 #include "tools/hub_control.h"
 #include "tools/process_log.h"
@@ -75,10 +76,15 @@ int serve(const HubArguments& arguments) {
     }
     loop.doze_with(std::move(activity).value());
   }
-  std::thread core([&] {
+  std::thread core;
+  const Status started = dataplane::start_thread(core, "for the hub", [&] {
     dataplane::register_dpdk_thread();
     loop.run();
   });
+  if (!started) {
+    print_error(started.error().message);
+    return 1;
+  }
   std::printf("ready\n");
   std::fflush(stdout);
   int received = 0;

@@ -7,9 +7,10 @@
 #include <algorithm>
 #include <array>
 #include <cerrno>
-#include <csignal>
 #include <ctime>
 #include <thread>
+
+#include "dataplane/threads.h"
 
 namespace annulus::tools {
 namespace {
@@ -31,16 +32,19 @@ void await_descriptor(int descriptor, short event) {
 }  // namespace
 
 LogChannel::LogChannel(int pipe, int output, bool timestamps)
-    : pipe_(pipe), output_(output), timestamps_(timestamps) {
-  // The threads block all signals. They must not receive those that the main thread waits for, and
-  // writing to a closed pipe or from a background job must not raise SIGPIPE or SIGTTOU.
-  sigset_t all;
-  sigset_t before;
-  sigfillset(&all);
-  pthread_sigmask(SIG_SETMASK, &all, &before);
-  std::thread([this] { read_lines(); }).detach();
-  std::thread([this] { write_lines(); }).detach();
-  pthread_sigmask(SIG_SETMASK, &before, nullptr);
+    : pipe_(pipe), output_(output), timestamps_(timestamps) {}
+
+Status LogChannel::start() {
+  for (const auto body : {&LogChannel::read_lines, &LogChannel::write_lines}) {
+    // With signals blocked, writing to a closed pipe or from a background job raises neither
+    // SIGPIPE nor SIGTTOU.
+    std::thread thread;
+    Status started = dataplane::start_background_thread(thread, "for the log",
+                                                        [this, body] { (this->*body)(); });
+    if (!started) return started;
+    thread.detach();
+  }
+  return {};
 }
 
 bool LogChannel::drained() const {

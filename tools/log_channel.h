@@ -11,6 +11,8 @@
 #include <string>
 #include <string_view>
 
+#include "dataplane/result.h"
+
 namespace annulus::tools {
 
 /// Its threads run until the process ends, so a channel is never destroyed.
@@ -25,6 +27,9 @@ class LogChannel {
   /// Takes over `pipe`, the reading end of a pipe, and `output`.
   LogChannel(int pipe, int output, bool timestamps);
   ~LogChannel() = delete;
+
+  /// Starts the channel's threads.
+  Status start();
 
   /// Whether every complete line that was put into the pipe has been written or dropped. This and
   /// the two counters may be read in a signal handler.

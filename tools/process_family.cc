@@ -15,6 +15,7 @@
 #include <set>
 #include <thread>
 
+#include "dataplane/threads.h"
 #include "tools/command_line.h"
 #include "tools/log_channel.h"
 #include "tools/telemetry.h"
@@ -55,7 +56,12 @@ void ProcessFamily::start(const std::string& name, std::vector<std::string> argu
   if (earlier == children_.end()) std::filesystem::remove(log);
   const pid_t parent = getpid();
   const pid_t child = fork();
-  CHECK(child >= 0);
+  if (child < 0) {
+    // The other children end with this process, by their death signal.
+    std::fprintf(stderr, "error: cannot start a process for %s (%s); %s\n", name.c_str(),
+                 std::strerror(errno), dataplane::kRaiseThreadLimit);
+    std::quick_exit(1);
+  }
   if (child == 0) {
     exec(prefix.empty() ? self : raw[0], raw.data(), log.c_str(), parent, death_signal_);
   }
@@ -94,10 +100,13 @@ std::string ProcessFamily::reap() {
     child.runs = false;
     // The kernel has been seen to take 106 s to free one that ended in a namespace of its own.
     ++*being_freed_;
-    std::thread([pid = child.pid, left = being_freed_] {
+    const auto free_child = [pid = child.pid, left = being_freed_] {
       waitpid(pid, nullptr, 0);
       --*left;
-    }).detach();
+    };
+    std::thread thread;
+    dataplane::start_thread(thread, "to wait for a child", free_child) ? thread.detach()
+                                                                       : free_child();
     return child.name;
   }
   return "";

@@ -43,6 +43,11 @@ LoggedStream redirect_to_channel(int descriptor) {
   std::array<int, 2> ends{};
   CHECK(output >= 0 && pipe2(ends.data(), O_CLOEXEC) == 0);
   auto* const channel = new LogChannel(ends[0], output, timestamps);
+  if (const Status started = channel->start(); !started) {
+    // stderr is redirected last, so this still reaches the user.
+    std::fprintf(stderr, "error: %s\n", started.error().message.c_str());
+    std::quick_exit(1);
+  }
   CHECK(dup2(ends[1], descriptor) == descriptor);
   close(ends[1]);
   return {descriptor, channel};

@@ -8,6 +8,7 @@
 namespace annulus::tools {
 
 /// Redirects stdout and stderr through LogChannels. Call it once, before starting other threads.
+/// It ends the process with an error message if the channels get no threads.
 /// From then on SIGPIPE is ignored, and exit() and quick_exit() flush the log; _Exit() does not.
 void start_process_log();
 

@@ -1,0 +1,37 @@
+#include "dataplane/threads.h"
+
+#include <pthread.h>
+
+#include <csignal>
+#include <cstring>
+#include <system_error>
+
+namespace annulus::dataplane {
+
+Error thread_refused(const std::string& purpose, int error) {
+  // The C library reports a stack that cannot be mapped with the same error as the limit.
+  return Error{"cannot start a thread " + purpose + " (" + std::strerror(error) + "); " +
+               kRaiseThreadLimit + ", or check that there is memory for its stack (ulimit -v)"};
+}
+
+Status start_thread(std::thread& thread, const std::string& purpose, std::function<void()> body) {
+  try {
+    thread = std::thread(std::move(body));
+  } catch (const std::system_error& refusal) {
+    return thread_refused(purpose, refusal.code().value());
+  }
+  return {};
+}
+
+Status start_background_thread(std::thread& thread, const std::string& purpose,
+                               std::function<void()> body) {
+  sigset_t all;
+  sigset_t before;
+  sigfillset(&all);
+  pthread_sigmask(SIG_SETMASK, &all, &before);
+  Status started = start_thread(thread, purpose, std::move(body));
+  pthread_sigmask(SIG_SETMASK, &before, nullptr);
+  return started;
+}
+
+}  // namespace annulus::dataplane

@@ -1,0 +1,28 @@
+// Starts threads, and explains why the system refuses one. The constructor of std::thread reports
+// that with an exception, which would abort a library that is compiled without them.
+#pragma once
+
+#include <functional>
+#include <string>
+#include <thread>
+
+#include "dataplane/result.h"
+
+namespace annulus::dataplane {
+
+/// What an operator can do when the system refuses a thread or a process.
+constexpr const char* kRaiseThreadLimit =
+    "raise the limit of threads (ulimit -u, TasksMax of the systemd unit, or the container's pids "
+    "limit)";
+
+/// `purpose` completes "cannot start a thread", as in "to watch a file". `error` is an errno value.
+Error thread_refused(const std::string& purpose, int error);
+
+/// Starts `body` in `thread`, which must not be running. It inherits the caller's signal mask.
+Status start_thread(std::thread& thread, const std::string& purpose, std::function<void()> body);
+
+/// Starts a thread that blocks all signals, so that it takes none that the program waits for.
+Status start_background_thread(std::thread& thread, const std::string& purpose,
+                               std::function<void()> body);
+
+}  // namespace annulus::dataplane
