@@ -29,6 +29,9 @@ constexpr NodeFault kNodeFaults[] = {
      "this machine's clock differs from the cluster's clock by more than 10 s, so the proxy does "
      "not follow it; synchronize the clocks of all proxies and replicas. If they are right, the "
      "cluster's clock is wrong: run CONFIG SET cluster-time now"},
+    {"device", "out_of_service",
+     "the server's DPDK port has stopped working and is being reset; if this lasts, see the log, "
+     "and restart the server or its machine"},
     {"storage", "files_missing",
      "a file in the node's directory was deleted, moved or truncated, so a restart would not find "
      "it; keep the node running, and see in its log whether it can write the file again"},

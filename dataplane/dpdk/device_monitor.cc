@@ -3,21 +3,23 @@
 #include <pthread.h>
 #include <rte_timer.h>
 
-#include <csignal>
 #include <cstdio>
 #include <future>
 
 #include "dataplane/dpdk/eal.h"
 #include "dataplane/dpdk/host_checks.h"
+#include "dataplane/threads.h"
 
 namespace annulus::dataplane {
 namespace {
 
 constexpr std::chrono::milliseconds kLookEvery{100};
-constexpr std::chrono::milliseconds kReadDropsEvery{500};
+constexpr std::chrono::milliseconds kReadStatisticsEvery{500};
 /// Long enough for memif's handshake, which a new attempt would abort.
 constexpr std::chrono::milliseconds kReconnectEvery{500};
 constexpr std::chrono::milliseconds kRetryResetAfter{1'000};
+/// bnxt waits some seconds for its firmware.
+constexpr std::chrono::seconds kRecoveryTakesMax{60};
 
 /// The growth of a device's counter, which starts again from zero when the device is reset.
 std::uint64_t growth(std::uint64_t before, std::uint64_t after) {
@@ -28,8 +30,9 @@ std::uint64_t growth(std::uint64_t before, std::uint64_t after) {
 
 template <>
 const std::array<const char*, static_cast<std::size_t>(DeviceCounter::kCount)>
-    CounterNames<DeviceCounter>::names = {"link_losses", "link_recoveries", "resets",
-                                          "reset_failures"};
+    CounterNames<DeviceCounter>::names = {"link_losses",    "link_recoveries", "resets",
+                                          "reset_failures", "hangs",           "out_of_service",
+                                          "failed"};
 
 DeviceMonitor::~DeviceMonitor() {
   if (!thread_.joinable()) return;
@@ -44,35 +47,27 @@ DeviceMonitor::~DeviceMonitor() {
 Status DeviceMonitor::start() {
   std::promise<Status> started;
   std::future<Status> outcome = started.get_future();
-  thread_ = std::thread([this, promise = std::move(started)]() mutable {
-    sigset_t all;
-    sigfillset(&all);
-    pthread_sigmask(SIG_BLOCK, &all, nullptr);
+  const auto body = [this, promise = std::make_shared<std::promise<Status>>(std::move(started))] {
     pthread_setname_np(pthread_self(), "dpdk-monitor");
     register_dpdk_thread();
     const Status status = device_.start();
-    promise.set_value(status);
+    promise->set_value(status);
     if (status) run();
-  });
-  return outcome.get();
+  };
+  const Status running =
+      start_background_thread(thread_, "to watch device '" + device_.name() + "'", body);
+  return running ? outcome.get() : running;
 }
 
 void DeviceMonitor::run() {
-  Time read_drops_at;
   std::unique_lock lock(mutex_);
   while (!stop_requested_.wait_for(lock, kLookEvery, [this] { return stopping_; })) {
     lock.unlock();
     {
       const ControlLock control;
       if (!control.eal_running()) return;
-      const Time now = std::chrono::steady_clock::now();
       if (rte_lcore_id() != LCORE_ID_ANY) rte_timer_manage();
-      reset_if_requested(now);
-      if (!reset_pending_) watch_link(now);
-      if (!reset_pending_ && now >= read_drops_at) {
-        read_drops();
-        read_drops_at = now + kReadDropsEvery;
-      }
+      check_device(std::chrono::steady_clock::now());
     }
     // Written without the lock, because the log's reader may be slow.
     if (!log_.empty()) std::fputs(std::exchange(log_, {}).c_str(), stderr);
@@ -80,15 +75,60 @@ void DeviceMonitor::run() {
   }
 }
 
-void DeviceMonitor::reset_if_requested(Time now) {
-  if (device_.take_reset_request() && !reset_pending_) {
-    reset_pending_ = true;
-    reset_at_ = now;
-    link_up_.store(false, std::memory_order_relaxed);
-    counters_[DeviceCounter::kResets].add();
-    note("warning: ", "the driver requested a reset; no frames pass until it has finished");
+void DeviceMonitor::check_device(Time now) {
+  if (!follow_recovery(now)) return;
+  if (device_.take_reset_request() && !reset_pending_)
+    begin_reset(now, "the driver requested a reset");
+  if (reset_pending_ && now >= reset_at_) try_reset(now);
+  if (reset_pending_) return;
+  counters_[DeviceCounter::kOutOfService].set(0);
+  watch_link(now);
+  if (now >= read_statistics_at_) read_statistics(now);
+}
+
+void DeviceMonitor::take_out_of_service() {
+  link_up_.store(false, std::memory_order_relaxed);
+  counters_[DeviceCounter::kOutOfService].set(1);
+  hangs_ = {};
+}
+
+bool DeviceMonitor::follow_recovery(Time now) {
+  using Recovery = EthernetDevice::Recovery;
+  if (counters_[DeviceCounter::kFailed].get() != 0) return false;
+  const Recovery recovery = device_.take_recovery();
+  if (recovery == Recovery::kNone) return true;
+  if (!recovering_since_) {
+    recovering_since_ = now;
+    take_out_of_service();
+    note("warning: ",
+         "the driver is recovering from a fault of the card; no frames pass until it has finished");
   }
-  if (!reset_pending_ || now < reset_at_) return;
+  if (recovery == Recovery::kSucceeded) {
+    recovering_since_.reset();
+    note("", "the driver has recovered");
+    if (const Status restored = device_.restore_filters(); !restored) {
+      log_ += "warning: " + restored.error().message + "\n";
+    }
+    return true;
+  }
+  if (recovery == Recovery::kFailed || now - *recovering_since_ > kRecoveryTakesMax) {
+    counters_[DeviceCounter::kFailed].set(1);
+    note("error: ",
+         "the driver could not recover the card; restart this process, and if that does not help, "
+         "the machine");
+  }
+  return false;
+}
+
+void DeviceMonitor::begin_reset(Time now, const std::string& reason) {
+  reset_pending_ = true;
+  reset_at_ = now;
+  take_out_of_service();
+  counters_[DeviceCounter::kResets].add();
+  note("warning: ", reason + "; no frames pass until it has finished");
+}
+
+void DeviceMonitor::try_reset(Time now) {
   const Status status = device_.reset();
   if (status) {
     reset_pending_ = false;
@@ -122,12 +162,22 @@ void DeviceMonitor::note(const char* level, const std::string& text) {
   log_.append(level).append("device '" + device_name(device_.name()) + "': " + text + "\n");
 }
 
-void DeviceMonitor::read_drops() {
-  const std::optional<EthernetDevice::Drops> drops = device_.drops();
-  if (!drops) return;
-  rx_drops_.add(growth(drops_read_.no_buffer, drops->no_buffer));
-  tx_errors_.add(growth(drops_read_.tx_errors, drops->tx_errors));
-  drops_read_ = *drops;
+void DeviceMonitor::read_statistics(Time now) {
+  read_statistics_at_ = now + kReadStatisticsEvery;
+  std::optional<PortActivity> activity;
+  if (const std::optional<EthernetDevice::Statistics> read = device_.statistics()) {
+    rx_drops_.add(growth(drops_read_.no_buffer, read->drops.no_buffer));
+    tx_errors_.add(growth(drops_read_.tx_errors, read->drops.tx_errors) + read->refused -
+                   refused_read_);
+    drops_read_ = read->drops;
+    refused_read_ = read->refused;
+    activity = read->activity;
+  }
+  const char* const symptom = device_.can_hang() ? hangs_.check(activity, link_up()) : nullptr;
+  if (symptom == nullptr) return;
+  counters_[DeviceCounter::kHangs].add();
+  begin_reset(now,
+              std::string("the port has stopped working (") + symptom + "), so it gets a reset");
 }
 
 }  // namespace annulus::dataplane

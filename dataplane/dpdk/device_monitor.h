@@ -1,6 +1,7 @@
 // The thread that makes a port's slow device calls, so that no polling core does: it reads the
 // link and the statistics, runs the driver's timers, reconnects memif, and resets the device when
-// the driver asks for that. Reading statistics alone takes up to 50 ms on Intel virtual functions.
+// the driver asks for that or the port hangs. Reading statistics alone takes up to 50 ms on Intel
+// virtual functions.
 #pragma once
 
 #include <atomic>
@@ -18,8 +19,11 @@ namespace annulus::dataplane {
 enum class DeviceCounter : std::uint8_t {
   kLinkLosses,
   kLinkRecoveries,  // The link came up, or a reset succeeded and the link is up.
-  kResets,          // The driver asked for one.
+  kResets,          // The driver asked for one, or the port hung.
   kResetFailures,   // Each is followed by another attempt.
+  kHangs,           // The port stopped working, and its driver reported nothing.
+  kOutOfService,    // 1 during a reset or a recovery, and once the port has failed.
+  kFailed,          // 1 once the driver has given the port up. Only a new process can use it.
   kCount,
 };
 
@@ -45,11 +49,16 @@ class DeviceMonitor {
   using Time = std::chrono::steady_clock::time_point;
 
   void run();
-  /// These three append what is to be logged to `log_`.
-  void reset_if_requested(Time now);
+  // These append what is to be logged to `log_`.
+  void check_device(Time now);
+  /// Returns whether the device may be controlled.
+  bool follow_recovery(Time now);
+  void begin_reset(Time now, const std::string& reason);
+  void try_reset(Time now);
   void watch_link(Time now);
   void note(const char* level, const std::string& text);
-  void read_drops();
+  void read_statistics(Time now);
+  void take_out_of_service();
 
   Counters<DeviceCounter> counters_;
   EthernetDevice& device_;
@@ -59,6 +68,10 @@ class DeviceMonitor {
 
   // Used by the monitor's thread only.
   EthernetDevice::Drops drops_read_;
+  HangDetector hangs_;
+  std::uint64_t refused_read_ = 0;
+  Time read_statistics_at_;
+  std::optional<Time> recovering_since_;
   bool reset_pending_ = false;
   Time reset_at_;
   Time reconnect_at_;

@@ -1,11 +1,12 @@
-// Slow statistics, link loss and resets. No virtual device is slow or ever asks for a reset, so
-// this program defines two of DPDK's functions itself and passes their calls on to DPDK.
+// Slow statistics, link loss, hangs, resets and recoveries. No virtual device has these faults, so
+// this program defines some of DPDK's functions itself and passes their calls on to DPDK.
 #include "dataplane/dpdk/device_monitor.h"
 
 #include <dlfcn.h>
 #include <gtest/gtest.h>
 
 #include <functional>
+#include <map>
 
 #include "dataplane/dpdk/test_ports.h"
 
@@ -13,8 +14,10 @@ namespace {
 
 std::atomic<bool> statistics_blocked{false};
 std::atomic<bool> statistics_waiting{false};
-/// Raises the reset event of the port that was opened last.
-std::function<void()> raise_reset_event;
+/// Each raises an event of the port that was opened last.
+std::map<rte_eth_event_type, std::function<void()>> raise_event;
+/// Whether ports claim to be those of ena, with checksum offloads.
+bool plays_ena = false;
 
 }  // namespace
 
@@ -30,12 +33,24 @@ extern "C" int rte_eth_stats_get(std::uint16_t port, rte_eth_stats* stats) {
 
 extern "C" int rte_eth_dev_callback_register(std::uint16_t port, rte_eth_event_type event,
                                              rte_eth_dev_cb_fn callback, void* argument) {
-  if (event == RTE_ETH_EVENT_INTR_RESET) {
-    raise_reset_event = [=] { callback(port, event, argument, nullptr); };
-  }
+  raise_event[event] = [=] { callback(port, event, argument, nullptr); };
   const auto real =
       reinterpret_cast<decltype(&rte_eth_dev_callback_register)>(dlsym(RTLD_NEXT, __func__));
   return real(port, event, callback, argument);
+}
+
+extern "C" int rte_eth_dev_info_get(std::uint16_t port, rte_eth_dev_info* info) {
+  const int result =
+      reinterpret_cast<decltype(&rte_eth_dev_info_get)>(dlsym(RTLD_NEXT, __func__))(port, info);
+  if (!plays_ena) return result;
+  info->driver_name = "net_ena";
+  info->tx_offload_capa |= RTE_ETH_TX_OFFLOAD_IPV4_CKSUM | RTE_ETH_TX_OFFLOAD_UDP_CKSUM;
+  return result;
+}
+
+extern "C" int rte_eth_dev_set_mtu(std::uint16_t port, std::uint16_t mtu) {
+  if (plays_ena) return 0;
+  return reinterpret_cast<decltype(&rte_eth_dev_set_mtu)>(dlsym(RTLD_NEXT, __func__))(port, mtu);
 }
 
 namespace annulus::dataplane {
@@ -44,19 +59,22 @@ namespace {
 class DeviceMonitorTest : public testing::Test {
  protected:
   void SetUp() override {
+    open_ports();
+    ASSERT_TRUE(eventually([&] { return frame_passes(); }));
+  }
+  void open_ports() {
     start_test_eal();
     const auto [first, second] = joined_ports();
     peer = open_dpdk_transport(test_config(first, {0x0a4d0001, 4000})).value();
     watched = open_dpdk_transport(test_config(second, {0x0a4d0002, 4000})).value();
     ASSERT_EQ(rte_eth_dev_get_port_by_name(second.c_str(), &port_id), 0);
     watched->register_counters(registry, "watched");
-    ASSERT_TRUE(eventually([&] { return frame_passes(); }));
   }
-  void TearDown() override { statistics_blocked = false; }
+  void TearDown() override { statistics_blocked = plays_ena = false; }
 
   /// Polls both ports, with a clock that runs ten times too fast, until the condition holds.
   bool eventually(const std::function<bool()>& condition) {
-    for (int waited_ms = 0; waited_ms < 10'000; ++waited_ms) {
+    for (int waited_ms = 0; waited_ms < 30'000; ++waited_ms) {
       now += 10 * kMillisecond;
       std::array<RxFrame, 64> frames;
       watched->receive(now, frames);
@@ -123,7 +141,7 @@ TEST_F(DeviceMonitorTest, ARequestedResetRestartsTheDevice) {
     const ControlLock control;
     ASSERT_EQ(rte_eth_dev_stop(port_id), 0);  // As a driver does whose device has failed.
   }
-  raise_reset_event();
+  raise_event.at(RTE_ETH_EVENT_INTR_RESET)();
   // DPDK prints a stack trace for each poll of a stopped port.
   for (int waited_ms = 0; waited_ms < 10'000 && counted("link_recoveries") == 0; ++waited_ms) {
     std::this_thread::sleep_for(std::chrono::milliseconds(1));
@@ -132,6 +150,71 @@ TEST_F(DeviceMonitorTest, ARequestedResetRestartsTheDevice) {
   EXPECT_EQ(counted("link_recoveries"), 1u);
   EXPECT_EQ(counted("resets"), 1u);
   EXPECT_EQ(counted("reset_failures"), 0u);
+}
+
+TEST_F(DeviceMonitorTest, APortThatHangsSilentlyIsReset) {
+  // Starting the port again puts the driver's own function back.
+  rte_eth_fp_ops[port_id].tx_pkt_burst = [](void*, rte_mbuf**, std::uint16_t) -> std::uint16_t {
+    return 0;
+  };
+  EXPECT_TRUE(eventually([&] {
+    send();
+    return counted("link_recoveries") == 1;
+  }));
+  EXPECT_TRUE(eventually([&] { return frame_passes(); }));
+  EXPECT_EQ(counted("hangs"), 1u);
+  EXPECT_EQ(counted("out_of_service"), 0u);
+}
+
+TEST_F(DeviceMonitorTest, TheDeviceIsLeftAloneWhileItsDriverRecovers) {
+  raise_event.at(RTE_ETH_EVENT_ERR_RECOVERING)();
+  ASSERT_TRUE(eventually([&] { return counted("out_of_service") == 1; }));
+  raise_event.at(RTE_ETH_EVENT_INTR_RESET)();
+  std::this_thread::sleep_for(std::chrono::milliseconds(300));
+  EXPECT_EQ(counted("resets"), 0u);
+  raise_event.at(RTE_ETH_EVENT_RECOVERY_SUCCESS)();
+  EXPECT_TRUE(eventually([&] { return counted("link_recoveries") == 1; }));
+  EXPECT_TRUE(eventually([&] { return frame_passes(); }));
+  EXPECT_EQ(counted("out_of_service"), 0u);
+  EXPECT_EQ(counted("failed"), 0u);
+}
+
+TEST_F(DeviceMonitorTest, AFailedRecoveryIsReported) {
+  raise_event.at(RTE_ETH_EVENT_ERR_RECOVERING)();
+  raise_event.at(RTE_ETH_EVENT_RECOVERY_FAILED)();
+  EXPECT_TRUE(eventually([&] { return counted("failed") == 1; }));
+  EXPECT_EQ(counted("out_of_service"), 1u);
+  EXPECT_EQ(counted("resets"), 0u);
+}
+
+class EnaTest : public DeviceMonitorTest {
+ protected:
+  void SetUp() override {
+    plays_ena = true;
+    open_ports();
+    rte_eth_fp_ops[port_id].tx_pkt_prepare = &prepare;
+  }
+
+  /// Does what the card would, so a frame that misses this arrives with a wrong IP checksum.
+  static std::uint16_t prepare(void* /*queue*/, rte_mbuf** frames, std::uint16_t count) {
+    for (std::uint16_t i = 0; i < count; ++i) {
+      if ((frames[i]->ol_flags & RTE_MBUF_F_TX_UDP_CKSUM) == 0) continue;
+      if (std::exchange(refuses_next_, false)) return i;
+      auto& headers = *rte_pktmbuf_mtod(frames[i], UdpHeaders*);
+      EXPECT_EQ(headers.udp.checksum, 0);
+      headers.ip.checksum = ipv4_checksum(headers.ip);
+    }
+    return count;
+  }
+  static inline bool refuses_next_ = false;
+};
+
+TEST_F(EnaTest, TheDriverPreparesEachFrameAndOneThatItRefusesIsDropped) {
+  ASSERT_TRUE(eventually([&] { return frame_passes(); }));
+  refuses_next_ = true;
+  EXPECT_FALSE(frame_passes());
+  EXPECT_TRUE(frame_passes());
+  EXPECT_TRUE(eventually([&] { return counted("tx_drop_error") == 1; }));
 }
 
 }  // namespace

@@ -162,7 +162,8 @@ void DpdkTransport::send_to_device(TxFrame& frame, const MacAddress& to) {
 
 void DpdkTransport::complete_checksums(rte_mbuf* mbuf, UdpHeaders& headers) const {
   if (port_->device().tx_completes_checksums()) {
-    headers.udp.checksum = udp_pseudo_sum(headers);
+    if (!port_->device().driver_prepares_checksums())
+      headers.udp.checksum = udp_pseudo_sum(headers);
     mbuf->ol_flags |= RTE_MBUF_F_TX_IPV4 | RTE_MBUF_F_TX_IP_CKSUM | RTE_MBUF_F_TX_UDP_CKSUM;
     mbuf->l2_len = sizeof(EthernetHeader);
     mbuf->l3_len = sizeof(Ipv4Header);

@@ -21,6 +21,7 @@
 #include <sstream>
 
 #include "dataplane/dpdk/host_checks.h"
+#include "dataplane/threads.h"
 
 namespace annulus::dataplane {
 namespace {
@@ -159,6 +160,10 @@ Error explain(const EalConfig& config, const std::vector<std::string>& arguments
   if (mentions("Cannot create lock on") || mentions("another primary process")) {
     return {"dpdk: another process runs with file prefix '" + config.file_prefix +
             "'; stop it, or choose another prefix with --file-prefix in 'eal'"};
+  }
+  if (mentions("Failed to create thread") || mentions("failed to create mp thread") ||
+      mentions("Cannot init interrupt-handling thread")) {
+    return {thread_refused("for DPDK", EAGAIN).message + said.quoted()};
   }
   if (mentions("unrecognized option") || mentions("invalid option") ||
       mentions("Invalid 'command line' arguments") || mentions("invalid parameters") ||

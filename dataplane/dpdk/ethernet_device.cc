@@ -63,10 +63,9 @@ std::uint16_t tx_queues_for(const rte_eth_dev_info& info, std::uint32_t wanted) 
       std::max(std::min<std::uint32_t>(wanted, info.max_tx_queues), 1u));
 }
 
-int note_reset_request(std::uint16_t, rte_eth_event_type, void* requested, void*) {
-  static_cast<std::atomic<bool>*>(requested)->store(true, std::memory_order_relaxed);
-  return 0;
-}
+constexpr std::array kDeviceEvents = {RTE_ETH_EVENT_INTR_RESET, RTE_ETH_EVENT_ERR_RECOVERING,
+                                      RTE_ETH_EVENT_RECOVERY_SUCCESS,
+                                      RTE_ETH_EVENT_RECOVERY_FAILED};
 
 /// The ports of a device. Most are named after it, but not all: those of mlx4 are "mlx4_0 port 1"
 /// and so on, whatever the PCI address.
@@ -125,18 +124,42 @@ Result<std::unique_ptr<EthernetDevice>> EthernetDevice::probe(const DeviceConfig
   if (Status status = check_frame_room(config.device, config.mtu); !status) return status.error();
   std::unique_ptr<EthernetDevice> device(new EthernetDevice(config));
   if (Status status = device->find(); !status) return status.error();
-  rte_eth_dev_callback_register(device->id_, RTE_ETH_EVENT_INTR_RESET, &note_reset_request,
-                                &device->reset_requested_);
+  for (const rte_eth_event_type event : kDeviceEvents) {
+    rte_eth_dev_callback_register(device->id_, event, &on_event, device.get());
+  }
   return device;
+}
+
+int EthernetDevice::on_event(std::uint16_t /*port*/, rte_eth_event_type event, void* device,
+                             void* /*result*/) {
+  EthernetDevice& self = *static_cast<EthernetDevice*>(device);
+  if (event == RTE_ETH_EVENT_INTR_RESET) self.reset_requested_ = true;
+  if (event == RTE_ETH_EVENT_ERR_RECOVERING) self.recovery_ = Recovery::kRunning;
+  if (event == RTE_ETH_EVENT_RECOVERY_SUCCESS) self.recovery_ = Recovery::kSucceeded;
+  if (event == RTE_ETH_EVENT_RECOVERY_FAILED) self.recovery_ = Recovery::kFailed;
+  return 0;
+}
+
+EthernetDevice::Recovery EthernetDevice::take_recovery() {
+  Recovery latest = Recovery::kSucceeded;
+  recovery_.compare_exchange_strong(latest, Recovery::kNone);
+  return latest;
+}
+
+bool EthernetDevice::can_hang() const {
+  constexpr std::array kSoftware = {"net_af_packet", "net_af_xdp", "net_memif", "net_null",
+                                    "net_pcap",      "net_tap",    "net_vhost", "net_virtio_user"};
+  return std::ranges::find(kSoftware, driver_) == kSoftware.end();
 }
 
 EthernetDevice::~EthernetDevice() {
   if (id_ == RTE_MAX_ETHPORTS) return;
   const ControlLock control;
   if (!control.eal_running()) return;
-  while (rte_eth_dev_callback_unregister(id_, RTE_ETH_EVENT_INTR_RESET, &note_reset_request,
-                                         &reset_requested_) == -EAGAIN) {
-    sched_yield();  // The callback is running.
+  for (const rte_eth_event_type event : kDeviceEvents) {
+    while (rte_eth_dev_callback_unregister(id_, event, &on_event, this) == -EAGAIN) {
+      sched_yield();  // The callback is running.
+    }
   }
   const EalLog quiet;
   rte_eth_dev_info info;
@@ -205,6 +228,9 @@ Status EthernetDevice::configure(rte_mempool* rx_pool) {
       info.rx_offload_capa & (RTE_ETH_RX_OFFLOAD_IPV4_CKSUM | RTE_ETH_RX_OFFLOAD_UDP_CKSUM);
   // An offload that is enabled but unused can cost a driver its vector path.
   if ((info.tx_offload_capa & kTxChecksums) == kTxChecksums) tx_offloads_ |= kTxChecksums;
+  // Only ena knows whether its device wants the sum of the pseudo-header, and it marks frames that
+  // must not be fragmented. What other drivers prepare, senders do more cheaply.
+  driver_prepares_ = driver_ == "net_ena" && tx_completes_checksums();
   if (copies_what_it_sends(info.driver_name, config_.device)) {
     tx_offloads_ |= info.tx_offload_capa & RTE_ETH_TX_OFFLOAD_MULTI_SEGS;
   }
@@ -318,7 +344,7 @@ Status EthernetDevice::reset() {
     }
   }
   if (int r = try_start(); r != 0) return step_error(config_, "starting it", r, said);
-  return groups_.empty() ? Status{} : set_multicast_filter();
+  return restore_filters();
 }
 
 bool EthernetDevice::link_up() const {
@@ -350,10 +376,22 @@ Status EthernetDevice::set_multicast_filter() {
       "); use dissemination = \"fanout\" or \"ring\", which need no multicast" + said.quoted()};
 }
 
-std::optional<EthernetDevice::Drops> EthernetDevice::drops() const {
-  rte_eth_stats stats;
-  if (rte_eth_stats_get(id_, &stats) != 0) return std::nullopt;
-  return Drops{.no_buffer = stats.imissed + stats.rx_nombuf, .tx_errors = stats.oerrors};
+std::optional<EthernetDevice::Statistics> EthernetDevice::statistics() const {
+  rte_eth_stats stats{};
+  if (const int r = rte_eth_stats_get(id_, &stats); r != 0 && r != -ENOTSUP) return std::nullopt;
+  Statistics all{
+      .drops = {.no_buffer = stats.imissed + stats.rx_nombuf, .tx_errors = stats.oerrors},
+      .activity = {.rx_polls = rx_use_.bursts.get(),
+                   .rx_frames = rx_use_.frames.get(),
+                   .arrived = stats.ipackets + stats.imissed,
+                   .sent = stats.opackets,
+                   .no_buffer = stats.rx_nombuf}};
+  for (const QueueUse& queue : tx_use_) {
+    all.activity.tx_offers += queue.bursts.get();
+    all.activity.tx_frames += queue.frames.get();
+    all.refused += queue.refused.get();
+  }
+  return all;
 }
 
 }  // namespace annulus::dataplane

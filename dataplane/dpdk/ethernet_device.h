@@ -5,6 +5,7 @@
 
 #include <rte_ethdev.h>
 
+#include <array>
 #include <atomic>
 #include <cstdint>
 #include <functional>
@@ -14,7 +15,9 @@
 #include <string>
 #include <vector>
 
+#include "dataplane/counters.h"
 #include "dataplane/dpdk/burst_guard.h"
+#include "dataplane/dpdk/hang_detector.h"
 #include "dataplane/dpdk/packet.h"
 #include "dataplane/result.h"
 
@@ -53,14 +56,24 @@ class EthernetDevice {
   /// Returns nothing if the claim failed or the device is being restarted.
   std::uint16_t receive(const BurstGuard& claim, std::span<rte_mbuf*> burst) {
     if (!claim || !running_) return 0;
-    return rte_eth_rx_burst(id_, 0, burst.data(), static_cast<std::uint16_t>(burst.size()));
+    return rx_use_.count(
+        rte_eth_rx_burst(id_, 0, burst.data(), static_cast<std::uint16_t>(burst.size())));
   }
   /// Sends what the queue takes and returns how many; the rest stays the caller's. Takes nothing
   /// while another thread uses the queue or the device is being restarted.
   std::uint16_t transmit(std::uint16_t queue, std::span<rte_mbuf*> burst) {
     const BurstGuard claim(id_, queue + 1);
     if (!claim || !running_) return 0;
-    return rte_eth_tx_burst(id_, queue, burst.data(), static_cast<std::uint16_t>(burst.size()));
+    auto count = static_cast<std::uint16_t>(burst.size());
+    if (driver_prepares_ && count != 0) {
+      count = rte_eth_tx_prepare(id_, queue, burst.data(), count);
+      if (count == 0) {  // A frame that the driver refuses would block the queue for ever.
+        rte_pktmbuf_free(burst[0]);
+        tx_use_[queue].refused.add();
+        return 1;
+      }
+    }
+    return tx_use_[queue].count(rte_eth_tx_burst(id_, queue, burst.data(), count));
   }
 
   const std::string& name() const { return config_.device; }
@@ -72,6 +85,11 @@ class EthernetDevice {
   bool rx_verifies_ip() const { return (rx_offloads_ & RTE_ETH_RX_OFFLOAD_IPV4_CKSUM) != 0; }
   bool rx_verifies_udp() const { return (rx_offloads_ & RTE_ETH_RX_OFFLOAD_UDP_CKSUM) != 0; }
   bool tx_completes_checksums() const { return (tx_offloads_ & kTxChecksums) != 0; }
+  /// Whether the driver prepares the checksum fields. Otherwise the sender of a frame must put the
+  /// sum of the pseudo-header there.
+  bool driver_prepares_checksums() const { return driver_prepares_; }
+  /// Whether a stalled queue is a fault. With a software device it means that the peer is slow.
+  bool can_hang() const;
   /// Whether a frame may refer to payload memory that DPDK does not know.
   bool tx_refers_to_memory() const { return (tx_offloads_ & RTE_ETH_TX_OFFLOAD_MULTI_SEGS) != 0; }
 
@@ -82,6 +100,13 @@ class EthernetDevice {
   void reconnect();
   /// Whether the driver has asked for a reset since the last call.
   bool take_reset_request() { return reset_requested_.exchange(false, std::memory_order_relaxed); }
+  /// Some drivers (bnxt) recover from a fault by themselves. From kRunning until kSucceeded, and
+  /// after kFailed, the device must not be controlled.
+  enum class Recovery : std::uint8_t { kNone, kRunning, kSucceeded, kFailed };
+  /// Returns the driver's latest report. It returns kSucceeded once, and kNone after that.
+  Recovery take_recovery();
+  /// Restores what a driver's own recovery may have lost.
+  Status restore_filters() { return groups_.empty() ? Status{} : set_multicast_filter(); }
   /// Resets the device and restores its queues, address and multicast filter.
   Status reset();
   /// Frames that the device could not receive for want of memory, and could not send.
@@ -89,7 +114,13 @@ class EthernetDevice {
     std::uint64_t no_buffer = 0;
     std::uint64_t tx_errors = 0;
   };
-  std::optional<Drops> drops() const;
+  struct Statistics {
+    Drops drops;
+    std::uint64_t refused = 0;  // frames that the driver could not prepare; no reset clears this
+    PortActivity activity;
+  };
+  /// Returns nothing if the device does not answer.
+  std::optional<Statistics> statistics() const;
 
  private:
   static constexpr std::uint64_t kTxChecksums =
@@ -97,6 +128,20 @@ class EthernetDevice {
 
   static_assert(RTE_MAX_ETHPORTS <= BurstGuard::kPortsMax);
 
+  /// Written by whoever has claimed the queue.
+  struct alignas(64) QueueUse {
+    Counter bursts;
+    Counter frames;
+    Counter refused;
+
+    std::uint16_t count(std::uint16_t moved) {
+      bursts.add();
+      frames.add(moved);
+      return moved;
+    }
+  };
+
+  static int on_event(std::uint16_t port, rte_eth_event_type event, void* device, void* result);
   explicit EthernetDevice(DeviceConfig config) : config_(std::move(config)) {}
   Status find();
   Status set_up_queues();
@@ -110,6 +155,8 @@ class EthernetDevice {
   // it waits for the bursts, so no burst runs on a stopped device.
   std::atomic<bool> running_{false};
   std::atomic<bool> reset_requested_{false};  // Set by the driver's callback; publishes no data.
+  std::atomic<Recovery> recovery_{Recovery::kNone};  // Set by the callback; publishes no data.
+  bool driver_prepares_ = false;
   bool probed_here_ = false;
   bool memif_client_ = false;
   std::uint16_t tx_queues_ = 1;
@@ -122,6 +169,8 @@ class EthernetDevice {
   std::string driver_;
   rte_mempool* rx_pool_ = nullptr;
   std::vector<MacAddress> groups_;
+  QueueUse rx_use_;
+  std::array<QueueUse, BurstGuard::kQueuesMax> tx_use_;
 };
 
 }  // namespace annulus::dataplane

@@ -4,6 +4,7 @@ dpdk = dependency('libdpdk', version: '>=22.11', include_type: 'system',
                             get_option('dpdk'))
 dpdk_sources = files(
   'group_table.cc',
+  'hang_detector.cc',
   'host_checks.cc',
   'memberships.cc',
   'neighbour_table.cc',
@@ -38,6 +39,7 @@ dataplane_dpdk = static_library('dataplane_dpdk', dpdk_sources, dependencies: dp
 unit_tests += {
   'packet': [files(
       'group_table_test.cc',
+      'hang_detector_test.cc',
       'host_checks_test.cc',
       'net_stack_test.cc',
       'packet_test.cc',

@@ -137,6 +137,27 @@ Finding check_ice_firmware(const Machine& machine, const PciPort& port) {
   return finding;
 }
 
+/// ena writes the start of each frame into the card's memory, which is slow unless that memory is
+/// mapped with write combining. DPDK maps it that way only through igb_uio.
+Finding check_write_combining(const Machine& machine, const PciPort& port) {
+  const std::string subject = port.owner + ": write combining";
+  const std::string bound = link_name(entry_of(machine, port) / "driver");
+  if (dataplane::device_argument(port.device, "enable_llq") == "0") {
+    return {subject, Health::kGood, "not needed with enable_llq=0", "", ""};
+  }
+  if (bound == "igb_uio" &&
+      number_in(machine.sys + "/module/igb_uio/parameters/wc_activate") != 0) {
+    return {subject, Health::kGood, "igb_uio has wc_activate=1", "", ""};
+  }
+  const std::string state = bound == "igb_uio" ? "igb_uio was loaded without wc_activate=1"
+                            : bound == "vfio-pci"
+                                ? "vfio-pci lacks it, unless it has Amazon's patch"
+                                : "the port is not bound to igb_uio";
+  return {
+      subject, Health::kWeak, state, "an ena port sends much more slowly without it",
+      "bind the port to igb_uio, loaded with wc_activate=1, or use a vfio-pci with Amazon's patch"};
+}
+
 }  // namespace
 
 std::vector<Finding> check_pci_port(const Machine& machine, const PciPort& port) {
@@ -148,6 +169,7 @@ std::vector<Finding> check_pci_port(const Machine& machine, const PciPort& port)
       driver_places(machine, port.eal), number_in(entry / "vendor"), number_in(entry / "device"));
   findings.push_back(check_driver(machine, port, driver));
   if (driver && driver->name == "net_ice") findings.push_back(check_ice_firmware(machine, port));
+  if (driver && driver->name == "net_ena") findings.push_back(check_write_combining(machine, port));
   return findings;
 }
 

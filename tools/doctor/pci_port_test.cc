@@ -135,6 +135,16 @@ TEST_F(PciPortTest, AVirtualFunctionDoesNotWorkWithGenericUio) {
   expect_bad(found("driver"), "net_iavf does not work with uio_pci_generic", "--bind=vfio-pci");
 }
 
+TEST_F(PciPortTest, AnEnaPortIsWeakWithoutWriteCombining) {
+  install_driver("net_ena", "* igb_uio | uio_pci_generic | vfio-pci");
+  EXPECT_EQ(found("write combining").health, Health::kWeak);
+  add_port("0000:01:00.0", "igb_uio");
+  put("/sys/module/igb_uio/parameters/wc_activate", "0");
+  EXPECT_EQ(found("write combining").health, Health::kWeak);
+  put("/sys/module/igb_uio/parameters/wc_activate", "1");
+  EXPECT_EQ(found("write combining").health, Health::kGood);
+}
+
 TEST_F(PciPortTest, AMissingDriverIsBadAndItsPackageIsNamed) {
   std::filesystem::rename(machine_.drivers, root_ + "/elsewhere");
   put("/pmds-23.0/librte_net_broken.so.23", "PMD_INFO_STRING= {\"pci_ids\": [[32902");
