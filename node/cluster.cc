@@ -5,6 +5,7 @@
 #include <thread>
 #include <utility>
 
+#include "dataplane/threads.h"
 #include "node/cluster_cores.h"
 #include "node/cluster_layout.h"
 #include "node/cluster_progress.h"
@@ -26,7 +27,7 @@ struct Cluster::Impl {
   Status find_logs();
   Status make_nodes();
   Result<std::unique_ptr<Node>> make(std::uint32_t index, const ServiceFactory& factory);
-  void add_node(std::unique_ptr<Node> node);
+  Status add_node(std::unique_ptr<Node> node);
   ClientPlace next_client();
   /// Makes a Client or a PartitionedClient, which `owner` keeps, and registers its counters.
   template <typename Polled>
@@ -121,29 +122,29 @@ Status Cluster::Impl::make_nodes() {
   }
   if (Status valid = check_versions(service_versions); !valid) return valid;
   std::vector<std::optional<Result<std::unique_ptr<Node>>>> made(count);
-  {
-    std::vector<std::jthread> threads;
-    for (std::uint32_t i = 0; i < count; ++i) {
-      const auto make_one = [this, &made, i, &its_services = services_by_node[i]] {
-        made[i].emplace(make(i, [&] { return std::move(its_services); }));
-      };
-      if (config.durability == Durability::kDisk) {
-        threads.emplace_back(make_one);
-      } else {
-        make_one();
-      }
-    }
+  std::vector<std::thread> threads(count);
+  for (std::uint32_t i = 0; i < count; ++i) {
+    const auto make_one = [this, &made, i, &its_services = services_by_node[i]] {
+      made[i].emplace(make(i, [&] { return std::move(its_services); }));
+    };
+    const bool has_thread = config.durability == Durability::kDisk &&
+                            dataplane::start_thread(threads[i], "to open a node", make_one).ok();
+    if (!has_thread) make_one();
+  }
+  for (std::thread& thread : threads) {
+    if (thread.joinable()) thread.join();
   }
   for (auto& node : made) {
     if (!*node) return node->error();
-    add_node(std::move(*node).value());
+    if (Status added = add_node(std::move(*node).value()); !added) return added;
   }
   return {};
 }
 
-void Cluster::Impl::add_node(std::unique_ptr<Node> node) {
+Status Cluster::Impl::add_node(std::unique_ptr<Node> node) {
   node->add_counters(registry);
   nodes.push_back(std::move(node));
+  return nodes.back()->start_watching(registry);
 }
 
 Cluster::ClientPlace Cluster::Impl::next_client() {
@@ -215,8 +216,7 @@ Status Cluster::add_proxy(const dataplane::Endpoint& listen, const std::string& 
   auto made =
       make_node({.cluster = config(), .ring = ring(), .node = node, .transport = transport}, {});
   if (!made) return made.error();
-  impl_->add_node(std::move(made).value());
-  return {};
+  return impl_->add_node(std::move(made).value());
 }
 
 void Cluster::add_stage(const std::string& name, dataplane::Stage& stage) {
@@ -243,6 +243,7 @@ Status Cluster::restart_replica(const std::string& name) {
   registry().remove(name);
   impl_->retired_nodes.push_back(std::exchange(impl_->nodes[index], std::move(made).value()));
   impl_->nodes[index]->add_counters(registry());
+  if (Status watched = impl_->nodes[index]->start_watching(registry()); !watched) return watched;
   return start();
 }
 

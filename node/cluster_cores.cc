@@ -30,8 +30,7 @@ Status ClusterCores::start(const std::vector<std::unique_ptr<Node>>& nodes) {
   if (!cores) return cores.error();
   cores_ = std::move(cores).value();
   cores_->add_counters(registry_);
-  cores_->start();
-  return {};
+  return cores_->start();
 }
 
 void ClusterCores::stop() {

@@ -19,6 +19,7 @@ embed = static_library('embed', files(
     'restore.cc',
     'routing.cc',
     'services.cc',
+    'slow_command_watch.cc',
     'version_support.cc',
   ), link_with: [proxy, recovery], kwargs: here)
 
@@ -57,6 +58,7 @@ unit_tests += {
   'sessions': [files(
       'sessions_test.cc',
     ), [embed]],
+  'slow_command_watch': [files('slow_command_watch_test.cc'), [embed]],
   'node': [files(
       'config_advice_test.cc',
       'config_names_test.cc',

@@ -21,6 +21,7 @@
 #include "node/replica_settings.h"
 #include "node/restore.h"
 #include "node/routing.h"
+#include "node/slow_command_watch.h"
 #include "node/version_support.h"
 #include "proxy/proxy.h"
 #include "recovery/recovery_roles.h"
@@ -252,6 +253,9 @@ class ReplicaHost final : public Node {
     registry.add({name(), "stage.learner", "replies_waiting",
                   [this] { return std::uint64_t{replies_.size()}; }});
   }
+  Status start_watching(dataplane::Registry& registry) override {
+    return slow_commands_.emplace(name(), engine_.traces(), registry).start();
+  }
 
  private:
   void learn(const NodeSetup& setup, consensus::ReplicaRecovery::Maker recovery) {
@@ -301,6 +305,7 @@ class ReplicaHost final : public Node {
   std::uint64_t epoch_;
   Engine engine_;
   std::optional<LearnerNode> learner_;  // from when the state file is open
+  std::optional<SlowCommandWatch> slow_commands_;
 };
 
 class ProxyHost final : public Node {

@@ -68,6 +68,8 @@ class Node {
   /// In polling order.
   virtual std::vector<dataplane::Stage*> stages() = 0;
   virtual void add_counters(dataplane::Registry& registry) = 0;
+  /// Starts the thread that reports a replica's slow commands. `registry` outlives the node.
+  virtual Status start_watching(dataplane::Registry& /*registry*/) { return {}; }
   /// It has stopped for good and says nothing any more, because its log has failed or because it
   /// holds another history than the cluster. It has printed why.
   virtual bool failed() const { return false; }
@@ -139,11 +141,13 @@ class Cores {
   const std::string& text() const { return text_; }
   void add_counters(dataplane::Registry& registry);
   void remove_counters(dataplane::Registry& registry);
-  void start();
+  /// If a thread cannot be started, none is left running.
+  Status start();
   /// Waits until every loop has ended its turn. The stages may then be destroyed.
   void stop();
 
-  /// Has the node's stages polled on the cores that plan_nodes() chose for them.
+  /// Has the node's stages polled on the cores that plan_nodes() chose for them, from their next
+  /// turns on.
   void attach(Node& node);
   /// Returns when no core polls the node's stages any more. The other nodes keep running.
   void detach(const std::string& node);

@@ -5,6 +5,7 @@
 #include <mutex>
 
 #include "dataplane/doze.h"
+#include "dataplane/threads.h"
 #include "node/node.h"
 
 namespace annulus::tools {
@@ -120,14 +121,16 @@ class Cores::Core {
     if (!outdated_ || !thread_.joinable()) return assigned;
     loop_.stop();
     changed_.notify_all();
-    changed_.wait(lock, [this] { return !outdated_; });
+    // Only stages that go need the wait. It lasts as long as any command that the core is
+    // executing.
+    if (stages.empty()) changed_.wait(lock, [this] { return !outdated_; });
     return assigned;
   }
 
-  void start(std::shared_ptr<dataplane::SharedActivity> activity) {
+  Status start(std::shared_ptr<dataplane::SharedActivity> activity) {
     loop_.doze_with(std::move(activity));
     ending_ = false;
-    thread_ = std::thread([this] { run(); });
+    return dataplane::start_thread(thread_, "for the stages of " + name(), [this] { run(); });
   }
   void request_stop() {
     const std::lock_guard lock(mutex_);
@@ -228,9 +231,15 @@ void Cores::remove_counters(dataplane::Registry& registry) {
   for (const auto& core : cores_) registry.remove(core->name());
 }
 
-void Cores::start() {
+Status Cores::start() {
   const auto activity = doze_directory_ ? share_activity(*doze_directory_) : nullptr;
-  for (const auto& core : cores_) core->start(activity);
+  for (const auto& core : cores_) {
+    if (Status started = core->start(activity); !started) {
+      stop();
+      return started;
+    }
+  }
+  return {};
 }
 
 void Cores::stop() {

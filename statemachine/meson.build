@@ -27,6 +27,7 @@ statemachine_sources = {
     'services/kv/kv_clearing.cc',
     'services/kv/kv_command.cc',
     'services/kv/kv_decimal.cc',
+    'services/kv/kv_description.cc',
     'services/kv/kv_directory.cc',
     'services/kv/kv_executor.cc',
     'services/kv/kv_executor_expiry.cc',
@@ -201,6 +202,7 @@ statemachine_sources = {
   ),
   'worker': files(
     'execution/bitmap_parallelizer.cc',
+    'execution/call_trace.cc',
     'execution/executor.cc',
     'execution/graph_parallelizer.cc',
     'execution/parallelizer.cc',

@@ -361,7 +361,11 @@ json make_report(const Config& config, const ClusterAnswers& answers) {
   const bool any_refuses = std::ranges::any_of(answers.nodes, [](const NodeAnswer& node) {
     return node.kind == "acceptor" && !node.refusal.empty();
   });
-  if (!report["majority"].get<bool>() && answers.network_reached && !any_refuses) {
+  // The acceptors that share a core with a slow command come back by themselves.
+  report["slow_command"] = std::ranges::any_of(
+      answers.nodes, [](const NodeAnswer& node) { return node.told.contains("slow_command"); });
+  if (!report["majority"].get<bool>() && answers.network_reached && !any_refuses &&
+      !report["slow_command"].get<bool>()) {
     report["advice"] = advice_without_majority(config.cluster);
   }
   if (config.cluster.partitions > 1) add_partitions(report, config.cluster.partitions);

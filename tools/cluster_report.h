@@ -9,7 +9,7 @@
 
 namespace annulus::tools {
 
-/// {"serves", "healthy", "majority", "logs_full", "network_reached": booleans,
+/// {"serves", "healthy", "majority", "logs_full", "network_reached", "slow_command": booleans,
 ///  "coordinator": name or null, "decided",
 ///  "nodes": [{"name", "kind", "address", "id", "member", "standing", "lag", "silent_seconds",
 ///             "executed_probe", "problems": [sentence...], "told": NodeStatus::text()}],

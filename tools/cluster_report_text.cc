@@ -46,6 +46,7 @@ std::string reason_for_not_serving(const json& report) {
   const bool some_execute = std::any_of(nodes.begin(), nodes.end(), [](const json& node) {
     return node["executed_probe"].get<bool>();
   });
+  if (report["slow_command"].get<bool>()) return "a replica is executing a slow command";
   if (!report["majority"].get<bool>()) return "there is no majority of acceptors";
   if (replicas_running(nodes) == 0) return "there is no replica";
   if (report["logs_full"].get<bool>()) return "the acceptors' logs are full";
@@ -92,7 +93,7 @@ std::string report_summary(const json& report) {
            (coordinator.is_null() ? "" : coordinator.get<std::string>() + " coordinates, ") +
            running + ", and " + report["decided"].dump() + " instances are decided";
   }
-  if (!report["network_reached"].get<bool>()) {
+  if (!report["network_reached"].get<bool>() && !report["slow_command"].get<bool>()) {
     return "unknown: this machine does not reach the cluster's network; here, " + running;
   }
   return "does not serve: " + reason_for_not_serving(report) + "; " + running;

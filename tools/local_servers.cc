@@ -52,8 +52,7 @@ Status LocalServers::run_client(dataplane::Stage& stage) {
   cores_ = std::move(cores).value();
   registry_.add(kClient, std::string("stage.") + stage.name(), stage.stage_counters());
   cores_->add_counters(registry_);
-  cores_->start();
-  return {};
+  return cores_->start();
 }
 
 Result<bool> LocalServers::replicas_agree() const {

@@ -5,6 +5,7 @@
 #include <map>
 #include <set>
 
+#include "node/slow_command_watch.h"
 #include "tools/heap_statistics.h"
 #include "tools/telemetry.h"
 
@@ -88,6 +89,10 @@ constexpr Metric kMetrics[] = {
      "Files that the node has open but that are no longer at their paths."},
     {"storage", "files_rewritten", "", "files_rewritten_total", "counter", 1,
      "Times that the node wrote a file again because it was deleted, moved or replaced."},
+    {"device", "out_of_service", "", "port_out_of_service", "gauge", 1,
+     "1 while the server's DPDK port is being reset or recovered."},
+    {"device", "hangs", "", "port_hangs_total", "counter", 1,
+     "Times that the server's DPDK port stopped working although its driver reported nothing."},
     {"coordinator", "elections_won", "", "elections_won_total", "counter", 1,
      "Times that the acceptor became the coordinator."},
     {"worker", "commands", "", "commands_total", "counter", 1,
@@ -150,6 +155,16 @@ class Page {
       if (*metric->of != 0 && !stages_.contains({node, metric->of})) return;
       sample(metric->name, metric->type, metric->help, "", "node=" + label_value(node),
              number(static_cast<double>(value) * metric->scale));
+      return;
+    }
+    if (stage == kSlowCommandStage || stage == kEndedSlowCommandStage) {
+      const std::string replica = node_of_label(node);
+      sample("slow_command_seconds", "gauge",
+             "Time that a worker has spent on a slow command; it stays for a minute after the end.",
+             "",
+             "node=" + label_value(replica) + ",worker=" +
+                 label_value(node.substr(replica.size() + 1)) + ",command=" + label_value(figure),
+             number(static_cast<double>(value) / 1'000));
       return;
     }
     if (figure.starts_with("drop") || figure.starts_with("rx_drop_") ||

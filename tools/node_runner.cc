@@ -2,8 +2,10 @@
 
 #include <cstdio>
 #include <set>
+#include <system_error>
 
 #include "dataplane/dpdk/dpdk.h"
+#include "dataplane/threads.h"
 #include "node/founders.h"
 #include "node/program_name.h"
 #include "tools/config_command.h"
@@ -112,7 +114,13 @@ void NodeRunner::begin_start() {
   // Whoever makes services need not expect to be called by several threads at once.
   Services services;
   if (kind_ == NodeKind::kReplica) services = service_factory(context_->config.cluster.services)();
-  start_ = std::async(std::launch::async, start_node, std::ref(*context_), std::move(services));
+  try {
+    start_ = std::async(std::launch::async, start_node, std::ref(*context_), std::move(services));
+  } catch (const std::system_error& refusal) {
+    std::promise<Result<std::unique_ptr<Node>>> failure;
+    failure.set_value(dataplane::thread_refused("to open " + name_, refusal.code().value()));
+    start_ = failure.get_future();
+  }
 }
 
 NodeRunner::~NodeRunner() { CHECK(phase_ == Phase::kEnded); }
@@ -161,6 +169,7 @@ void NodeRunner::finish_start() {
   node_ = std::move(made).value();
   if (context_->cancelled) return end({});
   node_->add_counters(shared_.registry);
+  if (Status watched = node_->start_watching(shared_.registry); !watched) return end(watched);
   status_.emplace(context_->config, context_->node, *node_, shared_.registry, context_->peers,
                   context_->greeter);
   if (Status opened = open_telemetry(); !opened) return end(opened);

@@ -9,6 +9,7 @@
 #include "consensus/membership.h"
 #include "node/node_checkpoint.h"
 #include "node/partitions.h"
+#include "node/slow_command_watch.h"
 #include "node/version_support.h"
 #include "tools/config_command.h"
 #include "tools/members_answer.h"
@@ -78,6 +79,15 @@ json stores_json(const std::map<std::pair<std::string, std::string>, std::uint64
   return stores;
 }
 
+/// Says which slow command a worker is executing. Empty if there is none.
+std::string slow_command_text(
+    const std::map<std::pair<std::string, std::string>, std::uint64_t>& figures) {
+  const auto found = figures.lower_bound({std::string(kSlowCommandStage), ""});
+  if (found == figures.end() || found->first.first != kSlowCommandStage) return "";
+  return "has been executing " + found->first.second + " for " +
+         std::to_string(found->second / 1'000) + " s; see \"A slow command\" in the manual";
+}
+
 }  // namespace
 
 void name_release(const std::string& name) { release() = name; }
@@ -131,7 +141,10 @@ void NodeStatus::read_figures() {
   }
   for (const dataplane::Registry::Gauge& gauge : registry_.gauges()) {
     if (node_of_label(gauge.node) != node_.name) continue;
-    figures_[{gauge.stage, gauge.name}] += gauge.read();
+    std::uint64_t& figure = figures_[{gauge.stage, gauge.name}];
+    // Several workers may each be executing a part of the same slow command.
+    figure =
+        gauge.stage == kSlowCommandStage ? std::max(figure, gauge.read()) : figure + gauge.read();
   }
 }
 
@@ -151,7 +164,9 @@ void NodeStatus::renew() {
   renew_at_ = now + kRenewEvery;
   read_figures();
   note_motions();
-  waits_ = missing();
+  // A slow command can silence the node's core, and would then be mistaken for missing peers.
+  const std::string slow_command = slow_command_text(figures_);
+  waits_ = slow_command.empty() ? missing() : slow_command;
   json told = {{"name", node_.name},
                {"kind", to_string(node_.kind)},
                {"address", dataplane::to_string(node_.address)},
@@ -159,6 +174,7 @@ void NodeStatus::renew() {
                {"supports", support_json(config_)},
                {"waits", waits_},
                {"silent", peers_.silent()}};
+  if (!slow_command.empty()) told["slow_command"] = true;
   follow_faults();
   if (!faults_.empty()) told["faults"] = faults_;
   if (consensus::AcceptorNode* const acceptor = runs_.acceptor(); acceptor != nullptr) {

@@ -48,7 +48,7 @@ class NodeStatus {
   /// [NodeFault::key()...] if there are any}, and of an acceptor {"standing", "epoch", "settled",
   /// "majority_lost", "coordinator", "coordinates", "decided", "floor", "log": {"free_bytes",
   /// "full_percent", "full"}}, of a replica {"decided", "position", "recovering", "gets_nothing",
-  /// "cannot_write", "checkpoint": {"instance", "bytes", "age_seconds"},
+  /// "cannot_write", "slow_command", "checkpoint": {"instance", "bytes", "age_seconds"},
   /// "stores": {service: {"used_bytes", "limit_bytes"}}}.
   const std::string& text() const { return text_; }
 

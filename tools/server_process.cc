@@ -37,6 +37,16 @@ MetricsAddress metrics_address(const Config& config, const Server& server) {
   return address;
 }
 
+/// Whether the driver has given up the DPDK port, which only a new process can open again.
+bool port_has_failed(const dataplane::Registry& registry) {
+  for (const dataplane::Registry::Group& group : registry.groups()) {
+    for (std::size_t i = 0; group.stage == "device" && i < group.names.size(); ++i) {
+      if (std::string_view(group.names[i]) == "failed") return group.values[i].get() != 0;
+    }
+  }
+  return false;
+}
+
 class ServerProcess {
  public:
   ServerProcess(const Config& config, const Server& server, StartFlags flags)
@@ -127,7 +137,7 @@ Status ServerProcess::open() {
   for (const std::string& warning : config_.warnings) {
     std::fprintf(stderr, "warning: %s\n", warning.c_str());
   }
-  return {};
+  return cores_->start();
 }
 
 void ServerProcess::start_nodes(NodeKind kind) {
@@ -151,7 +161,6 @@ int ServerProcess::run() {
     return std::ranges::all_of(
         runners_, [](const auto& runner) { return runner->phase() == NodeRunner::Phase::kEnded; });
   };
-  cores_->start();
   // Acceptors come last: if another node cannot start, none has taken part in a bootstrap yet.
   start_nodes(NodeKind::kProxy);
   while (any_starts()) step();
@@ -171,6 +180,11 @@ void ServerProcess::step() {
   if (relay_ != nullptr && (relay_->busy() || tunnel_->busy())) wait = std::chrono::milliseconds(1);
   const int signal_descriptor = stopping_ ? -1 : signals_.descriptor();
   if (telemetry_->serve(signal_descriptor, static_cast<int>(wait.count()))) stop();
+  if (!stopping_ && over_dpdk() && port_has_failed(registry_)) {
+    print_error(server_.name + " stops, because its port has failed");
+    failed_ = true;
+    stop();
+  }
   if (relay_ != nullptr) relay_->poll();
   if (tunnel_ != nullptr) tunnel_->poll();
   for (const auto& runner : runners_) step(*runner);

@@ -127,6 +127,13 @@ std::vector<dataplane::Stage*> Engine::other_workers() {
   return stages;
 }
 
+std::vector<const CallTrace*> Engine::traces() const {
+  std::vector<const CallTrace*> traces;
+  traces.reserve(executors_.size());
+  for (const auto& executor : executors_) traces.push_back(&executor->caller().trace());
+  return traces;
+}
+
 void Engine::adopt_state(consensus::Instance instance, bool is_recorded) {
   cuts_.restart(instance, is_recorded);
   if (division_ != nullptr) division_->follow_state(instance);

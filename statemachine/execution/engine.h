@@ -68,6 +68,8 @@ class Engine final : public dataplane::Stage {
     return consensus::Instance{
         installed_.load(std::memory_order_acquire)};  // pairs with adopt_state()
   }
+  /// For any thread: what each worker is executing. The traces end with the engine.
+  std::vector<const CallTrace*> traces() const;
   /// For the network stage: whether to deliver values before they are decided.
   const std::atomic<bool>& wants_proposed() const { return sequencer_.wants_proposed(); }
 

@@ -235,6 +235,7 @@ bool Sequencer::publish_proposed(const Delivery& delivery) {
   if (is_published) {
     value_.replying = replies_to(delivery);
     Descriptor& descriptor = describe_indexed(index);
+    descriptor.recipient.instance = delivery.instance;  // for the report of a slow command
     is_published = publisher_.publish_proposed();
     is_published ? sessions_.speculate(index.runs) : descriptor.clear();
   }

@@ -72,11 +72,13 @@ const Replies& ServiceCaller::execute(std::uint8_t service, std::span<const Comm
   const bool is_alone =
       mode_ == Mode::kExclusive ||
       (mode_ == Mode::kLoading && context_.storage.units.storage(service) == nullptr);
+  trace_.begin_call(callee, commands);
   if (OwnedService* const owned = is_alone ? nullptr : callee.owned()) {
     owned->execute_owned(worker_, commands, replies_);
   } else {
     callee.execute(commands, replies_);
   }
+  trace_.end_call();
   CHECK(replies_.count() == commands.size());
   counters_[WorkerCounter::kRuns].add();
   counters_[WorkerCounter::kExecuted].add(commands.size());
@@ -84,7 +86,12 @@ const Replies& ServiceCaller::execute(std::uint8_t service, std::span<const Comm
 }
 
 Outcome ServiceCaller::execute(std::uint8_t service, const Command& command, bool read_only) {
-  if (service == kSystemService) return execute_group(command.body, read_only);
+  if (service == kSystemService) {
+    trace_.begin_group();
+    const Outcome outcome = execute_group(command.body, read_only);
+    trace_.end_group();
+    return outcome;
+  }
   execute(service, {&command, 1});
   if (!read_only && tails_.is_recording()) {
     tails_.add_changes(service, command, entries_[0].status, nullptr);
@@ -95,7 +102,10 @@ Outcome ServiceCaller::execute(std::uint8_t service, const Command& command, boo
 Outcome ServiceCaller::execute_part(std::uint8_t service, const Command& command,
                                     const KeyClasses& classes, bool records) {
   begin_replies(service);
-  context_.executing[service]->owned()->execute_part(worker_, command, classes, replies_);
+  Service& callee = *context_.executing[service];
+  trace_.begin_call(callee, {&command, 1});
+  callee.owned()->execute_part(worker_, command, classes, replies_);
+  trace_.end_call();
   counters_[WorkerCounter::kRuns].add();
   counters_[WorkerCounter::kExecuted].add();
   if (records && tails_.is_recording()) {
@@ -107,7 +117,10 @@ Outcome ServiceCaller::execute_part(std::uint8_t service, const Command& command
 Outcome ServiceCaller::merge(std::uint8_t service, const Command& command,
                              std::span<const PartAnswer> parts) {
   begin_replies(service);
-  context_.executing[service]->owned()->merge(command, parts, replies_);
+  Service& callee = *context_.executing[service];
+  trace_.begin_call(callee, {&command, 1});
+  callee.owned()->merge(command, parts, replies_);
+  trace_.end_call();
   return only_reply();
 }
 

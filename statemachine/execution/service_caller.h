@@ -7,6 +7,7 @@
 #include <span>
 
 #include "dataplane/mapping.h"
+#include "statemachine/execution/call_trace.h"
 #include "statemachine/execution/execution_context.h"
 #include "statemachine/execution/hint_writer.h"
 #include "statemachine/execution/long_reply_keeper.h"
@@ -41,6 +42,7 @@ class ServiceCaller {
   void replay_under(const consensus::Versions* versions) { replayed_ = versions; }
   TailWriter& tails() { return tails_; }
   HintWriter& hints() { return hints_; }
+  CallTrace& trace() { return trace_; }
   Router& router() { return router_; }
 
   /// Before each reply there is room for its ReplyEntry. It records nothing.
@@ -88,6 +90,7 @@ class ServiceCaller {
   dataplane::Slice scratch_;
   std::array<Replies::Entry, kCommandsMax> entries_{};
   Replies replies_;
+  CallTrace trace_{replies_};
   LongReplyKeeper long_replies_;
   dataplane::Mapping group_reply_;
   bool has_long_group_ = false;  // has touched more of group_reply_ than is kept

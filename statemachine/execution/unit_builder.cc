@@ -26,6 +26,7 @@ std::size_t record_size(std::span<const std::byte> bytes) {
 
 std::uint32_t UnitBuilder::take_steps() {
   caller_.set_mode(ServiceCaller::Mode::kLoading);
+  caller_.trace().set_instances(instances_);
   std::uint32_t steps = 0;
   for (std::uint64_t bytes = 0; bytes < context_.options.install_bytes_per_turn; ++steps) {
     const LoadStep* const step = rings_.steps.front();
@@ -153,7 +154,7 @@ Status UnitBuilder::apply(const LoadStep& step, const RecordHead& record, Unfini
     context_.state.answers.reserve(id, *reinterpret_cast<const u64le*>(payload.data()));
   } else if (is_image && record.kind == RecordKind::kExtra) {
     unit.extra.assign(payload.begin(), payload.end());
-  } else if (is_image || step.unit == kSystemUnit || !replay(record)) {
+  } else if (is_image || step.unit == kSystemUnit || !replay(record, instance)) {
     return kMalformedRecord;
   }
   return {};
@@ -183,13 +184,14 @@ Status UnitBuilder::use_versions_of(Instance instance) {
   return are_versions_supported_ ? Status() : Error{"its tail " + *support.refusal(versions)};
 }
 
-bool UnitBuilder::replay(const RecordHead& record) {
+bool UnitBuilder::replay(const RecordHead& record, Instance instance) {
   const ClassId id{record.key_class.get()};
   const std::uint8_t service = service_of(id);
   const std::span<const std::byte> payload = record.payload();
   if (record.kind == RecordKind::kCommand && payload.size() >= sizeof(CommandHeader)) {
     if (queued_ == commands_.size()) replay_queued();
     records_[queued_] = &record;
+    instances_[queued_] = instance;
     commands_[queued_++] = {reinterpret_cast<const CommandHeader*>(payload.data()),
                             payload.subspan(sizeof(CommandHeader))};
     return true;
@@ -204,6 +206,7 @@ bool UnitBuilder::replay(const RecordHead& record) {
   const auto& head = *reinterpret_cast<const WriteHead*>(payload.data());
   const Command command{head.has_header != 0 ? &head.header : nullptr,
                         payload.subspan(sizeof head)};
+  instances_[0] = instance;
   if (head.is_part == 0) {
     caller_.execute(service, {&command, 1});
   } else if (context_.executing[service]->owned() != nullptr) {

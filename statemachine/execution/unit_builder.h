@@ -63,7 +63,7 @@ class UnitBuilder {
   Status apply(const LoadStep& step, const RecordHead& record, Unfinished& unit);
   Status install(std::uint8_t service, std::span<const std::byte> segment, Unfinished& unit);
   Status use_versions_of(consensus::Instance instance);
-  bool replay(const RecordHead& record);
+  bool replay(const RecordHead& record, consensus::Instance instance);
   void replay_queued();
   void keep_answer(ClassId home, const CachedAnswer& answer, const std::byte* reply);
   Status end_image(std::uint32_t unit, const Unfinished& image);
@@ -81,6 +81,7 @@ class UnitBuilder {
   std::uint32_t queued_ = 0;
   std::array<Command, ServiceCaller::kCommandsMax> commands_;
   std::array<const RecordHead*, ServiceCaller::kCommandsMax> records_{};
+  std::array<consensus::Instance, ServiceCaller::kCommandsMax> instances_{};
 };
 
 }  // namespace annulus::statemachine

@@ -112,8 +112,7 @@ Status Run::start_load() {
                                   tools::host_of(config.cluster, config.cluster.nodes.back()));
   if (!cores) return cores.error();
   cores_ = std::move(cores).value();
-  cores_->start();
-  return {};
+  return cores_->start();
 }
 
 bool Run::pass(Nanos most, const std::function<bool(Nanos)>& done) {

@@ -43,6 +43,10 @@ tests:
         values: 0+5x9
       - series: 'annulus_dropped_total{job="annulus-ill",node="b",stage="auth",reason="drop_stale"}'
         values: 0+5x9
+      - series: >-
+          annulus_slow_command_seconds{job="annulus-ill",node="replica1",worker="1",command="SORT at instance 7"}
+        values: 3x9
+      - {series: 'annulus_port_hangs_total{job="annulus-ill",node="acceptor1"}', values: 0+1x9}
 
       - {series: 'up{job="database",instance="d"}', values: 0x9}
     promql_expr_test:
@@ -66,3 +70,11 @@ tests:
           - {labels: '{job="annulus-ill",alertname="AnnulusCertificateReloadFails"}', value: 1}
           - {labels: '{job="annulus-ill",alertname="AnnulusLogLinesDropped"}', value: 1}
           - {labels: '{job="annulus-ill",alertname="AnnulusPacketsRefused"}', value: 1}
+          - {labels: '{job="annulus-ill",alertname="AnnulusSlowCommand"}', value: 1}
+          - {labels: '{job="annulus-ill",alertname="AnnulusPortNotWorking"}', value: 1}
+    alert_rule_test:
+      - alertname: AnnulusSlowCommand
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {job: annulus-ill, node: replica1, command: SORT at instance 7, severity: warning}
+            exp_annotations: {summary: replica1 of annulus-ill has spent 3 s on SORT at instance 7}

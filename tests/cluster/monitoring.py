@@ -107,7 +107,10 @@ def names_exist(pages):
         proxy = {"annulus_connections", "annulus_outcome_unknown_total",
                  "annulus_clock_skew_seconds"}
         proxy |= {name for name in named if name.startswith("annulus_tls_")}  # see redis_tls.py
-        assert named - disk - proxy <= served, named - served
+        # slow_command.py and three_servers.py see these.
+        elsewhere = {"annulus_slow_command_seconds", "annulus_port_out_of_service",
+                     "annulus_port_hangs_total"}
+        assert named - disk - proxy - elsewhere <= served, named - served
 
 
 def watched(nodes):

@@ -150,6 +150,8 @@ def status_is_told_on_each_server(cluster):
 def one_metrics_port(cluster):
     """It has all nodes of the process, and what their transports dropped."""
     page = cluster.scrape()
+    for name in ("annulus_port_out_of_service", "annulus_port_hangs_total"):
+        assert (f'{name}{{node="acceptor1"}} 0\n' in page) == (cluster.transport == "memif"), name
     for node in SERVERS["server1"]:
         assert f'annulus_serving{{node="{node}"}} 1\n' in page, page
         for reason in ("rx_drop_no_buffer", "tx_drop_full"):

@@ -50,6 +50,18 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.node }} of {{ $labels.job }} is {{ $value }} instances behind"
+      - alert: AnnulusSlowCommand
+        expr: max by (job, node, command) (annulus_slow_command_seconds) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.node }} of {{ $labels.job }} has spent {{ $value }} s on {{ $labels.command }}
+      - alert: AnnulusPortNotWorking
+        expr: annulus_port_out_of_service > 0 or increase(annulus_port_hangs_total[10m]) > 0
+        for: 15s
+        labels: {severity: warning}
+        annotations:
+          summary: "The DPDK port of {{ $labels.node }} of {{ $labels.job }} has stopped working"
       - alert: AnnulusLogNearlyFull
         expr: annulus_log_used_ratio > 0.87
         for: 1m
