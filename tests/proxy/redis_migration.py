@@ -10,6 +10,7 @@ import random
 import resource
 import shlex
 import shutil
+import signal
 import socket
 import subprocess
 import sys
@@ -19,6 +20,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from families import parse_reply
+from redis_tls import running
 from servers import SKIPPED, Connection, Server, encode, free_port
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -35,6 +37,7 @@ LARGE = 30_000  # elements, which make several pieces
 # Its names are also a label in the reply from which the export takes the code.
 LIBRARY = ("#!lua name=library_code\nredis.register_function{function_name='library_code', "
            "description='#!', callback=function() return %d end}")
+UNDONE = "The import was undone"
 
 
 def plain(reply):
@@ -224,34 +227,50 @@ def refused_imports(redis, annulus):
         redis.run_all([["FLUSHALL"], command, ["CONFIG", "SET", "dbfilename", "bad.rdb"], ["SAVE"]])
         expect(refused("bad.rdb", "--replace"), message, "Nothing was written")
     redis.run_all([["FLUSHALL"], ["FUNCTION", "LOAD", library], ["SAVE"]])
-    expect(refused("bad.rdb", "--replace"), "'#!lua name=mine' is refused", "No key was changed")
+    expect(refused("bad.rdb", "--replace"), "'#!lua name=mine' is refused", UNDONE)
     annulus.run_all([["CONFIG", "SET", "maxmemory", "100kb"]])
     expect(refused("dump.rdb", "--replace"), "memory limit is", "Nothing was written")
     annulus.run_all([["CONFIG", "SET", "maxmemory", "256mb"]])
+    expect(refused("dump.rdb", "--replace", "--undo-file", "absent/undo"), "choose another place")
+    expect(refused("dump.rdb", "--undo", "--undo-file", "dump.rdb"), "not the undo file")
+    expect(refused("dump.rdb", "--undo"), "only an import that has not finished")
     assert annulus.key_count() == keys
 
 
-def cut_off_port(target, bytes_max):
-    """A port that forwards one connection, until so many bytes have passed in one direction."""
-    listener = socket.create_server(("127.0.0.1", free_port()))
+class Relay:
+    """Forwards connections to a port. The first one ends when so many bytes have passed in one
+    direction; with `pauses`, it waits there for `may_resume` instead."""
 
-    def forward(source, sink):
-        passed = 0
+    def __init__(self, target, bytes_max, pauses=False):
+        self.listener = socket.create_server(("127.0.0.1", free_port()))
+        self.port, self.target, self.pauses = self.listener.getsockname()[1], target, pauses
+        self.has_paused, self.may_resume = threading.Event(), threading.Event()
+        self.accepts_more = True
+        threading.Thread(target=self.serve, args=(bytes_max,), daemon=True).start()
+
+    def serve(self, bytes_max):
+        while True:
+            near = self.listener.accept()[0]
+            if bytes_max is None and not self.accepts_more:
+                near.close()
+                continue
+            far = socket.create_connection(("127.0.0.1", self.target))
+            for ends in ((near, far), (far, near)):
+                threading.Thread(target=self.forward, args=(*ends, bytes_max), daemon=True).start()
+            bytes_max = None
+
+    def forward(self, source, sink, bytes_left):
         with suppress(OSError):
-            while passed < bytes_max and (data := source.recv(1 << 16)):
-                passed += len(data)
+            while data := source.recv(1 << 16):
                 sink.sendall(data)
+                if bytes_left is not None and (bytes_left := bytes_left - len(data)) <= 0:
+                    if not self.pauses:
+                        break
+                    self.has_paused.set()
+                    self.may_resume.wait()
         for end in (source, sink):
             with suppress(OSError):
                 end.shutdown(socket.SHUT_RDWR)
-
-    def serve():
-        with listener.accept()[0] as near, socket.create_connection(("127.0.0.1", target)) as far:
-            threading.Thread(target=forward, args=(far, near), daemon=True).start()
-            forward(near, far)
-
-    threading.Thread(target=serve, daemon=True).start()
-    return listener.getsockname()[1]
 
 
 def failed_exports(annulus):
@@ -260,35 +279,157 @@ def failed_exports(annulus):
     expect(run(*export, annulus.port, code=1,
                preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_FSIZE, (1 << 20, 1 << 20))),
            "cannot write it", "out.rdb was not written")
-    expect(run(*export, cut_off_port(annulus.port, 1 << 20), code=1), "closed the connection")
+    expect(run(*export, Relay(annulus.port, 1 << 20).port, code=1), "closed the connection")
     assert Path("out.rdb").read_bytes() == before and not Path("out.rdb.partial").exists()
 
 
-def failed_imports(redis, annulus):
-    redis.run_all([["FUNCTION", "FLUSH"], ["FLUSHALL"], ["SELECT", 0],
-                   *(["SADD", "large", *range(at, at + 5_000)] for at in range(0, 100_000, 5_000)),
+def state(client):
+    return everything(client), client("FUNCTION", "LIST", "WITHCODE")
+
+
+def prepare_failing_import(redis, annulus):
+    """The file has 2 MB, overwrites a library and two keys, and adds others. It fits into 3 MiB
+    only by the estimate that the import can make beforehand."""
+    small = [["SELECT", 0], ["SET", "shared", "new"], ["SET", "added", "new"], ["SELECT", 3]]
+    redis.run_all([["FUNCTION", "FLUSH"], ["FLUSHALL"], ["FUNCTION", "LOAD", LIBRARY % 9],
+                   ["FUNCTION", "LOAD", LIBRARY.replace("library_code", "added") % 9], *small,
+                   *(["SADD", "large", *range(at, at + 5_000)] for at in range(0, 300_000, 5_000)),
                    ["CONFIG", "SET", "dbfilename", "set.rdb"], ["SAVE"]])
-    import_ = [ANNULUS, "import", "set.rdb", "--port"]
-    annulus.run_all([["CONFIG", "SET", "maxmemory", "900kb"]])
-    expect(run(*import_, annulus.port, "--replace", code=1), "the store is full at key 'large'",
-           "0 of 1 key", "has been removed")
-    assert annulus.key_count() == 0
-    annulus.run_all([["CONFIG", "SET", "maxmemory", "256mb"], ["SET", "other", "v"]])
-    expect(run(*import_, cut_off_port(annulus.port, 400_000), "--merge", code=1),
-           "closed the connection", "key 'large' in database 0 may be incomplete")
-    run(*import_, annulus.port, "--merge")
-    assert (annulus("SCARD", "large"), annulus("GET", "other")) == (b"100000", b"v")
+    annulus.run_all([["FLUSHALL"], ["SELECT", 3], ["RPUSH", "large", *["x" * 1_000] * 300],
+                     ["EXPIRE", "large", 10_000], *stream("stream:small", 10), ["SELECT", 0],
+                     ["SET", "shared", "old", "EX", 10_000], ["SET", "other", "v"]])
+
+
+def imports_that_fill_the_store(annulus):
+    annulus.run_all([["CONFIG", "SET", "maxmemory", "3mb"]])
+    for is_full in (False, True):
+        for size in (50_000, 500, 1) if is_full else ():
+            number = 0
+            while annulus("SET", f"filler:{size}:{number}", "x" * size) == b"OK":
+                number += 1
+        before = state(annulus)
+        for mode in ("--replace", "--merge"):
+            full_at = ("too full for the function libraries" if is_full and mode == "--merge"
+                       else "the store is full at key 'large'")
+            expect(run(ANNULUS, "import", "set.rdb", "--port", annulus.port, mode, code=1),
+                   full_at, "memory_mb", "CONFIG SET maxmemory 0", UNDONE)
+            assert state(annulus) == before, (is_full, mode)
+    annulus.run_all([["CONFIG", "SET", "maxmemory", 0], ["DEL", *annulus("KEYS", "filler:*")]])
+
+
+def imports_that_are_cut_off(annulus):
+    before = state(annulus)
+
+    def start(relay, mode):
+        command = [ANNULUS, "import", "set.rdb", "--port", str(relay.port), mode]
+        return command, subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+                                         text=True)
+
+    def expect_failure(process, *parts):
+        expect(process.communicate(timeout=300)[0], *parts)
+        assert process.returncode == 1
+
+    for mode in ("--replace", "--merge"):
+        _, process = start(Relay(annulus.port, 1 << 20), mode)
+        expect_failure(process, "closed the connection", UNDONE)
+        assert state(annulus) == before, mode
+        for stop in (signal.SIGINT, signal.SIGKILL):
+            relay = Relay(annulus.port, 1 << 20, pauses=True)
+            command, process = start(relay, mode)
+            assert relay.has_paused.wait(120)
+            expect(run(*command, "--undo", code=1), "another import is using it")
+            process.send_signal(stop)
+            if stop == signal.SIGINT:
+                relay.may_resume.set()
+                expect_failure(process, "interrupted", UNDONE)
+            else:
+                process.communicate()
+                expect(run(*command, code=1), "add --undo")
+                expect(run(*command, "--undo"), UNDONE)
+            assert state(annulus) == before, (mode, stop)
+    relay = Relay(annulus.port, 1 << 20)
+    relay.accepts_more = False
+    command, process = start(relay, "--replace")
+    assert any(line.startswith("Connecting again") for line in process.stdout)
+    process.send_signal(signal.SIGINT)
+    expect_failure(process, "could not be undone", "again with --undo")
+    relay.accepts_more = True
+    assert state(annulus) != before
+    run(*command, "--undo")
+    assert state(annulus) == before
+
+
+def failed_imports(redis, annulus):
+    prepare_failing_import(redis, annulus)
+    imports_that_fill_the_store(annulus)
+    imports_that_are_cut_off(annulus)
+    import_ = [ANNULUS, "import", "set.rdb", "--port", annulus.port]
+    run(*import_, "--merge")
+    assert annulus("MGET", "shared", "added", "other") == [b"new", b"new", b"v"]
+    annulus.run_all([["SELECT", 3]])
+    assert annulus("SCARD", "large") == b"300000"
+    assert not list(Path().glob("*.undo*"))
 
 
 def libraries_at_the_memory_limit(redis, annulus):
-    redis.run_all([["FLUSHALL"], ["FUNCTION", "LOAD", LIBRARY % 9],
+    redis.run_all([["FLUSHALL"], ["FUNCTION", "FLUSH"], ["FUNCTION", "LOAD", LIBRARY % 10],
                    ["CONFIG", "SET", "dbfilename", "library.rdb"], ["SAVE"]])
     import_ = [ANNULUS, "import", "library.rdb", "--port", annulus.port]
+    used = annulus("INFO", "memory").split(b"used_memory:")[1].split()[0]
     annulus.run_all([["CONFIG", "SET", "maxmemory", "500kb"]])
+    expect(run(*import_, "--replace", code=1), "could not be put back", "Nothing was written")
+    annulus.run_all([["CONFIG", "SET", "maxmemory", used]])
     expect(run(*import_, "--merge", code=1), "too full for the function libraries")
     run(*import_, "--replace")
-    assert [annulus("FCALL", name, 0) for name in ("library_code", "second")] == [b"9", b"8"]
+    assert [annulus("FCALL", name, 0) for name in ("library_code", "second")] == [b"10", b"8"]
     expect(run(*import_, code=1), "already exists", "FUNCTION DELETE")
+    annulus.run_all([["FUNCTION", "DELETE", "library_code"], ["CONFIG", "SET", "maxmemory", 0]])
+    run(*import_)
+
+
+def piped_snapshot_with_unsupported_keys(redis, annulus):
+    library = "#!lua name=long\nredis.register_function('f', function() end) --" + "x" * (1 << 20)
+    redis.run_all([["FUNCTION", "FLUSH"], ["FUNCTION", "LOAD", library], ["SELECT", 0],
+                   ["SET", "good", "v"], ["SET", "k" * 2_000, "v"],
+                   ["RPUSH", "late", *["x" * 1_000] * 600, "y" * (17 << 20)]])
+    with open("piped.rdb", "wb") as file:
+        subprocess.run(["redis-cli", "-p", str(redis.port), "--rdb", "-"], stdout=file, check=True,
+                       stderr=subprocess.DEVNULL, timeout=120)
+    import_ = [ANNULUS, "import", "piped.rdb", "--port", annulus.port]
+    named = ["key 'late' in database 0: a value has", "its name has 2000 bytes"]
+    expect(run(*import_, code=1), *named, "--skip-unsupported", "Nothing was written")
+    expect(run(*import_, "--skip-unsupported"), *named, "Imported 1 key ", "2 keys that Annulus",
+           "Skipped function library '#!lua name=long'")
+    annulus.run_all([["SELECT", 0]])
+    assert annulus("KEYS", "*") == [b"good"]
+
+
+def over_tls(annulus):
+    new = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -days 2".split()
+    signed = ["-CA", "ca.crt", "-CAkey", "ca.key"]
+    for name, options in [("ca", []), ("stranger", []), ("shop", signed),
+                          ("proxy", [*signed, "-addext", "subjectAltName=DNS:localhost"])]:
+        run(*new, "-subj", f"/CN={name}", "-keyout", f"{name}.key", "-out", f"{name}.crt", *options)
+    port = free_port()
+    trust, identity = ["--tls", "--cacert", "ca.crt"], ["--cert", "shop.crt", "--key", "shop.key"]
+    with running(f"{ANNULUS} dev --port {port} --tls-cert-file proxy.crt --tls-key-file proxy.key "
+                 "--tls-client-ca-file ca.crt"):
+        import_ = [ANNULUS, "import", "set.rdb", "--port", port, "--host", "localhost"]
+        for options, message in [
+                ([], "add --tls"), (["--tls", *identity], "is not trusted"),
+                (["--tls", "--cacert", "absent.crt"], "absent.crt: cannot be used"),
+                ([*trust, *identity, "--sni", "other"], "is not for 'other'"),
+                ([*trust, "--cert", "shop.crt", "--key", "ca.key"], "ca.key: cannot be used"),
+                ([*trust, "--cert", "stranger.crt", "--key", "stranger.key"], "--cert and --key"),
+                (trust, "--cert and --key")]:
+            expect(run(*import_, *options, code=1), message)
+        expect(run(*import_, *trust, *identity), "Imported 3 keys")
+        export = [ANNULUS, "export", "tls.rdb", "--port", port, *trust, *identity]
+        expect(run(*export, code=1), "is not for '127.0.0.1'", "--sni")
+        expect(run(*export, "--sni", "localhost"), "Exported 3 keys")
+    run(ANNULUS, "import", "tls.rdb", "--port", annulus.port, "--replace")
+    annulus.run_all([["SELECT", 3]])
+    assert annulus("SCARD", "large") == b"300000"
 
 
 def main():
@@ -308,6 +449,8 @@ def main():
             failed_exports(annulus)
             failed_imports(redis, annulus)
             libraries_at_the_memory_limit(redis, annulus)
+            piped_snapshot_with_unsupported_keys(redis, annulus)
+            over_tls(annulus)
     return 0
 
 

@@ -1,5 +1,4 @@
-// Writes the keys of `annulus import` to a proxy in pipelined batches, and knows how far it has
-// got.
+// Writes and deletes keys through a proxy in pipelined batches, for `annulus import`.
 #pragma once
 
 #include <cstdint>
@@ -10,45 +9,43 @@
 #include "statemachine/services/kv/redis/rdb/file_reader.h"
 #include "tools/migrate/rdb_file.h"
 #include "tools/migrate/redis_port.h"
-#include "tools/signals.h"
 
 namespace annulus::tools {
 
+/// What to do about a full store, as the end of a message.
+constexpr std::string_view kRaiseMemoryAdvice =
+    "raise memory_mb in [[services]] and restart the replicas one at a time (--memory-mb for "
+    "'annulus dev'), or run CONFIG SET maxmemory 0 if the limit was lowered that way";
+
+/// It must not be used after a failure.
 class KeyUploader {
  public:
-  explicit KeyUploader(RedisPort& port) : port_(port) {}
+  /// A write is admitted by an upper bound of its size, so keys that filled the store do not all
+  /// fit in again. Those that are put back may therefore use the headroom above the memory limit.
+  enum class Room : std::uint8_t { kBelowLimit, kWithHeadroom };
 
-  /// Takes what a PieceCutter delivers. After a failure only abandon() may be called.
+  KeyUploader(RedisPort& port, Room room) : port_(port), room_(room) {}
+
+  /// Takes what a PieceCutter delivers.
   Status add(const rdb::FileKey& key, const std::string& payload, bool is_first, bool is_last);
+  Status remove(const rdb::FileKey& key);
   /// Sends what is queued, and waits for all replies.
   Status flush();
-  /// Removes a key of which only some pieces were stored. Returns a sentence about it, or nothing.
-  std::string abandon();
-
-  /// The keys that are known to be stored completely.
-  std::uint64_t stored_keys() const { return stored_keys_; }
-  const Status& failure() const { return failure_; }
 
  private:
-  /// What a command does to its key.
-  enum class Step : std::uint8_t { kBegin, kComplete, kOther };
-  struct Expected {
-    rdb::FileKey key;
-    Step step;
-  };
+  /// The name of a command, its key, and its other arguments.
+  using Command = std::vector<std::string>;
 
-  void queue(RedisPort::Words words, const rdb::FileKey& key, Step step);
-  Status receive_replies();
+  Status queue(std::uint64_t database, Command command);
+  /// Returns the commands that were refused for lack of memory.
+  Result<std::vector<Command>> execute(std::vector<Command> commands, bool uses_headroom);
+  std::string key_of(const Command& command) const;
 
   RedisPort& port_;
-  StopSignals signals_;
+  Room room_;
   std::optional<std::uint64_t> database_;
-  std::vector<Expected> expected_;
-  /// The key in several pieces that has been begun and not completed.
-  std::optional<rdb::FileKey> incomplete_;
-  std::uint64_t stored_keys_ = 0;
-  bool is_connected_ = true;
-  Status failure_;
+  std::vector<Command> queued_;
+  std::size_t queued_bytes_ = 0;
 };
 
 }  // namespace annulus::tools

@@ -11,13 +11,32 @@
 namespace annulus::tools {
 namespace {
 
+/// The names are those of redis-cli.
+void add_tls_options(CLI::App& command, TlsClientOptions& options) {
+  CLI::Option* const tls =
+      command.add_flag("--tls", options.is_enabled, "Use TLS, and verify the proxy's certificate");
+  const auto add = [&](const char* name, std::string& value, const char* help) {
+    return command.add_option(name, value, help)->needs(tls);
+  };
+  add("--cacert", options.ca_file,
+      "PEM file of the authorities to trust; by default, the system's");
+  add("--cacertdir", options.ca_directory, "Directory of such files, prepared by 'openssl rehash'");
+  CLI::Option* const certificate =
+      add("--cert", options.certificate_file, "PEM client certificate");
+  certificate->needs(
+      add("--key", options.key_file, "PEM key of that certificate")->needs(certificate));
+  add("--sni", options.server_name,
+      "Name that the proxy's certificate must have; by default, the host");
+}
+
 void add_port_options(CLI::App& command, RedisPortOptions& options) {
-  command.add_option("--host", options.host, "Host of a proxy")->capture_default_str();
-  command.add_option("--port", options.port, "Its Redis port")
+  command.add_option("--host", options.server.host, "Host of a proxy")->capture_default_str();
+  command.add_option("--port", options.server.port, "Its Redis port")
       ->check(CLI::Range(1, 65'535))
       ->capture_default_str();
   command.add_option("--password-file", options.password_file,
                      "File with its password; by default, ANNULUS_PASSWORD is used");
+  add_tls_options(command, options.server.tls);
 }
 
 int report_migration(const Status& outcome) {
@@ -33,8 +52,8 @@ CLI::App* add_unless_taken(CLI::App& app, const std::string& name, const std::st
 }
 
 void add_import_command(CLI::App& app, int& status) {
-  CLI::App* const command =
-      add_unless_taken(app, "import", "Write the keys of an RDB file of Redis to a cluster");
+  CLI::App* const command = add_unless_taken(
+      app, "import", "Write the keys of an RDB file of Redis or Valkey to a cluster");
   if (command == nullptr) return;
   auto options = std::make_shared<ImportOptions>();
   command->add_option("file", options->file, "The RDB file")->required();
@@ -45,6 +64,14 @@ void add_import_command(CLI::App& app, int& status) {
       ->add_flag("--merge", options->merges,
                  "Keep the cluster's keys, and overwrite those that the file has")
       ->excludes(replace);
+  command->add_flag("--skip-unsupported", options->skips_unsupported,
+                    "Leave out and list the keys and libraries that Annulus cannot hold");
+  command->add_flag(
+      "--undo", options->undoes,
+      "Import nothing, and put back what an unfinished import of the file has changed");
+  command->add_option(
+      "--undo-file", options->undo_file,
+      "Where to save what the import changes until it has ended; by default, beside the file");
   command->callback([options, &status] { status = report_migration(import_rdb(*options)); });
 }
 

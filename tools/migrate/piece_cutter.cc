@@ -15,18 +15,15 @@ using statemachine::kv::item_weight;
 constexpr std::size_t kCutPieceBytes = 256U << 10U;
 constexpr std::size_t kPendingPerPiece = 4'096;
 
-Error too_large(std::string_view what, std::uint64_t bytes, std::uint64_t bytes_max) {
-  return Error{std::string(what) + " has " + std::to_string(bytes) + " bytes, and the limit is " +
-               std::to_string(bytes_max) + "; shorten or delete it in Redis, and save again"};
-}
-
 }  // namespace
 
 Status PieceCutter::on_element(std::string_view element) {
   if (element.size() > statemachine::kv::kValueBytesMax) {
-    return too_large("a value", element.size(), statemachine::kv::kValueBytesMax);
+    note_too_large("a value", element.size(), statemachine::kv::kValueBytesMax);
   }
-  Status room = make_room(element.size(), item_weight(0, element.size()));
+  const bool is_string = type_ == statemachine::kv::KvType::kString;
+  Status room =
+      make_room(element.size(), is_string ? element.size() : item_weight(0, element.size()));
   if (room) writer_.add_element(element);
   return room;
 }
@@ -86,7 +83,7 @@ Status PieceCutter::finish() { return has_content_ ? cut(true) : Status(); }
 
 Status PieceCutter::make_room(std::uint64_t bytes, std::uint64_t stored_bytes_min) {
   if (bytes > proxy::kArgumentBytesMax) {
-    return too_large("an element", bytes, proxy::kArgumentBytesMax);
+    note_too_large("an element", bytes, proxy::kArgumentBytesMax);
   }
   stored_bytes_min_ += stored_bytes_min;
   Status room = has_content_ && writer_.bytes() + bytes > kCutPieceBytes ? cut(false) : Status();
@@ -99,9 +96,17 @@ Status PieceCutter::cut(bool is_last) {
   const std::string payload = std::exchange(writer_, rdb::ValueWriter(type_)).finish_payload();
   has_content_ = false;
   if (payload.size() > proxy::kArgumentBytesMax) {
-    return too_large("an element in its encoding", payload.size(), proxy::kArgumentBytesMax);
+    note_too_large("an element in its encoding", payload.size(), proxy::kArgumentBytesMax);
   }
+  if (!unsupported_.empty()) return {};
   return deliver_(payload, std::exchange(is_first_, false), is_last);
+}
+
+void PieceCutter::note_too_large(std::string_view what, std::uint64_t bytes,
+                                 std::uint64_t bytes_max) {
+  if (!unsupported_.empty()) return;
+  unsupported_ = std::string(what) + " has " + std::to_string(bytes) + " bytes, and the limit is " +
+                 std::to_string(bytes_max);
 }
 
 }  // namespace annulus::tools

@@ -11,7 +11,7 @@
 namespace annulus::tools {
 
 /// The first piece is for RESTORE, and the others are for RESTORE.PIECE. An empty collection gives
-/// none. It fails at an element that is beyond the limits of Annulus.
+/// none. It delivers nothing more after an element that is beyond the limits of Annulus.
 class PieceCutter final : public rdb::ValueSink {
  public:
   using Deliver = std::function<Status(const std::string& payload, bool is_first, bool is_last)>;
@@ -28,12 +28,15 @@ class PieceCutter final : public rdb::ValueSink {
   Status on_group(const rdb::Group& group) override;
   Status finish();
 
+  /// Describes the first such element, or is empty.
+  const std::string& unsupported() const { return unsupported_; }
   /// The value takes at least this much of the memory limit.
   std::uint64_t stored_bytes_min() const { return stored_bytes_min_; }
 
  private:
   Status make_room(std::uint64_t bytes, std::uint64_t stored_bytes_min);
   Status cut(bool is_last);
+  void note_too_large(std::string_view what, std::uint64_t bytes, std::uint64_t bytes_max);
 
   statemachine::kv::KvType type_;
   Deliver deliver_;
@@ -42,6 +45,7 @@ class PieceCutter final : public rdb::ValueSink {
   bool has_content_ = false;
   bool is_first_ = true;
   std::uint64_t stored_bytes_min_ = 0;
+  std::string unsupported_;
 };
 
 }  // namespace annulus::tools

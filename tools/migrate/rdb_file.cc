@@ -17,7 +17,9 @@ Result<RdbFile> RdbFile::open(const std::string& path) {
   struct stat facts {};
   if (file.descriptor_ < 0 || fstat(file.descriptor_, &facts) != 0) return file.failure("open it");
   if (!S_ISREG(facts.st_mode)) {
-    return Error{path + ": is not a regular file, which is needed because it is read twice"};
+    return Error{path +
+                 ": is not a regular file, which is needed because it is read several times; save "
+                 "the data to a file first"};
   }
   file.size_ = static_cast<std::uint64_t>(facts.st_size);
   return file;
@@ -31,12 +33,11 @@ Result<RdbFile> RdbFile::create_draft(const std::string& path) {
   const std::string draft = path + ".partial";
   RdbFile file(draft, ::open(draft.c_str(), O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600));
   if (file.descriptor_ < 0) return file.failure("create it");
-  // Another export may have published this very file just before it released the lock.
+  // Another command may have published this very file just before it released the lock.
   struct stat opened {};
-  if ((flock(file.descriptor_, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK) ||
-      fstat(file.descriptor_, &opened) != 0 || lstat(draft.c_str(), &facts) != 0 ||
-      opened.st_ino != facts.st_ino) {
-    return Error{draft + ": another export is writing it; wait for that, or choose another name"};
+  if (!file.try_lock() || fstat(file.descriptor_, &opened) != 0 ||
+      lstat(draft.c_str(), &facts) != 0 || opened.st_ino != facts.st_ino) {
+    return Error{draft + ": another command is writing it; wait for that, or choose another name"};
   }
   file.final_path_ = path;
   if (Status emptied = file.truncate(0); !emptied) return emptied.error();
@@ -52,6 +53,10 @@ RdbFile::RdbFile(RdbFile&& other) noexcept
 RdbFile::~RdbFile() {
   if (!final_path_.empty()) unlink(path_.c_str());
   if (descriptor_ >= 0) close(descriptor_);
+}
+
+bool RdbFile::try_lock() const {
+  return flock(descriptor_, LOCK_EX | LOCK_NB) == 0 || errno != EWOULDBLOCK;
 }
 
 Error RdbFile::failure(std::string_view action) const {

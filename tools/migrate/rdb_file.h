@@ -26,6 +26,9 @@ class RdbFile {
   /// It must not outlive the file.
   rdb::Input input() const;
 
+  /// Returns false if another process has the lock. A draft has it from its creation on.
+  bool try_lock() const;
+
   // These are for a draft.
   Status append(std::string_view bytes) { return write_at(size_, bytes); }
   Status write_at(std::uint64_t offset, std::string_view bytes);

@@ -1,4 +1,5 @@
-// `annulus import`: checks an RDB file of Redis, and then writes its keys to a cluster.
+// `annulus import`: checks an RDB file of Redis, and then writes its keys to a cluster. If that
+// fails, it puts back what the cluster had.
 #pragma once
 
 #include <string>
@@ -12,6 +13,10 @@ struct ImportOptions {
   RedisPortOptions port;
   bool replaces = false;
   bool merges = false;
+  bool skips_unsupported = false;
+  /// Undoes an earlier import that did not finish, instead of importing.
+  bool undoes = false;
+  std::string undo_file;  // empty for the default
 };
 
 Status import_rdb(const ImportOptions& options);

@@ -1,19 +1,18 @@
-// The connection of `annulus import` and `annulus export` to a proxy, and their options for it.
+// Sends commands to a proxy and reads its replies, for `annulus import` and `annulus export`.
 #pragma once
 
 #include <cstdint>
-#include <initializer_list>
+#include <memory>
 #include <string>
 #include <string_view>
 #include <vector>
 
-#include "tools/redis_link.h"
+#include "tools/migrate/server_connection.h"
 
 namespace annulus::tools {
 
 struct RedisPortOptions {
-  std::string host = "127.0.0.1";
-  std::uint16_t port = 6379;
+  ServerOptions server;
   std::string password_file;
 };
 
@@ -28,36 +27,50 @@ struct FlatReply {
 
 class RedisPort {
  public:
-  using Words = std::initializer_list<std::string_view>;
+  using Words = std::vector<std::string_view>;
 
   /// Fails unless an Annulus cluster that has the commands for migration answers there.
   static Result<RedisPort> connect(const RedisPortOptions& options);
 
   const std::string& address() const { return address_; }
+  /// False once the connection has failed, or a command may still be executed after its reply.
+  bool is_settled() const { return is_settled_; }
+  /// Afterwards the object may only be assigned to or destroyed.
+  void disconnect() { connection_.reset(); }
 
   /// Commands are collected until flush().
-  void queue(Words words);
-  std::size_t queued_bytes() const { return queued_.size(); }
+  void queue(const Words& words);
   Status flush();
   /// Fails only if the connection does.
   Result<FlatReply> receive();
+  /// Sends one command and returns its reply, which may be an error.
+  Result<FlatReply> ask(const Words& words);
   /// Sends one command. An error as its reply is a failure, too.
-  Result<FlatReply> call(Words words);
+  Result<FlatReply> call(const Words& words);
 
+  Status select(std::uint64_t database);
+  /// The code of each function library.
+  Result<std::vector<std::string>> libraries();
   /// The number of keys in each database.
   Result<std::vector<std::uint64_t>> key_counts();
   /// A field of a section of INFO, or 0 if it is missing.
   Result<std::uint64_t> info_number(std::string_view section, std::string_view field);
 
  private:
-  RedisPort(RedisLink link, std::string address)
-      : link_(std::move(link)), address_(std::move(address)) {}
+  RedisPort(std::unique_ptr<ServerConnection> connection, std::string address)
+      : connection_(std::move(connection)), address_(std::move(address)) {}
 
-  Status expect_annulus();
+  Status log_in(const std::string& password, const TlsClientOptions& tls);
+  Status read_reply(FlatReply& reply);
+  /// Takes the next `bytes` bytes, or a line if that is npos, and the line end behind them.
+  Result<std::string> take(std::size_t bytes);
 
-  RedisLink link_;
+  std::unique_ptr<ServerConnection> connection_;
   std::string address_;
   std::string queued_;
+  std::string input_;
+  std::size_t input_used_ = 0;
+  bool is_settled_ = true;
 };
 
 /// "1 key", "2 keys"

@@ -1,0 +1,64 @@
+// A blocking TCP connection to a server, with or without TLS. It carries bytes, and knows nothing
+// of the Redis protocol.
+#pragma once
+
+#include <cstdint>
+#include <memory>
+#include <string>
+#include <string_view>
+
+#include "dataplane/result.h"
+
+struct ssl_st;
+
+namespace annulus::tools {
+
+/// The files are in PEM format. The server's certificate and name are always verified.
+struct TlsClientOptions {
+  bool is_enabled = false;
+  /// Without either of these, the authorities of the operating system are trusted.
+  std::string ca_file;
+  std::string ca_directory;
+  std::string certificate_file;
+  std::string key_file;
+  /// The name that the server's certificate must have. It is the host if this is empty.
+  std::string server_name;
+};
+
+struct ServerOptions {
+  std::string host = "127.0.0.1";
+  std::uint16_t port = 6379;
+  TlsClientOptions tls;
+
+  /// "host:port"
+  std::string address() const { return host + ":" + std::to_string(port); }
+};
+
+/// Every error begins with the server's address, unless it concerns a local file.
+class ServerConnection {
+ public:
+  /// Makes the process ignore SIGPIPE, which OpenSSL's writes could raise.
+  static Result<std::unique_ptr<ServerConnection>> open(const ServerOptions& options);
+  ServerConnection(const ServerConnection&) = delete;
+  ServerConnection& operator=(const ServerConnection&) = delete;
+  /// Discards what has not been sent yet, so that it cannot arrive after a later connection's data.
+  ~ServerConnection();
+
+  Status send(std::string_view bytes);
+  /// Waits for at least one byte, and appends what has arrived.
+  Status receive(std::string& to);
+
+ private:
+  explicit ServerConnection(std::string address) : address_(std::move(address)) {}
+
+  Status connect(const ServerOptions& options);
+  Status start_tls(const ServerOptions& options);
+  void set_timeout(int seconds) const;
+  Error lost() const;
+
+  std::string address_;
+  int descriptor_ = -1;
+  ssl_st* tls_ = nullptr;
+};
+
+}  // namespace annulus::tools
