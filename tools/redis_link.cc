@@ -97,13 +97,6 @@ Result<std::vector<std::string>> RedisLink::receive() {
   return replies;
 }
 
-Result<std::string> RedisLink::receive_one() {
-  std::string reply;
-  if (!read_reply(reply)) return lost();
-  input_.erase(0, std::exchange(at_, 0));
-  return reply;
-}
-
 Error RedisLink::lost() const {
   return Error{"the proxy closed the connection, or did not answer for " +
                std::to_string(patience_seconds_) + " s"};

@@ -1,5 +1,5 @@
-// A blocking connection to a Redis port, as little as the demo's traffic, experiments, import and
-// export, and the readiness check of `annulus dev` need.
+// A blocking connection to a Redis port, as little as the demo's traffic, experiments, and the
+// readiness check of `annulus dev` need.
 #pragma once
 
 #include <cstdint>
@@ -35,8 +35,6 @@ class RedisLink {
   /// replies that have begun to come, at least one.
   Status send(const std::string& request);
   Result<std::vector<std::string>> receive();
-  /// Reads exactly one reply, so that the memory of many long ones is never needed at once.
-  Result<std::string> receive_one();
   int descriptor() const { return descriptor_; }
 
  private:

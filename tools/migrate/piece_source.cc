@@ -1,5 +1,7 @@
 #include "tools/migrate/piece_source.h"
 
+#include <optional>
+
 #include "statemachine/services/kv/kv_key_space.h"
 #include "statemachine/services/kv/kv_table.h"
 #include "tools/backup/progress_bar.h"
@@ -9,6 +11,9 @@ namespace annulus::tools {
 namespace {
 
 namespace kv = statemachine::kv;
+
+/// A pass over a smaller file ends too soon to need a progress bar.
+constexpr std::uint64_t kShownFileBytesMin = 1U << 20U;
 
 /// Returns why Annulus cannot have this key whatever its value is, or nothing.
 std::string key_problem(const rdb::FileKey& key) {
@@ -46,10 +51,11 @@ Result<FileSummary> PieceSource::scan(const std::string& activity, const Target&
                                       const OnProperty& on_property) {
   rdb::Input input = file_.input();
   rdb::FileReader reader(input, on_property);
-  ProgressBar progress(activity, file_.size());
+  std::optional<ProgressBar> progress;
+  if (file_.size() >= kShownFileBytesMin) progress.emplace(activity, file_.size());
   std::uint64_t shown_offset = 0;
   const auto show = [&] {
-    progress.add(input.offset() - std::exchange(shown_offset, input.offset()));
+    if (progress) progress->add(input.offset() - std::exchange(shown_offset, input.offset()));
   };
   FileSummary summary;
   for (std::uint64_t position = 0; const rdb::FileKey* const key = reader.next(); ++position) {

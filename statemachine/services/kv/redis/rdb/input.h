@@ -38,6 +38,7 @@ class Input {
   void unsupported(std::string reason);
   /// From now on, unsupported() only fills `first_reason` if that is empty.
   void continue_after_unsupported(std::string* first_reason) { unsupported_ = first_reason; }
+  bool continues_after_unsupported() const { return unsupported_ != nullptr; }
   void stop_unless(const Status& status);
   /// Refuses compressed strings once they stand for more than this in all.
   void limit_expansion(std::uint64_t bytes) { expansion_bytes_max_ = bytes; }

@@ -189,6 +189,12 @@ TEST(RdbReader, ReadsEveryVersionOfStreams) {
   EXPECT_FAILS(shown(Encoding::kStream1, stream_node("1") + "\x02\x05\0\0"s), "contradict");
 }
 
+TEST(RdbReader, OnlyAFileMayMiscountTheEntriesOfAStream) {
+  const std::string stream = stream_node("1") + "\x04\x06\0\0"s;
+  EXPECT_FAILS(shown(Encoding::kStream1, stream), "length of a stream is wrong");
+  EXPECT_EQ(shown_file(file_of("\x0f\x01s" + stream)), "[0 s -1] 5-0=f:a 6-0=f:b added=2");
+}
+
 TEST(RdbReader, AFileHasDatabasesAndExpiryTimes) {
   EXPECT_EQ(shown_file(file_of("\xfa\x01x\x01y\xfe\x03\xfb\x01\x01\xf4\x01\x01\x01"
                                "\xfd\x02\0\0\0\xf8\x05\xf9\x05\0\x01k\x01v\xfe\x04\0\x01k\x01w"s)),

@@ -87,7 +87,10 @@ class StreamReader {
   }
 
   void read_counters() {
-    if (input_.length() != length_) input_.malformed("the length of a stream is wrong");
+    // Some files of Redis count entries that were trimmed, and Redis 7.0 loads them.
+    if (input_.length() != length_ && !input_.continues_after_unsupported()) {
+      input_.malformed("the length of a stream is wrong");
+    }
     counters_ = {.last_id = read_id(), .entries_added = length_};
     if (encoding_ >= Encoding::kStream2) {
       read_id();  // that of the first entry
