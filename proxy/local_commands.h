@@ -13,6 +13,7 @@
 #include "proxy/resp_writer.h"
 #include "proxy/server_commands.h"
 #include "statemachine/kv/kv_codec.h"
+#include "statemachine/services/kv/redis/lua/script_usage.h"
 
 namespace annulus::proxy {
 
@@ -36,6 +37,7 @@ struct StoreFacts {
   std::optional<std::uint64_t> keys;  // below redis::kRedisLevel, in place of `databases`
   std::optional<statemachine::kv::KvDatabaseCounts> databases;
   std::optional<statemachine::kv::KvStatus> status;
+  std::optional<redis::lua::ScriptUsage> scripts;
 };
 
 class LocalCommands {
@@ -53,8 +55,8 @@ class LocalCommands {
   void set_acceptors(std::uint32_t acceptors) { acceptors_ = acceptors; }
 
   /// Answers one command whose name and arity were checked. kQuit, kClientReply, kClientKill and
-  /// a CONFIG SET for the cluster are the proxy's own. `store` has what reports_keys() and
-  /// reports_memory() ask for.
+  /// a CONFIG SET for the cluster are the proxy's own. `store` has what reports_keys(),
+  /// reports_scripts() and reports_memory() ask for.
   void execute(const CommandInfo& command, std::span<const std::string_view> arguments,
                Connection& connection, Nanos now, RespWriter& writer, const StoreFacts& store = {});
 
@@ -65,6 +67,8 @@ class LocalCommands {
 
   /// Whether the command's reply has the number of keys, or the store's memory.
   static bool reports_keys(const CommandInfo& command, std::span<const std::string_view> arguments);
+  static bool reports_scripts(const CommandInfo& command,
+                              std::span<const std::string_view> arguments);
   static bool reports_memory(const CommandInfo& command,
                              std::span<const std::string_view> arguments);
 

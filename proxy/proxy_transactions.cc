@@ -43,6 +43,9 @@ class Proxy::InTransaction final : public LocalExecutor {
       store_.keys = kv::decode_integer(reply);
     }
     if (shape == ReplyShape::kStatus) store_.status = kv::decode_as<kv::KvStatus>(reply);
+    if (shape == ReplyShape::kScriptUsage) {
+      store_.scripts = kv::decode_as<redis::lua::ScriptUsage>(reply);
+    }
   }
 
  private:
@@ -105,6 +108,11 @@ bool Proxy::queue_local(Transaction& transaction, const CommandInfo& command) {
   }
   if (LocalCommands::reports_memory(command, arguments_->all())) {
     request_->prepare_status();
+    if (!transaction.add(chunks_, *request_, scratch)) return false;
+  }
+  // After MULTI, the answer could become replicated state.
+  if (!transaction.open() && LocalCommands::reports_scripts(command, arguments_->all())) {
+    request_->prepare_script_usage();
     if (!transaction.add(chunks_, *request_, scratch)) return false;
   }
   return transaction.add_local(chunks_, arguments_->all());

@@ -86,6 +86,13 @@ void Request::prepare_status() {
   shape_ = ReplyShape::kStatus;
 }
 
+void Request::prepare_script_usage() {
+  static constexpr std::array kArguments = {redis::lua::kScriptUsageCommand};
+  begin(*find_command(kArguments[0]), kArguments);
+  prepare_redis(native_.command(), kArguments);
+  shape_ = ReplyShape::kScriptUsage;
+}
+
 void Request::prepare_redis(const CommandInfo& command, Strings arguments) {
   level_use_ = redis::LevelUse::kRequires;
   redis_.seed = redis_.seed + 1;
@@ -205,7 +212,7 @@ void Request::encode_clear_all(std::span<std::byte> body) const {
 }
 
 void Request::encode(std::span<std::byte> body) const {
-  if (shape_ == ReplyShape::kResp) {
+  if (shape_ == ReplyShape::kResp || shape_ == ReplyShape::kScriptUsage) {
     statemachine::kv::redis::encode(redis_, native_.arguments(), body);
   } else if (shape_ == ReplyShape::kLimit) {
     std::memcpy(body.data(), &limit_, sizeof(limit_));

@@ -16,6 +16,7 @@
 #include "statemachine/btree/btree_codec.h"
 #include "statemachine/kv/kv_codec.h"
 #include "statemachine/services/kv/redis/body.h"
+#include "statemachine/services/kv/redis/lua/script_usage.h"
 #include "statemachine/services/kv/redis/translation.h"
 
 namespace annulus::proxy {
@@ -40,6 +41,7 @@ enum class ReplyShape : std::uint8_t {
   kCondition,    // nothing: without it there are no other replies
   kKeyCount,     // nothing; a command of the proxy's own that follows reports the number
   kStatus,       // nothing; a command of the proxy's own that follows reports the KvStatus
+  kScriptUsage,  // nothing; the INFO that follows reports the ScriptUsage
 };
 
 /// Replies are taken to hold no longer values until one is seen.
@@ -82,6 +84,8 @@ class Request final : private redis::SenderClock {
   void prepare_key_count();
   /// Asks for the store's KvStatus, for a command of the proxy's own.
   void prepare_status();
+  /// Asks for the ScriptUsage, for INFO. See script_usage.h for where it may be sent.
+  void prepare_script_usage();
   /// Asks for what WATCH has to keep (KvOp::kWatchKeys). As prepare().
   std::string_view prepare_watch(std::span<const std::string_view> arguments);
   /// Why the last prepare() failed: what Redis would have executed has no counterpart here. False:

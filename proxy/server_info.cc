@@ -73,6 +73,12 @@ void describe_memory(const StoreFacts& store, Text& text) {
     text.field("maxmemory", store.status->limit_bytes);
     text.field("maxmemory_human", mebibytes(store.status->limit_bytes));
   }
+  if (store.scripts) {
+    text.field("used_memory_scripts_eval", store.scripts->bytes);
+    text.field("number_of_cached_scripts", store.scripts->count);
+    text.field("used_memory_scripts", store.scripts->bytes);
+    text.field("used_memory_scripts_human", mebibytes(store.scripts->bytes));
+  }
   text.field("maxmemory_policy", "noeviction");
   const std::uint64_t resident = resident_bytes();
   text.field("used_memory_rss", resident);
@@ -112,7 +118,8 @@ void describe_persistence(const ServerCommands& server, Text& text) {
   text.field("aof_rewrite_scheduled", 0);
 }
 
-void describe_stats(const CommandStatistics& statistics, Nanos now, Text& text) {
+void describe_stats(const CommandStatistics& statistics, const StoreFacts& store, Nanos now,
+                    Text& text) {
   const auto count = [&statistics](ProxyCounter which) { return statistics.since_reset(which); };
   text.section("Stats");
   text.field("total_connections_received", count(ProxyCounter::kConnectionsAccepted));
@@ -124,6 +131,7 @@ void describe_stats(const CommandStatistics& statistics, Nanos now, Text& text) 
   text.field("rejected_connections", count(ProxyCounter::kRefuseClientsMax));
   text.field("evicted_keys", 0);
   text.field("evicted_clients", count(ProxyCounter::kCloseOutputStalled));
+  if (store.scripts) text.field("evicted_scripts", store.scripts->evicted);
   text.field("total_forks", 0);
   text.field("total_error_replies", statistics.errors().total());
 }
@@ -188,6 +196,11 @@ bool LocalCommands::reports_keys(const CommandInfo& command, Strings arguments) 
   return command.id == CommandId::kInfo && wanted(arguments, "keyspace");
 }
 
+/// `INFO stats` alone does not wait for the cluster, and so lacks evicted_scripts.
+bool LocalCommands::reports_scripts(const CommandInfo& command, Strings arguments) {
+  return command.id == CommandId::kInfo && wanted(arguments, "memory");
+}
+
 bool LocalCommands::reports_memory(const CommandInfo& command, Strings arguments) {
   return (command.id == CommandId::kInfo && wanted(arguments, "memory")) ||
          (command.id == CommandId::kConfigGet && asks_for(arguments, "maxmemory"));
@@ -207,7 +220,7 @@ void LocalCommands::info(Strings arguments, Nanos now, const StoreFacts& store,
   }
   if (wanted(arguments, "memory")) describe_memory(store, text);
   if (wanted(arguments, "persistence")) describe_persistence(server_, text);
-  if (wanted(arguments, "stats")) describe_stats(server_.statistics(), now, text);
+  if (wanted(arguments, "stats")) describe_stats(server_.statistics(), store, now, text);
   if (wanted(arguments, "replication")) {
     text.section("Replication");
     text.field("role", "master");

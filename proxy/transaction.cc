@@ -36,7 +36,7 @@ std::string_view view_of(const void* from, std::size_t bytes) {
 bool answered(const Note& note) {
   const auto shape = static_cast<ReplyShape>(note.shape);
   return shape != ReplyShape::kKeyCount && shape != ReplyShape::kStatus &&
-         shape != ReplyShape::kCondition;
+         shape != ReplyShape::kScriptUsage && shape != ReplyShape::kCondition;
 }
 
 /// Walks bytes that this file wrote.

@@ -156,7 +156,7 @@ void KvService::merge(const Command& command, std::span<const PartAnswer> parts,
   for (const PartAnswer& part : parts) {
     if (part.status != CommandStatus::kOk) return replies.done(part.status);
   }
-  if (redis::is_redis_body(command.body)) return redis::merge(parts, replies);
+  if (redis::is_redis_body(command.body)) return redis::merge(command.body, parts, replies);
   KvCommand decoded;
   CHECK(decode(command.body, decoded) == CommandStatus::kOk);
   if (decoded.op == KvOp::kReadMany) {

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "statemachine/services/kv/kv_answers.h"
+#include "statemachine/services/kv/redis/lua/script_usage.h"
 
 namespace annulus::statemachine::kv::redis {
 namespace {
@@ -19,6 +20,15 @@ KeyClasses classes_of_keys(const KvTable& table, const ParsedBody& parsed) {
     classes = {std::min(classes.first, class_of(hash)), std::max(classes.last, class_of(hash))};
   });
   return {std::min(classes.first, classes.last), classes.last};
+}
+
+lua::ScriptUsage sum_of_script_usage(std::span<const PartAnswer> parts) {
+  lua::ScriptUsage sum{};
+  for (const PartAnswer& part : parts) {
+    const auto usage = decode_as<lua::ScriptUsage>(part.bytes);
+    sum = {sum.count + usage.count, sum.bytes + usage.bytes, sum.evicted + usage.evicted};
+  }
+  return sum;
 }
 
 }  // namespace
@@ -62,8 +72,12 @@ bool spreads(Bytes body) {
   return parsed.valid() && parsed.command().has(kAllPartitions);
 }
 
-/// The first error, or else the first answer.
-void merge(std::span<const PartAnswer> parts, Replies& replies) {
+/// Commands of clients get the first error, or else the first answer.
+void merge(Bytes body, std::span<const PartAnswer> parts, Replies& replies) {
+  if (const ParsedBody parsed(body);
+      parsed.valid() && parsed.command().name == lua::kScriptUsageCommand) {
+    return answer_with(replies, sum_of_script_usage(parts));
+  }
   const auto error = std::ranges::find_if(
       parts, [](const PartAnswer& part) { return as_text(part.bytes).starts_with('-'); });
   answer(replies, CommandStatus::kOk, error == parts.end() ? parts[0].bytes : error->bytes);

@@ -30,6 +30,6 @@ bool list_classes(const KvTable& table, Bytes body, std::vector<std::uint32_t>& 
 KeyClasses needed_classes(const KvTable& table, Bytes body);
 bool spreads(Bytes body);
 /// Answers a command with kAllPartitions from the answers of all partitions, which are kOk.
-void merge(std::span<const PartAnswer> parts, Replies& replies);
+void merge(Bytes body, std::span<const PartAnswer> parts, Replies& replies);
 
 }  // namespace annulus::statemachine::kv::redis

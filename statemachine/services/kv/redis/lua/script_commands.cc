@@ -36,19 +36,35 @@ void run_script(Call& call, const lua::Script& script, lua::Invocation& invocati
   call.executor().interpreter().run(script, invocation, call);
 }
 
+/// Reads are not ordered on every replica, so they can neither store a script nor count as its use.
+bool may_evict_scripts(Call& call) {
+  return call.command().has(kWrites) &&
+         call.executor().feature_level() >= lua::ScriptStore::kEvictionLevel;
+}
+
+/// In a full store the script runs without being stored.
+void store_evaluated(Call& call, std::string_view digest, std::string_view text) {
+  using lua::ScriptStore;
+  ScriptStore store(call.keys());
+  if (store.has(digest)) {
+    if (may_evict_scripts(call)) store.note_use(digest);
+  } else if (may_evict_scripts(call)) {
+    store.evict_for(text);
+    if (lua::fits_below_limit(call, ScriptStore::evictable_growth_of(digest, text))) {
+      store.add_evictable(digest, text);
+    }
+  } else if (lua::fits_below_limit(call, ScriptStore::growth_of(digest, text))) {
+    store.add(digest, text);
+  }
+}
+
 void eval(Call& call) {
   lua::Invocation invocation;
   if (!lua::split_arguments(call, invocation, kNotInteger)) return;
   const lua::Script* const script = call.executor().interpreter().compile(call[1], call.reply());
   if (script == nullptr) return;
   if (call.command().has(kAnyKey) && call.command().has(kWrites)) {
-    // In a full store the script runs without being stored.
-    lua::ScriptStore store(call.keys());
-    const std::string_view digest = script->digest.text();
-    if (!store.has(digest) &&
-        lua::fits_below_limit(call, lua::ScriptStore::growth_of(digest, call[1]))) {
-      store.add(digest, call[1]);
-    }
+    store_evaluated(call, script->digest.text(), call[1]);
   }
   run_script(call, *script, invocation);
 }
@@ -64,7 +80,9 @@ void evalsha(Call& call) {
   const auto text = lua::ScriptStore(call.keys()).find(digest.text());
   if (!text) return call.error(kNoScript);
   const lua::Script* const script = call.executor().interpreter().compile(*text, call.reply());
-  if (script != nullptr) run_script(call, *script, invocation);
+  if (script == nullptr) return;
+  if (may_evict_scripts(call)) lua::ScriptStore(call.keys()).note_use(digest.text());
+  run_script(call, *script, invocation);
 }
 
 void script_load(Call& call) {
@@ -75,6 +93,8 @@ void script_load(Call& call) {
   if (!store.has(digest)) {
     if (!call.reserve(lua::ScriptStore::growth_of(digest, call[2]))) return;
     store.add(digest, call[2]);
+  } else if (may_evict_scripts(call)) {
+    store.keep(digest);
   }
   call.reply().bulk(digest);
 }
@@ -93,6 +113,11 @@ void script_flush(Call& call) {
   }
   lua::ScriptStore(call.keys()).clear();
   call.reply().ok();
+}
+
+void script_usage(Call& call) {
+  const lua::ScriptUsage usage = lua::ScriptStore(call.keys()).usage();
+  call.reply().raw(as_text(std::as_bytes(std::span{&usage, 1})));
 }
 
 /// It is ordered behind every script, so none is running.
@@ -181,6 +206,8 @@ constexpr auto kScriptCommands = std::to_array<CommandInfo>({
      "Accept NO; there is no debugger"},
     {"script|budget", -2, kWrites | kEverywhere, kNoKeys, script_budget, "7.0.0", "scripting",
      "Show or set how many instructions and bytes a script may use", unbounded_growth},
+    {lua::kScriptUsageCommand, 1, kReads | kInternal | kEverywhere, kNoKeys, script_usage, "0.4.0",
+     "scripting", "Return the number and the size of the stored scripts"},
 });
 // clang-format on
 

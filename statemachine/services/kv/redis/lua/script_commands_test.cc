@@ -1,4 +1,6 @@
 #include "statemachine/services/kv/redis/lua/script_harness.h"
+#include "statemachine/services/kv/redis/lua/script_usage.h"
+#include "statemachine/services/kv/redis/lua/sha1.h"
 
 namespace annulus::statemachine::kv::redis {
 namespace {
@@ -57,6 +59,66 @@ TEST(Scripts, AreStoredUntilTheyAreFlushed) {
   EXPECT_EQ(redis("SCRIPT FLUSH"), "OK");
   EXPECT_CONTAINS(redis("EVALSHA " + digest + " 0"), "-NOSCRIPT");
   EXPECT_EQ(redis->service().used_bytes(), 0U);
+}
+
+class EvalTexts : public testing::Test {
+ protected:
+  static std::string text_of(int number, std::size_t padding = 0) {
+    return std::string(padding, ' ') + "return " + std::to_string(number);
+  }
+  static std::string digest_of(const std::string& text) {
+    return std::string(lua::sha1(text).text());
+  }
+  void evaluate(int first, int end, std::size_t padding = 0) {
+    for (int i = first; i < end; ++i) {
+      ASSERT_EQ(redis.eval(text_of(i, padding)), ":" + std::to_string(i));
+    }
+  }
+  bool is_stored(int number, std::size_t padding = 0) {
+    return redis("SCRIPT EXISTS " + digest_of(text_of(number, padding))) == "[:1]";
+  }
+  lua::ScriptUsage usage() {
+    const Answer answer = redis->run_body(redis->body_of({std::string(lua::kScriptUsageCommand)}));
+    return decode_as<lua::ScriptUsage>(as_bytes(answer.bytes));
+  }
+
+  ScriptHarness redis{16U << 20U};
+};
+
+TEST_F(EvalTexts, TheLeastRecentlyUsedAreEvictedButNoneThatWasLoaded) {
+  redis->run({"SCRIPT", "LOAD", text_of(0)});
+  evaluate(0, 501);
+  redis->run({"SCRIPT", "LOAD", text_of(1)});
+  evaluate(2, 3);
+  EXPECT_EQ(redis("EVALSHA " + digest_of(text_of(3)) + " 0"), ":3");
+  EXPECT_EQ(redis("EVALSHA_RO " + digest_of(text_of(4)) + " 0"), ":4");
+  evaluate(501, 504);
+  for (int i = 0; i < 8; ++i) EXPECT_EQ(is_stored(i), i != 4 && i != 5) << i;
+  evaluate(504, 1'100);
+  for (int i = 0; i < 8; ++i) EXPECT_EQ(is_stored(i), i < 2) << i;
+  EXPECT_EQ(usage().count, 502U);
+  EXPECT_EQ(usage().evicted, 598U);
+  EXPECT_NEAR(usage().bytes, redis->service().used_bytes(), 200);
+  EXPECT_EQ(redis("SCRIPT FLUSH"), "OK");
+  EXPECT_EQ(redis->service().used_bytes(), 0U);
+  EXPECT_EQ(usage().bytes, 0U);
+}
+
+TEST_F(EvalTexts, LongOnesTakeASmallShareOfTheStore) {
+  evaluate(0, 30, 300'000);
+  EXPECT_LT(redis->service().used_bytes(), 1U << 20U);
+  EXPECT_TRUE(is_stored(27, 300'000));
+  EXPECT_FALSE(is_stored(26, 300'000));
+}
+
+TEST_F(EvalTexts, ThoseOfLevel2StayBecauseTheyMayHaveBeenLoaded) {
+  redis->set_feature_level(2);
+  evaluate(0, 510);
+  EXPECT_EQ(usage().count, 510U);
+  redis->set_feature_level(3);
+  evaluate(500, 1'020);
+  EXPECT_EQ(usage().count, 1'010U);
+  EXPECT_TRUE(is_stored(0));
 }
 
 TEST(Scripts, ThoseThatOnlyReadCannotWrite) {
