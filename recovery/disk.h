@@ -55,6 +55,12 @@ class Disk {
   virtual bool in_place() const { return true; }
   virtual void add_counters(dataplane::Registry&, const std::string& /*node*/) {}
 
+  /// How long a file that grows is now, and otherwise 0. It blocks, so it is for a start.
+  virtual std::uint64_t length() const { return 0; }
+  /// Says that nothing from `bytes` on is needed, except for what is written from now on. A file
+  /// that grows gives that space back. Unless it is watched, the call blocks meanwhile.
+  virtual void shorten(std::uint64_t /*bytes*/) {}
+
   /// Another way to the same blocks, for the core of another stage.
   virtual Result<std::unique_ptr<Disk>> again() const = 0;
 

@@ -4,6 +4,7 @@
 
 #include <sys/types.h>
 
+#include <algorithm>
 #include <cstdint>
 #include <string>
 
@@ -26,6 +27,10 @@ class HeldFile {
   /// Absolute, so that it does not depend on the working directory.
   const std::string& path() const { return path_; }
   Place locate();
+  /// The file has been shortened on purpose, to no less than this.
+  void allow_length(std::uint64_t bytes) {
+    longest_bytes_ = std::min(longest_bytes_, static_cast<off_t>(bytes));
+  }
   /// Makes a durable copy at the path, and returns that. Another file at the path is kept as
   /// PATH.replaced, unless a process has locked it. Nobody may write to the file meanwhile.
   Result<HeldFile> copy_to_path() const;

@@ -13,6 +13,7 @@ recovery_sources = {
     'store/image_writer.cc',
     'store/root_writer.cc',
     'store/scrubber.cc',
+    'store/shrinker.cc',
     'store/space_map.cc',
     'store/store.cc',
     'store/store_disk.cc',

@@ -80,6 +80,14 @@ class FileDisk final : public Disk {
   /// The file is shorter than bytes(). Its memory is not registered: most of it is rarely used,
   /// and the little that a user may lock is better left to logs.
   void grow_from(std::uint64_t length) { length_ = length; }
+  std::uint64_t length() const override { return length_.value_or(0); }
+  /// A file that cannot be shortened only takes more space.
+  void shorten(std::uint64_t bytes) override {
+    struct stat about {};
+    if (!length_ || fstat(file_, &about) != 0) return;
+    const auto length = static_cast<off_t>(bytes);
+    if (about.st_size <= length || ftruncate(file_, length) == 0) length_ = bytes;
+  }
   /// Both hold the lock.
   Result<std::unique_ptr<Disk>> again() const override {
     const int file = fcntl(file_, F_DUPFD_CLOEXEC, 0);

@@ -25,6 +25,8 @@ constexpr milliseconds kCheckInterval{100};
 constexpr milliseconds kCopyDelay{200};
 constexpr int kCopyAttempts = 3;
 constexpr milliseconds kRetryInterval{2'000};
+constexpr std::uint64_t kShortenBytes = 128U << 20U;
+constexpr std::uint64_t kAllNeeded = UINT64_MAX;
 
 /// What becomes of transfers that have not begun yet.
 enum class Flow : std::uint8_t { kOpen, kPaused, kWritesFail };
@@ -62,6 +64,12 @@ class SwappableDisk : public Disk {
     return disk_->attach(memory);
   }
 
+  std::uint64_t length() const override {
+    const std::lock_guard lock(mutex_);
+    return disk_->length();
+  }
+  void shorten(std::uint64_t bytes) override { needed_.store(bytes, std::memory_order_relaxed); }
+
   void start(const Transfer& transfer) override { waiting_.push_back(transfer); }
 
   void submit() override {
@@ -96,6 +104,20 @@ class SwappableDisk : public Disk {
     return running_.empty();
   }
 
+  /// Does what shorten() has asked for, in steps because transfers wait meanwhile. Returns the
+  /// length that the file may have now, or nothing if there was nothing to do.
+  std::optional<std::uint64_t> shorten_by_a_step() {
+    if (needed_.load(std::memory_order_relaxed) == kAllNeeded) return std::nullopt;
+    const std::lock_guard lock(mutex_);
+    std::uint64_t needed = needed_.load(std::memory_order_relaxed);
+    const std::uint64_t bytes = std::max(needed + kShortenBytes, disk_->length()) - kShortenBytes;
+    disk_->shorten(bytes);
+    if (bytes == needed || disk_->length() != bytes) {
+      needed_.compare_exchange_strong(needed, kAllNeeded, std::memory_order_relaxed);
+    }
+    return bytes;
+  }
+
   /// Uses the disk that `make` returns from now on. Nothing is written while `make` runs.
   Status swap(const std::function<Result<std::unique_ptr<Disk>>()>& make) {
     const std::lock_guard lock(mutex_);
@@ -114,6 +136,8 @@ class SwappableDisk : public Disk {
       const bool refused = transfer.write && flow == Flow::kWritesFail;
       (refused ? refused_ : running_).push_back(transfer.token);
       if (!refused) disk_->start(transfer);
+      const std::uint64_t end = transfer.write ? transfer.offset + transfer.bytes : 0;
+      if (end > needed_.load(std::memory_order_relaxed)) shorten(end);
     }
     waiting_.clear();
   }
@@ -124,6 +148,8 @@ class SwappableDisk : public Disk {
   std::vector<std::uint32_t> refused_;  // tokens; polling core only
   // The core reads it under the mutex, so it sees a pause before drained() can be true.
   std::atomic<Flow> flow_{Flow::kOpen};
+  // The core raises it under the mutex for each write, and the other thread uses it under that.
+  std::atomic<std::uint64_t> needed_{kAllNeeded};
   mutable std::mutex mutex_;  // guards the members below; the polling core only tries it
   std::unique_ptr<Disk> disk_;
   std::optional<std::span<std::byte>> memory_;
@@ -169,7 +195,10 @@ class WatchedDisk final : public SwappableDisk {
 
   void watch() {
     while (sleep(kCheckInterval)) {
-      if (file_.locate() == Place::kAtPath) continue;
+      if (file_.locate() == Place::kAtPath) {
+        if (const auto length = shorten_by_a_step()) file_.allow_length(*length);
+        continue;
+      }
       ++options_.health->files_missing;
       if (!restore()) return;
       set_flow(Flow::kOpen);

@@ -88,6 +88,19 @@ class WatchedDiskTest : public testing::Test {
   std::unique_ptr<Disk> disk_;
 };
 
+TEST_F(WatchedDiskTest, ShortenedFileKeepsLaterWritesAndIsNotTakenForTruncated) {
+  open();
+  disk_->shorten(2 * kBlockBytes);
+  ASSERT_EQ(write(9, 'b'), kBlockBytes);
+  ASSERT_TRUE(eventually([&] { return fs::file_size(path_) == 10 * kBlockBytes; }));
+  EXPECT_EQ(stored(9), 'b');
+  // Only a file that is in its place is shortened.
+  disk_->shorten(kBlockBytes);
+  ASSERT_TRUE(eventually([&] { return fs::file_size(path_) == kBlockBytes; }));
+  EXPECT_EQ(stored(0), 'a');
+  EXPECT_EQ(health_->files_missing, 0U);
+}
+
 TEST_F(WatchedDiskTest, DeletedDirectoryComesBackWithEveryWrite) {
   open(false);
   fs::remove_all(directory_);

@@ -30,6 +30,7 @@ Checkpointer::Checkpointer(const consensus::ReplicaRecovery::Setting& setting,
   const bool is_due = file->is_damaged || !file->root.old_checkpoint.empty();
   store_.emplace(std::move(*file), link_, options_, counters_);
   scrubber_.emplace(*store_, link_.units, options_, counters_);
+  shrinker_.emplace(*store_, link_, options_);
   reported_ = cut_position_ = store_->held();
   engine_records_ = true;
   if (is_due) want_root(store_->held());
@@ -157,7 +158,8 @@ Nanos Checkpointer::tick(Nanos now, bool is_verified, consensus::Effects& effect
   const bool may_report = is_verified && check.plausible();
   if (may_report && now >= report_at_) report(now, effects);
   return std::min({cuts_at, may_report ? report_at_ : kNever,
-                   is_verified ? scrubber_->poll(now) : kNever, store_->deadline(now)});
+                   is_verified ? scrubber_->poll(now) : kNever,
+                   is_verified ? shrinker_->poll(now) : kNever, store_->deadline(now)});
 }
 
 /// While a root is owed, the one on disk may be damaged, so nothing is claimed.

@@ -16,6 +16,7 @@
 
 #include "consensus/replica_recovery.h"
 #include "recovery/store/scrubber.h"
+#include "recovery/store/shrinker.h"
 #include "recovery/store/store.h"
 
 namespace annulus::recovery {
@@ -79,6 +80,7 @@ class Checkpointer {
   StoreCounters memory_counters_;  // are not exported, since such a root is no checkpoint
   std::optional<Store> store_;
   std::optional<Scrubber> scrubber_;
+  std::optional<Shrinker> shrinker_;
   std::uint64_t order_bytes_ = 0;
   // As of the last cut that was delivered.
   std::uint64_t order_bytes_at_cut_ = 0;

@@ -10,6 +10,9 @@ using statemachine::ImageCopy;
 
 /// Cuts with few writes make many small pieces, each of which a start has to list and read.
 constexpr std::uint64_t kExtentsMax = 1U << 18U;
+/// These units get their images first. The others follow in the order of their oldest pieces.
+constexpr std::uint64_t kGapRank = 0;
+constexpr std::uint64_t kAskedForRank = 1;
 
 std::uint64_t bytes_of(const std::vector<Extent>& extents) {
   std::uint64_t bytes = 0;
@@ -39,6 +42,15 @@ void ImageWriter::mark_gap(std::uint32_t unit, std::uint64_t cut) {
 void ImageWriter::mark_incomplete(std::uint32_t unit, std::uint64_t cut) {
   if (closing_cut_ == 0) return mark_gap(unit, cut);
   units_[unit].later_gap_at = cut;
+}
+
+void ImageWriter::rewrite(std::uint32_t unit, std::uint64_t cut) {
+  rewrites_ += std::exchange(units_[unit].rewrite_at, cut) == 0 ? 1 : 0;
+  schedule_at_ = 0;
+}
+
+void ImageWriter::defer_rewrites(bool defers) {
+  if (std::exchange(defers_rewrites_, defers) != defers && is_rewriting()) schedule_at_ = 0;
 }
 
 void ImageWriter::end_closing() {
@@ -86,7 +98,8 @@ void ImageWriter::want(std::uint32_t number) {
   unit.state = State::kWanted;
   unit.expected_bytes = std::max(unit.weight, bytes_of(catalog_.units[number].image));
   bytes_under_way_ += unit.expected_bytes;
-  credit_ -= static_cast<std::int64_t>(unit.gap_at == 0 ? unit.expected_bytes : 0);
+  unit.uses_credit = unit.gap_at == 0 && unit.rewrite_at == 0;
+  credit_ -= static_cast<std::int64_t>(unit.uses_credit ? unit.expected_bytes : 0);
   link_.images[number].want();
 }
 
@@ -115,29 +128,35 @@ void ImageWriter::schedule(Nanos now) {
   const auto is_rewrite_due = [&] {
     return (are_tails_long && credit_ > 0) || catalog_.extents > kExtentsMax;
   };
-  if (gaps_ == 0 && !is_rewrite_due()) return;
+  const auto is_asked_for = [this](const Unit& unit) {
+    return unit.rewrite_at != 0 && !defers_rewrites_;
+  };
+  if (gaps_ == 0 && !is_rewriting() && !is_rewrite_due()) return;
   bool is_any_owed = false;
-  std::vector<std::pair<std::uint64_t, std::uint32_t>> candidates;  // by their oldest piece
+  std::vector<std::pair<std::uint64_t, std::uint32_t>> candidates;  // by urgency
   for (std::uint32_t number = 0; number < units_.size(); ++number) {
     const Unit& unit = units_[number];
     const std::vector<Extent>& pieces = catalog_.units[number].pieces;
-    if (unit.state != State::kIdle || (unit.gap_at == 0 && pieces.empty())) continue;
+    if (unit.state != State::kIdle) continue;
+    if (unit.gap_at == 0 && !is_asked_for(unit) && pieces.empty()) continue;
     if (unit.gap_at != 0 && link_.images[number].is_owed()) {
       is_any_owed = true;
     } else if (now < unit.retry_at) {
       schedule_at_ = std::min(schedule_at_, unit.retry_at);
+    } else if (unit.gap_at != 0 || is_asked_for(unit)) {
+      candidates.emplace_back(unit.gap_at != 0 ? kGapRank : kAskedForRank, number);
     } else {
-      candidates.emplace_back(unit.gap_at != 0 ? 0 : pieces.front().cut.get(), number);
+      candidates.emplace_back(kAskedForRank + pieces.front().cut, number);
     }
   }
   // A unit that is still being copied could not get another image at the closing cut.
   if (is_any_owed && !copying_.empty()) return;
   std::ranges::sort(candidates);
-  for (const auto& [oldest, number] : candidates) {
-    const bool is_due = oldest == 0 || is_rewrite_due();
+  for (const auto& [rank, number] : candidates) {
+    const bool is_due = rank <= kAskedForRank || is_rewrite_due();
     const bool has_room = bytes_under_way_ < options_.image_bytes_under_way;
     // Gaps that do not recur are closed first, a few at a time.
-    if (oldest == 0 && !has_room) return;
+    if (rank == kGapRank && !has_room) return;
     if (!is_due || !has_room) break;
     want(number);
   }
@@ -179,10 +198,10 @@ void ImageWriter::write_pack(Nanos now) {
     const ImageCopy::Progress progress = link_.images[image.unit].progress();
     if (progress == ImageCopy::Progress::kCopying) break;
     const std::uint64_t expected = unit.expected_bytes;
+    const bool uses_credit = unit.uses_credit && unit.gap_at == 0;
     end_copy(image.unit);
     if (progress == ImageCopy::Progress::kDone) {
-      if (unit.gap_at == 0)
-        credit_ -= static_cast<std::int64_t>(bytes_of(image.extents) - expected);
+      if (uses_credit) credit_ -= static_cast<std::int64_t>(bytes_of(image.extents) - expected);
       image.writes_awaited = writer_.begun();
       copied_.push_back(std::move(image));
     } else {
@@ -197,6 +216,7 @@ void ImageWriter::write_pack(Nanos now) {
 void ImageWriter::end_copy(std::uint32_t unit) {
   link_.end_image(unit);
   bytes_under_way_ -= std::exchange(units_[unit].expected_bytes, 0);
+  units_[unit].uses_credit = false;
   schedule_at_ = 0;
 }
 
@@ -233,8 +253,11 @@ std::vector<ImageWriter::Image> ImageWriter::take(std::uint64_t cut) {
   }
   copied_ = std::move(left);
   for (const Image& image : taken) {
-    gaps_ -= std::exchange(units_[image.unit].gap_at, 0) != 0 ? 1 : 0;
-    units_[image.unit].state = State::kIdle;
+    Unit& unit = units_[image.unit];
+    gaps_ -= std::exchange(unit.gap_at, 0) != 0 ? 1 : 0;
+    if (image.cut >= unit.rewrite_at) rewrites_ -= std::exchange(unit.rewrite_at, 0) != 0 ? 1 : 0;
+    if (unit.rewrite_at != 0) schedule_at_ = 0;
+    unit.state = State::kIdle;
   }
   counters_.file[StoreCounter::kImagesWritten].add(taken.size());
   if (cut == closing_cut_) end_closing();
@@ -249,8 +272,8 @@ void ImageWriter::reset() {
   }
   for (const Image& image : std::exchange(copied_, {})) drop(image);
   end_closing();
-  for (Unit& unit : units_) unit.gap_at = 0;
-  gaps_ = 0;
+  for (Unit& unit : units_) unit.gap_at = unit.rewrite_at = 0;
+  gaps_ = rewrites_ = 0;
   credit_ = 0;
 }
 

@@ -35,6 +35,12 @@ class ImageWriter {
   /// The unit's piece of this cut lacks records.
   void mark_incomplete(std::uint32_t unit, std::uint64_t cut);
   bool has_gaps() const { return gaps_ != 0; }
+  /// The unit is to get an image of this cut or a later one, whatever the tails have earned.
+  void rewrite(std::uint32_t unit, std::uint64_t cut);
+  bool is_rewriting() const { return rewrites_ != 0; }
+  /// While this is set, rewrite() begins no images.
+  void defer_rewrites(bool defers);
+  bool defers_rewrites() const { return defers_rewrites_; }
   /// Whether an image that is still to begin will replace the unit's piece of the next cut.
   bool needs_no_piece(std::uint32_t unit) const {
     return units_[unit].gap_at != 0 && units_[unit].state != State::kBegun;
@@ -68,8 +74,10 @@ class ImageWriter {
     State state = State::kIdle;
     std::uint64_t gap_at = 0;        // a cut; 0 if there is no gap
     std::uint64_t later_gap_at = 0;  // one that follows the closing cut
+    std::uint64_t rewrite_at = 0;    // a cut; 0 unless rewrite() has asked for an image
     std::uint64_t weight = 0;
     std::uint64_t expected_bytes = 0;  // of the image that is under way
+    bool uses_credit = false;          // for that image
     Nanos retry_at = 0;
   };
 
@@ -89,6 +97,8 @@ class ImageWriter {
   StoreCounters& counters_;
   std::vector<Unit> units_;
   std::uint32_t gaps_ = 0;
+  std::uint32_t rewrites_ = 0;
+  bool defers_rewrites_ = false;
   bool awaits_closing_cut_ = false;
   std::uint64_t closing_cut_ = 0;  // 0 if there is none
   std::deque<Image> copying_;

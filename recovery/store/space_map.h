@@ -27,6 +27,10 @@ class SpaceMap {
   /// Releases what no root from `revision` on has.
   void release_before(std::uint64_t revision);
 
+  /// No block from here on is in use.
+  std::uint64_t end() const {
+    return allocations_.empty() ? kSegmentsAt * kBlockBytes : allocations_.rbegin()->second.end;
+  }
   std::uint64_t used_bytes() const { return used_bytes_; }
   std::uint64_t retired_bytes() const { return retired_bytes_; }
 

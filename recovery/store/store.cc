@@ -227,6 +227,7 @@ void Store::commit(const consensus::OrderMark& mark, Nanos now) {
 bool Store::keep_from(std::optional<std::uint64_t> revision, std::uint64_t bytes_max) {
   const std::uint64_t previous = std::max<std::uint64_t>(head().prefix.revision, 1) - 1;
   space_.release_before(std::min(previous, revision.value_or(previous)));
+  images_.defer_rewrites(revision.has_value());
   return space_.retired_bytes() <= bytes_max;
 }
 

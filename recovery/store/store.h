@@ -37,6 +37,7 @@ class Store {
   ~Store() { images_.reset(); }
 
   StoreDisk& disk() { return disk_; }
+  const SpaceMap& space() const { return space_; }
   /// Everything that it lists can be read. It is ahead of head() while a root is being written.
   const Catalog& catalog() const { return catalog_; }
   const RootHead& head() const { return roots_.head(); }
@@ -47,6 +48,10 @@ class Store {
   void begin_state(const Catalog& root, std::uint64_t loads);
   /// The unit's stored image and tail are damaged, or do not lead to its state in memory.
   void mark_missing(std::uint32_t unit);
+  /// Has the unit's image and tail replaced by a new image, while no peer reads the store. Roots
+  /// do not wait for that.
+  void rewrite(std::uint32_t unit) { images_.rewrite(unit, last_cut_ + 1); }
+  bool is_rewriting() const { return images_.is_rewriting(); }
   /// A root as of `instance` or later is wanted even if nothing more is ordered.
   void demand_root(consensus::Instance instance = {}) {
     demanded_ = std::max(instance, demanded_.value_or(instance));
@@ -69,6 +74,7 @@ class Store {
 
   /// Peers read the roots from this revision on. Returns false if too much is kept for them.
   bool keep_from(std::optional<std::uint64_t> revision, std::uint64_t bytes_max);
+  bool has_readers() const { return images_.defers_rewrites(); }
 
   /// No root is written without a `mark`. Returns true when one has become durable.
   bool poll(Nanos now, const std::optional<consensus::OrderMark>& mark);

@@ -20,6 +20,8 @@ struct StoreOptions {
   /// More images are begun only while those under way have less than this. It bounds the memory for
   /// segments that change before they are written.
   std::uint64_t image_bytes_under_way = 48U << 20U;
+  /// A file is shortened when it is longer than twice what is in use, and this much more.
+  std::uint64_t spare_file_bytes = 16U << 20U;
   /// Whether each cut also gets a dependency log, for the recovery modes of the papers.
   bool writes_dependencies = false;
   Nanos retry_after = 5 * kSecond;  // a failure

@@ -8,6 +8,7 @@
 #include <random>
 
 #include "recovery/store/scrubber.h"
+#include "recovery/store/shrinker.h"
 #include "tests/support/store_fixture.h"
 
 namespace annulus::recovery {
@@ -149,6 +150,81 @@ TEST_P(StoreTest, ScrubberRewritesADamagedClassFromMemory) {
   }
   EXPECT_EQ(replica_->counters.file[StoreCounter::kDamageFound].get(), 1u);
   EXPECT_NE(store_messages().find(kBitsFlipped), std::string::npos);
+  expect_same_state_after_restart();
+}
+
+/// The state has had 12 MB, of which one key is left.
+class ShrinkerTest : public StoreTest {
+ protected:
+  static constexpr std::uint64_t kSpareBytes = 3U << 20U;
+
+  ShrinkerTest() {
+    for (int i = 0; i < 12; ++i) {
+      for (int part = 0; part < 25; ++part) {
+        decide({put("{0}" + std::to_string(25 * i + part), std::string(40'000, 'v'))});
+      }
+      EXPECT_TRUE(replica_->write_root(instance_));
+    }
+    begin_shrinker();
+    decide({write(statemachine::kv_body(statemachine::kv::KvOp::kClear, "")), put("left", "1")});
+    EXPECT_TRUE(replica_->write_root(instance_));
+    EXPECT_GT(platter_->length, 12'000'000u);
+  }
+  void begin_shrinker() {
+    replica_->options.spare_file_bytes = kSpareBytes;
+    shrinker_.emplace(*replica_->store, replica_->storage(), replica_->options);
+  }
+  /// Lets half a second pass, while a peer reads the roots from `read_revision` on.
+  void idle(std::optional<std::uint64_t> read_revision = {}) {
+    Store& store = *replica_->store;
+    for (int turn = 0; turn < 50; ++turn) {
+      store.keep_from(read_revision, 0);
+      shrinker_->poll(replica_->now += 10 * kMillisecond);
+      store.poll(replica_->now, consensus::OrderMark{});
+      if (store.needs_cut(consensus::Instance{instance_})) replica_->cut(instance_);
+    }
+  }
+
+  std::optional<Shrinker> shrinker_;
+};
+INSTANTIATE_TEST_SUITE_P(
+    All, ShrinkerTest,
+    testing::Values(StoreSetup{.has_default_sizes = true},
+                    StoreSetup{.workers = 3, .mode = kRecoveryModes[1], .has_default_sizes = true}),
+    testing::PrintToStringParamName());
+
+TEST_P(ShrinkerTest, IdleReplicaShortensItsFileAndKeepsBothRootsMeanwhile) {
+  for (int step = 0; platter_->length > 2 * kSpareBytes; ++step) {
+    ASSERT_LT(step, 30) << platter_->length;
+    idle();
+    const auto copy = std::make_shared<support::Platter>(*platter_);
+    if (step % 2 == 1) copy->block(kHeadAt[replica_->store->head().prefix.copy])[9] ^= std::byte{1};
+    const auto survivor = start_on(copy);
+    ASSERT_TRUE(survivor->load()) << store_messages();
+    ASSERT_EQ(survivor->hashes().recomputed, reference_.hashes().recomputed);
+  }
+  for (int step = 0; step < 10; ++step) idle();
+  const std::uint64_t revision = replica_->store->head().prefix.revision;
+  for (int step = 0; step < 10; ++step) idle();
+  EXPECT_EQ(replica_->store->head().prefix.revision, revision) << "It does not come to rest.";
+  expect_same_state_after_restart();
+}
+
+TEST_P(ShrinkerTest, RootThatAPeerReadsStaysAndARestartResumes) {
+  idle();
+  const std::uint64_t revision = replica_->store->head().prefix.revision;
+  const std::vector<Extent> extents = replica_->store->catalog().all_extents();
+  for (int step = 0; step < 20; ++step) {
+    replica_->store->demand_root();
+    idle(revision);
+  }
+  for (const Extent& extent : extents) {
+    ASSERT_TRUE(read_now(*replica_->disk, extent).content(extent).ok());
+  }
+  expect_same_state_after_restart();
+  begin_shrinker();
+  for (int step = 0; step < 30; ++step) idle();
+  EXPECT_LE(platter_->length, 2 * kSpareBytes);
   expect_same_state_after_restart();
 }
 

@@ -143,9 +143,42 @@ def replay_long_log(annulus, port):
             dev.kill()
 
 
+def give_space_back(annulus, port):
+    """An idle replica shortens its file after FLUSHALL, also if it is killed meanwhile."""
+    with tempfile.TemporaryDirectory() as directory:
+        def longest():
+            return max(os.path.getsize(f"{directory}/replica{i}/replica.state") for i in (1, 2))
+
+        dev = Dev(annulus, directory, port)
+        try:
+            for written in range(2):
+                write_all(port, written)
+            assert longest() > 30 << 20, longest()
+            asked = [words(b"FLUSHALL"), words(b"SET", b"left", b"1")]
+            assert pipeline(port, asked, 10) == b"+OK\r\n" * 2
+            time.sleep(1)
+            dev.kill()
+            dev = Dev(annulus, directory, port)
+            until = time.monotonic() + 60
+            while longest() > 18 << 20:
+                assert time.monotonic() < until, f"replica.state still has {longest()} bytes"
+                time.sleep(0.1)
+            write_some(port, 1)
+            said = dev.kill()
+            dev = Dev(annulus, directory, port)
+            assert pipeline(port, [words(b"DBSIZE")], 7) == b":2668\r\n"
+            said += dev.kill()
+            assert "damaged" not in said and "truncated" not in said, said
+            print("the state file is shortened when the state has shrunk")
+        finally:
+            if dev.process.poll() is None:
+                dev.kill()
+
+
 def main():
     annulus, port = sys.argv[1], free_port()
     replay_long_log(annulus, port)
+    give_space_back(annulus, port)
     with tempfile.TemporaryDirectory() as directory:
         dev = Dev(annulus, directory, port)
         try:

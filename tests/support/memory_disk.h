@@ -18,6 +18,7 @@ using recovery::kBlockBytes;
 struct Platter {
   explicit Platter(std::uint64_t blocks) : bytes(blocks * kBlockBytes) {}
   std::vector<std::byte> bytes;
+  std::uint64_t length = 0;  // that a file would have after the transfers and shorten()
   std::byte* block(std::uint64_t index) { return bytes.data() + index * kBlockBytes; }
 };
 
@@ -47,6 +48,11 @@ class MemoryDisk final : public recovery::Disk {
     std::memcpy(platter_->bytes.data() + offset, from.data(), from.size());
     return {};
   }
+  std::uint64_t length() const override { return platter_->length; }
+  void shorten(std::uint64_t bytes) override {
+    platter_->length = std::min(platter_->length, bytes);
+    std::memset(platter_->bytes.data() + bytes, 0, platter_->bytes.size() - bytes);
+  }
   Status attach(std::span<std::byte>) override { return {}; }
   void start(const recovery::Transfer& transfer) override {
     CHECK(transfer.offset % kBlockBytes == 0 && transfer.bytes % kBlockBytes == 0);
@@ -57,6 +63,7 @@ class MemoryDisk final : public recovery::Disk {
       done_.push_back({transfer.token, transfer.bytes});
       return;
     }
+    platter_->length = std::max(platter_->length, transfer.offset + transfer.bytes);
     writes_.push_back(
         {transfer.offset, {transfer.data, transfer.data + transfer.bytes}, transfer.token});
     if (!hold) complete(writes_.size() - 1);
