@@ -76,18 +76,6 @@ TEST_F(AdministrationTest, AParameterOfTheClusterGoesThroughTheOrder) {
   expect_parts(call(socket, "MULTI\r\nCONFIG SET maxmemory 0\r\nEXEC"), {"-EXECABORT"});
 }
 
-TEST_F(AdministrationTest, InfoShowsTheStoredScripts) {
-  start();
-  Socket socket(proxy_->port());
-  expect_parts(call(socket, "INFO memory"),
-               {"number_of_cached_scripts:0\r", "used_memory_scripts_eval:0\r"});
-  call(socket, "EVAL return(1) 0\r\nSCRIPT LOAD return(" + std::string(2'000, '0') + ")");
-  const std::string info = call(socket, "INFO");
-  expect_parts(info, {"number_of_cached_scripts:2\r", "evicted_scripts:0\r"});
-  EXPECT_GT(std::stoi(after(info, "used_memory_scripts_eval:")), 2'000);
-  expect_parts(call(socket, "SCRIPT_USAGE"), {"-ERR unknown command"});
-}
-
 TEST_F(AdministrationTest, CallsAndErrorsAreCountedUntilTheyAreReset) {
   start();
   Socket socket(proxy_->port());

@@ -115,6 +115,21 @@ def writes_to_several_partitions(annulus, directory):
     assert client("MSET", *(word for key in keys for word in (key, "v"))) == "OK"
 
 
+def eval_texts_are_evicted(annulus, directory):
+    """Ever new texts leave room for data, and INFO adds up those of all partitions."""
+    client = connect(dev(annulus, directory, 1, "--partitions", "2", "--replicas", "1"))
+    loaded = client("SCRIPT", "LOAD", "return 7")
+    for first in range(0, 300, 50):
+        texts = [("EVAL", f"return {i} --{'.' * 10_000}", 1, i) for i in range(first, first + 50)]
+        assert client.pipeline(texts) == list(range(first, first + 50))
+    info = dict(line.split(":", 1) for line in client("INFO").split("\r\n") if ":" in line)
+    # A sixteenth of the limit holds six such texts.
+    assert (info["number_of_cached_scripts"], info["evicted_scripts"]) == ("14", "288"), info
+    assert 120_000 < int(info["used_memory_scripts_eval"]) < MIB // 8, info
+    assert client("EVALSHA", loaded, 0) == 7
+    assert client("SET", "key", "v" * 800_000) == "OK"
+
+
 def released_full_store(annulus, directory):
     """A log without a limit drops no write until its limit is confirmed, and then keeps results.
 
@@ -194,7 +209,7 @@ def other_settings(nodes):
 def main():
     annulus = os.path.abspath(sys.argv[1])
     for scenario in (restart_with_another_limit, limit_set_while_running, commands_on_a_full_store,
-                     writes_to_several_partitions, released_full_store):
+                     eval_texts_are_evicted, writes_to_several_partitions, released_full_store):
         if sys.argv[2:] and scenario.__name__ not in sys.argv[2:]:
             continue
         with tempfile.TemporaryDirectory() as directory:
