@@ -55,6 +55,7 @@ std::optional<std::size_t> Proxy::read_tls(Connection& connection, std::span<cha
     abort(connection, close_reason_of(outcome));
     return std::nullopt;
   }
+  connection.bytes_sent = connection.tls->socket_bytes_sent();
   connection.readable = outcome == TlsOutcome::kMore;
   connection.read_needs_room = outcome == TlsOutcome::kNeedsRoom;
   if (outcome == TlsOutcome::kEnded) {
@@ -66,6 +67,7 @@ std::optional<std::size_t> Proxy::read_tls(Connection& connection, std::span<cha
 }
 
 std::optional<std::size_t> Proxy::write_tls(Connection& connection) {
+  connection.readable |= connection.tls->awaits_handshake_message();
   const auto [bytes, outcome] = connection.tls->send(connection.out);
   if (is_tls_failure(outcome)) {
     destroy(connection, close_reason_of(outcome));

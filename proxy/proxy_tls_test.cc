@@ -312,8 +312,18 @@ class TlsStreamTest : public testing::Test {
     for (ssize_t got; (got = read(ends_[1], wire.data(), wire.size())) > 0;) {
       client_.take({wire.data(), static_cast<std::size_t>(got)});
     }
+    send_from_client();
+  }
+  void send_from_client() {
     const std::string output = client_.output();
     ASSERT_EQ(write(ends_[1], output.data(), output.size()), std::ssize(output));
+  }
+  TlsOutcome send_until_blocked() {
+    for (;;) {
+      const auto [bytes, outcome] = stream_->send(out_);
+      out_.consume(pool_, bytes);
+      if (outcome != TlsOutcome::kMore) return outcome;
+    }
   }
 
   std::array<int, 2> ends_{};
@@ -357,6 +367,35 @@ TEST_F(TlsStreamTest, RepeatsABlockedWriteWhileRepliesAreAppended) {
   exchange();
   EXPECT_GT(blocked, 100);
   EXPECT_TRUE(client_.received == wanted);
+}
+
+TEST_F(TlsStreamTest, TakesKeyUpdatesAndCommandsWhileAWriteIsBlocked) {
+  const std::string reply(1'000'000, 'r');
+  ASSERT_TRUE(out_.append(pool_, reply));
+  ASSERT_EQ(send_until_blocked(), TlsOutcome::kNeedsRoom);
+  for (const int kind : {SSL_KEY_UPDATE_REQUESTED, SSL_KEY_UPDATE_NOT_REQUESTED,
+                         SSL_KEY_UPDATE_REQUESTED, SSL_KEY_UPDATE_REQUESTED}) {
+    ASSERT_EQ(SSL_key_update(client_.ssl(), kind), 1);
+    client_.write("PING");
+    send_from_client();
+    ASSERT_EQ(stream_->receive(into_, false).bytes, 4U) << stream_->failure();
+  }
+  for (int i = 0; i < 1'000 && send_until_blocked() == TlsOutcome::kNeedsRoom; ++i) exchange();
+  exchange();
+  EXPECT_TRUE(client_.received == reply) << stream_->failure();
+}
+
+TEST_F(TlsStreamTest, StopsReadingAClientThatAsksForKeyUpdatesAndNeverReads) {
+  TlsOutcome outcome = TlsOutcome::kNeedsInput;
+  for (int i = 0; i < 20'000 && outcome == TlsOutcome::kNeedsInput; ++i) {
+    ASSERT_EQ(SSL_key_update(client_.ssl(), SSL_KEY_UPDATE_REQUESTED), 1);
+    client_.write("x");
+    send_from_client();
+    outcome = stream_->receive(into_, false).outcome;
+  }
+  EXPECT_EQ(outcome, TlsOutcome::kNeedsRoom) << stream_->failure();
+  exchange();
+  EXPECT_EQ(stream_->receive(into_, false).bytes, 1U);
 }
 
 TEST_F(TlsStreamTest, IgnoresErrorsThatOtherCodeLeftOnTheThread) {

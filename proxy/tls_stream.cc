@@ -8,6 +8,7 @@
 #include <array>
 #include <cerrno>
 #include <cstring>
+#include <utility>
 
 namespace annulus::proxy {
 namespace {
@@ -20,6 +21,8 @@ constexpr std::uint32_t kRecordsPerSend = 8;
 constexpr std::uint32_t kRecordsPerReceive = 256;
 /// One call sends at most this many chunks of a reply chain, enough for kRecordsPerSend records.
 constexpr std::uint32_t kChunksPerSend = 65;
+/// A client that asks for key updates, and never reads the answers, is not read beyond this.
+constexpr std::size_t kUnsentBytesMax = 2 * kRecordBytesMax;
 
 bool socket_would_block() { return errno == EAGAIN || errno == EWOULDBLOCK || errno == EINTR; }
 
@@ -55,12 +58,17 @@ std::unique_ptr<TlsStream> TlsStream::create(const TlsContext& context, int desc
 TlsStream::~TlsStream() { SSL_free(ssl_); }
 
 TlsOutcome TlsStream::handshake() {
+  if (const TlsOutcome flushed = flush(); flushed != TlsOutcome::kDone) return flushed;
   begin_call(kSocketReadsPerCall, false);
   const int result = SSL_do_handshake(ssl_);
-  return result == 1 ? TlsOutcome::kDone : outcome_of(result);
+  const TlsOutcome outcome = result == 1 ? TlsOutcome::kDone : outcome_of(result);
+  return failed_ || unsent_.empty() ? outcome : TlsOutcome::kNeedsRoom;
 }
 
 TlsTransfer TlsStream::receive(std::span<char> into, bool hung_up) {
+  if (unsent_.size() > kUnsentBytesMax) {
+    if (const TlsOutcome flushed = flush(); flushed != TlsOutcome::kDone) return {0, flushed};
+  }
   begin_call(kSocketReadsPerCall, hung_up);
   std::size_t filled = 0;
   for (std::uint32_t i = 0; i < kRecordsPerReceive && filled < into.size(); ++i) {
@@ -72,34 +80,55 @@ TlsTransfer TlsStream::receive(std::span<char> into, bool hung_up) {
 }
 
 TlsTransfer TlsStream::send(const ByteChain& out) {
-  // Input that a write took from the socket would never be announced by epoll.
-  begin_call(0, false);
+  if (const TlsOutcome flushed = flush(); flushed != TlsOutcome::kDone) return {0, flushed};
+  if (unreported_bytes_ != 0) return {std::exchange(unreported_bytes_, 0), TlsOutcome::kMore};
+  // Input that a write takes from the socket is never announced by epoll.
+  begin_call(awaits_handshake_message() ? kSocketReadsPerCall : 0, false);
   std::array<iovec, kChunksPerSend> chunks;
-  std::span<iovec> unsent(chunks.data(), out.pieces(chunks));
+  std::span<iovec> pieces(chunks.data(), out.pieces(chunks));
   std::array<char, kRecordBytesMax> record;
   std::size_t sent = 0;
-  for (std::uint32_t i = 0; i < kRecordsPerSend && !unsent.empty(); ++i) {
-    // OpenSSL fails a repeated write that is shorter than the one that it has begun.
-    const std::size_t wanted = retry_bytes_ != 0 ? retry_bytes_ : record.size();
-    const std::size_t size = gather(unsent, {record.data(), wanted});
-    CHECK(size >= retry_bytes_);
+  for (std::uint32_t i = 0; i < kRecordsPerSend && !pieces.empty(); ++i) {
+    const std::size_t size = gather(pieces, record);
     if (size == 0) break;
-    const int result = SSL_write(ssl_, record.data(), static_cast<int>(size));
-    retry_bytes_ = result > 0 ? 0 : size;
-    if (result > 0) {
-      sent += size;
-      continue;
+    if (const int result = SSL_write(ssl_, record.data(), static_cast<int>(size)); result <= 0) {
+      const TlsOutcome outcome = outcome_of(result);
+      // Once the client has ended its side, OpenSSL reports a failed write as that end.
+      return {sent, outcome == TlsOutcome::kEnded ? TlsOutcome::kReset : outcome};
     }
-    const TlsOutcome outcome = outcome_of(result);
-    // Once the client has ended its side, OpenSSL reports a failed write as that end.
-    if (outcome == TlsOutcome::kEnded) return {sent, TlsOutcome::kReset};
-    return {sent, outcome == TlsOutcome::kMore ? TlsOutcome::kNeedsInput : outcome};
+    if (!unsent_.empty()) {
+      unreported_bytes_ = size;
+      return {sent, TlsOutcome::kNeedsRoom};
+    }
+    sent += size;
   }
   return {sent, sent == out.bytes() ? TlsOutcome::kDone : TlsOutcome::kMore};
 }
 
+bool TlsStream::awaits_handshake_message() const { return SSL_in_init(ssl_) == 1; }
+
+/// Returns how many bytes the socket has taken, or nothing if it has failed.
+std::optional<std::size_t> TlsStream::send_to_socket(std::string_view bytes) {
+  const ssize_t sent = ::send(descriptor_, bytes.data(), bytes.size(), MSG_NOSIGNAL);
+  if (sent < 0) return socket_would_block() ? std::optional<std::size_t>(0) : std::nullopt;
+  socket_bytes_sent_ += static_cast<std::uint64_t>(sent);
+  return static_cast<std::size_t>(sent);
+}
+
+/// Returns kDone, kNeedsRoom or kReset.
+TlsOutcome TlsStream::flush() {
+  if (unsent_.empty()) return TlsOutcome::kDone;
+  const std::optional<std::size_t> sent = send_to_socket(unsent_);
+  failed_ |= !sent;
+  if (!sent) return TlsOutcome::kReset;
+  unsent_.erase(0, *sent);
+  if (!unsent_.empty()) return TlsOutcome::kNeedsRoom;
+  unsent_.shrink_to_fit();
+  return TlsOutcome::kDone;
+}
+
 void TlsStream::finish(std::string_view message) {
-  if (failed_ || retry_bytes_ != 0) return;
+  if (failed_ || flush() != TlsOutcome::kDone) return;
   begin_call(0, false);
   if (message.empty() || SSL_write(ssl_, message.data(), static_cast<int>(message.size())) > 0) {
     SSL_shutdown(ssl_);
@@ -123,8 +152,6 @@ TlsOutcome TlsStream::outcome_of(int result) {
   switch (SSL_get_error(ssl_, result)) {
     case SSL_ERROR_WANT_READ:
       return socket_empty_ ? TlsOutcome::kNeedsInput : TlsOutcome::kMore;
-    case SSL_ERROR_WANT_WRITE:
-      return TlsOutcome::kNeedsRoom;
     case SSL_ERROR_ZERO_RETURN:
       return TlsOutcome::kEnded;
     case SSL_ERROR_SSL:
@@ -188,11 +215,14 @@ int TlsStream::read_socket(BIO* bio, char* into, int room) {
 int TlsStream::write_socket(BIO* bio, const char* bytes, int size) {
   TlsStream& stream = *static_cast<TlsStream*>(BIO_get_data(bio));
   BIO_clear_retry_flags(bio);
-  const ssize_t sent =
-      ::send(stream.descriptor_, bytes, static_cast<std::size_t>(size), MSG_NOSIGNAL);
-  if (sent > 0) stream.socket_bytes_sent_ += static_cast<std::uint64_t>(sent);
-  if (sent < 0 && socket_would_block()) BIO_set_retry_write(bio);
-  return static_cast<int>(sent);
+  std::string_view rest(bytes, static_cast<std::size_t>(size));
+  if (stream.unsent_.empty()) {
+    const std::optional<std::size_t> sent = stream.send_to_socket(rest);
+    if (!sent) return -1;
+    rest.remove_prefix(*sent);
+  }
+  stream.unsent_.append(rest);
+  return size;
 }
 
 long TlsStream::control_socket(BIO* bio, int command, long, void*) {

@@ -6,6 +6,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <span>
 #include <string>
 #include <string_view>
@@ -54,6 +55,10 @@ class TlsStream {
   /// passes the rest again, because some of them may already be encrypted.
   TlsTransfer send(const ByteChain& out);
 
+  /// Whether a handshake message, such as a key update, has arrived only in part. send() then
+  /// reads the socket, and input may wait inside the stream afterwards.
+  bool awaits_handshake_message() const;
+
   /// Sends a last message, if the socket takes it at once, and then close_notify.
   void finish(std::string_view message = {});
 
@@ -67,8 +72,12 @@ class TlsStream {
   void begin_call(std::uint32_t reads_max, bool hung_up);
   TlsOutcome outcome_of(int result);
   TlsOutcome take_failure();
+  std::optional<std::size_t> send_to_socket(std::string_view bytes);
+  TlsOutcome flush();
 
-  // OpenSSL's own socket BIO would raise SIGPIPE, and read for as long as a client sends.
+  // OpenSSL's own socket BIO would raise SIGPIPE, and read for as long as a client sends. It would
+  // also leave a write unfinished, and OpenSSL fails if SSL_read() then has to send a message of
+  // its own, such as a key update or an alert. So this BIO takes every write, and keeps the rest.
   static bio_st* new_socket_bio(TlsStream& stream);
   static int read_socket(bio_st* bio, char* into, int room);
   static int write_socket(bio_st* bio, const char* bytes, int size);
@@ -78,7 +87,8 @@ class TlsStream {
   ssl_st* ssl_ = nullptr;
   bool failed_ = false;
   bool socket_ended_ = false;
-  std::size_t retry_bytes_ = 0;  // length of an SSL_write() that must be repeated; 0: none
+  std::string unsent_;                // encrypted bytes that the socket has not taken
+  std::size_t unreported_bytes_ = 0;  // of plaintext, which send() returns once `unsent_` is empty
   std::uint64_t socket_bytes_sent_ = 0;
   std::string failure_;
 
