@@ -1,6 +1,8 @@
 #include "proxy/blocked_commands.h"
 
 #include <algorithm>
+#include <array>
+#include <charconv>
 #include <cstring>
 
 #include "statemachine/services/kv/kv_topics.h"
@@ -14,6 +16,9 @@ namespace kv = statemachine::kv;
 
 constexpr Nanos kAttemptInterval = kSecond;
 constexpr Nanos kDeferredMax = 10 * kMillisecond;
+/// No hint says that a key has expired, so a waiter asks for its TTL. It does so only after this
+/// time, which spares busy consumers the question. It is attempted this long after the expiry.
+constexpr Nanos kExpiryDelay = 20 * kMillisecond;
 /// A failover gives many hints for every topic, and each costs an attempt for every line.
 constexpr Nanos kWakeAllInterval = 100 * kMillisecond;
 constexpr std::uint32_t kWokenTogetherMax = 32;
@@ -104,6 +109,7 @@ void BlockedCommands::join_lines(Waiter& waiter) {
   const kv::redis::ParsedBody parsed(waiter.body);
   const kv::redis::CommandInfo& command = parsed.command();
   waiter.flags = command.has(kv::redis::kWrites) ? 0 : statemachine::kReadOnly;
+  waiter.reads_group = command.name == "xreadgroup";
   const std::uint64_t demand = demand_of(parsed, waiter.ticket);
   const bool has_destination = command.name == "blmove" || command.name == "brpoplpush";
   for_each_key(command, parsed.arguments(), [&](const kv::redis::Key& key) {
@@ -160,7 +166,7 @@ void BlockedCommands::poll(Nanos now) {
     on_timer(waiters_.at(timers_.begin()->second), now);
   }
   for (const Lines::key_type& key : lines_to_wake_) {
-    if (const auto line = lines_.find(key); line != lines_.end()) wake(line->second);
+    if (const auto line = lines_.find(key); line != lines_.end()) wake(line->second, now);
   }
   lines_to_wake_.clear();
   send_queued(now);
@@ -174,12 +180,13 @@ Nanos BlockedCommands::deadline(Nanos now) const {
 
 /// Nobody overtakes a waiter whose attempt may have come too early. Its answer wakes the line
 /// again.
-void BlockedCommands::wake(Line& line) {
+void BlockedCommands::wake(Line& line, Nanos now) {
   if (!line.may_have_changed) return;
   std::uint32_t left = std::max(line.successes, 1U);
   for (const Ticket ticket : line.waiters) {
     Waiter& waiter = waiters_.at(ticket);
     if (left-- == 0 || waiter.is_attempting()) break;
+    outlet_.tell_time(*waiter.connection, waiter.place, now);
     queue(waiter);
   }
 }
@@ -218,9 +225,12 @@ void BlockedCommands::send_queued(Nanos now) {
 
 void BlockedCommands::on_answer(const statemachine::Completion& completion, Nanos now) {
   using statemachine::CommandStatus;
-  const auto found = waiters_.find(completion.tag & ~kTagBit);
+  const auto found = waiters_.find(completion.tag & ~(kTagBit | kExpiryTagBit));
   if (found == waiters_.end()) return;
   Waiter& waiter = found->second;
+  if ((completion.tag & kExpiryTagBit) != 0) {
+    return learn_expiry(waiter, kv::as_text(completion.reply), now);
+  }
   if (completion.status == CommandStatus::kNoSuchSession) {  // It was not executed.
     return now >= waiter.ends_at ? end_unserved(waiter) : queue(waiter);
   }
@@ -255,7 +265,9 @@ void BlockedCommands::keep_waiting(Waiter& waiter, std::string_view answer, Nano
     if (line->second.may_have_changed) lines_to_wake_.push_back(line->first);
   }
   if (now >= waiter.ends_at) return end_unserved(waiter);
-  set_timer(waiter, std::min(waiter.ends_at, now + kAttemptInterval));
+  waiter.will_ask_expiry = waiter.reads_group;
+  set_timer(waiter,
+            std::min(waiter.ends_at, now + (waiter.reads_group ? kExpiryDelay : kAttemptInterval)));
 }
 
 void BlockedCommands::set_timer(Waiter& waiter, Nanos at) {
@@ -270,10 +282,45 @@ void BlockedCommands::on_timer(Waiter& waiter, Nanos now) {
     return queue(waiter);
   }
   if (now >= waiter.ends_at) return end_unserved(waiter);
-  for (const Lines::iterator line : waiter.lines) {
-    if (*line->second.waiters.begin() == waiter.ticket) note_change(line);
+  if (std::exchange(waiter.will_ask_expiry, false)) {
+    ask_expiry(waiter, now);
+  } else {
+    for (const Lines::iterator line : waiter.lines) {
+      if (*line->second.waiters.begin() == waiter.ticket) note_change(line);
+    }
   }
   set_timer(waiter, std::min(waiter.ends_at, now + kAttemptInterval));
+}
+
+/// A question that cannot be sent now is left out, because the next attempt finds the expiry too.
+void BlockedCommands::ask_expiry(const Waiter& waiter, Nanos now) {
+  const kv::redis::ParsedBody parsed(waiter.body);
+  const kv::redis::BodyHead head{.database = parsed.head().database,
+                                 .time = static_cast<std::uint64_t>(time_.now_ms())};
+  std::uint32_t questions_left = kSessions.window;
+  for_each_key(parsed.command(), parsed.arguments(), [&](const kv::redis::Key& key) {
+    if (questions_left == 0) return;
+    --questions_left;
+    const std::array<std::string_view, 2> question{"PTTL", key.name};
+    std::vector<std::byte> body(kv::redis::body_bytes(question));
+    kv::redis::encode(head, question, body);
+    sessions_.submit({waiter.place, statemachine::kReadOnly, waiter.connection->index,
+                      kTagBit | kExpiryTagBit | waiter.ticket, body},
+                     now);
+  });
+}
+
+void BlockedCommands::learn_expiry(Waiter& waiter, std::string_view reply, Nanos now) {
+  constexpr std::int64_t kNoTtl = -1;
+  std::int64_t ttl_ms = kNoTtl;
+  if (reply.starts_with(':'))
+    std::from_chars(reply.data() + 1, reply.data() + reply.size(), ttl_ms);
+  if (waiter.state != State::kWaiting || ttl_ms == kNoTtl ||
+      ttl_ms > kAttemptInterval / kMillisecond) {
+    return;
+  }
+  const Nanos expired_at = now + std::max<std::int64_t>(ttl_ms, 0) * kMillisecond;
+  set_timer(waiter, std::min(waiter.timer, expired_at + kExpiryDelay));
 }
 
 void BlockedCommands::end_unserved(Waiter& waiter) {

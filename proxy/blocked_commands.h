@@ -61,6 +61,9 @@ class BlockedCommands {
   /// Tickets rise in the order in which commands arrive.
   using Ticket = std::uint64_t;
 
+  /// The tag of a question for a key's TTL has this bit, too.
+  static constexpr std::uint64_t kExpiryTagBit = std::uint64_t{1} << 60U;
+
   struct Line {
     std::set<Ticket> waiters;
     bool may_have_changed = false;  // since its first waiter's last attempt was begun
@@ -91,6 +94,8 @@ class BlockedCommands {
     Nanos arrived_at = 0;
     Nanos ends_at = kNever;
     Nanos timer = kNever;
+    bool reads_group = false;      // Its wait ends when one of its keys expires.
+    bool will_ask_expiry = false;  // when its timer fires
 
     bool is_attempting() const { return state == State::kQueued || state == State::kInFlight; }
   };
@@ -98,12 +103,14 @@ class BlockedCommands {
   void join_lines(Waiter& waiter);
   bool is_being_woken(const Line& line) const;
   void note_change(Lines::iterator line);
-  void wake(Line& line);
+  void wake(Line& line, Nanos now);
   void queue(Waiter& waiter);
   void send_queued(Nanos now);
   void keep_waiting(Waiter& waiter, std::string_view answer, Nanos now);
   void set_timer(Waiter& waiter, Nanos at);
   void on_timer(Waiter& waiter, Nanos now);
+  void ask_expiry(const Waiter& waiter, Nanos now);
+  void learn_expiry(Waiter& waiter, std::string_view reply, Nanos now);
   void end_early(Connection& connection, Ending ending);
   void end_unserved(Waiter& waiter);
   void remove(Waiter& waiter);

@@ -64,7 +64,7 @@ struct Connection {
   bool wants_long = false;       // what it waits with is sent in pieces
   bool settling = false;         // take no command before those pending are answered
   bool keep_unread = false;      // CLIENT NO-EVICT: is not closed to make room for others
-  bool parked = false;   // it waits in a blocking command, or for a change of its subscriptions
+  bool parked = false;   // by a blocking command, a change of subscriptions, or PublishThrottle
   bool blocked = false;  // its blocking command has found nothing
   bool logged_in = false;
   bool resp3 = false;

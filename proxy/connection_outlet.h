@@ -21,8 +21,10 @@ class ConnectionOutlet {
   virtual void send(Connection& connection, std::string_view resp) = 0;
   /// Writes the cluster's answer to a Redis command.
   virtual void send_answer(Connection& connection, const statemachine::Completion& completion) = 0;
-  /// Whether the connection has so much unread output that it must not get further messages.
-  virtual bool is_too_slow(const Connection& connection) const = 0;
+  /// Whether there is so much unread output that the connection must not get a further message.
+  virtual bool is_too_slow(const Connection& connection, std::size_t message_bytes) const = 0;
+  /// Advances the cluster's clock for a command of the connection, so that it sees keys expire.
+  virtual void tell_time(const Connection& connection, std::uint32_t place, Nanos now) = 0;
   /// Ends Connection::parked, so that its next command is read.
   virtual void resume(Connection& connection) = 0;
   /// Closes it once its output is sent, or with `at_once` without that.

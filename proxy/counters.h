@@ -36,6 +36,7 @@ enum class ProxyCounter : std::uint8_t {
   kOversizedSkipped,    // commands skipped because of their size
   kBackPressure,        // a connection had to wait for the cluster
   kPausedOutput,        // a connection was not read because of its unread replies
+  kPausedPublishers,    // a command had to wait until messages were delivered
   kNotAcceptedInTime,   // commands refused because the cluster did not take them in time
   kSessionsOpened,
   kClockSkewSeconds,  // between this machine and the cluster; 0 while they agree
@@ -84,6 +85,7 @@ struct annulus::dataplane::CounterNames<annulus::proxy::ProxyCounter> {
                "oversized_skipped",
                "back_pressure",
                "paused_output",
+               "paused_publishers",
                "not_accepted_in_time",
                "sessions_opened",
                "clock_skew_seconds",

@@ -4,9 +4,7 @@
 #include <charconv>
 
 #include "dataplane/random_epoch.h"
-#include "statemachine/services/kv/kv_directory.h"
 #include "statemachine/services/kv/kv_topics.h"
-#include "statemachine/services/kv/redis/body.h"
 
 namespace annulus::proxy {
 namespace {
@@ -19,21 +17,11 @@ constexpr Nanos kHubSilenceMax = static_cast<Nanos>(hubs::kHubLeaseMs) * kMillis
 /// A longer update is split, because only a body that fits a value can go to one partition.
 constexpr std::size_t kUpdateBytesMax = 8'192;
 constexpr std::uint32_t kReadingSerial = 0xffffffff;
-/// The log takes this part of the store's limit, which fits well into the headroom above it.
-constexpr std::uint64_t kLogShare = 8;
-/// The hub hears of the cursor after this part of a full log, so that it can drop what was read.
-constexpr std::uint64_t kReportShare = 32;
-
-/// The content of a reply that is one RESP value of this type, if it is.
-std::optional<std::string_view> content_of(const statemachine::Completion& completion, char type) {
-  std::string_view reply = statemachine::kv::as_text(completion.reply);
-  if (completion.status != statemachine::CommandStatus::kOk || !reply.starts_with(type) ||
-      !reply.ends_with("\r\n")) {
-    return std::nullopt;
-  }
-  reply.remove_suffix(2);
-  return reply.substr(type == '$' ? reply.find('\n') + 1 : 1);
-}
+/// A hub keeps messages, and makes publishers wait, until it hears that they were read. It is told
+/// after this part of a full log. The member cannot see the size of messages for others, so the hub
+/// is also told after this time.
+constexpr std::uint64_t kReportShare = 64;
+constexpr Nanos kReportDelay = 20 * kMillisecond;
 
 }  // namespace
 
@@ -46,22 +34,12 @@ HubMember::HubMember(statemachine::PartitionedClient& client, std::uint8_t servi
       sink_(sink),
       sessions_(client, service, kSessions) {}
 
-void HubMember::set_store_limit(std::uint64_t bytes) {
-  log_bytes_max_ =
-      static_cast<std::uint32_t>(std::min<std::uint64_t>(bytes / kLogShare, hubs::kHubLogBytesMax));
-}
-
 void HubMember::join(Nanos now) {
   namespace kv = statemachine::kv;
   id_ = dataplane::random_epoch();
   renew_at_ = now + kRenewalInterval;
-  const statemachine::PartitionMap* const map = client_.map();
-  for (std::uint32_t key_class = 0; key_class < (map == nullptr ? 1 : kv::kKeyClasses);
-       ++key_class) {
-    Hub hub{.key_class = static_cast<std::uint8_t>(key_class), .heard_at = now};
-    if (map != nullptr)
-      hub.place = map->place(service_, body_of(hubs::kHubReadCommand, hub, {}, {}));
-    if (!hubs_.empty() && hubs_.back().place == hub.place) continue;
+  for (const HubAddress& address : find_hubs(client_, service_)) {
+    Hub hub{.key_class = address.key_class, .place = address.place, .heard_at = now};
     hub.topic = kv::topic_of(kv::StoredKey(kv::kInternalSpace, hubs::hub_key(hub.key_class)));
     client_.listen(hub.topic);
     update(hubs_.emplace_back(std::move(hub)), HubAction::kJoin, 0, {});
@@ -108,11 +86,7 @@ std::vector<std::byte> HubMember::body_of(std::string_view command, const Hub& h
                                           std::span<const std::string> subscriptions) {
   const hubs::HubRequest request{hub.key_class, action, log_bytes_max_, id_,
                                  hub.cursor.value_or(0)};
-  std::vector<std::string_view> arguments{command, wire_text(request)};
-  arguments.insert(arguments.end(), subscriptions.begin(), subscriptions.end());
-  std::vector<std::byte> body(hubs::body_bytes(arguments));
-  hubs::encode({.time = static_cast<std::uint64_t>(time_.now_ms())}, arguments, body);
-  return body;
+  return hub_command_body(command, request, time_.now_ms(), subscriptions);
 }
 
 std::uint64_t HubMember::tag_of(const Hub& hub, std::uint32_t serial) const {
@@ -125,6 +99,7 @@ void HubMember::update(Hub& hub, HubAction action, Ticket ticket,
   hub.serial_next = (serial + 1) % kReadingSerial;
   hub.updates.push_back({serial, ticket, {}});
   hub.unreported_bytes = 0;
+  hub.report_at = kNever;
   unsent_.push_back({{hub.place, 0, stream_, tag_of(hub, serial), {}},
                      body_of(hubs::kHubUpdateCommand, hub, action, subscriptions)});
 }
@@ -141,7 +116,7 @@ void HubMember::on_hint(std::uint64_t topic) {
   for (Hub& hub : hubs_) hub.may_have_news |= topic == hub.topic || topic == consensus::kEveryTopic;
 }
 
-void HubMember::poll(bool is_needed, Nanos now) {
+void HubMember::poll(bool is_needed, bool may_read, Nanos now) {
   const bool renews = now >= renew_at_;
   if (renews) {
     renew_at_ = now + kRenewalInterval;
@@ -150,11 +125,10 @@ void HubMember::poll(bool is_needed, Nanos now) {
     if (std::ranges::any_of(hubs_, is_silent)) fail();
   }
   for (Hub& hub : hubs_) {
-    const bool is_answered = hub.updates.empty() || hub.updates.back().log_next;
-    if (is_answered && (renews || hub.unreported_bytes > log_bytes_max_ / kReportShare)) {
+    if (hub.is_answered() && (renews || now >= hub.report_at)) {
       update(hub, HubAction::kUnsubscribe, 0, {});
     }
-    if (!hub.wants_reading()) continue;
+    if (!may_read || !hub.wants_reading()) continue;
     hub.may_have_news = false;
     hub.is_reading = true;
     unsent_.push_back(
@@ -166,7 +140,11 @@ void HubMember::poll(bool is_needed, Nanos now) {
 
 Nanos HubMember::deadline(Nanos now) const {
   if (std::ranges::any_of(hubs_, &Hub::wants_reading)) return now;
-  return unsent_.empty() ? renew_at_ : now + kMillisecond;
+  Nanos deadline = unsent_.empty() ? renew_at_ : now + kMillisecond;
+  for (const Hub& hub : hubs_) {
+    if (hub.is_answered()) deadline = std::min(deadline, hub.report_at);
+  }
+  return deadline;
 }
 
 void HubMember::on_answer(const statemachine::Completion& completion, Nanos now) {
@@ -175,7 +153,7 @@ void HubMember::on_answer(const statemachine::Completion& completion, Nanos now)
   const auto hub = std::ranges::find(hubs_, key_class, &Hub::key_class);
   if (hub == hubs_.end() || completion.tag != tag_of(*hub, serial)) return;
   hub->heard_at = now;
-  const bool is_sound = serial == kReadingSerial ? take_reading(*hub, completion)
+  const bool is_sound = serial == kReadingSerial ? take_reading(*hub, completion, now)
                                                  : take_update(*hub, serial, completion);
   if (!is_sound) fail();
 }
@@ -187,7 +165,7 @@ bool HubMember::take_update(Hub& hub, std::uint32_t serial,
   std::uint64_t log_next = 0;
   if (completion.status == statemachine::CommandStatus::kNoSpace && update->ticket != 0) {
     sink_.on_refused(update->ticket);
-  } else if (const auto number = content_of(completion, ':')) {
+  } else if (const auto number = hub_reply_content(completion, ':')) {
     std::from_chars(number->data(), number->data() + number->size(), log_next);
   } else {
     return false;
@@ -199,12 +177,16 @@ bool HubMember::take_update(Hub& hub, std::uint32_t serial,
   return true;
 }
 
-bool HubMember::take_reading(Hub& hub, const statemachine::Completion& completion) {
+bool HubMember::take_reading(Hub& hub, const statemachine::Completion& completion, Nanos now) {
   hub.is_reading = false;
-  std::string_view rest = content_of(completion, '$').value_or("");
+  std::string_view rest = hub_reply_content(completion, '$').value_or("");
   hubs::HubReading reading{};
   if (!take_wire(rest, reading)) return false;
   hub.unreported_bytes += rest.size();
+  if (reading.cursor.get() != hub.cursor) {
+    const bool is_much = hub.unreported_bytes > log_bytes_max_ / kReportShare;
+    hub.report_at = std::min(hub.report_at, is_much ? now : now + kReportDelay);
+  }
   while (!rest.empty()) {
     hubs::HubRecord record{};
     if (!take_wire(rest, record) || record.bytes > rest.size()) return false;
@@ -212,6 +194,10 @@ bool HubMember::take_reading(Hub& hub, const statemachine::Completion& completio
     rest.remove_prefix(record.bytes);
     hubs::HubMessage message{};
     if (!take_wire(content, message) || message.channel_bytes > content.size()) return false;
+    if (message.members == 0) {
+      sink_.on_missed(message.kind, content);
+      continue;
+    }
     advance(hub, record.number);
     sink_.on_message(message.kind, content.substr(0, message.channel_bytes),
                      content.substr(message.channel_bytes));

@@ -12,8 +12,8 @@
 #include <vector>
 
 #include "proxy/cluster_time.h"
+#include "proxy/hub_commands.h"
 #include "proxy/patient_sessions.h"
-#include "statemachine/services/kv/redis/pubsub_protocol.h"
 
 namespace annulus::proxy {
 
@@ -32,6 +32,8 @@ class HubMember {
    public:
     virtual void on_message(ChannelKind kind, std::string_view channel,
                             std::string_view payload) = 0;
+    /// A hub has dropped messages of this channel before the proxy has read them.
+    virtual void on_missed(ChannelKind kind, std::string_view channel) = 0;
     /// The changes below `ticket` are in effect, and all messages before them were delivered.
     virtual void on_confirmed_below(Ticket ticket) = 0;
     /// The store has no room for all of a change.
@@ -55,13 +57,13 @@ class HubMember {
 
   /// Sets how many clients subscribe to some names. Unless `adds`, each count is lower than before.
   Ticket change(std::span<const Count> counts, bool adds, Nanos now);
-  /// Logs take a share of the store's memory limit at most.
-  void set_store_limit(std::uint64_t bytes);
+  void set_store_limit(std::uint64_t bytes) { log_bytes_max_ = hub_log_bytes_max(bytes); }
 
   void on_hint(std::uint64_t topic);
   void on_answer(const statemachine::Completion& completion, Nanos now);
-  /// It leaves the hubs some time after `is_needed` has become false.
-  void poll(bool is_needed, Nanos now);
+  /// It leaves the hubs some time after `is_needed` has become false. Without `may_read` it
+  /// leaves new messages in the hubs.
+  void poll(bool is_needed, bool may_read, Nanos now);
   Nanos deadline(Nanos now) const;
 
  private:
@@ -83,8 +85,10 @@ class HubMember {
     bool may_have_news = false;
     bool is_reading = false;
     std::uint64_t unreported_bytes = 0;  // of readings since the hub last heard of the cursor
+    Nanos report_at = kNever;
     Nanos heard_at = 0;
 
+    bool is_answered() const { return updates.empty() || updates.back().log_next; }
     bool wants_reading() const { return may_have_news && !is_reading && cursor; }
   };
   struct Unsent {
@@ -102,7 +106,7 @@ class HubMember {
               std::span<const std::string> subscriptions);
   void send_unsent(Nanos now);
   bool take_update(Hub& hub, std::uint32_t serial, const statemachine::Completion& completion);
-  bool take_reading(Hub& hub, const statemachine::Completion& completion);
+  bool take_reading(Hub& hub, const statemachine::Completion& completion, Nanos now);
   void advance(Hub& hub, std::uint64_t cursor);
 
   statemachine::PartitionedClient& client_;

@@ -40,8 +40,10 @@ foreach name, sources : {
   ),
   'waiting': files(
     'blocked_commands.cc',
+    'hub_commands.cc',
     'hub_member.cc',
     'patient_sessions.cc',
+    'publish_throttle.cc',
     'subscribers.cc',
   ),
   'tls': files(

@@ -205,8 +205,10 @@ dataplane::PollResult Proxy::poll(Nanos now, std::uint32_t budget) {
   if (handshakes_ != nullptr) continue_handshakes(now);
   blocked_.poll(now);
   subscribers_.poll(now);
+  publishers_.poll(sessions_.handles, now);
   retry_waiting(waiting_, now);
   retry_waiting(waiting_long_, now);
+  work += serve_publishers(now);
   work += serve_ready(now);
   watch_time(now);
   if (level_.wants_probe()) probe_level(now);
@@ -222,7 +224,8 @@ dataplane::PollResult Proxy::poll(Nanos now, std::uint32_t budget) {
 Nanos Proxy::next_deadline(Nanos now, Nanos client_deadline) const {
   if (!ready_.empty() || !dirty_.empty()) return now;
   Nanos deadline = std::min(client_deadline, sessions_checked_at_ + kSecond);
-  deadline = std::min({deadline, blocked_.deadline(now), subscribers_.deadline(now)});
+  deadline = std::min(
+      {deadline, blocked_.deadline(now), subscribers_.deadline(now), publishers_.deadline(now)});
   for (const IndexQueue* waiting : {&waiting_, &waiting_long_}) {
     if (waiting->empty()) continue;
     deadline = std::min(deadline, connections_[waiting->front()].waiting_since + options_.deadline);
@@ -290,6 +293,16 @@ void Proxy::retry_waiting(IndexQueue& waiting, Nanos now) {
   }
 }
 
+/// Those who have waited come before new publishers, and queue behind each other if they have more.
+std::uint32_t Proxy::serve_publishers(Nanos now) {
+  std::uint32_t served = 0;
+  for (; Connection* const connection = publishers_.release(now); ++served) {
+    outlet_->resume(*connection);
+    serve_or_queue(*connection, now);
+  }
+  return served;
+}
+
 std::uint32_t Proxy::serve_ready(Nanos now) {
   const auto taken = [this] {
     return counters_[ProxyCounter::kCommandsReplicated].get() +
@@ -302,15 +315,18 @@ std::uint32_t Proxy::serve_ready(Nanos now) {
     Connection& connection = connections_[ready_.front()];
     ready_.pop();
     connection.in_ready = false;
-    if (!connection.open() || connection.closing || connection.in_waiting) continue;
-    if (serve(connection, now) == Progress::kWaiting) {
-      counters_[ProxyCounter::kBackPressure].add();
-      connection.in_waiting = true;
-      connection.waiting_since = now;
-      queue_of(connection).push(connection.index);
-    }
+    serve_or_queue(connection, now);
   }
   return served;
+}
+
+void Proxy::serve_or_queue(Connection& connection, Nanos now) {
+  if (!connection.open() || connection.closing || connection.in_waiting) return;
+  if (serve(connection, now) != Progress::kWaiting) return;
+  counters_[ProxyCounter::kBackPressure].add();
+  connection.in_waiting = true;
+  connection.waiting_since = now;
+  queue_of(connection).push(connection.index);
 }
 
 }  // namespace annulus::proxy

@@ -25,6 +25,7 @@
 #include "proxy/local_commands.h"
 #include "proxy/partition_room.h"
 #include "proxy/password.h"
+#include "proxy/publish_throttle.h"
 #include "proxy/request.h"
 #include "proxy/subscribers.h"
 #include "proxy/tls_handshakes.h"
@@ -108,7 +109,9 @@ class Proxy final : public dataplane::Stage, private statemachine::CompletionSin
   }
   void trim_memory(Nanos now);
   void retry_waiting(IndexQueue& waiting, Nanos now);
+  std::uint32_t serve_publishers(Nanos now);
   std::uint32_t serve_ready(Nanos now);
+  void serve_or_queue(Connection& connection, Nanos now);
   Nanos next_deadline(Nanos now, Nanos client_deadline) const;
 
   // proxy_connections.cc: the kernel's side of a connection.
@@ -180,6 +183,7 @@ class Proxy final : public dataplane::Stage, private statemachine::CompletionSin
     std::uint8_t flags;
     std::uint32_t body_bytes;
     std::uint32_t reply_bytes_likely;
+    PublishLoad publish_load;
   };
   statemachine::SubmitOutcome submit(Connection& connection, const Submission& what, Nanos now,
                                      std::uint32_t& slot, std::span<std::byte>& body);
@@ -229,8 +233,8 @@ class Proxy final : public dataplane::Stage, private statemachine::CompletionSin
   void on_hints(std::span<const std::uint64_t> topics, Nanos now) override;
 
   // proxy_time.cc: what makes keys expire.
-  void tell_time(const Connection& connection, std::uint32_t place, std::uint32_t stream,
-                 Nanos now);
+  void tell_time(const statemachine::SessionHandle* session, std::uint32_t place,
+                 std::uint32_t stream, Nanos now);
   bool time_is_settled() const {
     return options_.services.kv == 0 || (time_.known() && !repair_undecided_ && !repairing_time_);
   }
@@ -312,6 +316,10 @@ class Proxy final : public dataplane::Stage, private statemachine::CompletionSin
   std::vector<Slot> slots_;
   std::vector<CommandTrace> traces_ = std::vector<CommandTrace>(slots_.size());  // by slot
   std::uint32_t slots_free_ = kNone;
+  PublishThrottle publishers_{
+      client_,
+      time_,
+      {options_.services.kv, options_.clients_max, slots_.size(), options_.deadline}};
   std::vector<Connection> connections_;
   std::vector<std::uint32_t> connections_free_;
   std::uint64_t connection_id_last_ = 0;

@@ -50,7 +50,7 @@ Proxy::Progress Proxy::run(Connection& connection, std::string_view input, std::
         break;
       case ParseOutcome::kCommand:
         if (arguments_->size() > 0 && !execute(connection, now)) {
-          return connection.settling ? Progress::kPaused : Progress::kWaiting;
+          return connection.settling || connection.parked ? Progress::kPaused : Progress::kWaiting;
         }
         break;
     }
@@ -279,9 +279,12 @@ bool Proxy::submit_request(Connection& connection, Nanos now) {
     answer_error(connection, kCrossSlot);
     return true;
   }
-  const Submission what{place, request_->service(),
-                        stale ? statemachine::kStaleRead : request_->flags(), bytes,
-                        request_->reply_bytes_likely()};
+  const Submission what{place,
+                        request_->service(),
+                        stale ? statemachine::kStaleRead : request_->flags(),
+                        bytes,
+                        request_->reply_bytes_likely(),
+                        request_->publish_load()};
   switch (submit(connection, what, now, index, body)) {
     case SubmitOutcome::kAccepted:
       if (index == kNone) {
@@ -315,7 +318,8 @@ SubmitOutcome Proxy::submit(Connection& connection, const Submission& what, Nano
       connection.wants_long = false;
       return wait_or_refuse(connection);
     }
-    tell_time(connection, what.place, stale ? options_.clients_max : connection.index, now);
+    tell_time(connection.pending != 0 ? &connection.session : nullptr, what.place,
+              stale ? options_.clients_max : connection.index, now);
   }
   const bool in_pieces = what.body_bytes > value_body_bytes_;
   connection.wants_long = in_pieces;
@@ -327,6 +331,11 @@ SubmitOutcome Proxy::submit(Connection& connection, const Submission& what, Nano
   const bool several = what.place == PartitionMap::kSeveral;
   if (connection.pending != 0 && several != connection.several) {
     connection.settling = true;
+    return SubmitOutcome::kBusy;
+  }
+  const bool may_publish = what.publish_load.bytes != 0;
+  if (may_publish && !publishers_.admit(connection, what.place, now)) {
+    counters_[ProxyCounter::kPausedPublishers].add();
     return SubmitOutcome::kBusy;
   }
   if (several) {
@@ -349,6 +358,7 @@ SubmitOutcome Proxy::submit(Connection& connection, const Submission& what, Nano
       connection.several = several;
       slots_[index].reply_units = long_reply_units(connection, what.reply_bytes_likely);
       append_slot(connection, index);
+      if (may_publish) publishers_.on_submitted(index, what.place, what.publish_load);
       counters_[ProxyCounter::kCommandsReplicated].add();
       connection.refuse_next = false;
       // Its next commands, in other sessions, would overtake the pieces.

@@ -130,10 +130,13 @@ void Proxy::complete(const Completion& completion, Nanos now) {
   if ((completion.tag & BlockedCommands::kTagBit) != 0) return blocked_.on_answer(completion, now);
   if ((completion.tag & HubMember::kTagBit) != 0)
     return subscribers_.member().on_answer(completion, now);
+  if ((completion.tag & PublishThrottle::kTagBit) != 0)
+    return publishers_.on_answer(completion, now);
   const auto index = static_cast<std::uint32_t>(completion.tag);
   if (index == kNone) {
     return completion.tag == kLevelTag ? learn_level(completion, now) : learn_time(completion, now);
   }
+  publishers_.on_completed(index);
   Slot& slot = slots_[index];
   if (completion.status != CommandStatus::kOk && completion.status != CommandStatus::kNotFound &&
       completion.status != CommandStatus::kRefused) {

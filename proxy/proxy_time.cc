@@ -26,10 +26,10 @@ constexpr Nanos kRepairInterval = 60 * kSecond;
 
 }  // namespace
 
-/// In the session and stream of the command that it is for, which must not overtake it; or in
-/// nobody's stream.
-void Proxy::tell_time(const Connection& connection, std::uint32_t place, std::uint32_t stream,
-                      Nanos now) {
+/// The time goes in the session and the stream of the command that it is for, which must not
+/// overtake it. If `session` is null, any session will do.
+void Proxy::tell_time(const statemachine::SessionHandle* session, std::uint32_t place,
+                      std::uint32_t stream, Nanos now) {
   // What was told to all need not be told to one.
   Nanos& told_at = time_told_at_[std::min<std::size_t>(place, time_told_at_.size() - 1)];
   const bool in_use = expiry_in_use_ || !status_known_ || now - expiry_set_at_ < kSecond;
@@ -41,14 +41,13 @@ void Proxy::tell_time(const Connection& connection, std::uint32_t place, std::ui
   std::span<std::byte> body;
   // The command will look for a session that takes it in the same way. If none does now, the next
   // command tries again.
-  statemachine::SessionHandle session = connection.session;
   auto outcome = statemachine::SubmitOutcome::kWindowFull;
-  const std::size_t choices = connection.pending != 0 ? 1 : sessions_.handles.size();
+  const std::size_t choices = session != nullptr ? 1 : sessions_.handles.size();
   for (std::size_t tried = 0; tried < choices; ++tried) {
-    if (connection.pending == 0) session = sessions_.handles[sessions_.next];
-    outcome = client_.submit(place, session, options_.services.kv, 0, body_bytes(request), kNone,
+    const auto chosen = session != nullptr ? *session : sessions_.handles[sessions_.next];
+    outcome = client_.submit(place, chosen, options_.services.kv, 0, body_bytes(request), kNone,
                              now, body, options_.deadline, stream);
-    if (outcome == statemachine::SubmitOutcome::kAccepted || connection.pending != 0) break;
+    if (outcome == statemachine::SubmitOutcome::kAccepted || session != nullptr) break;
     sessions_.next = (sessions_.next + 1) % static_cast<std::uint32_t>(sessions_.handles.size());
   }
   if (outcome != statemachine::SubmitOutcome::kAccepted) return;
@@ -123,6 +122,7 @@ void Proxy::learn_time(const statemachine::Completion& completion, Nanos now) {
   status_known_ = true;
   room_.learn(status, status_asked_at_);
   subscribers_.member().set_store_limit(status.limit_bytes);
+  publishers_.set_store_limit(status.limit_bytes);
   expiry_in_use_ = status.expiring != 0;
   local_.set_expiring(status.expiring);
   // While no key has an expiry time, there is nothing for an operator to weigh up.

@@ -202,8 +202,12 @@ SubmitOutcome Proxy::submit_transaction(Connection& connection, Transaction& tra
     answer_error(connection, kCrossSlot);
     return SubmitOutcome::kAccepted;
   }
-  const Submission what{place, statemachine::kSystemService, transaction.flags(),
-                        transaction.body_bytes(), transaction.reply_bytes_likely()};
+  const Submission what{place,
+                        statemachine::kSystemService,
+                        transaction.flags(),
+                        transaction.body_bytes(),
+                        transaction.reply_bytes_likely(),
+                        transaction.publish_load()};
   const SubmitOutcome outcome = submit(connection, what, now, index, body);
   if (outcome != SubmitOutcome::kAccepted) return outcome;
   if (index == kNone) {

@@ -21,10 +21,16 @@ class Proxy::Outlet final : public ConnectionOutlet {
       render_reply(ReplyShape::kResp, completion.status, completion.reply, writer);
     });
   }
-  bool is_too_slow(const Connection& connection) const override {
+  bool is_too_slow(const Connection& connection, std::size_t message_bytes) const override {
+    // Copies of a long message must leave memory for the replies of other clients.
+    const ChunkPool& chunks = proxy_.chunks_;
+    if (chunks.available() / 2 < message_bytes / Chunk::kBytes) return true;
     const bool is_pressed = connection.write_blocked && proxy_.room_is_short();
     return connection.out.bytes() >
            (is_pressed ? kSubscriberOutputBytesMax / 32 : kSubscriberOutputBytesMax);
+  }
+  void tell_time(const Connection& connection, std::uint32_t place, Nanos now) override {
+    proxy_.tell_time(nullptr, place, connection.index, now);
   }
   void resume(Connection& connection) override {
     connection.parked = false;
@@ -76,7 +82,7 @@ bool Proxy::start_blocking(Connection& connection, Nanos now) {
     answer_error(connection, kCrossSlot);
     return true;
   }
-  tell_time(connection, place, connection.index, now);
+  tell_time(nullptr, place, connection.index, now);
   std::vector<std::byte> body(request_->body_bytes());
   request_->encode(body);
   const std::string_view error = blocked_.start(connection, place, std::move(body), now);

@@ -299,6 +299,16 @@ TEST_F(WaitingTest, StreamEntryReachesAllReadersAndOneConsumerOfEachGroup) {
   EXPECT_EQ(received(second), "-UNBLOCKED the stream key no longer exists\r\n");
 }
 
+TEST_F(WaitingTest, GroupReaderIsUnblockedWhenItsStreamExpiresOnAnIdleCluster) {
+  call("XGROUP CREATE s g $ MKSTREAM");
+  Socket& reader = send("XREADGROUP GROUP g a BLOCK 0 STREAMS s >");
+  call("PEXPIRE s 50");
+  pass(5 * kMillisecond);
+  usleep(100'000);  // Keys expire by the machine's clock.
+  pass(250 * kMillisecond);
+  EXPECT_EQ(received(reader), "-UNBLOCKED the stream key no longer exists\r\n");
+}
+
 TEST_F(WaitingTest, ClientUnblockEndsAWait) {
   Socket& waiter = send("CLIENT ID\r\nBLPOP q 0\r\nBLPOP q 0");
   const std::string id = std::to_string(std::stoi(received(waiter).substr(1)));
@@ -368,6 +378,58 @@ TEST_F(WaitingTest, SlowSubscriberIsCutOffAndOthersGoOn) {
   EXPECT_GT(sent, 32);
   pass(5 * kMillisecond);
   EXPECT_EQ(call("PUBLISH a x"), ":1\r\n");
+}
+
+/// Each publisher sends its command 100 times, which together is twice what the hub's log holds.
+class PublishBurstTest : public WaitingTest, public testing::WithParamInterface<std::string> {};
+
+TEST_P(PublishBurstTest, SlowsThePublishersDownAndLosesNoMessage) {
+  constexpr std::size_t kPublishers = 40;
+  constexpr std::size_t kCommands = 100;
+  const std::string payload(4'000, 'm');
+  std::string command = encode({"PUBLISH", "a", payload});
+  if (GetParam() == "transaction") command = "MULTI\r\n" + command + "EXEC\r\n";
+  if (GetParam() == "script") {
+    command = encode({"EVAL", "return redis.call('publish', 'a', string.rep('m', 4000))", "0"});
+  }
+  Socket& subscriber = send("SUBSCRIBE a");
+  received(subscriber);
+  std::vector<Socket*> sockets(8, &subscriber);  // It reads eight times in each turn.
+  for (std::size_t i = 0; i < kPublishers; ++i) {
+    sockets.push_back(&connect());
+    for (std::size_t j = 0; j < kCommands; ++j) sockets.back()->queue(command);
+  }
+  const std::size_t wanted = kPublishers * kCommands * encode({"message", "a", payload}).size();
+  run_until(sockets, [&] { return subscriber.closed || subscriber.received.size() >= wanted; });
+  EXPECT_EQ(subscriber.received.size(), wanted);
+  EXPECT_GT(count(ProxyCounter::kPausedPublishers), 0U);
+}
+
+INSTANTIATE_TEST_SUITE_P(, PublishBurstTest, testing::Values("command", "transaction", "script"),
+                         [](const auto& each) { return each.param; });
+
+TEST_F(WaitingTest, ScriptThatOverflowsTheLogDisconnectsOnlyTheSubscribersOfItsChannel) {
+  Socket& busy = send("PSUBSCRIBE b*");
+  Socket& quiet = send("SUBSCRIBE quiet");
+  received(quiet);
+  call(
+      "EVAL \"local m = string.rep('m', 1e6) for i = 1, 12 do redis.call('publish', 'b', m) end\" "
+      "0");
+  call("PUBLISH quiet x");
+  const std::string wanted = encode({"message", "quiet", "x"});
+  EXPECT_EQ(ask(quiet, "", wanted.size()), wanted);
+  EXPECT_EQ(received(busy), confirmed("psubscribe", "b*", 1));
+  EXPECT_TRUE(busy.closed);
+}
+
+TEST_F(WaitingTest, PublishersThatWaitGetErrorsWhileTheClusterIsDown) {
+  alive_ = false;
+  Socket& publisher = connect();
+  const std::string command = encode({"PUBLISH", "a", std::string(20'000, 'm')});
+  for (int i = 0; i < 60; ++i) publisher.queue(command);
+  pass(5 * options_.deadline, &publisher);
+  EXPECT_GT(count(ProxyCounter::kPausedPublishers), 0U);
+  EXPECT_EQ(std::ranges::count(publisher.received, '\n'), 60);
 }
 
 TEST_F(WaitingTest, SubscribersOutlastAShortOutageAndAreClosedInALongOne) {

@@ -140,6 +140,16 @@ bool Request::sets_expiry() const {
   return op == KvOp::kPutTimed || op == KvOp::kExpire || op == KvOp::kReadAndExpire;
 }
 
+/// Scripts with declared keys have other names here, and cannot publish.
+PublishLoad Request::redis_publish_load() const {
+  const CommandInfo& command = native_.command();
+  if (!command.has(redis::kWrites)) return {};
+  if (command.group == "pubsub") return {.bytes = body_bytes_};
+  const bool is_script =
+      command.name == "eval" || command.name == "evalsha" || command.name == "fcall";
+  return is_script ? PublishLoad{.bytes = body_bytes_, .scripts = 1} : PublishLoad{};
+}
+
 std::string_view Request::prepare_btree(CommandId id, Strings arguments) {
   namespace btree = statemachine::btree;
   if (services_.btree == 0) {

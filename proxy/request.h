@@ -12,6 +12,7 @@
 #include "proxy/cluster_time.h"
 #include "proxy/command_table.h"
 #include "proxy/parallel_scripts.h"
+#include "proxy/publish_load.h"
 #include "proxy/resp_parser.h"
 #include "statemachine/btree/btree_codec.h"
 #include "statemachine/kv/kv_codec.h"
@@ -98,6 +99,9 @@ class Request final : private redis::SenderClock {
   ReplyShape shape() const { return shape_; }
   /// It lets a key expire some time.
   bool sets_expiry() const;
+  PublishLoad publish_load() const {
+    return shape_ == ReplyShape::kResp ? redis_publish_load() : PublishLoad{};
+  }
   /// How long the reply may be, if no value in it is longer than kOrdinaryValueBytes.
   std::uint32_t reply_bytes_likely() const;
   /// Of the longest value to be written, if that is over kOrdinaryValueBytes; else 0.
@@ -120,6 +124,7 @@ class Request final : private redis::SenderClock {
   std::string_view prepare_script_budget(Strings arguments);
   std::string_view prepare_btree(CommandId id, Strings arguments);
   std::string_view finish_kv(std::string_view error = {});
+  PublishLoad redis_publish_load() const;
   void add_btree_clear();
   void encode_clear_all(std::span<std::byte> body) const;
 

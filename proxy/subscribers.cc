@@ -8,6 +8,8 @@
 namespace annulus::proxy {
 namespace {
 
+constexpr std::size_t kOrdinaryOutputBytes = 256U << 10U;
+
 std::size_t index_of(ChannelKind kind) { return static_cast<std::size_t>(kind); }
 
 void append_bulk(std::string& resp, std::string_view bytes) {
@@ -15,6 +17,11 @@ void append_bulk(std::string& resp, std::string_view bytes) {
 }
 
 char push_type(const Connection& connection) { return connection.resp3 ? '>' : '*'; }
+
+/// Whether much output waits for the proxy, and not for a slow client.
+bool is_sending(const Connection& connection) {
+  return connection.out.bytes() > kOrdinaryOutputBytes && !connection.write_blocked;
+}
 
 }  // namespace
 
@@ -158,20 +165,40 @@ void Subscribers::poll(Nanos now) {
     member_.change(counts, false, now);
     lowered_.clear();
   }
-  member_.poll(!clients_.empty(), now);
+  std::erase_if(sending_, [](const auto& entry) {
+    return !is_sending(*entry.first) || entry.first->bytes_sent >= entry.second;
+  });
+  member_.poll(!clients_.empty(), sending_.empty(), now);
+}
+
+/// Calls `visit` with the subscribers of each name that matches, and with the name of a pattern.
+template <typename Visit>
+void Subscribers::for_each_match(ChannelKind kind, std::string_view channel,
+                                 const Visit& visit) const {
+  const bool is_sharded = kind == ChannelKind::kShardChannel;
+  const auto& named = channels_[index_of(is_sharded ? kind : ChannelKind::kChannel)];
+  if (const auto found = named.find(channel); found != named.end()) visit(found->second, nullptr);
+  if (is_sharded) return;
+  for (const auto& [pattern, subscribed] : channels_[index_of(ChannelKind::kPattern)]) {
+    if (statemachine::kv::matches_glob(pattern, channel)) visit(subscribed, &pattern);
+  }
 }
 
 void Subscribers::on_message(ChannelKind kind, std::string_view channel, std::string_view payload) {
-  const bool is_sharded = kind == ChannelKind::kShardChannel;
-  const auto& named = channels_[index_of(is_sharded ? kind : ChannelKind::kChannel)];
-  if (const auto found = named.find(channel); found != named.end()) {
-    deliver(found->second, {is_sharded ? "smessage" : "message", channel, payload});
-  }
-  if (is_sharded) return;
-  for (const auto& [pattern, subscribed] : channels_[index_of(ChannelKind::kPattern)]) {
-    if (!statemachine::kv::matches_glob(pattern, channel)) continue;
-    deliver(subscribed, {"pmessage", pattern, channel, payload});
-  }
+  for_each_match(kind, channel, [&](const Channel& subscribed, const std::string* pattern) {
+    if (pattern != nullptr) return deliver(subscribed, {"pmessage", *pattern, channel, payload});
+    const bool is_sharded = kind == ChannelKind::kShardChannel;
+    deliver(subscribed, {is_sharded ? "smessage" : "message", channel, payload});
+  });
+  if (message_.capacity() > kOrdinaryOutputBytes) std::string().swap(message_);
+}
+
+void Subscribers::on_missed(ChannelKind kind, std::string_view channel) {
+  for_each_match(kind, channel, [this](const Channel& subscribed, const std::string*) {
+    for (Connection* const connection : subscribed.receivers) {
+      outlet_.disconnect(*connection, ProxyCounter::kCloseSubscriptionLost, false);
+    }
+  });
 }
 
 void Subscribers::deliver(const Channel& channel, std::initializer_list<std::string_view> words) {
@@ -179,12 +206,15 @@ void Subscribers::deliver(const Channel& channel, std::initializer_list<std::str
   for (const std::string_view word : words) append_bulk(message_, word);
   for (Connection* const connection : channel.receivers) {
     if (connection->closing) continue;
-    if (outlet_.is_too_slow(*connection)) {
+    if (outlet_.is_too_slow(*connection, message_.size())) {
       outlet_.disconnect(*connection, ProxyCounter::kCloseSlowSubscriber, true);
       continue;
     }
     message_[0] = push_type(*connection);
     outlet_.send(*connection, message_);
+    if (is_sending(*connection)) {
+      sending_[connection] = connection->bytes_sent + connection->out.bytes();
+    }
   }
 }
 

@@ -64,9 +64,12 @@ class Subscribers final : private HubMember::Sink {
   static void add_reply(Change& change, const std::string_view* name);
   void begin(Change change, Nanos now);
   void stop_receiving(Connection& connection, ChannelKind kind, std::string_view name);
+  template <typename Visit>
+  void for_each_match(ChannelKind kind, std::string_view channel, const Visit& visit) const;
   void deliver(const Channel& channel, std::initializer_list<std::string_view> words);
 
   void on_message(ChannelKind kind, std::string_view channel, std::string_view payload) override;
+  void on_missed(ChannelKind kind, std::string_view channel) override;
   void on_confirmed_below(HubMember::Ticket ticket) override;
   void on_refused(HubMember::Ticket ticket) override;
   void on_lost() override;
@@ -78,6 +81,9 @@ class Subscribers final : private HubMember::Sink {
   std::map<HubMember::Ticket, Change> changes_;
   /// Names that have lost clients of which the cluster has not been told.
   std::set<std::pair<ChannelKind, std::string>> lowered_;
+  /// The proxy reads no further messages until these connections have been sent this many bytes in
+  /// total, or take no more. Otherwise it could fill their output faster than it writes.
+  std::map<const Connection*, std::uint64_t> sending_;
   std::size_t subscriptions_ = 0;
   std::string message_;  // while it is delivered
 };

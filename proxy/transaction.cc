@@ -150,6 +150,9 @@ bool Transaction::add(ChunkPool& pool, const Request& request, std::span<std::by
   replicated_ += note.replies;
   reply_bytes_likely_ =
       std::min(reply_bytes_likely_ + request.reply_bytes_likely(), statemachine::kReplyBytesMax);
+  const PublishLoad load = request.publish_load();
+  publish_load_.bytes += load.bytes;
+  publish_load_.scripts += load.scripts;
   writes_ = writes_ || (request.flags() & statemachine::kReadOnly) == 0;
   return fits && entries_.append(pool, {kZeros, padding}) &&
          notes_.append(pool, view_of(&note, sizeof(note)));

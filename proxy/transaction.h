@@ -45,6 +45,7 @@ class Transaction {
   /// The atomic command's body.
   std::uint32_t body_bytes() const;
   std::uint32_t reply_bytes_likely() const { return reply_bytes_likely_; }
+  PublishLoad publish_load() const { return publish_load_; }
   void encode(std::span<std::byte> body) const;
 
   /// What render_transaction() needs; the caller owns it from then on.
@@ -64,6 +65,7 @@ class Transaction {
   std::uint32_t reply_bytes_least_ = 0;  // of the cluster's answer
   std::uint32_t locals_ = 0;
   std::uint32_t reply_bytes_likely_ = 0;
+  PublishLoad publish_load_;
   ByteChain entries_;
   ByteChain notes_;
 };

@@ -37,6 +37,8 @@ foreach name, command : {
   'named_settings': [files('named_settings.py'), annulus],
   'process_log': [files('process_log.py'), annulus, dpdk.found() ? 'hub' : []],
   'own_namespace': [files('own_namespace.py'), annulus],
+  'publishers': [files('publishers.py'), annulus],
+  'publishers_partitions': [files('publishers.py'), annulus, 'partitions'],
   'reads': [files('reads.py'), annulus],
   'released_checkpoints': [files('released_checkpoints.py'), annulus],
   'released_log': [files('released_log.py'), annulus],

@@ -24,8 +24,8 @@ QUEUES = [f"queue{number}" for number in range(6)]
 
 
 class TwoProxies(Nodes):
-    def __init__(self, annulus, partitions):
-        self.partitions = partitions
+    def __init__(self, annulus, partitions, mtu=1500, deadline_ms=5000):
+        self.partitions, self.mtu, self.deadline_ms = partitions, mtu, deadline_ms
         self.listen = {"proxy1": free_port(), "proxy2": free_port()}
         super().__init__(annulus)
         for name in ("proxy1", "proxy2", *(["replica3", "replica4"] if partitions > 1 else [])):
@@ -37,7 +37,7 @@ class TwoProxies(Nodes):
 
     def configure(self, name):
         text = (f'[cluster]\nid = {CLUSTER}\ndissemination = "fanout"\nsecret_file = "secret"\n'
-                f'partitions = {self.partitions}\n'
+                f'partitions = {self.partitions}\nmtu = {self.mtu}\n'
                 f'[process]\nruntime = "{self.directory}"\nidle = "sleep"\n')
         cpus = sorted(os.sched_getaffinity(0))[:2]
         if self.partitions == 1 and name.startswith("replica"):
@@ -47,6 +47,7 @@ class TwoProxies(Nodes):
             text += f'[[{table}]]\nname = "{node}"\nid = {number}\naddress = "127.0.0.1:{port}"\n'
             if node in self.listen:
                 text += f'listen = "127.0.0.1:{self.listen[node]}"\n'
+                text += f"command_deadline_ms = {self.deadline_ms}\n"
             if table == "replicas" and self.partitions > 1:
                 text += f"partitions = [{(int(node[-1]) - 1) // 2}]\n"
         self.path(name).write_text(text)

@@ -7,11 +7,16 @@
 #include "statemachine/services/kv/kv_glob.h"
 #include "statemachine/services/kv/redis/call.h"
 #include "statemachine/services/kv/redis/command_id.h"
+#include "statemachine/services/kv/redis/executor.h"
 #include "statemachine/services/kv/redis/families.h"
 #include "statemachine/services/kv/redis/pubsub_hub.h"
 
 namespace annulus::statemachine::kv::redis {
 namespace {
+
+constexpr std::size_t kMessageBytesMaxAtLevel2 = std::size_t{1} << 20U;
+
+bool has_level_3(Call& call) { return call.executor().feature_level() >= 3; }
 
 Key hub_in(std::uint32_t key_class) {
   return {kInternalSpace, hub_key(static_cast<std::uint8_t>(key_class))};
@@ -26,7 +31,7 @@ std::optional<PubsubHub> open_hub(Call& call, const Key& key) {
     return std::nullopt;
   }
   if (items == nullptr) items = &call.keys().overwrite(key, KvType::kHash);
-  return PubsubHub(*items, call.keys().now());
+  return PubsubHub(*items, call.keys().now(), call.executor().feature_level());
 }
 
 /// Clients' commands use the hub in class 0, except in a script whose replica does not hold that.
@@ -37,25 +42,38 @@ std::optional<PubsubHub> open_nearest_hub(Call& call) {
 
 void find_first_hub(Arguments /*arguments*/, std::vector<Key>& keys) { keys.push_back(hub_in(0)); }
 
+/// The entry of a hub may be rounded up when it grows.
+std::uint32_t message_growth(Arguments arguments) {
+  return static_cast<std::uint32_t>(arguments[1].size() + arguments[2].size()) +
+         2 * PubsubHub::kItemOverhead;
+}
+
+/// A long message reserves its memory when it is executed, because level 2 must refuse it for its
+/// length even in a full store, and the level is not known here.
+std::uint32_t publish_growth(Arguments arguments) {
+  if (arguments[1].size() > kChannelBytesMax) return 0;
+  return arguments[2].size() > kMessageBytesMaxAtLevel2 ? kUnboundedGrowth
+                                                        : message_growth(arguments);
+}
+
 template <ChannelKind kKind>
 void publish(Call& call) {
   if (call[1].size() > kChannelBytesMax) {
     return call.error("ERR channel is too long: " + std::to_string(call[1].size()) +
                       " bytes, at most " + std::to_string(kChannelBytesMax));
   }
-  if (call[2].size() > kPublishedBytesMax) {
+  const std::size_t bytes_max = has_level_3(call) ? kValueBytesMax : kMessageBytesMaxAtLevel2;
+  if (call[2].size() > bytes_max) {
     return call.error("ERR message is too large: " + std::to_string(call[2].size()) +
-                      " bytes, at most " + std::to_string(kPublishedBytesMax) +
-                      "; store it in a key, and publish the key's name");
+                      " bytes, at most " + std::to_string(bytes_max) +
+                      (has_level_3(call) ? "; publish it in several parts"
+                                         : "; store it in a key, and publish the key's name"));
+  }
+  if (call[2].size() > kMessageBytesMaxAtLevel2 &&
+      !call.reserve(message_growth(call.arguments()))) {
+    return;
   }
   call.reply().count(open_nearest_hub(call)->publish(kKind, call[1], call[2]));
-}
-
-/// The entry of a hub may be rounded up when it grows.
-std::uint32_t publish_growth(Arguments arguments) {
-  if (arguments[1].size() > kChannelBytesMax || arguments[2].size() > kPublishedBytesMax) return 0;
-  return static_cast<std::uint32_t>(arguments[1].size() + arguments[2].size()) +
-         2 * PubsubHub::kItemOverhead;
 }
 
 template <ChannelKind kKind>
@@ -153,6 +171,9 @@ void read_hub(Call& call) {
   if (!request) return call.error(kMalformedHubRequest);
   const std::optional<PubsubHub> hub = open_hub(call, hub_in(request->key_class));
   if (!hub) return;
+  if (request->member == kNoHubMember && has_level_3(call)) {
+    return call.reply().bulk(wire_text(hub->backlog()));
+  }
   const std::optional<std::string> reading = hub->read(request->member, request->cursor);
   reading ? call.reply().bulk(*reading) : call.error("ERR the proxy has missed pub/sub messages");
 }

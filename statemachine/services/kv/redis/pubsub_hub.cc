@@ -12,12 +12,16 @@ namespace {
 constexpr std::string_view kHeadKey = "0";
 constexpr char kMemberSection = '1';
 constexpr char kSubscriptionSection = '2';
+constexpr std::string_view kDroppedPrefix = "2x";
 constexpr char kMessageSection = '3';
 constexpr std::size_t kNameOffset = 4;  // in the key of a subscription
 constexpr std::size_t kIdBytes = 8;
 /// A reading ends before it exceeds these, but has at least one message.
 constexpr std::size_t kReadingBytesMax = std::size_t{1} << 20U;
 constexpr std::uint64_t kReadingMessagesMax = 8'192;
+/// The notices for this many channels are about as long as a reading.
+constexpr std::uint64_t kDroppedChannelsMax = 1'024;
+constexpr std::uint32_t kLogBytesMaxAtLevel2 = 32U << 20U;
 
 std::string with_number(std::string key, std::uint64_t number, std::size_t bytes = kIdBytes) {
   while (bytes-- > 0) key += static_cast<char>(number >> (8 * bytes));
@@ -69,9 +73,12 @@ std::string_view hub_key(std::uint8_t key_class) {
   return kKeys[key_class];
 }
 
-PubsubHub::PubsubHub(Collection& items, std::uint64_t now_ms) : items_(items), now_ms_(now_ms) {
+PubsubHub::PubsubHub(Collection& items, std::uint64_t now_ms, std::uint16_t feature_level)
+    : items_(items), now_ms_(now_ms), feature_level_(feature_level) {
   if (items_.empty()) return;
-  head_ = stored_as<Head>(items_.at(0).value);
+  std::string_view stored = items_.at(0).value;
+  CHECK(take_wire(stored, head_));
+  if (LogAccount account; take_wire(stored, account)) account_ = account;
   for (; 1 + members_ < items_.size(); ++members_) {
     const Item item = items_.at(1 + members_);
     if (item.key[0] != kMemberSection) break;
@@ -121,9 +128,17 @@ std::uint64_t PubsubHub::publish(ChannelKind kind, std::string_view channel,
   if (receivers == 0) return 0;
   const HubMessage message{members, kind, static_cast<std::uint16_t>(channel.size())};
   const std::string value = std::string(wire_text(message)).append(channel).append(payload);
-  items_.insert(items_.size(), {with_number({kMessageSection}, head_.log_next), value});
+  const auto bytes = static_cast<std::uint32_t>(value.size() + kItemOverhead);
+  std::string key = with_number({kMessageSection}, head_.log_next);
+  add_account();
+  if (account_) {
+    key = with_number(std::move(key), account_->offset_next);
+    account_->offset_next = account_->offset_next + bytes;
+    account_->longest_message = std::max(account_->longest_message.get(), bytes);
+  }
+  items_.insert(items_.size(), {key, value});
   head_.log_next = head_.log_next + 1;
-  head_.log_bytes = head_.log_bytes + value.size() + kItemOverhead;
+  head_.log_bytes = head_.log_bytes + bytes;
   trim_log_and_store_head();
   return receivers;
 }
@@ -139,13 +154,16 @@ bool PubsubHub::renew(const HubRequest& request) {
   drop_lapsed_members();
   if (!member) {
     member = Member{.cursor = head_.log_next};
-    items_.put(kHeadKey, wire_text(head_));
+    if (items_.empty()) items_.put(kHeadKey, wire_text(head_));
     ++members_;
+    add_account();
   }
   member->lease_end_ms = now_ms_ + kHubLeaseMs;
   member->cursor = std::clamp(request.cursor.get(), member->cursor.get(), head_.log_next.get());
   items_.put(member_key(request.member), wire_text(*member));
-  head_.log_bytes_max = std::min(request.log_bytes_max.get(), kHubLogBytesMax);
+  head_.log_bytes_max =
+      std::min(request.log_bytes_max.get(),
+               feature_level_ >= kAccountingLevel ? kHubLogBytesMax : kLogBytesMaxAtLevel2);
   trim_log_and_store_head();
   return true;
 }
@@ -171,6 +189,11 @@ void PubsubHub::leave(std::uint64_t member) {
   if (find_member(member)) drop_member(member);
 }
 
+void PubsubHub::add_account() {
+  if (feature_level_ < kAccountingLevel || account_) return;
+  account_ = LogAccount{.recorded_first = head_.log_first};
+}
+
 void PubsubHub::drop_lapsed_members() {
   for (const std::uint64_t id : lapsed_) drop_member(id);
   lapsed_.clear();
@@ -179,6 +202,7 @@ void PubsubHub::drop_lapsed_members() {
 void PubsubHub::drop_member(std::uint64_t id) {
   if (--members_ == 0) {
     head_ = {};
+    account_.reset();
     return items_.erase(0, items_.size());
   }
   std::uint64_t left = find_member(id)->subscriptions;
@@ -195,28 +219,61 @@ void PubsubHub::drop_member(std::uint64_t id) {
 }
 
 /// Drops the messages that all members have read, and then the oldest ones while there are too
-/// many.
+/// many. The longest message does not count, because it alone may exceed the limit.
 void PubsubHub::trim_log_and_store_head() {
   std::uint64_t unread_first = head_.log_next;
   for (std::uint32_t i = 0; i < members_; ++i) {
     unread_first = std::min(unread_first, stored_as<Member>(items_.at(1 + i).value).cursor.get());
   }
-  const std::uint64_t first_rank = rank_of_message(head_.log_first);
-  std::uint64_t dropped = 0;
-  while (head_.log_first < unread_first ||
-         (head_.log_bytes > head_.log_bytes_max && head_.log_first + 1 < head_.log_next)) {
-    head_.log_bytes =
-        head_.log_bytes - items_.at(first_rank + dropped++).value.size() - kItemOverhead;
-    head_.log_first = head_.log_first + 1;
+  const std::uint64_t bytes_max =
+      std::uint64_t{head_.log_bytes_max} + (account_ ? account_->longest_message.get() : 0);
+  std::uint64_t first = head_.log_first;
+  for (; first < unread_first || (head_.log_bytes > bytes_max && first + 1 < head_.log_next);
+       ++first) {
+    const std::string_view message = items_.at(rank_of_message(first)).value;
+    head_.log_bytes = head_.log_bytes - message.size() - kItemOverhead;
+    if (account_ && first >= unread_first) record_dropped(first, message);
   }
-  items_.erase(first_rank, dropped);
-  items_.replace(0, {kHeadKey, wire_text(head_)});
+  items_.erase(rank_of_message(head_.log_first), first - head_.log_first);
+  head_.log_first = first;
+  std::string stored(wire_text(head_));
+  if (account_) {
+    if (account_->recorded_next != 0 && unread_first >= account_->recorded_next) forget_dropped();
+    if (first == head_.log_next) account_->longest_message = 0;
+    stored.append(wire_text(*account_));
+  }
+  items_.replace(0, {kHeadKey, stored});
+}
+
+/// Notes the channel of an unread message, so that only its subscribers are disconnected. The note
+/// weighs less than the message.
+void PubsubHub::record_dropped(std::uint64_t number, std::string_view message) {
+  HubMessage head{};
+  CHECK(take_wire(message, head));
+  const std::string key = std::string(kDroppedPrefix)
+                              .append(1, static_cast<char>(head.kind))
+                              .append(message.substr(0, head.channel_bytes));
+  const std::uint64_t channels =
+      rank_of_message(head_.log_first) - items_.lower_bound(kDroppedPrefix);
+  if (channels == kDroppedChannelsMax && !items_.search(key).found) {
+    forget_dropped();
+    account_->recorded_first = number;
+  }
+  items_.put(key, wire_text(u64le{number}));
+  account_->recorded_next = number + 1;
+}
+
+void PubsubHub::forget_dropped() {
+  const std::uint64_t first = items_.lower_bound(kDroppedPrefix);
+  items_.erase(first, rank_of_message(head_.log_first) - first);
+  account_->recorded_first = account_->recorded_next;
+  account_->recorded_next = 0;
 }
 
 std::optional<std::string> PubsubHub::read(std::uint64_t member, std::uint64_t cursor) const {
-  if (!find_member(member) || cursor < head_.log_first || cursor > head_.log_next) {
-    return std::nullopt;
-  }
+  const std::uint64_t known_first = account_ ? account_->recorded_first : head_.log_first;
+  if (!find_member(member) || cursor < known_first || cursor > head_.log_next) return std::nullopt;
+  if (cursor < head_.log_first) return read_dropped(cursor);
   std::string reading(sizeof(HubReading), '\0');
   const std::uint64_t end = std::min(head_.log_next.get(), cursor + kReadingMessagesMax);
   for (; cursor < end; ++cursor) {
@@ -229,6 +286,43 @@ std::optional<std::string> PubsubHub::read(std::uint64_t member, std::uint64_t c
   }
   reading.replace(0, sizeof(HubReading), wire_text(HubReading{cursor, head_.log_next}));
   return reading;
+}
+
+/// Returns a notice for each channel of which a message from `cursor` on was dropped.
+std::string PubsubHub::read_dropped(std::uint64_t cursor) const {
+  std::string reading(wire_text(HubReading{head_.log_first, head_.log_next}));
+  const std::uint64_t end = rank_of_message(head_.log_first);
+  for (std::uint64_t rank = items_.lower_bound(kDroppedPrefix); rank < end; ++rank) {
+    const Item item = items_.at(rank);
+    if (stored_as<u64le>(item.value) < cursor) continue;
+    const auto kind = static_cast<ChannelKind>(item.key[kDroppedPrefix.size()]);
+    const std::string_view channel = item.key.substr(kDroppedPrefix.size() + 1);
+    const HubMessage notice{0, kind, static_cast<std::uint16_t>(channel.size())};
+    const HubRecord record{cursor, static_cast<std::uint32_t>(sizeof notice + channel.size())};
+    reading.append(wire_text(record)).append(wire_text(notice)).append(channel);
+  }
+  return reading;
+}
+
+HubBacklog PubsubHub::backlog() const {
+  std::uint64_t unread_first = head_.log_next;
+  for (std::uint32_t i = 0; i < members_; ++i) {
+    const auto member = stored_as<Member>(items_.at(1 + i).value);
+    const std::uint64_t renewed_at_ms = member.lease_end_ms - kHubLeaseMs;
+    if (now_ms_ < renewed_at_ms + kHubPatienceMs) {
+      unread_first = std::min(unread_first, member.cursor.get());
+    }
+  }
+  return {bytes_from(unread_first), static_cast<std::uint32_t>(members_ - lapsed_.size())};
+}
+
+/// Returns the size of the log from this message on. For a message of level 2 it may be too high.
+std::uint64_t PubsubHub::bytes_from(std::uint64_t number) const {
+  if (number == head_.log_next) return 0;
+  if (number <= head_.log_first) return head_.log_bytes;
+  const std::string_view key = items_.key_at(rank_of_message(number));
+  const bool has_offset = key.size() == 1 + 2 * kIdBytes;
+  return has_offset ? account_->offset_next - id_at_end(key) : head_.log_bytes.get();
 }
 
 std::uint64_t PubsubHub::clients_of(ChannelKind kind, std::string_view name) const {

@@ -13,11 +13,14 @@
 namespace annulus::statemachine::kv::redis {
 
 constexpr std::size_t kChannelBytesMax = 1'024;
-constexpr std::size_t kPublishedBytesMax = std::size_t{1} << 20U;
-constexpr std::uint32_t kHubLogBytesMax = 32U << 20U;
+constexpr std::uint32_t kHubLogBytesMax = 128U << 20U;
 constexpr std::uint32_t kHubMembersMax = 256;
 /// A member that has sent no update for this long is dropped with its subscriptions.
 constexpr std::uint64_t kHubLeaseMs = 15'000;
+/// Publishers do not wait for a member that has sent no update for this long.
+constexpr std::uint64_t kHubPatienceMs = 2'000;
+/// No member has this id.
+constexpr std::uint64_t kNoHubMember = 0;
 
 /// These numbers are stored.
 enum class ChannelKind : std::uint8_t { kChannel = 0, kPattern = 1, kShardChannel = 2 };
@@ -30,7 +33,8 @@ std::string_view hub_key(std::uint8_t key_class);
 /// with its name behind it. It renews the lease, and answers the number of the next message.
 constexpr std::string_view kHubUpdateCommand = "pubsub-update";
 /// Its argument is a HubRequest. It answers a bulk string: a HubReading, and then for each message
-/// a HubRecord, a HubMessage, the channel and the payload.
+/// a HubRecord, a HubMessage, the channel and the payload. From feature level 3 on, it answers a
+/// request of kNoHubMember with a HubBacklog.
 constexpr std::string_view kHubReadCommand = "pubsub-read";
 
 enum class HubAction : std::uint8_t {
@@ -62,9 +66,16 @@ struct HubRecord {
   u32le bytes;  // of what follows
 };
 struct HubMessage {
-  u64le members;  // For each member that it is for, the bit with its id modulo 64 is set.
+  /// For each member that it is for, the bit with its id modulo 64 is set. If no bit is set, this
+  /// is a notice that the log has dropped unread messages of the channel.
+  u64le members;
   ChannelKind kind;
   u16le channel_bytes;
+};
+
+struct HubBacklog {
+  u64le bytes;    // that the slowest responsive member has not read
+  u32le members;  // including those that do not respond
 };
 
 template <typename Wire>

@@ -24,7 +24,8 @@ class PubsubTest : public testing::Test {
   std::string join(std::uint64_t member, const std::string& channel, std::uint32_t clients = 1) {
     return update(HubAction::kJoin, member, {{ChannelKind::kChannel, channel, clients}});
   }
-  /// Shows each message as its number, channel and payload, and then the next cursor.
+  /// Shows each message as its number, channel and payload, and then the next cursor. A notice of
+  /// dropped messages has "missed" in place of the number.
   std::string read(std::uint64_t member, std::uint64_t cursor) {
     const HubRequest request{.member = member, .cursor = cursor};
     std::string reply = redis_.run({std::string(kHubReadCommand), std::string(wire_text(request))});
@@ -35,11 +36,23 @@ class PubsubTest : public testing::Test {
     std::string shown;
     HubMessage message{};
     for (HubRecord record{}; take_wire(rest, record) && take_wire(rest, message);) {
-      shown += std::to_string(record.number) + ":";
+      shown += message.members == 0 ? "missed:" : std::to_string(record.number) + ":";
       shown.append(rest.substr(0, record.bytes - sizeof message)).append(" ");
       rest.remove_prefix(record.bytes - sizeof message);
     }
     return shown + std::to_string(reading.cursor);
+  }
+
+  std::uint64_t backlog() {
+    const std::string reply =
+        redis_.run({std::string(kHubReadCommand), std::string(wire_text(HubRequest{}))});
+    std::string_view rest = reply;
+    HubBacklog backlog{};
+    EXPECT_TRUE(take_wire(rest, backlog) && rest.empty()) << reply;
+    return backlog.bytes;
+  }
+  void publish(const std::string& channel, int count) {
+    for (int i = 0; i < count; ++i) redis_.run({"PUBLISH", channel, std::string(1'000, 'm')});
   }
 
   std::uint32_t log_bytes_max_ = 1U << 16U;
@@ -92,12 +105,73 @@ TEST_F(PubsubTest, MessagesStayUntilAllHaveReadThemAndNothingStaysAfterTheLastMe
   EXPECT_EQ(redis_.service().used_bytes(), 0U);
 }
 
-TEST_F(PubsubTest, MemberThatFallsBehindAFullLogIsToldSo) {
+TEST_F(PubsubTest, MemberThatFallsBehindAFullLogOfLevel2IsToldSo) {
+  redis_.set_feature_level(2);
   join(1, "a");
   for (int i = 0; i < 100; ++i) redis_.run({"PUBLISH", "a", std::string(1'000, 'm')});
   EXPECT_LT(redis_.service().used_bytes(), log_bytes_max_ + 1'000);
   EXPECT_EQ(read(1, 0), "-ERR the proxy has missed pub/sub messages");
   EXPECT_TRUE(read(1, 99).starts_with("99:amm"));
+  redis_.set_feature_level(3);
+  publish("a", 1);
+  EXPECT_EQ(read(1, 0), "-ERR the proxy has missed pub/sub messages");
+  EXPECT_TRUE(read(1, 99).starts_with("99:amm"));
+}
+
+TEST_F(PubsubTest, MemberThatFallsBehindAFullLogLearnsWhichChannelsItHasMissed) {
+  update(HubAction::kJoin, 1, {{ChannelKind::kPattern, "*", 1}});
+  publish("a", 1);
+  const std::uint64_t with_one_message = redis_.service().used_bytes();
+  publish("b", 40);
+  publish("c", 59);
+  EXPECT_LT(redis_.service().used_bytes(), log_bytes_max_ + 2'000);
+  EXPECT_EQ(read(1, 0), "missed:a missed:b 38");
+  EXPECT_EQ(read(1, 1), "missed:b 38");
+  EXPECT_TRUE(read(1, 38).starts_with("38:bmm"));
+  update(HubAction::kUnsubscribe, 1, {}, 99);
+  EXPECT_EQ(redis_.service().used_bytes(), with_one_message);
+}
+
+TEST_F(PubsubTest, MemberThatHasMissedTooManyChannelsCannotGoOn) {
+  update(HubAction::kJoin, 1, {{ChannelKind::kPattern, "*", 1}});
+  for (int i = 0; i < 1'100; ++i) publish(std::to_string(i), 1);
+  EXPECT_EQ(read(1, 0), "-ERR the proxy has missed pub/sub messages");
+  EXPECT_TRUE(read(1, 1'030).starts_with("missed:1030 "));
+}
+
+TEST_F(PubsubTest, BacklogIsThatOfTheSlowestMemberThatResponds) {
+  join(1, "a");
+  join(2, "a");
+  publish("a", 1);
+  const std::uint64_t each = backlog();
+  EXPECT_GT(each, 1'000U);
+  publish("a", 9);
+  update(HubAction::kUnsubscribe, 1, {}, 2);
+  EXPECT_EQ(backlog(), 10 * each);
+  redis_.head().time = redis_.head().time + kHubPatienceMs;
+  update(HubAction::kUnsubscribe, 1, {}, 7);
+  EXPECT_EQ(backlog(), 3 * each);
+  EXPECT_TRUE(read(2, 0).starts_with("0:amm"));
+}
+
+TEST_F(PubsubTest, MessageThatIsLongerThanTheLogPushesNoOtherOut) {
+  join(1, "a");
+  redis_("PUBLISH a x");
+  redis_.run({"PUBLISH", "a", std::string(2 * log_bytes_max_, 'm')});
+  redis_("PUBLISH a y");
+  EXPECT_TRUE(read(1, 0).starts_with("0:ax 1:amm"));
+}
+
+TEST_F(PubsubTest, MessageMayBeAsLongAsAValueFromLevel3On) {
+  RedisHarness roomy;
+  const std::string longest(kValueBytesMax, 'm');
+  EXPECT_EQ(roomy.run({"PUBLISH", "a", longest}), ":0");
+  EXPECT_TRUE(roomy.run({"PUBLISH", "a", longest + "m"}).starts_with("-ERR message is too large"));
+  EXPECT_EQ(redis_.run({"PUBLISH", "a", longest}), "(no_space)");
+  redis_.set_feature_level(2);
+  EXPECT_EQ(redis_.run({"PUBLISH", "a", longest}),
+            "-ERR message is too large: 16777216 bytes, at most 1048576; store it in a key, and "
+            "publish the key's name");
 }
 
 TEST_F(PubsubTest, SilentMemberIsDroppedAndCannotGoOn) {
