@@ -64,6 +64,8 @@ def multicast_is_blocked(cluster):
 
 def one_machine_is_cut_off(cluster):
     """Its process runs, so the operator must be sent to the network."""
+    # The operator's machine would not have the node's socket.
+    (cluster.directory / "acceptor3.sock").unlink()
     route = [*in_namespace(3), "ip", "route"]
     subprocess.run([*route, "add", "blackhole", "10.77.0.0/29"], check=True, timeout=30)
     says(cluster, 4, "acceptor3 is silent[^\n]* cut off[^\n]* check the network")
