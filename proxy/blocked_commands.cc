@@ -8,6 +8,7 @@
 #include "statemachine/services/kv/kv_topics.h"
 #include "statemachine/services/kv/redis/body.h"
 #include "statemachine/services/kv/redis/call.h"
+#include "statemachine/services/kv/redis/stream_reads.h"
 
 namespace annulus::proxy {
 namespace {
@@ -52,6 +53,18 @@ std::uint64_t demand_of(const kv::redis::ParsedBody& parsed, std::uint64_t ticke
 
 kv::redis::BodyHead& head_of(std::vector<std::byte>& body) {
   return *reinterpret_cast<kv::redis::BodyHead*>(body.data());
+}
+
+/// Returns false unless the body is an XREADGROUP that now asks for fewer entries.
+bool ask_for_fewer_entries(std::vector<std::byte>& body) {
+  const kv::redis::ParsedBody parsed(body);
+  const std::vector<std::string> words = with_smaller_count(parsed.command(), parsed.arguments());
+  if (words.empty()) return false;
+  const std::vector<std::string_view> arguments(words.begin(), words.end());
+  const kv::redis::BodyHead head = parsed.head();
+  body.resize(kv::redis::body_bytes(arguments));
+  kv::redis::encode(head, arguments, body);
+  return true;
 }
 
 }  // namespace
@@ -233,6 +246,10 @@ void BlockedCommands::on_answer(const statemachine::Completion& completion, Nano
   }
   if (completion.status == CommandStatus::kNoSuchSession) {  // It was not executed.
     return now >= waiter.ends_at ? end_unserved(waiter) : queue(waiter);
+  }
+  if (completion.status == CommandStatus::kNoSpace && now < waiter.ends_at &&
+      ask_for_fewer_entries(waiter.body)) {
+    return queue(waiter);
   }
   if (completion.status == CommandStatus::kNotFound &&
       completion.reply.size() >= sizeof(kv::redis::BlockedHead)) {

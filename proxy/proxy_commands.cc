@@ -6,6 +6,7 @@
 
 #include "proxy/proxy.h"
 #include "proxy/reply.h"
+#include "statemachine/services/kv/redis/stream_reads.h"
 
 namespace annulus::proxy {
 namespace {
@@ -172,8 +173,12 @@ bool Proxy::execute_known(Connection& connection, const CommandInfo& command, Na
     answer_error(connection, error);
     return true;
   }
-  if (BlockedCommands::may_block(command, arguments_->all()))
+  // BlockedCommands can repeat a command before later ones run, but serves no client that has left.
+  const bool may_be_repeated = redis::may_deliver_too_much(command, arguments_->all()) &&
+                               !connection.hung_up && !connection.ended;
+  if (may_be_repeated || BlockedCommands::may_block(command, arguments_->all())) {
     return start_blocking(connection, now);
+  }
   const bool reads = (request_->flags() & statemachine::kReadOnly) != 0;
   if (!reads && overtakes_read(connection, &command)) return false;
   if (!submit_request(connection, now)) return false;

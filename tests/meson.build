@@ -73,13 +73,15 @@ test('redis_restarts', python, args: [files('proxy/redis_restarts.py'), annulus]
      suite: 'cluster', is_parallel: false, timeout: 900)
 test('redis_migration', python, args: [files('proxy/redis_migration.py'), annulus],
      suite: 'cluster', timeout: 600)
+test('redis_full_store', find_program('/usr/bin/python3', 'python3'),
+     args: [files('proxy/redis_full_store.py'), annulus], suite: 'cluster', timeout: 300)
 test('redis_tls', python, args: [files('proxy/redis_tls.py'), annulus], suite: 'cluster',
      timeout: 300)
 foreach name : ['django', 'node', 'php']
   test('application_' + name, python,
        args: [files('apps/applications.py'), annulus, name], suite: 'cluster', timeout: 120)
 endforeach
-foreach name : ['bullmq', 'celery', 'rq', 'sidekiq', 'socketio', 'rate_limiter']
+foreach name : ['bullmq', 'bullmq_full_store', 'celery', 'rq', 'sidekiq', 'socketio', 'rate_limiter']
   test('application_' + name, python,
        args: [files('apps/libraries.py'), annulus, name], suite: 'cluster', timeout: 400)
 endforeach

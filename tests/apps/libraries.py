@@ -2,7 +2,7 @@
 """Runs a library that is built on Redis, unchanged and with the settings of docs/applications.md.
 Each library has a program next to this file that uses it and checks the results.
 
-usage: libraries.py ANNULUS|--redis-server bullmq|celery|rq|sidekiq|socketio|rate_limiter
+usage: libraries.py ANNULUS|--redis-server LIBRARY     one of LIBRARIES below
 """
 
 import os
@@ -111,6 +111,7 @@ def sidekiq(directory, port):
 
 LIBRARIES = {
     "bullmq": node_library("bullmq_application.mjs", "const connection ="),
+    "bullmq_full_store": node_library("bullmq_full_store.mjs", "const connection ="),
     "celery": celery,
     "rq": rq,
     "sidekiq": sidekiq,
@@ -127,6 +128,8 @@ def main():
         directory = stack.enter_context(tempfile.TemporaryDirectory(prefix="annulus-libraries-"))
         server = (RedisServer(directory) if annulus == "--redis-server" else
                   Cluster(annulus, directory))
+        if name.endswith("_full_store"):
+            server.command += ["--memory-mb", "2"]
         check, *workers = LIBRARIES[name](directory, server.port)
         server.start()
         stack.callback(server.kill)

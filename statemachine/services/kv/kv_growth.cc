@@ -138,7 +138,7 @@ bool group_fits(const KvTable& table, std::int64_t weight, const KeyClasses& hel
     const std::uint32_t growth = redis::growth_of(parsed.command(), parsed.arguments());
     if (growth == 0 || growth == redis::kUnboundedGrowth) continue;
     redis_sum += growth;
-    uses_headroom &= !parsed.command().has(redis::kDenyOom);
+    uses_headroom &= parsed.command().may_use_headroom(feature_level);
   }
   const std::int64_t room =
       (uses_headroom ? with_headroom(table.limit()) : table.limit()) - weight - redis_sum;

@@ -39,6 +39,9 @@ enum Trait : std::uint32_t {
   kAnyKey = 1U << 6U,
   /// Every partition executes it. It also has kAnyKey.
   kAllPartitions = 1U << 7U,
+  /// Consumers need it to work off a backlog. From kConsumerHeadroomLevel on it may use the
+  /// headroom, although it has kDenyOom as in Redis.
+  kForConsumers = 1U << 8U,
   /// Only proxies send it. To clients it is unknown.
   kInternal = 1U << 15U,
   kNotInMulti = 1U << 16U,
@@ -54,6 +57,8 @@ enum Trait : std::uint32_t {
   /// It executes the command at once, also after MULTI.
   kControlsTransaction = 1U << 22U,
 };
+
+constexpr std::uint16_t kConsumerHeadroomLevel = 3;
 
 /// The growth of a command that cannot tell it from its arguments. It must call Call::reserve().
 constexpr std::uint32_t kUnboundedGrowth = 0xffffffff;
@@ -105,6 +110,9 @@ struct CommandInfo {
   }
   bool is_subcommand() const { return name.find('|') != std::string_view::npos; }
   bool has(Trait trait) const { return (traits & trait) != 0; }
+  bool may_use_headroom(std::uint16_t feature_level) const {
+    return !has(kDenyOom) || (has(kForConsumers) && feature_level >= kConsumerHeadroomLevel);
+  }
   bool may_touch_any_key(Arguments arguments) const {
     return has(kAnyKey) || (needs_any_key != nullptr && needs_any_key(arguments));
   }

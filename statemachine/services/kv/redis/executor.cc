@@ -105,7 +105,8 @@ bool Executor::has_room(const CommandInfo& command, std::uint64_t bytes) {
   const std::int64_t wanted = owner_.weight + static_cast<std::int64_t>(bytes);
   if (wanted > declared_weight_max_) return false;
   if (weight_max_ == KvTable::kNoLimit ||
-      wanted <= (command.has(kDenyOom) ? weight_max_ : with_headroom(weight_max_))) {
+      wanted <=
+          (command.may_use_headroom(feature_level_) ? with_headroom(weight_max_) : weight_max_)) {
     return true;
   }
   ++owner_.refusals;

@@ -354,6 +354,8 @@ void lpos(Call& call) {
 
 constexpr KeyRange kKeysBeforeTimeout{1, -2, 1};
 
+constexpr std::uint32_t kMovesElement = kWrites | kDenyOom | kForConsumers;
+
 // clang-format off
 constexpr auto kListCommands = std::to_array<CommandInfo>({
     {"lpush", -3, kWrites | kDenyOom | kFast, kFirstKey, lpush, "1.0.0", "list",
@@ -376,13 +378,13 @@ constexpr auto kListCommands = std::to_array<CommandInfo>({
      "Take elements from the first list that has any", nullptr, lmpop_keys},
     {"blmpop", -5, kWrites | kBlocking, kNoKeys, blmpop, "7.0.0", "list",
      "Take elements from the first list that has any, or wait for them", nullptr, blmpop_keys},
-    {"lmove", 5, kWrites | kDenyOom, kFirstTwoKeys, lmove, "6.2.0", "list",
+    {"lmove", 5, kMovesElement, kFirstTwoKeys, lmove, "6.2.0", "list",
      "Move an element from an end of one list to an end of another", move_growth},
-    {"blmove", 6, kWrites | kDenyOom | kBlocking | kNotInScripts, kFirstTwoKeys, lmove, "6.2.0",
+    {"blmove", 6, kMovesElement | kBlocking | kNotInScripts, kFirstTwoKeys, lmove, "6.2.0",
      "list", "Move an element from one list to another, or wait for it", move_growth},
-    {"rpoplpush", 3, kWrites | kDenyOom, kFirstTwoKeys, rpoplpush, "1.2.0", "list",
+    {"rpoplpush", 3, kMovesElement, kFirstTwoKeys, rpoplpush, "1.2.0", "list",
      "Move the rightmost element of one list to the left end of another", move_growth},
-    {"brpoplpush", 4, kWrites | kDenyOom | kBlocking | kNotInScripts, kFirstTwoKeys, rpoplpush,
+    {"brpoplpush", 4, kMovesElement | kBlocking | kNotInScripts, kFirstTwoKeys, rpoplpush,
      "2.2.0", "list", "Move the rightmost element to the left end of a list, or wait for it",
      move_growth},
     {"llen", 2, kReads | kFast, kFirstKey, llen, "1.0.0", "list",

@@ -113,6 +113,17 @@ TEST(Lists, AMoveNeedsNoRoomForItsElement) {
   EXPECT_EQ(redis("RPOPLPUSH waiting active"), element);
 }
 
+TEST(Lists, AMoveMayUseTheHeadroomFromFeatureLevel3On) {
+  RedisHarness redis(100'000);
+  while (redis("LPUSH waiting job") != "(no_space)") continue;
+  const std::string move = "RPOPLPUSH waiting " + std::string(900, 'a');
+  redis.set_feature_level(2);
+  EXPECT_EQ(redis(move), "(no_space)");
+  redis.set_feature_level(3);
+  EXPECT_EQ(redis(move), "job");
+  EXPECT_EQ(redis("LPUSH waiting job"), "(no_space)");
+}
+
 /// The harness checks the growth bound while the lists appear, vanish and change their form.
 TEST(Lists, MovesAgreeWithAModel) {
   RedisHarness redis;

@@ -8,6 +8,7 @@
 #include "statemachine/services/kv/kv_executor.h"
 #include "statemachine/services/kv/redis/body.h"
 #include "statemachine/services/kv/redis/call.h"
+#include "statemachine/services/kv/redis/executor.h"
 #include "statemachine/services/kv/redis/translation.h"
 
 namespace annulus::statemachine::kv::redis {
@@ -20,6 +21,18 @@ constexpr std::size_t kWorkspaceBytesKept = std::size_t{1} << 20U;
 bool edits_in_place(KvOp op) {
   return op == KvOp::kAppend || op == KvOp::kWriteRange || op == KvOp::kWriteBit ||
          op == KvOp::kExpire || op == KvOp::kReadAndExpire;
+}
+
+/// Whether a SET needs no more room than the key has. Workers renew their locks in that way, which
+/// they must be able to do in a full store.
+bool fits_in_place(Call& call, const KvCommand& command, std::uint32_t weight) {
+  if (call.executor().feature_level() < kConsumerHeadroomLevel ||
+      (command.op != KvOp::kPut && command.op != KvOp::kPutTimed)) {
+    return false;
+  }
+  const KvTable& table = call.keys().table();
+  const KvEntry* const entry = table.find(table.locate(table.place_hash(command.key)), command.key);
+  return entry != nullptr && KvTable::weight_of(*entry) >= weight;
 }
 
 }  // namespace
@@ -70,7 +83,7 @@ void NativeRunner::run(Call& call) {
   KvCommand command;
   CHECK(decode(body, command) == CommandStatus::kOk);
   const std::uint32_t growth = kv::growth_of(command);
-  if (growth != 0 && !call.reserve(growth)) return;
+  if (growth != 0 && !fits_in_place(call, command, growth) && !call.reserve(growth)) return;
 
   std::array<Replies::Entry, 1> entry{};
   Replies replies({workspace_->answer.get(), workspace_->answer_bytes}, entry, answer_bytes_max);

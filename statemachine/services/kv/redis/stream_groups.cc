@@ -221,17 +221,19 @@ void xpending(Call& call) {
   write_idle_pending(call, *group, group->pending(owner, *first, *last), idle_ms_min, count);
 }
 
+constexpr std::uint32_t kAddsReader = kWrites | kDenyOom | kForConsumers;
+
 // clang-format off
 constexpr auto kStreamGroupCommands = std::to_array<CommandInfo>({
     {"xgroup", -2, 0, kNoKeys, nullptr, "5.0.0", "stream",
      "Manage the consumer groups of a stream"},
-    {"xgroup|create", -5, kWrites | kDenyOom, kStreamAfterSubcommand, xgroup_create, "5.0.0",
+    {"xgroup|create", -5, kAddsReader, kStreamAfterSubcommand, xgroup_create, "5.0.0",
      "stream", "Add a consumer group", new_stream_growth},
     {"xgroup|setid", -5, kWrites, kStreamAfterSubcommand, xgroup_setid, "5.0.0", "stream",
      "Set the id after which a group continues"},
     {"xgroup|destroy", 4, kWrites, kStreamAfterSubcommand, xgroup_destroy, "5.0.0", "stream",
      "Remove a consumer group"},
-    {"xgroup|createconsumer", 5, kWrites | kDenyOom, kStreamAfterSubcommand, xgroup_createconsumer,
+    {"xgroup|createconsumer", 5, kAddsReader, kStreamAfterSubcommand, xgroup_createconsumer,
      "6.2.0", "stream", "Add a consumer to a group", createconsumer_growth},
     {"xgroup|delconsumer", 5, kWrites, kStreamAfterSubcommand, xgroup_delconsumer, "5.0.0",
      "stream", "Remove a consumer, and return how many pending entries it had"},

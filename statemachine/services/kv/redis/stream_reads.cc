@@ -1,4 +1,6 @@
 // XREAD and XREADGROUP, which read from several streams and can wait for new entries.
+#include "statemachine/services/kv/redis/stream_reads.h"
+
 #include <algorithm>
 #include <array>
 #include <map>
@@ -283,6 +285,23 @@ constexpr auto kStreamReadCommands = std::to_array<CommandInfo>({
 // clang-format on
 
 }  // namespace
+
+bool may_deliver_too_much(const CommandInfo& command, Arguments arguments) {
+  return command.growth == xreadgroup_growth && xreadgroup_growth(arguments) == kUnboundedGrowth;
+}
+
+std::vector<std::string> with_smaller_count(const CommandInfo& command, Arguments arguments) {
+  constexpr std::uint64_t kFirstCount = 1'000;
+  if (command.growth != xreadgroup_growth) return {};
+  const ReadRequest request(arguments);
+  if (request.count == 1 || !request.error.empty()) return {};
+  const std::uint64_t count = request.count == 0 ? kFirstCount : request.count / 4;
+  std::vector<std::string> words(arguments.begin(), arguments.end());
+  // The last COUNT among the options is the one that applies.
+  words.insert(words.begin() + std::ssize(request.options),
+               {"COUNT", std::to_string(std::clamp<std::uint64_t>(count, 1, kFirstCount))});
+  return words;
+}
 
 std::span<const CommandInfo> stream_read_commands() { return kStreamReadCommands; }
 
