@@ -147,7 +147,6 @@ statemachine_sources = {
     'services/kv/redis/lua/bit_library.cc',
     'services/kv/redis/lua/conversions.cc',
     'services/kv/redis/lua/heap.cc',
-    'services/kv/redis/lua/hidden_work.cc',
     'services/kv/redis/lua/json_decoder.cc',
     'services/kv/redis/lua/json_encoder.cc',
     'services/kv/redis/lua/json_library.cc',
@@ -155,7 +154,6 @@ statemachine_sources = {
     'services/kv/redis/lua/machine.cc',
     'services/kv/redis/lua/msgpack_library.cc',
     'services/kv/redis/lua/pattern.cc',
-    'services/kv/redis/lua/power_operator.cc',
     'services/kv/redis/lua/rounded_math.cc',
     'services/kv/redis/lua/sandbox.cc',
     'services/kv/redis/lua/sha1.cc',
@@ -171,6 +169,7 @@ statemachine_sources = {
     'services/kv/redis/lua/function_store.cc',
     'services/kv/redis/lua/interpreter.cc',
     'services/kv/redis/lua/lazy_interpreter.cc',
+    'services/kv/redis/lua/level2_command_price.cc',
     'services/kv/redis/lua/math_library.cc',
     'services/kv/redis/lua/redis_library.cc',
     'services/kv/redis/lua/script_call.cc',
@@ -251,22 +250,24 @@ statemachine_sources = {
 # These parts compute with floating-point numbers. All replicas must get the same results, whether or
 # not their processors can fuse a multiplication with an addition.
 exact_arithmetic = ['-ffp-contract=off']
+subdir('services/kv/redis/lua/core')
 part_args = {
   'redis_geo': exact_arithmetic,
   'redis_hyperloglog': exact_arithmetic,
-  'redis_lua': exact_arithmetic,
-  'redis_scripts': exact_arithmetic,
+  'redis_keys': lua_headers,
+  'redis_lua': exact_arithmetic + lua_headers,
+  'redis_scripts': exact_arithmetic + lua_headers,
   'redis_sorted_sets': exact_arithmetic,
 }
-statemachine_parts = []
+statemachine_parts = [lua_core]
 foreach name, sources : statemachine_sources
   part = library + {'cpp_args': library['cpp_args'] + part_args.get(name, [])}
   statemachine_parts += static_library(name, sources, kwargs: part)
 endforeach
 codecs = [dependency('liblz4'), dependency('liblzf'), dependency('libzstd')]
-lua = [dependency('lua5.1'), dependency('mpfr')]
+mpfr = dependency('mpfr')
 statemachine = static_library('statemachine', link_whole: statemachine_parts, link_with: consensus,
-                              dependencies: [codecs, lua], kwargs: library)
+                              dependencies: [codecs, mpfr], kwargs: library)
 
 public_headers += {'statemachine': files(
   'batch.h',
@@ -376,7 +377,7 @@ unit_tests += {
       'services/kv/redis/lua/interpreter_test.cc',
       'services/kv/redis/lua/rounded_math_test.cc',
       'services/kv/redis/lua/script_commands_test.cc',
-    ), [statemachine]],
+    ), [statemachine], [dependency('lua5.1', required: get_option('tests'), disabler: true)]],
   'redis_dump': [files(
       'services/kv/redis/rdb/reader_test.cc',
       'services/kv/redis/restore_test.cc',

@@ -28,6 +28,7 @@ def main():
     shutil.copytree(sys.argv[1], machine.home / "annulus", ignore=is_not_source)
     machine.run('source annulus/tools/setup\n'
                 'apt-get install "${setup_build_packages[@]}" redis-tools', timeout=900)
+    machine.run("annulus/tools/lua-source lua")  # This fills the cache while there is a network.
     machine.boot()
     versions = machine.run("g++ -dumpversion; pkg-config --modversion libdpdk").split()
     print("GCC {}, DPDK {}".format(*versions), flush=True)

@@ -3,6 +3,7 @@
 simulated = library + {'cpp_args': library['cpp_args'] + sim_args}
 simulation_parts = []
 if not sanitized
+  simulation_parts += lua_core
   foreach name, sources : dataplane_sources + consensus_sources + statemachine_sources + recovery_sources
     part = simulated + {'cpp_args': simulated['cpp_args'] + part_args.get(name, [])}
     simulation_parts += static_library(name, sources, kwargs: part)
@@ -54,7 +55,7 @@ foreach name, sources : {
 endforeach
 simulation = static_library('annulus_sim', link_whole: simulation_parts,
                             link_with: sanitized ? [recovery] : [],
-                            dependencies: [ciphers, codecs, lua, threads], kwargs: simulated)
+                            dependencies: [ciphers, codecs, mpfr, threads], kwargs: simulated)
 
 # The throughput gates run production's own objects, and are optimized like them.
 if gtest.found() and not sanitized

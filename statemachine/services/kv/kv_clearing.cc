@@ -2,9 +2,12 @@
 #include "statemachine/services/kv/kv_journal.h"
 #include "statemachine/services/kv/kv_table.h"
 #include "statemachine/services/kv/kv_topics.h"
+#include "statemachine/services/kv/work_meter.h"
 
 namespace annulus::statemachine::kv {
 namespace {
+
+constexpr std::uint64_t kCountWork = 64;
 
 /// `all` is the count of all spaces together.
 std::uint32_t sum_in_spaces(std::uint32_t all, const std::array<std::uint32_t, kKeySpaces>& counts,
@@ -23,6 +26,7 @@ std::uint32_t sum_in_spaces(std::uint32_t all, const std::array<std::uint32_t, k
 std::uint64_t KvTable::count(const KeyClasses& classes, SpaceMask spaces) const {
   std::uint64_t sum = 0;
   for (std::uint32_t c = classes.first; c < kKeyClasses && c <= classes.last; ++c) {
+    count_work(kCountWork);
     sum += sum_in_spaces(directory_.state(c).entries, directory_.spaces(c).entries, spaces);
   }
   return sum;
@@ -31,6 +35,7 @@ std::uint64_t KvTable::count(const KeyClasses& classes, SpaceMask spaces) const 
 std::uint64_t KvTable::count_expiring(const KeyClasses& classes, SpaceMask spaces) const {
   std::uint64_t sum = 0;
   for (std::uint32_t c = classes.first; c < kKeyClasses && c <= classes.last; ++c) {
+    count_work(kCountWork);
     sum += sum_in_spaces(directory_.state(c).expiring, directory_.spaces(c).expiring, spaces);
   }
   return sum;
@@ -53,6 +58,8 @@ void KvTable::clear(Owner& owner, const KeyClasses& classes, SpaceMask kept) {
   }
   for (std::uint32_t c = classes.first; c < kKeyClasses && c <= classes.last; ++c) {
     if (owner.journal != nullptr) owner.journal->clear_class(c, kept);
+    const std::uint64_t entries = directory_.state(c).entries;
+    count_work(entries == 0 ? 1'000 : kSegmentWalkWork + 32 * entries);
     const SpaceMask used = used_spaces(c);
     if ((used & kept) == 0) {
       empty_class(owner, c);

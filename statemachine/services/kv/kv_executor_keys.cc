@@ -9,6 +9,7 @@
 #include "statemachine/services/kv/kv_executor_items.h"
 #include "statemachine/services/kv/kv_glob.h"
 #include "statemachine/services/kv/redis/databases.h"
+#include "statemachine/services/kv/work_meter.h"
 
 namespace annulus::statemachine::kv {
 
@@ -16,6 +17,18 @@ namespace {
 
 /// A pattern that few keys match does not let one command look at all of them.
 constexpr std::uint64_t kLookedAtMax = 4'096;
+
+/// Listing sorts whole segments and skips expired entries. Both depend on the replica's segments,
+/// so this counts a bound for each class instead.
+void count_listing(const KvTable& table, std::uint32_t key_class) {
+  constexpr std::uint64_t kSegmentEntriesMax = kSegmentBytes / kEntryBytesMin;
+  const KeyClasses one{key_class, key_class};
+  const std::uint64_t entries = table.count(one);
+  if (entries == 0) return;
+  count_work(kSegmentWalkWork);
+  count_sorting(std::min(entries, kSegmentEntriesMax));
+  count_work(8 * table.count_expiring(one));
+}
 
 /// Writes a KeysReply.
 class KeysWriter {
@@ -114,8 +127,13 @@ void KvExecutor::scan(const KvCommand& command, SpaceMask spaces, Replies& repli
   std::uint64_t returned = 0;
   auto at = std::max(static_cast<std::uint64_t>(command.first), start);
   if (around && at >= end) at = start;
+  std::uint32_t key_class = kKeyClasses;
+  SpaceMask used = 0;
   while (at < end) {
-    const SpaceMask used = table_.used_spaces(static_cast<std::uint32_t>(at >> 32));
+    if (std::exchange(key_class, static_cast<std::uint32_t>(at >> 32)) != at >> 32) {
+      used = table_.used_spaces(key_class);
+      count_listing(table_, key_class);
+    }
     const std::uint64_t most =
         filter.wants_all_of(used) ? std::min(wanted, kLookedAtMax) : kLookedAtMax;
     found_.clear();
@@ -135,6 +153,7 @@ void KvExecutor::scan(const KvCommand& command, SpaceMask spaces, Replies& repli
       }
       ++looked_at;
       ++owner_.item_accesses;
+      count_work(300 + entry->key_bytes());
       const std::optional<std::string_view> name = filter.name_if_wanted(*entry);
       if (!name) continue;
       if (keys.add(as_bytes(*name))) {

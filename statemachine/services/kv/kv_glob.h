@@ -4,6 +4,8 @@
 #include <cstddef>
 #include <string_view>
 
+#include "statemachine/services/kv/work_meter.h"
+
 namespace annulus::statemachine::kv {
 
 namespace detail {
@@ -14,6 +16,7 @@ inline bool take_set(std::string_view& pattern, unsigned char c) {
   if (inverted) pattern.remove_prefix(1);
   bool found = false;
   while (!pattern.empty() && pattern[0] != ']') {
+    count_work(20);
     auto first = static_cast<unsigned char>(pattern[0]);
     auto last = first;
     std::size_t bytes = 1;
@@ -49,6 +52,7 @@ inline bool matches_glob(std::string_view pattern, std::string_view text) {
   std::string_view text_again;
   bool can_again = false;
   while (!text.empty() || !pattern.empty()) {
+    count_work(20);
     if (pattern.starts_with('*')) {
       pattern.remove_prefix(1);
       if (pattern.empty()) return true;

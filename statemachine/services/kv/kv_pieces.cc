@@ -50,6 +50,8 @@ void KvPieces::write(PieceRef first, std::uint32_t index, Bytes bytes) {
 }
 
 void KvPieces::patch(PieceRef first, std::size_t offset, Bytes bytes) {
+  count_work(kPieceBytes / 2);  // for the hash of a piece
+  count_bytes(bytes.size());
   for (; offset >= kPieceBytes; offset -= kPieceBytes) first = at(first).next;
   for (; !bytes.empty(); first = at(first).next, offset = 0) {
     KvPiece& piece = mutable_at(first);
@@ -139,6 +141,7 @@ bool KvPieceSegment::sound(bool by_tag) const {
 }
 
 void KvValue::copy_long(std::size_t first, std::span<std::byte> to) const {
+  count_work(first / kPieceBytes * 32);  // for the way to the first piece
   for (PieceRef ref = entry_->first_piece(); ref != kNoPiece; ref = pieces_.at(ref).next) {
     const KvPiece& piece = pieces_.at(ref);
     if (first >= kPieceBytes) {
@@ -155,6 +158,7 @@ void KvValue::copy_long(std::size_t first, std::span<std::byte> to) const {
 }
 
 bool KvValue::operator==(Bytes other) const {
+  count_bytes(other.size());
   if (other.size() != size()) return false;
   if (other.empty()) return true;
   for (PieceRef ref = entry_->first_piece(); ref != kNoPiece; ref = pieces_.at(ref).next) {

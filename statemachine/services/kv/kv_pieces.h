@@ -11,6 +11,7 @@
 #include "statemachine/segment.h"
 #include "statemachine/services/kv/kv_entry.h"
 #include "statemachine/services/kv/kv_segment.h"
+#include "statemachine/services/kv/work_meter.h"
 
 namespace annulus::statemachine::kv {
 
@@ -127,6 +128,7 @@ class KvValue {
   /// Copies as many bytes as `to` has, from `first` on. The value has them.
   void copy(std::size_t first, std::span<std::byte> to) const {
     if (to.empty()) return;
+    count_bytes(to.size());
     if (entry_->pieces() != 0) return copy_long(first, to);
     std::memcpy(to.data(), entry_->tail() + first, to.size());
   }

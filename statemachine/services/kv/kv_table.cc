@@ -6,6 +6,7 @@
 
 #include "statemachine/services/kv/kv_journal.h"
 #include "statemachine/services/kv/kv_topics.h"
+#include "statemachine/services/kv/work_meter.h"
 
 namespace annulus::statemachine::kv {
 
@@ -156,6 +157,7 @@ void KvTable::patch_pieces(std::uint64_t hash, Bytes key, std::size_t offset, By
   KvEntry& entry = *probe.segment->entry(slot);
   CHECK(offset + bytes.size() <= std::size_t{entry.pieces()} * kPieceBytes);
   pieces_.patch(entry.first_piece(), offset, bytes);
+  count_work(std::uint64_t{entry.pieces()} * 128);
   before_change(probe.segment);
   ContentHash& class_hash = directory_.state(class_of(hash)).hash;
   class_hash.remove(entry.hash);
@@ -207,6 +209,7 @@ bool KvTable::write_entry(Owner& owner, Probe probe, Bytes key, Bytes value, Ext
   KvSegment::Slot slot = find_slot(probe, key);
   KvEntry* const present = slot ? probe.segment->entry(slot) : nullptr;
   const std::size_t value_bytes = std::size_t{pieces_kept} * kPieceBytes + value.size();
+  count_work(key.size() + value.size() + std::size_t{pieces_kept} * 128);
   const std::uint16_t shape = KvEntry::shape_of(key.size(), value_bytes, extension);
   if (present != nullptr && present->shape == shape && present->tail_bytes == value.size() &&
       present->pieces() == pieces_kept && (extension | present->extension()) <= kExpiryMax) {
@@ -305,6 +308,7 @@ void KvTable::take_out(Owner& owner, std::uint32_t class_index, KvSegment& segme
     owner.discarded += trees_[class_index].discard(*entry.tree());
   }
   PieceRef first_piece = entry.first_piece();
+  count_work(300 + std::uint64_t{entry.pieces()} * 128);
   if (first_piece != kNoPiece) {
     pieces_.resize(key_class.pieces, class_index, entry.key_span(), first_piece, 0);
   }

@@ -61,7 +61,7 @@ class KvTable {
     std::int64_t weight_max = kNoLimit;  // store() lets it grow no further
     std::uint64_t version = 0;           // changes whenever an entry's segment or bucket may have
     std::uint64_t refusals = 0;          // by store(), ever
-    std::uint64_t item_accesses = 0;     // in collections and scans, ever; scripts pay for them
+    std::uint64_t item_accesses = 0;     // in collections and scans, for Level2CommandPrice
     SegmentChanges changes;
     KvJournal* journal = nullptr;  // If it is set, store() and remove() record what they do.
     HintSink* hints = nullptr;     // If it is set, it hears of changes; see kv_topics.h.

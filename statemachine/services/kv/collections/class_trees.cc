@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "statemachine/services/kv/collections/tree_check.h"
+#include "statemachine/services/kv/work_meter.h"
 
 namespace annulus::statemachine::kv {
 namespace {
@@ -17,6 +18,8 @@ constexpr std::size_t kRetainedGarbagePages = 1'024;
 }  // namespace
 
 std::int64_t ClassTrees::discard(const TreeHead& head) {
+  // Only the first step of freeing is done now.
+  count_work(std::min<std::uint64_t>(head.weight.get(), 2 * kSegmentBytes));
   const std::size_t older_pages = garbage_.size();
   const std::int64_t older_weight = garbage_weight_;
   garbage_.push_back(head.root);

@@ -1,18 +1,27 @@
 #include "statemachine/services/kv/collections/collection.h"
 
+#include <bit>
 #include <cstring>
 
 #include "statemachine/services/kv/kv_journal.h"
 #include "statemachine/services/kv/kv_key_space.h"
+#include "statemachine/services/kv/work_meter.h"
 
 namespace annulus::statemachine::kv {
 namespace {
 
+constexpr std::uint64_t kItemWork = 200;
+constexpr std::uint64_t kChangeWork = 1'000;
 /// Reading a long item copies it, and so counts as several accesses.
 constexpr std::size_t kBytesPerAccess = 1'024;
 
 /// The root's number and the count of the run.
 constexpr std::size_t kEmptyPackedBytes = sizeof(u32le) + sizeof(u16le);
+
+/// It follows the number of items, because the depth of a tree differs between replicas.
+void count_descent(std::uint64_t items, std::size_t key_bytes = 0) {
+  count_work((50 + key_bytes / 4) * std::bit_width(items));
+}
 
 }  // namespace
 
@@ -37,6 +46,7 @@ void Collection::open(KvTable& table, KvTable::Owner& owner, std::string_view ke
     tree_.emplace(table.trees()[class_of(hash)].heap(), *head, type == KvType::kList);
   } else {
     make_room(entry->tail_bytes);
+    count_work(entry->tail_bytes / 4U);
     std::memcpy(value_.data(), entry->tail(), entry->tail_bytes);
   }
 }
@@ -49,6 +59,7 @@ bool Collection::commit() {
     splices_.clear();
     if (splices_.capacity() > kSegmentBytes) splices_.shrink_to_fit();
   }
+  count_work(kChangeWork);
   const bool had_pages = tree_.has_value();
   if (had_pages && weight() <= kPackedWeightMax) pack();
   Bytes value;
@@ -83,6 +94,7 @@ RunEditor Collection::edit_packed() {
 void Collection::unpack() {
   tree_.emplace(table_->trees()[class_of(hash_)].heap(), TreeHead{}, type_ == KvType::kList);
   const RunView run = packed();
+  count_work(kChangeWork * run.count());
   for (std::uint32_t i = 0; i < run.count(); ++i) tree_->insert(i, decode_item(run[i]));
 }
 
@@ -90,6 +102,7 @@ void Collection::pack() {
   std::memset(value_.data(), 0, kEmptyPackedBytes);
   std::string scratch;
   const auto count = static_cast<std::uint32_t>(size());
+  count_work(kChangeWork * count);
   for (std::uint32_t i = 0; i < count; ++i) {
     const Item item = tree_->at(i, scratch);
     encode_item(item, edit_packed().insert(i, encoded_bytes(item.key.size(), item.value.size())));
@@ -101,14 +114,20 @@ void Collection::pack() {
 void Collection::note(std::uint64_t rank, std::uint64_t erased, const Item* inserted) {
   is_changed_ = true;
   ++owner_->item_accesses;
+  count_work(kChangeWork + kItemWork * erased / 2);
+  count_descent(size());
+  if (inserted != nullptr) count_bytes(inserted->key.size() + inserted->value.size());
   if (owner_->journal != nullptr) KvJournal::add_splice(splices_, rank, erased, inserted);
 }
 
 Item Collection::at(std::uint64_t rank) const {
   ++owner_->item_accesses;
   CHECK(rank < size());
-  if (!tree_) return decode_item(packed()[static_cast<std::uint32_t>(rank)]);
-  const Item item = tree_->at(rank, long_items_[long_items_read_ % long_items_.size()]);
+  const Item item = tree_ ? tree_->at(rank, long_items_[long_items_read_ % long_items_.size()])
+                          : decode_item(packed()[static_cast<std::uint32_t>(rank)]);
+  count_work(kItemWork);
+  count_bytes(item.key.size() + item.value.size());
+  if (!tree_) return item;
   if (item.key.size() + item.value.size() > kPageContentBytesMax) ++long_items_read_;
   owner_->item_accesses += (item.key.size() + item.value.size()) / kBytesPerAccess;
   return item;
@@ -121,6 +140,8 @@ std::string_view Collection::key_at(std::uint64_t rank, std::size_t bytes_max) c
       tree_->key_at(rank, bytes_max, long_items_[long_items_read_ % long_items_.size()]);
   if (key.size() > kPageContentBytesMax) ++long_items_read_;
   owner_->item_accesses += 1 + key.size() / kBytesPerAccess;
+  count_work(kItemWork);
+  count_bytes(key.size());
   return key;
 }
 
@@ -147,12 +168,19 @@ void Collection::erase(std::uint64_t first, std::uint64_t count) {
   CHECK(first <= size() && count <= size() - first);
   if (count == 0) return;
   note(first, count, nullptr);
-  if (tree_) return tree_->erase(first, count);
-  edit_packed().erase(static_cast<std::uint32_t>(first), static_cast<std::uint32_t>(count));
+  const std::uint64_t weight_before = weight();
+  if (tree_) {
+    tree_->erase(first, count);
+  } else {
+    edit_packed().erase(static_cast<std::uint32_t>(first), static_cast<std::uint32_t>(count));
+  }
+  count_work(weight_before - weight());
 }
 
 Position Collection::search(std::string_view key) const {
   ++owner_->item_accesses;
+  count_work(kItemWork);
+  count_descent(size(), key.size());
   if (tree_) return tree_->search(key);
   return packed().search(
       [key](std::string_view encoded) { return decode_item(encoded).key.compare(key); });

@@ -10,6 +10,7 @@
 #include "statemachine/services/kv/redis/families.h"
 #include "statemachine/services/kv/redis/key_transfer.h"
 #include "statemachine/services/kv/redis/translation.h"
+#include "statemachine/services/kv/work_meter.h"
 
 namespace annulus::statemachine::kv::redis {
 namespace {
@@ -91,6 +92,8 @@ std::string_view translate_randomkey(Translation& t) {
 std::vector<std::string> names_in(const KvTable& table, SpaceMask databases) {
   std::vector<std::string> names;
   std::vector<const KvEntry*> entries;
+  count_work(kKeyClasses * kSegmentWalkWork);
+  count_sorting(table.count());
   for (std::uint64_t at = 0; at < KvTable::kEnd;) {
     at = table.list(at, SIZE_MAX, entries);
     for (const KvEntry* const entry : entries) {

@@ -4,6 +4,7 @@
 #include <string>
 
 #include "statemachine/services/kv/redis/routing.h"
+#include "statemachine/services/kv/work_meter.h"
 
 namespace annulus::statemachine::kv::redis {
 
@@ -66,6 +67,7 @@ bool Executor::begin(const ParsedBody& parsed, const KeyClasses& held) {
 }
 
 void Executor::run(Call& call, std::uint32_t growth) {
+  count_work(3'000 + 300 * call.size());
   std::string error;
   for_each_key(call.command(), call.arguments(), [&](const Key& key) {
     if (keys_.is_too_long(key)) error = long_key_error(space_for(key, keys_.database()), key.name);

@@ -21,7 +21,7 @@ class Executor {
       : table_(table), owner_(owner), keys_(table, owner), native_(native) {}
 
   /// `held` are the classes of this replica. The owner's weight stays within `weight_max`, or
-  /// within its headroom for commands without kDenyOom.
+  /// within its headroom for commands that may use that.
   void execute(Bytes body, const KeyClasses& held, std::int64_t weight_max, Replies& replies);
   /// What the last command changed, if its route spans several classes.
   const KvJournal& journal() const { return journal_; }
@@ -31,7 +31,7 @@ class Executor {
   /// outer command may not touch, or does not fit into that one's growth, the reply is an error.
   void execute_nested(const CommandInfo& command, Arguments arguments, Output& reply);
 
-  lua::Interpreter& interpreter() { return interpreter_.get(); }
+  lua::Interpreter& interpreter() { return interpreter_.get(feature_level_); }
 
   // These are for Call.
   Keyspace& keys() { return keys_; }

@@ -8,6 +8,7 @@
 #include "statemachine/services/kv/redis/families.h"
 #include "statemachine/services/kv/redis/geo_calls.h"
 #include "statemachine/services/kv/redis/sorted_set_calls.h"
+#include "statemachine/services/kv/work_meter.h"
 
 namespace annulus::statemachine::kv::redis {
 namespace {
@@ -193,6 +194,7 @@ std::vector<FoundPlace> find_places(const SortedSet& set, const GeoQuery& query)
   }
   if (query.order != GeoOrder::kAny || (query.count != 0 && !query.takes_any)) {
     const bool is_reversed = query.order == GeoOrder::kFarthestFirst;
+    count_sorting(places.size());
     std::stable_sort(places.begin(), places.end(), [&](const FoundPlace& a, const FoundPlace& b) {
       return is_reversed ? a.meters > b.meters : a.meters < b.meters;
     });

@@ -6,6 +6,8 @@
 #include <cmath>
 #include <numbers>
 
+#include "statemachine/services/kv/work_meter.h"
+
 namespace annulus::statemachine::kv::redis {
 namespace {
 
@@ -15,6 +17,7 @@ constexpr char kSparseForm = 1;
 /// This is Redis's default for hll-sparse-max-bytes.
 constexpr std::size_t kSparseBytesMax = 3'000;
 constexpr std::uint8_t kSparseValueMax = 32;
+constexpr std::uint64_t kRegisterWork = 24;
 constexpr unsigned kRegisterIndexBits = 14;
 constexpr unsigned kRegisterValueMax = 64 - kRegisterIndexBits + 1;
 
@@ -80,6 +83,7 @@ std::optional<HyperLogLog> HyperLogLog::decode(std::string text) {
     result.text_ = std::move(text.replace(0, kHeadBytes, kDenseHead));
     return result;
   }
+  count_work(kRegisterWork * text.size());
   std::uint32_t index = 0;
   for (std::size_t at = kHeadBytes; at < text.size(); ++at) {
     const unsigned run = static_cast<std::uint8_t>(text[at]);
@@ -108,6 +112,7 @@ std::string_view HyperLogLog::encode() {
 }
 
 void HyperLogLog::encode_sparse() {
+  count_work(kRegisterWork * sparse_.size());
   text_ = kDenseHead;
   text_[kFormOffset] = kSparseForm;
   const auto append_zeros = [this](std::uint32_t count) {
@@ -146,6 +151,7 @@ void HyperLogLog::merge(const HyperLogLog& other) {
 }
 
 std::uint64_t HyperLogLog::estimate() const {
+  count_work(kRegisterWork / 2 * (is_dense_ ? kRegisters : 100 + sparse_.size()));
   std::array<std::uint32_t, 64> counts{};  // by the value of a register
   if (is_dense_) {
     for (std::uint32_t index = 0; index < kRegisters; ++index) ++counts[dense_register(index)];
@@ -166,6 +172,7 @@ std::uint64_t HyperLogLog::estimate() const {
 
 /// Sets a register unless it has at least that value. Returns true if it has changed.
 bool HyperLogLog::raise(std::uint32_t index, std::uint8_t value) {
+  count_work(kRegisterWork + (is_dense_ ? 0 : 100 + sparse_.size() / 16));
   if (value > kSparseValueMax || sparse_.size() > kSparseBytesMax) make_dense();
   if (is_dense_) {
     if (dense_register(index) >= value) return false;
@@ -203,6 +210,7 @@ void HyperLogLog::make_dense() {
   is_dense_ = true;
   text_ = kDenseHead;
   text_.resize(kDenseBytes);
+  count_work(kRegisterWork * sparse_.size());
   for (const auto [index, value] : sparse_) set_dense_register(index, value);
   sparse_.clear();
 }

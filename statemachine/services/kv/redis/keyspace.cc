@@ -5,6 +5,7 @@
 
 #include "statemachine/services/kv/kv_journal.h"
 #include "statemachine/services/kv/redis/routing.h"
+#include "statemachine/services/kv/work_meter.h"
 
 namespace annulus::statemachine::kv::redis {
 namespace {
@@ -50,6 +51,7 @@ std::uint64_t Keyspace::calendar_time() const {
 }
 
 Keyspace::Located Keyspace::locate(const Key& key) const {
+  count_work(300 + key.name.size());
   Located located{StoredKey(space_for(key, database_), key.name), 0};
   located.hash = table_.place_hash(located.key.bytes());
   CHECK(located.key.text().size() <= kKeyBytesMax && classes_.test(class_of(located.hash)));

@@ -5,6 +5,8 @@
 #include <utility>
 #include <vector>
 
+#include "statemachine/services/kv/work_meter.h"
+
 namespace annulus::statemachine::kv::redis {
 namespace {
 
@@ -19,6 +21,7 @@ struct CommonRun {
 /// long it prefers to drop a byte of the second string, which gives the one that Redis gives.
 std::vector<CommonRun> common_runs(std::string_view first, std::string_view second) {
   if (first.empty() || second.empty()) return {};
+  count_work(16 * first.size() * second.size());
   // One row of lengths is enough, if each cell remembers where its length came from.
   std::vector<bool> drops_from_first(first.size() * second.size());
   std::vector<std::uint32_t> lengths(second.size() + 1);

@@ -7,6 +7,8 @@
 #include <cstdlib>
 #include <limits>
 
+#include "statemachine/services/kv/work_meter.h"
+
 namespace annulus::statemachine::kv::redis {
 namespace {
 
@@ -23,10 +25,12 @@ template <typename Real>
 bool parse_real(std::string_view text, Real (*convert)(const char*, char**, locale_t),
                 Real& value) {
   if (text.empty() || text[0] == ' ' || (text[0] >= '\t' && text[0] <= '\r')) return false;
+  count_work(number_parse_work(text.size()));
   const std::string terminated(text);
   char* end = nullptr;
   errno = 0;
   value = convert(terminated.c_str(), &end, c_locale());
+  if (std::isnormal(value)) count_work(4 * static_cast<std::uint64_t>(std::abs(std::ilogb(value))));
   const bool is_out_of_range = errno == ERANGE && (std::isinf(value) || value == 0);
   return end == terminated.c_str() + terminated.size() && !is_out_of_range && !std::isnan(value);
 }
@@ -57,6 +61,7 @@ std::string format_long_double(long double value) {
   std::string text(
       room.data(),
       std::to_chars(room.begin(), room.end(), value, std::chars_format::fixed, 17).ptr);
+  count_work(2'000 + 200 * text.size());
   text.erase(text.find_last_not_of('0') + 1);
   if (text.back() == '.') text.pop_back();
   return text == "-0" ? "0" : text;
@@ -75,6 +80,7 @@ NumberText::NumberText(double value) {
   if (value != 0 && std::abs(value) < 1e15 && value == std::floor(value)) {
     write(static_cast<std::int64_t>(value));
   } else {
+    count_work(number_format_work(value));
     write(value, std::chars_format::general, std::numeric_limits<double>::max_digits10);
   }
 }

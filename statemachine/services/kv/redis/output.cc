@@ -6,6 +6,7 @@
 #include <cstring>
 
 #include "statemachine/services/kv/redis/numbers.h"
+#include "statemachine/services/kv/work_meter.h"
 
 namespace annulus::statemachine::kv::redis {
 namespace {
@@ -17,6 +18,8 @@ constexpr std::size_t kHeaderBytesMax = 24;
 char* Output::take(std::size_t bytes) {
   overflowed_ |= bytes > memory_.size() - used_;
   if (overflowed_) return nullptr;
+  count_work(50);
+  count_bytes(bytes);
   used_ += bytes;
   return memory_.data() + used_ - bytes;
 }
@@ -29,6 +32,7 @@ void Output::line(char type, std::string_view text) {
   char* to = take(text.size() + 3);
   if (to == nullptr) return;
   *to++ = type;
+  count_bytes(text.size());
   for (const char c : text) *to++ = c == '\r' || c == '\n' ? ' ' : c;
   to[0] = '\r';
   to[1] = '\n';

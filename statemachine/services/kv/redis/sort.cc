@@ -11,6 +11,7 @@
 #include "statemachine/services/kv/redis/elements.h"
 #include "statemachine/services/kv/redis/families.h"
 #include "statemachine/services/kv/redis/sorted_set.h"
+#include "statemachine/services/kv/work_meter.h"
 
 namespace annulus::statemachine::kv::redis {
 namespace {
@@ -187,6 +188,11 @@ class Sorter {
     };
     const auto first = rows_.begin() + static_cast<std::ptrdiff_t>(skipped_);
     const auto end = first + static_cast<std::ptrdiff_t>(wanted_);
+    std::uint64_t bytes = 0;
+    for (const Row& row : rows_) {
+      bytes += row.text != nullptr && *row.text ? (*row.text)->size() : row.element.size();
+    }
+    count_sorting(2 * rows_.size(), bytes);
     std::nth_element(rows_.begin(), end, rows_.end(), precedes);
     std::sort(rows_.begin(), end, precedes);
     rows_.erase(end, rows_.end());

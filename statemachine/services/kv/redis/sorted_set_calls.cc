@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "statemachine/services/kv/work_meter.h"
+
 namespace annulus::statemachine::kv::redis {
 
 std::optional<SortedSet> open_sorted_set(Call& call, std::size_t index) {
@@ -28,6 +30,7 @@ void write_members(Output& reply, const SortedSet& set, const RankSpan& span, Sc
 }
 
 void sort_members(std::vector<CopiedMember>& members) {
+  count_sorting(members.size());
   std::sort(members.begin(), members.end(), [](const CopiedMember& a, const CopiedMember& b) {
     return a.score != b.score ? a.score < b.score : a.member < b.member;
   });

@@ -5,6 +5,8 @@
 #include <cstddef>
 #include <numbers>
 
+#include "statemachine/services/kv/work_meter.h"
+
 namespace annulus::statemachine::kv::redis {
 namespace {
 
@@ -31,6 +33,7 @@ constexpr auto kArcsineSeries =
 
 template <std::size_t kTerms>
 double sum_series(const std::array<double, kTerms>& coefficients, double argument) {
+  count_work(100);
   const double square = argument * argument;
   double sum = 0;
   for (std::size_t n = kTerms; n > 0; --n) sum = sum * square + coefficients[n - 1];

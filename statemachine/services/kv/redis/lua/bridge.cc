@@ -1,23 +1,15 @@
 #include "statemachine/services/kv/redis/lua/bridge.h"
 
 #include <algorithm>
-#include <array>
+#include <optional>
 
 #include "statemachine/batch/batch_index.h"
 #include "statemachine/services/kv/redis/command_table.h"
 #include "statemachine/services/kv/redis/executor.h"
-#include "statemachine/services/kv/redis/lcs.h"
+#include "statemachine/services/kv/redis/lua/level2_command_price.h"
 
 namespace annulus::statemachine::kv::redis::lua {
 namespace {
-
-constexpr std::uint64_t kCommandPrice = 50;
-constexpr std::uint64_t kItemPrice = 8;
-
-/// Their work follows the size of strings, which shows neither in items nor in the reply.
-constexpr auto kStringScanners = std::to_array<std::string_view>(
-    {"bitcount", "bitfield", "bitop", "bitpos", "copy", "move", "pfcount", "pfmerge", "rename",
-     "renamenx", "setbit", "setrange"});
 
 /// Whether XREAD or XREADGROUP has the option BLOCK.
 bool asks_to_block(Arguments arguments) {
@@ -45,19 +37,16 @@ Bridge::Bridge(Call& script, Arguments keys, const Permissions& permissions, std
 
 Bridge::Executed Bridge::execute() {
   Output reply(memory_, resp3_);
-  std::uint64_t price = kCommandPrice;
+  const bool is_level2 = script_.executor().feature_level() < kMeteredLevel;
   const CommandInfo* const command = find_command(arguments_);
   if (const std::string_view error = refusal(command); !error.empty()) {
     reply.error(error);
-    return {reply.written(), price};
+    return {reply.written(), Level2CommandPrice::kBase};
   }
-  const std::uint64_t scanning_before = price_of_scanning(*command);
-  const std::uint64_t items_before = script_.keys().owner().item_accesses;
+  std::optional<Level2CommandPrice> level2_price;
+  if (is_level2) level2_price.emplace(script_.keys(), *command, arguments_);
   run(*command, reply);
-  price += kItemPrice * (script_.keys().owner().item_accesses - items_before);
-  // A few bytes of arguments can make a long string, and a command can remove what it has read.
-  price += std::max(scanning_before, price_of_scanning(*command));
-  price += reply.written().size() / 16;
+  const std::uint64_t price = is_level2 ? level2_price->total(reply.written().size()) : 0;
   if (reply.overflowed()) {
     reply.clear();
     reply.error("ERR the reply of a command that a script calls may have at most 64 MiB");
@@ -96,31 +85,6 @@ bool Bridge::stays_within_keys(const CommandInfo& command) const {
              std::binary_search(sorted_keys_.begin(), sorted_keys_.end(), key.name);
   });
   return stays;
-}
-
-std::uint64_t Bridge::price_of_scanning(const CommandInfo& command) {
-  constexpr std::uint64_t kKeySpacePrice = 100'000;
-  // These sort the keys of a segment, however few of them they visit.
-  constexpr std::uint64_t kSegmentPrice = 400;
-  const std::string_view name = command.name;
-  if (name == "keys" || name == "swapdb" || name.starts_with("flush")) return kKeySpacePrice;
-  if (name == "scan" || name == "randomkey") return kSegmentPrice;
-  if (name == "lcs") {
-    const std::uint64_t cells =
-        (string_bytes(arguments_[1]) + 1) * (string_bytes(arguments_[2]) + 1);
-    return std::min(cells, kLcsCellsMax) / 4;
-  }
-  if (std::ranges::find(kStringScanners, name) == kStringScanners.end()) return 0;
-  std::uint64_t bytes = 0;
-  for_each_key(command, arguments_, [&](const Key& key) { bytes += string_bytes(key); });
-  return bytes / 128;
-}
-
-/// Returns 0 unless the key is a string that the script may touch.
-std::uint64_t Bridge::string_bytes(const Key& key) {
-  Keyspace& keys = script_.keys();
-  const bool is_string = keys.may_access(key) && keys.type_of(key) == KvType::kString;
-  return is_string ? keys.string(key).size() : 0;
 }
 
 void Bridge::run(const CommandInfo& command, Output& reply) {

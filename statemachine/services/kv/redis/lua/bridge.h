@@ -1,5 +1,5 @@
-// Executes the commands that one run of a script calls: it checks what the script may do, and
-// prices the work. It never calls Lua, so Lua's errors never pass through it or through a command.
+// Executes the commands that one run of a script calls: it checks what the script may do.
+// It never calls Lua, so Lua's errors never pass through it or through a command.
 #pragma once
 
 #include <cstdint>
@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "statemachine/services/kv/redis/call.h"
+#include "statemachine/services/kv/redis/lua/budgets.h"
 
 namespace annulus::statemachine::kv::redis::lua {
 
@@ -25,7 +26,7 @@ class Bridge {
 
   struct Executed {
     std::string_view reply;  // RESP, valid until the next command
-    std::uint64_t price;     // in instructions
+    std::uint64_t price;     // in instructions, beyond what the work meter has counted
   };
 
   /// `memory` is for the reply of one command.
@@ -43,8 +44,6 @@ class Bridge {
  private:
   std::string_view refusal(const CommandInfo* command) const;
   bool stays_within_keys(const CommandInfo& command) const;
-  std::uint64_t price_of_scanning(const CommandInfo& command);
-  std::uint64_t string_bytes(const Key& key);
   void run(const CommandInfo& command, Output& reply);
 
   Call& script_;

@@ -8,6 +8,12 @@
 
 namespace annulus::statemachine::kv::redis::lua {
 
+/// From this feature level on, scripts pay for what the work meter counts (work_meter.h).
+constexpr std::uint16_t kMeteredLevel = 3;
+enum class Pricing : std::uint8_t { kLevel2, kMetered };
+/// So much work counts as one instruction.
+constexpr std::uint64_t kInstructionWork = 100;
+
 struct Budgets {
   /// Instructions of the Lua machine. The work of libraries and commands is converted to these.
   std::uint64_t instructions = 100'000'000;

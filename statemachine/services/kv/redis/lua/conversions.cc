@@ -49,7 +49,7 @@ class ReplyWriter {
 
   /// `index` is positive.
   void write(int index, int depth) {
-    charge(state_, 4);
+    charge(4);
     if (reply_.overflowed()) return;
     if (depth > kNestingMax || lua_checkstack(state_, 8) == 0) {
       return reply_.error("ERR reached lua stack limit");
@@ -80,7 +80,7 @@ class ReplyWriter {
   }
 
   void write_table(int table, int depth) {
-    charge(state_, 16);
+    charge(16);
     const int field = lua_gettop(state_) + 1;
     if (push_field(table, "err", LUA_TSTRING)) return reply_.error(lua_tostring(state_, field));
     if (push_field(table, "ok", LUA_TSTRING)) return reply_.simple(lua_tostring(state_, field));
@@ -146,7 +146,7 @@ class ReplyWriter {
 }  // namespace
 
 void push_reply(lua_State* state, std::string_view& resp) {
-  charge(state, 4);
+  charge(4);
   luaL_checkstack(state, 4, "the reply is nested too deeply");
   const char type = resp[0];
   const std::string_view line = resp.substr(1, resp.find('\r') - 1);
@@ -173,7 +173,7 @@ void push_reply(lua_State* state, std::string_view& resp) {
 }
 
 void push_error(lua_State* state, std::string_view text) {
-  charge_bytes(state, text.size());
+  charge_bytes(text.size());
   const std::size_t space = text.find(' ');
   const bool has_code = space != std::string_view::npos;
   TextBuilder error(state);

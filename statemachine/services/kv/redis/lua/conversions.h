@@ -1,9 +1,9 @@
 // Converts between RESP and Lua values, by the rules of Redis 7.0.
 #pragma once
 
-#include <lua5.1/lua.hpp>
 #include <string_view>
 
+#include "statemachine/services/kv/redis/lua/core/api.h"
 #include "statemachine/services/kv/redis/output.h"
 
 namespace annulus::statemachine::kv::redis::lua {

@@ -31,7 +31,7 @@ std::uint8_t read_function_flags(lua_State* state) {
           "flags");
   unsigned flags = 0;
   for (int i = 1; lua_rawgeti(state, -1, i), !lua_isnil(state, -1); ++i, lua_pop(state, 1)) {
-    charge(state, 8);
+    charge(8);
     const std::string_view flag = text_at(state, -1);
     const auto found = std::ranges::find_if(kFunctionFlagNames, [flag](std::string_view name) {
       return equals_ignoring_case(flag, name);
@@ -71,7 +71,7 @@ Registration read_named_arguments(lua_State* state) {
           "table (representing named arguments).");
   Registration registration;
   for (lua_pushnil(state); lua_next(state, 1) != 0; lua_pop(state, 1)) {
-    charge(state, 8);
+    charge(8);
     require(state, lua_type(state, -2) == LUA_TSTRING,
             "ERR named argument key given to redis.register_function is not a string");
     read_named_argument(state, text_at(state, -2), registration);
@@ -118,13 +118,13 @@ int register_function(lua_State* state) {
   // The registry is outside the heap, so the price is what bounds its size.
   constexpr std::uint64_t kFunctionPrice = 1'000;
   constexpr std::uint64_t kDescriptionPricePerByte = 4;
-  FunctionRegistry* const registry = Machine::of(state).registry();
+  FunctionRegistry* const registry = Machine::running().registry();
   require(state, registry != nullptr,
           "ERR redis.register_function can only be called on FUNCTION LOAD command");
-  charge(state, kFunctionPrice);
+  charge(kFunctionPrice);
   const Registration registration =
       lua_gettop(state) == 1 ? read_named_arguments(state) : read_positional_arguments(state);
-  charge(state, kDescriptionPricePerByte * registration.description.value_or("").size());
+  charge(kDescriptionPricePerByte * registration.description.value_or("").size());
   const std::string_view error = add_function(*registry, registration);
   require(state, error.empty(), error);
   return 0;

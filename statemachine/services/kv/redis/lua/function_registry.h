@@ -3,11 +3,12 @@
 
 #include <array>
 #include <cstdint>
-#include <lua5.1/lua.hpp>
 #include <map>
 #include <optional>
 #include <string>
 #include <string_view>
+
+#include "statemachine/services/kv/redis/lua/core/api.h"
 
 namespace annulus::statemachine::kv::redis::lua {
 

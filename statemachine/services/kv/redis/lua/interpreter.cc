@@ -92,7 +92,8 @@ std::string length_error(std::string_view subject, std::string_view text) {
 
 }  // namespace
 
-Interpreter::Interpreter() : command_reply_(new char[Bridge::kCommandReplyBytesMax]) {
+Interpreter::Interpreter(Pricing pricing)
+    : machine_(pricing), command_reply_(new char[Bridge::kCommandReplyBytesMax]) {
   const Ending ending = machine_.run({}, [](lua_State* state) {
     open_sandbox(state);
     lua_pushcfunction(state, describe_error);

@@ -43,7 +43,7 @@ struct Invocation {
 
 class Interpreter {
  public:
-  Interpreter();
+  explicit Interpreter(Pricing pricing);
 
   // The result is valid until one of these is called again. If it is null, an error was written.
   const Script* compile(std::string_view text, Output& reply);

@@ -37,16 +37,100 @@ TEST(Interpreter, ServicesWithDifferentHistoriesAgreeAlsoOnWhereABudgetEnds) {
   }
 }
 
-// Replicas of different releases run the same scripts. If one of these results changes, the change
-// needs a new feature level.
-TEST(Interpreter, PricesAndAllocationsAreThoseOfFeatureLevel2) {
+/// Returns how often a loop with this body turns until a budget ends it.
+std::string turns_of(ScriptHarness& redis, const std::string& body) {
+  redis("FLUSHALL");
+  EXPECT_CONTAINS(redis.eval("local s, t = ('x'):rep(300), {} "
+                             "for i = 1, 1e9 do redis.call('SET', 'n', i) " +
+                             body + " end"),
+                  "has exceeded its budget");
+  return redis("GET n");
+}
+
+// These results come from release 0.3, whose logs must replay, and beside which replicas run.
+TEST(Interpreter, FeatureLevel2KeepsItsPricesAllocationsAndHashes) {
   ScriptHarness redis;
+  redis->set_feature_level(2);
   redis(kSmallBudgets);
-  EXPECT_CONTAINS(redis.eval(kHistorySensitive[0]), "300000 instructions");
-  EXPECT_EQ(redis("GET n"), "688");
   EXPECT_CONTAINS(redis.eval(kHistorySensitive[1]), "exceeded its budget");
   EXPECT_EQ(redis("GET n"), "757");
   EXPECT_EQ(redis.eval("return tostring({})"), "table: 0x00009750");
+  EXPECT_EQ(
+      redis.eval("local t, order = {}, '' for i = 1, 9 do t[{}] = i t[('k'):rep(9 * i)] = -i end "
+                 "for _, v in pairs(t) do order = order .. v end return order"),
+      "-14256-3-6-99-57138-2-8-7-4");
+  const std::vector<std::pair<std::string, std::string>> turns = {
+      {"for j = 1, i do end", "688"},
+      {"t[i] = ('x'):rep(999) .. i", "933"},
+      {"local _ = s .. i .. 'x'", "737"},
+      {"local _ = s < s .. 1, '1' + i", "1917"},
+      {"t[-i] = i for _ in pairs(t) do end", "686"},
+      {"local _ = i ^ 3 + math.log(i)", "275"},
+      {"t[i] = (function(a, b, c, ...) return i, ... end)(unpack(t))", "506"},
+      {"local function f(a, b, ...) if a > 0 then f(a - 1, ...) end end f(i)", "301"},
+      {"coroutine.wrap(function() for j = 1, 99 do end end)()", "1352"},
+      {"pcall(error, s) pcall(function() return t.a.b end)", "893"},
+      {"loadstring('return ' .. i)()", "978"},
+      {"t[i] = i % 7 table.sort(t) table.concat(t)", "95"},
+      {"cmsgpack.pack(cjson.decode('[1.5, {}]'))", "1792"},
+      {"s:gsub('x', '%0') string.format('%q %g', s, i)", "175"},
+      {"redis.call('RPUSH', 'l', i) redis.call('LPOS', 'l', 0)", "243"},
+      {"redis.call('SETRANGE', 'b', 1e5, i) redis.call('BITCOUNT', 'b')", "165"},
+      {"redis.call('APPEND', 'a', s) redis.call('EXPIRE', 'a', 999)", "962"},
+      {"redis.call('ZADD', 'z', i, s .. i) redis.call('SCAN', 0)", "192"},
+      {"redis.pcall('NOSUCH')", "1824"},
+  };
+  for (const auto& [body, count] : turns) EXPECT_EQ(turns_of(redis, body), count) << body;
+}
+
+TEST(Interpreter, LongStringsThatDifferInFewBytesAreCheapFromFeatureLevel3On) {
+  const std::string script =
+      "local s = ('x'):rep(300) for i = 1e4, 14000 do local _ = s .. i .. 'x' end";
+  ScriptHarness redis;
+  redis("SCRIPT BUDGET INSTRUCTIONS 1000000");
+  for (int round = 0; round < 2; ++round) {
+    redis->set_feature_level(2);
+    EXPECT_CONTAINS(redis.eval(script), "1000000 instructions");
+    redis->set_feature_level(3);
+    EXPECT_EQ(redis.eval(script), "nil");
+  }
+}
+
+// Each loop has too few instructions to reach the budget by their number.
+TEST(Interpreter, WorkInsideTablesIsCharged) {
+  ScriptHarness redis;
+  redis("SCRIPT BUDGET INSTRUCTIONS 1000000");
+  const std::string setup =
+      "local emptied, array, colliding = {}, {n = 0}, {} "
+      "for i = 1, 5000 do emptied[-i] = i array[i] = i end "
+      "for i = 1, 5000 do emptied[-i] = nil end "
+      "for i = 1, 500 do "
+      "colliding[struct.unpack('d', struct.pack('II', i, 0x3ff00000 - i))] = i end ";
+  EXPECT_EQ(redis.eval(setup + "for i = 1, 5000 do array[-1] = 'k' .. i end"), "nil");
+  for (const std::string work :
+       {"next(emptied)", "table.maxn(emptied)", "cjson.encode(emptied)", "local _ = colliding[1]",
+        "array['k' .. i] = 1 array['k' .. i] = nil"}) {
+    EXPECT_CONTAINS(redis.eval(setup + "for i = 1, 5000 do " + work + " end"),
+                    "1000000 instructions")
+        << work;
+  }
+}
+
+TEST(Interpreter, AScriptCanRenewALockInAFullStoreFromFeatureLevel3On) {
+  ScriptHarness redis(1U << 20U);
+  const std::string lock = "return redis.call('SET', 'lock', ARGV[1], 'PX', 30000)";
+  EXPECT_EQ(redis.eval(lock, {}, {"token"}), "OK");
+  EXPECT_CONTAINS(redis.eval("for i = 1, 1e5 do redis.call('SET', i, 1) end"), "-OOM");
+  EXPECT_EQ(redis.eval(lock, {}, {"token"}), "OK");
+  EXPECT_CONTAINS(redis.eval(lock, {}, {std::string(100, 't')}), "-OOM");
+  redis->set_feature_level(2);
+  EXPECT_CONTAINS(redis.eval(lock, {}, {"token"}), "-OOM");
+}
+
+TEST(Interpreter, OfTwoNotANumbersTheFirstIsTheResult) {
+  EXPECT_EQ(ScriptHarness().eval("local zero = 0 local m = zero / zero local p = -m "
+                                 "return table.concat({m + p, p + m, m * p, p * m}, ' ')"),
+            "-nan nan -nan nan");
 }
 
 TEST(Interpreter, NothingSwallowsTheEndOfABudget) {
@@ -103,10 +187,6 @@ TEST(Interpreter, WorkOutsideTheInstructionsIsCharged) {
   }
   EXPECT_CONTAINS(redis.eval("local t = {} for i = 1, 60 do t = {t, t} end return cjson.encode(t)"),
                   "instructions");
-  // Lua's hash of these strings skips all the bytes in which they differ.
-  EXPECT_CONTAINS(
-      redis.eval("local s = ('x'):rep(300) for i = 1e4, 14000 do local _ = s .. i .. 'x' end"),
-      "instructions");
 }
 
 TEST(Interpreter, CommandsAreChargedForLargeDataThatTheirRepliesDoNotShow) {
@@ -125,13 +205,18 @@ TEST(Interpreter, CommandsAreChargedForTheKeysThatTheyVisitAndLcsForItsTable) {
   ScriptHarness redis;
   redis.eval("for i = 1, 3000 do redis.call('SET', i, 1) end redis.call('SETRANGE', 's', 300, 1)");
   redis("SCRIPT BUDGET INSTRUCTIONS 400000");
-  for (const std::string loop :
-       {"30 do redis.call('SCAN', 0, 'MATCH', 'none')", "1000 do redis.call('RANDOMKEY')",
-        "30 do redis.call('SWAPDB', 1, 2)", "30 do redis.call('LCS', 's', 's', 'LEN')"}) {
-    EXPECT_CONTAINS(redis.eval("for i = 1, " + loop + " end"), "400000 instructions") << loop;
+  for (const std::uint16_t level : {2, 3}) {
+    redis->set_feature_level(level);
+    const char* const random_keys =
+        level == 2 ? "1000 do redis.call('RANDOMKEY')" : "2000 do redis.call('RANDOMKEY')";
+    for (const std::string loop :
+         {"30 do redis.call('SCAN', 0, 'MATCH', 'none')", random_keys,
+          "30 do redis.call('SWAPDB', 1, 2)", "30 do redis.call('LCS', 's', 's', 'LEN')"}) {
+      EXPECT_CONTAINS(redis.eval("for i = 1, " + loop + " end"), "400000 instructions") << loop;
+    }
+    EXPECT_EQ(redis.eval("local at = 0 repeat at = redis.call('SCAN', at)[1] until at == '0'"),
+              "nil");
   }
-  EXPECT_EQ(redis.eval("local at = 0 repeat at = redis.call('SCAN', at)[1] until at == '0'"),
-            "nil");
 }
 
 // Replicas can have other segments, so the order must not depend on which keys lie nearby.

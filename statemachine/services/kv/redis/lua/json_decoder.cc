@@ -25,7 +25,7 @@ class JsonScanner {
 
   /// Returns one of the constants above, or a punctuation mark.
   char next() {
-    charge(state_, 4);
+    charge(4);
     while (*at_ == ' ' || *at_ == '\t' || *at_ == '\n' || *at_ == '\r') ++at_;
     token_ = at_;
     // clang-format off
@@ -87,7 +87,7 @@ class JsonScanner {
     if (is_at_invalid_number() ? !accepts_invalid_numbers_ : !starts_as_number) {
       return invalid(starts_as_number ? "invalid number" : "invalid token");
     }
-    charge(state_, 16);
+    charge(16);
     char* end = nullptr;
     const double number = std::strtod(at_, &end);
     if (end == at_) return invalid("invalid number");
@@ -215,7 +215,7 @@ void decode_json(lua_State* state, const JsonOptions& options, std::string_view 
   if (text.size() >= 2 && (text[0] == '\0' || text[1] == '\0')) {
     fail(state, "JSON parser does not support UTF-16 or UTF-32");
   }
-  charge(state, text.size() / 4);
+  charge(text.size() / 4);
   JsonParser(state, options, text.data()).push_document();
 }
 

@@ -17,7 +17,7 @@ class JsonEncoder {
 
   /// Adds the value at the top of the stack.
   void add_value(int depth) {
-    charge(state_, 4);
+    charge(4);
     const int type = lua_type(state_, -1);
     if (type == LUA_TSTRING) return add_string(text_at(state_, -1));
     if (type == LUA_TNUMBER) return add_number(-1);
@@ -38,7 +38,7 @@ class JsonEncoder {
     constexpr std::string_view kEscaped = "\"\\/\b\f\n\r\t";
     constexpr std::string_view kLetters = "\"\\/bfnrt";
     constexpr std::string_view kDigits = "0123456789abcdef";
-    charge(state_, text.size() / 4);
+    charge(text.size() / 4);
     text_.add('"');
     std::size_t copied = 0;
     for (std::size_t i = 0; i < text.size(); ++i) {
@@ -66,7 +66,7 @@ class JsonEncoder {
       if (mode == JsonOptions::kWriteNull) return text_.add("null");
       if (std::isnan(number)) return text_.add("nan");
     }
-    charge(state_, 16);
+    charge(16);
     std::array<char, 32> digits{};
     const char* const end = std::to_chars(digits.data(), digits.data() + digits.size(), number,
                                           std::chars_format::general, options_.precision)
@@ -79,7 +79,7 @@ class JsonEncoder {
     double length = 0;
     double elements = 0;
     for (lua_pushnil(state_); lua_next(state_, -2) != 0; lua_pop(state_, 1), ++elements) {
-      charge(state_, 4);
+      charge(4);
       const double key = lua_type(state_, -2) == LUA_TNUMBER ? lua_tonumber(state_, -2) : 0;
       if (key < 1 || key != std::floor(key) || key >= INT32_MAX) {
         lua_pop(state_, 2);

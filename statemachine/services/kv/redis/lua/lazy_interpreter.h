@@ -2,6 +2,8 @@
 // keeps those of Lua away from the rest of the service.
 #pragma once
 
+#include <array>
+#include <cstdint>
 #include <memory>
 
 namespace annulus::statemachine::kv::redis::lua {
@@ -13,10 +15,11 @@ class LazyInterpreter {
   LazyInterpreter();
   ~LazyInterpreter();
 
-  Interpreter& get();
+  Interpreter& get(std::uint16_t feature_level);
 
  private:
-  std::unique_ptr<Interpreter> interpreter_;
+  /// By Pricing. Strings have other hashes in each, so they cannot share compiled scripts.
+  std::array<std::unique_ptr<Interpreter>, 2> interpreters_;
 };
 
 }  // namespace annulus::statemachine::kv::redis::lua

@@ -9,13 +9,13 @@ void charge_top_values(lua_State* state, int count) {
     const int type = lua_type(state, index);
     price += 1 + (type == LUA_TSTRING ? lua_objlen(state, index) / 16 : 0);
   }
-  charge(state, price);
+  charge(price);
 }
 
 }  // namespace
 
 Bridge& bridge_of(lua_State* state) {
-  Bridge* const bridge = Machine::of(state).bridge();
+  Bridge* const bridge = Machine::running().bridge();
   if (bridge == nullptr) {
     fail(state, "a library can use commands and random numbers only inside a function");
   }
@@ -35,7 +35,7 @@ std::string_view check_text(lua_State* state, int argument) {
 }
 
 void push_text(lua_State* state, std::string_view text) {
-  charge_bytes(state, text.size());
+  charge_bytes(text.size());
   lua_pushlstring(state, text.empty() ? "" : text.data(), text.size());
 }
 
@@ -44,7 +44,7 @@ std::int64_t to_integer(double number) {
 }
 
 void check_writable(lua_State* state, int index) {
-  if (lua_istable(state, index) && Machine::of(state).is_sealed(lua_topointer(state, index))) {
+  if (lua_istable(state, index) && Machine::running().is_sealed(lua_topointer(state, index))) {
     fail(state, "Attempt to modify a readonly table");
   }
 }
@@ -77,14 +77,14 @@ int charge_results(lua_State* state) {
 
 int charge_arguments_and_results(lua_State* state) {
   constexpr std::uint64_t kConversionPrice = 16;
-  charge(state, kConversionPrice * static_cast<std::uint64_t>(lua_gettop(state)));
+  charge(kConversionPrice * static_cast<std::uint64_t>(lua_gettop(state)));
   charge_top_values(state, lua_gettop(state));
   return charge_results(state);
 }
 
 TextBuilder::TextBuilder(lua_State* state)
     : state_(state),
-      machine_(Machine::of(state)),
+      machine_(Machine::running()),
       begin_(machine_.scratch(0).size()),
       end_(begin_) {}
 

@@ -4,9 +4,9 @@
 
 #include <cstdint>
 #include <initializer_list>
-#include <lua5.1/lua.hpp>
 #include <string_view>
 
+#include "statemachine/services/kv/redis/lua/core/api.h"
 #include "statemachine/services/kv/redis/lua/machine.h"
 
 namespace annulus::statemachine::kv::redis::lua {
@@ -24,11 +24,9 @@ void push_redis_library(lua_State* state);
 /// This bounds the use of the C stack by encoders and decoders.
 constexpr int kNestingMax = 1'000;
 
-inline void charge(lua_State* state, std::uint64_t instructions) {
-  Machine::of(state).charge(instructions);
-}
+inline void charge(std::uint64_t instructions) { Machine::running().charge(instructions); }
 /// For bytes that are copied or compared in bulk.
-inline void charge_bytes(lua_State* state, std::uint64_t bytes) { charge(state, 4 + bytes / 16); }
+inline void charge_bytes(std::uint64_t bytes) { charge(4 + bytes / 16); }
 
 /// Raises an error that starts with the position in the script. The format is lua_pushfstring's.
 template <typename... Values>

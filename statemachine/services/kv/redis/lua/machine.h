@@ -7,13 +7,14 @@
 #include <clocale>
 #include <csetjmp>
 #include <cstdint>
-#include <lua5.1/lua.hpp>
 #include <string>
 #include <string_view>
 
 #include "statemachine/services/kv/redis/lua/budgets.h"
+#include "statemachine/services/kv/redis/lua/core/api.h"
+#include "statemachine/services/kv/redis/lua/core/level2_vm_prices.h"
 #include "statemachine/services/kv/redis/lua/heap.h"
-#include "statemachine/services/kv/redis/lua/hidden_work.h"
+#include "statemachine/services/kv/work_meter.h"
 
 namespace annulus::statemachine::kv::redis::lua {
 
@@ -26,16 +27,14 @@ enum class Ending : std::uint8_t { kFinished, kOutOfInstructions, kOutOfMemory }
 /// which order `pairs` visits keys that are tables. Changing them needs a new feature level.
 class Machine {
  public:
-  Machine();
+  explicit Machine(Pricing pricing);
   Machine(const Machine&) = delete;
   Machine& operator=(const Machine&) = delete;
   ~Machine();
 
-  static Machine& of(lua_State* state) {
-    void* machine = nullptr;
-    lua_getallocf(state, &machine);
-    return *static_cast<Machine*>(machine);
-  }
+  /// The machine whose run() this thread is in.
+  static Machine& running() { return *running_; }
+  Pricing pricing() const { return pricing_; }
 
   /// Calls `work(state)` in the C locale. It must not raise a Lua error outside a protected call.
   template <typename Work>
@@ -58,9 +57,17 @@ class Machine {
   void set_registry(FunctionRegistry* registry) { registry_ = registry; }
 
   // These may be called only within run(), and do not return if a budget is exceeded.
+  /// Counts work in the unit of the work meter, which feature level 2 ignores.
+  static void spend(std::uint64_t work) {
+    count_work(work);
+    if (work_left < 0) [[unlikely]]
+      running_->abandon(Ending::kOutOfInstructions);
+  }
+  /// Counts instructions at every level.
   void charge(std::uint64_t instructions) {
-    if (instructions > instructions_left_) abandon(Ending::kOutOfInstructions);
-    instructions_left_ -= instructions;
+    if (pricing_ == Pricing::kMetered) return spend(instructions * kInstructionWork);
+    if (instructions > level2_instructions_left_) abandon(Ending::kOutOfInstructions);
+    level2_instructions_left_ -= instructions;
   }
   /// The memory of all TextBuilders, for one that is going to use `bytes` of it.
   std::string& scratch(std::size_t bytes) {
@@ -70,23 +77,24 @@ class Machine {
 
  private:
   static void* allocate(void* machine, void* block, std::size_t old_bytes, std::size_t new_bytes);
-  static void on_count(lua_State* state, lua_Debug* event);
+  static void on_level2_hook(lua_State* state, lua_Debug* event);
 
   Ending run_erased(const Budgets& budgets, const void* work,
                     void (*call)(const void*, lua_State*));
   void call_abandonably(const void* work, void (*call)(const void*, lua_State*));
   [[noreturn]] void abandon(Ending ending);
-  int next_interval();
 
+  static inline thread_local constinit Machine* running_ = nullptr;
+
+  const Pricing pricing_;
   Heap heap_;
-  StringWatch strings_;
+  Level2VmPrices level2_prices_;
   locale_t c_locale_;
   lua_State* state_ = nullptr;
   Bridge* bridge_ = nullptr;
   FunctionRegistry* registry_ = nullptr;
   std::size_t sealed_bytes_ = 0;
-  std::uint64_t instructions_left_ = kLargestBudgets.instructions;
-  std::uint32_t interval_seed_ = 0;
+  std::uint64_t level2_instructions_left_ = 0;
   std::string scratch_;
   std::size_t scratch_bytes_max_ = 0;
   Ending ending_ = Ending::kFinished;

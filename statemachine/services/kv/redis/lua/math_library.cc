@@ -51,14 +51,14 @@ int math_randomseed(lua_State* state) {
 
 template <UnaryMpfrFunction kFunction>
 int math_unary(lua_State* state) {
-  lua_pushnumber(state, rounded_result(Machine::of(state), kFunction, luaL_checknumber(state, 1)));
+  lua_pushnumber(state, rounded_result(Machine::running(), kFunction, luaL_checknumber(state, 1)));
   return 1;
 }
 
 template <double (*kFunction)(Machine&, double, double)>
 int math_binary(lua_State* state) {
   const double first = luaL_checknumber(state, 1);
-  lua_pushnumber(state, kFunction(Machine::of(state), first, luaL_checknumber(state, 2)));
+  lua_pushnumber(state, kFunction(Machine::running(), first, luaL_checknumber(state, 2)));
   return 1;
 }
 

@@ -34,7 +34,7 @@ class Packer {
   /// `index` is positive. Tables that are nested too deeply become nil, which also ends cycles.
   void add_value(int index, int depth) {
     constexpr int kPackedDepthMax = 16;
-    charge(state_, 4);
+    charge(4);
     const int type = lua_type(state_, index);
     if (type == LUA_TSTRING) return add_text(text_at(state_, index));
     if (type == LUA_TNUMBER) return add_number(lua_tonumber(state_, index));
@@ -84,7 +84,7 @@ class Packer {
     double largest = 0;
     bool has_only_indexes = true;
     for (lua_pushnil(state_); lua_next(state_, index) != 0; lua_pop(state_, 1), ++count) {
-      charge(state_, 4);
+      charge(4);
       const double key = lua_type(state_, -2) == LUA_TNUMBER ? lua_tonumber(state_, -2) : 0;
       has_only_indexes &= key >= 1 && key == std::floor(key);
       largest = std::fmax(largest, key);
@@ -116,7 +116,7 @@ class Unpacker {
   std::size_t bytes_left() const { return rest_.size(); }
 
   void push_value(int depth) {
-    charge(state_, 8);
+    charge(8);
     if (depth > kNestingMax) fail(state_, "Input is nested more than %d deep.", kNestingMax);
     luaL_checkstack(state_, 2,
                     "too many return values at once; use unpack_one or unpack_limit instead.");

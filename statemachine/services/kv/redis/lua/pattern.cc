@@ -151,7 +151,7 @@ std::size_t Matcher::skip_special(std::size_t at, const char*& item) {
   }
   const Capture& capture = captures_[index];
   const std::string_view text = subject_.substr(capture.begin, capture.end - capture.begin);
-  charge_bytes(state_, text.size());
+  charge_bytes(text.size());
   const bool is_equal =
       capture.kind == Capture::Kind::kText && subject_.substr(at).starts_with(text);
   return is_equal ? at + text.size() : kNoMatch;

@@ -16,7 +16,7 @@ class Matcher {
 
   /// The pattern ends at its first zero byte, and its anchor '^' has been removed.
   Matcher(lua_State* state, std::string_view subject, const char* pattern)
-      : state_(state), machine_(Machine::of(state)), subject_(subject), pattern_(pattern) {}
+      : state_(state), machine_(Machine::running()), subject_(subject), pattern_(pattern) {}
 
   /// Returns the end of a match that starts at `begin`, or kNoMatch.
   std::size_t match_at(std::size_t begin);

@@ -9,6 +9,7 @@
 #include "statemachine/services/kv/redis/lua/function_registry.h"
 #include "statemachine/services/kv/redis/lua/library.h"
 #include "statemachine/services/kv/redis/lua/sha1.h"
+#include "statemachine/services/kv/work_meter.h"
 
 namespace annulus::statemachine::kv::redis::lua {
 namespace {
@@ -20,7 +21,7 @@ int raise_error(lua_State* state, std::string_view text) {
 
 /// Lua's own conversion would keep only 14 digits.
 void replace_by_digits(lua_State* state, int index) {
-  charge(state, 16);
+  charge(16);
   std::array<char, 32> digits{};
   const char* const end = std::to_chars(digits.data(), digits.data() + digits.size(),
                                         lua_tonumber(state, index), std::chars_format::general, 17)
@@ -40,7 +41,7 @@ std::string_view collect_arguments(lua_State* state, Bridge& bridge) {
       return "ERR Lua redis lib command arguments must be strings or integers";
     }
     // Many arguments can be one long string, so they are paid for before the command copies them.
-    charge(state, 2 + lua_objlen(state, index) / 4);
+    charge(2 + lua_objlen(state, index) / 4);
     bridge.arguments().push_back(text_at(state, index));
   }
   return {};
@@ -54,7 +55,7 @@ int redis_call(lua_State* state) {
     return kRaisesErrors ? lua_error(state) : 1;
   }
   Bridge::Executed executed = bridge.execute();
-  charge(state, executed.price);
+  charge(executed.price);
   const bool has_failed = executed.reply.starts_with('-');
   lua_settop(state, 0);
   push_reply(state, executed.reply);
@@ -92,7 +93,7 @@ int redis_make_reply(lua_State* state) {
 int redis_sha1hex(lua_State* state) {
   if (lua_gettop(state) != 1) return raise_error(state, "ERR wrong number of arguments");
   const std::string_view bytes = text_at(state, 1);
-  charge(state, 64 + bytes.size());
+  charge(64 + bytes.size());
   push_text(state, sha1(bytes).text());
   return 1;
 }

@@ -13,7 +13,7 @@ int refuse_write(lua_State* state) { fail(state, "Attempt to modify a readonly t
 
 int refuse_unknown_global(lua_State* state) {
   if (lua_isstring(state, 2) == 0) fail(state, "The name of a global variable must be a string");
-  charge_bytes(state, lua_objlen(state, 2));
+  charge_bytes(lua_objlen(state, 2));
   fail(state, "Script attempted to access nonexistent global variable '%s'",
        lua_tostring(state, 2));
 }
@@ -35,7 +35,7 @@ void make_view(lua_State* state, int shown_metatable = 0) {
 /// If the first argument is a view, this replaces it by the table behind it.
 void look_behind_view(lua_State* state) {
   luaL_checktype(state, 1, LUA_TTABLE);
-  if (Machine::of(state).is_sealed(lua_topointer(state, 1)) &&
+  if (Machine::running().is_sealed(lua_topointer(state, 1)) &&
       luaL_getmetafield(state, 1, "__index") != 0) {
     lua_replace(state, 1);
   }
@@ -69,7 +69,7 @@ int base_write(lua_State* state) {
 
 int base_assert(lua_State* state) {
   const bool copies_message = lua_toboolean(state, 1) == 0 && lua_type(state, 2) == LUA_TSTRING;
-  if (copies_message) charge_bytes(state, lua_objlen(state, 2));
+  if (copies_message) charge_bytes(lua_objlen(state, 2));
   return call_original(state);
 }
 
@@ -89,7 +89,7 @@ int base_unpack(lua_State* state) {
   if (count > LUAI_MAXCSTACK || lua_checkstack(state, static_cast<int>(count)) == 0) {
     fail(state, "too many results to unpack");
   }
-  charge(state, static_cast<std::uint64_t>(count));
+  charge(static_cast<std::uint64_t>(count));
   for (std::int64_t i = first; i <= last; ++i) lua_rawgeti(state, 1, static_cast<int>(i));
   return static_cast<int>(count);
 }
@@ -99,7 +99,7 @@ int base_pcall(lua_State* state) {
   constexpr std::uint64_t kErrorPrice = 100;
   luaL_checkany(state, 1);
   const bool succeeded = lua_pcall(state, lua_gettop(state) - 1, LUA_MULTRET, 0) == 0;
-  if (!succeeded) charge(state, kErrorPrice);
+  if (!succeeded) charge(kErrorPrice);
   if (!succeeded && lua_istable(state, 1)) {
     lua_getfield(state, 1, "err");
     lua_isstring(state, 2) != 0 ? lua_replace(state, 1) : lua_settop(state, 1);
@@ -112,7 +112,7 @@ int base_pcall(lua_State* state) {
 
 int return_loaded(lua_State* state, std::string_view source, const char* name) {
   constexpr std::uint64_t kPricePerByte = 8;
-  charge(state, kPricePerByte * (source.size() + std::string_view(name).size()));
+  charge(kPricePerByte * (source.size() + std::string_view(name).size()));
   if (load_source(state, source, name)) return 1;
   lua_pushnil(state);
   lua_insert(state, -2);
@@ -207,7 +207,7 @@ void open_sandbox(lua_State* state) {
   lua_setfield(state, globals, "_G");
   lua_replace(state, LUA_GLOBALSINDEX);
   lua_settop(state, globals);
-  Machine::of(state).seal();
+  Machine::running().seal();
 }
 
 bool load_source(lua_State* state, std::string_view source, const char* name) {
@@ -226,7 +226,7 @@ void push_description(lua_State* state, int index) {
   constexpr std::uint64_t kFormatPrice = 40;
   if (luaL_callmeta(state, index, "__tostring") != 0) return;
   const int type = lua_type(state, index);
-  if (type != LUA_TSTRING) charge(state, kFormatPrice);
+  if (type != LUA_TSTRING) charge(kFormatPrice);
   if (type == LUA_TSTRING || type == LUA_TNUMBER) {
     lua_pushvalue(state, index);
     lua_tostring(state, -1);

@@ -3,8 +3,9 @@
 // an image.
 #pragma once
 
-#include <lua5.1/lua.hpp>
 #include <string_view>
+
+#include "statemachine/services/kv/redis/lua/core/api.h"
 
 namespace annulus::statemachine::kv::redis::lua {
 

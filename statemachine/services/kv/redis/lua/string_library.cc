@@ -58,7 +58,7 @@ int find_plain(lua_State* state, std::string_view subject, std::string_view want
   for (std::size_t at = check_start(state, subject); at + wanted.size() <= subject.size(); ++at) {
     const std::size_t from = at;
     if (!wanted.empty()) at = std::min(subject.find(wanted[0], at), subject.size());
-    charge_bytes(state, at - from + wanted.size());
+    charge_bytes(at - from + wanted.size());
     if (subject.substr(at).starts_with(wanted)) {
       push_range(state, at, at + wanted.size());
       return 2;
@@ -72,7 +72,7 @@ template <bool kIsFind>
 int string_search(lua_State* state) {
   const std::string_view subject = check_text(state, 1);
   const std::string_view pattern = check_text(state, 2);
-  charge_bytes(state, pattern.size());
+  charge_bytes(pattern.size());
   if (kIsFind &&
       (lua_toboolean(state, 4) != 0 || std::strpbrk(pattern.data(), "^$*+?.([%-") == nullptr)) {
     return find_plain(state, subject, pattern);

@@ -17,7 +17,7 @@ class RecordFormat {
   /// Returns false at the end of the format.
   bool next() {
     while (*rest_ != '\0') {
-      charge(state_, 4);
+      charge(4);
       code_ = *rest_++;
       if (read_field()) return true;
       read_option();
@@ -76,7 +76,7 @@ class RecordFormat {
     const char* const first = rest_;
     std::size_t number = 0;
     for (; *rest_ >= '0' && *rest_ <= '9'; ++rest_) {
-      charge(state_, 1);
+      charge(1);
       number = number * 10 + static_cast<std::size_t>(*rest_ - '0');
       if (number > INT32_MAX) fail(state_, "integral size overflow");
     }
@@ -158,7 +158,7 @@ int struct_unpack(lua_State* state) {
     luaL_checkstack(state, 2, "too many results");
     if (format.code() == 's') {
       bytes = record.substr(at).find('\0');
-      charge_bytes(state, std::min(bytes, record.size()));
+      charge_bytes(std::min(bytes, record.size()));
       if (bytes == std::string_view::npos) fail(state, "unfinished string in data");
     }
     if (format.is_text()) {

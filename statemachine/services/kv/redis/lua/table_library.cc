@@ -11,8 +11,8 @@ std::int64_t check_length(lua_State* state) {
   return static_cast<int>(lua_objlen(state, 1));
 }
 
-void charge_elements(lua_State* state, std::int64_t count) {
-  charge(state, 4 + 2 * static_cast<std::uint64_t>(std::max<std::int64_t>(count, 0)));
+void charge_elements(std::int64_t count) {
+  charge(4 + 2 * static_cast<std::uint64_t>(std::max<std::int64_t>(count, 0)));
 }
 
 int table_concat(lua_State* state) {
@@ -26,7 +26,7 @@ int table_concat(lua_State* state) {
       fail(state, "invalid value (%s) at index %d in table for 'concat'", luaL_typename(state, -1),
            static_cast<int>(i));
     }
-    charge(state, lua_type(state, -1) == LUA_TNUMBER ? 40 : 2);
+    charge(lua_type(state, -1) == LUA_TNUMBER ? 40 : 2);
     result.add(text_at(state, -1));
     lua_pop(state, 1);
     if (i != last) result.add(separator);
@@ -40,25 +40,25 @@ template <int kArgumentsWithPosition>
 int table_shift(lua_State* state) {
   check_writable(state, 1);
   if (lua_gettop(state) >= kArgumentsWithPosition && lua_isnumber(state, 2) != 0) {
-    charge_elements(state, check_length(state) - luaL_checkint(state, 2));
+    charge_elements(check_length(state) - luaL_checkint(state, 2));
   }
   return call_original(state);
 }
 
 int table_visit_array(lua_State* state) {
-  charge_elements(state, check_length(state));
+  charge_elements(check_length(state));
   return call_original(state);
 }
 
 int table_visit_all(lua_State* state) {
   luaL_checktype(state, 1, LUA_TTABLE);
-  for (lua_pushnil(state); lua_next(state, 1) != 0; lua_pop(state, 1)) charge(state, 8);
+  for (lua_pushnil(state); lua_next(state, 1) != 0; lua_pop(state, 1)) charge(8);
   return call_original(state);
 }
 
 /// Its upvalue is the script's comparison function, or nil.
 int compare_and_charge(lua_State* state) {
-  charge_bytes(state, lua_type(state, 1) == LUA_TSTRING ? lua_objlen(state, 1) : 0);
+  charge_bytes(lua_type(state, 1) == LUA_TSTRING ? lua_objlen(state, 1) : 0);
   if (lua_isnil(state, lua_upvalueindex(1))) {
     lua_pushboolean(state, lua_lessthan(state, 1, 2));
     return 1;

@@ -3,6 +3,7 @@
 #include <array>
 
 #include "dataplane/wire_int.h"
+#include "statemachine/services/kv/work_meter.h"
 
 namespace annulus::statemachine::kv::redis::rdb {
 namespace {
@@ -24,6 +25,7 @@ constexpr auto kCrcTables = [] {
 }  // namespace
 
 std::uint64_t crc64(std::string_view bytes, std::uint64_t before) {
+  count_bytes(bytes.size());
   std::uint64_t crc = before;
   for (; bytes.size() >= 8; bytes.remove_prefix(8)) {
     const std::uint64_t word = crc ^ reinterpret_cast<const u64le*>(bytes.data())->get();

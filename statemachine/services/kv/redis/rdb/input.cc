@@ -9,6 +9,7 @@ extern "C" {
 
 #include "statemachine/services/kv/redis/rdb/crc64.h"
 #include "statemachine/services/kv/redis/rdb/format.h"
+#include "statemachine/services/kv/work_meter.h"
 
 namespace annulus::statemachine::kv::redis::rdb {
 namespace {
@@ -130,6 +131,7 @@ void Input::decompress(std::string& to, IfTooLong if_too_long) {
   }
   const std::string_view compressed = bytes(compressed_bytes);
   if (!ok()) return;
+  count_bytes(2 * plain_bytes);
   to.resize(plain_bytes);
   if (lzf_decompress(compressed.data(), static_cast<unsigned>(compressed.size()), to.data(),
                      static_cast<unsigned>(to.size())) != plain_bytes) {

@@ -1,0 +1,18 @@
+// The C API of our own build of Lua 5.1.5. It has a namespace, so that a program which embeds
+// Annulus can link another Lua beside it. Every function of the API spends work, and may therefore
+// be called only while a Machine runs.
+#pragma once
+
+// Lua's headers include these, which must stay outside the namespace.
+#include <limits.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdio.h>
+
+namespace annulus::statemachine::kv::redis::lua {
+inline namespace core {
+#include <lauxlib.h>
+#include <lua.h>
+#include <lualib.h>
+}  // namespace core
+}  // namespace annulus::statemachine::kv::redis::lua
