@@ -73,6 +73,9 @@ if compiler.has_header('valgrind/callgrind.h')
 endif
 test('instructions', python, depends: instruction_driver, suite: 'perf', timeout: 600,
      args: [files('instructions.py'), '--build', meson.project_build_root(), '--smoke'])
+if compiler.has_header('valgrind/callgrind.h')
+  subdir('script_prices')
+endif
 test('collection_growth',
      executable('collection_growth', 'collection_growth.cc', link_with: statemachine, kwargs: here),
      suite: 'perf', timeout: 1800)

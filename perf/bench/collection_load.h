@@ -36,6 +36,8 @@ inline Words add_element(std::string_view type, const std::string& key, std::uin
 /// A key-value service that executes Redis commands in the calling thread.
 class LocalStore {
  public:
+  explicit LocalStore(std::uint32_t reply_bytes_max = 64U << 10U) : harness_(reply_bytes_max) {}
+
   static std::string body_of(const Words& words) {
     const std::vector<std::string_view> arguments(words.begin(), words.end());
     std::string body(statemachine::kv::redis::body_bytes(arguments), '\0');
@@ -43,9 +45,10 @@ class LocalStore {
     return body;
   }
 
+  statemachine::Answer try_body(const std::string& body) { return harness_.run(service_, body); }
   /// Returns the reply, which must not be an error.
   std::string run_body(const std::string& body) {
-    statemachine::Answer answer = harness_.run(service_, body);
+    statemachine::Answer answer = try_body(body);
     CHECK(answer.status == statemachine::CommandStatus::kOk && !answer.bytes.starts_with('-'));
     return std::move(answer.bytes);
   }

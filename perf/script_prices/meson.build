@@ -1,0 +1,7 @@
+script_prices = executable('script_prices', files(
+    'command_loops.cc',
+    'library_loops.cc',
+    'main.cc',
+    'price_check.cc',
+  ), link_with: statemachine, kwargs: here + {'override_options': together + talking})
+test('script_prices', script_prices, args: '--largest', suite: 'perf', timeout: 3600)
