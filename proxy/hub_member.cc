@@ -193,11 +193,12 @@ bool HubMember::take_reading(Hub& hub, const statemachine::Completion& completio
     std::string_view content = rest.substr(0, record.bytes);
     rest.remove_prefix(record.bytes);
     hubs::HubMessage message{};
-    if (!take_wire(content, message) || message.channel_bytes > content.size()) return false;
-    if (message.members == 0) {
+    if (!take_wire(content, message)) return false;
+    if (message.channel_bytes == hubs::kMissedChannelMark) {
       sink_.on_missed(message.kind, content);
       continue;
     }
+    if (message.channel_bytes > content.size()) return false;
     advance(hub, record.number);
     sink_.on_message(message.kind, content.substr(0, message.channel_bytes),
                      content.substr(message.channel_bytes));

@@ -297,7 +297,7 @@ std::string PubsubHub::read_dropped(std::uint64_t cursor) const {
     if (stored_as<u64le>(item.value) < cursor) continue;
     const auto kind = static_cast<ChannelKind>(item.key[kDroppedPrefix.size()]);
     const std::string_view channel = item.key.substr(kDroppedPrefix.size() + 1);
-    const HubMessage notice{0, kind, static_cast<std::uint16_t>(channel.size())};
+    const HubMessage notice{0, kind, kMissedChannelMark};
     const HubRecord record{cursor, static_cast<std::uint32_t>(sizeof notice + channel.size())};
     reading.append(wire_text(record)).append(wire_text(notice)).append(channel);
   }

@@ -66,12 +66,15 @@ struct HubRecord {
   u32le bytes;  // of what follows
 };
 struct HubMessage {
-  /// For each member that it is for, the bit with its id modulo 64 is set. If no bit is set, this
-  /// is a notice that the log has dropped unread messages of the channel.
-  u64le members;
+  u64le members;  // For each member that it is for, the bit with its id modulo 64 is set.
   ChannelKind kind;
   u16le channel_bytes;
 };
+/// A HubMessage with this `channel_bytes` is a notice that the log has dropped unread messages of
+/// the channel that follows it. A proxy of release 0.3 must not deliver it as a message. It finds
+/// the length impossible, and disconnects all of its subscribers.
+constexpr std::uint16_t kMissedChannelMark = 0xffff;
+static_assert(kMissedChannelMark > kChannelBytesMax);
 
 struct HubBacklog {
   u64le bytes;    // that the slowest responsive member has not read

@@ -25,7 +25,8 @@ class PubsubTest : public testing::Test {
     return update(HubAction::kJoin, member, {{ChannelKind::kChannel, channel, clients}});
   }
   /// Shows each message as its number, channel and payload, and then the next cursor. A notice of
-  /// dropped messages has "missed" in place of the number.
+  /// dropped messages has "missed" in place of the number. It is recognized as a proxy of release
+  /// 0.3 does, which delivers every record that is long enough for its channel.
   std::string read(std::uint64_t member, std::uint64_t cursor) {
     const HubRequest request{.member = member, .cursor = cursor};
     std::string reply = redis_.run({std::string(kHubReadCommand), std::string(wire_text(request))});
@@ -36,7 +37,9 @@ class PubsubTest : public testing::Test {
     std::string shown;
     HubMessage message{};
     for (HubRecord record{}; take_wire(rest, record) && take_wire(rest, message);) {
-      shown += message.members == 0 ? "missed:" : std::to_string(record.number) + ":";
+      const bool is_notice = message.channel_bytes > record.bytes - sizeof message;
+      EXPECT_EQ(is_notice, message.channel_bytes == kMissedChannelMark);
+      shown += is_notice ? "missed:" : std::to_string(record.number) + ":";
       shown.append(rest.substr(0, record.bytes - sizeof message)).append(" ");
       rest.remove_prefix(record.bytes - sizeof message);
     }
