@@ -5,8 +5,20 @@
 namespace annulus::recovery {
 namespace {
 
-std::uint64_t stored_bytes(const Catalog& catalog) {
-  return catalog.image_bytes + catalog.piece_bytes;
+/// What the file holds of the services that are stored as a whole.
+std::uint64_t whole_service_bytes(const Catalog& catalog, const statemachine::UnitTable& units) {
+  std::uint64_t bytes = 0;
+  for (std::uint32_t number = 0; number < catalog.units.size(); ++number) {
+    if (!units.is_whole_service(number)) continue;
+    for (const Extent& extent : catalog.units[number].image) bytes += extent.bytes;
+    for (const Extent& extent : catalog.units[number].pieces) bytes += extent.bytes;
+  }
+  return bytes;
+}
+
+/// What the file holds of the services that are stored by key class.
+std::uint64_t class_bytes(const Catalog& catalog, const statemachine::UnitTable& units) {
+  return catalog.image_bytes + catalog.piece_bytes - whole_service_bytes(catalog, units);
 }
 
 }  // namespace
@@ -17,7 +29,7 @@ Shrinker::Shrinker(Store& store, const statemachine::StorageLink& link, const St
       options_(options),
       opened_revision_(store.head().prefix.revision),
       file_bytes_(store.disk().disk().length()),
-      memory_bytes_peak_(stored_bytes(store.catalog())) {}
+      memory_bytes_peak_(class_bytes(store.catalog(), link.units)) {}
 
 Nanos Shrinker::poll(Nanos now) {
   const SpaceMap& space = store_.space();
@@ -35,12 +47,16 @@ Nanos Shrinker::poll(Nanos now) {
 }
 
 void Shrinker::check(Nanos now) {
-  if (has_state_halved()) rewrite_beyond(0);
+  if (have_classes_halved()) rewrite_beyond(0, Units::kClasses);
   // An idle replica would write no further roots by itself.
   if (store_.is_rewriting()) awaited_revision_ = store_.next_revision() + 2;
   const std::uint64_t revision = store_.head().prefix.revision;
   if (revision < awaited_revision_) return store_.demand_root();
-  if (file_bytes_ <= 2 * live_bytes_peak_ + options_.spare_file_bytes) {
+  // A whole service needs room for its next image. If that room were given back, each of its
+  // images would be followed by another one, and the replica pauses for each.
+  const std::uint64_t needed =
+      live_bytes_peak_ + whole_service_bytes(store_.catalog(), link_.units);
+  if (file_bytes_ <= 2 * needed + options_.spare_file_bytes) {
     move_at_ = now;
     move_pause_ = kCheckInterval;
     return;
@@ -49,30 +65,33 @@ void Shrinker::check(Nanos now) {
   if (const std::uint64_t end = store_.space().end(); end < file_bytes_) {
     store_.disk().disk().shorten(file_bytes_ = end);
   }
-  const std::uint64_t wanted = live_bytes_peak_ / 2 * 3 + options_.spare_file_bytes / 2;
+  const std::uint64_t wanted = needed / 2 * 3 + options_.spare_file_bytes / 2;
   if (file_bytes_ <= wanted || now < move_at_) return;
   move_at_ = now + move_pause_;
   move_pause_ *= 2;
-  rewrite_beyond(wanted);
+  rewrite_beyond(wanted, Units::kAll);
 }
 
 /// Images also hold cached answers, so their size alone does not show that new ones are smaller.
-bool Shrinker::has_state_halved() {
+bool Shrinker::have_classes_halved() {
   std::uint64_t bytes = 0;
-  for (statemachine::Service* const service : link_.services) {
-    if (service == nullptr) continue;
+  for (std::size_t id = 0; id < link_.services.size(); ++id) {
+    // A whole service may keep its state elsewhere, and its worker may replace its segments.
+    statemachine::Service* const service = link_.services[id];
+    if (service == nullptr || link_.units.storage(static_cast<std::uint8_t>(id)) == nullptr)
+      continue;
     bytes += std::uint64_t{service->segments().count()} * service->segments().segment_bytes();
   }
   memory_bytes_peak_ = std::max(memory_bytes_peak_, bytes);
-  if (bytes > memory_bytes_peak_ / 2 ||
-      stored_bytes(store_.catalog()) <= bytes + options_.spare_file_bytes / 2) {
+  if (2 * bytes >= memory_bytes_peak_ ||
+      class_bytes(store_.catalog(), link_.units) <= bytes + options_.spare_file_bytes / 2) {
     return false;
   }
   memory_bytes_peak_ = bytes;
   return true;
 }
 
-void Shrinker::rewrite_beyond(std::uint64_t offset) {
+void Shrinker::rewrite_beyond(std::uint64_t offset, Units which) {
   const Catalog& catalog = store_.catalog();
   const auto is_beyond = [offset](const Extent& extent) { return extent.end() > offset; };
   // The dependencies of a cut stay as long as any piece of that cut or an earlier one.
@@ -81,6 +100,7 @@ void Shrinker::rewrite_beyond(std::uint64_t offset) {
     if (is_beyond(extent)) last_cut = std::max(last_cut, extent.cut.get());
   }
   for (std::uint32_t number = 0; number < catalog.units.size(); ++number) {
+    if (which == Units::kClasses && link_.units.is_whole_service(number)) continue;
     const StoredUnit& unit = catalog.units[number];
     if (std::ranges::any_of(unit.image, is_beyond) || std::ranges::any_of(unit.pieces, is_beyond) ||
         (!unit.pieces.empty() && unit.pieces.front().cut <= last_cut)) {

@@ -21,9 +21,11 @@ class Shrinker {
  private:
   static constexpr Nanos kCheckInterval = 500 * kMillisecond;
 
+  enum class Units : std::uint8_t { kAll, kClasses };
+
   void check(Nanos now);
-  bool has_state_halved();
-  void rewrite_beyond(std::uint64_t offset);
+  bool have_classes_halved();
+  void rewrite_beyond(std::uint64_t offset, Units which);
 
   Store& store_;
   const statemachine::StorageLink& link_;
@@ -33,7 +35,7 @@ class Shrinker {
   const std::uint64_t opened_revision_;
   std::uint64_t file_bytes_;
   std::uint64_t live_bytes_peak_ = 0;   // of the file, since the last check
-  std::uint64_t memory_bytes_peak_;     // of the segments, since all units were written anew
+  std::uint64_t memory_bytes_peak_;     // of the key classes, since all were written anew
   std::uint64_t awaited_revision_ = 0;  // of the root with which the replaced extents are free
   Nanos check_at_ = 0;
   Nanos move_at_ = 0;

@@ -228,6 +228,114 @@ TEST_P(ShrinkerTest, RootThatAPeerReadsStaysAndARestartResumes) {
   expect_same_state_after_restart();
 }
 
+/// The files are small, so that the state can grow and vanish many times.
+class ShrinkerCrashTest : public StoreTest {
+ protected:
+  static constexpr std::uint64_t kSpareBytes = 128U << 10U;
+
+  ShrinkerCrashTest() { begin_shrinker(); }
+  void begin_shrinker() {
+    replica_->options.spare_file_bytes = kSpareBytes;
+    replica_->options.retry_after = 200 * kMillisecond;
+    replica_->disk->hold = true;
+    shrinker_.emplace(*replica_->store, replica_->storage(), replica_->options);
+  }
+  void execute(const std::vector<TestCommand>& commands) {
+    decide(commands);
+    hashes_[instance_] = reference_.hashes().recomputed;
+  }
+  /// Gives the store and the shrinker a turn, and completes some writes in a random order.
+  void take_turn(bool writes_may_fail) {
+    support::MemoryDisk& disk = *replica_->disk;
+    const std::uint64_t length = platter_->length;
+    shrinker_->poll(replica_->now += 50 * kMillisecond);
+    const bool is_truncated = platter_->length < length;
+    truncations_ += is_truncated ? 1 : 0;
+    if (is_truncated) lose_power();
+    replica_->store_step(instance_);
+    if (!disk.writes().empty() && random_() % 24 == 0) lose_power();
+    while (!disk.writes().empty() && random_() % 4 != 0) {
+      const bool fails = writes_may_fail && random_() % 60 == 0;
+      disk.complete(random_() % disk.writes().size(), fails ? -ENOSPC : 0);
+    }
+  }
+  /// Checks what a replica would find after a power loss at this moment.
+  void lose_power() {
+    const auto survivor = start_on(after_power_loss(random_));
+    ASSERT_GE(survivor->store->held(), replica_->store->held()) << store_messages();
+    if (!survivor->store->has_root()) return;
+    ASSERT_TRUE(survivor->load()) << store_messages();
+    ASSERT_EQ(survivor->hashes().recomputed, hashes_.at(raw(survivor->store->held())));
+  }
+
+  std::optional<Shrinker> shrinker_;
+  std::mt19937_64 random_{GetParam().workers};
+  std::map<std::uint64_t, std::uint64_t> hashes_;  // of the state, by instance
+  int truncations_ = 0;
+};
+INSTANTIATE_TEST_SUITE_P(All, ShrinkerCrashTest,
+                         testing::Values(StoreSetup{},
+                                         StoreSetup{.workers = 3, .mode = kRecoveryModes[1]}),
+                         testing::PrintToStringParamName());
+
+TEST_P(ShrinkerCrashTest, PowerLossesAndFailedWritesLoseNothingWhileTheFileShrinks) {
+  for (int round = 0; round < 4; ++round) {
+    SCOPED_TRACE("round " + std::to_string(round));
+    const bool writes_may_fail = round % 2 == 1;
+    for (int i = 0; i < 50; ++i) {
+      execute({put("{0}" + std::to_string(i), std::string(40'000, 'v'))});
+      if (i % 10 == 9) replica_->store->demand_root(consensus::Instance{instance_});
+      take_turn(false);
+    }
+    while (raw(replica_->store->held()) != instance_) take_turn(false);
+    ASSERT_GT(platter_->length, 2'000'000u);
+    execute({write(statemachine::kv_body(statemachine::kv::KvOp::kClear, ""))});
+    for (int turn = 0; platter_->length > 1'000'000 && !HasFailure(); ++turn) {
+      ASSERT_LT(turn, 5'000) << "The file still has " << platter_->length << " bytes.";
+      if (turn < 200 && random_() % 16 == 0) execute({put("{0}", std::to_string(turn))});
+      if (turn % 50 == 0) replica_->store->demand_root(consensus::Instance{instance_});
+      take_turn(writes_may_fail && turn < 200);
+    }
+    ASSERT_FALSE(HasFailure());
+  }
+  EXPECT_GE(truncations_, 4);
+}
+
+/// As every state machine, it has segments only while it is being saved.
+class LargeMachine final : public statemachine::StateMachine {
+ public:
+  Reply execute(std::string_view /*command*/) override { return std::string(); }
+  void save(statemachine::StateWriter& out) const override { out.put(state_); }
+  void load(statemachine::StateReader& in) override { in.get(state_); }
+
+ private:
+  std::string state_ = std::string(2U << 20U, 's');
+};
+
+TEST(Shrinker, AnIdleStateMachineIsNotSavedAgain) {
+  const auto platter = std::make_shared<support::Platter>(4'096);
+  StoredReplica replica(platter, {}, kRecoveryModes[0], {.spare_file_bytes = 256U << 10U},
+                        statemachine::make_service(
+                            "journal", statemachine::kJournal,
+                            [] { return std::make_unique<LargeMachine>(); }, 4U << 20U));
+  Store& store = *replica.store;
+  std::uint32_t unit = 0;
+  while (service_of(replica.storage().units.name(unit)) != statemachine::kJournal) ++unit;
+  // Both roots keep their images, so the third image lies behind two others.
+  for (int image = 0; image < 3; ++image) {
+    store.mark_missing(unit);
+    ASSERT_TRUE(replica.write_root(0));
+  }
+  ASSERT_GT(platter->length, 6U << 20U);
+  const std::uint64_t image_cut = store.catalog().units[unit].record.image_cut;
+  Shrinker shrinker(store, replica.storage(), replica.options);
+  for (int turn = 0; turn < 500; ++turn) {
+    shrinker.poll(replica.now += 10 * kMillisecond);
+    replica.store_step(0);
+  }
+  EXPECT_EQ(store.catalog().units[unit].record.image_cut, image_cut);
+}
+
 class CutAllowanceTest : public StoreFixture {
  public:
   static constexpr std::uint64_t kAllowanceBytes = 128U << 10U;

@@ -28,8 +28,11 @@ class StoredReplica : public statemachine::Replica {
   /// The engine takes the platter's root, if it has one. No unit is loaded yet.
   StoredReplica(std::shared_ptr<support::Platter> platter,
                 const statemachine::ReplicaOptions& replica_options, const RecoveryMode& mode,
-                const StoreOptions& store_options)
-      : Replica(0, replica_options), options(store_options), loader(storage(), options) {
+                const StoreOptions& store_options,
+                std::unique_ptr<statemachine::Service> journal = nullptr)
+      : Replica(0, replica_options, std::move(journal)),
+        options(store_options),
+        loader(storage(), options) {
     options.writes_dependencies = mode.uses_dependency_log;
     auto owned = std::make_unique<support::MemoryDisk>(std::move(platter));
     disk = owned.get();
