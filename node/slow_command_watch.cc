@@ -99,8 +99,9 @@ void SlowCommandWatch::report_running(Worker& worker) {
   if (is_new) identify(worker);
   worker.shown_ms->store(static_cast<std::uint64_t>(worker.spent.count()),
                          std::memory_order_relaxed);
+  const std::uint64_t instance = raw(worker.position->instance);
   const std::string name =
-      worker.command + " at instance " + std::to_string(raw(worker.position->instance));
+      worker.command + (instance == 0 ? "" : " at instance " + std::to_string(instance));
   if (is_new || name != worker.shown_name) show(worker, kSlowCommandStage, name);
   if (worker.spent < worker.log_at) return;
   worker.log_at = worker.spent + kLogSlowCommandEvery;
