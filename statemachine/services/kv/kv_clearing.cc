@@ -52,6 +52,7 @@ SpaceMask KvTable::used_spaces(std::uint32_t key_class) const {
 void KvTable::clear(Owner& owner, const KeyClasses& classes, SpaceMask kept) {
   if (owner.hints != nullptr) owner.hints->raise(consensus::kEveryTopic);
   ++owner.version;
+  count_work(static_cast<std::uint64_t>(weight(classes)) / 32);  // for freeing the segments
   if (classes.has({0, kKeyClasses - 1}) && count(classes, kept) == 0) {
     owner.weight -= weight(classes);
     directory_.clear();  // it also shortens its searches

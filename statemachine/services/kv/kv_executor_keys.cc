@@ -18,16 +18,15 @@ namespace {
 /// A pattern that few keys match does not let one command look at all of them.
 constexpr std::uint64_t kLookedAtMax = 4'096;
 
-/// Listing sorts whole segments and skips expired entries. Both depend on the replica's segments,
+/// Listing reads whole segments and skips expired entries. Both depend on the replica's segments,
 /// so this counts a bound for each class instead.
-void count_listing(const KvTable& table, std::uint32_t key_class) {
+void count_listing(const KvTable& table, std::uint32_t key_class, std::uint64_t most) {
   constexpr std::uint64_t kSegmentEntriesMax = kSegmentBytes / kEntryBytesMin;
   const KeyClasses one{key_class, key_class};
-  const std::uint64_t entries = table.count(one);
+  const std::uint64_t entries = std::min(table.count(one), kSegmentEntriesMax);
   if (entries == 0) return;
-  count_work(kSegmentWalkWork);
-  count_sorting(std::min(entries, kSegmentEntriesMax));
-  count_work(8 * table.count_expiring(one));
+  count_work(kSegmentWalkWork + 28 * entries + 8 * table.count_expiring(one));
+  count_sorting(std::min(entries, most));
 }
 
 /// Writes a KeysReply.
@@ -129,13 +128,13 @@ void KvExecutor::scan(const KvCommand& command, SpaceMask spaces, Replies& repli
   if (around && at >= end) at = start;
   std::uint32_t key_class = kKeyClasses;
   SpaceMask used = 0;
+  std::uint64_t most = 0;
   while (at < end) {
     if (std::exchange(key_class, static_cast<std::uint32_t>(at >> 32)) != at >> 32) {
       used = table_.used_spaces(key_class);
-      count_listing(table_, key_class);
+      most = filter.wants_all_of(used) ? std::min(wanted, kLookedAtMax) : kLookedAtMax;
+      count_listing(table_, key_class, most);
     }
-    const std::uint64_t most =
-        filter.wants_all_of(used) ? std::min(wanted, kLookedAtMax) : kLookedAtMax;
     found_.clear();
     const std::uint64_t next =
         (used & spaces) == 0 ? ((at >> 32) + 1) << 32 : table_.list(at, most, found_);

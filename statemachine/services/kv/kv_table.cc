@@ -232,6 +232,7 @@ bool KvTable::write_entry(Owner& owner, Probe probe, Bytes key, Bytes value, Ext
   if (first_piece != kNoPiece || value_bytes >= kPieceBytes) {
     pieces_.resize(key_class.pieces, class_index, key, first_piece,
                    static_cast<std::uint32_t>(value_bytes / kPieceBytes));
+    count_bytes(value.size() / kPieceBytes * kPieceBytes);  // New pieces cause page faults.
     pieces_.write(first_piece, pieces_kept, value);
   }
   const Bytes tail = value.last(tail_bytes_of(value_bytes));

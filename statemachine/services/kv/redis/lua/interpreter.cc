@@ -205,7 +205,10 @@ std::string Interpreter::register_functions(Library& library) {
   const char* message = nullptr;
   machine_.set_registry(&library.functions);
   machine_.heap().restore(library.image);
-  const Ending ending = machine_.run(kLibraryBudgets, [&message](lua_State* state) {
+  Budgets budgets = kLibraryBudgets;
+  // The same code is charged more than at level 2, whose libraries must still load.
+  if (machine_.pricing() == Pricing::kMetered) budgets.instructions = Budgets{}.instructions;
+  const Ending ending = machine_.run(budgets, [&message](lua_State* state) {
     if (lua_pcall(state, 0, 0, kHandlerSlot) == 0) return;
     if (lua_istable(state, -1)) lua_rawgeti(state, -1, 1);
     message = lua_tostring(state, -1);
@@ -214,8 +217,8 @@ std::string Interpreter::register_functions(Library& library) {
   std::string error;
   if (ending != Ending::kFinished) {
     error = "ERR the top-level code of the library has exceeded its budget of " +
-            std::to_string(kLibraryBudgets.instructions) + " instructions and " +
-            std::to_string(kLibraryBudgets.memory_bytes) + " bytes; move work into its functions";
+            std::to_string(budgets.instructions) + " instructions and " +
+            std::to_string(budgets.memory_bytes) + " bytes; move work into its functions";
   } else if (message != nullptr) {
     error.append("ERR Error registering functions: ")
         .append(std::string_view(message).substr(0, kMessageBytesMax));

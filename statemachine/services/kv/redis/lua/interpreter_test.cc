@@ -127,6 +127,21 @@ TEST(Interpreter, AScriptCanRenewALockInAFullStoreFromFeatureLevel3On) {
   EXPECT_CONTAINS(redis.eval(lock, {}, {"token"}), "-OOM");
 }
 
+TEST(Interpreter, OrdinaryWorkThatFitsItsBudgetAtLevel2AlsoFitsAtLevel3) {
+  ScriptHarness redis;
+  redis->set_feature_level(2);
+  redis.eval("for i = 1, 3e5 do redis.call('SET', i, 1) end");
+  redis->run({"FUNCTION", "LOAD",
+              "#!lua name=a\nlocal function f() end for i = 1, 1.5e6 do f() end "
+              "redis.register_function('one', function() return 1 end)"});
+  for (const std::uint16_t level : {2, 3}) {
+    redis->set_feature_level(level);
+    EXPECT_EQ(redis("FCALL one 0"), ":1");
+    EXPECT_EQ(redis.eval("local at = 0 repeat at = redis.call('SCAN', at)[1] until at == '0'"),
+              "nil");
+  }
+}
+
 TEST(Interpreter, OfTwoNotANumbersTheFirstIsTheResult) {
   EXPECT_EQ(ScriptHarness().eval("local zero = 0 local m = zero / zero local p = -m "
                                  "return table.concat({m + p, p + m, m * p, p * m}, ' ')"),
