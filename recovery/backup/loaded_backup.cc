@@ -19,7 +19,7 @@ constexpr std::uint64_t kFirstCut = 1;
 
 }  // namespace
 
-/// The time stands still, so no timer of the engine ever fires.
+/// The time never advances, so no timer of the engine ever fires.
 void LoadedBackup::turn() { engine_.poll(1, 1); }
 
 Status LoadedBackup::load(const Backup& backup, const GroupRoot& root,

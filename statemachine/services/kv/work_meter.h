@@ -1,7 +1,7 @@
 // Counts the work of the key-value store where it is done, so that a script can be charged for the
 // commands that it calls. The unit is roughly one machine instruction. All replicas must count the
 // same, so a charge may depend on keys, values and arguments, but never on how they lie in memory.
-// Changing a charge needs a new feature level. perf/script_prices.cc compares them with real costs.
+// Changing a charge needs a new feature level. perf/script_prices/ compares them with real costs.
 #pragma once
 
 #include <algorithm>

@@ -12,8 +12,8 @@ namespace annulus::statemachine::kv::redis {
 /// Whether this is an XREADGROUP that may ask for more entries than the headroom can record.
 bool may_deliver_too_much(const CommandInfo& command, Arguments arguments);
 
-/// The same command with a smaller COUNT. It is empty unless that is an XREADGROUP with a COUNT
-/// that can be lowered.
+/// Returns the command with a smaller COUNT, or nothing unless it is an XREADGROUP whose COUNT can
+/// be lowered.
 std::vector<std::string> with_smaller_count(const CommandInfo& command, Arguments arguments);
 
 }  // namespace annulus::statemachine::kv::redis
