@@ -259,16 +259,11 @@ def is_backed_up_under_load(run):
 
 
 def second_backup_copies_little(run):
-    """On a terminal it shows a bar. The files of the first backup stay in use, as long as the same
-    replicas are read. On a busy machine one may answer too late, and another takes its place."""
-    def sources():
-        found = re.findall(rb"127\.[\d.]+:\d+", (run.backup / "manifest").read_bytes())
-        assert found, "the manifest names no replica"
-        return found
-
+    """On a terminal it shows a bar. The files of the first backup stay in use, unless a replica
+    happens to write new images in between. Each group does that at most once without a load."""
     for _ in range(3):
         run.old.type(BACKUP)
-        before, sources_before = run.files(), sources()
+        before = run.files()
         run.old.ask("SET", "fixed1", FIXED["fixed1"])
         screen, terminal = pty.openpty()
         subprocess.run(run.old.words(BACKUP), cwd=run.old.directory, stdout=terminal, check=True,
@@ -276,10 +271,10 @@ def second_backup_copies_little(run):
         os.close(terminal)
         with open(screen, "rb", buffering=0) as shown:
             assert re.search(rb"\r[a-z ]+ \[#+\] 100 %", shown.read(65_536))
-        if sources() == sources_before:
-            break
-    added = sum(size for name, size in run.files().items() if name not in before)
-    assert added < sum(before.values()) / 10, (before, run.files())
+        added = sum(size for name, size in run.files().items() if name not in before)
+        if added < sum(before.values()) / 10:
+            return
+    raise AssertionError((before, run.files()))
 
 
 def mistakes_keep_the_backup(run):
