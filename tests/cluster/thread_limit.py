@@ -9,6 +9,7 @@ become a user that has no other process.
 """
 
 import codecs
+import multiprocessing
 import os
 import resource
 import shutil
@@ -73,6 +74,14 @@ def running_nodes_keep_writing(cluster):
         assert connection.call("DBSIZE") == b":20\r\n"
 
 
+def run_as(user, home, annulus):
+    os.environ["TMPDIR"] = tempfile.tempdir = home
+    os.chdir(home)
+    os.setgid(user)
+    os.setuid(user)
+    sys.exit(perform(FileCluster(annulus), starting_names_the_limit, running_nodes_keep_writing))
+
+
 def main():
     if os.getuid() != 0:
         print("this test needs root, to become a user without other processes")
@@ -82,10 +91,12 @@ def main():
     with tempfile.TemporaryDirectory(prefix="annulus-") as home:
         annulus = shutil.copy(sys.argv[1], home)
         os.chown(home, user, user)
-        os.chdir(home)
-        os.setgid(user)
-        os.setuid(user)
-        return perform(FileCluster(annulus), starting_names_the_limit, running_nodes_keep_writing)
+        # The user may not write to TMPDIR, so this process stays root to remove the directory.
+        child = multiprocessing.get_context("fork").Process(target=run_as,
+                                                            args=(user, home, annulus))
+        child.start()
+        child.join()
+        return child.exitcode
 
 
 if __name__ == "__main__":
