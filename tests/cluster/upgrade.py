@@ -20,7 +20,7 @@ from nodes import perform
 from processes import free_port
 from redis_clients import expect, require_clients
 from redis_nodes import Client
-from runbooks import ROOT, Page, Servers
+from runbooks import ROOT, Page, RedisClients, Servers
 from telemetry import states_agree
 from waiting import eventually
 
@@ -53,10 +53,17 @@ class Releases(Servers):
         super().__init__(program)
         self.disk, self.proxy, self.writers, self.native = durability == "disk", 1, [], None
         lines = self.path("all").read_text().replace('"disk"', f'"{durability}"').splitlines(True)
+        # The writers speak neither TLS nor AUTH, and runbooks.py covers the example's protection.
+        lines = [line for line in lines
+                 if not line.startswith(("secret_file", "password_file", "tls_"))]
         self.path("all").write_text("".join(
             line + "command_deadline_ms = 60000\n" * line.startswith("listen") for line in lines
             if self.disk or not line.startswith(("directory", "log_mb"))) +
             '[[services]]\nname = "kv"\n[[services]]\nname = "counter"\n')
+
+    def add_tables(self, number, text):
+        super().add_tables(number, text)
+        self.clients[number] = RedisClients(self.clients[number].port)
 
     def start_release(self, release, number, options=""):
         if release == "new":
