@@ -10,8 +10,8 @@
 #include <memory>
 #include <span>
 
-#include "consensus/log.h"
-#include "consensus/messages.h"
+#include "consensus/acceptor/log.h"
+#include "consensus/wire/messages.h"
 #include "dataplane/buffer.h"
 #include "dataplane/frame.h"
 

@@ -2,7 +2,7 @@
 
 #include <gtest/gtest.h>
 
-#include "consensus/route.h"
+#include "consensus/acceptor/route.h"
 #include "tests/support/frames.h"
 
 namespace annulus::consensus {

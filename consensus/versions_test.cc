@@ -3,7 +3,7 @@
 
 #include <gtest/gtest.h>
 
-#include "consensus/support_poll.h"
+#include "consensus/coordinator/support_poll.h"
 #include "tests/support/coordinator_fixture.h"
 
 namespace annulus::consensus {

@@ -1,9 +1,9 @@
 // The one frame: [Ethernet / IPv4 / UDP] / FrameHeader / message / payload. Sealed by the sender,
 // opened (validated) by the receiver before any role sees it.
 //
-// A message is a struct of wire_int fields (consensus/messages.h). A payload is an immutable slice
-// that travels by reference; only its hash is in the header, so a frame that forwards a payload
-// seals without reading it again.
+// A message is a struct of wire_int fields (consensus/wire/messages.h). A payload is an immutable
+// slice that travels by reference; only its hash is in the header, so a frame that forwards a
+// payload seals without reading it again.
 #pragma once
 
 #include <array>

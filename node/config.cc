@@ -4,7 +4,7 @@
 #include <map>
 #include <sstream>
 
-#include "consensus/messages.h"
+#include "consensus/wire/messages.h"
 #include "dataplane/hash.h"
 
 namespace annulus::tools {

@@ -10,7 +10,7 @@
 #include <set>
 #include <sstream>
 
-#include "consensus/messages.h"
+#include "consensus/wire/messages.h"
 #include "dataplane/core_map.h"
 #include "node/config_warnings.h"
 #include "node/founders.h"

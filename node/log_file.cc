@@ -8,7 +8,7 @@
 #include <cstring>
 #include <filesystem>
 
-#include "consensus/address_book.h"
+#include "consensus/membership/address_book.h"
 #include "dataplane/hash.h"
 #include "dataplane/local/local_transport.h"
 #include "dataplane/random_epoch.h"

@@ -5,7 +5,7 @@
 #include <fstream>
 #include <map>
 
-#include "consensus/membership.h"
+#include "consensus/membership/membership.h"
 #include "node/recorded_settings.h"
 #include "recovery/directory.h"
 

@@ -4,8 +4,8 @@
 
 #include <string>
 
-#include "consensus/address_book.h"
-#include "consensus/log.h"
+#include "consensus/acceptor/log.h"
+#include "consensus/membership/address_book.h"
 #include "dataplane/result.h"
 #include "node/config.h"
 

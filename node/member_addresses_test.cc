@@ -6,7 +6,7 @@
 #include <cstdlib>
 #include <filesystem>
 
-#include "consensus/membership.h"
+#include "consensus/membership/membership.h"
 
 namespace annulus::tools {
 namespace {

@@ -6,7 +6,7 @@
 #include <cstdio>
 #include <optional>
 
-#include "consensus/proposer.h"
+#include "consensus/proposer/proposer.h"
 #include "dataplane/frame.h"
 #include "dataplane/link/link_transport.h"
 #include "dataplane/local/local_transport.h"

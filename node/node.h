@@ -8,8 +8,8 @@
 #include <thread>
 #include <vector>
 
-#include "consensus/node.h"
 #include "consensus/ring.h"
+#include "consensus/stages/node.h"
 #include "dataplane/core_loop.h"
 #include "dataplane/core_map.h"
 #include "dataplane/counters.h"

@@ -4,7 +4,7 @@
 #include <cstdio>
 #include <filesystem>
 
-#include "consensus/membership.h"
+#include "consensus/membership/membership.h"
 #include "node/log_file.h"
 
 namespace annulus::tools {

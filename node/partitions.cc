@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "consensus/partitions.h"
+#include "consensus/membership/partitions.h"
 #include "dataplane/hash.h"
 
 namespace annulus::tools {

@@ -5,7 +5,7 @@
 #include <optional>
 #include <string>
 
-#include "consensus/replica_recovery.h"
+#include "consensus/learner/replica_recovery.h"
 #include "recovery/loader/restored_state.h"
 #include "recovery/store/store.h"
 #include "recovery/transfer/transfer_options.h"

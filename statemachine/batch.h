@@ -115,7 +115,7 @@ const char* to_string(CommandStatus status);
 
 /// A reply stream of one value: for each answered command, an entry and then its bytes, padded to
 /// 8. A stream is at most consensus::kReplyStreamBytesMax long (a value with more to say has
-/// several), and is cut anywhere into Reply frames (see consensus/messages.h).
+/// several), and is cut anywhere into Reply frames (see consensus/wire/messages.h).
 struct ReplyEntry {
   u16le command;  // index in the batch
   std::uint8_t status;

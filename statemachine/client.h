@@ -38,8 +38,9 @@ struct RoutingServices;
 /// How commands that only read get to see the latest state.
 enum class Reads : std::uint8_t {
   kOrdered,  // each has its place among all commands
-  kIndex,    // by asking a majority of the acceptors what that is: see consensus/read_index.h. They
-             // are ordered while no replica answers, or where commands before them still are
+  kIndex,    // by asking a majority of the acceptors what that is: see
+           // consensus/learner/read_index.h. They are ordered while no replica answers, or where
+           // commands before them still are
 };
 
 /// Flags of one command that only reads and may be stale: a replica answers it at once, from what

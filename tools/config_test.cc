@@ -2,7 +2,7 @@
 
 #include <gtest/gtest.h>
 
-#include "consensus/membership.h"
+#include "consensus/membership/membership.h"
 #include "node/founders.h"
 #include "node/services.h"
 #include "node/transports.h"

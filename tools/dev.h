@@ -4,7 +4,7 @@
 
 #include <functional>
 
-#include "consensus/messages.h"
+#include "consensus/wire/messages.h"
 #include "dataplane/result.h"
 #include "dataplane/transport.h"
 #include "tools/process_cluster.h"

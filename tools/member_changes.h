@@ -6,7 +6,7 @@
 #include <nlohmann/json_fwd.hpp>
 #include <string>
 
-#include "consensus/membership.h"
+#include "consensus/membership/membership.h"
 #include "node/config.h"
 
 namespace annulus::tools {

@@ -6,7 +6,7 @@
 #include <nlohmann/json_fwd.hpp>
 #include <string>
 
-#include "consensus/node.h"
+#include "consensus/stages/node.h"
 
 namespace annulus::tools {
 

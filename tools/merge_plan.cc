@@ -4,7 +4,7 @@
 #include <nlohmann/json.hpp>
 #include <string>
 
-#include "consensus/partitions.h"
+#include "consensus/membership/partitions.h"
 #include "node/partitions.h"
 #include "tools/member_changes.h"
 

@@ -5,7 +5,7 @@
 #include <nlohmann/json_fwd.hpp>
 #include <vector>
 
-#include "consensus/membership.h"
+#include "consensus/membership/membership.h"
 #include "node/config.h"
 
 namespace annulus::tools {

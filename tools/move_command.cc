@@ -6,7 +6,7 @@
 #include <nlohmann/json.hpp>
 #include <optional>
 
-#include "consensus/partitions.h"
+#include "consensus/membership/partitions.h"
 #include "node/partitions.h"
 #include "node/program_name.h"
 #include "tools/cluster_answers.h"

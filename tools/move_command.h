@@ -1,5 +1,6 @@
 // `annulus cluster move`: has replicas take partitions over, by the steps of
-// consensus/partitions.h. It keeps nothing: typed again, it goes on from where the cluster is.
+// consensus/membership/partitions.h. It keeps nothing: typed again, it goes on from where the
+// cluster is.
 #pragma once
 
 namespace CLI {

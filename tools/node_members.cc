@@ -4,7 +4,7 @@
 #include <optional>
 #include <thread>
 
-#include "consensus/membership.h"
+#include "consensus/membership/membership.h"
 #include "dataplane/random_epoch.h"
 #include "node/founders.h"
 #include "node/log_file.h"

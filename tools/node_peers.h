@@ -8,7 +8,7 @@
 #include <optional>
 #include <string>
 
-#include "consensus/greeter.h"
+#include "consensus/wire/greeter.h"
 #include "node/config.h"
 
 namespace annulus::tools {

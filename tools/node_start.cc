@@ -4,7 +4,7 @@
 #include <cstdio>
 #include <thread>
 
-#include "consensus/candidate.h"
+#include "consensus/membership/candidate.h"
 #include "dataplane/random_epoch.h"
 #include "node/log_file.h"
 #include "node/member_addresses.h"

@@ -5,7 +5,7 @@
 #include <atomic>
 #include <memory>
 
-#include "consensus/greeter.h"
+#include "consensus/wire/greeter.h"
 #include "node/config.h"
 #include "node/node.h"
 #include "node/server.h"

@@ -5,8 +5,8 @@
 #include <filesystem>
 #include <nlohmann/json.hpp>
 
-#include "consensus/log.h"
-#include "consensus/membership.h"
+#include "consensus/acceptor/log.h"
+#include "consensus/membership/membership.h"
 #include "node/node_checkpoint.h"
 #include "node/partitions.h"
 #include "node/slow_command_watch.h"

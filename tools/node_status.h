@@ -10,7 +10,7 @@
 #include <string>
 #include <utility>
 
-#include "consensus/greeter.h"
+#include "consensus/wire/greeter.h"
 #include "dataplane/counters.h"
 #include "node/config.h"
 #include "node/node.h"

@@ -5,7 +5,7 @@
 
 #include <cstdint>
 
-#include "consensus/messages.h"
+#include "consensus/wire/messages.h"
 #include "dataplane/buffer.h"
 
 namespace annulus::tools {

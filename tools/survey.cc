@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "consensus/membership.h"
+#include "consensus/membership/membership.h"
 #include "tools/order_probe.h"
 
 namespace annulus::tools {

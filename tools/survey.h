@@ -7,7 +7,7 @@
 #include <span>
 #include <vector>
 
-#include "consensus/greeter.h"
+#include "consensus/wire/greeter.h"
 #include "dataplane/link/link_transport.h"
 #include "dataplane/random_epoch.h"
 #include "tools/cluster_answers.h"

@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-#include "consensus/delivery.h"
+#include "consensus/learner/delivery.h"
 #include "dataplane/clock.h"
 #include "perf/bench/reply_tally.h"
 #include "statemachine/execution/engine.h"

@@ -8,7 +8,7 @@
 #include <span>
 #include <vector>
 
-#include "consensus/delivery.h"
+#include "consensus/learner/delivery.h"
 #include "dataplane/buffer.h"
 #include "statemachine/batch/batch_indexer.h"
 

@@ -6,7 +6,7 @@
 #include <span>
 #include <vector>
 
-#include "consensus/delivery.h"
+#include "consensus/learner/delivery.h"
 
 namespace annulus::bench {
 

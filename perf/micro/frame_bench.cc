@@ -7,9 +7,9 @@
 #include <memory>
 #include <vector>
 
-#include "consensus/messages.h"
-#include "consensus/port.h"
-#include "consensus/route.h"
+#include "consensus/acceptor/route.h"
+#include "consensus/wire/messages.h"
+#include "consensus/wire/port.h"
 #include "dataplane/frame.h"
 #include "dataplane/hash.h"
 #include "dataplane/local/local_transport.h"

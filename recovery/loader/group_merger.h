@@ -1,6 +1,6 @@
-// A taker's side of a merge of two groups (consensus/partitions.h): it gets a root from the givers,
-// offers that to the engine, and loads the units that the engine takes of it. The replica's own
-// classes stay in memory and go on executing. The network stage's core owns it.
+// A taker's side of a merge of two groups (consensus/membership/partitions.h): it gets a root from
+// the givers, offers that to the engine, and loads the units that the engine takes of it. The
+// replica's own classes stay in memory and go on executing. The network stage's core owns it.
 #pragma once
 
 #include <cstdint>

@@ -17,7 +17,7 @@
 #include <string>
 #include <vector>
 
-#include "consensus/log.h"
+#include "consensus/acceptor/log.h"
 #include "dataplane/counters.h"
 #include "recovery/log/log_rest.h"
 #include "recovery/log/log_scan.h"

@@ -9,9 +9,9 @@
 #include <span>
 #include <vector>
 
-#include "consensus/log.h"
-#include "consensus/membership.h"
-#include "consensus/messages.h"
+#include "consensus/acceptor/log.h"
+#include "consensus/membership/membership.h"
+#include "consensus/wire/messages.h"
 #include "dataplane/wire_int.h"
 #include "recovery/disk.h"
 #include "recovery/log/log_ring.h"

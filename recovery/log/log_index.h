@@ -7,7 +7,7 @@
 #include <memory>
 #include <vector>
 
-#include "consensus/messages.h"
+#include "consensus/wire/messages.h"
 #include "recovery/log/log_format.h"
 
 namespace annulus::recovery {

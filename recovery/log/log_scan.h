@@ -21,7 +21,7 @@
 #include <cstdint>
 #include <memory>
 
-#include "consensus/log.h"
+#include "consensus/acceptor/log.h"
 #include "recovery/log/log_format.h"
 #include "recovery/log/log_index.h"
 #include "recovery/log/log_walk.h"

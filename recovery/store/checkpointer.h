@@ -3,8 +3,8 @@
 // state. The core of the network stage owns it.
 //
 // Rules:
-// - What is reported is on disk, whole: acceptors trim their logs by it (consensus/floor.h). A
-// newer
+// - What is reported is on disk, whole: acceptors trim their logs by it
+// (consensus/acceptor/floor.h). A newer
 //   root is reported only when they ask, so that the logs stay of use to replicas that lag.
 // - A state that came from another replica is written at once, and so is a damaged one.
 // - The report is repeated, because acceptors restart and messages are lost.
@@ -14,7 +14,7 @@
 #include <deque>
 #include <optional>
 
-#include "consensus/replica_recovery.h"
+#include "consensus/learner/replica_recovery.h"
 #include "recovery/store/scrubber.h"
 #include "recovery/store/shrinker.h"
 #include "recovery/store/store.h"

@@ -7,7 +7,7 @@
 #include <cstdint>
 #include <utility>
 
-#include "consensus/replica_recovery.h"
+#include "consensus/learner/replica_recovery.h"
 #include "recovery/transfer/transfer_options.h"
 #include "recovery/transfer/value_log.h"
 

@@ -10,7 +10,7 @@
 #include <vector>
 
 #include "consensus/effects.h"
-#include "consensus/port.h"
+#include "consensus/wire/port.h"
 #include "recovery/loader/load_plan.h"
 #include "recovery/transfer/transfer_options.h"
 

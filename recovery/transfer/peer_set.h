@@ -6,7 +6,7 @@
 #include <deque>
 #include <vector>
 
-#include "consensus/replica_recovery.h"
+#include "consensus/learner/replica_recovery.h"
 #include "recovery/transfer/peer.h"
 
 namespace annulus::recovery {

@@ -11,7 +11,7 @@
 #include <utility>
 
 #include "consensus/effects.h"
-#include "consensus/port.h"
+#include "consensus/wire/port.h"
 #include "recovery/store/checkpointer.h"
 #include "recovery/transfer/transfer_options.h"
 

@@ -6,7 +6,7 @@
 #include <cstdint>
 #include <vector>
 
-#include "consensus/delivery.h"
+#include "consensus/learner/delivery.h"
 #include "dataplane/mapping.h"
 
 namespace annulus::recovery {

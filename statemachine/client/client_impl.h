@@ -9,13 +9,13 @@
 #include <memory>
 #include <vector>
 
-#include "consensus/greeter.h"
-#include "consensus/hint_listener.h"
-#include "consensus/membership.h"
-#include "consensus/port.h"
-#include "consensus/proposer.h"
-#include "consensus/reader.h"
-#include "consensus/reply_fetch.h"
+#include "consensus/membership/membership.h"
+#include "consensus/proposer/hint_listener.h"
+#include "consensus/proposer/proposer.h"
+#include "consensus/proposer/reader.h"
+#include "consensus/proposer/reply_fetch.h"
+#include "consensus/wire/greeter.h"
+#include "consensus/wire/port.h"
 #include "statemachine/batch/batch_indexer.h"
 #include "statemachine/batch/block_arena.h"
 #include "statemachine/batch/packed_batch.h"

@@ -3,7 +3,7 @@
 
 #include <vector>
 
-#include "consensus/greeter.h"
+#include "consensus/wire/greeter.h"
 #include "dataplane/local/local_transport.h"
 #include "statemachine/blocking_client.h"
 #include "tests/support/frames.h"

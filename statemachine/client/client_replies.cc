@@ -3,7 +3,7 @@
 #include <bit>
 #include <cstring>
 
-#include "consensus/partitions.h"
+#include "consensus/membership/partitions.h"
 #include "statemachine/client/client_impl.h"
 
 namespace annulus::statemachine {

@@ -9,7 +9,7 @@
 #include <unordered_map>
 #include <vector>
 
-#include "consensus/long_reply_messages.h"
+#include "consensus/wire/long_reply_messages.h"
 #include "statemachine/partition_map.h"
 
 namespace annulus::statemachine {

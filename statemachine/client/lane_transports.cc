@@ -3,9 +3,9 @@
 #include <algorithm>
 #include <array>
 
-#include "consensus/hint_messages.h"
-#include "consensus/long_reply_messages.h"
-#include "consensus/messages.h"
+#include "consensus/wire/hint_messages.h"
+#include "consensus/wire/long_reply_messages.h"
+#include "consensus/wire/messages.h"
 #include "dataplane/frame.h"
 
 namespace annulus::statemachine {

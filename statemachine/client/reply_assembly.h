@@ -9,7 +9,7 @@
 #include <span>
 #include <vector>
 
-#include "consensus/messages.h"
+#include "consensus/wire/messages.h"
 #include "dataplane/buffer.h"
 #include "dataplane/hash.h"
 

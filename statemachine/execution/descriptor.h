@@ -11,7 +11,7 @@
 #include <string>
 #include <vector>
 
-#include "consensus/delivery.h"
+#include "consensus/learner/delivery.h"
 #include "statemachine/batch/batch_index.h"
 #include "statemachine/owned_service.h"
 

@@ -1,8 +1,8 @@
 // What a replica holds of a divided state. That is part of the state: an empty one is of all
 // partitions, and becomes one of fewer or of more by an ordered command, which replicas propose
-// when the members say so (consensus/partitions.h). So whoever executes the order, from wherever
-// on, holds the same keys at the same instance. A command counts the merges before it, and is
-// ignored if the network has delayed it beyond the next one.
+// when the members say so (consensus/membership/partitions.h). So whoever executes the order, from
+// wherever on, holds the same keys at the same instance. A command counts the merges before it, and
+// is ignored if the network has delayed it beyond the next one.
 #pragma once
 
 #include <cstdint>

@@ -10,8 +10,8 @@
 #include <string>
 #include <vector>
 
-#include "consensus/delivery.h"
-#include "consensus/state_exchange.h"
+#include "consensus/learner/delivery.h"
+#include "consensus/verification/state_exchange.h"
 #include "dataplane/stage.h"
 #include "statemachine/execution/cut_maker.h"
 #include "statemachine/execution/engine_options.h"

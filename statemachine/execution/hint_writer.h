@@ -5,7 +5,7 @@
 #include <cstdint>
 #include <vector>
 
-#include "consensus/hint_board.h"
+#include "consensus/learner/hint_board.h"
 #include "statemachine/service.h"
 
 namespace annulus::statemachine {

@@ -5,7 +5,7 @@
 #include <cstdint>
 #include <span>
 
-#include "consensus/delivery.h"
+#include "consensus/learner/delivery.h"
 #include "dataplane/buffer.h"
 #include "dataplane/spsc_ring.h"
 #include "statemachine/batch.h"

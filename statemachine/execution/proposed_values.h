@@ -6,7 +6,7 @@
 #include <cstdint>
 #include <deque>
 
-#include "consensus/delivery.h"
+#include "consensus/learner/delivery.h"
 #include "statemachine/execution/engine_options.h"
 
 namespace annulus::statemachine {

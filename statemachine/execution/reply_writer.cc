@@ -4,7 +4,7 @@
 #include <cstring>
 #include <utility>
 
-#include "consensus/long_reply_messages.h"
+#include "consensus/wire/long_reply_messages.h"
 #include "dataplane/hash.h"
 
 namespace annulus::statemachine {

@@ -8,7 +8,7 @@
 #include <span>
 #include <vector>
 
-#include "consensus/delivery.h"
+#include "consensus/learner/delivery.h"
 #include "dataplane/spsc_ring.h"
 #include "statemachine/batch.h"
 #include "statemachine/batch/block_arena.h"
@@ -38,8 +38,8 @@ class ReplyWriter {
   /// kReplyBytesMax is copied and offered.
   void add(std::uint32_t command, CommandStatus status, std::span<const std::byte> reply,
            std::uint8_t partitions = 0);
-  /// Answers with an offer to fetch `reply` (consensus/long_reply_messages.h). If `reply` is empty,
-  /// or unfetched replies already use too much memory, the client must repeat its request.
+  /// Answers with an offer to fetch `reply` (consensus/wire/long_reply_messages.h). If `reply` is
+  /// empty, or unfetched replies already use too much memory, the client must repeat its request.
   void offer(std::uint32_t command, CommandStatus status, const dataplane::Slice& reply,
              std::uint8_t partitions = 0);
   /// Copies replies that are already laid out as a stream.

@@ -6,7 +6,7 @@
 #include <cstdint>
 #include <memory>
 
-#include "consensus/delivery.h"
+#include "consensus/learner/delivery.h"
 #include "statemachine/batch/packed_batch.h"
 #include "statemachine/execution/batch_judge.h"
 #include "statemachine/execution/proposed_values.h"

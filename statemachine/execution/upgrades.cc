@@ -1,6 +1,6 @@
 #include "statemachine/execution/upgrades.h"
 
-#include "consensus/membership.h"
+#include "consensus/membership/membership.h"
 
 namespace annulus::statemachine {
 

@@ -3,7 +3,7 @@
 // owns it.
 #pragma once
 
-#include "consensus/state_exchange.h"
+#include "consensus/verification/state_exchange.h"
 #include "statemachine/execution/sequencer.h"
 
 namespace annulus::statemachine {

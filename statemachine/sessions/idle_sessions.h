@@ -6,8 +6,8 @@
 #include <cstdint>
 #include <vector>
 
-#include "consensus/delivery.h"
 #include "consensus/latency.h"
+#include "consensus/learner/delivery.h"
 #include "dataplane/buffer.h"
 #include "dataplane/spsc_ring.h"
 #include "statemachine/execution/own_value.h"

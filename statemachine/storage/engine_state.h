@@ -7,7 +7,7 @@
 #include <span>
 #include <vector>
 
-#include "consensus/partitions.h"
+#include "consensus/membership/partitions.h"
 #include "statemachine/service.h"
 #include "statemachine/sessions/answer_cache.h"
 #include "statemachine/sessions/session_directory.h"

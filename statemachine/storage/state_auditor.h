@@ -1,13 +1,13 @@
 // Watches a replica's state for silent damage (protocol.md T24). It samples the maintained hashes
-// for comparison with other replicas (consensus/state_comparison.h), and it recomputes them from
-// the stored bytes, a few key classes at a time. The engine calls it between two values.
+// for comparison with other replicas (consensus/verification/state_comparison.h), and it recomputes
+// them from the stored bytes, a few key classes at a time. The engine calls it between two values.
 #pragma once
 
 #include <algorithm>
 #include <cstdint>
 #include <vector>
 
-#include "consensus/state_exchange.h"
+#include "consensus/verification/state_exchange.h"
 #include "dataplane/counters.h"
 #include "statemachine/service.h"
 #include "statemachine/storage/engine_state.h"

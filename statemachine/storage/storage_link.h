@@ -75,7 +75,8 @@ class StorageLink {
     kLoading,    // until all units are loaded and no command waits for one
     kRefused,    // The root does not fit; see `refusal`. The engine waits for another one.
   };
-  /// What the engine waits for before it can go on with the order; see consensus/partitions.h.
+  /// What the engine waits for before it can go on with the order; see
+  /// consensus/membership/partitions.h.
   enum class Need : std::uint8_t {
     kNothing,
     kGiversRoot,  // as of `merged_at` or later

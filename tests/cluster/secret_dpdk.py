@@ -27,7 +27,7 @@ HEADERS = 14 + 20 + 8  # Ethernet, IPv4 and UDP
 ENVELOPE, KEY_AT, NUMBER_AT, TYPE_AT = 56, 30, 32, 5  # See dataplane/auth/envelope.h.
 CHALLENGE = 0xfc
 MESSAGE_TYPES = range(1, 1 + int(re.search(r"kMessageTypeLast = (\d+)",
-                                           (ROOT / "consensus/messages.h").read_text())[1]))
+                                           (ROOT / "consensus/wire/messages.h").read_text())[1]))
 MARKER = "confidential" * 10
 
 

@@ -11,7 +11,7 @@
 #include <span>
 #include <vector>
 
-#include "consensus/messages.h"
+#include "consensus/wire/messages.h"
 #include "dataplane/frame.h"
 #include "dataplane/hash.h"
 #include "dataplane/result.h"

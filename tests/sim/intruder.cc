@@ -5,7 +5,7 @@
 #include <iterator>
 #include <utility>
 
-#include "consensus/messages.h"
+#include "consensus/wire/messages.h"
 #include "dataplane/hash.h"
 #include "dataplane/link/packet.h"
 #include "tests/sim/world.h"

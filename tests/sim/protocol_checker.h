@@ -12,11 +12,11 @@
 #include <string>
 #include <vector>
 
-#include "consensus/delivery.h"
-#include "consensus/log.h"
-#include "consensus/membership.h"
-#include "consensus/messages.h"
+#include "consensus/acceptor/log.h"
+#include "consensus/learner/delivery.h"
+#include "consensus/membership/membership.h"
 #include "consensus/ring.h"
+#include "consensus/wire/messages.h"
 #include "tests/sim/node_transport.h"
 
 namespace annulus::sim {

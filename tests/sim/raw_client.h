@@ -9,8 +9,8 @@
 #include <vector>
 
 #include "consensus/effects.h"
-#include "consensus/membership.h"
-#include "consensus/port.h"
+#include "consensus/membership/membership.h"
+#include "consensus/wire/port.h"
 #include "dataplane/stage.h"
 #include "tests/sim/rng.h"
 

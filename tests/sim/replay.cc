@@ -5,7 +5,7 @@
 #include <cstdlib>
 #include <cstring>
 
-#include "consensus/membership.h"
+#include "consensus/membership/membership.h"
 #include "statemachine/batch.h"
 #include "statemachine/batch/batch_index.h"
 #include "tests/history/body_reader.h"

@@ -2,7 +2,7 @@
 
 #include <utility>
 
-#include "consensus/messages.h"
+#include "consensus/wire/messages.h"
 
 namespace annulus::sim {
 

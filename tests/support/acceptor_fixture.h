@@ -3,8 +3,8 @@
 
 #include <memory>
 
-#include "consensus/acceptor.h"
-#include "consensus/membership.h"
+#include "consensus/acceptor/acceptor.h"
+#include "consensus/membership/membership.h"
 #include "tests/support/frames.h"
 
 namespace annulus::support {

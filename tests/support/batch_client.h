@@ -12,9 +12,9 @@
 #include <thread>
 #include <vector>
 
-#include "consensus/membership.h"
-#include "consensus/port.h"
-#include "consensus/proposer.h"
+#include "consensus/membership/membership.h"
+#include "consensus/proposer/proposer.h"
+#include "consensus/wire/port.h"
 #include "dataplane/hash.h"
 #include "statemachine/batch.h"
 #include "statemachine/client.h"

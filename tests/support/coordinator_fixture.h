@@ -3,7 +3,7 @@
 
 #include <memory>
 
-#include "consensus/coordinator.h"
+#include "consensus/coordinator/coordinator.h"
 #include "tests/support/frames.h"
 
 namespace annulus::support {

@@ -10,7 +10,7 @@
 #include <utility>
 #include <vector>
 
-#include "consensus/membership.h"
+#include "consensus/membership/membership.h"
 #include "statemachine/execution/engine.h"
 #include "statemachine/service_harness.h"
 #include "tests/support/state_copy.h"

@@ -9,10 +9,10 @@
 #include <string>
 #include <vector>
 
+#include "consensus/acceptor/route.h"
 #include "consensus/effects.h"
-#include "consensus/port.h"
 #include "consensus/ring.h"
-#include "consensus/route.h"
+#include "consensus/wire/port.h"
 #include "dataplane/hash.h"
 
 namespace annulus::support {

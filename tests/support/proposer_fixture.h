@@ -7,7 +7,7 @@
 #include <memory>
 #include <vector>
 
-#include "consensus/proposer.h"
+#include "consensus/proposer/proposer.h"
 #include "dataplane/hash.h"
 
 namespace annulus::support {

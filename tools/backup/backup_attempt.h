@@ -9,7 +9,7 @@
 #include <string>
 #include <vector>
 
-#include "consensus/greeter.h"
+#include "consensus/wire/greeter.h"
 #include "recovery/backup/backup_writer.h"
 #include "tools/backup/source_link.h"
 

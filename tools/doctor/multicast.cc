@@ -11,7 +11,7 @@
 #include <nlohmann/json.hpp>
 #include <optional>
 
-#include "consensus/greeter.h"
+#include "consensus/wire/greeter.h"
 #include "dataplane/udp/udp_socket.h"
 #include "node/transports.h"
 

@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <set>
 
-#include "consensus/membership.h"
-#include "consensus/order_history.h"
+#include "consensus/membership/membership.h"
+#include "consensus/verification/order_history.h"
 #include "node/partitions.h"
 
 namespace annulus::tools {

@@ -8,7 +8,7 @@
 #include <string>
 #include <vector>
 
-#include "consensus/log.h"
+#include "consensus/acceptor/log.h"
 #include "consensus/ring.h"
 #include "dataplane/result.h"
 

@@ -3,8 +3,8 @@
 
 #include <gtest/gtest.h>
 
-#include "consensus/membership.h"
-#include "consensus/order_history.h"
+#include "consensus/membership/membership.h"
+#include "consensus/verification/order_history.h"
 
 namespace annulus::tools {
 namespace {

@@ -7,8 +7,8 @@
 #include <cstring>
 #include <filesystem>
 
-#include "consensus/address_book.h"
-#include "consensus/order_history.h"
+#include "consensus/membership/address_book.h"
+#include "consensus/verification/order_history.h"
 #include "dataplane/hash.h"
 #include "dataplane/random_epoch.h"
 #include "node/log_file.h"

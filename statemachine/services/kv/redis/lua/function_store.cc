@@ -3,7 +3,7 @@
 #include <array>
 #include <utility>
 
-#include "consensus/partitions.h"
+#include "consensus/membership/partitions.h"
 #include "statemachine/services/kv/redis/key_transfer.h"
 
 namespace annulus::statemachine::kv::redis::lua {

@@ -1,0 +1,201 @@
+#include "consensus/proposer/reader.h"
+
+#include <algorithm>
+#include <bit>
+#include <utility>
+
+#include "consensus/wire/fragments.h"
+
+namespace annulus::consensus {
+namespace {
+
+// The order answers, too: it is not worth waiting longer for a replica.
+constexpr Nanos kReadTimeoutMax = 100 * kMillisecond;
+// How long a replica that was late is left in peace: first, and at most. One that will never answer
+// costs one batch of reads in that time its patience.
+constexpr Nanos kAvoidFirst = kMillisecond;
+constexpr Nanos kAvoidMax = 10 * kSecond;
+constexpr Nanos kAvoidGrowth = 4;
+constexpr Nanos kReadBackoffMax = 250 * kMillisecond;
+
+}  // namespace
+
+Reader::Reader(const ReaderOptions& options, const Configuration& configuration,
+               const dataplane::Transport* transport)
+    : options_(options),
+      configuration_(configuration),
+      transport_(transport),
+      timer_(options.answer_within, kReadTimeoutMax) {
+  find_answerers();
+}
+
+void Reader::find_answerers() {
+  answerers_.clear();
+  for (std::uint16_t i = 0; i < configuration_.learners.size(); ++i) {
+    const LearnerMember& learner = configuration_.learners[i];
+    const bool holds =
+        contains(configuration_.merge.outcome_for(learner.partitions), options_.partitions);
+    if (learner.id != kNoNode && holds) answerers_.push_back(i);
+  }
+  turn_ = 0;
+}
+
+bool Reader::hopeful(Nanos now) const {
+  return std::any_of(answerers_.begin(), answerers_.end(),
+                     [&](std::uint16_t replica) { return avoided_until_[replica] <= now; });
+}
+
+/// The next in turn that is not avoided. One that was is tried by one batch; the others go on
+/// avoiding it until it answers.
+std::uint16_t Reader::choose(Nanos now) {
+  const auto count = static_cast<std::uint32_t>(answerers_.size());
+  for (std::uint32_t i = 0; i < count; ++i) {
+    turn_ = turn_ + 1 >= count ? 0 : turn_ + 1;
+    const std::uint16_t replica = answerers_[turn_];
+    if (avoided_until_[replica] > now) continue;
+    if (avoided_until_[replica] != 0) avoided_until_[replica] = now + avoided_for_[replica];
+    return replica;
+  }
+  return kNobody;
+}
+
+void Reader::on_late(const Batch& batch, Nanos now) {
+  const std::uint16_t replica = batch.replica;
+  if (batch.sent_at < late_at_[replica]) return;  // says nothing new
+  late_at_[replica] = now;
+  avoided_for_[replica] = std::clamp(kAvoidGrowth * avoided_for_[replica], kAvoidFirst, kAvoidMax);
+  avoided_until_[replica] = now + avoided_for_[replica];
+}
+
+std::uint64_t Reader::begin() {
+  CHECK(used_ != ~std::uint64_t{0});
+  const auto place = static_cast<std::uint32_t>(std::countr_one(used_));
+  Batch& batch = batches_[place];
+  batch.sequence = kMark | ++begun_ * kWindow | place;
+  batch.replica = kNobody;
+  batch.due = kNever;
+  batch.repeated = false;
+  batch.sends = 0;
+  batch.stale_from = {};
+  used_ |= place_bit(batch.sequence);
+  return batch.sequence;
+}
+
+void Reader::send(const Value& value, Slice bytes, std::uint16_t replica, Nanos now,
+                  Effects& effects, Instance stale_from) {
+  CHECK(holds(value.id.sequence) && value.bytes == bytes.size());
+  Batch& batch = at(value.id.sequence);
+  batch.value = value;
+  batch.bytes = std::move(bytes);
+  batch.stale_from = stale_from;
+  counters_[ReaderCounter::kBatches].add();
+  const bool wanted = replica != kNobody && avoided_until_[replica] == 0;
+  send_to(wanted ? replica : choose(now), batch, now, effects);
+}
+
+bool Reader::send_again(std::uint64_t sequence, Instance stale_from, bool persistent, Nanos now,
+                        Effects& effects) {
+  CHECK(holds(sequence) && stale_from != Instance{});
+  Batch& batch = at(sequence);
+  if (answerers_.empty() || (batch.repeated && !persistent)) return false;
+  std::uint16_t replica = choose(now);
+  if (replica == kNobody && !persistent) return false;
+  if (replica == kNobody) replica = answerers_[turn_ = (turn_ + 1) % answerers_.size()];
+  given_up_ &= ~place_bit(sequence);
+  batch.repeated = true;
+  batch.stale_from = stale_from;
+  counters_[ReaderCounter::kRepeated].add();
+  send_to(replica, batch, now, effects);
+  return true;
+}
+
+void Reader::send_to(std::uint16_t replica, Batch& batch, Nanos now, Effects& effects) {
+  if (replica == kNobody) {
+    counters_[ReaderCounter::kGivenUp].add();
+    given_up_ |= place_bit(batch.sequence);
+    batch.due = kNever;
+    return;
+  }
+  batch.replica = replica;
+  batch.sent_at = now;
+  if (batch.sends++ == 0) batch.first_sent_at = now;
+  // Once every replica has had its turn, they may all be executing a slow read.
+  const Nanos backoff = batch.sends > answerers_.size() ? 3 * (now - batch.first_sent_at) : 0;
+  batch.due = now + std::max(timer_.timeout(), std::min(backoff, kReadBackoffMax));
+  next_due_ = std::min(next_due_, batch.due);
+  const Endpoint& to = configuration_.learners[replica].endpoint;
+  const std::uint32_t bytes = fragment_bytes(options_.frame_bytes_max);
+  if (batch.stale_from == Instance{}) {
+    send_fragments(to, MessageType::kRead, Query{}, batch.value, batch.bytes, bytes, effects);
+  } else {
+    send_fragments(to, MessageType::kStaleRead, StaleRead{{}, {}, raw(batch.stale_from)},
+                   batch.value, batch.bytes, bytes, effects);
+  }
+}
+
+void Reader::on_reply(std::uint16_t replica) {
+  if (replica < avoided_until_.size()) avoided_until_[replica] = avoided_for_[replica] = 0;
+}
+
+void Reader::on_frame(std::uint64_t sequence, std::uint16_t replica, bool more_follows, Nanos now) {
+  if (replica >= kLearnersMax) return;
+  Batch& batch = at(sequence);
+  // The replica that was asked first may only have been late, and be in the middle of a long reply.
+  if (more_follows && replica < configuration_.learners.size()) batch.replica = replica;
+  timer_.on_frame(replica, batch.sent_at, more_follows, now);
+}
+
+Nanos Reader::late_at(const Batch& batch, Nanos now) const {
+  const Endpoint& replica = configuration_.learners[batch.replica].endpoint;
+  const auto link =
+      transport_ == nullptr ? dataplane::LinkState{} : transport_->link_state(replica);
+  return std::max(timer_.late_at(batch.replica, link, batch.sent_at, batch.sent_at), now);
+}
+
+void Reader::on_answered(std::uint64_t sequence, Nanos now) {
+  CHECK(holds(sequence));
+  counters_[ReaderCounter::kAnswered].add();
+  if (!at(sequence).repeated) timer_.record(at(sequence).sent_at, now);
+  drop(sequence);
+}
+
+void Reader::drop(std::uint64_t sequence) {
+  CHECK(holds(sequence));
+  used_ &= ~place_bit(sequence);
+  given_up_ &= ~place_bit(sequence);
+  at(sequence).bytes.reset();
+  at(sequence).due = kNever;
+}
+
+Nanos Reader::poll(Nanos now, Effects& effects) {
+  if (now < next_due_) return next_due_;
+  // If this client did not run for long, perhaps nobody did.
+  const bool stood = stood_still(std::exchange(next_due_, kNever), now);
+  for (std::uint64_t left = used_; left != 0; left &= left - 1) {
+    Batch& batch = batches_[std::countr_zero(left)];
+    if (batch.due == kNever) continue;
+    if (stood) batch.due = std::max(batch.due, now + timer_.timeout());
+    if (batch.due <= now) batch.due = late_at(batch, now);
+    if (batch.due <= now) {
+      if (effects.room() < Effects::kPerStepMax) return next_due_ = now;
+      on_late(batch, now);
+      const bool stale = batch.stale_from != Instance{};
+      const std::uint16_t other = batch.repeated || stale ? kNobody : choose(now);
+      batch.repeated = batch.repeated || !stale;
+      if (other != kNobody) counters_[ReaderCounter::kRepeated].add();
+      send_to(other, batch, now, effects);
+    }
+    next_due_ = std::min(next_due_, batch.due);
+  }
+  return next_due_;
+}
+
+}  // namespace annulus::consensus
+
+namespace annulus::dataplane {
+
+template <>
+const std::array<const char*, static_cast<std::size_t>(consensus::ReaderCounter::kCount)>
+    CounterNames<consensus::ReaderCounter>::names = {"batches", "answered", "repeated", "given_up"};
+
+}  // namespace annulus::dataplane

@@ -1,0 +1,106 @@
+#include "consensus/proposer/repliers.h"
+
+#include <algorithm>
+#include <utility>
+
+namespace annulus::consensus {
+namespace {
+
+/// A suspected replica is avoided for this many timeouts, and four times longer after each trial.
+constexpr Nanos kAvoidedTimeouts = 4;
+constexpr Nanos kAvoidedGrowth = 4;
+
+/// The trial of a dead replica may hold the client up for a timeout, so on a slow network trials
+/// must be rarer.
+Nanos avoided_max(Nanos timeout) { return std::max(200 * kMillisecond, 16 * timeout); }
+
+}  // namespace
+
+Repliers::Repliers(const Configuration& configuration, PartitionMask partitions, bool divided)
+    : configuration_(configuration), partitions_(partitions), divided_(divided) {
+  on_configuration();
+  CHECK(!candidates_.empty());
+}
+
+void Repliers::on_configuration() {
+  std::vector<std::uint16_t> found;
+  for (std::size_t i = 0; i < configuration_.learners.size(); ++i) {
+    const LearnerMember& learner = configuration_.learners[i];
+    const PartitionMask served = configuration_.merge.outcome_for(learner.partitions);
+    const bool holds = divided_ ? served != PartitionMask{} : contains(served, partitions_);
+    if (learner.id != kNoNode && holds) found.push_back(static_cast<std::uint16_t>(i));
+  }
+  // If nobody holds all of the partitions any more, replies resume when somebody does.
+  if (!found.empty()) candidates_ = std::move(found);
+  turn_ = 0;
+}
+
+std::uint16_t Repliers::next(std::uint64_t sequence, Nanos timeout, Nanos now) {
+  for (std::uint32_t i = 0; i < count(); ++i) {
+    turn_ = turn_ + 1 == count() ? 0 : turn_ + 1;
+    Replica& replica = replicas_[candidates_[turn_]];
+    if (replica.avoided_until > now) continue;
+    if (replica.avoided_until != 0) {
+      replica.avoided_for = std::min(kAvoidedGrowth * replica.avoided_for, avoided_max(timeout));
+      replica.avoided_until = now + replica.avoided_for;
+      replica.trial_sequence = sequence;
+      replica.trial_until = now + timeout;
+    }
+    return candidates_[turn_];
+  }
+  return last_heard(kNobody);
+}
+
+std::uint16_t Repliers::next_trusted(std::uint64_t sequence, Nanos timeout, Nanos now) {
+  for (std::uint32_t i = 0; i < count(); ++i) {
+    turn_ = turn_ + 1 == count() ? 0 : turn_ + 1;
+    if (!suspects(candidates_[turn_])) return candidates_[turn_];
+  }
+  return next(sequence, timeout, now);
+}
+
+std::uint16_t Repliers::for_query(std::uint16_t replier, std::uint32_t attempt) const {
+  const auto first = std::ranges::find(candidates_, replier) - candidates_.begin();
+  const std::uint16_t in_turn = candidates_[(static_cast<std::size_t>(first) + attempt) % count()];
+  // The first query should succeed, so suspected replicas get their turn later.
+  return attempt == 1 && suspects(in_turn) ? last_heard(replier) : in_turn;
+}
+
+bool Repliers::can_do_without(std::uint32_t replicas) const {
+  std::uint64_t all = 0;
+  std::uint64_t left = 0;
+  for (const std::uint16_t candidate : candidates_) {
+    const bool is_divided = divided_ && candidate < configuration_.learners.size();
+    const std::uint64_t held =
+        is_divided
+            ? raw(configuration_.merge.outcome_for(configuration_.learners[candidate].partitions))
+            : 1;
+    all |= held;
+    if ((replicas >> candidate & 1U) == 0) left |= held;
+  }
+  return left != 0 && left == all;
+}
+
+std::uint16_t Repliers::last_heard(std::uint16_t except) const {
+  const auto heard_at = [&](std::uint16_t replica) {
+    return replica == except ? Nanos{-1} : replicas_[replica].heard_at;
+  };
+  return *std::ranges::max_element(candidates_, {}, heard_at);
+}
+
+bool Repliers::suspect(std::uint16_t replica, Nanos timeout, Nanos now) {
+  if (suspects(replica)) return false;
+  Replica& state = replicas_[replica];
+  state.avoided_for = kAvoidedTimeouts * timeout;
+  state.avoided_until = now + state.avoided_for;
+  return true;
+}
+
+void Repliers::on_reply(std::uint16_t replica, std::uint64_t sequence, bool in_time, Nanos now) {
+  Replica& state = replicas_[replica];
+  state.heard_at = now;
+  const bool passed = sequence == state.trial_sequence && now <= state.trial_until;
+  if (in_time || passed) state.avoided_until = 0;
+}
+
+}  // namespace annulus::consensus

@@ -1,0 +1,304 @@
+// LearnerNode (node.h): the turn of a replica's network stage.
+#include <algorithm>
+
+#include "consensus/stages/node.h"
+#include "consensus/stages/plan_line.h"
+
+namespace annulus::consensus {
+namespace {
+
+constexpr const char* kRefusedRemedy =
+    ". This happens when their logs were restored from older copies. If that was intended, move "
+    "this "
+    "replica's directory away and start it again. If not, its checkpoint is intact: stop all nodes "
+    "and put the newest logs back";
+constexpr const char* kDivergedRemedy =
+    ". Stop it, move its directory away if it has one, and start it again to rebuild its state. If "
+    "only the hashes of a service are wrong, verify_state = false in [process] turns the check off";
+
+std::uint32_t learner_assemblies(const LearnerNodeOptions& options) {
+  return 2 * options.learner.window  // undelivered, and with the worker
+         + 4 * options.submit.window + 16 + ReadIndex::kBatchesMax + ReadIndex::kStaleMax;
+}
+
+std::uint32_t learner_index(const Configuration& configuration, NodeId id) {
+  const auto index = configuration.learner_index(id);
+  CHECK(index.has_value());
+  return *index;
+}
+
+}  // namespace
+
+LearnerNode::LearnerNode(const LearnerNodeOptions& options, const Configuration& configuration,
+                         dataplane::Transport& transport, const Rings& rings)
+    : options_(options),
+      configuration_(configuration),
+      self_(learner_index(configuration_, options.identity.node)),
+      pool_(learner_assemblies(options), options.value_bytes_max),
+      port_(transport, options.identity, configuration_, options.value_bytes_max),
+      learner_(configuration_, self_, options.learner, pool_),
+      direct_(options.submit, pool_),
+      reads_(configuration_, options.identity.epoch),
+      rings_(rings) {
+  if (rings_.recovery && !options.client_server) {
+    recovery_ = rings_.recovery(
+        {configuration_, self_, learner_, history_check_, *rings_.state, rings_.deliveries, pool_});
+  }
+  if (options.durable && !options.client_server) history_check_.start();
+  if (configuration_.epoch > 1) expect_support(configuration_.versions);
+}
+
+dataplane::PollResult LearnerNode::poll(Nanos now, std::uint32_t budget) {
+  if (rings_.state != nullptr && rings_.state->corrupt()) {
+    stop(Stop::kDiverged,
+         "its state does not match the hash that it has maintained while executing. Either its "
+         "memory is faulty, or a service changes its state without updating its hash");
+  }
+  if (const Versions* const lacked =
+          rings_.state != nullptr ? rings_.state->unsupported() : nullptr) {
+    expect_support(*lacked);
+  }
+  if (removed() || refused() || diverged())
+    return port_.finish_turn(now, {poll_stopped(now), kNever});
+  std::uint32_t work = send_replies(now, budget);
+  send_proposals(now);
+  bool drained = false;
+  while (work < budget && !drained) {
+    const std::span<Received> burst = port_.receive(now);
+    work += static_cast<std::uint32_t>(burst.size());
+    for (const Received& in : burst) handle(in, now);
+    Port::release(burst);
+    drained = burst.size() < Port::kBurst;  // that was all
+  }
+  if (options_.divided && work != 0) follow_partitions(now);
+  work += deliver();
+  if (rings_.looks_ahead != nullptr) tell_ahead();
+  Nanos deadline = offered_.expire(now);
+  if (options_.client_server) {
+    direct_.flush(make_ballot(0, options_.identity.node), now, effects_);
+  } else {
+    const Upkeep upkeep(now >= learner_.deadline(), counters_);
+    const bool heard = backlog_.heard(drained);
+    const ReplicaRecovery::Standing own = standing();
+    learner_.set_lacks_state(learner_.behind_log() || own.lacks_state);
+    learner_.set_merges(own.merges);
+    learner_.tick(now, effects_, heard);
+    deadline = std::min(deadline, tick_recovery(now, heard));
+    deadline = std::min({deadline, serve_reads(now), run_checks(now)});
+    if (now >= figures_at_) renew_figures(now);
+  }
+  port_.send(now, effects_);
+  return port_.finish_turn(now, {work, std::min(deadline, hints_.tick(now))});
+}
+
+/// Returns when to be called again, also for the learner, which may have been sent elsewhere.
+Nanos LearnerNode::tick_recovery(Nanos now, bool heard) {
+  if (recovery_ == nullptr) return learner_.deadline();
+  if (effects_.room() < Effects::kPerStepMax) port_.send(now, effects_);
+  const Nanos deadline = recovery_->tick(now, effects_, heard);
+  if (const std::optional<std::string>& failure = recovery_->failure()) {
+    if (options_.report) options_.report(*failure);
+    stop_.store(Stop::kRefused, std::memory_order_relaxed);
+  }
+  return std::min(deadline, learner_.deadline());
+}
+
+/// Checks the replica's history against the acceptors' and its state against the other replicas'.
+/// Returns when to be called again.
+Nanos LearnerNode::run_checks(Nanos now) {
+  if (effects_.room() < kAcceptorsMax + kLearnersMax) port_.send(now, effects_);
+  history_check_.tick(options_.identity.node, {}, now, effects_);
+  if (history_check_.refusal() != HistoryCheck::Refusal::kNone) {
+    stop(Stop::kRefused, history_check_.describe_refusal());
+  }
+  // The hashes of another history would outvote replicas that are right.
+  if (!history_check_.confirmed() || rings_.state == nullptr) return history_check_.deadline();
+  for (StateSample sample; rings_.state->samples().pop(sample);) comparison_.on_own(sample);
+  comparison_.tick(now, effects_);
+  const auto mismatch = comparison_.take_mismatch();
+  if (mismatch && options_.report) {
+    options_.report("its state at instance " + std::to_string(raw(mismatch->instance)) +
+                    " differs from that of the replica at " + dataplane::to_string(mismatch->peer));
+  }
+  if (const std::optional<Instance> instance = comparison_.outvoted_at()) {
+    stop(Stop::kDiverged, "a majority of the replicas agree on another state at instance " +
+                              std::to_string(raw(*instance)) +
+                              ". Either its memory is faulty, or a service is not deterministic");
+  }
+  // Replies may have waited for the confirmation.
+  if (rings_.replies.front() != nullptr) return now;
+  return std::min(history_check_.deadline(), comparison_.deadline());
+}
+
+void LearnerNode::stop(Stop reason, const std::string& why) {
+  if (refused() || diverged()) return;
+  const char* const remedy = reason == Stop::kRefused ? kRefusedRemedy : kDivergedRemedy;
+  if (options_.report) options_.report("has stopped answering, because " + why + remedy);
+  stop_.store(reason, std::memory_order_relaxed);
+}
+
+void LearnerNode::expect_support(const Versions& versions) {
+  if (refused() || diverged()) return;
+  const std::optional<std::string> refusal = options_.identity.support.refusal(versions);
+  if (!refusal) return;
+  if (options_.report) options_.report("has stopped, because the cluster " + *refusal);
+  stop_.store(Stop::kRefused, std::memory_order_relaxed);
+}
+
+void LearnerNode::handle(const Received& in, Nanos now) {
+  const Upkeep upkeep(in.type == MessageType::kValue || in.type == MessageType::kTrimmed,
+                      counters_);
+  if (in.type == MessageType::kListen) {
+    hints_.on_listen(in.from, message<Listen>(in.frame), now);
+    return send_hints(now);
+  }
+  if (in.type == MessageType::kReplyPull) return on_reply_pull(in, now);
+  if (options_.client_server) {
+    if (in.type == MessageType::kSubmit) direct_.on_submit(in, now);
+    if (in.type == MessageType::kSubmitProbe) direct_.on_probe(in, now);
+    if (in.type == MessageType::kQuery) on_query(in, now);
+    return;
+  }
+  if (in.type != MessageType::kHistoryAnswer && history_check_.conflicts(in)) {
+    return counters_[NodeCounter::kDropOtherHistory].add();
+  }
+  news_.on_frame(in, configuration_, false, now, effects_);
+  switch (in.type) {
+    case MessageType::kHistoryAnswer:
+      history_check_.on_answer(in, now);
+      break;
+    case MessageType::kStateHash:
+      // A replica that is ahead of all decisions may hold another history, and is refused soon.
+      if (Instance{message<StateHash>(in.frame).from.get()} <
+          std::max(learner_.decided_below(), learner_.delivered_below()))
+        comparison_.on_peer(in);
+      break;
+    case MessageType::kConfiguration:
+      adopt(in);
+      break;
+    case MessageType::kPhase2A:
+      learner_.on_phase2a(in, now);
+      break;
+    case MessageType::kDecision:
+      learner_.on_decision(in, now);
+      break;
+    case MessageType::kValue:
+      learner_.on_value(in, now);
+      break;
+    case MessageType::kTrimmed:
+      learner_.on_trimmed(message<Trimmed>(in.frame));
+      break;
+    case MessageType::kQuery:
+    case MessageType::kRead:
+    case MessageType::kStaleRead:
+      on_query(in, now);
+      break;
+    case MessageType::kSupportAsk:
+      if (effects_.room() == 0) port_.send(now, effects_);
+      SupportPoll::answer(in, options_.identity.support.newest, effects_);
+      break;
+    case MessageType::kIndexAnswer:
+      reads_.on_answer(in);
+      break;
+    default:
+      if (effects_.room() < Effects::kPerStepMax) port_.send(now, effects_);
+      if (recovery_ == nullptr || !recovery_->on_message(in, now, effects_)) {
+        counters_[NodeCounter::kDropNotForUs].add();
+      }
+  }
+}
+
+std::uint32_t LearnerNode::send_replies(Nanos now, std::uint32_t budget) {
+  std::uint32_t sent = 0;
+  if (!history_check_.confirmed()) {
+    // Replies wait, but the worker must not: the check may need the replica to catch up first.
+    sent = rings_.replies.drop_older_half();
+    counters_[NodeCounter::kDropUnconfirmedReply].add(sent);
+    return sent;
+  }
+  for (; sent < budget; ++sent) {
+    ReplyFrame* reply = rings_.replies.front();
+    // A client that has the reply to a command must not be ahead of those that it has woken.
+    if (hints_.has_listeners()) send_hints(now);
+    if (reply == nullptr) break;
+    if (effects_.room() == 0) port_.send(now, effects_);
+    if (reply->kind != ReplyFrame::Kind::kStream) [[unlikely]] {
+      take_notice(*reply, now);
+      rings_.replies.pop();
+      continue;
+    }
+    Outgoing& out = reply->stale == Instance{}
+                        ? effects_.send_now(reply->to, MessageType::kReply, reply->message)
+                        : effects_.send_now(reply->to, MessageType::kStaleReply,
+                                            StaleReply{reply->message, raw(reply->stale)});
+    out.payload = std::move(reply->payload);
+    rings_.replies.pop();
+  }
+  counters_[NodeCounter::kRepliesSent].add(sent);
+  port_.send(now, effects_);
+  return sent;
+}
+
+/// It leaves as much room in the effects as the handler of a message needs.
+void LearnerNode::send_hints(Nanos now) {
+  while (!hints_.send(effects_)) port_.send(now, effects_);
+  if (effects_.room() < Effects::kPerStepMax) port_.send(now, effects_);
+}
+
+void LearnerNode::send_proposals(Nanos now) {
+  Proposal* proposal = rings_.proposals.front();
+  if (proposal == nullptr) return;
+  if (options_.client_server) {
+    if (rings_.deliveries.room() == 0) return;
+    rings_.deliveries.push({DeliveryKind::kDirect, direct_next_, from_wire(proposal->message.value),
+                            std::move(proposal->payload), now});
+    ++direct_next_;
+  } else if (const auto coordinator =
+                 configuration_.acceptor_index(coordinator_of(learner_.ballot()))) {
+    counters_[NodeCounter::kProposalsSent].add();
+    Outgoing& out = effects_.send_now(configuration_.acceptors[*coordinator].endpoint,
+                                      MessageType::kSubmit, proposal->message);
+    out.payload = std::move(proposal->payload);
+    out.payload_hash = proposal->message.value.content_hash;
+  } else {
+    counters_[NodeCounter::kDropProposal].add();
+  }
+  rings_.proposals.pop();
+}
+
+/// Only the port goes on, which answers those who ask for the node's status.
+std::uint32_t LearnerNode::poll_stopped(Nanos now) {
+  while (rings_.replies.front() != nullptr) rings_.replies.pop();
+  const std::span<Received> burst = port_.receive(now);
+  const auto work = static_cast<std::uint32_t>(burst.size());
+  counters_[NodeCounter::kDropNotForUs].add(work);
+  Port::release(burst);
+  effects_.clear();
+  return work;
+}
+
+void LearnerNode::add_counters(dataplane::Registry& registry, const std::string& node) {
+  registry.add(node, "stage.learner", stage_counters());
+  if (options_.client_server) {
+    registry.add(node, "submit", direct_.counters());
+  } else {
+    registry.add(node, "learner", learner_.counters());
+  }
+  registry.add(node, "read_index", reads_.counters());
+  registry.add(node, "hints", hints_.counters());
+  if (options_.durable) registry.add(node, "history", history_check_.counters());
+  registry.add(node, "comparison", comparison_.counters());
+  if (recovery_ != nullptr) recovery_->add_counters(registry, node);
+  registry.add(node, "port", port_.counters());
+  port_.transport().register_counters(registry, node);
+  registry.add(node, "node", counters_);
+  registry.add(node, "order", figures_);
+}
+
+std::string LearnerNode::memory_plan(const LearnerNodeOptions& options) {
+  return plan_line("assembly buffers (2 x window + 4 x submit window + 16 queries + 128 reads)",
+                   learner_assemblies(options), options.value_bytes_max) +
+         plan_line("effects", Effects::kCapacity, sizeof(Outgoing));
+}
+
+}  // namespace annulus::consensus

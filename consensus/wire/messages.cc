@@ -1,0 +1,411 @@
+#include "consensus/wire/messages.h"
+
+#include <algorithm>
+
+#include "consensus/coordinator/support_poll.h"
+#include "consensus/membership/membership.h"
+#include "consensus/wire/check_messages.h"
+#include "consensus/wire/hint_messages.h"
+#include "consensus/wire/long_reply_messages.h"
+
+namespace annulus::consensus {
+namespace {
+
+using dataplane::Frame;
+
+/// `payload_bytes` is what the fragment of `bytes` bytes in all must carry.
+bool valid_cut(std::uint32_t bytes, const WireFragment& fragment, std::uint64_t payload_bytes) {
+  const std::uint32_t index = fragment.index;
+  const std::uint32_t count = fragment.count;
+  const std::uint32_t each = fragment.bytes;
+  if (each == 0 || index >= count) return false;
+  if ((std::uint64_t{bytes} + each - 1) / each != count) return false;
+  const std::uint64_t offset = std::uint64_t{index} * each;
+  return payload_bytes == (index + 1 == count ? bytes - offset : each);
+}
+
+bool valid_value(const WireValue& value, std::uint32_t value_bytes_max) {
+  return value.bytes == 0 ? value.content_hash == 0 : value.bytes <= value_bytes_max;
+}
+
+bool valid_fragment(const WireValue& value, const WireFragment& fragment,
+                    std::uint64_t payload_bytes, std::uint32_t value_bytes_max) {
+  if (!valid_value(value, value_bytes_max) || fragment.count > kFragmentsMax) return false;
+  if (value.bytes == 0) return fragment.index == 0 && fragment.count == 1 && payload_bytes == 0;
+  return valid_cut(value.bytes, fragment, payload_bytes);
+}
+
+bool valid_decided(const WireDecided& decided) {
+  return decided.from >= raw(kFirstInstance) && decided.below >= decided.from;
+}
+
+/// Ends with the coordinator, names nobody twice, and nothing follows its end.
+bool valid_route(const WireRoute& route) {
+  std::uint32_t seen = 0;
+  std::size_t size = 0;
+  for (; size < kRingMax && route.acceptor[size] != kRouteEnd; ++size) {
+    const std::uint8_t acceptor = route.acceptor[size];
+    if (acceptor >= kAcceptorsMax || (seen >> acceptor & 1) != 0) return false;
+    seen |= 1u << acceptor;
+  }
+  for (std::size_t i = size; i < kRingMax; ++i) {
+    if (route.acceptor[i] != kRouteEnd) return false;
+  }
+  return size > 0;
+}
+
+template <typename Head, typename Entry>
+bool exact_list(const Frame& frame, std::size_t count) {
+  return frame.message.size() == sizeof(Head) + count * sizeof(Entry);
+}
+
+bool valid_phase1b(const Frame& frame, std::uint32_t value_bytes_max) {
+  if (frame.message.size() < sizeof(Phase1B) || frame.payload) return false;
+  const auto& m = message<Phase1B>(frame);
+  if (m.parts == 0 || m.parts > kPhase1BPartsMax || m.part >= m.parts) return false;
+  if (!valid_decided(m.decided)) return false;
+  const bool unknown = m.unknown_below != 0;
+  if (unknown ? m.unknown_from >= m.unknown_below : m.unknown_from != 0) return false;
+  if (!exact_list<Phase1B, Phase1BEntry>(frame, m.count)) return false;
+  std::uint64_t last = 0;
+  for (const auto& entry : entries<Phase1BEntry>(m, m.count)) {
+    if (entry.instance <= last || entry.ballot == 0) return false;
+    if (!valid_value(entry.value, value_bytes_max)) return false;
+    last = entry.instance;
+  }
+  return true;
+}
+
+bool valid_phase2b(const Frame& frame) {
+  if (frame.message.size() < sizeof(Phase2B) || frame.payload) return false;
+  const auto& m = message<Phase2B>(frame);
+  if (m.count > kPhase2BEntriesMax || m.credits > kLearnersMax) return false;
+  if (frame.message.size() !=
+      sizeof(Phase2B) + m.count * sizeof(Phase2BEntry) + m.credits * sizeof(LearnerCredit)) {
+    return false;
+  }
+  for (const auto& entry : entries<Phase2BEntry>(m, m.count)) {
+    if (entry.instance == 0 || entry.acceptors == 0 || entry.acceptors >> kAcceptorsMax != 0)
+      return false;
+  }
+  return true;
+}
+
+bool valid_pull(const Frame& frame) {
+  if (frame.message.size() < sizeof(Pull) || frame.payload) return false;
+  const auto& m = message<Pull>(frame);
+  if (m.kind < 1 || m.kind > 4 || m.reserved != 0 || m.count == 0) return false;
+  return m.count <= kPullEntriesMax && exact_list<Pull, PullEntry>(frame, m.count);
+}
+
+bool valid_kind(std::uint8_t kind) { return kind >= 1 && kind <= 2; }
+
+bool valid_join(const Join& m) {
+  return m.incarnation != 0 && valid_kind(m.kind) && m.reserved == decltype(m.reserved){};
+}
+
+bool valid_change(const ChangeRequest& m) {
+  const bool moves = m.verb == static_cast<std::uint8_t>(ChangeVerb::kMove);
+  const bool upgrades = m.verb == static_cast<std::uint8_t>(ChangeVerb::kUpgrade);
+  return m.operation != 0 && valid_kind(m.kind) &&
+         (moves || ((upgrades || (m.verb >= 1 && m.verb <= 3)) && m.takers == 0));
+}
+
+bool valid_manifest(const StateManifest& m) {
+  if (m.reserved != decltype(m.reserved){}) return false;
+  const auto offer = static_cast<StateOffer>(m.offer);
+  if (offer != StateOffer::kHere) {
+    return m.offer >= 2 && m.offer <= 4 && (m.lease != 0) == (offer == StateOffer::kExpired) &&
+           m.instance == 0 && m.order_bytes == 0 && m.chunk_bytes == 0;
+  }
+  return m.lease != 0 && m.chunk_bytes != 0 && m.chunk_bytes <= kStateChunkBytesMax;
+}
+
+bool valid_state_pull(const Frame& frame) {
+  if (frame.message.size() != sizeof(StatePull) || frame.payload) return false;
+  const auto& m = message<StatePull>(frame);
+  return m.lease != 0 && m.bytes != 0 && m.bytes <= kStatePullBytesMax && m.chunks != 0;
+}
+
+/// It is printed as it is: nothing in it may steer a terminal.
+bool valid_greeting(const Frame& frame) {
+  if (frame.message.size() < sizeof(Greeting) || frame.payload) return false;
+  const auto& m = message<Greeting>(frame);
+  if (m.serves > 1 || m.remembers > 1 || m.reserved != decltype(m.reserved){}) return false;
+  if (m.settings_bytes > kSettingsBytesMax) return false;
+  if (!exact_list<Greeting, char>(frame, m.settings_bytes)) return false;
+  const auto text = entries<char>(m, m.settings_bytes);
+  return std::all_of(text.begin(), text.end(),
+                     [](char c) { return c == '\n' || (c >= ' ' && c <= '~'); });
+}
+
+template <typename M>
+bool bare(const Frame& frame) {
+  return frame.message.size() == sizeof(M) && !frame.payload;
+}
+
+template <typename M>
+bool valid_query(const Frame& frame, std::uint32_t value_bytes_max) {
+  if (frame.message.size() != sizeof(M)) return false;
+  const auto& m = message<M>(frame);
+  return m.value.bytes != 0 &&
+         valid_fragment(m.value, m.fragment, frame.payload.size(), value_bytes_max);
+}
+
+bool valid_reply(const Reply& m, const Frame& frame) {
+  return m.bytes != 0 && m.bytes <= kReplyStreamBytesMax &&
+         valid_cut(m.bytes, m.fragment, frame.payload.size());
+}
+
+bool valid_stale_message(const Frame& frame, std::uint32_t value_bytes_max) {
+  if (static_cast<MessageType>(frame.header->type) == MessageType::kStaleRead) {
+    return valid_query<StaleRead>(frame, value_bytes_max) && message<StaleRead>(frame).from != 0;
+  }
+  return frame.message.size() == sizeof(StaleReply) && message<StaleReply>(frame).instance != 0 &&
+         valid_reply(message<StaleReply>(frame).reply, frame);
+}
+
+/// Of reads without a place in the order.
+bool valid_index_message(const Frame& frame) {
+  const auto type = static_cast<MessageType>(frame.header->type);
+  if (type == MessageType::kIndexAsk) {
+    return bare<IndexAsk>(frame) && message<IndexAsk>(frame).question != 0;
+  }
+  return type == MessageType::kIndexAnswer && bare<IndexAnswer>(frame) &&
+         message<IndexAnswer>(frame).accepted_below != 0;
+}
+
+bool valid_check_message(const Frame& frame) {
+  switch (static_cast<MessageType>(frame.header->type)) {
+    case MessageType::kHistoryAsk:
+      return bare<HistoryAsk>(frame) && message<HistoryAsk>(frame).below != 0;
+    case MessageType::kHistoryAnswer: {
+      if (!bare<HistoryAnswer>(frame)) return false;
+      const auto& m = message<HistoryAnswer>(frame);
+      return m.below != 0 && m.complete <= 1 && m.starting <= 1 &&
+             m.verdict <= static_cast<std::uint8_t>(AnchorVerdict::kDiffers) &&
+             m.reserved == decltype(m.reserved){};
+    }
+    case MessageType::kSupportAsk:
+      return bare<SupportAsk>(frame);
+    case MessageType::kSupportAnswer:
+      return bare<SupportAnswer>(frame);
+    case MessageType::kStateHash:
+      return bare<StateHash>(frame) &&
+             message<StateHash>(frame).from <= message<StateHash>(frame).through;
+    default:
+      return false;
+  }
+}
+
+bool valid_long_reply_message(const Frame& frame) {
+  switch (static_cast<MessageType>(frame.header->type)) {
+    case MessageType::kReplyPull:
+      return bare<ReplyPull>(frame) && message<ReplyPull>(frame).releases <= 1 &&
+             message<ReplyPull>(frame).reserved == decltype(ReplyPull::reserved){};
+    case MessageType::kReplyChunk:
+      return frame.message.size() == sizeof(ReplyChunk) &&
+             message<ReplyChunk>(frame).bytes == frame.payload.size();
+    case MessageType::kQueryDone:
+      return bare<QueryDone>(frame);
+    default:
+      return false;
+  }
+}
+
+bool valid_hint_message(const Frame& frame) {
+  const auto type = static_cast<MessageType>(frame.header->type);
+  if (type == MessageType::kListen) return bare<Listen>(frame);
+  if (type != MessageType::kHints || frame.message.size() < sizeof(Hints) || frame.payload) {
+    return false;
+  }
+  const std::uint32_t count = message<Hints>(frame).count;
+  return count != 0 && count <= Hints::kTopicsMax && exact_list<Hints, u64le>(frame, count);
+}
+
+/// Of state transfer.
+bool valid_state_message(const Frame& frame) {
+  switch (static_cast<MessageType>(frame.header->type)) {
+    case MessageType::kStateAsk:
+      return bare<StateAsk>(frame);
+    case MessageType::kStateManifest:
+      return bare<StateManifest>(frame) && valid_manifest(message<StateManifest>(frame));
+    case MessageType::kStatePull:
+      return valid_state_pull(frame);
+    case MessageType::kHeld:
+      return bare<Held>(frame) && message<Held>(frame).below != 0;
+    case MessageType::kHold:
+      return bare<Hold>(frame) && message<Hold>(frame).below != 0 &&
+             message<Hold>(frame).full <= 100;
+    case MessageType::kStateChunk: {
+      if (frame.message.size() != sizeof(StateChunk)) return false;
+      const auto& m = message<StateChunk>(frame);
+      return m.bytes <= kStateChunkBytesMax && m.bytes == frame.payload.size();
+    }
+    default:
+      return false;
+  }
+}
+
+bool valid_other_message(const Frame& frame) {
+  return valid_index_message(frame) || valid_check_message(frame) || valid_state_message(frame) ||
+         valid_hint_message(frame) || valid_long_reply_message(frame);
+}
+
+}  // namespace
+
+const char* to_string(MessageType type) {
+  static constexpr const char* kNames[] = {"none",
+                                           "submit",
+                                           "submit_ack",
+                                           "phase1a",
+                                           "phase1b",
+                                           "phase2a",
+                                           "phase2b",
+                                           "decision",
+                                           "reject",
+                                           "pull",
+                                           "value",
+                                           "trimmed",
+                                           "learner_status",
+                                           "reply",
+                                           "query",
+                                           "pre_vote",
+                                           "pre_vote_answer",
+                                           "configuration",
+                                           "join",
+                                           "change",
+                                           "state_ask",
+                                           "state_manifest",
+                                           "state_pull",
+                                           "state_chunk",
+                                           "greeting",
+                                           "greeting_answer",
+                                           "held",
+                                           "hold",
+                                           "read",
+                                           "index_ask",
+                                           "index_answer",
+                                           "stale_read",
+                                           "stale_reply",
+                                           "retired",
+                                           "retired",
+                                           "retired",
+                                           "submit_probe",
+                                           "history_ask",
+                                           "history_answer",
+                                           "state_hash",
+                                           "support_ask",
+                                           "support_answer",
+                                           "listen",
+                                           "hints",
+                                           "reply_pull",
+                                           "reply_chunk",
+                                           "query_done"};
+  static_assert(std::size(kNames) == kMessageTypeLast + 1);
+  const auto index = static_cast<std::size_t>(type);
+  return index <= kMessageTypeLast ? kNames[index] : "unknown";
+}
+
+bool validate(const Frame& frame, std::uint32_t value_bytes_max) {
+  const std::size_t bytes = frame.message.size();
+  const std::uint32_t payload = frame.payload.size();
+  switch (static_cast<MessageType>(frame.header->type)) {
+    case MessageType::kSubmit: {
+      if (bytes != sizeof(Submit)) return false;
+      const auto& m = message<Submit>(frame);
+      return m.value.bytes != 0 && m.oldest <= m.value.id.sequence &&
+             !from_wire(m.value).membership() &&
+             valid_fragment(m.value, m.fragment, payload, value_bytes_max);
+    }
+    case MessageType::kSubmitAck:
+      return bare<SubmitAck>(frame);
+    case MessageType::kSubmitProbe:
+      return bare<SubmitProbe>(frame);
+    case MessageType::kPhase1A:
+      return bare<Phase1A>(frame) && message<Phase1A>(frame).ballot != 0 &&
+             message<Phase1A>(frame).from != 0;
+    case MessageType::kPhase1B:
+      return valid_phase1b(frame, value_bytes_max);
+    case MessageType::kPhase2A: {
+      if (bytes != sizeof(Phase2A)) return false;
+      const auto& m = message<Phase2A>(frame);
+      return m.instance != 0 && m.ballot != 0 && valid_decided(m.decided) && valid_route(m.route) &&
+             valid_fragment(m.value, m.fragment, payload, value_bytes_max);
+    }
+    case MessageType::kPhase2B:
+      return valid_phase2b(frame);
+    case MessageType::kDecision:
+    case MessageType::kTestLevelDecision:
+      return bare<Decision>(frame) && valid_decided(message<Decision>(frame).decided);
+    case MessageType::kReject:
+      return bare<Reject>(frame);
+    case MessageType::kPull:
+      return valid_pull(frame);
+    case MessageType::kValue: {
+      if (bytes != sizeof(ValueMessage)) return false;
+      const auto& m = message<ValueMessage>(frame);
+      return m.instance != 0 && m.ballot != 0 && m.chosen <= 1 &&
+             m.reserved == decltype(m.reserved){} && valid_decided(m.decided) &&
+             valid_fragment(m.value, m.fragment, payload, value_bytes_max);
+    }
+    case MessageType::kTrimmed:
+      return bare<Trimmed>(frame);
+    case MessageType::kLearnerStatus:
+      return bare<LearnerStatus>(frame) && message<LearnerStatus>(frame).lacks_state <= 1;
+    case MessageType::kReply:
+      return bytes == sizeof(Reply) && valid_reply(message<Reply>(frame), frame);
+    case MessageType::kRead:
+    case MessageType::kQuery:
+      return valid_query<Query>(frame, value_bytes_max);
+    case MessageType::kStaleRead:
+    case MessageType::kStaleReply:
+      return valid_stale_message(frame, value_bytes_max);
+    case MessageType::kPreVote:
+      return bare<PreVote>(frame);
+    case MessageType::kPreVoteAnswer:
+      return bare<PreVoteAnswer>(frame) && message<PreVoteAnswer>(frame).missed <= 1 &&
+             message<PreVoteAnswer>(frame).reserved == decltype(PreVoteAnswer::reserved){};
+    case MessageType::kConfiguration:
+      return !frame.payload && valid_configuration(frame.message);
+    case MessageType::kJoin:
+      return bare<Join>(frame) && valid_join(message<Join>(frame));
+    case MessageType::kChange:
+      return bare<ChangeRequest>(frame) && valid_change(message<ChangeRequest>(frame));
+    case MessageType::kGreeting:
+    case MessageType::kGreetingAnswer:
+      return valid_greeting(frame);
+    default:
+      return valid_other_message(frame);
+  }
+}
+
+ValueId from_wire(const WireValueId& wire) {
+  return {NodeId{wire.proposer.get()}, wire.epoch, wire.sequence};
+}
+WireValueId to_wire(const ValueId& id) { return {raw(id.proposer), id.epoch, id.sequence}; }
+Value from_wire(const WireValue& wire) {
+  return {from_wire(wire.id), wire.content_hash, PartitionMask{wire.mask.get()}, wire.bytes};
+}
+WireValue to_wire(const Value& value) {
+  return {to_wire(value.id), value.content_hash, raw(value.mask), value.bytes};
+}
+Decided from_wire(const WireDecided& wire) {
+  return {Ballot{wire.ballot.get()}, Instance{wire.from.get()}, Instance{wire.below.get()}};
+}
+WireDecided to_wire(const Decided& decided) {
+  return {raw(decided.ballot), raw(decided.from), raw(decided.below)};
+}
+Fragment from_wire(const WireFragment& wire) { return {wire.index, wire.count, wire.bytes}; }
+WireFragment to_wire(const Fragment& fragment) {
+  return {fragment.index, fragment.count, fragment.bytes};
+}
+
+Fragment cut(std::uint32_t bytes, std::uint32_t fragment_bytes, std::uint32_t index) {
+  if (bytes <= fragment_bytes) return {0, 1, bytes};
+  return {static_cast<std::uint16_t>(index),
+          static_cast<std::uint16_t>((bytes + fragment_bytes - 1) / fragment_bytes),
+          fragment_bytes};
+}
+
+}  // namespace annulus::consensus
