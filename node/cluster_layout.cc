@@ -2,7 +2,7 @@
 
 #include <sys/random.h>
 
-#include "statemachine/execution/parallelizer.h"
+#include "statemachine/execution/parallelizers/parallelizer.h"
 
 namespace annulus::tools {
 namespace {

@@ -21,7 +21,7 @@
 #include "node/server_tables.h"
 #include "node/services.h"
 #include "node/toml_reader.h"
-#include "statemachine/execution/parallelizer.h"
+#include "statemachine/execution/parallelizers/parallelizer.h"
 #include "statemachine/sessions/session_floors.h"
 
 namespace annulus::tools {

@@ -11,7 +11,7 @@
 #include "dataplane/result.h"
 #include "node/node.h"
 #include "recovery/disk.h"
-#include "statemachine/execution/replicated_limits.h"
+#include "statemachine/execution/sequencer/replicated_limits.h"
 
 namespace annulus::tools {
 

@@ -15,7 +15,7 @@
 #include <vector>
 
 #include "dataplane/counters.h"
-#include "statemachine/execution/call_trace.h"
+#include "statemachine/execution/worker/call_trace.h"
 
 namespace annulus::tools {
 

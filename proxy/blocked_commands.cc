@@ -8,7 +8,7 @@
 #include "statemachine/services/kv/kv_topics.h"
 #include "statemachine/services/kv/redis/body.h"
 #include "statemachine/services/kv/redis/call.h"
-#include "statemachine/services/kv/redis/stream_reads.h"
+#include "statemachine/services/kv/redis/streams/stream_reads.h"
 
 namespace annulus::proxy {
 namespace {

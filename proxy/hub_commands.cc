@@ -2,8 +2,8 @@
 
 #include <algorithm>
 
-#include "statemachine/services/kv/kv_directory.h"
 #include "statemachine/services/kv/redis/body.h"
+#include "statemachine/services/kv/table/kv_directory.h"
 
 namespace annulus::proxy {
 

@@ -10,7 +10,7 @@
 #include <vector>
 
 #include "statemachine/partitioned_client.h"
-#include "statemachine/services/kv/redis/pubsub_protocol.h"
+#include "statemachine/services/kv/redis/pubsub/pubsub_protocol.h"
 
 namespace annulus::proxy {
 

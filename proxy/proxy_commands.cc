@@ -6,7 +6,7 @@
 
 #include "proxy/proxy.h"
 #include "proxy/reply.h"
-#include "statemachine/services/kv/redis/stream_reads.h"
+#include "statemachine/services/kv/redis/streams/stream_reads.h"
 
 namespace annulus::proxy {
 namespace {

@@ -10,7 +10,7 @@
 #include "dataplane/core_map.h"
 #include "dataplane/threads.h"
 #include "node/cluster.h"
-#include "statemachine/execution/parallelizer.h"
+#include "statemachine/execution/parallelizers/parallelizer.h"
 #include "tools/command_line.h"
 #include "tools/config_command.h"
 #include "tools/process_log.h"

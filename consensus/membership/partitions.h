@@ -8,7 +8,8 @@
 // 3. Once all of the group have the state, and where there are logs have it on their disks, the
 //    coordinator makes what they keep their partitions (kMoved). Clients turn to those replicas.
 // 4. Replicas hear of members at different places in the order, so they agree on one more value,
-//    at whose instance each lets go of what is not its own (statemachine/execution/division.h).
+//    at whose instance each lets go of what is not its own
+//    (statemachine/execution/sequencer/division.h).
 //
 // A merge makes one group of two neighbours, the givers and the takers:
 //

@@ -13,7 +13,7 @@
 #include "perf/bench/experiment.h"
 #include "perf/bench/plot.h"
 #include "statemachine/batch.h"
-#include "statemachine/execution/parallelizer.h"
+#include "statemachine/execution/parallelizers/parallelizer.h"
 
 namespace annulus::bench {
 namespace {

@@ -6,8 +6,8 @@
 #include <vector>
 
 #include "consensus/versions.h"
-#include "statemachine/execution/replicated_limits.h"
-#include "statemachine/execution/reply_writer.h"
+#include "statemachine/execution/sequencer/replicated_limits.h"
+#include "statemachine/execution/worker/reply_writer.h"
 #include "statemachine/partition_map.h"
 #include "statemachine/sessions/session_memory.h"
 

@@ -10,7 +10,7 @@
 #include "consensus/learner/delivery.h"
 #include "dataplane/buffer.h"
 #include "dataplane/spsc_ring.h"
-#include "statemachine/execution/own_value.h"
+#include "statemachine/execution/sequencer/own_value.h"
 #include "statemachine/sessions/session_directory.h"
 
 namespace annulus::statemachine {

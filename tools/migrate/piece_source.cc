@@ -3,7 +3,7 @@
 #include <optional>
 
 #include "statemachine/services/kv/kv_key_space.h"
-#include "statemachine/services/kv/kv_table.h"
+#include "statemachine/services/kv/table/kv_table.h"
 #include "tools/backup/progress_bar.h"
 #include "tools/migrate/piece_cutter.h"
 

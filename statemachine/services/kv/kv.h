@@ -11,9 +11,9 @@
 #include "statemachine/execution/memory_limit.h"
 #include "statemachine/on_demand.h"
 #include "statemachine/owned_service.h"
-#include "statemachine/services/kv/kv_class_storage.h"
 #include "statemachine/services/kv/kv_executor.h"
-#include "statemachine/services/kv/kv_table.h"
+#include "statemachine/services/kv/table/kv_class_storage.h"
+#include "statemachine/services/kv/table/kv_table.h"
 
 namespace annulus::statemachine::kv {
 

@@ -6,7 +6,7 @@
 
 #include "statemachine/kv/kv_codec.h"
 #include "statemachine/service_harness.h"
-#include "statemachine/services/kv/kv_table.h"
+#include "statemachine/services/kv/table/kv_table.h"
 
 namespace annulus::statemachine::kv {
 

@@ -8,7 +8,7 @@
 
 #include "dataplane/hash.h"
 #include "statemachine/segment.h"
-#include "statemachine/services/kv/kv_segment.h"
+#include "statemachine/services/kv/table/kv_segment.h"
 
 namespace annulus::statemachine::kv {
 

@@ -13,8 +13,8 @@
 #include "statemachine/owned_service.h"
 #include "statemachine/services/kv/kv_command.h"
 #include "statemachine/services/kv/kv_inverse.h"
-#include "statemachine/services/kv/kv_table.h"
 #include "statemachine/services/kv/redis/executor.h"
+#include "statemachine/services/kv/table/kv_table.h"
 
 namespace annulus::statemachine::kv {
 

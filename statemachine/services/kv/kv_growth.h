@@ -4,7 +4,7 @@
 #include <cstdint>
 #include <span>
 
-#include "statemachine/services/kv/kv_table.h"
+#include "statemachine/services/kv/table/kv_table.h"
 
 namespace annulus::statemachine::kv {
 

@@ -5,7 +5,7 @@
 #include <cstdint>
 #include <vector>
 
-#include "statemachine/services/kv/kv_table.h"
+#include "statemachine/services/kv/table/kv_table.h"
 
 namespace annulus::statemachine::kv {
 

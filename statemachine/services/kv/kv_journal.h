@@ -12,7 +12,7 @@
 
 #include "statemachine/class_storage.h"
 #include "statemachine/services/kv/collections/item_run.h"
-#include "statemachine/services/kv/kv_table.h"
+#include "statemachine/services/kv/table/kv_table.h"
 
 namespace annulus::statemachine::kv {
 

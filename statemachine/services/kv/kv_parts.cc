@@ -6,8 +6,8 @@
 
 #include "statemachine/services/kv/kv.h"
 #include "statemachine/services/kv/kv_answers.h"
+#include "statemachine/services/kv/redis/keys/tag_placement.h"
 #include "statemachine/services/kv/redis/routing.h"
-#include "statemachine/services/kv/redis/tag_placement.h"
 
 namespace annulus::statemachine::kv {
 namespace {

@@ -5,7 +5,7 @@
 #include "statemachine/services/kv/collections/page_heap.h"
 #include "statemachine/services/kv/kv_clock.h"
 #include "statemachine/services/kv/kv_tag.h"
-#include "statemachine/services/kv/kv_watch_table.h"
+#include "statemachine/services/kv/table/kv_watch_table.h"
 
 namespace annulus::statemachine::kv {
 

@@ -9,8 +9,8 @@
 #include <span>
 
 #include "statemachine/segment.h"
-#include "statemachine/services/kv/kv_entry.h"
-#include "statemachine/services/kv/kv_segment.h"
+#include "statemachine/services/kv/table/kv_entry.h"
+#include "statemachine/services/kv/table/kv_segment.h"
 #include "statemachine/services/kv/work_meter.h"
 
 namespace annulus::statemachine::kv {

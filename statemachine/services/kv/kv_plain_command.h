@@ -7,7 +7,7 @@
 #include <cstring>
 
 #include "statemachine/services/kv/kv_command.h"
-#include "statemachine/services/kv/kv_entry.h"
+#include "statemachine/services/kv/table/kv_entry.h"
 
 namespace annulus::statemachine::kv {
 

@@ -11,7 +11,7 @@
 #include <vector>
 
 #include "statemachine/services/kv/collections/page_tree.h"
-#include "statemachine/services/kv/kv_table.h"
+#include "statemachine/services/kv/table/kv_table.h"
 
 namespace annulus::statemachine::kv {
 

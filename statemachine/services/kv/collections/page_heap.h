@@ -11,7 +11,7 @@
 #include "dataplane/defect.h"
 #include "statemachine/segment.h"
 #include "statemachine/services/kv/collections/page_directory.h"
-#include "statemachine/services/kv/kv_segment.h"
+#include "statemachine/services/kv/table/kv_segment.h"
 
 namespace annulus::statemachine::kv {
 

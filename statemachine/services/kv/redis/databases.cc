@@ -8,7 +8,7 @@
 
 #include "statemachine/services/kv/redis/call.h"
 #include "statemachine/services/kv/redis/families.h"
-#include "statemachine/services/kv/redis/key_transfer.h"
+#include "statemachine/services/kv/redis/keys/key_transfer.h"
 #include "statemachine/services/kv/redis/translation.h"
 #include "statemachine/services/kv/work_meter.h"
 

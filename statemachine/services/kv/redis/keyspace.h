@@ -12,8 +12,8 @@
 
 #include "statemachine/services/kv/collections/collection.h"
 #include "statemachine/services/kv/kv_key_space.h"
-#include "statemachine/services/kv/kv_table.h"
 #include "statemachine/services/kv/redis/command.h"
+#include "statemachine/services/kv/table/kv_table.h"
 
 namespace annulus::statemachine::kv::redis {
 

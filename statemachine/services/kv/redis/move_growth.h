@@ -5,8 +5,8 @@
 #include <cstdint>
 
 #include "statemachine/services/kv/kv_key_space.h"
-#include "statemachine/services/kv/kv_table.h"
 #include "statemachine/services/kv/redis/command.h"
+#include "statemachine/services/kv/table/kv_table.h"
 
 namespace annulus::statemachine::kv::redis {
 

@@ -6,8 +6,8 @@
 
 #include "statemachine/owned_service.h"
 #include "statemachine/services/kv/kv_key_space.h"
-#include "statemachine/services/kv/kv_table.h"
 #include "statemachine/services/kv/redis/body.h"
+#include "statemachine/services/kv/table/kv_table.h"
 
 namespace annulus::statemachine::kv::redis {
 

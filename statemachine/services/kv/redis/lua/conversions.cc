@@ -5,7 +5,7 @@
 #include <charconv>
 #include <cstdlib>
 
-#include "statemachine/services/kv/redis/lua/library.h"
+#include "statemachine/services/kv/redis/lua/libraries/library.h"
 #include "statemachine/services/kv/redis/numbers.h"
 
 // NOLINTBEGIN(misc-no-recursion)

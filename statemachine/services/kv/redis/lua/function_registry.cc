@@ -4,7 +4,7 @@
 
 #include "statemachine/services/kv/redis/command.h"
 #include "statemachine/services/kv/redis/lua/conversions.h"
-#include "statemachine/services/kv/redis/lua/library.h"
+#include "statemachine/services/kv/redis/lua/libraries/library.h"
 #include "statemachine/services/kv/redis/lua/shebang.h"
 
 namespace annulus::statemachine::kv::redis::lua {

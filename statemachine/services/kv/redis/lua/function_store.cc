@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "consensus/membership/partitions.h"
-#include "statemachine/services/kv/redis/key_transfer.h"
+#include "statemachine/services/kv/redis/keys/key_transfer.h"
 
 namespace annulus::statemachine::kv::redis::lua {
 namespace {

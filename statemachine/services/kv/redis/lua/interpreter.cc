@@ -4,7 +4,7 @@
 
 #include "dataplane/hash.h"
 #include "statemachine/services/kv/redis/lua/conversions.h"
-#include "statemachine/services/kv/redis/lua/library.h"
+#include "statemachine/services/kv/redis/lua/libraries/library.h"
 #include "statemachine/services/kv/redis/lua/sandbox.h"
 
 namespace annulus::statemachine::kv::redis::lua {

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <array>
 
-#include "statemachine/services/kv/redis/lcs.h"
+#include "statemachine/services/kv/redis/strings/lcs.h"
 
 namespace annulus::statemachine::kv::redis::lua {
 namespace {

@@ -4,7 +4,7 @@
 #include <cstdio>
 #include <utility>
 
-#include "statemachine/services/kv/redis/lua/library.h"
+#include "statemachine/services/kv/redis/lua/libraries/library.h"
 
 namespace annulus::statemachine::kv::redis::lua {
 namespace {

@@ -8,7 +8,7 @@
 #include <vector>
 
 #include "dataplane/result.h"
-#include "statemachine/services/kv/redis/stream_id.h"
+#include "statemachine/services/kv/redis/streams/stream_id.h"
 
 namespace annulus::statemachine::kv::redis::rdb {
 

@@ -23,8 +23,8 @@
 
 #include "dataplane/hash.h"
 #include "statemachine/services/kv/redis/lua/core/api.h"
+#include "statemachine/services/kv/redis/lua/libraries/rounded_math.h"
 #include "statemachine/services/kv/redis/lua/machine.h"
-#include "statemachine/services/kv/redis/lua/rounded_math.h"
 
 namespace annulus::statemachine::kv::redis::lua {
 inline namespace core {

@@ -1,0 +1,207 @@
+#include "statemachine/execution/checkpointing/cut_maker.h"
+
+#include <algorithm>
+#include <cstdio>
+#include <utility>
+
+#include "dataplane/defect.h"
+#include "statemachine/storage/records.h"
+
+namespace annulus::statemachine {
+
+using consensus::Instance;
+
+namespace {
+
+void append_answers(const AnswerCache& answers, ClassId id, std::vector<std::byte>& records) {
+  answers.for_each_in(id, [&](const CachedAnswer& answer) {
+    append_record(records, RecordKind::kAnswer, id,
+                  {reinterpret_cast<const std::byte*>(&answer), sizeof answer + answer.bytes});
+  });
+}
+
+void begin_class_image(ExecutionContext& context, std::uint32_t unit, TailPiece& piece) {
+  const ClassId id = context.storage.units.name(unit);
+  ImageCopy& image = context.storage.images[unit];
+  std::vector<std::byte> records;
+  if (unit == kSystemUnit) {
+    image.begin({}, nullptr, {});
+  } else {
+    std::vector<std::byte> extra;
+    piece.summary =
+        context.storage.units.storage(service_of(id))->summarize(key_class_of(id), &extra);
+    if (!extra.empty()) append_record(records, RecordKind::kExtra, id, extra);
+    SegmentStore& segments = context.services[service_of(id)]->segments();
+    image.begin(std::move(records), &segments, segments.segments_of(key_class_of(id)));
+  }
+  if (!DEFECT(kAnswersNotInImage))
+    image.add_answers(id, context.state.answers.log_of(id).snapshot());
+}
+
+/// Begins an image that the store could not ask for, since it has not seen all gaps yet.
+bool accept_owed_image(StorageLink& link, std::uint32_t unit) {
+  ImageCopy& image = link.images[unit];
+  if (!image.is_owed()) return false;
+  image.want();
+  if (!image.accept()) return false;
+  link.images_begun.fetch_add(1, std::memory_order_relaxed);
+  return true;
+}
+
+/// Calls `visit` for the answers of each class that may get an image at the cut.
+void for_each_copied_log(ExecutionContext& context, const Cut& cut, void (AnswerLog::*visit)()) {
+  const UnitTable& units = context.storage.units;
+  const std::size_t count = cut.closes_gaps ? units.count() : cut.images.size();
+  for (std::uint32_t i = 0; i < count; ++i) {
+    const std::uint32_t unit = cut.closes_gaps ? i : cut.images[i];
+    if (!units.is_whole_service(unit)) (context.state.answers.log_of(units.name(unit)).*visit)();
+  }
+}
+
+}  // namespace
+
+void seal_unit(ExecutionContext& context, Cut& cut, std::uint32_t unit) {
+  const UnitTable& units = context.storage.units;
+  if (units.is_whole_service(unit)) return;
+  TailPiece& piece = cut.pieces[unit];
+  piece.has_owed_image = cut.closes_gaps && accept_owed_image(context.storage, unit);
+  if (piece.has_owed_image || std::ranges::binary_search(cut.images, unit)) {
+    begin_class_image(context, unit, piece);
+  } else if (unit != kSystemUnit && (!piece.empty() || !cut.is_recorded)) {
+    const ClassId id = units.name(unit);
+    piece.summary = units.storage(service_of(id))->summarize(key_class_of(id), nullptr);
+  }
+}
+
+CutMaker::CutMaker(ExecutionContext& context, Sequencer& sequencer, bool has_owners,
+                   WorkerCounters& counters)
+    : context_(context),
+      link_(context.storage),
+      sequencer_(sequencer),
+      has_owners_(has_owners),
+      counters_(counters) {
+  for (std::uint32_t unit = 0; unit < link_.units.count(); ++unit) {
+    if (link_.units.is_whole_service(unit)) whole_units_.push_back(unit);
+  }
+}
+
+void CutMaker::restart(Instance instance, bool is_recorded) {
+  context_.state.finish_save();
+  poll();
+  for (ImageCopy& image : link_.images) image.cancel();
+  open_.reset();
+  context_.open_cut = nullptr;
+  if (is_recorded) open(instance, true);
+}
+
+void CutMaker::open(Instance after, bool is_recorded) {
+  if (!link_.spare_cuts.pop(open_)) open_ = std::make_unique<Cut>(link_.units.count());
+  open_->after = after;
+  open_->is_recorded = is_recorded;
+  open_->charged_bytes.store(0, std::memory_order_relaxed);
+  open_->images.clear();
+  context_.open_cut = is_recorded ? open_.get() : nullptr;
+}
+
+bool CutMaker::cut_at(Instance instance) {
+  if (context_.state.is_saving()) return false;
+  if (open_ == nullptr) open(instance, false);
+  if (!std::exchange(is_ending_, true)) choose_images();
+  if (!to_copy_.empty() && !sequencer_.drain()) return false;
+  if (!copy_whole_services()) return false;
+  is_ending_ = false;
+  open_->through = instance;
+  open_->loads = link_.loads_begun.load(std::memory_order_relaxed);
+  for_each_copied_log(context_, *open_, &AnswerLog::hold);
+  context_.state.begin_save(open_->directory);
+  sealing_.push_back({std::move(open_), context_.ring.end()});
+  context_.open_cut = nullptr;
+  if (link_.records.load(std::memory_order_relaxed)) open(instance, true);
+  sequencer_.publish_cut(*sealing_.back().cut);
+  return true;
+}
+
+void CutMaker::choose_images() {
+  open_->closes_gaps = link_.closes_gaps.exchange(false, std::memory_order_relaxed);
+  for (std::uint32_t unit = 0; unit < link_.units.count(); ++unit) {
+    if (!link_.images[unit].is_wanted() || !link_.images[unit].accept()) continue;
+    open_->images.push_back(unit);
+    if (link_.units.is_whole_service(unit)) to_copy_.push_back(unit);
+  }
+  link_.images_begun.fetch_add(static_cast<std::uint32_t>(open_->images.size()),
+                               std::memory_order_relaxed);
+}
+
+void CutMaker::hand_over(std::unique_ptr<Cut> cut) {
+  for_each_copied_log(context_, *cut, &AnswerLog::release);
+  for (std::uint32_t unit = 0; cut->closes_gaps && unit < cut->pieces.size(); ++unit) {
+    if (cut->pieces[unit].has_owed_image) cut->images.push_back(unit);
+  }
+  CHECK(link_.sealed_cuts.push(std::move(cut)));
+}
+
+bool CutMaker::copy_whole_services() {
+  if (!to_copy_.empty() && copy_whole_service(to_copy_.back())) to_copy_.pop_back();
+  return to_copy_.empty();
+}
+
+/// Does one turn's work, and returns true when the copy is made or has failed.
+bool CutMaker::copy_whole_service(std::uint32_t unit) {
+  const std::uint8_t id = service_of(link_.units.name(unit));
+  Service& service = *context_.executing[id];
+  ImageCopy& image = link_.images[unit];
+  const std::uint64_t bytes_max = context_.options.state_bytes_per_turn;
+  if (!is_copying_) {
+    if (!service.prepare_segments(bytes_max)) return false;
+    if (const Status ready = service.before_segments_copied(); !ready) {
+      std::fprintf(stderr, "error: %s\n", ready.error().message.c_str());
+      counters_[WorkerCounter::kSavesGivenUp].add();
+      service.after_segments_copied();
+      image.cancel();
+      return true;
+    }
+    std::vector<std::byte> records;
+    for (std::uint32_t i = 0; context_.state.answers.has_class(class_id(id, i)); ++i) {
+      append_answers(context_.state.answers, class_id(id, i), records);
+    }
+    SegmentStore& store = service.segments();
+    std::vector<SegmentId> segments;
+    for (std::uint32_t i = 0; i < store.id_end(); ++i) {
+      if (store.live(SegmentId{i})) segments.push_back(SegmentId{i});
+    }
+    image.begin(std::move(records), &store, std::move(segments));
+    is_copying_ = true;
+  }
+  for (std::uint64_t copied = 0; copied < bytes_max;) {
+    const std::size_t bytes = image.copy_ahead();
+    copied += bytes;
+    if (bytes != 0) continue;
+    service.after_segments_copied();
+    counters_[WorkerCounter::kStatesCopied].add();
+    is_copying_ = false;
+    return true;
+  }
+  return false;
+}
+
+bool CutMaker::poll() {
+  bool has_worked = context_.state.is_saving();
+  if (has_worked) context_.state.continue_save(context_.options.state_bytes_per_turn);
+  while (sealing_.size() > (context_.state.is_saving() ? 1U : 0U) &&
+         (context_.ring.retired() > sealing_.front().position || DEFECT(kCutBeforeAllSealed))) {
+    hand_over(std::move(sealing_.front().cut));
+    sealing_.pop_front();
+    has_worked = true;
+  }
+  // What a service can do ahead of its copy shortens the pause. Only the first worker executes a
+  // service without owners, and then it is this core.
+  if (!has_owners_ || is_ending_ || context_.open_cut == nullptr) return has_worked;
+  for (const std::uint32_t unit : whole_units_) {
+    if (!link_.images[unit].is_wanted() || sequencer_.is_loading()) continue;
+    Service& service = *context_.executing[service_of(link_.units.name(unit))];
+    has_worked |= !service.prepare_segments(context_.options.touch_bytes_per_turn);
+  }
+  return has_worked;
+}
+
+}  // namespace annulus::statemachine

@@ -1,0 +1,160 @@
+#include "statemachine/execution/checkpointing/state_restorer.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "statemachine/execution/memory_limit.h"
+
+namespace annulus::statemachine {
+
+using consensus::Instance;
+
+namespace {
+
+std::uint64_t weight_at_root(const StorageLink& link, std::uint8_t service) {
+  std::uint64_t weight = 0;
+  for (std::uint32_t unit = 0; unit < link.units.count(); ++unit) {
+    const std::optional<ClassSummary>& summary = link.root.units[unit].summary;
+    if (summary && service_of(link.units.name(unit)) == service) weight += summary->weight;
+  }
+  return weight;
+}
+
+}  // namespace
+
+StateRestorer::StateRestorer(ExecutionContext& context, Sequencer& sequencer,
+                             Executor& first_executor,
+                             std::function<void(consensus::Instance)> on_replaced)
+    : context_(context),
+      link_(context.storage),
+      sequencer_(sequencer),
+      executor_(first_executor),
+      on_replaced_(std::move(on_replaced)),
+      progress_(link_.units.count()) {}
+
+void StateRestorer::load_root(Instance instance) {
+  announced_ = link_.loads_announced.load(std::memory_order_relaxed);
+  const Status replaced = replace_state();
+  if (replaced) on_replaced_(instance);
+  begin_load(replaced);
+  link_.loads_begun.fetch_add(1, std::memory_order_release);
+}
+
+void StateRestorer::begin_load(const Status& prepared) {
+  progress_.events.clear();
+  progress_.dependencies.clear();
+  drops_deliveries_ = !prepared;
+  link_.refusal = prepared ? "" : prepared.error().message;
+  link_.phase.store(prepared ? StorageLink::Phase::kLoading : StorageLink::Phase::kRefused,
+                    std::memory_order_relaxed);
+  waiting_.reset();
+  if (prepared) waiting_.emplace(context_, executor_, progress_);
+  sequencer_.begin_loading(waiting_ ? &*waiting_ : nullptr, room_at_root());
+}
+
+void StateRestorer::give_up() {
+  drops_deliveries_ = true;
+  sequencer_.begin_loading(nullptr, {});
+  waiting_.reset();
+}
+
+/// The loader offers nothing after it has announced another load, so that is read first.
+bool StateRestorer::meet_need(Division& division) {
+  using Need = StorageLink::Need;
+  if (!sequencer_.drain() || context_.state.is_saving()) return false;
+  const bool was_given_up = is_given_up();
+  const Need need = link_.need.load();
+  if (need == Need::kOffered) {
+    for (std::uint32_t unit = 0; unit < link_.units.count(); ++unit) {
+      if (!division.takes(unit)) link_.root.units[unit] = {};
+    }
+    const Status fits = check_fit();
+    sequencer_.jump_to(link_.merged_at);
+    begin_load(fits ? division.merge(link_.root.directory) : fits);
+  } else if (was_given_up) {
+    give_up();
+  } else {
+    if (need == Need::kNothing) link_.need.store(division.need());
+    return false;
+  }
+  link_.need.store(Need::kNothing);
+  return true;
+}
+
+/// A whole service stays as it is until its image comes. If the root has none, it is emptied,
+/// unless it still has the state that it was constructed with.
+Status StateRestorer::replace_state() {
+  const consensus::Versions versions = EngineState::versions_in(link_.root.directory);
+  if (!context_.options.support.newest.covers(versions)) {
+    return Error{"it " + *context_.options.support.refusal(versions)};
+  }
+  for (ImageCopy& image : link_.images) image.cancel();
+  context_.state.clear();
+  for (std::size_t id = 1; id < context_.services.size(); ++id) {
+    const auto service = static_cast<std::uint8_t>(id);
+    const bool is_replaced_later =
+        link_.units.storage(service) == nullptr &&
+        (link_.root.units[link_.units.unit_of(class_id(service, 0))].is_stored ||
+         link_.loads_begun.load(std::memory_order_relaxed) == 0);
+    if (context_.services[id] == nullptr || is_replaced_later) continue;
+    Service& emptied = *context_.services[id];
+    emptied.segments().clear();
+    CHECK(emptied.on_segments_installed().ok());
+  }
+  if (Status fits = check_fit(); !fits) return fits;
+  return link_.root.directory.empty() ? Status() : context_.state.load(link_.root.directory);
+}
+
+/// Whether the root's classes fit beside those that are in memory.
+Status StateRestorer::check_fit() const {
+  for (std::size_t id = 1; id < context_.services.size(); ++id) {
+    const auto number = static_cast<std::uint8_t>(id);
+    const ClassStorage* const storage = link_.units.storage(number);
+    if (storage == nullptr) continue;
+    Service& service = *context_.services[id];
+    std::uint64_t weight = weight_at_root(link_, number);
+    for (std::uint32_t key_class = 0; key_class < service.key_classes(); ++key_class) {
+      weight += storage->summarize(key_class, nullptr).weight;
+    }
+    const MemoryLimit* const limit = service.memory_limit();
+    // Services reserve some headroom above their limit, so that a full state always fits.
+    if (limit == nullptr || weight <= limit->reserved_bytes() / 5 * 7) continue;
+    return Error{"it holds " + std::to_string(to_mebibytes(weight)) + " MiB of service '" +
+                 service.name() + "', and this replica has memory_mb = " +
+                 std::to_string(to_mebibytes(limit->reserved_bytes())) +
+                 ": raise that setting to at least " + std::to_string(to_mebibytes(weight)) +
+                 " and start it again"};
+  }
+  return {};
+}
+
+RoomLedger StateRestorer::room_at_root() const {
+  RoomLedger ledger;
+  for (std::size_t id = 1; id < context_.services.size(); ++id) {
+    const auto service = static_cast<std::uint8_t>(id);
+    if (link_.units.storage(service) == nullptr) continue;
+    const std::uint64_t room = context_.services[id]->owned()->room();
+    ledger.set_room(service, room - std::min(room, weight_at_root(link_, service)));
+  }
+  return ledger;
+}
+
+std::uint32_t StateRestorer::advance() {
+  WorkerCounters& counters = executor_.counters();
+  if (is_given_up()) {
+    give_up();
+    return 1;
+  }
+  const std::uint32_t work = waiting_->poll();
+  counters[WorkerCounter::kClassesMissing].set(waiting_->units_missing());
+  counters[WorkerCounter::kCommandsWaiting].set(waiting_->commands());
+  if (!waiting_->is_finished()) return work;
+  sequencer_.end_loading();
+  waiting_.reset();
+  progress_.dependencies.clear();
+  counters[WorkerCounter::kStatesInstalled].add();
+  link_.phase.store(StorageLink::Phase::kRunning, std::memory_order_relaxed);
+  return work + 1;
+}
+
+}  // namespace annulus::statemachine

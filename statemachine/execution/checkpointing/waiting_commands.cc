@@ -1,0 +1,299 @@
+#include "statemachine/execution/checkpointing/waiting_commands.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "dataplane/defect.h"
+
+namespace annulus::statemachine {
+namespace {
+
+/// More than a turn takes from the order, so that the FIFOs of loaded units become empty.
+constexpr std::uint32_t kCommandsPerPoll = 1'024;
+/// Keeps the positions of these descriptors apart from those in the ring.
+constexpr std::uint64_t kPositionBit = std::uint64_t{1} << 63U;
+
+}  // namespace
+
+WaitingCommands::WaitingCommands(ExecutionContext& context, Executor& executor,
+                                 LoadProgress& progress)
+    : context_(context),
+      table_(context.storage.units),
+      executor_(executor),
+      progress_(progress),
+      units_(table_.count()) {
+  for (std::uint32_t unit = 0; unit < table_.count(); ++unit) {
+    units_[unit].is_loaded = !context.storage.root.units[unit].is_stored;
+    units_missing_ += units_[unit].is_loaded ? 0 : 1;
+  }
+  taken_ = (context.storage.loads_announced.load(std::memory_order_relaxed) + context.state.merges)
+           << 40U;
+}
+
+bool WaitingCommands::is_ready() { return units_[kSystemUnit].is_loaded && executor_.is_ready(); }
+
+void WaitingCommands::take(Descriptor& descriptor) {
+  Batch& batch = batches_.emplace_back();
+  batch.place = std::prev(batches_.end());
+  Descriptor& own = batch.descriptor;
+  own.take_content(descriptor);
+  own.position = kPositionBit | ++taken_;
+  executor_.select(own, ServiceCaller::Mode::kLoading);
+  executor_.send_prepared_answers();
+  const bool is_old =
+      own.is_ordered &&
+      raw(own.recipient.instance) < context_.storage.old_below.load(std::memory_order_relaxed);
+  static const ClassFilter kEverything = ClassFilter::everything();
+  batch.is_new = own.is_ordered && !is_old;
+  std::uint32_t commands = 0;
+  DescriptorReader reader(own);
+  for (Task task; reader.next(kEverything, task);) {
+    const CommandHeader* const header = task.shared != nullptr ? task.shared->header : task.header;
+    // A client that still waits for an old read asks for it again.
+    if (header != nullptr && is_read(*header) && (is_old || !own.replying)) continue;
+    const bool is_awaited = own.replying && !is_old;
+    task.shared != nullptr ? take_shared(batch, task, is_awaited)
+                           : take_single(batch, task, is_awaited);
+    ++commands;
+  }
+  executor_.flush();
+  if (batch.is_new) {
+    executor_.counters()[WorkerCounter::kRunWhileLoading].add(commands - batch.waiting);
+  }
+  if (batch.waiting == 0) batches_.erase(batch.place);
+}
+
+void WaitingCommands::take_single(Batch& batch, const Task& task, bool is_awaited) {
+  const std::uint32_t number = table_.unit_of(executor_.home_of(task.key_class));
+  Unit& unit = units_[number];
+  if (unit.is_free() || (DEFECT(kWaitingCommandOvertaken) && unit.is_loaded)) {
+    return executor_.add(task);
+  }
+  if (unit.has_image && unit.examined == unit.fifo.size()) runnable_.push_back(number);
+  unit.fifo.push_back({&batch, task, nullptr});
+  ++batch.waiting;
+  ++commands_;
+  if (!is_awaited) return;
+  request(number);
+  if (task.header != nullptr && is_read(*task.header)) request(number, true);
+}
+
+/// Returns whether the command can be executed for each class alone.
+bool WaitingCommands::find_units(const SharedCommand& command) {
+  Router& router = executor_.caller().router();
+  touched_.clear();
+  std::vector<std::uint32_t> classes;
+  const AtomicCommand whole{command.service, command.command.body};
+  const auto parts = router.parts_of(whole).value_or(std::span<const AtomicCommand>());
+  for (const AtomicCommand& part : parts) {
+    const Route route = router.route(part);
+    const KeyClasses held = context_.ownership.held(part.service);
+    classes.clear();
+    if (table_.storage(part.service) == nullptr || route.first_class == route.last_class) {
+      touched_.push_back(table_.unit_of(class_id(part.service, route.first_class)));
+    } else if (!router.owned(part.service)->list_classes({nullptr, part.body}, classes)) {
+      for (std::uint32_t i = route.first_class; i <= route.last_class; ++i) classes.push_back(i);
+    }
+    for (const std::uint32_t i : classes) {
+      if (held.has(i)) touched_.push_back(table_.unit_of(class_id(part.service, i)));
+    }
+  }
+  std::ranges::sort(touched_);
+  touched_.erase(std::unique(touched_.begin(), touched_.end()), touched_.end());
+  const OwnedService* const owned = table_.storage(command.service) == nullptr
+                                        ? nullptr
+                                        : context_.executing[command.service]->owned();
+  return owned != nullptr && touched_.size() > 1 && owned->divides(command.command);
+}
+
+void WaitingCommands::take_shared(Batch& batch, const Task& task, bool is_awaited) {
+  const bool is_divided = find_units(*task.shared);
+  // A write's answer is cached in its home, which may be a class that the replica does not hold.
+  const std::uint32_t home = table_.unit_of(task.shared->home);
+  const bool has_other_home = home != kSystemUnit && !is_read(*task.shared->header) &&
+                              !std::ranges::binary_search(touched_, home);
+  const auto is_free = [this](std::uint32_t unit) { return units_[unit].is_free(); };
+  if (std::ranges::all_of(touched_, is_free) && (!has_other_home || is_free(home))) {
+    return executor_.add(task);
+  }
+  executor_.flush();
+  const std::size_t parts = touched_.size();
+  if (has_other_home) touched_.push_back(home);
+  const Waiter waiter{&batch, task, std::make_shared<Joint>()};
+  Joint& joint = *waiter.joint;
+  joint.number = ++taken_;
+  joint.is_divided = is_divided;
+  if (!is_divided) joint.units = touched_;
+  for (std::size_t i = 0; i < touched_.size(); ++i) {
+    Unit& unit = units_[touched_[i]];
+    if (is_divided && unit.is_free()) {
+      const std::uint32_t first = touched_[i];
+      while (i + 1 < parts && touched_[i + 1] == touched_[i] + 1 && is_free(touched_[i + 1])) ++i;
+      execute_part(waiter, first, touched_[i]);
+      continue;
+    }
+    if (unit.is_free() || unit.has_image) runnable_.push_back(touched_[i]);
+    unit.fifo.push_back(waiter);
+    ++joint.units_left;
+  }
+  ++batch.waiting;
+  ++commands_;
+  // A command that needs every class gains nothing from any order of loading them.
+  const KeyClasses held = context_.ownership.held(service_of(task.shared->last));
+  if (!is_awaited || (parts > 1 && parts == held.last - held.first + 1)) return;
+  for (const std::uint32_t unit : touched_) {
+    request(unit);
+    if (is_read(*task.shared->header)) request(unit, true);
+  }
+}
+
+/// Also requests the units that the meetings in its FIFO depend on. A read repeats the
+/// requests, and the loader then takes those units first.
+void WaitingCommands::request(std::uint32_t unit, bool repeats) {
+  dataplane::SpscRing<std::uint32_t>& requests = context_.storage.requests;
+  std::vector<std::pair<std::uint32_t, std::uint64_t>> needed{{unit, ~std::uint64_t{0}}};
+  while (!needed.empty()) {
+    const auto [number, before] = needed.back();
+    needed.pop_back();
+    Unit& next = units_[number];
+    // Half of the ring stays free for first requests, which must not be lost.
+    if (!next.is_loaded &&
+        (repeats ? requests.size() < table_.count() : !std::exchange(next.is_requested, true))) {
+      requests.push(std::uint32_t{number});
+    }
+    std::size_t& at = repeats ? next.repeated : next.requested;
+    for (at = std::max(at, next.first); at < next.fifo.size(); ++at) {
+      const Joint* const joint = next.fifo[at].joint.get();
+      if (joint == nullptr) continue;
+      if (joint->number >= before) break;
+      for (const std::uint32_t other : joint->units) needed.emplace_back(other, joint->number);
+    }
+  }
+}
+
+std::uint32_t WaitingCommands::poll() {
+  std::vector<LoadProgress::Event> events;
+  {
+    const std::scoped_lock lock(progress_.mutex);
+    events.swap(progress_.events);
+  }
+  for (const LoadProgress::Event& event : events) {
+    units_[event.unit].is_loaded = event.is_complete;
+    units_[event.unit].has_image = !event.is_complete;
+    units_missing_ -= event.is_complete ? 1 : 0;
+    runnable_.push_back(event.unit);
+  }
+  std::uint32_t budget = kCommandsPerPoll;
+  for (std::size_t left = runnable_.size(); left != 0 && budget != 0; --left) {
+    const std::uint32_t unit = runnable_.front();
+    runnable_.pop_front();
+    if (units_[unit].is_loaded) {
+      run(unit, budget);
+    } else if (!run_early(unit, budget)) {
+      runnable_.push_back(unit);
+    }
+  }
+  executor_.send();
+  return kCommandsPerPoll - budget + static_cast<std::uint32_t>(events.size());
+}
+
+void WaitingCommands::run(std::uint32_t number, std::uint32_t& budget) {
+  Unit& unit = units_[number];
+  for (; !unit.is_at_meeting && unit.first < unit.fifo.size(); --budget) {
+    if (budget == 0 || !executor_.is_ready()) return runnable_.push_front(number);
+    const Waiter waiter = unit.fifo[unit.first];
+    Joint* const joint = waiter.joint.get();
+    if (joint == nullptr) {
+      ++unit.first;
+      if (waiter.batch != nullptr) execute(*waiter.batch, waiter.task);
+    } else if (joint->is_divided) {
+      ++unit.first;
+      execute_part(waiter, number, number);
+      if (--joint->units_left == 0) merge_parts(waiter);
+    } else if (--joint->units_left != 0) {
+      unit.is_at_meeting = true;
+    } else {
+      for (const std::uint32_t other : joint->units) {
+        ++units_[other].first;
+        if (std::exchange(units_[other].is_at_meeting, false)) runnable_.push_back(other);
+      }
+      execute(*waiter.batch, waiter.task);
+    }
+  }
+  if (unit.is_free()) unit = {.is_loaded = true};
+}
+
+/// Runs those commands of a class without its tail that depend on nothing that is pending. Returns
+/// false if it has to be called again.
+bool WaitingCommands::run_early(std::uint32_t number, std::uint32_t& budget) {
+  Unit& unit = units_[number];
+  const std::uint8_t service = service_of(table_.name(number));
+  if (table_.storage(service) == nullptr) return true;
+  std::atomic<bool>& latch = progress_.latches[number];
+  if (latch.exchange(true, std::memory_order_acquire)) return false;
+  for (; unit.examined < unit.fifo.size() && budget != 0 && executor_.is_ready(); --budget) {
+    Waiter& waiter = unit.fifo[unit.examined++];
+    const Task& task = waiter.task;
+    if (waiter.joint != nullptr || (task.header != nullptr && task.header->service != service)) {
+      progress_.dependencies.add_all_keys(number);
+    } else if (task.header != nullptr && task.verdict != Verdict::kRepeat &&
+               (progress_.dependencies.admit(*context_.services[service], number,
+                                             task.command().body) ||
+                DEFECT(kDependencyIgnored))) {
+      executor_.counters()[WorkerCounter::kRunBeforeTail].add();
+      execute(*std::exchange(waiter.batch, nullptr), task);
+    }
+  }
+  latch.store(false, std::memory_order_release);
+  return unit.examined == unit.fifo.size();
+}
+
+void WaitingCommands::execute_part(const Waiter& waiter, std::uint32_t first_unit,
+                                   std::uint32_t last_unit) {
+  const SharedCommand& command = *waiter.task.shared;
+  Joint& joint = *waiter.joint;
+  ServiceCaller& caller = executor_.caller();
+  executor_.select(waiter.batch->descriptor, ServiceCaller::Mode::kLoading);
+  const KeyClasses classes{key_class_of(table_.name(first_unit)),
+                           key_class_of(table_.name(last_unit))};
+  if (context_.ownership.held(command.service).has(classes)) {
+    const Outcome outcome =
+        caller.execute_part(command.service, command.command, classes, !is_read(*command.header));
+    joint.parts.push_back(
+        {classes,
+         outcome.status,
+         0,
+         {reinterpret_cast<const char*>(outcome.bytes.data()), outcome.bytes.size()}});
+  }
+}
+
+void WaitingCommands::merge_parts(const Waiter& waiter) {
+  const SharedCommand& command = *waiter.task.shared;
+  Joint& joint = *waiter.joint;
+  std::ranges::sort(joint.parts, {}, [](const Part& part) { return part.classes.first; });
+  std::vector<PartAnswer> answers;
+  answers.reserve(joint.parts.size());
+  for (const Part& part : joint.parts) {
+    answers.push_back({part.classes, part.status, std::as_bytes(std::span{part.bytes})});
+  }
+  executor_.answer(command.index, *command.header, command.home,
+                   executor_.caller().merge(command.service, command.command, answers));
+  joint.parts = {};
+  end_wait(*waiter.batch);
+}
+
+void WaitingCommands::execute(Batch& batch, const Task& task) {
+  executor_.select(batch.descriptor, ServiceCaller::Mode::kLoading);
+  executor_.add(task);
+  executor_.flush();
+  end_wait(batch);
+}
+
+void WaitingCommands::end_wait(Batch& batch) {
+  --commands_;
+  if (batch.is_new && units_missing_ != 0)
+    executor_.counters()[WorkerCounter::kRunWhileLoading].add();
+  if (--batch.waiting == 0) batches_.erase(batch.place);
+}
+
+}  // namespace annulus::statemachine

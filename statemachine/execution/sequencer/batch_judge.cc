@@ -1,0 +1,256 @@
+#include "statemachine/execution/sequencer/batch_judge.h"
+
+#include <algorithm>
+
+#include "dataplane/defect.h"
+
+namespace annulus::statemachine {
+namespace {
+
+bool is_long_command(const Command& command) {
+  return command.header->service == kSystemService && command.header->flags == 0 &&
+         system_kind(command.body) == SystemCommand::kLong;
+}
+
+/// Whether a read would see all that its session wrote before it. A batch that was lost with its
+/// coordinator may still be to come.
+bool sees_own_writes(const SessionDirectory& sessions, const CommandHeader& read) {
+  return (read.acked_distance & kNoWriteAwaited) != 0 ||
+         sessions.has_reached(read.session, read.sequence) || DEFECT(kCommandOvertakes);
+}
+
+}  // namespace
+
+BatchJudge::BatchJudge(ExecutionContext& context, CommandPlacer& placer, SystemCommands& system,
+                       WorkerCounters& counters)
+    : state_(context.state),
+      placer_(placer),
+      system_(system),
+      counters_(counters),
+      commands_(kCommandsPerBatchMax) {}
+
+bool BatchJudge::begin(std::span<const std::byte> batch, const Job& job) {
+  job_ = job;
+  count_ = next_ = 0;
+  next_offset_ = sizeof(BatchHeader);
+  if (!parse_batch(batch, commands_, count_)) return false;
+  has_writes_ = std::any_of(commands_.begin(), commands_.begin() + count_,
+                            [](const Command& command) { return !is_read(*command.header); });
+  return true;
+}
+
+bool BatchJudge::begin_unreadable(std::uint32_t count) {
+  static const CommandHeader kInvalid{.service = 0xff, .flags = 0xff};
+  if (count > commands_.size()) return false;
+  job_ = {};
+  next_ = next_offset_ = 0;
+  count_ = count;
+  std::fill_n(commands_.begin(), count, Command{&kInvalid, {}});
+  return true;
+}
+
+void BatchJudge::fill(Descriptor& descriptor) {
+  descriptor_ = &descriptor;
+  descriptor.first_command = next_;
+  descriptor.first_offset = next_offset_;
+  for (bool ends = done(); !ends;) {
+    const Command& command = commands_[next_];
+    const bool was_barrier = is_at_barrier();
+    const std::uint32_t bytes = command_bytes(command.header->bytes);
+    descriptor.own_entries.push_back(IndexEntry::make(kSequencerClass, bytes));
+    descriptor.verdicts.push_back(Verdict::kExecute);
+    if (job_.purpose == Purpose::kOrdered) {
+      judge_ordered(command);
+    } else if (job_.purpose != Purpose::kReads) {
+      judge_queried(command);
+    } else if (has_writes_ || !placer_.is_placeable(command)) {
+      refuse(CommandStatus::kMalformed, WorkerCounter::kMalformedCommands);
+    } else {
+      judge_read(command);
+    }
+    ++next_;
+    next_offset_ += bytes;
+    ends = done() || was_barrier || is_at_barrier();
+  }
+  descriptor.entries = descriptor.own_entries;
+  descriptor.commands_end = next_offset_;
+}
+
+void BatchJudge::judge_ordered(const Command& command) {
+  if (is_long_command(command)) return judge_long(command);
+  if (!placer_.is_placeable(command)) {
+    if (command.header->service == kSystemService) return judge_system(command);
+    return refuse(CommandStatus::kMalformed, WorkerCounter::kMalformedCommands);
+  }
+  if (is_read(*command.header)) return judge_read(command);
+  if (!admit(command)) return;
+  if (job_.importer != nullptr) return import({command.header->service, command.body});
+  placer_.place(*descriptor_, next_, command);
+}
+
+void BatchJudge::judge_system(const Command& command) {
+  const bool is_write = system_.needs_admission(command);
+  if (is_write && !admit(command)) return;
+  const std::optional<Outcome> outcome =
+      system_.execute(command, batch_header(), descriptor_->recipient.instance, job_.activity);
+  if (!outcome) return;
+  if (outcome->status == CommandStatus::kMalformed) {
+    counters_[WorkerCounter::kMalformedCommands].add();
+  }
+  is_write ? answer_and_cache(*command.header, *outcome) : answer(*outcome);
+}
+
+/// Only the replying replica executes a read, and no replica keeps anything of it (T10).
+void BatchJudge::judge_read(const Command& command) {
+  if (!descriptor_->replying) return counters_[WorkerCounter::kReadsSkipped].add();
+  if (!sees_own_writes(state_.sessions, *command.header)) {
+    return counters_[WorkerCounter::kTooEarly].add();
+  }
+  if (!placer_.place(*descriptor_, next_, command)) {
+    refuse(CommandStatus::kMalformed, WorkerCounter::kMalformedCommands);
+  }
+}
+
+void BatchJudge::judge_long(const Command& command) {
+  const CommandHeader& header = *command.header;
+  if (admit(command)) {
+    const std::optional<AtomicCommand> gathered = gather(command);
+    counters_[gathered ? WorkerCounter::kLongCommands : WorkerCounter::kMalformedCommands].add();
+    if (!gathered) {
+      answer_and_cache(header, {CommandStatus::kMalformed, {}});
+    } else if (job_.importer != nullptr) {
+      import(*gathered);
+    } else {
+      placer_.place_long(*descriptor_, next_, header, *gathered);
+    }
+  }
+  // The pieces of a command that came too early are kept for when it comes again.
+  if (state_.sessions.has_reached(header.session, header.sequence) && !DEFECT(kLongCommandLeft)) {
+    state_.sessions.long_commands().drop(header.session, header.sequence);
+  }
+}
+
+/// Returns nothing if the command is malformed or a piece is missing.
+std::optional<AtomicCommand> BatchJudge::gather(const Command& command) {
+  if (command.body.size() != sizeof(LongHead)) return {};
+  const auto& head = *reinterpret_cast<const LongHead*>(command.body.data());
+  if (head.zero != decltype(head.zero){} || head.total == 0 || head.total > kBodyBytesMax ||
+      (head.service != kSystemService && !placer_.router().knows(head.service))) {
+    return {};
+  }
+  auto memory = std::make_unique_for_overwrite<std::byte[]>(head.total);
+  const std::span<std::byte> body{memory.get(), head.total.get()};
+  const CommandHeader& header = *command.header;
+  if (!state_.sessions.long_commands().gather(header.session, header.sequence, body)) return {};
+  descriptor_->long_bodies.push_back(std::move(memory));
+  return AtomicCommand{head.service, body};
+}
+
+/// Silence means that the replica knows nothing of the command.
+void BatchJudge::judge_queried(const Command& command) {
+  const CommandHeader& header = *command.header;
+  if (header.service == kSystemService &&
+      system_kind(command.body) == SystemCommand::kOpenSession) {
+    if (const auto opened = system_.opened_session(command, batch_header())) answer(*opened);
+    return;
+  }
+  if (!placer_.is_placeable(command) && !is_long_command(command)) return;
+  if (!is_read(header)) {
+    if (!state_.sessions.was_executed(header.session, header.sequence)) return;
+    if (DEFECT(kRepliesBySubstitute) && !is_long_command(command)) {
+      placer_.place(*descriptor_, next_, command);
+      return;
+    }
+    return repeat(command);
+  }
+  // A read may be executed later than at its place in the order, since its client has no answer
+  // yet. But the parts that several partitions answer must all be as of one instance.
+  const bool is_merged = descriptor_->recipient.partitions != 0 &&
+                         batch_header().mask == raw(consensus::kAllPartitions);
+  if (!is_merged &&
+      (job_.purpose == Purpose::kQueryOfSequenced || DEFECT(kReadAnsweredUnordered))) {
+    judge_read(command);
+  }
+}
+
+/// Returns true if the write is to be executed. A write that comes too early gets no answer: its
+/// client sends it again, as it does with everything that was lost.
+bool BatchJudge::admit(const Command& command) {
+  switch (state_.sessions.admit(*command.header, job_.activity)) {
+    case Admission::kExecute:
+      return true;
+    case Admission::kRepeat:
+      counters_[WorkerCounter::kRepeated].add();
+      repeat(command);
+      break;
+    case Admission::kTooEarly:
+      counters_[WorkerCounter::kTooEarly].add();
+      break;
+    case Admission::kStale:
+      refuse(CommandStatus::kStaleSequence, WorkerCounter::kRefusedStale);
+      break;
+    case Admission::kBeyondWindow:
+      refuse(CommandStatus::kMalformed, WorkerCounter::kRefusedBeyondWindow);
+      break;
+    case Admission::kNoSuchSession:
+      refuse(CommandStatus::kNoSuchSession, WorkerCounter::kRefusedNoSession);
+      break;
+  }
+  return false;
+}
+
+void BatchJudge::repeat(const Command& command) {
+  if (!descriptor_->replying) return;
+  const CommandHeader& header = *command.header;
+  // A merge of groups leaves an answer of each group, here or in the command's class.
+  if (state_.answers.find(kSequencerClass, header.session, header.sequence) != nullptr) {
+    state_.answers.for_each_in(kSequencerClass, [&](const CachedAnswer& cached) {
+      if (cached.session != header.session || cached.sequence != header.sequence) return;
+      answer({cached.status, cached.reply()}, cached.partitions);
+    });
+    if (state_.merges == 0) return;
+  }
+  placer_.place_repeat(*descriptor_, next_, command);
+}
+
+void BatchJudge::import(const AtomicCommand& command) {
+  Router& router = placer_.router();
+  const auto parts = router.parts_of(command);
+  if (!parts) return;
+  for (const AtomicCommand& part : *parts) {
+    if (router.only_reads(part)) continue;
+    job_.importer->execute(descriptor_->recipient.instance, part,
+                           command.service == kSystemService);
+    counters_[WorkerCounter::kAgain].add();
+  }
+}
+
+void BatchJudge::answer(Outcome outcome, std::uint8_t partitions) {
+  if (!descriptor_->replying) return;
+  PreparedAnswer& prepared = descriptor_->prepared.emplace_back();
+  prepared.index = next_;
+  prepared.status = outcome.status;
+  prepared.partitions = partitions;
+  if (outcome.bytes.empty()) return;
+  prepared.bytes.assign(reinterpret_cast<const char*>(outcome.bytes.data()), outcome.bytes.size());
+}
+
+/// An importer caches the answers that the earlier release gave.
+void BatchJudge::answer_and_cache(const CommandHeader& header, Outcome outcome) {
+  if (job_.importer != nullptr) return;
+  const CachedAnswer cached{.session = header.session,
+                            .sequence = header.sequence,
+                            .bytes = static_cast<std::uint32_t>(outcome.bytes.size()),
+                            .status = outcome.status,
+                            .partitions = descriptor_->recipient.partitions,
+                            .zero = 0};
+  state_.answers.keep(kSequencerClass, cached, outcome.bytes.data());
+  answer(outcome);
+}
+
+void BatchJudge::refuse(CommandStatus status, WorkerCounter counter) {
+  counters_[counter].add();
+  answer({status, {}});
+}
+
+}  // namespace annulus::statemachine

@@ -1,0 +1,79 @@
+// Fills descriptors for a batch command by command. This is the way of every batch that the
+// sequencer cannot take by its index: one with duplicates, gaps or the engine's own commands, one
+// of an earlier release, and a query. The sequencer's core owns it.
+#pragma once
+
+#include <cstdint>
+#include <span>
+#include <vector>
+
+#include "statemachine/execution/sequencer/command_placer.h"
+#include "statemachine/execution/sequencer/system_commands.h"
+#include "statemachine/storage/importer.h"
+
+namespace annulus::statemachine {
+
+class BatchJudge {
+ public:
+  enum class Purpose : std::uint8_t {
+    kOrdered,
+    kReads,             // that need no place in the order
+    kQueryOfSequenced,  // for the replies to a value that this replica is known to have sequenced
+    kQuery,             // for the replies to any other value
+  };
+  struct Job {
+    Purpose purpose{};
+    consensus::Instance activity{};  // as in SessionDirectory
+    Importer* importer = nullptr;    // executes the writes in place of the workers
+  };
+
+  BatchJudge(ExecutionContext& context, CommandPlacer& placer, SystemCommands& system,
+             WorkerCounters& counters);
+
+  /// Returns false if the batch is malformed. Its bytes must stay valid until done().
+  bool begin(std::span<const std::byte> batch, const Job& job);
+  /// For a batch of `count` commands that cannot be unpacked. Each is answered kMalformed.
+  bool begin_unreadable(std::uint32_t count);
+
+  bool done() const { return next_ == count_; }
+  /// Whether the next command needs all workers to be idle.
+  bool is_at_barrier() const {
+    return !done() && job_.purpose == Purpose::kOrdered && system_.is_barrier(commands_[next_]);
+  }
+  bool can_pass_barrier() const { return system_.can_pass(commands_[next_]); }
+
+  /// Judges the next barrier, or all commands before it. The descriptor has its batch, recipient
+  /// and `replying` already.
+  void fill(Descriptor& descriptor);
+
+ private:
+  void judge_ordered(const Command& command);
+  void judge_system(const Command& command);
+  void judge_read(const Command& command);
+  void judge_long(const Command& command);
+  void judge_queried(const Command& command);
+  bool admit(const Command& command);
+  void repeat(const Command& command);
+  std::optional<AtomicCommand> gather(const Command& command);
+  void import(const AtomicCommand& command);
+  void answer(Outcome outcome, std::uint8_t partitions = 0);
+  void answer_and_cache(const CommandHeader& header, Outcome outcome);
+  void refuse(CommandStatus status, WorkerCounter counter);
+  const BatchHeader& batch_header() const {
+    return *reinterpret_cast<const BatchHeader*>(descriptor_->batch.data());
+  }
+
+  EngineState& state_;
+  CommandPlacer& placer_;
+  SystemCommands& system_;
+  WorkerCounters& counters_;
+  Job job_;
+  std::vector<Command> commands_;
+  std::uint32_t count_ = 0;
+  std::uint32_t next_ = 0;
+  std::uint32_t next_offset_ = 0;
+  bool has_writes_ = false;
+  Descriptor* descriptor_ = nullptr;  // being filled
+};
+
+}  // namespace annulus::statemachine

@@ -1,0 +1,142 @@
+#include "statemachine/execution/sequencer/command_placer.h"
+
+#include <algorithm>
+#include <bit>
+
+#include "statemachine/execution/descriptor_reader.h"
+
+namespace annulus::statemachine {
+namespace {
+
+void set_entry(Descriptor& descriptor, std::uint32_t index, ClassId id, Verdict verdict) {
+  descriptor.own_entries[index - descriptor.first_command].key_class = raw(id);
+  descriptor.verdicts[index - descriptor.first_command] = verdict;
+}
+
+void add_growth(Descriptor& descriptor, const Growth& growth) {
+  descriptor.growth.services |= growth.services;
+  descriptor.growth.bytes += growth.bytes;
+}
+
+}  // namespace
+
+bool CommandPlacer::is_placeable(const Command& command) const {
+  const CommandHeader& header = *command.header;
+  return has_valid_flags(header) &&
+         (header.service == kSystemService ? system_kind(command.body) == SystemCommand::kAtomic
+                                           : router_.knows(header.service));
+}
+
+/// A malformed or empty group touches no service, and belongs to kSystemClass.
+CommandPlacer::Reach CommandPlacer::reach_of(const AtomicCommand& command) {
+  counters_[WorkerCounter::kRouted].add();
+  Reach reach{.parts = router_.parts_of(command).value_or(std::span<const AtomicCommand>())};
+  routes_.clear();
+  for (const AtomicCommand& part : reach.parts) {
+    const Route& route = routes_.emplace_back(router_.route(part));
+    const ClassId first = class_id(part.service, route.first_class);
+    if (routes_.size() == 1) reach.home = reach.first = first;
+    reach.first = std::min(reach.first, first);
+    reach.last = std::max(reach.last, class_id(part.service, route.last_class));
+    if (route.growth != 0) reach.growth.services |= service_bit(part.service);
+    reach.growth.bytes += route.growth;
+  }
+  return reach;
+}
+
+bool CommandPlacer::place(Descriptor& descriptor, std::uint32_t index, const Command& command) {
+  const CommandHeader& header = *command.header;
+  const AtomicCommand bare{header.service, command.body};
+  const Reach reach = reach_of(bare);
+  if (reach.first == reach.last) {
+    set_entry(descriptor, index, reach.home, Verdict::kExecute);
+  } else if (is_read(header) && header.service != kSystemService && !router_.only_reads(bare)) {
+    return false;
+  } else {
+    share(descriptor,
+          {.index = index, .header = &header, .service = header.service, .command = command},
+          reach);
+  }
+  if (!is_read(header)) add_growth(descriptor, reach.growth);
+  return true;
+}
+
+/// A duplicate of a long command comes without its body, so the answer is cached in kSystemClass.
+void CommandPlacer::place_long(Descriptor& descriptor, std::uint32_t index,
+                               const CommandHeader& header, const AtomicCommand& gathered) {
+  Reach reach = reach_of(gathered);
+  reach.home = reach.first = kSystemClass;
+  add_growth(descriptor, reach.growth);
+  share(descriptor,
+        {.index = index,
+         .header = &header,
+         .service = gathered.service,
+         .command = {nullptr, gathered.body}},
+        reach);
+}
+
+void CommandPlacer::place_repeat(Descriptor& descriptor, std::uint32_t index,
+                                 const Command& command) {
+  const Reach reach = reach_of({command.header->service, command.body});
+  set_entry(descriptor, index, reach.home, Verdict::kRepeat);
+}
+
+void CommandPlacer::share(Descriptor& descriptor, SharedCommand shared, const Reach& reach) {
+  set_entry(descriptor, shared.index, kSequencerClass, Verdict::kExecute);
+  shared.home = reach.home;
+  shared.first = reach.first;
+  shared.last = reach.last;
+  shared.collector = context_.ownership.owner_of(reach.home);
+  for (std::size_t i = 0; context_.options.workers > 1 && i < reach.parts.size(); ++i) {
+    shared.owners |= owners_of(reach.parts[i], routes_[i]);
+  }
+  if (shared.owners == 0) shared.owners = std::uint64_t{1} << shared.collector;
+  const auto owners = static_cast<std::uint32_t>(std::popcount(shared.owners));
+  if (owners > 1) {
+    const OwnedService* const owned =
+        shared.service == kSystemService ? nullptr : context_.executing[shared.service]->owned();
+    shared.divided = owned != nullptr && owned->divides(shared.command);
+    counters_[shared.divided ? WorkerCounter::kDivided : WorkerCounter::kMeetings].add();
+  }
+  shared.first_part = static_cast<std::uint32_t>(descriptor.parts.size());
+  shared.parts = shared.divided ? owners : 1;
+  descriptor.parts.resize(shared.first_part + shared.parts);
+  descriptor.shared.push_back(shared);
+}
+
+std::uint64_t CommandPlacer::owners_of(const AtomicCommand& part, const Route& route) {
+  const Ownership& ownership = context_.ownership;
+  const std::uint64_t all =
+      ownership.owners_of(part.service, {route.first_class, route.last_class});
+  classes_.clear();
+  if (std::has_single_bit(all) ||
+      !router_.owned(part.service)->list_classes({nullptr, part.body}, classes_)) {
+    return all;
+  }
+  std::uint64_t owners = 0;
+  for (const std::uint32_t key_class : classes_) {
+    owners |= std::uint64_t{1} << ownership.owner_of(class_id(part.service, key_class));
+  }
+  return owners;
+}
+
+void CommandPlacer::place_undeclared(Descriptor& descriptor) {
+  descriptor.own_entries.assign(descriptor.entries.begin(), descriptor.entries.end());
+  descriptor.entries = descriptor.own_entries;
+  descriptor.verdicts.assign(descriptor.entries.size(), Verdict::kVerify);
+  std::uint32_t offset = descriptor.first_offset;
+  for (std::uint32_t i = 0; i < descriptor.entries.size(); ++i) {
+    const IndexEntry entry = descriptor.entries[i];
+    const std::uint32_t begin = std::exchange(offset, offset + entry.bytes());
+    if (entry.id() != kSystemClass) continue;
+    const Task task{.header = command_at(descriptor.command_bytes(), begin, entry.bytes())};
+    if (task.header == nullptr || !is_placeable(task.command())) continue;
+    const bool is_wanted = is_read(*task.header)
+                               ? descriptor.replying
+                               : entry.run() < descriptor.runs.size() &&
+                                     descriptor.runs[entry.run()].contains(*task.header);
+    if (is_wanted) place(descriptor, i, task.command());
+  }
+}
+
+}  // namespace annulus::statemachine

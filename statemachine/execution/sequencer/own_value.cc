@@ -1,0 +1,56 @@
+#include "statemachine/execution/sequencer/own_value.h"
+
+#include <cstring>
+
+#include "dataplane/hash.h"
+
+namespace annulus::statemachine {
+
+OwnValue::OwnValue(consensus::NodeId node, std::uint64_t epoch,
+                   dataplane::SpscRing<consensus::Proposal>& out)
+    : out_(out),
+      // One undecided, and older ones that the network stage still refers to; in-process its peers,
+      // too, which keep what was decided. Address space until used.
+      pool_(4'096, kBytesMax),
+      value_{.id = {node, epoch, 0}} {}
+
+bool OwnValue::propose(std::span<const std::byte> bodies, std::uint32_t body_bytes, Nanos now) {
+  bytes_ = pool_.allocate();
+  if (!bytes_) return false;
+  const auto count = static_cast<std::uint16_t>(bodies.size() / body_bytes);
+  value_.bytes = sizeof(BatchHeader) + count * command_bytes(body_bytes);
+  CHECK(value_.bytes <= kBytesMax);
+  bytes_.truncate(value_.bytes);
+  std::byte* at = bytes_.mutable_data();
+  *reinterpret_cast<BatchHeader*>(at) = {.version = kBatchVersion,
+                                         .count = count,
+                                         .proposer = raw(value_.id.proposer),
+                                         .epoch = value_.id.epoch,
+                                         .sequence = ++value_.id.sequence,
+                                         .mask = raw(value_.mask),
+                                         .reply_address = 0,
+                                         .reply_port = 0,
+                                         .replier = kNoReplica};
+  at += sizeof(BatchHeader);
+  for (std::size_t i = 0; i < count; ++i, at += command_bytes(body_bytes)) {
+    *reinterpret_cast<CommandHeader*>(at) = {.bytes = body_bytes, .service = kSystemService};
+    std::memcpy(at + sizeof(CommandHeader), &bodies[i * body_bytes], body_bytes);
+  }
+  value_.content_hash = dataplane::hash_bytes(bytes_.bytes());
+  send_at_ = now;
+  return true;
+}
+
+Nanos OwnValue::poll(Nanos now) {
+  constexpr Nanos kRepeat = 500 * kMillisecond;
+  if (!undecided()) return kNever;
+  if (now < send_at_) return send_at_;
+  consensus::Submit submit{};
+  submit.value = consensus::to_wire(value_);
+  submit.fragment = consensus::to_wire(consensus::Fragment{0, 1, value_.bytes});
+  submit.oldest = value_.id.sequence;
+  out_.push({submit, bytes_});  // a full ring means that it is on its way anyway
+  return send_at_ = now + kRepeat;
+}
+
+}  // namespace annulus::statemachine

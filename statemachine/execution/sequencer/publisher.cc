@@ -1,0 +1,141 @@
+#include "statemachine/execution/sequencer/publisher.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "dataplane/defect.h"
+#include "statemachine/execution/checkpointing/waiting_commands.h"
+
+namespace annulus::statemachine {
+
+using consensus::Instance;
+
+Publisher::Publisher(ExecutionContext& context, const Parallelizer& parallelizer,
+                     bool moves_classes, WorkerCounters& counters)
+    : context_(context),
+      ring_(context.ring),
+      parallelizer_(parallelizer),
+      moves_classes_(moves_classes && context.options.workers > 1),
+      counters_(counters) {}
+
+void Publisher::publish() {
+  Descriptor& descriptor = ring_.next();
+  if (charge(descriptor.growth)) return hand_over(descriptor, Descriptor::State::kDecided, false);
+  is_waiting_ = has_unpublished_ = true;
+}
+
+bool Publisher::publish_proposed() {
+  Descriptor& descriptor = ring_.next();
+  if (!charge(descriptor.growth)) return false;
+  hand_over(descriptor, Descriptor::State::kProposed, false);
+  return true;
+}
+
+bool Publisher::charge(const Growth& growth) {
+  if (ledger_.charge(growth) || DEFECT(kGrowthNotCharged)) return true;
+  if (!ring_.empty() || is_loading_) return false;
+  ledger_.refresh(context_.executing);
+  return ledger_.charge(growth);
+}
+
+/// A batch that may not fit even the exact room is executed by one worker, with nothing beside it.
+bool Publisher::resume() {
+  if (!await_idle()) return false;
+  is_waiting_ = false;
+  if (!std::exchange(has_unpublished_, false)) return true;
+  Descriptor& descriptor = ring_.next();
+  is_waiting_ = !charge(descriptor.growth);
+  if (is_waiting_) {
+    ledger_.forget();
+    counters_[WorkerCounter::kExclusive].add();
+  }
+  hand_over(descriptor, Descriptor::State::kDecided, is_waiting_);
+  return !is_waiting_;
+}
+
+void Publisher::hand_over(Descriptor& descriptor, Descriptor::State state, bool exclusive) {
+  descriptor.cut = context_.open_cut;
+  if (is_loading_) [[unlikely]] {
+    count(descriptor);
+    if (descriptor.ends_value) deferred_through_ = descriptor.recipient.instance;
+    return waiting_commands_->take(descriptor);
+  }
+  descriptor.exclusive = exclusive || context_.options.workers == 1;
+  descriptor.ownership_version = context_.ownership.version();
+  descriptor.state.store(state, std::memory_order_relaxed);  // publish() releases it
+  ring_.publish();
+  if (descriptor.exclusive) return;
+  counters_[WorkerCounter::kSections].add();
+  if (!moves_classes_) return;
+  counters_[WorkerCounter::kSectionRuns].add(context_.options.workers);
+  context_.ownership.sample(descriptor.entries);
+  if (++batches_since_balance_ < context_.options.batches_per_balance || has_move_) return;
+  batches_since_balance_ = 0;
+  has_move_ = context_.ownership.plan_move();
+  if (has_move_ && DEFECT(kOwnerMovedEarly)) {
+    has_move_ = false;
+    context_.ownership.move();
+  }
+}
+
+void Publisher::count(const Descriptor& descriptor) {
+  if (!descriptor.ends_value) return;
+  counters_[WorkerCounter::kValues].add();
+  counters_[WorkerCounter::kCommands].add(descriptor.commands);
+}
+
+void Publisher::begin_loading(WaitingCommands* commands, const RoomLedger& room, Instance root) {
+  deferred_through_ = root;
+  ring_.next().clear();
+  is_waiting_ = has_unpublished_ = false;
+  is_loading_ = true;
+  waiting_commands_ = commands;
+  ledger_ = room;
+}
+
+bool Publisher::can_defer() const {
+  return waiting_commands_ != nullptr && waiting_commands_->is_ready();
+}
+
+void Publisher::end_loading() {
+  is_loading_ = false;
+  waiting_commands_ = nullptr;
+  ledger_.forget();
+  set_executed(deferred_through_);
+}
+
+std::uint32_t Publisher::retire(Nanos now) {
+  if (ring_.empty()) return 0;
+  const auto finished = static_cast<std::uint32_t>(parallelizer_.finished() - ring_.retired());
+  for (std::uint32_t i = 0; i < finished; ++i) {
+    const Descriptor& descriptor = ring_.at(ring_.retired());
+    count(descriptor);
+    if (descriptor.ends_value) {
+      executed_ns_.record(
+          static_cast<std::uint64_t>(std::max<Nanos>(now - descriptor.received, 0)));
+    }
+    if (descriptor.ends_value || descriptor.seals != nullptr) {
+      set_executed(descriptor.recipient.instance);
+    }
+    if (descriptor.ends_query) finished_queries_.push_back(descriptor.recipient);
+    ring_.retire_oldest();
+  }
+  return finished;
+}
+
+bool Publisher::await_idle() {
+  const bool waits = !ring_.empty() || is_loading_;
+  if (waits && !is_counted_wait_) counters_[WorkerCounter::kAwaited].add();
+  is_counted_wait_ = waits;
+  return !waits;
+}
+
+void Publisher::do_upkeep() {
+  if (std::exchange(has_move_, false)) {
+    context_.ownership.move();
+    counters_[WorkerCounter::kOwnersMoved].add();
+  }
+  if (context_.state.answers.wants_trim()) context_.state.answers.trim();
+}
+
+}  // namespace annulus::statemachine

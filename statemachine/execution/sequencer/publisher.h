@@ -1,0 +1,94 @@
+// The sequencer's end of the ring of descriptors. It publishes a descriptor when the workers may
+// execute it without passing a memory limit, retires those that they have finished, and does what
+// needs all of them idle: moving key classes, and trimming the cached answers.
+#pragma once
+
+#include <atomic>
+#include <cstdint>
+#include <vector>
+
+#include "statemachine/execution/execution_context.h"
+#include "statemachine/execution/parallelizers/parallelizer.h"
+#include "statemachine/execution/sequencer/room_ledger.h"
+#include "statemachine/execution/worker_counters.h"
+
+namespace annulus::statemachine {
+
+class WaitingCommands;
+
+class Publisher {
+ public:
+  /// `moves_classes` says whether workers own classes.
+  Publisher(ExecutionContext& context, const Parallelizer& parallelizer, bool moves_classes,
+            WorkerCounters& counters);
+
+  /// Tries to publish a descriptor that had to wait. Returns true if another one may be filled.
+  bool is_ready() {
+    return (!is_waiting_ || resume()) && (is_loading_ ? can_defer() : !ring_.full());
+  }
+  bool is_waiting() const { return is_waiting_; }
+  /// Publishes the ring's next descriptor, which is decided, now or in a later is_ready().
+  void publish();
+  /// Publishes it as proposed, or returns false if there may be no room for it.
+  bool publish_proposed();
+
+  /// Retires the finished descriptors, and returns their number.
+  std::uint32_t retire(Nanos now);
+  /// The clients of the queries that were retired. The caller removes those that it has told.
+  std::vector<Recipient>& finished_queries() { return finished_queries_; }
+  /// Whether the workers have finished all that was published. Call it only in order to wait for
+  /// that, since it counts the waits.
+  bool await_idle();
+
+  /// While a state is being loaded, descriptors go to `commands` instead of the ring, and the
+  /// workers never count as idle. A descriptor that had to wait is dropped. Null means that the
+  /// load has failed.
+  void begin_loading(WaitingCommands* commands, const RoomLedger& room, consensus::Instance root);
+  void end_loading();
+  bool is_loading() const { return is_loading_; }
+
+  bool wants_upkeep() const {
+    return (has_move_ || context_.state.answers.wants_trim()) && !is_loading_;
+  }
+  /// The workers must be idle.
+  void do_upkeep();
+  /// The state or a memory limit has changed while the workers were idle.
+  void on_state_changed() { ledger_.forget(); }
+
+  /// Any thread: the last instance that all workers have executed. Pairs with set_executed().
+  consensus::Instance executed() const {
+    return consensus::Instance{executed_.load(std::memory_order_acquire)};
+  }
+  void set_executed(consensus::Instance instance) {
+    executed_.store(raw(instance), std::memory_order_release);
+  }
+  /// From the first frame of a value until it is executed.
+  const dataplane::Histogram& executed_ns() const { return executed_ns_; }
+
+ private:
+  bool resume();
+  bool can_defer() const;
+  void count(const Descriptor& descriptor);
+  bool charge(const Growth& growth);
+  void hand_over(Descriptor& descriptor, Descriptor::State state, bool exclusive);
+
+  ExecutionContext& context_;
+  DescriptorRing& ring_;
+  const Parallelizer& parallelizer_;
+  const bool moves_classes_;
+  WorkerCounters& counters_;
+  RoomLedger ledger_;
+  std::vector<Recipient> finished_queries_;
+  bool is_waiting_ = false;       // for idle workers, before or after an exclusive descriptor
+  bool has_unpublished_ = false;  // the ring's next descriptor is filled
+  bool is_counted_wait_ = false;
+  bool is_loading_ = false;
+  WaitingCommands* waiting_commands_ = nullptr;
+  consensus::Instance deferred_through_{};
+  bool has_move_ = false;
+  std::uint32_t batches_since_balance_ = 0;
+  std::atomic<std::uint64_t> executed_{0};
+  dataplane::Histogram executed_ns_;
+};
+
+}  // namespace annulus::statemachine

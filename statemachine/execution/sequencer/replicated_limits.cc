@@ -1,0 +1,283 @@
+#include "statemachine/execution/sequencer/replicated_limits.h"
+
+#include <algorithm>
+#include <cstdio>
+#include <cstdlib>
+
+#include "dataplane/defect.h"
+
+namespace annulus::statemachine {
+namespace {
+
+using LimitEntries = std::vector<LimitEntry>;
+
+constexpr std::uint64_t kUnlimited = ~std::uint64_t{0};
+constexpr std::size_t kReportsPerValue =
+    (OwnValue::kBytesMax - sizeof(BatchHeader)) / command_bytes(sizeof(LimitCommand));
+
+std::uint64_t value_for(const std::vector<std::uint64_t>& by_service, std::size_t service) {
+  return service < by_service.size() ? by_service[service] : 0;
+}
+
+/// The smallest of a service's entries, with or without the operator's request.
+std::uint64_t smallest(std::span<const LimitEntry> entries, std::uint8_t service,
+                       bool with_request) {
+  std::uint64_t least = kUnlimited;
+  for (const LimitEntry& entry : entries) {
+    if (entry.service != service || (entry.replica == 0 && !with_request)) continue;
+    least = std::min(least, entry.bytes.get());
+  }
+  return least;
+}
+
+bool has_report(std::span<const LimitEntry> entries, std::uint8_t service) {
+  return smallest(entries, service, false) != kUnlimited;
+}
+
+/// What `command` makes of the entries. A command that would leave a service without a report, or
+/// overfill the table, changes nothing.
+LimitEntries entries_after(std::span<const LimitEntry> before, const LimitCommand& command) {
+  LimitEntries after(before.begin(), before.end());
+  const bool reported = has_report(before, command.service);
+  if (command.action == LimitAction::kInitialize && reported) return after;
+  std::erase_if(after, [&](const LimitEntry& entry) {
+    return entry.service == command.service && entry.replica == command.replica;
+  });
+  if (command.bytes != 0) after.push_back({command.bytes, command.replica, command.service, {}});
+  if (after.size() > kLimitEntriesMax || (reported && !has_report(after, command.service))) {
+    after.assign(before.begin(), before.end());
+  }
+  return after;
+}
+
+/// The log of an earlier release does not say which writes were refused, so a refusal during its
+/// replay may drop an acknowledged write. Only the operator can tell.
+[[noreturn]] void exit_for_unconfirmed_limit(const char* service, unsigned id,
+                                             std::uint64_t bytes) {
+  std::fprintf(
+      stderr,
+      "error: the log of an earlier release has writes to service '%s' that do not fit "
+      "into memory_mb = %llu. It does not record whether they were acknowledged, so this "
+      "replica stops instead of dropping them. No data is lost: set memory_mb (--memory-mb "
+      "of `dev`) to the value N that the earlier release ran with, add the line "
+      "`[[services]] %u upgrade_memory_mb = N` to the file 'settings' in each replica's "
+      "directory, and start it again\n",
+      service, to_mebibytes(bytes), id);
+  std::quick_exit(1);  // other threads are still running
+}
+
+}  // namespace
+
+ReplicatedLimits::ReplicatedLimits(const LimitOptions& options, consensus::NodeId node,
+                                   const std::vector<Service*>& services,
+                                   std::vector<LimitEntry>& entries)
+    : options_(options),
+      node_(node),
+      entries_(entries),
+      limited_(static_cast<std::size_t>(std::ranges::count_if(services, [](Service* service) {
+        return service != nullptr && service->memory_limit() != nullptr;
+      }))) {
+  auto limited = limited_.begin();
+  for (std::size_t id = 0; id < services.size(); ++id) {
+    if (services[id] == nullptr || services[id]->memory_limit() == nullptr) continue;
+    limited->id = static_cast<std::uint8_t>(id);
+    limited->name = services[id]->name();
+    limited->service = services[id]->memory_limit();
+    const std::uint64_t configured = value_for(options.configured_bytes, id);
+    const std::uint64_t upgrade = value_for(options.upgrade_bytes, id);
+    limited->configured_bytes = configured != 0 ? configured : limited->service->reserved_bytes();
+    limited->initial_is_known = upgrade != 0 && upgrade != kUnlimited;
+    limited->initial_bytes = limited->initial_is_known ? upgrade : limited->configured_bytes;
+    ++limited;
+  }
+  apply();
+  publish();
+}
+
+const ReplicatedLimits::Limited* ReplicatedLimits::find(std::uint8_t service) const {
+  const auto found = std::ranges::find(limited_, service, &Limited::id);
+  return found == limited_.end() ? nullptr : &*found;
+}
+
+bool ReplicatedLimits::awaited() const {
+  return options_.reports && std::ranges::any_of(limited_, [this](const Limited& each) {
+           return !has_report(entries_, each.id);
+         });
+}
+
+const LimitCommand* ReplicatedLimits::parse(const Command& command) const {
+  const CommandHeader& header = *command.header;
+  if (header.service != kSystemService || header.flags != 0 ||
+      command.body.size() != sizeof(LimitCommand)) {
+    return nullptr;
+  }
+  const auto* body = reinterpret_cast<const LimitCommand*>(command.body.data());
+  if (body->kind != SystemCommand::kLimit || body->zero != 0 || body->bytes == kUnlimited ||
+      find(body->service) == nullptr) {
+    return nullptr;
+  }
+  // Whatever a client submits has a session, so no client can speak for a replica.
+  const bool of_replica = header.session == 0 && body->replica != 0;
+  switch (body->action) {
+    case LimitAction::kInitialize:
+    case LimitAction::kReport:
+      return of_replica && body->bytes != 0 ? body : nullptr;
+    case LimitAction::kForget:
+      return of_replica && body->bytes == 0 ? body : nullptr;
+    case LimitAction::kRequest:
+      return body->replica == 0 ? body : nullptr;
+  }
+  return nullptr;
+}
+
+CommandStatus ReplicatedLimits::execute(const LimitCommand& command, bool own,
+                                        std::span<const std::byte>& reply) {
+  const Limited& limited = *find(command.service);
+  const std::span<const LimitEntry> entries = entries_;
+  const bool reported = has_report(entries, limited.id);
+  if (command.action == LimitAction::kRequest) {
+    reply_ = reported ? smallest(entries, limited.id, false) : limited.initial_bytes;
+    if (command.bytes > reply_) {
+      reply = std::as_bytes(std::span{&reply_, 1});
+      return CommandStatus::kRefused;
+    }
+  } else if (!reported) {
+    check_upgrade(limited, command.bytes);
+  }
+  caught_up_ |= own;
+  const std::uint64_t before = limited.limit_bytes;
+  entries_ = entries_after(entries, command);
+  apply();
+  if (options_.logs && limited.limit_bytes != before) {
+    std::fprintf(stderr, "the memory limit of service '%s' is now %llu bytes\n", limited.name,
+                 static_cast<unsigned long long>(limited.limit_bytes));
+  }
+  return CommandStatus::kOk;
+}
+
+/// Writes before the first limit come from an earlier release.
+void ReplicatedLimits::check_upgrade(const Limited& limited, std::uint64_t first_bytes) const {
+  const std::uint64_t refusals = limited.service->refusals();
+  const bool wrote = limited.service->used_bytes() != 0 || refusals != 0;
+  // A replica that was upgraded itself may have another memory_mb by now, as long as all fits.
+  const bool is_new = value_for(options_.upgrade_bytes, limited.id) == 0;
+  if (wrote && is_new && first_bytes != limited.initial_bytes) {
+    std::fprintf(stderr,
+                 "error: the log begins with commands of an earlier release, which service '%s' "
+                 "first replayed with memory_mb = %llu. This replica has %llu and could come to "
+                 "other results. Start it with memory_mb = %llu, and change that once it has "
+                 "written a checkpoint. Or add the line `[[services]] %u upgrade_memory_mb = N` to "
+                 "the file 'settings' in its directory, with the value N that the earlier release "
+                 "ran with\n",
+                 limited.name, to_mebibytes(first_bytes), to_mebibytes(limited.initial_bytes),
+                 to_mebibytes(first_bytes), unsigned{limited.id});
+    std::quick_exit(1);  // other threads are still running
+  }
+  if (refusals == 0) return;
+  if (options_.reports && !limited.initial_is_known && limited.service->used_bytes() != 0) {
+    exit_for_unconfirmed_limit(limited.name, limited.id, limited.initial_bytes);
+  }
+  std::fprintf(stderr,
+               "warning: service '%s' refused %llu writes for lack of memory while it replayed the "
+               "log of an earlier release. That is correct if the release ran with memory_mb = "
+               "%llu. If it ran with more, stop all nodes now, and set the former value both as "
+               "memory_mb and as upgrade_memory_mb in the file 'settings' of each replica's "
+               "directory\n",
+               limited.name, static_cast<unsigned long long>(refusals),
+               to_mebibytes(limited.initial_bytes));
+}
+
+void ReplicatedLimits::apply() {
+  const std::span<const LimitEntry> entries = entries_;
+  for (Limited& each : limited_) {
+    each.limit_bytes = smallest(entries, each.id, true);
+    if (!has_report(entries, each.id)) {
+      each.limit_bytes = std::min(each.limit_bytes, each.initial_bytes);
+    }
+    if (DEFECT(kLocalLimitUsed)) each.limit_bytes = each.configured_bytes;
+    each.service->set_limit(each.limit_bytes);
+  }
+  reported_ = false;
+}
+
+bool ReplicatedLimits::is_listed(std::uint32_t node) const {
+  return options_.replicas.empty() || node == raw(node_) ||
+         std::ranges::count(options_.replicas, consensus::NodeId{node}) != 0;
+}
+
+/// Replicas that left the cluster are forgotten once per start only: two replicas whose
+/// files omit each other would otherwise never stop correcting the table.
+std::vector<LimitCommand> ReplicatedLimits::missing_reports() const {
+  const std::span<const LimitEntry> entries = entries_;
+  std::vector<LimitCommand> reports;
+  for (const Limited& each : limited_) {
+    const bool present = std::ranges::any_of(entries, [&](const LimitEntry& entry) {
+      return entry.service == each.id && entry.replica == raw(node_) &&
+             entry.bytes == each.configured_bytes;
+    });
+    if (present || entries.size() == kLimitEntriesMax) continue;
+    reports.push_back({.action = LimitAction::kReport,
+                       .service = each.id,
+                       .replica = raw(node_),
+                       .bytes = each.configured_bytes});
+  }
+  for (const LimitEntry& entry : entries) {
+    if (!forgets_ || entry.replica == 0 || is_listed(entry.replica)) continue;
+    if (reports.size() == kReportsPerValue) break;
+    reports.push_back(
+        {.action = LimitAction::kForget, .service = entry.service, .replica = entry.replica});
+  }
+  return reports;
+}
+
+/// A replica reports only after it has executed a proposal of its own, and with it the whole log.
+/// One with too little memory for the data has exited by then, and lowers nobody's limit.
+void ReplicatedLimits::propose(OwnValue& proposal, bool fully_loaded, Nanos now) {
+  if (reported_ || !options_.reports || proposal.undecided()) return;
+  if (caught_up_ && !fully_loaded) return;
+  std::vector<LimitCommand> reports = missing_reports();
+  reported_ = reports.empty();
+  if (reported_) return;
+  for (const Limited& each : limited_) {
+    // The data may fit into the headroom above memory_mb. A report would then leave the whole
+    // cluster with a full store. The service cannot be asked, as other workers may be executing.
+    const std::uint64_t used = each.gauges[LimitGauge::kUsedBytes].get();
+    const std::uint64_t reserved = each.service->reserved_bytes();
+    if (caught_up_ && reserved < std::min(each.limit_bytes, used)) {
+      exit_for_lack_of_memory(each.name, reserved, used);
+    }
+  }
+  if (!caught_up_) {
+    reports.clear();
+    for (const Limited& each : limited_) {
+      reports.push_back({.action = LimitAction::kInitialize,
+                         .service = each.id,
+                         .replica = raw(node_),
+                         .bytes = each.initial_bytes});
+    }
+  }
+  if (proposal.propose<LimitCommand>(reports, now) && caught_up_) forgets_ = false;
+}
+
+void ReplicatedLimits::publish() {
+  for (Limited& each : limited_) {
+    const std::uint64_t used = each.service->used_bytes();
+    // This must not wait for the first limit, or a checkpoint could make the loss permanent. Only
+    // an earlier release stores data before that limit.
+    if (options_.reports && !each.initial_is_known && used != 0 && !has_report(entries_, each.id) &&
+        each.service->refusals() != 0) {
+      exit_for_unconfirmed_limit(each.name, each.id, each.initial_bytes);
+    }
+    each.gauges[LimitGauge::kUsedBytes].set(used);
+    each.gauges[LimitGauge::kLimitBytes].set(each.limit_bytes);
+    each.gauges[LimitGauge::kReservedBytes].set(each.configured_bytes);
+  }
+}
+
+void ReplicatedLimits::add_counters(dataplane::Registry& registry, const std::string& node) const {
+  for (const Limited& each : limited_) {
+    registry.add(node, std::string("service.") + each.name, each.gauges);
+  }
+}
+
+}  // namespace annulus::statemachine

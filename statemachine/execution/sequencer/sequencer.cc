@@ -1,0 +1,354 @@
+#include "statemachine/execution/sequencer/sequencer.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "dataplane/defect.h"
+#include "statemachine/execution/speculation/speculation.h"
+
+namespace annulus::statemachine {
+
+using consensus::Delivery;
+using consensus::DeliveryKind;
+using consensus::Instance;
+
+namespace {
+
+/// Null unless the batch says of itself what was voted on.
+const BatchHeader* checked_header(const Delivery& delivery) {
+  if (delivery.bytes.size() < sizeof(BatchHeader)) return nullptr;
+  const auto* header = reinterpret_cast<const BatchHeader*>(delivery.bytes.data());
+  const consensus::ValueId& id = delivery.value.id;
+  const bool agrees = header->proposer == raw(id.proposer) && header->epoch == id.epoch &&
+                      header->sequence == id.sequence && header->mask == raw(delivery.value.mask);
+  return agrees ? header : nullptr;
+}
+
+bool has_writes(std::span<const SessionRun> runs) {
+  return std::ranges::any_of(runs, [](const SessionRun& run) { return run.count != 0; });
+}
+
+/// The last descriptors of the ring are taken for the proposed ones, so no other may follow those.
+[[maybe_unused]] bool is_proposed(const Descriptor& descriptor) {
+  return descriptor.state.load(std::memory_order_relaxed) == Descriptor::State::kProposed;
+}
+
+bool has_answers(const Descriptor& descriptor) {
+  return !descriptor.prepared.empty() || !descriptor.shared.empty() ||
+         std::ranges::any_of(descriptor.entries,
+                             [](const IndexEntry& entry) { return entry.id() != kSequencerClass; });
+}
+
+}  // namespace
+
+Sequencer::Sequencer(ExecutionContext& context, Publisher& publisher, SystemCommands& system,
+                     Speculate speculate, WorkerCounters& counters)
+    : context_(context),
+      sessions_(context.state.sessions),
+      publisher_(publisher),
+      counters_(counters),
+      speculate_(speculate),
+      unpacker_(context.ring.capacity() + 1),
+      placer_(context, counters),
+      judge_(context, placer_, system, counters),
+      // Half of the ring stays free, since a decision is only taken while there is room.
+      proposed_(speculate, std::min(kUndecidedBatchesMax, context.ring.capacity() / 2)),
+      recent_(context.options.recent_values) {}
+
+bool Sequencer::resume() {
+  while (publisher_.is_ready()) {
+    if (!is_judging_) {
+      if (!publisher_.wants_upkeep()) return true;
+      cancel_speculation();
+      if (!publisher_.await_idle()) return false;
+      publisher_.do_upkeep();
+      return true;
+    }
+    if (judge_.is_at_barrier()) {
+      if (!publisher_.await_idle() || !judge_.can_pass_barrier()) return false;
+      publisher_.on_state_changed();
+    }
+    Descriptor& descriptor = begin_descriptor();
+    judge_.fill(descriptor);
+    is_judging_ = !judge_.done();
+    publish(descriptor, !is_judging_);
+  }
+  return false;
+}
+
+bool Sequencer::is_busy() const {
+  const DescriptorRing& ring = context_.ring;
+  return is_judging_ || ring.end() - ring.retired() > proposed_.published() ||
+         publisher_.is_waiting() || is_loading();
+}
+
+bool Sequencer::drain() {
+  cancel_speculation();
+  return resume() && publisher_.await_idle();
+}
+
+void Sequencer::jump_to(Instance instance) {
+  sequenced_ = instance;
+  proposed_.clear();
+  publisher_.on_state_changed();
+}
+
+/// The instances since the last value concerned other replicas, or nobody.
+void Sequencer::publish_cut(Cut& cut) {
+  if (!DEFECT(kSpeculationCopied)) cancel_speculation();
+  sequenced_ = cut.through;
+  Descriptor& descriptor = context_.ring.next();
+  descriptor.recipient = {.instance = cut.through};
+  descriptor.seals = &cut;
+  publisher_.publish();
+}
+
+void Sequencer::begin_loading(WaitingCommands* commands, const RoomLedger& room) {
+  is_judging_ = false;
+  value_ = {};
+  publisher_.begin_loading(commands, room, sequenced_);
+}
+
+void Sequencer::set_importer(std::unique_ptr<Importer> importer) {
+  importer_ = std::move(importer);
+  if (importer_ != nullptr && sequenced_ >= importer_->through()) finish_import();
+}
+
+void Sequencer::finish_import() {
+  std::exchange(importer_, nullptr)->finish();
+  publisher_.on_state_changed();
+}
+
+void Sequencer::take(Delivery&& delivery, bool is_backlogged, Nanos now) {
+  if (delivery.kind == DeliveryKind::kDecided || delivery.kind == DeliveryKind::kDirect) {
+    // The learner hears only later that some partitions have stopped concerning the replica.
+    if (concerns_replica(delivery.value)) take_ordered(std::move(delivery), is_backlogged);
+  } else if (importer_ != nullptr || context_.state.is_given) {
+    return;  // The state is not that of any one instance yet, or is outdated. Clients ask again.
+  } else if (delivery.kind == DeliveryKind::kProposed) {
+    if (!is_loading()) proposed_.add(std::move(delivery), now);
+  } else {
+    take_unordered(std::move(delivery));
+  }
+}
+
+void Sequencer::take_ordered(Delivery&& delivery, bool is_backlogged) {
+  sequenced_ = delivery.instance;
+  recent_.insert(delivery.value.id);
+  if (confirm(delivery)) return;
+  cancel_speculation();
+  if (importer_ != nullptr && sequenced_ > importer_->through()) finish_import();
+  const Instance activity = activity_of(delivery);
+  const bool is_membership = delivery.value.membership();
+  if (is_membership) delivery.bytes.reset();  // They are no batch.
+  const bool is_open = open(std::move(delivery), DEFECT(kPackedRefusedIfBusy) && is_backlogged) &&
+                       !(DEFECT(kReplicaSkipsWrite) && is_backlogged);
+  value_.is_ordered = true;
+  value_.replying = is_open && importer_ == nullptr && replies_to(value_.delivery);
+  BatchIndex index;
+  const bool is_indexed = is_open && importer_ == nullptr &&
+                          find_index(value_.delivery.bytes.bytes(), index) &&
+                          sessions_.accepts(index.runs);
+  proposed_.on_decided(sequenced_, is_indexed && !has_writes(index.runs));
+  if (is_indexed) {
+    sessions_.admit(index.runs, activity);
+    publish(describe_indexed(index), true);
+  } else if (!is_open || !begin_judging({.activity = activity, .importer = importer_.get()})) {
+    // An empty descriptor moves executed() on.
+    counters_[WorkerCounter::kDropMalformedValue].add(is_membership ? 0 : 1);
+    value_.header = nullptr;
+    publish(begin_descriptor(), true);
+  }
+}
+
+/// Reads and queries see only decided state.
+void Sequencer::take_unordered(Delivery&& delivery) {
+  using Purpose = BatchJudge::Purpose;
+  const bool is_query = delivery.kind == DeliveryKind::kQuery;
+  if (is_query) counters_[WorkerCounter::kQueries].add();
+  cancel_speculation();
+  if (!open(std::move(delivery))) return;
+  if (is_query) {
+    const bool is_known = recent_.contains(value_.delivery.value.id);
+    begin_judging({.purpose = is_known ? Purpose::kQueryOfSequenced : Purpose::kQuery});
+    return;
+  }
+  counters_[WorkerCounter::kReads].add(value_.header->count);
+  BatchIndex index;
+  if (find_index(value_.delivery.bytes.bytes(), index) && index.runs.empty()) {
+    publish(describe_indexed(index), true);
+  } else {
+    begin_judging({.purpose = Purpose::kReads});
+  }
+}
+
+/// Returns true if the workers already have the decided value as a proposed one.
+bool Sequencer::confirm(const Delivery& delivery) {
+  const std::uint64_t position = context_.ring.end() - proposed_.published();
+  if (!proposed_.confirm(delivery.value)) return false;
+  Descriptor& descriptor = context_.ring.at(position);
+  DCHECK(is_proposed(descriptor));
+  sessions_.admit(descriptor.runs, activity_of(delivery));
+  sessions_.end_batch();
+  proposed_.on_decided(delivery.instance, !has_writes(descriptor.runs));
+  descriptor.ends_value = true;
+  descriptor.recipient.instance = delivery.instance;
+  descriptor.state.store(Descriptor::State::kDecided, std::memory_order_release);
+  return true;
+}
+
+void Sequencer::cancel_speculation() {
+  if (proposed_.published() == 0) return;
+  DescriptorRing& ring = context_.ring;
+  for (std::uint64_t at = ring.end() - proposed_.published(); at != ring.end(); ++at) {
+    DCHECK(is_proposed(ring.at(at)));
+    sessions_.cancel_speculation(ring.at(at).runs);
+    ring.at(at).state.store(Descriptor::State::kCancelled, std::memory_order_release);
+  }
+  proposed_.on_cancelled();
+}
+
+std::uint32_t Sequencer::speculate(Nanos now) {
+  if (now >= proposed_.deadline()) {
+    cancel_speculation();
+    proposed_.clear();
+  }
+  const std::uint32_t before = proposed_.published();
+  for (const Delivery* next; (next = proposed_.next()) != nullptr && publisher_.is_ready();) {
+    if (!concerns_replica(next->value)) {
+      proposed_.drop_next();
+    } else if (publish_proposed(*next)) {
+      proposed_.on_published();
+    } else {
+      proposed_.block();
+    }
+  }
+  return proposed_.published() - std::min(before, proposed_.published());
+}
+
+bool Sequencer::publish_proposed(const Delivery& delivery) {
+  BatchIndex index;
+  bool is_published = open(Delivery(delivery)) &&
+                      find_index(value_.delivery.bytes.bytes(), index) &&
+                      (speculate_ == Speculate::kEverything || !has_writes(index.runs)) &&
+                      sessions_.accepts(index.runs);
+  if (is_published) {
+    value_.replying = replies_to(delivery);
+    Descriptor& descriptor = describe_indexed(index);
+    descriptor.recipient.instance = delivery.instance;  // for the report of a slow command
+    is_published = publisher_.publish_proposed();
+    is_published ? sessions_.speculate(index.runs) : descriptor.clear();
+  }
+  value_ = {};
+  return is_published;
+}
+
+/// Makes it the open value, and unpacks it. One that cannot be unpacked stays as it is. Returns
+/// false if its header is wrong.
+bool Sequencer::open(Delivery&& delivery, bool refuses_packed) {
+  value_ = {.delivery = std::move(delivery)};
+  dataplane::Slice& bytes = value_.delivery.bytes;
+  if (BatchUnpacker::packed(bytes.bytes())) {
+    counters_[WorkerCounter::kPacked].add();
+    dataplane::Slice unpacked =
+        refuses_packed ? dataplane::Slice() : unpacker_.unpack(bytes.bytes());
+    if (unpacked) bytes = std::move(unpacked);
+  }
+  // A batch may wait long for its classes, and the network needs its buffers back.
+  if (is_loading()) bytes = dataplane::copy_to_heap(bytes.bytes());
+  value_.header = checked_header(value_.delivery);
+  if (value_.header == nullptr) bytes.reset();
+  return value_.header != nullptr;
+}
+
+/// The clients of a batch that cannot be unpacked are told so.
+bool Sequencer::begin_judging(const BatchJudge::Job& job) {
+  const std::span<const std::byte> bytes = value_.delivery.bytes.bytes();
+  if (BatchUnpacker::packed(bytes)) {
+    is_judging_ = judge_.begin_unreadable(value_.header->count);
+    counters_[WorkerCounter::kRefusedPacked].add(is_judging_ ? 1 : 0);
+  } else {
+    is_judging_ = judge_.begin(bytes, job);
+  }
+  if (!is_judging_) value_.delivery.bytes.reset();
+  return is_judging_;
+}
+
+Descriptor& Sequencer::begin_descriptor() {
+  Descriptor& descriptor = context_.ring.next();
+  const Delivery& delivery = value_.delivery;
+  const bool is_read = delivery.kind == DeliveryKind::kRead;
+  const consensus::PartitionMask held = context_.held_partitions();
+  descriptor.recipient = {
+      .value = delivery.value.id,
+      .to = {},
+      // Reads name an instance up to which nothing else concerned the replica.
+      .instance = is_read ? std::max(sequenced_, delivery.instance) : sequenced_,
+      .stale = is_read && delivery.instance != Instance{},
+      .partitions = held == consensus::kAllPartitions ? std::uint8_t{0} : pack_run(held)};
+  descriptor.commands = 0;
+  if (const BatchHeader* const header = value_.header) {
+    descriptor.recipient.to = {header->reply_address, header->reply_port};
+    descriptor.commands = header->count;
+  }
+  descriptor.replying = value_.replying;
+  descriptor.batch = delivery.bytes;
+  descriptor.received = delivery.received;
+  return descriptor;
+}
+
+Descriptor& Sequencer::describe_indexed(const BatchIndex& index) {
+  Descriptor& descriptor = begin_descriptor();
+  descriptor.first_command = 0;
+  descriptor.first_offset = sizeof(BatchHeader);
+  descriptor.commands_end = index.commands_end;
+  descriptor.entries = index.entries;
+  descriptor.runs = index.runs;
+  descriptor.declared_services = index.footer.services;
+  descriptor.growth = {index.footer.services,
+                       ordinary_growth(index.commands_end, index.entries.size())};
+  if (index.footer.undeclared != 0) placer_.place_undeclared(descriptor);
+  return descriptor;
+}
+
+void Sequencer::publish(Descriptor& descriptor, bool is_last) {
+  descriptor.is_ordered = value_.is_ordered;
+  descriptor.ends_value = is_last && value_.is_ordered;
+  if (value_.delivery.kind == DeliveryKind::kQuery) {
+    descriptor.ends_query = is_last && context_.state.versions.active().level() >= kLargeLevel;
+    counters_[has_answers(descriptor) ? WorkerCounter::kQueriesAnswered
+                                      : WorkerCounter::kQueriesUnanswered]
+        .add();
+  }
+  if (is_last) {
+    sessions_.end_batch();
+    value_.delivery.bytes.reset();
+  }
+  if (descriptor.ends_value && importer_ != nullptr && sequenced_ == importer_->through()) {
+    finish_import();
+  }
+  publisher_.publish();
+}
+
+bool Sequencer::replies_to(const Delivery& delivery) const {
+  const std::uint16_t replier = value_.header->replier;
+  if (delivery.kind == DeliveryKind::kDirect) return replier != kNoReplica;
+  return replier == kAnyReplica || replier == context_.options.replies.replica;
+}
+
+bool Sequencer::concerns_replica(const consensus::Value& value) const {
+  if (context_.options.partitions == 1) return true;
+  return intersects(value.mask, context_.held_partitions()) &&
+         (!context_.state.is_given || DEFECT(kGiverGoesOn));
+}
+
+/// A session has to end in all partitions or in none, and these admit different commands of it. So
+/// where the state is divided, only keep-alives count as activity.
+Instance Sequencer::activity_of(const Delivery& delivery) const {
+  const bool is_seen_by_all =
+      (context_.options.partitions == 1 || DEFECT(kActivityOfOnePartition)) &&
+      delivery.value.mask == consensus::kAllPartitions;
+  return is_seen_by_all ? delivery.instance : Instance{};
+}
+
+}  // namespace annulus::statemachine

@@ -1,0 +1,99 @@
+// Turns what the learner delivers into descriptors for the workers. For a batch with an index whose
+// writes are all new, it looks only at the sessions' runs, so its work does not grow with the
+// number of commands. Any other batch goes to the BatchJudge. It runs on the first worker's core.
+#pragma once
+
+#include <cstdint>
+#include <memory>
+
+#include "consensus/learner/delivery.h"
+#include "statemachine/batch/packed_batch.h"
+#include "statemachine/execution/sequencer/batch_judge.h"
+#include "statemachine/execution/sequencer/publisher.h"
+#include "statemachine/execution/sequencer/recent_values.h"
+#include "statemachine/execution/speculation/proposed_values.h"
+
+namespace annulus::statemachine {
+
+class Sequencer {
+ public:
+  /// All arguments outlive it.
+  Sequencer(ExecutionContext& context, Publisher& publisher, SystemCommands& system,
+            Speculate speculate, WorkerCounters& counters);
+
+  /// Goes on with a value that had to wait. Returns true if another delivery may be taken.
+  bool resume();
+  /// Takes a delivery that has a value: decided, direct, proposed, a query or reads.
+  /// `is_backlogged` says that the learner has no room for more.
+  void take(consensus::Delivery&& delivery, bool is_backlogged, Nanos now);
+  /// Publishes proposed values. Call it when resume() is true and no delivery waits.
+  std::uint32_t speculate(Nanos now);
+  /// When speculate() has to be called even if nothing arrives.
+  Nanos deadline() const { return proposed_.deadline(); }
+  const std::atomic<bool>& wants_proposed() const { return proposed_.wanted(); }
+  /// Whether anything decided is still to be published or executed.
+  bool is_busy() const;
+
+  /// The last decided instance that it has taken.
+  consensus::Instance sequenced() const { return sequenced_; }
+
+  /// Cancels all speculation, and returns true once every value taken so far is executed and the
+  /// workers are idle. They then stay idle until the next take() or speculate().
+  bool drain();
+  /// The drained state has been replaced by that of `instance`, or is being replaced.
+  void jump_to(consensus::Instance instance);
+  /// Publishes the end of a cut. Call it when resume() is true.
+  void publish_cut(Cut& cut);
+
+  /// See Publisher. A value that is half judged is dropped.
+  void begin_loading(WaitingCommands* commands, const RoomLedger& room);
+  void end_loading() { publisher_.end_loading(); }
+  bool is_loading() const { return publisher_.is_loading(); }
+  /// Whether it may not have the state of any one instance.
+  bool is_incomplete() const { return is_loading() || is_importing(); }
+
+  /// Values through importer->through() go to the importer. Null drops it.
+  void set_importer(std::unique_ptr<Importer> importer);
+  bool is_importing() const { return importer_ != nullptr; }
+
+ private:
+  /// The value whose descriptors are being filled.
+  struct OpenValue {
+    consensus::Delivery delivery;  // with its bytes unpacked
+    const BatchHeader* header = nullptr;
+    bool replying = true;
+    bool is_ordered = false;
+  };
+
+  void take_ordered(consensus::Delivery&& delivery, bool is_backlogged);
+  void take_unordered(consensus::Delivery&& delivery);
+  bool confirm(const consensus::Delivery& delivery);
+  void cancel_speculation();
+  bool publish_proposed(const consensus::Delivery& delivery);
+  void finish_import();
+  bool open(consensus::Delivery&& delivery, bool refuses_packed = false);
+  bool begin_judging(const BatchJudge::Job& job);
+  Descriptor& begin_descriptor();
+  Descriptor& describe_indexed(const BatchIndex& index);
+  void publish(Descriptor& descriptor, bool is_last);
+  bool replies_to(const consensus::Delivery& delivery) const;
+  bool concerns_replica(const consensus::Value& value) const;
+  consensus::Instance activity_of(const consensus::Delivery& delivery) const;
+
+  ExecutionContext& context_;
+  SessionDirectory& sessions_;
+  Publisher& publisher_;
+  WorkerCounters& counters_;
+  const Speculate speculate_;
+  BatchUnpacker unpacker_;
+  CommandPlacer placer_;
+  BatchJudge judge_;
+  ProposedValues proposed_;
+  RecentValues recent_;
+  std::unique_ptr<Importer> importer_;
+  OpenValue value_;
+  bool is_judging_ = false;  // value_ has commands left for judge_
+  consensus::Instance sequenced_{};
+};
+
+}  // namespace annulus::statemachine

@@ -1,0 +1,65 @@
+// Executes the engine's own commands, which change no key class: those of sessions, pieces of long
+// commands, memory limits and partitions. The sequencer's core owns it.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <span>
+
+#include "statemachine/execution/execution_context.h"
+#include "statemachine/execution/sequencer/division.h"
+#include "statemachine/execution/sequencer/own_value.h"
+#include "statemachine/execution/sequencer/replicated_limits.h"
+#include "statemachine/execution/worker/service_caller.h"
+#include "statemachine/execution/worker_counters.h"
+
+namespace annulus::statemachine {
+
+/// The bytes of an Outcome are valid until the next call.
+class SystemCommands {
+ public:
+  /// `division` is null if the state is not divided. All arguments outlive it.
+  SystemCommands(ExecutionContext& context, ReplicatedLimits& limits, Division* division,
+                 OwnValue& proposal, WorkerCounters& counters)
+      : context_(context),
+        sessions_(context.state.sessions),
+        limits_(limits),
+        division_(division),
+        proposal_(proposal),
+        counters_(counters) {}
+
+  /// Whether the command changes what workers rely on, so that all of them must be idle.
+  bool is_barrier(const Command& command) const {
+    return command.header->service == kSystemService &&
+           (limits_.parse(command) != nullptr ||
+            (division_ != nullptr && division_->is_due(command)));
+  }
+  /// False while the replica has not heard which partitions it is to keep at this barrier.
+  bool can_pass(const Command& barrier) const;
+  /// Whether the command is a client's write, which its session has to admit first.
+  bool needs_admission(const Command& command) const;
+
+  /// Executes a command of kSystemService other than an atomic group or a long command. Returns
+  /// nothing if it is not to be answered yet. `activity` is as in SessionDirectory.
+  std::optional<Outcome> execute(const Command& command, const BatchHeader& batch,
+                                 consensus::Instance instance, consensus::Instance activity);
+  /// The answer to a request for a session, if that was executed and may be told.
+  std::optional<Outcome> opened_session(const Command& command, const BatchHeader& batch);
+
+ private:
+  std::optional<Outcome> open_session(const Command& command, const BatchHeader& batch,
+                                      consensus::Instance instance);
+  CommandStatus end_session(const Command& command, bool expires);
+  CommandStatus keep_alive(const Command& command, consensus::Instance instance);
+  CommandStatus keep_piece(const Command& command, consensus::Instance activity);
+
+  ExecutionContext& context_;
+  SessionDirectory& sessions_;
+  ReplicatedLimits& limits_;
+  Division* const division_;
+  OwnValue& proposal_;
+  WorkerCounters& counters_;
+  u64le session_id_{};
+};
+
+}  // namespace annulus::statemachine

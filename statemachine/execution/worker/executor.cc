@@ -1,0 +1,270 @@
+#include "statemachine/execution/worker/executor.h"
+
+#include <cstring>
+#include <utility>
+
+#include "dataplane/defect.h"
+
+namespace annulus::statemachine {
+namespace {
+
+/// Shorter replies are copied, so that they can share a frame with others.
+constexpr std::size_t kInPlaceBytesLeast = 4'096;
+
+}  // namespace
+
+Executor::Executor(ExecutionContext& context, std::uint32_t worker, consensus::ReplyRings& replies,
+                   WorkerCounters& counters)
+    : context_(context),
+      counters_(counters),
+      caller_(context, worker, replies.hints(), counters),
+      writer_(context.options.replies, replies.ring(worker), counters) {}
+
+void Executor::select(const Descriptor& descriptor, ServiceCaller::Mode mode) {
+  DCHECK(queued_ == 0);
+  descriptor_ = &descriptor;
+  replying_ = descriptor.replying;
+  caller_.set_mode(mode);
+  caller_.tails().select(descriptor);
+  caller_.trace().set_instance(descriptor.recipient.instance);
+  caller_.hints().begin(replying_);
+}
+
+/// The recipient is read only now, because that of a proposed batch changes when it is decided.
+ReplyWriter& Executor::writer() {
+  if (writer_position_ != descriptor_->position) {
+    writer_position_ = descriptor_->position;
+    writer_.begin(descriptor_->recipient);
+  }
+  return writer_;
+}
+
+void Executor::send_prepared_answers() {
+  for (const PreparedAnswer& answer : descriptor_->prepared) {
+    writer().add(answer.index, answer.status, std::as_bytes(std::span{answer.bytes}),
+                 answer.partitions);
+  }
+}
+
+bool Executor::is_wanted(const Task& task) {
+  if (replying_ || task.header == nullptr || !is_read(*task.header)) return true;
+  counters_[WorkerCounter::kReadsSkipped].add();
+  return false;
+}
+
+std::uint32_t Executor::add_alike(DescriptorReader& reader, const ClassFilter& filter) {
+  if (queued_ == 0) return 0;
+  // These are copies, because every store into the queue could otherwise have changed them.
+  DescriptorReader ahead = reader;
+  const std::uint8_t service = service_;
+  const Verdict verdict = verdict_;
+  const bool skips_reads = !replying_;
+  std::uint32_t queued = queued_;
+  std::uint32_t skipped = 0;
+  for (Task task; queued != kQueuedMax && ahead.next_before_shared(filter, task);) {
+    if (task.header == nullptr || task.header->service != service || task.verdict != verdict) {
+      ahead.step_back();
+      break;
+    }
+    if (skips_reads && is_read(*task.header)) {
+      ++skipped;
+      continue;
+    }
+    commands_[queued] = task.command();
+    places_[queued++] = {task.key_class, task.index, task.run};
+  }
+  reader = ahead;
+  counters_[WorkerCounter::kReadsSkipped].add(skipped);
+  const std::uint32_t added = queued - queued_;
+  queued_ = queued;
+  return added;
+}
+
+void Executor::add(const Task& task) {
+  if (task.shared == nullptr && !is_wanted(task)) return;
+  const bool joins_queue = task.shared == nullptr && task.header != nullptr &&
+                           task.header->service == service_ && task.verdict == verdict_;
+  if (!joins_queue || queued_ == kQueuedMax) flush();
+  if (const SharedCommand* const shared = task.shared) {
+    const bool read_only = is_read(*shared->header);
+    return answer(shared->index, *shared->header, shared->home,
+                  caller_.execute(shared->service, shared->command, read_only));
+  }
+  if (task.verdict == Verdict::kRepeat) return repeat(task);
+  if (task.header != nullptr && caller_.router().knows(task.header->service)) {
+    service_ = task.header->service;
+    verdict_ = task.verdict;
+    commands_[queued_] = task.command();
+    places_[queued_++] = {task.key_class, task.index, task.run};
+    return;
+  }
+  if (!is_valid(task)) return refuse(task.index);
+  answer(task.index, *task.header, home_of(task.key_class),
+         caller_.execute(kSystemService, task.command(), is_read(*task.header)));
+}
+
+/// Without a cached answer nothing is sent: the session's floor has passed the command since.
+void Executor::repeat(const Task& task) {
+  const std::uint64_t neighbour = DEFECT(kCachedReplyOfNeighbour) ? 1 : 0;
+  AnswerCache& answers = context_.state.answers;
+  const CommandHeader& header = *task.header;
+  const CachedAnswer* cached =
+      answers.find(task.key_class, header.session, header.sequence + neighbour);
+  if (cached == nullptr && neighbour != 0) {
+    cached = answers.find(task.key_class, header.session, header.sequence);
+  }
+  if (cached == nullptr) return;
+  // The replica that was to answer may have died, and the command's hints with it.
+  caller_.hints().raise(consensus::kEveryTopic);
+  writer().add(task.index, cached->status, cached->reply(), cached->partitions);
+}
+
+bool Executor::is_valid(const Task& task) {
+  if (task.header == nullptr) return false;
+  const Command command = task.command();
+  const std::uint8_t service = task.header->service;
+  Router& router = caller_.router();
+  if (service != kSystemService) {
+    if (!router.knows(service)) return false;
+    const Place place{task.key_class, task.index, task.run};
+    const AtomicCommand bare{service, command.body};
+    return (task.verdict != Verdict::kVerify ||
+            matches_index(command, place, router.route(bare))) &&
+           (!is_read(*task.header) || router.only_reads(bare));
+  }
+  if (task.verdict != Verdict::kVerify) return true;
+  const std::optional<ClassId> routed = router.declarable_class(command.body);
+  if (!routed || !may_declare(task.key_class, *routed)) return false;
+  if (task.header->flags == kReadOnly) return true;
+  return task.header->flags == 0 && task.run < descriptor_->runs.size() &&
+         descriptor_->runs[task.run].contains(*task.header) &&
+         (descriptor_->declared_services & service_bit(service_of(task.key_class))) != 0;
+}
+
+inline bool Executor::matches_index(const Command& command, const Place& place,
+                                    const Route& route) const {
+  const CommandHeader& header = *command.header;
+  if (!may_declare(place.key_class, class_id(header.service, route.first_class))) return false;
+  if (!Router::is_declarable(route, command.body.size())) return false;
+  if (header.flags != 0) return header.flags == kReadOnly;
+  return place.run < descriptor_->runs.size() && descriptor_->runs[place.run].contains(header) &&
+         (descriptor_->declared_services & service_bit(header.service)) != 0;
+}
+
+void Executor::refuse(std::uint32_t index) {
+  counters_[WorkerCounter::kMalformedCommands].add();
+  if (replying_) writer().add(index, CommandStatus::kMalformed, {});
+}
+
+void Executor::execute_queued() {
+  std::uint32_t count = drop_invalid(std::exchange(queued_, 0));
+  if (DEFECT(kRunLeftOut) && count > 2 && context_.options.workers > 1) {
+    --count;
+    answer(places_[count].index, *commands_[count].header, places_[count].key_class, {});
+  }
+  if (count != 0) answer_queued(caller_.execute(service_, {commands_.data(), count}));
+}
+
+/// Refuses the queued commands that are not valid, and returns how many are left.
+std::uint32_t Executor::drop_invalid(std::uint32_t count) {
+  Router& router = caller_.router();
+  const bool verifies = verdict_ == Verdict::kVerify;
+  if (verifies) router.route(service_, {commands_.data(), count}, routes_);
+  std::uint32_t valid = 0;
+  for (std::uint32_t i = 0; i < count; ++i) {
+    const Command& command = commands_[i];
+    if (DEFECT(kReadsInSessionTable) && is_read(*command.header)) {
+      context_.state.sessions.keep_alive({.session = command.header->session},
+                                         descriptor_->recipient.instance);
+    }
+    if ((verifies && !matches_index(command, places_[i], routes_[i])) ||
+        (is_read(*command.header) && !router.only_reads({service_, command.body}))) [[unlikely]] {
+      refuse(places_[i].index);
+      continue;
+    }
+    if (valid != i) [[unlikely]] {
+      commands_[valid] = command;
+      places_[valid] = places_[i];
+    }
+    ++valid;
+  }
+  return valid;
+}
+
+/// Replaying a write gives its answer again, so the tail needs only one of the two.
+inline void Executor::cache(ClassId home, const Command& write, bool is_unrecorded,
+                            const Outcome& outcome) {
+  const CommandHeader& header = *write.header;
+  home = home_of(home);
+  const bool claims_all = DEFECT(kOldAnswerDivided);
+  const CachedAnswer answer{
+      .session = header.session,
+      .sequence = header.sequence,
+      .bytes = static_cast<std::uint32_t>(outcome.bytes.size()),
+      .status = outcome.status,
+      .partitions = claims_all ? std::uint8_t{0} : descriptor_->recipient.partitions,
+      .zero = 0};
+  if (!context_.state.answers.keep(home, answer, outcome.bytes.data())) {
+    counters_[WorkerCounter::kAnswersDropped].add();
+  }
+  TailWriter& tails = caller_.tails();
+  if (tails.is_recording() && !(is_unrecorded && tails.add_command(home, write, outcome.status))) {
+    tails.add_answer(home, answer, outcome.bytes.data());
+  }
+}
+
+/// The service has left room before each reply, so writing the entries there makes a stream.
+void Executor::answer_queued(const Replies& replies) {
+  if (replies.has_used_long_room()) [[unlikely]] {
+    return answer_one_by_one(replies);
+  }
+  const std::span<std::byte> stream = replies.written();
+  const Command* command = commands_.data();
+  const Place* place = places_.data();
+  for (const Replies::Entry& reply : replies.entries()) {
+    std::byte* const bytes = stream.data() + reply.offset;
+    if (!is_read(*command->header)) {
+      cache(place->key_class, *command, true, {reply.status, {bytes, reply.bytes}});
+    }
+    const ReplyEntry entry{place->index, static_cast<std::uint8_t>(reply.status), 0, reply.bytes};
+    std::memcpy(bytes - sizeof entry, &entry, sizeof entry);
+    if (reply.bytes % 8 != 0) std::memset(bytes + reply.bytes, 0, 8 - reply.bytes % 8);
+    ++command;
+    ++place;
+  }
+  if (!replying_) return;
+  const dataplane::Slice in_place =
+      stream.size() >= kInPlaceBytesLeast ? caller_.take_replies() : dataplane::Slice();
+  if (in_place) return writer().add_in_place(in_place);
+  writer().add_entries(stream);
+}
+
+void Executor::answer_one_by_one(const Replies& replies) {
+  for (std::uint32_t i = 0; i < replies.count(); ++i) {
+    const Replies::Entry& reply = replies.entries()[i];
+    const Outcome outcome{reply.status, replies.bytes(reply)};
+    const bool reads = is_read(*commands_[i].header);
+    if (!reads) cache(places_[i].key_class, commands_[i], true, outcome);
+    if (!replying_) continue;
+    if (reply.bytes > kReplyBytesMax) {
+      writer().offer(places_[i].index, reply.status, caller_.long_reply(reply));
+    } else if (reads && reply.status == CommandStatus::kReplyDropped) {
+      writer().offer(places_[i].index, reply.status, {});
+    } else {
+      writer().add(places_[i].index, outcome.status, outcome.bytes);
+    }
+  }
+}
+
+void Executor::answer(std::uint32_t index, const CommandHeader& header, ClassId home,
+                      Outcome outcome) {
+  if (!is_read(header)) cache(home, {&header, {}}, false, outcome);
+  if (replying_) writer().add(index, outcome.status, outcome.bytes);
+}
+
+void Executor::commit(std::uint32_t index, const Command& command, ClassId home, Outcome outcome) {
+  if (!is_read(*command.header)) cache(home, command, true, outcome);
+  if (replying_) writer().add(index, outcome.status, outcome.bytes);
+}
+
+}  // namespace annulus::statemachine

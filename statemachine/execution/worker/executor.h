@@ -1,0 +1,116 @@
+// Executes the commands that one worker is given: it verifies what their client declared, calls the
+// services, caches the answers and writes the replies. Whoever calls it has made sure that no other
+// worker touches the same classes. The worker's core owns it.
+#pragma once
+
+#include <array>
+#include <cstdint>
+#include <optional>
+#include <span>
+#include <vector>
+
+#include "statemachine/execution/descriptor_reader.h"
+#include "statemachine/execution/execution_context.h"
+#include "statemachine/execution/worker/reply_writer.h"
+#include "statemachine/execution/worker/service_caller.h"
+
+namespace annulus::statemachine {
+
+class alignas(64) Executor {
+ public:
+  Executor(ExecutionContext& context, std::uint32_t worker, consensus::ReplyRings& replies,
+           WorkerCounters& counters);
+
+  /// Sends the replies that are complete. A new batch may be begun only when this returns true.
+  bool is_ready() { return writer_.flush(); }
+  /// Sends all replies so far. Nothing may be queued. Returns is_ready().
+  bool send() {
+    caller_.release_replies();
+    writer_.end_stream();
+    return writer_.flush();
+  }
+  /// Tells a client that all workers have dealt with its query. Returns false if that has to wait.
+  bool confirm_query(const Recipient& recipient) { return writer_.confirm_query(recipient); }
+
+  /// The following calls concern this descriptor. Nothing may be queued.
+  void select(const Descriptor& descriptor) {
+    select(descriptor,
+           descriptor.exclusive ? ServiceCaller::Mode::kExclusive : ServiceCaller::Mode::kShared);
+  }
+  void select(const Descriptor& descriptor, ServiceCaller::Mode mode);
+  void send_prepared_answers();
+
+  /// Executes a task and answers it, at the latest in the next flush(). A shared command is
+  /// executed whole.
+  void add(const Task& task);
+  /// Reads on as long as the tasks only have to join those that are queued, which most do. Returns
+  /// how many it has added.
+  std::uint32_t add_alike(DescriptorReader& reader, const ClassFilter& filter);
+  void flush() {
+    if (queued_ != 0) execute_queued();
+  }
+
+  // These steps are for commands whose answers are not given at once. Nothing may be queued.
+  /// Whether this replica has to execute the task at all. Counts it if not.
+  bool is_wanted(const Task& task);
+  /// Whether the task's index entry is right, and a read does not write.
+  bool is_valid(const Task& task);
+  /// The class that a valid task touches. It is the declared one, but a service that does not tell
+  /// its classes apart has only one, whatever the client takes it for.
+  ClassId home_of(ClassId declared) const {
+    return context_.state.answers.has_class(declared) ? declared
+                                                      : class_id(service_of(declared), 0);
+  }
+  ServiceCaller& caller() { return caller_; }
+  /// Caches the outcome of a write in `home`, and replies.
+  void answer(std::uint32_t index, const CommandHeader& header, ClassId home, Outcome outcome);
+  /// Does what answer() does for a command of one class that was executed before its decision, and
+  /// records that command.
+  void commit(std::uint32_t index, const Command& command, ClassId home, Outcome outcome);
+  /// Answers a task that is not valid.
+  void refuse(std::uint32_t index);
+  WorkerCounters& counters() { return counters_; }
+
+ private:
+  static constexpr std::uint32_t kQueuedMax = ServiceCaller::kCommandsMax;
+
+  void repeat(const Task& task);
+  void execute_queued();
+  std::uint32_t drop_invalid(std::uint32_t count);
+  void answer_queued(const Replies& replies);
+  void answer_one_by_one(const Replies& replies);
+  void cache(ClassId home, const Command& write, bool is_unrecorded, const Outcome& outcome);
+  ReplyWriter& writer();
+
+  struct Place {
+    ClassId key_class{};
+    std::uint16_t index = 0;
+    std::uint16_t run = 0;
+  };
+  /// A client may take a service that does not tell its classes apart for one that does.
+  bool may_declare(ClassId declared, ClassId routed) const {
+    if (declared == routed) [[likely]] {
+      return true;
+    }
+    const std::uint8_t service = service_of(routed);
+    return service_of(declared) == service && context_.services[service]->owned() == nullptr;
+  }
+  bool matches_index(const Command& command, const Place& place, const Route& route) const;
+
+  ExecutionContext& context_;
+  WorkerCounters& counters_;
+  ServiceCaller caller_;
+  ReplyWriter writer_;
+  const Descriptor* descriptor_ = nullptr;
+  bool replying_ = false;
+  std::optional<std::uint64_t> writer_position_;  // of the descriptor whose replies it collects
+  // Consecutive commands with the same service and verdict, which are executed together.
+  std::uint8_t service_ = 0;
+  Verdict verdict_{};
+  std::uint32_t queued_ = 0;
+  std::array<Command, kQueuedMax> commands_;
+  std::array<Place, kQueuedMax> places_;
+  std::array<Route, kQueuedMax> routes_;
+};
+
+}  // namespace annulus::statemachine

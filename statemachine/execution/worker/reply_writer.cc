@@ -1,0 +1,223 @@
+#include "statemachine/execution/worker/reply_writer.h"
+
+#include <algorithm>
+#include <cstring>
+#include <utility>
+
+#include "consensus/wire/long_reply_messages.h"
+#include "dataplane/hash.h"
+
+namespace annulus::statemachine {
+
+using consensus::kReplyStreamBytesMax;
+
+namespace {
+
+static_assert(kReplyStreamBytesMax == kReplyBytesMax + sizeof(ReplyEntry));
+static_assert(consensus::kOfferBytesMax == kLongReplyBytesMax);
+
+/// Each reply of a batch may be a stream, and one of the batch before may still have been open.
+constexpr std::uint32_t kStreamsPendingMax = 2 * kCommandsPerBatchMax;
+
+std::uint32_t first_entry_bytes(std::span<const std::byte> entries) {
+  return std::uint32_t{sizeof(ReplyEntry)} +
+         padded(reinterpret_cast<const ReplyEntry*>(entries.data())->bytes);
+}
+
+/// The bytes of as many whole entries as fit into `room`.
+std::uint32_t entries_within(std::span<const std::byte> entries, std::uint32_t room) {
+  if (entries.size() <= room) return static_cast<std::uint32_t>(entries.size());
+  std::uint32_t bytes = 0;
+  while (bytes + first_entry_bytes(entries.subspan(bytes)) <= room) {
+    bytes += first_entry_bytes(entries.subspan(bytes));
+  }
+  return bytes;
+}
+
+/// Returns a reference to `reply` that counts towards `total` for as long as anybody holds it.
+dataplane::Slice counted(const dataplane::Slice& reply,
+                         const std::shared_ptr<std::atomic<std::uint64_t>>& total) {
+  struct Counted : dataplane::Buffer {
+    dataplane::Slice reply;
+    std::shared_ptr<std::atomic<std::uint64_t>> total;
+  };
+  auto* const buffer = new Counted;
+  buffer->reply = reply;
+  buffer->total = total;
+  buffer->references.store(1, std::memory_order_relaxed);
+  buffer->capacity = reply.size();
+  buffer->data = buffer->reply.mutable_data();
+  buffer->release = [](dataplane::Buffer* released) {
+    const std::unique_ptr<Counted> own(static_cast<Counted*>(released));
+    own->total->fetch_sub(own->capacity, std::memory_order_relaxed);
+  };
+  total->fetch_add(reply.size(), std::memory_order_relaxed);
+  return dataplane::Slice::adopt(buffer, 0, reply.size());
+}
+
+}  // namespace
+
+ReplyWriter::ReplyWriter(const ReplyWriterOptions& options,
+                         dataplane::SpscRing<consensus::ReplyFrame>& out, WorkerCounters& counters)
+    : replica_(options.replica),
+      fragment_bytes_(consensus::fragment_bytes(options.frame_bytes_max)),
+      out_(out),
+      counters_(counters),
+      arena_(options.blocks, options.block_bytes),
+      offered_bytes_max_(options.offered_bytes_max) {
+  CHECK(options.block_bytes >= kReplyStreamBytesMax && options.blocks >= 2);
+  CHECK(consensus::cut(kReplyStreamBytesMax, fragment_bytes_, 0).count < 0xffff);
+  pending_.reserve(kStreamsPendingMax);
+}
+
+void ReplyWriter::begin(const Recipient& recipient) {
+  end_stream();
+  recipient_ = recipient;
+  stream_number_ = 0;
+}
+
+/// Makes room in the open stream or in a new one.
+bool ReplyWriter::make_room(std::uint32_t bytes) {
+  if (written_ + bytes <= std::min(arena_.room(), kReplyStreamBytesMax)) return true;
+  end_stream();
+  if (bytes <= arena_.room() || arena_.next_block()) return true;
+  counters_[WorkerCounter::kReplyDropNoBuffer].add();
+  return false;
+}
+
+void ReplyWriter::add(std::uint32_t command, CommandStatus status, std::span<const std::byte> reply,
+                      std::uint8_t partitions) {
+  if (reply.size() > kReplyBytesMax) [[unlikely]] {
+    const bool has_room = may_offer(reply.size());
+    return offer(command, status, has_room ? dataplane::copy_to_heap(reply) : dataplane::Slice(),
+                 partitions);
+  }
+  const auto bytes = static_cast<std::uint32_t>(reply.size());
+  const std::uint32_t needed = std::uint32_t{sizeof(ReplyEntry)} + padded(bytes);
+  if (!make_room(needed)) return;
+  std::byte* const place = arena_.at() + written_;
+  const ReplyEntry entry{static_cast<std::uint16_t>(command), static_cast<std::uint8_t>(status),
+                         partitions, bytes};
+  std::memcpy(place, &entry, sizeof entry);
+  if (bytes != 0) {
+    std::memset(place + needed - 8, 0, 8);
+    std::memcpy(place + sizeof entry, reply.data(), bytes);
+  }
+  written_ += needed;
+}
+
+bool ReplyWriter::may_offer(std::size_t bytes) const {
+  return offered_bytes_->load(std::memory_order_relaxed) + bytes <= offered_bytes_max_;
+}
+
+void ReplyWriter::offer(std::uint32_t command, CommandStatus status, const dataplane::Slice& reply,
+                        std::uint8_t partitions) {
+  const bool is_kept = reply && may_offer(reply.size());
+  counters_[is_kept ? WorkerCounter::kRepliesOffered : WorkerCounter::kReplyDropNoBuffer].add();
+  const std::uint64_t ticket =
+      is_kept ? dataplane::hash_bytes(reply.bytes(), recipient_.value.epoch) | 1U : 0;
+  const consensus::ReplyOffer offered{
+      ticket, reply.size(), fragment_bytes_, static_cast<std::uint8_t>(status), {}};
+  end_stream();
+  add(command, CommandStatus::kReplyDropped, std::as_bytes(std::span{&offered, 1}), partitions);
+  const bool is_written = written_ != 0;
+  end_stream();
+  if (!is_written || !is_kept) return;
+  Pending& pending = pending_[pending_first_ + pending_count_ - 1];
+  pending.offered = counted(reply, offered_bytes_);
+  pending.ticket = ticket;
+}
+
+bool ReplyWriter::confirm_query(const Recipient& recipient) {
+  if (!flush() || out_.full()) return false;
+  consensus::ReplyFrame frame{.to = recipient.to, .kind = consensus::ReplyFrame::Kind::kQueryDone};
+  frame.message.value = consensus::to_wire(recipient.value);
+  out_.push(std::move(frame));
+  return true;
+}
+
+void ReplyWriter::add_entries(std::span<const std::byte> entries) {
+  while (!entries.empty() && make_room(first_entry_bytes(entries))) {
+    const std::uint32_t room = std::min(arena_.room(), kReplyStreamBytesMax) - written_;
+    const std::uint32_t bytes = entries_within(entries, room);
+    std::memcpy(arena_.at() + written_, entries.data(), bytes);
+    written_ += bytes;
+    entries = entries.subspan(bytes);
+  }
+}
+
+void ReplyWriter::add_in_place(const dataplane::Slice& entries) {
+  end_stream();
+  for (std::uint32_t at = 0; at < entries.size();) {
+    const std::uint32_t bytes = entries_within(entries.bytes().subspan(at), kReplyStreamBytesMax);
+    queue(entries.part(at, bytes));
+    at += bytes;
+  }
+}
+
+void ReplyWriter::end_stream() {
+  if (written_ != 0) queue(arena_.commit(std::exchange(written_, 0)));
+}
+
+void ReplyWriter::queue(dataplane::Slice stream) {
+  const std::uint32_t place = pending_first_ + pending_count_++;
+  CHECK(place < kStreamsPendingMax);
+  Pending& pending = place < pending_.size() ? pending_[place] : pending_.emplace_back();
+  const std::uint64_t hash =
+      stream.size() <= fragment_bytes_ ? 0 : dataplane::hash_bytes(stream.bytes());
+  consensus::Reply& message = pending.frame.message;
+  message.value = consensus::to_wire(recipient_.value);
+  message.content_hash = hash ^ raw(recipient_.instance);
+  message.replica = static_cast<std::uint16_t>(recipient_.partitions << 8U | replica_);
+  message.stream = stream_number_++;
+  message.bytes = stream.size();
+  pending.frame.to = recipient_.to;
+  pending.frame.stale = recipient_.stale ? recipient_.instance : consensus::Instance{};
+  pending.frame.payload = std::move(stream);
+  pending.next_fragment = 0;
+  counters_[WorkerCounter::kReplyStreams].add();
+}
+
+bool ReplyWriter::push_pending() {
+  for (; pending_count_ > 0; ++pending_first_, --pending_count_) {
+    if (push_fragments(pending_[pending_first_])) continue;
+    counters_[WorkerCounter::kReplyRingFull].add();
+    return false;
+  }
+  pending_first_ = 0;
+  return true;
+}
+
+bool ReplyWriter::push_fragments(Pending& pending) {
+  if (pending.offered) [[unlikely]] {
+    if (out_.full()) return false;
+    consensus::ReplyFrame frame{.to = pending.frame.to,
+                                .payload = std::move(pending.offered),
+                                .kind = consensus::ReplyFrame::Kind::kOffered};
+    frame.message.content_hash = pending.ticket;
+    frame.message.fragment.bytes = fragment_bytes_;
+    out_.push(std::move(frame));
+  }
+  const std::uint32_t bytes = pending.frame.message.bytes;
+  const std::uint32_t count = consensus::cut(bytes, fragment_bytes_, 0).count;
+  for (; pending.next_fragment < count; ++pending.next_fragment) {
+    if (out_.full()) return false;
+    const consensus::Fragment fragment =
+        consensus::cut(bytes, fragment_bytes_, pending.next_fragment);
+    const std::uint32_t offset = fragment.offset();
+    consensus::ReplyFrame frame{
+        .to = pending.frame.to,
+        .message = pending.frame.message,
+        .payload = count == 1 ? std::move(pending.frame.payload)
+                              : pending.frame.payload.part(
+                                    offset, std::min(fragment.bytes, bytes - offset)),
+        .stale = pending.frame.stale};
+    frame.message.fragment = consensus::to_wire(fragment);
+    out_.push(std::move(frame));
+    counters_[WorkerCounter::kReplyFrames].add();
+  }
+  pending.frame.payload.reset();
+  return true;
+}
+
+}  // namespace annulus::statemachine

@@ -1,0 +1,202 @@
+#include "statemachine/execution/worker/service_caller.h"
+
+#include <algorithm>
+#include <cstring>
+
+#include "statemachine/conditional_group.h"
+#include "statemachine/execution/memory_limit.h"
+
+namespace annulus::statemachine {
+namespace {
+
+/// Replies below this size leave their memory as it is.
+constexpr std::size_t kReplyBytesWorthRenewing = 1U << 20U;
+
+}  // namespace
+
+ServiceCaller::ServiceCaller(ExecutionContext& context, std::uint32_t worker,
+                             consensus::HintBoard& hints, WorkerCounters& counters)
+    : context_(context),
+      worker_(worker),
+      counters_(counters),
+      router_(context.make_router()),
+      tails_(context, worker),
+      hints_(hints, worker),
+      memory_(kCommandsMax, context.options.reply_bytes_max, context.options.long_reply_bytes_max),
+      scratch_(memory_.take()),
+      replies_({scratch_.mutable_data(), scratch_.size()}, entries_,
+               context.options.reply_bytes_max, sizeof(ReplyEntry)),
+      group_reply_(context.options.long_reply_bytes_max) {}
+
+std::uint64_t ServiceCaller::memory_bytes(const EngineOptions& options) {
+  return ReplyMemory::bytes(kCommandsMax, options.reply_bytes_max, options.long_reply_bytes_max) +
+         options.long_reply_bytes_max;
+}
+
+void ServiceCaller::begin_replies(std::uint8_t service) {
+  if (replies_.has_used_long_room()) release_long_replies();
+  if (replies_.written().size() > kReplyBytesWorthRenewing) {
+    memory_.renew(scratch_, replies_.written().size());
+  }
+  replies_.clear();
+  const consensus::Versions& active = versions();
+  const EngineOptions& options = context_.options;
+  replies_.allow_long_replies(long_replies_, active.level() >= kLargeLevel
+                                                 ? options.long_reply_bytes_max
+                                                 : options.reply_bytes_max);
+  long_replies_.expect({});
+  replies_.set_versions(active.level(), active.of_service(service));
+  replies_.set_hints(hints_.sink());
+}
+
+void ServiceCaller::release_long_replies() {
+  long_replies_.clear();
+  ReplyMemory::shrink(scratch_);
+  replies_.clear();
+}
+
+void ServiceCaller::release_long_group() {
+  group_reply_.give_back(dataplane::Mapping::kGrain, group_reply_.size());
+  has_long_group_ = false;
+}
+
+Outcome ServiceCaller::only_reply() const {
+  CHECK(replies_.count() == 1);
+  return {entries_[0].status, replies_.bytes(entries_[0])};
+}
+
+const Replies& ServiceCaller::execute(std::uint8_t service, std::span<const Command> commands) {
+  begin_replies(service);
+  long_replies_.expect(commands);
+  Service& callee = *context_.executing[service];
+  const bool is_alone =
+      mode_ == Mode::kExclusive ||
+      (mode_ == Mode::kLoading && context_.storage.units.storage(service) == nullptr);
+  trace_.begin_call(callee, commands);
+  if (OwnedService* const owned = is_alone ? nullptr : callee.owned()) {
+    owned->execute_owned(worker_, commands, replies_);
+  } else {
+    callee.execute(commands, replies_);
+  }
+  trace_.end_call();
+  CHECK(replies_.count() == commands.size());
+  counters_[WorkerCounter::kRuns].add();
+  counters_[WorkerCounter::kExecuted].add(commands.size());
+  return replies_;
+}
+
+Outcome ServiceCaller::execute(std::uint8_t service, const Command& command, bool read_only) {
+  if (service == kSystemService) {
+    trace_.begin_group();
+    const Outcome outcome = execute_group(command.body, read_only);
+    trace_.end_group();
+    return outcome;
+  }
+  execute(service, {&command, 1});
+  if (!read_only && tails_.is_recording()) {
+    tails_.add_changes(service, command, entries_[0].status, nullptr);
+  }
+  return only_reply();
+}
+
+Outcome ServiceCaller::execute_part(std::uint8_t service, const Command& command,
+                                    const KeyClasses& classes, bool records) {
+  begin_replies(service);
+  Service& callee = *context_.executing[service];
+  trace_.begin_call(callee, {&command, 1});
+  callee.owned()->execute_part(worker_, command, classes, replies_);
+  trace_.end_call();
+  counters_[WorkerCounter::kRuns].add();
+  counters_[WorkerCounter::kExecuted].add();
+  if (records && tails_.is_recording()) {
+    tails_.add_changes(service, command, entries_[0].status, &classes);
+  }
+  return only_reply();
+}
+
+Outcome ServiceCaller::merge(std::uint8_t service, const Command& command,
+                             std::span<const PartAnswer> parts) {
+  begin_replies(service);
+  Service& callee = *context_.executing[service];
+  trace_.begin_call(callee, {&command, 1});
+  callee.owned()->merge(command, parts, replies_);
+  trace_.end_call();
+  return only_reply();
+}
+
+dataplane::Slice ServiceCaller::take_replies() {
+  if (!memory_.may_stay()) return {};
+  const auto bytes = static_cast<std::uint32_t>(replies_.written().size());
+  dataplane::Slice taken = scratch_.part(0, bytes);
+  memory_.renew(scratch_, bytes);
+  replies_ = Replies({scratch_.mutable_data(), scratch_.size()}, entries_,
+                     context_.options.reply_bytes_max, sizeof(ReplyEntry));
+  return taken;
+}
+
+Outcome ServiceCaller::execute_group(std::span<const std::byte> body, bool read_only) {
+  const auto parts = router_.parts_of({kSystemService, body});
+  const auto only_reads = [this](const AtomicCommand& part) { return router_.only_reads(part); };
+  if (!parts || (read_only && !std::ranges::all_of(*parts, only_reads))) {
+    counters_[WorkerCounter::kMalformedCommands].add();
+    return {CommandStatus::kMalformed, {}};
+  }
+  counters_[WorkerCounter::kAtomicGroups].add();
+  const auto& head = *reinterpret_cast<const AtomicHead*>(body.data());
+  if (mode_ == Mode::kExclusive && all_or_nothing(head) && !read_only && !has_room_for(*parts)) {
+    return {CommandStatus::kNoSpace, {}};
+  }
+  std::uint32_t used = 0;
+  bool drops_long = false;
+  // Effects are read from the state, so they are recorded before the next part changes it.
+  const bool records = !read_only && tails_.is_recording();
+  bool is_condition = conditional(head);
+  for (std::span<const AtomicCommand> rest = *parts; !rest.empty(); is_condition = false) {
+    const std::size_t most =
+        std::min<std::size_t>(is_condition || records ? 1 : kCommandsMax, rest.size());
+    std::size_t count = 0;
+    for (; count < most && rest[count].service == rest[0].service; ++count) {
+      group_commands_[count] = {nullptr, rest[count].body};
+    }
+    execute(rest[0].service, {group_commands_.data(), count});
+    if (records && !router_.only_reads(rest[0])) {
+      tails_.add_changes(rest[0].service, group_commands_[0], entries_[0].status, nullptr);
+    }
+    if (is_condition && entries_[0].status != CommandStatus::kOk) {
+      return {CommandStatus::kRefused, {}};
+    }
+    append_to_group(rest.size(), used, drops_long);
+    has_long_group_ |= used > dataplane::Mapping::kGrain;
+    rest = rest.subspan(count);
+  }
+  return {CommandStatus::kOk, {group_reply_.data(), used}};
+}
+
+bool ServiceCaller::has_room_for(std::span<const AtomicCommand> group) const {
+  return std::ranges::all_of(context_.services, [&](Service* service) {
+    const MemoryLimit* const limit = service == nullptr ? nullptr : service->memory_limit();
+    return limit == nullptr || limit->has_room_for(group, versions().level());
+  });
+}
+
+/// Appends the last replies to the group's. One that would leave no room for the entries of all
+/// `parts_left`, which include these, becomes kReplyDropped. After a long one, all later long ones
+/// do, because whether these were kept depends on how the parts were grouped into calls.
+void ServiceCaller::append_to_group(std::size_t parts_left, std::uint32_t& used, bool& drops_long) {
+  for (const Replies::Entry& part : replies_.entries()) {
+    const std::size_t room = replies_.reply_bytes_max() - used - parts_left-- * sizeof(ReplyEntry);
+    const bool is_long = replies_.is_long(part);
+    const bool fits = padded(part.bytes) <= room && !(is_long && drops_long);
+    drops_long |= is_long && !fits;
+    const CommandStatus status = fits ? part.status : CommandStatus::kReplyDropped;
+    const ReplyEntry entry{0, static_cast<std::uint8_t>(status), 0, fits ? part.bytes : 0};
+    std::byte* const place = group_reply_.data() + used;
+    std::memcpy(place, &entry, sizeof entry);
+    used += std::uint32_t{sizeof entry} + padded(entry.bytes);
+    if (entry.bytes == 0) continue;
+    std::memset(group_reply_.data() + used - 8, 0, 8);
+    std::memcpy(place + sizeof entry, replies_.bytes(part).data(), part.bytes);
+  }
+}
+
+}  // namespace annulus::statemachine

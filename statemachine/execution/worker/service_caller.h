@@ -1,0 +1,100 @@
+// Calls the services for one worker, and owns the memory that they write their replies to. It also
+// executes atomic groups. Replies stay valid until its next call.
+#pragma once
+
+#include <array>
+#include <cstdint>
+#include <span>
+
+#include "dataplane/mapping.h"
+#include "statemachine/execution/checkpointing/tail_writer.h"
+#include "statemachine/execution/execution_context.h"
+#include "statemachine/execution/worker/call_trace.h"
+#include "statemachine/execution/worker/hint_writer.h"
+#include "statemachine/execution/worker/long_reply_keeper.h"
+#include "statemachine/execution/worker/reply_memory.h"
+#include "statemachine/execution/worker_counters.h"
+
+namespace annulus::statemachine {
+
+struct Outcome {
+  CommandStatus status{};
+  std::span<const std::byte> bytes;
+};
+
+class ServiceCaller {
+ public:
+  /// So many commands go to a service in one call, so that their cache misses overlap.
+  static constexpr std::uint32_t kCommandsMax = 64;
+
+  enum class Mode : std::uint8_t {
+    kShared,     // Other workers execute too, and the sequencer has made sure that there is room.
+    kExclusive,  // No other worker executes anything, and services check their memory limits.
+    kLoading,    // kShared for the services that are stored by class, and kExclusive for the others
+  };
+
+  ServiceCaller(ExecutionContext& context, std::uint32_t worker, consensus::HintBoard& hints,
+                WorkerCounters& counters);
+  static std::uint64_t memory_bytes(const EngineOptions& options);
+
+  void set_mode(Mode mode) { mode_ = mode; }
+  /// Commands are executed under these versions instead of the active ones. Null ends that.
+  void replay_under(const consensus::Versions* versions) { replayed_ = versions; }
+  TailWriter& tails() { return tails_; }
+  HintWriter& hints() { return hints_; }
+  CallTrace& trace() { return trace_; }
+  Router& router() { return router_; }
+
+  /// Before each reply there is room for its ReplyEntry. It records nothing.
+  const Replies& execute(std::uint8_t service, std::span<const Command> commands);
+  /// Executes a command of a service, or with kSystemService an atomic group, and records what a
+  /// write has changed.
+  Outcome execute(std::uint8_t service, const Command& command, bool read_only);
+  Outcome execute_part(std::uint8_t service, const Command& command, const KeyClasses& classes,
+                       bool records);
+  Outcome merge(std::uint8_t service, const Command& command, std::span<const PartAnswer> parts);
+
+  /// Takes the memory of the last replies, if there is other memory to go on with.
+  dataplane::Slice take_replies();
+  /// One of the last replies, for which Replies::is_long() holds.
+  const dataplane::Slice& long_reply(const Replies::Entry& entry) const {
+    return long_replies_.slice(entry.offset);
+  }
+  /// Ends the validity of the last replies, and gives back the memory of long ones.
+  void release_replies() {
+    if (replies_.has_used_long_room()) release_long_replies();
+    if (has_long_group_) release_long_group();
+  }
+
+ private:
+  void begin_replies(std::uint8_t service);
+  void release_long_replies();
+  void release_long_group();
+  const consensus::Versions& versions() const {
+    return replayed_ != nullptr ? *replayed_ : context_.state.versions.active();
+  }
+  Outcome only_reply() const;
+  Outcome execute_group(std::span<const std::byte> body, bool read_only);
+  bool has_room_for(std::span<const AtomicCommand> group) const;
+  void append_to_group(std::size_t parts_left, std::uint32_t& used, bool& drops_long);
+
+  const ExecutionContext& context_;
+  const std::uint32_t worker_;
+  WorkerCounters& counters_;
+  Router router_;
+  TailWriter tails_;
+  HintWriter hints_;
+  Mode mode_ = Mode::kShared;
+  const consensus::Versions* replayed_ = nullptr;
+  ReplyMemory memory_;
+  dataplane::Slice scratch_;
+  std::array<Replies::Entry, kCommandsMax> entries_{};
+  Replies replies_;
+  CallTrace trace_{replies_};
+  LongReplyKeeper long_replies_;
+  dataplane::Mapping group_reply_;
+  bool has_long_group_ = false;  // has touched more of group_reply_ than is kept
+  std::array<Command, kCommandsMax> group_commands_;
+};
+
+}  // namespace annulus::statemachine

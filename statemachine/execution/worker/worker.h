@@ -1,0 +1,70 @@
+// Follows the ring of descriptors, executes the commands of the key classes that it owns, and sends
+// their replies. It waits for other workers only at a command that needs their classes and its own
+// together. With nothing decided to do, it executes proposed batches. One core owns it.
+#pragma once
+
+#include <atomic>
+#include <cstdint>
+#include <span>
+
+#include "dataplane/stage.h"
+#include "statemachine/execution/speculation/speculation.h"
+#include "statemachine/execution/worker/executor.h"
+#include "statemachine/execution/worker/part_collector.h"
+
+namespace annulus::statemachine {
+
+class Worker {
+ public:
+  Worker(ExecutionContext& context, Executor& executor, std::uint32_t number,
+         std::span<UnmergedBytes> unmerged);
+
+  dataplane::PollResult poll(Nanos now);
+
+  /// Any thread: it has finished all descriptors below this position, and what it did for them is
+  /// visible. Pairs with poll().
+  std::uint64_t finished() const { return finished_.load(std::memory_order_acquire); }
+
+ private:
+  enum class Step : std::uint8_t {
+    kProgress,
+    kIdle,     // until a descriptor is published, decided or cancelled
+    kWaiting,  // for another worker
+  };
+
+  Step step(std::uint64_t published);
+  void open(Descriptor& descriptor);
+  Step close();
+  bool has_task();
+  Step execute(Descriptor& descriptor);
+  Step seal(Descriptor& descriptor);
+  void execute_beside_images(const Task& task);
+  Step speculate(Descriptor& descriptor);
+  bool is_alone_in(const Descriptor& descriptor, const SharedCommand& command) const;
+  bool is_involved_in(const SharedCommand& command) const;
+  bool take_part(Descriptor& descriptor, SharedCommand& command);
+  bool meet(Descriptor& descriptor, SharedCommand& command);
+
+  ExecutionContext& context_;
+  Executor& executor_;
+  const std::uint32_t number_;
+  const std::uint64_t bit_;
+  PartCollector collector_;
+  Speculation speculation_;
+  ClassFilter owned_;
+  std::uint32_t ownership_version_ = 0;
+
+  // How far it has got.
+  std::uint64_t position_ = 0;
+  const ClassFilter* filter_ = nullptr;  // null until the descriptor at position_ is opened
+  DescriptorReader reader_;
+  Task task_;
+  bool holds_task_ = false;   // task_ was read and has not been done
+  bool has_arrived_ = false;  // at the meeting of task_
+  std::uint32_t tasks_in_turn_ = 0;
+  CopyBudget copies_;  // of this turn
+
+  alignas(64) std::atomic<std::uint64_t> finished_{0};
+};
+
+}  // namespace annulus::statemachine

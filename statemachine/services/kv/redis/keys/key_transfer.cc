@@ -1,0 +1,90 @@
+#include "statemachine/services/kv/redis/keys/key_transfer.h"
+
+#include <string>
+
+#include "statemachine/services/kv/redis/routing.h"
+
+namespace annulus::statemachine::kv::redis {
+namespace {
+
+/// A collection is moved in steps of this weight, so that it never needs its memory twice.
+constexpr std::uint64_t kMovedWeightPerStep = std::uint64_t{256} << 10U;
+
+StoredKey stored_key_of(const Keyspace& keys, const Key& key) {
+  return {space_for(key, keys.database()), key.name};
+}
+
+/// Gives the tree of `from` to the absent key `to`. Returns false if that cannot be done: pages
+/// belong to their class, and a journal has no record for it.
+bool hand_over_tree(Keyspace& keys, const Key& from, const Key& to) {
+  const KvEntry& entry = *find_entry(keys, from);
+  KvTable& table = keys.table();
+  const StoredKey source = stored_key_of(keys, from);
+  const StoredKey target = stored_key_of(keys, to);
+  const std::uint64_t source_hash = table.place_hash(source.bytes());
+  const std::uint64_t target_hash = table.place_hash(target.bytes());
+  if (entry.tree() == nullptr || keys.owner().journal != nullptr ||
+      class_of(source_hash) != class_of(target_hash)) {
+    return false;
+  }
+  const TreeHead head = *entry.tree();
+  const KvType type = entry.type();
+  const Expiry expiry = entry.expiry();
+  table.store_collection(keys.owner(), source_hash, source.bytes(), type, {}, kNoExpiry);
+  table.store_collection(keys.owner(), target_hash, target.bytes(), type,
+                         std::as_bytes(std::span{&head, 1}), expiry);
+  return true;
+}
+
+}  // namespace
+
+void move_items(Collection& source, Collection& target) {
+  target.set_expiry(source.expiry());
+  while (!source.empty()) {
+    const std::uint64_t step_end = target.weight() + kMovedWeightPerStep;
+    std::uint64_t count = 0;
+    for (; count < source.size() && target.weight() < step_end; ++count) {
+      target.insert(target.size(), source.at(count));
+    }
+    source.erase(0, count);
+    source.commit();
+    target.commit();
+  }
+}
+
+const KvEntry* find_entry(Keyspace& keys, const Key& key) {
+  CHECK(keys.may_access(key));
+  keys.commit();
+  const KvTable& table = keys.table();
+  const StoredKey stored = stored_key_of(keys, key);
+  return table.find(table.locate(table.place_hash(stored.bytes())), stored.bytes());
+}
+
+void copy_key(Keyspace& keys, const Key& from, const Key& to) {
+  const KvType type = *keys.type_of(from);
+  if (type == KvType::kString) {
+    keys.set_string(to, keys.copy_of_string(from), keys.expiry_of(from));
+  } else {
+    Collection& target = keys.overwrite(to, type);
+    const Collection& source = *keys.open(from, type);
+    for (std::uint64_t rank = 0; rank < source.size(); ++rank) target.insert(rank, source.at(rank));
+    target.set_expiry(source.expiry());
+  }
+  keys.commit();
+}
+
+void move_key(Keyspace& keys, const Key& from, const Key& to) {
+  const KvType type = *keys.type_of(from);
+  if (type == KvType::kString) {
+    const std::string value = keys.copy_of_string(from);
+    const Expiry expiry = keys.expiry_of(from);
+    keys.remove(from);
+    keys.set_string(to, value, expiry);
+  } else {
+    keys.remove(to);
+    if (!hand_over_tree(keys, from, to)) move_items(*keys.open(from, type), *keys.open(to, type));
+  }
+  keys.commit();
+}
+
+}  // namespace annulus::statemachine::kv::redis

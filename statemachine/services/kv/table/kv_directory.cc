@@ -1,0 +1,100 @@
+#include "statemachine/services/kv/table/kv_directory.h"
+
+#include <sys/mman.h>
+
+#include <algorithm>
+#include <bit>
+
+namespace annulus::statemachine::kv {
+
+namespace {
+
+/// Steps of a search among up to `places`, and the bytes of a row in which it stays. With its head
+/// such a row has an odd number of cache lines, or the classes would share cache sets.
+std::uint32_t steps_for(std::uint32_t places) {
+  return std::max(static_cast<std::uint32_t>(std::bit_width(places)), 3u);
+}
+std::size_t row_bytes(std::uint32_t steps) { return 64 + (std::size_t{8} << steps); }
+
+}  // namespace
+
+KvDirectory::KvDirectory(std::uint32_t segments_max)
+    : near_steps_(steps_for(segments_max / kKeyClasses)),
+      far_steps_(steps_for(segments_max)),
+      near_bytes_(row_bytes(near_steps_)),
+      far_bytes_(row_bytes(far_steps_) * kKeyClasses),
+      near_(near_bytes_ * kKeyClasses),
+      near_begin_(near_.data()),
+      far_(dataplane::map_memory(far_bytes_)) {
+  CHECK(segments_max < 1u << kPlaceIdBits);
+  // Huge pages would take as much memory as the classes could ever need.
+  (void)madvise(far_, far_bytes_, MADV_NOHUGEPAGE);
+  for (std::uint32_t c = 0; c < kKeyClasses; ++c) rows_[c] = near_row(c);
+}
+
+KvDirectory::~KvDirectory() { munmap(far_, far_bytes_); }
+
+KvDirectory::Row* KvDirectory::far_row(std::uint32_t key_class) const {
+  return reinterpret_cast<Row*>(far_ + key_class * row_bytes(far_steps_));
+}
+
+/// The class has no segments, or too many for a near row.
+Place KvDirectory::find_far(std::uint64_t hash, std::uint32_t& index) const {
+  const Row* const row = rows_[class_of(hash)];
+  if (row == near_row(class_of(hash))) return kNoPlace;
+  index = search(row->places(), far_steps_, hash);
+  return row->places()[index];
+}
+
+void KvDirectory::set(std::uint32_t key_class, std::uint32_t index, Place place) {
+  DCHECK(index < state(key_class).places);
+  rows_[key_class]->places()[index] = place;
+}
+
+void KvDirectory::insert(std::uint32_t key_class, std::uint32_t index, Place place) {
+  const std::uint32_t size = state(key_class).places++;
+  const bool near = rows_[key_class] == near_row(key_class);
+  const bool stays = near && size + 1 < 1u << near_steps_;
+  if (near && !stays) move_far(key_class, size);
+  Place* const all = rows_[key_class]->places();
+  std::copy_backward(all + index, all + size, all + size + 1);
+  all[index] = place;
+  if (!stays) return;
+  const auto wanted = static_cast<std::uint32_t>(std::bit_width(size + 1));
+  std::uint32_t steps = steps_.load(std::memory_order_relaxed);
+  while (steps < wanted &&
+         !steps_.compare_exchange_weak(steps, wanted, std::memory_order_relaxed)) {
+  }
+}
+
+/// A class with many more segments than others gets the room that all of them would need.
+void KvDirectory::move_far(std::uint32_t key_class, std::uint32_t size) {
+  Place* const from = rows_[key_class]->places();
+  Row* const to = far_row(key_class);
+  std::copy_n(from, size, to->places());
+  std::fill_n(from, size, kNoPlace);
+  rows_[key_class] = to;
+}
+
+void KvDirectory::erase(std::uint32_t key_class, std::uint32_t index) {
+  const std::uint32_t size = state(key_class).places--;
+  DCHECK(index < size);
+  Place* const all = rows_[key_class]->places();
+  std::copy(all + index + 1, all + size, all + index);
+  all[size - 1] = kNoPlace;
+}
+
+void KvDirectory::clear(std::uint32_t key_class) {
+  if (state(key_class) == KvClass{}) return;  // its memory may never have been touched
+  std::fill_n(rows_[key_class]->places(), state(key_class).places, kNoPlace);
+  rows_[key_class] = near_row(key_class);
+  state(key_class) = {};
+  weights_[key_class] = {};
+}
+
+void KvDirectory::clear() {
+  for (std::uint32_t c = 0; c < kKeyClasses; ++c) clear(c);
+  steps_.store(0, std::memory_order_relaxed);
+}
+
+}  // namespace annulus::statemachine::kv
