@@ -2,7 +2,7 @@
 #include <ctime>
 #include <initializer_list>
 
-#include "proxy/reply.h"
+#include "proxy/resp/reply.h"
 #include "tests/support/proxy_fixture.h"
 
 namespace annulus::proxy {

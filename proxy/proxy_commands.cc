@@ -5,7 +5,7 @@
 #include <utility>
 
 #include "proxy/proxy.h"
-#include "proxy/reply.h"
+#include "proxy/resp/reply.h"
 #include "statemachine/services/kv/redis/streams/stream_reads.h"
 
 namespace annulus::proxy {

@@ -4,7 +4,7 @@
 #include <string>
 
 #include "proxy/proxy.h"
-#include "proxy/reply.h"
+#include "proxy/resp/reply.h"
 #include "statemachine/services/kv/redis/databases.h"
 
 namespace annulus::proxy {

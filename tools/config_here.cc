@@ -10,8 +10,8 @@
 #include "dataplane/udp/udp_socket.h"
 #include "node/secret_file.h"
 #include "node/server.h"
-#include "proxy/password.h"
-#include "proxy/tls_context.h"
+#include "proxy/commands/password.h"
+#include "proxy/tls/tls_context.h"
 #include "tools/telemetry.h"
 
 namespace annulus::tools {

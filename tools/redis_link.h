@@ -8,7 +8,7 @@
 
 #include "dataplane/result.h"
 #include "dataplane/transport.h"
-#include "proxy/password.h"
+#include "proxy/commands/password.h"
 
 namespace annulus::tools {
 

@@ -7,7 +7,7 @@
 #include <string_view>
 
 #include "dataplane/result.h"
-#include "proxy/resp_parser.h"
+#include "proxy/resp/resp_parser.h"
 
 namespace {
 

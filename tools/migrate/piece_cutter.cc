@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "proxy/resp_parser.h"
+#include "proxy/resp/resp_parser.h"
 #include "statemachine/kv/kv_codec.h"
 #include "statemachine/services/kv/collections/item_run.h"
 

@@ -11,7 +11,7 @@
 #include <thread>
 #include <vector>
 
-#include "proxy/resp_parser.h"
+#include "proxy/resp/resp_parser.h"
 #include "statemachine/services/kv/kv_key_space.h"
 #include "tools/migrate/key_uploader.h"
 #include "tools/migrate/snapshot_writer.h"

@@ -3,7 +3,7 @@
 #include <cstdlib>
 #include <utility>
 
-#include "proxy/password.h"
+#include "proxy/commands/password.h"
 #include "statemachine/services/kv/kv_key_space.h"
 
 namespace annulus::tools {

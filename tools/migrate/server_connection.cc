@@ -14,7 +14,7 @@
 #include <csignal>
 #include <cstring>
 
-#include "proxy/tls_context.h"
+#include "proxy/tls/tls_context.h"
 
 namespace annulus::tools {
 namespace {

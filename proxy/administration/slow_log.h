@@ -1,0 +1,50 @@
+// The latest commands of one proxy that waited long for the cluster, and SLOWLOG, which shows them.
+#pragma once
+
+#include <cstdint>
+#include <span>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "proxy/administration/command_trace.h"
+#include "proxy/connection/connection.h"
+#include "proxy/resp/resp_writer.h"
+
+namespace annulus::proxy {
+
+class SlowLog {
+ public:
+  static constexpr std::int64_t kEntriesMax = 100'000;
+
+  /// A negative threshold turns the log off. If there are too many entries, the oldest are dropped.
+  void configure(std::int64_t threshold_us, std::size_t entries_max);
+
+  bool wants(Nanos waited) const { return waited >= threshold_; }
+  void add(const CommandTrace& trace, Nanos waited, const Connection& connection,
+           std::int64_t unix_seconds);
+
+  /// Answers SLOWLOG GET.
+  void get(std::span<const std::string_view> arguments, RespWriter& writer) const;
+  std::size_t size() const { return entries_.size(); }
+  void clear();
+
+ private:
+  struct Entry {
+    CommandTrace trace;
+    std::int64_t id = 0;
+    std::int64_t unix_seconds = 0;
+    Nanos waited = 0;
+    sockaddr_in peer{};
+    std::string client_name;
+  };
+
+  Nanos threshold_ = kNever;
+  std::size_t entries_max_ = 0;
+  // A ring whose entries are reused, because every command is slow when the proxy is busiest.
+  std::vector<Entry> entries_;
+  std::size_t oldest_ = 0;
+  std::int64_t id_next_ = 0;
+};
+
+}  // namespace annulus::proxy

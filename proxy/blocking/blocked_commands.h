@@ -1,0 +1,134 @@
+// Makes BLPOP and the other blocking commands wait. Replicas never wait: they answer that they have
+// found nothing. Such a command is attempted again when a hint names one of its keys, and every
+// second. Commands that want the same thing from a key form a line, of which only the front is
+// woken. An attempt may take an element, so it is never given up, and nothing else ends its
+// command.
+#pragma once
+
+#include <algorithm>
+#include <cstdint>
+#include <deque>
+#include <map>
+#include <set>
+#include <span>
+#include <string_view>
+#include <unordered_map>
+#include <utility>
+#include <vector>
+
+#include "proxy/blocking/patient_sessions.h"
+#include "proxy/cluster/cluster_time.h"
+#include "proxy/connection/connection_outlet.h"
+
+namespace annulus::proxy {
+
+class BlockedCommands {
+ public:
+  /// The tags of its attempts have this bit.
+  static constexpr std::uint64_t kTagBit = std::uint64_t{1} << 63U;
+  /// Each window reserves half a MiB in the cluster, which is the most that a session can.
+  static constexpr PatientSessions::Options kSessions{
+      .sessions_max = 16, .window = 8, .reply_bytes = 65'000};
+
+  /// A command whose first attempt cannot be sent within `patience` fails. Commands take their
+  /// memory from `budget_bytes` for as long as they wait, except for a small amount each.
+  BlockedCommands(statemachine::PartitionedClient& client, std::uint8_t service, ClusterTime& time,
+                  ConnectionOutlet& outlet, Nanos patience, std::uint64_t& budget_bytes);
+
+  static bool may_block(const CommandInfo& command, redis::Arguments arguments) {
+    const auto is_block = [](std::string_view word) { return equals_ignoring_case(word, "block"); };
+    return command.has(redis::kBlocking) &&
+           (command.group != "stream" || std::ranges::any_of(arguments, is_block));
+  }
+  /// Parks a connection that has no other command pending. `body` is a valid Redis body. Returns
+  /// the error for the client if the command exceeds a limit, and otherwise nothing.
+  std::string_view start(Connection& connection, std::uint32_t place, std::vector<std::byte> body,
+                         Nanos now);
+  /// Ends the wait as a timeout does, or with an error. An attempt in flight may still succeed.
+  void unblock(Connection& connection, bool with_error);
+  /// The connection is closing, and gets no further attempt.
+  void abandon(Connection& connection);
+  /// The connection is being freed.
+  void forget(Connection& connection);
+
+  void on_hint(std::uint64_t topic, Nanos now);
+  void on_answer(const statemachine::Completion& completion, Nanos now);
+  /// Call it before new commands are read, so that those who were woken come first.
+  void poll(Nanos now);
+  Nanos deadline(Nanos now) const;
+
+ private:
+  /// Tickets rise in the order in which commands arrive.
+  using Ticket = std::uint64_t;
+
+  /// The tag of a question for a key's TTL has this bit, too.
+  static constexpr std::uint64_t kExpiryTagBit = std::uint64_t{1} << 60U;
+
+  struct Line {
+    std::set<Ticket> waiters;
+    bool may_have_changed = false;  // since its first waiter's last attempt was begun
+    std::uint32_t successes = 0;    // in a row. So many waiters are woken together.
+  };
+  /// By the key's topic, and by what the waiters want from the key.
+  using Lines = std::map<std::pair<std::uint64_t, std::uint64_t>, Line>;
+
+  enum class State : std::uint8_t {
+    kDeferred,  // Its first attempt must not overtake older waiters that are being woken.
+    kQueued,
+    kInFlight,
+    kWaiting,
+  };
+  enum class Ending : std::uint8_t { kTimeout, kUnblockedError, kHungUp };
+
+  struct Waiter {
+    Ticket ticket = 0;
+    Connection* connection = nullptr;
+    std::vector<std::byte> body;
+    std::vector<Lines::iterator> lines;
+    std::uint64_t charged_bytes = 0;  // taken from the budget
+    std::uint32_t place = 0;
+    std::uint8_t flags = 0;
+    bool muted = false;
+    State state = State::kDeferred;
+    Ending ending = Ending::kTimeout;
+    Nanos arrived_at = 0;
+    Nanos ends_at = kNever;
+    Nanos timer = kNever;
+    bool reads_group = false;      // Its wait ends when one of its keys expires.
+    bool will_ask_expiry = false;  // when its timer fires
+
+    bool is_attempting() const { return state == State::kQueued || state == State::kInFlight; }
+  };
+
+  void join_lines(Waiter& waiter);
+  bool is_being_woken(const Line& line) const;
+  void note_change(Lines::iterator line);
+  void wake(Line& line, Nanos now);
+  void queue(Waiter& waiter);
+  void send_queued(Nanos now);
+  void keep_waiting(Waiter& waiter, std::string_view answer, Nanos now);
+  void set_timer(Waiter& waiter, Nanos at);
+  void on_timer(Waiter& waiter, Nanos now);
+  void ask_expiry(const Waiter& waiter, Nanos now);
+  void learn_expiry(Waiter& waiter, std::string_view reply, Nanos now);
+  void end_early(Connection& connection, Ending ending);
+  void end_unserved(Waiter& waiter);
+  void remove(Waiter& waiter);
+
+  statemachine::PartitionedClient& client_;
+  ClusterTime& time_;
+  ConnectionOutlet& outlet_;
+  const Nanos patience_;
+  std::uint64_t& budget_bytes_;
+  PatientSessions sessions_;
+  Ticket ticket_last_ = 0;
+  std::unordered_map<Ticket, Waiter> waiters_;
+  Lines lines_;
+  std::vector<Lines::key_type> lines_to_wake_;  // They may be gone.
+  std::deque<Ticket> queued_;                   // They may be gone.
+  std::set<std::pair<Nanos, Ticket>> timers_;
+  Nanos wake_all_at_ = kNever;
+  Nanos woke_all_at_ = 0;
+};
+
+}  // namespace annulus::proxy

@@ -1,0 +1,47 @@
+#include "proxy/blocking/patient_sessions.h"
+
+#include <algorithm>
+
+namespace annulus::proxy {
+namespace {
+
+constexpr Nanos kNoDeadline = Nanos{10} * 365 * 24 * 3'600 * kSecond;
+constexpr Nanos kPauseAfterRefusal = 100 * kMillisecond;
+
+}  // namespace
+
+statemachine::SubmitOutcome PatientSessions::submit(const Command& command, Nanos now) {
+  using statemachine::SessionState;
+  using statemachine::SubmitOutcome;
+  bool is_opening = false;
+  for (auto session = sessions_.begin(); session != sessions_.end();) {
+    const SessionState state = client_.session_state(*session);
+    if (state != SessionState::kReady && state != SessionState::kOpening) {
+      if (state == SessionState::kRefused) open_again_at_ = now + kPauseAfterRefusal;
+      client_.close_session(*session, now);
+      session = sessions_.erase(session);
+      continue;
+    }
+    is_opening |= state == SessionState::kOpening;
+    std::span<std::byte> body;
+    const SubmitOutcome outcome =
+        client_.submit(command.place, *session, service_, command.flags,
+                       static_cast<std::uint32_t>(command.body.size()), command.tag, now, body,
+                       kNoDeadline, command.stream);
+    if (outcome == SubmitOutcome::kAccepted) std::ranges::copy(command.body, body.begin());
+    if (outcome != SubmitOutcome::kWindowFull && outcome != SubmitOutcome::kSessionNotReady) {
+      return outcome;
+    }
+    ++session;
+  }
+  if (!is_opening) open_another(now);
+  return SubmitOutcome::kBusy;
+}
+
+void PatientSessions::open_another(Nanos now) {
+  if (sessions_.size() == options_.sessions_max || now < open_again_at_) return;
+  const auto opened = client_.open_session(options_.window, options_.reply_bytes);
+  if (opened) sessions_.push_back(*opened);
+}
+
+}  // namespace annulus::proxy

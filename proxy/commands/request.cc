@@ -1,0 +1,238 @@
+#include "proxy/commands/request.h"
+
+#include <algorithm>
+#include <charconv>
+#include <cstring>
+#include <random>
+
+namespace annulus::proxy {
+namespace {
+
+using redis::kNotInteger;
+using redis::kSyntaxError;
+using redis::NativeShape;
+using statemachine::btree::BtreeOp;
+using statemachine::kv::KvOp;
+
+/// A key of the B-tree: unsigned decimal; "-" and "+" are the ends of the key space.
+bool parse_btree_key(std::string_view text, std::uint64_t& key) {
+  if (text == "-" || text == "+") {
+    key = text == "-" ? 0 : ~std::uint64_t{0};
+    return true;
+  }
+  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), key);
+  return !text.empty() && error == std::errc{} && end == text.data() + text.size();
+}
+
+/// A request as part of an atomic command.
+template <typename AnyRequest>
+std::uint32_t part_bytes(const AnyRequest& request) {
+  return static_cast<std::uint32_t>(sizeof(statemachine::AtomicPart) +
+                                    statemachine::padded(body_bytes(request)));
+}
+template <typename AnyRequest>
+void write_part(std::uint8_t service, const AnyRequest& request, std::byte* to) {
+  statemachine::AtomicPart part{};
+  part.service = service;
+  part.bytes = body_bytes(request);
+  std::memcpy(to, &part, sizeof(part));
+  encode(request, {to + sizeof(part), part.bytes});
+}
+
+}  // namespace
+
+Request::Request(ServiceIds services, ClusterTime& time) : services_(services), time_(time) {
+  std::random_device entropy;
+  redis_.seed = entropy();
+  native_.set_seed(entropy());
+}
+
+inline void Request::begin(const CommandInfo& command, Strings arguments) {
+  unsupported_ = false;
+  level_use_ = redis::LevelUse::kNone;
+  service_ = services_.kv;
+  native_.begin(command, arguments);
+}
+
+/// Takes over what was translated, unless that has ended with `error`.
+std::string_view Request::finish_kv(std::string_view error) {
+  if (!error.empty()) return error;
+  shape_ = native_shape(native_.shape);
+  flags_ = statemachine::kv::read_only(native_.request.op) ? statemachine::kReadOnly : 0;
+  body_bytes_ = statemachine::kv::body_bytes(native_.request);
+  return {};
+}
+
+std::string_view Request::prepare_watch(Strings arguments) {
+  begin(*find_command("watch"), arguments);
+  const std::string_view error =
+      finish_kv(native_.finish_items(KvOp::kWatchKeys, {}, arguments.subspan(1)));
+  shape_ = ReplyShape::kWatch;
+  return error;
+}
+
+void Request::prepare_key_count() {
+  using statemachine::kv::KvScope;
+  begin(*find_command("info"), {});
+  const KvScope scope = at_redis_level_ ? KvScope{KvScope::kEvery} : KvScope{};
+  finish_kv(native_.finish_scope(KvOp::kCount, {}, scope));
+  shape_ = ReplyShape::kKeyCount;
+}
+
+void Request::prepare_status() {
+  begin(*find_command("info"), {});
+  native_.request.op = KvOp::kStatus;
+  finish_kv();
+  shape_ = ReplyShape::kStatus;
+}
+
+void Request::prepare_script_usage() {
+  static constexpr std::array kArguments = {redis::lua::kScriptUsageCommand};
+  begin(*find_command(kArguments[0]), kArguments);
+  prepare_redis(native_.command(), kArguments);
+  shape_ = ReplyShape::kScriptUsage;
+}
+
+void Request::prepare_redis(const CommandInfo& command, Strings arguments) {
+  level_use_ = redis::LevelUse::kRequires;
+  redis_.seed = redis_.seed + 1;
+  redis_.time = static_cast<std::uint64_t>(time_.now_ms());
+  shape_ = ReplyShape::kResp;
+  flags_ = command.has(redis::kWrites) ? 0 : statemachine::kReadOnly;
+  body_bytes_ = static_cast<std::uint32_t>(redis::body_bytes(arguments));
+}
+
+std::string_view Request::prepare(const CommandInfo& command, Strings arguments) {
+  begin(command, arguments);
+  if (command.translate != nullptr && (command.execute == nullptr || !at_redis_level_)) [[likely]] {
+    if (command.execute != nullptr) level_use_ = redis::LevelUse::kDepends;
+    const std::string_view error = finish_kv(command.translate(native_));
+    if (native_.request.op == KvOp::kClear && command.name == "flushall") add_btree_clear();
+    return error;
+  }
+  if (command.id != CommandId::kNone) return prepare_own(command, arguments);
+  if (command.group == "scripting") {
+    const Strings sent = scripts_.rewrite(command, arguments);
+    begin(*redis::find_command(sent), sent);
+  }
+  prepare_redis(native_.command(), native_.arguments());
+  return {};
+}
+
+/// For the commands with redis::kOrdered, and a CONFIG SET for the cluster.
+std::string_view Request::prepare_own(const CommandInfo& command, Strings arguments) {
+  if (configures_script_budget(command, arguments)) return prepare_script_budget(arguments);
+  if (command.id == CommandId::kConfigSet) return prepare_config_set(arguments);
+  return prepare_btree(command.id, arguments);
+}
+
+/// FLUSHALL empties both services in one atomic command.
+void Request::add_btree_clear() {
+  if (services_.btree == 0) return;
+  service_ = statemachine::kSystemService;
+  btree_ = {.op = BtreeOp::kClear};
+  body_bytes_ = sizeof(statemachine::AtomicHead) + part_bytes(native_.request) + part_bytes(btree_);
+}
+
+bool Request::sets_expiry() const {
+  if (shape_ == ReplyShape::kResp) return native_.command().group == "scripting";
+  const KvOp op = native_.request.op;
+  return op == KvOp::kPutTimed || op == KvOp::kExpire || op == KvOp::kReadAndExpire;
+}
+
+/// Scripts with declared keys have other names here, and cannot publish.
+PublishLoad Request::redis_publish_load() const {
+  const CommandInfo& command = native_.command();
+  if (!command.has(redis::kWrites)) return {};
+  if (command.group == "pubsub") return {.bytes = body_bytes_};
+  const bool is_script =
+      command.name == "eval" || command.name == "evalsha" || command.name == "fcall";
+  return is_script ? PublishLoad{.bytes = body_bytes_, .scripts = 1} : PublishLoad{};
+}
+
+std::string_view Request::prepare_btree(CommandId id, Strings arguments) {
+  namespace btree = statemachine::btree;
+  if (services_.btree == 0) {
+    unsupported_ = true;
+    return "ERR this cluster has no B-tree service: add it to its configuration";
+  }
+  service_ = services_.btree;
+  btree_ = {};
+  if (!parse_btree_key(arguments[1], btree_.key)) return kNotInteger;
+  if (id == CommandId::kBtInsert) {
+    btree_.op = BtreeOp::kInsert;
+    btree_.value = statemachine::kv::as_bytes(arguments[2]);
+    if (btree_.value.size() > btree::kValueBytesMax) {
+      return native_.value_error(btree_.value.size(), btree::kValueBytesMax);
+    }
+    shape_ = native_shape(NativeShape::kInteger);
+  } else if (id == CommandId::kBtDelete) {
+    btree_.op = BtreeOp::kDelete;
+    shape_ = native_shape(NativeShape::kOneOrZero);
+  } else {
+    if (!parse_btree_key(arguments[2], btree_.last)) return kNotInteger;
+    btree_.op = id == CommandId::kBtRange ? BtreeOp::kRange : BtreeOp::kCount;
+    shape_ =
+        id == CommandId::kBtRange ? ReplyShape::kBtreeRange : native_shape(NativeShape::kInteger);
+    if (arguments.size() > 3) {  // BT.RANGE first last LIMIT count
+      if (arguments.size() != 5 || !equals_ignoring_case(arguments[3], "LIMIT")) {
+        return kSyntaxError;
+      }
+      std::int64_t limit = 0;
+      if (!parse_integer(arguments[4], limit) || limit <= 0 || limit > UINT32_MAX) {
+        return "ERR LIMIT is a count of entries, from 1";
+      }
+      btree_.limit = static_cast<std::uint32_t>(limit);
+    }
+  }
+  flags_ = btree::read_only(btree_.op) ? statemachine::kReadOnly : 0;
+  body_bytes_ = btree::body_bytes(btree_);
+  return {};
+}
+
+std::uint32_t Request::long_value_bytes() const {
+  if (body_bytes_ <= kOrdinaryValueBytes || service_ != services_.kv) return 0;
+  std::size_t longest = native_.request.value.size();
+  for (const statemachine::kv::Bytes item : native_.request.items)
+    longest = std::max(longest, item.size());
+  return longest > kOrdinaryValueBytes ? static_cast<std::uint32_t>(longest) : 0;
+}
+
+std::uint32_t Request::reply_bytes_likely() const {
+  std::uint64_t values = 0;
+  if (shape_ == native_shape(NativeShape::kBulk) || shape_ == native_shape(NativeShape::kOldValue))
+    values = 1;
+  if (shape_ == native_shape(NativeShape::kValues)) values = native_.request.items.size();
+  const bool keys =
+      shape_ == native_shape(NativeShape::kScan) || shape_ == native_shape(NativeShape::kKeys);
+  if (keys || shape_ == ReplyShape::kBtreeRange) return statemachine::kReplyBytesMax;
+  const std::uint64_t bytes = values * (kOrdinaryValueBytes + 16);
+  return static_cast<std::uint32_t>(std::min<std::uint64_t>(bytes, statemachine::kReplyBytesMax));
+}
+
+void Request::encode_clear_all(std::span<std::byte> body) const {
+  std::memset(body.data(), 0, body.size());  // padding too
+  statemachine::AtomicHead head{};
+  head.kind = static_cast<std::uint8_t>(statemachine::SystemCommand::kAtomic);
+  head.count = 2;
+  std::memcpy(body.data(), &head, sizeof(head));
+  std::byte* const parts = body.data() + sizeof(head);
+  write_part(services_.kv, native_.request, parts);
+  write_part(services_.btree, btree_, parts + part_bytes(native_.request));
+}
+
+void Request::encode(std::span<std::byte> body) const {
+  if (shape_ == ReplyShape::kResp || shape_ == ReplyShape::kScriptUsage) {
+    statemachine::kv::redis::encode(redis_, native_.arguments(), body);
+  } else if (shape_ == ReplyShape::kLimit) {
+    std::memcpy(body.data(), &limit_, sizeof(limit_));
+  } else if (service_ == statemachine::kSystemService) {
+    encode_clear_all(body);
+  } else if (service_ == services_.kv) {
+    statemachine::kv::encode(native_.request, body);
+  } else {
+    statemachine::btree::encode(btree_, body);
+  }
+}
+
+}  // namespace annulus::proxy

@@ -1,0 +1,149 @@
+// From the arguments of a Redis command to the body of a replicated one. A Request refers to the
+// arguments it was prepared from and is used at once.
+#pragma once
+
+#include <algorithm>
+#include <array>
+#include <cstdint>
+#include <memory>
+#include <span>
+#include <string_view>
+
+#include "proxy/cluster/cluster_time.h"
+#include "proxy/commands/command_table.h"
+#include "proxy/commands/parallel_scripts.h"
+#include "proxy/pubsub/publish_load.h"
+#include "proxy/resp/resp_parser.h"
+#include "statemachine/btree/btree_codec.h"
+#include "statemachine/kv/kv_codec.h"
+#include "statemachine/services/kv/redis/body.h"
+#include "statemachine/services/kv/redis/lua/script_usage.h"
+#include "statemachine/services/kv/redis/translation.h"
+
+namespace annulus::proxy {
+
+/// Ids of the two services in the cluster's config.
+struct ServiceIds {
+  std::uint8_t kv = 0;
+  std::uint8_t btree = 0;  // 0: the cluster has none
+};
+
+/// How the cluster's answer becomes a Redis reply (see render_reply()).
+enum class ReplyShape : std::uint8_t {
+  kFirstOwn = 64,  // Those below it are a redis::NativeShape; see native_shape().
+  kBtreeRange,     // an array of keys and values
+  kWatch,          // +OK; the proxy keeps the reply
+  kLimit,          // +OK; refused with the largest possible limit
+  kOffset,         // +OK; the proxy keeps the reply
+  kResp,           // the reply as it is
+  // See transaction.h:
+  kTransaction,  // an array of such replies
+  kParts,        // such replies, one after the other
+  kCondition,    // nothing: without it there are no other replies
+  kKeyCount,     // nothing; a command of the proxy's own that follows reports the number
+  kStatus,       // nothing; a command of the proxy's own that follows reports the KvStatus
+  kScriptUsage,  // nothing; the INFO that follows reports the ScriptUsage
+};
+
+/// Replies are taken to hold no longer values until one is seen.
+constexpr std::uint32_t kOrdinaryValueBytes = 48 * 1024;
+
+constexpr ReplyShape native_shape(redis::NativeShape shape) {
+  return static_cast<ReplyShape>(shape);
+}
+
+/// Whether it is a CONFIG GET or CONFIG SET of one script budget, which becomes SCRIPT BUDGET.
+bool configures_script_budget(const CommandInfo& command, redis::Arguments arguments);
+
+class Request final : private redis::SenderClock {
+ public:
+  /// `time` outlives this.
+  Request(ServiceIds services, ClusterTime& time);
+
+  /// Reads the arguments (the command's name first; their number fits its arity). Empty on success,
+  /// otherwise the error for the client, valid until the next call.
+  std::string_view prepare(const CommandInfo& command, std::span<const std::string_view> arguments);
+
+  /// The following commands are of a client that speaks this protocol.
+  void set_resp3(bool resp3) { redis_.flags = resp3 ? statemachine::kv::redis::kResp3 : 0; }
+
+  /// The following commands are for this database.
+  void set_database(std::uint8_t database) {
+    redis_.database = database;
+    native_.set_database(database);
+  }
+  /// The cluster has reached redis::kRedisLevel. Until then commands are prepared for the level
+  /// before it, and the caller must mind level_use().
+  void on_redis_level() {
+    at_redis_level_ = true;
+    native_.set_redis_level(true);
+  }
+  redis::LevelUse level_use() const { return std::max(level_use_, native_.level_use()); }
+
+  /// Asks for the number of keys, or at redis::kRedisLevel for the KvDatabaseCounts, for a command
+  /// of the proxy's own.
+  void prepare_key_count();
+  /// Asks for the store's KvStatus, for a command of the proxy's own.
+  void prepare_status();
+  /// Asks for the ScriptUsage, for INFO. See script_usage.h for where it may be sent.
+  void prepare_script_usage();
+  /// Asks for what WATCH has to keep (KvOp::kWatchKeys). As prepare().
+  std::string_view prepare_watch(std::span<const std::string_view> arguments);
+  /// Why the last prepare() failed: what Redis would have executed has no counterpart here. False:
+  /// Redis answers an error, too.
+  bool unsupported() const { return unsupported_ || native_.is_beyond_limits(); }
+
+  /// The system service for what is an atomic command itself (FLUSHALL), and for a limit.
+  std::uint8_t service() const { return service_; }
+  std::uint8_t flags() const { return flags_; }  // of statemachine::CommandFlag
+  ReplyShape shape() const { return shape_; }
+  /// It lets a key expire some time.
+  bool sets_expiry() const;
+  PublishLoad publish_load() const {
+    return shape_ == ReplyShape::kResp ? redis_publish_load() : PublishLoad{};
+  }
+  /// How long the reply may be, if no value in it is longer than kOrdinaryValueBytes.
+  std::uint32_t reply_bytes_likely() const;
+  /// Of the longest value to be written, if that is over kOrdinaryValueBytes; else 0.
+  std::uint32_t long_value_bytes() const;
+  std::uint32_t body_bytes() const { return body_bytes_; }
+  /// Writes the whole body: body_bytes() of them.
+  void encode(std::span<std::byte> body) const;
+
+ private:
+  using Strings = std::span<const std::string_view>;
+
+  std::int64_t now_ms() override { return time_.now_ms(); }
+  std::int64_t offset_ms() override { return time_.offset_ms(); }
+  bool is_wrong() override { return time_.cluster_is_wrong(); }
+
+  void begin(const CommandInfo& command, Strings arguments);
+  void prepare_redis(const CommandInfo& command, Strings arguments);
+  std::string_view prepare_own(const CommandInfo& command, Strings arguments);
+  std::string_view prepare_config_set(Strings arguments);
+  std::string_view prepare_script_budget(Strings arguments);
+  std::string_view prepare_btree(CommandId id, Strings arguments);
+  std::string_view finish_kv(std::string_view error = {});
+  PublishLoad redis_publish_load() const;
+  void add_btree_clear();
+  void encode_clear_all(std::span<std::byte> body) const;
+
+  ServiceIds services_;
+  ClusterTime& time_;
+  ParallelScripts scripts_;
+  std::array<std::string_view, 4> budget_arguments_;
+  std::string budget_value_;
+  bool unsupported_ = false;
+  std::uint8_t service_ = 0;
+  std::uint8_t flags_ = 0;
+  ReplyShape shape_{};
+  std::uint32_t body_bytes_ = 0;
+  bool at_redis_level_ = false;
+  redis::LevelUse level_use_{};
+  redis::Translation native_{*this};
+  statemachine::btree::BtreeRequest btree_;
+  statemachine::kv::redis::BodyHead redis_;
+  statemachine::LimitCommand limit_;
+};
+
+}  // namespace annulus::proxy

@@ -1,0 +1,249 @@
+// INFO: what the proxy says of itself and of the cluster, in the fields that Redis' tools read.
+#include <sys/resource.h>
+#include <sys/utsname.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cstdio>
+#include <string>
+
+#include "proxy/commands/local_commands.h"
+
+namespace annulus::proxy {
+namespace {
+
+bool wanted(std::span<const std::string_view> arguments, std::string_view section) {
+  const bool by_default = section != "commandstats";
+  if (arguments.size() == 1) return by_default;
+  for (std::string_view argument : arguments.subspan(1)) {
+    if (equals_ignoring_case(argument, section) ||
+        (by_default && equals_ignoring_case(argument, "default")) ||
+        equals_ignoring_case(argument, "all") || equals_ignoring_case(argument, "everything")) {
+      return true;
+    }
+  }
+  return false;
+}
+
+/// Of this process, in which other nodes of an embedded cluster live, too.
+std::uint64_t resident_bytes() {
+  unsigned long long pages = 0;
+  std::FILE* const file = std::fopen("/proc/self/statm", "r");
+  if (file == nullptr) return 0;
+  if (std::fscanf(file, "%*u %llu", &pages) != 1) pages = 0;
+  std::fclose(file);
+  return pages * static_cast<std::uint64_t>(sysconf(_SC_PAGESIZE));
+}
+
+std::string mebibytes(std::uint64_t bytes) {
+  char text[32];
+  std::snprintf(text, sizeof(text), "%.2fM", static_cast<double>(bytes) / (1 << 20));
+  return text;
+}
+
+/// "# Name", then lines of "field:value".
+class Text {
+ public:
+  void section(std::string_view name) {
+    if (!text_.empty()) text_ += "\r\n";
+    text_ += "# ";
+    text_ += name;
+    text_ += "\r\n";
+  }
+  void field(std::string_view name, std::string_view value) {
+    text_ += name;
+    text_ += ':';
+    text_ += value;
+    text_ += "\r\n";
+  }
+  void field(std::string_view name, std::uint64_t value) { field(name, std::to_string(value)); }
+  const std::string& text() const { return text_; }
+
+ private:
+  std::string text_;
+};
+
+/// With partitions the limit applies to each, so used_memory is that of the fullest.
+void describe_memory(const StoreFacts& store, Text& text) {
+  text.section("Memory");
+  if (store.status) {
+    text.field("used_memory", store.status->used_bytes);
+    text.field("used_memory_human", mebibytes(store.status->used_bytes));
+    text.field("used_memory_dataset", store.status->total_bytes);
+    text.field("maxmemory", store.status->limit_bytes);
+    text.field("maxmemory_human", mebibytes(store.status->limit_bytes));
+  }
+  if (store.scripts) {
+    text.field("used_memory_scripts_eval", store.scripts->bytes);
+    text.field("number_of_cached_scripts", store.scripts->count);
+    text.field("used_memory_scripts", store.scripts->bytes);
+    text.field("used_memory_scripts_human", mebibytes(store.scripts->bytes));
+  }
+  text.field("maxmemory_policy", "noeviction");
+  const std::uint64_t resident = resident_bytes();
+  text.field("used_memory_rss", resident);
+  text.field("used_memory_rss_human", mebibytes(resident));
+}
+
+void describe_server(const ProxyFacts& facts, const ServerCommands& server, Nanos uptime,
+                     Text& text) {
+  text.section("Server");
+  text.field("redis_version", kRedisVersion);
+  text.field("redis_mode", "standalone");
+  text.field("annulus_version", kVersion);
+  text.field("annulus_mode", facts.mode);
+  if (utsname system{}; uname(&system) == 0) {
+    text.field("os", std::string(system.sysname) + " " + system.release + " " + system.machine);
+  }
+  text.field("arch_bits", 8 * sizeof(void*));
+  text.field("multiplexing_api", "epoll");
+  text.field("process_id", static_cast<std::uint64_t>(getpid()));
+  text.field("run_id", server.run_id());
+  text.field("tcp_port", facts.port);
+  text.field("server_time_usec", std::to_string(server.unix_time_us()));
+  text.field("uptime_in_seconds", static_cast<std::uint64_t>(uptime / kSecond));
+  text.field("uptime_in_days", static_cast<std::uint64_t>(uptime / kSecond / 86'400));
+}
+
+/// Annulus has neither of Redis's files. Clients wait for `loading` to be 0.
+void describe_persistence(const ServerCommands& server, Text& text) {
+  text.section("Persistence");
+  text.field("loading", 0);
+  text.field("async_loading", 0);
+  text.field("rdb_bgsave_in_progress", 0);
+  text.field("rdb_last_save_time", std::to_string(server.started_unix_seconds()));
+  text.field("rdb_saves", 0);
+  text.field("aof_enabled", 0);
+  text.field("aof_rewrite_in_progress", 0);
+  text.field("aof_rewrite_scheduled", 0);
+}
+
+void describe_stats(const CommandStatistics& statistics, const StoreFacts& store, Nanos now,
+                    Text& text) {
+  const auto count = [&statistics](ProxyCounter which) { return statistics.since_reset(which); };
+  text.section("Stats");
+  text.field("total_connections_received", count(ProxyCounter::kConnectionsAccepted));
+  text.field("total_commands_processed",
+             count(ProxyCounter::kCommandsLocal) + count(ProxyCounter::kCommandsReplicated));
+  text.field("instantaneous_ops_per_sec", statistics.commands_per_second(now));
+  text.field("total_net_input_bytes", count(ProxyCounter::kBytesIn));
+  text.field("total_net_output_bytes", count(ProxyCounter::kBytesOut));
+  text.field("rejected_connections", count(ProxyCounter::kRefuseClientsMax));
+  text.field("evicted_keys", 0);
+  text.field("evicted_clients", count(ProxyCounter::kCloseOutputStalled));
+  if (store.scripts) text.field("evicted_scripts", store.scripts->evicted);
+  text.field("total_forks", 0);
+  text.field("total_error_replies", statistics.errors().total());
+}
+
+/// These are the times of the whole process, which may host other nodes, too.
+void describe_cpu(Text& text) {
+  rusage usage{};
+  if (getrusage(RUSAGE_SELF, &usage) != 0) return;
+  const auto seconds = [](const timeval& time) {
+    return std::to_string(static_cast<double>(time.tv_sec) +
+                          static_cast<double>(time.tv_usec) / 1e6);
+  };
+  text.section("CPU");
+  text.field("used_cpu_sys", seconds(usage.ru_stime));
+  text.field("used_cpu_user", seconds(usage.ru_utime));
+}
+
+void describe_commands(const CommandStatistics& statistics, Text& text) {
+  text.section("Commandstats");
+  for (const CommandInfo* command : all_commands()) {
+    const CommandStatistics::Row& row = statistics.row(*command);
+    if (row.calls == 0 && row.rejected == 0) continue;
+    const Nanos waited_us = row.waited / kMicrosecond;
+    char mean[32];
+    std::snprintf(mean, sizeof(mean), "%.2f",
+                  static_cast<double>(waited_us) /
+                      static_cast<double>(std::max<std::uint64_t>(row.calls, 1)));
+    text.field("cmdstat_" + std::string(command->name),
+               "calls=" + std::to_string(row.calls) + ",usec=" + std::to_string(waited_us) +
+                   ",usec_per_call=" + mean + ",rejected_calls=" + std::to_string(row.rejected) +
+                   ",failed_calls=" + std::to_string(row.failed));
+  }
+}
+
+void describe_errors(const ErrorCounts& errors, Text& text) {
+  text.section("Errorstats");
+  for (const ErrorCounts::Entry& entry : errors.entries()) {
+    text.field("errorstat_" + entry.code, "count=" + std::to_string(entry.count));
+  }
+}
+
+/// `expiring` is used only if the cluster has not counted by database.
+void describe_keyspace(const StoreFacts& store, std::uint64_t expiring, Text& text) {
+  if (!store.keys && !store.databases) return;
+  auto counts = store.databases.value_or(statemachine::kv::KvDatabaseCounts{});
+  if (store.keys) {
+    counts.keys[0] = *store.keys;
+    counts.expiring[0] = std::min(expiring, *store.keys);
+  }
+  text.section("Keyspace");
+  for (std::size_t i = 0; i < counts.keys.size(); ++i) {
+    if (counts.keys[i] == 0) continue;
+    text.field("db" + std::to_string(i),
+               "keys=" + std::to_string(counts.keys[i].get()) +
+                   ",expires=" + std::to_string(counts.expiring[i].get()) + ",avg_ttl=0");
+  }
+}
+
+}  // namespace
+
+bool LocalCommands::reports_keys(const CommandInfo& command, Strings arguments) {
+  return command.id == CommandId::kInfo && wanted(arguments, "keyspace");
+}
+
+/// `INFO stats` alone does not wait for the cluster, and so lacks evicted_scripts.
+bool LocalCommands::reports_scripts(const CommandInfo& command, Strings arguments) {
+  return command.id == CommandId::kInfo && wanted(arguments, "memory");
+}
+
+bool LocalCommands::reports_memory(const CommandInfo& command, Strings arguments) {
+  return (command.id == CommandId::kInfo && wanted(arguments, "memory")) ||
+         (command.id == CommandId::kConfigGet && asks_for(arguments, "maxmemory"));
+}
+
+void LocalCommands::info(Strings arguments, Nanos now, const StoreFacts& store,
+                         RespWriter& writer) const {
+  Text text;
+  const auto count = [this](ProxyCounter which) { return counters_[which].get(); };
+  if (wanted(arguments, "server")) describe_server(facts_, server_, now - started_, text);
+  if (wanted(arguments, "clients")) {
+    text.section("Clients");
+    text.field("connected_clients", count(ProxyCounter::kConnectionsOpen));
+    text.field("maxclients", facts_.clients_max);
+    const auto blocked = std::ranges::count_if(connections_, &Connection::blocked);
+    text.field("blocked_clients", static_cast<std::uint64_t>(blocked));
+  }
+  if (wanted(arguments, "memory")) describe_memory(store, text);
+  if (wanted(arguments, "persistence")) describe_persistence(server_, text);
+  if (wanted(arguments, "stats")) describe_stats(server_.statistics(), store, now, text);
+  if (wanted(arguments, "replication")) {
+    text.section("Replication");
+    text.field("role", "master");
+    text.field("connected_slaves", 0);
+    text.field("master_repl_offset", 0);
+  }
+  if (wanted(arguments, "cpu")) describe_cpu(text);
+  if (wanted(arguments, "commandstats")) describe_commands(server_.statistics(), text);
+  if (wanted(arguments, "errorstats")) describe_errors(server_.statistics().errors(), text);
+  if (wanted(arguments, "cluster")) {
+    text.section("Cluster");
+    text.field("cluster_enabled", 0);
+  }
+  if (wanted(arguments, "annulus")) {
+    text.section("Annulus");
+    text.field("partitions", facts_.partitions);
+    const auto names = dataplane::Counters<ProxyCounter>::names();
+    for (std::size_t i = 0; i < names.size(); ++i) {
+      text.field(names[i], counters_.values()[i].get());
+    }
+  }
+  if (wanted(arguments, "keyspace")) describe_keyspace(store, expiring_, text);
+  writer.verbatim(text.text());
+}
+
+}  // namespace annulus::proxy

@@ -1,0 +1,51 @@
+#include "proxy/pubsub/hub_commands.h"
+
+#include <algorithm>
+
+#include "statemachine/services/kv/redis/body.h"
+#include "statemachine/services/kv/table/kv_directory.h"
+
+namespace annulus::proxy {
+
+namespace hubs = statemachine::kv::redis;
+
+std::vector<HubAddress> find_hubs(const statemachine::PartitionedClient& client,
+                                  std::uint8_t service) {
+  if (client.map() == nullptr) return {HubAddress{}};
+  std::vector<HubAddress> found;
+  for (std::uint32_t key_class = 0; key_class < statemachine::kv::kKeyClasses; ++key_class) {
+    const hubs::HubRequest request{.key_class = static_cast<std::uint8_t>(key_class)};
+    const std::uint32_t place =
+        client.map()->place(service, hub_command_body(hubs::kHubReadCommand, request, 0));
+    if (found.empty() || found.back().place != place) found.push_back({request.key_class, place});
+  }
+  return found;
+}
+
+std::uint32_t hub_log_bytes_max(std::uint64_t store_limit_bytes) {
+  return static_cast<std::uint32_t>(
+      std::min<std::uint64_t>(store_limit_bytes / 8, hubs::kHubLogBytesMax));
+}
+
+std::vector<std::byte> hub_command_body(std::string_view command, const hubs::HubRequest& request,
+                                        std::int64_t time_ms,
+                                        std::span<const std::string> subscriptions) {
+  std::vector<std::string_view> arguments{command, wire_text(request)};
+  arguments.insert(arguments.end(), subscriptions.begin(), subscriptions.end());
+  std::vector<std::byte> body(hubs::body_bytes(arguments));
+  hubs::encode({.time = static_cast<std::uint64_t>(time_ms)}, arguments, body);
+  return body;
+}
+
+std::optional<std::string_view> hub_reply_content(const statemachine::Completion& completion,
+                                                  char type) {
+  std::string_view reply = statemachine::kv::as_text(completion.reply);
+  if (completion.status != statemachine::CommandStatus::kOk || !reply.starts_with(type) ||
+      !reply.ends_with("\r\n")) {
+    return std::nullopt;
+  }
+  reply.remove_suffix(2);
+  return reply.substr(type == '$' ? reply.find('\n') + 1 : 1);
+}
+
+}  // namespace annulus::proxy

@@ -1,0 +1,240 @@
+#include "proxy/pubsub/subscribers.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "statemachine/services/kv/kv_glob.h"
+
+namespace annulus::proxy {
+namespace {
+
+constexpr std::size_t kOrdinaryOutputBytes = 256U << 10U;
+
+std::size_t index_of(ChannelKind kind) { return static_cast<std::size_t>(kind); }
+
+void append_bulk(std::string& resp, std::string_view bytes) {
+  resp.append("$").append(std::to_string(bytes.size())).append("\r\n").append(bytes).append("\r\n");
+}
+
+char push_type(const Connection& connection) { return connection.resp3 ? '>' : '*'; }
+
+/// Whether much output waits for the proxy, and not for a slow client.
+bool is_sending(const Connection& connection) {
+  return connection.out.bytes() > kOrdinaryOutputBytes && !connection.write_blocked;
+}
+
+}  // namespace
+
+Subscribers::Subscribers(statemachine::PartitionedClient& client, std::uint8_t service,
+                         std::uint32_t stream, ClusterTime& time, ConnectionOutlet& outlet)
+    : outlet_(outlet), member_(client, service, stream, time, *this) {}
+
+std::string Subscribers::subscribe(Connection& connection, ChannelKind kind,
+                                   std::span<const std::string_view> names, Nanos now) {
+  using statemachine::kv::redis::kChannelBytesMax;
+  for (const std::string_view name : names) {
+    if (name.size() <= kChannelBytesMax) continue;
+    return "ERR channel or pattern is too long: " + std::to_string(name.size()) +
+           " bytes, at most " + std::to_string(kChannelBytesMax);
+  }
+  if (subscriptions_ + names.size() > kSubscriptionsMax) {
+    return "ERR too many subscriptions: the clients of one proxy may have " +
+           std::to_string(kSubscriptionsMax) + "; use patterns, or more proxies";
+  }
+  Client& client = clients_[&connection];
+  Change change{.connection = &connection, .kind = kind, .adds = true};
+  for (const std::string_view& name : names) {
+    if (client.names[index_of(kind)].emplace(name).second) {
+      ++channels_[index_of(kind)][change.names.emplace_back(name)].clients;
+      ++connection.subscriptions[index_of(kind)];
+      ++subscriptions_;
+    }
+    add_reply(change, &name);
+  }
+  begin(std::move(change), now);
+  return {};
+}
+
+void Subscribers::unsubscribe(Connection& connection, ChannelKind kind,
+                              std::span<const std::string_view> names, Nanos now) {
+  auto& own = clients_[&connection].names[index_of(kind)];
+  Change change{.connection = &connection, .kind = kind};
+  const auto end_one = [&](std::string_view name) {
+    if (const auto found = own.find(name); found != own.end()) {
+      name = change.names.emplace_back(std::move(own.extract(found).value()));
+      --channels_[index_of(kind)].find(name)->second.clients;
+      --connection.subscriptions[index_of(kind)];
+      --subscriptions_;
+    }
+    add_reply(change, &name);
+  };
+  if (names.empty() && own.empty()) add_reply(change, nullptr);
+  while (names.empty() && !own.empty()) end_one(*own.begin());
+  std::ranges::for_each(names, end_one);
+  begin(std::move(change), now);
+}
+
+void Subscribers::add_reply(Change& change, const std::string_view* name) {
+  constexpr ByKind<const char*> kPrefixes = {"", "p", "s"};
+  const Connection& connection = *change.connection;
+  std::string& resp = change.replies.append(1, push_type(connection)).append("3\r\n");
+  append_bulk(resp, std::string(kPrefixes[index_of(change.kind)]) +
+                        (change.adds ? "subscribe" : "unsubscribe"));
+  if (name != nullptr) {
+    append_bulk(resp, *name);
+  } else {
+    resp += connection.resp3 ? "_\r\n" : "$-1\r\n";
+  }
+  const auto [channels, patterns, shard_channels] = connection.subscriptions;
+  const bool is_sharded = change.kind == ChannelKind::kShardChannel;
+  resp.append(":").append(std::to_string(is_sharded ? shard_channels : channels + patterns));
+  resp += "\r\n";
+}
+
+void Subscribers::begin(Change change, Nanos now) {
+  Connection& connection = *change.connection;
+  if (change.names.empty()) {
+    if (!connection.subscribes()) clients_.erase(&connection);
+    return outlet_.send(connection, change.replies);
+  }
+  std::vector<HubMember::Count> counts;
+  for (const std::string& name : change.names) {
+    counts.push_back({change.kind, name, channels_[index_of(change.kind)].at(name).clients});
+  }
+  const HubMember::Ticket ticket = member_.change(counts, change.adds, now);
+  connection.parked = true;
+  clients_.at(&connection).change = ticket;
+  changes_.emplace(ticket, std::move(change));
+}
+
+void Subscribers::on_confirmed_below(HubMember::Ticket ticket) {
+  for (; !changes_.empty() && changes_.begin()->first < ticket; changes_.erase(changes_.begin())) {
+    const Change& change = changes_.begin()->second;
+    Connection& connection = *change.connection;
+    for (const std::string& name : change.names) {
+      if (change.adds) {
+        channels_[index_of(change.kind)].at(name).receivers.insert(&connection);
+      } else {
+        stop_receiving(connection, change.kind, name);
+      }
+    }
+    clients_.at(&connection).change = 0;
+    if (!connection.subscribes()) clients_.erase(&connection);
+    outlet_.send(connection, change.replies);
+    outlet_.resume(connection);
+  }
+}
+
+void Subscribers::stop_receiving(Connection& connection, ChannelKind kind, std::string_view name) {
+  auto& channels = channels_[index_of(kind)];
+  const auto channel = channels.find(name);
+  channel->second.receivers.erase(&connection);
+  if (channel->second.clients == 0 && channel->second.receivers.empty()) channels.erase(channel);
+}
+
+void Subscribers::forget(Connection& connection) {
+  const auto client = clients_.find(&connection);
+  if (client == clients_.end()) return;
+  if (const auto waiting = changes_.extract(client->second.change)) {
+    const Change& change = waiting.mapped();
+    for (const std::string& name : change.names) {
+      if (!change.adds) stop_receiving(connection, change.kind, name);
+    }
+    outlet_.resume(connection);
+  }
+  for (std::size_t i = 0; i < channels_.size(); ++i) {
+    for (const std::string& name : client->second.names[i]) {
+      --channels_[i].at(name).clients;
+      --subscriptions_;
+      stop_receiving(connection, static_cast<ChannelKind>(i), name);
+      lowered_.emplace(static_cast<ChannelKind>(i), name);
+    }
+  }
+  connection.subscriptions = {};
+  clients_.erase(client);
+}
+
+void Subscribers::poll(Nanos now) {
+  if (!lowered_.empty()) {
+    std::vector<HubMember::Count> counts;
+    for (const auto& [kind, name] : lowered_) {
+      const auto channel = channels_[index_of(kind)].find(name);
+      const bool is_gone = channel == channels_[index_of(kind)].end();
+      counts.push_back({kind, name, is_gone ? 0 : channel->second.clients});
+    }
+    member_.change(counts, false, now);
+    lowered_.clear();
+  }
+  std::erase_if(sending_, [](const auto& entry) {
+    return !is_sending(*entry.first) || entry.first->bytes_sent >= entry.second;
+  });
+  member_.poll(!clients_.empty(), sending_.empty(), now);
+}
+
+/// Calls `visit` with the subscribers of each name that matches, and with the name of a pattern.
+template <typename Visit>
+void Subscribers::for_each_match(ChannelKind kind, std::string_view channel,
+                                 const Visit& visit) const {
+  const bool is_sharded = kind == ChannelKind::kShardChannel;
+  const auto& named = channels_[index_of(is_sharded ? kind : ChannelKind::kChannel)];
+  if (const auto found = named.find(channel); found != named.end()) visit(found->second, nullptr);
+  if (is_sharded) return;
+  for (const auto& [pattern, subscribed] : channels_[index_of(ChannelKind::kPattern)]) {
+    if (statemachine::kv::matches_glob(pattern, channel)) visit(subscribed, &pattern);
+  }
+}
+
+void Subscribers::on_message(ChannelKind kind, std::string_view channel, std::string_view payload) {
+  for_each_match(kind, channel, [&](const Channel& subscribed, const std::string* pattern) {
+    if (pattern != nullptr) return deliver(subscribed, {"pmessage", *pattern, channel, payload});
+    const bool is_sharded = kind == ChannelKind::kShardChannel;
+    deliver(subscribed, {is_sharded ? "smessage" : "message", channel, payload});
+  });
+  if (message_.capacity() > kOrdinaryOutputBytes) std::string().swap(message_);
+}
+
+void Subscribers::on_missed(ChannelKind kind, std::string_view channel) {
+  for_each_match(kind, channel, [this](const Channel& subscribed, const std::string*) {
+    for (Connection* const connection : subscribed.receivers) {
+      outlet_.disconnect(*connection, ProxyCounter::kCloseSubscriptionLost, false);
+    }
+  });
+}
+
+void Subscribers::deliver(const Channel& channel, std::initializer_list<std::string_view> words) {
+  message_.assign("*").append(std::to_string(words.size())).append("\r\n");
+  for (const std::string_view word : words) append_bulk(message_, word);
+  for (Connection* const connection : channel.receivers) {
+    if (connection->closing) continue;
+    if (outlet_.is_too_slow(*connection, message_.size())) {
+      outlet_.disconnect(*connection, ProxyCounter::kCloseSlowSubscriber, true);
+      continue;
+    }
+    message_[0] = push_type(*connection);
+    outlet_.send(*connection, message_);
+    if (is_sending(*connection)) {
+      sending_[connection] = connection->bytes_sent + connection->out.bytes();
+    }
+  }
+}
+
+void Subscribers::on_refused(HubMember::Ticket ticket) {
+  const auto change = changes_.find(ticket);
+  if (change == changes_.end()) return;
+  Connection& connection = *change->second.connection;
+  outlet_.send(connection,
+               "-OOM the store has no room for the subscription, even above its limit\r\n");
+  outlet_.disconnect(connection, ProxyCounter::kCloseSubscriptionLost, false);
+  forget(connection);
+}
+
+void Subscribers::on_lost() {
+  while (!clients_.empty()) {
+    Connection& connection = *clients_.begin()->first;
+    outlet_.disconnect(connection, ProxyCounter::kCloseSubscriptionLost, false);
+    forget(connection);
+  }
+  lowered_.clear();
+}
+
+}  // namespace annulus::proxy

@@ -1,0 +1,91 @@
+// The proxy's pub/sub clients: who subscribes to what, the replies to (UN)SUBSCRIBE, and the
+// delivery of messages. A change is answered once the cluster has it and all earlier messages are
+// delivered. A subscriber that would miss a message is disconnected.
+#pragma once
+
+#include <array>
+#include <cstdint>
+#include <functional>
+#include <map>
+#include <set>
+#include <span>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "proxy/connection/connection_outlet.h"
+#include "proxy/pubsub/hub_member.h"
+
+namespace annulus::proxy {
+
+class Subscribers final : private HubMember::Sink {
+ public:
+  /// The clients of one proxy may have this many subscriptions in total.
+  static constexpr std::size_t kSubscriptionsMax = 1'000'000;
+
+  Subscribers(statemachine::PartitionedClient& client, std::uint8_t service, std::uint32_t stream,
+              ClusterTime& time, ConnectionOutlet& outlet);
+
+  // These two need a connection without pending commands, which they may park.
+  /// Returns the error for the client, or nothing.
+  std::string subscribe(Connection& connection, ChannelKind kind,
+                        std::span<const std::string_view> names, Nanos now);
+  /// Without names it ends all subscriptions of the kind.
+  void unsubscribe(Connection& connection, ChannelKind kind,
+                   std::span<const std::string_view> names, Nanos now);
+  /// Ends all subscriptions of a connection at once, without a reply.
+  void forget(Connection& connection);
+
+  HubMember& member() { return member_; }
+  void poll(Nanos now);
+  Nanos deadline(Nanos now) const { return lowered_.empty() ? member_.deadline(now) : now; }
+
+ private:
+  template <typename Value>
+  using ByKind = std::array<Value, statemachine::kv::redis::kChannelKinds>;
+
+  struct Channel {
+    std::uint32_t clients = 0;  // The proxy reports this number to the cluster.
+    /// They follow `clients` when a change is confirmed.
+    std::set<Connection*> receivers;
+  };
+  struct Client {
+    ByKind<std::set<std::string, std::less<>>> names;
+    HubMember::Ticket change = 0;  // that it waits for
+  };
+  struct Change {
+    Connection* connection = nullptr;
+    ChannelKind kind{};
+    bool adds = false;
+    std::vector<std::string> names;
+    std::string replies;
+  };
+
+  static void add_reply(Change& change, const std::string_view* name);
+  void begin(Change change, Nanos now);
+  void stop_receiving(Connection& connection, ChannelKind kind, std::string_view name);
+  template <typename Visit>
+  void for_each_match(ChannelKind kind, std::string_view channel, const Visit& visit) const;
+  void deliver(const Channel& channel, std::initializer_list<std::string_view> words);
+
+  void on_message(ChannelKind kind, std::string_view channel, std::string_view payload) override;
+  void on_missed(ChannelKind kind, std::string_view channel) override;
+  void on_confirmed_below(HubMember::Ticket ticket) override;
+  void on_refused(HubMember::Ticket ticket) override;
+  void on_lost() override;
+
+  ConnectionOutlet& outlet_;
+  HubMember member_;
+  ByKind<std::map<std::string, Channel, std::less<>>> channels_;
+  std::map<Connection*, Client> clients_;
+  std::map<HubMember::Ticket, Change> changes_;
+  /// Names that have lost clients of which the cluster has not been told.
+  std::set<std::pair<ChannelKind, std::string>> lowered_;
+  /// The proxy reads no further messages until these connections have been sent this many bytes in
+  /// total, or take no more. Otherwise it could fill their output faster than it writes.
+  std::map<const Connection*, std::uint64_t> sending_;
+  std::size_t subscriptions_ = 0;
+  std::string message_;  // while it is delivered
+};
+
+}  // namespace annulus::proxy

@@ -1,0 +1,100 @@
+#include "proxy/resp/reply.h"
+
+#include <string>
+
+namespace annulus::proxy {
+namespace {
+
+using statemachine::CommandStatus;
+
+std::string_view text_of(std::span<const std::byte> bytes) {
+  return {reinterpret_cast<const char*>(bytes.data()), bytes.size()};
+}
+
+/// Keys and values in turn; pairs of them in RESP3, as ZRANGE ... WITHSCORES answers.
+void render_range(std::span<const std::byte> reply, RespWriter& writer) {
+  statemachine::btree::RangeReply range(reply);
+  writer.array(writer.resp3() ? range.count() : 2ull * range.count());
+  std::uint64_t key = 0;
+  statemachine::btree::Bytes value;
+  while (range.next(key, value)) {
+    if (writer.resp3()) writer.array(2);
+    char digits[20];
+    const char* end = std::to_chars(digits, digits + sizeof(digits), key).ptr;
+    writer.bulk({digits, static_cast<std::size_t>(end - digits)});
+    writer.bulk(text_of(value));
+  }
+}
+
+void render_refused_limit(std::span<const std::byte> reply, RespWriter& writer) {
+  writer.error("ERR CONFIG SET failed: the replicas have memory for at most " +
+               std::to_string(statemachine::kv::decode_integer(reply)) +
+               " bytes; raise memory_mb in [[services]] and restart them one at a time");
+}
+
+void render_ok(ReplyShape shape, std::span<const std::byte> reply, RespWriter& writer) {
+  switch (shape) {
+    case ReplyShape::kWatch:
+    case ReplyShape::kLimit:
+    case ReplyShape::kOffset:
+      return writer.ok();
+    case ReplyShape::kBtreeRange:
+      return render_range(reply, writer);
+    case ReplyShape::kResp:
+      return writer.encoded(text_of(reply));
+    default:
+      CHECK(false);  // transaction.h renders the others
+  }
+}
+
+}  // namespace
+
+void render_reply(ReplyShape shape, CommandStatus status, std::span<const std::byte> reply,
+                  RespWriter& writer) {
+  if (shape < ReplyShape::kFirstOwn) {
+    const auto native = static_cast<redis::NativeShape>(shape);
+    if (redis::write_native_reply(native, status, reply, writer)) return;
+  } else if (status == CommandStatus::kOk) {
+    return render_ok(shape, reply, writer);
+  } else if (shape == ReplyShape::kLimit && status == CommandStatus::kRefused) {
+    return render_refused_limit(reply, writer);
+  }
+  writer.error(error_text(status));
+}
+
+std::string_view error_text(CommandStatus status) {
+  switch (status) {
+    case CommandStatus::kTooLarge:
+      static_assert(statemachine::kv::kKeyBytesMax == 1'024 &&
+                    statemachine::kv::kValueBytesMax == 16'777'216 &&
+                    statemachine::kLongReplyBytesMax == 67'112'960 &&
+                    statemachine::kv::kValueBytesMaxAtLevel1 == 1'048'576 &&
+                    statemachine::kBodyBytesMaxAtLevel1 == 16'777'216 &&
+                    statemachine::kReplyBytesMax == 1'052'672);
+      return "ERR key, value or reply is too large: a key has at most 1024 bytes, a value "
+             "16777216, a reply 67112960; at feature level 1 a value has 1048576, a reply 1052672, "
+             "and a command or transaction 16777216";
+    case CommandStatus::kNoSpace:
+      return "OOM command not allowed when used memory > 'maxmemory'. Delete keys, or raise the "
+             "limit: memory_mb in [[services]], or CONFIG SET maxmemory";
+    case CommandStatus::kWrongType:
+      return "WRONGTYPE Operation against a key holding the wrong kind of value";
+    case CommandStatus::kOutcomeUnknown:
+      return "ERR outcome unknown: no reply before the deadline; the command may or may not have "
+             "been executed";
+    case CommandStatus::kNoSuchSession:
+    case CommandStatus::kStaleSequence:
+      return "ERR outcome unknown: the proxy's session expired; the command may or may not have "
+             "been executed";
+    case CommandStatus::kReplyDropped:
+      return "ERR executed, but its reply is no longer held: read the state to learn the outcome";
+    case CommandStatus::kOtherPartition:
+      return kCrossSlot;
+    case CommandStatus::kNotSent:
+      return "ERR not executed: the cluster did not take the command before its deadline";
+    default:
+      return "ERR the cluster refused the command; this is a bug in the proxy, please report it";
+  }
+}
+
+}  // namespace annulus::proxy

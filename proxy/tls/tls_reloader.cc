@@ -1,0 +1,115 @@
+#include "proxy/tls/tls_reloader.h"
+
+#include <chrono>
+#include <cstdio>
+#include <ctime>
+#include <utility>
+
+#include "dataplane/threads.h"
+
+namespace annulus::proxy {
+namespace {
+
+constexpr std::chrono::milliseconds kTlsFileCheckInterval{500};
+
+}  // namespace
+
+Result<std::unique_ptr<TlsReloader>> TlsReloader::start(const TlsFiles& files) {
+  Result<TlsContents> contents = read_tls_files(files);
+  if (!contents) return contents.error();
+  auto context = TlsContext::parse(files, *contents);
+  if (!context) return context.error();
+  std::unique_ptr<TlsReloader> reloader(
+      new TlsReloader(files, std::move(contents).value(), std::move(context).value()));
+  const Status started = dataplane::start_background_thread(
+      reloader->thread_, "to watch the TLS files", [self = reloader.get()] { self->watch(); });
+  if (!started) return started.error();
+  return reloader;
+}
+
+TlsReloader::TlsReloader(TlsFiles files, TlsContents contents, std::unique_ptr<TlsContext> context)
+    : files_(std::move(files)),
+      current_(std::move(context)),
+      loaded_(std::move(contents)),
+      seen_(loaded_),
+      validity_(current_->validity()) {
+  counters_[TlsFileCounter::kCertificateExpiry].set(static_cast<std::uint64_t>(validity_.end));
+  warn_of_dates();
+}
+
+TlsReloader::~TlsReloader() {
+  {
+    const std::lock_guard lock(mutex_);
+    stopping_ = true;
+  }
+  stop_requested_.notify_one();
+  if (thread_.joinable()) thread_.join();
+  delete newer_.load(std::memory_order_relaxed);
+}
+
+const TlsContext& TlsReloader::context() {
+  if (TlsContext* const newer = newer_.exchange(nullptr, std::memory_order_acquire)) {
+    current_.reset(newer);
+  }
+  return *current_;
+}
+
+void TlsReloader::watch() {
+  std::unique_lock lock(mutex_);
+  while (!stop_requested_.wait_for(lock, kTlsFileCheckInterval, [this] { return stopping_; })) {
+    check_files();
+    warn_of_dates();
+  }
+}
+
+/// Compares contents instead of modification times, which a copy or a changed link may preserve.
+void TlsReloader::check_files() {
+  const Result<TlsContents> contents = read_tls_files(files_);
+  if (!contents) return report(contents.error());
+  // Files that are still being written may be valid, but lack an intermediate certificate.
+  if (*contents != std::exchange(seen_, *contents)) return;
+  report(*contents == loaded_ ? Status() : reload(*contents));
+}
+
+Status TlsReloader::reload(const TlsContents& contents) {
+  auto context = TlsContext::parse(files_, contents);
+  if (!context) return context.error();
+  const TlsValidity validity = context.value()->validity();
+  const std::int64_t now = std::time(nullptr);
+  if (validity_.includes(now) && !validity.includes(now)) {
+    return Error{validity.problem(files_.certificate, now)};
+  }
+  delete newer_.exchange(context.value().release(), std::memory_order_release);
+  loaded_ = contents;
+  validity_ = validity;
+  failure_.clear();
+  dates_reported_ = false;
+  counters_[TlsFileCounter::kCertificateExpiry].set(static_cast<std::uint64_t>(validity.end));
+  counters_[TlsFileCounter::kReloads].add();
+  std::fprintf(stderr, "the TLS files were reloaded; the certificate in %s expires at %s\n",
+               files_.certificate.c_str(), certificate_time_text(validity.end).c_str());
+  return {};
+}
+
+/// Logs each change between success and failure, and between reasons.
+void TlsReloader::report(const Status& status) {
+  counters_[TlsFileCounter::kReloadFailing].set(status ? 0 : 1);
+  const std::string failure = status.error().message;
+  if (failure == std::exchange(failure_, failure)) return;
+  if (status) {
+    std::fprintf(stderr, "the TLS files match the certificate in use again\n");
+    return;
+  }
+  std::fprintf(stderr,
+               "warning: the TLS files were not reloaded, and the previous certificate stays in "
+               "use: %s\n",
+               failure.c_str());
+}
+
+void TlsReloader::warn_of_dates() {
+  const std::string problem = validity_.problem(files_.certificate, std::time(nullptr));
+  const bool reported = std::exchange(dates_reported_, !problem.empty());
+  if (!problem.empty() && !reported) std::fprintf(stderr, "warning: %s\n", problem.c_str());
+}
+
+}  // namespace annulus::proxy
