@@ -1,5 +1,5 @@
 // One core's loop: polls its stages in turn, keeps their cycle counters, rests as the idle policy
-// says, and notices when the machine stood still. Threads start in node/node_cores.cc.
+// says, and notices when the machine stood still. Threads start in node/assembly/node_cores.cc.
 #pragma once
 
 #include <atomic>

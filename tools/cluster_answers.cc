@@ -7,9 +7,9 @@
 #include <future>
 #include <mutex>
 
+#include "node/assembly/transports.h"
+#include "node/config/secret_file.h"
 #include "node/remote_cluster.h"
-#include "node/secret_file.h"
-#include "node/transports.h"
 #include "tools/members_answer.h"
 #include "tools/survey_relay.h"
 #include "tools/telemetry.h"

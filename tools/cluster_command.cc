@@ -7,7 +7,7 @@
 #include <nlohmann/json.hpp>
 
 #include "node/config.h"
-#include "node/partitions.h"
+#include "node/config/partitions.h"
 #include "tools/cluster_answers.h"
 #include "tools/cluster_report.h"
 #include "tools/cluster_report_text.h"

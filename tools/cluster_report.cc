@@ -4,7 +4,7 @@
 #include <ctime>
 #include <thread>
 
-#include "node/partitions.h"
+#include "node/config/partitions.h"
 #include "tools/command_line.h"
 #include "tools/members_answer.h"
 #include "tools/node_faults.h"

@@ -7,7 +7,7 @@
 #include <map>
 #include <thread>
 
-#include "node/server.h"
+#include "node/assembly/server.h"
 #include "tools/cluster_report.h"
 #include "tools/cluster_report_text.h"
 #include "tools/config_command.h"

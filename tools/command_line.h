@@ -5,7 +5,7 @@
 #include <string>
 
 #include "dataplane/result.h"
-#include "node/program_name.h"
+#include "node/config/program_name.h"
 
 namespace CLI {
 class App;

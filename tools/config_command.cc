@@ -5,9 +5,9 @@
 #include <cstdio>
 #include <nlohmann/json.hpp>
 
+#include "node/assembly/node.h"
+#include "node/assembly/transports.h"
 #include "node/config.h"
-#include "node/node.h"
-#include "node/transports.h"
 #include "tools/config_here.h"
 
 namespace annulus::tools {

@@ -8,8 +8,8 @@
 
 #include "dataplane/frame.h"
 #include "dataplane/udp/udp_socket.h"
-#include "node/secret_file.h"
-#include "node/server.h"
+#include "node/assembly/server.h"
+#include "node/config/secret_file.h"
 #include "proxy/commands/password.h"
 #include "proxy/tls/tls_context.h"
 #include "tools/telemetry.h"

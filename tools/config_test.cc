@@ -3,9 +3,9 @@
 #include <gtest/gtest.h>
 
 #include "consensus/membership/membership.h"
-#include "node/founders.h"
+#include "node/assembly/transports.h"
+#include "node/config/founders.h"
 #include "node/services.h"
-#include "node/transports.h"
 #include "tools/config_here.h"
 
 namespace annulus::tools {

@@ -11,7 +11,7 @@
 #include <optional>
 #include <thread>
 
-#include "node/log_file.h"
+#include "node/assembly/log_file.h"
 #include "recovery/log/log_format.h"
 #include "recovery/uring_disk.h"
 

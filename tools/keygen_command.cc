@@ -5,8 +5,8 @@
 #include <memory>
 #include <utility>
 
-#include "node/program_name.h"
-#include "node/secret_file.h"
+#include "node/config/program_name.h"
+#include "node/config/secret_file.h"
 #include "tools/config_command.h"
 
 namespace annulus::tools {

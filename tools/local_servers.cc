@@ -5,7 +5,7 @@
 #include <csignal>
 #include <thread>
 
-#include "node/transports.h"
+#include "node/assembly/transports.h"
 #include "tools/redis_link.h"
 #include "tools/state_answer.h"
 

@@ -10,7 +10,7 @@
 #include <string>
 #include <vector>
 
-#include "node/node.h"
+#include "node/assembly/node.h"
 #include "statemachine/partitioned_client.h"
 #include "tools/process_cluster.h"
 

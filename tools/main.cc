@@ -11,7 +11,7 @@
 #include <string>
 #include <vector>
 
-#include "node/program_name.h"
+#include "node/config/program_name.h"
 #include "tools/demo_command.h"
 
 namespace {

@@ -8,10 +8,10 @@
 #include <nlohmann/json.hpp>
 #include <thread>
 
-#include "node/config_names.h"
-#include "node/partitions.h"
-#include "node/program_name.h"
-#include "node/secret_file.h"
+#include "node/config/config_names.h"
+#include "node/config/partitions.h"
+#include "node/config/program_name.h"
+#include "node/config/secret_file.h"
 #include "tools/cluster_report.h"
 #include "tools/config_command.h"
 #include "tools/members_answer.h"

@@ -5,7 +5,7 @@
 #include <string>
 
 #include "consensus/membership/partitions.h"
-#include "node/partitions.h"
+#include "node/config/partitions.h"
 #include "tools/member_changes.h"
 
 namespace annulus::tools {

@@ -5,7 +5,7 @@
 #include <map>
 #include <set>
 
-#include "node/slow_command_watch.h"
+#include "node/assembly/slow_command_watch.h"
 #include "tools/heap_statistics.h"
 #include "tools/telemetry.h"
 

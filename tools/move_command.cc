@@ -7,8 +7,8 @@
 #include <optional>
 
 #include "consensus/membership/partitions.h"
-#include "node/partitions.h"
-#include "node/program_name.h"
+#include "node/config/partitions.h"
+#include "node/config/program_name.h"
 #include "tools/cluster_answers.h"
 #include "tools/cluster_report.h"
 #include "tools/cluster_report_text.h"

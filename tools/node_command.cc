@@ -2,9 +2,9 @@
 
 #include <CLI/CLI.hpp>
 
-#include "node/founders.h"
-#include "node/program_name.h"
-#include "node/restore.h"
+#include "node/assembly/restore.h"
+#include "node/config/founders.h"
+#include "node/config/program_name.h"
 #include "tools/config_command.h"
 #include "tools/server_process.h"
 

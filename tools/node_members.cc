@@ -6,9 +6,9 @@
 
 #include "consensus/membership/membership.h"
 #include "dataplane/random_epoch.h"
-#include "node/founders.h"
-#include "node/log_file.h"
-#include "node/member_addresses.h"
+#include "node/assembly/log_file.h"
+#include "node/assembly/member_addresses.h"
+#include "node/config/founders.h"
 
 namespace annulus::tools {
 namespace {

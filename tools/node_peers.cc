@@ -5,8 +5,8 @@
 #include <nlohmann/json.hpp>
 #include <sstream>
 
-#include "node/founders.h"
-#include "node/member_addresses.h"
+#include "node/assembly/member_addresses.h"
+#include "node/config/founders.h"
 #include "tools/config_command.h"
 
 namespace annulus::tools {

@@ -6,8 +6,8 @@
 
 #include "dataplane/dpdk/dpdk.h"
 #include "dataplane/threads.h"
-#include "node/founders.h"
-#include "node/program_name.h"
+#include "node/config/founders.h"
+#include "node/config/program_name.h"
 #include "tools/config_command.h"
 #include "tools/members_answer.h"
 #include "tools/node_members.h"

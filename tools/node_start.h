@@ -6,9 +6,9 @@
 #include <memory>
 
 #include "consensus/wire/greeter.h"
+#include "node/assembly/node.h"
+#include "node/assembly/server.h"
 #include "node/config.h"
-#include "node/node.h"
-#include "node/server.h"
 #include "tools/node_peers.h"
 
 namespace annulus::tools {

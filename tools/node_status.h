@@ -12,8 +12,8 @@
 
 #include "consensus/wire/greeter.h"
 #include "dataplane/counters.h"
+#include "node/assembly/node.h"
 #include "node/config.h"
-#include "node/node.h"
 #include "tools/node_peers.h"
 
 namespace annulus::tools {

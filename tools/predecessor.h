@@ -3,7 +3,7 @@
 #pragma once
 
 #include "dataplane/udp/udp_socket.h"
-#include "node/server.h"
+#include "node/assembly/server.h"
 
 namespace annulus::tools {
 

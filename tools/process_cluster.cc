@@ -11,8 +11,8 @@
 #include <fstream>
 
 #include "dataplane/udp/udp_socket.h"
-#include "node/log_file.h"
-#include "node/secret_file.h"
+#include "node/assembly/log_file.h"
+#include "node/config/secret_file.h"
 #include "node/services.h"
 #include "recovery/directory.h"
 #include "tools/config_command.h"

@@ -9,8 +9,8 @@
 #include <set>
 #include <string>
 
+#include "node/assembly/server.h"
 #include "node/config.h"
-#include "node/server.h"
 #include "tools/dev_directory.h"
 #include "tools/process_family.h"
 

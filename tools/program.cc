@@ -13,7 +13,7 @@
 #include "annulus/main.h"
 #include "dataplane/frame.h"
 #include "dataplane/mapping.h"
-#include "node/version_support.h"
+#include "node/assembly/version_support.h"
 #include "tools/backup/backup_command.h"
 #include "tools/backup/restore_command.h"
 #include "tools/cluster_command.h"

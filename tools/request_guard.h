@@ -8,7 +8,7 @@
 #include <string>
 
 #include "node/config.h"
-#include "node/secret_file.h"
+#include "node/config/secret_file.h"
 
 namespace annulus::tools {
 

@@ -5,7 +5,7 @@
 #include <set>
 
 #include "dataplane/dpdk/dpdk.h"
-#include "node/transports.h"
+#include "node/assembly/transports.h"
 #include "tools/backup/frame_tunnel.h"
 #include "tools/config_command.h"
 #include "tools/node_runner.h"

@@ -2,7 +2,7 @@
 // port and one metrics port.
 #pragma once
 
-#include "node/server.h"
+#include "node/assembly/server.h"
 #include "tools/node_start.h"
 
 namespace annulus::tools {

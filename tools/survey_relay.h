@@ -5,7 +5,7 @@
 
 #include <list>
 
-#include "node/server.h"
+#include "node/assembly/server.h"
 #include "tools/survey.h"
 #include "tools/telemetry.h"
 

@@ -4,7 +4,7 @@
 #include <cstdio>
 #include <nlohmann/json.hpp>
 
-#include "node/program_name.h"
+#include "node/config/program_name.h"
 #include "tools/cluster_report.h"
 #include "tools/config_command.h"
 #include "tools/member_changes.h"

@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "dataplane/local/local_transport.h"
-#include "node/node.h"
+#include "node/assembly/node.h"
 #include "statemachine/client.h"
 
 namespace annulus::perf {

@@ -7,8 +7,8 @@
 #include <functional>
 #include <map>
 
-#include "node/node.h"
-#include "node/transports.h"
+#include "node/assembly/node.h"
+#include "node/assembly/transports.h"
 #include "tests/chaos/injector.h"
 #include "tests/chaos/load.h"
 #include "tools/redis_link.h"

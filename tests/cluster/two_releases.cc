@@ -7,7 +7,7 @@
 #include <cstdlib>
 
 // This comes first, because annulus/main.h leaves CHECK undefined.
-#include "node/version_support.h"
+#include "node/assembly/version_support.h"
 // The program's interface.
 #include "annulus/client.h"
 #include "annulus/main.h"

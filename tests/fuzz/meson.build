@@ -13,7 +13,7 @@ if get_option('fuzz')
     'lua': [files('lua_fuzz.cc'), [statemachine]],
     'old_sessions': [files('old_sessions_fuzz.cc'), [recovery]],
     'store': [files('store_fuzz.cc'), [recovery, statemachine]],
-    'request': [files('request_fuzz.cc', '../../node/program_name.cc', '../../node/secret_file.cc',
+    'request': [files('request_fuzz.cc', '../../node/config/program_name.cc', '../../node/config/secret_file.cc',
                       '../../tools/request_guard.cc'), [dataplane]],
     'rdb': [files('rdb_fuzz.cc'), [statemachine]],
     'resp': [files('resp_fuzz.cc'), [proxy, dataplane]],

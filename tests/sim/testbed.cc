@@ -17,7 +17,7 @@
 namespace annulus::sim {
 namespace {
 
-// The options below are those that node/node.cc derives from a default configuration.
+// The options below are those that node/assembly/node.cc derives from a default configuration.
 constexpr tools::Limits kLimits;
 constexpr std::uint64_t kServiceBytes = std::uint64_t{512} << 20;
 constexpr std::uint8_t kTreeService = kLoadService + 1;

@@ -11,11 +11,11 @@
 #include <ctime>
 #include <thread>
 
-#include "node/recorded_settings.h"
+#include "node/assembly/recorded_settings.h"
+#include "node/assembly/restore.h"
+#include "node/assembly/transports.h"
+#include "node/config/secret_file.h"
 #include "node/remote_cluster.h"
-#include "node/restore.h"
-#include "node/secret_file.h"
-#include "node/transports.h"
 #include "tools/backup/backup_attempt.h"
 #include "tools/backup/frame_tunnel.h"
 #include "tools/backup/progress_bar.h"

@@ -5,11 +5,11 @@
 #include <cinttypes>
 #include <cstdio>
 
-#include "node/partitions.h"
-#include "node/recorded_settings.h"
-#include "node/replica_settings.h"
-#include "node/restore.h"
-#include "node/version_support.h"
+#include "node/assembly/recorded_settings.h"
+#include "node/assembly/replica_settings.h"
+#include "node/assembly/restore.h"
+#include "node/assembly/version_support.h"
+#include "node/config/partitions.h"
 #include "recovery/backup/loaded_backup.h"
 #include "tools/backup/backup_command.h"
 #include "tools/backup/progress_bar.h"

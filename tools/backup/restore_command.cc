@@ -6,10 +6,10 @@
 #include <algorithm>
 #include <cstdio>
 
-#include "node/founders.h"
-#include "node/program_name.h"
-#include "node/restore.h"
-#include "node/server.h"
+#include "node/assembly/restore.h"
+#include "node/assembly/server.h"
+#include "node/config/founders.h"
+#include "node/config/program_name.h"
 #include "tools/backup/backup_command.h"
 #include "tools/backup/progress_bar.h"
 #include "tools/cluster_answers.h"

@@ -7,7 +7,7 @@
 #include <cstdio>
 #include <nlohmann/json.hpp>
 
-#include "node/server.h"
+#include "node/assembly/server.h"
 #include "tools/config_command.h"
 #include "tools/doctor/machine.h"
 #include "tools/doctor/nodes.h"

@@ -13,7 +13,7 @@
 
 #include "consensus/wire/greeter.h"
 #include "dataplane/udp/udp_socket.h"
-#include "node/transports.h"
+#include "node/assembly/transports.h"
 
 namespace annulus::doctor {
 namespace {

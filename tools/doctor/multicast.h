@@ -2,7 +2,7 @@
 // check listens to the group, and asks the nodes how they stand, directly and through the group.
 #pragma once
 
-#include "node/server.h"
+#include "node/assembly/server.h"
 #include "tools/doctor/machine.h"
 
 namespace annulus::doctor {

@@ -8,9 +8,9 @@
 
 #include "dataplane/dpdk/frame_memory.h"
 #include "dataplane/udp/udp_socket.h"
-#include "node/log_file.h"
-#include "node/server.h"
-#include "node/transports.h"
+#include "node/assembly/log_file.h"
+#include "node/assembly/server.h"
+#include "node/assembly/transports.h"
 #include "tools/config_here.h"
 #include "tools/doctor/multicast.h"
 #include "tools/doctor/pci_port.h"

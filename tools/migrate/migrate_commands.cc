@@ -4,7 +4,7 @@
 #include <cstdio>
 #include <memory>
 
-#include "node/program_name.h"
+#include "node/config/program_name.h"
 #include "tools/migrate/rdb_export.h"
 #include "tools/migrate/rdb_import.h"
 

@@ -2,7 +2,7 @@
 
 #include <cstdio>
 
-#include "node/program_name.h"
+#include "node/config/program_name.h"
 #include "tools/migrate/snapshot_writer.h"
 
 namespace annulus::tools {

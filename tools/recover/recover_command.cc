@@ -6,9 +6,9 @@
 #include <filesystem>
 #include <sstream>
 
-#include "node/log_file.h"
-#include "node/secret_file.h"
-#include "node/server.h"
+#include "node/assembly/log_file.h"
+#include "node/assembly/server.h"
+#include "node/config/secret_file.h"
 #include "tools/cluster_answers.h"
 #include "tools/config_command.h"
 #include "tools/recover/survivors.h"

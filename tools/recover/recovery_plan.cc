@@ -5,7 +5,7 @@
 
 #include "consensus/membership/membership.h"
 #include "consensus/verification/order_history.h"
-#include "node/partitions.h"
+#include "node/config/partitions.h"
 
 namespace annulus::tools {
 namespace {

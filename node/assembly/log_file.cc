@@ -1,0 +1,209 @@
+#include "node/assembly/log_file.h"
+
+#include <fcntl.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <cstdio>
+#include <cstring>
+#include <filesystem>
+
+#include "consensus/membership/address_book.h"
+#include "dataplane/hash.h"
+#include "dataplane/local/local_transport.h"
+#include "dataplane/random_epoch.h"
+#include "node/assembly/recorded_settings.h"
+#include "recovery/directory.h"
+#include "recovery/log/log_scan.h"
+#include "recovery/uring_disk.h"
+#include "recovery/watched_disk.h"
+
+namespace annulus::tools {
+namespace {
+
+using recovery::AcceptorLog;
+using recovery::make_directory;
+using recovery::sync_directory;
+using recovery::UringDisk;
+
+std::uint64_t log_bytes(const NodeConfig& node) { return std::uint64_t{node.log_mb} << 20; }
+
+/// Nodes of one process keep a value where a log has read it: an acceptor while it retains it, a
+/// replica until it has executed it, and the link to one that stands still.
+std::uint32_t values_lent(const ClusterConfig& cluster) {
+  if (cluster.transport != TransportKind::kLocal) return 0;
+  const std::uint32_t link = dataplane::LocalOptions{}.link_depth;
+  const std::uint32_t acceptor = cluster.limits.retain + 2 * consensus::kUndecidedMax + link;
+  const std::uint32_t replica = 2 * learner_window(cluster.limits) + link;
+  return (cluster.count(NodeKind::kAcceptor) - 1) * acceptor +
+         cluster.count(NodeKind::kReplica) * replica;
+}
+
+recovery::AcceptorLogOptions options(const ClusterConfig& cluster) {
+  recovery::AcceptorLogOptions options;
+  options.value_bytes_max = cluster.limits.value_bytes;
+  options.keeps_max = cluster.limits.retain;
+  options.undecided_max = cluster.limits.window;
+  options.values_lent = values_lent(cluster);
+  return options;
+}
+
+std::string expected_path(const NodeConfig& node) { return log_path(node) + ".expected"; }
+
+/// There is a log: before its acceptor says anything, nobody may take it for one that never had
+/// any.
+Status forget_expected(const NodeConfig& node) {
+  std::error_code failure;
+  if (!std::filesystem::remove(expected_path(node), failure)) return {};
+  return sync_directory(node.directory);
+}
+
+/// Under another name until it is whole: a crash in between leaves none, not half of one.
+Status create(const std::string& path, std::uint64_t bytes, const recovery::LogIdentity& identity,
+              std::uint64_t incarnation) {
+  const std::string begun = path + ".new";
+  {
+    auto disk = UringDisk::create(begun, bytes);
+    if (!disk) return disk.error();
+    if (Status made = AcceptorLog::format(**disk, identity, incarnation); !made) return made;
+  }
+  std::error_code failure;
+  std::filesystem::rename(begun, path, failure);
+  if (failure) return Error{path + ": cannot be named so: " + failure.message()};
+  return sync_directory(std::filesystem::path(path).parent_path());
+}
+
+/// Whose log this is, if it can be read and no value was ever accepted in it.
+std::optional<recovery::LogIdentity> identity_if_unused(recovery::Disk& disk) {
+  const auto written_by = recovery::read_identity(disk);
+  if (!written_by) return std::nullopt;
+  const auto scan = recovery::scan_log(disk, *written_by, recovery::ScanExtent::kEnd);
+  if (!scan) return std::nullopt;
+  const consensus::RecoveredAcceptor& known = (*scan)->recovered;
+  const bool used = (*scan)->accepted_below != consensus::kFirstInstance ||
+                    known.chosen_below != consensus::kFirstInstance ||
+                    !known.configuration.empty() || known.incarnation != 0;
+  if (used) return std::nullopt;
+  return *written_by;
+}
+
+/// A first start that failed may have left a log. If no value was ever accepted, the bootstrap goes
+/// on with it, which keeps its promises, or sets it aside if the configuration has been corrected.
+Status reuse_for_bootstrap(const std::string& path, const recovery::LogIdentity& identity) {
+  const Error refusal{path +
+                      ": exists, so this acceptor may have promised and voted; start it without "
+                      "--bootstrap. To create a new cluster instead, move the file away first"};
+  auto disk = UringDisk::open(path, 0);  // locks it
+  if (!disk) return disk.error();
+  const auto written_by = identity_if_unused(**disk);
+  if (!written_by) return refusal;
+  if (*written_by == identity) return {};
+  std::error_code failure;
+  std::filesystem::rename(path, path + ".unused", failure);
+  if (failure) return refusal;
+  std::printf("%s was made for another configuration and holds no data; it is now %s.unused\n",
+              path.c_str(), path.c_str());
+  return {};
+}
+
+}  // namespace
+
+std::string log_path(const NodeConfig& node) { return node.directory + "/acceptor.log"; }
+
+Status expect_logs(const ClusterConfig& cluster) {
+  for (const NodeConfig& node : cluster.nodes) {
+    if (node.kind != NodeKind::kAcceptor) continue;
+    if (Status made = make_directory(node.directory); !made) return made;
+    const std::string path = expected_path(node);
+    const int file = open(path.c_str(), O_WRONLY | O_CREAT | O_CLOEXEC, 0644);
+    if (file < 0) {
+      return Error{path + ": cannot be written: " + std::strerror(errno) +
+                   "; name a directory with room that this user may write to"};
+    }
+    close(file);
+    if (Status synced = sync_directory(node.directory); !synced) return synced;
+  }
+  return {};
+}
+
+bool log_expected(const NodeConfig& node) {
+  return std::filesystem::exists(expected_path(node)) && !std::filesystem::exists(log_path(node));
+}
+
+bool log_is_unused(const NodeConfig& node) {
+  std::error_code failure;
+  if (!std::filesystem::exists(log_path(node), failure)) return !failure;
+  const auto disk = UringDisk::open_to_read(log_path(node));
+  return disk && identity_if_unused(**disk).has_value();
+}
+
+std::optional<recovery::Superblock> read_superblock(const NodeConfig& node) {
+  if (node.directory.empty()) return std::nullopt;
+  const auto disk = UringDisk::open_to_read(log_path(node));
+  if (!disk) return std::nullopt;
+  const auto identity = recovery::read_identity(**disk);
+  std::vector<std::byte> block(recovery::kBlockBytes);
+  std::optional<recovery::Superblock> newest;
+  for (std::uint64_t copy = 0; identity && copy < 2; ++copy) {
+    if (!(*disk)->read(recovery::kSuperblockAt[copy] * recovery::kBlockBytes, block)) continue;
+    const auto state = check_block(block, recovery::BlockKind::kSuperblock, *identity, copy);
+    const auto& found = *reinterpret_cast<const recovery::Superblock*>(block.data());
+    if (state != recovery::BlockState::kValid) continue;
+    if (!newest || found.revision > newest->revision) newest = found;
+  }
+  return newest;
+}
+
+std::uint64_t founders_hash(const consensus::Configuration& founders) {
+  std::string ids;
+  for (const consensus::Member& member : founders.acceptors) {
+    ids += std::to_string(raw(member.id)) + " ";
+  }
+  return dataplane::hash_bytes(std::as_bytes(std::span(ids)));
+}
+
+Result<std::unique_ptr<AcceptorLog>> open_log(const ClusterConfig& cluster, std::uint64_t founders,
+                                              const NodeConfig& node, LogStart start,
+                                              const RecordedSettings& settings) {
+  const std::string path = log_path(node);
+  const recovery::LogIdentity identity{cluster.id, node.id, founders};
+  std::error_code failure;
+  if (start == LogStart::kBootstrap && std::filesystem::exists(path, failure)) {
+    if (Status reused = reuse_for_bootstrap(path, identity); !reused) return reused.error();
+  }
+  const bool exists = std::filesystem::exists(path, failure);
+  if (start == LogStart::kAgain && !exists) {
+    return Error{path +
+                 ": does not exist. If this acceptor ever ran, its promises and votes are lost: "
+                 "restore its directory, or start it with --join so that it is admitted as a new "
+                 "member. A new cluster is created with --bootstrap on all its acceptors"};
+  }
+  if (!exists) {
+    const auto random = static_cast<std::uint32_t>(dataplane::random_epoch());
+    const std::uint64_t incarnation =
+        start == LogStart::kJoin ? consensus::make_incarnation(node.id, random) : 0;
+    if (Status made = make_directory(node.directory); !made) return made.error();
+    Status created = create(path, log_bytes(node), identity, incarnation);
+    if (!created) return created.error();
+  }
+  if (Status forgotten = forget_expected(node); !forgotten) return forgotten.error();
+  auto disk =
+      recovery::open_watched({.open = settings.restore_with([path, bytes = log_bytes(node)] {
+                                return UringDisk::open(path, bytes);
+                              }),
+                              .copy_if_renamed = false});
+  if (!disk) return disk.error();
+  auto log = AcceptorLog::open(std::move(disk).value(), identity, options(cluster));
+  if (!log) return log.error();
+  if (!(*log)->findings().empty()) {
+    std::fprintf(stderr, "warning: %s: %sexamine it with: annulus inspect log %s\n", path.c_str(),
+                 (*log)->findings().c_str(), path.c_str());
+  }
+  return log;
+}
+
+std::string log_memory_plan(const ClusterConfig& cluster, const NodeConfig& node) {
+  return AcceptorLog::memory_plan(options(cluster), log_bytes(node));
+}
+
+}  // namespace annulus::tools

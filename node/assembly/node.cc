@@ -1,0 +1,462 @@
+#include "node/assembly/node.h"
+
+#include <unistd.h>
+
+#include <algorithm>
+#include <cstdio>
+#include <optional>
+
+#include "consensus/proposer/proposer.h"
+#include "dataplane/frame.h"
+#include "dataplane/link/link_transport.h"
+#include "dataplane/local/local_transport.h"
+#include "dataplane/random_epoch.h"
+#include "dataplane/spsc_ring.h"
+#include "node/assembly/log_file.h"
+#include "node/assembly/member_addresses.h"
+#include "node/assembly/node_checkpoint.h"
+#include "node/assembly/node_log.h"
+#include "node/assembly/recorded_settings.h"
+#include "node/assembly/replica_settings.h"
+#include "node/assembly/restore.h"
+#include "node/assembly/routing.h"
+#include "node/assembly/slow_command_watch.h"
+#include "node/assembly/version_support.h"
+#include "node/config/partitions.h"
+#include "proxy/proxy.h"
+#include "recovery/recovery_roles.h"
+
+namespace annulus::tools {
+namespace {
+
+using consensus::AcceptorNode;
+using consensus::AcceptorNodeOptions;
+using consensus::LearnerNode;
+using consensus::LearnerNodeOptions;
+using dataplane::Stage;
+using statemachine::Engine;
+using statemachine::EngineOptions;
+
+constexpr std::uint32_t kReplyRing = 1'024;  // reply frames on their way out of a worker
+constexpr std::uint32_t kProposalRing = 4;   // a worker has one value of its own undecided
+
+/// Names a start of a replica: a later one is higher, as long as its clock goes on.
+std::uint64_t start_epoch() {
+  timespec now{};
+  CHECK(clock_gettime(CLOCK_REALTIME, &now) == 0);
+  return static_cast<std::uint64_t>(now.tv_sec * kSecond + now.tv_nsec);
+}
+
+std::uint32_t frame_bytes(const ClusterConfig& cluster) {
+  return cluster.transport == TransportKind::kLocal ? cluster.mtu - dataplane::kIpUdpHeaderBytes
+                                                    : dataplane::kLinkFrameBytesMax;
+}
+
+std::uint64_t retained_bytes(const Limits& limits) {
+  return std::min(std::uint64_t{limits.retain} * limits.value_bytes,
+                  std::uint64_t{limits.retain_mb} << 20);
+}
+std::uint64_t undecided_bytes(const Limits& limits) {
+  return std::uint64_t{limits.window} * limits.value_bytes;
+}
+
+/// What clients sent that stays in the hands of nodes of their own process that do not run any
+/// more, while the others go on: in those nodes themselves, and in the links to them.
+std::uint64_t pinned_bytes(const ClusterConfig& cluster) {
+  const Limits& limits = cluster.limits;
+  const std::uint64_t link =
+      std::uint64_t{dataplane::LocalOptions{}.link_depth} * limits.value_bytes;
+  // By its learner, and on their way from there to its worker.
+  const std::uint64_t learned = std::uint64_t{2} * learner_window(limits) * limits.value_bytes;
+  const std::uint32_t acceptors = cluster.count(NodeKind::kAcceptor);
+  const std::uint32_t dead_acceptors = acceptors - std::min(acceptors, acceptors / 2 + 1);
+  const std::uint32_t dead_replicas = cluster.count(NodeKind::kReplica) - 1;
+  return dead_acceptors * (retained_bytes(limits) + link) + dead_replicas * (learned + link);
+}
+
+/// Memory that full load takes is touched at start, if it is a small part of the machine's: else
+/// the first seconds of load go into that. Only by nodes of a new cluster, for nobody waits for
+/// these.
+bool touches(std::uint64_t bytes) {
+  const auto pages = static_cast<std::uint64_t>(sysconf(_SC_PHYS_PAGES));
+  return bytes <= pages * static_cast<std::uint64_t>(sysconf(_SC_PAGESIZE)) / 16;
+}
+
+consensus::PortIdentity identity(const ClusterConfig& cluster, const NodeConfig& node,
+                                 std::uint64_t epoch) {
+  return {.cluster = cluster.id, .ring = 0, .node = node.id, .epoch = epoch};
+}
+
+AcceptorNodeOptions acceptor_options(const ClusterConfig& cluster, const NodeConfig& node) {
+  AcceptorNodeOptions options;
+  options.identity = identity(cluster, node, 0);
+  options.value_bytes_max = cluster.limits.value_bytes;
+  options.acceptor.retain = cluster.limits.retain;
+  options.acceptor.retain_bytes = retained_bytes(cluster.limits);
+  options.acceptor.undecided_bytes = undecided_bytes(cluster.limits);
+  options.acceptor.fragment_bytes = consensus::fragment_bytes(frame_bytes(cluster));
+  options.acceptor.fingerprint = fingerprint(cluster);
+  options.coordinator.window = cluster.limits.window;
+  options.coordinator.learner_window = learner_window(cluster.limits);
+  options.coordinator.fragment_bytes = options.acceptor.fragment_bytes;
+  options.coordinator.fingerprint = options.acceptor.fingerprint;
+  return options;
+}
+
+LearnerNodeOptions learner_options(const ClusterConfig& cluster, const NodeConfig& node) {
+  LearnerNodeOptions options;
+  options.identity = identity(cluster, node, 0);
+  options.value_bytes_max = cluster.limits.value_bytes;
+  options.learner.window = learner_window(cluster.limits);
+  options.divided = cluster.partitions > 1;
+  if (!options.divided) options.learner.partitions = node.partitions;
+  options.client_server = cluster.mode == Mode::kClientServer;
+  return options;
+}
+
+consensus::VersionSupport support_of(const NodeSetup& setup) {
+  return version_support(setup.service_versions.empty() ? offered_versions(setup.cluster.services)
+                                                        : setup.service_versions);
+}
+
+consensus::ReportError report_on_stderr(const std::string& node) {
+  return [node](const std::string& text) {
+    std::fprintf(stderr, "error: %s: %s\n", node.c_str(), text.c_str());
+  };
+}
+
+class AcceptorHost final : public Node {
+ public:
+  /// `log` is null of a memory cluster.
+  AcceptorHost(const NodeSetup& setup, std::unique_ptr<recovery::AcceptorLog> log,
+               const consensus::AddressBook& addresses)
+      : Node(setup.node.name),
+        log_(std::move(log)),
+        stage_(options(setup, log_.get(), addresses), setup.ring, setup.transport, log_.get()) {
+    if (setup.bootstrap) touch_memory(setup);
+  }
+  bool failed() const override { return stage_.failed(); }
+  consensus::Standing standing() const override { return stage_.standing(); }
+  consensus::AcceptorNode* acceptor() override { return &stage_; }
+  std::vector<Stage*> stages() override { return {&stage_}; }
+  void add_counters(dataplane::Registry& registry) override {
+    stage_.add_counters(registry, name());
+  }
+
+ private:
+  /// Where values lie while they are kept: as they were received, if a frame takes a whole one.
+  void touch_memory(const NodeSetup& setup) {
+    const Limits& limits = setup.cluster.limits;
+    const std::uint32_t kept = limits.retain + limits.window;
+    const std::uint64_t bytes = retained_bytes(limits) + undecided_bytes(limits);
+    if (!touches(bytes)) return;
+    if (frame_bytes(setup.cluster) >= statemachine::ClientOptions{}.batch_bytes) {
+      setup.transport.touch_memory(kept, bytes);
+    } else {
+      stage_.touch_memory(bytes);
+    }
+  }
+  static AcceptorNodeOptions options(const NodeSetup& setup, const recovery::AcceptorLog* log,
+                                     const consensus::AddressBook& addresses) {
+    AcceptorNodeOptions options = acceptor_options(setup.cluster, setup.node);
+    options.addresses = addresses;
+    options.identity.epoch = log != nullptr ? log->epoch() : dataplane::random_epoch();
+    options.identity.greeter = setup.greeter;
+    options.identity.support = support_of(setup);
+    options.coordinator.founding_versions = options.identity.support.newest;
+    options.report = report_on_stderr(setup.node.name);
+    options.acceptor.fragment_bytes = consensus::fragment_bytes(setup.transport.frame_bytes_max());
+    options.coordinator.fragment_bytes = options.acceptor.fragment_bytes;
+    if (!setup.bootstrap && log == nullptr) options.incarnation = options.identity.epoch;
+    options.coordinate = setup.bootstrap && setup.ring.acceptor_index(setup.node.id) == 0;
+    return options;
+  }
+
+  std::unique_ptr<recovery::AcceptorLog> log_;
+  AcceptorNode stage_;
+};
+
+Result<std::unique_ptr<Node>> make_acceptor(const NodeSetup& setup,
+                                            const RecordedSettings& recorded) {
+  if (setup.bootstrap && setup.node.joins) {
+    return Error{setup.node.name +
+                 ": has joins = true, so it is not an initial member: start it without "
+                 "--bootstrap, and add it with `annulus cluster add`"};
+  }
+  std::unique_ptr<recovery::AcceptorLog> log;
+  consensus::AddressBook addresses;
+  if (setup.cluster.durability == Durability::kDisk) {
+    auto opened = open_node_log(setup, recorded);
+    if (!opened) return opened.error();
+    log = std::move(opened).value();
+    auto book = load_address_book(setup.cluster, setup.node, log->recovered());
+    if (!book) return book.error();
+    addresses = std::move(book).value();
+    if (setup.cluster.transport == TransportKind::kLocal) {
+      addresses.replace_replicas(setup.ring.learners);
+    }
+  }
+  return std::unique_ptr<Node>(std::make_unique<AcceptorHost>(setup, std::move(log), addresses));
+}
+
+class ReplicaHost final : public Node {
+ public:
+  static Result<std::unique_ptr<Node>> make(const NodeSetup& setup, Services services,
+                                            const RecordedSettings& recorded) {
+    if (version_support(versions_of(services)).newest != support_of(setup).newest) {
+      return Error{setup.node.name +
+                   ": a service has versions that its ServiceMaker does not declare. Set "
+                   "ServiceMaker::versions, which the acceptors go by"};
+    }
+    auto host = std::make_unique<ReplicaHost>(setup, std::move(services), recorded);
+    recovery::RecoveryOptions options = recovery_options(setup.cluster);
+    options.mode = setup.recovery;
+    options.transfer.chunk_bytes = consensus::fragment_bytes(setup.transport.frame_bytes_max());
+    options.transfer.epoch = host->epoch_ >> 16U;
+    auto file =
+        open_node_checkpoint(setup.cluster, setup.node, options.store, host->engine_, recorded);
+    if (!file) return file.error();
+    auto restored = read_restored_state(setup, host->engine_.storage().units);
+    if (!restored) return restored.error();
+    host->learn(setup, recovery::recovery_roles(host->engine_.storage(), std::move(file).value(),
+                                                options, std::move(restored).value()));
+    return std::unique_ptr<Node>(std::move(host));
+  }
+
+  ReplicaHost(const NodeSetup& setup, Services services, const RecordedSettings& recorded)
+      : Node(setup.node.name),
+        services_(std::move(services)),
+        deliveries_(delivery_ring_capacity(setup.cluster.limits)),
+        replies_(kReplyRing, setup.workers),
+        proposals_(kProposalRing),
+        epoch_(start_epoch()),
+        engine_(options_for_engine(setup, recorded), borrowed(),
+                Engine::Rings{deliveries_, replies_, proposals_, &state_}) {}
+  std::vector<Stage*> stages() override {
+    std::vector<Stage*> stages{&*learner_, &engine_};
+    for (Stage* worker : engine_.other_workers()) stages.push_back(worker);
+    return stages;
+  }
+  bool failed() const override { return learner_->refused(); }
+  Engine* worker() override { return &engine_; }
+  const consensus::Configuration* members() const override { return &learner_->configuration(); }
+  consensus::Standing standing() const override {
+    return learner_->removed() ? consensus::Standing::kRemoved : consensus::Standing::kMember;
+  }
+  void add_counters(dataplane::Registry& registry) override {
+    learner_->add_counters(registry, name());
+    engine_.add_counters(registry, name());
+    registry.add(
+        {name(), "worker", "executed_instance", [this] { return raw(engine_.executed()); }});
+    registry.add({name(), "stage.worker", "deliveries_waiting",
+                  [this] { return std::uint64_t{deliveries_.size()}; }});
+    registry.add({name(), "stage.learner", "replies_waiting",
+                  [this] { return std::uint64_t{replies_.size()}; }});
+  }
+  Status start_watching(dataplane::Registry& registry) override {
+    return slow_commands_.emplace(name(), engine_.traces(), registry).start();
+  }
+
+ private:
+  void learn(const NodeSetup& setup, consensus::ReplicaRecovery::Maker recovery) {
+    learner_.emplace(
+        learner(setup), setup.ring, setup.transport,
+        LearnerNode::Rings{deliveries_, replies_, proposals_, &state_, std::move(recovery),
+                           setup.speculation ? &engine_.wants_proposed() : nullptr});
+  }
+  LearnerNodeOptions learner(const NodeSetup& setup) const {
+    LearnerNodeOptions options = learner_options(setup.cluster, setup.node);
+    options.identity.epoch = epoch_;
+    options.identity.greeter = setup.greeter;
+    options.identity.support = support_of(setup);
+    options.durable = setup.cluster.durability == Durability::kDisk;
+    options.report = report_on_stderr(setup.node.name);
+    return options;
+  }
+  EngineOptions options_for_engine(const NodeSetup& setup, const RecordedSettings& recorded) const {
+    EngineOptions options = engine_options(setup.cluster, setup.node, setup.workers);
+    options.starts = partition_starts(setup.cluster, services_);
+    options.execution = setup.execution;
+    options.speculate = what_to_speculate(setup);
+    if (setup.verify_state) options.audit_period = statemachine::kAuditPeriod;
+    options.epoch = epoch_;
+    options.support = support_of(setup);
+    options.is_unreplicated = setup.cluster.mode == Mode::kClientServer;
+    options.limits = recorded.limit_options(setup);
+    const auto replica = setup.ring.learner_index(setup.node.id);
+    CHECK(replica.has_value());
+    options.replies.replica = static_cast<std::uint16_t>(*replica);
+    // The first replica proposes to expire an idle session; the next only if it did not.
+    options.session_idle += options.replies.replica * kSecond;
+    options.replies.frame_bytes_max = setup.transport.frame_bytes_max();
+    return options;
+  }
+  std::vector<statemachine::Service*> borrowed() const {
+    std::vector<statemachine::Service*> services;
+    for (const auto& service : services_) services.push_back(service.get());
+    return services;
+  }
+
+  Services services_;
+  consensus::StateExchange state_;
+  dataplane::SpscRing<consensus::Delivery> deliveries_;
+  consensus::ReplyRings replies_;
+  dataplane::SpscRing<consensus::Proposal> proposals_;
+  std::uint64_t epoch_;
+  Engine engine_;
+  std::optional<LearnerNode> learner_;  // from when the state file is open
+  std::optional<SlowCommandWatch> slow_commands_;
+};
+
+class ProxyHost final : public Node {
+ public:
+  ProxyHost(const NodeSetup& setup, std::unique_ptr<proxy::Proxy> stage)
+      : Node(setup.node.name), transport_(setup.transport), stage_(std::move(stage)) {}
+  std::vector<Stage*> stages() override { return {stage_.get()}; }
+  void add_counters(dataplane::Registry& registry) override {
+    registry.add(name(), "stage.proxy", stage_->stage_counters());
+    registry.add(name(), "proxy", stage_->counters());
+    if (const auto* tls = stage_->tls_reloader()) registry.add(name(), "tls", tls->counters());
+    transport_.register_counters(registry, name());
+    add_client_counters(registry, name(), stage_->client());
+  }
+
+ private:
+  dataplane::Transport& transport_;
+  std::unique_ptr<proxy::Proxy> stage_;
+};
+
+Result<std::unique_ptr<Node>> make_proxy(const NodeSetup& setup) {
+  proxy::ProxyOptions options;
+  const std::string listen = dataplane::to_string(setup.node.listen);
+  options.address = listen.substr(0, listen.rfind(':'));
+  options.port = setup.node.listen.port;
+  options.deadline = setup.node.command_deadline_ms * kMillisecond;
+  options.services = {.kv = service_id(setup.cluster.services, "kv"),
+                      .btree = service_id(setup.cluster.services, "btree")};
+  auto password = proxy::read_password(setup.node.password_file);
+  if (!password) return password.error();
+  options.password = std::move(password).value();
+  const TlsOptions& tls = setup.node.tls;
+  options.tls = {tls.cert_file, tls.key_file, tls.client_ca_file};
+  statemachine::ClientOptions client =
+      client_options(setup.cluster, setup.node.id, setup.compress, setup.reads);
+  client.greeter = setup.greeter;
+  client.batch_commands = setup.batch_commands;
+  auto made = proxy::Proxy::create(options, client, setup.ring, setup.transport);
+  if (!made) return made.error();
+  const bool alone = setup.cluster.transport == TransportKind::kLocal;
+  if (alone && setup.bootstrap && touches(client.buffer_bytes)) {
+    made.value()->touch_memory();
+  }
+  return std::unique_ptr<Node>(std::make_unique<ProxyHost>(setup, std::move(made).value()));
+}
+
+}  // namespace
+
+void add_client_counters(dataplane::Registry& registry, const std::string& node,
+                         const statemachine::Client& client) {
+  registry.add(node, "client", client.counters());
+  registry.add(node, "proposer", client.proposer_counters());
+  registry.add(node, "port", client.port_counters());
+  registry.add(node, "client_ns", client.latency());
+}
+
+void add_client_counters(dataplane::Registry& registry, const std::string& node,
+                         const statemachine::PartitionedClient& client) {
+  const auto& lanes = client.lanes();
+  for (std::size_t i = 0; i < lanes.size(); ++i) {
+    const std::string which = lanes.size() == 1       ? ""
+                              : i + 1 == lanes.size() ? ".several"
+                                                      : "." + std::to_string(i);
+    add_client_counters(registry, node + which, *lanes[i]);
+  }
+}
+
+statemachine::ClientOptions client_options(const ClusterConfig& cluster, consensus::NodeId node,
+                                           bool compress, const std::string& reads) {
+  statemachine::ClientOptions options;
+  options.cluster = cluster.id;
+  options.node = node;
+  options.value_bytes_max = cluster.limits.value_bytes;
+  options.batch_bytes = std::min(options.batch_bytes, options.value_bytes_max);
+  options.client_server = cluster.mode == Mode::kClientServer;
+  if (compress) options.compress_from = statemachine::kCompressFrom;
+  if (reads == "index") options.reads = statemachine::Reads::kIndex;
+  options.routing = make_routing(cluster);
+  if (cluster.partitions > 1 && !cluster.services.empty()) {
+    options.map = make_partition_map(cluster, service_factory(cluster.services));
+  }
+  // In one process, what acceptors retain is what clients sent, in its place.
+  if (cluster.transport == TransportKind::kLocal) {
+    options.buffer_bytes = std::max(
+        options.buffer_bytes, retained_bytes(cluster.limits) + 2 * undecided_bytes(cluster.limits));
+    options.pinned_bytes = pinned_bytes(cluster);
+  }
+  return options;
+}
+
+statemachine::ClientOptions client_options(const ClusterConfig& cluster,
+                                           const ProcessConfig& process) {
+  statemachine::ClientOptions options =
+      client_options(cluster, consensus::kNoNode, process.compress, process.reads);
+  options.batch_commands = process.batch_commands;
+  return options;
+}
+
+Result<std::unique_ptr<Node>> make_node(const NodeSetup& setup, const ServiceFactory& services) {
+  if (setup.node.kind == NodeKind::kProxy) return make_proxy(setup);
+  if (Status fit = check_versioned_services(setup.cluster.services); !fit) return fit.error();
+  const auto recorded = RecordedSettings::check(setup);
+  if (!recorded) return recorded.error();
+  auto node = setup.node.kind == NodeKind::kAcceptor
+                  ? make_acceptor(setup, *recorded)
+                  : ReplicaHost::make(setup, services(), *recorded);
+  if (!node) return node;
+  if (Status written = recorded->write(); !written) return written.error();
+  return node;
+}
+
+namespace {
+
+/// Frames that links join take the place of the roles' assembly buffers, which are listed already.
+std::string links_memory_plan(const ClusterConfig& cluster) {
+  if (cluster.transport == TransportKind::kLocal) return "";
+  using Pool = dataplane::links::ParcelPool;
+  const std::uint64_t bytes = Pool::kParcels * sizeof(dataplane::links::Parcel) +
+                              std::uint64_t{Pool::kCopies} * dataplane::kMtuMax;
+  return std::to_string(bytes) + " bytes: frames that wait for links, touched as they queue up\n";
+}
+
+std::string replica_memory_plan(const ClusterConfig& cluster, const NodeConfig& node,
+                                std::uint32_t workers) {
+  return LearnerNode::memory_plan(learner_options(cluster, node)) +
+         Engine::memory_plan(engine_options(cluster, node, workers)) +
+         recovery::recovery_memory_plan(recovery_options(cluster));
+}
+
+}  // namespace
+
+std::string memory_plan(const ClusterConfig& cluster, const NodeConfig& node,
+                        std::uint32_t workers) {
+  std::string text = links_memory_plan(cluster);
+  switch (node.kind) {
+    case NodeKind::kAcceptor:
+      text += AcceptorNode::memory_plan(acceptor_options(cluster, node));
+      if (cluster.durability == Durability::kDisk) text += log_memory_plan(cluster, node);
+      return text;
+    case NodeKind::kReplica:
+      text += replica_memory_plan(cluster, node, workers);
+      for (const ServiceConfig& service : cluster.services) {
+        text += std::to_string(std::uint64_t{service.memory_mb} << 20) + " bytes: segments of '" +
+                service.name + "', touched as it fills\n";
+      }
+      return text;
+    case NodeKind::kProxy:
+      return text + std::to_string(client_options(cluster, node.id).buffer_bytes) +
+             " bytes: batches in flight, touched as they are sent\n";
+  }
+  return text;
+}
+
+}  // namespace annulus::tools

@@ -1,0 +1,268 @@
+// Where the stages of nodes run: the core plan of a process, and its threads.
+#include <algorithm>
+#include <condition_variable>
+#include <cstdio>
+#include <mutex>
+
+#include "dataplane/doze.h"
+#include "dataplane/threads.h"
+#include "node/assembly/node.h"
+
+namespace annulus::tools {
+
+using dataplane::Stage;
+
+namespace {
+
+/// Relative work of a stage: what executes and what speaks to clients outweighs what orders.
+std::uint32_t weight(const std::string& stage) {
+  return dataplane::role_of(stage) == "worker" || stage == "client" || stage == "proxy" ? 3 : 2;
+}
+
+Result<dataplane::CorePlan> plan_stages(const ProcessConfig& process,
+                                        const std::vector<dataplane::Placement>& placements,
+                                        const dataplane::Host& host) {
+  dataplane::CoreMap map;
+  for (const auto& [role, list] : process.cores) {
+    if (list == "auto") continue;
+    auto cpus = dataplane::parse_cpu_list(list);
+    if (!cpus) return cpus.error();
+    map.roles[role] = std::move(cpus).value();
+  }
+  if (process.idle != "auto" && process.idle != "doze") {
+    const auto idle = dataplane::parse_idle_policy(process.idle);
+    if (!idle) return idle.error();
+    map.idle = idle.value();
+  }
+  return dataplane::plan_cores(map, placements, host);
+}
+
+/// The names of the stages that make_node() gives the node, in polling order.
+std::vector<std::string> stage_names(const ProcessConfig& process, const NodeConfig& node) {
+  if (node.kind != NodeKind::kReplica) return {to_string(node.kind)};
+  std::vector<std::string> names = {"learner", "worker"};
+  for (std::uint32_t i = 2; i <= workers_of(process, node); ++i) {
+    names.push_back("worker" + std::to_string(i));
+  }
+  return names;
+}
+
+/// Returns null if that fails, and the cores then keep polling.
+std::shared_ptr<dataplane::SharedActivity> share_activity(const std::string& directory) {
+  if (directory.empty()) return std::make_shared<dataplane::SharedActivity>();
+  auto mapped = dataplane::map_activity(directory);
+  if (mapped) return std::move(mapped).value();
+  std::fprintf(stderr, "warning: %s\n", mapped.error().message.c_str());
+  return nullptr;
+}
+
+}  // namespace
+
+std::uint32_t workers_of(const ProcessConfig& process, const NodeConfig& node) {
+  const auto* const mode = statemachine::find_execution_mode(process.execution);
+  if (mode == nullptr || !mode->uses_several_workers) return 1;
+  for (const std::string& role : {node.name + ".worker", std::string("worker")}) {
+    const auto entry = process.cores.find(role);
+    if (entry == process.cores.end() || entry->second == "auto") continue;
+    const auto cpus = dataplane::parse_cpu_list(entry->second);
+    if (!cpus) return 1;  // refused where the stages are placed
+    return std::clamp<std::uint32_t>(static_cast<std::uint32_t>(cpus->size()), 1,
+                                     statemachine::kWorkersMax);
+  }
+  return 1;
+}
+
+std::vector<Cores::Entry> Cores::entries(const std::vector<std::unique_ptr<Node>>& nodes) {
+  std::vector<Entry> entries;
+  for (const std::unique_ptr<Node>& node : nodes) {
+    for (Stage* stage : node->stages()) entries.push_back({node->name(), stage});
+  }
+  return entries;
+}
+
+/// One thread and its loop. The thread stays when its stages change, because the kernel cancels the
+/// io_uring requests of a thread that exits.
+class Cores::Core {
+ public:
+  /// A planned stage; `stage` is null while its node is not attached.
+  struct Slot {
+    dataplane::Placement placement;
+    Stage* stage;
+  };
+
+  Core(const dataplane::CorePlan::Core& planned, std::vector<Slot> slots, dataplane::Clock& clock)
+      : cpu_(planned.cpu),
+        pinned_(planned.stays),
+        slots_(std::move(slots)),
+        loop_({}, {.idle = planned.idle}, clock) {}
+
+  std::string name() const { return "cpu" + std::to_string(cpu_); }
+
+  void add_counters(dataplane::Registry& registry) const {
+    registry.add(name(), "core", loop_.counters());
+    registry.add(name(), "stall_ns", loop_.stalls());
+    for (const Slot& slot : slots_) {
+      registry.add({slot.placement.node, "stage." + slot.placement.stage, "cpu",
+                    [cpu = cpu_] { return std::uint64_t{cpu}; }});
+    }
+  }
+
+  /// Gives the node's slots those of `stages` that are planned here, and returns how many they are.
+  std::size_t assign(const std::string& node, const std::vector<Stage*>& stages) {
+    std::unique_lock lock(mutex_);
+    std::size_t assigned = 0;
+    for (Slot& slot : slots_) {
+      if (slot.placement.node != node) continue;
+      const auto found = std::ranges::find(stages, slot.placement.stage, &Stage::name);
+      slot.stage = found == stages.end() ? nullptr : *found;
+      assigned += slot.stage != nullptr ? 1 : 0;
+      outdated_ = true;
+    }
+    if (!outdated_ || !thread_.joinable()) return assigned;
+    loop_.stop();
+    changed_.notify_all();
+    // Only stages that go need the wait. It lasts as long as any command that the core is
+    // executing.
+    if (stages.empty()) changed_.wait(lock, [this] { return !outdated_; });
+    return assigned;
+  }
+
+  Status start(std::shared_ptr<dataplane::SharedActivity> activity) {
+    loop_.doze_with(std::move(activity));
+    ending_ = false;
+    return dataplane::start_thread(thread_, "for the stages of " + name(), [this] { run(); });
+  }
+  void request_stop() {
+    const std::lock_guard lock(mutex_);
+    ending_ = true;
+    loop_.stop();
+    changed_.notify_all();
+  }
+  void join() {
+    if (thread_.joinable()) thread_.join();
+  }
+
+ private:
+  void run() {
+    // Without its own CPU a core still works, only slower: say so and go on.
+    const Status placed =
+        pinned_ ? dataplane::pin_this_thread(cpu_) : dataplane::place_this_thread(cpu_);
+    if (!placed) std::fprintf(stderr, "warning: %s\n", placed.error().message.c_str());
+    std::unique_lock lock(mutex_);
+    while (!ending_) {
+      std::vector<Stage*> stages;
+      for (const Slot& slot : slots_) {
+        if (slot.stage != nullptr) stages.push_back(slot.stage);
+      }
+      loop_.set_stages(std::move(stages));
+      outdated_ = false;
+      changed_.notify_all();
+      if (loop_.stages().empty()) {
+        changed_.wait(lock, [this] { return outdated_ || ending_; });
+        continue;
+      }
+      lock.unlock();
+      loop_.run();
+      lock.lock();
+    }
+  }
+
+  const std::uint32_t cpu_;
+  const bool pinned_;
+  std::mutex mutex_;  // guards the slots' stages and the two flags
+  std::condition_variable changed_;
+  std::vector<Slot> slots_;
+  bool outdated_ = false;  // the loop's stages are not those of the slots
+  bool ending_ = false;
+  dataplane::CoreLoop loop_;
+  std::thread thread_;
+};
+
+Cores::Cores() = default;
+Cores::~Cores() { stop(); }
+
+Result<std::unique_ptr<Cores>> Cores::place(const std::vector<dataplane::Placement>& placements,
+                                            const std::vector<Stage*>& stages,
+                                            const ProcessConfig& process,
+                                            const dataplane::Host& host) {
+  const Result<dataplane::CorePlan> plan = plan_stages(process, placements, host);
+  if (!plan) return plan.error();
+  std::unique_ptr<Cores> cores(new Cores);
+  cores->text_ = dataplane::to_string(plan.value(), placements);
+  if (process.idle == "doze") cores->doze_directory_ = "";
+  for (const dataplane::CorePlan::Core& planned : plan.value().cores) {
+    std::vector<Core::Slot> slots;
+    for (const std::uint32_t i : planned.placements) slots.push_back({placements[i], stages[i]});
+    cores->cores_.push_back(std::make_unique<Core>(planned, std::move(slots), cores->clock_));
+  }
+  return cores;
+}
+
+Result<std::unique_ptr<Cores>> Cores::plan(std::vector<Entry> entries, const ProcessConfig& process,
+                                           const dataplane::Host& host) {
+  std::vector<dataplane::Placement> placements;
+  std::vector<Stage*> stages;
+  for (Entry& entry : entries) {
+    placements.push_back({std::move(entry.node), entry.stage->name(), weight(entry.stage->name())});
+    stages.push_back(entry.stage);
+  }
+  return place(placements, stages, process, host);
+}
+
+Result<std::unique_ptr<Cores>> Cores::plan_nodes(const std::vector<NodeConfig>& nodes,
+                                                 const ProcessConfig& process,
+                                                 const dataplane::Host& host) {
+  std::vector<dataplane::Placement> placements;
+  for (const NodeConfig& node : nodes) {
+    for (const std::string& stage : stage_names(process, node)) {
+      placements.push_back({node.name, stage, weight(stage)});
+    }
+  }
+  auto cores = place(placements, std::vector<Stage*>(placements.size()), process, host);
+  if (cores && process.idle == "doze") cores.value()->doze_directory_ = process.runtime;
+  return cores;
+}
+
+void Cores::add_counters(dataplane::Registry& registry) {
+  for (const auto& core : cores_) core->add_counters(registry);
+}
+
+void Cores::remove_counters(dataplane::Registry& registry) {
+  for (const auto& core : cores_) registry.remove(core->name());
+}
+
+Status Cores::start() {
+  const auto activity = doze_directory_ ? share_activity(*doze_directory_) : nullptr;
+  for (const auto& core : cores_) {
+    if (Status started = core->start(activity); !started) {
+      stop();
+      return started;
+    }
+  }
+  return {};
+}
+
+void Cores::stop() {
+  for (const auto& core : cores_) core->request_stop();
+  for (const auto& core : cores_) core->join();
+}
+
+void Cores::attach(Node& node) {
+  const std::vector<Stage*> stages = node.stages();
+  std::size_t assigned = 0;
+  for (const auto& core : cores_) assigned += core->assign(node.name(), stages);
+  CHECK(assigned == stages.size());
+}
+
+void Cores::detach(const std::string& node) {
+  for (const auto& core : cores_) core->assign(node, {});
+}
+
+Result<std::string> core_plan_text(const ProcessConfig& process, const NodeConfig& node,
+                                   const dataplane::Host& host) {
+  const auto cores = Cores::plan_nodes({node}, process, host);
+  if (!cores) return cores.error();
+  return cores.value()->text();
+}
+
+}  // namespace annulus::tools

@@ -1,0 +1,188 @@
+#include "node/assembly/transports.h"
+
+#include <algorithm>
+#include <cstdio>
+
+#include "dataplane/auth/authenticated_transport.h"
+#include "dataplane/dpdk/dpdk.h"
+#include "dataplane/link/link_transport.h"
+#include "dataplane/random_epoch.h"
+#include "dataplane/udp/udp_transport.h"
+#include "node/config/secret_file.h"
+
+namespace annulus::tools {
+namespace {
+
+using TransportResult = Result<std::unique_ptr<dataplane::Transport>>;
+
+bool is_memif(const NodeConfig& node) { return node.device.rfind("net_memif", 0) == 0; }
+
+}  // namespace
+
+std::uint32_t frames_held(const ClusterConfig& cluster, const NodeConfig& node) {
+  const Limits& limits = cluster.limits;
+  const bool retains = node.kind == NodeKind::kAcceptor;
+  return (retains ? limits.retain + 2 * limits.window : 10 * limits.window) + 2'048;
+}
+
+namespace {
+
+TransportResult open_udp(const ClusterConfig& cluster, const dataplane::Endpoint& local,
+                         std::uint32_t frames) {
+  dataplane::UdpOptions options;
+  options.local = local;
+  options.mtu = cluster.mtu;
+  options.receive_buffers = frames;
+  auto opened = dataplane::UdpTransport::open(options);
+  if (!opened) return opened.error();
+  for (const std::string& warning : opened.value()->warnings()) {
+    std::fprintf(stderr, "warning: %s\n", warning.c_str());
+  }
+  return std::unique_ptr<dataplane::Transport>(std::move(opened).value());
+}
+
+Result<Transports> open_sockets(const ClusterConfig& cluster,
+                                const std::vector<dataplane::Endpoint>& endpoints,
+                                const std::vector<std::uint32_t>& frames) {
+  Transports transports;
+  for (std::size_t i = 0; i < endpoints.size(); ++i) {
+    TransportResult opened = open_udp(cluster, endpoints[i], frames[i]);
+    if (!opened) return opened.error();
+    transports.push_back(std::move(opened).value());
+  }
+  return transports;
+}
+
+Result<Transports> open_port(const ClusterConfig& cluster, const NodeConfig& first,
+                             const std::vector<dataplane::Endpoint>& endpoints,
+                             const std::vector<std::uint32_t>& frames) {
+  const DpdkOptions options = effective_dpdk_options(first);
+  const ServerConfig* const server = cluster.server_of(first.name);
+  dataplane::DpdkConfig config;
+  config.eal.hugepages = *options.hugepages;
+  config.eal.memory_mib = *options.memory_mib;
+  config.eal.file_prefix = "annulus-" + (server != nullptr ? server->name : first.name);
+  config.eal.arguments = first.eal;
+  config.device = first.device;
+  config.mtu = cluster.mtu;
+  config.link_wait_ms = *options.link_wait_ms;
+  config.rx_queue_frames = *options.rx_queue_frames;
+  config.tx_queue_frames = *options.tx_queue_frames;
+  config.rx_frames_held = 0;
+  for (const std::uint32_t held : frames) config.rx_frames_held += held;
+  return dataplane::open_dpdk_transports(config, endpoints);
+}
+
+/// Puts the authentication of the cluster's secret, if it has one, on top of a device.
+TransportResult protect(const ClusterConfig& cluster, std::unique_ptr<dataplane::Transport> device,
+                        std::uint32_t frames) {
+  if (cluster.secret_file.empty()) return device;
+  const Result<WatchedSecret> secret = watch_secret_file(cluster.secret_file);
+  if (!secret) return secret.error();
+  dataplane::AuthOptions options{
+      .keyring = *secret, .cluster = cluster.id, .encrypt = cluster.encrypt, .buffers = frames};
+  dataplane::auth::fill_random(options.salt);
+  return {std::make_unique<dataplane::AuthenticatedTransport>(std::move(device), options)};
+}
+
+/// An acceptor's log and the values that wait for the coordinator hold frames too, so the links get
+/// twice the buffers. They take memory only as they are used.
+std::unique_ptr<dataplane::Transport> with_links(std::unique_ptr<dataplane::Transport> device,
+                                                 std::uint32_t frames) {
+  return std::make_unique<dataplane::LinkTransport>(
+      std::move(device), dataplane::LinkOptions{.incarnation = dataplane::random_epoch(),
+                                                .reassembly_buffers = 2 * frames});
+}
+
+}  // namespace
+
+DpdkOptions effective_dpdk_options(const NodeConfig& node) {
+  const dataplane::DpdkConfig defaults;
+  const DpdkOptions& given = node.dpdk;
+  // A virtual device runs without hugepages, a physical one does not.
+  return {.hugepages = given.hugepages.value_or(!node.device.starts_with("net_")),
+          .memory_mib = given.memory_mib.value_or(defaults.eal.memory_mib),
+          .link_wait_ms = given.link_wait_ms.value_or(defaults.link_wait_ms),
+          .rx_queue_frames = given.rx_queue_frames.value_or(defaults.rx_queue_frames),
+          .tx_queue_frames = given.tx_queue_frames.value_or(defaults.tx_queue_frames)};
+}
+
+Result<Transports> open_transports(const ClusterConfig& cluster, const Server& server,
+                                   std::span<const dataplane::Endpoint> tools) {
+  if (cluster.transport == TransportKind::kLocal) {
+    return Error{"transport 'local' connects only nodes in the same process; to run " +
+                 server.name +
+                 " as a separate process, set transport = \"udp\" or \"dpdk\" in [cluster]"};
+  }
+  std::vector<dataplane::Endpoint> endpoints;
+  std::vector<std::uint32_t> frames;
+  for (const NodeConfig& node : server.nodes) {
+    endpoints.push_back(node.address);
+    frames.push_back(frames_held(cluster, node));
+  }
+  endpoints.insert(endpoints.end(), tools.begin(), tools.end());
+  frames.resize(endpoints.size(), kToolFrames);
+  Result<Transports> opened = cluster.transport == TransportKind::kUdp
+                                  ? open_sockets(cluster, endpoints, frames)
+                                  : open_port(cluster, server.nodes.front(), endpoints, frames);
+  if (!opened) return opened;
+  for (std::size_t i = 0; i < endpoints.size(); ++i) {
+    TransportResult device = protect(cluster, std::move(opened.value()[i]), frames[i]);
+    if (!device) return device.error();
+    opened.value()[i] = std::move(device).value();
+  }
+  for (std::size_t i = 0; i < server.nodes.size(); ++i) {
+    if (server.nodes[i].kind == NodeKind::kProxy || cluster.group.port == 0) continue;
+    if (Status joined = opened.value()[i]->join(cluster.group); !joined) return joined.error();
+  }
+  for (std::size_t i = 0; i < server.nodes.size(); ++i) {
+    opened.value()[i] = with_links(std::move(opened.value()[i]), frames[i]);
+  }
+  return opened;
+}
+
+TransportResult open_transport(const ClusterConfig& cluster, const NodeConfig& node) {
+  Result<Transports> opened = open_transports(cluster, {node.name, {node}});
+  if (!opened) return opened.error();
+  return std::move(opened.value().front());
+}
+
+TransportResult open_tool_socket(const ClusterConfig& cluster, const dataplane::Endpoint& local,
+                                 std::uint32_t frames) {
+  // The kernel's interface on a DPDK network may have a smaller MTU than the ports.
+  dataplane::UdpOptions options{.local = local, .mtu = cluster.mtu, .receive_buffers = frames};
+  auto opened = dataplane::UdpTransport::open(options);
+  if (!opened && cluster.mtu > dataplane::UdpOptions{}.mtu) {
+    options.mtu = dataplane::UdpOptions{}.mtu;
+    opened = dataplane::UdpTransport::open(options);
+  }
+  if (!opened) return opened.error();
+  return protect(cluster, std::move(opened).value(), frames);
+}
+
+dataplane::Host host_of(const ClusterConfig& cluster, const Server& server) {
+  dataplane::Host host = dataplane::this_host();
+  host.processes = 0;
+  // What a log has written wakes nobody; and who yields gets little beside those who never do, so
+  // that all nodes do the same.
+  host.wakes =
+      cluster.transport == TransportKind::kUdp && cluster.durability == Durability::kMemory;
+  const NodeConfig& own = server.nodes.front();
+  for (const Server& other : servers_of(cluster)) {
+    const bool runs_other_nodes = std::ranges::any_of(other.nodes, [&](const NodeConfig& node) {
+      const bool here =
+          node.address.address == own.address.address || (is_memif(node) && is_memif(own));
+      return here && !server.has(node.name);
+    });
+    if (other.has(own.name)) host.process = host.processes++;
+    if (runs_other_nodes) ++host.processes;
+  }
+  host.processes = std::max(host.processes, 1u);  // a client is not among the cluster's nodes
+  return host;
+}
+
+dataplane::Host host_of(const ClusterConfig& cluster, const NodeConfig& node) {
+  return host_of(cluster, Server{node.name, {node}});
+}
+
+}  // namespace annulus::tools

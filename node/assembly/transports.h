@@ -1,0 +1,52 @@
+// Opens the transports that a configuration names for the nodes of a process. Nothing else opens a
+// socket or a DPDK port to a cluster, so that every packet is protected by the cluster's secret.
+#pragma once
+
+#include <memory>
+#include <span>
+#include <vector>
+
+#include "dataplane/core_map.h"
+#include "dataplane/result.h"
+#include "dataplane/transport.h"
+#include "node/assembly/server.h"
+#include "node/config.h"
+
+namespace annulus::tools {
+
+using Transports = std::vector<std::unique_ptr<dataplane::Transport>>;
+
+/// One transport for each node of the server, followed by one for each of `tools`, which are
+/// endpoints with the server's IP address that exchange a few frames only. The nodes' transports
+/// have links; a tool makes its own while it needs them. With `udp` each has a socket; with `dpdk`
+/// they share one port. Acceptors and replicas join the multicast group. `local` is for embedded
+/// clusters, whose switch makes the transports (cluster.h).
+Result<Transports> open_transports(const ClusterConfig& cluster, const Server& server,
+                                   std::span<const dataplane::Endpoint> tools = {});
+
+/// The transport of a node or client that is alone in its process, or over `udp`.
+Result<std::unique_ptr<dataplane::Transport>> open_transport(const ClusterConfig& cluster,
+                                                             const NodeConfig& node);
+
+/// A kernel socket at `local` for a tool, whichever transport the cluster has. It has no links.
+Result<std::unique_ptr<dataplane::Transport>> open_tool_socket(const ClusterConfig& cluster,
+                                                               const dataplane::Endpoint& local,
+                                                               std::uint32_t frames);
+
+/// Frames that a node's window, log and assembly may hold at once.
+std::uint32_t frames_held(const ClusterConfig& cluster, const NodeConfig& node);
+/// Frames that a tool's endpoint may hold at once.
+constexpr std::uint32_t kToolFrames = 256;
+/// A server on DPDK has this many endpoints for tools: one for backups, and one for questions.
+constexpr std::uint32_t kServerToolEndpoints = 2;
+
+/// The node's DPDK options, with the default in place of each that the file leaves out.
+DpdkOptions effective_dpdk_options(const NodeConfig& node);
+
+/// This machine as the server's process finds it: shared with the processes that have its IPv4
+/// address, or, on memif devices, with all that have such a device.
+dataplane::Host host_of(const ClusterConfig& cluster, const Server& server);
+/// This machine as a process finds it that runs only `node`.
+dataplane::Host host_of(const ClusterConfig& cluster, const NodeConfig& node);
+
+}  // namespace annulus::tools

@@ -1,0 +1,492 @@
+// Reads and validates the configuration file: load_config and parse_config of config.h.
+#include "node/config.h"
+
+#include <sys/stat.h>
+
+#include <algorithm>
+#include <bit>
+#include <fstream>
+#include <functional>
+#include <set>
+#include <sstream>
+
+#include "consensus/wire/messages.h"
+#include "dataplane/core_map.h"
+#include "node/assembly/guarded_service.h"
+#include "node/config/config_warnings.h"
+#include "node/config/founders.h"
+#include "node/config/partitions.h"
+#include "node/config/program_name.h"
+#include "node/config/secret_file.h"
+#include "node/config/server_tables.h"
+#include "node/config/toml_reader.h"
+#include "node/services.h"
+#include "statemachine/execution/parallelizers/parallelizer.h"
+#include "statemachine/sessions/session_floors.h"
+
+namespace annulus::tools {
+namespace {
+
+using consensus::NodeId;
+using dataplane::Endpoint;
+
+const std::vector<std::string> kWaysToRead = {"ordered", "index"};
+const std::vector<std::string> kIdlePolicies = {"auto", "spin", "yield", "sleep", "doze"};
+constexpr std::uint64_t kPartitionLast = 63;
+
+std::string quoted(const std::string& text, char mark = '\'') { return mark + text + mark; }
+
+/// Proxies of different machines may all listen on their own loopback or wildcard address.
+bool share_listen_address(const NodeConfig& a, const NodeConfig& b) {
+  if (a.kind != NodeKind::kProxy || b.kind != NodeKind::kProxy) return false;
+  if (a.listen != b.listen || a.listen.port == 0) return false;
+  const auto loopback = [](const Endpoint& endpoint) { return endpoint.address >> 24 == 127; };
+  const bool one_machine =
+      a.address.address == b.address.address || (loopback(a.address) && loopback(b.address));
+  return one_machine || (a.listen.address != 0 && !loopback(a.listen));
+}
+
+/// Reads one file's tables into a Config. Order of the calls is the order of the file's sections.
+class Loader {
+ public:
+  Loader(const toml::table& root, Config& config, ServiceNames names)
+      : mistakes_(config.path),
+        root_(mistakes_, &root, "the file"),
+        config_(config),
+        names_(names) {}
+
+  Status load() {
+    cluster();
+    limits();
+    services();
+    nodes("acceptors", NodeKind::kAcceptor);
+    nodes("replicas", NodeKind::kReplica);
+    nodes("proxies", NodeKind::kProxy);
+    read_servers(mistakes_, root_.tables("servers"), node_tables_, config_.cluster);
+    process();
+    root_.finish();
+    whole();
+    if (!mistakes_.none()) return Error{mistakes_.text()};
+    for (const std::string& warning : config_warnings(config_.cluster, unnamed_)) {
+      config_.warnings.push_back(config_.path + ": " + warning);
+    }
+    return {};
+  }
+
+ private:
+  template <typename Enum>
+  void choose(TomlReader& reader, const char* key, std::size_t count, Enum& out) {
+    std::vector<std::string> names;
+    for (std::size_t i = 0; i < count; ++i) names.emplace_back(to_string(static_cast<Enum>(i)));
+    auto index = static_cast<std::size_t>(out);
+    reader.choice(key, names, index);
+    out = static_cast<Enum>(index);
+  }
+
+  void cluster() {
+    ClusterConfig& out = config_.cluster;
+    TomlReader reader(mistakes_, root_.table("cluster"), "[cluster]");
+    reader.require("id", "0x5ca1ab1e0ddba11 (any random number; equal on all nodes)");
+    reader.number("id", 1, INT64_MAX, out.id);
+    choose(reader, "mode", 2, out.mode);
+    choose(reader, "transport", 3, out.transport);
+    choose(reader, "dissemination", 3, out.dissemination);
+    reader.number("mtu", dataplane::kMtuMin, dataplane::kMtuMax, out.mtu);
+    choose(reader, "durability", 2, out.durability);
+    reader.number("partitions", 1, statemachine::kPartitionsMax, out.partitions);
+    if (out.partitions > 1 && out.mode == Mode::kClientServer) {
+      reader.note("partitions",
+                  "'partitions' has no meaning with mode = \"client-server\", where one replica "
+                  "serves alone; remove it");
+    }
+    const bool multicast =
+        out.mode == Mode::kSmr && out.dissemination == consensus::Dissemination::kMulticast;
+    reader.endpoint("group", out.group);
+    if (multicast) reader.require("group", "\"239.10.0.1:4100\"");
+    if (reader.has("group") && out.group.port != 0 && !out.group.multicast()) {
+      reader.note("group", dataplane::to_string(out.group) +
+                               " is not a multicast address; choose one in 239.0.0.0/8, or "
+                               "dissemination = \"fanout\"");
+    }
+    if (reader.has("group") && !multicast) {
+      reader.note("group",
+                  "'group' has no meaning without dissemination = \"multicast\"; remove "
+                  "it");
+    }
+    secret(reader);
+    reader.finish();
+  }
+
+  void secret(TomlReader& reader) {
+    ClusterConfig& out = config_.cluster;
+    reader.text("secret_file", out.secret_file);
+    reader.boolean("encrypt", out.encrypt);
+    if (!out.secret_file.empty()) {
+      out.secret_file = resolve_secret_path(config_.path, out.secret_file);
+    } else if (reader.has("secret_file")) {
+      reader.note("secret_file",
+                  "'secret_file' in [cluster] names no file; name one, or remove it");
+    } else if (out.encrypt) {
+      reader.note("encrypt", "'encrypt' in [cluster] needs a 'secret_file'; create one with `" +
+                                 program_name() + " keygen FILE`");
+    }
+  }
+
+  void limits() {
+    Limits& out = config_.cluster.limits;
+    TomlReader reader(mistakes_, root_.table("limits"), "[limits]");
+    reader.number("window", 1, consensus::kUndecidedMax / 2, out.window);
+    reader.number("retain", consensus::kUndecidedMax, 1u << 20, out.retain);
+    reader.number("retain_mb", 1, 1u << 20, out.retain_mb);
+    // A value travels in a limited number of frames.
+    const std::uint32_t value_bytes_max =
+        consensus::kFragmentsMax *
+        consensus::fragment_bytes(config_.cluster.mtu - dataplane::kIpUdpHeaderBytes);
+    reader.number("value_bytes", 1'024, value_bytes_max, out.value_bytes);
+    reader.number("sessions", 1, statemachine::kSessionSlotsMax, out.sessions);
+    reader.number("session_memory_mb", 1, 4'096, out.session_memory_mb);
+    for (const char* key : {"window", "retain"}) {
+      const std::uint32_t value = key == std::string("window") ? out.window : out.retain;
+      if (std::has_single_bit(value)) continue;
+      reader.note(key, quoted(key) + " in [limits] is " + std::to_string(value) +
+                           "; it must be a power of two, such as " +
+                           std::to_string(std::bit_ceil(value)));
+    }
+    const std::uint64_t in_flight = std::uint64_t{out.window} * out.value_bytes;
+    const std::uint64_t least = (2 * in_flight + (1u << 20) - 1) >> 20;
+    if (out.retain_mb < least) {
+      reader.note("retain_mb", "'retain_mb' in [limits] is " + std::to_string(out.retain_mb) +
+                                   "; it must be at least " + std::to_string(least) +
+                                   ", twice what 'window' values of 'value_bytes' take");
+    }
+    reader.finish();
+  }
+
+  void services() {
+    const std::vector<const toml::table*> tables = root_.tables("services");
+    std::set<std::string> seen;
+    for (const toml::table* table : tables) {
+      TomlReader reader(mistakes_, table, "[[services]]");
+      ServiceConfig service;
+      reader.require("name", quoted(service_names().front(), '"').c_str());
+      if (names_ == ServiceNames::kAny) {
+        reader.text("name", service.name);
+      } else {
+        std::size_t which = service_names().size();
+        reader.choice("name", service_names(), which);
+        if (which < service_names().size()) service.name = service_names()[which];
+      }
+      // More than the key-value store's directory can name.
+      const bool kv = service.name == "kv";
+      reader.number("memory_mb", 1, kv ? 1u << 17 : 1u << 20, service.memory_mb);
+      reader.texts("skip", service.skip);
+      for (const std::string& command : service.skip) {
+        if (Status named = check_command_name(command); !named) {
+          reader.note("skip", named.error().message);
+        }
+      }
+      partitions_begin(reader, service);
+      if (!service.name.empty() && !seen.insert(service.name).second) {
+        reader.note("name", "service " + quoted(service.name) + " is listed twice");
+      }
+      reader.finish();
+      config_.cluster.services.push_back(service);
+    }
+    if (tables.empty() && names_ == ServiceNames::kOffered) {
+      for (const std::string& name : service_names()) config_.cluster.services.push_back({name});
+    }
+  }
+
+  void partitions_begin(TomlReader& reader, ServiceConfig& service) {
+    std::vector<std::uint64_t>& begin = service.partitions_begin;
+    if (!reader.numbers("partitions_begin", INT64_MAX, begin)) return;
+    const std::uint32_t wanted = config_.cluster.partitions - 1;
+    const std::string where = "'partitions_begin' of service " + quoted(service.name);
+    const auto& offered = service_names();
+    const bool known = std::ranges::count(offered, service.name) != 0;
+    if (known && !has_ordered_keys(service.name)) {
+      reader.note("partitions_begin",
+                  where + ": its keys are not ordered, so partitions have no first key; remove it");
+    } else if (begin.size() != wanted || !std::ranges::is_sorted(begin, std::less_equal<>())) {
+      reader.note("partitions_begin",
+                  where + " lists " + std::to_string(begin.size()) + " keys; it must be " +
+                      std::to_string(wanted) +
+                      ", ascending: the first key of each partition but the first one");
+    }
+  }
+
+  void nodes(const char* key, NodeKind kind) {
+    const std::string where = "[[" + std::string(key) + "]]";
+    for (const toml::table* table : root_.tables(key)) {
+      TomlReader reader(mistakes_, table, where);
+      NodeConfig node;
+      node.kind = kind;
+      node.name = std::string(to_string(kind)) + std::to_string(count(kind) + 1);
+      reader.text("name", node.name);
+      if (!reader.has("name")) unnamed_.push_back(node.name);
+      if (!is_plain_name(node.name)) {
+        reader.note("name", quoted(node.name) +
+                                " is not a node name: use letters, digits, '-' and '_'; it becomes "
+                                "part of file names");
+      }
+      std::uint32_t id = 0;
+      reader.require("id", std::to_string(node_tables_.size() + 1).c_str());
+      reader.number("id", 1, consensus::kFirstAssignedId - 1, id);
+      node.id = NodeId{id};
+      reader.require("address", example_address(kind).c_str());
+      reader.endpoint("address", node.address);
+      const std::uint32_t address = node.address.address;
+      if (node.address.port != 0 && (address == 0 || address >> 28 >= 0xe)) {
+        reader.note("address", "'address' in " + where + " is " +
+                                   dataplane::to_string(node.address) +
+                                   "; write the address at which the other nodes reach its "
+                                   "machine, not 0.0.0.0 or a multicast or broadcast address");
+      }
+      if (kind == NodeKind::kReplica) partitions(reader, node);
+      if (kind == NodeKind::kProxy) {
+        reader.require("listen", "\"127.0.0.1:6379\"");
+        reader.endpoint("listen", node.listen);
+        reader.text("password_file", node.password_file);
+        tls(reader, node.tls);
+        reader.number("command_deadline_ms", 100, 600'000, node.command_deadline_ms);
+      }
+      if (kind != NodeKind::kProxy) storage(reader, node);
+      if (kind != NodeKind::kProxy) reader.boolean("joins", node.joins);
+      read_port_keys(reader, config_.cluster, node);
+      distinct(reader, node);
+      reader.finish();
+      config_.cluster.nodes.push_back(node);
+      node_tables_.push_back(table);
+    }
+  }
+
+  /// Suggestions differ from table to table, so that whoever follows them gets a valid file.
+  std::string example_address(NodeKind kind) const {
+    return "\"10.0.0." + std::to_string(count(kind) + 1) + ":" +
+           std::to_string(4'000 + static_cast<int>(kind)) + "\"";
+  }
+
+  static void tls(TomlReader& reader, TlsOptions& out) {
+    bool wanted = false;
+    for (const auto& [key, path] :
+         {std::pair{"tls_cert_file", &out.cert_file}, std::pair{"tls_key_file", &out.key_file},
+          std::pair{"tls_client_ca_file", &out.client_ca_file}}) {
+      if (reader.has(key)) *path = "?";  // stays so if the value has a wrong type
+      reader.text(key, *path);
+      wanted = wanted || reader.has(key);
+      // An unset variable in a template must not turn the protection off.
+      if (reader.has(key) && path->empty()) {
+        reader.note(key, quoted(key) + " is empty; name a PEM file, or remove the key");
+      }
+    }
+    if (!wanted) return;
+    reader.require("tls_cert_file", "\"/etc/annulus/proxy.crt\"");
+    reader.require("tls_key_file", "\"/etc/annulus/proxy.key\"");
+  }
+
+  void partitions(TomlReader& reader, NodeConfig& node) {
+    std::vector<std::uint64_t> list;
+    if (!reader.numbers("partitions", kPartitionLast, list)) return;
+    std::uint64_t mask = 0;
+    for (const std::uint64_t partition : list) mask |= std::uint64_t{1} << partition;
+    if (mask == 0) {
+      reader.note("partitions",
+                  "'partitions' of " + quoted(node.name) +
+                      " is empty: it would execute nothing; leave the key out for all partitions");
+    }
+    node.partitions = consensus::PartitionMask{mask};
+  }
+
+  void storage(TomlReader& reader, NodeConfig& node) {
+    const bool disk = config_.cluster.durability == Durability::kDisk;
+    const bool log = node.kind == NodeKind::kAcceptor;
+    reader.text("directory", node.directory);
+    if (log) reader.number("log_mb", 1, 1u << 20, node.log_mb);
+    if (disk && log)
+      reader.require("directory", quoted("/var/lib/annulus/" + node.name, '"').c_str());
+    for (const char* key : {"directory", "log_mb"}) {
+      if (!disk && reader.has(key)) {
+        reader.note(key, quoted(key) + " has no meaning without durability = \"disk\"; remove it");
+      }
+    }
+  }
+
+  void distinct(TomlReader& reader, const NodeConfig& node) {
+    for (const NodeConfig& other : config_.cluster.nodes) {
+      const std::string by = " is already used by " + quoted(other.name) + "; ";
+      if (other.name == node.name) {
+        reader.note("name",
+                    "node name " + quoted(node.name) + " is used twice; give each node its own");
+      }
+      if (other.id == node.id && consensus::raw(node.id) != 0) {
+        reader.note("id", "node id " + std::to_string(consensus::raw(node.id)) + by +
+                              "ids are never shared or reused");
+      }
+      if (other.address == node.address && node.address.port != 0) {
+        reader.note("address", "address " + dataplane::to_string(node.address) + by +
+                                   "give each node its own address or port");
+      }
+      if (other.directory == node.directory && !node.directory.empty()) {
+        reader.note("directory", "directory " + quoted(node.directory) + by +
+                                     "give each node its own directory");
+      }
+      if (share_listen_address(node, other)) {
+        reader.note("listen", "address " + dataplane::to_string(node.listen) + by +
+                                  "give each proxy its own");
+      }
+    }
+  }
+
+  /// Every key that [cores] may have.
+  std::vector<std::string> core_roles() const {
+    std::vector<std::string> roles(std::begin(kCoreRoles), std::end(kCoreRoles));
+    for (const NodeConfig& node : config_.cluster.nodes) {
+      for (const char* role : kCoreRoles) roles.push_back(node.name + "." + role);
+    }
+    return roles;
+  }
+
+  void process() {
+    ProcessConfig& out = config_.process;
+    TomlReader cores(mistakes_, root_.table("cores"), "[cores]");
+    const std::vector<std::uint32_t> online = dataplane::this_host().online;
+    for (const std::string& role : core_roles()) {
+      std::string list;
+      cores.text(role.c_str(), list);
+      if (list.empty()) continue;
+      out.cores[role] = list;
+      if (list == "auto") continue;
+      const Result<std::vector<std::uint32_t>> parsed = dataplane::parse_cpu_list(list);
+      if (!parsed) {
+        cores.note(role.c_str(), quoted(role) + " in [cores]: " + parsed.error().message);
+        continue;
+      }
+      for (const std::uint32_t cpu : *parsed) {
+        if (std::find(online.begin(), online.end(), cpu) != online.end()) continue;
+        cores.note(role.c_str(), quoted(role) + " in [cores] names core " + std::to_string(cpu) +
+                                     "; this machine has cores " + dataplane::to_cpu_list(online));
+      }
+    }
+    cores.finish();
+    TomlReader reader(mistakes_, root_.table("process"), "[process]");
+    const std::vector<std::string> modes = statemachine::execution_mode_names();
+    std::size_t mode = 0;
+    reader.choice("execution", modes, mode);
+    out.execution = modes[mode];
+    std::size_t recovery = 0;
+    const std::vector<std::string>& ways = recovery_mode_names();
+    reader.choice("recovery", ways, recovery);
+    out.recovery = ways[recovery];
+    reader.boolean("speculation", out.speculation);
+    std::size_t writes = 0;
+    reader.choice("speculate_writes", speculate_writes_names(), writes);
+    out.speculate_writes = speculate_writes_names()[writes];
+    reader.number("batch_commands", 1, statemachine::kCommandsPerBatchMax, out.batch_commands);
+    reader.boolean("verify_state", out.verify_state);
+    reader.boolean("compress", out.compress);
+    std::size_t reads = 0;
+    const toml::table* const process = root_.table("process");
+    if (process != nullptr && (*process)["reads"].value<std::string>() == "stale") {
+      reader.note("reads",
+                  "'reads' in [process] is 'stale', which each connection must choose for itself, "
+                  "with the command READONLY; write 'ordered' or 'index' here");
+    } else {
+      reader.choice("reads", kWaysToRead, reads);
+    }
+    out.reads = kWaysToRead[reads];
+    std::size_t idle = 0;
+    reader.choice("idle", kIdlePolicies, idle);
+    out.idle = kIdlePolicies[idle];
+    reader.text("runtime", out.runtime);
+    if (out.idle == "doze" && out.runtime.empty()) {
+      reader.note("idle",
+                  "idle = \"doze\" is for a cluster on one machine, whose processes wake "
+                  "each other through a directory; set 'runtime' in [process]");
+    }
+    reader.endpoint("metrics", out.metrics);
+    reader.finish();
+  }
+
+  /// Checks that concern the file as a whole.
+  void whole() {
+    const std::uint32_t acceptors = count(NodeKind::kAcceptor);
+    const std::uint32_t replicas = count(NodeKind::kReplica);
+    if (replicas == 0) {
+      mistakes_.note(nullptr, "no [[replicas]]: nothing would execute commands; list at least one");
+    }
+    if (replicas > consensus::kLearnersMax) {
+      mistakes_.note(nullptr, std::to_string(replicas) + " [[replicas]]; at most " +
+                                  std::to_string(consensus::kLearnersMax));
+    }
+    if (acceptors > consensus::kAcceptorsMax) {
+      mistakes_.note(nullptr, std::to_string(acceptors) + " [[acceptors]]; at most " +
+                                  std::to_string(consensus::kAcceptorsMax));
+    }
+    if (config_.cluster.mode == Mode::kClientServer &&
+        count_founders(config_.cluster, NodeKind::kReplica) < replicas) {
+      mistakes_.note(nullptr,
+                     "joins = true has no meaning with mode = \"client-server\": there are no "
+                     "acceptors that could admit the node");
+    }
+    const std::vector<ServiceConfig>& services = config_.cluster.services;
+    const bool redis = service_id(services, "kv") != 0 || service_id(services, "btree") != 0;
+    if (count(NodeKind::kProxy) > 0 && !redis && !services.empty()) {
+      mistakes_.note(
+          nullptr,
+          "[[proxies]] serve 'kv' and 'btree' to Redis clients, and neither is among the "
+          "[[services]]; remove them: other services have native clients");
+    }
+    for (const std::string& each : settle_partitions(config_.cluster)) {
+      mistakes_.note(nullptr, each);
+    }
+    if (config_.cluster.mode != Mode::kClientServer && acceptors == 0) {
+      mistakes_.note(nullptr,
+                     "no [[acceptors]]: a ring needs a majority of 2f+1 acceptors to survive f "
+                     "failures; list 3, or mode = \"client-server\" to do without replication");
+    }
+  }
+
+  std::uint32_t count(NodeKind kind) const { return config_.cluster.count(kind); }
+
+  Mistakes mistakes_;
+  TomlReader root_;
+  Config& config_;
+  const ServiceNames names_;
+  std::vector<const toml::table*> node_tables_;  // one for each of config_.cluster.nodes
+  std::vector<std::string> unnamed_;             // the default names that were given
+};
+
+}  // namespace
+
+Result<Config> parse_config(const std::string& text, const std::string& path, ServiceNames names) {
+  Config config;
+  config.path = path;
+  try {
+    const toml::table root = toml::parse(text, path);
+    const Status status = Loader(root, config, names).load();
+    if (!status) return status.error();
+  } catch (const toml::parse_error& error) {
+    return Error{path + ":" + std::to_string(error.source().begin.line) + ": " +
+                 std::string(error.description()) +
+                 "; this is TOML: key = value, [table], "
+                 "[[array of tables]]"};
+  }
+  return config;
+}
+
+Result<Config> load_config(const std::string& path, ServiceNames names) {
+  struct stat what {};
+  if (stat(path.c_str(), &what) == 0 && S_ISDIR(what.st_mode)) {
+    return Error{path + ": is a directory; name the configuration file in it"};
+  }
+  std::ifstream file(path);
+  std::stringstream text;
+  text << file.rdbuf();
+  if (!file) {
+    return Error{path + ": cannot be read; give --config a file that exists (" + program_name() +
+                 " dev --processes --dir D writes one to start from)"};
+  }
+  return parse_config(text.str(), path, names);
+}
+
+}  // namespace annulus::tools

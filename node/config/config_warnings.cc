@@ -1,0 +1,113 @@
+#include "node/config/config_warnings.h"
+
+#include <algorithm>
+
+#include "node/config/founders.h"
+#include "node/config/program_name.h"
+
+namespace annulus::tools {
+namespace {
+
+std::string comma_list(const std::vector<std::string>& names) {
+  std::string text;
+  for (const std::string& name : names) text += (text.empty() ? "" : ", ") + name;
+  return text;
+}
+
+/// Logs are trimmed only up to what replicas have on their disks. Returns "" if all is well.
+std::string diskless_warning(const ClusterConfig& cluster) {
+  if (cluster.durability != Durability::kDisk || cluster.mode != Mode::kSmr) return "";
+  std::vector<std::string> diskless;
+  std::uint64_t held = 0;
+  std::uint64_t stored = 0;
+  for (const NodeConfig& node : cluster.nodes) {
+    if (node.kind != NodeKind::kReplica) continue;
+    held |= raw(node.partitions);
+    if (node.directory.empty()) {
+      diskless.push_back(node.name);
+    } else {
+      stored |= raw(node.partitions);
+    }
+  }
+  if (diskless.empty()) return "";
+  const char* const effect =
+      held != stored
+          ? "the acceptors' logs are never trimmed, and the cluster stops when they are full"
+          : "fewer disks have the state once the acceptors' logs are trimmed";
+  return "durability is \"disk\", but there is no 'directory' for " + comma_list(diskless) +
+         ", so " + effect + "; give each its own, such as directory = \"/var/lib/annulus/" +
+         diskless.front() + "\"";
+}
+
+/// Whether other machines can send to some node.
+bool is_on_network(const ClusterConfig& cluster) {
+  return cluster.transport != TransportKind::kLocal &&
+         std::ranges::any_of(cluster.nodes, [](const NodeConfig& node) {
+           return node.address.address >> 24U != dataplane::kLoopback >> 24U &&
+                  !node.device.starts_with("net_memif");
+         });
+}
+
+/// A way to protect a proxy's Redis port.
+struct Protection {
+  const char* key;
+  bool (*is_set)(const NodeConfig& proxy);
+  const char* without;  // what the proxy does without it
+};
+constexpr Protection kProtections[] = {
+    {"password_file", [](const NodeConfig& proxy) { return !proxy.password_file.empty(); },
+     "asks for no password, unless ANNULUS_PASSWORD is set for it"},
+    {"tls_cert_file", [](const NodeConfig& proxy) { return !proxy.tls.cert_file.empty(); },
+     "serves its clients without TLS"},
+    {"tls_client_ca_file",
+     [](const NodeConfig& proxy) { return !proxy.tls.client_ca_file.empty(); },
+     "asks for no client certificate"},
+};
+
+/// Every proxy gives access to all data, so the least protected one decides how safe that is.
+void warn_of_weaker_proxies(const ClusterConfig& cluster, std::vector<std::string>& warnings) {
+  for (const Protection& protection : kProtections) {
+    const auto model = std::ranges::find_if(cluster.nodes, protection.is_set);
+    for (const NodeConfig& node : cluster.nodes) {
+      if (model == cluster.nodes.end() || node.kind != NodeKind::kProxy ||
+          protection.is_set(node)) {
+        continue;
+      }
+      warnings.push_back(node.name + " is less protected than " + model->name + ": it has no '" +
+                         protection.key + "', so it " + protection.without +
+                         "; add that key to its table");
+    }
+  }
+}
+
+}  // namespace
+
+std::vector<std::string> config_warnings(const ClusterConfig& cluster,
+                                         const std::vector<std::string>& unnamed) {
+  std::vector<std::string> warnings;
+  if (cluster.mode == Mode::kSmr && cluster.count(NodeKind::kAcceptor) == 1) {
+    warnings.emplace_back("a single acceptor survives no failure; list 3 outside of experiments");
+  }
+  if (const Status founders = check_founders(cluster); !founders && !has_joiners(cluster)) {
+    warnings.push_back("--bootstrap will be refused: " + founders.error().message);
+  }
+  if (std::string warning = diskless_warning(cluster); !warning.empty()) {
+    warnings.push_back(std::move(warning));
+  }
+  if (cluster.secret_file.empty() && is_on_network(cluster)) {
+    warnings.push_back(
+        "there is no 'secret_file' in [cluster], so whoever can send packets to the nodes can read "
+        "and change all data; create one with `" +
+        program_name() + " keygen FILE`");
+  }
+  warn_of_weaker_proxies(cluster, warnings);
+  if (has_joiners(cluster) && !unnamed.empty()) {
+    warnings.push_back("the names " + comma_list(unnamed) +
+                       " come from the order of the tables, so deleting a table would rename "
+                       "other nodes; first give each table its name, as name = \"" +
+                       unnamed.front() + "\"");
+  }
+  return warnings;
+}
+
+}  // namespace annulus::tools

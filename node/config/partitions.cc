@@ -1,0 +1,104 @@
+#include "node/config/partitions.h"
+
+#include <algorithm>
+
+#include "consensus/membership/partitions.h"
+#include "dataplane/hash.h"
+
+namespace annulus::tools {
+namespace {
+
+using statemachine::PartitionStarts;
+
+/// Of one service, by its id.
+PartitionStarts starts_of(const ClusterConfig& cluster, std::size_t id,
+                          const statemachine::Service& service) {
+  const std::uint32_t key_classes = service.key_classes();
+  if (id <= cluster.services.size() && !cluster.services[id - 1].partitions_begin.empty()) {
+    const ServiceConfig& config = cluster.services[id - 1];
+    const auto& makers = offered_services();
+    const auto maker = std::ranges::find(makers, config.name, &ServiceMaker::name);
+    CHECK(maker != makers.end() && maker->class_at != nullptr);
+    PartitionStarts starts{0};
+    for (const std::uint64_t key : config.partitions_begin) starts.push_back(maker->class_at(key));
+    return starts;
+  }
+  return statemachine::equal_partitions(key_classes, cluster.partitions);
+}
+
+}  // namespace
+
+std::vector<PartitionStarts> partition_starts(const ClusterConfig& cluster,
+                                              const Services& services) {
+  std::vector<PartitionStarts> starts(services.size());
+  for (std::size_t id = 1; id < services.size(); ++id) {
+    if (services[id] != nullptr) starts[id] = starts_of(cluster, id, *services[id]);
+  }
+  return starts;
+}
+
+std::vector<std::string> settle_partitions(ClusterConfig& cluster) {
+  const std::uint32_t count = cluster.partitions;
+  if (count == 1) return {};
+  std::vector<std::string> mistakes;
+  const std::uint64_t all = raw(statemachine::first_partitions(count));
+  std::uint64_t held = 0;
+  for (NodeConfig& node : cluster.nodes) {
+    if (node.kind != NodeKind::kReplica) continue;
+    const std::uint64_t its = raw(node.partitions) & all;
+    const std::string name = "'partitions' of '" + node.name + "'";
+    if (node.partitions != consensus::kAllPartitions && raw(node.partitions) != its) {
+      mistakes.push_back(name +
+                         " lists a partition that does not exist: [cluster] has partitions = " +
+                         std::to_string(count) + ", numbered 0 to " + std::to_string(count - 1));
+    } else if (its != 0 && !is_run(consensus::PartitionMask{its})) {
+      mistakes.push_back(name +
+                         " has a gap; a replica must hold consecutive partitions, such as [0, 1]");
+    }
+    node.partitions = consensus::PartitionMask{its};
+    held |= its;
+    if (node.joins) continue;  // it comes to whoever holds its partitions by then
+    for (const NodeConfig& other : cluster.nodes) {
+      const std::uint64_t others = raw(other.partitions) & all;
+      if (&other == &node) break;
+      if (other.kind != NodeKind::kReplica || other.joins || others == its || (others & its) == 0)
+        continue;
+      mistakes.push_back(name + " partly overlap those of '" + other.name +
+                         "'; give the two replicas the same partitions, or none in common");
+    }
+  }
+  if (held != all) {
+    mistakes.push_back("no replica holds partition " + std::to_string(std::countr_one(held)) +
+                       "; add it to the 'partitions' of at least one of the [[replicas]], "
+                       "or of two for fault tolerance");
+  }
+  return mistakes;
+}
+
+std::string partitions_text(consensus::PartitionMask partitions) {
+  const std::string first = std::to_string(std::countr_zero(raw(partitions)));
+  const std::string last = std::to_string(std::bit_width(raw(partitions)) - 1);
+  return first == last ? first : first + "-" + last;
+}
+
+std::uint64_t state_id(const ClusterConfig& cluster) {
+  if (cluster.partitions == 1) return cluster.id;
+  std::vector<std::uint64_t> settings{cluster.id, cluster.partitions};
+  for (const ServiceConfig& service : cluster.services) {
+    settings.push_back(service.partitions_begin.size());
+    settings.insert(settings.end(), service.partitions_begin.begin(),
+                    service.partitions_begin.end());
+  }
+  return dataplane::hash_bytes(std::as_bytes(std::span(settings)));
+}
+
+std::shared_ptr<statemachine::PartitionMap> make_partition_map(const ClusterConfig& cluster,
+                                                               const ServiceFactory& services) {
+  if (cluster.partitions == 1) return nullptr;
+  Services asked = services();
+  std::vector<PartitionStarts> starts = partition_starts(cluster, asked);
+  return std::make_shared<statemachine::PartitionMap>(cluster.partitions, std::move(asked),
+                                                      std::move(starts));
+}
+
+}  // namespace annulus::tools

@@ -1,0 +1,279 @@
+#include "node/cluster.h"
+
+#include <filesystem>
+#include <optional>
+#include <thread>
+#include <utility>
+
+#include "dataplane/threads.h"
+#include "node/assembly/log_file.h"
+#include "node/assembly/node.h"
+#include "node/assembly/routing.h"
+#include "node/assembly/version_support.h"
+#include "node/config/partitions.h"
+#include "node/embedding/cluster_cores.h"
+#include "node/embedding/cluster_layout.h"
+#include "node/embedding/cluster_progress.h"
+#include "node/embedding/cluster_upgrade.h"
+#include "recovery/uring_disk.h"
+
+namespace annulus::tools {
+
+/// Owns the network, the nodes and the clients. Members refer to those that are declared before
+/// them.
+struct Cluster::Impl {
+  explicit Impl(const ClusterOptions& options);
+
+  Status find_logs();
+  Status make_nodes();
+  Result<std::unique_ptr<Node>> make(std::uint32_t index, const ServiceFactory& factory);
+  Status add_node(std::unique_ptr<Node> node);
+  ClientPlace next_client();
+  /// Makes a Client or a PartitionedClient, which `owner` keeps, and registers its counters.
+  template <typename Polled>
+  Polled& make_polled_client(std::vector<std::unique_ptr<Polled>>& owner,
+                             statemachine::CompletionSink& sink,
+                             const std::function<void(statemachine::ClientOptions&)>& adjust);
+
+  ClusterConfig config;
+  const ProcessConfig process;
+  const consensus::Configuration ring;
+  const std::uint32_t workers;
+  const std::uint32_t clients_max;
+  std::uint32_t clients = 0;  // and proxies
+  bool bootstrap = true;      // no acceptor has a log yet
+  dataplane::TscClock clock;
+  dataplane::Registry registry;
+  dataplane::LocalSwitch network;
+  const ServiceFactory services;
+  std::vector<ServiceVersions> service_versions;  // as the first replica's services say
+  std::shared_ptr<const statemachine::RoutingServices> routing;
+  std::vector<std::unique_ptr<Node>> nodes;
+  // Replaced replicas stay, because others may still refer to the frames that they sent.
+  std::vector<std::unique_ptr<Node>> retired_nodes;
+  std::vector<std::unique_ptr<statemachine::Client>> stage_clients;
+  std::vector<std::unique_ptr<statemachine::PartitionedClient>> partitioned_clients;
+  std::vector<std::unique_ptr<statemachine::BlockingClient>> blocking_clients;
+  ClusterCores cores;
+};
+
+Cluster::Impl::Impl(const ClusterOptions& options)
+    : config(local_cluster_config(options)),
+      process(options.process),
+      ring(ring_configuration(config)),
+      workers(options.workers),
+      clients_max(options.clients_max),
+      network(local_endpoints(config, clients_max), {.mtu = config.mtu}),
+      services(options.services),
+      cores(process, registry, options.gated) {}
+
+/// An existing log says which cluster this is, and that it is not a new one.
+Status Cluster::Impl::find_logs() {
+  if (config.durability == Durability::kMemory) return {};
+  for (const NodeConfig& node : config.nodes) {
+    if (node.kind != NodeKind::kAcceptor || !std::filesystem::exists(log_path(node))) continue;
+    auto disk = recovery::UringDisk::open_to_read(log_path(node));
+    if (!disk) return disk.error();
+    const auto identity = recovery::read_identity(**disk);
+    if (!identity) return identity.error();
+    config.id = identity->cluster;
+    bootstrap = false;
+  }
+  return bootstrap ? expect_logs(config) : Status{};
+}
+
+Result<std::unique_ptr<Node>> Cluster::Impl::make(std::uint32_t index,
+                                                  const ServiceFactory& factory) {
+  const NodeConfig& node = config.nodes[index];
+  // An earlier start may have ended before all logs were made.
+  const bool first =
+      node.kind == NodeKind::kAcceptor && !node.directory.empty() && log_expected(node);
+  return make_node({.cluster = config,
+                    .ring = ring,
+                    .node = node,
+                    .transport = network.transport(index),
+                    .bootstrap = bootstrap || first,
+                    .workers = workers != 0 ? workers : workers_of(process, node),
+                    .execution = process.execution,
+                    .recovery = process.recovery,
+                    .speculation = process.speculation,
+                    .speculate_writes = process.speculate_writes,
+                    .verify_state = process.verify_state,
+                    .compress = process.compress,
+                    .reads = process.reads,
+                    .batch_commands = process.batch_commands,
+                    .service_versions = service_versions},
+                   factory);
+}
+
+/// With data on disk, each node is made by its own thread, because reading the data takes long.
+Status Cluster::Impl::make_nodes() {
+  const auto count = static_cast<std::uint32_t>(config.nodes.size());
+  for (std::uint32_t i = 0; i < count && config.group.port != 0; ++i) {
+    if (Status joined = network.transport(i).join(config.group); !joined) return joined;
+  }
+  // Whoever makes services need not expect to be called by several threads at once.
+  std::vector<Services> services_by_node(count);
+  for (std::uint32_t i = 0; i < count; ++i) {
+    if (config.nodes[i].kind != NodeKind::kReplica) continue;
+    services_by_node[i] = services();
+    if (routing == nullptr) routing = routing_like(services_by_node[i], config.partitions);
+    if (service_versions.empty()) service_versions = versions_of(services_by_node[i]);
+  }
+  if (Status valid = check_versions(service_versions); !valid) return valid;
+  std::vector<std::optional<Result<std::unique_ptr<Node>>>> made(count);
+  std::vector<std::thread> threads(count);
+  for (std::uint32_t i = 0; i < count; ++i) {
+    const auto make_one = [this, &made, i, &its_services = services_by_node[i]] {
+      made[i].emplace(make(i, [&] { return std::move(its_services); }));
+    };
+    const bool has_thread = config.durability == Durability::kDisk &&
+                            dataplane::start_thread(threads[i], "to open a node", make_one).ok();
+    if (!has_thread) make_one();
+  }
+  for (std::thread& thread : threads) {
+    if (thread.joinable()) thread.join();
+  }
+  for (auto& node : made) {
+    if (!*node) return node->error();
+    if (Status added = add_node(std::move(*node).value()); !added) return added;
+  }
+  return {};
+}
+
+Status Cluster::Impl::add_node(std::unique_ptr<Node> node) {
+  node->add_counters(registry);
+  nodes.push_back(std::move(node));
+  return nodes.back()->start_watching(registry);
+}
+
+Cluster::ClientPlace Cluster::Impl::next_client() {
+  CHECK(clients < clients_max);
+  const std::uint32_t first_client = network.size() - clients_max;
+  ClientPlace place{network.transport(first_client + clients++), client_options(config, process)};
+  place.options.routing = routing;
+  if (place.options.map == nullptr) place.options.map = make_partition_map(config, services);
+  return place;
+}
+
+template <typename Polled>
+Polled& Cluster::Impl::make_polled_client(
+    std::vector<std::unique_ptr<Polled>>& owner, statemachine::CompletionSink& sink,
+    const std::function<void(statemachine::ClientOptions&)>& adjust) {
+  ClientPlace place = next_client();
+  if (adjust) adjust(place.options);
+  owner.push_back(std::make_unique<Polled>(place.options, ring, place.transport, sink));
+  const std::string name = "client" + std::to_string(clients);
+  registry.add(name, "transport", place.transport.counters());
+  add_client_counters(registry, name, *owner.back());
+  return *owner.back();
+}
+
+Cluster::Cluster(const ClusterOptions& options) : impl_(std::make_unique<Impl>(options)) {}
+
+Result<std::unique_ptr<Cluster>> Cluster::create(const ClusterOptions& options) {
+  if (Status valid = check_cluster_options(options); !valid) return valid.error();
+  std::unique_ptr<Cluster> cluster(new Cluster(options));
+  if (Status found = cluster->impl_->find_logs(); !found) return found.error();
+  if (Status made = cluster->impl_->make_nodes(); !made) return made.error();
+  return cluster;
+}
+
+Cluster::~Cluster() {
+  stop();
+  // Frames in flight refer to the nodes' memory and lie in the switch's links.
+  impl_->network.clear();
+}
+
+Cluster::ClientPlace Cluster::next_client() { return impl_->next_client(); }
+
+statemachine::Client& Cluster::make_client(
+    statemachine::CompletionSink& sink,
+    const std::function<void(statemachine::ClientOptions&)>& adjust) {
+  return impl_->make_polled_client(impl_->stage_clients, sink, adjust);
+}
+
+statemachine::PartitionedClient& Cluster::make_partitioned_client(
+    statemachine::CompletionSink& sink,
+    const std::function<void(statemachine::ClientOptions&)>& adjust) {
+  return impl_->make_polled_client(impl_->partitioned_clients, sink, adjust);
+}
+
+statemachine::BlockingClient& Cluster::make_blocking_client() {
+  const ClientPlace place = next_client();
+  impl_->blocking_clients.push_back(std::make_unique<statemachine::BlockingClient>(
+      place.options, ring(), place.transport, impl_->clock));
+  return *impl_->blocking_clients.back();
+}
+
+Status Cluster::add_proxy(const dataplane::Endpoint& listen, const std::string& password_file,
+                          const TlsOptions& tls) {
+  NodeConfig node = local_proxy_config(impl_->clients);
+  node.listen = listen;
+  node.password_file = password_file;
+  node.tls = tls;
+  dataplane::LocalTransport& transport = next_client().transport;
+  auto made =
+      make_node({.cluster = config(), .ring = ring(), .node = node, .transport = transport}, {});
+  if (!made) return made.error();
+  return impl_->add_node(std::move(made).value());
+}
+
+void Cluster::add_stage(const std::string& name, dataplane::Stage& stage) {
+  impl_->cores.add_stage(name, stage);
+}
+
+Status Cluster::start() { return impl_->cores.start(impl_->nodes); }
+
+void Cluster::stop() { impl_->cores.stop(); }
+
+Status Cluster::restart_replica(const std::string& name) {
+  const NodeConfig* node = config().find(name);
+  if (node == nullptr || node->kind != NodeKind::kReplica || !impl_->cores.started()) {
+    return Error{
+        "'" + name +
+        "' is not a replica of this cluster, or the cluster is not running; its nodes are: " +
+        config().names()};
+  }
+  const auto index = static_cast<std::uint32_t>(node - config().nodes.data());
+  auto made = impl_->make(index, impl_->services);
+  if (!made) return made.error();
+  impl_->cores.stop_to_replace(name);
+  impl_->network.clear();
+  registry().remove(name);
+  impl_->retired_nodes.push_back(std::exchange(impl_->nodes[index], std::move(made).value()));
+  impl_->nodes[index]->add_counters(registry());
+  if (Status watched = impl_->nodes[index]->start_watching(registry()); !watched) return watched;
+  return start();
+}
+
+Status Cluster::upgrade(Nanos patience) {
+  const consensus::VersionSupport support = version_support(impl_->service_versions);
+  return upgrade_nodes(impl_->nodes, support.newest, impl_->clock, patience);
+}
+
+Gate& Cluster::gate(const std::string& node) { return impl_->cores.gate(node); }
+
+const std::string& Cluster::plan() const { return impl_->cores.plan(); }
+
+dataplane::Registry& Cluster::registry() { return impl_->registry; }
+
+const ClusterConfig& Cluster::config() const { return impl_->config; }
+
+const consensus::Configuration& Cluster::ring() const { return impl_->ring; }
+
+Result<std::vector<statemachine::StateHashes>> Cluster::state_hashes(Nanos patience) {
+  return collect_state_hashes(impl_->nodes, config(), impl_->clock, patience);
+}
+
+std::uint64_t Cluster::replicas_apart() const { return instances_between_replicas(impl_->nodes); }
+
+std::vector<std::string> Cluster::failed_nodes() const {
+  std::vector<std::string> names;
+  for (const std::unique_ptr<Node>& node : impl_->nodes) {
+    if (node->failed()) names.push_back(node->name());
+  }
+  return names;
+}
+
+}  // namespace annulus::tools
