@@ -112,8 +112,8 @@ subdir('perf/bench')
 subdir('tests/chaos')
 subdir('tests/sim')
 allocator = declare_dependency(dependencies: jemalloc,
-                               sources: jemalloc.found() ? files('tools/faketime_fallback.cc') : [])
-annulus = executable('annulus', 'tools/main.cc', link_with: program, dependencies: allocator,
+                               sources: jemalloc.found() ? files('tools/cli/faketime_fallback.cc') : [])
+annulus = executable('annulus', 'tools/cli/main.cc', link_with: program, dependencies: allocator,
                      install: true, kwargs: here)
 annulus_bench = executable('annulus-bench', 'perf/bench/main.cc', link_with: [program, bench, chaos],
                            dependencies: [allocator, absl], install: true, kwargs: here)

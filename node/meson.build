@@ -53,7 +53,7 @@ unit_tests += {
       'embedding/cluster_upgrade_test.cc',
       'embedding/host_program_test.cc',
       'embedding/partitions_test.cc',
-      '../tools/traffic.cc',
+      '../tools/cli/demo/traffic.cc',
     ), [embed]],
   'sessions': [files(
       'embedding/sessions_test.cc',

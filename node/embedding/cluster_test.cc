@@ -12,7 +12,7 @@
 
 #include "dataplane/core_map.h"
 #include "statemachine/kv/kv_codec.h"
-#include "tools/traffic.h"
+#include "tools/cli/demo/traffic.h"
 
 namespace annulus::tools {
 namespace {

@@ -6,7 +6,7 @@
 
 #include "node/cluster.h"
 #include "tests/support/versioned_counter.h"
-#include "tools/scratch_directory.h"
+#include "tools/cli/process/scratch_directory.h"
 
 namespace annulus::tools {
 namespace {

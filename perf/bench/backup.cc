@@ -11,7 +11,7 @@
 #include "perf/bench/experiment.h"
 #include "perf/bench/forked.h"
 #include "perf/bench/workload.h"
-#include "tools/local_servers.h"
+#include "tools/cli/dev/local_servers.h"
 
 namespace annulus::bench {
 namespace {

@@ -7,7 +7,7 @@
 #include <vector>
 
 #include "perf/bench/experiment.h"
-#include "tools/command_line.h"
+#include "tools/cli/command_line.h"
 
 namespace annulus::bench {
 namespace {

@@ -7,7 +7,7 @@
 #include <vector>
 
 #include "dataplane/result.h"
-#include "tools/scratch_directory.h"
+#include "tools/cli/process/scratch_directory.h"
 
 namespace annulus::bench {
 

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <nlohmann/json.hpp>
 
-#include "tools/telemetry.h"
+#include "tools/cli/telemetry/telemetry.h"
 
 namespace annulus::bench {
 

@@ -4,7 +4,7 @@
 #include <nlohmann/json.hpp>
 #include <thread>
 
-#include "tools/telemetry.h"
+#include "tools/cli/telemetry/telemetry.h"
 
 namespace annulus::bench {
 

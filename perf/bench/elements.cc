@@ -6,7 +6,7 @@
 #include "perf/bench/child.h"
 #include "perf/bench/collection_load.h"
 #include "perf/bench/experiment.h"
-#include "tools/redis_link.h"
+#include "tools/cli/demo/redis_link.h"
 
 namespace annulus::bench {
 namespace {

@@ -17,7 +17,7 @@
 #include "dataplane/core_loop.h"
 #include "perf/bench/experiment.h"
 #include "perf/bench/workload.h"
-#include "tools/command_line.h"
+#include "tools/cli/command_line.h"
 
 namespace annulus::bench {
 namespace {

@@ -7,8 +7,8 @@
 
 #include "perf/bench/forked.h"
 #include "perf/bench/udp_loss.h"
-#include "tools/hub_control.h"
-#include "tools/local_servers.h"
+#include "tools/cli/dev/local_servers.h"
+#include "tools/cli/hub/hub_control.h"
 
 namespace annulus::bench {
 namespace {

@@ -10,7 +10,7 @@
 #include <cerrno>
 #include <cmath>
 
-#include "tools/redis_link.h"
+#include "tools/cli/demo/redis_link.h"
 
 namespace annulus::bench {
 namespace {

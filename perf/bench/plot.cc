@@ -5,7 +5,7 @@
 #include <cstdio>
 
 #include "perf/bench/child.h"
-#include "tools/command_line.h"
+#include "tools/cli/command_line.h"
 
 namespace annulus::bench {
 namespace {

@@ -13,7 +13,7 @@
 
 #include "perf/bench/child.h"
 #include "perf/bench/experiment.h"
-#include "tools/redis_link.h"
+#include "tools/cli/demo/redis_link.h"
 
 namespace annulus::bench {
 namespace {

@@ -13,7 +13,7 @@
 
 #include "perf/bench/plot.h"
 #include "perf/bench/report.h"
-#include "tools/redis_link.h"
+#include "tools/cli/demo/redis_link.h"
 
 namespace annulus::bench {
 

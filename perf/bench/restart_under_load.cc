@@ -5,9 +5,9 @@
 #include <optional>
 #include <thread>
 
-#include "tools/process_cluster.h"
-#include "tools/state_answer.h"
-#include "tools/telemetry.h"
+#include "tools/cli/dev/process_cluster.h"
+#include "tools/cli/node/state_answer.h"
+#include "tools/cli/telemetry/telemetry.h"
 
 namespace annulus::bench {
 namespace {

@@ -9,8 +9,8 @@
 #include "perf/bench/child.h"
 #include "perf/bench/experiment.h"
 #include "perf/bench/open_loop.h"
-#include "tools/process_cluster.h"
-#include "tools/redis_link.h"
+#include "tools/cli/demo/redis_link.h"
+#include "tools/cli/dev/process_cluster.h"
 
 namespace annulus::bench {
 namespace {

@@ -4,8 +4,8 @@
 #include <string>
 
 #include "perf/bench/forked.h"
-#include "tools/hub_control.h"
-#include "tools/local_servers.h"
+#include "tools/cli/dev/local_servers.h"
+#include "tools/cli/hub/hub_control.h"
 
 namespace annulus::bench {
 namespace {

@@ -16,8 +16,8 @@
 #include "perf/bench/child.h"
 #include "perf/bench/experiment.h"
 #include "perf/bench/open_loop.h"
-#include "tools/redis_link.h"
-#include "tools/telemetry.h"
+#include "tools/cli/demo/redis_link.h"
+#include "tools/cli/telemetry/telemetry.h"
 
 namespace annulus::bench {
 namespace {

@@ -13,8 +13,8 @@
 #include "dataplane/core_loop.h"
 #include "recovery/disk.h"
 #include "statemachine/execution/engine_options.h"
-#include "tools/local_servers.h"
-#include "tools/signals.h"
+#include "tools/cli/dev/local_servers.h"
+#include "tools/cli/process/signals.h"
 
 namespace annulus::bench {
 namespace {

@@ -15,7 +15,7 @@
 #include "perf/bench/counter_values.h"
 #include "perf/bench/load.h"
 #include "perf/bench/report.h"
-#include "tools/scratch_directory.h"
+#include "tools/cli/process/scratch_directory.h"
 
 namespace annulus::tools {
 class LocalServers;

@@ -8,7 +8,7 @@
 #include <numeric>
 
 #include "recovery/backup/backup_writer.h"
-#include "tools/scratch_directory.h"
+#include "tools/cli/process/scratch_directory.h"
 
 namespace annulus::recovery {
 namespace {

@@ -10,10 +10,10 @@
 #include <memory>
 
 #include "tests/chaos/run.h"
-#include "tools/command_line.h"
-#include "tools/config_command.h"
-#include "tools/dev.h"
-#include "tools/signals.h"
+#include "tools/cli/command_line.h"
+#include "tools/cli/config/config_command.h"
+#include "tools/cli/dev/dev.h"
+#include "tools/cli/process/signals.h"
 
 namespace annulus::chaos {
 namespace {

@@ -3,7 +3,7 @@
 #include <cstdio>
 
 #include "tests/chaos/site.h"
-#include "tools/hub_control.h"
+#include "tools/cli/hub/hub_control.h"
 
 namespace annulus::chaos {
 namespace {

@@ -11,10 +11,10 @@
 #include "node/assembly/transports.h"
 #include "tests/chaos/injector.h"
 #include "tests/chaos/load.h"
-#include "tools/redis_link.h"
-#include "tools/signals.h"
-#include "tools/state_answer.h"
-#include "tools/telemetry.h"
+#include "tools/cli/demo/redis_link.h"
+#include "tools/cli/node/state_answer.h"
+#include "tools/cli/process/signals.h"
+#include "tools/cli/telemetry/telemetry.h"
 
 namespace annulus::chaos {
 namespace {

@@ -8,7 +8,7 @@
 #include <vector>
 
 #include "tests/chaos/faults.h"
-#include "tools/process_cluster.h"
+#include "tools/cli/dev/process_cluster.h"
 
 namespace annulus::tools {
 class StopSignals;

@@ -10,7 +10,7 @@
 
 #include "node/services.h"
 #include "tests/chaos/site.h"
-#include "tools/dev.h"
+#include "tools/cli/dev/dev.h"
 
 namespace annulus::chaos {
 namespace {

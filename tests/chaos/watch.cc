@@ -2,7 +2,7 @@
 
 #include <nlohmann/json.hpp>
 
-#include "tools/telemetry.h"
+#include "tools/cli/telemetry/telemetry.h"
 
 namespace annulus::chaos {
 

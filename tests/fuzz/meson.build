@@ -14,7 +14,7 @@ if get_option('fuzz')
     'old_sessions': [files('old_sessions_fuzz.cc'), [recovery]],
     'store': [files('store_fuzz.cc'), [recovery, statemachine]],
     'request': [files('request_fuzz.cc', '../../node/config/program_name.cc', '../../node/config/secret_file.cc',
-                      '../../tools/request_guard.cc'), [dataplane]],
+                      '../../tools/cli/telemetry/request_guard.cc'), [dataplane]],
     'rdb': [files('rdb_fuzz.cc'), [statemachine]],
     'resp': [files('resp_fuzz.cc'), [proxy, dataplane]],
   }

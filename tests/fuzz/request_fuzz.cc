@@ -6,7 +6,7 @@
 #include <string>
 #include <utility>
 
-#include "tools/request_guard.h"
+#include "tools/cli/telemetry/request_guard.h"
 
 namespace annulus::tools {
 namespace {

@@ -1,0 +1,143 @@
+#include "tools/cli/backup/backup_sources.h"
+
+#include <algorithm>
+#include <bit>
+
+namespace annulus::tools {
+namespace {
+
+using consensus::PartitionMask;
+
+/// The replicas that have their whole state.
+std::vector<BackupSource> whole_replicas(const ClusterConfig& cluster,
+                                         const ClusterAnswers& answers) {
+  std::vector<BackupSource> replicas;
+  for (const NodeAnswer& node : answers.nodes) {
+    const auto address = dataplane::parse_endpoint(node.address);
+    if (!address || !node.told.contains("position") || node.told.value("recovering", true))
+      continue;
+    const auto listed = std::ranges::find(cluster.nodes, *address, &NodeConfig::address);
+    PartitionMask partitions =
+        listed == cluster.nodes.end() ? consensus::kAllPartitions : listed->partitions;
+    if (cluster.partitions > 1) {
+      partitions = PartitionMask{node.told.value("partitions", std::uint64_t{0}) &
+                                 raw(consensus::first_partitions(cluster.partitions))};
+    }
+    const bool has_disk = cluster.durability == Durability::kDisk &&
+                          (listed == cluster.nodes.end() ? node.told.contains("checkpoint")
+                                                         : !listed->directory.empty());
+    replicas.push_back({node.told.value("name", node.address), *address, partitions,
+                        consensus::Instance{node.told.value("position", std::uint64_t{0})},
+                        has_disk});
+  }
+  return replicas;
+}
+
+Error no_source_for(const std::string& what) {
+  return Error{"no replica that has all of its state answers" + what +
+               "; `cluster status` shows which are down or recover"};
+}
+
+/// Takes the first of `replicas` for each group.
+Result<std::vector<BackupSource>> one_of_each_group(const ClusterConfig& cluster,
+                                                    const std::vector<BackupSource>& replicas) {
+  std::vector<BackupSource> sources;
+  for (std::uint32_t next = 0; cluster.partitions > 1 && next < cluster.partitions;) {
+    const auto found = std::ranges::find(replicas, next, [](const BackupSource& each) {
+      return static_cast<std::uint32_t>(std::countr_zero(raw(each.partitions)));
+    });
+    if (found == replicas.end()) {
+      return no_source_for(" for partition " + std::to_string(next) + ", or partitions are moving");
+    }
+    sources.push_back(*found);
+    next = static_cast<std::uint32_t>(std::bit_width(raw(found->partitions)));
+  }
+  // Where the state is not divided, replicas may still follow different parts of the order.
+  for (const NodeConfig& node : cluster.nodes) {
+    if (cluster.partitions > 1 || node.kind != NodeKind::kReplica ||
+        std::ranges::count(sources, node.partitions, &BackupSource::partitions) != 0) {
+      continue;
+    }
+    const auto found = std::ranges::find(replicas, node.partitions, &BackupSource::partitions);
+    if (found == replicas.end()) return no_source_for("");
+    sources.push_back(*found);
+  }
+  return sources;
+}
+
+/// Nothing can bring the groups to one instance, so they have to be at one already.
+Result<std::vector<BackupSource>> furthest_at_one_instance(const ClusterConfig& cluster,
+                                                           std::vector<BackupSource> replicas) {
+  std::ranges::stable_sort(replicas, std::greater(), &BackupSource::position);
+  if (auto any = one_of_each_group(cluster, replicas); !any) return any;
+  std::string positions;
+  for (const BackupSource& candidate : replicas) {
+    std::vector<BackupSource> level = replicas;
+    std::erase_if(level, [&](const auto& each) { return each.position != candidate.position; });
+    if (auto sources = one_of_each_group(cluster, level)) return sources;
+    positions += ", " + candidate.name + " at " + std::to_string(raw(candidate.position));
+  }
+  return Error{"the groups of replicas have stopped at different instances (" +
+               positions.substr(2) +
+               "), so no consistent backup is possible; start any acceptor that still has its "
+               "log, from which they can catch up"};
+}
+
+bool is_coordinating(const NodeAnswer& node) {
+  return node.told.is_object() && node.told.value("coordinates", false);
+}
+
+}  // namespace
+
+bool has_quorum(const ClusterAnswers& answers) {
+  std::size_t listed = 0;
+  std::size_t voters = 0;
+  for (const NodeAnswer& node : answers.nodes) {
+    listed += node.kind == to_string(NodeKind::kAcceptor) ? 1 : 0;
+    voters += node.told.is_object() && node.told.value("standing", "") == "member" ? 1 : 0;
+  }
+  return 2 * voters >
+         (answers.members.is_object() ? answers.members.at("acceptors").size() : listed);
+}
+
+bool is_whole(const ClusterConfig& cluster, const ClusterAnswers& answers,
+              const BackupSource& replica) {
+  return std::ranges::count(whole_replicas(cluster, answers), replica.address,
+                            &BackupSource::address) != 0;
+}
+
+Result<BackupPlan> plan_backup(const ClusterConfig& cluster, const ClusterAnswers& answers,
+                               const SourceRanks& ranks, bool without_quorum) {
+  if (has_quorum(answers)) {
+    without_quorum = false;
+    if (std::ranges::none_of(answers.nodes, is_coordinating)) {
+      return Error{"no acceptor coordinates at the moment; see `cluster status`"};
+    }
+  } else if (!without_quorum) {
+    return Error{
+        "the cluster has no quorum, so it cannot agree on the instance of a backup; start more "
+        "acceptors. If their votes are lost for good, --without-quorum saves what the surviving "
+        "replicas have"};
+  }
+  std::vector<BackupSource> replicas = whole_replicas(cluster, answers);
+  const auto rank_of = [&ranks](const BackupSource& replica) {
+    const auto found = ranks.find(dataplane::to_string(replica.address));
+    return found == ranks.end() ? 0 : found->second;
+  };
+  // The last replicas of a file are the least likely to share a server with the coordinator.
+  std::ranges::reverse(replicas);
+  std::ranges::stable_sort(replicas, {}, rank_of);
+  auto sources = without_quorum ? furthest_at_one_instance(cluster, std::move(replicas))
+                                : one_of_each_group(cluster, replicas);
+  if (!sources) return sources.error();
+  BackupPlan plan{std::move(sources).value(), {}};
+  for (const NodeAnswer& node : answers.nodes) {
+    const auto address = dataplane::parse_endpoint(node.address);
+    if (!without_quorum && address && node.kind == to_string(NodeKind::kAcceptor)) {
+      plan.acceptors.push_back(*address);
+    }
+  }
+  return plan;
+}
+
+}  // namespace annulus::tools

@@ -1,0 +1,125 @@
+#include "tools/cli/backup/repartition.h"
+
+#include <sys/stat.h>
+
+#include <cinttypes>
+#include <cstdio>
+
+#include "node/assembly/recorded_settings.h"
+#include "node/assembly/replica_settings.h"
+#include "node/assembly/restore.h"
+#include "node/assembly/version_support.h"
+#include "node/config/partitions.h"
+#include "recovery/backup/loaded_backup.h"
+#include "tools/cli/backup/backup_command.h"
+#include "tools/cli/backup/progress_bar.h"
+
+namespace annulus::tools {
+namespace {
+
+/// The cluster that the backup has to be of.
+ClusterConfig with_one_partition(ClusterConfig cluster) {
+  cluster.partitions = 1;
+  for (ServiceConfig& service : cluster.services) service.partitions_begin.clear();
+  return cluster;
+}
+
+Status expect_convertible(const Config& config, const recovery::Backup& backup) {
+  const recovery::Manifest& manifest = backup.manifest();
+  if (!has_one_partition(manifest)) {
+    return Error{backup.directory() +
+                 ": its state is divided already. Restore it as it is, and use `cluster move` to "
+                 "spread its partitions over more replicas"};
+  }
+  if (config.cluster.partitions == 1) {
+    return Error{config.path + ": set partitions in [cluster] to the number that the new cluster " +
+                 "is to have, from 2 to " + std::to_string(consensus::kPartitionsMax)};
+  }
+  std::string text;
+  for (const std::string& mistake :
+       mistakes_in_settings(with_one_partition(config.cluster), manifest)) {
+    text.append(text.empty() ? "" : "\n").append(config.path).append(": ").append(mistake);
+  }
+  return text.empty() ? Status() : Error{text};
+}
+
+/// The services of a replica of `cluster` that holds all partitions, without the replica.
+class OfflineReplica {
+ public:
+  explicit OfflineReplica(const ClusterConfig& cluster)
+      : services_(service_factory(cluster.services)()), state_(options(cluster), borrowed()) {}
+
+  Status load(const recovery::Backup& backup, const char* activity) {
+    const auto root = backup.root(backup.manifest().groups.front());
+    if (!root) return root.error();
+    ProgressBar progress(activity, root->extent_bytes());
+    return state_.load(backup, *root, [&progress](std::uint64_t bytes) { progress.add(bytes); });
+  }
+  statemachine::Service& service(std::uint8_t id) { return *services_[id]; }
+  Result<recovery::GroupRoot> save(recovery::BackupWriter& writer) { return state_.save(writer); }
+
+ private:
+  statemachine::EngineOptions options(const ClusterConfig& cluster) const {
+    statemachine::EngineOptions result = engine_options(cluster, {}, 1);
+    result.starts = partition_starts(cluster, services_);
+    result.support = version_support(versions_of(services_));
+    return result;
+  }
+  std::vector<statemachine::Service*> borrowed() const {
+    std::vector<statemachine::Service*> pointers;
+    for (const auto& each : services_) pointers.push_back(each.get());
+    return pointers;
+  }
+
+  Services services_;
+  recovery::LoadedBackup state_;
+};
+
+Status write_converted(const RepartitionArguments& arguments, const ClusterConfig& cluster,
+                       const recovery::Backup& backup) {
+  const auto writer = recovery::BackupWriter::open(arguments.to);
+  if (!writer) return writer.error();
+  if ((*writer)->manifest()) {
+    return Error{arguments.to + ": holds a backup already; give --to an empty directory"};
+  }
+  OfflineReplica replica(with_one_partition(cluster));
+  if (Status loaded = replica.load(backup, "loading"); !loaded) return loaded;
+  // Only the key-value store places its keys differently in a cluster with partitions.
+  if (const std::uint8_t id = service_id(cluster.services, "kv"); id != 0) {
+    statemachine::Service& store = replica.service(id);
+    CHECK(store.owned()->hold({0, store.key_classes() - 1}));
+  }
+  auto root = replica.save(**writer);
+  if (!root) return root.error();
+  recovery::Manifest manifest = backup.manifest();
+  manifest.release = arguments.release;
+  manifest.settings = RecordedSettings::of_state(cluster);
+  manifest.groups.front().partitions = consensus::first_partitions(cluster.partitions);
+  manifest.files.clear();
+  return (*writer)->commit(std::move(manifest), {std::move(root).value()});
+}
+
+}  // namespace
+
+Status repartition_backup(const RepartitionArguments& arguments) {
+  const Result<Config> config = load_config(arguments.file);
+  if (!config) return config.error();
+  const auto backup = recovery::Backup::open(arguments.from);
+  if (!backup) return backup.error();
+  if (Status possible = expect_convertible(*config, *backup); !possible) return possible;
+  if (Status intact = verify_and_describe(*backup); !intact) return intact;
+  umask(S_IRWXG | S_IRWXO);  // The files contain all of the cluster's data.
+  if (Status done = write_converted(arguments, config->cluster, *backup); !done) return done;
+  const auto converted = recovery::Backup::open(arguments.to);
+  if (!converted) return converted.error();
+  // The operator must learn of a state that replicas would refuse before the old cluster is gone.
+  if (Status loads = OfflineReplica(config->cluster).load(*converted, "checking"); !loads) {
+    return Error{loads.error().message + ". Delete that directory, and keep the old cluster"};
+  }
+  std::printf(
+      "%s holds the backup for a cluster with partitions = %u, which can have id = 0x%" PRIx64 "\n",
+      arguments.to.c_str(), config->cluster.partitions, new_restored_id(converted->manifest()));
+  return {};
+}
+
+}  // namespace annulus::tools

@@ -1,0 +1,136 @@
+#include "tools/cli/backup/restore_command.h"
+
+#include <sys/stat.h>
+
+#include <CLI/CLI.hpp>
+#include <algorithm>
+#include <cstdio>
+
+#include "node/assembly/restore.h"
+#include "node/assembly/server.h"
+#include "node/config/founders.h"
+#include "node/config/program_name.h"
+#include "tools/cli/backup/backup_command.h"
+#include "tools/cli/backup/progress_bar.h"
+#include "tools/cli/cluster/cluster_answers.h"
+#include "tools/cli/config/config_command.h"
+#include "tools/cli/config/config_here.h"
+
+namespace annulus::tools {
+namespace {
+
+struct RestoreArguments {
+  std::string file;
+  std::string directory;
+  std::string name;
+};
+
+/// Nodes that join, and replicas without a directory, get what they need from the others.
+Result<std::vector<NodeConfig>> nodes_to_restore(const Config& config, const std::string& name) {
+  if (!name.empty()) {
+    if (const auto server = find_server(config, name); !server) return server.error();
+  } else if (config.cluster.transport == TransportKind::kDpdk) {
+    return Error{config.path +
+                 ": the addresses of DPDK ports do not show which nodes run on this machine; "
+                 "name its server with --name"};
+  }
+  std::vector<NodeConfig> nodes;
+  for (const NodeConfig* const node : nodes_here(config, name)) {
+    if (node->kind == NodeKind::kProxy || node->joins || node->directory.empty()) continue;
+    if (Status empty = expect_empty_directory(*node); !empty) return empty.error();
+    nodes.push_back(*node);
+  }
+  if (!nodes.empty()) return nodes;
+  return Error{config.path + ": no acceptor or replica with a 'directory' " +
+               (name.empty() ? "has an address of this machine" : "is among '" + name + "'") +
+               "; name the server to restore with --name"};
+}
+
+/// A restored acceptor counts as one that has never voted. In the place of one that has, it could
+/// form a majority that does not know of acknowledged writes.
+Status expect_cluster_unused(const Config& config, const recovery::Manifest& manifest) {
+  constexpr std::chrono::seconds kPatience{2};
+  for (const NodeAnswer& node : ask_cluster(config, kPatience).nodes) {
+    if (!node.told.is_object()) continue;
+    const std::uint64_t reached = std::max(node.told.value("decided", std::uint64_t{0}),
+                                           node.told.value("position", std::uint64_t{0}));
+    if (reached <= raw(manifest.instance)) continue;
+    return Error{config.path + ": " + node.told.value("name", node.name) + " at " + node.address +
+                 " runs and has reached instance " + std::to_string(reached) +
+                 ", but the backup ends at " + std::to_string(raw(manifest.instance)) +
+                 ". A server that is restored into a cluster in use could lose acknowledged "
+                 "writes; start it with --join and empty directories instead. If that node is "
+                 "still one of the old cluster, stop it first"};
+  }
+  return {};
+}
+
+Status write_nodes(const ClusterConfig& cluster, const std::vector<NodeConfig>& nodes,
+                   const recovery::Backup& backup) {
+  std::uint64_t total_bytes = 0;
+  for (const NodeConfig& node : nodes) {
+    if (node.kind != NodeKind::kReplica) continue;
+    const auto root = backup.root(*group_for(cluster, node, backup.manifest()));
+    if (!root) return root.error();
+    total_bytes += root->extent_bytes();
+  }
+  ProgressBar progress("restoring", total_bytes);
+  return restore_directories(cluster, nodes, backup,
+                             [&progress](std::uint64_t bytes) { progress.add(bytes); });
+}
+
+Status restore(const RestoreArguments& arguments) {
+  const Result<Config> config = load_config(arguments.file);
+  if (!config) return config.error();
+  if (config->cluster.durability == Durability::kMemory) {
+    return Error{config->path +
+                 ": a cluster with durability memory has no directories to prepare. Start each of "
+                 "its servers from the backup instead: " +
+                 program_name() + " node --config " + config->path + " --name " +
+                 (arguments.name.empty() ? "NAME" : arguments.name) + " --restore " +
+                 arguments.directory};
+  }
+  if (const Status founders = check_founders(config->cluster); !founders) {
+    return Error{config->path + ": " + founders.error().message};
+  }
+  const auto backup = recovery::Backup::open(arguments.directory);
+  if (!backup) return backup.error();
+  if (Status fits = expect_restorable(*config, backup->manifest()); !fits) return fits;
+  const auto nodes = nodes_to_restore(*config, arguments.name);
+  if (!nodes) return nodes.error();
+  if (Status intact = verify_and_describe(*backup); !intact) return intact;
+  if (Status unused = expect_cluster_unused(*config, backup->manifest()); !unused) return unused;
+  umask(S_IRWXG | S_IRWXO);  // The files contain all of the cluster's data.
+  if (Status written = write_nodes(config->cluster, *nodes, *backup); !written) return written;
+  for (const NodeConfig& node : *nodes) {
+    std::printf("%s: is restored in %s\n", node.name.c_str(), node.directory.c_str());
+  }
+  std::puts(
+      "Restore the other machines too, and only then start all servers without options.\n"
+      "Once the cluster has run, never restore a single server again, because that can lose "
+      "acknowledged writes; replace it with --join.");
+  return {};
+}
+
+}  // namespace
+
+void add_restore_command(CLI::App& app, int& status) {
+  auto arguments = std::make_shared<RestoreArguments>();
+  CLI::App* command = app.add_subcommand(
+      "restore",
+      "Prepare the directories of this machine's nodes for a new cluster, from a backup");
+  command->add_option("--config", arguments->file, "Configuration file of the new cluster")
+      ->required();
+  command->add_option("--from", arguments->directory, "The backup's directory")->required();
+  command->add_option("--name", arguments->name,
+                      "The server or nodes to prepare; by default, all with an address of this "
+                      "machine");
+  command->callback([arguments, &status] {
+    const Status outcome = restore(*arguments);
+    std::fflush(stdout);
+    if (!outcome) print_error(outcome.error().message);
+    status = outcome ? 0 : 1;
+  });
+}
+
+}  // namespace annulus::tools

@@ -1,0 +1,164 @@
+#include "tools/cli/cluster/cluster_wait.h"
+
+#include <CLI/CLI.hpp>
+#include <algorithm>
+#include <chrono>
+#include <cstdio>
+#include <map>
+#include <thread>
+
+#include "node/assembly/server.h"
+#include "tools/cli/cluster/cluster_report.h"
+#include "tools/cli/cluster/cluster_report_text.h"
+#include "tools/cli/config/config_command.h"
+
+namespace annulus::tools {
+namespace {
+
+using nlohmann::json;
+
+/// Longer than the age of what a node says about itself, so that two rounds are independent.
+constexpr std::chrono::milliseconds kBetweenRounds{250};
+constexpr std::chrono::seconds kProgressEvery{5};
+
+struct WaitArguments {
+  std::string file;
+  std::vector<std::string> names;
+  double timeout_seconds = 300;
+  bool json = false;
+};
+
+/// A node that is named by itself counts as a server with one node.
+using AwaitedServers = std::vector<Server>;
+
+Result<AwaitedServers> resolve_names(const Config& config, const std::vector<std::string>& names) {
+  AwaitedServers servers;
+  for (const std::string& name : names) {
+    const Result<Server> server = find_server(config, name);
+    if (!server) return server.error();
+    servers.push_back(*server);
+  }
+  return servers;
+}
+
+/// Whether the cluster would stop serving without `server` because other members are unhealthy. A
+/// cluster that would stop anyway, such as one with a single replica, has nothing to wait for.
+bool depends_on(const json& report, const Server& server) {
+  struct Group {
+    std::size_t members = 0;
+    std::size_t remaining = 0;
+    std::size_t healthy = 0;  // of the remaining ones
+  };
+  Group acceptors;
+  std::map<std::string, Group> replicas;  // by partitions
+  for (const json& node : report["nodes"]) {
+    if (!node["member"].get<bool>()) continue;
+    Group& group = node["kind"] == "acceptor" ? acceptors : replicas[node.value("partitions", "")];
+    ++group.members;
+    if (server.has(node["name"].get<std::string>())) continue;
+    ++group.remaining;
+    if (node["problems"].empty()) ++group.healthy;
+  }
+  const auto lacks = [](const Group& group, std::size_t needed) {
+    return group.healthy < std::min(needed, group.remaining);
+  };
+  return lacks(acceptors, acceptors.members / 2 + 1) ||
+         std::ranges::any_of(replicas, [&](const auto& each) { return lacks(each.second, 1); });
+}
+
+/// What is still in the way, as sentences. `awaited` is empty if all nodes are awaited.
+std::vector<std::string> obstacles(const Config& config, const json& report,
+                                   const AwaitedServers& awaited) {
+  std::vector<std::string> all = report["waits"];
+  if (!report["serves"].get<bool>()) {
+    all.insert(all.begin(), report_summary(report));
+    return all;
+  }
+  if (awaited.empty()) return all;
+  std::vector<std::string> own;
+  for (const Server& server : awaited) {
+    // A node that was removed may still be in the file, but the report does not list it.
+    bool listed = false;
+    for (const json& node : report["nodes"]) {
+      if (!server.has(node["name"].get<std::string>())) continue;
+      listed = true;
+      own.insert(own.end(), node["problems"].begin(), node["problems"].end());
+    }
+    if (!listed) own.push_back(server.name + " is neither running nor a member");
+  }
+  if (!own.empty()) return own;
+  for (const Server& server : servers_of(config.cluster)) {
+    if (!depends_on(report, server)) continue;
+    all.insert(all.begin(), "stopping " + server.name + " now would stop the cluster");
+    return all;
+  }
+  return {};
+}
+
+int print_outcome(const WaitArguments& arguments, const json& report,
+                  const std::vector<std::string>& left) {
+  if (arguments.json) {
+    std::printf("%s\n", report.dump().c_str());
+  } else if (left.empty()) {
+    std::printf("%s\n", report_summary(report).c_str());
+    for (const json& other : report["waits"]) {
+      std::printf("warning: %s\n", other.get<std::string>().c_str());
+    }
+  }
+  if (left.empty()) return 0;
+  std::string text = "the --timeout has passed; do not stop another server yet";
+  for (const std::string& obstacle : left) text += "\n  " + obstacle;
+  print_error(text);
+  return unhealthy_exit_status(report);
+}
+
+int wait_for_cluster(const WaitArguments& arguments, const Config& config,
+                     const AwaitedServers& awaited) {
+  const auto begun = std::chrono::steady_clock::now();
+  const std::chrono::duration<double> timeout(arguments.timeout_seconds);
+  auto progress_at = begun;
+  for (bool clear_before = false;; std::this_thread::sleep_for(kBetweenRounds)) {
+    const json report = current_report(config);
+    const std::vector<std::string> left = obstacles(config, report, awaited);
+    const auto now = std::chrono::steady_clock::now();
+    // The first clear round may rest on what a node said just before it was stopped.
+    const bool done = left.empty() ? clear_before : now - begun >= timeout;
+    if (done) return print_outcome(arguments, report, left);
+    clear_before = left.empty();
+    if (left.empty() || arguments.json || now < progress_at) continue;
+    progress_at = now + kProgressEvery;
+    std::printf("waiting: %s\n", left.front().c_str());
+    (void)std::fflush(stdout);
+  }
+}
+
+int run_wait(const WaitArguments& arguments) {
+  const Result<Config> config = load_config(arguments.file, ServiceNames::kAny);
+  const Result<AwaitedServers> awaited =
+      config ? resolve_names(*config, arguments.names) : Result<AwaitedServers>(config.error());
+  if (awaited) return wait_for_cluster(arguments, *config, *awaited);
+  print_error(awaited.error().message);
+  return 1;
+}
+
+}  // namespace
+
+void add_wait_command(CLI::App& cluster, int& status) {
+  auto arguments = std::make_shared<WaitArguments>();
+  CLI::App* wait = cluster.add_subcommand(
+      "wait", "Wait until the cluster is healthy, so that it is safe to stop the next server");
+  wait->add_option("--config", arguments->file, "Configuration file")->required();
+  wait->add_option("--name", arguments->names,
+                   "Wait only for these servers or nodes. Other nodes may be down, as long as the "
+                   "cluster can still lose any one server")
+      ->delimiter(',');
+  wait->add_option("--timeout", arguments->timeout_seconds,
+                   "Seconds after which to give up, with exit status 4 if the cluster is degraded "
+                   "and 5 if it executes no commands")
+      ->check(CLI::Range(0.0, 1e6))
+      ->capture_default_str();
+  wait->add_flag("--json", arguments->json, "Print the last status as JSON");
+  wait->callback([arguments, &status] { status = run_wait(*arguments); });
+}
+
+}  // namespace annulus::tools

@@ -1,0 +1,208 @@
+#include "tools/cli/cluster/member_changes.h"
+
+#include <sys/random.h>
+
+#include <algorithm>
+#include <cstdio>
+#include <map>
+#include <nlohmann/json.hpp>
+#include <thread>
+
+#include "node/config/config_names.h"
+#include "node/config/partitions.h"
+#include "node/config/program_name.h"
+#include "node/config/secret_file.h"
+#include "tools/cli/cluster/cluster_report.h"
+#include "tools/cli/config/config_command.h"
+#include "tools/cli/node/members_answer.h"
+#include "tools/cli/telemetry/request_proof.h"
+#include "tools/cli/telemetry/telemetry.h"
+
+namespace annulus::tools {
+namespace {
+
+using nlohmann::json;
+
+/// An acceptor that was removed ends two seconds later, and on a DPDK server it may be the only way
+/// to ask the others. Several rounds of questions must fit into that time.
+constexpr std::chrono::milliseconds kAskBriefly{200};
+
+/// What each acceptor of this machine that answers says, by its name.
+std::map<std::string, json> ask_all(const Config& config, const std::string& query = "") {
+  std::map<std::string, json> answers;
+  for (const NodeConfig& node : config.cluster.nodes) {
+    if (node.kind != NodeKind::kAcceptor) continue;
+    const std::string socket = telemetry_path(config.process.runtime, node.name);
+    const Result<std::string> request =
+        query.empty() ? std::string("/members")
+                      : prove_request(config.cluster, socket, "/members", query);
+    if (!request) continue;
+    const auto text = fetch_telemetry(socket, *request);
+    if (!text) continue;
+    const json answer = json::parse(*text, nullptr, false);
+    if (answer.is_object()) answers[node.name] = answer;
+    // One is enough to pass a change on to whoever coordinates.
+    if (!query.empty() && answer.value("standing", "") == "member") break;
+  }
+  return answers;
+}
+
+/// The one that knows most; fails if none answers.
+Result<json> newest(const Config& config, const std::map<std::string, json>& answers) {
+  const json* best = nullptr;
+  for (const auto& [name, answer] : answers) {
+    if (best == nullptr || answer["epoch"] > (*best)["epoch"]) best = &answer;
+  }
+  if (best != nullptr) return *best;
+  return Error{config.path + ": none of its acceptors answers on this machine, at " +
+               telemetry_path(config.process.runtime, "NAME") +
+               "; run this where one of them runs, as the same user"};
+}
+
+/// An upgrade is also done if somebody else has asked for the same one.
+bool has_change(const json& members, const consensus::Change& change) {
+  if (change.verb == consensus::ChangeVerb::kUpgrade)
+    return versions_of(members).covers(change.versions);
+  const json& done = members["operations"];
+  return std::find(done.begin(), done.end(), change.operation) != done.end();
+}
+
+/// A majority of the acceptors acts under a configuration that has the change.
+bool in_force(const Config& config, const consensus::Change& change, json& best) {
+  const auto answers = ask_all(config);
+  const auto known = newest(config, answers);
+  // The change may have removed the only acceptor of this machine.
+  best = known ? *known : ask_cluster(config, kAskBriefly).members;
+  if (best.is_null() || !has_change(best, change)) return false;
+  const auto is_majority = [&best](const json& acceptors) {
+    std::size_t settled = 0;
+    for (const json& each : acceptors) {
+      settled += each["epoch"] == best["epoch"] && each["settled"] && each["standing"] == "member";
+    }
+    return 2 * settled > best["acceptors"].size();
+  };
+  if (is_majority(answers)) return true;
+  // Asking those of other machines takes all of the time whenever any node is silent.
+  return answers.size() < best["acceptors"].size() &&
+         is_majority(make_report(config, ask_cluster(config, kAskBriefly))["by_node"]);
+}
+
+bool takers_hold(const consensus::Change& move, const json& members) {
+  return std::ranges::any_of(members["replicas"], [&move](const json& each) {
+    return (move.takers >> each["index"].get<std::uint32_t>() & 1U) != 0 &&
+           contains(each["partitions"].get<consensus::PartitionMask>(), move.partitions);
+  });
+}
+
+/// The table of a member that leaves may be deleted afterwards, which must not rename other nodes.
+void keep_names(const Config& config) {
+  const Result<std::size_t> added = write_default_names(config.path);
+  if (!added) {
+    std::fprintf(
+        stderr,
+        "warning: the nodes' names cannot be written into %s (%s). Before you delete a table, give "
+        "each of the others its present name, as name = \"replica2\"\n",
+        config.path.c_str(), added.error().message.c_str());
+  } else if (*added != 0) {
+    std::fprintf(stderr,
+                 "note: %zu tables in %s had no 'name'. Their present names have been added, so "
+                 "that deleting a table renames no node. Copy the file to the other machines\n",
+                 *added, config.path.c_str());
+  }
+}
+
+}  // namespace
+
+bool Patience::wait() const {
+  if (std::chrono::steady_clock::now() - begun_ > seconds_) return false;
+  std::this_thread::sleep_for(std::chrono::milliseconds(20));
+  return true;
+}
+
+Result<json> members_now(const Config& config) { return newest(config, ask_all(config)); }
+
+Result<const NodeConfig*> find_member(const Config& config, const std::string& name) {
+  if (const NodeConfig* node = config.cluster.find(name)) {
+    if (node->kind == NodeKind::kAcceptor || node->kind == NodeKind::kReplica) return node;
+    return Error{name + " is " + with_article(node->kind) +
+                 ", which is not a member: proxies can be started and stopped at any time"};
+  }
+  return Error{config.path + ": has no node '" + name +
+               "'; its nodes are: " + config.cluster.names()};
+}
+
+const json* member_at(const NodeConfig& node, const json& members) {
+  for (const json& member : members[node.kind == NodeKind::kAcceptor ? "acceptors" : "replicas"]) {
+    if (member["address"] == dataplane::to_string(node.address)) return &member;
+  }
+  return nullptr;
+}
+
+Result<consensus::PartitionMask> group_for(const Config& config, const NodeConfig& node,
+                                           const json& members) {
+  if (config.cluster.partitions == 1 || node.kind != NodeKind::kReplica) return node.partitions;
+  for (const json& member : members["replicas"]) {
+    const auto held = member["partitions"].get<consensus::PartitionMask>();
+    if (contains(held, node.partitions)) return held;
+    if (!intersects(held, node.partitions)) continue;
+    return Error{
+        node.name + " is configured for partitions " + partitions_text(node.partitions) +
+        ", but no existing replica holds all of them: one holds " + partitions_text(held) +
+        ". In the 'partitions' of its table, list only partitions that one replica holds; see " +
+        program_name() + " cluster status"};
+  }
+  return node.partitions;
+}
+
+std::uint64_t new_operation() {
+  std::uint64_t operation = 0;
+  while (operation == 0) {
+    CHECK(getrandom(&operation, sizeof operation, 0) == sizeof operation);
+    operation >>= 1;
+  }
+  return operation;
+}
+
+int carry_out(const Config& config, const consensus::Change& change, const Patience& patience,
+              json& members) {
+  std::string verdict = "no acceptor that is a member answers here";
+  if (const std::string& file = config.cluster.secret_file; !file.empty()) {
+    if (const auto keyring = read_secret_file(file); !keyring) verdict = keyring.error().message;
+  }
+  for (const auto& [name, answer] : ask_all(config, to_query(change))) {
+    if (answer["standing"] == "member") verdict = answer["verdict"];
+  }
+  const bool is_upgrade = change.verb == consensus::ChangeVerb::kUpgrade;
+  const bool may_be_same_upgrade =
+      is_upgrade && verdict == to_string(consensus::ChangeVerdict::kBusy);
+  if (verdict != "allowed" && verdict != "done" && !may_be_same_upgrade) {
+    print_error("refused: " + verdict);
+    return 1;
+  }
+  using consensus::ChangeVerb;
+  const bool merges = change.verb == ChangeVerb::kMove && !takers_hold(change, members);
+  if (change.verb == ChangeVerb::kRemove || change.verb == ChangeVerb::kReplace || merges) {
+    keep_names(config);
+  }
+  do {
+    if (in_force(config, change, members)) return 0;
+    // An acceptor soon drops an upgrade that it cannot carry out.
+    if (is_upgrade) ask_all(config, to_query(change));
+  } while (patience.wait());
+  if (is_upgrade) {
+    print_error(
+        "the upgrade is not done: it needs all members to answer, and no merge of groups to be "
+        "under way. Check " +
+        program_name() + " cluster status, and run this command again");
+    return kNotDone;
+  }
+  const bool comes = change.verb == ChangeVerb::kAdd || change.verb == ChangeVerb::kReplace;
+  const std::string number = std::to_string(change.operation);
+  print_error("operation " + number + " is not done yet" +
+              (comes ? "; the new node must be running, so that it can ask to be admitted" : "") +
+              ". Ask again: " + program_name() + " cluster status --config " + config.path +
+              " --operation " + number);
+  return kNotDone;
+}
+
+}  // namespace annulus::tools

@@ -1,0 +1,188 @@
+#include "tools/cli/cluster/upgrade_command.h"
+
+#include <CLI/CLI.hpp>
+#include <cstdio>
+#include <nlohmann/json.hpp>
+
+#include "node/config/program_name.h"
+#include "tools/cli/cluster/cluster_report.h"
+#include "tools/cli/cluster/member_changes.h"
+#include "tools/cli/config/config_command.h"
+#include "tools/cli/node/members_answer.h"
+
+namespace annulus::tools {
+namespace {
+
+using consensus::Versions;
+using nlohmann::json;
+
+struct UpgradeArguments {
+  std::string file;
+  std::uint16_t level = 0;  // 0: the highest that all nodes support
+  double seconds = 10;
+  bool dry_run = false;
+  bool json = false;
+};
+
+/// What the nodes of a cluster support, as far as they have said.
+struct ClusterSupport {
+  Versions active;
+  Versions by_all;
+  Versions by_any;
+  std::string silent;  // the names of members that have not said
+  std::string behind;  // the names of nodes that support less than others
+};
+
+/// Only replicas execute services, so all other nodes do for any version of them.
+Versions supported_by(const json& node) {
+  Versions versions = versions_of(node["told"]["supports"]);
+  if (node["kind"] != "replica") std::fill(versions.of.begin() + 1, versions.of.end(), UINT16_MAX);
+  return versions;
+}
+
+void append_name(std::string& names, const json& node) {
+  const std::string name = node["name"] == "-" ? node["address"] : node["name"];
+  names += (names.empty() ? "" : ", ") + name;
+}
+
+/// A proxy counts while it runs, because it would not offer the commands of a later level.
+ClusterSupport find_support(const json& report) {
+  ClusterSupport support{.active = versions_of(report["members"])};
+  support.by_all.of.fill(UINT16_MAX);
+  std::vector<const json*> answered;
+  for (const json& node : report["nodes"]) {
+    const bool is_member = node["member"];
+    if (!node["told"].contains("supports")) {
+      if (is_member) append_name(support.silent, node);
+      continue;
+    }
+    if (!is_member && node["kind"] != "proxy") continue;
+    answered.push_back(&node);
+    const Versions its = supported_by(node);
+    for (std::size_t i = 0; i < its.of.size(); ++i) {
+      support.by_all.of[i] = std::min(support.by_all.of[i], its.of[i]);
+    }
+    support.by_any.raise_to(node["kind"] == "replica" ? its : Versions::at_level(its.level()));
+  }
+  for (const json* node : answered) {
+    if (!supported_by(*node).covers(support.by_any)) append_name(support.behind, *node);
+  }
+  return support;
+}
+
+/// "feature level 2, seats version 3"
+std::string versions_text(const Config& config, const Versions& versions) {
+  std::string text = "feature level " + std::to_string(versions.level());
+  for (std::size_t id = 1; id <= config.cluster.services.size() && id < versions.of.size(); ++id) {
+    if (versions.of[id] == 1) continue;
+    text +=
+        ", " + config.cluster.services[id - 1].name + " version " + std::to_string(versions.of[id]);
+  }
+  return text;
+}
+
+Result<Versions> choose_target(const UpgradeArguments& arguments, const Config& config,
+                               const ClusterSupport& support) {
+  const std::string stays = "the cluster stays at " + versions_text(config, support.active) + ": ";
+  if (!support.silent.empty()) {
+    return Error{stays + "these members do not answer: " + support.silent +
+                 ". Start them with the new release, or remove them, and try again"};
+  }
+  const std::string level = std::to_string(arguments.level);
+  if (arguments.level != 0 && arguments.level < support.active.level()) {
+    return Error{stays + "a feature level cannot be lowered. To get back to level " + level +
+                 ", restore a backup of before the upgrade"};
+  }
+  if (arguments.level > support.by_any.level()) {
+    return Error{stays + "no node supports feature level " + level +
+                 ". Install a release that does on every machine, one at a time"};
+  }
+  Versions target = support.by_all;
+  if (arguments.level != 0) target.of[0] = arguments.level;
+  // An upgrade that can change nothing is a mistake while only some nodes have the new release.
+  const bool is_premature =
+      arguments.level == 0 && support.active.covers(target) && !support.behind.empty();
+  if (support.by_all.covers(target) && !is_premature) return target;
+  return Error{stays + "these nodes do not support " + versions_text(config, support.by_any) +
+               ": " + support.behind + ". Restart them with the new release, and try again"};
+}
+
+void print_outcome(const UpgradeArguments& arguments, const Config& config, const Versions& before,
+                   const Versions& after) {
+  const bool rises = !before.covers(after);
+  if (arguments.json) {
+    const json outcome = {{"feature_level", after.level()},
+                          {"service_versions", service_versions_json(after)},
+                          {"changed", rises && !arguments.dry_run}};
+    std::printf("%s\n", outcome.dump().c_str());
+    return;
+  }
+  const char* const verb = !rises              ? "is already at"
+                           : arguments.dry_run ? "can be upgraded to"
+                                               : "is now at";
+  std::printf("the cluster %s %s\n", verb, versions_text(config, after).c_str());
+}
+
+int upgrade(const UpgradeArguments& arguments, const Config& config) {
+  Result<json> members = members_now(config);
+  if (!members) {
+    print_error(members.error().message);
+    return 1;
+  }
+  const ClusterSupport support = find_support(make_report(config, ask_cluster(config)));
+  const Result<Versions> target = choose_target(arguments, config, support);
+  if (!target) {
+    print_error(target.error().message);
+    return 1;
+  }
+  if (!arguments.dry_run && !support.active.covers(*target)) {
+    const consensus::Change change{.operation = new_operation(),
+                                   .verb = consensus::ChangeVerb::kUpgrade,
+                                   .kind = consensus::JoinKind::kAcceptor,
+                                   .versions = *target};
+    const int status = carry_out(config, change, Patience(arguments.seconds), members.value());
+    if (status != 0) return status;
+  }
+  print_outcome(arguments, config, support.active, *target);
+  return 0;
+}
+
+}  // namespace
+
+std::string versions_line(const Config& config, const json& report) {
+  const ClusterSupport support = find_support(report);
+  const std::string active = versions_text(config, support.active);
+  if (support.active.covers(support.by_any)) return active;
+  const std::string newest = versions_text(config, support.by_any);
+  if (support.behind.empty() && support.silent.empty()) {
+    return active + "; all nodes support " + newest + ", which " + program_name() +
+           " cluster upgrade turns on";
+  }
+  const std::string separator = support.behind.empty() || support.silent.empty() ? "" : ", ";
+  return active + "; an upgrade to " + newest + " waits for " + support.behind + separator +
+         support.silent;
+}
+
+void add_upgrade_command(CLI::App& cluster, int& status) {
+  auto arguments = std::make_shared<UpgradeArguments>();
+  CLI::App* command = cluster.add_subcommand(
+      "upgrade",
+      "Raise the feature level and the services' versions to what all nodes support. Older "
+      "releases cannot run the cluster afterwards");
+  command->add_option("--config", arguments->file, "Configuration file")->required();
+  command
+      ->add_option("--level", arguments->level,
+                   "The feature level to go to, instead of the highest that all nodes support")
+      ->check(CLI::Range(1, UINT16_MAX));
+  command->add_flag("--dry-run", arguments->dry_run, "Only print what would be done");
+  command->add_option("--seconds", arguments->seconds, "How many seconds to wait for the change")
+      ->capture_default_str();
+  command->add_flag("--json", arguments->json, "Print JSON");
+  command->callback([arguments, &status] {
+    const Result<Config> config = load_config(arguments->file, ServiceNames::kAny);
+    if (!config) print_error(config.error().message);
+    status = config ? upgrade(*arguments, *config) : 1;
+  });
+}
+
+}  // namespace annulus::tools

@@ -1,0 +1,161 @@
+#include "tools/cli/config/config_command.h"
+
+#include <CLI/CLI.hpp>
+#include <algorithm>
+#include <cstdio>
+#include <nlohmann/json.hpp>
+
+#include "node/assembly/node.h"
+#include "node/assembly/transports.h"
+#include "node/config.h"
+#include "tools/cli/config/config_here.h"
+
+namespace annulus::tools {
+namespace {
+
+struct Arguments {
+  std::string file;
+  std::string name;
+  bool json = false;
+};
+
+/// Loads, and prints warnings or the mistakes. Nothing on failure.
+std::optional<Config> load(const std::string& file) {
+  Result<Config> config = load_config(file);
+  if (!config) {
+    print_error(config.error().message);
+    return std::nullopt;
+  }
+  for (const std::string& warning : config->warnings) {
+    std::fprintf(stderr, "warning: %s\n", warning.c_str());
+  }
+  return std::move(config).value();
+}
+
+/// Every line as a TOML comment, so that what `show` prints is a configuration.
+std::string commented(const std::string& text) {
+  std::string out;
+  bool begins = true;
+  for (const char c : text) {
+    if (begins) out += "#   ";
+    out += c;
+    begins = c == '\n';
+  }
+  return out;
+}
+
+/// What is wrong with the file, or with this machine for it; empty if nothing is.
+std::string faults(const Result<Config>& config, const std::string& name) {
+  if (!config) return config.error().message;
+  if (const Result<Server> server = find_server(*config, name); !name.empty() && !server) {
+    return server.error().message;
+  }
+  std::string text;
+  for (const std::string& fault : faults_here(*config, name)) {
+    text += (text.empty() ? "" : "\n") + fault;
+  }
+  return text;
+}
+
+int check(const Arguments& arguments) {
+  const Result<Config> config = load_config(arguments.file);
+  std::vector<std::string> warnings;
+  if (config) {
+    warnings = warnings_here(*config, arguments.name);
+    warnings.insert(warnings.begin(), config->warnings.begin(), config->warnings.end());
+  }
+  const std::string wrong = faults(config, arguments.name);
+  if (arguments.json) {
+    nlohmann::json report = {
+        {"file", arguments.file}, {"valid", wrong.empty()}, {"warnings", warnings}};
+    if (!wrong.empty()) report["error"] = wrong;
+    std::printf("%s\n", report.dump(2).c_str());
+    return wrong.empty() ? 0 : 1;
+  }
+  for (const std::string& warning : warnings) {
+    std::fprintf(stderr, "warning: %s\n", warning.c_str());
+  }
+  if (!wrong.empty()) {
+    print_error(wrong);
+    return 1;
+  }
+  const ClusterConfig& cluster = config->cluster;
+  std::printf("%s is valid: %u acceptors, %u replicas, %u proxies; fingerprint %016llx\n",
+              arguments.file.c_str(), cluster.count(NodeKind::kAcceptor),
+              cluster.count(NodeKind::kReplica), cluster.count(NodeKind::kProxy),
+              static_cast<unsigned long long>(fingerprint(cluster)));
+  return 0;
+}
+
+/// The configuration with only the nodes of these servers, and with DPDK's defaults filled in.
+Config narrowed(const Config& config, const std::vector<Server>& servers) {
+  const auto left_out = [&](const std::string& node) {
+    return std::ranges::none_of(servers, [&](const Server& server) { return server.has(node); });
+  };
+  Config shown = config;
+  std::erase_if(shown.cluster.nodes, [&](const NodeConfig& node) { return left_out(node.name); });
+  for (NodeConfig& node : shown.cluster.nodes) node.dpdk = effective_dpdk_options(node);
+  for (ServerConfig& server : shown.cluster.servers) std::erase_if(server.nodes, left_out);
+  std::erase_if(shown.cluster.servers, [](const ServerConfig& each) { return each.nodes.empty(); });
+  return shown;
+}
+
+/// The effective configuration, each process's core plan, and each node's memory.
+int show(const Arguments& arguments) {
+  const std::optional<Config> config = load(arguments.file);
+  if (!config) return 1;
+  std::vector<Server> servers = servers_of(config->cluster);
+  if (!arguments.name.empty()) {
+    const Result<Server> named = find_server(*config, arguments.name);
+    if (!named) {
+      print_error(named.error().message);
+      return 1;
+    }
+    servers = {*named};
+  }
+  std::printf("%s", to_toml(narrowed(*config, servers)).c_str());
+  for (const Server& server : servers) {
+    const auto cores =
+        Cores::plan_nodes(server.nodes, config->process, host_of(config->cluster, server));
+    if (!cores) {
+      print_error(arguments.file + ": " + cores.error().message);
+      return 1;
+    }
+    std::printf("\n# %s: cores\n%s", server.name.c_str(), commented(cores.value()->text()).c_str());
+    for (const NodeConfig& node : server.nodes) {
+      const std::string memory =
+          memory_plan(config->cluster, node, workers_of(config->process, node));
+      std::printf("# %s: memory\n%s", node.name.c_str(), commented(memory).c_str());
+    }
+  }
+  return 0;
+}
+
+}  // namespace
+
+void print_error(const std::string& message) {
+  std::fprintf(stderr, "error: %s\n", message.c_str());
+}
+
+void add_config_command(CLI::App& app, int& status) {
+  CLI::App* config = app.add_subcommand("config", "Validate and explain a configuration file");
+  config->require_subcommand(1);
+  auto arguments = std::make_shared<Arguments>();
+
+  CLI::App* check_command =
+      config->add_subcommand("check",
+                             "Report every mistake with its line, and anything that would keep the "
+                             "nodes from starting on this machine; exit 1 if there is a problem");
+  check_command->add_option("file", arguments->file, "Configuration file")->required();
+  check_command->add_option("--name", arguments->name,
+                            "Also check that this server or node can start on this machine");
+  check_command->add_flag("--json", arguments->json, "Report as one JSON object");
+  CLI::App* show_command = config->add_subcommand(
+      "show", "Print the effective configuration, with core plans and memory");
+  show_command->add_option("file", arguments->file, "Configuration file")->required();
+  show_command->add_option("--name", arguments->name, "Of this server or node only");
+  show_command->callback([arguments, &status] { status = show(*arguments); });
+  check_command->callback([arguments, &status] { status = check(*arguments); });
+}
+
+}  // namespace annulus::tools

@@ -1,0 +1,121 @@
+#include "tools/cli/config/config_here.h"
+
+#include <sys/un.h>
+#include <unistd.h>
+
+#include <ctime>
+#include <filesystem>
+
+#include "dataplane/frame.h"
+#include "dataplane/udp/udp_socket.h"
+#include "node/assembly/server.h"
+#include "node/config/secret_file.h"
+#include "proxy/commands/password.h"
+#include "proxy/tls/tls_context.h"
+#include "tools/cli/telemetry/telemetry.h"
+
+namespace annulus::tools {
+namespace {
+
+using dataplane::open_unicast_socket;
+
+/// Why this user's processes could not keep files in `path`; empty if they could.
+std::string directory_fault(const std::string& path) {
+  std::error_code failure;
+  std::filesystem::path part = std::filesystem::absolute(path, failure);
+  // What is missing is made below the last that exists.
+  while (!std::filesystem::exists(part, failure) && part.has_relative_path()) {
+    part = part.parent_path();
+  }
+  if (!std::filesystem::is_directory(part, failure)) {
+    return "'" + part.string() + "' is a file, not a directory; name another, or move it away";
+  }
+  if (access(part.c_str(), W_OK | X_OK) == 0) return "";
+  return "this user may not write to '" + part.string() +
+         "'; name a directory that it may write to, or check as the user that runs the node";
+}
+
+Result<std::unique_ptr<proxy::TlsContext>> load_tls(const TlsOptions& tls) {
+  return proxy::TlsContext::load({tls.cert_file, tls.key_file, tls.client_ca_file});
+}
+
+/// Of a node that is to run here.
+std::vector<std::string> faults_of(const Config& config, const NodeConfig& node) {
+  std::vector<std::string> found;
+  const ClusterConfig& cluster = config.cluster;
+  if (cluster.transport == TransportKind::kUdp) {
+    // Any free port: the node itself may be running.
+    const auto socket = open_unicast_socket({node.address.address, 0}, cluster.mtu);
+    if (!socket) found.push_back(socket.error().message);
+  }
+  if (!node.directory.empty()) {
+    const std::string fault = directory_fault(node.directory);
+    if (!fault.empty()) found.push_back("'directory': " + fault);
+  }
+  if (!node.password_file.empty()) {
+    const auto password = proxy::password_of_file(node.password_file);
+    if (!password) found.push_back("'password_file': " + password.error().message);
+  }
+  if (!node.tls.cert_file.empty()) {
+    if (const auto tls = load_tls(node.tls); !tls) found.push_back(tls.error().message);
+  }
+  const std::string socket = telemetry_path(config.process.runtime, node.name);
+  const std::string fault = directory_fault(std::filesystem::path(socket).parent_path());
+  if (!fault.empty()) found.push_back("'runtime' in [process]: " + fault);
+  constexpr std::size_t kSocketBytesMax = sizeof(sockaddr_un::sun_path) - 1;
+  if (socket.size() > kSocketBytesMax) {
+    found.push_back("'runtime' in [process]: " + socket + " is too long for a unix socket (" +
+                    std::to_string(kSocketBytesMax) + " bytes at most); name a shorter directory");
+  }
+  return found;
+}
+
+}  // namespace
+
+std::vector<const NodeConfig*> nodes_here(const Config& config, const std::string& name) {
+  std::vector<const NodeConfig*> nodes;
+  const Result<Server> named = find_server(config, name);
+  for (const NodeConfig& node : config.cluster.nodes) {
+    const bool here = config.cluster.transport == TransportKind::kDpdk ||
+                      open_unicast_socket({node.address.address, 0}, dataplane::kMtuMin).ok();
+    if (name.empty() ? here : named && named->has(node.name)) nodes.push_back(&node);
+  }
+  return nodes;
+}
+
+std::vector<std::string> faults_here(const Config& config, const std::string& name) {
+  if (config.cluster.transport == TransportKind::kLocal) {
+    return {config.path +
+            ": transport 'local' connects only nodes in the same process, so `annulus node` cannot "
+            "use it; set transport = \"udp\" or \"dpdk\" in [cluster]"};
+  }
+  std::vector<std::string> all;
+  if (config.cluster.transport == TransportKind::kDpdk && name.empty()) return all;
+  const std::string& secret = config.cluster.secret_file;
+  if (!secret.empty() && !nodes_here(config, name).empty()) {
+    if (const auto keyring = read_secret_file(secret); !keyring) {
+      all.push_back(config.path + ": 'secret_file': " + keyring.error().message);
+    }
+  }
+  for (const NodeConfig* node : nodes_here(config, name)) {
+    for (const std::string& fault : faults_of(config, *node)) {
+      all.push_back(config.path + ": " + node->name + ": " + fault);
+    }
+  }
+  return all;
+}
+
+std::vector<std::string> warnings_here(const Config& config, const std::string& name) {
+  std::vector<std::string> all;
+  if (config.cluster.transport == TransportKind::kDpdk && name.empty()) return all;
+  for (const NodeConfig* node : nodes_here(config, name)) {
+    if (node->tls.cert_file.empty()) continue;
+    const auto tls = load_tls(node->tls);
+    if (!tls) continue;  // faults_here() reports it
+    const std::string problem = (*tls)->validity().problem(node->tls.cert_file, std::time(nullptr));
+    if (!problem.empty()) all.push_back(node->name + ": " + problem);
+  }
+  return all;
+}
+
+}  // namespace annulus::tools

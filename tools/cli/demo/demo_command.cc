@@ -1,0 +1,366 @@
+#include "tools/cli/demo/demo_command.h"
+
+#include <CLI/CLI.hpp>
+#include <chrono>
+#include <cstdio>
+#include <nlohmann/json.hpp>
+
+#include "dataplane/dpdk/dpdk.h"
+#include "node/cluster.h"
+#include "tools/cli/config/config_command.h"
+#include "tools/cli/demo/redis_link.h"
+#include "tools/cli/demo/traffic.h"
+#include "tools/cli/dev/local_servers.h"
+#include "tools/cli/process/scratch_directory.h"
+#include "tools/cli/process/signals.h"
+#include "tools/cli/telemetry/telemetry.h"
+#include "tools/cli/top/top.h"
+
+namespace annulus::tools {
+namespace {
+
+constexpr std::uint32_t kKeys = 1'000'000;
+constexpr std::uint32_t kPartitions = 2;
+constexpr const char* kDpdkSkipped =
+    "the run over DPDK is skipped: this program was built without DPDK";
+
+struct DemoArguments {
+  double seconds = 5;
+  bool json = false;
+};
+
+/// One line of the table.
+struct Done {
+  std::string what;
+  std::uint64_t commands = 0;
+  std::uint64_t wrong = 0;
+  double seconds = 0;
+  double per_second() const { return seconds > 0 ? static_cast<double>(commands) / seconds : 0; }
+};
+
+double now_seconds() {
+  return std::chrono::duration<double>(std::chrono::steady_clock::now().time_since_epoch()).count();
+}
+
+/// Where the replicas execute: a few CPUs, since all that the demo runs shares the machine.
+std::string worker_cpus() {
+  std::vector<std::uint32_t> cpus = dataplane::this_host().cpus;
+  cpus.resize(std::min<std::size_t>(cpus.size(), 4));
+  return dataplane::to_cpu_list(std::move(cpus));
+}
+
+class Demo {
+ public:
+  explicit Demo(const DemoArguments& arguments) : arguments_(arguments) {}
+
+  Status run() {
+    if (Status started = start(); !started) return started;
+    if (Status done = native("key-value, 8 B keys and values, 50 % reads", kv_traffic_); !done) {
+      return done;
+    }
+    if (Status done = native("B-tree inserts, and ranges of 100", btree_traffic_); !done) {
+      return done;
+    }
+    btree_->only_read();
+    if (Status done = native("B-tree ranges of 100 alone", btree_traffic_); !done) return done;
+    if (Status done = redis(); !done) return done;
+    auto hashes = cluster_->state_hashes();
+    if (!hashes) return hashes.error();
+    const std::string after = snapshot_json(cluster_->registry(), "demo");
+    cluster_->stop();
+    if (Status done = divided(); !done) return done;
+    if (Status done = over_dpdk(); !done) return done;
+    arguments_.json ? report_json(hashes.value(), after) : report(hashes.value(), after);
+    return verdict(hashes.value());
+  }
+
+ private:
+  Status start() {
+    ClusterOptions options;
+    for (const std::string& name : service_names()) options.service_names.push_back({name});
+    options.services = service_factory(options.service_names);
+    options.process.cores["worker"] = worker_cpus();
+    auto made = Cluster::create(options);
+    if (!made) return made.error();
+    cluster_ = std::move(made).value();
+    const auto prepare = [&](const char* service, auto& workload, auto& traffic) {
+      using Kind = typename std::remove_reference_t<decltype(workload)>::element_type;
+      const std::uint8_t id = service_id(options.service_names, service);
+      if constexpr (std::is_same_v<Kind, KvWorkload>) {
+        workload = std::make_unique<Kind>(id, kKeys);
+      } else {
+        workload = std::make_unique<Kind>(id);
+      }
+      traffic = std::make_unique<Traffic>(*workload);
+      traffic->set_client(cluster_->make_partitioned_client(*traffic));
+      cluster_->add_stage(std::string(service) + "-client", *traffic);
+    };
+    prepare("kv", kv_, kv_traffic_);
+    prepare("btree", btree_, btree_traffic_);
+    listen_ = {dataplane::kLoopback, free_tcp_port()};
+    if (Status added = cluster_->add_proxy(listen_); !added) return added;
+    if (Status started = cluster_->start(); !started) return started;
+    if (!arguments_.json) {
+      std::printf(
+          "A cluster in this process: 3 acceptors, 2 replicas, a proxy, 2 native clients; "
+          "durability memory\n%s\n",
+          cluster_->plan().c_str());
+    }
+    before_ = snapshot_json(cluster_->registry(), "demo");
+    return {};
+  }
+
+  /// Runs one native client for a while.
+  Status native(const char* what, std::unique_ptr<Traffic>& traffic) {
+    say(what);
+    // The clock starts with the first reply, so that opening the sessions is not measured.
+    const std::uint64_t answered_earlier = traffic->answered();
+    traffic->begin();
+    for (const double limit = now_seconds() + 10; traffic->answered() == answered_earlier;) {
+      if (signals_.wait(1)) return interrupted();
+      if (now_seconds() > limit) return Error{std::string(what) + ": no command was answered"};
+    }
+    const double begun = now_seconds();
+    const std::uint64_t answered_before = traffic->answered();
+    if (signals_.wait(static_cast<int>(arguments_.seconds * 1'000))) return interrupted();
+    traffic->end();
+    const double patience = now_seconds() + 10;
+    while (!traffic->idle() && now_seconds() < patience) usleep(1'000);
+    if (!traffic->idle()) return Error{std::string(what) + ": some commands were not answered"};
+    done_.push_back(
+        {what, traffic->answered() - answered_before, traffic->wrong(), now_seconds() - begun});
+    return {};
+  }
+
+  /// Another cluster, each of whose replicas holds half of the keys.
+  Status divided() {
+    ClusterOptions options;
+    options.service_names = {{service_names().front()}};
+    options.services = service_factory(options.service_names);
+    options.replicas = 1;
+    options.partitions = kPartitions;
+    auto made = Cluster::create(options);
+    if (!made) return made.error();
+    const std::unique_ptr<Cluster> cluster = std::move(made).value();
+    KvWorkload workload(1, kKeys);
+    auto traffic = std::make_unique<Traffic>(workload);
+    traffic->set_client(cluster->make_partitioned_client(*traffic));
+    cluster->add_stage("kv-client", *traffic);
+    if (Status started = cluster->start(); !started) return started;
+    const Status done = native("the first again, keys divided over 2 replicas", traffic);
+    cluster->stop();
+    for (std::uint32_t i = 1; i <= kPartitions; ++i) {
+      executed_.push_back(count(cluster->registry(), "replica" + std::to_string(i), "executed"));
+    }
+    return done;
+  }
+
+  /// Another cluster, of three server processes that DPDK connects through `annulus hub`.
+  Status over_dpdk() {
+    if (!dataplane::built_with_dpdk()) return {};
+    const ScratchDirectory directory;
+    if (directory.path().empty()) return Error{"cannot create a directory in $TMPDIR or /tmp"};
+    KvWorkload workload(1, kKeys);
+    auto traffic = std::make_unique<Traffic>(workload);
+    const auto started =
+        LocalServers::start({.directory = directory.path(), .memif = true}, signals_);
+    if (!started) return Error{"the run over DPDK: " + started.error().message};
+    LocalServers& servers = *started.value();
+    const auto client = servers.make_client(*traffic);
+    if (!client) return client.error();
+    traffic->set_client(*client.value());
+    if (Status running = servers.run_client(*traffic); !running) return running;
+    if (Status done = native("the first again, 3 servers over DPDK at MTU 1500", traffic); !done) {
+      return done;
+    }
+    const auto equal = servers.replicas_agree();
+    if (!equal) return equal.error();
+    if (equal.value()) return {};
+    return Error{"the replicas' states differ over DPDK: this is a bug, please report it"};
+  }
+
+  /// Of a replica's worker.
+  static std::uint64_t count(const dataplane::Registry& registry, const std::string& node,
+                             const std::string& name) {
+    for (const dataplane::Registry::Group& group : registry.groups()) {
+      if (group.node != node || group.stage != "worker") continue;
+      for (std::size_t i = 0; i < group.names.size(); ++i) {
+        if (name == group.names[i]) return group.values[i].get();
+      }
+    }
+    return 0;
+  }
+  std::uint64_t answered_early() const {
+    return count(cluster_->registry(), "replica1", "answered_early") +
+           count(cluster_->registry(), "replica2", "answered_early");
+  }
+
+  /// A Redis client, 50 commands at a time, then the commands that a reader would try first.
+  Status redis() {
+    const char* const what = "Redis SET and GET through the proxy, 50 at a time";
+    say(what);
+    if (Status served = connect(); !served) return served;
+    std::vector<std::vector<std::string>> commands;
+    std::vector<std::string> wanted;
+    for (int i = 0; i < 25; ++i) {
+      const std::string key = "demo:" + std::to_string(i);
+      commands.push_back({"SET", key, "value" + std::to_string(i)});
+      wanted.push_back("+OK");
+      commands.push_back({"GET", key});
+      wanted.push_back("$" + std::to_string(5 + std::to_string(i).size()) + "\r\nvalue" +
+                       std::to_string(i));
+    }
+    Done done{what};
+    const double begun = now_seconds();
+    while (now_seconds() - begun < arguments_.seconds / 2) {
+      if (signals_.wait(0)) return interrupted();
+      const auto replies = link_->call(commands);
+      if (!replies) return replies.error();
+      for (std::size_t i = 0; i < wanted.size(); ++i) done.wrong += replies.value()[i] != wanted[i];
+      done.commands += wanted.size();
+    }
+    done.seconds = now_seconds() - begun;
+    done_.push_back(done);
+    return redis_samples();
+  }
+
+  Status connect() {
+    const double patience = now_seconds() + 10;
+    while (true) {
+      auto link = RedisLink::connect(listen_);
+      if (link) {
+        link_ = std::make_unique<RedisLink>(std::move(link).value());
+        return {};
+      }
+      if (now_seconds() > patience) return link.error();
+      usleep(10'000);
+    }
+  }
+
+  Status redis_samples() {
+    const std::vector<std::pair<std::vector<std::string>, std::string>> samples = {
+        {{"MULTI"}, "+OK"},
+        {{"INCR", "demo:counter"}, "+QUEUED"},
+        {{"APPEND", "demo:log", "x"}, "+QUEUED"},
+        {{"EXEC"}, "*2\r\n:1\r\n:1"},
+        {{"BT.INSERT", "18446744073709551615", "last"}, ":1"},
+        {{"BT.COUNT", "18446744073709551615", "18446744073709551615"}, ":1"},
+    };
+    Done done{"Redis MULTI ... EXEC, BT.INSERT, BT.COUNT"};
+    const double begun = now_seconds();
+    for (const auto& [command, wanted] : samples) {
+      const auto replies = link_->call({command});
+      if (!replies) return replies.error();
+      const bool right = replies.value().front() == wanted;
+      if (!right) {
+        std::fprintf(stderr, "%s answered '%s', not '%s'\n", command.front().c_str(),
+                     replies.value().front().c_str(), wanted.c_str());
+      }
+      ++done.commands;
+      done.wrong += !right;
+    }
+    done.seconds = now_seconds() - begun;
+    done_.push_back(done);
+    return {};
+  }
+
+  void say(const char* what) const {
+    if (arguments_.json) return;
+    std::printf("running: %s\n", what);
+    std::fflush(stdout);
+  }
+  static Error interrupted() { return Error{"interrupted"}; }
+
+  void report(const std::vector<statemachine::StateHashes>& hashes,
+              const std::string& after) const {
+    std::printf("\n%-52s %12s %12s %8s\n", "TRAFFIC", "COMMANDS", "PER SECOND", "WRONG");
+    for (const Done& done : done_) {
+      std::printf("%-52s %12llu %12.0f %8llu\n", done.what.c_str(),
+                  static_cast<unsigned long long>(done.commands), done.per_second(),
+                  static_cast<unsigned long long>(done.wrong));
+    }
+    if (!dataplane::built_with_dpdk()) std::printf("%s\n", kDpdkSkipped);
+    std::printf(
+        "\n"
+        "reads answered from speculative execution: %llu\n"
+        "partitioned keys: the two replicas executed %llu and %llu commands\n"
+        "\n",
+        static_cast<unsigned long long>(answered_early()),
+        static_cast<unsigned long long>(executed_[0]),
+        static_cast<unsigned long long>(executed_[1]));
+    for (const std::string& line : render_top({before_}, {after})) {
+      std::printf("%s\n", line.c_str());
+    }
+    std::printf("\n%-10s %16s %18s %18s\n", "REPLICA", "INSTANCE", "STATE HASH", "KEPT HASH");
+    for (std::size_t i = 0; i < hashes.size(); ++i) {
+      std::printf("replica%-3zu %16llu   %016llx   %016llx\n", i + 1,
+                  static_cast<unsigned long long>(raw(hashes[i].executed)),
+                  static_cast<unsigned long long>(hashes[i].recomputed),
+                  static_cast<unsigned long long>(hashes[i].kept));
+    }
+    std::printf("\nstate hashes %s\n", agree(hashes) ? "equal" : "DIFFER");
+  }
+
+  void report_json(const std::vector<statemachine::StateHashes>& hashes,
+                   const std::string& after) const {
+    nlohmann::json told = {{"state_hashes_equal", agree(hashes)},
+                           {"traffic", nlohmann::json::array()},
+                           {"answered_early", answered_early()},
+                           {"executed_by_partition", executed_}};
+    for (const Done& done : done_) {
+      told["traffic"].push_back({{"what", done.what},
+                                 {"commands", done.commands},
+                                 {"commands_per_second", done.per_second()},
+                                 {"wrong", done.wrong}});
+    }
+    if (!dataplane::built_with_dpdk()) told["skipped"] = kDpdkSkipped;
+    told["telemetry"] = nlohmann::json::parse(after);
+    std::printf("%s\n", told.dump(2).c_str());
+  }
+
+  Status verdict(const std::vector<statemachine::StateHashes>& hashes) const {
+    if (!agree(hashes))
+      return Error{"the replicas' states differ: this is a bug, please report it"};
+    for (const Done& done : done_) {
+      if (done.wrong != 0) {
+        return Error{done.what + ": " + std::to_string(done.wrong) +
+                     " wrong replies: this is a bug, please report it"};
+      }
+    }
+    return {};
+  }
+
+  const DemoArguments arguments_;
+  const StopSignals signals_;  // before any thread
+  std::unique_ptr<KvWorkload> kv_;
+  std::unique_ptr<BtreeWorkload> btree_;
+  std::unique_ptr<Traffic> kv_traffic_;
+  std::unique_ptr<Traffic> btree_traffic_;
+  std::unique_ptr<Cluster> cluster_;  // its threads end before what they poll goes
+  dataplane::Endpoint listen_;
+  std::unique_ptr<RedisLink> link_;
+  std::string before_;
+  std::vector<Done> done_;
+  std::vector<std::uint64_t> executed_;  // by partition
+};
+
+}  // namespace
+
+void add_demo_command(CLI::App& app, int& status) {
+  CLI::App* demo =
+      app.add_subcommand("demo",
+                         "Run short workloads on an in-process cluster and over DPDK, and print "
+                         "the results; exit 1 if a reply was wrong or the replicas' states differ");
+  auto arguments = std::make_shared<DemoArguments>();
+  demo->add_option("--seconds", arguments->seconds, "Seconds that each workload runs")
+      ->check(CLI::Range(0.1, 60.0))
+      ->capture_default_str();
+  demo->add_flag("--json", arguments->json, "Print the report as one JSON object");
+  demo->callback([arguments, &status] {
+    const Status done = Demo(*arguments).run();
+    if (!done) print_error(done.error().message);
+    status = done ? 0 : 1;
+  });
+}
+
+}  // namespace annulus::tools

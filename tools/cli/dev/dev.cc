@@ -1,0 +1,354 @@
+#include "tools/cli/dev/dev.h"
+
+#include <poll.h>
+
+#include <CLI/CLI.hpp>
+#include <algorithm>
+#include <cstdio>
+#include <future>
+
+#include "dataplane/core_map.h"
+#include "dataplane/threads.h"
+#include "node/cluster.h"
+#include "statemachine/execution/parallelizers/parallelizer.h"
+#include "tools/cli/command_line.h"
+#include "tools/cli/config/config_command.h"
+#include "tools/cli/demo/redis_link.h"
+#include "tools/cli/process/process_log.h"
+#include "tools/cli/process/signals.h"
+#include "tools/cli/telemetry/telemetry.h"
+
+namespace annulus::tools {
+namespace {
+
+constexpr std::uint32_t kLoopback = 0x7f000001;
+
+struct Arguments {
+  std::uint16_t port = 6379;
+  bool processes = false;
+  bool per_node = false;
+  std::uint32_t mtu = 0;
+  std::string transport = "udp";
+  std::string directory;
+  std::string durability = "memory";
+  std::uint32_t log_mb = 0;
+  std::uint32_t memory_mb = 0;
+  std::uint32_t partitions = 0;  // 0: as they are, or one
+  std::uint32_t replicas = 2;
+  std::string workers;
+  std::string execution;
+  std::string recovery;
+  std::string idle = "doze";
+  std::string runtime;
+  std::string password_file;
+  TlsOptions tls;
+};
+
+/// The acceptors' logs as they are, and as they are to be.
+std::uint32_t embedded_log_mb(const ClusterOptions& options, std::uint32_t wanted) {
+  ClusterConfig logs;
+  for (std::uint32_t i = 1; i <= options.acceptors; ++i) {
+    NodeConfig node{.kind = NodeKind::kAcceptor};
+    node.directory = options.directory + "/acceptor" + std::to_string(i);
+    node.log_mb = 0;
+    logs.nodes.push_back(std::move(node));
+  }
+  size_logs(logs, wanted);
+  std::uint32_t size = 0;
+  for (const NodeConfig& node : logs.nodes) size = std::max(size, node.log_mb);
+  return size != 0 ? size : kDevLogMb;
+}
+
+/// Fails once too many nodes have stopped, because they hold another history than the logs or a
+/// state that does not fit. Any other failure of a start is returned by Cluster::create(), or ends
+/// the process.
+Status watch_embedded_start(Cluster& cluster) {
+  const std::vector<std::string> stopped = cluster.failed_nodes();
+  if (can_serve_without(cluster.config(), {stopped.begin(), stopped.end()})) return {};
+  return Error{"too many nodes have stopped for the cluster to serve; the errors above say why"};
+}
+
+/// Waits for a reply on `link` for as long as RedisLink would. Fails as soon as `watch` does.
+Result<bool> reply_arrives(const RedisLink& link, const std::function<Status()>& watch) {
+  constexpr int kLooks = 50;
+  for (int look = 0; look < kLooks; ++look) {
+    pollfd waiting{link.descriptor(), POLLIN, 0};
+    if (poll(&waiting, 1, 100) > 0) return true;
+    if (Status goes_on = watch(); !goes_on) return goes_on.error();
+  }
+  return false;
+}
+
+/// A TLS port may require a client certificate, so this asks the proxy's counters instead of the
+/// port. The proxy opens its sessions with commands, and serves once a replica has answered one.
+Status wait_for_proxy_sessions(Cluster& cluster, const StopSignals& signals) {
+  const auto answered = [](const dataplane::Registry::Group& group) {
+    for (std::size_t i = 0; group.stage == "client" && i < group.names.size(); ++i) {
+      if (std::string_view(group.names[i]) == "reply_streams") return group.values[i].get() != 0;
+    }
+    return false;
+  };
+  const int within_s = served_within_s(cluster.config());
+  for (int attempt = 0; attempt < 50 * within_s; ++attempt) {
+    if (std::ranges::any_of(cluster.registry().groups(), answered)) return {};
+    if (Status goes_on = watch_embedded_start(cluster); !goes_on) return goes_on;
+    if (signals.wait(20)) return Error{"interrupted before the cluster served"};
+  }
+  return Error{"the cluster does not serve after " + std::to_string(within_s) +
+               " s; 'annulus top' shows what its nodes wait for"};
+}
+
+Status run_embedded(const Arguments& arguments, const StopSignals& signals) {
+  const std::uint16_t port = arguments.port;
+  ClusterOptions options;
+  options.durability = arguments.durability == "disk" ? Durability::kDisk : Durability::kMemory;
+  options.directory = arguments.directory;
+  options.process.runtime = arguments.runtime;
+  options.process.idle = arguments.idle;
+  options.replicas = arguments.replicas;
+  options.partitions = std::max(arguments.partitions, 1u);
+  if (!arguments.workers.empty()) options.process.cores["worker"] = arguments.workers;
+  if (!arguments.execution.empty()) options.process.execution = arguments.execution;
+  if (!arguments.recovery.empty()) options.process.recovery = arguments.recovery;
+  if (options.durability == Durability::kDisk) {
+    if (Status fit = expect_no_processes(options.directory); !fit) return fit;
+    options.log_mb = embedded_log_mb(options, arguments.log_mb);
+  }
+  for (const std::string& name : service_names()) {
+    options.service_names.push_back({name});
+    if (arguments.memory_mb != 0) options.service_names.back().memory_mb = arguments.memory_mb;
+  }
+  options.services = service_factory(options.service_names);
+  auto made = Cluster::create(options);
+  if (!made) return made.error();
+  Cluster& cluster = *made.value();
+  const dataplane::Endpoint listen{kLoopback, port};
+  if (Status added = cluster.add_proxy(listen, arguments.password_file, arguments.tls); !added)
+    return added;
+  cluster.registry().add({"dev", "cluster", "output_lines_dropped", log_lines_dropped});
+  auto telemetry = TelemetryServer::start(cluster.registry(), "dev-" + std::to_string(port),
+                                          options.process.runtime, {});
+  if (!telemetry) return telemetry.error();
+  if (Status started = cluster.start(); !started) return started;
+  const std::string divided =
+      options.partitions == 1
+          ? ""
+          : " for each of " + std::to_string(options.partitions) + " partitions";
+  std::printf(
+      "3 acceptors, %u replica%s%s and a proxy in this process; durability %s\n%s"
+      "telemetry %s\n",
+      options.replicas, options.replicas == 1 ? "" : "s", divided.c_str(),
+      arguments.durability.c_str(), cluster.plan().c_str(), telemetry.value()->path().c_str());
+  std::fflush(stdout);
+  // `annulus top` shows meanwhile how far a recovery is.
+  std::packaged_task<Status()> wait([&] {
+    if (!arguments.tls.cert_file.empty()) return wait_for_proxy_sessions(cluster, signals);
+    return wait_until_served(
+        listen, signals, served_within_s(cluster.config()),
+        [&] { return watch_embedded_start(cluster); }, arguments.password_file);
+  });
+  std::future<Status> awaited = wait.get_future();
+  std::thread waiter;
+  if (Status started = dataplane::start_thread(waiter, "to wait for the cluster", std::ref(wait));
+      !started) {
+    return started;
+  }
+  while (awaited.wait_for(std::chrono::seconds(0)) != std::future_status::ready) {
+    telemetry.value()->serve(-1, 2);
+  }
+  waiter.join();
+  if (Status served = awaited.get(); !served) return served;
+  // `annulus cluster upgrade` cannot reach a cluster within one process.
+  if (Status upgraded = cluster.upgrade(); !upgraded) {
+    std::fprintf(stderr, "warning: %s\n", upgraded.error().message.c_str());
+  }
+  std::printf("ready\n");
+  std::fflush(stdout);
+  telemetry.value()->serve(signals.descriptor(), -1);
+  return {};
+}
+
+int run(const Arguments& arguments) {
+  const StopSignals signals;
+  Status status;
+  const bool disk = arguments.durability == "disk";
+  const bool processes = arguments.processes || !offers_redis();
+  const bool files = processes || disk;
+  if (files && arguments.directory.empty()) {
+    status = Error{
+        offers_redis()
+            ? "--processes and --durability disk write files: name a directory for them with --dir"
+            : "the nodes write files: name a directory for them with --dir"};
+  } else if (!files && !arguments.directory.empty()) {
+    status = Error{"--dir: nothing is kept there without --processes or --durability disk"};
+  } else if (!disk && arguments.log_mb != 0) {
+    status = Error{"--log-mb: there are logs only with --durability disk"};
+  } else if (!processes) {
+    start_process_log();
+    status = run_embedded(arguments, signals);
+  } else {
+    start_process_log();
+    status = run_dev_processes({.directory = arguments.directory,
+                                .disk = disk,
+                                .memif = arguments.transport == "memif",
+                                .port = arguments.port,
+                                .password_file = arguments.password_file,
+                                .workers = arguments.workers,
+                                .execution = arguments.execution,
+                                .recovery = arguments.recovery,
+                                .log_mb = arguments.log_mb,
+                                .memory_mb = arguments.memory_mb,
+                                .partitions = arguments.partitions,
+                                .hub_ports_more = offers_redis() ? 0u : 1u,
+                                .servers = !arguments.per_node,
+                                .mtu = arguments.mtu,
+                                .idle = arguments.idle,
+                                .tls = arguments.tls},
+                               signals);
+  }
+  if (status) return 0;
+  print_error(status.error().message);
+  return 1;
+}
+
+/// Of a cluster that Redis clients can reach within one process.
+void add_redis_options(CLI::App& dev, Arguments& arguments, CLI::Option* processes) {
+  dev.add_option("--port", arguments.port, "Redis protocol, on 127.0.0.1")
+      ->check(CLI::Range(1, 65'535))
+      ->capture_default_str();
+  dev.add_option("--password-file", arguments.password_file,
+                 "File whose only line is the clients' password. The default is $ANNULUS_PASSWORD, "
+                 "or no password")
+      ->check(CLI::ExistingFile);
+  CLI::Option* certificate =
+      dev.add_option("--tls-cert-file", arguments.tls.cert_file,
+                     "PEM certificate; the Redis port then accepts only TLS");
+  CLI::Option* key =
+      dev.add_option("--tls-key-file", arguments.tls.key_file, "PEM key of that certificate");
+  CLI::Option* client_ca = dev.add_option("--tls-client-ca-file", arguments.tls.client_ca_file,
+                                          "Require client certificates that this CA has signed");
+  certificate->check(CLI::ExistingFile)->needs(key);
+  for (CLI::Option* option : {key, client_ca}) option->check(CLI::ExistingFile)->needs(certificate);
+  CLI::Option* runtime = dev.add_option(
+      "--runtime", arguments.runtime,
+      "Directory for the telemetry socket that `annulus top` reads; with --processes it is DIR");
+  runtime->excludes(processes);
+  dev.add_option("--replicas", arguments.replicas,
+                 "Replicas of each partition; 1 halves the memory needed")
+      ->check(CLI::Range(1, 2))
+      ->capture_default_str()
+      ->excludes(processes);
+}
+
+void add_process_options(CLI::App& dev, Arguments& arguments) {
+  CLI::Option* processes = dev.add_flag(
+      "--processes", arguments.processes,
+      (offers_redis()
+           ? ""
+           : "Always on, because native clients cannot reach nodes within one process. ") +
+          std::string("Run three servers as separate processes, and write DIR/cluster.toml, "
+                      "DIR/pids and logs. Restart a killed process with: ") +
+          program_name() + " node --config DIR/cluster.toml --name NAME");
+  CLI::Option* per_node =
+      dev.add_flag("--per-node", arguments.per_node,
+                   "Run each node in its own process, so that nodes can be killed separately");
+  CLI::Option* transport = dev.add_option("--transport", arguments.transport, "Between processes")
+                               ->check(CLI::IsMember({"udp", "memif"}))
+                               ->capture_default_str();
+  CLI::Option* mtu = dev.add_option("--mtu", arguments.mtu,
+                                    "MTU between processes. The default is 1500 over memif, and "
+                                    "the loopback's MTU over udp")
+                         ->check(CLI::Range(dataplane::kMtuMin, dataplane::kMtuMax));
+  if (!offers_redis()) return;
+  add_redis_options(dev, arguments, processes);
+  for (CLI::Option* option : {per_node, transport, mtu}) option->needs(processes);
+}
+
+}  // namespace
+
+int served_within_s(const ClusterConfig& cluster) {
+  constexpr std::uint64_t kMbPerSecond = 16;
+  std::uint64_t log_mb = 0;
+  for (const NodeConfig& node : cluster.nodes) {
+    if (!node.directory.empty()) log_mb += node.log_mb;
+  }
+  return kServedWithinS + static_cast<int>(log_mb / kMbPerSecond);
+}
+
+Status wait_until_served(const dataplane::Endpoint& proxy, const StopSignals& signals, int within_s,
+                         const std::function<Status()>& watch, const std::string& password_file) {
+  auto password = proxy::read_password(password_file);
+  if (!password) return password.error();
+  const auto keep_waiting = [&]() -> Status {
+    if (signals.wait(0)) return Error{"interrupted before the cluster served"};
+    return watch ? watch() : Status{};
+  };
+  std::string last;
+  for (int attempt = 0; attempt < 10 * within_s; ++attempt) {
+    if (attempt != 0) (void)signals.wait(100);
+    if (Status goes_on = keep_waiting(); !goes_on) return goes_on;
+    auto link = RedisLink::connect(proxy, password.value());
+    const Status sent = link ? link.value().send("GET annulus:ready\r\n") : Status(link.error());
+    if (!sent) {
+      last = sent.error().message;
+      continue;
+    }
+    const Result<bool> arrives = reply_arrives(link.value(), keep_waiting);
+    if (!arrives) return arrives.error();
+    last = "the proxy does not answer";
+    if (!*arrives) continue;
+    const auto replies = link.value().receive();
+    if (replies && replies->front()[0] != '-') return {};
+    last = replies ? replies->front() : replies.error().message;
+  }
+  return Error{"the cluster does not serve at " + dataplane::to_string(proxy) + ": " + last +
+               "; see the nodes' logs, and 'annulus top' for what they wait for"};
+}
+
+void add_dev_command(CLI::App& app, int& status) {
+  auto arguments = std::make_shared<Arguments>();
+  CLI::App* dev = app.add_subcommand(
+      "dev", "Run a cluster on this machine until interrupted, and print `ready` when it serves");
+  add_process_options(*dev, *arguments);
+  dev->add_option("--dir", arguments->directory,
+                  "Where --processes and --durability disk keep their files");
+  dev->add_option(
+         "--durability", arguments->durability,
+         "Where acceptors keep their votes; with disk, an existing cluster in DIR is restarted")
+      ->check(CLI::IsMember({"memory", "disk"}))
+      ->capture_default_str();
+  dev->add_option("--log-mb", arguments->log_mb,
+                  "With disk: the size of each acceptor's log in MiB; existing logs grow to it. "
+                  "The default is " +
+                      std::to_string(kDevLogMb) +
+                      ", and a log that is nearly full grows by up to that much")
+      ->check(CLI::Range(1u, 1u << 20));
+  dev->add_option("--memory-mb", arguments->memory_mb,
+                  "Memory limit of each service, in MiB. The default is " +
+                      std::to_string(ServiceConfig{}.memory_mb))
+      ->check(CLI::Range(1u, 1u << 17));
+  dev->add_option("--partitions", arguments->partitions,
+                  "Number of partitions (shards), each with its own replicas. The default is 1")
+      ->check(CLI::Range(1u, kDevPartitionsMax));
+  dev->add_option("--workers", arguments->workers,
+                  "CPUs for each replica's workers, one worker per CPU, such as 0-3")
+      ->check([](const std::string& text) {
+        const auto cpus = dataplane::parse_cpu_list(text);
+        return cpus ? std::string() : cpus.error().message;
+      });
+  dev->add_option("--execution", arguments->execution, "How these workers share the commands")
+      ->check(CLI::IsMember(statemachine::execution_mode_names()));
+  dev->add_option(
+         "--recovery", arguments->recovery,
+         "How a restarted replica loads its state. With ranges it answers for each key class "
+         "as soon as that class is loaded; the others are the papers' baselines")
+      ->check(CLI::IsMember(recovery_mode_names()));
+  dev->add_option("--idle", arguments->idle,
+                  "What cores do without work. With doze they sleep while no client uses the "
+                  "cluster; with auto they keep polling, as servers do")
+      ->check(CLI::IsMember({"doze", "auto", "spin", "yield", "sleep"}))
+      ->capture_default_str();
+  dev->callback([arguments, &status] { status = run(*arguments); });
+}
+
+}  // namespace annulus::tools

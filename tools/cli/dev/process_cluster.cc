@@ -1,0 +1,426 @@
+#include "tools/cli/dev/process_cluster.h"
+
+#include <fcntl.h>
+#include <sys/random.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <cstring>
+#include <filesystem>
+#include <fstream>
+
+#include "dataplane/udp/udp_socket.h"
+#include "node/assembly/log_file.h"
+#include "node/config/secret_file.h"
+#include "node/services.h"
+#include "recovery/directory.h"
+#include "tools/cli/config/config_command.h"
+#include "tools/cli/demo/redis_link.h"
+#include "tools/cli/dev/dev.h"
+#include "tools/cli/node/server_process.h"
+#include "tools/cli/process/log_channel.h"
+#include "tools/cli/process/signals.h"
+
+namespace annulus::tools {
+namespace {
+
+constexpr std::uint32_t kMemifNetwork = 0x0a4d0000;  // 10.77.0.0
+constexpr std::uint32_t kAcceptors = 3;
+constexpr std::uint32_t kReplicas = 2;
+constexpr std::uint16_t kMemifPort = 4'000;
+constexpr std::uint16_t kMemifGroupPort = 4'100;
+constexpr std::size_t kDirectoryBytesMax = 80;  // sockets in it have paths of at most 107
+
+/// Gives the node the hub's port `number` in `directory`, and that port's IP address.
+void place_on_hub(NodeConfig& node, std::uint32_t number, const std::string& directory) {
+  const std::string text = std::to_string(number);
+  node.address = {kMemifNetwork + number, kMemifPort};
+  node.device = "net_memif0,role=client,id=0,socket=" + directory + "/hub/" + text +
+                ".sock,socket-abstract=no,mac=02:00:00:00:00:" + (number < 10 ? "0" : "") + text;
+}
+
+/// As long datagrams as loopback carries: one takes a whole batch, which then is neither cut up nor
+/// put together again.
+std::uint32_t loopback_mtu() {
+  const std::uint32_t mtu = dataplane::interface_mtu("lo");
+  return mtu == 0 ? ClusterConfig{}.mtu : std::clamp(mtu, dataplane::kMtuMin, dataplane::kMtuMax);
+}
+
+bool has_line(const std::string& path, const std::string& wanted) {
+  std::ifstream file(path);
+  for (std::string line; std::getline(file, line);) {
+    if (without_timestamp(line) == wanted) return true;
+  }
+  return false;
+}
+
+/// The first error in a process's log, since later ones follow from it; otherwise its last line.
+std::string why_ended(const std::string& log) {
+  std::ifstream file(log);
+  for (std::string line; std::getline(file, line);) {
+    const std::string_view text = without_timestamp(line);
+    if (text.starts_with("error: ")) return std::string(text);
+  }
+  return last_line(log);
+}
+
+void group_into_servers(ClusterConfig& cluster) {
+  for (std::uint32_t i = 1; i <= kAcceptors; ++i) {
+    cluster.servers.push_back({"server" + std::to_string(i), {}});
+  }
+  std::uint32_t members = 0;
+  for (const NodeConfig& node : cluster.nodes) {
+    const std::uint32_t at =
+        node.kind == NodeKind::kProxy ? kAcceptors - 1 : members++ % kAcceptors;
+    cluster.servers[at].nodes.push_back(node.name);
+  }
+}
+
+/// One port of the hub for each process, whose nodes differ in their UDP ports.
+void connect_to_hub(ClusterConfig& cluster, const std::string& directory) {
+  std::uint32_t hub_port = 0;
+  for (const Server& server : servers_of(cluster)) {
+    ++hub_port;
+    std::uint16_t udp_port = kMemifPort;
+    for (NodeConfig& node : cluster.nodes) {
+      if (!server.has(node.name)) continue;
+      place_on_hub(node, hub_port, directory);
+      node.address.port = udp_port++;
+    }
+  }
+}
+
+Status add_secret(const ProcessClusterOptions& options, const std::string& directory,
+                  ClusterConfig& cluster) {
+  if (!options.secret) return {};
+  cluster.secret_file = directory + "/cluster.key";
+  cluster.encrypt = options.encrypt;
+  dataplane::auth::Keyring keyring;
+  dataplane::auth::fill_random(keyring.current);
+  return create_secret_file(cluster.secret_file, keyring);
+}
+
+Config make_config(const ProcessClusterOptions& options, const std::string& directory) {
+  Config config;
+  config.path = directory + "/cluster.toml";
+  ClusterConfig& cluster = config.cluster;
+  CHECK(getrandom(&cluster.id, sizeof cluster.id, 0) == sizeof cluster.id);
+  cluster.id = (cluster.id >> 1) | 1;  // TOML integers are signed
+  cluster.durability = options.disk ? Durability::kDisk : Durability::kMemory;
+  cluster.transport = options.memif ? TransportKind::kDpdk : TransportKind::kUdp;
+  if (!options.memif) cluster.mtu = loopback_mtu();
+  if (options.mtu != 0) cluster.mtu = options.mtu;
+  cluster.partitions = std::max(options.partitions, 1u);
+  const std::uint32_t replicas = kReplicas * cluster.partitions;
+  const std::vector<std::uint16_t> ports = free_ports(kAcceptors + replicas + 2);
+  const auto group = static_cast<std::uint32_t>(cluster.id & 0xffff);
+  cluster.group = {0xefc00000u | group, ports.back()};  // 239.192.0.0/14 is for organisations
+  if (options.memif) cluster.group.port = kMemifGroupPort;
+  for (const std::string& name : service_names()) cluster.services.push_back({name});
+  const auto add = [&](NodeKind kind) {
+    NodeConfig node;
+    node.kind = kind;
+    const auto number = static_cast<std::uint32_t>(cluster.nodes.size() + 1);
+    node.id = consensus::NodeId{number};
+    node.name = to_string(kind) + std::to_string(cluster.count(kind) + 1);
+    node.address = {dataplane::kLoopback, ports[number - 1]};
+    if (kind == NodeKind::kProxy) node.listen = {dataplane::kLoopback, options.port};
+    if (kind != NodeKind::kProxy && options.disk) node.directory = directory + "/" + node.name;
+    if (kind == NodeKind::kAcceptor && options.disk) node.log_mb = kDevLogMb;
+    cluster.nodes.push_back(node);
+  };
+  for (std::uint32_t i = 0; i < kAcceptors; ++i) add(NodeKind::kAcceptor);
+  for (std::uint32_t i = 0; i < replicas; ++i) {
+    add(NodeKind::kReplica);
+    if (cluster.partitions == 1) continue;
+    cluster.nodes.back().partitions = consensus::PartitionMask{std::uint64_t{1} << i / kReplicas};
+  }
+  if (offers_redis()) add(NodeKind::kProxy);
+  if (options.servers) group_into_servers(cluster);
+  if (options.memif) connect_to_hub(cluster, directory);
+  config.process.runtime = directory;
+  return config;
+}
+
+}  // namespace
+
+NodeConfig extra_client(const ClusterConfig& cluster, const std::string& directory) {
+  NodeConfig node;
+  node.kind = NodeKind::kProxy;
+  node.id = consensus::kNoNode;
+  node.name = "client";
+  node.address = {dataplane::kLoopback, 0};
+  if (cluster.transport == TransportKind::kDpdk) {
+    place_on_hub(node, static_cast<std::uint32_t>(servers_of(cluster).size()) + 1, directory);
+  } else {
+    node.address.port = free_ports(1).front();
+  }
+  return node;
+}
+
+bool can_serve_without(const ClusterConfig& cluster, const std::set<std::string>& ended) {
+  std::uint32_t acceptors_ended = 0;
+  std::uint64_t partitions = 0;
+  std::uint64_t partitions_served = 0;
+  for (const NodeConfig& node : cluster.nodes) {
+    const bool runs = !ended.contains(node.name);
+    if (node.kind == NodeKind::kProxy && !runs) return false;
+    if (node.kind == NodeKind::kAcceptor && !runs) ++acceptors_ended;
+    if (node.kind != NodeKind::kReplica) continue;
+    partitions |= raw(node.partitions);
+    if (runs) partitions_served |= raw(node.partitions);
+  }
+  const bool majority =
+      acceptors_ended == 0 || 2 * acceptors_ended < cluster.count(NodeKind::kAcceptor);
+  return majority && partitions_served == partitions;
+}
+
+Status watch_start(ProcessFamily& family, const ClusterConfig& cluster) {
+  const std::string reaped = family.reap();
+  std::string failed = reaped;
+  std::set<std::string> ended;
+  bool is_server = false;
+  for (const Server& server : servers_of(cluster)) {
+    is_server |= server.name == reaped;
+    for (const NodeConfig& node : server.nodes) {
+      const bool ended_alone = has_line(family.log_path(server.name), node.name + kEndedAlone);
+      if (ended_alone && failed.empty()) failed = server.name;
+      if (ended_alone || family.pid(server.name) == 0) ended.insert(node.name);
+    }
+  }
+  if (failed.empty()) return {};
+  const std::string whose = reaped.empty() ? "a node of '" : "'";
+  const Error error{whose + failed + "' has ended: " + why_ended(family.log_path(failed))};
+  if ((!reaped.empty() && !is_server) || !can_serve_without(cluster, ended)) return error;
+  if (!reaped.empty()) print_error(error.message);
+  return {};
+}
+
+Status ProcessCluster::make_directory() {
+  const std::string& wanted = options_.directory;
+  std::error_code failure;
+  std::filesystem::create_directories(wanted + (options_.memif ? "/hub" : ""), failure);
+  if (failure) {
+    return Error{wanted + ": cannot be created (" + failure.message() +
+                 "); name a directory that this user may write to with --dir"};
+  }
+  directory_ = std::filesystem::canonical(wanted);
+  if (directory_.size() > kDirectoryBytesMax) {
+    return Error{directory_ +
+                 ": too long for the sockets that go there; name a directory of at "
+                 "most " +
+                 std::to_string(kDirectoryBytesMax) + " bytes with --dir"};
+  }
+  return {};
+}
+
+Status ProcessCluster::take_up() {
+  const std::string path = directory_ + "/cluster.toml";
+  auto loaded = load_config(path);
+  if (!loaded) return loaded.error();
+  const bool disk = loaded->cluster.durability == Durability::kDisk;
+  const bool memif = loaded->cluster.transport == TransportKind::kDpdk;
+  if (!disk && !options_.disk) return {};  // its promises went with its processes
+  if (disk != options_.disk || memif != options_.memif) {
+    return Error{
+        path + ": belongs to a cluster with durability " + (disk ? "disk" : "memory") + " over " +
+        (memif ? "memif" : "udp") +
+        "; pass the same --durability and --transport, or name another directory with --dir"};
+  }
+  if (options_.partitions != 0 && options_.partitions != loaded->cluster.partitions) {
+    return Error{
+        path +
+        ": belongs to a cluster with partitions = " + std::to_string(loaded->cluster.partitions) +
+        ", which cannot be changed; leave --partitions out, or name another directory with --dir"};
+  }
+  if (Status same = expect_same_shape(*loaded); !same) return same;
+  config_ = std::move(loaded).value();
+  if (Status moved = move_here(config_, directory_); !moved) return moved;
+  again_ = true;
+  for (NodeConfig& node : config_.cluster.nodes) {
+    if (node.kind == NodeKind::kProxy) node.listen.port = options_.port;
+  }
+  return {};
+}
+
+Status ProcessCluster::expect_same_shape(const Config& found) const {
+  if (!options_.servers && !found.cluster.servers.empty()) {
+    return Error{found.path +
+                 ": belongs to a cluster whose nodes share servers; leave --per-node out, or name "
+                 "another directory with --dir"};
+  }
+  if (options_.mtu == 0 || options_.mtu == found.cluster.mtu) return {};
+  return Error{found.path +
+               ": belongs to a cluster with mtu = " + std::to_string(found.cluster.mtu) +
+               "; leave --mtu out, or name another directory with --dir"};
+}
+
+/// Logs that belong to no cluster.toml are of a cluster within one process.
+Status ProcessCluster::expect_no_logs() const {
+  for (const NodeConfig& node : config_.cluster.nodes) {
+    const std::string path = directory_ + "/" + node.name + "/acceptor.log";
+    if (node.kind != NodeKind::kAcceptor || !std::filesystem::exists(path)) continue;
+    return Error{path +
+                 ": belongs to a cluster that runs in one process; start it without --processes, "
+                 "or name another directory with --dir"};
+  }
+  return {};
+}
+
+Result<ProcessCluster> ProcessCluster::prepare(const ProcessClusterOptions& options) {
+  ProcessCluster cluster(options);
+  if (Status made = cluster.make_directory(); !made) return made.error();
+  const std::string& directory = cluster.directory_;
+  if (std::filesystem::exists(directory + "/cluster.toml")) {
+    if (Status taken = cluster.take_up(); !taken) return taken.error();
+  }
+  if (!cluster.again_) {
+    cluster.config_ = make_config(options, directory);
+    if (Status free = cluster.expect_no_logs(); !free) return free.error();
+    if (Status added = add_secret(options, directory, cluster.config_.cluster); !added) {
+      return added.error();
+    }
+  }
+  if (Status alone = cluster.expect_no_others(); !alone) return alone.error();
+  ClusterConfig& nodes = cluster.config_.cluster;
+  if (options.disk) size_logs(nodes, options.log_mb);
+  for (ServiceConfig& service : nodes.services) {
+    if (options.memory_mb != 0) service.memory_mb = options.memory_mb;
+  }
+  if (!options.workers.empty()) cluster.config_.process.cores["worker"] = options.workers;
+  if (!options.execution.empty()) cluster.config_.process.execution = options.execution;
+  if (!options.idle.empty()) cluster.config_.process.idle = options.idle;
+  if (options.speculation) cluster.config_.process.speculation = *options.speculation;
+  if (!options.speculate_writes.empty()) {
+    cluster.config_.process.speculate_writes = options.speculate_writes;
+  }
+  if (!options.recovery.empty()) cluster.config_.process.recovery = options.recovery;
+  for (NodeConfig& node : nodes.nodes) {
+    if (node.kind != NodeKind::kProxy) continue;
+    const auto set = [](std::string& path, const std::string& wanted) {
+      if (!wanted.empty()) path = std::filesystem::absolute(wanted);
+    };
+    set(node.password_file, options.password_file);
+    if (!options.tls.cert_file.empty()) node.tls = {};
+    set(node.tls.cert_file, options.tls.cert_file);
+    set(node.tls.key_file, options.tls.key_file);
+    set(node.tls.client_ca_file, options.tls.client_ca_file);
+  }
+  if (cluster.again_ && !options.memif) {
+    if (Status renewed = renew_ports(nodes); !renewed) return renewed.error();
+  }
+  if (options.disk && !cluster.again_) {
+    if (Status expected = expect_logs(nodes); !expected) return expected.error();
+  }
+  if (Status written = cluster.write_config(); !written) return written.error();
+  return cluster;
+}
+
+/// Neither nodes of an earlier cluster here, nor anybody at the port for clients.
+Status ProcessCluster::expect_no_others() const {
+  for (const NodeConfig& node : config_.cluster.nodes) {
+    if (telemetry_pid(directory_, node.name) == 0) continue;
+    return Error{directory_ + ": '" + node.name +
+                 "' of an earlier cluster still runs there; stop that one, or name another "
+                 "directory with --dir"};
+  }
+  const bool serves = config_.cluster.count(NodeKind::kProxy) != 0;
+  if (!serves || !RedisLink::connect({dataplane::kLoopback, options_.port})) return {};
+  return Error{"127.0.0.1:" + std::to_string(options_.port) +
+               ": another program listens there; stop it, or name another port with --port"};
+}
+
+/// As a whole or not at all: a durable cluster is nothing without it.
+Status ProcessCluster::write_config() const {
+  const std::string begun = config_.path + ".new";
+  std::ofstream file(begun);
+  file << "# Written by `annulus`"
+       << (options_.disk ? ".\n" : "; a new cluster each time it starts.\n") << to_toml(config_);
+  file.close();
+  const int written = file ? open(begun.c_str(), O_RDONLY | O_CLOEXEC) : -1;
+  const bool whole = written >= 0 && fsync(written) == 0;
+  if (written >= 0) close(written);
+  if (whole && rename(begun.c_str(), config_.path.c_str()) == 0) {
+    return recovery::sync_directory(directory_);  // before there are logs that belong to it
+  }
+  return Error{config_.path + ": cannot be written: " + std::strerror(errno)};
+}
+
+std::vector<std::string> ProcessCluster::hub_arguments() const {
+  const std::size_t ports = servers_of(config_.cluster).size() + options_.hub_ports_more;
+  std::vector<std::string> words = {"hub", "--dir", directory_ + "/hub"};
+  words.insert(words.end(), {"--ports", std::to_string(ports)});
+  words.insert(words.end(), {"--mtu", std::to_string(config_.cluster.mtu)});
+  if (config_.process.idle == "doze") words.insert(words.end(), {"--doze-with", directory_});
+  return words;
+}
+
+Status ProcessCluster::start_hub(ProcessFamily& family, const StopSignals& signals) const {
+  family.start("hub", hub_arguments());
+  for (int i = 0; i < 300; ++i) {
+    const std::string told = last_line(family.log_path("hub"));
+    if (told == "ready") return {};
+    if (!family.reap().empty()) return Error{"the hub has ended: " + told};
+    if (signals.wait(100)) return Error{"interrupted before the hub served"};
+  }
+  return Error{"the hub is not ready after 30 s; see " + family.log_path("hub")};
+}
+
+/// Every process that runs has said so.
+Status ProcessCluster::wait_until_ready(const ProcessFamily& family, const StopSignals& signals,
+                                        int within_s, const std::function<Status()>& watch) const {
+  const auto starts = [&](const Server& server) {
+    return family.pid(server.name) != 0 && !has_line(family.log_path(server.name), "ready");
+  };
+  const std::vector<Server> servers = servers_of(config_.cluster);
+  for (int attempt = 0;; ++attempt) {
+    if (Status goes_on = watch(); !goes_on) return goes_on;
+    const auto late = std::ranges::find_if(servers, starts);
+    if (late == servers.end()) return {};
+    if (attempt == 10 * within_s) {
+      return Error{late->name + " is not ready after " + std::to_string(within_s) +
+                   " s; see the nodes' logs in " + directory_};
+    }
+    if (signals.wait(100)) return Error{"interrupted before the cluster served"};
+  }
+}
+
+std::vector<std::string> ProcessCluster::arguments(const Server& server, bool bootstrap) const {
+  const bool members = server.has(NodeKind::kAcceptor) || server.has(NodeKind::kReplica);
+  std::vector<std::string> arguments = {members ? "node" : "proxy", "--config", config_.path,
+                                        "--name", server.name};
+  if (server.has(NodeKind::kAcceptor) && bootstrap) arguments.push_back("--bootstrap");
+  return arguments;
+}
+
+std::vector<std::string> ProcessCluster::arguments(const NodeConfig& node, bool bootstrap) const {
+  return arguments(Server{node.name, {node}}, bootstrap);
+}
+
+Status ProcessCluster::start(ProcessFamily& family, const StopSignals& signals) const {
+  if (options_.memif) {
+    if (Status hub = start_hub(family, signals); !hub) return hub;
+  }
+  for (const Server& server : servers_of(config_.cluster)) {
+    const bool first =
+        !options_.disk || std::ranges::any_of(server.nodes, [](const NodeConfig& node) {
+          return node.kind == NodeKind::kAcceptor && log_expected(node);
+        });
+    family.start(server.name, arguments(server, first));
+    for (const NodeConfig& node : server.nodes) family.add_node(node.name);
+  }
+  if (Status written = family.write_pids(); !written) return written;
+  const int within_s = served_within_s(config_.cluster);
+  const auto watch = [&] { return watch_start(family, config_.cluster); };
+  for (const NodeConfig& node : config_.cluster.nodes) {
+    // A TLS port may require a client certificate, so there the proxy's own word has to do.
+    if (node.kind != NodeKind::kProxy || !node.tls.cert_file.empty()) continue;
+    Status served = wait_until_served(node.listen, signals, within_s, watch, node.password_file);
+    // A majority serves, but a new cluster bears no loss before the rest have begun, too.
+    if (!served || again_) return served;
+  }
+  return wait_until_ready(family, signals, within_s, watch);
+}
+
+}  // namespace annulus::tools

@@ -1,0 +1,114 @@
+#include "tools/cli/doctor/doctor_command.h"
+
+#include <sys/utsname.h>
+
+#include <CLI/CLI.hpp>
+#include <algorithm>
+#include <cstdio>
+#include <nlohmann/json.hpp>
+
+#include "node/assembly/server.h"
+#include "tools/cli/config/config_command.h"
+#include "tools/cli/doctor/machine.h"
+#include "tools/cli/doctor/nodes.h"
+
+namespace annulus::doctor {
+namespace {
+
+struct DoctorArguments {
+  std::string file;
+  std::string name;
+  bool json = false;
+};
+
+/// With a configuration, what only some nodes need is missed only if these are among them.
+std::vector<Finding> examine(const tools::Config* config, const std::string& name) {
+  const Machine machine;
+  const bool disk = config != nullptr && config->cluster.durability == tools::Durability::kDisk;
+  utsname system{};
+  uname(&system);
+  std::vector<Finding> findings = {check_kernel(system.release),
+                                   check_io_uring(disk),
+                                   check_clock_source(machine),
+                                   check_time(),
+                                   check_memory(machine),
+                                   check_socket_buffers(machine),
+                                   check_cpus(dataplane::this_host()),
+                                   check_frequency(machine)};
+  const auto add = [&](std::vector<Finding> more) {
+    findings.insert(findings.end(), more.begin(), more.end());
+  };
+  add(check_hugepages(
+      machine, config != nullptr ? hugepage_needs(machine, *config, name) : HugepageNeeds{}));
+  if (config == nullptr) return findings;
+  for (const std::string& warning : config->warnings) {
+    findings.push_back(finding_of("configuration", Error{warning}, ""));
+    findings.back().health = Health::kWeak;
+    findings.back().reason = "the nodes start, but this is probably a mistake";
+  }
+  add(check_nodes(machine, *config, name));
+  return findings;
+}
+
+void print(const std::vector<Finding>& findings) {
+  for (const Finding& each : findings) {
+    std::printf("%-4s  %-22s %s\n", to_string(each.health), each.subject.c_str(),
+                each.state.c_str());
+    if (!each.reason.empty()) std::printf("      %-22s why: %s\n", "", each.reason.c_str());
+    if (!each.fix.empty()) std::printf("      %-22s fix: %s\n", "", each.fix.c_str());
+  }
+}
+
+int run(const DoctorArguments& arguments) {
+  std::optional<tools::Config> config;
+  if (!arguments.file.empty()) {
+    auto loaded = tools::load_config(arguments.file, tools::ServiceNames::kAny);
+    if (!loaded) {
+      tools::print_error(loaded.error().message);
+      return 1;
+    }
+    config = std::move(loaded).value();
+  }
+  if (config && !arguments.name.empty()) {
+    if (const auto server = tools::find_server(*config, arguments.name); !server) {
+      tools::print_error(server.error().message);
+      return 1;
+    }
+  }
+  const std::vector<Finding> findings = examine(config ? &*config : nullptr, arguments.name);
+  const auto bad = std::count_if(findings.begin(), findings.end(), [](const Finding& finding) {
+    return finding.health == Health::kBad;
+  });
+  if (arguments.json) {
+    nlohmann::json report = nlohmann::json::array();
+    for (const Finding& each : findings) {
+      report.push_back({{"subject", each.subject},
+                        {"health", to_string(each.health)},
+                        {"state", each.state},
+                        {"reason", each.reason},
+                        {"fix", each.fix}});
+    }
+    std::printf("%s\n", report.dump(2).c_str());
+  } else {
+    print(findings);
+  }
+  return bad == 0 ? 0 : 1;
+}
+
+}  // namespace
+
+void add_doctor_command(CLI::App& app, int& status) {
+  auto arguments = std::make_shared<DoctorArguments>();
+  CLI::App* doctor =
+      app.add_subcommand("doctor",
+                         "Check that this machine can run nodes, and say how to fix each problem. "
+                         "It changes nothing, and exits with 1 if a node would not run");
+  CLI::Option* file =
+      doctor->add_option("--config", arguments->file,
+                         "Also check what this configuration's nodes on this machine need");
+  doctor->add_option("--name", arguments->name, "Only this server, or these nodes")->needs(file);
+  doctor->add_flag("--json", arguments->json, "Report as JSON");
+  doctor->callback([arguments, &status] { status = run(*arguments); });
+}
+
+}  // namespace annulus::doctor

@@ -1,0 +1,168 @@
+#include "tools/cli/doctor/nodes.h"
+
+#include <linux/magic.h>
+#include <sys/vfs.h>
+
+#include <algorithm>
+#include <filesystem>
+
+#include "dataplane/dpdk/frame_memory.h"
+#include "dataplane/udp/udp_socket.h"
+#include "node/assembly/log_file.h"
+#include "node/assembly/server.h"
+#include "node/assembly/transports.h"
+#include "tools/cli/config/config_here.h"
+#include "tools/cli/doctor/multicast.h"
+#include "tools/cli/doctor/pci_port.h"
+
+namespace annulus::doctor {
+namespace {
+
+using tools::NodeConfig;
+using tools::Server;
+namespace fs = std::filesystem;
+
+/// The last part of a path that exists.
+fs::path existing(fs::path path) {
+  std::error_code failure;
+  while (!fs::exists(path, failure) && path.has_relative_path()) path = path.parent_path();
+  return path;
+}
+
+Finding check_disk(const NodeConfig& node) {
+  Finding finding{.subject = node.name + ": disk", .state = node.directory};
+  const fs::path place = existing(fs::absolute(node.directory));
+  struct statfs system {};
+  if (statfs(place.c_str(), &system) == 0 && system.f_type == TMPFS_MAGIC) {
+    finding.health = Health::kWeak;
+    finding.state += " is in memory (tmpfs)";
+    finding.reason = "what is stored there does not survive a restart of the machine";
+    finding.fix = "name a directory on a disk";
+  }
+  if (node.kind != tools::NodeKind::kAcceptor) return finding;
+  std::error_code failure;
+  const std::uint64_t wanted = std::uint64_t{node.log_mb} << 20;
+  const std::uint64_t free = fs::space(place, failure).available;
+  if (failure || fs::exists(tools::log_path(node), failure) || free >= wanted) return finding;
+  finding.health = Health::kBad;
+  finding.state += ": " + std::to_string(free >> 20) + " MiB are free";
+  finding.reason = "the log takes " + std::to_string(node.log_mb) + " MiB at start";
+  finding.fix = "make room, lower log_mb, or name a directory on another disk";
+  return finding;
+}
+
+/// The process that `name` describes; without a name, all that may run on this machine.
+std::vector<Server> servers_here(const tools::Config& config, const std::string& name) {
+  if (!name.empty()) {
+    Result<Server> server = tools::find_server(config, name);
+    return server ? std::vector{std::move(server).value()} : std::vector<Server>{};
+  }
+  const std::vector<const NodeConfig*> nodes = tools::nodes_here(config);
+  std::vector<Server> servers = tools::servers_of(config.cluster);
+  std::erase_if(servers, [&](const Server& server) {
+    return std::ranges::none_of(nodes, [&](const auto* node) { return server.has(node->name); });
+  });
+  return servers;
+}
+
+std::string port_name(const Server& server) {
+  return dataplane::device_name(dataplane::canonical_device(server.nodes.front().device));
+}
+
+/// Servers on different machines often have their ports at the same PCI address. Without --name any
+/// of `candidates` may be the one that runs here.
+PciPort port_of(const tools::ClusterConfig& cluster, const Server& server,
+                const std::vector<Server>& candidates) {
+  PciPort port{server.name, server.nodes.front().device, server.nodes.front().eal, {}};
+  for (const Server& candidate : candidates) {
+    if (port_name(candidate) != port_name(server)) continue;
+    for (const NodeConfig& node : candidate.nodes) {
+      port.own_names.insert(node.name);
+      if (const auto* table = cluster.server_of(node.name)) port.own_names.insert(table->name);
+    }
+  }
+  return port;
+}
+
+/// The memory that the server's process reserves for its port. Beside its nodes it has the roles
+/// that serve local tools, which hold few frames.
+std::uint64_t port_memory_mib(const tools::ClusterConfig& cluster, const Server& server) {
+  const tools::DpdkOptions options = tools::effective_dpdk_options(server.nodes.front());
+  if (*options.memory_mib != 0) return *options.memory_mib;
+  dataplane::DpdkConfig config{.eal = {.hugepages = true},
+                               .device = server.nodes.front().device,
+                               .mtu = cluster.mtu,
+                               .rx_queue_frames = *options.rx_queue_frames,
+                               .tx_queue_frames = *options.tx_queue_frames,
+                               .rx_frames_held = tools::kServerToolEndpoints * tools::kToolFrames};
+  for (const NodeConfig& node : server.nodes) config.rx_frames_held += frames_held(cluster, node);
+  const auto roles = static_cast<std::uint32_t>(server.nodes.size() + tools::kServerToolEndpoints);
+  return dataplane::eal_memory_mib(dataplane::plan_dpdk_memory(config, roles).bytes());
+}
+
+/// A virtual device over a kernel interface needs that interface up, and its link.
+Finding check_virtual_device(const tools::ClusterConfig& cluster, const Server& server) {
+  const std::string subject = server.name + ": device";
+  const std::string& device = server.nodes.front().device;
+  const std::string interface = dataplane::device_argument(device, "iface");
+  if (interface.empty()) return {subject, Health::kGood, device, "", ""};
+  Finding finding =
+      finding_of(subject, dataplane::check_interface(interface, cluster.mtu), interface + " is up");
+  if (finding.health != Health::kGood || dataplane::interface_has_link(interface)) return finding;
+  return {subject, Health::kBad, interface + " has no link", "nothing can be sent or received",
+          "check the cable and the switch port"};
+}
+
+/// Devices of shared memory have no network that could drop multicast.
+bool uses_network(const tools::ClusterConfig& cluster, const Server& server) {
+  const std::string& device = server.nodes.front().device;
+  return cluster.transport != tools::TransportKind::kDpdk ||
+         !(device.starts_with("net_memif") || device.starts_with("net_ring"));
+}
+
+}  // namespace
+
+std::vector<Finding> check_nodes(const Machine& machine, const tools::Config& config,
+                                 const std::string& name) {
+  std::vector<Finding> findings;
+  for (const std::string& fault : tools::faults_here(config, name)) {
+    findings.push_back(finding_of("configuration", Error{fault}, ""));
+  }
+  const tools::ClusterConfig& cluster = config.cluster;
+  const bool dpdk = cluster.transport == tools::TransportKind::kDpdk;
+  const std::vector<Server> servers = servers_here(config, name);
+  for (const Server& server : servers) {
+    if (dpdk && dataplane::is_pci_device(server.nodes.front().device)) {
+      const std::vector<Finding> port = check_pci_port(machine, port_of(cluster, server, servers));
+      findings.insert(findings.end(), port.begin(), port.end());
+    } else if (dpdk) {
+      findings.push_back(check_virtual_device(cluster, server));
+    }
+    if (cluster.group.port != 0 && uses_network(cluster, server)) {
+      findings.push_back(check_multicast(cluster, server));
+    }
+    for (const NodeConfig& node : server.nodes) {
+      if (!node.directory.empty()) findings.push_back(check_disk(node));
+    }
+  }
+  return findings;
+}
+
+HugepageNeeds hugepage_needs(const Machine& machine, const tools::Config& config,
+                             const std::string& name) {
+  HugepageNeeds needs;
+  if (config.cluster.transport != tools::TransportKind::kDpdk) return needs;
+  const std::vector<Server> servers = servers_here(config, name);
+  std::map<std::string, std::uint64_t> counted_mib;  // by port, which only one process can open
+  for (const Server& server : servers) {
+    if (!*tools::effective_dpdk_options(server.nodes.front()).hugepages) continue;
+    const PciPort port = port_of(config.cluster, server, servers);
+    if (in_use_by_owner(machine, port)) continue;
+    std::uint64_t& counted = counted_mib[port_name(server)];
+    const std::uint64_t mib = std::max(counted, port_memory_mib(config.cluster, server));
+    needs[numa_node_of(machine, port)] += mib - std::exchange(counted, mib);
+  }
+  return needs;
+}
+
+}  // namespace annulus::doctor

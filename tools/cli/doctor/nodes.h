@@ -1,0 +1,21 @@
+// What the servers and nodes of a configuration need from the machine that they run on.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "node/config.h"
+#include "tools/cli/doctor/machine.h"
+
+namespace annulus::doctor {
+
+/// Checks address, port, multicast and disks. `name` is what `annulus node --name` takes; if it is
+/// empty, everything that may run on this machine is checked.
+std::vector<Finding> check_nodes(const Machine& machine, const tools::Config& config,
+                                 const std::string& name);
+
+/// The hugepages that the same servers and nodes will take. One that runs has its own already.
+HugepageNeeds hugepage_needs(const Machine& machine, const tools::Config& config,
+                             const std::string& name);
+
+}  // namespace annulus::doctor

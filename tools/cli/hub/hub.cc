@@ -1,0 +1,126 @@
+#include "tools/cli/hub/hub.h"
+
+#include <CLI/CLI.hpp>
+#include <csignal>
+#include <cstdio>
+#include <memory>
+#include <thread>
+
+#include "dataplane/core_loop.h"
+#include "dataplane/doze.h"
+#include "dataplane/dpdk/software_switch.h"
+#include "dataplane/threads.h"
+#include "tools/cli/config/config_command.h"
+#include "tools/cli/hub/hub_control.h"
+#include "tools/cli/process/process_log.h"
+#include "tools/cli/process/signals.h"
+
+namespace annulus::tools {
+namespace {
+
+struct HubArguments {
+  dataplane::SwitchConfig hub;
+  std::vector<std::string> faults;  // commands carried out before traffic starts
+  std::string tell;
+  std::string idle = "yield";
+  std::string doze_with;
+};
+
+int tell(const HubArguments& arguments) {
+  const Result<std::string> reply = tell_hub(arguments.hub.directory, arguments.tell);
+  if (!reply) {
+    print_error(reply.error().message);
+    return 1;
+  }
+  std::fputs(reply.value().c_str(), stdout);
+  return 0;
+}
+
+int serve(const HubArguments& arguments) {
+  const auto idle = dataplane::parse_idle_policy(arguments.idle);
+  if (!idle) {
+    print_error("--idle: " + idle.error().message);
+    return 1;
+  }
+  ignore_hangup();
+  start_process_log();
+  // The threads that DPDK starts inherit the mask, so the signals reach sigwait() below alone.
+  sigset_t stop_signals;
+  sigemptyset(&stop_signals);
+  sigaddset(&stop_signals, SIGTERM);
+  sigaddset(&stop_signals, SIGINT);
+  pthread_sigmask(SIG_BLOCK, &stop_signals, nullptr);
+  auto hub = dataplane::SoftwareSwitch::open(arguments.hub);
+  if (!hub) {
+    print_error(hub.error().message);
+    return 1;
+  }
+  HubControl control(*hub.value());
+  if (const Status status = control.listen(arguments.hub.directory); !status) {
+    print_error(status.error().message);
+    return 1;
+  }
+  for (const std::string& command : arguments.faults) {
+    if (const auto done = run_hub_command(*hub.value(), command); !done) {
+      print_error(done.error().message);
+      return 1;
+    }
+  }
+  dataplane::TscClock clock;
+  dataplane::CoreLoop loop({hub.value().get(), &control}, {.idle = idle.value()}, clock);
+  if (!arguments.doze_with.empty()) {
+    auto activity = dataplane::map_activity(arguments.doze_with);
+    if (!activity) {
+      print_error(activity.error().message);
+      return 1;
+    }
+    loop.doze_with(std::move(activity).value());
+  }
+  std::thread core;
+  const Status started = dataplane::start_thread(core, "for the hub", [&] {
+    dataplane::register_dpdk_thread();
+    loop.run();
+  });
+  if (!started) {
+    print_error(started.error().message);
+    return 1;
+  }
+  std::printf("ready\n");
+  std::fflush(stdout);
+  int received = 0;
+  sigwait(&stop_signals, &received);
+  loop.stop();
+  core.join();
+  return 0;
+}
+
+}  // namespace
+
+void add_hub_command(CLI::App& app, int& status) {
+  CLI::App* hub = app.add_subcommand(
+      "hub",
+      "Run a software switch that connects memif ports on this machine and can inject faults");
+  auto arguments = std::make_shared<HubArguments>();
+  dataplane::SwitchConfig& config = arguments->hub;
+  config.eal.file_prefix = "annulus_hub";
+  hub->add_option("--dir", config.directory, "Directory for the ports' sockets")->required();
+  CLI::Option* ports = hub->add_option(
+      "--ports", config.ports, "Number of ports; their sockets are 1.sock, 2.sock and so on");
+  hub->add_option("--mtu", config.mtu, "Largest IPv4 packet, in bytes")->capture_default_str();
+  hub->add_option("--seed", config.seed, "Random seed for fault injection")->capture_default_str();
+  hub->add_option("--idle", arguments->idle, "What to do while idle: spin, yield or sleep")
+      ->capture_default_str();
+  hub->add_option("--doze-with", arguments->doze_with,
+                  "Sleep while the cluster with this 'runtime' directory does; its nodes need "
+                  "idle = \"doze\"");
+  hub->add_option("--fault", arguments->faults,
+                  "A command to run at startup, such as 'loss 0.01'; may be repeated");
+  hub->add_option("--tell", arguments->tell, "Send one command to the hub that is running in --dir")
+      ->excludes(ports);
+  hub->footer(kHubCommands);
+  hub->callback([arguments, &status] {
+    status = arguments->tell.empty() ? serve(*arguments) : tell(*arguments);
+  });
+}
+
+}  // namespace annulus::tools

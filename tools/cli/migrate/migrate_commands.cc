@@ -1,0 +1,95 @@
+#include "tools/cli/migrate/migrate_commands.h"
+
+#include <CLI/CLI.hpp>
+#include <cstdio>
+#include <memory>
+
+#include "node/config/program_name.h"
+#include "tools/cli/migrate/rdb_export.h"
+#include "tools/cli/migrate/rdb_import.h"
+
+namespace annulus::tools {
+namespace {
+
+/// The names are those of redis-cli.
+void add_tls_options(CLI::App& command, TlsClientOptions& options) {
+  CLI::Option* const tls =
+      command.add_flag("--tls", options.is_enabled, "Use TLS, and verify the proxy's certificate");
+  const auto add = [&](const char* name, std::string& value, const char* help) {
+    return command.add_option(name, value, help)->needs(tls);
+  };
+  add("--cacert", options.ca_file,
+      "PEM file of the authorities to trust; by default, the system's");
+  add("--cacertdir", options.ca_directory, "Directory of such files, prepared by 'openssl rehash'");
+  CLI::Option* const certificate =
+      add("--cert", options.certificate_file, "PEM client certificate");
+  certificate->needs(
+      add("--key", options.key_file, "PEM key of that certificate")->needs(certificate));
+  add("--sni", options.server_name,
+      "Name that the proxy's certificate must have; by default, the host");
+}
+
+void add_port_options(CLI::App& command, RedisPortOptions& options) {
+  command.add_option("--host", options.server.host, "Host of a proxy")->capture_default_str();
+  command.add_option("--port", options.server.port, "Its Redis port")
+      ->check(CLI::Range(1, 65'535))
+      ->capture_default_str();
+  command.add_option("--password-file", options.password_file,
+                     "File with its password; by default, ANNULUS_PASSWORD is used");
+  add_tls_options(command, options.server.tls);
+}
+
+int report_migration(const Status& outcome) {
+  std::fflush(stdout);
+  if (!outcome) print_error(outcome.error().message);
+  return outcome ? 0 : 1;
+}
+
+/// A program with its own services may have a command of this name, which then takes precedence.
+CLI::App* add_unless_taken(CLI::App& app, const std::string& name, const std::string& summary) {
+  const auto has_name = [&name](const CLI::App* other) { return other->check_name(name); };
+  return app.get_subcommands(has_name).empty() ? app.add_subcommand(name, summary) : nullptr;
+}
+
+void add_import_command(CLI::App& app, int& status) {
+  CLI::App* const command = add_unless_taken(
+      app, "import", "Write the keys of an RDB file of Redis or Valkey to a cluster");
+  if (command == nullptr) return;
+  auto options = std::make_shared<ImportOptions>();
+  command->add_option("file", options->file, "The RDB file")->required();
+  add_port_options(*command, options->port);
+  CLI::Option* const replace = command->add_flag(
+      "--replace", options->replaces, "Delete all keys of the cluster once the file is checked");
+  command
+      ->add_flag("--merge", options->merges,
+                 "Keep the cluster's keys, and overwrite those that the file has")
+      ->excludes(replace);
+  command->add_flag("--skip-unsupported", options->skips_unsupported,
+                    "Leave out and list the keys and libraries that Annulus cannot hold");
+  command->add_flag(
+      "--undo", options->undoes,
+      "Import nothing, and put back what an unfinished import of the file has changed");
+  command->add_option(
+      "--undo-file", options->undo_file,
+      "Where to save what the import changes until it has ended; by default, beside the file");
+  command->callback([options, &status] { status = report_migration(import_rdb(*options)); });
+}
+
+void add_export_command(CLI::App& app, int& status) {
+  CLI::App* const command =
+      add_unless_taken(app, "export", "Write the keys of a cluster to an RDB file for Redis");
+  if (command == nullptr) return;
+  auto options = std::make_shared<ExportOptions>();
+  command->add_option("file", options->file, "The RDB file to create or replace")->required();
+  add_port_options(*command, options->port);
+  command->callback([options, &status] { status = report_migration(export_rdb(*options)); });
+}
+
+}  // namespace
+
+void add_migrate_commands(CLI::App& app, int& status) {
+  add_import_command(app, status);
+  add_export_command(app, status);
+}
+
+}  // namespace annulus::tools

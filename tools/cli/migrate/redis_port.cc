@@ -1,0 +1,165 @@
+#include "tools/cli/migrate/redis_port.h"
+
+#include <cstdlib>
+#include <utility>
+
+#include "proxy/commands/password.h"
+#include "statemachine/services/kv/kv_key_space.h"
+
+namespace annulus::tools {
+
+std::uint64_t FlatReply::number(std::size_t index) const {
+  return index >= values.size() ? 0 : std::strtoull(values[index].c_str(), nullptr, 10);
+}
+
+Result<RedisPort> RedisPort::connect(const RedisPortOptions& options) {
+  const Result<std::string> password = proxy::read_password(options.password_file);
+  if (!password) return password.error();
+  auto connection = ServerConnection::open(options.server);
+  if (!connection) return connection.error();
+  RedisPort port(std::move(*connection), options.server.address());
+  if (Status usable = port.log_in(*password, options.server.tls); !usable) return usable.error();
+  return port;
+}
+
+/// A refused password is no failure by itself, because the proxy may need none.
+Status RedisPort::log_in(const std::string& password, const TlsClientOptions& tls) {
+  const auto wants_tls = [](const FlatReply& reply) {
+    return reply.error.starts_with("ERR this port requires TLS");
+  };
+  Result<FlatReply> reply = password.empty() ? FlatReply{} : ask({"AUTH", password});
+  if (reply && !wants_tls(*reply)) reply = ask({"DUMP.PIECE", "annulus:probe", "0"});
+  // With TLS 1.3, a client learns only after the handshake that its certificate was refused.
+  if (!reply) {
+    return Error{reply.error().message +
+                 (tls.is_enabled ? "; if it requires a client certificate, give one that its "
+                                   "authority has signed with --cert and --key"
+                                 : "; check --port, and add --tls if the port has TLS")};
+  }
+  if (reply->error.empty()) return {};
+  if (wants_tls(*reply)) return Error{address_ + ": this port requires TLS; add --tls"};
+  if (reply->error.starts_with("NOAUTH")) {
+    return Error{address_ +
+                 ": the password is missing or wrong; give it with --password-file or in "
+                 "ANNULUS_PASSWORD"};
+  }
+  if (reply->error.starts_with("ERR unknown command")) {
+    return Error{address_ + ": this is not a proxy of Annulus 0.3 or later; check --port"};
+  }
+  return Error{address_ + ": " + reply->error};
+}
+
+void RedisPort::queue(const Words& words) {
+  queued_.append("*").append(std::to_string(words.size())).append("\r\n");
+  for (const std::string_view word : words) {
+    queued_.append("$").append(std::to_string(word.size())).append("\r\n");
+    queued_.append(word).append("\r\n");
+  }
+}
+
+Status RedisPort::flush() {
+  Status sent = connection_->send(std::exchange(queued_, {}));
+  if (!sent) is_settled_ = false;
+  return sent;
+}
+
+Result<FlatReply> RedisPort::receive() {
+  FlatReply reply;
+  const Status read = read_reply(reply);
+  if (!read || reply.error.starts_with("ERR outcome unknown")) is_settled_ = false;
+  if (!read) return read.error();
+  return reply;
+}
+
+Status RedisPort::read_reply(FlatReply& reply) {
+  for (std::uint64_t left = 1; left > 0; --left) {
+    const Result<std::string> line = take(std::string::npos);
+    if (!line) return line.error();
+    if (line->find_first_of("+-:$*") != 0) {
+      return Error{address_ + ": the server does not speak the Redis protocol"};
+    }
+    const char type = line->front();
+    if (type == '-') reply.error = line->substr(1);
+    if (type == '+' || type == ':') reply.values.push_back(line->substr(1));
+    const std::int64_t count = std::strtoll(line->c_str() + 1, nullptr, 10);
+    if (type == '*' && count > 0) left += static_cast<std::uint64_t>(count);
+    if (type != '$' || count < 0) continue;
+    Result<std::string> bulk = take(static_cast<std::size_t>(count));
+    if (!bulk) return bulk.error();
+    reply.values.push_back(std::move(*bulk));
+  }
+  return {};
+}
+
+Result<std::string> RedisPort::take(std::size_t bytes) {
+  for (;;) {
+    const std::string_view rest = std::string_view(input_).substr(input_used_);
+    const std::size_t size = bytes == std::string::npos ? rest.find("\r\n") : bytes;
+    if (size != std::string::npos && size + 2 <= rest.size()) {
+      input_used_ += size + 2;
+      return std::string(rest.substr(0, size));
+    }
+    input_.erase(0, std::exchange(input_used_, 0));
+    if (Status received = connection_->receive(input_); !received) return received.error();
+  }
+}
+
+Result<FlatReply> RedisPort::ask(const Words& words) {
+  queue(words);
+  if (Status sent = flush(); !sent) return sent.error();
+  return receive();
+}
+
+Result<FlatReply> RedisPort::call(const Words& words) {
+  Result<FlatReply> reply = ask(words);
+  if (!reply || reply->error.empty()) return reply;
+  return Error{address_ + ": " + std::string(words[0]) + " failed: " + reply->error};
+}
+
+Status RedisPort::select(std::uint64_t database) {
+  const Result<FlatReply> reply = call({"SELECT", std::to_string(database)});
+  return reply ? Status() : reply.error();
+}
+
+Result<std::vector<std::string>> RedisPort::libraries() {
+  const Result<FlatReply> listed = call({"FUNCTION", "LIST", "WITHCODE"});
+  if (!listed) return listed.error();
+  std::vector<std::string> codes;
+  for (std::size_t i = 1; i < listed->values.size(); ++i) {
+    // A name or a description may equal this label, but then another label follows it.
+    if (listed->values[i - 1] == "library_code" && listed->values[i].starts_with("#!")) {
+      codes.push_back(listed->values[i]);
+    }
+  }
+  return codes;
+}
+
+Result<std::vector<std::uint64_t>> RedisPort::key_counts() {
+  std::vector<std::uint64_t> counts;
+  for (std::uint64_t database = 0; database < statemachine::kv::kDatabases; ++database) {
+    if (Status selected = select(database); !selected) return selected.error();
+    const Result<FlatReply> size = call({"DBSIZE"});
+    if (!size) return size.error();
+    counts.push_back(size->number(0));
+  }
+  return counts;
+}
+
+Result<std::uint64_t> RedisPort::info_number(std::string_view section, std::string_view field) {
+  const Result<FlatReply> reply = call({"INFO", section});
+  if (!reply) return reply.error();
+  const std::string label = "\n" + std::string(field) + ":";
+  const std::size_t at = reply->values.empty() ? std::string::npos : reply->values[0].find(label);
+  if (at == std::string::npos) return 0;
+  return std::strtoull(&reply->values[0][at + label.size()], nullptr, 10);
+}
+
+std::string keys_text(std::uint64_t count) {
+  return std::to_string(count) + (count == 1 ? " key" : " keys");
+}
+
+std::string libraries_text(std::uint64_t count) {
+  return std::to_string(count) + (count == 1 ? " function library" : " function libraries");
+}
+
+}  // namespace annulus::tools

@@ -1,0 +1,207 @@
+#include "tools/cli/migrate/snapshot_writer.h"
+
+#include <algorithm>
+#include <cstdlib>
+#include <numeric>
+
+#include "tools/cli/migrate/piece_joiner.h"
+
+namespace annulus::tools {
+namespace {
+
+constexpr std::size_t kSnapshotBufferBytes = 1U << 20U;
+
+}  // namespace
+
+Status expect_no_stop(const StopSignals& signals) {
+  return signals.wait(0) ? Error{"the command was interrupted"} : Status();
+}
+
+SnapshotWriter::SnapshotWriter(RedisPort& port, RdbFile& file, const StopSignals& signals)
+    : port_(port), file_(file), signals_(signals), buffer_(std::string(rdb::kMagic) + "0010") {
+  static_assert(rdb::kWrittenVersion == 10);
+}
+
+void SnapshotWriter::add_library(std::string_view code) {
+  buffer_ += static_cast<char>(rdb::Opcode::kFunction);
+  rdb::append_string(buffer_, code);
+}
+
+Status SnapshotWriter::add_property(std::string_view name, std::string_view value) {
+  buffer_ += static_cast<char>(rdb::Opcode::kProperty);
+  rdb::append_string(buffer_, name);
+  rdb::append_string(buffer_, value);
+  return buffer_.size() < kSnapshotBufferBytes ? Status() : write_buffer();
+}
+
+Status SnapshotWriter::add_all_keys() {
+  const auto counts = port_.key_counts();
+  if (!counts) return counts.error();
+  const Result<std::uint64_t> stored_bytes = port_.info_number("memory", "used_memory_dataset");
+  if (!stored_bytes) return stored_bytes.error();
+  const std::uint64_t keys = std::accumulate(counts->begin(), counts->end(), std::uint64_t{0});
+  const std::uint64_t bytes_per_key = *stored_bytes / std::max<std::uint64_t>(keys, 1) + 1;
+  ProgressBar progress("saving", *stored_bytes);
+  has_selected_ = false;
+  for (std::size_t database = 0; database < counts->size(); ++database) {
+    if ((*counts)[database] == 0) continue;
+    if (Status selected = select(database); !selected) return selected;
+    std::string cursor = "0";
+    do {
+      const Result<FlatReply> found =
+          port_.call({"SCAN", cursor, "COUNT", std::to_string(kNamesMax)});
+      if (!found) return found.error();
+      if (found->values.empty()) return Error{port_.address() + ": SCAN has returned no cursor"};
+      cursor = found->values[0];
+      const auto names = std::span(found->values).subspan(1);
+      if (Status written = add_keys(database, names); !written) return written;
+      progress.add(names.size() * bytes_per_key);
+    } while (cursor != "0");
+  }
+  return {};
+}
+
+Status SnapshotWriter::select(std::uint64_t database) {
+  if (std::exchange(has_selected_, true) && key_.database == database) return {};
+  key_.database = database;
+  buffer_ += static_cast<char>(rdb::Opcode::kDatabase);
+  rdb::append_length(buffer_, database);
+  return port_.select(database);
+}
+
+Status SnapshotWriter::add_keys(std::uint64_t database, std::span<const std::string> names) {
+  if (Status selected = select(database); !selected) return selected;
+  for (const std::string& name : names) port_.queue({"DUMP.PIECE", name, "0"});
+  if (Status sent = send(); !sent) return sent;
+  std::vector<std::string> large_keys;
+  for (const std::string& name : names) {
+    key_.name = name;
+    const Result<DumpedPiece> piece = receive_piece();
+    if (!piece) return piece.error();
+    if (piece->payload.empty()) continue;
+    if (!piece->is_last()) {
+      large_keys.push_back(name);
+      continue;
+    }
+    write_small_key(*piece);
+    if (buffer_.size() < kSnapshotBufferBytes) continue;
+    if (Status written = write_buffer(); !written) return written;
+  }
+  for (const std::string& name : large_keys) {
+    key_.name = name;
+    if (Status written = write_large_key(); !written) return written;
+  }
+  return {};
+}
+
+/// Starts again if the key is removed or gets another type between two pieces.
+Status SnapshotWriter::write_large_key() {
+  constexpr int kAttempts = 5;
+  if (Status written = write_buffer(); !written) return written;
+  const std::uint64_t begin = file_.size();
+  for (int attempt = 0; attempt < kAttempts; ++attempt) {
+    const Result<bool> is_complete = write_pieces();
+    if (!is_complete) return is_complete.error();
+    if (*is_complete) return {};
+    if (Status undone = file_.truncate(begin); !undone) return undone;
+  }
+  return Error{key_.description() + " is replaced faster than it can be read; stop its writers"};
+}
+
+Result<bool> SnapshotWriter::write_pieces() {
+  Result<DumpedPiece> piece = fetch_piece("0");
+  if (!piece) return piece.error();
+  if (piece->payload.empty()) return true;
+  if (piece->is_last()) {
+    write_small_key(*piece);
+    return true;
+  }
+  const auto type = rdb::Payload(piece->payload).type();
+  if (!type) return Error{key_.description() + ": its type is unknown to this program"};
+  begin_key(*piece);
+  const std::uint64_t count_offset = file_.size() + buffer_.size();
+  rdb::append_wide_length(buffer_, 0);
+  rdb::ValueWriter writer(*type);
+  PieceJoiner joiner(writer);
+  for (;;) {
+    if (Status read = rdb::Payload(piece->payload).read(joiner); !read) {
+      return Error{key_.description() + ": " + read.error().message};
+    }
+    if (piece->is_last()) joiner.finish();
+    buffer_ += writer.take_body();
+    if (Status written = write_buffer(); !written) return written.error();
+    if (piece->is_last()) break;
+    piece = fetch_piece(piece->next_cursor);
+    if (!piece) return piece.error();
+    if (piece->payload.empty() || rdb::Payload(piece->payload).type() != type) return false;
+  }
+  std::string count;
+  rdb::append_wide_length(count, writer.count());
+  if (Status written = file_.write_at(count_offset, count); !written) return written.error();
+  ++written_keys_;
+  return true;
+}
+
+Status SnapshotWriter::send() {
+  if (Status going = expect_no_stop(signals_); !going) return going;
+  return port_.flush();
+}
+
+Result<SnapshotWriter::DumpedPiece> SnapshotWriter::fetch_piece(const std::string& cursor) {
+  port_.queue({"DUMP.PIECE", key_.name, cursor});
+  if (Status sent = send(); !sent) return sent.error();
+  return receive_piece();
+}
+
+Result<SnapshotWriter::DumpedPiece> SnapshotWriter::receive_piece() {
+  Result<FlatReply> reply = port_.receive();
+  if (!reply) return reply.error();
+  if (!reply->error.empty() && reply->error != "ERR invalid cursor") {
+    return Error{key_.description() + ": " + reply->error};
+  }
+  std::vector<std::string>& values = reply->values;
+  if (values.empty()) return DumpedPiece{};
+  if (values.size() != 3 || values[2].size() <= rdb::kPayloadFooterBytes ||
+      !rdb::Payload(values[2]).has_valid_footer()) {
+    return Error{key_.description() + ": its value was damaged on the way"};
+  }
+  return DumpedPiece{values[0], std::strtoll(values[1].c_str(), nullptr, 10), std::move(values[2])};
+}
+
+void SnapshotWriter::begin_key(const DumpedPiece& piece) {
+  if (piece.expiry_ms != -1) {
+    buffer_ += static_cast<char>(rdb::Opcode::kExpiryMs);
+    rdb::append_little_endian(buffer_, static_cast<std::uint64_t>(piece.expiry_ms), 8);
+  }
+  buffer_ += piece.payload[0];
+  rdb::append_string(buffer_, key_.name);
+}
+
+void SnapshotWriter::write_small_key(const DumpedPiece& piece) {
+  begin_key(piece);
+  buffer_.append(piece.payload, 1, piece.payload.size() - 1 - rdb::kPayloadFooterBytes);
+  ++written_keys_;
+}
+
+/// The checksum needs a second pass, because counts are filled in late.
+Status SnapshotWriter::finish() {
+  buffer_ += static_cast<char>(rdb::Opcode::kEnd) + std::string(rdb::kChecksumBytes, 0);
+  if (Status written = write_buffer(); !written) return written;
+  rdb::Input input = file_.input();
+  rdb::FileReader reader(input);
+  ProgressBar progress("verifying", file_.size());
+  rdb::IgnoringSink ignored;
+  for (std::uint64_t offset = 0; reader.next() != nullptr; offset = input.offset()) {
+    reader.read(ignored);
+    progress.add(input.offset() - offset);
+    if (offset / kSnapshotBufferBytes == input.offset() / kSnapshotBufferBytes) continue;
+    if (Status going = expect_no_stop(signals_); !going) return going;
+  }
+  if (Status read = reader.status(); !read) return read;
+  progress.add(file_.size());
+  std::string checksum;
+  rdb::append_little_endian(checksum, reader.computed_checksum(), rdb::kChecksumBytes);
+  return file_.write_at(file_.size() - rdb::kChecksumBytes, checksum);
+}
+
+}  // namespace annulus::tools

@@ -1,0 +1,107 @@
+#include "tools/cli/node/node_command.h"
+
+#include <CLI/CLI.hpp>
+
+#include "node/assembly/restore.h"
+#include "node/config/founders.h"
+#include "node/config/program_name.h"
+#include "tools/cli/config/config_command.h"
+#include "tools/cli/node/server_process.h"
+
+namespace annulus::tools {
+namespace {
+
+struct Arguments {
+  std::string file;
+  std::string name;
+  StartFlags flags;
+};
+
+Status expect_only_proxies(const Config& config, const Server& server) {
+  for (const NodeConfig& node : server.nodes) {
+    if (node.kind == NodeKind::kProxy) continue;
+    return Error{config.path + ": '" + node.name + "' is " + with_article(node.kind) +
+                 "; start it with: " + program_name() + " node --config " + config.path +
+                 " --name " + server.name};
+  }
+  return {};
+}
+
+/// An empty node must never take part in the creation of a restored cluster.
+Status expect_fitting_start(const Config& config, const StartFlags& flags) {
+  const bool on_disk = config.cluster.durability == Durability::kDisk;
+  const std::string how = on_disk ? "prepare the directories with `" + program_name() +
+                                        " restore`, and start the nodes without options"
+                                  : "start all servers with --restore DIR instead";
+  if (flags.restore.empty()) {
+    if (!flags.bootstrap || !is_restored_id(config.cluster.id)) return {};
+    return Error{config.path +
+                 ": the cluster's id is that of a restored backup, but --bootstrap creates an "
+                 "empty cluster; " +
+                 how + ". For an empty cluster, choose another id"};
+  }
+  if (on_disk) return Error{config.path + ": --restore is for durability memory; " + how};
+  const auto backup = recovery::Backup::open(flags.restore);
+  if (!backup) return backup.error();
+  return expect_restorable(config, backup->manifest());
+}
+
+int run_command(Arguments arguments, bool proxy_only) {
+  const auto refuse = [](const Error& error) {
+    print_error(error.message);
+    return 1;
+  };
+  const Result<Config> config = load_config(arguments.file);
+  if (!config) return refuse(config.error());
+  const Result<Server> server = find_server(*config, arguments.name);
+  if (!server) return refuse(server.error());
+  if (const Status fits = proxy_only ? expect_only_proxies(*config, *server) : Status(); !fits) {
+    return refuse(fits.error());
+  }
+  if (const Status fits = expect_fitting_start(*config, arguments.flags); !fits) {
+    return refuse(fits.error());
+  }
+  arguments.flags.bootstrap |= !arguments.flags.restore.empty();
+  if (arguments.flags.bootstrap && server->has(NodeKind::kAcceptor)) {
+    if (const Status founders = check_founders(config->cluster); !founders) {
+      return refuse(Error{config->path + ": " + founders.error().message});
+    }
+  }
+  return run_server(*config, *server, arguments.flags);
+}
+
+}  // namespace
+
+void add_node_commands(CLI::App& app, int& status) {
+  auto arguments = std::make_shared<Arguments>();
+  CLI::App* node = app.add_subcommand(
+      "node", "Run a server's nodes, or single ones, in one process until SIGINT or SIGTERM");
+  std::vector<CLI::App*> commands = {node};
+  if (offers_redis()) {
+    CLI::App* proxy = app.add_subcommand("proxy",
+                                         "Run one proxy, which serves Redis clients on its "
+                                         "'listen' address, until SIGINT or SIGTERM");
+    proxy->callback([arguments, &status] { status = run_command(*arguments, true); });
+    commands.push_back(proxy);
+  }
+  for (CLI::App* command : commands) {
+    command->add_option("--config", arguments->file, "Configuration file")->required();
+    command
+        ->add_option("--name", arguments->name,
+                     "The server or node to run, or several of them, such as acceptor1,replica1")
+        ->required();
+  }
+  node->add_flag("--bootstrap", arguments->flags.bootstrap,
+                 "Create a new cluster. Use it only at the first start, on all acceptors or their "
+                 "servers; with durability disk it creates their logs");
+  node->add_flag("--join", arguments->flags.join,
+                 "Start an acceptor that has no log. It asks to be admitted, either in place of "
+                 "the member with its address or after `cluster add`");
+  node->add_option("--restore", arguments->flags.restore,
+                   "Create a new cluster with durability memory from the backup in this directory. "
+                   "Use it only at the first start, on all servers, in place of --bootstrap")
+      ->excludes("--join");
+  node->callback([arguments, &status] { status = run_command(*arguments, false); });
+}
+
+}  // namespace annulus::tools

@@ -1,0 +1,51 @@
+#include "tools/cli/node/node_faults.h"
+
+namespace annulus::tools {
+namespace {
+
+constexpr NodeFault kNodeFaults[] = {
+    {"cluster", "checkpoint_failing",
+     "the replica cannot write its checkpoint; free space on its disk or replace the disk (its log "
+     "has the reason)"},
+    {"order", "log_stalled_seconds",
+     "a write to the acceptor's log has not completed for seconds, so the acceptor does not vote; "
+     "stop no other acceptor, and check its disk and the kernel's log (dmesg)"},
+    {"history", "conflicts",
+     "an acceptor holds other commands than this node, so logs were restored from an old copy; "
+     "start all acceptors, and the node that differs from the majority stops and says what to do"},
+    {"history", "refused",
+     "the node has stopped, because it holds another history than the logs of a majority of the "
+     "acceptors; its log says what to do"},
+    {"comparison", "differing",
+     "the state of this replica differs from that of another one (its log names it); stop the one "
+     "that is wrong, move its directory away and start it again"},
+    {"comparison", "outvoted",
+     "the replica has stopped answering, because a majority of the replicas agree on another "
+     "state; stop it, move its directory away and start it again"},
+    {"audit", "corrupt",
+     "the replica has stopped answering, because its state does not match its own hash; check its "
+     "memory and its services, then stop it, move its directory away and start it again"},
+    {"proxy", "clock_skew_seconds",
+     "this machine's clock differs from the cluster's clock by more than 10 s, so the proxy does "
+     "not follow it; synchronize the clocks of all proxies and replicas. If they are right, the "
+     "cluster's clock is wrong: run CONFIG SET cluster-time now"},
+    {"device", "out_of_service",
+     "the server's DPDK port has stopped working and is being reset; if this lasts, see the log, "
+     "and restart the server or its machine"},
+    {"storage", "files_missing",
+     "a file in the node's directory was deleted, moved or truncated, so a restart would not find "
+     "it; keep the node running, and see in its log whether it can write the file again"},
+};
+
+}  // namespace
+
+std::span<const NodeFault> node_faults() { return kNodeFaults; }
+
+std::string fault_sentence(const std::string& key) {
+  for (const NodeFault& fault : kNodeFaults) {
+    if (fault.key() == key) return fault.sentence;
+  }
+  return "the node reports the fault '" + key + "'; see its log";
+}
+
+}  // namespace annulus::tools

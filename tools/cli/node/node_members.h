@@ -1,0 +1,17 @@
+// Which members a node starts with. The configuration file only says who founded the cluster, and
+// its tables may have been deleted since. What the cluster says therefore takes precedence.
+#pragma once
+
+#include "tools/cli/node/node_start.h"
+
+namespace annulus::tools {
+
+/// Sets `context.ring`, and the id of a replica, for a node that is about to be made. It may ask
+/// the acceptors, and waits for them briefly.
+void choose_members(NodeContext& context);
+
+/// Makes `members` those that the replica starts with. Returns false, and changes nothing, unless
+/// they are newer than its present ones and list a replica at its address.
+bool take_replica_place(NodeContext& context, const consensus::Configuration& members);
+
+}  // namespace annulus::tools

@@ -1,0 +1,220 @@
+#include "tools/cli/node/node_start.h"
+
+#include <algorithm>
+#include <cstdio>
+#include <thread>
+
+#include "consensus/membership/candidate.h"
+#include "dataplane/random_epoch.h"
+#include "node/assembly/log_file.h"
+#include "node/assembly/member_addresses.h"
+#include "node/assembly/node_checkpoint.h"
+#include "node/assembly/restore.h"
+#include "node/assembly/version_support.h"
+#include "tools/cli/config/config_command.h"
+#include "tools/cli/node/node_members.h"
+#include "tools/cli/node/node_status.h"
+
+namespace annulus::tools {
+namespace {
+
+/// Others that run answer within it.
+constexpr Nanos kAnswersWithin = 100 * kMillisecond;
+/// For so long a bootstrap waits for others that are being started, too.
+constexpr Nanos kBootstrapWaits = 500 * kMillisecond;
+
+/// Sleeps between two polls. Returns false if the start is to be given up.
+bool pause_unless_cancelled(const NodeContext& context) {
+  std::this_thread::sleep_for(std::chrono::milliseconds(1));
+  return !context.cancelled.load(std::memory_order_relaxed);
+}
+
+/// Whether an acceptor without a log that is started with --bootstrap is one for the first time. If
+/// not, others remember it, and its votes are lost: it must not speak as who it was. No proof, for
+/// they may be down; who hears of it later ends at once.
+bool first_start(NodeContext& context) {
+  const consensus::Configuration& ring = context.ring;
+  consensus::Port port(*context.transport,
+                       {.cluster = context.config.cluster.id,
+                        .node = context.node.id,
+                        .epoch = dataplane::random_epoch(),
+                        .greeter = &context.greeter},
+                       ring, context.config.cluster.limits.value_bytes);
+  const auto others = static_cast<std::uint32_t>(ring.acceptors.size() + ring.learners.size() - 1);
+  dataplane::TscClock clock;
+  Nanos until = clock.now() + kBootstrapWaits;
+  for (bool enough = false; clock.now() < until && pause_unless_cancelled(context);) {
+    for (int i = 0; i < 8; ++i) consensus::Port::release(port.receive(clock.now()));
+    context.transport->flush(clock.now());
+    context.peers.hear();
+    if (context.peers.remember()) return false;
+    if (context.peers.answered(false) == others) break;
+    const bool majority =
+        context.peers.answered(true) + 1 >= static_cast<std::uint32_t>(ring.majority());
+    // Those that remember may be among the rest.
+    if (majority && !std::exchange(enough, true)) {
+      until = std::min(until, clock.now() + kAnswersWithin);
+    }
+  }
+  return true;
+}
+
+/// Waits until the cluster has a place for a replica that is new to it: then `ring` are the
+/// members, and `node` has the id that they gave it. False if the process is to stop first.
+Result<bool> find_place(NodeContext& context) {
+  NodeConfig& node = context.node;
+  consensus::Configuration& ring = context.ring;
+  const Config& config = context.config;
+  // A replica that starts again within its process has its assigned id already.
+  const NodeConfig& table = *config.cluster.find(node.name);
+  const std::uint64_t incarnation =
+      consensus::make_incarnation(table.id, static_cast<std::uint32_t>(dataplane::random_epoch()));
+  std::vector<dataplane::Endpoint> acceptors;
+  for (const NodeConfig& each : config.cluster.nodes) {
+    if (each.kind == NodeKind::kAcceptor) acceptors.push_back(each.address);
+  }
+  const consensus::PortIdentity identity{
+      .cluster = config.cluster.id,
+      .epoch = incarnation,
+      .greeter = &context.greeter,
+      .support = version_support(offered_versions(config.cluster.services))};
+  consensus::ReplicaCandidate candidate(identity, ring, std::move(acceptors), node.address,
+                                        incarnation, *context.transport);
+  dataplane::TscClock clock;
+  context.greeter.publish(candidate_status(node));
+  auto told = consensus::Standing::kMember;
+  bool warned = false;
+  for (const Nanos begun = clock.now(); pause_unless_cancelled(context);) {
+    const Nanos now = clock.now();
+    candidate.poll(now);
+    context.transport->flush(now);
+    context.peers.hear();
+    if (!context.peers.expect_same_settings()) break;
+    if (const auto refusal = candidate.refusal()) {
+      return Error{node.name + " cannot join, because the cluster " + *refusal};
+    }
+    if (const auto place = candidate.admitted()) {
+      ring = candidate.configuration();
+      node.id = ring.learners[*place].id;
+      tell_standing(node.name, consensus::Standing::kMember, told);
+      return true;
+    }
+    warned = warned || warn_if_misplaced(table, candidate.configuration());
+    // A restarted member learns at once that it is a member, so only a longer wait is reported.
+    if (now - begun > 100 * kMillisecond) {
+      tell_standing(node.name, consensus::Standing::kJoining, told);
+      context.waited_for_admission.store(true, std::memory_order_relaxed);
+    }
+  }
+  return false;
+}
+
+Result<std::unique_ptr<Node>> make_from(NodeContext& context, Services& services) {
+  const ProcessConfig& process = context.config.process;
+  return make_node({.cluster = context.config.cluster,
+                    .ring = context.ring,
+                    .node = context.node,
+                    .transport = *context.transport,
+                    .bootstrap = context.flags.bootstrap,
+                    .join = context.flags.join,
+                    .workers = workers_of(process, context.node),
+                    .execution = process.execution,
+                    .recovery = process.recovery,
+                    .speculation = process.speculation,
+                    .speculate_writes = process.speculate_writes,
+                    .verify_state = process.verify_state,
+                    .compress = process.compress,
+                    .reads = process.reads,
+                    .batch_commands = process.batch_commands,
+                    .greeter = &context.greeter,
+                    .founders_unknown = context.founders_unknown,
+                    .restore = context.flags.restore},
+                   [&] { return std::move(services); });
+}
+
+}  // namespace
+
+StartFlags flags_for(const ClusterConfig& cluster, const Server& server, const NodeConfig& node,
+                     StartFlags given) {
+  if (node.kind == NodeKind::kAcceptor) return given;
+  if (node.kind == NodeKind::kReplica && !node.joins && !given.restore.empty()) {
+    return {.restore = given.restore};
+  }
+  const bool records = node.kind == NodeKind::kReplica && cluster.durability == Durability::kDisk &&
+                       !node.directory.empty();
+  // Without an acceptor, nothing here tells whether the cluster has data.
+  if (!given.bootstrap || !records || !server.has(NodeKind::kAcceptor)) return {};
+  const bool logs_unused = std::ranges::all_of(server.nodes, [](const NodeConfig& each) {
+    return each.kind != NodeKind::kAcceptor || log_is_unused(each);
+  });
+  return {.bootstrap = logs_unused && checkpoint_is_unused(node)};
+}
+
+NodeContext::NodeContext(const Config& file, NodeConfig listed,
+                         std::unique_ptr<dataplane::Transport> opened, StartFlags given)
+    : config(file),
+      node(std::move(listed)),
+      transport(std::move(opened)),
+      flags(std::move(given)),
+      ring(node.kind == NodeKind::kProxy ? client_configuration(config.cluster)
+                                         : ring_configuration(config.cluster)),
+      greeter(shared_settings(config.cluster)),
+      peers(config, node, greeter) {}
+
+Result<std::unique_ptr<Node>> start_node(NodeContext& context, Services services) {
+  if (!context.flags.restore.empty()) {
+    const auto backup = recovery::Backup::open(context.flags.restore);
+    if (!backup) return backup.error();
+    auto first = first_configuration(context.config.cluster, *backup);
+    if (!first) return first.error();
+    if (context.node.kind == NodeKind::kAcceptor) context.ring = std::move(first).value();
+  }
+  choose_members(context);
+  if (context.node.kind == NodeKind::kReplica && context.node.joins) {
+    const Result<bool> is_admitted = find_place(context);
+    if (!is_admitted) return is_admitted.error();
+    if (!*is_admitted) {
+      if (Status same = context.peers.expect_same_settings(); !same) return same.error();
+      return std::unique_ptr<Node>();
+    }
+  }
+  auto made = make_from(context, services);
+  if (!made) return made;
+  const bool forgets = context.config.cluster.durability == Durability::kMemory;
+  // Only now, for the memory that it touched had to be that of no frame yet.
+  if (context.flags.bootstrap && forgets && !first_start(context)) {
+    print_error(context.node.name + ": took part in this cluster before, so " +
+                (context.flags.restore.empty() ? "--bootstrap" : "--restore") +
+                " is ignored: remove it from the command that starts this node");
+    context.flags.bootstrap = false;
+    made.value().reset();
+    made = make_from(context, services);
+  }
+  context.greeter.serve();
+  return made;
+}
+
+void tell_standing(const std::string& name, consensus::Standing now, consensus::Standing& told) {
+  if (now == told) return;
+  told = now;
+  const char* text = "is a member of the cluster";
+  switch (now) {
+    case consensus::Standing::kMember:
+      break;
+    case consensus::Standing::kJoining:
+      text = "waits to be admitted";
+      break;
+    case consensus::Standing::kRemoved:
+      text = "was removed from the cluster, and no longer takes part";
+      break;
+    case consensus::Standing::kMajorityLost:
+      text =
+          "too many acceptors have lost their votes, so nothing can be decided. Keep the replicas "
+          "running, and see \"Losing a majority\" in the manual";
+      break;
+  }
+  std::printf("%s: %s\n", name.c_str(), text);
+  std::fflush(stdout);
+}
+
+}  // namespace annulus::tools

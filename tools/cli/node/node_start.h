@@ -1,0 +1,57 @@
+// The part of a node's start that may take long: waiting to be admitted, reading its disk, and
+// asking whether a bootstrap really is the first. NodeRunner runs it on a thread of its own.
+#pragma once
+
+#include <atomic>
+#include <memory>
+
+#include "consensus/wire/greeter.h"
+#include "node/assembly/node.h"
+#include "node/assembly/server.h"
+#include "node/config.h"
+#include "tools/cli/node/node_peers.h"
+
+namespace annulus::tools {
+
+/// The command line's flags, or those of them that apply to one node.
+struct StartFlags {
+  bool bootstrap = false;
+  bool join = false;
+  /// The directory of the backup that a new cluster in memory begins with.
+  std::string restore = {};
+};
+
+/// Which of the flags `given` to `server` apply to `node`. They are meant for acceptors. A replica
+/// on disk takes part in a bootstrap only if its server has never stored anything: it then replaces
+/// the settings that a failed first start has recorded.
+StartFlags flags_for(const ClusterConfig& cluster, const Server& server, const NodeConfig& node,
+                     StartFlags given);
+
+/// What a node is made from, and what must outlive it. Apart from the atomics, it belongs to the
+/// thread in start_node() until that returns.
+struct NodeContext {
+  NodeContext(const Config& file, NodeConfig listed, std::unique_ptr<dataplane::Transport> opened,
+              StartFlags given);
+
+  const Config& config;
+  NodeConfig node;  // a replica that joins gets its id when it is admitted
+  std::unique_ptr<dataplane::Transport> transport;
+  StartFlags flags;  // `bootstrap` is cleared if the cluster turns out to exist
+  consensus::Configuration ring;
+  bool founders_unknown = false;  // see NodeSetup
+  consensus::Greeter greeter;
+  Peers peers;
+  /// Set by any thread to make start_node() give up waiting. Publishes nothing.
+  std::atomic<bool> cancelled{false};
+  /// Set by start_node() when the node has to wait to be admitted. Publishes nothing.
+  std::atomic<bool> waited_for_admission{false};
+};
+
+/// Makes the node, whose stages are not polled yet. `services` are those of a replica. Returns null
+/// if the start was cancelled.
+Result<std::unique_ptr<Node>> start_node(NodeContext& context, Services services);
+
+/// Prints the node's place among the members, unless that is what was `told` last.
+void tell_standing(const std::string& name, consensus::Standing now, consensus::Standing& told);
+
+}  // namespace annulus::tools

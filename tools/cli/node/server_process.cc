@@ -1,0 +1,261 @@
+#include "tools/cli/node/server_process.h"
+
+#include <algorithm>
+#include <cstdio>
+#include <set>
+
+#include "dataplane/dpdk/dpdk.h"
+#include "node/assembly/transports.h"
+#include "tools/cli/backup/frame_tunnel.h"
+#include "tools/cli/cluster/survey_relay.h"
+#include "tools/cli/config/config_command.h"
+#include "tools/cli/node/node_runner.h"
+#include "tools/cli/node/predecessor.h"
+#include "tools/cli/process/process_log.h"
+#include "tools/cli/process/signals.h"
+
+namespace annulus::tools {
+namespace {
+
+/// The configuration does not name machines, so addresses and devices have to tell.
+bool on_same_machine(const NodeConfig& a, const NodeConfig& b) {
+  const auto never_leaves_machine = [](const NodeConfig& node) {
+    return node.address.address >> 24 == dataplane::kLoopback >> 24 ||
+           node.device.starts_with("net_memif");
+  };
+  return a.address.address == b.address.address ||
+         (never_leaves_machine(a) && never_leaves_machine(b));
+}
+
+MetricsAddress metrics_address(const Config& config, const Server& server) {
+  MetricsAddress address{config.process.metrics};
+  const NodeConfig& first = server.nodes.front();
+  for (const Server& other : servers_of(config.cluster)) {
+    if (other.has(first.name)) break;
+    if (on_same_machine(other.nodes.front(), first)) ++address.position;
+  }
+  return address;
+}
+
+/// Whether the driver has given up the DPDK port, which only a new process can open again.
+bool port_has_failed(const dataplane::Registry& registry) {
+  for (const dataplane::Registry::Group& group : registry.groups()) {
+    for (std::size_t i = 0; group.stage == "device" && i < group.names.size(); ++i) {
+      if (std::string_view(group.names[i]) == "failed") return group.values[i].get() != 0;
+    }
+  }
+  return false;
+}
+
+class ServerProcess {
+ public:
+  ServerProcess(const Config& config, const Server& server, StartFlags flags)
+      : config_(config), server_(server), flags_(std::move(flags)) {}
+  ServerProcess(const ServerProcess&) = delete;
+  ServerProcess& operator=(const ServerProcess&) = delete;
+  ~ServerProcess() {
+    // DPDK's telemetry thread runs until the process exits.
+    static const auto* const kEmpty = new dataplane::Registry;
+    if (relay_ != nullptr) (void)dataplane::serve_registry_on_telemetry(*kEmpty);
+  }
+
+  Status open();
+  /// Returns the exit status.
+  int run();
+
+ private:
+  bool over_dpdk() const { return config_.cluster.transport == TransportKind::kDpdk; }
+  Status open_network();
+  void start_nodes(NodeKind kind);
+  void step();
+  void step(NodeRunner& runner);
+  void announce();
+  void stop();
+
+  const Config& config_;
+  const Server& server_;
+  const StartFlags flags_;
+  // Made before the transports: DPDK starts threads, which must inherit the signal mask.
+  const StopSignals signals_;
+  dataplane::Registry registry_;
+  Transports transports_;  // by node, until it is started
+  std::unique_ptr<SurveyRelay> relay_;
+  std::unique_ptr<TunnelServer> tunnel_;
+  std::unique_ptr<Cores> cores_;
+  RequestGuard guard_;
+  std::unique_ptr<TelemetryServer> telemetry_;
+  std::vector<std::unique_ptr<NodeRunner>> runners_;
+  std::set<std::string> told_ready_;
+  bool told_plan_ = false;
+  bool told_all_ready_ = false;
+  bool notified_ = false;
+  bool stopping_ = false;
+  bool failed_ = false;
+};
+
+Status ServerProcess::open_network() {
+  std::vector<dataplane::Endpoint> tools;
+  if (over_dpdk()) {
+    const dataplane::Endpoint relay = relay_endpoint(config_.cluster, server_);
+    tools = {relay_endpoint(config_.cluster, server_, relay.port - 1), relay};
+    CHECK(tools.size() == kServerToolEndpoints && "the doctor counts hugepages by this number");
+  }
+  auto opened = open_transports(config_.cluster, server_, tools);
+  if (!opened) return opened.error();
+  transports_ = std::move(opened).value();
+  if (!over_dpdk()) return {};
+  relay_ = std::make_unique<SurveyRelay>(config_.cluster, std::move(transports_.back()));
+  tunnel_ = std::make_unique<TunnelServer>(std::move(transports_[server_.nodes.size()]));
+  return dataplane::serve_registry_on_telemetry(registry_);
+}
+
+Status ServerProcess::open() {
+  Result<RequestGuard> guard = RequestGuard::open(config_.cluster);
+  if (!guard) return guard.error();
+  guard_ = std::move(guard).value();
+  if (Status opened = open_network(); !opened) return opened;
+  const ProcessConfig& process = config_.process;
+  auto cores = Cores::plan_nodes(server_.nodes, process, host_of(config_.cluster, server_));
+  if (!cores) return Error{config_.path + ": " + cores.error().message};
+  cores_ = std::move(cores).value();
+  cores_->add_counters(registry_);
+  auto telemetry = TelemetryServer::open(registry_, server_.name, process.runtime,
+                                         metrics_address(config_, server_));
+  if (!telemetry) return telemetry.error();
+  telemetry_ = std::move(telemetry).value();
+  if (relay_ != nullptr) {
+    telemetry_->answer_later(kSurveyPath, [this](const std::string& query, TelemetryReply reply) {
+      relay_->ask(query, std::move(reply));
+    });
+    telemetry_->answer_later(kTunnelPath, [this](const std::string& query, TelemetryReply reply) {
+      // The server seals whatever comes through the tunnel.
+      const Status admitted = guard_.admit(kTunnelPath, query);
+      if (!admitted) return reply.send(admitted.error().message, "text/plain", "403 Forbidden");
+      tunnel_->accept(reply.release());
+    });
+  }
+  for (const std::string& warning : config_.warnings) {
+    std::fprintf(stderr, "warning: %s\n", warning.c_str());
+  }
+  return cores_->start();
+}
+
+void ServerProcess::start_nodes(NodeKind kind) {
+  for (std::size_t i = 0; i < server_.nodes.size(); ++i) {
+    const NodeConfig& node = server_.nodes[i];
+    if (node.kind != kind || stopping_) continue;
+    runners_.push_back(std::make_unique<NodeRunner>(
+        std::make_unique<NodeContext>(config_, node, std::move(transports_[i]),
+                                      flags_for(config_.cluster, server_, node, flags_)),
+        SharedByNodes{*cores_, registry_, *telemetry_, guard_}));
+  }
+}
+
+int ServerProcess::run() {
+  const auto any_starts = [this] {
+    return std::ranges::any_of(runners_, [](const auto& runner) {
+      return runner->phase() == NodeRunner::Phase::kStarting && !runner->started();
+    });
+  };
+  const auto all_ended = [this] {
+    return std::ranges::all_of(
+        runners_, [](const auto& runner) { return runner->phase() == NodeRunner::Phase::kEnded; });
+  };
+  // Acceptors come last: if another node cannot start, none has taken part in a bootstrap yet.
+  start_nodes(NodeKind::kProxy);
+  while (any_starts()) step();
+  start_nodes(NodeKind::kReplica);
+  while (flags_.bootstrap && any_starts()) step();
+  start_nodes(NodeKind::kAcceptor);
+  while (!all_ended()) step();
+  // A service manager is not to start the process again if that cannot help.
+  constexpr int kRemoved = 3;
+  if (failed_ && std::ranges::all_of(runners_, &NodeRunner::removed_before_start)) return kRemoved;
+  return failed_ ? 1 : 0;
+}
+
+void ServerProcess::step() {
+  std::chrono::milliseconds wait = std::chrono::seconds(1);
+  for (const auto& runner : runners_) wait = std::min(wait, runner->next_step_in());
+  if (relay_ != nullptr && (relay_->busy() || tunnel_->busy())) wait = std::chrono::milliseconds(1);
+  const int signal_descriptor = stopping_ ? -1 : signals_.descriptor();
+  if (telemetry_->serve(signal_descriptor, static_cast<int>(wait.count()))) stop();
+  if (!stopping_ && over_dpdk() && port_has_failed(registry_)) {
+    print_error(server_.name + " stops, because its port has failed");
+    failed_ = true;
+    stop();
+  }
+  if (relay_ != nullptr) relay_->poll();
+  if (tunnel_ != nullptr) tunnel_->poll();
+  for (const auto& runner : runners_) step(*runner);
+  if (!stopping_ && runners_.size() == server_.nodes.size()) announce();
+  std::fflush(stdout);
+}
+
+void ServerProcess::step(NodeRunner& runner) {
+  if (runner.phase() == NodeRunner::Phase::kEnded) return;
+  runner.step();
+  if (runner.phase() == NodeRunner::Phase::kServing && !std::exchange(told_plan_, true)) {
+    std::printf("%s", cores_->text().c_str());
+    if (telemetry_->metrics().port != 0) {
+      std::printf("metrics http://%s/metrics\n", to_string(telemetry_->metrics()).c_str());
+    }
+  }
+  if (runner.ready() && server_.nodes.size() > 1 && told_ready_.insert(runner.name()).second) {
+    std::printf("%s: serves\n", runner.name().c_str());
+  }
+  if (runner.phase() != NodeRunner::Phase::kEnded) return;
+  if (!runner.outcome()) {
+    failed_ = true;
+    std::fflush(stdout);
+    print_error(runner.outcome().error().message);
+  }
+  if (runner.failed_to_start()) stop();
+  const bool others_run = std::ranges::any_of(
+      runners_, [](const auto& each) { return each->phase() != NodeRunner::Phase::kEnded; });
+  if (stopping_ || !others_run) return;
+  std::printf("%s%s\n", runner.name().c_str(), kEndedAlone);
+}
+
+/// A proxy serves only once other servers run. A service manager waits for that only if the process
+/// has no other node, so that servers can be started one after another.
+void ServerProcess::announce() {
+  const bool has_members = server_.has(NodeKind::kAcceptor) || server_.has(NodeKind::kReplica);
+  bool running = false;
+  bool ready = true;
+  bool started = true;
+  for (const auto& runner : runners_) {
+    if (runner->phase() == NodeRunner::Phase::kEnded) continue;
+    running = true;
+    ready = ready && runner->ready();
+    started = started && (runner->started() || (has_members && runner->kind() == NodeKind::kProxy));
+  }
+  if (running && started && !std::exchange(notified_, true)) notify_ready();
+  if (running && ready && !std::exchange(told_all_ready_, true)) std::printf("ready\n");
+}
+
+void ServerProcess::stop() {
+  if (std::exchange(stopping_, true)) return;
+  for (const auto& runner : runners_) runner->stop();
+}
+
+}  // namespace
+
+int run_server(const Config& config, const Server& server, StartFlags flags) {
+  ignore_hangup();
+  start_process_log();
+  await_predecessor(config, server);
+  const Result<dataplane::Descriptor> claim = claim_device(config, server);
+  if (!claim) {
+    print_error(claim.error().message);
+    return 1;
+  }
+  ServerProcess process(config, server, std::move(flags));
+  if (const Status opened = process.open(); !opened) {
+    print_error(opened.error().message);
+    return 1;
+  }
+  return process.run();
+}
+
+}  // namespace annulus::tools
