@@ -16,7 +16,7 @@
 #include <map>
 #include <optional>
 
-#include "perf/bench/collection_load.h"
+#include "perf/bench/load/collection_load.h"
 
 namespace annulus::bench {
 namespace {

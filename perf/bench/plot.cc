@@ -4,7 +4,7 @@
 #include <algorithm>
 #include <cstdio>
 
-#include "perf/bench/child.h"
+#include "perf/bench/harness/child.h"
 #include "tools/cli/command_line.h"
 
 namespace annulus::bench {

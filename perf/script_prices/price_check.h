@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-#include "perf/bench/collection_load.h"
+#include "perf/bench/load/collection_load.h"
 
 namespace annulus::bench {
 

@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "node/config.h"
-#include "perf/bench/key_chooser.h"
+#include "perf/bench/load/key_chooser.h"
 
 namespace annulus::chaos {
 

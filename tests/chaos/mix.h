@@ -5,7 +5,7 @@
 #include <array>
 #include <set>
 
-#include "perf/bench/key_chooser.h"
+#include "perf/bench/load/key_chooser.h"
 #include "tests/chaos/history.h"
 
 namespace annulus::chaos {

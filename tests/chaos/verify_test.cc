@@ -5,7 +5,7 @@
 
 #include <cstring>
 
-#include "perf/bench/key_chooser.h"
+#include "perf/bench/load/key_chooser.h"
 
 namespace annulus::chaos {
 namespace {

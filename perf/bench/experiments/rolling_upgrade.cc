@@ -1,0 +1,217 @@
+// The longest gap in the replies to a client while three servers are upgraded one at a time. The
+// client uses the proxy of a server that stays up, as it would behind a load balancer.
+#include <CLI/CLI.hpp>
+#include <algorithm>
+#include <fstream>
+#include <map>
+#include <memory>
+
+#include "perf/bench/experiment.h"
+#include "perf/bench/harness/child.h"
+#include "perf/bench/load/open_loop.h"
+#include "tools/cli/demo/redis_link.h"
+#include "tools/cli/dev/process_cluster.h"
+
+namespace annulus::bench {
+namespace {
+
+constexpr int kUpgradePatienceSeconds = 120;
+constexpr std::uint32_t kUpgradeMtu = 1'500;
+
+struct UpgradeOptions {
+  std::uint32_t rounds = 5;
+  std::uint32_t rate = 1'000;
+  std::vector<std::string> transports = {"udp", "memif"};
+  std::string next_program = "annulus";
+};
+
+/// The servers of `annulus dev --processes`, with a second proxy on the first one.
+class UpgradedServers {
+ public:
+  Status start(const std::string& transport);
+  const std::vector<tools::ServerConfig>& servers() const { return config_.cluster.servers; }
+  /// The Redis port of a proxy that is not on this server.
+  std::uint16_t port_avoiding(const std::string& server) const {
+    return server == servers().front().name ? ports_[0] : ports_[1];
+  }
+  /// Stops the server, starts it with `program`, and waits until the cluster is healthy.
+  Status restart(const std::string& server, const std::string& program);
+  Status run(const std::string& program, const std::string& verb) const;
+
+ private:
+  void add_second_proxy();
+
+  ScratchDirectory directory_;
+  tools::Config config_;
+  const std::array<std::uint16_t, 2> ports_ = {tools::free_tcp_port(), tools::free_tcp_port()};
+  std::unique_ptr<Child> hub_;
+  std::map<std::string, std::unique_ptr<Child>> running_;
+};
+
+void UpgradedServers::add_second_proxy() {
+  tools::ClusterConfig& cluster = config_.cluster;
+  tools::NodeConfig proxy = *cluster.find(servers().front().nodes.front());
+  proxy.kind = tools::NodeKind::kProxy;
+  proxy.name = "proxy2";
+  proxy.id = consensus::NodeId{99};
+  proxy.directory.clear();
+  proxy.address.port = tools::free_tcp_port();
+  proxy.listen = {dataplane::kLoopback, ports_[1]};
+  cluster.servers.front().nodes.push_back(proxy.name);
+  cluster.nodes.push_back(std::move(proxy));
+}
+
+Status UpgradedServers::start(const std::string& transport) {
+  if (directory_.path().empty()) return Error{"cannot create a directory in $TMPDIR or /tmp"};
+  const auto prepared = tools::ProcessCluster::prepare({.directory = directory_.path(),
+                                                        .disk = true,
+                                                        .memif = transport == "memif",
+                                                        .port = ports_[0],
+                                                        .log_mb = 32,
+                                                        .servers = true,
+                                                        .mtu = kUpgradeMtu});
+  if (!prepared) return prepared.error();
+  config_ = prepared->config();
+  add_second_proxy();
+  if (!(std::ofstream(config_.path) << to_toml(config_) << std::flush)) {
+    return Error{config_.path + ": cannot be written"};
+  }
+  if (transport == "memif") {
+    std::vector<std::string> words = prepared->hub_arguments();
+    words.insert(words.begin(), "annulus");
+    hub_ = std::make_unique<Child>(words);
+    if (Status serves = hub_->await("ready\n", kUpgradePatienceSeconds); !serves) return serves;
+  }
+  for (const tools::ServerConfig& server : servers()) {
+    running_[server.name] = std::make_unique<Child>(std::vector<std::string>{
+        "annulus", "node", "--config", config_.path, "--name", server.name, "--bootstrap"});
+  }
+  return run("annulus", "wait");
+}
+
+Status UpgradedServers::restart(const std::string& server, const std::string& program) {
+  running_[server]->stop();
+  running_[server] = std::make_unique<Child>(
+      std::vector<std::string>{program, "node", "--config", config_.path, "--name", server});
+  const Status serves = running_[server]->await("\nready\n", kUpgradePatienceSeconds);
+  return serves ? run(program, "wait") : serves;
+}
+
+Status UpgradedServers::run(const std::string& program, const std::string& verb) const {
+  const auto told =
+      Child({program, "cluster", verb, "--config", config_.path}).finish(kUpgradePatienceSeconds);
+  return told ? Status() : told.error();
+}
+
+/// The longest gap of each step, by its kind.
+struct UpgradeGaps {
+  std::vector<double> healthy_ms;
+  std::vector<double> restart_ms;
+  std::vector<double> raise_ms;
+  std::vector<double> stall_ms;
+  std::vector<double> took_us;
+};
+
+/// Does one step under load, and appends its longest gap to `gaps_ms`.
+Status measure_step(std::uint16_t port, std::uint32_t rate, const std::function<Status()>& step,
+                    std::vector<double>& gaps_ms, UpgradeGaps& all) {
+  constexpr std::chrono::milliseconds kMargin{200};
+  OpenLoop load(port, rate);
+  dataplane::TscClock clock;
+  std::atomic<Nanos> until{kNever - OpenLoop::kAnswered};
+  Status ran;
+  std::thread client([&] { ran = load.run(until); });
+  std::this_thread::sleep_for(kMargin);
+  const StallWatch stalls;
+  const Nanos begun = clock.now();
+  Status done = step();
+  std::this_thread::sleep_for(kMargin);
+  const Nanos ended = clock.now();
+  until.store(ended, std::memory_order_relaxed);
+  client.join();
+  if (!done) return done;
+  if (!ran) return ran;
+  gaps_ms.push_back(longest_gap_ms(load.completions(), begun, ended + OpenLoop::kAnswered));
+  all.stall_ms.push_back(stalls.longest_ms());
+  const std::vector<double> took = load.took_us(begun, ended);
+  all.took_us.insert(all.took_us.end(), took.begin(), took.end());
+  return load.check_values();
+}
+
+Status upgrade_once(const std::string& transport, const UpgradeOptions& options,
+                    UpgradeGaps& gaps) {
+  UpgradedServers cluster;
+  if (Status started = cluster.start(transport); !started) return started;
+  const auto measure = [&](const std::string& server, std::vector<double>& into, const auto& step) {
+    return measure_step(cluster.port_avoiding(server), options.rate, step, into, gaps);
+  };
+  Status done = measure("", gaps.healthy_ms, [&] { return cluster.run("annulus", "wait"); });
+  for (const tools::ServerConfig& server : cluster.servers()) {
+    if (!done) return done;
+    done = measure(server.name, gaps.restart_ms,
+                   [&] { return cluster.restart(server.name, options.next_program); });
+  }
+  if (!done) return done;
+  return measure("", gaps.raise_ms, [&] { return cluster.run(options.next_program, "upgrade"); });
+}
+
+Status measure_upgrades(const std::string& transport, const UpgradeOptions& options,
+                        Report& report) {
+  UpgradeGaps gaps;
+  for (std::uint32_t round = 0; round < options.rounds; ++round) {
+    if (Status done = upgrade_once(transport, options, gaps); !done) return done;
+  }
+  Result result;
+  result.experiment = "upgrade";
+  result.label = "three servers upgraded, " + transport;
+  result.per_second = options.rate;
+  result.config = {{"transport", transport},
+                   {"durability", "disk"},
+                   {"mtu", std::to_string(kUpgradeMtu)},
+                   {"to", options.next_program},
+                   {"rate", std::to_string(options.rate)}};
+  result.latency = {quantile_of(gaps.took_us, 0.5), quantile_of(gaps.took_us, 0.99),
+                    quantile_of(gaps.took_us, 0.999), quantile_of(gaps.took_us, 1)};
+  result.extra = {{"rounds", options.rounds},
+                  {"healthy_gap_max_ms", quantile_of(gaps.healthy_ms, 1)},
+                  {"restart_gap_p50_ms", quantile_of(gaps.restart_ms, 0.5)},
+                  {"restart_gap_max_ms", quantile_of(gaps.restart_ms, 1)},
+                  {"raise_gap_p50_ms", quantile_of(gaps.raise_ms, 0.5)},
+                  {"raise_gap_max_ms", quantile_of(gaps.raise_ms, 1)},
+                  {"machine_stall_max_ms", quantile_of(gaps.stall_ms, 1)}};
+  const double longest =
+      std::max(result.extra["restart_gap_max_ms"], result.extra["raise_gap_max_ms"]);
+  result.targets = {{"the longest gap is at most 50 ms",
+                     "a silent coordinator is missed after 10-20 ms, and an election takes 4-8",
+                     longest <= 50}};
+  return report.add(result);
+}
+
+}  // namespace
+
+Experiment upgrade_experiment() {
+  const auto options = std::make_shared<UpgradeOptions>();
+  return {"upgrade", "Upgrade three servers one at a time under open-loop load through a proxy",
+          "100 s",
+          [options](CLI::App& app) {
+            app.add_option("--rounds", options->rounds, "Number of upgrades for each transport")
+                ->check(CLI::Range(1, 1'000))
+                ->capture_default_str();
+            app.add_option("--rate", options->rate, "Commands per second")
+                ->check(CLI::Range(10, 100'000))
+                ->capture_default_str();
+            app.add_option("--transport", options->transports, "Measure only these transports")
+                ->check(CLI::IsMember({"udp", "memif"}));
+            app.add_option("--to", options->next_program,
+                           "The program to upgrade to. Without it the servers only restart")
+                ->check(CLI::ExistingFile);
+          },
+          [options](Report& report) -> Status {
+            for (const std::string& transport : options->transports) {
+              if (Status done = measure_upgrades(transport, *options, report); !done) return done;
+            }
+            return {};
+          }};
+}
+
+}  // namespace annulus::bench

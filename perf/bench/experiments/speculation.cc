@@ -1,0 +1,256 @@
+// `annulus bench speculation`: what clients gain when replicas execute commands before these are
+// decided, and what it costs under full load. The variants take turns, so that the machine disturbs
+// them alike. This file has the options and the tables; speculation_run.cc measures.
+#include <CLI/CLI.hpp>
+#include <algorithm>
+#include <cstdio>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "dataplane/dpdk/dpdk.h"
+#include "perf/bench/experiment.h"
+#include "perf/bench/experiments/speculation_run.h"
+#include "perf/bench/plot.h"
+
+namespace annulus::bench {
+namespace {
+
+constexpr double kCutWantedPercent = 16.2;  // of the response time, as DSN'11 reports
+constexpr double kThroughputWanted = 0.99;  // under full load, of that without speculation
+constexpr std::size_t kFullLoad = kSpeculationLoads - 1;
+
+struct SpeculationOptions {
+  WorkloadOptions load = {.experiment = "speculation",
+                          .load = {.keys = 200'000},
+                          .log_mb = 512,
+                          .seconds = 0.4,
+                          .warmup = 0.1,
+                          .deadline = 30 * kSecond};
+  std::vector<std::string> parts = {"memory", "disk", "hub"};
+  std::uint32_t delay_us = 50;
+  std::uint32_t rounds = 5;
+  std::shared_ptr<std::vector<Panel>> panels = std::make_shared<std::vector<Panel>>();
+};
+
+struct SpeculatedCommands {
+  const char* label;
+  ServiceKind service;
+  Mix mix;
+  std::uint32_t batch;
+  SpeculationLoads loads;
+};
+/// In the loads of writes except the last, the outstanding commands travel as one batch. Seven is
+/// the size of the paper's batches.
+constexpr SpeculatedCommands kSpeculatedCommands[] = {
+    {"ranges of 1,000", ServiceKind::kBtree, {.update = 0, .scan = 100}, 7, {1, 4, 16, 64}},
+    {"B-tree inserts and deletes",
+     ServiceKind::kBtree,
+     {.update = 50, .remove = 50},
+     256,
+     {7, 64, 256, 4'096}},
+    {"SETs", ServiceKind::kKv, {}, 256, {7, 64, 256, 4'096}},
+};
+
+/// One configuration of the cluster, and what it did in each round.
+struct SpeculationVariant {
+  std::string name;
+  WorkloadOptions workload;
+  std::vector<SpeculationRun> rounds = {};
+
+  template <typename Figure>
+  double median(std::size_t load, Figure&& figure) const {
+    std::vector<double> values;
+    for (const SpeculationRun& round : rounds) values.push_back(figure(round[load]));
+    return spread_of(std::move(values)).median;
+  }
+};
+
+/// The variant with speculation directly follows the one that it is compared with. Reads by index,
+/// which are never speculated, and an unreplicated server are shown only in memory.
+std::vector<SpeculationVariant> speculation_variants(WorkloadOptions workload, bool is_in_memory) {
+  workload.speculation = false;
+  workload.speculate_writes = "off";
+  std::vector<SpeculationVariant> variants{{"ordered", workload},
+                                           {"ordered, with speculation", workload}};
+  variants.back().workload.speculation = true;
+  variants.back().workload.speculate_writes = "on";
+  if (!is_in_memory) return variants;
+  if (workload.load.mix.scan != 0) {
+    variants.push_back({"by index", workload});
+    variants.back().workload.reads = "index";
+  }
+  variants.push_back({"one replica by itself", workload});
+  variants.back().workload.mode = tools::Mode::kClientServer;
+  return variants;
+}
+
+Result speculation_result(const SpeculationVariant& variant, std::size_t load,
+                          std::uint32_t outstanding) {
+  const auto median = [&](auto figure) { return variant.median(load, figure); };
+  const WorkloadOptions& workload = variant.workload;
+  Result result;
+  result.experiment = workload.experiment;
+  result.label =
+      workload.label + ", " + std::to_string(outstanding) + " outstanding, " + variant.name;
+  result.config = describe(workload, workload.load.mix);
+  result.config["outstanding"] = std::to_string(outstanding);
+  result.per_second = median([](const auto& f) { return f.per_second; });
+  result.latency = {median([](const auto& f) { return f.latency.p50_us; }),
+                    median([](const auto& f) { return f.latency.p99_us; }),
+                    median([](const auto& f) { return f.latency.p999_us; }),
+                    median([](const auto& f) { return f.latency.max_us; })};
+  result.extra["speculated_percent"] =
+      100 * median([](const auto& f) { return f.speculated_share; });
+  result.extra["rolled_back_percent"] =
+      100 * median([](const auto& f) { return f.rolled_back_share; });
+  // A run fails if the states differ.
+  result.hashes_compared = result.state_hashes_equal = workload.mode == tools::Mode::kSmr;
+  return result;
+}
+
+/// Compares runs of the same round, and prints the rest of the table's row.
+void compare_speculation(const SpeculationVariant& with, const SpeculationVariant& without,
+                         std::size_t load, Result& result) {
+  std::vector<double> cuts;
+  std::vector<double> throughputs;
+  for (std::size_t round = 0; round < with.rounds.size(); ++round) {
+    const SpeculationFigures& its = with.rounds[round][load];
+    const SpeculationFigures& base = without.rounds[round][load];
+    cuts.push_back(100 * (1 - its.latency.p50_us / base.latency.p50_us));
+    throughputs.push_back(its.per_second / base.per_second);
+  }
+  const Spread cut = spread_of(std::move(cuts));
+  const Spread throughput = spread_of(std::move(throughputs));
+  note(result, "response_time_cut_percent", cut);
+  note(result, "p50_to_without", {1 - cut.most / 100, 1 - cut.median / 100, 1 - cut.least / 100});
+  note(result, "throughput_to_without", throughput);
+  if (load == kFullLoad) {
+    result.targets = {{"at least 99 % of the throughput under full load", "only idle time is used",
+                       throughput.median >= kThroughputWanted}};
+  } else {
+    result.targets = {{"response time cut by 16.2 % or more", "what DSN'11 reports",
+                       cut.median >= kCutWantedPercent}};
+  }
+  std::printf(" %5.0f %6.1f (%4.0f, %3.0f) %5.2f (%4.2f, %4.2f) %s",
+              result.extra["speculated_percent"], cut.median, cut.least, cut.most,
+              throughput.median, throughput.least, throughput.most,
+              result.targets[0].met ? "met" : "SHORT");
+}
+
+Status report_speculation(const SpeculationOptions& options, const SpeculationLoads& loads,
+                          const std::vector<SpeculationVariant>& variants, Report& report) {
+  const std::string& label = variants.front().workload.label;
+  std::printf("\n%s\n%5s %-26s %8s %10s %5s %18s %18s %s\n", label.c_str(), "OUT", "", "P50 US",
+              "COMMANDS/S", "EARLY", "CUT %", "THROUGHPUT", "TARGET");
+  for (std::size_t load = 0; load < loads.size(); ++load) {
+    for (std::size_t at = 0; at < variants.size(); ++at) {
+      const SpeculationVariant& variant = variants[at];
+      Result result = speculation_result(variant, load, loads[load]);
+      std::printf("%5u %-26s %8.1f %10.0f", loads[load], variant.name.c_str(),
+                  result.latency.p50_us, result.per_second);
+      if (variant.workload.speculation)
+        compare_speculation(variant, variants[at - 1], load, result);
+      std::printf("\n");
+      if (Status recorded = report.record(result); !recorded) return recorded;
+      if (load == kFullLoad) continue;
+      add_point(*options.panels, {label, "commands outstanding", "median response time, us", {}},
+                variant.name, loads[load], result.latency.p50_us);
+    }
+  }
+  std::fflush(stdout);
+  return {};
+}
+
+Status compare_variants(const SpeculationOptions& options, const std::string& part,
+                        const SpeculatedCommands& commands, Report& report) {
+  WorkloadOptions workload = options.load;
+  workload.load.service = commands.service;
+  workload.load.mix = commands.mix;
+  workload.batch = commands.batch;
+  workload.label = commands.label;
+  if (part == "disk") {
+    workload.durability = tools::Durability::kDisk;
+    workload.label += ", logs on disk";
+  } else if (part == "hub") {
+    workload.transport = "memif";
+    workload.label += ", DPDK with " + std::to_string(options.delay_us) + " us at the hub";
+  } else {
+    workload.label += ", in memory";
+  }
+  std::vector<SpeculationVariant> variants = speculation_variants(workload, part == "memory");
+  for (std::uint32_t round = 0; round < options.rounds; ++round) {
+    for (std::size_t i = 0; i < variants.size(); ++i) {
+      SpeculationVariant& variant = variants[round % 2 == 0 ? i : variants.size() - 1 - i];
+      const auto run = run_speculation(variant.workload, options.delay_us, commands.loads);
+      if (!run) return Error{workload.label + ", " + variant.name + ": " + run.error().message};
+      variant.rounds.push_back(run.value());
+    }
+  }
+  return report_speculation(options, commands.loads, variants, report);
+}
+
+Status run_speculation_parts(const SpeculationOptions& options, Report& report) {
+  std::printf(
+      "OUT         commands outstanding; the last number of each table is full load\n"
+      "EARLY       the percentage of executions that preceded their decision\n"
+      "CUT %%       by how much speculation shortens the median response time\n"
+      "THROUGHPUT  with speculation, relative to that without\n"
+      "TARGET      a cut of 16.2 %% as in DSN'11; under full load, 0.99 of the throughput\n"
+      "rounds      %u; figures are medians, with the least and the most in parentheses\n"
+      "verified    every reply, and the replicas' states at the end of each run\n",
+      options.rounds);
+  for (const std::string& part : options.parts) {
+    if (part == "hub" && !dataplane::built_with_dpdk()) {
+      std::printf("\nskipped the hub: this program was built without DPDK\n");
+      continue;
+    }
+    for (const SpeculatedCommands& commands : kSpeculatedCommands) {
+      if (Status done = compare_variants(options, part, commands, report); !done) return done;
+    }
+  }
+  return {};
+}
+
+void add_speculation_options(CLI::App& app, SpeculationOptions& options) {
+  WorkloadOptions& workload = options.load;
+  app.add_option("--part", options.parts,
+                 "What ordering waits for: nothing (memory), logs on disk, or a DPDK hub that "
+                 "delays every frame")
+      ->delimiter(',')
+      ->check(CLI::IsMember({"memory", "disk", "hub"}))
+      ->capture_default_str();
+  app.add_option("--delay-us", options.delay_us, "Delay of every frame at the hub in microseconds")
+      ->check(CLI::Range(0, 10'000))
+      ->capture_default_str();
+  app.add_option("--rounds", options.rounds, "Number of rounds; each runs every variant")
+      ->check(CLI::Range(1, 1'000))
+      ->capture_default_str();
+  app.add_option("--keys", workload.load.keys, "Number of keys")
+      ->check(CLI::Range(2'000, 100'000'000))
+      ->capture_default_str();
+  app.add_option("--dir", workload.directory, "Directory for the acceptors' logs")
+      ->capture_default_str();
+  app.add_option("--log-mb", workload.log_mb, "Size of each acceptor's log in MiB")
+      ->check(CLI::Range(64, 1 << 20))
+      ->capture_default_str();
+  app.add_option("--seconds", workload.seconds, "Seconds to measure for each variant and load")
+      ->capture_default_str();
+  app.add_option("--warmup", workload.warmup, "Seconds of warm-up before measuring")
+      ->capture_default_str();
+}
+
+}  // namespace
+
+Experiment speculation_experiment() {
+  const auto options = std::make_shared<SpeculationOptions>();
+  return with_plot(
+      {"speculation",
+       "Compare response time and throughput with and without speculation, for ranges, B-tree "
+       "inserts and SETs: in memory, with logs on disk, and over DPDK with a delay",
+       "7 min", [options](CLI::App& app) { add_speculation_options(app, *options); },
+       [options](Report& report) { return run_speculation_parts(*options, report); }},
+      options->panels);
+}
+
+}  // namespace annulus::bench

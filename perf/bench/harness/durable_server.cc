@@ -1,0 +1,148 @@
+#include "perf/bench/harness/durable_server.h"
+
+#include <algorithm>
+#include <nlohmann/json.hpp>
+#include <thread>
+
+#include "tools/cli/telemetry/telemetry.h"
+
+namespace annulus::bench {
+
+std::uint32_t DurableCluster::memory_mb() const { return std::max(8'192u, state_mb * 3 / 2); }
+
+std::vector<std::string> DurableCluster::command() const {
+  std::vector<std::string> words = {"annulus", "dev", "--durability", "disk"};
+  words.insert(words.end(), {"--memory-mb", std::to_string(memory_mb())});
+  words.insert(words.end(), {"--log-mb", std::to_string(log_mb), "--recovery", recovery});
+  if (replicas != 2) words.insert(words.end(), {"--replicas", std::to_string(replicas)});
+  return words;
+}
+
+std::string DurableCluster::label() const {
+  return std::to_string(state_mb) + " MB, " + std::to_string(replicas) +
+         (replicas == 1 ? " replica" : " replicas");
+}
+
+Result DurableCluster::result(const std::string& label) const {
+  return {.experiment = "recovery",
+          .label = label,
+          .config = {{"durability", "disk"},
+                     {"transport", "local"},
+                     {"acceptors", "3"},
+                     {"replicas", std::to_string(replicas)},
+                     {"state_mb", std::to_string(state_mb)},
+                     {"log_mb", std::to_string(log_mb)},
+                     {"key_bytes", "8"},
+                     {"value_bytes", std::to_string(value_bytes)},
+                     {"connections", std::to_string(RedisLoad::kConnections)},
+                     {"batch", std::to_string(RedisLoad::kBatch)}}};
+}
+
+annulus::Result<double> DurableServer::start(std::vector<std::string> command, RedisLoad& load) {
+  if (directory_.path().empty()) return Error{"cannot create a directory in $TMPDIR or /tmp"};
+  command.insert(command.end(), {"--port", std::to_string(port_), "--dir", directory_.path()});
+  if (process_ != nullptr) process_->end_at_once();
+  const Stopwatch watch;
+  since_start_ = {};
+  process_ = std::make_unique<Child>(command);
+  while (!tools::RedisLink::connect({dataplane::kLoopback, port_})) {
+    const bool late = watch.seconds() > RedisLoad::kPatienceSeconds;
+    if (process_->ended() || late) {
+      // What was killed holds its files until the disk is done with them.
+      if (late || process_->output().find("is in use by another process") == std::string::npos) {
+        return Error{command[0] + " does not serve; its output: " + process_->output()};
+      }
+      since_start_ = {};
+      process_ = std::make_unique<Child>(command);
+    }
+    std::this_thread::sleep_for(std::chrono::microseconds(500));
+  }
+  const double port_s = since_start_.seconds();
+  if (Status connected = load.connect(port_); !connected) return connected.error();
+  return port_s;
+}
+
+Status DurableServer::write_last_key() {
+  const std::string key = "last:" + std::to_string(++last_key_);
+  const auto reply = call({"SET", key, key});
+  return reply ? Status{} : reply.error();
+}
+
+Status DurableServer::read_last_key() const {
+  const std::string key = "last:" + std::to_string(last_key_);
+  const auto reply = call({"GET", key});
+  if (!reply) return reply.error();
+  if (*reply == "$" + std::to_string(key.size()) + "\r\n" + key) return {};
+  return Error{
+      "the write of '" + key +
+      "' was acknowledged just before the kill and is lost, which is a bug: GET returned " +
+      *reply};
+}
+
+annulus::Result<std::string> DurableServer::call(const std::vector<std::string>& command) const {
+  auto link = tools::RedisLink::connect({dataplane::kLoopback, port_});
+  if (!link) return link.error();
+  link->set_patience(RedisLoad::kPatienceSeconds);
+  for (const Stopwatch watch;; std::this_thread::sleep_for(std::chrono::milliseconds(1))) {
+    const auto replies = link->call({command});
+    if (!replies) return replies.error();
+    if (!replies->front().starts_with('-')) return replies->front();
+    if (watch.seconds() > RedisLoad::kPatienceSeconds) return Error{replies->front()};
+  }
+}
+
+annulus::Result<std::string> DurableServer::telemetry() const {
+  return await_telemetry(tools::telemetry_path("", "dev-" + std::to_string(port_)), *process_);
+}
+
+annulus::Result<std::string> await_telemetry(const std::string& path, Child& process) {
+  const Stopwatch watch;
+  annulus::Result<std::string> text = Error{};
+  while (!(text = tools::fetch_telemetry(path, "/json", std::chrono::seconds(10)))) {
+    if (process.ended()) return Error{"the server has ended; its output: " + process.output()};
+    if (watch.seconds() > RedisLoad::kPatienceSeconds) return text.error();
+    std::this_thread::sleep_for(std::chrono::milliseconds(2));
+  }
+  return text;
+}
+
+std::string DurableServer::account() const {
+  const auto text = telemetry();
+  if (process_->ended() || !text) return process_->output();
+  std::string told = process_->output();
+  const auto snapshot = nlohmann::json::parse(*text);
+  for (const nlohmann::json& group : snapshot["groups"]) {
+    told += group["node"].get<std::string>() + " " + group["stage"].get<std::string>() + ":";
+    for (const auto& each : group["values"].items()) {
+      if (each.value() != 0) told += " " + each.key() + "=" + each.value().dump();
+    }
+    told += "\n";
+  }
+  return told;
+}
+
+annulus::Result<CounterValues> DurableServer::metrics() const {
+  const auto text = telemetry();
+  if (!text) return text.error();
+  CounterValues values;
+  if (Status added = values.add_snapshot(*text); !added) return added.error();
+  return values;
+}
+
+annulus::Result<ClusterStanding> DurableServer::standing() const {
+  const auto values = metrics();
+  if (!values) return values.error();
+  const auto decided = values->most("order", "decided_instance");
+  if (!decided) return decided.error();
+  if (const auto found = values->most("checkpoint", "done"); !found) return found.error();
+  for (const char* name : {"log_paced", "refused", "replicas_retired"}) {
+    if (const auto found = values->most("coordinator", name); !found) return found.error();
+  }
+  return ClusterStanding{
+      .decided = *decided,
+      .checkpoints = values->sum("checkpoint", "done"),
+      .held_back = values->sum("coordinator", "log_paced") + values->sum("coordinator", "refused"),
+      .replicas_retired = values->sum("coordinator", "replicas_retired")};
+}
+
+}  // namespace annulus::bench
