@@ -12,9 +12,9 @@
 #include "statemachine/conditional_group.h"
 #include "statemachine/services/btree/btree_classes.h"
 #include "statemachine/services/kv/kv.h"
-#include "tests/sim/names.h"
-#include "tests/sim/testbed.h"
-#include "tests/sim/workload.h"
+#include "tests/sim/cluster/testbed.h"
+#include "tests/sim/workloads/names.h"
+#include "tests/sim/workloads/workload.h"
 
 namespace annulus::sim {
 namespace {

@@ -13,7 +13,7 @@
 
 #include "dataplane/defect.h"
 #include "tests/sim/child.h"
-#include "tests/sim/incidents.h"
+#include "tests/sim/faults/incidents.h"
 #include "tests/sim/search.h"
 
 namespace annulus::sim {

@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <cstdio>
 
-#include "tests/sim/incidents.h"
-#include "tests/sim/rare_paths.h"
+#include "tests/sim/checkers/rare_paths.h"
+#include "tests/sim/faults/incidents.h"
 
 namespace annulus::sim {
 namespace {

@@ -10,9 +10,9 @@
 #include <map>
 #include <string>
 
+#include "tests/sim/checkers/rare_paths.h"
 #include "tests/sim/light.h"
 #include "tests/sim/planted.h"
-#include "tests/sim/rare_paths.h"
 #include "tests/sim/run.h"
 #include "tests/sim/search.h"
 

@@ -3,7 +3,7 @@
 
 #include <string>
 
-#include "tests/sim/testbed.h"
+#include "tests/sim/cluster/testbed.h"
 
 namespace annulus::sim {
 namespace {

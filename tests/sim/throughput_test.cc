@@ -8,7 +8,7 @@
 #include <cstdlib>
 #include <numeric>
 
-#include "tests/sim/testbed.h"
+#include "tests/sim/cluster/testbed.h"
 
 namespace annulus::sim {
 namespace {

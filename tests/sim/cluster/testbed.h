@@ -1,0 +1,140 @@
+// A simulated cluster with production's options: three acceptors, some replicas and some clients,
+// each on a host of its own with a core for every stage. Only the network limits it. Nothing is
+// checked here but the replies; throughput_test.cc and incidents.cc use it.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <map>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "consensus/stages/node.h"
+#include "recovery/recovery_roles.h"
+#include "statemachine/service.h"
+#include "statemachine/storage/state_auditor.h"
+#include "tests/sim/workloads/load_client.h"
+#include "tests/sim/world/disk.h"
+#include "tests/sim/world/world.h"
+
+namespace annulus::sim {
+
+/// Whose disks they are. A testbed that starts on the disks of a real cluster needs that one's.
+struct TestbedIdentity {
+  std::uint64_t cluster = 0x7e57bed;
+  std::uint64_t members = 1;  // as in recovery::LogIdentity
+  std::uint32_t first_replica_id = 4;
+};
+
+struct TestbedOptions {
+  std::uint32_t clients = 4;
+  std::uint32_t megabits_per_second = 10'000;
+  consensus::Dissemination dissemination = consensus::Dissemination::kMulticast;
+  Nanos round_trip = 10 * kMicrosecond;  // between any two hosts, without the time on the cables
+  std::uint32_t replicas = 2;            // Those beyond two have the hosts after the clients'.
+  std::uint32_t log_blocks = 0;          // of each acceptor's log; 0: no node has a disk
+  Nanos audit_period = statemachine::kAuditPeriod;
+  std::uint64_t seed = 1;
+  bool has_btree = false;  // beside the key-value store
+  recovery::RecoveryOptions recovery = {.store = {.tell = [](const std::string&) {}}};
+  TestbedIdentity identity = {};
+  /// What the nodes start with, by host. If there are any, the constructor gives no node a turn.
+  std::map<std::uint32_t, std::shared_ptr<Platter>> platters = {};
+};
+
+class Testbed {
+ public:
+  static constexpr std::uint32_t kMtu = 1'500;
+  static constexpr std::uint32_t kQueueFrames = 128;
+  // Hosts by number. Acceptor 1 votes with the coordinator.
+  static constexpr std::uint32_t kCoordinator = 0;
+  static constexpr std::uint32_t kSpare = 2;
+  static constexpr std::uint32_t kFirstReplica = 3;
+  static constexpr std::uint32_t kLastReplica = 4;
+  static constexpr std::uint32_t kFirstClient = 5;
+
+  /// Returns with a coordinator elected and every client's sessions open.
+  explicit Testbed(const TestbedOptions& options);
+  ~Testbed();
+
+  void start(std::uint32_t client, const Load& load);
+  void run_for(Nanos duration);
+  /// Returns whether `done` said so within `limit`.
+  bool run_until(const std::function<bool()>& done, Nanos limit);
+
+  /// Loses this share of all packets on every link, whatever they carry.
+  void set_loss(std::uint32_t loss_ppm);
+  /// Loses everything that one host sends to another.
+  void cut(std::uint32_t from, std::uint32_t to);
+  void crash(std::uint32_t host) { world_.crash(host, 0); }
+  /// Cuts the power of an acceptor or a replica, which may have crashed before.
+  void stop_node(std::uint32_t host);
+  /// Starts a stopped node with what its disk holds.
+  void start_node(std::uint32_t host);
+  void restart_replica(std::uint32_t host) {
+    stop_node(host);
+    start_node(host);
+  }
+  /// Replaces a client by a new one, which has keys of its own.
+  void restart_client(std::uint32_t index);
+  using MakeClient = std::function<std::unique_ptr<dataplane::Stage>(
+      const statemachine::ClientOptions&, const consensus::Configuration&, dataplane::Transport&)>;
+  /// Replaces a client by one of another kind, for which client() must not be called.
+  void replace_client(std::uint32_t index, const MakeClient& make);
+  /// Gives the host a turn, because it was given something to do.
+  void wake(std::uint32_t host) { world_.wake(host); }
+  /// Whether the replica has all of its state and executes what is decided.
+  bool holds_state(std::uint32_t host) const;
+
+  Nanos now() const { return world_.now(); }
+  SimNetwork& network() { return world_.network(); }
+  LoadClient& client(std::uint32_t index);
+  std::uint32_t clients() const { return static_cast<std::uint32_t>(clients_.size()); }
+  /// The hosts of the replicas, and those of all acceptors and replicas.
+  std::vector<std::uint32_t> replicas() const;
+  std::vector<std::uint32_t> nodes() const;
+  /// An acceptor's log, or a replica's checkpoints. If it is null, the node starts with an empty
+  /// one.
+  std::shared_ptr<Platter>& platter(std::uint32_t host) { return platters_[host]; }
+  const consensus::AcceptorNode& acceptor(std::uint32_t host) const;
+  const consensus::LearnerNode& learner(std::uint32_t host) const;
+  statemachine::Service& service(std::uint32_t host);
+  /// The hash of a replica's state, recomputed from its bytes.
+  std::uint64_t state_hash(std::uint32_t host);
+  std::uint64_t counter(std::uint32_t host, const std::string& stage, const std::string& name);
+  /// What the simulated disks and the network have found wrong, or "".
+  std::string failure() { return world_.failure().what(); }
+  /// All counters that are not zero, a line for each group.
+  std::string describe_counters();
+
+ private:
+  struct Host;
+  struct Acceptor;
+  struct Replica;
+  struct Client;
+
+  std::string name_of(std::uint32_t host) const;
+  consensus::NodeId host_id(std::uint32_t host) const;
+  statemachine::ClientOptions client_options() const;
+  void connect(std::uint32_t host, Host& machine);
+  void start_acceptor(std::uint32_t host);
+  void start_replica(std::uint32_t host);
+  void start_client(std::uint32_t host, std::uint32_t owner);
+  std::unique_ptr<SimDisk> open_disk(Host& machine, std::shared_ptr<Platter>& platter,
+                                     std::uint64_t blocks);
+  void bury(std::uint32_t host);
+
+  const TestbedOptions options_;
+  World world_;
+  consensus::Configuration configuration_;
+  dataplane::Registry registry_;
+  std::vector<LinkQuality> links_;  // by sender, then by receiver
+  std::uint64_t starts_ = 0;        // of nodes and clients, which take their epochs from it
+  std::map<std::uint32_t, std::shared_ptr<Platter>> platters_;  // These three are by host.
+  std::map<std::uint32_t, std::unique_ptr<Acceptor>> acceptors_;
+  std::map<std::uint32_t, std::unique_ptr<Replica>> replicas_;
+  std::vector<std::unique_ptr<Client>> clients_;
+};
+
+}  // namespace annulus::sim
