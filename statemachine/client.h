@@ -39,8 +39,8 @@ struct RoutingServices;
 enum class Reads : std::uint8_t {
   kOrdered,  // each has its place among all commands
   kIndex,    // by asking a majority of the acceptors what that is: see
-           // consensus/learner/read_index.h. They are ordered while no replica answers, or where
-           // commands before them still are
+             // consensus/learner/read_index.h. They are ordered while no replica answers, or where
+             // commands before them still are
 };
 
 /// Flags of one command that only reads and may be stale: a replica answers it at once, from what

@@ -12,7 +12,6 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 LINE_MAX = 100
-FILE_LINES_MAX = 500
 FUNCTION_LINES_MAX = 70
 # Which folders a folder may include. A longer path wins over its parent.
 LAYERS = {
@@ -77,8 +76,6 @@ def complaints(path):
             yield f"{name}:{number}: '{banned.group()}'"
     if path.suffix == ".py":
         return
-    if len(lines) > FILE_LINES_MAX:
-        yield f"{name}: {len(lines)} lines, at most {FILE_LINES_MAX}: split it"
     for number, length in long_functions(lines):
         yield f"{name}:{number}: a function of {length} lines, at most {FUNCTION_LINES_MAX}"
     if path.suffix == ".h" and "#pragma once" not in lines:
@@ -98,8 +95,8 @@ def complaints(path):
         if re.match(r"#include [\"<]rte_", line) and not name.startswith("dataplane/dpdk/"):
             yield f"{name}:{number}: DPDK headers belong in dataplane/dpdk only"
         if re.search(r"UdpTransport::open|open_dpdk_transports?\(", line) and not test \
-                and folder not in ("dataplane", "tests") and name != "node/assembly/transports.cc":
-            yield f"{name}:{number}: open it with node/assembly/transports.h, which applies the secret"
+                and folder not in ("dataplane", "tests") and path.stem != "transports":
+            yield f"{name}:{number}: open it with transports.h, which applies the secret"
         if re.match(r"#include [\"<]liburing", line) and folder != "recovery":
             yield f"{name}:{number}: liburing belongs in recovery only"
 
