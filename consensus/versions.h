@@ -1,5 +1,5 @@
 // The feature level of a cluster, and the versions of its services. They are part of the replicated
-// membership and only ever rise, so that two releases can run side by side (docs/upgrading.md).
+// membership and only rise, so two releases can run side by side (docs/operating/upgrading.md).
 //
 // A change to what is sent, stored or executed takes a new level, and follows these rules:
 // - A node sends and stores a new form only while Configuration::versions says that its level is
@@ -12,7 +12,7 @@
 //
 // Level 1 is what release 0.2 does. Level 2 adds the Redis commands that replicas execute
 // (statemachine/services/kv/redis/), with their data types, and longer values and replies. Level 3
-// changes what scripts pay for, and several limits; docs/upgrading.md lists the changes.
+// changes what scripts pay for, and several limits; docs/operating/upgrading.md lists the changes.
 #pragma once
 
 #include <algorithm>

@@ -2,7 +2,7 @@
 """Counts the instructions that each stage of a replica spends on a command, using callgrind.
 
 The counts do not depend on the load of the machine. The section "Instructions per command" of
-docs/performance.md describes the method and defines each figure.
+docs/operating/performance.md describes the method and defines each figure.
 """
 
 import argparse

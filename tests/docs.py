@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""README.md and docs/: links lead somewhere, the README lists every page, a test types the commands
+"""README.md and docs/: links lead somewhere, the index lists every page, a test types the commands
 of each code block, the program knows the subcommand and the options of those that run it,
-docs/cli.md has every command and option of --help, C++ code is that of the examples, and
-docs/protocol.md has the rules that the code cites.
+docs/operating/cli.md has every command and option of --help, C++ code is that of the examples, and
+docs/internals/protocol.md has the rules that the code cites.
 
 usage: docs.py ANNULUS
 """
@@ -22,25 +22,25 @@ TYPISTS = [ROOT / "tests/install/debian.py", ROOT / "tests/qemu/servers.py",
            ROOT / "tests/proxy/redis_tls.py",
            ROOT / "tests/cluster/runbooks.py",
            ROOT / "tests/cluster/upgrade.py"]
-FOLLOWED = ["embedding.md"]  # from its first command to its last, by tests/install/install.py
+FOLLOWED = ["services.md"]  # from its first command to its last, by tests/install/install.py
 CODE = r"^ {4}(?: {3})?"  # A code block is indented by three more inside a numbered list.
 COMMAND = CODE + r"(?:build/)?annulus (.*)$"
 OPTION = r"--[a-z][\w-]*"
 # By page and heading: code blocks that the former leave out, and what becomes of them instead.
 ELSEWHERE = {
     ("README.md", "Over DPDK, without a NIC"): "by tests/cluster/readme_dpdk.py",
-    ("applications.md", "Job queues"): "settings, which tests/apps/libraries.py uses",
-    ("applications.md", "Messaging and rate limits"): "settings, which libraries.py uses",
-    ("applications.md", "Sessions and caches"): "settings, which tests/apps/applications.py uses",
-    ("architecture.md", "Architecture"): "a drawing",
-    ("install.md", "Installing"): "what is tested was built so",
-    ("install.md", "What is installed"): "by install.py, into a directory of its own",
-    ("partitions.md", "Partitions"): "by the test redis_differential_partitions",
-    ("partitions.md", "Moving partitions"): "by tests/cluster/move.py, as it stands",
-    ("partitions.md", "Merging groups"): "by tests/cluster/merge.py, as it stands",
-    ("testing.md", "Testing"): "runs this test",
-    ("testing.md", "Simulator"): "by the tests sim_*",
-    ("testing.md", "Chaos"): "by the tests chaos_*, for seconds",
+    ("docs/redis/applications.md", "Job queues"): "settings, used by tests/apps/libraries.py",
+    ("docs/redis/applications.md", "Messaging and rate limits"): "settings, used by libraries.py",
+    ("docs/redis/applications.md", "Sessions and caches"): "settings, used by applications.py",
+    ("docs/internals/architecture.md", "Architecture"): "a drawing",
+    ("docs/operating/install.md", "Installing"): "what is tested was built so",
+    ("docs/operating/install.md", "What is installed"): "by install.py, into its own directory",
+    ("docs/operating/partitions.md", "Partitions"): "by the test redis_differential_partitions",
+    ("docs/operating/partitions.md", "Moving partitions"): "by tests/cluster/move.py, as it stands",
+    ("docs/operating/partitions.md", "Merging groups"): "by tests/cluster/merge.py, as it stands",
+    ("docs/internals/testing.md", "Testing"): "runs this test",
+    ("docs/internals/testing.md", "Simulator"): "by the tests sim_*",
+    ("docs/internals/testing.md", "Chaos"): "by the tests chaos_*, for seconds",
 }
 
 
@@ -73,7 +73,7 @@ def untyped(page):
     left = {heading for heading, text in zip(parts[1::2], parts[2::2])
             if re.search(CODE + r"\S", text, re.M) and page.name not in FOLLOWED
             and not any(f'commands("{heading}")' in test.read_text() for test in TYPISTS)}
-    known = {heading for name, heading in ELSEWHERE if name == page.name}
+    known = {heading for name, heading in ELSEWHERE if ROOT / name == page}
     for heading in sorted(left - known):
         yield f"{page.relative_to(ROOT)}: no test types the commands of '{heading}'"
     for heading in sorted(known - left):
@@ -119,9 +119,9 @@ def options_by_command(annulus, *command):
 
 def differences(what, documented, actual):
     for name in sorted(actual - documented):
-        yield f"docs/cli.md: add '{name}' to {what}"
+        yield f"docs/operating/cli.md: add '{name}' to {what}"
     for name in sorted(documented - actual):
-        yield f"docs/cli.md: remove '{name}' from {what}: --help does not have it"
+        yield f"docs/operating/cli.md: remove '{name}' from {what}: --help does not have it"
 
 
 def cli_differences(annulus, page):
@@ -168,13 +168,14 @@ def unknown(annulus, page):
 
 def main():
     readme = ROOT / "README.md"
-    pages = sorted((ROOT / "docs").glob("*.md"))
-    found = [f"README.md: does not list docs/{page.name}" for page in pages
-             if f"(docs/{page.name})" not in readme.read_text()]
+    index = ROOT / "docs/README.md"
+    pages = sorted(index.parent.rglob("*.md"))
+    found = [f"docs/README.md: does not list {page.relative_to(index.parent)}" for page in pages
+             if page != index and f"({page.relative_to(index.parent)})" not in index.read_text()]
     for page in [readme, ROOT / "STYLE.md", *pages]:
         found += [*dead_links(page), *unknown(sys.argv[1], page), *untyped(page), *uncompiled(page)]
-    found += cli_differences(sys.argv[1], ROOT / "docs/cli.md")
-    found += uncited(ROOT / "docs/protocol.md")
+    found += cli_differences(sys.argv[1], ROOT / "docs/operating/cli.md")
+    found += uncited(ROOT / "docs/internals/protocol.md")
     checked = sum(len(list(commands(page))) for page in [readme, *pages])
     print("\n".join(found))
     print(f"{len(pages) + 2} pages, {checked} commands, {len(found)} complaints")

@@ -26,7 +26,7 @@ foreach name, parts : unit_tests
   endif
 endforeach
 
-# As docs/testing.md has it, but for sanitizers, with which `annulus` is not built.
+# As docs/internals/testing.md has it, but for sanitizers, with which `annulus` is not built.
 test('sim_seeds', sanitized ? annulus_sim : annulus,
      args: sanitized ? ['--seeds', '1..20'] : ['sim', '--seeds', '1..80'], depends: annulus_sim,
      suite: ['sim', 'asan'], timeout: 600)

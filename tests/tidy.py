@@ -23,7 +23,7 @@ LAYERS = {
     "node": ["dataplane", "consensus", "statemachine", "recovery", "proxy", "node"],
 }
 # The headers that programs are offered: those that the manual or an example has ever named for
-# them, and the earlier paths of some. docs/embedding.md says what is promised.
+# them, and the earlier paths of some. docs/embedding/services.md says what is promised.
 OFFERED = {
     "annulus": "client cluster main service testing",
     "dataplane": "hash",

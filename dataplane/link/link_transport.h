@@ -1,5 +1,5 @@
 // Reliable, paced links over a transport that carries single packets: UDP, DPDK or the simulator.
-// Roles see a Transport with long frames that are rarely lost. docs/links.md explains the design.
+// Roles see a Transport with long frames that are rarely lost. See docs/internals/links.md.
 // Like the roles, the layer reads no clock and does no I/O of its own. One core owns it.
 #pragma once
 

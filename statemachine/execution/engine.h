@@ -1,6 +1,6 @@
 // The execution engine of a replica: a sequencer, which publishes the learner's deliveries in a
 // ring, and workers, which execute them and reply. It is the stage "worker", which runs the
-// sequencer and the first worker. docs/architecture.md describes the way of a command.
+// sequencer and the first worker. docs/internals/architecture.md describes the way of a command.
 #pragma once
 
 #include <atomic>

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """A web application that keeps its sessions and its cache behind the Redis port, with the settings
-of docs/applications.md as they stand there: its cache does all that it offers, and whoever is
+of docs/redis/applications.md as they stand there: its cache does all that it offers, and whoever is
 logged in stays so when the cluster is killed and started again from its directory.
 
 usage: applications.py ANNULUS django|node|php
@@ -37,7 +37,7 @@ def skip(reason):
 
 def settings(containing, port):
     """The one code block of the page that has these words, for this port and password."""
-    page = (HERE.parent.parent / "docs" / "applications.md").read_text()
+    page = (HERE.parent.parent / "docs/redis/applications.md").read_text()
     blocks = re.findall(r"(?:^(?: {4}.*)?\n)+", page, re.M)
     found = [block for block in blocks if containing in block]
     assert len(found) == 1, f"applications.md has {len(found)} code blocks with {containing!r}"
@@ -116,7 +116,7 @@ def install_node_packages(directory, packages):
 def node_command(directory, name, its_settings):
     """Copies a program next to the installed packages, with the settings in their place."""
     text = (HERE / name).read_text()
-    place = "// Here stand the settings of docs/applications.md.\n"
+    place = "// Here stand the settings of docs/redis/applications.md.\n"
     assert text.count(place) == 1
     Path(directory, name).write_text(text.replace(place, its_settings))
     return ["node", f"{directory}/{name}"]

@@ -4,7 +4,7 @@ import {setTimeout as sleep} from 'node:timers/promises'
 
 import {FlowProducer, Queue, QueueEvents, Worker} from 'bullmq'
 
-// Here stand the settings of docs/applications.md.
+// Here stand the settings of docs/redis/applications.md.
 
 // BullMQ reports a failed command as an event and carries on.
 const errors = []

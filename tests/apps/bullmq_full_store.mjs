@@ -4,7 +4,7 @@ import {setTimeout as sleep} from 'node:timers/promises'
 
 import {Queue, Worker} from 'bullmq'
 
-// Here stand the settings of docs/applications.md.
+// Here stand the settings of docs/redis/applications.md.
 
 const queue = new Queue('backlog', {connection, defaultJobOptions: {removeOnComplete: true}})
 let added = 0

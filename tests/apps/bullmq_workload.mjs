@@ -5,7 +5,7 @@ import {setTimeout as sleep} from 'node:timers/promises'
 
 import {Queue, Worker} from 'bullmq'
 
-// Here stand the settings of docs/applications.md.
+// Here stand the settings of docs/redis/applications.md.
 
 const report = (error) => console.error(error.message)
 const queue = new Queue('work', {connection}).on('error', report)

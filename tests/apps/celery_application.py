@@ -6,7 +6,7 @@ import time
 from celery import Celery, chain, chord, group
 
 app = Celery("shop")
-app.config_from_object("celeryconfig")  # the settings of docs/applications.md
+app.config_from_object("celeryconfig")  # the settings of docs/redis/applications.md
 WAIT = 60
 
 

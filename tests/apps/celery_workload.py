@@ -9,7 +9,7 @@ from kombu.exceptions import OperationalError
 from redis import RedisError
 
 app = Celery("workload")
-app.config_from_object("celeryconfig")  # the settings of docs/applications.md
+app.config_from_object("celeryconfig")  # the settings of docs/redis/applications.md
 # By default, the jobs of a broken connection return only after an hour.
 app.conf.broker_transport_options = {"visibility_timeout": 5}
 

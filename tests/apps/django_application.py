@@ -5,7 +5,7 @@ import time
 from wsgiref.simple_server import make_server
 
 import django
-import redis_settings  # those of docs/applications.md
+import redis_settings  # those of docs/redis/applications.md
 from django.conf import settings
 
 settings.configure(

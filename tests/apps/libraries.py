@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
-"""Runs a library that is built on Redis, unchanged and with the settings of docs/applications.md.
-Each library has a program next to this file that uses it and checks the results.
+"""Runs a library that is built on Redis, unchanged and with the settings of
+docs/redis/applications.md. Each library has a program next to this file that uses it and checks the
+results.
 
 usage: libraries.py ANNULUS|--redis-server LIBRARY     one of LIBRARIES below
 """

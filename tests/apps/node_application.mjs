@@ -10,7 +10,7 @@ import session from 'express-session'
 import {createClient} from 'redis'
 
 const app = express()
-// Here stand the settings of docs/applications.md.
+// Here stand the settings of docs/redis/applications.md.
 
 async function checkKeyv() {
   await keyv.set('a b', {list: [1, 'two']}, 1_500)

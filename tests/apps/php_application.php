@@ -6,7 +6,7 @@ function check(bool $holds, string $what): void {
 }
 
 function check_cache(): void {
-    require getenv('SETTINGS');  // those of docs/applications.md
+    require getenv('SETTINGS');  // those of docs/redis/applications.md
     $redis->setOption(Redis::OPT_PREFIX, 'cache:');
     $redis->setOption(Redis::OPT_SERIALIZER, Redis::SERIALIZER_PHP);
     $redis->setOption(Redis::OPT_SCAN, Redis::SCAN_RETRY);

@@ -5,7 +5,7 @@ import {setTimeout as sleep} from 'node:timers/promises'
 import {Redis} from 'ioredis'
 import {RateLimiterRedis, RateLimiterRes} from 'rate-limiter-flexible'
 
-// Here stand the settings of docs/applications.md.
+// Here stand the settings of docs/redis/applications.md.
 
 // A limiter rejects both for an exceeded limit and for an error of the store.
 const allowed = (attempt) => attempt.then(() => true, (reason) => {

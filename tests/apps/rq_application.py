@@ -7,7 +7,7 @@ from datetime import timedelta
 from redis import Redis
 from rq import Queue, Retry, Worker, get_current_job
 from rq.command import send_shutdown_command
-from rq_settings import REDIS_URL  # the settings of docs/applications.md
+from rq_settings import REDIS_URL  # the settings of docs/redis/applications.md
 
 
 def append(key, value):

@@ -2,7 +2,7 @@
 # sidekiq command with this file, and the file itself in another process.
 require 'sidekiq'
 require 'sidekiq/api'
-require './sidekiq_settings' # the settings of docs/applications.md
+require './sidekiq_settings' # the settings of docs/redis/applications.md
 
 class Append
   include Sidekiq::Worker

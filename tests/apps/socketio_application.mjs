@@ -11,7 +11,7 @@ import {io as connect} from 'socket.io-client'
 const next = (emitter, event) => new Promise((resolve) => emitter.once(event, resolve))
 
 async function startServer() {
-  // Here stand the settings of docs/applications.md.
+  // Here stand the settings of docs/redis/applications.md.
   const http = createServer().listen(0, '127.0.0.1')
   await once(http, 'listening')
   io.attach(http)

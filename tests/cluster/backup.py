@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """A cluster with two groups of replicas is backed up under load, and restored at other addresses
 with other members. The restored cluster has exactly the state of one instance, with everything that
-was acknowledged before the backup began. The commands of docs/backup.md are typed as they stand.
+was acknowledged before the backup began. The commands of docs/operating/backup.md are typed as they
+stand.
 
 usage: backup.py ANNULUS udp|memif memory|disk
 """
@@ -32,7 +33,7 @@ ROOT = Path(__file__).resolve().parents[2]
 sys.path.append(str(ROOT / "tests/install"))
 from page import Page  # noqa: E402
 
-PAGE = Page(ROOT, "docs/backup.md")
+PAGE = Page(ROOT, "docs/operating/backup.md")
 OLD_ID = "4711"
 FIXED = {f"fixed{i}": f"value{i}".encode().ljust(4_000, b".") for i in range(1_500)}
 SPREAD = [f"spread{i}" for i in range(16)]  # are written together, in all partitions

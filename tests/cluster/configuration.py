@@ -66,7 +66,7 @@ def config(annulus, verb, file, code=0):
 def documented():
     """Of each table the keys, and their defaults as they are written."""
     found = {table: {} for table in TABLES}
-    page = (DOCS / "configuration.md").read_text()
+    page = (DOCS / "operating/configuration.md").read_text()
     for heading, text in re.findall(r"^## (.*`\[.*)\n((?:(?!## ).*\n)*)", page, re.M):
         for line in re.findall(r"^\| `\w+` \|.*$", text, re.M):
             key, *cells = [cell.strip() for cell in line.strip("|").split(" |")]
@@ -92,7 +92,7 @@ def keys_are_the_programs(annulus, directory):
     assert known.keys() == set(TABLES), told
     for table in TABLES:
         assert known[table] == written[table].keys(), \
-            f"{table}: docs/configuration.md and the program differ in " \
+            f"{table}: docs/operating/configuration.md and the program differ in " \
             f"{known[table] ^ written[table].keys()}"
 
     file.write_text(SMALL)
@@ -115,8 +115,8 @@ def check(annulus, file):
 
 def processors_are_named(annulus, directory):
     """As for a server that has more of them than this machine: all are its first here."""
-    cores = re.search(r"^```toml\n(\[cores\]\n.*?)^```$", (DOCS / "machines.md").read_text(),
-                      re.M | re.S)[1]
+    cores = re.search(r"^```toml\n(\[cores\]\n.*?)^```$",
+                      (DOCS / "operating/machines.md").read_text(), re.M | re.S)[1]
     file = directory / "cores.toml"
     file.write_text((DOCS / "examples/servers-dpdk.toml").read_text() +
                     re.sub(r'"[\d,-]+"', '"0"', cores))

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""A cluster with the default of one partition gets four, as docs/runbooks.md says. Its partitions
-then move apart and together again, and after each move it is restored from a backup.
+"""A cluster with the default of one partition gets four, as docs/operating/runbooks.md says. Its
+partitions then move apart and together again, and after each move it is restored from a backup.
 
 usage: growth.py ANNULUS memory|disk
 """
@@ -17,7 +17,7 @@ ROOT = Path(__file__).resolve().parents[2]
 sys.path.append(str(ROOT / "tests/install"))
 from page import Page  # noqa: E402
 
-PAGE = Page(ROOT, "docs/runbooks.md")
+PAGE = Page(ROOT, "docs/operating/runbooks.md")
 BACKUP, REPARTITION = (command.replace("/var/backups/", "")
                        for command in PAGE.commands("Adding partitions"))
 SPLIT, MERGE = re.findall(r"^ {4}(annulus cluster move .*)$", PARTITIONS_PAGE.read_text(), re.M)

@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
-"""The example of docs/client.md, against a cluster of processes: Redis clients see its writes.
+"""The example of docs/embedding/client.md, against a cluster of processes: Redis clients see its
+writes.
 
 usage: kv_client.py ANNULUS KV_CLIENT
 """

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """A cluster grows from one group of replicas to three while clients write, by the command of
-docs/partitions.md. As on servers, each acceptor but one is reached over the network only.
+docs/operating/partitions.md. As on servers, each acceptor but one is reached over the network only.
 
 usage: move.py ANNULUS memory|disk
 """
@@ -20,7 +20,7 @@ import redis
 from nodes import Nodes, perform
 from processes import free_port
 
-PAGE = Path(__file__).resolve().parents[2] / "docs/partitions.md"
+PAGE = Path(__file__).resolve().parents[2] / "docs/operating/partitions.md"
 FOUNDERS = ["acceptor1", "acceptor2", "acceptor3", "replica1", "replica2", "proxy1"]
 JOINERS = {"replica3": [2, 3], "replica4": [2, 3], "replica5": [3]}
 KEYS = [f"key{i}" for i in range(2_000)]

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""Follows docs/runbooks.md on loopback, with docs/examples/servers-udp.toml. The commands are those
-of the page; the steps that it gives in prose, such as stopping a server, are done here.
+"""Follows docs/operating/runbooks.md on loopback, with docs/examples/servers-udp.toml. The commands
+are those of the page; the steps that it gives in prose, such as stopping a server, are done here.
 Acknowledged writes must survive every procedure except a restore, which must bring back exactly the
 backup.
 
@@ -27,7 +27,7 @@ ROOT = Path(__file__).resolve().parents[2]
 sys.path.append(str(ROOT / "tests/install"))
 from page import Page  # noqa: E402
 
-PAGE = Page(ROOT, "docs/runbooks.md")
+PAGE = Page(ROOT, "docs/operating/runbooks.md")
 DATA = "/var/lib/annulus"
 FILES = "/etc/annulus"
 BACKUP = "/var/backups/annulus"
@@ -138,7 +138,7 @@ def first_start(cluster):
     """Three servers form a cluster."""
     keygen, password, check_file, doctor, start, check = PAGE.commands("First start")
     cluster.type(keygen)
-    tls = Page(ROOT, "docs/tls.md")
+    tls = Page(ROOT, "docs/redis/access.md")
     script = [password.replace(FILES, "."), *tls.commands("Trying it")[:4],
               tls.commands("Client certificates")[0]]
     cluster.files(1).mkdir()
@@ -234,7 +234,8 @@ def stopped_directories(cluster):
 
 def upgrade(cluster):
     """The data survives a full stop. released_log.py covers the files of earlier releases."""
-    check_file, start, check = Page(ROOT, "docs/upgrading.md").commands("Upgrading from 0.1")
+    upgrading = Page(ROOT, "docs/operating/upgrading.md")
+    check_file, start, check = upgrading.commands("Upgrading from 0.1")
     cluster.shut_down(1, 2, 3)
     cluster.type(check_file, 1, 2, 3)
     cluster.type(start, 1, 2, 3)

@@ -20,7 +20,7 @@ ROOT = Path(__file__).resolve().parents[2]
 sys.path.append(str(ROOT / "tests/install"))
 from page import Page  # noqa: E402
 
-PAGE = Page(ROOT, "docs/security.md")
+PAGE = Page(ROOT, "docs/operating/security.md")
 SERVERS = ["server1", "server2", "server3"]
 
 

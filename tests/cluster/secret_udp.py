@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""Follows docs/security.md with docs/examples/servers-udp.toml on loopback, and makes the mistakes
-that an operator can make with a secret.
+"""Follows docs/operating/security.md with docs/examples/servers-udp.toml on loopback, and makes the
+mistakes that an operator can make with a secret.
 
 usage: secret_udp.py ANNULUS KV_CLIENT
 """

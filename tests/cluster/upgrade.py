@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
-"""Follows docs/upgrading.md with three servers and two releases that differ in their messages and
-in their results (two_releases.cc). Redis clients and a native client of the old release count all
-the while. None may see an error, and each must see every step: 1 before the upgrade, 2 after it.
+"""Follows docs/operating/upgrading.md with three servers and two releases that differ in their
+messages and in their results (two_releases.cc). Redis clients and a native client of the old
+release count all the while. None may see an error, and each must see every step: 1 before the
+upgrade, 2 after it.
 
 usage: upgrade.py TWO_RELEASES disk|memory
 """
@@ -24,7 +25,7 @@ from runbooks import ROOT, Page, RedisClients, Servers
 from telemetry import states_agree
 from waiting import eventually
 
-WAIT, START, UPGRADE = Page(ROOT, "docs/upgrading.md").commands("Rolling upgrade")
+WAIT, START, UPGRADE = Page(ROOT, "docs/operating/upgrading.md").commands("Rolling upgrade")
 REPLICAS = ["replica1", "replica2", "replica3"]
 OLD, NEW = 3, 4  # kNewestLevel and kTestLevel of consensus/versions.h
 

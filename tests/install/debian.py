@@ -2,8 +2,8 @@
 """The Debian packages, made from this build, on a machine that has nothing else: they are installed
 and used by the commands that the documentation has, as they are typed there. A cluster from the
 example configuration runs as services, with a web application behind it; then those of
-docs/running.md; then a service of one's own on three machines. tests/qemu/ types those that need a
-port for DPDK.
+docs/operating/running.md; then a service of one's own on three machines. tests/qemu/ types those
+that need a port for DPDK.
 
 usage: debian.py BUILD_DIRECTORY SOURCE_DIRECTORY
 """
@@ -78,7 +78,7 @@ class Services:
 
 
 def serve_application(machine, source):
-    """Django with its sessions and its cache in the cluster, as docs/applications.md says."""
+    """Django with its sessions and its cache in the cluster, as docs/redis/applications.md says."""
     sys.path.insert(0, f"{source}/tests/apps")
     import applications
     told = Path(machine.root, "etc/default/annulus").read_text()
@@ -103,12 +103,13 @@ def main():
     assert made.returncode == 0, "tools/package fails"
     check_packages(packages.glob("*.deb"))
     shutil.copytree(packages, machine.home / "build/packages")
-    for command in Page(source, "docs/install.md").commands("Debian packages"):
+    for command in Page(source, "docs/operating/install.md").commands("Debian packages"):
         if command != "tools/package":
             machine.run(command)
     machine.run("apt-get install python3-django-redis redis-tools librte-net-memif23")
 
-    running, servers = Page(source, "docs/running.md"), Page(source, "docs/machines.md")
+    running = Page(source, "docs/operating/running.md")
+    servers = Page(source, "docs/operating/machines.md")
     several = Path(source, "docs/examples/servers-udp.toml").read_text()
     machine.boot(*sorted(set(re.findall(r'address = "(.*):', several))))
     follow(machine, running.commands("As services"))
@@ -124,7 +125,7 @@ def main():
     several = several.replace("[[acceptors]]\n", "[[acceptors]]\nlog_mb = 16\n")  # It is in memory.
     (machine.home / "cluster.toml").write_text(several)
     follow(machine, others, several)
-    follow(machine, Page(source, "docs/monitoring.md").commands("Cluster status"))
+    follow(machine, Page(source, "docs/operating/monitoring.md").commands("Cluster status"))
     password = Path(machine.root, "etc/annulus/redis-password").read_bytes().strip()
     ask(b"SET k v\r\n", b"+OK\r\n", "10.0.0.1", password)
     machine.stop()  # and once through a driver of DPDK that the package recommends
@@ -132,12 +133,12 @@ def main():
     ask(b"SET k v\r\n", b"+OK\r\n")
     follow(machine, running.commands("On a laptop"))
     follow(machine, running.commands("Members"))
-    follow(machine, Page(source, "docs/redis.md").commands("Passwords"))
+    follow(machine, Page(source, "docs/redis/commands.md").commands("Passwords"))
     machine.run("ln -s /usr/bin/annulus build/annulus")  # as after a build
     follow(machine, Page(source, "README.md").commands("Start")[2:])
     machine.stop()
 
-    page = Page(source, "docs/embedding.md")
+    page = Page(source, "docs/embedding/services.md")
     own = re.sub(r'\[\[proxies\]\][^[]*|, "proxy\d"', "", several)
     own = own.replace("/var/lib/annulus", "/var/lib/seats")
     own += page.file("On several machines")

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Installs the build into an empty directory, and does there what docs/embedding.md says: every
-command of that page, in its order. Also, that its code is that of the examples, that the public
-headers mix with all others and with macros of one's own, and that CMake finds them; that
+"""Installs the build into an empty directory, and does there what docs/embedding/services.md says:
+every command of that page, in its order. Also, that its code is that of the examples, that the
+public headers mix with all others and with macros of one's own, and that CMake finds them; that
 compatible.cc compiles and links; and that the examples of earlier releases still work. Those are
 kept unchanged in released/, as `git archive` wrote them.
 
@@ -120,7 +120,8 @@ def headers_mix(installed):
 
 
 def jemalloc_is_optional(installed: Installed) -> None:
-    """Programs get it, unless they opt out as docs/install.md says. Runs after headers_mix()."""
+    """Programs get it, unless they opt out as docs/operating/install.md says.
+    Runs after headers_mix()."""
     installed.run("ldd cmake/headers | grep libjemalloc")
     installed.run("cmake -B cmake -DANNULUS_JEMALLOC=OFF . >cmake.log; cmake --build cmake "
                   ">cmake.log; cmake/headers; ! ldd cmake/headers | grep libjemalloc")
@@ -160,7 +161,7 @@ def released_examples_work(source: str, installed: Installed) -> None:
     unpack_examples(source, "4893782", installed)
     installed.run("c++ -std=c++20 counter.cc $(pkg-config --cflags --libs annulus); ./a.out")
     tree = unpack_examples(source, "06c1935", installed)
-    follow(tree / "docs/embedding.md", installed)
+    follow(tree / "docs/embedding/services.md", installed)
     # The order book is a service without a program.
     installed.run(f"c++ -std=c++20 -c -I{tree} {tree}/statemachine/examples/order_book.cc "
                   "$(pkg-config --cflags annulus)")
@@ -170,7 +171,7 @@ def main():
     build, source = sys.argv[1:3]
     with tempfile.TemporaryDirectory(prefix="annulus-install-") as place:
         installed = Installed(build, source, place)
-        page = Path(source, "docs/embedding.md")
+        page = Path(source, "docs/embedding/services.md")
         shows_examples(page, Path(source, "tools/example"))
         follow(page, installed)
         older_standard_is_one_error(installed)

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Moves keys of every type and encoding from Debian's redis-server to Annulus and back, with the
-commands of docs/migrating.md, and with MIGRATE, DUMP and RESTORE. It also tries what can go wrong.
+commands of docs/redis/migrating.md, and with MIGRATE, DUMP and RESTORE. It also tries what can go
+wrong.
 
 usage: redis_migration.py ANNULUS
 """
@@ -28,7 +29,7 @@ sys.path += [str(ROOT / "tests/install"), str(ROOT / "tests/cluster")]
 from page import Page  # noqa: E402
 from waiting import eventually  # noqa: E402
 
-PAGE = Page(ROOT, "docs/migrating.md")
+PAGE = Page(ROOT, "docs/redis/migrating.md")
 ANNULUS = os.path.abspath(sys.argv[1])
 REDIS_OPTIONS = ["--bind", "127.0.0.1", "--save", "", "--enable-debug-command", "local",
                  "--repl-diskless-sync-delay", "0", "--sanitize-dump-payload", "yes"]

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""TLS on the Redis port, with redis-cli and Python clients. The commands of docs/tls.md are typed
-as they stand, and make the certificates that the other checks use.
+"""TLS on the Redis port, with redis-cli and Python clients. The commands of docs/redis/access.md
+are typed as they stand, and make the certificates that the other checks use.
 
 usage: redis_tls.py ANNULUS
 """
@@ -28,7 +28,7 @@ sys.path += [str(ROOT / "tests/install"), str(ROOT / "tests/cluster")]
 from page import Page  # noqa: E402
 from waiting import eventually  # noqa: E402
 
-PAGE = Page(ROOT, "docs/tls.md")
+PAGE = Page(ROOT, "docs/redis/access.md")
 TRYING = PAGE.commands("Trying it")
 VARIABLES = "".join(f"{command}\n" for command in TRYING if re.match(r"[A-Z]+=", command))
 ANNULUS = os.path.abspath(sys.argv[1])

@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Three servers on DPDK's drivers for e1000e, virtio and vmxnet3, in one QEMU guest. They are
-installed from the Debian package and started by systemd, by the commands of docs/machines.md. While
-clients write through all three, each server is killed, and each loses its link; then they move to
-uio, AF_XDP and AF_PACKET. No acknowledged write may be lost.
+installed from the Debian package and started by systemd, by the commands of
+docs/operating/machines.md. While clients write through all three, each server is killed, and each
+loses its link; then they move to uio, AF_XDP and AF_PACKET. No acknowledged write may be lost.
 
 usage: servers.py BUILD_DIRECTORY | PACKAGE.deb
 """
@@ -52,7 +52,7 @@ def install(built, page):
                        stdout=subprocess.DEVNULL)
     # As on any Debian, apt installs what packages recommend.
     machine.run("echo 'APT::Install-Recommends \"true\";' >/etc/apt/apt.conf.d/99recommends")
-    for command in Page(SOURCE, "docs/install.md").commands("Debian packages"):
+    for command in Page(SOURCE, "docs/operating/install.md").commands("Debian packages"):
         if "/annulus_" in command:
             machine.run(command, PATIENCE_SECONDS)
     for command in page.commands("Network cards"):
@@ -233,7 +233,7 @@ def main():
     if missing:
         skip(f"this machine has no {', '.join(missing)}")
     isolate()
-    page = Page(SOURCE, "docs/machines.md")
+    page = Page(SOURCE, "docs/operating/machines.md")
     guest = Guest(install(Path(sys.argv[1]).resolve(), page), PORTS.values())
     say("the guest has booted")
     try:

@@ -1,6 +1,7 @@
-# Alert rules for Prometheus; docs/monitoring.md says what each means, and what to do. One job of the
-# scrape configuration, whose name begins with "annulus", is one cluster. The rules that look for
-# something missing start from the job's targets, so that they also fire when no series is left.
+# Alert rules for Prometheus; docs/operating/monitoring.md says what each means, and what to do. One
+# job of the scrape configuration, whose name begins with "annulus", is one cluster. The rules that
+# look for something missing start from the job's targets, so that they also fire when no series is
+# left.
 groups:
   - name: annulus
     rules:

@@ -1,5 +1,5 @@
 // `annulus cluster upgrade`: raises the feature level and the services' versions to what all
-// members support (docs/upgrading.md).
+// members support (docs/operating/upgrading.md).
 #pragma once
 
 #include <nlohmann/json_fwd.hpp>
