@@ -15,20 +15,20 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 TYPISTS = [ROOT / "tests/install/debian.py", ROOT / "tests/qemu/servers.py",
-           ROOT / "tests/cluster/backup.py",
-           ROOT / "tests/cluster/growth.py",
-           ROOT / "tests/cluster/secret_cluster.py",
+           ROOT / "tests/cluster/operations/backup.py",
+           ROOT / "tests/cluster/membership/growth.py",
+           ROOT / "tests/cluster/network/secret_cluster.py",
            ROOT / "tests/proxy/redis_migration.py",
            ROOT / "tests/proxy/redis_tls.py",
-           ROOT / "tests/cluster/runbooks.py",
-           ROOT / "tests/cluster/upgrade.py"]
+           ROOT / "tests/cluster/operations/runbooks.py",
+           ROOT / "tests/cluster/operations/upgrade.py"]
 FOLLOWED = ["services.md"]  # from its first command to its last, by tests/install/install.py
 CODE = r"^ {4}(?: {3})?"  # A code block is indented by three more inside a numbered list.
 COMMAND = CODE + r"(?:build/)?annulus (.*)$"
 OPTION = r"--[a-z][\w-]*"
 # By page and heading: code blocks that the former leave out, and what becomes of them instead.
 ELSEWHERE = {
-    ("README.md", "Over DPDK, without a NIC"): "by tests/cluster/readme_dpdk.py",
+    ("README.md", "Over DPDK, without a NIC"): "by tests/cluster/network/readme_dpdk.py",
     ("docs/redis/applications.md", "Job queues"): "settings, used by tests/apps/libraries.py",
     ("docs/redis/applications.md", "Messaging and rate limits"): "settings, used by libraries.py",
     ("docs/redis/applications.md", "Sessions and caches"): "settings, used by applications.py",
@@ -36,8 +36,8 @@ ELSEWHERE = {
     ("docs/operating/install.md", "Installing"): "what is tested was built so",
     ("docs/operating/install.md", "What is installed"): "by install.py, into its own directory",
     ("docs/operating/partitions.md", "Partitions"): "by the test redis_differential_partitions",
-    ("docs/operating/partitions.md", "Moving partitions"): "by tests/cluster/move.py, as it stands",
-    ("docs/operating/partitions.md", "Merging groups"): "by tests/cluster/merge.py, as it stands",
+    ("docs/operating/partitions.md", "Moving partitions"): "by tests/cluster/membership/move.py",
+    ("docs/operating/partitions.md", "Merging groups"): "by tests/cluster/membership/merge.py",
     ("docs/internals/testing.md", "Testing"): "runs this test",
     ("docs/internals/testing.md", "Simulator"): "by the tests sim_*",
     ("docs/internals/testing.md", "Chaos"): "by the tests chaos_*, for seconds",

@@ -46,19 +46,21 @@ foreach name, seed : {'dead_replier': '100212830', 'power_cut_after_skip': '2059
 endforeach
 test('sim_determinism', annulus_sim, args: ['--twice', '7'], suite: 'sim', timeout: 300)
 
+# The Python tests below import tests/harness.
+python_env = {'PYTHONPATH': meson.current_source_dir()}
 subdir('cluster')
 foreach name : ['redis_connections', 'redis_differential']
   test(name, python, args: [files('proxy' / name + '.py'), annulus, 'dev', '--port', '{port}'],
-       suite: 'cluster', is_parallel: name != 'redis_connections', timeout: 300)
+       suite: 'cluster', is_parallel: name != 'redis_connections', timeout: 300, env: python_env)
 endforeach
 test('redis_differential_partitions', python,
      args: [files('proxy/redis_differential.py'), annulus, 'dev', '--port', '{port}',
             '--partitions', '4'],
-     suite: 'cluster', timeout: 300)
+     suite: 'cluster', timeout: 300, env: python_env)
 foreach name, options : {'': [], '_workers': ['--workers', '0-1'], '_partitions': ['--partitions', '4']}
   test('redis_families' + name, python,
        args: [files('proxy/redis_families.py'), '--', annulus, 'dev', '--port', '{port}'] + options,
-       suite: 'cluster', timeout: 600)
+       suite: 'cluster', timeout: 600, env: python_env)
 endforeach
 foreach name, options : {
   '': [],
@@ -67,26 +69,29 @@ foreach name, options : {
 } + (dpdk.found() ? {'_memif': ['--processes', '--transport', 'memif', '--dir', '{directory}']} : {})
   test('redis_large' + name, python,
        args: [files('proxy/redis_large.py'), annulus, 'dev', '--port', '{port}'] + options,
-       suite: 'cluster', is_parallel: false, timeout: 300)
+       suite: 'cluster', is_parallel: false, timeout: 300, env: python_env)
 endforeach
 test('redis_restarts', python, args: [files('proxy/redis_restarts.py'), annulus],
-     suite: 'cluster', is_parallel: false, timeout: 900)
+     suite: 'cluster', is_parallel: false, timeout: 900, env: python_env)
 test('redis_migration', python, args: [files('proxy/redis_migration.py'), annulus],
-     suite: 'cluster', timeout: 600)
+     suite: 'cluster', timeout: 600, env: python_env)
 test('redis_full_store', find_program('/usr/bin/python3', 'python3'),
-     args: [files('proxy/redis_full_store.py'), annulus], suite: 'cluster', timeout: 300)
+     args: [files('proxy/redis_full_store.py'), annulus], suite: 'cluster', timeout: 300,
+     env: python_env)
 test('redis_tls', python, args: [files('proxy/redis_tls.py'), annulus], suite: 'cluster',
-     timeout: 300)
+     timeout: 300, env: python_env)
 foreach name : ['django', 'node', 'php']
   test('application_' + name, python,
-       args: [files('apps/applications.py'), annulus, name], suite: 'cluster', timeout: 120)
+       args: [files('apps/applications.py'), annulus, name], suite: 'cluster', timeout: 120,
+       env: python_env)
 endforeach
 foreach name : ['bullmq', 'bullmq_full_store', 'celery', 'rq', 'sidekiq', 'socketio', 'rate_limiter']
   test('application_' + name, python,
-       args: [files('apps/libraries.py'), annulus, name], suite: 'cluster', timeout: 400)
+       args: [files('apps/libraries.py'), annulus, name], suite: 'cluster', timeout: 400,
+       env: python_env)
 endforeach
 test('application_job_failures', python, args: [files('apps/job_failures.py'), annulus],
-     suite: 'cluster', is_parallel: false, timeout: 900)
+     suite: 'cluster', is_parallel: false, timeout: 900, env: python_env)
 
 subdir('install')
 subdir('qemu')

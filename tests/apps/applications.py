@@ -19,9 +19,10 @@ import urllib.parse
 import urllib.request
 from pathlib import Path
 
+from harness.ports import free_port
+from harness.servers import SKIPPED, Connection
+
 HERE = Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parent / "proxy"))
-from servers import SKIPPED, Connection, free_port  # noqa: E402
 
 PASSWORD = 'ä b@c:d/e?f#g&h=i%20+"'
 USER = "Zoë van der Meer; \"Q\""

@@ -15,15 +15,14 @@ import tempfile
 from contextlib import ExitStack
 from pathlib import Path
 
-from applications import (HERE, PASSWORD, Connection, free_port, install_node_packages,
-                          node_command, settings)
+from applications import PASSWORD, install_node_packages, node_command, settings
+from cluster.faults.failover import coordinator
+from cluster.storage.durable import NODES, Processes, create, wait_for_files
+from harness.ports import free_port
+from harness.servers import Connection
+from harness.telemetry import show_logs, snapshots
+from harness.waiting import eventually, kill_and_wait
 from libraries import PACKAGES, PYTHON, Program, RedisServer, require_python_package
-
-sys.path.insert(0, str(HERE.parent / "cluster"))
-from durable import NODES, Processes, create, wait_for_files  # noqa: E402
-from failover import coordinator  # noqa: E402
-from telemetry import show_logs, snapshots  # noqa: E402
-from waiting import eventually, kill_and_wait  # noqa: E402
 
 WORKLOADS = ("bullmq", "celery")
 CELERY_PREFETCH = 8  # Two processes reserve four jobs each.

@@ -15,8 +15,9 @@ import tempfile
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
-from applications import (HERE, PASSWORD, Cluster, free_port, install_node_packages, node_command,
-                          settings, skip)
+from applications import (HERE, PASSWORD, Cluster, install_node_packages, node_command, settings,
+                          skip)
+from harness.ports import free_port
 
 PACKAGES = HERE / "library_packages.json"
 PYTHON = "/usr/bin/python3"  # Debian's packages belong to Debian's own interpreter.

@@ -16,8 +16,9 @@ import sys
 import tomllib
 from pathlib import Path
 
-from fresh_machine import MEMORY, FreshMachine, isolate
-from page import Page
+from apps import applications
+from harness.fresh_machine import MEMORY, FreshMachine, isolate
+from harness.page import Page
 
 SERVES = ("ready\n", ": waits ")
 
@@ -79,8 +80,6 @@ class Services:
 
 def serve_application(machine, source):
     """Django with its sessions and its cache in the cluster, as docs/redis/applications.md says."""
-    sys.path.insert(0, f"{source}/tests/apps")
-    import applications
     told = Path(machine.root, "etc/default/annulus").read_text()
     applications.PASSWORD = told.strip().removeprefix("ANNULUS_PASSWORD=")
     settings = applications.settings("CACHES = ", 6379)

@@ -9,7 +9,7 @@ import shutil
 import sys
 from pathlib import Path
 
-from fresh_machine import FreshMachine, isolate
+from harness.fresh_machine import FreshMachine, isolate
 
 BUILD_SECONDS = 3000
 

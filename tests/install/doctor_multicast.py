@@ -13,9 +13,8 @@ import sys
 import tempfile
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "cluster"))
-from namespaces import DEVICES, in_namespace
-from waiting import eventually
+from harness.namespaces import DEVICES, in_namespace
+from harness.waiting import eventually
 
 
 def configuration(transport, directory):

@@ -1,17 +1,19 @@
 test('packages', python,
      args: [files('packages.py'), meson.project_source_root()], suite: 'install',
-     timeout: 900)
+     timeout: 900, env: python_env)
 test('install', python, args: [files('install.py'), meson.project_build_root(),
                                meson.project_source_root()],
-     depends: [annulus, annulus_bench, annulus_sim, libannulus], suite: 'install', timeout: 600)
+     depends: [annulus, annulus_bench, annulus_sim, libannulus], suite: 'install', timeout: 600,
+     env: python_env)
 test('debian', python, args: [files('debian.py'), meson.project_build_root(),
                               meson.project_source_root()],
-     depends: [annulus, annulus_bench, annulus_sim, libannulus], suite: 'install', timeout: 900)
+     depends: [annulus, annulus_bench, annulus_sim, libannulus], suite: 'install', timeout: 900,
+     env: python_env)
 test('debian13', python, args: [files('debian13.py'), meson.project_source_root()],
-     suite: 'install', timeout: 3600)
+     suite: 'install', timeout: 3600, env: python_env)
 netns = find_program('../cluster/netns.sh')
 foreach transport, kernel : {'udp': '1 2 3'} + (dpdk.found() ? {'dpdk': '4'} : {})
   test('doctor_multicast_' + transport, netns,
        args: ['--kernel', kernel, '4', '1500', python.full_path(), files('doctor_multicast.py'),
-              annulus, transport], suite: 'cluster', timeout: 300)
+              annulus, transport], suite: 'cluster', timeout: 300, env: python_env)
 endforeach

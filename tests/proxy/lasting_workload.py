@@ -5,10 +5,10 @@ import re
 from contextlib import ExitStack, contextmanager
 
 from families import Command, Draw
+from harness.servers import Connection
+from harness.waiting import eventually
 from redis_families import PIPELINE, all_families
 from server_pair import ServerPair
-from servers import Connection
-from waiting import eventually
 
 OWN_DATABASE = 3  # The families neither use nor flush it.
 TAGS_PER_PARTITION = 2

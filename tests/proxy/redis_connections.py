@@ -14,7 +14,7 @@ import sys
 import threading
 import time
 
-from servers import Connection, encode, proxy_server
+from harness.servers import Connection, encode, proxy_server
 
 MANY = 2_000
 CHECKS = []

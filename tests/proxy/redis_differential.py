@@ -11,7 +11,7 @@ import re
 import sys
 import time
 
-from servers import Connection, encode, proxy_server, redis_server
+from harness.servers import Connection, encode, proxy_server, redis_server
 
 BIG = "v" * 30_000
 

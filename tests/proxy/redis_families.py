@@ -13,7 +13,7 @@ import sys
 from pathlib import Path
 
 from families import Draw, parse_reply
-from servers import Connection, Server, encode, proxy_server, redis_server
+from harness.servers import Connection, Server, encode, proxy_server, redis_server
 
 PIPELINE = 50
 

@@ -7,12 +7,10 @@ usage: redis_full_store.py ANNULUS
 import subprocess
 import sys
 import tempfile
-from pathlib import Path
 
 import redis
 
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "cluster"))
-from processes import free_port
+from harness.ports import free_port
 
 
 def fill(client, *command):

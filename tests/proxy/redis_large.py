@@ -8,7 +8,7 @@ import os
 import sys
 import time
 
-from servers import Connection, encode, proxy_server
+from harness.servers import Connection, encode, proxy_server
 
 MIB = 1 << 20
 VALUE = os.urandom(16 * MIB)

@@ -21,13 +21,12 @@ from contextlib import suppress
 from pathlib import Path
 
 from families import parse_reply
+from harness import ROOT
+from harness.page import Page
+from harness.ports import free_port
+from harness.servers import SKIPPED, Connection, Server, encode
+from harness.waiting import eventually
 from redis_tls import running
-from servers import SKIPPED, Connection, Server, encode, free_port
-
-ROOT = Path(__file__).resolve().parents[2]
-sys.path += [str(ROOT / "tests/install"), str(ROOT / "tests/cluster")]
-from page import Page  # noqa: E402
-from waiting import eventually  # noqa: E402
 
 PAGE = Page(ROOT, "docs/redis/migrating.md")
 ANNULUS = os.path.abspath(sys.argv[1])

@@ -8,16 +8,14 @@ usage: redis_restarts.py ANNULUS [SEED]
 
 import os
 import sys
-from pathlib import Path
 
-sys.path.append(str(Path(__file__).resolve().parent.parent / "cluster"))
-from data_cluster import DataCluster  # noqa: E402
-from lasting_workload import KINDS, LARGE_BYTES_MIN, LastingWorkload  # noqa: E402
-from nodes import perform  # noqa: E402
-from server_pair import compare_contents  # noqa: E402
-from servers import SKIPPED, redis_server  # noqa: E402
-from telemetry import counter, gauge, snapshots, states_agree  # noqa: E402
-from waiting import eventually  # noqa: E402
+from harness.data_cluster import DataCluster
+from harness.nodes import perform
+from harness.servers import SKIPPED, redis_server
+from harness.telemetry import counter, gauge, snapshots, states_agree
+from harness.waiting import eventually
+from lasting_workload import KINDS, LARGE_BYTES_MIN, LastingWorkload
+from server_pair import compare_contents
 
 GROUPS = (("replica1", "replica2"), ("replica3", "replica4"))
 REPLICAS = [name for group in GROUPS for name in group]

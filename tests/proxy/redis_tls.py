@@ -21,12 +21,11 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from servers import SKIPPED, Connection, encode, free_port
-
-ROOT = Path(__file__).resolve().parents[2]
-sys.path += [str(ROOT / "tests/install"), str(ROOT / "tests/cluster")]
-from page import Page  # noqa: E402
-from waiting import eventually  # noqa: E402
+from harness import ROOT
+from harness.page import Page
+from harness.ports import free_port
+from harness.servers import SKIPPED, Connection, encode
+from harness.waiting import eventually
 
 PAGE = Page(ROOT, "docs/redis/access.md")
 TRYING = PAGE.commands("Trying it")

@@ -4,8 +4,8 @@ same replies; and the comparison of everything that the two servers hold."""
 from families import Command, unordered, unordered_pairs
 from families.sorted_sets import without_minus_zero
 from families.streams import masked_info
+from harness.servers import Connection
 from redis_families import first_difference, receive, send
-from servers import Connection
 
 DATABASES = 16
 # The families' absolute expiry times are later than this, and their relative ones are earlier.

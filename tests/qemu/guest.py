@@ -10,7 +10,7 @@ import shutil
 import socket
 import subprocess
 
-from fresh_machine import MEMORY, leave_network
+from harness.fresh_machine import MEMORY, leave_network
 
 TOOLS = ("mke2fs", "qemu-system-x86_64")
 # Card k (from 1) is at PCI address 0000:0k:00.0, alone in its IOMMU group.

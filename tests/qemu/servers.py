@@ -16,12 +16,11 @@ import sys
 import time
 from pathlib import Path
 
-SOURCE = Path(__file__).resolve().parent.parent.parent
-sys.path[:0] = [str(SOURCE / "tests/install"), str(SOURCE / "tests/cluster")]
-from fresh_machine import FreshMachine, isolate, skip
 from guest import CARDS, CLIENT_ADDRESS, TOOLS, Guest
-from page import Page
-from waiting import eventually
+from harness import ROOT
+from harness.fresh_machine import FreshMachine, isolate, skip
+from harness.page import Page
+from harness.waiting import eventually
 from writers import Writer, redis_cli
 
 CONFIG = "/etc/annulus/cluster.toml"
@@ -48,11 +47,11 @@ def install(built, page):
     if built.is_file():
         shutil.copy(built, packages / "annulus_given.deb")
     else:
-        subprocess.run([SOURCE / "tools/package", built, packages], check=True,
+        subprocess.run([ROOT / "tools/package", built, packages], check=True,
                        stdout=subprocess.DEVNULL)
     # As on any Debian, apt installs what packages recommend.
     machine.run("echo 'APT::Install-Recommends \"true\";' >/etc/apt/apt.conf.d/99recommends")
-    for command in Page(SOURCE, "docs/operating/install.md").commands("Debian packages"):
+    for command in Page(ROOT, "docs/operating/install.md").commands("Debian packages"):
         if "/annulus_" in command:
             machine.run(command, PATIENCE_SECONDS)
     for command in page.commands("Network cards"):
@@ -233,7 +232,7 @@ def main():
     if missing:
         skip(f"this machine has no {', '.join(missing)}")
     isolate()
-    page = Page(SOURCE, "docs/operating/machines.md")
+    page = Page(ROOT, "docs/operating/machines.md")
     guest = Guest(install(Path(sys.argv[1]).resolve(), page), PORTS.values())
     say("the guest has booted")
     try:

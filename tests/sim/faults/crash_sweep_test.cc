@@ -139,7 +139,8 @@ class ClusterScenario final : public NetworkObserver {
   bool is_fetching_ = false;
 };
 
-/// A file of a cluster that the release 06c1935 ran. See tests/cluster/released_checkpoints.py.
+/// A file of a cluster that the release 06c1935 ran. See
+/// tests/cluster/storage/released_checkpoints.py.
 std::shared_ptr<Platter> released_file(const std::string& path, std::uint64_t blocks) {
   const std::string command =
       "tar -xOf tests/cluster/released/checkpoint_3_partitions_1.tar.xz --occurrence ./" + path;

@@ -1,0 +1,193 @@
+#!/usr/bin/env python3
+"""Blocking pops and pub/sub over two proxies, while the coordinator and then a replica are killed.
+Every element is taken exactly once, and every subscriber gets every message once and in order.
+
+The cluster has a secret. With `partitions` it has two of them, and otherwise two workers.
+
+usage: waiting_clients.py ANNULUS [partitions]
+"""
+
+import os
+import statistics
+import subprocess
+import sys
+import threading
+import time
+
+from cluster.faults.failover import coordinator
+from harness.nodes import CLUSTER, Nodes, perform
+from harness.ports import free_port
+from harness.redis_nodes import Client
+from harness.waiting import eventually
+
+QUEUES = [f"queue{number}" for number in range(6)]
+
+
+class TwoProxies(Nodes):
+    def __init__(self, annulus, partitions, mtu=1500, deadline_ms=5000):
+        self.partitions, self.mtu, self.deadline_ms = partitions, mtu, deadline_ms
+        self.listen = {"proxy1": free_port(), "proxy2": free_port()}
+        super().__init__(annulus)
+        for name in ("proxy1", "proxy2", *(["replica3", "replica4"] if partitions > 1 else [])):
+            self.ports[name] = free_port()
+        subprocess.run([annulus, "keygen", str(self.directory / "secret")], check=True,
+                       stdout=subprocess.DEVNULL)
+        for name in self.ports:
+            self.configure(name)
+
+    def configure(self, name):
+        text = (f'[cluster]\nid = {CLUSTER}\ndissemination = "fanout"\nsecret_file = "secret"\n'
+                f'partitions = {self.partitions}\nmtu = {self.mtu}\n'
+                f'[process]\nruntime = "{self.directory}"\nidle = "sleep"\n')
+        cpus = sorted(os.sched_getaffinity(0))[:2]
+        if self.partitions == 1 and name.startswith("replica"):
+            text += f'[cores]\nworker = "{",".join(map(str, cpus))}"\n'
+        for number, (node, port) in enumerate(self.ports.items(), 1):
+            table = "proxies" if node in self.listen else node[:-1] + "s"
+            text += f'[[{table}]]\nname = "{node}"\nid = {number}\naddress = "127.0.0.1:{port}"\n'
+            if node in self.listen:
+                text += f'listen = "127.0.0.1:{self.listen[node]}"\n'
+                text += f"command_deadline_ms = {self.deadline_ms}\n"
+            if table == "replicas" and self.partitions > 1:
+                text += f"partitions = [{(int(node[-1]) - 1) // 2}]\n"
+        self.path(name).write_text(text)
+
+    def client(self, number):
+        return Client(self.listen[f"proxy{number % 2 + 1}"], timeout=120)
+
+
+def words_of(reply):
+    """The strings of a flat array, none of which has a line end."""
+    assert reply.startswith("*"), reply
+    return reply.split("\r\n")[2::2]
+
+
+class Task(threading.Thread):
+    """Runs a function, and raises its failure in the thread that asks."""
+
+    def __init__(self, function, *arguments):
+        super().__init__(daemon=True)
+        self.work, self.error, self.results = lambda: function(self.results, *arguments), None, []
+        self.start()
+
+    def run(self):
+        try:
+            self.work()
+        except (OSError, AssertionError) as error:
+            self.error = error
+
+    def count(self):
+        if self.error is not None:
+            raise self.error
+        return len(self.results)
+
+    def finish(self):
+        self.join(120)
+        assert not self.is_alive(), "a client has not ended"
+        self.count()
+        return self.results
+
+
+def consume(taken, client, queue, timeout):
+    while True:
+        words = words_of(client("BLPOP", queue, timeout))
+        if words[1:] == ["end"]:
+            return
+        taken += words[1:]
+
+
+def listen(messages, client):
+    while (payload := words_of(client.reply().decode())[-1]) != "end":
+        messages.append(payload)
+
+
+def produce(outcomes, client, name, stopped):
+    """Notes for each number whether its element and its message were acknowledged."""
+    while not stopped.is_set():
+        text = f"{name}:{len(outcomes)}"
+        replies = client.pipeline([("RPUSH", QUEUES[len(outcomes) % len(QUEUES)], text),
+                                   ("PUBLISH", "news", text)])
+        outcomes.append([isinstance(reply, int) for reply in replies])
+        assert replies[1] == 4 or not outcomes[-1][1], f"{replies[1]} receivers"
+        time.sleep(0.005)
+
+
+def start(cluster):
+    """The cluster serves through both proxies."""
+    cluster.bootstrap()
+    for name in cluster.ports:
+        cluster.said(name, "\nready\n", seconds=90)
+    cluster.settle()
+
+
+def hints_cross_proxies(cluster):
+    """A push or a message through one proxy wakes a client of the other at once."""
+    with cluster.client(0) as sender, cluster.client(1) as waiter, cluster.client(1) as other:
+        other("SUBSCRIBE", "ping")
+        pops, messages = [], []
+        for queue in QUEUES * 2:
+            waiter.send(f"BLPOP {queue} 0\r\n".encode())
+            with cluster.client(1) as observer:
+                eventually("it blocks", lambda: observer.info("clients")["blocked_clients"] == "1")
+            for delays, receiver, command in ((pops, waiter, ("RPUSH", queue, "x")),
+                                              (messages, other, ("PUBLISH", "ping", "x"))):
+                assert sender(*command) == 1
+                begin = time.monotonic()
+                assert words_of(receiver.reply().decode())[-1] == "x"
+                delays.append(time.monotonic() - begin)
+        # Without hints each of them would take most of a second.
+        assert max(map(statistics.median, (pops, messages))) < 0.3, (pops, messages)
+
+
+def check_counts(what, got, outcomes, column):
+    """Whatever was acknowledged has arrived, and nothing has arrived twice."""
+    assert len(got) == len(set(got)), f"{what}: {len(got) - len(set(got))} arrived twice"
+    missing = {f"{name}:{number}" for name, its in enumerate(outcomes)
+               for number, outcome in enumerate(its) if outcome[column]} - set(got)
+    assert not missing, f"{what}: {len(missing)} are lost, such as {min(missing)}"
+
+
+def failovers_lose_nothing(cluster):
+    """Nothing is lost or repeated when the coordinator and a replica die."""
+    subscribers = [cluster.client(number) for number in range(4)]
+    for number, client in enumerate(subscribers):
+        client(*(("SUBSCRIBE", "news") if number < 2 else ("PSUBSCRIBE", "n*")))
+    listeners = [Task(listen, client) for client in subscribers]
+    consumers = [Task(consume, cluster.client(number), queue, timeout)
+                 for queue in QUEUES for number, timeout in enumerate((0, 0, 0.02))]
+    stopped = threading.Event()
+    producers = [Task(produce, cluster.client(number), number, stopped) for number in range(2)]
+
+    def progress():
+        for tasks in (consumers, listeners):
+            before = sum(task.count() for task in tasks)
+            eventually("the clients go on", lambda: all(each.count() for each in producers) and
+                       sum(task.count() for task in tasks) > before + 100)
+
+    progress()
+    cluster.kill(coordinator(cluster.annulus, str(cluster.directory)))
+    progress()
+    cluster.kill("replica1")
+    progress()
+    stopped.set()
+    outcomes = [producer.finish() for producer in producers]
+    with cluster.client(0) as client:
+        client("PUBLISH", "news", "end")
+        client.pipeline([("RPUSH", queue, "end", "end", "end") for queue in QUEUES])
+    check_counts("elements", [each for task in consumers for each in task.finish()], outcomes, 0)
+    messages = [listener.finish() for listener in listeners]
+    assert all(each == messages[0] for each in messages), "subscribers differ in their messages"
+    check_counts("messages", messages[0], outcomes, 1)
+    for name in "01":
+        numbers = [int(text[2:]) for text in messages[0] if text[0] == name]
+        assert numbers == sorted(numbers), "messages are out of order"
+    print(f"{len(messages[0])} elements and messages")
+
+
+def main():
+    cluster = TwoProxies(os.path.abspath(sys.argv[1]), 2 if sys.argv[2:] else 1)
+    return perform(cluster, start, hints_cross_proxies, failovers_lose_nothing)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

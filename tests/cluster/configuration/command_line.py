@@ -1,0 +1,131 @@
+#!/usr/bin/env python3
+"""What `annulus` answers to words that it does not know, and where it cannot do what it is asked:
+at once, and so that the answer can be followed.
+
+usage: command_line.py ANNULUS
+"""
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+
+from harness.ports import free_port
+
+NOBODY = 65_534
+
+
+def run(annulus, *words, **options):
+    done = subprocess.run([annulus, *words], text=True, capture_output=True, timeout=60,
+                          check=False, **options)
+    return done.returncode, done.stdout, done.stderr
+
+
+def refused(annulus, words, *told, **options):
+    code, _, errors = run(annulus, *words, **options)
+    assert code != 0 and all(each in errors for each in told), (words, code, errors)
+
+
+def near_names_are_told(annulus):
+    refused(annulus, ["dve"], "no subcommand 'dve'", "did you mean 'dev'?")
+    refused(annulus, ["config", "chekc", "x"], "did you mean 'check'?")
+    refused(annulus, ["bench", "failovr"], "did you mean 'failover'?")
+    refused(annulus, ["quite-different"], "no subcommand 'quite-different'", "dev, ")
+    refused(annulus, ["dev", "--prot", "7"], "not expected: --prot 7", "did you mean '--port'?")
+    refused(annulus, ["dev", "one", "two", "three"], "not expected: one two three;")
+    refused(annulus, ["sim", "--planted", "nothing"], "'nothing' is none of the defects")
+
+
+def help_and_version_are_given(annulus):
+    for words, told in (([], "Subcommands:"), (["dev"], "--log-mb"), (["cluster", "add"], "=10 ")):
+        code, said, _ = run(annulus, "help", *words)
+        assert code == 0 and told in said, (words, said)
+    code, said, _ = run(annulus, "--version")
+    assert code == 0, said
+    assert re.fullmatch(r"annulus \d+\.\d+\.\d+, commit \S+, feature levels? \d+( to \d+)?, "
+                        r"wire version \d+\n", said), said
+
+
+def one_node_is_shown_by_itself(annulus, directory):
+    config = f"{directory}/c.toml"
+    with open(config, "w") as file:
+        file.write('[cluster]\nid = 1\ntransport = "udp"\ndissemination = "fanout"\n'
+                   '[[services]]\nname = "kv"\n')
+        for number, table in enumerate(["acceptors", "replicas", "proxies"], 1):
+            file.write(f'[[{table}]]\nname = "{table}{number}"\nid = {number}\n'
+                       f'address = "127.0.0.1:{4_000 + number}"\n')
+            if table == "proxies":
+                file.write('listen = "127.0.0.1:5000"\n')
+    code, said, errors = run(annulus, "config", "show", config, "--name", "replicas2")
+    assert code == 0 and "replicas2" in said and "acceptors1" not in said, (said, errors)
+    refused(annulus, ["config", "show", config, "--name", "x"], "has no node 'x'", "acceptors1")
+
+
+def results_are_writable_before_the_run(annulus, directory):
+    nowhere = f"{directory}/missing/result"
+    environment = {**os.environ, "TMPDIR": directory}
+    refused(annulus, ["chaos", "--json", nowhere], "cannot be written", "with --json",
+            env=environment)
+    refused(annulus, ["bench", "failover", "--json", nowhere], "with --json")
+    if shutil.which("gnuplot"):
+        refused(annulus, ["bench", "failover", "--plot", nowhere], "with --plot")
+    refused(annulus, ["chaos", "--transport", "veth"], "--namespaces", env=environment)
+    left = [name for name in os.listdir(directory) if name.startswith("annulus-chaos")]
+    assert not left, left
+
+
+def short_file_is_no_fault_of_the_disk(annulus, directory):
+    with open(f"{directory}/short", "wb") as file:
+        file.write(b"x" * 5_000)
+    code, _, errors = run(annulus, "inspect", "log", f"{directory}/short")
+    assert code == 1 and "too short" in errors and "kernel" not in errors, errors
+
+
+def limited_address_space_is_told(annulus):
+    done = subprocess.run(["bash", "-c", 'ulimit -v 2000000; exec "$0" dev --port "$1"', annulus,
+                           str(free_port())], text=True, capture_output=True, timeout=60,
+                          check=False)
+    assert done.returncode == 1, done
+    assert "limited to 1953 MiB" in done.stderr and "ulimit -v unlimited" in done.stderr, done
+
+
+def runtime_directory_of_another_user_is_left_alone(annulus, directory):
+    """As after `su`: XDG_RUNTIME_DIR is still that of the user before."""
+    foreign = "/"
+    if os.geteuid() == 0:
+        foreign = f"{directory}/foreign"
+        os.mkdir(foreign)
+        os.chown(foreign, NOBODY, NOBODY)
+    dev = subprocess.Popen([annulus, "dev", "--port", str(free_port())], text=True,
+                           stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+                           env={**os.environ, "XDG_RUNTIME_DIR": foreign})
+    said = []
+    for line in dev.stdout:
+        said.append(line)
+        if line.startswith("telemetry"):
+            break
+    dev.terminate()
+    dev.communicate(timeout=60)
+    assert said and said[-1].startswith(f"telemetry /tmp/annulus-{os.geteuid()}/"), said
+
+
+def main():
+    annulus = sys.argv[1]
+    directory = tempfile.mkdtemp(prefix="annulus-")
+    try:
+        near_names_are_told(annulus)
+        help_and_version_are_given(annulus)
+        one_node_is_shown_by_itself(annulus, directory)
+        results_are_writable_before_the_run(annulus, directory)
+        short_file_is_no_fault_of_the_disk(annulus, directory)
+        limited_address_space_is_told(annulus)
+        runtime_directory_of_another_user_is_left_alone(annulus, directory)
+        return 0
+    finally:
+        shutil.rmtree(directory)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

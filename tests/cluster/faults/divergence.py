@@ -1,0 +1,101 @@
+#!/usr/bin/env python3
+"""The state of one replica goes wrong. The cluster must say so, and that replica must stop
+answering wherever it can be told from the others.
+
+usage: divergence.py FRAGILE
+"""
+
+import os
+import subprocess
+import sys
+
+from harness.nodes import Nodes, perform
+from harness.ports import free_port
+from harness.waiting import eventually
+
+# Commands of tests/support/fragile_service.h. The last two affect only a faulty replica.
+COUNT, MISCOUNT, ROT = 0, 3, 4
+
+
+class FragileNodes(Nodes):
+    """Three acceptors and some replicas in memory."""
+
+    def __init__(self, fragile):
+        super().__init__(fragile)
+        self.third = free_port()
+        self.replicas = []
+
+    def create(self, replicas):
+        """The last replica is faulty."""
+        self.stop()
+        self.replicas = [f"replica{i + 1}" for i in range(replicas)]
+        self.ports.pop("replica3", None)
+        if replicas == 3:
+            self.ports["replica3"] = self.third
+        for name in self.ports:
+            self.configure(name, limits='[[services]]\nname = "fragile"')
+        self.bootstrap(*list(self.ports)[:-1])
+        os.environ["FRAGILE_FAULTY"] = "1"
+        self.start(self.replicas[-1])
+        del os.environ["FRAGILE_FAULTY"]
+        eventually("the cluster is healthy", lambda: self.check().returncode == 0)
+
+    def send(self, command):
+        return subprocess.run([self.annulus, "send", str(self.path("acceptor1")), str(command)],
+                              capture_output=True, text=True, timeout=60, check=True).stdout
+
+    def check(self):
+        return subprocess.run([self.annulus, "cluster", "status", "--check", "--config",
+                               str(self.path("acceptor1"))], capture_output=True, text=True,
+                              timeout=60, check=False)
+
+    def check_fails(self, text):
+        def fails():
+            result = self.check()
+            return result.returncode != 0 and text in result.stdout
+        eventually(f"--check fails with '{text}'", fails)
+
+    def answers_nothing_alone(self, name):
+        """Once the others are gone, a command gets no answer rather than a wrong one."""
+        others = [other for other in self.replicas if other != name]
+        self.kill(*others)
+        sent = subprocess.run([self.annulus, "send", str(self.path("acceptor1")), str(COUNT)],
+                              capture_output=True, text=True, timeout=60, check=False)
+        assert not sent.stdout.startswith("ok"), sent
+
+
+def outvoted_replica_stops(cluster):
+    """Of three replicas the one that differs stops, and a restart repairs it."""
+    cluster.create(3)
+    cluster.send(MISCOUNT)
+    cluster.said("replica3", "has stopped answering", "a majority of the replicas agree")
+    cluster.said("replica1", f"differs from that of the replica at 127.0.0.1:{cluster.third}")
+    cluster.check_fails("a majority of the replicas agree on another state")
+    assert [cluster.send(COUNT) for _ in range(3)] == ["ok 2\n", "ok 3\n", "ok 4\n"]
+    cluster.kill("replica3")
+    cluster.start("replica3")
+    eventually("the cluster is healthy again", lambda: cluster.check().returncode == 0)
+
+
+def two_replicas_report_a_tie(cluster):
+    """Of two replicas neither is outvoted, and both report the difference."""
+    cluster.create(2)
+    cluster.send(MISCOUNT)
+    for name in cluster.replicas:
+        assert "has stopped" not in cluster.said(name, "differs from that of the replica")
+    cluster.check_fails("differs from that of another one")
+
+
+def corrupt_replica_stops(cluster):
+    """A replica whose state does not match its own hash answers nothing, even as the last one."""
+    cluster.create(2)
+    cluster.send(ROT)
+    cluster.said("replica2", "has stopped answering", "does not match the hash")
+    cluster.check_fails("does not match its own hash")
+    assert cluster.send(COUNT) == "ok 2\n"
+    cluster.answers_nothing_alone("replica2")
+
+
+if __name__ == "__main__":
+    sys.exit(perform(FragileNodes(sys.argv[1]), outvoted_replica_stops, two_replicas_report_a_tie,
+                     corrupt_replica_stops))

@@ -1,0 +1,134 @@
+#!/usr/bin/env python3
+"""The metrics port only reads, and a process has the same port whatever the order of the starts.
+
+usage: metrics_port.py ANNULUS
+"""
+
+import json
+import re
+import socket
+import sys
+import time
+import urllib.error
+import urllib.request
+
+from harness.nodes import Nodes, perform
+from harness.ports import free_port
+from harness.telemetry import ask, counter
+from harness.waiting import eventually
+
+PORTS = 12  # for five nodes, each of which may add its position to a port of its own
+
+
+def free_ports_in_a_row():
+    while True:
+        first = free_port()
+        try:
+            for port in range(first, first + PORTS):
+                socket.create_server(("127.0.0.1", port)).close()
+        except OSError:
+            continue
+        return first
+
+
+class Scraped(Nodes):
+    def __init__(self, annulus):
+        self.first = free_ports_in_a_row()
+        super().__init__(annulus)
+
+    def set_port(self, name, port):
+        self.configure(name)
+        self.path(name).write_text(self.path(name).read_text().replace(
+            "[process]\n", f'[process]\nmetrics = "127.0.0.1:{port}"\n'))
+
+    def start_in_turn(self, names):
+        for name in names:
+            self.bootstrap(name)
+            self.said(name, "metrics http")
+
+
+def get(port, target):
+    """The HTTP status and the body; status 0 if nothing listens."""
+    try:
+        with urllib.request.urlopen(f"http://127.0.0.1:{port}{target}", timeout=20) as reply:
+            return reply.status, reply.read().decode()
+    except urllib.error.HTTPError as error:
+        return error.code, ""
+    except OSError:
+        return 0, ""
+
+
+def node_at(port):
+    found = re.search(r'^annulus_serving{node="(\w+)"}', get(port, "/metrics")[1], re.M)
+    return found and found[1]
+
+
+def ports_follow_the_file(cluster):
+    eventually("each node has the port of its position", lambda: list(cluster.ports) == [
+        node_at(cluster.first + position) for position in range(len(cluster.ports))], seconds=20)
+
+
+def own_settings_are_kept(cluster):
+    """Processes whose files name different ports are found at those ports."""
+    for position, name in enumerate(cluster.ports):
+        cluster.set_port(name, cluster.first + position)
+    cluster.start_in_turn(cluster.ports)
+    ports_follow_the_file(cluster)
+    cluster.stop()
+
+
+def start_order_does_not_matter(cluster):
+    """Processes with one setting are started last to first."""
+    for name in cluster.ports:
+        cluster.set_port(name, cluster.first)
+    cluster.start_in_turn(reversed(cluster.ports))
+    for position, name in enumerate(cluster.ports):
+        cluster.said(name, f"\nmetrics http://127.0.0.1:{cluster.first + position}/", seconds=0)
+    ports_follow_the_file(cluster)
+
+
+def heap_is_reported(cluster):
+    """jemalloc serves the process, and its figures are read anew for each request."""
+    def heap():
+        page = get(cluster.first, "/metrics")[1]
+        return {name: int(value)
+                for name, value in re.findall(r"^annulus_heap_(\w+)_bytes (\d+)$", page, re.M)}
+
+    first = heap()
+    assert 100_000 < first["allocated"] <= first["active"] <= first["resident"], first
+    assert first["metadata"] > 0, first
+    eventually("the figures change", lambda: heap() != first)
+
+
+def port_only_reads(cluster):
+    """It neither changes the members, nor makes a worker hash its state."""
+    for name in cluster.ports:
+        cluster.said(name, "\nready\n")
+    cluster.settle()
+    port_of = {node_at(port): port for port in range(cluster.first, cluster.first + 5)}
+    remove_replica2 = "/members?operation=7&verb=2&kind=2&member=5"
+    for name, target in (("acceptor1", remove_replica2), ("replica1", "/state?at=0")):
+        assert get(port_of[name], target)[0] == 404, target
+    code, text = get(port_of["replica1"], "/json")
+    assert code == 200 and counter(json.loads(text), "worker", "state_hashes") == 0
+    assert len(json.loads(cluster.status("--json"))["members"]["replicas"]) == 2
+    # The same request does remove the replica when it comes through the node's own socket.
+    eventually("replica2 is removed", lambda: len(
+        ask(cluster.directory, "acceptor1", remove_replica2).get("replicas", [])) == 1)
+
+
+def slow_client_is_cut_off(cluster):
+    """A request that trickles in does not hold up the node's main thread."""
+    with socket.create_connection(("127.0.0.1", cluster.first)) as slow:
+        try:
+            for _ in range(200):
+                slow.send(b"G")
+                time.sleep(0.05)
+        except ConnectionError:
+            return
+    raise AssertionError("the node listened to one client for ten seconds")
+
+
+if __name__ == "__main__":
+    sys.exit(perform(Scraped(sys.argv[1]), own_settings_are_kept, start_order_does_not_matter,
+                     heap_is_reported, port_only_reads, slow_client_is_cut_off))

@@ -1,0 +1,155 @@
+#!/usr/bin/env python3
+"""Prometheus as operators run it: it accepts what nodes serve and the rules of tools/monitoring,
+finds every figure that the dashboard shows, and fires an alert when a node is killed.
+
+usage: monitoring.py ANNULUS
+"""
+
+import json
+import re
+import shutil
+import subprocess
+import sys
+import time
+import urllib.parse
+import urllib.request
+from pathlib import Path
+
+from harness import ROOT
+from harness.nodes import Nodes, perform
+from harness.ports import free_port
+
+FILES = ROOT / "tools" / "monitoring"
+
+
+class Watched(Nodes):
+    """All nodes have one port for their figures in their files, as on a machine they share."""
+
+    def __init__(self, annulus):
+        self.first = free_port()
+        super().__init__(annulus)
+
+    def configure(self, name, cluster=0x1234, limits=""):
+        super().configure(name, cluster, limits)
+        text = self.path(name).read_text()
+        self.path(name).write_text(text.replace(
+            "[process]\n", f'[process]\nmetrics = "127.0.0.1:{self.first}"\n'))
+
+    def served_at(self, name):
+        return re.search("metrics http://(.*)/metrics\n", self.said(name, "metrics http"))[1]
+
+
+class Prometheus:
+    def __init__(self, directory, targets):
+        self.directory = directory
+        self.address = f"127.0.0.1:{free_port()}"
+        # As long as it takes is for people; a test need not wait.
+        rules = re.sub(r"for: \w+", "for: 1s", (FILES / "alerts.yml").read_text())
+        (directory / "alerts.yml").write_text(rules)
+        (directory / "prometheus.yml").write_text(json.dumps({
+            "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
+            "rule_files": ["alerts.yml"],
+            "scrape_configs": [{"job_name": "annulus",
+                                "static_configs": [{"targets": targets}]}]}))
+        with open(directory / "prometheus.log", "w") as log:
+            self.process = subprocess.Popen(
+                ["prometheus", f"--config.file={directory}/prometheus.yml",
+                 f"--storage.tsdb.path={directory}/data", f"--web.listen-address={self.address}"],
+                stdout=log, stderr=log)
+
+    def ask(self, what, **query):
+        url = f"http://{self.address}/api/v1/{what}?{urllib.parse.urlencode(query)}"
+        with urllib.request.urlopen(url, timeout=20) as answer:
+            return json.load(answer)["data"]
+
+    def eventually(self, what, look, seconds=60):
+        until = time.monotonic() + seconds
+        while True:
+            try:
+                found = look()
+            except OSError as failure:  # it is being started
+                found, problem = None, failure
+            else:
+                problem = found
+            if found:
+                return found
+            assert time.monotonic() < until, f"{what}: {problem}"
+            time.sleep(0.2)
+
+    def firing(self):
+        return {alert["labels"]["alertname"] for alert in self.ask("alerts")["alerts"]
+                if alert["state"] == "firing"}
+
+    def stop(self):
+        self.process.terminate()
+        self.process.wait(timeout=30)
+
+
+def promtool(*arguments, text=None):
+    told = subprocess.run(["promtool", *arguments], input=text, capture_output=True, text=True,
+                          timeout=60)
+    assert told.returncode == 0 and not told.stderr, f"{arguments}: {told.stdout}{told.stderr}"
+
+
+def page(address):
+    with urllib.request.urlopen(f"http://{address}/metrics", timeout=20) as answer:
+        return answer.read().decode()
+
+
+def names_exist(pages):
+    """Of rules and dashboard: a figure that was renamed would leave an alert silent for ever."""
+    served = set(re.findall(r"^# TYPE (\w+)", "\n".join(pages), re.M))
+    for file in ("alerts.yml", "dashboard.json"):
+        text = re.sub("annulus:lag_instances", "", (FILES / file).read_text())
+        named = set(re.findall(r"\bannulus_\w+", text))
+        # A cluster in memory has no logs, no checkpoints and, here, no proxy.
+        disk = {name for name in named
+                if re.match("annulus_(log|checkpoint|history|files)_", name)}
+        proxy = {"annulus_connections", "annulus_outcome_unknown_total",
+                 "annulus_clock_skew_seconds"}
+        proxy |= {name for name in named if name.startswith("annulus_tls_")}  # see redis_tls.py
+        # slow_command.py and three_servers.py see these.
+        elsewhere = {"annulus_slow_command_seconds", "annulus_port_out_of_service",
+                     "annulus_port_hangs_total"}
+        assert named - disk - proxy - elsewhere <= served, named - served
+
+
+def watched(nodes):
+    """Prometheus scrapes all nodes, and fires an alert for those that are killed."""
+    nodes.bootstrap()
+    for name in nodes.ports:
+        nodes.said(name, "\nready\n")
+    targets = {name: nodes.served_at(name) for name in nodes.ports}
+    assert len(set(targets.values())) == len(targets), targets
+    pages = [page(address) for address in targets.values()]
+    for text in pages:
+        promtool("check", "metrics", text=text)
+    promtool("check", "rules", str(FILES / "alerts.yml"))
+    promtool("test", "rules", str(Path(__file__).with_name("alerts_test.yml")))
+    names_exist(pages)
+    prometheus = Prometheus(nodes.directory, list(targets.values()))
+    try:
+        prometheus.eventually("all are scraped", lambda: [
+            one["value"][1] for one in prometheus.ask("query", query="sum(up)")["result"]] == ["5"])
+        prometheus.eventually("the lag of both replicas", lambda: {
+            one["metric"]["node"] for one in prometheus.ask(
+                "query", query="annulus:lag_instances")["result"]} == {"replica1", "replica2"})
+        prometheus.eventually("nothing fires", lambda: not prometheus.firing())
+        nodes.kill("replica2")
+        prometheus.eventually("an alert", lambda: prometheus.firing() == {"AnnulusNodeDown"})
+        nodes.kill("acceptor2", "acceptor3")
+        prometheus.eventually("an alert", lambda: "AnnulusNoMajority" in prometheus.firing())
+    finally:
+        prometheus.stop()
+
+
+def main():
+    missing = [tool for tool in ("prometheus", "promtool") if shutil.which(tool) is None]
+    if missing:
+        print(f"this machine has no {', '.join(missing)}")
+        return 77
+    return perform(Watched(sys.argv[1]), watched)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

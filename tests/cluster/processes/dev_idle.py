@@ -1,0 +1,95 @@
+#!/usr/bin/env python3
+"""`annulus dev` sleeps while no client uses it, and still answers at once.
+
+usage: dev_idle.py ANNULUS [OPTION OF DEV ...]
+
+On a busy machine a polling loop gets little CPU time, too. So the loops' turns are counted as well,
+which are many thousands a second unless they doze.
+"""
+
+import os
+import socket
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+from harness.ports import free_port
+from harness.telemetry import snapshots
+
+CPU_SHARE_MAX = 0.2  # of one core, for all processes together
+TURNS_PER_SECOND_MAX = 1_500  # of each core
+FIRST_REPLY_SECONDS_MAX = 0.1
+
+
+def start(annulus, directory, port, options):
+    files = "--processes" in options or "disk" in options
+    more = ["--dir", directory] * files + ["--runtime", directory] * ("--processes" not in options)
+    more += ["--log-mb", "16"] * ("disk" in options)
+    dev = subprocess.Popen([annulus, "dev", "--port", str(port), *options, *more],
+                           stdout=subprocess.PIPE, text=True)
+    assert "ready\n" in dev.stdout, "annulus dev has ended"
+    return dev
+
+
+def cpu_seconds(pids):
+    fields = [Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split() for pid in pids]
+    return sum(int(each[11]) + int(each[12]) for each in fields) / os.sysconf("SC_CLK_TCK")
+
+
+def turns(annulus, directory):
+    return {(process, group["node"]): group["values"]["turns"]
+            for process, snapshot in snapshots(annulus, directory).items()
+            for group in snapshot["groups"] if group["stage"] == "core"}
+
+
+def turns_per_second(annulus, directory):
+    """The rate of the busiest core during half a second."""
+    begun, before = time.monotonic(), turns(annulus, directory)
+    time.sleep(0.5)
+    after = turns(annulus, directory)
+    most = max(after[core] - before[core] for core in after.keys() & before.keys())
+    return most / (time.monotonic() - begun)
+
+
+def sleeps_while_idle(annulus, directory, pids):
+    time.sleep(1)
+    begun, cpu = time.monotonic(), cpu_seconds(pids)
+    # An idle proxy still orders a few commands of its own, and cores poll for 100 ms after each.
+    rate = statistics.median(turns_per_second(annulus, directory) for _ in range(8))
+    share = (cpu_seconds(pids) - cpu) / (time.monotonic() - begun)
+    print(f"idle: {100 * share:.1f} % of a core, {rate:.0f} turns a second on the busiest")
+    assert share < CPU_SHARE_MAX and rate < TURNS_PER_SECOND_MAX
+
+
+def answers_after_a_pause(port):
+    waits = []
+    with socket.create_connection(("127.0.0.1", port), timeout=60) as connection:
+        for _ in range(9):
+            time.sleep(0.3)
+            begun = time.monotonic()
+            connection.sendall(b"SET k v\r\n")
+            assert connection.recv(100) == b"+OK\r\n"
+            waits.append(time.monotonic() - begun)
+    print(f"a command after a pause takes {1000 * statistics.median(waits):.1f} ms")
+    assert statistics.median(waits) < FIRST_REPLY_SECONDS_MAX, waits
+
+
+def main():
+    annulus, options, port = sys.argv[1], sys.argv[2:], free_port()
+    with tempfile.TemporaryDirectory(prefix="annulus-") as directory:
+        dev = start(annulus, directory, port, options)
+        try:
+            listed = Path(directory, "pids")
+            children = listed.read_text().split()[1::2] if listed.exists() else []
+            sleeps_while_idle(annulus, directory, {str(dev.pid), *children})
+            answers_after_a_pause(port)
+        finally:
+            dev.terminate()
+            dev.wait(timeout=60)
+
+
+if __name__ == "__main__":
+    main()
