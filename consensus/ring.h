@@ -35,7 +35,8 @@ struct LearnerMember {
   Endpoint endpoint;
   PartitionMask partitions = kAllPartitions;
   std::uint64_t incarnation = 0;
-  /// It was retired there: what it has on its disk counts again once that is of later (floor.h).
+  /// It was retired there: what it has on its disk counts again once that is of later
+  /// (trim_point.h).
   Instance retired{};
   /// While partitions move (partitions.h): those of its own that it will be left with.
   PartitionMask keeps{};

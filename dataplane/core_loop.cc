@@ -10,7 +10,7 @@
 #include <optional>
 #include <utility>
 
-#include "dataplane/doze.h"
+#include "dataplane/idle_backoff.h"
 
 namespace annulus::dataplane {
 namespace {

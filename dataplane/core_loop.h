@@ -9,8 +9,8 @@
 #include <vector>
 
 #include "dataplane/clock.h"
+#include "dataplane/contention_detector.h"
 #include "dataplane/counters.h"
-#include "dataplane/crowd_watch.h"
 #include "dataplane/result.h"
 #include "dataplane/stage.h"
 
@@ -70,7 +70,7 @@ class CoreLoop {
   void set_stages(std::vector<Stage*> stages);
 
   /// Has the loop sleep, whatever its idle policy, while the cluster that shares `activity` is not
-  /// in use: see doze.h. Not during run().
+  /// in use: see idle_backoff.h. Not during run().
   void doze_with(std::shared_ptr<SharedActivity> activity) { activity_ = std::move(activity); }
 
   const std::vector<Stage*>& stages() const { return stages_; }

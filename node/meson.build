@@ -28,7 +28,7 @@ remote = static_library('remote', files(
     'config/config_load.cc',
     'config/config_names.cc',
     'config/config_warnings.cc',
-    'config/founders.cc',
+    'config/initial_members.cc',
     'config/program_name.cc',
     'embedding/remote_cluster.cc',
     'config/secret_file.cc',

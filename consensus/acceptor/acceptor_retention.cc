@@ -2,7 +2,7 @@
 #include <algorithm>
 
 #include "consensus/acceptor/acceptor.h"
-#include "consensus/acceptor/floor.h"
+#include "consensus/acceptor/trim_point.h"
 
 namespace annulus::consensus {
 

@@ -4,7 +4,8 @@
 // 1. Who is to take partitions over joins their group like any replica: it fetches a copy of the
 //    state, and executes all that comes later.
 // 2. A change of members (kMove) says what each of the group is to keep. From there on logs are
-//    kept for either side by itself (floor.h). Any other change of replicas calls the move off.
+//    kept for either side by itself (trim_point.h). Any other change of replicas calls the move
+//    off.
 // 3. Once all of the group have the state, and where there are logs have it on their disks, the
 //    coordinator makes what they keep their partitions (kMoved). Clients turn to those replicas.
 // 4. Replicas hear of members at different places in the order, so they agree on one more value,

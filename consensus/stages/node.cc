@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "consensus/stages/plan_line.h"
+#include "consensus/stages/memory_plan.h"
 #include "dataplane/defect.h"
 
 namespace annulus::consensus {

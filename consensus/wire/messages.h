@@ -402,9 +402,10 @@ constexpr std::uint32_t kStateChunkBytesMax = 65'536;
 constexpr std::uint64_t kStatePullChunksMax = 32;
 constexpr std::uint64_t kStatePullBytesMax = 256U << 10U;
 
-/// Who a node is, and the settings that it shares with the others: see greeter.h. All wire versions
-/// have `magic`, `version` and `type` of the frame header in their places, and the numbers of these
-/// two types: so those that understand nothing else of each other still can tell it.
+/// Who a node is, and the settings that it shares with the others: see version_handshake.h. All
+/// wire versions have `magic`, `version` and `type` of the frame header in their places, and the
+/// numbers of these two types: so those that understand nothing else of each other still can tell
+/// it.
 struct Greeting {
   std::uint8_t serves;     // 1: takes part as who it is; 0: has said nothing but this
   std::uint8_t remembers;  // of an answer, 1: who asked took part before, and forgot it

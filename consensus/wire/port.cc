@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "consensus/wire/greeter.h"
+#include "consensus/wire/version_handshake.h"
 #include "dataplane/hash.h"
 
 namespace annulus::consensus {

@@ -5,8 +5,8 @@
 #include <cstdint>
 #include <memory>
 
-#include "dataplane/link/audience.h"
 #include "dataplane/link/packet_writer.h"
+#include "dataplane/link/receiver_set.h"
 #include "dataplane/link/send_queue.h"
 
 namespace annulus::dataplane::links {

@@ -4,7 +4,7 @@
 #include <cstdio>
 #include <mutex>
 
-#include "dataplane/doze.h"
+#include "dataplane/idle_backoff.h"
 #include "dataplane/threads.h"
 #include "node/assembly/node.h"
 

@@ -14,7 +14,7 @@
 #include "dataplane/core_map.h"
 #include "node/assembly/guarded_service.h"
 #include "node/config/config_warnings.h"
-#include "node/config/founders.h"
+#include "node/config/initial_members.h"
 #include "node/config/partitions.h"
 #include "node/config/program_name.h"
 #include "node/config/secret_file.h"

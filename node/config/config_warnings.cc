@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "node/config/founders.h"
+#include "node/config/initial_members.h"
 #include "node/config/program_name.h"
 
 namespace annulus::tools {

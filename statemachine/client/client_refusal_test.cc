@@ -3,7 +3,7 @@
 
 #include <vector>
 
-#include "consensus/wire/greeter.h"
+#include "consensus/wire/version_handshake.h"
 #include "dataplane/local/local_transport.h"
 #include "statemachine/blocking_client.h"
 #include "tests/support/frames.h"

@@ -9,7 +9,7 @@
 #include <string>
 #include <vector>
 
-#include "consensus/wire/greeter.h"
+#include "consensus/wire/version_handshake.h"
 #include "recovery/backup/backup_writer.h"
 #include "tools/cli/backup/source_link.h"
 

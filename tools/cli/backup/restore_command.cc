@@ -8,7 +8,7 @@
 
 #include "node/assembly/restore.h"
 #include "node/assembly/server.h"
-#include "node/config/founders.h"
+#include "node/config/initial_members.h"
 #include "node/config/program_name.h"
 #include "tools/cli/backup/backup_command.h"
 #include "tools/cli/backup/progress_bar.h"

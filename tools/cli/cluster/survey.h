@@ -7,7 +7,7 @@
 #include <span>
 #include <vector>
 
-#include "consensus/wire/greeter.h"
+#include "consensus/wire/version_handshake.h"
 #include "dataplane/link/link_transport.h"
 #include "dataplane/random_epoch.h"
 #include "tools/cli/cluster/cluster_answers.h"

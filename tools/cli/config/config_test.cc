@@ -4,7 +4,7 @@
 
 #include "consensus/membership/membership.h"
 #include "node/assembly/transports.h"
-#include "node/config/founders.h"
+#include "node/config/initial_members.h"
 #include "node/services.h"
 #include "tools/cli/config/config_here.h"
 

@@ -7,8 +7,8 @@
 #include <thread>
 
 #include "dataplane/core_loop.h"
-#include "dataplane/doze.h"
 #include "dataplane/dpdk/software_switch.h"
+#include "dataplane/idle_backoff.h"
 #include "dataplane/threads.h"
 #include "tools/cli/config/config_command.h"
 #include "tools/cli/hub/hub_control.h"

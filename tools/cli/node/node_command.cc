@@ -3,7 +3,7 @@
 #include <CLI/CLI.hpp>
 
 #include "node/assembly/restore.h"
-#include "node/config/founders.h"
+#include "node/config/initial_members.h"
 #include "node/config/program_name.h"
 #include "tools/cli/config/config_command.h"
 #include "tools/cli/node/server_process.h"

@@ -8,7 +8,7 @@
 #include "dataplane/random_epoch.h"
 #include "node/assembly/log_file.h"
 #include "node/assembly/member_addresses.h"
-#include "node/config/founders.h"
+#include "node/config/initial_members.h"
 
 namespace annulus::tools {
 namespace {

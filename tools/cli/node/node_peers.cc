@@ -6,7 +6,7 @@
 #include <sstream>
 
 #include "node/assembly/member_addresses.h"
-#include "node/config/founders.h"
+#include "node/config/initial_members.h"
 #include "tools/cli/config/config_command.h"
 
 namespace annulus::tools {

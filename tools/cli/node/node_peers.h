@@ -8,7 +8,7 @@
 #include <optional>
 #include <string>
 
-#include "consensus/wire/greeter.h"
+#include "consensus/wire/version_handshake.h"
 #include "node/config.h"
 
 namespace annulus::tools {

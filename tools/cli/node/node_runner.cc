@@ -6,7 +6,7 @@
 
 #include "dataplane/dpdk/dpdk.h"
 #include "dataplane/threads.h"
-#include "node/config/founders.h"
+#include "node/config/initial_members.h"
 #include "node/config/program_name.h"
 #include "tools/cli/config/config_command.h"
 #include "tools/cli/node/members_answer.h"

@@ -5,7 +5,7 @@
 #include <atomic>
 #include <memory>
 
-#include "consensus/wire/greeter.h"
+#include "consensus/wire/version_handshake.h"
 #include "node/assembly/node.h"
 #include "node/assembly/server.h"
 #include "node/config.h"

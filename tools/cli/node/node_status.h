@@ -1,5 +1,6 @@
 // How a node stands, for whoever runs the cluster: one line of JSON, told over the cluster's own
-// network (greeter.h) and over the telemetry socket, `GET /status`; and `ready`, once it serves.
+// network (version_handshake.h) and over the telemetry socket, `GET /status`; and `ready`, once it
+// serves.
 #pragma once
 
 #include <chrono>
@@ -10,7 +11,7 @@
 #include <string>
 #include <utility>
 
-#include "consensus/wire/greeter.h"
+#include "consensus/wire/version_handshake.h"
 #include "dataplane/counters.h"
 #include "node/assembly/node.h"
 #include "node/config.h"

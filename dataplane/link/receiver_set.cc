@@ -1,4 +1,4 @@
-#include "dataplane/link/audience.h"
+#include "dataplane/link/receiver_set.h"
 
 #include <algorithm>
 #include <utility>

@@ -1,5 +1,5 @@
-// What acceptors with logs may give up: floor.h.
-#include "consensus/acceptor/floor.h"
+// What acceptors with logs may give up: trim_point.h.
+#include "consensus/acceptor/trim_point.h"
 
 #include <gtest/gtest.h>
 

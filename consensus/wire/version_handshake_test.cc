@@ -1,5 +1,5 @@
 // Who cannot work together says so on both sides, once, and nobody answers an answer.
-#include "consensus/wire/greeter.h"
+#include "consensus/wire/version_handshake.h"
 
 #include <gtest/gtest.h>
 

@@ -1,4 +1,4 @@
-#include "consensus/wire/greeter.h"
+#include "consensus/wire/version_handshake.h"
 
 #include <algorithm>
 #include <cstdio>

@@ -1,4 +1,4 @@
-#include "consensus/learner/learner_place.h"
+#include "consensus/learner/learner_progress.h"
 
 #include <gtest/gtest.h>
 

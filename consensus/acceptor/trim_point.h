@@ -16,7 +16,7 @@
 #include <algorithm>
 #include <span>
 
-#include "consensus/learner/learner_place.h"
+#include "consensus/learner/learner_progress.h"
 #include "consensus/ring.h"
 #include "dataplane/defect.h"
 

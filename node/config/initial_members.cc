@@ -1,4 +1,4 @@
-#include "node/config/founders.h"
+#include "node/config/initial_members.h"
 
 #include <algorithm>
 #include <bit>

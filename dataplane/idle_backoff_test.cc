@@ -1,4 +1,4 @@
-#include "dataplane/doze.h"
+#include "dataplane/idle_backoff.h"
 
 #include <gtest/gtest.h>
 

@@ -1,5 +1,5 @@
 // When a loop takes its core for shared: by what the kernel counts, not by gaps alone.
-#include "dataplane/crowd_watch.h"
+#include "dataplane/contention_detector.h"
 
 #include <gtest/gtest.h>
 #include <time.h>

@@ -1,4 +1,4 @@
-#include "dataplane/crowd_watch.h"
+#include "dataplane/contention_detector.h"
 
 #include <fcntl.h>
 #include <unistd.h>
