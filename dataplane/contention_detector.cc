@@ -38,21 +38,21 @@ std::optional<Nanos> RunDelay::read() const {
   return waited;
 }
 
-void CrowdWatch::look(Nanos now, Nanos gap, std::optional<Nanos> waited) {
+void ContentionDetector::sample(Nanos now, Nanos gap, std::optional<Nanos> waited) {
   bool others = gap >= kGapMin;
   if (waited) {
     const Nanos lately = *waited - std::exchange(waited_, *waited);
-    others =
-        (others && lately >= gap / 2) || (crowded_ && lately >= (now - looked_at_) / kCrowdedShare);
+    others = (others && lately >= gap / 2) ||
+             (contended_ && lately >= (now - sampled_at_) / kCrowdedShare);
   }
-  looked_at_ = now;
+  sampled_at_ = now;
   if (others) {
     const bool again = period_ != 0 && now < until_ + period_;
     period_ = again ? std::min(2 * period_, kPeriodMax) : kPeriodMin;
     until_ = now + period_;
   }
-  crowded_ = now < until_;
-  look_at_ = crowded_ ? until_ : now + kRefresh;
+  contended_ = now < until_;
+  sample_at_ = contended_ ? until_ : now + kRefresh;
 }
 
 }  // namespace annulus::dataplane

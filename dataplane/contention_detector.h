@@ -24,7 +24,7 @@ class RunDelay {
 };
 
 /// The decision; what the kernel says is an argument.
-class CrowdWatch {
+class ContentionDetector {
  public:
   /// Shorter gaps are left to those who take turns by yielding.
   static constexpr Nanos kGapMin = kMillisecond;
@@ -33,18 +33,18 @@ class CrowdWatch {
   static constexpr Nanos kPeriodMin = 50 * kMillisecond;
   static constexpr Nanos kPeriodMax = kSecond;
 
-  bool crowded() const { return crowded_; }
-  /// Whether look() is due. `gap` is how long the thread did not run although it wanted to.
-  bool wants_look(Nanos now, Nanos gap) const { return gap >= kGapMin || now >= look_at_; }
+  bool contended() const { return contended_; }
+  /// Whether sample() is due. `gap` is how long the thread did not run although it wanted to.
+  bool wants_sample(Nanos now, Nanos gap) const { return gap >= kGapMin || now >= sample_at_; }
   /// `waited` as of RunDelay: it tells others from a host that stood still.
-  void look(Nanos now, Nanos gap, std::optional<Nanos> waited);
+  void sample(Nanos now, Nanos gap, std::optional<Nanos> waited);
 
  private:
-  bool crowded_ = false;
+  bool contended_ = false;
   Nanos period_ = 0;
   Nanos until_ = 0;  // the last period's end
-  Nanos look_at_ = 0;
-  Nanos looked_at_ = 0;
+  Nanos sample_at_ = 0;
+  Nanos sampled_at_ = 0;
   Nanos waited_ = 0;
 };
 

@@ -11,35 +11,35 @@ namespace {
 
 constexpr Nanos kMilli = kMillisecond;
 
-TEST(CrowdWatch, TellsOthersFromAHostThatStoodStill) {
-  CrowdWatch watch;
-  watch.look(kSecond, 0, 500 * kMilli);
-  EXPECT_FALSE(watch.crowded());  // waited long ago
-  watch.look(kSecond + 5 * kMilli, 4 * kMilli, 500 * kMilli + 20 * kMicrosecond);
-  EXPECT_FALSE(watch.crowded());  // the host: the thread had its core
-  watch.look(kSecond + 10 * kMilli, 4 * kMilli, 504 * kMilli);
-  EXPECT_TRUE(watch.crowded());
+TEST(ContentionDetector, TellsOthersFromAHostThatStoodStill) {
+  ContentionDetector watch;
+  watch.sample(kSecond, 0, 500 * kMilli);
+  EXPECT_FALSE(watch.contended());  // waited long ago
+  watch.sample(kSecond + 5 * kMilli, 4 * kMilli, 500 * kMilli + 20 * kMicrosecond);
+  EXPECT_FALSE(watch.contended());  // the host: the thread had its core
+  watch.sample(kSecond + 10 * kMilli, 4 * kMilli, 504 * kMilli);
+  EXPECT_TRUE(watch.contended());
 }
 
-TEST(CrowdWatch, TakesAGapForOthersWhereTheKernelDoesNotCount) {
-  CrowdWatch watch;
-  watch.look(kSecond, CrowdWatch::kGapMin - 1, {});
-  EXPECT_FALSE(watch.crowded());
-  watch.look(kSecond, CrowdWatch::kGapMin, {});
-  EXPECT_TRUE(watch.crowded());
+TEST(ContentionDetector, TakesAGapForOthersWhereTheKernelDoesNotCount) {
+  ContentionDetector watch;
+  watch.sample(kSecond, ContentionDetector::kGapMin - 1, {});
+  EXPECT_FALSE(watch.contended());
+  watch.sample(kSecond, ContentionDetector::kGapMin, {});
+  EXPECT_TRUE(watch.contended());
 }
 
-TEST(CrowdWatch, LooksAfterGapsAndNowAndThen) {
-  CrowdWatch watch;
-  watch.look(kSecond, 0, 0);
-  EXPECT_FALSE(watch.wants_look(kSecond + kMilli, CrowdWatch::kGapMin - 1));
-  EXPECT_TRUE(watch.wants_look(kSecond + kMilli, CrowdWatch::kGapMin));
-  EXPECT_TRUE(watch.wants_look(kSecond + 10 * kMilli, 0));
+TEST(ContentionDetector, LooksAfterGapsAndNowAndThen) {
+  ContentionDetector watch;
+  watch.sample(kSecond, 0, 0);
+  EXPECT_FALSE(watch.wants_sample(kSecond + kMilli, ContentionDetector::kGapMin - 1));
+  EXPECT_TRUE(watch.wants_sample(kSecond + kMilli, ContentionDetector::kGapMin));
+  EXPECT_TRUE(watch.wants_sample(kSecond + 10 * kMilli, 0));
 }
 
 /// A thread that looks whenever it is due, beside others for `busy`, then alone for as long.
 struct Scene {
-  CrowdWatch watch;
+  ContentionDetector watch;
   Nanos now = kSecond;
   Nanos waited = 0;
   std::minstd_rand random;
@@ -50,46 +50,46 @@ struct Scene {
       const Nanos step = 1 + static_cast<Nanos>(random() % (200 * kMicrosecond));
       now += step;
       waited += step * share / 100;
-      if (watch.wants_look(now, 0)) watch.look(now, 0, waited);
+      if (watch.wants_sample(now, 0)) watch.sample(now, 0, waited);
     }
   }
   void gap(Nanos length) {
     now += length;
     waited += length;
-    ASSERT_TRUE(watch.wants_look(now, length));
-    watch.look(now, length, waited);
+    ASSERT_TRUE(watch.wants_sample(now, length));
+    watch.sample(now, length, waited);
   }
 };
 
-TEST(CrowdWatch, ReckonsWithOthersAsLongAsTheyMakeItWaitAndNotMuchLonger) {
+TEST(ContentionDetector, ReckonsWithOthersAsLongAsTheyMakeItWaitAndNotMuchLonger) {
   for (std::uint32_t seed = 1; seed <= 50; ++seed) {
     Scene scene;
     scene.random.seed(seed);
     scene.live(kSecond, 2);
-    EXPECT_FALSE(scene.watch.crowded());
+    EXPECT_FALSE(scene.watch.contended());
     scene.gap(4 * kMilli);
     for (int i = 0; i < 20; ++i) {
       scene.live(100 * kMilli, 40);  // resting, and late whenever it wakes
-      ASSERT_TRUE(scene.watch.crowded()) << "seed " << seed;
+      ASSERT_TRUE(scene.watch.contended()) << "seed " << seed;
     }
-    scene.live(2 * CrowdWatch::kPeriodMax, 2);
-    EXPECT_FALSE(scene.watch.crowded()) << "seed " << seed;
+    scene.live(2 * ContentionDetector::kPeriodMax, 2);
+    EXPECT_FALSE(scene.watch.contended()) << "seed " << seed;
   }
 }
 
-TEST(CrowdWatch, ReturnsLessOftenTheMoreOftenOthersAreStillThere) {
+TEST(ContentionDetector, ReturnsLessOftenTheMoreOftenOthersAreStillThere) {
   Scene scene;
   for (const Nanos expected : {50, 100, 200, 400, 800, 1'000, 1'000}) {
     scene.gap(4 * kMilli);
     const Nanos begun = scene.now;
-    while (scene.watch.crowded()) scene.live(kMilli, 0);
+    while (scene.watch.contended()) scene.live(kMilli, 0);
     EXPECT_NEAR(static_cast<double>(scene.now - begun), static_cast<double>(expected * kMilli),
                 static_cast<double>(2 * kMilli));
   }
-  scene.live(2 * CrowdWatch::kPeriodMax, 0);  // long alone
+  scene.live(2 * ContentionDetector::kPeriodMax, 0);  // long alone
   scene.gap(4 * kMilli);
-  scene.live(CrowdWatch::kPeriodMin + kMilli, 0);
-  EXPECT_FALSE(scene.watch.crowded());
+  scene.live(ContentionDetector::kPeriodMin + kMilli, 0);
+  EXPECT_FALSE(scene.watch.contended());
 }
 
 TEST(RunDelay, IsOfThisThreadAndOnlyGrows) {

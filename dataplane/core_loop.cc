@@ -25,7 +25,7 @@ constexpr Nanos kContendedYield = 1'500;
 /// waits for the end of the rest.
 constexpr Nanos kAwakeAfterWork = 200 * kMicrosecond;
 /// Where others want the core, for work that one stage has for another after a turn without any.
-constexpr Nanos kAwakeInCrowd = 5 * kMicrosecond;
+constexpr Nanos kAwakeIfContended = 5 * kMicrosecond;
 /// Rests when some stage's input cannot be waited for: the first after work, and the longest. Each
 /// is twice as long as the one before.
 constexpr Nanos kBlindSleepMin = 50 * kMicrosecond;
@@ -88,8 +88,8 @@ void CoreLoop::run() {
   if (options_.idle != IdlePolicy::kSpin) prctl(PR_SET_TIMERSLACK, 1);
   const RunDelay delay;
   Nanos last = clock_.now();
-  std::optional<Doze> doze;
-  if (activity_ != nullptr) doze.emplace(*activity_, stages_, last);
+  std::optional<IdleBackoff> backoff;
+  if (activity_ != nullptr) backoff.emplace(*activity_, stages_, last);
   last_work_ = last;
   last_yield_ = last;
   blind_rest_ = kBlindSleepMin;
@@ -98,8 +98,8 @@ void CoreLoop::run() {
     const Nanos now = clock_.now();
     const Nanos gap = now - std::max(last, std::exchange(slept_until_, 0));
     note_gap(gap);
-    if (options_.idle != IdlePolicy::kSpin && crowd_.wants_look(now, gap)) {
-      crowd_.look(now, gap, delay.read());
+    if (options_.idle != IdlePolicy::kSpin && contention_.wants_sample(now, gap)) {
+      contention_.sample(now, gap, delay.read());
     }
     last = now;
     const Turn done = turn(now);
@@ -107,15 +107,15 @@ void CoreLoop::run() {
     if (done.work != 0) {
       last_work_ = now;
       blind_rest_ = kBlindSleepMin;
-      if (doze) doze->note_work(now);
+      if (backoff) backoff->note_work(now);
     } else {
       counters_[LoopCounter::kIdleTurns].add();
     }
     // Timers may fire that much late: some stages set short ones only to look for input.
-    const Nanos doze_for =
-        doze && done.work == 0 && done.deadline > now ? doze->sleep_time(now) : 0;
-    if (doze_for != 0) {
-      sleep(now, now + doze_for, doze_for);
+    const Nanos backoff_time =
+        backoff && done.work == 0 && done.deadline > now ? backoff->sleep_time(now) : 0;
+    if (backoff_time != 0) {
+      sleep(now, now + backoff_time, backoff_time);
     } else if (options_.idle != IdlePolicy::kSpin) {
       offer(now, done);
     } else if (done.work == 0) {
@@ -127,14 +127,15 @@ void CoreLoop::run() {
 /// Gives the core to others, if this is the time for it.
 void CoreLoop::offer(Nanos now, const Turn& done) {
   const bool sleeps = options_.idle == IdlePolicy::kSleep;
-  const bool rests_at_once = crowd_.crowded() || (sleeps && woken_);
+  const bool rests_at_once = contention_.contended() || (sleeps && woken_);
   const Nanos idle_for = now - last_work_;
-  const bool rests = crowd_.crowded() ? idle_for >= kAwakeInCrowd
-                                      : rests_at_once || (sleeps && idle_for >= kAwakeAfterWork);
+  const bool rests = contention_.contended()
+                         ? idle_for >= kAwakeIfContended
+                         : rests_at_once || (sleeps && idle_for >= kAwakeAfterWork);
   const bool idle = done.work == 0;
   // A stage that is due and finds nothing looks for what cannot be waited for, such as writes. They
   // are worth staying awake for a little, not the whole share of a core that others want.
-  const bool looks = idle_for < kAwakeAfterWork || !crowd_.crowded();
+  const bool looks = idle_for < kAwakeAfterWork || !contention_.contended();
   const Nanos until = looks ? done.deadline : std::max(done.deadline, now + kBlindSleepMin);
   if (idle && rests && until > now) {
     sleep(now, until, blind_rest_);

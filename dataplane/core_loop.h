@@ -71,7 +71,9 @@ class CoreLoop {
 
   /// Has the loop sleep, whatever its idle policy, while the cluster that shares `activity` is not
   /// in use: see idle_backoff.h. Not during run().
-  void doze_with(std::shared_ptr<SharedActivity> activity) { activity_ = std::move(activity); }
+  void enable_idle_backoff(std::shared_ptr<SharedActivity> activity) {
+    activity_ = std::move(activity);
+  }
 
   const std::vector<Stage*>& stages() const { return stages_; }
   const LoopOptions& options() const { return options_; }
@@ -94,10 +96,10 @@ class CoreLoop {
   std::vector<Stage*> stages_;
   LoopOptions options_;
   Clock& clock_;
-  std::shared_ptr<SharedActivity> activity_;  // null unless the loop dozes
+  std::shared_ptr<SharedActivity> activity_;  // null unless idle backoff is enabled
   bool woken_ = false;                        // some stage's input ends a rest
   std::atomic<bool> stopped_{false};  // the loop only stops: nothing is published through it
-  CrowdWatch crowd_;                  // others want the core
+  ContentionDetector contention_;     // others want the core
   Nanos last_work_ = 0;
   Nanos blind_rest_ = 0;  // longest next rest if some stage's input cannot be waited for
   Nanos last_yield_ = 0;

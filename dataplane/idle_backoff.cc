@@ -45,7 +45,7 @@ Result<std::shared_ptr<SharedActivity>> map_activity(const std::string& director
       [](SharedActivity* activity) { munmap(activity, sizeof(SharedActivity)); });
 }
 
-Doze::Doze(SharedActivity& activity, const std::vector<Stage*>& stages, Nanos now)
+IdleBackoff::IdleBackoff(SharedActivity& activity, const std::vector<Stage*>& stages, Nanos now)
     : activity_(activity),
       requests_(activity.requests.load(std::memory_order_relaxed)),
       executions_(activity.executions.load(std::memory_order_relaxed)),
@@ -58,7 +58,7 @@ Doze::Doze(SharedActivity& activity, const std::vector<Stage*>& stages, Nanos no
   }
 }
 
-void Doze::note_work(Nanos now) {
+void IdleBackoff::note_work(Nanos now) {
   for (Source& source : sources_) {
     const std::uint64_t turns = useful_turns_of(*source.stage);
     if (std::exchange(source.useful_turns, turns) == turns || now < source.quiet_until) continue;
@@ -67,7 +67,7 @@ void Doze::note_work(Nanos now) {
   }
 }
 
-Nanos Doze::sleep_time(Nanos now) {
+Nanos IdleBackoff::sleep_time(Nanos now) {
   const std::uint64_t executions = activity_.executions.load(std::memory_order_relaxed);
   if (std::exchange(executions_, executions) != executions) awake_until_ = now + kAwakeFor;
   const std::uint64_t requests = activity_.requests.load(std::memory_order_relaxed);

@@ -26,7 +26,7 @@ struct SharedActivity {
 Result<std::shared_ptr<SharedActivity>> map_activity(const std::string& directory);
 
 /// Decides for one core how long it may sleep. It belongs to that core.
-class Doze {
+class IdleBackoff {
  public:
   /// How long cores poll as usual after an execution.
   static constexpr Nanos kAwakeFor = 100 * kMillisecond;
@@ -37,7 +37,7 @@ class Doze {
   static constexpr Nanos kIdleSleep = 5 * kMillisecond;
 
   /// `stages` are those of the core. All arguments outlive it.
-  Doze(SharedActivity& activity, const std::vector<Stage*>& stages, Nanos now);
+  IdleBackoff(SharedActivity& activity, const std::vector<Stage*>& stages, Nanos now);
 
   /// Call it after each turn in which a stage had work.
   void note_work(Nanos now);

@@ -20,45 +20,45 @@ class NamedStage final : public Stage {
 
 /// A core with one stage.
 struct Core {
-  Core(SharedActivity& activity, const char* name) : stage(name), doze(activity, {&stage}, 0) {}
+  Core(SharedActivity& activity, const char* name) : stage(name), backoff(activity, {&stage}, 0) {}
   void work(Nanos now) {
     stage.stage_counters()[StageCounter::kUsefulTurns].add();
-    doze.note_work(now);
+    backoff.note_work(now);
   }
   NamedStage stage;
-  Doze doze;
+  IdleBackoff backoff;
 };
 
-TEST(Doze, HeartbeatsKeepNoCoreAwake) {
+TEST(IdleBackoff, HeartbeatsKeepNoCoreAwake) {
   SharedActivity activity;
   Core acceptor(activity, "acceptor");
   acceptor.work(kSecond);
-  EXPECT_EQ(acceptor.doze.sleep_time(kSecond), Doze::kIdleSleep);
+  EXPECT_EQ(acceptor.backoff.sleep_time(kSecond), IdleBackoff::kIdleSleep);
 }
 
-TEST(Doze, NoCoreSleepsWhileCommandsAreExecuted) {
+TEST(IdleBackoff, NoCoreSleepsWhileCommandsAreExecuted) {
   SharedActivity activity;
   Core acceptor(activity, "acceptor");
   Core worker(activity, "worker2");
   Nanos now = kSecond;
-  for (; now < 2 * kSecond; now += Doze::kAwakeFor / 2) {
+  for (; now < 2 * kSecond; now += IdleBackoff::kAwakeFor / 2) {
     worker.work(now);
-    EXPECT_EQ(acceptor.doze.sleep_time(now), 0);
-    EXPECT_EQ(acceptor.doze.sleep_time(now + Doze::kAwakeFor / 2 - 1), 0);
+    EXPECT_EQ(acceptor.backoff.sleep_time(now), 0);
+    EXPECT_EQ(acceptor.backoff.sleep_time(now + IdleBackoff::kAwakeFor / 2 - 1), 0);
   }
-  EXPECT_EQ(acceptor.doze.sleep_time(now + Doze::kAwakeFor), Doze::kIdleSleep);
+  EXPECT_EQ(acceptor.backoff.sleep_time(now + IdleBackoff::kAwakeFor), IdleBackoff::kIdleSleep);
 }
 
-TEST(Doze, WorkOfAProxyShortensSleepsForAWhile) {
+TEST(IdleBackoff, WorkOfAProxyShortensSleepsForAWhile) {
   SharedActivity activity;
   Core acceptor(activity, "acceptor");
   Core proxy(activity, "proxy");
   proxy.work(kSecond);
-  EXPECT_EQ(acceptor.doze.sleep_time(kSecond), Doze::kAlertSleep);
-  EXPECT_EQ(acceptor.doze.sleep_time(kSecond + Doze::kAlertFor), Doze::kIdleSleep);
+  EXPECT_EQ(acceptor.backoff.sleep_time(kSecond), IdleBackoff::kAlertSleep);
+  EXPECT_EQ(acceptor.backoff.sleep_time(kSecond + IdleBackoff::kAlertFor), IdleBackoff::kIdleSleep);
 }
 
-TEST(Doze, ActivityIsSharedThroughADirectory) {
+TEST(IdleBackoff, ActivityIsSharedThroughADirectory) {
   std::string directory = testing::TempDir() + "doze-XXXXXX";
   ASSERT_NE(mkdtemp(directory.data()), nullptr);
   const auto first = map_activity(directory);
@@ -69,7 +69,7 @@ TEST(Doze, ActivityIsSharedThroughADirectory) {
   Core worker(**first, "worker");
   Core hub(**second, "hub");
   worker.work(kSecond);
-  EXPECT_EQ(hub.doze.sleep_time(kSecond), 0);
+  EXPECT_EQ(hub.backoff.sleep_time(kSecond), 0);
 }
 
 }  // namespace

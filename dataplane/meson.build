@@ -95,7 +95,7 @@ unit_tests += {
       'auth/keyring_test.cc',
       'auth/replay_window_test.cc',
     ), [dataplane]],
-  'doze': [files('idle_backoff_test.cc'), [dataplane]],
+  'idle_backoff': [files('idle_backoff_test.cc'), [dataplane]],
   'link': [files(
       'link/receiver_set_test.cc',
       'link/congestion_test.cc',

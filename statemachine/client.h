@@ -27,7 +27,7 @@
 #include "statemachine/batch.h"
 
 namespace annulus::consensus {
-class Greeter;
+class VersionHandshake;
 }
 
 namespace annulus::statemachine {
@@ -76,7 +76,7 @@ struct ClientOptions {
   std::shared_ptr<PartitionMap> map = {};
   std::uint64_t long_bytes = 256u << 20;  // of commands that fit no value, at a time
   // What others say of themselves, for a process that listens to it; null: see Client::refusal().
-  consensus::Greeter* greeter = nullptr;
+  consensus::VersionHandshake* greeter = nullptr;
   // Batches of this many bytes or more are compressed, where that pays. 0: none; else, a good
   // choice is kCompressFrom.
   std::uint32_t compress_from = 0;

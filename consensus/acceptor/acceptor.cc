@@ -336,13 +336,13 @@ void Acceptor::vote(const Slot& place, AcceptorSet votes, std::uint32_t to, Effe
 
 std::uint32_t Acceptor::known_credits() const {
   return static_cast<std::uint32_t>(
-      std::ranges::count_if(learners_, [](const LearnerPlace& place) { return place.known(); }));
+      std::ranges::count_if(learners_, [](const LearnerProgress& place) { return place.known(); }));
 }
 
 void Acceptor::append_credits(void* at) const {
   auto* credit = static_cast<LearnerCredit*>(at);
   for (std::uint32_t i = 0; i < kLearnersMax; ++i) {
-    const LearnerPlace& place = learners_[i];
+    const LearnerProgress& place = learners_[i];
     if (place.known()) *credit++ = {i, place.epoch(), raw(place.below())};
   }
 }
@@ -381,7 +381,7 @@ void Acceptor::flush(Effects& effects) {
 
 void Acceptor::on_learner_status(std::uint32_t learner, std::uint64_t epoch,
                                  Instance delivered_below, Nanos now) {
-  LearnerPlace& place = learners_[learner];
+  LearnerProgress& place = learners_[learner];
   // A learner that repeats itself may be waited for: what was passed on may have been lost.
   credits_changed_ |= place.tell(epoch, delivered_below, now) || place.below() == delivered_below;
 }

@@ -217,7 +217,7 @@ class Acceptor {
   /// What is held for `instance`; ballot 0 if nothing was accepted.
   Accepted accepted(Instance instance) const;
 
-  const LearnerPlace& place_of(std::uint32_t learner) const { return learners_[learner]; }
+  const LearnerProgress& place_of(std::uint32_t learner) const { return learners_[learner]; }
 
   std::uint32_t retain() const { return options_.retain; }
   /// Of `retain`, what commands leave to changes of members: so many acceptors can die and be
@@ -401,8 +401,8 @@ class Acceptor {
   std::array<Mend, kMendsMax> mends_;
   std::vector<Instance> missing_;  // chosen, but lost by the log; not being mended yet
 
-  std::array<LearnerPlace, kLearnersMax> learners_{};
-  std::array<LearnerPlace, kLearnersMax> held_by_{};  // what each has on its disk
+  std::array<LearnerProgress, kLearnersMax> learners_{};
+  std::array<LearnerProgress, kLearnersMax> held_by_{};  // what each has on its disk
   LoadingReplicas loading_;
   std::uint32_t full_ = 0;  // percent of the log, as of the last ask_to_hold()
   Nanos hold_at_ = 0;       // when to ask again for more there

@@ -40,7 +40,7 @@ void Acceptor::on_configuration(const Configuration& before, std::uint32_t self,
   for (std::uint32_t i = 0; i < configuration_.learners.size(); ++i) {
     const bool same =
         i < before.learners.size() && before.learners[i].id == configuration_.learners[i].id;
-    if (!same) learners_[i] = held_by_[i] = LearnerPlace{};
+    if (!same) learners_[i] = held_by_[i] = LearnerProgress{};
   }
   advance_chosen();
   if (options_.durable) raise_floor(now);

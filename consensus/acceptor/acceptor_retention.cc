@@ -59,7 +59,7 @@ void Acceptor::on_held(std::uint32_t learner, std::uint64_t epoch, Instance belo
 }
 
 void Acceptor::raise_floor(Nanos now) {
-  const Instance floor = std::min({floor_of(configuration_, held_by_), chosen_below_,
+  const Instance floor = std::min({trim_point(configuration_, held_by_), chosen_below_,
                                    loading_.needed_from(trimmed_below_, full_, now)});
   if (floor <= trimmed_below_) return;
   trimmed_below_ = floor;

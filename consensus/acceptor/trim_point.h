@@ -28,7 +28,8 @@ inline bool counts(const LearnerMember& learner, Instance below) {
 }
 
 /// Instances below are needed by no replica. `held` is by learner: one past what each holds.
-inline Instance floor_of(const Configuration& configuration, std::span<const LearnerPlace> held) {
+inline Instance trim_point(const Configuration& configuration,
+                           std::span<const LearnerProgress> held) {
   const auto& learners = configuration.learners;
   Instance floor{~std::uint64_t{0}};
   for (const LearnerMember& one : learners) {

@@ -12,14 +12,14 @@ Instance floor_with(const std::vector<std::uint64_t>& partitions,
                     const std::vector<std::uint64_t>& held,
                     const std::vector<std::uint64_t>& retired = {}) {
   Configuration configuration;
-  std::vector<LearnerPlace> places(partitions.size());
+  std::vector<LearnerProgress> places(partitions.size());
   for (std::size_t i = 0; i < partitions.size(); ++i) {
     const NodeId id = partitions[i] == 0 ? kNoNode : NodeId{static_cast<std::uint32_t>(i + 1)};
     configuration.learners.push_back({id, {}, PartitionMask{partitions[i]}});
     if (i < retired.size()) configuration.learners[i].retired = Instance{retired[i]};
     if (held[i] != 0) places[i].tell(1, Instance{held[i]}, kSecond);
   }
-  return floor_of(configuration, places);
+  return trim_point(configuration, places);
 }
 
 TEST(Floor, TwoReplicasCanAlwaysGoOnFromTheirDisks) {

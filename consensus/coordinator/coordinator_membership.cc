@@ -145,7 +145,7 @@ void Coordinator::finish_move(Nanos now) {
   if (any) wanted_ = Change{raw(ballot_), ChangeVerb::kMoved, JoinKind::kReplica};
 }
 
-/// Nobody is asked, since a cluster may begin while some of its founders are down.
+/// Nobody is asked, since a cluster may begin while some of its initial members are down.
 void Coordinator::want_founding_versions() {
   if (configuration_.versions.covers(options_.founding_versions)) return;
   wanted_ = Change{.operation = raw(ballot_),

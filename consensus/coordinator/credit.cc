@@ -42,7 +42,7 @@ void Credit::begin_term(Instance next, Nanos now) {
     Replica& replica = replicas_[i];
     replica.moved = replica.heard = now;
     replica.said = Said::kNothing;
-    const LearnerPlace& told = acceptor_.place_of(i);
+    const LearnerProgress& told = acceptor_.place_of(i);
     if (told.known() && !lost(told.below())) replica.place.pass_on(told.epoch(), told.below(), now);
     if (!replica.place.known()) replica.place.presume(acceptor_.trimmed_below());
     replica.counts = acceptor_.keeps_all()
@@ -56,7 +56,7 @@ void Credit::begin_term(Instance next, Nanos now) {
 void Credit::on_report(std::uint32_t learner, std::uint64_t epoch, Instance below, bool holds_state,
                        const MergeStanding& merges, Instance next, Nanos now) {
   Replica& replica = replicas_[learner];
-  const LearnerPlace before = replica.place;
+  const LearnerProgress before = replica.place;
   if (!before.heeds(epoch, now)) return;  // it has died since
   if (replica.place.tell(epoch, below, now)) note_moved(replica, before, next, now);
   replica.heard = replica.reported = now;
@@ -71,11 +71,11 @@ void Credit::on_report(std::uint32_t learner, std::uint64_t epoch, Instance belo
 void Credit::on_passed_on(std::uint32_t learner, std::uint64_t epoch, Instance below, Instance next,
                           Nanos now) {
   Replica& replica = replicas_[learner];
-  const LearnerPlace before = replica.place;
+  const LearnerProgress before = replica.place;
   if (replica.place.pass_on(epoch, below, now)) note_moved(replica, before, next, now);
 }
 
-void Credit::note_moved(Replica& replica, const LearnerPlace& before, Instance next, Nanos now) {
+void Credit::note_moved(Replica& replica, const LearnerProgress& before, Instance next, Nanos now) {
   const bool restarted = before.known() && before.epoch() != replica.place.epoch();
   if (restarted) {
     // Others may have been left behind on its word, and still be within what is kept.

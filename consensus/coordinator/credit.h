@@ -79,7 +79,7 @@ class Credit {
   static constexpr std::uint64_t kNoLead = ~std::uint64_t{0};
   enum class Said : std::uint8_t { kNothing, kHolds, kLacks };  // of its state
   struct Replica {
-    LearnerPlace place;
+    LearnerProgress place;
     bool counts = false;
     Said said = Said::kNothing;  // by this start of it, in this term
     MergeStanding merges = {};
@@ -89,7 +89,7 @@ class Credit {
     Nanos reported = 0;  // by itself
   };
 
-  void note_moved(Replica& replica, const LearnerPlace& before, Instance next, Nanos now);
+  void note_moved(Replica& replica, const LearnerProgress& before, Instance next, Nanos now);
   void set_lead(Replica& replica, std::uint64_t lead) const;
   void leave_behind(Replica& replica) const;
   bool dispensable(std::uint32_t learner, const Front& front, Nanos now) const;

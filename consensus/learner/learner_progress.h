@@ -18,7 +18,7 @@
 
 namespace annulus::consensus {
 
-class LearnerPlace {
+class LearnerProgress {
  public:
   bool known() const { return known_; }
   /// It has delivered, or passed over, every instance below.

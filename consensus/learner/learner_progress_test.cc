@@ -10,8 +10,8 @@ constexpr std::uint64_t kTwo = 12;
 constexpr std::uint64_t kThree = 13;
 constexpr Instance at(std::uint64_t instance) { return Instance{instance}; }
 
-TEST(LearnerPlaceTest, OnlyGoesForthWithinOneStart) {
-  LearnerPlace place;
+TEST(LearnerProgressTest, OnlyGoesForthWithinOneStart) {
+  LearnerProgress place;
   EXPECT_FALSE(place.known());
   EXPECT_TRUE(place.tell(kOne, at(1), 0));
   EXPECT_TRUE(place.known());
@@ -22,9 +22,9 @@ TEST(LearnerPlaceTest, OnlyGoesForthWithinOneStart) {
   EXPECT_EQ(place.below(), at(12));
 }
 
-TEST(LearnerPlaceTest, GoesBackWhenTheLearnerStartsAgain) {
+TEST(LearnerProgressTest, GoesBackWhenTheLearnerStartsAgain) {
   for (const bool own : {true, false}) {
-    LearnerPlace place;
+    LearnerProgress place;
     place.tell(kOne, at(100), 0);
     EXPECT_TRUE(own ? place.tell(kTwo, at(1), 5) : place.pass_on(kTwo, at(1), 5));
     EXPECT_EQ(place.below(), at(1));
@@ -32,8 +32,8 @@ TEST(LearnerPlaceTest, GoesBackWhenTheLearnerStartsAgain) {
   }
 }
 
-TEST(LearnerPlaceTest, EarlierStartsThatComeLateAreNotHeeded) {
-  LearnerPlace place;
+TEST(LearnerProgressTest, EarlierStartsThatComeLateAreNotHeeded) {
+  LearnerProgress place;
   place.tell(kOne, at(100), 0);
   place.pass_on(kTwo, at(50), 1);
   place.tell(kThree, at(1), 2);
@@ -46,15 +46,15 @@ TEST(LearnerPlaceTest, EarlierStartsThatComeLateAreNotHeeded) {
 }
 
 // Not even the same news all the time, of an acceptor that hears no other.
-TEST(LearnerPlaceTest, EarlierStartIsNeverHeededOfAnAcceptor) {
-  LearnerPlace place;
+TEST(LearnerProgressTest, EarlierStartIsNeverHeededOfAnAcceptor) {
+  LearnerProgress place;
   place.tell(kTwo, at(1), 0);
   EXPECT_FALSE(place.pass_on(kOne, at(100), 10 * kSecond));
   EXPECT_EQ(place.below(), at(1));
 }
 
-TEST(LearnerPlaceTest, StartIsHeededInTheEndThoughTheClockWasSetBack) {
-  LearnerPlace place;
+TEST(LearnerProgressTest, StartIsHeededInTheEndThoughTheClockWasSetBack) {
+  LearnerProgress place;
   place.tell(kTwo, at(100), 0);
   EXPECT_FALSE(place.tell(kOne, at(1), kSecond - 1));
   place.pass_on(kTwo, at(100), kSecond - 1);  // which is only repeated
@@ -65,8 +65,8 @@ TEST(LearnerPlaceTest, StartIsHeededInTheEndThoughTheClockWasSetBack) {
   EXPECT_TRUE(place.tell(kThree, at(1), 10 * kSecond));
 }
 
-TEST(LearnerPlaceTest, ClockMayBeSetBackTwice) {
-  LearnerPlace place;
+TEST(LearnerProgressTest, ClockMayBeSetBackTwice) {
+  LearnerProgress place;
   place.tell(kThree, at(500), 0);
   place.tell(kTwo, at(1), 2 * kSecond);
   place.tell(kOne, at(1), 4 * kSecond);
@@ -74,8 +74,8 @@ TEST(LearnerPlaceTest, ClockMayBeSetBackTwice) {
   EXPECT_TRUE(place.heeds(kOne, 4 * kSecond + 2));
 }
 
-TEST(LearnerPlaceTest, StartThatIsHeardOfIsNotGivenUpForAnEarlierOne) {
-  LearnerPlace place;
+TEST(LearnerProgressTest, StartThatIsHeardOfIsNotGivenUpForAnEarlierOne) {
+  LearnerProgress place;
   place.tell(kTwo, at(1), 0);
   for (Nanos now = 0; now < 5 * kSecond; now += kSecond / 2) {
     place.tell(kTwo, at(1), now);
@@ -83,8 +83,8 @@ TEST(LearnerPlaceTest, StartThatIsHeardOfIsNotGivenUpForAnEarlierOne) {
   }
 }
 
-TEST(LearnerPlaceTest, PresumedPlaceGivesWayToTheFirstWord) {
-  LearnerPlace place;
+TEST(LearnerProgressTest, PresumedPlaceGivesWayToTheFirstWord) {
+  LearnerProgress place;
   place.presume(at(50));
   EXPECT_FALSE(place.known());
   EXPECT_TRUE(place.tell(kOne, at(7), 0));

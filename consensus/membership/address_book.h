@@ -13,8 +13,8 @@
 
 namespace annulus::consensus {
 
-/// A founder has the id of its table in the file. A node that joins is assigned another id, so it
-/// names its table in its incarnation, which becomes part of the membership.
+/// An initial member has the id of its table in the file. A node that joins is assigned another id,
+/// so it names its table in its incarnation, which becomes part of the membership.
 std::uint64_t make_incarnation(NodeId table, std::uint32_t random);
 /// Returns nothing for the incarnations of earlier releases, which were all random.
 std::optional<NodeId> table_of(std::uint64_t incarnation);
@@ -26,7 +26,7 @@ class AddressBook {
     NodeId id{};
     JoinKind kind{};
     Endpoint address;
-    /// It also describes the member with this id: a founder, or one that names no table.
+    /// It also describes the member with this id: an initial member, or one that names no table.
     NodeId member = kNoNode;
     /// Members with higher ids were admitted after the file was read, so it says nothing of them.
     NodeId member_last{kNodeIdMax};

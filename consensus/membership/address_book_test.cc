@@ -8,7 +8,7 @@ namespace {
 
 Endpoint at(std::uint16_t port) { return {0x0a000001, port}; }
 
-AddressBook::Table founder_table(std::uint32_t id, std::uint16_t port) {
+AddressBook::Table initial_table(std::uint32_t id, std::uint16_t port) {
   return {NodeId{id}, JoinKind::kAcceptor, at(port), NodeId{id}};
 }
 
@@ -34,7 +34,7 @@ TEST(AddressBook, AnIncarnationNamesItsTable) {
 }
 
 TEST(AddressBook, MembersMaySwapTheirAddresses) {
-  const AddressBook book({founder_table(1, 20), founder_table(2, 10)});
+  const AddressBook book({initial_table(1, 20), initial_table(2, 10)});
   const Configuration stored{.acceptors = {{NodeId{1}, at(10)}, admitted(2, 2, 20)}};
   EXPECT_EQ(ports_after(book, stored.acceptors), (std::vector{20, 10}));
   EXPECT_EQ(ports_after(book, book.apply(stored).acceptors), (std::vector{20, 10}));
@@ -55,18 +55,18 @@ TEST(AddressBook, ATableOfAnotherKindMovesNobody) {
 }
 
 TEST(AddressBook, ATableDescribesOnlyItsNewestMember) {
-  const AddressBook book({founder_table(1, 30)});
+  const AddressBook book({initial_table(1, 30)});
   EXPECT_EQ(ports_after(book, {admitted(5, 1, 20), {NodeId{1}, at(10)}}), (std::vector{30, 10}));
 }
 
 TEST(AddressBook, AMemberWithoutATableGivesWay) {
-  const AddressBook book({founder_table(1, 20)});
+  const AddressBook book({initial_table(1, 20)});
   EXPECT_EQ(ports_after(book, {{NodeId{1}, at(10)}, {NodeId{2}, at(20)}, {NodeId{3}, at(30)}}),
             (std::vector{20, 0, 30}));
 }
 
 TEST(AddressBook, AnOutdatedFileDoesNotMoveANewMember) {
-  AddressBook book({founder_table(1, 11), founder_table(2, 21)});
+  AddressBook book({initial_table(1, 11), initial_table(2, 21)});
   book.on_join(make_incarnation(NodeId{1}, 4), at(50), 3);
   book.on_join(make_incarnation(NodeId{2}, 5), at(21), 3);
   EXPECT_EQ(ports_after(book, {admitted(4, 1, 50), admitted(5, 2, 20)}), (std::vector{50, 21}));

@@ -17,14 +17,15 @@ PortIdentity without_id(PortIdentity identity) {
 
 }  // namespace
 
-ReplicaCandidate::ReplicaCandidate(const PortIdentity& identity, const Configuration& founders,
+ReplicaCandidate::ReplicaCandidate(const PortIdentity& identity,
+                                   const Configuration& initial_members,
                                    std::vector<Endpoint> acceptors, const Endpoint& endpoint,
                                    std::uint64_t incarnation, dataplane::Transport& transport)
     : acceptors_(std::move(acceptors)),
       endpoint_(endpoint),
       incarnation_(incarnation),
       port_(transport, without_id(identity), configuration_, kConfigurationBytesMax) {
-  adopt(founders);
+  adopt(initial_members);
 }
 
 void ReplicaCandidate::adopt(const Configuration& next) {

@@ -17,9 +17,9 @@ namespace annulus::consensus {
 
 class ReplicaCandidate {
  public:
-  /// `founders`: the members that the cluster was created with. `acceptors`: where else one may be
-  /// by now. `endpoint`: its own. `incarnation`: drawn at random for this start, never 0.
-  ReplicaCandidate(const PortIdentity& identity, const Configuration& founders,
+  /// `initial_members`: the members that the cluster was created with. `acceptors`: where else one
+  /// may be by now. `endpoint`: its own. `incarnation`: drawn at random for this start, never 0.
+  ReplicaCandidate(const PortIdentity& identity, const Configuration& initial_members,
                    std::vector<Endpoint> acceptors, const Endpoint& endpoint,
                    std::uint64_t incarnation, dataplane::Transport& transport);
 

@@ -73,10 +73,10 @@ TEST(PartitionMove, IsCalledOffByAnyOtherChangeOfReplicas) {
 }
 
 TEST(PartitionMove, HasLogsKeptForEitherSide) {
-  std::array<LearnerPlace, 5> held;
+  std::array<LearnerProgress, 5> held;
   const std::array<std::uint64_t, 5> below{30, 31, 10, 11, 35};
   for (std::size_t i = 0; i < held.size(); ++i) held[i].tell(1, Instance{below[i]}, 1);
-  EXPECT_EQ(floor_of(moving(), held), Instance{10});
+  EXPECT_EQ(trim_point(moving(), held), Instance{10});
 }
 
 Configuration merging() {

@@ -296,9 +296,10 @@ void LearnerNode::add_counters(dataplane::Registry& registry, const std::string&
 }
 
 std::string LearnerNode::memory_plan(const LearnerNodeOptions& options) {
-  return plan_line("assembly buffers (2 x window + 4 x submit window + 16 queries + 128 reads)",
-                   learner_assemblies(options), options.value_bytes_max) +
-         plan_line("effects", Effects::kCapacity, sizeof(Outgoing));
+  return memory_plan_line(
+             "assembly buffers (2 x window + 4 x submit window + 16 queries + 128 reads)",
+             learner_assemblies(options), options.value_bytes_max) +
+         memory_plan_line("effects", Effects::kCapacity, sizeof(Outgoing));
 }
 
 }  // namespace annulus::consensus

@@ -365,13 +365,14 @@ void AcceptorNode::add_counters(dataplane::Registry& registry, const std::string
 }
 
 std::string AcceptorNode::memory_plan(const AcceptorNodeOptions& options) {
-  return plan_line("assembly buffers (retain + 2 x undecided + proposers + 4 x submit window)",
-                   acceptor_assemblies(options), options.value_bytes_max) +
-         plan_line("submit places (proposers x submit window)",
-                   std::uint64_t{options.coordinator.submit.proposers_max} *
-                       options.coordinator.submit.window,
-                   sizeof(Assembly) + sizeof(Nanos)) +
-         plan_line("effects", Effects::kCapacity, sizeof(Outgoing));
+  return memory_plan_line(
+             "assembly buffers (retain + 2 x undecided + proposers + 4 x submit window)",
+             acceptor_assemblies(options), options.value_bytes_max) +
+         memory_plan_line("submit places (proposers x submit window)",
+                          std::uint64_t{options.coordinator.submit.proposers_max} *
+                              options.coordinator.submit.window,
+                          sizeof(Assembly) + sizeof(Nanos)) +
+         memory_plan_line("effects", Effects::kCapacity, sizeof(Outgoing));
 }
 
 }  // namespace annulus::consensus

@@ -100,8 +100,8 @@ void AcceptorNode::adopt_chosen(Nanos now) {
   adopt(addresses_.apply(decode(bytes->bytes(), configuration_)), now);
 }
 
-/// Stops the node and returns false unless it can run the feature level. The founders' is not
-/// judged, since a new cluster leaves it with its first value.
+/// Stops the node and returns false unless it can run the feature level. The initial members' is
+/// not judged, since a new cluster leaves it with its first value.
 bool AcceptorNode::expect_level_of(const Configuration& members) {
   const VersionSupport& support = port_.identity().support;
   Versions versions = support.newest;  // An acceptor executes no service.

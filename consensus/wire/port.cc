@@ -69,8 +69,8 @@ Port::Port(dataplane::Transport& transport, const PortIdentity& identity,
       value_bytes_max_(value_bytes_max) {}
 
 std::span<Received> Port::receive(Nanos now) {
-  Greeter* const greeter = identity_.greeter;
-  if (greeter != nullptr) greeter->tick(*this, now);
+  VersionHandshake* const handshake = identity_.handshake;
+  if (handshake != nullptr) handshake->tick(*this, now);
   const std::uint32_t count = transport_.receive(now, rx_);
   const dataplane::FrameFilter filter{identity_.cluster, identity_.ring};
   std::uint32_t valid = 0;
@@ -80,7 +80,7 @@ std::span<Received> Port::receive(Nanos now) {
     const FrameFault fault = open_frame(rx.head, rx.payload, filter, out.frame);
     if (fault != FrameFault::kNone) {
       counters_[static_cast<PortCounter>(static_cast<int>(fault) - 1)].add();
-      if (greeter != nullptr) greeter->on_refused(rx, fault, *this, now);
+      if (handshake != nullptr) handshake->on_refused(rx, fault, *this, now);
       continue;
     }
     if (identity_.node != kNoNode && out.frame.header->sender == raw(identity_.node)) {
@@ -98,7 +98,7 @@ std::span<Received> Port::receive(Nanos now) {
     out.head = std::move(rx.head);
     if (is_of_test_level) out.type = MessageType::kDecision;
     if (out.type == MessageType::kGreeting || out.type == MessageType::kGreetingAnswer) {
-      if (greeter != nullptr) greeter->on_greeting(out, *this, now);
+      if (handshake != nullptr) handshake->on_greeting(out, *this, now);
       continue;
     }
     if ((out.frame.header->flags & dataplane::kRelay) != 0) relay(now, out);

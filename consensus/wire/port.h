@@ -18,14 +18,14 @@
 
 namespace annulus::consensus {
 
-class Greeter;
+class VersionHandshake;
 
 struct PortIdentity {
   std::uint64_t cluster = 0;
   std::uint16_t ring = 0;
   NodeId node = kNoNode;
-  std::uint64_t epoch = 0;     // of this sender: its sequence starts at 1 under it
-  Greeter* greeter = nullptr;  // null: it neither greets others nor tells whom it refuses, and why
+  std::uint64_t epoch = 0;                // of this sender: its sequence starts at 1 under it
+  VersionHandshake* handshake = nullptr;  // If null, the port sends no greetings.
   VersionSupport support = {};
 };
 

@@ -65,19 +65,19 @@ std::string secret_remedy(Discord discord) {
   }
 }
 
-Greeter::Greeter(std::string_view settings) {
+VersionHandshake::VersionHandshake(std::string_view settings) {
   settings_bytes_ = static_cast<std::uint16_t>(std::min(settings.size(), settings_.size()));
   std::copy_n(settings.begin(), settings_bytes_, settings_.begin());
 }
 
-void Greeter::publish(std::string_view standing) {
+void VersionHandshake::publish(std::string_view standing) {
   const std::lock_guard lock(publishing_);
   standing_bytes_ = static_cast<std::uint16_t>(std::min(standing.size(), standing_.size()));
   std::copy_n(standing.begin(), standing_bytes_, standing_.begin());
 }
 
-void Greeter::send(const Endpoint& to, MessageType type, bool remembers, std::string_view text,
-                   Port& port, Nanos now) {
+void VersionHandshake::send(const Endpoint& to, MessageType type, bool remembers,
+                            std::string_view text, Port& port, Nanos now) {
   const Greeting m{serves_, remembers, static_cast<std::uint16_t>(text.size()), {}};
   out_.to = to;
   out_.type = type;
@@ -87,16 +87,17 @@ void Greeter::send(const Endpoint& to, MessageType type, bool remembers, std::st
   port.send(now, out_);
 }
 
-void Greeter::greet(const Endpoint& to, MessageType type, bool remembers, Port& port, Nanos now) {
+void VersionHandshake::greet(const Endpoint& to, MessageType type, bool remembers, Port& port,
+                             Nanos now) {
   send(to, type, remembers, {settings_.data(), settings_bytes_}, port, now);
 }
 
-void Greeter::ask(const Endpoint& to, Port& port, Nanos now) {
+void VersionHandshake::ask(const Endpoint& to, Port& port, Nanos now) {
   send(to, MessageType::kGreeting, false, "", port, now);
 }
 
 /// False before there is anything to tell.
-bool Greeter::tell_standing(const Endpoint& to, Port& port, Nanos now) {
+bool VersionHandshake::tell_standing(const Endpoint& to, Port& port, Nanos now) {
   const std::unique_lock lock(publishing_, std::try_to_lock);
   if (!lock) return true;
   if (standing_bytes_ == 0) return false;
@@ -105,7 +106,7 @@ bool Greeter::tell_standing(const Endpoint& to, Port& port, Nanos now) {
 }
 
 /// Replicas and proxies greet the acceptors, so that each of these hears of all.
-void Greeter::tick(Port& port, Nanos now) {
+void VersionHandshake::tick(Port& port, Nanos now) {
   if (now < greet_at_ || settings_bytes_ == 0) return;
   // One without an id may wait to be admitted for hours, and nobody remembers it. Were it eager,
   // acceptors would have no room left for what they hear of others.
@@ -124,7 +125,7 @@ void Greeter::tick(Port& port, Nanos now) {
   }
 }
 
-void Greeter::on_greeting(const Received& in, Port& port, Nanos now) {
+void VersionHandshake::on_greeting(const Received& in, Port& port, Nanos now) {
   const FrameHeader& header = *in.frame.header;
   const auto& m = message<Greeting>(in.frame);
   const auto text = entries<char>(m, m.settings_bytes);
@@ -162,7 +163,8 @@ void Greeter::on_greeting(const Received& in, Port& port, Nanos now) {
 
 /// Whether the sender took part before under another epoch; or, if it only `asks` who remembers it,
 /// its place has been given away since.
-bool Greeter::forgot(const FrameHeader& header, const Configuration& members, bool asks) const {
+bool VersionHandshake::forgot(const FrameHeader& header, const Configuration& members,
+                              bool asks) const {
   const NodeId node{header.sender.get()};
   if (node == kNoNode) return false;
   const bool listed = members.acceptor_index(node) || members.learner_index(node);
@@ -172,7 +174,7 @@ bool Greeter::forgot(const FrameHeader& header, const Configuration& members, bo
   });
 }
 
-void Greeter::note_life(const FrameHeader& header) {
+void VersionHandshake::note_life(const FrameHeader& header) {
   const NodeId node{header.sender.get()};
   if (node == kNoNode) return;
   const auto same = std::find_if(lives_.begin(), lives_.end(),
@@ -182,7 +184,7 @@ void Greeter::note_life(const FrameHeader& header) {
 }
 
 /// Once a second of each stranger, and of so many of them: a flood costs nothing.
-bool Greeter::take_notice(const Endpoint& from, Nanos now) {
+bool VersionHandshake::take_notice(const Endpoint& from, Nanos now) {
   Stranger* place = nullptr;
   for (Stranger& each : strangers_) {
     if (each.from == from && now < each.quiet_until) return false;
@@ -194,7 +196,7 @@ bool Greeter::take_notice(const Endpoint& from, Nanos now) {
 }
 
 /// `rx` is a notice, or else a sealed datagram that came here because this side has no secret.
-void Greeter::on_secret_mismatch(const dataplane::RxFrame& rx, Port& port, Nanos now) {
+void VersionHandshake::on_secret_mismatch(const dataplane::RxFrame& rx, Port& port, Nanos now) {
   using dataplane::auth::Mismatch;
   if (!take_notice(rx.from, now)) return;
   Heard heard;
@@ -222,7 +224,8 @@ void Greeter::on_secret_mismatch(const dataplane::RxFrame& rx, Port& port, Nanos
   heard_.push(std::move(heard));
 }
 
-void Greeter::on_refused(const dataplane::RxFrame& rx, FrameFault fault, Port& port, Nanos now) {
+void VersionHandshake::on_refused(const dataplane::RxFrame& rx, FrameFault fault, Port& port,
+                                  Nanos now) {
   if (fault == FrameFault::kSecretMismatch) return on_secret_mismatch(rx, port, now);
   const bool version = fault == FrameFault::kBadVersion;
   if (!version && fault != FrameFault::kForeignCluster && fault != FrameFault::kForeignRing) return;

@@ -41,7 +41,7 @@ struct Heard {
   Discord discord{};
   std::uint64_t theirs = 0;    // its wire version, cluster or ring, or the id of the key
   bool unverified = false;     // Anybody may have sent it, so it must lead to nothing but a text.
-  bool members_known = false;  // it goes, or this node does, by other members than the founders
+  bool members_known = false;  // One side knows of a change of the initial members.
   bool same_members = false;   // both go by the same configuration
   bool answer = false;         // it answered this node
   bool remembers = false;      // that this one took part before, and has forgotten it
@@ -60,7 +60,7 @@ std::string to_string(const Heard& heard, std::uint64_t own_cluster);
 /// What to do about a discord that concerns the secret; empty for any other.
 std::string secret_remedy(Discord discord);
 
-class Greeter {
+class VersionHandshake {
  public:
   static constexpr Nanos kInterval = kSecond;
   /// While nobody waits for the node but it for the others.
@@ -70,7 +70,7 @@ class Greeter {
 
   /// `settings`: lines of text that are equal in nodes that can work together. Without any, this is
   /// a client's: it greets nobody, but hears why it is refused.
-  explicit Greeter(std::string_view settings = {});
+  explicit VersionHandshake(std::string_view settings = {});
 
   /// From here on the node takes part as who it is; before, it only asks who the others are, and
   /// whether they remember it. While no port is polled.

@@ -12,34 +12,35 @@ namespace {
 using namespace support;
 using dataplane::FrameHeader;
 
-/// Three acceptors and a learner on the in-process switch, each with a port and a greeter.
-class GreeterTest : public testing::Test {
+/// Three acceptors and a learner on the in-process switch, each with a port and a handshake.
+class VersionHandshakeTest : public testing::Test {
  protected:
   static constexpr std::uint32_t kNodes = 4;
   struct Node {
-    std::unique_ptr<Greeter> greeter;
+    std::unique_ptr<VersionHandshake> handshake;
     std::unique_ptr<Port> port;
   };
 
-  GreeterTest() : configuration_(configuration(3, 1)) {
+  VersionHandshakeTest() : configuration_(configuration(3, 1)) {
     std::vector<Endpoint> endpoints;
     for (std::uint32_t i = 0; i < kNodes; ++i) endpoints.push_back(endpoint_of(id(i)));
     switch_ = std::make_unique<dataplane::LocalSwitch>(
         endpoints, dataplane::LocalOptions{.mtu = 9'000, .link_depth = 256});
   }
-  ~GreeterTest() override { switch_->clear(); }
+  ~VersionHandshakeTest() override { switch_->clear(); }
   static NodeId id(std::uint32_t i) { return i < 3 ? acceptor_id(i) : learner_id(0); }
 
-  Greeter& start(std::uint32_t i, std::string_view settings, std::uint64_t epoch = 1,
-                 bool serves = true, std::uint64_t cluster = kCluster) {
-    nodes_[i].greeter = std::make_unique<Greeter>(settings);
-    if (serves) nodes_[i].greeter->serve();
-    nodes_[i].port = std::make_unique<Port>(
-        switch_->transport(i),
-        PortIdentity{
-            .cluster = cluster, .node = id(i), .epoch = epoch, .greeter = nodes_[i].greeter.get()},
-        configuration_, kValueBytesMax);
-    return *nodes_[i].greeter;
+  VersionHandshake& start(std::uint32_t i, std::string_view settings, std::uint64_t epoch = 1,
+                          bool serves = true, std::uint64_t cluster = kCluster) {
+    nodes_[i].handshake = std::make_unique<VersionHandshake>(settings);
+    if (serves) nodes_[i].handshake->serve();
+    nodes_[i].port = std::make_unique<Port>(switch_->transport(i),
+                                            PortIdentity{.cluster = cluster,
+                                                         .node = id(i),
+                                                         .epoch = epoch,
+                                                         .handshake = nodes_[i].handshake.get()},
+                                            configuration_, kValueBytesMax);
+    return *nodes_[i].handshake;
   }
   void run(int turns, Nanos step = kMillisecond) {
     for (int turn = 0; turn < turns; ++turn) {
@@ -51,7 +52,7 @@ class GreeterTest : public testing::Test {
   }
   std::vector<Heard> heard(std::uint32_t i) {
     std::vector<Heard> all;
-    for (Heard each; nodes_[i].greeter->next(each);) all.push_back(each);
+    for (Heard each; nodes_[i].handshake->next(each);) all.push_back(each);
     return all;
   }
   std::uint64_t sent(std::uint32_t i) {
@@ -73,7 +74,7 @@ class GreeterTest : public testing::Test {
   Nanos now_ = kSecond;
 };
 
-TEST_F(GreeterTest, OtherSettingsAreHeardOfByBoth) {
+TEST_F(VersionHandshakeTest, OtherSettingsAreHeardOfByBoth) {
   start(0, "[limits] window = 256\n");
   start(1, "[limits] window = 512\n");
   start(3, "[limits] window = 256\n");
@@ -92,17 +93,17 @@ TEST_F(GreeterTest, OtherSettingsAreHeardOfByBoth) {
   for (const Heard& each : other) EXPECT_EQ(each.discord, Discord::kSettings);
 }
 
-TEST_F(GreeterTest, WhoWaitsToBeAdmittedCrowdsNobodyOut) {
+TEST_F(VersionHandshakeTest, WhoWaitsToBeAdmittedCrowdsNobodyOut) {
   start(0, "a = 1\n");
-  Greeter& greeter = start(3, "a = 1\n", 1, false);
+  VersionHandshake& handshake = start(3, "a = 1\n", 1, false);
   nodes_[3].port = std::make_unique<Port>(
-      switch_->transport(3), PortIdentity{.cluster = kCluster, .epoch = 1, .greeter = &greeter},
+      switch_->transport(3), PortIdentity{.cluster = kCluster, .epoch = 1, .handshake = &handshake},
       configuration_, kValueBytesMax);
   run(500);
   EXPECT_EQ(heard(0).size(), 1u);
 }
 
-TEST_F(GreeterTest, AFrameOfAnotherWireVersionIsAnsweredAndAnAnswerIsNot) {
+TEST_F(VersionHandshakeTest, AFrameOfAnotherWireVersionIsAnsweredAndAnAnswerIsNot) {
   start(0, "a = 1\n");
   run(1);
   const std::uint64_t before = sent(0);
@@ -118,7 +119,7 @@ TEST_F(GreeterTest, AFrameOfAnotherWireVersionIsAnsweredAndAnAnswerIsNot) {
   std::array<dataplane::RxFrame, 4> frames;
   ASSERT_GE(switch_->transport(1).receive(now_, frames), 1u);
 
-  now_ += 2 * Greeter::kInterval;
+  now_ += 2 * VersionHandshake::kInterval;
   run(1);  // greets again
   const std::uint64_t later = sent(0);
   send_of_version(99, MessageType::kGreetingAnswer);
@@ -127,7 +128,7 @@ TEST_F(GreeterTest, AFrameOfAnotherWireVersionIsAnsweredAndAnAnswerIsNot) {
   EXPECT_EQ(sent(0), later);
 }
 
-TEST_F(GreeterTest, NodesOfTwoClustersHearOfEachOtherOnceASecond) {
+TEST_F(VersionHandshakeTest, NodesOfTwoClustersHearOfEachOtherOnceASecond) {
   start(0, "a = 1\n");
   start(1, "a = 1\n", 1, true, kCluster + 1);
   run(100);
@@ -140,7 +141,7 @@ TEST_F(GreeterTest, NodesOfTwoClustersHearOfEachOtherOnceASecond) {
   EXPECT_LE(sent(0) + sent(1), 8u);
 }
 
-TEST_F(GreeterTest, GarbledFrameIsNoOtherCluster) {
+TEST_F(VersionHandshakeTest, GarbledFrameIsNoOtherCluster) {
   start(0, "a = 1\n");
   FrameHeader header{};
   seal_frame(header, static_cast<std::uint8_t>(MessageType::kSubmit), 0, 0, 0,
@@ -152,9 +153,9 @@ TEST_F(GreeterTest, GarbledFrameIsNoOtherCluster) {
   EXPECT_TRUE(heard(0).empty());
 }
 
-TEST_F(GreeterTest, WhoAsksIsToldHowANodeStandsAndIsNoPeer) {
-  Greeter& node = start(0, "a = 1\n");
-  Greeter& client = start(3, "");
+TEST_F(VersionHandshakeTest, WhoAsksIsToldHowANodeStandsAndIsNoPeer) {
+  VersionHandshake& node = start(0, "a = 1\n");
+  VersionHandshake& client = start(3, "");
   const auto ask = [&] {
     client.ask(endpoint_of(id(0)), *nodes_[3].port, now_);
     run(2);
@@ -167,7 +168,7 @@ TEST_F(GreeterTest, WhoAsksIsToldHowANodeStandsAndIsNoPeer) {
   EXPECT_TRUE(heard(0).empty());
 }
 
-TEST_F(GreeterTest, AClientHearsWhyItIsRefusedAndGreetsNobody) {
+TEST_F(VersionHandshakeTest, AClientHearsWhyItIsRefusedAndGreetsNobody) {
   start(0, "a = 1\n");
   start(3, "", 1, true, kCluster + 1);
   run(5);
@@ -183,7 +184,7 @@ TEST_F(GreeterTest, AClientHearsWhyItIsRefusedAndGreetsNobody) {
   EXPECT_EQ(sent(3), 1u);
 }
 
-TEST_F(GreeterTest, WhoTookPartUnderAnotherEpochIsRemembered) {
+TEST_F(VersionHandshakeTest, WhoTookPartUnderAnotherEpochIsRemembered) {
   const auto remembered = [&] {
     run(20);
     const auto all = heard(2);

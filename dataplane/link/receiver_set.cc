@@ -17,8 +17,8 @@ constexpr Nanos kStepMax = 500 * kMicrosecond;
 
 }  // namespace
 
-void Audience::set(std::span<const ReceiverGroup::Receiver> receivers, std::uint32_t voters_needed,
-                   std::uint64_t next_sequence) {
+void ReceiverSet::set(std::span<const ReceiverGroup::Receiver> receivers,
+                      std::uint32_t voters_needed, std::uint64_t next_sequence) {
   std::erase_if(members_, [&](const Member& member) {
     return std::ranges::find(receivers, member.endpoint, &ReceiverGroup::Receiver::endpoint) ==
            receivers.end();
@@ -33,22 +33,22 @@ void Audience::set(std::span<const ReceiverGroup::Receiver> receivers, std::uint
   voters_needed_ = voters_needed;
 }
 
-Audience::Member* Audience::find(const Endpoint& endpoint) {
+ReceiverSet::Member* ReceiverSet::find(const Endpoint& endpoint) {
   const auto found = std::ranges::find(members_, endpoint, &Member::endpoint);
   return found == members_.end() ? nullptr : &*found;
 }
 
-std::uint32_t Audience::active_voters() const {
+std::uint32_t ReceiverSet::active_voters() const {
   return static_cast<std::uint32_t>(std::ranges::count_if(
       members_, [](const Member& each) { return each.active && each.votes; }));
 }
 
-bool Audience::waits_for_silent() const {
+bool ReceiverSet::waits_for_silent() const {
   return std::ranges::any_of(members_,
                              [](const Member& each) { return each.active && each.unresponsive(); });
 }
 
-bool Audience::try_leave_behind(Member& member) {
+bool ReceiverSet::try_leave_behind(Member& member) {
   if (member.votes && active_voters() <= voters_needed_) return false;
   member.active = member.blamed = false;
   member.delay_caused = 0;
@@ -57,7 +57,7 @@ bool Audience::try_leave_behind(Member& member) {
   return true;
 }
 
-bool Audience::try_exclude(Member& member, Nanos now) {
+bool ReceiverSet::try_exclude(Member& member, Nanos now) {
   if (!try_leave_behind(member)) return false;
   const bool again = now < member.may_rejoin_at + member.excluded_for;
   member.excluded_for = again ? std::min(2 * member.excluded_for, kExcludedMax) : kExcludedFirst;
@@ -65,7 +65,7 @@ bool Audience::try_exclude(Member& member, Nanos now) {
   return true;
 }
 
-bool Audience::try_rejoin(Member& member, Nanos now) {
+bool ReceiverSet::try_rejoin(Member& member, Nanos now) {
   const bool needed = waits_for_silent() || active_voters() < voters_needed_;
   if (now < member.may_rejoin_at && !needed) return false;
   member.active = true;
@@ -76,7 +76,7 @@ bool Audience::try_rejoin(Member& member, Nanos now) {
   return true;
 }
 
-bool Audience::note_blocking(Nanos now) {
+bool ReceiverSet::note_blocking(Nanos now) {
   const Nanos step = std::min(now - std::exchange(noted_at_, now), kStepMax);
   std::uint32_t voters_ready = 0;
   bool replicas_ready = true;

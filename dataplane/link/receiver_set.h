@@ -15,7 +15,7 @@
 
 namespace annulus::dataplane::links {
 
-class Audience {
+class ReceiverSet {
  public:
   struct Member {
     Endpoint endpoint;
@@ -32,7 +32,7 @@ class Audience {
     bool unresponsive() const { return recipient.silent() || stuck(); }
   };
 
-  Audience(std::uint32_t packet_bytes, Counters<LinkCounter>& counters)
+  ReceiverSet(std::uint32_t packet_bytes, Counters<LinkCounter>& counters)
       : packet_bytes_(packet_bytes), counters_(counters) {}
 
   /// Keeps the state of receivers that stay. New ones begin at `next_sequence`.

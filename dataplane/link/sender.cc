@@ -24,19 +24,19 @@ LinkSender::LinkSender(const SendContext& context, const Endpoint& peer, Inbound
       destination_(peer),
       inbound_(&inbound),
       queue_(context.writer.packet_bytes(), context.pool, context.counters),
-      audience_(context.writer.packet_bytes(), context.counters),
+      receivers_(context.writer.packet_bytes(), context.counters),
       sent_(new Sent[kSequenceSpan]),
       base_(2 * context.writer.next_number()),
       next_(base_) {
   const ReceiverGroup::Receiver only{peer, true};
-  audience_.set({&only, 1}, 1, next_);
+  receivers_.set({&only, 1}, 1, next_);
 }
 
 LinkSender::LinkSender(const SendContext& context, const ReceiverGroup& group)
     : context_(context),
       inbound_(nullptr),
       queue_(context.writer.packet_bytes(), context.pool, context.counters),
-      audience_(context.writer.packet_bytes(), context.counters),
+      receivers_(context.writer.packet_bytes(), context.counters),
       sent_(new Sent[kSequenceSpan]),
       base_(1),
       next_(base_) {
@@ -46,7 +46,7 @@ LinkSender::LinkSender(const SendContext& context, const ReceiverGroup& group)
 void LinkSender::set_group(const ReceiverGroup& group) {
   destination_ = group.name;
   multicast_ = group.multicast;
-  audience_.set(group.receivers, group.voters_needed, next_);
+  receivers_.set(group.receivers, group.voters_needed, next_);
   release_acknowledged();
 }
 
@@ -55,7 +55,7 @@ void LinkSender::push(TxFrame& frame, Nanos now) {
   const bool stuck = frame.priority == Priority::kControl && sequences_free() <= control_waiting();
   if (!stuck && frame.priority != Priority::kDatagram) return queue_.push(frame, now);
   if (multicast_) return context_.writer.send_bare(destination_, frame, now);
-  for (const Member& member : audience_.members()) {
+  for (const Member& member : receivers_.members()) {
     context_.writer.send_bare(member.endpoint, frame, now);
   }
 }
@@ -63,12 +63,12 @@ void LinkSender::push(TxFrame& frame, Nanos now) {
 bool LinkSender::send(std::uint32_t budget, Nanos now) {
   while (control_waiting() != 0 && sequences_free() != 0) send_next(Lane::kControl, now);
   // Without multicast each receiver gets a packet of its own, and the device has to queue them all.
-  const auto copies = static_cast<std::uint32_t>(multicast_ ? 1 : audience_.members().size());
+  const auto copies = static_cast<std::uint32_t>(multicast_ ? 1 : receivers_.members().size());
   bool more = false;
   do {
     release_acknowledged();
     more = send_repairs(budget, now);
-    for (Member& member : audience_.members()) member.blocks = false;
+    for (Member& member : receivers_.members()) member.blocks = false;
     while (!more && queue_.has_data()) {
       const Lane lane = queue_.parcels(Lane::kNormal) != 0 ? Lane::kNormal : Lane::kBulk;
       if (!may_send(lane == Lane::kBulk)) break;
@@ -77,14 +77,14 @@ bool LinkSender::send(std::uint32_t budget, Nanos now) {
       budget -= std::min(budget, copies);
       send_next(lane, now);
     }
-  } while (inbound_ == nullptr && audience_.note_blocking(now));
+  } while (inbound_ == nullptr && receivers_.note_blocking(now));
   release_acknowledged();  // With no active receiver, nothing has to be kept.
   return more;
 }
 
 /// Returns true if the budget ran out first.
 bool LinkSender::send_repairs(std::uint32_t& budget, Nanos now) {
-  for (Member& member : audience_.members()) {
+  for (Member& member : receivers_.members()) {
     while (member.recipient.has_lost() && member.recipient.window_open(false)) {
       if (budget == 0) return true;
       --budget;
@@ -98,7 +98,7 @@ bool LinkSender::send_repairs(std::uint32_t& budget, Nanos now) {
 /// Whether every active receiver takes one more packet. Marks those that do not.
 bool LinkSender::may_send(bool bulk) {
   bool open = true;
-  for (Member& member : audience_.members()) {
+  for (Member& member : receivers_.members()) {
     if (!member.active) continue;
     Recipient& recipient = member.recipient;
     const bool window_open = recipient.window_open(bulk);
@@ -117,7 +117,7 @@ void LinkSender::send_next(Lane lane, Nanos now) {
 
   DataPacket packet{sent.piece, sequence, base_, 2 * kMillisecond, 0};
   std::uint32_t ask_after = UINT32_MAX;
-  for (const Member& member : audience_.members()) {
+  for (const Member& member : receivers_.members()) {
     if (!member.active) continue;
     packet.ack_within = std::min(packet.ack_within, member.recipient.round_trip().ack_within());
     ask_after = std::min(ask_after, member.recipient.bytes_per_ack(lane == Lane::kBulk));
@@ -134,7 +134,7 @@ void LinkSender::send_next(Lane lane, Nanos now) {
   }
 
   if (multicast_) sent.number = context_.writer.send_data(destination_, packet, nullptr, now);
-  for (Member& member : audience_.members()) {
+  for (Member& member : receivers_.members()) {
     if (!multicast_)
       sent.number = context_.writer.send_data(member.endpoint, packet, inbound_, now);
     if (member.active) member.recipient.on_sent(sent.piece.bytes, sent.number, ack_now, now);
@@ -152,11 +152,11 @@ void LinkSender::resend(Member& member, std::uint64_t sequence, bool is_probe, N
 }
 
 void LinkSender::on_ack(const Endpoint& from, const Ack& ack, Nanos now, Nanos unpolled) {
-  Member* const member = audience_.find(from);
+  Member* const member = receivers_.find(from);
   const bool ours = ack.header->incarnation == context_.writer.incarnation() &&
                     ack.header->newest_number < context_.writer.next_number();
   if (member == nullptr || !ours) return;
-  if (!member->active && audience_.try_rejoin(*member, now)) {
+  if (!member->active && receivers_.try_rejoin(*member, now)) {
     member->recipient.restart_at(base_);
     for (std::uint64_t sequence = base_; sequence < next_; ++sequence) {
       member->recipient.on_sent(at(sequence).piece.bytes, at(sequence).number, false, now);
@@ -167,20 +167,20 @@ void LinkSender::on_ack(const Endpoint& from, const Ack& ack, Nanos now, Nanos u
   recipient.on_ack(ack, now, unpolled, context_.counters);
   // A new coordinator has never heard from a member that is dead, and must not wait long for it.
   if (!was_measured && recipient.round_trip().measured()) {
-    for (Member& other : audience_.members())
+    for (Member& other : receivers_.members())
       other.recipient.expect_round_trip(recipient.round_trip());
   }
-  if (member->stuck() && !audience_.try_exclude(*member, now) && recipient.stuck(kGiveUpAfter)) {
+  if (member->stuck() && !receivers_.try_exclude(*member, now) && recipient.stuck(kGiveUpAfter)) {
     give_up(*member);
   }
   release_acknowledged();
 }
 
 void LinkSender::on_timer(Nanos now) {
-  for (Member& member : audience_.members()) {
+  for (Member& member : receivers_.members()) {
     if (now < member.recipient.probe_at()) continue;
     const std::uint64_t sequence = member.recipient.begin_probe(now);
-    if (member.recipient.silent() && audience_.try_leave_behind(member)) continue;
+    if (member.recipient.silent() && receivers_.try_leave_behind(member)) continue;
     if (member.recipient.unanswered(kGiveUpProbes, kGiveUpAfter)) return give_up(member);
     context_.counters[LinkCounter::kProbes].add();
     resend(member, sequence, true, now);
@@ -195,13 +195,13 @@ void LinkSender::give_up(Member& member) {
   queue_.clear();
   // The skipped number tells receivers to discard a frame whose remaining segments never come.
   base_ = ++next_;
-  for (Member& each : audience_.members()) each.recipient.restart_at(next_);
+  for (Member& each : receivers_.members()) each.recipient.restart_at(next_);
   oldest_normal_ = next_;
 }
 
 void LinkSender::release_acknowledged() {
   std::uint64_t acked_below = next_;
-  for (const Member& member : audience_.members()) {
+  for (const Member& member : receivers_.members()) {
     if (member.active) acked_below = std::min(acked_below, member.recipient.acked_below());
   }
   release_below(acked_below);
@@ -220,7 +220,7 @@ void LinkSender::release_below(std::uint64_t sequence) {
 
 Nanos LinkSender::deadline() const {
   Nanos deadline = kNever;
-  for (const Member& member : audience_.members()) {
+  for (const Member& member : receivers_.members()) {
     deadline = std::min(deadline, member.recipient.probe_at());
   }
   return deadline;
@@ -233,7 +233,7 @@ LinkState LinkSender::state() const {
           .oldest_frame_at = in_flight
                                  ? sent_[oldest_normal_ % kSequenceSpan].piece.parcel->queued_at
                                  : queue_.oldest_frame_at(),
-          .silent = audience_.waits_for_silent()};
+          .silent = receivers_.waits_for_silent()};
 }
 
 }  // namespace annulus::dataplane::links

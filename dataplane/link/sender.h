@@ -47,7 +47,7 @@ class LinkSender {
 
  private:
   using Lane = SendQueue::Lane;
-  using Member = Audience::Member;
+  using Member = ReceiverSet::Member;
   struct Sent {
     Piece piece;
     std::uint64_t number;  // The packet number of its first transmission, or of its last copy.
@@ -71,7 +71,7 @@ class LinkSender {
   bool multicast_ = false;
   InboundLinks* const inbound_;  // Null for a group.
   SendQueue queue_;
-  Audience audience_;
+  ReceiverSet receivers_;
   std::unique_ptr<Sent[]> sent_;  // A ring, valid in [base_, next_).
   std::uint64_t base_;
   std::uint64_t next_;

@@ -154,19 +154,19 @@ std::optional<recovery::Superblock> read_superblock(const NodeConfig& node) {
   return newest;
 }
 
-std::uint64_t founders_hash(const consensus::Configuration& founders) {
+std::uint64_t initial_members_hash(const consensus::Configuration& initial_members) {
   std::string ids;
-  for (const consensus::Member& member : founders.acceptors) {
+  for (const consensus::Member& member : initial_members.acceptors) {
     ids += std::to_string(raw(member.id)) + " ";
   }
   return dataplane::hash_bytes(std::as_bytes(std::span(ids)));
 }
 
-Result<std::unique_ptr<AcceptorLog>> open_log(const ClusterConfig& cluster, std::uint64_t founders,
-                                              const NodeConfig& node, LogStart start,
-                                              const RecordedSettings& settings) {
+Result<std::unique_ptr<AcceptorLog>> open_log(const ClusterConfig& cluster,
+                                              std::uint64_t initial_members, const NodeConfig& node,
+                                              LogStart start, const RecordedSettings& settings) {
   const std::string path = log_path(node);
-  const recovery::LogIdentity identity{cluster.id, node.id, founders};
+  const recovery::LogIdentity identity{cluster.id, node.id, initial_members};
   std::error_code failure;
   if (start == LogStart::kBootstrap && std::filesystem::exists(path, failure)) {
     if (Status reused = reuse_for_bootstrap(path, identity); !reused) return reused.error();

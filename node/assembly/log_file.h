@@ -31,16 +31,16 @@ bool log_is_unused(const NodeConfig& node);
 std::optional<recovery::Superblock> read_superblock(const NodeConfig& node);
 
 /// How a log identifies the acceptors that the cluster was created with.
-std::uint64_t founders_hash(const consensus::Configuration& founders);
+std::uint64_t initial_members_hash(const consensus::Configuration& initial_members);
 
 enum class LogStart : std::uint8_t {
   kBootstrap,  // of a new cluster: one is made, unless a failed start left one without values
   kJoin,       // of one that asks to be admitted: made if there is none
   kAgain,      // there must be one: without it, the acceptor has lost its votes
 };
-/// Makes the log, or reads it back. `founders` is their founders_hash().
+/// Makes the log, or reads it back. `initial_members` is their initial_members_hash().
 Result<std::unique_ptr<recovery::AcceptorLog>> open_log(const ClusterConfig& cluster,
-                                                        std::uint64_t founders,
+                                                        std::uint64_t initial_members,
                                                         const NodeConfig& node, LogStart start,
                                                         const RecordedSettings& settings);
 

@@ -24,8 +24,8 @@ TablesOfMembers read_tables_of_members(const std::string& path) {
   return found;
 }
 
-/// Whether the table is that of a founder whose address has gone to another table. Its own address
-/// then says nothing about the member that had it before.
+/// Whether the table is that of an initial member whose address has gone to another table. Its own
+/// address then says nothing about the member that had it before.
 template <typename Members>
 bool has_swapped(const AddressBook::Table& table, const Members& members,
                  const std::vector<AddressBook::Table>& tables) {

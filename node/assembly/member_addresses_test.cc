@@ -39,7 +39,7 @@ TEST(MemberAddresses, MembersOfEarlierReleasesMoveOnceTheyWereSeenInPlace) {
   EXPECT_EQ(swapped->apply(stored).learners[0].endpoint.port, 10);
 }
 
-TEST(MemberAddresses, ASwapWithAFounderBeforeThatCanBeUndone) {
+TEST(MemberAddresses, ASwapWithAnInitialMemberBeforeThatCanBeUndone) {
   using consensus::NodeId;
   std::string directory = std::filesystem::temp_directory_path() / "annulus-XXXXXX";
   ASSERT_NE(mkdtemp(directory.data()), nullptr);
@@ -51,10 +51,10 @@ TEST(MemberAddresses, ASwapWithAFounderBeforeThatCanBeUndone) {
   consensus::RecoveredAcceptor known;
   known.configuration.resize(consensus::kConfigurationBytesMax);
   known.configuration.resize(encode(stored, known.configuration));
-  const auto ports_at = [&](std::uint16_t founder, std::uint16_t joiner) {
+  const auto ports_at = [&](std::uint16_t initial, std::uint16_t joiner) {
     ClusterConfig cluster;
     cluster.nodes = {{NodeKind::kAcceptor, NodeId{1}, "acceptor1", {1, 10}},
-                     {NodeKind::kReplica, NodeId{2}, "replica1", {1, founder}},
+                     {NodeKind::kReplica, NodeId{2}, "replica1", {1, initial}},
                      {NodeKind::kReplica, NodeId{3}, "replica2", {1, joiner}}};
     cluster.nodes[0].directory = directory;
     cluster.nodes[2].joins = true;

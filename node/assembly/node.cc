@@ -161,7 +161,7 @@ class AcceptorHost final : public Node {
     AcceptorNodeOptions options = acceptor_options(setup.cluster, setup.node);
     options.addresses = addresses;
     options.identity.epoch = log != nullptr ? log->epoch() : dataplane::random_epoch();
-    options.identity.greeter = setup.greeter;
+    options.identity.handshake = setup.handshake;
     options.identity.support = support_of(setup);
     options.coordinator.founding_versions = options.identity.support.newest;
     options.report = report_on_stderr(setup.node.name);
@@ -267,7 +267,7 @@ class ReplicaHost final : public Node {
   LearnerNodeOptions learner(const NodeSetup& setup) const {
     LearnerNodeOptions options = learner_options(setup.cluster, setup.node);
     options.identity.epoch = epoch_;
-    options.identity.greeter = setup.greeter;
+    options.identity.handshake = setup.handshake;
     options.identity.support = support_of(setup);
     options.durable = setup.cluster.durability == Durability::kDisk;
     options.report = report_on_stderr(setup.node.name);
@@ -341,7 +341,7 @@ Result<std::unique_ptr<Node>> make_proxy(const NodeSetup& setup) {
   options.tls = {tls.cert_file, tls.key_file, tls.client_ca_file};
   statemachine::ClientOptions client =
       client_options(setup.cluster, setup.node.id, setup.compress, setup.reads);
-  client.greeter = setup.greeter;
+  client.greeter = setup.handshake;
   client.batch_commands = setup.batch_commands;
   auto made = proxy::Proxy::create(options, client, setup.ring, setup.transport);
   if (!made) return made.error();

@@ -51,9 +51,10 @@ struct NodeSetup {
   /// Proxies: see ProcessConfig::batch_commands.
   std::uint32_t batch_commands = ProcessConfig{}.batch_commands;
   /// Tells the others by which settings this node runs; null where all nodes are of one process.
-  consensus::Greeter* greeter = nullptr;
-  /// Acceptors of a disk cluster: `ring` has the present members in the place of the founders.
-  bool founders_unknown = false;
+  consensus::VersionHandshake* handshake = nullptr;
+  /// Acceptors of a disk cluster: `ring` has the present members in the place of the initial
+  /// members.
+  bool initial_members_unknown = false;
   /// By service id, from 1. If it is empty, the program's offered services say which they have.
   std::vector<ServiceVersions> service_versions = {};
   /// Replicas without a disk: the directory of the backup that they begin with, if there is one.
@@ -163,9 +164,9 @@ class Cores {
   dataplane::TscClock clock_;
   std::vector<std::unique_ptr<Core>> cores_;
   std::string text_;
-  /// Set if the cores doze: the directory that the cluster's processes share, or "" in a single
+  /// Set with idle backoff: the directory that the cluster's processes share, or "" in a single
   /// process.
-  std::optional<std::string> doze_directory_;
+  std::optional<std::string> activity_directory_;
 };
 
 /// The plan of a process that runs only `node` on `host`.

@@ -128,7 +128,7 @@ class Cores::Core {
   }
 
   Status start(std::shared_ptr<dataplane::SharedActivity> activity) {
-    loop_.doze_with(std::move(activity));
+    loop_.enable_idle_backoff(std::move(activity));
     ending_ = false;
     return dataplane::start_thread(thread_, "for the stages of " + name(), [this] { run(); });
   }
@@ -189,7 +189,7 @@ Result<std::unique_ptr<Cores>> Cores::place(const std::vector<dataplane::Placeme
   if (!plan) return plan.error();
   std::unique_ptr<Cores> cores(new Cores);
   cores->text_ = dataplane::to_string(plan.value(), placements);
-  if (process.idle == "doze") cores->doze_directory_ = "";
+  if (process.idle == "doze") cores->activity_directory_ = "";
   for (const dataplane::CorePlan::Core& planned : plan.value().cores) {
     std::vector<Core::Slot> slots;
     for (const std::uint32_t i : planned.placements) slots.push_back({placements[i], stages[i]});
@@ -219,7 +219,7 @@ Result<std::unique_ptr<Cores>> Cores::plan_nodes(const std::vector<NodeConfig>& 
     }
   }
   auto cores = place(placements, std::vector<Stage*>(placements.size()), process, host);
-  if (cores && process.idle == "doze") cores.value()->doze_directory_ = process.runtime;
+  if (cores && process.idle == "doze") cores.value()->activity_directory_ = process.runtime;
   return cores;
 }
 
@@ -232,7 +232,7 @@ void Cores::remove_counters(dataplane::Registry& registry) {
 }
 
 Status Cores::start() {
-  const auto activity = doze_directory_ ? share_activity(*doze_directory_) : nullptr;
+  const auto activity = activity_directory_ ? share_activity(*activity_directory_) : nullptr;
   for (const auto& core : cores_) {
     if (Status started = core->start(activity); !started) {
       stop();

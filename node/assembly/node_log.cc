@@ -32,11 +32,11 @@ Result<std::unique_ptr<recovery::AcceptorLog>> open_node_log(const NodeSetup& se
   const LogStart start = setup.bootstrap ? LogStart::kBootstrap
                          : joins         ? LogStart::kJoin
                                          : LogStart::kAgain;
-  std::uint64_t founders = founders_hash(setup.ring);
-  if (setup.founders_unknown) {
-    if (const auto superblock = read_superblock(setup.node)) founders = superblock->members;
+  std::uint64_t initial_members = initial_members_hash(setup.ring);
+  if (setup.initial_members_unknown) {
+    if (const auto superblock = read_superblock(setup.node)) initial_members = superblock->members;
   }
-  auto log = open_log(setup.cluster, founders, setup.node, start, settings);
+  auto log = open_log(setup.cluster, initial_members, setup.node, start, settings);
   if (!log || !setup.join || !taken_out(setup, (*log)->recovered())) return log;
   // Nobody is a member twice: it comes again as somebody new.
   log.value().reset();
@@ -52,7 +52,7 @@ Result<std::unique_ptr<recovery::AcceptorLog>> open_node_log(const NodeSetup& se
       "%s: was removed from the cluster and joins as a new member; its old log is now %s, which "
       "you may delete\n",
       setup.node.name.c_str(), aside.c_str());
-  return open_log(setup.cluster, founders, setup.node, LogStart::kJoin, settings);
+  return open_log(setup.cluster, initial_members, setup.node, LogStart::kJoin, settings);
 }
 
 }  // namespace annulus::tools

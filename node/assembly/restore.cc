@@ -89,8 +89,8 @@ Status write_restored_log(const ClusterConfig& cluster, const NodeConfig& node,
   // A log has no configuration while the file says all about the members.
   std::vector<std::byte> encoded(consensus::kConfigurationBytesMax);
   encoded.resize(first.epoch == 1 ? 0 : consensus::encode(first, encoded));
-  return recovery::AcceptorLog::format(**disk, {cluster.id, node.id, founders_hash(first)}, 0,
-                                       first.from, encoded);
+  return recovery::AcceptorLog::format(**disk, {cluster.id, node.id, initial_members_hash(first)},
+                                       0, first.from, encoded);
 }
 
 Status write_restored_checkpoint(const ClusterConfig& cluster, const NodeConfig& node,

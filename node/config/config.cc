@@ -280,7 +280,7 @@ consensus::Configuration client_configuration(const ClusterConfig& cluster) {
     if (node.kind == NodeKind::kAcceptor && node.joins) {
       ring.acceptors.push_back({node.id, node.address});
     }
-    // The founders' tables may have been deleted, and a client needs a replica for each partition.
+    // Initial members may have been deleted, and a client needs a replica for each partition.
     if (node.kind == NodeKind::kReplica && node.joins) {
       ring.learners.push_back({node.id, node.address, node.partitions});
     }

@@ -423,7 +423,7 @@ class Loader {
                                   std::to_string(consensus::kAcceptorsMax));
     }
     if (config_.cluster.mode == Mode::kClientServer &&
-        count_founders(config_.cluster, NodeKind::kReplica) < replicas) {
+        count_initial_members(config_.cluster, NodeKind::kReplica) < replicas) {
       mistakes_.note(nullptr,
                      "joins = true has no meaning with mode = \"client-server\": there are no "
                      "acceptors that could admit the node");

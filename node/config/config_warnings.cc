@@ -88,8 +88,9 @@ std::vector<std::string> config_warnings(const ClusterConfig& cluster,
   if (cluster.mode == Mode::kSmr && cluster.count(NodeKind::kAcceptor) == 1) {
     warnings.emplace_back("a single acceptor survives no failure; list 3 outside of experiments");
   }
-  if (const Status founders = check_founders(cluster); !founders && !has_joiners(cluster)) {
-    warnings.push_back("--bootstrap will be refused: " + founders.error().message);
+  if (const Status initial_members = check_initial_members(cluster);
+      !initial_members && !has_joiners(cluster)) {
+    warnings.push_back("--bootstrap will be refused: " + initial_members.error().message);
   }
   if (std::string warning = diskless_warning(cluster); !warning.empty()) {
     warnings.push_back(std::move(warning));

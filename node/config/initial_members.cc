@@ -5,7 +5,7 @@
 
 namespace annulus::tools {
 
-std::uint32_t count_founders(const ClusterConfig& cluster, NodeKind kind) {
+std::uint32_t count_initial_members(const ClusterConfig& cluster, NodeKind kind) {
   return static_cast<std::uint32_t>(std::ranges::count_if(
       cluster.nodes, [kind](const NodeConfig& node) { return node.kind == kind && !node.joins; }));
 }
@@ -14,15 +14,15 @@ bool has_joiners(const ClusterConfig& cluster) {
   return std::ranges::any_of(cluster.nodes, &NodeConfig::joins);
 }
 
-Status check_founders(const ClusterConfig& cluster) {
+Status check_initial_members(const ClusterConfig& cluster) {
   if (cluster.mode == Mode::kClientServer) return {};
-  const std::uint32_t acceptors = count_founders(cluster, NodeKind::kAcceptor);
+  const std::uint32_t acceptors = count_initial_members(cluster, NodeKind::kAcceptor);
   if (acceptors % 2 == 0) {
     return Error{"a cluster cannot be created with " + std::to_string(acceptors) +
                  " [[acceptors]], since an even number survives no more failures than one fewer; "
                  "list 2f+1 (3, 5, 7) that do not have joins = true"};
   }
-  if (count_founders(cluster, NodeKind::kReplica) == 0) {
+  if (count_initial_members(cluster, NodeKind::kReplica) == 0) {
     return Error{
         "a cluster cannot be created if all [[replicas]] have joins = true; remove that key from "
         "those that it is to begin with"};

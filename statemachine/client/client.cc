@@ -55,7 +55,7 @@ Client::Impl::Impl(const ClientOptions& options, const consensus::Configuration&
              .ring = options_.ring,
              .node = options_.node,
              .epoch = options_.epoch,
-             .greeter = options_.greeter != nullptr ? options_.greeter : &greeter_},
+             .handshake = options_.greeter != nullptr ? options_.greeter : &handshake_},
             configuration_, options_.value_bytes_max),
       proposer_({.node = options_.node,
                  .epoch = options_.epoch,
@@ -86,7 +86,7 @@ Client::Impl::Impl(const ClientOptions& options, const consensus::Configuration&
 }
 
 const std::string& Client::Impl::refusal() {
-  for (consensus::Heard heard; greeter_.next(heard);) {
+  for (consensus::Heard heard; handshake_.next(heard);) {
     if (heard.discord == consensus::Discord::kNone) continue;
     std::string remedy = secret_remedy(heard.discord);
     if (remedy.empty()) {

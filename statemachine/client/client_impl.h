@@ -245,8 +245,8 @@ class Client::Impl {
   CompletionSink& sink_;
   consensus::Configuration configuration_;
   consensus::ConfigurationNews news_;
-  BlockArena arena_;            // before whatever refers to its blocks
-  consensus::Greeter greeter_;  // hears why it is refused
+  BlockArena arena_;                       // before whatever refers to its blocks
+  consensus::VersionHandshake handshake_;  // hears why it is refused
   std::string refusal_;
   consensus::Port port_;
   consensus::Proposer proposer_;

@@ -20,11 +20,11 @@ TEST(ClientRefusal, SaysWhyNodesDoNotTakeWhatItSends) {
   const std::vector<consensus::Endpoint> endpoints = {node, members.learners[0].endpoint,
                                                       endpoint_of(proposer_id(0))};
   dataplane::LocalSwitch fabric(endpoints, {.mtu = 9'000, .link_depth = 256});
-  consensus::Greeter greeter("a = 1\n");
-  greeter.serve();
+  consensus::VersionHandshake handshake("a = 1\n");
+  handshake.serve();
   consensus::Port port(
       fabric.transport(0),
-      {.cluster = kCluster, .node = acceptor_id(0), .epoch = 1, .greeter = &greeter}, members,
+      {.cluster = kCluster, .node = acceptor_id(0), .epoch = 1, .handshake = &handshake}, members,
       kValueBytesMax);
   dataplane::TscClock clock;
   // Polled by the client's own thread, in between its calls.

@@ -69,11 +69,12 @@ BackupAttempt::BackupAttempt(const Config& config, const statemachine::UnitTable
       greeted_(configuration_of(plan.sources)),
       marker_buffers_(kMarkerBuffers, kOrderProbeBytes),
       links_(std::move(links)),
-      greeter_(shared_settings(config.cluster)),
-      port_(
-          *links_,
-          {.cluster = config.cluster.id, .epoch = dataplane::random_epoch(), .greeter = &greeter_},
-          greeted_, config.cluster.limits.value_bytes) {
+      handshake_(shared_settings(config.cluster)),
+      port_(*links_,
+            {.cluster = config.cluster.id,
+             .epoch = dataplane::random_epoch(),
+             .handshake = &handshake_},
+            greeted_, config.cluster.limits.value_bytes) {
   for (const BackupSource& source : plan.sources)
     sources_.emplace_back(source, units, clock_.now());
 }
@@ -107,7 +108,7 @@ void BackupAttempt::receive(const consensus::Received& in, Nanos now) {
 
 /// The manifest has the settings of the file, so these have to be the ones that the cluster runs.
 Status BackupAttempt::hear_greetings() {
-  for (consensus::Heard heard; greeter_.next(heard);) {
+  for (consensus::Heard heard; handshake_.next(heard);) {
     if (std::ranges::count(greeted_.learners, heard.from, &consensus::LearnerMember::endpoint) ==
         0) {
       continue;

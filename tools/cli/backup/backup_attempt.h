@@ -50,10 +50,10 @@ class BackupAttempt {
   const Config& config_;
   const statemachine::UnitTable& units_;
   const std::vector<dataplane::Endpoint> acceptors_;
-  const consensus::Configuration greeted_;  // the sources, as the greeter's only members
+  const consensus::Configuration greeted_;  // the sources, as the handshake's only members
   dataplane::BufferPool marker_buffers_;
   const std::unique_ptr<dataplane::Transport> links_;  // may hold markers, so it ends before them
-  consensus::Greeter greeter_;
+  consensus::VersionHandshake handshake_;
   consensus::Port port_;
   consensus::Effects effects_;
   dataplane::TscClock clock_;

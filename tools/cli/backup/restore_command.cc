@@ -90,8 +90,8 @@ Status restore(const RestoreArguments& arguments) {
                  (arguments.name.empty() ? "NAME" : arguments.name) + " --restore " +
                  arguments.directory};
   }
-  if (const Status founders = check_founders(config->cluster); !founders) {
-    return Error{config->path + ": " + founders.error().message};
+  if (const Status initial_members = check_initial_members(config->cluster); !initial_members) {
+    return Error{config->path + ": " + initial_members.error().message};
   }
   const auto backup = recovery::Backup::open(arguments.directory);
   if (!backup) return backup.error();

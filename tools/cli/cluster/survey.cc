@@ -78,15 +78,16 @@ bool Survey::finished() const {
 }
 
 Surveyor::Surveyor(const ClusterConfig& cluster, dataplane::Transport& device)
-    : founders_(ring_configuration(cluster)),
+    : initial_members_(ring_configuration(cluster)),
       cluster_(cluster.id),
       orders_(cluster.mode == Mode::kClientServer ? NodeKind::kReplica : NodeKind::kAcceptor),
       probe_buffers_(kProbeBuffers, kOrderProbeBytes),
       links_(device, {.incarnation = dataplane::random_epoch(),
                       .reassembly_buffers = kSurveyPeersMax,
                       .peers_max = kSurveyPeersMax}),
-      port_(links_, {.cluster = cluster_, .epoch = dataplane::random_epoch(), .greeter = &greeter_},
-            founders_, cluster.limits.value_bytes) {}
+      port_(links_,
+            {.cluster = cluster_, .epoch = dataplane::random_epoch(), .handshake = &handshake_},
+            initial_members_, cluster.limits.value_bytes) {}
 
 void Surveyor::poll(std::span<Survey* const> surveys) {
   for (int i = 0; i < kBurstsPerPoll; ++i) receive(surveys);
@@ -111,11 +112,11 @@ void Surveyor::receive(std::span<Survey* const> surveys) {
       for (Survey* const survey : surveys) note_probe_reply(*survey, in);
     }
     if (in.type != consensus::MessageType::kConfiguration) continue;
-    const consensus::Configuration told = consensus::decode(in.frame.message, founders_);
+    const consensus::Configuration told = consensus::decode(in.frame.message, initial_members_);
     for (Survey* const survey : surveys) note_members(*survey, told);
   }
   consensus::Port::release(burst);
-  for (consensus::Heard heard; greeter_.next(heard);) {
+  for (consensus::Heard heard; handshake_.next(heard);) {
     for (Survey* const survey : surveys) note_answer(*survey, heard, cluster_);
   }
 }
@@ -136,7 +137,7 @@ void Surveyor::send_probe(SurveyProbe& probe, const std::vector<NodeAnswer>& nod
 void Surveyor::ask(const NodeAnswer& node) {
   const auto to = dataplane::parse_endpoint(node.address);
   if (!to) return;
-  if (node.told.is_null()) greeter_.ask(*to, port_, clock_.now());
+  if (node.told.is_null()) handshake_.ask(*to, port_, clock_.now());
   if (node.kind != to_string(NodeKind::kAcceptor)) return;
   auto& out = effects_.send_now(*to, consensus::MessageType::kPull,
                                 sizeof(consensus::Pull) + sizeof(consensus::PullEntry));

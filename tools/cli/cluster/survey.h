@@ -54,12 +54,12 @@ class Surveyor {
   void ask(const NodeAnswer& node);
   void send_probe(SurveyProbe& probe, const std::vector<NodeAnswer>& nodes);
 
-  const consensus::Configuration founders_;
+  const consensus::Configuration initial_members_;
   const std::uint64_t cluster_;
   const NodeKind orders_;  // the kind of node that takes commands
   dataplane::BufferPool probe_buffers_;
   dataplane::LinkTransport links_;  // acceptors send their configuration over a link
-  consensus::Greeter greeter_;
+  consensus::VersionHandshake handshake_;
   consensus::Port port_;
   consensus::Effects effects_;
   dataplane::TscClock clock_;

@@ -122,7 +122,7 @@ TEST(Config, FingerprintCoversWhatMustBeEqualAndNothingElse) {
   EXPECT_EQ(of(std::string(kThree) + "[cores]\nworker = \"0\"\n"), base);
 }
 
-TEST(Config, WhoJoinsIsNoneOfTheFounders) {
+TEST(Config, WhoJoinsIsNoInitialMember) {
   const std::string fourth = "[[acceptors]]\nname = \"a4\"\nid = 4\naddress = \"127.0.0.1:4199\"\n";
   const Result<Config> config =
       parse_config(std::string(kThree) + fourth + "joins = true\n", "c.toml");
@@ -132,27 +132,28 @@ TEST(Config, WhoJoinsIsNoneOfTheFounders) {
   const Result<Config> again = parse_config(to_toml(*config), "c.toml");
   ASSERT_TRUE(again.ok()) << again.error().message;
   EXPECT_TRUE(again->cluster.find("a4")->joins);
-  EXPECT_TRUE(check_founders(config->cluster).ok());
+  EXPECT_TRUE(check_initial_members(config->cluster).ok());
   const Result<Config> four = parse_config(std::string(kThree) + fourth, "c.toml");
-  EXPECT_FALSE(check_founders(four->cluster).ok());
+  EXPECT_FALSE(check_initial_members(four->cluster).ok());
 }
 
-TEST(Config, AReplicaThatJoinsIsNoneOfTheFounders) {
+TEST(Config, AReplicaThatJoinsIsNoInitialMember) {
   const std::string third = "[[replicas]]\nname = \"r9\"\nid = 9\naddress = \"127.0.0.1:4199\"\n";
   const Result<Config> config =
       parse_config(std::string(kThree) + third + "joins = true\n", "c.toml");
   ASSERT_TRUE(config.ok()) << config.error().message;
-  const std::size_t founders = parse_config(kThree, "c.toml")->cluster.count(NodeKind::kReplica);
-  EXPECT_EQ(ring_configuration(config->cluster).learners.size(), founders);
-  EXPECT_EQ(config->cluster.count(NodeKind::kReplica), founders + 1);
+  const std::size_t initial_members =
+      parse_config(kThree, "c.toml")->cluster.count(NodeKind::kReplica);
+  EXPECT_EQ(ring_configuration(config->cluster).learners.size(), initial_members);
+  EXPECT_EQ(config->cluster.count(NodeKind::kReplica), initial_members + 1);
 }
 
-TEST(Config, FoundersMayHaveLeftButThenCreateNoCluster) {
+TEST(Config, InitialMembersMayHaveLeftButThenCreateNoCluster) {
   for (const char* name : {"name = \"a1\"", "name = \"r1\""}) {
     const auto config = parse_config(with(name, std::string("joins = true\n") + name), "c.toml");
     ASSERT_TRUE(config.ok()) << config.error().message;
     EXPECT_TRUE(config->warnings.empty());
-    EXPECT_FALSE(check_founders(config->cluster).ok());
+    EXPECT_FALSE(check_initial_members(config->cluster).ok());
   }
 }
 
@@ -273,7 +274,8 @@ TEST(ConfigMistakes, RingWithoutMajority) {
   // Two are left of a cluster of three after `cluster remove`, but cannot create one.
   const Result<Config> two = parse_config(text.substr(0, third) + text.substr(replicas), "c.toml");
   ASSERT_TRUE(two.ok()) << two.error().message;
-  EXPECT_NE(check_founders(two->cluster).error().message.find("list 2f+1"), std::string::npos);
+  EXPECT_NE(check_initial_members(two->cluster).error().message.find("list 2f+1"),
+            std::string::npos);
   ASSERT_EQ(two->warnings.size(), 1u);
   EXPECT_NE(two->warnings[0].find("--bootstrap will be refused"), std::string::npos);
   const std::size_t first = text.find("[[acceptors]]");

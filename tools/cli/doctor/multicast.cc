@@ -84,27 +84,27 @@ std::map<Endpoint, std::string> ask_nodes(const tools::ClusterConfig& cluster, s
   std::map<Endpoint, std::string> answers;
   const auto transport = tools::open_tool_socket(cluster, {own, 0}, 512);
   if (!transport) return answers;
-  const consensus::Configuration founders = tools::ring_configuration(cluster);
+  const consensus::Configuration initial_members = tools::ring_configuration(cluster);
   const auto epoch = static_cast<std::uint64_t>(Clock::now().time_since_epoch().count());
-  consensus::Greeter greeter;
+  consensus::VersionHandshake handshake;
   consensus::Port port(*transport.value(),
-                       {.cluster = cluster.id, .epoch = epoch, .greeter = &greeter}, founders,
-                       cluster.limits.value_bytes);
+                       {.cluster = cluster.id, .epoch = epoch, .handshake = &handshake},
+                       initial_members, cluster.limits.value_bytes);
   dataplane::TscClock clock;
   const auto answered = [&](const tools::NodeConfig* node) {
     return answers.contains(node->address);
   };
   const Clock::time_point until = Clock::now() + kPatience;
   while (!std::ranges::all_of(nodes, answered) && Clock::now() < until) {
-    if (through_group) greeter.ask(cluster.group, port, clock.now());
+    if (through_group) handshake.ask(cluster.group, port, clock.now());
     for (const tools::NodeConfig* node : nodes) {
-      if (!through_group && !answered(node)) greeter.ask(node->address, port, clock.now());
+      if (!through_group && !answered(node)) handshake.ask(node->address, port, clock.now());
     }
     transport.value()->flush(clock.now());
     poll(nullptr, 0, kAskAgainMs);
     for (std::size_t i = 0; i < nodes.size(); ++i) {
       consensus::Port::release(port.receive(clock.now()));
-      for (consensus::Heard heard; greeter.next(heard);) {
+      for (consensus::Heard heard; handshake.next(heard);) {
         if (heard.discord == consensus::Discord::kNone) answers[heard.from] = heard.text();
       }
     }

@@ -23,7 +23,7 @@ struct HubArguments {
   std::vector<std::string> faults;  // commands carried out before traffic starts
   std::string tell;
   std::string idle = "yield";
-  std::string doze_with;
+  std::string activity_directory;
 };
 
 int tell(const HubArguments& arguments) {
@@ -68,13 +68,13 @@ int serve(const HubArguments& arguments) {
   }
   dataplane::TscClock clock;
   dataplane::CoreLoop loop({hub.value().get(), &control}, {.idle = idle.value()}, clock);
-  if (!arguments.doze_with.empty()) {
-    auto activity = dataplane::map_activity(arguments.doze_with);
+  if (!arguments.activity_directory.empty()) {
+    auto activity = dataplane::map_activity(arguments.activity_directory);
     if (!activity) {
       print_error(activity.error().message);
       return 1;
     }
-    loop.doze_with(std::move(activity).value());
+    loop.enable_idle_backoff(std::move(activity).value());
   }
   std::thread core;
   const Status started = dataplane::start_thread(core, "for the hub", [&] {
@@ -110,7 +110,7 @@ void add_hub_command(CLI::App& app, int& status) {
   hub->add_option("--seed", config.seed, "Random seed for fault injection")->capture_default_str();
   hub->add_option("--idle", arguments->idle, "What to do while idle: spin, yield or sleep")
       ->capture_default_str();
-  hub->add_option("--doze-with", arguments->doze_with,
+  hub->add_option("--doze-with", arguments->activity_directory,
                   "Sleep while the cluster with this 'runtime' directory does; its nodes need "
                   "idle = \"doze\"");
   hub->add_option("--fault", arguments->faults,

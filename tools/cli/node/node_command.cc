@@ -63,8 +63,8 @@ int run_command(Arguments arguments, bool proxy_only) {
   }
   arguments.flags.bootstrap |= !arguments.flags.restore.empty();
   if (arguments.flags.bootstrap && server->has(NodeKind::kAcceptor)) {
-    if (const Status founders = check_founders(config->cluster); !founders) {
-      return refuse(Error{config->path + ": " + founders.error().message});
+    if (const Status initial_members = check_initial_members(config->cluster); !initial_members) {
+      return refuse(Error{config->path + ": " + initial_members.error().message});
     }
   }
   return run_server(*config, *server, arguments.flags);

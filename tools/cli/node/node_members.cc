@@ -61,7 +61,7 @@ void choose_for_replica(NodeContext& context) {
   const ClusterConfig& cluster = context.config.cluster;
   if (context.ring.epoch > 1) return;  // it is being started again with what it has learned
   if (context.node.joins) return;      // it waits for its place anyway
-  if (!check_founders(cluster)) context.ring = client_configuration(cluster);
+  if (!check_initial_members(cluster)) context.ring = client_configuration(cluster);
   const auto members =
       ask_for_members(context, has_joiners(cluster) ? kReplicaWaitsAfterChange : kReplicaWaits);
   if (members) take_replica_place(context, *members);
@@ -72,29 +72,29 @@ void choose_for_acceptor(NodeContext& context) {
   const ClusterConfig& cluster = context.config.cluster;
   const std::optional<recovery::Superblock> log = read_superblock(context.node);
   if (!log || log->incarnation != 0) {
-    // It asks to be admitted, and the founders may all be gone. A log that knows more overrides
-    // this.
-    if (count_founders(cluster, NodeKind::kAcceptor) < cluster.count(NodeKind::kAcceptor)) {
+    // It asks to be admitted, and the initial members may all be gone. A log that knows more
+    // overrides this.
+    if (count_initial_members(cluster, NodeKind::kAcceptor) < cluster.count(NodeKind::kAcceptor)) {
       context.ring = client_configuration(cluster);
     }
-    // Greetings list the addresses of founders only, so they would not show this mistake.
+    // Greetings list the addresses of initial members only, so they would not show this mistake.
     if (log && log->configuration_bytes != 0 && context.node.joins) {
       const auto members = ask_for_members(context, kReplicaWaitsAfterChange);
       if (members) warn_if_misplaced(context.node, *members);
     }
     return;
   }
-  if (log->configuration_bytes != 0 || log->members == founders_hash(context.ring)) return;
-  // This founder has been down since before the first change, and the file does not list the other
-  // founders any more. It stays in epoch 1, and learns the changes from the order as usual. The
-  // present acceptors stand in for the founders meanwhile. Those of them that are still in epoch 1
-  // can decide nothing: they are a minority, because a majority has acted on each change but the
-  // last, and a change concerns one member.
+  if (log->configuration_bytes != 0 || log->members == initial_members_hash(context.ring)) return;
+  // This initial member has been down since before the first change, and the file does not list the
+  // other initial members any more. It stays in epoch 1, and learns the changes from the order as
+  // usual. The present acceptors stand in for the initial members meanwhile. Those of them that are
+  // still in epoch 1 can decide nothing: they are a minority, because a majority has acted on each
+  // change but the last, and a change concerns one member.
   const auto members = ask_for_members(context, kAcceptorWaits);
   if (!members || members->epoch == 1) return;  // opening the log reports the difference
   context.ring.acceptors = members->acceptors;
   context.ring.learners = members->learners;
-  context.founders_unknown = true;
+  context.initial_members_unknown = true;
 }
 
 }  // namespace

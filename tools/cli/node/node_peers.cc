@@ -47,8 +47,9 @@ std::string settings_where(std::string_view settings, bool (*wanted)(const std::
   return found;
 }
 
-/// The address that shared_settings() list for the founder with this id; empty if they list none.
-std::string founder_address(std::string_view settings, consensus::NodeId id) {
+/// The address that shared_settings() list for the initial member with this id; empty if they list
+/// none.
+std::string initial_address(std::string_view settings, consensus::NodeId id) {
   const std::string key = " " + std::to_string(raw(id)) + " at ";
   const std::size_t found = settings.find(key, settings.find("\n[[acceptors]] ="));
   if (found == std::string_view::npos) return "";
@@ -58,15 +59,16 @@ std::string founder_address(std::string_view settings, consensus::NodeId id) {
 
 }  // namespace
 
-Peers::Peers(const Config& config, const NodeConfig& node, consensus::Greeter& greeter)
+Peers::Peers(const Config& config, const NodeConfig& node, consensus::VersionHandshake& handshake)
     : config_(config),
       node_(node),
-      greeter_(greeter),
+      handshake_(handshake),
       ours_(shared_settings(config.cluster)),
       votes_(node.kind == NodeKind::kAcceptor && !node.joins) {
   // Until it hears who the members are.
-  acceptors_ = check_founders(config.cluster) ? count_founders(config.cluster, NodeKind::kAcceptor)
-                                              : config.cluster.count(NodeKind::kAcceptor);
+  acceptors_ = check_initial_members(config.cluster)
+                   ? count_initial_members(config.cluster, NodeKind::kAcceptor)
+                   : config.cluster.count(NodeKind::kAcceptor);
 }
 
 /// "acceptor2 at 10.0.0.2:4000"
@@ -89,7 +91,7 @@ std::string Peers::misplacement(const Heard& heard) const {
 void Peers::check_own_address(const Heard& heard) {
   if (told_own_address_ || heard.role != consensus::JoinKind::kAcceptor) return;
   if (node_.joins || node_.kind == NodeKind::kProxy) return;
-  const std::string expected = founder_address(heard.text(), config_.cluster.find(node_.name)->id);
+  const std::string expected = initial_address(heard.text(), config_.cluster.find(node_.name)->id);
   const std::string own = dataplane::to_string(node_.address);
   if (expected.empty() || expected == own) return;
   told_own_address_ = true;
@@ -144,7 +146,7 @@ void Peers::hear() {
   const Clock::time_point now = Clock::now();
   std::erase_if(suspicions_,
                 [&](const auto& each) { return now - each.second.heard > kSuspicionLasts; });
-  for (Heard heard; greeter_.next(heard);) {
+  for (Heard heard; handshake_.next(heard);) {
     if (heard.unverified) {
       suspect(heard, now);
       continue;
@@ -291,7 +293,8 @@ std::map<std::string, std::uint64_t> Peers::silent() const {
 }
 
 bool Peers::present(const Peer& peer) const {
-  return Clock::now() - peer.heard < std::chrono::nanoseconds(consensus::Greeter::kForgottenAfter);
+  return Clock::now() - peer.heard <
+         std::chrono::nanoseconds(consensus::VersionHandshake::kForgottenAfter);
 }
 
 std::size_t Peers::count(bool refusing) const {

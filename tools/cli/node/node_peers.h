@@ -16,8 +16,8 @@ namespace annulus::tools {
 /// One thread.
 class Peers {
  public:
-  /// Both outlive it; the greeter was made with shared_settings().
-  Peers(const Config& config, const NodeConfig& node, consensus::Greeter& greeter);
+  /// Both outlive it; the handshake was made with shared_settings().
+  Peers(const Config& config, const NodeConfig& node, consensus::VersionHandshake& handshake);
 
   /// Takes in what was heard since, and prints what is new: who cannot work with this node, who has
   /// fallen silent or is heard again, and what the cluster has lost with them. Often, for silence
@@ -89,7 +89,7 @@ class Peers {
 
   const Config& config_;
   const NodeConfig& node_;
-  consensus::Greeter& greeter_;
+  consensus::VersionHandshake& handshake_;
   const std::string ours_;
   std::map<consensus::Endpoint, Peer> peers_;
   std::map<consensus::Endpoint, Suspicion> suspicions_;

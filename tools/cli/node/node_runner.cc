@@ -52,7 +52,7 @@ void print_start(const NodeContext& context) {
       std::printf(
           "%s: nodes with joins = true are not part of the new cluster; it begins with %u of the "
           "acceptors\n",
-          name, count_founders(config.cluster, NodeKind::kAcceptor));
+          name, count_initial_members(config.cluster, NodeKind::kAcceptor));
     }
   }
   std::printf("telemetry %s\n", telemetry_path(config.process.runtime, node.name).c_str());
@@ -171,7 +171,7 @@ void NodeRunner::finish_start() {
   node_->add_counters(shared_.registry);
   if (Status watched = node_->start_watching(shared_.registry); !watched) return end(watched);
   status_.emplace(context_->config, context_->node, *node_, shared_.registry, context_->peers,
-                  context_->greeter);
+                  context_->handshake);
   if (Status opened = open_telemetry(); !opened) return end(opened);
   failed_to_start_ = false;
   if (node_->standing() == consensus::Standing::kRemoved) {

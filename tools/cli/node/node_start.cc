@@ -38,7 +38,7 @@ bool first_start(NodeContext& context) {
                        {.cluster = context.config.cluster.id,
                         .node = context.node.id,
                         .epoch = dataplane::random_epoch(),
-                        .greeter = &context.greeter},
+                        .handshake = &context.handshake},
                        ring, context.config.cluster.limits.value_bytes);
   const auto others = static_cast<std::uint32_t>(ring.acceptors.size() + ring.learners.size() - 1);
   dataplane::TscClock clock;
@@ -76,12 +76,12 @@ Result<bool> find_place(NodeContext& context) {
   const consensus::PortIdentity identity{
       .cluster = config.cluster.id,
       .epoch = incarnation,
-      .greeter = &context.greeter,
+      .handshake = &context.handshake,
       .support = version_support(offered_versions(config.cluster.services))};
   consensus::ReplicaCandidate candidate(identity, ring, std::move(acceptors), node.address,
                                         incarnation, *context.transport);
   dataplane::TscClock clock;
-  context.greeter.publish(candidate_status(node));
+  context.handshake.publish(candidate_status(node));
   auto told = consensus::Standing::kMember;
   bool warned = false;
   for (const Nanos begun = clock.now(); pause_unless_cancelled(context);) {
@@ -126,8 +126,8 @@ Result<std::unique_ptr<Node>> make_from(NodeContext& context, Services& services
                     .compress = process.compress,
                     .reads = process.reads,
                     .batch_commands = process.batch_commands,
-                    .greeter = &context.greeter,
-                    .founders_unknown = context.founders_unknown,
+                    .handshake = &context.handshake,
+                    .initial_members_unknown = context.initial_members_unknown,
                     .restore = context.flags.restore},
                    [&] { return std::move(services); });
 }
@@ -158,8 +158,8 @@ NodeContext::NodeContext(const Config& file, NodeConfig listed,
       flags(std::move(given)),
       ring(node.kind == NodeKind::kProxy ? client_configuration(config.cluster)
                                          : ring_configuration(config.cluster)),
-      greeter(shared_settings(config.cluster)),
-      peers(config, node, greeter) {}
+      handshake(shared_settings(config.cluster)),
+      peers(config, node, handshake) {}
 
 Result<std::unique_ptr<Node>> start_node(NodeContext& context, Services services) {
   if (!context.flags.restore.empty()) {
@@ -190,7 +190,7 @@ Result<std::unique_ptr<Node>> start_node(NodeContext& context, Services services
     made.value().reset();
     made = make_from(context, services);
   }
-  context.greeter.serve();
+  context.handshake.serve();
   return made;
 }
 

@@ -38,8 +38,8 @@ struct NodeContext {
   std::unique_ptr<dataplane::Transport> transport;
   StartFlags flags;  // `bootstrap` is cleared if the cluster turns out to exist
   consensus::Configuration ring;
-  bool founders_unknown = false;  // see NodeSetup
-  consensus::Greeter greeter;
+  bool initial_members_unknown = false;  // see NodeSetup
+  consensus::VersionHandshake handshake;
   Peers peers;
   /// Set by any thread to make start_node() give up waiting. Publishes nothing.
   std::atomic<bool> cancelled{false};

@@ -104,13 +104,13 @@ std::string candidate_status(const NodeConfig& node) {
 
 NodeStatus::NodeStatus(const Config& config, const NodeConfig& node, Node& runs,
                        dataplane::Registry& registry, const Peers& peers,
-                       consensus::Greeter& greeter)
+                       consensus::VersionHandshake& handshake)
     : config_(config),
       node_(node),
       runs_(runs),
       registry_(registry),
       peers_(peers),
-      greeter_(greeter) {
+      handshake_(handshake) {
   const auto add = [&](const char* name, std::function<std::uint64_t()> read) {
     registry.add({node.name, "cluster", name, std::move(read)});
   };
@@ -214,7 +214,7 @@ void NodeStatus::renew() {
     }
   }
   text_ = fitting(std::move(told));
-  greeter_.publish(text_);
+  handshake_.publish(text_);
 }
 
 /// The count of elections also shows a takeover that has come and gone between two calls.

@@ -30,11 +30,12 @@ class NodeStatus {
  public:
   /// Adds gauges of its own to the registry.
   NodeStatus(const Config& config, const NodeConfig& node, Node& runs,
-             dataplane::Registry& registry, const Peers& peers, consensus::Greeter& greeter);
+             dataplane::Registry& registry, const Peers& peers,
+             consensus::VersionHandshake& handshake);
   NodeStatus(const NodeStatus&) = delete;
   NodeStatus& operator=(const NodeStatus&) = delete;
 
-  /// Looks again, at most every 20 ms, and tells the greeter.
+  /// Looks again, at most every 20 ms, and tells the handshake.
   void renew();
 
   /// "waits for a majority of the acceptors: it hears 1 of 3"; "" while commands are executed.
@@ -94,7 +95,7 @@ class NodeStatus {
   Node& runs_;
   const dataplane::Registry& registry_;
   const Peers& peers_;
-  consensus::Greeter& greeter_;
+  consensus::VersionHandshake& handshake_;
   std::map<std::pair<std::string, std::string>, std::uint64_t> figures_;  // by stage and name
   std::set<std::string> faults_;  // NodeFault::key() of each that is present
   std::string waits_;

@@ -89,11 +89,11 @@ Instance SurvivingLogs::end_of_run(Instance from) const {
   return from;
 }
 
-Configuration SurvivingLogs::stored_members(const Configuration& founders) const {
-  Configuration newest = founders;
+Configuration SurvivingLogs::stored_members(const Configuration& initial_members) const {
+  Configuration newest = initial_members;
   for (const SurvivingLog& log : logs_) {
     if (log.known.configuration.empty()) continue;
-    Configuration stored = consensus::decode(log.known.configuration, founders);
+    Configuration stored = consensus::decode(log.known.configuration, initial_members);
     if (stored.epoch > newest.epoch) newest = std::move(stored);
   }
   return newest;
@@ -157,9 +157,9 @@ CheckpointUse SurvivingLogs::judge(const SurvivingCheckpoint& checkpoint,
   return agrees_with(checkpoint) ? CheckpointUse::kKept : CheckpointUse::kOtherHistory;
 }
 
-Result<RecoveryPlan> SurvivingLogs::plan(const Configuration& founders,
+Result<RecoveryPlan> SurvivingLogs::plan(const Configuration& initial_members,
                                          std::span<const SurvivingCheckpoint> checkpoints) const {
-  const Configuration stored = stored_members(founders);
+  const Configuration stored = stored_members(initial_members);
   if (groups_of(stored).empty()) {
     return Error{
         "the logs know only the members that the cluster was created with, and the file lists none "

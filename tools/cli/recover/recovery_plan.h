@@ -67,9 +67,9 @@ class SurvivingLogs {
   /// How many values the logs hold from `instance` on, which is at least decided_below().
   std::uint64_t count_from(consensus::Instance instance) const;
 
-  /// `founders` are the members if no log knows of a change. Fails if the logs are a majority of
-  /// the acceptors, or if some partition cannot be brought to the end of the logs.
-  Result<RecoveryPlan> plan(const consensus::Configuration& founders,
+  /// `initial_members` are the members if no log knows of a change. Fails if the logs are a
+  /// majority of the acceptors, or if some partition cannot be brought to the end of the logs.
+  Result<RecoveryPlan> plan(const consensus::Configuration& initial_members,
                             std::span<const SurvivingCheckpoint> checkpoints) const;
 
   /// The members of the recovered cluster, in which `acceptor` is the only one. It is assigned an
@@ -80,7 +80,7 @@ class SurvivingLogs {
  private:
   const consensus::RecoveredAcceptor::Accept* undecided_at(consensus::Instance instance) const;
   consensus::Instance end_of_run(consensus::Instance from) const;
-  consensus::Configuration stored_members(const consensus::Configuration& founders) const;
+  consensus::Configuration stored_members(const consensus::Configuration& initial_members) const;
   consensus::Configuration with_accepted_changes(consensus::Configuration members) const;
   int count_members(const consensus::Configuration& members) const;
   bool agrees_with(const SurvivingCheckpoint& checkpoint) const;

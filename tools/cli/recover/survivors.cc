@@ -59,12 +59,13 @@ Status record_new_id(const NodeConfig& node, std::uint64_t id) {
 }
 
 /// Until the members have changed, only the file says who they are and what a majority is.
-Status expect_founders(const std::vector<StoppedLog>& logs,
-                       const consensus::Configuration& founders) {
+Status expect_initial_members(const std::vector<StoppedLog>& logs,
+                              const consensus::Configuration& initial_members) {
   bool differ = false;
   for (const StoppedLog& log : logs) {
     if (!log.known().configuration.empty()) return {};
-    differ |= log.known().incarnation == 0 && log.identity().members != founders_hash(founders);
+    differ |= log.known().incarnation == 0 &&
+              log.identity().members != initial_members_hash(initial_members);
   }
   if (!differ) return {};
   return Error{
@@ -215,12 +216,13 @@ std::uint64_t Survivors::new_state_id() const {
 }
 
 Result<RecoveryPlan> Survivors::plan() const {
-  const consensus::Configuration founders = ring_configuration(*cluster_);
-  if (Status listed = expect_founders(files_, founders); !listed) return listed.error();
+  const consensus::Configuration initial_members = ring_configuration(*cluster_);
+  if (Status listed = expect_initial_members(files_, initial_members); !listed)
+    return listed.error();
   std::vector<SurvivingCheckpoint> checkpoints;
   checkpoints.reserve(replicas_.size());
   for (const Replica& each : replicas_) checkpoints.push_back(*each.file.intact());
-  auto made = logs_->plan(founders, checkpoints);
+  auto made = logs_->plan(initial_members, checkpoints);
   // A later level may have fields that this release would drop from the members.
   if (made && made->members.versions.level() > version_support({}).newest.level()) {
     return Error{"the cluster uses feature level " +
