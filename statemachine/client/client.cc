@@ -69,8 +69,8 @@ Client::Impl::Impl(const ClientOptions& options, const consensus::Configuration&
       sessions_(options_.sessions_max, options_.session_window_max),
       assembly_(16),
       indexer_(options_.routing),
-      gathering_(gathers(options_) ? std::make_unique<Gathering>(*options_.map) : nullptr),
-      reads_(options_.client_server || gathering_ != nullptr
+      merger_(gathers(options_) ? std::make_unique<ReplyMerger>(*options_.map) : nullptr),
+      reads_(options_.client_server || merger_ != nullptr
                  ? nullptr
                  : std::make_unique<ReadBatches>(options_, configuration_, transport)),
       packer_(options_.compress_from != 0 ? std::make_unique<BatchPacker>(options_.compress_from)
@@ -260,7 +260,7 @@ void Client::Impl::propose_batch(Nanos now) {
            contains(each.partitions, options_.partitions);
   };
   const bool everybody =
-      gathering_ != nullptr ||
+      merger_ != nullptr ||
       (proposer_.suspects(replier) && std::ranges::all_of(configuration_.learners, executes));
   *reinterpret_cast<BatchHeader*>(arena_.at()) =
       batch_header(batch.sequence, batch.count, mask, everybody ? kAnyReplica : replier);

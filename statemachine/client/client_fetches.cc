@@ -48,11 +48,11 @@ void Client::Impl::on_offer(const consensus::Received& in, bool is_awaited, Nano
   bool is_taken = batch != nullptr && entry.command < batch->count &&
                   !batch->commands[entry.command].done &&
                   batch->commands[entry.command].kind == Kind::kCommand && !is_of_others(entry);
-  if (is_taken && gathering_ != nullptr) {
+  if (is_taken && merger_ != nullptr) {
     is_taken =
         gather(*batch, entry, bytes, message.partitions(), executed_for(message, stream), now);
   } else if (is_taken) {
-    Gathering::Command answer;
+    ReplyMerger::Command answer;
     answer.parts.push_back({options_.partitions, kOfferedPart, {bytes.begin(), bytes.end()}});
     begin_fetch(*batch, entry.command, std::move(answer), now);
   }
@@ -64,7 +64,7 @@ void Client::Impl::on_offer(const consensus::Received& in, bool is_awaited, Nano
   }
 }
 
-void Client::Impl::begin_fetch(Batch& batch, std::uint32_t index, Gathering::Command answer,
+void Client::Impl::begin_fetch(Batch& batch, std::uint32_t index, ReplyMerger::Command answer,
                                Nanos now) {
   Fetch& fetch = fetches_.emplace_back();
   Batch& own = fetch.batch;
@@ -190,10 +190,10 @@ void Client::Impl::complete_fetch(Fetch& fetch, Nanos now) {
   const auto& header = *reinterpret_cast<const CommandHeader*>(command);
   const PartitionMap::Part& first = fetch.answer.parts[0];
   const PartitionMap::Answer answer =
-      gathering_ == nullptr
+      merger_ == nullptr
           ? PartitionMap::Answer{first.status, first.bytes}
-          : gathering_->merge(fetch.answer, header.service, {command + sizeof header, header.bytes},
-                              kLongReplyBytesMax);
+          : merger_->merge(fetch.answer, header.service, {command + sizeof header, header.bytes},
+                           kLongReplyBytesMax);
   Pending& pending = fetch.batch.commands[0];
   // A pipeline of long replies may take any time, as long as it makes progress.
   for (Fetch& other : fetches_) {
@@ -204,7 +204,7 @@ void Client::Impl::complete_fetch(Fetch& fetch, Nanos now) {
   counters_[ClientCounter::kRepliesFetched].add();
   finish(fetch.batch, pending, answer.status, answer.bytes, now);
   hand_over(now);
-  if (gathering_ != nullptr) gathering_->release();
+  if (merger_ != nullptr) merger_->release();
 }
 
 /// Returns true if the command has ended, or is in a batch again.
@@ -218,10 +218,10 @@ bool Client::Impl::retry_fetch(Fetch& fetch, bool is_wanted, Nanos now) {
   if (!is_wanted || now < std::max(fetch.since, fetch_retried_at_) + kFetchRetryGap) return false;
   if (used_ != 0 && may_propose()) propose_batch(now);
   if (used_ != 0 || !may_propose() || !begin_batch(batches_.size() / 2, now)) return false;
-  Gathering::Command& answer = fetch.answer;
+  ReplyMerger::Command& answer = fetch.answer;
   if (answer.body != nullptr) {
-    gathering_->keep_body({filling().sequence, 0}, answer.service, std::move(answer.body),
-                          answer.bytes);
+    merger_->keep_body({filling().sequence, 0}, answer.service, std::move(answer.body),
+                       answer.bytes);
   }
   fetch_retried_at_ = now;
   counters_[ClientCounter::kFetchesRetried].add();

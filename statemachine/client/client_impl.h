@@ -21,8 +21,8 @@
 #include "statemachine/batch/packed_batch.h"
 #include "statemachine/client.h"
 #include "statemachine/client/client_sessions.h"
-#include "statemachine/client/gathering.h"
 #include "statemachine/client/reply_assembly.h"
+#include "statemachine/client/reply_merger.h"
 
 namespace annulus::statemachine {
 
@@ -117,7 +117,7 @@ class Client::Impl {
   /// A command whose reply is long; see client_fetches.cc.
   struct Fetch {
     Batch batch;  // of this command alone
-    Gathering::Command answer;
+    ReplyMerger::Command answer;
     /// One for each part of the answer with kOfferedPart. Empty while the command waits for its
     /// retry.
     std::vector<consensus::ReplyFetch> offers;
@@ -200,7 +200,7 @@ class Client::Impl {
   void end_long(std::map<std::uint64_t, Long>::iterator at, CommandStatus status, Nanos now);
 
   void on_offer(const consensus::Received& in, bool is_awaited, Nanos now);
-  void begin_fetch(Batch& batch, std::uint32_t index, Gathering::Command answer, Nanos now);
+  void begin_fetch(Batch& batch, std::uint32_t index, ReplyMerger::Command answer, Nanos now);
   void on_chunk(const consensus::Received& in, Nanos now);
   Nanos advance_fetches(Nanos now);
   bool pull(Fetch& fetch, bool is_wanted, Nanos now, Nanos& due);
@@ -254,7 +254,7 @@ class Client::Impl {
   ClientSessions sessions_;
   ReplyAssembly assembly_;
   BatchIndexer indexer_;
-  const std::unique_ptr<Gathering> gathering_;         // null: one replica answers
+  const std::unique_ptr<ReplyMerger> merger_;          // null: one replica answers
   const std::unique_ptr<ReadBatches> reads_;           // null: all are ordered
   const std::unique_ptr<BatchPacker> packer_;          // null: nothing is compressed
   const std::unique_ptr<BatchUnpacker> unpacker_;      // the same

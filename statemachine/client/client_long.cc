@@ -142,9 +142,9 @@ bool Client::Impl::send_gathered(Long& one, Nanos now) {
   *pending = one.command;
   follow_reads(one.command.stream);
   Batch& batch = filling();
-  if (gathering_ != nullptr) {
-    gathering_->keep_body({batch.sequence, batch.count - 1}, one.service, std::move(one.body),
-                          one.bytes);
+  if (merger_ != nullptr) {
+    merger_->keep_body({batch.sequence, batch.count - 1}, one.service, std::move(one.body),
+                       one.bytes);
   }
   batch.deadline = std::min(batch.deadline, pending->deadline);
   next_deadline_ = std::min(next_deadline_, pending->deadline);

@@ -105,7 +105,7 @@ void Client::Impl::on_reply(const Received& in, Nanos now) {
   const bool own =
       message.value.epoch == options_.epoch && message.value.proposer == raw(options_.node);
   // The partition has moved since the replica was asked: others execute what it refuses.
-  if (options_.map != nullptr && gathering_ == nullptr &&
+  if (options_.map != nullptr && merger_ == nullptr &&
       !contains(consensus::unpack_run(message.partitions()), options_.partitions)) {
     counters_[ClientCounter::kReplyDropUnwanted].add();
     return;
@@ -149,7 +149,7 @@ void Client::Impl::take_stream(const consensus::Reply& message, std::span<const 
   const std::uint64_t sequence = message.value.sequence;
   Batch& batch = Reader::reads(sequence) ? reads_->at(sequence) : at(sequence);
   counters_[ClientCounter::kReplyStreams].add();
-  const auto as_of = gathering_ != nullptr ? executed_for(message, stream) : consensus::Instance{};
+  const auto as_of = merger_ != nullptr ? executed_for(message, stream) : consensus::Instance{};
   std::size_t next = 0;
   while (stream.size() - next >= sizeof(ReplyEntry)) {
     const auto& entry = *reinterpret_cast<const ReplyEntry*>(stream.data() + next);
@@ -169,7 +169,7 @@ void Client::Impl::take_stream(const consensus::Reply& message, std::span<const 
     if (elsewhere && batch.executed_at == 0) batch.executed_at = now;
     if (pending.done || elsewhere || is_of_others(entry)) {
       counters_[ClientCounter::kReplyDropUnwanted].add();
-    } else if (gathering_ != nullptr) {
+    } else if (merger_ != nullptr) {
       gather(batch, entry, stream.subspan(next, bytes), message.partitions(), as_of, now);
     } else {
       finish(batch, pending, static_cast<CommandStatus>(entry.status), stream.subspan(next, bytes),
@@ -183,7 +183,7 @@ void Client::Impl::take_stream(const consensus::Reply& message, std::span<const 
 
 /// After a merge, a replica also has the answers that the other group gave.
 bool Client::Impl::is_of_others(const ReplyEntry& entry) const {
-  return options_.map != nullptr && gathering_ == nullptr &&
+  return options_.map != nullptr && merger_ == nullptr &&
          !contains(consensus::unpack_run(entry.reserved), options_.partitions);
 }
 
@@ -195,23 +195,23 @@ bool Client::Impl::gather(Batch& batch, const ReplyEntry& entry, std::span<const
   Pending& pending = batch.commands[command];
   const std::byte* const at = batch.bytes.data() + batch.offsets[command];
   const auto& header = *reinterpret_cast<const CommandHeader*>(at);
-  const Gathering::Place place{batch.sequence, command};
+  const ReplyMerger::Place place{batch.sequence, command};
   const auto held = consensus::unpack_run(entry.reserved != 0 ? entry.reserved : partitions);
   if ((header.flags & kReadOnly) == 0) as_of = {};
-  if (!gathering_->wants(place, as_of, held)) return false;
+  if (!merger_->wants(place, as_of, held)) return false;
   const bool is_large = configuration_.versions.level() >= kLargeLevel;
-  const auto whole = gathering_->add(
-      place, header.service, {at + sizeof header, header.bytes}, as_of,
-      {held, static_cast<CommandStatus>(entry.status), {reply.begin(), reply.end()}},
-      is_large ? kLongReplyBytesMax : kReplyBytesMax);
+  const auto whole =
+      merger_->add(place, header.service, {at + sizeof header, header.bytes}, as_of,
+                   {held, static_cast<CommandStatus>(entry.status), {reply.begin(), reply.end()}},
+                   is_large ? kLongReplyBytesMax : kReplyBytesMax);
   if (!whole) return true;
   if (whole->status == kOfferedPart) {
-    begin_fetch(batch, command, gathering_->take_answered(), now);
+    begin_fetch(batch, command, merger_->take_answered(), now);
     return true;
   }
   finish(batch, pending, whole->status, whole->bytes, now);
   hand_over(now);  // the next answer takes the place of this one
-  gathering_->release();
+  merger_->release();
   return true;
 }
 
@@ -219,7 +219,7 @@ void Client::Impl::finish(Batch& batch, Pending& pending, CommandStatus status,
                           std::span<const std::byte> reply, Nanos now) {
   pending.done = true;
   --batch.left;
-  if (gathering_ != nullptr) gathering_->forget({batch.sequence, index_of(batch, pending)});
+  if (merger_ != nullptr) merger_->forget({batch.sequence, index_of(batch, pending)});
   if (pending.kind == Kind::kPiece) return on_piece(pending, status, now);
   // A command that was perhaps executed before, in an earlier value or in this one under another
   // coordinator: that its session is gone by now does not say that it was not; nor, of one in an
@@ -409,8 +409,8 @@ void Client::Impl::copy_unanswered(const Batch& batch, Nanos now) {
       std::span<std::byte> body;
       *append(renew(header, batch.commands[i]), body) = batch.commands[i];
       std::memcpy(body.data(), from + sizeof header, body.size());
-      if (gathering_ != nullptr) {
-        gathering_->move({batch.sequence, i}, {filling().sequence, filling().count - 1});
+      if (merger_ != nullptr) {
+        merger_->move({batch.sequence, i}, {filling().sequence, filling().count - 1});
       }
     }
     from += command_bytes(header.bytes);

@@ -13,7 +13,7 @@
 #include "consensus/learner/delivery.h"
 #include "consensus/verification/state_exchange.h"
 #include "dataplane/stage.h"
-#include "statemachine/execution/checkpointing/cut_maker.h"
+#include "statemachine/execution/checkpointing/checkpoint_cutter.h"
 #include "statemachine/execution/checkpointing/state_restorer.h"
 #include "statemachine/execution/engine_options.h"
 #include "statemachine/execution/sequencer/state_checks.h"
@@ -109,7 +109,7 @@ class Engine final : public dataplane::Stage {
   Sequencer sequencer_;
   Upgrades upgrades_;
   StateChecks checks_;
-  CutMaker cuts_;
+  CheckpointCutter cuts_;
   StateRestorer restorer_;
   UnitBuilder builder_;
   std::uint32_t postponed_cuts_ = 0;  // until the load has ended

@@ -10,7 +10,7 @@
 #include "consensus/learner/delivery.h"
 #include "dataplane/buffer.h"
 #include "dataplane/spsc_ring.h"
-#include "statemachine/execution/sequencer/own_value.h"
+#include "statemachine/execution/sequencer/internal_proposal.h"
 #include "statemachine/sessions/session_directory.h"
 
 namespace annulus::statemachine {
@@ -43,7 +43,7 @@ class IdleSessions {
   }
   std::uint64_t proposals() const { return proposals_; }
   /// For what else the replica proposes: poll() sends that, too.
-  OwnValue& proposal() { return proposal_; }
+  InternalProposal& proposal() { return proposal_; }
 
  private:
   struct Seen {
@@ -58,7 +58,7 @@ class IdleSessions {
 
   const IdleSessionsOptions options_;
   const SessionDirectory& sessions_;
-  OwnValue proposal_;
+  InternalProposal proposal_;
   std::vector<Seen> seen_;  // by slot
   std::uint32_t next_slot_ = 0;
   Nanos scan_at_ = 0;

@@ -49,7 +49,7 @@ void StateRestorer::begin_load(const Status& prepared) {
                     std::memory_order_relaxed);
   waiting_.reset();
   if (prepared) waiting_.emplace(context_, executor_, progress_);
-  sequencer_.begin_loading(waiting_ ? &*waiting_ : nullptr, room_at_root());
+  sequencer_.begin_loading(waiting_ ? &*waiting_ : nullptr, budget_at_root());
 }
 
 void StateRestorer::give_up() {
@@ -128,15 +128,15 @@ Status StateRestorer::check_fit() const {
   return {};
 }
 
-RoomLedger StateRestorer::room_at_root() const {
-  RoomLedger ledger;
+MemoryBudget StateRestorer::budget_at_root() const {
+  MemoryBudget budget;
   for (std::size_t id = 1; id < context_.services.size(); ++id) {
     const auto service = static_cast<std::uint8_t>(id);
     if (link_.units.storage(service) == nullptr) continue;
     const std::uint64_t room = context_.services[id]->owned()->room();
-    ledger.set_room(service, room - std::min(room, weight_at_root(link_, service)));
+    budget.set_room(service, room - std::min(room, weight_at_root(link_, service)));
   }
-  return ledger;
+  return budget;
 }
 
 std::uint32_t StateRestorer::advance() {

@@ -38,7 +38,7 @@ class StateRestorer {
   bool is_given_up() const { return link_.loads_announced.load() != announced_; }
   Status replace_state();
   Status check_fit() const;
-  RoomLedger room_at_root() const;
+  MemoryBudget budget_at_root() const;
 
   ExecutionContext& context_;
   StorageLink& link_;

@@ -4,7 +4,7 @@
 #include <tuple>
 #include <utility>
 
-#include "statemachine/execution/checkpointing/cut_maker.h"
+#include "statemachine/execution/checkpointing/checkpoint_cutter.h"
 
 namespace annulus::statemachine {
 

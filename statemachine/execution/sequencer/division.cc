@@ -50,7 +50,7 @@ Division::Division(ExecutionContext& context, consensus::PartitionBoard& board)
   follow_state({});
 }
 
-void Division::poll(OwnValue& proposal, Nanos now) const {
+void Division::poll(InternalProposal& proposal, Nanos now) const {
   const consensus::PartitionBoard::Assigned assigned = board_.assigned();
   const consensus::GroupMerge& merge = assigned.merge;
   DivideState body{static_cast<std::uint8_t>(SystemCommand::kDivide),

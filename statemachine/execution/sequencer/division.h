@@ -11,7 +11,7 @@
 #include <vector>
 
 #include "statemachine/execution/execution_context.h"
-#include "statemachine/execution/sequencer/own_value.h"
+#include "statemachine/execution/sequencer/internal_proposal.h"
 
 namespace annulus::statemachine {
 
@@ -22,7 +22,7 @@ class Division {
   Division(ExecutionContext& context, consensus::PartitionBoard& board);
 
   /// Proposes to divide or to merge the state, if that is due.
-  void poll(OwnValue& proposal, Nanos now) const;
+  void poll(InternalProposal& proposal, Nanos now) const;
 
   /// Whether a command is a kDivide that would change the state.
   bool is_due(const Command& command) const;

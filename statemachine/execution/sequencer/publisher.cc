@@ -32,10 +32,10 @@ bool Publisher::publish_proposed() {
 }
 
 bool Publisher::charge(const Growth& growth) {
-  if (ledger_.charge(growth) || DEFECT(kGrowthNotCharged)) return true;
+  if (budget_.charge(growth) || DEFECT(kGrowthNotCharged)) return true;
   if (!ring_.empty() || is_loading_) return false;
-  ledger_.refresh(context_.executing);
-  return ledger_.charge(growth);
+  budget_.refresh(context_.executing);
+  return budget_.charge(growth);
 }
 
 /// A batch that may not fit even the exact room is executed by one worker, with nothing beside it.
@@ -46,7 +46,7 @@ bool Publisher::resume() {
   Descriptor& descriptor = ring_.next();
   is_waiting_ = !charge(descriptor.growth);
   if (is_waiting_) {
-    ledger_.forget();
+    budget_.forget();
     counters_[WorkerCounter::kExclusive].add();
   }
   hand_over(descriptor, Descriptor::State::kDecided, is_waiting_);
@@ -84,13 +84,13 @@ void Publisher::count(const Descriptor& descriptor) {
   counters_[WorkerCounter::kCommands].add(descriptor.commands);
 }
 
-void Publisher::begin_loading(WaitingCommands* commands, const RoomLedger& room, Instance root) {
+void Publisher::begin_loading(WaitingCommands* commands, const MemoryBudget& room, Instance root) {
   deferred_through_ = root;
   ring_.next().clear();
   is_waiting_ = has_unpublished_ = false;
   is_loading_ = true;
   waiting_commands_ = commands;
-  ledger_ = room;
+  budget_ = room;
 }
 
 bool Publisher::can_defer() const {
@@ -100,7 +100,7 @@ bool Publisher::can_defer() const {
 void Publisher::end_loading() {
   is_loading_ = false;
   waiting_commands_ = nullptr;
-  ledger_.forget();
+  budget_.forget();
   set_executed(deferred_through_);
 }
 

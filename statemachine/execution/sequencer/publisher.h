@@ -9,7 +9,7 @@
 
 #include "statemachine/execution/execution_context.h"
 #include "statemachine/execution/parallelizers/parallelizer.h"
-#include "statemachine/execution/sequencer/room_ledger.h"
+#include "statemachine/execution/sequencer/memory_budget.h"
 #include "statemachine/execution/worker_counters.h"
 
 namespace annulus::statemachine {
@@ -43,7 +43,7 @@ class Publisher {
   /// While a state is being loaded, descriptors go to `commands` instead of the ring, and the
   /// workers never count as idle. A descriptor that had to wait is dropped. Null means that the
   /// load has failed.
-  void begin_loading(WaitingCommands* commands, const RoomLedger& room, consensus::Instance root);
+  void begin_loading(WaitingCommands* commands, const MemoryBudget& room, consensus::Instance root);
   void end_loading();
   bool is_loading() const { return is_loading_; }
 
@@ -53,7 +53,7 @@ class Publisher {
   /// The workers must be idle.
   void do_upkeep();
   /// The state or a memory limit has changed while the workers were idle.
-  void on_state_changed() { ledger_.forget(); }
+  void on_state_changed() { budget_.forget(); }
 
   /// Any thread: the last instance that all workers have executed. Pairs with set_executed().
   consensus::Instance executed() const {
@@ -77,7 +77,7 @@ class Publisher {
   const Parallelizer& parallelizer_;
   const bool moves_classes_;
   WorkerCounters& counters_;
-  RoomLedger ledger_;
+  MemoryBudget budget_;
   std::vector<Recipient> finished_queries_;
   bool is_waiting_ = false;       // for idle workers, before or after an exclusive descriptor
   bool has_unpublished_ = false;  // the ring's next descriptor is filled

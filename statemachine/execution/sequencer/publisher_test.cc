@@ -6,22 +6,22 @@
 namespace annulus::statemachine {
 namespace {
 
-TEST(RoomLedger, ChargesEachServiceOfABatchOrNone) {
+TEST(MemoryBudget, ChargesEachServiceOfABatchOrNone) {
   const auto services = make_test_services(1'000);
   const std::uint32_t both = service_bit(kKv) | service_bit(kBtree);
   const std::uint64_t btree_room = services[kBtree]->owned()->room();
-  RoomLedger ledger;
-  EXPECT_TRUE(ledger.charge({0, 5'000})) << "only reads";
-  EXPECT_FALSE(ledger.charge({both, 1})) << "the room is not known yet";
-  ledger.refresh(borrow_services(services));
-  EXPECT_TRUE(ledger.charge({both, 600}));
-  EXPECT_FALSE(ledger.charge({both, 401}));
-  EXPECT_TRUE(ledger.charge({service_bit(kBtree), btree_room - 600}));
-  EXPECT_FALSE(ledger.charge({service_bit(kBtree), 1}));
-  EXPECT_TRUE(ledger.charge({service_bit(kKv), 399}));
-  EXPECT_TRUE(ledger.charge({service_bit(kJournal), 5'000})) << "it checks its own limit";
-  ledger.forget();
-  EXPECT_FALSE(ledger.charge({service_bit(kKv), 1}));
+  MemoryBudget budget;
+  EXPECT_TRUE(budget.charge({0, 5'000})) << "only reads";
+  EXPECT_FALSE(budget.charge({both, 1})) << "the room is not known yet";
+  budget.refresh(borrow_services(services));
+  EXPECT_TRUE(budget.charge({both, 600}));
+  EXPECT_FALSE(budget.charge({both, 401}));
+  EXPECT_TRUE(budget.charge({service_bit(kBtree), btree_room - 600}));
+  EXPECT_FALSE(budget.charge({service_bit(kBtree), 1}));
+  EXPECT_TRUE(budget.charge({service_bit(kKv), 399}));
+  EXPECT_TRUE(budget.charge({service_bit(kJournal), 5'000})) << "it checks its own limit";
+  budget.forget();
+  EXPECT_FALSE(budget.charge({service_bit(kKv), 1}));
 }
 
 class PublisherTest : public EachSetupFixture {
@@ -39,7 +39,7 @@ class PublisherTest : public EachSetupFixture {
 };
 INSTANTIATE_FOR_EACH_SETUP(PublisherTest);
 
-TEST_P(PublisherTest, OverwritesUseUpTheLedgerButNeedNoExclusiveBatch) {
+TEST_P(PublisherTest, OverwritesUseUpTheBudgetButNeedNoExclusiveBatch) {
   for (int i = 0; i < 100; ++i) EXPECT_EQ(answer_to(set("k", 1'000)), kv::kDone);
   EXPECT_EQ(exclusive(), 0u);
 }
@@ -49,7 +49,7 @@ TEST_P(PublisherTest, CloseToTheLimitTheSameCommandsAreRefusedAsInSequence) {
   ServiceHarness harness;
   AnswerMap answers;
   first_.answers.clear();
-  // All batches wait at once, so that only the ledger keeps the workers from passing the limit.
+  // All batches wait at once, so that only the budget keeps the workers from passing the limit.
   for (int i = 0; i < 20; ++i) {
     std::vector<TestCommand> commands;
     ++sequence_;

@@ -13,7 +13,7 @@ using LimitEntries = std::vector<LimitEntry>;
 
 constexpr std::uint64_t kUnlimited = ~std::uint64_t{0};
 constexpr std::size_t kReportsPerValue =
-    (OwnValue::kBytesMax - sizeof(BatchHeader)) / command_bytes(sizeof(LimitCommand));
+    (InternalProposal::kBytesMax - sizeof(BatchHeader)) / command_bytes(sizeof(LimitCommand));
 
 std::uint64_t value_for(const std::vector<std::uint64_t>& by_service, std::size_t service) {
   return service < by_service.size() ? by_service[service] : 0;
@@ -232,7 +232,7 @@ std::vector<LimitCommand> ReplicatedLimits::missing_reports() const {
 
 /// A replica reports only after it has executed a proposal of its own, and with it the whole log.
 /// One with too little memory for the data has exited by then, and lowers nobody's limit.
-void ReplicatedLimits::propose(OwnValue& proposal, bool fully_loaded, Nanos now) {
+void ReplicatedLimits::propose(InternalProposal& proposal, bool fully_loaded, Nanos now) {
   if (reported_ || !options_.reports || proposal.undecided()) return;
   if (caught_up_ && !fully_loaded) return;
   std::vector<LimitCommand> reports = missing_reports();

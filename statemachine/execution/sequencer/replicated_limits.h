@@ -11,7 +11,7 @@
 
 #include "dataplane/counters.h"
 #include "statemachine/execution/memory_limit.h"
-#include "statemachine/execution/sequencer/own_value.h"
+#include "statemachine/execution/sequencer/internal_proposal.h"
 #include "statemachine/service.h"
 #include "statemachine/storage/engine_state.h"
 
@@ -54,7 +54,7 @@ class ReplicatedLimits {
 
   /// Proposes this replica's report if the state lacks it. `fully_loaded` is false while the
   /// state is still being imported.
-  void propose(OwnValue& proposal, bool fully_loaded, Nanos now);
+  void propose(InternalProposal& proposal, bool fully_loaded, Nanos now);
 
   /// Updates the gauges. No command may be executing.
   void publish();

@@ -192,7 +192,7 @@ TEST(LimitReports, FollowAProbeAndDropReplicasThatLeft) {
   ReplicatedLimits limits({.reports = true, .replicas = {NodeId{1}, NodeId{2}}, .logs = false},
                           NodeId{1}, {nullptr, &store}, entries);
   dataplane::SpscRing<consensus::Proposal> proposals(4);
-  OwnValue own(NodeId{1}, 1, proposals);
+  InternalProposal own(NodeId{1}, 1, proposals);
   std::span<const std::byte> reply;
   // Executes what the replica proposes, and returns how many commands that was.
   const auto order_proposal = [&](bool fully_loaded) {

@@ -50,35 +50,35 @@ Sequencer::Sequencer(ExecutionContext& context, Publisher& publisher, SystemComm
       speculate_(speculate),
       unpacker_(context.ring.capacity() + 1),
       placer_(context, counters),
-      judge_(context, placer_, system, counters),
+      classifier_(context, placer_, system, counters),
       // Half of the ring stays free, since a decision is only taken while there is room.
       proposed_(speculate, std::min(kUndecidedBatchesMax, context.ring.capacity() / 2)),
       recent_(context.options.recent_values) {}
 
 bool Sequencer::resume() {
   while (publisher_.is_ready()) {
-    if (!is_judging_) {
+    if (!is_classifying_) {
       if (!publisher_.wants_upkeep()) return true;
       cancel_speculation();
       if (!publisher_.await_idle()) return false;
       publisher_.do_upkeep();
       return true;
     }
-    if (judge_.is_at_barrier()) {
-      if (!publisher_.await_idle() || !judge_.can_pass_barrier()) return false;
+    if (classifier_.is_at_barrier()) {
+      if (!publisher_.await_idle() || !classifier_.can_pass_barrier()) return false;
       publisher_.on_state_changed();
     }
     Descriptor& descriptor = begin_descriptor();
-    judge_.fill(descriptor);
-    is_judging_ = !judge_.done();
-    publish(descriptor, !is_judging_);
+    classifier_.fill(descriptor);
+    is_classifying_ = !classifier_.done();
+    publish(descriptor, !is_classifying_);
   }
   return false;
 }
 
 bool Sequencer::is_busy() const {
   const DescriptorRing& ring = context_.ring;
-  return is_judging_ || ring.end() - ring.retired() > proposed_.published() ||
+  return is_classifying_ || ring.end() - ring.retired() > proposed_.published() ||
          publisher_.is_waiting() || is_loading();
 }
 
@@ -103,8 +103,8 @@ void Sequencer::publish_cut(Cut& cut) {
   publisher_.publish();
 }
 
-void Sequencer::begin_loading(WaitingCommands* commands, const RoomLedger& room) {
-  is_judging_ = false;
+void Sequencer::begin_loading(WaitingCommands* commands, const MemoryBudget& room) {
+  is_classifying_ = false;
   value_ = {};
   publisher_.begin_loading(commands, room, sequenced_);
 }
@@ -153,7 +153,7 @@ void Sequencer::take_ordered(Delivery&& delivery, bool is_backlogged) {
   if (is_indexed) {
     sessions_.admit(index.runs, activity);
     publish(describe_indexed(index), true);
-  } else if (!is_open || !begin_judging({.activity = activity, .importer = importer_.get()})) {
+  } else if (!is_open || !begin_classifying({.activity = activity, .importer = importer_.get()})) {
     // An empty descriptor moves executed() on.
     counters_[WorkerCounter::kDropMalformedValue].add(is_membership ? 0 : 1);
     value_.header = nullptr;
@@ -163,14 +163,14 @@ void Sequencer::take_ordered(Delivery&& delivery, bool is_backlogged) {
 
 /// Reads and queries see only decided state.
 void Sequencer::take_unordered(Delivery&& delivery) {
-  using Purpose = BatchJudge::Purpose;
+  using Purpose = BatchClassifier::Purpose;
   const bool is_query = delivery.kind == DeliveryKind::kQuery;
   if (is_query) counters_[WorkerCounter::kQueries].add();
   cancel_speculation();
   if (!open(std::move(delivery))) return;
   if (is_query) {
     const bool is_known = recent_.contains(value_.delivery.value.id);
-    begin_judging({.purpose = is_known ? Purpose::kQueryOfSequenced : Purpose::kQuery});
+    begin_classifying({.purpose = is_known ? Purpose::kQueryOfSequenced : Purpose::kQuery});
     return;
   }
   counters_[WorkerCounter::kReads].add(value_.header->count);
@@ -178,7 +178,7 @@ void Sequencer::take_unordered(Delivery&& delivery) {
   if (find_index(value_.delivery.bytes.bytes(), index) && index.runs.empty()) {
     publish(describe_indexed(index), true);
   } else {
-    begin_judging({.purpose = Purpose::kReads});
+    begin_classifying({.purpose = Purpose::kReads});
   }
 }
 
@@ -262,16 +262,16 @@ bool Sequencer::open(Delivery&& delivery, bool refuses_packed) {
 }
 
 /// The clients of a batch that cannot be unpacked are told so.
-bool Sequencer::begin_judging(const BatchJudge::Job& job) {
+bool Sequencer::begin_classifying(const BatchClassifier::Job& job) {
   const std::span<const std::byte> bytes = value_.delivery.bytes.bytes();
   if (BatchUnpacker::packed(bytes)) {
-    is_judging_ = judge_.begin_unreadable(value_.header->count);
-    counters_[WorkerCounter::kRefusedPacked].add(is_judging_ ? 1 : 0);
+    is_classifying_ = classifier_.begin_unreadable(value_.header->count);
+    counters_[WorkerCounter::kRefusedPacked].add(is_classifying_ ? 1 : 0);
   } else {
-    is_judging_ = judge_.begin(bytes, job);
+    is_classifying_ = classifier_.begin(bytes, job);
   }
-  if (!is_judging_) value_.delivery.bytes.reset();
-  return is_judging_;
+  if (!is_classifying_) value_.delivery.bytes.reset();
+  return is_classifying_;
 }
 
 Descriptor& Sequencer::begin_descriptor() {

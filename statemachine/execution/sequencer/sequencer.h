@@ -1,6 +1,7 @@
 // Turns what the learner delivers into descriptors for the workers. For a batch with an index whose
 // writes are all new, it looks only at the sessions' runs, so its work does not grow with the
-// number of commands. Any other batch goes to the BatchJudge. It runs on the first worker's core.
+// number of commands. Any other batch goes to the BatchClassifier. It runs on the first worker's
+// core.
 #pragma once
 
 #include <cstdint>
@@ -8,7 +9,7 @@
 
 #include "consensus/learner/delivery.h"
 #include "statemachine/batch/packed_batch.h"
-#include "statemachine/execution/sequencer/batch_judge.h"
+#include "statemachine/execution/sequencer/batch_classifier.h"
 #include "statemachine/execution/sequencer/publisher.h"
 #include "statemachine/execution/sequencer/recent_values.h"
 #include "statemachine/execution/speculation/proposed_values.h"
@@ -45,8 +46,8 @@ class Sequencer {
   /// Publishes the end of a cut. Call it when resume() is true.
   void publish_cut(Cut& cut);
 
-  /// See Publisher. A value that is half judged is dropped.
-  void begin_loading(WaitingCommands* commands, const RoomLedger& room);
+  /// See Publisher. A value that is half classified is dropped.
+  void begin_loading(WaitingCommands* commands, const MemoryBudget& room);
   void end_loading() { publisher_.end_loading(); }
   bool is_loading() const { return publisher_.is_loading(); }
   /// Whether it may not have the state of any one instance.
@@ -72,7 +73,7 @@ class Sequencer {
   bool publish_proposed(const consensus::Delivery& delivery);
   void finish_import();
   bool open(consensus::Delivery&& delivery, bool refuses_packed = false);
-  bool begin_judging(const BatchJudge::Job& job);
+  bool begin_classifying(const BatchClassifier::Job& job);
   Descriptor& begin_descriptor();
   Descriptor& describe_indexed(const BatchIndex& index);
   void publish(Descriptor& descriptor, bool is_last);
@@ -87,12 +88,12 @@ class Sequencer {
   const Speculate speculate_;
   BatchUnpacker unpacker_;
   CommandPlacer placer_;
-  BatchJudge judge_;
+  BatchClassifier classifier_;
   ProposedValues proposed_;
   RecentValues recent_;
   std::unique_ptr<Importer> importer_;
   OpenValue value_;
-  bool is_judging_ = false;  // value_ has commands left for judge_
+  bool is_classifying_ = false;  // value_ has commands left for classifier_
   consensus::Instance sequenced_{};
 };
 

@@ -8,7 +8,7 @@
 
 #include "statemachine/execution/execution_context.h"
 #include "statemachine/execution/sequencer/division.h"
-#include "statemachine/execution/sequencer/own_value.h"
+#include "statemachine/execution/sequencer/internal_proposal.h"
 #include "statemachine/execution/sequencer/replicated_limits.h"
 #include "statemachine/execution/worker/service_caller.h"
 #include "statemachine/execution/worker_counters.h"
@@ -20,7 +20,7 @@ class SystemCommands {
  public:
   /// `division` is null if the state is not divided. All arguments outlive it.
   SystemCommands(ExecutionContext& context, ReplicatedLimits& limits, Division* division,
-                 OwnValue& proposal, WorkerCounters& counters)
+                 InternalProposal& proposal, WorkerCounters& counters)
       : context_(context),
         sessions_(context.state.sessions),
         limits_(limits),
@@ -57,7 +57,7 @@ class SystemCommands {
   SessionDirectory& sessions_;
   ReplicatedLimits& limits_;
   Division* const division_;
-  OwnValue& proposal_;
+  InternalProposal& proposal_;
   WorkerCounters& counters_;
   u64le session_id_{};
 };

@@ -5,7 +5,7 @@
 #include <utility>
 
 #include "dataplane/defect.h"
-#include "statemachine/execution/checkpointing/cut_maker.h"
+#include "statemachine/execution/checkpointing/checkpoint_cutter.h"
 
 namespace annulus::statemachine {
 namespace {

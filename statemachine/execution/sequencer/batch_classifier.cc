@@ -1,4 +1,4 @@
-#include "statemachine/execution/sequencer/batch_judge.h"
+#include "statemachine/execution/sequencer/batch_classifier.h"
 
 #include <algorithm>
 
@@ -21,15 +21,15 @@ bool sees_own_writes(const SessionDirectory& sessions, const CommandHeader& read
 
 }  // namespace
 
-BatchJudge::BatchJudge(ExecutionContext& context, CommandPlacer& placer, SystemCommands& system,
-                       WorkerCounters& counters)
+BatchClassifier::BatchClassifier(ExecutionContext& context, CommandPlacer& placer,
+                                 SystemCommands& system, WorkerCounters& counters)
     : state_(context.state),
       placer_(placer),
       system_(system),
       counters_(counters),
       commands_(kCommandsPerBatchMax) {}
 
-bool BatchJudge::begin(std::span<const std::byte> batch, const Job& job) {
+bool BatchClassifier::begin(std::span<const std::byte> batch, const Job& job) {
   job_ = job;
   count_ = next_ = 0;
   next_offset_ = sizeof(BatchHeader);
@@ -39,7 +39,7 @@ bool BatchJudge::begin(std::span<const std::byte> batch, const Job& job) {
   return true;
 }
 
-bool BatchJudge::begin_unreadable(std::uint32_t count) {
+bool BatchClassifier::begin_unreadable(std::uint32_t count) {
   static const CommandHeader kInvalid{.service = 0xff, .flags = 0xff};
   if (count > commands_.size()) return false;
   job_ = {};
@@ -49,7 +49,7 @@ bool BatchJudge::begin_unreadable(std::uint32_t count) {
   return true;
 }
 
-void BatchJudge::fill(Descriptor& descriptor) {
+void BatchClassifier::fill(Descriptor& descriptor) {
   descriptor_ = &descriptor;
   descriptor.first_command = next_;
   descriptor.first_offset = next_offset_;
@@ -60,13 +60,13 @@ void BatchJudge::fill(Descriptor& descriptor) {
     descriptor.own_entries.push_back(IndexEntry::make(kSequencerClass, bytes));
     descriptor.verdicts.push_back(Verdict::kExecute);
     if (job_.purpose == Purpose::kOrdered) {
-      judge_ordered(command);
+      classify_ordered(command);
     } else if (job_.purpose != Purpose::kReads) {
-      judge_queried(command);
+      classify_queried(command);
     } else if (has_writes_ || !placer_.is_placeable(command)) {
       refuse(CommandStatus::kMalformed, WorkerCounter::kMalformedCommands);
     } else {
-      judge_read(command);
+      classify_read(command);
     }
     ++next_;
     next_offset_ += bytes;
@@ -76,19 +76,19 @@ void BatchJudge::fill(Descriptor& descriptor) {
   descriptor.commands_end = next_offset_;
 }
 
-void BatchJudge::judge_ordered(const Command& command) {
-  if (is_long_command(command)) return judge_long(command);
+void BatchClassifier::classify_ordered(const Command& command) {
+  if (is_long_command(command)) return classify_long(command);
   if (!placer_.is_placeable(command)) {
-    if (command.header->service == kSystemService) return judge_system(command);
+    if (command.header->service == kSystemService) return classify_system(command);
     return refuse(CommandStatus::kMalformed, WorkerCounter::kMalformedCommands);
   }
-  if (is_read(*command.header)) return judge_read(command);
+  if (is_read(*command.header)) return classify_read(command);
   if (!admit(command)) return;
   if (job_.importer != nullptr) return import({command.header->service, command.body});
   placer_.place(*descriptor_, next_, command);
 }
 
-void BatchJudge::judge_system(const Command& command) {
+void BatchClassifier::classify_system(const Command& command) {
   const bool is_write = system_.needs_admission(command);
   if (is_write && !admit(command)) return;
   const std::optional<Outcome> outcome =
@@ -101,7 +101,7 @@ void BatchJudge::judge_system(const Command& command) {
 }
 
 /// Only the replying replica executes a read, and no replica keeps anything of it (T10).
-void BatchJudge::judge_read(const Command& command) {
+void BatchClassifier::classify_read(const Command& command) {
   if (!descriptor_->replying) return counters_[WorkerCounter::kReadsSkipped].add();
   if (!sees_own_writes(state_.sessions, *command.header)) {
     return counters_[WorkerCounter::kTooEarly].add();
@@ -111,7 +111,7 @@ void BatchJudge::judge_read(const Command& command) {
   }
 }
 
-void BatchJudge::judge_long(const Command& command) {
+void BatchClassifier::classify_long(const Command& command) {
   const CommandHeader& header = *command.header;
   if (admit(command)) {
     const std::optional<AtomicCommand> gathered = gather(command);
@@ -131,7 +131,7 @@ void BatchJudge::judge_long(const Command& command) {
 }
 
 /// Returns nothing if the command is malformed or a piece is missing.
-std::optional<AtomicCommand> BatchJudge::gather(const Command& command) {
+std::optional<AtomicCommand> BatchClassifier::gather(const Command& command) {
   if (command.body.size() != sizeof(LongHead)) return {};
   const auto& head = *reinterpret_cast<const LongHead*>(command.body.data());
   if (head.zero != decltype(head.zero){} || head.total == 0 || head.total > kBodyBytesMax ||
@@ -147,7 +147,7 @@ std::optional<AtomicCommand> BatchJudge::gather(const Command& command) {
 }
 
 /// Silence means that the replica knows nothing of the command.
-void BatchJudge::judge_queried(const Command& command) {
+void BatchClassifier::classify_queried(const Command& command) {
   const CommandHeader& header = *command.header;
   if (header.service == kSystemService &&
       system_kind(command.body) == SystemCommand::kOpenSession) {
@@ -169,13 +169,13 @@ void BatchJudge::judge_queried(const Command& command) {
                          batch_header().mask == raw(consensus::kAllPartitions);
   if (!is_merged &&
       (job_.purpose == Purpose::kQueryOfSequenced || DEFECT(kReadAnsweredUnordered))) {
-    judge_read(command);
+    classify_read(command);
   }
 }
 
 /// Returns true if the write is to be executed. A write that comes too early gets no answer: its
 /// client sends it again, as it does with everything that was lost.
-bool BatchJudge::admit(const Command& command) {
+bool BatchClassifier::admit(const Command& command) {
   switch (state_.sessions.admit(*command.header, job_.activity)) {
     case Admission::kExecute:
       return true;
@@ -199,7 +199,7 @@ bool BatchJudge::admit(const Command& command) {
   return false;
 }
 
-void BatchJudge::repeat(const Command& command) {
+void BatchClassifier::repeat(const Command& command) {
   if (!descriptor_->replying) return;
   const CommandHeader& header = *command.header;
   // A merge of groups leaves an answer of each group, here or in the command's class.
@@ -213,7 +213,7 @@ void BatchJudge::repeat(const Command& command) {
   placer_.place_repeat(*descriptor_, next_, command);
 }
 
-void BatchJudge::import(const AtomicCommand& command) {
+void BatchClassifier::import(const AtomicCommand& command) {
   Router& router = placer_.router();
   const auto parts = router.parts_of(command);
   if (!parts) return;
@@ -225,7 +225,7 @@ void BatchJudge::import(const AtomicCommand& command) {
   }
 }
 
-void BatchJudge::answer(Outcome outcome, std::uint8_t partitions) {
+void BatchClassifier::answer(Outcome outcome, std::uint8_t partitions) {
   if (!descriptor_->replying) return;
   PreparedAnswer& prepared = descriptor_->prepared.emplace_back();
   prepared.index = next_;
@@ -236,7 +236,7 @@ void BatchJudge::answer(Outcome outcome, std::uint8_t partitions) {
 }
 
 /// An importer caches the answers that the earlier release gave.
-void BatchJudge::answer_and_cache(const CommandHeader& header, Outcome outcome) {
+void BatchClassifier::answer_and_cache(const CommandHeader& header, Outcome outcome) {
   if (job_.importer != nullptr) return;
   const CachedAnswer cached{.session = header.session,
                             .sequence = header.sequence,
@@ -248,7 +248,7 @@ void BatchJudge::answer_and_cache(const CommandHeader& header, Outcome outcome) 
   answer(outcome);
 }
 
-void BatchJudge::refuse(CommandStatus status, WorkerCounter counter) {
+void BatchClassifier::refuse(CommandStatus status, WorkerCounter counter) {
   counters_[counter].add();
   answer({status, {}});
 }

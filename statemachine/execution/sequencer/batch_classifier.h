@@ -1,6 +1,7 @@
-// Fills descriptors for a batch command by command. This is the way of every batch that the
-// sequencer cannot take by its index: one with duplicates, gaps or the engine's own commands, one
-// of an earlier release, and a query. The sequencer's core owns it.
+// Decides for each command of a batch whether it is executed, repeated from the cache or refused,
+// and fills descriptors with the result. This is the slow path for the batches that the sequencer
+// cannot take by their index: those with duplicates, gaps or the engine's own commands, those
+// without an index, and queries. The sequencer's core owns it.
 #pragma once
 
 #include <cstdint>
@@ -13,7 +14,7 @@
 
 namespace annulus::statemachine {
 
-class BatchJudge {
+class BatchClassifier {
  public:
   enum class Purpose : std::uint8_t {
     kOrdered,
@@ -27,8 +28,8 @@ class BatchJudge {
     Importer* importer = nullptr;    // executes the writes in place of the workers
   };
 
-  BatchJudge(ExecutionContext& context, CommandPlacer& placer, SystemCommands& system,
-             WorkerCounters& counters);
+  BatchClassifier(ExecutionContext& context, CommandPlacer& placer, SystemCommands& system,
+                  WorkerCounters& counters);
 
   /// Returns false if the batch is malformed. Its bytes must stay valid until done().
   bool begin(std::span<const std::byte> batch, const Job& job);
@@ -42,16 +43,16 @@ class BatchJudge {
   }
   bool can_pass_barrier() const { return system_.can_pass(commands_[next_]); }
 
-  /// Judges the next barrier, or all commands before it. The descriptor has its batch, recipient
-  /// and `replying` already.
+  /// Classifies the next barrier, or all commands before it. The descriptor has its batch,
+  /// recipient and `replying` already.
   void fill(Descriptor& descriptor);
 
  private:
-  void judge_ordered(const Command& command);
-  void judge_system(const Command& command);
-  void judge_read(const Command& command);
-  void judge_long(const Command& command);
-  void judge_queried(const Command& command);
+  void classify_ordered(const Command& command);
+  void classify_system(const Command& command);
+  void classify_read(const Command& command);
+  void classify_long(const Command& command);
+  void classify_queried(const Command& command);
   bool admit(const Command& command);
   void repeat(const Command& command);
   std::optional<AtomicCommand> gather(const Command& command);

@@ -1,4 +1,4 @@
-#include "statemachine/execution/checkpointing/cut_maker.h"
+#include "statemachine/execution/checkpointing/checkpoint_cutter.h"
 
 #include <algorithm>
 #include <cstdio>
@@ -73,8 +73,8 @@ void seal_unit(ExecutionContext& context, Cut& cut, std::uint32_t unit) {
   }
 }
 
-CutMaker::CutMaker(ExecutionContext& context, Sequencer& sequencer, bool has_owners,
-                   WorkerCounters& counters)
+CheckpointCutter::CheckpointCutter(ExecutionContext& context, Sequencer& sequencer, bool has_owners,
+                                   WorkerCounters& counters)
     : context_(context),
       link_(context.storage),
       sequencer_(sequencer),
@@ -85,7 +85,7 @@ CutMaker::CutMaker(ExecutionContext& context, Sequencer& sequencer, bool has_own
   }
 }
 
-void CutMaker::restart(Instance instance, bool is_recorded) {
+void CheckpointCutter::restart(Instance instance, bool is_recorded) {
   context_.state.finish_save();
   poll();
   for (ImageCopy& image : link_.images) image.cancel();
@@ -94,7 +94,7 @@ void CutMaker::restart(Instance instance, bool is_recorded) {
   if (is_recorded) open(instance, true);
 }
 
-void CutMaker::open(Instance after, bool is_recorded) {
+void CheckpointCutter::open(Instance after, bool is_recorded) {
   if (!link_.spare_cuts.pop(open_)) open_ = std::make_unique<Cut>(link_.units.count());
   open_->after = after;
   open_->is_recorded = is_recorded;
@@ -103,7 +103,7 @@ void CutMaker::open(Instance after, bool is_recorded) {
   context_.open_cut = is_recorded ? open_.get() : nullptr;
 }
 
-bool CutMaker::cut_at(Instance instance) {
+bool CheckpointCutter::cut_at(Instance instance) {
   if (context_.state.is_saving()) return false;
   if (open_ == nullptr) open(instance, false);
   if (!std::exchange(is_ending_, true)) choose_images();
@@ -121,7 +121,7 @@ bool CutMaker::cut_at(Instance instance) {
   return true;
 }
 
-void CutMaker::choose_images() {
+void CheckpointCutter::choose_images() {
   open_->closes_gaps = link_.closes_gaps.exchange(false, std::memory_order_relaxed);
   for (std::uint32_t unit = 0; unit < link_.units.count(); ++unit) {
     if (!link_.images[unit].is_wanted() || !link_.images[unit].accept()) continue;
@@ -132,7 +132,7 @@ void CutMaker::choose_images() {
                                std::memory_order_relaxed);
 }
 
-void CutMaker::hand_over(std::unique_ptr<Cut> cut) {
+void CheckpointCutter::hand_over(std::unique_ptr<Cut> cut) {
   for_each_copied_log(context_, *cut, &AnswerLog::release);
   for (std::uint32_t unit = 0; cut->closes_gaps && unit < cut->pieces.size(); ++unit) {
     if (cut->pieces[unit].has_owed_image) cut->images.push_back(unit);
@@ -140,13 +140,13 @@ void CutMaker::hand_over(std::unique_ptr<Cut> cut) {
   CHECK(link_.sealed_cuts.push(std::move(cut)));
 }
 
-bool CutMaker::copy_whole_services() {
+bool CheckpointCutter::copy_whole_services() {
   if (!to_copy_.empty() && copy_whole_service(to_copy_.back())) to_copy_.pop_back();
   return to_copy_.empty();
 }
 
 /// Does one turn's work, and returns true when the copy is made or has failed.
-bool CutMaker::copy_whole_service(std::uint32_t unit) {
+bool CheckpointCutter::copy_whole_service(std::uint32_t unit) {
   const std::uint8_t id = service_of(link_.units.name(unit));
   Service& service = *context_.executing[id];
   ImageCopy& image = link_.images[unit];
@@ -184,7 +184,7 @@ bool CutMaker::copy_whole_service(std::uint32_t unit) {
   return false;
 }
 
-bool CutMaker::poll() {
+bool CheckpointCutter::poll() {
   bool has_worked = context_.state.is_saving();
   if (has_worked) context_.state.continue_save(context_.options.state_bytes_per_turn);
   while (sealing_.size() > (context_.state.is_saving() ? 1U : 0U) &&

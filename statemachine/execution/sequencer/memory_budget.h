@@ -11,7 +11,7 @@
 
 namespace annulus::statemachine {
 
-class RoomLedger {
+class MemoryBudget {
  public:
   /// Returns false, with nothing charged, if the growth may not fit.
   bool charge(const Growth& growth) {

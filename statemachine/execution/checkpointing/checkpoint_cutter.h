@@ -16,11 +16,11 @@ namespace annulus::statemachine {
 /// class's commands before the cut must be executed, and none after it. It ignores a whole service.
 void seal_unit(ExecutionContext& context, Cut& cut, std::uint32_t unit);
 
-class CutMaker {
+class CheckpointCutter {
  public:
   /// `has_owners` is as in ExecutionMode. The other arguments outlive it.
-  CutMaker(ExecutionContext& context, Sequencer& sequencer, bool has_owners,
-           WorkerCounters& counters);
+  CheckpointCutter(ExecutionContext& context, Sequencer& sequencer, bool has_owners,
+                   WorkerCounters& counters);
 
   /// Begins the first cut of a state as of `instance`, while the workers are idle.
   void restart(consensus::Instance instance, bool is_recorded);

@@ -1,4 +1,4 @@
-#include "statemachine/client/gathering.h"
+#include "statemachine/client/reply_merger.h"
 
 #include <algorithm>
 #include <utility>
@@ -7,8 +7,8 @@
 
 namespace annulus::statemachine {
 
-bool Gathering::wants(Place place, consensus::Instance as_of,
-                      consensus::PartitionMask partitions) const {
+bool ReplyMerger::wants(Place place, consensus::Instance as_of,
+                        consensus::PartitionMask partitions) const {
   const auto at = commands_.find(place.key());
   if (at == commands_.end()) return true;
   const Command& command = at->second;
@@ -19,11 +19,11 @@ bool Gathering::wants(Place place, consensus::Instance as_of,
   });
 }
 
-std::optional<PartitionMap::Answer> Gathering::add(Place place, std::uint8_t service,
-                                                   std::span<const std::byte> body,
-                                                   consensus::Instance as_of,
-                                                   PartitionMap::Part&& part,
-                                                   std::uint32_t reply_bytes_max) {
+std::optional<PartitionMap::Answer> ReplyMerger::add(Place place, std::uint8_t service,
+                                                     std::span<const std::byte> body,
+                                                     consensus::Instance as_of,
+                                                     PartitionMap::Part&& part,
+                                                     std::uint32_t reply_bytes_max) {
   if (!wants(place, as_of, part.partitions)) return {};
   const std::uint64_t all = raw(first_partitions(map_.partitions()));
   part.partitions = consensus::PartitionMask{raw(part.partitions) & all};
@@ -49,15 +49,15 @@ std::optional<PartitionMap::Answer> Gathering::add(Place place, std::uint8_t ser
   return merge(answered_, service, body, reply_bytes_max);
 }
 
-PartitionMap::Answer Gathering::merge(const Command& command, std::uint8_t service,
-                                      std::span<const std::byte> body,
-                                      std::uint32_t reply_bytes_max) {
+PartitionMap::Answer ReplyMerger::merge(const Command& command, std::uint8_t service,
+                                        std::span<const std::byte> body,
+                                        std::uint32_t reply_bytes_max) {
   if (command.body == nullptr) return map_.merge(service, body, command.parts, reply_bytes_max);
   return map_.merge(command.service, {command.body.get(), command.bytes}, command.parts,
                     reply_bytes_max);
 }
 
-void Gathering::move(Place from, Place to) {
+void ReplyMerger::move(Place from, Place to) {
   const auto at = commands_.find(from.key());
   if (at == commands_.end()) return;
   Command command = std::move(at->second);

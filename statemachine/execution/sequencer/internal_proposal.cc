@@ -1,4 +1,4 @@
-#include "statemachine/execution/sequencer/own_value.h"
+#include "statemachine/execution/sequencer/internal_proposal.h"
 
 #include <cstring>
 
@@ -6,15 +6,16 @@
 
 namespace annulus::statemachine {
 
-OwnValue::OwnValue(consensus::NodeId node, std::uint64_t epoch,
-                   dataplane::SpscRing<consensus::Proposal>& out)
+InternalProposal::InternalProposal(consensus::NodeId node, std::uint64_t epoch,
+                                   dataplane::SpscRing<consensus::Proposal>& out)
     : out_(out),
       // One undecided, and older ones that the network stage still refers to; in-process its peers,
       // too, which keep what was decided. Address space until used.
       pool_(4'096, kBytesMax),
       value_{.id = {node, epoch, 0}} {}
 
-bool OwnValue::propose(std::span<const std::byte> bodies, std::uint32_t body_bytes, Nanos now) {
+bool InternalProposal::propose(std::span<const std::byte> bodies, std::uint32_t body_bytes,
+                               Nanos now) {
   bytes_ = pool_.allocate();
   if (!bytes_) return false;
   const auto count = static_cast<std::uint16_t>(bodies.size() / body_bytes);
@@ -41,7 +42,7 @@ bool OwnValue::propose(std::span<const std::byte> bodies, std::uint32_t body_byt
   return true;
 }
 
-Nanos OwnValue::poll(Nanos now) {
+Nanos InternalProposal::poll(Nanos now) {
   constexpr Nanos kRepeat = 500 * kMillisecond;
   if (!undecided()) return kNever;
   if (now < send_at_) return send_at_;

@@ -1,5 +1,5 @@
-// A value that a replica proposes itself, of the engine's commands. One is undecided at a time, and
-// repeated until it is delivered. The sequencer's core owns it.
+// A batch of the engine's own commands that a replica proposes itself. At most one is undecided at
+// a time, and it is sent again until it is delivered. The sequencer's core owns it.
 #pragma once
 
 #include <cstdint>
@@ -12,15 +12,15 @@
 
 namespace annulus::statemachine {
 
-class OwnValue {
+class InternalProposal {
  public:
   static constexpr std::uint32_t kBytesMax = 1'024;  // it must fit the smallest frame
 
-  OwnValue(consensus::NodeId node, std::uint64_t epoch,
-           dataplane::SpscRing<consensus::Proposal>& out);
+  InternalProposal(consensus::NodeId node, std::uint64_t epoch,
+                   dataplane::SpscRing<consensus::Proposal>& out);
 
   bool undecided() const { return static_cast<bool>(bytes_); }
-  /// A command for each of `bodies`, while none is undecided. False: there is no memory now.
+  /// Proposes a command for each of `bodies`, unless memory is short. Nothing may be undecided.
   template <typename Body>
   bool propose(std::span<const Body> bodies, Nanos now,
                consensus::PartitionMask mask = consensus::kAllPartitions) {
@@ -32,7 +32,7 @@ class OwnValue {
   Nanos poll(Nanos now);
   /// Makes the next poll() send it again.
   void repeat_now() { send_at_ = 0; }
-  /// Whether that is the last one proposed.
+  /// Whether `id` is that of the latest proposal.
   bool is(const consensus::ValueId& id) const { return id == value_.id; }
   void forget() { bytes_.reset(); }
 

@@ -1,5 +1,5 @@
-// What the replicas of several partitions have answered to commands that concern all of them, until
-// each has answered. Part of the client.
+// Merges the replies to commands that concern all partitions. It keeps the reply of each partition
+// until every partition has answered. The client's core owns it.
 #pragma once
 
 #include <cstdint>
@@ -17,7 +17,7 @@ namespace annulus::statemachine {
 /// The status of a part whose bytes have yet to be fetched.
 constexpr CommandStatus kOfferedPart{consensus::kOfferStatus};
 
-class Gathering {
+class ReplyMerger {
  public:
   /// A command: the value that it is in, and which one of it.
   struct Place {
@@ -34,7 +34,7 @@ class Gathering {
     std::uint8_t service = 0;
   };
 
-  explicit Gathering(PartitionMap& map) : map_(map) {}
+  explicit ReplyMerger(PartitionMap& map) : map_(map) {}
 
   /// Keeps the body of a command that is not in its value, for it came in pieces.
   void keep_body(Place place, std::uint8_t service, std::unique_ptr<std::byte[]> body,

@@ -1,4 +1,4 @@
-#include "statemachine/client/gathering.h"
+#include "statemachine/client/reply_merger.h"
 
 #include <gtest/gtest.h>
 
@@ -20,7 +20,7 @@ std::vector<std::unique_ptr<Service>> services() {
   return all;
 }
 
-class GatheringTest : public testing::Test {
+class ReplyMergerTest : public testing::Test {
  protected:
   /// One of two partitions has counted its keys. The sum, once there is one.
   std::optional<std::int64_t> add(std::uint64_t partition, std::uint64_t as_of,
@@ -28,7 +28,7 @@ class GatheringTest : public testing::Test {
     const std::string body = kv::body_of({.op = kv::KvOp::kCount});
     const std::string counted = kv::integer(count);
     const kv::Bytes reply = kv::bytes(counted);
-    const auto answer = gathering_.add(
+    const auto answer = merger_.add(
         {7, 0}, kKv, kv::bytes(body), consensus::Instance{as_of},
         {consensus::PartitionMask{partition}, CommandStatus::kOk, {reply.begin(), reply.end()}});
     if (!answer) return {};
@@ -36,23 +36,23 @@ class GatheringTest : public testing::Test {
   }
 
   PartitionMap map_{2, services(), {{}, equal_partitions(kv::kKeyClasses, 2)}};
-  Gathering gathering_{map_};
+  ReplyMerger merger_{map_};
 };
 
-TEST_F(GatheringTest, AnswersOnceEachPartitionHas) {
+TEST_F(ReplyMergerTest, AnswersOnceEachPartitionHas) {
   EXPECT_EQ(add(2, 5, 10), std::nullopt);
   EXPECT_EQ(add(2, 5, 10), std::nullopt) << "another replica of the same partition";
   EXPECT_EQ(add(1, 5, 3), 13);
 }
 
-TEST_F(GatheringTest, PutsTogetherWhatWasReadAtOneInstance) {
+TEST_F(ReplyMergerTest, PutsTogetherWhatWasReadAtOneInstance) {
   EXPECT_EQ(add(1, 5, 10), std::nullopt);
   EXPECT_EQ(add(2, 9, 200), std::nullopt) << "the value was ordered twice";
   EXPECT_EQ(add(1, 5, 10), std::nullopt) << "that was before";
   EXPECT_EQ(add(1, 9, 30), 230);
 }
 
-TEST_F(GatheringTest, PartThatIsTooShortForItsKeysIsMalformed) {
+TEST_F(ReplyMergerTest, PartThatIsTooShortForItsKeysIsMalformed) {
   const std::string body = kv::items_body(kv::KvOp::kReadMany, {"key"});
   const std::vector<std::byte> length_without_value{std::byte{9}, {}, {}, {}};
   for (const std::vector<std::byte>& reply : {length_without_value, std::vector<std::byte>()}) {
@@ -63,7 +63,7 @@ TEST_F(GatheringTest, PartThatIsTooShortForItsKeysIsMalformed) {
   }
 }
 
-TEST_F(GatheringTest, ConditionalGroupIsAnsweredByThePartitionThatHoldsItsKeys) {
+TEST_F(ReplyMergerTest, ConditionalGroupIsAnsweredByThePartitionThatHoldsItsKeys) {
   const std::string read = kv::key_body(kv::KvOp::kRead, "key");
   AtomicHead head{};
   head.kind = static_cast<std::uint8_t>(SystemCommand::kAtomic);
