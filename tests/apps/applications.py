@@ -12,14 +12,15 @@ import re
 import shutil
 import subprocess
 import sys
-import tempfile
 import time
 import urllib.error
 import urllib.parse
 import urllib.request
 from pathlib import Path
 
+from harness.dev import Dev
 from harness.ports import free_port
+from harness.process import Process, workspace
 from harness.servers import SKIPPED, Connection
 
 HERE = Path(__file__).resolve().parent
@@ -58,22 +59,16 @@ class Cluster:
         self.password_file = Path(directory, "pass word")
         self.password_file.write_text(PASSWORD + "\n")
         self.password_file.chmod(0o600)
-        self.command = [annulus, "dev", "--port", str(self.port), "--dir", f"{directory}/cluster",
-                        "--durability", "disk", "--log-mb", "32", "--runtime", directory,
-                        "--password-file", str(self.password_file)]
+        self.annulus, self.directory = annulus, Path(directory, "cluster")
+        self.options = ["--durability", "disk", "--log-mb", "32", "--runtime", directory,
+                        "--password-file", self.password_file]
 
     def start(self):
-        self.process = subprocess.Popen(self.command, stdout=subprocess.PIPE, text=True)
-        for line in self.process.stdout:
-            assert PASSWORD not in line, "the password is printed"
-            if line == "ready\n":
-                return
-        sys.exit(f"{self.command} ended with {self.process.wait()} before it served")
+        self.dev = Dev(self.annulus, *self.options, directory=self.directory, port=self.port)
+        assert PASSWORD not in self.dev.wait_until_ready().output(), "the password is printed"
 
     def kill(self):
-        self.process.kill()
-        self.process.wait()
-        self.process.stdout.close()
+        self.dev.kill_all()
 
     def refuses_strangers(self):
         with Connection(self.port) as connection:
@@ -95,7 +90,7 @@ def django(directory, port, served):
     if int(told.stdout) < 4:
         text = text.replace("django.core.cache.backends.redis.", "django_redis.cache.")
     Path(directory, "redis_settings.py").write_text(text)
-    environment = {**os.environ, "PYTHONPATH": directory}
+    environment = {**os.environ, "PYTHONPATH": str(directory)}
     return [python, str(HERE / "django_application.py"), str(served)], environment
 
 
@@ -194,25 +189,14 @@ def use(cluster, served):
 
 def main():
     annulus, which = sys.argv[1:]
-    with tempfile.TemporaryDirectory(prefix="annulus-applications-") as directory:
+    with workspace() as directory:
         cluster, served = Cluster(annulus, directory), free_port()
         command, environment = {"django": django, "node": node, "php": php}[which](
             directory, cluster.port, served)
         cluster.start()
         cluster.refuses_strangers()
-        with open(f"{directory}/log", "w+") as log:
-            application = subprocess.Popen(command, env=environment, cwd=directory, stdout=log,
-                                           stderr=log)
-            try:
-                use(cluster, served)
-            except BaseException:
-                log.seek(0)
-                print(log.read()[-5000:])
-                raise
-            finally:
-                application.terminate()
-                application.wait()
-                cluster.kill()
+        Process(command, env=environment, cwd=directory)
+        use(cluster, served)
 
 
 if __name__ == "__main__":

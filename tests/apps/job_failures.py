@@ -16,12 +16,14 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from applications import PASSWORD, install_node_packages, node_command, settings
-from cluster.faults.failover import coordinator
-from cluster.storage.durable import NODES, Processes, create, wait_for_files
+from harness.config import WITH_PROXY
+from harness.dev import DevNodes
+from harness.nodes import wait_for_files
 from harness.ports import free_port
+from harness.process import kill, show_logs
 from harness.servers import Connection
-from harness.telemetry import show_logs, snapshots
-from harness.waiting import eventually, kill_and_wait
+from harness.telemetry import coordinator, snapshots
+from harness.waiting import eventually
 from libraries import PACKAGES, PYTHON, Program, RedisServer, require_python_package
 
 WORKLOADS = ("bullmq", "celery")
@@ -33,35 +35,28 @@ class ProcessCluster:
 
     def __init__(self, annulus, directory):
         self.annulus, self.directory, self.port = annulus, f"{directory}/cluster", free_port()
-        self.restarted = Processes(annulus, self.directory)
-        self.dev, self.first_pids = None, {}
+        self.nodes = None
 
     def start(self):
-        if self.dev is None:
+        if self.nodes is None:
             os.environ["ANNULUS_PASSWORD"] = PASSWORD
-            self.dev, _, _ = create(self.annulus, self.directory, self.port)
-            lines = Path(self.directory, "pids").read_text().splitlines()
-            self.first_pids = {name: int(pid) for name, pid in map(str.split, lines)}
+            self.nodes = DevNodes(self.annulus, self.directory, "--transport", "udp",
+                                  "--durability", "disk", port=self.port)
         else:
-            for name in NODES:
-                self.restarted.start(name)
+            self.nodes.restart(*WITH_PROXY)
 
     def kill_node(self, name):
-        kill_and_wait(self.first_pids.pop(name))
+        self.nodes.kill(name)
         wait_for_files(self.directory, [name])
 
     def start_node(self, name):
-        self.restarted.start(name)
+        self.nodes.start(name)
         snapshots(self.annulus, self.directory, name)
 
     def kill(self):
-        pids = [*self.first_pids.values(), *(each.pid for each in self.restarted.running.values()
-                                             if each.poll() is None)]
-        kill_and_wait(*pids, *([self.dev.pid] if self.dev.poll() is None else []))
-        self.dev.wait()
-        self.first_pids = {}
-        self.restarted.kill(list(self.restarted.running))
-        wait_for_files(self.directory)
+        self.nodes.kill(*self.nodes.children, *self.nodes.running)
+        kill(self.nodes.dev)
+        wait_for_files(self.directory, WITH_PROXY)
 
 
 class Workloads:

@@ -18,6 +18,7 @@ from pathlib import Path
 from applications import (HERE, PASSWORD, Cluster, install_node_packages, node_command, settings,
                           skip)
 from harness.ports import free_port
+from harness.process import Process, kill
 
 PACKAGES = HERE / "library_packages.json"
 PYTHON = "/usr/bin/python3"  # Debian's packages belong to Debian's own interpreter.
@@ -30,18 +31,16 @@ class RedisServer:
         if shutil.which("redis-server") is None:
             skip("redis-server is missing: apt-get install redis-server")
         self.port = free_port()
-        self.command = ["redis-server", "--bind", "127.0.0.1", "--port", str(self.port), "--dir",
-                        directory, "--save", "", "--appendonly", "yes", "--appendfsync", "always",
+        self.options = ["--bind", "127.0.0.1", "--port", self.port, "--dir", directory,
+                        "--save", "", "--appendonly", "yes", "--appendfsync", "always",
                         "--requirepass", PASSWORD]
 
     def start(self):
-        self.process = subprocess.Popen(self.command, stdout=subprocess.PIPE, text=True)
-        assert any("Ready to accept" in line for line in self.process.stdout), "it did not start"
+        self.process = Process(["redis-server", *self.options])
+        self.process.said("Ready to accept")
 
     def kill(self):
-        self.process.kill()
-        self.process.wait()
-        self.process.stdout.close()
+        kill(self.process)
 
 
 class Program:
@@ -54,9 +53,8 @@ class Program:
     def start(self):
         environment = {**os.environ, "PYTHONPATH": f"{self.directory}:{HERE}",
                        "PYTHONDONTWRITEBYTECODE": "1"}
-        with open(self.log, "a") as log:
-            self.process = subprocess.Popen(self.command, cwd=self.directory, env=environment,
-                                            stdout=log, stderr=log, start_new_session=True)
+        self.process = Process(self.command, self.log, cwd=self.directory, env=environment,
+                               start_new_session=True)
 
     def kill(self):
         with suppress(ProcessLookupError):
@@ -70,7 +68,7 @@ class Program:
     def __exit__(self, failure, *_):
         self.kill()
         if failure:
-            print(f"--- {self.name}\n{self.log.read_text(errors='replace')[-5000:]}")
+            self.process.show_output()
 
 
 def require_python_package(name):
@@ -131,7 +129,7 @@ def main():
         server = (RedisServer(directory) if annulus == "--redis-server" else
                   Cluster(annulus, directory))
         if name.endswith("_full_store"):
-            server.command += ["--memory-mb", "2"]
+            server.options += ["--memory-mb", "2"]
         check, *workers = LIBRARIES[name](directory, server.port)
         server.start()
         stack.callback(server.kill)

@@ -5,6 +5,7 @@ import json
 import re
 import socket
 
+from harness.config import table
 from harness.file_cluster import FileCluster
 from harness.redis_clients import expect
 from harness.waiting import eventually
@@ -14,19 +15,11 @@ LARGE = 8_000
 
 class DataCluster(FileCluster):
     def __init__(self, annulus, partitions=1, more_acceptors=()):
-        super().__init__(annulus)
+        super().__init__(annulus, named=True, partitions=partitions)
         self.data, self.rounds = {}, 0
-        self.edit("mtu = 9000\n", f"mtu = 9000\npartitions = {partitions}\n")
-        self.file.write_text(self.file.read_text() + '[[services]]\nname = "kv"\n')
+        self.append(table("[[services]]", name="kv"))
         for name in more_acceptors:
             self.add_table(name)
-        for name, port in self.ports.items():
-            self.edit(f'address = "127.0.0.1:{port}"\n',
-                      f'address = "127.0.0.1:{port}"\nname = "{name}"\n')
-
-    def add_joiner(self, name, more=""):
-        self.add_table(name, f'name = "{name}"\njoins = true\n{more}')
-        self.start(name)
 
     def pipeline(self, commands):
         """Returns the replies. The commands are repeated while any of them gets an error."""

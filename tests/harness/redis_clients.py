@@ -1,5 +1,6 @@
 """What the stock Redis clients have to get from a proxy, whatever the cluster runs on."""
 
+import re
 import shutil
 import subprocess
 import sys
@@ -8,6 +9,8 @@ SKIP = 77
 # These come to the same when they are executed twice.
 REPEATABLE = {"SET", "MSET", "GET", "MGET", "EXISTS", "STRLEN", "DBSIZE", "BT.RANGE", "BT.COUNT"}
 TRIES = 10  # each as long as the proxy waits, which is less than a disk may stall
+# What a proxy says when a disk or a process stood still.
+UNSURE = re.compile("outcome unknown|not executed|no longer held")
 
 
 def require_clients():

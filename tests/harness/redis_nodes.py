@@ -1,9 +1,7 @@
 """A durable cluster with a process for each node and a proxy, and a client that parses replies."""
 
-import subprocess
-
-from harness.nodes import CLUSTER, Nodes
-from harness.ports import free_port
+from harness.config import WITH_PROXY
+from harness.nodes import ConfiguredNodes
 from harness.servers import Connection, encode
 
 
@@ -44,41 +42,11 @@ class Client(Connection):
         return stored
 
 
-class RedisNodes(Nodes):
-    """`settings` of configure() is the text of further tables, such as [[services]]."""
-
+class RedisNodes(ConfiguredNodes):
     def __init__(self, annulus):
-        self.port, self.proxy_address = free_port(), free_port()
-        super().__init__(annulus)
-        self.names = [*self.ports, "proxy1"]
-        self.configure("proxy1")
-
-    def configure(self, name, settings=""):
-        text = (f'[cluster]\nid = {CLUSTER}\ndissemination = "fanout"\ndurability = "disk"\n'
-                f'mtu = 9000\n[process]\nruntime = "{self.directory}"\n{settings}\n'
-                f'[[proxies]]\nid = 9\naddress = "127.0.0.1:{self.proxy_address}"\n'
-                f'listen = "127.0.0.1:{self.port}"\n')
-        for number, (node, port) in enumerate(self.ports.items(), 1):
-            text += (f'[[{node[:-1]}s]]\nid = {number}\naddress = "127.0.0.1:{port}"\n'
-                     f'directory = "{self.directory / node}"\n')
-            text += "log_mb = 32\n" * node.startswith("acceptor")
-        self.path(name).write_text(text)
-
-    def launch(self, names, bootstrap=False, environment=None):
-        for name in names:
-            first = ["--bootstrap"] * (bootstrap and name.startswith("acceptor"))
-            with open(self.log(name), "w") as log:
-                self.running[name] = subprocess.Popen(
-                    [self.annulus, "node", "--config", str(self.path(name)), "--name", name,
-                     *first], stdout=log, stderr=log, env=environment)
+        super().__init__(annulus, WITH_PROXY, named=False, log_mb=32, durability="disk", mtu=9000)
 
     def client(self):
         """Connects once all running nodes are ready."""
-        for name in self.running:
-            self.said(name, "\nready\n", seconds=90)
+        self.wait_until_ready(*self.running)
         return Client(self.port, timeout=60)
-
-    def healthy(self):
-        return subprocess.run([self.annulus, "cluster", "status", "--check", "--config",
-                               str(self.path("acceptor1"))], capture_output=True,
-                              timeout=60).returncode == 0

@@ -3,12 +3,13 @@ beyond finding where it ends."""
 
 import shutil
 import socket
-import subprocess
 import sys
 import tempfile
-import time
+from contextlib import suppress
 
 from harness.ports import free_port
+from harness.process import READY_SECONDS, Process
+from harness.waiting import eventually
 
 SKIPPED = 77
 
@@ -22,31 +23,20 @@ class Server:
                         .replace("{directory}", self.directory.name) for part in command]
 
     def __enter__(self):
-        self.process = subprocess.Popen(self.command, stdout=subprocess.DEVNULL)
-        deadline = time.monotonic() + 30
-        while True:
-            try:
-                # Serves once it answers a command that needs all of it.
-                with Connection(self.port, timeout=10) as connection:
-                    if connection.call("DBSIZE").startswith(b":"):
-                        return self
-            except OSError:
-                pass
-            if self.process.poll() is not None:
-                sys.exit(f"{self.command} ended with {self.process.returncode} before it served")
-            if time.monotonic() > deadline:
-                self.__exit__()
-                sys.exit(f"{self.command} did not serve within 30 s")
-            time.sleep(0.05)
+        self.process = Process(self.command, stderr=None)
+        eventually(f"{self.command} serves", self.serves, READY_SECONDS)
+        return self
 
-    def __exit__(self, *_):
-        self.process.terminate()
-        try:
-            self.process.wait(20)
-        except subprocess.TimeoutExpired:
-            self.process.kill()
-            self.process.wait()
-        self.directory.cleanup()
+    def __exit__(self, failure, *_):
+        with self.directory:
+            code = self.process.stop()
+        assert failure or code == 0, f"{self.command} ended with {code}"
+
+    def serves(self):
+        """Whether it answers a command that needs all of it."""
+        assert not self.process.has_ended(), f"{self.command} ended: {self.process.output()}"
+        with suppress(OSError), Connection(self.port, timeout=10) as connection:
+            return connection.call("DBSIZE").startswith(b":")
 
 
 def redis_server():
@@ -54,7 +44,7 @@ def redis_server():
     if shutil.which("redis-server") is None:
         print("redis-server is missing: apt-get install redis-server")
         sys.exit(SKIPPED)
-    return Server(["redis-server", "--port", "{port}", "--save", "",
+    return Server(["redis-server", "--bind", "127.0.0.1", "--port", "{port}", "--save", "",
                    "--appendonly", "no", "--daemonize", "no", "--dir", "/tmp"])
 
 

@@ -75,7 +75,15 @@ def states_agree(annulus, directory, names):
     return True
 
 
-def show_logs(directory):
-    for log in sorted(directory.glob("*.log")):
-        print(f"--- {log.name}")
-        print("\n".join(log.read_text(errors="replace").splitlines()[-15:]))
+def coordinator(annulus, directory):
+    """Returns the name of the acceptor that proposes."""
+    before = snapshots(annulus, directory)
+    for _ in range(100):
+        time.sleep(0.05)
+        after = snapshots(annulus, directory)
+        for name in after:
+            if name.startswith("acceptor") and name in before and \
+                    counter(after[name], "coordinator", "proposals") > \
+                    counter(before[name], "coordinator", "proposals"):
+                return name
+    raise AssertionError("nobody proposes")

@@ -7,26 +7,30 @@ usage: doctor_multicast.py ANNULUS udp|dpdk
 """
 
 import json
-import os
 import subprocess
 import sys
-import tempfile
-from pathlib import Path
 
+from harness.config import Config
 from harness.namespaces import DEVICES, in_namespace
+from harness.nodes import Nodes
+from harness.process import workspace
 from harness.waiting import eventually
 
 
 def configuration(transport, directory):
     """One acceptor, so that the coordinator is known to be on server1 whatever is dropped."""
-    device = f'device = "{DEVICES["af_packet", 1500]}"' if transport == "dpdk" else ""
-    text = (f'[cluster]\nid = 31\ntransport = "{transport}"\ngroup = "239.10.0.31:4100"\n'
-            f'[process]\nidle = "sleep"\nruntime = "{directory}"\n')
-    for k, (table, node) in enumerate(
-            [("acceptors", "acceptor1"), ("replicas", "replica1"), ("replicas", "replica2")], 1):
-        text += (f'[[{table}]]\nid = {k}\naddress = "10.77.0.{k}:4000"\n'
-                 f'[[servers]]\nname = "server{k}"\nnodes = ["{node}"]\n{device}\n')
-    return text
+    config = Config(directory, named=False, process={"idle": "sleep"}, transport=transport,
+                    dissemination=None, group="239.10.0.31:4100")
+    for k, node in enumerate(("acceptor1", "replica1", "replica2"), 1):
+        config.add_node(node, f"10.77.0.{k}", 4000)
+        config.add_server(f"server{k}", [node],
+                          DEVICES["af_packet", 1500] if transport == "dpdk" else None)
+    return config.text()
+
+
+class Servers(Nodes):
+    def on(self, name):
+        return in_namespace(name.removeprefix("server"))
 
 
 def pass_multicast(to_host, passes):
@@ -70,21 +74,15 @@ def over_dpdk(doctor):
 
 def main():
     annulus, transport = sys.argv[1:3]
-    annulus = os.path.abspath(annulus)
-    with tempfile.TemporaryDirectory(prefix="annulus-") as directory:
-        path = Path(directory, "cluster.toml")
-        path.write_text(configuration(transport, directory))
-        doctor = Doctor(annulus, path)
+    with workspace() as directory:
+        servers = Servers(annulus, directory)
+        servers.file.write_text(configuration(transport, directory))
+        doctor = Doctor(servers.annulus, servers.file)
         doctor.says(1 if transport == "udp" else 4, "weak", "no other host heard")
-        servers = [subprocess.Popen([*in_namespace(k), annulus, "node", "--config", path, "--name",
-                                     f"server{k}", *(["--bootstrap"] if k == 1 else [])])
-                   for k in (1, 2, 3)]
-        try:
-            (over_udp if transport == "udp" else over_dpdk)(doctor)
-        finally:
-            for server in servers:
-                server.kill()
-                server.wait()
+        servers.start("server1", "--bootstrap")
+        servers.restart("server2", "server3")
+        (over_udp if transport == "udp" else over_dpdk)(doctor)
+        servers.kill(*servers.running)
     return 0
 
 

@@ -16,6 +16,8 @@ import sys
 import tempfile
 from pathlib import Path
 
+from harness.process import Process, has_ready_line
+
 LISTS = """cmake_minimum_required(VERSION 3.18)
 project(headers CXX)
 find_package(annulus REQUIRED)
@@ -50,14 +52,11 @@ class Installed:
 
     def start(self, command):
         """What runs until it is told to end, once it is ready, or waits for other nodes."""
-        process = subprocess.Popen(["bash", "-ec", f"exec {command}"], cwd=self.home, text=True,
-                                   env=self.environment, stdout=subprocess.PIPE)
-        said = []
-        for line in process.stdout:
-            said.append(line)
-            if line == "ready\n" or ": waits for " in line:
-                return process
-        raise AssertionError(f"{command}: {''.join(said)}")
+        process = Process(["bash", "-ec", f"exec {command}"], cwd=self.home, env=self.environment,
+                          stderr=None)
+        process.wait_for("'ready' or what it waits for",
+                         lambda output: has_ready_line(output) or ": waits for " in output)
+        return process
 
 
 def shows_examples(page, examples):
@@ -96,9 +95,7 @@ def follow(page, installed):
 
 def stop(running):
     while running:
-        process = running.pop()
-        process.terminate()
-        process.communicate(timeout=30)
+        running.pop().stop(30)
 
 
 def headers_mix(installed):

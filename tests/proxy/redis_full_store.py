@@ -4,13 +4,12 @@
 usage: redis_full_store.py ANNULUS
 """
 
-import subprocess
 import sys
-import tempfile
 
 import redis
 
-from harness.ports import free_port
+from harness.dev import Dev
+from harness.process import workspace
 
 
 def fill(client, *command):
@@ -50,19 +49,13 @@ def drain_list(client):
 
 
 def main():
-    port = free_port()
-    with tempfile.TemporaryDirectory() as directory, subprocess.Popen(
-            [sys.argv[1], "dev", "--port", str(port), "--memory-mb", "2", "--runtime", directory],
-            stdout=subprocess.PIPE, text=True) as server:
-        try:
-            assert "ready\n" in server.stdout, "it did not start"
-            client = redis.Redis(port=port, socket_timeout=60)
-            drain_stream(client)
-            drain_stream(client, block=1000)
-            drain_stream(client, count=1_000_000)
-            drain_list(client)
-        finally:
-            server.kill()
+    with workspace() as directory:
+        dev = Dev(sys.argv[1], "--memory-mb", "2", "--runtime", directory).wait_until_ready()
+        client = redis.Redis(port=dev.port, socket_timeout=60)
+        drain_stream(client)
+        drain_stream(client, block=1000)
+        drain_stream(client, count=1_000_000)
+        drain_list(client)
 
 
 if __name__ == "__main__":

@@ -24,6 +24,7 @@ from families import parse_reply
 from harness import ROOT
 from harness.page import Page
 from harness.ports import free_port
+from harness.process import run as run_command
 from harness.servers import SKIPPED, Connection, Server, encode
 from harness.waiting import eventually
 from redis_tls import running
@@ -146,11 +147,8 @@ def expect_same(wanted, got):
         assert wanted[key] == got[key], f"{key}:\n{wanted[key]!r:.900}\n{got[key]!r:.900}"
 
 
-def run(*words, code=0, **options):
-    done = subprocess.run([str(word) for word in words], capture_output=True, text=True,
-                          timeout=300, **options)
-    assert done.returncode == code, (words, done)
-    return done.stdout + done.stderr
+def run(*words, **options):
+    return run_command(*words, timeout=300, **options)
 
 
 def expect(text, *parts):

@@ -27,7 +27,7 @@ class ComparedCluster(DataCluster):
         super().__init__(annulus, partitions=len(GROUPS))
         self.compared_ports, self.seed, self.workload = (redis_port, self.port), seed, None
         for name in GROUPS[1]:
-            self.add_table(name, f'name = "{name}"\n')
+            self.add_table(name)
         for partition, group in enumerate(GROUPS):
             for name in group:
                 self.edit(f'name = "{name}"\n', f'name = "{name}"\npartitions = [{partition}]\n')

@@ -22,8 +22,10 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from harness import ROOT
+from harness.config import Config
 from harness.page import Page
 from harness.ports import free_port
+from harness.process import Process
 from harness.servers import SKIPPED, Connection, encode
 from harness.waiting import eventually
 
@@ -54,19 +56,10 @@ def issue(name, before="", command="$SIGNED"):
 def running(command):
     """Runs a command that prints `ready`, and yields the path of its log."""
     log = Path("server.log")
-    with open(log, "w") as output:
-        process = subprocess.Popen(["bash", "-c", f"exec {command}"], stdout=output, stderr=output)
-    try:
-        eventually("ready", lambda: process.poll() is not None or "ready\n" in log.read_text(), 120)
-        assert process.poll() is None
+    with Process(["bash", "-c", f"exec {command}"], log) as process:
+        process.wait_until_ready()
         yield log
-        process.terminate()
-        expect(process.wait(60), 0)
-    except BaseException:
-        print(log.read_text())
-        process.terminate()
-        process.wait(60)
-        raise
+        expect(process.stop(), 0)
 
 
 def client_context(identity=None):
@@ -235,12 +228,11 @@ def client_certificates():
 
 
 def configure(keys, port=None, metrics=None):
-    tables = "".join(f'[[{kind}]]\nid = {number}\naddress = "127.0.0.1:{free_port()}"\n'
-                     for number, kind in enumerate(("acceptors", "replicas", "proxies"), 1))
-    Path("cluster.toml").write_text(
-        f'[cluster]\nid = 77\ndissemination = "fanout"\n[process]\nruntime = "{Path.cwd()}"\n'
-        f'idle = "sleep"\nmetrics = "127.0.0.1:{metrics or free_port()}"\n'
-        f'{tables}listen = "127.0.0.1:{port or free_port()}"\n{keys}')
+    """`keys` are appended to the table of the proxy."""
+    config = Config(Path.cwd(), ("acceptor1", "replica1"), named=False,
+                    process={"idle": "sleep", "metrics": f"127.0.0.1:{metrics or free_port()}"})
+    config.add_node("proxy1", listen=f"127.0.0.1:{port or free_port()}")
+    Path("cluster.toml").write_text(config.text(keys))
 
 
 def mistakes_are_explained():

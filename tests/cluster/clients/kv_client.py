@@ -7,28 +7,22 @@ usage: kv_client.py ANNULUS KV_CLIENT
 
 import subprocess
 import sys
-import tempfile
 
-from harness.nodes import start_dev
-from harness.ports import free_port
-from harness.redis_clients import RedisClients, expect, require_clients
+from harness.dev import Dev
+from harness.process import workspace
+from harness.redis_clients import expect, require_clients
 
 
 def main():
     require_clients()
     annulus, example = sys.argv[1:3]
-    clients = RedisClients(free_port())
-    with tempfile.TemporaryDirectory(prefix="annulus-") as directory:
-        dev = start_dev(annulus, directory, "--processes", "--port", str(clients.port))
-        try:
-            output = subprocess.check_output([example, f"{directory}/cluster.toml"], text=True,
-                                             timeout=120)
-            expect(output, "greeting: hello\nincrements: 1000\n")
-            expect(clients.cli("GET", "greeting"), "hello")
-            expect(clients.cli("GET", "visits"), "1000")
-        finally:
-            dev.terminate()
-            dev.communicate(timeout=120)
+    with workspace() as directory:
+        dev = Dev(annulus, "--processes", directory=directory).wait_until_ready()
+        output = subprocess.check_output([example, directory / "cluster.toml"], text=True,
+                                         timeout=120)
+        expect(output, "greeting: hello\nincrements: 1000\n")
+        expect(dev.cli("GET", "greeting"), "hello")
+        expect(dev.cli("GET", "visits"), "1000")
     return 0
 
 

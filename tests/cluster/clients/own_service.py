@@ -6,22 +6,14 @@ usage: own_service.py ACCOUNTS
 """
 
 import json
-import shutil
-import signal
-import subprocess
 import sys
-import tempfile
 from pathlib import Path
 
-from harness.nodes import start_dev
-from harness.telemetry import show_logs, snapshots, states_agree
-from harness.waiting import eventually, kill_and_wait
-
-
-def run(*words, code=0):
-    done = subprocess.run(words, text=True, capture_output=True, timeout=60, check=False)
-    assert done.returncode == code, (words, done)
-    return done.stdout + done.stderr
+from harness.config import REPLICAS, WITHOUT_PROXY
+from harness.dev import DevNodes
+from harness.process import run, workspace
+from harness.telemetry import snapshots, states_agree
+from harness.waiting import eventually
 
 
 def transfer(accounts, directory, times, balances):
@@ -29,25 +21,20 @@ def transfer(accounts, directory, times, balances):
     assert said == "account 1 has {}, account 2 has {}\n".format(*balances), said
 
 
-def survives(accounts, directory):
+def survives(cluster):
     """The death of the coordinator and of a replica, and a replica that comes again and is given
     the state by the other."""
-    pids = dict(line.split() for line in Path(directory, "pids").read_text().splitlines())
-    assert set(pids) == {"acceptor1", "acceptor2", "acceptor3", "replica1", "replica2"}, pids
+    accounts, directory = cluster.annulus, cluster.directory
+    assert set(cluster.children) == set(WITHOUT_PROXY), cluster.children
     transfer(accounts, directory, 20, (80, 120))
-    kill_and_wait(int(pids["acceptor1"]), int(pids["replica1"]))
+    cluster.kill("acceptor1", "replica1")
     transfer(accounts, directory, 20, (60, 140))
-    with open(f"{directory}/replica1.log", "a") as log:
-        again = subprocess.Popen([accounts, "node", "--config", f"{directory}/cluster.toml",
-                                  "--name", "replica1"], stdout=log, stderr=log)
-    try:
-        snapshots(accounts, directory, "replica1")
-        transfer(accounts, directory, 20, (40, 160))
-        eventually("the replica that came again gets the state",
-                   lambda: states_agree(accounts, directory, ("replica1", "replica2")))
-    finally:
-        again.terminate()
-        again.wait(timeout=20)
+    cluster.start("replica1")
+    snapshots(accounts, directory, "replica1")
+    transfer(accounts, directory, 20, (40, 160))
+    eventually("the replica that came again gets the state",
+               lambda: states_agree(accounts, directory, REPLICAS))
+    cluster.stop()
 
 
 def commands_know_the_service(accounts, directory):
@@ -68,23 +55,12 @@ def commands_know_the_service(accounts, directory):
 
 def main():
     accounts = sys.argv[1]
-    directory = tempfile.mkdtemp(prefix="annulus-accounts-")
-    dev = None
-    try:
-        dev = start_dev(accounts, directory, "--per-node")
-        survives(accounts, directory)
+    with workspace() as directory:
+        cluster = DevNodes(accounts, directory, redis=False)
+        survives(cluster)
         commands_know_the_service(accounts, directory)
-        dev.send_signal(signal.SIGINT)
-        assert dev.wait(timeout=30) == 0
-        return 0
-    except BaseException:
-        show_logs(Path(directory))
-        raise
-    finally:
-        if dev is not None and dev.poll() is None:
-            dev.terminate()
-            dev.wait(timeout=30)
-        shutil.rmtree(directory)
+        assert cluster.dev.interrupt(30) == 0
+    return 0
 
 
 if __name__ == "__main__":

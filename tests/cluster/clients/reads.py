@@ -12,32 +12,12 @@ import sys
 import threading
 import time
 
-from harness.nodes import Nodes, perform
-from harness.ports import free_port
+from harness.config import WITH_PROXY
+from harness.nodes import ConfiguredNodes, perform
+from harness.servers import encode
 from harness.telemetry import counter, snapshots, states_agree
 from harness.waiting import eventually
-from workers import Client, words
-
-
-class Cluster(Nodes):
-    """With a proxy, whose file has `reads = "index"`."""
-
-    def __init__(self, annulus):
-        self.redis = free_port()
-        self.proxy = free_port()
-        super().__init__(annulus)
-        self.ports["proxy1"] = self.proxy
-        self.configure("proxy1")
-
-    def configure(self, name, *arguments):
-        ports = self.ports
-        self.ports = {node: port for node, port in ports.items() if node != "proxy1"}
-        super().configure(name, *arguments)
-        self.ports = ports
-        text = self.path(name).read_text().replace("[process]\n", '[process]\nreads = "index"\n')
-        self.path(name).write_text(f'{text}[[proxies]]\nname = "proxy1"\nid = 6\n'
-                                   f'address = "127.0.0.1:{self.proxy}"\n'
-                                   f'listen = "127.0.0.1:{self.redis}"\n')
+from workers import Client
 
 
 def kill_beside(clients, cluster, names, seconds):
@@ -64,10 +44,10 @@ def kill_beside(clients, cluster, names, seconds):
 
 def kill_in_turn(cluster, names, seconds):
     """While clients are busy, each of whose replies has to be right."""
-    with socket.create_connection(("127.0.0.1", cluster.redis)) as connection:
-        connection.sendall(words(b"FLUSHALL"))
+    with socket.create_connection(("127.0.0.1", cluster.port)) as connection:
+        connection.sendall(encode(b"FLUSHALL"))
         assert connection.recv(99) == b"+OK\r\n"
-    clients = [Client(number, cluster.redis, math.inf) for number in range(4)]
+    clients = [Client(number, cluster.port, math.inf) for number in range(4)]
     kill_beside(clients, cluster, names, seconds)
     return sum(client.commands for client in clients)
 
@@ -101,7 +81,7 @@ class Stale:
 
     def ask(self, *command):
         """The answer's text; None for a null."""
-        self.socket.sendall(words(*command))
+        self.socket.sendall(encode(*command))
         line = self.file.readline()
         assert line[:1] in (b"+", b"$"), f"{command} was answered {line}"
         if line[:1] == b"+" or line == b"$-1\r\n":
@@ -138,7 +118,7 @@ class Counter(threading.Thread):
 
 def stale_reads_do_not_go_back(cluster):
     """Each connection sees its own writes and no older state, through the death of each replica."""
-    clients = [Counter(cluster.redis, b"count%d" % i, b"count%d" % (1 - i % 2), math.inf)
+    clients = [Counter(cluster.port, b"count%d" % i, b"count%d" % (1 - i % 2), math.inf)
                for i in range(4)]
     kill_beside(clients, cluster, ["replica1", "replica2"], 6)
     proxy = snapshots(cluster.annulus, str(cluster.directory), "proxy1")["proxy1"]
@@ -149,14 +129,14 @@ def stale_reads_do_not_go_back(cluster):
 
 def stale_reads_need_no_majority(cluster):
     """With one acceptor and one replica left, connections in READONLY read, and no others."""
-    connections = [Stale(cluster.redis) for _ in range(4)]
+    connections = [Stale(cluster.port) for _ in range(4)]
     for number, connection in enumerate(connections):
         connection.ask(b"SET", b"last%d" % number, b"%d" % number)
     eventually("the replica that will be left has these writes, too",
                lambda: states_agree(cluster.annulus, cluster.directory, ("replica1", "replica2")))
-    up_to_date = Stale(cluster.redis, readonly=False)
+    up_to_date = Stale(cluster.port, readonly=False)
     cluster.kill("acceptor2", "acceptor3")
-    up_to_date.socket.sendall(words(b"GET", b"last0"))
+    up_to_date.socket.sendall(encode(b"GET", b"last0"))
     longest = 0
     for turn in range(400):
         if turn == 200:
@@ -172,5 +152,6 @@ def stale_reads_need_no_majority(cluster):
 
 
 if __name__ == "__main__":
-    sys.exit(perform(Cluster(sys.argv[1]), pipelines_keep_their_order, reads_see_what_was_written,
+    sys.exit(perform(ConfiguredNodes(sys.argv[1], WITH_PROXY, process={"reads": "index"}),
+                     pipelines_keep_their_order, reads_see_what_was_written,
                      stale_reads_do_not_go_back, stale_reads_need_no_majority))

@@ -7,18 +7,16 @@ usage: state_machine.py SEATS
 
 import json
 import sys
-import tempfile
 import time
-from pathlib import Path
 
-from harness.nodes import start_dev
-from harness.telemetry import counter, show_logs, snapshots, states_agree
-from harness.waiting import eventually, kill_and_wait
-from own_service import run
+from harness.config import REPLICAS
+from harness.dev import Dev
+from harness.process import run, workspace
+from harness.telemetry import counter, snapshots, states_agree
+from harness.waiting import eventually
 
 NAME = "Ada Lovelace " * 8_000  # of who takes the seats: 100 kB each
 SEATS = 60
-REPLICAS = ("replica1", "replica2")
 
 
 def ask(seats, directory, command):
@@ -45,12 +43,6 @@ def are_taken(seats, directory, numbers):
         assert told == f"ok: {number} {NAME}\n", f"seat {number}: {told[:200]}"
 
 
-def kill_all(dev, directory):
-    pids = [int(line.split()[1]) for line in Path(directory, "pids").read_text().splitlines()]
-    kill_and_wait(*pids, dev.pid)
-    dev.communicate(timeout=30)
-
-
 def saved_bytes(seats, directory, name):
     """What a replica, which is down, has on disk of the service's state."""
     told = json.loads(run(seats, "inspect", "checkpoint", f"{directory}/{name}", "--json"))
@@ -58,35 +50,31 @@ def saved_bytes(seats, directory, name):
     return sum(service["bytes"] for service in newest["services"] if service["service"] == 1)
 
 
+def start(seats, directory):
+    return Dev(seats, "--durability", "disk", "--log-mb", "4", directory=directory,
+               redis=False).wait_until_ready()
+
+
 def main():
     seats = sys.argv[1]
-    dev = None
-    with tempfile.TemporaryDirectory(prefix="annulus-seats-") as directory:
-        try:
-            options = ("--durability", "disk", "--log-mb", "4")
-            dev = start_dev(seats, directory, *options)
-            begun = time.monotonic()
-            take(seats, directory, range(SEATS))
-            print(f"{SEATS} seats taken in {time.monotonic() - begun:.1f} s", flush=True)
-            assert claim(seats, directory, 7, NAME) == f"ok: 7 {NAME}\n", "the first has it"
-            kill_all(dev, directory)
-            saved = saved_bytes(seats, directory, "replica1")
-            assert saved > 10 * len(NAME), saved
-            dev = start_dev(seats, directory, *options)
-            are_taken(seats, directory, range(SEATS))
-            eventually("both have one state", lambda: states_agree(seats, directory, REPLICAS))
-            now = snapshots(seats, directory, *REPLICAS)
-            reads = sum(counter(now[name], "worker", "reads_skipped") for name in REPLICAS)
-            assert reads >= SEATS, f"one replica alone executed {reads} of {SEATS} questions"
-            print(f"all is there after a kill of everything, {saved} bytes of it as saved")
-            return 0
-        except BaseException:
-            show_logs(Path(directory))
-            raise
-        finally:
-            if dev is not None and dev.poll() is None:
-                dev.terminate()
-                dev.communicate(timeout=30)
+    with workspace() as directory:
+        dev = start(seats, directory)
+        begun = time.monotonic()
+        take(seats, directory, range(SEATS))
+        print(f"{SEATS} seats taken in {time.monotonic() - begun:.1f} s", flush=True)
+        assert claim(seats, directory, 7, NAME) == f"ok: 7 {NAME}\n", "the first has it"
+        dev.kill_all()
+        saved = saved_bytes(seats, directory, "replica1")
+        assert saved > 10 * len(NAME), saved
+
+        start(seats, directory)
+        are_taken(seats, directory, range(SEATS))
+        eventually("both have one state", lambda: states_agree(seats, directory, REPLICAS))
+        now = snapshots(seats, directory, *REPLICAS)
+        reads = sum(counter(now[name], "worker", "reads_skipped") for name in REPLICAS)
+        assert reads >= SEATS, f"one replica alone executed {reads} of {SEATS} questions"
+        print(f"all is there after a kill of everything, {saved} bytes of it as saved")
+    return 0
 
 
 if __name__ == "__main__":

@@ -9,51 +9,36 @@ usage: waiting_clients.py ANNULUS [partitions]
 
 import os
 import statistics
-import subprocess
 import sys
 import threading
 import time
 
-from cluster.faults.failover import coordinator
-from harness.nodes import CLUSTER, Nodes, perform
-from harness.ports import free_port
+from harness.config import ACCEPTORS, REPLICAS, table
+from harness.nodes import ConfiguredNodes, perform
 from harness.redis_nodes import Client
+from harness.telemetry import coordinator
 from harness.waiting import eventually
 
 QUEUES = [f"queue{number}" for number in range(6)]
 
 
-class TwoProxies(Nodes):
+class TwoProxies(ConfiguredNodes):
     def __init__(self, annulus, partitions, mtu=1500, deadline_ms=5000):
-        self.partitions, self.mtu, self.deadline_ms = partitions, mtu, deadline_ms
-        self.listen = {"proxy1": free_port(), "proxy2": free_port()}
-        super().__init__(annulus)
-        for name in ("proxy1", "proxy2", *(["replica3", "replica4"] if partitions > 1 else [])):
-            self.ports[name] = free_port()
-        subprocess.run([annulus, "keygen", str(self.directory / "secret")], check=True,
-                       stdout=subprocess.DEVNULL)
-        for name in self.ports:
-            self.configure(name)
-
-    def configure(self, name):
-        text = (f'[cluster]\nid = {CLUSTER}\ndissemination = "fanout"\nsecret_file = "secret"\n'
-                f'partitions = {self.partitions}\nmtu = {self.mtu}\n'
-                f'[process]\nruntime = "{self.directory}"\nidle = "sleep"\n')
-        cpus = sorted(os.sched_getaffinity(0))[:2]
-        if self.partitions == 1 and name.startswith("replica"):
-            text += f'[cores]\nworker = "{",".join(map(str, cpus))}"\n'
-        for number, (node, port) in enumerate(self.ports.items(), 1):
-            table = "proxies" if node in self.listen else node[:-1] + "s"
-            text += f'[[{table}]]\nname = "{node}"\nid = {number}\naddress = "127.0.0.1:{port}"\n'
-            if node in self.listen:
-                text += f'listen = "127.0.0.1:{self.listen[node]}"\n'
-                text += f"command_deadline_ms = {self.deadline_ms}\n"
-            if table == "replicas" and self.partitions > 1:
-                text += f"partitions = [{(int(node[-1]) - 1) // 2}]\n"
-        self.path(name).write_text(text)
+        super().__init__(annulus, ACCEPTORS, process={"idle": "sleep"}, secret_file="secret",
+                         partitions=partitions, mtu=mtu)
+        for number in range(2 * partitions):
+            self.config.add_node(f"replica{number + 1}",
+                                 partitions=[number // 2] if partitions > 1 else None)
+        for name in ("proxy1", "proxy2"):
+            self.config.add_node(name, command_deadline_ms=deadline_ms)
+        self.run("keygen", self.directory / "secret")
+        self.configure_all()
+        cpus = ",".join(map(str, sorted(os.sched_getaffinity(0))[:2]))
+        for name in REPLICAS if partitions == 1 else ():
+            self.configure(name, table("[cores]", worker=cpus))
 
     def client(self, number):
-        return Client(self.listen[f"proxy{number % 2 + 1}"], timeout=120)
+        return Client(self.config.redis_ports[f"proxy{number % 2 + 1}"], timeout=120)
 
 
 def words_of(reply):

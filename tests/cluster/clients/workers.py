@@ -8,13 +8,13 @@ usage: workers.py ANNULUS
 import os
 import random
 import socket
-import subprocess
 import sys
 import tempfile
 import threading
 import time
 
-from harness.ports import free_port
+from harness.dev import Dev
+from harness.servers import encode
 from harness.telemetry import counter, snapshots
 
 MODES = ["ranges", "graph", "bitmap"]
@@ -22,10 +22,6 @@ CLIENTS = 4
 KEYS = 400
 PIPELINE = 1_000
 SECONDS = 4
-
-
-def words(*parts):
-    return b"*%d\r\n" % len(parts) + b"".join(b"$%d\r\n%s\r\n" % (len(p), p) for p in parts)
 
 
 def bulk(value):
@@ -56,22 +52,22 @@ class Client(threading.Thread):
         if kind < 3:
             key, = self.keys(1)
             model[key] = b"%d" % self.random.randrange(10 ** self.random.randrange(1, 90))
-            return words(b"SET", key, model[key]), b"+OK\r\n"
+            return encode(b"SET", key, model[key]), b"+OK\r\n"
         if kind < 5:
             key, = self.keys(1)
-            return words(b"GET", key), bulk(model.get(key))
+            return encode(b"GET", key), bulk(model.get(key))
         keys = self.keys(self.random.randrange(2, 12))
         if kind < 7:
-            return (words(b"MGET", *keys),
+            return (encode(b"MGET", *keys),
                     b"*%d\r\n" % len(keys) + b"".join(bulk(model.get(key)) for key in keys))
         if kind == 7:
             value = b"%d" % self.random.randrange(1_000)
             model.update(dict.fromkeys(keys, value))
-            return words(b"MSET", *(word for key in keys for word in (key, value))), b"+OK\r\n"
+            return encode(b"MSET", *(word for key in keys for word in (key, value))), b"+OK\r\n"
         if kind == 8:
-            return words(b"EXISTS", *keys), b":%d\r\n" % sum(key in model for key in keys)
+            return encode(b"EXISTS", *keys), b":%d\r\n" % sum(key in model for key in keys)
         gone = sum(model.pop(key, None) is not None for key in keys)
-        return words(b"DEL", *keys), b":%d\r\n" % gone
+        return encode(b"DEL", *keys), b":%d\r\n" % gone
 
     def run(self):
         try:
@@ -103,15 +99,8 @@ class Client(threading.Thread):
 
 
 def run(annulus, mode, cpus, directory):
-    port = free_port()
-    dev = subprocess.Popen([annulus, "dev", "--port", str(port), "--workers", cpus, "--execution",
-                            mode, "--runtime", directory], stdout=subprocess.PIPE, text=True)
-    try:
-        for line in dev.stdout:
-            if line == "ready\n":
-                break
-        else:
-            raise AssertionError(f"annulus dev ended with {dev.wait()}")
+    with Dev(annulus, "--workers", cpus, "--execution", mode, "--runtime", directory) as dev:
+        port = dev.wait_until_ready().port
         clients = [Client(number, port, time.monotonic() + SECONDS) for number in range(CLIENTS)]
         for client in clients:
             client.start()
@@ -123,9 +112,6 @@ def run(annulus, mode, cpus, directory):
         assert shared > 0, f"{mode}: one worker has executed everything"
         print(f"{mode}: {sum(client.commands for client in clients)} commands, "
               f"shared out {shared} times", flush=True)
-    finally:
-        dev.terminate()
-        dev.wait(timeout=60)
 
 
 def main():

@@ -8,8 +8,8 @@ usage: addresses.py ANNULUS
 import re
 import sys
 
+from harness.config import ACCEPTORS
 from harness.data_cluster import DataCluster, is_created
-from harness.file_cluster import ACCEPTORS
 from harness.nodes import perform
 from harness.ports import free_port
 from harness.redis_clients import expect
@@ -132,7 +132,7 @@ def one_is_missing_for_good(cluster):
 
 def after_partitions_have_moved(cluster):
     """Each replica finds its own partitions again."""
-    cluster.add_joiner("replica3", "partitions = [1]\n")
+    cluster.add_joiner("replica3", partitions=[1])
     cluster.change("move", "1", "--to", "replica3")
     cluster.write()
     serves_elsewhere(cluster)

@@ -11,7 +11,10 @@ import shutil
 import subprocess
 import sys
 import tempfile
+from pathlib import Path
 
+from harness.config import Config
+from harness.dev import Dev
 from harness.ports import free_port
 
 NOBODY = 65_534
@@ -50,17 +53,13 @@ def help_and_version_are_given(annulus):
 
 def one_node_is_shown_by_itself(annulus, directory):
     config = f"{directory}/c.toml"
-    with open(config, "w") as file:
-        file.write('[cluster]\nid = 1\ntransport = "udp"\ndissemination = "fanout"\n'
-                   '[[services]]\nname = "kv"\n')
-        for number, table in enumerate(["acceptors", "replicas", "proxies"], 1):
-            file.write(f'[[{table}]]\nname = "{table}{number}"\nid = {number}\n'
-                       f'address = "127.0.0.1:{4_000 + number}"\n')
-            if table == "proxies":
-                file.write('listen = "127.0.0.1:5000"\n')
-    code, said, errors = run(annulus, "config", "show", config, "--name", "replicas2")
-    assert code == 0 and "replicas2" in said and "acceptors1" not in said, (said, errors)
-    refused(annulus, ["config", "show", config, "--name", "x"], "has no node 'x'", "acceptors1")
+    tables = Config(Path(directory), ("acceptor1", "replica1", "proxy1"))
+    for keys in tables.nodes.values():
+        keys["name"] = f"node{keys['id']}"
+    Path(config).write_text(tables.text())
+    code, said, errors = run(annulus, "config", "show", config, "--name", "node2")
+    assert code == 0 and "node2" in said and "node1" not in said, (said, errors)
+    refused(annulus, ["config", "show", config, "--name", "x"], "has no node 'x'", "node1")
 
 
 def results_are_writable_before_the_run(annulus, directory):
@@ -98,17 +97,9 @@ def runtime_directory_of_another_user_is_left_alone(annulus, directory):
         foreign = f"{directory}/foreign"
         os.mkdir(foreign)
         os.chown(foreign, NOBODY, NOBODY)
-    dev = subprocess.Popen([annulus, "dev", "--port", str(free_port())], text=True,
-                           stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-                           env={**os.environ, "XDG_RUNTIME_DIR": foreign})
-    said = []
-    for line in dev.stdout:
-        said.append(line)
-        if line.startswith("telemetry"):
-            break
-    dev.terminate()
-    dev.communicate(timeout=60)
-    assert said and said[-1].startswith(f"telemetry /tmp/annulus-{os.geteuid()}/"), said
+    with Dev(annulus, env={**os.environ, "XDG_RUNTIME_DIR": foreign}) as dev:
+        said = dev.wait_until_ready().output()
+    assert re.search(rf"^telemetry /tmp/annulus-{os.geteuid()}/", said, re.M), said
 
 
 def main():

@@ -126,15 +126,11 @@ class Example(Nodes):
     """The nodes of a configuration file that all of them read, on ports that are free."""
 
     def __init__(self, annulus, text):
-        self.annulus, self.running = annulus, {}
-        self.directory = Path(tempfile.mkdtemp(prefix="annulus-"))
+        super().__init__(annulus)
         text = re.sub(r'(?<=\d:)\d+(?=")', lambda _: str(free_port()), text)
-        self.path("all").write_text(f'{text}\n[process]\nruntime = "{self.directory}"\n')
+        self.file.write_text(f'{text}\n[process]\nruntime = "{self.directory}"\n')
         self.nodes = re.findall(r"^\[\[(acceptor|replica|proxie)s\]\]", text, re.M)
-        self.port = int(re.search(r'^listen = ".*:(\d+)"', self.path("all").read_text(), re.M)[1])
-
-    def path(self, name):
-        return self.directory / "cluster.toml"
+        self.port = int(re.search(r'^listen = ".*:(\d+)"', self.file.read_text(), re.M)[1])
 
     def clients_are_served(self):
         """Every node of the example is ready, and its proxy serves redis-cli."""

@@ -3,7 +3,7 @@
 different settings, clusters or wire versions; started with --bootstrap again; or with nobody left
 to admit them.
 
-usage: identity.py ANNULUS [FIRST_PORT]
+usage: identity.py ANNULUS
 """
 
 import json
@@ -12,14 +12,14 @@ import struct
 import sys
 import time
 
-from harness.nodes import CLUSTER, Nodes, perform
-
-GREETING_ANSWER = 25
+from harness.config import CLUSTER_ID, table
+from harness.nodes import ConfiguredNodes, perform
+from harness.wire import GREETING_ANSWER, MAGIC, frame_of_version
 
 
 def other_settings(nodes):
     """One acceptor's limits differ: it, and those it disagrees with, say which and how."""
-    nodes.configure("acceptor3", limits="window = 512")
+    nodes.configure("acceptor3", table("[limits]", window=512))
     # The others first: one that nobody answers takes itself for the first, and is ready.
     others = [name for name in nodes.ports if name != "acceptor3"]
     nodes.bootstrap(*others)
@@ -59,7 +59,7 @@ def bootstrap_again(nodes):
 def other_results(nodes):
     """A replica stops if a setting of its own would change the results of commands."""
     nodes.kill("replica2")
-    nodes.configure("replica2", limits="sessions = 1024")
+    nodes.configure("replica2", table("[limits]", sessions=1024))
     nodes.start("replica2")
     nodes.said("replica2", "[limits] sessions is 131072 there", "it would get other results")
     assert nodes.running["replica2"].wait(timeout=30) == 1
@@ -68,7 +68,7 @@ def other_results(nodes):
 def other_cluster(nodes):
     """A replica whose file has another cluster's id is not ready, and both sides say why."""
     nodes.kill("replica2")
-    nodes.configure("replica2", cluster=CLUSTER + 1)
+    nodes.configure("replica2", cluster={"id": CLUSTER_ID + 1})
     nodes.start("replica2")
     told = nodes.said("replica2", "belongs to cluster 0x1234, but the local cluster id is 0x1235",
                       "is not ready")
@@ -85,10 +85,9 @@ def other_release(nodes):
         client.bind(("127.0.0.1", 0))
         client.settimeout(20)
         # Magic, version and type are where every version has them.
-        client.sendto(struct.pack("<IBB", 0x554e4e41, 99, 1).ljust(200, b"\0"),
-                      ("127.0.0.1", nodes.ports["acceptor1"]))
+        client.sendto(frame_of_version(99), ("127.0.0.1", nodes.ports["acceptor1"]))
         magic, version, kind = struct.unpack("<IBB", client.recv(2_000)[:6])
-        assert (magic, kind) == (0x554e4e41, GREETING_ANSWER), (magic, version, kind)
+        assert (magic, kind) == (MAGIC, GREETING_ANSWER), (magic, version, kind)
         where = f"a process at 127.0.0.1:{client.getsockname()[1]}"
     nodes.said("acceptor1", where, f"uses wire version 99, but this release uses {version}")
 
@@ -111,8 +110,7 @@ def power_cut(nodes):
 
 
 def main():
-    ports = [int(sys.argv[2]) + i for i in range(5)] if len(sys.argv) > 2 else None
-    return perform(Nodes(sys.argv[1], ports), other_settings, bootstrap_again, other_release,
+    return perform(ConfiguredNodes(sys.argv[1]), other_settings, bootstrap_again, other_release,
                    other_results, other_cluster, power_cut)
 
 

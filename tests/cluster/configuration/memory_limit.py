@@ -12,12 +12,12 @@ import os
 import shutil
 import subprocess
 import sys
-import tempfile
 from pathlib import Path
 
-from cluster.processes.dev_directory import Dev
 from harness import ROOT
+from harness.dev import Dev
 from harness.nodes import perform
+from harness.process import workspace
 from harness.redis_nodes import Client, RedisNodes
 from harness.waiting import eventually
 
@@ -26,11 +26,12 @@ RELEASED = ROOT / "tests/cluster/released/full_store_06c1935.tar.xz"
 
 
 def dev(annulus, directory, memory_mb, *options):
-    return Dev(annulus, [], directory, "--log-mb", "32", "--memory-mb", str(memory_mb), *options)
+    return Dev(annulus, "--durability", "disk", "--log-mb", "32", "--memory-mb", memory_mb,
+               *options, directory=directory)
 
 
 def connect(run):
-    return Client(run.serving().port, timeout=60)
+    return Client(run.wait_until_ready().port, timeout=60)
 
 
 def limit(client):
@@ -45,18 +46,18 @@ def restart_with_another_limit(annulus, directory):
     assert client("SET", "lock", "A" * 2000, "NX").startswith("-OOM")
     assert client("DEL", "key0", "key1", "key2") == 3
     assert client("SET", "lock", "B" * 2000, "NX") == "OK"
-    run.end()
+    run.interrupt()
 
     run = dev(annulus, directory, 4)
     client = connect(run)
     assert (client("DBSIZE"), client("GETRANGE", "lock", 0, 0)) == (stored - 2, "B")
     eventually("the limit follows memory_mb", lambda: limit(client) == 4 * MIB)
     stored += client.fill("more") - 2
-    run.end()
+    run.interrupt()
 
     run = dev(annulus, directory, 2)
-    assert run.says("to at least 4 ") and run.process.wait(timeout=60) == 1, run.said
-    assert "ready" not in run.said
+    run.said("to at least 4 ")
+    assert run.wait(timeout=60) == 1 and not run.is_ready(), run.output()
     run = dev(annulus, directory, 4)
     client = connect(run)
     assert (client("DBSIZE"), limit(client)) == (stored, 4 * MIB)
@@ -75,7 +76,7 @@ def limit_set_while_running(annulus, directory):
     assert MIB - 100 < int(memory["used_memory"]) <= MIB == int(memory["maxmemory"]), memory
     assert client("CONFIG", "SET", "btree-maxmemory", "40") == "OK"
     assert client("BT.INSERT", 1, "v") == 1 and client("BT.INSERT", 2, "v").startswith("-OOM")
-    run.end()
+    run.interrupt()
     client = connect(dev(annulus, directory, 4))
     assert (client("DBSIZE"), limit(client), client("BT.COUNT", 0, 9)) == (stored, MIB, 1)
     assert client("CONFIG", "SET", "maxmemory", "0") == "OK"
@@ -141,8 +142,8 @@ def released_full_store(annulus, directory):
     subprocess.run(["tar", "-xf", RELEASED, "-C", directory], check=True)
     for _ in range(2):  # a service manager would start it again
         run = dev(annulus, directory, 1)
-        assert run.says("`[[services]] 1 upgrade_memory_mb = N`", seconds=60), run.said
-        assert run.process.wait(timeout=60) == 1 and "ready" not in run.said, run.said
+        run.said("`[[services]] 1 upgrade_memory_mb = N`")
+        assert run.wait(timeout=60) == 1 and not run.is_ready(), run.output()
     for path in Path(directory).glob("replica*/settings"):
         path.write_text(path.read_text() + "[[services]] 1 upgrade_memory_mb = 1\n")
     for memory_mb in (1, 4):
@@ -150,8 +151,8 @@ def released_full_store(annulus, directory):
         client = connect(run)
         assert client.pipeline([["DBSIZE"], ["TTL", "old"], ["EXISTS", "new", "key0"],
                                 ["GETRANGE", "lock", 0, 0]]) == [1040, -1, 0, "B"]
-        assert run.says("while it replayed the log of an earlier release"), run.said
-        run.end()
+        run.said("while it replayed the log of an earlier release")
+        run.interrupt()
 
 
 def services(memory_mb):
@@ -160,15 +161,15 @@ def services(memory_mb):
 
 def rolling_change(nodes):
     """Replicas with different files agree on the smallest limit, which rises with the last."""
-    for name in nodes.names:
+    for name in nodes.ports:
         nodes.configure(name, services(1 if name == "replica2" else 3))
-    nodes.launch(nodes.names, bootstrap=True)
+    nodes.bootstrap()
     client = nodes.client()
     eventually("the smaller limit", lambda: limit(client) == MIB)
     stored = client.fill()
     nodes.kill("replica2")
     nodes.configure("replica2", services(2))
-    nodes.launch(["replica2"])
+    nodes.start("replica2")
     eventually("the new limit", lambda: limit(client) == 2 * MIB)
     stored += client.fill("more")
     assert {client("DBSIZE") for _ in range(10)} == {stored}
@@ -177,16 +178,15 @@ def rolling_change(nodes):
 
 def replica_with_too_little_memory(nodes):
     """A replica whose memory_mb is just below the data exits, and the limit stays."""
-    for name in nodes.names:
-        nodes.configure(name, services(2))
-    nodes.launch(nodes.names, bootstrap=True)
+    nodes.configure_all(services(2))
+    nodes.bootstrap()
     client = nodes.client()
     for i in range(120):
         assert client("SET", f"key{i}", "v" * 10_000) == "OK"
     nodes.kill("replica2")
     shutil.rmtree(nodes.directory / "replica2")
     nodes.configure("replica2", services(1))
-    nodes.launch(["replica2"])
+    nodes.start("replica2")
     assert nodes.running.pop("replica2").wait(timeout=60) == 1
     nodes.said("replica2", "does not fit")
     assert limit(client) == 2 * MIB and client("SET", "more", "fits") == "OK"
@@ -202,7 +202,7 @@ def other_settings(nodes):
                 (services(3) + "[limits]\nvalue_bytes = 16384\n", "value_bytes = 65536"),
                 ('[[services]]\nname = "btree"\n' + services(3), "1 name = kv")):
             nodes.configure(name, settings)
-            nodes.launch([name])
+            nodes.start(name)
             assert nodes.running.pop(name).wait(timeout=30) != 0
             nodes.said(name, "the data was written with", told)
 
@@ -213,13 +213,8 @@ def main():
                      eval_texts_are_evicted, writes_to_several_partitions, released_full_store):
         if sys.argv[2:] and scenario.__name__ not in sys.argv[2:]:
             continue
-        with tempfile.TemporaryDirectory() as directory:
-            try:
-                scenario(annulus, directory)
-            finally:
-                for process in Dev.runs:
-                    process.kill()
-                    process.wait()
+        with workspace() as directory:
+            scenario(annulus, directory)
         print(f"{scenario.__name__}: {scenario.__doc__.splitlines()[0]}", flush=True)
     if sys.argv[2:] and "rolling_change" not in sys.argv[2:]:
         return 0

@@ -16,13 +16,8 @@ from harness.waiting import eventually
 REMOVED_STATUS = 3
 
 
-def add_joiner(cluster, name):
-    cluster.add_table(name, f'name = "{name}"\njoins = true\n')
-    cluster.start(name)
-
-
 def replace(cluster, old, new):
-    add_joiner(cluster, new)
+    cluster.add_joiner(new)
     cluster.change("replace", old, new)
     return cluster.wait_for_exit(old)
 
@@ -74,7 +69,7 @@ def removed_replica_stops_limiting_memory(cluster):
         return int(cluster.clients.cli("CONFIG", "GET", "maxmemory").split()[-1]) >> 20
 
     before = limit_mb()
-    cluster.add_table("replica9", 'name = "replica9"\njoins = true\n')
+    cluster.add_table("replica9", joins=True)
     shared = cluster.file.read_text()
     cluster.file.write_text(shared + '[[services]]\nname = "kv"\nmemory_mb = 2\n'
                             '[[services]]\nname = "btree"\n')

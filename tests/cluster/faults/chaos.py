@@ -9,7 +9,6 @@ usage: chaos.py ANNULUS run|interrupted|killed|planted TRANSPORT DURABILITY SEED
 import json
 import os
 import re
-import signal
 import subprocess
 import sys
 import tempfile
@@ -17,7 +16,7 @@ import time
 from pathlib import Path
 
 from harness.namespaces import in_namespace
-from harness.telemetry import show_logs
+from harness.process import Process, kill, show_logs
 from harness.waiting import eventually
 
 
@@ -61,9 +60,8 @@ def run(words, parent):
 
 def start(words, parent):
     """A run that has begun; its process and its port."""
-    chaos = subprocess.Popen(words, env={**os.environ, "TMPDIR": parent}, stdout=subprocess.PIPE,
-                             text=True)
-    line = chaos.stdout.readline()
+    chaos = Process(words, env={**os.environ, "TMPDIR": parent}, stderr=None)
+    line = chaos.said("\n").splitlines()[0]
     told = re.search(r"proxy at 127\.0\.0\.1:(\d+)", line)
     assert told, line
     return chaos, told.group(1)
@@ -73,9 +71,7 @@ def interrupted(words, parent):
     """Ctrl-C in the midst of faults."""
     chaos, _ = start(words, parent)
     time.sleep(4)
-    chaos.send_signal(signal.SIGINT)
-    output = chaos.communicate(timeout=60)[0]
-    assert chaos.returncode == 1 and "interrupted" in output, output
+    assert chaos.interrupt() == 1 and "interrupted" in chaos.output(), chaos.output()
     assert not os.listdir(parent), os.listdir(parent)
 
 
@@ -83,8 +79,7 @@ def killed(words, parent):
     """Nothing could clean up: the nodes end all the same, and the mount is gone with them."""
     chaos, _ = start(words, parent)
     time.sleep(4)
-    chaos.kill()
-    chaos.communicate(timeout=60)
+    kill(chaos)
     eventually("the nodes end", lambda: not any(processes_in(parent)))
 
 
@@ -100,7 +95,8 @@ def planted(words, parent):
             break
         time.sleep(0.2)
     assert told.isdigit(), told
-    output = chaos.communicate(timeout=200)[0]
+    chaos.wait(timeout=200)
+    output = chaos.output()
     assert chaos.returncode == 1 and "FAILED: c1, after" in output, output
     kept = re.search(r"seed (\d+) failed; logs, faults and history are in (\S+)", output)
     assert kept and "INCR c1" in Path(kept.group(2), "violation.txt").read_text(), output

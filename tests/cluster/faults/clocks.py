@@ -40,14 +40,13 @@ def expect_right_time(client, lag=0):
 
 
 def restart_proxy(nodes, environment=None):
-    nodes.kill("proxy1")
-    nodes.launch(["proxy1"], environment=environment)
+    nodes.restart("proxy1", env=environment)
     return nodes.client()
 
 
 def proxy_ahead(nodes):
     """A proxy that is a year ahead is not followed, and fails the health check."""
-    nodes.launch(nodes.names, bootstrap=True)
+    nodes.bootstrap()
     assert nodes.client()("SET", "lease", "v", "EX", 2 * HOUR) == "OK"
     client = restart_proxy(nodes, set_clock(nodes, 365 * 24 * HOUR))
     expect_right_time(client)
@@ -69,16 +68,16 @@ def proxy_behind_and_corrected(nodes):
 def all_ahead_and_corrected(nodes):
     """After all machines were ahead, an operator sets the time, and keys keep their TTL."""
     nodes.stop()
-    nodes.launch(nodes.names, environment=set_clock(nodes, 24 * HOUR))
+    nodes.restart(*nodes.ports, env=set_clock(nodes, 24 * HOUR))
     assert nodes.client()("SET", "lease", "v", "EX", 2 * HOUR) == "OK"
     nodes.stop()
-    nodes.launch(nodes.names)
+    nodes.restart(*nodes.ports)
     client = nodes.client()
     assert "cluster-time" in client("SET", "token", "v", "EXAT", int(time.time()) + 100)
     assert client("CONFIG", "SET", "cluster-time", "now") == "OK"
     expect_right_time(client)
     nodes.stop()
-    nodes.launch(nodes.names)
+    nodes.restart(*nodes.ports)
     client = nodes.client()
     expect_right_time(client)
     assert client("FLUSHALL") == "OK" and client("SET", "lease", "v", "EX", 2 * HOUR) == "OK"
@@ -89,10 +88,10 @@ def all_ahead_and_corrected(nodes):
 def corrected_by_itself(nodes):
     """While no key has an expiry time, a cluster that was ahead needs no operator."""
     nodes.stop()
-    nodes.launch(nodes.names, environment=set_clock(nodes, 24 * HOUR))
+    nodes.restart(*nodes.ports, env=set_clock(nodes, 24 * HOUR))
     assert nodes.client()("FLUSHALL") == "OK"
     nodes.stop()
-    nodes.launch(nodes.names)
+    nodes.restart(*nodes.ports)
     client = nodes.client()
     nodes.said("proxy1", "so the proxy corrects it")
     assert client("SET", "lease", "v", "EX", 2 * HOUR) == "OK"

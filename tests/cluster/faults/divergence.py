@@ -9,49 +9,35 @@ import os
 import subprocess
 import sys
 
-from harness.nodes import Nodes, perform
-from harness.ports import free_port
+from harness.config import ACCEPTORS, Config, table
+from harness.nodes import ConfiguredNodes, perform
 from harness.waiting import eventually
 
 # Commands of tests/support/fragile_service.h. The last two affect only a faulty replica.
 COUNT, MISCOUNT, ROT = 0, 3, 4
 
 
-class FragileNodes(Nodes):
+class FragileNodes(ConfiguredNodes):
     """Three acceptors and some replicas in memory."""
-
-    def __init__(self, fragile):
-        super().__init__(fragile)
-        self.third = free_port()
-        self.replicas = []
 
     def create(self, replicas):
         """The last replica is faulty."""
         self.stop()
         self.replicas = [f"replica{i + 1}" for i in range(replicas)]
-        self.ports.pop("replica3", None)
-        if replicas == 3:
-            self.ports["replica3"] = self.third
-        for name in self.ports:
-            self.configure(name, limits='[[services]]\nname = "fragile"')
-        self.bootstrap(*list(self.ports)[:-1])
-        os.environ["FRAGILE_FAULTY"] = "1"
-        self.start(self.replicas[-1])
-        del os.environ["FRAGILE_FAULTY"]
-        eventually("the cluster is healthy", lambda: self.check().returncode == 0)
+        self.config = Config(self.directory, (*ACCEPTORS, *self.replicas))
+        self.ports = self.config.ports
+        self.configure_all(table("[[services]]", name="fragile"))
+        self.bootstrap(*ACCEPTORS, *self.replicas[:-1])
+        self.start(self.replicas[-1], env={**os.environ, "FRAGILE_FAULTY": "1"})
+        self.wait_until_healthy()
 
     def send(self, command):
         return subprocess.run([self.annulus, "send", str(self.path("acceptor1")), str(command)],
                               capture_output=True, text=True, timeout=60, check=True).stdout
 
-    def check(self):
-        return subprocess.run([self.annulus, "cluster", "status", "--check", "--config",
-                               str(self.path("acceptor1"))], capture_output=True, text=True,
-                              timeout=60, check=False)
-
     def check_fails(self, text):
         def fails():
-            result = self.check()
+            result = self.cluster_command("status", "--check")
             return result.returncode != 0 and text in result.stdout
         eventually(f"--check fails with '{text}'", fails)
 
@@ -69,12 +55,13 @@ def outvoted_replica_stops(cluster):
     cluster.create(3)
     cluster.send(MISCOUNT)
     cluster.said("replica3", "has stopped answering", "a majority of the replicas agree")
-    cluster.said("replica1", f"differs from that of the replica at 127.0.0.1:{cluster.third}")
+    cluster.said("replica1",
+                 f"differs from that of the replica at 127.0.0.1:{cluster.ports['replica3']}")
     cluster.check_fails("a majority of the replicas agree on another state")
     assert [cluster.send(COUNT) for _ in range(3)] == ["ok 2\n", "ok 3\n", "ok 4\n"]
     cluster.kill("replica3")
     cluster.start("replica3")
-    eventually("the cluster is healthy again", lambda: cluster.check().returncode == 0)
+    eventually("the cluster is healthy again", cluster.healthy)
 
 
 def two_replicas_report_a_tie(cluster):

@@ -11,21 +11,18 @@ usage: failover.py ANNULUS udp|memif [ROUNDS [PAUSE]]     ROUNDS: durable accept
 """
 
 import os
-import shutil
 import signal
 import socket
 import statistics
-import subprocess
 import sys
-import tempfile
 import threading
 import time
 from pathlib import Path
 
-from harness.ports import free_port
-from harness.redis_clients import RedisClients, expect, require_clients
-from harness.telemetry import counter, replicas_agree, show_logs, snapshots
-from harness.waiting import kill_and_wait
+from harness.dev import DevNodes
+from harness.process import workspace
+from harness.redis_clients import expect, require_clients
+from harness.telemetry import coordinator, counter, replicas_agree, snapshots
 
 WRITERS = 4
 
@@ -56,20 +53,6 @@ class Writer(threading.Thread):
             self.error = error
 
 
-def coordinator(annulus, directory):
-    """The name of the acceptor that proposes."""
-    before = snapshots(annulus, directory)
-    for _ in range(100):
-        time.sleep(0.05)
-        after = snapshots(annulus, directory)
-        for name in after:
-            if name.startswith("acceptor") and name in before and \
-                    counter(after[name], "coordinator", "proposals") > \
-                    counter(before[name], "coordinator", "proposals"):
-                return name
-    raise AssertionError("nobody proposes")
-
-
 def longest_gap(writers, begin, end):
     """The longest time without any completion that began after `begin`."""
     times = sorted(t for writer in writers for t in writer.completed if begin <= t <= end)
@@ -81,11 +64,12 @@ def writers_are_well(writers):
         assert writer.error is None, f"a client that writes has failed: {writer.error}"
 
 
-def pause_all(pids, seconds):
-    for pid in pids.values():
+def pause_all(cluster, seconds):
+    pids = [cluster.pid(name) for name in (*cluster.children, *cluster.running)]
+    for pid in pids:
         os.kill(pid, signal.SIGSTOP)
     time.sleep(seconds)
-    for pid in pids.values():
+    for pid in pids:
         os.kill(pid, signal.SIGCONT)
     time.sleep(0.3)
 
@@ -95,14 +79,14 @@ def answered_again(writers, begin):
     return all(len(writer.completed) > 1 and writer.completed[-2] > begin for writer in writers)
 
 
-def kill_one(annulus, directory, pids, writers, pause):
+def kill_one(cluster, writers, pause):
     """Kills the coordinator; the time until the clients were answered again."""
-    name = coordinator(annulus, directory)
+    name = coordinator(cluster.annulus, cluster.directory)
     time.sleep(0.5)
     begin = time.monotonic()
     # Other work on the machine makes a healthy cluster wait as well, and a takeover many times.
     longest = max(1, 20 * longest_gap(writers, begin - 0.5, begin), pause / 2)
-    kill_and_wait(pids[name])
+    cluster.kill(name)
     while not answered_again(writers, begin) and time.monotonic() - begin < longest:
         time.sleep(0.05)
     time.sleep(0.5)
@@ -118,58 +102,49 @@ def waited_for_a_core(pid):
     return int(Path(f"/proc/{pid}/schedstat").read_text().split()[1]) / 1e9
 
 
-def restart(annulus, directory, name, pids, writers):
+def restart(cluster, name, writers):
     """Until it has what was decided meanwhile: only then may another one die."""
-    log = open(f"{directory}/{name}.log", "a")
-    again = subprocess.Popen([annulus, "node", "--config", f"{directory}/cluster.toml", "--name",
-                              name], stdout=log, stderr=log)
-    pids[name] = again.pid
+    cluster.start(name)
+    again = cluster.running[name]
     begin = time.monotonic()
     answers = None  # since when
     while True:
         time.sleep(0.05)
         writers_are_well(writers)  # nothing is accepted where nothing is written
         assert again.poll() is None, f"{name} ended with {again.returncode} when started again"
-        found = snapshots(annulus, directory)
+        found = snapshots(cluster.annulus, cluster.directory)
         now = time.monotonic()
         if name in found:
             answers = answers or now
             if counter(found[name], "acceptor", "phase2a_accepted") > 0:
-                return again
+                return
             assert now - answers < 10, f"{name} runs again, and has accepted nothing for 10 s"
         else:
             started = now - begin - waited_for_a_core(again.pid)
             assert started < 10, f"{name} has not started within 10 s"
 
 
-def run(annulus, directory, port, rounds, pause, pids):
-    writers = [Writer(port, f"count{i}") for i in range(WRITERS)]
+def run(cluster, rounds, pause):
+    writers = [Writer(cluster.port, f"count{i}") for i in range(WRITERS)]
     for writer in writers:
         writer.start()
     time.sleep(2)
-    restarted = []
     gaps = []
-    try:
-        for _ in range(rounds or 1):
-            if pause:
-                pause_all(pids, pause)
-            name, gap = kill_one(annulus, directory, pids, writers, pause)
-            gaps.append(gap)
-            if rounds:
-                restarted.append(restart(annulus, directory, name, pids, writers))
-                time.sleep(0.5)
-        for writer in writers:
-            writer.ended = True
-        for writer in writers:
-            writer.join(timeout=30)
-            assert writer.error is None, writer.error
-            expect(RedisClients(port).cli("GET", writer.name), str(len(writer.completed)))
-        replicas_agree(annulus, directory)
-    finally:
-        for process in restarted:
-            if process.poll() is None:
-                process.kill()
-            process.wait(timeout=20)
+    for _ in range(rounds or 1):
+        if pause:
+            pause_all(cluster, pause)
+        name, gap = kill_one(cluster, writers, pause)
+        gaps.append(gap)
+        if rounds:
+            restart(cluster, name, writers)
+            time.sleep(0.5)
+    for writer in writers:
+        writer.ended = True
+    for writer in writers:
+        writer.join(timeout=30)
+        assert writer.error is None, writer.error
+        expect(cluster.clients.cli("GET", writer.name), str(len(writer.completed)))
+    replicas_agree(cluster.annulus, cluster.directory)
     total = sum(len(writer.completed) for writer in writers)
     print(f"{total} increments, each once; coordinator killed {len(gaps)} times, then no answer "
           f"for {statistics.median(gaps) * 1e3:.0f} ms (median), {max(gaps) * 1e3:.0f} ms (most)")
@@ -180,31 +155,10 @@ def main():
     rounds = int(sys.argv[3]) if len(sys.argv) > 3 else 0
     pause = float(sys.argv[4]) if len(sys.argv) > 4 else 0
     require_clients()
-    directory = tempfile.mkdtemp(prefix="annulus-")
-    port = free_port()
-    dev = subprocess.Popen([annulus, "dev", "--processes", "--per-node", "--transport", transport,
-                            "--durability", "disk" if rounds else "memory", "--port", str(port),
-                            "--dir", directory], stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-                           text=True)
-    try:
-        said = []
-        for line in dev.stdout:
-            said.append(line)
-            if line == "ready\n":
-                break
-        else:
-            raise AssertionError("annulus dev ended: " + "".join(said))
-        pids = {name: int(pid) for name, pid in
-                (line.split() for line in Path(directory, "pids").read_text().splitlines())}
-        run(annulus, directory, port, rounds, pause, pids)
-        return 0
-    except BaseException:
-        show_logs(Path(directory))
-        raise
-    finally:
-        dev.terminate()
-        dev.wait(timeout=30)
-        shutil.rmtree(directory)
+    with workspace() as directory:
+        run(DevNodes(annulus, directory, "--transport", transport, "--durability",
+                     "disk" if rounds else "memory"), rounds, pause)
+    return 0
 
 
 if __name__ == "__main__":

@@ -6,45 +6,30 @@ usage: fragile.py FRAGILE
 """
 
 import re
-import shutil
-import signal
-import subprocess
 import sys
-import tempfile
 import time
 from pathlib import Path
 
-from harness.telemetry import show_logs, states_agree
+from harness.config import REPLICAS
+from harness.dev import Dev
+from harness.process import Process, kill, workspace
+from harness.telemetry import states_agree
 from harness.waiting import eventually
-
-REPLICAS = ("replica1", "replica2")
-
-
-def launch(fragile, directory):
-    return subprocess.Popen([fragile, "dev", "--dir", directory, "--durability", "disk",
-                             "--log-mb", "32", "--per-node"], stdout=subprocess.PIPE,
-                            stderr=subprocess.STDOUT, text=True)
 
 
 def start(fragile, directory):
-    dev = launch(fragile, directory)
-    said = []
-    for line in dev.stdout:
-        said.append(line)
-        if line == "ready\n":
-            return dev
-    dev.wait()
-    raise AssertionError("".join(said))
-
-
-def stop(dev):
-    dev.send_signal(signal.SIGINT)
-    dev.communicate(timeout=30)
+    return Dev(fragile, "--durability", "disk", "--log-mb", "32", "--per-node",
+               directory=directory, redis=False)
 
 
 def send(fragile, directory, command):
-    return subprocess.Popen([fragile, "send", f"{directory}/cluster.toml", str(command)],
-                            stdout=subprocess.PIPE, text=True)
+    return Process([fragile, "send", directory / "cluster.toml", command], stderr=None)
+
+
+def count(fragile, directory):
+    sender = send(fragile, directory, 0)
+    sender.wait(timeout=30)
+    return sender.output()
 
 
 def killer_named(directory):
@@ -61,42 +46,31 @@ def killer_named(directory):
 
 def main():
     fragile = sys.argv[1]
-    directory = tempfile.mkdtemp(prefix="annulus-fragile-")
-    dev = None
-    try:
-        dev = start(fragile, directory)
-        for count in (1, 2):
-            assert send(fragile, directory, 0).communicate(timeout=30)[0] == f"ok {count}\n"
+    with workspace() as directory:
+        dev = start(fragile, directory).wait_until_ready()
+        for number in (1, 2):
+            assert count(fragile, directory) == f"ok {number}\n"
         killer = send(fragile, directory, 2)
         name = killer_named(directory)
-        killer.kill()
-        killer.communicate()
-        stop(dev)
+        kill(killer)
+        dev.interrupt(30)
 
         for replica in REPLICAS:
             Path(directory, f"{replica}.log").write_text("")
         # `dev` gives up if both replicas end before it is ready.
-        dev = launch(fragile, directory)
+        dev = start(fragile, directory)
         assert killer_named(directory) == name, "it ends them at every start"
-        stop(dev)
+        dev.interrupt(30)
 
         config = Path(directory, "cluster.toml")
         config.write_text(config.read_text().replace('name = "fragile"\n',
                                                      f'name = "fragile"\nskip = {name}\n'))
-        dev = start(fragile, directory)
-        assert send(fragile, directory, 0).communicate(timeout=30)[0] == "ok 3\n"
+        dev = start(fragile, directory).wait_until_ready()
+        assert count(fragile, directory) == "ok 3\n"
         eventually("both replicas have one state",
                    lambda: states_agree(fragile, directory, REPLICAS))
-        stop(dev)
-        return 0
-    except BaseException:
-        show_logs(Path(directory))
-        raise
-    finally:
-        if dev is not None and dev.poll() is None:
-            dev.terminate()
-            dev.wait(timeout=30)
-        shutil.rmtree(directory)
+        dev.interrupt(30)
+    return 0
 
 
 if __name__ == "__main__":

@@ -12,8 +12,8 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 
-from harness.nodes import Nodes, perform
-from harness.ports import free_port
+from harness.config import WITHOUT_PROXY, table
+from harness.nodes import ConfiguredNodes, perform
 from harness.redis_clients import expect
 from harness.servers import Connection, encode
 from harness.telemetry import ask, counter, states_agree
@@ -36,19 +36,13 @@ def bulk(text):
     return f"${len(str(text))}\r\n{text}\r\n".encode()
 
 
-class Cluster(Nodes):
+class Cluster(ConfiguredNodes):
     """With a third replica and a proxy."""
 
     def __init__(self, annulus):
-        self.port = free_port()
+        super().__init__(annulus, (*WITHOUT_PROXY, "replica3", "proxy1"))
+        self.configure_all(table("[limits]", retain=RETAIN))
         self.rounds = [0] * WRITERS  # that each has completed
-        super().__init__(annulus)
-        self.ports["replica3"] = free_port()
-        proxy = (f'[[proxies]]\nname = "proxy1"\nid = 7\naddress = "127.0.0.1:{free_port()}"\n'
-                 f'listen = "127.0.0.1:{self.port}"\n')
-        for name in [*self.ports, "proxy1"]:
-            self.configure(name, limits=f"retain = {RETAIN}")
-            self.path(name).write_text(self.path(name).read_text() + proxy)
 
     def connect(self):
         return Connection(self.port, timeout=60)
@@ -143,9 +137,8 @@ def come_back(cluster, meanwhile):
 
 def fill(cluster):
     """Three replicas hold 48 MB."""
-    cluster.bootstrap(*cluster.ports, "proxy1")
-    for name in cluster.running:
-        cluster.said(name, "ready", seconds=60)
+    cluster.bootstrap()
+    cluster.wait_until_ready(*cluster.running)
     with cluster.connect() as client:
         for number in range(KEYS):
             expect(client.call("SET", f"key{number}", value(number)), OK)

@@ -91,7 +91,8 @@ def is_refused_without_need(cluster):
     cluster.delete_table("acceptor3")
     assert "May be lost" in plan(cluster, "acceptor1")[0], "the log knows that there were three"
     cluster.file.write_text(whole)
-    cluster.ports = ports
+    cluster.ports.clear()
+    cluster.ports |= ports
     before = (cluster.directory / "acceptor1/acceptor.log").read_bytes()
     assert "nothing has been changed" in recover(cluster, "acceptor1", "--confirm", "2", code=1)
     assert (cluster.directory / "acceptor1/acceptor.log").read_bytes() == before
@@ -228,9 +229,9 @@ def an_unused_checkpoint_is_ahead(cluster):
 
 def two_of_five_with_partitions(cluster):
     """The survivor that lags continues, with the other's values and an undecided change."""
-    cluster.add_joiner("replica3", "partitions = [1]\n")
+    cluster.add_joiner("replica3", partitions=[1])
     cluster.change("move", "1", "--to", "replica3")
-    cluster.add_joiner("replica4", "partitions = [1]\n")
+    cluster.add_joiner("replica4", partitions=[1])
     cluster.said("replica4", "waits to be admitted")
     leader = eventually("a coordinator", lambda: cluster.report()["coordinator"])
     lagging, *lost = (name for name in cluster.ports if "acceptor" in name and name != leader)

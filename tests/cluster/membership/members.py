@@ -5,58 +5,26 @@ their memory, or their log, are admitted anew; one is added, replaced, removed; 
 usage: members.py ANNULUS memory|disk
 """
 
-import json
 import shutil
-import signal
-import subprocess
 import sys
-import tempfile
 import time
-from pathlib import Path
 
-from harness.nodes import acceptors_settled, perform, start_dev
+from harness.config import node_table
+from harness.dev import DevNodes
+from harness.nodes import acceptors_settled
 from harness.ports import free_port
-from harness.redis_clients import RedisClients, expect, require_clients
+from harness.process import workspace
+from harness.redis_clients import expect, require_clients
 from harness.telemetry import states_agree
-from harness.waiting import kill_and_wait
 
 
-class Members:
-    def __init__(self, annulus, durability):
-        self.annulus, self.durability = annulus, durability
-        self.directory = Path(tempfile.mkdtemp(prefix="annulus-"))
-        self.config = self.directory / "cluster.toml"
-        self.port = free_port()
-        self.started = {}
-        self.sets = 0
-        self.dev = start_dev(annulus, self.directory, "--processes", "--per-node", "--transport",
-                             "udp", "--durability", durability, "--port", str(self.port))
-        self.pids = {name: int(pid) for name, pid in
-                     (line.split() for line in (self.directory / "pids").read_text().splitlines())}
-        self.clients = RedisClients(self.port)
+class Members(DevNodes):
+    def __init__(self, annulus, directory, durability):
+        super().__init__(annulus, directory, "--transport", "udp", "--durability", durability)
+        self.durability, self.sets = durability, 0
 
-    def run(self, *arguments, code=0):
-        told = subprocess.run([self.annulus, "cluster", *arguments, "--config", str(self.config)],
-                              capture_output=True, text=True, timeout=60)
-        assert told.returncode == code, f"{arguments}: {told.returncode} {told.stdout}{told.stderr}"
-        return told.stdout + told.stderr
-
-    def status(self):
-        return json.loads(self.run("status", "--json"))
-
-    def start(self, name, *options):
-        log = open(self.directory / f"{name}.log", "a")
-        self.started[name] = subprocess.Popen(
-            [self.annulus, "node", "--config", str(self.config), "--name", name, *options],
-            stdout=log, stderr=log)
-
-    def kill(self, name):
-        if name in self.started:
-            process = self.started.pop(name)
-            process.kill()
-            process.wait()
-        else:
-            kill_and_wait(self.pids[name])
+    def command(self, *words, code=0):
+        return self.run("cluster", *words, "--config", self.file, code=code)
 
     def write(self, count=20):
         for _ in range(count):
@@ -69,8 +37,8 @@ class Members:
 
     def wait_for(self, what, seconds=30):
         until = time.monotonic() + seconds
-        while not what(self.status()):
-            assert time.monotonic() < until, self.run("status")
+        while not what(self.report()):
+            assert time.monotonic() < until, self.status()
             time.sleep(0.05)
 
     def admitted(self, name, epoch):
@@ -83,14 +51,12 @@ class Members:
     def lose(self, name):
         """Dies, and comes back without what it promised."""
         self.wait_for(acceptors_settled)
-        epoch = self.status()["members"]["epoch"]
+        epoch = self.report()["members"]["epoch"]
         self.kill(name)
         self.write()
         if self.durability == "disk":
             shutil.rmtree(self.directory / name)
-            failed = subprocess.run([self.annulus, "node", "--config", str(self.config), "--name",
-                                     name], capture_output=True, text=True, timeout=60)
-            assert failed.returncode != 0 and "--join" in failed.stderr, failed.stderr
+            assert "--join" in self.run("node", "--config", self.file, "--name", name, code=1)
             self.start(name, "--join")
         else:
             self.start(name)
@@ -99,32 +65,15 @@ class Members:
         print(f"{name} admitted anew within {time.monotonic() - begun:.2f} s")
 
     def add_to_file(self, name):
-        text = self.config.read_text()
-        kind = name.rstrip("0123456789")
-        disk = (f'directory = "{self.directory}/{name}"\nlog_mb = 64\n'
-                if self.durability == "disk" and kind == "acceptor" else "")
-        node = (f'\n[[{kind}s]]\nname = "{name}"\nid = {len(text)}\n'
-                f'address = "127.0.0.1:{free_port()}"\njoins = true\n{disk}')
+        text = self.file.read_text()
+        disk = self.durability == "disk" and name.startswith("acceptor")
+        node = node_table(name, name=name, id=len(text), address=f"127.0.0.1:{free_port()}",
+                          joins=True, directory=self.directory / name if disk else None,
+                          log_mb=64 if disk else None)
         # In one step: nodes that are being started read it.
-        whole = self.config.with_suffix(".new")
-        whole.write_text(text + node)
-        whole.rename(self.config)
-
-    def said(self, name, text, seconds=30, count=1):
-        until = time.monotonic() + seconds
-        log = self.directory / f"{name}.log"
-        while log.read_text().count(text) < count:
-            assert time.monotonic() < until, f"{name} did not say: {text}"
-            time.sleep(0.05)
-
-    def stop(self):
-        for process in self.started.values():
-            process.terminate()
-        for process in self.started.values():
-            process.wait(timeout=20)
-        if self.dev.poll() is None:
-            self.dev.send_signal(signal.SIGINT)
-            self.dev.wait(timeout=30)
+        whole = self.file.with_suffix(".new")
+        whole.write_text(f"{text}\n{node}")
+        whole.rename(self.file)
 
 
 def members_change(cluster):
@@ -134,22 +83,22 @@ def members_change(cluster):
         cluster.lose(name)
         cluster.write()
     cluster.add_to_file("acceptor4")
-    told = cluster.run("add", "acceptor4", "--seconds", "0.3", code=3)
+    told = cluster.command("add", "acceptor4", "--seconds", "0.3", code=3)
     assert "must be running" in told, told
     operation = told.split("operation ")[1].split()[0]
-    cluster.run("status", "--operation", operation, code=3)
+    cluster.command("status", "--operation", operation, code=3)
     cluster.start("acceptor4")
-    cluster.run("add", "acceptor4", "--operation", operation)
-    cluster.run("add", "acceptor4", "--operation", operation)  # it is done once
-    cluster.run("status", "--operation", operation)
-    assert len(cluster.status()["members"]["acceptors"]) == 4
-    assert "proxies can be started and stopped" in cluster.run("remove", "proxy1", code=1)
+    cluster.command("add", "acceptor4", "--operation", operation)
+    cluster.command("add", "acceptor4", "--operation", operation)  # it is done once
+    cluster.command("status", "--operation", operation)
+    assert len(cluster.report()["members"]["acceptors"]) == 4
+    assert "proxies can be started and stopped" in cluster.command("remove", "proxy1", code=1)
     comes_again(cluster, "acceptor2")
-    cluster.run("remove", "acceptor2")
+    cluster.command("remove", "acceptor2")
     cluster.write()
     cluster.add_to_file("acceptor5")
     cluster.start("acceptor5")
-    cluster.run("replace", "acceptor3", "acceptor5")
+    cluster.command("replace", "acceptor3", "acceptor5")
     cluster.write()
     # Of the three that are left now, one may die.
     cluster.wait_for(acceptors_settled)
@@ -164,13 +113,13 @@ def members_change(cluster):
 
 def comes_again(cluster, name):
     """One that was taken out says how it comes back, and does."""
-    cluster.run("remove", name)
+    cluster.command("remove", name)
     cluster.said(name, "to add it again, start it again")
-    cluster.started.pop(name).wait(timeout=20)
+    cluster.wait_for_exit(name)
     cluster.start(name, *(["--join"] if cluster.durability == "disk" else []))
-    cluster.run("add", name)
+    cluster.command("add", name)
     cluster.write()
-    assert len(cluster.status()["members"]["acceptors"]) == 4
+    assert len(cluster.report()["members"]["acceptors"]) == 4
 
 
 def replicas(cluster):
@@ -179,31 +128,33 @@ def replicas(cluster):
         cluster.add_to_file(name)
         cluster.start(name)
     cluster.said("replica3", "waits to be admitted")
-    cluster.run("add", "replica3")
+    cluster.command("add", "replica3")
     cluster.write()
-    assert len(cluster.status()["members"]["replicas"]) == 3
-    cluster.run("replace", "replica1", "replica4")
+    assert len(cluster.report()["members"]["replicas"]) == 3
+    cluster.command("replace", "replica1", "replica4")
     cluster.said("replica1", "was removed from the cluster")
     cluster.write()
-    cluster.run("remove", "replica2")  # waits for the others to have its state
+    cluster.command("remove", "replica2")  # waits for the others to have its state
     cluster.said("replica2", "was removed from the cluster")
     cluster.write()
     # Of the acceptors that the cluster was created with, none is left: the proxy asks the others.
     cluster.kill("proxy1")
     cluster.start("proxy1")
-    cluster.said("proxy1", "ready\n", count=2)
+    cluster.wait_until_ready("proxy1")
     cluster.write()
     # Without state and without its votes on anything, it comes back as who it was.
     cluster.kill("replica3")
     cluster.write()
     cluster.start("replica3")
     cluster.write()
-    assert len(cluster.status()["members"]["replicas"]) == 2
+    assert len(cluster.report()["members"]["replicas"]) == 2
 
 
 def main():
     require_clients()
-    return perform(Members(sys.argv[1], sys.argv[2]), members_change)
+    with workspace() as directory:
+        members_change(Members(sys.argv[1], directory, sys.argv[2]))
+    return 0
 
 
 if __name__ == "__main__":

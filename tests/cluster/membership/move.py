@@ -8,9 +8,7 @@ usage: move.py ANNULUS memory|disk
 import json
 import re
 import shutil
-import subprocess
 import sys
-import tempfile
 import threading
 import time
 from pathlib import Path
@@ -18,41 +16,29 @@ from pathlib import Path
 import redis
 
 from harness import ROOT
-from harness.nodes import Nodes, perform
-from harness.ports import free_port
+from harness.nodes import ConfiguredNodes, perform
+from harness.process import run
+from harness.redis_clients import UNSURE
 
 PAGE = ROOT / "docs/operating/partitions.md"
 FOUNDERS = ["acceptor1", "acceptor2", "acceptor3", "replica1", "replica2", "proxy1"]
 JOINERS = {"replica3": [2, 3], "replica4": [2, 3], "replica5": [3]}
 KEYS = [f"key{i}" for i in range(2_000)]
 COUNTERS = [f"count{i}" for i in range(16)]
-# What a proxy says when a disk or a process stood still.
-UNSURE = re.compile("outcome unknown|not executed|no longer held")
 
 
-class Growing(Nodes):
+class Growing(ConfiguredNodes):
     def __init__(self, annulus, durability):
-        self.annulus, self.disk, self.running = annulus, durability == "disk", {}
-        self.directory = Path(tempfile.mkdtemp(prefix="annulus-"))
-        self.redis = redis.Redis(port=(listen := free_port()), socket_timeout=60)
-        self.ports = {name: free_port() for name in [*FOUNDERS, *JOINERS]}
-        text = (f'[cluster]\nid = 77\ntransport = "udp"\ndissemination = "fanout"\n'
-                f'durability = "{durability}"\npartitions = 4\n[[services]]\nname = "kv"\n'
-                '[[services]]\nname = "btree"\npartitions_begin = [256, 512, 768]\n')
-        for number, (name, port) in enumerate(self.ports.items(), 1):
-            table = "proxies" if name == "proxy1" else f"{name[:-1]}s"
-            text += f'[[{table}]]\nname = "{name}"\nid = {number}\naddress = "127.0.0.1:{port}"\n'
-            if name == "proxy1":
-                text += f'listen = "127.0.0.1:{listen}"\n'
-            elif self.disk:
-                text += f'directory = "{self.directory}/{name}"\n'
-                text += "log_mb = 16\n" if table == "acceptors" else ""
-            if name in JOINERS:
-                text += f"partitions = {JOINERS[name]}\njoins = true\n"
+        super().__init__(annulus, FOUNDERS, log_mb=16, durability=durability, partitions=4)
+        self.disk = durability == "disk"
+        self.redis = redis.Redis(port=self.port, socket_timeout=60)
+        self.config.services = [{"name": "kv"},
+                                {"name": "btree", "partitions_begin": [256, 512, 768]}]
+        for name, partitions in JOINERS.items():
+            self.config.add_node(name, partitions=partitions, joins=True)
         for name in self.ports:
-            self.path(name).write_text(
-                f'{text}[process]\nruntime = "{self.directory}/run-{name}"\n')
-        (self.directory / "cluster.toml").symlink_to(self.path("acceptor1"))
+            self.configure(name, process={"runtime": self.directory / f"run-{name}"})
+        self.file.symlink_to(self.path("acceptor1"))
         self.least = dict.fromkeys(COUNTERS, 0)  # increments that were answered,
         self.most = dict.fromkeys(COUNTERS, 0)  # and sent
 
@@ -67,10 +53,8 @@ class Growing(Nodes):
         raise AssertionError(f"no answer to {words[0]}")
 
     def type(self, command, status=0):
-        told = subprocess.run([self.annulus, *command.split()[1:]], cwd=self.directory, text=True,
-                              capture_output=True, timeout=200, check=False)
-        assert told.returncode == status, told
-        return told.stdout + told.stderr
+        return run(self.annulus, *command.split()[1:], code=status, timeout=200,
+                   cwd=self.directory)
 
     def move(self, words, status=0):
         return self.type(f"annulus cluster move {words} --config cluster.toml", status)
@@ -115,8 +99,7 @@ def value_of(key):
 
 def is_filled(cluster):
     """Two replicas hold all partitions; logs take less than is written."""
-    for name in FOUNDERS:
-        cluster.start(name, *(["--bootstrap"] if name.startswith("acceptor") else []))
+    cluster.bootstrap(*FOUNDERS)
     cluster.said("proxy1", "ready\n", seconds=120)
     for first in [*range(0, len(KEYS), 10)] * 3:
         cluster.ask("MSET", *(word for key in KEYS[first:first + 10]

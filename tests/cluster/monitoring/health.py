@@ -9,61 +9,41 @@ import json
 import re
 import resource
 import signal
-import subprocess
 import sys
 import threading
 import time
 from contextlib import contextmanager
 
-from harness.nodes import Nodes, perform
-from harness.ports import free_port
+from harness.config import REPLICAS, WITHOUT_PROXY, WITH_PROXY
+from harness.nodes import ConfiguredNodes, perform
+from harness.process import Process
 from harness.servers import Connection, encode
 from harness.telemetry import ask, counter, gauge, state
 from harness.waiting import eventually
 
-REPLICAS = ("replica1", "replica2")
 
-
-class Checked(Nodes):
+class Checked(ConfiguredNodes):
     """Three acceptors, two replicas and a proxy with one configuration file."""
 
     def __init__(self, annulus, log_mb=256, partitions=1):
-        self.listen, self.proxy = free_port(), free_port()
-        self.log_mb, self.partitions = log_mb, partitions
-        super().__init__(annulus)
+        super().__init__(annulus, WITH_PROXY, log_mb=log_mb, durability="disk",
+                         partitions=partitions)
+        for partition, name in enumerate(REPLICAS if partitions > 1 else ()):
+            self.config.nodes[name]["partitions"] = [partition]
+        self.configure_all()
 
     def path(self, name):
-        return self.directory / "cluster.toml"
+        return self.file
 
-    def configure(self, name, cluster=0x1234, limits=""):
-        text = (f'[cluster]\nid = {cluster}\ndissemination = "fanout"\ndurability = "disk"\n'
-                f'partitions = {self.partitions}\n[process]\nruntime = "{self.directory}"\n')
-        for number, (node, port) in enumerate(self.ports.items(), 1):
-            text += (f'[[{node[:-1]}s]]\nname = "{node}"\nid = {number}\n'
-                     f'address = "127.0.0.1:{port}"\ndirectory = "{self.directory}/{node}"\n')
-            if node not in REPLICAS:
-                text += f"log_mb = {self.log_mb}\n"
-            elif self.partitions > 1:
-                text += f"partitions = [{REPLICAS.index(node)}]\n"
-        self.path(name).write_text(
-            f'{text}[[proxies]]\nname = "proxy1"\nid = 6\naddress = "127.0.0.1:{self.proxy}"\n'
-            f'listen = "127.0.0.1:{self.listen}"\n')
-
-    def command(self, *words):
-        return [self.annulus, "cluster", *words, "--config", str(self.path(""))]
-
-    def run(self, *words):
-        return subprocess.run(self.command(*words), capture_output=True, text=True, timeout=120)
-
-    def check(self):
+    def findings(self):
         """The exit status of --check, the report, and its nodes by name."""
-        told = self.run("status", "--check", "--json")
+        told = self.cluster_command("status", "--check", "--json")
         report = json.loads(told.stdout)
         return told.returncode, report, {node["name"]: node for node in report["nodes"]}
 
     def becomes(self, code):
         def look():
-            found = self.check()
+            found = self.findings()
             return found[0] == code and found[1:]
         return eventually(f"--check exits with {code}", look)
 
@@ -78,10 +58,9 @@ class Checked(Nodes):
 
 def starts(cluster):
     """The cluster is healthy before a proxy or any client exists."""
-    cluster.bootstrap()
-    for name in cluster.ports:
-        cluster.said(name, "\nready\n")
-    eventually("it serves", lambda: cluster.check()[1]["serves"])
+    cluster.bootstrap(*WITHOUT_PROXY)
+    cluster.wait_until_ready(*WITHOUT_PROXY)
+    eventually("it serves", lambda: cluster.findings()[1]["serves"])
     cluster.start("proxy1")
     cluster.becomes(0)
 
@@ -95,7 +74,7 @@ def probe_changes_nothing(cluster):
     cluster.becomes(4)  # This orders whatever the proxy sent last.
     before, commands = hashes(), cluster.worker("replica1", "commands")
     eventually("both replicas execute the probe",
-               lambda: all(cluster.check()[2][name]["executed_probe"] for name in REPLICAS))
+               lambda: all(cluster.findings()[2][name]["executed_probe"] for name in REPLICAS))
     assert cluster.worker("replica1", "commands") > commands
     assert hashes() == before
     assert cluster.worker("replica1", "malformed_commands") == 0
@@ -123,7 +102,7 @@ def slowed(process):
 
 def replay_fails_the_check(cluster):
     """A restarted replica is not healthy while it replays the log."""
-    with Connection(cluster.listen, timeout=60) as client:
+    with Connection(cluster.port, timeout=60) as client:
         for first in range(0, 600_000, 5_000):
             client.send(b"".join(b"INCR k%d\r\n" % (key % 50_000)
                                  for key in range(first, first + 5_000)))
@@ -144,14 +123,14 @@ def replay_fails_the_check(cluster):
     with slowed(cluster.running["replica2"]):
         cluster.said("replica2", "telemetry ")
         while checks_with_backlog < 10:
-            code, report, _ = cluster.check()
+            code, report, _ = cluster.findings()
             left = logged - cluster.executed("replica2")
             if left <= 0:
                 break
             assert code != 0, f"--check passed with {left} instances to replay: {report}"
             checks_with_backlog += 1
     assert checks_with_backlog > 0, "the replay was over before the first check"
-    assert cluster.run("wait", "--timeout", "100").returncode == 0
+    assert cluster.cluster_command("wait", "--timeout", "100").returncode == 0
     assert cluster.executed("replica2") >= logged
 
 
@@ -168,15 +147,15 @@ def wait_gates_a_restart(cluster):
                    lambda: line in cluster.log(name).read_text()[logged[name]:])
     for words, reason in (([], f"{leader} is silent"), (["--name", leader], f"{leader} is silent"),
                           (["--name", "replica1"], "now would stop the cluster")):
-        told = cluster.run("wait", "--timeout", "1", *words)
+        told = cluster.cluster_command("wait", "--timeout", "1", *words)
         assert told.returncode in (4, 5) and reason in told.stderr, told
-    with subprocess.Popen(cluster.command("wait", "--timeout", "100"), stdout=subprocess.PIPE,
-                          text=True) as waiting:
-        assert waiting.stdout.readline().startswith("waiting: ")
+    with Process([cluster.annulus, "cluster", "wait", "--timeout", "100", "--config", cluster.file],
+                 stderr=None) as waiting:
+        assert waiting.said("\n").startswith("waiting: ")
         cluster.start(leader)
         assert waiting.wait(timeout=120) == 0
     cluster.kill(others[0])  # This is safe now.
-    with Connection(cluster.listen) as client:
+    with Connection(cluster.port) as client:
         eventually("a write succeeds", lambda: client.call("SET", "k", "v") == b"+OK\r\n")
     cluster.start(others[0])
 
@@ -184,10 +163,10 @@ def wait_gates_a_restart(cluster):
 def wait_for_one_node(cluster):
     """With --name, a node that the cluster can do without may be down."""
     cluster.kill("proxy1")
-    told = cluster.run("wait", "--name", "acceptor1,replica1", "--timeout", "100")
+    told = cluster.cluster_command("wait", "--name", "acceptor1,replica1", "--timeout", "100")
     assert told.returncode == 0 and "warning: proxy1 is silent" in told.stdout, told
-    assert cluster.run("wait", "--timeout", "0").returncode in (4, 5)
-    told = cluster.run("wait", "--name", "server9")
+    assert cluster.cluster_command("wait", "--timeout", "0").returncode in (4, 5)
+    told = cluster.cluster_command("wait", "--name", "server9")
     assert told.returncode == 1 and "server9" in told.stderr, told
     cluster.start("proxy1")
     cluster.becomes(0)
@@ -195,18 +174,18 @@ def wait_for_one_node(cluster):
 
 def removed_member_is_not_listed(cluster):
     """Its table is still in the file."""
-    told = cluster.run("remove", "replica2", "--seconds", "60")
+    told = cluster.cluster_command("remove", "replica2", "--seconds", "60")
     assert told.returncode == 0, told
     cluster.running.pop("replica2").wait(timeout=60)
     assert "replica2" not in cluster.becomes(0)[1]
-    assert not re.search("^replica +replica2", cluster.run("status").stdout, re.M)
+    assert not re.search("^replica +replica2", cluster.status(), re.M)
 
 
 def full_logs_do_not_serve(cluster):
     """No replica can write a checkpoint, so the logs fill up and nothing is executed."""
     for name in REPLICAS:
         resource.prlimit(cluster.running[name].pid, resource.RLIMIT_FSIZE, (4_096, -1))
-    with Connection(cluster.listen) as client:
+    with Connection(cluster.port) as client:
         def refused():
             client.send(encode("SET", "k", b"v" * 30_000) * 20)
             return client.reply() != b"+OK\r\n" or any(
@@ -215,9 +194,9 @@ def full_logs_do_not_serve(cluster):
     report, nodes = cluster.becomes(5)
     assert "% full" in str(report["waits"]) and nodes["proxy1"]["standing"] == "waits", report
     for _ in range(3):  # The last bytes of the logs take a probe now and then.
-        text = cluster.run("status").stdout
+        text = cluster.cluster_command("status").stdout
         assert text.startswith("does not serve: the acceptors' logs are full"), text
-    assert cluster.run("wait", "--timeout", "0").returncode == 5
+    assert cluster.cluster_command("wait", "--timeout", "0").returncode == 5
     for name in REPLICAS:
         resource.prlimit(cluster.running[name].pid, resource.RLIMIT_FSIZE, (-1, -1))
     cluster.becomes(0)

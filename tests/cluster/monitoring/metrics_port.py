@@ -12,7 +12,7 @@ import time
 import urllib.error
 import urllib.request
 
-from harness.nodes import Nodes, perform
+from harness.nodes import ConfiguredNodes, perform
 from harness.ports import free_port
 from harness.telemetry import ask, counter
 from harness.waiting import eventually
@@ -31,15 +31,13 @@ def free_ports_in_a_row():
         return first
 
 
-class Scraped(Nodes):
+class Scraped(ConfiguredNodes):
     def __init__(self, annulus):
         self.first = free_ports_in_a_row()
         super().__init__(annulus)
 
     def set_port(self, name, port):
-        self.configure(name)
-        self.path(name).write_text(self.path(name).read_text().replace(
-            "[process]\n", f'[process]\nmetrics = "127.0.0.1:{port}"\n'))
+        self.configure(name, process={"metrics": f"127.0.0.1:{port}"})
 
     def start_in_turn(self, names):
         for name in names:

@@ -16,24 +16,18 @@ import urllib.request
 from pathlib import Path
 
 from harness import ROOT
-from harness.nodes import Nodes, perform
+from harness.nodes import ConfiguredNodes, perform
 from harness.ports import free_port
+from harness.process import Process
 
 FILES = ROOT / "tools" / "monitoring"
 
 
-class Watched(Nodes):
+class Watched(ConfiguredNodes):
     """All nodes have one port for their figures in their files, as on a machine they share."""
 
     def __init__(self, annulus):
-        self.first = free_port()
-        super().__init__(annulus)
-
-    def configure(self, name, cluster=0x1234, limits=""):
-        super().configure(name, cluster, limits)
-        text = self.path(name).read_text()
-        self.path(name).write_text(text.replace(
-            "[process]\n", f'[process]\nmetrics = "127.0.0.1:{self.first}"\n'))
+        super().__init__(annulus, process={"metrics": f"127.0.0.1:{free_port()}"})
 
     def served_at(self, name):
         return re.search("metrics http://(.*)/metrics\n", self.said(name, "metrics http"))[1]
@@ -51,11 +45,10 @@ class Prometheus:
             "rule_files": ["alerts.yml"],
             "scrape_configs": [{"job_name": "annulus",
                                 "static_configs": [{"targets": targets}]}]}))
-        with open(directory / "prometheus.log", "w") as log:
-            self.process = subprocess.Popen(
-                ["prometheus", f"--config.file={directory}/prometheus.yml",
-                 f"--storage.tsdb.path={directory}/data", f"--web.listen-address={self.address}"],
-                stdout=log, stderr=log)
+        self.process = Process(
+            ["prometheus", f"--config.file={directory}/prometheus.yml",
+             f"--storage.tsdb.path={directory}/data", f"--web.listen-address={self.address}"],
+            directory / "prometheus.log")
 
     def ask(self, what, **query):
         url = f"http://{self.address}/api/v1/{what}?{urllib.parse.urlencode(query)}"
@@ -79,10 +72,6 @@ class Prometheus:
     def firing(self):
         return {alert["labels"]["alertname"] for alert in self.ask("alerts")["alerts"]
                 if alert["state"] == "firing"}
-
-    def stop(self):
-        self.process.terminate()
-        self.process.wait(timeout=30)
 
 
 def promtool(*arguments, text=None):
@@ -140,7 +129,7 @@ def watched(nodes):
         nodes.kill("acceptor2", "acceptor3")
         prometheus.eventually("an alert", lambda: "AnnulusNoMajority" in prometheus.firing())
     finally:
-        prometheus.stop()
+        prometheus.process.stop()
 
 
 def main():

@@ -18,8 +18,9 @@ import time
 from contextlib import contextmanager, suppress
 from itertools import takewhile
 
-from harness.nodes import Nodes, perform
+from harness.nodes import ConfiguredNodes, perform
 from harness.ports import free_port
+from harness.process import Process, kill
 from harness.servers import Connection
 from harness.telemetry import ask, gauge
 from harness.waiting import eventually
@@ -34,12 +35,11 @@ def node_command(cluster, name="acceptor1"):
 
 @contextmanager
 def running(command, output, **more):
-    process = subprocess.Popen(command, stdout=output, stderr=output, **more)
+    process = Process(command, stdout=output, stderr=output, **more)
     try:
         yield process
     finally:
-        process.kill()
-        process.wait()
+        kill(process)
 
 
 def dropped(cluster, name="acceptor1"):
@@ -188,6 +188,7 @@ def hub_survives(cluster):
 
 if __name__ == "__main__":
     signal.signal(signal.SIGHUP, signal.SIG_DFL)  # Under nohup, every child would ignore it.
-    sys.exit(perform(Nodes(sys.argv[1]), lines_have_timestamps, journal_gets_no_timestamps,
-                     broken_outputs, nobody_reads, last_lines_get_out, node_outlives_its_terminal,
-                     dev_ends_only_with_its_terminal, *[hub_survives] * ("hub" in sys.argv[2:])))
+    sys.exit(perform(ConfiguredNodes(sys.argv[1]), lines_have_timestamps,
+                     journal_gets_no_timestamps, broken_outputs, nobody_reads, last_lines_get_out,
+                     node_outlives_its_terminal, dev_ends_only_with_its_terminal,
+                     *[hub_survives] * ("hub" in sys.argv[2:])))

@@ -9,9 +9,9 @@ import hashlib
 import os
 import re
 import socket
-import subprocess
 import sys
 
+from harness.dev import Dev
 from harness.file_cluster import FileCluster
 from harness.nodes import perform
 from harness.ports import free_port
@@ -98,10 +98,8 @@ def function_in_transaction_is_named(cluster):
 def dev_names_start_and_end(cluster):
     """`annulus dev` names a script while it runs and when it ends, and the metric outlasts it."""
     cluster.name, cluster.port = "dev", free_port()
-    with open(cluster.log("dev"), "w") as log:
-        cluster.running["dev"] = subprocess.Popen(
-            [cluster.annulus, "dev", "--port", str(cluster.port), "--replicas", "1",
-             "--runtime", cluster.directory], stdout=log, stderr=log)
+    cluster.running["dev"] = Dev(cluster.annulus, "--replicas", "1", "--runtime", cluster.directory,
+                                 port=cluster.port, log=cluster.log("dev"))
     cluster.send()
     script = "for i = 1, tonumber(ARGV[1]) do end"
     named = f"EVAL of script {hashlib.sha1(script.encode()).hexdigest()} at instance "

@@ -9,18 +9,18 @@ import json
 import re
 import signal
 import socket
-import struct
 import subprocess
 import sys
 import time
 
-from cluster.configuration.identity import GREETING_ANSWER
-from harness.nodes import Nodes, perform
+from harness.nodes import ConfiguredNodes, perform
+from harness.process import Process
+from harness.wire import GREETING_ANSWER, frame_of_version
 
 TIME = r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ"
 
 
-class Cluster(Nodes):
+class Cluster(ConfiguredNodes):
     def elsewhere(self):
         """The file as it lies on a machine that runs no node: no telemetry socket is there."""
         path = self.directory / "elsewhere.toml"
@@ -29,7 +29,7 @@ class Cluster(Nodes):
                                      f'runtime = "{self.directory}/none"'))
         return path
 
-    def report(self, code):
+    def report_from_elsewhere(self, code):
         """Within little more than a second, whoever is silent."""
         begun = time.monotonic()
         told = subprocess.run([self.annulus, "cluster", "status", "--json", "--check", "--config",
@@ -43,7 +43,7 @@ class Cluster(Nodes):
         until = time.monotonic() + seconds
         while True:
             try:
-                told = self.report(code)
+                told = self.report_from_elsewhere(code)
                 if what(told):
                     return told
                 problem = told
@@ -133,17 +133,16 @@ def other_release(cluster):
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as stranger:
         stranger.bind(("127.0.0.1", cluster.ports["replica2"]))
         stranger.settimeout(20)
-        asks = subprocess.Popen([cluster.annulus, "cluster", "status", "--config",
-                                 str(cluster.elsewhere())], stdout=subprocess.PIPE, text=True)
+        asks = Process([cluster.annulus, "cluster", "status", "--config", cluster.elsewhere()],
+                       stderr=None)
         while asks.poll() is None:
             stranger.settimeout(0.05)
             try:
                 _, whom = stranger.recvfrom(2_000)
             except socket.timeout:
                 continue
-            stranger.sendto(struct.pack("<IBB", 0x554e4e41, 99, GREETING_ANSWER).ljust(200, b"\0"),
-                            whom)
-        told = asks.communicate()[0]
+            stranger.sendto(frame_of_version(99, GREETING_ANSWER), whom)
+        told = asks.output()
     assert re.search("replica2 uses wire version 99, but this release uses [0-9]", told), told
 
 

@@ -10,32 +10,23 @@ import re
 import subprocess
 import sys
 
+from harness.config import WITHOUT_PROXY
 from harness.namespaces import in_namespace
-from harness.nodes import Nodes, perform
+from harness.nodes import ConfiguredNodes, perform
 from harness.waiting import eventually
 
 
-class Switched(Nodes):
+class Switched(ConfiguredNodes):
     """Node k runs in namespace k. The last namespace is the operator's machine."""
 
-    def configure(self, name, cluster=0x1234, limits=""):
-        text = (f'[cluster]\nid = {cluster}\ngroup = "239.10.0.9:4100"\n'
-                f'[process]\nruntime = "{self.directory}"\n')
-        for number, node in enumerate(self.ports, 1):
-            text += (f'[[{node[:-1]}s]]\nname = "{node}"\nid = {number}\n'
-                     f'address = "10.77.0.{number}:4000"\n')
-        self.path(name).write_text(text)
+    def __init__(self, annulus):
+        super().__init__(annulus, (), dissemination=None, group="239.10.0.9:4100")
+        for number, name in enumerate(WITHOUT_PROXY, 1):
+            self.config.add_node(name, f"10.77.0.{number}", 4000)
+        self.configure_all()
 
-    def start(self, name, *options):
-        with open(self.log(name), "w") as log:
-            self.running[name] = subprocess.Popen(
-                [*in_namespace(list(self.ports).index(name) + 1), self.annulus, "node", "--config",
-                 str(self.path(name)), "--name", name, *options], stdout=log, stderr=log)
-
-    def check(self):
-        return subprocess.run([*in_namespace(6), self.annulus, "cluster", "status", "--check",
-                               "--config", str(self.path("acceptor1"))],
-                              capture_output=True, text=True, timeout=60)
+    def on(self, name):
+        return in_namespace([*WITHOUT_PROXY, "admin"].index(name) + 1)
 
 
 def pass_multicast(setting, *ports):
@@ -46,7 +37,7 @@ def pass_multicast(setting, *ports):
 
 def says(cluster, code, pattern):
     def look():
-        told = cluster.check()
+        told = cluster.cluster_command("status", "--check")
         print(told.stdout, flush=True)
         return told.returncode == code and re.search(pattern, told.stdout, re.S)
     eventually(f"--check exits with {code} and prints '{pattern}'", look)

@@ -7,11 +7,10 @@ Usage: memif_hub_test.py ANNULUS DPDK_PEER
 
 import os
 import shutil
-import signal
 import subprocess
 import sys
-import tempfile
 
+from harness.process import kill, workspace
 from peers import Hub, Peer, eventually, settled, unprivileged
 
 GROUP = "239.77.0.1:4100"
@@ -19,24 +18,12 @@ ANNULUS, PEER = sys.argv[1:3]
 
 
 class Cluster:
-    """A hub and three peers, gone at the end whatever happens."""
+    """A hub and three peers."""
 
     def __init__(self, directory, options, mtu):
         self.directory, self.options, self.mtu = directory, options, mtu
-        self.hub, self.started = None, []
-
-    def __enter__(self):
-        try:
-            self.start()
-        except BaseException:
-            self.__exit__()
-            raise
-        return self
-
-    def start(self):
         self.hub = Hub(ANNULUS, self.directory, 3, "--mtu", str(self.mtu), "--seed", "7",
                        **self.options)
-        self.started.append(self.hub)
         self.hub.await_ready()
         self.peers = [self.peer(k) for k in (1, 2, 3)]
         a, b, c = self.peers
@@ -46,12 +33,7 @@ class Cluster:
     def peer(self, k):
         device = f"net_memif0,role=client,socket={self.directory}/{k}.sock"
         peer = Peer(PEER, device, f"10.77.0.{k}:4000", self.mtu, GROUP, **self.options)
-        self.started.append(peer)
         return peer.await_ready()
-
-    def __exit__(self, *_):
-        for process in self.started:
-            process.end()
 
 
 def gained(peer, sender, action, least=0):
@@ -134,7 +116,7 @@ def stock_telemetry_client(cluster):
         print("dpdk-telemetry.py is not installed (dpdk-dev): telemetry is not tested")
         return
     peer = cluster.peers[0]
-    prefix = f"annulus_peer_{peer.popen.pid}"
+    prefix = f"annulus_peer_{peer.pid}"
     asked = "/annulus/counters\n/annulus/counters,peer/transport\n/annulus/latency\n"
     told = subprocess.run([client, "-f", prefix], input=asked, capture_output=True, text=True,
                           check=True, timeout=30, **cluster.options).stdout
@@ -145,8 +127,7 @@ def stock_telemetry_client(cluster):
 
 def killed_client_resumes(cluster):
     a, b, _ = cluster.peers
-    b.popen.send_signal(signal.SIGKILL)
-    b.popen.wait()
+    kill(b)
     a.send(b.address, 100, 100)
     b = cluster.peers[1] = cluster.peer(2)
     a.meet(b)
@@ -156,14 +137,13 @@ def killed_client_resumes(cluster):
 
 def replaced_hub_is_found(cluster):
     a, b, _ = cluster.peers
-    cluster.hub.kill()  # leaves its sockets behind
+    kill(cluster.hub)  # leaves its sockets behind
     assert os.path.exists(f"{cluster.directory}/1.sock")
     cluster.hub = Hub(ANNULUS, cluster.directory, 3, **cluster.options)
-    cluster.started.append(cluster.hub)
     cluster.hub.await_ready()
     a.meet(b)
     deliver(a, b, b.address, 100, 100)
-    assert cluster.hub.stop() == 0
+    assert cluster.hub.stop(20) == 0
     eventually("sockets are removed", lambda: not os.path.exists(f"{cluster.directory}/1.sock"))
     assert not os.path.exists(f"{cluster.directory}/control.sock")
 
@@ -171,13 +151,14 @@ def replaced_hub_is_found(cluster):
 def main():
     options = unprivileged(PEER)
     for mtu in (1500, 9000):
-        with tempfile.TemporaryDirectory() as directory:
+        with workspace() as directory:
             os.chmod(directory, 0o777)
-            with Cluster(directory, options, mtu) as cluster:
-                for step in (whole_frames, injected_faults, partitions, stock_telemetry_client,
-                             killed_client_resumes, replaced_hub_is_found):
-                    step(cluster)
-                    print(f"mtu {mtu}: {step.__name__} ok", flush=True)
+            cluster = Cluster(directory, options, mtu)
+            for step in (whole_frames, injected_faults, partitions, stock_telemetry_client,
+                         killed_client_resumes, replaced_hub_is_found):
+                step(cluster)
+                print(f"mtu {mtu}: {step.__name__} ok", flush=True)
+            kill(*cluster.peers)
 
 
 if __name__ == "__main__":

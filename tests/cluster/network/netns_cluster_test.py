@@ -9,13 +9,13 @@ Usage: netns_cluster_test.py ANNULUS (af_packet|af_xdp)     (under netns.sh --ke
 import random
 import subprocess
 import sys
-import tempfile
 import time
-from pathlib import Path
 
+from harness.config import Config
 from harness.namespaces import DEVICES, in_namespace, kernel_has_xdp
+from harness.nodes import Nodes, perform
 from harness.redis_clients import RedisClients, expect, require_clients
-from harness.telemetry import replicas_agree, show_logs, snapshots
+from harness.telemetry import replicas_agree, snapshots
 from peers import eventually
 
 MTU = 1500
@@ -25,52 +25,37 @@ NODES = ["acceptor1", "acceptor2", "acceptor3", "replica1", "replica2", "proxy1"
 BY_KERNEL = "proxy2"
 
 
-def configuration(driver, directory, cluster):
+def configuration(driver, directory, cluster_id):
     """The nodes' file, or with driver None the same cluster for a process with kernel sockets."""
-    lines = ["[cluster]", f"id = {cluster}", f'transport = "{"dpdk" if driver else "udp"}"',
-             f"mtu = {MTU}", 'group = "239.77.0.1:4100"']
-    for number, name in enumerate(NODES, 1):
-        kind = name[:-1]
-        table = "proxies" if kind == "proxy" else kind + "s"
-        if kind == "proxy" and (name == BY_KERNEL) == bool(driver):
-            continue
-        lines += [f"[[{table}]]", f'name = "{name}"', f"id = {number}",
-                  f'address = "10.77.0.{number}:4000"']
-        if kind == "proxy":
-            lines.append(f'listen = "127.0.0.1:{REDIS_PORT}"')
-        if driver:
-            lines.append(f'device = "{DEVICES[driver, MTU]}"')
     # Each node has an address, but not a machine, of its own: they share its cores.
-    lines += ["[process]", 'idle = "yield"', f'runtime = "{directory}"', ""]
-    path = directory / ("nodes.toml" if driver else "kernel.toml")
-    path.write_text("\n".join(lines), encoding="ascii")
-    return path
+    config = Config(directory, process={"idle": "yield"}, id=cluster_id, dissemination=None,
+                    transport="dpdk" if driver else "udp", mtu=MTU, group="239.77.0.1:4100")
+    for number, name in enumerate(NODES, 1):
+        is_proxy = name.startswith("proxy")
+        if not (is_proxy and (name == BY_KERNEL) == bool(driver)):
+            config.add_node(name, f"10.77.0.{number}", 4000, id=number,
+                            listen=f"127.0.0.1:{REDIS_PORT}" if is_proxy else None,
+                            device=DEVICES[driver, MTU] if driver else None)
+    return config.text()
 
 
-class Cluster:
-    """The processes; gone at the end whatever happens."""
+class Cluster(Nodes):
+    def __init__(self, annulus, driver):
+        super().__init__(annulus)
+        cluster_id = random.getrandbits(62) | 1
+        for name, its_driver in (("acceptor1", driver), (BY_KERNEL, None)):
+            self.path(name).write_text(configuration(its_driver, self.directory, cluster_id))
+            self.run("config", "check", self.path(name))
 
-    def __init__(self, annulus, driver, directory):
-        self.annulus, self.directory, self.running = annulus, directory, {}
-        identity = random.getrandbits(62) | 1
-        nodes = configuration(driver, directory, identity)
-        kernel = configuration(None, directory, identity)
-        for file in (nodes, kernel):
-            subprocess.run([annulus, "config", "check", str(file)], check=True, timeout=30)
-        self.files = {name: kernel if name == BY_KERNEL else nodes for name in NODES}
+    def path(self, name):
+        return self.directory / ("kernel.toml" if name == BY_KERNEL else "nodes.toml")
 
-    def start(self, name):
-        command = [self.annulus, "proxy" if name.startswith("proxy") else "node", "--config",
-                   str(self.files[name]), "--name", name]
-        if name.startswith("acceptor"):
-            command.append("--bootstrap")
-        with open(self.directory / f"{name}.log", "ab") as log:
-            self.running[name] = subprocess.Popen(
-                [*in_namespace(NODES.index(name) + 1), *command], stdout=log, stderr=log)
+    def on(self, name):
+        return in_namespace(NODES.index(name) + 1)
 
     def clients(self, name):
         """Clients of a proxy that serves."""
-        prefix = in_namespace(NODES.index(name) + 1)
+        prefix = self.on(name)
         clients = RedisClients(REDIS_PORT, prefix)
 
         def served():
@@ -80,28 +65,12 @@ class Cluster:
         eventually(f"{name} serves", served, 60)
         return clients
 
-    def kill(self, name):
-        process = self.running.pop(name)
-        process.kill()
-        process.wait()
-
-    def stop(self):
-        """Ends all; each says that it ended well."""
-        for process in self.running.values():
-            process.terminate()
-        for name, process in self.running.items():
-            assert process.wait(timeout=30) == 0, f"{name} ended with {process.returncode}"
-        self.running.clear()
-
-    def end(self):
-        for process in self.running.values():
-            process.kill()
-            process.wait()
-
 
 def exercise(cluster):
+    """Both proxies serve, also without an acceptor, and every process ends cleanly."""
     for name in NODES:
-        cluster.start(name)
+        cluster.start(name, *["--bootstrap"] * name.startswith("acceptor"),
+                      subcommand="proxy" if name.startswith("proxy") else "node")
     clients = cluster.clients("proxy1")
     clients.commands_work()
     print("redis-cli through the proxy with a DPDK port: ok", flush=True)
@@ -124,7 +93,10 @@ def exercise(cluster):
         expect(clients.cli("SET", f"after{i}", str(i)), "OK")
     expect(kernel.cli("GET", "after19"), "19")
     print(f"20 writes after an acceptor's death: {time.monotonic() - started:.2f} s", flush=True)
+    processes = dict(cluster.running)
     cluster.stop()
+    for name, process in processes.items():
+        assert process.returncode == 0, f"{name} ended with {process.returncode}"
 
 
 def main():
@@ -133,16 +105,7 @@ def main():
     if driver == "af_xdp" and not kernel_has_xdp():
         print("this kernel has no AF_XDP sockets")
         return 77
-    with tempfile.TemporaryDirectory(prefix="annulus-") as name:
-        cluster = Cluster(annulus, driver, Path(name))
-        try:
-            exercise(cluster)
-        except BaseException:
-            show_logs(cluster.directory)
-            raise
-        finally:
-            cluster.end()
-    return 0
+    return perform(Cluster(annulus, driver), exercise)
 
 
 if __name__ == "__main__":

@@ -9,6 +9,7 @@ import sys
 import time
 
 from harness import waiting
+from harness.process import Process
 
 # A test that is stopped still ends what it started.
 signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
@@ -19,18 +20,18 @@ def eventually(what, condition, seconds=20):
     return waiting.eventually(what, condition, seconds)
 
 
-class Process:
-    """A program that prints `ready` when it serves."""
+class PipedProcess(Process):
+    """A program that the test talks to line by line, and that prints `ready` when it serves."""
 
     def __init__(self, command, **options):
-        self.popen = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE,
-                                      text=True, bufsize=1, **options)
+        super().__init__(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=None,
+                         text=True, bufsize=1, **options)
 
     def line(self, seconds=20):
-        readable, _, _ = select.select([self.popen.stdout], [], [], seconds)
-        assert readable, f"{self.popen.args}: silent for {seconds} s"
-        text = self.popen.stdout.readline().strip()
-        assert text, f"{self.popen.args}: ended with {self.popen.wait()}"
+        readable, _, _ = select.select([self.stdout], [], [], seconds)
+        assert readable, f"{self.args}: silent for {seconds} s"
+        text = self.stdout.readline().strip()
+        assert text, f"{self.args}: ended with {self.wait()}"
         return text
 
     def await_ready(self):
@@ -38,31 +39,15 @@ class Process:
         assert text == "ready", f"'{text}' in the place of 'ready'"
         return self
 
-    def kill(self):
-        self.popen.kill()
-        self.popen.wait()
 
-    def stop(self):
-        """Asks the program to end and returns its exit status."""
-        self.popen.send_signal(signal.SIGTERM)
-        return self.popen.wait(timeout=20)
-
-    def end(self):
-        """Whatever happened before: nothing is left running."""
-        if self.popen.poll() is None:
-            self.kill()
-        self.popen.stdin.close()
-        self.popen.stdout.close()
-
-
-class Peer(Process):
+class Peer(PipedProcess):
     def __init__(self, program, device, address, mtu=1500, multicast=None, prefix=(), **options):
         self.address = address
         command = [*prefix, program, "--device", device, "--address", address, "--mtu", str(mtu)]
         super().__init__(command + (["--group", multicast] if multicast else []), **options)
 
     def tell(self, line):
-        self.popen.stdin.write(line + "\n")
+        self.stdin.write(line + "\n")
 
     def report(self):
         self.tell("report")
@@ -88,7 +73,7 @@ class Peer(Process):
         settled(other, self)  # the last ones are not to be counted with what is sent next
 
 
-class Hub(Process):
+class Hub(PipedProcess):
     def __init__(self, program, directory, ports, *arguments, **options):
         self.program, self.directory, self.options = program, directory, options
         super().__init__([program, "hub", "--dir", directory, "--ports", str(ports), *arguments],

@@ -5,14 +5,12 @@ import re
 import shlex
 import shutil
 import socket
-import subprocess
-import tempfile
 import threading
-from pathlib import Path
 
 from harness import ROOT
 from harness.nodes import Nodes
 from harness.page import Page
+from harness.process import run
 from harness.redis_clients import expect
 from harness.telemetry import ask, counter, gauge
 from harness.waiting import eventually
@@ -25,8 +23,7 @@ class SecretCluster(Nodes):
     """`text` is the configuration. The machine "admin" runs no node."""
 
     def __init__(self, annulus, text):
-        self.annulus, self.running = str(Path(annulus).resolve()), {}
-        self.directory = Path(tempfile.mkdtemp(prefix="annulus-"))
+        super().__init__(annulus)
         self.text = f'{text}\n[process]\nruntime = "{self.directory}"\nidle = "sleep"\n'
         self.nodes = {name: re.findall(r'"(\w+)"', nodes) for name, nodes in
                       re.findall(r'name = "(server\d)"\nnodes = (.*)', text)}
@@ -47,22 +44,9 @@ class SecretCluster(Nodes):
     def copy_secret(self, machine):
         shutil.copy(self.secret("admin"), self.secret(machine))
 
-    def on(self, machine):
-        """What starts a program on that machine."""
-        return []
-
-    def start(self, name, *options):
-        with open(self.log(name), "w") as log:
-            self.running[name] = subprocess.Popen(
-                [*self.on(name), self.annulus, "node", "--config", self.path(name), "--name", name,
-                 *options], stdout=log, stderr=log)
-
     def type(self, command, machine="admin", status=0):
-        done = subprocess.run([*self.on(machine), self.annulus, *shlex.split(command)[1:]],
-                              cwd=self.directory / machine, capture_output=True, text=True,
-                              timeout=120)
-        assert status in (None, done.returncode), done
-        return done.stdout + done.stderr
+        return run(*self.on(machine), self.annulus, *shlex.split(command)[1:], code=status,
+                   cwd=self.directory / machine)
 
     def stranger(self, text, own_key=False):
         """A machine with another configuration, and with the cluster's secret or its own."""

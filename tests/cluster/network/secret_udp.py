@@ -7,7 +7,6 @@ usage: secret_udp.py ANNULUS KV_CLIENT
 
 import re
 import socket
-import struct
 import subprocess
 import sys
 import tomllib
@@ -17,12 +16,12 @@ from harness.nodes import perform
 from harness.redis_clients import RedisClients, expect, require_clients
 from harness.telemetry import ask
 from harness.waiting import eventually
+from harness.wire import GREETING_ANSWER, frame_of_version
 from secret_cluster import (PAGE, SERVERS, SecretCluster, backup_needs_the_secret,
                             key_is_rotated_under_load, servers_start)
 
 SECRET_LINE = r"(?m)^secret_file = .*\n"
 STATUS = "annulus cluster status --config cluster.toml"
-GREETING_ANSWER = 25
 
 
 class Loopback(SecretCluster):
@@ -34,7 +33,7 @@ class Loopback(SecretCluster):
     def connect(self):
         return socket.create_connection(("127.0.0.1", int(self.clients.port)), timeout=100)
 
-    def restart(self, server, text):
+    def restart_with(self, server, text):
         self.kill(server)
         self.path(server).write_text(text)
         self.start(server)
@@ -77,7 +76,7 @@ def other_release_is_told(cluster):
     host, port = tomllib.loads(cluster.text)["acceptors"][0]["address"].split(":")
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as other:
         other.settimeout(30)
-        other.sendto(struct.pack("<IBB", 0x554e4e41, 7, 1).ljust(200, b"\0"), (host, int(port)))
+        other.sendto(frame_of_version(7), (host, int(port)))
         answer = other.recv(2000)
     assert len(answer) >= 80 and answer[:4] == b"ANNU" and answer[5] == GREETING_ANSWER, answer
     cluster.said("server1", f"uses wire version 7, but this release uses {answer[4]}")
@@ -106,7 +105,7 @@ def damaged_file_changes_nothing(cluster):
 
 def server_without_the_secret_stays_out(cluster):
     """Both sides say so, and the others serve."""
-    cluster.restart("server2", re.sub(SECRET_LINE, "", cluster.text))
+    cluster.restart_with("server2", re.sub(SECRET_LINE, "", cluster.text))
     cluster.said("server2", "has a cluster secret, but this process has none")
     eventually("server1 names acceptor2", lambda: re.search(
         "acceptor2 at .* has no cluster secret", cluster.log("server1").read_text()))
@@ -116,7 +115,7 @@ def server_without_the_secret_stays_out(cluster):
 def encryption_is_turned_on(cluster):
     """A rolling restart does it."""
     for server in ("server2", "server1", "server3"):
-        cluster.restart(server, re.sub(SECRET_LINE, PAGE.file("Setting up"), cluster.text))
+        cluster.restart_with(server, re.sub(SECRET_LINE, PAGE.file("Setting up"), cluster.text))
         cluster.said(server, "\nready\n", seconds=100)
         cluster.is_healthy()
     assert cluster.count("server2", "accepted_unencrypted") > 0

@@ -9,14 +9,13 @@ import itertools
 import os
 import signal
 import sys
-import tempfile
 
+from harness.process import kill, workspace
 from peers import Hub, Peer, eventually, settled, unprivileged
 
 ANNULUS, PEER = sys.argv[1:3]
 GROUP = "239.77.0.1:4100"
 OPTIONS = unprivileged(PEER)
-STARTED = []
 
 
 def exchange(a, b, mtu):
@@ -34,9 +33,9 @@ def exchange(a, b, mtu):
 
 def outlast_a_standstill(a, b, between):
     """Frames that nobody takes fill the ring: they come back once somebody does."""
-    between.popen.send_signal(signal.SIGSTOP)
+    between.send_signal(signal.SIGSTOP)
     a.send(b.address, 3000, 1000)
-    between.popen.send_signal(signal.SIGCONT)
+    between.send_signal(signal.SIGCONT)
     settled(b, a)
     a.meet(b)
 
@@ -52,7 +51,6 @@ def virtio(directory, _, peer):
 
 def memif(directory, mtu, peer):
     hub = Hub(ANNULUS, directory, 2, "--mtu", str(mtu), **OPTIONS)
-    STARTED.append(hub)
     hub.await_ready()
     a, b = (peer(k, f"net_memif0,role=client,socket={directory}/{k}.sock,zero-copy=yes")
             for k in (1, 2))
@@ -61,23 +59,19 @@ def memif(directory, mtu, peer):
 
 def run(join, mtu, directory):
     def peer(k, device):
-        STARTED.append(Peer(PEER, device, f"10.77.0.{k}:4000", mtu, GROUP, **OPTIONS))
-        return STARTED[-1]
+        return Peer(PEER, device, f"10.77.0.{k}:4000", mtu, GROUP, **OPTIONS)
     a, b, between = join(directory, mtu, peer)
     exchange(a, b, mtu)
     outlast_a_standstill(a, b, between)
+    kill(a, b, between)
     print(f"{join.__name__} mtu {mtu}: ok", flush=True)
 
 
 def main():
     for join, mtu in itertools.product((virtio, memif), (1500, 9000)):
-        with tempfile.TemporaryDirectory() as directory:
+        with workspace() as directory:
             os.chmod(directory, 0o777)
-            try:
-                run(join, mtu, directory)
-            finally:
-                while STARTED:
-                    STARTED.pop().end()
+            run(join, mtu, directory)
 
 
 if __name__ == "__main__":

@@ -13,6 +13,7 @@ import subprocess
 import sys
 
 from harness.namespaces import DEVICES, in_namespace, kernel_has_xdp
+from harness.process import kill
 from peers import Peer, eventually
 
 GROUP = "239.77.0.1:4100"
@@ -158,8 +159,7 @@ def main():
         refuses_bad_checksums(a)
         print(f"{driver} mtu {mtu}: ok", flush=True)
     finally:
-        for process in started:
-            process.end()
+        kill(*started)
 
 
 if __name__ == "__main__":

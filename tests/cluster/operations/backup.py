@@ -24,11 +24,11 @@ from pathlib import Path
 
 import redis
 
-from cluster.membership.move import UNSURE
 from harness import ROOT
+from harness.config import Config, Literal
 from harness.nodes import Nodes, perform
 from harness.page import Page
-from harness.ports import free_port
+from harness.redis_clients import UNSURE
 from harness.waiting import eventually
 
 PAGE = Page(ROOT, "docs/operating/backup.md")
@@ -44,38 +44,31 @@ class Site(Nodes):
     has the proxy."""
 
     def __init__(self, run, name, cluster_id, durability, layout):
-        self.annulus, self.running, self.disk = run.annulus, {}, durability == "disk"
-        self.directory, self.backup = run.directory / name, run.backup
+        super().__init__(run.annulus, run.directory / name)
         self.directory.mkdir()
-        self.redis = redis.Redis(port=(listen := free_port()), socket_timeout=60)
+        self.disk, self.memif = durability == "disk", run.transport == "memif"
+        self.backup = run.backup
         self.servers = [f"server{number + 1}" for number in range(len(layout))]
-        self.memif = run.transport == "memif"
-        text = (f'[cluster]\nid = {cluster_id}\ntransport = "{"dpdk" if self.memif else "udp"}"\n'
-                f'dissemination = "fanout"\ndurability = "{durability}"\npartitions = 4\n'
-                'secret_file = "cluster.key"\nencrypt = true\n'
-                f'[process]\nruntime = "{self.directory}"\nidle = "sleep"\n[[services]]\n'
-                'name = "kv"\n[[services]]\nname = "btree"\npartitions_begin = [256, 512, 768]\n')
-        ids, replicas = itertools.count(1), itertools.count(1)
+        config = Config(self.directory, log_mb=32, process={"idle": "sleep"},
+                        id=Literal(cluster_id), transport="dpdk" if self.memif else "udp",
+                        durability=durability, partitions=4, secret_file="cluster.key",
+                        encrypt=True)
+        config.services = [{"name": "kv"}, {"name": "btree", "partitions_begin": [256, 512, 768]}]
+        replicas = itertools.count(1)
         for number, groups in enumerate(layout, 1):
-            nodes = {f"acceptor{number}": "log_mb = 32\n" if self.disk else ""}
-            nodes |= {f"replica{next(replicas)}": f"partitions = {group}\n" for group in groups}
-            nodes |= {"proxy1": f'listen = "127.0.0.1:{listen}"\n'} if number == 1 else {}
-            text += f'[[servers]]\nname = "server{number}"\nnodes = {json.dumps(list(nodes))}\n'
-            if self.memif:
-                text += (f'device = "net_memif0,role=client,id=0,socket={self.directory}/{number}'
-                         f'.sock,socket-abstract=no,mac=02:00:00:00:00:0{number}"\n')
+            nodes = {f"acceptor{number}": None}
+            nodes |= {f"replica{next(replicas)}": group for group in groups}
+            nodes |= {"proxy1": None} if number == 1 else {}
+            device = (f"net_memif0,role=client,id=0,socket={self.directory}/{number}.sock,"
+                      f"socket-abstract=no,mac=02:00:00:00:00:0{number}")
+            config.add_server(f"server{number}", nodes, device if self.memif else None)
             host = f"10.{len(run.sites)}.0.{number}" if self.memif else "127.0.0.1"
-            for node, more in nodes.items():
-                text += (f'[[{"proxies" if node == "proxy1" else node[:-1] + "s"}]]\n{more}'
-                         f'name = "{node}"\nid = {next(ids)}\naddress = "{host}:{free_port()}"\n')
-                if self.disk and node != "proxy1":
-                    text += f'directory = "{self.directory}/{node}"\n'
-        self.path().write_text(text)
+            for node, partitions in nodes.items():
+                config.add_node(node, host, partitions=partitions)
+        self.file.write_text(config.text())
+        self.redis = redis.Redis(port=config.redis_ports["proxy1"], socket_timeout=60)
         self.type("annulus keygen cluster.key")
         run.sites.append(self)
-
-    def path(self, name=None):
-        return self.directory / "cluster.toml"
 
     def log(self, name):
         return self.directory.with_name(f"{self.directory.name}-{name}.log")
@@ -95,18 +88,16 @@ class Site(Nodes):
         assert told.returncode == status, told
         return told.stdout
 
-    def launch(self, name, command):
-        with open(self.log(name), "w") as log:
-            self.running[name] = subprocess.Popen(self.words(command), cwd=self.directory,
-                                                  stdout=log, stderr=log)
+    def begin(self, name, command):
+        self.launch(name, self.words(command), cwd=self.directory)
 
     def start_all(self, command="annulus node --config cluster.toml --name server1"):
         if self.memif and "hub" not in self.running:
-            self.launch("hub", f"annulus hub --dir {self.directory} --ports {len(self.servers)} "
-                        "--idle sleep")
+            self.begin("hub", f"annulus hub --dir {self.directory} --ports {len(self.servers)} "
+                       "--idle sleep")
             self.said("hub", "ready\n")
         for server in self.servers:
-            self.launch(server, command.replace("server1", server))
+            self.begin(server, command.replace("server1", server))
         for server in self.servers:
             self.said(server, "\nready\n", seconds=120)
         self.redis.connection_pool.disconnect()
@@ -220,7 +211,7 @@ class Run:
 
     def begin_slow_backup(self, rate):
         """Returns the names of its sources once it has begun to copy."""
-        self.old.launch("backup", f"{BACKUP} --max-rate {rate}")
+        self.old.begin("backup", f"{BACKUP} --max-rate {rate}")
         told = self.old.said("backup", "copying", seconds=120)
         return re.search(r"reading instance \d+ from (.*)", told)[1].split(", ")
 
@@ -278,7 +269,7 @@ def second_backup_copies_little(run):
 
 def mistakes_keep_the_backup(run):
     """A wrong file or directory is named, and nothing changes."""
-    before, right = run.files(), run.old.path().read_text()
+    before, right = run.files(), run.old.file.read_text()
     for wrong, named in {right.replace("512, 768", "768, 1024"): "partitions_begin",
                          right.replace(f"id = {OLD_ID}", "id = 5"): "another cluster"}.items():
         (run.old.directory / "wrong.toml").write_text(wrong)
@@ -299,7 +290,7 @@ def small_mtu_is_named(run):
         return
     site = run.old
     (site.directory / "wrong.toml").write_text(
-        site.path().read_text().replace("[cluster]\n", "[cluster]\nmtu = 9000\n"))
+        site.file.read_text().replace("[cluster]\n", "[cluster]\nmtu = 9000\n"))
     told = subprocess.run([*isolated, *site.words(BACKUP.replace("cluster.toml", "wrong.toml"))],
                           cwd=site.directory, text=True, capture_output=True, timeout=200,
                           check=False)
@@ -311,7 +302,7 @@ def secret_is_needed(run):
     """Without the cluster's secret, or with another one, nothing can be read."""
     site, before = run.old, run.files()
     site.type("annulus keygen other.key")
-    right = site.path().read_text()
+    right = site.file.read_text()
     for wrong in (right.replace("cluster.key", "other.key"),
                   re.sub(r"(secret_file|encrypt) = .*", "", right)):
         (site.directory / "wrong.toml").write_text(wrong)
@@ -403,16 +394,16 @@ def damage_is_refused(run):
 
 def mistakes_in_a_restore_are_named(run):
     """An id of the old cluster or of another backup, other settings, and an empty start."""
-    site, right = run.new, run.new.path().read_text()
+    site, right = run.new, run.new.file.read_text()
     restore = site.restore_command()
     joined = re.sub(r"partitions = \[[0-3, ]*]", "partitions = [0, 1, 2, 3]", right)
     for wrong, named in {re.sub(r"id = 0x\w+", f"id = {OLD_ID}", right): "set id = 0x",
                          right.replace("512, 768", "768, 1024"): "partitions_begin = [ 256 512",
                          right + "[limits]\nsessions = 1024\n": "sessions = 131072",
                          joined: "one group of the backup (0-1, 2-3)"}.items():
-        site.path().write_text(wrong)
+        site.file.write_text(wrong)
         assert named in site.type(restore, 1), named
-    site.path().write_text(right)
+    site.file.write_text(right)
     other = restore.replace("/var/backups/annulus", str(run.directory / "first"))
     assert "belongs to another backup" in site.type(other, 1)
     assert "--bootstrap creates an empty cluster" in site.type(
@@ -440,11 +431,11 @@ def one_server_is_not_restored_again(run):
     site.kill("server3")
     command = site.restore_command().replace("server1", "server3")
     if not site.disk:
-        site.launch("server3", command)
+        site.begin("server3", command)
         site.said("server3", "--restore is ignored", "\nready\n", seconds=120)
         site.settle()
         return
-    (site.directory / "empty.toml").write_text(site.path().read_text().replace(
+    (site.directory / "empty.toml").write_text(site.file.read_text().replace(
         f'directory = "{site.directory}/', f'directory = "{site.directory}/empty/'))
     assert "--join" in site.type(command.replace("cluster.toml", "empty.toml"), 1)
     assert not (site.directory / "empty").exists()
@@ -456,14 +447,14 @@ def old_nodes_are_refused(run):
     site = run.new
     site.kill("server3")
     (site.directory / "old.toml").write_text(
-        re.sub(r"id = 0x\w+", f"id = {OLD_ID}", site.path().read_text()).replace(
+        re.sub(r"id = 0x\w+", f"id = {OLD_ID}", site.file.read_text()).replace(
             f"{site.directory}/acceptor3", f"{site.directory}/stranger").replace(
             f"{site.directory}/replica4", f"{site.directory}/stranger4"))
-    site.launch("server3", "annulus node --config old.toml --name server3 --bootstrap")
+    site.begin("server3", "annulus node --config old.toml --name server3 --bootstrap")
     site.said("server1", "belongs to cluster", "they ignore each other's messages")
     site.kill("server3")
     if site.disk:
-        (site.directory / "old.toml").write_text(site.path().read_text().replace(
+        (site.directory / "old.toml").write_text(site.file.read_text().replace(
             f"{site.directory}/acceptor3", f"{run.old.directory}/acceptor3"))
         assert "the log was written by" in site.type(
             "annulus node --config old.toml --name acceptor3", 1)

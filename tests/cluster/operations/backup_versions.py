@@ -45,8 +45,8 @@ def back_up_and_discard(cluster):
     for number in SERVERS:
         shutil.rmtree(cluster.data(number), ignore_errors=True)
     new_id = re.search(r"id = 0x\w+", cluster.told("annulus backup verify backup"))[0]
-    cluster.path("all").write_text(
-        re.sub(r"id = \w+", new_id, cluster.path("all").read_text(), count=1))
+    cluster.file.write_text(
+        re.sub(r"id = \w+", new_id, cluster.file.read_text(), count=1))
     verb = "restore --from" if cluster.disk else "node --restore"
     return f"annulus {verb} backup --config cluster.toml --name server1"
 

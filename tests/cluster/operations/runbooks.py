@@ -12,7 +12,6 @@ import shlex
 import shutil
 import subprocess
 import sys
-import tempfile
 import textwrap
 import tomllib
 from pathlib import Path
@@ -22,6 +21,7 @@ from harness.example_file import EXAMPLE, on_loopback, without
 from harness.nodes import Nodes, perform
 from harness.page import Page
 from harness.ports import free_port
+from harness.process import stop
 from harness.redis_clients import RedisClients, expect, require_clients
 from harness.waiting import eventually
 
@@ -51,17 +51,13 @@ class Servers(Nodes):
     FILES, and free ports on loopback."""
 
     def __init__(self, annulus):
-        self.annulus, self.running = annulus, {}
-        self.directory = Path(tempfile.mkdtemp(prefix="annulus-"))
+        super().__init__(annulus)
         self.clients, self.writes = {}, 0
         head, *servers = re.split(r"(?=\[\[servers]])", EXAMPLE.replace("# tls_", "tls_"))
-        self.path("all").write_text(
+        self.file.write_text(
             f'{on_loopback(head)}[process]\nruntime = "{self.directory}"\nidle = "sleep"\n')
         for number, tables in enumerate(servers, 1):
             self.add_tables(number, tables)
-
-    def path(self, name):
-        return self.directory / "cluster.toml"
 
     def data(self, number):
         return self.directory / f"data{number}"
@@ -75,7 +71,7 @@ class Servers(Nodes):
         self.clients[number] = ProtectedClients(port, self.files(1))
         self.data(number).mkdir()
         text = text.replace(DATA, str(self.data(number))).replace(FILES, str(self.files(number)))
-        with open(self.path("all"), "a") as file:
+        with open(self.file, "a") as file:
             file.write(text)
 
     def copy_files(self, number, check):
@@ -95,28 +91,22 @@ class Servers(Nodes):
             words[0] = self.annulus if words[0] == "annulus" else words[0]
             if words[1] == "node":
                 name = words[words.index("--name") + 1]
-                with open(self.log(name), "w") as log:
-                    self.running[name] = subprocess.Popen(words, cwd=self.directory, stdout=log,
-                                                          stderr=log)
+                self.launch(name, words, cwd=self.directory)
             elif "--check" in words:
                 eventually(f"status {status} of {typed}",
-                           lambda: self.run(words).returncode == status)
+                           lambda: self.attempt(words).returncode == status)
             else:
-                done = self.run(words)
+                done = self.attempt(words)
                 assert done.returncode == status, done
                 output = done.stdout + done.stderr
         return output
 
-    def run(self, words):
+    def attempt(self, words):
         return subprocess.run(words, cwd=self.directory, capture_output=True, text=True,
                               timeout=120)
 
     def shut_down(self, *numbers):
-        processes = [self.running.pop(f"server{number}") for number in numbers]
-        for process in processes:
-            process.terminate()
-        for process in processes:
-            process.wait(timeout=120)
+        stop(*[self.running.pop(f"server{number}") for number in numbers], seconds=120)
 
     def serves(self, number):
         """Every earlier write is there, exactly once, and another one succeeds."""
@@ -154,7 +144,7 @@ def first_start(cluster):
     for number in (1, 2, 3):
         inspect = [cluster.annulus, "inspect", "checkpoint",
                    cluster.data(number) / f"replica{number}"]
-        eventually("a checkpoint", lambda: cluster.run(inspect).returncode == 0)
+        eventually("a checkpoint", lambda: cluster.attempt(inspect).returncode == 0)
 
 
 def rolling_restart(cluster):
@@ -204,7 +194,7 @@ def backup_and_restore(cluster):
     cluster.shut_down(1, 2, 3)
     cluster.writes -= 1
     new_id = re.search(r"id = 0x\w+", cluster.type(verify))[0]
-    cluster.path("all").write_text(cluster.path("all").read_text().replace("id = 7311", new_id))
+    cluster.file.write_text(cluster.file.read_text().replace("id = 7311", new_id))
     for number in (1, 2, 3):
         cluster.data(number).rename(cluster.directory / f"old{number}")
     cluster.type(restore, 1, 2, 3)
@@ -245,7 +235,7 @@ def changed_addresses(cluster):
     """All servers go on at other addresses."""
     check_file, start, check = PAGE.commands("Changing addresses")
     cluster.shut_down(1, 2, 3)
-    file = cluster.path("all")
+    file = cluster.file
     file.write_text(re.sub(r'(?<=address = "127.0.0.1:)\d+', lambda _: str(free_port()),
                            file.read_text()))
     cluster.type(check_file, 1, 2, 3)
@@ -260,9 +250,10 @@ def recovered_majority(cluster):
     cluster.serves(1)
     cluster.shut_down(2, 3)
     cluster.shut_down(1)
-    number = re.search(r"--confirm (\d+)", cluster.run([cluster.annulus, *show.split()[1:]]).stdout)
+    plan = cluster.attempt([cluster.annulus, *show.split()[1:]]).stdout
+    number = re.search(r"--confirm (\d+)", plan)
     cluster.type(re.sub(r"--confirm \d+", number[0], confirm))
-    file = cluster.path("all")
+    file = cluster.file
     file.write_text(re.sub(r"id = \w+", f"id = {number[1]}", file.read_text(), count=1))
     cluster.type(empty, 2, 3)
     cluster.type(start)
@@ -278,7 +269,7 @@ def new_address(cluster):
     """A fourth server replaces the third, and then forms a quorum with the second."""
     check_file, start, *replace, check = PAGE.commands("With a new address")
     cluster.shut_down(3)
-    cluster.path("all").write_text(without(cluster.path("all").read_text(), "proxy3"))
+    cluster.file.write_text(without(cluster.file.read_text(), "proxy3"))
     cluster.add_tables(4, NEW_TABLES)
     cluster.copy_files(4, check_file)
     cluster.type(start)

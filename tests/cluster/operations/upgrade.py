@@ -18,9 +18,11 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from harness import ROOT
+from harness.config import table
 from harness.nodes import perform
 from harness.page import Page
 from harness.ports import free_port
+from harness.process import Process, kill
 from harness.redis_clients import RedisClients, expect, require_clients
 from harness.redis_nodes import Client
 from harness.telemetry import states_agree
@@ -55,11 +57,11 @@ class Releases(Servers):
     def __init__(self, program, durability):
         super().__init__(program)
         self.disk, self.proxy, self.writers, self.native = durability == "disk", 1, [], None
-        lines = self.path("all").read_text().replace('"disk"', f'"{durability}"').splitlines(True)
+        lines = self.file.read_text().replace('"disk"', f'"{durability}"').splitlines(True)
         # The writers speak neither TLS nor AUTH, and runbooks.py covers the example's protection.
         lines = [line for line in lines
                  if not line.startswith(("secret_file", "password_file", "tls_"))]
-        self.path("all").write_text("".join(
+        self.file.write_text("".join(
             line + "command_deadline_ms = 60000\n" * line.startswith("listen") for line in lines
             if self.disk or not line.startswith(("directory", "log_mb"))) +
             '[[services]]\nname = "kv"\n[[services]]\nname = "counter"\n')
@@ -75,12 +77,11 @@ class Releases(Servers):
         os.environ.pop("NEXT_RELEASE", None)
 
     def start_native(self):
-        with open(self.log("native"), "w") as log:
-            self.native = subprocess.Popen([self.annulus, "count", self.path("all")],
-                                           stdin=subprocess.PIPE, stdout=log)
+        self.native = Process([self.annulus, "count", self.file], self.log("native"),
+                              stdin=subprocess.PIPE, stderr=None)
 
     def told(self, command, status=0):
-        done = self.run([self.annulus, *command.split()[1:]])
+        done = self.attempt([self.annulus, *command.split()[1:]])
         assert done.returncode == status, done
         return done.stdout + done.stderr
 
@@ -120,7 +121,7 @@ class Releases(Servers):
     def stop(self):
         self.stop_clients()
         if self.native:
-            self.native.kill()
+            kill(self.native)
         super().stop()
 
 
@@ -189,14 +190,13 @@ def the_old_release_stops(cluster):
 
 def the_old_release_cannot_join(cluster):
     """It must not take the place of a replica that works."""
-    tables = cluster.path("all").read_text()
-    cluster.path("all").write_text(
-        f'{tables}[[replicas]]\nname = "late"\nid = 99\njoins = true\n'
-        f'address = "127.0.0.1:{free_port()}"\n' +
-        f'directory = "{cluster.data(4)}"\n' * cluster.disk)
+    tables = cluster.file.read_text()
+    cluster.file.write_text(tables + table(
+        "[[replicas]]", name="late", id=99, joins=True, address=f"127.0.0.1:{free_port()}",
+        directory=cluster.data(4) if cluster.disk else None))
     told = cluster.told(START.replace("server1", "late"), 1)
     assert f"late cannot join, because the cluster uses feature level {NEW}" in told, told
-    cluster.path("all").write_text(tables)
+    cluster.file.write_text(tables)
 
 
 def the_replicas_agree(cluster):

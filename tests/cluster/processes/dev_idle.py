@@ -7,16 +7,13 @@ On a busy machine a polling loop gets little CPU time, too. So the loops' turns 
 which are many thousands a second unless they doze.
 """
 
-import os
 import socket
 import statistics
-import subprocess
 import sys
-import tempfile
 import time
-from pathlib import Path
 
-from harness.ports import free_port
+from harness.dev import Dev
+from harness.process import cpu_seconds, workspace
 from harness.telemetry import snapshots
 
 CPU_SHARE_MAX = 0.2  # of one core, for all processes together
@@ -24,19 +21,13 @@ TURNS_PER_SECOND_MAX = 1_500  # of each core
 FIRST_REPLY_SECONDS_MAX = 0.1
 
 
-def start(annulus, directory, port, options):
+def start(annulus, directory, options):
     files = "--processes" in options or "disk" in options
-    more = ["--dir", directory] * files + ["--runtime", directory] * ("--processes" not in options)
+    more = ["--runtime", directory] * ("--processes" not in options)
     more += ["--log-mb", "16"] * ("disk" in options)
-    dev = subprocess.Popen([annulus, "dev", "--port", str(port), *options, *more],
-                           stdout=subprocess.PIPE, text=True)
-    assert "ready\n" in dev.stdout, "annulus dev has ended"
-    return dev
-
-
-def cpu_seconds(pids):
-    fields = [Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split() for pid in pids]
-    return sum(int(each[11]) + int(each[12]) for each in fields) / os.sysconf("SC_CLK_TCK")
+    # Scripts wait for `ready` on stdout, so stderr is not read here.
+    return Dev(annulus, *options, *more, directory=directory if files else None,
+               stderr=None).wait_until_ready()
 
 
 def turns(annulus, directory):
@@ -78,17 +69,11 @@ def answers_after_a_pause(port):
 
 
 def main():
-    annulus, options, port = sys.argv[1], sys.argv[2:], free_port()
-    with tempfile.TemporaryDirectory(prefix="annulus-") as directory:
-        dev = start(annulus, directory, port, options)
-        try:
-            listed = Path(directory, "pids")
-            children = listed.read_text().split()[1::2] if listed.exists() else []
-            sleeps_while_idle(annulus, directory, {str(dev.pid), *children})
-            answers_after_a_pause(port)
-        finally:
-            dev.terminate()
-            dev.wait(timeout=60)
+    annulus, options = sys.argv[1], sys.argv[2:]
+    with workspace() as directory:
+        dev = start(annulus, directory, options)
+        sleeps_while_idle(annulus, directory, {dev.pid, *dev.pids().values()})
+        answers_after_a_pause(dev.port)
 
 
 if __name__ == "__main__":

@@ -6,29 +6,16 @@ usage: neighbours.py ANNULUS
 """
 
 import os
-import subprocess
 import sys
-import tempfile
 import time
 from pathlib import Path
 
-from harness.ports import free_port
-from harness.redis_clients import RedisClients, require_clients
+from harness.dev import Dev
+from harness.process import Process, workspace
+from harness.redis_clients import require_clients
 from harness.telemetry import counter, snapshots
 
 BUSY = ["sh", "-c", "while :; do :; done"]
-
-
-def start(annulus, port):
-    dev = subprocess.Popen([annulus, "dev", "--idle", "auto", "--port", str(port)],
-                           stdout=subprocess.PIPE, text=True)
-    said = []
-    for line in dev.stdout:
-        said.append(line)
-        if line == "ready\n":
-            return dev
-    dev.wait()
-    raise AssertionError("annulus dev ended: " + "".join(said))
 
 
 def rests(annulus, directory):
@@ -48,28 +35,22 @@ def main():
     require_clients()
     cpus = sorted(os.sched_getaffinity(0))[:2]
     os.sched_setaffinity(0, cpus)  # and of all that is started here
-    running = [subprocess.Popen(BUSY) for _ in cpus]
-    with tempfile.TemporaryDirectory(prefix="annulus-") as directory:
-        os.environ["XDG_RUNTIME_DIR"] = directory
-        try:
-            port = free_port()
-            running.append(start(annulus, port))
-            told = next(Path(directory).rglob("*.sock"))
-            clients = RedisClients(port)
-            clients.commands_work()
-            before = rests(annulus, told.parent)
-            clients.benchmark_works(5_000)
-            for _ in range(100):  # it may have had a core to itself for a while
-                if rests(annulus, told.parent) > before + 100:
-                    break
-                time.sleep(0.1)
-            assert rests(annulus, told.parent) > before + 100, "it polls on cores that others want"
-            allowed = cpus_of_threads(running[-1].pid)
-            assert allowed == {tuple(cpus)}, f"threads are bound to {allowed}, not free on {cpus}"
-        finally:
-            for process in reversed(running):
-                process.terminate()
-                process.wait(timeout=60)
+    with workspace() as directory:
+        for _ in cpus:
+            Process(BUSY)
+        os.environ["XDG_RUNTIME_DIR"] = str(directory)
+        dev = Dev(annulus, "--idle", "auto").wait_until_ready()
+        told = next(directory.rglob("*.sock"))
+        dev.clients.commands_work()
+        before = rests(annulus, told.parent)
+        dev.clients.benchmark_works(5_000)
+        for _ in range(100):  # it may have had a core to itself for a while
+            if rests(annulus, told.parent) > before + 100:
+                break
+            time.sleep(0.1)
+        assert rests(annulus, told.parent) > before + 100, "it polls on cores that others want"
+        allowed = cpus_of_threads(dev.pid)
+        assert allowed == {tuple(cpus)}, f"threads are bound to {allowed}, not free on {cpus}"
     print("served beside busy neighbours: ok")
 
 

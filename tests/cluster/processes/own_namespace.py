@@ -12,7 +12,7 @@ import tempfile
 import tomllib
 from pathlib import Path
 
-from harness.nodes import start_dev
+from harness.dev import Dev
 from harness.waiting import eventually
 
 UNSHARE = ["unshare", "--map-root-user", "--net"]
@@ -35,9 +35,7 @@ def ip(command):
 
 def dev_uses_its_own_loopback(annulus, directory):
     ip(f"link set lo mtu {MTU} up")
-    dev = start_dev(annulus, directory, "--processes")
-    dev.terminate()
-    dev.wait(timeout=60)
+    Dev(annulus, "--processes", directory=directory).wait_until_ready().stop()
     config = tomllib.loads((directory / "cluster.toml").read_text())
     assert config["cluster"]["mtu"] == MTU, config
 

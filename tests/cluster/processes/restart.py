@@ -6,7 +6,7 @@ usage: restart.py ANNULUS
 
 import sys
 
-from harness.nodes import Nodes, perform
+from harness.nodes import ConfiguredNodes, perform
 
 
 def successor(cluster):
@@ -14,7 +14,6 @@ def successor(cluster):
     cluster.bootstrap()
     cluster.said("replica1", "ready\n")
     cluster.running["before"] = cluster.running["replica1"]
-    cluster.log("replica1").unlink()
     cluster.start("replica1")
     cluster.said("replica1", "waits for the process")
     cluster.running["before"].terminate()
@@ -25,7 +24,6 @@ def twice(cluster):
     """Beside one that does not end it is refused, and that one goes on."""
     cluster.said("replica2", "ready\n")
     cluster.running["first"] = cluster.running["replica2"]
-    cluster.log("replica2").unlink()
     cluster.start("replica2")
     cluster.said("replica2", "is in use; stop the process")
     assert cluster.running["replica2"].wait(timeout=30) == 1
@@ -33,4 +31,4 @@ def twice(cluster):
 
 
 if __name__ == "__main__":
-    sys.exit(perform(Nodes(sys.argv[1]), successor, twice))
+    sys.exit(perform(ConfiguredNodes(sys.argv[1]), successor, twice))

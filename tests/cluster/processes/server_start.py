@@ -8,11 +8,8 @@ usage: server_start.py ANNULUS
 import os
 import signal
 import socket
-import subprocess
 import sys
-import tempfile
 import time
-from pathlib import Path
 
 from harness.example_file import small_example_in_memory
 from harness.nodes import Nodes, perform
@@ -23,27 +20,20 @@ DEADLINE_MS = 700
 
 class Example(Nodes):
     def __init__(self, annulus):
-        self.annulus, self.running = annulus, {}
-        self.directory = Path(tempfile.mkdtemp(prefix="annulus-"))
+        super().__init__(annulus)
         text, port = small_example_in_memory()
         self.clients = RedisClients(port)
-        self.path("all").write_text(f"{text}command_deadline_ms = {DEADLINE_MS}\n"
-                                    f'[process]\nruntime = "{self.directory}"\n')
-        subprocess.run([annulus, "keygen", self.directory / "cluster.key"], check=True)
-
-    def path(self, name):
-        return self.directory / "cluster.toml"
+        self.file.write_text(f"{text}command_deadline_ms = {DEADLINE_MS}\n"
+                             f'[process]\nruntime = "{self.directory}"\n')
+        self.run("keygen", self.directory / "cluster.key")
 
     def start_as_service(self, name, *options):
         """Returns when the process has told its service manager that it has started."""
         notify = self.directory / f"{name}.notify"
-        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager, \
-                open(self.log(name), "w") as log:
+        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
             manager.bind(str(notify))
             manager.settimeout(60)
-            self.running[name] = subprocess.Popen(
-                [self.annulus, "node", "--config", self.path(name), "--name", name, *options],
-                stdout=log, stderr=log, env={**os.environ, "NOTIFY_SOCKET": str(notify)})
+            self.start(name, *options, env={**os.environ, "NOTIFY_SOCKET": str(notify)})
             expect(manager.recv(100), b"READY=1")
 
 

@@ -17,10 +17,13 @@ import subprocess
 import sys
 import tempfile
 
-from harness.file_cluster import ACCEPTORS, REPLICAS, FileCluster
+from harness.config import ACCEPTORS, REPLICAS
+from harness.file_cluster import FileCluster
 from harness.nodes import perform
 from harness.ports import free_port
+from harness.process import Process
 from harness.servers import SKIPPED, Connection
+from harness.waiting import eventually
 
 LIMIT_NAMED = "raise the limit of threads (ulimit -u"
 
@@ -28,15 +31,13 @@ LIMIT_NAMED = "raise the limit of threads (ulimit -u"
 def starts_under_every_limit(*command, started="ready\n"):
     """Raises the limit from 1 until the command starts, so that each of its threads is refused."""
     for limit in range(1, 100):
-        with subprocess.Popen(["prlimit", f"--nproc={limit}", *map(str, command)], text=True,
-                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as process:
-            output = ""
-            for line in process.stdout:
-                output += line
-                if started in line:
-                    process.terminate()
-                    assert limit > 3, "the limit does not bind"
-                    return
+        with Process(["prlimit", f"--nproc={limit}", *command]) as process:
+            eventually("it starts or ends",
+                       lambda: process.has_ended() or started in process.output())
+        output = process.output()
+        if started in output:
+            assert limit > 3, "the limit does not bind"
+            return
         assert process.returncode == 1 and LIMIT_NAMED in output, (limit, process, output)
     raise AssertionError(f"{command} never starts")
 

@@ -9,17 +9,16 @@ usage: three_servers.py ANNULUS udp|memif
 import json
 import os
 import re
-import signal
 import socket
-import subprocess
 import sys
-import tempfile
 import tomllib
 import urllib.error
 import urllib.request
 from pathlib import Path
 
-from harness.nodes import Nodes, acceptors_settled, perform, start_dev
+from harness.config import node_table
+from harness.dev import Dev
+from harness.nodes import Nodes, acceptors_settled, perform
 from harness.ports import free_port
 from harness.redis_clients import RedisClients, expect, require_clients
 from harness.telemetry import ask, counter, snapshots
@@ -31,8 +30,8 @@ SERVERS = {"server1": ["acceptor1", "replica1"], "server2": ["acceptor2", "repli
 
 class Servers(Nodes):
     def __init__(self, annulus, transport):
-        self.annulus, self.transport, self.running = annulus, transport, {}
-        self.directory = Path(tempfile.mkdtemp(prefix="annulus-"))
+        super().__init__(annulus)
+        self.transport = transport
         self.clients = RedisClients(free_port())
         self.metrics = free_port()
         self.text = ""
@@ -47,22 +46,19 @@ class Servers(Nodes):
         path.write_text(re.sub(r"^runtime = .*$", own, self.text, flags=re.M))
         return path
 
-    def run(self, machine, *words, code=0):
-        told = subprocess.run([self.annulus, *words, "--config", self.path(machine)], text=True,
-                              capture_output=True, timeout=120)
-        assert told.returncode == code, told
-        return told.stdout + told.stderr
+    def run_on(self, machine, *words, code=0):
+        return self.run(*words, "--config", self.path(machine), code=code)
 
-    def report(self, machine, what, condition):
+    def report_on(self, machine, what, condition):
         def look():
-            told = json.loads(self.run(machine, "cluster", "status", "--json"))
+            told = json.loads(self.run_on(machine, "cluster", "status", "--json"))
             told["standing"] = {node["name"]: node["standing"] for node in told["nodes"]}
             return condition(told) and told
         return eventually(what, look)
 
     def is_healthy(self, machine):
-        return self.report(machine, "the cluster is healthy",
-                           lambda told: told["healthy"] and acceptors_settled(told))
+        return self.report_on(machine, "the cluster is healthy",
+                              lambda told: told["healthy"] and acceptors_settled(told))
 
     def serves(self):
         """It takes a write, and has all earlier ones."""
@@ -76,11 +72,10 @@ class Servers(Nodes):
         first = tomllib.loads(self.text)["acceptors"][list(SERVERS).index(server)]
         self.text = self.text.replace(f'nodes = ["{first["name"]}"',
                                       f'nodes = ["{first["name"]}", "{name}"')
-        self.text += (f'\n[[replicas]]\nname = "{name}"\nid = {number}\njoins = true\n'
-                      f'address = "{first["address"].split(":")[0]}:{free_port()}"\n'
-                      f'directory = "{directory}"\n')
-        self.running[server].terminate()
-        expect(self.running[server].wait(timeout=60), 0)
+        self.text += "\n" + node_table(
+            name, name=name, id=number, joins=True, directory=directory,
+            address=f"{first['address'].split(':')[0]}:{free_port()}")
+        expect(self.running[server].stop(), 0)
         self.start(server)
         self.said(server, f"{name}: waits to be admitted")
 
@@ -88,7 +83,7 @@ class Servers(Nodes):
         """Without an acceptor's telemetry socket, which would tell them too."""
         if self.transport == "udp":
             def members():
-                return json.loads(self.run("elsewhere", "cluster", "status", "--json"))["members"]
+                return self.report_on("elsewhere", "a status", bool)["members"]
         else:
             address = tomllib.loads(self.text)["acceptors"][1]["address"]
 
@@ -104,21 +99,18 @@ class Servers(Nodes):
 
 def dev_runs_three_servers(cluster):
     """`dev --processes` starts three processes, at the MTU that it is given."""
-    dev = start_dev(cluster.annulus, cluster.directory, "--processes", "--transport",
-                    cluster.transport, "--mtu", "9000", "--durability", "disk", "--log-mb", "32",
-                    "--port", cluster.clients.port)
-    try:
-        pids = dict(line.split() for line in (cluster.directory / "pids").read_text().splitlines())
+    with Dev(cluster.annulus, "--processes", "--transport", cluster.transport, "--mtu", "9000",
+             "--durability", "disk", "--log-mb", "32", directory=cluster.directory,
+             port=cluster.clients.port) as dev:
+        pids = dev.wait_until_ready().pids()
         expect(set(pids) - {"hub"}, set(SERVERS))
         found = snapshots(cluster.annulus, cluster.directory, *sum(SERVERS.values(), []))
         for server, nodes in SERVERS.items():
             for node in nodes:
-                expect(found[node]["pid"], int(pids[server]))
+                expect(found[node]["pid"], pids[server])
         cluster.serves()
         assert counter(found["acceptor1"], "stage.worker", "turns") == 0, "that is replica1's"
-    finally:
-        dev.send_signal(signal.SIGINT)
-        dev.communicate(timeout=60)
+        dev.interrupt()
     cluster.text = (cluster.directory / "cluster.toml").read_text()
     expect(tomllib.loads(cluster.text)["cluster"]["mtu"], 9000)
 
@@ -126,10 +118,8 @@ def dev_runs_three_servers(cluster):
 def servers_start_by_name(cluster):
     """The same cluster starts from its disks, and each process says `ready` once."""
     if cluster.transport == "memif":
-        with open(cluster.log("hub"), "w") as log:
-            cluster.running["hub"] = subprocess.Popen(
-                [cluster.annulus, "hub", "--dir", cluster.directory / "hub", "--ports", "3",
-                 "--mtu", "9000"], stdout=log, stderr=log)
+        cluster.launch("hub", [cluster.annulus, "hub", "--dir", cluster.directory / "hub",
+                               "--ports", "3", "--mtu", "9000"])
         cluster.said("hub", "ready\n")
     for server in SERVERS:
         cluster.start(server)
@@ -193,15 +183,15 @@ def bad_questions_are_refused(cluster):
 
 def device_is_not_shared(cluster):
     """A second process does not get the port of a server that runs."""
-    told = cluster.run("elsewhere", "node", "--name", "replica1", code=1)
+    told = cluster.run_on("elsewhere", "node", "--name", "replica1", code=1)
     assert "another process already drives device" in told, told
 
 
 def unreachable_is_not_dead(cluster):
     """Where nothing can be asked, status says that, and does not advise removing anybody."""
-    told = cluster.run("elsewhere", "cluster", "status", code=1)
+    told = cluster.run_on("elsewhere", "cluster", "status", code=1)
     assert "state of the cluster is unknown" in told, told
-    told += cluster.run("elsewhere", "cluster", "status", "--json", code=1)
+    told += cluster.run_on("elsewhere", "cluster", "status", "--json", code=1)
     assert not re.search("remove|silent since|is silent|does not serve", told), told
 
 
@@ -209,7 +199,7 @@ def server_is_killed_and_restarted(cluster):
     """The other two serve meanwhile, and tell what is missing."""
     cluster.kill("server1")
     cluster.serves()
-    told = cluster.report("server2", "the rest serves", lambda told: told["serves"])
+    told = cluster.report_on("server2", "the rest serves", lambda told: told["serves"])
     expect([told["standing"][node] for node in SERVERS["server1"]], ["silent", "silent"])
     cluster.start("server1")
     cluster.said("server1", "\nready\n")
@@ -223,9 +213,9 @@ def replica_joins_beside_others(cluster):
     told = cluster.said("server3", "acceptor3: serves", "proxy1: serves")
     assert "\nready\n" not in told, told
     cluster.serves()
-    cluster.report("server2", "replica3 is seen to wait",
-                   lambda told: told["standing"]["replica3"] == "waits to be admitted")
-    cluster.run("server2", "cluster", "add", "replica3")
+    cluster.report_on("server2", "replica3 is seen to wait",
+                      lambda told: told["standing"]["replica3"] == "waits to be admitted")
+    cluster.run_on("server2", "cluster", "add", "replica3")
     cluster.said("server3", "replica3: serves", "\nready\n")
     expect(cluster.is_healthy("server1")["standing"]["replica3"], "executes")
     cluster.members_are_told_over_the_network(3)
@@ -233,13 +223,13 @@ def replica_joins_beside_others(cluster):
 
 def removed_node_ends_alone(cluster):
     """The acceptor of the same process goes on."""
-    cluster.run("server1", "cluster", "remove", "replica1", "--seconds", "60")
+    cluster.run_on("server1", "cluster", "remove", "replica1", "--seconds", "60")
     cluster.said("server1", "replica1: was removed", "replica1: has ended; the other nodes")
     assert not (cluster.directory / "run-server1/replica1.sock").exists()
     assert 'node="replica1"' not in cluster.scrape()
     cluster.is_healthy("server1")
     # The file still lists the replica, which must not hold up a rolling restart.
-    cluster.run("server1", "cluster", "wait", "--name", "server1", "--timeout", "60")
+    cluster.run_on("server1", "cluster", "wait", "--name", "server1", "--timeout", "60")
     cluster.serves()
 
 
@@ -249,16 +239,16 @@ def failed_node_ends_alone(cluster):
     if cluster.transport == "memif":  # no node outside of a server may have its address
         cluster.text = re.sub(r'\[\[replicas\]\]\nname = "replica1"[^[]*', "", cluster.text)
     cluster.add_replica("replica4", 8, "server1", cluster.directory / "cluster.toml/replica4")
-    cluster.run("server2", "cluster", "add", "replica4")
+    cluster.run_on("server2", "cluster", "add", "replica4")
     cluster.said("server1", "error: ", "replica4: has ended; the other nodes")
     assert 'annulus_serving{node="replica4"} 0\n' in cluster.scrape()
-    cluster.run("server1", "cluster", "remove", "replica4", "--seconds", "60")
+    cluster.run_on("server1", "cluster", "remove", "replica4", "--seconds", "60")
     cluster.serves()
 
 
 def last_node_ends_the_process(cluster):
     """An acceptor is removed by a command on its own server."""
-    cluster.run("server1", "cluster", "remove", "acceptor1", "--seconds", "60")
+    cluster.run_on("server1", "cluster", "remove", "acceptor1", "--seconds", "60")
     expect(cluster.running.pop("server1").wait(timeout=60), 1)
     cluster.serves()
 
@@ -267,7 +257,7 @@ def failed_start_ends_the_process(cluster):
     """A proxy that cannot listen keeps the other nodes from starting, unless it is left out."""
     cluster.kill("server3")
     with socket.create_server(("127.0.0.1", int(cluster.clients.port))):
-        told = cluster.run("server3", "node", "--name", "server3", code=1)
+        told = cluster.run_on("server3", "node", "--name", "server3", code=1)
     assert cluster.clients.port in told and "acceptor3" not in told, told
     cluster.start("acceptor3,replica3")
     cluster.said("acceptor3,replica3", "acceptor3: serves", "replica3: serves", "\nready\n")

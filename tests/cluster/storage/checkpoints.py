@@ -7,10 +7,12 @@ import os
 import socket
 import subprocess
 import sys
-import tempfile
 import time
 
+from harness.dev import Dev
 from harness.ports import free_port
+from harness.process import workspace
+from harness.servers import encode
 
 VALUE_BYTES = 4_000
 KEYS = 8_000
@@ -20,10 +22,6 @@ BATCH = 500
 
 def value_of(key, written):
     return (b"%05d.%02d." % (key, written)).ljust(VALUE_BYTES, b"v")
-
-
-def words(*parts):
-    return b"*%d\r\n" % len(parts) + b"".join(b"$%d\r\n%s\r\n" % (len(p), p) for p in parts)
 
 
 def pipeline(port, commands, reply_bytes):
@@ -41,7 +39,7 @@ def pipeline(port, commands, reply_bytes):
 def write_all(port, written):
     for first in range(0, KEYS, BATCH):
         keys = range(first, first + BATCH)
-        sets = [words(b"SET", b"key%05d" % key, value_of(key, written)) for key in keys]
+        sets = [encode(b"SET", b"key%05d" % key, value_of(key, written)) for key in keys]
         replies = pipeline(port, sets, 5 * BATCH)
         assert replies == b"+OK\r\n" * BATCH, replies[:300]
 
@@ -50,15 +48,15 @@ def read_all(port, written):
     for first in range(0, KEYS, BATCH):
         keys = range(first, first + BATCH)
         wanted = b"".join(b"$%d\r\n%s\r\n" % (VALUE_BYTES, value_of(key, written)) for key in keys)
-        found = pipeline(port, [words(b"GET", b"key%05d" % key) for key in keys], len(wanted))
+        found = pipeline(port, [encode(b"GET", b"key%05d" % key) for key in keys], len(wanted))
         assert found == wanted, f"keys from {first} on are not what was written last"
 
 
 def write_some(port, written):
     """One key in three, and each twice."""
     keys = range(0, KEYS, 3)
-    sets = [words(b"SET", b"key%05d" % key, value_of(key, written - 1)) for key in keys]
-    sets += [words(b"SET", b"key%05d" % key, value_of(key, written)) for key in keys]
+    sets = [encode(b"SET", b"key%05d" % key, value_of(key, written - 1)) for key in keys]
+    sets += [encode(b"SET", b"key%05d" % key, value_of(key, written)) for key in keys]
     assert pipeline(port, sets, 5 * len(sets)) == b"+OK\r\n" * len(sets)
 
 
@@ -66,32 +64,21 @@ def expect_last(port, written):
     """Keys from last to first, so that few are asked for in the order of writing; and new ones."""
     for key in range(KEYS - 1, -1, -97):
         value = value_of(key, written if key % 3 == 0 else written - 1)
-        found = pipeline(port, [words(b"GET", b"key%05d" % key)], len(value) + 9)
+        found = pipeline(port, [encode(b"GET", b"key%05d" % key)], len(value) + 9)
         assert value in found, f"key {key} is not what was written last: {found[:30]}"
-        asked = [words(b"SET", b"new%05d" % key, b"1"), words(b"INCR", b"new%05d" % key)]
+        asked = [encode(b"SET", b"new%05d" % key, b"1"), encode(b"INCR", b"new%05d" % key)]
         assert pipeline(port, asked, 9) == b"+OK\r\n:2\r\n"
 
 
-class Dev:
-    """`annulus dev` with logs in `directory`, started, and killed without notice."""
+def start(annulus, directory, port, *options, log_mb=64):
+    return Dev(annulus, "--durability", "disk", "--log-mb", log_mb, *options, directory=directory,
+               port=port).wait_until_ready()
 
-    def __init__(self, annulus, directory, port, *options, log_mb=64):
-        self.process = subprocess.Popen(
-            [annulus, "dev", "--durability", "disk", "--dir", directory, "--port", str(port),
-             "--log-mb", str(log_mb), *options], stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-            text=True)
-        self.said = []
-        for line in self.process.stdout:
-            self.said.append(line)
-            if line == "ready\n":
-                return
-        raise AssertionError("annulus dev ended: " + "".join(self.said))
 
-    def kill(self):
-        """What it has said, all of it."""
-        self.process.kill()
-        self.said.append(self.process.communicate(timeout=60)[0])
-        return "".join(self.said)
+def kill_and_read(dev):
+    """Returns all that it has printed."""
+    dev.kill_all()
+    return dev.output()
 
 
 def inspect(annulus, path):
@@ -127,96 +114,86 @@ def damage(annulus, path):
 
 def replay_long_log(annulus, port):
     """The logs are so long that no checkpoint is written, and FLUSHALL is in their middle."""
-    with tempfile.TemporaryDirectory() as directory:
-        dev = Dev(annulus, directory, port, log_mb=256)
-        try:
-            sets = [words(b"SET", b"key%05d" % key, b"v") for key in range(3_000)]
-            with socket.create_connection(("127.0.0.1", port), timeout=60) as connection:
-                for command in [*sets, *sets, words(b"FLUSHALL"), *sets]:  # a value each
-                    connection.sendall(command)
-                    assert connection.recv(100) == b"+OK\r\n"
-            dev.kill()
-            dev = Dev(annulus, directory, port, log_mb=256)
-            assert pipeline(port, [words(b"DBSIZE")], 7) == b":3000\r\n"
-            print("a long log is replayed in order")
-        finally:
-            dev.kill()
+    with workspace() as directory:
+        dev = start(annulus, directory, port, log_mb=256)
+        sets = [encode(b"SET", b"key%05d" % key, b"v") for key in range(3_000)]
+        with socket.create_connection(("127.0.0.1", port), timeout=60) as connection:
+            for command in [*sets, *sets, encode(b"FLUSHALL"), *sets]:  # a value each
+                connection.sendall(command)
+                assert connection.recv(100) == b"+OK\r\n"
+        dev.kill_all()
+        dev = start(annulus, directory, port, log_mb=256)
+        assert pipeline(port, [encode(b"DBSIZE")], 7) == b":3000\r\n"
+        print("a long log is replayed in order")
 
 
 def give_space_back(annulus, port):
     """An idle replica shortens its file after FLUSHALL, also if it is killed meanwhile."""
-    with tempfile.TemporaryDirectory() as directory:
+    with workspace() as directory:
         def longest():
             return max(os.path.getsize(f"{directory}/replica{i}/replica.state") for i in (1, 2))
 
-        dev = Dev(annulus, directory, port)
-        try:
-            for written in range(2):
-                write_all(port, written)
-            assert longest() > 30 << 20, longest()
-            asked = [words(b"FLUSHALL"), words(b"SET", b"left", b"1")]
-            assert pipeline(port, asked, 10) == b"+OK\r\n" * 2
-            time.sleep(1)
-            dev.kill()
-            dev = Dev(annulus, directory, port)
-            until = time.monotonic() + 60
-            while longest() > 18 << 20:
-                assert time.monotonic() < until, f"replica.state still has {longest()} bytes"
-                time.sleep(0.1)
-            write_some(port, 1)
-            said = dev.kill()
-            dev = Dev(annulus, directory, port)
-            assert pipeline(port, [words(b"DBSIZE")], 7) == b":2668\r\n"
-            said += dev.kill()
-            assert "damaged" not in said and "truncated" not in said, said
-            print("the state file is shortened when the state has shrunk")
-        finally:
-            if dev.process.poll() is None:
-                dev.kill()
+        dev = start(annulus, directory, port)
+        for written in range(2):
+            write_all(port, written)
+        assert longest() > 30 << 20, longest()
+        asked = [encode(b"FLUSHALL"), encode(b"SET", b"left", b"1")]
+        assert pipeline(port, asked, 10) == b"+OK\r\n" * 2
+        time.sleep(1)
+        dev.kill_all()
+        dev = start(annulus, directory, port)
+        until = time.monotonic() + 60
+        while longest() > 18 << 20:
+            assert time.monotonic() < until, f"replica.state still has {longest()} bytes"
+            time.sleep(0.1)
+        write_some(port, 1)
+        said = kill_and_read(dev)
+        dev = start(annulus, directory, port)
+        assert pipeline(port, [encode(b"DBSIZE")], 7) == b":2668\r\n"
+        said += kill_and_read(dev)
+        assert "damaged" not in said and "truncated" not in said, said
+        print("the state file is shortened when the state has shrunk")
 
 
 def main():
     annulus, port = sys.argv[1], free_port()
     replay_long_log(annulus, port)
     give_space_back(annulus, port)
-    with tempfile.TemporaryDirectory() as directory:
-        dev = Dev(annulus, directory, port)
-        try:
-            began = time.monotonic()
-            for written in range(ROUNDS):
-                write_all(port, written)
-            took = time.monotonic() - began
-            dev.kill()
-            code, found = inspect(annulus, f"{directory}/replica1")
-            assert code == 0 and found["usable"], found
-            damage_heads(annulus, f"{directory}/replica1/replica.state")
-            print(f"{KEYS * ROUNDS} values of {VALUE_BYTES} bytes, logs of 64 MiB: {took:.1f} s")
+    with workspace() as directory:
+        dev = start(annulus, directory, port)
+        began = time.monotonic()
+        for written in range(ROUNDS):
+            write_all(port, written)
+        took = time.monotonic() - began
+        dev.kill_all()
+        code, found = inspect(annulus, f"{directory}/replica1")
+        assert code == 0 and found["usable"], found
+        damage_heads(annulus, f"{directory}/replica1/replica.state")
+        print(f"{KEYS * ROUNDS} values of {VALUE_BYTES} bytes, logs of 64 MiB: {took:.1f} s")
 
-            written = ROUNDS - 1
-            for recovery in "ranges", "ondemand", "speedy", "classic":
-                dev = Dev(annulus, directory, port, "--recovery", recovery)
-                read_all(port, written)
-                written += 1
-                write_some(port, written)
-                dev.kill()
-                dev = Dev(annulus, directory, port, "--recovery", recovery)
-                dev.kill()  # again before it is done
-                dev = Dev(annulus, directory, port, "--recovery", recovery)
-                expect_last(port, written)
-                write_all(port, written)
-                dev.kill()
-            print("all is there after a kill of everything, in every mode")
-
-            damage(annulus, f"{directory}/replica1/replica.state")
-            dev = Dev(annulus, directory, port)
+        written = ROUNDS - 1
+        for recovery in "ranges", "ondemand", "speedy", "classic":
+            dev = start(annulus, directory, port, "--recovery", recovery)
             read_all(port, written)
-            write_all(port, written + 1)
-            read_all(port, written + 1)
-            said = dev.kill()
-            assert "is damaged" in said, said
-            print("a replica whose state was damaged has it from the other one")
-        finally:
-            dev.kill()
+            written += 1
+            write_some(port, written)
+            dev.kill_all()
+            dev = start(annulus, directory, port, "--recovery", recovery)
+            dev.kill_all()  # again before it is done
+            dev = start(annulus, directory, port, "--recovery", recovery)
+            expect_last(port, written)
+            write_all(port, written)
+            dev.kill_all()
+        print("all is there after a kill of everything, in every mode")
+
+        damage(annulus, f"{directory}/replica1/replica.state")
+        dev = start(annulus, directory, port)
+        read_all(port, written)
+        write_all(port, written + 1)
+        read_all(port, written + 1)
+        said = kill_and_read(dev)
+        assert "is damaged" in said, said
+        print("a replica whose state was damaged has it from the other one")
 
 
 if __name__ == "__main__":

@@ -6,26 +6,25 @@ others, and a disk that is full is told.
 usage: durable.py ANNULUS
 """
 
-import fcntl
 import json
 import os
-import shutil
-import signal
+import re
 import socket
 import subprocess
 import sys
-import tempfile
 import threading
 import time
 from contextlib import suppress
 from pathlib import Path
 
+from harness.config import WITH_PROXY
+from harness.dev import Dev, DevNodes
+from harness.nodes import wait_for_files
 from harness.ports import free_port
+from harness.process import workspace
 from harness.redis_clients import RedisClients, expect, require_clients
-from harness.telemetry import show_logs, snapshots
-from harness.waiting import eventually, kill_and_wait
-
-NODES = ("acceptor1", "acceptor2", "acceptor3", "replica1", "replica2", "proxy1")
+from harness.telemetry import snapshots
+from harness.waiting import eventually
 
 
 def cli(port, *words):
@@ -42,56 +41,17 @@ def count_to(port, key, number):
         expect(told, str(number))
 
 
-def wait_for_files(directory, names=NODES):
-    """Those of a node that has ended stay locked until the disk has done its last transfer."""
-    for path in (path for name in names for path in Path(directory, name).glob("*")):
-        with open(path, "rb") as file:
-            fcntl.flock(file, fcntl.LOCK_EX)
-
-
-class Processes:
-    """The nodes of one cluster, each killed and started by name."""
-
-    def __init__(self, annulus, directory):
-        self.annulus, self.directory, self.running = annulus, directory, {}
+class DurableNodes(DevNodes):
+    def __init__(self, annulus, directory, port):
+        super().__init__(annulus, directory, "--transport", "udp", "--durability", "disk",
+                         port=port)
 
     def start(self, name):
-        log = open(f"{self.directory}/{name}.log", "a")
-        kind = "proxy" if name.startswith("proxy") else "node"
-        self.running[name] = subprocess.Popen(
-            [self.annulus, kind, "--config", f"{self.directory}/cluster.toml", "--name", name],
-            stdout=log, stderr=log)
+        super().start(name, subcommand="proxy" if name.startswith("proxy") else "node")
 
-    def kill(self, names):
-        for name in names:
-            self.running[name].kill()
-        for name in names:
-            self.running.pop(name).wait(timeout=60)
+    def kill(self, *names):
+        super().kill(*names)
         wait_for_files(self.directory, names)
-
-    def stop(self):
-        for process in self.running.values():
-            process.terminate()
-        for process in self.running.values():
-            process.wait(timeout=30)
-        wait_for_files(self.directory, self.running)
-        self.running = {}
-
-
-def create(annulus, directory, port):
-    """Makes a disk cluster with `annulus dev`, writes to it, and kills it all at once."""
-    dev = subprocess.Popen([annulus, "dev", "--processes", "--per-node", "--transport", "udp",
-                            "--durability", "disk", "--port", str(port), "--dir", directory],
-                           stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
-    said = []
-    for line in dev.stdout:
-        said.append(line)
-        if line == "ready\n":
-            break
-    else:
-        raise AssertionError("annulus dev ended: " + "".join(said))
-    pids = [int(line.split()[1]) for line in Path(directory, "pids").read_text().splitlines()]
-    return dev, pids, said
 
 
 def wait_served(port, seconds=90):
@@ -146,47 +106,42 @@ def read_back(port, prefix, count):
 
 def power_cut(annulus, directory, port):
     """kill -9 of everything, in the midst of writes, then a start from the directories."""
-    dev, pids, _ = create(annulus, directory, port)
+    cluster = DurableNodes(annulus, directory, port)
     expect(cli(port, "SET", "big", "x" * 40_000), "OK")
     for i in range(20):
         count_to(port, "counter", i + 1)
     writer = Writer(port, "first")
     writer.start()
     writer.reaches(200)
-    kill_and_wait(*pids)
-    wait_for_files(directory)
-    dev.terminate()
-    dev.wait(timeout=30)
+    cluster.kill(*WITH_PROXY)
+    cluster.dev.stop(30)
     writer.join(timeout=20)
-
-    processes = Processes(annulus, directory)
-    for name in NODES:
-        processes.start(name)
+    cluster.restart(*WITH_PROXY)
     wait_served(port)
     read_back(port, "first", writer.acknowledged)
     expect(cli(port, "GET", "counter"), "20")  # each once
     expect(len(cli(port, "GET", "big")), 40_000)
     print(f"{writer.acknowledged} acknowledged writes survived the loss of every process")
-    return processes, writer.acknowledged
+    return cluster, writer.acknowledged
 
 
-def acceptor_returns(processes, port):
+def acceptor_returns(cluster, port):
     """kill -9 of an acceptor under load: nothing stops, and it votes again when it is back."""
     writer = Writer(port, "second")
     writer.start()
     writer.reaches(20)
-    processes.kill(["acceptor2"])
+    cluster.kill("acceptor2")
     before = writer.acknowledged
     writer.reaches(before + 100)
-    processes.start("acceptor2")
+    cluster.start("acceptor2")
     # The ring of the others must not be needed: with acceptor 3 gone, acceptor 2 has to vote.
-    snapshots(processes.annulus, processes.directory, "acceptor2")
+    snapshots(cluster.annulus, cluster.directory, "acceptor2")
     time.sleep(2)
-    processes.kill(["acceptor3"])
+    cluster.kill("acceptor3")
     writer.reaches(writer.acknowledged + 100)
     writer.ended = True
     writer.join(timeout=20)
-    processes.start("acceptor3")
+    cluster.start("acceptor3")
     read_back(port, "second", writer.acknowledged)
     print(f"{writer.acknowledged} writes, also while an acceptor was dead")
     return writer.acknowledged
@@ -198,9 +153,9 @@ def inspect(annulus, path):
     return told.returncode, json.loads(told.stdout)
 
 
-def damage_is_mended(processes, annulus, directory, port, written):
+def damage_is_mended(cluster, annulus, directory, port, written):
     """Blocks of one acceptor's log rot while all is down: the others give back what they held."""
-    processes.kill(NODES)
+    cluster.kill(*WITH_PROXY)
     log = f"{directory}/acceptor1/acceptor.log"
     code, found = inspect(annulus, log)
     assert code == 0 and found["intact"], found
@@ -209,8 +164,8 @@ def damage_is_mended(processes, annulus, directory, port, written):
         file.write(b"rotten")
     code, found = inspect(annulus, log)
     assert code == 1 and not found["intact"] and found["missing"], found
-    for name in NODES:
-        processes.start(name)
+    for name in WITH_PROXY:
+        cluster.start(name)
     wait_served(port)
     for prefix, count in written.items():
         read_back(port, prefix, count)
@@ -224,34 +179,20 @@ def damage_is_mended(processes, annulus, directory, port, written):
 
 
 def started_again_by_dev(annulus, directory, port, written):
-    dev, _, _ = create(annulus, directory, port)
+    dev = DurableNodes(annulus, directory, port).dev
     for prefix, count in written.items():
         read_back(port, prefix, count)
-    dev.send_signal(signal.SIGINT)
-    expect(dev.wait(timeout=60), 0)
-    wait_for_files(directory)
+    expect(dev.interrupt(), 0)
+    wait_for_files(directory, WITH_PROXY)
 
 
 def embedded_survives(annulus, directory):
     """A whole cluster in one process: the same, and an identity that its logs remember."""
-    said = []
     for life in range(3):
-        port = free_port()
-        dev = subprocess.Popen([annulus, "dev", "--durability", "disk", "--port", str(port),
-                                "--dir", f"{directory}/embedded"],
-                               stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
-        try:
-            for line in dev.stdout:
-                said.append(line)
-                if line == "ready\n":
-                    break
-            else:
-                raise AssertionError("annulus dev ended: " + "".join(said))
-            count_to(port, "lives", life + 1)
-        finally:
-            dev.kill()
-            dev.wait(timeout=60)
-        wait_for_files(f"{directory}/embedded")
+        dev = Dev(annulus, "--durability", "disk", directory=directory / "embedded")
+        count_to(dev.wait_until_ready().port, "lives", life + 1)
+        dev.kill_all()
+        wait_for_files(dev.directory, WITH_PROXY)
 
 
 def lost_log_is_refused(annulus, directory):
@@ -295,15 +236,13 @@ def start_goes_on_without_one(annulus, directory, port, written):
     """One acceptor that cannot start is told at once, and is not missed."""
     with open(f"{directory}/acceptor2/acceptor.log", "r+b") as log:
         log.write(bytes(1 << 20))
-    dev, pids, said = create(annulus, directory, port)
+    dev = DurableNodes(annulus, directory, port).dev
     for prefix, count in written.items():
         read_back(port, prefix, count)
-    gone = Path(f"/proc/{pids[NODES.index('acceptor2')]}")
+    gone = Path(f"/proc/{dev.pids()['acceptor2']}")
     eventually("dev has seen acceptor2 end", lambda: not gone.exists())
-    dev.send_signal(signal.SIGINT)
-    said += dev.stdout.readlines()
-    expect(dev.wait(timeout=60), 0)
-    assert any("acceptor2" in line and "has ended" in line for line in said), said
+    expect(dev.interrupt(), 0)
+    assert re.search("acceptor2.*has ended", dev.output()), dev.output()
 
 
 def full_disk_is_told(annulus, directory):
@@ -342,16 +281,15 @@ def full_disk_is_told(annulus, directory):
 def main():
     annulus = sys.argv[1]
     require_clients()
-    directory = tempfile.mkdtemp(prefix="annulus-")
     port = free_port()
-    processes = None
-    try:
-        processes, first = power_cut(annulus, directory, port)
-        second = acceptor_returns(processes, port)
+    with workspace() as directory:
+        cluster, first = power_cut(annulus, directory, port)
+        second = acceptor_returns(cluster, port)
         written = {"first": first, "second": second}
         time.sleep(1)
-        damage_is_mended(processes, annulus, directory, port, written)
-        processes.stop()
+        damage_is_mended(cluster, annulus, directory, port, written)
+        cluster.stop()
+        wait_for_files(directory, WITH_PROXY)
         started_again_by_dev(annulus, directory, port, written)
         embedded_survives(annulus, directory)
         lost_log_is_refused(annulus, directory)
@@ -359,14 +297,7 @@ def main():
         port_of_another_is_refused(annulus, directory)
         start_goes_on_without_one(annulus, directory, port, written)
         full_disk_is_told(annulus, directory)
-        return 0
-    except BaseException:
-        show_logs(Path(directory))
-        raise
-    finally:
-        if processes is not None:
-            processes.stop()
-        shutil.rmtree(directory)
+    return 0
 
 
 if __name__ == "__main__":

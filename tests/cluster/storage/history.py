@@ -10,45 +10,27 @@ import socket
 import sys
 import time
 
-from checkpoints import words
-from harness.nodes import Nodes, perform
-from harness.ports import free_port
+from harness.config import ACCEPTORS, REPLICAS, WITHOUT_PROXY, WITH_PROXY
+from harness.nodes import ConfiguredNodes, perform
+from harness.servers import encode
 from harness.waiting import eventually
 
-ACCEPTORS = ["acceptor1", "acceptor2", "acceptor3"]
-REPLICAS = ["replica1", "replica2"]
-STORING = ACCEPTORS + REPLICAS
 AHEAD = "the logs of a majority of the acceptors end before that"
 FORKED = "holds other commands than the logs of a majority"
 
 
-class DurableNodes(Nodes):
+class DurableNodes(ConfiguredNodes):
     """Three acceptors and two replicas with directories, and a proxy."""
 
     def __init__(self, annulus):
-        self.listen, self.proxy = free_port(), free_port()
-        super().__init__(annulus)
-        self.configure("proxy1")
+        super().__init__(annulus, WITH_PROXY, named=False, log_mb=16, durability="disk")
 
-    def configure(self, name):
-        text = ('[cluster]\nid = 77\ndissemination = "fanout"\ndurability = "disk"\n'
-                f'[process]\nruntime = "{self.directory}"\n'
-                f'[[proxies]]\nid = 9\naddress = "127.0.0.1:{self.proxy}"\n'
-                f'listen = "127.0.0.1:{self.listen}"\n')
-        for number, (node, port) in enumerate(self.ports.items(), 1):
-            text += (f'[[{node[:-1]}s]]\nid = {number}\naddress = "127.0.0.1:{port}"\n'
-                     f'directory = "{self.directory / node}"\n')
-            text += "log_mb = 16\n" if node in ACCEPTORS else ""
-        self.path(name).write_text(text)
-
-    def run(self, *names):
-        for name in names:
-            self.start(name)
-        for name in names:
-            self.said(name, "ready\n")
+    def bring_up(self, *names):
+        self.restart(*names)
+        self.wait_until_ready(*names)
 
     def save(self, backup):
-        for name in STORING:
+        for name in WITHOUT_PROXY:
             shutil.copytree(self.directory / name, self.directory / backup / name)
 
     def restore(self, backup, *names):
@@ -59,10 +41,10 @@ class DurableNodes(Nodes):
     def ask(self, *commands):
         """Sends each command after the reply to the one before, so each takes an instance."""
         replies = []
-        with socket.create_connection(("127.0.0.1", self.listen), timeout=30) as connection:
+        with socket.create_connection(("127.0.0.1", self.port), timeout=30) as connection:
             file = connection.makefile("rb")
             for command in commands:
-                connection.sendall(words(*command.encode().split()))
+                connection.sendall(encode(*command.encode().split()))
                 line = file.readline()
                 replies.append((file.readline() if line[:1] == b"$" and line[1:2] != b"-"
                                 else line[1:]).decode().strip())
@@ -79,16 +61,16 @@ class DurableNodes(Nodes):
 
 def take_backups(cluster):
     """The files of the cluster are copied before and after its logs are first trimmed."""
-    cluster.bootstrap(*STORING, "proxy1")
+    cluster.bootstrap(*WITH_PROXY)
     cluster.said("proxy1", "ready\n")
     cluster.ask("SET which old")
     cluster.stop()
     cluster.save("old")
-    cluster.run(*STORING, "proxy1")
+    cluster.bring_up(*WITH_PROXY)
     cluster.ask("SET which untrimmed", *["INCR other"] * 100)
     cluster.stop()
     cluster.save("untrimmed")
-    cluster.run(*STORING, "proxy1")
+    cluster.bring_up(*WITH_PROXY)
     cluster.ask("SET which new", *[f"SET key{i % 50} {'v' * 20_000}" for i in range(300)])
     for name in REPLICAS:
         cluster.said(name, "has a checkpoint")
@@ -99,11 +81,11 @@ def take_backups(cluster):
 def replica_ahead_of_the_logs(cluster):
     """A replica that is ahead of the restored logs is refused, and joins once it is emptied."""
     cluster.restore("old", *ACCEPTORS, "replica1")
-    cluster.run(*ACCEPTORS, "replica1", "proxy1")
+    cluster.bring_up(*ACCEPTORS, "replica1", "proxy1")
     cluster.refuses("replica2", AHEAD)
     cluster.serves_only("old")
     shutil.rmtree(cluster.directory / "replica2")
-    cluster.run("replica2")
+    cluster.bring_up("replica2")
     cluster.kill("replica1")
     cluster.serves_only("old")
     cluster.stop()
@@ -112,7 +94,7 @@ def replica_ahead_of_the_logs(cluster):
 def logs_have_passed_the_replica(cluster):
     """It is refused as well when the restored logs have grown beyond its position."""
     cluster.restore("old", *ACCEPTORS, "replica1")
-    cluster.run(*ACCEPTORS, "replica1", "proxy1")
+    cluster.bring_up(*ACCEPTORS, "replica1", "proxy1")
     assert cluster.ask(*["INCR counter"] * 700)[-1] == "700"
     cluster.restore("new", "replica2")
     cluster.refuses("replica2", FORKED)
@@ -124,12 +106,12 @@ def refused_files_stay_whole(cluster):
     """If the wrong logs were restored, putting the newest ones back loses nothing."""
     cluster.restore("old", *ACCEPTORS)
     cluster.restore("new", *REPLICAS)
-    cluster.run(*ACCEPTORS)
+    cluster.bring_up(*ACCEPTORS)
     for name in REPLICAS:
         cluster.refuses(name, AHEAD)
     cluster.stop()
     cluster.restore("new", *ACCEPTORS)
-    cluster.run(*STORING, "proxy1")
+    cluster.bring_up(*WITH_PROXY)
     cluster.serves_only("new")
     cluster.stop()
 
@@ -137,7 +119,7 @@ def refused_files_stay_whole(cluster):
 def acceptor_newer_than_the_others(cluster):
     """An acceptor that was copied later than the others is refused, and joins anew."""
     cluster.restore("old", "acceptor1", "acceptor2", *REPLICAS)
-    cluster.run("acceptor1", "acceptor2", *REPLICAS, "proxy1")
+    cluster.bring_up("acceptor1", "acceptor2", *REPLICAS, "proxy1")
     for count, why in ((1, AHEAD), (700, FORKED)):
         cluster.ask(*["INCR counter"] * count)
         cluster.restore("new", "acceptor3")
@@ -156,14 +138,14 @@ def newer_acceptor_completes_no_majority(cluster):
     """It is not merged with the restored history while one of the restored acceptors is down."""
     cluster.restore("old", "acceptor1", "acceptor2", *REPLICAS)
     cluster.restore("untrimmed", "acceptor3")
-    cluster.run("acceptor1", "acceptor2", *REPLICAS, "proxy1")
+    cluster.bring_up("acceptor1", "acceptor2", *REPLICAS, "proxy1")
     assert cluster.ask(*["INCR counter"] * 20)[-1] == "20"
     cluster.kill("acceptor2")
     cluster.start("acceptor3")
     for name in ("acceptor1", "acceptor3"):
         cluster.said(name, "holds other commands for the same instances")
     time.sleep(1)  # longer than a starting acceptor waits for others
-    cluster.run("acceptor2")
+    cluster.bring_up("acceptor2")
     cluster.said("acceptor3", "restored from older copies")
     assert cluster.running.pop("acceptor3").wait(timeout=30) == 1
     assert cluster.ask("INCR counter", "DBSIZE") == ["21", "2"]
@@ -173,10 +155,10 @@ def newer_acceptor_completes_no_majority(cluster):
 
 def one_acceptor_goes_back(cluster):
     """A single acceptor from an old copy catches up, and nobody is refused."""
-    cluster.restore("new", *STORING)
+    cluster.restore("new", *WITHOUT_PROXY)
     cluster.restore("old", "acceptor1")
-    cluster.run("acceptor2", "acceptor3", *REPLICAS, "proxy1")
-    cluster.run("acceptor1")
+    cluster.bring_up("acceptor2", "acceptor3", *REPLICAS, "proxy1")
+    cluster.bring_up("acceptor1")
     cluster.settle()
     cluster.kill("acceptor2")
     eventually("the cluster serves", lambda: cluster.ask("INCR after")[0].isdigit())

@@ -7,14 +7,15 @@ usage: lost_files.py ANNULUS
 
 import shutil
 import sys
-import tempfile
-from pathlib import Path
 
-from checkpoints import pipeline, words
-from cluster.processes.dev_directory import Dev
-from harness.file_cluster import ACCEPTORS, REPLICAS, FileCluster
+from checkpoints import pipeline
+from harness.config import ACCEPTORS, REPLICAS
+from harness.dev import Dev
+from harness.file_cluster import FileCluster
 from harness.nodes import perform
+from harness.process import workspace
 from harness.redis_clients import expect, require_clients
+from harness.servers import encode
 from harness.waiting import eventually
 
 REWRITTEN = "has been written again"
@@ -22,7 +23,7 @@ REWRITTEN = "has been written again"
 
 def write_megabytes(port, megabytes):
     """The logs hold 16."""
-    sets = [words(b"SET", b"key%d" % key, b"v" * 8_192) for key in range(32)]
+    sets = [encode(b"SET", b"key%d" % key, b"v" * 8_192) for key in range(32)]
     for _ in range(4 * megabytes):
         expect(pipeline(port, sets, 5 * len(sets)), b"+OK\r\n" * len(sets))
 
@@ -86,24 +87,22 @@ def acceptor_directory_is_renamed(cluster):
 
 
 def dev_directory_is_deleted(annulus, options):
-    with tempfile.TemporaryDirectory(prefix="annulus-") as parent:
-        directory = Path(parent, "dev")
-        try:
-            dev = Dev(annulus, options, directory, "--log-mb", "16").serving()
-            expect(dev.cli("SET", "first", "kept"), "OK")
-            write_megabytes(dev.port, 20)
-            files = [path for pattern in ("*/acceptor.log", "*/replica.*", "cluster.toml")
-                     for path in directory.glob(pattern)]
-            shutil.rmtree(directory)
-            eventually("all files are back", lambda: all(path.exists() for path in files))
-            expect(dev.cli("SET", "later", "kept"), "OK")
-            expect(dev.end(), 0)
-            dev = Dev(annulus, options, directory).serving()
-            expect(dev.cli("MGET", "first", "later"), "kept\nkept")
-        finally:
-            for run in Dev.runs:
-                run.terminate()
-                run.wait()
+    with workspace() as parent:
+        directory = parent / "dev"
+
+        def start(*more):
+            return Dev(annulus, "--durability", "disk", *options, *more,
+                       directory=directory).wait_until_ready()
+        dev = start("--log-mb", "16")
+        expect(dev.cli("SET", "first", "kept"), "OK")
+        write_megabytes(dev.port, 20)
+        files = [path for pattern in ("*/acceptor.log", "*/replica.*", "cluster.toml")
+                 for path in directory.glob(pattern)]
+        shutil.rmtree(directory)
+        eventually("all files are back", lambda: all(path.exists() for path in files))
+        expect(dev.cli("SET", "later", "kept"), "OK")
+        expect(dev.interrupt(), 0)
+        expect(start().cli("MGET", "first", "later"), "kept\nkept")
     print(f"dev {' '.join(options)}: its directory comes back")
 
 

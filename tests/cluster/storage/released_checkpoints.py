@@ -13,12 +13,11 @@ import json
 import os
 import subprocess
 import sys
-import tempfile
-from pathlib import Path
 
 from checkpoints import inspect
-from cluster.processes.dev_directory import Dev
 from harness import ROOT
+from harness.dev import Dev
+from harness.process import workspace
 from harness.redis_clients import expect, require_clients
 from harness.servers import Connection, encode
 from harness.telemetry import counter, snapshots
@@ -67,8 +66,9 @@ def check(annulus, directory, partitions):
     assert old[0]["instance"] != old[1]["instance"], old
 
     def start():
-        return Dev(annulus, [], directory, "--runtime", directory, "--log-mb", "16", "--memory-mb",
-                   "64", "--partitions", str(partitions)).serving()
+        return Dev(annulus, "--durability", "disk", "--runtime", directory, "--log-mb", "16",
+                   "--memory-mb", "64", "--partitions", partitions,
+                   directory=directory).wait_until_ready()
 
     dev = start()
     expect_data(dev, expected)
@@ -78,25 +78,20 @@ def check(annulus, directory, partitions):
     expect(dev.cli("DEL", *(f"key{key}" for key in range(32))), "32")
     eventually("all replicas have new checkpoints",
                lambda: all(newest(annulus, replica)["format"] == 5 for replica in replicas))
-    expect(dev.end(), 0)
+    expect(dev.interrupt(), 0)
     dev = start()
     expect_data(dev, expected)
     expect_equal_replicas(annulus, directory)
     assert not any((replica / "replica.order").exists() for replica in replicas)
-    expect(dev.end(), 0)
+    expect(dev.interrupt(), 0)
 
 
 def main():
     annulus = os.path.abspath(sys.argv[1])
     require_clients()
     for partitions in (1, 2):
-        with tempfile.TemporaryDirectory() as directory:
-            try:
-                check(annulus, Path(directory), partitions)
-            finally:
-                for run in Dev.runs:
-                    run.kill()
-                    run.wait()
+        with workspace() as directory:
+            check(annulus, directory, partitions)
 
 
 if __name__ == "__main__":

@@ -10,10 +10,10 @@ released/acceptor_log_1.tar.xz holds the three acceptors' logs of a cluster that
 import os
 import subprocess
 import sys
-import tempfile
 
-from cluster.processes.dev_directory import Dev
 from harness import ROOT
+from harness.dev import Dev
+from harness.process import workspace
 from harness.redis_clients import expect, require_clients
 
 LOGS = ROOT / "tests/cluster/released/acceptor_log_1.tar.xz"
@@ -33,22 +33,17 @@ def whole(dev):
 def main():
     annulus = os.path.abspath(sys.argv[1])
     require_clients()
-    with tempfile.TemporaryDirectory() as directory:
+    with workspace() as directory:
         subprocess.run(["tar", "-xf", LOGS, "-C", directory], check=True)
-        try:
-            dev = Dev(annulus, [], directory).serving()
-            whole(dev)
-            expect(dev.cli("SET", "later", "1"), "OK")
-            assert dev.end() == 0
-            again = Dev(annulus, [], directory).serving()
-            expect(again.cli("GET", "later"), "1")
-            expect(again.cli("DEL", "later"), "1")
-            whole(again)
-            assert again.end() == 0
-        finally:
-            for run in Dev.runs:
-                run.kill()
-                run.wait()
+        dev = Dev(annulus, "--durability", "disk", directory=directory).wait_until_ready()
+        whole(dev)
+        expect(dev.cli("SET", "later", "1"), "OK")
+        assert dev.interrupt() == 0
+        again = Dev(annulus, "--durability", "disk", directory=directory).wait_until_ready()
+        expect(again.cli("GET", "later"), "1")
+        expect(again.cli("DEL", "later"), "1")
+        whole(again)
+        assert again.interrupt() == 0
 
 
 if __name__ == "__main__":

@@ -11,32 +11,25 @@ import resource
 import shutil
 import subprocess
 import sys
-import tempfile
 from pathlib import Path
 
-from checkpoints import Dev, inspect, read_all, write_all
+from checkpoints import inspect, kill_and_read, read_all, start, write_all
+from harness.config import REPLICAS
 from harness.ports import free_port
+from harness.process import workspace
 from harness.state_file import BLOCK, extents_by_unit, flip, middle_segment, newest_head
-from harness.telemetry import show_logs
 from harness.waiting import eventually
 from replica_gone import Cluster
-
-REPLICAS = ("replica1", "replica2")
 
 
 def limit_files(cluster, name, most):
     """As a full disk does, and without the right to mount one."""
-    _, hard = resource.prlimit(cluster.pids[name], resource.RLIMIT_FSIZE)
-    resource.prlimit(cluster.pids[name], resource.RLIMIT_FSIZE, (most or hard, hard))
+    _, hard = resource.prlimit(cluster.pid(name), resource.RLIMIT_FSIZE)
+    resource.prlimit(cluster.pid(name), resource.RLIMIT_FSIZE, (most or hard, hard))
 
 
 def waits_for(cluster, words):
     cluster.reports(lambda report, _: not report["healthy"] and words in str(report["waits"]))
-
-
-def has_said(cluster, name, words, start="again"):
-    log = Path(cluster.directory, f"{name}.{start}")
-    eventually(f"{name} says '{words}'", lambda: words in log.read_text(encoding="utf-8"))
 
 
 def disk_takes_nothing(cluster, port):
@@ -45,11 +38,9 @@ def disk_takes_nothing(cluster, port):
         write_all(port, written)
     waits_for(cluster, "replica1: the replica cannot write its checkpoint")
     cluster.reports(lambda report, _: report["floor"] > 1)
-    has_said(cluster, "acceptor1", "kept from instance 1 on, for replica1", "log")
-    has_said(cluster, "replica2", "has a checkpoint of", "log")
-    told = subprocess.run([cluster.annulus, "cluster", "remove", "replica2", "--config",
-                           f"{cluster.directory}/cluster.toml"], capture_output=True, text=True,
-                          timeout=60, check=False)
+    cluster.said("acceptor1", "kept from instance 1 on, for replica1", seconds=60)
+    cluster.said("replica2", "has a checkpoint of", seconds=60)
+    told = cluster.cluster_command("remove", "replica2")
     assert told.returncode == 1 and "can write the state to a disk" in told.stderr, told
     limit_files(cluster, "replica1", None)
     cluster.reports(lambda report, nodes: report["healthy"] and not nodes["replica1"]["retired"])
@@ -61,7 +52,7 @@ def fetched_and_not_written(cluster, port):
     shutil.rmtree(Path(cluster.directory, "replica1"))
     cluster.kill("replica2")  # so that nothing is fetched before the limit holds
     cluster.start("replica1")
-    has_said(cluster, "replica1", "telemetry")  # its files are made
+    cluster.said("replica1", "telemetry", seconds=60)  # its files are made
     limit_files(cluster, "replica1", BLOCK)
     cluster.start("replica2")
     cluster.reports(lambda report, nodes: nodes["replica1"]["standing"] == "executes"
@@ -80,7 +71,7 @@ def all_disks_lost(cluster, port):
     for name in REPLICAS:
         cluster.start(name)
     waits_for(cluster, "no replica has a checkpoint that the logs continue from")
-    has_said(cluster, "replica1", "no replica provides it")
+    cluster.said("replica1", "no replica provides it", seconds=60)
     cluster.kill("replica2")
     shutil.rmtree(directory / "replica2")
     (directory / "replica2.lost").rename(directory / "replica2")
@@ -96,7 +87,7 @@ def rot_is_written_over(cluster, port):
     cluster.kill("replica1")
     flip(path, middle_segment(path) + 100)
     cluster.start("replica1")
-    has_said(cluster, "replica1", "the replica loads it from elsewhere")
+    cluster.said("replica1", "the replica loads it from elsewhere", seconds=60)
     eventually("a whole checkpoint",
                lambda: inspect(cluster.annulus, path)[1]["checkpoints"][0]["state"] == "whole")
     cluster.reports(lambda report, _: report["healthy"])
@@ -120,7 +111,7 @@ def rot_on_every_disk(cluster, port):
     for name in REPLICAS:
         cluster.start(name)
     for name, path in zip(REPLICAS, paths):
-        has_said(cluster, name, "the replica loads it from elsewhere")
+        cluster.said(name, "the replica loads it from elsewhere", seconds=60)
         eventually(f"a whole checkpoint of {name}",
                    lambda: inspect(cluster.annulus, path)[1]["checkpoints"][0]["state"] == "whole")
     for name in REPLICAS:
@@ -157,45 +148,38 @@ def damage_is_told_apart(annulus, path):
 
 def lone_replica_goes_back(annulus, port):
     """Its newest cut is damaged, and the logs have been trimmed, but not that far."""
-    with tempfile.TemporaryDirectory() as directory:
-        def start():
-            return Dev(annulus, directory, port, "--replicas", "1", log_mb=384)
+    with workspace() as directory:
+        def start_alone():
+            return start(annulus, directory, port, "--replicas", "1", log_mb=384)
 
-        dev, path = start(), f"{directory}/replica1/replica.state"
-        try:
-            for written in range(4):
-                write_all(port, written)
-            dev.kill()
-            log = subprocess.run([annulus, "inspect", "log", f"{directory}/acceptor1", "--json"],
-                                 capture_output=True, timeout=60, check=True)
-            assert json.loads(log.stdout)["trimmed_below"] > 1
-            newest = max((extent for unit in extents_by_unit(path).values() for extent in unit),
-                         key=lambda extent: (extent.cut, extent.bytes))
-            flip(path, newest.offset + 8 + newest.bytes // 2)
-            dev = start()
-            read_all(port, 3)
-            assert "is damaged" in dev.kill()
-            assert inspect(annulus, path)[1]["checkpoints"][0]["state"] == "whole"
-        finally:
-            dev.process.kill()
+        dev, path = start_alone(), f"{directory}/replica1/replica.state"
+        for written in range(4):
+            write_all(port, written)
+        dev.kill_all()
+        log = subprocess.run([annulus, "inspect", "log", f"{directory}/acceptor1", "--json"],
+                             capture_output=True, timeout=60, check=True)
+        assert json.loads(log.stdout)["trimmed_below"] > 1
+        newest = max((extent for unit in extents_by_unit(path).values() for extent in unit),
+                     key=lambda extent: (extent.cut, extent.bytes))
+        flip(path, newest.offset + 8 + newest.bytes // 2)
+        dev = start_alone()
+        read_all(port, 3)
+        assert "is damaged" in kill_and_read(dev)
+        assert inspect(annulus, path)[1]["checkpoints"][0]["state"] == "whole"
 
 
 def main():
     annulus, port = sys.argv[1], free_port()
     lone_replica_goes_back(annulus, port)
-    with tempfile.TemporaryDirectory() as directory:
+    with workspace() as directory:
         cluster = Cluster(annulus, directory, port)
-        try:
-            disk_takes_nothing(cluster, port)
-            fetched_and_not_written(cluster, port)
-            all_disks_lost(cluster, port)
-            rot_is_written_over(cluster, port)
-            rot_on_every_disk(cluster, port)
-        except BaseException:
-            show_logs(Path(directory))
-            raise
-        finally:
-            cluster.stop()
+        disk_takes_nothing(cluster, port)
+        fetched_and_not_written(cluster, port)
+        all_disks_lost(cluster, port)
+        rot_is_written_over(cluster, port)
+        rot_on_every_disk(cluster, port)
+        cluster.stop()
+        cluster.dev.stop()
         damage_is_told_apart(annulus, f"{directory}/replica2/replica.state")
 
 

@@ -3,61 +3,32 @@
 back with the state of another one, which can then be lost."""
 
 import json
-import subprocess
 import sys
-import tempfile
 import time
 
 from checkpoints import read_all, write_all
+from harness.dev import DevNodes
 from harness.ports import free_port
-from harness.waiting import kill_and_wait
+from harness.process import workspace
 
 ROUNDS = 6  # 64 MiB of log take two of them
 
 
-class Cluster:
-    """`annulus dev --processes` with logs in `directory`; whoever was killed is started again."""
-
+class Cluster(DevNodes):
     def __init__(self, annulus, directory, port):
-        self.annulus, self.directory, self.again = annulus, directory, []
-        self.dev = subprocess.Popen(
-            [annulus, "dev", "--processes", "--per-node", "--transport", "udp", "--durability",
-             "disk", "--log-mb", "64", "--dir", directory, "--port", str(port)],
-            stdout=subprocess.PIPE, text=True)
-        for line in self.dev.stdout:
-            if line == "ready\n":
-                break
-        with open(f"{directory}/pids", encoding="utf-8") as pids:
-            self.pids = {name: int(pid) for name, pid in map(str.split, pids)}
-
-    def kill(self, name):
-        kill_and_wait(self.pids.pop(name))
-
-    def start(self, name):
-        with open(f"{self.directory}/{name}.again", "w", encoding="utf-8") as log:
-            self.again.append(subprocess.Popen(
-                [self.annulus, "node", "--config", f"{self.directory}/cluster.toml", "--name",
-                 name], stdout=log, stderr=log))
-        self.pids[name] = self.again[-1].pid
+        super().__init__(annulus, directory, "--transport", "udp", "--durability", "disk",
+                         "--log-mb", "64", port=port)
 
     def reports(self, what, seconds=60):
         """Until the cluster's status is as it should be."""
         end = time.monotonic() + seconds
         while True:
-            told = subprocess.run(
-                [self.annulus, "cluster", "status", "--json", "--config",
-                 f"{self.directory}/cluster.toml"], capture_output=True, text=True, timeout=60,
-                check=False)
+            told = self.cluster_command("status", "--json")
             report = json.loads(told.stdout) if told.returncode == 0 else {}
             if report and what(report, {node["name"]: node for node in report["nodes"]}):
                 return
             assert time.monotonic() < end, told
             time.sleep(0.2)
-
-    def stop(self):
-        for process in [*self.again, self.dev]:
-            process.terminate()
-            process.wait(timeout=60)
 
 
 def lose(cluster, port, name, first):
@@ -82,9 +53,7 @@ def last_holder_stays(cluster, port, first):
     cluster.start("replica2")
     cluster.reports(lambda report, nodes: nodes["replica2"]["standing"] == "recovers"
                     and report.get("floor_held_by") == "replica1")
-    told = subprocess.run([cluster.annulus, "cluster", "remove", "replica1", "--config",
-                           f"{cluster.directory}/cluster.toml"], capture_output=True, text=True,
-                          timeout=60, check=False)
+    told = cluster.cluster_command("remove", "replica1")
     assert told.returncode == 1 and "its disk may have the only copy" in told.stderr, told
     cluster.start("replica1")
     cluster.reports(lambda report, _: report["healthy"])
@@ -93,14 +62,11 @@ def last_holder_stays(cluster, port, first):
 
 def main():
     port = free_port()
-    with tempfile.TemporaryDirectory() as directory:
+    with workspace() as directory:
         cluster = Cluster(sys.argv[1], directory, port)
-        try:
-            lose(cluster, port, "replica2", 0)
-            lose(cluster, port, "replica1", ROUNDS)  # replica2 has all from it
-            last_holder_stays(cluster, port, 2 * ROUNDS)
-        finally:
-            cluster.stop()
+        lose(cluster, port, "replica2", 0)
+        lose(cluster, port, "replica1", ROUNDS)  # replica2 has all from it
+        last_holder_stays(cluster, port, 2 * ROUNDS)
 
 
 if __name__ == "__main__":
