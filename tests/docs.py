@@ -1,8 +1,10 @@
 #!/usr/bin/env python3
-"""README.md and docs/: links lead somewhere, the index lists every page, a test types the commands
-of each code block, the program knows the subcommand and the options of those that run it,
-docs/operating/cli.md has every command and option of --help, C++ code is that of the examples, and
-docs/internals/protocol.md has the rules that the code cites.
+"""Checks README.md, STYLE.md and the manual in docs/ against the tree and the program.
+
+Links, source paths, C++ methods, commands and options must exist, and so must the sections that
+error messages name. The index lists every page, the page on the command line every command, and
+the page on the protocol every rule that the code cites. A test types the commands of each code
+block, and C++ code is that of the examples.
 
 usage: docs.py ANNULUS
 """
@@ -26,13 +28,20 @@ FOLLOWED = ["services.md"]  # from its first command to its last, by tests/insta
 CODE = r"^ {4}(?: {3})?"  # A code block is indented by three more inside a numbered list.
 COMMAND = CODE + r"(?:build/)?annulus (.*)$"
 OPTION = r"--[a-z][\w-]*"
+LAYERS = ["dataplane", "consensus", "statemachine", "recovery", "proxy", "node", "tools"]
+README_LINES_MAX = 100
+# What the manual names of other programs: the test runner, DPDK, redis-cli, Celery and so on.
+FOREIGN_FILES = {"celeryconfig.py", "dpdk-devbind.py", "dpdk-telemetry.py"}
+FOREIGN_OPTIONS = {"--resume", "--status-dev", "--system", "--user-group", "--reference", "--rdb",
+                   "--cflags", "--libs", "--define-variable", "--singledb", "--ignore-encoding",
+                   "--ignore-digest", "--without-heartbeat", "--without-gossip", "--without-mingle",
+                   "--strict"}
 # By page and heading: code blocks that the former leave out, and what becomes of them instead.
 ELSEWHERE = {
     ("README.md", "Over DPDK, without a NIC"): "by tests/cluster/network/readme_dpdk.py",
     ("docs/redis/applications.md", "Job queues"): "settings, used by tests/apps/libraries.py",
     ("docs/redis/applications.md", "Messaging and rate limits"): "settings, used by libraries.py",
     ("docs/redis/applications.md", "Sessions and caches"): "settings, used by applications.py",
-    ("docs/internals/architecture.md", "Architecture"): "a drawing",
     ("docs/operating/install.md", "Installing"): "what is tested was built so",
     ("docs/operating/install.md", "What is installed"): "by install.py, into its own directory",
     ("docs/operating/partitions.md", "Partitions"): "by the test redis_differential_partitions",
@@ -117,30 +126,74 @@ def options_by_command(annulus, *command):
     return found
 
 
-def differences(what, documented, actual):
-    for name in sorted(actual - documented):
-        yield f"docs/operating/cli.md: add '{name}' to {what}"
-    for name in sorted(documented - actual):
-        yield f"docs/operating/cli.md: remove '{name}' from {what}: --help does not have it"
+def quoted(page):
+    """The text in backquotes, outside fenced code blocks."""
+    text = re.sub(r"^ *```.*?^ *```$", "", page.read_text(), flags=re.M | re.S)
+    return re.findall(r"`([^`]+)`", text)
 
 
-def cli_differences(annulus, page):
-    """The reference has a section for each command, with a table that explains its options. A
-    subcommand has a row in that section, whose last cell lists the options that it takes."""
-    actual = options_by_command(annulus)
-    parts = re.split(r"^## annulus (.*)\n", page.read_text(), flags=re.M)
-    sections = dict(zip(parts[1::2], parts[2::2]))
-    yield from differences("the sections", set(sections), {name.split()[0] for name in actual})
-    for top, text in sections.items():
-        own = {name: options for name, options in actual.items() if name.split()[0] == top}
-        explained = " ".join(re.findall(r"^\| (`--.*?) \| \S", text, re.M))
-        yield from differences(f"the options of '{top}'", set(re.findall(OPTION, explained)),
-                               set().union(*own.values()))
-        rows = dict(re.findall(rf"^\| `({top} [a-z][\w-]*).*\|(.*)\|$", text, re.M))
-        yield from differences(f"the commands of '{top}'", set(rows), set(own) - {top})
-        for name in sorted(rows.keys() & own.keys()):
-            yield from differences(f"the row of '{name}'", set(re.findall(OPTION, rows[name])),
-                                   own[name])
+def cli_differences(actual, page):
+    """The page has a row for each command. --help is the reference for their options."""
+    cells = " ".join(re.findall(r"^\| (`.*?) \|", page.read_text(), re.M))
+    listed = set(re.findall(r"`(.*?)`", cells))
+    names = {"bench" if name.startswith("bench ") else name for name in actual}
+    for name in sorted(listed ^ names):
+        yield (f"{page.relative_to(ROOT)}: lacks the command '{name}'" if name in names else
+               f"{page.relative_to(ROOT)}: has the command '{name}', which --help lacks")
+
+
+def unknown_options(actual, page):
+    options = set().union(*actual.values(), FOREIGN_OPTIONS, {"--help", "--version"})
+    for option in sorted(set(re.findall(OPTION, " ".join(quoted(page)))) - options):
+        yield f"{page.relative_to(ROOT)}: no command has the option {option}"
+
+
+@lru_cache(None)
+def tree():
+    """Every file and folder of the source, as "/a/b.h" or "/a/"."""
+    folders = [ROOT / name for name in ("annulus", *LAYERS, "perf", "tests", "docs")]
+    return [f"/{path.relative_to(ROOT)}{'/' if path.is_dir() else ''}"
+            for folder in folders for path in (folder, *folder.rglob("*"))]
+
+
+def missing_paths(page):
+    """A path begins at the root. The name of a single file or folder may lie anywhere."""
+    tops = {path.split("/")[1] for path in tree()}
+    for word in sorted({word for text in quoted(page) for word in text.split()} - FOREIGN_FILES):
+        if not re.fullmatch(r"\w[\w./*-]*", word):
+            continue
+        if re.fullmatch(r"[\w-]+(/|\.(h|cc|py))", word):
+            exists = any(path.endswith(f"/{word}") for path in tree())
+        elif "/" in word and (word.split("/")[0] in tops or re.search(r"\.(h|cc|py)$", word)):
+            exists = any(ROOT.glob(word.rstrip("/")))
+        else:
+            continue
+        if not exists:
+            yield f"{page.relative_to(ROOT)}: the path '{word}' does not exist"
+
+
+@lru_cache(None)
+def sources():
+    return [(ROOT / path[1:]).read_text() for path in tree()
+            if path.endswith((".h", ".cc")) and path.split("/")[1] in LAYERS]
+
+
+def missing_members(page):
+    """Names such as Client::listen that no file with that class or enum has."""
+    for owner, member in sorted(set(re.findall(r"\b([A-Z]\w+)::(\w+)", " ".join(quoted(page))))):
+        if not any(owner in text and re.search(rf"\b{member}\b", text) and
+                   re.search(rf"\b(class|struct) {owner}\b[^;]*{{", text) for text in sources()):
+            yield f"{page.relative_to(ROOT)}: {owner}::{member} does not exist"
+
+
+def missing_sections(pages):
+    """Error messages send users to a heading, as in: see "A slow command" in the manual."""
+    headings = {name for page in pages for name in re.findall(r"^#+ (.*)$", page.read_text(), re.M)}
+    messages = re.sub(r'"\s*\n\s*"', "", "\n".join(sources()))
+    named = set(re.findall(r'\\"([^"]+)\\" in the manual', messages))
+    assert named, "no message names a section of the manual"
+    for name in sorted(named - headings):
+        yield f"docs/: a message names the section '{name}', which no page has"
 
 
 def uncompiled(page):
@@ -172,9 +225,14 @@ def main():
     pages = sorted(index.parent.rglob("*.md"))
     found = [f"docs/README.md: does not list {page.relative_to(index.parent)}" for page in pages
              if page != index and f"({page.relative_to(index.parent)})" not in index.read_text()]
+    if len(readme.read_text().splitlines()) > README_LINES_MAX:
+        found.append(f"README.md: has more than {README_LINES_MAX} lines")
+    actual = options_by_command(sys.argv[1])
     for page in [readme, ROOT / "STYLE.md", *pages]:
         found += [*dead_links(page), *unknown(sys.argv[1], page), *untyped(page), *uncompiled(page)]
-    found += cli_differences(sys.argv[1], ROOT / "docs/operating/cli.md")
+        found += [*unknown_options(actual, page), *missing_paths(page), *missing_members(page)]
+    found += missing_sections(pages)
+    found += cli_differences(actual, ROOT / "docs/operating/cli.md")
     found += uncited(ROOT / "docs/internals/protocol.md")
     checked = sum(len(list(commands(page))) for page in [readme, *pages])
     print("\n".join(found))

@@ -132,7 +132,7 @@ def main():
     ask(b"SET k v\r\n", b"+OK\r\n")
     follow(machine, running.commands("On a laptop"))
     follow(machine, running.commands("Members"))
-    follow(machine, Page(source, "docs/redis/commands.md").commands("Passwords"))
+    follow(machine, Page(source, "docs/redis/access.md").commands("Passwords"))
     machine.run("ln -s /usr/bin/annulus build/annulus")  # as after a build
     follow(machine, Page(source, "README.md").commands("Start")[2:])
     machine.stop()

@@ -30,7 +30,7 @@ from harness.servers import SKIPPED, Connection, encode
 from harness.waiting import eventually
 
 PAGE = Page(ROOT, "docs/redis/access.md")
-TRYING = PAGE.commands("Trying it")
+TRYING = PAGE.commands("Trying TLS")
 VARIABLES = "".join(f"{command}\n" for command in TRYING if re.match(r"[A-Z]+=", command))
 ANNULUS = os.path.abspath(sys.argv[1])
 SHOP = ("shop.crt", "shop.key")
@@ -309,7 +309,7 @@ def certificates_are_replaced():
     issue("third", command="${SIGNED//ca./middle.}")
     shell("mkdir live; cp proxy.crt proxy.key ca.crt live")
     port, metrics = free_port(), free_port()
-    configure(PAGE.file("On servers").replace("/etc/annulus", "live"), port, metrics)
+    configure(PAGE.file("TLS on servers").replace("/etc/annulus", "live"), port, metrics)
     start = f"{ANNULUS} node --config cluster.toml --name acceptor1,replica1,proxy1 --bootstrap"
     with running(start) as log, TlsConnection(port, client_context(SHOP)) as old:
         server = Reloading(port, metrics, log)
@@ -329,7 +329,7 @@ def certificates_are_replaced():
         assert "the TLS files were reloaded" in log.read_text()
         page = server.page()
         assert 'reason="certificate"} 1\n' in page, page
-        for name in re.findall(r"^\| `(\w+)` \|", PAGE.sections["Monitoring"], re.M):
+        for name in re.findall(r"^\| `(\w+)` \|", PAGE.sections["Monitoring TLS"], re.M):
             assert f"# TYPE {name} " in page or f'reason="{name}"' in page, name
         for name in re.findall(r"annulus_tls_\w+",
                                (ROOT / "tools/monitoring/alerts.yml").read_text()):

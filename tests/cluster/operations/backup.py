@@ -103,7 +103,7 @@ class Site(Nodes):
         self.redis.connection_pool.disconnect()
 
     def restore_command(self):
-        return f"{RESTORE} --name server1" if self.disk else PAGE.commands("Restoring")[0]
+        return f"{RESTORE} --name server1" if self.disk else PAGE.commands("In memory")[0]
 
     def restore(self):
         if not self.disk:

@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""Follows docs/operating/runbooks.md on loopback, with docs/examples/servers-udp.toml. The commands
-are those of the page; the steps that it gives in prose, such as stopping a server, are done here.
-Acknowledged writes must survive every procedure except a restore, which must bring back exactly the
-backup.
+"""Follows docs/operating/runbooks.md on loopback, with docs/examples/servers-udp.toml, and also the
+first start of running.md and the restores of backup.md. The commands are those of the pages; the
+steps that they give in prose, such as stopping a server, are done here. Acknowledged writes must
+survive every procedure except a restore, which must bring back exactly the backup.
 
 usage: runbooks.py ANNULUS
 """
@@ -26,6 +26,7 @@ from harness.redis_clients import RedisClients, expect, require_clients
 from harness.waiting import eventually
 
 PAGE = Page(ROOT, "docs/operating/runbooks.md")
+BACKUP_PAGE = Page(ROOT, "docs/operating/backup.md")
 DATA = "/var/lib/annulus"
 FILES = "/etc/annulus"
 BACKUP = "/var/backups/annulus"
@@ -124,10 +125,11 @@ def new_server_is_like_the_others(cluster):
 
 def first_start(cluster):
     """Three servers form a cluster."""
-    keygen, password, check_file, doctor, start, check = PAGE.commands("First start")
+    commands = Page(ROOT, "docs/operating/running.md").commands("On several machines")
+    _copy, keygen, _mkdir, password, check_file, doctor, start, status = commands
     cluster.type(keygen)
     tls = Page(ROOT, "docs/redis/access.md")
-    script = [password.replace(FILES, "."), *tls.commands("Trying it")[:4],
+    script = [password.replace(FILES, "."), *tls.commands("Trying TLS")[:4],
               tls.commands("Client certificates")[0]]
     cluster.files(1).mkdir()
     subprocess.run(["sh", "-ec", "\n".join(script)], cwd=cluster.files(1), check=True, timeout=60,
@@ -136,7 +138,7 @@ def first_start(cluster):
         cluster.copy_files(number, check_file.replace("server1", f"server{number}"))
     for command in (check_file, doctor, start):
         cluster.type(command, 1, 2, 3)
-    cluster.type(check)
+    cluster.type(f"{status} --check")
     cluster.serves(1)
     # Filling the logs once makes the replicas write checkpoints, which the later steps need.
     cluster.clients[1].run("redis-benchmark", "-t", "set", "-c", "2", "-d", "40000", "-n", "500",
@@ -187,9 +189,11 @@ def lost_majority(cluster):
 
 def backup_and_restore(cluster):
     """A backup of the running cluster brings its state back, under a new id."""
-    verify, restore, start, check = PAGE.commands("Restore")
-    for command in PAGE.commands("Backup"):
-        cluster.type(command)
+    backup, = BACKUP_PAGE.commands("Taking a backup")
+    verify, = BACKUP_PAGE.commands("Verifying")
+    restore, start, check = BACKUP_PAGE.commands("On disk")
+    cluster.type(backup)
+    cluster.type(verify)
     cluster.serves(1)
     cluster.shut_down(1, 2, 3)
     cluster.writes -= 1
@@ -205,7 +209,7 @@ def backup_and_restore(cluster):
 
 def stopped_directories(cluster):
     """The archives bring back the state that the servers were stopped with."""
-    pack, *unpack = PAGE.commands("Copying stopped directories")
+    pack, *unpack = BACKUP_PAGE.commands("Copying stopped directories")
     cluster.shut_down(1, 2, 3)
     cluster.type(pack, 1, 2, 3)
     for number in (1, 2, 3):

@@ -36,7 +36,7 @@ inline std::string node_of_label(const std::string& label) {
   return label.substr(0, label.find('.'));
 }
 
-/// The text format 0.0.4, with help and types. docs/operating/monitoring.md lists the metrics.
+/// The text format 0.0.4, with help and types. metrics.cc lists the metrics.
 std::string prometheus_text(const dataplane::Registry& registry);
 constexpr const char* kPrometheusContentType = "text/plain; version=0.0.4";
 
