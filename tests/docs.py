@@ -174,7 +174,8 @@ def missing_paths(page):
 
 @lru_cache(None)
 def sources():
-    return [(ROOT / path[1:]).read_text() for path in tree()
+    """The C++ of the layers, without comments."""
+    return [re.sub(r"(?<!\S)//.*", "", (ROOT / path[1:]).read_text()) for path in tree()
             if path.endswith((".h", ".cc")) and path.split("/")[1] in LAYERS]
 
 
