@@ -1,7 +1,7 @@
 # For `promtool test rules`. One Prometheus watches three clusters: annulus-good is healthy,
 # annulus-lost has lost all of its acceptors and replicas, and annulus-ill has every other fault.
 # No cluster may hide a fault of another, or be blamed for one.
-rule_files: [../../tools/monitoring/alerts.yml]
+rule_files: [../../../tools/monitoring/alerts.yml]
 evaluation_interval: 30s
 tests:
   - interval: 1m
