@@ -21,14 +21,28 @@ def snapshots(annulus, directory, *names):
     return eventually(f"telemetry of {', '.join(names) or 'anybody'} in {directory}", look)
 
 
-def counter(snapshot, stage, name):
-    return sum(group["values"].get(name, 0) for group in snapshot["groups"]
-               if group["stage"] == stage)
+def counter(snapshot, stage, name, required=False):
+    """A counter that the node does not have counts as 0. A check that passes at 0 must therefore
+    set `required`, or it would still pass after the counter has been renamed."""
+    values = [group["values"][name] for group in snapshot["groups"]
+              if group["stage"] == stage and name in group["values"]]
+    assert values or not required, f"{snapshot['process']} has no counter {stage}.{name}"
+    return sum(values)
 
 
-def gauge(snapshot, stage, name):
-    return sum(one["value"] for one in snapshot["gauges"]
-               if one["stage"] == stage and one["name"] == name)
+def gauge(snapshot, stage, name, required=False):
+    values = [one["value"] for one in snapshot["gauges"]
+              if one["stage"] == stage and one["name"] == name]
+    assert values or not required, f"{snapshot['process']} has no gauge {stage}.{name}"
+    return sum(values)
+
+
+def metrics_page(path):
+    """Returns what the telemetry socket at `path` serves to Prometheus."""
+    with socket.socket(socket.AF_UNIX) as connection:
+        connection.connect(str(path))
+        connection.sendall(b"GET /metrics HTTP/1.0\r\n\r\n")
+        return connection.makefile().read()
 
 
 def replicas_agree(annulus, directory):

@@ -13,6 +13,7 @@ import subprocess
 import sys
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 from harness.servers import Connection, encode, proxy_server
 
@@ -85,9 +86,6 @@ def half_closed_connections_are_served_then_closed(port):
 @check
 def transactions_are_atomic(port):
     """Two keys written together are never seen apart, nor is a transaction's middle."""
-    stop = threading.Event()
-    wrong = []
-
     def write(worker):
         with Connection(port) as connection:
             for n in range(300):
@@ -97,33 +95,33 @@ def transactions_are_atomic(port):
                                 encode("EXEC"))
                 for _ in range(4):
                     connection.reply()
-                if connection.reply() != b"*3\r\n+OK\r\n+OK\r\n+OK\r\n":
-                    wrong.append("EXEC failed")
-        stop.set()
+                expect(connection.reply(), b"*3\r\n+OK\r\n+OK\r\n+OK\r\n")
 
-    def read():
+    def read(writers):
+        """Returns the values that it has seen."""
+        seen = set()
         with Connection(port) as connection:
-            while not stop.is_set():
+            while not all(writer.done() for writer in writers):
                 plain = connection.call("MGET", "left", "right")
                 connection.send(encode("MULTI") + encode("GET", "left") + encode("GET", "right") +
                                 encode("EXEC"))
                 for _ in range(3):
                     connection.reply()
                 for pair in (plain, connection.reply()):
-                    values = pair.split(b"\r\n")[1:-1]
-                    if values[:len(values) // 2] != values[len(values) // 2:]:
-                        wrong.append(pair)
+                    equal = re.fullmatch(rb"\*2\r\n(\$\d+\r\n[\d-]+\r\n)\1", pair)
+                    assert equal, f"not two equal values: {pair!r}"
+                    seen.add(equal[1])
+        return seen
 
     with Connection(port) as connection:
-        connection.call("MSET", "left", "0", "right", "0")
-    threads = [threading.Thread(target=write, args=(w,)) for w in range(3)]
-    threads += [threading.Thread(target=read) for _ in range(2)]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
-    if wrong:
-        raise AssertionError(f"{len(wrong)} torn reads, first {wrong[0]!r}")
+        expect(connection.call("MSET", "left", "0", "right", "0"), b"+OK\r\n")
+    with ThreadPoolExecutor(5) as pool:
+        writers = [pool.submit(write, worker) for worker in range(3)]
+        readers = [pool.submit(read, writers) for _ in range(2)]
+    for writer in writers:
+        writer.result()
+    seen = set().union(*(reader.result() for reader in readers))
+    assert len(seen) > 10, f"the reads did not overlap with the writes: {seen}"
 
 
 @check

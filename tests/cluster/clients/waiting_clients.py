@@ -58,7 +58,7 @@ class Task(threading.Thread):
     def run(self):
         try:
             self.work()
-        except (OSError, AssertionError) as error:
+        except Exception as error:
             self.error = error
 
     def count(self):

@@ -28,7 +28,7 @@ def run(annulus, *words, **options):
 
 def refused(annulus, words, *told, **options):
     code, _, errors = run(annulus, *words, **options)
-    assert code != 0 and all(each in errors for each in told), (words, code, errors)
+    assert code > 0 and all(each in errors for each in told), (words, code, errors)
 
 
 def near_names_are_told(annulus):

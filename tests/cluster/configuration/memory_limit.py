@@ -203,7 +203,7 @@ def other_settings(nodes):
                 ('[[services]]\nname = "btree"\n' + services(3), "1 name = kv")):
             nodes.configure(name, settings)
             nodes.start(name)
-            assert nodes.running.pop(name).wait(timeout=30) != 0
+            assert nodes.running.pop(name).wait(timeout=30) > 0
             nodes.said(name, "the data was written with", told)
 
 

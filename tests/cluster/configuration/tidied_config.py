@@ -52,7 +52,7 @@ def replica_is_replaced(cluster):
     cluster.said("replica2", "replica2: replica 5 of cluster", "\nready\n")
     serves(cluster)
     found = snapshots(cluster.annulus, str(cluster.directory), "acceptor1")
-    expect(gauge(found["acceptor1"], "cluster", "silent_nodes"), 0)
+    expect(gauge(found["acceptor1"], "cluster", "silent_nodes", required=True), 0)
 
 
 def removed_replica_fails(cluster):

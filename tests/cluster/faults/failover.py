@@ -49,7 +49,7 @@ class Writer(threading.Thread):
                     wanted = f":{len(self.completed) + 1}\r\n".encode()
                     assert reply == wanted, f"{reply!r} for {wanted!r}"
                     self.completed.append(time.monotonic())
-        except (OSError, AssertionError) as error:
+        except Exception as error:
             self.error = error
 
 

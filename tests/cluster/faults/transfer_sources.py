@@ -47,12 +47,12 @@ class Cluster(ConfiguredNodes):
     def connect(self):
         return Connection(self.port, timeout=60)
 
-    def count(self, name, stage, what):
+    def count(self, name, stage, what, required=False):
         """Asks nobody else, for others may stand still."""
         def look():
             with suppress(FileNotFoundError, ConnectionError):
                 return ask(self.directory, name, "/json")
-        return counter(eventually(f"telemetry of {name}", look), stage, what)
+        return counter(eventually(f"telemetry of {name}", look), stage, what, required)
 
     def chunks_sent(self, name):
         return self.count(name, "state_source", "chunks_sent")
@@ -130,7 +130,7 @@ def come_back(cluster, meanwhile):
             cluster.start("replica1")
             in_time = meanwhile(eventually("a peer sends its state", sources)[0])
             eventually("the state is installed", cluster.whole)
-        expect(cluster.received("refused"), 0)
+        expect(cluster.count("replica1", "state_receiver", "refused", required=True), 0)
         return in_time
     assert any(attempt() for _ in range(10)), "never in the middle of a transfer"
 

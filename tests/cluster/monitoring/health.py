@@ -49,7 +49,7 @@ class Checked(ConfiguredNodes):
 
     def worker(self, name, figure):
         snapshot = eventually(f"counters of {name}", lambda: ask(self.directory, name, "/json"))
-        return counter(snapshot, "worker", figure)
+        return counter(snapshot, "worker", figure, required=True)
 
     def executed(self, name):
         snapshot = eventually(f"gauges of {name}", lambda: ask(self.directory, name, "/json"))

@@ -108,7 +108,7 @@ def port_only_reads(cluster):
     for name, target in (("acceptor1", remove_replica2), ("replica1", "/state?at=0")):
         assert get(port_of[name], target)[0] == 404, target
     code, text = get(port_of["replica1"], "/json")
-    assert code == 200 and counter(json.loads(text), "worker", "state_hashes") == 0
+    assert code == 200 and counter(json.loads(text), "worker", "state_hashes", required=True) == 0
     assert len(json.loads(cluster.status("--json"))["members"]["replicas"]) == 2
     # The same request does remove the replica when it comes through the node's own socket.
     eventually("replica2 is removed", lambda: len(

@@ -16,9 +16,11 @@ import urllib.request
 from pathlib import Path
 
 from harness import ROOT
+from harness.dev import Dev
 from harness.nodes import ConfiguredNodes, perform
 from harness.ports import free_port
 from harness.process import Process
+from harness.telemetry import metrics_page
 
 FILES = ROOT / "tools" / "monitoring"
 
@@ -85,22 +87,26 @@ def page(address):
         return answer.read().decode()
 
 
+def pages_of_durable_cluster(nodes):
+    """They have the figures of logs, checkpoints and a proxy, which the watched nodes lack."""
+    directory = nodes.directory / "durable"
+    with Dev(nodes.annulus, "--processes", "--durability", "disk", "--log-mb", "16",
+             directory=directory) as dev:
+        dev.wait_until_ready()
+        return [metrics_page(path) for path in directory.glob("*.sock")]
+
+
 def names_exist(pages):
     """Of rules and dashboard: a figure that was renamed would leave an alert silent for ever."""
     served = set(re.findall(r"^# TYPE (\w+)", "\n".join(pages), re.M))
     for file in ("alerts.yml", "dashboard.json"):
         text = re.sub("annulus:lag_instances", "", (FILES / file).read_text())
         named = set(re.findall(r"\bannulus_\w+", text))
-        # A cluster in memory has no logs, no checkpoints and, here, no proxy.
-        disk = {name for name in named
-                if re.match("annulus_(log|checkpoint|history|files)_", name)}
-        proxy = {"annulus_connections", "annulus_outcome_unknown_total",
-                 "annulus_clock_skew_seconds"}
-        proxy |= {name for name in named if name.startswith("annulus_tls_")}  # see redis_tls.py
+        tls = {name for name in named if name.startswith("annulus_tls_")}  # see redis_tls.py
         # slow_command.py and three_servers.py see these.
         elsewhere = {"annulus_slow_command_seconds", "annulus_port_out_of_service",
                      "annulus_port_hangs_total"}
-        assert named - disk - proxy - elsewhere <= served, named - served
+        assert named and named - tls - elsewhere <= served, named - tls - elsewhere - served
 
 
 def watched(nodes):
@@ -115,7 +121,7 @@ def watched(nodes):
         promtool("check", "metrics", text=text)
     promtool("check", "rules", str(FILES / "alerts.yml"))
     promtool("test", "rules", str(Path(__file__).with_name("alerts_test.yml")))
-    names_exist(pages)
+    names_exist(pages + pages_of_durable_cluster(nodes))
     prometheus = Prometheus(nodes.directory, list(targets.values()))
     try:
         prometheus.eventually("all are scraped", lambda: [

@@ -92,8 +92,12 @@ def journal_gets_no_timestamps(cluster):
     environment = {**os.environ, "JOURNAL_STREAM": f"{stream.st_dev}:{stream.st_ino}"}
     ours.settimeout(60)
     with ours, theirs, running(node_command(cluster), theirs, env=environment):
-        for line in iter(ours.makefile().readline, "ready\n"):
-            assert line and not re.match(TIME, line), line
+        lines = iter(ours.makefile().readline, "")
+        seen = []
+        # Scripts parse `ready` and `telemetry`, which have no timestamps anywhere.
+        while "ready\n" not in seen or all(re.match("ready$|telemetry /", line) for line in seen):
+            seen.append(next(lines))
+            assert not re.match(TIME, seen[-1]), seen
 
 
 def broken_outputs(cluster):

@@ -8,7 +8,6 @@ usage: slow_command.py ANNULUS
 import hashlib
 import os
 import re
-import socket
 import sys
 
 from harness.dev import Dev
@@ -16,6 +15,7 @@ from harness.file_cluster import FileCluster
 from harness.nodes import perform
 from harness.ports import free_port
 from harness.servers import Connection, encode
+from harness.telemetry import metrics_page
 from harness.waiting import eventually
 
 ENDLESS = "while true do end"
@@ -44,13 +44,6 @@ class OneCore(FileCluster):
         self.kill(*self.running)  # A polite stop would wait for the command.
 
 
-def metrics(path):
-    with socket.socket(socket.AF_UNIX) as connection:
-        connection.connect(str(path))
-        connection.sendall(b"GET /metrics HTTP/1.0\r\n\r\n")
-        return connection.makefile().read()
-
-
 def script_is_named(cluster):
     """The log, the status and a metric name the script, and nothing advises a recovery."""
     cluster.start_all("--bootstrap")
@@ -64,8 +57,9 @@ def script_is_named(cluster):
     assert status.startswith("does not serve: a replica is executing a slow command"), status
     assert f"{replica} has been executing {cluster.command} for " in status, status
     assert "cluster recover" not in status, status
+    page = metrics_page(cluster.directory / f"{replica}.sock")
     assert (f'annulus_slow_command_seconds{{node="{replica}",worker="1",'
-            f'command="{cluster.command}"}} ') in metrics(cluster.directory / f"{replica}.sock")
+            f'command="{cluster.command}"}} ') in page
 
 
 def replay_is_named(cluster):
@@ -109,7 +103,7 @@ def dev_names_start_and_end(cluster):
         assert rounds < int(LARGEST_BUDGET), "no script was reported"
         cluster.client.call("EVAL", script, "0", str(rounds))
     cluster.logged(rf"has finished {named}\d+ after \d+\.\d s")
-    assert named in metrics(cluster.directory / f"dev-{cluster.port}.sock")
+    assert named in metrics_page(cluster.directory / f"dev-{cluster.port}.sock")
 
 
 if __name__ == "__main__":

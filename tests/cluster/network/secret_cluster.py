@@ -85,7 +85,7 @@ class Increments(threading.Thread):
                     for _ in range(8):
                         expect(replies.readline(), b":%d\r\n" % (self.done + 1))
                         self.done += 1
-        except (AssertionError, OSError) as error:
+        except Exception as error:
             self.error = error
 
     def goes_on(self):

@@ -48,8 +48,10 @@ class Writer(threading.Thread):
             client = Client(int(self.cluster.clients[self.at].port), timeout=60)
             while self.cluster.proxy == self.at:
                 # The large value makes the replicas write checkpoints.
-                self.sums.append(client.pipeline([("SET", f"{self.key}-filler", "v" * 20_000),
-                                                  ("INCR", self.key)])[1])
+                stored, total = client.pipeline([("SET", f"{self.key}-filler", "v" * 20_000),
+                                                 ("INCR", self.key)])
+                assert stored == "OK" and isinstance(total, int), (stored, total)
+                self.sums.append(total)
                 time.sleep(0.005)
 
 
@@ -201,6 +203,7 @@ def the_old_release_cannot_join(cluster):
 
 def the_replicas_agree(cluster):
     """On disk they do so after a power failure, too."""
+    assert all(writer.is_alive() for writer in cluster.writers), "a client has failed"
     cluster.stop_clients()
     expect(cluster.native.wait(timeout=60), 0)
     for writer in cluster.writers:

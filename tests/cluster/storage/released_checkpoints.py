@@ -44,7 +44,8 @@ def expect_data(dev, expected):
 def expect_equal_replicas(annulus, directory):
     """The replicas compare the hashes of their states, which include sessions and answers."""
     def count(stage, name):
-        return sum(counter(each, stage, name) for each in snapshots(annulus, directory).values())
+        return sum(counter(each, stage, name, required=True)
+                   for each in snapshots(annulus, directory).values())
     matches = count("comparison", "matches")
     eventually("the replicas compare their states", lambda: count("comparison", "mismatches")
                or count("comparison", "matches") > matches)
