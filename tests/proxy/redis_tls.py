@@ -329,14 +329,10 @@ def certificates_are_replaced():
         assert "the TLS files were reloaded" in log.read_text()
         page = server.page()
         assert 'reason="certificate"} 1\n' in page, page
-<<<<<<< Updated upstream
-        for name in re.findall(r"^\| `(\w+)` \|", PAGE.sections["Monitoring TLS"], re.M):
-=======
-        documented = re.findall(r"^\| `(\w+)` \|", PAGE.sections["Monitoring"], re.M)
+        documented = re.findall(r"^\| `(\w+)` \|", PAGE.sections["Monitoring TLS"], re.M)
         alerted = re.findall(r"annulus_tls_\w+", (ROOT / "tools/monitoring/alerts.yml").read_text())
         assert documented and alerted
         for name in documented:
->>>>>>> Stashed changes
             assert f"# TYPE {name} " in page or f'reason="{name}"' in page, name
         for name in alerted:
             assert f"# TYPE {name} " in page, name
