@@ -8,6 +8,7 @@ usage: fragile.py FRAGILE
 import re
 import sys
 import time
+from contextlib import suppress
 from pathlib import Path
 
 from harness.config import REPLICAS
@@ -35,8 +36,10 @@ def count(fragile, directory):
 def killer_named(directory):
     """What both replicas say before they end."""
     for _ in range(600):
-        told = [re.findall(r'skip = (\["[^"]+"\])', Path(directory, f"{name}.log").read_text())
-                for name in REPLICAS]
+        told = [[]]
+        with suppress(FileNotFoundError):  # `dev` removes the old logs when it starts.
+            told = [re.findall(r'skip = (\["[^"]+"\])', Path(directory, f"{name}.log").read_text())
+                    for name in REPLICAS]
         if all(told):
             assert told[0][-1] == told[1][-1], told
             return told[0][-1]
