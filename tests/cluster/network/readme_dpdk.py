@@ -13,6 +13,7 @@ usage: readme_dpdk.py ANNULUS
 import re
 import shlex
 import shutil
+import subprocess
 import sys
 import tomllib
 from collections import Counter
@@ -22,7 +23,7 @@ from harness import ROOT
 from harness.config import REPLICAS
 from harness.ports import free_port
 from harness.process import Process, cpu_seconds, run, workspace
-from harness.redis_clients import expect, require_clients
+from harness.redis_clients import SKIP, UNSURE, expect, require_clients
 from harness.telemetry import counter, replicas_agree, snapshots
 from peers import unprivileged
 
@@ -30,6 +31,8 @@ SERVERS = ("server1", "server2", "server3")
 # A value goes to the coordinator and is then multicast, and headers and repairs come on top.
 TRAFFIC_PER_VALUE_MAX = 3.5
 SLOWDOWN_MAX = 3  # of processor time per write, against the same load without loss
+# Time spent waiting for a core, against time on one. Five busy processes on two cores have 1.5.
+STARVED_WAIT_PER_RUN = 15
 
 
 def readme_commands(annulus, directory):
@@ -69,14 +72,28 @@ def totals(annulus, directory, pids):
     return found
 
 
-def measure(load, read_totals):
+def is_starved(pids):
+    """Whether other programs have kept the cluster's threads from the cores nearly all the time."""
+    times = [path.read_text().split() for pid in pids.values()
+             for path in Path(f"/proc/{pid}/task").glob("*/schedstat")]
+    ran, waited = (sum(int(each[column]) for each in times) for column in (0, 1))
+    return waited > STARVED_WAIT_PER_RUN * ran
+
+
+def measure(load, annulus, directory, pids):
     """Runs the load, in which every write must succeed. Returns what it adds, per write."""
-    before = read_totals()
-    said = run(*load, timeout=200)
-    assert "requests per second" in said and "error" not in said.lower(), said
+    before = totals(annulus, directory, pids)
+    done = subprocess.run(load, capture_output=True, text=True, timeout=200, check=False)
+    said = done.stdout + done.stderr
+    if UNSURE.search(said) and is_starved(pids):
+        print("the machine is too busy for the cluster to answer within the proxy's deadline")
+        sys.exit(SKIP)
+    assert done.returncode == 0 and "requests per second" in said, said[-1_000:]
+    assert "error" not in said.lower(), said[-1_000:]
     print(said.strip().splitlines()[-1], flush=True)
     writes = int(value_of("-n", load))
-    return Counter({name: added / writes for name, added in (read_totals() - before).items()})
+    added = totals(annulus, directory, pids) - before
+    return Counter({name: value / writes for name, value in added.items()})
 
 
 def check_load(lossless, lossy, loss, value_bytes):
@@ -106,10 +123,10 @@ def main():
         check_setup(directory, pids)
 
         shorter = list(load)
-        shorter[load.index("-n") + 1] = int(value_of("-n", load)) // 5
-        lossless = measure(shorter, lambda: totals(annulus, directory, pids))
+        shorter[load.index("-n") + 1] = str(int(value_of("-n", load)) // 5)
+        lossless = measure(shorter, annulus, directory, pids)
         run(*lose, **user)
-        lossy = measure(load, lambda: totals(annulus, directory, pids))
+        lossy = measure(load, annulus, directory, pids)
         check_load(lossless, lossy, float(value_of("--tell", lose).removeprefix("loss ")),
                    int(value_of("-d", load)))
         expect(dev.interrupt(), 0)
