@@ -91,6 +91,7 @@ unit_tests += {
       'membership/partitions_test.cc',
       'wire/messages_test.cc',
       'stages/node_test.cc',
+      'wire/pieces_test.cc',
       'wire/port_test.cc',
       'proposer/proposer_overtaken_test.cc',
       'proposer/proposer_replies_test.cc',

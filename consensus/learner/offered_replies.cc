@@ -4,6 +4,8 @@
 #include <bit>
 #include <utility>
 
+#include "consensus/wire/pieces.h"
+
 namespace annulus::consensus {
 
 std::vector<OfferedReplies::Offer>::iterator OfferedReplies::find(const Endpoint& client,
@@ -36,14 +38,14 @@ void OfferedReplies::on_pull(const Endpoint& client, const ReplyPull& pull, Nano
     return;
   }
   offer->expires_at = now + kKeptFor;
+  const Pieces chunks{offer->reply.size(), offer->chunk_bytes};
   for (std::uint64_t left = pull.chunks; left != 0; left &= left - 1) {
-    const std::uint64_t index = pull.first + static_cast<std::uint64_t>(std::countr_zero(left));
-    if (index * offer->chunk_bytes >= offer->reply.size()) return;
-    const auto offset = static_cast<std::uint32_t>(index * offer->chunk_bytes);
-    const std::uint32_t bytes = std::min(offer->chunk_bytes, offer->reply.size() - offset);
-    const ReplyChunk chunk{pull.epoch, pull.ticket, static_cast<std::uint32_t>(index), bytes};
+    const std::uint64_t asked = pull.first + static_cast<std::uint64_t>(std::countr_zero(left));
+    if (asked >= chunks.count()) return;
+    const auto index = static_cast<std::uint32_t>(asked);
+    const ReplyChunk chunk{pull.epoch, pull.ticket, index, chunks.size(index)};
     effects.send_now(client, MessageType::kReplyChunk, chunk).payload =
-        offer->reply.part(offset, bytes);
+        offer->reply.part(chunks.offset(index), chunks.size(index));
   }
 }
 

@@ -21,10 +21,6 @@ constexpr std::uint32_t kChunkTimeoutsMax = 10;
 constexpr Nanos kSilentAfter = kSecond;
 constexpr Nanos kRemindReplicaEvery = OfferedReplies::kKeptFor / 8;
 
-std::uint64_t lowest_bits(std::uint32_t count) {
-  return count == 64 ? ~std::uint64_t{0} : (std::uint64_t{1} << count) - 1;
-}
-
 }  // namespace
 
 ReplyFetch::ReplyFetch(const ReplyOffer& offer, const Endpoint& replica, std::uint64_t epoch,
@@ -35,7 +31,7 @@ ReplyFetch::ReplyFetch(const ReplyOffer& offer, const Endpoint& replica, std::ui
     state_ = State::kFailed;
     return;
   }
-  count_ = (offer.bytes - 1) / offer.chunk_bytes + 1;
+  chunks_ = {layout().count(), offer.chunk_bytes};
   window_ = std::clamp(kFetchWindowBytes / offer.chunk_bytes, 1U, kFetchWindowChunksMax);
 }
 
@@ -57,18 +53,14 @@ void ReplyFetch::on_chunk(const Endpoint& from, const ReplyChunk& chunk,
   heard_at_ = now;
   if (chunk.ticket != offer_.ticket) return;
   if (payload.empty()) state_ = State::kFailed;
-  if (state_ != State::kPulling || chunk.index < missing_ || chunk.index >= asked_below_) return;
-  const std::uint32_t offset = chunk.index * offer_.chunk_bytes;
-  const std::uint64_t bit = std::uint64_t{1} << (chunk.index - missing_);
-  if ((arrived_ & bit) != 0 ||
-      payload.size() != std::min(offer_.chunk_bytes.get(), offer_.bytes - offset)) {
+  if (state_ != State::kPulling || chunk.index >= asked_below_ || !chunks_.awaits(chunk.index) ||
+      payload.size() != layout().size(chunk.index)) {
     return;
   }
-  std::ranges::copy(payload, reply_.begin() + offset);
-  for (arrived_ |= bit; (arrived_ & 1U) != 0; arrived_ >>= 1U) ++missing_;
+  chunks_.add(chunk.index, payload, reply_.data());
   timeouts_ = 0;
   due_ = now + patience();
-  if (missing_ == count_) state_ = State::kComplete;
+  if (chunks_.complete()) state_ = State::kComplete;
 }
 
 void ReplyFetch::on_silence(const Endpoint& replica) {
@@ -77,17 +69,18 @@ void ReplyFetch::on_silence(const Endpoint& replica) {
 
 Nanos ReplyFetch::poll(Nanos now, const dataplane::LinkState& link, Effects& effects) {
   if (has_ended()) return kNever;
-  const std::uint32_t asked = asked_below_ - missing_;
+  const std::uint32_t first = chunks_.first_missing();
+  const std::uint32_t asked = asked_below_ - first;
   if (state_ == State::kWaiting) {
     if (now < due_) return due_;
     pull(0, false, effects);
     return due_ = now + kRemindReplicaEvery;
   }
-  if (asked_below_ < count_ && asked <= window_ / 2) {
-    asked_below_ = std::min(missing_ + window_, count_);
+  if (asked_below_ < chunks_.count() && asked <= window_ / 2) {
+    asked_below_ = std::min(first + window_, chunks_.count());
     reply_.resize(
         std::min<std::uint64_t>(std::uint64_t{asked_below_} * offer_.chunk_bytes, offer_.bytes));
-    pull(lowest_bits(asked_below_ - missing_) & ~lowest_bits(asked), false, effects);
+    pull(lowest_bits(asked_below_ - first) & ~lowest_bits(asked), false, effects);
     return due_ = now + patience();
   }
   if (now < due_) return due_;
@@ -98,7 +91,7 @@ Nanos ReplyFetch::poll(Nanos now, const dataplane::LinkState& link, Effects& eff
     state_ = is_silent ? State::kSilent : State::kFailed;
     return kNever;
   }
-  pull(is_slow ? 1 : lowest_bits(asked) & ~arrived_, false, effects);
+  pull(is_slow ? 1 : lowest_bits(asked) & chunks_.missing(first), false, effects);
   return due_ = now + patience();
 }
 
@@ -107,9 +100,8 @@ void ReplyFetch::release(Effects& effects) const {
 }
 
 void ReplyFetch::pull(std::uint64_t chunks, bool releases, Effects& effects) const {
-  effects.send_now(
-      replica_, MessageType::kReplyPull,
-      ReplyPull{epoch_, offer_.ticket, chunks, missing_, static_cast<std::uint8_t>(releases), {}});
+  const ReplyPull pull{epoch_, offer_.ticket, chunks, chunks_.first_missing(), releases, {}};
+  effects.send_now(replica_, MessageType::kReplyPull, pull);
 }
 
 }  // namespace annulus::consensus

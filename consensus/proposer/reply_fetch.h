@@ -9,6 +9,7 @@
 
 #include "consensus/effects.h"
 #include "consensus/wire/long_reply_messages.h"
+#include "consensus/wire/pieces.h"
 
 namespace annulus::consensus {
 
@@ -44,6 +45,7 @@ class ReplyFetch {
 
  private:
   bool has_ended() const { return state_ != State::kWaiting && state_ != State::kPulling; }
+  Pieces layout() const { return {offer_.bytes, offer_.chunk_bytes}; }
   Nanos patience() const;
   void pull(std::uint64_t chunks, bool releases, Effects& effects) const;
 
@@ -51,10 +53,8 @@ class ReplyFetch {
   Endpoint replica_;
   std::uint64_t epoch_;
   State state_ = State::kWaiting;
-  std::uint32_t count_ = 0;        // of all chunks
+  PieceJoiner<> chunks_;
   std::uint32_t window_ = 0;       // in chunks
-  std::uint32_t missing_ = 0;      // the first chunk that has not arrived
-  std::uint64_t arrived_ = 0;      // Bit i stands for chunk `missing_ + i`.
   std::uint32_t asked_below_ = 0;  // `reply_` has room for these.
   std::uint32_t timeouts_ = 0;     // since a chunk last arrived
   Nanos due_ = 0;

@@ -1,7 +1,5 @@
 #include "consensus/wire/assembly.h"
 
-#include <cstring>
-
 #include "dataplane/defect.h"
 #include "dataplane/hash.h"
 
@@ -15,26 +13,19 @@ AssemblyOutcome Assembly::add(const Value& value, const Fragment& fragment,
   if (complete()) return AssemblyOutcome::kDuplicate;
   if (fragment.count == 1) {
     if (payload_hash != value.content_hash) return AssemblyOutcome::kBadContent;
-    bytes_ = payload;
-    count_ = 1;
-    have_ = 1;
+    set(value_, payload);
     return AssemblyOutcome::kComplete;
   }
-  if (count_ == 0) {
+  if (fragments_.count() == 0) {
     if (value.bytes > pool.capacity()) return AssemblyOutcome::kNoMemory;
     bytes_ = pool.allocate();
     if (!bytes_) return AssemblyOutcome::kNoMemory;
     bytes_.truncate(value.bytes);
-    count_ = fragment.count;
-    fragment_bytes_ = fragment.bytes;
+    fragments_ = {fragment.count, fragment.bytes};
   }
-  if (fragment.count != count_ || fragment.bytes != fragment_bytes_) {
-    return AssemblyOutcome::kMismatch;
-  }
-  const std::uint64_t bit = std::uint64_t{1} << fragment.index;
-  if ((have_ & bit) != 0) return AssemblyOutcome::kDuplicate;
-  std::memcpy(bytes_.mutable_data() + fragment.offset(), payload.data(), payload.size());
-  have_ |= bit;
+  if (!fragments_.is_cut_as(fragment.count, fragment.bytes)) return AssemblyOutcome::kMismatch;
+  if (!fragments_.awaits(fragment.index)) return AssemblyOutcome::kDuplicate;
+  fragments_.add(fragment.index, payload.bytes(), bytes_.mutable_data());
   if (!complete()) return AssemblyOutcome::kPartial;
   if (dataplane::hash_bytes(bytes_.bytes()) != value.content_hash) {
     start(value_);

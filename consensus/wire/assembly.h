@@ -5,6 +5,7 @@
 #include <cstdint>
 
 #include "consensus/wire/messages.h"
+#include "consensus/wire/pieces.h"
 #include "dataplane/buffer.h"
 
 namespace annulus::consensus {
@@ -22,16 +23,13 @@ class Assembly {
  public:
   /// Forgets everything and waits for fragments of `value`.
   void start(const Value& value) {
+    reset();
     value_ = value;
-    bytes_.reset();
-    have_ = 0;
-    count_ = 0;
     started_ = true;
   }
   void reset() {
     bytes_.reset();
-    have_ = 0;
-    count_ = 0;
+    fragments_ = {};
     started_ = false;
   }
 
@@ -43,32 +41,28 @@ class Assembly {
   void set(const Value& value, const dataplane::Slice& bytes) {
     value_ = value;
     bytes_ = bytes;
-    have_ = ~std::uint64_t{0};
-    count_ = 1;
+    fragments_ = {1, 0};
+    fragments_.finish();
     started_ = true;
   }
 
   bool started() const { return started_; }
-  bool complete() const { return started_ && count_ != 0 && (have_ & all()) == all(); }
+  bool complete() const { return fragments_.count() != 0 && fragments_.complete(); }
   /// Bit i: fragment i is missing; all ones while the count is not known.
-  std::uint64_t missing() const { return count_ == 0 ? ~std::uint64_t{0} : all() & ~have_; }
-  bool partial() const { return have_ != 0 && !complete(); }
+  std::uint64_t missing() const {
+    return fragments_.count() == 0 ? ~std::uint64_t{0} : fragments_.missing();
+  }
+  bool partial() const { return !fragments_.complete(); }
   /// True if it holds a buffer of its own, not a frame's.
-  bool copied() const { return count_ > 1; }
+  bool copied() const { return fragments_.count() > 1; }
   const Value& value() const { return value_; }
   /// The whole value, once complete (empty for a no-op).
   const dataplane::Slice& bytes() const { return bytes_; }
 
  private:
-  std::uint64_t all() const {
-    return count_ == 64 ? ~std::uint64_t{0} : (std::uint64_t{1} << count_) - 1;
-  }
-
   Value value_;
   dataplane::Slice bytes_;
-  std::uint64_t have_ = 0;
-  std::uint32_t fragment_bytes_ = 0;
-  std::uint16_t count_ = 0;
+  PieceJoiner<kFragmentsMax> fragments_;  // Its count is 0 until a fragment has arrived.
   bool started_ = false;
 };
 

@@ -51,10 +51,13 @@ void Peer::start(std::shared_ptr<Io> io) {
   const std::uint64_t most = std::min(consensus::kStatePullChunksMax * chunk,
                                       consensus::kStatePullBytesMax / chunk * chunk);
   for (std::uint64_t begin = 0; begin < io->bytes; begin += most) {
-    const std::uint64_t bytes = std::min(most, io->bytes - begin);
-    const std::uint64_t all = (std::uint64_t{1} << (bytes + chunk - 1) / chunk) - 1;
-    unsent_.push_back({io, begin, static_cast<std::uint32_t>(bytes),
-                       static_cast<std::uint32_t>(all), (options_.epoch << 32U) + next_token_++});
+    const consensus::Pieces cut{static_cast<std::uint32_t>(std::min(most, io->bytes - begin)),
+                                offer_->chunk_bytes};
+    unsent_.push_back({io,
+                       begin,
+                       cut.bytes,
+                       {cut.count(), cut.piece_bytes},
+                       (options_.epoch << 32U) + next_token_++});
   }
 }
 
@@ -97,25 +100,22 @@ Nanos Peer::pull_again() const { return std::max(options_.pull_again, patience_)
 void Peer::on_chunk(const consensus::Received& in, Nanos now) {
   const auto& chunk = consensus::message<consensus::StateChunk>(in.frame);
   const auto pull = std::ranges::find(sent_, chunk.token.get(), &Pull::token);
-  const bool is_awaited = pull != sent_.end() && chunk.index < consensus::kStatePullChunksMax &&
-                          (pull->missing >> chunk.index & 1U) != 0;
+  const bool is_awaited = pull != sent_.end() && pull->chunks.awaits(chunk.index);
   if (offer_) note_chunk(!is_awaited, now);
   if (pull == sent_.end()) return counters_[ReceiverCounter::kDropUnknownImage].add();
   if (!is_awaited) return counters_[ReceiverCounter::kDropUnaskedChunk].add();
   const std::shared_ptr<Io> io = pull->io;
-  const std::uint32_t begin = chunk.index * offer_->chunk_bytes;
   if (chunk.bytes == 0) {
     io->state = Io::State::kFailed;
-    pull->missing = 0;
-  } else if (chunk.bytes == std::min(offer_->chunk_bytes.get(), pull->bytes - begin)) {
-    std::memcpy(&io->data()[pull->begin + begin], in.frame.payload.data(), chunk.bytes);
-    pull->missing &= ~(1U << chunk.index);
+    pull->chunks.finish();
+  } else if (chunk.bytes == consensus::Pieces{pull->bytes, offer_->chunk_bytes}.size(chunk.index)) {
+    pull->chunks.add(chunk.index, in.frame.payload.bytes(), &io->data()[pull->begin]);
   } else {
     return counters_[ReceiverCounter::kDropBadChunk].add();
   }
   counters_[ReceiverCounter::kChunks].add();
   promised_at_ = now;
-  if (pull->missing != 0) return;
+  if (!pull->chunks.complete()) return;
   sent_.erase(pull);
   const auto is_part = [&io](const Pull& other) { return other.io == io; };
   if (io->state == Io::State::kPending && std::ranges::none_of(sent_, is_part) &&
@@ -159,9 +159,10 @@ Nanos Peer::ask(const consensus::Endpoint& at, Nanos now, consensus::Effects& ef
 
 void Peer::send(const Pull& pull, const consensus::Endpoint& at,
                 consensus::Effects& effects) const {
-  effects.send_now(at, MessageType::kStatePull,
-                   consensus::StatePull{offer_->lease, pull.token, pull.io->offset + pull.begin,
-                                        pull.bytes, pull.missing});
+  effects.send_now(
+      at, MessageType::kStatePull,
+      consensus::StatePull{offer_->lease, pull.token, pull.io->offset + pull.begin, pull.bytes,
+                           static_cast<std::uint32_t>(pull.chunks.missing())});
 }
 
 /// Nothing is asked for again while anything arrives: on a slow link repeats would crowd out the
@@ -186,14 +187,14 @@ Nanos Peer::tick(const consensus::Endpoint& at, Nanos now, consensus::Effects& e
   if (is_overdue) pull_again_at_ = now + std::max(pull_again(), now - heard_at_);
   std::uint32_t chunks = 0;
   for (const Pull& pull : sent_) {
-    chunks += static_cast<std::uint32_t>(std::popcount(pull.missing));
+    chunks += static_cast<std::uint32_t>(std::popcount(pull.chunks.missing()));
     if (is_overdue) send(pull, at, effects);
   }
   if (is_overdue) counters_[ReceiverCounter::kChunksPulledAgain].add(chunks);
   while (!unsent_.empty() && sent_.size() < kPullsMax && effects.room() > 2 &&
          chunks + consensus::kStatePullChunksMax <= consensus::kAskedMax) {
     send(sent_.emplace_back(std::move(unsent_.front())), at, effects);
-    chunks += static_cast<std::uint32_t>(std::popcount(sent_.back().missing));
+    chunks += static_cast<std::uint32_t>(std::popcount(sent_.back().chunks.missing()));
     unsent_.pop_front();
   }
   return deadline_ = sent_.empty() ? kNever : pull_again_at_;

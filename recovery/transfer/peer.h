@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "consensus/effects.h"
+#include "consensus/wire/pieces.h"
 #include "consensus/wire/port.h"
 #include "recovery/loader/load_plan.h"
 #include "recovery/transfer/transfer_options.h"
@@ -55,7 +56,7 @@ class Peer final : public ExtentSource {
     std::shared_ptr<Io> io;
     std::uint64_t begin = 0;  // within the read
     std::uint32_t bytes = 0;
-    std::uint32_t missing = 0;  // a bit for each chunk
+    consensus::PieceJoiner<> chunks;
     std::uint64_t token = 0;
   };
 

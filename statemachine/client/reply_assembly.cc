@@ -1,7 +1,5 @@
 #include "statemachine/client/reply_assembly.h"
 
-#include <cstring>
-
 #include "dataplane/defect.h"
 
 namespace annulus::statemachine {
@@ -10,9 +8,8 @@ bool ReplyAssembly::Stream::is_of(const consensus::Reply& message,
                                   const consensus::Fragment& cut) const {
   const bool same =
       content_hash == message.content_hash && number == message.stream && bytes == message.bytes;
-  return missing != 0 && value == consensus::from_wire(message.value) &&
-         (same || DEFECT(kReplyPartsMixed)) && fragment.bytes == cut.bytes &&
-         fragment.count == cut.count;
+  return !fragments.complete() && value == consensus::from_wire(message.value) &&
+         (same || DEFECT(kReplyPartsMixed)) && fragments.is_cut_as(cut.count, cut.bytes);
 }
 
 ReplyAssembly::Outcome ReplyAssembly::add(const consensus::Reply& message,
@@ -34,16 +31,13 @@ ReplyAssembly::Outcome ReplyAssembly::add(const consensus::Reply& message,
     place->value = consensus::from_wire(message.value);
     place->content_hash = message.content_hash;
     place->number = message.stream;
-    place->fragment = fragment;
     place->bytes = message.bytes;
-    place->missing = fragment.count;
-    place->have.reset();
+    place->fragments = {fragment.count, fragment.bytes};
   }
   place->added = ++turn_;
-  if (place->have[fragment.index]) return Outcome::kPartial;
-  place->have.set(fragment.index);
-  std::memcpy(place->memory.mutable_data() + fragment.offset(), payload.data(), payload.size());
-  if (--place->missing != 0) return Outcome::kPartial;
+  if (!place->fragments.awaits(fragment.index)) return Outcome::kPartial;
+  place->fragments.add(fragment.index, payload.bytes(), place->memory.mutable_data());
+  if (!place->fragments.complete()) return Outcome::kPartial;
   stream = std::move(place->memory);
   stream.truncate(place->bytes);
   place->added = 0;

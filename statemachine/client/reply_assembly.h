@@ -1,15 +1,14 @@
-// Puts reply streams that came in several frames together. Only fragments of one stream are joined
-// (T8). Its content names it, nothing less: a replica that is asked again reads anew, and one that
-// was started again may cut what it answers elsewhere. Part of the client.
+// Joins the reply streams that come in several frames. A stream is identified by its content, so
+// that fragments of two streams are never mixed (T8): a replica that is asked again reads again,
+// and one that was restarted may cut its answer differently.
 #pragma once
 
-#include <array>
-#include <bitset>
 #include <cstdint>
 #include <span>
 #include <vector>
 
 #include "consensus/wire/messages.h"
+#include "consensus/wire/pieces.h"
 #include "dataplane/buffer.h"
 #include "dataplane/hash.h"
 
@@ -40,11 +39,9 @@ class ReplyAssembly {
     consensus::ValueId value;
     std::uint64_t content_hash = 0;
     std::uint16_t number = 0;
-    consensus::Fragment fragment;  // how it is cut
     std::uint32_t bytes = 0;
-    std::uint32_t missing = 0;  // 0: not in use
-    std::uint64_t added = 0;    // turn of the last frame
-    std::bitset<kFragmentsMax> have;
+    std::uint64_t added = 0;                          // turn of the last frame
+    consensus::PieceJoiner<kFragmentsMax> fragments;  // It is complete while the slot is free.
     dataplane::Slice memory;
 
     bool is_of(const consensus::Reply& message, const consensus::Fragment& cut) const;

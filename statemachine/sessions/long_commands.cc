@@ -5,10 +5,13 @@
 #include <tuple>
 #include <utility>
 
+#include "consensus/wire/pieces.h"
 #include "dataplane/hash.h"
 
 namespace annulus::statemachine {
 namespace {
+
+using consensus::Pieces;
 
 LongSegmentHeader& head_of(std::byte* segment) {
   return *reinterpret_cast<LongSegmentHeader*>(segment + sizeof(SegmentHeader));
@@ -21,21 +24,16 @@ bool has(const LongSegmentHeader& head, std::uint32_t piece) {
   return (head.have[piece / 8] >> (piece % 8) & 1) != 0;
 }
 
-constexpr std::uint32_t pieces_of(std::uint32_t bytes, std::uint32_t piece_bytes) {
-  return (bytes + piece_bytes - 1) / piece_bytes;
+/// How the whole body is cut. `Head` is a PieceHead or a LongSegmentHeader.
+template <typename Head>
+Pieces cut_of(const Head& head) {
+  return {head.total, head.piece_bytes};
 }
 
-/// Bytes of the body that lie in a segment of up to `pieces`.
-std::uint32_t share(const LongSegmentHeader& head, std::uint32_t pieces) {
-  return std::min(pieces * head.piece_bytes, head.total - head.first * head.piece_bytes);
-}
-
-/// The bytes of one piece in its segment, which holds `share` bytes of the body.
-std::span<const std::byte> piece_at(const std::byte* segment, std::uint32_t piece,
-                                    std::uint32_t share) {
-  const std::uint32_t offset = piece * head_of(segment).piece_bytes;
-  const std::uint32_t bytes = std::min<std::uint32_t>(head_of(segment).piece_bytes, share - offset);
-  return {segment + kPiecesAt + offset, bytes};
+/// The part of the body that lies in a segment of up to `held` pieces.
+Pieces share(const LongSegmentHeader& head, std::uint32_t held) {
+  const std::uint32_t rest = head.total - cut_of(head).offset(head.first);
+  return {std::min(held * head.piece_bytes, rest), head.piece_bytes};
 }
 
 std::uint64_t hash_piece(const LongSegmentHeader& head, std::uint32_t piece,
@@ -73,9 +71,9 @@ std::size_t LongCommands::find(std::uint64_t session, std::uint64_t sequence,
 
 /// Takes the segments for a whole body; false, with nothing taken, if there are not as many.
 bool LongCommands::begin(std::uint64_t session, std::uint64_t sequence, const PieceHead& head) {
-  const std::uint32_t pieces = pieces_of(head.total, head.piece_bytes);
+  const std::uint32_t pieces = cut_of(head).count();
   const std::uint32_t held = pieces_per_segment(head.piece_bytes);
-  if (places_.size() + pieces_of(pieces, held) > std::min(segments_max_, segments_allowed_)) {
+  if (places_.size() + Pieces{pieces, held}.count() > std::min(segments_max_, segments_allowed_)) {
     return false;
   }
   std::size_t at = find(session, sequence, 0);
@@ -92,7 +90,7 @@ bool LongCommands::begin(std::uint64_t session, std::uint64_t sequence, const Pi
     own.piece_bytes = head.piece_bytes;
     own.first = first;
     own.missing = std::min(held, pieces - first);
-    store_.header(*segment).used_bytes = kPiecesAt + padded(share(own, held));
+    store_.header(*segment).used_bytes = kPiecesAt + padded(share(own, held).bytes);
     places_.insert(places_.begin() + static_cast<std::ptrdiff_t>(at++),
                    {session, sequence, first, *segment, {}});
   }
@@ -103,12 +101,11 @@ CommandStatus LongCommands::add(std::uint64_t session, std::uint64_t sequence,
                                 const PieceHead& head, std::span<const std::byte> piece) {
   if (!possible(head.total, head.piece_bytes)) return CommandStatus::kMalformed;
   const std::uint32_t held = pieces_per_segment(head.piece_bytes);
-  if (held == 0 || head.index >= pieces_of(head.total, head.piece_bytes) ||
-      piece.size() !=
-          std::min<std::uint32_t>(head.piece_bytes, head.total - head.index * head.piece_bytes)) {
+  if (held == 0 || head.index >= cut_of(head).count() ||
+      piece.size() != cut_of(head).size(head.index)) {
     return CommandStatus::kMalformed;
   }
-  if (pieces_of(pieces_of(head.total, head.piece_bytes), held) > segments_max_) {
+  if (Pieces{cut_of(head).count(), held}.count() > segments_max_) {
     return CommandStatus::kTooLarge;
   }
   const std::size_t body = find(session, sequence, 0);
@@ -140,12 +137,12 @@ void LongCommands::absorb(const LongCommands& other) {
   for (const Place& place : other.places_) {
     const std::byte* const segment = other.store_.at(place.segment);
     const LongSegmentHeader& head = head_of(segment);
-    const std::uint32_t bytes = share(head, pieces_per_segment(head.piece_bytes));
-    for (std::uint32_t piece = 0; piece < pieces_of(bytes, head.piece_bytes); ++piece) {
+    const Pieces pieces = share(head, pieces_per_segment(head.piece_bytes));
+    for (std::uint32_t piece = 0; piece < pieces.count(); ++piece) {
       if (!has(head, piece)) continue;
       add(place.session, place.sequence,
           {.total = head.total, .piece_bytes = head.piece_bytes, .index = place.first + piece},
-          piece_at(segment, piece, bytes));
+          pieces.piece(segment + kPiecesAt, piece));
     }
   }
   segments_allowed_ = before;
@@ -159,7 +156,7 @@ bool LongCommands::gather(std::uint64_t session, std::uint64_t sequence,
     const std::byte* const segment = store_.at(places_[at].segment);
     const LongSegmentHeader& own = head_of(segment);
     if (own.total != body.size() || own.missing != 0) return false;
-    const std::uint32_t bytes = share(own, pieces_per_segment(own.piece_bytes));
+    const std::uint32_t bytes = share(own, pieces_per_segment(own.piece_bytes)).bytes;
     std::memcpy(body.data() + done, segment + kPiecesAt, bytes);
     done += bytes;
   }
@@ -178,10 +175,10 @@ void LongCommands::drop_range(std::uint64_t session, std::uint64_t first, std::u
 
 ContentHash LongCommands::hash_of(const std::byte* segment) const {
   const LongSegmentHeader& own = head_of(segment);
-  const std::uint32_t bytes = share(own, pieces_per_segment(own.piece_bytes));
+  const Pieces pieces = share(own, pieces_per_segment(own.piece_bytes));
   ContentHash hash;
-  for (std::uint32_t i = 0; i < pieces_of(bytes, own.piece_bytes); ++i) {
-    if (has(own, i)) hash.add(hash_piece(own, i, piece_at(segment, i, bytes)));
+  for (std::uint32_t i = 0; i < pieces.count(); ++i) {
+    if (has(own, i)) hash.add(hash_piece(own, i, pieces.piece(segment + kPiecesAt, i)));
   }
   return hash;
 }
@@ -197,11 +194,11 @@ bool LongCommands::adopt(SegmentId id) {
   const LongSegmentHeader& own = head_of(segment);
   if (used <= kPiecesAt || !possible(own.total, own.piece_bytes)) return false;
   const std::uint32_t held = pieces_per_segment(own.piece_bytes);
-  if (held == 0 || own.first % held != 0 || own.first >= pieces_of(own.total, own.piece_bytes) ||
-      used != kPiecesAt + padded(share(own, held))) {
+  if (held == 0 || own.first % held != 0 || own.first >= cut_of(own).count() ||
+      used != kPiecesAt + padded(share(own, held).bytes)) {
     return false;
   }
-  const std::uint32_t pieces = pieces_of(share(own, held), own.piece_bytes);
+  const std::uint32_t pieces = share(own, held).count();
   std::uint32_t missing = pieces;
   for (std::uint32_t i = 0; i < LongSegmentHeader::kPiecesMax; ++i) {
     if (!has(own, i)) continue;
@@ -223,7 +220,7 @@ bool LongCommands::complete() const {
   for (std::size_t at = 0; at < places_.size();) {
     const Place body = places_[at];
     const LongSegmentHeader& head = head_of(store_.at(body.segment));
-    const std::uint32_t pieces = pieces_of(head.total, head.piece_bytes);
+    const std::uint32_t pieces = cut_of(head).count();
     const std::uint32_t held = pieces_per_segment(head.piece_bytes);
     for (std::uint32_t first = 0; first < pieces; first += held, ++at) {
       if (at == places_.size() || !places_[at].of(body.session, body.sequence) ||
