@@ -22,7 +22,6 @@ class BlockArena {
     if (!fresh) return false;
     block_ = std::move(fresh);
     used_ = 0;
-    ++generation_;
     return true;
   }
 
@@ -40,16 +39,10 @@ class BlockArena {
     pool_.touch(static_cast<std::uint32_t>(bytes / pool_.capacity()), bytes);
   }
 
-  const dataplane::Slice& block() const { return block_; }
-  /// Counts blocks begun: names the present one.
-  std::uint32_t generation() const { return generation_; }
-  std::uint32_t block_bytes() const { return pool_.capacity(); }
-
  private:
   dataplane::BufferPool pool_;
   dataplane::Slice block_;
   std::uint32_t used_ = 0;
-  std::uint32_t generation_ = 0;
 };
 
 }  // namespace annulus::statemachine

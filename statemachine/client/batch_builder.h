@@ -1,0 +1,139 @@
+// The client's records of commands and batches that have no answer yet, and the builder that
+// writes one batch at a time in its wire format. BatchSender and ReadBatches have a builder each.
+#pragma once
+
+#include <algorithm>
+#include <cstdint>
+#include <cstring>
+#include <span>
+#include <utility>
+#include <vector>
+
+#include "dataplane/hash.h"
+#include "statemachine/batch/block_arena.h"
+#include "statemachine/batch/packed_batch.h"
+#include "statemachine/client/client_context.h"
+
+namespace annulus::statemachine {
+
+struct PendingCommand {
+  /// The user submits kCommand. The client sends the other kinds by itself.
+  enum class Kind : std::uint8_t { kCommand, kOpen, kClose, kKeepAlive, kPiece };
+
+  std::uint64_t tag = 0;
+  std::uint64_t sequence = 0;  // A write has a sequence in its session, and a read has 0.
+  Nanos submitted = 0;
+  Nanos deadline = 0;
+  std::uint32_t session = 0;
+  std::uint32_t stream = 0;
+  Kind kind = Kind::kCommand;
+  bool done = false;
+  bool is_extended = false;  // The deadline is extended at most once.
+  std::uint32_t offset = 0;  // in the uncompressed batch
+
+  Command command_in(const dataplane::Slice& batch) const {
+    const auto* const header = reinterpret_cast<const CommandHeader*>(batch.data() + offset);
+    return {header, {batch.data() + offset + sizeof *header, header->bytes}};
+  }
+};
+
+struct PendingBatch {
+  std::uint64_t sequence = 0;
+  std::uint32_t unanswered = 0;
+  bool reordered = false;       // Its commands may have been ordered before, in another batch.
+  bool stale = false;           // It holds reads that may be stale.
+  bool asked_again = false;     // No replica answered these stale reads in time.
+  Nanos deadline = kNever;      // the earliest of its commands
+  Nanos executed_at = 0;        // when a replica that had not kept the replies first answered
+  Nanos reorder_at = 0;         // It is not ordered again before this time.
+  consensus::Instance from{};   // Stale reads must show at least this instance.
+  consensus::Instance as_of{};  // The last reply was as of this instance, or 0 if it did not say.
+  dataplane::Slice bytes{};
+  std::vector<PendingCommand> commands{};
+
+  std::uint32_t count() const { return static_cast<std::uint32_t>(commands.size()); }
+};
+
+class BatchBuilder {
+ public:
+  static constexpr std::uint32_t kBlockBytes = 1u << 20;
+
+  BatchBuilder(ClientContext& context, std::uint64_t memory_bytes)
+      : context_(context),
+        arena_(static_cast<std::uint32_t>(memory_bytes / kBlockBytes), kBlockBytes) {}
+
+  void touch_memory(std::uint64_t bytes) { arena_.touch(bytes); }
+  /// The batch that is being filled, or null.
+  PendingBatch* batch() const { return batch_; }
+  /// When that batch has waited long enough for more commands.
+  Nanos due_at() const { return began_at_ + context_.options.batch_wait; }
+
+  /// Returns false if the batches in flight leave no memory for another one.
+  bool reserve() {
+    return arena_.room() >= context_.options.value_bytes_max || arena_.next_block();
+  }
+  /// Starts to fill `batch`. The caller has called reserve().
+  void begin(PendingBatch& batch, std::uint64_t sequence, Nanos now) {
+    batch.commands.clear();
+    batch = {.sequence = sequence, .commands = std::move(batch.commands)};
+    batch_ = &batch;
+    used_ = sizeof(BatchHeader);
+    began_at_ = now;
+  }
+  /// Whether the batch takes one more command of `bytes`, including its header.
+  bool has_room_for(std::uint32_t bytes) const {
+    const ClientOptions& options = context_.options;
+    const std::uint32_t count = batch_->count() + 1;
+    const std::uint32_t index = index_bytes(count, std::min(count, options.sessions_max));
+    return count <= options.batch_commands && used_ < options.batch_bytes &&
+           used_ + bytes + index <= options.value_bytes_max;
+  }
+  /// Adds a command, and returns where the caller writes its body.
+  std::span<std::byte> append(const CommandHeader& header, const PendingCommand& command) {
+    const std::uint32_t bytes = header.bytes;
+    std::byte* const body = arena_.at() + used_ + sizeof header;
+    std::memcpy(body - sizeof header, &header, sizeof header);
+    if (bytes != 0) std::memset(body + padded(bytes) - 8, 0, 8);
+    batch_->commands.emplace_back(command).offset = used_;
+    used_ += command_bytes(bytes);
+    ++batch_->unanswered;
+    batch_->deadline = std::min(batch_->deadline, command.deadline);
+    context_.next_deadline = std::min(context_.next_deadline, command.deadline);
+    return {body, bytes};
+  }
+  /// Stops filling the batch without sending it.
+  void discard() { batch_ = nullptr; }
+  /// Ends the batch, sets its `bytes`, and returns the value that describes them. The batch is
+  /// compressed unless `packer` is null.
+  consensus::Value seal(consensus::PartitionMask mask, std::uint16_t replier, BatchPacker* packer) {
+    const ClientOptions& options = context_.options;
+    const dataplane::Endpoint client = context_.transport.endpoint();
+    PendingBatch& batch = *std::exchange(batch_, nullptr);
+    *reinterpret_cast<BatchHeader*>(arena_.at()) = {
+        .version = kBatchVersion,
+        .count = static_cast<std::uint16_t>(batch.count()),
+        .proposer = raw(options.node),
+        .epoch = options.epoch,
+        .sequence = batch.sequence,
+        .mask = raw(mask),
+        .reply_address = client.address,
+        .reply_port = client.port,
+        .replier = replier};
+    used_ = context_.indexer.append_index({arena_.at(), options.value_bytes_max}, used_);
+    const std::uint32_t bytes = packer != nullptr ? packer->pack({arena_.at(), used_}) : used_;
+    batch.bytes = arena_.commit(bytes);
+    context_.count(ClientCounter::kBytesSaved, used_ - bytes);
+    context_.count(ClientCounter::kCommands, batch.count());
+    const std::uint64_t hash = dataplane::hash_bytes(batch.bytes.bytes());
+    return {{options.node, options.epoch, batch.sequence}, hash, mask, bytes};
+  }
+
+ private:
+  ClientContext& context_;
+  BlockArena arena_;
+  PendingBatch* batch_ = nullptr;
+  std::uint32_t used_ = 0;  // bytes of batch_
+  Nanos began_at_ = 0;
+};
+
+}  // namespace annulus::statemachine

@@ -1,0 +1,30 @@
+// A client's deadlines and retries. It ends the commands whose deadlines have passed, and has the
+// batches that no replica answers ordered again.
+#pragma once
+
+#include "statemachine/client/reply_collector.h"
+
+namespace annulus::statemachine {
+
+class BatchTimeouts {
+ public:
+  BatchTimeouts(ClientContext& context, BatchSender& sender, CompletionQueue& completions,
+                ReplyCollector& replies)
+      : context_(context), sender_(sender), completions_(completions), replies_(replies) {}
+
+  /// `was_paused` says that the client did not run for long. Then perhaps no node did, and answers
+  /// are about to come, so each command whose deadline has passed gets one extension.
+  void expire_commands(bool was_paused, Nanos now);
+  void retry_unanswered(Nanos now);
+
+ private:
+  void expire(PendingBatch& batch, bool was_paused, Nanos now);
+
+  ClientContext& context_;
+  BatchSender& sender_;
+  CompletionQueue& completions_;
+  ReplyCollector& replies_;
+  Nanos retry_at_ = 0;
+};
+
+}  // namespace annulus::statemachine

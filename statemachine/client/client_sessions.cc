@@ -1,0 +1,167 @@
+#include "statemachine/client/client_sessions.h"
+
+#include <algorithm>
+#include <bit>
+#include <cstring>
+#include <string>
+
+namespace annulus::statemachine {
+namespace {
+
+/// So many sessions are checked for a due keep-alive in one turn.
+constexpr std::uint32_t kSessionsPerTurn = 1'024;
+/// The wait after a keep-alive found no batch. It is short, because many more may be due.
+constexpr Nanos kKeepAliveAgain = kMillisecond;
+
+}  // namespace
+
+ClientSessions::ClientSessions(ClientContext& context)
+    : context_(context),
+      writes_keep_alive_(context.options.map == nullptr &&
+                         context.options.partitions == consensus::kAllPartitions),
+      sessions_(context.options.sessions_max),
+      words_((context.options.session_window_max + 63) / 64),
+      answered_(sessions_.size() * words_),
+      queue_(sessions_.size()) {
+  const std::uint32_t window_max = context.options.session_window_max;
+  CHECK(!sessions_.empty() && std::has_single_bit(window_max) && window_max <= kSessionWindowMax);
+  for (std::uint32_t i = context.options.sessions_max; i-- != 0;) free_.push_back(i);
+}
+
+Result<SessionHandle> ClientSessions::open(std::uint32_t window, std::uint32_t reply_bytes) {
+  const std::uint32_t window_max = context_.options.session_window_max;
+  if (!std::has_single_bit(window) || window > window_max) {
+    return Error{"invalid session window " + std::to_string(window) +
+                 "; choose a power of two up to " + std::to_string(window_max) +
+                 " (ClientOptions::session_window_max)"};
+  }
+  if (reply_bytes > 0xffff) {
+    return Error{"a session cannot keep replies of " + std::to_string(reply_bytes) +
+                 " bytes; the limit is 65535"};
+  }
+  if (free_.empty()) {
+    return Error{"all " + std::to_string(sessions_.size()) +
+                 " sessions of this client are in use; raise ClientOptions::sessions_max"};
+  }
+  const std::uint32_t index = free_.back();
+  free_.pop_back();
+  sessions_[index] = {.state = SessionState::kOpening,
+                      .queued = sessions_[index].queued,
+                      .reply_bytes = static_cast<std::uint16_t>(reply_bytes),
+                      .window = window,
+                      .opener_sequence = ++opened_,
+                      .answered = &answered_[index * words_]};
+  std::fill_n(sessions_[index].answered, words_, 0);
+  enqueue(index);
+  return SessionHandle{index};
+}
+
+void ClientSessions::close(SessionHandle handle) {
+  const SessionState before = state(handle);
+  if (before == SessionState::kClosed) return;
+  ClientSession& session = sessions_[raw(handle)];
+  session.closing = true;
+  if (before == SessionState::kOpening) return;  // It is closed once it has its id.
+  session.state = SessionState::kClosed;
+  if (before == SessionState::kReady) return enqueue(raw(handle));
+  session.id = 0;
+  release_if_done(raw(handle));
+}
+
+/// A session that still has an id has yet to be closed in the cluster.
+void ClientSessions::release_if_done(std::uint32_t index) {
+  ClientSession& session = sessions_[index];
+  if (!session.closing || session.state != SessionState::kClosed || session.requested ||
+      session.outstanding != 0 || session.id != 0) {
+    return;
+  }
+  session.closing = false;
+  free_.push_back(index);
+}
+
+void ClientSessions::enqueue(std::uint32_t index) {
+  if (std::exchange(sessions_[index].queued, true)) return;
+  queue_[(queue_first_ + queued_++) % queue_.size()] = index;
+}
+
+PendingCommand ClientSessions::request(std::uint32_t index, PendingCommand::Kind kind,
+                                       Nanos now) const {
+  const Nanos deadline = now + context_.options.deadline;
+  return {.submitted = now, .deadline = deadline, .session = index, .kind = kind};
+}
+
+void ClientSessions::send_requests(BatchSender& sender, Nanos now) {
+  for (; queued_ != 0 && send_request(queue_[queue_first_], sender, now); --queued_) {
+    sessions_[queue_[queue_first_]].queued = false;
+    queue_first_ = (queue_first_ + 1) % queue_.size();
+  }
+}
+
+/// Returns false if the session needs a request, and no batch has room for it.
+bool ClientSessions::send_request(std::uint32_t index, BatchSender& sender, Nanos now) {
+  using Kind = PendingCommand::Kind;
+  ClientSession& session = sessions_[index];
+  // The session is queued again when its request is answered, or its long command is sent.
+  if (session.requested || session.sends_pieces) return true;
+  if (session.state == SessionState::kOpening) {
+    const OpenSession body{raw(SystemCommand::kOpenSession), 1, session.reply_bytes,
+                           session.window};
+    session.requested = sender.add_system_command({.sequence = session.opener_sequence}, body, {},
+                                                  request(index, Kind::kOpen, now), now);
+    return session.requested;
+  }
+  if (!session.closing || session.id == 0) return true;
+  const CloseSession body{{raw(SystemCommand::kCloseSession), {}}, session.id, 0};
+  if (!sender.add_system_command({}, body, {}, request(index, Kind::kClose, now), now))
+    return false;
+  session.id = 0;
+  return session.requested = true;
+}
+
+/// A round over all sessions takes an eighth of the time after which one needs a keep-alive.
+void ClientSessions::send_keep_alives(BatchSender& sender, Nanos now) {
+  if (now < keep_alive_at_) return;
+  const ClientOptions& options = context_.options;
+  const SystemHead body{raw(SystemCommand::kKeepAlive), {}};
+  const std::uint32_t end = std::min(keep_alive_next_ + kSessionsPerTurn, options.sessions_max);
+  for (; keep_alive_next_ < end; ++keep_alive_next_) {
+    ClientSession& session = sessions_[keep_alive_next_];
+    if (session.state != SessionState::kReady || now - session.last_write < options.keepalive) {
+      continue;
+    }
+    const PendingCommand command = request(keep_alive_next_, PendingCommand::Kind::kKeepAlive, now);
+    if (!sender.add_system_command(session.system_header(session.next), body, {}, command, now)) {
+      keep_alive_at_ = now + kKeepAliveAgain;
+      return;
+    }
+    session.last_write = now;
+    context_.count(ClientCounter::kKeepAlives);
+  }
+  if (keep_alive_next_ == options.sessions_max) keep_alive_next_ = 0;
+  const Nanos turns = (options.sessions_max + kSessionsPerTurn - 1) / kSessionsPerTurn;
+  keep_alive_at_ = now + options.keepalive / 8 / turns;
+}
+
+void ClientSessions::on_request_ended(const PendingCommand& request, CommandStatus status,
+                                      std::span<const std::byte> reply) {
+  ClientSession& session = sessions_[request.session];
+  if (request.kind == PendingCommand::Kind::kKeepAlive) {
+    if (status == CommandStatus::kNoSuchSession) session.mark_expired();
+    return;
+  }
+  session.requested = false;
+  if (request.kind == PendingCommand::Kind::kClose) return release_if_done(request.session);
+  if (status == CommandStatus::kOk && reply.size() == sizeof(session.id)) {
+    std::memcpy(&session.id, reply.data(), sizeof session.id);
+    session.state = session.closing ? SessionState::kClosed : SessionState::kReady;
+    if (session.closing) enqueue(request.session);
+  } else if (status == CommandStatus::kOutcomeUnknown) {
+    enqueue(request.session);  // The retry has the same number, so it opens no second session.
+  } else {
+    session.state = session.closing ? SessionState::kClosed : SessionState::kRefused;
+    session.id = 0;
+    release_if_done(request.session);
+  }
+}
+
+}  // namespace annulus::statemachine

@@ -1,0 +1,43 @@
+// Ends a client's commands. It updates their sessions and streams, and collects their completions
+// until it hands them to the user's sink in a burst.
+#pragma once
+
+#include <cstdint>
+#include <span>
+#include <vector>
+
+#include "statemachine/client/client_sessions.h"
+
+namespace annulus::statemachine {
+
+class CompletionQueue {
+ public:
+  CompletionQueue(ClientContext& context, ClientSessions& sessions, BatchSender& sender)
+      : context_(context), sessions_(sessions), sender_(sender) {
+    completions_.reserve(kCommandsPerBatchMax);
+  }
+
+  void on_submitted() { ++outstanding_; }
+  std::uint32_t outstanding() const { return outstanding_; }
+  const dataplane::Histogram& latency() const { return latency_; }
+
+  /// Ends the batch's command `index`. `reply` must stay valid until hand_over().
+  void finish(PendingBatch& batch, std::uint32_t index, CommandStatus status,
+              std::span<const std::byte> reply, Nanos now);
+  /// Ends a write that was never in a batch.
+  void fail_unsent(const PendingCommand& command, CommandStatus status, Nanos now);
+  /// Calls the sink, which may submit commands.
+  void hand_over(Nanos now);
+
+ private:
+  void push(const Completion& completion);
+
+  ClientContext& context_;
+  ClientSessions& sessions_;
+  BatchSender& sender_;
+  std::vector<Completion> completions_;
+  std::uint32_t outstanding_ = 0;
+  dataplane::Histogram latency_;
+};
+
+}  // namespace annulus::statemachine

@@ -1,0 +1,150 @@
+#include "statemachine/client/read_batches.h"
+
+#include <algorithm>
+
+#include "dataplane/defect.h"
+
+namespace annulus::statemachine {
+
+using consensus::Instance;
+using consensus::Reader;
+
+/// The builder has 32 blocks, because each batch in flight may keep one from being used again.
+ReadBatches::ReadBatches(ClientContext& context)
+    : context_(context),
+      builder_(context, std::uint64_t{32} * BatchBuilder::kBlockBytes),
+      reader_({.partitions = context.options.partitions,
+               .frame_bytes_max = context.transport.frame_bytes_max(),
+               .answer_within = context.options.retransmit_after},
+              context.configuration, &context.transport),
+      batches_(is_enabled() ? Reader::kWindow : 0),
+      streams_(std::max(context.options.streams, 1u)) {
+  for (PendingBatch& batch : batches_) batch.commands.reserve(context.options.batch_commands);
+}
+
+bool ReadBatches::takes(std::uint8_t flags, std::uint32_t stream, Nanos now) {
+  const bool stale = (flags & kStaleRead) == kStaleRead;
+  return (flags & kReadOnly) != 0 && (stale || context_.options.reads == Reads::kIndex) &&
+         is_enabled() && stream_at(stream).ordered == 0 &&
+         (reader_.hopeful(now) || (stale && stale_served_));
+}
+
+bool ReadBatches::admit(std::uint32_t bytes, std::uint32_t stream, bool stale, Nanos now) {
+  Stream& own = stream_at(stream);
+  const PendingBatch* const filling = builder_.batch();
+  const bool follows = own.unordered != 0 &&
+                       (filling == nullptr || own.last != filling->sequence) &&
+                       reader_.holds(own.last);
+  const std::uint16_t wanted = follows ? reader_.replica_of(own.last) : Reader::kNobody;
+  if (filling != nullptr) {
+    const bool goes_elsewhere = follows && replica_ != Reader::kNobody && replica_ != wanted;
+    if (goes_elsewhere || filling->stale != stale || !builder_.has_room_for(bytes)) send(now);
+  }
+  if (builder_.batch() == nullptr) {
+    const std::uint32_t window = std::min(context_.options.batches_in_flight, Reader::kWindow);
+    if (reader_.in_use() >= window || !builder_.reserve()) return false;
+    const std::uint64_t sequence = reader_.begin();
+    builder_.begin(at(sequence), sequence, now);
+    at(sequence).stale = stale;
+    replica_ = Reader::kNobody;
+  }
+  if (follows) replica_ = wanted;
+  ++own.unordered;
+  own.last = builder_.batch()->sequence;
+  return true;
+}
+
+void ReadBatches::await_reads_of(std::uint32_t stream) {
+  const Stream& own = stream_at(stream);
+  if (own.unordered != 0 && reader_.holds(own.last)) awaited_ |= Reader::place_bit(own.last);
+}
+
+Nanos ReadBatches::poll(bool drained, Nanos now) {
+  context_.reserve_effects(now);
+  Nanos due = drained ? reader_.poll(now, context_.effects) : now;
+  if (const PendingBatch* const filling = builder_.batch()) {
+    const bool is_urgent = (awaited_ & Reader::place_bit(filling->sequence)) != 0;
+    if (is_urgent || reader_.in_use() == 1 || now >= builder_.due_at()) {
+      send(now);
+    } else {
+      due = std::min(due, builder_.due_at());
+    }
+  }
+  return ask_stale_again(now) ? std::min(due, now + kRetryAfter) : due;
+}
+
+void ReadBatches::send(Nanos now) {
+  PendingBatch& batch = *builder_.batch();
+  if (batch.unanswered == 0) {  // All of its reads have passed their deadlines.
+    builder_.discard();
+    return drop(batch);
+  }
+  context_.reserve_effects(now);
+  const consensus::Value value = builder_.seal(context_.options.partitions, kAnyReplica, nullptr);
+  context_.count(ClientCounter::kReadsByIndex, batch.stale ? 0 : batch.count());
+  if (batch.stale) batch.from = seen_by(batch);
+  reader_.send(value, batch.bytes, replica_, now, context_.effects, batch.from);
+}
+
+/// The newest instance that any stream with a read in the batch has seen.
+Instance ReadBatches::seen_by(const PendingBatch& batch) {
+  Instance seen = consensus::kFirstInstance;
+  if (DEFECT(kStaleForgetsSeen)) return seen;
+  for (const PendingCommand& read : batch.commands) {
+    seen = std::max(seen, stream_at(read.stream).seen);
+  }
+  return seen;
+}
+
+void ReadBatches::on_reply(PendingBatch& batch, const consensus::Received& in) {
+  if (in.type == consensus::MessageType::kStaleReply) {
+    batch.as_of = Instance{consensus::message<consensus::StaleReply>(in.frame).instance.get()};
+    stale_served_ = true;
+    return;
+  }
+  const auto& message = consensus::message<consensus::Reply>(in.frame);
+  batch.as_of = message.fragment.count == 1 ? Instance{message.content_hash.get()} : Instance{};
+}
+
+/// After an answer that names no instance, the next stale read asks for the latest state and learns
+/// the instance from it. A read that was asked again teaches nothing, since writes may overtake it.
+void ReadBatches::on_answered(const PendingBatch& batch, std::uint32_t stream) {
+  if (batch.stale) context_.count(ClientCounter::kStaleReads);
+  Instance& seen = stream_at(stream).seen;
+  if (batch.as_of == Instance{}) {
+    seen = consensus::kLatest;
+  } else if (batch.from == consensus::kLatest && seen == consensus::kLatest && !batch.asked_again) {
+    seen = batch.as_of;
+  } else {
+    seen = std::max(seen, batch.as_of);
+  }
+}
+
+/// Returns whether any batch was sent. A retry never asks for a newer state than the first request,
+/// because a late answer to that request would pass for the newer state.
+bool ReadBatches::ask_stale_again(Nanos now) {
+  bool any = false;
+  for (std::uint64_t left = reader_.given_up(); left != 0; left &= left - 1) {
+    PendingBatch& batch = first_of(left);
+    if (!batch.stale) continue;
+    context_.reserve_effects(now);
+    batch.from = std::min(batch.from, seen_by(batch));
+    batch.asked_again = true;
+    stop_awaiting(Reader::place_bit(batch.sequence));
+    any |= reader_.send_again(batch.sequence, batch.from, stale_served_, now, context_.effects);
+  }
+  return any;
+}
+
+void ReadBatches::end(PendingBatch& batch, Nanos now) {
+  stop_awaiting(Reader::place_bit(batch.sequence));
+  reader_.on_answered(batch.sequence, now);
+}
+
+void ReadBatches::drop(PendingBatch& batch) {
+  if (batch.stale) stale_served_ = false;
+  stop_awaiting(Reader::place_bit(batch.sequence));
+  reader_.drop(batch.sequence);
+}
+
+}  // namespace annulus::statemachine

@@ -1,0 +1,81 @@
+// A client's batches of reads that are not ordered, each of which goes to one replica.
+// The commands of a stream see each other's effects as if all were ordered. So a read goes this way
+// only while its stream has no ordered command in flight, later reads follow it to the same
+// replica, and an ordered batch waits for the earlier reads of its commands' streams.
+#pragma once
+
+#include <bit>
+#include <cstdint>
+#include <vector>
+
+#include "consensus/proposer/reader.h"
+#include "statemachine/client/batch_builder.h"
+
+namespace annulus::statemachine {
+
+/// Reads that may be stale have batches of their own. Such a batch names the newest instance that
+/// its streams have seen, so that no answer shows an older state. If nothing can be ordered,
+/// replicas are asked in turn until one answers.
+class ReadBatches {
+ public:
+  /// How soon batches that nobody answered are looked at again.
+  static constexpr Nanos kRetryAfter = 100 * kMicrosecond;
+
+  explicit ReadBatches(ClientContext& context);
+
+  /// All reads are ordered without replication, and where replies of partitions are merged.
+  bool is_enabled() const { return !context_.options.client_server && context_.merger == nullptr; }
+  consensus::Reader& reader() { return reader_; }
+  BatchBuilder& builder() { return builder_; }
+  PendingBatch& at(std::uint64_t sequence) { return batches_[reader_.place_of(sequence)]; }
+  /// The first of a set of batches such as Reader::given_up(), which has a bit for each.
+  PendingBatch& first_of(std::uint64_t set) { return batches_[std::countr_zero(set)]; }
+
+  /// Whether a command with these flags is to go this way.
+  bool takes(std::uint8_t flags, std::uint32_t stream, Nanos now);
+  /// Makes room in builder() for a read of `bytes`, which the caller then has to append.
+  bool admit(std::uint32_t bytes, std::uint32_t stream, bool stale, Nanos now);
+
+  void on_ordered_submitted(std::uint32_t stream) { ++stream_at(stream).ordered; }
+  void on_ended(std::uint32_t stream, bool was_ordered) {
+    --(was_ordered ? stream_at(stream).ordered : stream_at(stream).unordered);
+  }
+  /// Notes the instance that a reply to any batch is as of.
+  void on_reply(PendingBatch& batch, const consensus::Received& in);
+  /// Notes what the stream has seen in the answer to a command of any batch.
+  void on_answered(const PendingBatch& batch, std::uint32_t stream);
+
+  /// Makes the next ordered batch wait for the stream's reads.
+  void await_reads_of(std::uint32_t stream);
+  void stop_awaiting(std::uint64_t set) { awaited_ &= ~set; }
+  bool is_awaited() const { return awaited_ != 0; }
+
+  /// Sends what is due, and returns when to be called again. Timers run only if `drained`.
+  Nanos poll(bool drained, Nanos now);
+  void end(PendingBatch& batch, Nanos now);
+  void drop(PendingBatch& batch);
+
+ private:
+  struct Stream {
+    std::uint32_t ordered = 0;    // commands without an answer
+    std::uint32_t unordered = 0;  // reads without an answer
+    std::uint64_t last = 0;       // the batch of its latest unordered read
+    consensus::Instance seen{};   // It is kLatest if an answer did not name its instance.
+  };
+
+  Stream& stream_at(std::uint32_t index) { return streams_[index < streams_.size() ? index : 0]; }
+  void send(Nanos now);
+  bool ask_stale_again(Nanos now);
+  consensus::Instance seen_by(const PendingBatch& batch);
+
+  ClientContext& context_;
+  BatchBuilder builder_;
+  consensus::Reader reader_;
+  std::vector<PendingBatch> batches_;
+  std::vector<Stream> streams_;
+  std::uint16_t replica_ = consensus::Reader::kNobody;  // The batch being filled must go there.
+  std::uint64_t awaited_ = 0;  // These batches must be answered before the next proposal.
+  bool stale_served_ = false;  // The replicas are known to answer reads that may be stale.
+};
+
+}  // namespace annulus::statemachine

@@ -1,0 +1,176 @@
+#include "statemachine/client/reply_collector.h"
+
+#include <utility>
+
+#include "consensus/membership/partitions.h"
+
+namespace annulus::statemachine {
+namespace {
+
+/// How long a batch's replier is waited for, once another replica has executed the batch without
+/// keeping a reply. Such a reply is long, and its command may take long.
+constexpr Nanos kReplierPatience = 2 * kSecond;
+
+/// The replica that the batch names as its replier, or `otherwise` if any replica may reply.
+std::uint16_t replier_of(const PendingBatch& batch, std::uint16_t otherwise) {
+  const std::uint16_t replier = reinterpret_cast<const BatchHeader*>(batch.bytes.data())->replier;
+  return replier == kAnyReplica ? otherwise : replier;
+}
+
+bool is_offer(const consensus::Reply& message, std::span<const std::byte> stream) {
+  if (stream.size() != sizeof(ReplyEntry) + sizeof(consensus::ReplyOffer)) return false;
+  const auto& entry = *reinterpret_cast<const ReplyEntry*>(stream.data());
+  return message.fragment.count == 1 && entry.bytes == sizeof(consensus::ReplyOffer) &&
+         static_cast<CommandStatus>(entry.status) == CommandStatus::kReplyDropped;
+}
+
+}  // namespace
+
+void ReplyCollector::on_reply(const consensus::Received& in, Nanos now) {
+  const auto& message = consensus::message<consensus::Reply>(in.frame);
+  if (is_of_others(message.partitions())) return context_.count(ClientCounter::kReplyDropUnwanted);
+  if (message.learner() < gone_.size()) gone_[message.learner()] = message.fetches();
+  const std::uint64_t sequence = message.value.sequence;
+  const bool is_own = message.value.epoch == context_.options.epoch &&
+                      message.value.proposer == raw(context_.options.node);
+  const bool more_follows = message.fragment.index + 1 < message.fragment.count;
+  bool is_awaited = false;
+  if (is_own && consensus::Reader::reads(sequence)) {
+    consensus::Reader& reader = sender_.reads().reader();
+    is_awaited = reader.holds(sequence);
+    if (!message.fetches()) reader.on_reply(message.learner());
+    if (is_awaited) reader.on_frame(sequence, message.learner(), more_follows, now);
+  } else if (is_own) {
+    is_awaited = sender_.proposer().outstanding(sequence);
+    sender_.proposer().on_reply(sequence, {message.learner(), message.fetches(), more_follows},
+                                now);
+  }
+  PendingBatch* const batch = is_awaited ? &sender_.at(sequence) : nullptr;
+  if (is_awaited) sender_.reads().on_reply(*batch, in);
+  const dataplane::Slice& payload = in.frame.payload;
+  if (is_offer(message, payload.bytes())) return on_offer(in, batch, now);
+  if (!is_awaited) return context_.count(ClientCounter::kReplyDropUnknown);
+  if (message.fragment.count == 1) return take_stream(*batch, message, payload.bytes(), now);
+  dataplane::Slice stream;
+  const ReplyAssembly::Outcome outcome = assembly_.add(message, payload, stream);
+  if (outcome == ReplyAssembly::Outcome::kRefused)
+    context_.count(ClientCounter::kReplyDropNoBuffer);
+  if (outcome == ReplyAssembly::Outcome::kComplete)
+    take_stream(*batch, message, stream.bytes(), now);
+}
+
+/// `batch` is null if nobody waits for the reply.
+void ReplyCollector::on_offer(const consensus::Received& in, PendingBatch* batch, Nanos now) {
+  const auto& message = consensus::message<consensus::Reply>(in.frame);
+  const std::span<const std::byte> stream = in.frame.payload.bytes();
+  ReplyEntry entry = *reinterpret_cast<const ReplyEntry*>(stream.data());
+  entry.status = consensus::kOfferStatus;
+  const ReceivedOffer received{
+      *reinterpret_cast<const consensus::ReplyOffer*>(stream.data() + sizeof entry), in.from};
+  const std::span<const std::byte> bytes = std::as_bytes(std::span{&received, 1});
+  bool is_taken = batch != nullptr && entry.command < batch->count() &&
+                  !batch->commands[entry.command].done &&
+                  batch->commands[entry.command].kind == PendingCommand::Kind::kCommand &&
+                  !is_of_others(entry.reserved);
+  if (is_taken && context_.merger != nullptr) {
+    is_taken =
+        merge(*batch, entry, bytes, message.partitions(), executed_for(message, stream), now);
+  } else if (is_taken) {
+    ReplyMerger::Command answer;
+    answer.parts.push_back(
+        {context_.options.partitions, kOfferedPart, {bytes.begin(), bytes.end()}});
+    fetcher_.add(*batch, entry.command, std::move(answer), now);
+  }
+  if (!is_taken) {
+    context_.count(ClientCounter::kReplyDropUnwanted);
+    consensus::ReplyFetch(received.offer, in.from, context_.options.epoch, now)
+        .release(context_.effects);
+  } else if (batch->unanswered == 0) {
+    sender_.end(*batch, now);
+  }
+}
+
+void ReplyCollector::take_stream(PendingBatch& batch, const consensus::Reply& message,
+                                 std::span<const std::byte> stream, Nanos now) {
+  context_.count(ClientCounter::kReplyStreams);
+  const bool merges = context_.merger != nullptr;
+  const auto as_of = merges ? executed_for(message, stream) : consensus::Instance{};
+  const std::uint32_t count = batch.count();
+  for (std::size_t next = 0; stream.size() - next >= sizeof(ReplyEntry);) {
+    const auto& entry = *reinterpret_cast<const ReplyEntry*>(stream.data() + next);
+    next += sizeof entry;
+    const std::uint64_t extent = (std::uint64_t{entry.bytes} + 7) & ~std::uint64_t{7};
+    if (extent > stream.size() - next || entry.command >= count) {
+      context_.count(ClientCounter::kReplyDropMalformed);
+      break;
+    }
+    const auto status = static_cast<CommandStatus>(entry.status);
+    // Another replica was asked, and has not kept the reply. The batch's replier may only be late.
+    // If it is dead, the batch is ordered again, and the answer of any replica counts then.
+    const bool is_premature = status == CommandStatus::kReplyDropped && !batch.reordered &&
+                              message.learner() != replier_of(batch, message.learner());
+    if (is_premature && batch.executed_at == 0) batch.executed_at = now;
+    if (batch.commands[entry.command].done || is_premature || is_of_others(entry.reserved)) {
+      context_.count(ClientCounter::kReplyDropUnwanted);
+    } else if (merges) {
+      merge(batch, entry, stream.subspan(next, entry.bytes), message.partitions(), as_of, now);
+    } else {
+      finish(batch, entry.command, status, stream.subspan(next, entry.bytes), now);
+    }
+    next += extent;
+  }
+  if (batch.unanswered == 0) sender_.end(batch, now);
+  completions_.hand_over(now);
+}
+
+/// Whether an answer for these packed partitions is not for the client's. They may have moved since
+/// the replica was asked. After a merge of groups, a replica also has the other group's answers.
+bool ReplyCollector::is_of_others(std::uint8_t partitions) const {
+  return context_.options.map != nullptr && context_.merger == nullptr &&
+         !contains(consensus::unpack_run(partitions), context_.options.partitions);
+}
+
+/// Takes the answer of one partition, and ends the command if that was the last. Returns false if
+/// the answer was of no use.
+bool ReplyCollector::merge(PendingBatch& batch, const ReplyEntry& entry,
+                           std::span<const std::byte> reply, std::uint8_t partitions,
+                           consensus::Instance as_of, Nanos now) {
+  ReplyMerger& merger = *context_.merger;
+  const Command command = batch.commands[entry.command].command_in(batch.bytes);
+  const ReplyMerger::Place place{batch.sequence, entry.command};
+  const auto held = consensus::unpack_run(entry.reserved != 0 ? entry.reserved : partitions);
+  if ((command.header->flags & kReadOnly) == 0) as_of = {};
+  if (!merger.wants(place, as_of, held)) return false;
+  const bool is_large = context_.configuration.versions.level() >= kLargeLevel;
+  const auto whole =
+      merger.add(place, command.header->service, command.body, as_of,
+                 {held, static_cast<CommandStatus>(entry.status), {reply.begin(), reply.end()}},
+                 is_large ? kLongReplyBytesMax : kReplyBytesMax);
+  if (!whole) return true;
+  if (whole->status == kOfferedPart) {
+    fetcher_.add(batch, entry.command, merger.take_answered(), now);
+    return true;
+  }
+  finish(batch, entry.command, whole->status, whole->bytes, now);
+  completions_.hand_over(now);  // The next merged answer overwrites this one.
+  merger.release();
+  return true;
+}
+
+void ReplyCollector::finish(PendingBatch& batch, std::uint32_t index, CommandStatus status,
+                            std::span<const std::byte> reply, Nanos now) {
+  const PendingCommand& command = batch.commands[index];
+  if (command.kind == PendingCommand::Kind::kPiece)
+    long_commands_.on_piece_ended(command, status, now);
+  completions_.finish(batch, index, status, reply, now);
+}
+
+/// A dead replica is tried now and then, and must delay the client only once.
+bool ReplyCollector::awaits_replier(const PendingBatch& batch, Nanos now) {
+  if (batch.executed_at == 0) return false;
+  const std::uint16_t replier = replier_of(batch, 0);
+  if (now - batch.executed_at >= kReplierPatience) gone_[replier] = true;
+  return !gone_[replier];
+}
+
+}  // namespace annulus::statemachine

@@ -1,0 +1,51 @@
+// Takes a client's reply frames. It joins them into reply streams, matches the entries of those to
+// the commands of their batches, and passes each answer on to the part that waits for it.
+#pragma once
+
+#include <bitset>
+#include <cstdint>
+#include <span>
+
+#include "statemachine/client/long_command_sender.h"
+#include "statemachine/client/long_reply_fetcher.h"
+#include "statemachine/client/reply_assembly.h"
+
+namespace annulus::statemachine {
+
+class ReplyCollector {
+ public:
+  ReplyCollector(ClientContext& context, BatchSender& sender, CompletionQueue& completions,
+                 LongCommandSender& long_commands, LongReplyFetcher& fetcher)
+      : context_(context),
+        sender_(sender),
+        completions_(completions),
+        long_commands_(long_commands),
+        fetcher_(fetcher) {}
+
+  /// Takes a frame of type kReply or kStaleReply.
+  void on_reply(const consensus::Received& in, Nanos now);
+  /// Like CompletionQueue::finish(), but the command may also be a piece of a long one.
+  void finish(PendingBatch& batch, std::uint32_t index, CommandStatus status,
+              std::span<const std::byte> reply, Nanos now);
+  /// Whether the batch's replier may still send a reply that other replicas did not keep.
+  bool awaits_replier(const PendingBatch& batch, Nanos now);
+
+ private:
+  void on_offer(const consensus::Received& in, PendingBatch* batch, Nanos now);
+  void take_stream(PendingBatch& batch, const consensus::Reply& message,
+                   std::span<const std::byte> stream, Nanos now);
+  bool is_of_others(std::uint8_t partitions) const;
+  bool merge(PendingBatch& batch, const ReplyEntry& entry, std::span<const std::byte> reply,
+             std::uint8_t partitions, consensus::Instance as_of, Nanos now);
+
+  ClientContext& context_;
+  BatchSender& sender_;
+  CompletionQueue& completions_;
+  LongCommandSender& long_commands_;
+  LongReplyFetcher& fetcher_;
+  ReplyAssembly assembly_{16};
+  /// The repliers that were waited for in vain, and have sent nothing since.
+  std::bitset<consensus::kLearnersMax> gone_;
+};
+
+}  // namespace annulus::statemachine
