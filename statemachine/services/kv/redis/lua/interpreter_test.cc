@@ -116,6 +116,40 @@ TEST(Interpreter, WorkInsideTablesIsCharged) {
   }
 }
 
+// Replicas must agree on where a budget ends a script, so these prices belong to the feature level.
+// Each charge that lua.patch adds to tables and strings is a part of at least one of the sums.
+TEST(Interpreter, FeatureLevel3KeepsItsPricesInsideTablesAndStrings) {
+  struct Loop {
+    std::string setup;
+    std::string body;
+    int instructions;
+  };
+  std::string powers_of_two;  // With these keys, the search for the length of a table overflows.
+  for (int i = 0; i < 32; ++i) powers_of_two += "[2^" + std::to_string(i) + "] = 1, ";
+  const std::vector<Loop> loops = {
+      {"for i = 1, 99 do t[i] = i end for i = 1, 99 do t[i] = nil end", "next(t)", 37'034},
+      {"for i = 1, 99 do t[-i] = i end for i = 1, 99 do t[-i] = nil end", "next(t)", 57'644},
+      {"for i = 1, 5 do t[i + 0.5] = i end", "for _ in pairs(t) do end", 78'229},
+      {"", "t[-i] = i local _ = t[-i - 1]", 17'514},
+      {"", "t[i + 0.5] = i local _ = t[i + 0.25]", 16'030},
+      {"", "t['k' .. i] = i local _ = t['j' .. i]", 97'115},
+      {"t = {1, 2, 3, 4, 5, 6, 7, nil}", "local _ = #t + #t + #t + #t", 18'667},
+      {"t = {[1] = 1, [2] = 2, [3] = 3, [4] = 4, [5] = 5}", "local _ = #t + #t", 18'345},
+      {"t = {" + powers_of_two + "}", "local _ = #t", 36'469},
+      {"local s = ('x'):rep(300)", "local _ = s:sub(2)", 72'769},
+  };
+  ScriptHarness redis;
+  redis->set_feature_level(3);
+  for (const auto& [setup, body, instructions] : loops) {
+    std::string script = "local t = {} " + setup;
+    script.append(" for i = 1, 2000 do ").append(body).append(" end");
+    ASSERT_EQ(redis("SCRIPT BUDGET INSTRUCTIONS " + std::to_string(instructions)), "OK");
+    EXPECT_EQ(redis.eval(script), "nil") << script;
+    ASSERT_EQ(redis("SCRIPT BUDGET INSTRUCTIONS " + std::to_string(instructions - 1)), "OK");
+    EXPECT_CONTAINS(redis.eval(script), "has exceeded its budget") << script;
+  }
+}
+
 TEST(Interpreter, AScriptCanRenewALockInAFullStoreFromFeatureLevel3On) {
   ScriptHarness redis(1U << 20U);
   const std::string lock = "return redis.call('SET', 'lock', ARGV[1], 'PX', 30000)";
