@@ -59,5 +59,23 @@ TEST(HangDetector, ADeviceThatStopsAnsweringIsFoundWhateverItsLink) {
   EXPECT_NE(detector.check(std::nullopt, false), nullptr);
 }
 
+TEST(HangDetector, APortThatReceivesIsSoundEvenIfItDoesNotCountWhatItSends) {
+  EXPECT_EQ(verdict_on({&Port::rx_polls, &Port::rx_frames, &Port::arrived, &Port::tx_offers,
+                        &Port::tx_frames}),
+            "");
+}
+
+TEST(HangDetector, NothingNeedsToBeDeliveredWhileTheLinkIsDown) {
+  EXPECT_EQ(verdict_on({&Port::arrived, &Port::rx_polls}, false), "");
+}
+
+TEST(HangDetector, MissedAnswersDoNotAddUpIfTheDeviceAnswersInBetween) {
+  HangDetector detector;
+  for (std::uint32_t i = 0; i < 2 * HangDetector::kSymptomsMin; ++i) {
+    EXPECT_EQ(detector.check(std::nullopt, true), nullptr);
+    EXPECT_EQ(detector.check(Port{}, true), nullptr);
+  }
+}
+
 }  // namespace
 }  // namespace annulus::dataplane
