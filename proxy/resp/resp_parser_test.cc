@@ -11,6 +11,7 @@
 namespace annulus::proxy {
 namespace {
 
+using namespace std::string_literals;
 using Command = std::vector<std::string>;
 
 /// What a parser made of a stream: commands, "<too large>" for skipped ones, and the last error.
@@ -128,6 +129,11 @@ TEST(RespParser, InlineCommandsResolveQuotes) {
   EXPECT_EQ(parse("SET k \"a\"b\r\n").error, "Protocol error: unbalanced quotes in request");
 }
 
+TEST(RespParser, ANulByteEndsAnInlineCommand) {
+  EXPECT_EQ(parse("ECHO \xff\0 \"ignored\r\nPING\r\n"s).commands,
+            (std::vector<Command>{{"ECHO", "\xff"}, {"PING"}}));
+}
+
 TEST(RespParser, ErrorsAreWordedAsInRedis) {
   EXPECT_EQ(parse("*x\r\n").error, "Protocol error: invalid multibulk length");
   EXPECT_EQ(parse("*01\r\n").error, "Protocol error: invalid multibulk length");
@@ -176,7 +182,7 @@ TEST(RespParser, OversizedCommandsAreSkippedWithoutBeingHeld) {
 
 TEST(RespParser, HostileBytesNeverHangOrOverrun) {
   std::mt19937 random(1);
-  const std::string alphabet = "*$\r\n0123456789-+abc\"'\\x \t\0\xff";
+  const std::string alphabet = "*$\r\n0123456789-+abc\"'\\x \t\0\xff"s;
   for (int run = 0; run < 20'000; ++run) {
     Feeder feeder;
     std::string stream;
@@ -195,6 +201,9 @@ TEST(RespParser, HostileBytesNeverHangOrOverrun) {
       feeder.feed(std::string_view(stream).substr(at, piece));
       at += piece;
     }
+    const Transcript whole = parse(stream);
+    ASSERT_EQ(feeder.transcript().commands, whole.commands) << testing::PrintToString(stream);
+    ASSERT_EQ(feeder.transcript().error, whole.error) << testing::PrintToString(stream);
   }
 }
 
