@@ -90,6 +90,29 @@ TEST_F(WaitingTest, OneElementDoesNotWakeAllWaiters) {
   EXPECT_LE(commands_sent() - before, 8U);
 }
 
+TEST_F(WaitingTest, WaiterThatIsServedFromAnotherKeyPassesItsWakeUpOn) {
+  Socket& first = send("BLPOP p q 0");
+  Socket& second = send("BLPOP q 0");
+  call("MULTI\r\nRPUSH p x\r\nRPUSH q y\r\nEXEC");
+  EXPECT_EQ(received(first), encode({"p", "x"}));
+  EXPECT_EQ(received(second), encode({"q", "y"}));
+}
+
+TEST_F(WaitingTest, WaiterIsWokenByAWriteToItsOwnDatabase) {
+  Socket& waiter = send("SELECT 3\r\nBLPOP q 0");
+  call("RPUSH q other");
+  EXPECT_EQ(received(waiter), "+OK\r\n");
+  call("SELECT 3\r\nRPUSH q own");
+  EXPECT_EQ(received(waiter), encode({"q", "own"}));
+}
+
+TEST_F(WaitingTest, TimeoutFollowsTheProtocolAndTheReplyModeOfTheClient) {
+  Socket& waiter = connect();
+  call(waiter, "HELLO 3");
+  EXPECT_EQ(call(waiter, "BLPOP q 0.01"), "_\r\n");
+  EXPECT_EQ(call(waiter, "CLIENT REPLY SKIP\r\nBLPOP q 0.01"), "");
+}
+
 TEST_F(WaitingTest, PushersNextCommandComesAfterTheWaiter) {
   Socket& waiter = send("BLMOVE from to LEFT LEFT 0");
   Socket& next = send("BLPOP to 0");
@@ -355,6 +378,27 @@ TEST_F(WaitingTest, SubscriberModeLimitsCommandsOnlyInResp2) {
       received(modern).ends_with(">" + confirmed("ssubscribe", "a", 1).substr(1) + "_\r\n"));
   EXPECT_EQ(call("PUBLISH a 1\r\nSPUBLISH a 2"), ":0\r\n:1\r\n");
   EXPECT_EQ(received(modern), ">" + encode({"smessage", "a", "2"}).substr(1));
+}
+
+TEST_F(WaitingTest, PatternsDoNotMatchShardChannels) {
+  Socket& pattern = send("PSUBSCRIBE *");
+  Socket& shard = send("SSUBSCRIBE a");
+  received(shard);
+  EXPECT_EQ(call("SPUBLISH a x"), ":1\r\n");
+  EXPECT_EQ(received(shard), encode({"smessage", "a", "x"}));
+  EXPECT_EQ(received(pattern), confirmed("psubscribe", "*", 1));
+}
+
+// The limit is checked before repeated names are dropped, so one name is enough to reach it.
+TEST_F(WaitingTest, SubscriptionsOfAClientThatHasLeftDoNotCountAgainstTheLimit) {
+  std::string million = "*1000001\r\n$9\r\nSUBSCRIBE\r\n";
+  for (int i = 0; i < 1'000'000; ++i) million += "$0\r\n\r\n";
+  Socket& leaving = send("SUBSCRIBE a");
+  EXPECT_EQ(ask(connect(), million, 1).substr(0, 27), "-ERR too many subscriptions");
+  hang_up(leaving);
+  pass(5 * kMillisecond);
+  const std::string wanted = confirmed("subscribe", "", 1);
+  EXPECT_EQ(ask(connect(), million, wanted.size()).substr(0, wanted.size()), wanted);
 }
 
 TEST_F(WaitingTest, ClientsCannotSendTheProxysOwnCommands) {

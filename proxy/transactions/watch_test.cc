@@ -42,5 +42,15 @@ TEST_F(ProxyTest, AWatchOfManyLongKeysIsAnswered) {
                 "+OK\r\n+QUEUED\r\n*1\r\n+OK\r\n");
 }
 
+TEST_F(ProxyTest, TheLimitOnWatchedKeysCountsAllWatchCommands) {
+  start();
+  Socket client(proxy_->port());
+  expect_answer(client, "WATCH a b\r\n", "+OK\r\n");
+  std::vector<std::string> watch(1 + 65'534, "k");
+  watch[0] = "WATCH";
+  EXPECT_EQ(ask(client, encode(watch), 1).substr(0, 26), "-ERR too many watched keys");
+  expect_answer(client, "MULTI\r\nSET k v\r\nEXEC\r\n", "+OK\r\n+QUEUED\r\n*-1\r\n");
+}
+
 }  // namespace
 }  // namespace annulus::proxy

@@ -241,6 +241,13 @@ CASES = {
               ["WATCH", "k"], ["PING"], ["UNWATCH"], ["EXEC"], ["WATCH"], ["UNWATCH", "x"],
               ["WATCH", "k"], ["SET", "k", "1"], ["MULTI"], ["NOPE"], ["EXEC"], ["MULTI"],
               ["GET", "k"], ["EXEC"], ["WATCH", "k"], ["FLUSHALL"], ["MULTI"], ["PING"], ["EXEC"]],
+    "watch without a change": [
+        ["SADD", "k", "a"], ["WATCH", "k"], ["SADD", "k", "a"], ["SREM", "k", "b"], ["MULTI"],
+        ["DEL", "k"], ["EXEC"], ["ZADD", "k", "1", "a"], ["WATCH", "k"], ["ZADD", "k", "1", "a"],
+        ["ZREM", "k", "b"], ["MULTI"], ["DEL", "k"], ["EXEC"], ["HSET", "k", "a", "1"],
+        ["WATCH", "k"], ["HSETNX", "k", "a", "2"], ["HDEL", "k", "b"], ["MULTI"], ["DEL", "k"],
+        ["EXEC"], ["RPUSH", "k", "a"], ["WATCH", "k"], ["LREM", "k", "0", "b"], ["MULTI"],
+        ["DEL", "k"], ["EXEC"]],
     "locks": [["SET", "l", "t", "PX", "90000"], ["EVAL", RELEASE, "1", "l", "x"], ["GET", "l"],
               ["SCRIPT", "FLUSH"], ["EVALSHA", digest(RELEASE), "1", "l", "t"],
               ["SCRIPT", "EXISTS", digest(RELEASE), "x"], ["SCRIPT", "LOAD", RELEASE],

@@ -3,9 +3,11 @@
 #include <map>
 #include <random>
 #include <set>
+#include <unordered_map>
 
 #include "statemachine/batch/batch_index.h"
 #include "statemachine/services/kv/redis/command_table.h"
+#include "statemachine/services/kv/redis/elements.h"
 #include "statemachine/services/kv/redis/redis_harness.h"
 #include "statemachine/services/kv/redis/sorted_sets/score_code.h"
 
@@ -183,6 +185,23 @@ std::map<std::string, int> scan_sorted_set(RedisHarness& redis, const Between& b
     between();
   } while (cursor != "0");
   return seen;
+}
+
+// The cursor is a hash, so a scan that stopped between such members would never get past them.
+TEST(SortedSets, AScanReturnsMembersWithTheSameHashTogether) {
+  std::unordered_map<std::uint32_t, int> numbers;  // by hash
+  const auto hash_of = [](int number) { return element_hash(std::to_string(number)); };
+  int second = 0;
+  while (numbers.emplace(hash_of(second), second).second) ++second;
+  const std::string twins[] = {std::to_string(numbers.at(hash_of(second))), std::to_string(second)};
+  RedisHarness redis;
+  std::vector<std::string> words = {"ZADD", "z", "1", twins[0], "1", twins[1]};
+  for (int i = 0; i < 1'000; ++i) words.insert(words.end(), {"0", "m" + std::to_string(i)});
+  ASSERT_EQ(redis.run(words), ":1002");
+  for (const std::string& twin : twins) {
+    const std::string reply = redis("ZSCAN z " + std::to_string(hash_of(second)) + " COUNT 1");
+    EXPECT_PRED_FORMAT2(testing::IsSubstring, twin + " 1", reply);
+  }
 }
 
 TEST(SortedSets, AScanReturnsEveryMemberWhileScoresChange) {

@@ -201,5 +201,13 @@ TEST_P(LongValue, ASmallChangeCopiesAndStoresLittle) {
   EXPECT_EQ(redis("TTL k"), ":50");
 }
 
+TEST(Bits, AResultThatDoesNotFitLeavesTheDestinationAlone) {
+  RedisHarness redis(100'000);
+  ASSERT_EQ(redis("SETRANGE a 60000 x"), ":60001");
+  redis("SET b old");
+  EXPECT_EQ(redis("BITOP NOT b a"), "(no_space)");
+  EXPECT_EQ(redis("STRLEN b"), ":3");
+}
+
 }  // namespace
 }  // namespace annulus::statemachine::kv::redis
