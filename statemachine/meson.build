@@ -26,7 +26,7 @@ statemachine_sources = {
   'kv': files(
     'services/kv/kv.cc',
     'services/kv/table/kv_class_storage.cc',
-    'services/kv/table/kv_clearing.cc',
+    'services/kv/table/kv_clocks.cc',
     'services/kv/kv_command.cc',
     'services/kv/kv_decimal.cc',
     'services/kv/kv_description.cc',
@@ -37,6 +37,7 @@ statemachine_sources = {
     'services/kv/kv_executor_numbers.cc',
     'services/kv/table/kv_expiry.cc',
     'services/kv/kv_growth.cc',
+    'services/kv/table/kv_index.cc',
     'services/kv/kv_inverse.cc',
     'services/kv/kv_journal.cc',
     'services/kv/kv_on_demand.cc',
@@ -45,9 +46,10 @@ statemachine_sources = {
     'services/kv/table/kv_rebuild.cc',
     'services/kv/table/kv_scan.cc',
     'services/kv/table/kv_segment.cc',
+    'services/kv/table/kv_segment_store.cc',
     'services/kv/table/kv_table.cc',
     'services/kv/table/kv_watch_table.cc',
-    'services/kv/table/kv_watching.cc',
+    'services/kv/table/kv_watches.cc',
   ),
   'kv_collections': files(
     'services/kv/collections/class_trees.cc',

@@ -5,6 +5,7 @@
 #include "statemachine/services/kv/kv_growth.h"
 #include "statemachine/services/kv/kv_plain_command.h"
 #include "statemachine/services/kv/redis/routing.h"
+#include "statemachine/services/kv/table/kv_rebuild.h"
 
 namespace annulus::statemachine::kv {
 
@@ -88,9 +89,8 @@ void KvService::route(std::span<const Command> commands, std::span<Route> routes
     if (const PlainCommand plain(command.body); plain.valid()) [[likely]] {
       const PlainShape& shape = plain.shape();
       const Bytes key = plain.key();
-      route->growth = shape.stores
-                          ? KvTable::weight_of(key.size(), plain.value_bytes() + shape.growth)
-                          : shape.growth;
+      route->growth = shape.stores ? entry_weight(key.size(), plain.value_bytes() + shape.growth)
+                                   : shape.growth;
       route->first_class = route->last_class = class_of(table_.place_hash(key));
     } else {
       *route = decoded_route(table_, command.body);
@@ -156,7 +156,7 @@ void KvService::execute_owned(std::uint32_t owner, std::span<const Command> comm
 
 Status KvService::on_segments_installed() {
   std::int64_t weight = 0;
-  const Status status = table_.rebuild(weight);
+  const Status status = rebuild_table(table_, weight);
   set_weight(weight);
   return status;
 }

@@ -74,7 +74,9 @@ class KvService final : public OwnedService, public OnDemandState, public Memory
 
   OnDemandState* on_demand() override { return this; }
   bool by_class() const override { return false; }
-  bool needed_first(SegmentId segment) const override { return table_.is_clock(segment); }
+  bool needed_first(SegmentId segment) const override {
+    return table_.segments().get(segment).kind == KvSegmentKind::kClock;
+  }
   std::uint64_t weight() const override { return static_cast<std::uint64_t>(total_weight()); }
   std::uint64_t refusals() const override;
   Status on_class_installed(std::uint32_t key_class, std::span<const SegmentId> segments) override;
@@ -90,16 +92,21 @@ class KvService final : public OwnedService, public OnDemandState, public Memory
   }
 
   SegmentStore& segments() override { return table_.segments(); }
-  Status on_segment_installed(SegmentId id) override { return table_.check(id); }
+  Status on_segment_installed(SegmentId id) override {
+    return table_.segments().check(id, table_.is_placed_by_tag());
+  }
   Status on_segments_installed() override;
   Status before_segments_copied() override {
-    table_.complete_clock_segment();
+    table_.clocks().complete_segment();
     return {};
   }
   std::uint32_t key_classes() const override { return kKeyClasses; }
-  void hashes(std::span<ContentHash> per_class) const override { table_.hashes(per_class); }
+  void hashes(std::span<ContentHash> per_class) const override {
+    for (std::uint32_t c = 0; c < kKeyClasses; ++c) per_class[c] = table_.directory().state(c).hash;
+    per_class[kClockClass] += table_.clocks().hash();
+  }
   void recompute_hashes(std::span<ContentHash> per_class) const override {
-    table_.recompute_hashes(per_class);
+    for (std::uint32_t c = 0; c < per_class.size(); ++c) per_class[c] = table_.recompute_hash(c);
   }
   std::optional<ContentHash> recompute_hash(std::uint32_t key_class) const override {
     // All workers wait for this, so one huge collection must not be walked.

@@ -61,36 +61,35 @@ std::uint32_t growth_of(const KvCommand& command, std::uint32_t value_bytes_max)
     case KvOp::kPut:
     case KvOp::kCompareAndSet:
     case KvOp::kAppend:  // what is there already weighs the same as before
-      return KvTable::weight_of(command.key.size(), command.value.size());
+      return entry_weight(command.key.size(), command.value.size());
     case KvOp::kPutTimed:
-      return KvTable::weight_of(command.key.size(),
-                                command.value.size() + KvEntry::kExtensionBytes);
+      return entry_weight(command.key.size(), command.value.size() + KvEntry::kExtensionBytes);
     case KvOp::kExpire:
     case KvOp::kReadAndExpire:
     case KvOp::kCompareAndExpire:
       return kGranuleBytes;
     case KvOp::kIncrement:
-      return KvTable::weight_of(command.key.size(), kIntegerBytesMax);
+      return entry_weight(command.key.size(), kIntegerBytesMax);
     case KvOp::kAddDecimal:
-      return KvTable::weight_of(command.key.size(), kDecimalBytesMax);
+      return entry_weight(command.key.size(), kDecimalBytesMax);
     case KvOp::kWriteBit: {
       const std::int64_t end = std::min<std::int64_t>(command.first / 8, value_bytes_max) + 1;
-      return KvTable::weight_of(command.key.size(), static_cast<std::size_t>(end));
+      return entry_weight(command.key.size(), static_cast<std::size_t>(end));
     }
     case KvOp::kMove:  // the value is there already
-      return KvTable::weight_of(kKeyBytesMax, 0);
+      return entry_weight(kKeyBytesMax, 0);
     case KvOp::kCopy:
-      return KvTable::weight_of(kKeyBytesMax, value_bytes_max + KvEntry::kExtensionBytes);
+      return entry_weight(kKeyBytesMax, value_bytes_max + KvEntry::kExtensionBytes);
     case KvOp::kWriteRange: {
       const std::uint64_t end = static_cast<std::uint64_t>(command.first) + command.value.size();
-      return KvTable::weight_of(command.key.size(), std::min<std::uint64_t>(end, value_bytes_max));
+      return entry_weight(command.key.size(), std::min<std::uint64_t>(end, value_bytes_max));
     }
     case KvOp::kPutMany: {
       std::uint32_t sum = 0;
       Bytes key;
       Bytes value;
       for (ItemReader items(command); items.next(key, value);) {
-        sum += KvTable::weight_of(key.size(), value.size());
+        sum += entry_weight(key.size(), value.size());
       }
       return sum;
     }
@@ -139,11 +138,11 @@ void KvExecutor::execute(std::span<const Command> commands, Replies& replies,
       if (staged.single_key) staged.probe = table_.locate(staged.probe.hash);
     }
     for (std::size_t i = 0; i < size; ++i) {
-      if (staged_[i].single_key) table_.prefetch_bucket(staged_[i].probe);
+      if (staged_[i].single_key) KvIndex::prefetch_bucket(staged_[i].probe);
     }
     for (std::size_t i = 0; i < size; ++i) {
       if (!staged_[i].single_key) continue;
-      table_.prefetch_entry(staged_[i].probe, touched_bytes(staged_[i].command));
+      KvIndex::prefetch_entry(staged_[i].probe, touched_bytes(staged_[i].command));
     }
     const std::uint64_t version = owner_.version;
     for (std::size_t i = 0; i < size; ++i) {

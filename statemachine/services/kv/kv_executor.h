@@ -14,6 +14,7 @@
 #include "statemachine/services/kv/kv_command.h"
 #include "statemachine/services/kv/kv_inverse.h"
 #include "statemachine/services/kv/redis/executor.h"
+#include "statemachine/services/kv/table/kv_expiry.h"
 #include "statemachine/services/kv/table/kv_table.h"
 
 namespace annulus::statemachine::kv {
@@ -75,7 +76,7 @@ class alignas(64) KvExecutor {
   /// See OwnedService::hold().
   void hold(const KeyClasses& classes) { held_ = classes_ = classes; }
 
-  void tidy(const KeyClasses& classes) { table_.sweep(owner_, classes); }
+  void tidy(const KeyClasses& classes) { sweep_expired(table_, owner_, classes); }
 
   KvTable::Owner& owner() { return owner_; }
   const KvJournal& journal() const { return redis_.journal(); }
@@ -139,7 +140,7 @@ class alignas(64) KvExecutor {
   std::uint64_t now_for(const KvCommand& command, const KvTable::Probe& probe) const;
   Expiry wanted_expiry(const KvCommand& command, const KvTable::Probe& probe) const;
   const KvClassClock& clock_of(const KvTable::Probe& probe) const {
-    return table_.clock(class_of(probe.hash));
+    return table_.clocks()[class_of(probe.hash)];
   }
   /// The classes whose clocks a command without a key reads and sets, held or not.
   KeyClasses clock_classes() const { return part_.value_or(KeyClasses{}); }

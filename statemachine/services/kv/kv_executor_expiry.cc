@@ -3,6 +3,7 @@
 
 #include "statemachine/services/kv/kv_answers.h"
 #include "statemachine/services/kv/kv_executor.h"
+#include "statemachine/services/kv/table/kv_expiry.h"
 
 namespace annulus::statemachine::kv {
 
@@ -104,20 +105,20 @@ void KvExecutor::read_expiry(const KvCommand& command, const KvTable::Probe& pro
 /// The clock that a command without a key answers with. The clock of a class that is not held is
 /// not stored, so a part that has only such classes reports no time.
 KvClassClock KvExecutor::reported_clock() const {
-  if (!part_) return table_.clock(table_.main_clock_class());
+  if (!part_) return table_.clocks().main();
   const bool holds_any = classes_.first <= std::min(classes_.last, kKeyClasses - 1);
-  return holds_any ? table_.clock(classes_.first) : KvClassClock{};
+  return holds_any ? table_.clocks()[classes_.first] : KvClassClock{};
 }
 
 /// kTime, kSetOffset.
 void KvExecutor::set_clock(const KvCommand& command, Replies& replies) {
   const auto argument = static_cast<std::uint64_t>(command.first);
   if (command.op == KvOp::kSetOffset) {
-    table_.set_offset(command.first, clock_classes());
+    table_.clocks().set_offset(command.first, clock_classes());
     return answer_integer(replies, argument);
   }
   table_.advance(argument, clock_classes(), (command.flags & kWatch) != 0);
-  table_.sweep(owner_, classes_);
+  sweep_expired(table_, owner_, classes_);
   answer_integer(replies, reported_clock().now);
 }
 
@@ -135,13 +136,15 @@ KvStatus KvExecutor::clock_status(const KvClassClock& clock) const {
 void KvExecutor::report(KvOp op, const KvTable::Probe& probe, Replies& replies) {
   if (op == KvOp::kCountExpiring) {
     const SpaceMask spaces = spaces_at_level(replies, mask_of_space(0));
-    return answer_integer(replies, table_.count_expiring(classes_, spaces));
+    return answer_integer(replies, table_.directory().count_expiring(classes_, spaces));
   }
   if (op == KvOp::kReadClock) return answer_with(replies, clock_status(clock_of(probe)));
   KvStatus status = clock_status(reported_clock());
-  status.used_bytes = status.total_bytes = static_cast<std::uint64_t>(table_.weight(classes_));
+  status.used_bytes = status.total_bytes =
+      static_cast<std::uint64_t>(table_.directory().total_weight(classes_));
   status.limit_bytes = static_cast<std::uint64_t>(table_.limit());
-  status.expiring = table_.count_expiring(classes_, spaces_at_level(replies, kAllDatabases));
+  status.expiring =
+      table_.directory().count_expiring(classes_, spaces_at_level(replies, kAllDatabases));
   if (part_) return answer_with(replies, KvStatusPart{status, 0});
   answer_with(replies, status);
 }

@@ -25,12 +25,12 @@ void KvExecutor::for_each_item(const KvCommand& command, Visit&& visit) {
       const std::uint64_t hash = table_.place_hash(items[size].key);
       if (!classes_.has(class_of(hash))) continue;
       items[size].probe = table_.locate(hash);
-      table_.prefetch_bucket(items[size].probe);
+      KvIndex::prefetch_bucket(items[size].probe);
       ++size;
     }
     for (std::uint32_t i = 0; i < size; ++i) {
-      table_.prefetch_entry(items[i].probe,
-                            entry_bytes(items[i].key.size(), items[i].value.size(), 0));
+      KvIndex::prefetch_entry(items[i].probe,
+                              entry_bytes(items[i].key.size(), items[i].value.size(), 0));
     }
     const std::uint64_t version = owner_.version;
     for (std::uint32_t i = 0; i < size; ++i) {

@@ -9,6 +9,7 @@
 #include "statemachine/services/kv/kv_executor_items.h"
 #include "statemachine/services/kv/kv_glob.h"
 #include "statemachine/services/kv/redis/databases.h"
+#include "statemachine/services/kv/table/kv_scan.h"
 #include "statemachine/services/kv/work_meter.h"
 
 namespace annulus::statemachine::kv {
@@ -23,9 +24,9 @@ constexpr std::uint64_t kLookedAtMax = 4'096;
 void count_listing(const KvTable& table, std::uint32_t key_class, std::uint64_t most) {
   constexpr std::uint64_t kSegmentEntriesMax = kSegmentBytes / kEntryBytesMin;
   const KeyClasses one{key_class, key_class};
-  const std::uint64_t entries = std::min(table.count(one), kSegmentEntriesMax);
+  const std::uint64_t entries = std::min(table.directory().count(one), kSegmentEntriesMax);
   if (entries == 0) return;
-  count_work(kSegmentWalkWork + 28 * entries + 8 * table.count_expiring(one));
+  count_work(kSegmentWalkWork + 28 * entries + 8 * table.directory().count_expiring(one));
   count_sorting(std::min(entries, most));
 }
 
@@ -93,15 +94,17 @@ void KvExecutor::run_in_scope(const KvCommand& command, Replies& replies) {
     table_.clear(owner_, clock_classes(), kAllSpaces & ~spaces);
     return replies.done(CommandStatus::kOk);
   }
-  is_every ? count_databases(replies) : answer_integer(replies, table_.count(classes_, spaces));
+  is_every ? count_databases(replies)
+           : answer_integer(replies, table_.directory().count(classes_, spaces));
 }
 
 void KvExecutor::count_databases(Replies& replies) {
   KvDatabaseCounts counts{};
   if (replies.reply_bytes_max() < sizeof(counts)) return replies.done(CommandStatus::kTooLarge);
   for (std::uint8_t database = 0; database < kDatabases; ++database) {
-    counts.keys[database] = table_.count(classes_, mask_of_space(database));
-    counts.expiring[database] = table_.count_expiring(classes_, mask_of_space(database));
+    counts.keys[database] = table_.directory().count(classes_, mask_of_space(database));
+    counts.expiring[database] =
+        table_.directory().count_expiring(classes_, mask_of_space(database));
   }
   answer_with(replies, counts);
 }
@@ -131,13 +134,13 @@ void KvExecutor::scan(const KvCommand& command, SpaceMask spaces, Replies& repli
   std::uint64_t most = 0;
   while (at < end) {
     if (std::exchange(key_class, static_cast<std::uint32_t>(at >> 32)) != at >> 32) {
-      used = table_.used_spaces(key_class);
+      used = table_.directory().used_spaces(key_class);
       most = filter.wants_all_of(used) ? std::min(wanted, kLookedAtMax) : kLookedAtMax;
       count_listing(table_, key_class, most);
     }
     found_.clear();
     const std::uint64_t next =
-        (used & spaces) == 0 ? ((at >> 32) + 1) << 32 : table_.list(at, most, found_);
+        (used & spaces) == 0 ? ((at >> 32) + 1) << 32 : scan_entries(table_, at, most, found_);
     std::size_t begin = keys.used();  // of what lies in the same position, in the reply
     std::optional<std::uint32_t> position;
     std::uint64_t cursor = 0;
@@ -169,7 +172,7 @@ void KvExecutor::scan(const KvCommand& command, SpaceMask spaces, Replies& repli
       at = start;
     }
   }
-  replies.done(CommandStatus::kOk, keys.finish(at < KvTable::kEnd ? at : 0));
+  replies.done(CommandStatus::kOk, keys.finish(at < kScanEnd ? at : 0));
 }
 
 /// kMove, kCopy.
@@ -192,14 +195,15 @@ void KvExecutor::move(const KvCommand& command, Replies& replies) {
   const Expiry expiry = entry->expiry();
   const bool moves = command.op == KvOp::kMove;
   const std::uint64_t from_hash = table_.place_hash(from);
-  const std::uint32_t exact_count = table_.change_counts(from_hash).exact;
+  const std::uint32_t exact_count = table_.watches().counts(from_hash).exact;
   if (moves) table_.remove(owner_, locate(from), from);
   if (store(locate(to), to, value, expiry)) return replies.done(CommandStatus::kOk);
   owner_.weight_max = KvTable::kNoLimit;  // the state may have been over the limit before
   if (moves) {
     CHECK(store(locate(from), from, value, expiry));
     // The shared count stays raised, because results in the logs of earlier releases depend on it.
-    table_.set_change_counts(from_hash, {table_.change_counts(from_hash).shared, exact_count});
+    table_.watches().set_counts(from_hash,
+                                {table_.watches().counts(from_hash).shared, exact_count});
   }
   replies.done(CommandStatus::kNoSpace);
 }
@@ -215,8 +219,10 @@ void KvExecutor::versions(const KvCommand& command, Replies& replies) {
   }
   std::size_t used = 0;
   for_each_item(command, [&](Bytes key, Bytes, const KvTable::Probe& probe) {
-    const KvVersion version = command.op == KvOp::kWatchKeys ? table_.watch(probe, key)
-                                                             : table_.shared_version_of(probe, key);
+    const bool is_exact = command.op == KvOp::kWatchKeys;
+    if (is_exact) table_.watches().watch(probe.hash);
+    const KvVersion version =
+        table_.watches().version(probe.hash, is_exact, table_.find(probe, key) != nullptr);
     KvWideItem head{};
     head.key_bytes = static_cast<std::uint16_t>(key.size());
     head.value_bytes = sizeof(version);
@@ -233,8 +239,8 @@ void KvExecutor::unchanged(const KvCommand& command, Replies& replies) {
   bool same = true;
   for_each_item(command, [&](Bytes key, Bytes value, const KvTable::Probe& probe) {
     const auto then = decode_as<KvVersion>(value);
-    const KvVersion now = (then.since & kExactVersion) != 0 ? table_.exact_version_of(probe, key)
-                                                            : table_.shared_version_of(probe, key);
+    const KvVersion now = table_.watches().version(probe.hash, (then.since & kExactVersion) != 0,
+                                                   table_.find(probe, key) != nullptr);
     same = now.since != 0 && now.since == then.since && now.changes == then.changes;
     return same;
   });

@@ -44,7 +44,7 @@ GrowthBound::Size& GrowthBound::size_of(Bytes key) {
   if (!is_new || !held_.has(class_of(hash))) return at->second;
   const KvEntry* const entry = table_.find(table_.locate(hash), key);
   if (entry != nullptr && !entry->is_collection()) {
-    at->second = {entry->value_bytes(), entry->extended(), KvTable::weight_of(*entry)};
+    at->second = {entry->value_bytes(), entry->extended(), entry_weight(*entry)};
   }
   return at->second;
 }
@@ -54,8 +54,8 @@ void GrowthBound::grow(Bytes key, std::uint64_t value_bytes, bool expires) {
   Size& size = size_of(key);
   size.value_bytes = std::clamp<std::uint64_t>(value_bytes, size.value_bytes, value_bytes_max_);
   size.expires |= expires;
-  const std::int64_t weight = KvTable::weight_of(
-      key.size(), size.value_bytes + (size.expires ? KvEntry::kExtensionBytes : 0));
+  const std::int64_t weight =
+      entry_weight(key.size(), size.value_bytes + (size.expires ? KvEntry::kExtensionBytes : 0));
   bytes_ += weight - size.weight;
   size.weight = weight;
 }

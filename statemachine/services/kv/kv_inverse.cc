@@ -12,7 +12,7 @@ namespace {
 struct InverseHead {
   std::uint64_t hash;
   Expiry expiry;
-  KvTable::ChangeCounts counts;
+  KvWatches::Counts counts;
   std::uint32_t key_bytes;
   std::uint32_t had_entry;
 };
@@ -30,7 +30,7 @@ bool save_key(const KvTable& table, Bytes key, std::uint64_t hash,
   }
   const InverseHead head{.hash = hash,
                          .expiry = entry == nullptr ? kNoExpiry : entry->expiry(),
-                         .counts = table.change_counts(hash),
+                         .counts = table.watches().counts(hash),
                          .key_bytes = static_cast<std::uint32_t>(key.size()),
                          .had_entry = entry == nullptr ? 0u : 1u};
   const std::size_t begin = inverse.size();
@@ -54,7 +54,7 @@ void restore_key(KvTable& table, KvTable::Owner& owner, Bytes inverse) {
   } else {
     table.remove(owner, table.locate(head.hash), key);
   }
-  table.set_change_counts(head.hash, head.counts);
+  table.watches().set_counts(head.hash, head.counts);
 }
 
 }  // namespace annulus::statemachine::kv

@@ -123,8 +123,7 @@ void KvJournal::write(std::uint32_t key_class, Bytes body) {
   if (!copied_.test(key_class)) records_.back().is_write = true;
 }
 
-void KvJournal::set_counts(std::uint32_t key_class, Bytes key,
-                           const KvTable::ChangeCounts& counts) {
+void KvJournal::set_counts(std::uint32_t key_class, Bytes key, const KvWatches::Counts& counts) {
   const std::array<u32le, 2> wire = {counts.shared, counts.exact};
   add(key_class, {bytes_of_head(kSetCountsKind), bytes_of_head(wire), key});
 }

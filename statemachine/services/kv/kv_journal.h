@@ -30,7 +30,7 @@ class KvJournal {
   /// A native command with one key was executed. Its body describes a small change of a long value
   /// in few bytes.
   void write(std::uint32_t key_class, Bytes body);
-  void set_counts(std::uint32_t key_class, Bytes key, const KvTable::ChangeCounts& counts);
+  void set_counts(std::uint32_t key_class, Bytes key, const KvWatches::Counts& counts);
   void remove(std::uint32_t key_class, Bytes key);
   /// See KvTable::clear().
   void clear_class(std::uint32_t key_class, SpaceMask kept);

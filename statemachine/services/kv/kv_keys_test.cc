@@ -12,6 +12,7 @@
 #include "statemachine/services/kv/kv_bodies.h"
 #include "statemachine/services/kv/kv_decimal.h"
 #include "statemachine/services/kv/kv_glob.h"
+#include "statemachine/services/kv/table/kv_scan.h"
 
 namespace annulus::statemachine::kv {
 namespace {
@@ -108,7 +109,7 @@ TEST_F(KvKeysTest, AllKeysFitOneReplyOrNoneAreAnswered) {
 TEST_F(KvKeysTest, AroundTheEndThereIsAlwaysAKey) {
   EXPECT_EQ(run(scan_body(1u << 30, 1, "", kAround)).bytes, integer(0));
   run(put_body("only", ""));
-  for (const std::uint64_t from : {std::uint64_t{0}, KvTable::kEnd / 2, KvTable::kEnd - 1}) {
+  for (const std::uint64_t from : {std::uint64_t{0}, kScanEnd / 2, kScanEnd - 1}) {
     const Answer answer = run(scan_body(from, 1, "", kAround));
     KeysReply keys(bytes(answer.bytes));
     Bytes key;

@@ -1,6 +1,7 @@
 // What the importer of earlier releases' checkpoints needs. Those hold each key class as of another
 // instance, so commands are executed again for some classes only.
 #include "statemachine/services/kv/kv.h"
+#include "statemachine/services/kv/table/kv_rebuild.h"
 
 namespace annulus::statemachine::kv {
 
@@ -26,12 +27,12 @@ void KvService::execute_again(std::span<const Command> commands, const KeyClasse
 
 Status KvService::on_class_installed(std::uint32_t key_class, std::span<const SegmentId> segments) {
   std::int64_t weight = 0;  // is counted already
-  return table_.adopt_class(key_class, segments, weight);
+  return adopt_class(table_, key_class, segments, weight);
 }
 
 Status KvService::on_class_fetched(std::uint32_t key_class, std::span<const SegmentId> segments) {
   std::int64_t weight = total_weight();
-  Status status = table_.adopt_class(key_class, segments, weight);
+  Status status = adopt_class(table_, key_class, segments, weight);
   set_weight(weight);
   return status;
 }

@@ -121,7 +121,7 @@ bool KvService::divides(const Command& command) const {
 bool KvService::hold(const KeyClasses& classes) {
   if (!table_.is_placed_by_tag()) redis::place_keys_by_tag(table_, owners_[0]->owner());
   held_ = classes;
-  table_.set_main_clock_class(std::min(classes.first, kKeyClasses - 1));
+  table_.clocks().set_main_class(std::min(classes.first, kKeyClasses - 1));
   if (classes.first != 0) forget({0, classes.first - 1});
   if (classes.last < kKeyClasses) forget({classes.last + 1, kKeyClasses});
   for (const auto& owner : owners_) owner->hold(classes);

@@ -10,6 +10,7 @@
 #include "statemachine/service_harness.h"
 #include "statemachine/services/kv/kv.h"
 #include "statemachine/services/kv/kv_bodies.h"
+#include "statemachine/services/kv/table/kv_rebuild.h"
 
 namespace annulus::statemachine::kv {
 namespace {
@@ -148,7 +149,7 @@ TEST(KvSegments, SplitAndMerge) {
 
 TEST(KvLimit, RefusesAtTheLimitAndRecovers) {
   constexpr int kFit = 2'000;  // of the keys below, each with the same weight
-  KvService service(KvOptions{.limit_bytes = kFit * KvTable::weight_of(4, 10'000)});
+  KvService service(KvOptions{.limit_bytes = kFit * entry_weight(4, 10'000)});
   ServiceHarness harness;
   const std::string value(10'000, 'v');
   int refused = 0;
@@ -217,14 +218,14 @@ TEST(KvCollisions, FillSiblingSegments) {
     store(hash(i), 10'000);
   }
   std::int64_t weight = 0;
-  ASSERT_TRUE(table.rebuild(weight).ok());
+  ASSERT_TRUE(rebuild_table(table, weight).ok());
   EXPECT_EQ(weight, owner.weight);
   for (std::uint64_t i = 0; i < 300; ++i) {
     ASSERT_TRUE(table.remove(owner, table.locate(hash(i)), bytes(key_with(hash(i)))));
     ASSERT_FALSE(table.remove(owner, table.locate(hash(i)), bytes(key_with(hash(i)))));
     ASSERT_TRUE(table.remove(owner, table.locate(other(i)), bytes(key_with(other(i)))));
   }
-  EXPECT_EQ(table.count(), 0u);
+  EXPECT_EQ(table.directory().count(), 0u);
   EXPECT_EQ(owner.weight, 0);
   EXPECT_EQ(table.segments().count(), 1u);
 }

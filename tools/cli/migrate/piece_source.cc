@@ -27,7 +27,7 @@ std::string key_problem(const rdb::FileKey& key) {
 }
 
 std::uint64_t weight_min(const rdb::FileKey& key, std::uint64_t value_bytes) {
-  return key.type == kv::KvType::kString ? kv::KvTable::weight_of(key.name.size(), value_bytes)
+  return key.type == kv::KvType::kString ? kv::entry_weight(key.name.size(), value_bytes)
                                          : sizeof(kv::KvEntry) + key.name.size() + value_bytes;
 }
 

@@ -71,7 +71,7 @@ bool Collection::commit() {
   table_->store_collection(*owner_, hash_, as_bytes(key_), type_, value, expiry_);
   if (had_pages) table_->trees()[class_of(hash_)].heap().tidy();
   // The table frees the tree of a key that has expired, so further changes begin from nothing.
-  if (expiry_ != kNoExpiry && expiry_ <= table_->clock(class_of(hash_)).now) {
+  if (expiry_ != kNoExpiry && expiry_ <= table_->clocks()[class_of(hash_)].now) {
     open(*table_, *owner_, std::string(key_), hash_, type_, nullptr);
   }
   return true;

@@ -9,6 +9,8 @@
 #include <vector>
 
 #include "statemachine/services/kv/kv_key_space.h"
+#include "statemachine/services/kv/table/kv_expiry.h"
+#include "statemachine/services/kv/table/kv_rebuild.h"
 
 namespace annulus::statemachine::kv {
 namespace {
@@ -23,7 +25,7 @@ struct OneKeyTable {
     return collection;
   }
   void remove() { table.remove(owner, table.locate(hash), as_bytes(kCollectionKey)); }
-  ContentHash content_hash() const { return table.hash_without_clock(class_of(hash)); }
+  ContentHash content_hash() const { return table.directory().state(class_of(hash)).hash; }
   bool hashes_agree() const { return table.recompute_hash(class_of(hash)) == content_hash(); }
   void fill(KvType type, int items) {
     open(type);
@@ -38,7 +40,7 @@ struct OneKeyTable {
       change(bytes);
       if (!bytes.empty()) table.segments().install(as_bytes(bytes));
     }
-    return table.rebuild(owner.weight);
+    return rebuild_table(table, owner.weight);
   }
   Status load(OneKeyTable& from) {
     return load(from, [](std::string&) {});
@@ -182,7 +184,7 @@ TEST(Collection, ALargeKeyIsFreedInStepsAfterItIsDeleted) {
   EXPECT_TRUE(copy.load(keys).ok()) << "a checkpoint may hold pages that are not freed yet";
   for (int tick = 0; tick < 100; ++tick) {
     before = segments.count();
-    keys.table.sweep(keys.owner, {});
+    sweep_expired(keys.table, keys.owner, {});
     EXPECT_GE(segments.count() + 10, before);
   }
   EXPECT_LE(segments.count(), 2U);
@@ -216,7 +218,7 @@ TEST(Collection, AnExpiredOneIsReplacedByAnEmptyOne) {
   keys.table.advance(10);
   EXPECT_TRUE(keys.open(KvType::kSet).empty());
   keys.fill(KvType::kSet, 1);
-  EXPECT_EQ(keys.table.count_expiring({}), 0U);
+  EXPECT_EQ(keys.table.directory().count_expiring({}), 0U);
   const PageHeap& heap = keys.table.trees()[class_of(keys.hash)].heap();
   for (PageNumber number = 0; number < heap.end(); ++number) EXPECT_FALSE(heap.exists(number));
 }

@@ -27,8 +27,4 @@ std::int64_t TableTrees::reclaim(const ClassSet& classes, std::int64_t weight) {
   return weight - budget.weight / 2;
 }
 
-void TableTrees::clear() {
-  for (ClassTrees& trees : classes_) trees.clear();
-}
-
 }  // namespace annulus::statemachine::kv

@@ -40,9 +40,6 @@ class TableTrees {
   /// Frees garbage in `classes` for a write that added `weight`. Returns how much is paid for.
   std::int64_t reclaim(const ClassSet& classes, std::int64_t weight);
 
-  /// Forgets the trees of all classes, because their segments have been destroyed.
-  void clear();
-
  private:
   SegmentTable<std::uint32_t> live_page_bytes_;
   std::vector<ClassTrees> classes_;

@@ -10,6 +10,7 @@
 #include "statemachine/services/kv/redis/families.h"
 #include "statemachine/services/kv/redis/keys/key_transfer.h"
 #include "statemachine/services/kv/redis/translation.h"
+#include "statemachine/services/kv/table/kv_scan.h"
 #include "statemachine/services/kv/work_meter.h"
 
 namespace annulus::statemachine::kv::redis {
@@ -93,9 +94,9 @@ std::vector<std::string> names_in(const KvTable& table, SpaceMask databases) {
   std::vector<std::string> names;
   std::vector<const KvEntry*> entries;
   count_work(kKeyClasses * kSegmentWalkWork);
-  count_sorting(table.count());
-  for (std::uint64_t at = 0; at < KvTable::kEnd;) {
-    at = table.list(at, SIZE_MAX, entries);
+  count_sorting(table.directory().count());
+  for (std::uint64_t at = 0; at < kScanEnd;) {
+    at = scan_entries(table, at, SIZE_MAX, entries);
     for (const KvEntry* const entry : entries) {
       const std::string_view stored = as_text(entry->key_span());
       if ((databases & mask_of_space(space_of(stored))) != 0) names.emplace_back(name_of(stored));

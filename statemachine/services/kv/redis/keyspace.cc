@@ -43,7 +43,7 @@ bool Keyspace::may_access(const Key& key) const {
   return classes_.test(class_of(table_.place_hash(stored.bytes())));
 }
 
-std::uint64_t Keyspace::now() const { return std::max(table_.clock(home_).now, sender_time_); }
+std::uint64_t Keyspace::now() const { return std::max(table_.clocks()[home_].now, sender_time_); }
 
 std::uint64_t Keyspace::calendar_time() const {
   const std::int64_t time = static_cast<std::int64_t>(now()) - clock_offset();
@@ -163,7 +163,7 @@ void Keyspace::amend_string(const Key& key, std::uint32_t offset, std::string_vi
   owner_.journal->write(class_of(located.hash), body);
   // The replay of that write counts a change, which is taken back.
   owner_.journal->set_counts(class_of(located.hash), stored_key,
-                             table_.change_counts(located.hash));
+                             table_.watches().counts(located.hash));
 }
 
 }  // namespace annulus::statemachine::kv::redis

@@ -37,7 +37,7 @@ class Keyspace {
   /// The ordered clock, or the sender's time if that is later. Expiry times are on this clock.
   std::uint64_t now() const;
   /// The ordered clock minus calendar time.
-  std::int64_t clock_offset() const { return table_.clock(home_).offset; }
+  std::int64_t clock_offset() const { return table_.clocks()[home_].offset; }
   /// In milliseconds since 1970.
   std::uint64_t calendar_time() const;
 

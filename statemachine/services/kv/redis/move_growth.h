@@ -16,7 +16,7 @@ inline std::uint32_t move_growth(Arguments arguments) {
   if (arguments[1] == arguments[2]) return 0;
   const std::size_t key_bytes =
       std::min<std::size_t>(kMarkedPrefixBytes + arguments[2].size(), kKeyBytesMax);
-  return KvTable::weight_of(key_bytes, KvEntry::kExtensionBytes + sizeof(TreeHead)) + kGranuleBytes;
+  return entry_weight(key_bytes, KvEntry::kExtensionBytes + sizeof(TreeHead)) + kGranuleBytes;
 }
 
 }  // namespace annulus::statemachine::kv::redis

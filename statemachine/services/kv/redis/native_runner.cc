@@ -32,7 +32,7 @@ bool fits_in_place(Call& call, const KvCommand& command, std::uint32_t weight) {
   }
   const KvTable& table = call.keys().table();
   const KvEntry* const entry = table.find(table.locate(table.place_hash(command.key)), command.key);
-  return entry != nullptr && KvTable::weight_of(*entry) >= weight;
+  return entry != nullptr && entry_weight(*entry) >= weight;
 }
 
 }  // namespace

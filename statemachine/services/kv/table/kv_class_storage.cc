@@ -1,4 +1,6 @@
 #include "statemachine/services/kv/table/kv_class_storage.h"
+#include "statemachine/services/kv/table/kv_expiry.h"
+#include "statemachine/services/kv/table/kv_rebuild.h"
 
 #include <algorithm>
 #include <array>
@@ -108,7 +110,7 @@ void EffectWriter::record(const KvCommand& command, CommandStatus status) {
 /// The command has kept exactly the spaces that still have entries.
 void EffectWriter::record_clear() {
   for (std::uint32_t c = classes_.first; c <= classes_.last; ++c) {
-    const u32le kept = table_.used_spaces(c);
+    const u32le kept = table_.directory().used_spaces(c);
     add(c, EffectKind::kClear, {kept == 0 ? Bytes{} : stored_bytes(kept)});
   }
 }
@@ -136,9 +138,9 @@ void EffectWriter::record_move(const KvCommand& command, CommandStatus status) {
   if (command.op == KvOp::kMove && covers(from)) {
     const std::uint64_t hash = table_.place_hash(from);
     if (status == CommandStatus::kOk) add(class_of(hash), EffectKind::kRemove, {from});
-    if (status == CommandStatus::kNoSpace && table_.clock(class_of(hash)).watched_until != 0) {
+    if (status == CommandStatus::kNoSpace && table_.clocks()[class_of(hash)].watched_until != 0) {
       // The source was removed and put back, which counts as a change.
-      const KvTable::ChangeCounts counts = table_.change_counts(hash);
+      const KvWatches::Counts counts = table_.watches().counts(hash);
       const std::array<u32le, 2> wire = {counts.shared, counts.exact};
       add(class_of(hash), EffectKind::kSetCounts, {stored_bytes(wire), from});
     }
@@ -204,12 +206,12 @@ bool EffectApplier::apply(Bytes effect) {
       return true;
     case EffectKind::kWatch:
       if (!locate(effect, probe)) return false;
-      table_.watch(probe, effect);
+      table_.watches().watch(probe.hash);
       return true;
     case EffectKind::kSetCounts: {
       std::array<u32le, 2> counts{};
       if (!take_front(effect, counts) || !locate(effect, probe)) return false;
-      table_.set_change_counts(probe.hash, {counts[0], counts[1]});
+      table_.watches().set_counts(probe.hash, {counts[0], counts[1]});
       return true;
     }
   }
@@ -232,10 +234,10 @@ bool EffectApplier::set_clock(EffectKind kind, Bytes digits) {
   const auto number = static_cast<std::int64_t>(wire.get());
   if (number > kTimeMax || number < (kind == EffectKind::kSetOffset ? -kTimeMax : 0)) return false;
   if (kind == EffectKind::kSetOffset) {
-    table_.set_offset(number, class_);
+    table_.clocks().set_offset(number, class_);
   } else {
     table_.advance(wire, class_, kind == EffectKind::kTickAndWatch);
-    table_.sweep(owner_, class_);
+    sweep_expired(table_, owner_, class_);
   }
   return true;
 }
@@ -262,17 +264,18 @@ bool EffectApplier::put(EffectKind kind, Bytes fields) {
 /// whose clock was never set has none.
 ClassSummary KvClassStorage::summarize(std::uint32_t key_class,
                                        std::vector<std::byte>* extra) const {
-  ClassSummary summary{static_cast<std::uint64_t>(table_.weight({key_class, key_class})),
-                       table_.hash_without_clock(key_class)};
+  ClassSummary summary{
+      static_cast<std::uint64_t>(table_.directory().total_weight({key_class, key_class})),
+      table_.directory().state(key_class).hash};
   if (!held_.has(key_class)) return summary;
-  if (key_class == kClockClass) summary.hash += table_.clock_hash();
-  const KvClassClock& clock = table_.clock(key_class);
+  if (key_class == kClockClass) summary.hash += table_.clocks().hash();
+  const KvClassClock& clock = table_.clocks()[key_class];
   if (extra == nullptr || clock == KvClassClock{}) return summary;
   const auto append = [extra](Bytes more) {
     extra->insert(extra->end(), more.begin(), more.end());
   };
   append(stored_bytes(KvStoredClock::of(clock)));
-  if (clock.watched_until != 0) append(stored_bytes(table_.shared_counts(key_class)));
+  if (clock.watched_until != 0) append(stored_bytes(table_.clocks().shared_counts(key_class)));
   return summary;
 }
 
@@ -287,7 +290,7 @@ Status KvClassStorage::load_class(std::uint32_t owner, std::uint32_t key_class,
        (clock.watched_until != 0 && !take_front(extra, counts)) || !extra.empty())) {
     return Error{"the clock of key-value class " + std::to_string(key_class) + " is damaged"};
   }
-  return table_.load_class(owners_[owner]->owner(), key_class, segments, clock.get(), counts);
+  return replace_class(table_, owners_[owner]->owner(), key_class, segments, clock.get(), counts);
 }
 
 void KvClassStorage::record_effects(std::uint32_t owner, const Command& command,

@@ -5,6 +5,8 @@
 #include <algorithm>
 #include <bit>
 
+#include "statemachine/services/kv/work_meter.h"
+
 namespace annulus::statemachine::kv {
 
 namespace {
@@ -15,6 +17,20 @@ std::uint32_t steps_for(std::uint32_t places) {
   return std::max(static_cast<std::uint32_t>(std::bit_width(places)), 3u);
 }
 std::size_t row_bytes(std::uint32_t steps) { return 64 + (std::size_t{8} << steps); }
+
+constexpr std::uint64_t kCountWork = 64;
+
+/// `all` is the count of all spaces together.
+std::uint32_t sum_in_spaces(std::uint32_t all, const std::array<std::uint32_t, kKeySpaces>& counts,
+                            SpaceMask spaces) {
+  if (spaces == kAllSpaces) return all;
+  std::uint32_t sum = 0;
+  for (std::uint8_t space = 1; space < kKeySpaces; ++space) {
+    all -= counts[space];
+    if ((spaces & mask_of_space(space)) != 0) sum += counts[space];
+  }
+  return sum + ((spaces & mask_of_space(0)) != 0 ? all : 0);
+}
 
 }  // namespace
 
@@ -82,6 +98,40 @@ void KvDirectory::erase(std::uint32_t key_class, std::uint32_t index) {
   Place* const all = rows_[key_class]->places();
   std::copy(all + index + 1, all + size, all + index);
   all[size - 1] = kNoPlace;
+}
+
+std::int64_t KvDirectory::total_weight(const KeyClasses& classes) const {
+  std::int64_t sum = 0;
+  for (std::uint32_t c = classes.first; c < kKeyClasses && c <= classes.last; ++c) {
+    sum += weights_[c].bytes;
+  }
+  return sum;
+}
+
+std::uint64_t KvDirectory::count(const KeyClasses& classes, SpaceMask spaces) const {
+  std::uint64_t sum = 0;
+  for (std::uint32_t c = classes.first; c < kKeyClasses && c <= classes.last; ++c) {
+    count_work(kCountWork);
+    sum += sum_in_spaces(state(c).entries, weights_[c].spaces.entries, spaces);
+  }
+  return sum;
+}
+
+std::uint64_t KvDirectory::count_expiring(const KeyClasses& classes, SpaceMask spaces) const {
+  std::uint64_t sum = 0;
+  for (std::uint32_t c = classes.first; c < kKeyClasses && c <= classes.last; ++c) {
+    count_work(kCountWork);
+    sum += sum_in_spaces(state(c).expiring, weights_[c].spaces.expiring, spaces);
+  }
+  return sum;
+}
+
+SpaceMask KvDirectory::used_spaces(std::uint32_t key_class) const {
+  SpaceMask used = count({key_class, key_class}, mask_of_space(0)) != 0 ? mask_of_space(0) : 0;
+  for (std::uint8_t space = 1; space < kKeySpaces; ++space) {
+    if (weights_[key_class].spaces.entries[space] != 0) used |= mask_of_space(space);
+  }
+  return used;
 }
 
 void KvDirectory::clear(std::uint32_t key_class) {

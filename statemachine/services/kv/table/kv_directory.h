@@ -10,6 +10,7 @@
 #include <span>
 
 #include "dataplane/mapping.h"
+#include "statemachine/owned_service.h"
 #include "statemachine/segment.h"
 #include "statemachine/services/kv/kv_key_space.h"
 #include "statemachine/services/kv/kv_pieces.h"
@@ -84,10 +85,24 @@ class KvDirectory {
   /// Stays where it is for ever.
   KvClass& state(std::uint32_t key_class) { return near_row(key_class)->state; }
   const KvClass& state(std::uint32_t key_class) const { return near_row(key_class)->state; }
-  /// Of its entries.
+  /// What the entries of a class weigh.
   std::int64_t& weight(std::uint32_t key_class) { return weights_[key_class].bytes; }
-  KvSpaceCounts& spaces(std::uint32_t key_class) { return weights_[key_class].spaces; }
-  const KvSpaceCounts& spaces(std::uint32_t key_class) const { return weights_[key_class].spaces; }
+  std::int64_t total_weight(const KeyClasses& classes) const;
+  /// Adds `change` to the counts of a key's space.
+  void count_in_space(std::uint32_t key_class, Bytes key, bool expires, int change) {
+    const std::uint8_t space = space_of(as_text(key));
+    if (space == 0) [[likely]]
+      return;
+    KvSpaceCounts& counts = weights_[key_class].spaces;
+    counts.entries[space] += static_cast<std::uint32_t>(change);
+    if (expires) counts.expiring[space] += static_cast<std::uint32_t>(change);
+  }
+  /// Counts entries, including expired ones that were not swept yet.
+  std::uint64_t count(const KeyClasses& classes = {}, SpaceMask spaces = kAllSpaces) const;
+  /// Counts the entries that have an expiry time.
+  std::uint64_t count_expiring(const KeyClasses& classes, SpaceMask spaces = kAllSpaces) const;
+  /// The spaces in which a class has entries.
+  SpaceMask used_spaces(std::uint32_t key_class) const;
   /// Empties all classes, or one; nobody else uses the directory meanwhile.
   void clear();
   void clear(std::uint32_t key_class);

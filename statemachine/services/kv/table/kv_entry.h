@@ -145,6 +145,21 @@ inline std::uint32_t entry_bytes(const KvEntry& entry) {
   return entry_bytes(entry.key_bytes(), entry.pieces_in_shape() * kPieceBytes + entry.tail_bytes,
                      entry.extension_bytes());
 }
+
+/// What an entry counts towards the memory limit, wherever its value lies. One with an extension
+/// counts as if its value were KvEntry::kExtensionBytes longer.
+constexpr std::uint32_t entry_weight(std::size_t key_bytes, std::size_t value_bytes) {
+  const std::size_t bytes = sizeof(KvEntry) + key_bytes + value_bytes;
+  return granules_of(static_cast<std::uint32_t>(bytes)) * kGranuleBytes + 8;
+}
+inline std::int64_t tree_weight(const TreeHead* tree) {
+  return tree == nullptr ? 0 : static_cast<std::int64_t>(tree->weight.get());
+}
+inline std::int64_t entry_weight(const KvEntry& entry) {
+  return entry_weight(entry.key_bytes(), entry.value_bytes() + entry.extension_bytes()) +
+         tree_weight(entry.tree());
+}
+
 constexpr std::uint32_t kEntryBytesMin = 32;  // a key has a byte, a block whole granules
 constexpr SlabSize entry_size(std::uint32_t entry_bytes) {
   return slab_size(granules_of(entry_bytes));

@@ -1,28 +1,28 @@
-// Walks over all entries, some at a time, while the table changes in between.
+#include "statemachine/services/kv/table/kv_scan.h"
+
 #include <algorithm>
 
 #include "statemachine/services/kv/kv_key_space.h"
-#include "statemachine/services/kv/table/kv_table.h"
 
 namespace annulus::statemachine::kv {
 
-std::uint64_t KvTable::list(std::uint64_t from, std::size_t most,
-                            std::vector<const KvEntry*>& entries) const {
+std::uint64_t scan_entries(const KvTable& table, std::uint64_t from, std::size_t most,
+                           std::vector<const KvEntry*>& entries) {
   entries.clear();
   const auto class_index = static_cast<std::uint32_t>(from >> 32);
   const auto first = static_cast<std::uint32_t>(from);
   const std::uint64_t class_first = std::uint64_t{class_index} << 32;
-  std::uint32_t index = 0;
-  const std::uint64_t hash = std::uint64_t{class_index} << 56 | std::uint64_t{first} << 24;
-  if (directory_.find(hash, index) == kNoPlace) return class_first + (std::uint64_t{1} << 32);
-  const std::span<const Place> place = places(class_index);
-  const std::uint64_t last = at(id_of(place[index])).last_position;
+  const KvIndex::Probe probe = table.index().locate(class_index, first);
+  if (probe.segment == nullptr) return class_first + (std::uint64_t{1} << 32);
+  const std::span<const Place> place = table.directory().places(class_index);
+  const std::uint64_t last = probe.segment->last_position;
   const auto keep = [&](const KvEntry& entry, std::uint16_t) {
-    if (entry.position >= first && !expired(entry, class_index)) entries.push_back(&entry);
+    if (entry.position >= first && !table.clocks().has_expired(entry, class_index))
+      entries.push_back(&entry);
   };
   // Segments with the same start share the keys of that one position.
-  for (std::uint32_t i = index;; --i) {
-    at(id_of(place[i])).for_each(keep);
+  for (std::uint32_t i = probe.index;; --i) {
+    table.index().at(place[i]).for_each(keep);
     if (i == 0 || start_of(place[i - 1]) != start_of(place[i])) break;
   }
   // Names decide between equal positions, because the order within segments differs among replicas.

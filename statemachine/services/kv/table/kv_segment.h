@@ -1,5 +1,5 @@
 // Inside one segment of the key-value service: a table of cache-line buckets and a heap of entries.
-// Offsets only. Which keys belong to a segment is kv_table.h's business.
+// Offsets only. Which keys belong to a segment is decided in kv_index.h.
 //
 //   | KvSegment header | buckets, one cache line each | heap of entries, 16-byte granules |
 #pragma once

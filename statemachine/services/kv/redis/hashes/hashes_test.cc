@@ -76,7 +76,7 @@ TEST(RedisCommands, StringsAndCollectionsRefuseEachOthersCommands) {
   EXPECT_EQ(redis.run_body(key_body(KvOp::kIncrement, "h")).status, CommandStatus::kWrongType);
   EXPECT_EQ(redis.run_body(put_body("h", "v")), kDone);
   EXPECT_EQ(redis("HLEN h"), "-" + std::string(kWrongTypeError));
-  EXPECT_EQ(redis.service().used_bytes(), KvTable::weight_of(1, 1));
+  EXPECT_EQ(redis.service().used_bytes(), entry_weight(1, 1));
 }
 
 TEST(RedisCommands, ACollectionKeepsItsExpiryTimeWhileItChanges) {

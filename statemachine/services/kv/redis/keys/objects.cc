@@ -66,7 +66,7 @@ void memory_usage(Call& call) {
     if (samples < 0) return call.error(kSyntaxError);
   }
   if (const KvEntry* const entry = inspected_entry(call)) {
-    call.reply().integer(KvTable::weight_of(*entry));
+    call.reply().integer(entry_weight(*entry));
   }
 }
 

@@ -10,7 +10,7 @@
 namespace annulus::statemachine::kv::redis {
 namespace {
 
-/// KvTable::list() would leave out the expired keys, which must not stay in the wrong class either.
+/// scan_entries() would leave out the expired keys, which must not stay in the wrong class either.
 std::vector<std::string> misplaced_keys(KvTable& table, std::uint32_t key_class) {
   std::vector<std::string> found;
   for (const SegmentId id : table.segments().segments_of(key_class)) {
@@ -49,7 +49,7 @@ void move_to_class_of_tag(KvTable& table, KvTable::Owner& owner, const std::stri
 }  // namespace
 
 void place_keys_by_tag(KvTable& table, KvTable::Owner& owner) {
-  if (table.count() == 0) return table.place_by_tag();
+  if (table.directory().count() == 0) return table.place_by_tag();
   owner.weight_max = KvTable::kNoLimit;
   Keyspace keys(table, owner);
   keys.begin(ClassSet().set(), 0, 0, 0);

@@ -53,8 +53,7 @@ std::uint32_t growth_of_puts(Arguments arguments, std::size_t first, std::size_t
   constexpr std::uint64_t kEntryGrowth = kGranuleBytes + sizeof(TreeHead) - kPackedHeadBytes;
   std::uint64_t members = 0;
   std::uint64_t of_members = 0;
-  std::uint64_t of_new_set =
-      KvTable::weight_of(kMarkedPrefixBytes + arguments[1].size(), kEntryGrowth);
+  std::uint64_t of_new_set = entry_weight(kMarkedPrefixBytes + arguments[1].size(), kEntryGrowth);
   for (std::size_t i = first; i < arguments.size(); i += step, ++members) {
     of_members += SortedSet::put_growth_max(arguments[i].size());
     of_new_set += SortedSet::member_weight_max(arguments[i].size());

@@ -236,7 +236,7 @@ std::uint32_t bitfield_growth(Arguments arguments) {
       program.written_end > kValueBytesMax) {
     return 0;
   }
-  return KvTable::weight_of(arguments[1].size() + kMarkedPrefixBytes, program.written_end);
+  return entry_weight(arguments[1].size() + kMarkedPrefixBytes, program.written_end);
 }
 
 }  // namespace annulus::statemachine::kv::redis
