@@ -271,7 +271,7 @@ endforeach
 codecs = [dependency('liblz4'), dependency('liblzf'), dependency('libzstd')]
 mpfr = dependency('mpfr')
 statemachine = static_library('statemachine', link_whole: statemachine_parts, link_with: consensus,
-                              dependencies: [codecs, mpfr], kwargs: library)
+                              dependencies: [codecs, libcrypto, mpfr], kwargs: library)
 
 public_headers += {'statemachine': files(
   'batch.h',
