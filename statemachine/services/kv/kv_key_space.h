@@ -59,15 +59,20 @@ inline std::size_t stored_key_bytes(std::uint8_t space, std::string_view name) {
 class StoredKey {
  public:
   StoredKey(std::uint8_t space, std::string_view name) : name_(name) {
-    if (!needs_mark(space, name)) return;
-    marked_.reserve(kMarkedPrefixBytes + name.size());
-    marked_.append(kSpaceMark).append(1, static_cast<char>(space)).append(name);
+    if (needs_mark(space, name)) add_mark(space);
   }
 
   std::string_view text() const { return marked_.empty() ? name_ : marked_; }
   Bytes bytes() const { return as_bytes(text()); }
 
  private:
+  /// It is out of line so that the constructor is short enough to be inlined.
+  [[gnu::noinline]] void add_mark(std::uint8_t space) {
+    marked_ = std::string(kMarkedPrefixBytes + name_.size(), static_cast<char>(space));
+    kSpaceMark.copy(marked_.data(), kSpaceMark.size());
+    name_.copy(marked_.data() + kMarkedPrefixBytes, name_.size());
+  }
+
   std::string_view name_;
   std::string marked_;
 };

@@ -70,7 +70,12 @@ Position PageTree::search(std::string_view key) const {
     const Branch& branch = branch_of(*page);
     const std::uint32_t slot = child_for(*heap_, branch, key, prefix);
     page = &heap_->read(branch.children[slot]);
-    for (std::uint32_t i = 0; i < slot; ++i) first += branch.counts[i];
+    if (slot <= branch.size / 2) {
+      for (std::uint32_t i = 0; i < slot; ++i) first += branch.counts[i];
+    } else {
+      first += branch.total;
+      for (std::size_t i = slot; i < branch.size; ++i) first -= branch.counts[i];
+    }
   }
   const RunView run = run_of(*page);
   last_read_ = {page->number, first, run.count()};

@@ -65,7 +65,9 @@ class ParsedBody {
   const BodyHead* head_ = nullptr;
   const CommandInfo* command_ = nullptr;
   Arguments arguments_;
-  std::array<std::string_view, 12> few_;
+  union {  // The union spares every command the cost of clearing the array.
+    std::array<std::string_view, 12> few_;
+  };
   std::vector<std::string_view> many_;
 };
 

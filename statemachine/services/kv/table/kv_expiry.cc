@@ -6,11 +6,15 @@ namespace {
 /// A sweep looks at about this many entries of each class, which takes well under a millisecond.
 constexpr std::uint32_t kSweptEntries = 64;
 
+bool may_have_expired(const KvSegment& segment, std::uint64_t now) {
+  return segment.expiry_first != kNoExpiry && segment.expiry_first <= now;
+}
+
 /// Removes the expired entries in a closed range of positions. Returns true if there were any.
 bool sweep_segment(KvTable& table, KvTable::Owner& owner, KvSegment& segment, std::uint32_t first,
                    std::uint32_t last) {
   const std::uint64_t now = table.clocks()[segment.common.key_class].now;
-  if (segment.expiry_first == kNoExpiry || segment.expiry_first > now) return false;
+  if (!may_have_expired(segment, now)) return false;
   const std::uint32_t before = segment.entry_count;
   table.segments().before_write(&segment);
   segment.expiry_first = kNoExpiry;
@@ -46,6 +50,12 @@ void sweep_expired(KvTable& table, KvTable::Owner& owner, const KeyClasses& clas
   for (std::uint32_t c = classes.first; c < kKeyClasses && c <= classes.last; ++c) {
     const KvClass& key_class = table.directory().state(c);
     if (key_class.expiring == 0) continue;
+    // A small class has one segment, which shows at once whether there is anything to do.
+    const std::span<const Place> places = table.directory().places(c);
+    if (places.size() == 1 &&
+        !may_have_expired(table.index().at(places[0]), table.clocks()[c].now)) {
+      continue;
+    }
     const std::uint64_t parts = key_class.entries / kSweptEntries + 1;
     const std::uint64_t width = (std::uint64_t{1} << 32) / parts;
     const std::uint64_t part = table.clocks()[c].turns % parts;

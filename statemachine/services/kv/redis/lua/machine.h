@@ -84,7 +84,8 @@ class Machine {
   void call_abandonably(const void* work, void (*call)(const void*, lua_State*));
   [[noreturn]] void abandon(Ending ending);
 
-  static inline thread_local constinit Machine* running_ = nullptr;
+  [[gnu::tls_model("initial-exec")]] static inline thread_local constinit Machine* running_ =
+      nullptr;
 
   const Pricing pricing_;
   Heap heap_;

@@ -18,6 +18,7 @@ std::string tagged_name(std::uint32_t tag, std::string_view name) {
 Key internal_key(std::string_view name) { return {kInternalSpace, name}; }
 
 std::string first_held_name(const Keyspace& keys, std::string_view name) {
+  if (keys.classes().all()) return std::string("{0}").append(name);
   for (std::uint32_t tag = 0;; ++tag) {
     std::string tagged = tagged_name(tag, name);
     if (keys.may_access(internal_key(tagged))) return tagged;
