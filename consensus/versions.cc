@@ -1,6 +1,14 @@
 #include "consensus/versions.h"
 
+#include "consensus/test_level.h"
+
 namespace annulus::consensus {
+
+#ifdef ANNULUS_SIMULATION
+std::uint16_t offered_level() { return simulated_newest_level; }
+#else
+std::uint16_t offered_level() { return kNewestLevel; }
+#endif
 
 WireVersions to_wire(const Versions& versions) {
   WireVersions wire{};

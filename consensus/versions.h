@@ -28,9 +28,8 @@ namespace annulus::consensus {
 
 constexpr std::uint16_t kOldestLevel = 1;
 constexpr std::uint16_t kNewestLevel = 3;
-/// Stands for the next release in tests, and no released program offers it. Its decisions have a
-/// message type of their own, and an increment of the key-value store adds one more than it says.
-constexpr std::uint16_t kTestLevel = kNewestLevel + 1;
+/// The newest level that this program offers, which in a release is kNewestLevel.
+std::uint16_t offered_level();
 
 /// Services with higher ids stay at version 1.
 constexpr std::size_t kVersionedServicesMax = 15;

@@ -4,6 +4,7 @@
 #include <gtest/gtest.h>
 
 #include "consensus/coordinator/support_poll.h"
+#include "consensus/test_level.h"
 #include "tests/support/coordinator_fixture.h"
 
 namespace annulus::consensus {

@@ -68,7 +68,6 @@ unit_tests += {
       'loader/loader_test.cc',
       'store/space_map_test.cc',
       'store/store_test.cc',
-      'store/upgrade_test.cc',
     ), [recovery]],
   'backup': [files('backup/backup_test.cc', 'transfer/backup_marker_test.cc'), [recovery]],
   'pauses': [files('store/pauses_test.cc'), [recovery],

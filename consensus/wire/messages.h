@@ -96,7 +96,7 @@ enum class MessageType : std::uint8_t {
   kReplyPull = 44,      // client -> replica: send chunks of a long reply (long_reply_messages.h)
   kReplyChunk = 45,     // and back
   kQueryDone = 46,      // replica -> proposer: I have dealt with your query
-  kTestLevelDecision = 199,  // a Decision while kTestLevel is active (versions.h)
+  kTestLevelDecision = 199,  // a Decision while kTestLevel is active (test_level.h)
 };
 constexpr std::uint8_t kMessageTypeLast = 46;
 const char* to_string(MessageType type);

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "consensus/test_level.h"
 #include "consensus/wire/version_handshake.h"
 #include "dataplane/hash.h"
 
@@ -90,7 +91,7 @@ std::span<Received> Port::receive(Nanos now) {
     out.type = static_cast<MessageType>(out.frame.header->type);
     const bool is_of_test_level = out.type == MessageType::kTestLevelDecision;
     if (!validate(out.frame, value_bytes_max_) ||
-        (is_of_test_level && identity_.support.newest.level() < kTestLevel)) {
+        (is_of_test_level && (!kHasTestLevel || identity_.support.newest.level() < kTestLevel))) {
       counters_[PortCounter::kDropBadMessage].add();
       continue;
     }
@@ -201,8 +202,8 @@ void Port::seal(Outgoing& out, std::uint16_t flags) {
     out.payload_hash = dataplane::hash_bytes(out.payload.bytes());
   }
   auto& header = *reinterpret_cast<dataplane::FrameHeader*>(out.head.data());
-  const bool is_of_test_level =
-      out.type == MessageType::kDecision && configuration_.versions.level() >= kTestLevel;
+  const bool is_of_test_level = kHasTestLevel && out.type == MessageType::kDecision &&
+                                configuration_.versions.level() >= kTestLevel;
   const MessageType type = is_of_test_level ? MessageType::kTestLevelDecision : out.type;
   seal_frame(header, static_cast<std::uint8_t>(type), out.message_bytes, out.payload.size(),
              out.payload_hash,

@@ -3,19 +3,10 @@
 #include <algorithm>
 
 namespace annulus::tools {
-namespace {
-
-std::uint16_t& newest_level() {
-  static std::uint16_t level = consensus::kNewestLevel;
-  return level;
-}
-
-}  // namespace
-
-void offer_test_level() { newest_level() = consensus::kTestLevel; }
 
 consensus::VersionSupport version_support(std::span<const ServiceVersions> services) {
-  consensus::VersionSupport support{.newest = consensus::Versions::at_level(newest_level())};
+  consensus::VersionSupport support{.newest =
+                                        consensus::Versions::at_level(consensus::offered_level())};
   for (std::size_t i = 0; i < std::min(services.size(), consensus::kVersionedServicesMax); ++i) {
     support.oldest.of[i + 1] = services[i].oldest;
     support.newest.of[i + 1] = services[i].newest;
@@ -44,8 +35,8 @@ std::vector<ServiceVersions> versions_of(const Services& services) {
 
 std::string feature_levels_text() {
   const std::string oldest = std::to_string(consensus::kOldestLevel);
-  if (newest_level() == consensus::kOldestLevel) return "feature level " + oldest;
-  return "feature levels " + oldest + " to " + std::to_string(newest_level());
+  if (consensus::offered_level() == consensus::kOldestLevel) return "feature level " + oldest;
+  return "feature levels " + oldest + " to " + std::to_string(consensus::offered_level());
 }
 
 Status check_versions(const std::string& service, const ServiceVersions& versions) {

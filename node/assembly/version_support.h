@@ -11,10 +11,6 @@
 
 namespace annulus::tools {
 
-/// Makes this program stand for the next release, by offering consensus::kTestLevel. Only test
-/// programs call it, before they start any thread.
-void offer_test_level();
-
 /// `services` are those with ids 1, 2 and so on.
 consensus::VersionSupport version_support(std::span<const ServiceVersions> services);
 /// What the program's offered services have, in the order of a configuration. One that the program

@@ -4,7 +4,9 @@ test('demo', typed ? find_program('../../tools/demo') : annulus,
      args: [typed ? [] : 'demo', '--seconds', '1'], depends: annulus, suite: 'cluster',
      is_parallel: false, timeout: 600)
 fragile = executable('fragile', 'faults/fragile.cc', dependencies: annulus_dep)
-two_releases = executable('two_releases', 'operations/two_releases.cc', dependencies: annulus_dep)
+# Only the simulator's objects of the engine have the test level, so they replace the library's.
+two_releases = executable('two_releases', 'operations/two_releases.cc', cpp_args: sim_args,
+                          link_whole: simulated_engine, dependencies: annulus_dep)
 # Side by side with others: these wait more than they compute, and how long they take proves nothing.
 foreach name, command : {
   'addresses': [files('configuration/addresses.py'), annulus],

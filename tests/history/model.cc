@@ -4,7 +4,7 @@
 #include <charconv>
 #include <optional>
 
-#include "consensus/versions.h"
+#include "consensus/test_level.h"
 #include "dataplane/hash.h"
 #include "dataplane/result.h"
 #include "statemachine/btree/btree_codec.h"

@@ -9,6 +9,7 @@ if not sanitized
     simulation_parts += static_library(name, sources, kwargs: part)
   endforeach
 endif
+simulated_engine = simulation_parts
 foreach name, sources : {
   'clusters': files(
     'child.cc',
@@ -83,6 +84,7 @@ if gtest.found() and not sanitized
 endif
 
 unit_tests += {
+  'stored_upgrade': [files('stored_upgrade_test.cc'), [simulation], [], sim_args],
   'sim': [files(
       'cluster/cluster_test.cc',
       'world/disk_test.cc',

@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "consensus/membership/membership.h"
+#include "consensus/test_level.h"
 #include "statemachine/execution/engine.h"
 #include "statemachine/service_harness.h"
 #include "tests/support/state_copy.h"

@@ -5,7 +5,7 @@
 #include <cstring>
 #include <utility>
 
-#include "consensus/versions.h"
+#include "consensus/test_level.h"
 #include "statemachine/services/kv/kv_answers.h"
 #include "statemachine/services/kv/kv_decimal.h"
 #include "statemachine/services/kv/kv_executor_items.h"
@@ -347,7 +347,7 @@ void KvExecutor::increment(const KvCommand& command, const KvTable::Probe& probe
     return answer_refusal(replies, KvRefusal::kNotInteger);
   }
   if (__builtin_add_overflow(value, command.first, &value) ||
-      (replies.feature_level() >= consensus::kTestLevel &&
+      (consensus::kHasTestLevel && replies.feature_level() >= consensus::kTestLevel &&
        __builtin_add_overflow(value, 1, &value))) {
     return answer_refusal(replies, KvRefusal::kOverflow);
   }

@@ -6,11 +6,9 @@
 #include <cstdio>
 #include <cstdlib>
 
-// This comes first, because annulus/main.h leaves CHECK undefined.
-#include "node/assembly/version_support.h"
-// The program's interface.
 #include "annulus/client.h"
 #include "annulus/main.h"
+#include "consensus/test_level.h"
 #include "tests/support/versioned_counter.h"
 
 namespace {
@@ -36,7 +34,7 @@ int count(const std::vector<std::string>& arguments) {
 
 int main(int argc, char** argv) {
   const bool is_next = secure_getenv("NEXT_RELEASE") != nullptr;
-  if (is_next) annulus::tools::offer_test_level();
+  if (is_next) annulus::consensus::simulated_newest_level = annulus::consensus::kTestLevel;
   annulus::ServiceMaker counter =
       annulus::state_machine<annulus::support::VersionedCounter>("counter");
   counter.versions.newest = is_next ? 2 : 1;

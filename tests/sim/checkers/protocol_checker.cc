@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <bit>
 
+#include "consensus/test_level.h"
 #include "dataplane/hash.h"
 #include "tests/sim/checkers/protocol_text.h"
 

@@ -3,6 +3,7 @@
 #include <cstring>
 #include <functional>
 
+#include "consensus/test_level.h"
 #include "tests/sim/checkers/replay.h"
 #include "tests/sim/checkers/stale_reads.h"
 #include "tests/sim/cluster/cluster.h"

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "consensus/test_level.h"
 #include "tests/sim/cluster/cluster.h"
 
 namespace annulus::sim {

@@ -1,4 +1,5 @@
 // An upgrade in the order: what the engine executes around it, and what a restart replays.
+#include "consensus/test_level.h"
 #include "tests/support/store_fixture.h"
 
 namespace annulus::recovery {
