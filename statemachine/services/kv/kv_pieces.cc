@@ -82,8 +82,7 @@ std::uint64_t KvPieces::computed_hash(PieceRef first) const {
 
 PieceRef KvPieces::take(Room& room, std::uint32_t key_class) {
   if (room.first == 0) {
-    const auto id =
-        static_cast<std::uint32_t>(create_segment(segments_, key_class, reserved_bytes_));
+    const auto id = static_cast<std::uint32_t>(segments_.allocate(key_class));
     KvPieceSegment& fresh = mutable_segment(id);
     fresh.kind = KvSegmentKind::kPieces;
     fresh.free = static_cast<std::uint32_t>(fresh.pieces.size());

@@ -8,9 +8,8 @@
 #include <cstring>
 #include <span>
 
-#include "statemachine/segment.h"
 #include "statemachine/services/kv/table/kv_entry.h"
-#include "statemachine/services/kv/table/kv_segment.h"
+#include "statemachine/services/kv/table/kv_segment_store.h"
 #include "statemachine/services/kv/work_meter.h"
 
 namespace annulus::statemachine::kv {
@@ -47,8 +46,7 @@ static_assert(sizeof(KvPieceSegment) <= kSegmentBytes);
 
 class KvPieces {
  public:
-  KvPieces(SegmentStore& segments, std::uint64_t reserved_bytes)
-      : segments_(segments), reserved_bytes_(reserved_bytes) {}
+  explicit KvPieces(KvSegmentStore& segments) : segments_(segments) {}
 
   /// What is kept for each key class. Zero: it has no segments of pieces, or rebuild() is to come.
   struct Room {
@@ -115,8 +113,7 @@ class KvPieces {
   void push(Room& room, std::uint32_t id);
   void unlink(Room& room, std::uint32_t id);
 
-  SegmentStore& segments_;
-  const std::uint64_t reserved_bytes_;
+  KvSegmentStore& segments_;
 };
 
 /// The value of an entry, where it lies. Of no entry: empty.

@@ -46,7 +46,7 @@ bool PageSegment::sound() const {
 
 Page& PageHeap::place(std::uint32_t bytes) {
   if (segments_.empty() || store_.header(segments_.back()).used_bytes + bytes > kSegmentBytes) {
-    const SegmentId id = create_segment(store_, key_class_, reserved_bytes_);
+    const SegmentId id = store_.allocate(key_class_);
     auto& fresh = *reinterpret_cast<PageSegment*>(store_.at(id));
     fresh.kind = KvSegmentKind::kPages;
     fresh.common.used_bytes = std::uint32_t{sizeof(PageSegment)};

@@ -11,7 +11,7 @@
 #include "dataplane/defect.h"
 #include "statemachine/segment.h"
 #include "statemachine/services/kv/collections/page_directory.h"
-#include "statemachine/services/kv/table/kv_segment.h"
+#include "statemachine/services/kv/table/kv_segment_store.h"
 
 namespace annulus::statemachine::kv {
 
@@ -48,12 +48,9 @@ constexpr std::size_t kPageContentBytesMax = 16'352;
 class alignas(64) PageHeap {
  public:
   /// `live_bytes` is shared by the heaps of all classes, and has an entry for each segment.
-  PageHeap(SegmentStore& segments, SegmentTable<std::uint32_t>& live_bytes, std::uint32_t key_class,
-           std::uint64_t reserved_bytes)
-      : store_(segments),
-        live_bytes_(live_bytes),
-        key_class_(key_class),
-        reserved_bytes_(reserved_bytes) {}
+  PageHeap(KvSegmentStore& segments, SegmentTable<std::uint32_t>& live_bytes,
+           std::uint32_t key_class)
+      : store_(segments), live_bytes_(live_bytes), key_class_(key_class) {}
 
   /// The content of the new page is arbitrary. Only resize() and tidy() move pages.
   Page& allocate(PageKind kind, std::size_t content_bytes);
@@ -95,10 +92,9 @@ class alignas(64) PageHeap {
   bool is_wasteful() const;
   void evacuate_emptiest();
 
-  SegmentStore& store_;
+  KvSegmentStore& store_;
   SegmentTable<std::uint32_t>& live_bytes_;
   std::uint32_t key_class_;
-  std::uint64_t reserved_bytes_;
   PageDirectory pages_;
   std::vector<SegmentId> segments_;  // The last one takes new pages.
   std::uint64_t total_live_bytes_ = 0;

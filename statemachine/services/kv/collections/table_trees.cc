@@ -2,11 +2,10 @@
 
 namespace annulus::statemachine::kv {
 
-TableTrees::TableTrees(SegmentStore& segments, std::uint64_t reserved_bytes)
-    : live_page_bytes_(segments.count_max()) {
+TableTrees::TableTrees(KvSegmentStore& segments) : live_page_bytes_(segments.count_max()) {
   classes_.reserve(kKeyClasses);
   for (std::uint32_t c = 0; c < kKeyClasses; ++c) {
-    classes_.emplace_back(PageHeap(segments, live_page_bytes_, c, reserved_bytes), garbage_weight_);
+    classes_.emplace_back(PageHeap(segments, live_page_bytes_, c), garbage_weight_);
   }
 }
 

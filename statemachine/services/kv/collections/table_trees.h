@@ -26,7 +26,7 @@ using ClassSet = std::bitset<kKeyClasses>;
 /// A call touches only the classes that it names, so several owners may make calls at a time.
 class TableTrees {
  public:
-  TableTrees(SegmentStore& segments, std::uint64_t reserved_bytes);
+  explicit TableTrees(KvSegmentStore& segments);
   TableTrees(const TableTrees&) = delete;
   TableTrees& operator=(const TableTrees&) = delete;
 

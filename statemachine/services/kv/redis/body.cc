@@ -27,7 +27,10 @@ void encode(const BodyHead& head, Arguments arguments, std::span<std::byte> body
 std::uint32_t growth_of(const CommandInfo& command, Arguments arguments) {
   if (command.execute == nullptr) return command.has(kWrites) ? kUnboundedGrowth : 0;
   if (command.growth != nullptr) return command.growth(arguments);
-  if (!command.has(kDenyOom)) return 0;
+  return command.has(kDenyOom) ? growth_by_size(arguments) : 0;
+}
+
+std::uint32_t growth_by_size(Arguments arguments) {
   return static_cast<std::uint32_t>(
       std::min<std::uint64_t>(ordinary_growth(body_bytes(arguments)), kUnboundedGrowth - 1));
 }

@@ -44,6 +44,7 @@ void encode(const BodyHead& head, Arguments arguments, std::span<std::byte> body
 
 /// See CommandInfo::growth. A command that is only translated reserves its growth when it runs.
 std::uint32_t growth_of(const CommandInfo& command, Arguments arguments);
+std::uint32_t growth_by_size(Arguments arguments);
 
 /// Reads a body from anyone. It refers to the body.
 class ParsedBody {

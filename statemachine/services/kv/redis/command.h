@@ -63,7 +63,6 @@ constexpr std::uint16_t kConsumerHeadroomLevel = 3;
 /// The growth of a command that cannot tell it from its arguments. It must call Call::reserve().
 constexpr std::uint32_t kUnboundedGrowth = 0xffffffff;
 inline std::uint32_t unbounded_growth(Arguments /*arguments*/) { return kUnboundedGrowth; }
-inline std::uint32_t no_growth(Arguments /*arguments*/) { return 0; }
 
 /// Which arguments are keys. `first` is 0 if none is, and a negative `last` counts from the end.
 struct KeyRange {

@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <bit>
 
-#include "statemachine/execution/memory_limit.h"
 #include "statemachine/services/kv/collections/item_run.h"
 #include "statemachine/services/kv/kv_key_space.h"
 #include "statemachine/services/kv/kv_tag.h"
@@ -151,14 +150,6 @@ bool KvSegment::sound(bool by_tag) const {
     if (bucket.displaced != displaced[b] || bucket.reach >= bucket_count) return false;
   }
   return entries == entry_count && check.finish(heap, base());
-}
-
-SegmentId create_segment(SegmentStore& segments, std::uint32_t key_class,
-                         std::uint64_t reserved_bytes) {
-  const std::optional<SegmentId> id = segments.create(key_class);
-  // The real need is not known yet, but it is well above what was reserved.
-  if (!id) exit_for_lack_of_memory("kv", reserved_bytes, 2 * reserved_bytes);
-  return *id;
 }
 
 }  // namespace annulus::statemachine::kv

@@ -168,10 +168,4 @@ static_assert(sizeof(KvSegment) + kBucketsMax * sizeof(KvBucket) < kSegmentBytes
 /// The greatest entry fits an empty segment twice over, whatever its bucket count.
 static_assert(kEntrySizeMax.granules * 3 < kSegmentGranules);
 
-/// Creates a segment in the store of a service with memory for `reserved_bytes` of entries. The
-/// memory limit bounds the segments, so the store is full only if stored writes are replayed with
-/// less memory than they had. That ends the process with advice.
-SegmentId create_segment(SegmentStore& segments, std::uint32_t key_class,
-                         std::uint64_t reserved_bytes);
-
 }  // namespace annulus::statemachine::kv

@@ -2,6 +2,7 @@
 
 #include <string>
 
+#include "statemachine/execution/memory_limit.h"
 #include "statemachine/services/kv/kv_key_space.h"
 #include "statemachine/services/kv/kv_pieces.h"
 
@@ -22,13 +23,15 @@ std::uint32_t segments_max(std::uint64_t limit) {
 KvSegmentStore::KvSegmentStore(std::uint8_t service, std::uint64_t reserved_bytes)
     : SegmentStore(service, kSegmentBytes, segments_max(reserved_bytes)),
       first_(at(SegmentId{0})),
-      reserved_(static_cast<std::int64_t>(reserved_bytes)),
+      reserved_bytes_(reserved_bytes),
       checked_(count_max()) {}
 
 SegmentId KvSegmentStore::allocate(std::uint32_t key_class) {
-  const SegmentId id = create_segment(*this, key_class, static_cast<std::uint64_t>(reserved_));
-  summary(id).reset();  // A load that failed may have left it set.
-  return id;
+  const std::optional<SegmentId> id = create(key_class);
+  // The real need is not known yet, but it is well above what was reserved.
+  if (!id) exit_for_lack_of_memory("kv", reserved_bytes_, 2 * reserved_bytes_);
+  summary(*id).reset();  // A load that failed may have left it set.
+  return *id;
 }
 
 Status KvSegmentStore::check(SegmentId id, bool by_tag) {

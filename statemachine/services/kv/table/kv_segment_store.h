@@ -25,8 +25,9 @@ class KvSegmentStore : public SegmentStore {
   /// Reserves enough segments for entries that weigh `reserved_bytes`.
   KvSegmentStore(std::uint8_t service, std::uint64_t reserved_bytes);
 
-  std::int64_t reserved() const { return reserved_; }
-  /// Ends the process if the store is full; see create_segment().
+  std::int64_t reserved() const { return static_cast<std::int64_t>(reserved_bytes_); }
+  /// The memory limit bounds the segments, so the store is full only if stored writes are replayed
+  /// with less memory than they had. That ends the process with advice.
   SegmentId allocate(std::uint32_t key_class);
   /// Only `common` and `kind` have a meaning unless the segment holds entries.
   KvSegment& get(SegmentId id) const {
@@ -47,7 +48,7 @@ class KvSegmentStore : public SegmentStore {
 
  private:
   std::byte* const first_;
-  const std::int64_t reserved_;
+  const std::uint64_t reserved_bytes_;
   // It is never resized, because several threads check segments at a time.
   SegmentTable<std::optional<Summary>> checked_;  // Zero bytes are an empty optional.
 };

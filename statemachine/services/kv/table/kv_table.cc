@@ -15,12 +15,6 @@ void raise_hint(const KvTable::Owner& owner, std::uint64_t hash) {
 }
 }  // namespace
 
-KvTable::KvTable(std::uint8_t service, std::uint64_t limit_bytes)
-    : limit_(static_cast<std::int64_t>(limit_bytes)),
-      segments_(service, limit_bytes),
-      pieces_(segments_, limit_bytes),
-      trees_(segments_, limit_bytes) {}
-
 /// Writes what follows the key of an entry, and its hash. The pieces are written already.
 void KvTable::write_value(KvClass& key_class, KvEntry& entry, std::uint16_t shape, Bytes tail,
                           Extension extension, PieceRef first_piece) {
@@ -211,10 +205,10 @@ void KvTable::remove_slot(Owner& owner, KvSegment& segment, const KvSegment::Slo
 void KvTable::clear(Owner& owner, const KeyClasses& classes, SpaceMask kept) {
   if (owner.hints != nullptr) owner.hints->raise(consensus::kEveryTopic);
   ++owner.version;
-  count_work(static_cast<std::uint64_t>(directory().total_weight(classes)) /
-             32);  // for freeing the segments
+  const std::int64_t weight = directory().total_weight(classes);
+  count_work(static_cast<std::uint64_t>(weight) / 32);  // for freeing the segments
   if (classes.has({0, kKeyClasses - 1}) && directory().count(classes, kept) == 0) {
-    owner.weight -= directory().total_weight(classes);
+    owner.weight -= weight;
     index_.directory().clear();  // it also shortens its searches
   }
   for (std::uint32_t c = classes.first; c < kKeyClasses && c <= classes.last; ++c) {

@@ -30,14 +30,15 @@ class KvTable {
   using Probe = KvIndex::Probe;
   static constexpr std::int64_t kNoLimit = std::numeric_limits<std::int64_t>::max();
 
-  KvTable(std::uint8_t service, std::uint64_t limit_bytes);
+  KvTable(std::uint8_t service, std::uint64_t limit_bytes)
+      : limit_(static_cast<std::int64_t>(limit_bytes)), segments_(service, limit_bytes) {}
 
   static std::uint64_t hash_of(Bytes key) { return dataplane::hash_bytes(key); }
-  /// By which a key has its place here.
+  /// The hash that decides a key's class and position.
   std::uint64_t place_hash(Bytes key) const { return kv::place_hash(key, by_tag_); }
-  /// While the table is empty: keys with the same tag are of one key class from now on.
+  /// Puts keys with the same tag into one class from now on. The table must be empty.
   void place_by_tag() { by_tag_ = true; }
-  /// That is so on every replica of a cluster with partitions.
+  /// This is true on every replica of a cluster with partitions.
   bool is_placed_by_tag() const { return by_tag_; }
 
   /// What a worker keeps for itself beside its classes.
@@ -58,7 +59,7 @@ class KvTable {
   };
 
   Probe locate(std::uint64_t hash) const { return index_.locate(hash); }
-  /// The entry, or null if there is none or it has ended. `probe` is not stale.
+  /// Returns null if the key is absent or has expired. `probe` must not be stale.
   KvEntry* find(const Probe& probe, Bytes key) const {
     KvEntry* const entry = find_even_expired(probe, key);
     return entry == nullptr || clocks_.has_expired(*entry, class_of(probe.hash)) ? nullptr : entry;
@@ -75,9 +76,9 @@ class KvTable {
   std::int64_t reserved() const { return segments_.reserved(); }
   void set_limit(std::int64_t limit) { limit_ = limit; }
 
-  /// Writes the value of a key, new or not: `value`, which does not lie in a segment, behind as
-  /// many pieces as it is to keep of the present one; and when it ends. False, with nothing
-  /// changed, when the owner's weight may not grow so far.
+  /// Sets a key to the first `pieces_kept` pieces of its present value, followed by `value`, which
+  /// must not lie in a segment. Returns false and changes nothing if the owner's weight may not
+  /// grow so far.
   bool store(Owner& owner, Probe probe, Bytes key, Bytes value, Expiry expiry = kNoExpiry,
              std::uint32_t pieces_kept = 0);
   /// Overwrites bytes that lie in the pieces of a key's value. It completes a store() of that key,
@@ -87,7 +88,7 @@ class KvTable {
   /// journal. An empty value removes the key.
   void store_collection(Owner& owner, std::uint64_t hash, Bytes key, KvType type, Bytes value,
                         Expiry expiry);
-  /// Removes a key; false if it is absent, or has ended.
+  /// Returns false if the key was absent or had expired.
   bool remove(Owner& owner, Probe probe, Bytes key);
   /// Removes the entry in a slot. It leaves the journal, watches and merging to the caller.
   void remove_slot(Owner& owner, KvSegment& segment, const KvSegment::Slot& slot,
@@ -135,9 +136,9 @@ class KvTable {
   bool by_tag_ = false;
   std::int64_t limit_;
   KvSegmentStore segments_;
-  KvPieces pieces_;
+  KvPieces pieces_{segments_};
   KvIndex index_{segments_};
-  TableTrees trees_;
+  TableTrees trees_{segments_};
   KvClocks clocks_{segments_};
   KvWatches watches_{segments_, index_.directory(), clocks_};
 };

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <optional>
 
-#include "statemachine/batch/batch_index.h"
+#include "statemachine/services/kv/redis/body.h"
 #include "statemachine/services/kv/redis/command_table.h"
 #include "statemachine/services/kv/redis/executor.h"
 #include "statemachine/services/kv/redis/lua/level2_command_price.h"
@@ -19,11 +19,6 @@ bool asks_to_block(Arguments arguments) {
     if (equals_ignoring_case(arguments[i], "group")) i += 2;
   }
   return false;
-}
-
-std::uint32_t growth_by_size(Arguments arguments) {
-  return static_cast<std::uint32_t>(
-      std::min<std::uint64_t>(ordinary_growth(body_bytes(arguments)), kUnboundedGrowth - 1));
 }
 
 }  // namespace
