@@ -3,9 +3,7 @@
 #include "statemachine/state_machine.h"
 
 #include <algorithm>
-#include <array>
 #include <cstdio>
-#include <cstring>
 #include <optional>
 #include <utility>
 #include <vector>

@@ -6,8 +6,6 @@
 
 #include <cstddef>
 #include <cstdint>
-#include <cstring>
-#include <span>
 
 #include "dataplane/hash.h"
 #include "statemachine/btree/btree_codec.h"

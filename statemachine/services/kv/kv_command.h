@@ -180,4 +180,13 @@ class ItemReader {
   bool wide_;
 };
 
+/// The two keys of a kMove or a kCopy.
+inline std::array<Bytes, 2> source_and_target(const KvCommand& command) {
+  ItemReader items(command);
+  std::array<Bytes, 2> keys;
+  Bytes no_value;
+  for (Bytes& key : keys) items.next(key, no_value);
+  return keys;
+}
+
 }  // namespace annulus::statemachine::kv

@@ -1,6 +1,5 @@
 #include "statemachine/services/kv/kv_decimal.h"
 
-#include <algorithm>
 #include <charconv>
 
 namespace annulus::statemachine::kv {

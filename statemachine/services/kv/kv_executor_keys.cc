@@ -177,12 +177,7 @@ void KvExecutor::scan(const KvCommand& command, SpaceMask spaces, Replies& repli
 
 /// kMove, kCopy.
 void KvExecutor::move(const KvCommand& command, Replies& replies) {
-  ItemReader items(command);
-  Bytes from;
-  Bytes to;
-  Bytes none;
-  items.next(from, none);
-  items.next(to, none);
+  const auto [from, to] = source_and_target(command);
   const auto locate = [this](Bytes key) { return table_.locate(table_.place_hash(key)); };
   const KvEntry* const entry = table_.find(locate(from), from);
   if (entry == nullptr) return replies.done(CommandStatus::kNotFound);

@@ -1,5 +1,4 @@
 // Commands that take a value for a decimal number, or for a row of bits.
-#include <algorithm>
 #include <bit>
 #include <cstring>
 

@@ -46,11 +46,6 @@ struct SpliceHead {
 };
 static_assert(sizeof(SpliceHead) == 24);
 
-template <typename Head>
-Bytes bytes_of_head(const Head& head) {
-  return std::as_bytes(std::span{&head, 1});
-}
-
 JournalHead journal_head(JournalKind kind, KvType type, std::size_t key_bytes, Expiry expiry) {
   return {kind, type, static_cast<std::uint16_t>(key_bytes), expiry};
 }
@@ -115,7 +110,7 @@ std::span<std::byte> KvJournal::add(std::uint32_t key_class, std::initializer_li
 void KvJournal::put(std::uint32_t key_class, const KvEntry& entry, const KvValue& value) {
   const JournalHead head =
       journal_head(JournalKind::kPut, KvType::kString, entry.key_bytes(), entry.expiry());
-  value.copy(0, add(key_class, {bytes_of_head(head), entry.key_span()}, value.size()));
+  value.copy(0, add(key_class, {object_bytes(head), entry.key_span()}, value.size()));
 }
 
 void KvJournal::write(std::uint32_t key_class, Bytes body) {
@@ -125,23 +120,23 @@ void KvJournal::write(std::uint32_t key_class, Bytes body) {
 
 void KvJournal::set_counts(std::uint32_t key_class, Bytes key, const KvWatches::Counts& counts) {
   const std::array<u32le, 2> wire = {counts.shared, counts.exact};
-  add(key_class, {bytes_of_head(kSetCountsKind), bytes_of_head(wire), key});
+  add(key_class, {object_bytes(kSetCountsKind), object_bytes(wire), key});
 }
 
 void KvJournal::remove(std::uint32_t key_class, Bytes key) {
   const JournalHead head = journal_head(JournalKind::kRemove, {}, key.size(), kNoExpiry);
-  add(key_class, {bytes_of_head(head), key});
+  add(key_class, {object_bytes(head), key});
 }
 
 void KvJournal::clear_class(std::uint32_t key_class, SpaceMask kept) {
   const ClearRecord record{JournalKind::kClear, kept};
-  add(key_class, {bytes_of_head(record)});
+  add(key_class, {object_bytes(record)});
 }
 
 void KvJournal::edit(std::uint32_t key_class, std::string_view key, KvType type, Expiry expiry,
                      std::string_view splices) {
   const JournalHead head = journal_head(JournalKind::kEdit, type, key.size(), expiry);
-  add(key_class, {bytes_of_head(head), as_bytes(key), as_bytes(splices)});
+  add(key_class, {object_bytes(head), as_bytes(key), as_bytes(splices)});
 }
 
 void KvJournal::add_splice(std::string& splices, std::uint64_t rank, std::uint64_t erased,
@@ -153,7 +148,7 @@ void KvJournal::add_splice(std::string& splices, std::uint64_t rank, std::uint64
     head.key_bytes = static_cast<std::uint32_t>(inserted->key.size());
     head.value_bytes = static_cast<std::uint32_t>(inserted->value.size());
   }
-  splices.append(as_text(bytes_of_head(head)));
+  splices.append(as_text(object_bytes(head)));
   if (inserted != nullptr) splices.append(inserted->key).append(inserted->value);
 }
 

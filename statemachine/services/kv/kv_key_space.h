@@ -3,9 +3,8 @@
 // behind a mark that names its space.
 #pragma once
 
-#include <array>
 #include <cstdint>
-#include <cstring>
+#include <span>
 #include <string>
 #include <string_view>
 
@@ -34,6 +33,10 @@ inline std::string_view as_text(Bytes bytes) {
 }
 inline Bytes as_bytes(std::string_view text) {
   return {reinterpret_cast<const std::byte*>(text.data()), text.size()};
+}
+template <typename Object>
+Bytes object_bytes(const Object& object) {
+  return std::as_bytes(std::span{&object, 1});
 }
 
 inline bool is_marked(std::string_view stored) {

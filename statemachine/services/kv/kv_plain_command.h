@@ -4,7 +4,6 @@
 
 #include <array>
 #include <cstdint>
-#include <cstring>
 
 #include "statemachine/services/kv/kv_command.h"
 #include "statemachine/services/kv/table/kv_entry.h"

@@ -1,7 +1,6 @@
 #include "statemachine/services/kv/redis/body.h"
 
 #include <algorithm>
-#include <cstring>
 
 #include "statemachine/batch/batch_index.h"
 #include "statemachine/services/kv/kv_key_space.h"

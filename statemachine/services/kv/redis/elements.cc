@@ -1,8 +1,6 @@
 #include "statemachine/services/kv/redis/elements.h"
 
-#include <algorithm>
 #include <charconv>
-#include <numeric>
 #include <set>
 
 #include "dataplane/hash.h"

@@ -1,7 +1,6 @@
 // The rows of the commands that a proxy implements itself. Scripts can call only those that also
 // have a function here.
 #include <array>
-#include <string>
 
 #include "statemachine/services/kv/redis/call.h"
 #include "statemachine/services/kv/redis/command_id.h"

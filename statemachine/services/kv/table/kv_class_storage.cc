@@ -1,4 +1,5 @@
 #include "statemachine/services/kv/table/kv_class_storage.h"
+#include "statemachine/services/kv/kv_key_space.h"
 #include "statemachine/services/kv/table/kv_expiry.h"
 #include "statemachine/services/kv/table/kv_rebuild.h"
 
@@ -26,11 +27,6 @@ enum class EffectKind : std::uint8_t {
   kSetCounts = 9,     // u32 shared count, u32 exact count, the key
 };
 static_assert(EffectKind::kSetCounts == EffectKind{KvJournal::kSetCountsKind});
-
-template <typename Value>
-Bytes stored_bytes(const Value& value) {
-  return std::as_bytes(std::span{&value, 1});
-}
 
 /// Moves the front of `bytes` into `value`. Returns false if there are too few.
 template <typename Value>
@@ -80,7 +76,7 @@ std::span<std::byte> EffectWriter::add(std::uint32_t key_class, EffectKind kind,
 
 void EffectWriter::add_to_all(EffectKind kind, std::int64_t number) {
   const u64le wire = static_cast<std::uint64_t>(number);
-  const Bytes digits = stored_bytes(wire).first((std::bit_width(wire.get()) + 7) / 8);
+  const Bytes digits = object_bytes(wire).first((std::bit_width(wire.get()) + 7) / 8);
   for (std::uint32_t c = classes_.first; c <= classes_.last; ++c) add(c, kind, {digits});
 }
 
@@ -111,7 +107,7 @@ void EffectWriter::record(const KvCommand& command, CommandStatus status) {
 void EffectWriter::record_clear() {
   for (std::uint32_t c = classes_.first; c <= classes_.last; ++c) {
     const u32le kept = table_.directory().used_spaces(c);
-    add(c, EffectKind::kClear, {kept == 0 ? Bytes{} : stored_bytes(kept)});
+    add(c, EffectKind::kClear, {kept == 0 ? Bytes{} : object_bytes(kept)});
   }
 }
 
@@ -123,17 +119,12 @@ void EffectWriter::record_items(const KvCommand& command, EffectKind kind) {
     if (!classes_.has(key_class)) continue;
     const u16le key_bytes = static_cast<std::uint16_t>(key.size());
     add(key_class, kind,
-        {kind == EffectKind::kPut ? stored_bytes(key_bytes) : Bytes{}, key, value});
+        {kind == EffectKind::kPut ? object_bytes(key_bytes) : Bytes{}, key, value});
   }
 }
 
 void EffectWriter::record_move(const KvCommand& command, CommandStatus status) {
-  ItemReader items(command);
-  Bytes from;
-  Bytes to;
-  Bytes none;
-  items.next(from, none);
-  items.next(to, none);
+  const auto [from, to] = source_and_target(command);
   if (std::ranges::equal(from, to)) return;
   if (command.op == KvOp::kMove && covers(from)) {
     const std::uint64_t hash = table_.place_hash(from);
@@ -142,7 +133,7 @@ void EffectWriter::record_move(const KvCommand& command, CommandStatus status) {
       // The source was removed and put back, which counts as a change.
       const KvWatches::Counts counts = table_.watches().counts(hash);
       const std::array<u32le, 2> wire = {counts.shared, counts.exact};
-      add(class_of(hash), EffectKind::kSetCounts, {stored_bytes(wire), from});
+      add(class_of(hash), EffectKind::kSetCounts, {object_bytes(wire), from});
     }
   }
   if (status == CommandStatus::kOk && covers(to)) record_entry(to);
@@ -159,7 +150,7 @@ void EffectWriter::record_entry(Bytes key) {
   const bool timed = entry->extended();
   const std::span<std::byte> room =
       add(class_of(hash), timed ? EffectKind::kPutTimed : EffectKind::kPut,
-          {timed ? stored_bytes(expiry) : Bytes{}, stored_bytes(key_bytes), key}, value.size());
+          {timed ? object_bytes(expiry) : Bytes{}, object_bytes(key_bytes), key}, value.size());
   if (!room.empty()) value.copy(0, room);
 }
 
@@ -274,8 +265,8 @@ ClassSummary KvClassStorage::summarize(std::uint32_t key_class,
   const auto append = [extra](Bytes more) {
     extra->insert(extra->end(), more.begin(), more.end());
   };
-  append(stored_bytes(KvStoredClock::of(clock)));
-  if (clock.watched_until != 0) append(stored_bytes(table_.clocks().shared_counts(key_class)));
+  append(object_bytes(KvStoredClock::of(clock)));
+  if (clock.watched_until != 0) append(object_bytes(table_.clocks().shared_counts(key_class)));
   return summary;
 }
 

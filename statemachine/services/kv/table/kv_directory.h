@@ -2,7 +2,6 @@
 // Several workers may use it at a time, each for its own classes: their rows share no cache line.
 #pragma once
 
-#include <algorithm>
 #include <array>
 #include <atomic>
 #include <cstddef>

@@ -4,7 +4,6 @@
 //   | KvSegment header | buckets, one cache line each | heap of entries, 16-byte granules |
 #pragma once
 
-#include <array>
 #include <cstddef>
 #include <cstdint>
 

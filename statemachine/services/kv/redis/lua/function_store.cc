@@ -1,7 +1,6 @@
 #include "statemachine/services/kv/redis/lua/function_store.h"
 
 #include <array>
-#include <utility>
 
 #include "consensus/membership/partitions.h"
 #include "statemachine/services/kv/redis/keys/key_transfer.h"

@@ -8,7 +8,6 @@
 #include <csetjmp>
 #include <cstdint>
 #include <string>
-#include <string_view>
 
 #include "statemachine/services/kv/redis/lua/budgets.h"
 #include "statemachine/services/kv/redis/lua/core/api.h"

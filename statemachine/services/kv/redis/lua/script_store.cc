@@ -76,7 +76,7 @@ class ScriptUses {
     if (items_ == nullptr) return;
     totals_.added = totals_.added + 1;
     totals_.text_bytes = totals_.text_bytes + text_bytes;
-    items_->put("", text_of(totals_));
+    items_->put("", as_text(object_bytes(totals_)));
     put(digest, text_bytes);
   }
   void use(std::string_view digest) {
@@ -88,7 +88,7 @@ class ScriptUses {
     if (place.empty()) return;
     totals_.text_bytes = totals_.text_bytes - take(place);
     items_->remove(digest_key(digest));
-    items_->put("", text_of(totals_));
+    items_->put("", as_text(object_bytes(totals_)));
   }
   /// Removes the least recently used script, and returns its digest. There is one.
   std::string evict() {
@@ -102,10 +102,6 @@ class ScriptUses {
  private:
   static constexpr std::size_t kOrderPrefixBytes = 1 + sizeof(std::uint64_t);
 
-  template <typename Stored>
-  static std::string_view text_of(const Stored& stored) {
-    return as_text(std::as_bytes(std::span{&stored, 1}));
-  }
   template <typename Stored>
   static Stored stored_as(std::string_view text) {
     return text.size() == sizeof(Stored) ? decode_as<Stored>(as_bytes(text)) : Stored{};
@@ -125,7 +121,7 @@ class ScriptUses {
   }
   void put(std::string_view digest, u64le text_bytes) {
     const std::string place = present_place(digest);
-    items_->put(place, text_of(text_bytes));
+    items_->put(place, as_text(object_bytes(text_bytes)));
     items_->put(digest_key(digest), place);
   }
   /// Returns the length of the text.
@@ -216,7 +212,7 @@ Budgets ScriptStore::budgets() {
 void ScriptStore::set_budgets(const Budgets& budgets) {
   const StoredBudgets stored{budgets.instructions, budgets.memory_bytes};
   for_each_held_class(keys_, "budgets", [&](const Key& key) {
-    keys_.set_string(key, as_text(std::as_bytes(std::span{&stored, 1})));
+    keys_.set_string(key, as_text(object_bytes(stored)));
   });
 }
 

@@ -1,6 +1,5 @@
 // The commands that manage the consumer groups of a stream, and list and acknowledge their pending
 // entries.
-#include <algorithm>
 #include <array>
 
 #include "statemachine/services/kv/redis/families.h"
