@@ -202,6 +202,7 @@ statemachine_sources = {
     'execution/sequencer/system_commands.cc',
     'execution/sequencer/upgrades.cc',
     'execution/worker_counters.cc',
+    'import/unlogged_limit.cc',
   ),
   'worker': files(
     'execution/parallelizers/bitmap_parallelizer.cc',

@@ -14,10 +14,24 @@ ClassImporter::ClassImporter(const statemachine::StateParts& state, Positions po
       last_sessions_(std::move(last_sessions)),
       reply_(statemachine::kReplyBytesMax) {}
 
+std::uint32_t ClassImporter::execute(consensus::Instance instance,
+                                     const statemachine::AtomicCommand& command,
+                                     statemachine::Router& router) {
+  const auto parts = router.parts_of(command);
+  if (!parts) return 0;
+  std::uint32_t writes = 0;
+  for (const statemachine::AtomicCommand& part : *parts) {
+    if (router.only_reads(part)) continue;
+    execute_part(instance, part, command.service == statemachine::kSystemService);
+    ++writes;
+  }
+  return writes;
+}
+
 /// The releases that saved by class abandoned a checkpoint if a command needed both a class that
 /// was saved and one that was not. So each command here can be executed for a part of the classes.
-void ClassImporter::execute(consensus::Instance instance,
-                            const statemachine::AtomicCommand& command, bool in_group) {
+void ClassImporter::execute_part(consensus::Instance instance,
+                                 const statemachine::AtomicCommand& command, bool in_group) {
   std::array<statemachine::Replies::Entry, 1> entry{};
   statemachine::Replies replies(reply_, entry, statemachine::kReplyBytesMax);
   const statemachine::Command write{nullptr, command.body};

@@ -10,8 +10,8 @@
 #include <vector>
 
 #include "recovery/import/old_sessions.h"
+#include "statemachine/import/importer.h"
 #include "statemachine/on_demand.h"
-#include "statemachine/storage/importer.h"
 #include "statemachine/storage/state_parts.h"
 
 namespace annulus::recovery {
@@ -27,11 +27,14 @@ class ClassImporter final : public statemachine::Importer {
                 consensus::Instance through, OldSessions last_sessions);
 
   consensus::Instance through() const override { return through_; }
-  void execute(consensus::Instance instance, const statemachine::AtomicCommand& command,
-               bool in_group) override;
+  std::uint32_t execute(consensus::Instance instance, const statemachine::AtomicCommand& command,
+                        statemachine::Router& router) override;
   void finish() override;
 
  private:
+  void execute_part(consensus::Instance instance, const statemachine::AtomicCommand& command,
+                    bool in_group);
+
   const statemachine::StateParts state_;
   const Positions positions_;
   const consensus::Instance through_;

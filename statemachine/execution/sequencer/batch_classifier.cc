@@ -214,15 +214,8 @@ void BatchClassifier::repeat(const Command& command) {
 }
 
 void BatchClassifier::import(const AtomicCommand& command) {
-  Router& router = placer_.router();
-  const auto parts = router.parts_of(command);
-  if (!parts) return;
-  for (const AtomicCommand& part : *parts) {
-    if (router.only_reads(part)) continue;
-    job_.importer->execute(descriptor_->recipient.instance, part,
-                           command.service == kSystemService);
-    counters_[WorkerCounter::kAgain].add();
-  }
+  const consensus::Instance instance = descriptor_->recipient.instance;
+  counters_[WorkerCounter::kAgain].add(job_.importer->execute(instance, command, placer_.router()));
 }
 
 void BatchClassifier::answer(Outcome outcome, std::uint8_t partitions) {

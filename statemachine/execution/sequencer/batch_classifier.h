@@ -10,7 +10,7 @@
 
 #include "statemachine/execution/sequencer/command_placer.h"
 #include "statemachine/execution/sequencer/system_commands.h"
-#include "statemachine/storage/importer.h"
+#include "statemachine/import/importer.h"
 
 namespace annulus::statemachine {
 

@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <cstdio>
-#include <cstdlib>
 
 #include "dataplane/defect.h"
 
@@ -50,22 +49,6 @@ LimitEntries entries_after(std::span<const LimitEntry> before, const LimitComman
   return after;
 }
 
-/// The log of an earlier release does not say which writes were refused, so a refusal during its
-/// replay may drop an acknowledged write. Only the operator can tell.
-[[noreturn]] void exit_for_unconfirmed_limit(const char* service, unsigned id,
-                                             std::uint64_t bytes) {
-  std::fprintf(
-      stderr,
-      "error: the log of an earlier release has writes to service '%s' that do not fit "
-      "into memory_mb = %llu. It does not record whether they were acknowledged, so this "
-      "replica stops instead of dropping them. No data is lost: set memory_mb (--memory-mb "
-      "of `dev`) to the value N that the earlier release ran with, add the line "
-      "`[[services]] %u upgrade_memory_mb = N` to the file 'settings' in each replica's "
-      "directory, and start it again\n",
-      service, to_mebibytes(bytes), id);
-  std::quick_exit(1);  // other threads are still running
-}
-
 }  // namespace
 
 ReplicatedLimits::ReplicatedLimits(const LimitOptions& options, consensus::NodeId node,
@@ -84,10 +67,13 @@ ReplicatedLimits::ReplicatedLimits(const LimitOptions& options, consensus::NodeI
     limited->name = services[id]->name();
     limited->service = services[id]->memory_limit();
     const std::uint64_t configured = value_for(options.configured_bytes, id);
-    const std::uint64_t upgrade = value_for(options.upgrade_bytes, id);
     limited->configured_bytes = configured != 0 ? configured : limited->service->reserved_bytes();
-    limited->initial_is_known = upgrade != 0 && upgrade != kUnlimited;
-    limited->initial_bytes = limited->initial_is_known ? upgrade : limited->configured_bytes;
+    limited->initial = {limited->id,
+                        limited->name,
+                        limited->service,
+                        limited->configured_bytes,
+                        value_for(options.upgrade_bytes, id),
+                        options.reports};
     ++limited;
   }
   apply();
@@ -136,13 +122,13 @@ CommandStatus ReplicatedLimits::execute(const LimitCommand& command, bool own,
   const std::span<const LimitEntry> entries = entries_;
   const bool reported = has_report(entries, limited.id);
   if (command.action == LimitAction::kRequest) {
-    reply_ = reported ? smallest(entries, limited.id, false) : limited.initial_bytes;
+    reply_ = reported ? smallest(entries, limited.id, false) : limited.initial.bytes();
     if (command.bytes > reply_) {
       reply = std::as_bytes(std::span{&reply_, 1});
       return CommandStatus::kRefused;
     }
   } else if (!reported) {
-    check_upgrade(limited, command.bytes);
+    limited.initial.check_against(command.bytes);
   }
   caught_up_ |= own;
   const std::uint64_t before = limited.limit_bytes;
@@ -155,44 +141,12 @@ CommandStatus ReplicatedLimits::execute(const LimitCommand& command, bool own,
   return CommandStatus::kOk;
 }
 
-/// Writes before the first limit come from an earlier release.
-void ReplicatedLimits::check_upgrade(const Limited& limited, std::uint64_t first_bytes) const {
-  const std::uint64_t refusals = limited.service->refusals();
-  const bool wrote = limited.service->used_bytes() != 0 || refusals != 0;
-  // A replica that was upgraded itself may have another memory_mb by now, as long as all fits.
-  const bool is_new = value_for(options_.upgrade_bytes, limited.id) == 0;
-  if (wrote && is_new && first_bytes != limited.initial_bytes) {
-    std::fprintf(stderr,
-                 "error: the log begins with commands of an earlier release, which service '%s' "
-                 "first replayed with memory_mb = %llu. This replica has %llu and could come to "
-                 "other results. Start it with memory_mb = %llu, and change that once it has "
-                 "written a checkpoint. Or add the line `[[services]] %u upgrade_memory_mb = N` to "
-                 "the file 'settings' in its directory, with the value N that the earlier release "
-                 "ran with\n",
-                 limited.name, to_mebibytes(first_bytes), to_mebibytes(limited.initial_bytes),
-                 to_mebibytes(first_bytes), unsigned{limited.id});
-    std::quick_exit(1);  // other threads are still running
-  }
-  if (refusals == 0) return;
-  if (options_.reports && !limited.initial_is_known && limited.service->used_bytes() != 0) {
-    exit_for_unconfirmed_limit(limited.name, limited.id, limited.initial_bytes);
-  }
-  std::fprintf(stderr,
-               "warning: service '%s' refused %llu writes for lack of memory while it replayed the "
-               "log of an earlier release. That is correct if the release ran with memory_mb = "
-               "%llu. If it ran with more, stop all nodes now, and set the former value both as "
-               "memory_mb and as upgrade_memory_mb in the file 'settings' of each replica's "
-               "directory\n",
-               limited.name, static_cast<unsigned long long>(refusals),
-               to_mebibytes(limited.initial_bytes));
-}
-
 void ReplicatedLimits::apply() {
   const std::span<const LimitEntry> entries = entries_;
   for (Limited& each : limited_) {
     each.limit_bytes = smallest(entries, each.id, true);
     if (!has_report(entries, each.id)) {
-      each.limit_bytes = std::min(each.limit_bytes, each.initial_bytes);
+      each.limit_bytes = std::min(each.limit_bytes, each.initial.bytes());
     }
     if (DEFECT(kLocalLimitUsed)) each.limit_bytes = each.configured_bytes;
     each.service->set_limit(each.limit_bytes);
@@ -253,7 +207,7 @@ void ReplicatedLimits::propose(InternalProposal& proposal, bool fully_loaded, Na
       reports.push_back({.action = LimitAction::kInitialize,
                          .service = each.id,
                          .replica = raw(node_),
-                         .bytes = each.initial_bytes});
+                         .bytes = each.initial.bytes()});
     }
   }
   if (proposal.propose<LimitCommand>(reports, now) && caught_up_) forgets_ = false;
@@ -261,14 +215,9 @@ void ReplicatedLimits::propose(InternalProposal& proposal, bool fully_loaded, Na
 
 void ReplicatedLimits::publish() {
   for (Limited& each : limited_) {
-    const std::uint64_t used = each.service->used_bytes();
-    // This must not wait for the first limit, or a checkpoint could make the loss permanent. Only
-    // an earlier release stores data before that limit.
-    if (options_.reports && !each.initial_is_known && used != 0 && !has_report(entries_, each.id) &&
-        each.service->refusals() != 0) {
-      exit_for_unconfirmed_limit(each.name, each.id, each.initial_bytes);
-    }
-    each.gauges[LimitGauge::kUsedBytes].set(used);
+    // This must not wait for the first limit, or a checkpoint could make the loss permanent.
+    if (!has_report(entries_, each.id)) each.initial.check_refusals();
+    each.gauges[LimitGauge::kUsedBytes].set(each.service->used_bytes());
     each.gauges[LimitGauge::kLimitBytes].set(each.limit_bytes);
     each.gauges[LimitGauge::kReservedBytes].set(each.configured_bytes);
   }

@@ -12,6 +12,7 @@
 #include "dataplane/counters.h"
 #include "statemachine/execution/memory_limit.h"
 #include "statemachine/execution/sequencer/internal_proposal.h"
+#include "statemachine/import/unlogged_limit.h"
 #include "statemachine/service.h"
 #include "statemachine/storage/engine_state.h"
 
@@ -66,8 +67,7 @@ class ReplicatedLimits {
     const char* name = nullptr;
     MemoryLimit* service = nullptr;
     std::uint64_t configured_bytes = 0;
-    std::uint64_t initial_bytes = 0;  // in force while the state holds no limit
-    bool initial_is_known = false;
+    UnloggedLimit initial;  // in force while the state holds no limit
     std::uint64_t limit_bytes = 0;
     dataplane::Counters<LimitGauge> gauges;
   };
@@ -75,7 +75,6 @@ class ReplicatedLimits {
   const Limited* find(std::uint8_t service) const;
   bool is_listed(std::uint32_t node) const;
   std::vector<LimitCommand> missing_reports() const;
-  void check_upgrade(const Limited& limited, std::uint64_t first_bytes) const;
 
   const LimitOptions options_;
   const consensus::NodeId node_;

@@ -4,7 +4,7 @@
 #pragma once
 
 #include "consensus/types.h"
-#include "statemachine/batch.h"
+#include "statemachine/batch/router.h"
 
 namespace annulus::statemachine {
 
@@ -15,10 +15,10 @@ class Importer {
 
   /// The last instance that any part of the saved state contains.
   virtual consensus::Instance through() const = 0;
-  /// Executes a new write, or a part of an atomic group, on the classes that do not contain it.
-  /// `in_group` tells which of the two it is.
-  virtual void execute(consensus::Instance instance, const AtomicCommand& command,
-                       bool in_group) = 0;
+  /// Executes a new write on the classes that do not contain it. Returns how many of its parts
+  /// write.
+  virtual std::uint32_t execute(consensus::Instance instance, const AtomicCommand& command,
+                                Router& router) = 0;
   /// Called once, after the last execute(). It caches the answers of those writes in
   /// kSequencerClass, and lets the services rebuild what they keep beside their segments.
   virtual void finish() = 0;
