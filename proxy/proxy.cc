@@ -60,10 +60,10 @@ statemachine::ClientOptions with_sessions(statemachine::ClientOptions client,
                                           const ProxyOptions& options) {
   const std::uint32_t sessions = options.sessions + kLongSessions +
                                  BlockedCommands::kSessions.sessions_max +
-                                 HubMember::kSessions.sessions_max;
+                                 HubClient::kSessions.sessions_max;
   client.sessions_max = std::max(client.sessions_max, 2 * sessions);
   client.session_window_max =
-      std::max({client.session_window_max, options.session_window, HubMember::kSessions.window});
+      std::max({client.session_window_max, options.session_window, HubClient::kSessions.window});
   client.streams = options.clients_max + 1;  // a connection is one, and one is nobody's
   return client;
 }

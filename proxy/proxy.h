@@ -20,7 +20,7 @@
 #include "dataplane/stage.h"
 #include "proxy/blocking/blocked_commands.h"
 #include "proxy/cluster/cluster_level.h"
-#include "proxy/cluster/partition_room.h"
+#include "proxy/cluster/partition_budget.h"
 #include "proxy/commands/local_commands.h"
 #include "proxy/commands/password.h"
 #include "proxy/commands/request.h"
@@ -303,7 +303,7 @@ class Proxy final : public dataplane::Stage, private statemachine::CompletionSin
   bool repairing_time_ = false;
   bool expiry_in_use_ = false;  // as the cluster said last
 
-  PartitionRoom room_;
+  PartitionBudget room_;
 
   std::uint64_t long_input_budget_ = options_.long_input_bytes;
   const std::unique_ptr<ConnectionOutlet> outlet_ = make_outlet();

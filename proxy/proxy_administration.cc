@@ -3,7 +3,7 @@
 #include <array>
 #include <string>
 
-#include "proxy/administration/client_filter.h"
+#include "proxy/administration/client_commands.h"
 #include "proxy/proxy.h"
 
 namespace annulus::proxy {

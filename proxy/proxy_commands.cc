@@ -344,9 +344,9 @@ SubmitOutcome Proxy::submit(Connection& connection, const Submission& what, Nano
     return SubmitOutcome::kBusy;
   }
   if (several) {
-    const PartitionRoom::Verdict verdict = room_.judge(what.service, placed_, now);
-    if (verdict == PartitionRoom::Verdict::kRefuse) return SubmitOutcome::kAccepted;
-    if (verdict == PartitionRoom::Verdict::kWait) return wait_or_refuse(connection);
+    const PartitionBudget::Verdict verdict = room_.judge(what.service, placed_, now);
+    if (verdict == PartitionBudget::Verdict::kRefuse) return SubmitOutcome::kAccepted;
+    if (verdict == PartitionBudget::Verdict::kWait) return wait_or_refuse(connection);
   }
   index = take_slot(connection);
   if (index == kNone) return SubmitOutcome::kBusy;

@@ -128,7 +128,7 @@ void Proxy::on_completions(std::span<const Completion> completions, Nanos now) {
 
 void Proxy::complete(const Completion& completion, Nanos now) {
   if ((completion.tag & BlockedCommands::kTagBit) != 0) return blocked_.on_answer(completion, now);
-  if ((completion.tag & HubMember::kTagBit) != 0)
+  if ((completion.tag & HubClient::kTagBit) != 0)
     return subscribers_.member().on_answer(completion, now);
   if ((completion.tag & PublishThrottle::kTagBit) != 0)
     return publishers_.on_answer(completion, now);

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <string>
 
-#include "proxy/administration/client_filter.h"
+#include "proxy/administration/client_commands.h"
 
 namespace annulus::proxy {
 namespace {

@@ -16,8 +16,8 @@
 #include <utility>
 #include <vector>
 
-#include "proxy/blocking/patient_sessions.h"
 #include "proxy/cluster/cluster_time.h"
+#include "proxy/cluster/dedicated_sessions.h"
 #include "proxy/connection/connection_outlet.h"
 
 namespace annulus::proxy {
@@ -27,7 +27,7 @@ class BlockedCommands {
   /// The tags of its attempts have this bit.
   static constexpr std::uint64_t kTagBit = std::uint64_t{1} << 63U;
   /// Each window reserves half a MiB in the cluster, which is the most that a session can.
-  static constexpr PatientSessions::Options kSessions{
+  static constexpr DedicatedSessions::Options kSessions{
       .sessions_max = 16, .window = 8, .reply_bytes = 65'000};
 
   /// A command whose first attempt cannot be sent within `patience` fails. Commands take their
@@ -120,7 +120,7 @@ class BlockedCommands {
   ConnectionOutlet& outlet_;
   const Nanos patience_;
   std::uint64_t& budget_bytes_;
-  PatientSessions sessions_;
+  DedicatedSessions sessions_;
   Ticket ticket_last_ = 0;
   std::unordered_map<Ticket, Waiter> waiters_;
   Lines lines_;

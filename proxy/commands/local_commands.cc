@@ -7,7 +7,7 @@
 #include <utility>
 #include <vector>
 
-#include "proxy/administration/client_filter.h"
+#include "proxy/administration/client_commands.h"
 #include "proxy/connection/connection_outlet.h"
 #include "statemachine/kv/kv_codec.h"
 #include "statemachine/services/kv/redis/databases.h"

@@ -1,5 +1,5 @@
 // Where the cluster's pub/sub hubs (redis/pubsub_protocol.h) are, and how the proxy's commands for
-// them and their replies are encoded. HubMember and PublishThrottle use it.
+// them and their replies are encoded. HubClient and PublishThrottle use it.
 #pragma once
 
 #include <cstdint>

@@ -97,17 +97,17 @@ void Subscribers::begin(Change change, Nanos now) {
     if (!connection.subscribes()) clients_.erase(&connection);
     return outlet_.send(connection, change.replies);
   }
-  std::vector<HubMember::Count> counts;
+  std::vector<HubClient::Count> counts;
   for (const std::string& name : change.names) {
     counts.push_back({change.kind, name, channels_[index_of(change.kind)].at(name).clients});
   }
-  const HubMember::Ticket ticket = member_.change(counts, change.adds, now);
+  const HubClient::Ticket ticket = member_.change(counts, change.adds, now);
   connection.parked = true;
   clients_.at(&connection).change = ticket;
   changes_.emplace(ticket, std::move(change));
 }
 
-void Subscribers::on_confirmed_below(HubMember::Ticket ticket) {
+void Subscribers::on_confirmed_below(HubClient::Ticket ticket) {
   for (; !changes_.empty() && changes_.begin()->first < ticket; changes_.erase(changes_.begin())) {
     const Change& change = changes_.begin()->second;
     Connection& connection = *change.connection;
@@ -156,7 +156,7 @@ void Subscribers::forget(Connection& connection) {
 
 void Subscribers::poll(Nanos now) {
   if (!lowered_.empty()) {
-    std::vector<HubMember::Count> counts;
+    std::vector<HubClient::Count> counts;
     for (const auto& [kind, name] : lowered_) {
       const auto channel = channels_[index_of(kind)].find(name);
       const bool is_gone = channel == channels_[index_of(kind)].end();
@@ -218,7 +218,7 @@ void Subscribers::deliver(const Channel& channel, std::initializer_list<std::str
   }
 }
 
-void Subscribers::on_refused(HubMember::Ticket ticket) {
+void Subscribers::on_refused(HubClient::Ticket ticket) {
   const auto change = changes_.find(ticket);
   if (change == changes_.end()) return;
   Connection& connection = *change->second.connection;

@@ -14,11 +14,11 @@
 #include <vector>
 
 #include "proxy/connection/connection_outlet.h"
-#include "proxy/pubsub/hub_member.h"
+#include "proxy/pubsub/hub_client.h"
 
 namespace annulus::proxy {
 
-class Subscribers final : private HubMember::Sink {
+class Subscribers final : private HubClient::Sink {
  public:
   /// The clients of one proxy may have this many subscriptions in total.
   static constexpr std::size_t kSubscriptionsMax = 1'000'000;
@@ -36,7 +36,7 @@ class Subscribers final : private HubMember::Sink {
   /// Ends all subscriptions of a connection at once, without a reply.
   void forget(Connection& connection);
 
-  HubMember& member() { return member_; }
+  HubClient& member() { return member_; }
   void poll(Nanos now);
   Nanos deadline(Nanos now) const { return lowered_.empty() ? member_.deadline(now) : now; }
 
@@ -51,7 +51,7 @@ class Subscribers final : private HubMember::Sink {
   };
   struct Client {
     ByKind<std::set<std::string, std::less<>>> names;
-    HubMember::Ticket change = 0;  // that it waits for
+    HubClient::Ticket change = 0;  // that it waits for
   };
   struct Change {
     Connection* connection = nullptr;
@@ -70,15 +70,15 @@ class Subscribers final : private HubMember::Sink {
 
   void on_message(ChannelKind kind, std::string_view channel, std::string_view payload) override;
   void on_missed(ChannelKind kind, std::string_view channel) override;
-  void on_confirmed_below(HubMember::Ticket ticket) override;
-  void on_refused(HubMember::Ticket ticket) override;
+  void on_confirmed_below(HubClient::Ticket ticket) override;
+  void on_refused(HubClient::Ticket ticket) override;
   void on_lost() override;
 
   ConnectionOutlet& outlet_;
-  HubMember member_;
+  HubClient member_;
   ByKind<std::map<std::string, Channel, std::less<>>> channels_;
   std::map<Connection*, Client> clients_;
-  std::map<HubMember::Ticket, Change> changes_;
+  std::map<HubClient::Ticket, Change> changes_;
   /// Names that have lost clients of which the cluster has not been told.
   std::set<std::pair<ChannelKind, std::string>> lowered_;
   /// The proxy reads no further messages until these connections have been sent this many bytes in

@@ -1,4 +1,4 @@
-#include "proxy/blocking/patient_sessions.h"
+#include "proxy/cluster/dedicated_sessions.h"
 
 #include <algorithm>
 
@@ -10,7 +10,7 @@ constexpr Nanos kPauseAfterRefusal = 100 * kMillisecond;
 
 }  // namespace
 
-statemachine::SubmitOutcome PatientSessions::submit(const Command& command, Nanos now) {
+statemachine::SubmitOutcome DedicatedSessions::submit(const Command& command, Nanos now) {
   using statemachine::SessionState;
   using statemachine::SubmitOutcome;
   bool is_opening = false;
@@ -38,7 +38,7 @@ statemachine::SubmitOutcome PatientSessions::submit(const Command& command, Nano
   return SubmitOutcome::kBusy;
 }
 
-void PatientSessions::open_another(Nanos now) {
+void DedicatedSessions::open_another(Nanos now) {
   if (sessions_.size() == options_.sessions_max || now < open_again_at_) return;
   const auto opened = client_.open_session(options_.window, options_.reply_bytes);
   if (opened) sessions_.push_back(*opened);

@@ -13,7 +13,7 @@
 
 namespace annulus::proxy {
 
-class PartitionRoom {
+class PartitionBudget {
  public:
   enum class Verdict : std::uint8_t {
     kAdmit,
@@ -21,7 +21,7 @@ class PartitionRoom {
     kWait,  // for a new status
   };
 
-  explicit PartitionRoom(std::uint8_t kv_service) : kv_service_(kv_service) {}
+  explicit PartitionBudget(std::uint8_t kv_service) : kv_service_(kv_service) {}
 
   /// Judges a command of the key-value store, or an atomic group.
   Verdict judge(std::uint8_t service, std::span<const std::byte> body, Nanos now);

@@ -10,7 +10,7 @@
 
 namespace annulus::proxy {
 
-class PatientSessions {
+class DedicatedSessions {
  public:
   struct Options {
     std::uint32_t sessions_max = 1;  // Only with 1 do commands keep their order in a failover.
@@ -25,8 +25,8 @@ class PatientSessions {
     std::span<const std::byte> body;
   };
 
-  PatientSessions(statemachine::PartitionedClient& client, std::uint8_t service,
-                  const Options& options)
+  DedicatedSessions(statemachine::PartitionedClient& client, std::uint8_t service,
+                    const Options& options)
       : client_(client), service_(service), options_(options) {}
 
   /// Returns kAccepted, kTooLarge, or kBusy if it is to be tried again.

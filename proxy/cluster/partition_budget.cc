@@ -1,4 +1,4 @@
-#include "proxy/cluster/partition_room.h"
+#include "proxy/cluster/partition_budget.h"
 
 #include <algorithm>
 #include <cstddef>
@@ -14,8 +14,8 @@ constexpr std::uint64_t kAdmittedShare = 16;
 
 }  // namespace
 
-PartitionRoom::Verdict PartitionRoom::judge(std::uint8_t service, std::span<const std::byte> body,
-                                            Nanos now) {
+PartitionBudget::Verdict PartitionBudget::judge(std::uint8_t service,
+                                                std::span<const std::byte> body, Nanos now) {
   namespace kv = statemachine::kv;
   parts_.assign(1, {service, body});
   if (service == statemachine::kSystemService) {
@@ -50,14 +50,14 @@ PartitionRoom::Verdict PartitionRoom::judge(std::uint8_t service, std::span<cons
   return Verdict::kRefuse;
 }
 
-void PartitionRoom::grant_headroom(std::span<std::byte> body) const {
+void PartitionBudget::grant_headroom(std::span<std::byte> body) const {
   for (const std::size_t at : growing_) {
     body[at + offsetof(statemachine::kv::KvHead, flags)] |=
         std::byte{statemachine::kv::kUsesHeadroom};
   }
 }
 
-void PartitionRoom::learn(const statemachine::kv::KvStatus& status, Nanos asked_at) {
+void PartitionBudget::learn(const statemachine::kv::KvStatus& status, Nanos asked_at) {
   used_bytes_ = status.used_bytes;
   limit_bytes_ = status.limit_bytes;
   admitted_bytes_ = 0;

@@ -1,4 +1,4 @@
-#include "proxy/administration/client_filter.h"
+#include "proxy/administration/client_commands.h"
 
 #include <arpa/inet.h>
 

@@ -1,4 +1,4 @@
-#include "proxy/pubsub/hub_member.h"
+#include "proxy/pubsub/hub_client.h"
 
 #include <algorithm>
 #include <charconv>
@@ -25,7 +25,7 @@ constexpr Nanos kReportDelay = 20 * kMillisecond;
 
 }  // namespace
 
-HubMember::HubMember(statemachine::PartitionedClient& client, std::uint8_t service,
+HubClient::HubClient(statemachine::PartitionedClient& client, std::uint8_t service,
                      std::uint32_t stream, ClusterTime& time, Sink& sink)
     : client_(client),
       service_(service),
@@ -34,7 +34,7 @@ HubMember::HubMember(statemachine::PartitionedClient& client, std::uint8_t servi
       sink_(sink),
       sessions_(client, service, kSessions) {}
 
-void HubMember::join(Nanos now) {
+void HubClient::join(Nanos now) {
   namespace kv = statemachine::kv;
   id_ = dataplane::random_epoch();
   renew_at_ = now + kRenewalInterval;
@@ -46,7 +46,7 @@ void HubMember::join(Nanos now) {
   }
 }
 
-void HubMember::leave() {
+void HubClient::leave() {
   unsent_.clear();
   for (Hub& hub : hubs_) {
     update(hub, HubAction::kLeave, 0, {});
@@ -57,12 +57,12 @@ void HubMember::leave() {
   renew_at_ = kNever;
 }
 
-void HubMember::fail() {
+void HubClient::fail() {
   leave();
   sink_.on_lost();
 }
 
-HubMember::Ticket HubMember::change(std::span<const Count> counts, bool adds, Nanos now) {
+HubClient::Ticket HubClient::change(std::span<const Count> counts, bool adds, Nanos now) {
   if (hubs_.empty()) join(now);
   const Ticket ticket = ticket_next_++;
   std::vector<std::string> subscriptions;
@@ -81,7 +81,7 @@ HubMember::Ticket HubMember::change(std::span<const Count> counts, bool adds, Na
   return ticket;
 }
 
-std::vector<std::byte> HubMember::body_of(std::string_view command, const Hub& hub,
+std::vector<std::byte> HubClient::body_of(std::string_view command, const Hub& hub,
                                           HubAction action,
                                           std::span<const std::string> subscriptions) {
   const hubs::HubRequest request{hub.key_class, action, log_bytes_max_, id_,
@@ -89,11 +89,11 @@ std::vector<std::byte> HubMember::body_of(std::string_view command, const Hub& h
   return hub_command_body(command, request, time_.now_ms(), subscriptions);
 }
 
-std::uint64_t HubMember::tag_of(const Hub& hub, std::uint32_t serial) const {
+std::uint64_t HubClient::tag_of(const Hub& hub, std::uint32_t serial) const {
   return kTagBit | std::uint64_t{generation_} << 40U | std::uint64_t{hub.key_class} << 32U | serial;
 }
 
-void HubMember::update(Hub& hub, HubAction action, Ticket ticket,
+void HubClient::update(Hub& hub, HubAction action, Ticket ticket,
                        std::span<const std::string> subscriptions) {
   const std::uint32_t serial = hub.serial_next;
   hub.serial_next = (serial + 1) % kReadingSerial;
@@ -104,7 +104,7 @@ void HubMember::update(Hub& hub, HubAction action, Ticket ticket,
                      body_of(hubs::kHubUpdateCommand, hub, action, subscriptions)});
 }
 
-void HubMember::send_unsent(Nanos now) {
+void HubClient::send_unsent(Nanos now) {
   for (; !unsent_.empty(); unsent_.pop_front()) {
     Unsent& unsent = unsent_.front();
     unsent.command.body = unsent.body;
@@ -112,11 +112,11 @@ void HubMember::send_unsent(Nanos now) {
   }
 }
 
-void HubMember::on_hint(std::uint64_t topic) {
+void HubClient::on_hint(std::uint64_t topic) {
   for (Hub& hub : hubs_) hub.may_have_news |= topic == hub.topic || topic == consensus::kEveryTopic;
 }
 
-void HubMember::poll(bool is_needed, bool may_read, Nanos now) {
+void HubClient::poll(bool is_needed, bool may_read, Nanos now) {
   const bool renews = now >= renew_at_;
   if (renews) {
     renew_at_ = now + kRenewalInterval;
@@ -138,7 +138,7 @@ void HubMember::poll(bool is_needed, bool may_read, Nanos now) {
   send_unsent(now);
 }
 
-Nanos HubMember::deadline(Nanos now) const {
+Nanos HubClient::deadline(Nanos now) const {
   if (std::ranges::any_of(hubs_, &Hub::wants_reading)) return now;
   Nanos deadline = unsent_.empty() ? renew_at_ : now + kMillisecond;
   for (const Hub& hub : hubs_) {
@@ -147,7 +147,7 @@ Nanos HubMember::deadline(Nanos now) const {
   return deadline;
 }
 
-void HubMember::on_answer(const statemachine::Completion& completion, Nanos now) {
+void HubClient::on_answer(const statemachine::Completion& completion, Nanos now) {
   const auto key_class = static_cast<std::uint8_t>(completion.tag >> 32U);
   const auto serial = static_cast<std::uint32_t>(completion.tag);
   const auto hub = std::ranges::find(hubs_, key_class, &Hub::key_class);
@@ -158,7 +158,7 @@ void HubMember::on_answer(const statemachine::Completion& completion, Nanos now)
   if (!is_sound) fail();
 }
 
-bool HubMember::take_update(Hub& hub, std::uint32_t serial,
+bool HubClient::take_update(Hub& hub, std::uint32_t serial,
                             const statemachine::Completion& completion) {
   const auto update = std::ranges::find(hub.updates, serial, &Update::serial);
   if (update == hub.updates.end()) return false;
@@ -177,7 +177,7 @@ bool HubMember::take_update(Hub& hub, std::uint32_t serial,
   return true;
 }
 
-bool HubMember::take_reading(Hub& hub, const statemachine::Completion& completion, Nanos now) {
+bool HubClient::take_reading(Hub& hub, const statemachine::Completion& completion, Nanos now) {
   hub.is_reading = false;
   std::string_view rest = hub_reply_content(completion, '$').value_or("");
   hubs::HubReading reading{};
@@ -209,7 +209,7 @@ bool HubMember::take_reading(Hub& hub, const statemachine::Completion& completio
 }
 
 /// All messages below `cursor` were delivered, so the changes that came before it take effect.
-void HubMember::advance(Hub& hub, std::uint64_t cursor) {
+void HubClient::advance(Hub& hub, std::uint64_t cursor) {
   hub.cursor = cursor;
   const std::size_t before = hub.updates.size();
   while (!hub.updates.empty() &&

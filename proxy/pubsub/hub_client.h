@@ -11,19 +11,19 @@
 #include <string_view>
 #include <vector>
 
-#include "proxy/blocking/patient_sessions.h"
 #include "proxy/cluster/cluster_time.h"
+#include "proxy/cluster/dedicated_sessions.h"
 #include "proxy/pubsub/hub_commands.h"
 
 namespace annulus::proxy {
 
 using statemachine::kv::redis::ChannelKind;
 
-class HubMember {
+class HubClient {
  public:
   /// The tags of its commands have this bit.
   static constexpr std::uint64_t kTagBit = std::uint64_t{1} << 62U;
-  static constexpr PatientSessions::Options kSessions{.window = 256, .reply_bytes = 64};
+  static constexpr DedicatedSessions::Options kSessions{.window = 256, .reply_bytes = 64};
 
   /// Changes of subscriptions are numbered in their order.
   using Ticket = std::uint64_t;
@@ -52,7 +52,7 @@ class HubMember {
   };
 
   /// Its commands belong to the client's stream `stream`.
-  HubMember(statemachine::PartitionedClient& client, std::uint8_t service, std::uint32_t stream,
+  HubClient(statemachine::PartitionedClient& client, std::uint8_t service, std::uint32_t stream,
             ClusterTime& time, Sink& sink);
 
   /// Sets how many clients subscribe to some names. Unless `adds`, each count is lower than before.
@@ -92,7 +92,7 @@ class HubMember {
     bool wants_reading() const { return may_have_news && !is_reading && cursor; }
   };
   struct Unsent {
-    PatientSessions::Command command;
+    DedicatedSessions::Command command;
     std::vector<std::byte> body;
   };
 
@@ -114,7 +114,7 @@ class HubMember {
   const std::uint32_t stream_;
   ClusterTime& time_;
   Sink& sink_;
-  PatientSessions sessions_;
+  DedicatedSessions sessions_;
   std::uint32_t log_bytes_max_ = statemachine::kv::redis::kHubLogBytesMax;
   std::uint64_t id_ = 0;
   std::uint16_t generation_ = 0;  // of the membership, so that late answers are recognized
