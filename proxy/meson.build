@@ -36,7 +36,6 @@ foreach name, sources : {
     'commands/request.cc',
     'commands/request_config.cc',
     'resp/resp_parser.cc',
-    'resp/resp_writer.cc',
   ),
   'waiting': files(
     'blocking/blocked_commands.cc',

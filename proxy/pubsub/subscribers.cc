@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "statemachine/services/kv/kv_glob.h"
+#include "statemachine/services/kv/redis/resp_encoder.h"
 
 namespace annulus::proxy {
 namespace {
@@ -12,11 +13,11 @@ constexpr std::size_t kOrdinaryOutputBytes = 256U << 10U;
 
 std::size_t index_of(ChannelKind kind) { return static_cast<std::size_t>(kind); }
 
-void append_bulk(std::string& resp, std::string_view bytes) {
-  resp.append("$").append(std::to_string(bytes.size())).append("\r\n").append(bytes).append("\r\n");
-}
-
-char push_type(const Connection& connection) { return connection.resp3 ? '>' : '*'; }
+struct StringWriter : redis::RespEncoder<StringWriter> {
+  StringWriter(std::string& to, bool resp3) : RespEncoder(resp3), text(to) {}
+  void raw(std::string_view bytes) { text.append(bytes); }
+  std::string& text;
+};
 
 /// Whether much output waits for the proxy, and not for a slow client.
 bool is_sending(const Connection& connection) {
@@ -77,18 +78,14 @@ void Subscribers::unsubscribe(Connection& connection, ChannelKind kind,
 void Subscribers::add_reply(Change& change, const std::string_view* name) {
   constexpr ByKind<const char*> kPrefixes = {"", "p", "s"};
   const Connection& connection = *change.connection;
-  std::string& resp = change.replies.append(1, push_type(connection)).append("3\r\n");
-  append_bulk(resp, std::string(kPrefixes[index_of(change.kind)]) +
-                        (change.adds ? "subscribe" : "unsubscribe"));
-  if (name != nullptr) {
-    append_bulk(resp, *name);
-  } else {
-    resp += connection.resp3 ? "_\r\n" : "$-1\r\n";
-  }
+  StringWriter writer(change.replies, connection.resp3);
+  writer.push(3);
+  writer.bulk(std::string(kPrefixes[index_of(change.kind)]) +
+              (change.adds ? "subscribe" : "unsubscribe"));
+  name != nullptr ? writer.bulk(*name) : writer.null();
   const auto [channels, patterns, shard_channels] = connection.subscriptions;
   const bool is_sharded = change.kind == ChannelKind::kShardChannel;
-  resp.append(":").append(std::to_string(is_sharded ? shard_channels : channels + patterns));
-  resp += "\r\n";
+  writer.count(is_sharded ? shard_channels : channels + patterns);
 }
 
 void Subscribers::begin(Change change, Nanos now) {
@@ -202,15 +199,17 @@ void Subscribers::on_missed(ChannelKind kind, std::string_view channel) {
 }
 
 void Subscribers::deliver(const Channel& channel, std::initializer_list<std::string_view> words) {
-  message_.assign("*").append(std::to_string(words.size())).append("\r\n");
-  for (const std::string_view word : words) append_bulk(message_, word);
+  message_.clear();
+  StringWriter writer(message_, false);
+  writer.push(words.size());
+  for (const std::string_view word : words) writer.bulk(word);
   for (Connection* const connection : channel.receivers) {
     if (connection->closing) continue;
     if (outlet_.is_too_slow(*connection, message_.size())) {
       outlet_.disconnect(*connection, ProxyCounter::kCloseSlowSubscriber, true);
       continue;
     }
-    message_[0] = push_type(*connection);
+    message_[0] = connection->resp3 ? '>' : '*';  // The protocols differ in nothing else.
     outlet_.send(*connection, message_);
     if (is_sending(*connection)) {
       sending_[connection] = connection->bytes_sent + connection->out.bytes();

@@ -1,5 +1,6 @@
 #include "proxy/resp/reply.h"
 
+#include <charconv>
 #include <string>
 
 namespace annulus::proxy {

@@ -1,7 +1,6 @@
 #include "proxy/resp/resp_parser.h"
 
 #include <algorithm>
-#include <charconv>
 #include <climits>
 #include <cstring>
 #include <utility>
@@ -119,15 +118,6 @@ bool read_word(std::string_view line, std::size_t& at, char*& out) {
 }
 
 }  // namespace
-
-bool parse_integer(std::string_view text, std::int64_t& value) {
-  if (text.empty() || text.size() > 20) return false;
-  const std::size_t first = text[0] == '-' ? 1 : 0;
-  if (first == text.size()) return false;
-  if (text[first] == '0' && text.size() > 1) return false;  // neither "01" nor "-0"
-  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
-  return error == std::errc{} && end == text.data() + text.size();
-}
 
 ParseOutcome RespParser::broken(std::string_view why) {
   error_bytes_ = static_cast<std::uint8_t>(std::min(why.size(), error_.size()));

@@ -13,7 +13,11 @@
 #include <string_view>
 #include <vector>
 
+#include "statemachine/services/kv/redis/numbers.h"
+
 namespace annulus::proxy {
+
+using statemachine::kv::redis::parse_integer;
 
 /// One argument longer than this is skipped as it arrives; no command accepts it.
 constexpr std::uint32_t kArgumentBytesMax = (16u << 20) + 65'536;
@@ -101,8 +105,5 @@ class RespParser {
   std::uint8_t error_bytes_ = 0;
   std::array<char, 63> error_;
 };
-
-/// Strict decimal as Redis reads it: optional minus, no plus, no leading zeros, no spaces.
-bool parse_integer(std::string_view text, std::int64_t& value);
 
 }  // namespace annulus::proxy

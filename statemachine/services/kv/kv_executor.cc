@@ -10,21 +10,11 @@
 #include "statemachine/services/kv/kv_decimal.h"
 #include "statemachine/services/kv/kv_executor_items.h"
 #include "statemachine/services/kv/kv_plain_command.h"
+#include "statemachine/services/kv/redis/numbers.h"
 
 namespace annulus::statemachine::kv {
 
 namespace {
-
-/// A decimal integer as Redis wants it: no space, no plus, no leading zero, within 64 bits.
-bool parse_integer(Bytes text, std::int64_t& value) {
-  const char* first = reinterpret_cast<const char*>(text.data());
-  const char* const last = first + text.size();
-  if (text.empty() || text.size() > kIntegerBytesMax) return false;
-  const char* const digits = *first == '-' ? first + 1 : first;
-  if (digits == last || (*digits == '0' && text.size() > 1)) return false;
-  const auto [end, error] = std::from_chars(first, last, value);
-  return error == std::errc{} && end == last;
-}
 
 /// Whether the command fails on a collection. kRead checks that itself, to save a search.
 bool needs_string(const KvCommand& command) {
@@ -343,7 +333,8 @@ void KvExecutor::increment(const KvCommand& command, const KvTable::Probe& probe
     return replies.done(CommandStatus::kNotFound);
   }
   std::int64_t value = 0;
-  if (entry != nullptr && (entry->pieces() != 0 || !parse_integer(entry->tail_span(), value))) {
+  if (entry != nullptr &&
+      (entry->pieces() != 0 || !redis::parse_integer(as_text(entry->tail_span()), value))) {
     return answer_refusal(replies, KvRefusal::kNotInteger);
   }
   if (__builtin_add_overflow(value, command.first, &value) ||

@@ -38,8 +38,10 @@ bool parse_real(std::string_view text, Real (*convert)(const char*, char**, loca
 }  // namespace
 
 bool parse_integer(std::string_view text, std::int64_t& value) {
+  constexpr std::size_t kTextBytesMax = 20;  // A longer text need not be read to its end.
   const std::string_view digits = text.substr(text.starts_with('-') ? 1 : 0);
-  if (digits.empty() || (digits[0] == '0' && text.size() > 1)) return false;
+  if (digits.empty() || text.size() > kTextBytesMax || (digits[0] == '0' && text.size() > 1))
+    return false;
   const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
   return error == std::errc{} && end == text.data() + text.size();
 }

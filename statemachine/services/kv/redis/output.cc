@@ -2,18 +2,12 @@
 
 #include <algorithm>
 #include <array>
-#include <charconv>
 #include <cstring>
 
 #include "statemachine/services/kv/redis/numbers.h"
 #include "statemachine/services/kv/work_meter.h"
 
 namespace annulus::statemachine::kv::redis {
-namespace {
-
-constexpr std::size_t kHeaderBytesMax = 24;
-
-}  // namespace
 
 char* Output::take(std::size_t bytes) {
   overflowed_ |= bytes > memory_.size() - used_;
@@ -38,13 +32,8 @@ void Output::line(char type, std::string_view text) {
   to[1] = '\n';
 }
 
-void Output::header(char type, std::int64_t value) {
-  std::array<char, kHeaderBytesMax> text{type};
-  char* end = std::to_chars(&text[1], &text[kHeaderBytesMax - 2], value).ptr;
-  *end++ = '\r';
-  *end++ = '\n';
-  raw({text.data(), end});
-}
+// It is not inline, because hundreds of commands call it.
+void Output::header(char type, std::int64_t value) { RespEncoder::header(type, value); }
 
 std::span<char> Output::bulk_of(std::size_t bytes) {
   header('$', static_cast<std::int64_t>(bytes));
@@ -62,7 +51,7 @@ void Output::bulk(std::string_view bytes) {
 
 void Output::real(double value) {
   const NumberText text(value);
-  if (resp3_) return line(',', text.view());
+  if (resp3()) return line(',', text.view());
   bulk(text.view());
 }
 
