@@ -23,6 +23,7 @@
 #include "node/assembly/slow_command_watch.h"
 #include "node/assembly/version_support.h"
 #include "node/config/partitions.h"
+#include "proxy/commands/password.h"
 #include "proxy/proxy.h"
 #include "recovery/recovery_roles.h"
 

@@ -2,64 +2,225 @@
 
 #include <arpa/inet.h>
 
-namespace annulus::proxy {
+#include <algorithm>
+#include <map>
+#include <optional>
+#include <vector>
 
-std::string peer_text(const sockaddr_in& peer) {
-  char address[INET_ADDRSTRLEN] = "";
-  inet_ntop(AF_INET, &peer.sin_addr, address, sizeof(address));
-  return std::string(address) + ":" + std::to_string(ntohs(peer.sin_port));
+namespace annulus::proxy {
+namespace {
+
+constexpr std::size_t kNameBytesMax = 1'024;
+
+bool is_client_type(std::string_view type) {
+  return std::ranges::any_of(
+      std::array{"normal", "pubsub", "master", "replica", "slave"},
+      [type](const char* known) { return equals_ignoring_case(type, known); });
 }
 
-std::string ClientFilter::parse(std::span<const std::string_view> arguments,
-                                std::string_view listen) {
-  if (arguments.size() == 3) {
-    old_form_ = true;
-    skips_caller_ = false;
-    peer_ = arguments[2];
+bool has_type(const Connection& connection, std::string_view type) {
+  return equals_ignoring_case(type, connection.subscribes() ? "pubsub" : "normal");
+}
+
+std::string client_line(const SharedState& shared, const Connection& connection, Nanos now) {
+  std::string line = "id=" + std::to_string(connection.id);
+  const auto field = [&line](const char* name, const std::string& value) {
+    line.append(" ").append(name).append("=").append(value);
+  };
+  const auto seconds = [now](Nanos since) { return std::to_string((now - since) / kSecond); };
+  field("addr", peer_text(connection.peer));
+  field("laddr", shared.listen_address());
+  field("fd", std::to_string(connection.descriptor));
+  field("name", connection.name);
+  field("age", seconds(connection.opened_at));
+  field("idle", seconds(connection.active_at));
+  const std::string flags = std::string(connection.subscribes() ? "P" : "") +
+                            (connection.transaction.open() ? "x" : "") +
+                            (connection.blocked ? "b" : "") + (connection.stale_reads ? "r" : "") +
+                            (connection.keep_unread ? "e" : "");
+  field("flags", flags.empty() ? "N" : flags);
+  field("db", std::to_string(connection.database));
+  field("sub", std::to_string(connection.subscriptions[0]));
+  field("psub", std::to_string(connection.subscriptions[1]));
+  field("ssub", std::to_string(connection.subscriptions[2]));
+  field("multi", connection.transaction.open() ? std::to_string(connection.transaction.count())
+                                               : std::string("-1"));
+  field("qbuf", std::to_string(connection.input.stored().size()));
+  field("oll", std::to_string(connection.pending));
+  field("omem", std::to_string(connection.out.bytes()));
+  field("cmd",
+        connection.last_command == nullptr ? "NULL" : std::string(connection.last_command->name));
+  field("user", "default");
+  field("resp", connection.resp3 ? "3" : "2");
+  field("lib-name", connection.lib_name);
+  field("lib-ver", connection.lib_version);
+  return line + '\n';
+}
+
+/// CLIENT LIST [TYPE type | ID id ...]
+void list_clients(const SharedState& shared, std::span<const Connection> connections,
+                  redis::Arguments arguments, Nanos now, RespWriter& writer) {
+  const bool all = arguments.size() == 2;
+  const bool of_type = arguments.size() == 4 && equals_ignoring_case(arguments[2], "TYPE");
+  const bool by_id = arguments.size() > 3 && equals_ignoring_case(arguments[2], "ID");
+  if (!all && !of_type && !by_id) return writer.error(redis::kSyntaxError);
+  if (of_type && !is_client_type(arguments[3]))
+    return writer.error("ERR Unknown client type " + in_quotes(arguments[3]));
+  std::vector<std::int64_t> ids(by_id ? arguments.size() - 3 : 0);
+  for (std::size_t i = 0; i < ids.size(); ++i) {
+    if (!parse_integer(arguments[i + 3], ids[i])) return writer.error("ERR Invalid client ID");
+  }
+  std::string text;
+  std::map<std::uint64_t, const Connection*> unlisted;
+  for (const Connection& connection : connections) {
+    if (connection.open() && by_id) unlisted.emplace(connection.id, &connection);
+    if (!connection.open() || by_id) continue;
+    if (of_type && !has_type(connection, arguments[3])) continue;
+    text += client_line(shared, connection, now);
+  }
+  // Each is listed once, so that repeated ids cannot make the text grow without a bound.
+  for (const std::int64_t id : ids) {
+    if (const auto found = unlisted.extract(static_cast<std::uint64_t>(id))) {
+      text += client_line(shared, *found.mapped(), now);
+    }
+  }
+  writer.verbatim(text);
+}
+
+/// Says which connections a CLIENT KILL names.
+struct KillFilter {
+  /// Returns the error for the client, or nothing.
+  std::string add(std::string_view name, std::string_view value, std::string_view listen_address) {
+    if (equals_ignoring_case(name, "ID")) {
+      if (!parse_integer(value, id) || id < 1) return "ERR client-id should be greater than 0";
+    } else if (equals_ignoring_case(name, "TYPE")) {
+      if (!is_client_type(value)) return "ERR Unknown client type " + in_quotes(value);
+      type = value;
+    } else if (equals_ignoring_case(name, "ADDR")) {
+      peer = value;
+    } else if (equals_ignoring_case(name, "LADDR")) {
+      other_listener = value != listen_address;
+    } else if (equals_ignoring_case(name, "USER")) {
+      if (value != "default") return "ERR No such user " + in_quotes(value);
+    } else if (equals_ignoring_case(name, "SKIPME")) {
+      skips_caller = equals_ignoring_case(value, "yes");
+      if (!skips_caller && !equals_ignoring_case(value, "no")) return "ERR syntax error";
+    } else {
+      return "ERR syntax error";
+    }
     return {};
   }
-  for (std::size_t i = 2; i < arguments.size(); i += 2) {
-    if (i + 1 == arguments.size()) return "ERR syntax error";
-    std::string error = parse_filter(arguments[i], arguments[i + 1], listen);
-    if (!error.empty()) return error;
+  bool matches(const Connection& connection, const Connection& caller) const {
+    if (!connection.open() || connection.aborted || other_listener) return false;
+    if (skips_caller && &connection == &caller) return false;
+    if (id != 0 && connection.id != static_cast<std::uint64_t>(id)) return false;
+    if (!type.empty() && !has_type(connection, type)) return false;
+    return !peer || *peer == peer_text(connection.peer);
   }
-  return {};
+
+  bool skips_caller = true;
+  bool other_listener = false;
+  std::int64_t id = 0;  // 0 matches any
+  std::optional<std::string_view> peer;
+  std::string_view type;  // empty matches any
+};
+
+}  // namespace
+
+/// CLIENT LIST shows a name without quotes, so it must not look like that command's syntax.
+bool is_valid_client_name(std::string_view name) {
+  return name.size() <= kNameBytesMax &&
+         std::ranges::all_of(name, [](char c) { return c >= '!' && c <= '~'; });
 }
 
-std::string ClientFilter::parse_filter(std::string_view name, std::string_view value,
-                                       std::string_view listen) {
-  const std::string shown(value.substr(0, 128));
-  if (equals_ignoring_case(name, "ID")) {
-    std::int64_t id = 0;
-    if (!parse_integer(value, id) || id < 1) return "ERR client-id should be greater than 0";
-    id_ = static_cast<std::uint64_t>(id);
-  } else if (equals_ignoring_case(name, "TYPE")) {
-    type_ = {};
-    for (const std::string_view type : {"normal", "pubsub", "master", "replica", "slave"}) {
-      if (equals_ignoring_case(value, type)) type_ = type;
+std::string peer_text(const sockaddr_in& peer) {
+  return dataplane::to_string({ntohl(peer.sin_addr.s_addr), ntohs(peer.sin_port)});
+}
+
+void execute_client_command(const SharedState& shared, std::span<const Connection> connections,
+                            const CommandInfo& command, redis::Arguments arguments,
+                            Connection& caller, Nanos now, RespWriter& writer) {
+  switch (command.id) {
+    case CommandId::kClientId:
+      return writer.integer(static_cast<std::int64_t>(caller.id));
+    case CommandId::kClientGetName:
+      return caller.name.empty() ? writer.null() : writer.bulk(caller.name);
+    case CommandId::kClientSetName:
+      if (!is_valid_client_name(arguments[2])) return writer.error(kBadClientName);
+      caller.name = arguments[2];
+      return writer.ok();
+    case CommandId::kClientSetInfo:
+      if (!equals_ignoring_case(arguments[2], "LIB-NAME") &&
+          !equals_ignoring_case(arguments[2], "LIB-VER")) {
+        return writer.error("ERR Unrecognized option " + in_quotes(arguments[2]));
+      }
+      if (!is_valid_client_name(arguments[3])) {
+        return writer.error("ERR " + std::string(arguments[2]) +
+                            " cannot contain spaces, newlines or special characters.");
+      }
+      (equals_ignoring_case(arguments[2], "LIB-NAME") ? caller.lib_name : caller.lib_version) =
+          arguments[3];
+      return writer.ok();
+    case CommandId::kClientList:
+      return list_clients(shared, connections, arguments, now, writer);
+    case CommandId::kClientInfo:
+      return writer.verbatim(client_line(shared, caller, now));
+    default:  // NO-EVICT and NO-TOUCH. Keys are never evicted, but connections are.
+      if (!equals_ignoring_case(arguments[2], "ON") && !equals_ignoring_case(arguments[2], "OFF")) {
+        return writer.error(redis::kSyntaxError);
+      }
+      if (command.id == CommandId::kClientNoEvict) {
+        caller.keep_unread = equals_ignoring_case(arguments[2], "ON");
+      }
+      return writer.ok();
+  }
+}
+
+void kill_clients(const SharedState& shared, ConnectionTable& connections,
+                  redis::Arguments arguments, const Connection& caller, RespWriter& writer) {
+  // The old form has only an address, and answers OK or an error instead of a count.
+  const bool is_old_form = arguments.size() == 3;
+  KillFilter filter;
+  if (is_old_form) filter = {.skips_caller = false, .peer = arguments[2]};
+  for (std::size_t i = 2; !is_old_form && i < arguments.size(); i += 2) {
+    if (i + 1 == arguments.size()) return writer.error(redis::kSyntaxError);
+    const std::string error = filter.add(arguments[i], arguments[i + 1], shared.listen_address());
+    if (!error.empty()) return writer.error(error);
+  }
+  std::int64_t killed = 0;
+  for (Connection& connection : connections.all()) {
+    if (!filter.matches(connection, caller)) continue;
+    ++killed;
+    // A blocking command's attempt in flight may take an element, which its client must get.
+    const bool may_take_element =
+        connection.waiter != 0 && !connection.closing && !connection.write_blocked;
+    if (&connection == &caller || may_take_element) {
+      connections.close_after_replies(connection, ProxyCounter::kCloseKilled);
+    } else {
+      connections.abort(connection, ProxyCounter::kCloseKilled);
     }
-    if (type_.empty()) return "ERR Unknown client type '" + shown + "'";
-  } else if (equals_ignoring_case(name, "ADDR")) {
-    peer_ = value;
-  } else if (equals_ignoring_case(name, "LADDR")) {
-    other_listener_ = value != listen;
-  } else if (equals_ignoring_case(name, "USER")) {
-    if (value != "default") return "ERR No such user '" + shown + "'";
-  } else if (equals_ignoring_case(name, "SKIPME")) {
-    skips_caller_ = equals_ignoring_case(value, "yes");
-    if (!skips_caller_ && !equals_ignoring_case(value, "no")) return "ERR syntax error";
-  } else {
-    return "ERR syntax error";
   }
-  return {};
+  if (!is_old_form) return writer.integer(killed);
+  killed > 0 ? writer.ok() : writer.error("ERR No such client");
 }
 
-bool ClientFilter::matches(const Connection& connection, const Connection& caller) const {
-  if (!connection.open() || connection.aborted || other_listener_) return false;
-  if (skips_caller_ && &connection == &caller) return false;
-  if (id_ != 0 && connection.id != id_) return false;
-  if (!type_.empty() && type_ != (connection.subscribes() ? "pubsub" : "normal")) return false;
-  return !peer_ || *peer_ == peer_text(connection.peer);
+void unblock_client(ConnectionTable& connections, BlockedCommands& blocked,
+                    redis::Arguments arguments, RespWriter& writer) {
+  if (arguments.size() > 4) {
+    return writer.error("ERR unknown subcommand or wrong number of arguments for " +
+                        in_quotes(arguments[1]) + ". Try CLIENT HELP.");
+  }
+  const bool with_error = arguments.size() == 4 && equals_ignoring_case(arguments[3], "ERROR");
+  if (arguments.size() == 4 && !with_error && !equals_ignoring_case(arguments[3], "TIMEOUT")) {
+    return writer.error("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR");
+  }
+  std::int64_t id = 0;
+  if (!parse_integer(arguments[2], id)) return writer.error(redis::kNotInteger);
+  const std::span<Connection> all = connections.all();
+  const auto target = std::ranges::find(all, static_cast<std::uint64_t>(id), &Connection::id);
+  const bool is_blocked = target != all.end() && target->blocked;
+  if (is_blocked) blocked.unblock(*target, with_error);
+  writer.integer(is_blocked ? 1 : 0);
 }
 
 }  // namespace annulus::proxy

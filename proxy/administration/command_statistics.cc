@@ -10,11 +10,6 @@ CommandStatistics::CommandStatistics(const dataplane::Counters<ProxyCounter>& co
   for (const CommandInfo* command : all_commands()) rows_[index_of(*command)].command = command;
 }
 
-std::uint64_t CommandStatistics::commands() const {
-  return counters_[ProxyCounter::kCommandsLocal].get() +
-         counters_[ProxyCounter::kCommandsReplicated].get();
-}
-
 void CommandStatistics::sample(Nanos now) {
   const bool first = newer_.at == kNever;
   if (!first && now - newer_.at < kSecond) return;

@@ -42,6 +42,11 @@ class CommandStatistics {
   const ErrorCounts& errors() const { return errors_; }
   /// By how much a counter has grown since the last reset.
   std::uint64_t since_reset(ProxyCounter counter) const;
+  /// Returns how many commands the proxy has taken since it started.
+  std::uint64_t commands() const {
+    return counters_[ProxyCounter::kCommandsLocal].get() +
+           counters_[ProxyCounter::kCommandsReplicated].get();
+  }
   /// The mean of the last one to two seconds.
   std::uint64_t commands_per_second(Nanos now) const;
 
@@ -63,7 +68,6 @@ class CommandStatistics {
     }
     return index;
   }
-  std::uint64_t commands() const;
 
   const dataplane::Counters<ProxyCounter>& counters_;
   std::vector<Row> rows_;  // a hash table of all commands, by their address

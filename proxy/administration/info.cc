@@ -1,4 +1,5 @@
-// INFO: what the proxy says of itself and of the cluster, in the fields that Redis' tools read.
+#include "proxy/administration/info.h"
+
 #include <sys/resource.h>
 #include <sys/utsname.h>
 #include <unistd.h>
@@ -7,12 +8,14 @@
 #include <cstdio>
 #include <string>
 
-#include "proxy/commands/local_commands.h"
+#include "proxy/administration/config.h"
 
 namespace annulus::proxy {
 namespace {
 
-bool wanted(std::span<const std::string_view> arguments, std::string_view section) {
+constexpr std::string_view kVersion = "0.2.0";
+
+bool wanted(redis::Arguments arguments, std::string_view section) {
   const bool by_default = section != "commandstats";
   if (arguments.size() == 1) return by_default;
   for (std::string_view argument : arguments.subspan(1)) {
@@ -25,7 +28,7 @@ bool wanted(std::span<const std::string_view> arguments, std::string_view sectio
   return false;
 }
 
-/// Of this process, in which other nodes of an embedded cluster live, too.
+/// This covers the whole process, which may host other nodes of an embedded cluster.
 std::uint64_t resident_bytes() {
   unsigned long long pages = 0;
   std::FILE* const file = std::fopen("/proc/self/statm", "r");
@@ -41,20 +44,15 @@ std::string mebibytes(std::uint64_t bytes) {
   return text;
 }
 
-/// "# Name", then lines of "field:value".
+/// A section is "# Name", followed by lines of "field:value".
 class Text {
  public:
   void section(std::string_view name) {
     if (!text_.empty()) text_ += "\r\n";
-    text_ += "# ";
-    text_ += name;
-    text_ += "\r\n";
+    text_.append("# ").append(name).append("\r\n");
   }
   void field(std::string_view name, std::string_view value) {
-    text_ += name;
-    text_ += ':';
-    text_ += value;
-    text_ += "\r\n";
+    text_.append(name).append(":").append(value).append("\r\n");
   }
   void field(std::string_view name, std::uint64_t value) { field(name, std::to_string(value)); }
   const std::string& text() const { return text_; }
@@ -85,22 +83,22 @@ void describe_memory(const StoreFacts& store, Text& text) {
   text.field("used_memory_rss_human", mebibytes(resident));
 }
 
-void describe_server(const ProxyFacts& facts, const ServerCommands& server, Nanos uptime,
-                     Text& text) {
+void describe_server(const SharedState& shared, Nanos now, Text& text) {
+  const Nanos uptime = now - shared.started_at;
   text.section("Server");
   text.field("redis_version", kRedisVersion);
   text.field("redis_mode", "standalone");
   text.field("annulus_version", kVersion);
-  text.field("annulus_mode", facts.mode);
+  text.field("annulus_mode", shared.is_replicated ? "replicated" : "client-server");
   if (utsname system{}; uname(&system) == 0) {
     text.field("os", std::string(system.sysname) + " " + system.release + " " + system.machine);
   }
   text.field("arch_bits", 8 * sizeof(void*));
   text.field("multiplexing_api", "epoll");
   text.field("process_id", static_cast<std::uint64_t>(getpid()));
-  text.field("run_id", server.run_id());
-  text.field("tcp_port", facts.port);
-  text.field("server_time_usec", std::to_string(server.unix_time_us()));
+  text.field("run_id", shared.server.run_id());
+  text.field("tcp_port", shared.port);
+  text.field("server_time_usec", std::to_string(shared.server.unix_time_us()));
   text.field("uptime_in_seconds", static_cast<std::uint64_t>(uptime / kSecond));
   text.field("uptime_in_days", static_cast<std::uint64_t>(uptime / kSecond / 86'400));
 }
@@ -192,35 +190,36 @@ void describe_keyspace(const StoreFacts& store, std::uint64_t expiring, Text& te
 
 }  // namespace
 
-bool LocalCommands::reports_keys(const CommandInfo& command, Strings arguments) {
+bool reports_keys(const CommandInfo& command, redis::Arguments arguments) {
   return command.id == CommandId::kInfo && wanted(arguments, "keyspace");
 }
 
 /// `INFO stats` alone does not wait for the cluster, and so lacks evicted_scripts.
-bool LocalCommands::reports_scripts(const CommandInfo& command, Strings arguments) {
+bool reports_scripts(const CommandInfo& command, redis::Arguments arguments) {
   return command.id == CommandId::kInfo && wanted(arguments, "memory");
 }
 
-bool LocalCommands::reports_memory(const CommandInfo& command, Strings arguments) {
+bool reports_memory(const CommandInfo& command, redis::Arguments arguments) {
   return (command.id == CommandId::kInfo && wanted(arguments, "memory")) ||
          (command.id == CommandId::kConfigGet && asks_for(arguments, "maxmemory"));
 }
 
-void LocalCommands::info(Strings arguments, Nanos now, const StoreFacts& store,
-                         RespWriter& writer) const {
+void write_info(const SharedState& shared, std::span<const Connection> connections,
+                redis::Arguments arguments, const StoreFacts& store, Nanos now,
+                RespWriter& writer) {
+  const CommandStatistics& statistics = shared.server.statistics();
   Text text;
-  const auto count = [this](ProxyCounter which) { return counters_[which].get(); };
-  if (wanted(arguments, "server")) describe_server(facts_, server_, now - started_, text);
+  if (wanted(arguments, "server")) describe_server(shared, now, text);
   if (wanted(arguments, "clients")) {
     text.section("Clients");
-    text.field("connected_clients", count(ProxyCounter::kConnectionsOpen));
-    text.field("maxclients", facts_.clients_max);
-    const auto blocked = std::ranges::count_if(connections_, &Connection::blocked);
+    text.field("connected_clients", shared.counters[ProxyCounter::kConnectionsOpen].get());
+    text.field("maxclients", shared.options.clients_max);
+    const auto blocked = std::ranges::count_if(connections, &Connection::blocked);
     text.field("blocked_clients", static_cast<std::uint64_t>(blocked));
   }
   if (wanted(arguments, "memory")) describe_memory(store, text);
-  if (wanted(arguments, "persistence")) describe_persistence(server_, text);
-  if (wanted(arguments, "stats")) describe_stats(server_.statistics(), store, now, text);
+  if (wanted(arguments, "persistence")) describe_persistence(shared.server, text);
+  if (wanted(arguments, "stats")) describe_stats(statistics, store, now, text);
   if (wanted(arguments, "replication")) {
     text.section("Replication");
     text.field("role", "master");
@@ -228,21 +227,21 @@ void LocalCommands::info(Strings arguments, Nanos now, const StoreFacts& store,
     text.field("master_repl_offset", 0);
   }
   if (wanted(arguments, "cpu")) describe_cpu(text);
-  if (wanted(arguments, "commandstats")) describe_commands(server_.statistics(), text);
-  if (wanted(arguments, "errorstats")) describe_errors(server_.statistics().errors(), text);
+  if (wanted(arguments, "commandstats")) describe_commands(statistics, text);
+  if (wanted(arguments, "errorstats")) describe_errors(statistics.errors(), text);
   if (wanted(arguments, "cluster")) {
     text.section("Cluster");
     text.field("cluster_enabled", 0);
   }
   if (wanted(arguments, "annulus")) {
     text.section("Annulus");
-    text.field("partitions", facts_.partitions);
+    text.field("partitions", shared.partitions);
     const auto names = dataplane::Counters<ProxyCounter>::names();
     for (std::size_t i = 0; i < names.size(); ++i) {
-      text.field(names[i], counters_.values()[i].get());
+      text.field(names[i], shared.counters.values()[i].get());
     }
   }
-  if (wanted(arguments, "keyspace")) describe_keyspace(store, expiring_, text);
+  if (wanted(arguments, "keyspace")) describe_keyspace(store, shared.expiring_keys, text);
   writer.verbatim(text.text());
 }
 

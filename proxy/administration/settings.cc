@@ -122,8 +122,7 @@ std::string refuse_fixed(std::string_view name, std::string_view value,
   if (present != fixed.end()) {
     return config_set_failure(name, "can't set immutable config; it is '" + present->second + "'");
   }
-  return "ERR Unknown option or number of arguments for CONFIG SET - '" +
-         std::string(name.substr(0, 128)) + "'";
+  return "ERR Unknown option or number of arguments for CONFIG SET - " + in_quotes(name);
 }
 
 }  // namespace

@@ -69,32 +69,36 @@ bool ask_for_fewer_entries(std::vector<std::byte>& body) {
 
 }  // namespace
 
-BlockedCommands::BlockedCommands(statemachine::PartitionedClient& client, std::uint8_t service,
-                                 ClusterTime& time, ConnectionOutlet& outlet, Nanos patience,
-                                 std::uint64_t& budget_bytes)
-    : client_(client),
-      time_(time),
-      outlet_(outlet),
-      patience_(patience),
-      budget_bytes_(budget_bytes),
-      sessions_(client, service, kSessions) {}
+BlockedCommands::BlockedCommands(SharedState& shared, statemachine::PartitionedClient& client,
+                                 ClockSync& clock, ConnectionTable& connections,
+                                 ReplyQueue& replies)
+    : shared_(shared),
+      client_(client),
+      clock_(clock),
+      connections_(connections),
+      replies_(replies) {
+  connections.set_close_observer(*this);
+}
 
 std::string_view BlockedCommands::start(Connection& connection, std::uint32_t place,
-                                        std::vector<std::byte> body, Nanos now) {
+                                        const Request& request, Nanos now) {
+  clock_.tell_time(nullptr, place, connection.index, now);
   // A TLS client can end its stream without closing its side of the TCP connection.
   if (connection.hung_up || connection.ended) {
-    outlet_.disconnect(connection, ProxyCounter::kCloseByClient, false);
+    connections_.close_after_replies(connection, ProxyCounter::kCloseByClient);
     return {};
   }
+  std::vector<std::byte> body(request.body_bytes());
+  request.encode(body);
   const std::uint64_t keys = count_keys(body);
   if (keys > kBlockingKeysMax) return "ERR too many keys: one command may name at most 65535";
   const std::uint64_t bytes = body.size() + keys * kBytesPerBlockedKey;
   const std::uint64_t charged_bytes = bytes - std::min(bytes, kUnchargedBytes);
-  if (charged_bytes > budget_bytes_) {
+  if (charged_bytes > shared_.long_input_budget) {
     return "ERR command is too large: the proxy's memory for long and blocked commands is used "
            "up; wait for fewer keys at a time, or try again later";
   }
-  budget_bytes_ -= charged_bytes;
+  shared_.long_input_budget -= charged_bytes;
   connection.parked = true;
   connection.waiter = ++ticket_last_;
   Waiter& waiter = waiters_[ticket_last_];
@@ -105,7 +109,7 @@ std::string_view BlockedCommands::start(Connection& connection, std::uint32_t pl
   waiter.place = place;
   waiter.muted = connection.muted();
   waiter.arrived_at = now;
-  waiter.ends_at = now + patience_;
+  waiter.ends_at = now + shared_.options.deadline;
   head_of(waiter.body).flags |= kv::redis::kMayBlock;
   join_lines(waiter);
   if (std::ranges::any_of(waiter.lines,
@@ -142,8 +146,6 @@ bool BlockedCommands::is_being_woken(const Line& line) const {
 void BlockedCommands::unblock(Connection& connection, bool with_error) {
   end_early(connection, with_error ? Ending::kUnblockedError : Ending::kTimeout);
 }
-
-void BlockedCommands::abandon(Connection& connection) { end_early(connection, Ending::kHungUp); }
 
 void BlockedCommands::end_early(Connection& connection, Ending ending) {
   Waiter& waiter = waiters_.at(connection.waiter);
@@ -199,7 +201,7 @@ void BlockedCommands::wake(Line& line, Nanos now) {
   for (const Ticket ticket : line.waiters) {
     Waiter& waiter = waiters_.at(ticket);
     if (left-- == 0 || waiter.is_attempting()) break;
-    outlet_.tell_time(*waiter.connection, waiter.place, now);
+    clock_.tell_time(nullptr, waiter.place, waiter.connection->index, now);
     queue(waiter);
   }
 }
@@ -219,10 +221,10 @@ void BlockedCommands::send_queued(Nanos now) {
     if (found == waiters_.end()) continue;
     Waiter& waiter = found->second;
     if (waiter.connection->closing) {  // It was aborted, and is not freed yet.
-      abandon(*waiter.connection);
+      on_closing(*waiter.connection);
       continue;
     }
-    head_of(waiter.body).time = static_cast<std::uint64_t>(time_.now_ms());
+    head_of(waiter.body).time = static_cast<std::uint64_t>(clock_.time().now_ms());
     const statemachine::SubmitOutcome outcome =
         sessions_.submit({waiter.place, waiter.flags, waiter.connection->index,
                           kTagBit | waiter.ticket, waiter.body},
@@ -258,7 +260,8 @@ void BlockedCommands::on_answer(const statemachine::Completion& completion, Nano
   for (const Lines::iterator line : waiter.lines) {
     line->second.successes = std::min(line->second.successes + 1, kWokenTogetherMax);
   }
-  if (!waiter.muted) outlet_.send_answer(*waiter.connection, completion);
+  if (!waiter.muted)
+    replies_.send(*waiter.connection, kv::as_text(completion.reply), completion.status);
   remove(waiter);
 }
 
@@ -295,7 +298,7 @@ void BlockedCommands::set_timer(Waiter& waiter, Nanos at) {
 
 void BlockedCommands::on_timer(Waiter& waiter, Nanos now) {
   if (waiter.state == State::kDeferred) {
-    waiter.ends_at = now + patience_;
+    waiter.ends_at = now + shared_.options.deadline;
     return queue(waiter);
   }
   if (now >= waiter.ends_at) return end_unserved(waiter);
@@ -313,7 +316,7 @@ void BlockedCommands::on_timer(Waiter& waiter, Nanos now) {
 void BlockedCommands::ask_expiry(const Waiter& waiter, Nanos now) {
   const kv::redis::ParsedBody parsed(waiter.body);
   const kv::redis::BodyHead head{.database = parsed.head().database,
-                                 .time = static_cast<std::uint64_t>(time_.now_ms())};
+                                 .time = static_cast<std::uint64_t>(clock_.time().now_ms())};
   std::uint32_t questions_left = kSessions.window;
   for_each_key(parsed.command(), parsed.arguments(), [&](const kv::redis::Key& key) {
     if (questions_left == 0) return;
@@ -351,7 +354,7 @@ void BlockedCommands::end_unserved(Waiter& waiter) {
         "and replicas run, that the proxy reaches them, and that session_memory_mb is not used "
         "up\r\n";
   }
-  if (waiter.ending != Ending::kHungUp && !waiter.muted) outlet_.send(connection, reply);
+  if (waiter.ending != Ending::kHungUp && !waiter.muted) replies_.send(connection, reply);
   remove(waiter);
 }
 
@@ -367,10 +370,10 @@ void BlockedCommands::remove(Waiter& waiter) {
     }
   }
   set_timer(waiter, kNever);
-  budget_bytes_ += waiter.charged_bytes;
+  shared_.long_input_budget += waiter.charged_bytes;
   waiter.connection->waiter = 0;
   waiter.connection->blocked = false;
-  outlet_.resume(*waiter.connection);
+  connections_.resume(*waiter.connection);
   waiters_.erase(Ticket{waiter.ticket});
 }
 

@@ -16,13 +16,13 @@
 #include <utility>
 #include <vector>
 
-#include "proxy/cluster/cluster_time.h"
+#include "proxy/cluster/clock_sync.h"
 #include "proxy/cluster/dedicated_sessions.h"
-#include "proxy/connection/connection_outlet.h"
+#include "proxy/connection/reply_queue.h"
 
 namespace annulus::proxy {
 
-class BlockedCommands {
+class BlockedCommands final : private ConnectionTable::CloseObserver {
  public:
   /// The tags of its attempts have this bit.
   static constexpr std::uint64_t kTagBit = std::uint64_t{1} << 63U;
@@ -30,24 +30,22 @@ class BlockedCommands {
   static constexpr DedicatedSessions::Options kSessions{
       .sessions_max = 16, .window = 8, .reply_bytes = 65'000};
 
-  /// A command whose first attempt cannot be sent within `patience` fails. Commands take their
-  /// memory from `budget_bytes` for as long as they wait, except for a small amount each.
-  BlockedCommands(statemachine::PartitionedClient& client, std::uint8_t service, ClusterTime& time,
-                  ConnectionOutlet& outlet, Nanos patience, std::uint64_t& budget_bytes);
+  /// A command fails if its first attempt cannot be sent within ProxyOptions::deadline. While it
+  /// waits, it takes all but a small part of its memory from SharedState::long_input_budget.
+  BlockedCommands(SharedState& shared, statemachine::PartitionedClient& client, ClockSync& clock,
+                  ConnectionTable& connections, ReplyQueue& replies);
 
   static bool may_block(const CommandInfo& command, redis::Arguments arguments) {
     const auto is_block = [](std::string_view word) { return equals_ignoring_case(word, "block"); };
     return command.has(redis::kBlocking) &&
            (command.group != "stream" || std::ranges::any_of(arguments, is_block));
   }
-  /// Parks a connection that has no other command pending. `body` is a valid Redis body. Returns
+  /// Parks a connection that has no other command pending. `request` has a Redis body. Returns
   /// the error for the client if the command exceeds a limit, and otherwise nothing.
-  std::string_view start(Connection& connection, std::uint32_t place, std::vector<std::byte> body,
+  std::string_view start(Connection& connection, std::uint32_t place, const Request& request,
                          Nanos now);
   /// Ends the wait as a timeout does, or with an error. An attempt in flight may still succeed.
   void unblock(Connection& connection, bool with_error);
-  /// The connection is closing, and gets no further attempt.
-  void abandon(Connection& connection);
   /// The connection is being freed.
   void forget(Connection& connection);
 
@@ -100,6 +98,8 @@ class BlockedCommands {
     bool is_attempting() const { return state == State::kQueued || state == State::kInFlight; }
   };
 
+  /// The connection gets no further attempt.
+  void on_closing(Connection& connection) override { end_early(connection, Ending::kHungUp); }
   void join_lines(Waiter& waiter);
   bool is_being_woken(const Line& line) const;
   void note_change(Lines::iterator line);
@@ -115,12 +115,12 @@ class BlockedCommands {
   void end_unserved(Waiter& waiter);
   void remove(Waiter& waiter);
 
+  SharedState& shared_;
   statemachine::PartitionedClient& client_;
-  ClusterTime& time_;
-  ConnectionOutlet& outlet_;
-  const Nanos patience_;
-  std::uint64_t& budget_bytes_;
-  DedicatedSessions sessions_;
+  ClockSync& clock_;
+  ConnectionTable& connections_;
+  ReplyQueue& replies_;
+  DedicatedSessions sessions_{client_, shared_.options.services.kv, kSessions};
   Ticket ticket_last_ = 0;
   std::unordered_map<Ticket, Waiter> waiters_;
   Lines lines_;

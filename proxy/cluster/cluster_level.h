@@ -17,15 +17,15 @@ constexpr std::string_view kUpgradeNeeded =
 
 class ClusterLevel {
  public:
-  enum class Answer : std::uint8_t { kUnknown, kBelow, kReached };
+  /// The probe has this tag, which no slot and no other command has.
+  static constexpr std::uint64_t kTag = std::uint64_t{16} << 32 | UINT32_MAX;
 
   bool is_reached() const { return is_reached_; }
-  /// After kUnknown a probe is sent, and the caller asks again later.
-  Answer ask(Nanos now) {
-    if (is_reached_) return Answer::kReached;
-    if (now < below_until_) return Answer::kBelow;
-    is_wanted_ = true;
-    return Answer::kUnknown;
+  /// Returns whether the cluster is known to be below the level. If not, a probe is sent, and the
+  /// caller asks again later.
+  bool is_known_below(Nanos now) {
+    is_wanted_ |= now >= below_until_;
+    return now < below_until_;
   }
 
   /// The probe goes to all partitions, and has the first status among theirs that is an error.

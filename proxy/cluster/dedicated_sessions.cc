@@ -34,14 +34,11 @@ statemachine::SubmitOutcome DedicatedSessions::submit(const Command& command, Na
     }
     ++session;
   }
-  if (!is_opening) open_another(now);
+  if (!is_opening && sessions_.size() < options_.sessions_max && now >= open_again_at_) {
+    const auto opened = client_.open_session(options_.window, options_.reply_bytes);
+    if (opened) sessions_.push_back(*opened);
+  }
   return SubmitOutcome::kBusy;
-}
-
-void DedicatedSessions::open_another(Nanos now) {
-  if (sessions_.size() == options_.sessions_max || now < open_again_at_) return;
-  const auto opened = client_.open_session(options_.window, options_.reply_bytes);
-  if (opened) sessions_.push_back(*opened);
 }
 
 }  // namespace annulus::proxy

@@ -1,5 +1,5 @@
-// Sessions for commands that the proxy never gives up, however long the cluster takes. They are
-// apart from the others, where one command's deadline holds up the rest, and are opened on demand.
+// Sessions for commands that have no deadline. They are opened on demand, and kept apart from the
+// SessionPool, where one command that reaches its deadline delays the others.
 #pragma once
 
 #include <cstdint>
@@ -33,8 +33,6 @@ class DedicatedSessions {
   statemachine::SubmitOutcome submit(const Command& command, Nanos now);
 
  private:
-  void open_another(Nanos now);
-
   statemachine::PartitionedClient& client_;
   const std::uint8_t service_;
   const Options options_;

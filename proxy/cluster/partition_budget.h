@@ -1,6 +1,6 @@
 // Keeps a write to several partitions from being refused by some and executed by the others.
-// Partitions cannot ask each other, so the proxy decides for all, from the fullest one's last
-// status. What it admits may use the headroom above the limit, which covers the status's age.
+// Partitions cannot ask each other, so the proxy decides from the last status of the fullest one.
+// An admitted write may use the headroom above the limit, which covers the age of that status.
 #pragma once
 
 #include <cstdint>

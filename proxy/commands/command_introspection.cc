@@ -64,7 +64,7 @@ bool has_movable_keys(const CommandInfo& command) {
          !command.name.starts_with("script") && command.group != "pubsub";
 }
 
-void write_info(const CommandInfo& command, RespWriter& writer) {
+void write_command_info(const CommandInfo& command, RespWriter& writer) {
   writer.array(10);
   writer.bulk(command.name);
   writer.integer(command.arity);
@@ -93,7 +93,7 @@ void write_info(const CommandInfo& command, RespWriter& writer) {
   writer.array(0);  // key specifications
   const auto subcommands = subcommands_of(command);
   writer.array(subcommands.size());
-  for (const CommandInfo* subcommand : subcommands) write_info(*subcommand, writer);
+  for (const CommandInfo* subcommand : subcommands) write_command_info(*subcommand, writer);
 }
 
 void write_docs(const CommandInfo& command, RespWriter& writer) {
@@ -123,12 +123,12 @@ const CommandInfo* find_any(std::string_view name) {
 void write_all_info(RespWriter& writer) {
   writer.array(count_commands());
   for (const CommandInfo* command : all_commands()) {
-    if (!command->is_subcommand()) write_info(*command, writer);
+    if (!command->is_subcommand()) write_command_info(*command, writer);
   }
 }
 
 /// COMMAND LIST [FILTERBY MODULE name | ACLCAT category | PATTERN pattern]
-void write_list(std::span<const std::string_view> options, RespWriter& writer) {
+void write_list(redis::Arguments options, RespWriter& writer) {
   const bool filtered = options.size() == 3 && equals_ignoring_case(options[0], "FILTERBY");
   const bool by_module = filtered && equals_ignoring_case(options[1], "MODULE");
   const bool by_category = filtered && equals_ignoring_case(options[1], "ACLCAT");
@@ -153,7 +153,7 @@ void write_list(std::span<const std::string_view> options, RespWriter& writer) {
 }
 
 /// COMMAND GETKEYS
-void write_keys(std::span<const std::string_view> arguments, RespWriter& writer) {
+void write_keys(redis::Arguments arguments, RespWriter& writer) {
   const CommandInfo* const command = find_command(arguments);
   if (command == nullptr) return writer.error("ERR Invalid command specified");
   if (command->keys.first == 0 && !has_movable_keys(*command)) {
@@ -177,47 +177,39 @@ void write_keys(std::span<const std::string_view> arguments, RespWriter& writer)
 
 /// What may follow a subcommand's name.
 std::string_view operands_of(CommandId id) {
-  switch (id) {
-    case CommandId::kClientSetName:
-      return " <name>";
-    case CommandId::kClientSetInfo:
-      return " (LIB-NAME|LIB-VER) <value>";
-    case CommandId::kClientList:
-      return " [TYPE (NORMAL|MASTER|REPLICA|PUBSUB)|ID <client-id> [...]]";
-    case CommandId::kClientNoEvict:
-    case CommandId::kClientNoTouch:
-      return " (ON|OFF)";
-    case CommandId::kClientReply:
-      return " (ON|OFF|SKIP)";
-    case CommandId::kCommandDocs:
-    case CommandId::kCommandInfo:
-      return " [<command-name> ...]";
-    case CommandId::kCommandGetKeys:
-      return " <full-command>";
-    case CommandId::kCommandList:
-      return " [FILTERBY (MODULE <name>|ACLCAT <category>|PATTERN <pattern>)]";
-    case CommandId::kConfigGet:
-      return " <pattern> [<pattern> ...]";
-    case CommandId::kConfigSet:
-      return " <parameter> <value>";
-    default:
-      return {};
+  constexpr std::pair<CommandId, std::string_view> kOperands[] = {
+      {CommandId::kClientSetName, " <name>"},
+      {CommandId::kClientSetInfo, " (LIB-NAME|LIB-VER) <value>"},
+      {CommandId::kClientList, " [TYPE (NORMAL|MASTER|REPLICA|PUBSUB)|ID <client-id> [...]]"},
+      {CommandId::kClientNoEvict, " (ON|OFF)"},
+      {CommandId::kClientNoTouch, " (ON|OFF)"},
+      {CommandId::kClientReply, " (ON|OFF|SKIP)"},
+      {CommandId::kCommandDocs, " [<command-name> ...]"},
+      {CommandId::kCommandInfo, " [<command-name> ...]"},
+      {CommandId::kCommandGetKeys, " <full-command>"},
+      {CommandId::kCommandList, " [FILTERBY (MODULE <name>|ACLCAT <category>|PATTERN <pattern>)]"},
+      {CommandId::kConfigGet, " <pattern> [<pattern> ...]"},
+      {CommandId::kConfigSet, " <parameter> <value>"},
+  };
+  for (const auto& [known, operands] : kOperands) {
+    if (known == id) return operands;
   }
+  return {};
 }
 
-std::string upper(std::string_view text) {
+}  // namespace
+
+std::string upper_case(std::string_view text) {
   std::string result(text);
   for (char& c : result) c = c >= 'a' && c <= 'z' ? static_cast<char>(c - 32) : c;
   return result;
 }
 
-}  // namespace
-
 void command_help(std::string_view container, RespWriter& writer) {
-  std::vector<std::string> lines = {upper(container) +
+  std::vector<std::string> lines = {upper_case(container) +
                                     " <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"};
   for (const CommandInfo* command : subcommands_of(*find_command(container))) {
-    lines.push_back(upper(command->name.substr(container.size() + 1)) +
+    lines.push_back(upper_case(command->name.substr(container.size() + 1)) +
                     std::string(command->keys.first == 2 ? " <key>" : operands_of(command->id)));
     lines.push_back("    " + std::string(command->summary));
   }
@@ -225,7 +217,7 @@ void command_help(std::string_view container, RespWriter& writer) {
   for (const std::string& line : lines) writer.simple(line);
 }
 
-void command_introspection(const CommandInfo& command, std::span<const std::string_view> arguments,
+void command_introspection(const CommandInfo& command, redis::Arguments arguments,
                            RespWriter& writer) {
   const auto named = arguments.subspan(std::min<std::size_t>(arguments.size(), 2));
   switch (command.id) {
@@ -240,7 +232,7 @@ void command_introspection(const CommandInfo& command, std::span<const std::stri
       writer.array(named.size());
       for (std::string_view name : named) {
         const CommandInfo* found = find_any(name);
-        found == nullptr ? writer.null() : write_info(*found, writer);
+        found == nullptr ? writer.null() : write_command_info(*found, writer);
       }
       return;
     case CommandId::kCommandDocs: {

@@ -2,7 +2,8 @@
 // of the proxy's own commands are in proxy_rows.cc beside it, and their ids in command_id.h.
 #pragma once
 
-#include <cstdint>
+#include <string>
+#include <string_view>
 
 #include "statemachine/services/kv/redis/command_id.h"
 #include "statemachine/services/kv/redis/command_table.h"
@@ -21,6 +22,11 @@ using redis::find_subcommand;
 /// Whether a command, which is no container, becomes a command of the cluster.
 inline bool is_replicated(const CommandInfo& command) {
   return command.id == CommandId::kNone || command.has(redis::kOrdered);
+}
+
+/// Returns an argument as error replies show it.
+inline std::string in_quotes(std::string_view argument) {
+  return "'" + std::string(argument.substr(0, 128)) + "'";
 }
 
 }  // namespace annulus::proxy

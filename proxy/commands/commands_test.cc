@@ -282,18 +282,15 @@ TEST(Reply, StatusesBecomeRedisReplies) {
 
 TEST(Wait, CountsTheAcceptorsOfAMajorityButOne) {
   ChunkPool pool(64);
-  const dataplane::Counters<ProxyCounter> counters;
-  LocalCommands local({}, counters);
-  ProxyFacts facts;
-  facts.mode = "replicated";
-  local.set_facts(facts);
+  SharedState shared{};
+  LocalCommands local(shared, {});
   Connection connection;
   const std::vector<std::string_view> words = {"WAIT", "2", "0"};
   const char* const wanted[] = {":0\r\n", ":0\r\n", ":1\r\n", ":1\r\n", ":2\r\n", ":2\r\n"};
   for (std::uint32_t acceptors = 0; acceptors < std::size(wanted); ++acceptors) {
     ByteChain chain;
     RespWriter writer(chain, pool, false);
-    local.set_acceptors(acceptors);
+    shared.acceptors = acceptors;
     local.execute(*find_command("wait"), words, connection, 0, writer);
     EXPECT_EQ(text_of(chain), wanted[acceptors]) << acceptors;
   }

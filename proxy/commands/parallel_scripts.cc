@@ -14,8 +14,7 @@ constexpr std::size_t kKnownTextBytesMax = 8U << 20U;
 
 }  // namespace
 
-ParallelScripts::Arguments ParallelScripts::rewrite(
-    const statemachine::kv::redis::CommandInfo& command, Arguments arguments) {
+redis::Arguments ParallelScripts::rewrite(const CommandInfo& command, redis::Arguments arguments) {
   const std::string_view name = command.name;
   if (name == "script|flush" || text_bytes_ > kKnownTextBytesMax) {
     by_digest_.clear();

@@ -9,17 +9,15 @@
 #include <string_view>
 #include <vector>
 
-#include "statemachine/services/kv/redis/command.h"
+#include "proxy/commands/command_table.h"
 
 namespace annulus::proxy {
 
 class ParallelScripts {
  public:
-  using Arguments = statemachine::kv::redis::Arguments;
-
   /// Takes a command of the group "scripting". Returns the arguments to send, which are valid until
   /// the next call.
-  Arguments rewrite(const statemachine::kv::redis::CommandInfo& command, Arguments arguments);
+  redis::Arguments rewrite(const CommandInfo& command, redis::Arguments arguments);
 
  private:
   struct Known {

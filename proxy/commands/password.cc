@@ -14,28 +14,14 @@
 #include <optional>
 #include <string_view>
 
+#include "dataplane/udp/udp_socket.h"
+
 namespace annulus::proxy {
 namespace {
 
 constexpr std::size_t kPasswordBytesMax = 512;
 /// Enough for the longest password in UTF-16, with a byte order mark and many line endings.
 constexpr std::size_t kSavedBytesMax = 4'096;
-
-/// The first bytes of a file whose permissions were found to be right.
-Result<std::string> read_private(const std::string& path, int descriptor) {
-  struct stat what {};
-  if (fstat(descriptor, &what) != 0 || !S_ISREG(what.st_mode)) {
-    return Error{path + ": is not a regular file; name one whose only line is the password"};
-  }
-  if ((what.st_mode & S_IRWXO) != 0) {
-    return Error{path + ": holds a password, but every user of this machine can access it; run: " +
-                 "chmod o= '" + path + "'"};
-  }
-  std::array<char, kSavedBytesMax + 1> bytes;
-  const ssize_t got = read(descriptor, bytes.data(), bytes.size());
-  if (got < 0) return Error{path + ": cannot be read (" + std::strerror(errno) + ")"};
-  return std::string(bytes.data(), static_cast<std::size_t>(got));
-}
 
 /// `text` begins with a byte order mark, which is removed. Fails if it is not valid UTF-16.
 std::optional<std::string> utf8_of_utf16(std::string text) {
@@ -104,16 +90,24 @@ Result<std::string> password_of_environment() {
 }
 
 Result<std::string> password_of_file(const std::string& path) {
-  // Not to wait for whoever writes into a pipe.
-  const int descriptor = open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK);
-  if (descriptor < 0) {
+  // O_NONBLOCK keeps this from waiting for the writer of a pipe.
+  const dataplane::Descriptor file(open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK));
+  if (file.get() < 0) {
     return Error{path + ": the password cannot be read (" + std::strerror(errno) +
                  "); the file must exist, and belong to the user that runs the proxy"};
   }
-  Result<std::string> read = read_private(path, descriptor);
-  close(descriptor);
-  if (!read) return read;
-  return parse_password(std::move(read).value(), path);
+  struct stat what {};
+  if (fstat(file.get(), &what) != 0 || !S_ISREG(what.st_mode)) {
+    return Error{path + ": is not a regular file; name one whose only line is the password"};
+  }
+  if ((what.st_mode & S_IRWXO) != 0) {
+    return Error{path + ": holds a password, but every user of this machine can access it; run: " +
+                 "chmod o= '" + path + "'"};
+  }
+  std::array<char, kSavedBytesMax + 1> bytes;
+  const ssize_t got = read(file.get(), bytes.data(), bytes.size());
+  if (got < 0) return Error{path + ": cannot be read (" + std::strerror(errno) + ")"};
+  return parse_password({bytes.data(), static_cast<std::size_t>(got)}, path);
 }
 
 Result<std::string> read_password(const std::string& path) {

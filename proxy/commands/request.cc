@@ -5,6 +5,9 @@
 #include <cstring>
 #include <random>
 
+#include "proxy/administration/settings.h"
+#include "statemachine/services/kv/redis/lua/budgets.h"
+
 namespace annulus::proxy {
 namespace {
 
@@ -47,7 +50,7 @@ Request::Request(ServiceIds services, ClusterTime& time) : services_(services), 
   native_.set_seed(entropy());
 }
 
-inline void Request::begin(const CommandInfo& command, Strings arguments) {
+inline void Request::begin(const CommandInfo& command, redis::Arguments arguments) {
   unsupported_ = false;
   level_use_ = redis::LevelUse::kNone;
   service_ = services_.kv;
@@ -63,7 +66,7 @@ std::string_view Request::finish_kv(std::string_view error) {
   return {};
 }
 
-std::string_view Request::prepare_watch(Strings arguments) {
+std::string_view Request::prepare_watch(redis::Arguments arguments) {
   begin(*find_command("watch"), arguments);
   const std::string_view error =
       finish_kv(native_.finish_items(KvOp::kWatchKeys, {}, arguments.subspan(1)));
@@ -93,7 +96,7 @@ void Request::prepare_script_usage() {
   shape_ = ReplyShape::kScriptUsage;
 }
 
-void Request::prepare_redis(const CommandInfo& command, Strings arguments) {
+void Request::prepare_redis(const CommandInfo& command, redis::Arguments arguments) {
   level_use_ = redis::LevelUse::kRequires;
   redis_.seed = redis_.seed + 1;
   redis_.time = static_cast<std::uint64_t>(time_.now_ms());
@@ -102,7 +105,7 @@ void Request::prepare_redis(const CommandInfo& command, Strings arguments) {
   body_bytes_ = static_cast<std::uint32_t>(redis::body_bytes(arguments));
 }
 
-std::string_view Request::prepare(const CommandInfo& command, Strings arguments) {
+std::string_view Request::prepare(const CommandInfo& command, redis::Arguments arguments) {
   begin(command, arguments);
   if (command.translate != nullptr && (command.execute == nullptr || !at_redis_level_)) [[likely]] {
     if (command.execute != nullptr) level_use_ = redis::LevelUse::kDepends;
@@ -112,7 +115,7 @@ std::string_view Request::prepare(const CommandInfo& command, Strings arguments)
   }
   if (command.id != CommandId::kNone) return prepare_own(command, arguments);
   if (command.group == "scripting") {
-    const Strings sent = scripts_.rewrite(command, arguments);
+    const redis::Arguments sent = scripts_.rewrite(command, arguments);
     begin(*redis::find_command(sent), sent);
   }
   prepare_redis(native_.command(), native_.arguments());
@@ -120,7 +123,7 @@ std::string_view Request::prepare(const CommandInfo& command, Strings arguments)
 }
 
 /// For the commands with redis::kOrdered, and a CONFIG SET for the cluster.
-std::string_view Request::prepare_own(const CommandInfo& command, Strings arguments) {
+std::string_view Request::prepare_own(const CommandInfo& command, redis::Arguments arguments) {
   if (configures_script_budget(command, arguments)) return prepare_script_budget(arguments);
   if (command.id == CommandId::kConfigSet) return prepare_config_set(arguments);
   return prepare_btree(command.id, arguments);
@@ -150,7 +153,7 @@ PublishLoad Request::redis_publish_load() const {
   return is_script ? PublishLoad{.bytes = body_bytes_, .scripts = 1} : PublishLoad{};
 }
 
-std::string_view Request::prepare_btree(CommandId id, Strings arguments) {
+std::string_view Request::prepare_btree(CommandId id, redis::Arguments arguments) {
   namespace btree = statemachine::btree;
   if (services_.btree == 0) {
     unsupported_ = true;
@@ -233,6 +236,57 @@ void Request::encode(std::span<std::byte> body) const {
   } else {
     statemachine::btree::encode(btree_, body);
   }
+}
+
+bool configures_script_budget(const CommandInfo& command, redis::Arguments arguments) {
+  return ((command.id == CommandId::kConfigGet && arguments.size() == 3) ||
+          (command.id == CommandId::kConfigSet && arguments.size() == 4)) &&
+         (equals_ignoring_case(arguments[2], redis::lua::kInstructionsParameter) ||
+          equals_ignoring_case(arguments[2], redis::lua::kMemoryParameter));
+}
+
+std::string_view Request::prepare_script_budget(redis::Arguments arguments) {
+  std::int64_t value = 0;
+  const bool has_number = arguments.size() == 4 && parse_memory_value(arguments[3], value);
+  budget_value_ = has_number ? std::to_string(value) : "";  // The replicas refuse an empty one.
+  budget_arguments_ = {"script", "budget", arguments[2], budget_value_};
+  const redis::Arguments sent(budget_arguments_.data(), arguments.size());
+  begin(*redis::find_command(sent), sent);
+  prepare_redis(native_.command(), sent);
+  return {};
+}
+
+/// `arguments` have one parameter and its value; see Dispatcher::set_cluster_parameter().
+std::string_view Request::prepare_config_set(redis::Arguments arguments) {
+  const std::string_view name = arguments[2];
+  if (equals_ignoring_case(name, "cluster-time")) {
+    if (!equals_ignoring_case(arguments[3], "now")) {
+      return "ERR cluster-time can only be set to 'now', which is the time on this proxy's machine";
+    }
+    native_.request = {.op = statemachine::kv::KvOp::kSetOffset,
+                       .first = time_.offset_to_machine()};
+    finish_kv();
+    shape_ = ReplyShape::kOffset;
+    return {};
+  }
+  const bool btree = equals_ignoring_case(name, "btree-maxmemory") && services_.btree != 0;
+  if (!btree && !equals_ignoring_case(name, "maxmemory")) {
+    return native_.error("ERR Unknown option or number of arguments for CONFIG SET - '" +
+                         std::string(name.substr(0, 48)) + "'");
+  }
+  std::int64_t bytes = 0;
+  if (!parse_memory_value(arguments[3], bytes)) {
+    return "ERR CONFIG SET failed (possibly related to argument 'maxmemory') - argument must be a "
+           "memory value";
+  }
+  service_ = statemachine::kSystemService;
+  limit_ = {.action = statemachine::LimitAction::kRequest,
+            .service = btree ? services_.btree : services_.kv,
+            .bytes = static_cast<std::uint64_t>(bytes)};
+  flags_ = 0;
+  shape_ = ReplyShape::kLimit;
+  body_bytes_ = sizeof(limit_);
+  return {};
 }
 
 }  // namespace annulus::proxy

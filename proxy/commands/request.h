@@ -5,14 +5,12 @@
 #include <algorithm>
 #include <array>
 #include <cstdint>
-#include <memory>
 #include <span>
 #include <string_view>
 
 #include "proxy/cluster/cluster_time.h"
 #include "proxy/commands/command_table.h"
 #include "proxy/commands/parallel_scripts.h"
-#include "proxy/pubsub/publish_load.h"
 #include "proxy/resp/resp_parser.h"
 #include "statemachine/btree/btree_codec.h"
 #include "statemachine/kv/kv_codec.h"
@@ -45,6 +43,12 @@ enum class ReplyShape : std::uint8_t {
   kScriptUsage,  // nothing; the INFO that follows reports the ScriptUsage
 };
 
+/// What a command or a transaction may add to the log of a pub/sub hub; see PublishThrottle.
+struct PublishLoad {
+  std::uint32_t bytes = 0;    // of the commands that may publish; 0 if there is none
+  std::uint32_t scripts = 0;  // among them, which may publish more than their own size
+};
+
 /// Replies are taken to hold no longer values until one is seen.
 constexpr std::uint32_t kOrdinaryValueBytes = 48 * 1024;
 
@@ -62,7 +66,7 @@ class Request final : private redis::SenderClock {
 
   /// Reads the arguments (the command's name first; their number fits its arity). Empty on success,
   /// otherwise the error for the client, valid until the next call.
-  std::string_view prepare(const CommandInfo& command, std::span<const std::string_view> arguments);
+  std::string_view prepare(const CommandInfo& command, redis::Arguments arguments);
 
   /// The following commands are of a client that speaks this protocol.
   void set_resp3(bool resp3) { redis_.flags = resp3 ? statemachine::kv::redis::kResp3 : 0; }
@@ -88,7 +92,7 @@ class Request final : private redis::SenderClock {
   /// Asks for the ScriptUsage, for INFO. See script_usage.h for where it may be sent.
   void prepare_script_usage();
   /// Asks for what WATCH has to keep (KvOp::kWatchKeys). As prepare().
-  std::string_view prepare_watch(std::span<const std::string_view> arguments);
+  std::string_view prepare_watch(redis::Arguments arguments);
   /// Why the last prepare() failed: what Redis would have executed has no counterpart here. False:
   /// Redis answers an error, too.
   bool unsupported() const { return unsupported_ || native_.is_beyond_limits(); }
@@ -111,18 +115,16 @@ class Request final : private redis::SenderClock {
   void encode(std::span<std::byte> body) const;
 
  private:
-  using Strings = std::span<const std::string_view>;
-
   std::int64_t now_ms() override { return time_.now_ms(); }
   std::int64_t offset_ms() override { return time_.offset_ms(); }
   bool is_wrong() override { return time_.cluster_is_wrong(); }
 
-  void begin(const CommandInfo& command, Strings arguments);
-  void prepare_redis(const CommandInfo& command, Strings arguments);
-  std::string_view prepare_own(const CommandInfo& command, Strings arguments);
-  std::string_view prepare_config_set(Strings arguments);
-  std::string_view prepare_script_budget(Strings arguments);
-  std::string_view prepare_btree(CommandId id, Strings arguments);
+  void begin(const CommandInfo& command, redis::Arguments arguments);
+  void prepare_redis(const CommandInfo& command, redis::Arguments arguments);
+  std::string_view prepare_own(const CommandInfo& command, redis::Arguments arguments);
+  std::string_view prepare_config_set(redis::Arguments arguments);
+  std::string_view prepare_script_budget(redis::Arguments arguments);
+  std::string_view prepare_btree(CommandId id, redis::Arguments arguments);
   std::string_view finish_kv(std::string_view error = {});
   PublishLoad redis_publish_load() const;
   void add_btree_clear();

@@ -1,6 +1,6 @@
-// The proxy as a member of the cluster's pub/sub hubs (redis/pubsub_protocol.h). It tells them the
-// proxy's subscriptions, renews its lease, and reads their logs when a hint says so. It is a member
-// only while there are subscriptions. Whatever goes wrong ends the membership.
+// The proxy's client of the cluster's pub/sub hubs (redis/pubsub/pubsub_protocol.h). It reports the
+// proxy's subscriptions, renews its lease, and reads a hub's log when a hint says so. It is a
+// member of the hubs only while there are subscriptions. Any failure ends the membership.
 #pragma once
 
 #include <cstdint>

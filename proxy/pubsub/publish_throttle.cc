@@ -23,14 +23,15 @@ constexpr std::uint64_t kWindowBytesMin = 16'384;
 
 }  // namespace
 
-PublishThrottle::PublishThrottle(statemachine::PartitionedClient& client, ClusterTime& time,
-                                 const Options& options)
-    : client_(client),
-      time_(time),
-      options_(options),
+PublishThrottle::PublishThrottle(const SharedState& shared,
+                                 const statemachine::PartitionedClient& client, ClusterTime& time,
+                                 SessionPool& sessions, std::size_t slots)
+    : time_(time),
+      sessions_(sessions),
+      deadline_(shared.options.deadline),
       window_bytes_(kWindowBytesMin),
-      charges_(options.slots) {
-  for (const HubAddress& address : find_hubs(client, options.service)) {
+      charges_(slots) {
+  for (const HubAddress& address : find_hubs(client, shared.options.services.kv)) {
     hubs_.push_back({.address = address});
   }
 }
@@ -49,7 +50,7 @@ PublishThrottle::Hub& PublishThrottle::hub_at(std::uint32_t place) {
 bool PublishThrottle::is_open(const Hub& hub, Nanos now) const {
   const std::uint64_t bytes = hub.backlog_bytes + hub.submitted_bytes - hub.included_bytes;
   return bytes < window_bytes_ * (hub.has_members ? 1 : kWindowsWithoutMembers) ||
-         hub.unanswered_since <= now - options_.patience;
+         hub.unanswered_since <= now - deadline_;
 }
 
 bool PublishThrottle::admit(Connection& connection, std::uint32_t place, Nanos now) {
@@ -92,32 +93,22 @@ bool PublishThrottle::wants_backlog(const Hub& hub) const {
                                                        window_bytes_ / kQuestionsPerWindow);
 }
 
-void PublishThrottle::poll(std::span<const statemachine::SessionHandle> sessions, Nanos now) {
+void PublishThrottle::poll(Nanos now) {
   for (Hub& hub : hubs_) {
-    if (wants_backlog(hub) && now >= hub.ask_again_at) ask(hub, sessions, now);
+    if (wants_backlog(hub) && now >= hub.ask_again_at) ask(hub, now);
   }
 }
 
-void PublishThrottle::ask(Hub& hub, std::span<const statemachine::SessionHandle> sessions,
-                          Nanos now) {
+void PublishThrottle::ask(Hub& hub, Nanos now) {
   hub.unanswered_since = std::min(hub.unanswered_since, now);
   hub.ask_again_at = now + kQuestionInterval;
   const std::vector<std::byte> question = hub_command_body(
       redis::kHubReadCommand, {.key_class = hub.address.key_class, .member = redis::kNoHubMember},
       time_.now_ms());
   const std::uint64_t tag = kTagBit | static_cast<std::uint64_t>(&hub - hubs_.data());
-  for (const statemachine::SessionHandle session : sessions) {
-    std::span<std::byte> body;
-    const auto outcome =
-        client_.submit(hub.address.place, session, options_.service, statemachine::kReadOnly,
-                       static_cast<std::uint32_t>(question.size()), tag, now, body,
-                       options_.patience, options_.stream);
-    if (outcome != statemachine::SubmitOutcome::kAccepted) continue;
-    std::ranges::copy(question, body.begin());
-    hub.is_asking = true;
-    hub.asked_bytes = hub.completed_bytes;
-    return;
-  }
+  hub.is_asking =
+      sessions_.submit_own(hub.address.place, statemachine::kReadOnly, question, tag, now);
+  if (hub.is_asking) hub.asked_bytes = hub.completed_bytes;
 }
 
 void PublishThrottle::on_answer(const statemachine::Completion& completion, Nanos now) {

@@ -6,13 +6,11 @@
 
 #include <cstdint>
 #include <deque>
-#include <span>
 #include <vector>
 
 #include "proxy/cluster/cluster_time.h"
-#include "proxy/connection/connection.h"
+#include "proxy/cluster/session_pool.h"
 #include "proxy/pubsub/hub_commands.h"
-#include "proxy/pubsub/publish_load.h"
 
 namespace annulus::proxy {
 
@@ -21,16 +19,8 @@ class PublishThrottle {
   /// The tags of its own commands have this bit.
   static constexpr std::uint64_t kTagBit = std::uint64_t{1} << 61U;
 
-  struct Options {
-    std::uint8_t service = 0;
-    std::uint32_t stream = 0;  // of the client, for its own commands
-    std::size_t slots = 0;     // of the proxy
-    /// A hub that has not answered for this long delays nobody, so that commands fail in time.
-    Nanos patience = 0;
-  };
-
-  PublishThrottle(statemachine::PartitionedClient& client, ClusterTime& time,
-                  const Options& options);
+  PublishThrottle(const SharedState& shared, const statemachine::PartitionedClient& client,
+                  ClusterTime& time, SessionPool& sessions, std::size_t slots);
 
   void set_store_limit(std::uint64_t bytes);
 
@@ -47,7 +37,7 @@ class PublishThrottle {
   Connection* release(Nanos now);
 
   /// Asks the hubs for their backlogs, where that is due.
-  void poll(std::span<const statemachine::SessionHandle> sessions, Nanos now);
+  void poll(Nanos now);
   void on_answer(const statemachine::Completion& completion, Nanos now);
   Nanos deadline(Nanos now) const;
 
@@ -78,12 +68,13 @@ class PublishThrottle {
   Hub& hub_at(std::uint32_t place);
   bool is_open(const Hub& hub, Nanos now) const;
   bool wants_backlog(const Hub& hub) const;
-  void ask(Hub& hub, std::span<const statemachine::SessionHandle> sessions, Nanos now);
+  void ask(Hub& hub, Nanos now);
   void settle(std::uint32_t slot);
 
-  statemachine::PartitionedClient& client_;
   ClusterTime& time_;
-  const Options options_;
+  SessionPool& sessions_;
+  /// A hub that has not answered for this long delays nobody, so that commands fail in time.
+  const Nanos deadline_;
   std::uint64_t window_bytes_ = 0;
   std::vector<Hub> hubs_;
   std::vector<Charge> charges_;  // by slot

@@ -26,9 +26,13 @@ bool is_sending(const Connection& connection) {
 
 }  // namespace
 
-Subscribers::Subscribers(statemachine::PartitionedClient& client, std::uint8_t service,
-                         std::uint32_t stream, ClusterTime& time, ConnectionOutlet& outlet)
-    : outlet_(outlet), member_(client, service, stream, time, *this) {}
+Subscribers::Subscribers(const SharedState& shared, statemachine::PartitionedClient& client,
+                         ClusterTime& time, ConnectionTable& connections, const ReplyMemory& memory,
+                         ReplyQueue& replies)
+    : connections_(connections),
+      memory_(memory),
+      replies_(replies),
+      hub_client_(client, shared.options.services.kv, shared.options.clients_max, time, *this) {}
 
 std::string Subscribers::subscribe(Connection& connection, ChannelKind kind,
                                    std::span<const std::string_view> names, Nanos now) {
@@ -92,13 +96,13 @@ void Subscribers::begin(Change change, Nanos now) {
   Connection& connection = *change.connection;
   if (change.names.empty()) {
     if (!connection.subscribes()) clients_.erase(&connection);
-    return outlet_.send(connection, change.replies);
+    return replies_.send(connection, change.replies);
   }
   std::vector<HubClient::Count> counts;
   for (const std::string& name : change.names) {
     counts.push_back({change.kind, name, channels_[index_of(change.kind)].at(name).clients});
   }
-  const HubClient::Ticket ticket = member_.change(counts, change.adds, now);
+  const HubClient::Ticket ticket = hub_client_.change(counts, change.adds, now);
   connection.parked = true;
   clients_.at(&connection).change = ticket;
   changes_.emplace(ticket, std::move(change));
@@ -117,8 +121,8 @@ void Subscribers::on_confirmed_below(HubClient::Ticket ticket) {
     }
     clients_.at(&connection).change = 0;
     if (!connection.subscribes()) clients_.erase(&connection);
-    outlet_.send(connection, change.replies);
-    outlet_.resume(connection);
+    replies_.send(connection, change.replies);
+    connections_.resume(connection);
   }
 }
 
@@ -137,7 +141,7 @@ void Subscribers::forget(Connection& connection) {
     for (const std::string& name : change.names) {
       if (!change.adds) stop_receiving(connection, change.kind, name);
     }
-    outlet_.resume(connection);
+    connections_.resume(connection);
   }
   for (std::size_t i = 0; i < channels_.size(); ++i) {
     for (const std::string& name : client->second.names[i]) {
@@ -159,13 +163,13 @@ void Subscribers::poll(Nanos now) {
       const bool is_gone = channel == channels_[index_of(kind)].end();
       counts.push_back({kind, name, is_gone ? 0 : channel->second.clients});
     }
-    member_.change(counts, false, now);
+    hub_client_.change(counts, false, now);
     lowered_.clear();
   }
   std::erase_if(sending_, [](const auto& entry) {
     return !is_sending(*entry.first) || entry.first->bytes_sent >= entry.second;
   });
-  member_.poll(!clients_.empty(), sending_.empty(), now);
+  hub_client_.poll(!clients_.empty(), sending_.empty(), now);
 }
 
 /// Calls `visit` with the subscribers of each name that matches, and with the name of a pattern.
@@ -193,7 +197,7 @@ void Subscribers::on_message(ChannelKind kind, std::string_view channel, std::st
 void Subscribers::on_missed(ChannelKind kind, std::string_view channel) {
   for_each_match(kind, channel, [this](const Channel& subscribed, const std::string*) {
     for (Connection* const connection : subscribed.receivers) {
-      outlet_.disconnect(*connection, ProxyCounter::kCloseSubscriptionLost, false);
+      connections_.close_after_replies(*connection, ProxyCounter::kCloseSubscriptionLost);
     }
   });
 }
@@ -205,12 +209,12 @@ void Subscribers::deliver(const Channel& channel, std::initializer_list<std::str
   for (const std::string_view word : words) writer.bulk(word);
   for (Connection* const connection : channel.receivers) {
     if (connection->closing) continue;
-    if (outlet_.is_too_slow(*connection, message_.size())) {
-      outlet_.disconnect(*connection, ProxyCounter::kCloseSlowSubscriber, true);
+    if (memory_.is_too_slow(*connection, message_.size())) {
+      connections_.abort(*connection, ProxyCounter::kCloseSlowSubscriber);
       continue;
     }
     message_[0] = connection->resp3 ? '>' : '*';  // The protocols differ in nothing else.
-    outlet_.send(*connection, message_);
+    replies_.send(*connection, message_);
     if (is_sending(*connection)) {
       sending_[connection] = connection->bytes_sent + connection->out.bytes();
     }
@@ -221,16 +225,16 @@ void Subscribers::on_refused(HubClient::Ticket ticket) {
   const auto change = changes_.find(ticket);
   if (change == changes_.end()) return;
   Connection& connection = *change->second.connection;
-  outlet_.send(connection,
-               "-OOM the store has no room for the subscription, even above its limit\r\n");
-  outlet_.disconnect(connection, ProxyCounter::kCloseSubscriptionLost, false);
+  replies_.send(connection,
+                "-OOM the store has no room for the subscription, even above its limit\r\n");
+  connections_.close_after_replies(connection, ProxyCounter::kCloseSubscriptionLost);
   forget(connection);
 }
 
 void Subscribers::on_lost() {
   while (!clients_.empty()) {
     Connection& connection = *clients_.begin()->first;
-    outlet_.disconnect(connection, ProxyCounter::kCloseSubscriptionLost, false);
+    connections_.close_after_replies(connection, ProxyCounter::kCloseSubscriptionLost);
     forget(connection);
   }
   lowered_.clear();

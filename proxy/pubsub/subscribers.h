@@ -13,7 +13,8 @@
 #include <string_view>
 #include <vector>
 
-#include "proxy/connection/connection_outlet.h"
+#include "proxy/connection/reply_memory.h"
+#include "proxy/connection/reply_queue.h"
 #include "proxy/pubsub/hub_client.h"
 
 namespace annulus::proxy {
@@ -23,8 +24,8 @@ class Subscribers final : private HubClient::Sink {
   /// The clients of one proxy may have this many subscriptions in total.
   static constexpr std::size_t kSubscriptionsMax = 1'000'000;
 
-  Subscribers(statemachine::PartitionedClient& client, std::uint8_t service, std::uint32_t stream,
-              ClusterTime& time, ConnectionOutlet& outlet);
+  Subscribers(const SharedState& shared, statemachine::PartitionedClient& client, ClusterTime& time,
+              ConnectionTable& connections, const ReplyMemory& memory, ReplyQueue& replies);
 
   // These two need a connection without pending commands, which they may park.
   /// Returns the error for the client, or nothing.
@@ -36,9 +37,9 @@ class Subscribers final : private HubClient::Sink {
   /// Ends all subscriptions of a connection at once, without a reply.
   void forget(Connection& connection);
 
-  HubClient& member() { return member_; }
+  HubClient& hub_client() { return hub_client_; }
   void poll(Nanos now);
-  Nanos deadline(Nanos now) const { return lowered_.empty() ? member_.deadline(now) : now; }
+  Nanos deadline(Nanos now) const { return lowered_.empty() ? hub_client_.deadline(now) : now; }
 
  private:
   template <typename Value>
@@ -74,8 +75,10 @@ class Subscribers final : private HubClient::Sink {
   void on_refused(HubClient::Ticket ticket) override;
   void on_lost() override;
 
-  ConnectionOutlet& outlet_;
-  HubClient member_;
+  ConnectionTable& connections_;
+  const ReplyMemory& memory_;
+  ReplyQueue& replies_;
+  HubClient hub_client_;
   ByKind<std::map<std::string, Channel, std::less<>>> channels_;
   std::map<Connection*, Client> clients_;
   std::map<HubClient::Ticket, Change> changes_;

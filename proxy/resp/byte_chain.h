@@ -52,6 +52,7 @@ class ChunkPool {
   bool trim();
   std::uint32_t available() const { return available_; }
   std::uint32_t count() const { return count_; }
+  std::uint64_t total_bytes() const { return std::uint64_t{count_} * Chunk::kBytes; }
 
  private:
   Chunk* memory_;

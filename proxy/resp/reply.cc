@@ -1,16 +1,11 @@
 #include "proxy/resp/reply.h"
 
-#include <charconv>
 #include <string>
 
 namespace annulus::proxy {
 namespace {
 
 using statemachine::CommandStatus;
-
-std::string_view text_of(std::span<const std::byte> bytes) {
-  return {reinterpret_cast<const char*>(bytes.data()), bytes.size()};
-}
 
 /// Keys and values in turn; pairs of them in RESP3, as ZRANGE ... WITHSCORES answers.
 void render_range(std::span<const std::byte> reply, RespWriter& writer) {
@@ -20,10 +15,8 @@ void render_range(std::span<const std::byte> reply, RespWriter& writer) {
   statemachine::btree::Bytes value;
   while (range.next(key, value)) {
     if (writer.resp3()) writer.array(2);
-    char digits[20];
-    const char* end = std::to_chars(digits, digits + sizeof(digits), key).ptr;
-    writer.bulk({digits, static_cast<std::size_t>(end - digits)});
-    writer.bulk(text_of(value));
+    writer.bulk(redis::NumberText(key).view());
+    writer.bulk(statemachine::kv::as_text(value));
   }
 }
 
@@ -42,7 +35,7 @@ void render_ok(ReplyShape shape, std::span<const std::byte> reply, RespWriter& w
     case ReplyShape::kBtreeRange:
       return render_range(reply, writer);
     case ReplyShape::kResp:
-      return writer.encoded(text_of(reply));
+      return writer.encoded(statemachine::kv::as_text(reply));
     default:
       CHECK(false);  // transaction.h renders the others
   }
@@ -79,7 +72,7 @@ std::string_view error_text(CommandStatus status) {
       return "OOM command not allowed when used memory > 'maxmemory'. Delete keys, or raise the "
              "limit: memory_mb in [[services]], or CONFIG SET maxmemory";
     case CommandStatus::kWrongType:
-      return "WRONGTYPE Operation against a key holding the wrong kind of value";
+      return redis::kWrongTypeError;
     case CommandStatus::kOutcomeUnknown:
       return "ERR outcome unknown: no reply before the deadline; the command may or may not have "
              "been executed";

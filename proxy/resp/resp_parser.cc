@@ -48,20 +48,8 @@ int hex_value(char c) {
 }
 
 char escaped(char c) {
-  switch (c) {
-    case 'n':
-      return '\n';
-    case 'r':
-      return '\r';
-    case 't':
-      return '\t';
-    case 'b':
-      return '\b';
-    case 'a':
-      return '\a';
-    default:
-      return c;
-  }
+  const std::size_t at = std::string_view("nrtba").find(c);
+  return at == std::string_view::npos ? c : "\n\r\t\b\a"[at];
 }
 
 /// Reads one double-quoted piece that starts after its opening quote; false when unbalanced.
@@ -104,14 +92,8 @@ bool read_single_quoted(std::string_view line, std::size_t& at, char*& out) {
 /// One word of an inline command, quotes resolved, into `out`; false when quotes do not balance.
 bool read_word(std::string_view line, std::size_t& at, char*& out) {
   while (at < line.size() && !ends_word(line[at])) {
-    if (line[at] == '"') {
-      if (!read_double_quoted(line, ++at, out)) return false;
-      return true;
-    }
-    if (line[at] == '\'') {
-      if (!read_single_quoted(line, ++at, out)) return false;
-      return true;
-    }
+    if (line[at] == '"') return read_double_quoted(line, ++at, out);
+    if (line[at] == '\'') return read_single_quoted(line, ++at, out);
     *out++ = line[at++];
   }
   return true;
@@ -134,7 +116,7 @@ ParseOutcome RespParser::incomplete(std::size_t position, std::size_t needed) {
 ParseOutcome RespParser::next(std::string_view input, Arguments& arguments, std::size_t& consumed) {
   consumed = 0;
   needed_ = 0;
-  arguments.clear();
+  arguments.items_.clear();
   if (skipping_) return skip(input, std::exchange(walked_, 0), consumed);
   if (input.empty()) return incomplete(0, 1);
   if (input[0] != '*') return inline_command(input, arguments, consumed);
@@ -262,18 +244,15 @@ ParseOutcome RespParser::skip(std::string_view input, std::size_t from, std::siz
 ParseOutcome RespParser::inline_command(std::string_view input, Arguments& arguments,
                                         std::size_t& consumed) {
   const std::size_t newline = input.find('\n');
-  if (newline == std::string_view::npos) {
-    if (input.size() > kLineBytesMax) return broken("Protocol error: too big inline request");
-    return incomplete(0, input.size() + 1);
-  }
-  if (newline > kLineBytesMax) return broken("Protocol error: too big inline request");
+  if (std::min(newline, input.size()) > kLineBytesMax)
+    return broken("Protocol error: too big inline request");
+  if (newline == std::string_view::npos) return incomplete(0, input.size() + 1);
   std::size_t length = newline;
   if (length > 0 && input[length - 1] == '\r') --length;
   std::string_view line = input.substr(0, length);
   line = line.substr(0, line.find('\0'));
   char* out = arguments.unquoted_.data();
   std::size_t at = 0;
-  bool too_many = false;
   for (;;) {
     while (at < line.size() && is_space(line[at])) ++at;
     if (at == line.size()) break;
@@ -281,10 +260,10 @@ ParseOutcome RespParser::inline_command(std::string_view input, Arguments& argum
     if (!read_word(line, at, out)) {
       return broken("Protocol error: unbalanced quotes in request");
     }
-    if (!arguments.add({word, static_cast<std::size_t>(out - word)})) too_many = true;
+    arguments.items_.emplace_back(word, out);
   }
   consumed = newline + 1;
-  return too_many ? ParseOutcome::kTooLarge : ParseOutcome::kCommand;
+  return ParseOutcome::kCommand;
 }
 
 }  // namespace annulus::proxy

@@ -8,7 +8,6 @@
 #include <array>
 #include <cstddef>
 #include <cstdint>
-#include <memory>
 #include <span>
 #include <string_view>
 #include <vector>
@@ -26,6 +25,7 @@ constexpr std::uint32_t kCommandBytesMax = 32u << 20;
 constexpr std::uint32_t kArgumentsMax = 1u << 20;
 /// A line (inline command, count or length) without an end after this many bytes is an error.
 constexpr std::uint32_t kLineBytesMax = 65'536;
+static_assert(kLineBytesMax < kArgumentsMax, "an inline command cannot have too many arguments");
 /// Input that a caller must be able to hold for one connection: whatever next() leaves unconsumed
 /// is shorter.
 constexpr std::uint32_t kInputBytesMax = kCommandBytesMax + kLineBytesMax + 64;
@@ -37,12 +37,6 @@ class Arguments {
   std::uint32_t size() const { return static_cast<std::uint32_t>(items_.size()); }
   std::string_view operator[](std::uint32_t i) const { return items_[i]; }
   std::span<const std::string_view> all() const { return items_; }
-  void clear() { items_.clear(); }
-  bool add(std::string_view argument) {
-    if (items_.size() == kArgumentsMax) return false;
-    items_.push_back(argument);
-    return true;
-  }
   /// Clears them, and gives back the memory that very many have taken.
   void shrink() {
     items_ = std::vector<std::string_view>();

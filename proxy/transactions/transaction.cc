@@ -61,35 +61,20 @@ class Cursor {
   std::string_view rest_;
 };
 
-/// Of a request that is an atomic command itself.
-std::uint16_t compound_parts(std::span<const std::byte> body) {
-  AtomicHead head{};
-  std::memcpy(&head, body.data(), sizeof(head));
-  return static_cast<std::uint16_t>(head.count);
-}
-
-/// The next reply of the atomic command's answer; false when there is none.
-bool next_reply(std::span<const std::byte>& rest, CommandStatus& status,
-                std::span<const std::byte>& reply) {
-  statemachine::ReplyEntry entry;
-  if (rest.size() < sizeof(entry)) return false;
-  std::memcpy(&entry, rest.data(), sizeof(entry));
-  rest = rest.subspan(sizeof(entry));
-  if (rest.size() < entry.bytes) return false;
-  status = static_cast<CommandStatus>(entry.status);
-  reply = rest.first(entry.bytes);
-  rest = rest.subspan(std::min<std::size_t>(rest.size(), statemachine::padded(entry.bytes)));
-  return true;
-}
-
-/// The next `count` replies as one: the status of the first that went wrong, the last one's bytes.
+/// Takes the next `count` replies as one, with the status of the first that failed and the bytes of
+/// the last. Returns false if there are fewer.
 bool next_replies(std::span<const std::byte>& rest, std::uint32_t count, CommandStatus& status,
                   std::span<const std::byte>& reply) {
   status = CommandStatus::kOk;
   for (std::uint32_t i = 0; i < count; ++i) {
-    CommandStatus one{};
-    if (!next_reply(rest, one, reply)) return false;
-    if (status == CommandStatus::kOk) status = one;
+    ReplyEntry entry;
+    if (rest.size() < sizeof(entry)) return false;
+    std::memcpy(&entry, rest.data(), sizeof(entry));
+    rest = rest.subspan(sizeof(entry));
+    if (rest.size() < entry.bytes) return false;
+    if (status == CommandStatus::kOk) status = static_cast<CommandStatus>(entry.status);
+    reply = rest.first(entry.bytes);
+    rest = rest.subspan(std::min<std::size_t>(rest.size(), statemachine::padded(entry.bytes)));
   }
   return true;
 }
@@ -124,7 +109,8 @@ bool Transaction::add(ChunkPool& pool, const Request& request, std::span<std::by
   request.encode(scratch.first(bytes));
   Note note{};
   note.shape = static_cast<std::uint8_t>(request.shape());
-  note.replies = compound ? compound_parts(scratch) : std::uint16_t{1};
+  note.replies = static_cast<std::uint16_t>(
+      compound ? reinterpret_cast<const AtomicHead*>(scratch.data())->count.get() : 1);
   const ReplyShape shape = request.shape();
   const bool number = shape == native_shape(redis::NativeShape::kInteger) ||
                       shape == native_shape(redis::NativeShape::kIncrement);

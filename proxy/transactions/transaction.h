@@ -13,6 +13,8 @@
 
 namespace annulus::proxy {
 
+constexpr std::string_view kNotInTransaction = "ERR Command not allowed inside a transaction";
+
 class Transaction {
  public:
   bool open() const { return open_; }
@@ -26,6 +28,7 @@ class Transaction {
   std::uint32_t count() const { return count_; }
   bool any_replicated() const { return replicated_ > 0; }
   bool any_local() const { return locals_ > 0; }
+  static std::uint8_t service() { return statemachine::kSystemService; }
   /// For the atomic command's header: a transaction of nothing but reads is a read.
   std::uint8_t flags() const { return writes_ ? 0 : statemachine::kReadOnly; }
 

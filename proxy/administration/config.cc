@@ -1,0 +1,67 @@
+#include "proxy/administration/config.h"
+
+#include <fnmatch.h>
+
+#include <algorithm>
+#include <vector>
+
+#include "proxy/connection/reply_memory.h"
+
+namespace annulus::proxy {
+namespace {
+
+std::vector<Settings::Parameter> fixed_parameters(const SharedState& shared,
+                                                  const StoreFacts& store) {
+  return {
+      {"appendonly", "no"},
+      {"bind", shared.options.address},
+      // Only a subscriber is closed merely for the size of its unread output.
+      {"client-output-buffer-limit",
+       "normal 0 0 0 slave 0 0 0 pubsub " + std::to_string(kSubscriberOutputBytesMax) + " 0 0"},
+      {"client-query-buffer-limit", std::to_string(kCommandBytesMax)},
+      {"databases", std::to_string(statemachine::kv::kDatabases)},
+      {"maxclients", std::to_string(shared.options.clients_max)},
+      {"maxmemory", store.status ? std::to_string(store.status->limit_bytes.get()) : ""},
+      {"maxmemory-clients",
+       std::to_string(std::uint64_t{shared.options.output_chunks} * Chunk::kBytes)},
+      {"maxmemory-policy", "noeviction"},
+      {"min-replicas-to-write", "0"},
+      {"notify-keyspace-events", ""},
+      {"port", std::to_string(shared.port)},
+      {"proto-max-bulk-len", std::to_string(statemachine::kv::kValueBytesMax)},
+      {"requirepass", shared.options.password},
+      {"save", ""},
+      {"tcp-keepalive", "60"},
+      {"timeout", "0"},
+  };
+}
+
+}  // namespace
+
+bool asks_for(redis::Arguments arguments, const char* parameter) {
+  return std::ranges::any_of(arguments.subspan(2), [parameter](std::string_view pattern) {
+    return fnmatch(std::string(pattern).c_str(), parameter, FNM_CASEFOLD) == 0;
+  });
+}
+
+void config_get(const SharedState& shared, redis::Arguments arguments, const StoreFacts& store,
+                RespWriter& writer) {
+  std::vector<Settings::Parameter> parameters = fixed_parameters(shared, store);
+  shared.server.settings().list(parameters);
+  std::vector<const Settings::Parameter*> matches;
+  for (const auto& parameter : parameters) {
+    if (parameter.first == "maxmemory" && !store.status) continue;
+    if (asks_for(arguments, parameter.first.data())) matches.push_back(&parameter);
+  }
+  writer.map(matches.size());
+  for (const auto* match : matches) {
+    writer.bulk(match->first);
+    writer.bulk(match->second);
+  }
+}
+
+Settings::Change plan_config_set(const SharedState& shared, redis::Arguments arguments) {
+  return shared.server.settings().plan(arguments, fixed_parameters(shared, {}));
+}
+
+}  // namespace annulus::proxy

@@ -1,0 +1,14 @@
+// CONFIG GET and CONFIG SET, over the proxy's Settings and the fixed parameters that describe it.
+#pragma once
+
+#include "proxy/administration/info.h"
+
+namespace annulus::proxy {
+
+/// Returns whether one of the patterns of a CONFIG GET matches `parameter`.
+bool asks_for(redis::Arguments arguments, const char* parameter);
+void config_get(const SharedState& shared, redis::Arguments arguments, const StoreFacts& store,
+                RespWriter& writer);
+Settings::Change plan_config_set(const SharedState& shared, redis::Arguments arguments);
+
+}  // namespace annulus::proxy

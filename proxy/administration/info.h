@@ -1,0 +1,32 @@
+// INFO: what the proxy says of itself and of the cluster, in the fields that Redis' tools read.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <span>
+#include <string_view>
+
+#include "proxy/shared_state.h"
+
+namespace annulus::proxy {
+
+/// The Redis release whose replies and error texts the proxy gives.
+constexpr std::string_view kRedisVersion = "7.0.15";
+
+/// What the cluster has said about the key-value store for one command, if it has answered.
+struct StoreFacts {
+  std::optional<std::uint64_t> keys;  // below redis::kRedisLevel, in place of `databases`
+  std::optional<statemachine::kv::KvDatabaseCounts> databases;
+  std::optional<statemachine::kv::KvStatus> status;
+  std::optional<redis::lua::ScriptUsage> scripts;
+};
+
+// These say which of the StoreFacts a command's reply has.
+bool reports_keys(const CommandInfo& command, redis::Arguments arguments);
+bool reports_scripts(const CommandInfo& command, redis::Arguments arguments);
+bool reports_memory(const CommandInfo& command, redis::Arguments arguments);
+
+void write_info(const SharedState& shared, std::span<const Connection> connections,
+                redis::Arguments arguments, const StoreFacts& store, Nanos now, RespWriter& writer);
+
+}  // namespace annulus::proxy

@@ -1,0 +1,69 @@
+// Keys expire by the time that proxies tell the cluster, in the order of commands. This class does
+// so before a command that may see it, so an idle cluster stays idle. It asks for the store's
+// status at start, while commands come, and while its clock is skewed. Before that it reads the
+// clock of one key class, which a loading replica answers long before the status.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <vector>
+
+#include "proxy/cluster/cluster_time.h"
+#include "proxy/cluster/session_pool.h"
+
+namespace annulus::proxy {
+
+class ClockSync {
+ public:
+  ClockSync(SharedState& shared, statemachine::PartitionedClient& client, SessionPool& sessions)
+      : shared_(shared), client_(client), sessions_(sessions) {}
+
+  ClusterTime& time() { return time_; }
+  /// Commands of the store wait until this is true.
+  bool is_settled() const {
+    return (time_.known() && !repair_undecided_ && !repairing_) || shared_.options.services.kv == 0;
+  }
+  /// A command of this thread gives a key an expiry time.
+  void note_expiry(Nanos now) { expiry_set_at_ = now; }
+  /// Tells the time if that is due. It goes in the session and the stream of the command that it is
+  /// for, which must not overtake it. If `session` is null, any session will do.
+  void tell_time(const statemachine::SessionHandle* session, std::uint32_t place,
+                 std::uint32_t stream, Nanos now);
+
+  /// Sets the cluster's calendar time to this machine's, if the last status has called for that.
+  void repair_if_wanted(Nanos now);
+  /// Publishes the clock's skew, and asks for the store's status if that is due or `needs_status`.
+  void poll(bool needs_status, Nanos now);
+  /// Returns the store's status if this is the answer to a request for it.
+  std::optional<statemachine::kv::KvStatus> on_answer(const statemachine::Completion& completion,
+                                                      Nanos now);
+  Nanos status_asked_at() const { return status_asked_at_; }
+
+ private:
+  static constexpr Nanos kLongAgo = -3'600 * kSecond;
+
+  bool send_time(const statemachine::SessionHandle* session, std::uint32_t place,
+                 std::uint32_t stream, Nanos now);
+  bool submit(const statemachine::kv::KvRequest& request, std::uint64_t tag, Nanos now);
+
+  SharedState& shared_;
+  statemachine::PartitionedClient& client_;
+  SessionPool& sessions_;
+  ClusterTime time_;
+  /// The last entry is for all partitions together.
+  std::vector<Nanos> told_at_ = std::vector<Nanos>(client_.lanes().size(), kLongAgo);
+  Nanos expiry_set_at_ = kLongAgo;
+  Nanos status_asked_at_ = kLongAgo;
+  Nanos skew_checked_at_ = kLongAgo;
+  Nanos repaired_at_ = kLongAgo;
+  bool may_have_expiry_ = true;  // It is false only if the last status has said so.
+  bool status_wanted_ = false;
+  bool status_pending_ = false;  // or a reading of the clock
+  bool status_known_ = false;
+  bool replicas_read_clock_ = true;  // Those of earlier releases do not know KvOp::kReadClock.
+  bool repair_undecided_ = false;
+  bool repair_wanted_ = false;
+  bool repairing_ = false;
+};
+
+}  // namespace annulus::proxy

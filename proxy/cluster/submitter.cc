@@ -1,0 +1,202 @@
+#include "proxy/cluster/submitter.h"
+
+#include <array>
+#include <string>
+
+#include "proxy/resp/reply.h"
+
+namespace annulus::proxy {
+
+Submitter::Submitter(SharedState& shared, statemachine::PartitionedClient& client,
+                     SessionPool& sessions, ClockSync& clock, ReplyMemory& memory,
+                     ReplyQueue& replies, PublishThrottle& publishers,
+                     std::uint32_t whole_bytes_max)
+    : shared_(shared),
+      client_(client),
+      sessions_(sessions),
+      clock_(clock),
+      memory_(memory),
+      replies_(replies),
+      publishers_(publishers),
+      whole_bytes_max_(whole_bytes_max) {}
+
+template <typename Command>
+std::uint32_t Submitter::place_of(const Command& command) {
+  if (client_.map() == nullptr) return 0;
+  placed_.resize(command.body_bytes());
+  command.encode(placed_);
+  return client_.map()->place(command.service(), placed_);
+}
+template std::uint32_t Submitter::place_of(const Request&);
+
+/// `command` is a Request or a Transaction.
+template <typename Command>
+Submitter::Outcome Submitter::submit(Connection& connection, const Command& command,
+                                     std::uint8_t flags, ReplyShape shape, Nanos now) {
+  const std::uint32_t place = place_of(command);
+  if (place == statemachine::PartitionMap::kNowhere) return Outcome::kUnroutable;
+  const std::uint8_t service = command.service();
+  if (service == shared_.options.services.kv || service == statemachine::kSystemService) {
+    // A read that may be stale does not wait until the time is told.
+    const bool stale = flags == statemachine::kStaleRead;
+    if (!stale && !clock_.is_settled()) return wait_or_time_out(connection, false);
+    clock_.tell_time(connection.pending != 0 ? &connection.session : nullptr, place,
+                     stale ? shared_.options.clients_max : connection.index, now);
+  }
+  const bool in_pieces = is_long(command.body_bytes());
+  const bool several = place == statemachine::PartitionMap::kSeveral;
+  connection.wants_long = in_pieces;
+  // A long command uses another session than the pending ones. Commands for several partitions and
+  // commands for one could also overtake each other.
+  if (connection.pending != 0 && (in_pieces || several != connection.several)) {
+    connection.settling = true;
+    return Outcome::kWait;
+  }
+  const PublishLoad load = command.publish_load();
+  if (load.bytes != 0 && !publishers_.admit(connection, place, now)) {
+    shared_.counters[ProxyCounter::kPausedPublishers].add();
+    return Outcome::kWait;
+  }
+  if (several) {
+    const PartitionBudget::Verdict verdict = budget_.judge(service, placed_, now);
+    if (verdict == PartitionBudget::Verdict::kRefuse) return Outcome::kNoSpace;
+    if (verdict == PartitionBudget::Verdict::kWait) return wait_or_time_out(connection, in_pieces);
+  }
+  std::span<std::byte> body;
+  const Outcome outcome =
+      submit_to_session(connection, place, service, flags, command.body_bytes(), now, body);
+  if (outcome != Outcome::kSent) return outcome;
+  if (load.bytes != 0) publishers_.on_submitted(replies_.free_slot(), place, load);
+  replies_.add_slot(connection, shape,
+                    ReplyMemory::reply_units(connection, command.reply_bytes_likely()));
+  shared_.counters[ProxyCounter::kCommandsReplicated].add();
+  connection.several = several;
+  connection.refuse_next = false;
+  // The next commands, in other sessions, would overtake the pieces.
+  if (in_pieces) connection.settling = true;
+  command.encode(body);
+  if (several) budget_.grant_headroom(body);
+  return outcome;
+}
+
+inline Submitter::Outcome Submitter::submit_to_session(Connection& connection, std::uint32_t place,
+                                                       std::uint8_t service, std::uint8_t flags,
+                                                       std::uint32_t bytes, Nanos now,
+                                                       std::span<std::byte>& body) {
+  using statemachine::SubmitOutcome;
+  const std::uint32_t slot = replies_.free_slot();
+  if (slot == kNone) return Outcome::kWait;
+  SessionPool::Group& group = sessions_.group(connection.wants_long);
+  const bool has_session = connection.pending != 0;
+  for (std::size_t left = has_session ? 1 : group.handles.size(); left > 0; --left) {
+    if (!has_session) connection.session = group.current();
+    const SubmitOutcome outcome =
+        client_.submit(place, connection.session, service, flags, bytes, slot, now, body,
+                       shared_.options.deadline, connection.index);
+    if (outcome == SubmitOutcome::kAccepted) return Outcome::kSent;
+    if (outcome == SubmitOutcome::kTooLarge) return Outcome::kTooLarge;
+    if (has_session || outcome == SubmitOutcome::kBusy) break;
+    group.advance();
+  }
+  return wait_or_time_out(connection, connection.wants_long);
+}
+
+/// Only one connection waits for its whole deadline. The others then fail at once, until the
+/// cluster answers something.
+Submitter::Outcome Submitter::wait_or_time_out(Connection& connection, bool is_long) {
+  connection.wants_long = is_long;
+  if (!connection.refuse_next && !sessions_.is_cluster_silent()) return Outcome::kWait;
+  connection.refuse_next = false;
+  if (!is_long) sessions_.set_cluster_silent(true);
+  shared_.counters[ProxyCounter::kNotAcceptedInTime].add();
+  return Outcome::kTimedOut;
+}
+
+bool Submitter::submit_request(Connection& connection, Nanos now) {
+  const bool stale = connection.stale_reads && request_.flags() == statemachine::kReadOnly;
+  const Outcome outcome =
+      submit(connection, request_, stale ? statemachine::kStaleRead : request_.flags(),
+             request_.shape(), now);
+  if (outcome == Outcome::kSent) {
+    memory_.note_value(request_.long_value_bytes());
+  } else if (outcome != Outcome::kWait) {
+    refuse(connection, outcome, request_.body_bytes());
+  }
+  return outcome != Outcome::kWait;
+}
+
+Submitter::Outcome Submitter::submit_transaction(Connection& connection, Transaction& transaction,
+                                                 ReplyShape shape, Nanos now) {
+  const Outcome outcome = submit(connection, transaction, transaction.flags(), shape, now);
+  if (outcome == Outcome::kSent) replies_.last_slot(connection).bytes = transaction.take_notes();
+  return outcome;
+}
+
+void Submitter::refuse(Connection& connection, Outcome outcome, std::uint32_t body_bytes) {
+  if (outcome == Outcome::kUnroutable) return replies_.answer_error(connection, kCrossSlot);
+  if (outcome == Outcome::kNoSpace) {
+    return replies_.answer_error(connection, error_text(statemachine::CommandStatus::kNoSpace));
+  }
+  replies_.answer_error(
+      connection, outcome == Outcome::kTooLarge
+                      ? "ERR command is too large: " + std::to_string(body_bytes) +
+                            " bytes for the cluster, at most " +
+                            std::to_string(statemachine::kBodyBytesMax) +
+                            "; name fewer keys at a time"
+                      : "ERR not executed: the cluster did not take the command in time; see that "
+                        "a coordinator and replicas run and that the proxy reaches them");
+}
+
+/// A parked connection has no slots, so its earlier commands have to be answered first.
+Gate Submitter::prepare_to_park(Connection& connection, Nanos now) {
+  connection.settling = connection.pending != 0;
+  if (connection.settling) return Gate::kWait;
+  const Gate level = pass_level(connection, redis::LevelUse::kRequires, now);
+  if (level != Gate::kOpen) return level;
+  if (clock_.is_settled()) {
+    connection.refuse_next = false;
+    shared_.counters[ProxyCounter::kCommandsReplicated].add();
+    return Gate::kOpen;
+  }
+  if (wait_or_time_out(connection, false) == Outcome::kWait) return Gate::kWait;
+  refuse(connection, Outcome::kTimedOut, 0);
+  return Gate::kRefused;
+}
+
+/// An error makes the open transaction fail, because its client counts on all or nothing.
+Gate Submitter::ask_level(Connection& connection, redis::LevelUse use, Nanos now) {
+  if (shared_.options.services.kv != 0 && !level_.is_known_below(now)) {
+    if (wait_or_time_out(connection, false) == Outcome::kWait) return Gate::kWait;
+    // INFO answers without a cluster, too.
+    if (connection.last_command->id == CommandId::kInfo) return Gate::kOpen;
+    refuse(connection, Outcome::kTimedOut, 0);
+    if (connection.transaction.open()) connection.transaction.fail();
+    return Gate::kRefused;
+  }
+  if (use != redis::LevelUse::kRequires) return Gate::kOpen;
+  replies_.reject(connection, kUpgradeNeeded);
+  return Gate::kRefused;
+}
+
+/// Partitions that do not hold the key check the level first, and their kOtherPartition is left out
+/// of the answer.
+void Submitter::probe_level(Nanos now) {
+  if (!level_.wants_probe()) return;
+  constexpr std::array<std::string_view, 2> kProbe = {"TYPE", kProbeKey};
+  placed_.resize(redis::body_bytes(kProbe));
+  redis::encode({}, kProbe, placed_);
+  if (sessions_.submit_own(statemachine::PartitionMap::kSeveral, statemachine::kReadOnly, placed_,
+                           ClusterLevel::kTag, now)) {
+    level_.on_probe_sent();
+  }
+}
+
+void Submitter::on_level_answer(statemachine::CommandStatus status, Nanos now) {
+  level_.on_probe_answered(status, now);
+  if (level_.is_reached()) request_.on_redis_level();
+  if (level_.is_reached() || status == statemachine::CommandStatus::kMalformed) {
+    sessions_.set_cluster_silent(false);
+  }
+}
+
+}  // namespace annulus::proxy

@@ -1,0 +1,88 @@
+// Sends the commands of one thread's connections to the cluster, and decides when they must wait:
+// for the clock, the feature level, earlier commands, memory or a session. A connection's pending
+// commands all use one session, which keeps their order.
+#pragma once
+
+#include <cstdint>
+#include <span>
+#include <vector>
+
+#include "proxy/cluster/clock_sync.h"
+#include "proxy/cluster/cluster_level.h"
+#include "proxy/cluster/partition_budget.h"
+#include "proxy/connection/reply_memory.h"
+#include "proxy/connection/reply_queue.h"
+#include "proxy/pubsub/publish_throttle.h"
+
+namespace annulus::proxy {
+
+enum class Gate : std::uint8_t {
+  kOpen,     // The command goes on.
+  kWait,     // The connection must wait, and the command is looked at again.
+  kRefused,  // The command was answered with an error.
+};
+
+class Submitter {
+ public:
+  enum class Outcome : std::uint8_t { kSent, kWait, kUnroutable, kNoSpace, kTooLarge, kTimedOut };
+
+  /// A body of more than `whole_bytes_max` goes to the cluster in pieces.
+  Submitter(SharedState& shared, statemachine::PartitionedClient& client, SessionPool& sessions,
+            ClockSync& clock, ReplyMemory& memory, ReplyQueue& replies, PublishThrottle& publishers,
+            std::uint32_t whole_bytes_max);
+
+  /// The caller prepares each command in this.
+  Request& request() { return request_; }
+  bool is_long(std::uint32_t body_bytes) const { return body_bytes > whole_bytes_max_; }
+  /// Returns the request's place among the partitions.
+  std::uint32_t request_place() { return place_of(request_); }
+
+  /// Sends the request, or answers it with an error. Returns false if the connection must wait.
+  bool submit_request(Connection& connection, Nanos now);
+  /// After kSent, the connection's last slot has the transaction's notes. It answers nothing.
+  Outcome submit_transaction(Connection& connection, Transaction& transaction, ReplyShape shape,
+                             Nanos now);
+  /// Answers a command of `body_bytes` with the reason why it was not sent.
+  void refuse(Connection& connection, Outcome outcome, std::uint32_t body_bytes);
+
+  Gate pass_level(Connection& connection, redis::LevelUse use, Nanos now) {
+    return use == redis::LevelUse::kNone || level_.is_reached() ? Gate::kOpen
+                                                                : ask_level(connection, use, now);
+  }
+  /// Admits a command that parks its connection, and that another part then sends.
+  Gate prepare_to_park(Connection& connection, Nanos now);
+
+  void probe_level(Nanos now);
+  void on_level_answer(statemachine::CommandStatus status, Nanos now);
+  PartitionBudget& partition_budget() { return budget_; }
+  void trim_memory() {
+    if (placed_.capacity() > InputBuffer::kBlockBytes) placed_ = std::vector<std::byte>();
+  }
+
+ private:
+  template <typename Command>
+  std::uint32_t place_of(const Command& command);
+  template <typename Command>
+  Outcome submit(Connection& connection, const Command& command, std::uint8_t flags,
+                 ReplyShape shape, Nanos now);
+  Outcome submit_to_session(Connection& connection, std::uint32_t place, std::uint8_t service,
+                            std::uint8_t flags, std::uint32_t bytes, Nanos now,
+                            std::span<std::byte>& body);
+  Outcome wait_or_time_out(Connection& connection, bool is_long);
+  Gate ask_level(Connection& connection, redis::LevelUse use, Nanos now);
+
+  SharedState& shared_;
+  statemachine::PartitionedClient& client_;
+  SessionPool& sessions_;
+  ClockSync& clock_;
+  ReplyMemory& memory_;
+  ReplyQueue& replies_;
+  PublishThrottle& publishers_;
+  const std::uint32_t whole_bytes_max_;
+  ClusterLevel level_;
+  PartitionBudget budget_{shared_.options.services.kv};
+  Request request_{shared_.options.services, clock_.time()};
+  std::vector<std::byte> placed_;  // the body whose place was found last
+};
+
+}  // namespace annulus::proxy

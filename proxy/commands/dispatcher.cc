@@ -1,0 +1,338 @@
+#include "proxy/commands/dispatcher.h"
+
+#include <algorithm>
+#include <array>
+#include <string>
+#include <utility>
+
+#include "proxy/administration/client_commands.h"
+#include "proxy/administration/config.h"
+#include "proxy/resp/reply.h"
+#include "statemachine/services/kv/redis/streams/stream_reads.h"
+
+namespace annulus::proxy {
+namespace {
+
+constexpr std::uint32_t kCommandsPerRun = 256;
+static_assert(kArgumentBytesMax == 16'842'752 && kCommandBytesMax == 33'554'432 &&
+              kArgumentsMax == 1'048'576);
+constexpr std::string_view kCommandTooLarge =
+    "ERR command is too large: an argument has at most 16842752 bytes, a command 33554432 bytes "
+    "and 1048576 arguments, and less while the proxy is short of memory; keep a long value in "
+    "several keys, and name fewer keys at a time";
+
+/// Redis shows an argument as a C string.
+std::string shown(std::string_view argument, std::size_t bytes_max = 128) {
+  return std::string(argument.substr(0, std::min(argument.find('\0'), bytes_max)));
+}
+
+std::string unknown_command_error(redis::Arguments arguments) {
+  std::string list;
+  for (std::size_t i = 1; i < arguments.size() && list.size() < 128; ++i) {
+    list += "'" + shown(arguments[i], 128 - list.size()) + "' ";
+  }
+  return "ERR unknown command '" + shown(arguments[0]) + "', with args beginning with: " + list;
+}
+
+}  // namespace
+
+Dispatcher::Dispatcher(SharedState& shared, ConnectionTable& connections, ReplyMemory& memory,
+                       ReplyQueue& replies, ClockSync& clock, Submitter& submitter,
+                       BlockedCommands& blocked, Subscribers& subscribers)
+    : shared_(shared),
+      connections_(connections),
+      memory_(memory),
+      replies_(replies),
+      clock_(clock),
+      submitter_(submitter),
+      blocked_(blocked),
+      subscribers_(subscribers) {}
+
+Progress Dispatcher::run(Connection& connection, std::string_view& input, Nanos now) {
+  for (std::uint32_t commands = 0;; ++commands) {
+    if (connection.closing) return Progress::kClosing;
+    if (commands == kCommandsPerRun) return Progress::kYielded;
+    if (connection.parked || (connection.settling && connection.pending > 0))
+      return Progress::kPaused;
+    connection.settling = false;
+    if (!memory_.admits_command(connection)) return Progress::kPaused;
+    // Whatever the command turns out to be, it needs a place in the order of replies.
+    if (connection.pending > 0 && replies_.free_slot() == kNone) {
+      connection.wants_long = false;
+      return Progress::kWaiting;
+    }
+    std::size_t used = 0;
+    switch (connection.parser.next(input, arguments_, used)) {
+      case ParseOutcome::kIncomplete:
+        input.remove_prefix(used);
+        return Progress::kStarved;
+      case ParseOutcome::kBroken:
+        replies_.answer_error(connection, "ERR " + std::string(connection.parser.error()));
+        connections_.close_after_replies(connection, ProxyCounter::kCloseProtocolError);
+        break;
+      case ParseOutcome::kTooLarge:
+        shared_.counters[ProxyCounter::kOversizedSkipped].add();
+        replies_.reject(connection, kCommandTooLarge);
+        break;
+      case ParseOutcome::kCommand:
+        if (arguments_.size() > 0 && !check_and_execute(connection, now)) {
+          return connection.settling || connection.parked ? Progress::kPaused : Progress::kWaiting;
+        }
+        break;
+    }
+    input.remove_prefix(used);
+    connection.reply_skip = std::exchange(connection.reply_skip_next, false);
+  }
+}
+
+/// Returns null after it has refused an unknown command.
+const CommandInfo* Dispatcher::look_up(Connection& connection) {
+  const std::string_view name = arguments_[0];
+  const CommandInfo* const command = find_command(name);
+  if (command == nullptr || command->has(redis::kInternal)) {
+    // Any web page can make a browser post to this port, with commands as the lines of the body.
+    if (equals_ignoring_case(name, "POST") || equals_ignoring_case(name, "Host:")) {
+      connections_.abort(connection, ProxyCounter::kCloseHttp);
+    } else {
+      replies_.reject(connection, unknown_command_error(arguments_.all()));
+    }
+    return nullptr;
+  }
+  if (!command->is_container() || arguments_.size() == 1) return command;
+  const CommandInfo* const subcommand = find_subcommand(*command, arguments_[1]);
+  if (subcommand == nullptr) {
+    replies_.reject(connection, "ERR unknown subcommand '" + shown(arguments_[1]) + "'. Try " +
+                                    upper_case(command->name) + " HELP.");
+  }
+  return subcommand;
+}
+
+void Dispatcher::reject_arity(Connection& connection, const CommandInfo& command) {
+  const std::string error =
+      "wrong number of arguments for '" + std::string(command.name) + "' command";
+  if (command.id != CommandId::kExec) return replies_.reject(connection, "ERR " + error);
+  connection.discard_transaction(memory_.chunks());  // EXEC ends it, whatever is wrong.
+  replies_.answer_error(connection, "EXECABORT Transaction discarded because of: " + error);
+}
+
+bool Dispatcher::check_and_execute(Connection& connection, Nanos now) {
+  const CommandInfo* const command = look_up(connection);
+  if (command == nullptr) return true;
+  connection.last_command = command;
+  CommandStatistics& statistics = shared_.server.statistics();
+  if (!command->accepts(arguments_.size())) {
+    statistics.count_rejected(*command);
+    reject_arity(connection, *command);
+    return true;
+  }
+  if (!shared_.options.password.empty() && !connection.logged_in && !command->has(redis::kNoAuth)) {
+    statistics.count_rejected(*command);
+    replies_.reject(connection, "NOAUTH Authentication required.");
+    return true;
+  }
+  if (connection.subscribes() && !connection.resp3 &&
+      answer_in_subscriber_mode(connection, *command)) {
+    return true;
+  }
+  const std::uint32_t pending = connection.pending;
+  const std::uint64_t errors = statistics.errors().total();
+  if (!execute(connection, *command, now)) return false;
+  if (connection.pending > pending && !replies_.last_slot(connection).done) {
+    replies_.last_trace(connection).begin(*command, arguments_.all(), now);
+  } else {
+    CommandTrace trace;
+    trace.begin(*command, arguments_.all(), now);
+    shared_.server.record(trace, &connection, statistics.errors().total() > errors, now);
+  }
+  return true;
+}
+
+bool Dispatcher::execute(Connection& connection, const CommandInfo& command, Nanos now) {
+  if (command.has(redis::kControlsTransaction)) {
+    return transactions_.control(connection, command, arguments_.all(), now);
+  }
+  if (command.id == CommandId::kConfigSet) {
+    const std::size_t argument = plan_config_set(shared_, arguments_.all()).cluster_argument;
+    if (argument != 0) return set_cluster_parameter(connection, command, argument, now);
+  }
+  if (command.id == CommandId::kReset) return reset(connection);
+  if (command.id == CommandId::kQuit) {
+    replies_.answer_ok(connection);
+    connections_.close_after_replies(connection, ProxyCounter::kCloseQuit);
+    return true;
+  }
+  submitter_.request().set_resp3(connection.resp3);
+  if (connection.transaction.open())
+    return transactions_.queue(connection, command, arguments_.all(), now);
+  return is_replicated(command) || configures_script_budget(command, arguments_.all())
+             ? execute_replicated(connection, command, now)
+             : execute_local(connection, command, now);
+}
+
+bool Dispatcher::execute_replicated(Connection& connection, const CommandInfo& command, Nanos now) {
+  const redis::Arguments arguments = arguments_.all();
+  Request& request = submitter_.request();
+  request.set_database(connection.database);
+  const std::string_view error = request.prepare(command, arguments);
+  const Gate gate = submitter_.pass_level(connection, request.level_use(), now);
+  if (gate != Gate::kOpen) return gate == Gate::kRefused;
+  if (request.sets_expiry()) clock_.note_expiry(now);
+  if (!error.empty()) {
+    replies_.answer_error(connection, error);
+    return true;
+  }
+  // BlockedCommands can repeat a command before later ones run, but serves no client that has left.
+  const bool may_be_repeated =
+      redis::may_deliver_too_much(command, arguments) && !connection.hung_up && !connection.ended;
+  if (may_be_repeated || BlockedCommands::may_block(command, arguments))
+    return start_blocking(connection, now);
+  const bool reads = (request.flags() & statemachine::kReadOnly) != 0;
+  if (!reads && connection.defer_write(&command, arguments)) return false;
+  if (!submitter_.submit_request(connection, now)) return false;
+  if (reads) connection.note_read(&command, arguments);
+  return true;
+}
+
+bool Dispatcher::execute_local(Connection& connection, const CommandInfo& command, Nanos now) {
+  const redis::Arguments arguments = arguments_.all();
+  const Gate gate =
+      submitter_.pass_level(connection, LocalCommands::level_use(command, arguments), now);
+  if (gate != Gate::kOpen) return gate == Gate::kRefused;
+  if (command.id == CommandId::kClientReply) {
+    choose_replies(connection, arguments[2]);
+    return true;
+  }
+  if (command.id == CommandId::kSubscribe || command.id == CommandId::kUnsubscribe) {
+    return change_subscriptions(connection, command, now);
+  }
+  if (command.id == CommandId::kUnwatch) connection.watched.clear(memory_.chunks());
+  if (reports_keys(command, arguments) || reports_memory(command, arguments)) {
+    return transactions_.report(connection, command, arguments, now);
+  }
+  replies_.answer(connection, [&](RespWriter& writer) {
+    if (command.id == CommandId::kClientKill) {
+      kill_clients(shared_, connections_, arguments, connection, writer);
+    } else if (command.id == CommandId::kClientUnblock) {
+      unblock_client(connections_, blocked_, arguments, writer);
+    } else {
+      local_.execute(command, arguments, connection, now, writer);
+    }
+  });
+  return true;
+}
+
+/// `argument` names the parameter.
+bool Dispatcher::set_cluster_parameter(Connection& connection, const CommandInfo& command,
+                                       std::size_t argument, Nanos now) {
+  const redis::Arguments all = arguments_.all();
+  const std::array alone{all[0], all[1], all[argument], all[argument + 1]};
+  const std::string_view error = connection.transaction.open()
+                                     ? kNotInTransaction
+                                     : submitter_.request().prepare(command, alone);
+  if (!error.empty()) {
+    replies_.reject(connection, error);
+    return true;
+  }
+  return !connection.defer_write(&command, all) && submitter_.submit_request(connection, now);
+}
+
+/// The request is prepared.
+bool Dispatcher::start_blocking(Connection& connection, Nanos now) {
+  const Gate gate = submitter_.prepare_to_park(connection, now);
+  if (gate != Gate::kOpen) return gate == Gate::kRefused;
+  const std::uint32_t place = submitter_.request_place();
+  const std::string_view error = place == statemachine::PartitionMap::kNowhere
+                                     ? kCrossSlot
+                                     : blocked_.start(connection, place, submitter_.request(), now);
+  if (!error.empty()) replies_.answer_error(connection, error);
+  return true;
+}
+
+bool Dispatcher::change_subscriptions(Connection& connection, const CommandInfo& command,
+                                      Nanos now) {
+  const Gate gate = submitter_.prepare_to_park(connection, now);
+  if (gate != Gate::kOpen) return gate == Gate::kRefused;
+  ChannelKind kind = command.name.starts_with('p') ? ChannelKind::kPattern : ChannelKind::kChannel;
+  if (command.name == "ssubscribe" || command.name == "sunsubscribe") {
+    kind = ChannelKind::kShardChannel;
+  }
+  const auto names = arguments_.all().subspan(1);
+  if (command.id == CommandId::kUnsubscribe) {
+    subscribers_.unsubscribe(connection, kind, names, now);
+  } else if (const std::string error = subscribers_.subscribe(connection, kind, names, now);
+             !error.empty()) {
+    replies_.answer_error(connection, error);
+  }
+  return true;
+}
+
+/// In RESP2 a client could not tell other replies from messages. Returns true if the command was
+/// answered here.
+bool Dispatcher::answer_in_subscriber_mode(Connection& connection, const CommandInfo& command) {
+  constexpr std::array kAllowed = {CommandId::kSubscribe, CommandId::kUnsubscribe, CommandId::kQuit,
+                                   CommandId::kReset, CommandId::kPing};
+  if (std::ranges::find(kAllowed, command.id) == kAllowed.end()) {
+    replies_.reject(connection,
+                    "ERR Can't execute '" + std::string(command.name) +
+                        "': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are "
+                        "allowed in this context");
+    return true;
+  }
+  if (command.id != CommandId::kPing || arguments_.size() > 2) return false;
+  replies_.answer(connection, [this](RespWriter& writer) {
+    writer.array(2);
+    writer.bulk("pong");
+    writer.bulk(arguments_.size() == 2 ? arguments_[1] : "");
+  });
+  return true;
+}
+
+bool Dispatcher::reset(Connection& connection) {
+  connection.settling = connection.pending != 0;
+  if (connection.settling) return false;
+  subscribers_.forget(connection);
+  connection.discard_transaction(memory_.chunks());
+  connection.database = 0;
+  connection.name.clear();
+  connection.resp3 = connection.logged_in = connection.stale_reads = false;
+  connection.reply_off = connection.reply_skip_next = false;
+  replies_.answer(connection, [](RespWriter& writer) { writer.simple("RESET"); });
+  return true;
+}
+
+/// Executes CLIENT REPLY ON, OFF or SKIP.
+void Dispatcher::choose_replies(Connection& connection, std::string_view mode) {
+  if (equals_ignoring_case(mode, "ON")) {
+    connection.reply_off = connection.reply_skip = false;
+    replies_.answer_ok(connection);
+  } else if (equals_ignoring_case(mode, "OFF")) {
+    connection.reply_off = true;
+  } else if (equals_ignoring_case(mode, "SKIP")) {
+    connection.reply_skip_next = !connection.reply_off;
+  } else {
+    replies_.answer_error(connection, redis::kSyntaxError);
+  }
+}
+
+void Dispatcher::render(Connection& connection, Slot& slot,
+                        const statemachine::Completion& completion, Nanos now, RespWriter& writer) {
+  using statemachine::CommandStatus;
+  if (slot.shape == ReplyShape::kWatch) {
+    connection.watched.on_answer(memory_.chunks(), completion.status,
+                                 statemachine::kv::as_text(completion.reply));
+  } else if (slot.shape == ReplyShape::kOffset && completion.status == CommandStatus::kOk) {
+    clock_.time().set_offset(statemachine::kv::decode_integer(completion.reply));
+  }
+  if (connection.several && completion.status == CommandStatus::kNoSpace) {
+    slot.bytes.clear(memory_.chunks());
+    writer.error(
+        "OOM a partition is out of memory and has refused its part of the command; the other "
+        "partitions may have executed theirs");
+  } else if (slot.shape == ReplyShape::kTransaction || slot.shape == ReplyShape::kParts) {
+    transactions_.render(connection, slot.shape, slot.bytes, completion, now, writer);
+  } else {
+    render_reply(slot.shape, completion.status, completion.reply, writer);
+  }
+}
+
+}  // namespace annulus::proxy

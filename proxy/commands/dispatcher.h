@@ -1,0 +1,67 @@
+// Parses the input of one thread's connections, checks each command, and hands it to the part that
+// executes it. Key-value and B-tree commands work on separate key spaces. FLUSHDB empties one
+// database of the first, and FLUSHALL empties both in one atomic command.
+#pragma once
+
+#include <cstdint>
+#include <string_view>
+
+#include "proxy/blocking/blocked_commands.h"
+#include "proxy/pubsub/subscribers.h"
+#include "proxy/transactions/transaction_commands.h"
+
+namespace annulus::proxy {
+
+/// Why a connection's input was not followed further.
+enum class Progress : std::uint8_t {
+  kStarved,  // No whole command is left.
+  kYielded,  // It has used its share of this turn.
+  kWaiting,  // The cluster takes no command now.
+  kPaused,   // Too many of its replies are unread or pending.
+  kClosing,
+};
+
+class Dispatcher {
+ public:
+  Dispatcher(SharedState& shared, ConnectionTable& connections, ReplyMemory& memory,
+             ReplyQueue& replies, ClockSync& clock, Submitter& submitter, BlockedCommands& blocked,
+             Subscribers& subscribers);
+
+  /// Executes the commands at the start of `input`, and removes them from it.
+  Progress run(Connection& connection, std::string_view& input, Nanos now);
+  /// Writes the reply to the command of `slot`.
+  void render(Connection& connection, Slot& slot, const statemachine::Completion& completion,
+              Nanos now, RespWriter& writer);
+  void trim_memory() { arguments_.shrink(); }
+
+ private:
+  // These return false if the connection must wait. The command is then looked at again.
+  bool check_and_execute(Connection& connection, Nanos now);
+  bool execute(Connection& connection, const CommandInfo& command, Nanos now);
+  bool execute_replicated(Connection& connection, const CommandInfo& command, Nanos now);
+  bool execute_local(Connection& connection, const CommandInfo& command, Nanos now);
+  bool set_cluster_parameter(Connection& connection, const CommandInfo& command,
+                             std::size_t argument, Nanos now);
+  bool start_blocking(Connection& connection, Nanos now);
+  bool change_subscriptions(Connection& connection, const CommandInfo& command, Nanos now);
+  bool reset(Connection& connection);
+
+  const CommandInfo* look_up(Connection& connection);
+  void reject_arity(Connection& connection, const CommandInfo& command);
+  bool answer_in_subscriber_mode(Connection& connection, const CommandInfo& command);
+  void choose_replies(Connection& connection, std::string_view mode);
+
+  SharedState& shared_;
+  ConnectionTable& connections_;
+  ReplyMemory& memory_;
+  ReplyQueue& replies_;
+  ClockSync& clock_;
+  Submitter& submitter_;
+  BlockedCommands& blocked_;
+  Subscribers& subscribers_;
+  Arguments arguments_;  // of the present command
+  LocalCommands local_{shared_, connections_.all()};
+  TransactionCommands transactions_{shared_, memory_, replies_, clock_, submitter_, local_};
+};
+
+}  // namespace annulus::proxy

@@ -1,0 +1,292 @@
+#include "proxy/proxy_thread.h"
+
+#include <algorithm>
+
+namespace annulus::proxy {
+namespace {
+
+using statemachine::CommandStatus;
+using statemachine::Completion;
+
+constexpr Nanos kMaintenanceInterval = 10 * kMillisecond;
+/// The thread sleeps at most this long if its transport has no descriptor that could wake it.
+constexpr Nanos kBlindSleepMax = 100 * kMicrosecond;
+constexpr std::uint32_t kServedPerTurnMax = 256;
+/// A turn serves no further connection after this many commands, which fill a few batches. Their
+/// values are then still in the cache for the next stages on this core, and the first clients get
+/// their replies while the next are served.
+constexpr std::uint64_t kCommandsPerTurn = 192;
+/// An empty input buffer keeps at most this much memory, while it is open and after it is closed.
+constexpr std::uint32_t kInputKeptMax = 196'608;
+constexpr std::uint32_t kClosedInputKeptMax = 16'384;
+
+statemachine::ClientOptions with_sessions(statemachine::ClientOptions client,
+                                          const ProxyOptions& options) {
+  const std::uint32_t sessions = options.sessions + SessionPool::kLongSessions +
+                                 BlockedCommands::kSessions.sessions_max +
+                                 HubClient::kSessions.sessions_max;
+  client.sessions_max = std::max(client.sessions_max, 2 * sessions);
+  client.session_window_max =
+      std::max({client.session_window_max, options.session_window, HubClient::kSessions.window});
+  client.streams = options.clients_max + 1;  // one for each connection, and the proxy's own
+  return client;
+}
+
+}  // namespace
+
+ProxyThread::ProxyThread(SharedState& shared, Listener& listener,
+                         const statemachine::ClientOptions& client_options,
+                         const consensus::Configuration& configuration,
+                         dataplane::Transport& transport)
+    : shared_(shared),
+      listener_(listener),
+      client_(with_sessions(client_options, shared.options), configuration, transport, *this),
+      submitter_(shared, client_, sessions_, clock_, memory_, replies_, publishers_,
+                 statemachine::whole_body_bytes_max(client_options.value_bytes_max)) {
+  if (client_.map() != nullptr) shared.partitions = client_.map()->partitions();
+}
+
+ProxyThread::~ProxyThread() {
+  for (Connection& connection : connections_.all()) {
+    connection.close_reason = ProxyCounter::kCloseShutdown;
+    if (connection.open()) destroy(connection);
+  }
+}
+
+Status ProxyThread::open() {
+  if (Status opened = connections_.open(); !opened) return opened;
+  if (transport_descriptor_ >= 0) connections_.watch(transport_descriptor_);
+  listener_.attach(connections_);
+  return {};
+}
+
+dataplane::PollResult ProxyThread::poll(Nanos now, std::uint32_t budget) {
+  if (shared_.started_at == kNever) {
+    shared_.started_at = now;
+    maintained_at_ = now - kMaintenanceInterval;
+  }
+  if (now - maintained_at_ >= kMaintenanceInterval) maintain(now);
+  clock_.repair_if_wanted(now);
+  const ConnectionTable::Events events = connections_.poll_events();
+  listener_.poll(connections_, events.can_accept, now);
+  blocked_.poll(now);
+  subscribers_.poll(now);
+  publishers_.poll(now);
+  retry_waiting(waiting_, now);
+  retry_waiting(waiting_long_, now);
+  std::uint32_t work = events.count + serve_publishers(now);
+  work += serve_ready(now);
+  clock_.poll(submitter_.partition_budget().wants_status(), now);
+  submitter_.probe_level(now);
+  const dataplane::PollResult client = client_.poll(now, budget);
+  shared_.acceptors = client_.acceptors();
+  work += client.work + connections_.dirty().size();
+  // A connection that becomes dirty in this loop, or has more to send, waits for the next turn.
+  for (std::uint32_t count = connections_.dirty().size(); count > 0; --count) {
+    Connection& connection = connections_.dirty().pop();
+    if (connection.open()) flush(connection, now);
+  }
+  memory_.poll(now);
+  return {work, next_deadline(now, client.deadline)};
+}
+
+void ProxyThread::maintain(Nanos now) {
+  maintained_at_ = now;
+  shared_.server.statistics().sample(now);
+  sessions_.maintain(now);
+  if (now - memory_trimmed_at_ < kSecond) return;
+  submitter_.trim_memory();
+  if (memory_.chunks().trim()) memory_trimmed_at_ = now;
+}
+
+Nanos ProxyThread::next_deadline(Nanos now, Nanos client_deadline) const {
+  if (connections_.has_work()) return now;
+  Nanos deadline = std::min({client_deadline, maintained_at_ + kSecond, blocked_.deadline(now),
+                             subscribers_.deadline(now), publishers_.deadline(now),
+                             memory_.deadline(), listener_.deadline()});
+  for (const WaitQueue* waiting : {&waiting_, &waiting_long_}) {
+    if (waiting->empty()) continue;
+    deadline = std::min(deadline, waiting->front().waiting_since + shared_.options.deadline);
+  }
+  return transport_descriptor_ < 0 ? std::min(deadline, now + kBlindSleepMax) : deadline;
+}
+
+/// Serves the connections in the order in which they began to wait, until one must wait again.
+void ProxyThread::retry_waiting(WaitQueue& waiting, Nanos now) {
+  const dataplane::Counter& sent = shared_.counters[ProxyCounter::kCommandsReplicated];
+  while (!waiting.empty()) {
+    Connection& connection = waiting.front();
+    bool waits = false;
+    if (connection.takes_commands()) {
+      if (now - connection.waiting_since >= shared_.options.deadline) connection.refuse_next = true;
+      const std::uint64_t sent_before = sent.get();
+      waits = serve(connection, now) == Progress::kWaiting;
+      if (waits && sent.get() != sent_before) connection.waiting_since = now;
+    }
+    if (waits && &wait_queue_of(connection) == &waiting) return;
+    waiting.pop();
+    if (waits) wait_queue_of(connection).push(connection);
+  }
+}
+
+/// Publishers that have waited come before new ones. They queue again if they have more to send.
+std::uint32_t ProxyThread::serve_publishers(Nanos now) {
+  std::uint32_t served = 0;
+  for (; Connection* const connection = publishers_.release(now); ++served) {
+    connections_.resume(*connection);
+    serve_or_queue(*connection, now);
+  }
+  return served;
+}
+
+std::uint32_t ProxyThread::serve_ready(Nanos now) {
+  const CommandStatistics& statistics = shared_.server.statistics();
+  const std::uint64_t enough = statistics.commands() + kCommandsPerTurn;
+  const std::uint32_t count = std::min(connections_.ready().size(), kServedPerTurnMax);
+  std::uint32_t served = 0;
+  for (; served < count && statistics.commands() < enough; ++served)
+    serve_or_queue(connections_.ready().pop(), now);
+  return served;
+}
+
+void ProxyThread::serve_or_queue(Connection& connection, Nanos now) {
+  if (!connection.takes_commands() || connection.queued.waiting) return;
+  if (serve(connection, now) != Progress::kWaiting) return;
+  shared_.counters[ProxyCounter::kBackPressure].add();
+  connection.waiting_since = now;
+  wait_queue_of(connection).push(connection);
+}
+
+Progress ProxyThread::serve(Connection& connection, Nanos now) {
+  Progress progress = Progress::kStarved;
+  std::string_view stored = connection.input.stored();
+  if (!stored.empty() && stored.size() >= connection.parser.needed()) {
+    progress = dispatcher_.run(connection, stored, now);
+    connection.input.keep(stored);
+    if (stored.empty()) trim_input(connection, kInputKeptMax);
+  }
+  if (progress == Progress::kStarved && connection.readable) progress = receive(connection, now);
+  const bool is_starved = progress == Progress::kStarved;
+  if (is_starved && connection.ended) {
+    connections_.close_after_replies(connection, ProxyCounter::kCloseByClient);
+  } else if (progress == Progress::kYielded || (is_starved && connection.readable)) {
+    connections_.ready().push(connection);
+  }
+  return progress;
+}
+
+/// Reads from the socket once, and runs the commands that are then complete.
+Progress ProxyThread::receive(Connection& connection, Nanos now) {
+  if (connection.input.is_full() && !connection.input.grow(shared_.long_input_budget)) {
+    connection.parser.skip_command();
+    return Progress::kYielded;
+  }
+  const std::size_t stored = connection.input.stored().size();
+  const std::span<char> buffer = connection.input.prepare_read(read_buffer_);
+  const std::optional<std::size_t> added = connection.read(buffer.subspan(stored));
+  if (!added) {
+    connections_.abort(connection, connection.close_reason);
+    return Progress::kClosing;
+  }
+  // No event reports TLS's close_notify as a hang-up.
+  if (connection.ended && connection.waiter != 0) {
+    connections_.close_after_replies(connection, ProxyCounter::kCloseByClient);
+  }
+  shared_.counters[ProxyCounter::kBytesIn].add(*added);
+  connection.active_at = now;
+  std::string_view input(buffer.data(), stored + *added);
+  const bool may_have_command = *added > 0 && input.size() >= connection.parser.needed();
+  const Progress progress =
+      may_have_command ? dispatcher_.run(connection, input, now) : Progress::kStarved;
+  connection.input.keep(input);
+  if (input.empty()) trim_input(connection, kInputKeptMax);
+  return progress;
+}
+
+void ProxyThread::trim_input(Connection& connection, std::uint32_t kept_bytes_max) {
+  if (connection.input.peak_bytes() <= kept_bytes_max) return;
+  if (connection.input.is_long()) dispatcher_.trim_memory();
+  connection.input.release(shared_.long_input_budget);
+}
+
+void ProxyThread::flush(Connection& connection, Nanos now) {
+  if (connection.aborted) return destroy(connection);
+  if (!connection.out.empty() && !connection.write_blocked) {
+    const std::optional<std::size_t> taken = connection.write();
+    if (!taken) return destroy(connection);
+    connection.out.consume(memory_.chunks(), *taken);
+    shared_.counters[ProxyCounter::kBytesOut].add(*taken);
+    if (connection.write_blocked) {
+      memory_.note_stall(connection, now);
+    } else if (!connection.out.empty()) {
+      connections_.dirty().push(connection);
+    }
+  }
+  if (connection.closing) {
+    if (connection.pending == 0 && !connection.parked && connection.out.empty())
+      destroy(connection);
+  } else if (!connection.queued.waiting &&
+             (connection.readable || connection.ended || !connection.input.stored().empty())) {
+    connections_.ready().push(connection);  // It may have been paused for these replies.
+  }
+}
+
+void ProxyThread::destroy(Connection& connection) {
+  connection.close_socket();
+  if (connection.waiter != 0) blocked_.forget(connection);
+  subscribers_.forget(connection);
+  replies_.forget(connection);
+  connection.discard_transaction(memory_.chunks());
+  trim_input(connection, kClosedInputKeptMax);
+  connections_.release(connection);
+}
+
+void ProxyThread::on_completions(std::span<const Completion> completions, Nanos now) {
+  for (const Completion& completion : completions) {
+    if (completion.tag >= kNone) {
+      complete_own(completion, now);
+      continue;
+    }
+    const CommandStatus status = completion.status;
+    publishers_.on_completed(static_cast<std::uint32_t>(completion.tag));
+    if (status != CommandStatus::kOk && status != CommandStatus::kNotFound &&
+        status != CommandStatus::kRefused) {
+      shared_.counters[ProxyCounter::kErrorReplies].add();
+    }
+    if (status != CommandStatus::kOutcomeUnknown) sessions_.set_cluster_silent(false);
+    replies_.complete(completion, now, [&](Connection& connection, Slot& slot, RespWriter& writer) {
+      memory_.note_reply(connection, slot.reply_units, completion.reply.size());
+      dispatcher_.render(connection, slot, completion, now, writer);
+    });
+  }
+}
+
+/// Routes the reply to a command that has no slot to the part that has sent it.
+void ProxyThread::complete_own(const Completion& completion, Nanos now) {
+  const std::uint64_t tag = completion.tag;
+  if ((tag & BlockedCommands::kTagBit) != 0) return blocked_.on_answer(completion, now);
+  if ((tag & HubClient::kTagBit) != 0) return subscribers_.hub_client().on_answer(completion, now);
+  if ((tag & PublishThrottle::kTagBit) != 0) return publishers_.on_answer(completion, now);
+  if (tag == ClusterLevel::kTag) return submitter_.on_level_answer(completion.status, now);
+  if (const auto status = clock_.on_answer(completion, now)) {
+    submitter_.partition_budget().learn(*status, clock_.status_asked_at());
+    subscribers_.hub_client().set_store_limit(status->limit_bytes);
+    publishers_.set_store_limit(status->limit_bytes);
+  }
+}
+
+/// A long reply stays with the cluster until it is the next one for its connection, and fits.
+bool ProxyThread::has_room_for(std::uint64_t tag, std::uint64_t bytes) {
+  const Connection* const connection = tag < kNone ? replies_.connection_of(tag) : nullptr;
+  return connection == nullptr ||
+         (connection->slots_first == tag && memory_.fits_long_reply(*connection, bytes));
+}
+
+void ProxyThread::on_hints(std::span<const std::uint64_t> topics, Nanos now) {
+  for (const std::uint64_t topic : topics) {
+    blocked_.on_hint(topic, now);
+    subscribers_.hub_client().on_hint(topic);
+  }
+}
+
+}  // namespace annulus::proxy

@@ -1,0 +1,77 @@
+// The event loop of one thread of a proxy. In each turn it reads from its connections, gives their
+// commands to the Dispatcher, polls its client of the cluster, and writes the replies. It owns the
+// parts that one thread needs. Each part refers only to those that are declared before it.
+#pragma once
+
+#include <array>
+#include <cstdint>
+#include <span>
+
+#include "proxy/commands/dispatcher.h"
+#include "proxy/connection/listener.h"
+
+namespace annulus::proxy {
+
+class ProxyThread final : private statemachine::CompletionSink {
+ public:
+  ProxyThread(SharedState& shared, Listener& listener,
+              const statemachine::ClientOptions& client_options,
+              const consensus::Configuration& configuration, dataplane::Transport& transport);
+  ~ProxyThread() override;
+
+  /// The listener must be open.
+  Status open();
+  dataplane::PollResult poll(Nanos now, std::uint32_t budget);
+  int wait_descriptor() const { return connections_.wait_descriptor(); }
+  const statemachine::PartitionedClient& client() const { return client_; }
+  void touch_memory() { client_.touch_memory(); }
+
+ private:
+  using WaitQueue = ConnectionQueue<&QueueFlags::waiting>;
+
+  void maintain(Nanos now);
+  Nanos next_deadline(Nanos now, Nanos client_deadline) const;
+  WaitQueue& wait_queue_of(const Connection& connection) {
+    return connection.wants_long ? waiting_long_ : waiting_;
+  }
+  void retry_waiting(WaitQueue& waiting, Nanos now);
+  std::uint32_t serve_publishers(Nanos now);
+  std::uint32_t serve_ready(Nanos now);
+  void serve_or_queue(Connection& connection, Nanos now);
+  Progress serve(Connection& connection, Nanos now);
+  Progress receive(Connection& connection, Nanos now);
+  void trim_input(Connection& connection, std::uint32_t kept_bytes_max);
+  void flush(Connection& connection, Nanos now);
+  void destroy(Connection& connection);
+
+  void on_completions(std::span<const statemachine::Completion> completions, Nanos now) override;
+  void complete_own(const statemachine::Completion& completion, Nanos now);
+  bool has_room_for(std::uint64_t tag, std::uint64_t bytes) override;
+  void on_hints(std::span<const std::uint64_t> topics, Nanos now) override;
+
+  SharedState& shared_;
+  Listener& listener_;
+  statemachine::PartitionedClient client_;
+  const int transport_descriptor_ = client_.wait_descriptor();
+  SessionPool sessions_{shared_, client_};
+  ClockSync clock_{shared_, client_, sessions_};
+  ConnectionTable connections_{shared_};
+  ReplyMemory memory_{shared_, connections_};
+  ReplyQueue replies_{shared_, connections_, memory_.chunks(), sessions_.in_flight_max()};
+  BlockedCommands blocked_{shared_, client_, clock_, connections_, replies_};
+  Subscribers subscribers_{shared_, client_, clock_.time(), connections_, memory_, replies_};
+  PublishThrottle publishers_{shared_, client_, clock_.time(), sessions_, replies_.slot_count()};
+  Submitter submitter_;
+  Dispatcher dispatcher_{shared_, connections_, memory_,  replies_,
+                         clock_,  submitter_,   blocked_, subscribers_};
+
+  // These connections have stopped at a command that the cluster did not take. Long commands have
+  // their own queue, so that the others need not wait for them.
+  WaitQueue waiting_{shared_.options.clients_max};
+  WaitQueue waiting_long_{shared_.options.clients_max};
+  Nanos maintained_at_ = 0;
+  Nanos memory_trimmed_at_ = 0;
+  InputBuffer::ReadBuffer read_buffer_;
+};
+
+}  // namespace annulus::proxy
