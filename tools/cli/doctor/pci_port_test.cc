@@ -145,6 +145,22 @@ TEST_F(PciPortTest, AnEnaPortIsWeakWithoutWriteCombining) {
   EXPECT_EQ(found("write combining").health, Health::kGood);
 }
 
+TEST_F(PciPortTest, WriteCombiningMattersOnlyForEnaWithLowLatencyQueues) {
+  const auto findings_for = [this](const std::string& device) {
+    std::string text = kTwoServers;
+    text.replace(text.find("01:00.0"), 7, device);
+    std::vector<Finding> all =
+        check_nodes(machine_, tools::parse_config(text, "test.toml").value(), "server1");
+    std::erase_if(all, [](const Finding& each) { return !each.subject.ends_with("combining"); });
+    return all;
+  };
+  EXPECT_TRUE(findings_for("01:00.0").empty());
+  install_driver("net_ena", "* igb_uio | uio_pci_generic | vfio-pci");
+  put("/sys/module/igb_uio/parameters/wc_activate", "1");  // The port does not use this module.
+  EXPECT_EQ(findings_for("01:00.0").at(0).health, Health::kWeak);
+  EXPECT_EQ(findings_for("01:00.0,enable_llq=0").at(0).health, Health::kGood);
+}
+
 TEST_F(PciPortTest, AMissingDriverIsBadAndItsPackageIsNamed) {
   std::filesystem::rename(machine_.drivers, root_ + "/elsewhere");
   put("/pmds-23.0/librte_net_broken.so.23", "PMD_INFO_STRING= {\"pci_ids\": [[32902");
