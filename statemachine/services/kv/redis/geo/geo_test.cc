@@ -88,5 +88,12 @@ TEST(Geo, AnyScoreIsAPlace) {
   EXPECT_EQ(redis("GEOSEARCH g FROMMEMBER c BYBOX inf 0 m"), "[]");
 }
 
+TEST(Geo, StoredDistancesHaveTheUnitOfTheQuery) {
+  RedisHarness redis;
+  ASSERT_EQ(redis("GEOADD g 10 0 west 11 0 east"), ":2");  // They are 111 km apart.
+  EXPECT_EQ(redis("GEOSEARCHSTORE d g FROMMEMBER west BYRADIUS 200 km STOREDIST"), ":2");
+  EXPECT_EQ(redis("ZRANGEBYSCORE d 111 112"), "[east]");
+}
+
 }  // namespace
 }  // namespace annulus::statemachine::kv::redis

@@ -280,5 +280,13 @@ TEST(SortedSets, TheIndexDependsOnTheContentAloneAtEverySize) {
   }
 }
 
+TEST(SortedSets, AnEqualScoreIsNeitherGreaterNorLess) {
+  RedisHarness redis;
+  EXPECT_EQ(redis("ZADD z 5 m"), ":1");
+  EXPECT_EQ(redis("ZADD z GT INCR 0 m"), "nil");
+  EXPECT_EQ(redis("ZADD z LT INCR 0 m"), "nil");
+  EXPECT_EQ(redis("ZADD z INCR 0 m"), "5");
+}
+
 }  // namespace
 }  // namespace annulus::statemachine::kv::redis
