@@ -97,6 +97,7 @@ TEST(CorePlan, IsolatedCpusSpinAndTheConfigOverrules) {
   sleepy.idle = IdlePolicy::kSleep;
   const Result<CorePlan> resting = plan_cores(sleepy, kReplica, both);
   ASSERT_TRUE(resting);
+  ASSERT_FALSE(resting.value().cores.empty());
   for (const auto& core : resting.value().cores) EXPECT_EQ(core.idle, IdlePolicy::kSleep);
 }
 

@@ -207,6 +207,7 @@ TEST_F(ChangingRing, NewcomerHoldsWhatTheOthersRetain) {
   run(300);
   const Acceptor& newcomer = ring_->acceptors[1]->acceptor();
   ASSERT_TRUE(newcomer.settled());
+  ASSERT_GT(raw(newcomer.chosen_below()), 10u);
   for (Instance i = kFirstInstance; i < newcomer.chosen_below(); ++i) {
     EXPECT_TRUE(newcomer.accepted(i).chosen) << raw(i);
   }

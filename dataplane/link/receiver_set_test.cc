@@ -136,10 +136,13 @@ TEST_P(GroupLinkTest, OnlyRepairsBesideAMulticastAreMarkedAsASideChannel) {
   lose_ = [&](const Packet& packet) { return packet.to == 3 && ++packets == 7; };
   send(0, kGroup, 28'000);
   run(kMillisecond);
+  int unicasts = 0;
   for (const Packet& packet : sent_) {
     if (!packet.has_data()) continue;
+    unicasts += packet.multicast ? 0 : 1;
     EXPECT_EQ(packet.parsed().has(links::kSideChannel), GetParam() && !packet.multicast);
   }
+  EXPECT_GT(unicasts, 0) << "nothing was repaired";
 }
 
 TEST_P(GroupLinkTest, ReceiverThatIsNoMemberAnyMoreIsNotWaitedFor) {

@@ -98,6 +98,7 @@ TEST(EmbeddedCluster, StartsAgainWithWhatItHadOnDisk) {
 void expect_equal_states(Cluster& cluster) {
   const auto hashes = cluster.state_hashes();
   ASSERT_TRUE(hashes) << hashes.error().message;
+  ASSERT_EQ(hashes->size(), 2u);
   for (const statemachine::StateHashes& each : *hashes) {
     EXPECT_EQ(each.kept, each.recomputed);
     EXPECT_EQ(each.recomputed, hashes->front().recomputed);

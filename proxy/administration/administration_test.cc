@@ -151,6 +151,7 @@ TEST_F(AdministrationTest, TheSlowLogKeepsTheNewestEntriesAndNoPassword) {
   EXPECT_LT(entries.find("p4"), entries.find("(redacted)"));
   EXPECT_LT(entries.find("(redacted)"), entries.find("p3"));
   EXPECT_LT(entries.find("p3"), entries.find("p2"));
+  EXPECT_NE(entries.find("p2"), std::string::npos);
   EXPECT_EQ(entries.find("p1"), std::string::npos);
   EXPECT_EQ(entries.find("secret"), std::string::npos);
   expect_parts(call(socket,

@@ -214,6 +214,7 @@ TEST_P(ShrinkerTest, RootThatAPeerReadsStaysAndARestartResumes) {
   idle();
   const std::uint64_t revision = replica_->store->head().prefix.revision;
   const std::vector<Extent> extents = replica_->store->catalog().all_extents();
+  ASSERT_FALSE(extents.empty());
   for (int step = 0; step < 20; ++step) {
     replica_->store->demand_root();
     idle(revision);

@@ -89,14 +89,17 @@ TEST(FaultsTest, WhatHasADiskComesBackAfterEveryCrash) {
 }
 
 TEST(FaultsTest, DisksFailOnlyWhereThereAreDisks) {
+  std::uint32_t faults = 0;
   for (std::uint64_t seed = 1; seed <= 200; ++seed) {
     Rng rng(seed);
     FaultOptions options = options_of(3);
     options.weights = draw_weights(rng, false);
     for (const Fault& fault : plan_faults(rng, options)) {
+      ++faults;
       EXPECT_LT(static_cast<std::size_t>(fault.kind), kFirstDiskFault);
     }
   }
+  EXPECT_GT(faults, 1'000u);
 }
 
 TEST(FaultsTest, ClocksOfClientsDoNotJump) {
@@ -104,7 +107,9 @@ TEST(FaultsTest, ClocksOfClientsDoNotJump) {
   FaultOptions options = options_of(3);
   options.weights = {};
   options.weights[static_cast<std::size_t>(FaultKind::kClockJump)] = 1;
-  for (const Fault& fault : plan_faults(rng, options)) {
+  const std::vector<Fault> faults = plan_faults(rng, options);
+  ASSERT_FALSE(faults.empty());
+  for (const Fault& fault : faults) {
     EXPECT_EQ(fault.kind, FaultKind::kClockJump);
     EXPECT_LT(fault.a, options.acceptors + options.replicas);
   }

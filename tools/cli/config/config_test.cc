@@ -355,6 +355,7 @@ TEST(ConfigMistakes, AllAreReportedAtOnceInFileOrder) {
       error_of("[cluster]\nid = 1\nmtu = 3\n[[replicas]]\nid = 0\naddress = \"x\"\n");
   EXPECT_NE(error.find("c.toml:3: 'mtu'"), std::string::npos) << error;
   EXPECT_NE(error.find("c.toml:5: 'id'"), std::string::npos) << error;
+  EXPECT_NE(error.find("c.toml:6:"), std::string::npos) << error;
   EXPECT_LT(error.find("c.toml:3:"), error.find("c.toml:6:")) << error;
 }
 

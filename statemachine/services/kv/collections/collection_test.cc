@@ -258,6 +258,7 @@ TEST(Collection, DamagedPagesAreRefusedOrHarmless) {
     refused += loaded.ok() ? 0 : 1;
     if (!loaded.ok()) continue;
     Collection& hash = copy.open(KvType::kHash);
+    ASSERT_EQ(hash.size(), keys.collection.size());
     for (std::uint64_t rank = 0; rank < hash.size(); ++rank) {
       ASSERT_EQ(hash.at(rank).value, keys.collection.at(rank).value);
     }

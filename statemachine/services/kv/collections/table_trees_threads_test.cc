@@ -70,6 +70,7 @@ TEST_P(GarbageOnThreadsTest, WorkersFreeDeletedListsAtTheSameTime) {
   stop_threads();
 
   EXPECT_EQ(first_.kv().unfreed_bytes(), 0U);
+  EXPECT_FALSE(first_.answers.empty());
   for (const auto& [name, answer] : first_.answers) EXPECT_EQ(answer.status, CommandStatus::kOk);
   const StateHashes hashes = first_.hashes();
   EXPECT_EQ(hashes.kept, hashes.recomputed);

@@ -8,7 +8,8 @@ namespace {
 void add_pairs(RedisHarness& redis, std::vector<std::string> words, int count,
                const std::string& value) {
   for (int i = 0; i < count; ++i) words.insert(words.end(), {"k" + std::to_string(i), value});
-  EXPECT_NE(redis.run(words)[0], '-');
+  const std::string reply = redis.run(words);
+  EXPECT_TRUE(reply == "OK" || reply.starts_with(':')) << reply;
 }
 
 std::string name_in_class_of(const std::string& key) {
