@@ -36,7 +36,7 @@ struct LearnerMember {
   PartitionMask partitions = kAllPartitions;
   std::uint64_t incarnation = 0;
   /// It was retired there: what it has on its disk counts again once that is of later
-  /// (trim_point.h).
+  /// (log_retention.h).
   Instance retired{};
   /// While partitions move (partitions.h): those of its own that it will be left with.
   PartitionMask keeps{};

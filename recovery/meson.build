@@ -21,7 +21,7 @@ recovery_sources = {
   ),
   'log': files(
     'log/acceptor_log.cc',
-    'log/acceptor_log_reads.cc',
+    'log/log_reader.cc',
     'log/log_format.cc',
     'log/log_rest.cc',
     'log/log_ring.cc',

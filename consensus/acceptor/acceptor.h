@@ -15,7 +15,7 @@
 // - Of a configuration known chosen, nothing past it is taken for chosen before the node has
 // adopted
 //   it, durably if it is durable; votes are cast only where the present one governs (membership.h).
-// - Durable: what replicas have on their disks is given up (trim_point.h), and nothing else.
+// - Durable: what replicas have on their disks is given up (log_retention.h), and nothing else.
 // - Durable: promise, vote and value are on stable storage before anybody hears of them. The write
 //   starts with the Phase2A; promises are told and votes cast from on_durable() (T5).
 // - A full log: who proposes is told that it was heard, and that this acceptor cannot accept. Else

@@ -2,7 +2,7 @@
 #include <algorithm>
 
 #include "consensus/acceptor/acceptor.h"
-#include "consensus/acceptor/trim_point.h"
+#include "consensus/acceptor/log_retention.h"
 
 namespace annulus::consensus {
 

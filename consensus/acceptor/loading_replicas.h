@@ -1,6 +1,6 @@
 // How much of its log an acceptor keeps for replicas that are loading a state from a peer. Their
-// disks do not count for the floor (trim_point.h). But a replica whose next value is trimmed has to
-// begin its load again, and under a steady load it would never finish. The acceptor owns it.
+// disks do not count for the floor (log_retention.h). But a replica whose next value is trimmed has
+// to begin its load again, and under a steady load it would never finish. The acceptor owns it.
 //
 // Rule: the acceptor keeps its log from the replica's next instance on, as long as the replica
 // sends reports. It stops doing so for a stalled replica when the log is 70 % full.

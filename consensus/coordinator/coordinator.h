@@ -10,7 +10,7 @@
 // - Decisions ride on later proposals; when none is to be expected soon they are told at once.
 // - At most `window` instances are undecided, and none is further than replicas allow (credit.h).
 // - Commands wait while the log has too little room for their pace (log_pace.h). A replica that it
-//   is kept for, and that is gone, is retired (trim_point.h).
+//   is kept for, and that is gone, is retired (log_retention.h).
 // - Proposals wait while the link to acceptors and learners has no room.
 // - When nothing has been decided for a while, missing votes are pulled from the ring predecessor.
 //   After that the proposals are repeated, unless the link is still delivering them.

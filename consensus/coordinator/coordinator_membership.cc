@@ -2,7 +2,7 @@
 // among the new members (membership.h).
 #include <algorithm>
 
-#include "consensus/acceptor/trim_point.h"
+#include "consensus/acceptor/log_retention.h"
 #include "consensus/coordinator/coordinator.h"
 #include "dataplane/defect.h"
 #include "dataplane/hash.h"

@@ -9,9 +9,9 @@
 //   stands in the way and has stopped. Without logs, one that may hold its state counts even then,
 //   until replicas ahead of it say that they hold the same: the last holder is never left behind.
 //
-// Who counts is no value of the order, as it is for logs (trim_point.h): acceptors let go of memory
-// only as proposals come, so nobody else acts on it, and clients would wait for the change of
-// members.
+// Who counts is no value of the order, as it is for logs (log_retention.h): acceptors let go of
+// memory only as proposals come, so nobody else acts on it, and clients would wait for the change
+// of members.
 #pragma once
 
 #include <array>

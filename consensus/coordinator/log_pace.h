@@ -1,6 +1,6 @@
 // Has proposals slow down as the log fills, so that replicas have the time to write their state to
-// disk, which makes room (trim_point.h). Without it a load that is faster than that would run into
-// a full log, and be answered by errors instead of a little later.
+// disk, which makes room (log_retention.h). Without it a load that is faster than that would run
+// into a full log, and be answered by errors instead of a little later.
 //
 // Rules:
 // - Replicas that keep step with the log (recovery/store/checkpointer.h) leave its last fifth

@@ -4,7 +4,7 @@
 // 1. Who is to take partitions over joins their group like any replica: it fetches a copy of the
 //    state, and executes all that comes later.
 // 2. A change of members (kMove) says what each of the group is to keep. From there on logs are
-//    kept for either side by itself (trim_point.h). Any other change of replicas calls the move
+//    kept for either side by itself (log_retention.h). Any other change of replicas calls the move
 //    off.
 // 3. Once all of the group have the state, and where there are logs have it on their disks, the
 //    coordinator makes what they keep their partitions (kMoved). Clients turn to those replicas.

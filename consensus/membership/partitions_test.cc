@@ -2,7 +2,7 @@
 
 #include <gtest/gtest.h>
 
-#include "consensus/acceptor/trim_point.h"
+#include "consensus/acceptor/log_retention.h"
 #include "consensus/membership/membership.h"
 #include "tests/support/durable_coordinator_fixture.h"
 

@@ -1,8 +1,8 @@
 // LearnerNode (node.h): the turn of a replica's network stage.
 #include <algorithm>
 
+#include "consensus/stages/acceptor_node.h"
 #include "consensus/stages/memory_plan.h"
-#include "consensus/stages/node.h"
 
 namespace annulus::consensus {
 namespace {

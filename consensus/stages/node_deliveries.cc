@@ -1,7 +1,7 @@
 // How a replica's network stage hands on what it has learned.
 #include <algorithm>
 
-#include "consensus/stages/node.h"
+#include "consensus/stages/acceptor_node.h"
 
 namespace annulus::consensus {
 namespace {

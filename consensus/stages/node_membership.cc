@@ -2,7 +2,7 @@
 // and has others admitted; how a replica follows. See membership.h.
 #include <algorithm>
 
-#include "consensus/stages/node.h"
+#include "consensus/stages/acceptor_node.h"
 #include "dataplane/defect.h"
 
 namespace annulus::consensus {

@@ -2,7 +2,7 @@
 // not got, and for reads.
 #include <algorithm>
 
-#include "consensus/stages/node.h"
+#include "consensus/stages/acceptor_node.h"
 
 namespace annulus::consensus {
 

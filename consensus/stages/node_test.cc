@@ -1,5 +1,5 @@
 // Whole rings over the in-process switch, polled by hand.
-#include "consensus/stages/node.h"
+#include "consensus/stages/acceptor_node.h"
 
 #include <gtest/gtest.h>
 

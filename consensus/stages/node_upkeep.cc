@@ -2,7 +2,7 @@
 // tell each other because something may be lost or dead. Its cycles are counted apart.
 #include <algorithm>
 
-#include "consensus/stages/node.h"
+#include "consensus/stages/acceptor_node.h"
 
 namespace annulus::consensus {
 

@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "consensus/ring.h"
-#include "consensus/stages/node.h"
+#include "consensus/stages/acceptor_node.h"
 #include "dataplane/core_loop.h"
 #include "dataplane/core_map.h"
 #include "dataplane/counters.h"

@@ -4,7 +4,7 @@
 //
 // Rules:
 // - What is reported is on disk, whole: acceptors trim their logs by it
-// (consensus/acceptor/trim_point.h). A newer
+// (consensus/acceptor/log_retention.h). A newer
 //   root is reported only when they ask, so that the logs stay of use to replicas that lag.
 // - A state that came from another replica is written at once, and so is a damaged one.
 // - The report is repeated, because acceptors restart and messages are lost.

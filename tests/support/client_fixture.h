@@ -12,7 +12,7 @@
 #include <string>
 #include <vector>
 
-#include "consensus/stages/node.h"
+#include "consensus/stages/acceptor_node.h"
 #include "dataplane/local/local_transport.h"
 #include "statemachine/client.h"
 #include "statemachine/execution/engine.h"

@@ -5,7 +5,7 @@
 #include <memory>
 #include <vector>
 
-#include "consensus/stages/node.h"
+#include "consensus/stages/acceptor_node.h"
 #include "dataplane/local/local_transport.h"
 
 namespace annulus::support {

@@ -11,7 +11,7 @@
 #include <string>
 #include <vector>
 
-#include "consensus/stages/node.h"
+#include "consensus/stages/acceptor_node.h"
 #include "recovery/log/acceptor_log.h"
 #include "recovery/recovery_roles.h"
 #include "statemachine/execution/engine.h"

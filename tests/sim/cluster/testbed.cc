@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <optional>
 
-#include "consensus/stages/node.h"
+#include "consensus/stages/acceptor_node.h"
 #include "dataplane/link/link_transport.h"
 #include "node/config.h"
 #include "recovery/log/acceptor_log.h"

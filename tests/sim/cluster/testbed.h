@@ -10,7 +10,7 @@
 #include <string>
 #include <vector>
 
-#include "consensus/stages/node.h"
+#include "consensus/stages/acceptor_node.h"
 #include "recovery/recovery_roles.h"
 #include "statemachine/service.h"
 #include "statemachine/storage/state_auditor.h"

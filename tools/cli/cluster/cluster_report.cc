@@ -29,7 +29,7 @@ json member_id(const json& members, const std::string& address) {
 }
 
 /// Whether no log is kept for a replica, as it was gone while logs were full: see
-/// consensus/acceptor/trim_point.h.
+/// consensus/acceptor/log_retention.h.
 bool retired(const json& members, const std::string& address, const json& told) {
   for (const json& member : members["replicas"]) {
     if (member["address"] != address || member.value("retired", std::uint64_t{0}) == 0) continue;
@@ -142,7 +142,7 @@ std::string silence(const json& node) {
   return name + " is silent since " + text;
 }
 
-/// For whom acceptors keep their logs: see consensus/acceptor/trim_point.h.
+/// For whom acceptors keep their logs: see consensus/acceptor/log_retention.h.
 std::string held_back_by(const json& nodes, std::uint64_t floor) {
   std::string names;
   for (const json& node : nodes) {

@@ -6,7 +6,7 @@
 #include <nlohmann/json_fwd.hpp>
 #include <string>
 
-#include "consensus/stages/node.h"
+#include "consensus/stages/acceptor_node.h"
 
 namespace annulus::tools {
 

@@ -1,4 +1,4 @@
-#include "consensus/stages/node.h"
+#include "consensus/stages/acceptor_node.h"
 
 #include <algorithm>
 

@@ -1,5 +1,5 @@
-// What acceptors with logs may give up: trim_point.h.
-#include "consensus/acceptor/trim_point.h"
+// What acceptors with logs may give up: log_retention.h.
+#include "consensus/acceptor/log_retention.h"
 
 #include <gtest/gtest.h>
 
