@@ -32,6 +32,13 @@ struct Outgoing {
       8) std::array<std::byte, sizeof(dataplane::FrameHeader) + dataplane::kMessageBytesMax> head;
 
   std::byte* message() { return head.data() + sizeof(dataplane::FrameHeader); }
+  /// Makes one fragment of the value's `bytes` the payload. A no-op has none.
+  void attach(const Value& value, const Slice& bytes, const Fragment& fragment) {
+    if (value.noop()) return;
+    const std::uint32_t offset = fragment.offset();
+    payload = bytes.part(offset, std::min(fragment.bytes, value.bytes - offset));
+    if (fragment.count == 1) payload_hash = value.content_hash;
+  }
 };
 
 class Effects {
@@ -69,6 +76,19 @@ class Effects {
     Outgoing& out = send_now({}, type, message);
     out.to_all = true;
     return out;
+  }
+  void pull(const Endpoint& from, PullKind kind, Ballot ballot, std::span<const PullEntry> wanted) {
+    Outgoing& out = send_now(from, MessageType::kPull, sizeof(Pull) + wanted.size_bytes());
+    auto& m = *reinterpret_cast<Pull*>(out.message());
+    m = {static_cast<std::uint8_t>(kind), 0, static_cast<std::uint16_t>(wanted.size()),
+         raw(ballot)};
+    std::copy(wanted.begin(), wanted.end(), reinterpret_cast<PullEntry*>(&m + 1));
+  }
+  void pull_value(const Endpoint& from, Ballot ballot, Instance instance, std::uint64_t fragments) {
+    pull(from, PullKind::kValue, ballot, std::array{PullEntry{raw(instance), fragments}});
+  }
+  void pull_configuration(const Endpoint& from) {
+    pull(from, PullKind::kConfiguration, kNoBallot, std::array{PullEntry{0ull, 0ull}});
   }
   /// To be kept on stable storage. Durable nodes only.
   void keep(Keep keep) {

@@ -98,6 +98,9 @@ constexpr AcceptorSet operator|(AcceptorSet a, AcceptorSet b) {
   return AcceptorSet{static_cast<std::uint32_t>(a) | static_cast<std::uint32_t>(b)};
 }
 constexpr std::uint32_t raw(AcceptorSet a) { return static_cast<std::uint32_t>(a); }
+constexpr bool contains(AcceptorSet set, std::uint32_t index) {
+  return (raw(set) >> index & 1) != 0;
+}
 constexpr int size(AcceptorSet a) { return __builtin_popcount(raw(a)); }
 
 /// A running hash of the decided values; see order_history.h.

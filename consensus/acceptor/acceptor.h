@@ -1,137 +1,76 @@
-// The acceptor role: promises, accepts, votes along the ring, and keeps what it accepted for those
-// who lost it. Pure: messages and time in, effects out. One core owns it.
+// The acceptor role: it promises, accepts, votes along the ring, and resends what others have lost.
+// It takes messages and the time, and returns effects. One core owns it.
 //
 // Rules (protocol.md sections 2 and 3):
-// - Promise: never accept or vote below the highest ballot promised.
-// - Vote only for a value held completely: a Phase2B that arrives before its value is parked, and
-//   an overdue value (latency.h) is pulled from the ring predecessor, which must hold it.
-// - The ring is a route: its first member starts the vote, each adds itself, the last one counts.
-//   A spare accepts everything, and votes to the coordinator by itself when the ring is late: when
-//   an instance stays undecided for the measured p99 of the ring. A repeated proposal says that the
-//   ring failed: everyone answers it to the coordinator directly.
-// - What was accepted is kept for `retain` instances, of what is chosen as long as it takes no more
-//   than `retain_bytes`; below that the answer is "trimmed", never "empty" (T15).
+// - It never accepts or votes below the highest ballot that it has promised.
+// - It votes only for a value that it holds completely. A Phase2B that arrives before its value is
+//   parked, and an overdue value (latency.h) is pulled from the ring predecessor.
+// - The first member of a route starts the vote, each adds itself, and the last one counts. A spare
+//   accepts everything, and votes to the coordinator when an instance stays undecided for the
+//   ring's measured p99. Every acceptor answers a repeated proposal directly.
 // - `chosen` is set only for the value that was proposed at the ballot a decision names (T6).
-// - Of a configuration known chosen, nothing past it is taken for chosen before the node has
-// adopted
-//   it, durably if it is durable; votes are cast only where the present one governs (membership.h).
-// - Durable: what replicas have on their disks is given up (log_retention.h), and nothing else.
-// - Durable: promise, vote and value are on stable storage before anybody hears of them. The write
-//   starts with the Phase2A; promises are told and votes cast from on_durable() (T5).
-// - A full log: who proposes is told that it was heard, and that this acceptor cannot accept. Else
-//   it would take itself for unheard, and the next one would propose as much in vain.
+// - Nothing past a chosen configuration counts as chosen until the node has adopted it, durably if
+//   it has a log. Votes are cast only where the present configuration governs (membership.h).
+// - With a log, promises and accepts are durable before anybody hears of them. The write starts
+//   with the Phase2A, and on_durable() sends the promises and votes (T5).
+// - With a full log it tells the coordinator that it cannot accept. Otherwise the coordinator would
+//   take itself for unheard and resign, and the next one would fare no better.
 #pragma once
 
 #include <algorithm>
 #include <cstdint>
-#include <vector>
 
-#include "consensus/acceptor/loading_replicas.h"
-#include "consensus/acceptor/log.h"
-#include "consensus/acceptor/route.h"
-#include "consensus/effects.h"
+#include "consensus/acceptor/instance_window.h"
+#include "consensus/acceptor/log_repair.h"
+#include "consensus/acceptor/log_retention.h"
+#include "consensus/acceptor/vote_sender.h"
+#include "consensus/acceptor/write_tracker.h"
 #include "consensus/latency.h"
-#include "consensus/learner/learner_progress.h"
-#include "consensus/ring.h"
-#include "consensus/verification/order_history.h"
-#include "consensus/wire/assembly.h"
 #include "consensus/wire/check_messages.h"
 #include "consensus/wire/port.h"
 #include "dataplane/defect.h"
 
 namespace annulus::consensus {
 
-struct AcceptorOptions {
-  // Instances kept, a power of two, at least twice the window; see kChangesKept.
-  std::uint32_t retain = 1'024;
-  // Bytes of chosen values kept, changes of members aside: at least twice those that may be
-  // undecided at once.
-  std::uint64_t retain_bytes = 128u << 20;
-  std::uint64_t undecided_bytes = 16u << 20;  // the most that these can be
-  std::uint32_t fragment_bytes = 1'200;
-  std::uint64_t fingerprint = 0;  // of the cluster-wide config
-  Nanos ring_late_floor = 100 * kMicrosecond;
-  Nanos ring_late_ceiling = 500 * kMillisecond;
-  bool durable = false;  // what must be kept is among the effects, and waited for
-};
-
-enum class AcceptorCounter : std::uint8_t {
-  kPhase2AAccepted,
-  kPhase2ADuplicate,
-  kVotesStarted,  // as the first of the ring
-  kVotesForwarded,
-  kVotesParked,  // Phase2B before its value
-  kParkedReleased,
-  kSpareVotes,        // the ring was late and was bypassed
-  kVoteResent,        // pulled or repeated
-  kValuesPulled,      // values this acceptor asked for
-  kFragmentsPulled,   // single fragments it asked for
-  kPulledValuesSent,  // frames sent because somebody asked
-  kDecisionsSent,
-  kTrimmedAnswers,
-  kShed,             // chosen values let go before their time, for what they take
-  kDropStaleBallot,  // below the promise
-  kDropBehindLog,    // instance below the retained log
-  kDropBeyondLog,    // instance too far ahead
-  kDropNoMemory,
-  kDropBadContent,
-  kDropMismatch,
-  kDropUnknownPeer,
-  kDropFingerprint,  // Phase1A of a cluster with another config
-  kPromises,
-  kVotesAfterWrite,  // that had to wait for the log
-  kValuesFromLog,    // answered from there, being no longer in memory
-  kValuesMended,     // that the log had lost, and others gave back
-  kDropLogBusy,      // too much is being written already
-  kDropLogFull,
-  kIndexAnswers,
-  kIndexWithheld,  // it does not know all that an answer would have to cover
-  kCount,
-};
-
+/// This is one class because every message handler checks and changes the same promise and the same
+/// slots, so the safety rules can only be verified together. The parts do the bookkeeping.
 class Acceptor {
  public:
   Acceptor(const Configuration& configuration, std::uint32_t self, const AcceptorOptions& options,
            dataplane::BufferPool& assembly_pool);
 
-  /// Before anything else: what it knew when it last ran.
+  /// Restores what the log recovered. It must be the first call.
   void restore(const RecoveredAcceptor& recovered);
-  /// Before anything else, of one newly admitted: it has accepted nothing, and is to hold what was
-  /// decided from the configuration's `base` on.
+  /// Starts a newly admitted acceptor, which fetches the values from the configuration's `base` on.
   void begin(Nanos now);
-
-  /// Its place among the acceptors, when a node starts.
+  /// Sets its index among the acceptors when the node starts.
   void set_self(std::uint32_t self) { self_ = self; }
-  /// A configuration that is known chosen, for the node to adopt: null if there is none.
+
+  /// A configuration that is known to be chosen, for the node to adopt; null if there is none.
   const Slice* chosen_configuration() const {
-    const Slot& place = slot(chosen_below_);
-    return place.instance == chosen_below_ && place.chosen && place.ballot != kNoBallot
-               ? place.configuration(configuration_)
-               : nullptr;
+    const Slot& slot = window_.slot(chosen_below());
+    const bool chosen = slot.has_accepted(chosen_below()) && slot.chosen;
+    return chosen && slot.changes(configuration_) ? &slot.held.bytes() : nullptr;
   }
-  /// Before a configuration that governs from `from` on is kept: notes what was accepted so far,
-  /// and what is known chosen. marked_durable() tells when the former is on stable storage.
+  /// Notes what is accepted and chosen so far, before a configuration that governs from `from` on
+  /// is logged. marked_durable() tells when those accepts are durable.
   void mark(Instance from);
-  bool marked_durable() const { return marked_ <= durable_; }
-  /// Keeps it on stable storage, with what was marked; promise_durable() tells when it is.
+  bool marked_durable() const { return writes_.is_durable(marked_); }
+  /// Logs the configuration with the mark. promise_durable() tells when it is durable.
   void keep_configuration(const Slice& bytes, Effects& effects);
-  /// One that the node heard of, and does not act under yet: its members are asked for what was
-  /// decided before it, at once, for nobody may have anything else to say. Null: none.
+  /// Sets or clears a configuration that the node has heard of but not adopted. Its members are
+  /// asked at once for what was decided before it, because they may have nothing else to send.
   void set_newer(const Configuration* newer) {
     newer_ = newer;
     if (newer == nullptr) return;
     overdue_.raise(newer->from);
     schedule(0);
   }
-  /// The node's configuration has changed from `before`, and this acceptor's place to `self`.
+  /// The node's configuration has changed from `before`, and this acceptor's index to `self`.
   void on_configuration(const Configuration& before, std::uint32_t self, Nanos now);
-  /// It knows and holds everything that was decided before the present configuration governs. Until
-  /// then it must take no part in it.
-  bool settled() const { return chosen_below_ >= configuration_.from && settled_at_ <= durable_; }
-  /// Whether what the frame says counts for this acceptor's own promises and votes.
-  bool takes_part_with(const Received& in) const {
-    return (settled() || DEFECT(kUnsettledVotes)) &&
-           (in.frame.header->config_epoch == configuration_.epoch || DEFECT(kOtherEpochVotes));
+  /// Whether it holds all that was decided before the present configuration, and so may vote in it.
+  bool settled() const {
+    return chosen_below() >= configuration_.from && writes_.is_durable(settled_at_);
   }
 
   void on_phase1a(const Received& in, Effects& effects);
@@ -140,274 +79,158 @@ class Acceptor {
   void on_decided(const Decided& decided, Nanos now);
   void on_value(const Received& in, Nanos now, Effects& effects);
   void on_pull(const Received& in, Effects& effects);
-  /// Tells a replica how far this acceptor has accepted, if it takes part with it: see
-  /// read_index.h.
-  void on_index_ask(const Received& in, Effects& effects);
-  /// What it tells a node that compares its history with this one's; see history_check.h.
-  HistoryAnswer history_answer(const Received& in) const;
-  /// Whether the message has a decided value where this acceptor holds another one, at a ballot no
-  /// lower. Within one history that cannot be.
-  bool contradicted_by(const Received& in) const;
   void on_trimmed(const Trimmed& trimmed, Nanos now);
-  void on_learner_status(std::uint32_t learner, std::uint64_t epoch, Instance delivered_below,
-                         Nanos now);
-  LoadingReplicas& loading_replicas() { return loading_; }
   /// A replica has the outcome of every instance before `below` on its disk.
   void on_held(std::uint32_t learner, std::uint64_t epoch, Instance below, Nanos now);
-  /// One past what that is.
-  Instance held_below(std::uint32_t learner) const {
-    return held_by_[learner].known() ? held_by_[learner].below() : kFirstInstance;
-  }
-  /// Whether the log has all that comes after that, and is kept for it.
-  bool goes_on_from_disk(std::uint32_t learner) const;
-  /// For people: the replica whose next checkpoint the floor waits for; kNoNode: none.
-  NodeId floor_held_by() const;
-  /// Asks replicas to have more there, if the log is full to so many percent: in turn, or all. One
-  /// that was retired, or whose partitions move, is asked at once; so is one below the floor,
-  /// unless two like it run that could go on from their disks.
-  void ask_to_hold(std::uint32_t full, Nanos now, Effects& effects);
+  /// Tells a replica how far this acceptor has accepted; see read_index.h.
+  void on_index_ask(const Received& in, Effects& effects);
+  /// The answer for a node that compares its history with this one's; see history_check.h.
+  HistoryAnswer history_answer(const Received& in) const;
+  /// Whether the message has a decided value where this acceptor holds another one at a ballot no
+  /// lower, which cannot happen within one history.
+  bool contradicted_by(const Received& in) const;
 
-  /// For the coordinator on the same node: promise to its own ballot, accept its own proposal.
-  /// False if a higher ballot was promised meanwhile.
+  /// The coordinator on the same node calls these for its own ballot and its own proposals. They
+  /// return false if a higher ballot was promised meanwhile.
   bool promise(Ballot ballot, Effects& effects);
   bool accept(Instance instance, Ballot ballot, const Value& value, const Slice& bytes,
               const Route& route, Nanos now, Effects& effects);
-  /// Only what is durable may be counted: the promise made last, the accept of an instance.
-  bool promise_durable() const { return promise_number_ <= durable_; }
+  /// The coordinator may count the last promise, or an accept, only once it is durable.
+  bool promise_durable() const { return writes_.promise_durable(); }
   bool accept_durable(Instance instance) const {
-    const Slot& place = slot(instance);
-    return place.instance != instance || place.number <= durable_;  // none leaves memory before
+    const Slot& slot = window_.slot(instance);  // Only durable accepts leave the window.
+    return slot.instance != instance || writes_.is_durable(slot.number);
   }
 
-  /// What the log has done: tells the promises and casts the votes that waited for it. May stop for
-  /// want of room in the effects; call it again with every turn.
+  /// Sends the promises and votes that waited for the log. It stops when the effects are full, so
+  /// call it in every turn.
   void on_durable(const LogProgress& progress, Nanos now, Effects& effects);
-  /// Something given to the log is not durable yet, or waits to be told.
-  bool awaits_log() const { return number_ != durable_ || waiting_head_ != waiting_tail_; }
-  /// A value that on_pull() wanted read.
+  /// Whether a write is not durable yet, or its vote has not been cast.
+  bool awaits_log() const { return !writes_.idle(); }
+  /// Takes a value that on_pull() asked the log for.
   void on_read(const LogValue& value, Effects& effects);
 
-  /// Sends the votes gathered since the last call; once per burst.
+  /// Sends the votes gathered since the last call. Call it once per burst.
   void flush(Effects& effects);
-  /// Timers: late ring, missing values. `deadline()` says when to call next.
+  /// Runs the timers for a late ring and for missing values. deadline() says when to call it next.
   void tick(Nanos now, Effects& effects);
   Nanos deadline() const { return deadline_; }
 
   Ballot promised() const { return promised_; }
   const Decided& decided() const { return decided_; }
-  /// Every instance below is known chosen and held here (or was, and is trimmed).
-  Instance chosen_below() const { return chosen_below_; }
-  Instance trimmed_below() const { return trimmed_below_; }
-  /// The running hash of the values below chosen_below().
-  OrderHistory& history() { return history_; }
-  /// Nothing is given up that a replica may need: it has a log.
+  Instance chosen_below() const { return window_.chosen_below(); }
+  Instance accepted_below() const { return window_.accepted_below(); }
+  Instance trimmed_below() const { return window_.trimmed_below(); }
+  OrderHistory& history() { return window_.history(); }
+  /// Whether it has a log, and therefore trims nothing that a replica may need.
   bool keeps_all() const { return options_.durable; }
-  /// Where not listing an accept does not mean that there was none; empty of an undamaged log.
-  InstanceRange unknown() const;
-  /// Whether the log has lost this decided value, and others have not given it back yet.
-  bool lost(Instance instance) const;
-  /// One past the highest instance accepted.
-  Instance accepted_below() const { return accepted_below_; }
+  /// The instances for which a damaged log may have lost an accept.
+  InstanceRange unknown() const { return log_repair_.unknown(chosen_below()); }
   struct Accepted {
     Ballot ballot{};
     const Value* value = nullptr;
     const Slice* bytes = nullptr;
     bool chosen = false;
   };
-  /// What is held for `instance`; ballot 0 if nothing was accepted.
-  Accepted accepted(Instance instance) const;
+  /// What is held for `instance`. The ballot is 0 if nothing was accepted.
+  Accepted accepted(Instance instance) const {
+    const Slot& slot = window_.slot(instance);
+    if (!slot.has_accepted(instance)) return {};
+    return {slot.ballot, &slot.held.value(), &slot.held.bytes(), slot.chosen};
+  }
 
-  const LearnerProgress& place_of(std::uint32_t learner) const { return learners_[learner]; }
-
+  const InstanceWindow& window() const { return window_; }
+  const LogRepair& log_repair() const { return log_repair_; }
+  LogRetention& retention() { return retention_; }
+  const LogRetention& retention() const { return retention_; }
+  VoteSender& votes() { return votes_; }
+  const VoteSender& votes() const { return votes_; }
   std::uint32_t retain() const { return options_.retain; }
-  /// Of `retain`, what commands leave to changes of members: so many acceptors can die and be
-  /// replaced while a replica is waited for that must not miss anything, but for kLearnersMax:
-  /// these are for changes that take a replica out.
-  static constexpr std::uint32_t kChangesKept = 64;
-  /// How far commands may let the order grow while everything from `from` on stays in memory:
-  /// further, once it has grown so far, if that took few bytes.
-  Instance kept_until(Instance from) const;
-  /// And how far by changes of members alone, while commands wait.
-  Instance kept_for_changes(Instance from) const { return from + options_.retain; }
   Nanos ring_p99() const { return ring_delay_.p99(); }
-  dataplane::Counters<AcceptorCounter>& counters() { return counters_; }
+  AcceptorCounters& counters() { return counters_; }
 
  private:
-  struct Slot {
-    Instance instance{};
-    Ballot ballot{};  // at which `held` was accepted; 0: nothing accepted
-    Assembly held;
-    Ballot incoming_ballot{};
-    Assembly incoming;  // fragments of a proposal not complete yet
-    bool chosen = false;
-    std::uint64_t bytes_through = 0;  // of chosen values up to this one, once all those are known
-    std::uint64_t number = 0;         // of the accept in the log
-    // Votes that the ring brought, and what they are for; parked until the value is held.
-    Ballot votes_ballot{};
-    AcceptorSet votes{};
-    ValueId votes_id;
-    std::uint64_t votes_hash = 0;
-    std::uint32_t votes_from = 0;  // the ring predecessor: it holds the value
-    Nanos accepted_at = 0;
-    Nanos voted_at = 0;  // last own vote past the ring
-    Nanos asked_at = 0;  // when what is missing was last asked for
-    std::uint32_t pulls = 0;
-    bool answer_useless = false;  // whoever was asked does not know yet that the value is chosen
-    Route route;
-
-    /// What it holds, if that is a configuration that follows `present`.
-    const Slice* configuration(const Configuration& present) const {
-      return held.value().follows(present.epoch) && instance >= present.from ? &held.bytes()
-                                                                             : nullptr;
-    }
-    /// Of what was chosen before a start only the log may have the bytes.
-    bool in_memory() const { return held.value().bytes == 0 || held.bytes(); }
-    bool parked() const { return votes_ballot > ballot; }
-    bool votes_match() const {
-      return votes_ballot == ballot && votes_id == held.value().id &&
-             votes_hash == held.value().content_hash;
-    }
-  };
-
-  Slot& slot(Instance instance) { return slots_[raw(instance) & (slots_.size() - 1)]; }
-  const Slot& slot(Instance instance) const { return slots_[raw(instance) & (slots_.size() - 1)]; }
-  Slot* admit(Instance instance);
-  void let_go(Slot& slot);
-  void shed();
-  void send_phase1b(const Endpoint& to, Ballot ballot, Instance chosen_below, Instance from,
-                    Effects& effects);
-  void take_votes(const Phase2BEntry& entry, Ballot ballot, std::uint32_t sender, Effects& effects);
-  bool take_fragment(Slot& slot, Ballot ballot, const Value& value, const Fragment& fragment,
-                     const Received& in, const Route& route, Nanos now, Effects& effects);
-  void accepted_now(Slot& slot, Nanos now, Effects& effects);
-  void vote_accepted(Slot& slot, Effects& effects);
-  /// A vote says two things: that this was accepted, and that nothing lower will be. The promise is
-  /// kept later than the accept where a decided value was kept before its ballot was promised.
-  bool vote_durable(const Slot& place) const {
-    return place.number <= durable_ && (promise_durable() || place.ballot != promised_);
-  }
-  void raise_promise(Ballot ballot, Effects& effects);
-  void keep_chosen(Effects& effects);
-  bool log_has_room(const Value& value) const;
-  bool log_takes(const Value& value);
-  void refuse(Ballot ballot, const Route& route, Nanos now, Effects& effects);
-  void keep(Slot& slot, Effects& effects);
-  void answer_phase1a(Effects& effects);
-  void forget_recent(const RecoveredAcceptor& recovered);
-  bool mend(Instance instance, const Received& in, Effects& effects);
-  void mend_missing(Nanos now, Effects& effects);
-  void vote(const Slot& slot, AcceptorSet votes, std::uint32_t to, Effects& effects);
-  struct Told {
-    Instance instance{};
-    Ballot ballot{};
-    bool chosen = false;
-  };
-  void send_value(const Endpoint& to, const Told& told, const Value& value, const Slice& bytes,
-                  std::uint64_t fragments, Effects& effects);
-  void pull_missing(Slot& slot, const Endpoint& from, Nanos now, Effects& effects);
-  Endpoint whom_to_ask(const Slot& slot) const;
-  void resend_vote(const Received& in, Instance instance, Ballot ballot, Effects& effects);
-  bool covered(const Slot& slot) const;
-  /// Everything below is decided, whether or not this acceptor knows as what.
-  Instance known_decided() const {
-    return std::max(decided_.below, (newer_ != nullptr ? *newer_ : configuration_).from);
-  }
-  /// Changes of members are few, and may be proposed where bytes no longer allow commands.
-  static std::uint64_t kept_bytes(const Value& value) {
-    return value.membership() ? 0 : value.bytes;
-  }
-  void advance_chosen();
-  void note_accepted(const Slot& slot) {
-    accepted_below_ = std::max(accepted_below_, slot.instance + 1);
-    if (slot.held.value().membership()) {
-      changes_below_ = std::max(changes_below_, slot.instance + 1);
-    }
-  }
-  bool change_accepted() const;
-  void raise_floor(Nanos now);
-  void forget_missing();
-  void schedule(Nanos at) { deadline_ = at < deadline_ ? at : deadline_; }
-  void flush_votes(Effects& effects);
-  Route default_route(Ballot ballot) const;
-  void repair(Slot& slot, Instance instance, Nanos now, Effects& effects);
-  bool may_ask(const Slot& slot);
-  void vote_if_late(Slot& slot, Nanos now, Effects& effects);
-  std::uint32_t known_credits() const;
-  void append_credits(void* at) const;
-
-  const Configuration& configuration_;
-  const Configuration* newer_ = nullptr;
-  std::uint32_t self_;
-  const AcceptorOptions options_;
-  dataplane::BufferPool& pool_;
-  std::vector<Slot> slots_;
-  Ballot promised_{};
-  // It was heard of among the present members: a ballot belongs to one configuration.
-  bool promised_here_ = false;
-  Decided decided_;
-  OrderHistory history_;
-  Instance chosen_below_ = kFirstInstance;
-  Instance accepted_below_ = kFirstInstance;
-  Instance changes_below_ = kFirstInstance;  // one past the highest that changed members
-  Instance seen_below_ = kFirstInstance;     // one past the highest slot in use
-  Instance trimmed_below_ = kFirstInstance;
-  Instance held_from_ = kFirstInstance;  // from here on in memory, as far as known chosen
-  std::uint64_t chosen_bytes_ = 0;       // of values below chosen_below_, and of those of them
-  std::uint64_t let_go_bytes_ = 0;       // that are below held_from_
-  Nanos deadline_ = kNever;
-  std::uint32_t fragments_usual_ = 1;  // of a value
-  std::uint32_t asked_ = 0;            // fragments asked for and still to come, as this tick found
-  Overdue overdue_;
-  Nanos answered_at_ = 0;        // when another acceptor last sent a value that was asked for
-  QuantileEstimate ring_delay_;  // detects a dead or slow ring member, for which a spare votes
-
-  // Votes of this burst, all to one destination at one ballot.
-  std::array<Phase2BEntry, kPhase2BEntriesMax> votes_;
-  std::uint32_t votes_count_ = 0;
-  std::uint32_t votes_to_ = 0;
-  Ballot votes_ballot_{};
-
-  // Durability. Numbers count what was given to the log.
-  struct Waiting {
-    Instance instance{};
-    std::uint64_t number = 0;
-  };
+  using Slot = InstanceWindow::Slot;
   struct Answer {
     Endpoint to;
     Ballot ballot{};
     Instance from{};
   };
-  std::uint64_t number_ = 0;          // given last
-  std::uint64_t marked_ = 0;          // given when a configuration was to be kept
-  Instance marked_below_{};           // known chosen then
-  std::uint64_t settled_at_ = 0;      // given when everything before the present one was known
-  std::uint64_t durable_ = 0;         // on stable storage up to here
-  std::uint64_t promise_number_ = 0;  // of the promise made last
-  std::uint64_t log_space_ = 0;
-  Instance chosen_kept_ = kFirstInstance;  // by keep_chosen()
-  std::vector<Waiting> waiting_;           // accepts to vote for, a ring by count
-  std::uint64_t waiting_head_ = 0;
-  std::uint64_t waiting_tail_ = 0;
-  Answer answer_;        // the Phase1A to answer once the promise is durable; ballot 0: none
-  Nanos refuse_at_ = 0;  // not again before
-  InstanceRange unknown_;
-  struct Mend {
-    Instance instance{};
-    Assembly assembly;
-    Nanos pull_at = 0;
-    std::uint32_t pulls = 0;
-  };
-  static constexpr std::size_t kMendsMax = 16;
-  std::array<Mend, kMendsMax> mends_;
-  std::vector<Instance> missing_;  // chosen, but lost by the log; not being mended yet
 
-  std::array<LearnerProgress, kLearnersMax> learners_{};
-  std::array<LearnerProgress, kLearnersMax> held_by_{};  // what each has on its disk
-  LoadingReplicas loading_;
-  std::uint32_t full_ = 0;  // percent of the log, as of the last ask_to_hold()
-  Nanos hold_at_ = 0;       // when to ask again for more there
-  bool credits_changed_ = false;
-  dataplane::Counters<AcceptorCounter> counters_;
+  void raise_promise(Ballot ballot, Effects& effects);
+  void answer_phase1a(Effects& effects);
+  Slot* admit(Instance instance);
+  void take_fragment(Slot& slot, Ballot ballot, const Value& value, const Fragment& fragment,
+                     const Received& in, const Route& route, Nanos now, Effects& effects);
+  void record_accept(Slot& slot, Ballot ballot, const Route& route, Nanos now, Effects& effects);
+  void vote_accepted(Slot& slot, Effects& effects);
+  void take_votes(const Phase2BEntry& entry, Ballot ballot, std::uint32_t sender, Effects& effects);
+  void vote(const Slot& slot, AcceptorSet votes, std::uint32_t to, Effects& effects);
+  void vote_if_late(Slot& slot, Nanos now, Effects& effects);
+  void advance_chosen();
+  void refuse(Ballot ballot, const Route& route, Nanos now, Effects& effects);
+  bool log_takes(const Value& value);
+  void keep_chosen(Effects& effects);
+  bool take_lost_value(Instance instance, const Received& in, Effects& effects);
+  void trim_log(Nanos now);
+  void send_value(const Endpoint& to, Instance instance, Ballot ballot, bool chosen,
+                  const Value& value, const Slice& bytes, std::uint64_t fragments,
+                  Effects& effects);
+  void resend_vote(const Received& in, Instance instance, Ballot ballot, Effects& effects);
+  void repair(Slot& slot, Instance instance, Nanos now, Effects& effects);
+  bool may_ask(const Slot& slot);
+  Endpoint whom_to_ask(const Slot& slot) const;
+  void pull_missing(Slot& slot, const Endpoint& from, Nanos now, Effects& effects);
+  /// A vote says that the value was accepted, and that nothing at a lower ballot will be. The
+  /// promise is logged after the accept if a decided value arrived before its ballot was promised.
+  bool vote_durable(const Slot& slot) const {
+    return writes_.is_durable(slot.number) && (promise_durable() || slot.ballot != promised_);
+  }
+  /// Whether the frame counts for this acceptor's own promises and votes.
+  bool takes_part_with(const Received& in) const {
+    return (settled() || DEFECT(kUnsettledVotes)) &&
+           (in.frame.header->config_epoch == configuration_.epoch || DEFECT(kOtherEpochVotes));
+  }
+  /// After a change of members that it does not act under, the others may have gone on without it.
+  bool knows_all_accepts(const Received& in) const {
+    return takes_part_with(in) && unknown().empty() && !window_.has_pending_change();
+  }
+  /// Everything below is decided, whether or not this acceptor knows the values.
+  Instance known_decided() const {
+    return std::max(decided_.below, (newer_ != nullptr ? *newer_ : configuration_).from);
+  }
+  void schedule(Nanos at) { deadline_ = at < deadline_ ? at : deadline_; }
+
+  AcceptorCounters counters_;
+  const Configuration& configuration_;
+  const Configuration* newer_ = nullptr;
+  std::uint32_t self_;
+  const AcceptorOptions options_;
+  dataplane::BufferPool& pool_;
+  InstanceWindow window_;
+  VoteSender votes_{configuration_};
+  Ballot promised_{};
+  bool promised_here_ = false;  // The promised ballot belongs to the present configuration.
+  Decided decided_;
+
+  // Timers and repair.
+  Nanos deadline_ = kNever;
+  std::uint32_t fragments_usual_ = 1;  // of a value
+  std::uint32_t asked_ = 0;            // fragments on their way, as of this tick
+  Overdue overdue_;
+  Nanos answered_at_ = 0;        // when another acceptor last sent a value that was asked for
+  QuantileEstimate ring_delay_;  // detects a dead or slow ring member, for which a spare votes
+
+  // The log.
+  WriteTracker writes_;
+  LogRepair log_repair_{configuration_, counters_};
+  LogRetention retention_{configuration_, window_};
+  std::uint64_t marked_ = 0;               // the last write as of mark()
+  Instance marked_below_{};                // what was chosen as of mark()
+  std::uint64_t settled_at_ = 0;           // the write that settled() waits for
+  Instance chosen_kept_ = kFirstInstance;  // by keep_chosen()
+  Answer answer_;  // the Phase1A that waits for a durable promise, unless its ballot is 0
+  Nanos refuse_at_ = 0;
 };
 
 }  // namespace annulus::consensus

@@ -273,8 +273,8 @@ TEST_F(DurableAcceptorTest, RestoredAcceptorHoldsInMemoryWhatThereIsRoomFor) {
   start_durable(3, 1, recovered);
   EXPECT_EQ(acceptor_->accepted(at(5)).ballot, kNoBallot);  // it is read from the log
   for (std::uint64_t i = 6; i <= 12; ++i) EXPECT_EQ(acceptor_->accepted(at(i)).ballot, ballot(1));
-  EXPECT_EQ(acceptor_->kept_until(at(8)), at(8 + 1'024 - Acceptor::kChangesKept));
-  EXPECT_EQ(acceptor_->kept_until(at(7)), at(7));
+  EXPECT_EQ(acceptor_->window().kept_until(at(8)), at(8 + 1'024 - InstanceWindow::kChangesKept));
+  EXPECT_EQ(acceptor_->window().kept_until(at(7)), at(7));
 }
 
 // Else one that takes no part before it has it would never do so again.

@@ -175,12 +175,12 @@ TEST_F(AcceptorTest, KeepsWhatFollowsUntilHalfOfTheBytesAreTaken) {
   start(3, 1);
   for (std::uint64_t i = 1; i <= 5; ++i) propose(at(i), frames_.content(i, 1'000));
   acceptor_->on_decided({ballot(1), at(1), at(6)}, now_);
-  EXPECT_EQ(acceptor_->kept_until(at(1)), at(1 + 1'024 - Acceptor::kChangesKept));
+  EXPECT_EQ(acceptor_->window().kept_until(at(1)), at(1 + 1'024 - InstanceWindow::kChangesKept));
   propose(at(6), frames_.content(6, 1'000), ballot(1), {ballot(1), at(1), at(6)});
   acceptor_->on_decided({ballot(1), at(1), at(7)}, now_);
-  EXPECT_EQ(acceptor_->kept_until(at(1)), at(1));
-  EXPECT_EQ(acceptor_->kept_until(at(2)), at(2 + 1'024 - Acceptor::kChangesKept));
-  EXPECT_EQ(acceptor_->kept_until(at(7)), at(7 + 1'024 - Acceptor::kChangesKept));
+  EXPECT_EQ(acceptor_->window().kept_until(at(1)), at(1));
+  EXPECT_EQ(acceptor_->window().kept_until(at(2)), at(2 + 1'024 - InstanceWindow::kChangesKept));
+  EXPECT_EQ(acceptor_->window().kept_until(at(7)), at(7 + 1'024 - InstanceWindow::kChangesKept));
 }
 
 // --- Voting
@@ -343,7 +343,7 @@ TEST_F(AcceptorTest, ChangesOfMembersTakeNothingOfTheBytesThatAreKept) {
   }
   acceptor_->on_decided({ballot(1), at(1), at(31)}, now_);
   EXPECT_EQ(acceptor_->trimmed_below(), at(1));
-  EXPECT_EQ(acceptor_->kept_until(at(1)), at(1 + 1'024) - Acceptor::kChangesKept);
+  EXPECT_EQ(acceptor_->window().kept_until(at(1)), at(1 + 1'024) - InstanceWindow::kChangesKept);
 }
 
 TEST_F(AcceptorTest, ChosenValueIsNeverReplaced) {

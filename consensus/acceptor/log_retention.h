@@ -1,52 +1,84 @@
-// How much of the order acceptors with logs keep.
+// Decides how far an acceptor may trim its log, and asks replicas for the checkpoints that allow
+// it.
 //
-// A replica holds what the newest checkpoint on its own disk contains. Of those that execute the
-// same partitions, and so can give each other their state, the second-highest that is held counts:
-// two can always go on from their disks and the log, and help whoever is below. Where there is one,
-// its own counts. The lowest of all that decides. Where fewer than two that run are at the floor,
-// the others write their state at once, and the last one is not taken out before.
+// Replicas with the same partitions can give each other their state. In each such group the
+// second-newest checkpoint counts, or the only one: two replicas can then restart from their disks
+// and the log, and help the rest. The oldest of these over all groups is the trim point. If fewer
+// than two running replicas reach it, the others write a checkpoint at once, and the last one that
+// reaches it is not removed until they have.
 //
-// A replica that is gone, or cannot write, would have the log kept until it is full, and nobody
-// could write any more. So once the log is half full, the coordinator retires it, by a change of
-// members: it counts no more, until it has on its disk what was ordered since. It comes back with
-// the state of another one. The last that has a state is never retired. While a replica fetches
-// a state, the log is kept for it too (loading_replicas.h).
+// A replica that is gone or cannot write would let the log fill up. Once the log is half full, the
+// coordinator retires it by a change of members. It then counts again only with a later checkpoint,
+// for which it fetches another replica's state. The last replica with a state is never retired.
+//
+// A replica that is loading a state would have to start over if its next value were trimmed, and
+// under a steady load it would never finish. So the log is kept for it as long as it reports, or,
+// once the log is 70 % full, as long as it makes progress.
 #pragma once
 
-#include <algorithm>
+#include <array>
+#include <cstdint>
 #include <span>
 
+#include "consensus/acceptor/instance_window.h"
+#include "consensus/effects.h"
 #include "consensus/learner/learner_progress.h"
 #include "consensus/ring.h"
-#include "dataplane/defect.h"
 
 namespace annulus::consensus {
 
-/// Whether what a replica has on its disk counts; `below`: one past that.
+/// Whether a replica's checkpoint of the instances before `below` counts for the trim point.
 inline bool counts(const LearnerMember& learner, Instance below) {
   return learner.id != kNoNode && (learner.retired == Instance{} || below > learner.retired);
 }
 
-/// Instances below are needed by no replica. `held` is by learner: one past what each holds.
-inline Instance trim_point(const Configuration& configuration,
-                           std::span<const LearnerProgress> held) {
-  const auto& learners = configuration.learners;
-  Instance floor{~std::uint64_t{0}};
-  for (const LearnerMember& one : learners) {
-    if (one.id == kNoNode) continue;
-    Instance highest = kFirstInstance;
-    Instance second = kFirstInstance;
-    std::uint32_t replicas = 0;
-    for (std::size_t i = 0; i < learners.size(); ++i) {
-      const Instance below = held[i].known() ? held[i].below() : kFirstInstance;
-      if (learners[i].side() != one.side() || !counts(learners[i], below)) continue;
-      ++replicas;
-      second = std::max(second, std::min(highest, below));
-      highest = std::max(highest, below);
-    }
-    floor = std::min(floor, replicas == 1 || DEFECT(kFloorOfHighest) ? highest : second);
+/// No replica needs the instances below the result. `held` has each learner's checkpoint.
+Instance trim_point(const Configuration& configuration, std::span<const LearnerProgress> held);
+
+class LogRetention {
+ public:
+  LogRetention(const Configuration& configuration, const InstanceWindow& window)
+      : configuration_(configuration), window_(window) {}
+
+  /// A replica has the outcome of every instance before `below` on its disk.
+  void on_held(std::uint32_t learner, std::uint64_t epoch, Instance below, Nanos now) {
+    held_[learner].tell(epoch, below, now);
   }
-  return floor == Instance{~std::uint64_t{0}} ? kFirstInstance : floor;
-}
+  void on_report(std::uint32_t learner, Instance delivered_below, bool lacks_state, Nanos now) {
+    Loading& replica = loading_[learner];
+    const Instance below = lacks_state ? delivered_below : Instance{};
+    replica = {below, now, below == replica.below ? replica.moved_at : now};
+  }
+  void forget_learner(std::uint32_t learner) { held_[learner] = {}; }
+  /// Asks those replicas for a checkpoint whose turn it is with a log that is `full` percent full.
+  /// A replica that is retired, or whose partitions move, is asked in any case. So is one below the
+  /// trim point, unless two others of its group run and could restart from their disks.
+  void request_checkpoints(std::uint32_t full, Nanos now, Effects& effects);
+
+  /// The log may be trimmed below the result.
+  Instance trim_limit(Nanos now) const;
+  /// One past the last instance in the replica's checkpoint.
+  Instance held_below(std::uint32_t learner) const { return held_[learner].below(); }
+  /// Whether the log has all that follows the replica's checkpoint, and is kept for it.
+  bool can_restart(std::uint32_t learner) const;
+  /// The replica whose next checkpoint the trim point waits for, or kNoNode.
+  NodeId blocking_replica() const;
+
+ private:
+  struct Loading {
+    Instance below{};  // 0 unless the replica lacks its state
+    Nanos heard_at = 0;
+    Nanos moved_at = 0;
+  };
+
+  Instance needed_for_loading(Nanos now) const;
+
+  const Configuration& configuration_;
+  const InstanceWindow& window_;
+  std::array<LearnerProgress, kLearnersMax> held_{};
+  std::array<Loading, kLearnersMax> loading_{};
+  std::uint32_t full_ = 0;  // percent of the log, as of the last request
+  Nanos request_at_ = 0;
+};
 
 }  // namespace annulus::consensus

@@ -65,10 +65,10 @@ class FloorOfALoad : public support::DurableCoordinatorTest {
     configuration_.learners[1].retired = Instance{1};
   }
   void report_load(std::uint64_t below, bool lacks_state = true) {
-    acceptor_->loading_replicas().on_report(1, Instance{below}, lacks_state, now_);
+    acceptor_->retention().on_report(1, Instance{below}, lacks_state, now_);
   }
   std::uint64_t floor_when_full(std::uint32_t percent) {
-    acceptor_->ask_to_hold(percent, now_, effects_);
+    acceptor_->retention().request_checkpoints(percent, now_, effects_);
     acceptor_->on_held(0, support::kLearnerEpoch, Instance{7}, now_);
     return raw(acceptor_->trimmed_below());
   }

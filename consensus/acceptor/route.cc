@@ -51,4 +51,9 @@ WireRoute Route::wire() const {
   return wire;
 }
 
+Route default_route(const Configuration& configuration, Ballot ballot) {
+  const auto coordinator = configuration.acceptor_index(coordinator_of(ballot));
+  return coordinator ? Route(configuration, *coordinator) : Route{};
+}
+
 }  // namespace annulus::consensus

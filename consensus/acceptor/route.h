@@ -38,4 +38,7 @@ class Route {
   std::uint32_t size_ = 0;
 };
 
+/// The route that the coordinator of `ballot` starts with; empty if it is no member.
+Route default_route(const Configuration& configuration, Ballot ballot);
+
 }  // namespace annulus::consensus

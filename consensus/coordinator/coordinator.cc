@@ -3,11 +3,18 @@
 #include <algorithm>
 #include <bit>
 
+#include "dataplane/counter_names.h"
 #include "dataplane/defect.h"
+#include "dataplane/hash.h"
 
 namespace annulus::consensus {
 namespace {
 
+/// Phase 1 and the pulls of its values are repeated this often; loss is rare, elections too.
+constexpr Nanos kPhase1Retry = 5 * kMillisecond;
+/// A value that nobody alive holds was not chosen: after so many rounds of asking, Phase 1 is run
+/// again, without whoever reported it and died.
+constexpr std::uint32_t kCollectRoundsMax = 20;
 /// How long a decision may wait for a proposal to ride on, if one is expected that soon.
 constexpr Nanos kTellWithin = 20 * kMicrosecond;
 /// Instances decided in a row without the vote of a ring member before the ring goes around it.
@@ -17,11 +24,17 @@ constexpr std::uint32_t kRetriesMax = 10;
 /// If a majority answers that its logs are full, proposals are repeated this often: a log may get
 /// room.
 constexpr Nanos kRepeatRefused = kSecond;
-/// So long it stays at most. (First a second, then twice as long each time, until something is
-/// decided: others who do not hear it may be a majority among themselves.)
+/// How long it stays at most without a decision. The limit starts at a second and doubles each
+/// time. There must be one, because acceptors that do not hear it may be a majority among
+/// themselves.
 constexpr Nanos kStayMax = 600 * kSecond;
-/// So long an answer counts that an acceptor cannot accept: the next one or two may be lost.
+/// How long a refusal counts. The next one or two may be lost.
 constexpr Nanos kRefusedFor = 4 * kRepeatRefused;
+
+bool replica_goes(const Change& change) {
+  return change.kind == JoinKind::kReplica &&
+         (change.verb == ChangeVerb::kRemove || change.verb == ChangeVerb::kReplace);
+}
 
 }  // namespace
 
@@ -34,8 +47,7 @@ Coordinator::Coordinator(const Configuration& configuration, std::uint32_t self,
       acceptor_(acceptor),
       pool_(assembly_pool),
       streams_(options.submit, assembly_pool),
-      slots_(options.window),
-      recovered_(kUndecidedMax) {
+      slots_(options.window) {
   CHECK(std::has_single_bit(options.window) && options.window <= kUndecidedMax / 2);
 }
 
@@ -46,8 +58,8 @@ void Coordinator::observe(Ballot ballot) {
   end_term();
 }
 
-/// It proposes, and a majority does not answer: perhaps it is heard and cannot hear. Once it is
-/// silent, somebody else is elected.
+/// A coordinator that gets no answer from a majority may be heard but unable to hear. The others
+/// elect a new one only once it is silent.
 void Coordinator::resign() {
   counters_[CoordinatorCounter::kResigned].add();
   end_term();
@@ -61,20 +73,209 @@ void Coordinator::end_term() {
   streams_.clear();
   wanted_.reset();
   for (Slot& place : slots_) place.bytes.reset();
-  for (Recovered& place : recovered_) place = Recovered{};
+  promises_.reset();
+}
+
+// --- Phase 1
+
+void Coordinator::start(Nanos now, Effects& effects) {
+  if (state_ != State::kIdle) end_term();  // an earlier term of its own
+  begin_phase1(now, effects);
+}
+
+/// Starts Phase 1 with a new ballot. Submitted values stay queued.
+void Coordinator::begin_phase1(Nanos now, Effects& effects) {
+  const Ballot highest = std::max(highest_seen_, acceptor_.promised());
+  highest_seen_ = make_ballot(round_of(highest) + 1, self_id());
+  ballot_ = make_ballot(round_of(highest) + 1,
+                        DEFECT(kBallotNotUnique) ? configuration_.acceptors[0].id : self_id());
+  counters_[CoordinatorCounter::kElectionsStarted].add();
+  CHECK(acceptor_.promise(ballot_, effects));
+  state_ = State::kPhase1;
+  route_ = Route(configuration_, self_);
+  silent_ = {};
+  refused_at_ = {};
+  in_vain_since_ = 0;
+  blocked_ = false;
+  tell_by_ = retry_at_ = kNever;
+  repeat_below_ = Instance{};
+  barrier_ = kNoBarrier;
+  promises_.reset();
+  collect_rounds_ = 0;
+  from_ = kFirstInstance;
+  merge_own();
+  phase1_retry_at_ = kNever;
+  on_durable(now, effects);
+}
+
+/// Merges what the node's own acceptor would answer.
+void Coordinator::merge_own() {
+  from_ = std::max(from_, acceptor_.chosen_below());
+  promises_.extend_to(from_);
+  for (Instance i = from_; i < acceptor_.accepted_below() && !DEFECT(kPhase1ForgetsOwn); ++i) {
+    const Acceptor::Accepted held = acceptor_.accepted(i);
+    if (held.ballot != kNoBallot) promises_.merge(i, held.ballot, *held.value, self_);
+  }
+  promises_.set_unknown(self_, acceptor_.unknown());
+}
+
+/// Nobody may hear of a ballot that the own acceptor could forget, because the same ballot could
+/// then be used again for other values (T2).
+void Coordinator::on_durable(Nanos now, Effects& effects) {
+  if (state_ == State::kActive) count_own_votes(now);
+  if (state_ != State::kPhase1 || promises_.has_promised(self_) || !acceptor_.promise_durable())
+    return;
+  send_phase1a(now, effects);
+  count_promise(self_, now, effects);
+}
+
+void Coordinator::send_phase1a(Nanos now, Effects& effects) {
+  const std::uint64_t settings = fingerprint(configuration_, options_.fingerprint);
+  for (std::uint32_t i = 0; i < configuration_.acceptors.size(); ++i) {
+    // An acceptor with a damaged log is asked again, since it may have been repaired meanwhile.
+    if (i == self_ || (promises_.has_promised(i) && !promises_.has_unknown(i))) continue;
+    effects.send_now(configuration_.acceptors[i].endpoint, MessageType::kPhase1A,
+                     Phase1A{raw(ballot_), raw(from_), settings});
+  }
+  phase1_retry_at_ = now + kPhase1Retry;
+  schedule(phase1_retry_at_);
+}
+
+/// The own acceptor's log may have been repaired, too.
+void Coordinator::retry_phase1(Nanos now, Effects& effects) {
+  send_phase1a(now, effects);
+  if (promises_.has_promised(self_) && promises_.has_unknown(self_))
+    count_promise(self_, now, effects);
+}
+
+void Coordinator::on_phase1b(const Received& in, Nanos now, Effects& effects) {
+  const auto& m = message<Phase1B>(in.frame);
+  const auto acceptor = configuration_.acceptor_index(in.sender());
+  if (state_ != State::kPhase1 || Ballot{m.ballot.get()} != ballot_ || !acceptor) {
+    counters_[CoordinatorCounter::kDropStaleVote].add();
+    return;
+  }
+  // Everything below is decided: not to be proposed again, whatever was accepted there.
+  from_ = std::max(from_, Instance{m.chosen_below.get()});
+  if (promises_.add_part(*acceptor, m)) count_promise(*acceptor, now, effects);
+}
+
+void Coordinator::count_promise(std::uint32_t acceptor, Nanos now, Effects& effects) {
+  promises_.add_promise(acceptor);
+  if (promises_.has_unknown(self_)) merge_own();  // Its log may have been repaired meanwhile.
+  if (!promises_.has_majority() || state_ != State::kPhase1) return;
+  if (!promises_.accepts_known(from_)) {
+    counters_[CoordinatorCounter::kPhase1Unknown].add();
+    return;
+  }
+  finish_phase1(now, effects);
+}
+
+void Coordinator::finish_phase1(Nanos now, Effects& effects) {
+  promises_.extend_to(from_);
+  if (promises_.below() - from_ > kUndecidedMax) {
+    counters_[CoordinatorCounter::kDropTooFarBehind].add();
+    state_ = State::kIdle;
+    return;
+  }
+  for (Instance i = from_; i < promises_.below(); ++i) {
+    Recovered& place = promises_.at(i);
+    if (place.instance != i) {
+      place = Recovered{};
+      place.instance = i;
+      place.assembly.set(kNoopValue, {});
+      counters_[CoordinatorCounter::kHolesFilled].add();
+      continue;
+    }
+    counters_[CoordinatorCounter::kValuesRecovered].add();
+    const Acceptor::Accepted held = acceptor_.accepted(i);
+    if (place.assembly.value().noop()) {
+      place.assembly.set(place.assembly.value(), {});
+    } else if (held.ballot != kNoBallot && *held.value == place.assembly.value()) {
+      place.assembly.set(*held.value, *held.bytes);
+    }
+  }
+  state_ = State::kCollecting;
+  collect(now, effects);
+}
+
+void Coordinator::collect(Nanos now, Effects& effects) {
+  if (collect_rounds_++ == kCollectRoundsMax) return start(now, effects);
+  bool missing = false;
+  for (Instance i = from_; i < promises_.below(); ++i) {
+    Recovered& place = promises_.at(i);
+    if (place.assembly.complete()) continue;
+    missing = true;
+    if (effects.room() < Effects::kPerStepMax) break;
+    // It asks the acceptor that reported the value, and now and then another that may have it.
+    std::uint32_t from = place.holder;
+    const auto count = static_cast<std::uint32_t>(configuration_.acceptors.size());
+    if (collect_rounds_ % 3 == 0) from = (place.holder + collect_rounds_ / 3) % count;
+    if (from == self_) from = (self_ + 1) % count;
+    counters_[CoordinatorCounter::kValuesPulled].add();
+    effects.pull_value(configuration_.acceptors[from].endpoint, ballot_, i,
+                       place.assembly.missing());
+  }
+  if (missing) {
+    phase1_retry_at_ = now + kPhase1Retry;
+    schedule(phase1_retry_at_);
+    return;
+  }
+  counters_[CoordinatorCounter::kElectionsWon].add();
+  state_ = State::kActive;
+  next_ = decided_below_ = told_below_ = own_next_ = from_;
+  phase1_retry_at_ = kNever;
+  credit_.begin_term(next_, own_time(now));
+  heartbeat_gap_ = kBusySilence / 2;
+  heartbeat_at_ = now;
+  schedule(now);
+}
+
+void Coordinator::on_value(const Received& in, Nanos now, Effects& effects) {
+  if (state_ != State::kCollecting) return;
+  const auto& m = message<ValueMessage>(in.frame);
+  const Instance instance{m.instance.get()};
+  if (instance < from_ || instance >= promises_.below()) return;
+  Recovered& place = promises_.at(instance);
+  // Value::operator== in add() makes sure that only the recovered value is taken, at any ballot.
+  const AssemblyOutcome outcome =
+      place.assembly.add(from_wire(m.value), from_wire(m.fragment), in.frame.payload,
+                         in.frame.header->payload_hash, pool_);
+  if (outcome != AssemblyOutcome::kComplete) return;
+  for (Instance i = from_; i < promises_.below(); ++i) {
+    if (!promises_.at(i).assembly.complete()) return;
+  }
+  collect(now, effects);
 }
 
 // --- Phase 2
 
-void Coordinator::on_submit(const Received& in, Nanos now) { streams_.take(in, now); }
+void Coordinator::flush(Nanos now, Effects& effects) {
+  // What comes next was decided before this term, which its own acceptor was told of only since,
+  // and has let go of: nobody can propose it anew.
+  if (state_ == State::kActive && next_ < acceptor_.chosen_below() &&
+      acceptor_.accepted(next_).ballot == kNoBallot) {
+    start(now, effects);
+  }
+  if (state_ == State::kActive) {
+    proposed_this_burst_ = false;
+    repeat_proposals(now, effects);
+    propose_all(now, effects);
+    if (state_ == State::kActive) tell_decisions(now, effects);
+  }
+  // An acknowledgement tells the ballot, which must not be one that all may forget, nor that of a
+  // coordinator that is cut off from the others.
+  if (state_ == State::kActive || state_ == State::kCollecting)
+    streams_.flush(ballot_, now, effects);
+}
 
 void Coordinator::propose_all(Nanos now, Effects& effects) {
   Instance credit = credit_below();
   bool blocked = false;
   while (effects.room() >= Effects::kPerStepMax) {
     if (next_ >= barrier_ && !DEFECT(kProposesPastChange)) break;
-    const bool recovering = next_ < recovered_below_ &&
-                            !(DEFECT(kHoleTakesCommand) && recovered(next_).ballot == kNoBallot);
+    const bool recovering = next_ < promises_.below() &&
+                            !(DEFECT(kHoleTakesCommand) && promises_.at(next_).ballot == kNoBallot);
     const SubmitStreams::Ready* ready = recovering ? nullptr : streams_.front();
     if (!recovering && ready == nullptr && !wanted_) break;
     // Not sooner, because a first start can be repeated as long as the logs are empty.
@@ -96,10 +297,10 @@ void Coordinator::propose_all(Nanos now, Effects& effects) {
     if (change) {
       if (!propose_change(now, effects)) break;
     } else if (recovering) {
-      Recovered& place = recovered(next_);
+      Recovered& place = promises_.at(next_);
       if (!propose(place.assembly.value(), place.assembly.bytes(), now, now, effects)) break;
       place = Recovered{};
-      if (next_ == recovered_below_) credit = credit_below();  // commands follow
+      if (next_ == promises_.below()) credit = credit_below();  // commands follow
     } else {
       const bool room = leaves_room(ready->value);
       if (!room && yields(now)) return resign();
@@ -118,8 +319,8 @@ void Coordinator::propose_all(Nanos now, Effects& effects) {
   blocked_ = blocked;
 }
 
-/// Whether the log then takes all that is undecided once more, and a reserve. Whoever coordinates
-/// next proposes that anew, and only then can it retire a replica that holds up the log.
+/// Whether the log could then take all undecided values once more, and a reserve. The next
+/// coordinator must propose them again before it can retire a replica that holds up the log.
 bool Coordinator::leaves_room(const Value& value) {
   std::uint64_t cost = log_cost(value.bytes) + log_reserve(pool_.capacity());
   for (Instance i = decided_below_; pace_.short_of_room() && i < next_; ++i) {
@@ -130,8 +331,8 @@ bool Coordinator::leaves_room(const Value& value) {
   return room;
 }
 
-/// Others may have more room. If none has, each has its turn again, twice as late each time: by
-/// then it may retire who holds up the logs, or a replica has written its state.
+/// Whether to resign because other acceptors may have more log space. If none has, each gets its
+/// turn again, twice as late each time, until one can retire a replica or a checkpoint frees space.
 bool Coordinator::yields(Nanos now) {
   const Nanos awake = own_time(now);
   if (crowded_since_ == 0) crowded_since_ = awake;
@@ -168,8 +369,7 @@ bool Coordinator::propose(const Value& value, const Slice& bytes, Nanos received
   return true;
 }
 
-/// Its own vote counts as any other: once the accept is durable. It accepts, and its log keeps, in
-/// the order of the instances.
+/// The own vote counts once the accept is durable. Accepts become durable in instance order.
 void Coordinator::count_own_votes(Nanos now) {
   for (; own_next_ < next_ && acceptor_.accept_durable(own_next_); ++own_next_) {
     if (own_next_ >= decided_below_) add_votes(own_next_, just(self_), now);
@@ -194,10 +394,7 @@ void Coordinator::send_proposal(Instance instance, const Slot& place, bool repea
     m.fragment = to_wire(fragment);
     Outgoing& out = effects.send_to_all_now(MessageType::kPhase2A, m);
     out.direct = repeated || !ring_whole(now);
-    if (place.value.noop()) continue;
-    const std::uint32_t offset = fragment.offset();
-    out.payload = place.bytes.part(offset, std::min(fragment.bytes, place.value.bytes - offset));
-    if (count == 1) out.payload_hash = place.value.content_hash;
+    out.attach(place.value, place.bytes, fragment);
   }
 }
 
@@ -232,16 +429,14 @@ void Coordinator::on_phase2b(const Received& in, Nanos now) {
       add_votes(instance, AcceptorSet{entry.acceptors.get()}, now);
     }
   }
-  const auto* credit =
-      reinterpret_cast<const LearnerCredit*>(entries<Phase2BEntry>(m, m.count).data() + m.count);
-  for (std::uint32_t i = 0; i < m.credits; ++i) {
-    on_credit(credit[i].learner, credit[i].epoch, Instance{credit[i].delivered_below.get()}, now);
+  for (const LearnerCredit& credit : credits_of(m)) {
+    on_credit(credit.learner, credit.epoch, Instance{credit.delivered_below.get()}, now);
   }
 }
 
 void Coordinator::on_reject(const Received& in, Nanos now) {
   const auto& m = message<Reject>(in.frame);
-  const auto acceptor = configuration_.acceptor_index(NodeId{in.frame.header->sender.get()});
+  const auto acceptor = configuration_.acceptor_index(in.sender());
   if (Ballot{m.promised.get()} > ballot_ || m.refused != raw(ballot_) || !acceptor) {
     return observe(Ballot{m.promised.get()});
   }
@@ -264,7 +459,7 @@ void Coordinator::add_votes(Instance instance, AcceptorSet votes, Nanos now) {
   if (instance == decided_below_) advance_decided(now);
 }
 
-/// What a decision says of the ring: who does not vote.
+/// Updates the delays, and notes which members of the ring did not vote.
 void Coordinator::note_decided(const Slot& place, Nanos now) {
   in_vain_since_ = 0;
   stay_ = kStayFirst;
@@ -274,7 +469,7 @@ void Coordinator::note_decided(const Slot& place, Nanos now) {
   bool bypassed = false;
   bool broken = false;
   for (std::uint32_t i = 0; i < configuration_.acceptors.size(); ++i) {
-    const bool voted = (raw(place.votes) >> i & 1) != 0;
+    const bool voted = contains(place.votes, i);
     silent_[i] = voted ? 0 : silent_[i] + 1;
     bypassed |= voted && !route_.contains(i);
     broken |= route_.contains(i) && silent_[i] >= kSilentMax;
@@ -283,8 +478,8 @@ void Coordinator::note_decided(const Slot& place, Nanos now) {
   if (broken) reroute();
 }
 
-/// Leads the votes of later proposals through those that were heard last. Needs no Phase 1, since
-/// the route is none of the quorum's business.
+/// Routes the votes of later proposals through the acceptors that voted most recently. This needs
+/// no Phase 1, because any majority decides.
 void Coordinator::reroute() {
   const auto count = static_cast<std::uint32_t>(configuration_.acceptors.size());
   WireRoute wire;
@@ -294,7 +489,7 @@ void Coordinator::reroute() {
     std::uint32_t best = self_;
     for (std::uint32_t i = 1; i < count; ++i) {
       const std::uint32_t acceptor = (self_ + i) % count;
-      if ((raw(taken) >> acceptor & 1) != 0) continue;
+      if (contains(taken, acceptor)) continue;
       if (best == self_ || silent_[acceptor] < silent_[best]) best = acceptor;
     }
     taken = taken | just(best);
@@ -312,31 +507,6 @@ void Coordinator::advance_decided(Nanos now) {
   while (decided_below_ < next_ && slot(decided_below_).decided) ++decided_below_;
   restart_retry(now);
   acceptor_.on_decided(decided(), now);
-}
-
-void Coordinator::restart_retry(Nanos now) {
-  retries_ = 0;
-  retry_at_ = decided_below_ == next_ ? kNever : now + 2 * std::max(kRetryAfter, vote_delay_);
-  schedule(retry_at_);
-}
-
-void Coordinator::flush(Nanos now, Effects& effects) {
-  // What comes next was decided before this term, which its own acceptor was told of only since,
-  // and has let go of: nobody can propose it anew.
-  if (state_ == State::kActive && next_ < acceptor_.chosen_below() &&
-      acceptor_.accepted(next_).ballot == kNoBallot) {
-    start(now, effects);
-  }
-  if (state_ == State::kActive) {
-    proposed_this_burst_ = false;
-    repeat_proposals(now, effects);
-    propose_all(now, effects);
-    if (state_ == State::kActive) tell_decisions(now, effects);
-  }
-  // An acknowledgement tells the ballot, which must not be one that all may forget, nor that of a
-  // coordinator that is cut off from the others.
-  if (state_ == State::kActive || state_ == State::kCollecting)
-    streams_.flush(ballot_, now, effects);
 }
 
 void Coordinator::tell_decisions(Nanos now, Effects& effects) {
@@ -389,6 +559,12 @@ void Coordinator::tick(Nanos now, Effects& effects, bool heard) {
   if (told_below_ != decided_below_) schedule(tell_by_);
 }
 
+void Coordinator::restart_retry(Nanos now) {
+  retries_ = 0;
+  retry_at_ = decided_below_ == next_ ? kNever : now + 2 * std::max(kRetryAfter, vote_delay_);
+  schedule(retry_at_);
+}
+
 void Coordinator::retry_undecided(Nanos now, Effects& effects) {
   if (now < retry_at_) return schedule(retry_at_);
   const bool in_vain = retries_ == kRetriesMax;
@@ -418,8 +594,8 @@ void Coordinator::repeat_proposals(Nanos now, Effects& effects) {
   }
 }
 
-/// Though a proposal was repeated in vain: a majority has accepted it, or says that it cannot. One
-/// that is deaf hears neither.
+/// Whether to stay although a proposal was repeated in vain. It does if a majority has accepted or
+/// refused it, which shows that this coordinator is not cut off.
 bool Coordinator::stays(const Slot& place, Nanos now) {
   AcceptorSet heard = place.votes;
   for (std::uint32_t i = 0; i < configuration_.acceptors.size(); ++i) {
@@ -437,56 +613,205 @@ bool Coordinator::stays(const Slot& place, Nanos now) {
 void Coordinator::pull_votes(Effects& effects) {
   const auto predecessor = route_.predecessor(self_);
   if (!predecessor) return;
-  Outgoing& out = effects.send_now(configuration_.acceptors[*predecessor].endpoint,
-                                   MessageType::kPull, sizeof(Pull));
-  auto& m = *reinterpret_cast<Pull*>(out.message());
-  auto* entry = reinterpret_cast<PullEntry*>(&m + 1);
+  std::array<PullEntry, kPullEntriesMax> wanted;
   std::uint32_t count = 0;
   for (Instance i = decided_below_; i < next_ && count < kPullEntriesMax; ++i) {
-    if (!slot(i).decided) entry[count++] = {raw(i), ~std::uint64_t{0}};
+    if (!slot(i).decided) wanted[count++] = {raw(i), ~std::uint64_t{0}};
   }
-  m = {static_cast<std::uint8_t>(PullKind::kVote), 0, static_cast<std::uint16_t>(count),
-       raw(ballot_)};
-  out.message_bytes = static_cast<std::uint16_t>(sizeof(Pull) + count * sizeof(PullEntry));
+  effects.pull(configuration_.acceptors[*predecessor].endpoint, PullKind::kVote, ballot_,
+               {wanted.data(), count});
   counters_[CoordinatorCounter::kVotesPulled].add(count);
+}
+
+// --- Replicas
+
+void Coordinator::on_learner_status(std::uint32_t learner, std::uint64_t epoch,
+                                    Instance delivered_below, bool holds_state, Nanos now,
+                                    const MergeStanding& merges) {
+  if (learner >= configuration_.learners.size()) return;
+  credit_.on_report(learner, epoch, delivered_below, holds_state, merges, next_, own_time(now));
+  if (blocked_) schedule(now);  // its word may be what is waited for, to go on without another
+}
+
+void Coordinator::on_credit(std::uint32_t learner, std::uint64_t epoch, Instance delivered_below,
+                            Nanos now) {
+  if (learner >= configuration_.learners.size()) return;
+  credit_.on_passed_on(learner, epoch, delivered_below, next_, own_time(now));
+}
+
+void Coordinator::await_learners(Nanos now) {
+  if (!blocked_) return;
+  const Nanos stall = std::clamp(16 * vote_delay_, 2 * kMillisecond, 200 * kMillisecond);
+  schedule(now + credit_.release(front(), stall, own_time(now)));
+}
+
+void Coordinator::on_log(const LogProgress& progress, Nanos now) {
+  pace_.update(progress, acceptor_.trimmed_below(), now);
+  if (state_ != State::kActive || !pace_.short_of_room() || wanted_ || barrier_ != kNoBarrier) {
+    return;
+  }
+  for (std::uint32_t i = 0; i < configuration_.learners.size(); ++i) {
+    if (!holds_up_log(i, now)) continue;
+    counters_[CoordinatorCounter::kReplicasRetired].add();
+    // (One in each term: the next begins when the members have changed.)
+    wanted_ = Change{.operation = raw(ballot_),
+                     .verb = ChangeVerb::kRetire,
+                     .kind = JoinKind::kReplica,
+                     .member = configuration_.learners[i].id};
+    return;
+  }
+}
+
+/// Whether the log is kept for a replica that is gone, or writes nothing, though another one that
+/// lives could give it its state.
+bool Coordinator::holds_up_log(std::uint32_t learner, Nanos now) const {
+  const auto& members = configuration_.learners;
+  const Instance held = acceptor_.retention().held_below(learner);
+  const bool gone = credit_.silence(learner, own_time(now)) >= options_.replica_gone;
+  if (!counts(members[learner], held) || held > acceptor_.trimmed_below()) return false;
+  if (!gone && !pace_.in_vain()) return false;
+  for (std::uint32_t i = 0; i < members.size(); ++i) {
+    const bool like = i != learner && members[i].partitions == members[learner].partitions;
+    const Instance others = acceptor_.retention().held_below(i);
+    const bool lives = credit_.silence(i, own_time(now)) < options_.replica_gone;
+    if (like && lives && others > held && acceptor_.retention().can_restart(i)) return true;
+  }
+  return false;
+}
+
+// --- Changes of members
+
+ChangeVerdict Coordinator::change(const Change& change, Nanos now) {
+  const ChangeVerdict verdict = judge(configuration_, change);
+  if (verdict != ChangeVerdict::kAllowed) return verdict;
+  const bool goes = replica_goes(change);
+  // One that waits for a replica gives way: that may be who goes. It will be asked for again.
+  const bool waits = wanted_ && next_ >= change_below();
+  const bool busy = state_ != State::kActive || barrier_ != kNoBarrier ||
+                    (wanted_ && wanted_->operation != change.operation && !(goes && waits));
+  if (busy) return ChangeVerdict::kBusy;
+  if (goes && !may_go(change, now)) return ChangeVerdict::kLastState;
+  if (change.verb == ChangeVerb::kMove &&
+      !may_merge(changed(configuration_, change, {}, {}).merge, now)) {
+    return ChangeVerdict::kLastState;
+  }
+  wanted_ = change;
+  return verdict;
+}
+
+NodeId Coordinator::leaving() const {
+  return wanted_ && replica_goes(*wanted_) ? wanted_->member : kNoNode;
+}
+
+/// The last instances are reserved for removing replicas. Otherwise two dead replicas could block
+/// each other's removal.
+Instance Coordinator::change_below() const {
+  const bool removes = wanted_ && replica_goes(*wanted_) && wanted_->verb == ChangeVerb::kRemove;
+  return Instance{raw(credit_.changes_below(leaving())) - (removes ? 0 : kLearnersMax)};
+}
+
+/// The last holder of a state may not leave, because its successor needs that state, unless it has
+/// been silent for so long that nobody can get the state from it.
+bool Coordinator::may_go(const Change& change, Nanos now) const {
+  const auto learner = configuration_.learner_index(change.member);
+  if (!learner || credit_.silence(*learner, own_time(now)) > kSecond) return true;
+  const bool alike = change.verb == ChangeVerb::kReplace;
+  return credit_.held_elsewhere(*learner, alike, front(), own_time(now));
+}
+
+/// A merge cannot be called off, and holds up the takers until a giver answers. So it begins only
+/// while all replicas of both groups have their state.
+bool Coordinator::may_merge(const GroupMerge& merge, Nanos now) const {
+  for (std::uint32_t i = 0; i < configuration_.learners.size(); ++i) {
+    if (!merge.involves(configuration_.learners[i].partitions)) continue;
+    if (!credit_.holds(i, front(), own_time(now)) || !credit_.merges(i).is_possible) return false;
+  }
+  return true;
+}
+
+bool Coordinator::has_merged(Nanos now) const {
+  const GroupMerge& merge = configuration_.merge;
+  for (std::uint32_t i = 0; i < configuration_.learners.size(); ++i) {
+    if (configuration_.learners[i].partitions != merge.takers) continue;
+    if (!credit_.holds(i, front(), own_time(now)) || credit_.merges(i).done != merge.number) {
+      return false;
+    }
+  }
+  return true;
+}
+
+void Coordinator::finish_move(Nanos now) {
+  if (state_ != State::kActive || wanted_ || barrier_ != kNoBarrier) return;
+  bool any = configuration_.merge.is_under_way() && has_merged(now);
+  for (std::uint32_t i = 0; i < configuration_.learners.size(); ++i) {
+    if (!configuration_.learners[i].moves()) continue;
+    any = true;
+    const bool executes =
+        credit_.holds(i, front(), own_time(now)) && credit_.place(i) >= configuration_.from;
+    // No acceptor has given up more than that while it counted the group as one.
+    const bool holds =
+        !acceptor_.keeps_all() || acceptor_.retention().held_below(i) >= configuration_.from;
+    if (!executes || !holds) return;
+  }
+  if (any) wanted_ = Change{raw(ballot_), ChangeVerb::kMoved, JoinKind::kReplica};
+}
+
+/// It does not poll the members, since a cluster may begin while some of them are down.
+void Coordinator::want_founding_versions() {
+  if (configuration_.versions.covers(options_.founding_versions)) return;
+  wanted_ = Change{.operation = raw(ballot_),
+                   .verb = ChangeVerb::kUpgrade,
+                   .kind = JoinKind::kAcceptor,
+                   .versions = options_.founding_versions};
+}
+
+/// (Configurations are the one thing that is allocated: members seldom change.)
+bool Coordinator::propose_change(Nanos now, Effects& effects) {
+  if (wanted_->verb == ChangeVerb::kUpgrade && decided_below_ != next_) return false;
+  Slice bytes = pool_.allocate();
+  if (!bytes) return false;
+  const Configuration next = changed(configuration_, *wanted_, next_, acceptor_.trimmed_below());
+  encode(next, bytes);
+  const Value value{{kMembership, raw(ballot_), next.epoch},
+                    dataplane::hash_bytes(bytes.bytes()),
+                    kAllPartitions,
+                    bytes.size()};
+  if (!propose(value, bytes, now, now, effects)) return false;
+  wanted_.reset();
+  counters_[CoordinatorCounter::kMembersChanged].add();
+  return true;
+}
+
+void Coordinator::on_configuration(const Configuration& before, std::uint32_t self, Nanos now,
+                                   Effects& effects) {
+  self_ = self;
+  for (std::uint32_t i = 0; i < kLearnersMax; ++i) {
+    const bool same = i < before.learners.size() && i < configuration_.learners.size() &&
+                      before.learners[i].id == configuration_.learners[i].id;
+    if (!same) credit_.forget(i);
+  }
+  relays_.reset(configuration_.from);
+  wanted_.reset();
+  if (state_ == State::kIdle) return;
+  // Somebody else decided it, or it is this node that goes: others are to elect one.
+  const bool member = self < configuration_.acceptors.size();
+  const bool own = state_ == State::kActive && decided_below_ == configuration_.from;
+  if (own) send_decision(true, now, effects);
+  if (!own || !member) return end_term();
+  if (DEFECT(kChangeKeepsBallot)) {
+    barrier_ = kNoBarrier;
+    return;
+  }
+  begin_phase1(now, effects);
 }
 
 }  // namespace annulus::consensus
 
-namespace annulus::dataplane {
-
-template <>
-const std::array<const char*, static_cast<std::size_t>(consensus::CoordinatorCounter::kCount)>
-    CounterNames<consensus::CoordinatorCounter>::names = {"elections_started",
-                                                          "elections_won",
-                                                          "stepped_down",
-                                                          "resigned",
-                                                          "refused",
-                                                          "proposals",
-                                                          "decided",
-                                                          "decided_by_spare",
-                                                          "decisions_piggybacked",
-                                                          "decisions_flushed",
-                                                          "heartbeats",
-                                                          "votes_pulled",
-                                                          "proposals_repeated",
-                                                          "rerouted",
-                                                          "window_full",
-                                                          "credit_blocked",
-                                                          "link_full",
-                                                          "log_paced",
-                                                          "replicas_retired",
-                                                          "learners_left",
-                                                          "learners_back",
-                                                          "learners_awaited",
-                                                          "learners_gone",
-                                                          "values_recovered",
-                                                          "holes_filled",
-                                                          "values_pulled",
-                                                          "members_changed",
-                                                          "phase1_unknown",
-                                                          "drop_stale_vote",
-                                                          "drop_mismatched_vote",
-                                                          "drop_too_far_behind"};
-
-}  // namespace annulus::dataplane
+COUNTER_NAMES(consensus::CoordinatorCounter, "elections_started", "elections_won", "stepped_down",
+              "resigned", "refused", "proposals", "decided", "decided_by_spare",
+              "decisions_piggybacked", "decisions_flushed", "heartbeats", "votes_pulled",
+              "proposals_repeated", "rerouted", "window_full", "credit_blocked", "link_full",
+              "log_paced", "replicas_retired", "learners_left", "learners_back", "learners_awaited",
+              "learners_gone", "values_recovered", "holes_filled", "values_pulled",
+              "members_changed", "phase1_unknown", "drop_stale_vote", "drop_mismatched_vote",
+              "drop_too_far_behind");

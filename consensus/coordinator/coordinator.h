@@ -32,6 +32,7 @@
 #include "consensus/acceptor/route.h"
 #include "consensus/coordinator/credit.h"
 #include "consensus/coordinator/log_pace.h"
+#include "consensus/coordinator/promise_tracker.h"
 #include "consensus/coordinator/relay_watch.h"
 #include "consensus/coordinator/submit_streams.h"
 #include "consensus/membership/membership.h"
@@ -86,6 +87,8 @@ enum class CoordinatorCounter : std::uint8_t {
   kCount,
 };
 
+/// This is one class because Phase 1, proposals, retries and changes of members are states of one
+/// term: they share its ballot and its instances, and each of them can end it.
 class Coordinator {
  public:
   Coordinator(const Configuration& configuration, std::uint32_t self,
@@ -110,7 +113,7 @@ class Coordinator {
   void resign();
 
   /// A Submit or a SubmitProbe.
-  void on_submit(const Received& in, Nanos now);
+  void on_submit(const Received& in, Nanos now) { streams_.take(in, now); }
   /// The state of the link to acceptors and learners; call it before tick() and flush().
   void on_link(const dataplane::LinkState& link) { link_ = link; }
   /// Whether the last flush() stopped because that link had no room.
@@ -167,32 +170,17 @@ class Coordinator {
     Nanos proposed = 0;
     bool decided = false;
   };
-  struct Recovered {
-    Instance instance{};
-    Ballot ballot{};
-    Assembly assembly;
-    std::uint32_t holder = 0;  // an acceptor that reported it
-    AcceptorSet listed{};      // all that reported an accept
-  };
+  using Recovered = PromiseTracker::Recovered;
 
   Slot& slot(Instance instance) { return slots_[raw(instance) & (slots_.size() - 1)]; }
-  Recovered& recovered(Instance instance) {
-    return recovered_[raw(instance) & (recovered_.size() - 1)];
-  }
-  const Recovered& recovered(Instance instance) const {
-    return recovered_[raw(instance) & (recovered_.size() - 1)];
-  }
   void end_term();
   void begin_phase1(Nanos now, Effects& effects);
   void want_founding_versions();
   bool propose_change(Nanos now, Effects& effects);
   void send_phase1a(Nanos now, Effects& effects);
   void retry_phase1(Nanos now, Effects& effects);
-  void merge(Instance instance, Ballot ballot, const Value& value, std::uint32_t holder);
   void count_promise(std::uint32_t acceptor, Nanos now, Effects& effects);
   void merge_own();
-  bool enough_know(Instance instance) const;
-  bool accepts_known() const;
   void count_own_votes(Nanos now);
   void finish_phase1(Nanos now, Effects& effects);
   void collect(Nanos now, Effects& effects);
@@ -213,7 +201,7 @@ class Coordinator {
   void repeat_proposals(Nanos now, Effects& effects);
   bool stays(const Slot& slot, Nanos now);
   void pull_votes(Effects& effects);
-  Credit::Front front() const { return {next_, decided_below_, next_ < recovered_below_}; }
+  Credit::Front front() const { return {next_, decided_below_, next_ < promises_.below()}; }
   Instance credit_below() const { return credit_.below(front(), leaving()); }
   Instance change_below() const;
   NodeId leaving() const;
@@ -225,7 +213,6 @@ class Coordinator {
   bool leaves_room(const Value& value);
   bool yields(Nanos now);
   bool holds_up_log(std::uint32_t learner, Nanos now) const;
-  bool own_promise_counted() const { return (raw(promises_) >> self_ & 1) != 0; }
   void schedule(Nanos at) { deadline_ = at < deadline_ ? at : deadline_; }
   Nanos own_time(Nanos now) const { return attention_.awake(now, deadline_); }
   NodeId self_id() const { return configuration_.acceptors[self_].id; }
@@ -261,15 +248,7 @@ class Coordinator {
   std::vector<Slot> slots_;
 
   // Phase 1.
-  AcceptorSet promises_{};
-  struct Parts {
-    std::uint64_t answer = 0;
-    std::uint64_t seen = 0;
-  };
-  std::array<Parts, kAcceptorsMax> parts_{};
-  std::array<InstanceRange, kAcceptorsMax> unknown_{};  // see Phase1B
-  std::vector<Recovered> recovered_;
-  Instance recovered_below_ = kFirstInstance;
+  PromiseTracker promises_{configuration_};
   Nanos phase1_retry_at_ = kNever;
   std::uint32_t collect_rounds_ = 0;
 

@@ -356,7 +356,7 @@ TEST_F(DurableCoordinatorTest, NoneThatStartFromNothingHoldUpAnybodyThoughMemory
 // It was waited for, however slow it is, and a new term changes nothing about that.
 TEST_F(DurableCoordinatorTest, NewTermOutrunsNoReplicaThatTrails) {
   constexpr std::uint64_t kDelivered = 9;
-  constexpr std::uint64_t kEnd = kDelivered + 1'024 - Acceptor::kChangesKept;  // of commands
+  constexpr std::uint64_t kEnd = kDelivered + 1'024 - InstanceWindow::kChangesKept;  // of commands
   start_durable(3);
   acceptor_->on_trimmed({950}, now_);
   for (std::uint64_t next = 950, number = 0, term = 0; term < 3; ++term) {
@@ -378,13 +378,13 @@ TEST_F(DurableCoordinatorTest, NewTermOutrunsNoReplicaThatTrails) {
 }
 
 TEST_F(DurableCoordinatorTest, FirstTermOutrunsNoReplicaThatTrails) {
-  constexpr std::uint64_t kEnd = 9 + 1'024 - Acceptor::kChangesKept;
+  constexpr std::uint64_t kEnd = 9 + 1'024 - InstanceWindow::kChangesKept;
   for (const bool told : {false, true}) {  // by others, of one that reports without moving
     start_durable(3);
     acceptor_->on_trimmed({kEnd}, now_);
     if (told) {
-      acceptor_->on_learner_status(0, kLearnerEpoch, at(kEnd), now_);
-      acceptor_->on_learner_status(1, kLearnerEpoch, at(9), now_);
+      acceptor_->votes().on_learner_status(0, kLearnerEpoch, at(kEnd), now_);
+      acceptor_->votes().on_learner_status(1, kLearnerEpoch, at(9), now_);
     }
     coordinator_->start(now_, effects_);
     written(1);
@@ -403,8 +403,8 @@ TEST_F(DurableCoordinatorTest, TermBeginsWithTheLatestThatIsKnownOfAllLearners) 
   start_durable(3);
   acceptor_->on_trimmed({20'000}, now_);
   for (std::uint32_t i = 0; i < 2; ++i) report(i, at(10));
-  acceptor_->on_learner_status(0, kLearnerEpoch, at(20'000), now_);
-  acceptor_->on_learner_status(1, kLearnerEpoch, at(19'300), now_);  // within a window
+  acceptor_->votes().on_learner_status(0, kLearnerEpoch, at(20'000), now_);
+  acceptor_->votes().on_learner_status(1, kLearnerEpoch, at(19'300), now_);  // within a window
   coordinator_->start(now_, effects_);
   written(1);
   promise(1, {}, at(20'000));

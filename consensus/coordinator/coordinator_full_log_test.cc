@@ -47,7 +47,7 @@ class FullLogTest : public DurableCoordinatorTest {
 
 TEST_F(FullLogTest, ReplicaThatIsGoneIsRetiredOnceTheLogIsHalfFull) {
   EXPECT_EQ(acceptor_->trimmed_below(), at(2));
-  EXPECT_EQ(acceptor_->floor_held_by(), learner_id(1));
+  EXPECT_EQ(acceptor_->retention().blocking_replica(), learner_id(1));
   pass_with(49, 2 * kSecond, {0});
   EXPECT_EQ(retired(), 0u) << "there is room for what it lacks";
   pass_with(50, 20 * kMillisecond, {0});
@@ -101,7 +101,7 @@ TEST_F(FullLogTest, TheLastWhoseDiskReachesTheFloorStaysUntilAnotherHasWritten) 
                        .member = learner_id(0)};
   const auto asked = [&] {
     effects_.clear();
-    acceptor_->ask_to_hold(0, now_ += 50 * kMillisecond, effects_);
+    acceptor_->retention().request_checkpoints(0, now_ += 50 * kMillisecond, effects_);
     for (const std::uint32_t replica : {0, 1}) report(replica, at(5));
     return sent(effects_, MessageType::kHold).size();
   };
@@ -121,11 +121,11 @@ TEST_F(FullLogTest, AThirdReplicaBelowTheFloorIsAskedOnlyOnceAnotherIsGone) {
       {learner_id(2), endpoint_of(learner_id(2)), configuration_.learners[0].partitions});
   holds(2, 4);
   ASSERT_EQ(acceptor_->trimmed_below(), at(4));
-  acceptor_->ask_to_hold(0, now_, effects_);
+  acceptor_->retention().request_checkpoints(0, now_, effects_);
   EXPECT_TRUE(sent(effects_, MessageType::kHold).empty());
   now_ += 5 * kSecond;
   holds(0, 4);
-  acceptor_->ask_to_hold(0, now_, effects_);
+  acceptor_->retention().request_checkpoints(0, now_, effects_);
   ASSERT_EQ(sent(effects_, MessageType::kHold).size(), 1u);
   EXPECT_EQ(effects_.frames()[0].to, configuration_.learners[1].endpoint);
 }

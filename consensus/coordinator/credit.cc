@@ -42,13 +42,14 @@ void Credit::begin_term(Instance next, Nanos now) {
     Replica& replica = replicas_[i];
     replica.moved = replica.heard = now;
     replica.said = Said::kNothing;
-    const LearnerProgress& told = acceptor_.place_of(i);
+    const LearnerProgress& told = acceptor_.votes().learner(i);
     if (told.known() && !lost(told.below())) replica.place.pass_on(told.epoch(), told.below(), now);
     if (!replica.place.known()) replica.place.presume(acceptor_.trimmed_below());
-    replica.counts = acceptor_.keeps_all()
-                         ? replica.place.known() && acceptor_.kept_for_changes(place(i)) > next
-                         : replica.counts || !lost(place(i));
-    const bool far = place(i) + window_ + Acceptor::kChangesKept < next;
+    replica.counts =
+        acceptor_.keeps_all()
+            ? replica.place.known() && acceptor_.window().kept_for_changes(place(i)) > next
+            : replica.counts || !lost(place(i));
+    const bool far = place(i) + window_ + InstanceWindow::kChangesKept < next;
     if (far || !replica.counts) set_lead(replica, kNoLead);
   }
 }
@@ -87,7 +88,8 @@ void Credit::note_moved(Replica& replica, const LearnerProgress& before, Instanc
   replica.moved = replica.heard = now;
   const Instance below = replica.place.below();
   // With logs it may have all there ever was to execute first, which nobody waits for.
-  replica.counts |= acceptor_.keeps_all() ? acceptor_.kept_until(below) >= next : !lost(below);
+  replica.counts |=
+      acceptor_.keeps_all() ? acceptor_.window().kept_until(below) >= next : !lost(below);
   if (!replica.counts) return;
   const std::uint64_t behind = next > below ? next - below : 0;
   if (behind <= window_ / 2) return set_lead(replica, window_);
@@ -154,7 +156,7 @@ bool Credit::holds(std::uint32_t learner, const Front& front, Nanos now) const {
 bool Credit::held_elsewhere(std::uint32_t learner, bool alike, const Front& front,
                             Nanos now) const {
   return others_have(configuration_, learner, alike, [&](std::uint32_t i) {
-    return holds(i, front, now) && (!acceptor_.keeps_all() || acceptor_.goes_on_from_disk(i));
+    return holds(i, front, now) && (!acceptor_.keeps_all() || acceptor_.retention().can_restart(i));
   });
 }
 
@@ -162,8 +164,8 @@ Instance Credit::limit(const Replica& replica, const Front& front) const {
   if (!replica.counts || (DEFECT(kTrailingOutrun) && replica.lead != window_)) return kUnlimited;
   const Instance from = replica.place.below();
   // What was proposed before went as far as it was let.
-  const Instance kept =
-      front.recovering ? acceptor_.kept_for_changes(from) : acceptor_.kept_until(from);
+  const Instance kept = front.recovering ? acceptor_.window().kept_for_changes(from)
+                                         : acceptor_.window().kept_until(from);
   return replica.lead == kNoLead ? kept : std::min(kept, from + replica.lead);
 }
 
@@ -180,7 +182,7 @@ Instance Credit::changes_below(NodeId leaving) const {
   Instance lowest = kUnlimited;
   for (std::uint32_t i = 0; i < configuration_.learners.size() && !acceptor_.keeps_all(); ++i) {
     if (configuration_.learners[i].id == leaving || !replicas_[i].counts) continue;
-    lowest = std::min(lowest, acceptor_.kept_for_changes(place(i)));
+    lowest = std::min(lowest, acceptor_.window().kept_for_changes(place(i)));
   }
   return lowest;
 }

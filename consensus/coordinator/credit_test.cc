@@ -125,7 +125,7 @@ TEST_F(CreditTest, HoldsUpNothingThatIsProposedAgainAndAllThatFollows) {
   for (std::uint32_t i = 0; i < configuration_.learners.size(); ++i) {
     report(i, at(1));
   }
-  ASSERT_EQ(acceptor_->kept_until(at(1)), at(1));
+  ASSERT_EQ(acceptor_->window().kept_until(at(1)), at(1));
   submit(1, 100);
   for (const std::uint64_t end : {33, 64, 65}) {  // the last one with room for commands after it
     turn();
@@ -239,8 +239,8 @@ TEST_F(CreditTest, IsWaitedForThoughThisCoordinatorNeverHeardOfIt) {
 TEST_F(CreditTest, IsWaitedForThoughItWasLastHeardOfLongAgo) {
   start(3);
   give_decided(2'000);
-  acceptor_->on_learner_status(0, kLearnerEpoch, at(2'000), now_);
-  acceptor_->on_learner_status(1, kLearnerEpoch, at(1), now_);
+  acceptor_->votes().on_learner_status(0, kLearnerEpoch, at(2'000), now_);
+  acceptor_->votes().on_learner_status(1, kLearnerEpoch, at(1), now_);
   coordinator_->start(now_, effects_);
   promise(1, {}, at(2'000));
   ASSERT_TRUE(coordinator_->active());
@@ -255,8 +255,8 @@ TEST_F(CreditTest, IsWaitedForThoughItWasLastHeardOfLongAgo) {
 TEST_F(CreditTest, CountsAsItsAcceptorKnewItWhenATermBegins) {
   start(3);
   give_decided(1'100);  // its memory is full, as usual
-  acceptor_->on_learner_status(0, kLearnerEpoch, at(1'100), now_);
-  acceptor_->on_learner_status(1, kLearnerEpoch, at(1'090), now_);
+  acceptor_->votes().on_learner_status(0, kLearnerEpoch, at(1'100), now_);
+  acceptor_->votes().on_learner_status(1, kLearnerEpoch, at(1'090), now_);
   coordinator_->start(now_, effects_);
   promise(1, {}, at(1'100));
   ASSERT_TRUE(coordinator_->active());

@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "dataplane/counter_names.h"
+
 namespace annulus::consensus {
 namespace {
 
@@ -165,7 +167,7 @@ void Election::on_configuration(std::uint32_t self) {
 
 void Election::on_pre_vote(const Received& in, Nanos now, Effects& effects) {
   const auto& m = message<PreVote>(in.frame);
-  if (!configuration_.acceptor_index(NodeId{in.frame.header->sender.get()})) {
+  if (!configuration_.acceptor_index(in.sender())) {
     counters_[ElectionCounter::kDropPreVote].add();
     return;
   }
@@ -183,7 +185,7 @@ void Election::on_pre_vote(const Received& in, Nanos now, Effects& effects) {
 
 void Election::on_pre_vote_answer(const Received& in, Nanos now) {
   const auto& m = message<PreVoteAnswer>(in.frame);
-  const auto sender = configuration_.acceptor_index(NodeId{in.frame.header->sender.get()});
+  const auto sender = configuration_.acceptor_index(in.sender());
   if (!sender || m.question != question_) {
     counters_[ElectionCounter::kDropPreVote].add();
     return;
@@ -201,11 +203,5 @@ void Election::on_pre_vote_answer(const Received& in, Nanos now) {
 
 }  // namespace annulus::consensus
 
-namespace annulus::dataplane {
-
-template <>
-const std::array<const char*, static_cast<std::size_t>(consensus::ElectionCounter::kCount)>
-    CounterNames<consensus::ElectionCounter>::names = {
-        "suspected", "refused", "started", "pre_votes", "heard_again", "absences", "drop_pre_vote"};
-
-}  // namespace annulus::dataplane
+COUNTER_NAMES(consensus::ElectionCounter, "suspected", "refused", "started", "pre_votes",
+              "heard_again", "absences", "drop_pre_vote");

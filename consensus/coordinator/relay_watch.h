@@ -19,7 +19,7 @@ class RelayWatch {
   /// Late votes count as well, because they show who got the proposal.
   void on_votes(Instance instance, AcceptorSet voters) {
     for (std::uint32_t i = 0; i < kAcceptorsMax; ++i) {
-      if ((raw(voters) >> i & 1) != 0) voted_below_[i] = std::max(voted_below_[i], instance + 1);
+      if (contains(voters, i)) voted_below_[i] = std::max(voted_below_[i], instance + 1);
     }
   }
 

@@ -4,6 +4,8 @@
 #include <bit>
 #include <utility>
 
+#include "dataplane/counter_names.h"
+
 namespace annulus::consensus {
 
 SubmitStreams::SubmitStreams(const SubmitOptions& options, dataplane::BufferPool& assembly_pool)
@@ -140,26 +142,10 @@ void SubmitStreams::on_submit(const Received& in, Nanos now) {
   if (outcome == AssemblyOutcome::kNoMemory && sequence == stream->next && make_room(*stream)) {
     outcome = add();
   }
-  switch (outcome) {
-    case AssemblyOutcome::kComplete:
-      enqueue_if_ready(*stream);
-      break;
-    case AssemblyOutcome::kPartial:
-      break;
-    case AssemblyOutcome::kDuplicate:
-      counters_[SubmitCounter::kDuplicates].add();
-      want_ack(*stream);
-      break;
-    case AssemblyOutcome::kMismatch:
-      counters_[SubmitCounter::kDropMismatch].add();
-      break;
-    case AssemblyOutcome::kNoMemory:
-      counters_[SubmitCounter::kDropNoMemory].add();
-      break;
-    case AssemblyOutcome::kBadContent:
-      counters_[SubmitCounter::kDropBadContent].add();
-      break;
-  }
+  if (outcome == AssemblyOutcome::kComplete) return enqueue_if_ready(*stream);
+  if (outcome != AssemblyOutcome::kDuplicate) return count_drop(outcome, counters_);
+  counters_[SubmitCounter::kDuplicates].add();
+  want_ack(*stream);
 }
 
 /// What the proposer will never send again must not hold up what follows.
@@ -265,21 +251,6 @@ void SubmitStreams::clear() {
 
 }  // namespace annulus::consensus
 
-namespace annulus::dataplane {
-
-template <>
-const std::array<const char*, static_cast<std::size_t>(consensus::SubmitCounter::kCount)>
-    CounterNames<consensus::SubmitCounter>::names = {"values",
-                                                     "duplicates",
-                                                     "fragments_waited",
-                                                     "gaps_waited",
-                                                     "acks",
-                                                     "drop_beyond_window",
-                                                     "given_up",
-                                                     "drop_no_memory",
-                                                     "drop_bad_content",
-                                                     "drop_mismatch",
-                                                     "drop_too_many_proposers",
-                                                     "proposers_reclaimed"};
-
-}  // namespace annulus::dataplane
+COUNTER_NAMES(consensus::SubmitCounter, "values", "duplicates", "fragments_waited", "gaps_waited",
+              "acks", "drop_beyond_window", "given_up", "drop_no_memory", "drop_bad_content",
+              "drop_mismatch", "drop_too_many_proposers", "proposers_reclaimed");

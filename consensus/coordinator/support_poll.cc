@@ -34,7 +34,7 @@ void SupportPoll::on_answer(const Received& in) {
   if (m.ask.epoch != asker_.epoch || m.ask.question != question_ || epoch_ != members_.epoch) {
     return;
   }
-  const NodeId sender{in.frame.header->sender.get()};
+  const NodeId sender = in.sender();
   const Versions newest = from_wire(m.newest);
   const auto acceptor = members_.acceptor_index(sender);
   if (acceptor && newest.level() >= wanted_.level()) acceptors_ |= 1U << *acceptor;

@@ -4,6 +4,8 @@
 #include <cstring>
 #include <span>
 
+#include "dataplane/counter_names.h"
+
 namespace annulus::consensus {
 
 HintSender::HintSender(HintBoard& board) : board_(board) { listeners_.reserve(kListenersMax); }
@@ -94,3 +96,5 @@ void HintSender::publish_filters() {
 }
 
 }  // namespace annulus::consensus
+
+COUNTER_NAMES(consensus::HintCounter, "listeners", "listeners_refused", "topics_sent");

@@ -57,10 +57,3 @@ class HintSender {
 };
 
 }  // namespace annulus::consensus
-
-template <>
-struct annulus::dataplane::CounterNames<annulus::consensus::HintCounter> {
-  static constexpr std::array<const char*,
-                              static_cast<std::size_t>(annulus::consensus::HintCounter::kCount)>
-      names = {"listeners", "listeners_refused", "topics_sent"};
-};

@@ -4,6 +4,8 @@
 #include <bit>
 #include <utility>
 
+#include "dataplane/counter_names.h"
+
 namespace annulus::consensus {
 namespace {
 
@@ -42,15 +44,9 @@ Learner::Slot* Learner::admit(Instance instance, Nanos now) {
     schedule(overdue_.next_tick());
     return nullptr;
   }
-  Slot& place = slot(instance);
-  if (place.instance != instance) {
-    place = Slot{};
-    place.instance = instance;
-    place.first_seen = now;
-  }
   seen_below_ = std::max(seen_below_, instance + 1);
   schedule(overdue_.next_tick());
-  return &place;
+  return &place_of(instance, now);
 }
 
 void Learner::on_phase2a(const Received& in, Nanos now) {
@@ -84,27 +80,15 @@ void Learner::add_fragment(Slot& place, const Value& value, const Fragment& frag
   if (fragment.count > 1 && !place.assembly.partial()) {
     counters_[LearnerCounter::kFragmentsWaited].add();
   }
-  switch (
-      place.assembly.add(value, fragment, in.frame.payload, in.frame.header->payload_hash, pool_)) {
-    case AssemblyOutcome::kComplete:
-      if (in.type != MessageType::kValue) break;
-      counters_[LearnerCounter::kValuesRepaired].add();
-      schedule(now);  // there is room to ask for more
-      break;
-    case AssemblyOutcome::kPartial:
-      break;
-    case AssemblyOutcome::kDuplicate:
-      counters_[LearnerCounter::kDuplicates].add();
-      break;
-    case AssemblyOutcome::kMismatch:
-      counters_[LearnerCounter::kDropMismatch].add();
-      break;
-    case AssemblyOutcome::kNoMemory:
-      counters_[LearnerCounter::kDropNoMemory].add();
-      break;
-    case AssemblyOutcome::kBadContent:
-      counters_[LearnerCounter::kDropBadContent].add();
-      break;
+  const AssemblyOutcome outcome =
+      place.assembly.add(value, fragment, in.frame.payload, in.frame.header->payload_hash, pool_);
+  if (outcome == AssemblyOutcome::kDuplicate) {
+    counters_[LearnerCounter::kDuplicates].add();
+  } else if (outcome != AssemblyOutcome::kComplete) {
+    count_drop(outcome, counters_);
+  } else if (in.type == MessageType::kValue) {
+    counters_[LearnerCounter::kValuesRepaired].add();
+    schedule(now);  // there is room to ask for more
   }
 }
 
@@ -394,24 +378,12 @@ void Learner::probe(Nanos now, Effects& effects) {
 
 void Learner::pull(PullKind kind, std::span<const PullEntry> list, Effects& effects) {
   const std::size_t acceptor = (self_ + acceptor_turn_) % configuration_.acceptors.size();
-  Outgoing& out = effects.send_now(configuration_.acceptors[acceptor].endpoint, MessageType::kPull,
-                                   sizeof(Pull) + list.size_bytes());
-  auto& m = *reinterpret_cast<Pull*>(out.message());
-  m = {static_cast<std::uint8_t>(kind), 0, static_cast<std::uint16_t>(list.size()), 0ull};
-  std::copy(list.begin(), list.end(), reinterpret_cast<PullEntry*>(&m + 1));
+  effects.pull(configuration_.acceptors[acceptor].endpoint, kind, kNoBallot, list);
 }
 
 }  // namespace annulus::consensus
 
-namespace annulus::dataplane {
-
-template <>
-const std::array<const char*, static_cast<std::size_t>(consensus::LearnerCounter::kCount)>
-    CounterNames<consensus::LearnerCounter>::names = {
-        "delivered",      "skipped_noop",     "skipped_partition", "fragments_waited",
-        "values_pulled",  "fragments_pulled", "decisions_pulled",  "values_repaired",
-        "status_sent",    "back_pressure",    "duplicates",        "drop_beyond_window",
-        "drop_no_memory", "drop_bad_content", "drop_mismatch",     "trimmed",
-        "restarts"};
-
-}  // namespace annulus::dataplane
+COUNTER_NAMES(consensus::LearnerCounter, "delivered", "skipped_noop", "skipped_partition",
+              "fragments_waited", "values_pulled", "fragments_pulled", "decisions_pulled",
+              "values_repaired", "status_sent", "back_pressure", "duplicates", "drop_beyond_window",
+              "drop_no_memory", "drop_bad_content", "drop_mismatch", "trimmed", "restarts");

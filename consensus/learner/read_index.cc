@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "dataplane/counter_names.h"
 #include "dataplane/defect.h"
 
 namespace annulus::consensus {
@@ -55,7 +56,7 @@ void ReadIndex::tick(Nanos now, Effects& effects) {
   }
   deadline_ = now + kAskAgain;
   for (std::uint32_t i = 0; i < configuration_.acceptors.size(); ++i) {
-    if ((raw(answered_) & raw(just(i))) != 0) continue;
+    if (contains(answered_, i)) continue;
     effects.send_now(configuration_.acceptors[i].endpoint, MessageType::kIndexAsk,
                      IndexAsk{epoch_, question_});
   }
@@ -63,7 +64,7 @@ void ReadIndex::tick(Nanos now, Effects& effects) {
 
 void ReadIndex::on_answer(const Received& in) {
   const auto& m = message<IndexAnswer>(in.frame);
-  const auto acceptor = configuration_.acceptor_index(NodeId{in.frame.header->sender.get()});
+  const auto acceptor = configuration_.acceptor_index(in.sender());
   const bool present = in.frame.header->config_epoch == configuration_.epoch;
   if (!asking() || m.epoch != epoch_ || m.question != question_ || !present || !acceptor) return;
   if (DEFECT(kIndexOfMinority) && *acceptor + 1 != configuration_.acceptors.size()) return;
@@ -103,11 +104,5 @@ bool ReadIndex::next(Instance delivered_below, Delivery& delivery) {
 
 }  // namespace annulus::consensus
 
-namespace annulus::dataplane {
-
-template <>
-const std::array<const char*, static_cast<std::size_t>(consensus::ReadIndexCounter::kCount)>
-    CounterNames<consensus::ReadIndexCounter>::names = {"batches",  "questions", "repeated",
-                                                        "released", "drop_full", "stale"};
-
-}  // namespace annulus::dataplane
+COUNTER_NAMES(consensus::ReadIndexCounter, "batches", "questions", "repeated", "released",
+              "drop_full", "stale");

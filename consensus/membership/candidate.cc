@@ -31,9 +31,7 @@ ReplicaCandidate::ReplicaCandidate(const PortIdentity& identity,
 void ReplicaCandidate::adopt(const Configuration& next) {
   configuration_ = next;
   for (const Member& each : next.acceptors) {
-    const bool known =
-        std::find(acceptors_.begin(), acceptors_.end(), each.endpoint) != acceptors_.end();
-    if (!known) acceptors_.push_back(each.endpoint);
+    if (std::ranges::count(acceptors_, each.endpoint) == 0) acceptors_.push_back(each.endpoint);
   }
 }
 

@@ -15,39 +15,31 @@ const WireMember* members(std::span<const std::byte> bytes) {
   return reinterpret_cast<const WireMember*>(bytes.data() + sizeof(WireConfiguration));
 }
 
+/// Whether a member has the newcomer's address. The one that it replaces may have it.
 template <typename Members>
-bool knows_endpoint(const Members& list, const Endpoint& endpoint) {
-  return std::any_of(list.begin(), list.end(), [&](const auto& each) {
-    return each.id != kNoNode && each.endpoint == endpoint;
-  });
+bool is_taken(const Members& members, const Change& change) {
+  const auto is_there = [&](const auto& each) {
+    return each.id != kNoNode && each.endpoint == change.comes.endpoint;
+  };
+  const auto leaves = [&](const auto& each) { return each.id == change.member && is_there(each); };
+  if (change.verb == ChangeVerb::kReplace && std::ranges::any_of(members, leaves)) return false;
+  return std::ranges::any_of(members, is_there);
 }
 
 ChangeVerdict judge_coming(const Configuration& current, const Change& change) {
-  const bool replaces = change.verb == ChangeVerb::kReplace;
   const bool acceptor = change.kind == JoinKind::kAcceptor;
-  // Who comes for another may do so at the other's address.
-  bool taken = acceptor ? knows_endpoint(current.acceptors, change.comes.endpoint)
-                        : knows_endpoint(current.learners, change.comes.endpoint);
-  if (replaces && acceptor) {
-    const Member& goes = current.acceptors[*current.acceptor_index(change.member)];
-    taken &= goes.endpoint != change.comes.endpoint;
-  }
-  if (replaces && !acceptor) {
-    const LearnerMember& goes = current.learners[*current.learner_index(change.member)];
-    taken &= goes.endpoint != change.comes.endpoint;
-  }
+  const bool taken =
+      acceptor ? is_taken(current.acceptors, change) : is_taken(current.learners, change);
   if (taken) return ChangeVerdict::kAlreadyMember;
-  if (replaces) return ChangeVerdict::kAllowed;
+  if (change.verb == ChangeVerb::kReplace) return ChangeVerdict::kAllowed;
   if (acceptor && current.acceptors.size() == kAcceptorsMax) return ChangeVerdict::kTooMany;
-  const bool place = std::any_of(current.learners.begin(), current.learners.end(),
-                                 [](const LearnerMember& each) { return each.id == kNoNode; });
+  const bool place = std::ranges::count(current.learners, kNoNode, &LearnerMember::id) != 0;
   const bool full = !place && current.learners.size() == kLearnersMax;
   return !acceptor && full ? ChangeVerdict::kTooMany : ChangeVerdict::kAllowed;
 }
 
 void add_learner(Configuration& next, const LearnerMember& comes) {
-  const auto place = std::find_if(next.learners.begin(), next.learners.end(),
-                                  [](const LearnerMember& each) { return each.id == kNoNode; });
+  const auto place = std::ranges::find(next.learners, kNoNode, &LearnerMember::id);
   if (place == next.learners.end()) {
     next.learners.push_back(comes);
   } else {
@@ -442,10 +434,7 @@ void ConfigurationNews::on_frame(const Received& in, const Configuration& own, b
 void ConfigurationNews::ask(const Endpoint& whom, Nanos now, Effects& effects) {
   if (now < quiet_until_) return;
   quiet_until_ = now + kNewsInterval;
-  Outgoing& out = effects.send_now(whom, MessageType::kPull, sizeof(Pull) + sizeof(PullEntry));
-  auto& m = *reinterpret_cast<Pull*>(out.message());
-  m = {static_cast<std::uint8_t>(PullKind::kConfiguration), 0, std::uint16_t{1}, 0ull};
-  *reinterpret_cast<PullEntry*>(&m + 1) = {0ull, 0ull};
+  effects.pull_configuration(whom);
 }
 
 void ConfigurationNews::tell(const Endpoint& to, const Configuration& configuration,

@@ -84,6 +84,10 @@ static_assert(kConfigurationBytesMax <= dataplane::kMessageBytesMax);
 bool valid_configuration(std::span<const std::byte> bytes);
 /// Writes to `out`, which has room for kConfigurationBytesMax; returns how much.
 std::size_t encode(const Configuration& configuration, std::span<std::byte> out);
+/// Writes to a freshly allocated buffer, and truncates it to what was written.
+inline void encode(const Configuration& configuration, Slice& out) {
+  out.truncate(static_cast<std::uint32_t>(encode(configuration, {out.mutable_data(), out.size()})));
+}
 /// What the bytes, which are valid, change of `current`.
 Configuration decode(std::span<const std::byte> bytes, const Configuration& current);
 /// The versions of an encoded configuration, or the first ones if it is not valid.

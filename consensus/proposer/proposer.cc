@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "consensus/wire/fragments.h"
+#include "dataplane/counter_names.h"
 
 namespace annulus::consensus {
 namespace {
@@ -368,13 +369,6 @@ Nanos Proposer::poll(Nanos now, Effects& effects) {
 
 }  // namespace annulus::consensus
 
-namespace annulus::dataplane {
-
-template <>
-const std::array<const char*, static_cast<std::size_t>(consensus::ProposerCounter::kCount)>
-    CounterNames<consensus::ProposerCounter>::names = {
-        "proposed",   "replied",       "abandoned",     "retransmitted", "gap_resent",
-        "redirected", "target_silent", "probes",        "queries",       "overtaken",
-        "slow",       "suspected",     "drop_ack_stale"};
-
-}  // namespace annulus::dataplane
+COUNTER_NAMES(consensus::ProposerCounter, "proposed", "replied", "abandoned", "retransmitted",
+              "gap_resent", "redirected", "target_silent", "probes", "queries", "overtaken", "slow",
+              "suspected", "drop_ack_stale");

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "consensus/wire/fragments.h"
+#include "dataplane/counter_names.h"
 
 namespace annulus::consensus {
 namespace {
@@ -192,10 +193,4 @@ Nanos Reader::poll(Nanos now, Effects& effects) {
 
 }  // namespace annulus::consensus
 
-namespace annulus::dataplane {
-
-template <>
-const std::array<const char*, static_cast<std::size_t>(consensus::ReaderCounter::kCount)>
-    CounterNames<consensus::ReaderCounter>::names = {"batches", "answered", "repeated", "given_up"};
-
-}  // namespace annulus::dataplane
+COUNTER_NAMES(consensus::ReaderCounter, "batches", "answered", "repeated", "given_up");

@@ -1,12 +1,16 @@
 #include "consensus/stages/acceptor_node.h"
 
 #include <algorithm>
+#include <utility>
 
-#include "consensus/stages/memory_plan.h"
 #include "dataplane/defect.h"
 
 namespace annulus::consensus {
 namespace {
+
+constexpr Nanos kChangeInterval = 20 * kMillisecond;
+/// An upgrade ends the way back, so a request for one must not wait until its operator has left.
+constexpr Nanos kUpgradeWaitsMax = 2 * kSecond;
 
 /// Longer values are assembled in a node's own buffers: one for each place that may hold one.
 std::uint32_t acceptor_assemblies(const AcceptorNodeOptions& options) {
@@ -18,11 +22,9 @@ std::uint32_t acceptor_assemblies(const AcceptorNodeOptions& options) {
 
 constexpr const char* kRemedy =
     ". This happens when their logs were restored from older copies. If that was intended, move "
-    "this "
-    "acceptor's directory away and start it with --join. If not, its log is intact: stop all nodes "
-    "and put the newest logs back, or start this acceptor first with one that was not restored, "
-    "and "
-    "then the restored one with --join";
+    "this acceptor's directory away and start it with --join. If not, its log is intact: stop all "
+    "nodes and put the newest logs back, or start this acceptor first with one that was not "
+    "restored, and then the restored one with --join";
 
 AcceptorOptions durable(AcceptorOptions options, bool durable) {
   options.durable = durable;
@@ -33,6 +35,29 @@ AcceptorOptions durable(AcceptorOptions options, bool durable) {
 Configuration last_kept(const Configuration& configuration, const AcceptorLog* log) {
   if (log == nullptr || log->recovered().configuration.empty()) return configuration;
   return decode(log->recovered().configuration, configuration);
+}
+
+bool has(const Configuration& members, std::uint64_t incarnation) {
+  const auto is_it = [&](const auto& each) { return each.incarnation == incarnation; };
+  return std::ranges::any_of(members.acceptors, is_it) ||
+         std::ranges::any_of(members.learners, is_it);
+}
+
+bool concerns_votes(MessageType type) {
+  switch (type) {
+    case MessageType::kPhase1A:
+    case MessageType::kPhase1B:
+    case MessageType::kPhase2A:
+    case MessageType::kPhase2B:
+    case MessageType::kReject:
+    case MessageType::kTrimmed:
+    case MessageType::kPreVote:
+    case MessageType::kPreVoteAnswer:
+    case MessageType::kIndexAsk:
+      return true;
+    default:
+      return false;
+  }
 }
 
 }  // namespace
@@ -62,72 +87,34 @@ AcceptorNode::AcceptorNode(const AcceptorNodeOptions& options, const Configurati
   board_.publish(configuration_);
 }
 
-/// Gives to the log what is to be kept, and sends the rest.
-void AcceptorNode::drain(Nanos now) {
-  if (log_ != nullptr) {
-    log_->note(acceptor_.history().mark());
-    log_->append(effects_.keeps());
-    for (const LogRead& wanted : effects_.reads()) log_->read(wanted);
-    if (effects_.size() == 0) effects_.clear();
-  }
-  port_.send(now, effects_);
+void AcceptorNode::add_counters(dataplane::Registry& registry, const std::string& node) {
+  registry.add(node, "stage.acceptor", stage_counters());
+  registry.add(node, "acceptor", acceptor_.counters());
+  registry.add(node, "coordinator", coordinator_.counters());
+  registry.add(node, "election", election_.counters());
+  registry.add(node, "submit", coordinator_.submit_counters());
+  registry.add(node, "port", port_.counters());
+  port_.transport().register_counters(registry, node);
+  registry.add(node, "node", counters_);
+  registry.add(node, "order", figures_);
+  registry.add(node, "ordered_ns", coordinator_.ordered_ns());
+  if (log_ == nullptr) return;
+  log_->add_counters(registry, node);
+  registry.add(node, "history", history_check_.counters());
 }
 
-/// Starts what is to be written; when the log wants to be polled again.
-Nanos AcceptorNode::submit_log(Nanos now) {
-  if (log_ == nullptr) return kNever;
-  log_->note(acceptor_.history().mark());
-  log_->trim(acceptor_.trimmed_below());
-  log_->submit(now);
-  return progress_.busy || acceptor_.awaits_log() ? now : kNever;
+std::string AcceptorNode::memory_plan(const AcceptorNodeOptions& options) {
+  return memory_plan_line(
+             "assembly buffers (retain + 2 x undecided + proposers + 4 x submit window)",
+             acceptor_assemblies(options), options.value_bytes_max) +
+         memory_plan_line("submit places (proposers x submit window)",
+                          std::uint64_t{options.coordinator.submit.proposers_max} *
+                              options.coordinator.submit.window,
+                          sizeof(Assembly) + sizeof(Nanos)) +
+         memory_plan_line("effects", Effects::kCapacity, sizeof(Outgoing));
 }
 
-/// False once the log has failed: no promise and no vote of this node is worth anything then.
-bool AcceptorNode::poll_log(Nanos now) {
-  progress_ = log_->poll(now);
-  if (progress_.failed) {
-    failed_.store(true, std::memory_order_relaxed);
-    effects_.clear();
-    return false;
-  }
-  acceptor_.on_durable(progress_, now, effects_);
-  if (member() && history_check_.confirmed()) acceptor_.ask_to_hold(progress_.full, now, effects_);
-  if (effects_.room() < Effects::kPerStepMax) drain(now);
-  coordinator_.on_log(progress_, now);
-  coordinator_.on_durable(now, effects_);
-  keep_adopted(now);
-  const bool is_overtaken = adopting_ || !acceptor_.accept_durable(acceptor_.chosen_below() - 1);
-  log_stall_.update({progress_.durable, acceptor_.awaits_log(), is_overtaken}, now);
-  LogValue value;
-  while (true) {
-    if (effects_.room() < Effects::kPerStepMax) drain(now);
-    if (!log_->next_read(value)) break;
-    anchors_.on_read(value);
-    acceptor_.on_read(value, effects_);
-  }
-  return true;
-}
-
-/// Returns whether the acceptor may take part. One that is refused stops for good.
-bool AcceptorNode::check_history(Nanos now) {
-  if (log_ == nullptr) return true;
-  if (effects_.room() < kAcceptorsMax) drain(now);
-  const Anchor anchor = now >= history_check_.deadline() ? anchors_.own() : Anchor{};
-  history_check_.tick(port_.identity().node, anchor, now, effects_);
-  if (const auto other = history_check_.take_conflict(); other && options_.report) {
-    options_.report("the acceptor at " + dataplane::to_string(*other) +
-                    " holds other commands for the same instances, and is ignored");
-  }
-  if (history_check_.confirmed()) return true;
-  drain(now);
-  settled_.store(acceptor_.settled(), std::memory_order_relaxed);
-  if (now >= figures_at_) renew_figures(now);
-  if (history_check_.refusal() == HistoryCheck::Refusal::kNone) return false;
-  if (options_.report)
-    options_.report("has stopped, because " + history_check_.describe_refusal() + kRemedy);
-  failed_.store(true, std::memory_order_relaxed);
-  return false;
-}
+// --- The turn
 
 dataplane::PollResult AcceptorNode::poll(Nanos now, std::uint32_t budget) {
   std::uint32_t work = 0;
@@ -153,7 +140,7 @@ dataplane::PollResult AcceptorNode::poll(Nanos now, std::uint32_t budget) {
   }
   if (member()) adopt_chosen(now);
   if (!member())
-    return port_.finish_turn(now, {work, std::min(poll_stranger(now), submit_log(now))});
+    return port_.finish_turn(now, {work, std::min(poll_nonmember(now), submit_log(now))});
   if (!check_history(now)) {
     return port_.finish_turn(now, {work, std::min(history_check_.deadline(), submit_log(now))});
   }
@@ -161,7 +148,7 @@ dataplane::PollResult AcceptorNode::poll(Nanos now, std::uint32_t budget) {
   if (effects_.room() < 2 * Effects::kPerStepMax) drain(now);
   const bool heard = backlog_.heard(drained);
   if (!coordinator_.idle()) coordinator_.on_link(port_.link_to_all());
-  keep_up(heard, now);
+  run_timers(heard, now);
   coordinator_.flush(now, effects_);
   if (effects_.room() < 2) drain(now);
   if (acceptor_.settled() != settled()) {
@@ -177,10 +164,85 @@ dataplane::PollResult AcceptorNode::poll(Nanos now, std::uint32_t budget) {
   return turn;
 }
 
-void AcceptorNode::on_phase1a(const Received& in, Nanos now) {
-  acceptor_.on_phase1a(in, effects_);
-  coordinator_.observe(acceptor_.promised());  // not the message's: it may have been refused
-  election_.on_promised(acceptor_.promised(), now);
+/// Gives to the log what is to be kept, and sends the rest.
+void AcceptorNode::drain(Nanos now) {
+  if (log_ != nullptr) {
+    log_->note(acceptor_.history().mark());
+    log_->append(effects_.keeps());
+    for (const LogRead& wanted : effects_.reads()) log_->read(wanted);
+    if (effects_.size() == 0) effects_.clear();
+  }
+  port_.send(now, effects_);
+}
+
+Nanos AcceptorNode::deadline() const {
+  return std::min({acceptor_.deadline(), coordinator_.deadline(), election_.deadline(), change_at_,
+                   history_check_.deadline()});
+}
+
+// --- The log
+
+/// Starts the pending writes. Returns when the log wants to be polled again.
+Nanos AcceptorNode::submit_log(Nanos now) {
+  if (log_ == nullptr) return kNever;
+  log_->note(acceptor_.history().mark());
+  log_->trim(acceptor_.trimmed_below());
+  log_->submit(now);
+  return progress_.busy || acceptor_.awaits_log() ? now : kNever;
+}
+
+/// False once the log has failed: no promise and no vote of this node is worth anything then.
+bool AcceptorNode::poll_log(Nanos now) {
+  progress_ = log_->poll(now);
+  if (progress_.failed) {
+    failed_.store(true, std::memory_order_relaxed);
+    effects_.clear();
+    return false;
+  }
+  acceptor_.on_durable(progress_, now, effects_);
+  if (member() && history_check_.confirmed()) {
+    acceptor_.retention().request_checkpoints(progress_.full, now, effects_);
+  }
+  if (effects_.room() < Effects::kPerStepMax) drain(now);
+  coordinator_.on_log(progress_, now);
+  coordinator_.on_durable(now, effects_);
+  keep_adopted(now);
+  const bool is_overtaken = adopting_ || !acceptor_.accept_durable(acceptor_.chosen_below() - 1);
+  log_stall_.update({progress_.durable, acceptor_.awaits_log(), is_overtaken}, now);
+  LogValue value;
+  while (true) {
+    if (effects_.room() < Effects::kPerStepMax) drain(now);
+    if (!log_->next_read(value)) break;
+    anchors_.on_read(value);
+    acceptor_.on_read(value, effects_);
+  }
+  return true;
+}
+
+/// A coordinator that cannot accept cannot propose, and leaves that to the others.
+bool AcceptorNode::log_full() const {
+  return log_ != nullptr && progress_.space < log_cost(options_.value_bytes_max);
+}
+
+/// Returns whether the acceptor may take part. One that is refused stops for good.
+bool AcceptorNode::check_history(Nanos now) {
+  if (log_ == nullptr) return true;
+  if (effects_.room() < kAcceptorsMax) drain(now);
+  const Anchor anchor = now >= history_check_.deadline() ? anchors_.own() : Anchor{};
+  history_check_.tick(port_.identity().node, anchor, now, effects_);
+  if (const auto other = history_check_.take_conflict(); other && options_.report) {
+    options_.report("the acceptor at " + dataplane::to_string(*other) +
+                    " holds other commands for the same instances, and is ignored");
+  }
+  if (history_check_.confirmed()) return true;
+  drain(now);
+  settled_.store(acceptor_.settled(), std::memory_order_relaxed);
+  if (now >= figures_at_) refresh_figures(now);
+  if (history_check_.refusal() == HistoryCheck::Refusal::kNone) return false;
+  if (options_.report)
+    options_.report("has stopped, because " + history_check_.describe_refusal() + kRemedy);
+  failed_.store(true, std::memory_order_relaxed);
+  return false;
 }
 
 /// Takes what concerns the check of the history. Returns false for a frame of another history.
@@ -214,8 +276,67 @@ bool AcceptorNode::passes_history_check(const Received& in, Nanos now) {
   return false;
 }
 
+// --- Timers
+
+void AcceptorNode::run_timers(bool heard, Nanos now) {
+  const UpkeepTimer upkeep(now >= deadline(), counters_);
+  if (heard) {
+    elect(now);
+    acceptor_.tick(now, effects_);
+    drain(now);
+  }
+  coordinator_.tick(now, effects_, heard);
+  if (now >= figures_at_) refresh_figures(now);
+}
+
+void AcceptorNode::elect(Nanos now) {
+  const bool able = !log_full() && !log_stall_.must_yield() && acceptor_.settled() &&
+                    now >= coordinator_.yields_until();
+  if (!able && !coordinator_.idle()) coordinator_.resign();
+  const bool missed = election_.tick(!coordinator_.idle(), now, effects_, able);
+  if ((!std::exchange(start_election_, false) && !missed) || !able) return;
+  coordinator_.start(now, effects_);
+  election_.on_promised(coordinator_.ballot(), now);
+}
+
+void AcceptorNode::refresh_figures(Nanos now) {
+  figures_at_ = now + kOrderFiguresEvery;
+  const bool leads = coordinator_.active();
+  const NodeId coordinator = leads ? port_.identity().node : election_.coordinator(now);
+  figures_[OrderFigure::kCoordinator].set(raw(coordinator));
+  figures_[OrderFigure::kCoordinates].set(leads);
+  figures_[OrderFigure::kDecidedInstance].set(raw(acceptor_.chosen_below()) - 1);
+  figures_[OrderFigure::kFloorInstance].set(raw(acceptor_.trimmed_below()));
+  if (log_ == nullptr) return;
+  figures_[OrderFigure::kFloorHeldBy].set(raw(acceptor_.retention().blocking_replica()));
+  figures_[OrderFigure::kLogFreeBytes].set(progress_.space);
+  figures_[OrderFigure::kLogFullPercent].set(progress_.full);
+  figures_[OrderFigure::kLogStalledSeconds].set(log_stall_.duration() / kSecond);
+}
+
+// --- Messages
+
+/// Whether nodes send this message only because a frame may be lost or a node dead.
+bool AcceptorNode::is_upkeep(const Received& in) const {
+  switch (in.type) {
+    case MessageType::kPhase1A:
+    case MessageType::kPhase1B:
+    case MessageType::kReject:
+    case MessageType::kPull:
+    case MessageType::kValue:
+    case MessageType::kTrimmed:
+    case MessageType::kPreVote:
+    case MessageType::kPreVoteAnswer:
+      return true;
+    case MessageType::kDecision:  // one without news is a heartbeat
+      return Instance{message<Decision>(in.frame).decided.below.get()} <= acceptor_.chosen_below();
+    default:
+      return false;
+  }
+}
+
 void AcceptorNode::handle(const Received& in, Nanos now) {
-  const Upkeep upkeep(is_upkeep(in), counters_);
+  const UpkeepTimer upkeep(is_upkeep(in), counters_);
   if (in.type == MessageType::kJoin) {
     const auto& join = message<Join>(in.frame);
     const std::uint32_t epoch = std::max<std::uint32_t>(join.config_epoch, configuration_.epoch);
@@ -223,15 +344,15 @@ void AcceptorNode::handle(const Received& in, Nanos now) {
   }
   if (log_ != nullptr && !passes_history_check(in, now)) return;
   if (in.type == MessageType::kConfiguration) return on_configuration_news(in, now);
-  // Who was taken out may be the only one yet who knows: he tells the others, but never again once
-  // he has no name.
+  // A removed acceptor may be the only one that knows of its removal, so it tells the others. After
+  // a restart it has no identity and stays silent.
   const bool removed = standing() == Standing::kRemoved;
   if (!removed || named()) news_.on_frame(in, configuration_, true, now, effects_);
   if (removed && named() && in.type == MessageType::kPull) return on_pull(in, now);
   if (!member()) {
     counters_[NodeCounter::kDropNoMember].add();
-    // It cannot help who has lost its votes as well, but counts them.
-    if (in.type == MessageType::kJoin) note_lost(in.from, now);
+    // It cannot admit another acceptor that has lost its votes, but it counts it.
+    if (in.type == MessageType::kJoin) joins_.note_lost(in.from, now);
     return;
   }
   if (!history_check_.confirmed() || in.type == MessageType::kHistoryAsk ||
@@ -240,8 +361,37 @@ void AcceptorNode::handle(const Received& in, Nanos now) {
   if (!concerns_votes(in.type) || may_vote(in, now)) take(in, now);
 }
 
+/// Whether a frame of Phase 1, of Phase 2, or before an election counts for this node.
+bool AcceptorNode::may_vote(const Received& in, Nanos now) {
+  if (in.frame.header->config_epoch > configuration_.epoch) {
+    adopt_chosen(now);
+    if (in.type == MessageType::kTrimmed && passes_over(in, now)) return true;
+    if (!member()) return false;  // it has just learned that it was taken out
+  } else if (in.type == MessageType::kTrimmed && !acceptor_.settled()) {
+    return true;  // of before the configuration that it waits to take part in
+  }
+  if (in.frame.header->config_epoch != configuration_.epoch && !DEFECT(kOtherEpochVotes)) {
+    counters_[NodeCounter::kDropOtherEpoch].add();
+    return false;
+  }
+  if (acceptor_.settled() || DEFECT(kUnsettledVotes) || in.type == MessageType::kTrimmed) {
+    return true;
+  }
+  counters_[NodeCounter::kDropUnsettled].add();
+  return false;
+}
+
+/// Whether to skip instances that were trimmed under a configuration that this node has only heard
+/// of. It never skips an unknown change of members, because it would go on as if there were none.
+bool AcceptorNode::passes_over(const Received& in, Nanos now) {
+  if (!newer_ || in.frame.header->config_epoch != newer_->epoch) return false;
+  const Instance below{message<Trimmed>(in.frame).trimmed_below.get()};
+  if (below < newer_->from && newer_->epoch == configuration_.epoch + 1) return true;
+  adopt(*newer_, now);
+  return false;
+}
+
 void AcceptorNode::take(const Received& in, Nanos now) {
-  const NodeId sender{in.frame.header->sender.get()};
   switch (in.type) {
     case MessageType::kSubmit:
     case MessageType::kSubmitProbe:
@@ -256,7 +406,7 @@ void AcceptorNode::take(const Received& in, Nanos now) {
     case MessageType::kPhase2A: {
       const Ballot ballot{message<Phase2A>(in.frame).ballot.get()};
       coordinator_.observe(ballot);
-      election_.on_coordinator(sender, ballot, kBusySilence, now);
+      election_.on_coordinator(in.sender(), ballot, kBusySilence, now);
       acceptor_.on_phase2a(in, now, effects_);
       break;
     }
@@ -286,13 +436,11 @@ void AcceptorNode::take(const Received& in, Nanos now) {
       on_trimmed(message<Trimmed>(in.frame), now);
       break;
     case MessageType::kLearnerStatus:
-      on_learner_status(in, now);
+    case MessageType::kHeld:
+      on_learner_report(in, now);
       break;
     case MessageType::kIndexAsk:
       acceptor_.on_index_ask(in, effects_);
-      break;
-    case MessageType::kHeld:
-      on_held(in, now);
       break;
     case MessageType::kPreVote:
       election_.on_pre_vote(in, now, effects_);
@@ -306,12 +454,17 @@ void AcceptorNode::take(const Received& in, Nanos now) {
   }
 }
 
+void AcceptorNode::on_phase1a(const Received& in, Nanos now) {
+  acceptor_.on_phase1a(in, effects_);
+  coordinator_.observe(acceptor_.promised());  // not the message's: it may have been refused
+  election_.on_promised(acceptor_.promised(), now);
+}
+
 void AcceptorNode::on_decision(const Received& in, Nanos now) {
   const auto& m = message<Decision>(in.frame);
   const Decided decided = from_wire(m.decided);
   coordinator_.observe(decided.ballot);
-  election_.on_coordinator(NodeId{in.frame.header->sender.get()}, decided.ballot,
-                           m.within_us * kMicrosecond, now);
+  election_.on_coordinator(in.sender(), decided.ballot, m.within_us * kMicrosecond, now);
   acceptor_.on_decided(decided, now);
 }
 
@@ -348,46 +501,291 @@ void AcceptorNode::on_submit(const Received& in, Nanos now) {
                     SubmitAck{.epoch = epoch, .ballot = raw(highest)});
 }
 
-void AcceptorNode::add_counters(dataplane::Registry& registry, const std::string& node) {
-  registry.add(node, "stage.acceptor", stage_counters());
-  registry.add(node, "acceptor", acceptor_.counters());
-  registry.add(node, "coordinator", coordinator_.counters());
-  registry.add(node, "election", election_.counters());
-  registry.add(node, "submit", coordinator_.submit_counters());
-  registry.add(node, "port", port_.counters());
-  port_.transport().register_counters(registry, node);
-  registry.add(node, "node", counters_);
-  registry.add(node, "order", figures_);
-  registry.add(node, "ordered_ns", coordinator_.ordered_ns());
-  if (log_ == nullptr) return;
-  log_->add_counters(registry, node);
-  registry.add(node, "history", history_check_.counters());
+void AcceptorNode::on_learner_report(const Received& in, Nanos now) {
+  const auto learner = configuration_.learner_index(in.sender());
+  if (!learner) {
+    counters_[NodeCounter::kDropUnknownPeer].add();
+    return;
+  }
+  const std::uint64_t epoch = in.frame.header->sender_epoch;
+  if (in.type == MessageType::kHeld) {
+    return acceptor_.on_held(*learner, epoch, Instance{message<Held>(in.frame).below.get()}, now);
+  }
+  const auto& m = message<LearnerStatus>(in.frame);
+  const Instance below{m.delivered_below.get()};
+  acceptor_.votes().on_learner_status(*learner, epoch, below, now);
+  acceptor_.retention().on_report(*learner, below, m.lacks_state != 0, now);
+  coordinator_.on_learner_status(*learner, epoch, below, m.lacks_state == 0, now,
+                                 {m.merges, m.cannot_merge == 0});
+  coordinator_.finish_move(now);
 }
 
-std::string AcceptorNode::memory_plan(const AcceptorNodeOptions& options) {
-  return memory_plan_line(
-             "assembly buffers (retain + 2 x undecided + proposers + 4 x submit window)",
-             acceptor_assemblies(options), options.value_bytes_max) +
-         memory_plan_line("submit places (proposers x submit window)",
-                          std::uint64_t{options.coordinator.submit.proposers_max} *
-                              options.coordinator.submit.window,
-                          sizeof(Assembly) + sizeof(Nanos)) +
-         memory_plan_line("effects", Effects::kCapacity, sizeof(Outgoing));
+// --- Adopting a configuration
+
+/// A voting acceptor stays in its configuration until it knows what was decided before the next.
+/// Otherwise all might have left for one in which none may vote, while the only acceptor that knew
+/// the decisions is gone.
+void AcceptorNode::on_configuration_news(const Received& in, Nanos now) {
+  const Configuration heard = addresses_.apply(decode(in.frame.message, configuration_));
+  if (heard.epoch <= configuration_.epoch || !expect_level_of(heard)) return;
+  const bool takes_part = member() && acceptor_.settled();
+  if (!takes_part || acceptor_.chosen_below() >= heard.from) return adopt(heard, now);
+  // An older one than was heard of before may be that of those who are left.
+  newer_ = heard;
+  acceptor_.set_newer(&*newer_);
+}
+
+void AcceptorNode::adopt_chosen(Nanos now) {
+  if (newer_ && acceptor_.chosen_below() >= newer_->from) adopt(*newer_, now);
+  const Slice* bytes = acceptor_.chosen_configuration();
+  if (bytes == nullptr) return;
+  CHECK(valid_configuration(bytes->bytes()));
+  adopt(addresses_.apply(decode(bytes->bytes(), configuration_)), now);
+}
+
+/// Stops the node and returns false unless it can run the feature level. The initial members' is
+/// not judged, since a new cluster leaves it with its first value.
+bool AcceptorNode::expect_level_of(const Configuration& members) {
+  const VersionSupport& support = port_.identity().support;
+  Versions versions = support.newest;  // An acceptor executes no service.
+  versions.of[0] = members.versions.level();
+  if (members.epoch == 1 || support.includes(versions)) return true;
+  if (standing() == Standing::kRemoved || failed_.exchange(true, std::memory_order_relaxed)) {
+    return false;
+  }
+  if (options_.report) {
+    options_.report("has stopped, because the cluster " + *support.refusal(versions));
+  }
+  return false;
+}
+
+/// With a log, the configuration is on disk before this node acts under it: else it could come back
+/// under an earlier one, whose majorities no longer count.
+void AcceptorNode::adopt(const Configuration& next, Nanos now) {
+  if (next.epoch <= configuration_.epoch || (adopting_ && next.epoch <= adopting_->epoch)) return;
+  if (!expect_level_of(next)) return;
+  if (log_ == nullptr || DEFECT(kConfigurationNotKept)) return carry_out(next, now);
+  adopting_ = next;
+  kept_ = false;
+  acceptor_.mark(next.from);
+  keep_adopted(now);
+}
+
+/// The accepts before the configuration must be durable first, because others will ask for them.
+void AcceptorNode::keep_adopted(Nanos now) {
+  if (!adopting_) return;
+  if (kept_) {
+    if (acceptor_.promise_durable()) carry_out(*std::exchange(adopting_, std::nullopt), now);
+    return;
+  }
+  if (!acceptor_.marked_durable()) return;
+  Slice bytes = pool_.allocate();
+  if (!bytes) return;
+  encode(*adopting_, bytes);
+  drain(now);
+  acceptor_.keep_configuration(bytes, effects_);
+  kept_ = true;
+}
+
+void AcceptorNode::carry_out(const Configuration& next, Nanos now) {
+  drain(now);
+  const Configuration before = std::exchange(configuration_, next);
+  if (newer_ && newer_->epoch <= configuration_.epoch) {
+    acceptor_.set_newer(nullptr);
+    newer_.reset();
+  }
+  counters_[NodeCounter::kConfigurations].add();
+  board_.publish(configuration_);
+  if (standing() == Standing::kJoining) return begin_membership(now);
+  if (!member()) return;
+  joins_.forget_lost();  // A majority has decided.
+  // A node that came has what it asked for, and one that left has to ask again.
+  joins_.forget_candidates(before);
+  joins_.forget_candidates(configuration_);
+  standing_.store(Standing::kMember, std::memory_order_relaxed);
+  const auto place = configuration_.acceptor_index(port_.identity().node);
+  if (place || !DEFECT(kRemovedVotes)) self_ = place.value_or(kAcceptorsMax);
+  if (coordinator_.active()) {
+    for (const Member& each : before.acceptors) {
+      ConfigurationNews::tell(each.endpoint, configuration_, effects_);
+    }
+    // A new member may have an old one's address, and then hears it twice.
+    for (const Member& each : configuration_.acceptors) {
+      if (each.incarnation != 0) ConfigurationNews::tell(each.endpoint, configuration_, effects_);
+    }
+    drain(now);
+  }
+  if (self_ != kAcceptorsMax) {
+    acceptor_.on_configuration(before, self_, now);
+    election_.on_configuration(self_);
+  } else {
+    standing_.store(Standing::kRemoved, std::memory_order_relaxed);
+  }
+  coordinator_.on_configuration(before, self_, now, effects_);
+  drain(now);
+}
+
+/// At a start, the node resumes as the member that it was, or asks to become one.
+void AcceptorNode::take_place() {
+  incarnation_ = log_ != nullptr ? log_->recovered().incarnation : options_.incarnation;
+  if (DEFECT(kAmnesiacVotes)) incarnation_ = 0;
+  const auto& members = configuration_.acceptors;
+  const auto self = std::find_if(members.begin(), members.end(), [&](const Member& each) {
+    return incarnation_ != 0 ? each.incarnation == incarnation_ : each.id == options_.identity.node;
+  });
+  if (self != members.end()) {
+    self_ = static_cast<std::uint32_t>(self - members.begin());
+    port_.set_node(self->id);
+  } else {
+    // An acceptor that has promised or accepted was a member once, and never becomes one again.
+    const bool spoke =
+        acceptor_.promised() != kNoBallot || acceptor_.accepted_below() != kFirstInstance;
+    standing_.store(incarnation_ != 0 && !spoke ? Standing::kJoining : Standing::kRemoved,
+                    std::memory_order_relaxed);
+    port_.set_node(kNoNode);
+  }
+  acceptor_.set_self(self_);
+  coordinator_.set_self(self_);
+  election_.on_configuration(self_);
+}
+
+/// Makes a joining node a member if the configuration lists its incarnation.
+void AcceptorNode::begin_membership(Nanos now) {
+  const auto& members = configuration_.acceptors;
+  const auto self = std::ranges::find(members, incarnation_, &Member::incarnation);
+  if (self == members.end()) {
+    join_at_ = now;  // asks again, now that it knows whom
+    return;
+  }
+  self_ = static_cast<std::uint32_t>(self - members.begin());
+  port_.set_node(self->id);
+  if (log_ != nullptr && configuration_.base > kFirstInstance) log_->skip(configuration_.base);
+  acceptor_.begin(now);
+  acceptor_.on_configuration(configuration_, self_, now);
+  coordinator_.on_configuration(configuration_, self_, now, effects_);
+  election_.on_configuration(self_);
+  joins_.forget_lost();
+  in_vain_.store(false, std::memory_order_relaxed);
+  standing_.store(Standing::kMember, std::memory_order_relaxed);
+}
+
+/// The turn of a node that is no member. Returns when to be called again.
+Nanos AcceptorNode::poll_nonmember(Nanos now) {
+  if (standing() == Standing::kRemoved) {
+    if (named()) drain(now);
+    effects_.clear();
+    return kNever;
+  }
+  if (now >= join_at_) {
+    join_at_ = now + JoinRequests::kInterval;
+    counters_[NodeCounter::kJoinsAsked].add();
+    const Join join{
+        incarnation_, configuration_.epoch, static_cast<std::uint8_t>(JoinKind::kAcceptor), {}};
+    for (const Member& each : configuration_.acceptors) {
+      effects_.send_now(each.endpoint, MessageType::kJoin, join);
+    }
+    in_vain_.store(!majority_left(now), std::memory_order_relaxed);
+  }
+  drain(now);
+  return join_at_;
+}
+
+// --- Requests for changes
+
+/// Returns false unless the message belongs to a request for a change.
+bool AcceptorNode::take_request(const Received& in, Nanos now) {
+  switch (in.type) {
+    case MessageType::kJoin:
+      on_join(in, now);
+      return true;
+    case MessageType::kChange:
+      on_change(from_wire(message<ChangeRequest>(in.frame)), now);
+      return true;
+    case MessageType::kSupportAsk:
+      SupportPoll::answer(in, port_.identity().support.newest, effects_);
+      return true;
+    case MessageType::kSupportAnswer:
+      support_poll_.on_answer(in);
+      return true;
+    default:
+      return false;
+  }
+}
+
+void AcceptorNode::on_join(const Received& in, Nanos now) {
+  counters_[NodeCounter::kJoinsSeen].add();
+  const auto& m = message<Join>(in.frame);
+  if (m.config_epoch != configuration_.epoch || has(configuration_, m.incarnation)) {
+    ConfigurationNews::tell(in.from, configuration_, effects_);
+    return;
+  }
+  const auto& members = configuration_.acceptors;
+  const auto before = std::ranges::find(members, in.from, &Member::endpoint);
+  if (m.kind != static_cast<std::uint8_t>(JoinKind::kAcceptor) || before == members.end()) {
+    return joins_.note_candidate(in.from, m, now);
+  }
+  // The request comes from a member's address, so that member is dead.
+  joins_.note_lost(in.from, now);
+  standing_.store(majority_left(now) ? Standing::kMember : Standing::kMajorityLost,
+                  std::memory_order_relaxed);
+  const Change change{.operation = m.incarnation,
+                      .verb = ChangeVerb::kReplace,
+                      .kind = JoinKind::kAcceptor,
+                      .member = before->id,
+                      .comes = {kNoNode, in.from, m.incarnation}};
+  if (coordinator_.active()) coordinator_.change(change, now);
+}
+
+/// Whether a majority of the acceptors may still know their votes, as far as this one has heard.
+bool AcceptorNode::majority_left(Nanos now) const {
+  const Endpoint self = port_.transport().endpoint();
+  const auto left = std::ranges::count_if(configuration_.acceptors, [&](const Member& each) {
+    return (member() || each.endpoint != self) && !joins_.is_lost(each.endpoint, now);
+  });
+  return left >= configuration_.majority();
+}
+
+void AcceptorNode::on_change(Change change, Nanos now) {
+  if (!coordinator_.active()) return;  // it will be asked for again, of whoever is
+  if (change.verb == ChangeVerb::kAdd || change.verb == ChangeVerb::kReplace) {
+    const auto incarnation = joins_.candidate(change.comes.endpoint, change.kind, now);
+    if (!incarnation) return;  // The node has not asked to be admitted yet.
+    change.comes.incarnation = *incarnation;
+  }
+  if (change.verb == ChangeVerb::kUpgrade && !DEFECT(kUpgradeUnasked)) {
+    drain(now);
+    if (!support_poll_.all_support(change.versions, now, effects_)) return;
+  }
+  const ChangeVerdict verdict = coordinator_.change(change, now);
+  if (verdict != ChangeVerdict::kAllowed) counters_[NodeCounter::kChangesRefused].add();
+}
+
+bool AcceptorNode::ask_change(const Change& change) { return changes_.push(Change(change)); }
+
+/// Passes on what this node was asked for until its configuration has it, or forbids it.
+void AcceptorNode::forward_change(Nanos now) {
+  const Change* change = changes_.front();
+  if (change == nullptr || (change_at_ != kNever && now < change_at_)) return;
+  const ChangeVerdict verdict = judge(configuration_, *change);
+  if (change_at_ == kNever) change_since_ = now;
+  // A merge or an upgrade waits for members that may be dead, and the next change may be their
+  // removal.
+  const bool is_upgrade = change->verb == ChangeVerb::kUpgrade;
+  const bool gives_way = ((is_upgrade || change->verb == ChangeVerb::kMove) &&
+                          changes_.size() > 1 && change_at_ != kNever) ||
+                         (is_upgrade && now - change_since_ >= kUpgradeWaitsMax);
+  if (verdict != ChangeVerdict::kAllowed || gives_way) {
+    changes_.pop();
+    change_at_ = kNever;
+    return;
+  }
+  change_at_ = now + kChangeInterval;
+  if (coordinator_.active()) return on_change(*change, now);
+  const Ballot highest = std::max(acceptor_.promised(), coordinator_.highest_seen());
+  const auto coordinator = configuration_.acceptor_index(coordinator_of(highest));
+  if (!coordinator || *coordinator == self_) return;
+  effects_.send_now(configuration_.acceptors[*coordinator].endpoint, MessageType::kChange,
+                    to_wire(*change));
 }
 
 }  // namespace annulus::consensus
-
-namespace annulus::dataplane {
-
-template <>
-const std::array<const char*, static_cast<std::size_t>(consensus::NodeCounter::kCount)>
-    CounterNames<consensus::NodeCounter>::names = {
-        "redirects",          "drop_no_coordinator",      "drop_not_for_us",
-        "drop_unknown_peer",  "drop_no_member",           "drop_other_epoch",
-        "drop_unsettled",     "configurations",           "joins_asked",
-        "joins_seen",         "changes_refused",          "replies_sent",
-        "queries_received",   "drop_query_no_memory",     "proposals_sent",
-        "drop_proposal",      "drop_query_without_state", "upkeep_cycles",
-        "drop_other_history", "drop_unconfirmed_reply"};
-
-}  // namespace annulus::dataplane

@@ -1,24 +1,25 @@
-// LearnerNode (node.h): the turn of a replica's network stage.
+#include "consensus/stages/learner_node.h"
+
 #include <algorithm>
 
-#include "consensus/stages/acceptor_node.h"
-#include "consensus/stages/memory_plan.h"
+#include "consensus/coordinator/support_poll.h"
 
 namespace annulus::consensus {
 namespace {
 
+constexpr std::uint32_t kProposedAhead = 8;
 constexpr const char* kRefusedRemedy =
     ". This happens when their logs were restored from older copies. If that was intended, move "
-    "this "
-    "replica's directory away and start it again. If not, its checkpoint is intact: stop all nodes "
-    "and put the newest logs back";
+    "this replica's directory away and start it again. If not, its checkpoint is intact: stop all "
+    "nodes and put the newest logs back";
 constexpr const char* kDivergedRemedy =
     ". Stop it, move its directory away if it has one, and start it again to rebuild its state. If "
     "only the hashes of a service are wrong, verify_state = false in [process] turns the check off";
 
 std::uint32_t learner_assemblies(const LearnerNodeOptions& options) {
   return 2 * options.learner.window  // undelivered, and with the worker
-         + 4 * options.submit.window + 16 + ReadIndex::kBatchesMax + ReadIndex::kStaleMax;
+         + 4 * options.submit.window + PendingQueries::kCapacity + ReadIndex::kBatchesMax +
+         ReadIndex::kStaleMax;
 }
 
 std::uint32_t learner_index(const Configuration& configuration, NodeId id) {
@@ -47,6 +48,33 @@ LearnerNode::LearnerNode(const LearnerNodeOptions& options, const Configuration&
   if (options.durable && !options.client_server) history_check_.start();
   if (configuration_.epoch > 1) expect_support(configuration_.versions);
 }
+
+void LearnerNode::add_counters(dataplane::Registry& registry, const std::string& node) {
+  registry.add(node, "stage.learner", stage_counters());
+  if (options_.client_server) {
+    registry.add(node, "submit", direct_.counters());
+  } else {
+    registry.add(node, "learner", learner_.counters());
+  }
+  registry.add(node, "read_index", reads_.counters());
+  registry.add(node, "hints", hints_.counters());
+  if (options_.durable) registry.add(node, "history", history_check_.counters());
+  registry.add(node, "comparison", comparison_.counters());
+  if (recovery_ != nullptr) recovery_->add_counters(registry, node);
+  registry.add(node, "port", port_.counters());
+  port_.transport().register_counters(registry, node);
+  registry.add(node, "node", counters_);
+  registry.add(node, "order", figures_);
+}
+
+std::string LearnerNode::memory_plan(const LearnerNodeOptions& options) {
+  return memory_plan_line(
+             "assembly buffers (2 x window + 4 x submit window + 16 queries + 128 reads)",
+             learner_assemblies(options), options.value_bytes_max) +
+         memory_plan_line("effects", Effects::kCapacity, sizeof(Outgoing));
+}
+
+// --- The turn
 
 dataplane::PollResult LearnerNode::poll(Nanos now, std::uint32_t budget) {
   if (rings_.state != nullptr && rings_.state->corrupt()) {
@@ -77,7 +105,7 @@ dataplane::PollResult LearnerNode::poll(Nanos now, std::uint32_t budget) {
   if (options_.client_server) {
     direct_.flush(make_ballot(0, options_.identity.node), now, effects_);
   } else {
-    const Upkeep upkeep(now >= learner_.deadline(), counters_);
+    const UpkeepTimer upkeep(now >= learner_.deadline(), counters_);
     const bool heard = backlog_.heard(drained);
     const ReplicaRecovery::Standing own = standing();
     learner_.set_lacks_state(learner_.behind_log() || own.lacks_state);
@@ -85,69 +113,26 @@ dataplane::PollResult LearnerNode::poll(Nanos now, std::uint32_t budget) {
     learner_.tick(now, effects_, heard);
     deadline = std::min(deadline, tick_recovery(now, heard));
     deadline = std::min({deadline, serve_reads(now), run_checks(now)});
-    if (now >= figures_at_) renew_figures(now);
+    if (now >= figures_at_) refresh_figures(now);
   }
   port_.send(now, effects_);
   return port_.finish_turn(now, {work, std::min(deadline, hints_.tick(now))});
 }
 
-/// Returns when to be called again, also for the learner, which may have been sent elsewhere.
-Nanos LearnerNode::tick_recovery(Nanos now, bool heard) {
-  if (recovery_ == nullptr) return learner_.deadline();
-  if (effects_.room() < Effects::kPerStepMax) port_.send(now, effects_);
-  const Nanos deadline = recovery_->tick(now, effects_, heard);
-  if (const std::optional<std::string>& failure = recovery_->failure()) {
-    if (options_.report) options_.report(*failure);
-    stop_.store(Stop::kRefused, std::memory_order_relaxed);
-  }
-  return std::min(deadline, learner_.deadline());
-}
-
-/// Checks the replica's history against the acceptors' and its state against the other replicas'.
-/// Returns when to be called again.
-Nanos LearnerNode::run_checks(Nanos now) {
-  if (effects_.room() < kAcceptorsMax + kLearnersMax) port_.send(now, effects_);
-  history_check_.tick(options_.identity.node, {}, now, effects_);
-  if (history_check_.refusal() != HistoryCheck::Refusal::kNone) {
-    stop(Stop::kRefused, history_check_.describe_refusal());
-  }
-  // The hashes of another history would outvote replicas that are right.
-  if (!history_check_.confirmed() || rings_.state == nullptr) return history_check_.deadline();
-  for (StateSample sample; rings_.state->samples().pop(sample);) comparison_.on_own(sample);
-  comparison_.tick(now, effects_);
-  const auto mismatch = comparison_.take_mismatch();
-  if (mismatch && options_.report) {
-    options_.report("its state at instance " + std::to_string(raw(mismatch->instance)) +
-                    " differs from that of the replica at " + dataplane::to_string(mismatch->peer));
-  }
-  if (const std::optional<Instance> instance = comparison_.outvoted_at()) {
-    stop(Stop::kDiverged, "a majority of the replicas agree on another state at instance " +
-                              std::to_string(raw(*instance)) +
-                              ". Either its memory is faulty, or a service is not deterministic");
-  }
-  // Replies may have waited for the confirmation.
-  if (rings_.replies.front() != nullptr) return now;
-  return std::min(history_check_.deadline(), comparison_.deadline());
-}
-
-void LearnerNode::stop(Stop reason, const std::string& why) {
-  if (refused() || diverged()) return;
-  const char* const remedy = reason == Stop::kRefused ? kRefusedRemedy : kDivergedRemedy;
-  if (options_.report) options_.report("has stopped answering, because " + why + remedy);
-  stop_.store(reason, std::memory_order_relaxed);
-}
-
-void LearnerNode::expect_support(const Versions& versions) {
-  if (refused() || diverged()) return;
-  const std::optional<std::string> refusal = options_.identity.support.refusal(versions);
-  if (!refusal) return;
-  if (options_.report) options_.report("has stopped, because the cluster " + *refusal);
-  stop_.store(Stop::kRefused, std::memory_order_relaxed);
+/// Only the port goes on, which answers those who ask for the node's status.
+std::uint32_t LearnerNode::poll_stopped(Nanos now) {
+  while (rings_.replies.front() != nullptr) rings_.replies.pop();
+  const std::span<Received> burst = port_.receive(now);
+  const auto work = static_cast<std::uint32_t>(burst.size());
+  counters_[NodeCounter::kDropNotForUs].add(work);
+  Port::release(burst);
+  effects_.clear();
+  return work;
 }
 
 void LearnerNode::handle(const Received& in, Nanos now) {
-  const Upkeep upkeep(in.type == MessageType::kValue || in.type == MessageType::kTrimmed,
-                      counters_);
+  const UpkeepTimer upkeep(in.type == MessageType::kValue || in.type == MessageType::kTrimmed,
+                           counters_);
   if (in.type == MessageType::kListen) {
     hints_.on_listen(in.from, message<Listen>(in.frame), now);
     return send_hints(now);
@@ -208,6 +193,129 @@ void LearnerNode::handle(const Received& in, Nanos now) {
   }
 }
 
+/// Returns when to be called again, also for the learner, which may have been sent elsewhere.
+Nanos LearnerNode::tick_recovery(Nanos now, bool heard) {
+  if (recovery_ == nullptr) return learner_.deadline();
+  if (effects_.room() < Effects::kPerStepMax) port_.send(now, effects_);
+  const Nanos deadline = recovery_->tick(now, effects_, heard);
+  if (const std::optional<std::string>& failure = recovery_->failure()) {
+    if (options_.report) options_.report(*failure);
+    stop_.store(Stop::kRefused, std::memory_order_relaxed);
+  }
+  return std::min(deadline, learner_.deadline());
+}
+
+void LearnerNode::refresh_figures(Nanos now) {
+  figures_at_ = now + kOrderFiguresEvery;
+  const bool lacks = learner_.behind_log() || standing().is_recovering;
+  const Instance decided = std::max(learner_.decided_below(), learner_.delivered_below());
+  figures_[OrderFigure::kCoordinator].set(raw(coordinator_of(learner_.ballot())));
+  figures_[OrderFigure::kDecidedInstance].set(raw(decided) - 1);
+  figures_[OrderFigure::kDeliveredInstance].set(raw(learner_.delivered_below()) - 1);
+  figures_[OrderFigure::kRecovering].set(lacks);
+}
+
+// --- To the workers
+
+std::uint32_t LearnerNode::deliver() {
+  if (options_.client_server) return deliver_directly(rings_.deliveries.room());
+  if (!learner_.next_chosen()) return 0;
+  std::uint32_t delivered = 0;
+  for (Delivery delivery; recovery_ ? recovery_->has_room() : rings_.deliveries.room() > 0;
+       ++delivered) {
+    if (!next_learned(delivery)) return delivered;
+    recovery_ ? recovery_->take(std::move(delivery))
+              : CHECK(rings_.deliveries.push(std::move(delivery)));
+  }
+  learner_.count_back_pressure();
+  return delivered;
+}
+
+/// A worker with a backlog of deliveries has no time to speculate.
+void LearnerNode::tell_ahead() {
+  if (!rings_.looks_ahead->load(std::memory_order_relaxed) || !current()) return;
+  const std::uint32_t backlog_max = std::min(kProposedAhead, rings_.deliveries.capacity() / 2);
+  for (Delivery delivery;
+       rings_.deliveries.size() < backlog_max && learner_.next_proposed(delivery);) {
+    rings_.deliveries.push(std::move(delivery));
+  }
+}
+
+/// The next value for the worker. It skips changes of members, because a replica that got here with
+/// another's state cannot tell whether one was overtaken; it learns the members from the acceptors
+/// instead. Only the versions in a change concern the worker.
+bool LearnerNode::next_learned(Delivery& delivery) {
+  while (learner_.next(delivery)) {
+    if (!delivery.value.membership() || versions_in(delivery.bytes.bytes()) != Versions{}) {
+      return true;
+    }
+  }
+  return false;
+}
+
+std::uint32_t LearnerNode::deliver_directly(std::uint32_t room) {
+  for (std::uint32_t delivered = 0; delivered < room; ++delivered) {
+    const SubmitStreams::Ready* ready = direct_.front();
+    if (ready == nullptr) return delivered;
+    CHECK(rings_.deliveries.push(
+        {DeliveryKind::kDirect, direct_next_, ready->value, ready->bytes, ready->received}));
+    ++direct_next_;
+    direct_.pop();
+  }
+  learner_.count_back_pressure();
+  return room;
+}
+
+/// Takes a fragment of a query or of a batch of reads.
+void LearnerNode::on_query(const Received& in, Nanos now) {
+  const bool reads = in.type != MessageType::kQuery;
+  if (!reads) counters_[NodeCounter::kQueriesReceived].add();
+  if (!standing().takes_queries || (reads && !current())) {
+    counters_[NodeCounter::kDropQueryWithoutState].add();
+    return;
+  }
+  const auto& m = message<Query>(in.frame);
+  const Value value = from_wire(m.value);
+  PendingQueries::Entry& query = queries_.find_or_start(value);
+  const AssemblyOutcome outcome = query.assembly.add(value, from_wire(m.fragment), in.frame.payload,
+                                                     in.frame.header->payload_hash, pool_);
+  if (outcome == AssemblyOutcome::kNoMemory) counters_[NodeCounter::kDropQueryNoMemory].add();
+  if (outcome != AssemblyOutcome::kComplete) return;
+  if (in.type == MessageType::kStaleRead) {
+    // A replica that has just started would answer from a very old state.
+    const Instance from{message<StaleRead>(in.frame).from.get()};
+    if (from == kLatest || !was_level_) {
+      reads_.add(value, query.assembly.bytes(), now, true);
+    } else {
+      reads_.add_stale(value, query.assembly.bytes(), from, now);
+    }
+  } else if (reads) {
+    reads_.add(value, query.assembly.bytes(), now);
+  } else {
+    // A full ring drops the query: the client will ask again.
+    rings_.deliveries.push({DeliveryKind::kQuery, Instance{}, value, query.assembly.bytes(), now});
+  }
+  query = {};
+}
+
+/// Asks how far reads have to wait, and queues those that are due behind the values that they must
+/// see. Returns when to be called again.
+Nanos LearnerNode::serve_reads(Nanos now) {
+  if (effects_.room() < kAcceptorsMax) port_.send(now, effects_);
+  reads_.tick(now, effects_);
+  if (!current()) return reads_.deadline();
+  was_level_ = was_level_ || (learner_.decided_below() > kFirstInstance &&
+                              learner_.delivered_below() >= learner_.decided_below());
+  Delivery delivery;
+  while (rings_.deliveries.room() > 0) {
+    if (!reads_.next(learner_.delivered_below(), delivery)) return reads_.deadline();
+    CHECK(rings_.deliveries.push(std::move(delivery)));
+  }
+  return now;
+}
+
+// --- From the workers
+
 std::uint32_t LearnerNode::send_replies(Nanos now, std::uint32_t budget) {
   std::uint32_t sent = 0;
   if (!history_check_.confirmed()) {
@@ -239,6 +347,23 @@ std::uint32_t LearnerNode::send_replies(Nanos now, std::uint32_t budget) {
   return sent;
 }
 
+/// Takes a frame of a worker that is no part of a reply stream.
+void LearnerNode::take_notice(ReplyFrame& notice, Nanos now) {
+  const Reply& reply = notice.message;
+  if (notice.kind == ReplyFrame::Kind::kQueryDone) {
+    effects_.send_now(notice.to, MessageType::kQueryDone, QueryDone{reply.value});
+  } else {
+    offered_.add(notice.to, reply.content_hash, reply.fragment.bytes, std::move(notice.payload),
+                 now);
+  }
+}
+
+void LearnerNode::on_reply_pull(const Received& in, Nanos now) {
+  if (effects_.room() < Effects::kPerStepMax) port_.send(now, effects_);
+  offered_.on_pull(in.from, message<ReplyPull>(in.frame), now, effects_);
+  port_.send(now, effects_);
+}
+
 /// It leaves as much room in the effects as the handler of a message needs.
 void LearnerNode::send_hints(Nanos now) {
   while (!hints_.send(effects_)) port_.send(now, effects_);
@@ -266,40 +391,76 @@ void LearnerNode::send_proposals(Nanos now) {
   rings_.proposals.pop();
 }
 
-/// Only the port goes on, which answers those who ask for the node's status.
-std::uint32_t LearnerNode::poll_stopped(Nanos now) {
-  while (rings_.replies.front() != nullptr) rings_.replies.pop();
-  const std::span<Received> burst = port_.receive(now);
-  const auto work = static_cast<std::uint32_t>(burst.size());
-  counters_[NodeCounter::kDropNotForUs].add(work);
-  Port::release(burst);
-  effects_.clear();
-  return work;
-}
+// --- Members and checks
 
-void LearnerNode::add_counters(dataplane::Registry& registry, const std::string& node) {
-  registry.add(node, "stage.learner", stage_counters());
-  if (options_.client_server) {
-    registry.add(node, "submit", direct_.counters());
-  } else {
-    registry.add(node, "learner", learner_.counters());
+/// Replicas drop keys according to the members' partitions, so a mistake in one machine's file must
+/// not count. The first configuration counts only once the coordinator has sent the same.
+void LearnerNode::adopt(const Received& in) {
+  const Configuration next = decode(in.frame.message, configuration_);
+  if (next.epoch > configuration_.epoch) {
+    counters_[NodeCounter::kConfigurations].add();
+    configuration_ = next;
+    expect_support(next.versions);
+    reads_.on_configuration();
+    const auto self = configuration_.learner_index(options_.identity.node);
+    removed_.store(self != self_, std::memory_order_relaxed);
+  } else if (in.sender() != coordinator_of(learner_.ballot()) ||
+             next.learners != configuration_.learners) {
+    return;
   }
-  registry.add(node, "read_index", reads_.counters());
-  registry.add(node, "hints", hints_.counters());
-  if (options_.durable) registry.add(node, "history", history_check_.counters());
-  registry.add(node, "comparison", comparison_.counters());
-  if (recovery_ != nullptr) recovery_->add_counters(registry, node);
-  registry.add(node, "port", port_.counters());
-  port_.transport().register_counters(registry, node);
-  registry.add(node, "node", counters_);
-  registry.add(node, "order", figures_);
+  if (!options_.divided || removed()) return;
+  rings_.state->partitions().assign(
+      {next.learners[self_].partitions, borders_of(next), next.merge});
 }
 
-std::string LearnerNode::memory_plan(const LearnerNodeOptions& options) {
-  return memory_plan_line(
-             "assembly buffers (2 x window + 4 x submit window + 16 queries + 128 reads)",
-             learner_assemblies(options), options.value_bytes_max) +
-         memory_plan_line("effects", Effects::kCapacity, sizeof(Outgoing));
+void LearnerNode::follow_partitions(Nanos now) {
+  const PartitionBoard& board = rings_.state->partitions();
+  learner_.narrow(board.held());
+  if (board.assigned().own != PartitionMask{} || effects_.room() == 0) return;
+  const auto coordinator = configuration_.acceptor_index(coordinator_of(learner_.ballot()));
+  if (coordinator) news_.ask(configuration_.acceptors[*coordinator].endpoint, now, effects_);
+}
+
+/// Checks the replica's history against the acceptors' and its state against the other replicas'.
+/// Returns when to be called again.
+Nanos LearnerNode::run_checks(Nanos now) {
+  if (effects_.room() < kAcceptorsMax + kLearnersMax) port_.send(now, effects_);
+  history_check_.tick(options_.identity.node, {}, now, effects_);
+  if (history_check_.refusal() != HistoryCheck::Refusal::kNone) {
+    stop(Stop::kRefused, history_check_.describe_refusal());
+  }
+  // The hashes of another history would outvote replicas that are right.
+  if (!history_check_.confirmed() || rings_.state == nullptr) return history_check_.deadline();
+  for (StateSample sample; rings_.state->samples().pop(sample);) comparison_.on_own(sample);
+  comparison_.tick(now, effects_);
+  const auto mismatch = comparison_.take_mismatch();
+  if (mismatch && options_.report) {
+    options_.report("its state at instance " + std::to_string(raw(mismatch->instance)) +
+                    " differs from that of the replica at " + dataplane::to_string(mismatch->peer));
+  }
+  if (const std::optional<Instance> instance = comparison_.outvoted_at()) {
+    stop(Stop::kDiverged, "a majority of the replicas agree on another state at instance " +
+                              std::to_string(raw(*instance)) +
+                              ". Either its memory is faulty, or a service is not deterministic");
+  }
+  // Replies may have waited for the confirmation.
+  if (rings_.replies.front() != nullptr) return now;
+  return std::min(history_check_.deadline(), comparison_.deadline());
+}
+
+void LearnerNode::stop(Stop reason, const std::string& why) {
+  if (refused() || diverged()) return;
+  const char* const remedy = reason == Stop::kRefused ? kRefusedRemedy : kDivergedRemedy;
+  if (options_.report) options_.report("has stopped answering, because " + why + remedy);
+  stop_.store(reason, std::memory_order_relaxed);
+}
+
+void LearnerNode::expect_support(const Versions& versions) {
+  if (refused() || diverged()) return;
+  const std::optional<std::string> refusal = options_.identity.support.refusal(versions);
+  if (!refusal) return;
+  if (options_.report) options_.report("has stopped, because the cluster " + *refusal);
+  stop_.store(Stop::kRefused, std::memory_order_relaxed);
 }
 
 }  // namespace annulus::consensus

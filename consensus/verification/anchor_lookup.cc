@@ -31,7 +31,7 @@ AnchorVerdict AnchorLookup::check(const Anchor& anchor, Nanos now, Effects& effe
   };
   const Acceptor::Accepted held = acceptor_.accepted(instance);
   if (held.chosen) return verdict(held.value->content_hash);
-  if (acceptor_.lost(instance)) return AnchorVerdict::kFits;
+  if (acceptor_.log_repair().lost(instance)) return AnchorVerdict::kFits;
   Read* read = std::ranges::find(reads_, instance, &Read::instance);
   if (read == reads_.end()) {
     read = &reads_[next_read_++ % reads_.size()];

@@ -4,12 +4,11 @@
 #include <bit>
 #include <string>
 
+#include "dataplane/counter_names.h"
 #include "dataplane/defect.h"
 
 namespace annulus::consensus {
 namespace {
-
-bool has(AcceptorSet set, std::uint32_t acceptor) { return (raw(set) >> acceptor & 1) != 0; }
 
 void put(AcceptorSet& set, std::uint32_t acceptor, bool member) {
   set = member ? set | just(acceptor) : AcceptorSet{raw(set) & ~raw(just(acceptor))};
@@ -48,8 +47,8 @@ void HistoryCheck::forget_hash(std::uint32_t acceptor) {
 }
 
 bool HistoryCheck::sent_by(const Received& in, AcceptorSet set) const {
-  const auto acceptor = configuration_.acceptor_index(NodeId{in.frame.header->sender.get()});
-  return acceptor && epoch_ == configuration_.epoch && has(set, *acceptor);
+  const auto acceptor = configuration_.acceptor_index(in.sender());
+  return acceptor && epoch_ == configuration_.epoch && contains(set, *acceptor);
 }
 
 std::optional<Endpoint> HistoryCheck::take_conflict() {
@@ -61,7 +60,7 @@ std::optional<Endpoint> HistoryCheck::take_conflict() {
 }
 
 void HistoryCheck::on_other_value(const Received& in, Nanos now) {
-  const auto acceptor = configuration_.acceptor_index(NodeId{in.frame.header->sender.get()});
+  const auto acceptor = configuration_.acceptor_index(in.sender());
   if (!acceptor || ask_at_ == kNever) return;
   follow_configuration();
   peers_[*acceptor].heard_at = now;
@@ -70,7 +69,7 @@ void HistoryCheck::on_other_value(const Received& in, Nanos now) {
 }
 
 void HistoryCheck::on_answer(const Received& in, Nanos now, AnchorVerdict own) {
-  const auto acceptor = configuration_.acceptor_index(NodeId{in.frame.header->sender.get()});
+  const auto acceptor = configuration_.acceptor_index(in.sender());
   if (!acceptor || ask_at_ == kNever || refusal_ != Refusal::kNone) return;
   follow_configuration();
   const auto& answer = message<HistoryAnswer>(in.frame);
@@ -160,7 +159,7 @@ void HistoryCheck::tick(NodeId self, const Anchor& anchor, Nanos now, Effects& e
   const auto acceptors = static_cast<std::uint32_t>(configuration_.acceptors.size());
   for (std::uint32_t i = 0; i < acceptors; ++i) {
     if (now - peers_[i].heard_at >= kForgetAfter) forget(i);
-    if (has(awaited_, i)) compare(i);
+    if (contains(awaited_, i)) compare(i);
   }
   conclude(now);
   if (now < ask_at_) return;
@@ -184,11 +183,4 @@ std::string HistoryCheck::describe_refusal() const {
 
 }  // namespace annulus::consensus
 
-namespace annulus::dataplane {
-
-template <>
-const std::array<const char*, static_cast<std::size_t>(consensus::HistoryCounter::kCount)>
-    CounterNames<consensus::HistoryCounter>::names = {"unconfirmed", "conflicts", "refused",
-                                                      "compared"};
-
-}  // namespace annulus::dataplane
+COUNTER_NAMES(consensus::HistoryCounter, "unconfirmed", "conflicts", "refused", "compared");

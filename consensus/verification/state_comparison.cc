@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "consensus/wire/check_messages.h"
+#include "dataplane/counter_names.h"
 #include "dataplane/defect.h"
 
 namespace annulus::consensus {
@@ -33,7 +34,7 @@ void StateComparison::on_own(const StateSample& sample) {
 }
 
 void StateComparison::on_peer(const Received& in) {
-  const auto peer = configuration_.learner_index(NodeId{in.frame.header->sender.get()});
+  const auto peer = configuration_.learner_index(in.sender());
   if (!peer || !is_peer(*peer)) return;
   Replica& replica = replicas_[*peer];
   // A peer that has restarted may have been given a sound state.
@@ -99,11 +100,4 @@ void StateComparison::tick(Nanos now, Effects& effects) {
 
 }  // namespace annulus::consensus
 
-namespace annulus::dataplane {
-
-template <>
-const std::array<const char*, static_cast<std::size_t>(consensus::ComparisonCounter::kCount)>
-    CounterNames<consensus::ComparisonCounter>::names = {"matches", "mismatches", "differing",
-                                                         "outvoted"};
-
-}  // namespace annulus::dataplane
+COUNTER_NAMES(consensus::ComparisonCounter, "matches", "mismatches", "differing", "outvoted");

@@ -7,6 +7,7 @@
 #include "consensus/wire/messages.h"
 #include "consensus/wire/pieces.h"
 #include "dataplane/buffer.h"
+#include "dataplane/counters.h"
 
 namespace annulus::consensus {
 
@@ -18,6 +19,14 @@ enum class AssemblyOutcome : std::uint8_t {
   kNoMemory,    // the pool is exhausted: treat as lost
   kBadContent,  // complete, but the bytes do not have the value's hash: everything was discarded
 };
+
+/// Counts an outcome that drops the fragment, in counters whose enum has the three reasons.
+template <typename Enum>
+void count_drop(AssemblyOutcome outcome, dataplane::Counters<Enum>& counters) {
+  if (outcome == AssemblyOutcome::kMismatch) counters[Enum::kDropMismatch].add();
+  if (outcome == AssemblyOutcome::kNoMemory) counters[Enum::kDropNoMemory].add();
+  if (outcome == AssemblyOutcome::kBadContent) counters[Enum::kDropBadContent].add();
+}
 
 class Assembly {
  public:

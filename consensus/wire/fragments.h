@@ -1,8 +1,6 @@
 // How clients send a value: in frames, each of which stands alone. For the roles behind them.
 #pragma once
 
-#include <algorithm>
-
 #include "consensus/effects.h"
 
 namespace annulus::consensus {
@@ -16,11 +14,7 @@ void send_fragments(const Endpoint& to, MessageType type, M message, const Value
   for (std::uint32_t i = 0; i < count; ++i) {
     const Fragment fragment = cut(value.bytes, fragment_bytes, i);
     message.fragment = to_wire(fragment);
-    Outgoing& out = effects.send_now(to, type, message);
-    const std::uint32_t offset = fragment.offset();
-    out.payload = bytes.part(offset, std::min(fragment.bytes, value.bytes - offset));
-    // A value in one piece was hashed when it was made.
-    if (count == 1) out.payload_hash = value.content_hash;
+    effects.send_now(to, type, message).attach(value, bytes, fragment);
   }
 }
 

@@ -157,26 +157,25 @@ bool valid_reply(const Reply& m, const Frame& frame) {
          valid_cut(m.bytes, m.fragment, frame.payload.size());
 }
 
-bool valid_stale_message(const Frame& frame, std::uint32_t value_bytes_max) {
-  if (static_cast<MessageType>(frame.header->type) == MessageType::kStaleRead) {
-    return valid_query<StaleRead>(frame, value_bytes_max) && message<StaleRead>(frame).from != 0;
-  }
-  return frame.message.size() == sizeof(StaleReply) && message<StaleReply>(frame).instance != 0 &&
-         valid_reply(message<StaleReply>(frame).reply, frame);
+bool valid_hints(const Frame& frame) {
+  if (frame.message.size() < sizeof(Hints) || frame.payload) return false;
+  const std::uint32_t count = message<Hints>(frame).count;
+  return count != 0 && count <= Hints::kTopicsMax && exact_list<Hints, u64le>(frame, count);
 }
 
-/// Of reads without a place in the order.
-bool valid_index_message(const Frame& frame) {
-  const auto type = static_cast<MessageType>(frame.header->type);
-  if (type == MessageType::kIndexAsk) {
-    return bare<IndexAsk>(frame) && message<IndexAsk>(frame).question != 0;
-  }
-  return type == MessageType::kIndexAnswer && bare<IndexAnswer>(frame) &&
-         message<IndexAnswer>(frame).accepted_below != 0;
-}
-
-bool valid_check_message(const Frame& frame) {
+/// The messages that have no part in ordering: reads, checks, state transfer and long replies.
+bool valid_other_message(const Frame& frame, std::uint32_t value_bytes_max) {
   switch (static_cast<MessageType>(frame.header->type)) {
+    case MessageType::kStaleRead:
+      return valid_query<StaleRead>(frame, value_bytes_max) && message<StaleRead>(frame).from != 0;
+    case MessageType::kStaleReply:
+      return frame.message.size() == sizeof(StaleReply) &&
+             message<StaleReply>(frame).instance != 0 &&
+             valid_reply(message<StaleReply>(frame).reply, frame);
+    case MessageType::kIndexAsk:
+      return bare<IndexAsk>(frame) && message<IndexAsk>(frame).question != 0;
+    case MessageType::kIndexAnswer:
+      return bare<IndexAnswer>(frame) && message<IndexAnswer>(frame).accepted_below != 0;
     case MessageType::kHistoryAsk:
       return bare<HistoryAsk>(frame) && message<HistoryAsk>(frame).below != 0;
     case MessageType::kHistoryAnswer: {
@@ -193,39 +192,6 @@ bool valid_check_message(const Frame& frame) {
     case MessageType::kStateHash:
       return bare<StateHash>(frame) &&
              message<StateHash>(frame).from <= message<StateHash>(frame).through;
-    default:
-      return false;
-  }
-}
-
-bool valid_long_reply_message(const Frame& frame) {
-  switch (static_cast<MessageType>(frame.header->type)) {
-    case MessageType::kReplyPull:
-      return bare<ReplyPull>(frame) && message<ReplyPull>(frame).releases <= 1 &&
-             message<ReplyPull>(frame).reserved == decltype(ReplyPull::reserved){};
-    case MessageType::kReplyChunk:
-      return frame.message.size() == sizeof(ReplyChunk) &&
-             message<ReplyChunk>(frame).bytes == frame.payload.size();
-    case MessageType::kQueryDone:
-      return bare<QueryDone>(frame);
-    default:
-      return false;
-  }
-}
-
-bool valid_hint_message(const Frame& frame) {
-  const auto type = static_cast<MessageType>(frame.header->type);
-  if (type == MessageType::kListen) return bare<Listen>(frame);
-  if (type != MessageType::kHints || frame.message.size() < sizeof(Hints) || frame.payload) {
-    return false;
-  }
-  const std::uint32_t count = message<Hints>(frame).count;
-  return count != 0 && count <= Hints::kTopicsMax && exact_list<Hints, u64le>(frame, count);
-}
-
-/// Of state transfer.
-bool valid_state_message(const Frame& frame) {
-  switch (static_cast<MessageType>(frame.header->type)) {
     case MessageType::kStateAsk:
       return bare<StateAsk>(frame);
     case MessageType::kStateManifest:
@@ -242,70 +208,24 @@ bool valid_state_message(const Frame& frame) {
       const auto& m = message<StateChunk>(frame);
       return m.bytes <= kStateChunkBytesMax && m.bytes == frame.payload.size();
     }
+    case MessageType::kListen:
+      return bare<Listen>(frame);
+    case MessageType::kHints:
+      return valid_hints(frame);
+    case MessageType::kReplyPull:
+      return bare<ReplyPull>(frame) && message<ReplyPull>(frame).releases <= 1 &&
+             message<ReplyPull>(frame).reserved == decltype(ReplyPull::reserved){};
+    case MessageType::kReplyChunk:
+      return frame.message.size() == sizeof(ReplyChunk) &&
+             message<ReplyChunk>(frame).bytes == frame.payload.size();
+    case MessageType::kQueryDone:
+      return bare<QueryDone>(frame);
     default:
       return false;
   }
 }
 
-bool valid_other_message(const Frame& frame) {
-  return valid_index_message(frame) || valid_check_message(frame) || valid_state_message(frame) ||
-         valid_hint_message(frame) || valid_long_reply_message(frame);
-}
-
 }  // namespace
-
-const char* to_string(MessageType type) {
-  static constexpr const char* kNames[] = {"none",
-                                           "submit",
-                                           "submit_ack",
-                                           "phase1a",
-                                           "phase1b",
-                                           "phase2a",
-                                           "phase2b",
-                                           "decision",
-                                           "reject",
-                                           "pull",
-                                           "value",
-                                           "trimmed",
-                                           "learner_status",
-                                           "reply",
-                                           "query",
-                                           "pre_vote",
-                                           "pre_vote_answer",
-                                           "configuration",
-                                           "join",
-                                           "change",
-                                           "state_ask",
-                                           "state_manifest",
-                                           "state_pull",
-                                           "state_chunk",
-                                           "greeting",
-                                           "greeting_answer",
-                                           "held",
-                                           "hold",
-                                           "read",
-                                           "index_ask",
-                                           "index_answer",
-                                           "stale_read",
-                                           "stale_reply",
-                                           "retired",
-                                           "retired",
-                                           "retired",
-                                           "submit_probe",
-                                           "history_ask",
-                                           "history_answer",
-                                           "state_hash",
-                                           "support_ask",
-                                           "support_answer",
-                                           "listen",
-                                           "hints",
-                                           "reply_pull",
-                                           "reply_chunk",
-                                           "query_done"};
-  static_assert(std::size(kNames) == kMessageTypeLast + 1);
-  const auto index = static_cast<std::size_t>(type);
-  return index <= kMessageTypeLast ? kNames[index] : "unknown";
-}
 
 bool validate(const Frame& frame, std::uint32_t value_bytes_max) {
   const std::size_t bytes = frame.message.size();
@@ -358,9 +278,6 @@ bool validate(const Frame& frame, std::uint32_t value_bytes_max) {
     case MessageType::kRead:
     case MessageType::kQuery:
       return valid_query<Query>(frame, value_bytes_max);
-    case MessageType::kStaleRead:
-    case MessageType::kStaleReply:
-      return valid_stale_message(frame, value_bytes_max);
     case MessageType::kPreVote:
       return bare<PreVote>(frame);
     case MessageType::kPreVoteAnswer:
@@ -376,7 +293,7 @@ bool validate(const Frame& frame, std::uint32_t value_bytes_max) {
     case MessageType::kGreetingAnswer:
       return valid_greeting(frame);
     default:
-      return valid_other_message(frame);
+      return valid_other_message(frame, value_bytes_max);
   }
 }
 

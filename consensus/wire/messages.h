@@ -99,7 +99,6 @@ enum class MessageType : std::uint8_t {
   kTestLevelDecision = 199,  // a Decision while kTestLevel is active (test_level.h)
 };
 constexpr std::uint8_t kMessageTypeLast = 46;
-const char* to_string(MessageType type);
 
 constexpr std::uint32_t kAcceptorsMax = 15;
 constexpr std::uint32_t kRingMax = 8;  // f+1 of 2f+1
@@ -458,6 +457,8 @@ struct Decided {
   Instance from = kFirstInstance;
   Instance below = kFirstInstance;
   bool operator==(const Decided&) const = default;
+  /// Whether the value that was proposed for `i` at the ballot `at` is chosen.
+  bool covers(Instance i, Ballot at) const { return at == ballot && from <= i && i < below; }
 };
 Decided from_wire(const WireDecided& wire);
 WireDecided to_wire(const Decided& decided);
@@ -486,6 +487,10 @@ const T& message(const dataplane::Frame& frame) {
 template <typename Entry, typename Head>
 std::span<const Entry> entries(const Head& head, std::size_t count) {
   return {reinterpret_cast<const Entry*>(&head + 1), count};
+}
+inline std::span<const LearnerCredit> credits_of(const Phase2B& m) {
+  const Phase2BEntry* const end = entries<Phase2BEntry>(m, m.count).data() + m.count;
+  return {reinterpret_cast<const LearnerCredit*>(end), m.credits};
 }
 
 }  // namespace annulus::consensus

@@ -14,6 +14,7 @@
 
 #include "consensus/wire/check_messages.h"
 #include "tests/support/frames.h"
+#include "tests/support/message_names.h"
 
 namespace annulus::consensus {
 namespace {

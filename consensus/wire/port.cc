@@ -4,6 +4,7 @@
 
 #include "consensus/test_level.h"
 #include "consensus/wire/version_handshake.h"
+#include "dataplane/counter_names.h"
 #include "dataplane/hash.h"
 
 namespace annulus::consensus {
@@ -270,22 +271,7 @@ void Port::send_to_group(Nanos now, Outgoing& out) {
 
 }  // namespace annulus::consensus
 
-namespace annulus::dataplane {
-
-template <>
-const std::array<const char*, static_cast<std::size_t>(consensus::PortCounter::kCount)>
-    CounterNames<consensus::PortCounter>::names = {"drop_truncated",
-                                                   "drop_bad_magic",
-                                                   "drop_bad_version",
-                                                   "drop_bad_flags",
-                                                   "drop_foreign_cluster",
-                                                   "drop_foreign_ring",
-                                                   "drop_trailing_bytes",
-                                                   "drop_bad_checksum",
-                                                   "drop_bad_payload_hash",
-                                                   "drop_secret_mismatch",
-                                                   "drop_bad_message",
-                                                   "drop_own_frame",
-                                                   "relayed"};
-
-}  // namespace annulus::dataplane
+COUNTER_NAMES(consensus::PortCounter, "drop_truncated", "drop_bad_magic", "drop_bad_version",
+              "drop_bad_flags", "drop_foreign_cluster", "drop_foreign_ring", "drop_trailing_bytes",
+              "drop_bad_checksum", "drop_bad_payload_hash", "drop_secret_mismatch",
+              "drop_bad_message", "drop_own_frame", "relayed");

@@ -35,6 +35,8 @@ struct Received {
   Slice head;
   dataplane::Frame frame;
   MessageType type{};
+
+  NodeId sender() const { return NodeId{frame.header->sender.get()}; }
 };
 
 /// Tells when a node may conclude from what it has not heard: once it has read all that arrived,

@@ -177,8 +177,7 @@ bool VersionHandshake::forgot(const FrameHeader& header, const Configuration& me
 void VersionHandshake::note_life(const FrameHeader& header) {
   const NodeId node{header.sender.get()};
   if (node == kNoNode) return;
-  const auto same = std::find_if(lives_.begin(), lives_.end(),
-                                 [&](const Life& life) { return life.node == node; });
+  const auto same = std::ranges::find(lives_, node, &Life::node);
   Life& life = same != lives_.end() ? *same : lives_[next_life_++ % lives_.size()];
   life = {node, header.sender_epoch};
 }

@@ -7,6 +7,7 @@
 #include <optional>
 
 #include "consensus/proposer/proposer.h"
+#include "consensus/stages/learner_node.h"
 #include "dataplane/frame.h"
 #include "dataplane/link/link_transport.h"
 #include "dataplane/local/local_transport.h"

@@ -7,6 +7,8 @@
 #include <cstdio>
 #include <cstring>
 
+#include "consensus/stages/node_reporting.h"
+#include "dataplane/counter_names.h"
 #include "dataplane/defect.h"
 #include "dataplane/mapping.h"
 
@@ -15,8 +17,6 @@ namespace {
 
 using consensus::Keep;
 using consensus::LogProgress;
-using consensus::LogRead;
-using consensus::LogValue;
 
 /// A group's write takes this much if it can: bigger ones are no faster per byte.
 constexpr std::uint32_t kGroupBytes = 256 * 1024;
@@ -36,6 +36,9 @@ std::uint32_t group_bytes(const AcceptorLogOptions& options) {
 }
 std::uint32_t read_bytes(const AcceptorLogOptions& options) {
   return std::max(kReadBytes, record_blocks_max(options.value_bytes_max) * kBlockBytes);
+}
+std::uint64_t reads_bytes(const AcceptorLogOptions& options) {
+  return std::uint64_t{LogReader::kReadsMax} * read_bytes(options);
 }
 
 std::string mebibytes(std::uint64_t bytes) { return std::to_string(bytes >> 20) + " MiB"; }
@@ -84,10 +87,10 @@ AcceptorLog::AcceptorLog(std::unique_ptr<Disk> disk, const LogIdentity& identity
       index_(std::move(scan->index)),
       reach_(std::move(scan->reach)),
       group_bytes_(group_bytes(options)),
-      read_bytes_(read_bytes(options)),
       memory_bytes_(kBlockBytes + std::uint64_t{options.depth} * group_bytes_ +
-                    std::uint64_t{kReadsMax} * read_bytes_ +
+                    reads_bytes(options) +
                     (scan->read_from != scan->begin.block ? LogRest::kMemoryBytes : 0)),
+      memory_(dataplane::map_memory(memory_bytes_)),
       waiting_(options.keeps_max),
       next_block_(scan->tail),
       durable_block_(scan->tail),
@@ -99,17 +102,15 @@ AcceptorLog::AcceptorLog(std::unique_ptr<Disk> disk, const LogIdentity& identity
       superblock_(scan->superblock),
       configuration_(recovered_.configuration),
       covered_(scan->tail),
-      values_(kValuesMax + options.values_lent, options.value_bytes_max) {
+      values_(LogReader::kValuesMax + options.values_lent, options.value_bytes_max),
+      reader_(identity_, ring_, index_, counters_, values_, group_memory(options.depth),
+              read_bytes(options),
+              scan->read_from == begin_
+                  ? nullptr
+                  : std::make_unique<LogRest>(identity_, *scan, index_, reach_,
+                                              group_memory(options.depth) + reads_bytes(options))) {
   CHECK(std::has_single_bit(options.keeps_max) && options.depth <= kDepthMax);
   ring_.set_shape(scan->shape);
-  memory_ = dataplane::map_memory(memory_bytes_);
-  groups_memory_ = memory_ + kBlockBytes;
-  reads_memory_ = groups_memory_ + std::uint64_t{options.depth} * group_bytes_;
-  wanted_.reserve(kWantedMax);
-  if (scan->read_from != begin_) {
-    rest_ = std::make_unique<LogRest>(identity_, *scan, index_, reach_,
-                                      reads_memory_ + std::uint64_t{kReadsMax} * read_bytes_);
-  }
   const std::uint32_t undecided_once = kept_undecided_max(superblock_);
   superblock_.undecided_max = static_cast<std::uint16_t>(std::max(
       undecided_once != 0 ? undecided_once : consensus::kUndecidedMax, options.undecided_max));
@@ -201,6 +202,31 @@ void AcceptorLog::seal_superblock() {
   seal_block({memory_, kBlockBytes}, BlockKind::kSuperblock, identity_, 0, epoch());
 }
 
+/// Continues the scan of what the start left out, and reports the damage found there.
+void AcceptorLog::continue_scan() {
+  const std::unique_ptr<LogRest> rest = reader_.advance_rest(trimmed_below_);
+  if (rest == nullptr || rest->found().damage.empty()) return;
+  const std::size_t known = findings_.size();
+  note_damage(rest->found().damage, reader_.lost_count());
+  options_.tell("warning: " + disk_->name() + ": " + findings_.substr(known) +
+                "examine it with: annulus inspect log " + disk_->name());
+}
+
+void AcceptorLog::note_damage(const std::vector<DamagedBlocks>& damage, std::uint64_t missing) {
+  std::uint64_t damaged = 0;
+  for (const DamagedBlocks& lost : damage) {
+    damaged += lost.below - lost.from;
+    findings_ += "log blocks " + std::to_string(lost.from) + " to " +
+                 std::to_string(lost.below - 1) + " are damaged (" + to_string(lost.state) + "); ";
+  }
+  if (damaged != 0) {
+    findings_ += std::to_string(missing) +
+                 " decided instances were lost and will be fetched from the other acceptors; ";
+  }
+  counters_[LogCounter::kDamagedBlocks].add(damaged);
+  counters_[LogCounter::kMissingInstances].add(missing);
+}
+
 // --- Writing
 
 void AcceptorLog::append(std::span<Keep> keeps) {
@@ -233,8 +259,7 @@ void AcceptorLog::submit(Nanos now) {
   while (skip_revision_ == 0 && waiting_head_ != waiting_tail_ && start_group(now)) {
   }
   start_superblock(now);
-  if (rest_ != nullptr) rest_->start(ring_, kRestToken, rest_depth());
-  start_reads();
+  reader_.start(durable_block_, next_block_ - begin_, promise_number_ > promise_durable_);
   disk_->submit();
 }
 
@@ -293,9 +318,13 @@ void AcceptorLog::start_superblock(Nanos now) {
   seal_superblock();
   superblock_copies_left_ = 2;
   counters_[LogCounter::kSuperblocks].add();
+  write_superblock(0);
+}
+
+void AcceptorLog::write_superblock(std::uint32_t copy) {
   disk_->start({.write = true,
                 .token = kSuperblockToken,
-                .offset = kSuperblockAt[0] * kBlockBytes,
+                .offset = kSuperblockAt[copy] * kBlockBytes,
                 .data = memory_,
                 .bytes = kBlockBytes});
 }
@@ -304,12 +333,7 @@ void AcceptorLog::start_superblock(Nanos now) {
 void AcceptorLog::superblock_done() {
   if (--superblock_copies_left_ == 1) {
     seal_block({memory_, kBlockBytes}, BlockKind::kSuperblock, identity_, 1, epoch());
-    disk_->start({.write = true,
-                  .token = kSuperblockToken,
-                  .offset = kSuperblockAt[1] * kBlockBytes,
-                  .data = memory_,
-                  .bytes = kBlockBytes});
-    return;
+    return write_superblock(1);
   }
   covered_ = superblock_covers_;
   if (superblock_.revision >= skip_revision_) skip_revision_ = 0;
@@ -354,7 +378,7 @@ LogProgress AcceptorLog::poll(Nanos now) {
       const bool group = done.token < kSuperblockToken;
       std::int64_t wanted = kBlockBytes;
       if (group) wanted = std::int64_t{groups_[done.token].blocks} * kBlockBytes;
-      if (!group && !superblock) wanted = read_done(done.token);
+      if (!group && !superblock) wanted = reader_.on_done(done.token);
       if (whole->result != wanted && !DEFECT(kDiskErrorIgnored)) {
         fail(std::string(group        ? "a write of votes"
                          : superblock ? "a write of the superblock"
@@ -369,17 +393,15 @@ LogProgress AcceptorLog::poll(Nanos now) {
       if (superblock) superblock_done();
     }
   }
-  if (failure_.empty()) read_on();
+  if (failure_.empty()) continue_scan();
   if (!failure_.empty()) return {.failed = true};
   make_room();
   submit(now);
   warn_of_space(now);
-  const bool reading = std::any_of(stretches_.begin(), stretches_.end(),
-                                   [](const Stretch& each) { return each.reading; });
   return {.durable = durable_number(),
           .space = space(),
-          .busy = groups_head_ != groups_tail_ || superblock_copies_left_ != 0 || reading ||
-                  rest_ != nullptr || !wanted_.empty() || covered_ != next_block_,
+          .busy = groups_head_ != groups_tail_ || superblock_copies_left_ != 0 || reader_.busy() ||
+                  covered_ != next_block_,
           .failed = false,
           .full = static_cast<std::uint32_t>(100 * (next_block_ - begin_) / ring_.shape().blocks)};
 }
@@ -409,16 +431,15 @@ void AcceptorLog::trim(Instance below) {
   trimmed_below_ = below;
   chosen_below_ = std::max(chosen_below_, below);
   accepted_below_ = std::max(accepted_below_, below);
-  if (rest_ != nullptr) rest_->trim(below);
+  reader_.trim(below);
   make_room();
-  std::erase_if(wanted_, [&](const LogRead& each) { return each.instance < below; });
   counters_[LogCounter::kTrimmedBelow].set(raw(below));
 }
 
 /// With every turn: blocks may be read or written only after their instances were given up, and a
 /// full log gets no further instance that would have it trimmed again.
 void AcceptorLog::make_room() {
-  const std::uint64_t noted = rest_ != nullptr ? rest_->noted_below() : durable_block_;
+  const std::uint64_t noted = reader_.rest() ? reader_.rest()->noted_below() : durable_block_;
   begin_ = reach_.needed(begin_, noted, trimmed_below_);
   index_.trim(trimmed_below_, begin_);
 }
@@ -471,14 +492,11 @@ void AcceptorLog::add_counters(dataplane::Registry& registry, const std::string&
 }
 
 std::string AcceptorLog::memory_plan(const AcceptorLogOptions& options, std::uint64_t disk_bytes) {
-  const auto line = [](const char* what, std::uint64_t count, std::uint64_t each) {
-    return std::string("  ") + what + ": " + std::to_string(count) + " x " + std::to_string(each) +
-           " B = " + std::to_string(count * each / 1024) + " KiB\n";
-  };
+  const auto line = consensus::memory_plan_line;
   const std::uint64_t blocks = disk_bytes / kBlockBytes;
   return line("log: write buffers, one a group under way", options.depth, group_bytes(options)) +
-         line("log: read-ahead", kReadsMax, read_bytes(options)) +
-         line("log: values read, until sent", kValuesMax + options.values_lent,
+         line("log: read-ahead", LogReader::kReadsMax, read_bytes(options)) +
+         line("log: values read, until sent", LogReader::kValuesMax + options.values_lent,
               options.value_bytes_max) +
          line("log: places of instances, touched as they are logged (blocks x records)",
               LogIndex::bytes_max(blocks) / sizeof(std::uint64_t), sizeof(std::uint64_t));
@@ -486,15 +504,7 @@ std::string AcceptorLog::memory_plan(const AcceptorLogOptions& options, std::uin
 
 }  // namespace annulus::recovery
 
-namespace annulus::dataplane {
-
-template <>
-const std::array<const char*, static_cast<std::size_t>(recovery::LogCounter::kCount)>
-    CounterNames<recovery::LogCounter>::names = {
-        "accepts",          "value_bytes",       "promises",      "groups",
-        "blocks",           "superblocks",       "depth_reached", "buffers_unlocked",
-        "values_read",      "disk_reads",        "reads_refused", "reads_damaged",
-        "damaged_blocks",   "missing_instances", "trims",         "trimmed_below",
-        "blocks_read_later"};
-
-}  // namespace annulus::dataplane
+COUNTER_NAMES(recovery::LogCounter, "accepts", "value_bytes", "promises", "groups", "blocks",
+              "superblocks", "depth_reached", "buffers_unlocked", "values_read", "disk_reads",
+              "reads_refused", "reads_damaged", "damaged_blocks", "missing_instances", "trims",
+              "trimmed_below", "blocks_read_later");

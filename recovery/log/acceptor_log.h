@@ -19,31 +19,10 @@
 
 #include "consensus/acceptor/log.h"
 #include "dataplane/counters.h"
-#include "recovery/log/log_rest.h"
+#include "recovery/log/log_reader.h"
 #include "recovery/log/log_scan.h"
 
 namespace annulus::recovery {
-
-enum class LogCounter : std::uint8_t {
-  kAccepts,
-  kValueBytes,
-  kPromises,
-  kGroups,  // writes of accepts; those done meanwhile share a sync
-  kBlocks,
-  kSuperblocks,      // written, each twice
-  kDepthReached,     // accepts waited because as many groups as may be were under way
-  kBuffersUnlocked,  // 1: transfers are slower, because their memory could not be registered
-  kValuesRead,
-  kDiskReads,
-  kReadsRefused,  // too many at once
-  kReadsDamaged,
-  kDamagedBlocks,     // found at start
-  kMissingInstances,  // chosen ones that these held
-  kTrims,             // superblocks that gave up a part of the log
-  kTrimmedBelow,      // the first instance kept
-  kBlocksReadLater,   // that the start left out
-  kCount,
-};
 
 void tell_on_stderr(const std::string& text);
 
@@ -88,18 +67,13 @@ class AcceptorLog final : public consensus::AcceptorLog {
   consensus::LogProgress poll(Nanos now) override;
   void trim(Instance below) override;
   void skip(Instance below) override;
-  bool read(const consensus::LogRead& wanted) override;
-  bool next_read(consensus::LogValue& value) override;
+  bool read(const consensus::LogRead& wanted) override { return reader_.request(wanted); }
+  bool next_read(consensus::LogValue& value) override { return reader_.next(value); }
   void add_counters(dataplane::Registry& registry, const std::string& node) override;
   dataplane::Counters<LogCounter>& counters() { return counters_; }
 
  private:
   static constexpr std::uint32_t kDepthMax = 16;
-  static constexpr std::uint32_t kReadsMax = 4;
-  static constexpr std::uint32_t kWantedMax = 256;
-  static constexpr std::uint32_t kValuesMax = 512;  // read, and not sent yet
-  static constexpr std::uint32_t kReadToken = 200;  // of a stretch's transfer, and its index
-  static constexpr std::uint32_t kRestToken = 210;  // of LogRest's
 
   /// One write of accepts.
   struct Group {
@@ -111,17 +85,6 @@ class AcceptorLog final : public consensus::AcceptorLog {
     Nanos begun = 0;
     bool done = false;
   };
-  /// One stretch of the log in memory: read ahead, for others will want what follows.
-  struct Stretch {
-    std::uint64_t block = 0;
-    std::uint32_t blocks = 0;
-    bool reading = false;
-    std::uint64_t used = 0;  // turn of last use
-    bool holds(const RecordPlace& place) const {
-      return place.blocks != 0 && place.block >= block &&
-             place.block + place.blocks <= block + blocks;
-    }
-  };
 
   AcceptorLog(std::unique_ptr<Disk> disk, const LogIdentity& identity,
               const AcceptorLogOptions& options, std::unique_ptr<LogScan> scan);
@@ -130,19 +93,10 @@ class AcceptorLog final : public consensus::AcceptorLog {
   void seal_superblock();
   bool start_group(Nanos now);
   void start_superblock(Nanos now);
+  void write_superblock(std::uint32_t copy);
   void superblock_done();
-  bool is_short() const;
-  std::uint32_t rest_depth() const;
-  bool worth_reading_ahead(const RecordPlace& place) const;
-  void start_reads();
-  std::int64_t read_done(std::uint32_t token);
-  void read_on();
+  void continue_scan();
   void note_damage(const std::vector<DamagedBlocks>& damage, std::uint64_t missing);
-  bool knows(Instance instance) const { return rest_ == nullptr || rest_->knows(instance); }
-  /// No blocks if it has none, or none yet.
-  RecordPlace place_of(const consensus::LogRead& wanted) const {
-    return knows(wanted.instance) ? index_.at(wanted.instance) : RecordPlace{};
-  }
   void group_done(std::uint32_t index, Nanos now);
   void fail(const std::string& what);
   void warn_of_space(Nanos now);
@@ -152,10 +106,9 @@ class AcceptorLog final : public consensus::AcceptorLog {
   std::uint64_t end_block() const { return begin_durable_ + ring_.shape().blocks; }
   void make_room();
   bool wants_room() const;
-  bool decode(const consensus::LogRead& wanted, const Stretch& stretch, const RecordPlace& place,
-              consensus::LogValue& value);
-  std::byte* group_memory(std::uint64_t index) { return groups_memory_ + index * group_bytes_; }
-  std::byte* stretch_memory(std::uint64_t index) { return reads_memory_ + index * read_bytes_; }
+  std::byte* group_memory(std::uint64_t index) const {
+    return memory_ + kBlockBytes + index * group_bytes_;
+  }
 
   std::unique_ptr<Disk> disk_;
   LogRing ring_;
@@ -167,13 +120,10 @@ class AcceptorLog final : public consensus::AcceptorLog {
   std::string findings_;
   std::string failure_;
 
-  // Memory of all transfers.
+  // The memory of all transfers: the superblock, the groups, the reader's buffers, and the rest's.
   std::uint32_t group_bytes_;
-  std::uint32_t read_bytes_;
   std::uint64_t memory_bytes_;
-  std::byte* memory_ = nullptr;
-  std::byte* groups_memory_ = nullptr;
-  std::byte* reads_memory_ = nullptr;
+  std::byte* const memory_;
   Instance narrowed_from_{};  // once this is accepted, all is from under options_.undecided_max
 
   // Accepts: waiting to be written, and being written; both in order.
@@ -212,18 +162,12 @@ class AcceptorLog final : public consensus::AcceptorLog {
   std::uint64_t covered_ = 0;                 // by the superblock on disk
   std::uint32_t superblock_copies_left_ = 0;  // of the one being written
 
-  // Reads.
-  std::unique_ptr<LogRest> rest_;  // null once everything was read
-  std::vector<Instance> lost_;     // that the acceptor is still to be told of
-  std::array<Stretch, kReadsMax> stretches_;
-  std::vector<consensus::LogRead> wanted_;
-  dataplane::BufferPool values_;
-  std::uint64_t read_turn_ = 0;
-
   Nanos nearly_since_ = kNever;
   bool warned_ = false;       // that it will soon be full
   bool warned_full_ = false;  // that it is
   dataplane::Counters<LogCounter> counters_;
+  dataplane::BufferPool values_;
+  LogReader reader_;
   dataplane::Histogram write_ns_;       // from the start of a group's write to its end
   dataplane::Histogram group_records_;  // accepts in one
 };

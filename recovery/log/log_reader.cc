@@ -1,15 +1,27 @@
-// What an acceptor's log reads back while it runs: what its start left out, and values for those
-// who are behind, in stretches, as others will want what follows.
-#include <algorithm>
+#include "recovery/log/log_reader.h"
 
-#include "recovery/log/acceptor_log.h"
+#include <algorithm>
 
 namespace annulus::recovery {
 
 using consensus::LogRead;
 using consensus::LogValue;
 
-bool AcceptorLog::read(const LogRead& wanted) {
+LogReader::LogReader(const LogIdentity& identity, LogRing& ring, LogIndex& index,
+                     dataplane::Counters<LogCounter>& counters, dataplane::BufferPool& values,
+                     std::byte* memory, std::uint32_t read_bytes, std::unique_ptr<LogRest> rest)
+    : identity_(identity),
+      ring_(ring),
+      index_(index),
+      counters_(counters),
+      values_(values),
+      memory_(memory),
+      read_bytes_(read_bytes),
+      rest_(std::move(rest)) {
+  wanted_.reserve(kWantedMax);
+}
+
+bool LogReader::request(const LogRead& wanted) {
   const bool lost = knows(wanted.instance) && index_.at(wanted.instance).blocks == 0;
   if (lost) return true;  // the acceptor knows
   for (LogRead& each : wanted_) {
@@ -25,60 +37,34 @@ bool AcceptorLog::read(const LogRead& wanted) {
   return true;
 }
 
-/// One is done; returns the bytes that it was to have.
-std::int64_t AcceptorLog::read_done(std::uint32_t token) {
+std::int64_t LogReader::on_done(std::uint32_t token) {
   if (token >= kRestToken) return rest_->done(token - kRestToken);
   Stretch& stretch = stretches_[token - kReadToken];
   stretch.reading = false;
   return std::int64_t{stretch.blocks} * kBlockBytes;
 }
 
-/// All of it is read in about the time that an election takes: it keeps no disk busy.
-bool AcceptorLog::is_short() const {
-  constexpr std::uint64_t kShortBytes = 16u << 20;
-  return (next_block_ - begin_) * kBlockBytes <= kShortBytes;
-}
-
-/// A write waits for the reads that the disk has before it. An election that waits too long for its
-/// promises is begun again.
-std::uint32_t AcceptorLog::rest_depth() const {
-  if (is_short()) return LogRest::kReadsMax;
-  return promise_number_ > promise_durable_ ? 0 : 1;
-}
-
-/// Goes on with what the start left out. The acceptor is told what is missing there.
-void AcceptorLog::read_on() {
-  if (rest_ == nullptr || rest_->go_on()) return;
-  const std::unique_ptr<LogRest> rest = std::move(rest_);
-  counters_[LogCounter::kBlocksReadLater].add(rest->blocks());
-  for (Instance i = trimmed_below_; i < rest->below(); ++i) {
+std::unique_ptr<LogRest> LogReader::advance_rest(Instance trimmed_below) {
+  if (rest_ == nullptr || rest_->go_on()) return nullptr;
+  counters_[LogCounter::kBlocksReadLater].add(rest_->blocks());
+  for (Instance i = trimmed_below; i < rest_->below(); ++i) {
     if (index_.at(i).blocks == 0) lost_.push_back(i);
   }
-  if (rest->found().damage.empty()) return;
-  const std::size_t known = findings_.size();
-  note_damage(rest->found().damage, lost_.size());
-  options_.tell("warning: " + disk_->name() + ": " + findings_.substr(known) +
-                "examine it with: annulus inspect log " + disk_->name());
+  return std::move(rest_);
 }
 
-void AcceptorLog::note_damage(const std::vector<DamagedBlocks>& damage, std::uint64_t missing) {
-  std::uint64_t damaged = 0;
-  for (const DamagedBlocks& lost : damage) {
-    damaged += lost.below - lost.from;
-    findings_ += "log blocks " + std::to_string(lost.from) + " to " +
-                 std::to_string(lost.below - 1) + " are damaged (" + to_string(lost.state) + "); ";
-  }
-  if (damaged != 0) {
-    findings_ += std::to_string(missing) +
-                 " decided instances were lost and will be fetched from the other acceptors; ";
-  }
-  counters_[LogCounter::kDamagedBlocks].add(damaged);
-  counters_[LogCounter::kMissingInstances].add(missing);
+void LogReader::trim(Instance below) {
+  if (rest_ != nullptr) rest_->trim(below);
+  std::erase_if(wanted_, [&](const LogRead& each) { return each.instance < below; });
 }
 
-/// Whether somebody reads in order there: the record follows what was read, or one that follows it
-/// is wanted as well.
-bool AcceptorLog::worth_reading_ahead(const RecordPlace& place) const {
+bool LogReader::busy() const {
+  return rest_ != nullptr || !wanted_.empty() || std::ranges::any_of(stretches_, &Stretch::reading);
+}
+
+/// Whether a node reads in order there: the record follows one that was read, or precedes one that
+/// is wanted.
+bool LogReader::worth_reading_ahead(const RecordPlace& place) const {
   const auto before = [&](const Stretch& each) {
     return each.blocks != 0 && each.block <= place.block && place.block <= each.block + each.blocks;
   };
@@ -87,13 +73,17 @@ bool AcceptorLog::worth_reading_ahead(const RecordPlace& place) const {
     return other.blocks != 0 && other.block > place.block &&
            other.block < place.block + read_bytes_ / kBlockBytes;
   };
-  return is_short() || std::ranges::any_of(stretches_, before) ||
-         std::ranges::any_of(wanted_, behind);
+  return std::ranges::any_of(stretches_, before) || std::ranges::any_of(wanted_, behind);
 }
 
-/// Fetches the stretches that are wanted. Only those give way in which nothing is: else, with more
-/// wanted than fits, each would be given up for the next before anybody had read from it.
-void AcceptorLog::start_reads() {
+void LogReader::start(std::uint64_t durable_block, std::uint64_t log_blocks, bool promise_waits) {
+  // A short log is read in about the time of an election. In a long one, a promise would wait
+  // behind the reads, and an election that waits too long is started again.
+  const bool is_short = log_blocks * kBlockBytes <= 16u << 20;
+  if (rest_ != nullptr)
+    rest_->start(ring_, kRestToken, is_short ? LogRest::kReadsMax : promise_waits ? 0 : 1);
+  // Only stretches without a wanted record are replaced. Otherwise, with more wanted than fits,
+  // each would be replaced before anybody had read from it.
   std::array<bool, kReadsMax> needed{};
   for (const LogRead& wanted : wanted_) {
     const RecordPlace place = place_of(wanted);
@@ -101,7 +91,7 @@ void AcceptorLog::start_reads() {
   }
   for (const LogRead& wanted : wanted_) {
     const RecordPlace place = place_of(wanted);
-    if (place.blocks == 0 || place.block + place.blocks > durable_block_) continue;
+    if (place.blocks == 0 || place.block + place.blocks > durable_block) continue;
     if (std::any_of(stretches_.begin(), stretches_.end(),
                     [&](const Stretch& each) { return each.holds(place); })) {
       continue;
@@ -114,8 +104,8 @@ void AcceptorLog::start_reads() {
     }
     if (oldest == nullptr) return;
     const std::uint64_t blocks =
-        worth_reading_ahead(place)
-            ? std::min<std::uint64_t>(read_bytes_ / kBlockBytes, durable_block_ - place.block)
+        is_short || worth_reading_ahead(place)
+            ? std::min<std::uint64_t>(read_bytes_ / kBlockBytes, durable_block - place.block)
             : place.blocks;
     *oldest = {place.block, static_cast<std::uint32_t>(blocks), true, ++read_turn_};
     counters_[LogCounter::kDiskReads].add();
@@ -128,7 +118,7 @@ void AcceptorLog::start_reads() {
   }
 }
 
-bool AcceptorLog::next_read(LogValue& value) {
+bool LogReader::next(LogValue& value) {
   if (!lost_.empty()) {
     value = {.wanted = {.instance = lost_.back()}};
     lost_.pop_back();
@@ -154,8 +144,8 @@ bool AcceptorLog::next_read(LogValue& value) {
 }
 
 /// False if there is no memory for the value now.
-bool AcceptorLog::decode(const LogRead& wanted, const Stretch& stretch, const RecordPlace& place,
-                         LogValue& value) {
+bool LogReader::decode(const LogRead& wanted, const Stretch& stretch, const RecordPlace& place,
+                       LogValue& value) {
   const auto index = static_cast<std::uint64_t>(&stretch - stretches_.data());
   const std::byte* blocks = stretch_memory(index) + (place.block - stretch.block) * kBlockBytes;
   bool whole = true;

@@ -62,32 +62,20 @@ Error not_ours(const Disk& disk, const LogIdentity& wrote, const LogIdentity& re
                "set this acceptor's 'directory' to the one that holds its own log"};
 }
 
-/// Goes through the log blocks once; start at `first`, one after another.
-class Reader {
- public:
-  Reader(LogRing& ring, std::uint64_t first, std::uint64_t below)
-      : ring_(ring), next_(first), below_(below), chunk_(aligned(kChunkBlocks * kBlockBytes)) {}
-  /// The next block, or empty at the end. Fails with the disk.
-  Result<std::span<const std::byte>> next() {
-    if (next_ == below_) return std::span<const std::byte>{};
-    if (at_ == have_) {
-      have_ = std::min(kChunkBlocks, below_ - next_);
-      at_ = 0;
-      const Status read = ring_.read(next_, {chunk_.get(), have_ * kBlockBytes});
-      if (!read) return read.error();
+/// Calls `visit(position, block)` for the blocks from `first` on, until it returns false.
+template <typename Visit>
+Status for_each_block(LogRing& ring, std::uint64_t first, std::uint64_t below, const Visit& visit) {
+  const Aligned chunk = aligned(kChunkBlocks * kBlockBytes);
+  for (std::uint64_t at = first; at < below; at += kChunkBlocks) {
+    const std::span<std::byte> blocks{chunk.get(),
+                                      std::min(kChunkBlocks, below - at) * kBlockBytes};
+    if (Status read = ring.read(at, blocks); !read) return read;
+    for (std::uint64_t i = 0; i < blocks.size() / kBlockBytes; ++i) {
+      if (!visit(at + i, blocks.subspan(i * kBlockBytes, kBlockBytes))) return {};
     }
-    ++next_;
-    return std::span<const std::byte>{chunk_.get() + at_++ * kBlockBytes, kBlockBytes};
   }
-
- private:
-  LogRing& ring_;
-  std::uint64_t next_;
-  std::uint64_t below_;
-  Aligned chunk_;
-  std::uint64_t at_ = 0;
-  std::uint64_t have_ = 0;
-};
+  return {};
+}
 
 class Scanner {
  public:
@@ -105,13 +93,12 @@ class Scanner {
     if (extent == ScanExtent::kEnd) {
       if (Status found = find_end(); !found) return found;
     }
-    Reader reader(ring_, scan_.read_from, scan_.tail);
-    for (std::uint64_t p = scan_.read_from; p < scan_.tail; ++p) {
-      const auto block = reader.next();
-      if (!block) return block.error();
-      walk.take(p, *block);
+    const auto take = [&](std::uint64_t p, std::span<const std::byte> block) {
+      walk.take(p, block);
       if (DEFECT(kLogCutAtDamage) && walk.forget_damage()) scan_.tail = p;
-    }
+      return p < scan_.tail;
+    };
+    if (Status read = for_each_block(ring_, scan_.read_from, scan_.tail, take); !read) return read;
     walk.end(scan_.tail);
     // find_end() went by the last block's word, though no record of its group may be whole.
     chosen_ = std::max({chosen_, walk.chosen(), walk.chosen_before()});
@@ -193,16 +180,15 @@ class Scanner {
         std::min<std::uint64_t>(scan_.begin.block + best.blocks, covered + most);
     std::vector<bool> whole(limit - covered);
     std::uint64_t durable = covered;
-    Reader reader(ring_, covered, limit);
-    for (std::uint64_t p = covered; p < limit; ++p) {
-      const auto block = reader.next();
-      if (!block) return block.error();
-      if (walk.judge(p, *block) != BlockState::kValid) continue;
+    const auto note = [&](std::uint64_t p, std::span<const std::byte> block) {
+      if (walk.judge(p, block) != BlockState::kValid) return true;
       whole[p - covered] = true;
-      const auto& head = *reinterpret_cast<const LogBlock*>(block->data());
+      const auto& head = *reinterpret_cast<const LogBlock*>(block.data());
       durable = std::max<std::uint64_t>(durable, std::min<std::uint64_t>(head.durable_below, p));
       scan_.accepted_below = std::max(scan_.accepted_below, Instance{head.accepted_below.get()});
-    }
+      return true;
+    };
+    if (Status read = for_each_block(ring_, covered, limit, note); !read) return read;
     while (durable < limit && whole[durable - covered]) ++durable;
     scan_.tail = durable;
     return {};

@@ -8,7 +8,7 @@
 #include <string>
 #include <thread>
 
-#include "consensus/stages/acceptor_node.h"
+#include "consensus/stages/learner_node.h"
 #include "dataplane/local/local_transport.h"
 #include "statemachine/execution/engine.h"
 #include "statemachine/kv/kv_codec.h"

@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "consensus/stages/acceptor_node.h"
+#include "consensus/stages/learner_node.h"
 #include "dataplane/local/local_transport.h"
 #include "statemachine/client.h"
 #include "statemachine/execution/engine.h"

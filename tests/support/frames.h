@@ -14,6 +14,7 @@
 #include "consensus/ring.h"
 #include "consensus/wire/port.h"
 #include "dataplane/hash.h"
+#include "tests/support/message_names.h"
 
 namespace annulus::support {
 

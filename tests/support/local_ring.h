@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "consensus/stages/acceptor_node.h"
+#include "consensus/stages/learner_node.h"
 #include "dataplane/local/local_transport.h"
 
 namespace annulus::support {

@@ -9,9 +9,9 @@ namespace annulus::support {
 class TrailingLearnerTest : public CoordinatorTest {
  protected:
   // Of what the acceptors keep, what commands use.
-  static constexpr std::uint64_t kRetain = 1'024 - Acceptor::kChangesKept;
+  static constexpr std::uint64_t kRetain = 1'024 - InstanceWindow::kChangesKept;
   // Of acceptors, while it is waited for.
-  static constexpr std::uint64_t kReplacements = Acceptor::kChangesKept - kLearnersMax;
+  static constexpr std::uint64_t kReplacements = InstanceWindow::kChangesKept - kLearnersMax;
   static constexpr std::uint64_t kFirst = 9;  // what the learner has delivered up to
 
   void begin() {

@@ -10,6 +10,7 @@
 
 #include "consensus/proposer/proposer.h"
 #include "consensus/stages/acceptor_node.h"
+#include "consensus/stages/learner_node.h"
 #include "dataplane/core_loop.h"
 #include "dataplane/core_map.h"
 #include "dataplane/hash.h"

@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "consensus/stages/acceptor_node.h"
+#include "consensus/stages/learner_node.h"
 #include "recovery/log/acceptor_log.h"
 #include "recovery/recovery_roles.h"
 #include "statemachine/execution/engine.h"

@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <optional>
 
-#include "consensus/stages/acceptor_node.h"
 #include "dataplane/link/link_transport.h"
 #include "node/config.h"
 #include "recovery/log/acceptor_log.h"

@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "consensus/stages/acceptor_node.h"
+#include "consensus/stages/learner_node.h"
 #include "recovery/recovery_roles.h"
 #include "statemachine/service.h"
 #include "statemachine/storage/state_auditor.h"

@@ -9,6 +9,7 @@
 #include "dataplane/hash.h"
 #include "dataplane/link/packet.h"
 #include "tests/sim/world/world.h"
+#include "tests/support/message_names.h"
 
 namespace annulus::sim {
 namespace {

@@ -139,12 +139,7 @@ void Surveyor::ask(const NodeAnswer& node) {
   if (!to) return;
   if (node.told.is_null()) handshake_.ask(*to, port_, clock_.now());
   if (node.kind != to_string(NodeKind::kAcceptor)) return;
-  auto& out = effects_.send_now(*to, consensus::MessageType::kPull,
-                                sizeof(consensus::Pull) + sizeof(consensus::PullEntry));
-  auto& pull = *reinterpret_cast<consensus::Pull*>(out.message());
-  pull = {static_cast<std::uint8_t>(consensus::PullKind::kConfiguration), 0, std::uint16_t{1},
-          0ull};
-  *reinterpret_cast<consensus::PullEntry*>(&pull + 1) = {0ull, 0ull};
+  effects_.pull_configuration(*to);
   port_.send(clock_.now(), effects_);
 }
 

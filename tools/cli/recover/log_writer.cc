@@ -59,8 +59,7 @@ Status LogWriter::finish(const consensus::Configuration& members, consensus::Bal
   if (Status durable = wait_until_durable(); !durable) return durable;
   dataplane::Slice bytes = values_.allocate();
   CHECK(bytes);
-  const std::size_t size = encode(members, {bytes.mutable_data(), bytes.size()});
-  bytes.truncate(static_cast<std::uint32_t>(size));
+  encode(members, bytes);
   append({.ballot = std::max(promised, highest_)});
   append({.chosen_below = members.from, .bytes = std::move(bytes)});
   return wait_until_durable();

@@ -1,0 +1,97 @@
+#include "consensus/acceptor/log_retention.h"
+
+#include <algorithm>
+
+#include "dataplane/defect.h"
+
+namespace annulus::consensus {
+
+Instance trim_point(const Configuration& configuration, std::span<const LearnerProgress> held) {
+  const auto& learners = configuration.learners;
+  Instance point{~std::uint64_t{0}};
+  for (const LearnerMember& one : learners) {
+    if (one.id == kNoNode) continue;
+    Instance highest = kFirstInstance;
+    Instance second = kFirstInstance;
+    std::uint32_t replicas = 0;
+    for (std::size_t i = 0; i < learners.size(); ++i) {
+      const Instance below = held[i].below();
+      if (learners[i].side() != one.side() || !counts(learners[i], below)) continue;
+      ++replicas;
+      second = std::max(second, std::min(highest, below));
+      highest = std::max(highest, below);
+    }
+    point = std::min(point, replicas == 1 || DEFECT(kFloorOfHighest) ? highest : second);
+  }
+  return point == Instance{~std::uint64_t{0}} ? kFirstInstance : point;
+}
+
+Instance LogRetention::needed_for_loading(Nanos now) const {
+  constexpr std::uint32_t kProgressRequiredFrom = 70;  // percent
+  Instance needed{~std::uint64_t{0}};
+  for (const Loading& replica : loading_) {
+    const Nanos since = full_ < kProgressRequiredFrom ? replica.heard_at : replica.moved_at;
+    if (replica.below < window_.trimmed_below() || now - since >= kSecond) continue;
+    needed = std::min(needed, replica.below);
+  }
+  return needed;
+}
+
+Instance LogRetention::trim_limit(Nanos now) const {
+  return std::min(
+      {trim_point(configuration_, held_), window_.chosen_below(), needed_for_loading(now)});
+}
+
+bool LogRetention::can_restart(std::uint32_t learner) const {
+  const Instance held = held_below(learner);
+  return held >= window_.trimmed_below() && counts(configuration_.learners[learner], held);
+}
+
+NodeId LogRetention::blocking_replica() const {
+  NodeId found = kNoNode;
+  Instance highest{};
+  for (std::uint32_t i = 0; i < configuration_.learners.size(); ++i) {
+    const Instance held = held_below(i);
+    if (!counts(configuration_.learners[i], held) || held > window_.trimmed_below()) continue;
+    if (held > highest) found = configuration_.learners[i].id;
+    highest = std::max(highest, held);
+  }
+  return found;
+}
+
+/// Replicas take turns for as long as they can: two that share a disk and write at once need a
+/// third more of the log.
+void LogRetention::request_checkpoints(std::uint32_t full, Nanos now, Effects& effects) {
+  constexpr std::uint32_t kTurn = 20;
+  constexpr std::uint32_t kAllAtTrimPoint = 50;  // The replica whose turn it is may be dead.
+  constexpr std::uint32_t kAll = 75;
+  constexpr Nanos kAgain = 50 * kMillisecond;
+  constexpr Nanos kGone = 3 * kSecond;  // Replicas report their checkpoints once a second.
+  if (now < request_at_) return;
+  request_at_ = now + kAgain;
+  full_ = full;
+  const auto& learners = configuration_.learners;
+  for (std::uint32_t i = 0; i < learners.size() && effects.room() > 1; ++i) {
+    if (learners[i].id == kNoNode) continue;
+    const Instance held = held_below(i);
+    // A newer checkpoint frees nothing while the log is kept for a replica that is behind it.
+    bool turn = full >= kTurn && held <= needed_for_loading(now);
+    const bool anyway = full >= (held <= window_.trimmed_below() ? kAllAtTrimPoint : kAll);
+    std::uint32_t copies = 0;  // of its state, on disks
+    for (std::uint32_t other = 0; other < learners.size(); ++other) {
+      const Instance others = held_below(other);
+      const bool like = learners[other].side() == learners[i].side();
+      if (!like || !counts(learners[other], others)) continue;
+      turn = turn && (anyway || held < others || (held == others && i <= other));
+      copies += can_restart(other) && held_[other].silence(now) < kGone ? 1 : 0;
+    }
+    const bool needed =
+        !counts(learners[i], held) || (held < window_.trimmed_below() && copies < 2);
+    const bool moves = learners[i].moves() && held < configuration_.from;
+    if (!turn && !needed && !moves) continue;
+    effects.send_now(learners[i].endpoint, MessageType::kHold,
+                     Hold{raw(held) + 1, turn ? std::min(full, 100u) : 0});
+  }
+}
+
+}  // namespace annulus::consensus

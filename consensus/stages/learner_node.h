@@ -1,0 +1,130 @@
+// The network stage of a replica. It joins the learner role to a transport, passes decided values,
+// queries and reads to the workers, and sends their replies.
+#pragma once
+
+#include <atomic>
+#include <memory>
+#include <string>
+
+#include "consensus/coordinator/submit_streams.h"
+#include "consensus/learner/delivery.h"
+#include "consensus/learner/hint_sender.h"
+#include "consensus/learner/learner.h"
+#include "consensus/learner/offered_replies.h"
+#include "consensus/learner/pending_queries.h"
+#include "consensus/learner/read_index.h"
+#include "consensus/learner/replica_recovery.h"
+#include "consensus/membership/membership.h"
+#include "consensus/stages/node_reporting.h"
+#include "consensus/verification/history_check.h"
+#include "consensus/verification/state_comparison.h"
+#include "dataplane/spsc_ring.h"
+#include "dataplane/stage.h"
+
+namespace annulus::consensus {
+
+struct LearnerNodeOptions {
+  PortIdentity identity;
+  std::uint32_t value_bytes_max = 65'536;
+  LearnerOptions learner;
+  SubmitOptions submit;  // client-server mode only
+  /// No replication: values come straight from clients and are executed as they arrive.
+  bool client_server = false;
+  /// The worker's state says which partitions concern it (partitions.h).
+  bool divided = false;
+  /// The acceptors have logs, so the replica checks that it shares their history.
+  bool durable = false;
+  ReportError report = {};
+};
+
+class LearnerNode final : public dataplane::Stage {
+ public:
+  /// The rings that join it to its worker: `deliveries` leads there, the others come back.
+  struct Rings {
+    dataplane::SpscRing<Delivery>& deliveries;
+    ReplyRings& replies;
+    dataplane::SpscRing<Proposal>& proposals;
+    StateExchange* state = nullptr;  // null: states are not compared
+    /// Needs `state`. Without it the state is neither stored, nor given, nor taken.
+    ReplicaRecovery::Maker recovery = {};
+    /// Set by the worker while it wants to hear of values before their turn (kProposed). Null: it
+    /// never does.
+    const std::atomic<bool>* looks_ahead = nullptr;
+  };
+  LearnerNode(const LearnerNodeOptions& options, const Configuration& configuration,
+              dataplane::Transport& transport, const Rings& rings);
+
+  dataplane::PollResult poll(Nanos now, std::uint32_t budget) override;
+  const char* name() const override { return "learner"; }
+  int wait_descriptor() const override { return port_.transport().wait_descriptor(); }
+
+  const Learner& learner() const { return learner_; }
+  const Configuration& configuration() const { return configuration_; }
+  /// All that it has learned is with the worker, or on its way there.
+  bool current() const { return standing().is_current; }
+  /// The members do not list it any more: it says nothing, and executes nothing. Any thread.
+  bool removed() const { return removed_.load(std::memory_order_relaxed); }
+  /// It holds another history than the acceptors, its state does not fit it, or it lacks the
+  /// cluster's versions, and it has stopped. Any thread.
+  bool refused() const { return stop_.load(std::memory_order_relaxed) == Stop::kRefused; }
+  /// Its state was found to be wrong, and it has stopped. Any thread.
+  bool diverged() const { return stop_.load(std::memory_order_relaxed) == Stop::kDiverged; }
+  const HistoryCheck& history_check() const { return history_check_; }
+  void add_counters(dataplane::Registry& registry, const std::string& node);
+  static std::string memory_plan(const LearnerNodeOptions& options);
+
+ private:
+  enum class Stop : std::uint8_t { kNone, kRefused, kDiverged };
+
+  void handle(const Received& in, Nanos now);
+  void on_query(const Received& in, Nanos now);
+  void on_reply_pull(const Received& in, Nanos now);
+  void take_notice(ReplyFrame& notice, Nanos now);
+  Nanos serve_reads(Nanos now);
+  std::uint32_t send_replies(Nanos now, std::uint32_t budget);
+  void send_hints(Nanos now);
+  void send_proposals(Nanos now);
+  std::uint32_t deliver();
+  void tell_ahead();
+  ReplicaRecovery::Standing standing() const {
+    return recovery_ != nullptr ? recovery_->standing() : ReplicaRecovery::Standing{};
+  }
+  void adopt(const Received& in);
+  void follow_partitions(Nanos now);
+  std::uint32_t poll_stopped(Nanos now);
+  Nanos run_checks(Nanos now);
+  void stop(Stop reason, const std::string& why);
+  void expect_support(const Versions& versions);
+  bool next_learned(Delivery& delivery);
+  std::uint32_t deliver_directly(std::uint32_t room);
+  Nanos tick_recovery(Nanos now, bool heard);
+  void refresh_figures(Nanos now);
+
+  const LearnerNodeOptions options_;
+  Configuration configuration_;
+  ConfigurationNews news_;
+  const std::uint32_t self_;
+  std::atomic<bool> removed_{false};     // only ever becomes true: nothing is published through it
+  std::atomic<Stop> stop_{Stop::kNone};  // is set once: nothing is published through it
+  dataplane::BufferPool pool_;
+  Port port_;
+  Backlog backlog_;
+  Learner learner_;
+  HistoryCheck history_check_{configuration_, learner_.history(), HistoryCheck::Role::kReplica};
+  StateComparison comparison_{configuration_, self_};
+  SubmitStreams direct_;
+  Instance direct_next_ = kFirstInstance;
+  PendingQueries queries_;
+  OfferedReplies offered_;
+  ReadIndex reads_;
+  bool was_level_ = false;  // since its start, with as much of the order as it had heard of
+  const Rings rings_;
+  HintSender hints_{rings_.replies.hints()};
+  std::unique_ptr<ReplicaRecovery> recovery_;  // may be null
+  Effects effects_;
+  Nanos figures_at_ = 0;
+  dataplane::Counters<OrderFigure> figures_;
+  dataplane::Counters<NodeCounter> counters_;
+};
+
+}  // namespace annulus::consensus
