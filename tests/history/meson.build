@@ -2,9 +2,9 @@
 history_sources = files(
   'linearizability.cc',
   'model.cc',
-  'model_keys.cc',
   'redis_collections.cc',
   'redis_model.cc',
   'redis_streams.cc',
+  'watch_model.cc',
 )
 history = static_library('history', history_sources, link_with: statemachine, kwargs: library)

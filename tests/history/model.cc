@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <charconv>
 #include <optional>
+#include <utility>
 
 #include "consensus/test_level.h"
 #include "dataplane/hash.h"
@@ -94,14 +95,14 @@ bool Model::store(const std::string& key, std::string value, std::uint64_t end) 
   if (fresh > old && kv_weight_ - old + fresh > limits_.kv) return false;
   kv_weight_ += fresh - old;
   kv_[key] = std::move(value);
-  note_change(key);
+  watches_.note_change(key);
   kv_ends_.erase(key);
   if (end != 0) kv_ends_[key] = end;
   return true;
 }
 
 void Model::remove(std::map<std::string, std::string>::iterator entry, bool has_expired) {
-  if (!has_expired) note_change(entry->first);
+  if (!has_expired) watches_.note_change(entry->first);
   kv_weight_ -= kv_weight_of(entry->first);
   kv_ends_.erase(entry->first);
   kv_.erase(entry);
@@ -290,6 +291,48 @@ Outcome Model::apply_kv(Bytes body) {
   }
 }
 
+Outcome Model::move(Bytes body) {
+  std::vector<std::string> keys;
+  for_items(body, [&](std::string key, const std::string&) { keys.push_back(std::move(key)); });
+  const auto source = kv_.find(keys[0]);
+  if (source == kv_.end()) return {CommandStatus::kNotFound, ""};
+  const bool only_if_absent = (static_cast<int>(body[1]) & statemachine::kv::kNotExists) != 0;
+  if (only_if_absent && kv_.contains(keys[1])) return {CommandStatus::kRefused, ""};
+  if (keys[0] == keys[1]) return {};
+  const std::string value = source->second;
+  const std::uint64_t end = end_of(keys[0]);
+  const bool moves = kv_op(body) == KvOp::kMove;
+  if (moves) remove(source);
+  if (store(keys[1], value, end)) return {};
+  if (moves) {
+    // The source comes back even if the store was over its limit.
+    const std::uint64_t limit = std::exchange(limits_.kv, Limits{}.kv);
+    store(keys[0], value, end);
+    limits_.kv = limit;
+  }
+  return {CommandStatus::kNoSpace, ""};
+}
+
+Outcome Model::watch(Bytes body) {
+  Outcome outcome;
+  for_items(body, [&](const std::string& key, const std::string&) {
+    watches_.watch(key);
+    const std::string version = watches_.version_of(key, kv_.contains(key));
+    append_number(outcome.reply, version.size(), 4);
+    append_number(outcome.reply, key.size(), 4);
+    outcome.reply += key + version;
+  });
+  return outcome;
+}
+
+Outcome Model::unchanged(Bytes body) const {
+  bool is_same = true;
+  for_items(body, [&](const std::string& key, const std::string& version) {
+    is_same &= watches_.is_watched(key) && watches_.version_of(key, kv_.contains(key)) == version;
+  });
+  return {is_same ? CommandStatus::kOk : CommandStatus::kRefused, ""};
+}
+
 Outcome Model::apply_kv_items(Bytes body) {
   const KvOp op = kv_op(body);
   if (op == KvOp::kMove || op == KvOp::kCopy) return move(body);
@@ -433,11 +476,7 @@ std::uint64_t Model::hash() const {
            (2 * end_of(key) + 1);
   }
   sum += kv_now_;
-  for (const auto& [key, watch] : watches_) {
-    sum += dataplane::hash_bytes(as_bytes(key), watch.stamp << 32U | watch.changes);
-  }
-  for (const auto& [key_class, calls] : watch_calls_)
-    sum += calls * 0x9e3779b97f4a7c15ULL << key_class % 32;
+  sum += watches_.hash();
   for (const auto& [key, value] : btree_) {
     sum += dataplane::hash_bytes(as_bytes(value), key * 0x9e3779b97f4a7c15ull + 2);
   }

@@ -13,6 +13,7 @@
 #include "statemachine/batch.h"
 #include "statemachine/kv/kv_codec.h"
 #include "tests/history/redis_model.h"
+#include "tests/history/watch_model.h"
 
 namespace annulus::history {
 
@@ -62,9 +63,6 @@ class Model {
   Outcome move(Bytes body);
   Outcome watch(Bytes body);
   Outcome unchanged(Bytes body) const;
-  /// As kWatchKeys answers it for the key.
-  std::string version_of(const std::string& key) const;
-  void note_change(const std::string& key);
   struct Times {
     std::int64_t first;  // of the sender
     std::int64_t last;   // when the entry is to end
@@ -90,13 +88,7 @@ class Model {
   std::map<std::string, std::string> kv_;
   std::map<std::string, std::uint64_t> kv_ends_;  // of those that have one
   std::uint64_t kv_now_ = 0;
-  /// No history lasts long enough, or watches enough keys, for a registration to be dropped.
-  struct Watch {
-    std::uint64_t stamp = 0;
-    std::uint64_t changes = 0;
-  };
-  std::map<std::string, Watch> watches_;
-  std::map<std::uint64_t, std::uint64_t> watch_calls_;  // by key class
+  WatchModel watches_;
   RedisModel redis_;
   std::map<std::uint64_t, std::string> btree_;
   std::uint32_t reply_bytes_max_;

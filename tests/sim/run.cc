@@ -66,15 +66,15 @@ struct Scene {
     if (plan.durable) wanted.weights = kUsualDiskFaults;
     if (options.mix) wanted.weights = draw_weights(rng, plan.durable);
     wanted.count = options.faults;
-    wanted.ends = cluster.ends();
-    wanted.changes = cluster.changes();
-    wanted.node_ends = cluster.node_ends();
-    wanted.stages = cluster.stages();
-    wanted.acceptors = cluster.acceptors();
-    wanted.replicas = cluster.replicas();
-    wanted.executing_stages = cluster.executing_stages();
-    wanted.nodes = cluster.nodes();
-    wanted.returning = cluster.returning_nodes();
+    wanted.ends = cluster.machines().ends();
+    wanted.changes = plan.changes;
+    wanted.node_ends = cluster.machines().node_ends();
+    wanted.stages = cluster.hosts().layout().stages;
+    wanted.acceptors = cluster.machines().acceptor_count();
+    wanted.replicas = cluster.machines().replica_count();
+    wanted.executing_stages = cluster.hosts().layout().executing_stages;
+    wanted.nodes = cluster.hosts().layout().nodes;
+    wanted.returning = cluster.machines().returning_nodes();
     faults = plan_faults(rng, wanted);
   }
   static LoadPlan load(const RunOptions& options) {
@@ -149,7 +149,7 @@ RunReport run_seed(const RunOptions& options) {
   if (options.tell) world.trace().tell();
   const Nanos healed = run_phases(scene, options);
 
-  collect(cluster.registry(), report);
+  collect(cluster.hosts().registry(), report);
   report.failure = world.failure().what();
   if (report.failure.empty()) report.failure = run_incident(options.seed, options.schedule);
   report.trace_hash = world.trace().hash();
@@ -165,7 +165,7 @@ RunReport run_seed(const RunOptions& options) {
     report.counters[std::string("network.") + to_string(event)] = world.network().count(event);
   }
   cluster.count(report.counters);
-  report.commands = cluster.history().completed;
+  report.commands = cluster.hosts().history().completed;
   world.trace().note(world.now(), report.failure.empty() ? "done" : report.failure);
   report.transcript = world.trace().notes();
   return report;

@@ -14,22 +14,26 @@ using consensus::Ballot;
 using consensus::Instance;
 using consensus::MessageType;
 using consensus::Value;
-using consensus::ValueId;
 using dataplane::FrameHeader;
+
+namespace {
+
+template <typename M>
+const M& message(std::span<const std::byte> head) {
+  return *reinterpret_cast<const M*>(head.data() + sizeof(dataplane::FrameHeader));
+}
+
+}  // namespace
 
 ProtocolChecker::ProtocolChecker(const consensus::Configuration& configuration, bool durable,
                                  Failure& failure, Trace& trace)
-    : configuration_(configuration),
-      durable_(durable),
+    : durable_(durable),
       failure_(failure),
       trace_(trace),
-      absent_learner_(configuration.learners.size()),
-      delivered_by_(configuration.learners.size()),
-      last_delivered_(configuration.learners.size()) {
+      membership_(configuration, proposals_, failure) {
   for (std::uint32_t i = 0; i < configuration.acceptors.size(); ++i) {
     id_[i] = configuration.acceptors[i].id;
   }
-  members_.emplace(configuration.epoch, configuration);
 }
 
 void ProtocolChecker::set_acceptor(std::uint32_t end, std::uint32_t acceptor) {
@@ -37,10 +41,74 @@ void ProtocolChecker::set_acceptor(std::uint32_t end, std::uint32_t acceptor) {
   acceptor_of_end_[end] = static_cast<int>(acceptor);
 }
 
-void ProtocolChecker::set_restarted_learner(std::uint32_t learner) {
-  absent_learner_[learner] = false;
-  delivered_by_[learner].clear();
-  last_delivered_[learner] = {};
+/// Votes under the earlier identity still count, but the acceptor need not remember them.
+void ProtocolChecker::set_stranger(std::uint32_t acceptor) {
+  if (id_[acceptor] != consensus::kNoNode) former_ids_[id_[acceptor]] = acceptor;
+  id_[acceptor] = consensus::kNoNode;
+  silent_[acceptor].clear();
+  ++incarnation_[acceptor];
+  floor_[acceptor] = restart_floor_[acceptor] = promised_[acceptor] = {};
+  promising_[acceptor] = {};
+  reported_[acceptor] = {};
+  for (Instance i{}; i < proposals_.instance_next(); ++i) {
+    for (SeenProposal& proposal : proposals_.at(i)) {
+      proposal.former = proposal.former | consensus::just(acceptor);
+      proposal.said = consensus::AcceptorSet{raw(proposal.said) & ~raw(proposal.former)};
+    }
+  }
+}
+
+void ProtocolChecker::set_restarted(std::uint32_t acceptor,
+                                    const consensus::RecoveredAcceptor& recovered) {
+  check_recovered(acceptor, recovered);
+  ++restarts_;
+  silent_[acceptor].clear();
+  ++incarnation_[acceptor];
+  restart_floor_[acceptor] = floor_[acceptor];
+  promising_[acceptor] = {};
+}
+
+/// A restarted acceptor must have forgotten no promise or vote, and invented none.
+void ProtocolChecker::check_recovered(std::uint32_t acceptor,
+                                      const consensus::RecoveredAcceptor& recovered) {
+  const std::string who = "recovery: acceptor " + std::to_string(acceptor) + " starts again";
+  if (recovered.promised < floor_[acceptor]) {
+    return failure_.set(who + " with promise " + text(recovered.promised) + ", after it had said " +
+                        text(floor_[acceptor]));
+  }
+  Told told;
+  for (const auto& accept : recovered.accepted) {
+    told[accept.instance] = accept.ballot;
+    note_unheard(acceptor, accept);
+    const SeenProposal* proposal = proposals_.find(accept.instance, accept.ballot);
+    if (proposal == nullptr || proposal->value != accept.value ||
+        (!accept.value.noop() && !accept.bytes.empty() &&
+         dataplane::hash_bytes(accept.bytes) != accept.value.content_hash)) {
+      return failure_.set(who + " with what was not proposed at " + text(accept.instance) + ", " +
+                          text(accept.ballot));
+    }
+  }
+  for (Instance i = consensus::kFirstInstance; i < recovered.chosen_below; ++i) {
+    if (std::ranges::any_of(proposals_.at(i), &SeenProposal::has_majority)) continue;
+    return failure_.set(who + " and takes " + text(i) + " for decided");
+  }
+  check_votes_told(acceptor, who, recovered.chosen_below, recovered.unknown, told);
+}
+
+/// A coordinator's own proposal may have reached its disk, but no other node, before it crashed.
+void ProtocolChecker::note_unheard(std::uint32_t acceptor,
+                                   const consensus::RecoveredAcceptor::Accept& accept) {
+  const auto epoch = membership_.epoch_of(accept.ballot);
+  if (consensus::coordinator_of(accept.ballot) != id_[acceptor] || !epoch ||
+      proposals_.find(accept.instance, accept.ballot) != nullptr) {
+    return;
+  }
+  if (accept.value.membership()) proposals_.submit(accept.value);
+  if (!proposals_.was_submitted(accept.value) && !accept.value.noop()) return;
+  proposals_.add(accept.instance, {.ballot = accept.ballot,
+                                   .value = accept.value,
+                                   .votes = consensus::just(acceptor),
+                                   .majority = membership_.members_of(*epoch)->majority()});
 }
 
 void ProtocolChecker::raise_floor(std::uint32_t acceptor, Ballot ballot) {
@@ -63,26 +131,30 @@ void ProtocolChecker::on_transmit(Nanos now, std::uint32_t sender, const Endpoin
   }
   switch (type) {
     case MessageType::kPhase1A:
-      check_epoch(acceptor, header, Ballot{message<consensus::Phase1A>(head).ballot.get()});
+      membership_.check_epoch(acceptor, id_[acceptor], header,
+                              Ballot{message<consensus::Phase1A>(head).ballot.get()});
       return on_phase1a(now, acceptor, message<consensus::Phase1A>(head));
     case MessageType::kPhase1B:
-      check_epoch(acceptor, header, Ballot{message<consensus::Phase1B>(head).ballot.get()});
+      membership_.check_epoch(acceptor, id_[acceptor], header,
+                              Ballot{message<consensus::Phase1B>(head).ballot.get()});
       return on_phase1b(acceptor, message<consensus::Phase1B>(head));
     case MessageType::kPhase2A:
-      check_epoch(acceptor, header, Ballot{message<consensus::Phase2A>(head).ballot.get()});
-      check_change(header.config_epoch, message<consensus::Phase2A>(head), payload);
+      membership_.check_epoch(acceptor, id_[acceptor], header,
+                              Ballot{message<consensus::Phase2A>(head).ballot.get()});
+      membership_.check_change(header.config_epoch, message<consensus::Phase2A>(head), payload);
       if (failure_.failed()) return;
       on_phase2a(now, acceptor, header, message<consensus::Phase2A>(head));
       return on_decided(message<consensus::Phase2A>(head).decided);
     case MessageType::kPhase2B:
       if (message<consensus::Phase2B>(head).count == 0) return;
-      check_epoch(acceptor, header, Ballot{message<consensus::Phase2B>(head).ballot.get()});
+      membership_.check_epoch(acceptor, id_[acceptor], header,
+                              Ballot{message<consensus::Phase2B>(head).ballot.get()});
       if (failure_.failed()) return;
       return on_phase2b(acceptor, header, message<consensus::Phase2B>(head));
     case MessageType::kConfiguration:
-      return check_news(acceptor, head.subspan(sizeof(FrameHeader)));
+      return membership_.check_news(acceptor, id_[acceptor], head.subspan(sizeof(FrameHeader)));
     case MessageType::kTestLevelDecision:
-      if (const consensus::Configuration* members = members_of(header.config_epoch);
+      if (const consensus::Configuration* members = membership_.members_of(header.config_epoch);
           members == nullptr || members->versions.level() < consensus::kTestLevel) {
         return failure_.set("upgrade: a message of a feature level that is not active is sent");
       }
@@ -94,7 +166,8 @@ void ProtocolChecker::on_transmit(Nanos now, std::uint32_t sender, const Endpoin
   }
 }
 
-/// Whether the frame is the acceptor's own, under the identity it has; finds out which that is.
+/// Returns whether the frame is the acceptor's own, under its current identity. This is also how
+/// the checker learns a new identity.
 bool ProtocolChecker::speaks_as_member(std::uint32_t acceptor, const FrameHeader& header) {
   const consensus::NodeId sender{header.sender.get()};
   if (sender == id_[acceptor] && sender != consensus::kNoNode) return true;
@@ -164,18 +237,129 @@ void ProtocolChecker::on_deliver(Nanos, std::uint32_t receiver, std::span<const 
 
 void ProtocolChecker::on_submit(const consensus::Submit& submit) {
   const Value value = consensus::from_wire(submit.value);
-  const auto [at, fresh] = submitted_.emplace(value.id, value);
-  if (!fresh && at->second != value) {
+  proposals_.submit(value);
+  if (!proposals_.was_submitted(value)) {
     failure_.set("integrity: " + text(value.id) + " was submitted with two contents");
   }
 }
 
-ProtocolChecker::Proposal* ProtocolChecker::find(Instance instance, Ballot ballot) {
-  if (raw(instance) >= proposals_.size()) return nullptr;
-  for (Proposal& proposal : proposals_[raw(instance)]) {
-    if (proposal.ballot == ballot) return &proposal;
+void ProtocolChecker::on_phase1a(Nanos now, std::uint32_t acceptor,
+                                 const consensus::Phase1A& asked) {
+  const Ballot ballot{asked.ballot.get()};
+  const Instance from{asked.from.get()};
+  const auto [at, fresh] = phase1_asked_.emplace(ballot, Asked{from, from, incarnation_[acceptor]});
+  at->second.from_last = std::max(at->second.from_last, from);
+  if (fresh) {
+    trace_.note(now, "acceptor " + std::to_string(acceptor) + " asks for promises, " +
+                         text(ballot) + ", from " + text(from));
   }
-  return nullptr;
+  if (!durable_) return;
+  if (at->second.incarnation != incarnation_[acceptor]) {
+    failure_.set("T2: acceptor " + std::to_string(acceptor) + " started again and made " +
+                 text(ballot) + " once more");
+  }
+  if (ballot < floor_[acceptor]) {
+    failure_.set("promise: acceptor " + std::to_string(acceptor) + " asks for promises, " +
+                 text(ballot) + ", after " + text(floor_[acceptor]));
+  }
+  raise_floor(acceptor, ballot);
+}
+
+void ProtocolChecker::on_phase1b(std::uint32_t acceptor, const consensus::Phase1B& promise) {
+  check_promise(acceptor, promise);
+  promised_[acceptor] = std::max(promised_[acceptor], Ballot{promise.ballot.get()});
+  Reported& reported = reported_[acceptor];
+  reported.chosen_below = std::max(reported.chosen_below, Instance{promise.chosen_below.get()});
+  for (const auto& entry : consensus::entries<consensus::Phase1BEntry>(promise, promise.count)) {
+    Ballot& ballot = reported.ballots[Instance{entry.instance.get()}];
+    ballot = std::max(ballot, Ballot{entry.ballot.get()});
+  }
+}
+
+/// A promise must report the acceptor's votes, and must not be below a ballot that it used before.
+void ProtocolChecker::check_promise(std::uint32_t acceptor, const consensus::Phase1B& promise) {
+  const Ballot ballot{promise.ballot.get()};
+  const std::string who =
+      "promise: acceptor " + std::to_string(acceptor) + " promised " + text(ballot);
+  if (ballot < floor_[acceptor]) {
+    return failure_.set(who + ", after it had said " + text(floor_[acceptor]));
+  }
+  raise_floor(acceptor, ballot);
+  Promise& sent = promising_[acceptor];
+  if (sent.ballot != ballot || sent.answer != promise.answer) {
+    sent = {.ballot = ballot, .answer = promise.answer};
+  }
+  for (const auto& entry : consensus::entries<consensus::Phase1BEntry>(promise, promise.count)) {
+    sent.told[Instance{entry.instance.get()}] = Ballot{entry.ballot.get()};
+  }
+  sent.seen |= std::uint64_t{1} << promise.part;
+  if (std::popcount(sent.seen) != promise.parts) return;
+  const auto asked = phase1_asked_.find(ballot);
+  const Instance from =
+      std::max(asked == phase1_asked_.end() ? Instance{} : asked->second.from_last,
+               Instance{promise.chosen_below.get()});
+  const consensus::InstanceRange unknown{Instance{promise.unknown_from.get()},
+                                         Instance{promise.unknown_below.get()}};
+  // A coordinator that is not told takes silence for "accepted nothing".
+  const consensus::InstanceRange lost = unknown_ ? unknown_(acceptor) : consensus::InstanceRange{};
+  if (!lost.empty() && (unknown.from > lost.from || unknown.below < lost.below)) {
+    return failure_.set(who + " and hides that it cannot know what it accepted from " +
+                        text(lost.from) + " to below " + text(lost.below));
+  }
+  check_votes_told(acceptor, who, from, unknown, sent.told);
+}
+
+/// Every vote of the acceptor from `from` on must be in `told`, unless damage may have lost it. An
+/// acceptor with a damaged disk may report an earlier vote for the decided value.
+void ProtocolChecker::check_votes_told(std::uint32_t acceptor, const std::string& who,
+                                       Instance from, const consensus::InstanceRange& unknown,
+                                       const Told& told) {
+  if (!unknown.empty() && !damaged_[acceptor]) {
+    return failure_.set(who + " and does not know what it accepted, though its disk is undamaged");
+  }
+  for (Instance i = from; i < proposals_.instance_next(); ++i) {
+    if (unknown.contains(i)) continue;
+    const auto entry = told.find(i);
+    for (const SeenProposal& voted : proposals_.at(i)) {
+      if ((raw(voted.said) & raw(consensus::just(acceptor))) == 0) continue;
+      if (entry != told.end() && entry->second >= voted.ballot) continue;
+      if (entry != told.end() && damaged_[acceptor] && proposals_.is_decided_by(i, entry->second))
+        continue;
+      return failure_.set(who + " without its vote at " + text(i) + ", " + text(voted.ballot));
+    }
+  }
+}
+
+/// Counts promises as their coordinator does, which ignores those after a majority.
+void ProtocolChecker::on_promise(std::uint32_t coordinator, const FrameHeader& header,
+                                 const consensus::Phase1B& promise) {
+  const Ballot ballot{promise.ballot.get()};
+  const auto acceptor = acceptor_of(consensus::NodeId{header.sender.get()});
+  if (consensus::coordinator_of(ballot) != id_[coordinator] || !acceptor) return;
+  Phase1& phase1 = phase1_[ballot];
+  phase1.promises = phase1.promises | consensus::just(coordinator);
+  const consensus::Configuration* members = membership_.members_of(header.config_epoch);
+  if (members == nullptr || consensus::size(phase1.promises) >= members->majority()) return;
+  for (const auto& entry : consensus::entries<consensus::Phase1BEntry>(promise, promise.count)) {
+    const Instance instance{entry.instance.get()};
+    phase1.accepted_below = std::max(phase1.accepted_below, instance + 1);
+  }
+  Phase1::Parts& parts = phase1.parts[*acceptor];
+  if (parts.answer != promise.answer) parts = {promise.answer, 0};
+  parts.seen |= std::uint64_t{1} << promise.part;
+  if (std::popcount(parts.seen) == promise.parts) {
+    phase1.promises = phase1.promises | consensus::just(*acceptor);
+  }
+}
+
+bool ProtocolChecker::told_in_promise(std::uint32_t acceptor, Instance instance,
+                                      Ballot ballot) const {
+  const Reported& reported = reported_[acceptor];
+  const auto asked = phase1_asked_.find(promised_[acceptor]);
+  const bool not_asked = asked != phase1_asked_.end() && instance < asked->second.from;
+  if (not_asked || instance < reported.chosen_below) return true;
+  const auto entry = reported.ballots.find(instance);
+  return entry != reported.ballots.end() && entry->second == ballot;
 }
 
 void ProtocolChecker::on_phase2a(Nanos now, std::uint32_t sender, const FrameHeader& header,
@@ -187,21 +371,17 @@ void ProtocolChecker::on_phase2a(Nanos now, std::uint32_t sender, const FrameHea
     failure_.set("T2: acceptor " + std::to_string(sender) + " proposed at a ballot not its own, " +
                  text(ballot));
   }
-  if (const Proposal* before = find(instance, ballot)) {
+  if (const SeenProposal* before = proposals_.find(instance, ballot)) {
     if (before->value != value) {
       failure_.set("T2: two values proposed at " + text(instance) + ", " + text(ballot));
     }
     return;
   }
-  if (value.membership()) submitted_.emplace(value.id, value);  // by whoever proposes it
-  if (!value.noop()) {
-    const auto submitted = submitted_.find(value.id);
-    if (submitted == submitted_.end() || submitted->second != value) {
-      failure_.set("integrity: " + text(instance) + " proposes " + text(value.id) +
-                   ", which no client submitted");
-    }
+  if (value.membership()) proposals_.submit(value);  // by whoever proposes it
+  if (!value.noop() && !proposals_.was_submitted(value)) {
+    failure_.set("integrity: " + text(instance) + " proposes " + text(value.id) +
+                 ", which no client submitted");
   }
-  if (proposals_.size() <= raw(instance)) proposals_.resize(raw(instance) + 1);
   if (verified_below_.emplace(ballot, consensus::kFirstInstance).second) {
     ++ballots_;
     trace_.note(now, "acceptor " + std::to_string(sender) + " proposes, " + text(ballot) +
@@ -211,8 +391,8 @@ void ProtocolChecker::on_phase2a(Nanos now, std::uint32_t sender, const FrameHea
     failure_.set("promise: acceptor " + std::to_string(sender) + " proposed " + text(instance) +
                  " at " + text(ballot) + ", after it promised " + text(promised_[sender]));
   }
-  for (const Proposal& earlier : proposals_[raw(instance)]) {
-    if (earlier.ballot < ballot && surely_decided(earlier) && earlier.value != value) {
+  for (const SeenProposal& earlier : proposals_.at(instance)) {
+    if (earlier.ballot < ballot && earlier.is_surely_decided() && earlier.value != value) {
       failure_.set("agreement: " + text(instance) + " was decided at " + text(earlier.ballot) +
                    " and another value is proposed at " + text(ballot));
     }
@@ -223,30 +403,30 @@ void ProtocolChecker::on_phase2a(Nanos now, std::uint32_t sender, const FrameHea
   }
   // Whoever proposes accepts by that; with a disk, once it counts its own vote.
   const AcceptorSet own = consensus::just(sender);
-  proposals_[raw(instance)].push_back({.ballot = ballot,
-                                       .value = value,
-                                       .votes = own,
-                                       .cast = durable_ ? AcceptorSet{} : own,
-                                       .said = durable_ ? AcceptorSet{} : own,
-                                       .majority = members_of(header.config_epoch)->majority()});
+  proposals_.add(instance, {.ballot = ballot,
+                            .value = value,
+                            .votes = own,
+                            .cast = durable_ ? AcceptorSet{} : own,
+                            .said = durable_ ? AcceptorSet{} : own,
+                            .majority = membership_.members_of(header.config_epoch)->majority()});
 }
 
-/// T7: a value that is new at an instance, though something above it was decided or is known to
-/// have been accepted under an earlier ballot.
+/// T7: Returns whether the value is new at an instance although a later instance was decided, or is
+/// known to have been accepted, under an earlier ballot.
 bool ProtocolChecker::filled_with(Instance hole, Ballot ballot, const Value& value) const {
   const auto promised = phase1_.find(ballot);
   const bool below_accepted = promised != phase1_.end() && hole < promised->second.accepted_below;
   const bool below_decided = hole < decided_top_ && ballot > decided_top_ballot_;
-  const auto& earlier = proposals_[raw(hole)];
+  const auto earlier = proposals_.at(hole);
   return !value.noop() && (below_accepted || below_decided) &&
          std::none_of(earlier.begin(), earlier.end(),
-                      [&](const Proposal& each) { return each.value == value; });
+                      [&](const SeenProposal& each) { return each.value == value; });
 }
 
 /// Votes name acceptors by their places among the members.
 void ProtocolChecker::on_phase2b(std::uint32_t acceptor, const FrameHeader& header,
                                  const consensus::Phase2B& votes) {
-  const consensus::Configuration& members = *members_of(header.config_epoch);
+  const consensus::Configuration& members = *membership_.members_of(header.config_epoch);
   const std::uint32_t place = *members.acceptor_index(id_[acceptor]);
   const Ballot ballot{votes.ballot.get()};
   for (const auto& entry : consensus::entries<consensus::Phase2BEntry>(votes, votes.count)) {
@@ -255,11 +435,11 @@ void ProtocolChecker::on_phase2b(std::uint32_t acceptor, const FrameHeader& head
   }
 }
 
-/// Who passes on a vote does not invent it.
+/// An acceptor must forward only votes that were cast.
 void ProtocolChecker::check_told_votes(std::uint32_t acceptor,
                                        const consensus::Configuration& members, Ballot ballot,
                                        const consensus::Phase2BEntry& entry) {
-  const Proposal* proposal = find(Instance{entry.instance.get()}, ballot);
+  const SeenProposal* proposal = proposals_.find(Instance{entry.instance.get()}, ballot);
   if (proposal == nullptr) return;
   for (std::uint32_t place = 0; place < members.acceptors.size(); ++place) {
     if ((entry.acceptors & raw(consensus::just(place))) == 0) continue;
@@ -278,7 +458,7 @@ void ProtocolChecker::check_told_votes(std::uint32_t acceptor,
 void ProtocolChecker::on_vote(std::uint32_t acceptor, Ballot ballot,
                               const consensus::Phase2BEntry& entry) {
   const Instance instance{entry.instance.get()};
-  Proposal* proposal = find(instance, ballot);
+  SeenProposal* proposal = proposals_.find(instance, ballot);
   const std::string who =
       "acceptor " + std::to_string(acceptor) + " voted at " + text(instance) + ", " + text(ballot);
   if (proposal == nullptr) return failure_.set("vote: " + who + ", where nothing was proposed");
@@ -305,19 +485,11 @@ void ProtocolChecker::on_vote(std::uint32_t acceptor, Ballot ballot,
   proposal->votes = proposal->votes | consensus::just(acceptor);
   proposal->cast = proposal->cast | consensus::just(acceptor);
   proposal->said = proposal->said | consensus::just(acceptor);
-  if (decided(*proposal)) perhaps_top_ = std::max(perhaps_top_, instance);
-  if (surely_decided(*proposal) && instance > decided_top_) {
+  if (proposal->has_majority()) proposals_.note_majority(instance);
+  if (proposal->is_surely_decided() && instance > decided_top_) {
     decided_top_ = instance;
     decided_top_ballot_ = ballot;
   }
-}
-
-bool ProtocolChecker::decided(const Proposal& proposal) const {
-  return consensus::size(proposal.votes) >= proposal.majority;
-}
-
-bool ProtocolChecker::surely_decided(const Proposal& proposal) const {
-  return proposal.told || consensus::size(proposal.said) >= proposal.majority;
 }
 
 void ProtocolChecker::on_decided(const consensus::WireDecided& wire) {
@@ -330,8 +502,8 @@ void ProtocolChecker::on_decided(const consensus::WireDecided& wire) {
     return;
   }
   for (Instance i = std::max(told.from, verified->second); i < told.below; ++i) {
-    Proposal* proposal = find(i, told.ballot);
-    if (proposal == nullptr || !decided(*proposal)) {
+    SeenProposal* proposal = proposals_.find(i, told.ballot);
+    if (proposal == nullptr || !proposal->has_majority()) {
       return failure_.set("decision: " + text(i) + " was told decided at " + text(told.ballot) +
                           " without a majority of votes");
     }
@@ -344,103 +516,10 @@ void ProtocolChecker::on_decided(const consensus::WireDecided& wire) {
   verified->second = std::max(verified->second, told.below);
 }
 
-void ProtocolChecker::check_proposed(const consensus::Delivery& delivery) {
-  const std::string where = text(delivery.instance) + ", " + text(delivery.value.id);
-  bool chosen = false;
-  if (raw(delivery.instance) < proposals_.size()) {
-    for (const Proposal& proposal : proposals_[raw(delivery.instance)]) {
-      chosen |= proposal.value == delivery.value && decided(proposal);
-    }
-  }
-  if (!chosen) failure_.set("agreement: delivered without a majority of votes: " + where);
-  const auto submitted = submitted_.find(delivery.value.id);
-  if (submitted == submitted_.end() || submitted->second != delivery.value) {
-    failure_.set("integrity: delivered, but no client submitted it: " + where);
-  }
-  if (delivery.bytes.size() != delivery.value.bytes ||
-      dataplane::hash_bytes(delivery.bytes.bytes()) != delivery.value.content_hash) {
-    failure_.set("integrity: delivered bytes are not the value's: " + where);
-  }
-}
-
-void ProtocolChecker::check_proposer_order() {
-  for (std::uint64_t i = 0; i < order_.size(); ++i) {
-    if (!order_[i].known) continue;
-    const ValueId& id = order_[i].value.id;
-    if (!places_.emplace(id, i).second) {
-      ++repeated_;
-      continue;
-    }
-    std::uint64_t& highest = highest_[{id.proposer, id.epoch}];
-    if (id.sequence < highest) {
-      ++reordered_;
-    }
-    highest = std::max(highest, id.sequence);
-  }
-}
-
-/// One that could not read back all of its own state takes another that may be as old.
-void ProtocolChecker::on_root_delivered(std::uint32_t learner, Instance instance,
-                                        Instance executed) {
-  if (instance < executed || instance > perhaps_top_) {
-    failure_.set("state: learner " + std::to_string(learner) + " loads one as of " +
-                 text(instance) + "; it had executed up to " + std::to_string(raw(executed)) +
-                 ", and " + std::to_string(raw(perhaps_top_)) + " is the last decided");
-  }
-  std::vector<bool>& mine = delivered_by_[learner];
-  mine.assign(raw(instance) + 1, true);
-  last_delivered_[learner] = instance;
-}
-
-void ProtocolChecker::on_delivery(Nanos now, std::uint32_t learner,
-                                  const consensus::Delivery& delivery) {
-  if (delivery.kind != consensus::DeliveryKind::kDecided) return;
-  const consensus::Instance instance = delivery.instance;
-  const std::uint64_t index = raw(instance);
-  ++delivered_;
-  if (instance <= last_delivered_[learner]) {
-    failure_.set("order: learner " + std::to_string(learner) + " delivered " + text(instance) +
-                 " after instance " + std::to_string(raw(last_delivered_[learner])));
-  }
-  last_delivered_[learner] = instance;
-  if (divided_.empty() &&
-      !intersects(delivery.value.mask, configuration_.learners[learner].partitions)) {
-    failure_.set("partition: learner " + std::to_string(learner) + " delivered " + text(instance) +
-                 ", which does not concern it");
-  }
-  check_proposed(delivery);
-  if (order_.size() <= index) order_.resize(index + 1);
-  Chosen& chosen = order_[index];
-  if (!chosen.known) {
-    chosen = {
-        true, delivery.value,
-        std::string(reinterpret_cast<const char*>(delivery.bytes.data()), delivery.bytes.size()),
-        now};
-    if (delivery.value.mask != consensus::kAllPartitions) ++masked_;
-  } else if (chosen.value != delivery.value) {
-    failure_.set("agreement: learners delivered two values at " + text(instance) + ": " +
-                 text(chosen.value.id) + " and " + text(delivery.value.id));
-  }
-  std::vector<bool>& mine = delivered_by_[learner];
-  if (mine.size() <= index) mine.resize(index + 1);
-  mine[index] = true;
-}
-
-void ProtocolChecker::check_complete() {
-  check_proposer_order();
-  for (std::uint32_t learner = 0; learner < delivered_by_.size(); ++learner) {
-    if (absent_learner_[learner]) continue;
-    delivered_by_[learner].resize(order_.size());
-    const consensus::PartitionMask partitions =
-        divided_.empty() ? configuration_.learners[learner].partitions : divided_[learner];
-    for (std::uint64_t i = 0; i < order_.size(); ++i) {
-      const bool wanted = order_[i].known && intersects(order_[i].value.mask, partitions);
-      if (wanted && !delivered_by_[learner][i]) {
-        failure_.set("order: learner " + std::to_string(learner) + " passed over instance " +
-                     std::to_string(i) + ", " + text(order_[i].value.id));
-      }
-    }
-  }
+void ProtocolChecker::count(std::map<std::string, std::uint64_t>& counters) const {
+  counters["order.ballots"] = ballots_;
+  counters["order.restarts"] = restarts_;
+  counters["order.admitted"] = admitted_;
 }
 
 }  // namespace annulus::sim

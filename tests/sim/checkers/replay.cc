@@ -98,8 +98,8 @@ bool Replay::Command::system() const {
 }
 
 /// Puts the bodies together that came in pieces.
-void Replay::gather_long(const std::vector<ProtocolChecker::Chosen>& order) {
-  for (const ProtocolChecker::Chosen& value : order) {
+void Replay::gather_long(const std::vector<DeliveryChecker::Chosen>& order) {
+  for (const DeliveryChecker::Chosen& value : order) {
     if (!value.known) continue;
     for (const Command& command : commands_of(value)) {
       PieceHead head;
@@ -114,9 +114,9 @@ void Replay::gather_long(const std::vector<ProtocolChecker::Chosen>& order) {
   }
 }
 
-void Replay::run(const std::vector<ProtocolChecker::Chosen>& order) {
+void Replay::run(const std::vector<DeliveryChecker::Chosen>& order) {
   gather_long(order);
-  for (const ProtocolChecker::Chosen& value : order) {
+  for (const DeliveryChecker::Chosen& value : order) {
     if (!value.known) continue;
     for (const Command& command : commands_of(value)) find_log(command);
   }
@@ -127,7 +127,7 @@ void Replay::run(const std::vector<ProtocolChecker::Chosen>& order) {
   }
 }
 
-std::vector<Replay::Command> Replay::commands_of(const ProtocolChecker::Chosen& value) {
+std::vector<Replay::Command> Replay::commands_of(const DeliveryChecker::Chosen& value) {
   std::vector<Command> commands;
   if (value.value.membership()) return commands;
   std::string bytes = value.bytes;
@@ -164,7 +164,7 @@ std::vector<Replay::Command> Replay::commands_of(const ProtocolChecker::Chosen& 
   return commands;
 }
 
-void Replay::run_value(std::uint64_t instance, const ProtocolChecker::Chosen& value) {
+void Replay::run_value(std::uint64_t instance, const DeliveryChecker::Chosen& value) {
   if (value.value.membership()) {
     const consensus::Versions versions = consensus::versions_in(as_bytes(value.bytes));
     if (feature_level_ < kRedisLevel && versions.level() >= kRedisLevel) redis_from_ = instance;
@@ -261,14 +261,14 @@ std::uint64_t Replay::operation_of(std::uint64_t log, const Command& command) co
 
 /// The write that names a session's writer may be lost, and only one that does not be ordered: then
 /// the log is the one of this client that has the very same commands, if there is just one.
-void Replay::match_unnamed_sessions(const std::vector<ProtocolChecker::Chosen>& order) {
+void Replay::match_unnamed_sessions(const std::vector<DeliveryChecker::Chosen>& order) {
   std::map<std::uint64_t, std::set<std::uint64_t>> candidates;  // logs, by session
   std::set<std::uint64_t> named;
   for (const auto& [id, session] : sessions_) named.insert(session.log);
   const auto matches = [&](std::uint64_t log, std::uint32_t client, const Command& command) {
     return history_.sessions[log].client == client && operation_of(log, command) != 0;
   };
-  for (const ProtocolChecker::Chosen& value : order) {
+  for (const DeliveryChecker::Chosen& value : order) {
     const auto client = client_of_epoch_.find(value.value.id.epoch);
     if (!value.known || client == client_of_epoch_.end()) continue;
     for (const Command& command : commands_of(value)) {

@@ -12,7 +12,7 @@
 #include "statemachine/batch/packed_batch.h"
 #include "statemachine/partition_map.h"
 #include "tests/history/linearizability.h"
-#include "tests/sim/checkers/protocol_checker.h"
+#include "tests/sim/checkers/delivery_checker.h"
 #include "tests/sim/workloads/client.h"
 
 namespace annulus::sim {
@@ -25,7 +25,7 @@ class Replay {
   Replay(const History& history, const std::map<std::uint64_t, std::uint32_t>& client_of_epoch,
          const statemachine::PartitionMap* map, Failure& failure);
 
-  void run(const std::vector<ProtocolChecker::Chosen>& order);
+  void run(const std::vector<DeliveryChecker::Chosen>& order);
   /// The history and its witness, for check_witness().
   const std::vector<Operation>& operations() const { return operations_; }
   const std::vector<Placed>& placed() const { return placed_; }
@@ -67,8 +67,8 @@ class Replay {
   using CommandName = std::pair<std::uint64_t, std::uint64_t>;  // session, sequence
 
   void expect_refused(Operation& operation);
-  void gather_long(const std::vector<ProtocolChecker::Chosen>& order);
-  void run_value(std::uint64_t instance, const ProtocolChecker::Chosen& value);
+  void gather_long(const std::vector<DeliveryChecker::Chosen>& order);
+  void run_value(std::uint64_t instance, const DeliveryChecker::Chosen& value);
   void raise_floor(Session& session, const Command& command, std::uint64_t instance,
                    Nanos delivered);
   void go_on(Session& session, std::uint64_t next, std::uint64_t instance, Nanos delivered);
@@ -77,10 +77,10 @@ class Replay {
   void run_command(std::uint32_t client, std::uint64_t instance, const Command& command,
                    Nanos delivered);
   std::uint64_t operation_of(std::uint64_t log, const Command& command) const;
-  void match_unnamed_sessions(const std::vector<ProtocolChecker::Chosen>& order);
+  void match_unnamed_sessions(const std::vector<DeliveryChecker::Chosen>& order);
   void give_up_unnamed_sessions();
   void find_log(const Command& command);
-  std::vector<Command> commands_of(const ProtocolChecker::Chosen& value);
+  std::vector<Command> commands_of(const DeliveryChecker::Chosen& value);
 
   const History& history_;
   const std::map<std::uint64_t, std::uint32_t>& client_of_epoch_;

@@ -1,11 +1,14 @@
 // What a seed decides about its cluster. Whatever is added draws from a copy of the generator, so
 // that nothing else shifts.
-#include "tests/sim/cluster/cluster.h"
+#include "tests/sim/cluster/cluster_plan.h"
 
 #include <algorithm>
 
 #include "recovery/loader/loader.h"
+#include "statemachine/services/btree/btree.h"
 #include "statemachine/services/btree/btree_classes.h"
+#include "statemachine/services/kv/kv.h"
+#include "tests/sim/workloads/workload.h"
 
 namespace annulus::sim {
 

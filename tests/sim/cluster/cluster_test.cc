@@ -43,7 +43,7 @@ class ClusterTest : public testing::Test {
   std::uint64_t count(const std::string& name) {
     std::map<std::string, std::uint64_t> counters;
     cluster_->count(counters);
-    for (const auto& group : cluster_->registry().groups()) {
+    for (const auto& group : cluster_->hosts().registry().groups()) {
       for (std::size_t i = 0; i < group.values.size(); ++i) {
         counters[group.stage + "." + group.names[i]] += group.values[i].get();
       }

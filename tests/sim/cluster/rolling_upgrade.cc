@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "consensus/test_level.h"
-#include "tests/sim/cluster/cluster.h"
+#include "tests/sim/cluster/machines.h"
 
 namespace annulus::sim {
 namespace {
@@ -25,19 +25,19 @@ consensus::VersionSupport RollingUpgrade::choose_release(std::uint32_t node,
 }
 
 bool RollingUpgrade::is_raised() const {
-  return cluster_.members().versions.level() == consensus::kTestLevel;
+  return machines_.members().versions.level() == consensus::kTestLevel;
 }
 
 bool RollingUpgrade::is_settled() const {
   if (!plan_.has_next_release() || is_raised()) return true;
-  if (cluster_.members().merge.is_under_way()) return true;
+  if (machines_.members().merge.is_under_way()) return true;
   for (const auto& [node, is_new] : is_new_) {
     if (!is_new) return true;
-    if (node >= cluster_.acceptors()) {
-      if (cluster_.learner(node - cluster_.acceptors()).crashed) return true;
+    if (node >= machines_.acceptor_count()) {
+      if (machines_.learners[node - machines_.acceptor_count()].crashed) return true;
       continue;
     }
-    const AcceptorMachine& machine = cluster_.acceptor(node);
+    const AcceptorMachine& machine = machines_.acceptors[node];
     if (machine.crashed || machine.node->failed() || machine.node->log_full()) return true;
   }
   return false;
@@ -55,7 +55,7 @@ dataplane::PollResult RollingUpgrade::poll(Nanos now, std::uint32_t /*budget*/) 
   if (now < next_) return {0, next_};
   next_ = now + rng_.between(5, 15) * kMillisecond;
   if (may_restart_) restart_one(world_.now());
-  const AcceptorMachine& asked = cluster_.acceptor(rng_.below(cluster_.acceptors()));
+  const AcceptorMachine& asked = machines_.acceptors[rng_.below(machines_.acceptor_count())];
   // A node's clock may be ahead, and no node may go back once the upgrade is asked for.
   if (asked.crashed || world_.now() < plan_.upgrades_at) return {0, next_};
   (void)asked.node->ask_change({.operation = kUpgradeOperation,
@@ -71,7 +71,7 @@ void RollingUpgrade::restart_one(Nanos now) {
   if (old == is_new_.end()) return;
   const std::uint32_t node = old->first;
   const Nanos again = now + rng_.between(1, 4) * kMillisecond;
-  const bool loses_votes = !plan_.durable && node < cluster_.acceptors();
+  const bool loses_votes = !plan_.durable && node < machines_.acceptor_count();
   world_.plan({.kind = FaultKind::kCrash, .start = now, .end = now, .a = node});
   world_.plan({.kind = loses_votes ? FaultKind::kRejoin : FaultKind::kRestart,
                .start = again,

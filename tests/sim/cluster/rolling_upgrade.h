@@ -13,15 +13,15 @@
 
 namespace annulus::sim {
 
-class Cluster;
 struct ClusterPlan;
+class Machines;
 class World;
 
 class RollingUpgrade final : public dataplane::Stage {
  public:
   /// All arguments outlive it.
-  RollingUpgrade(Cluster& cluster, const ClusterPlan& plan, World& world, Rng rng)
-      : cluster_(cluster), plan_(plan), world_(world), rng_(rng) {}
+  RollingUpgrade(const Machines& machines, const ClusterPlan& plan, World& world, Rng rng)
+      : machines_(machines), plan_(plan), world_(world), rng_(rng) {}
 
   /// Chooses the release with which an acceptor or replica starts now. One that the operator could
   /// not restart later always gets the new one.
@@ -39,7 +39,7 @@ class RollingUpgrade final : public dataplane::Stage {
   bool is_raised() const;
   void restart_one(Nanos now);
 
-  Cluster& cluster_;
+  const Machines& machines_;
   const ClusterPlan& plan_;
   World& world_;
   Rng rng_;

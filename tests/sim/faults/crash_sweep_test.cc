@@ -27,29 +27,30 @@ constexpr Nanos kStepLimit = 20 * kSecond;
 class ClusterScenario final : public NetworkObserver {
  public:
   explicit ClusterScenario(CrashSweep& sweep) : sweep_(sweep) {
-    for (std::uint32_t i = 0; i < cluster_.acceptors(); ++i) {
-      sweep.watch_trims(*cluster_.acceptor(i).platter, "acceptor " + std::to_string(i),
+    for (std::uint32_t i = 0; i < cluster_.machines().acceptor_count(); ++i) {
+      sweep.watch_trims(*cluster_.machines().acceptors[i].platter, "acceptor " + std::to_string(i),
                         [this] { cluster_.on_fault({.kind = FaultKind::kPowerCut}); });
     }
     // The first replica would add only time. The second has two workers, and the last one fetches.
-    for (std::uint32_t i = 1; i < cluster_.replicas(); ++i) {
-      sweep.watch_state_file(*cluster_.learner(i).platter, "replica " + std::to_string(i),
-                             [this, i] { crash(i); });
+    for (std::uint32_t i = 1; i < cluster_.machines().replica_count(); ++i) {
+      sweep.watch_state_file(*cluster_.machines().learners[i].platter,
+                             "replica " + std::to_string(i), [this, i] { crash(i); });
     }
-    cluster_.add_observer(*this);
+    cluster_.hosts().add_observer(*this);
   }
 
   void run() {
-    const consensus::Learner& absent = cluster_.learner(kReceiver).node->learner();
+    const consensus::Learner& absent = cluster_.machines().learners[kReceiver].node->learner();
     run_until("the first trim", [&] { return trimmed_below() > consensus::kFirstInstance; });
     if (!sweep_.has_crashed()) crash(kReceiver);
     run_until("a trim past the absent replica",
               [&] { return trimmed_below() > absent.delivered_below(); });
     if (!sweep_.has_crashed()) {
-      cluster_.on_fault({.kind = FaultKind::kRestart, .a = cluster_.acceptors() + kReceiver});
+      cluster_.on_fault(
+          {.kind = FaultKind::kRestart, .a = cluster_.machines().acceptor_count() + kReceiver});
     }
     is_fetching_ = true;
-    run_until("the fetch", [&] { return cluster_.learner(kReceiver).holds_state(); });
+    run_until("the fetch", [&] { return cluster_.machines().learners[kReceiver].holds_state(); });
     is_fetching_ = false;
     run_until("the end of the load", [&] { return is_finished(); });
     // These commands meet the recovery. The rest of the load would take most of the sweep's time.
@@ -71,7 +72,7 @@ class ClusterScenario final : public NetworkObserver {
     const bool is_answer = type == MessageType::kStateManifest || type == MessageType::kStateChunk;
     if (!is_fetching_ || !(is_request || is_answer)) return;
     const std::uint32_t from = header.sender - raw(learner_id(0));
-    const std::uint32_t to = end - cluster_.acceptors();
+    const std::uint32_t to = end - cluster_.machines().acceptor_count();
     if ((is_request ? from : to) != kReceiver) return;
     const std::string step = "a message of type " + std::to_string(header.type) + " arrives";
     if (sweep_.fork_at("fetch, receiver", step + " and the receiver crashes")) crash(kReceiver);
@@ -99,12 +100,13 @@ class ClusterScenario final : public NetworkObserver {
   }
 
   void crash(std::uint32_t replica) {
-    cluster_.on_fault({.kind = FaultKind::kCrash, .a = cluster_.acceptors() + replica});
+    cluster_.on_fault(
+        {.kind = FaultKind::kCrash, .a = cluster_.machines().acceptor_count() + replica});
   }
   consensus::Instance trimmed_below() const {
     consensus::Instance lowest{~std::uint64_t{0}};
-    for (std::uint32_t i = 0; i < cluster_.acceptors(); ++i) {
-      lowest = std::min(lowest, cluster_.acceptor(i).node->acceptor().trimmed_below());
+    for (std::uint32_t i = 0; i < cluster_.machines().acceptor_count(); ++i) {
+      lowest = std::min(lowest, cluster_.machines().acceptors[i].node->acceptor().trimmed_below());
     }
     return lowest;
   }

@@ -3,7 +3,10 @@
 #include <algorithm>
 #include <array>
 #include <cstring>
+#include <utility>
 #include <vector>
+
+#include "statemachine/conditional_group.h"
 
 namespace annulus::sim {
 
@@ -58,23 +61,6 @@ void append_part(Draw& group, const Draw& one) {
   group.read_only &= one.read_only;
 }
 
-std::string Workload::key(const KeySpace& space) {
-  std::uint64_t number = rng_.below(options_.kv_keys);
-  if (options_.crowded) {
-    number = crowded_number();
-    if (number % 7 != 2) return crowded_key(space, number);
-  }
-  std::string name = space.letter + std::to_string(number);
-  // Some keys are long, some exactly 8 bytes: the services treat these apart.
-  if (number % 5 == 1) name.resize(8, '_');
-  if (number % 7 == 2) name.resize(60 + number, '+');
-  return name;
-}
-
-std::string Workload::counter(const KeySpace& space) {
-  return std::string("#") + space.letter + std::to_string(rng_.below(4));
-}
-
 std::string Workload::value(const std::string& writer, std::uint32_t bytes_max) {
   std::string text = writer;
   if (rng_.chance(options_.large_ppm)) {
@@ -104,15 +90,16 @@ Draw Workload::draw_across(const std::string& writer) {
   if (rng_.chance(150'000)) return draw_atomic(kPartitionKeys, 2, writer);
   if (rng_.chance(300'000)) {
     BtreeRequest request{.op = rng_.coin() ? BtreeOp::kRange : BtreeOp::kCount};
-    request.key = btree_key(kPartitionKeys[0]);
-    request.last = btree_key(kPartitionKeys[1]);
+    request.key = keys_.btree_key(rng_, kPartitionKeys[0]);
+    request.last = keys_.btree_key(rng_, kPartitionKeys[1]);
     return to_draw(request);
   }
   return draw_kv_items(kPartitionKeys, 2, writer, rng_.coin());
 }
 
 Draw Workload::draw_kv_read(const KeySpace& space) {
-  const std::string name = rng_.chance(100'000) ? counter(space) : key(space);
+  const std::string name =
+      rng_.chance(100'000) ? KeyGenerator::counter(rng_, space) : keys_.key(rng_, space);
   KvRequest request{.op = KvOp::kRead, .key = as_bytes(name)};
   if (rng_.chance(150'000)) {
     request.op = KvOp::kReadRange;
@@ -127,7 +114,7 @@ Draw Workload::draw_kv_read(const KeySpace& space) {
 Draw Workload::draw_kv(const KeySpace& space, const std::string& writer, std::string name) {
   const std::uint64_t pick = rng_.below(100);
   const bool counts = pick >= 75 && pick < 88;
-  if (name.empty()) name = counts ? counter(space) : key(space);
+  if (name.empty()) name = counts ? KeyGenerator::counter(rng_, space) : keys_.key(rng_, space);
   const std::string text = value(writer, kLongValueBytes);
   const std::string expected = rng_.coin() ? writer : std::string("no such value");
   KvRequest request{.op = KvOp::kPut, .key = as_bytes(name)};
@@ -175,7 +162,7 @@ Draw Workload::draw_kv_items(const KeySpace* spaces, std::size_t count, const st
     }
   }
   for (std::uint64_t i = 0; i < items; ++i) {
-    texts.push_back(key(spaces[(i + (rng_.coin() ? 1 : 0)) % count]));
+    texts.push_back(keys_.key(rng_, spaces[(i + (rng_.coin() ? 1 : 0)) % count]));
     if (request.op == KvOp::kPutMany) texts.push_back(writer + "." + std::to_string(i));
   }
   return to_draw(request.op, texts, request.flags);
@@ -183,14 +170,14 @@ Draw Workload::draw_kv_items(const KeySpace* spaces, std::size_t count, const st
 
 /// Both keys are needed at once, so their owners have to meet.
 Draw Workload::draw_move(const KeySpace& space) {
-  const std::vector<std::string> keys{key(space), key(space)};
+  const std::vector<std::string> keys{keys_.key(rng_, space), keys_.key(rng_, space)};
   const KvOp op = rng_.chance(700'000) ? KvOp::kMove : KvOp::kCopy;
   return to_draw(op, keys, rng_.chance(200'000) ? statemachine::kv::kNotExists : 0);
 }
 
 /// A transaction within one key class, which its client can declare.
 Draw Workload::draw_of_one_key(const KeySpace& space, const std::string& writer) {
-  const std::string name = key(space);
+  const std::string name = keys_.key(rng_, space);
   Draw group = empty_group();
   for (std::uint64_t left = 1 + rng_.below(3); left > 0; --left) {
     append_part(group, rng_.chance(300'000)
@@ -202,7 +189,7 @@ Draw Workload::draw_of_one_key(const KeySpace& space, const std::string& writer)
 
 Draw Workload::draw_btree(const KeySpace& space, const std::string& writer) {
   const std::uint64_t pick = rng_.below(100);
-  BtreeRequest request{.op = BtreeOp::kInsert, .key = btree_key(space)};
+  BtreeRequest request{.op = BtreeOp::kInsert, .key = keys_.btree_key(rng_, space)};
   const std::string text = value(writer, statemachine::btree::kValueBytesMax);
   if (pick < 40) {
     request.value = as_bytes(text);
@@ -213,7 +200,7 @@ Draw Workload::draw_btree(const KeySpace& space, const std::string& writer) {
   } else {
     request.op = pick < 92 ? BtreeOp::kRange : BtreeOp::kCount;
     request.last =
-        std::min(btree_first(space) + options_.btree_keys - 1, request.key + rng_.below(60));
+        std::min(keys_.btree_first(space) + options_.btree_keys - 1, request.key + rng_.below(60));
     if (rng_.coin()) request.limit = static_cast<std::uint32_t>(1 + rng_.below(20));
     if (rng_.chance(200'000))
       request.bytes_limit = static_cast<std::uint32_t>(20 + rng_.below(500));
@@ -230,7 +217,7 @@ Draw Workload::draw_long(const KeySpace* spaces, std::size_t count, const std::s
     const KeySpace& space = spaces[rng_.below(count)];
     Draw one = draw_kv(space, writer);
     if (rng_.chance(300'000)) {
-      const std::string name = key(space);
+      const std::string name = keys_.key(rng_, space);
       std::string text = writer;
       text.resize(static_cast<std::size_t>(rng_.between(1'000, 8'000)), '~');
       one = to_draw(KvRequest{.op = KvOp::kPut, .key = as_bytes(name), .value = as_bytes(text)});
@@ -247,7 +234,7 @@ Draw Workload::draw_long_put(const KeySpace* spaces, std::size_t count, const st
   text.resize(options_.long_bytes / values + 1, '~');
   std::vector<std::string> items;
   for (std::uint64_t i = 0; i < values; ++i) {
-    items.push_back(key(spaces[i % count]));
+    items.push_back(keys_.key(rng_, spaces[i % count]));
     items.push_back(text);
   }
   if (values > 1) return to_draw(KvOp::kPutMany, items);
@@ -265,6 +252,115 @@ Draw Workload::draw_atomic(const KeySpace* spaces, std::size_t count, const std:
                      : rng_.coin() ? draw_kv_read(space)
                                    : draw_kv(space, writer);
     append_part(group, one);
+  }
+  return group;
+}
+
+/// These commands fill, split and merge segments: values grow long without being sent, and entries
+/// are removed in bulk.
+Draw Workload::draw_crowded(const KeySpace& space, const std::string& writer) {
+  const std::uint64_t pick = rng_.below(100);
+  if (pick < 45) {
+    // What lies before the few bytes that are written becomes zeros.
+    const std::string name = keys_.key(rng_, space);
+    return to_draw(KvRequest{.op = KvOp::kWriteRange,
+                             .key = as_bytes(name),
+                             .value = as_bytes(writer),
+                             .first = rng_.between(5'000, rng_.coin() ? 48'000 : 120'000)});
+  }
+  if (pick < 50) return draw_removal(space);
+  if (pick < 52 && options_.whole) return draw_whole();
+  if (pick < 60 && options_.whole) return draw_timed(space, writer);
+  if (pick < 63) return draw_run(space, writer, true);
+  if (pick < 66) return draw_run(space, writer, false);
+  if (pick < 70) return draw_colliding(space, writer);
+  if (pick < 76 && options_.whole) return draw_watch(space, writer);
+  std::string text = writer;
+  text.resize(static_cast<std::size_t>(rng_.between(300, statemachine::btree::kValueBytesMax)),
+              ',');
+  return to_draw(BtreeRequest{
+      .op = BtreeOp::kInsert, .key = keys_.btree_key(rng_, space), .value = as_bytes(text)});
+}
+
+Draw Workload::draw_removal(const KeySpace& space) {
+  std::vector<std::string> names;
+  for (std::uint64_t left = 1 + rng_.below(options_.kv_keys); left > 0; --left) {
+    names.push_back(keys_.key(rng_, space));
+  }
+  return to_draw(KvOp::kRemoveMany, names);
+}
+
+/// Writes, reads or removes keys that overflow one hash bucket, whose slots are used again and
+/// again.
+Draw Workload::draw_colliding(const KeySpace& space, const std::string& writer) {
+  const KvOp op = pick(rng_, {KvOp::kPutMany, KvOp::kPutMany, KvOp::kReadMany, KvOp::kRemoveMany});
+  std::vector<std::string> items;
+  for (std::uint64_t left = 1 + rng_.below(16); left > 0; --left) {
+    items.push_back(KeyGenerator::colliding_key(rng_, space));
+    if (op == KvOp::kPutMany) items.push_back(writer);
+  }
+  return to_draw(op, items);
+}
+
+/// Watches keys, or writes under the condition that those watched last have not changed.
+Draw Workload::draw_watch(const KeySpace& space, const std::string& writer) {
+  if (condition_.empty()) {
+    std::vector<std::string> names{keys_.key(rng_, space)};
+    while (rng_.chance(300'000)) names.push_back(keys_.key(rng_, space));
+    return to_draw(KvOp::kWatchKeys, names);
+  }
+  Draw group = empty_group();
+  statemachine::make_conditional(*reinterpret_cast<statemachine::AtomicHead*>(group.body.data()));
+  append_part(group, {kKvService, true, std::exchange(condition_, {})});
+  append_part(group, draw_kv(space, writer));
+  return group;
+}
+
+void Workload::on_reply(const Operation& operation) {
+  if (operation.service != kKvService || operation.outcome.status != CommandStatus::kOk) return;
+  statemachine::kv::KvHead head{};
+  std::memcpy(&head, operation.body.data(), sizeof head);
+  if (head.op != static_cast<std::uint8_t>(KvOp::kWatchKeys)) return;
+  head.op = static_cast<std::uint8_t>(KvOp::kUnchanged);
+  head.wide = 1;
+  condition_ = as_string(std::as_bytes(std::span{&head, 1})) + operation.outcome.reply;
+}
+
+Draw Workload::draw_whole() {
+  if (rng_.chance(900'000)) return to_draw(KvRequest{.op = KvOp::kCount});
+  return rng_.coin() ? to_draw(KvRequest{.op = KvOp::kClear})
+                     : to_draw(BtreeRequest{.op = BtreeOp::kClear});
+}
+
+/// Entries that end, and the time by which they do. Each client has a clock of its own.
+Draw Workload::draw_timed(const KeySpace& space, const std::string& writer) {
+  using namespace statemachine::kv;
+  constexpr KvOp kOps[] = {KvOp::kTime,   KvOp::kPutTimed,      KvOp::kPutTimed,
+                           KvOp::kExpire, KvOp::kReadAndExpire, KvOp::kExpiry};
+  now_ += rng_.between(0, 30);
+  const std::string name = keys_.key(rng_, space);
+  KvRequest request{.op = kOps[rng_.below(std::size(kOps))], .first = now_};
+  if (request.op == KvOp::kTime) return to_draw(request);
+  request.key = as_bytes(name);
+  if (request.op != KvOp::kExpiry) request.last = rng_.between(0, 100);
+  if (request.op == KvOp::kPutTimed) request.value = as_bytes(writer);
+  if (request.op == KvOp::kPutTimed && rng_.chance(200'000)) request.flags = kKeepExpiry;
+  if (request.op == KvOp::kExpire && rng_.coin()) request.flags = rng_.coin() ? kLater : kExists;
+  return to_draw(request);
+}
+
+/// Neighbouring keys of the B-tree, inserted or deleted in one command.
+Draw Workload::draw_run(const KeySpace& space, const std::string& writer, bool insert) {
+  Draw group = empty_group();
+  const std::uint64_t end = keys_.btree_first(space) + options_.btree_keys;
+  const std::uint64_t longest = insert ? std::min(12u, options_.value_bytes_max / 1'000) : 100;
+  std::uint64_t at = keys_.btree_key(rng_, space);
+  for (std::uint64_t left = 1 + rng_.below(longest); left > 0 && at < end; --left, ++at) {
+    std::string text = writer;
+    text.resize(static_cast<std::size_t>(rng_.between(20, 900)), ',');
+    BtreeRequest request{.op = BtreeOp::kDelete, .key = at};
+    if (insert) request = {.op = BtreeOp::kInsert, .key = at, .value = as_bytes(text)};
+    append_part(group, to_draw(request));
   }
   return group;
 }

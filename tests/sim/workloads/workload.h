@@ -9,21 +9,12 @@
 #include "statemachine/btree/btree_codec.h"
 #include "statemachine/kv/kv_codec.h"
 #include "tests/history/linearizability.h"
+#include "tests/sim/workloads/key_generator.h"
 #include "tests/sim/world/rng.h"
 
 namespace annulus::sim {
 
 using namespace history;  // the model, and what clients saw of the cluster
-
-/// A part of the key space, named by the letter that keys of the key-value service begin with and
-/// by the range of B-tree keys.
-struct KeySpace {
-  char letter;
-  std::uint64_t btree_first;
-};
-constexpr KeySpace kCommonKeys{'c', 0};
-/// Keys that only values of one partition write, or values of both.
-constexpr KeySpace kPartitionKeys[] = {{'a', 1'000}, {'b', 2'000}};
 
 struct Draw {
   std::uint8_t service = 0;
@@ -52,13 +43,14 @@ struct WorkloadOptions {
   std::uint32_t items_ppm = 100'000;  // of the key-value store's: several keys in one command
   std::uint32_t long_ppm = 0;         // groups of more than `long_bytes`, which no value holds
   std::uint32_t long_bytes = 40'000;
-  bool crowded = false;  // keys in few segments, which they fill; see workload_crowded.cc
+  bool crowded = false;  // keys in few segments, which they fill
   bool whole = false;    // some commands concern all that a service holds
 };
 
 class Workload {
  public:
-  Workload(Rng rng, const WorkloadOptions& options) : rng_(rng), options_(options) {}
+  Workload(Rng rng, const WorkloadOptions& options)
+      : rng_(rng), options_(options), keys_(options.kv_keys, options.btree_keys, options.crowded) {}
 
   /// A command that touches only `space`. `writer` appears in every value it writes.
   Draw draw(const KeySpace& space, const std::string& writer);
@@ -79,8 +71,6 @@ class Workload {
   Draw draw_atomic(const KeySpace* spaces, std::size_t count, const std::string& writer);
   Draw draw_long(const KeySpace* spaces, std::size_t count, const std::string& writer);
   Draw draw_long_put(const KeySpace* spaces, std::size_t count, const std::string& writer);
-  std::uint64_t crowded_number();
-  std::string crowded_key(const KeySpace& space, std::uint64_t number) const;
   Draw draw_crowded(const KeySpace& space, const std::string& writer);
   Draw draw_colliding(const KeySpace& space, const std::string& writer);
   Draw draw_watch(const KeySpace& space, const std::string& writer);
@@ -88,18 +78,12 @@ class Workload {
   Draw draw_timed(const KeySpace& space, const std::string& writer);
   Draw draw_removal(const KeySpace& space);
   Draw draw_run(const KeySpace& space, const std::string& writer, bool insert);
-  std::uint64_t btree_first(const KeySpace& space) const;
-  std::uint64_t btree_key(const KeySpace& space) {
-    return btree_first(space) + rng_.below(options_.btree_keys);
-  }
   bool wants_long() { return options_.long_ppm != 0 && rng_.chance(options_.long_ppm); }
-  std::string key(const KeySpace& space);
-  std::string counter(const KeySpace& space);
   std::string value(const std::string& writer, std::uint32_t bytes_max);
 
   Rng rng_;
   WorkloadOptions options_;
-  std::uint64_t drawn_ = 0;  // crowded keys
+  KeyGenerator keys_;
   std::int64_t now_ = 1'000;
   std::string condition_;  // a kUnchanged for the last watch, until a transaction has used it
 };

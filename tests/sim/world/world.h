@@ -10,7 +10,7 @@
 
 #include "dataplane/clock.h"
 #include "dataplane/stage.h"
-#include "tests/sim/checkers/protocol_checker.h"
+#include "tests/sim/checkers/failure.h"
 #include "tests/sim/faults/faults.h"
 #include "tests/sim/world/network.h"
 #include "tests/sim/world/rng.h"

@@ -1,0 +1,139 @@
+// The configuration of a simulated cluster and of its load, which a seed or a test decides.
+#pragma once
+
+#include <array>
+#include <cstdint>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "consensus/membership/membership.h"
+#include "statemachine/client.h"
+#include "statemachine/execution/engine.h"
+#include "statemachine/partition_map.h"
+#include "tests/history/model.h"
+#include "tests/sim/world/disk.h"
+#include "tests/sim/world/node_transport.h"
+#include "tests/sim/world/rng.h"
+
+namespace annulus::sim {
+
+constexpr std::uint32_t kReplyBytesMax = 128 * 1024;
+constexpr std::uint32_t kLongReplyBytesMax = 4U << 20U;
+constexpr std::uint64_t kCluster = 0x5eed;
+/// The only counter that measures the real machine, and so differs from run to run.
+constexpr const char* kHostCycles = "node.upkeep_cycles";
+constexpr consensus::NodeId acceptor_id(std::uint32_t index) {
+  return consensus::NodeId{1 + index};
+}
+constexpr consensus::NodeId learner_id(std::uint32_t index) {
+  return consensus::NodeId{101 + index};
+}
+
+/// Four partitions with two replicas each.
+constexpr std::size_t kReplicasMax = 8;
+
+/// The settings in which replicas differ. None of them may change a result.
+struct EnginePlan {
+  std::uint32_t workers = 1;
+  std::string execution = "ranges";
+  statemachine::Speculate speculate{};
+  std::uint32_t batches_in_flight = 8;
+  std::string recovery = "ranges";
+  std::uint64_t cut_bytes = 64U << 10U;
+  std::uint64_t cut_allowance_bytes = 32U << 20U;
+  std::uint64_t install_bytes_per_turn = 64U << 10U;
+  std::string describe() const;
+};
+
+/// What a seed decides about the cluster itself.
+struct ClusterPlan {
+  std::uint32_t acceptors = 3;
+  std::vector<consensus::PartitionMask> learners;
+  std::array<EnginePlan, kReplicasMax> engines;  // by learner
+  consensus::Dissemination dissemination{};
+  Links links = Links::kNone;
+  bool secret = false;  // and with it an intruder; only with links
+  bool encrypt = false;
+  std::uint32_t packet_bytes_max = 1'252;  // the MTU less the IPv4 and UDP headers
+  std::uint32_t frame_bytes_max = 1'252;   // as the roles see it; without links, that of a packet
+  HostQuality host;                        // of most hosts
+  std::uint32_t slow_megabits_per_second = 0;  // of one host in ten
+  std::uint32_t value_bytes_max = 32'768;
+  std::uint32_t long_ppm = 0;       // commands that fit no value
+  std::uint32_t compress_from = 0;  // bytes of a batch; 0: none is compressed
+  statemachine::Reads reads{};      // how clients read
+  std::uint32_t stale_ppm = 0;      // reads that may be stale
+  Nanos audit_period = 0;           // replicas verify and compare their states; 0: they do not
+  std::uint32_t window = 64;
+  std::uint32_t learner_window = 256;
+  std::uint32_t retain = 4'096;
+  std::uint64_t retain_bytes = 128u << 20;
+  std::uint32_t ring_capacity = 16;  // between learner and worker
+  LinkQuality base;                  // every link starts from this
+  bool split_payloads = false;
+  Nanos session_idle = 3'600 * kSecond;
+  bool changes = false;  // an operator adds and takes out members; one more acceptor waits for that
+  bool foreign = false;  // a node of another wire version speaks
+  bool durable = false;  // acceptors have disks
+  bool crowded = false;  // few segments hold all, and fill; replies and sessions have little memory
+  history::Limits limits{256u << 20, 64u << 20};  // of both services
+  bool limits_differ =
+      false;  // each start of a replica has another local limit, of up to twice that
+  statemachine::SessionOptions sessions{256, 1u << 20, 256};
+  std::uint32_t reply_bytes_max = kReplyBytesMax;
+  bool checkpoints = false;           // replicas have disks
+  bool faulty_checkpoints = false;    // on those, some writes fail and some reads are wrong
+  std::uint32_t log_blocks = 32'768;  // of each acceptor's disk: never goes round
+  DiskQuality disk;
+  std::uint32_t disk_depth = 4;
+  std::uint32_t damaged = 0;  // the one acceptor whose disk may be damaged
+  std::uint32_t small = ~0u;  // the one whose disk will be full, if any
+  std::uint32_t small_blocks = 0;
+  /// By service, where its partitions begin, if the services know of them; else empty.
+  std::vector<statemachine::PartitionStarts> starts;
+  /// Not 0: the last four replicas begin with the last two partitions. From this time on an
+  /// operator wants the last one moved, so that they hold what `learners` says.
+  Nanos moves_at = 0;
+  /// Not 0: from this time on, and after any move, an operator wants the groups of the last two
+  /// partitions merged.
+  Nanos merges_at = 0;
+  bool merges_upwards = false;  // The replicas of the last partition are the takers.
+  /// Not 0: nodes run two releases, and from this time on an operator wants the level raised.
+  Nanos upgrades_at = 0;
+  bool is_founded_upgraded = false;  // All nodes have the next release from the start.
+  bool has_next_release() const { return upgrades_at != 0; }
+  bool has_redis = false;         // Most commands are Redis's; see redis_workload.h.
+  bool has_long_replies = false;  // Clients fetch them. Only with `has_redis`.
+  /// Redis commands meet the memory limit. The model does not know what collections weigh, so
+  /// replies are not judged, but only the states of the replicas.
+  bool redis_fills_store() const { return has_redis && limits.kv < ClusterPlan{}.limits.kv; }
+  std::uint32_t longest_reply_bytes() const {
+    return has_long_replies ? kLongReplyBytesMax : reply_bytes_max;
+  }
+  consensus::GroupMerge merge() const;
+  bool divided() const { return !starts.empty(); }
+  std::uint32_t partitions() const {
+    return divided() ? static_cast<std::uint32_t>(starts[history::kKvService].size()) : 1;
+  }
+  /// What the learner holds when the cluster starts.
+  consensus::PartitionMask first_held(std::size_t learner) const;
+  /// Values are for some partitions only, and services, which do not know of these, execute them.
+  bool partitioned() const { return !divided() && learners[0] != consensus::kAllPartitions; }
+  /// For one client, or for whoever judges; null if the state is not divided.
+  std::shared_ptr<statemachine::PartitionMap> make_map() const;
+  /// What a client needs to declare the key classes of its commands.
+  std::shared_ptr<const statemachine::RoutingServices> make_routing() const;
+  std::string describe_network() const;
+  std::string describe() const;
+};
+ClusterPlan draw_plan(Rng& rng);
+
+struct LoadPlan {
+  std::uint32_t commands = 0;  // in all, over all clients
+  std::uint32_t clients = 4;
+  std::uint32_t raw_values = 0;  // in all, over all raw clients
+  Nanos duration = 0;            // over which the load is spread
+};
+
+}  // namespace annulus::sim

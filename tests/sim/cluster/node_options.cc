@@ -1,0 +1,196 @@
+#include "tests/sim/cluster/node_options.h"
+
+#include <string>
+
+namespace annulus::sim {
+
+using consensus::PartitionMask;
+
+namespace {
+
+constexpr std::uint64_t kFingerprint = 0xf1;
+/// The log holds few values, so that a replica that fetches its state slows the others or restarts.
+constexpr std::uint64_t kValueLogBytes = 256 * 1'024;
+
+/// The failure of the running cluster. It is global because the store reports to a plain function.
+Failure* store_failure = nullptr;
+
+/// A crash may tear the head of a checkpoint. Any other report of a store or a loader is a failure,
+/// above all a key class whose hash differs from that in its checkpoint.
+void judge_store_report(const std::string& text) {
+  for (const char* harmless : {"the head of a checkpoint is torn", "holds no intact checkpoint"}) {
+    if (text.find(harmless) != std::string::npos) return;
+  }
+  store_failure->set("store: " + text);
+}
+
+void judge_report_of_faulty_disk(const std::string& text) {
+  for (const char* expected : {"is damaged (", "no checkpoint can be written"}) {
+    if (text.find(expected) != std::string::npos) return;
+  }
+  judge_store_report(text);
+}
+
+RedisWorkloadOptions redis_options(const ClusterPlan& plan) {
+  return {.body_bytes_max = plan.value_bytes_max * 5 / 8,
+          .has_one_clock = !plan.partitioned(),
+          .may_store_scripts = plan.moves_at == 0 && plan.merges_at == 0,
+          .has_one_script_store = !plan.partitioned() && !plan.divided(),
+          .has_long_list = plan.has_long_replies,
+          .is_unjudged = plan.redis_fills_store()};
+}
+
+/// No simulated fault forks the order or changes a state, so every such report is a failure.
+consensus::ReportError false_alarm(const std::string& node, Failure& failure) {
+  return [&failure, node](const std::string& text) { failure.set("alarm: " + node + ": " + text); };
+}
+
+void set_workload(const ClusterPlan& plan, SimClientOptions& options) {
+  options.workload.value_bytes_max = plan.value_bytes_max * 5 / 8;
+  options.workload.long_ppm = plan.long_ppm;
+  options.workload.long_bytes = plan.value_bytes_max * 9 / 4;
+  options.workload.whole = !plan.partitioned();
+  if (plan.divided()) options.workload.items_ppm = 400'000;
+  if (plan.crowded) {
+    options.session_commands_max = 40;
+    options.workload.crowded = true;
+    options.workload.kv_keys = 40;
+    options.workload.btree_keys = 300;
+  }
+  if (plan.has_redis) options.redis = redis_options(plan);
+}
+
+}  // namespace
+
+consensus::AcceptorNodeOptions acceptor_options(const ClusterPlan& plan, std::uint32_t acceptor,
+                                                Failure& failure) {
+  consensus::AcceptorNodeOptions options;
+  options.identity = {kCluster, 0, acceptor_id(acceptor), 1};
+  options.value_bytes_max = plan.value_bytes_max;
+  options.acceptor.retain = plan.retain;
+  options.acceptor.retain_bytes = plan.retain_bytes;
+  options.acceptor.undecided_bytes = std::uint64_t{plan.window} * plan.value_bytes_max;
+  options.acceptor.fragment_bytes = consensus::fragment_bytes(plan.frame_bytes_max);
+  options.acceptor.fingerprint = kFingerprint;
+  options.coordinator.window = plan.window;
+  options.coordinator.learner_window = plan.learner_window;
+  options.coordinator.fragment_bytes = options.acceptor.fragment_bytes;
+  options.coordinator.fingerprint = kFingerprint;
+  options.coordinator.submit = {32, 32};
+  options.coordinator.replica_gone = 4 * kMillisecond;  // runs are short
+  options.coordinate = acceptor == 0;
+  options.report = false_alarm("acceptor " + std::to_string(acceptor), failure);
+  return options;
+}
+
+consensus::LearnerNodeOptions learner_options(const ClusterPlan& plan, std::uint32_t learner,
+                                              std::uint64_t epoch, Failure& failure) {
+  consensus::LearnerNodeOptions options;
+  options.identity = {kCluster, 0, learner_id(learner), epoch};
+  options.value_bytes_max = plan.value_bytes_max;
+  options.learner.window = plan.learner_window;
+  options.divided = plan.divided();
+  options.durable = plan.durable;
+  options.report = false_alarm("replica " + std::to_string(learner), failure);
+  if (!options.divided) options.learner.partitions = plan.learners[learner];
+  return options;
+}
+
+recovery::RecoveryOptions recovery_options(const ClusterPlan& plan, std::uint32_t learner,
+                                           std::uint64_t epoch, Failure& failure) {
+  store_failure = &failure;
+  const EnginePlan& engine = plan.engines[learner];
+  recovery::RecoveryOptions options{.mode = engine.recovery};
+  options.store.cut_bytes_least = options.store.cut_bytes_most = engine.cut_bytes;
+  options.store.pack_bytes = 64U << 10U;
+  options.store.retry_after = 5 * kMillisecond;
+  options.store.scrub_every = 200 * kMillisecond;
+  options.store.partitions = plan.partitions();
+  options.store.tell = plan.faulty_checkpoints ? judge_report_of_faulty_disk : judge_store_report;
+  options.transfer.chunk_bytes = consensus::fragment_bytes(plan.frame_bytes_max);
+  options.transfer.epoch = epoch;
+  options.transfer.pull_again = kMillisecond;
+  options.transfer.value_bytes_max = plan.value_bytes_max;
+  options.transfer.log_bytes = kValueLogBytes;
+  options.transfer.far_behind_bytes = 4 * engine.cut_bytes;
+  return options;
+}
+
+statemachine::EngineOptions engine_options(const ClusterPlan& plan, std::uint32_t learner,
+                                           std::uint64_t epoch) {
+  statemachine::EngineOptions options;
+  options.node = learner_id(learner);
+  options.epoch = epoch;
+  options.partitions = plan.partitions();
+  options.starts = plan.starts;
+  options.sessions = plan.sessions;
+  options.sessions.partial = plan.divided();
+  options.reply_bytes_max = plan.reply_bytes_max;
+  options.long_reply_bytes_max = plan.longest_reply_bytes();
+  options.replies.replica = static_cast<std::uint16_t>(learner);
+  options.replies.frame_bytes_max = plan.frame_bytes_max;
+  if (plan.crowded) {
+    options.replies.block_bytes = consensus::kReplyStreamBytesMax;
+    options.replies.blocks = 3;
+  }
+  options.recent_values = 256;  // few, so that some queries are for forgotten values
+  options.session_idle = plan.session_idle + learner * kMillisecond;
+  options.state_bytes_per_turn = 1;  // a segment a turn
+  const EnginePlan& engine = plan.engines[learner];
+  options.workers = engine.workers;
+  options.execution = engine.execution;
+  options.speculate = engine.speculate;
+  options.batches_in_flight = engine.batches_in_flight;
+  options.cut_allowance_bytes = engine.cut_allowance_bytes;
+  options.install_bytes_per_turn = engine.install_bytes_per_turn;
+  options.batches_per_balance = 8;
+  options.audit_period = plan.audit_period;
+  options.limits.logs = false;
+  if (!plan.limits_differ) return options;
+  options.limits.reports = true;
+  const std::uint64_t quarters = 3 + (learner + 5 * epoch) % 6;
+  options.limits.configured_bytes = {0, plan.limits.kv * quarters / 4,
+                                     plan.limits.btree * quarters / 4};
+  return options;
+}
+
+SimClientOptions client_options(const ClusterPlan& plan, std::uint32_t index, const LoadPlan& load,
+                                Rng& rng) {
+  SimClientOptions options;
+  options.index = index;
+  options.kind = static_cast<ClientKind>(index % static_cast<std::uint32_t>(ClientKind::kCount));
+  options.client.cluster = kCluster;
+  options.client.epoch = rng.next() | 1;
+  options.client.batch_commands = pick(rng, {1u, 4u, 12u, 50u});
+  options.client.batches_in_flight = pick(rng, {4u, 16u, 64u});
+  options.client.value_bytes_max = plan.value_bytes_max;
+  options.client.batch_bytes = plan.value_bytes_max / 2;
+  options.client.compress_from = plan.compress_from;
+  options.client.reads = plan.reads;
+  options.client.streams = 64;
+  options.client.session_window_max = 32;
+  options.client.buffer_bytes = 16u << 20;
+  options.client.retransmit_after = pick(rng, {2, 20}) * kMillisecond;
+  options.client.deadline = 60 * kSecond;
+  options.commands = load.commands / load.clients;
+  options.think_max = 2 * load.duration / options.commands;
+  options.stale_ppm = plan.stale_ppm;
+  options.client.map = plan.make_map();
+  options.crosses_borders = plan.merges_at == 0;
+  // One client in four leaves it to the replicas to find the key classes of its commands.
+  if (options.client.epoch % 8 != 1) options.client.routing = plan.make_routing();
+  // Like a proxy, the cluster has a client for each partition, beside those for several partitions.
+  if ((plan.moves_at != 0 || plan.merges_at != 0) && index < 2) {
+    options.client.partitions = PartitionMask{1U << (plan.partitions() - 2 + index)};
+  }
+  set_workload(plan, options);
+  if (!plan.partitioned()) return options;
+  // Commands of one partition, of the other, across both, and of neither.
+  const std::uint32_t which = index % 4;
+  options.client.partitions = PartitionMask{which < 2 ? which + 1 : 3};
+  if (which < 2) options.space = kPartitionKeys[which];
+  options.across = which == 2;
+  return options;
+}
+
+}  // namespace annulus::sim
