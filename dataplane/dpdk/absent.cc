@@ -15,8 +15,6 @@ Error absent() {
 
 }  // namespace
 
-std::uint64_t MemoryPlan::bytes() const { return 0; }
-std::string MemoryPlan::to_string() const { return {}; }
 std::uint32_t eal_memory_mib(std::uint64_t) { return 0; }
 MemoryPlan plan_dpdk_memory(const DpdkConfig&, std::uint32_t) { return {}; }
 Result<std::vector<std::unique_ptr<Transport>>> open_dpdk_transports(const DpdkConfig&,
@@ -26,7 +24,7 @@ Result<std::vector<std::unique_ptr<Transport>>> open_dpdk_transports(const DpdkC
 bool built_with_dpdk() { return false; }
 void register_dpdk_thread() {}
 Status serve_registry_on_telemetry(const Registry&) { return absent(); }
-Result<std::unique_ptr<SoftwareSwitch>> SoftwareSwitch::open(const SwitchConfig&) {
+Result<std::unique_ptr<SoftwareSwitch>> open_software_switch(const SwitchConfig&) {
   return absent();
 }
 

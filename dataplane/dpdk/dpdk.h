@@ -73,8 +73,20 @@ struct MemoryPlan {
     std::uint64_t bytes_each = 0;
   };
   std::vector<Term> terms;
-  std::uint64_t bytes() const;
-  std::string to_string() const;
+
+  std::uint64_t bytes() const {
+    std::uint64_t sum = 0;
+    for (const Term& term : terms) sum += term.count * term.bytes_each;
+    return sum;
+  }
+  std::string to_string() const {
+    std::string text;
+    for (const Term& term : terms) {
+      text += std::to_string(term.count) + " x " + std::to_string(term.bytes_each) +
+              " bytes: " + term.reason + "\n";
+    }
+    return text + "together " + std::to_string(bytes()) + " bytes\n";
+  }
 };
 MemoryPlan plan_dpdk_memory(const DpdkConfig& config, std::uint32_t roles = 1);
 

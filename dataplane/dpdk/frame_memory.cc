@@ -127,19 +127,4 @@ MemoryPlan plan_dpdk_memory(const DpdkConfig& config, std::uint32_t roles) {
        {"references to payloads of all frames sent", frame_counts(config, roles).tx, reference}}};
 }
 
-std::uint64_t MemoryPlan::bytes() const {
-  std::uint64_t sum = 0;
-  for (const Term& term : terms) sum += term.count * term.bytes_each;
-  return sum;
-}
-
-std::string MemoryPlan::to_string() const {
-  std::string text;
-  for (const Term& term : terms) {
-    text += std::to_string(term.count) + " x " + std::to_string(term.bytes_each) +
-            " bytes: " + term.reason + "\n";
-  }
-  return text + "together " + std::to_string(bytes()) + " bytes\n";
-}
-
 }  // namespace annulus::dataplane

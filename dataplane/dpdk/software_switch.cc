@@ -287,7 +287,7 @@ Status claim_socket(const std::string& path) {
 
 }  // namespace
 
-Result<std::unique_ptr<SoftwareSwitch>> SoftwareSwitch::open(const SwitchConfig& config) {
+Result<std::unique_ptr<SoftwareSwitch>> open_software_switch(const SwitchConfig& config) {
   if (config.ports < 2 || config.ports > kSwitchPortsMax) {
     return Error{"a hub has between 2 and " + std::to_string(kSwitchPortsMax) +
                  " ports, one for each process, but " + std::to_string(config.ports) +

@@ -1,7 +1,7 @@
 // The switch behind `annulus hub`: joins memif ports of processes on one machine, forwards by
 // hardware address, sends multicast to the ports that reported the group, queues frames for a port
 // whose ring is full, and does to frames what bad networks do.
-// Includes no DPDK header; in a build without DPDK open() refuses.
+// Includes no DPDK header; in a build without DPDK, open_software_switch() refuses.
 #pragma once
 
 #include <cstdint>
@@ -64,15 +64,15 @@ std::string switch_client_device(const std::string& directory, std::uint32_t por
 
 class SoftwareSwitch : public Stage {
  public:
-  /// Starts DPDK if need be and serves all ports. Sockets that a killed switch left are replaced;
-  /// those that another switch serves are not.
-  static Result<std::unique_ptr<SoftwareSwitch>> open(const SwitchConfig& config);
-
   const char* name() const override { return "switch"; }
   virtual std::uint32_t ports() const = 0;
   /// Ports count from 1. Takes effect for frames that arrive from now on.
   virtual LinkFaults& faults(std::uint32_t from, std::uint32_t to) = 0;
   virtual const Counters<SwitchCounter>& port_counters(std::uint32_t port) const = 0;
 };
+
+/// Starts DPDK if need be and serves all ports. Sockets that a killed switch left are replaced;
+/// those that another switch serves are not.
+Result<std::unique_ptr<SoftwareSwitch>> open_software_switch(const SwitchConfig& config);
 
 }  // namespace annulus::dataplane

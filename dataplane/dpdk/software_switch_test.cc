@@ -32,7 +32,7 @@ class HubTest : public testing::Test {
   }
 
   void open_hub() {
-    auto opened = SoftwareSwitch::open({.directory = directory, .ports = 2, .mtu = 1500});
+    auto opened = open_software_switch({.directory = directory, .ports = 2, .mtu = 1500});
     ASSERT_TRUE(opened) << opened.error().message;
     hub = std::move(opened).value();
   }

@@ -212,7 +212,7 @@ TEST(StartErrors, EndpointsThatCannotShareAPort) {
 TEST(StartErrors, Hub) {
   const auto open_hub = [](const SwitchConfig& wanted) {
     return in_child([&] {
-      auto opened = SoftwareSwitch::open(wanted);
+      auto opened = open_software_switch(wanted);
       return opened ? std::string("opened") : opened.error().message;
     });
   };
@@ -229,7 +229,7 @@ TEST(StartErrors, AHubHasAllThePortsThatItPromises) {
   char directory[] = "/tmp/annulus_hub_XXXXXX";
   ASSERT_NE(mkdtemp(directory), nullptr);
   EXPECT_EQ(in_child([&] {
-              auto opened = SoftwareSwitch::open({.eal = {.file_prefix = "annulus_hub_test"},
+              auto opened = open_software_switch({.eal = {.file_prefix = "annulus_hub_test"},
                                                   .directory = directory,
                                                   .ports = kSwitchPortsMax,
                                                   .mtu = 1500});

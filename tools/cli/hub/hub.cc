@@ -50,7 +50,7 @@ int serve(const HubArguments& arguments) {
   sigaddset(&stop_signals, SIGTERM);
   sigaddset(&stop_signals, SIGINT);
   pthread_sigmask(SIG_BLOCK, &stop_signals, nullptr);
-  auto hub = dataplane::SoftwareSwitch::open(arguments.hub);
+  auto hub = dataplane::open_software_switch(arguments.hub);
   if (!hub) {
     print_error(hub.error().message);
     return 1;
