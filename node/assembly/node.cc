@@ -6,7 +6,6 @@
 #include <cstdio>
 #include <optional>
 
-#include "consensus/proposer/proposer.h"
 #include "consensus/stages/learner_node.h"
 #include "dataplane/frame.h"
 #include "dataplane/link/link_transport.h"
@@ -212,7 +211,7 @@ class ReplicaHost final : public Node {
     }
     auto host = std::make_unique<ReplicaHost>(setup, std::move(services), recorded);
     recovery::RecoveryOptions options = recovery_options(setup.cluster);
-    options.mode = setup.recovery;
+    options.mode = setup.process.recovery;
     options.transfer.chunk_bytes = consensus::fragment_bytes(setup.transport.frame_bytes_max());
     options.transfer.epoch = host->epoch_ >> 16U;
     auto file =
@@ -264,7 +263,7 @@ class ReplicaHost final : public Node {
     learner_.emplace(
         learner(setup), setup.ring, setup.transport,
         LearnerNode::Rings{deliveries_, replies_, proposals_, &state_, std::move(recovery),
-                           setup.speculation ? &engine_.wants_proposed() : nullptr});
+                           setup.process.speculation ? &engine_.wants_proposed() : nullptr});
   }
   LearnerNodeOptions learner(const NodeSetup& setup) const {
     LearnerNodeOptions options = learner_options(setup.cluster, setup.node);
@@ -278,9 +277,9 @@ class ReplicaHost final : public Node {
   EngineOptions options_for_engine(const NodeSetup& setup, const RecordedSettings& recorded) const {
     EngineOptions options = engine_options(setup.cluster, setup.node, setup.workers);
     options.starts = partition_starts(setup.cluster, services_);
-    options.execution = setup.execution;
+    options.execution = setup.process.execution;
     options.speculate = what_to_speculate(setup);
-    if (setup.verify_state) options.audit_period = statemachine::kAuditPeriod;
+    if (setup.process.verify_state) options.audit_period = statemachine::kAuditPeriod;
     options.epoch = epoch_;
     options.support = support_of(setup);
     options.is_unreplicated = setup.cluster.mode == Mode::kClientServer;
@@ -342,9 +341,9 @@ Result<std::unique_ptr<Node>> make_proxy(const NodeSetup& setup) {
   const TlsOptions& tls = setup.node.tls;
   options.tls = {tls.cert_file, tls.key_file, tls.client_ca_file};
   statemachine::ClientOptions client =
-      client_options(setup.cluster, setup.node.id, setup.compress, setup.reads);
+      client_options(setup.cluster, setup.node.id, setup.process.compress, setup.process.reads);
   client.greeter = setup.handshake;
-  client.batch_commands = setup.batch_commands;
+  client.batch_commands = setup.process.batch_commands;
   auto made = proxy::Proxy::create(options, client, setup.ring, setup.transport);
   if (!made) return made.error();
   const bool alone = setup.cluster.transport == TransportKind::kLocal;

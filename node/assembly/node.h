@@ -36,20 +36,7 @@ struct NodeSetup {
   bool join = false;
   /// Replicas: how many execute at a time; see workers_of().
   std::uint32_t workers = 1;
-  /// Replicas: how these share the commands.
-  std::string execution = "ranges";
-  std::string recovery = "ranges";
-  /// Replicas: see ProcessConfig::speculation.
-  bool speculation = true;
-  std::string speculate_writes = "auto";
-  /// Replicas: see ProcessConfig::verify_state.
-  bool verify_state = true;
-  /// Proxies: see ProcessConfig::compress.
-  bool compress = false;
-  /// Proxies: see ProcessConfig::reads.
-  std::string reads = "ordered";
-  /// Proxies: see ProcessConfig::batch_commands.
-  std::uint32_t batch_commands = ProcessConfig{}.batch_commands;
+  ProcessConfig process = {};
   /// Tells the others by which settings this node runs; null where all nodes are of one process.
   consensus::VersionHandshake* handshake = nullptr;
   /// Acceptors of a disk cluster: `ring` has the present members in the place of the initial

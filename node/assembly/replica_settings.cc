@@ -14,10 +14,10 @@ std::uint32_t delivery_ring_capacity(const Limits& limits) {
 }
 
 statemachine::Speculate what_to_speculate(const NodeSetup& setup) {
-  if (!setup.speculation) return statemachine::Speculate::kNothing;
-  const bool writes = setup.speculate_writes == "auto"
+  if (!setup.process.speculation) return statemachine::Speculate::kNothing;
+  const bool writes = setup.process.speculate_writes == "auto"
                           ? setup.cluster.durability == Durability::kDisk
-                          : setup.speculate_writes == "on";
+                          : setup.process.speculate_writes == "on";
   return writes ? statemachine::Speculate::kEverything : statemachine::Speculate::kReads;
 }
 

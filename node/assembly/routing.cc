@@ -3,8 +3,6 @@
 #include <algorithm>
 #include <string_view>
 
-#include "statemachine/owned_service.h"
-
 namespace annulus::tools {
 namespace {
 

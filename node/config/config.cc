@@ -4,6 +4,7 @@
 #include <map>
 #include <sstream>
 
+#include <iomanip>
 #include "consensus/wire/messages.h"
 #include "dataplane/hash.h"
 
@@ -33,20 +34,12 @@ std::size_t edit_distance(const std::string& a, const std::string& b) {
   return cost[a.size()][b.size()];
 }
 
-/// As a TOML basic string.
-std::string quoted(const std::string& text) {
-  std::string out = "\"";
-  for (const char c : text) {
-    if (c == '"' || c == '\\') out += '\\';
-    out += c;
-  }
-  return out + '"';
-}
-
-std::string quoted(const std::vector<std::string>& texts) {
-  std::string out = "[";
-  for (const std::string& text : texts) out += (out.size() > 1 ? ", " : "") + quoted(text);
-  return out + "]";
+/// As a TOML array of basic strings.
+std::string quoted_list(const std::vector<std::string>& texts) {
+  std::ostringstream out;
+  for (const std::string& text : texts)
+    out << (&text == texts.data() ? "" : ", ") << std::quoted(text);
+  return "[" + out.str() + "]";
 }
 
 /// "[limits] window = 256" by what stands before " = ".
@@ -79,6 +72,8 @@ std::string list_members(const Members& members) {
 /// Writes the effective configuration, section by section.
 class Writer {
  public:
+  Writer() { out_ << std::boolalpha; }
+
   /// With `shared`, it writes only what must be equal on all nodes.
   void cluster(const ClusterConfig& cluster, bool shared = false) {
     out_ << "[cluster]\nid = " << cluster.id << "\nmode = \"" << to_string(cluster.mode)
@@ -89,8 +84,8 @@ class Writer {
     out_ << "mtu = " << cluster.mtu << "\n";
     if (cluster.partitions > 1) out_ << "partitions = " << cluster.partitions << "\n";
     if (!shared && !cluster.secret_file.empty()) {
-      out_ << "secret_file = " << quoted(cluster.secret_file)
-           << "\nencrypt = " << (cluster.encrypt ? "true" : "false") << "\n";
+      out_ << "secret_file = " << std::quoted(cluster.secret_file)
+           << "\nencrypt = " << cluster.encrypt << "\n";
     }
     out_ << "\n[limits]\n";
     const Limits& limits = cluster.limits;
@@ -105,7 +100,7 @@ class Writer {
       if (!shared || (service.name != "kv" && service.name != "btree")) {
         out_ << "memory_mb = " << service.memory_mb << "\n";
       }
-      if (!service.skip.empty()) out_ << "skip = " << quoted(service.skip) << "\n";
+      if (!service.skip.empty()) out_ << "skip = " << quoted_list(service.skip) << "\n";
       if (service.partitions_begin.empty()) continue;
       out_ << "partitions_begin = [";
       for (const std::uint64_t key : service.partitions_begin) {
@@ -139,25 +134,25 @@ class Writer {
       out_ << "listen = \"" << to_string(node.listen) << "\"\n";
       out_ << "command_deadline_ms = " << node.command_deadline_ms << "\n";
       if (!node.password_file.empty()) {
-        out_ << "password_file = " << quoted(node.password_file) << "\n";
+        out_ << "password_file = " << std::quoted(node.password_file) << "\n";
       }
       for (const auto& [key, path] : {std::pair{"tls_cert_file", node.tls.cert_file},
                                       std::pair{"tls_key_file", node.tls.key_file},
                                       std::pair{"tls_client_ca_file", node.tls.client_ca_file}}) {
-        if (!path.empty()) out_ << key << " = " << quoted(path) << "\n";
+        if (!path.empty()) out_ << key << " = " << std::quoted(path) << "\n";
       }
     }
     if (!node.directory.empty()) {
-      out_ << "directory = " << quoted(node.directory) << "\n";
+      out_ << "directory = " << std::quoted(node.directory) << "\n";
       if (node.kind == NodeKind::kAcceptor) out_ << "log_mb = " << node.log_mb << "\n";
     }
   }
 
   void port(const NodeConfig& node) {
     if (node.device.empty()) return;
-    out_ << "device = " << quoted(node.device) << "\neal = " << quoted(node.eal) << "\n";
+    out_ << "device = " << std::quoted(node.device) << "\neal = " << quoted_list(node.eal) << "\n";
     const DpdkOptions& dpdk = node.dpdk;
-    if (dpdk.hugepages) out_ << "hugepages = " << (*dpdk.hugepages ? "true" : "false") << "\n";
+    if (dpdk.hugepages) out_ << "hugepages = " << *dpdk.hugepages << "\n";
     if (dpdk.memory_mib) out_ << "memory_mib = " << *dpdk.memory_mib << "\n";
     if (dpdk.link_wait_ms) out_ << "link_wait_ms = " << *dpdk.link_wait_ms << "\n";
     if (dpdk.rx_queue_frames) out_ << "rx_queue_frames = " << *dpdk.rx_queue_frames << "\n";
@@ -165,24 +160,22 @@ class Writer {
   }
 
   void server(const ServerConfig& server) {
-    out_ << "\n[[servers]]\nname = " << quoted(server.name) << "\nnodes = " << quoted(server.nodes)
-         << "\n";
+    out_ << "\n[[servers]]\nname = " << std::quoted(server.name)
+         << "\nnodes = " << quoted_list(server.nodes) << "\n";
   }
 
   void process(const ProcessConfig& process) {
     out_ << "\n[cores]\n";
     for (const auto& [role, list] : process.cores) {
-      out_ << quoted(role) << " = " << quoted(list) << "\n";
+      out_ << std::quoted(role) << " = " << std::quoted(list) << "\n";
     }
     out_ << "\n[process]\nexecution = \"" << process.execution << "\"\nrecovery = \""
          << process.recovery << "\"\nidle = \"" << process.idle
-         << "\"\nspeculation = " << (process.speculation ? "true" : "false")
-         << "\nspeculate_writes = \"" << process.speculate_writes
-         << "\"\nbatch_commands = " << process.batch_commands
-         << "\nverify_state = " << (process.verify_state ? "true" : "false")
-         << "\ncompress = " << (process.compress ? "true" : "false") << "\nreads = \""
-         << process.reads << "\"\n";
-    if (!process.runtime.empty()) out_ << "runtime = " << quoted(process.runtime) << "\n";
+         << "\"\nspeculation = " << process.speculation << "\nspeculate_writes = \""
+         << process.speculate_writes << "\"\nbatch_commands = " << process.batch_commands
+         << "\nverify_state = " << process.verify_state << "\ncompress = " << process.compress
+         << "\nreads = \"" << process.reads << "\"\n";
+    if (!process.runtime.empty()) out_ << "runtime = " << std::quoted(process.runtime) << "\n";
     if (process.metrics.port != 0) {
       out_ << "metrics = \"" << to_string(process.metrics) << "\"\n";
     }

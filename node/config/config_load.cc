@@ -6,7 +6,6 @@
 #include <algorithm>
 #include <bit>
 #include <fstream>
-#include <functional>
 #include <set>
 #include <sstream>
 

@@ -14,7 +14,6 @@
 
 #include "dataplane/udp/udp_socket.h"
 #include "node/config.h"
-#include "node/config/toml_reader.h"
 
 namespace annulus::tools {
 namespace {

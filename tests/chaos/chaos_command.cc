@@ -11,7 +11,7 @@
 
 #include "tests/chaos/run.h"
 #include "tools/cli/command_line.h"
-#include "tools/cli/config/config_command.h"
+#include "tools/cli/commands.h"
 #include "tools/cli/dev/dev.h"
 #include "tools/cli/process/signals.h"
 

@@ -12,7 +12,7 @@
 #include <vector>
 
 #include "node/config.h"
-#include "tools/cli/config/config_command.h"
+#include "tools/cli/commands.h"
 
 namespace annulus::tools {
 namespace {

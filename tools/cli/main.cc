@@ -12,7 +12,7 @@
 #include <vector>
 
 #include "node/config/program_name.h"
-#include "tools/cli/demo/demo_command.h"
+#include "tools/cli/commands.h"
 
 namespace {
 

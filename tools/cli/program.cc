@@ -14,22 +14,10 @@
 #include "dataplane/frame.h"
 #include "dataplane/mapping.h"
 #include "node/assembly/version_support.h"
-#include "tools/cli/backup/backup_command.h"
-#include "tools/cli/backup/restore_command.h"
-#include "tools/cli/bench/sample_command.h"
-#include "tools/cli/cluster/cluster_command.h"
 #include "tools/cli/command_line.h"
-#include "tools/cli/config/config_command.h"
-#include "tools/cli/dev/dev.h"
-#include "tools/cli/doctor/doctor_command.h"
-#include "tools/cli/hub/hub.h"
-#include "tools/cli/inspect/inspect_command.h"
-#include "tools/cli/keygen/keygen_command.h"
-#include "tools/cli/migrate/migrate_commands.h"
-#include "tools/cli/node/node_command.h"
+#include "tools/cli/commands.h"
 #include "tools/cli/node/node_status.h"
 #include "tools/cli/process/signals.h"
-#include "tools/cli/top/top.h"
 #include "version.h"
 
 namespace annulus {
@@ -73,8 +61,7 @@ int main(int argc, char** argv, std::vector<ServiceMaker> services,
   const std::string release = ANNULUS_RELEASE ", commit " + std::string(kCommit);
   tools::name_release(release);
   if (Status offered = tools::offer_services(std::move(services)); !offered) {
-    tools::print_error(offered.error().message);
-    return 1;
+    return tools::exit_status(offered.error());
   }
   CLI::App app(
       "State-machine replication with Ring Paxos over DPDK or UDP. Services: " + names() + ".",

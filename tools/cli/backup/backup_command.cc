@@ -1,5 +1,5 @@
-#include "tools/cli/backup/backup_command.h"
-
+// `annulus backup`: copies the state of a running cluster into a directory, or verifies such a
+// copy.
 #include <sys/stat.h>
 
 #include <CLI/CLI.hpp>
@@ -21,7 +21,8 @@
 #include "tools/cli/backup/progress_bar.h"
 #include "tools/cli/backup/repartition.h"
 #include "tools/cli/backup/same_history.h"
-#include "tools/cli/config/config_command.h"
+#include "tools/cli/backup/verification.h"
+#include "tools/cli/commands.h"
 #include "tools/cli/telemetry/telemetry.h"
 
 namespace annulus::tools {
@@ -40,10 +41,6 @@ constexpr const char* kMayLackMemory =
     "other replica is asked, because that one could end too. See its log, and repeat the backup "
     "only when `cluster status` is healthy and each such replica has as much memory free as its "
     "state takes";
-
-constexpr const char* kMayLackWrites =
-    "warning: this backup was taken without a quorum. It has the commands up to its instance, and "
-    "lacks any later ones that were acknowledged but had not reached the surviving replicas\n";
 
 struct BackupArguments {
   std::string file;
@@ -329,20 +326,6 @@ Status verify_backup(const std::string& directory) {
 
 }  // namespace
 
-Status verify_and_describe(const recovery::Backup& backup) {
-  const Manifest& manifest = backup.manifest();
-  {
-    ProgressBar progress("verifying", manifest.bytes());
-    Status intact = backup.verify([&progress](std::uint64_t bytes) { progress.add(bytes); });
-    if (!intact) return intact;
-  }
-  std::printf("%s is intact: instance %" PRIu64 " of cluster 0x%" PRIx64 ", taken at %s\n",
-              backup.directory().c_str(), raw(manifest.instance), manifest.cluster,
-              manifest.time.c_str());
-  if (!manifest.had_quorum) std::fputs(kMayLackWrites, stderr);
-  return {};
-}
-
 void add_backup_command(CLI::App& app, int& status, const std::string& release) {
   auto arguments = std::make_shared<BackupArguments>(BackupArguments{.release = release});
   CLI::App* backup = app.add_subcommand(
@@ -380,8 +363,7 @@ void add_backup_command(CLI::App& app, int& status, const std::string& release) 
                            : verify->parsed()    ? verify_backup(arguments->directory)
                                                  : take_backup(*arguments);
     std::fflush(stdout);
-    if (!outcome) print_error(outcome.error().message);
-    status = outcome ? 0 : 1;
+    status = exit_status(outcome);
   });
 }
 

@@ -11,8 +11,8 @@
 #include "node/assembly/version_support.h"
 #include "node/config/partitions.h"
 #include "recovery/backup/loaded_backup.h"
-#include "tools/cli/backup/backup_command.h"
 #include "tools/cli/backup/progress_bar.h"
+#include "tools/cli/backup/verification.h"
 
 namespace annulus::tools {
 namespace {

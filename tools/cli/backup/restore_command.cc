@@ -1,5 +1,4 @@
-#include "tools/cli/backup/restore_command.h"
-
+// `annulus restore`: prepares the directories of this machine's nodes from a backup.
 #include <sys/stat.h>
 
 #include <CLI/CLI.hpp>
@@ -10,10 +9,10 @@
 #include "node/assembly/server.h"
 #include "node/config/initial_members.h"
 #include "node/config/program_name.h"
-#include "tools/cli/backup/backup_command.h"
 #include "tools/cli/backup/progress_bar.h"
+#include "tools/cli/backup/verification.h"
 #include "tools/cli/cluster/cluster_answers.h"
-#include "tools/cli/config/config_command.h"
+#include "tools/cli/commands.h"
 #include "tools/cli/config/config_here.h"
 
 namespace annulus::tools {
@@ -128,8 +127,7 @@ void add_restore_command(CLI::App& app, int& status) {
   command->callback([arguments, &status] {
     const Status outcome = restore(*arguments);
     std::fflush(stdout);
-    if (!outcome) print_error(outcome.error().message);
-    status = outcome ? 0 : 1;
+    status = exit_status(outcome);
   });
 }
 

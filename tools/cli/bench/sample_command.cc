@@ -1,5 +1,5 @@
-#include "tools/cli/bench/sample_command.h"
-
+// `bench workload` of a program with services of one's own: how fast a cluster within this process
+// executes the sample commands that a service gives (services.h).
 #include <CLI/CLI.hpp>
 #include <cstdio>
 #include <cstring>
@@ -8,7 +8,7 @@
 
 #include "node/cluster.h"
 #include "node/services.h"
-#include "tools/cli/config/config_command.h"
+#include "tools/cli/commands.h"
 #include "tools/cli/demo/traffic.h"
 #include "tools/cli/process/signals.h"
 
@@ -131,9 +131,7 @@ Status measure(const SampleArguments& arguments, const ServiceMaker& maker) {
 int run(const SampleArguments& arguments) {
   for (const ServiceMaker& maker : offered_services()) {
     if (maker.name != arguments.service) continue;
-    const Status done = measure(arguments, maker);
-    if (!done) print_error(done.error().message);
-    return done ? 0 : 1;
+    return exit_status(measure(arguments, maker));
   }
   return 1;
 }

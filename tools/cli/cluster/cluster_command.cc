@@ -1,8 +1,6 @@
-#include "tools/cli/cluster/cluster_command.h"
-
+// `annulus cluster`: checks the health of a cluster, and changes its members.
 #include <CLI/CLI.hpp>
 #include <algorithm>
-#include <chrono>
 #include <cstdio>
 #include <nlohmann/json.hpp>
 
@@ -11,13 +9,10 @@
 #include "tools/cli/cluster/cluster_answers.h"
 #include "tools/cli/cluster/cluster_report.h"
 #include "tools/cli/cluster/cluster_report_text.h"
-#include "tools/cli/cluster/cluster_wait.h"
 #include "tools/cli/cluster/member_changes.h"
-#include "tools/cli/cluster/move_command.h"
 #include "tools/cli/cluster/upgrade_command.h"
 #include "tools/cli/command_line.h"
-#include "tools/cli/config/config_command.h"
-#include "tools/cli/recover/recover_command.h"
+#include "tools/cli/commands.h"
 #include "tools/cli/telemetry/telemetry.h"
 
 namespace annulus::tools {
@@ -187,15 +182,9 @@ Result<Change> make_change(const ClusterArguments& arguments, const Config& conf
 
 int change_members(const ClusterArguments& arguments, const Config& config, ChangeVerb verb) {
   const auto best = members_now(config);
-  if (!best) {
-    print_error(best.error().message);
-    return 1;
-  }
+  if (!best) return exit_status(best.error());
   const auto change = make_change(arguments, config, verb, *best);
-  if (!change) {
-    print_error(change.error().message);
-    return 1;
-  }
+  if (!change) return exit_status(change.error());
   json now;
   if (const int status = carry_out(config, *change, Patience(arguments.seconds), now)) {
     return status;
@@ -217,12 +206,7 @@ void set_callback(CLI::App* command, std::shared_ptr<ClusterArguments> arguments
   command->add_flag("--json", arguments->json, "Print JSON");
   command->callback([arguments, &status, run] {
     const Result<Config> config = load_config(arguments->file, ServiceNames::kAny);
-    if (!config) {
-      print_error(config.error().message);
-      status = 1;
-      return;
-    }
-    status = run(*arguments, *config);
+    status = config ? run(*arguments, *config) : exit_status(config.error());
   });
 }
 

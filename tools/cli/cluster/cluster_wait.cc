@@ -1,5 +1,4 @@
-#include "tools/cli/cluster/cluster_wait.h"
-
+// `annulus cluster wait`: returns when it is safe to stop the next server of a rolling restart.
 #include <CLI/CLI.hpp>
 #include <algorithm>
 #include <chrono>
@@ -10,7 +9,7 @@
 #include "node/assembly/server.h"
 #include "tools/cli/cluster/cluster_report.h"
 #include "tools/cli/cluster/cluster_report_text.h"
-#include "tools/cli/config/config_command.h"
+#include "tools/cli/commands.h"
 
 namespace annulus::tools {
 namespace {
@@ -134,11 +133,9 @@ int wait_for_cluster(const WaitArguments& arguments, const Config& config,
 
 int run_wait(const WaitArguments& arguments) {
   const Result<Config> config = load_config(arguments.file, ServiceNames::kAny);
-  const Result<AwaitedServers> awaited =
-      config ? resolve_names(*config, arguments.names) : Result<AwaitedServers>(config.error());
-  if (awaited) return wait_for_cluster(arguments, *config, *awaited);
-  print_error(awaited.error().message);
-  return 1;
+  if (!config) return exit_status(config.error());
+  const Result<AwaitedServers> awaited = resolve_names(*config, arguments.names);
+  return awaited ? wait_for_cluster(arguments, *config, *awaited) : exit_status(awaited.error());
 }
 
 }  // namespace

@@ -13,7 +13,7 @@
 #include "node/config/program_name.h"
 #include "node/config/secret_file.h"
 #include "tools/cli/cluster/cluster_report.h"
-#include "tools/cli/config/config_command.h"
+#include "tools/cli/commands.h"
 #include "tools/cli/node/members_answer.h"
 #include "tools/cli/telemetry/request_proof.h"
 #include "tools/cli/telemetry/telemetry.h"

@@ -1,6 +1,5 @@
 #include "tools/cli/cluster/merge_plan.h"
 
-#include <algorithm>
 #include <nlohmann/json.hpp>
 #include <string>
 

@@ -1,5 +1,6 @@
-#include "tools/cli/cluster/move_command.h"
-
+// `annulus cluster move`: has replicas take partitions over, by the steps of
+// consensus/membership/partitions.h. It keeps nothing: typed again, it goes on from where the
+// cluster is.
 #include <CLI/CLI.hpp>
 #include <charconv>
 #include <cstdio>
@@ -14,7 +15,7 @@
 #include "tools/cli/cluster/cluster_report_text.h"
 #include "tools/cli/cluster/member_changes.h"
 #include "tools/cli/cluster/merge_plan.h"
-#include "tools/cli/config/config_command.h"
+#include "tools/cli/commands.h"
 
 namespace annulus::tools {
 namespace {
@@ -55,7 +56,7 @@ class Move {
 
   /// Returns the exit status.
   int run() {
-    if (const Status possible = read_arguments(); !possible) return refuse(possible.error());
+    if (const Status possible = read_arguments(); !possible) return exit_status(possible.error());
     do {
       if (const std::optional<int> status = step()) return *status;
     } while (patience_.wait());
@@ -65,11 +66,6 @@ class Move {
   }
 
  private:
-  static int refuse(const Error& why) {
-    print_error(why.message);
-    return 1;
-  }
-
   Status read_arguments() {
     if (config_.cluster.partitions == 1) {
       return Error{config_.path +
@@ -143,7 +139,8 @@ class Move {
   /// Does what is next, by how the cluster stands. The exit status, if nothing is.
   std::optional<int> step() {
     auto members = members_now(config_);
-    if (!members) return told_.empty() ? refuse(members.error()) : tell(members.error().message);
+    if (!members)
+      return told_.empty() ? exit_status(members.error()) : tell(members.error().message);
     members_ = std::move(members).value();
     if (const json* const first = member_at(takers_.front(), members_)) {
       const PartitionMask group = (*first)["partitions"];
@@ -151,8 +148,9 @@ class Move {
       if (is_merge_) return merge_step(group);
     }
     const auto group = group_for(config_, takers_.front(), members_);
-    if (!group) return refuse(group.error());
-    if (const Status possible = expect_possible(*group); !possible) return refuse(possible.error());
+    if (!group) return exit_status(group.error());
+    if (const Status possible = expect_possible(*group); !possible)
+      return exit_status(possible.error());
     const json report = make_report(config_, ask_cluster(config_));
     for (const json& refused : report["refusals"]) {
       for (const json& each : refused) {
@@ -201,7 +199,7 @@ class Move {
     }
     if (another_moves({})) return wait_for_other_move();
     const auto change = plan_merge(config_, takers_, moved_, members_, nodes);
-    if (!change) return refuse(change.error());
+    if (!change) return exit_status(change.error());
     for (const PartitionMask each : {group, moved_}) {
       if (const std::string waits = awaited(nodes, each); !waits.empty()) return tell(waits);
     }
@@ -292,8 +290,7 @@ void add_move_command(CLI::App& cluster, int& status) {
   move->add_flag("--json", arguments->json, "Print JSON");
   move->callback([arguments, &status] {
     const Result<Config> config = load_config(arguments->file, ServiceNames::kAny);
-    if (!config) print_error(config.error().message);
-    status = config ? Move(*arguments, *config).run() : 1;
+    status = config ? Move(*arguments, *config).run() : exit_status(config.error());
   });
 }
 

@@ -7,7 +7,7 @@
 #include "node/config/program_name.h"
 #include "tools/cli/cluster/cluster_report.h"
 #include "tools/cli/cluster/member_changes.h"
-#include "tools/cli/config/config_command.h"
+#include "tools/cli/commands.h"
 #include "tools/cli/node/members_answer.h"
 
 namespace annulus::tools {
@@ -125,16 +125,10 @@ void print_outcome(const UpgradeArguments& arguments, const Config& config, cons
 
 int upgrade(const UpgradeArguments& arguments, const Config& config) {
   Result<json> members = members_now(config);
-  if (!members) {
-    print_error(members.error().message);
-    return 1;
-  }
+  if (!members) return exit_status(members.error());
   const ClusterSupport support = find_support(make_report(config, ask_cluster(config)));
   const Result<Versions> target = choose_target(arguments, config, support);
-  if (!target) {
-    print_error(target.error().message);
-    return 1;
-  }
+  if (!target) return exit_status(target.error());
   if (!arguments.dry_run && !support.active.covers(*target)) {
     const consensus::Change change{.operation = new_operation(),
                                    .verb = consensus::ChangeVerb::kUpgrade,
@@ -180,8 +174,7 @@ void add_upgrade_command(CLI::App& cluster, int& status) {
   command->add_flag("--json", arguments->json, "Print JSON");
   command->callback([arguments, &status] {
     const Result<Config> config = load_config(arguments->file, ServiceNames::kAny);
-    if (!config) print_error(config.error().message);
-    status = config ? upgrade(*arguments, *config) : 1;
+    status = config ? upgrade(*arguments, *config) : exit_status(config.error());
   });
 }
 

@@ -7,13 +7,7 @@
 
 #include "node/config.h"
 
-namespace CLI {
-class App;
-}
-
 namespace annulus::tools {
-
-void add_upgrade_command(CLI::App& cluster, int& status);
 
 /// For `cluster status`: the active versions in a report, and whether an upgrade is under way.
 std::string versions_line(const Config& config, const nlohmann::json& report);

@@ -1,5 +1,4 @@
-#include "tools/cli/config/config_command.h"
-
+// `annulus config check|show`: validates a configuration and prints what it comes to.
 #include <CLI/CLI.hpp>
 #include <algorithm>
 #include <cstdio>
@@ -8,6 +7,7 @@
 #include "node/assembly/node.h"
 #include "node/assembly/transports.h"
 #include "node/config.h"
+#include "tools/cli/commands.h"
 #include "tools/cli/config/config_here.h"
 
 namespace annulus::tools {
@@ -19,17 +19,8 @@ struct Arguments {
   bool json = false;
 };
 
-/// Loads, and prints warnings or the mistakes. Nothing on failure.
-std::optional<Config> load(const std::string& file) {
-  Result<Config> config = load_config(file);
-  if (!config) {
-    print_error(config.error().message);
-    return std::nullopt;
-  }
-  for (const std::string& warning : config->warnings) {
-    std::fprintf(stderr, "warning: %s\n", warning.c_str());
-  }
-  return std::move(config).value();
+void print_warnings(const std::vector<std::string>& warnings) {
+  for (const std::string& each : warnings) std::fprintf(stderr, "warning: %s\n", each.c_str());
 }
 
 /// Every line as a TOML comment, so that what `show` prints is a configuration.
@@ -72,13 +63,8 @@ int check(const Arguments& arguments) {
     std::printf("%s\n", report.dump(2).c_str());
     return wrong.empty() ? 0 : 1;
   }
-  for (const std::string& warning : warnings) {
-    std::fprintf(stderr, "warning: %s\n", warning.c_str());
-  }
-  if (!wrong.empty()) {
-    print_error(wrong);
-    return 1;
-  }
+  print_warnings(warnings);
+  if (!wrong.empty()) return exit_status(Error{wrong});
   const ClusterConfig& cluster = config->cluster;
   std::printf("%s is valid: %u acceptors, %u replicas, %u proxies; fingerprint %016llx\n",
               arguments.file.c_str(), cluster.count(NodeKind::kAcceptor),
@@ -102,25 +88,20 @@ Config narrowed(const Config& config, const std::vector<Server>& servers) {
 
 /// The effective configuration, each process's core plan, and each node's memory.
 int show(const Arguments& arguments) {
-  const std::optional<Config> config = load(arguments.file);
-  if (!config) return 1;
+  const Result<Config> config = load_config(arguments.file);
+  if (!config) return exit_status(config.error());
+  print_warnings(config->warnings);
   std::vector<Server> servers = servers_of(config->cluster);
   if (!arguments.name.empty()) {
     const Result<Server> named = find_server(*config, arguments.name);
-    if (!named) {
-      print_error(named.error().message);
-      return 1;
-    }
+    if (!named) return exit_status(named.error());
     servers = {*named};
   }
   std::printf("%s", to_toml(narrowed(*config, servers)).c_str());
   for (const Server& server : servers) {
     const auto cores =
         Cores::plan_nodes(server.nodes, config->process, host_of(config->cluster, server));
-    if (!cores) {
-      print_error(arguments.file + ": " + cores.error().message);
-      return 1;
-    }
+    if (!cores) return exit_status(Error{arguments.file + ": " + cores.error().message});
     std::printf("\n# %s: cores\n%s", server.name.c_str(), commented(cores.value()->text()).c_str());
     for (const NodeConfig& node : server.nodes) {
       const std::string memory =
@@ -132,10 +113,6 @@ int show(const Arguments& arguments) {
 }
 
 }  // namespace
-
-void print_error(const std::string& message) {
-  std::fprintf(stderr, "error: %s\n", message.c_str());
-}
 
 void add_config_command(CLI::App& app, int& status) {
   CLI::App* config = app.add_subcommand("config", "Validate and explain a configuration file");

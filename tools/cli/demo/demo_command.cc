@@ -1,18 +1,17 @@
-#include "tools/cli/demo/demo_command.h"
-
+// `annulus demo`: an embedded cluster under real client traffic, and a table of what it did.
 #include <CLI/CLI.hpp>
-#include <chrono>
 #include <cstdio>
 #include <nlohmann/json.hpp>
 
 #include "dataplane/dpdk/dpdk.h"
 #include "node/cluster.h"
-#include "tools/cli/config/config_command.h"
+#include "tools/cli/commands.h"
 #include "tools/cli/demo/redis_link.h"
 #include "tools/cli/demo/traffic.h"
 #include "tools/cli/dev/local_servers.h"
 #include "tools/cli/process/scratch_directory.h"
 #include "tools/cli/process/signals.h"
+#include "tools/cli/process/stopwatch.h"
 #include "tools/cli/telemetry/telemetry.h"
 #include "tools/cli/top/top.h"
 
@@ -37,10 +36,6 @@ struct Done {
   double seconds = 0;
   double per_second() const { return seconds > 0 ? static_cast<double>(commands) / seconds : 0; }
 };
-
-double now_seconds() {
-  return std::chrono::duration<double>(std::chrono::steady_clock::now().time_since_epoch()).count();
-}
 
 /// Where the replicas execute: a few CPUs, since all that the demo runs shares the machine.
 std::string worker_cpus() {
@@ -83,20 +78,16 @@ class Demo {
     auto made = Cluster::create(options);
     if (!made) return made.error();
     cluster_ = std::move(made).value();
-    const auto prepare = [&](const char* service, auto& workload, auto& traffic) {
-      using Kind = typename std::remove_reference_t<decltype(workload)>::element_type;
-      const std::uint8_t id = service_id(options.service_names, service);
-      if constexpr (std::is_same_v<Kind, KvWorkload>) {
-        workload = std::make_unique<Kind>(id, kKeys);
-      } else {
-        workload = std::make_unique<Kind>(id);
-      }
-      traffic = std::make_unique<Traffic>(*workload);
+    const auto add_client = [&](const char* name, Workload& workload) {
+      auto traffic = std::make_unique<Traffic>(workload);
       traffic->set_client(cluster_->make_partitioned_client(*traffic));
-      cluster_->add_stage(std::string(service) + "-client", *traffic);
+      cluster_->add_stage(name, *traffic);
+      return traffic;
     };
-    prepare("kv", kv_, kv_traffic_);
-    prepare("btree", btree_, btree_traffic_);
+    kv_ = std::make_unique<KvWorkload>(service_id(options.service_names, "kv"), kKeys);
+    kv_traffic_ = add_client("kv-client", *kv_);
+    btree_ = std::make_unique<BtreeWorkload>(service_id(options.service_names, "btree"));
+    btree_traffic_ = add_client("btree-client", *btree_);
     listen_ = {dataplane::kLoopback, free_tcp_port()};
     if (Status added = cluster_->add_proxy(listen_); !added) return added;
     if (Status started = cluster_->start(); !started) return started;
@@ -116,19 +107,19 @@ class Demo {
     // The clock starts with the first reply, so that opening the sessions is not measured.
     const std::uint64_t answered_earlier = traffic->answered();
     traffic->begin();
-    for (const double limit = now_seconds() + 10; traffic->answered() == answered_earlier;) {
+    for (const Stopwatch waited; traffic->answered() == answered_earlier;) {
       if (signals_.wait(1)) return interrupted();
-      if (now_seconds() > limit) return Error{std::string(what) + ": no command was answered"};
+      if (waited.seconds() > 10) return Error{std::string(what) + ": no command was answered"};
     }
-    const double begun = now_seconds();
+    const Stopwatch watch;
     const std::uint64_t answered_before = traffic->answered();
     if (signals_.wait(static_cast<int>(arguments_.seconds * 1'000))) return interrupted();
     traffic->end();
-    const double patience = now_seconds() + 10;
-    while (!traffic->idle() && now_seconds() < patience) usleep(1'000);
+    const Stopwatch waited;
+    while (!traffic->idle() && waited.seconds() < 10) usleep(1'000);
     if (!traffic->idle()) return Error{std::string(what) + ": some commands were not answered"};
     done_.push_back(
-        {what, traffic->answered() - answered_before, traffic->wrong(), now_seconds() - begun});
+        {what, traffic->answered() - answered_before, traffic->wrong(), watch.seconds()});
     return {};
   }
 
@@ -150,7 +141,8 @@ class Demo {
     const Status done = native("the first again, keys divided over 2 replicas", traffic);
     cluster->stop();
     for (std::uint32_t i = 1; i <= kPartitions; ++i) {
-      executed_.push_back(count(cluster->registry(), "replica" + std::to_string(i), "executed"));
+      executed_.push_back(
+          counter_sum(cluster->registry(), "replica" + std::to_string(i), "worker", "executed"));
     }
     return done;
   }
@@ -179,20 +171,9 @@ class Demo {
     return Error{"the replicas' states differ over DPDK: this is a bug, please report it"};
   }
 
-  /// Of a replica's worker.
-  static std::uint64_t count(const dataplane::Registry& registry, const std::string& node,
-                             const std::string& name) {
-    for (const dataplane::Registry::Group& group : registry.groups()) {
-      if (group.node != node || group.stage != "worker") continue;
-      for (std::size_t i = 0; i < group.names.size(); ++i) {
-        if (name == group.names[i]) return group.values[i].get();
-      }
-    }
-    return 0;
-  }
   std::uint64_t answered_early() const {
-    return count(cluster_->registry(), "replica1", "answered_early") +
-           count(cluster_->registry(), "replica2", "answered_early");
+    return counter_sum(cluster_->registry(), "replica1", "worker", "answered_early") +
+           counter_sum(cluster_->registry(), "replica2", "worker", "answered_early");
   }
 
   /// A Redis client, 50 commands at a time, then the commands that a reader would try first.
@@ -211,28 +192,28 @@ class Demo {
                        std::to_string(i));
     }
     Done done{what};
-    const double begun = now_seconds();
-    while (now_seconds() - begun < arguments_.seconds / 2) {
+    const Stopwatch watch;
+    while (watch.seconds() < arguments_.seconds / 2) {
       if (signals_.wait(0)) return interrupted();
       const auto replies = link_->call(commands);
       if (!replies) return replies.error();
       for (std::size_t i = 0; i < wanted.size(); ++i) done.wrong += replies.value()[i] != wanted[i];
       done.commands += wanted.size();
     }
-    done.seconds = now_seconds() - begun;
+    done.seconds = watch.seconds();
     done_.push_back(done);
     return redis_samples();
   }
 
   Status connect() {
-    const double patience = now_seconds() + 10;
+    const Stopwatch waited;
     while (true) {
       auto link = RedisLink::connect(listen_);
       if (link) {
         link_ = std::make_unique<RedisLink>(std::move(link).value());
         return {};
       }
-      if (now_seconds() > patience) return link.error();
+      if (waited.seconds() > 10) return link.error();
       usleep(10'000);
     }
   }
@@ -247,7 +228,7 @@ class Demo {
         {{"BT.COUNT", "18446744073709551615", "18446744073709551615"}, ":1"},
     };
     Done done{"Redis MULTI ... EXEC, BT.INSERT, BT.COUNT"};
-    const double begun = now_seconds();
+    const Stopwatch watch;
     for (const auto& [command, wanted] : samples) {
       const auto replies = link_->call({command});
       if (!replies) return replies.error();
@@ -259,7 +240,7 @@ class Demo {
       ++done.commands;
       done.wrong += !right;
     }
-    done.seconds = now_seconds() - begun;
+    done.seconds = watch.seconds();
     done_.push_back(done);
     return {};
   }
@@ -356,11 +337,7 @@ void add_demo_command(CLI::App& app, int& status) {
       ->check(CLI::Range(0.1, 60.0))
       ->capture_default_str();
   demo->add_flag("--json", arguments->json, "Print the report as one JSON object");
-  demo->callback([arguments, &status] {
-    const Status done = Demo(*arguments).run();
-    if (!done) print_error(done.error().message);
-    status = done ? 0 : 1;
-  });
+  demo->callback([arguments, &status] { status = exit_status(Demo(*arguments).run()); });
 }
 
 }  // namespace annulus::tools

@@ -1,43 +1,33 @@
 #include "tools/cli/demo/redis_link.h"
 
-#include <arpa/inet.h>
-#include <netinet/tcp.h>
 #include <sys/socket.h>
-#include <unistd.h>
 
 #include <cerrno>
 #include <cstdlib>
 #include <cstring>
 #include <utility>
+#include "tools/cli/process/sockets.h"
 
 namespace annulus::tools {
 
 std::uint16_t free_tcp_port() {
-  const int probe = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-  sockaddr_in address{};
-  address.sin_family = AF_INET;
-  address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
-  socklen_t length = sizeof address;
-  CHECK(bind(probe, reinterpret_cast<const sockaddr*>(&address), length) == 0);
-  CHECK(getsockname(probe, reinterpret_cast<sockaddr*>(&address), &length) == 0);
-  close(probe);
-  return ntohs(address.sin_port);
+  return bind_to_free_port(dataplane::Descriptor(socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0)));
+}
+
+void append_command(const std::vector<std::string_view>& words, std::string& to) {
+  to.append("*").append(std::to_string(words.size())).append("\r\n");
+  for (const std::string_view word : words) {
+    to.append("$").append(std::to_string(word.size())).append("\r\n").append(word).append("\r\n");
+  }
 }
 
 Result<RedisLink> RedisLink::connect(const dataplane::Endpoint& server,
                                      const Result<std::string>& password) {
   if (!password) return password.error();
-  RedisLink link(socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
-  sockaddr_in address{};
-  address.sin_family = AF_INET;
-  address.sin_port = htons(server.port);
-  address.sin_addr.s_addr = htonl(server.address);
-  if (::connect(link.descriptor_, reinterpret_cast<const sockaddr*>(&address), sizeof address) !=
-      0) {
+  RedisLink link(connect_tcp(server));
+  if (link.descriptor() < 0) {
     return Error{dataplane::to_string(server) + ": cannot connect (" + std::strerror(errno) + ")"};
   }
-  const int on = 1;
-  setsockopt(link.descriptor_, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
   link.set_patience(link.patience_seconds_);
   if (!password->empty() && !link.call({{"AUTH", *password}})) {
     return Error{dataplane::to_string(server) + ": the proxy does not answer"};
@@ -45,23 +35,11 @@ Result<RedisLink> RedisLink::connect(const dataplane::Endpoint& server,
   return link;
 }
 
-RedisLink::RedisLink(RedisLink&& other) noexcept
-    : descriptor_(std::exchange(other.descriptor_, -1)),
-      patience_seconds_(other.patience_seconds_),
-      input_(std::move(other.input_)) {}
-
-RedisLink::~RedisLink() {
-  if (descriptor_ >= 0) close(descriptor_);
-}
-
 Result<std::vector<std::string>> RedisLink::call(
     const std::vector<std::vector<std::string>>& commands) {
   std::string request;
   for (const std::vector<std::string>& command : commands) {
-    request += "*" + std::to_string(command.size()) + "\r\n";
-    for (const std::string& word : command) {
-      request += "$" + std::to_string(word.size()) + "\r\n" + word + "\r\n";
-    }
+    append_command({command.begin(), command.end()}, request);
   }
   if (Status sent = send(request); !sent) return sent.error();
   std::vector<std::string> replies(commands.size());
@@ -74,18 +52,11 @@ Result<std::vector<std::string>> RedisLink::call(
 
 void RedisLink::set_patience(int seconds) {
   patience_seconds_ = seconds;
-  const timeval patience{seconds, 0};
-  setsockopt(descriptor_, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof patience);
-  setsockopt(descriptor_, SOL_SOCKET, SO_SNDTIMEO, &patience, sizeof patience);
+  set_timeouts(descriptor(), std::chrono::seconds(seconds));
 }
 
 Status RedisLink::send(const std::string& request) {
-  for (std::size_t at = 0; at < request.size();) {
-    const ssize_t n = ::send(descriptor_, request.data() + at, request.size() - at, MSG_NOSIGNAL);
-    if (n <= 0) return lost();
-    at += static_cast<std::size_t>(n);
-  }
-  return {};
+  return send_all(descriptor(), request) ? Status() : lost();
 }
 
 Result<std::vector<std::string>> RedisLink::receive() {
@@ -104,7 +75,7 @@ Error RedisLink::lost() const {
 
 bool RedisLink::read_more() {
   char part[16'384];
-  const ssize_t n = recv(descriptor_, part, sizeof part, 0);
+  const ssize_t n = recv(descriptor(), part, sizeof part, 0);
   if (n <= 0) return false;
   input_.append(part, static_cast<std::size_t>(n));
   return true;

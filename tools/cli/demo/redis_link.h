@@ -4,16 +4,19 @@
 
 #include <cstdint>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "dataplane/result.h"
-#include "dataplane/transport.h"
+#include "dataplane/udp/udp_socket.h"
 #include "proxy/commands/password.h"
 
 namespace annulus::tools {
 
 /// A port of 127.0.0.1 that nobody listens on now.
 std::uint16_t free_tcp_port();
+/// Appends a command in its wire form.
+void append_command(const std::vector<std::string_view>& words, std::string& to);
 
 class RedisLink {
  public:
@@ -21,9 +24,6 @@ class RedisLink {
   static Result<RedisLink> connect(
       const dataplane::Endpoint& server,
       const Result<std::string>& password = proxy::password_of_environment());
-  RedisLink(RedisLink&& other) noexcept;
-  RedisLink& operator=(RedisLink&&) = delete;
-  ~RedisLink();
 
   /// Sends commands in one go and reads a reply each: simple strings, integers, bulk strings and
   /// arrays, in wire form ("+OK", "$2\r\nhi"). Fails after 5 s without a byte.
@@ -35,16 +35,16 @@ class RedisLink {
   /// replies that have begun to come, at least one.
   Status send(const std::string& request);
   Result<std::vector<std::string>> receive();
-  int descriptor() const { return descriptor_; }
+  int descriptor() const { return descriptor_.get(); }
 
  private:
-  explicit RedisLink(int descriptor) : descriptor_(descriptor) {}
+  explicit RedisLink(dataplane::Descriptor descriptor) : descriptor_(std::move(descriptor)) {}
   Error lost() const;
   bool read_more();
   bool read_line(std::string& reply);
   bool read_reply(std::string& reply);
 
-  int descriptor_ = -1;
+  dataplane::Descriptor descriptor_;
   int patience_seconds_ = 5;
   std::string input_;
   std::size_t at_ = 0;

@@ -7,13 +7,17 @@
 #include <cstdio>
 #include <future>
 
+#include <filesystem>
+#include <fstream>
+#include <map>
 #include "dataplane/core_map.h"
 #include "dataplane/threads.h"
 #include "node/cluster.h"
 #include "statemachine/execution/parallelizers/parallelizer.h"
 #include "tools/cli/command_line.h"
-#include "tools/cli/config/config_command.h"
+#include "tools/cli/commands.h"
 #include "tools/cli/demo/redis_link.h"
+#include "tools/cli/process/log_channel.h"
 #include "tools/cli/process/process_log.h"
 #include "tools/cli/process/signals.h"
 #include "tools/cli/telemetry/telemetry.h"
@@ -21,27 +25,14 @@
 namespace annulus::tools {
 namespace {
 
-constexpr std::uint32_t kLoopback = 0x7f000001;
-
-struct Arguments {
-  std::uint16_t port = 6379;
+/// A cluster within this process uses those options of a ProcessCluster that apply to it.
+struct Arguments : ProcessClusterOptions {
   bool processes = false;
   bool per_node = false;
-  std::uint32_t mtu = 0;
   std::string transport = "udp";
-  std::string directory;
   std::string durability = "memory";
-  std::uint32_t log_mb = 0;
-  std::uint32_t memory_mb = 0;
-  std::uint32_t partitions = 0;  // 0: as they are, or one
   std::uint32_t replicas = 2;
-  std::string workers;
-  std::string execution;
-  std::string recovery;
-  std::string idle = "doze";
   std::string runtime;
-  std::string password_file;
-  TlsOptions tls;
 };
 
 /// The acceptors' logs as they are, and as they are to be.
@@ -122,7 +113,7 @@ Status run_embedded(const Arguments& arguments, const StopSignals& signals) {
   auto made = Cluster::create(options);
   if (!made) return made.error();
   Cluster& cluster = *made.value();
-  const dataplane::Endpoint listen{kLoopback, port};
+  const dataplane::Endpoint listen{dataplane::kLoopback, port};
   if (Status added = cluster.add_proxy(listen, arguments.password_file, arguments.tls); !added)
     return added;
   cluster.registry().add({"dev", "cluster", "output_lines_dropped", log_lines_dropped});
@@ -168,7 +159,90 @@ Status run_embedded(const Arguments& arguments, const StopSignals& signals) {
   return {};
 }
 
-int run(const Arguments& arguments) {
+/// What nodes write to their logs, and a person should hear of: warnings once the cluster serves,
+/// and errors from the start, for a node may fail while the others get ready without it.
+class Warnings {
+ public:
+  Warnings(const ProcessFamily& family, const ClusterConfig& cluster) {
+    for (const Server& server : servers_of(cluster)) {
+      Log& log = logs_[server.name];
+      log.path = family.log_path(server.name);
+      log.served = std::ifstream(log.path, std::ios::ate | std::ios::binary).tellg();
+      if (family.pid(server.name) == 0) log.told = log.served;  // watch_start() has said why
+    }
+  }
+
+  void tell() {
+    for (auto& [name, log] : logs_) {
+      std::ifstream file(log.path, std::ios::binary);
+      file.seekg(log.told);
+      // A line that does not end yet is for the next time.
+      for (std::string line; std::getline(file, line) && !file.eof(); log.told = file.tellg()) {
+        line = std::string(without_timestamp(line));
+        const bool warns = line.starts_with("warning: ") && log.told >= log.served;
+        if (!warns && !line.starts_with("error: ")) continue;
+        std::printf("%s: %s\n", name.c_str(), line.c_str());
+        std::fflush(stdout);
+      }
+    }
+  }
+
+ private:
+  struct Log {
+    std::string path;
+    std::streamoff served = 0;
+    std::streamoff told = 0;
+  };
+  std::map<std::string, Log> logs_;
+};
+
+std::string restart_command(const ProcessCluster& cluster, const std::string& process) {
+  std::string command = program_name();
+  if (process != "hub")
+    return command + " node --config " + cluster.config().path + " --name " + process;
+  for (const std::string& word : cluster.hub_arguments()) command += " " + word;
+  return command;
+}
+
+/// The nodes write their files again if the directory is deleted, but these are of no use without
+/// the configuration.
+void restore_config(const ProcessCluster& cluster) {
+  const std::string& path = cluster.config().path;
+  std::error_code failure;
+  if (std::filesystem::exists(path, failure) || !cluster.write_config()) return;
+  std::printf("warning: %s was deleted or moved, and has been written again\n", path.c_str());
+}
+
+/// Runs a ProcessCluster until a signal comes, and reports the processes that end and the warnings
+/// of the others. A disk cluster that the directory holds is started again.
+Status run_dev_processes(const ProcessClusterOptions& options, const StopSignals& signals) {
+  auto prepared = ProcessCluster::prepare(options);
+  if (!prepared) return prepared.error();
+  const ProcessCluster& cluster = prepared.value();
+  ProcessFamily family(cluster.directory(), options.death_signal);
+  if (Status started = cluster.start(family, signals); !started) return started;
+  if (options.memif && options.hub_ports_more != 0) {
+    const NodeConfig client = extra_client(cluster.config().cluster, cluster.directory());
+    std::printf("a client may have address %s and device %s\n",
+                dataplane::to_string(client.address).c_str(), client.device.c_str());
+  }
+  Warnings warnings(family, cluster.config().cluster);
+  std::printf("ready\n");
+  std::fflush(stdout);
+  do {
+    if (options.disk) restore_config(cluster);
+    warnings.tell();
+    for (std::string ended; !(ended = family.reap()).empty();) {
+      warnings.tell();
+      std::printf("%s has ended; start it again with: %s\n", ended.c_str(),
+                  restart_command(cluster, ended).c_str());
+    }
+    std::fflush(stdout);
+  } while (!signals.wait(200));
+  return {};
+}
+
+int run(Arguments arguments) {
   const StopSignals signals;
   Status status;
   const bool disk = arguments.durability == "disk";
@@ -188,27 +262,13 @@ int run(const Arguments& arguments) {
     status = run_embedded(arguments, signals);
   } else {
     start_process_log();
-    status = run_dev_processes({.directory = arguments.directory,
-                                .disk = disk,
-                                .memif = arguments.transport == "memif",
-                                .port = arguments.port,
-                                .password_file = arguments.password_file,
-                                .workers = arguments.workers,
-                                .execution = arguments.execution,
-                                .recovery = arguments.recovery,
-                                .log_mb = arguments.log_mb,
-                                .memory_mb = arguments.memory_mb,
-                                .partitions = arguments.partitions,
-                                .hub_ports_more = offers_redis() ? 0u : 1u,
-                                .servers = !arguments.per_node,
-                                .mtu = arguments.mtu,
-                                .idle = arguments.idle,
-                                .tls = arguments.tls},
-                               signals);
+    arguments.disk = disk;
+    arguments.memif = arguments.transport == "memif";
+    arguments.hub_ports_more = offers_redis() ? 0 : 1;
+    arguments.servers = !arguments.per_node;
+    status = run_dev_processes(arguments, signals);
   }
-  if (status) return 0;
-  print_error(status.error().message);
-  return 1;
+  return exit_status(status);
 }
 
 /// Of a cluster that Redis clients can reach within one process.
@@ -307,6 +367,7 @@ Status wait_until_served(const dataplane::Endpoint& proxy, const StopSignals& si
 
 void add_dev_command(CLI::App& app, int& status) {
   auto arguments = std::make_shared<Arguments>();
+  arguments->idle = "doze";
   CLI::App* dev = app.add_subcommand(
       "dev", "Run a cluster on this machine until interrupted, and print `ready` when it serves");
   add_process_options(*dev, *arguments);

@@ -9,19 +9,9 @@
 #include "dataplane/transport.h"
 #include "tools/cli/dev/process_cluster.h"
 
-namespace CLI {
-class App;
-}
-
 namespace annulus::tools {
 
 class StopSignals;
-
-void add_dev_command(CLI::App& app, int& status);
-
-/// A ProcessCluster until a signal comes. A disk cluster
-/// that the directory holds is started again.
-Status run_dev_processes(const ProcessClusterOptions& options, const StopSignals& signals);
 
 /// With two replicas each.
 constexpr std::uint32_t kDevPartitionsMax = consensus::kLearnersMax / 2;

@@ -1,8 +1,6 @@
 #include "tools/cli/dev/dev_directory.h"
 
-#include <netinet/in.h>
 #include <sys/socket.h>
-#include <unistd.h>
 
 #include <algorithm>
 #include <chrono>
@@ -14,11 +12,11 @@
 #include "node/assembly/log_file.h"
 #include "recovery/log/log_format.h"
 #include "recovery/uring_disk.h"
+#include "tools/cli/process/sockets.h"
 
 namespace annulus::tools {
 namespace {
 
-constexpr std::uint32_t kLoopback = 0x7f000001;
 constexpr std::uint64_t kSpareBytes = std::uint64_t{64} << 20;
 constexpr int kPatienceTries = 50;  // 100 ms apart
 
@@ -73,14 +71,6 @@ std::uint32_t mebibytes(const LogUse& log) {
 
 bool lies_in(const std::string& path, const std::string& directory) {
   return path.compare(0, directory.size() + 1, directory + "/") == 0;
-}
-
-sockaddr_in to_sockaddr(const dataplane::Endpoint& endpoint) {
-  sockaddr_in address{};
-  address.sin_family = AF_INET;
-  address.sin_port = htons(endpoint.port);
-  address.sin_addr.s_addr = htonl(endpoint.address);
-  return address;
 }
 
 }  // namespace
@@ -147,27 +137,17 @@ void size_logs(ClusterConfig& cluster, std::uint32_t log_mb) {
 }
 
 bool port_taken(const dataplane::Endpoint& endpoint) {
-  const int probe = socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0);
-  const sockaddr_in address = to_sockaddr(endpoint);
-  const int failed = bind(probe, reinterpret_cast<const sockaddr*>(&address), sizeof address);
-  const bool in_use = failed != 0 && errno == EADDRINUSE;
-  close(probe);
-  return in_use;
+  const dataplane::Descriptor probe(socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0));
+  return !bind_to(probe, to_sockaddr(endpoint)) && errno == EADDRINUSE;
 }
 
 std::vector<std::uint16_t> free_ports(std::size_t count) {
   std::vector<std::uint16_t> ports;
-  std::vector<int> held;  // until all are chosen, so that they differ
+  std::vector<dataplane::Descriptor> held;  // until all are chosen, so that they differ
   while (ports.size() < count) {
-    const int probe = socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0);
-    held.push_back(probe);
-    sockaddr_in address = to_sockaddr({kLoopback, 0});
-    socklen_t length = sizeof address;
-    CHECK(bind(probe, reinterpret_cast<const sockaddr*>(&address), length) == 0);
-    CHECK(getsockname(probe, reinterpret_cast<sockaddr*>(&address), &length) == 0);
-    ports.push_back(ntohs(address.sin_port));
+    held.emplace_back(socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0));
+    ports.push_back(bind_to_free_port(held.back()));
   }
-  for (const int probe : held) close(probe);
   return ports;
 }
 

@@ -15,7 +15,7 @@
 #include "node/config/secret_file.h"
 #include "node/services.h"
 #include "recovery/directory.h"
-#include "tools/cli/config/config_command.h"
+#include "tools/cli/commands.h"
 #include "tools/cli/demo/redis_link.h"
 #include "tools/cli/dev/dev.h"
 #include "tools/cli/node/server_process.h"

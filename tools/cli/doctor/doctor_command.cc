@@ -1,5 +1,4 @@
-#include "tools/cli/doctor/doctor_command.h"
-
+// `annulus doctor`: whether this machine is fit for nodes; what is not, why, and how to mend it.
 #include <sys/utsname.h>
 
 #include <CLI/CLI.hpp>
@@ -8,7 +7,7 @@
 #include <nlohmann/json.hpp>
 
 #include "node/assembly/server.h"
-#include "tools/cli/config/config_command.h"
+#include "tools/cli/commands.h"
 #include "tools/cli/doctor/machine.h"
 #include "tools/cli/doctor/nodes.h"
 
@@ -63,16 +62,12 @@ int run(const DoctorArguments& arguments) {
   std::optional<tools::Config> config;
   if (!arguments.file.empty()) {
     auto loaded = tools::load_config(arguments.file, tools::ServiceNames::kAny);
-    if (!loaded) {
-      tools::print_error(loaded.error().message);
-      return 1;
-    }
+    if (!loaded) return tools::exit_status(loaded.error());
     config = std::move(loaded).value();
   }
   if (config && !arguments.name.empty()) {
     if (const auto server = tools::find_server(*config, arguments.name); !server) {
-      tools::print_error(server.error().message);
-      return 1;
+      return tools::exit_status(server.error());
     }
   }
   const std::vector<Finding> findings = examine(config ? &*config : nullptr, arguments.name);

@@ -1,7 +1,6 @@
-#include "tools/cli/hub/hub.h"
-
+// `annulus hub`: the software switch that joins memif nodes on one machine, and the client of its
+// control socket.
 #include <CLI/CLI.hpp>
-#include <csignal>
 #include <cstdio>
 #include <memory>
 #include <thread>
@@ -10,7 +9,7 @@
 #include "dataplane/dpdk/software_switch.h"
 #include "dataplane/idle_backoff.h"
 #include "dataplane/threads.h"
-#include "tools/cli/config/config_command.h"
+#include "tools/cli/commands.h"
 #include "tools/cli/hub/hub_control.h"
 #include "tools/cli/process/process_log.h"
 #include "tools/cli/process/signals.h"
@@ -28,52 +27,34 @@ struct HubArguments {
 
 int tell(const HubArguments& arguments) {
   const Result<std::string> reply = tell_hub(arguments.hub.directory, arguments.tell);
-  if (!reply) {
-    print_error(reply.error().message);
-    return 1;
-  }
+  if (!reply) return exit_status(reply.error());
   std::fputs(reply.value().c_str(), stdout);
   return 0;
 }
 
 int serve(const HubArguments& arguments) {
   const auto idle = dataplane::parse_idle_policy(arguments.idle);
-  if (!idle) {
-    print_error("--idle: " + idle.error().message);
-    return 1;
-  }
+  if (!idle) return exit_status(Error{"--idle: " + idle.error().message});
   ignore_hangup();
   start_process_log();
-  // The threads that DPDK starts inherit the mask, so the signals reach sigwait() below alone.
-  sigset_t stop_signals;
-  sigemptyset(&stop_signals);
-  sigaddset(&stop_signals, SIGTERM);
-  sigaddset(&stop_signals, SIGINT);
-  pthread_sigmask(SIG_BLOCK, &stop_signals, nullptr);
+  // The threads that DPDK starts inherit the mask, so the signals reach only this thread.
+  const StopSignals signals;
   auto hub = dataplane::open_software_switch(arguments.hub);
-  if (!hub) {
-    print_error(hub.error().message);
-    return 1;
-  }
+  if (!hub) return exit_status(hub.error());
   HubControl control(*hub.value());
   if (const Status status = control.listen(arguments.hub.directory); !status) {
-    print_error(status.error().message);
-    return 1;
+    return exit_status(status.error());
   }
   for (const std::string& command : arguments.faults) {
     if (const auto done = run_hub_command(*hub.value(), command); !done) {
-      print_error(done.error().message);
-      return 1;
+      return exit_status(done.error());
     }
   }
   dataplane::TscClock clock;
   dataplane::CoreLoop loop({hub.value().get(), &control}, {.idle = idle.value()}, clock);
   if (!arguments.activity_directory.empty()) {
     auto activity = dataplane::map_activity(arguments.activity_directory);
-    if (!activity) {
-      print_error(activity.error().message);
-      return 1;
-    }
+    if (!activity) return exit_status(activity.error());
     loop.enable_idle_backoff(std::move(activity).value());
   }
   std::thread core;
@@ -81,14 +62,11 @@ int serve(const HubArguments& arguments) {
     dataplane::register_dpdk_thread();
     loop.run();
   });
-  if (!started) {
-    print_error(started.error().message);
-    return 1;
-  }
+  if (!started) return exit_status(started.error());
   std::printf("ready\n");
   std::fflush(stdout);
-  int received = 0;
-  sigwait(&stop_signals, &received);
+  while (!signals.wait(-1)) {
+  }
   loop.stop();
   core.join();
   return 0;

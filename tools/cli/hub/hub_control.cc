@@ -10,6 +10,7 @@
 #include <functional>
 #include <sstream>
 #include <vector>
+#include "tools/cli/process/sockets.h"
 
 namespace annulus::tools {
 
@@ -74,8 +75,6 @@ class Command {
     if (!good) wrong_ = true;
     return good;
   }
-  bool wrong() const { return wrong_; }
-  void refuse() { wrong_ = true; }
   double number(std::size_t at) const { return numbers_[at]; }
   Nanos microseconds(std::size_t at) const {
     return static_cast<Nanos>(numbers_[at] * kMicrosecond);
@@ -126,21 +125,6 @@ Result<sockaddr_un> control_address(const std::string& directory) {
   return address;
 }
 
-void bound_waits(int descriptor, int milliseconds) {
-  const timeval patience{.tv_sec = milliseconds / 1000, .tv_usec = milliseconds % 1000 * 1000};
-  setsockopt(descriptor, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof patience);
-  setsockopt(descriptor, SOL_SOCKET, SO_SNDTIMEO, &patience, sizeof patience);
-}
-
-bool send_all(int descriptor, const std::string& text) {
-  for (std::size_t sent = 0; sent < text.size();) {
-    const ssize_t n = send(descriptor, text.data() + sent, text.size() - sent, MSG_NOSIGNAL);
-    if (n <= 0) return false;
-    sent += static_cast<std::size_t>(n);
-  }
-  return true;
-}
-
 }  // namespace
 
 Result<std::string> run_hub_command(SoftwareSwitch& hub, const std::string& line) {
@@ -179,9 +163,7 @@ Result<std::string> run_hub_command(SoftwareSwitch& hub, const std::string& line
 }
 
 HubControl::~HubControl() {
-  if (listener_ < 0) return;
-  close(listener_);
-  unlink(path_.c_str());
+  if (listener_.get() >= 0) unlink(path_.c_str());
 }
 
 Status HubControl::listen(const std::string& directory) {
@@ -189,11 +171,8 @@ Status HubControl::listen(const std::string& directory) {
   if (!address) return address.error();
   path_ = address.value().sun_path;
   unlink(path_.c_str());  // the memif sockets have shown that no other hub serves this directory
-  listener_ = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-  if (listener_ < 0 ||
-      bind(listener_, reinterpret_cast<const sockaddr*>(&address.value()), sizeof(sockaddr_un)) !=
-          0 ||
-      ::listen(listener_, 4) != 0) {
+  listener_ = dataplane::Descriptor(socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
+  if (listener_.get() < 0 || !bind_to(listener_, *address) || ::listen(listener_.get(), 4) != 0) {
     return Error{"socket '" + path_ + "': " + std::strerror(errno) +
                  "; choose a directory that this user may write to"};
   }
@@ -204,7 +183,7 @@ dataplane::PollResult HubControl::poll(Nanos now, std::uint32_t) {
   constexpr Nanos kLookEvery = 5 * kMillisecond;
   if (now < next_look_) return {.deadline = next_look_};
   next_look_ = now + kLookEvery;
-  const int client = accept4(listener_, nullptr, nullptr, SOCK_CLOEXEC);
+  const int client = accept4(listener_.get(), nullptr, nullptr, SOCK_CLOEXEC);
   if (client < 0) return {.deadline = next_look_};
   serve(client);
   close(client);
@@ -212,7 +191,7 @@ dataplane::PollResult HubControl::poll(Nanos now, std::uint32_t) {
 }
 
 void HubControl::serve(int client) {
-  bound_waits(client, kPatienceMs);
+  set_timeouts(client, std::chrono::milliseconds(kPatienceMs));
   std::string line(kLineBytesMax, '\0');
   const ssize_t n = recv(client, line.data(), line.size(), 0);
   if (n <= 0) return;
@@ -229,23 +208,14 @@ Result<std::string> tell_hub(const std::string& directory, const std::string& co
     return Error{"a hub command must be one line of fewer than 256 characters\n" +
                  std::string(kHubCommands)};
   }
-  const int descriptor = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
-  bound_waits(descriptor, 5000);
-  if (connect(descriptor, reinterpret_cast<const sockaddr*>(&address.value()),
-              sizeof(sockaddr_un)) != 0) {
+  const dataplane::Descriptor hub(socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0));
+  set_timeouts(hub.get(), std::chrono::seconds(5));
+  if (!connect_to(hub, *address)) {
     const std::string why = std::strerror(errno);
-    close(descriptor);
     return Error{"directory '" + directory + "': no hub answers there (" + why +
                  "); start one with 'annulus hub --dir " + directory + " --ports N'"};
   }
-  std::string reply;
-  if (send_all(descriptor, command + "\n")) {
-    char bytes[4096];
-    for (ssize_t n; (n = recv(descriptor, bytes, sizeof bytes, 0)) > 0;) {
-      reply.append(bytes, static_cast<std::size_t>(n));
-    }
-  }
-  close(descriptor);
+  const std::string reply = send_all(hub.get(), command + "\n") ? receive_all(hub.get()) : "";
   constexpr std::string_view kOk = "ok\n";
   constexpr std::string_view kError = "error: ";
   if (reply.ends_with(kOk)) return reply.substr(0, reply.size() - kOk.size());

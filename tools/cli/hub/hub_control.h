@@ -6,6 +6,7 @@
 
 #include "dataplane/dpdk/software_switch.h"
 #include "dataplane/stage.h"
+#include "dataplane/udp/udp_socket.h"
 
 namespace annulus::tools {
 
@@ -32,7 +33,7 @@ class HubControl final : public dataplane::Stage {
 
   dataplane::SoftwareSwitch& hub_;
   std::string path_;
-  int listener_ = -1;
+  dataplane::Descriptor listener_;
   Nanos next_look_ = 0;
 };
 

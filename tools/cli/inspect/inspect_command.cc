@@ -1,5 +1,4 @@
-#include "tools/cli/inspect/inspect_command.h"
-
+// `annulus inspect`: what lies in the files of a node, alive or dead, with every checksum verified.
 #include <CLI/CLI.hpp>
 #include <cstdio>
 #include <filesystem>
@@ -7,7 +6,7 @@
 
 #include "recovery/log/log_scan.h"
 #include "recovery/uring_disk.h"
-#include "tools/cli/config/config_command.h"
+#include "tools/cli/commands.h"
 #include "tools/cli/inspect/inspect_checkpoint.h"
 
 namespace annulus::tools {
@@ -57,45 +56,35 @@ nlohmann::json describe(const std::string& path, const LogIdentity& identity, co
 }
 
 void print(const nlohmann::json& log) {
-  const auto number = [&](const char* key) { return log[key].get<std::uint64_t>(); };
+  const auto number = [&](const char* key) { return log[key].get<unsigned long long>(); };
   std::printf("%s: acceptor %llu of cluster %016llx, epoch %llu\n",
-              log["path"].get<std::string>().c_str(),
-              static_cast<unsigned long long>(number("node")),
-              static_cast<unsigned long long>(number("cluster")),
-              static_cast<unsigned long long>(number("epoch")));
+              log["path"].get<std::string>().c_str(), number("node"), number("cluster"),
+              number("epoch"));
   std::printf("  promised   round %llu of node %llu; superblocks %s, %s\n",
-              static_cast<unsigned long long>(number("promised_round")),
-              static_cast<unsigned long long>(number("promised_to")),
+              number("promised_round"), number("promised_to"),
               log["superblocks"][0].get<std::string>().c_str(),
               log["superblocks"][1].get<std::string>().c_str());
-  std::printf("  blocks     %llu of %llu used, each of %u bytes\n",
-              static_cast<unsigned long long>(number("blocks_used")),
-              static_cast<unsigned long long>(number("blocks")), recovery::kBlockBytes);
+  std::printf("  blocks     %llu of %llu used, each of %u bytes\n", number("blocks_used"),
+              number("blocks"), recovery::kBlockBytes);
   std::printf("  records    %llu, with %llu bytes of values; %llu incomplete at the end\n",
-              static_cast<unsigned long long>(number("records")),
-              static_cast<unsigned long long>(number("value_bytes")),
-              static_cast<unsigned long long>(number("records_cut")));
+              number("records"), number("value_bytes"), number("records_cut"));
   std::printf(
       "  instances  from %llu, below %llu; known to be decided below %llu, and %llu undecided\n",
-      static_cast<unsigned long long>(number("trimmed_below")),
-      static_cast<unsigned long long>(number("accepted_below")),
-      static_cast<unsigned long long>(number("chosen_below")),
-      static_cast<unsigned long long>(number("undecided")));
+      number("trimmed_below"), number("accepted_below"), number("chosen_below"),
+      number("undecided"));
   for (const auto& lost : log["damage"]) {
-    std::printf("  damaged    blocks %llu to %llu: %s\n",
-                static_cast<unsigned long long>(lost["from"].get<std::uint64_t>()),
-                static_cast<unsigned long long>(lost["below"].get<std::uint64_t>() - 1),
+    std::printf("  damaged    blocks %llu to %llu: %s\n", lost["from"].get<unsigned long long>(),
+                lost["below"].get<unsigned long long>() - 1,
                 lost["state"].get<std::string>().c_str());
   }
   if (!log["missing"].empty()) {
     std::printf("  missing    %zu decided instances, starting at %llu; other acceptors have them\n",
-                log["missing"].size(),
-                static_cast<unsigned long long>(log["missing"][0].get<std::uint64_t>()));
+                log["missing"].size(), log["missing"][0].get<unsigned long long>());
   }
   if (log["unknown"][1] != 0) {
     std::printf("  unknown    votes for instances %llu to %llu\n",
-                static_cast<unsigned long long>(log["unknown"][0].get<std::uint64_t>()),
-                static_cast<unsigned long long>(log["unknown"][1].get<std::uint64_t>() - 1));
+                log["unknown"][0].get<unsigned long long>(),
+                log["unknown"][1].get<unsigned long long>() - 1);
   }
   std::printf("%s\n", log["intact"].get<bool>() ? "intact" : "DAMAGED");
 }

@@ -1,5 +1,4 @@
-#include "tools/cli/keygen/keygen_command.h"
-
+// `annulus keygen`: creates a cluster's secret file, and takes it through the steps of a rotation.
 #include <CLI/CLI.hpp>
 #include <cstdio>
 #include <memory>
@@ -7,7 +6,7 @@
 
 #include "node/config/program_name.h"
 #include "node/config/secret_file.h"
-#include "tools/cli/config/config_command.h"
+#include "tools/cli/commands.h"
 
 namespace annulus::tools {
 namespace {
@@ -89,10 +88,8 @@ void add_keygen_command(CLI::App& app, int& status) {
                    "Take one step of a rotation: add a new key, switch to it, drop the old one")
       ->check(CLI::IsMember({"add", "switch", "drop"}));
   keygen->callback([arguments, &status] {
-    const Status done = arguments->step.empty() ? create_secret(arguments->file)
-                                                : rotate_secret(arguments->file, arguments->step);
-    if (!done) print_error(done.error().message);
-    status = done ? 0 : 1;
+    status = exit_status(arguments->step.empty() ? create_secret(arguments->file)
+                                                 : rotate_secret(arguments->file, arguments->step));
   });
 }
 

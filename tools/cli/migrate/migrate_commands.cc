@@ -1,10 +1,9 @@
-#include "tools/cli/migrate/migrate_commands.h"
-
+// The command lines of `annulus import` and `annulus export`.
 #include <CLI/CLI.hpp>
 #include <cstdio>
 #include <memory>
 
-#include "node/config/program_name.h"
+#include "tools/cli/commands.h"
 #include "tools/cli/migrate/rdb_export.h"
 #include "tools/cli/migrate/rdb_import.h"
 
@@ -41,8 +40,7 @@ void add_port_options(CLI::App& command, RedisPortOptions& options) {
 
 int report_migration(const Status& outcome) {
   std::fflush(stdout);
-  if (!outcome) print_error(outcome.error().message);
-  return outcome ? 0 : 1;
+  return exit_status(outcome);
 }
 
 /// A program with its own services may have a command of this name, which then takes precedence.

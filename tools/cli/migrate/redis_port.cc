@@ -5,6 +5,7 @@
 
 #include "proxy/commands/password.h"
 #include "statemachine/services/kv/kv_key_space.h"
+#include "tools/cli/demo/redis_link.h"
 
 namespace annulus::tools {
 
@@ -49,13 +50,7 @@ Status RedisPort::log_in(const std::string& password, const TlsClientOptions& tl
   return Error{address_ + ": " + reply->error};
 }
 
-void RedisPort::queue(const Words& words) {
-  queued_.append("*").append(std::to_string(words.size())).append("\r\n");
-  for (const std::string_view word : words) {
-    queued_.append("$").append(std::to_string(word.size())).append("\r\n");
-    queued_.append(word).append("\r\n");
-  }
-}
+void RedisPort::queue(const Words& words) { append_command(words, queued_); }
 
 Status RedisPort::flush() {
   Status sent = connection_->send(std::exchange(queued_, {}));

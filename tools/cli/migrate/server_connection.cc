@@ -15,6 +15,7 @@
 #include <cstring>
 
 #include "proxy/tls/tls_context.h"
+#include "tools/cli/process/sockets.h"
 
 namespace annulus::tools {
 namespace {
@@ -85,7 +86,7 @@ Result<std::unique_ptr<ServerConnection>> ServerConnection::open(const ServerOpt
   Status opened = connection->connect(options);
   if (opened && options.tls.is_enabled) opened = connection->start_tls(options);
   if (!opened) return opened.error();
-  connection->set_timeout(kSilenceSecondsMax);
+  set_timeouts(connection->descriptor_, std::chrono::seconds(kSilenceSecondsMax));
   return connection;
 }
 
@@ -109,7 +110,7 @@ Status ServerConnection::connect(const ServerOptions& options) {
   int error = 0;
   for (const addrinfo* each = found; each != nullptr && descriptor_ < 0; each = each->ai_next) {
     descriptor_ = socket(each->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    if (descriptor_ >= 0) set_timeout(kConnectSeconds);
+    if (descriptor_ >= 0) set_timeouts(descriptor_, std::chrono::seconds(kConnectSeconds));
     if (descriptor_ >= 0 && ::connect(descriptor_, each->ai_addr, each->ai_addrlen) == 0) break;
     error = errno == EINPROGRESS ? ETIMEDOUT : errno;
     if (descriptor_ >= 0) close(descriptor_);
@@ -143,12 +144,6 @@ Status ServerConnection::start_tls(const ServerOptions& options) {
   ERR_clear_error();
   if (SSL_connect(tls_) != 1) return Error{address_ + ": " + handshake_problem(tls_, name)};
   return {};
-}
-
-void ServerConnection::set_timeout(int seconds) const {
-  const timeval timeout{seconds, 0};
-  setsockopt(descriptor_, SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof timeout);
-  setsockopt(descriptor_, SOL_SOCKET, SO_SNDTIMEO, &timeout, sizeof timeout);
 }
 
 // With a timeout, a call fails with EINTR when the process is resumed after Ctrl-Z.

@@ -53,7 +53,6 @@ class ServerConnection {
 
   Status connect(const ServerOptions& options);
   Status start_tls(const ServerOptions& options);
-  void set_timeout(int seconds) const;
   Error lost() const;
 
   std::string address_;

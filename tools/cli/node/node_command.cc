@@ -1,11 +1,10 @@
-#include "tools/cli/node/node_command.h"
-
+// `annulus node` and `annulus proxy`: the command line of a process that runs nodes.
 #include <CLI/CLI.hpp>
 
 #include "node/assembly/restore.h"
 #include "node/config/initial_members.h"
 #include "node/config/program_name.h"
-#include "tools/cli/config/config_command.h"
+#include "tools/cli/commands.h"
 #include "tools/cli/node/server_process.h"
 
 namespace annulus::tools {
@@ -47,24 +46,20 @@ Status expect_fitting_start(const Config& config, const StartFlags& flags) {
 }
 
 int run_command(Arguments arguments, bool proxy_only) {
-  const auto refuse = [](const Error& error) {
-    print_error(error.message);
-    return 1;
-  };
   const Result<Config> config = load_config(arguments.file);
-  if (!config) return refuse(config.error());
+  if (!config) return exit_status(config.error());
   const Result<Server> server = find_server(*config, arguments.name);
-  if (!server) return refuse(server.error());
+  if (!server) return exit_status(server.error());
   if (const Status fits = proxy_only ? expect_only_proxies(*config, *server) : Status(); !fits) {
-    return refuse(fits.error());
+    return exit_status(fits.error());
   }
   if (const Status fits = expect_fitting_start(*config, arguments.flags); !fits) {
-    return refuse(fits.error());
+    return exit_status(fits.error());
   }
   arguments.flags.bootstrap |= !arguments.flags.restore.empty();
   if (arguments.flags.bootstrap && server->has(NodeKind::kAcceptor)) {
     if (const Status initial_members = check_initial_members(config->cluster); !initial_members) {
-      return refuse(Error{config->path + ": " + initial_members.error().message});
+      return exit_status(Error{config->path + ": " + initial_members.error().message});
     }
   }
   return run_server(*config, *server, arguments.flags);

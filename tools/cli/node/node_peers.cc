@@ -7,7 +7,7 @@
 
 #include "node/assembly/member_addresses.h"
 #include "node/config/initial_members.h"
-#include "tools/cli/config/config_command.h"
+#include "tools/cli/commands.h"
 
 namespace annulus::tools {
 namespace {

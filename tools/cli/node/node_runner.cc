@@ -8,7 +8,7 @@
 #include "dataplane/threads.h"
 #include "node/config/initial_members.h"
 #include "node/config/program_name.h"
-#include "tools/cli/config/config_command.h"
+#include "tools/cli/commands.h"
 #include "tools/cli/node/members_answer.h"
 #include "tools/cli/node/node_members.h"
 #include "tools/cli/node/state_answer.h"

@@ -11,7 +11,7 @@
 #include "node/assembly/node_checkpoint.h"
 #include "node/assembly/restore.h"
 #include "node/assembly/version_support.h"
-#include "tools/cli/config/config_command.h"
+#include "tools/cli/commands.h"
 #include "tools/cli/node/node_members.h"
 #include "tools/cli/node/node_status.h"
 
@@ -118,14 +118,7 @@ Result<std::unique_ptr<Node>> make_from(NodeContext& context, Services& services
                     .bootstrap = context.flags.bootstrap,
                     .join = context.flags.join,
                     .workers = workers_of(process, context.node),
-                    .execution = process.execution,
-                    .recovery = process.recovery,
-                    .speculation = process.speculation,
-                    .speculate_writes = process.speculate_writes,
-                    .verify_state = process.verify_state,
-                    .compress = process.compress,
-                    .reads = process.reads,
-                    .batch_commands = process.batch_commands,
+                    .process = process,
                     .handshake = &context.handshake,
                     .initial_members_unknown = context.initial_members_unknown,
                     .restore = context.flags.restore},

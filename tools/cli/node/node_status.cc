@@ -12,7 +12,7 @@
 #include "node/assembly/version_support.h"
 #include "node/config/partitions.h"
 #include "tools/cli/cluster/store_text.h"
-#include "tools/cli/config/config_command.h"
+#include "tools/cli/commands.h"
 #include "tools/cli/node/members_answer.h"
 #include "tools/cli/node/node_faults.h"
 #include "tools/cli/process/process_log.h"

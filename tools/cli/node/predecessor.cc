@@ -11,6 +11,7 @@
 
 #include "dataplane/hash.h"
 #include "tools/cli/dev/dev_directory.h"
+#include "tools/cli/process/sockets.h"
 #include "tools/cli/telemetry/telemetry.h"
 
 namespace annulus::tools {
@@ -52,10 +53,7 @@ Result<dataplane::Descriptor> claim_device(const Config& config, const Server& s
                 static_cast<unsigned long long>(
                     dataplane::hash_bytes(std::as_bytes(std::span(node.device)))));
   dataplane::Descriptor claim(socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0));
-  const auto taken = [&] {
-    return bind(claim.get(), reinterpret_cast<const sockaddr*>(&address), sizeof address) != 0 &&
-           errno == EADDRINUSE;
-  };
+  const auto taken = [&] { return !bind_to(claim, address) && errno == EADDRINUSE; };
   if (wait_while(taken, server.name, "device")) return claim;
   return Error{server.name + ": another process already drives device '" + node.device +
                "' with this IP address; stop it, and run all nodes of the device in one process: "

@@ -8,7 +8,7 @@
 #include "node/assembly/transports.h"
 #include "tools/cli/backup/frame_tunnel.h"
 #include "tools/cli/cluster/survey_relay.h"
-#include "tools/cli/config/config_command.h"
+#include "tools/cli/commands.h"
 #include "tools/cli/node/node_runner.h"
 #include "tools/cli/node/predecessor.h"
 #include "tools/cli/process/process_log.h"
@@ -246,15 +246,9 @@ int run_server(const Config& config, const Server& server, StartFlags flags) {
   start_process_log();
   await_predecessor(config, server);
   const Result<dataplane::Descriptor> claim = claim_device(config, server);
-  if (!claim) {
-    print_error(claim.error().message);
-    return 1;
-  }
+  if (!claim) return exit_status(claim.error());
   ServerProcess process(config, server, std::move(flags));
-  if (const Status opened = process.open(); !opened) {
-    print_error(opened.error().message);
-    return 1;
-  }
+  if (const Status opened = process.open(); !opened) return exit_status(opened.error());
   return process.run();
 }
 

@@ -1,5 +1,5 @@
-#include "tools/cli/recover/recover_command.h"
-
+// `annulus cluster recover`: continues a cluster on disk whose majority of acceptors is lost for
+// good. It checks that this is the case, shows what would be kept, and acts only on confirmation.
 #include <CLI/CLI.hpp>
 #include <algorithm>
 #include <cstdio>
@@ -8,9 +8,10 @@
 
 #include "node/assembly/log_file.h"
 #include "node/assembly/server.h"
+#include "node/config/program_name.h"
 #include "node/config/secret_file.h"
 #include "tools/cli/cluster/cluster_answers.h"
-#include "tools/cli/config/config_command.h"
+#include "tools/cli/commands.h"
 #include "tools/cli/recover/survivors.h"
 
 namespace annulus::tools {
@@ -179,8 +180,7 @@ void add_recover_command(CLI::App& cluster, int& status) {
                       "option. It becomes the cluster's id");
   command->callback([arguments, &status] {
     const Result<int> outcome = recover_cluster(*arguments);
-    if (!outcome) print_error(outcome.error().message);
-    status = outcome ? *outcome : 1;
+    status = outcome ? *outcome : exit_status(outcome.error());
   });
 }
 

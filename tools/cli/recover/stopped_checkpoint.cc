@@ -1,6 +1,5 @@
 #include "tools/cli/recover/stopped_checkpoint.h"
 
-#include <algorithm>
 #include <array>
 #include <nlohmann/json.hpp>
 

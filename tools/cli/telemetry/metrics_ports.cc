@@ -1,6 +1,5 @@
 #include "tools/cli/telemetry/metrics_ports.h"
 
-#include <arpa/inet.h>
 #include <sys/socket.h>
 #include <sys/un.h>
 
@@ -9,6 +8,7 @@
 #include <cstdio>
 #include <cstring>
 #include <thread>
+#include "tools/cli/process/sockets.h"
 
 namespace annulus::tools {
 namespace {
@@ -27,14 +27,8 @@ Descriptor listen_at(const Endpoint& endpoint) {
   Descriptor listener(socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
   const int on = 1;
   setsockopt(listener.get(), SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
-  sockaddr_in address{};
-  address.sin_family = AF_INET;
-  address.sin_addr.s_addr = htonl(endpoint.address);
-  address.sin_port = htons(endpoint.port);
-  if (bind(listener.get(), reinterpret_cast<const sockaddr*>(&address), sizeof address) != 0 ||
-      listen(listener.get(), SOMAXCONN) != 0) {
+  if (!bind_to(listener, to_sockaddr(endpoint)) || listen(listener.get(), SOMAXCONN) != 0)
     return {};
-  }
   return listener;
 }
 
@@ -52,8 +46,7 @@ sockaddr_un claim_address(const Endpoint& configured, int number) {
 Descriptor make_claim(const Endpoint& configured) {
   Descriptor claim(socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0));
   for (int number = 0; number < kClaimsMax; ++number) {
-    const sockaddr_un address = claim_address(configured, number);
-    if (bind(claim.get(), reinterpret_cast<const sockaddr*>(&address), sizeof address) == 0) break;
+    if (bind_to(claim, claim_address(configured, number))) break;
   }
   return claim;
 }
@@ -63,9 +56,7 @@ int count_claims(const Endpoint& configured) {
   const Descriptor probe(socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0));
   int claims = 0;
   for (int number = 0; number < kClaimsMax; ++number) {
-    const sockaddr_un address = claim_address(configured, number);
-    const auto* const generic = reinterpret_cast<const sockaddr*>(&address);
-    if (connect(probe.get(), generic, sizeof address) == 0) ++claims;
+    if (connect_to(probe, claim_address(configured, number))) ++claims;
   }
   return claims;
 }

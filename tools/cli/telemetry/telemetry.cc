@@ -11,8 +11,8 @@
 #include <cstdlib>
 #include <cstring>
 #include <filesystem>
-#include <map>
 #include <nlohmann/json.hpp>
+#include "tools/cli/process/sockets.h"
 
 namespace annulus::tools {
 namespace {
@@ -25,16 +25,6 @@ constexpr const char* kRuntimeRemedy =
     "set 'runtime' in [process], or --runtime of `annulus dev`, to a directory that this user can "
     "write to";
 
-bool send_all(int descriptor, const std::string& text) {
-  std::size_t sent = 0;
-  while (sent < text.size()) {
-    const ssize_t n = send(descriptor, text.data() + sent, text.size() - sent, MSG_NOSIGNAL);
-    if (n <= 0) return false;
-    sent += static_cast<std::size_t>(n);
-  }
-  return true;
-}
-
 Result<sockaddr_un> unix_address(const std::string& path) {
   sockaddr_un address{};
   address.sun_family = AF_UNIX;
@@ -45,6 +35,22 @@ Result<sockaddr_un> unix_address(const std::string& path) {
   }
   std::memcpy(address.sun_path, path.c_str(), path.size() + 1);
   return address;
+}
+
+/// The metrics port has no password, so this function is given only the registry, and only to read.
+/// It cannot reach the handlers of the telemetry sockets, which change the membership, pause a
+/// worker or send packets.
+void answer_metrics_request(int listener, const Registry& registry, const std::string& process) {
+  std::optional<HttpRequest> request = accept_request(listener);
+  if (!request) return;
+  if (request->path == "/metrics") {
+    request->reply.send(prometheus_text(registry), kPrometheusContentType);
+  } else if (request->path == "/json") {
+    request->reply.send(snapshot_json(registry, process));
+  } else {
+    request->reply.send("This port is read-only. It serves /metrics (Prometheus) and /json.\n",
+                        "text/plain", "404 Not Found");
+  }
 }
 
 Json histogram_json(const Registry::NamedHistogram& named) {
@@ -95,6 +101,18 @@ std::string snapshot_json(const Registry& registry, const std::string& process,
   return json.dump();
 }
 
+std::uint64_t counter_sum(const Registry& registry, std::string_view node, std::string_view stage,
+                          std::string_view name) {
+  std::uint64_t sum = 0;
+  for (const Registry::Group& group : registry.groups()) {
+    if (group.node != node || group.stage != stage) continue;
+    for (std::size_t i = 0; i < group.names.size(); ++i) {
+      if (name == group.names[i]) sum += group.values[i].get();
+    }
+  }
+  return sum;
+}
+
 std::string default_runtime_directory() {
   if (const char* service = std::getenv("RUNTIME_DIRECTORY")) return service;
   // Tools reach a DPDK cluster only through the sockets of the service that has the port.
@@ -141,11 +159,8 @@ TelemetryServer::~TelemetryServer() {
 bool telemetry_served(const std::string& path) {
   const Result<sockaddr_un> address = unix_address(path);
   if (!address) return false;
-  const auto* generic = reinterpret_cast<const sockaddr*>(&address.value());
-  const int probe = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-  const bool served = connect(probe, generic, sizeof(sockaddr_un)) == 0 || errno == EAGAIN;
-  close(probe);
-  return served;
+  const dataplane::Descriptor probe(socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
+  return connect_to(probe, *address) || errno == EAGAIN;
 }
 
 Status TelemetryServer::add_socket(const std::string& node, Answers answers) {
@@ -159,7 +174,6 @@ Status TelemetryServer::add_socket(const std::string& node, Answers answers) {
   }
   const Result<sockaddr_un> address = unix_address(path);
   if (!address) return address.error();
-  const auto* generic = reinterpret_cast<const sockaddr*>(&address.value());
   if (telemetry_served(path)) {
     return Error{path +
                  ": a process of this name is already running; stop it first, or give "
@@ -167,7 +181,7 @@ Status TelemetryServer::add_socket(const std::string& node, Answers answers) {
   }
   unlink(path.c_str());
   dataplane::Descriptor listener(socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
-  if (bind(listener.get(), generic, sizeof(sockaddr_un)) != 0 || chmod(path.c_str(), 0600) != 0 ||
+  if (!bind_to(listener, *address) || chmod(path.c_str(), 0600) != 0 ||
       listen(listener.get(), 16) != 0) {
     return Error{path + ": cannot listen (" + std::strerror(errno) + "); " + kRuntimeRemedy};
   }
@@ -183,15 +197,12 @@ void TelemetryServer::remove_socket(const std::string& node) {
 }
 
 bool TelemetryServer::serve(int stop_descriptor, int timeout_ms) {
-  timespec begun{};
-  clock_gettime(CLOCK_MONOTONIC, &begun);
+  const auto begun = std::chrono::steady_clock::now();
   while (true) {
     int left = timeout_ms;
     if (timeout_ms >= 0) {
-      timespec now{};
-      clock_gettime(CLOCK_MONOTONIC, &now);
-      const Nanos gone = (now.tv_sec - begun.tv_sec) * kSecond + (now.tv_nsec - begun.tv_nsec);
-      left = static_cast<int>(timeout_ms - gone / kMillisecond);
+      left -= static_cast<int>((std::chrono::steady_clock::now() - begun) /
+                               std::chrono::milliseconds(1));
       if (left < 0) return false;
     }
     metrics_ports_.refresh();
@@ -206,7 +217,7 @@ bool TelemetryServer::serve(int stop_descriptor, int timeout_ms) {
       if (((polled++)->revents & POLLIN) != 0) handed_over |= answer_one(node, socket);
     }
     for (; polled != waiting.end(); ++polled) {
-      if ((polled->revents & POLLIN) != 0) metrics_server_.answer_one(polled->fd);
+      if ((polled->revents & POLLIN) != 0) answer_metrics_request(polled->fd, registry_, process_);
     }
     if (handed_over) return false;
   }
@@ -258,13 +269,10 @@ Result<dataplane::Descriptor> request_telemetry(const std::string& socket_path,
   const Result<sockaddr_un> address = unix_address(socket_path);
   if (!address) return address.error();
   dataplane::Descriptor server(socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0));
-  const timeval limit{patience.count() / 1'000, patience.count() % 1'000 * 1'000};
-  setsockopt(server.get(), SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit);
-  setsockopt(server.get(), SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof limit);
+  set_timeouts(server.get(), patience);
   errno = 0;
-  const bool asked = connect(server.get(), reinterpret_cast<const sockaddr*>(&address.value()),
-                             sizeof(sockaddr_un)) == 0 &&
-                     send_all(server.get(), "GET " + what + " HTTP/1.0\r\n\r\n");
+  const bool asked =
+      connect_to(server, *address) && send_all(server.get(), "GET " + what + " HTTP/1.0\r\n\r\n");
   if (!asked) return no_answer(socket_path, patience, errno == EAGAIN);
   return server;
 }
@@ -273,12 +281,8 @@ Result<std::string> fetch_telemetry(const std::string& socket_path, const std::s
                                     std::chrono::milliseconds patience) {
   const auto server = request_telemetry(socket_path, what, patience);
   if (!server) return server.error();
-  std::string reply;
   errno = 0;
-  char part[16'384];
-  for (ssize_t n = 0; (n = recv(server->get(), part, sizeof part, 0)) > 0;) {
-    reply.append(part, static_cast<std::size_t>(n));
-  }
+  const std::string reply = receive_all(server->get());
   const bool late = errno == EAGAIN;
   const std::size_t body = reply.find("\r\n\r\n");
   if (late || reply.rfind("HTTP/1.0 200", 0) != 0 || body == std::string::npos) {

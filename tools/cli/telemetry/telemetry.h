@@ -17,7 +17,6 @@
 #include "dataplane/udp/udp_socket.h"
 #include "tools/cli/telemetry/http_exchange.h"
 #include "tools/cli/telemetry/metrics_ports.h"
-#include "tools/cli/telemetry/metrics_server.h"
 
 namespace annulus::tools {
 
@@ -29,6 +28,9 @@ namespace annulus::tools {
 /// What belongs to the nodes in `hidden` is left out.
 std::string snapshot_json(const dataplane::Registry& registry, const std::string& process,
                           const std::set<std::string>& hidden = {});
+/// The value of a counter of one stage of a node. It is 0 if there is no such counter.
+std::uint64_t counter_sum(const dataplane::Registry& registry, std::string_view node,
+                          std::string_view stage, std::string_view name);
 
 /// The node that an entry of the registry belongs to. A proxy's client may count by partition,
 /// under "proxy1.0".
@@ -51,8 +53,7 @@ std::string default_runtime_directory();
 
 /// Answers `GET /json`, `GET /metrics` and each node's own paths on that node's unix socket, which
 /// only the process's user can open. `/json` leaves the other nodes out; `/metrics` has all of
-/// them. Connections to the metrics port go to a MetricsServer, which knows none of the nodes'
-/// paths.
+/// them. The metrics port answers only `/json` and `/metrics`.
 class TelemetryServer {
  public:
   /// Answers `GET PATH?QUERY` by what it returns for QUERY, on the thread that serves.
@@ -101,10 +102,7 @@ class TelemetryServer {
   };
 
   TelemetryServer(const dataplane::Registry& registry, std::string process, std::string directory)
-      : registry_(registry),
-        process_(std::move(process)),
-        directory_(std::move(directory)),
-        metrics_server_(registry_, process_) {}
+      : registry_(registry), process_(std::move(process)), directory_(std::move(directory)) {}
   /// Returns whether the request was handed over to be answered later.
   bool answer_one(const std::string& node, const Socket& socket);
 
@@ -112,7 +110,6 @@ class TelemetryServer {
   const std::string process_;
   const std::string directory_;
   MetricsPorts metrics_ports_;
-  const MetricsServer metrics_server_;
   std::map<std::string, Socket> sockets_;  // by node
   std::set<std::string> nodes_;            // that have or had a socket
   std::map<std::string, LaterAnswer> later_answers_;

@@ -15,7 +15,7 @@
 #include "dataplane/counters.h"
 #include "tools/cli/cluster/store_text.h"
 #include "tools/cli/command_line.h"
-#include "tools/cli/config/config_command.h"
+#include "tools/cli/commands.h"
 #include "tools/cli/node/node_faults.h"
 #include "tools/cli/telemetry/telemetry.h"
 

@@ -4,13 +4,7 @@
 #include <string>
 #include <vector>
 
-namespace CLI {
-class App;
-}
-
 namespace annulus::tools {
-
-void add_top_command(CLI::App& app, int& status);
 
 /// The screen, line by line: what happened between two rounds of snapshots (as telemetry.h's JSON,
 /// one a process). A process that is in `current` only counts from its start.

@@ -1,0 +1,53 @@
+// The subcommands of the program, each of which has its own folder, and how they report failure.
+// Each add_ function adds its subcommand; `status` becomes the exit status when that has run.
+#pragma once
+
+#include <cstdio>
+#include <string>
+
+#include "dataplane/result.h"
+
+namespace CLI {
+class App;
+}
+
+namespace annulus::doctor {
+void add_doctor_command(CLI::App& app, int& status);
+}
+
+namespace annulus::tools {
+
+void add_backup_command(CLI::App& app, int& status, const std::string& release);
+void add_cluster_command(CLI::App& app, int& status);
+void add_config_command(CLI::App& app, int& status);
+void add_demo_command(CLI::App& app, int& status);
+void add_dev_command(CLI::App& app, int& status);
+void add_hub_command(CLI::App& app, int& status);
+void add_inspect_command(CLI::App& app, int& status);
+void add_keygen_command(CLI::App& app, int& status);
+/// Adds `import` and `export`.
+void add_migrate_commands(CLI::App& app, int& status);
+/// Adds `node` and `proxy`.
+void add_node_commands(CLI::App& app, int& status);
+void add_restore_command(CLI::App& app, int& status);
+/// Adds `bench workload`, unless no service has sample commands.
+void add_sample_command(CLI::App& app, int& status);
+void add_top_command(CLI::App& app, int& status);
+
+// These are subcommands of `cluster`.
+void add_move_command(CLI::App& cluster, int& status);
+void add_recover_command(CLI::App& cluster, int& status);
+void add_upgrade_command(CLI::App& cluster, int& status);
+void add_wait_command(CLI::App& cluster, int& status);
+
+inline void print_error(const std::string& message) {
+  std::fprintf(stderr, "error: %s\n", message.c_str());
+}
+
+/// Prints the error, if there is one, and returns the exit status for the outcome.
+inline int exit_status(const Status& outcome) {
+  if (!outcome) print_error(outcome.error().message);
+  return outcome ? 0 : 1;
+}
+
+}  // namespace annulus::tools
