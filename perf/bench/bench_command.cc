@@ -1,5 +1,4 @@
-#include "perf/bench/bench_command.h"
-
+// `annulus bench`: runs one experiment or all of them, prints a table, and writes JSON on request.
 #include <CLI/CLI.hpp>
 #include <cstdio>
 #include <memory>
@@ -54,12 +53,10 @@ void add_all(CLI::App& bench, int& status) {
   const auto options = std::make_shared<Options>();
   CLI::App* app =
       bench.add_subcommand("all", "Run every experiment with its defaults, one after another");
-  app->add_option("--json", options->json, "Append each result to this file as a JSON object")
-      ->capture_default_str();
+  app->add_option("--json", options->json, "Append each result to this file as a JSON object");
   app->add_option("--minutes", options->minutes,
                   "Minutes for the `memory` experiment, which runs last")
-      ->check(CLI::Range(2, 10'000))
-      ->capture_default_str();
+      ->check(CLI::Range(2, 10'000));
   app->callback([options, &status] {
     std::vector<Experiment> experiments = every_experiment();
     experiments.push_back(memory_experiment(std::make_shared<std::uint32_t>(options->minutes)));
@@ -78,10 +75,16 @@ void add_list(CLI::App& bench, const std::vector<Experiment>& experiments) {
 
 }  // namespace
 
+void add_rounds_option(CLI::App& app, std::uint32_t& rounds, const char* help) {
+  app.add_option("--rounds", rounds, help)->check(CLI::Range(1, 1'000));
+}
+
 void add_bench_command(CLI::App& app, int& status) {
   CLI::App* bench = app.add_subcommand(
       "bench", "Run a benchmark and print its results as a table, and optionally as JSON");
   bench->require_subcommand(1);
+  // The help shows every default, unless an option hides it with default_str("").
+  bench->option_defaults()->always_capture_default();
 #ifndef NDEBUG
   bench->parse_complete_callback([&status] {
     std::fprintf(

@@ -24,6 +24,11 @@ struct Experiment {
   std::function<Status(Report&)> run;
 };
 
+/// Adds the subcommand; `status` becomes the process's exit status when it has run.
+void add_bench_command(CLI::App& app, int& status);
+void add_rounds_option(CLI::App& app, std::uint32_t& rounds,
+                       const char* help = "Number of rounds; each runs every variant");
+
 Experiment ordering_experiment();
 Experiment workload_experiment();
 Experiment execution_experiment();

@@ -2,7 +2,7 @@
 // subcommands `node`, `dev` and `hub`, because both start their clusters by executing it again.
 #include "annulus/main.h"
 
-#include "perf/bench/bench_command.h"
+#include "perf/bench/experiment.h"
 #include "tests/chaos/chaos_command.h"
 
 int main(int argc, char** argv) {

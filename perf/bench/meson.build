@@ -60,7 +60,6 @@ foreach name, sources : {
     'experiments/execution_scheduling.cc',
     'experiments/partitions.cc',
     'experiments/speculation.cc',
-    'experiments/speculation_run.cc',
   ),
 }
   bench_parts += static_library(name, sources, version, dependencies: [absl, cli11, json],

@@ -119,6 +119,11 @@ Spread spread_of(std::vector<double> values) {
   return {values.front(), values[values.size() / 2], values.back()};
 }
 
+Spread spread_of_ratios(std::vector<double> values, const std::vector<double>& base) {
+  for (std::size_t i = 0; i < values.size(); ++i) values[i] /= base[i];
+  return spread_of(std::move(values));
+}
+
 void note(Result& result, const std::string& name, const Spread& values) {
   result.extra[name] = values.median;
   result.extra[name + "_least"] = values.least;

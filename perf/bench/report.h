@@ -2,6 +2,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <nlohmann/json_fwd.hpp>
 #include <string>
@@ -50,6 +51,15 @@ struct Spread {
 };
 /// Of at least one value.
 Spread spread_of(std::vector<double> values);
+/// The spread of what `figure`, a function or a member, takes from each round.
+template <typename Round, typename Figure>
+Spread spread_of(const std::vector<Round>& rounds, Figure figure) {
+  std::vector<double> values;
+  for (const Round& round : rounds) values.push_back(std::invoke(figure, round));
+  return spread_of(std::move(values));
+}
+/// The spread of `values[i] / base[i]`.
+Spread spread_of_ratios(std::vector<double> values, const std::vector<double>& base);
 /// Adds it to `extra`: the median as `name`, the others with endings.
 void note(Result& result, const std::string& name, const Spread& values);
 

@@ -47,18 +47,13 @@ void durable_writes(benchmark::State& state, SyncMethod sync) {
   std::free(memory);
 }
 
-BENCHMARK_CAPTURE(durable_writes, write_through, SyncMethod::kWriteThrough)
-    ->ArgNames({"bytes", "depth"})
-    ->ArgsProduct({{4'096, 65'536, 262'144}, {1, 2, 4, 8}})
-    ->UseRealTime();
-BENCHMARK_CAPTURE(durable_writes, linked_fdatasync, SyncMethod::kLinkedSync)
-    ->ArgNames({"bytes", "depth"})
-    ->ArgsProduct({{4'096, 65'536, 262'144}, {1, 2, 4, 8}})
-    ->UseRealTime();
-BENCHMARK_CAPTURE(durable_writes, shared_fdatasync, SyncMethod::kSharedSync)
-    ->ArgNames({"bytes", "depth"})
-    ->ArgsProduct({{4'096, 65'536, 262'144}, {1, 2, 4, 8}})
-    ->UseRealTime();
+void sizes(benchmark::internal::Benchmark* each) {
+  each->ArgNames({"bytes", "depth"})->ArgsProduct({{4'096, 65'536, 262'144}, {1, 2, 4, 8}});
+  each->UseRealTime();
+}
+BENCHMARK_CAPTURE(durable_writes, write_through, SyncMethod::kWriteThrough)->Apply(sizes);
+BENCHMARK_CAPTURE(durable_writes, linked_fdatasync, SyncMethod::kLinkedSync)->Apply(sizes);
+BENCHMARK_CAPTURE(durable_writes, shared_fdatasync, SyncMethod::kSharedSync)->Apply(sizes);
 
 }  // namespace
 }  // namespace annulus::recovery

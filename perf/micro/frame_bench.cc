@@ -3,14 +3,12 @@
 // may take. The payload's hash comes on top: 1 KiB about 50 ns a receiver.
 #include <benchmark/benchmark.h>
 
-#include <cstring>
 #include <memory>
 #include <vector>
 
 #include "consensus/acceptor/route.h"
 #include "consensus/wire/messages.h"
 #include "consensus/wire/port.h"
-#include "dataplane/frame.h"
 #include "dataplane/hash.h"
 #include "dataplane/local/local_transport.h"
 

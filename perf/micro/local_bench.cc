@@ -5,7 +5,6 @@
 #include <array>
 #include <atomic>
 #include <cstring>
-#include <string>
 #include <thread>
 #include <vector>
 

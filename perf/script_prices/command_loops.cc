@@ -1,5 +1,4 @@
-#include "perf/script_prices/command_loops.h"
-
+// Loops over every command of the table that a script may call.
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -8,6 +7,7 @@
 #include <map>
 #include <sstream>
 
+#include "perf/script_prices/price_check.h"
 #include "statemachine/services/kv/redis/command_table.h"
 
 namespace annulus::bench {

@@ -1,8 +1,8 @@
-#include "perf/script_prices/library_loops.h"
-
+// Loops over the operators of Lua, and over every function that the sandbox has.
 #include <cstdio>
 #include <map>
 #include <sstream>
+#include "perf/script_prices/price_check.h"
 
 namespace annulus::bench {
 namespace {

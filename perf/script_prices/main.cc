@@ -10,8 +10,7 @@
 #include <cstdio>
 #include <cstdlib>
 
-#include "perf/script_prices/command_loops.h"
-#include "perf/script_prices/library_loops.h"
+#include "perf/script_prices/price_check.h"
 
 namespace annulus::bench {
 namespace {

@@ -67,4 +67,11 @@ class PriceCheck {
   std::vector<Result> results_;
 };
 
+/// Loops over the operators of Lua, and over every function that the sandbox has. Returns false,
+/// and says so, if one of the statements raises an error.
+bool check_library_loops(PriceCheck& check, const Scale& scale);
+/// Loops over every command that a script may call. Returns false, and says so, if there is a
+/// command that has accepted none of its arguments.
+bool check_command_loops(PriceCheck& check, const Scale& scale);
+
 }  // namespace annulus::bench

@@ -26,7 +26,8 @@ class LocalRing {
 
   /// Makes the acceptors; the first is to coordinate.
   explicit LocalRing(const dataplane::LocalOptions& options = {},
-                     consensus::Dissemination dissemination = consensus::Dissemination::kMulticast)
+                     consensus::Dissemination dissemination = consensus::Dissemination::kMulticast,
+                     consensus::AcceptorNodeOptions acceptor = {})
       : configuration(make_configuration(dissemination)),
         fabric(endpoints(), options),
         fragment(consensus::fragment_bytes(fabric.transport(0).frame_bytes_max())) {
@@ -34,7 +35,8 @@ class LocalRing {
       CHECK(fabric.transport(i).join(configuration.group).ok());
     }
     for (std::uint32_t i = 0; i < kAcceptors; ++i) {
-      acceptors.push_back(make_acceptor(i, {.coordinate = i == 0}));
+      acceptor.coordinate = i == 0;
+      acceptors.push_back(make_acceptor(i, acceptor));
     }
   }
   LocalRing(const LocalRing&) = delete;
@@ -51,10 +53,10 @@ class LocalRing {
     return std::make_unique<consensus::AcceptorNode>(options, configuration, fabric.transport(i),
                                                      log);
   }
-  void add_learners() {
+  void add_learners(std::uint32_t reply_frames = 64) {
     for (std::uint32_t i = 0; i < kLearners; ++i) {
       deliveries.push_back(std::make_unique<dataplane::SpscRing<consensus::Delivery>>(1'024));
-      replies.push_back(std::make_unique<consensus::ReplyRings>(64));
+      replies.push_back(std::make_unique<consensus::ReplyRings>(reply_frames));
       proposals.push_back(std::make_unique<dataplane::SpscRing<consensus::Proposal>>(2));
       consensus::LearnerNodeOptions options;
       options.identity = identity(kAcceptors + i);

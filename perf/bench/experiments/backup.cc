@@ -33,6 +33,9 @@ struct BackupRound {
   double during_per_second = 0;
   double backup_seconds = 0;
   double backup_megabytes = 0;
+
+  double cost_percent() const { return 100 * (1 - during_per_second / alone_per_second); }
+  double megabytes_per_second() const { return backup_megabytes / backup_seconds; }
 };
 
 /// The commands that complete in some stretches of time.
@@ -63,7 +66,6 @@ Status measure_backup(const BackupOptions& options, BackupRound& round) {
   const auto made = Rig::create(options.workload);
   if (!made) return made.error();
   Rig& rig = *made.value();
-  if (const auto loaded = rig.load(); !loaded) return loaded.error();
   if (Status running = rig.run(0, nullptr); !running) return running;
   const auto wait = [&options] {
     std::this_thread::sleep_for(std::chrono::duration<double>(options.workload.seconds));
@@ -86,19 +88,14 @@ Status measure_backup(const BackupOptions& options, BackupRound& round) {
   for (const auto& file : std::filesystem::directory_iterator(directory)) {
     round.backup_megabytes += static_cast<double>(file.file_size()) / 1e6;
   }
-  Result verdict;
-  if (Status finished = rig.finish(verdict); !finished) return finished;
-  if (verdict.state_hashes_equal) return {};
-  return Error{"the replicas differ: the figures are void, and this is a bug"};
+  return rig.finish();
 }
 
 Status run_backup(BackupOptions options, Report& report) {
   WorkloadOptions& workload = options.workload;
   workload.durability =
       options.durability == "disk" ? tools::Durability::kDisk : tools::Durability::kMemory;
-  std::vector<double> rates;
-  std::vector<double> costs;
-  std::vector<double> speeds;
+  std::vector<BackupRound> rounds;
   for (std::uint32_t number = 1; number <= options.rounds; ++number) {
     BackupRound round;
     // A process can start DPDK only once.
@@ -107,51 +104,41 @@ Status run_backup(BackupOptions options, Report& report) {
     std::printf("round %u: %.0f commands/s alone, %.0f during a backup of %.0f MB in %.1f s\n",
                 number, round.alone_per_second, round.during_per_second, round.backup_megabytes,
                 round.backup_seconds);
-    rates.push_back(round.during_per_second);
-    costs.push_back(100 * (1 - round.during_per_second / round.alone_per_second));
-    speeds.push_back(round.backup_megabytes / round.backup_seconds);
+    rounds.push_back(round);
   }
   Result result{.experiment = "backup",
                 .label = "during a backup",
                 .config = describe(workload, workload.load.mix),
-                .per_second = spread_of(rates).median,
+                .per_second = spread_of(rounds, &BackupRound::during_per_second).median,
                 .has_latency = false,
                 .hashes_compared = true,
                 .state_hashes_equal = true};
   result.config["max_rate"] = std::to_string(options.megabytes_per_second);
-  note(result, "cost_percent", spread_of(costs));
-  note(result, "backup_megabytes_per_second", spread_of(speeds));
+  note(result, "cost_percent", spread_of(rounds, &BackupRound::cost_percent));
+  note(result, "backup_megabytes_per_second",
+       spread_of(rounds, &BackupRound::megabytes_per_second));
   result.targets.push_back({"a backup costs clients at most 10 % of their throughput",
                             "the workers make one more cut; the network stage sends the bytes",
-                            spread_of(costs).median <= 10});
+                            spread_of(rounds, &BackupRound::cost_percent).median <= 10});
   return report.add(result);
 }
 
 void add_backup_options(CLI::App& app, BackupOptions& options) {
   WorkloadOptions& workload = options.workload;
-  app.add_option("--rounds", options.rounds, "Number of clusters to measure")
-      ->check(CLI::Range(1, 1'000))
-      ->capture_default_str();
+  add_rounds_option(app, options.rounds, "Number of clusters to measure");
   app.add_option("--transport", workload.transport, "memif (DPDK) or udp")
-      ->check(CLI::IsMember({"memif", "udp"}))
-      ->capture_default_str();
+      ->check(CLI::IsMember({"memif", "udp"}));
   app.add_option("--durability", options.durability, "disk or memory")
-      ->check(CLI::IsMember({"disk", "memory"}))
-      ->capture_default_str();
+      ->check(CLI::IsMember({"disk", "memory"}));
   app.add_option("--keys", workload.load.keys, "Number of keys")
-      ->check(CLI::Range(2, 1'000'000'000))
-      ->capture_default_str();
+      ->check(CLI::Range(2, 1'000'000'000));
   app.add_option("--max-rate", options.megabytes_per_second,
-                 "The backup's limit in MB per second; 0 is no limit")
-      ->capture_default_str();
-  app.add_option("--dir", workload.directory, "Where the logs and the backup are while it runs")
-      ->capture_default_str();
+                 "The backup's limit in MB per second; 0 is no limit");
+  app.add_option("--dir", workload.directory, "Where the logs and the backup are while it runs");
   app.add_option("--log-mb", workload.log_mb, "Size of each acceptor's log in MiB")
-      ->check(CLI::Range(16, 1'000'000))
-      ->capture_default_str();
+      ->check(CLI::Range(16, 1'000'000));
   app.add_option("--seconds", workload.seconds, "Seconds to measure before and after the backup")
-      ->check(CLI::Range(0.01, 3'600.0))
-      ->capture_default_str();
+      ->check(CLI::Range(0.01, 3'600.0));
 }
 
 }  // namespace

@@ -9,6 +9,7 @@
 
 #include "perf/bench/experiment.h"
 #include "perf/bench/experiments/workload.h"
+#include "tools/cli/process/stopwatch.h"
 
 namespace annulus::bench {
 namespace {
@@ -19,10 +20,9 @@ Status run_replicated(const WorkloadOptions& options, Report& report) {
   auto made = Rig::create(options);
   if (!made) return made.error();
   Rig& rig = *made.value();
-  auto inserts = rig.load();
-  if (!inserts) return inserts.error();
-  inserts->label = "replicated inserts";
-  if (Status added = report.add(inserts.value()); !added) return added;
+  Result inserts = rig.inserts();
+  inserts.label = "replicated inserts";
+  if (Status added = report.add(inserts); !added) return added;
   auto ranges = rig.measure({.update = 0, .scan = 100});
   if (!ranges) return ranges.error();
   ranges->label = "replicated ranges of 1,000";
@@ -31,13 +31,8 @@ Status run_replicated(const WorkloadOptions& options, Report& report) {
 }
 
 #ifdef ANNULUS_ABSL
-double seconds_since(Nanos start, dataplane::TscClock& clock) {
-  return static_cast<double>(clock.now() - start) / 1e9;
-}
-
 /// Function calls of one thread: no client, no order, no copy elsewhere.
 Status run_alone(const WorkloadOptions& options, Report& report) {
-  dataplane::TscClock clock;
   const std::uint64_t keys = options.load.keys;
   absl::btree_map<std::uint64_t, std::uint64_t> map;
   Result result;
@@ -45,9 +40,9 @@ Status run_alone(const WorkloadOptions& options, Report& report) {
   result.label = "absl::btree_map inserts";
   result.has_latency = false;
   result.config = {{"keys", std::to_string(keys)}, {"value_bytes", "8"}, {"mode", "one thread"}};
-  Nanos start = clock.now();
+  tools::Stopwatch watch;
   for (std::uint64_t record = 0; record < keys; ++record) map.emplace(btree_key(record), ~record);
-  result.per_second = static_cast<double>(map.size()) / seconds_since(start, clock);
+  result.per_second = static_cast<double>(map.size()) / watch.seconds();
   if (Status added = report.add(result); !added) return added;
 
   // Entries are copied out, as a reply has to.
@@ -55,8 +50,8 @@ Status run_alone(const WorkloadOptions& options, Report& report) {
   Random random(options.load.seed);
   std::uint64_t ranges = 0;
   std::uint64_t entries = 0;
-  start = clock.now();
-  while (seconds_since(start, clock) < options.seconds) {
+  watch = {};
+  while (watch.seconds() < options.seconds) {
     auto at = map.lower_bound(btree_key(random.below(keys)));
     std::uint32_t count = 0;
     for (; count < kRangeEntries && at != map.end(); ++at) reply[count++] = *at;
@@ -66,7 +61,7 @@ Status run_alone(const WorkloadOptions& options, Report& report) {
     entries += count;
     ++ranges;
   }
-  const double seconds = seconds_since(start, clock);
+  const double seconds = watch.seconds();
   result.label = "absl::btree_map ranges of 1,000";
   result.per_second = static_cast<double>(ranges) / seconds;
   result.extra["entries_scanned_per_second"] = static_cast<double>(entries) / seconds;
@@ -95,12 +90,9 @@ Experiment btree_experiment() {
           "50 s",
           [options](CLI::App& app) {
             app.add_option("--keys", options->load.keys, "Number of keys")
-                ->check(CLI::Range(2, 1'000'000'000))
-                ->capture_default_str();
-            app.add_option("--seconds", options->seconds, "Seconds to measure range reads")
-                ->capture_default_str();
-            app.add_option("--warmup", options->warmup, "Seconds of range reads before measuring")
-                ->capture_default_str();
+                ->check(CLI::Range(2, 1'000'000'000));
+            app.add_option("--seconds", options->seconds, "Seconds to measure range reads");
+            app.add_option("--warmup", options->warmup, "Seconds of range reads before measuring");
           },
           [options](Report& report) -> Status {
             if (Status done = run_replicated(*options, report); !done) return done;

@@ -3,15 +3,14 @@
 // memory, and is started again once the acceptors have forgotten what it missed: it fetches
 // the state from the other replica.
 #include <CLI/CLI.hpp>
-#include <algorithm>
 #include <array>
 #include <chrono>
-#include <cstring>
 #include <memory>
 #include <thread>
 
 #include "perf/bench/experiment.h"
 #include "perf/bench/experiments/workload.h"
+#include "tools/cli/telemetry/telemetry.h"
 
 namespace annulus::bench {
 namespace {
@@ -45,7 +44,11 @@ class Catchup {
   Status on_schedule();
   Status stop_victim();
   Status round();
-  std::uint64_t counted(const std::string& node, const char* stage, const char* name) const;
+  void note_return(Nanos begin, std::uint64_t first);
+  Result result_of(const Reading& counted, const std::string& what) const;
+  std::uint64_t counted(const std::string& node, const char* stage, const char* name) const {
+    return tools::counter_sum(rig_.cluster().registry(), node, stage, name);
+  }
   std::uint64_t fetched(const char* node) const {
     return counted(node, "loader", "bytes_from_peers");
   }
@@ -70,17 +73,6 @@ class Catchup {
   std::uint32_t outrun_ = 0;  // pauses after which it had to fetch the state
   Reading back_;              // since the last restart: counters begin anew with it
 };
-
-std::uint64_t Catchup::counted(const std::string& node, const char* stage, const char* name) const {
-  std::uint64_t sum = 0;
-  for (const dataplane::Registry::Group& group : rig_.cluster().registry().groups()) {
-    if (group.node != node || group.stage != stage) continue;
-    for (std::size_t i = 0; i < group.names.size(); ++i) {
-      if (std::strcmp(group.names[i], name) == 0) sum += group.values[i].get();
-    }
-  }
-  return sum;
-}
 
 /// Of a stage of the replica that comes back, since it was started again.
 double Catchup::longest_turn_us(const char* stage) const {
@@ -148,6 +140,15 @@ Status Catchup::stop_victim() {
   }
 }
 
+/// Records the rate since `begin`, when the timeline had `first` samples.
+void Catchup::note_return(Nanos begin, std::uint64_t first) {
+  const Nanos took = clock_.now() - begin;
+  during_.push_back(static_cast<double>(timeline_.count() - first) * 1e9 /
+                    static_cast<double>(took));
+  kept_.push_back(during_.back() / healthy_.back());
+  took_ms_.push_back(static_cast<double>(took) / 1e6);
+}
+
 /// It misses half of what the acceptors retain.
 Status Catchup::pause() {
   const auto decided = [&] { return counted(kStays, "learner", "delivered"); };
@@ -164,11 +165,7 @@ Status Catchup::pause() {
   const std::uint64_t first = timeline_.count();
   Status near = wait_for("the replica to catch up",
                          [&] { return rig_.cluster().replicas_apart() <= kCaughtUp; });
-  const Nanos took = clock_.now() - begin;
-  during_.push_back(static_cast<double>(timeline_.count() - first) * 1e9 /
-                    static_cast<double>(took));
-  kept_.push_back(during_.back() / healthy_.back());
-  took_ms_.push_back(static_cast<double>(took) / 1e6);
+  note_return(begin, first);
   outrun_ += fetched_now() != fetched_before;
   return near;
 }
@@ -185,11 +182,7 @@ Status Catchup::round() {
            counted(kVictim, "order", "recovering") == 0;
   };
   if (Status done = wait_for("the replica to come back", back); !done) return done;
-  const Nanos took = clock_.now() - begin;
-  during_.push_back(static_cast<double>(timeline_.count() - first) * 1e9 /
-                    static_cast<double>(took));
-  kept_.push_back(during_.back() / healthy_.back());
-  took_ms_.push_back(static_cast<double>(took) / 1e6);
+  note_return(begin, first);
   worker_turn_us_.push_back(longest_turn_us("stage.worker"));
   learner_turn_us_.push_back(longest_turn_us("stage.learner"));
   fetched_bytes_.push_back(static_cast<double>(fetched(kVictim)));
@@ -197,9 +190,15 @@ Status Catchup::round() {
   return {};
 }
 
-double median(std::vector<double> values) {
-  std::sort(values.begin(), values.end());
-  return values[values.size() / 2];
+Result Catchup::result_of(const Reading& counted, const std::string& what) const {
+  Result result = rig_.result_of(counted);
+  result.label = what + (rate_ == 0 ? ", closed loop" : ", open loop");
+  result.per_second = spread_of(during_).median;
+  result.extra["healthy_per_second"] = spread_of(healthy_).median;
+  result.extra["during_per_second"] = result.per_second;
+  result.extra["kept"] = spread_of(kept_).median;
+  result.extra["kept_least"] = spread_of(kept_).least;
+  return result;
 }
 
 Status Catchup::pauses(Report& report) {
@@ -207,19 +206,13 @@ Status Catchup::pauses(Report& report) {
   for (std::uint32_t i = 0; i < options_.pauses; ++i) {
     if (Status done = pause(); !done) return done;
   }
-  Result result = rig_.result_of(rig_.reading().since(before));
-  result.label = rate_ == 0 ? "replica paused, closed loop" : "replica paused, open loop";
-  const double kept = median(kept_);
-  result.per_second = median(during_);
-  result.extra["healthy_per_second"] = median(healthy_);
-  result.extra["during_per_second"] = median(during_);
-  result.extra["kept"] = kept;
-  result.extra["kept_least"] = *std::min_element(kept_.begin(), kept_.end());
-  result.extra["caught_up_ms"] = median(took_ms_);
+  Result result = result_of(rig_.reading().since(before), "replica paused");
+  result.extra["caught_up_ms"] = spread_of(took_ms_).median;
   result.extra["pauses"] = options_.pauses;
   result.extra["fetched_state"] = outrun_;
   result.targets.push_back({"at least 90 % of the commands while a paused replica catches up",
-                            "the acceptors send what it missed, once", kept >= 0.9});
+                            "the acceptors send what it missed, once",
+                            result.extra["kept"] >= 0.9});
   for (auto* figures : {&healthy_, &during_, &kept_, &took_ms_}) figures->clear();
   return report.add(result);
 }
@@ -233,21 +226,15 @@ Status Catchup::run(Report& report) {
   }
   if (Status rested = rig_.rest(); !rested) return rested;
   // Latency, cycles and stalls are of the last round.
-  Result result = rig_.result_of(rig_.reading().since(back_));
-  result.label = rate_ == 0 ? "replica comes back, closed loop" : "replica comes back, open loop";
-  const double kept = median(kept_);
-  result.per_second = median(during_);
-  result.extra["healthy_per_second"] = median(healthy_);
-  result.extra["without_per_second"] = median(without_);
-  result.extra["during_per_second"] = median(during_);
-  result.extra["kept"] = kept;
-  result.extra["kept_least"] = *std::min_element(kept_.begin(), kept_.end());
-  result.extra["longest_worker_turn_us"] = median(worker_turn_us_);
-  result.extra["longest_learner_turn_us"] = median(learner_turn_us_);
-  result.extra["came_back_ms"] = median(took_ms_);
-  result.extra["fetched_bytes"] = median(fetched_bytes_);
+  Result result = result_of(rig_.reading().since(back_), "replica comes back");
+  result.extra["without_per_second"] = spread_of(without_).median;
+  result.extra["longest_worker_turn_us"] = spread_of(worker_turn_us_).median;
+  result.extra["longest_learner_turn_us"] = spread_of(learner_turn_us_).median;
+  result.extra["came_back_ms"] = spread_of(took_ms_).median;
+  result.extra["fetched_bytes"] = spread_of(fetched_bytes_).median;
   result.targets.push_back({"at least 90 % of the commands while a replica comes back",
-                            "the other replica copies one segment at a time", kept >= 0.9});
+                            "the other replica copies one segment at a time",
+                            result.extra["kept"] >= 0.9});
   return report.add(result);
 }
 
@@ -260,7 +247,6 @@ Status run_catchup(const CatchupOptions& options, Report& report) {
   for (const char* name : {"classes_missing", "bytes_from_peers"}) {
     if (const auto found = values.most("loader", name); !found) return found.error();
   }
-  if (auto loaded = rig.load(); !loaded) return loaded.error();
   auto peak = rig.measure(options.workload.load.mix);
   if (!peak) return peak.error();
   peak.value().label = "peak, closed loop";
@@ -282,34 +268,27 @@ Experiment catchup_experiment() {
   options->workload.seconds = 2;
   options->workload.warmup = 1;
   options->workload.deadline = 30 * kSecond;  // an outage is to show in what was kept
-  return {
-      "catchup",
-      "Pause a replica under load, then restart it empty so that it fetches the state from the "
-      "other",
-      "50 s",
-      [options](CLI::App& app) {
-        app.add_option("--rounds", options->rounds, "Number of times that the replica is killed")
-            ->check(CLI::Range(1, 1'000))
-            ->capture_default_str();
-        app.add_option("--pauses", options->pauses,
-                       "Number of times that the replica is paused before it is killed")
-            ->check(CLI::Range(1, 1'000))
-            ->capture_default_str();
-        app.add_option("--load", options->load,
-                       "Load as a fraction of the peak; 1 means as fast as possible")
-            ->check(CLI::Range(0.01, 1.0))
-            ->capture_default_str();
-        app.add_option("--keys", options->workload.load.keys, "Number of keys")
-            ->check(CLI::Range(2, 100'000'000))
-            ->capture_default_str();
-        app.add_option("--value-bytes", options->workload.load.value_bytes,
-                       "Size of each value in bytes")
-            ->check(CLI::Range(1, 16'000))
-            ->capture_default_str();
-        app.add_option("--warmup", options->workload.warmup, "Seconds of warm-up before measuring")
-            ->capture_default_str();
-      },
-      [options](Report& report) { return run_catchup(*options, report); }};
+  return {"catchup",
+          "Pause a replica under load, then restart it empty so that it fetches the state from the "
+          "other",
+          "50 s",
+          [options](CLI::App& app) {
+            add_rounds_option(app, options->rounds, "Number of times that the replica is killed");
+            app.add_option("--pauses", options->pauses,
+                           "Number of times that the replica is paused before it is killed")
+                ->check(CLI::Range(1, 1'000));
+            app.add_option("--load", options->load,
+                           "Load as a fraction of the peak; 1 means as fast as possible")
+                ->check(CLI::Range(0.01, 1.0));
+            app.add_option("--keys", options->workload.load.keys, "Number of keys")
+                ->check(CLI::Range(2, 100'000'000));
+            app.add_option("--value-bytes", options->workload.load.value_bytes,
+                           "Size of each value in bytes")
+                ->check(CLI::Range(1, 16'000));
+            app.add_option("--warmup", options->workload.warmup,
+                           "Seconds of warm-up before measuring");
+          },
+          [options](Report& report) { return run_catchup(*options, report); }};
 }
 
 }  // namespace annulus::bench

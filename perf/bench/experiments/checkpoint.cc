@@ -45,7 +45,6 @@ annulus::Result<Result> measure_once(const WorkloadOptions& options) {
   auto made = Rig::create(options);
   if (!made) return made.error();
   Rig& rig = *made.value();
-  if (auto loaded = rig.load(); !loaded) return loaded.error();
   auto result = rig.measure(options.load.mix);
   const CounterValues values(rig.cluster().registry());
   if (!options.checkpoints && values.sum("coordinator", "log_paced") != 0) {
@@ -66,17 +65,11 @@ annulus::Result<Result> measure_once(const WorkloadOptions& options) {
 
 /// The round with the median rate, with the spread of all rounds.
 Result median_round(std::vector<Result> rounds) {
-  std::vector<double> rates;
-  std::vector<double> p99s;
-  for (const Result& each : rounds) {
-    rates.push_back(each.per_second);
-    p99s.push_back(each.latency.p99_us);
-  }
   std::ranges::sort(rounds, {}, &Result::per_second);
   Result result = rounds[rounds.size() / 2];
   result.config["rounds"] = std::to_string(rounds.size());
-  note(result, "per_second", spread_of(rates));
-  note(result, "p99_us", spread_of(p99s));
+  note(result, "per_second", spread_of(rounds, &Result::per_second));
+  note(result, "p99_us", spread_of(rounds, [](const Result& r) { return r.latency.p99_us; }));
   return result;
 }
 
@@ -153,7 +146,6 @@ Status run_steady(const CheckpointOptions& options, std::uint32_t state_mb, Repo
   const auto written = [&] {
     return CounterValues(rig.cluster().registry()).each("checkpoint_file", "bytes_written");
   };
-  if (auto loaded = rig.load(); !loaded) return loaded.error();
   const auto written_before = written();
   if (!written_before) return written_before.error();
   const Reading before = rig.reading();
@@ -208,42 +200,32 @@ void add_checkpoint_options(CLI::App& app, CheckpointOptions& options) {
   app.add_option("--part", options.part,
                  "cost (or intervals) compares with checkpoints switched off, sizes counts written "
                  "bytes and back-pressure, all runs both, and large is sizes with --large-mb")
-      ->check(CLI::IsMember({"all", "cost", "intervals", "sizes", "large"}))
-      ->capture_default_str();
+      ->check(CLI::IsMember({"all", "cost", "intervals", "sizes", "large"}));
   app.add_option("--sizes-mb", options.sizes_mb, "State sizes in MiB for the part sizes")
       ->delimiter(',')
-      ->check(CLI::Range(1, 80'000))
-      ->capture_default_str();
+      ->check(CLI::Range(1, 80'000));
   app.add_option("--large-mb", options.large_mb, "State size in MiB for the part large")
-      ->check(CLI::Range(1, 80'000))
-      ->capture_default_str();
+      ->check(CLI::Range(1, 80'000));
   app.add_option("--sizes-log-mb", options.sizes_log_mb,
                  "Size of each log in MiB in the parts sizes and large")
-      ->check(CLI::Range(64, 1 << 20))
-      ->capture_default_str();
+      ->check(CLI::Range(64, 1 << 20));
   app.add_option("--turnover", options.turnover,
                  "How many times the size of the state is written in the parts sizes and large")
-      ->check(CLI::Range(1.0, 1'000.0))
-      ->capture_default_str();
+      ->check(CLI::Range(1.0, 1'000.0));
   app.add_option("--plot", options.plot, "Plot the throughput of each round to this PNG file");
-  app.add_option("--rounds", options.rounds,
-                 "Number of rounds; each runs with and without checkpoints")
-      ->check(CLI::Range(1, 1'000))
-      ->capture_default_str();
+  add_rounds_option(app, options.rounds,
+                    "Number of rounds; each runs with and without checkpoints");
   app.add_option("--log-mb", options.log_mb,
                  "Sizes of each acceptor's log in MiB in the part cost; each must hold a whole run")
       ->delimiter(',')
-      ->check(CLI::Range(64, 1 << 20))
-      ->capture_default_str();
-  app.add_option("--dir", options.load.directory, "Directory for logs and checkpoints")
-      ->capture_default_str();
+      ->check(CLI::Range(64, 1 << 20));
+  app.add_option("--dir", options.load.directory, "Directory for logs and checkpoints");
   app.add_option("--keys", options.load.load.keys,
-                 "Number of keys, with 1 KiB values, in the part cost")
-      ->capture_default_str();
+                 "Number of keys, with 1 KiB values, in the part cost");
   app.add_option("--rate", options.load.load.rate,
-                 "Commands per second (open loop); 0 means as fast as possible");
-  app.add_option("--seconds", options.load.seconds, "Seconds to measure in the part cost")
-      ->capture_default_str();
+                 "Commands per second (open loop); 0 means as fast as possible")
+      ->default_str("");
+  app.add_option("--seconds", options.load.seconds, "Seconds to measure in the part cost");
 }
 
 }  // namespace

@@ -23,12 +23,7 @@ struct CompressionOptions {
   std::uint32_t rounds = 5;
 };
 
-struct CompressionRound {
-  Result whole;
-  Result packed;
-  double throughput() const { return packed.per_second / whole.per_second; }
-  double of(const char* figure) const { return packed.extra.at(figure) / whole.extra.at(figure); }
-};
+enum CompressionVariant : std::uint8_t { kAsItIs, kCompressed };
 
 /// Of the codecs alone, in CPU time: what the client and each replica do more than otherwise.
 struct Costs {
@@ -89,18 +84,6 @@ annulus::Result<Costs> costs_of(const WorkloadOptions& options) {
   return costs;
 }
 
-annulus::Result<CompressionRound> run_packed(const WorkloadOptions& options, std::uint32_t number) {
-  CompressionRound round;
-  for (const bool first : {true, false}) {
-    WorkloadOptions one = options;
-    one.compress = first == (number % 2 != 0);
-    auto result = run_workload(one);
-    if (!result) return result.error();
-    (one.compress ? round.packed : round.whole) = std::move(result).value();
-  }
-  return round;
-}
-
 Status run_content(const CompressionOptions& options, ContentKind kind,
                    tools::Durability durability, Report& report) {
   WorkloadOptions load = options.load;
@@ -108,32 +91,26 @@ Status run_content(const CompressionOptions& options, ContentKind kind,
   load.load.content = make_content(kind, load.load.seed);
   const auto costs = costs_of(load);
   if (!costs) return costs.error();
-  std::vector<CompressionRound> rounds;
-  for (std::uint32_t i = 0; i < options.rounds; ++i) {
-    auto round = run_packed(load, i);
-    if (!round) return round.error();
-    rounds.push_back(std::move(round).value());
-  }
-  const auto spread = [&](auto figure) {
-    std::vector<double> values;
-    for (const CompressionRound& round : rounds) values.push_back(figure(round));
-    return spread_of(std::move(values));
+  std::vector<WorkloadOptions> variants(2, load);
+  variants[kCompressed].compress = true;
+  const auto rounds = run_rounds(variants, options.rounds);
+  if (!rounds) return rounds.error();
+  const auto result_of = [&](CompressionVariant variant, const char* ending) {
+    Result result = rounds->back()[variant];
+    result.label = std::string(kContentNames[static_cast<std::size_t>(kind)]) + ", " +
+                   to_string(durability) + ending;
+    result.per_second = median_result(*rounds, variant).per_second;
+    return result;
   };
-  const std::string label =
-      std::string(kContentNames[static_cast<std::size_t>(kind)]) + ", " + to_string(durability);
-  Result whole = rounds.back().whole;
-  whole.label = label + ", as it is";
-  whole.per_second = spread([](const CompressionRound& r) { return r.whole.per_second; }).median;
+  const auto ratio_of = [&](const char* name) {
+    return ratio_to_first(*rounds, kCompressed, [&](const Result& r) { return r.extra.at(name); });
+  };
+  const Result whole = result_of(kAsItIs, ", as it is");
   if (Status added = report.add(whole); !added) return added;
-  Result packed = rounds.back().packed;
-  packed.label = label + ", compressed";
-  packed.per_second = spread([](const CompressionRound& r) { return r.packed.per_second; }).median;
-  note(packed, "ratio_of_throughput",
-       spread([](const CompressionRound& r) { return r.throughput(); }));
-  note(packed, "ratio_of_wire_bytes",
-       spread([](const CompressionRound& r) { return r.of("wire_bytes_per_command"); }));
-  note(packed, "ratio_of_cpu_time",
-       spread([](const CompressionRound& r) { return r.of("process_cpu_ns_per_command"); }));
+  Result packed = result_of(kCompressed, ", compressed");
+  note(packed, "ratio_of_throughput", ratio_to_first(*rounds, kCompressed, &Result::per_second));
+  note(packed, "ratio_of_wire_bytes", ratio_of("wire_bytes_per_command"));
+  note(packed, "ratio_of_cpu_time", ratio_of("process_cpu_ns_per_command"));
   packed.extra["pack_ns_per_command"] = costs->pack_ns;
   packed.extra["unpack_ns_per_command"] = costs->unpack_ns;
   if (kind == ContentKind::kRandom) {
@@ -163,21 +140,14 @@ Experiment compression_experiment() {
       "150 s",
       [options](CLI::App& app) {
         WorkloadOptions& its = options->load;
-        app.add_option("--rounds", options->rounds, "Number of rounds; each runs every variant")
-            ->check(CLI::Range(1, 1'000))
-            ->capture_default_str();
-        app.add_option("--keys", its.load.keys, "Number of keys")->capture_default_str();
+        add_rounds_option(app, options->rounds);
+        app.add_option("--keys", its.load.keys, "Number of keys");
         app.add_option("--value-bytes", its.load.value_bytes, "Size of each value in bytes")
-            ->check(CLI::Range(8, 32'768))
-            ->capture_default_str();
-        app.add_option("--dir", its.directory, "Directory for the acceptors' logs")
-            ->capture_default_str();
-        app.add_option("--log-mb", its.log_mb, "Size of each acceptor's log in MiB")
-            ->capture_default_str();
-        app.add_option("--seconds", its.seconds, "Seconds to measure for each variant")
-            ->capture_default_str();
-        app.add_option("--warmup", its.warmup, "Seconds of warm-up before measuring")
-            ->capture_default_str();
+            ->check(CLI::Range(8, 32'768));
+        app.add_option("--dir", its.directory, "Directory for the acceptors' logs");
+        app.add_option("--log-mb", its.log_mb, "Size of each acceptor's log in MiB");
+        app.add_option("--seconds", its.seconds, "Seconds to measure for each variant");
+        app.add_option("--warmup", its.warmup, "Seconds of warm-up before measuring");
       },
       [options](Report& report) -> Status {
         for (const auto durability : {tools::Durability::kMemory, tools::Durability::kDisk}) {

@@ -3,7 +3,7 @@
 #include <CLI/CLI.hpp>
 #include <algorithm>
 #include <memory>
-#include <string>
+#include <tuple>
 #include <vector>
 
 #include "perf/bench/experiment.h"
@@ -60,68 +60,52 @@ annulus::Result<DurableRound> run_round(const DurableOptions& options) {
   round.disk = disk.value();
   WorkloadOptions load = options.load;
   if (load.log_mb == 0) load.log_mb = log_mb(load, round.disk);
-  const auto fill = [&](const WorkloadOptions& what, Result& memory, Result& durable) -> Status {
-    for (const auto& [durability, into] :
-         {std::pair{tools::Durability::kMemory, &memory}, {tools::Durability::kDisk, &durable}}) {
-      auto result = run_with(what, durability);
-      if (!result) return result.error();
-      *into = std::move(result).value();
-    }
-    return {};
-  };
-  if (Status run = fill(load, round.memory, round.durable); !run) return run.error();
-  Status run = fill(options.idle, round.memory_idle, round.durable_idle);
-  if (!run) return run.error();
+  for (const auto& [workload, memory, durable] :
+       {std::tuple{load, &round.memory, &round.durable},
+        {options.idle, &round.memory_idle, &round.durable_idle}}) {
+    auto in_memory = run_with(workload, tools::Durability::kMemory);
+    if (!in_memory) return in_memory.error();
+    *memory = *in_memory;
+    auto on_disk = run_with(workload, tools::Durability::kDisk);
+    if (!on_disk) return on_disk.error();
+    *durable = *on_disk;
+  }
   return round;
 }
 
-template <typename Figure>
-Spread spread(const std::vector<DurableRound>& rounds, Figure figure) {
-  std::vector<double> values;
-  for (const DurableRound& round : rounds) values.push_back(figure(round));
-  return spread_of(std::move(values));
-}
-
 /// Of the rounds' results that one whose rate is the median.
-Result median_of(const std::vector<DurableRound>& rounds, Result DurableRound::*which) {
-  std::vector<const Result*> results;
-  for (const DurableRound& round : rounds) results.push_back(&(round.*which));
-  std::sort(results.begin(), results.end(),
-            [](const Result* a, const Result* b) { return a->per_second < b->per_second; });
-  return *results[results.size() / 2];
+Result median_of(std::vector<DurableRound> rounds, Result DurableRound::*which) {
+  std::ranges::sort(rounds, {}, [which](const DurableRound& r) { return (r.*which).per_second; });
+  return rounds[rounds.size() / 2].*which;
 }
 
 Status report_disk(const std::vector<DurableRound>& rounds, Report& report) {
+  std::vector<DiskFigures> disks;
+  for (const DurableRound& round : rounds) disks.push_back(round.disk);
   Result result;
   result.experiment = "durable";
   result.label = "the disk by itself";
   result.unit = "B/s";
   result.has_latency = false;
-  const auto rate = spread(rounds, [](const DurableRound& r) { return r.disk.bytes_per_second; });
+  const auto rate = spread_of(disks, &DiskFigures::bytes_per_second);
   result.per_second = rate.median;
   note(result, "bytes_per_second", rate);
-  note(result, "sync_p50_us",
-       spread(rounds, [](const DurableRound& r) { return r.disk.sync_p50_us; }));
-  note(result, "sync_p99_us",
-       spread(rounds, [](const DurableRound& r) { return r.disk.sync_p99_us; }));
-  note(result, "logs_bytes_per_second",
-       spread(rounds, [](const DurableRound& r) { return r.disk.group_bytes_per_second; }));
-  note(result, "majority_p50_us",
-       spread(rounds, [](const DurableRound& r) { return r.disk.majority_p50_us; }));
+  note(result, "sync_p50_us", spread_of(disks, &DiskFigures::sync_p50_us));
+  note(result, "sync_p99_us", spread_of(disks, &DiskFigures::sync_p99_us));
+  note(result, "logs_bytes_per_second", spread_of(disks, &DiskFigures::group_bytes_per_second));
+  note(result, "majority_p50_us", spread_of(disks, &DiskFigures::majority_p50_us));
   return report.add(result);
 }
 
 Status report_load(const std::vector<DurableRound>& rounds, Report& report) {
   if (Status added = report.add(median_of(rounds, &DurableRound::memory)); !added) return added;
   Result result = median_of(rounds, &DurableRound::durable);
-  const Spread ratio = spread(rounds, [](const DurableRound& r) { return r.ratio(); });
-  const Spread share = spread(rounds, [](const DurableRound& r) { return r.disk_share(); });
+  const Spread ratio = spread_of(rounds, &DurableRound::ratio);
+  const Spread share = spread_of(rounds, &DurableRound::disk_share);
   note(result, "ratio_to_memory", ratio);
   note(result, "share_of_disk", share);
-  note(result, "share_of_logs_alone",
-       spread(rounds, [](const DurableRound& r) { return r.logs_share(); }));
-  note(result, "log_bytes_per_second",
-       spread(rounds, [](const DurableRound& r) { return r.log_rate(); }));
+  note(result, "share_of_logs_alone", spread_of(rounds, &DurableRound::logs_share));
+  note(result, "log_bytes_per_second", spread_of(rounds, &DurableRound::log_rate));
   result.targets.push_back(
       {"70 % of memory or, over all logs, 80 % of the disk, whichever is lower",
        "a group of 4 batches is written while the next is gathered: the disk or the cores limit",
@@ -133,11 +117,10 @@ Status report_idle(const std::vector<DurableRound>& rounds, Report& report) {
   if (Status added = report.add(median_of(rounds, &DurableRound::memory_idle)); !added)
     return added;
   Result result = median_of(rounds, &DurableRound::durable_idle);
-  const Spread syncs = spread(rounds, [](const DurableRound& r) { return r.added_syncs(); });
-  note(result, "added_p50_us", spread(rounds, [](const DurableRound& r) { return r.added_us(); }));
+  const Spread syncs = spread_of(rounds, &DurableRound::added_syncs);
+  note(result, "added_p50_us", spread_of(rounds, &DurableRound::added_us));
   note(result, "added_in_syncs", syncs);
-  note(result, "added_in_majorities",
-       spread(rounds, [](const DurableRound& r) { return r.added_majorities(); }));
+  note(result, "added_in_majorities", spread_of(rounds, &DurableRound::added_majorities));
   result.targets.push_back({"median added latency at idle at most 1.5x one sync",
                             "all acceptors write when the proposal arrives, at once: 1.0-1.2",
                             syncs.median <= 1.5});
@@ -185,22 +168,16 @@ Experiment durable_experiment() {
       "idle",
       "90 s",
       [options](CLI::App& app) {
-        app.add_option("--rounds", options->rounds, "Number of rounds; each runs every variant")
-            ->check(CLI::Range(1, 1'000))
-            ->capture_default_str();
+        add_rounds_option(app, options->rounds);
         app.add_option("--dir", options->load.directory,
-                       "Directory for the logs and the disk probe's file")
-            ->capture_default_str();
+                       "Directory for the logs and the disk probe's file");
         app.add_option(
-               "--log-mb", options->load.log_mb,
-               "Size of each acceptor's log in MiB under load; 0 sizes it from the disk's speed")
-            ->capture_default_str();
-        app.add_option("--keys", options->load.load.keys, "Number of keys")->capture_default_str();
+            "--log-mb", options->load.log_mb,
+            "Size of each acceptor's log in MiB under load; 0 sizes it from the disk's speed");
+        app.add_option("--keys", options->load.load.keys, "Number of keys");
         app.add_option("--seconds", options->load.seconds,
-                       "Seconds of load to measure in each round")
-            ->capture_default_str();
-        app.add_option("--warmup", options->load.warmup, "Seconds of warm-up before measuring")
-            ->capture_default_str();
+                       "Seconds of load to measure in each round");
+        app.add_option("--warmup", options->load.warmup, "Seconds of warm-up before measuring");
       },
       [options](Report& report) {
         options->idle.directory = options->load.directory;

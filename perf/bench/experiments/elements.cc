@@ -100,11 +100,9 @@ Experiment elements_experiment() {
           "20 s",
           [options](CLI::App& app) {
             app.add_option("--elements", options->elements, "Number of elements of each type")
-                ->check(CLI::Range(1'000, 20'000'000))
-                ->capture_default_str();
+                ->check(CLI::Range(1'000, 20'000'000));
             app.add_option("--small", options->small_key_elements, "Elements in each small key")
-                ->check(CLI::Range(1, 1'000'000))
-                ->capture_default_str();
+                ->check(CLI::Range(1, 1'000'000));
           },
           [options](Report& report) { return run_elements(*options, report); }};
 }

@@ -105,16 +105,13 @@ Experiment endurance_experiment() {
           "11 min",
           [options](CLI::App& app) {
             app.add_option("--minutes", options->minutes, "Minutes of load")
-                ->check(CLI::Range(0.01, 600.0))
-                ->capture_default_str();
+                ->check(CLI::Range(0.01, 600.0));
             app.add_option("--log-mb", options->cluster.log_mb,
                            "Size of each acceptor's log in MiB")
-                ->check(CLI::Range(64, 1 << 20))
-                ->capture_default_str();
+                ->check(CLI::Range(64, 1 << 20));
             app.add_option("--state-mb", options->cluster.state_mb,
                            "Size of the state in MiB, in 1 KiB values")
-                ->check(CLI::Range(1, 80'000))
-                ->capture_default_str();
+                ->check(CLI::Range(1, 80'000));
             app.add_option("--plot", options->plot, "Plot the throughput to this PNG file");
           },
           [options](Report& report) { return run(*options, report); }};

@@ -10,7 +10,6 @@
 #include "dataplane/core_map.h"
 #include "perf/bench/experiment.h"
 #include "perf/bench/experiments/execution_run.h"
-#include "perf/bench/experiments/execution_scheduling.h"
 #include "perf/bench/plot.h"
 #include "statemachine/batch.h"
 #include "statemachine/execution/parallelizers/parallelizer.h"
@@ -81,7 +80,8 @@ class ExecutionFigures {
     }
     if (mode != 0) {
       note(result, "ratio_to_" + options_.modes[0],
-           spread([&](const ExecutionRound& r) { return r.by_mode[0] / nanos(r); }));
+           spread_of(rounds_.rounds,
+                     [&](const ExecutionRound& r) { return r.by_mode[0] / nanos(r); }));
     }
     return result;
   }
@@ -105,13 +105,6 @@ class ExecutionFigures {
   }
 
  private:
-  template <typename Figure>
-  Spread spread(Figure&& figure) const {
-    std::vector<double> values;
-    for (const ExecutionRound& round : rounds_.rounds) values.push_back(figure(round));
-    return spread_of(std::move(values));
-  }
-
   template <typename Nanoseconds>
   Result result_of(const std::string& label, std::uint32_t workers, const std::string& mode,
                    Nanoseconds&& nanos) const {
@@ -129,10 +122,12 @@ class ExecutionFigures {
                      {"durability", "none"},
                      {"transport", "none"}};
     result.hashes_compared = result.state_hashes_equal = true;  // Otherwise there are no rounds.
-    result.per_second = spread([&](const ExecutionRound& r) { return 1e9 / nanos(r); }).median;
+    result.per_second =
+        spread_of(rounds_.rounds, [&](const ExecutionRound& r) { return 1e9 / nanos(r); }).median;
     if (workers == 1) return result;
-    note(result, "ratio_to_one_worker",
-         spread([&](const ExecutionRound& r) { return r.one_worker / nanos(r); }));
+    note(result, "ratio_to_one_worker", spread_of(rounds_.rounds, [&](const ExecutionRound& r) {
+           return r.one_worker / nanos(r);
+         }));
     return result;
   }
 
@@ -188,12 +183,9 @@ Status run(const Choices& options, Report& report) {
     if (Status done = run_workloads(options, report); !done) return done;
   }
   if (options.part == "workloads") return {};
-  SchedulingOptions scheduling{.rounds = options.run.rounds};
-  if (!options.plot.empty()) {
-    const std::size_t ending = std::min(options.plot.rfind('.'), options.plot.size());
-    scheduling.plot = options.plot.substr(0, ending) + "-scheduling" + options.plot.substr(ending);
-  }
-  return run_scheduling(scheduling, report);
+  std::string plot = options.plot;
+  if (!plot.empty()) plot.insert(std::min(plot.rfind('.'), plot.size()), "-scheduling");
+  return run_scheduling(options.run.rounds, plot, report);
 }
 
 }  // namespace
@@ -206,27 +198,21 @@ Experiment execution_experiment() {
       [options](CLI::App& app) {
         app.add_option("--workers", options->run.workers,
                        "Number of workers to compare with a single worker")
-            ->check(CLI::Range(2, 32))
-            ->capture_default_str();
+            ->check(CLI::Range(2, 32));
         app.add_option("--execution", options->mode,
                        "Measure only this execution mode, instead of all that use several workers")
             ->check(CLI::IsMember(statemachine::execution_mode_names()));
         app.add_option("--keys", options->keys,
                        "Number of keys; workloads with 1 KiB values use a tenth of them")
-            ->check(CLI::Range(10'000, 10'000'000))
-            ->capture_default_str();
+            ->check(CLI::Range(10'000, 10'000'000));
         app.add_option("--batch", options->run.batch, "Maximum number of commands in a batch")
-            ->check(CLI::Range(1u, statemachine::kCommandsPerBatchMax))
-            ->capture_default_str();
+            ->check(CLI::Range(1u, statemachine::kCommandsPerBatchMax));
         app.add_option("--rounds", options->run.rounds, "Number of rounds; each runs every variant")
-            ->check(CLI::Range(1, 10'000))
-            ->capture_default_str();
+            ->check(CLI::Range(1, 10'000));
         app.add_option("--commands", options->run.commands, "Maximum number of commands in a round")
-            ->check(CLI::Range(100, 1'000'000))
-            ->capture_default_str();
+            ->check(CLI::Range(100, 1'000'000));
         app.add_option("--part", options->part, "Which part of the experiment to run")
-            ->check(CLI::IsMember({"all", "workloads", "scheduling"}))
-            ->capture_default_str();
+            ->check(CLI::IsMember({"all", "workloads", "scheduling"}));
         app.add_option(
             "--plot", options->plot,
             "Plot the results to this PNG file, and scheduling to a second file beside it");

@@ -9,6 +9,7 @@
 
 #include "dataplane/result.h"
 #include "perf/bench/load/load.h"
+#include "perf/bench/report.h"
 #include "statemachine/client.h"
 
 namespace annulus::bench {
@@ -57,5 +58,8 @@ struct ExecutionRounds {
 /// Fails if a command fails, or if the replicas come to different states or replies.
 annulus::Result<ExecutionRounds> run_execution(const ExecutionOptions& options,
                                                const ExecutionWorkload& workload);
+
+/// Measures and reports what the engine costs by itself. `plot_path` may be empty.
+Status run_scheduling(std::uint32_t rounds, const std::string& plot_path, Report& report);
 
 }  // namespace annulus::bench

@@ -1,11 +1,14 @@
-#include "perf/bench/experiments/execution_scheduling.h"
-
+// What the engine itself costs in each execution mode, from the sequencer to the replies. The
+// service does nothing, and one core polls all workers in turn. It is a part of `annulus bench
+// execution`.
 #include <algorithm>
 #include <cstring>
 #include <memory>
 #include <numeric>
 #include <vector>
 
+#include <array>
+#include "perf/bench/experiments/execution_run.h"
 #include "perf/bench/harness/lone_replica.h"
 #include "perf/bench/harness/ordered_batches.h"
 #include "perf/bench/load/key_chooser.h"
@@ -26,6 +29,8 @@ constexpr std::uint8_t kService = 1;
 /// The first ones are not timed, because the cache was another replica's before.
 constexpr std::uint32_t kUntimedBatches = 4;
 constexpr std::uint32_t kTimedBatches = 16;
+/// How many of a hundred commands are for the same key.
+constexpr std::array<std::uint32_t, 5> kConflictPercents = {0, 1, 5, 25, 100};
 constexpr std::uint32_t kWorkers[] = {2, 4, 8, 16, 32, 64};
 
 /// It has a key class for each key and no state, and answers every command with kOk.
@@ -135,13 +140,6 @@ void measure_variants(std::uint32_t rounds, SchedulingVariants& variants) {
   }
 }
 
-/// How many times as long as `base` it took in the same round.
-Spread ratio(const std::vector<double>& nanos, const std::vector<double>& base) {
-  std::vector<double> ratios;
-  for (std::size_t i = 0; i < nanos.size(); ++i) ratios.push_back(nanos[i] / base[i]);
-  return spread_of(std::move(ratios));
-}
-
 /// `base` is the default mode with as many workers, or the variant itself.
 Result scheduling_result(const SchedulingVariant& variant, const SchedulingVariant& base) {
   Result result;
@@ -159,18 +157,19 @@ Result scheduling_result(const SchedulingVariant& variant, const SchedulingVaria
   result.extra["cycles"] = nanos * dataplane::TscClock::cycles_per_nano();
   result.extra["busiest_worker_ns"] = spread_of(variant.busiest_worker).median;
   if (&base == &variant) return result;
-  note(result, "ratio_to_ranges", ratio(variant.all_workers[0], base.all_workers[0]));
-  result.targets.push_back({"the busiest worker of ranges has less to do than that of this mode",
-                            "ranges has no serial work for each command",
-                            ratio(variant.busiest_worker, base.busiest_worker).median > 1});
+  note(result, "ratio_to_ranges", spread_of_ratios(variant.all_workers[0], base.all_workers[0]));
+  result.targets.push_back(
+      {"the busiest worker of ranges has less to do than that of this mode",
+       "ranges has no serial work for each command",
+       spread_of_ratios(variant.busiest_worker, base.busiest_worker).median > 1});
   return result;
 }
 
 }  // namespace
 
-Status run_scheduling(const SchedulingOptions& options, Report& report) {
+Status run_scheduling(std::uint32_t rounds, const std::string& plot_path, Report& report) {
   SchedulingVariants variants = make_variants();
-  measure_variants(options.rounds, variants);
+  measure_variants(rounds, variants);
   for (const auto& variant : variants) {
     if (variant->replica.agrees_with(variants.front()->replica)) continue;
     return Error{"a command failed, or " + std::to_string(variant->workers) +
@@ -191,7 +190,7 @@ Status run_scheduling(const SchedulingOptions& options, Report& report) {
                 variant->workers, result.extra.at(figure));
     }
   }
-  return plot(options.plot, panels);
+  return plot(plot_path, panels);
 }
 
 }  // namespace annulus::bench

@@ -5,7 +5,6 @@
 #include <fstream>
 #include <memory>
 #include <string>
-#include <vector>
 
 #include "perf/bench/experiment.h"
 #include "perf/bench/experiments/workload.h"
@@ -18,35 +17,24 @@ namespace {
 /// What every experiment over an embedded cluster lets one change.
 void add_cluster_options(CLI::App& app, WorkloadOptions& options) {
   LoadOptions& load = options.load;
-  app.add_option("--keys", load.keys, "Number of keys")
-      ->check(CLI::Range(2, 1'000'000'000))
-      ->capture_default_str();
-  app.add_option("--batch", options.batch, "Maximum number of commands in a batch")
-      ->capture_default_str();
-  app.add_option("--acceptors", options.acceptors, "Number of acceptors (2f+1)")
-      ->capture_default_str();
-  app.add_option("--replicas", options.replicas, "Number of replicas for each partition")
-      ->capture_default_str();
+  app.add_option("--keys", load.keys, "Number of keys")->check(CLI::Range(2, 1'000'000'000));
+  app.add_option("--batch", options.batch, "Maximum number of commands in a batch");
+  app.add_option("--acceptors", options.acceptors, "Number of acceptors (2f+1)");
+  app.add_option("--replicas", options.replicas, "Number of replicas for each partition");
   app.add_option("--partitions", options.partitions, "Number of partitions")
-      ->check(CLI::Range(1u, statemachine::kPartitionsMax))
-      ->capture_default_str();
+      ->check(CLI::Range(1u, statemachine::kPartitionsMax));
   app.add_option("--workers", options.workers,
                  "Number of workers of each replica; 0 divides the CPUs among the replicas")
-      ->check(CLI::Range(0U, statemachine::kWorkersMax))
-      ->capture_default_str();
+      ->check(CLI::Range(0U, statemachine::kWorkersMax));
   app.add_option("--mtu", options.mtu,
-                 "MTU in bytes; 0 means 65535 in one process and 1500 otherwise")
-      ->capture_default_str();
+                 "MTU in bytes; 0 means 65535 in one process and 1500 otherwise");
   app.add_option("--speculation", options.speculation,
-                 "Execute commands speculatively, before they are decided")
-      ->capture_default_str();
+                 "Execute commands speculatively, before they are decided");
   app.add_option("--speculate-writes", options.speculate_writes,
                  "Whether speculation includes writes")
-      ->check(CLI::IsMember({"auto", "on", "off"}))
-      ->capture_default_str();
+      ->check(CLI::IsMember({"auto", "on", "off"}));
   app.add_option("--cores", options.cores,
-                 "Number of CPUs to use, including the load generator; 0 means all")
-      ->capture_default_str();
+                 "Number of CPUs to use, including the load generator; 0 means all");
   app.add_option_function<std::string>(
          "--durability",
          [&options](const std::string& durability) {
@@ -56,20 +44,16 @@ void add_cluster_options(CLI::App& app, WorkloadOptions& options) {
          "Where the acceptors keep their votes: memory or disk")
       ->check(CLI::IsMember({"memory", "disk"}));
   app.add_option("--dir", options.directory,
-                 "With durability disk: directory for the acceptors' logs")
-      ->capture_default_str();
+                 "With durability disk: directory for the acceptors' logs");
   app.add_option("--log-mb", options.log_mb,
-                 "With durability disk: size of each acceptor's log in MiB")
-      ->capture_default_str();
-  app.add_option("--seconds", options.seconds, "Seconds to measure")->capture_default_str();
-  app.add_option("--warmup", options.warmup, "Seconds of warm-up before measuring")
-      ->capture_default_str();
+                 "With durability disk: size of each acceptor's log in MiB");
+  app.add_option("--seconds", options.seconds, "Seconds to measure");
+  app.add_option("--warmup", options.warmup, "Seconds of warm-up before measuring");
 }
 
 void add_traffic_options(CLI::App& app, LoadOptions& load) {
-  app.add_option("--clients", load.clients, "Number of client sessions")->capture_default_str();
-  app.add_option("--window", load.window, "Outstanding commands per session")
-      ->capture_default_str();
+  app.add_option("--clients", load.clients, "Number of client sessions");
+  app.add_option("--window", load.window, "Outstanding commands per session");
 }
 
 void add_workload_options(CLI::App& app, WorkloadOptions& options) {
@@ -79,14 +63,12 @@ void add_workload_options(CLI::App& app, WorkloadOptions& options) {
   app.add_option(
          "--transport", options.transport,
          "local runs everything in this process; udp and memif (DPDK) run three server processes")
-      ->check(CLI::IsMember({"local", "udp", "memif"}))
-      ->capture_default_str();
-  app.add_option("--key-bytes", load.key_bytes, "Size of each key in bytes (kv only)")
-      ->capture_default_str();
-  app.add_option("--value-bytes", load.value_bytes, "Size of each value in bytes")
-      ->capture_default_str();
-  app.add_option("--rate", load.rate, "Commands per second (open loop); 0 means closed loop");
-  app.add_option("--seed", load.seed, "Random seed for choosing keys")->capture_default_str();
+      ->check(CLI::IsMember({"local", "udp", "memif"}));
+  app.add_option("--key-bytes", load.key_bytes, "Size of each key in bytes (kv only)");
+  app.add_option("--value-bytes", load.value_bytes, "Size of each value in bytes");
+  app.add_option("--rate", load.rate, "Commands per second (open loop); 0 means closed loop")
+      ->default_str("");
+  app.add_option("--seed", load.seed, "Random seed for choosing keys");
   app.add_option_function<std::string>(
          "--mode",
          [&options](const std::string& mode) {
@@ -102,11 +84,11 @@ void add_workload_options(CLI::App& app, WorkloadOptions& options) {
          "kv or btree")
       ->check(CLI::IsMember({"kv", "btree"}));
   Mix& mix = load.mix;
-  app.add_option("--read", mix.read, "Percentage of reads");
-  app.add_option("--update", mix.update, "Percentage of updates")->capture_default_str();
-  app.add_option("--insert", mix.insert, "Percentage of inserts");
-  app.add_option("--scan", mix.scan, "Percentage of range scans (btree only)");
-  app.add_option("--remove", mix.remove, "Percentage of removals");
+  app.add_option("--read", mix.read, "Percentage of reads")->default_str("");
+  app.add_option("--update", mix.update, "Percentage of updates");
+  app.add_option("--insert", mix.insert, "Percentage of inserts")->default_str("");
+  app.add_option("--scan", mix.scan, "Percentage of range scans (btree only)")->default_str("");
+  app.add_option("--remove", mix.remove, "Percentage of removals")->default_str("");
 }
 
 /// The workload and, as a baseline in the same run, the same without replication.
@@ -178,7 +160,6 @@ Status run_memory(WorkloadOptions options, std::uint32_t minutes, Report& report
   auto made = Rig::create(options);
   if (!made) return made.error();
   Rig& rig = *made.value();
-  if (auto loaded = rig.load(); !loaded) return loaded.error();
   double first = 0;
   for (std::uint32_t minute = 1; minute <= minutes; ++minute) {
     auto result = rig.measure(options.load.mix);
@@ -280,8 +261,7 @@ Experiment ycsb_experiment() {
   return {"ycsb", "YCSB core workloads A to F: 1 M records of 1,000 B", "75 s",
           [options](CLI::App& app) {
             app.add_option("--workloads", options->letters,
-                           "The workloads to run, as letters from A to F")
-                ->capture_default_str();
+                           "The workloads to run, as letters from A to F");
             add_cluster_options(app, options->workload);
             add_traffic_options(app, options->workload.load);
           },
@@ -312,10 +292,8 @@ Experiment memory_experiment(std::shared_ptr<std::uint32_t> minutes) {
       "Sample resident memory every minute under full load, while keys are inserted and removed",
       "125 s",
       [options, minutes](CLI::App& app) {
-        app.add_option("--minutes", *minutes, "Minutes of load")
-            ->check(CLI::Range(2, 10'000))
-            ->capture_default_str();
-        app.add_option("--keys", options->load.keys, "Number of keys")->capture_default_str();
+        app.add_option("--minutes", *minutes, "Minutes of load")->check(CLI::Range(2, 10'000));
+        app.add_option("--keys", options->load.keys, "Number of keys");
       },
       [options, minutes](Report& report) { return run_memory(*options, *minutes, report); }};
 }

@@ -1,7 +1,6 @@
 // What clients notice when a node fails: open-loop load at half of the peak, and faults one after
 // another. A failed node is not polled any more for longer than is measured; then it goes on, so
 // that one cluster bears any number of faults. To the others it was dead.
-#include <unistd.h>
 
 #include <CLI/CLI.hpp>
 #include <algorithm>
@@ -9,7 +8,6 @@
 #include <chrono>
 #include <cstdio>
 #include <cstdlib>
-#include <cstring>
 #include <memory>
 #include <random>
 #include <thread>
@@ -18,6 +16,7 @@
 #include "perf/bench/experiment.h"
 #include "perf/bench/experiments/workload.h"
 #include "tools/cli/command_line.h"
+#include "tools/cli/telemetry/telemetry.h"
 
 namespace annulus::bench {
 namespace {
@@ -162,7 +161,6 @@ class Failover {
   Status one_run(Series& series, std::uint32_t number);
   Status await_measured(std::uint64_t first, Nanos begin);
   Status await_replicas();
-  std::uint64_t counted(const std::string& node, const char* stage, const char* name) const;
   Nanos stood_still() const;
   std::uint32_t coordinator() const;
   std::string victim(Victim kind, std::uint32_t number) const;
@@ -176,17 +174,6 @@ class Failover {
   Timeline& timeline_;
   dataplane::TscClock clock_;
 };
-
-std::uint64_t Failover::counted(const std::string& node, const char* stage,
-                                const char* name) const {
-  for (const dataplane::Registry::Group& group : rig_.cluster().registry().groups()) {
-    if (group.node != node || group.stage != stage) continue;
-    for (std::size_t i = 0; i < group.names.size(); ++i) {
-      if (std::strcmp(group.names[i], name) == 0) return group.values[i].get();
-    }
-  }
-  return 0;
-}
 
 /// The cores did so far, in all.
 Nanos Failover::stood_still() const {
@@ -202,7 +189,8 @@ Nanos Failover::stood_still() const {
 std::uint32_t Failover::coordinator() const {
   std::vector<std::uint64_t> before;
   const auto proposals = [&](std::uint32_t number) {
-    return counted("acceptor" + std::to_string(number), "coordinator", "proposals");
+    return tools::counter_sum(rig_.cluster().registry(), "acceptor" + std::to_string(number),
+                              "coordinator", "proposals");
   };
   const std::uint32_t acceptors = options_.workload.acceptors;
   for (std::uint32_t i = 1; i <= acceptors; ++i) before.push_back(proposals(i));
@@ -404,7 +392,6 @@ Status run_failover(const FailoverOptions& options, Report& report) {
   auto made = Rig::create(options.workload);
   if (!made) return made.error();
   Rig& rig = *made.value();
-  if (auto loaded = rig.load(); !loaded) return loaded.error();
   auto peak = rig.measure(options.workload.load.mix);
   if (!peak) return peak.error();
   peak.value().label = "peak, closed loop";
@@ -429,16 +416,14 @@ Experiment failover_experiment() {
           "700 s",
           [options](CLI::App& app) {
             app.add_option("--faults", options->faults, "Number of faults of each kind")
-                ->check(CLI::Range(1, 10'000))
-                ->capture_default_str();
+                ->check(CLI::Range(1, 10'000));
             app.add_option("--kind", options->kinds, "Inject only these kinds of fault")
-                ->check(CLI::IsMember({"acceptor", "slow", "replica", "coordinator"}));
+                ->check(CLI::IsMember({"acceptor", "slow", "replica", "coordinator"}))
+                ->default_str("");
             app.add_option("--keys", options->workload.load.keys, "Number of keys")
-                ->check(CLI::Range(2, 100'000'000))
-                ->capture_default_str();
+                ->check(CLI::Range(2, 100'000'000));
             app.add_option("--warmup", options->workload.warmup,
-                           "Seconds of warm-up before measuring the peak")
-                ->capture_default_str();
+                           "Seconds of warm-up before measuring the peak");
             app.add_option("--plot", options->plot,
                            "Plot each kind of fault to a PNG file whose name starts with this");
           },

@@ -63,11 +63,8 @@ struct NetworkSeries {
   /// The spread over the rounds of what `pick` takes from a step's figures.
   template <typename Pick>
   Spread spread(std::size_t step, Pick pick) const {
-    std::vector<double> values;
-    for (const NetworkRound& round : rounds) {
-      values.push_back(std::invoke(pick, round.figures[step]));
-    }
-    return spread_of(std::move(values));
+    return spread_of(rounds,
+                     [&](const auto& round) { return std::invoke(pick, round.figures[step]); });
   }
   Spread throughput(std::size_t step) const { return spread(step, &StepFigures::per_second); }
   double offered(std::size_t step) const {
@@ -266,35 +263,25 @@ Status run_network(const NetworkOptions& options, std::vector<Panel>& panels, Re
 void add_network_options(CLI::App& app, NetworkOptions& options) {
   WorkloadOptions& workload = options.workload;
   app.add_option("--transport", options.transports, "memif (DPDK), udp, or both")
-      ->check(CLI::IsMember({"memif", "udp"}))
-      ->capture_default_str();
+      ->check(CLI::IsMember({"memif", "udp"}));
   app.add_option("--mtu", options.mtus, "One or more MTUs to measure")
-      ->check(CLI::Range(dataplane::kMtuMin, 9'000u))
-      ->capture_default_str();
-  app.add_option("--rounds", options.rounds,
-                 "Number of clusters to measure for each transport and MTU")
-      ->check(CLI::Range(1, 1'000))
-      ->capture_default_str();
+      ->check(CLI::Range(dataplane::kMtuMin, 9'000u));
+  add_rounds_option(app, options.rounds,
+                    "Number of clusters to measure for each transport and MTU");
   app.add_option("--seconds", workload.seconds, "Seconds to measure at each load")
-      ->check(CLI::Range(0.01, 3'600.0))
-      ->capture_default_str();
+      ->check(CLI::Range(0.01, 3'600.0));
   app.add_option("--warmup", workload.warmup, "Seconds of warm-up before each measurement")
-      ->check(CLI::Range(0.0, 3'600.0))
-      ->capture_default_str();
+      ->check(CLI::Range(0.0, 3'600.0));
   app.add_option("--value-bytes", workload.load.value_bytes,
                  "Size of each value in bytes; keys have 8 bytes")
-      ->check(CLI::Range(8, 16'384))
-      ->capture_default_str();
+      ->check(CLI::Range(8, 16'384));
   app.add_option("--keys", workload.load.keys, "Number of keys")
-      ->check(CLI::Range(2, 1'000'000'000))
-      ->capture_default_str();
+      ->check(CLI::Range(2, 1'000'000'000));
   app.add_option("--batch", workload.batch, "Maximum number of commands in a batch")
-      ->check(CLI::Range(1, 1'000))
-      ->capture_default_str();
+      ->check(CLI::Range(1, 1'000));
   app.add_option("--outstanding", options.outstanding,
                  "Outstanding commands at the peak and under loss")
-      ->check(CLI::Range(1u, workload.load.clients * workload.load.window))
-      ->capture_default_str();
+      ->check(CLI::Range(1u, workload.load.clients * workload.load.window));
 }
 
 }  // namespace

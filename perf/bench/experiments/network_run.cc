@@ -2,7 +2,6 @@
 
 #include <unistd.h>
 
-#include <algorithm>
 #include <optional>
 
 #include "perf/bench/harness/forked.h"
@@ -82,7 +81,6 @@ Status measure_steps(const WorkloadOptions& options, std::uint32_t peak_outstand
   const auto made = Rig::create(options);
   if (!made) return made.error();
   Rig& rig = *made.value();
-  if (const auto loaded = rig.load(); !loaded) return loaded.error();
   const auto loss = LossInjector::attach(rig.servers());
   if (!loss) outcome.set_message(loss.error().message);
   double peak = 0;
@@ -103,10 +101,7 @@ Status measure_steps(const WorkloadOptions& options, std::uint32_t peak_outstand
     }
     outcome.figures[outcome.measured++] = figures;
   }
-  Result verdict;
-  if (Status finished = rig.finish(verdict); !finished) return finished;
-  if (verdict.state_hashes_equal) return {};
-  return Error{"the replicas differ: the figures are void, and this is a bug"};
+  return rig.finish();
 }
 
 }  // namespace

@@ -14,8 +14,8 @@
 #include "dataplane/core_loop.h"
 #include "dataplane/core_map.h"
 #include "dataplane/hash.h"
-#include "dataplane/local/local_transport.h"
 #include "perf/bench/experiment.h"
+#include "tests/support/local_ring.h"
 
 namespace annulus::bench {
 namespace {
@@ -24,6 +24,7 @@ using namespace consensus;  // NOLINT: this file is about nothing else
 using dataplane::BufferPool;
 using dataplane::Counter;
 using dataplane::SpscRing;
+using support::LocalRing;
 
 struct OrderingOptions {
   std::uint32_t value_bytes = 8'192;
@@ -33,26 +34,8 @@ struct OrderingOptions {
   std::uint32_t mtu = 9'000;
 };
 
-constexpr std::uint64_t kCluster = 1;
 constexpr std::uint64_t kOrderingEpoch = 1;
-constexpr Endpoint kGroup{0xef000001, 4'000};
-constexpr std::uint32_t kAcceptors = 3;
-constexpr std::uint32_t kLearners = 2;
-constexpr std::uint32_t kProposerIndex = kAcceptors + kLearners;
-
-Endpoint endpoint(std::uint32_t i) { return {0x0a000001 + i, 4'000}; }
-
-Configuration configuration() {
-  Configuration configuration;
-  configuration.group = kGroup;
-  for (std::uint32_t i = 0; i < kAcceptors; ++i) {
-    configuration.acceptors.push_back({NodeId{i + 1}, endpoint(i)});
-  }
-  for (std::uint32_t i = kAcceptors; i < kProposerIndex; ++i) {
-    configuration.learners.push_back({NodeId{i + 1}, endpoint(i), kAllPartitions});
-  }
-  return configuration;
-}
+constexpr std::uint32_t kLearners = LocalRing::kLearners;
 
 /// Keeps `window` values outstanding; a reply frame of the learner in turn ends each.
 class Source final : public dataplane::Stage {
@@ -60,7 +43,7 @@ class Source final : public dataplane::Stage {
   Source(const OrderingOptions& options, const Configuration& ring, dataplane::Transport& transport)
       : options_(options),
         pool_(4 * options.window + 4'096, options.value_bytes),
-        port_(transport, PortIdentity{kCluster, 0, kNoNode, kOrderingEpoch}, ring,
+        port_(transport, LocalRing::identity(LocalRing::kProposer, kOrderingEpoch), ring,
               options.value_bytes),
         proposer_({.epoch = kOrderingEpoch,
                    .window = options.window,
@@ -180,7 +163,7 @@ class Sink final : public dataplane::Stage {
     entry.truncate(8);
     std::memset(entry.mutable_data(), 0, 8);
     const std::uint32_t bytes = entry.size();
-    replies_.push({endpoint(kProposerIndex),
+    replies_.push({LocalRing::endpoint(LocalRing::kProposer),
                    Reply{.value = to_wire(delivery.value.id),
                          .content_hash = std::uint64_t{0},
                          .replica = static_cast<std::uint16_t>(learner_),
@@ -203,53 +186,34 @@ class Sink final : public dataplane::Stage {
   bool as_proposed_ = true;
 };
 
-struct OrderingRing {
+struct OrderingRing : LocalRing {
   explicit OrderingRing(const OrderingOptions& options)
-      : ring(configuration()), fabric(endpoints(), {.mtu = options.mtu, .link_depth = 1'024}) {
-    for (std::uint32_t i = 0; i < kProposerIndex; ++i) {
-      CHECK(fabric.transport(i).join(kGroup).ok());
-    }
-    const std::uint32_t fragment = fragment_bytes(fabric.transport(0).frame_bytes_max());
-    for (std::uint32_t i = 0; i < kAcceptors; ++i) {
-      AcceptorNodeOptions node;
-      node.identity = {kCluster, 0, NodeId{i + 1}, 1};
-      node.acceptor.fragment_bytes = node.coordinator.fragment_bytes = fragment;
-      node.coordinator.submit.window = std::bit_ceil(options.window);
-      node.coordinate = i == 0;
-      acceptors.push_back(std::make_unique<AcceptorNode>(node, ring, fabric.transport(i)));
-    }
+      : LocalRing({.mtu = options.mtu, .link_depth = 1'024}, Dissemination::kMulticast,
+                  acceptor_options(options)),
+        source(std::make_unique<Source>(options, configuration, fabric.transport(kProposer))) {
+    add_learners(1'024);
     for (std::uint32_t i = 0; i < kLearners; ++i) {
-      deliveries.push_back(std::make_unique<SpscRing<Delivery>>(1'024));
-      replies.push_back(std::make_unique<consensus::ReplyRings>(1'024));
-      proposals.push_back(std::make_unique<SpscRing<Proposal>>(2));
-      LearnerNodeOptions node;
-      node.identity = {kCluster, 0, NodeId{kAcceptors + i + 1}, 1};
-      learners.push_back(std::make_unique<LearnerNode>(
-          node, ring, fabric.transport(kAcceptors + i),
-          LearnerNode::Rings{*deliveries[i], *replies[i], *proposals[i]}));
       sinks.push_back(
           std::make_unique<Sink>(i, options.window, *deliveries[i], replies[i]->ring(0)));
     }
-    source = std::make_unique<Source>(options, ring, fabric.transport(kProposerIndex));
   }
-  ~OrderingRing() { fabric.clear(); }
-
-  static std::vector<Endpoint> endpoints() {
-    std::vector<Endpoint> all;
-    for (std::uint32_t i = 0; i <= kProposerIndex; ++i) all.push_back(endpoint(i));
-    return all;
+  /// The source and the sinks own the buffers that travel, so whatever holds these must go first.
+  ~OrderingRing() {
+    fabric.clear();
+    learners.clear();
+    replies.clear();
+    deliveries.clear();
+    acceptors.clear();
   }
 
-  Configuration ring;
-  dataplane::LocalSwitch fabric;
-  // Owners of what travels: they go after the nodes that still refer to it.
+  static AcceptorNodeOptions acceptor_options(const OrderingOptions& options) {
+    AcceptorNodeOptions node;
+    node.coordinator.submit.window = std::bit_ceil(options.window);
+    return node;
+  }
+
   std::unique_ptr<Source> source;
   std::vector<std::unique_ptr<Sink>> sinks;
-  std::vector<std::unique_ptr<AcceptorNode>> acceptors;
-  std::vector<std::unique_ptr<SpscRing<Delivery>>> deliveries;
-  std::vector<std::unique_ptr<consensus::ReplyRings>> replies;
-  std::vector<std::unique_ptr<SpscRing<Proposal>>> proposals;
-  std::vector<std::unique_ptr<LearnerNode>> learners;
 };
 
 /// As far as both have come: one may have stopped a little earlier.
@@ -279,7 +243,7 @@ constexpr Placement kPlacements[] = {
 std::array<std::vector<dataplane::Stage*>, 2> place(OrderingRing& ring, Cores cores) {
   std::array<std::vector<dataplane::Stage*>, 2> loops;
   loops[0].push_back(ring.source.get());
-  for (std::uint32_t i = 0; i < kAcceptors; ++i) {
+  for (std::uint32_t i = 0; i < LocalRing::kAcceptors; ++i) {
     loops[cores == Cores::kHalves && i > 0].push_back(ring.acceptors[i].get());
   }
   for (std::uint32_t i = 0; i < kLearners; ++i) {
@@ -363,16 +327,12 @@ Experiment ordering_experiment() {
       "18 s",
       [options](CLI::App& app) {
         app.add_option("--value-bytes", options->value_bytes, "Size of each value in bytes")
-            ->check(CLI::Range(8, 65'536))
-            ->capture_default_str();
+            ->check(CLI::Range(8, 65'536));
         app.add_option("--window", options->window, "Number of outstanding values")
-            ->check(CLI::Range(1, 65'536))
-            ->capture_default_str();
-        app.add_option("--mtu", options->mtu, "MTU of the in-process network")
-            ->capture_default_str();
-        app.add_option("--seconds", options->seconds, "Seconds to measure")->capture_default_str();
-        app.add_option("--warmup", options->warmup, "Seconds of warm-up before measuring")
-            ->capture_default_str();
+            ->check(CLI::Range(1, 65'536));
+        app.add_option("--mtu", options->mtu, "MTU of the in-process network");
+        app.add_option("--seconds", options->seconds, "Seconds to measure");
+        app.add_option("--warmup", options->warmup, "Seconds of warm-up before measuring");
       },
       [options](Report& report) -> Status {
         for (const Placement& placement : kPlacements) {

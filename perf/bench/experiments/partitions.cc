@@ -22,7 +22,6 @@ struct Options {
   std::uint32_t rounds = 3;
   std::shared_ptr<std::vector<Panel>> panels = std::make_shared<std::vector<Panel>>();
 };
-using Round = std::array<Result, kMeasured.size()>;
 
 std::vector<WorkloadOptions> workloads(const WorkloadOptions& common) {
   WorkloadOptions updates = common;
@@ -54,37 +53,21 @@ double modelled(const Round& round, std::uint32_t partitions) {
 }
 
 Status run_workload_divided(const Options& options, const WorkloadOptions& load, Report& report) {
-  std::vector<Round> rounds(options.rounds);
-  for (std::uint32_t i = 0; i < options.rounds; ++i) {
-    for (std::size_t which = 0; which < kMeasured.size(); ++which) {
-      // Each goes first in turn: a machine that slows down does not count against one of them.
-      const std::size_t at = (which + i) % kMeasured.size();
-      WorkloadOptions one = load;
-      one.partitions = kMeasured[at];
-      auto result = run_workload(one);
-      if (!result) return result.error();
-      rounds[i][at] = std::move(result).value();
-    }
-  }
-  const auto spread = [&](auto figure) {
-    std::vector<double> values;
-    for (const Round& round : rounds) values.push_back(figure(round));
-    return spread_of(std::move(values));
-  };
+  std::vector<WorkloadOptions> variants;
+  for (const std::uint32_t count : kMeasured) variants.emplace_back(load).partitions = count;
+  const auto rounds = run_rounds(variants, options.rounds);
+  if (!rounds) return rounds.error();
   for (std::size_t at = 0; at < kMeasured.size(); ++at) {
-    Result result = rounds.back()[at];
+    Result result = median_result(*rounds, at);
     result.label =
         load.label + (at == 0 ? ", one partition" : ", two partitions on the same cores");
-    result.per_second = spread([&](const Round& r) { return r[at].per_second; }).median;
-    result.latency.p50_us = spread([&](const Round& r) { return r[at].latency.p50_us; }).median;
-    result.latency.p99_us = spread([&](const Round& r) { return r[at].latency.p99_us; }).median;
     const Panel panel{load.label, "partitions", "commands a second"};
     add_point(*options.panels, panel, "measured, same cores", kMeasured[at], result.per_second);
     if (at == 1) {
-      note(result, "throughput_to_one_partition",
-           spread([](const Round& r) { return r[1].per_second / r[0].per_second; }));
+      note(result, "throughput_to_one_partition", ratio_to_first(*rounds, 1, &Result::per_second));
       for (const std::uint32_t partitions : kModelled) {
-        const Spread model = spread([&](const Round& r) { return modelled(r, partitions); });
+        const Spread model =
+            spread_of(*rounds, [&](const Round& r) { return modelled(r, partitions); });
         add_point(*options.panels, panel, "model, own cores", partitions, model.median);
         note(result, "modelled_" + std::to_string(partitions) + "_partitions_per_second", model);
       }
@@ -118,15 +101,11 @@ Experiment partitions_experiment() {
       "1 min",
       [options](CLI::App& app) {
         WorkloadOptions& its = options->load;
-        app.add_option("--rounds", options->rounds, "Number of rounds; each runs every variant")
-            ->check(CLI::Range(1, 1'000))
-            ->capture_default_str();
+        add_rounds_option(app, options->rounds);
         app.add_option("--keys", its.load.keys,
                        "Number of keys; the workload with 1 KiB values uses a tenth of them")
-            ->check(CLI::Range(20, 100'000'000))
-            ->capture_default_str();
-        app.add_option("--seconds", its.seconds, "Seconds to measure for each variant")
-            ->capture_default_str();
+            ->check(CLI::Range(20, 100'000'000));
+        app.add_option("--seconds", its.seconds, "Seconds to measure for each variant");
       },
       [options](Report& report) -> Status {
         for (const WorkloadOptions& each : workloads(options->load)) {

@@ -23,22 +23,6 @@ struct ReadsOptions {
   std::uint32_t rounds = 5;
   std::shared_ptr<std::vector<Panel>> panels = std::make_shared<std::vector<Panel>>();
 };
-using ReadsRound = std::array<Result, kWays>;
-
-annulus::Result<ReadsRound> run_reads(const WorkloadOptions& load, std::uint32_t number) {
-  ReadsRound round;
-  for (std::uint32_t i = 0; i < kWays; ++i) {
-    const std::uint32_t way = (i + number) % kWays;
-    WorkloadOptions one = load;
-    one.reads = way == kByIndex ? "index" : "ordered";
-    one.load.stale_reads = way == kStale;
-    if (way == kAlone) one.mode = tools::Mode::kClientServer;
-    auto result = run_workload(one);
-    if (!result) return result.error();
-    round[way] = std::move(result).value();
-  }
-  return round;
-}
 
 Status run_mix(const ReadsOptions& options, const Mix& mix, std::uint32_t outstanding,
                Report& report) {
@@ -46,31 +30,19 @@ Status run_mix(const ReadsOptions& options, const Mix& mix, std::uint32_t outsta
   load.load.mix = mix;
   load.load.clients = std::min(outstanding, 64u);
   load.load.window = outstanding / load.load.clients;
-  std::vector<ReadsRound> rounds;
-  for (std::uint32_t i = 0; i < options.rounds; ++i) {
-    auto round = run_reads(load, i);
-    if (!round) return round.error();
-    rounds.push_back(std::move(round).value());
-  }
-  const auto spread = [&](auto figure) {
-    std::vector<double> values;
-    for (const ReadsRound& round : rounds) values.push_back(figure(round));
-    return spread_of(std::move(values));
-  };
+  std::vector<WorkloadOptions> variants(kWays, load);
+  variants[kByIndex].reads = "index";
+  variants[kStale].load.stale_reads = true;
+  variants[kAlone].mode = tools::Mode::kClientServer;
+  const auto rounds = run_rounds(variants, options.rounds);
+  if (!rounds) return rounds.error();
   for (std::uint32_t way = 0; way < kWays; ++way) {
-    Result result = rounds.back()[way];
+    Result result = median_result(*rounds, way);
     result.label = std::to_string(mix.read) + " % reads, " + std::to_string(outstanding) +
                    " at a time, " + kNames[way];
-    result.per_second = spread([&](const ReadsRound& r) { return r[way].per_second; }).median;
-    result.latency.p50_us =
-        spread([&](const ReadsRound& r) { return r[way].latency.p50_us; }).median;
-    result.latency.p99_us =
-        spread([&](const ReadsRound& r) { return r[way].latency.p99_us; }).median;
     if (way != kOrdered) {
-      const auto ratio = [&](auto figure) {
-        return spread([&](const ReadsRound& r) { return figure(r[way]) / figure(r[kOrdered]); });
-      };
-      note(result, "throughput_to_ordered", ratio([](const Result& r) { return r.per_second; }));
+      const auto ratio = [&](auto figure) { return ratio_to_first(*rounds, way, figure); };
+      note(result, "throughput_to_ordered", ratio(&Result::per_second));
       note(result, "p50_to_ordered", ratio([](const Result& r) { return r.latency.p50_us; }));
       note(result, "cpu_time_to_ordered",
            ratio([](const Result& r) { return r.extra.at("process_cpu_ns_per_command"); }));
@@ -100,16 +72,11 @@ Experiment reads_experiment() {
       "2 min",
       [options](CLI::App& app) {
         WorkloadOptions& its = options->load;
-        app.add_option("--rounds", options->rounds, "Number of rounds; each runs every variant")
-            ->check(CLI::Range(1, 1'000))
-            ->capture_default_str();
+        add_rounds_option(app, options->rounds);
         app.add_option("--keys", its.load.keys, "Number of keys")
-            ->check(CLI::Range(2, 100'000'000))
-            ->capture_default_str();
-        app.add_option("--seconds", its.seconds, "Seconds to measure for each variant")
-            ->capture_default_str();
-        app.add_option("--warmup", its.warmup, "Seconds of warm-up before measuring")
-            ->capture_default_str();
+            ->check(CLI::Range(2, 100'000'000));
+        app.add_option("--seconds", its.seconds, "Seconds to measure for each variant");
+        app.add_option("--warmup", its.warmup, "Seconds of warm-up before measuring");
       },
       [options](Report& report) -> Status {
         for (const Mix& mix : {Mix{.read = 100, .update = 0}, Mix{.read = 95, .update = 5}}) {

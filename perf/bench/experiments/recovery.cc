@@ -8,7 +8,7 @@
 
 #include "node/config.h"
 #include "perf/bench/experiment.h"
-#include "perf/bench/experiments/restart_under_load.h"
+#include "perf/bench/experiments/restart_series.h"
 #include "perf/bench/harness/durable_server.h"
 
 namespace annulus::bench {
@@ -134,45 +134,33 @@ void add_recovery_options(CLI::App& app, RecoveryOptions& options) {
                  "one replica while the other serves; redis compares with redis-server; all runs "
                  "these; large is idle with --large-mb on one replica")
       ->delimiter(',')
-      ->check(CLI::IsMember({"all", "idle", "load", "modes", "replica", "redis", "large"}))
-      ->capture_default_str();
+      ->check(CLI::IsMember({"all", "idle", "load", "modes", "replica", "redis", "large"}));
   app.add_option("--mode", options.restarts.modes, "Recovery modes to compare with classic")
       ->delimiter(',')
-      ->check(CLI::IsMember(tools::recovery_mode_names()))
-      ->capture_default_str();
-  app.add_option("--rounds", options.restarts.rounds, "Number of restarts in each mode")
-      ->check(CLI::Range(1, 1'000))
-      ->capture_default_str();
+      ->check(CLI::IsMember(tools::recovery_mode_names()));
+  add_rounds_option(app, options.restarts.rounds, "Number of restarts in each mode");
   app.add_option("--state-mb,--mb", options.cluster.state_mb, "Size of the state's values in MiB")
-      ->check(CLI::Range(1, 100'000))
-      ->capture_default_str();
+      ->check(CLI::Range(1, 100'000));
   app.add_option("--replicas", options.cluster.replicas,
                  "Replicas in a server that restarts as a whole")
-      ->check(CLI::Range(1, 2))
-      ->capture_default_str();
+      ->check(CLI::Range(1, 2));
   app.add_option("--value-bytes", options.cluster.value_bytes, "Size of each value in bytes")
-      ->check(CLI::Range(32, 65'536))
-      ->capture_default_str();
+      ->check(CLI::Range(32, 65'536));
   app.add_option("--writes", options.writes, "Writes per key in the comparison with redis-server")
-      ->check(CLI::Range(1, 100))
-      ->capture_default_str();
+      ->check(CLI::Range(1, 100));
   app.add_option(
          "--old-batches", options.restarts.old_batches,
          "Batches of 50 updates that follow the building of the state, and that a replica misses")
-      ->check(CLI::Range(1, 1'000'000))
-      ->capture_default_str();
+      ->check(CLI::Range(1, 1'000'000));
   app.add_option("--dependent", options.restarts.shares,
                  "Percentages of new commands on the keys of the old batches")
       ->delimiter(',')
-      ->check(CLI::Range(0, 100))
-      ->capture_default_str();
+      ->check(CLI::Range(0, 100));
   app.add_option("--large-mb", options.large_mb, "Size of the large state's values in MiB")
-      ->check(CLI::Range(1, 80'000))
-      ->capture_default_str();
+      ->check(CLI::Range(1, 80'000));
   app.add_option("--log-mb", options.cluster.log_mb,
                  "Size of each acceptor's log in MiB; the part replica takes four times that")
-      ->check(CLI::Range(64, 1 << 20))
-      ->capture_default_str();
+      ->check(CLI::Range(64, 1 << 20));
   app.add_option("--plot", options.restarts.plot,
                  "Plot the throughput during the last part with load to this PNG file");
 }

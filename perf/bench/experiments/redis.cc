@@ -304,23 +304,17 @@ Experiment redis_experiment() {
       [options](CLI::App& app) {
         app.footer(
             "Takes less than 3 minutes with its defaults: rounds end early on a slow machine.");
-        app.add_option("--rounds", options->rounds, "Number of rounds; each runs both servers")
-            ->check(CLI::Range(1, 1'000))
-            ->capture_default_str();
+        add_rounds_option(app, options->rounds, "Number of rounds; each runs both servers");
         app.add_option(
                "--run-seconds", options->seconds,
                "Target duration in seconds of one SET and GET run; it sets the number of requests")
-            ->check(CLI::Range(0.01, 60.0))
-            ->capture_default_str();
-        app.add_option("--pipeline", options->pipelines, "Pipeline depths (redis-benchmark's -P)")
-            ->capture_default_str();
+            ->check(CLI::Range(0.01, 60.0));
+        app.add_option("--pipeline", options->pipelines, "Pipeline depths (redis-benchmark's -P)");
         app.add_option("--value-bytes", options->value_bytes,
-                       "Value sizes in bytes (redis-benchmark's -d)")
-            ->capture_default_str();
+                       "Value sizes in bytes (redis-benchmark's -d)");
         app.add_option("--neighbours", options->neighbours,
                        "Number of busy processes that compete with the servers and clients for CPU")
-            ->check(CLI::Range(0, 1'000))
-            ->capture_default_str();
+            ->check(CLI::Range(0, 1'000));
         app.add_flag("--all-tests", options->all_tests,
                      "Run all of redis-benchmark's default tests, with its default settings; a "
                      "round then takes about 3 minutes");

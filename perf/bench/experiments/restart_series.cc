@@ -148,9 +148,8 @@ Result RestartSeries::result_of(const Rounds& rounds, const std::string& mode,
   result.has_latency = !idle;
   result.latency = noticed.latency();
   const auto to_classic = [&](const char* name) {
-    std::vector<double> classic;
-    for (const Restart& each : rounds.at("classic")) classic.push_back(each.figures.at(name));
-    return result.extra.at(name) / spread_of(classic).median;
+    const auto figure = [&](const Restart& each) { return each.figures.at(name); };
+    return result.extra.at(name) / spread_of(rounds.at("classic"), figure).median;
   };
   const double gamma = result.extra["gamma"] = to_classic("first_ms");
   const double loaded = result.extra["loaded_to_classic"] = to_classic("loaded_ms");

@@ -81,4 +81,12 @@ class RestartSeries {
   bool loader_metrics_absent_ = false;
 };
 
+/// Kills the whole server, and times a read of the key that was written last.
+Status run_server_restarts(const DurableCluster& cluster, const RestartOptions& options,
+                           const std::vector<RestartCase>& cases, Report& report);
+/// The case of ICDCS'17: one replica misses the old batches, and restarts while the other serves.
+/// Each node is a process, and the cases must have load.
+Status run_replica_restarts(const DurableCluster& cluster, const RestartOptions& options,
+                            const std::vector<RestartCase>& cases, Report& report);
+
 }  // namespace annulus::bench

@@ -1,10 +1,9 @@
-#include "perf/bench/experiments/restart_under_load.h"
-
-#include <algorithm>
+// The restarts of `annulus bench recovery`, idle or while clients keep writing.
 #include <fstream>
 #include <optional>
 #include <thread>
 
+#include "perf/bench/experiments/restart_series.h"
 #include "tools/cli/dev/process_cluster.h"
 #include "tools/cli/node/state_answer.h"
 #include "tools/cli/telemetry/telemetry.h"

@@ -170,8 +170,7 @@ Status measure_upgrades(const std::string& transport, const UpgradeOptions& opti
                    {"mtu", std::to_string(kUpgradeMtu)},
                    {"to", options.next_program},
                    {"rate", std::to_string(options.rate)}};
-  result.latency = {quantile_of(gaps.took_us, 0.5), quantile_of(gaps.took_us, 0.99),
-                    quantile_of(gaps.took_us, 0.999), quantile_of(gaps.took_us, 1)};
+  result.latency = latency_figures(gaps.took_us);
   result.extra = {{"rounds", options.rounds},
                   {"healthy_gap_max_ms", quantile_of(gaps.healthy_ms, 1)},
                   {"restart_gap_p50_ms", quantile_of(gaps.restart_ms, 0.5)},
@@ -194,17 +193,16 @@ Experiment upgrade_experiment() {
   return {"upgrade", "Upgrade three servers one at a time under open-loop load through a proxy",
           "100 s",
           [options](CLI::App& app) {
-            app.add_option("--rounds", options->rounds, "Number of upgrades for each transport")
-                ->check(CLI::Range(1, 1'000))
-                ->capture_default_str();
+            add_rounds_option(app, options->rounds, "Number of upgrades for each transport");
             app.add_option("--rate", options->rate, "Commands per second")
-                ->check(CLI::Range(10, 100'000))
-                ->capture_default_str();
+                ->check(CLI::Range(10, 100'000));
             app.add_option("--transport", options->transports, "Measure only these transports")
-                ->check(CLI::IsMember({"udp", "memif"}));
+                ->check(CLI::IsMember({"udp", "memif"}))
+                ->default_str("");
             app.add_option("--to", options->next_program,
                            "The program to upgrade to. Without it the servers only restart")
-                ->check(CLI::ExistingFile);
+                ->check(CLI::ExistingFile)
+                ->default_str("");
           },
           [options](Report& report) -> Status {
             for (const std::string& transport : options->transports) {

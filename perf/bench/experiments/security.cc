@@ -39,25 +39,25 @@ struct SecurityOptions {
 Result protection_result(const SecurityOptions& options, const ProtectionLevel& level,
                          const std::vector<StepFigures>& rounds,
                          const std::vector<StepFigures>& unprotected) {
-  const auto over_rounds = [&](const auto& figure) {
-    std::vector<double> values(rounds.size());
-    for (std::size_t i = 0; i < rounds.size(); ++i) values[i] = figure(i);
-    return spread_of(std::move(values));
-  };
   Result result;
   result.experiment = options.workload.experiment;
   result.label = level.label;
   result.config = describe(options.workload, options.workload.load.mix);
-  result.per_second = over_rounds([&](std::size_t i) { return rounds[i].per_second; }).median;
+  result.per_second = spread_of(rounds, &StepFigures::per_second).median;
   result.has_latency = false;
   result.hashes_compared = result.state_hashes_equal = true;  // Otherwise the round has failed.
   for (std::size_t role = 0; role < kNetworkRoles.size(); ++role) {
     result.cpu_ns_per_command[kNetworkRoles[role]] =
-        over_rounds([&](std::size_t i) { return rounds[i].costs[role].cpu_ns; }).median;
+        spread_of(rounds, [&](const StepFigures& round) {
+          return round.costs[role].cpu_ns;
+        }).median;
   }
   if (!level.secret) return result;
-  const Spread cost = over_rounds(
-      [&](std::size_t i) { return 100 * (1 - rounds[i].per_second / unprotected[i].per_second); });
+  std::vector<double> costs;
+  for (std::size_t i = 0; i < rounds.size(); ++i) {
+    costs.push_back(100 * (1 - rounds[i].per_second / unprotected[i].per_second));
+  }
+  const Spread cost = spread_of(costs);
   note(result, "cost_percent", cost);
   if (options.workload.transport == "memif") {
     result.targets.push_back(
@@ -95,21 +95,15 @@ Status run_security(const SecurityOptions& options, Report& report) {
 void add_security_options(CLI::App& app, SecurityOptions& options) {
   WorkloadOptions& workload = options.workload;
   app.add_option("--transport", workload.transport, "memif (DPDK) or udp")
-      ->check(CLI::IsMember({"memif", "udp"}))
-      ->capture_default_str();
-  app.add_option("--rounds", options.rounds, "Number of clusters to measure of each kind")
-      ->check(CLI::Range(1, 1'000))
-      ->capture_default_str();
+      ->check(CLI::IsMember({"memif", "udp"}));
+  add_rounds_option(app, options.rounds, "Number of clusters to measure of each kind");
   app.add_option("--seconds", workload.seconds, "Seconds to measure each cluster")
-      ->check(CLI::Range(0.01, 3'600.0))
-      ->capture_default_str();
+      ->check(CLI::Range(0.01, 3'600.0));
   app.add_option("--warmup", workload.warmup, "Seconds of warm-up before each measurement")
-      ->check(CLI::Range(0.0, 3'600.0))
-      ->capture_default_str();
+      ->check(CLI::Range(0.0, 3'600.0));
   app.add_option("--value-bytes", workload.load.value_bytes,
                  "Size of each value in bytes; keys have 8 bytes")
-      ->check(CLI::Range(8, 16'384))
-      ->capture_default_str();
+      ->check(CLI::Range(8, 16'384));
 }
 
 }  // namespace

@@ -1,6 +1,6 @@
 // `annulus bench speculation`: what clients gain when replicas execute commands before these are
 // decided, and what it costs under full load. The variants take turns, so that the machine disturbs
-// them alike. This file has the options and the tables; speculation_run.cc measures.
+// them alike.
 #include <CLI/CLI.hpp>
 #include <algorithm>
 #include <cstdio>
@@ -8,13 +8,71 @@
 #include <string>
 #include <vector>
 
+#include <array>
 #include "dataplane/dpdk/dpdk.h"
 #include "perf/bench/experiment.h"
-#include "perf/bench/experiments/speculation_run.h"
+#include "perf/bench/experiments/workload.h"
+#include "perf/bench/harness/forked.h"
 #include "perf/bench/plot.h"
+#include "tools/cli/dev/local_servers.h"
+#include "tools/cli/hub/hub_control.h"
 
 namespace annulus::bench {
 namespace {
+
+constexpr std::size_t kSpeculationLoads = 4;
+/// How many commands are outstanding in each load.
+using SpeculationLoads = std::array<std::uint32_t, kSpeculationLoads>;
+
+struct SpeculationFigures {
+  double per_second = 0;
+  LatencyFigures latency;
+  /// Shares of all executions: those that preceded their decision and were confirmed by it, and
+  /// writes that were undone.
+  double speculated_share = 0;
+  double rolled_back_share = 0;
+};
+using SpeculationRun = std::array<SpeculationFigures, kSpeculationLoads>;
+
+/// A stalled machine may complete no command in a short measurement. It is then repeated.
+annulus::Result<SpeculationFigures> measure_load(Rig& rig, std::uint32_t outstanding) {
+  constexpr std::uint32_t kAttempts = 20;
+  for (std::uint32_t attempt = 0; attempt < kAttempts; ++attempt) {
+    const auto counted = rig.count(0, outstanding);
+    if (!counted) return counted.error();
+    if (counted->commands == 0) continue;
+    const auto executed = static_cast<double>(std::max<std::uint64_t>(counted->executed, 1));
+    return SpeculationFigures{
+        .per_second =
+            1e9 * static_cast<double>(counted->commands) / static_cast<double>(counted->time),
+        .latency = latency_figures(counted->latency),
+        .speculated_share = static_cast<double>(counted->answered_early) / executed,
+        .rolled_back_share = static_cast<double>(counted->rolled_back) / executed};
+  }
+  return Error{"no command completed while it was measured; give it more --seconds"};
+}
+
+/// Over memif, the hub delays every frame by `delay_us`.
+Status measure_loads(const WorkloadOptions& options, std::uint32_t delay_us,
+                     const SpeculationLoads& loads, SpeculationRun& figures) {
+  const auto made = Rig::create(options);
+  if (!made) return made.error();
+  Rig& rig = *made.value();
+  if (options.transport == "memif") {
+    const std::string delay = " " + std::to_string(delay_us);
+    const auto told = tools::tell_hub(rig.servers().directory() + "/hub", "delay" + delay + delay);
+    if (!told) return told.error();
+  }
+  for (std::size_t i = 0; i < loads.size(); ++i) {
+    const auto measured = measure_load(rig, loads[i]);
+    if (!measured) return measured.error();
+    figures[i] = measured.value();
+    if (!options.speculation && figures[i].speculated_share != 0) {
+      return Error{"replicas speculated although speculation is off; this is a bug"};
+    }
+  }
+  return rig.finish();
+}
 
 constexpr double kCutWantedPercent = 16.2;  // of the response time, as DSN'11 reports
 constexpr double kThroughputWanted = 0.99;  // under full load, of that without speculation
@@ -57,13 +115,6 @@ struct SpeculationVariant {
   std::string name;
   WorkloadOptions workload;
   std::vector<SpeculationRun> rounds = {};
-
-  template <typename Figure>
-  double median(std::size_t load, Figure&& figure) const {
-    std::vector<double> values;
-    for (const SpeculationRun& round : rounds) values.push_back(figure(round[load]));
-    return spread_of(std::move(values)).median;
-  }
 };
 
 /// The variant with speculation directly follows the one that it is compared with. Reads by index,
@@ -87,7 +138,9 @@ std::vector<SpeculationVariant> speculation_variants(WorkloadOptions workload, b
 
 Result speculation_result(const SpeculationVariant& variant, std::size_t load,
                           std::uint32_t outstanding) {
-  const auto median = [&](auto figure) { return variant.median(load, figure); };
+  const auto median = [&](auto figure) {
+    return spread_of(variant.rounds, [&](const auto& round) { return figure(round[load]); }).median;
+  };
   const WorkloadOptions& workload = variant.workload;
   Result result;
   result.experiment = workload.experiment;
@@ -182,9 +235,13 @@ Status compare_variants(const SpeculationOptions& options, const std::string& pa
   for (std::uint32_t round = 0; round < options.rounds; ++round) {
     for (std::size_t i = 0; i < variants.size(); ++i) {
       SpeculationVariant& variant = variants[round % 2 == 0 ? i : variants.size() - 1 - i];
-      const auto run = run_speculation(variant.workload, options.delay_us, commands.loads);
+      SpeculationRun& figures = variant.rounds.emplace_back();
+      const Status run = run_forked(
+          [&] {
+            return measure_loads(variant.workload, options.delay_us, commands.loads, figures);
+          },
+          &figures);
       if (!run) return Error{workload.label + ", " + variant.name + ": " + run.error().message};
-      variant.rounds.push_back(run.value());
     }
   }
   return report_speculation(options, commands.loads, variants, report);
@@ -218,26 +275,17 @@ void add_speculation_options(CLI::App& app, SpeculationOptions& options) {
                  "What ordering waits for: nothing (memory), logs on disk, or a DPDK hub that "
                  "delays every frame")
       ->delimiter(',')
-      ->check(CLI::IsMember({"memory", "disk", "hub"}))
-      ->capture_default_str();
+      ->check(CLI::IsMember({"memory", "disk", "hub"}));
   app.add_option("--delay-us", options.delay_us, "Delay of every frame at the hub in microseconds")
-      ->check(CLI::Range(0, 10'000))
-      ->capture_default_str();
-  app.add_option("--rounds", options.rounds, "Number of rounds; each runs every variant")
-      ->check(CLI::Range(1, 1'000))
-      ->capture_default_str();
+      ->check(CLI::Range(0, 10'000));
+  add_rounds_option(app, options.rounds);
   app.add_option("--keys", workload.load.keys, "Number of keys")
-      ->check(CLI::Range(2'000, 100'000'000))
-      ->capture_default_str();
-  app.add_option("--dir", workload.directory, "Directory for the acceptors' logs")
-      ->capture_default_str();
+      ->check(CLI::Range(2'000, 100'000'000));
+  app.add_option("--dir", workload.directory, "Directory for the acceptors' logs");
   app.add_option("--log-mb", workload.log_mb, "Size of each acceptor's log in MiB")
-      ->check(CLI::Range(64, 1 << 20))
-      ->capture_default_str();
-  app.add_option("--seconds", workload.seconds, "Seconds to measure for each variant and load")
-      ->capture_default_str();
-  app.add_option("--warmup", workload.warmup, "Seconds of warm-up before measuring")
-      ->capture_default_str();
+      ->check(CLI::Range(64, 1 << 20));
+  app.add_option("--seconds", workload.seconds, "Seconds to measure for each variant and load");
+  app.add_option("--warmup", workload.warmup, "Seconds of warm-up before measuring");
 }
 
 }  // namespace

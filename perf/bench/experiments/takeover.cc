@@ -81,24 +81,22 @@ pid_t pid_of(const std::string& directory, const std::string& wanted) {
   return 0;
 }
 
-/// What was seen of one fault, or of the time before it.
+/// What was seen of all faults, and of the time before each.
 struct TakeoverSeen {
   std::vector<double> healthy_us;
   std::vector<double> took_us;  // of commands meant to start within kAfter of the fault
-  double healthy_gap_ms = 0;
-  double gap_ms = 0;
-  double stall_ms = 0;
+  std::vector<double> healthy_gaps_ms;
+  std::vector<double> gaps_ms;
+  std::vector<double> stalls_ms;
 };
 
-annulus::Result<TakeoverSeen> one_fault(const std::string& transport,
-                                        const TakeoverOptions& options) {
+Status one_fault(const std::string& transport, const TakeoverOptions& options, TakeoverSeen& seen) {
   const ScratchDirectory directory;
   if (directory.path().empty()) return Error{"cannot create a directory in $TMPDIR or /tmp"};
   const std::uint16_t port = tools::free_tcp_port();
   Child cluster({"annulus", "dev", "--processes", "--per-node", "--transport", transport, "--dir",
                  directory.path(), "--port", std::to_string(port)});
-  if (Status serves = cluster.await("ready\n", kTakeoverPatienceSeconds); !serves)
-    return serves.error();
+  if (Status serves = cluster.await("ready\n", kTakeoverPatienceSeconds); !serves) return serves;
   if (Status run = await_acceptors(directory.path()); !run) return run.error();
   OpenLoop load(port, options.rate);
   dataplane::TscClock clock;
@@ -120,29 +118,19 @@ annulus::Result<TakeoverSeen> one_fault(const std::string& transport,
   if (pid <= 0) return Error{directory.path() + "/pids does not list " + victim.value()};
   if (!ran) return ran.error();
   if (Status kept = load.check_values(); !kept) return kept.error();
-  TakeoverSeen seen;
   const Nanos settled = begun + kBefore / 4;
-  seen.healthy_us = load.took_us(settled, fault);
-  seen.took_us = load.took_us(fault, fault + kAfter);
-  seen.healthy_gap_ms = longest_gap_ms(load.completions(), settled, fault);
-  seen.gap_ms = longest_gap_ms(load.completions(), fault, fault + OpenLoop::kAnswered);
-  seen.stall_ms = stalls.longest_ms();
-  return seen;
+  std::ranges::copy(load.took_us(settled, fault), std::back_inserter(seen.healthy_us));
+  std::ranges::copy(load.took_us(fault, fault + kAfter), std::back_inserter(seen.took_us));
+  seen.healthy_gaps_ms.push_back(longest_gap_ms(load.completions(), settled, fault));
+  seen.gaps_ms.push_back(longest_gap_ms(load.completions(), fault, fault + OpenLoop::kAnswered));
+  seen.stalls_ms.push_back(stalls.longest_ms());
+  return {};
 }
 
 Status run_transport(const std::string& transport, const TakeoverOptions& options, Report& report) {
   TakeoverSeen all;
-  std::vector<double> gaps;
-  std::vector<double> healthy_gaps;
-  std::vector<double> stalls;
   for (std::uint32_t i = 0; i < options.faults; ++i) {
-    auto seen = one_fault(transport, options);
-    if (!seen) return seen.error();
-    all.healthy_us.insert(all.healthy_us.end(), seen->healthy_us.begin(), seen->healthy_us.end());
-    all.took_us.insert(all.took_us.end(), seen->took_us.begin(), seen->took_us.end());
-    gaps.push_back(seen->gap_ms);
-    healthy_gaps.push_back(seen->healthy_gap_ms);
-    stalls.push_back(seen->stall_ms);
+    if (Status seen = one_fault(transport, options, all); !seen) return seen;
   }
   Result result;
   result.experiment = "takeover";
@@ -153,17 +141,16 @@ Status run_transport(const std::string& transport, const TakeoverOptions& option
                    {"acceptors", std::to_string(kTakeoverAcceptors)},
                    {"replicas", "2"},
                    {"rate", std::to_string(options.rate)}};
-  result.latency = {quantile_of(all.took_us, 0.5), quantile_of(all.took_us, 0.99),
-                    quantile_of(all.took_us, 0.999), quantile_of(all.took_us, 1)};
+  result.latency = latency_figures(all.took_us);
   result.extra = {{"faults", options.faults},
-                  {"gap_p50_ms", quantile_of(gaps, 0.5)},
-                  {"gap_p99_ms", quantile_of(gaps, 0.99)},
-                  {"gap_max_ms", quantile_of(gaps, 1)},
-                  {"healthy_gap_p50_ms", quantile_of(healthy_gaps, 0.5)},
-                  {"healthy_gap_max_ms", quantile_of(healthy_gaps, 1)},
+                  {"gap_p50_ms", quantile_of(all.gaps_ms, 0.5)},
+                  {"gap_p99_ms", quantile_of(all.gaps_ms, 0.99)},
+                  {"gap_max_ms", quantile_of(all.gaps_ms, 1)},
+                  {"healthy_gap_p50_ms", quantile_of(all.healthy_gaps_ms, 0.5)},
+                  {"healthy_gap_max_ms", quantile_of(all.healthy_gaps_ms, 1)},
                   {"healthy_p99_us", quantile_of(all.healthy_us, 0.99)},
-                  {"machine_stall_p50_ms", quantile_of(stalls, 0.5)},
-                  {"machine_stall_max_ms", quantile_of(stalls, 1)}};
+                  {"machine_stall_p50_ms", quantile_of(all.stalls_ms, 0.5)},
+                  {"machine_stall_max_ms", quantile_of(all.stalls_ms, 1)}};
   result.targets = {
       {"median gap at most 50 ms",
        "missed after the usual silence and twice its lateness, 10-20; elected in one round, each "
@@ -185,13 +172,12 @@ Experiment takeover_experiment() {
       "200 s",
       [options](CLI::App& app) {
         app.add_option("--faults", options->faults, "Number of faults for each transport")
-            ->check(CLI::Range(1, 10'000))
-            ->capture_default_str();
+            ->check(CLI::Range(1, 10'000));
         app.add_option("--rate", options->rate, "Commands per second")
-            ->check(CLI::Range(10, 100'000))
-            ->capture_default_str();
+            ->check(CLI::Range(10, 100'000));
         app.add_option("--transport", options->transports, "Measure only these transports")
-            ->check(CLI::IsMember({"udp", "memif"}));
+            ->check(CLI::IsMember({"udp", "memif"}))
+            ->default_str("");
       },
       [options](Report& report) -> Status {
         for (const std::string& transport : options->transports) {

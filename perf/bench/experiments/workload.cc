@@ -22,6 +22,10 @@ namespace {
 using dataplane::Histogram;
 using dataplane::Registry;
 
+constexpr std::uint64_t Reading::*kReadingCounts[] = {
+    &Reading::commands,       &Reading::scanned,     &Reading::wire_bytes,    &Reading::log_bytes,
+    &Reading::log_groups,     &Reading::log_accepts, &Reading::upkeep_cycles, &Reading::executed,
+    &Reading::answered_early, &Reading::rolled_back};
 constexpr std::uint64_t NodeCounts::*kNodeCounts[] = {
     &NodeCounts::cycles,   &NodeCounts::tx_frames, &NodeCounts::rx_frames,
     &NodeCounts::tx_bytes, &NodeCounts::rx_bytes,  &NodeCounts::proposals};
@@ -186,23 +190,13 @@ std::map<std::string, std::string> describe(const WorkloadOptions& options, cons
 }
 
 Reading Reading::since(const Reading& earlier) const {
-  Reading counted{time - earlier.time,
-                  cpu_time - earlier.cpu_time,
-                  commands - earlier.commands,
-                  scanned - earlier.scanned,
-                  wire_bytes - earlier.wire_bytes,
-                  log_bytes - earlier.log_bytes,
-                  log_groups - earlier.log_groups,
-                  log_accepts - earlier.log_accepts,
-                  upkeep_cycles - earlier.upkeep_cycles,
-                  executed - earlier.executed,
-                  answered_early - earlier.answered_early,
-                  rolled_back - earlier.rolled_back,
-                  cycles,
-                  latency.since(earlier.latency),
-                  stalled_latency.since(earlier.stalled_latency),
-                  stalls.since(earlier.stalls),
-                  nodes};
+  Reading counted = *this;
+  counted.time -= earlier.time;
+  counted.cpu_time -= earlier.cpu_time;
+  for (const auto count : kReadingCounts) counted.*count -= earlier.*count;
+  counted.latency = latency.since(earlier.latency);
+  counted.stalled_latency = stalled_latency.since(earlier.stalled_latency);
+  counted.stalls = stalls.since(earlier.stalls);
   for (const auto& [role, before] : earlier.cycles) counted.cycles[role] -= before;
   for (const auto& [node, before] : earlier.nodes) {
     for (const auto count : kNodeCounts) counted.nodes[node].*count -= before.*count;
@@ -213,16 +207,7 @@ Reading Reading::since(const Reading& earlier) const {
 void Reading::add(const Reading& other) {
   time += other.time;
   cpu_time += other.cpu_time;
-  commands += other.commands;
-  scanned += other.scanned;
-  wire_bytes += other.wire_bytes;
-  log_bytes += other.log_bytes;
-  log_groups += other.log_groups;
-  log_accepts += other.log_accepts;
-  upkeep_cycles += other.upkeep_cycles;
-  executed += other.executed;
-  answered_early += other.answered_early;
-  rolled_back += other.rolled_back;
+  for (const auto count : kReadingCounts) this->*count += other.*count;
   for (const auto& [role, more] : other.cycles) cycles[role] += more;
   latency.merge(other.latency);
   stalled_latency.merge(other.stalled_latency);
@@ -249,6 +234,7 @@ annulus::Result<std::unique_ptr<Rig>> Rig::create(const WorkloadOptions& options
   }
   const Status started = embedded ? rig->start_embedded() : rig->start_servers();
   if (!started) return started.error();
+  if (Status loaded = rig->load(); !loaded) return loaded.error();
   return rig;
 }
 
@@ -410,7 +396,7 @@ Result Rig::result_of(const Mix& mix, const Reading& counted) const {
   return result;
 }
 
-annulus::Result<Result> Rig::load() {
+Status Rig::load() {
   if (Status opened = come_to_rest(30); !opened) return opened.error();
   const auto before = fetch_reading();
   if (!before) return before.error();
@@ -419,7 +405,8 @@ annulus::Result<Result> Rig::load() {
   const auto after = fetch_reading();
   if (!after) return after.error();
   load_.set_phase(Load::Phase::kIdle);
-  return result_of({.update = 0, .insert = 100}, after->since(before.value()));
+  inserts_ = result_of({.update = 0, .insert = 100}, after->since(before.value()));
+  return {};
 }
 
 annulus::Result<Reading> Rig::run_and_count() {
@@ -481,14 +468,45 @@ Status Rig::finish(Result& result) {
   return {};
 }
 
+Status Rig::finish() {
+  Result verdict;
+  if (Status finished = finish(verdict); !finished) return finished;
+  if (!verdict.hashes_compared || verdict.state_hashes_equal) return {};
+  return Error{"the replicas differ: the figures are void, and this is a bug"};
+}
+
 annulus::Result<Result> run_workload(const WorkloadOptions& options) {
   auto made = Rig::create(options);
   if (!made) return made.error();
   Rig& rig = *made.value();
-  if (auto loaded = rig.load(); !loaded) return loaded.error();
   auto result = rig.measure(options.load.mix);
   if (!result) return result.error();
   if (Status finished = rig.finish(result.value()); !finished) return finished.error();
+  return result;
+}
+
+annulus::Result<std::vector<Round>> run_rounds(const std::vector<WorkloadOptions>& variants,
+                                               std::uint32_t rounds) {
+  std::vector<Round> all(rounds, Round(variants.size()));
+  for (std::uint32_t round = 0; round < rounds; ++round) {
+    for (std::size_t turn = 0; turn < variants.size(); ++turn) {
+      const std::size_t variant = (turn + round) % variants.size();
+      auto result = run_workload(variants[variant]);
+      if (!result) return result.error();
+      all[round][variant] = std::move(result).value();
+    }
+  }
+  return all;
+}
+
+Result median_result(const std::vector<Round>& rounds, std::size_t variant) {
+  const auto median = [&](auto figure) {
+    return spread_of(rounds, [&](const Round& round) { return figure(round[variant]); }).median;
+  };
+  Result result = rounds.back()[variant];
+  result.per_second = median([](const Result& r) { return r.per_second; });
+  result.latency.p50_us = median([](const Result& r) { return r.latency.p50_us; });
+  result.latency.p99_us = median([](const Result& r) { return r.latency.p99_us; });
   return result;
 }
 

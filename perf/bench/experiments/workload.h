@@ -7,6 +7,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "dataplane/counters.h"
 #include "dataplane/result.h"
@@ -95,18 +96,18 @@ struct Reading {
   void add(const Reading& other);
 };
 
-/// A cluster and the load on it. Calls in this order: create, load, then measurements
-/// with nothing outstanding between them, finish.
+/// A cluster and the load on it. Call create(), then measurements with nothing outstanding between
+/// them, and then finish().
 class Rig {
  public:
-  /// Fails when the cluster cannot be made.
+  /// Starts the cluster, inserts every record once, and comes to rest.
   static annulus::Result<std::unique_ptr<Rig>> create(const WorkloadOptions& options);
   Rig(const Rig&) = delete;
   Rig& operator=(const Rig&) = delete;
   ~Rig();
 
-  /// Inserts every record once, and comes to rest. The figures are those of the inserts.
-  annulus::Result<Result> load();
+  /// The figures of the initial inserts.
+  const Result& inserts() const { return inserts_; }
   /// The mix for warm-up and measurement; then comes to rest.
   annulus::Result<Result> measure(const Mix& mix);
   /// Like measure(), at another rate (0: closed loop) and with at most that many commands
@@ -126,11 +127,14 @@ class Rig {
 
   /// Compares the replicas' states and ends all threads. Puts the verdict into `result`.
   Status finish(Result& result);
+  /// Like finish(), but fails if the states differ.
+  Status finish();
 
  private:
   explicit Rig(const WorkloadOptions& options);
   Status start_embedded();
   Status start_servers();
+  Status load();
   void adjust_client(statemachine::ClientOptions& client) const;
   /// A reading over any transport. Fails if a server does not answer.
   annulus::Result<Reading> fetch_reading() const;
@@ -143,6 +147,7 @@ class Rig {
   Result result_of(const Mix& mix, const Reading& counted) const;
 
   const WorkloadOptions options_;
+  Result inserts_;
   std::optional<tools::ScratchDirectory> scratch_;
   Load load_;  // the cluster polls it and goes first
   std::unique_ptr<tools::Cluster> cluster_;
@@ -151,5 +156,21 @@ class Rig {
 
 /// All of it: load, measure, finish.
 annulus::Result<Result> run_workload(const WorkloadOptions& options);
+
+/// One result for each variant of a workload.
+using Round = std::vector<Result>;
+/// Runs every variant once in each round. Each goes first in turn, so that a machine that slows
+/// down does not count against one of them.
+annulus::Result<std::vector<Round>> run_rounds(const std::vector<WorkloadOptions>& variants,
+                                               std::uint32_t rounds);
+/// The last result of a variant, with the medians of its rate, p50 and p99 over all rounds.
+Result median_result(const std::vector<Round>& rounds, std::size_t variant);
+/// How the figure of a variant compares with that of the first variant in the same round.
+template <typename Figure>
+Spread ratio_to_first(const std::vector<Round>& rounds, std::size_t variant, Figure figure) {
+  return spread_of(rounds, [&](const Round& round) {
+    return std::invoke(figure, round[variant]) / std::invoke(figure, round[0]);
+  });
+}
 
 }  // namespace annulus::bench

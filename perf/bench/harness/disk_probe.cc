@@ -7,7 +7,6 @@
 #include <array>
 #include <atomic>
 #include <cerrno>
-#include <chrono>
 #include <cstdlib>
 #include <cstring>
 #include <memory>
@@ -16,11 +15,10 @@
 #include <vector>
 
 #include "recovery/uring_disk.h"
+#include "tools/cli/process/stopwatch.h"
 
 namespace annulus::bench {
 namespace {
-
-using Clock = std::chrono::steady_clock;
 
 constexpr std::uint64_t kFileBytes = 1u << 30;
 constexpr std::uint64_t kWriteBytes = 1u << 20;  // longer ones are no faster
@@ -36,10 +34,6 @@ Block block_of(std::uint64_t bytes) {
   Block block(static_cast<std::byte*>(std::aligned_alloc(recovery::kBlockBytes, bytes)));
   std::memset(block.get(), 0x5a, bytes);
   return block;
-}
-
-double seconds_since(Clock::time_point start) {
-  return std::chrono::duration<double>(Clock::now() - start).count();
 }
 
 /// False with errno set. Each writer takes the next part that nobody has.
@@ -69,14 +63,14 @@ bool write_all(int file) {
 bool time_syncs(int file, std::vector<double>& took_us) {
   const Block block = block_of(recovery::kBlockBytes);
   for (std::uint32_t i = 0; i < kSyncs; ++i) {
-    const Clock::time_point start = Clock::now();
+    const tools::Stopwatch watch;
     const off_t at = static_cast<off_t>(i) * recovery::kBlockBytes;
     if (pwrite(file, block.get(), recovery::kBlockBytes, at) !=
             static_cast<ssize_t>(recovery::kBlockBytes) ||
         fdatasync(file) != 0) {
       return false;
     }
-    took_us.push_back(1e6 * seconds_since(start));
+    took_us.push_back(1e6 * watch.seconds());
   }
   std::sort(took_us.begin(), took_us.end());
   return true;
@@ -102,14 +96,14 @@ class LogProbe {
 
   /// Bytes a second over all of them; 0 if a write failed.
   double groups(double seconds) {
-    const Clock::time_point start = Clock::now();
+    const tools::Stopwatch watch;
     for (File& file : files_) {
       for (std::uint32_t i = 0; i < kDepth; ++i) write(file, i, kGroupBytes);
     }
     std::uint64_t bytes = 0;
     for (std::uint32_t under_way = kDepth * static_cast<std::uint32_t>(files_.size());
          under_way != 0;) {
-      const bool more = seconds_since(start) < seconds;
+      const bool more = watch.seconds() < seconds;
       for (File& file : files_) {
         std::array<recovery::TransferDone, recovery::Disk::kTransfersMax> dones;
         for (const auto& done : std::span(dones).first(file.disk->done(dones))) {
@@ -125,12 +119,12 @@ class LogProbe {
       }
       std::this_thread::yield();
     }
-    return static_cast<double>(bytes) / seconds_since(start);
+    return static_cast<double>(bytes) / watch.seconds();
   }
 
   /// Until most of them have a block more; 0 if a write failed.
   double majority_us() {
-    const Clock::time_point start = Clock::now();
+    const tools::Stopwatch watch;
     double took = 0;
     for (File& file : files_) {
       write(file, 0, recovery::kBlockBytes);
@@ -141,7 +135,7 @@ class LogProbe {
         std::array<recovery::TransferDone, recovery::Disk::kTransfersMax> dones;
         for (const auto& done : std::span(dones).first(file.disk->done(dones))) {
           if (done.result != recovery::kBlockBytes) return 0;
-          if (++durable == files_.size() / 2 + 1) took = 1e6 * seconds_since(start);
+          if (++durable == files_.size() / 2 + 1) took = 1e6 * watch.seconds();
         }
         file.disk->submit();
       }
@@ -192,9 +186,9 @@ annulus::Result<DiskFigures> probe_disk(const std::string& directory, std::uint3
   unlink(path.c_str());
   DiskFigures figures;
   std::vector<double> syncs;
-  const Clock::time_point start = Clock::now();
+  const tools::Stopwatch watch;
   bool done = file >= 0 && write_all(file);
-  figures.bytes_per_second = static_cast<double>(kFileBytes) / seconds_since(start);
+  figures.bytes_per_second = static_cast<double>(kFileBytes) / watch.seconds();
   done = done && time_syncs(file, syncs);
   const int error = errno;
   if (file >= 0) close(file);

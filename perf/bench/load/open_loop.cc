@@ -1,7 +1,5 @@
 #include "perf/bench/load/open_loop.h"
 
-#include <netinet/in.h>
-#include <netinet/tcp.h>
 #include <poll.h>
 #include <sys/socket.h>
 
@@ -11,6 +9,7 @@
 #include <cmath>
 
 #include "tools/cli/demo/redis_link.h"
+#include "tools/cli/process/sockets.h"
 
 namespace annulus::bench {
 namespace {
@@ -26,18 +25,9 @@ double quantile_of(std::vector<double> values, double at) {
   return values[static_cast<std::size_t>(std::max(rank, 1.0)) - 1];
 }
 
-Status OpenLoop::connect_to_proxy() {
-  connection_ = dataplane::Descriptor(socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
-  sockaddr_in address{};
-  address.sin_family = AF_INET;
-  address.sin_port = htons(port_);
-  address.sin_addr.s_addr = htonl(dataplane::kLoopback);
-  const int on = 1;
-  setsockopt(connection_.get(), IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
-  if (connect(connection_.get(), reinterpret_cast<sockaddr*>(&address), sizeof address) != 0) {
-    return Error{"cannot connect to the proxy"};
-  }
-  return {};
+LatencyFigures latency_figures(const std::vector<double>& took_us) {
+  return {quantile_of(took_us, 0.5), quantile_of(took_us, 0.99), quantile_of(took_us, 0.999),
+          quantile_of(took_us, 1)};
 }
 
 Status OpenLoop::send_due(Nanos now) {
@@ -46,8 +36,7 @@ Status OpenLoop::send_due(Nanos now) {
   while (intended_.back() <= now) {
     const std::string key = "key" + std::to_string(intended_.size() % kOpenLoopKeys);
     const std::string value = std::to_string(intended_.size());
-    output_ += "*3\r\n$3\r\nSET\r\n$" + std::to_string(key.size()) + "\r\n" + key + "\r\n$" +
-               std::to_string(value.size()) + "\r\n" + value + "\r\n";
+    tools::append_command({"SET", key, value}, output_);
     written_[key] = value;
     intended_.push_back(intended_.back() + step);
   }
@@ -78,7 +67,8 @@ Status OpenLoop::read_some() {
 }
 
 Status OpenLoop::run(const std::atomic<Nanos>& until) {
-  if (Status connected = connect_to_proxy(); !connected) return connected;
+  connection_ = tools::connect_tcp({dataplane::kLoopback, port_});
+  if (connection_.get() < 0) return Error{"cannot connect to the proxy"};
   while (true) {
     const Nanos now = clock_.now();
     const Nanos end = until.load(std::memory_order_relaxed);

@@ -12,11 +12,13 @@
 #include "dataplane/clock.h"
 #include "dataplane/result.h"
 #include "dataplane/udp/udp_socket.h"
+#include "perf/bench/report.h"
 
 namespace annulus::bench {
 
 /// By the nearest rank: of few values the 99th percentile is the greatest.
 double quantile_of(std::vector<double> values, double at);
+LatencyFigures latency_figures(const std::vector<double>& took_us);
 /// The longest time within [from, below) in which nothing was completed.
 double longest_gap_ms(const std::vector<Nanos>& completions, Nanos from, Nanos below);
 
@@ -68,7 +70,6 @@ class OpenLoop {
   std::vector<double> took_us(Nanos from, Nanos below) const;
 
  private:
-  Status connect_to_proxy();
   Status send_due(Nanos now);
   Status read_some();
 

@@ -14,18 +14,11 @@
 #include "perf/bench/plot.h"
 #include "perf/bench/report.h"
 #include "tools/cli/demo/redis_link.h"
+#include "tools/cli/process/stopwatch.h"
 
 namespace annulus::bench {
 
-class Stopwatch {
- public:
-  double seconds() const {
-    return std::chrono::duration<double>(std::chrono::steady_clock::now() - begun_).count();
-  }
-
- private:
-  std::chrono::steady_clock::time_point begun_ = std::chrono::steady_clock::now();
-};
+using tools::Stopwatch;
 
 /// What clients noticed of one run. Times are seconds since it began.
 struct Noticed {

@@ -1,4 +1,4 @@
-// What lies in a replica's checkpoint file; see inspect_command.h.
+// What lies in a replica's checkpoint file; see inspect_command.cc.
 #pragma once
 
 #include <nlohmann/json_fwd.hpp>
