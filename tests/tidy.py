@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""House rules that a machine can check, over every file of the tree: line, file and function
-length, layers, which headers are installed, words that promise work instead of doing it, and
-clang-format."""
+"""House rules that a machine can check, over every file of the tree: line and function length,
+the size of classes and folders, layers, which headers are installed, words that promise work
+instead of doing it, and clang-format."""
 
 import re
 import shutil
@@ -9,6 +9,8 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
+
+from structure import structure_complaints
 
 ROOT = Path(__file__).resolve().parent.parent
 LINE_MAX = 100
@@ -156,6 +158,7 @@ def unformatted(files):
 def main():
     files = sources()
     found = [line for path in files for line in complaints(path)]
+    found += structure_complaints({str(path.relative_to(ROOT)): path.read_text() for path in files})
     found += public_header_complaints()
     found += unformatted([path for path in files if path.suffix != ".py"])
     print("\n".join(found))

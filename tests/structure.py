@@ -1,0 +1,80 @@
+"""The rules of STYLE.md about the size of classes and folders, for tidy.py. They rely on the
+layout that clang-format gives to declarations."""
+
+import re
+from collections import Counter, defaultdict
+from collections.abc import Iterator
+from pathlib import PurePath
+
+METHODS_MAX = 40
+FOLDER_FILES_MAX = 50
+REASON = "one class because"
+# The engine for string commands. No other class may join this list.
+SPREAD_CLASSES = {"annulus::statemachine::kv::KvExecutor", "annulus::statemachine::kv::KvService"}
+
+NAMESPACE = re.compile(r"^namespace ([\w:]+) \{", re.M)
+DEFINITION = re.compile(
+    r"^(?![\s/#}]|using|static_assert)(?:[^\n(=]*?[ &*])?"
+    r"((?:[A-Z]\w*(?:<[^>\n]*>)?::)+)(?:~?\w+|operator\S+?)\(", re.M)
+CLASS_HEAD = re.compile(r"( *)(?:class|struct) (?:\[\[\w+\]\] |alignas\S+ )?([\w:]+)[^;]*\{$")
+METHOD = re.compile(r"(?!using|static_assert|friend|//)[^=({]*?[ &*](?:[a-z]\w*|operator\S+?)\(")
+
+
+def spread_classes(sources: dict[str, str]) -> Iterator[str]:
+    """Classes whose methods are defined in more than one source file."""
+    files = defaultdict(set)
+    for name, text in sources.items():
+        if name.endswith(".cc"):
+            for definition in DEFINITION.finditer(text):
+                scope = NAMESPACE.findall(text, 0, definition.start())[-1:]
+                files["::".join([*scope, definition[1].removesuffix("::")])].add(name)
+    for title, names in sorted(files.items()):
+        if len(names) > 1 and title not in SPREAD_CLASSES:
+            yield (f"{', '.join(sorted(names))}: each defines methods of {title}; a class has one "
+                   "source file, so split the class by responsibility")
+
+
+def count_methods(body: list[str], indent: str) -> int:
+    """The methods that a class declares, without its constructors and its nested classes."""
+    count = 0
+    for line in body:
+        if line.startswith(indent + "}"):
+            break
+        member = line.removeprefix(indent + "  ")
+        count += not member.startswith(" ") and bool(METHOD.match(member))
+    return count
+
+
+def comment_above(lines: list[str], index: int) -> str:
+    words: list[str] = []
+    for line in reversed(lines[:index]):
+        if not line.lstrip().startswith(("//", "template")):
+            break
+        words = line.lstrip(" /").split() + words
+    return " ".join(words)
+
+
+def large_classes(name: str, text: str) -> Iterator[str]:
+    lines = text.splitlines()
+    for index, line in enumerate(lines):
+        if head := CLASS_HEAD.match(line):
+            methods = count_methods(lines[index + 1:], head[1])
+            if methods > METHODS_MAX and REASON not in comment_above(lines, index):
+                yield (f"{name}:{index + 1}: {head[2]} has {methods} methods, at most "
+                       f"{METHODS_MAX}: split it, or write above it that it is \"{REASON} ...\"")
+
+
+def crowded_folders(names: list[str]) -> Iterator[str]:
+    counts = Counter(str(PurePath(name).parent) for name in names if not name.endswith("_test.cc"))
+    for folder, count in sorted(counts.items()):
+        if count > FOLDER_FILES_MAX:
+            yield f"{folder}: {count} source files, at most {FOLDER_FILES_MAX}: add subfolders"
+
+
+def structure_complaints(sources: dict[str, str]) -> Iterator[str]:
+    """`sources` maps the path of each source file to its text."""
+    yield from spread_classes(sources)
+    for name, text in sources.items():
+        if not name.endswith(".py"):
+            yield from large_classes(name, text)
+    yield from crowded_folders(list(sources))
