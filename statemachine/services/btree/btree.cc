@@ -313,17 +313,17 @@ void BtreeService::execute(Owner& owner, std::span<const Command> commands, Repl
       staged.cursor.key = staged.request.key;
       tree_.seek_segment(staged.cursor);
     }
-    for (Staged& staged : all) tree_.prefetch_root(staged.cursor);
-    for (Staged& staged : all) tree_.seek_group(staged.cursor);
-    for (Staged& staged : all) tree_.seek_leaf(staged.cursor);
-    for (Staged& staged : all) tree_.prefetch_leaf(staged.cursor);
+    for (Staged& staged : all) staged.cursor.prefetch_root();
+    for (Staged& staged : all) staged.cursor.seek_group();
+    for (Staged& staged : all) staged.cursor.seek_leaf();
+    for (Staged& staged : all) staged.cursor.prefetch_leaf();
     for (Staged& staged : all) {
       if (staged.status != CommandStatus::kOk) {
         replies.done(staged.status);
         continue;
       }
       // A command before it may have moved the key to another leaf or segment.
-      if (staged.cursor.key_class != nullptr && !tree_.current(staged.cursor)) {
+      if (staged.cursor.key_class != nullptr && !staged.cursor.current()) {
         staged.cursor = tree_.locate(staged.request.key);
       }
       run(owner, staged, replies);

@@ -49,28 +49,26 @@ void BtreeTree::seek_segment(Cursor& cursor) {
   cursor.segment = of.size == 0 ? nullptr : &segment(of, cursor.index);
 }
 
-void BtreeTree::prefetch_root(const Cursor& cursor) const {
-  if (cursor.segment != nullptr) prefetch_lines(&cursor.segment->first_key, 3 * 64);
+void BtreeTree::Cursor::prefetch_root() const {
+  if (segment != nullptr) prefetch_lines(&segment->first_key, 3 * 64);
 }
 
-void BtreeTree::seek_group(Cursor& cursor) const {
-  BtreeSegment* const segment = cursor.segment;
+void BtreeTree::Cursor::seek_group() {
   if (segment == nullptr) return;
-  cursor.group = segment->group_of(cursor.key);
-  dataplane::prefetch_to_read(&segment->separators[cursor.group * 8]);
-  dataplane::prefetch_to_read(&segment->children[cursor.group * 8]);
+  group = segment->group_of(key);
+  dataplane::prefetch_to_read(&segment->separators[group * 8]);
+  dataplane::prefetch_to_read(&segment->children[group * 8]);
 }
 
-void BtreeTree::seek_leaf(Cursor& cursor) const {
-  BtreeSegment* const segment = cursor.segment;
+void BtreeTree::Cursor::seek_leaf() {
   if (segment == nullptr) return;
-  cursor.leaf_index = segment->leaf_of(cursor.key, cursor.group);
-  cursor.leaf = &segment->leaf(cursor.leaf_index);
-  cursor.structure = segment->structure;
+  leaf_index = segment->leaf_of(key, group);
+  leaf = &segment->leaf(leaf_index);
+  structure = segment->structure;
 }
 
-void BtreeTree::prefetch_leaf(const Cursor& cursor) const {
-  if (cursor.segment != nullptr) prefetch_lines(cursor.leaf, sizeof(Leaf));
+void BtreeTree::Cursor::prefetch_leaf() const {
+  if (segment != nullptr) prefetch_lines(leaf, sizeof(Leaf));
 }
 
 bool BtreeTree::find(const Cursor& cursor, Bytes& value) const {

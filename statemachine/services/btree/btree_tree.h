@@ -40,21 +40,22 @@ class BtreeTree {
     std::uint32_t structure = 0;
     Leaf* leaf = nullptr;
     std::uint32_t version = 0;
+
+    void prefetch_root() const;
+    void seek_group();
+    void seek_leaf();
+    void prefetch_leaf() const;
+    bool current() const {
+      return version == key_class->version &&
+             (segment == nullptr || structure == segment->structure);
+    }
   };
   void seek_segment(Cursor& cursor);
-  void seek_group(Cursor& cursor) const;
-  void seek_leaf(Cursor& cursor) const;
-  void prefetch_root(const Cursor& cursor) const;
-  void prefetch_leaf(const Cursor& cursor) const;
-  bool current(const Cursor& cursor) const {
-    return cursor.version == cursor.key_class->version &&
-           (cursor.segment == nullptr || cursor.structure == cursor.segment->structure);
-  }
   Cursor locate(std::uint64_t key) {
     Cursor cursor{.key = key};
     seek_segment(cursor);
-    seek_group(cursor);
-    seek_leaf(cursor);
+    cursor.seek_group();
+    cursor.seek_leaf();
     return cursor;
   }
 
