@@ -25,6 +25,8 @@ struct KvOptions {
   MachineClock clock = nullptr;  // for KvStatus::replica_time only
 };
 
+/// This is one class because the engine sees a service through three wide interfaces, whose methods
+/// all work on the same table and executors.
 class KvService final : public OwnedService, public OnDemandState, public MemoryLimit {
  public:
   explicit KvService(const KvOptions& options);

@@ -44,7 +44,8 @@ inline SpaceMask spaces_at_level(const Replies& replies, SpaceMask spaces) {
 /// Returns the calendar time of this machine in ms since 1970.
 using MachineClock = std::uint64_t (*)();
 
-/// In cache lines of its own: others of the same table work at the same time.
+/// It is aligned to cache lines, since other executors work on the same table at the same time.
+/// This is one class because each operation is a method, and all share one owner's state.
 class alignas(64) KvExecutor {
  public:
   KvExecutor(KvTable& table, MachineClock clock) : table_(table), clock_(clock) {}
