@@ -10,6 +10,7 @@
 #include <optional>
 #include <utility>
 
+#include "dataplane/counter_names.h"
 #include "dataplane/idle_backoff.h"
 
 namespace annulus::dataplane {
@@ -44,11 +45,6 @@ inline void relax() {
 }
 
 }  // namespace
-
-template <>
-const std::array<const char*, static_cast<std::size_t>(LoopCounter::kCount)>
-    CounterNames<LoopCounter>::names = {"turns",       "idle_turns", "yields",       "sleeps",
-                                        "slept_nanos", "stalls",     "stalled_nanos"};
 
 const char* to_string(IdlePolicy policy) {
   switch (policy) {
@@ -213,3 +209,6 @@ void CoreLoop::sleep(Nanos now, Nanos deadline, Nanos blind_max) {
 }
 
 }  // namespace annulus::dataplane
+
+COUNTER_NAMES(dataplane::LoopCounter, "turns", "idle_turns", "yields", "sleeps", "slept_nanos",
+              "stalls", "stalled_nanos");

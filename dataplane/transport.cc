@@ -4,6 +4,8 @@
 
 #include <charconv>
 
+#include "dataplane/counter_names.h"
+
 namespace annulus::dataplane {
 
 std::string to_string(const Endpoint& endpoint) {
@@ -28,14 +30,9 @@ Result<Endpoint> parse_endpoint(const std::string& text) {
   return endpoint;
 }
 
-template <>
-const std::array<const char*, static_cast<std::size_t>(TransportCounter::kCount)>
-    CounterNames<TransportCounter>::names = {"rx_frames",          "rx_bytes",
-                                             "tx_frames",          "tx_bytes",
-                                             "rx_drop_no_buffer",  "rx_drop_not_ours",
-                                             "rx_drop_bad_header", "rx_drop_too_long",
-                                             "tx_drop_full",       "tx_drop_no_route",
-                                             "tx_drop_too_long",   "tx_drop_no_buffer",
-                                             "tx_drop_error",      "socket_buffers_clamped"};
-
 }  // namespace annulus::dataplane
+
+COUNTER_NAMES(dataplane::TransportCounter, "rx_frames", "rx_bytes", "tx_frames", "tx_bytes",
+              "rx_drop_no_buffer", "rx_drop_not_ours", "rx_drop_bad_header", "rx_drop_too_long",
+              "tx_drop_full", "tx_drop_no_route", "tx_drop_too_long", "tx_drop_no_buffer",
+              "tx_drop_error", "socket_buffers_clamped");

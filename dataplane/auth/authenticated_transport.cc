@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "dataplane/counter_names.h"
 #include "dataplane/defect.h"
 
 namespace annulus::dataplane {
@@ -173,14 +174,10 @@ void AuthenticatedTransport::register_counters(Registry& registry, const std::st
       {node, "auth", "keys", [keyring = keyring_] { return keyring->load().spare ? 2U : 1U; }});
 }
 
-template <>
-const std::array<const char*, static_cast<std::size_t>(AuthCounter::kCount)>
-    CounterNames<AuthCounter>::names = {
-        "sealed",           "accepted",         "accepted_unencrypted",
-        "challenges_sent",  "senders_admitted", "senders_evicted",
-        "notices_received", "drop_malformed",   "drop_wire_version",
-        "drop_no_secret",   "drop_unknown_key", "drop_misdirected",
-        "drop_bad_tag",     "drop_replayed",    "drop_stale",
-        "drop_over_budget", "drop_no_buffer"};
-
 }  // namespace annulus::dataplane
+
+COUNTER_NAMES(dataplane::AuthCounter, "sealed", "accepted", "accepted_unencrypted",
+              "challenges_sent", "senders_admitted", "senders_evicted", "notices_received",
+              "drop_malformed", "drop_wire_version", "drop_no_secret", "drop_unknown_key",
+              "drop_misdirected", "drop_bad_tag", "drop_replayed", "drop_stale", "drop_over_budget",
+              "drop_no_buffer");

@@ -6,6 +6,7 @@
 #include <cstdio>
 #include <future>
 
+#include "dataplane/counter_names.h"
 #include "dataplane/dpdk/eal.h"
 #include "dataplane/dpdk/host_checks.h"
 #include "dataplane/threads.h"
@@ -27,12 +28,6 @@ std::uint64_t growth(std::uint64_t before, std::uint64_t after) {
 }
 
 }  // namespace
-
-template <>
-const std::array<const char*, static_cast<std::size_t>(DeviceCounter::kCount)>
-    CounterNames<DeviceCounter>::names = {"link_losses",    "link_recoveries", "resets",
-                                          "reset_failures", "hangs",           "out_of_service",
-                                          "failed"};
 
 DeviceMonitor::~DeviceMonitor() {
   if (!thread_.joinable()) return;
@@ -181,3 +176,6 @@ void DeviceMonitor::read_statistics(Time now) {
 }
 
 }  // namespace annulus::dataplane
+
+COUNTER_NAMES(dataplane::DeviceCounter, "link_losses", "link_recoveries", "resets",
+              "reset_failures", "hangs", "out_of_service", "failed");

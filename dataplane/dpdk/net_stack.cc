@@ -2,6 +2,8 @@
 
 #include <cstring>
 
+#include "dataplane/counter_names.h"
+
 namespace annulus::dataplane {
 namespace {
 
@@ -25,13 +27,6 @@ struct IgmpHeaders {
 constexpr std::uint32_t kRouterAlert = 0x94040000;
 
 }  // namespace
-
-template <>
-const std::array<const char*, static_cast<std::size_t>(NetStackCounter::kCount)>
-    CounterNames<NetStackCounter>::names = {
-        "arp_requests_sent", "arp_replies_sent", "arp_learned",     "arp_conflicts",
-        "icmp_replies_sent", "icmp_drop_rate",   "icmp_drop_other", "igmp_reports_sent",
-        "igmp_queries",      "igmp_drop_other"};
 
 NetStack::NetStack(const MacAddress& mac, std::uint32_t address, std::uint32_t mtu,
                    PacketSink& sink)
@@ -169,3 +164,7 @@ void NetStack::send_report(const Memberships::Report& report) {
 }
 
 }  // namespace annulus::dataplane
+
+COUNTER_NAMES(dataplane::NetStackCounter, "arp_requests_sent", "arp_replies_sent", "arp_learned",
+              "arp_conflicts", "icmp_replies_sent", "icmp_drop_rate", "icmp_drop_other",
+              "igmp_reports_sent", "igmp_queries", "igmp_drop_other");

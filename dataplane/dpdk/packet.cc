@@ -4,6 +4,8 @@
 #include <cstdio>
 #include <cstring>
 
+#include "dataplane/counter_names.h"
+
 namespace annulus::dataplane {
 namespace {
 
@@ -135,29 +137,6 @@ PacketFault parse_ipv4(std::span<const std::byte> bytes, const PacketFilter& fil
 
 }  // namespace
 
-template <>
-const std::array<const char*, static_cast<std::size_t>(PacketFault::kCount)>
-    CounterNames<PacketFault>::names = {"none",
-                                        "rx_drop_truncated",
-                                        "rx_drop_own_frame",
-                                        "rx_drop_foreign_mac",
-                                        "rx_drop_foreign_type",
-                                        "rx_drop_bad_arp",
-                                        "rx_drop_bad_version",
-                                        "rx_drop_bad_header_length",
-                                        "rx_drop_bad_length",
-                                        "rx_drop_fragment",
-                                        "rx_drop_ttl_zero",
-                                        "rx_drop_bad_source",
-                                        "rx_drop_bad_ip_checksum",
-                                        "rx_drop_foreign_address",
-                                        "rx_drop_foreign_protocol",
-                                        "rx_drop_foreign_port",
-                                        "rx_drop_bad_udp_length",
-                                        "rx_drop_bad_udp_checksum",
-                                        "rx_drop_bad_icmp",
-                                        "rx_drop_bad_igmp"};
-
 std::string to_string(const MacAddress& mac) {
   char text[18];
   std::snprintf(text, sizeof text, "%02x:%02x:%02x:%02x:%02x:%02x", mac.bytes[0], mac.bytes[1],
@@ -268,3 +247,11 @@ std::uint16_t udp_pseudo_sum(const UdpHeaders& headers) {
 }
 
 }  // namespace annulus::dataplane
+
+COUNTER_NAMES(dataplane::PacketFault, "none", "rx_drop_truncated", "rx_drop_own_frame",
+              "rx_drop_foreign_mac", "rx_drop_foreign_type", "rx_drop_bad_arp",
+              "rx_drop_bad_version", "rx_drop_bad_header_length", "rx_drop_bad_length",
+              "rx_drop_fragment", "rx_drop_ttl_zero", "rx_drop_bad_source",
+              "rx_drop_bad_ip_checksum", "rx_drop_foreign_address", "rx_drop_foreign_protocol",
+              "rx_drop_foreign_port", "rx_drop_bad_udp_length", "rx_drop_bad_udp_checksum",
+              "rx_drop_bad_icmp", "rx_drop_bad_igmp");

@@ -5,14 +5,11 @@
 
 #include <cstring>
 
+#include "dataplane/counter_names.h"
 #include "dataplane/dpdk/frame_memory.h"
 #include "dataplane/dpdk/mbuf_pool.h"
 
 namespace annulus::dataplane {
-
-template <>
-const std::array<const char*, static_cast<std::size_t>(PortCounter::kCount)>
-    CounterNames<PortCounter>::names = {"rx_handed_over", "rx_drop_inbox_full"};
 
 PacketDistributor::PacketDistributor(EthernetDevice& device, const DeviceMonitor& monitor,
                                      rte_mempool* rx_pool, SharedNetStack& stack,
@@ -168,3 +165,5 @@ void PacketDistributor::register_counters(Registry& registry, const std::string&
 }
 
 }  // namespace annulus::dataplane
+
+COUNTER_NAMES(dataplane::PortCounter, "rx_handed_over", "rx_drop_inbox_full");

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "dataplane/counter_names.h"
+
 namespace annulus::dataplane {
 namespace {
 
@@ -105,25 +107,10 @@ void LinkTransport::register_counters(Registry& registry, const std::string& nod
   registry.add(node, "link", link_counters_);
 }
 
-template <>
-const std::array<const char*, static_cast<std::size_t>(LinkCounter::kCount)>
-    CounterNames<LinkCounter>::names = {"frames_sent",
-                                        "frames_received",
-                                        "frames_shared",
-                                        "ack_packets",
-                                        "acks_piggybacked",
-                                        "repairs",
-                                        "probes",
-                                        "duplicates",
-                                        "window_cuts",
-                                        "receivers_left_behind",
-                                        "receivers_rejoined",
-                                        "gave_up",
-                                        "gaps_skipped",
-                                        "drop_queue_full",
-                                        "drop_too_long",
-                                        "drop_no_buffer",
-                                        "drop_malformed",
-                                        "drop_too_many_peers"};
-
 }  // namespace annulus::dataplane
+
+COUNTER_NAMES(dataplane::LinkCounter, "frames_sent", "frames_received", "frames_shared",
+              "ack_packets", "acks_piggybacked", "repairs", "probes", "duplicates", "window_cuts",
+              "receivers_left_behind", "receivers_rejoined", "gave_up", "gaps_skipped",
+              "drop_queue_full", "drop_too_long", "drop_no_buffer", "drop_malformed",
+              "drop_too_many_peers");

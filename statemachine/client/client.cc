@@ -7,6 +7,7 @@
 #include "consensus/latency.h"
 #include "consensus/membership/membership.h"
 #include "consensus/proposer/hint_listener.h"
+#include "dataplane/counter_names.h"
 #include "dataplane/random_epoch.h"
 #include "statemachine/client/batch_timeouts.h"
 
@@ -245,32 +246,9 @@ void Client::add_counters(dataplane::Registry& registry, const std::string& node
 
 }  // namespace annulus::statemachine
 
-namespace annulus::dataplane {
-
-template <>
-const std::array<const char*, static_cast<std::size_t>(statemachine::ClientCounter::kCount)>
-    CounterNames<statemachine::ClientCounter>::names = {"commands",
-                                                        "completions",
-                                                        "outcome_unknown",
-                                                        "batches",
-                                                        "batch_bytes",
-                                                        "reordered",
-                                                        "keep_alives",
-                                                        "submit_busy",
-                                                        "submit_window_full",
-                                                        "reply_streams",
-                                                        "reply_drop_unknown",
-                                                        "reply_drop_malformed",
-                                                        "reply_drop_no_buffer",
-                                                        "reply_drop_unwanted",
-                                                        "message_drop_unwanted",
-                                                        "long_commands",
-                                                        "pieces",
-                                                        "bytes_saved",
-                                                        "reads_by_index",
-                                                        "reads_reordered",
-                                                        "stale_reads",
-                                                        "replies_fetched",
-                                                        "fetches_retried"};
-
-}  // namespace annulus::dataplane
+COUNTER_NAMES(statemachine::ClientCounter, "commands", "completions", "outcome_unknown", "batches",
+              "batch_bytes", "reordered", "keep_alives", "submit_busy", "submit_window_full",
+              "reply_streams", "reply_drop_unknown", "reply_drop_malformed", "reply_drop_no_buffer",
+              "reply_drop_unwanted", "message_drop_unwanted", "long_commands", "pieces",
+              "bytes_saved", "reads_by_index", "reads_reordered", "stale_reads", "replies_fetched",
+              "fetches_retried");

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "dataplane/counter_names.h"
 #include "dataplane/defect.h"
 #include "statemachine/state_hash.h"
 
@@ -131,11 +132,4 @@ void StateAuditor::report_corrupt() {
 
 }  // namespace annulus::statemachine
 
-namespace annulus::dataplane {
-
-template <>
-const std::array<const char*, static_cast<std::size_t>(statemachine::AuditCounter::kCount)>
-    CounterNames<statemachine::AuditCounter>::names = {"samples", "classes_verified", "passes",
-                                                       "corrupt"};
-
-}  // namespace annulus::dataplane
+COUNTER_NAMES(statemachine::AuditCounter, "samples", "classes_verified", "passes", "corrupt");

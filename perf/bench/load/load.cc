@@ -6,6 +6,7 @@
 #include <cstring>
 #include <utility>
 
+#include "dataplane/counter_names.h"
 #include "statemachine/btree/btree_codec.h"
 #include "statemachine/kv/kv_codec.h"
 
@@ -330,11 +331,5 @@ void Load::finish(const InFlight& command, Nanos now) {
 
 }  // namespace annulus::bench
 
-namespace annulus::dataplane {
-
-template <>
-const std::array<const char*, static_cast<std::size_t>(bench::LoadCounter::kCount)>
-    CounterNames<bench::LoadCounter>::names = {"commands", "wrong",           "failed",
-                                               "bytes",    "scanned_entries", "overdue"};
-
-}  // namespace annulus::dataplane
+COUNTER_NAMES(bench::LoadCounter, "commands", "wrong", "failed", "bytes", "scanned_entries",
+              "overdue");

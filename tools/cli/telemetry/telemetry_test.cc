@@ -11,6 +11,7 @@
 #include <nlohmann/json.hpp>
 #include <thread>
 
+#include "dataplane/counter_names.h"
 #include "tools/cli/node/state_answer.h"
 
 namespace annulus::tools {
@@ -18,11 +19,6 @@ namespace annulus::tools {
 enum class Fruit : std::uint8_t { kApples, kPears, kCount };
 
 }  // namespace annulus::tools
-
-namespace annulus::dataplane {
-template <>
-const std::array<const char*, 2> CounterNames<tools::Fruit>::names = {"apples", "pears"};
-}  // namespace annulus::dataplane
 
 namespace annulus::tools {
 namespace {
@@ -186,3 +182,5 @@ TEST_F(TelemetryTest, AProcessThatIsLateIsNotCalledGone) {
 
 }  // namespace
 }  // namespace annulus::tools
+
+COUNTER_NAMES(tools::Fruit, "apples", "pears");
