@@ -43,6 +43,7 @@ jemalloc = dependency(get_option('jemalloc') and not sanitized ? 'jemalloc' : ''
 gtest = dependency('gtest_main', main: true, required: get_option('tests'))
 version = vcs_tag(command: ['git', 'describe', '--always', '--dirty'], fallback: meson.project_version(),
                   input: 'tools/version.h.in', output: 'version.h', replace_string: '@COMMIT@')
+release = ['-DANNULUS_RELEASE="' + meson.project_version() + '"']
 
 # Headers take longer to compile than what includes them, so the files of a target share them, and names
 # in their anonymous namespaces differ. Libraries that would take long are made of parts.

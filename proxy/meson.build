@@ -53,7 +53,8 @@ foreach name, sources : {
     'tls/tls_stream.cc',
   ),
 }
-  proxy_parts += static_library(name, sources, kwargs: library)
+  proxy_parts += static_library(name, sources,
+                                kwargs: library + {'cpp_args': library['cpp_args'] + release})
 endforeach
 proxy = static_library('proxy', link_whole: proxy_parts, link_with: statemachine,
                        dependencies: [libssl, libcrypto], kwargs: library)
@@ -71,7 +72,7 @@ unit_tests += {
       'transactions/watch_test.cc',
       'resp/resp_parser_test.cc',
     ), [proxy]],
-  'proxy_administration': [files('administration/administration_test.cc'), [proxy]],
+  'proxy_administration': [files('administration/administration_test.cc'), [proxy], [], release],
   'proxy_waiting': [files('blocking_and_pubsub_test.cc'), [proxy]],
   'tls': [files('tls/tls_test.cc'), [proxy], [libssl, libcrypto]],
 }

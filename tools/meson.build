@@ -112,8 +112,7 @@ tools = static_library('tools', files('cli/dev/local_servers.cc', 'cli/demo/traf
 
 # annulus::main(): what a program with services of its own links.
 program = static_library('program', files('cli/program.cc'), version, link_with: tools,
-                         dependencies: cli11, kwargs: here + {
-                           'cpp_args': '-DANNULUS_RELEASE="' + meson.project_version() + '"'})
+                         dependencies: cli11, cpp_args: release, kwargs: here)
 
 # Names under which programs know the headers of node/.
 public_headers += {'tools': files(

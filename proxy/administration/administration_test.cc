@@ -82,6 +82,7 @@ TEST_F(AdministrationTest, CallsAndErrorsAreCountedUntilTheyAreReset) {
   call(socket, "SET k v\r\nGET k\r\nGET k\r\nGET\r\nINCR k\r\nSET k v NOPE\r\nNOPE");
   call(socket, "MULTI\r\nDECR k\r\nEXEC");
   const std::string info = call(socket, "INFO all");
+  expect_parts(info, {"annulus_version:" ANNULUS_RELEASE "\r\n"});
   expect_parts(after(info, "cmdstat_get:"), {"calls=2,", "rejected_calls=1,failed_calls=0"});
   expect_parts(after(info, "cmdstat_set:"), {"calls=2,", "rejected_calls=0,failed_calls=1"});
   expect_parts(after(info, "cmdstat_incr:"), {"calls=1,", "failed_calls=1"});

@@ -13,8 +13,6 @@
 namespace annulus::proxy {
 namespace {
 
-constexpr std::string_view kVersion = "0.2.0";
-
 bool wanted(redis::Arguments arguments, std::string_view section) {
   const bool by_default = section != "commandstats";
   if (arguments.size() == 1) return by_default;
@@ -88,7 +86,7 @@ void describe_server(const SharedState& shared, Nanos now, Text& text) {
   text.section("Server");
   text.field("redis_version", kRedisVersion);
   text.field("redis_mode", "standalone");
-  text.field("annulus_version", kVersion);
+  text.field("annulus_version", ANNULUS_RELEASE);
   text.field("annulus_mode", shared.is_replicated ? "replicated" : "client-server");
   if (utsname system{}; uname(&system) == 0) {
     text.field("os", std::string(system.sysname) + " " + system.release + " " + system.machine);
