@@ -265,9 +265,11 @@ part_args = {
   'redis_sorted_sets': exact_arithmetic,
 }
 statemachine_parts = [lua_core]
+statemachine_part_by_name = {}
 foreach name, sources : statemachine_sources
   part = library + {'cpp_args': library['cpp_args'] + part_args.get(name, [])}
-  statemachine_parts += static_library(name, sources, kwargs: part)
+  statemachine_part_by_name += {name: static_library(name, sources, kwargs: part)}
+  statemachine_parts += statemachine_part_by_name[name]
 endforeach
 codecs = [dependency('liblz4'), dependency('liblzf'), dependency('libzstd')]
 mpfr = dependency('mpfr')

@@ -5,7 +5,6 @@ bench_parts = []
 foreach name, sources : {
   'experiments': files(
     'bench_command.cc',
-    'experiments/btree.cc',
     'experiments/checkpoint.cc',
     'experiments/compression.cc',
     'experiments/durable.cc',
@@ -55,6 +54,7 @@ foreach name, sources : {
     'experiments/restart_under_load.cc',
   ),
   'workers': files(
+    'experiments/btree.cc',
     'experiments/execution.cc',
     'experiments/execution_run.cc',
     'experiments/execution_scheduling.cc',
@@ -62,8 +62,11 @@ foreach name, sources : {
     'experiments/speculation.cc',
   ),
 }
+  # These parts set experiments up and report them; the loops that are measured are in the others.
+  effort = name in ['experiments', 'faults', 'network'] ? talking : []
   bench_parts += static_library(name, sources, version, dependencies: [absl, cli11, json],
                                 kwargs: here + {
+                                  'override_options': together + effort,
                                   'cpp_args': absl[1].found() ? ['-DANNULUS_ABSL'] : []})
 endforeach
 bench = static_library('bench', link_whole: bench_parts, link_with: tools,

@@ -19,7 +19,8 @@ foreach name, sources : {
     'verify.cc',
   ),
 }
-  chaos_parts += static_library(name, sources, dependencies: [cli11, json], kwargs: here)
+  chaos_parts += static_library(name, sources, dependencies: [cli11, json],
+                                kwargs: here + {'override_options': together + talking})
 endforeach
 chaos = static_library('chaos', link_whole: chaos_parts, link_with: [bench, history, tools],
                        kwargs: here)

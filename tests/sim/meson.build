@@ -1,12 +1,22 @@
 # The simulator runs the same sources, compiled once more with the DEFECT seam (dataplane/defect.h)
 # and with DCHECK on; production objects never see either. In sanitizer builds all objects do.
 simulated = library + {'cpp_args': library['cpp_args'] + sim_args}
+# These parts contain neither DEFECT nor DCHECK, so the simulator links their production objects.
+compiled_once = ['redis_dump', 'redis_geo', 'redis_hashes', 'redis_hyperloglog', 'redis_keys',
+                 'redis_lua', 'redis_proxy_rows', 'redis_pubsub', 'redis_rdb', 'redis_scripts',
+                 'redis_sorted_sets', 'redis_streams']
 simulation_parts = []
 if not sanitized
   simulation_parts += lua_core
   foreach name, sources : dataplane_sources + consensus_sources + statemachine_sources + recovery_sources
-    part = simulated + {'cpp_args': simulated['cpp_args'] + part_args.get(name, [])}
-    simulation_parts += static_library(name, sources, kwargs: part)
+    if name not in compiled_once
+      part = simulated + {'cpp_args': simulated['cpp_args'] + part_args.get(name, [])}
+      simulation_parts += static_library(name, sources, kwargs: part)
+    endif
+  endforeach
+  # They come last, so that the linker takes the simulator's copy of each inline function.
+  foreach name : compiled_once
+    simulation_parts += statemachine_part_by_name[name]
   endforeach
 endif
 simulated_engine = simulation_parts
