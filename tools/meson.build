@@ -129,6 +129,7 @@ unit_tests += {
       'cli/config/config_test.cc',
       'cli/doctor/machine_test.cc',
       'cli/doctor/pci_port_test.cc',
+      'cli/node/replay_watch_test.cc',
       'cli/telemetry/request_guard_test.cc',
       'cli/telemetry/telemetry_test.cc',
       'cli/top/top_test.cc',

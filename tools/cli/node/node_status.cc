@@ -268,6 +268,12 @@ void NodeStatus::note_motions() {
   if (written_.note(figure("checkpoint", "done"))) cannot_write_ = false;
   if (failed_.note(figure("checkpoint", "failed"))) cannot_write_ = true;
   lacking_.note(lacks_state() ? 1 : 0);
+  if (figure("order", "coordinator") != 0) {
+    replay_.note({.decided = figure("order", "decided_instance"),
+                  .delivered = figure("order", "delivered_instance"),
+                  .executed = figure("worker", "executed_instance"),
+                  .deliveries_waiting = figure("stage.worker", "deliveries_waiting")});
+  }
   const std::uint32_t batch_bytes = config_.cluster.limits.value_bytes;
   const std::uint64_t needed =
       consensus::log_reserve(batch_bytes) + consensus::log_cost(batch_bytes);
@@ -374,10 +380,11 @@ std::string NodeStatus::replica_misses() const {
            "checkpoint";
   }
   const std::uint64_t decided = figure("order", "decided_instance");
-  const std::uint64_t position = figure("order", "delivered_instance");
-  return decided > position + kNear
-             ? "catches up: " + std::to_string(decided - position) + " instances are left"
-             : "";
+  const std::uint64_t position = replay_.is_done() ? figure("order", "delivered_instance")
+                                                   : figure("worker", "executed_instance");
+  if (replay_.is_done() && decided <= position + kNear) return "";
+  return "catches up: " + std::to_string(decided - std::min(position, decided)) +
+         " instances are left";
 }
 
 bool NodeStatus::serves() const {

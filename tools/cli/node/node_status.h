@@ -16,6 +16,7 @@
 #include "node/assembly/node.h"
 #include "node/config.h"
 #include "tools/cli/node/node_peers.h"
+#include "tools/cli/node/replay_watch.h"
 
 namespace annulus::tools {
 
@@ -101,6 +102,7 @@ class NodeStatus {
   std::string waits_;
   std::string text_;
   Clock::time_point renew_at_;
+  ReplayWatch replay_;
   Motion elections_won_;
   bool coordinates_ = false;
   consensus::NodeId coordinator_ = consensus::kNoNode;  // the last one that was logged
