@@ -22,6 +22,8 @@ from statistics import mean
 ROOT = Path(__file__).resolve().parent.parent
 DRIVER_FOLDER = "perf/instruction_driver"
 DRIVER = f"{DRIVER_FOLDER}/instruction_driver"
+# Headers that the driver includes, and their paths in earlier releases.
+EARLIER_HEADERS = {"node/assembly/node.h": "node/node.h"}
 SKIPPED = 77
 # A stage may report no work for a poll in which it finished earlier work. So a poll is left out
 # only if it also took at most this many times the instructions of the stage's cheapest such poll.
@@ -201,6 +203,10 @@ def build_base_driver(commit: str, tree: Path, march: str) -> Path:
     """Builds the present driver with the libraries of another commit, in the directory `tree`."""
     unpack(commit, tree)
     shutil.copytree(ROOT / DRIVER_FOLDER, tree / DRIVER_FOLDER, dirs_exist_ok=True)
+    for present, earlier in EARLIER_HEADERS.items():
+        if not (tree / present).exists():
+            (tree / present).parent.mkdir(exist_ok=True)
+            (tree / present).write_text(f'#include "{earlier}"\n')
     (tree / "perf/meson.build").write_text("subdir('instruction_driver')\n")
     build = tree / "build"
     again = ["--reconfigure"] if (build / "build.ninja").exists() else []
