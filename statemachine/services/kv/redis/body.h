@@ -66,9 +66,7 @@ class ParsedBody {
   const BodyHead* head_ = nullptr;
   const CommandInfo* command_ = nullptr;
   Arguments arguments_;
-  union {  // The union spares every command the cost of clearing the array.
-    std::array<std::string_view, 12> few_;
-  };
+  std::array<std::string_view, 12> few_;
   std::vector<std::string_view> many_;
 };
 
