@@ -84,6 +84,7 @@ inline Submitter::Outcome Submitter::submit_to_session(Connection& connection, s
                                                        std::uint32_t bytes, Nanos now,
                                                        std::span<std::byte>& body) {
   using statemachine::SubmitOutcome;
+  // The slot is taken only after submit(), which completes no command and so cannot free another.
   const std::uint32_t slot = replies_.free_slot();
   if (slot == kNone) return Outcome::kWait;
   SessionPool::Group& group = sessions_.group(connection.wants_long);
