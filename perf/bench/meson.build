@@ -3,6 +3,7 @@ absl = [dependency('absl_flat_hash_map', required: get_option('tests')),
         dependency('absl_btree', required: get_option('tests'))]
 bench_parts = []
 foreach name, sources : {
+  'btree': files('experiments/btree.cc'),
   'experiments': files(
     'bench_command.cc',
     'experiments/checkpoint.cc',
@@ -54,7 +55,6 @@ foreach name, sources : {
     'experiments/restart_under_load.cc',
   ),
   'workers': files(
-    'experiments/btree.cc',
     'experiments/execution.cc',
     'experiments/execution_run.cc',
     'experiments/execution_scheduling.cc',
