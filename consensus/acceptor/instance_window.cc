@@ -44,7 +44,7 @@ void InstanceWindow::restore(const RecoveredAcceptor& recovered,
     entry.instance = accept.instance;
     entry.ballot = accept.ballot;
     entry.route = default_route(configuration_, accept.ballot);
-    Slice bytes;
+    dataplane::Slice bytes;
     if (!accept.bytes.empty()) {
       bytes = pool.allocate();
       CHECK(bytes && accept.bytes.size() <= bytes.size());

@@ -22,8 +22,9 @@ constexpr std::uint32_t kPieceBytesMax = 65'536;
 
 std::span<std::byte> LongCommandSender::add(const PendingCommand& command, std::uint8_t service,
                                             std::uint32_t bytes) {
-  constexpr std::uint32_t kHeads = sizeof(BatchHeader) + sizeof(CommandHeader) + sizeof(PieceHead);
-  const std::uint32_t fitting = (context_.options.value_bytes_max - kHeads) & ~7u;
+  constexpr std::uint32_t kPieceOverhead =
+      sizeof(BatchHeader) + sizeof(CommandHeader) + sizeof(PieceHead);
+  const std::uint32_t fitting = (context_.options.value_bytes_max - kPieceOverhead) & ~7u;
   LongCommand& added = commands_[++tag_last_];
   added = {command, service, consensus::Pieces{bytes, std::min(fitting, kPieceBytesMax)},
            std::make_unique_for_overwrite<std::byte[]>(bytes)};
