@@ -97,7 +97,8 @@ def complaints(path):
         if re.match(r"#include [\"<]rte_", line) and not name.startswith("dataplane/dpdk/"):
             yield f"{name}:{number}: DPDK headers belong in dataplane/dpdk only"
         if re.search(r"UdpTransport::open|open_dpdk_transports?\(", line) and not test \
-                and folder not in ("dataplane", "tests") and path.stem != "transports":
+                and folder not in ("dataplane", "tests") \
+                and name != "node/assembly/transports.cc":
             yield f"{name}:{number}: open it with transports.h, which applies the secret"
         if re.match(r"#include [\"<]liburing", line) and folder != "recovery":
             yield f"{name}:{number}: liburing belongs in recovery only"

@@ -185,7 +185,7 @@ void Acceptor::take_fragment(Slot& slot, Ballot ballot, const Value& value,
   fragments_usual_ = std::max<std::uint32_t>(fragment.count, 1);
   if (slot.incoming_ballot != ballot) {
     slot.incoming_ballot = ballot;
-    // The same value under another ballot: the fragments that are here stay good.
+    // The value is unchanged under the new ballot, so its received fragments remain valid.
     if (!slot.incoming.started() ||
         (slot.incoming.value() != value && !DEFECT(kFragmentOfAnyValue))) {
       slot.incoming.start(value);
@@ -193,7 +193,7 @@ void Acceptor::take_fragment(Slot& slot, Ballot ballot, const Value& value,
     }
   }
   if (same && slot.in_memory()) {
-    // The same value again under a higher ballot: its bytes are here already.
+    // A higher ballot repeats the value, so the acceptor already has its bytes.
     slot.incoming.set(value, slot.held.bytes());
   } else {
     const AssemblyOutcome outcome =

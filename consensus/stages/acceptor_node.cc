@@ -15,7 +15,7 @@ constexpr Nanos kUpgradeWaitsMax = 2 * kSecond;
 /// Longer values are assembled in a node's own buffers: one for each place that may hold one.
 std::uint32_t acceptor_assemblies(const AcceptorNodeOptions& options) {
   return options.acceptor.retain                     // accepted and kept
-         + 2 * kUndecidedMax                         // coming in, collected by Phase 1, mended
+         + 2 * kUndecidedMax                         // arriving, collected by Phase 1, or repaired
          + options.coordinator.submit.proposers_max  // submitted: next of each proposer
          + 4 * options.coordinator.submit.window;    // and further ones
 }

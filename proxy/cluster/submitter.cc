@@ -37,7 +37,7 @@ Submitter::Outcome Submitter::submit(Connection& connection, const Command& comm
   if (place == statemachine::PartitionMap::kNowhere) return Outcome::kUnroutable;
   const std::uint8_t service = command.service();
   if (service == shared_.options.services.kv || service == statemachine::kSystemService) {
-    // A read that may be stale does not wait until the time is told.
+    // A stale read does not wait for the cluster's clock to be synchronized.
     const bool stale = flags == statemachine::kStaleRead;
     if (!stale && !clock_.is_settled()) return wait_or_time_out(connection, false);
     clock_.tell_time(connection.pending != 0 ? &connection.session : nullptr, place,

@@ -1,7 +1,8 @@
 # The simulator runs the same sources, compiled once more with the DEFECT seam (dataplane/defect.h)
 # and with DCHECK on; production objects never see either. In sanitizer builds all objects do.
 simulated = library + {'cpp_args': library['cpp_args'] + sim_args}
-# These parts contain neither DEFECT nor DCHECK, so the simulator links their production objects.
+# The sources of these parts contain neither DEFECT nor DCHECK, so the simulator links their
+# production objects. A DCHECK that they inline from a header runs only in the sanitizer builds.
 compiled_once = ['redis_dump', 'redis_geo', 'redis_hashes', 'redis_hyperloglog', 'redis_keys',
                  'redis_lua', 'redis_proxy_rows', 'redis_pubsub', 'redis_rdb', 'redis_scripts',
                  'redis_sorted_sets', 'redis_streams']
