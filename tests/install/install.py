@@ -158,7 +158,7 @@ def released_examples_work(source: str, installed: Installed) -> None:
     unpack_examples(source, "4893782", installed)
     installed.run("c++ -std=c++20 counter.cc $(pkg-config --cflags --libs annulus); ./a.out")
     tree = unpack_examples(source, "06c1935", installed)
-    follow(tree / "docs/embedding/services.md", installed)
+    follow(tree / "docs/embedding.md", installed)  # where these releases have the page
     # The order book is a service without a program.
     installed.run(f"c++ -std=c++20 -c -I{tree} {tree}/statemachine/examples/order_book.cc "
                   "$(pkg-config --cflags annulus)")
