@@ -42,6 +42,7 @@ foreach name, command : {
   'publishers': [files('clients/publishers.py'), annulus],
   'publishers_partitions': [files('clients/publishers.py'), annulus, 'partitions'],
   'reads': [files('clients/reads.py'), annulus],
+  'reference_udp': [files('processes/reference_cluster.py'), annulus, 'udp'],
   'released_checkpoints': [files('storage/released_checkpoints.py'), annulus],
   'released_log': [files('storage/released_log.py'), annulus],
   'replica_disks': [files('storage/replica_disks.py'), annulus],
@@ -67,6 +68,7 @@ foreach name, command : {
                      'memif'],
   'dpdk_client': [files('network/dpdk_client.py'), fragile],
   'readme_dpdk': [files('network/readme_dpdk.py'), annulus],
+  'reference_memif': [files('processes/reference_cluster.py'), annulus, 'memif'],
   'servers_memif': [files('processes/three_servers.py'), annulus, 'memif'],
   'state_transfer_memif': [files('faults/state_transfer.py'), annulus, 'memif'],
 } : {})

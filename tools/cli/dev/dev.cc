@@ -31,7 +31,6 @@ struct Arguments : ProcessClusterOptions {
   bool per_node = false;
   std::string transport = "udp";
   std::string durability = "memory";
-  std::uint32_t replicas = 2;
   std::string runtime;
 };
 
@@ -96,7 +95,7 @@ Status run_embedded(const Arguments& arguments, const StopSignals& signals) {
   options.directory = arguments.directory;
   options.process.runtime = arguments.runtime;
   options.process.idle = arguments.idle;
-  options.replicas = arguments.replicas;
+  options.replicas = arguments.replicas == 0 ? kDevReplicas : arguments.replicas;
   options.partitions = std::max(arguments.partitions, 1u);
   if (!arguments.workers.empty()) options.process.cores["worker"] = arguments.workers;
   if (!arguments.execution.empty()) options.process.execution = arguments.execution;
@@ -213,6 +212,15 @@ void restore_config(const ProcessCluster& cluster) {
   std::printf("warning: %s was deleted or moved, and has been written again\n", path.c_str());
 }
 
+/// The user has named only the first port.
+void print_redis_ports(const ClusterConfig& cluster) {
+  if (cluster.count(NodeKind::kProxy) < 2) return;
+  for (const NodeConfig& node : cluster.nodes) {
+    if (node.kind != NodeKind::kProxy) continue;
+    std::printf("%s listens on %s\n", node.name.c_str(), to_string(node.listen).c_str());
+  }
+}
+
 /// Runs a ProcessCluster until a signal comes, and reports the processes that end and the warnings
 /// of the others. A disk cluster that the directory holds is started again.
 Status run_dev_processes(const ProcessClusterOptions& options, const StopSignals& signals) {
@@ -226,6 +234,7 @@ Status run_dev_processes(const ProcessClusterOptions& options, const StopSignals
     std::printf("a client may have address %s and device %s\n",
                 dataplane::to_string(client.address).c_str(), client.device.c_str());
   }
+  print_redis_ports(cluster.config().cluster);
   Warnings warnings(family, cluster.config().cluster);
   std::printf("ready\n");
   std::fflush(stdout);
@@ -257,6 +266,9 @@ int run(Arguments arguments) {
     status = Error{"--dir: nothing is kept there without --processes or --durability disk"};
   } else if (!disk && arguments.log_mb != 0) {
     status = Error{"--log-mb: there are logs only with --durability disk"};
+  } else if (arguments.replicas * arguments.partitions > consensus::kLearnersMax) {
+    status = Error{"--replicas: a cluster has at most " + std::to_string(consensus::kLearnersMax) +
+                   " replicas in all partitions together; name fewer replicas or partitions"};
   } else if (!processes) {
     start_process_log();
     status = run_embedded(arguments, signals);
@@ -294,10 +306,10 @@ void add_redis_options(CLI::App& dev, Arguments& arguments, CLI::Option* process
       "Directory for the telemetry socket that `annulus top` reads; with --processes it is DIR");
   runtime->excludes(processes);
   dev.add_option("--replicas", arguments.replicas,
-                 "Replicas of each partition; 1 halves the memory needed")
-      ->check(CLI::Range(1, 2))
-      ->capture_default_str()
-      ->excludes(processes);
+                 "Replicas of each partition. The default is 2, and 1 halves the memory needed. "
+                 "With 3 and --processes, every server also has a proxy, on --port and the next "
+                 "two ports")
+      ->check(CLI::Range(1u, kDevServers));
 }
 
 void add_process_options(CLI::App& dev, Arguments& arguments) {
@@ -319,9 +331,12 @@ void add_process_options(CLI::App& dev, Arguments& arguments) {
                                     "MTU between processes. The default is 1500 over memif, and "
                                     "the loopback's MTU over udp")
                          ->check(CLI::Range(dataplane::kMtuMin, dataplane::kMtuMax));
+  CLI::Option* secret = dev.add_flag("--secret", arguments.secret,
+                                     "Authenticate all packets between processes with "
+                                     "DIR/cluster.key, which is created if needed");
   if (!offers_redis()) return;
   add_redis_options(dev, arguments, processes);
-  for (CLI::Option* option : {per_node, transport, mtu}) option->needs(processes);
+  for (CLI::Option* option : {per_node, transport, mtu, secret}) option->needs(processes);
 }
 
 }  // namespace

@@ -14,7 +14,7 @@ namespace annulus::tools {
 class StopSignals;
 
 /// With two replicas each.
-constexpr std::uint32_t kDevPartitionsMax = consensus::kLearnersMax / 2;
+constexpr std::uint32_t kDevPartitionsMax = consensus::kLearnersMax / kDevReplicas;
 
 /// How long a cluster may take until it serves: longer with logs, which are made or executed again.
 constexpr int kServedWithinS = 60;

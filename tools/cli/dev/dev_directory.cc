@@ -88,6 +88,8 @@ Status expect_no_processes(const std::string& directory) {
 Status move_here(Config& config, const std::string& directory) {
   const std::string from = std::exchange(config.process.runtime, directory);
   if (from.empty() || from == directory) return {};
+  std::string& secret = config.cluster.secret_file;
+  if (lies_in(secret, from)) secret.replace(0, from.size(), directory);
   for (NodeConfig& node : config.cluster.nodes) {
     const std::string socket = "socket=" + from + "/";
     if (const std::size_t at = node.device.find(socket); at != std::string::npos) {

@@ -26,8 +26,7 @@ namespace annulus::tools {
 namespace {
 
 constexpr std::uint32_t kMemifNetwork = 0x0a4d0000;  // 10.77.0.0
-constexpr std::uint32_t kAcceptors = 3;
-constexpr std::uint32_t kReplicas = 2;
+constexpr std::uint32_t kAcceptors = kDevServers;
 constexpr std::uint16_t kMemifPort = 4'000;
 constexpr std::uint16_t kMemifGroupPort = 4'100;
 constexpr std::size_t kDirectoryBytesMax = 80;  // sockets in it have paths of at most 107
@@ -70,9 +69,9 @@ void group_into_servers(ClusterConfig& cluster) {
     cluster.servers.push_back({"server" + std::to_string(i), {}});
   }
   std::uint32_t members = 0;
+  std::size_t proxy_at = kAcceptors - cluster.count(NodeKind::kProxy);
   for (const NodeConfig& node : cluster.nodes) {
-    const std::uint32_t at =
-        node.kind == NodeKind::kProxy ? kAcceptors - 1 : members++ % kAcceptors;
+    const std::size_t at = node.kind == NodeKind::kProxy ? proxy_at++ : members++ % kAcceptors;
     cluster.servers[at].nodes.push_back(node.name);
   }
 }
@@ -96,6 +95,10 @@ Status add_secret(const ProcessClusterOptions& options, const std::string& direc
   if (!options.secret) return {};
   cluster.secret_file = directory + "/cluster.key";
   cluster.encrypt = options.encrypt;
+  if (std::filesystem::exists(cluster.secret_file)) {
+    const auto found = read_secret_file(cluster.secret_file);
+    return found ? Status{} : found.error();
+  }
   dataplane::auth::Keyring keyring;
   dataplane::auth::fill_random(keyring.current);
   return create_secret_file(cluster.secret_file, keyring);
@@ -112,8 +115,10 @@ Config make_config(const ProcessClusterOptions& options, const std::string& dire
   if (!options.memif) cluster.mtu = loopback_mtu();
   if (options.mtu != 0) cluster.mtu = options.mtu;
   cluster.partitions = std::max(options.partitions, 1u);
-  const std::uint32_t replicas = kReplicas * cluster.partitions;
-  const std::vector<std::uint16_t> ports = free_ports(kAcceptors + replicas + 2);
+  const std::uint32_t copies = options.replicas == 0 ? kDevReplicas : options.replicas;
+  const std::uint32_t replicas = copies * cluster.partitions;
+  const std::uint32_t proxies = copies == kDevServers ? kDevServers : 1;
+  const std::vector<std::uint16_t> ports = free_ports(kAcceptors + replicas + proxies + 1);
   const auto group = static_cast<std::uint32_t>(cluster.id & 0xffff);
   cluster.group = {0xefc00000u | group, ports.back()};  // 239.192.0.0/14 is for organisations
   if (options.memif) cluster.group.port = kMemifGroupPort;
@@ -134,9 +139,9 @@ Config make_config(const ProcessClusterOptions& options, const std::string& dire
   for (std::uint32_t i = 0; i < replicas; ++i) {
     add(NodeKind::kReplica);
     if (cluster.partitions == 1) continue;
-    cluster.nodes.back().partitions = consensus::PartitionMask{std::uint64_t{1} << i / kReplicas};
+    cluster.nodes.back().partitions = consensus::PartitionMask{std::uint64_t{1} << i / copies};
   }
-  if (offers_redis()) add(NodeKind::kProxy);
+  for (std::uint32_t i = 0; offers_redis() && i < proxies; ++i) add(NodeKind::kProxy);
   if (options.servers) group_into_servers(cluster);
   if (options.memif) connect_to_hub(cluster, directory);
   config.process.runtime = directory;
@@ -238,9 +243,6 @@ Status ProcessCluster::take_up() {
   config_ = std::move(loaded).value();
   if (Status moved = move_here(config_, directory_); !moved) return moved;
   again_ = true;
-  for (NodeConfig& node : config_.cluster.nodes) {
-    if (node.kind == NodeKind::kProxy) node.listen.port = options_.port;
-  }
   return {};
 }
 
@@ -249,6 +251,16 @@ Status ProcessCluster::expect_same_shape(const Config& found) const {
     return Error{found.path +
                  ": belongs to a cluster whose nodes share servers; leave --per-node out, or name "
                  "another directory with --dir"};
+  }
+  const std::size_t replicas = found.cluster.count(NodeKind::kReplica);
+  if (options_.replicas != 0 && options_.replicas * found.cluster.partitions != replicas) {
+    return Error{found.path + ": belongs to a cluster with " + std::to_string(replicas) +
+                 " replicas; leave --replicas out, or name another directory with --dir"};
+  }
+  if (options_.secret && found.cluster.secret_file.empty()) {
+    return Error{found.path +
+                 ": belongs to a cluster without a secret; leave --secret out, or name another "
+                 "directory with --dir"};
   }
   if (options_.mtu == 0 || options_.mtu == found.cluster.mtu) return {};
   return Error{found.path +
@@ -268,6 +280,27 @@ Status ProcessCluster::expect_no_logs() const {
   return {};
 }
 
+Status ProcessCluster::configure_proxies() {
+  const auto set = [](std::string& path, const std::string& wanted) {
+    if (!wanted.empty()) path = std::filesystem::absolute(wanted);
+  };
+  std::uint32_t port = options_.port;
+  for (NodeConfig& node : config_.cluster.nodes) {
+    if (node.kind != NodeKind::kProxy) continue;
+    if (port > UINT16_MAX) {
+      return Error{"--port: the proxies listen on consecutive ports, and '" + node.name +
+                   "' would get " + std::to_string(port) + "; name a lower port"};
+    }
+    node.listen.port = static_cast<std::uint16_t>(port++);
+    set(node.password_file, options_.password_file);
+    if (!options_.tls.cert_file.empty()) node.tls = {};
+    set(node.tls.cert_file, options_.tls.cert_file);
+    set(node.tls.key_file, options_.tls.key_file);
+    set(node.tls.client_ca_file, options_.tls.client_ca_file);
+  }
+  return {};
+}
+
 Result<ProcessCluster> ProcessCluster::prepare(const ProcessClusterOptions& options) {
   ProcessCluster cluster(options);
   if (Status made = cluster.make_directory(); !made) return made.error();
@@ -282,6 +315,7 @@ Result<ProcessCluster> ProcessCluster::prepare(const ProcessClusterOptions& opti
       return added.error();
     }
   }
+  if (Status set = cluster.configure_proxies(); !set) return set.error();
   if (Status alone = cluster.expect_no_others(); !alone) return alone.error();
   ClusterConfig& nodes = cluster.config_.cluster;
   if (options.disk) size_logs(nodes, options.log_mb);
@@ -296,17 +330,6 @@ Result<ProcessCluster> ProcessCluster::prepare(const ProcessClusterOptions& opti
     cluster.config_.process.speculate_writes = options.speculate_writes;
   }
   if (!options.recovery.empty()) cluster.config_.process.recovery = options.recovery;
-  for (NodeConfig& node : nodes.nodes) {
-    if (node.kind != NodeKind::kProxy) continue;
-    const auto set = [](std::string& path, const std::string& wanted) {
-      if (!wanted.empty()) path = std::filesystem::absolute(wanted);
-    };
-    set(node.password_file, options.password_file);
-    if (!options.tls.cert_file.empty()) node.tls = {};
-    set(node.tls.cert_file, options.tls.cert_file);
-    set(node.tls.key_file, options.tls.key_file);
-    set(node.tls.client_ca_file, options.tls.client_ca_file);
-  }
   if (cluster.again_ && !options.memif) {
     if (Status renewed = renew_ports(nodes); !renewed) return renewed.error();
   }
@@ -317,7 +340,7 @@ Result<ProcessCluster> ProcessCluster::prepare(const ProcessClusterOptions& opti
   return cluster;
 }
 
-/// Neither nodes of an earlier cluster here, nor anybody at the port for clients.
+/// Neither nodes of an earlier cluster here, nor anybody at the ports for clients.
 Status ProcessCluster::expect_no_others() const {
   for (const NodeConfig& node : config_.cluster.nodes) {
     if (telemetry_pid(directory_, node.name) == 0) continue;
@@ -325,10 +348,13 @@ Status ProcessCluster::expect_no_others() const {
                  "' of an earlier cluster still runs there; stop that one, or name another "
                  "directory with --dir"};
   }
-  const bool serves = config_.cluster.count(NodeKind::kProxy) != 0;
-  if (!serves || !RedisLink::connect({dataplane::kLoopback, options_.port})) return {};
-  return Error{"127.0.0.1:" + std::to_string(options_.port) +
-               ": another program listens there; stop it, or name another port with --port"};
+  for (const NodeConfig& node : config_.cluster.nodes) {
+    const dataplane::Endpoint listen{dataplane::kLoopback, node.listen.port};
+    if (node.kind != NodeKind::kProxy || !RedisLink::connect(listen)) continue;
+    return Error{to_string(listen) +
+                 ": another program listens there; stop it, or name another port with --port"};
+  }
+  return {};
 }
 
 /// As a whole or not at all: a durable cluster is nothing without it.
@@ -413,13 +439,16 @@ Status ProcessCluster::start(ProcessFamily& family, const StopSignals& signals) 
   if (Status written = family.write_pids(); !written) return written;
   const int within_s = served_within_s(config_.cluster);
   const auto watch = [&] { return watch_start(family, config_.cluster); };
+  bool answered = false;
   for (const NodeConfig& node : config_.cluster.nodes) {
     // A TLS port may require a client certificate, so there the proxy's own word has to do.
     if (node.kind != NodeKind::kProxy || !node.tls.cert_file.empty()) continue;
     Status served = wait_until_served(node.listen, signals, within_s, watch, node.password_file);
-    // A majority serves, but a new cluster bears no loss before the rest have begun, too.
-    if (!served || again_) return served;
+    if (!served) return served;
+    answered = true;
   }
+  // A majority serves, but a new cluster bears no loss before the rest have begun, too.
+  if (answered && again_) return {};
   return wait_until_ready(family, signals, within_s, watch);
 }
 

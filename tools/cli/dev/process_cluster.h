@@ -18,18 +18,22 @@ namespace annulus::tools {
 
 class StopSignals;
 
+constexpr std::uint32_t kDevServers = 3;
+/// The replicas of each partition, unless the options name another number.
+constexpr std::uint32_t kDevReplicas = 2;
+
 struct ProcessClusterOptions {
-  std::string directory;  // of the configuration, pids, logs and sockets
-  bool disk = false;      // durability disk; the acceptors' logs are in there too
-  bool memif = false;     // over `annulus hub`; otherwise UDP on the loopback interface
-  std::uint16_t port = 6379;
+  std::string directory;             // of the configuration, pids, logs and sockets
+  bool disk = false;                 // durability disk; the acceptors' logs are in there too
+  bool memif = false;                // over `annulus hub`; otherwise UDP on the loopback interface
+  std::uint16_t port = 6379;         // of the first proxy; further proxies take the following ports
   std::string password_file = {};    // of the port's clients; "": as it was
   std::string workers;               // CPUs on which each replica executes; "": chosen
   std::string execution;             // how its workers share the commands; "": as it was
   std::string recovery;              // see ProcessConfig; "": as it was
   std::uint32_t log_mb = 0;          // of each acceptor, at least; 0: kDevLogMb, or what it has
   std::uint32_t memory_mb = 0;       // of each service; 0: as it was
-  std::uint32_t partitions = 0;      // each with two replicas; 0: as it was
+  std::uint32_t partitions = 0;      // 0: as it was
   std::uint32_t hub_ports_more = 0;  // of the hub, beside those of the processes
   int death_signal = SIGTERM;        // see ProcessFamily
   /// Three processes, server1 to server3, with one hub port each; otherwise a process a node. A
@@ -42,9 +46,12 @@ struct ProcessClusterOptions {
   std::optional<bool> speculation = {};
   std::string speculate_writes = {};
   TlsOptions tls = {};  // of the Redis port; without a certificate: as it was
-  /// A new cluster gets a secret in its directory, and may encrypt with it.
+  /// A new cluster uses the secret in DIR/cluster.key, which is created if it is missing.
   bool secret = false;
   bool encrypt = false;
+  /// For each partition; 0: as it was, or kDevReplicas. With kDevServers of them, every server
+  /// also has a proxy.
+  std::uint32_t replicas = 0;
 };
 
 /// The addresses of a native client that is none of the nodes, on the hub's next port.
@@ -58,17 +65,17 @@ bool can_serve_without(const ClusterConfig& cluster, const std::set<std::string>
 /// the remaining nodes cannot serve.
 Status watch_start(ProcessFamily& family, const ClusterConfig& cluster);
 
-/// Three acceptors, two replicas for each partition and, if this program has anything for Redis
-/// clients, a proxy. As servers, each has an acceptor; replicas are dealt out in turn, and the
-/// proxy is on the third.
+/// Three acceptors, the replicas of each partition and, if this program has anything for Redis
+/// clients, one proxy or three. As servers, each has an acceptor, and replicas are dealt out in
+/// turn. A single proxy is on the third server.
 class ProcessCluster {
  public:
   /// Makes the directory and writes DIR/cluster.toml; a disk cluster that is there is taken up
   /// again, and never written over.
   static Result<ProcessCluster> prepare(const ProcessClusterOptions& options);
 
-  /// Starts the hub and all nodes in `family`, and waits until the proxy serves; without one, until
-  /// all nodes are ready.
+  /// Starts the hub and all nodes in `family`, and waits until the proxies serve; without one,
+  /// until all nodes are ready.
   Status start(ProcessFamily& family, const StopSignals& signals) const;
   /// What a process is started with. In `family` it has the server's name.
   std::vector<std::string> arguments(const Server& server, bool bootstrap) const;
@@ -88,6 +95,7 @@ class ProcessCluster {
   Status take_up();
   Status expect_same_shape(const Config& found) const;
   Status expect_no_logs() const;
+  Status configure_proxies();
   Status expect_no_others() const;
   Status start_hub(ProcessFamily& family, const StopSignals& signals) const;
   Status wait_until_ready(const ProcessFamily& family, const StopSignals& signals, int within_s,
