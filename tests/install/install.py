@@ -16,6 +16,7 @@ import sys
 import tempfile
 from pathlib import Path
 
+from harness.dev import Dev
 from harness.process import Process, has_ready_line
 
 LISTS = """cmake_minimum_required(VERSION 3.18)
@@ -157,11 +158,23 @@ def released_examples_work(source: str, installed: Installed) -> None:
     """Each is built and run with the commands that its release gave."""
     unpack_examples(source, "4893782", installed)
     installed.run("c++ -std=c++20 counter.cc $(pkg-config --cflags --libs annulus); ./a.out")
-    tree = unpack_examples(source, "06c1935", installed)
-    follow(tree / "docs/embedding.md", installed)  # where these releases have the page
-    # The order book is a service without a program.
-    installed.run(f"c++ -std=c++20 -c -I{tree} {tree}/statemachine/examples/order_book.cc "
-                  "$(pkg-config --cflags annulus)")
+    for commit in ("06c1935", "bf9661c"):
+        tree = unpack_examples(source, commit, installed)
+        follow(tree / "docs/embedding.md", installed)  # where these releases have the page
+        # The order book is a service without a program.
+        installed.run(f"c++ -std=c++20 -c -I{tree} {tree}/statemachine/examples/order_book.cc "
+                      "$(pkg-config --cflags annulus)")
+    released_client_works(installed)
+
+
+def released_client_works(installed: Installed) -> None:
+    """The native client among the examples that were unpacked last reaches an installed cluster."""
+    installed.run("c++ -std=c++20 -o kv_client kv_client.cc $(pkg-config --cflags --libs annulus)")
+    program = next(Path(installed.place).rglob("bin/annulus"))
+    with Dev(program, "--processes", "--transport", "udp",
+             directory=f"{installed.home}/cluster").wait_until_ready() as dev:
+        installed.run("./kv_client cluster/cluster.toml")
+        assert (dev.cli("get", "greeting"), dev.cli("get", "visits")) == ("hello", "1000")
 
 
 def main():
