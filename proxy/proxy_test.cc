@@ -31,12 +31,12 @@ TEST_F(ProxyTest, WithoutAClusterSaysSoInTimeAndRecovers) {
   const Nanos before = now_;
   ASSERT_TRUE(run_until(
       {&socket}, [&] { return !socket.received.empty(); }, 20'000, kMillisecond));
-  EXPECT_EQ(socket.received.substr(0, 18), "-ERR not executed:");
+  EXPECT_EQ(socket.received.substr(0, 22), "-LOADING not executed:");
   EXPECT_LE(now_ - before, options_.deadline + kSecond);
   expect_answer(socket, encode({"PING"}), "+PONG\r\n");
   // Others do not each wait their time out.
   const Nanos asked = now_;
-  EXPECT_EQ(ask(other, encode({"GET", "k"}), 18).substr(0, 18), "-ERR not executed:");
+  EXPECT_EQ(ask(other, encode({"GET", "k"}), 22).substr(0, 22), "-LOADING not executed:");
   EXPECT_LE(now_ - asked, kMillisecond);
   EXPECT_EQ(count(ProxyCounter::kNotAcceptedInTime), 2u);
   alive_ = true;

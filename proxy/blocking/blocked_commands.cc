@@ -5,6 +5,7 @@
 #include <charconv>
 #include <cstring>
 
+#include "proxy/resp/reply.h"
 #include "statemachine/services/kv/kv_topics.h"
 #include "statemachine/services/kv/redis/body.h"
 #include "statemachine/services/kv/redis/call.h"
@@ -345,14 +346,11 @@ void BlockedCommands::learn_expiry(Waiter& waiter, std::string_view reply, Nanos
 
 void BlockedCommands::end_unserved(Waiter& waiter) {
   Connection& connection = *waiter.connection;
-  std::string_view reply = connection.resp3 ? "_\r\n" : "*-1\r\n";
+  std::string reply = connection.resp3 ? "_\r\n" : "*-1\r\n";
   if (waiter.ending == Ending::kUnblockedError) {
     reply = "-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n";
   } else if (!connection.blocked) {
-    reply =
-        "-ERR not executed: the cluster did not take the command in time; see that a coordinator "
-        "and replicas run, that the proxy reaches them, and that session_memory_mb is not used "
-        "up\r\n";
+    reply = "-" + std::string(kNotExecuted) + "\r\n";
   }
   if (waiter.ending != Ending::kHungUp && !waiter.muted) replies_.send(connection, reply);
   remove(waiter);

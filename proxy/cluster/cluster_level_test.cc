@@ -144,7 +144,7 @@ TEST_F(ProxyLevelTest, WithoutAClusterAWaitingCommandIsNotExecuted) {
   socket.queue("HSET h f v\r\n");
   ASSERT_TRUE(run_until(
       {&socket}, [&] { return !socket.received.empty(); }, 20'000, kMillisecond));
-  EXPECT_EQ(socket.received.substr(0, 18), "-ERR not executed:");
+  EXPECT_EQ(socket.received.substr(0, 22), "-LOADING not executed:");
 }
 
 }  // namespace

@@ -138,14 +138,11 @@ void Submitter::refuse(Connection& connection, Outcome outcome, std::uint32_t bo
   if (outcome == Outcome::kNoSpace) {
     return replies_.answer_error(connection, error_text(statemachine::CommandStatus::kNoSpace));
   }
-  replies_.answer_error(
-      connection, outcome == Outcome::kTooLarge
-                      ? "ERR command is too large: " + std::to_string(body_bytes) +
-                            " bytes for the cluster, at most " +
-                            std::to_string(statemachine::kBodyBytesMax) +
-                            "; name fewer keys at a time"
-                      : "ERR not executed: the cluster did not take the command in time; see that "
-                        "a coordinator and replicas run and that the proxy reaches them");
+  if (outcome != Outcome::kTooLarge) return replies_.answer_error(connection, kNotExecuted);
+  replies_.answer_error(connection, "ERR command is too large: " + std::to_string(body_bytes) +
+                                        " bytes for the cluster, at most " +
+                                        std::to_string(statemachine::kBodyBytesMax) +
+                                        "; name fewer keys at a time");
 }
 
 /// A parked connection has no slots, so its earlier commands have to be answered first.

@@ -85,7 +85,7 @@ std::string_view error_text(CommandStatus status) {
     case CommandStatus::kOtherPartition:
       return kCrossSlot;
     case CommandStatus::kNotSent:
-      return "ERR not executed: the cluster did not take the command before its deadline";
+      return kNotExecuted;
     default:
       return "ERR the cluster refused the command; this is a bug in the proxy, please report it";
   }

@@ -16,7 +16,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from applications import PASSWORD, install_node_packages, node_command, settings
-from harness.config import WITH_PROXY
+from harness.config import WITH_PROXY, WITHOUT_PROXY
 from harness.dev import DevNodes
 from harness.nodes import wait_for_files
 from harness.ports import free_port
@@ -38,12 +38,9 @@ class ProcessCluster:
         self.nodes = None
 
     def start(self):
-        if self.nodes is None:
-            os.environ["ANNULUS_PASSWORD"] = PASSWORD
-            self.nodes = DevNodes(self.annulus, self.directory, "--transport", "udp",
-                                  "--durability", "disk", port=self.port)
-        else:
-            self.nodes.restart(*WITH_PROXY)
+        os.environ["ANNULUS_PASSWORD"] = PASSWORD
+        self.nodes = DevNodes(self.annulus, self.directory, "--transport", "udp",
+                              "--durability", "disk", port=self.port)
 
     def kill_node(self, name):
         self.nodes.kill(name)
@@ -146,6 +143,14 @@ def kill_single_nodes(cluster, workloads):
         workloads.make_progress(f"with {name} back")
 
 
+def restart_proxy_first(cluster, workloads):
+    """A proxy without a cluster refuses commands, and Celery's worker has to survive that."""
+    cluster.nodes.restart("proxy1")
+    workloads.wait("the proxy refuses a command of Celery's worker",
+                   lambda: "not executed" in workloads.worker.log.read_text())
+    cluster.nodes.restart(*WITHOUT_PROXY)
+
+
 def main():
     if len(sys.argv) != 2:
         sys.exit(__doc__)
@@ -164,7 +169,10 @@ def main():
             kill_single_nodes(server, workloads)
         workloads.hold_celery()
         server.kill()
-        server.start()
+        if replicated:
+            restart_proxy_first(server, workloads)
+        else:
+            server.start()
         workloads.release_celery()
         workloads.make_progress("after everything was killed")
         workloads.finish()

@@ -77,7 +77,7 @@ bool range_outcome(std::string_view reply, Outcome& outcome) {
 
 End error_end(std::string_view error) {
   if (error.starts_with("ERR outcome unknown")) return End::kUnknown;
-  if (error.starts_with("ERR not executed")) return End::kNotExecuted;
+  if (error.starts_with("LOADING not executed")) return End::kNotExecuted;
   if (error.starts_with("ERR executed")) return End::kExecuted;
   return End::kRefused;
 }

@@ -30,7 +30,7 @@ TEST(EndOf, BothClientsGiveOneOutcome) {
   EXPECT_EQ(outcome.reply, "17");
   EXPECT_EQ(end_of(Command{counter, true, 1}, "-ERR outcome unknown: no\r\n", outcome),
             End::kUnknown);
-  EXPECT_EQ(end_of(Command{counter, true, 1}, "-ERR not executed: no\r\n", outcome),
+  EXPECT_EQ(end_of(Command{counter, true, 1}, "-LOADING not executed: no\r\n", outcome),
             End::kNotExecuted);
   EXPECT_EQ(end_of(Command{counter, true, 1}, "-ERR executed, but\r\n", outcome), End::kExecuted);
   EXPECT_EQ(end_of(Command{counter, true, 1}, "-OOM\r\n", outcome), End::kRefused);
