@@ -4,6 +4,7 @@ files and expect the data back."""
 import json
 import re
 import socket
+import subprocess
 
 from harness.config import table
 from harness.file_cluster import FileCluster
@@ -57,12 +58,14 @@ class DataCluster(FileCluster):
         self.write()
 
     def inspect(self, kind, name):
-        return json.loads(self.run("inspect", kind, self.directory / name, "--json", code=None))
+        """Returns the report, which has only "path" and "error" if the file cannot be read."""
+        done = subprocess.run([self.annulus, "inspect", kind, self.directory / name, "--json"],
+                              capture_output=True, text=True, timeout=120, check=False)
+        return json.loads(done.stdout)
 
     def checkpoint_instance(self, name):
         """Returns 0 until the replica has written one."""
-        told = self.run("inspect", "checkpoint", self.directory / name, "--json", code=None)
-        copies = json.loads(told).get("checkpoints") if told.startswith("{") else None
+        copies = self.inspect("checkpoint", name).get("checkpoints")
         return copies[0].get("instance", 0) if copies else 0
 
     def kill_all(self):
