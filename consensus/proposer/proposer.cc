@@ -41,7 +41,7 @@ Proposer::Proposer(const ProposerOptions& options, const Configuration& configur
       fragment_bytes_(fragment_bytes(options.frame_bytes_max)),
       mask_(options.window - 1),
       values_(options.window),
-      repliers_(configuration, options.partitions, options.divided),
+      repliers_(configuration, options.partitions, options.divided, transport),
       timer_(options.retransmit_after, kTimeoutMax) {
   CHECK(std::has_single_bit(options.window) && options.credit_first > 0);
   CHECK(options.client_server || !configuration.acceptors.empty());

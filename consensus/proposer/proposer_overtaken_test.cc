@@ -129,6 +129,26 @@ TEST_F(ProposerOvertakenTest, ValueOfADeadReplicaIsAskedForSoonThoughRepliesUsua
   EXPECT_EQ(count(ProposerCounter::kRetransmitted), 0u);
 }
 
+TEST_F(ProposerOvertakenTest, TheReplicaOnItsOwnServerAnswersWhileItKeepsUp) {
+  links_.own = {2, 300};
+  configuration_.learners[1].endpoint.address = links_.own.address;
+  begin(3);
+  EXPECT_EQ(asked_to_reply_[0] + asked_to_reply_[2], 0u);
+
+  takes_[1] = kSilent;
+  run(2 * kFirst);
+  asked_to_reply_ = {};
+  run(kSecond);
+  EXPECT_LE(asked_to_reply_[1], 10u) << "only trials go to the silent replica";
+  EXPECT_GT(std::min(asked_to_reply_[0], asked_to_reply_[2]), kSecond / kUsual / 3);
+
+  takes_[1] = kUsual;
+  run(kSecond / 4);
+  asked_to_reply_ = {};
+  run(kFirst);
+  EXPECT_EQ(asked_to_reply_[0] + asked_to_reply_[2], 0u);
+}
+
 TEST_F(ProposerOvertakenTest, WhoeverIsAskedFirstIsNotSuspectedItself) {
   begin(3);
   takes_[1] = kSilent;
@@ -138,7 +158,7 @@ TEST_F(ProposerOvertakenTest, WhoeverIsAskedFirstIsNotSuspectedItself) {
   ASSERT_LE(until_asked(lost, kFirst), kMillisecond);
   EXPECT_EQ(*first_query(lost), query(2, lost));
   // When all are suspected, the one that was heard last is asked.
-  Repliers repliers(configuration_, kAllPartitions, false);
+  Repliers repliers(configuration_, kAllPartitions, false, nullptr);
   repliers.on_reply(2, 1, true, now_);
   for (const std::uint16_t replica : {0, 1, 2}) repliers.suspect(replica, kMillisecond, now_);
   EXPECT_EQ(repliers.for_query(0, 1), 2);
@@ -179,7 +199,7 @@ TEST_F(ProposerOvertakenTest, ReplicaThatStaysSilentIsTriedLessAndLessOften) {
 TEST(Repliers, TrialsOfADeadReplicaTakeLittleOfASlowClientsTime) {
   constexpr Nanos kTimeout = 150 * kMillisecond;
   const Configuration configuration = support::configuration(3);
-  Repliers repliers(configuration, kAllPartitions, false);
+  Repliers repliers(configuration, kAllPartitions, false, nullptr);
   repliers.suspect(0, kTimeout, 0);
   Nanos now = 0;
   Nanos in_trials = 0;

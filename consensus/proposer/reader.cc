@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <bit>
 #include <utility>
+#include <vector>
 
 #include "consensus/wire/fragments.h"
 #include "dataplane/counter_names.h"
@@ -26,38 +27,35 @@ Reader::Reader(const ReaderOptions& options, const Configuration& configuration,
     : options_(options),
       configuration_(configuration),
       transport_(transport),
+      answerers_(transport),
       timer_(options.answer_within, kReadTimeoutMax) {
   find_answerers();
 }
 
 void Reader::find_answerers() {
-  answerers_.clear();
+  std::vector<std::uint16_t> found;
   for (std::uint16_t i = 0; i < configuration_.learners.size(); ++i) {
     const LearnerMember& learner = configuration_.learners[i];
     const bool holds =
         contains(configuration_.merge.outcome_for(learner.partitions), options_.partitions);
-    if (learner.id != kNoNode && holds) answerers_.push_back(i);
+    if (learner.id != kNoNode && holds) found.push_back(i);
   }
-  turn_ = 0;
+  answerers_.assign(std::move(found), configuration_);
 }
 
 bool Reader::hopeful(Nanos now) const {
-  return std::any_of(answerers_.begin(), answerers_.end(),
-                     [&](std::uint16_t replica) { return avoided_until_[replica] <= now; });
+  return std::ranges::any_of(answerers_.replicas(),
+                             [&](std::uint16_t replica) { return avoided_until_[replica] <= now; });
 }
 
 /// The next in turn that is not avoided. One that was is tried by one batch; the others go on
 /// avoiding it until it answers.
 std::uint16_t Reader::choose(Nanos now) {
-  const auto count = static_cast<std::uint32_t>(answerers_.size());
-  for (std::uint32_t i = 0; i < count; ++i) {
-    turn_ = turn_ + 1 >= count ? 0 : turn_ + 1;
-    const std::uint16_t replica = answerers_[turn_];
-    if (avoided_until_[replica] > now) continue;
-    if (avoided_until_[replica] != 0) avoided_until_[replica] = now + avoided_for_[replica];
-    return replica;
-  }
-  return kNobody;
+  const auto replica =
+      answerers_.next([&](std::uint16_t one) { return avoided_until_[one] <= now; });
+  if (!replica) return kNobody;
+  if (avoided_until_[*replica] != 0) avoided_until_[*replica] = now + avoided_for_[*replica];
+  return *replica;
 }
 
 void Reader::on_late(const Batch& batch, Nanos now) {
@@ -98,10 +96,11 @@ bool Reader::send_again(std::uint64_t sequence, Instance stale_from, bool persis
                         Effects& effects) {
   CHECK(holds(sequence) && stale_from != Instance{});
   Batch& batch = at(sequence);
-  if (answerers_.empty() || (batch.repeated && !persistent)) return false;
+  const auto all = answerers_.replicas();
+  if (all.empty() || (batch.repeated && !persistent)) return false;
   std::uint16_t replica = choose(now);
   if (replica == kNobody && !persistent) return false;
-  if (replica == kNobody) replica = answerers_[turn_ = (turn_ + 1) % answerers_.size()];
+  if (replica == kNobody) replica = all[++retry_turn_ % all.size()];
   given_up_ &= ~place_bit(sequence);
   batch.repeated = true;
   batch.stale_from = stale_from;
@@ -121,7 +120,8 @@ void Reader::send_to(std::uint16_t replica, Batch& batch, Nanos now, Effects& ef
   batch.sent_at = now;
   if (batch.sends++ == 0) batch.first_sent_at = now;
   // Once every replica has had its turn, they may all be executing a slow read.
-  const Nanos backoff = batch.sends > answerers_.size() ? 3 * (now - batch.first_sent_at) : 0;
+  const Nanos backoff =
+      batch.sends > answerers_.replicas().size() ? 3 * (now - batch.first_sent_at) : 0;
   batch.due = now + std::max(timer_.timeout(), std::min(backoff, kReadBackoffMax));
   next_due_ = std::min(next_due_, batch.due);
   const Endpoint& to = configuration_.learners[replica].endpoint;

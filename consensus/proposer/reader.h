@@ -1,7 +1,7 @@
 // Reader role: a client's batches of reads that take no place in the order, on their way to a
 // replica and back. Pure: messages and time in, effects out.
 //
-// Each goes to one replica, in turn. One that does not answer in time, because it is dead, lacks
+// Each goes to one replica (ReplicaRotation). One that is late, because it is dead, lacks
 // its state, hears no majority, or is of a release that does not know such reads, is left in peace
 // for a while, longer each time, and another one asked. A batch that nobody answered is given up:
 // whoever owns it puts it into the order. One that may be stale is given up as soon as it is late,
@@ -10,9 +10,9 @@
 
 #include <array>
 #include <cstdint>
-#include <vector>
 
 #include "consensus/effects.h"
+#include "consensus/proposer/replica_rotation.h"
 #include "consensus/proposer/reply_timer.h"
 #include "consensus/ring.h"
 #include "dataplane/counters.h"
@@ -119,8 +119,8 @@ class Reader {
   std::uint64_t used_ = 0;      // bit by place
   std::uint64_t given_up_ = 0;  // likewise
   std::uint64_t begun_ = 0;
-  std::vector<std::uint16_t> answerers_;  // learners that hold every partition concerned
-  std::uint32_t turn_ = 0;
+  ReplicaRotation answerers_;   // learners that hold every partition concerned
+  std::size_t retry_turn_ = 0;  // among all of them, while every one is avoided
   std::array<Nanos, kLearnersMax> avoided_until_{};  // by learner; 0: it is not
   std::array<Nanos, kLearnersMax> avoided_for_{};
   std::array<Nanos, kLearnersMax> late_at_{};  // when that was found last

@@ -6,6 +6,7 @@
 #include <set>
 
 #include "tests/support/frames.h"
+#include "tests/support/proposer_fixture.h"
 
 namespace annulus::consensus {
 namespace {
@@ -55,6 +56,24 @@ TEST_F(ReaderTest, ReplicasHaveTheirTurn) {
   const To to = sent();
   EXPECT_EQ(to.size(), 6u);
   for (std::uint32_t i = 0; i < 3; ++i) EXPECT_EQ(std::count(to.begin(), to.end(), i), 2);
+}
+
+TEST_F(ReaderTest, TheReplicaOnItsOwnServerIsAskedUnlessItWasLate) {
+  LinkStates transport;
+  transport.own = {configuration_.learners[2].endpoint.address, 9};
+  Reader reader({.frame_bytes_max = 1'252}, configuration_, &transport);
+  const auto read = [&] {
+    const Content content = frames_.content(reader.begin(), 100);
+    reader.send(content.value, content.bytes, Reader::kNobody, now_, effects_);
+    return sent();
+  };
+  for (int i = 0; i < 3; ++i) EXPECT_EQ(read(), To{2});
+  now_ = reader.poll(now_, effects_);
+  reader.poll(now_, effects_);
+  EXPECT_EQ(sent(), (To{1, 0, 1})) << "the others take turns";
+  EXPECT_EQ(read(), To{0});
+  reader.on_reply(2);
+  EXPECT_EQ(read(), To{2});
 }
 
 TEST_F(ReaderTest, GoesToTheOneNamed) {

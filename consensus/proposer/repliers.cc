@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <utility>
+#include <vector>
 
 namespace annulus::consensus {
 namespace {
@@ -16,10 +17,14 @@ Nanos avoided_max(Nanos timeout) { return std::max(200 * kMillisecond, 16 * time
 
 }  // namespace
 
-Repliers::Repliers(const Configuration& configuration, PartitionMask partitions, bool divided)
-    : configuration_(configuration), partitions_(partitions), divided_(divided) {
+Repliers::Repliers(const Configuration& configuration, PartitionMask partitions, bool divided,
+                   const dataplane::Transport* transport)
+    : configuration_(configuration),
+      partitions_(partitions),
+      divided_(divided),
+      rotation_(transport) {
   on_configuration();
-  CHECK(!candidates_.empty());
+  CHECK(!candidates().empty());
 }
 
 void Repliers::on_configuration() {
@@ -31,37 +36,31 @@ void Repliers::on_configuration() {
     if (learner.id != kNoNode && holds) found.push_back(static_cast<std::uint16_t>(i));
   }
   // If nobody holds all of the partitions any more, replies resume when somebody does.
-  if (!found.empty()) candidates_ = std::move(found);
-  turn_ = 0;
+  if (!found.empty()) rotation_.assign(std::move(found), configuration_);
 }
 
 std::uint16_t Repliers::next(std::uint64_t sequence, Nanos timeout, Nanos now) {
-  for (std::uint32_t i = 0; i < count(); ++i) {
-    turn_ = turn_ + 1 == count() ? 0 : turn_ + 1;
-    Replica& replica = replicas_[candidates_[turn_]];
-    if (replica.avoided_until > now) continue;
-    if (replica.avoided_until != 0) {
-      replica.avoided_for = std::min(kAvoidedGrowth * replica.avoided_for, avoided_max(timeout));
-      replica.avoided_until = now + replica.avoided_for;
-      replica.trial_sequence = sequence;
-      replica.trial_until = now + timeout;
-    }
-    return candidates_[turn_];
+  const auto chosen =
+      rotation_.next([&](std::uint16_t one) { return replicas_[one].avoided_until <= now; });
+  if (!chosen) return last_heard(kNobody);
+  Replica& replica = replicas_[*chosen];
+  if (replica.avoided_until != 0) {
+    replica.avoided_for = std::min(kAvoidedGrowth * replica.avoided_for, avoided_max(timeout));
+    replica.avoided_until = now + replica.avoided_for;
+    replica.trial_sequence = sequence;
+    replica.trial_until = now + timeout;
   }
-  return last_heard(kNobody);
+  return *chosen;
 }
 
 std::uint16_t Repliers::next_trusted(std::uint64_t sequence, Nanos timeout, Nanos now) {
-  for (std::uint32_t i = 0; i < count(); ++i) {
-    turn_ = turn_ + 1 == count() ? 0 : turn_ + 1;
-    if (!suspects(candidates_[turn_])) return candidates_[turn_];
-  }
-  return next(sequence, timeout, now);
+  const auto trusted = rotation_.next([&](std::uint16_t one) { return !suspects(one); });
+  return trusted ? *trusted : next(sequence, timeout, now);
 }
 
 std::uint16_t Repliers::for_query(std::uint16_t replier, std::uint32_t attempt) const {
-  const auto first = std::ranges::find(candidates_, replier) - candidates_.begin();
-  const std::uint16_t in_turn = candidates_[(static_cast<std::size_t>(first) + attempt) % count()];
+  const auto first = std::ranges::find(candidates(), replier) - candidates().begin();
+  const std::uint16_t in_turn = candidates()[(static_cast<std::size_t>(first) + attempt) % count()];
   // The first query should succeed, so suspected replicas get their turn later.
   return attempt == 1 && suspects(in_turn) ? last_heard(replier) : in_turn;
 }
@@ -69,7 +68,7 @@ std::uint16_t Repliers::for_query(std::uint16_t replier, std::uint32_t attempt) 
 bool Repliers::can_do_without(std::uint32_t replicas) const {
   std::uint64_t all = 0;
   std::uint64_t left = 0;
-  for (const std::uint16_t candidate : candidates_) {
+  for (const std::uint16_t candidate : candidates()) {
     const bool is_divided = divided_ && candidate < configuration_.learners.size();
     const std::uint64_t held =
         is_divided
@@ -85,7 +84,7 @@ std::uint16_t Repliers::last_heard(std::uint16_t except) const {
   const auto heard_at = [&](std::uint16_t replica) {
     return replica == except ? Nanos{-1} : replicas_[replica].heard_at;
   };
-  return *std::ranges::max_element(candidates_, {}, heard_at);
+  return *std::ranges::max_element(candidates(), {}, heard_at);
 }
 
 bool Repliers::suspect(std::uint16_t replica, Nanos timeout, Nanos now) {

@@ -1,11 +1,13 @@
-// Chooses which replica answers each value of a proposer. Replicas take turns. One that was late is
-// avoided, and now and then a single value finds out whether it answers again. Pure.
+// Chooses which replica answers each value of a proposer. ReplicaRotation gives their order. One
+// that was late is avoided, and now and then a single value finds out whether it answers again.
+// Pure.
 #pragma once
 
 #include <array>
 #include <cstdint>
-#include <vector>
+#include <span>
 
+#include "consensus/proposer/replica_rotation.h"
 #include "consensus/ring.h"
 #include "consensus/wire/messages.h"
 
@@ -14,11 +16,12 @@ namespace annulus::consensus {
 class Repliers {
  public:
   /// Candidates are the replicas that hold all of `partitions`. If `divided`, every replica is one.
-  Repliers(const Configuration& configuration, PartitionMask partitions, bool divided);
+  Repliers(const Configuration& configuration, PartitionMask partitions, bool divided,
+           const dataplane::Transport* transport);
 
   /// The configuration has changed.
   void on_configuration();
-  std::uint32_t count() const { return static_cast<std::uint32_t>(candidates_.size()); }
+  std::uint32_t count() const { return static_cast<std::uint32_t>(candidates().size()); }
 
   /// The replica that is to answer the value with `sequence`. A suspected replica passes its trial
   /// if it answers that value within `timeout`.
@@ -48,14 +51,14 @@ class Repliers {
   };
   static constexpr std::uint16_t kNobody = 0xffff;
 
+  std::span<const std::uint16_t> candidates() const { return rotation_.replicas(); }
   /// The candidate that was heard last. It is `except` only if there is no other.
   std::uint16_t last_heard(std::uint16_t except) const;
 
   const Configuration& configuration_;
   const PartitionMask partitions_;
   const bool divided_;
-  std::vector<std::uint16_t> candidates_;
-  std::uint32_t turn_ = 0;
+  ReplicaRotation rotation_;
   std::array<Replica, kLearnersMax> replicas_{};
 };
 

@@ -22,12 +22,13 @@ class LinkStates final : public dataplane::Transport {
   std::uint32_t receive(Nanos, std::span<dataplane::RxFrame>) override { return 0; }
   void transmit(Nanos, std::span<dataplane::TxFrame>) override {}
   Status join(const Endpoint&) override { return {}; }
-  Endpoint endpoint() const override { return {}; }
+  Endpoint endpoint() const override { return own; }
   std::uint32_t frame_bytes_max() const override { return 1'252; }
   dataplane::LinkState link_state(const Endpoint& peer) const override {
     return states.contains(peer) ? states.at(peer) : dataplane::LinkState{};
   }
 
+  Endpoint own;
   std::map<Endpoint, dataplane::LinkState> states;
 };
 

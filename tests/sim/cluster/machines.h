@@ -176,7 +176,11 @@ class Machines {
 };
 
 enum class MachineKind : std::uint8_t { kAcceptor, kLearner, kClient, kRawClient };
+/// Every other client is on the server of a replica, whose answers it then prefers.
 constexpr Endpoint endpoint_of(MachineKind kind, std::uint32_t index) {
+  if (kind == MachineKind::kClient && index % 2 == 1) {
+    return {endpoint_of(MachineKind::kLearner, index / 2).address, 7'001};
+  }
   return {0x0a000000 + (static_cast<std::uint32_t>(kind) << 8U) + index + 1, 7'000};
 }
 

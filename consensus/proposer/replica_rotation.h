@@ -1,0 +1,63 @@
+// The order in which a client asks replicas. Those on the client's own server take turns, because
+// their replies do not cross the network. The others take turns while none of those is usable.
+// Pure.
+#pragma once
+
+#include <algorithm>
+#include <cstdint>
+#include <optional>
+#include <span>
+#include <utility>
+#include <vector>
+
+#include "consensus/ring.h"
+#include "dataplane/transport.h"
+
+namespace annulus::consensus {
+
+class ReplicaRotation {
+ public:
+  /// The client's server is the one with the address of `transport`. If that is null, no replica is
+  /// preferred.
+  explicit ReplicaRotation(const dataplane::Transport* transport)
+      : address_(transport == nullptr ? std::nullopt
+                                      : std::optional(transport->endpoint().address)) {}
+
+  /// Replaces the replicas, which are indexes of the learners of `configuration`.
+  void assign(std::vector<std::uint16_t> replicas, const Configuration& configuration) {
+    replicas_ = std::move(replicas);
+    const auto remote = std::ranges::stable_partition(replicas_, [&](std::uint16_t replica) {
+      return configuration.learners[replica].endpoint.address == address_;
+    });
+    local_count_ = replicas_.size() - remote.size();
+    local_turn_ = remote_turn_ = 0;
+  }
+
+  std::span<const std::uint16_t> replicas() const { return replicas_; }
+
+  /// The next replica for which `is_usable(replica)` holds, if there is one.
+  template <typename Predicate>
+  std::optional<std::uint16_t> next(const Predicate& is_usable) {
+    const auto local = next_of(replicas().first(local_count_), local_turn_, is_usable);
+    return local ? local : next_of(replicas().subspan(local_count_), remote_turn_, is_usable);
+  }
+
+ private:
+  template <typename Predicate>
+  static std::optional<std::uint16_t> next_of(std::span<const std::uint16_t> group,
+                                              std::size_t& turn, const Predicate& is_usable) {
+    for (std::size_t i = 0; i < group.size(); ++i) {
+      turn = turn + 1 == group.size() ? 0 : turn + 1;
+      if (is_usable(group[turn])) return group[turn];
+    }
+    return std::nullopt;
+  }
+
+  const std::optional<std::uint32_t> address_;
+  std::vector<std::uint16_t> replicas_;  // The local ones come first.
+  std::size_t local_count_ = 0;
+  std::size_t local_turn_ = 0;
+  std::size_t remote_turn_ = 0;
+};
+
+}  // namespace annulus::consensus
