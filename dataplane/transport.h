@@ -139,6 +139,10 @@ class Transport {
   /// Becomes a member of a multicast group. Start-up only.
   virtual Status join(const Endpoint& group) = 0;
 
+  /// Stops or resumes receiving what is sent to the groups that it has joined. A transport that
+  /// cannot stop goes on receiving.
+  virtual void mute_groups(bool /*muted*/) {}
+
   /// Where others reach this transport.
   virtual Endpoint endpoint() const = 0;
 

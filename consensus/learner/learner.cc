@@ -260,15 +260,23 @@ void Learner::report(Nanos now, Effects& effects) {
   const std::size_t to = (self_ + other) % count;
   // And each to the coordinator: nobody else can pass on that this learner lives.
   const auto coordinator = configuration_.acceptor_index(coordinator_of(decided_.ballot));
-  const LearnerStatus status{raw(next_), lacks_state_, !merges_.is_possible, merges_.done, {}};
+  const LearnerStatus status{raw(next_),   lacks_state_, !merges_.is_possible,
+                             merges_.done, is_fed_,      {}};
+  const bool to_all = std::exchange(reported_fed_, is_fed_) != is_fed_ || lacks_state_;
   for (std::size_t i = 0; i < count; ++i) {
-    if (i != to && coordinator != i && !lacks_state_) continue;
+    if (i != to && coordinator != i && !to_all) continue;
     effects.send_now(configuration_.acceptors[i].endpoint, MessageType::kLearnerStatus, status);
   }
 }
 
 void Learner::set_lacks_state(bool lacks) {
   if (std::exchange(lacks_state_, lacks) == lacks) return;
+  report_at_ = 0;
+  schedule(report_at_);
+}
+
+void Learner::set_fed(bool is_fed) {
+  is_fed_ = is_fed;
   report_at_ = 0;
   schedule(report_at_);
 }

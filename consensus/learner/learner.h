@@ -98,6 +98,10 @@ class Learner {
   /// to every acceptor, for whoever coordinates is not to take it for one that can give it.
   void set_lacks_state(bool lacks);
 
+  /// Whether the acceptor of its server receives for it. Every acceptor is told of a change at
+  /// once, because any of them may become the coordinator.
+  void set_fed(bool is_fed);
+
   /// Every instance below was delivered or passed over.
   Instance delivered_below() const { return next_; }
   /// Instances below are decided, as far as this learner heard.
@@ -169,6 +173,8 @@ class Learner {
   Decided decided_;                 // at the highest ballot heard
   Instance reported_ = Instance{};  // credit told last
   bool lacks_state_ = false;
+  bool is_fed_ = false;
+  bool reported_fed_ = false;
   Nanos report_at_ = 0;
   std::uint32_t reports_ = 0;
   Nanos moved_at_ = 0;               // as was reported

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "consensus/wire/group_feed.h"
 #include "dataplane/defect.h"
 
 namespace annulus::consensus {
@@ -14,7 +15,9 @@ constexpr Nanos kUpgradeWaitsMax = 2 * kSecond;
 
 /// Longer values are assembled in a node's own buffers: one for each place that may hold one.
 std::uint32_t acceptor_assemblies(const AcceptorNodeOptions& options) {
+  const auto feeds = static_cast<std::uint32_t>(options.feeds.size());
   return options.acceptor.retain                     // accepted and kept
+         + feeds * GroupFeed::kCapacity              // on their way to a replica
          + 2 * kUndecidedMax                         // arriving, collected by Phase 1, or repaired
          + options.coordinator.submit.proposers_max  // submitted: next of each proposer
          + 4 * options.coordinator.submit.window;    // and further ones
@@ -105,7 +108,7 @@ void AcceptorNode::add_counters(dataplane::Registry& registry, const std::string
 
 std::string AcceptorNode::memory_plan(const AcceptorNodeOptions& options) {
   return memory_plan_line(
-             "assembly buffers (retain + 2 x undecided + proposers + 4 x submit window)",
+             "assembly buffers (retain + feeds + 2 x undecided + proposers + 4 x submit window)",
              acceptor_assemblies(options), options.value_bytes_max) +
          memory_plan_line("submit places (proposers x submit window)",
                           std::uint64_t{options.coordinator.submit.proposers_max} *
@@ -118,6 +121,7 @@ std::string AcceptorNode::memory_plan(const AcceptorNodeOptions& options) {
 
 dataplane::PollResult AcceptorNode::poll(Nanos now, std::uint32_t budget) {
   std::uint32_t work = 0;
+  port_.feed(feeds_replicas() ? options_.feeds : std::span<GroupFeed* const>());
   if (failed() || (log_ != nullptr && !poll_log(now))) {
     Port::release(port_.receive(now));
     return port_.finish_turn(now, {});
@@ -162,6 +166,12 @@ dataplane::PollResult AcceptorNode::poll(Nanos now, std::uint32_t budget) {
       port_.finish_turn(now, {work, at_once ? now : std::min(deadline(), submit_log(now))});
   if (coordinator_.waits_for_link() && port_.link_to_all().room_bytes != 0) turn.deadline = now;
   return turn;
+}
+
+/// The coordinator repairs only what a member misses. In a ring, each replica is a hop of its own.
+bool AcceptorNode::feeds_replicas() const {
+  return member() && !failed() && configuration_.versions.level() >= kGroupFeedLevel &&
+         configuration_.dissemination != Dissemination::kRing;
 }
 
 /// Gives to the log what is to be kept, and sends the rest.
@@ -513,6 +523,7 @@ void AcceptorNode::on_learner_report(const Received& in, Nanos now) {
   }
   const auto& m = message<LearnerStatus>(in.frame);
   const Instance below{m.delivered_below.get()};
+  port_.set_learner_fed(*learner, m.is_fed == 1);
   acceptor_.votes().on_learner_status(*learner, epoch, below, now);
   acceptor_.retention().on_report(*learner, below, m.lacks_state != 0, now);
   coordinator_.on_learner_status(*learner, epoch, below, m.lacks_state == 0, now,

@@ -5,6 +5,7 @@
 #include <atomic>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "consensus/acceptor/acceptor.h"
 #include "consensus/acceptor/log_stall.h"
@@ -38,6 +39,8 @@ struct AcceptorNodeOptions {
   ReportError report = {};
   /// Overrides the addresses in every configuration that the node reads or hears of.
   AddressBook addresses = {};
+  /// One for each replica of its process. They outlive the node.
+  std::vector<GroupFeed*> feeds = {};
 };
 
 /// A node's place among the members.
@@ -107,6 +110,7 @@ class AcceptorNode final : public dataplane::Stage {
   bool is_upkeep(const Received& in) const;
   void run_timers(bool heard, Nanos now);
   Nanos deadline() const;
+  bool feeds_replicas() const;
   void drain(Nanos now);
   bool poll_log(Nanos now);
   bool check_history(Nanos now);

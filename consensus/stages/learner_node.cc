@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "consensus/coordinator/support_poll.h"
+#include "consensus/wire/group_feed.h"
 
 namespace annulus::consensus {
 namespace {
@@ -49,6 +50,13 @@ LearnerNode::LearnerNode(const LearnerNodeOptions& options, const Configuration&
   if (configuration_.epoch > 1) expect_support(configuration_.versions);
 }
 
+LearnerNode::~LearnerNode() {
+  if (options_.feed == nullptr) return;
+  options_.feed->close();
+  // Another node may follow on this transport.
+  if (is_fed_) port_.transport().mute_groups(false);
+}
+
 void LearnerNode::add_counters(dataplane::Registry& registry, const std::string& node) {
   registry.add(node, "stage.learner", stage_counters());
   if (options_.client_server) {
@@ -61,6 +69,7 @@ void LearnerNode::add_counters(dataplane::Registry& registry, const std::string&
   if (options_.durable) registry.add(node, "history", history_check_.counters());
   registry.add(node, "comparison", comparison_.counters());
   if (recovery_ != nullptr) recovery_->add_counters(registry, node);
+  if (options_.feed != nullptr) registry.add(node, "feed", options_.feed->counters());
   registry.add(node, "port", port_.counters());
   port_.transport().register_counters(registry, node);
   registry.add(node, "node", counters_);
@@ -92,11 +101,12 @@ dataplane::PollResult LearnerNode::poll(Nanos now, std::uint32_t budget) {
   send_proposals(now);
   bool drained = false;
   while (work < budget && !drained) {
+    const std::uint32_t fed = options_.feed == nullptr ? 0 : take_from_feed(now);
     const std::span<Received> burst = port_.receive(now);
-    work += static_cast<std::uint32_t>(burst.size());
+    work += fed + static_cast<std::uint32_t>(burst.size());
     for (const Received& in : burst) handle(in, now);
     Port::release(burst);
-    drained = burst.size() < Port::kBurst;  // that was all
+    drained = fed < Port::kBurst && burst.size() < Port::kBurst;  // that was all
   }
   if (options_.divided && work != 0) follow_partitions(now);
   work += deliver();
@@ -119,8 +129,28 @@ dataplane::PollResult LearnerNode::poll(Nanos now, std::uint32_t budget) {
   return port_.finish_turn(now, {work, std::min(deadline, hints_.tick(now))});
 }
 
+/// Handles up to a burst of frames. The replica receives from the group itself while the feed is
+/// dry, whatever the reason is. Its regular reports give it the turns in which it notices that.
+std::uint32_t LearnerNode::take_from_feed(Nanos now) {
+  std::uint32_t taken = 0;
+  for (; taken < Port::kBurst; ++taken) {
+    const Received* const in = options_.feed->front();
+    if (in == nullptr) break;
+    handle(*in, now);
+    options_.feed->pop();
+  }
+  if (taken != 0) fed_until_ = now + GroupFeed::kSilenceMax;
+  if (is_fed_ != (now < fed_until_)) {
+    is_fed_ = !is_fed_;
+    port_.transport().mute_groups(is_fed_);
+    learner_.set_fed(is_fed_);
+  }
+  return taken;
+}
+
 /// Only the port goes on, which answers those who ask for the node's status.
 std::uint32_t LearnerNode::poll_stopped(Nanos now) {
+  if (options_.feed != nullptr) options_.feed->close();
   while (rings_.replies.front() != nullptr) rings_.replies.pop();
   const std::span<Received> burst = port_.receive(now);
   const auto work = static_cast<std::uint32_t>(burst.size());

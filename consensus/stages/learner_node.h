@@ -35,6 +35,8 @@ struct LearnerNodeOptions {
   /// The acceptors have logs, so the replica checks that it shares their history.
   bool durable = false;
   ReportError report = {};
+  /// From the acceptor of its process, if there is one. It outlives the node.
+  GroupFeed* feed = nullptr;
 };
 
 class LearnerNode final : public dataplane::Stage {
@@ -53,11 +55,17 @@ class LearnerNode final : public dataplane::Stage {
   };
   LearnerNode(const LearnerNodeOptions& options, const Configuration& configuration,
               dataplane::Transport& transport, const Rings& rings);
+  ~LearnerNode() override;
 
   dataplane::PollResult poll(Nanos now, std::uint32_t budget) override;
   const char* name() const override { return "learner"; }
-  int wait_descriptor() const override { return port_.transport().wait_descriptor(); }
+  /// A feed wakes nobody, so there is none while the replica is fed.
+  int wait_descriptor() const override {
+    return is_fed_ ? -1 : port_.transport().wait_descriptor();
+  }
 
+  /// Whether the acceptor of its process receives from the group for it.
+  bool is_fed() const { return is_fed_; }
   const Learner& learner() const { return learner_; }
   const Configuration& configuration() const { return configuration_; }
   /// All that it has learned is with the worker, or on its way there.
@@ -76,6 +84,7 @@ class LearnerNode final : public dataplane::Stage {
  private:
   enum class Stop : std::uint8_t { kNone, kRefused, kDiverged };
 
+  std::uint32_t take_from_feed(Nanos now);
   void handle(const Received& in, Nanos now);
   void on_query(const Received& in, Nanos now);
   void on_reply_pull(const Received& in, Nanos now);
@@ -108,6 +117,8 @@ class LearnerNode final : public dataplane::Stage {
   std::atomic<Stop> stop_{Stop::kNone};  // is set once: nothing is published through it
   dataplane::BufferPool pool_;
   Port port_;
+  bool is_fed_ = false;
+  Nanos fed_until_ = 0;  // Unless another frame comes from the feed.
   Backlog backlog_;
   Learner learner_;
   HistoryCheck history_check_{configuration_, learner_.history(), HistoryCheck::Role::kReplica};

@@ -305,7 +305,8 @@ struct LearnerStatus {
   std::uint8_t lacks_state;   // 1: nobody may rely on it for the state of before `delivered_below`
   std::uint8_t cannot_merge;  // see MergeStanding
   u16le merges;
-  std::array<std::uint8_t, 4> reserved;
+  std::uint8_t is_fed;  // 1: its server's acceptor receives for it (group_feed.h)
+  std::array<std::uint8_t, 3> reserved;
 };
 
 /// An acceptor that does not know this message keeps its whole log.

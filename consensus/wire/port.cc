@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "consensus/test_level.h"
+#include "consensus/wire/group_feed.h"
 #include "consensus/wire/version_handshake.h"
 #include "dataplane/counter_names.h"
 #include "dataplane/hash.h"
@@ -104,6 +105,7 @@ std::span<Received> Port::receive(Nanos now) {
       continue;
     }
     if ((out.frame.header->flags & dataplane::kRelay) != 0) relay(now, out);
+    pass_to_feeds(out.from, out.type, *out.frame.header, out.frame.payload);
     ++valid;
   }
   // What was refused must not keep its buffers until the next burst.
@@ -159,6 +161,23 @@ void Port::relay(Nanos now, const Received& received) {
   });
 }
 
+void Port::pass_to_feeds(const Endpoint& from, MessageType type,
+                         const dataplane::FrameHeader& header, const Slice& payload) {
+  if (!GroupFeed::carries(type)) return;
+  for (GroupFeed* const feed : feeds_) feed->push(from, type, header, payload);
+}
+
+void Port::set_learner_fed(std::uint32_t learner, bool is_fed) {
+  if (fed_learners_[learner] == is_fed) return;
+  fed_learners_[learner] = is_fed;
+  group_named_.reset();
+}
+
+bool Port::receives_group(std::uint32_t learner) const {
+  const NodeId id = configuration_.learners[learner].id;
+  return id != identity_.node && id != kNoNode && !fed_learners_[learner];
+}
+
 /// Tells the transport who the members are, if they have changed.
 void Port::name_group() {
   const std::pair current{configuration_.epoch, identity_.node};
@@ -170,9 +189,8 @@ void Port::name_group() {
   for (const Member& acceptor : configuration_.acceptors) {
     if (acceptor.id != identity_.node) group.receivers.push_back({acceptor.endpoint, true});
   }
-  for (const LearnerMember& learner : configuration_.learners) {
-    if (learner.id == identity_.node || learner.id == kNoNode) continue;
-    group.receivers.push_back({learner.endpoint, false});
+  for (std::uint32_t i = 0; i < configuration_.learners.size(); ++i) {
+    if (receives_group(i)) group.receivers.push_back({configuration_.learners[i].endpoint, false});
   }
   group_has_link_ = transport_.set_group(group);
 }
@@ -258,14 +276,16 @@ void Port::send(Nanos now, Outgoing& out) {
 
 void Port::send_to_group(Nanos now, Outgoing& out) {
   name_group();
+  const auto& header = *reinterpret_cast<const dataplane::FrameHeader*>(out.head.data());
+  pass_to_feeds(transport_.endpoint(), out.type, header, out.payload);
   if (group_has_link_ || configuration_.dissemination == Dissemination::kMulticast) {
     return queue(now, group_name(configuration_), out);
   }
   for (const Member& acceptor : configuration_.acceptors) {
     if (acceptor.id != identity_.node) queue(now, acceptor.endpoint, out);
   }
-  for (const LearnerMember& learner : configuration_.learners) {
-    if (learner.id != identity_.node && learner.id != kNoNode) queue(now, learner.endpoint, out);
+  for (std::uint32_t i = 0; i < configuration_.learners.size(); ++i) {
+    if (receives_group(i)) queue(now, configuration_.learners[i].endpoint, out);
   }
 }
 

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <array>
+#include <bitset>
 #include <cstdint>
 #include <optional>
 #include <span>
@@ -18,6 +19,7 @@
 
 namespace annulus::consensus {
 
+class GroupFeed;
 class VersionHandshake;
 
 struct PortIdentity {
@@ -79,6 +81,11 @@ class Port {
   /// The state of the link that frames to all acceptors and learners take.
   dataplane::LinkState link_to_all();
 
+  /// From now on, the proposals and decisions that it receives or sends go to `feeds` too.
+  void feed(std::span<GroupFeed* const> feeds) { feeds_ = feeds; }
+  /// Frames to all leave out a learner that is fed by the acceptor of its server.
+  void set_learner_fed(std::uint32_t learner, bool is_fed);
+
   dataplane::Transport& transport() { return transport_; }
   const dataplane::Transport& transport() const { return transport_; }
   const Configuration& configuration() const { return configuration_; }
@@ -91,6 +98,9 @@ class Port {
   void relay(Nanos now, const Received& received);
   template <typename Send>
   void along_dissemination_ring(NodeId origin, const Send& send) const;
+  void pass_to_feeds(const Endpoint& from, MessageType type, const dataplane::FrameHeader& header,
+                     const Slice& payload);
+  bool receives_group(std::uint32_t learner) const;
   void name_group();
   void seal(Outgoing& out, std::uint16_t flags);
   void queue(Nanos now, const Endpoint& to, Outgoing& out);
@@ -106,6 +116,8 @@ class Port {
   // The configuration epoch and the id under which the transport last heard who is in the group.
   std::optional<std::pair<std::uint32_t, NodeId>> group_named_;
   bool group_has_link_ = false;
+  std::span<GroupFeed* const> feeds_;
+  std::bitset<kLearnersMax> fed_learners_;
   std::array<dataplane::RxFrame, kBurst> rx_;
   std::array<Received, kBurst> received_;
   std::array<dataplane::TxFrame, Effects::kCapacity> tx_;

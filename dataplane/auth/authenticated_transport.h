@@ -41,6 +41,7 @@ class AuthenticatedTransport final : public Transport {
   void transmit(Nanos now, std::span<TxFrame> frames) override;
   Nanos flush(Nanos now) override;
   Status join(const Endpoint& group) override;
+  void mute_groups(bool muted) override { device_->mute_groups(muted); }
 
   bool transmit_queue_full() const override { return device_->transmit_queue_full(); }
   std::uint32_t receive_queue_frames() const override { return device_->receive_queue_frames(); }

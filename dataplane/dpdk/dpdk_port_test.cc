@@ -141,6 +141,20 @@ TEST_F(SharedPortTest, MulticastIsSharedByTheRolesThatJoined) {
   EXPECT_EQ(poll(*remote).size(), 1u);
 }
 
+TEST_F(SharedPortTest, AMutedRoleGetsUnicastButNoMulticast) {
+  open();
+  for (const auto& role : roles) ASSERT_TRUE(role->join(kAll).ok());
+  roles[1]->mute_groups(true);
+  send(*remote, kAll, 1);
+  send(*roles[2], kAll, 2);
+  send(*remote, kRoles[1], 3);
+  EXPECT_EQ(poll(*roles[0]).size(), 2u);
+  EXPECT_EQ(poll(*roles[1]).size(), 1u);
+  roles[1]->mute_groups(false);
+  send(*remote, kAll, 4);
+  EXPECT_EQ(poll(*roles[1]).size(), 1u);
+}
+
 TEST_F(SharedPortTest, StalledAndDestroyedRolesHoldUpNobody) {
   open();
   for (const auto& role : roles) ASSERT_TRUE(role->join(kAll).ok());

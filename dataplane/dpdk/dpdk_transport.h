@@ -24,6 +24,7 @@ class DpdkTransport final : public Transport, private PacketSink {
   bool transmit_queue_full() const override { return !queue_.empty(); }
   std::uint32_t receive_queue_frames() const override { return port_->role_queue_frames(); }
   Status join(const Endpoint& group) override { return port_->join(role_, group); }
+  void mute_groups(bool muted) override { inbox_.mute_groups(muted); }
   Endpoint endpoint() const override { return inbox_.endpoint(); }
   std::uint32_t frame_bytes_max() const override { return port_->frame_bytes_max(); }
   void register_counters(Registry& registry, const std::string& node) const override;

@@ -32,6 +32,7 @@ class RoleInbox {
   bool accepts(const Endpoint& to) const {
     if (closed_.load(std::memory_order_relaxed)) return false;
     if (!to.multicast()) return to == endpoint_;
+    if (muted_.load(std::memory_order_relaxed)) return false;
     const auto groups = std::span{groups_}.first(group_count_.load(std::memory_order_acquire));
     return std::find(groups.begin(), groups.end(), to) != groups.end();
   }
@@ -50,6 +51,8 @@ class RoleInbox {
     groups_[count] = group;
     group_count_.store(count + 1, std::memory_order_release);  // Pairs with accepts().
   }
+
+  void mute_groups(bool muted) { muted_.store(muted, std::memory_order_relaxed); }
 
   /// Moves the oldest frames of a ring to `frames` and returns how many.
   static std::uint32_t take(Ring& ring, std::span<RxFrame> frames) {
@@ -71,6 +74,7 @@ class RoleInbox {
   const Endpoint endpoint_;
   const std::uint32_t role_;
   std::atomic<bool> closed_{false};  // A hint for producers; publishes no data.
+  std::atomic<bool> muted_{false};   // Also a hint for producers that publishes no data.
   std::atomic<std::uint32_t> group_count_{0};
   std::array<Endpoint, kGroupsMax> groups_{};
   std::vector<std::unique_ptr<Ring>> rings_;  // By sender; the role's own is the device's.

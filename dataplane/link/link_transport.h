@@ -44,6 +44,7 @@ class LinkTransport final : public Transport {
   bool set_group(const ReceiverGroup& group) override;
 
   Status join(const Endpoint& group) override { return device_.join(group); }
+  void mute_groups(bool muted) override { device_.mute_groups(muted); }
   Endpoint endpoint() const override { return device_.endpoint(); }
   std::uint32_t frame_bytes_max() const override { return options_.frame_bytes_max; }
   int wait_descriptor() const override { return device_.wait_descriptor(); }

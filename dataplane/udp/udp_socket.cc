@@ -137,6 +137,15 @@ Result<Descriptor> open_unicast_socket(const Endpoint& local, std::uint32_t mtu)
   return made;
 }
 
+bool set_membership(int socket, const Endpoint& group, const Endpoint& local, bool is_member) {
+  ip_mreqn membership{};
+  membership.imr_multiaddr.s_addr = htonl(group.address);
+  membership.imr_address.s_addr = htonl(local.address);
+  membership.imr_ifindex = static_cast<int>(if_nametoindex(interface_of(local).c_str()));
+  return set_option(socket, IPPROTO_IP, is_member ? IP_ADD_MEMBERSHIP : IP_DROP_MEMBERSHIP,
+                    membership);
+}
+
 Result<Descriptor> open_group_socket(const Endpoint& group, const Endpoint& local) {
   if (!group.multicast()) {
     return Error{"cannot join " + to_string(group) +
@@ -153,11 +162,7 @@ Result<Descriptor> open_group_socket(const Endpoint& group, const Endpoint& loca
   }
   if (Status status = bind_to(made.get(), group); !status) return status.error();
   const std::string interface = interface_of(local);
-  ip_mreqn membership{};
-  membership.imr_multiaddr.s_addr = htonl(group.address);
-  membership.imr_address.s_addr = htonl(local.address);
-  membership.imr_ifindex = static_cast<int>(if_nametoindex(interface.c_str()));
-  if (set_option(made.get(), IPPROTO_IP, IP_ADD_MEMBERSHIP, membership)) return made;
+  if (set_membership(made.get(), group, local, true)) return made;
   const std::string where = dotted(group) + " on " + interface + " (" + dotted(local) + ")";
   if (errno == ENOBUFS) {
     return Error{"cannot join " + where +

@@ -1,4 +1,4 @@
-// Kernel UDP sockets and what can go wrong while they are made. Start-up only, but for drops().
+// Kernel UDP sockets and what can go wrong while they are made. Mostly for start-up.
 #pragma once
 
 #include <cstdint>
@@ -35,6 +35,9 @@ Result<Descriptor> open_unicast_socket(const Endpoint& local, std::uint32_t mtu)
 /// A non-blocking socket that receives what others (not `local` itself) send to `group` on the
 /// interface that has local's address.
 Result<Descriptor> open_group_socket(const Endpoint& group, const Endpoint& local);
+
+/// Has a group socket join or leave its group. Returns false and sets errno if the kernel refuses.
+bool set_membership(int socket, const Endpoint& group, const Endpoint& local, bool is_member);
 
 // These two ask about this thread's network namespace. /sys/class/net shows the namespace that /sys
 // was mounted in, which is another one under `unshare -n`.

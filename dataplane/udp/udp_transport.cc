@@ -142,6 +142,14 @@ Status UdpTransport::join(const Endpoint& group) {
   return add(std::move(*descriptor), group);
 }
 
+void UdpTransport::mute_groups(bool muted) {
+  for (const Socket& socket : sockets_) {
+    if (!socket.group.multicast()) continue;
+    // If the kernel refuses, the roles get frames twice, or pull what they miss.
+    set_membership(socket.descriptor.get(), socket.group, local_, !muted);
+  }
+}
+
 std::uint32_t UdpTransport::receive(Nanos now, std::span<RxFrame> frames) {
   if (now >= next_drop_count_) count_kernel_drops(now);
   std::uint32_t filled = hand_on(frames);

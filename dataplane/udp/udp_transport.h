@@ -38,6 +38,7 @@ class UdpTransport final : public Transport {
   std::uint32_t receive(Nanos now, std::span<RxFrame> frames) override;
   void transmit(Nanos now, std::span<TxFrame> frames) override;
   Status join(const Endpoint& group) override;
+  void mute_groups(bool muted) override;
   Endpoint endpoint() const override { return local_; }
   std::uint32_t frame_bytes_max() const override { return frame_bytes_max_; }
   int wait_descriptor() const override { return epoll_.get(); }

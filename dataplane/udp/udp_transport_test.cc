@@ -110,6 +110,21 @@ TEST(UdpTransport, CarriesHeadAndPayloadInOneDatagram) {
   EXPECT_EQ(receive(*a, 1).size(), 1u);
 }
 
+TEST(UdpTransport, AMutedMemberGetsNoMulticastWhileOthersOfItsMachineDo) {
+  const auto sender = open_at(node(1));
+  const auto muted = open_at(node(2));
+  const auto other = open_at(node(3));
+  ASSERT_TRUE(muted->join(group(1)));
+  ASSERT_TRUE(other->join(group(1)));
+  muted->mute_groups(true);
+  send(*sender, group(1), "first");
+  EXPECT_EQ(receive(*other, 1).size(), 1u);
+  expect_silence(*muted);
+  muted->mute_groups(false);
+  send(*sender, group(1), "second");
+  EXPECT_EQ(text_of(receive(*muted, 1).at(0).head), "second");
+}
+
 TEST(UdpTransport, MulticastReachesMembersButNotTheSender) {
   std::vector<std::unique_ptr<UdpTransport>> nodes;
   for (std::uint8_t i = 1; i <= 4; ++i) nodes.push_back(open_at(node(i)));

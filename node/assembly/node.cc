@@ -161,6 +161,7 @@ class AcceptorHost final : public Node {
                                      const consensus::AddressBook& addresses) {
     AcceptorNodeOptions options = acceptor_options(setup.cluster, setup.node);
     options.addresses = addresses;
+    options.feeds = setup.feeds;
     options.identity.epoch = log != nullptr ? log->epoch() : dataplane::random_epoch();
     options.identity.handshake = setup.handshake;
     options.identity.support = support_of(setup);
@@ -270,6 +271,7 @@ class ReplicaHost final : public Node {
     options.identity.epoch = epoch_;
     options.identity.handshake = setup.handshake;
     options.identity.support = support_of(setup);
+    if (!setup.feeds.empty()) options.feed = setup.feeds.front();
     options.durable = setup.cluster.durability == Durability::kDisk;
     options.report = report_on_stderr(setup.node.name);
     return options;

@@ -46,6 +46,8 @@ struct NodeSetup {
   std::vector<ServiceVersions> service_versions = {};
   /// Replicas without a disk: the directory of the backup that they begin with, if there is one.
   std::string restore = {};
+  /// An acceptor has one for each replica of its process, and such a replica has its own.
+  std::vector<consensus::GroupFeed*> feeds = {};
 };
 
 /// The stages of one node, without threads.

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <cstdio>
 
+#include "consensus/wire/group_feed.h"
 #include "dataplane/auth/authenticated_transport.h"
 #include "dataplane/dpdk/dpdk.h"
 #include "dataplane/link/link_transport.h"
@@ -26,6 +27,17 @@ std::uint32_t frames_held(const ClusterConfig& cluster, const NodeConfig& node) 
 }
 
 namespace {
+
+/// The size of a node's own pools. The replicas of a server hold frames of its acceptor too.
+std::uint32_t pool_frames(const ClusterConfig& cluster, const Server& server,
+                          const NodeConfig& node) {
+  std::uint32_t frames = frames_held(cluster, node);
+  for (const NodeConfig& other : server.nodes) {
+    if (node.kind != NodeKind::kAcceptor || other.kind != NodeKind::kReplica) continue;
+    frames += frames_held(cluster, other) + consensus::GroupFeed::kCapacity;
+  }
+  return frames;
+}
 
 TransportResult open_udp(const ClusterConfig& cluster, const dataplane::Endpoint& local,
                          std::uint32_t frames) {
@@ -53,9 +65,10 @@ Result<Transports> open_sockets(const ClusterConfig& cluster,
   return transports;
 }
 
-Result<Transports> open_port(const ClusterConfig& cluster, const NodeConfig& first,
-                             const std::vector<dataplane::Endpoint>& endpoints,
-                             const std::vector<std::uint32_t>& frames) {
+/// `endpoints` are those of `nodes`, followed by those of tools. They share one pool.
+Result<Transports> open_port(const ClusterConfig& cluster, const std::vector<NodeConfig>& nodes,
+                             const std::vector<dataplane::Endpoint>& endpoints) {
+  const NodeConfig& first = nodes.front();
   const DpdkOptions options = effective_dpdk_options(first);
   const ServerConfig* const server = cluster.server_of(first.name);
   dataplane::DpdkConfig config;
@@ -68,8 +81,8 @@ Result<Transports> open_port(const ClusterConfig& cluster, const NodeConfig& fir
   config.link_wait_ms = *options.link_wait_ms;
   config.rx_queue_frames = *options.rx_queue_frames;
   config.tx_queue_frames = *options.tx_queue_frames;
-  config.rx_frames_held = 0;
-  for (const std::uint32_t held : frames) config.rx_frames_held += held;
+  config.rx_frames_held = static_cast<std::uint32_t>(endpoints.size() - nodes.size()) * kToolFrames;
+  for (const NodeConfig& node : nodes) config.rx_frames_held += frames_held(cluster, node);
   return dataplane::open_dpdk_transports(config, endpoints);
 }
 
@@ -118,13 +131,13 @@ Result<Transports> open_transports(const ClusterConfig& cluster, const Server& s
   std::vector<std::uint32_t> frames;
   for (const NodeConfig& node : server.nodes) {
     endpoints.push_back(node.address);
-    frames.push_back(frames_held(cluster, node));
+    frames.push_back(pool_frames(cluster, server, node));
   }
   endpoints.insert(endpoints.end(), tools.begin(), tools.end());
   frames.resize(endpoints.size(), kToolFrames);
   Result<Transports> opened = cluster.transport == TransportKind::kUdp
                                   ? open_sockets(cluster, endpoints, frames)
-                                  : open_port(cluster, server.nodes.front(), endpoints, frames);
+                                  : open_port(cluster, server.nodes, endpoints);
   if (!opened) return opened;
   for (std::size_t i = 0; i < endpoints.size(); ++i) {
     TransportResult device = protect(cluster, std::move(opened.value()[i]), frames[i]);

@@ -43,6 +43,7 @@ foreach name, command : {
   'publishers_partitions': [files('clients/publishers.py'), annulus, 'partitions'],
   'reads': [files('clients/reads.py'), annulus],
   'reference_udp': [files('processes/reference_cluster.py'), annulus, 'udp'],
+  'server_traffic_udp': [files('processes/server_traffic.py'), annulus, 'udp'],
   'released_checkpoints': [files('storage/released_checkpoints.py'), annulus],
   'released_log': [files('storage/released_log.py'), annulus],
   'replica_disks': [files('storage/replica_disks.py'), annulus],
@@ -69,6 +70,7 @@ foreach name, command : {
   'dpdk_client': [files('network/dpdk_client.py'), fragile],
   'readme_dpdk': [files('network/readme_dpdk.py'), annulus],
   'reference_memif': [files('processes/reference_cluster.py'), annulus, 'memif'],
+  'server_traffic_memif': [files('processes/server_traffic.py'), annulus, 'memif'],
   'servers_memif': [files('processes/three_servers.py'), annulus, 'memif'],
   'state_transfer_memif': [files('faults/state_transfer.py'), annulus, 'memif'],
 } : {})

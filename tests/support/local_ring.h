@@ -53,13 +53,15 @@ class LocalRing {
     return std::make_unique<consensus::AcceptorNode>(options, configuration, fabric.transport(i),
                                                      log);
   }
-  void add_learners(std::uint32_t reply_frames = 64) {
+  /// The first learner gets `feed`.
+  void add_learners(std::uint32_t reply_frames = 64, consensus::GroupFeed* feed = nullptr) {
     for (std::uint32_t i = 0; i < kLearners; ++i) {
       deliveries.push_back(std::make_unique<dataplane::SpscRing<consensus::Delivery>>(1'024));
       replies.push_back(std::make_unique<consensus::ReplyRings>(reply_frames));
       proposals.push_back(std::make_unique<dataplane::SpscRing<consensus::Proposal>>(2));
       consensus::LearnerNodeOptions options;
       options.identity = identity(kAcceptors + i);
+      if (i == 0) options.feed = feed;
       learners.push_back(std::make_unique<consensus::LearnerNode>(
           options, configuration, fabric.transport(kAcceptors + i),
           consensus::LearnerNode::Rings{*deliveries[i], *replies[i], *proposals[i]}));

@@ -19,10 +19,12 @@ using namespace annulus::consensus;
 
 class RingTest : public testing::Test {
  protected:
-  void start(Dissemination dissemination) {
+  /// `acceptor` are the options of all acceptors, and the first learner gets `feed`.
+  void start(Dissemination dissemination, const AcceptorNodeOptions& acceptor = {},
+             GroupFeed* feed = nullptr) {
     ring_ = std::make_unique<LocalRing>(dataplane::LocalOptions{.mtu = 9'000, .link_depth = 4'096},
-                                        dissemination);
-    ring_->add_learners();
+                                        dissemination, acceptor);
+    ring_->add_learners(64, feed);
     port_ = std::make_unique<Port>(ring_->fabric.transport(LocalRing::kProposer),
                                    LocalRing::identity(LocalRing::kProposer, 9),
                                    ring_->configuration, 65'536);
@@ -56,12 +58,14 @@ class RingTest : public testing::Test {
       for (std::size_t a = 0; a < ring_->acceptors.size(); ++a) {
         if (!stopped_[a]) ring_->acceptors[a]->poll(now_, 64);
       }
-      for (auto& learner : ring_->learners) learner->poll(now_, 64);
+      for (std::size_t l = 0; l < ring_->learners.size(); ++l) {
+        if (!stopped_[LocalRing::kAcceptors + l]) ring_->learners[l]->poll(now_, 64);
+      }
       for (std::size_t i2 = 0; i2 < ring_->deliveries.size(); ++i2) {
         Delivery delivery;
         while (ring_->deliveries[i2]->pop(delivery)) {
           EXPECT_EQ(dataplane::hash_bytes(delivery.bytes.bytes()), delivery.value.content_hash);
-          delivered_[i2].push_back(delivery.value.id.sequence);
+          if (!delivery.value.membership()) delivered_[i2].push_back(delivery.value.id.sequence);
         }
       }
       Port::release(port_->receive(now_));
@@ -70,7 +74,7 @@ class RingTest : public testing::Test {
 
   dataplane::BufferPool pool_{4'096, 65'536};
   std::unique_ptr<LocalRing> ring_;
-  std::array<bool, 3> stopped_{};
+  std::array<bool, LocalRing::kProposer> stopped_{};  // By node.
   std::unique_ptr<Port> port_;
   std::array<std::vector<std::uint64_t>, 2> delivered_;
   Nanos now_ = kSecond;

@@ -206,16 +206,7 @@ void FinalChecks::check_memory() {
       world_.failure().set("memory: " + who + " ran out of receive buffers");
     }
   };
-  for (std::uint32_t i = 0; i < machines_.acceptors.size(); ++i) {
-    if (machines_.acceptors[i].crashed) continue;
-    const auto& acceptor = machines_.acceptors[i].node->acceptor();
-    // Every accepted instance, and what clients submitted out of turn.
-    const std::uint64_t since = acceptor.accepted_below() - acceptor.trimmed_below();
-    const std::uint64_t retained =
-        plan_.durable ? acceptor.retain() : std::min<std::uint64_t>(since, acceptor.retain());
-    check("acceptor " + std::to_string(i), *machines_.acceptors[i].transport, retained + 256);
-  }
-  for (std::uint32_t i = 0; i < machines_.learners.size(); ++i) {
+  const auto learner_limit = [&](std::uint32_t i) -> std::uint64_t {
     // A proposal whose coordinator crashed stays in the learner until another replaces it.
     const consensus::Learner& learner = machines_.learners[i].node->learner();
     const std::uint64_t lost =
@@ -226,8 +217,22 @@ void FinalChecks::check_memory() {
     // The engine also keeps proposed values for a while. They may be others than the learner's.
     const EnginePlan& engine = plan_.engines[i];
     const bool speculates = engine.speculate != statemachine::Speculate::kNothing && lost != 0;
-    check("learner " + std::to_string(i), *machines_.learners[i].transport,
-          waiting + 16 + (speculates ? engine.batches_in_flight : 0));
+    return waiting + 16 + (speculates ? engine.batches_in_flight : 0);
+  };
+  for (std::uint32_t i = 0; i < machines_.acceptors.size(); ++i) {
+    // A replica that has crashed by itself is not destroyed, and keeps what it was fed.
+    if (machines_.acceptors[i].crashed || (plan_.has_feed(i) && machines_.learners[i].crashed))
+      continue;
+    const auto& acceptor = machines_.acceptors[i].node->acceptor();
+    // Every accepted instance, and what clients submitted out of turn.
+    const std::uint64_t since = acceptor.accepted_below() - acceptor.trimmed_below();
+    const std::uint64_t retained =
+        plan_.durable ? acceptor.retain() : std::min<std::uint64_t>(since, acceptor.retain());
+    check("acceptor " + std::to_string(i), *machines_.acceptors[i].transport,
+          retained + 256 + (plan_.has_feed(i) ? learner_limit(i) : 0));
+  }
+  for (std::uint32_t i = 0; i < machines_.learners.size(); ++i) {
+    check("learner " + std::to_string(i), *machines_.learners[i].transport, learner_limit(i));
   }
   for (std::uint32_t i = 0; i < machines_.clients.size(); ++i) {
     check("client " + std::to_string(i), *machines_.clients[i].transport, 16);

@@ -53,7 +53,7 @@ std::string ClusterPlan::describe() const {
          describe_network() + ", frames " + std::to_string(frame_bytes_max) + " B, values " +
          std::to_string(value_bytes_max) + " B, window " + std::to_string(window) + "/" +
          std::to_string(learner_window) + ", background loss " + std::to_string(base.loss_ppm) +
-         " ppm" + (crowded ? ", a crowded state" : "") +
+         " ppm" + (has_servers ? ", servers" : "") + (crowded ? ", a crowded state" : "") +
          (limits_differ ? ", local limits that differ" : "") + (divided() ? ", divided" : "") +
          (moves_at != 0 ? " by a move" : "") + (merges_at != 0 ? ", then merged" : "") +
          (is_founded_upgraded  ? ", founded at the test level"
@@ -251,6 +251,9 @@ void draw_releases(Rng rng, ClusterPlan& plan) {
 /// planted.cc and tests/meson.build record for other purposes have none.
 bool draw_has_redis(Rng rng) { return Rng(rng.next() ^ 0x7d64cc5U).chance(270'000); }
 
+/// A quarter of the seeds has servers. No recorded seed is among them, thanks to the constant.
+bool draw_has_servers(Rng rng) { return Rng(rng.next() ^ 0xa829f2U).chance(250'000); }
+
 /// Half of the small stores stay small. Long replies need the feature level from the start, a
 /// script to make a long list, and a network that carries them in the time that a run may take.
 void draw_redis_sizes(Rng rng, ClusterPlan& plan) {
@@ -266,6 +269,7 @@ void draw_redis_sizes(Rng rng, ClusterPlan& plan) {
 
 ClusterPlan draw_plan(Rng& rng) {
   ClusterPlan plan;
+  plan.has_servers = draw_has_servers(rng);
   plan.has_redis = draw_has_redis(rng);
   plan.acceptors = rng.chance(700'000) ? 3 : 5;
   if (rng.chance(plan.has_redis ? 200'000 : 600'000)) {

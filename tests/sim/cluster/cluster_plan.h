@@ -52,6 +52,9 @@ struct ClusterPlan {
   std::vector<consensus::PartitionMask> learners;
   std::array<EnginePlan, kReplicasMax> engines;  // by learner
   consensus::Dissemination dissemination{};
+  /// Acceptor i feeds replica i, and every other client has the address of a replica. They still
+  /// fail and lose the network one by one, which is harder than a real server makes it.
+  bool has_servers = false;
   Links links = Links::kNone;
   bool secret = false;  // and with it an intruder; only with links
   bool encrypt = false;
@@ -110,6 +113,10 @@ struct ClusterPlan {
   bool redis_fills_store() const { return has_redis && limits.kv < ClusterPlan{}.limits.kv; }
   std::uint32_t longest_reply_bytes() const {
     return has_long_replies ? kLongReplyBytesMax : reply_bytes_max;
+  }
+  /// Whether the acceptor and the replica with this index share a feed.
+  bool has_feed(std::size_t index) const {
+    return has_servers && index < acceptors && index < learners.size();
   }
   consensus::GroupMerge merge() const;
   bool divided() const { return !starts.empty(); }

@@ -16,12 +16,19 @@ constexpr recovery::LogIdentity log_identity(std::uint32_t acceptor) {
   return {kCluster, acceptor_id(acceptor), 7};
 }
 
+std::uint32_t learner_buffers(const ClusterPlan& plan) { return 2 * plan.learner_window + 1'024; }
+
 /// An acceptor holds retained and undecided values. Its log also holds values that were replaced.
 std::uint32_t acceptor_buffers(const ClusterPlan& plan) {
-  return (plan.durable ? 2 : 1) * plan.retain + 4 * plan.window + 512;
+  const std::uint32_t fed =
+      plan.has_servers ? consensus::GroupFeed::kCapacity + learner_buffers(plan) : 0;
+  return (plan.durable ? 2 : 1) * plan.retain + 4 * plan.window + 512 + fed;
 }
 
-std::uint32_t learner_buffers(const ClusterPlan& plan) { return 2 * plan.learner_window + 1'024; }
+Endpoint client_endpoint(const ClusterPlan& plan, std::uint32_t client) {
+  if (!plan.has_servers || client % 2 == 0) return endpoint_of(MachineKind::kClient, client);
+  return {endpoint_of(MachineKind::kLearner, client / 2).address, 7'001};
+}
 
 /// Counts the segments that hold trees, and the entries that lie in another hash bucket than their
 /// own because that one was full.
@@ -107,6 +114,7 @@ void Hosts::add_acceptors() {
     machine.transport = attach(endpoint_of(MachineKind::kAcceptor, i), acceptor_buffers(plan_));
     CHECK(machine.transport->join(machines_.bootstrap().group).ok());
     checker_.set_acceptor(machine.transport->index(), i);
+    if (plan_.has_feed(i)) machine.feed = std::make_unique<consensus::GroupFeed>();
     machines_.acceptors.push_back(std::move(machine));
     consensus::AcceptorNodeOptions options = acceptor_options(plan_, i, world_.failure());
     if (i >= plan_.acceptors) options.incarnation = rng_.next() | 1;
@@ -122,10 +130,12 @@ void Hosts::start_acceptor(std::uint32_t acceptor, consensus::AcceptorNodeOption
   // An acceptor that waits to be admitted would hear of an upgrade that it was not asked about.
   const bool is_member = options.incarnation == 0 && !plan_.changes;
   options.identity.support = upgrade_.choose_release(acceptor, is_member);
-  // With two releases, Redis commands begin after the upgrade.
-  if (plan_.is_founded_upgraded || (plan_.has_redis && !plan_.has_next_release())) {
+  // With two releases, Redis commands and feeds begin after the upgrade.
+  const bool needs_level = plan_.has_redis || plan_.has_servers;
+  if (plan_.is_founded_upgraded || (needs_level && !plan_.has_next_release())) {
     options.coordinator.founding_versions = options.identity.support.newest;
   }
+  if (machine.feed != nullptr) options.feeds = {machine.feed.get()};
   machine.node = std::make_unique<consensus::AcceptorNode>(options, machines_.bootstrap(),
                                                            *machine.transport, machine.log.get());
   machine.node->add_counters(registry_, "acceptor" + std::to_string(acceptor));
@@ -139,6 +149,10 @@ void Hosts::add_learners() {
     machine.transport = attach(endpoint_of(MachineKind::kLearner, i), learner_buffers(plan_));
     CHECK(machine.transport->join(machines_.bootstrap().group).ok());
     machines_.learners.push_back(std::move(machine));
+    if (plan_.has_feed(i)) {
+      world_.add_ring(i, layout_.nodes,
+                      [feed = machines_.acceptors[i].feed.get()] { return !feed->is_empty(); });
+    }
     start_learner(i, layout_.nodes++);
     layout_.stages += 2 + static_cast<std::uint32_t>(machines_.learners[i].workers.size());
   }
@@ -152,6 +166,7 @@ void Hosts::start_learner(std::uint32_t learner, std::uint32_t node) {
   machine.proposals = std::make_unique<dataplane::SpscRing<consensus::Proposal>>(1);
   consensus::LearnerNodeOptions options =
       learner_options(plan_, i, machine.incarnation, world_.failure());
+  if (plan_.has_feed(i)) options.feed = machines_.acceptors[i].feed.get();
   machine.state = std::make_unique<consensus::StateExchange>();
   machine.tapped = std::make_unique<DeliveryTap::Ring>(plan_.ring_capacity);
   const bool returns = plan_.durable || std::ranges::count(machines_.returning_nodes(), node) != 0;
@@ -205,7 +220,7 @@ void Hosts::add_clients(const LoadPlan& load) {
   const auto shift = static_cast<std::uint32_t>(rng_.below(load.clients));
   for (std::uint32_t i = 0; load.commands != 0 && i < load.clients; ++i) {
     ClientMachine machine;
-    machine.transport = attach(endpoint_of(MachineKind::kClient, i), 1'024);
+    machine.transport = attach(client_endpoint(plan_, i), 1'024);
     SimClientOptions options = client_options(plan_, i, load, rng_);
     options.kind =
         static_cast<ClientKind>((i + shift) % static_cast<std::uint32_t>(ClientKind::kCount));
@@ -287,6 +302,7 @@ void Hosts::destroy_acceptor(std::uint32_t acceptor) {
   machine.disk = nullptr;
   machine.node.reset();
   machine.log.reset();
+  if (machine.feed != nullptr) machine.old_transports.push_back(std::move(machine.transport));
   machine.transport = transport_of(end, acceptor_buffers(plan_));
   CHECK(machine.transport->join(machines_.bootstrap().group).ok());
   ++machine.incarnation;

@@ -10,6 +10,7 @@
 
 #include "consensus/stages/acceptor_node.h"
 #include "consensus/stages/learner_node.h"
+#include "consensus/wire/group_feed.h"
 #include "recovery/log/acceptor_log.h"
 #include "statemachine/execution/engine.h"
 #include "statemachine/services/btree/btree.h"
@@ -83,12 +84,15 @@ struct LoneReplica {
   std::optional<Replica> replica;
 };
 
-/// A restart replaces everything in a machine except its platter.
+/// A restart replaces everything in a machine except its platter and its feed.
 struct AcceptorMachine {
   bool crashed = false;
   std::uint64_t incarnation = 1;
   std::shared_ptr<Platter> platter;
   std::unique_ptr<NodeTransport> transport;
+  /// Those of earlier starts, whose frames the replica that it feeds may still hold.
+  std::vector<std::unique_ptr<NodeTransport>> old_transports;
+  std::unique_ptr<consensus::GroupFeed> feed;  // null unless ClusterPlan::has_feed()
   std::unique_ptr<recovery::AcceptorLog> log;
   SimDisk* disk = nullptr;  // the log's
   std::unique_ptr<consensus::AcceptorNode> node;
@@ -176,11 +180,7 @@ class Machines {
 };
 
 enum class MachineKind : std::uint8_t { kAcceptor, kLearner, kClient, kRawClient };
-/// Every other client is on the server of a replica, whose answers it then prefers.
 constexpr Endpoint endpoint_of(MachineKind kind, std::uint32_t index) {
-  if (kind == MachineKind::kClient && index % 2 == 1) {
-    return {endpoint_of(MachineKind::kLearner, index / 2).address, 7'001};
-  }
   return {0x0a000000 + (static_cast<std::uint32_t>(kind) << 8U) + index + 1, 7'000};
 }
 

@@ -142,7 +142,8 @@ void SimTransport::transmit(Nanos, std::span<TxFrame> frames) {
     bool full = false;
     if (frame.to.multicast()) {
       for (const std::uint32_t to : network_.groups_[frame.to]) {
-        if (to != index_) full |= !network_.send(departure, index_, to, true, packet);
+        if (to == index_ || network_.muted_.contains(to)) continue;
+        full |= !network_.send(departure, index_, to, true, packet);
       }
     } else if (const auto to = network_.by_endpoint_.find(frame.to);
                to != network_.by_endpoint_.end()) {
@@ -172,6 +173,14 @@ bool SimTransport::transmit_queue_full() const {
 std::uint32_t SimTransport::receive_queue_frames() const {
   const std::uint32_t frames = network_.ends_[index_].quality.receive_frames;
   return frames == HostQuality::kUnlimited ? Transport::receive_queue_frames() : frames;
+}
+
+void SimTransport::mute_groups(bool muted) {
+  if (muted) {
+    network_.muted_.insert(index_);
+  } else {
+    network_.muted_.erase(index_);
+  }
 }
 
 Status SimTransport::join(const Endpoint& group) {

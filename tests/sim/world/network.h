@@ -7,6 +7,7 @@
 #include <cstdint>
 #include <map>
 #include <memory>
+#include <set>
 #include <span>
 #include <string>
 #include <vector>
@@ -91,6 +92,7 @@ class SimTransport final : public dataplane::Transport {
   bool transmit_queue_full() const override;
   std::uint32_t receive_queue_frames() const override;
   Status join(const Endpoint& group) override;
+  void mute_groups(bool muted) override;
   Endpoint endpoint() const override { return endpoint_; }
   std::uint32_t frame_bytes_max() const override { return frame_bytes_max_; }
 
@@ -197,6 +199,7 @@ class SimNetwork {
   std::vector<Link> links_;
   std::map<Endpoint, std::uint32_t> by_endpoint_;
   std::map<Endpoint, std::vector<std::uint32_t>> groups_;
+  std::set<std::uint32_t> muted_;  // Ends that receive nothing from their groups.
   std::vector<Packet> packets_;
   std::vector<std::uint32_t> free_packets_;
   Nanos now_ = 0;

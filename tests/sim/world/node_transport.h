@@ -59,6 +59,7 @@ class NodeTransport final : public dataplane::Transport {
     return inner_->set_group(group);
   }
   Status join(const Endpoint& group) override { return inner_->join(group); }
+  void mute_groups(bool muted) override { inner_->mute_groups(muted); }
   Endpoint endpoint() const override { return inner_->endpoint(); }
   std::uint32_t frame_bytes_max() const override { return inner_->frame_bytes_max(); }
   void register_counters(dataplane::Registry& registry, const std::string& node) const override {

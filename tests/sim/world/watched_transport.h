@@ -23,6 +23,7 @@ class WatchedTransport final : public dataplane::Transport {
   bool transmit_queue_full() const override { return inner_.transmit_queue_full(); }
   std::uint32_t receive_queue_frames() const override { return inner_.receive_queue_frames(); }
   Status join(const Endpoint& group) override { return inner_.join(group); }
+  void mute_groups(bool muted) override { inner_.mute_groups(muted); }
   Endpoint endpoint() const override { return inner_.endpoint(); }
   std::uint32_t frame_bytes_max() const override { return inner_.frame_bytes_max(); }
   void register_counters(dataplane::Registry& registry, const std::string& node) const override {

@@ -43,6 +43,9 @@ void World::poll(Scheduled& stage) {
   const Nanos ahead = clock_ahead_[stage.node];
   network_.set_now(now_);
   const dataplane::PollResult result = stage.stage->poll(now_ + ahead, budget);
+  for (const Ring& ring : rings_) {
+    if (ring.from == stage.node && ring.holds_items()) wake(ring.to);
+  }
   if (stage.last_turn) return bury(stage.node);
   // A stage whose deadline has passed is polled again, but time goes on meanwhile.
   stage.wake = result.deadline == kNever ? kNever : std::max(result.deadline - ahead, now_ + 1);

@@ -32,6 +32,10 @@ class World {
   /// Stages of one node share rings: what one does wakes the others. `end` is the network end that
   /// the stage receives from, or kNoEnd. Takes the place of one that was buried, if there is one.
   std::uint32_t add_stage(dataplane::Stage* stage, std::uint32_t node, std::uint32_t end);
+  /// A ring leads from one node to another, which gets a turn whenever it `holds_items`.
+  void add_ring(std::uint32_t from, std::uint32_t to, std::function<bool()> holds_items) {
+    rings_.push_back({from, to, std::move(holds_items)});
+  }
   /// The node's stages have a disk: they are polled while it works, though not without pause.
   void set_disk(std::uint32_t node) {
     for (Scheduled& stage : stages_) stage.disk |= stage.node == node;
@@ -80,6 +84,12 @@ class World {
     bool disk = false;       // asks to be polled at once while its disk works
   };
 
+  struct Ring {
+    std::uint32_t from;
+    std::uint32_t to;
+    std::function<bool()> holds_items;
+  };
+
   /// When the stage next has something to do.
   Nanos due(const Scheduled& stage) const;
   void poll(Scheduled& stage);
@@ -96,6 +106,7 @@ class World {
   std::vector<Fault> faults_;
   std::function<void(const Fault&)> on_fault_;
   std::vector<Scheduled> stages_;
+  std::vector<Ring> rings_;
   std::vector<Nanos> clock_ahead_;         // by node
   std::vector<Nanos> due_;                 // by stage
   bool due_known_ = false;                 // nothing was done since they were found

@@ -121,7 +121,8 @@ Result<std::unique_ptr<Node>> make_from(NodeContext& context, Services& services
                     .process = process,
                     .handshake = &context.handshake,
                     .initial_members_unknown = context.initial_members_unknown,
-                    .restore = context.flags.restore},
+                    .restore = context.flags.restore,
+                    .feeds = context.feeds},
                    [&] { return std::move(services); });
 }
 

@@ -37,6 +37,7 @@ struct NodeContext {
   NodeConfig node;  // a replica that joins gets its id when it is admitted
   std::unique_ptr<dataplane::Transport> transport;
   StartFlags flags;  // `bootstrap` is cleared if the cluster turns out to exist
+  std::vector<consensus::GroupFeed*> feeds;  // see NodeSetup
   consensus::Configuration ring;
   bool initial_members_unknown = false;  // see NodeSetup
   consensus::VersionHandshake handshake;

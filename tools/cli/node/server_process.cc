@@ -2,8 +2,10 @@
 
 #include <algorithm>
 #include <cstdio>
+#include <map>
 #include <set>
 
+#include "consensus/wire/group_feed.h"
 #include "dataplane/dpdk/dpdk.h"
 #include "node/assembly/transports.h"
 #include "tools/cli/backup/frame_tunnel.h"
@@ -66,6 +68,7 @@ class ServerProcess {
  private:
   bool over_dpdk() const { return config_.cluster.transport == TransportKind::kDpdk; }
   Status open_network();
+  std::vector<consensus::GroupFeed*> feeds_of(const NodeConfig& node);
   void start_nodes(NodeKind kind);
   void step();
   void step(NodeRunner& runner);
@@ -81,6 +84,8 @@ class ServerProcess {
   Transports transports_;  // by node, until it is started
   std::unique_ptr<SurveyRelay> relay_;
   std::unique_ptr<TunnelServer> tunnel_;
+  // By replica. They may hold frames of the DPDK port, which the two members above keep open.
+  std::map<std::string, consensus::GroupFeed> feeds_;
   std::unique_ptr<Cores> cores_;
   RequestGuard guard_;
   std::unique_ptr<TelemetryServer> telemetry_;
@@ -140,14 +145,28 @@ Status ServerProcess::open() {
   return cores_->start();
 }
 
+/// The server's first acceptor feeds all of its replicas.
+std::vector<consensus::GroupFeed*> ServerProcess::feeds_of(const NodeConfig& node) {
+  std::vector<consensus::GroupFeed*> feeds;
+  const auto acceptor = std::ranges::find(server_.nodes, NodeKind::kAcceptor, &NodeConfig::kind);
+  if (acceptor == server_.nodes.end()) return feeds;
+  for (const NodeConfig& other : server_.nodes) {
+    if (other.kind == NodeKind::kReplica && (&node == &other || &node == &*acceptor)) {
+      feeds.push_back(&feeds_[other.name]);
+    }
+  }
+  return feeds;
+}
+
 void ServerProcess::start_nodes(NodeKind kind) {
   for (std::size_t i = 0; i < server_.nodes.size(); ++i) {
     const NodeConfig& node = server_.nodes[i];
     if (node.kind != kind || stopping_) continue;
+    auto context = std::make_unique<NodeContext>(config_, node, std::move(transports_[i]),
+                                                 flags_for(config_.cluster, server_, node, flags_));
+    context->feeds = feeds_of(node);
     runners_.push_back(std::make_unique<NodeRunner>(
-        std::make_unique<NodeContext>(config_, node, std::move(transports_[i]),
-                                      flags_for(config_.cluster, server_, node, flags_)),
-        SharedByNodes{*cores_, registry_, *telemetry_, guard_}));
+        std::move(context), SharedByNodes{*cores_, registry_, *telemetry_, guard_}));
   }
 }
 
