@@ -142,9 +142,7 @@ Result<DpdkPort::Pools> DpdkPort::create_pools(const DpdkConfig& config, std::ui
   if (!rx) return rx.error();
   auto tx = MbufPool::create(name + "_tx", counts.tx, data_bytes, numa_node);
   if (!tx) return tx.error();
-  auto references = MbufPool::create(name + "_ref", counts.tx, 0, numa_node);
-  if (!references) return references.error();
-  return Pools{std::move(rx).value(), std::move(tx).value(), std::move(references).value()};
+  return Pools{std::move(rx).value(), std::move(tx).value()};
 }
 
 DpdkPort::DpdkPort(const DpdkConfig& config, std::span<const Endpoint> endpoints, Pools pools,

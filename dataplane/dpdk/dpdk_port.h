@@ -28,7 +28,6 @@ class DpdkPort {
   const RoleInboxes& inboxes() const { return inboxes_; }
   MbufPool& tx_pool() { return pools_.tx; }
   /// Mbufs without data, which refer to payloads.
-  MbufPool& reference_pool() { return pools_.references; }
   /// Buffers for the frames that `role` sends to other roles of the port, if there are others.
   BufferPool& sibling_pool(std::uint32_t role) { return *sibling_pools_[role]; }
   const MacAddress& mac() const { return mac_; }
@@ -40,7 +39,6 @@ class DpdkPort {
   struct Pools {
     MbufPool rx;
     MbufPool tx;
-    MbufPool references;
   };
   static Result<Pools> create_pools(const DpdkConfig& config, std::uint32_t roles, int numa_node);
   DpdkPort(const DpdkConfig& config, std::span<const Endpoint> endpoints, Pools pools,

@@ -11,9 +11,9 @@ std::uint32_t body_bytes(const TxFrame& frame) {
   return static_cast<std::uint32_t>(frame.head.size()) + frame.payload.size();
 }
 
-void copy_body(const TxFrame& frame, bool with_payload, std::byte* to) {
+void copy_body(const TxFrame& frame, std::byte* to) {
   if (!frame.head.empty()) std::memcpy(to, frame.head.data(), frame.head.size());
-  if (with_payload && frame.payload.size() > 0) {
+  if (frame.payload.size() > 0) {
     std::memcpy(to + frame.head.size(), frame.payload.data(), frame.payload.size());
   }
 }
@@ -119,7 +119,7 @@ bool DpdkTransport::send_to_siblings(const TxFrame& frame) {
         counters_[TransportCounter::kTxDropNoBuffer].add();
         break;
       }
-      copy_body(frame, true, copy.mutable_data());
+      copy_body(frame, copy.mutable_data());
       copy.truncate(body_bytes(frame));
     }
     if (frame.to.multicast()) {  // It is counted once, when the device takes it.
@@ -134,29 +134,17 @@ bool DpdkTransport::send_to_siblings(const TxFrame& frame) {
   return addressed;
 }
 
-void DpdkTransport::send_to_device(TxFrame& frame, const MacAddress& to) {
-  const bool by_reference =
-      frame.payload.size() > kCopiedPayloadMax && port_->device().tx_refers_to_memory();
+void DpdkTransport::send_to_device(const TxFrame& frame, const MacAddress& to) {
   rte_mbuf* mbuf = port_->tx_pool().allocate();
-  rte_mbuf* tail = by_reference && mbuf != nullptr ? port_->reference_pool().allocate() : nullptr;
-  if (mbuf == nullptr || (by_reference && tail == nullptr)) {
-    rte_pktmbuf_free(mbuf);
-    return counters_[TransportCounter::kTxDropNoBuffer].add();
-  }
+  if (mbuf == nullptr) return counters_[TransportCounter::kTxDropNoBuffer].add();
   const std::uint32_t bytes = body_bytes(frame);
   auto* data = rte_pktmbuf_mtod(mbuf, std::byte*);
   auto& headers = *reinterpret_cast<UdpHeaders*>(data);
   build_udp(headers, port_->mac(), to, inbox_.endpoint(), frame.to, bytes);
-  copy_body(frame, !by_reference, data + sizeof(UdpHeaders));
+  copy_body(frame, data + sizeof(UdpHeaders));
   complete_checksums(mbuf, headers);
   mbuf->pkt_len = sizeof(UdpHeaders) + bytes;
-  mbuf->data_len =
-      static_cast<std::uint16_t>(mbuf->pkt_len - (by_reference ? frame.payload.size() : 0));
-  if (by_reference) {
-    attach_payload(tail, std::move(frame.payload));
-    mbuf->next = tail;
-    mbuf->nb_segs = 2;
-  }
+  mbuf->data_len = static_cast<std::uint16_t>(mbuf->pkt_len);
   enqueue(mbuf, {.frames = 1, .bytes = bytes});
 }
 

@@ -1,6 +1,6 @@
-// One role's transport on a DPDK port. A received mbuf is referenced up to the worker; a sent
-// payload is referenced where the device can follow, and copied where it cannot. Frames to other
-// roles of the port go through their inboxes. Made by open_dpdk_transports(), polled by one thread.
+// One role's transport on a DPDK port. A received mbuf is referenced up to the worker. A sent frame
+// is copied into one mbuf on every device, so software devices measure what a NIC runs. Frames to
+// other roles of the port go through their inboxes. One thread polls it.
 #pragma once
 
 #include <memory>
@@ -12,9 +12,6 @@ namespace annulus::dataplane {
 
 class DpdkTransport final : public Transport, private PacketSink {
  public:
-  /// A payload up to this long is copied behind its head: cheaper than a second mbuf.
-  static constexpr std::uint32_t kCopiedPayloadMax = 256;
-
   DpdkTransport(std::shared_ptr<DpdkPort> port, std::uint32_t role);
   ~DpdkTransport() override;
 
@@ -32,7 +29,7 @@ class DpdkTransport final : public Transport, private PacketSink {
  private:
   void route(Nanos now, TxFrame& frame);
   bool send_to_siblings(const TxFrame& frame);
-  void send_to_device(TxFrame& frame, const MacAddress& to);
+  void send_to_device(const TxFrame& frame, const MacAddress& to);
   void complete_checksums(rte_mbuf* mbuf, UdpHeaders& headers) const;
   void send_packet(std::span<const std::byte> packet) override;
   void enqueue(rte_mbuf* mbuf, TransmitQueue::Amount amount);

@@ -126,7 +126,7 @@ TEST_F(DpdkTransportTest, PayloadIsReleasedOnceItIsSent) {
   }
 }
 
-TEST_F(DpdkTransportTest, APayloadSentToManyIsSharedAndComesBack) {
+TEST_F(DpdkTransportTest, ASentPayloadIsCopiedAsForAPhysicalDevice) {
   open();
   introduce();
   BufferPool pool(1, 1024);
@@ -137,13 +137,12 @@ TEST_F(DpdkTransportTest, APayloadSentToManyIsSharedAndComesBack) {
     for (TxFrame& frame : frames) frame = {.to = kB, .payload = payload};
     a->transmit(now, frames);
   }
-  EXPECT_FALSE(pool.allocate());  // frames on the way refer to it
+  EXPECT_TRUE(pool.allocate()) << "no frame on the way refers to it";
   const auto received = poll(*b);
   ASSERT_EQ(received.size(), 10u);
   for (const RxFrame& frame : received) {
     EXPECT_TRUE(std::ranges::equal(frame.head.bytes(), body));
   }
-  EXPECT_TRUE(pool.allocate());
 }
 
 TEST_F(DpdkTransportTest, ReceivedFramesAreReferredToUntilDropped) {
@@ -256,7 +255,7 @@ TEST_F(DpdkTransportTest, TheMemoryPlanIsASumThatHolds) {
     for (const MemoryPlan::Term& term : plan_dpdk_memory(test_config(device, kA)).terms) {
       frames += term.count;
     }
-    EXPECT_EQ(frames, counts.rx + 2 * counts.tx);
+    EXPECT_EQ(frames, counts.rx + counts.tx);
   }
   auto pool = MbufPool::create("plan_check", 1000, 9018);
   ASSERT_TRUE(pool);

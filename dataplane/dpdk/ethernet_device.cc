@@ -36,17 +36,6 @@ std::uint32_t mtu_max(const rte_eth_dev_info& info) {
   return std::min<std::uint32_t>(info.max_mtu, info.max_rx_pktlen - kOverheadBytes);
 }
 
-/// Whether the driver copies what it sends by the CPU of this process, so that it may lie anywhere.
-/// All others want memory of DPDK's: physical devices map it for DMA; virtio_user, and memif with
-/// zero-copy, share it with their peers; bonding and failsafe hand frames to any of these.
-bool copies_what_it_sends(const char* driver, const std::string& device) {
-  if (std::strcmp(driver, "net_memif") == 0) return !shares_memory(device);
-  constexpr std::array kCopying = {"net_af_packet", "net_null", "net_pcap",
-                                   "net_ring",      "net_tap",  "net_vhost"};
-  return std::any_of(kCopying.begin(), kCopying.end(),
-                     [&](const char* name) { return std::strcmp(driver, name) == 0; });
-}
-
 /// How many transmit queues to set up beside the one receive queue. Other drivers than these pair
 /// their queues (virtio, memif, tap, af_xdp, netvsc), and would deliver frames to receive queues
 /// that nobody polls.
@@ -231,9 +220,6 @@ Status EthernetDevice::configure(rte_mempool* rx_pool) {
   // Only ena knows whether its device wants the sum of the pseudo-header, and it marks frames that
   // must not be fragmented. What other drivers prepare, senders do more cheaply.
   driver_prepares_ = driver_ == "net_ena" && tx_completes_checksums();
-  if (copies_what_it_sends(info.driver_name, config_.device)) {
-    tx_offloads_ |= info.tx_offload_capa & RTE_ETH_TX_OFFLOAD_MULTI_SEGS;
-  }
   rx_descriptors_ = static_cast<std::uint16_t>(config_.rx_queue_frames);
   tx_descriptors_ = static_cast<std::uint16_t>(config_.tx_queue_frames);
   if (int r = rte_eth_dev_adjust_nb_rx_tx_desc(id_, &rx_descriptors_, &tx_descriptors_); r != 0) {

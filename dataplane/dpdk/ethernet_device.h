@@ -90,8 +90,6 @@ class EthernetDevice {
   bool driver_prepares_checksums() const { return driver_prepares_; }
   /// Whether a stalled queue is a fault. With a software device it means that the peer is slow.
   bool can_hang() const;
-  /// Whether a frame may refer to payload memory that DPDK does not know.
-  bool tx_refers_to_memory() const { return (tx_offloads_ & RTE_ETH_TX_OFFLOAD_MULTI_SEGS) != 0; }
 
   // The caller of the following holds a ControlLock if other threads control the device too.
 

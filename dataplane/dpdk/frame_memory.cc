@@ -110,7 +110,6 @@ std::uint32_t eal_memory_mib(std::uint64_t bytes) {
 MemoryPlan plan_dpdk_memory(const DpdkConfig& config, std::uint32_t roles) {
   const std::uint64_t frame =
       MbufPool::mbuf_bytes(frame_data_bytes(config.device, config.mtu), config.eal.hugepages);
-  const std::uint64_t reference = MbufPool::mbuf_bytes(0, config.eal.hugepages);
   const std::uint64_t caches = cached(config, roles);
   const std::uint64_t each_role = roles;
   const FrameCounts rings = device_rings(config);
@@ -123,8 +122,7 @@ MemoryPlan plan_dpdk_memory(const DpdkConfig& config, std::uint32_t roles) {
        {"free frames in the threads' caches, received", caches, frame},
        {"frames in the transmit queues", each_role * config.tx_queue_frames, frame},
        {"frames that wait for a transmit queue", each_role * (kBacklogFrames + 1), frame},
-       {"free frames in the threads' caches, sent", caches, frame},
-       {"references to payloads of all frames sent", frame_counts(config, roles).tx, reference}}};
+       {"free frames in the threads' caches, sent", caches, frame}}};
 }
 
 }  // namespace annulus::dataplane

@@ -11,21 +11,11 @@
 namespace annulus::dataplane {
 namespace {
 
-MbufPrivate& private_of(rte_mbuf* mbuf) {
-  return *static_cast<MbufPrivate*>(rte_mbuf_to_priv(mbuf));
-}
-
 void construct(rte_mempool*, void*, void* object, unsigned) {
   auto* mbuf = static_cast<rte_mbuf*>(object);
-  MbufPrivate* area = new (rte_mbuf_to_priv(mbuf)) MbufPrivate{};
-  area->buffer.owner = mbuf;
-  area->buffer.release = [](Buffer* buffer) {
-    rte_pktmbuf_free(static_cast<rte_mbuf*>(buffer->owner));
-  };
-  area->payload_info.free_cb = [](void*, void* mbuf_sent) {
-    private_of(static_cast<rte_mbuf*>(mbuf_sent)).payload.reset();
-  };
-  area->payload_info.fcb_opaque = mbuf;
+  auto* const own = new (rte_mbuf_to_priv(mbuf)) Buffer;
+  own->owner = mbuf;
+  own->release = [](Buffer* buffer) { rte_pktmbuf_free(static_cast<rte_mbuf*>(buffer->owner)); };
 }
 
 }  // namespace
@@ -38,7 +28,7 @@ Result<MbufPool> MbufPool::create(const std::string& name, std::uint32_t count,
     // the others finish meanwhile, where the default ring makes them wait for their turn on the
     // CPU.
     return rte_pktmbuf_pool_create_by_ops(
-        name.c_str(), count, kCache, sizeof(MbufPrivate),
+        name.c_str(), count, kCache, sizeof(Buffer),
         static_cast<std::uint16_t>(data_bytes + RTE_PKTMBUF_HEADROOM), node, "ring_mt_rts");
   };
   rte_mempool* pool = create_on(numa_node);
@@ -74,7 +64,7 @@ MbufPool::~MbufPool() {
 
 std::uint64_t MbufPool::mbuf_bytes(std::uint32_t data_bytes, bool hugepages) {
   const std::uint64_t element =
-      sizeof(rte_mbuf) + sizeof(MbufPrivate) + data_bytes + RTE_PKTMBUF_HEADROOM;
+      sizeof(rte_mbuf) + sizeof(Buffer) + data_bytes + RTE_PKTMBUF_HEADROOM;
   // Objects are cache-line aligned behind a header of one line, with up to one line more so that
   // they start on different memory channels; plus the slot in the pool's ring.
   const std::uint64_t whole = (element + 63) / 64 * 64 + 2 * 64;
@@ -85,24 +75,11 @@ std::uint64_t MbufPool::mbuf_bytes(std::uint32_t data_bytes, bool hugepages) {
 }
 
 Slice adopt_mbuf(rte_mbuf* mbuf, std::uint32_t offset, std::uint32_t length) {
-  Buffer& buffer = private_of(mbuf).buffer;
+  Buffer& buffer = *static_cast<Buffer*>(rte_mbuf_to_priv(mbuf));
   buffer.data = rte_pktmbuf_mtod(mbuf, std::byte*);
   buffer.capacity = rte_pktmbuf_data_len(mbuf);
   buffer.references.store(1, std::memory_order_relaxed);
   return Slice::adopt(&buffer, offset, length);
-}
-
-void attach_payload(rte_mbuf* mbuf, Slice&& payload) {
-  MbufPrivate& area = private_of(mbuf);
-  area.payload = std::move(payload);
-  rte_mbuf_ext_refcnt_set(&area.payload_info, 1);
-  auto* data = const_cast<std::byte*>(area.payload.data());
-  const auto bytes = static_cast<std::uint16_t>(area.payload.size());
-  // Only drivers that copy by the CPU get referenced payloads: the address is all they want.
-  rte_pktmbuf_attach_extbuf(mbuf, data, reinterpret_cast<rte_iova_t>(data), bytes,
-                            &area.payload_info);
-  mbuf->data_len = bytes;
-  mbuf->pkt_len = bytes;
 }
 
 }  // namespace annulus::dataplane

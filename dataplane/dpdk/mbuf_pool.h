@@ -13,13 +13,8 @@
 
 namespace annulus::dataplane {
 
-/// Lies in the private area of every mbuf of every MbufPool, so that one may pass between ports.
-struct MbufPrivate {
-  Buffer buffer;                          // this mbuf, referred to by received slices
-  Slice payload;                          // what this mbuf refers to when it is sent
-  rte_mbuf_ext_shared_info payload_info;  // tells DPDK how to drop `payload`
-};
-static_assert(sizeof(MbufPrivate) % RTE_MBUF_PRIV_ALIGN == 0);
+/// The private area of every mbuf is its Buffer, so that an mbuf may pass between ports.
+static_assert(sizeof(Buffer) % RTE_MBUF_PRIV_ALIGN == 0);
 
 class MbufPool {
  public:
@@ -52,9 +47,5 @@ class MbufPool {
 
 /// A slice of `length` bytes from `offset` of the mbuf's data; takes the mbuf over.
 Slice adopt_mbuf(rte_mbuf* mbuf, std::uint32_t offset, std::uint32_t length);
-
-/// Makes `mbuf`, which holds no data, refer to the payload, and takes that over. DPDK drops it
-/// when the frame has been sent.
-void attach_payload(rte_mbuf* mbuf, Slice&& payload);
 
 }  // namespace annulus::dataplane
