@@ -62,6 +62,7 @@ public_headers += {'consensus': files(
 
 unit_tests += {
   'address_book': [files('membership/address_book_test.cc'), [consensus]],
+  'feed': [files('wire/group_feed_threads_test.cc'), [consensus]],
   'hints': [files('learner/hints_test.cc'), [consensus]],
   'offered_replies': [files('learner/offered_replies_test.cc'), [consensus]],
   'consensus': [files(

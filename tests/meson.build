@@ -9,7 +9,7 @@ test('docs', python, args: [files('docs.py'), annulus], depends: [annulus_bench,
 
 # Unit tests stand beside the code, whose folders name them.
 # `embedded` wants the machine for itself, as its clusters are to answer soon.
-on_threads = ['dataplane', 'embedded', 'owners', 'parallel']  # also run under ThreadSanitizer
+on_threads = ['dataplane', 'embedded', 'feed', 'owners', 'parallel']  # also under ThreadSanitizer
 # Not under AddressSanitizer: what parses and prints for people takes longest to compile.
 for_people = ['bench', 'chaos', 'node', 'tools']
 foreach name, parts : unit_tests

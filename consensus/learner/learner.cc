@@ -262,7 +262,7 @@ void Learner::report(Nanos now, Effects& effects) {
   const auto coordinator = configuration_.acceptor_index(coordinator_of(decided_.ballot));
   const LearnerStatus status{raw(next_),   lacks_state_, !merges_.is_possible,
                              merges_.done, is_fed_,      {}};
-  const bool to_all = std::exchange(reported_fed_, is_fed_) != is_fed_ || lacks_state_;
+  const bool to_all = std::exchange(has_feed_news_, false) || lacks_state_;
   for (std::size_t i = 0; i < count; ++i) {
     if (i != to && coordinator != i && !to_all) continue;
     effects.send_now(configuration_.acceptors[i].endpoint, MessageType::kLearnerStatus, status);
@@ -277,6 +277,7 @@ void Learner::set_lacks_state(bool lacks) {
 
 void Learner::set_fed(bool is_fed) {
   is_fed_ = is_fed;
+  has_feed_news_ = true;
   report_at_ = 0;
   schedule(report_at_);
 }

@@ -174,7 +174,7 @@ class Learner {
   Instance reported_ = Instance{};  // credit told last
   bool lacks_state_ = false;
   bool is_fed_ = false;
-  bool reported_fed_ = false;
+  bool has_feed_news_ = false;
   Nanos report_at_ = 0;
   std::uint32_t reports_ = 0;
   Nanos moved_at_ = 0;               // as was reported

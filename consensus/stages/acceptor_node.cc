@@ -121,7 +121,7 @@ std::string AcceptorNode::memory_plan(const AcceptorNodeOptions& options) {
 
 dataplane::PollResult AcceptorNode::poll(Nanos now, std::uint32_t budget) {
   std::uint32_t work = 0;
-  port_.feed(feeds_replicas() ? options_.feeds : std::span<GroupFeed* const>());
+  port_.feed(feeds_replicas(now) ? options_.feeds : std::span<GroupFeed* const>());
   if (failed() || (log_ != nullptr && !poll_log(now))) {
     Port::release(port_.receive(now));
     return port_.finish_turn(now, {});
@@ -151,7 +151,13 @@ dataplane::PollResult AcceptorNode::poll(Nanos now, std::uint32_t budget) {
   forward_change(now);
   if (effects_.room() < 2 * Effects::kPerStepMax) drain(now);
   const bool heard = backlog_.heard(drained);
-  if (!coordinator_.idle()) coordinator_.on_link(port_.link_to_all());
+  bool is_lagging = !drained;
+  if (!coordinator_.idle()) {
+    const dataplane::LinkState link = port_.link_to_all();
+    coordinator_.on_link(link);
+    is_lagging = link.silent;
+  }
+  note_lag(is_lagging, now);
   run_timers(heard, now);
   coordinator_.flush(now, effects_);
   if (effects_.room() < 2) drain(now);
@@ -169,9 +175,17 @@ dataplane::PollResult AcceptorNode::poll(Nanos now, std::uint32_t budget) {
 }
 
 /// The coordinator repairs only what a member misses. In a ring, each replica is a hop of its own.
-bool AcceptorNode::feeds_replicas() const {
+bool AcceptorNode::feeds_replicas(Nanos now) const {
   return member() && !failed() && configuration_.versions.level() >= kGroupFeedLevel &&
-         configuration_.dissemination != Dissemination::kRing;
+         configuration_.dissemination != Dissemination::kRing && now >= feeds_from_;
+}
+
+/// An acceptor with a lasting backlog would delay its replicas. A coordinator that nobody answers
+/// may have been replaced, and its own heartbeats would hide that from them.
+void AcceptorNode::note_lag(bool is_lagging, Nanos now) {
+  constexpr Nanos kLagMax = 50 * kMillisecond;
+  lagging_since_ = is_lagging ? std::min(lagging_since_, now) : kNever;
+  if (is_lagging && now - lagging_since_ > kLagMax) feeds_from_ = now + GroupFeed::kPause;
 }
 
 /// Gives to the log what is to be kept, and sends the rest.
@@ -607,6 +621,8 @@ void AcceptorNode::carry_out(const Configuration& next, Nanos now) {
   }
   counters_[NodeCounter::kConfigurations].add();
   board_.publish(configuration_);
+  // A place may have a new replica now. Those that are fed say so again in their next reports.
+  for (std::uint32_t i = 0; i < kLearnersMax; ++i) port_.set_learner_fed(i, false);
   if (standing() == Standing::kJoining) return begin_membership(now);
   if (!member()) return;
   joins_.forget_lost();  // A majority has decided.

@@ -3,7 +3,6 @@
 #include <algorithm>
 
 #include "consensus/coordinator/support_poll.h"
-#include "consensus/wire/group_feed.h"
 
 namespace annulus::consensus {
 namespace {
@@ -48,13 +47,15 @@ LearnerNode::LearnerNode(const LearnerNodeOptions& options, const Configuration&
   }
   if (options.durable && !options.client_server) history_check_.start();
   if (configuration_.epoch > 1) expect_support(configuration_.versions);
+  // The acceptors may remember that it was fed before it restarted.
+  if (options_.feed != nullptr) learner_.set_fed(false);
 }
 
 LearnerNode::~LearnerNode() {
   if (options_.feed == nullptr) return;
   options_.feed->close();
   // Another node may follow on this transport.
-  if (is_fed_) port_.transport().mute_groups(false);
+  if (is_fed()) port_.transport().mute_groups(false);
 }
 
 void LearnerNode::add_counters(dataplane::Registry& registry, const std::string& node) {
@@ -126,24 +127,23 @@ dataplane::PollResult LearnerNode::poll(Nanos now, std::uint32_t budget) {
     if (now >= figures_at_) refresh_figures(now);
   }
   port_.send(now, effects_);
-  return port_.finish_turn(now, {work, std::min(deadline, hints_.tick(now))});
+  deadline = std::min({deadline, hints_.tick(now), feed_watch_.deadline(now)});
+  return port_.finish_turn(now, {work, deadline});
 }
 
-/// Handles up to a burst of frames. The replica receives from the group itself while the feed is
-/// dry, whatever the reason is. Its regular reports give it the turns in which it notices that.
+/// Handles up to a burst of frames.
 std::uint32_t LearnerNode::take_from_feed(Nanos now) {
   std::uint32_t taken = 0;
   for (; taken < Port::kBurst; ++taken) {
     const Received* const in = options_.feed->front();
     if (in == nullptr) break;
+    feed_watch_.on_frame(*in, now);
     handle(*in, now);
     options_.feed->pop();
   }
-  if (taken != 0) fed_until_ = now + GroupFeed::kSilenceMax;
-  if (is_fed_ != (now < fed_until_)) {
-    is_fed_ = !is_fed_;
-    port_.transport().mute_groups(is_fed_);
-    learner_.set_fed(is_fed_);
+  if (feed_watch_.update(learner_.counters()[LearnerCounter::kValuesRepaired].get(), now)) {
+    port_.transport().mute_groups(is_fed());
+    learner_.set_fed(is_fed());
   }
   return taken;
 }

@@ -18,6 +18,7 @@
 #include "consensus/stages/node_reporting.h"
 #include "consensus/verification/history_check.h"
 #include "consensus/verification/state_comparison.h"
+#include "consensus/wire/feed_watch.h"
 #include "dataplane/spsc_ring.h"
 #include "dataplane/stage.h"
 
@@ -59,13 +60,10 @@ class LearnerNode final : public dataplane::Stage {
 
   dataplane::PollResult poll(Nanos now, std::uint32_t budget) override;
   const char* name() const override { return "learner"; }
-  /// A feed wakes nobody, so there is none while the replica is fed.
-  int wait_descriptor() const override {
-    return is_fed_ ? -1 : port_.transport().wait_descriptor();
-  }
+  int wait_descriptor() const override { return port_.transport().wait_descriptor(); }
 
   /// Whether the acceptor of its process receives from the group for it.
-  bool is_fed() const { return is_fed_; }
+  bool is_fed() const { return feed_watch_.is_fed(); }
   const Learner& learner() const { return learner_; }
   const Configuration& configuration() const { return configuration_; }
   /// All that it has learned is with the worker, or on its way there.
@@ -117,8 +115,7 @@ class LearnerNode final : public dataplane::Stage {
   std::atomic<Stop> stop_{Stop::kNone};  // is set once: nothing is published through it
   dataplane::BufferPool pool_;
   Port port_;
-  bool is_fed_ = false;
-  Nanos fed_until_ = 0;  // Unless another frame comes from the feed.
+  FeedWatch feed_watch_;
   Backlog backlog_;
   Learner learner_;
   HistoryCheck history_check_{configuration_, learner_.history(), HistoryCheck::Role::kReplica};

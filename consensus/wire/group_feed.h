@@ -28,9 +28,8 @@ class GroupFeed {
  public:
   /// Each frame that waits may keep one of the acceptor's buffers.
   static constexpr std::uint32_t kCapacity = 2'048;
-  /// A feed counts as dry after this long without a frame, which is several heartbeats of an idle
-  /// coordinator. Its acceptor may have stopped, stalled or left the cluster.
-  static constexpr Nanos kSilenceMax = 100 * kMillisecond;
+  /// After an acceptor has fallen behind, its replicas receive for themselves for this long.
+  static constexpr Nanos kPause = kSecond;
 
   static bool carries(MessageType type) {
     return type == MessageType::kPhase2A || type == MessageType::kDecision;

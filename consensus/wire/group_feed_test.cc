@@ -85,15 +85,16 @@ TEST_F(GroupFeedTest, HeartbeatsKeepAReplicaFedWhileTheClusterIsIdle) {
 
 TEST_F(GroupFeedTest, AReplicaReceivesByItselfWhileItsAcceptorIsSilent) {
   start_with_feed(2);
+  order(1);
   stopped_[2] = true;
   order(10);
-  EXPECT_EQ(delivered_[0], up_to(1));
-  run(2 * GroupFeed::kSilenceMax / (100 * kMicrosecond), 100 * kMicrosecond);
+  EXPECT_EQ(delivered_[0], up_to(2));
+  run(3 * FeedWatch::kSlack / (100 * kMicrosecond), 100 * kMicrosecond);
   EXPECT_EQ(delivered_[0], up_to(submitted_));
   EXPECT_GE(order(10), 10U);
 
   stopped_[2] = false;
-  run(5'000);
+  run(2 * GroupFeed::kPause / (200 * kMicrosecond), 200 * kMicrosecond);
   EXPECT_EQ(order(10), 0U);
   EXPECT_EQ(delivered_[0], up_to(submitted_));
 }

@@ -27,7 +27,6 @@ class DpdkPort {
   PacketDistributor& distributor() { return distributor_; }
   const RoleInboxes& inboxes() const { return inboxes_; }
   MbufPool& tx_pool() { return pools_.tx; }
-  /// Mbufs without data, which refer to payloads.
   /// Buffers for the frames that `role` sends to other roles of the port, if there are others.
   BufferPool& sibling_pool(std::uint32_t role) { return *sibling_pools_[role]; }
   const MacAddress& mac() const { return mac_; }

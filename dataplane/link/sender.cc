@@ -63,7 +63,9 @@ void LinkSender::push(TxFrame& frame, Nanos now) {
 bool LinkSender::send(std::uint32_t budget, Nanos now) {
   while (control_waiting() != 0 && sequences_free() != 0) send_next(Lane::kControl, now);
   // Without multicast each receiver gets a packet of its own, and the device has to queue them all.
-  const auto copies = static_cast<std::uint32_t>(multicast_ ? 1 : receivers_.members().size());
+  // A group is empty if its only replica is fed.
+  const auto members = static_cast<std::uint32_t>(receivers_.members().size());
+  const std::uint32_t copies = multicast_ ? 1 : std::max(members, 1U);
   bool more = false;
   do {
     release_acknowledged();

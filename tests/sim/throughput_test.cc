@@ -184,10 +184,12 @@ TEST(Loss, OneCommandInAnIdleCluster) {
 // Gate 3: one member or client in trouble. The trouble begins under load, before the warm-up.
 
 void expect_throughput_despite(const std::string& what,
-                               const std::function<void(Testbed&)>& trouble) {
-  Testbed bed({});
+                               const std::function<void(Testbed&)>& trouble,
+                               const TestbedOptions& options = {}) {
+  Testbed bed(options);
   start_updates(bed);
   bed.run_for(kSample);
+  ASSERT_EQ(bed.learner(Testbed::kLastReplica).is_fed(), options.has_feeds);
   trouble(bed);
   bed.run_for(kWarmUp);
   expect_share_of_undisturbed(what, measure(bed).link_share, 0.7);
@@ -206,10 +208,39 @@ TEST(Trouble, DeadSpare) {
   expect_throughput_despite("dead spare", [](Testbed& bed) { bed.crash(Testbed::kSpare); });
 }
 
-TEST(Trouble, SlowSpare) {
-  expect_throughput_despite("spare ten times slower", [](Testbed& bed) {
-    bed.network().host(Testbed::kSpare).megabits_per_second /= 10;
-  });
+void slow_down_spare(Testbed& bed) {
+  bed.network().host(Testbed::kSpare).megabits_per_second /= 10;
+}
+
+TEST(Trouble, SlowSpare) { expect_throughput_despite("spare ten times slower", slow_down_spare); }
+
+TEST(Trouble, SlowSpareThatFeedsAReplica) {
+  expect_throughput_despite("feeding spare ten times slower", slow_down_spare, {.has_feeds = true});
+}
+
+TEST(Trouble, DeadSpareThatFedAReplica) {
+  const auto crash = [](Testbed& bed) {
+    bed.crash(Testbed::kSpare);
+    bed.run_for(2 * consensus::FeedWatch::kSlack);
+    EXPECT_FALSE(bed.learner(Testbed::kLastReplica).is_fed());
+  };
+  expect_throughput_despite("dead feeding spare", crash, {.has_feeds = true});
+}
+
+// It may have been replaced, and its own heartbeats must not keep its replica from hearing that.
+TEST(Trouble, IdleCoordinatorThatIsCutOffStopsFeeding) {
+  Testbed bed({.has_feeds = true});
+  const auto count_fed = [&] {
+    return std::ranges::count_if(bed.replicas(),
+                                 [&](std::uint32_t host) { return bed.learner(host).is_fed(); });
+  };
+  bed.crash(Testbed::kCoordinator);
+  bed.run_for(2 * kSecond);
+  ASSERT_EQ(count_fed(), 2);
+  bed.cut(1, Testbed::kSpare);
+  bed.cut(Testbed::kSpare, 1);
+  bed.run_for(kSecond / 2);
+  EXPECT_EQ(count_fed(), 0);
 }
 
 TEST(Trouble, ClientThatReadsNoReplies) {

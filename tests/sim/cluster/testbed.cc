@@ -24,6 +24,9 @@ constexpr Endpoint kRingGroup{0xe0000001, 7'000};
 /// More than a node can hold on to, so that received packets never lack a buffer.
 constexpr std::uint32_t kPacketBuffers = 1u << 20;
 
+/// From an acceptor to the replica that it feeds, in hosts.
+constexpr std::uint32_t kFeedDistance = Testbed::kLastReplica - Testbed::kSpare;
+
 void tell_nobody(const std::string& /*text*/) {}
 
 Endpoint host_endpoint(std::uint32_t host) { return {0x0a000001 + host, 7'000}; }
@@ -116,6 +119,9 @@ Testbed::Testbed(const TestbedOptions& options)
   world_.set_base(links_);
   for (std::uint32_t host = 0; host < kFirstReplica; ++host) start_acceptor(host);
   for (const std::uint32_t host : replicas()) start_replica(host);
+  for (const auto& [host, feed] : feeds_) {
+    world_.add_ring(host, host + kFeedDistance, [&ring = feed] { return !ring.is_empty(); });
+  }
   for (std::uint32_t i = 0; i < options.clients; ++i) start_client(kFirstClient + i, i);
   const auto ready = [&] {
     return std::ranges::all_of(clients_, [](const auto& client) { return client->load->ready(); });
@@ -169,6 +175,11 @@ std::unique_ptr<SimDisk> Testbed::open_disk(Host& machine, std::shared_ptr<Platt
   return disk;
 }
 
+consensus::GroupFeed* Testbed::feed_of(std::uint32_t acceptor) {
+  const bool has_feed = options_.has_feeds && acceptor != kCoordinator && acceptor <= kSpare;
+  return has_feed ? &feeds_[acceptor] : nullptr;
+}
+
 void Testbed::start_acceptor(std::uint32_t host) {
   Acceptor& machine = *(acceptors_[host] = std::make_unique<Acceptor>());
   connect(host, machine);
@@ -176,6 +187,11 @@ void Testbed::start_acceptor(std::uint32_t host) {
   options.identity = {options_.identity.cluster, 0, host_id(host), starts_};
   const bool bootstrap = platters_[host] == nullptr;
   options.coordinate = host == kCoordinator && bootstrap;
+  if (options_.has_feeds) {
+    options.coordinator.founding_versions =
+        consensus::Versions::at_level(consensus::kGroupFeedLevel);
+  }
+  if (consensus::GroupFeed* const feed = feed_of(host)) options.feeds = {feed};
   if (options_.log_blocks != 0) {
     const recovery::LogIdentity identity{options_.identity.cluster, host_id(host),
                                          options_.identity.members};
@@ -222,6 +238,7 @@ void Testbed::start_replica(std::uint32_t host) {
                .value();
   }
   auto learner = default_learner_options();
+  learner.feed = feed_of(host - kFeedDistance);
   learner.durable = options_.log_blocks != 0;
   learner.identity = {options_.identity.cluster, 0, host_id(host), starts_};
   machine.node.emplace(

@@ -38,6 +38,7 @@ struct TestbedOptions {
   Nanos audit_period = statemachine::kAuditPeriod;
   std::uint64_t seed = 1;
   bool has_btree = false;  // beside the key-value store
+  bool has_feeds = false;  // from acceptors 1 and 2 to the first two replicas
   recovery::RecoveryOptions recovery = {.store = {.tell = [](const std::string&) {}}};
   TestbedIdentity identity = {};
   /// What the nodes start with, by host. If there are any, the constructor gives no node a turn.
@@ -125,6 +126,7 @@ class Testbed {
   std::unique_ptr<SimDisk> open_disk(Host& machine, std::shared_ptr<Platter>& platter,
                                      std::uint64_t blocks);
   void bury(std::uint32_t host);
+  consensus::GroupFeed* feed_of(std::uint32_t acceptor);
 
   const TestbedOptions options_;
   World world_;
@@ -132,6 +134,7 @@ class Testbed {
   dataplane::Registry registry_;
   std::vector<LinkQuality> links_;  // by sender, then by receiver
   std::uint64_t starts_ = 0;        // of nodes and clients, which take their epochs from it
+  std::map<std::uint32_t, consensus::GroupFeed> feeds_;         // by acceptor
   std::map<std::uint32_t, std::shared_ptr<Platter>> platters_;  // These three are by host.
   std::map<std::uint32_t, std::unique_ptr<Acceptor>> acceptors_;
   std::map<std::uint32_t, std::unique_ptr<Replica>> replicas_;

@@ -1,0 +1,53 @@
+// Decides whether a replica relies on its feed (group_feed.h), or receives from the group itself.
+// A replica that relied on a late acceptor would be late too, and the coordinator waits for it.
+// Pure.
+#pragma once
+
+#include <algorithm>
+#include <cstdint>
+#include <utility>
+
+#include "consensus/wire/group_feed.h"
+
+namespace annulus::consensus {
+
+class FeedWatch {
+ public:
+  /// The coordinator announces when it will be heard again. The feed may take twice as long, and
+  /// this much more.
+  static constexpr Nanos kSlack = 10 * kMillisecond;
+
+  void on_frame(const Received& in, Nanos now) {
+    const Nanos announced = in.type == MessageType::kDecision
+                                ? message<Decision>(in.frame).within_us * kMicrosecond
+                                : kBusySilence;
+    last_frame_at_ = now;
+    overdue_at_ = now + 2 * announced + kSlack;
+  }
+
+  /// `values_repaired` counts the values that the replica has had to pull. Returns whether
+  /// is_fed() has changed.
+  bool update(std::uint64_t values_repaired, Nanos now) {
+    const bool has_pulled = std::exchange(values_repaired_, values_repaired) != values_repaired;
+    if (is_fed_ && has_pulled) paused_until_ = now + GroupFeed::kPause;
+    const bool is_fed = now < overdue_at_ && now >= paused_until_;
+    return std::exchange(is_fed_, is_fed) != is_fed;
+  }
+
+  bool is_fed() const { return is_fed_; }
+
+  /// A feed wakes nobody, so the replica polls it, and less often the longer it is empty.
+  Nanos deadline(Nanos now) const {
+    return is_fed_ ? now + std::clamp(now - last_frame_at_, 50 * kMicrosecond, kMillisecond)
+                   : kNever;
+  }
+
+ private:
+  bool is_fed_ = false;
+  Nanos last_frame_at_ = 0;
+  Nanos overdue_at_ = 0;
+  Nanos paused_until_ = 0;
+  std::uint64_t values_repaired_ = 0;
+};
+
+}  // namespace annulus::consensus

@@ -1,0 +1,49 @@
+// The feed between two threads, for ThreadSanitizer.
+#include <gtest/gtest.h>
+
+#include <atomic>
+#include <cstring>
+#include <thread>
+#include <utility>
+
+#include "consensus/wire/group_feed.h"
+
+namespace annulus::consensus {
+namespace {
+
+TEST(GroupFeedThreads, FramesArriveWholeAndInOrderWhileTheReplicaClosesAndReopens) {
+  dataplane::BufferPool pool(2 * GroupFeed::kCapacity, 64);
+  GroupFeed feed;
+  std::atomic<bool> is_done{false};
+  std::thread acceptor([&] {
+    dataplane::FrameHeader header{};
+    for (std::uint64_t sequence = 1; !is_done.load(std::memory_order_relaxed); ++sequence) {
+      if (sequence % 64 == 0) std::this_thread::yield();
+      Slice payload = pool.allocate();
+      if (!payload) continue;
+      std::memcpy(payload.mutable_data(), &sequence, sizeof sequence);
+      header.sequence = sequence;
+      feed.push({}, MessageType::kPhase2A, header, payload);
+    }
+  });
+  std::uint64_t last = 0;
+  for (int frames = 0; frames < 5'000 && !HasFailure();) {
+    const Received* const in = feed.front();
+    if (in == nullptr) {
+      std::this_thread::yield();
+      continue;
+    }
+    std::uint64_t sequence = 0;
+    std::memcpy(&sequence, in->frame.payload.data(), sizeof sequence);
+    EXPECT_EQ(sequence, in->frame.header->sequence.get());
+    const std::uint64_t before = std::exchange(last, sequence);
+    EXPECT_GT(sequence, before);
+    feed.pop();
+    if (++frames % 500 == 0) feed.close();
+  }
+  is_done.store(true, std::memory_order_relaxed);
+  acceptor.join();
+}
+
+}  // namespace
+}  // namespace annulus::consensus
