@@ -117,7 +117,8 @@ allocator = declare_dependency(dependencies: jemalloc,
 annulus = executable('annulus', 'tools/cli/main.cc', link_with: program, dependencies: allocator,
                      install: true, kwargs: here)
 annulus_bench = executable('annulus-bench', 'perf/bench/main.cc', link_with: [program, bench, chaos],
-                           dependencies: [allocator, absl], install: true, kwargs: here)
+                           link_depends: copy_counter, dependencies: [allocator, absl], install: true,
+                           kwargs: here)
 annulus_sim = executable('annulus-sim', 'tests/sim/main.cc', link_with: simulation, install: true,
                          dependencies: allocator, kwargs: here + {'cpp_args': sim_args})
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Counts the instructions that each stage of a replica spends on a command, using callgrind.
+"""Counts the instructions that each stage spends on a command, using callgrind.
 
 The counts do not depend on the load of the machine. The section "Instructions per command" of
 docs/operating/performance.md describes the method and defines each figure.
@@ -8,35 +8,28 @@ docs/operating/performance.md describes the method and defines each figure.
 import argparse
 import json
 import os
-import re
 import shutil
 import subprocess
 import sys
 import tempfile
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 from statistics import mean
+
+from callgrind_polls import (CALLGRIND, CIPHER_PREFIX, ENVIRONMENT, OUTSIDE_POLLS, MeasurementError,
+                             Poll, Profile, read_polls, sum_without_empty_polls)
+from stepped_cluster import ClusterCase, count_cluster
 
 ROOT = Path(__file__).resolve().parent.parent
 DRIVER_FOLDER = "perf/instruction_driver"
 DRIVER = f"{DRIVER_FOLDER}/instruction_driver"
+STEPPED_CORES = "perf/libstepped_cores.so"
 # Headers that the driver includes, and their paths in earlier releases.
 EARLIER_HEADERS = {"node/assembly/node.h": "node/node.h"}
 SKIPPED = 77
-# A stage may report no work for a poll in which it finished earlier work. So a poll is left out
-# only if it also took at most this many times the instructions of the stage's cheapest such poll.
-EMPTY_POLL_FACTOR = 2
-# Callgrind counts each byte of a `rep movsb` or `rep stosb` as an instruction. These settings make
-# the C library copy and fill with vector loops at every size.
-TUNABLES = ":".join(f"glibc.cpu.x86_rep_{name}_threshold={1 << 30}" for name in ("movsb", "stosb"))
-CALLGRIND = ["valgrind", "--tool=callgrind", "--instr-atstart=no", "--collect-atstart=no",
-             "--combine-dumps=yes", "--compress-strings=no"]
-
-
-class MeasurementError(Exception):
-    """No figures can be printed. The text says why."""
+FUNCTIONS_SHOWN = 25
 
 
 @dataclass(frozen=True)
@@ -64,31 +57,7 @@ CASES = {
     "mixed-8": Case("mixed", 8, 256, 64),
     "small-batches": Case("updates", 1, 50, 2048),
 }
-
-
-@dataclass
-class Poll:
-    account: str
-    reported_work: bool
-    functions: Counter[str] = field(default_factory=Counter)  # instructions, without callees
-
-
-def sum_without_empty_polls(polls: Iterable[Poll]) -> dict[str, Counter[str]]:
-    """Returns the instructions by account and function."""
-    sums: dict[str, Counter[str]] = defaultdict(Counter)
-    # Polls that reported no work, by account and by the instructions of one poll.
-    idle: dict[str, dict[int, Counter[str]]] = defaultdict(lambda: defaultdict(Counter))
-    for poll in polls:
-        if poll.reported_work:
-            sums[poll.account].update(poll.functions)
-        else:
-            idle[poll.account][poll.functions.total()].update(poll.functions)
-    for account, by_cost in idle.items():
-        empty_cost_max = EMPTY_POLL_FACTOR * min(by_cost)
-        for cost, functions in by_cost.items():
-            if cost > empty_cost_max:
-                sums[account].update(functions)
-    return sums
+CLUSTER_CASES = {"cluster": ClusterCase(threads=1), "cluster-8": ClusterCase(threads=8)}
 
 
 class Counts:
@@ -96,9 +65,9 @@ class Counts:
 
     def __init__(self, case: Case, polls: Iterable[Poll]) -> None:
         self.commands = case.batches * case.batch_commands
-        self.functions = sum_without_empty_polls(polls)
-        totals = {account: functions.total() / self.commands
-                  for account, functions in self.functions.items()}
+        self.profiles = sum_without_empty_polls(polls)
+        totals = {account: profile.functions.total() / self.commands
+                  for account, profile in self.profiles.items()}
         self.workers = [totals.pop(name) for name in list(totals) if name.startswith("worker")]
         if len(self.workers) != case.workers:
             raise MeasurementError(f"{case}: {len(self.workers)} stages named worker* did work")
@@ -125,28 +94,29 @@ class Counts:
         return self.receiving + self.after_ordering()
 
 
-def read_polls(lines: Iterable[str]) -> Iterator[Poll]:
-    """Parses callgrind's output, which has one part for each poll."""
-    poll = None
-    function = ""
-    is_call_cost = False
-    for line in lines:
-        if line[0] in "0123456789+-*":
-            # The line after "calls=" repeats the instructions of the callee.
-            if poll and not is_call_cost:
-                poll.functions[function] += int(line.split()[1])
-            is_call_cost = False
-        elif line.startswith("fn="):
-            function = line[3:-1]
-        elif line.startswith("calls="):
-            is_call_cost = True
-        elif line.startswith("desc: Trigger:"):
-            trigger = re.search(r"Client Request: (\S+) (work|idle)$", line)
-            poll = Poll(trigger[1], trigger[2] == "work") if trigger else None
-        elif line.startswith("totals:") and poll:
-            if poll.functions.total() != int(line.split()[1]):
-                raise MeasurementError("callgrind's output has a format that this script misreads")
-            yield poll
+class ClusterCounts:
+    """The instructions of one run of the reference cluster, without its empty polls."""
+
+    def __init__(self, case: ClusterCase, servers: dict[str, dict[str, Profile]]) -> None:
+        self.commands = case.commands
+        self.servers = servers
+        self.kinds: dict[str, Profile] = defaultdict(Profile)  # "worker" includes "worker2"
+        self.all_stages = Profile()
+        for server, stages in servers.items():
+            if missing := {"acceptor", "learner", "worker", "proxy"} - stages.keys():
+                raise MeasurementError(f"{server}: nothing was counted for {sorted(missing)}")
+            for stage, profile in stages.items():
+                self.kinds[stage.rstrip("0123456789")].add(profile)
+                if stage != OUTSIDE_POLLS:
+                    self.all_stages.add(profile)
+
+    def total(self) -> float:
+        return self.all_stages.without_cipher() / self.commands
+
+    def busiest(self) -> tuple[float, str]:
+        return max((profile.without_cipher() / self.commands, f"{server} {stage}")
+                   for server, stages in self.servers.items()
+                   for stage, profile in stages.items() if stage != OUTSIDE_POLLS)
 
 
 def measure(driver: Path, case: Case) -> Counts:
@@ -154,9 +124,9 @@ def measure(driver: Path, case: Case) -> Counts:
     with tempfile.TemporaryDirectory(prefix="annulus-instructions-") as directory:
         output = Path(directory, "callgrind.out")
         run = subprocess.run(
-            [*CALLGRIND, f"--callgrind-out-file={output}", str(driver), *map(str, arguments)],
-            env={**os.environ, "GLIBC_TUNABLES": TUNABLES, "LD_BIND_NOW": "1"},
-            capture_output=True, text=True)
+            [*CALLGRIND, "--collect-atstart=no", f"--callgrind-out-file={output}", str(driver),
+             *map(str, arguments)],
+            env={**os.environ, **ENVIRONMENT}, capture_output=True, text=True)
         if "unhandled instruction bytes" in run.stderr:
             raise MeasurementError(f"valgrind does not know an instruction in {driver}. It "
                                    "supports no AVX-512; build with -Dmarch=x86-64-v3")
@@ -173,11 +143,17 @@ def run_build_step(*command: str | Path) -> str:
     return run.stdout
 
 
+def built(build: Path, target: str) -> Path:
+    if not (build / target).exists():
+        raise MeasurementError(f"{build / target} is missing; run: ninja -C {build} {target}")
+    return build / target
+
+
 def read_march(build: Path) -> str:
     """Returns the CPU target of a build, and refuses builds whose counts would mean nothing."""
     path = build / "meson-info/intro-buildoptions.json"
-    if not path.exists() or not (build / DRIVER).exists():
-        raise MeasurementError(f"{build} has no driver; run: ninja -C {build} {DRIVER}")
+    if not path.exists():
+        raise MeasurementError(f"{build} is not a build directory; name one with --build")
     options = {option["name"]: option["value"] for option in json.loads(path.read_text())}
     if options["buildtype"] != "release" or options["b_sanitize"] not in ("none", []):
         raise MeasurementError(f"{build} is not a release build without sanitizers")
@@ -199,8 +175,10 @@ def unpack(commit: str, tree: Path) -> None:
     stamp.write_text(commit_id)
 
 
-def build_base_driver(commit: str, tree: Path, march: str) -> Path:
-    """Builds the present driver with the libraries of another commit, in the directory `tree`."""
+def build_base(arguments: argparse.Namespace, march: str, target: str) -> Path:
+    """Builds the program of the commit --base, or the present driver with its libraries."""
+    commit = arguments.base
+    tree: Path = (arguments.base_tree or arguments.build / f"base-{commit}").resolve()
     unpack(commit, tree)
     shutil.copytree(ROOT / DRIVER_FOLDER, tree / DRIVER_FOLDER, dirs_exist_ok=True)
     for present, earlier in EARLIER_HEADERS.items():
@@ -210,10 +188,10 @@ def build_base_driver(commit: str, tree: Path, march: str) -> Path:
     (tree / "perf/meson.build").write_text("subdir('instruction_driver')\n")
     build = tree / "build"
     again = ["--reconfigure"] if (build / "build.ninja").exists() else []
-    run_build_step("meson", "setup", *again, build, tree, "-Dtests=disabled", "-Ddpdk=disabled",
+    run_build_step("meson", "setup", *again, build, tree, "-Dtests=disabled", "-Ddpdk=auto",
                    f"-Dmarch={march}")
-    run_build_step("ninja", "-C", build, DRIVER)
-    return build / DRIVER
+    run_build_step("ninja", "-C", build, target)
+    return build / target
 
 
 def print_stages(results: dict[str, Counts]) -> None:
@@ -245,44 +223,91 @@ def summarize(results: dict[str, Counts]) -> Iterator[tuple[str, str]]:
                    f"{counts.after_ordering():.1f} ({counts.replica():.1f} with receiving)")
 
 
-def print_functions(name: str, counts: Counts) -> None:
+def print_profile(title: str, profile: Profile, commands: int, count: int | None = None) -> None:
     """Prints the functions that take at least half an instruction per command."""
-    groups: dict[str, Counter[str]] = defaultdict(Counter)
-    for account, functions in counts.functions.items():
-        groups["all workers" if account.startswith("worker") else account].update(functions)
-    for group, functions in groups.items():
-        print(f"\n{name}, {group}:")
-        for function, instructions in functions.most_common():
-            if instructions >= counts.commands / 2:
-                print(f"{instructions / counts.commands:8.1f}  "
-                      f"{function.replace('annulus::', '')[:90]}")
+    print(f"\n{title}:")
+    shown = [(function, cost) for function, cost in profile.functions.most_common()
+             if cost >= commands / 2 and not function.startswith(CIPHER_PREFIX)]
+    for function, cost in shown[:count]:
+        print(f"{cost / commands:8.1f}  {function.replace('annulus::', '')[:90]}")
+
+
+def print_replicas(results: dict[str, Counts], functions: bool) -> None:
+    print_stages(results)
+    print()
+    for name, value in summarize(results):
+        print(f"{name + ':':62}{value}")
+    for name, counts in results.items() if functions else []:
+        groups: dict[str, Profile] = defaultdict(Profile)
+        for account, profile in counts.profiles.items():
+            groups["all workers" if account.startswith("worker") else account].add(profile)
+        for group, profile in groups.items():
+            print_profile(f"{name}, {group}", profile, counts.commands)
+
+
+def print_cluster(name: str, counts: ClusterCounts, functions: bool) -> None:
+    def print_row(title: str, values: Iterable[int]) -> None:
+        print(f"{title:16}", *(f"{value / counts.commands:9.1f}" for value in values))
+
+    print(f"\n{name}: instructions per SET of the cluster; only the last column has the cipher")
+    print(f"{'':16}", *(f"{column:>9}" for column in [*counts.servers, "all", "cipher"]))
+    for stage in sorted({stage for stages in counts.servers.values() for stage in stages},
+                        key=lambda stage: (stage == OUTSIDE_POLLS, stage)):
+        profiles = [stages.get(stage, Profile()) for stages in counts.servers.values()]
+        costs = [profile.without_cipher() for profile in profiles]
+        print_row(stage, [*costs, sum(costs), sum(profile.cipher() for profile in profiles)])
+    print(f"all stages: {counts.total():.1f}, and "
+          f"{counts.all_stages.cipher() / counts.commands:.1f} in the cipher")
+    print("busiest stage: {:.1f} ({})".format(*counts.busiest()))
+    if functions:
+        print_profile(f"{name}, all stages", counts.all_stages, counts.commands, FUNCTIONS_SHOWN)
+        for kind, profile in sorted(counts.kinds.items()):
+            print_profile(f"{name}, {kind}", profile, counts.commands, FUNCTIONS_SHOWN)
+
+
+def write_profiles(directory: Path, name: str, counts: ClusterCounts) -> None:
+    directory.mkdir(parents=True, exist_ok=True)
+    profiles = {"all": counts.all_stages, **counts.kinds}
+    profiles |= {f"{server}.{stage}": profile for server, stages in counts.servers.items()
+                 for stage, profile in stages.items()}
+    for part, profile in profiles.items():
+        profile.write(directory / f"callgrind.out.{name}.{part}".replace(" ", "-"))
 
 
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--build", type=Path, default=ROOT / "build",
-                        help="the build directory that has the driver (default: build)")
-    parser.add_argument("--case", action="append", choices=CASES,
-                        help="run only this case; may be repeated")
+                        help="the build directory (default: build)")
+    parser.add_argument("--case", action="append", choices=[*CASES, *CLUSTER_CASES],
+                        help="run only this case; may be repeated (default: all but the clusters)")
     parser.add_argument("--base", metavar="COMMIT",
-                        help="also build this commit's libraries and run small-batches with them")
+                        help="also build this commit, and run small-batches or cluster with it")
     parser.add_argument("--base-tree", type=Path, metavar="DIRECTORY",
                         help="where COMMIT is unpacked and built, unless it is there already "
                              "(default: base-COMMIT in the build directory)")
+    parser.add_argument("--program", type=Path, metavar="FILE",
+                        help="run the cluster cases with this annulus (default: the build's)")
+    parser.add_argument("--commands", type=int, default=ClusterCase.commands, metavar="N",
+                        help="SETs that a cluster case counts (default: %(default)s)")
+    parser.add_argument("--profiles", type=Path, metavar="DIRECTORY",
+                        help="write callgrind files of the cluster cases there, one for each stage")
     parser.add_argument("--functions", action="store_true",
                         help="also print the instructions of each function")
     parser.add_argument("--smoke", action="store_true",
-                        help="run each case briefly and twice, and fail if the counts differ")
-    return parser.parse_args()
+                        help="run each case briefly, and fail if a replica's counts do not repeat")
+    arguments = parser.parse_args()
+    if arguments.commands < 1:
+        parser.error("--commands must be at least 1")
+    arguments.build = arguments.build.resolve()
+    arguments.case = arguments.case or list(CASES)
+    return arguments
 
 
-def measure_all(arguments: argparse.Namespace) -> dict[str, Counts]:
-    build = arguments.build.resolve()
-    march = read_march(build)
-    runs = {name: (build / DRIVER, CASES[name]) for name in arguments.case or CASES}
-    if arguments.base:
-        tree = arguments.base_tree or build / f"base-{arguments.base}"
-        driver = build_base_driver(arguments.base, tree.resolve(), march)
+def measure_replicas(arguments: argparse.Namespace, march: str) -> dict[str, Counts]:
+    runs = {name: (built(arguments.build, DRIVER), CASES[name])
+            for name in arguments.case if name in CASES}
+    if arguments.base and runs:
+        driver = build_base(arguments, march, DRIVER)
         runs[f"small-batches at {arguments.base}"] = (driver, CASES["small-batches"])
     results = {}
     for name, (driver, case) in runs.items():
@@ -294,23 +319,44 @@ def measure_all(arguments: argparse.Namespace) -> dict[str, Counts]:
     return results
 
 
+def measure_clusters(arguments: argparse.Namespace,
+                     march: str) -> Iterator[tuple[str, ClusterCounts]]:
+    runs = {name: (arguments.program or built(arguments.build, "annulus"), CLUSTER_CASES[name])
+            for name in arguments.case if name in CLUSTER_CASES}
+    if arguments.base and runs:
+        program = build_base(arguments, march, "annulus")
+        runs[f"cluster at {arguments.base}"] = (program, CLUSTER_CASES["cluster"])
+    for name, (program, case) in runs.items():
+        case = case.shortened() if arguments.smoke else replace(case, commands=arguments.commands)
+        servers = count_cluster(program.resolve(), built(arguments.build, STEPPED_CORES), case)
+        yield name, ClusterCounts(case, servers)
+
+
+def report(arguments: argparse.Namespace) -> None:
+    march = read_march(arguments.build)
+    if replicas := measure_replicas(arguments, march):
+        print_replicas(replicas, arguments.functions)
+    totals = {}
+    for name, counts in measure_clusters(arguments, march):
+        print_cluster(name, counts, arguments.functions)
+        if arguments.profiles:
+            write_profiles(arguments.profiles, name, counts)
+        totals[name] = counts.total()
+    if arguments.base and "cluster" in totals:
+        ratio = totals["cluster"] / totals[f"cluster at {arguments.base}"]
+        print(f"\nthe cluster spends {ratio:.3f} of the instructions of {arguments.base}")
+
+
 def main() -> int:
     arguments = parse_arguments()
     if shutil.which("valgrind") is None:
         print("valgrind is missing: apt-get install valgrind")
         return SKIPPED
     try:
-        results = measure_all(arguments)
+        report(arguments)
     except MeasurementError as error:
         print(f"error: {error}", file=sys.stderr)
         return 1
-    print_stages(results)
-    print()
-    for name, value in summarize(results):
-        print(f"{name + ':':62}{value}")
-    if arguments.functions:
-        for name, counts in results.items():
-            print_functions(name, counts)
     return 0
 
 

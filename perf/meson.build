@@ -28,6 +28,8 @@ experiments = {
 }
 if find_program('redis-server', required: get_option('tests')).found()
   experiments += {'redis': ['--rounds', '1', '--run-seconds', '0.02'],
+                  'cluster': ['--rounds', '1', '--keys', '2000', '--log-mb', '64', '--seconds', '0.1',
+                              '--warmup', '0.02', '--plot', 'cluster.png'],
                   'elements': ['--elements', '2000'],
                   'recovery': ['--rounds', '1', '--state-mb', '20', '--log-mb', '128',
                                '--old-batches', '200', '--dependent', '5']}
@@ -75,6 +77,12 @@ test('instructions', python, depends: instruction_driver, suite: 'perf', timeout
      args: [files('instructions.py'), '--build', meson.project_build_root(), '--smoke'])
 if compiler.has_header('valgrind/callgrind.h')
   subdir('script_prices')
+endif
+if compiler.has_header('valgrind/callgrind.h') and dpdk.found()
+  stepped_cores = shared_module('stepped_cores', 'stepped_cores.cc', kwargs: library)
+  test('instructions_cluster', python, depends: [annulus, stepped_cores], suite: 'perf',
+       timeout: 900, args: [files('instructions.py'), '--build', meson.project_build_root(),
+                            '--case', 'cluster', '--smoke'])
 endif
 test('collection_growth',
      executable('collection_growth', 'collection_growth.cc', link_with: statemachine, kwargs: here),

@@ -42,7 +42,7 @@ std::vector<Experiment> every_experiment() {
           recovery_experiment(), checkpoint_experiment(), compression_experiment(),
           reads_experiment(),    partitions_experiment(), speculation_experiment(),
           network_experiment(),  upgrade_experiment(),    backup_experiment(),
-          security_experiment()};
+          security_experiment(), cluster_experiment()};
 }
 
 void add_all(CLI::App& bench, int& status) {

@@ -36,6 +36,7 @@ Experiment updates_experiment();
 Experiment latency_experiment();
 Experiment btree_experiment();
 Experiment redis_experiment();
+Experiment cluster_experiment();
 Experiment elements_experiment();
 Experiment ycsb_experiment();
 Experiment failover_experiment();

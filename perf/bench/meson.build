@@ -4,6 +4,14 @@ absl = [dependency('absl_flat_hash_map', required: get_option('tests')),
 bench_parts = []
 foreach name, sources : {
   'btree': files('experiments/btree.cc'),
+  'cluster': files(
+    'cluster/capacity_model.cc',
+    'cluster/cluster_experiment.cc',
+    'cluster/cluster_round.cc',
+    'cluster/cluster_tables.cc',
+    'cluster/redis_servers.cc',
+    'cluster/reference_cluster.cc',
+  ),
   'experiments': files(
     'bench_command.cc',
     'experiments/checkpoint.cc',
@@ -30,6 +38,7 @@ foreach name, sources : {
     'load/load.cc',
     'harness/lone_replica.cc',
     'harness/ordered_batches.cc',
+    'harness/process_usage.cc',
     'experiments/ordering.cc',
     'experiments/elements.cc',
     'experiments/redis.cc',
@@ -63,7 +72,7 @@ foreach name, sources : {
   ),
 }
   # These parts set experiments up and report them; the loops that are measured are in the others.
-  effort = name in ['experiments', 'faults', 'network'] ? talking : []
+  effort = name in ['cluster', 'experiments', 'faults', 'network'] ? talking : []
   bench_parts += static_library(name, sources, version, dependencies: [absl, cli11, json],
                                 kwargs: here + {
                                   'override_options': together + effort,
@@ -71,9 +80,13 @@ foreach name, sources : {
 endforeach
 bench = static_library('bench', link_whole: bench_parts, link_with: tools,
                        dependencies: [absl, threads], kwargs: here)
+# `bench cluster` preloads this into its servers. The compiler must not turn its copy into a memmove.
+copy_counter = shared_module('copy_counter', 'harness/copy_counter.cc',
+                             cpp_args: ['-fno-builtin', '-U_FORTIFY_SOURCE'], kwargs: here)
 
 unit_tests += {
   'bench': [files(
+      'cluster/capacity_model_test.cc',
       'harness/child_test.cc',
       'load/key_chooser_test.cc',
       'harness/udp_loss_test.cc',

@@ -115,7 +115,7 @@ class ReplicaRestarts final : public RestartSeries {
     for (const auto& [name, node] : nodes_) {
       if (Status ready = node->await("ready\n", RedisLoad::kPatienceSeconds); !ready) return ready;
     }
-    return load_.connect(port_);
+    return load_.connect({port_});
   }
 
   /// The metrics of both replicas. Waits for one that does not serve them yet.

@@ -11,6 +11,7 @@
 #include <thread>
 
 #include "dataplane/core_loop.h"
+#include "perf/bench/harness/process_usage.h"
 #include "recovery/disk.h"
 #include "statemachine/execution/engine_options.h"
 #include "tools/cli/dev/local_servers.h"
@@ -44,14 +45,6 @@ void add_roles_and_nodes(const CounterValues& values, Reading& reading) {
     if (name == "tx_bytes") reading.nodes[node].tx_bytes = count;
     if (name == "rx_bytes") reading.nodes[node].rx_bytes = count;
   }
-}
-
-/// The CPU time that a process has used; 0 names this one.
-Nanos cpu_time_of(pid_t process) {
-  clockid_t clock{};
-  timespec used{};
-  if (clock_getcpuclockid(process, &clock) != 0 || clock_gettime(clock, &used) != 0) return 0;
-  return used.tv_sec * kSecond + used.tv_nsec;
 }
 
 std::uint32_t mtu_of(const WorkloadOptions& options) {

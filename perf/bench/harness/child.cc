@@ -39,6 +39,10 @@ Child::Child(std::vector<std::string> arguments) : name_(arguments[0]) {
   if (pid_ == 0) {
     prctl(PR_SET_PDEATHSIG, SIGTERM);
     if (getppid() != parent) _exit(1);
+    // The program would inherit the signals that StopSignals blocks, and never see SIGTERM.
+    sigset_t none;
+    sigemptyset(&none);
+    sigprocmask(SIG_SETMASK, &none, nullptr);
     dup2(output_, STDOUT_FILENO);
     dup2(output_, STDERR_FILENO);
     execvp(program, raw.data());

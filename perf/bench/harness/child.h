@@ -34,6 +34,8 @@ class Child {
   /// Whether it has, without waiting for it; and what it had written when that was asked.
   bool ended() { return ends_within(0); }
   const std::string& output() const { return text_; }
+  /// -1 once the program has ended.
+  pid_t pid() const { return pid_; }
   /// SIGKILL, at once.
   void end_at_once();
   /// SIGTERM, and SIGKILL if that does not help for 10 s. Without effect once ended.

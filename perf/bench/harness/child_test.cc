@@ -3,6 +3,7 @@
 #include <gtest/gtest.h>
 
 #include <chrono>
+#include <csignal>
 #include <filesystem>
 #include <thread>
 
@@ -38,6 +39,19 @@ TEST(Child, IsStoppedIfItTakesTooLong) {
   EXPECT_FALSE(child.ended());
   EXPECT_FALSE(child.finish(0).ok());
   EXPECT_TRUE(child.ended());
+}
+
+TEST(Child, DoesNotInheritBlockedSignals) {
+  sigset_t terminate;
+  sigset_t before;
+  sigemptyset(&terminate);
+  sigaddset(&terminate, SIGTERM);
+  pthread_sigmask(SIG_BLOCK, &terminate, &before);
+  Child child({"grep", "SigBlk", "/proc/self/status"});
+  pthread_sigmask(SIG_SETMASK, &before, nullptr);
+  const auto output = child.finish(60);
+  ASSERT_TRUE(output.ok());
+  EXPECT_EQ(*output, "SigBlk:\t0000000000000000\n");
 }
 
 }  // namespace

@@ -58,7 +58,7 @@ annulus::Result<double> DurableServer::start(std::vector<std::string> command, R
     std::this_thread::sleep_for(std::chrono::microseconds(500));
   }
   const double port_s = since_start_.seconds();
-  if (Status connected = load.connect(port_); !connected) return connected.error();
+  if (Status connected = load.connect({port_}); !connected) return connected.error();
   return port_s;
 }
 

@@ -1,9 +1,8 @@
 #include "perf/bench/load/redis_load.h"
 
-#include <poll.h>
+#include <sys/prctl.h>
 
 #include <algorithm>
-#include <array>
 #include <cstdlib>
 #include <utility>
 
@@ -16,10 +15,7 @@ std::string key_name(std::uint32_t key) {
   return name;
 }
 
-std::uint32_t keys_of_a_connection(std::uint32_t state_mb, std::uint32_t value_bytes) {
-  const std::uint64_t pair_bytes = std::uint64_t{2} * RedisLoad::kConnections * value_bytes;
-  return 2 * static_cast<std::uint32_t>(((std::uint64_t{state_mb} << 20) - 1) / pair_bytes + 1);
-}
+constexpr double kWaitSecondsMax = 0.001;
 
 }  // namespace
 
@@ -63,22 +59,30 @@ Curve Noticed::curve(const std::string& name, double step, double later) const {
 
 // --- Runs
 
-RedisLoad::RedisLoad(std::uint32_t state_mb, std::uint32_t value_bytes)
-    : value_bytes_(value_bytes),
-      keys_each_(keys_of_a_connection(state_mb, value_bytes)),
-      acknowledged_(std::size_t{keys_each_} * kConnections) {}
+RedisLoad::RedisLoad(const Shape& shape)
+    : shape_(shape),
+      keys_each_(2 * ((shape.keys - 1) / (2 * shape.connections) + 1)),
+      acknowledged_(std::size_t{keys_each_} * shape.connections) {}
 
-Status RedisLoad::connect(std::uint16_t port) {
+RedisLoad::RedisLoad(std::uint32_t state_mb, std::uint32_t value_bytes)
+    : RedisLoad(Shape{.keys = static_cast<std::uint32_t>(
+                          ((std::uint64_t{state_mb} << 20) - 1) / value_bytes + 1),
+                      .value_bytes = value_bytes}) {}
+
+Status RedisLoad::connect(const std::vector<std::uint16_t>& ports) {
   for (const Connection& each : connections_) {
     for (std::size_t i = each.answered; i < each.batch.size(); ++i) {
       doubtful_.insert(each.batch[i].version);
     }
   }
   connections_.clear();
-  while (connections_.size() < kConnections) {
+  waits_.clear();
+  while (connections_.size() < shape_.connections) {
+    const std::uint16_t port = ports[connections_.size() % ports.size()];
     auto link = tools::RedisLink::connect({dataplane::kLoopback, port});
     if (!link) return link.error();
     link->set_patience(kPatienceSeconds);
+    waits_.push_back({link->descriptor(), POLLIN, 0});
     connections_.push_back({.link = std::move(link).value()});
   }
   return {};
@@ -92,10 +96,10 @@ annulus::Result<Noticed> RedisLoad::read_since(std::uint64_t version) {
 }
 
 annulus::Result<Noticed> RedisLoad::sweep(bool writes, std::uint64_t version_from) {
-  std::array<std::uint32_t, kConnections> next{};
+  std::vector<std::uint32_t> next(shape_.connections);
   return run({}, [&](std::uint32_t connection, std::vector<Sent>& batch) {
     for (std::uint32_t& i = next[connection]; i < keys_each_ && batch.size() < kBatch; ++i) {
-      const std::uint32_t key = i * kConnections + connection;
+      const std::uint32_t key = i * shape_.connections + connection;
       if (acknowledged_[key] >= version_from) batch.push_back({key, writes ? ++version_last_ : 0});
     }
   });
@@ -107,37 +111,41 @@ annulus::Result<Noticed> RedisLoad::read_one() {
   });
 }
 
-annulus::Result<Noticed> RedisLoad::write(const Writes& writes) {
+annulus::Result<Noticed> RedisLoad::run_random(const Traffic& traffic, bool writes) {
   const std::uint32_t half = keys_each_ / 2;
-  return run(writes, [&](std::uint32_t connection, std::vector<Sent>& batch) {
-    while (batch.size() < kBatch) {
-      const std::uint32_t from = random_() % 100 < writes.lower_percent ? 0 : half;
+  return run(traffic, [&](std::uint32_t connection, std::vector<Sent>& batch) {
+    while (batch.size() < traffic.batch) {
+      const std::uint32_t from = random_() % 100 < traffic.lower_percent ? 0 : half;
       const auto i = from + static_cast<std::uint32_t>(random_() % half);
-      batch.push_back({i * kConnections + connection, ++version_last_});
+      batch.push_back({i * shape_.connections + connection, writes ? ++version_last_ : 0});
     }
   });
 }
 
-annulus::Result<Noticed> RedisLoad::run(const Writes& plan, const Source& source) {
+annulus::Result<Noticed> RedisLoad::run(const Traffic& plan, const Source& source) {
+  // A batch that is sent late counts as a slow one, and the default slack of timers is 50 us.
+  if (plan.rate != 0) prctl(PR_SET_TIMERSLACK, 1);
   const Stopwatch watch;
+  const std::uint32_t count = shape_.connections;
   Noticed noticed;
   std::uint64_t batches = 0;
   for (bool ends = false;;) {
-    bool early = false;
-    for (std::uint64_t i = batches, end = i + kConnections; i < end && !ends && !early; ++i) {
-      Connection& each = connections_[i % kConnections];
+    double early_by = 0;
+    for (std::uint64_t i = batches, end = i + count; i < end && !ends && early_by <= 0; ++i) {
+      Connection& each = connections_[i % count];
       if (!each.batch.empty()) continue;
       const double now = watch.seconds();
-      each.due = plan.rate == 0 ? now : static_cast<double>(batches * kBatch) / plan.rate;
-      early = each.due > now;
-      if (!early) source(i % kConnections, each.batch);
+      each.due = plan.rate == 0 ? now : static_cast<double>(batches * plan.batch) / plan.rate;
+      early_by = each.due - now;
+      if (early_by <= 0) source(i % count, each.batch);
       if (each.batch.empty()) continue;
       if (Status sent = send(each); !sent) return sent.error();
       ends = ++batches == plan.batches;
     }
     const auto rests = [](const Connection& each) { return each.batch.empty(); };
-    if (!early && std::ranges::all_of(connections_, rests)) return noticed;
-    if (Status received = receive(watch, noticed); !received) return received.error();
+    if (early_by <= 0 && std::ranges::all_of(connections_, rests)) return noticed;
+    const double wait = early_by > 0 ? std::min(early_by, kWaitSecondsMax) : kWaitSecondsMax;
+    if (Status received = receive(watch, wait, noticed); !received) return received.error();
     ends = ends || (plan.until && noticed.commands != 0 && plan.until(noticed));
     if (ends && plan.cut) return noticed;
   }
@@ -146,8 +154,8 @@ annulus::Result<Noticed> RedisLoad::run(const Writes& plan, const Source& source
 // --- The wire
 
 void RedisLoad::append_value(const Sent& sent, std::string& to) const {
-  to.append("$").append(std::to_string(value_bytes_)).append("\r\n");
-  const std::size_t end = to.size() + value_bytes_;
+  to.append("$").append(std::to_string(shape_.value_bytes)).append("\r\n");
+  const std::size_t end = to.size() + shape_.value_bytes;
   to.append(std::to_string(sent.version)).append(".").append(key_name(sent.key));
   to.resize(end, 'v');
 }
@@ -161,19 +169,19 @@ Status RedisLoad::send(Connection& connection) {
     append_value(each, request_);
     request_ += "\r\n";
   }
+  connection.awaits_replicas = shape_.awaited_replicas != 0 && connection.batch[0].version != 0;
+  if (connection.awaits_replicas) {
+    tools::append_command({"WAIT", std::to_string(shape_.awaited_replicas), "0"}, request_);
+  }
   return connection.link.send(request_);
 }
 
-/// Waits for a millisecond at most.
-Status RedisLoad::receive(const Stopwatch& watch, Noticed& noticed) {
-  std::array<pollfd, kConnections> waits;
-  for (std::uint32_t i = 0; i < kConnections; ++i) {
-    waits[i] = {connections_[i].link.descriptor(), POLLIN, 0};
-  }
-  poll(waits.data(), waits.size(), 1);
+Status RedisLoad::receive(const Stopwatch& watch, double wait_seconds, Noticed& noticed) {
+  const timespec timeout{0, static_cast<long>(wait_seconds * 1e9)};
+  ppoll(waits_.data(), waits_.size(), &timeout, nullptr);
   noticed.seconds = watch.seconds();
-  for (std::uint32_t i = 0; i < kConnections; ++i) {
-    if (waits[i].revents == 0) continue;
+  for (std::size_t i = 0; i < waits_.size(); ++i) {
+    if (waits_[i].revents == 0) continue;
     if (Status received = receive(connections_[i], noticed); !received) return received;
   }
   const double last = noticed.answers.empty() ? 0 : noticed.answers.back().at;
@@ -185,25 +193,11 @@ Status RedisLoad::receive(const Stopwatch& watch, Noticed& noticed) {
 Status RedisLoad::receive(Connection& connection, Noticed& noticed) {
   const auto replies = connection.link.receive();
   if (!replies) return replies.error();
-  std::uint32_t count = 0;
   for (const std::string& reply : *replies) {
-    if (connection.answered == connection.batch.size()) return Error{"nobody asked for " + reply};
-    const Sent& sent = connection.batch[connection.answered++];
-    if (reply.starts_with('-')) {
-      ++noticed.errors;
-      error_last_ = reply;
-      doubtful_.insert(sent.version);
-      connection.failed.push_back({sent.key, sent.version == 0 ? 0 : ++version_last_});
-      continue;
-    }
-    ++count;
-    if (sent.version != 0) {
-      if (reply != "+OK") return Error{"a write was answered " + reply.substr(0, 100)};
-      acknowledged_[sent.key] = sent.version;
-    } else if (Status right = check(sent.key, reply); !right) {
-      return right;
-    }
+    if (Status right = on_reply(connection, reply, noticed); !right) return right;
   }
+  if (connection.awaits_replicas) return {};
+  const std::uint32_t count = std::exchange(connection.uncounted, 0);
   noticed.commands += count;
   const double now = noticed.seconds;
   if (count != 0) noticed.answers.push_back({now, now - connection.due, count});
@@ -215,13 +209,41 @@ Status RedisLoad::receive(Connection& connection, Noticed& noticed) {
   return send(connection);
 }
 
+Status RedisLoad::on_reply(Connection& connection, const std::string& reply, Noticed& noticed) {
+  if (connection.answered == connection.batch.size()) {
+    if (!std::exchange(connection.awaits_replicas, false))
+      return Error{"nobody asked for " + reply};
+    const bool confirmed = reply.starts_with(':') &&
+                           std::strtoul(reply.c_str() + 1, nullptr, 10) >= shape_.awaited_replicas;
+    return confirmed ? Status{} : Error{"WAIT was answered " + reply.substr(0, 100)};
+  }
+  const Sent& sent = connection.batch[connection.answered++];
+  if (reply.starts_with('-')) {
+    ++noticed.errors;
+    error_last_ = reply;
+    doubtful_.insert(sent.version);
+    connection.failed.push_back({sent.key, sent.version == 0 ? 0 : ++version_last_});
+    return {};
+  }
+  ++connection.uncounted;
+  if (sent.version == 0) return check(sent.key, reply);
+  if (reply != "+OK") return Error{"a write was answered " + reply.substr(0, 100)};
+  acknowledged_[sent.key] = sent.version;
+  return {};
+}
+
+bool RedisLoad::is_value(const std::string& reply, const Sent& sent) {
+  expected_.clear();
+  append_value(sent, expected_);
+  return reply == expected_;
+}
+
 /// A write without an answer may take effect at any time, or never.
-Status RedisLoad::check(std::uint32_t key, const std::string& reply) const {
+Status RedisLoad::check(std::uint32_t key, const std::string& reply) {
+  if (is_value(reply, {key, acknowledged_[key]})) return {};
   const std::size_t value_at = reply.find('\n') + 1;
   const std::uint64_t version = std::strtoull(reply.c_str() + value_at, nullptr, 10);
-  std::string whole;
-  append_value({key, version}, whole);
-  if (reply == whole && (version == acknowledged_[key] || doubtful_.contains(version))) return {};
+  if (doubtful_.contains(version) && is_value(reply, {key, version})) return {};
   return Error{"write " + std::to_string(acknowledged_[key]) + " to key " + key_name(key) +
                " was acknowledged and is lost, which is a bug: the key holds " +
                reply.substr(value_at, 32)};

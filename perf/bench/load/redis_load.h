@@ -1,7 +1,9 @@
 // Load on a Redis port that knows what each key has to hold, also after its server was killed: many
 // connections, each with keys of its own and one batch under way. What is answered by an
-// error is sent again. For the experiments on recovery.
+// error is sent again.
 #pragma once
+
+#include <poll.h>
 
 #include <chrono>
 #include <cstdint>
@@ -42,15 +44,25 @@ struct Noticed {
 
 class RedisLoad {
  public:
-  static constexpr std::uint32_t kConnections = 64;
-  static constexpr std::uint32_t kBatch = 50;
-  static constexpr int kPatienceSeconds = 300;  // without an answer
+  static constexpr std::uint32_t kConnections = 64;  // unless the shape names another number
+  static constexpr std::uint32_t kBatch = 50;        // unless the traffic names another number
+  static constexpr int kPatienceSeconds = 300;       // without an answer
 
-  /// Keys of 8 bytes, as many as have at least `state_mb` of values.
+  struct Shape {
+    std::uint32_t keys = 0;  // of 8 bytes; this is rounded up to divide among the connections
+    std::uint32_t value_bytes = 0;
+    std::uint32_t connections = kConnections;
+    /// If this is not 0, a batch of writes counts only when a WAIT behind it has confirmed it for
+    /// that many replicas of a Redis server.
+    std::uint32_t awaited_replicas = 0;
+  };
+  explicit RedisLoad(const Shape& shape);
+  /// Has as many keys as have at least `state_mb` of values.
   RedisLoad(std::uint32_t state_mb, std::uint32_t value_bytes);
 
   /// Also to a server that was started again: what was under way may have been executed or not.
-  Status connect(std::uint16_t port);
+  /// The connections take the ports in turn.
+  Status connect(const std::vector<std::uint16_t>& ports);
 
   /// Each of these returns once all is answered; reading fails where an answered write is lost.
   annulus::Result<Noticed> write_all();
@@ -60,14 +72,16 @@ class RedisLoad {
   annulus::Result<Noticed> read_since(std::uint64_t version);
   std::uint64_t version() const { return version_last_; }
 
-  struct Writes {
+  struct Traffic {
     std::uint32_t lower_percent = 50;  // to the lower half of the keys; all are drawn at random
     double rate = 0;                   // commands a second; 0: as many as there can be
     std::uint64_t batches = ~std::uint64_t{0};
     std::function<bool(const Noticed&)> until;  // ends it earlier, after the first answer
     bool cut = false;                           // and then nothing is waited for
+    std::uint32_t batch = kBatch;               // commands
   };
-  annulus::Result<Noticed> write(const Writes& writes);
+  annulus::Result<Noticed> write(const Traffic& traffic) { return run_random(traffic, true); }
+  annulus::Result<Noticed> read(const Traffic& traffic) { return run_random(traffic, false); }
 
  private:
   struct Sent {
@@ -79,26 +93,33 @@ class RedisLoad {
     std::vector<Sent> batch;   // empty: none is under way
     std::vector<Sent> failed;  // of it
     std::size_t answered = 0;
+    std::uint32_t uncounted = 0;  // correct replies that `Noticed` does not have yet
+    bool awaits_replicas = false;
     double due = 0;
   };
   /// Makes the next batch of a connection, or leaves it empty.
   using Source = std::function<void(std::uint32_t connection, std::vector<Sent>& batch)>;
 
   annulus::Result<Noticed> sweep(bool writes, std::uint64_t version_from = 0);
-  annulus::Result<Noticed> run(const Writes& plan, const Source& source);
+  annulus::Result<Noticed> run_random(const Traffic& traffic, bool writes);
+  annulus::Result<Noticed> run(const Traffic& plan, const Source& source);
   Status send(Connection& connection);
-  Status receive(const Stopwatch& watch, Noticed& noticed);
+  Status receive(const Stopwatch& watch, double wait_seconds, Noticed& noticed);
   Status receive(Connection& connection, Noticed& noticed);
-  Status check(std::uint32_t key, const std::string& reply) const;
+  Status on_reply(Connection& connection, const std::string& reply, Noticed& noticed);
+  Status check(std::uint32_t key, const std::string& reply);
+  bool is_value(const std::string& reply, const Sent& sent);
   void append_value(const Sent& sent, std::string& to) const;
 
-  const std::uint32_t value_bytes_;
+  const Shape shape_;
   const std::uint32_t keys_each_;            // of a connection; even
   std::vector<std::uint64_t> acknowledged_;  // by key: the version
   std::set<std::uint64_t> doubtful_;         // versions that were sent, and not acknowledged
   std::uint64_t version_last_ = 0;
   std::vector<Connection> connections_;
+  std::vector<pollfd> waits_;  // one for each connection
   std::string request_;
+  std::string expected_;
   std::string error_last_ = "none";
   std::mt19937_64 random_{1};
 };

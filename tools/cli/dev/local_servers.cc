@@ -6,10 +6,29 @@
 #include <thread>
 
 #include "node/assembly/transports.h"
-#include "tools/cli/demo/redis_link.h"
 #include "tools/cli/node/state_answer.h"
+#include "tools/cli/process/sockets.h"
 
 namespace annulus::tools {
+namespace {
+
+/// Returns the first of as many consecutive free TCP ports as a cluster can have proxies.
+std::uint16_t free_proxy_ports() {
+  const auto new_socket = [] {
+    return dataplane::Descriptor(socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
+  };
+  while (true) {
+    const std::uint16_t first = bind_to_free_port(new_socket());
+    bool free = first + kDevServers - 1 <= UINT16_MAX;
+    for (std::uint32_t i = 1; free && i < kDevServers; ++i) {
+      const auto port = static_cast<std::uint16_t>(first + i);
+      free = bind_to(new_socket(), to_sockaddr({dataplane::kLoopback, port}));
+    }
+    if (free) return first;
+  }
+}
+
+}  // namespace
 
 LocalServers::LocalServers(ProcessCluster cluster)
     : cluster_(std::move(cluster)),
@@ -20,7 +39,7 @@ LocalServers::LocalServers(ProcessCluster cluster)
 Result<std::unique_ptr<LocalServers>> LocalServers::start(ProcessClusterOptions options,
                                                           const StopSignals& signals) {
   options.servers = true;
-  options.port = free_tcp_port();
+  options.port = free_proxy_ports();
   options.hub_ports_more = 1;
   auto prepared = ProcessCluster::prepare(options);
   if (!prepared) return prepared.error();
@@ -73,6 +92,14 @@ Result<bool> LocalServers::replicas_agree() const {
   return std::ranges::all_of(states, [&](const StateTold& state) {
     return state.kept == state.recomputed && state.recomputed == states.front().recomputed;
   });
+}
+
+std::vector<std::uint16_t> LocalServers::redis_ports() const {
+  std::vector<std::uint16_t> ports;
+  for (const NodeConfig& node : config().nodes) {
+    if (node.kind == NodeKind::kProxy) ports.push_back(node.listen.port);
+  }
+  return ports;
 }
 
 std::vector<pid_t> LocalServers::pids() const {

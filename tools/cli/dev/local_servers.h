@@ -45,6 +45,9 @@ class LocalServers {
   const dataplane::Registry& client_registry() const { return registry_; }
   /// The servers' processes and, over memif, the hub's.
   std::vector<pid_t> pids() const;
+  pid_t pid(const std::string& server) const { return family_.pid(server); }
+  /// The proxies' ports on 127.0.0.1.
+  std::vector<std::uint16_t> redis_ports() const;
 
  private:
   explicit LocalServers(ProcessCluster cluster);

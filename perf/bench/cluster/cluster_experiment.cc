@@ -1,0 +1,183 @@
+// `annulus bench cluster`: the reference cluster through its Redis ports, beside Redis or Valkey
+// with `appendfsync always`. This file has the options, and starts each system for each round.
+#include <CLI/CLI.hpp>
+#include <cstdio>
+#include <memory>
+
+#include "dataplane/dpdk/dpdk.h"
+#include "perf/bench/cluster/cluster_tables.h"
+#include "perf/bench/cluster/redis_servers.h"
+#include "perf/bench/cluster/reference_cluster.h"
+#include "perf/bench/experiment.h"
+
+namespace annulus::bench {
+namespace {
+
+struct ClusterBenchOptions {
+  std::uint32_t rounds = 3;
+  RoundOptions round;
+  std::string transport = dataplane::built_with_dpdk() ? "memif" : "udp";
+  std::uint32_t log_mb = tools::kDevLogMb;
+  std::string directory;
+  std::string server;
+  bool replicated_redis = true;
+};
+
+struct ComparedSystem {
+  const char* suffix;  // of the name of the Redis server; null for Annulus
+  std::uint32_t servers;
+  std::uint32_t awaited_replicas;
+};
+/// The primary and one replica are a majority, as two acceptors are.
+constexpr std::array<ComparedSystem, 4> kComparedSystems = {
+    {{nullptr, 3, 0}, {" alone", 1, 0}, {", 2 replicas", 3, 0}, {", 2 replicas, WAIT 1", 3, 1}}};
+
+class ClusterComparison {
+ public:
+  explicit ClusterComparison(ClusterBenchOptions options) : options_(std::move(options)) {
+    if (!options_.server.empty()) return;
+    options_.server = require_program("valkey-server", "") ? "valkey-server" : "redis-server";
+  }
+
+  annulus::Result<std::vector<SystemFigures>> run() const {
+    const auto redis = RedisServers::name_and_version(options_.server);
+    if (!redis) return redis.error();
+    std::vector<SystemFigures> systems;
+    for (const ComparedSystem& system : kComparedSystems) {
+      if (systems.size() < 2 || options_.replicated_redis)
+        systems.push_back(describe(system, *redis));
+    }
+    print_conditions(*redis);
+    // The systems take turns, so that a slow spell of the machine does not hit only one of them.
+    for (std::uint32_t round = 1; round <= options_.rounds; ++round) {
+      for (std::size_t i = 0; i < systems.size(); ++i) {
+        std::printf("round %u of %u: %s\n", round, options_.rounds, systems[i].name.c_str());
+        std::fflush(stdout);
+        const Status measured = measure(kComparedSystems[i], systems[i]);
+        if (!measured) return Error{systems[i].name + ": " + measured.error().message};
+      }
+    }
+    if (Status counted = count_copies(systems.front()); !counted) return counted.error();
+    return systems;
+  }
+
+ private:
+  SystemFigures describe(const ComparedSystem& system, const std::string& redis) const {
+    SystemFigures figures{.name = system.suffix == nullptr ? "Annulus" : redis + system.suffix,
+                          .config = {{"servers", std::to_string(system.servers)},
+                                     {"keys", std::to_string(options_.round.keys)},
+                                     {"rounds", std::to_string(options_.rounds)},
+                                     {"seconds", std::to_string(options_.round.seconds)}}};
+    if (system.suffix != nullptr) {
+      figures.config.insert({{"transport", "tcp"}, {"durability", "appendfsync always"}});
+      return figures;
+    }
+    figures.config.insert({{"transport", options_.transport},
+                           {"mtu", std::to_string(ReferenceCluster::kMtu)},
+                           {"durability", "disk"},
+                           {"secret", "yes"},
+                           {"log_mb", std::to_string(options_.log_mb)},
+                           {"batch", std::to_string(tools::ProcessConfig{}.batch_commands)}});
+    return figures;
+  }
+
+  void print_conditions(const std::string& redis) const {
+    std::printf(
+        "Annulus: 3 servers with an acceptor, a replica and a proxy each; transport %s, MTU %u,\n"
+        "    durability disk with logs of %u MiB, a secret, batches of up to %u commands\n"
+        "%s: appendfsync always, on every server\n"
+        "Loads: %u keys, %u connections, %.1f s each; figures are medians, with their range\n",
+        options_.transport.c_str(), ReferenceCluster::kMtu, options_.log_mb,
+        tools::ProcessConfig{}.batch_commands, redis.c_str(), options_.round.keys,
+        kClusterLoads[kCurveLoad].connections, options_.round.seconds);
+  }
+
+  annulus::Result<std::unique_ptr<MeasuredSystem>> start(const ComparedSystem& system,
+                                                         const ScratchDirectory& scratch) const {
+    if (scratch.path().empty()) {
+      return Error{"cannot create a directory for the servers; name another place with --dir"};
+    }
+    if (system.suffix != nullptr) {
+      return RedisServers::start(options_.server, system.servers - 1, scratch.path());
+    }
+    // A key with the largest value takes less than 2 KiB.
+    const std::uint32_t memory_mb = tools::ServiceConfig{}.memory_mb + options_.round.keys / 512;
+    return ReferenceCluster::start({.directory = scratch.path(),
+                                    .memif = options_.transport == "memif",
+                                    .log_mb = options_.log_mb,
+                                    .memory_mb = memory_mb},
+                                   signals_);
+  }
+
+  Status measure(const ComparedSystem& system, SystemFigures& figures) const {
+    const ScratchDirectory scratch(options_.directory);
+    const auto started = start(system, scratch);
+    if (!started) return started.error();
+    RoundOptions options = options_.round;
+    options.awaited_replicas = system.awaited_replicas;
+    const auto measured = ClusterRound(**started, options, signals_).measure();
+    if (!measured) return measured.error();
+    figures.rounds.push_back(*measured);
+    return {};
+  }
+
+  Status count_copies(SystemFigures& annulus) const {
+    if (Status found = CopyCounting::expect_library(); !found) {
+      std::printf("copies are not counted: %s\n", found.error().message.c_str());
+      return {};
+    }
+    std::printf("an untimed round counts the copies of Annulus\n");
+    std::fflush(stdout);
+    const ScratchDirectory scratch(options_.directory);
+    const CopyCounting counting(scratch.path());
+    const auto started = start(kComparedSystems.front(), scratch);
+    if (!started) return started.error();
+    const auto copied = ClusterRound(**started, options_.round, signals_).count_copies(counting);
+    if (!copied) return copied.error();
+    annulus.copied = *copied;
+    return {};
+  }
+
+  ClusterBenchOptions options_;
+  const tools::StopSignals signals_;
+};
+
+void add_cluster_bench_options(CLI::App& app, ClusterBenchOptions& options) {
+  add_rounds_option(app, options.rounds, "Number of rounds; each starts every system anew");
+  app.add_option("--seconds", options.round.seconds, "Seconds to measure each load")
+      ->check(CLI::Range(0.01, 600.0));
+  app.add_option("--warmup", options.round.warmup, "Seconds of warm-up before each load")
+      ->check(CLI::Range(0.0, 600.0));
+  app.add_option("--keys", options.round.keys, "Number of keys")->check(CLI::Range(1, 10'000'000));
+  app.add_option("--transport", options.transport, "memif (DPDK) or udp")
+      ->check(CLI::IsMember({"memif", "udp"}));
+  app.add_option("--log-mb", options.log_mb, "Size of each acceptor's log in MiB")
+      ->check(CLI::Range(16, 1 << 20));
+  app.add_option("--dir", options.directory,
+                 "A directory on the disk to measure. The default is $TMPDIR or /tmp")
+      ->check(CLI::ExistingDirectory);
+  app.add_option("--server", options.server,
+                 "The program to compare with. The default is valkey-server if it is installed, "
+                 "and redis-server otherwise");
+  app.add_flag("!--no-replicated", options.replicated_redis,
+               "Compare only with a single server, not with one that has replicas");
+}
+
+}  // namespace
+
+Experiment cluster_experiment() {
+  const auto options = std::make_shared<ClusterBenchOptions>();
+  const auto panels = std::make_shared<std::vector<Panel>>();
+  const auto run = [options, panels](Report& report) -> Status {
+    const auto systems = ClusterComparison(*options).run();
+    return systems ? report_cluster(*systems, report, *panels) : systems.error();
+  };
+  return with_plot(
+      {"cluster",
+       "Measure three servers with logs on disk and a secret through their Redis "
+       "ports, beside Redis or Valkey with appendfsync always",
+       "7 min", [options](CLI::App& app) { add_cluster_bench_options(app, *options); }, run},
+      panels);
+}
+
+}  // namespace annulus::bench

@@ -1,0 +1,223 @@
+#include "perf/bench/cluster/cluster_tables.h"
+
+#include <algorithm>
+#include <cstdio>
+
+#include "perf/bench/cluster/capacity_model.h"
+
+namespace annulus::bench {
+namespace {
+
+constexpr double kBusiestStageNsMax = 150;
+
+/// The figures of one load on one system, from each round.
+using LoadRounds = std::vector<LoadFigures>;
+
+LoadRounds peaks_of(const SystemFigures& system, std::size_t load) {
+  LoadRounds rounds;
+  for (const RoundFigures& round : system.rounds) rounds.push_back(round.peaks[load]);
+  return rounds;
+}
+
+template <typename Figure>
+double median_of_sums(const LoadRounds& rounds, Figure figure) {
+  const auto sum = [&](const LoadFigures& round) {
+    double total = 0;
+    for (const ServerWork& server : round.servers) total += std::invoke(figure, server);
+    return total;
+  };
+  return spread_of(rounds, sum).median;
+}
+
+/// Another server may coordinate in each round, so the maximum is taken within a round.
+template <typename Figure>
+double median_of_maxima(const LoadRounds& rounds, Figure figure) {
+  const auto most = [&](const LoadFigures& round) {
+    double found = 0;
+    for (const ServerWork& server : round.servers)
+      found = std::max(found, std::invoke(figure, server));
+    return found;
+  };
+  return spread_of(rounds, most).median;
+}
+
+CommandCost command_cost(const LoadRounds& rounds) {
+  CommandCost cost;
+  for (const auto& entry : rounds.front().servers.front().stage_ns) {
+    cost.stage_ns[entry.first] = median_of_maxima(
+        rounds, [&](const ServerWork& server) { return server.stage_ns.at(entry.first); });
+  }
+  cost.wire_bytes = median_of_maxima(rounds, [](const ServerWork& server) {
+    return std::max(server.wire_bytes_in, server.wire_bytes_out);
+  });
+  return cost;
+}
+
+Result load_result(const SystemFigures& system, const ClusterLoad& load, const LoadRounds& rounds) {
+  Result result{.experiment = "cluster", .label = system.name + ": " + load.label};
+  result.config = system.config;
+  result.config.insert({{"command", load.writes ? "SET" : "GET"},
+                        {"value_bytes", std::to_string(load.value_bytes)},
+                        {"pipeline", std::to_string(load.pipeline)},
+                        {"connections", std::to_string(load.connections)}});
+  const Spread rate = spread_of(rounds, &LoadFigures::per_second);
+  result.per_second = rate.median;
+  note(result, "per_second", rate);
+  for (const auto quantile : {&LatencyFigures::p50_us, &LatencyFigures::p99_us,
+                              &LatencyFigures::p999_us, &LatencyFigures::max_us}) {
+    result.latency.*quantile =
+        spread_of(rounds, [&](const LoadFigures& round) { return round.latency.*quantile; }).median;
+  }
+  result.cpu_ns_per_command = command_cost(rounds).stage_ns;
+  result.extra["servers_cpu_ns"] = median_of_sums(rounds, &ServerWork::cpu_ns);
+  result.extra["client_cpu_ns"] = spread_of(rounds, &LoadFigures::client_cpu_ns).median;
+  result.extra["sent_bytes"] = median_of_sums(rounds, &ServerWork::sent_bytes);
+  result.extra["written_bytes"] = median_of_sums(rounds, &ServerWork::written_bytes);
+  double& errors = result.extra["error_replies"];
+  for (const LoadFigures& round : rounds) errors += static_cast<double>(round.errors);
+  return result;
+}
+
+Result peak_result(const SystemFigures& system, const SystemFigures& single, std::size_t load) {
+  Result result = load_result(system, kClusterLoads[load], peaks_of(system, load));
+  std::vector<double> ratios;
+  for (std::size_t i = 0; i < system.rounds.size(); ++i) {
+    ratios.push_back(system.rounds[i].peaks[load].per_second /
+                     single.rounds[i].peaks[load].per_second);
+  }
+  note(result, "ratio", spread_of(ratios));
+  if (system.copied) result.extra["copied_bytes"] = (*system.copied)[load];
+  return result;
+}
+
+void add_cluster_targets(const std::string& single, std::size_t load, Result& result) {
+  std::array<char, 100> text{};
+  if (const double wanted = kClusterLoads[load].target_ratio; wanted != 0) {
+    std::snprintf(text.data(), text.size(), "at least %.1f times %s", wanted, single.c_str());
+    result.targets.push_back(
+        {text.data(), "three copies against one", result.extra["ratio"] >= wanted});
+  }
+  if (load != kCurveLoad) return;
+  const bool met = std::ranges::all_of(result.cpu_ns_per_command, [](const auto& stage) {
+    return stage.second <= kBusiestStageNsMax;
+  });
+  std::snprintf(text.data(), text.size(), "no stage takes more than %.0f ns", kBusiestStageNsMax);
+  result.targets.push_back({text.data(), "a core for each stage", met});
+}
+
+void print_peak(const std::string& system, const Result& result) {
+  const auto& extra = result.extra;
+  std::printf("%-33s %7.1f (%6.1f to %6.1f) %5.2f (%4.2f to %4.2f) %7.0f %7.0f\n", system.c_str(),
+              result.per_second / 1e3, extra.at("per_second_least") / 1e3,
+              extra.at("per_second_most") / 1e3, extra.at("ratio"), extra.at("ratio_least"),
+              extra.at("ratio_most"), result.latency.p50_us, result.latency.p99_us);
+  std::printf("    each command: CPU ns %.0f, client %.0f; bytes sent %.0f, written %.0f",
+              extra.at("servers_cpu_ns"), extra.at("client_cpu_ns"), extra.at("sent_bytes"),
+              extra.at("written_bytes"));
+  if (extra.contains("copied_bytes")) std::printf(", copied %.0f", extra.at("copied_bytes"));
+  std::printf("\n");
+  if (!result.cpu_ns_per_command.empty()) {
+    std::printf("    CPU ns of each stage, on its busiest server:");
+    for (const auto& [stage, ns] : result.cpu_ns_per_command) {
+      std::printf(" %s %.0f", stage.c_str(), ns);
+    }
+    std::printf("\n");
+  }
+  if (const double errors = extra.at("error_replies"); errors != 0) {
+    std::printf("    %.0f commands were answered with an error and sent again\n", errors);
+  }
+  for (const Target& target : result.targets) {
+    std::printf("    target: %s: %s\n", target.text.c_str(), target.met ? "met" : "SHORT");
+  }
+}
+
+Status report_peaks(const std::vector<SystemFigures>& systems, Report& report) {
+  for (std::size_t load = 0; load < kClusterLoads.size(); ++load) {
+    std::printf("\n%-33s %26s %20s %7s %7s\n", kClusterLoads[load].label, "thousands a second",
+                "ratio to one server", "p50 us", "p99 us");
+    for (const SystemFigures& system : systems) {
+      Result result = peak_result(system, systems[1], load);
+      if (&system == &systems.front()) add_cluster_targets(systems[1].name, load, result);
+      print_peak(system.name, result);
+      if (Status recorded = report.record(result); !recorded) return recorded;
+    }
+  }
+  return {};
+}
+
+Status report_curve(const SystemFigures& system, Report& report, std::vector<Panel>& panels) {
+  for (std::size_t point = 0; point < kCurveShares.size(); ++point) {
+    LoadRounds rounds;
+    for (const RoundFigures& round : system.rounds) rounds.push_back(round.curve[point]);
+    Result result = load_result(system, kClusterLoads[kCurveLoad], rounds);
+    const auto percent = static_cast<int>(100 * kCurveShares[point]);
+    const double offered = spread_of(rounds, &LoadFigures::offered_per_second).median;
+    result.label += ", " + std::to_string(percent) + " % of the peak";
+    result.extra["offered_per_second"] = offered;
+    const LatencyFigures& latency = result.latency;
+    std::printf("%-33s %6d %% %10.1f %10.1f %9.0f %9.0f %9.0f\n",
+                point == 0 ? system.name.c_str() : "", percent, offered / 1e3,
+                result.per_second / 1e3, latency.p50_us, latency.p99_us, latency.p999_us);
+    const char* const x_label = "offered load, thousands of commands a second";
+    add_point(panels, {"Median latency", x_label, "us"}, system.name, offered / 1e3,
+              latency.p50_us);
+    add_point(panels, {"p99 latency", x_label, "us"}, system.name, offered / 1e3, latency.p99_us);
+    if (Status recorded = report.record(result); !recorded) return recorded;
+  }
+  return {};
+}
+
+Status report_model(const SystemFigures& annulus, std::size_t load, Report& report) {
+  const LoadRounds rounds = peaks_of(annulus, load);
+  const CommandCost cost = command_cost(rounds);
+  const double written_bytes = median_of_maxima(rounds, &ServerWork::written_bytes);
+  for (const auto& [cores, gigabits] : {std::pair{8, 25}, {8, 100}, {32, 25}, {32, 100}}) {
+    const Capacity capacity = model_capacity(cost, cores, gigabits);
+    Result result{.experiment = "cluster",
+                  .label = std::string("model: ") + kClusterLoads[load].label,
+                  .config = {{"cores", std::to_string(cores)},
+                             {"gigabits_per_second", std::to_string(gigabits)},
+                             {"limit", capacity.limit}},
+                  .per_second = capacity.per_second,
+                  .has_latency = false};
+    const double disk_mb = capacity.per_second * written_bytes / 1e6;
+    result.extra["disk_mb_per_second"] = disk_mb;
+    std::printf("%-23s %5d %6d %9.0f %9.0f  %-9s", kClusterLoads[load].label, cores, gigabits,
+                capacity.per_second / 1e3, disk_mb, capacity.limit.c_str());
+    for (const auto& [stage, threads] : capacity.threads) {
+      if (threads > 1) std::printf(" %s %u", stage.c_str(), threads);
+      result.extra[stage + "_threads"] = threads;
+    }
+    std::printf("\n");
+    if (Status recorded = report.record(result); !recorded) return recorded;
+  }
+  return {};
+}
+
+}  // namespace
+
+Status report_cluster(const std::vector<SystemFigures>& systems, Report& report,
+                      std::vector<Panel>& panels) {
+  if (Status reported = report_peaks(systems, report); !reported) return reported;
+  std::printf("\nLatency against offered load\n%-33s %8s %10s %10s %9s %9s %9s\n",
+              kClusterLoads[kCurveLoad].label, "of peak", "offered k", "done k", "p50 us", "p99 us",
+              "p99.9 us");
+  for (const SystemFigures& system : systems) {
+    if (Status reported = report_curve(system, report, panels); !reported) return reported;
+  }
+  if (command_cost(peaks_of(systems.front(), kCurveLoad)).wire_bytes == 0) {
+    std::printf("\nThe model of larger servers needs the hub's counters; use --transport memif\n");
+    return {};
+  }
+  std::printf(
+      "\nA MODEL, not a measurement: what these stage costs allow on three larger servers whose\n"
+      "disks keep up\n%-23s %5s %6s %9s %9s  %-9s %s\n",
+      "", "cores", "Gbit/s", "k/s", "disk MB/s", "limit", "threads");
+  for (std::size_t load = 0; load < kClusterLoads.size(); ++load) {
+    if (kClusterLoads[load].pipeline == 1) continue;  // Latency limits these loads.
+    if (Status reported = report_model(systems.front(), load, report); !reported) return reported;
+  }
+  return {};
+}
+
+}  // namespace annulus::bench

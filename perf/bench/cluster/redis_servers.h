@@ -1,0 +1,37 @@
+// A redis-server or valkey-server and its replicas as a MeasuredSystem. Each of them syncs its
+// append-only file after every write.
+#pragma once
+
+#include <memory>
+
+#include "perf/bench/cluster/measured_system.h"
+#include "perf/bench/harness/child.h"
+
+namespace annulus::bench {
+
+class RedisServers final : public MeasuredSystem {
+ public:
+  /// Returns what the program calls itself, such as "Valkey 9.1.0".
+  static annulus::Result<std::string> name_and_version(const std::string& program);
+  /// Returns when the replicas follow the primary. The servers' files go into `directory`.
+  static annulus::Result<std::unique_ptr<MeasuredSystem>> start(const std::string& program,
+                                                                std::uint32_t replicas,
+                                                                const std::string& directory);
+
+  std::vector<std::uint16_t> ports() const override { return {ports_.front()}; }
+  std::vector<pid_t> pids() const override;
+  annulus::Result<std::vector<ServerWork>> work() const override;
+  Status verify(RedisLoad& load) const override;
+
+ private:
+  Status start_server(const std::string& program, const std::string& directory);
+  annulus::Result<std::vector<std::string>> call_primary(
+      const std::vector<std::vector<std::string>>& commands) const;
+  Status wait_for_replicas() const;
+
+  // The primary is the first of both lists.
+  std::vector<std::unique_ptr<Child>> servers_;
+  std::vector<std::uint16_t> ports_;
+};
+
+}  // namespace annulus::bench

@@ -1,0 +1,90 @@
+#include "perf/bench/cluster/reference_cluster.h"
+
+#include <sstream>
+
+#include "dataplane/core_map.h"
+#include "perf/bench/harness/counter_values.h"
+#include "perf/bench/load/redis_load.h"
+#include "tools/cli/hub/hub_control.h"
+
+namespace annulus::bench {
+namespace {
+
+/// The preamble, the checksum and the gap of an Ethernet frame.
+constexpr double kFramingBytes = 8 + 4 + 12;
+
+void add_stage_times(const CounterValues& values, ServerWork& work) {
+  constexpr std::string_view kPrefix = "stage.";
+  for (const auto& [node, group, name, count] : values.all()) {
+    if (!group.starts_with(kPrefix) || (name != "useful_cycles" && name != "idle_cycles")) continue;
+    const double ns = static_cast<double>(count) / dataplane::TscClock::cycles_per_nano();
+    work.polling_ns += ns;
+    if (name == "useful_cycles")
+      work.stage_ns[dataplane::role_of(group.substr(kPrefix.size()))] += ns;
+  }
+}
+
+}  // namespace
+
+annulus::Result<std::unique_ptr<MeasuredSystem>> ReferenceCluster::start(
+    tools::ProcessClusterOptions options, const tools::StopSignals& signals) {
+  options.disk = true;
+  options.secret = true;
+  options.mtu = kMtu;
+  options.replicas = tools::kDevServers;
+  auto servers = tools::LocalServers::start(options, signals);
+  if (!servers) return servers.error();
+  return std::unique_ptr<MeasuredSystem>(new ReferenceCluster(std::move(servers).value()));
+}
+
+std::vector<pid_t> ReferenceCluster::pids() const {
+  std::vector<pid_t> pids;
+  for (const auto& server : servers_->config().servers) pids.push_back(servers_->pid(server.name));
+  return pids;
+}
+
+annulus::Result<std::vector<ServerWork>> ReferenceCluster::work() const {
+  const bool has_hub = servers_->config().transport == tools::TransportKind::kDpdk;
+  std::vector<ServerWork> work;
+  for (const tools::ServerConfig& server : servers_->config().servers) {
+    CounterValues values;
+    for (const std::string& node : server.nodes) {
+      if (Status fetched = values.fetch(servers_->directory(), node); !fetched) {
+        return fetched.error();
+      }
+    }
+    add_stage_times(values, work.emplace_back());
+    if (!has_hub) work.back().sent_bytes = static_cast<double>(values.sum("transport", "tx_bytes"));
+  }
+  if (Status added = has_hub ? add_hub_traffic(work) : Status{}; !added) return added.error();
+  return work;
+}
+
+/// The nodes' own counters would include what stays within a server.
+Status ReferenceCluster::add_hub_traffic(std::vector<ServerWork>& work) const {
+  const auto counters = tools::tell_hub(servers_->directory() + "/hub", "counters");
+  if (!counters) return counters.error();
+  std::istringstream lines(counters.value());
+  std::size_t port = 0;
+  std::string name;
+  for (double count = 0; lines >> port >> name >> count && port <= work.size();) {
+    // The hub receives what a server sends.
+    ServerWork& server = work[port - 1];
+    if (name == "rx_bytes") server.sent_bytes = count;
+    if (name == "rx_bytes") server.wire_bytes_out += count;
+    if (name == "rx_frames") server.wire_bytes_out += count * kFramingBytes;
+    if (name == "tx_bytes") server.wire_bytes_in += count;
+    if (name == "tx_frames") server.wire_bytes_in += count * kFramingBytes;
+  }
+  return {};
+}
+
+Status ReferenceCluster::verify(RedisLoad& load) const {
+  if (const auto read = load.read_all(); !read) return read.error();
+  const auto agree = servers_->replicas_agree();
+  if (!agree) return agree.error();
+  if (agree.value()) return {};
+  return Error{"the replicas differ: these figures are void, and this is a bug"};
+}
+
+}  // namespace annulus::bench
