@@ -77,6 +77,10 @@ test('instructions', python, depends: instruction_driver, suite: 'perf', timeout
      args: [files('instructions.py'), '--build', meson.project_build_root(), '--smoke'])
 if compiler.has_header('valgrind/callgrind.h')
   subdir('script_prices')
+  turn_driver = executable('turn_driver', 'turn_driver.cc', link_with: embed, kwargs: here)
+  # Every key class splits its first segment within these keys.
+  test('longest_turn', python, suite: 'perf', timeout: 600,
+       args: [files('longest_turn.py'), '--driver', turn_driver, '--keys', '2000000'])
 endif
 if compiler.has_header('valgrind/callgrind.h') and dpdk.found()
   stepped_cores = shared_module('stepped_cores', 'stepped_cores.cc', kwargs: library)

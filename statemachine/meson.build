@@ -30,6 +30,7 @@ statemachine_sources = {
     'services/kv/kv_command.cc',
     'services/kv/kv_decimal.cc',
     'services/kv/kv_description.cc',
+    'services/kv/table/kv_audit.cc',
     'services/kv/table/kv_directory.cc',
     'services/kv/kv_executor.cc',
     'services/kv/kv_executor_expiry.cc',
@@ -352,6 +353,8 @@ unit_tests += {
       'services/kv/kv_long_test.cc',
       'services/kv/kv_random_test.cc',
       'services/kv/kv_test.cc',
+      'services/kv/table/kv_audit_test.cc',
+      'services/kv/table/kv_index_test.cc',
     ), [statemachine]],
   'owners': [files(
       'services/btree/btree_owners_test.cc',

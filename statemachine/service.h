@@ -262,6 +262,16 @@ class Service {
   virtual std::optional<ContentHash> recompute_hash(std::uint32_t /*key_class*/) const {
     return {};
   }
+  struct HashStep {
+    bool is_finished = true;
+    std::optional<ContentHash> hash;  // as recompute_hash() would give it now
+  };
+  /// Takes the place of recompute_hash() where one key class is too large for a pause. It does
+  /// about `budget` instructions of the work, and subtracts what it has done. Until it has
+  /// finished, it is called again for the same class, and commands are executed in between.
+  virtual HashStep recompute_hash_step(std::uint32_t key_class, std::int64_t& /*budget*/) {
+    return {.hash = recompute_hash(key_class)};
+  }
 
   /// ServiceMaker::versions takes the place of this, so only a service that an embedded cluster
   /// gets from a factory of your own needs it.

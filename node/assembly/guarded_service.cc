@@ -248,6 +248,9 @@ class Guarded : public Base {
   std::optional<statemachine::ContentHash> recompute_hash(std::uint32_t key_class) const override {
     return service_->recompute_hash(key_class);
   }
+  Service::HashStep recompute_hash_step(std::uint32_t key_class, std::int64_t& budget) override {
+    return service_->recompute_hash_step(key_class, budget);
+  }
   statemachine::ServiceVersions supported_service_versions() const override {
     return versions_ == statemachine::ServiceVersions{} ? service_->supported_service_versions()
                                                         : versions_;

@@ -17,6 +17,8 @@ namespace {
 /// at rest compare their last writes.
 constexpr Nanos kPausesAtRest = 4;
 constexpr std::uint32_t kClassesPerStepMax = 16;
+/// In instructions, for services that can stop within a key class.
+constexpr std::int64_t kStepBudget = 800'000;
 
 }  // namespace
 
@@ -59,7 +61,9 @@ void StateAuditor::step(Instance executed, Instance through, Nanos now) {
   } else {
     verify_.begun_at = now;
     measured_ = &verify_;
-    for (std::uint32_t i = 0; i < classes_per_step_ && verify_next(); ++i) {
+    budget_ = kStepBudget;
+    maintained_.clear();
+    for (std::uint32_t i = 0; i < classes_per_step_ && budget_ > 0 && verify_next(); ++i) {
     }
   }
 }
@@ -81,13 +85,17 @@ void StateAuditor::sample(Instance executed, Instance through, Nanos now) {
 }
 
 /// Returns how many key classes it has verified, from key_class_ on.
-std::uint32_t StateAuditor::verify(const Service& source) {
+std::uint32_t StateAuditor::verify(Service& source) {
   const std::uint32_t classes = source.key_classes();
   if (key_class_ >= classes) return 0;
-  maintained_.resize(classes);
-  source.hashes(maintained_);
-  if (const std::optional<ContentHash> one = source.recompute_hash(key_class_)) {
-    if (*one != maintained_[key_class_]) report_corrupt();
+  const Service::HashStep done = source.recompute_hash_step(key_class_, budget_);
+  if (!done.is_finished) return 0;
+  if (maintained_.empty()) {  // One step never covers two services.
+    maintained_.resize(classes);
+    source.hashes(maintained_);
+  }
+  if (done.hash) {
+    if (*done.hash != maintained_[key_class_]) report_corrupt();
     return 1;
   }
   recomputed_.resize(classes);
@@ -98,7 +106,7 @@ std::uint32_t StateAuditor::verify(const Service& source) {
 
 /// Returns false at the end of a service, whose hashes may have been recomputed all at once.
 bool StateAuditor::verify_next() {
-  const Service* const service = service_ == kSystemService ? nullptr : services_[service_];
+  Service* const service = service_ == kSystemService ? nullptr : services_[service_];
   std::uint32_t classes = 0;
   std::uint32_t verified = 0;
   if (service_ == kSystemService) {

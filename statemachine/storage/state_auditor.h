@@ -65,7 +65,7 @@ class StateAuditor {
   void move_boundary(consensus::Instance through);
   void sample(consensus::Instance executed, consensus::Instance through, Nanos now);
   bool verify_next();
-  std::uint32_t verify(const Service& source);
+  std::uint32_t verify(Service& source);
 
   const Nanos period_;
   EngineState& engine_;
@@ -85,6 +85,7 @@ class StateAuditor {
   std::uint32_t service_ = 0;
   std::uint32_t key_class_ = 0;
   std::uint32_t classes_per_step_ = 1;  // grows while steps are short
+  std::int64_t budget_ = 0;             // of the current step
   dataplane::Counters<AuditCounter> counters_;
 };
 

@@ -108,12 +108,15 @@ class KvService final : public OwnedService, public OnDemandState, public Memory
     per_class[kClockClass] += table_.clocks().hash();
   }
   void recompute_hashes(std::span<ContentHash> per_class) const override {
-    for (std::uint32_t c = 0; c < per_class.size(); ++c) per_class[c] = table_.recompute_hash(c);
+    for (std::uint32_t c = 0; c < per_class.size(); ++c)
+      per_class[c] = recompute_class_hash(table_, c);
   }
   std::optional<ContentHash> recompute_hash(std::uint32_t key_class) const override {
-    // All workers wait for this, so one huge collection must not be walked.
-    constexpr std::uint64_t kTreeWeightMax = 2U << 20U;
-    return table_.recompute_hash(key_class, kTreeWeightMax);
+    return recompute_class_hash(table_, key_class, kAuditedTreeWeightMax);
+  }
+  HashStep recompute_hash_step(std::uint32_t key_class, std::int64_t& budget) override {
+    const std::optional<ContentHash> hash = table_.audit(key_class, budget);
+    return {.is_finished = hash.has_value(), .hash = hash};
   }
 
  private:

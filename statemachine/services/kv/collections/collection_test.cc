@@ -26,7 +26,9 @@ struct OneKeyTable {
   }
   void remove() { table.remove(owner, table.locate(hash), as_bytes(kCollectionKey)); }
   ContentHash content_hash() const { return table.directory().state(class_of(hash)).hash; }
-  bool hashes_agree() const { return table.recompute_hash(class_of(hash)) == content_hash(); }
+  bool hashes_agree() const {
+    return recompute_class_hash(table, class_of(hash)) == content_hash();
+  }
   void fill(KvType type, int items) {
     open(type);
     for (int i = 0; i < items; ++i) collection.put(std::to_string(i), std::string(100, 'v'));
@@ -195,8 +197,8 @@ TEST(Collection, ARecomputedHashCoversThePagesOfTreesUpToAWeight) {
   keys.fill(KvType::kHash, 1'000);
   const std::uint64_t weight = keys.open(KvType::kHash).weight();
   const_cast<char&>(keys.collection.at(500).value[0]) ^= 1;
-  EXPECT_NE(keys.table.recompute_hash(class_of(keys.hash), weight), keys.content_hash());
-  EXPECT_EQ(keys.table.recompute_hash(class_of(keys.hash), weight - 1), keys.content_hash());
+  EXPECT_NE(recompute_class_hash(keys.table, class_of(keys.hash), weight), keys.content_hash());
+  EXPECT_EQ(recompute_class_hash(keys.table, class_of(keys.hash), weight - 1), keys.content_hash());
 }
 
 TEST(Collection, ScatteredDeletesGiveSegmentsBack) {

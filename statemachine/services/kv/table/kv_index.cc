@@ -40,6 +40,15 @@ std::uint32_t median_cut(const KvSegment& segment) {
   }
 }
 
+/// Hashed keys fill all segments at nearly the same time, and splitting one with many entries takes
+/// as long as a turn of a worker. So those split one after another during the last eighth of their
+/// growth. A distance of a tenth of a segment's entries lets all of them have their turn in time.
+bool splits_early(const KvSegment& segment, const KvIndex::Edits& edits) {
+  constexpr std::uint32_t kManyEntries = 1'000;
+  return segment.entry_count >= kManyEntries && segment.load() >= kSegmentGranules / 8 * 7 &&
+         edits.allocations_since_split >= segment.entry_count / 10;
+}
+
 /// Whether `segment` may come after `before` in the directory.
 bool follows(const KvSegment& before, const KvSegment& segment) {
   if (segment.first_position == before.first_position) {
@@ -76,14 +85,18 @@ SlabOffset KvIndex::allocate(Edits& edits, Probe& probe, KvSegment::Slot& slot, 
       KvSegment& segment = *probe.segment;
       segments_.before_write(&segment);
       SlabOffset offset = 0;
-      if (slot || !segment.index_full()) offset = segment.heap.allocate(segment.base(), size);
+      if ((slot || !segment.index_full()) && !splits_early(segment, edits)) {
+        offset = segment.heap.allocate(segment.base(), size);
+      }
       if (offset != 0) {
+        ++edits.allocations_since_split;
         segment.common.used_bytes = segment.heap.top * kGranuleBytes;
         return offset;
       }
       const bool is_full = segment.load() + size.granules > kSegmentGranules / 4 * 3;
       is_full ? split(key_class, probe.index) : compact(key_class, probe.index, size);
       ++(is_full ? edits.changes.split : edits.changes.compacted);
+      edits.allocations_since_split = 0;
     }
     ++edits.version;
     probe = locate(probe.hash);

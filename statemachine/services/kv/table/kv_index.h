@@ -2,7 +2,8 @@
 // entries themselves.
 //
 // Each class holds its keys in segments, sorted by the range of hash positions they hold. A full
-// segment is compacted or splits at its median; neighbours that together fill less than half of one
+// segment is compacted or splits at its median, and one with many entries splits a little earlier
+// when no other has split for a while; neighbours that together fill less than half of one
 // merge. So segments are at least a quarter full on average, and a limit on what all entries may
 // weigh (which depends on the content alone, and is the same on every replica) bounds the segments.
 #pragma once
@@ -24,6 +25,7 @@ class KvIndex {
   struct Edits {
     std::uint64_t version = 0;  // changes whenever an entry's segment or bucket may have
     SegmentChanges changes;
+    std::uint64_t allocations_since_split = 0;
   };
   /// Where a key is or would be. Stale as soon as its owner's version has changed.
   struct Probe {

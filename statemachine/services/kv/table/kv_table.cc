@@ -2,7 +2,6 @@
 
 #include <cstring>
 
-#include "statemachine/services/kv/collections/tree_check.h"
 #include "statemachine/services/kv/kv_journal.h"
 #include "statemachine/services/kv/kv_topics.h"
 #include "statemachine/services/kv/work_meter.h"
@@ -12,6 +11,14 @@ namespace annulus::statemachine::kv {
 namespace {
 void raise_hint(const KvTable::Owner& owner, std::uint64_t hash) {
   if (owner.hints != nullptr) owner.hints->raise(topic_of_hash(hash));
+}
+void add_hash(KvAudit& audit, KvClass& key_class, const KvEntry& entry) {
+  key_class.hash.add(entry.hash);
+  audit.on_added(key_class, entry);
+}
+void remove_hash(KvAudit& audit, KvClass& key_class, const KvEntry& entry) {
+  key_class.hash.remove(entry.hash);
+  audit.on_removed(key_class, entry);
 }
 }  // namespace
 
@@ -33,7 +40,7 @@ void KvTable::write_value(KvClass& key_class, KvEntry& entry, std::uint16_t shap
     pieces_hash = pieces_.hash(first_piece);
   }
   entry.hash = entry.computed_hash(pieces_hash);
-  key_class.hash.add(entry.hash);
+  add_hash(audit_, key_class, entry);
 }
 
 bool KvTable::store(Owner& owner, Probe probe, Bytes key, Bytes value, Expiry expiry,
@@ -54,10 +61,10 @@ void KvTable::patch_pieces(std::uint64_t hash, Bytes key, std::size_t offset, By
   pieces_.patch(entry.first_piece(), offset, bytes);
   count_work(std::uint64_t{entry.pieces()} * 128);
   segments_.before_write(probe.segment);
-  ContentHash& class_hash = index_.directory().state(class_of(hash)).hash;
-  class_hash.remove(entry.hash);
+  KvClass& key_class = index_.directory().state(class_of(hash));
+  remove_hash(audit_, key_class, entry);
   entry.hash = entry.computed_hash(pieces_.hash(entry.first_piece()));
-  class_hash.add(entry.hash);
+  add_hash(audit_, key_class, entry);
 }
 
 void KvTable::store_collection(Owner& owner, std::uint64_t hash, Bytes key, KvType type,
@@ -111,7 +118,7 @@ bool KvTable::write_entry(Owner& owner, Probe probe, Bytes key, Bytes value, Ext
       present->pieces() == pieces_kept && (extension | present->extension()) <= kExpiryMax) {
     segments_.before_write(probe.segment);
     watches_.note_change(probe.hash);
-    key_class.hash.remove(present->hash);  // the same length, and all pieces are kept
+    remove_hash(audit_, key_class, *present);  // the same length, and all pieces are kept
     write_value(key_class, *present, shape, value, extension, present->first_piece());
     if (expiry != kNoExpiry) probe.segment->note_expiry(expiry);
     return true;
@@ -135,7 +142,7 @@ bool KvTable::write_entry(Owner& owner, Probe probe, Bytes key, Bytes value, Ext
   const Bytes tail = value.last(tail_bytes_of(value_bytes));
   if (old_size.index == size.index) {
     segments_.before_write(probe.segment);
-    key_class.hash.remove(present->hash);
+    remove_hash(audit_, key_class, *present);
     write_value(key_class, *present, shape, tail, extension, first_piece);
     if (expiry != kNoExpiry) probe.segment->note_expiry(expiry);
     return true;
@@ -152,7 +159,7 @@ bool KvTable::write_entry(Owner& owner, Probe probe, Bytes key, Bytes value, Ext
     ++key_class.entries;
     return true;
   }
-  key_class.hash.remove(segment.entry(slot)->hash);
+  remove_hash(audit_, key_class, *segment.entry(slot));
   segment.heap.release(segment.base(), slot.bucket->offset[slot.index], old_size);
   slot.bucket->offset[slot.index] = offset;
   if (size.granules < old_size.granules) index_.merge_around(owner, probe);
@@ -185,7 +192,7 @@ void KvTable::remove_slot(Owner& owner, KvSegment& segment, const KvSegment::Slo
   KvClass& key_class = index_.directory().state(class_index);
   segments_.before_write(&segment);
   const KvEntry& entry = *segment.entry(slot);
-  key_class.hash.remove(entry.hash);
+  remove_hash(audit_, key_class, entry);
   owner.weight -= entry_weight(entry);
   index_.directory().weight(class_index) -= entry_weight(entry);
   --key_class.entries;
@@ -265,6 +272,7 @@ std::int64_t KvTable::remove(const KeyClasses& classes) {
 std::int64_t KvTable::forget_class(std::uint32_t key_class) {
   const std::int64_t weight = index_.directory().weight(key_class);
   index_.directory().clear(key_class);
+  audit_.on_emptied(index_.directory().state(key_class));
   trees_[key_class].clear();
   watches_.forget(key_class);
   return weight;
@@ -277,23 +285,6 @@ void KvTable::advance(std::uint64_t now, const KeyClasses& classes, bool watch) 
     watches_.on_tick(c, before, watch);
   }
   clocks_.store(classes);
-}
-
-ContentHash KvTable::recompute_hash(std::uint32_t key_class, std::uint64_t tree_weight_max) const {
-  ContentHash hash = watches_.computed_hash(key_class);
-  if (key_class == kClockClass) hash += clocks_.hash();
-  TreeCheck check(trees_[key_class].heap());
-  for (const SegmentId id : segments_.segments_of(key_class)) {
-    if (segments_.get(id).kind != KvSegmentKind::kEntries) continue;
-    segments_.get(id).for_each([&](const KvEntry& entry, std::uint16_t) {
-      // An entry whose tree does not match is left out, so that the hashes differ.
-      const TreeHead* const tree = entry.tree();
-      const bool is_walked = tree != nullptr && tree->weight <= tree_weight_max;
-      if (is_walked && !check.matches(*tree, entry.type() == KvType::kList)) return;
-      hash.add(entry.computed_hash(pieces_.computed_hash(entry.first_piece())));
-    });
-  }
-  return hash;
 }
 
 }  // namespace annulus::statemachine::kv

@@ -1,7 +1,7 @@
 // All entries of the key-value service. Calls are by key hash; kv_executor.h decides what a command
 // does. The table writes and removes entries, and keeps its parts in step: KvIndex finds entries,
-// KvClocks says which have expired, and KvWatches counts their changes. kv_expiry.h, kv_scan.h and
-// kv_rebuild.h work on a whole table.
+// KvClocks says which have expired, and KvWatches counts their changes. kv_audit.h, kv_expiry.h,
+// kv_scan.h and kv_rebuild.h work on a whole table.
 //
 // An entry holds only the end of a long value (kv_pieces.h), or the head of a large collection. An
 // expired entry is absent for commands, but counts and weighs until it is overwritten or swept.
@@ -17,6 +17,7 @@
 #include "statemachine/services/kv/collections/table_trees.h"
 #include "statemachine/services/kv/kv_pieces.h"
 #include "statemachine/services/kv/kv_tag.h"
+#include "statemachine/services/kv/table/kv_audit.h"
 #include "statemachine/services/kv/table/kv_clocks.h"
 #include "statemachine/services/kv/table/kv_index.h"
 #include "statemachine/services/kv/table/kv_watches.h"
@@ -105,13 +106,15 @@ class KvTable {
   /// Sets the clocks of `classes`, unless they are later already. With `watch`, shared counts of
   /// changes are kept for a while.
   void advance(std::uint64_t now, const KeyClasses& classes = {}, bool watch = false);
-  /// It trusts the head of a collection that weighs more than `tree_weight_max`.
-  ContentHash recompute_hash(std::uint32_t key_class,
-                             std::uint64_t tree_weight_max = UINT64_MAX) const;
+  /// Recomputes the hash of a class in steps; see KvAudit.
+  std::optional<ContentHash> audit(std::uint32_t key_class, std::int64_t& budget) {
+    return audit_.step(*this, key_class, budget);
+  }
 
   KvSegmentStore& segments() { return segments_; }
   const KvSegmentStore& segments() const { return segments_; }
   KvPieces& pieces() { return pieces_; }
+  const KvPieces& pieces() const { return pieces_; }
   const KvDirectory& directory() const { return index_.directory(); }
   KvIndex& index() { return index_; }
   const KvIndex& index() const { return index_; }
@@ -141,6 +144,7 @@ class KvTable {
   TableTrees trees_{segments_};
   KvClocks clocks_{segments_};
   KvWatches watches_{segments_, index_.directory(), clocks_};
+  KvAudit audit_;
 };
 
 }  // namespace annulus::statemachine::kv
