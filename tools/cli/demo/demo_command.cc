@@ -1,11 +1,16 @@
 // `annulus demo`: an embedded cluster under real client traffic, and a table of what it did.
+#include <sys/syscall.h>
+#include <unistd.h>
+
 #include <CLI/CLI.hpp>
+#include <cerrno>
 #include <cstdio>
 #include <nlohmann/json.hpp>
 
 #include "dataplane/dpdk/dpdk.h"
 #include "node/cluster.h"
 #include "tools/cli/commands.h"
+#include "tools/cli/demo/pipelined_load.h"
 #include "tools/cli/demo/redis_link.h"
 #include "tools/cli/demo/traffic.h"
 #include "tools/cli/dev/local_servers.h"
@@ -20,6 +25,8 @@ namespace {
 
 constexpr std::uint32_t kKeys = 1'000'000;
 constexpr std::uint32_t kPartitions = 2;
+constexpr std::uint32_t kReferenceConnections = 48;
+constexpr std::uint32_t kReferenceLogMb = 64;
 constexpr const char* kDpdkSkipped =
     "the run over DPDK is skipped: this program was built without DPDK";
 
@@ -44,6 +51,11 @@ std::string worker_cpus() {
   return dataplane::to_cpu_list(std::move(cpus));
 }
 
+/// Containers often forbid it. The arguments are invalid, so no ring is created.
+bool allows_io_uring() {
+  return syscall(SYS_io_uring_setup, 0, nullptr) < 0 && errno != EPERM && errno != ENOSYS;
+}
+
 class Demo {
  public:
   explicit Demo(const DemoArguments& arguments) : arguments_(arguments) {}
@@ -64,7 +76,7 @@ class Demo {
     const std::string after = snapshot_json(cluster_->registry(), "demo");
     cluster_->stop();
     if (Status done = divided(); !done) return done;
-    if (Status done = over_dpdk(); !done) return done;
+    if (Status done = reference_cluster(); !done) return done;
     arguments_.json ? report_json(hashes.value(), after) : report(hashes.value(), after);
     return verdict(hashes.value());
   }
@@ -147,28 +159,43 @@ class Demo {
     return done;
   }
 
-  /// Another cluster, of three server processes that DPDK connects through `annulus hub`.
-  Status over_dpdk() {
+  /// Three server processes that DPDK connects through `annulus hub`, with logs on disk and a
+  /// secret.
+  Status reference_cluster() {
     if (!dataplane::built_with_dpdk()) return {};
     const ScratchDirectory directory;
     if (directory.path().empty()) return Error{"cannot create a directory in $TMPDIR or /tmp"};
-    KvWorkload workload(1, kKeys);
-    auto traffic = std::make_unique<Traffic>(workload);
-    const auto started =
-        LocalServers::start({.directory = directory.path(), .memif = true}, signals_);
-    if (!started) return Error{"the run over DPDK: " + started.error().message};
+    ProcessClusterOptions options{.directory = directory.path(), .memif = true};
+    options.disk = allows_io_uring();
+    options.secret = true;
+    options.replicas = kDevServers;
+    options.log_mb = options.disk ? kReferenceLogMb : 0;
+    const auto started = LocalServers::start(options, signals_);
+    if (!started) return Error{"the reference cluster: " + started.error().message};
     LocalServers& servers = *started.value();
-    const auto client = servers.make_client(*traffic);
-    if (!client) return client.error();
-    traffic->set_client(*client.value());
-    if (Status running = servers.run_client(*traffic); !running) return running;
-    if (Status done = native("the first again, 3 servers over DPDK at MTU 1500", traffic); !done) {
+    const char* const what = options.disk ? "Redis on 3 servers: DPDK, a secret, logs on disk"
+                                          : "Redis on 3 servers: DPDK, no disks (no io_uring)";
+    if (Status done = pipelined(what, servers.redis_ports(), kReferenceConnections); !done) {
       return done;
     }
     const auto equal = servers.replicas_agree();
     if (!equal) return equal.error();
     if (equal.value()) return {};
     return Error{"the replicas' states differ over DPDK: this is a bug, please report it"};
+  }
+
+  Status pipelined(const char* what, const std::vector<std::uint16_t>& ports,
+                   std::uint32_t connections) {
+    say(what);
+    PipelinedLoad load;
+    if (Status connected = load.connect(ports, connections); !connected) return connected;
+    const Stopwatch watch;
+    while (watch.seconds() < arguments_.seconds) {
+      if (signals_.wait(0)) return interrupted();
+      if (Status answered = load.run_round(); !answered) return answered;
+    }
+    done_.push_back({what, load.commands(), load.wrong(), watch.seconds()});
+    return {};
   }
 
   std::uint64_t answered_early() const {
@@ -178,30 +205,9 @@ class Demo {
 
   /// A Redis client, 50 commands at a time, then the commands that a reader would try first.
   Status redis() {
-    const char* const what = "Redis SET and GET through the proxy, 50 at a time";
-    say(what);
     if (Status served = connect(); !served) return served;
-    std::vector<std::vector<std::string>> commands;
-    std::vector<std::string> wanted;
-    for (int i = 0; i < 25; ++i) {
-      const std::string key = "demo:" + std::to_string(i);
-      commands.push_back({"SET", key, "value" + std::to_string(i)});
-      wanted.push_back("+OK");
-      commands.push_back({"GET", key});
-      wanted.push_back("$" + std::to_string(5 + std::to_string(i).size()) + "\r\nvalue" +
-                       std::to_string(i));
-    }
-    Done done{what};
-    const Stopwatch watch;
-    while (watch.seconds() < arguments_.seconds / 2) {
-      if (signals_.wait(0)) return interrupted();
-      const auto replies = link_->call(commands);
-      if (!replies) return replies.error();
-      for (std::size_t i = 0; i < wanted.size(); ++i) done.wrong += replies.value()[i] != wanted[i];
-      done.commands += wanted.size();
-    }
-    done.seconds = watch.seconds();
-    done_.push_back(done);
+    const char* const what = "Redis SET and GET through the proxy, 50 at a time";
+    if (Status done = pipelined(what, {listen_.port}, 1); !done) return done;
     return redis_samples();
   }
 
