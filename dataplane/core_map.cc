@@ -175,19 +175,21 @@ std::string to_cpu_list(std::vector<std::uint32_t> cpus) {
   return text;
 }
 
-Host this_host() {
+Host this_host(const std::string& device) {
   Host host;
   host.cpus = affinity_cpus();
   host.online = read_cpu_list("/sys/devices/system/cpu/online");
   if (host.online.empty()) host.online = host.cpus;  // no sysfs here
   host.isolated = read_cpu_list("/sys/devices/system/cpu/isolated");
   host.quota = cpu_quota();
-  std::vector<std::tuple<std::uint32_t, bool, std::uint32_t>> order;
+  const std::vector<std::uint32_t> near =
+      device.empty() ? host.cpus : read_cpu_list(device + "/local_cpulist");
+  std::vector<std::tuple<std::uint32_t, bool, bool, std::uint32_t>> order;
   for (const std::uint32_t cpu : host.cpus) {
-    order.emplace_back(sibling_rank(cpu), cpu == host.online.front(), cpu);
+    order.emplace_back(sibling_rank(cpu), !contains(near, cpu), cpu == host.online.front(), cpu);
   }
   std::sort(order.begin(), order.end());
-  for (std::size_t i = 0; i < order.size(); ++i) host.cpus[i] = std::get<2>(order[i]);
+  for (std::size_t i = 0; i < order.size(); ++i) host.cpus[i] = std::get<3>(order[i]);
   return host;
 }
 

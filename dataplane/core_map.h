@@ -29,9 +29,10 @@ struct Host {
   bool wakes = false;  // all that nodes wait for wakes them; the same for all of them
   double quota = 0;    // CPUs' worth of time that this process is granted; 0: no limit
 };
-/// Reads affinity mask, topology and the control groups' quota. CPUs that share a physical core
-/// come last, before them the lowest CPU, which serves most interrupts.
-Host this_host();
+/// Reads affinity mask, topology and the control groups' quota. The best CPUs are those on the NUMA
+/// node of `device`, which is a directory in sysfs, apart from the lowest CPU, which serves most
+/// interrupts. CPUs that share a physical core with an earlier one come last.
+Host this_host(const std::string& device = "");
 
 /// "worker2" -> "worker".
 std::string role_of(const std::string& stage);

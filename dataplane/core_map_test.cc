@@ -4,6 +4,8 @@
 #include <gtest/gtest.h>
 #include <sched.h>
 
+#include <filesystem>
+#include <fstream>
 #include <thread>
 
 namespace annulus::dataplane {
@@ -259,6 +261,20 @@ TEST(Host, PlacesAThreadAndLeavesItFreeToMove) {
     EXPECT_FALSE(place_this_thread(1'000'000));
     EXPECT_EQ(this_host().cpus, before);
   }).join();
+}
+
+TEST(ThisHost, PrefersTheCpusNearItsDevice) {
+  const Host anywhere = this_host();
+  const std::uint32_t lowest = anywhere.online.front();
+  if (anywhere.cpus.front() == lowest || std::ranges::count(anywhere.cpus, lowest) == 0) {
+    GTEST_SKIP() << "This needs the lowest CPU and another physical core.";
+  }
+  const std::string device = testing::TempDir() + "annulus-device-" + std::to_string(getpid());
+  std::filesystem::create_directory(device);
+  EXPECT_EQ(this_host(device).cpus, anywhere.cpus);
+  std::ofstream(device + "/local_cpulist") << lowest << "\n";
+  EXPECT_EQ(this_host(device).cpus.front(), lowest);
+  std::filesystem::remove_all(device);
 }
 
 }  // namespace

@@ -93,6 +93,7 @@ foreach name, sources : {
     'cli/keygen/keygen_command.cc',
     'cli/telemetry/metrics_ports.cc',
     'cli/process/process_log.cc',
+    'cli/demo/pipelined_load.cc',
     'cli/demo/redis_link.cc',
     'cli/telemetry/request_guard.cc',
     'cli/telemetry/request_proof.cc',
@@ -101,6 +102,7 @@ foreach name, sources : {
     'cli/process/sockets.cc',
     'cli/node/state_answer.cc',
     'cli/telemetry/telemetry.cc',
+    'cli/top/bottleneck.cc',
     'cli/top/top.cc',
   ),
 }
@@ -132,6 +134,7 @@ unit_tests += {
       'cli/node/replay_watch_test.cc',
       'cli/telemetry/request_guard_test.cc',
       'cli/telemetry/telemetry_test.cc',
+      'cli/top/bottleneck_test.cc',
       'cli/top/top_test.cc',
     ), [tools]],
 }

@@ -18,6 +18,14 @@ using TransportResult = Result<std::unique_ptr<dataplane::Transport>>;
 
 bool is_memif(const NodeConfig& node) { return node.device.rfind("net_memif", 0) == 0; }
 
+/// Is empty unless the node's device has a PCI address, whose domain may be left out.
+std::string sysfs_directory_of(const NodeConfig& node) {
+  const std::string address = node.device.substr(0, node.device.find(','));
+  const auto colons = std::ranges::count(address, ':');
+  if (colons == 0) return "";
+  return (colons == 1 ? "/sys/bus/pci/devices/0000:" : "/sys/bus/pci/devices/") + address;
+}
+
 }  // namespace
 
 std::uint32_t frames_held(const ClusterConfig& cluster, const NodeConfig& node) {
@@ -174,7 +182,7 @@ TransportResult open_tool_socket(const ClusterConfig& cluster, const dataplane::
 }
 
 dataplane::Host host_of(const ClusterConfig& cluster, const Server& server) {
-  dataplane::Host host = dataplane::this_host();
+  dataplane::Host host = dataplane::this_host(sysfs_directory_of(server.nodes.front()));
   host.processes = 0;
   // What a log has written wakes nobody; and who yields gets little beside those who never do, so
   // that all nodes do the same.

@@ -3,7 +3,9 @@
 namespace annulus::bench {
 namespace {
 
-bool can_have_several_threads(const std::string& stage) { return stage == "worker"; }
+bool can_have_several_threads(const std::string& stage) {
+  return stage == "worker" || stage == "proxy";
+}
 
 }  // namespace
 

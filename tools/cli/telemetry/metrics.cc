@@ -5,6 +5,7 @@
 #include <map>
 #include <set>
 
+#include "dataplane/clock.h"
 #include "node/assembly/slow_command_watch.h"
 #include "tools/cli/telemetry/heap_statistics.h"
 #include "tools/cli/telemetry/telemetry.h"
@@ -179,6 +180,14 @@ class Page {
              "", labels(node, stage, "reason", figure.substr(kPrefix.size())),
              std::to_string(value));
       return;
+    }
+    if (constexpr std::string_view kPrefix = "stage.";
+        figure == "useful_cycles" && stage.starts_with(kPrefix)) {
+      sample("stage_busy_seconds_total", "counter",
+             "Time in which a stage did work; the stage whose rate is near 1 limits the cluster.",
+             "",
+             "node=" + label_value(node) + ",stage=" + label_value(stage.substr(kPrefix.size())),
+             number(static_cast<double>(value) / dataplane::TscClock::cycles_per_nano() / 1e9));
     }
     sample("internal", "untyped",
            "All other figures, as `annulus top --json` has them; their names may change.", "",

@@ -18,6 +18,7 @@
 #include "tools/cli/commands.h"
 #include "tools/cli/node/node_faults.h"
 #include "tools/cli/telemetry/telemetry.h"
+#include "tools/cli/top/bottleneck.h"
 
 namespace annulus::tools {
 namespace {
@@ -102,21 +103,34 @@ void render_stages(const Interval& interval, std::vector<std::string>& out) {
   }
 }
 
+/// All shares are 0 without an earlier snapshot.
+std::vector<StageLoad> stage_loads(const Interval& interval) {
+  const std::map<GroupKey, std::uint64_t> grown = growth(interval);
+  const double cycles = interval.now["cycles_per_second"].get<double>() * interval.seconds();
+  std::vector<StageLoad> loads;
+  for (const Json& gauge : interval.now["gauges"]) {
+    const auto useful = grown.find({gauge["node"], gauge["stage"], "useful_cycles"});
+    if (gauge["name"] != "cpu" || useful == grown.end()) continue;
+    const std::string group = gauge["stage"];  // such as "stage.worker"
+    loads.push_back({interval.now["process"], gauge["node"], group.substr(group.find('.') + 1),
+                     gauge["value"],
+                     cycles > 0 ? static_cast<double>(useful->second) / cycles : 0});
+  }
+  return loads;
+}
+
+void render_bottleneck(const std::vector<Interval>& intervals, std::vector<std::string>& out) {
+  std::vector<StageLoad> loads;
+  for (const Interval& interval : intervals) {
+    if (interval.seconds() > 0) std::ranges::move(stage_loads(interval), std::back_inserter(loads));
+  }
+  std::ranges::move(describe_bottleneck(loads), std::back_inserter(out));
+}
+
 void render_cores(const Interval& interval, std::vector<std::string>& out) {
   const std::map<GroupKey, std::uint64_t> grown = growth(interval);
   std::map<std::uint64_t, double> useful;  // by CPU
-  std::map<std::pair<std::string, std::string>, std::uint64_t> cpu_of;
-  for (const Json& gauge : interval.now["gauges"]) {
-    if (gauge["name"] == "cpu") cpu_of[{gauge["node"], gauge["stage"]}] = gauge["value"];
-  }
-  for (const auto& [key, cycles] : grown) {
-    const auto& [node, stage, name] = key;
-    const auto cpu = cpu_of.find({node, stage});
-    if (name == "useful_cycles" && cpu != cpu_of.end()) {
-      useful[cpu->second] += static_cast<double>(cycles);
-    }
-  }
-  const double cycles = interval.now["cycles_per_second"].get<double>() * interval.seconds();
+  for (const StageLoad& load : stage_loads(interval)) useful[load.cpu] += load.busy;
   const std::string process = interval.now["process"];
   for (const auto& [cpu, busy] : useful) {
     const std::string node = "cpu" + std::to_string(cpu);
@@ -125,9 +139,8 @@ void render_cores(const Interval& interval, std::vector<std::string>& out) {
       return found == grown.end() ? 0.0 : static_cast<double>(found->second);
     };
     out.push_back(line("%-14s %-10s %4s %7.1f%%  yields %.0f, sleeps %.0f, stalls %.0f (%.1f ms)",
-                       process.c_str(), "core", std::to_string(cpu).c_str(),
-                       cycles > 0 ? 100 * busy / cycles : 0, of("yields"), of("sleeps"),
-                       of("stalls"), of("stalled_nanos") / 1e6));
+                       process.c_str(), "core", std::to_string(cpu).c_str(), 100 * busy,
+                       of("yields"), of("sleeps"), of("stalls"), of("stalled_nanos") / 1e6));
   }
 }
 
@@ -316,6 +329,7 @@ std::vector<std::string> render_top(const std::vector<std::string>& previous,
   std::vector<std::string> out;
   // This comes first because the screen may be too short for everything.
   for (const Interval& interval : intervals) render_health(interval, out);
+  render_bottleneck(intervals, out);
   if (!out.empty()) out.push_back("");
   out.push_back(line("%-14s %-10s %4s %8s", "PROCESS", "", "CPU", "USEFUL"));
   for (const Interval& interval : intervals) render_cores(interval, out);

@@ -44,6 +44,7 @@ TEST(Top, ShowsWhatHappenedBetweenTwoSnapshots) {
       << "the earlier record is not of this interval";
   EXPECT_TRUE(any_line_has(lines, {"replica1", "tx_drop_full", "3 (+3)"}));
   EXPECT_TRUE(any_line_has(lines, {"replica1", "core", "1"}));
+  EXPECT_TRUE(any_line_has(lines, {"No stage here is the limit", "replica1.worker"}));
 }
 
 TEST(Top, ShowsACheckpoint) {

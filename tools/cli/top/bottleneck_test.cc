@@ -1,0 +1,51 @@
+#include "tools/cli/top/bottleneck.h"
+
+#include <gtest/gtest.h>
+
+namespace annulus::tools {
+namespace {
+
+/// One server whose stages each have a CPU and are 40 % busy, except that `busy` is 95 % busy.
+std::vector<StageLoad> server_limited_by(const std::string& busy) {
+  std::vector<StageLoad> stages = {{"server1", "acceptor1", "acceptor", 1},
+                                   {"server1", "replica1", "learner", 2},
+                                   {"server1", "replica1", "worker", 3},
+                                   {"server1", "proxy1", "proxy", 4}};
+  for (StageLoad& stage : stages) stage.busy = stage.stage == busy ? 0.95 : 0.4;
+  return stages;
+}
+
+bool advises(const std::vector<StageLoad>& stages, const std::string& words) {
+  return describe_bottleneck(stages).back().find(words) != std::string::npos;
+}
+
+TEST(Bottleneck, NamesTheSaturatedStageAndItsSetting) {
+  EXPECT_EQ(describe_bottleneck(server_limited_by("worker")).front(),
+            "The limit is replica1.worker, which is busy 95 % on CPU 3.");
+  EXPECT_TRUE(advises(server_limited_by("worker"), "worker in [cores]"));
+  EXPECT_TRUE(advises(server_limited_by("proxy"), "proxy_threads"));
+  EXPECT_TRUE(advises(server_limited_by("acceptor"), "mtu"));
+}
+
+TEST(Bottleneck, GivesNoAdviceWhileEveryCpuHasTimeLeft) {
+  EXPECT_TRUE(advises(server_limited_by(""), "No stage here is the limit"));
+  EXPECT_TRUE(describe_bottleneck({}).empty());
+}
+
+TEST(Bottleneck, AddsUpTheStagesOfOneThread) {
+  std::vector<StageLoad> stages = server_limited_by("");
+  stages[1].cpu = stages[2].cpu;
+  stages[2].busy = 0.55;
+  EXPECT_TRUE(advises(stages, "Give worker a CPU of its own"));
+  stages[1].process = "server2";
+  EXPECT_TRUE(advises(stages, "No stage here is the limit"));
+}
+
+TEST(Bottleneck, DoesNotAdviseMoreThreadsWhileSomeAreIdle) {
+  std::vector<StageLoad> stages = server_limited_by("worker");
+  stages.push_back({"server1", "replica1", "worker2", 5, 0.1});
+  EXPECT_TRUE(advises(stages, "a few keys"));
+}
+
+}  // namespace
+}  // namespace annulus::tools
