@@ -141,6 +141,9 @@ struct ClusterConfig {
 /// The keys of [cores] are these stages of all nodes, or one node's: "replica1.worker".
 constexpr const char* kCoreRoles[] = {"acceptor", "learner", "worker", "proxy", "client"};
 
+/// A DPDK port serves this many beside an acceptor and a replica.
+constexpr std::uint32_t kProxyThreadsMax = 12;
+
 /// May differ between processes.
 struct ProcessConfig {
   /// Role to CPU list ("2-5,9") or "auto"; roles not named are "auto".
@@ -165,6 +168,10 @@ struct ProcessConfig {
   std::string speculate_writes = "auto";
   /// The most commands that a proxy or client puts into one batch.
   std::uint32_t batch_commands = 256;
+  /// The threads of each proxy. With 0 it has one for each CPU that `cores` names for it, or else
+  /// as many as suit the machine. In an embedded Cluster 0 means one, and each thread counts as one
+  /// of its clients.
+  std::uint32_t proxy_threads = 0;
 };
 
 /// The values of ProcessConfig::recovery and ProcessConfig::speculate_writes.

@@ -14,6 +14,7 @@ embed = static_library('embed', files(
     'assembly/node_checkpoint.cc',
     'assembly/node_log.cc',
     'config/partitions.cc',
+    'assembly/proxy_threads.cc',
     'assembly/recorded_settings.cc',
     'assembly/replica_settings.cc',
     'assembly/restore.cc',

@@ -55,7 +55,11 @@ class WaitingTest : public ProxyTest {
     return std::exchange(socket.received, {});
   }
   std::uint64_t commands_sent() const {
-    return proxy_->client().lanes()[0]->counters()[statemachine::ClientCounter::kCommands].get();
+    std::uint64_t sum = 0;
+    for (const auto& thread : proxy_->threads()) {
+      sum += thread->client().lanes()[0]->counters()[statemachine::ClientCounter::kCommands].get();
+    }
+    return sum;
   }
   bool info_has(const std::string& line) {
     return call("INFO").find(line + "\r\n") != std::string::npos;

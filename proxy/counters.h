@@ -39,6 +39,7 @@ enum class ProxyCounter : std::uint8_t {
   kPausedPublishers,    // a command had to wait until messages were delivered
   kNotAcceptedInTime,   // commands refused because the cluster did not take them in time
   kSessionsOpened,
+  kConnectionsMoved,  // between threads, because of blocking commands
   kClockSkewSeconds,  // between this machine and the cluster; 0 while they agree
   // Only on a TLS port, where kConnectionsAccepted counts a connection after its handshake.
   kTlsHandshakes,         // completed
@@ -88,6 +89,7 @@ struct annulus::dataplane::CounterNames<annulus::proxy::ProxyCounter> {
                "paused_publishers",
                "not_accepted_in_time",
                "sessions_opened",
+               "connections_moved",
                "clock_skew_seconds",
                "tls_handshakes",
                "tls_handshakes_open",

@@ -29,6 +29,7 @@ foreach name, sources : {
     'administration/server_commands.cc',
     'administration/settings.cc',
     'administration/slow_log.cc',
+    'administration/thread_pause.cc',
   ),
   'requests': files(
     'commands/command_introspection.cc',

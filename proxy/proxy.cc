@@ -3,40 +3,63 @@
 #include <sys/resource.h>
 
 #include <algorithm>
+#include <ctime>
+#include <random>
 
 namespace annulus::proxy {
 namespace {
 
 constexpr std::uint32_t kOtherDescriptors = 64;  // for log files, transports and epoll
+constexpr std::uint32_t kDescriptorsPerThread = 4;
 
 /// Raises the limit on open files for `clients_max` connections. If that fails, it lowers
 /// `clients_max`.
-ProxyOptions fit_descriptor_limit(ProxyOptions options) {
+ProxyOptions fit_descriptor_limit(ProxyOptions options, std::size_t threads) {
+  const rlim_t others = kOtherDescriptors + kDescriptorsPerThread * (threads - 1);
   options.clients_max = std::max(options.clients_max, 1u);
-  const rlim_t wanted = options.clients_max + kOtherDescriptors;
+  const rlim_t wanted = options.clients_max + others;
   rlimit limit{};
   if (getrlimit(RLIMIT_NOFILE, &limit) != 0 || limit.rlim_cur >= wanted) return options;
   limit.rlim_cur = std::min(wanted, limit.rlim_max);
   if (setrlimit(RLIMIT_NOFILE, &limit) != 0) getrlimit(RLIMIT_NOFILE, &limit);
-  const rlim_t usable = std::max<rlim_t>(limit.rlim_cur, kOtherDescriptors + 1);
-  options.clients_max = static_cast<std::uint32_t>(usable - kOtherDescriptors);
+  const rlim_t usable = std::max<rlim_t>(limit.rlim_cur, others + 1);
+  options.clients_max = static_cast<std::uint32_t>(usable - others);
   return options;
+}
+
+std::string random_run_id() {
+  std::random_device random;
+  std::string id(40, '0');
+  for (char& digit : id) digit = "0123456789abcdef"[random() % 16];
+  return id;
 }
 
 }  // namespace
 
-Proxy::Proxy(const ProxyOptions& options, const statemachine::ClientOptions& client_options,
-             const consensus::Configuration& configuration, dataplane::Transport& transport)
-    : shared_{fit_descriptor_limit(options), !client_options.client_server},
-      thread_(shared_, listener_, client_options, configuration, transport) {}
+Proxy::Proxy(const ProxyOptions& options, std::span<const ThreadClient> clients,
+             const consensus::Configuration& configuration)
+    : shared_{.options = fit_descriptor_limit(options, clients.size()),
+              .is_replicated = !clients.front().options.client_server,
+              .run_id = random_run_id(),
+              .started_unix_seconds = std::time(nullptr)} {
+  // The parts of a thread ask how many threads there are when they are made.
+  while (states_.size() < clients.size()) states_.emplace_back(shared_);
+  listener_ = std::make_unique<Listener>(states_.front());
+  for (std::size_t i = 0; i < clients.size(); ++i) {
+    threads_.push_back(std::make_unique<ProxyThread>(states_[i], i == 0 ? listener_.get() : nullptr,
+                                                     clients[i], configuration));
+  }
+}
 
 Result<std::unique_ptr<Proxy>> Proxy::create(const ProxyOptions& options,
-                                             const statemachine::ClientOptions& client_options,
-                                             const consensus::Configuration& configuration,
-                                             dataplane::Transport& transport) {
-  std::unique_ptr<Proxy> proxy(new Proxy(options, client_options, configuration, transport));
-  if (Status listening = proxy->listener_.open(); !listening) return listening.error();
-  if (Status opened = proxy->thread_.open(); !opened) return opened.error();
+                                             std::span<const ThreadClient> clients,
+                                             const consensus::Configuration& configuration) {
+  CHECK(!clients.empty());
+  std::unique_ptr<Proxy> proxy(new Proxy(options, clients, configuration));
+  if (Status listening = proxy->listener_->open(); !listening) return listening.error();
+  for (const auto& thread : proxy->threads_) {
+    if (Status opened = thread->open(); !opened) return opened.error();
+  }
   return proxy;
 }
 

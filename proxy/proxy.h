@@ -1,45 +1,45 @@
-// The Redis protocol front end, as a stage that one core polls. It has state at three levels:
+// The Redis protocol front end, as one stage for each of its threads. It has state at three levels:
 // Proxy owns what exists once (SharedState and the Listener), a ProxyThread serves its own
 // connections through its own client of the cluster, and a Connection is one Redis client.
 #pragma once
 
 #include <cstdint>
+#include <deque>
 #include <memory>
+#include <span>
+#include <vector>
 
-#include "dataplane/stage.h"
 #include "proxy/proxy_thread.h"
 
 namespace annulus::proxy {
 
-class Proxy final : public dataplane::Stage {
+class Proxy {
  public:
-  /// Listens at once. `transport` is the client's; both live on the proxy's core.
+  /// Listens at once. The proxy has a thread for each of `clients`.
   static Result<std::unique_ptr<Proxy>> create(const ProxyOptions& options,
-                                               const statemachine::ClientOptions& client_options,
-                                               const consensus::Configuration& configuration,
-                                               dataplane::Transport& transport);
+                                               std::span<const ThreadClient> clients,
+                                               const consensus::Configuration& configuration);
 
-  dataplane::PollResult poll(Nanos now, std::uint32_t budget) override {
-    return thread_.poll(now, budget);
-  }
-  const char* name() const override { return "proxy"; }
-  int wait_descriptor() const override { return thread_.wait_descriptor(); }
-
+  /// Different cores may poll these stages.
+  std::span<const std::unique_ptr<ProxyThread>> threads() const { return threads_; }
   std::uint16_t port() const { return shared_.port; }
-  const statemachine::PartitionedClient& client() const { return thread_.client(); }
-  /// See Client::touch_memory().
-  void touch_memory() { thread_.touch_memory(); }
-  const dataplane::Counters<ProxyCounter>& counters() const { return shared_.counters; }
+  /// Returns the sum over all threads.
+  std::uint64_t count(ProxyCounter counter) const { return total_count(shared_, counter); }
+  /// These are the same sums for a registry. With several threads they are some milliseconds old.
+  const dataplane::Counters<ProxyCounter>& counters() const {
+    return threads_.size() == 1 ? states_.front().counters : shared_.totals;
+  }
   /// Returns null without TLS.
-  const TlsReloader* tls_reloader() const { return listener_.tls_reloader(); }
+  const TlsReloader* tls_reloader() const { return listener_->tls_reloader(); }
 
  private:
-  Proxy(const ProxyOptions& options, const statemachine::ClientOptions& client_options,
-        const consensus::Configuration& configuration, dataplane::Transport& transport);
+  Proxy(const ProxyOptions& options, std::span<const ThreadClient> clients,
+        const consensus::Configuration& configuration);
 
   SharedState shared_;
-  Listener listener_{shared_};
-  ProxyThread thread_;
+  std::deque<ThreadState> states_;
+  std::unique_ptr<Listener> listener_;
+  std::vector<std::unique_ptr<ProxyThread>> threads_;
 };
 
 }  // namespace annulus::proxy

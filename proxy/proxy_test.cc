@@ -105,8 +105,7 @@ TEST_F(ProxyTest, AClientMaySendAllItHasAndReadAnHourLater) {
   for (std::uint64_t i = 0; i < kCount; ++i) late.queue(encode({"GETSET", "k", value}));
   ASSERT_TRUE(run_until({}, [&] {
     late.send_some();
-    return count(ProxyCounter::kCommandsReplicated) == kCount + 1 &&
-           proxy_->client().outstanding() == 0;
+    return count(ProxyCounter::kCommandsReplicated) == kCount + 1 && outstanding() == 0;
   })) << "commands wait for a client that has not sent all of them yet";
   for (int minute = 0; minute < 60; ++minute) {
     turn(60 * kSecond);
@@ -289,9 +288,8 @@ TEST_F(ProxyTest, ClientsThatVanishLeaveNothingBehind) {
   }
   Socket last(proxy_->port());
   expect_answer(last, encode({"PING"}), "+PONG\r\n");
-  ASSERT_TRUE(run_until({}, [&] {
-    return count(ProxyCounter::kConnectionsOpen) == 1 && proxy_->client().outstanding() == 0;
-  }));
+  ASSERT_TRUE(run_until(
+      {}, [&] { return count(ProxyCounter::kConnectionsOpen) == 1 && outstanding() == 0; }));
   expect_answer(last, encode({"SET", "k", "v"}), "+OK\r\n");
 }
 
@@ -301,19 +299,19 @@ TEST(ProxyCreate, SaysWhatIsWrongWithTheAddress) {
   options.address = "example";
   const Endpoint endpoint{0x0a000001, 1};
   dataplane::LocalSwitch network({&endpoint, 1}, dataplane::LocalOptions{});
-  statemachine::ClientOptions client;
+  const std::array<ThreadClient, 1> client{{{{}, &network.transport(0)}}};
   consensus::Configuration configuration;
   configuration.acceptors.push_back({NodeId{1}, LocalRing::endpoint(1)});
   configuration.learners.push_back({NodeId{2}, LocalRing::endpoint(2), consensus::kAllPartitions});
-  auto bad = Proxy::create(options, client, configuration, network.transport(0));
+  auto bad = Proxy::create(options, client, configuration);
   ASSERT_FALSE(bad.ok());
   EXPECT_NE(bad.error().message.find("'example' is not an IPv4 address"), std::string::npos);
   options.address = "127.0.0.1";
   options.port = 0;
-  auto good = Proxy::create(options, client, configuration, network.transport(0));
+  auto good = Proxy::create(options, client, configuration);
   ASSERT_TRUE(good.ok());
   options.port = (*good)->port();
-  auto taken = Proxy::create(options, client, configuration, network.transport(0));
+  auto taken = Proxy::create(options, client, configuration);
   ASSERT_FALSE(taken.ok());
   EXPECT_NE(taken.error().message.find("choose another port"), std::string::npos);
 }

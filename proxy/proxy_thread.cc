@@ -32,18 +32,26 @@ statemachine::ClientOptions with_sessions(statemachine::ClientOptions client,
   return client;
 }
 
+std::string stage_name(const ThreadState& state) {
+  const std::vector<ThreadState*>& threads = state.shared.threads;
+  const auto index = std::ranges::find(threads, &state) - threads.begin();
+  return index == 0 ? "proxy" : "proxy" + std::to_string(index + 1);
+}
+
 }  // namespace
 
-ProxyThread::ProxyThread(SharedState& shared, Listener& listener,
-                         const statemachine::ClientOptions& client_options,
-                         const consensus::Configuration& configuration,
-                         dataplane::Transport& transport)
-    : shared_(shared),
+ProxyThread::ProxyThread(ThreadState& state, Listener* listener, const ThreadClient& client,
+                         const consensus::Configuration& configuration)
+    : state_(state),
       listener_(listener),
-      client_(with_sessions(client_options, shared.options), configuration, transport, *this),
-      submitter_(shared, client_, sessions_, clock_, memory_, replies_, publishers_,
-                 statemachine::whole_body_bytes_max(client_options.value_bytes_max)) {
-  if (client_.map() != nullptr) shared.partitions = client_.map()->partitions();
+      name_(stage_name(state)),
+      client_(with_sessions(client.options, state.options), configuration, *client.transport,
+              *this),
+      submitter_(state, client_, sessions_, clock_, memory_, replies_, publishers_,
+                 statemachine::whole_body_bytes_max(client.options.value_bytes_max)) {
+  state.connections = &connections_;
+  state.blocked = &blocked_;
+  if (client_.map() != nullptr) state.partitions = client_.map()->partitions();
 }
 
 ProxyThread::~ProxyThread() {
@@ -56,19 +64,25 @@ ProxyThread::~ProxyThread() {
 Status ProxyThread::open() {
   if (Status opened = connections_.open(); !opened) return opened;
   if (transport_descriptor_ >= 0) connections_.watch(transport_descriptor_);
-  listener_.attach(connections_);
+  if (listener_ != nullptr) listener_->attach();
   return {};
 }
 
 dataplane::PollResult ProxyThread::poll(Nanos now, std::uint32_t budget) {
-  if (shared_.started_at == kNever) {
-    shared_.started_at = now;
+  if (state_.shared.pauses_wanted.load(std::memory_order_relaxed) != 0) return {0, now};
+  const std::unique_lock lock(state_.turn_mutex, std::try_to_lock);
+  return lock.owns_lock() ? turn(now, budget) : dataplane::PollResult{0, now};
+}
+
+dataplane::PollResult ProxyThread::turn(Nanos now, std::uint32_t budget) {
+  if (state_.started_at == kNever) {
+    state_.started_at = now;
     maintained_at_ = now - kMaintenanceInterval;
   }
   if (now - maintained_at_ >= kMaintenanceInterval) maintain(now);
   clock_.repair_if_wanted(now);
-  const ConnectionTable::Events events = connections_.poll_events();
-  listener_.poll(connections_, events.can_accept, now);
+  const ConnectionTable::Events events = connections_.poll_events(now);
+  if (listener_ != nullptr) listener_->poll(events.can_accept, now);
   blocked_.poll(now);
   subscribers_.poll(now);
   publishers_.poll(now);
@@ -79,7 +93,7 @@ dataplane::PollResult ProxyThread::poll(Nanos now, std::uint32_t budget) {
   clock_.poll(submitter_.partition_budget().wants_status(), now);
   submitter_.probe_level(now);
   const dataplane::PollResult client = client_.poll(now, budget);
-  shared_.acceptors = client_.acceptors();
+  state_.acceptors = client_.acceptors();
   work += client.work + connections_.dirty().size();
   // A connection that becomes dirty in this loop, or has more to send, waits for the next turn.
   for (std::uint32_t count = connections_.dirty().size(); count > 0; --count) {
@@ -92,8 +106,13 @@ dataplane::PollResult ProxyThread::poll(Nanos now, std::uint32_t budget) {
 
 void ProxyThread::maintain(Nanos now) {
   maintained_at_ = now;
-  shared_.server.statistics().sample(now);
+  state_.statistics.sample(now);
   sessions_.maintain(now);
+  SharedState& shared = state_.shared;
+  for (std::size_t i = 0; state_.is_first() && i < shared.totals.values().size(); ++i) {
+    const auto counter = static_cast<ProxyCounter>(i);
+    shared.totals[counter].set(total_count(shared, counter));
+  }
   if (now - memory_trimmed_at_ < kSecond) return;
   submitter_.trim_memory();
   if (memory_.chunks().trim()) memory_trimmed_at_ = now;
@@ -101,24 +120,25 @@ void ProxyThread::maintain(Nanos now) {
 
 Nanos ProxyThread::next_deadline(Nanos now, Nanos client_deadline) const {
   if (connections_.has_work()) return now;
-  Nanos deadline = std::min({client_deadline, maintained_at_ + kSecond, blocked_.deadline(now),
-                             subscribers_.deadline(now), publishers_.deadline(now),
-                             memory_.deadline(), listener_.deadline()});
+  Nanos deadline =
+      std::min({client_deadline, maintained_at_ + kSecond, blocked_.deadline(now),
+                subscribers_.deadline(now), publishers_.deadline(now), memory_.deadline()});
+  if (listener_ != nullptr) deadline = std::min(deadline, listener_->deadline());
   for (const WaitQueue* waiting : {&waiting_, &waiting_long_}) {
     if (waiting->empty()) continue;
-    deadline = std::min(deadline, waiting->front().waiting_since + shared_.options.deadline);
+    deadline = std::min(deadline, waiting->front().waiting_since + state_.options.deadline);
   }
   return transport_descriptor_ < 0 ? std::min(deadline, now + kBlindSleepMax) : deadline;
 }
 
 /// Serves the connections in the order in which they began to wait, until one must wait again.
 void ProxyThread::retry_waiting(WaitQueue& waiting, Nanos now) {
-  const dataplane::Counter& sent = shared_.counters[ProxyCounter::kCommandsReplicated];
+  const dataplane::Counter& sent = state_.counters[ProxyCounter::kCommandsReplicated];
   while (!waiting.empty()) {
     Connection& connection = waiting.front();
     bool waits = false;
     if (connection.takes_commands()) {
-      if (now - connection.waiting_since >= shared_.options.deadline) connection.refuse_next = true;
+      if (now - connection.waiting_since >= state_.options.deadline) connection.refuse_next = true;
       const std::uint64_t sent_before = sent.get();
       waits = serve(connection, now) == Progress::kWaiting;
       if (waits && sent.get() != sent_before) connection.waiting_since = now;
@@ -140,7 +160,7 @@ std::uint32_t ProxyThread::serve_publishers(Nanos now) {
 }
 
 std::uint32_t ProxyThread::serve_ready(Nanos now) {
-  const CommandStatistics& statistics = shared_.server.statistics();
+  const CommandStatistics& statistics = state_.statistics;
   const std::uint64_t enough = statistics.commands() + kCommandsPerTurn;
   const std::uint32_t count = std::min(connections_.ready().size(), kServedPerTurnMax);
   std::uint32_t served = 0;
@@ -152,7 +172,7 @@ std::uint32_t ProxyThread::serve_ready(Nanos now) {
 void ProxyThread::serve_or_queue(Connection& connection, Nanos now) {
   if (!connection.takes_commands() || connection.queued.waiting) return;
   if (serve(connection, now) != Progress::kWaiting) return;
-  shared_.counters[ProxyCounter::kBackPressure].add();
+  state_.counters[ProxyCounter::kBackPressure].add();
   connection.waiting_since = now;
   wait_queue_of(connection).push(connection);
 }
@@ -177,7 +197,7 @@ Progress ProxyThread::serve(Connection& connection, Nanos now) {
 
 /// Reads from the socket once, and runs the commands that are then complete.
 Progress ProxyThread::receive(Connection& connection, Nanos now) {
-  if (connection.input.is_full() && !connection.input.grow(shared_.long_input_budget)) {
+  if (connection.input.is_full() && !connection.input.grow(state_.shared.long_input_budget)) {
     connection.parser.skip_command();
     return Progress::kYielded;
   }
@@ -192,7 +212,7 @@ Progress ProxyThread::receive(Connection& connection, Nanos now) {
   if (connection.ended && connection.waiter != 0) {
     connections_.close_after_replies(connection, ProxyCounter::kCloseByClient);
   }
-  shared_.counters[ProxyCounter::kBytesIn].add(*added);
+  state_.counters[ProxyCounter::kBytesIn].add(*added);
   connection.active_at = now;
   std::string_view input(buffer.data(), stored + *added);
   const bool may_have_command = *added > 0 && input.size() >= connection.parser.needed();
@@ -206,7 +226,7 @@ Progress ProxyThread::receive(Connection& connection, Nanos now) {
 void ProxyThread::trim_input(Connection& connection, std::uint32_t kept_bytes_max) {
   if (connection.input.peak_bytes() <= kept_bytes_max) return;
   if (connection.input.is_long()) dispatcher_.trim_memory();
-  connection.input.release(shared_.long_input_budget);
+  connection.input.release(state_.shared.long_input_budget);
 }
 
 void ProxyThread::flush(Connection& connection, Nanos now) {
@@ -215,7 +235,7 @@ void ProxyThread::flush(Connection& connection, Nanos now) {
     const std::optional<std::size_t> taken = connection.write();
     if (!taken) return destroy(connection);
     connection.out.consume(memory_.chunks(), *taken);
-    shared_.counters[ProxyCounter::kBytesOut].add(*taken);
+    state_.counters[ProxyCounter::kBytesOut].add(*taken);
     if (connection.write_blocked) {
       memory_.note_stall(connection, now);
     } else if (!connection.out.empty()) {
@@ -225,10 +245,29 @@ void ProxyThread::flush(Connection& connection, Nanos now) {
   if (connection.closing) {
     if (connection.pending == 0 && !connection.parked && connection.out.empty())
       destroy(connection);
+  } else if (connection.flushes_until_move != 0 && move_if_due(connection)) {
+    return;
   } else if (!connection.queued.waiting &&
              (connection.readable || connection.ended || !connection.input.stored().empty())) {
     connections_.ready().push(connection);  // It may have been paused for these replies.
   }
+}
+
+/// A connection moves to the first thread for a blocking command. It leaves again after many
+/// replies without one, or else a pool whose connections block now and then would all end up there.
+bool ProxyThread::move_if_due(Connection& connection) {
+  if (connection.flushes_until_move > 1) {
+    --connection.flushes_until_move;
+    return false;
+  }
+  const bool is_idle = connection.pending == 0 && !connection.parked && connection.out.empty();
+  if (!is_idle || !connection.can_move()) return false;
+  connection.flushes_until_move = 0;
+  ConnectionTable& target =
+      state_.is_first() ? connections_.least_loaded() : *state_.shared.threads.front()->connections;
+  if (&target == &connections_) return false;
+  connections_.move(connection, target);
+  return true;
 }
 
 void ProxyThread::destroy(Connection& connection) {
@@ -251,7 +290,7 @@ void ProxyThread::on_completions(std::span<const Completion> completions, Nanos 
     publishers_.on_completed(static_cast<std::uint32_t>(completion.tag));
     if (status != CommandStatus::kOk && status != CommandStatus::kNotFound &&
         status != CommandStatus::kRefused) {
-      shared_.counters[ProxyCounter::kErrorReplies].add();
+      state_.counters[ProxyCounter::kErrorReplies].add();
     }
     if (status != CommandStatus::kOutcomeUnknown) sessions_.set_cluster_silent(false);
     replies_.complete(completion, now, [&](Connection& connection, Slot& slot, RespWriter& writer) {

@@ -6,29 +6,41 @@
 #include <array>
 #include <cstdint>
 #include <span>
+#include <string>
 
+#include "dataplane/stage.h"
 #include "proxy/commands/dispatcher.h"
 #include "proxy/connection/listener.h"
 
 namespace annulus::proxy {
 
-class ProxyThread final : private statemachine::CompletionSink {
+/// What a thread's client of the cluster is made from. No two threads may have the same transport,
+/// partition map or routing services.
+struct ThreadClient {
+  statemachine::ClientOptions options;
+  dataplane::Transport* transport = nullptr;
+};
+
+class ProxyThread final : public dataplane::Stage, private statemachine::CompletionSink {
  public:
-  ProxyThread(SharedState& shared, Listener& listener,
-              const statemachine::ClientOptions& client_options,
-              const consensus::Configuration& configuration, dataplane::Transport& transport);
+  /// Only the first thread has a `listener`.
+  ProxyThread(ThreadState& state, Listener* listener, const ThreadClient& client,
+              const consensus::Configuration& configuration);
   ~ProxyThread() override;
 
   /// The listener must be open.
   Status open();
-  dataplane::PollResult poll(Nanos now, std::uint32_t budget);
-  int wait_descriptor() const { return connections_.wait_descriptor(); }
+  dataplane::PollResult poll(Nanos now, std::uint32_t budget) override;
+  /// The threads are called "proxy", "proxy2" and so on.
+  const char* name() const override { return name_.c_str(); }
+  int wait_descriptor() const override { return connections_.wait_descriptor(); }
   const statemachine::PartitionedClient& client() const { return client_; }
   void touch_memory() { client_.touch_memory(); }
 
  private:
   using WaitQueue = ConnectionQueue<&QueueFlags::waiting>;
 
+  dataplane::PollResult turn(Nanos now, std::uint32_t budget);
   void maintain(Nanos now);
   Nanos next_deadline(Nanos now, Nanos client_deadline) const;
   WaitQueue& wait_queue_of(const Connection& connection) {
@@ -42,6 +54,7 @@ class ProxyThread final : private statemachine::CompletionSink {
   Progress receive(Connection& connection, Nanos now);
   void trim_input(Connection& connection, std::uint32_t kept_bytes_max);
   void flush(Connection& connection, Nanos now);
+  bool move_if_due(Connection& connection);
   void destroy(Connection& connection);
 
   void on_completions(std::span<const statemachine::Completion> completions, Nanos now) override;
@@ -49,26 +62,27 @@ class ProxyThread final : private statemachine::CompletionSink {
   bool has_room_for(std::uint64_t tag, std::uint64_t bytes) override;
   void on_hints(std::span<const std::uint64_t> topics, Nanos now) override;
 
-  SharedState& shared_;
-  Listener& listener_;
+  ThreadState& state_;
+  Listener* const listener_;
+  const std::string name_;
   statemachine::PartitionedClient client_;
   const int transport_descriptor_ = client_.wait_descriptor();
-  SessionPool sessions_{shared_, client_};
-  ClockSync clock_{shared_, client_, sessions_};
-  ConnectionTable connections_{shared_};
-  ReplyMemory memory_{shared_, connections_};
-  ReplyQueue replies_{shared_, connections_, memory_.chunks(), sessions_.in_flight_max()};
-  BlockedCommands blocked_{shared_, client_, clock_, connections_, replies_};
-  Subscribers subscribers_{shared_, client_, clock_.time(), connections_, memory_, replies_};
-  PublishThrottle publishers_{shared_, client_, clock_.time(), sessions_, replies_.slot_count()};
+  SessionPool sessions_{state_, client_};
+  ClockSync clock_{state_, client_, sessions_};
+  ConnectionTable connections_{state_};
+  ReplyMemory memory_{state_, connections_};
+  ReplyQueue replies_{state_, connections_, memory_.chunks(), sessions_.in_flight_max()};
+  BlockedCommands blocked_{state_, client_, clock_, connections_, replies_};
+  Subscribers subscribers_{state_, client_, clock_.time(), connections_, memory_, replies_};
+  PublishThrottle publishers_{state_, client_, clock_.time(), sessions_, replies_.slot_count()};
   Submitter submitter_;
-  Dispatcher dispatcher_{shared_, connections_, memory_,  replies_,
-                         clock_,  submitter_,   blocked_, subscribers_};
+  Dispatcher dispatcher_{state_, connections_, memory_,  replies_,
+                         clock_, submitter_,   blocked_, subscribers_};
 
   // These connections have stopped at a command that the cluster did not take. Long commands have
   // their own queue, so that the others need not wait for them.
-  WaitQueue waiting_{shared_.options.clients_max};
-  WaitQueue waiting_long_{shared_.options.clients_max};
+  WaitQueue waiting_{state_.options.clients_max};
+  WaitQueue waiting_long_{state_.options.clients_max};
   Nanos maintained_at_ = 0;
   Nanos memory_trimmed_at_ = 0;
   InputBuffer::ReadBuffer read_buffer_;

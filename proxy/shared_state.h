@@ -1,24 +1,32 @@
-// What belongs to a whole proxy and not to one of its threads: the options, the limits that all
-// connections share, and what INFO and CONFIG report. Proxy owns it. Nothing here is synchronized,
-// because a proxy has one thread.
+// What belongs to a whole proxy and not to one of its threads: the options, the settings, and the
+// limits that all connections share. Proxy owns it. An ordinary command writes nothing here.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
+#include <mutex>
 #include <string>
+#include <vector>
 
-#include "proxy/administration/server_commands.h"
+#include "proxy/administration/settings.h"
 #include "proxy/commands/request.h"
 #include "proxy/counters.h"
+#include "proxy/shared_budget.h"
 #include "proxy/tls/tls_context.h"
 
 namespace annulus::proxy {
+
+struct ThreadState;
+
+/// The clients of one proxy may have this many subscriptions in total.
+constexpr std::uint64_t kSubscriptionsMax = 1'000'000;
 
 struct ProxyOptions {
   std::string address = "127.0.0.1";
   std::uint16_t port = 6379;  // 0 chooses a free one; see Proxy::port()
   bool share_port = false;    // lets several proxies of one machine use the port (SO_REUSEPORT)
   std::uint32_t clients_max = 10'000;
-  std::uint32_t sessions = 8;          // shared by all connections
+  std::uint32_t sessions = 8;          // of each thread, shared by its connections
   std::uint32_t session_window = 512;  // commands in flight in each session
   /// A command may wait this long until the cluster takes it, and as long again for its reply.
   Nanos deadline = 5 * kSecond;
@@ -37,22 +45,35 @@ struct ProxyOptions {
 };
 
 struct SharedState {
+  std::string listen_address() const { return options.address + ":" + std::to_string(port); }
+
+  // These are constant once the threads run.
   const ProxyOptions options;
   const bool is_replicated = true;  // false in the client-server mode
-  std::uint16_t port = 0;           // on which the proxy listens
-  Nanos started_at = kNever;
-  std::uint64_t connection_id_last = 0;
-  std::uint64_t long_input_budget = options.long_input_bytes;
+  const std::string run_id{};       // It differs after every start, so tools notice a restart.
+  const std::int64_t started_unix_seconds = 0;
+  std::uint16_t port = 0;  // on which the proxy listens
+  std::vector<ThreadState*> threads{};
 
-  // The proxy has last heard these figures from the cluster.
-  std::uint32_t partitions = 1;
-  std::uint32_t acceptors = 0;  // 0 while it is not known
-  std::uint64_t expiring_keys = 0;
+  // These change only under a ThreadPause.
+  Settings settings{};
+  std::int64_t slow_log_id_first = 0;  // Older entries count as deleted.
 
-  dataplane::Counters<ProxyCounter> counters{};
-  ServerCommands server{counters};
+  /// A thread begins no turn while this is not 0, so that ThreadPause gets its lock. The load in
+  /// ProxyThread::poll() pairs with ThreadPause's changes, and the locks order everything else.
+  std::atomic<std::uint32_t> pauses_wanted{0};
+  std::mutex pause_mutex{};
+  /// Each ReplyMemory adds what it uses in coarse steps, and reads the sum. It publishes nothing.
+  std::atomic<std::uint32_t> reply_chunks_used{0};
 
-  std::string listen_address() const { return options.address + ":" + std::to_string(port); }
+  alignas(64) SharedBudget connection_budget{options.clients_max};
+  SharedBudget long_input_budget{options.long_input_bytes};
+  SharedBudget subscription_budget{kSubscriptionsMax};
+  /// ThreadState::record() increments it, and SLOWLOG reads it under a ThreadPause.
+  std::atomic<std::int64_t> slow_log_id_next{0};
+
+  /// The first thread copies the sums of all threads' counters here.
+  dataplane::Counters<ProxyCounter> totals{};
 };
 
 }  // namespace annulus::proxy

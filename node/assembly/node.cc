@@ -313,21 +313,42 @@ class ReplicaHost final : public Node {
 
 class ProxyHost final : public Node {
  public:
-  ProxyHost(const NodeSetup& setup, std::unique_ptr<proxy::Proxy> stage)
-      : Node(setup.node.name), transport_(setup.transport), stage_(std::move(stage)) {}
-  std::vector<Stage*> stages() override { return {stage_.get()}; }
+  ProxyHost(const std::string& name, std::vector<proxy::ThreadClient> clients,
+            std::unique_ptr<proxy::Proxy> proxy)
+      : Node(name), clients_(std::move(clients)), proxy_(std::move(proxy)) {}
+  std::vector<Stage*> stages() override {
+    std::vector<Stage*> stages;
+    for (const auto& thread : proxy_->threads()) stages.push_back(thread.get());
+    return stages;
+  }
   void add_counters(dataplane::Registry& registry) override {
-    registry.add(name(), "stage.proxy", stage_->stage_counters());
-    registry.add(name(), "proxy", stage_->counters());
-    if (const auto* tls = stage_->tls_reloader()) registry.add(name(), "tls", tls->counters());
-    transport_.register_counters(registry, name());
-    add_client_counters(registry, name(), stage_->client());
+    registry.add(name(), "proxy", proxy_->counters());
+    if (const auto* tls = proxy_->tls_reloader()) registry.add(name(), "tls", tls->counters());
+    for (std::size_t i = 0; i < clients_.size(); ++i) {
+      const proxy::ProxyThread& thread = *proxy_->threads()[i];
+      registry.add(name(), std::string("stage.") + thread.name(), thread.stage_counters());
+      const std::string label = i == 0 ? name() : name() + ".thread" + std::to_string(i + 1);
+      clients_[i].transport->register_counters(registry, label);
+      add_client_counters(registry, label, thread.client());
+    }
   }
 
  private:
-  dataplane::Transport& transport_;
-  std::unique_ptr<proxy::Proxy> stage_;
+  std::vector<proxy::ThreadClient> clients_;
+  std::unique_ptr<proxy::Proxy> proxy_;
 };
+
+/// Only the first thread speaks as the node. To the cluster the others are ordinary clients.
+std::vector<proxy::ThreadClient> thread_clients(const NodeSetup& setup) {
+  std::vector<proxy::ThreadClient> clients;
+  clients.push_back({client_options(setup.cluster, setup.process), &setup.transport});
+  clients.front().options.node = setup.node.id;
+  clients.front().options.greeter = setup.handshake;
+  for (dataplane::Transport* transport : setup.thread_transports) {
+    clients.push_back({client_options(setup.cluster, setup.process), transport});
+  }
+  return clients;
+}
 
 Result<std::unique_ptr<Node>> make_proxy(const NodeSetup& setup) {
   proxy::ProxyOptions options;
@@ -342,17 +363,15 @@ Result<std::unique_ptr<Node>> make_proxy(const NodeSetup& setup) {
   options.password = std::move(password).value();
   const TlsOptions& tls = setup.node.tls;
   options.tls = {tls.cert_file, tls.key_file, tls.client_ca_file};
-  statemachine::ClientOptions client =
-      client_options(setup.cluster, setup.node.id, setup.process.compress, setup.process.reads);
-  client.greeter = setup.handshake;
-  client.batch_commands = setup.process.batch_commands;
-  auto made = proxy::Proxy::create(options, client, setup.ring, setup.transport);
+  std::vector<proxy::ThreadClient> clients = thread_clients(setup);
+  auto made = proxy::Proxy::create(options, clients, setup.ring);
   if (!made) return made.error();
   const bool alone = setup.cluster.transport == TransportKind::kLocal;
-  if (alone && setup.bootstrap && touches(client.buffer_bytes)) {
-    made.value()->touch_memory();
+  if (alone && setup.bootstrap && touches(clients.size() * clients.front().options.buffer_bytes)) {
+    for (const auto& thread : made.value()->threads()) thread->touch_memory();
   }
-  return std::unique_ptr<Node>(std::make_unique<ProxyHost>(setup, std::move(made).value()));
+  return std::unique_ptr<Node>(
+      std::make_unique<ProxyHost>(setup.node.name, std::move(clients), std::move(made).value()));
 }
 
 }  // namespace
@@ -441,7 +460,7 @@ std::string replica_memory_plan(const ClusterConfig& cluster, const NodeConfig& 
 }  // namespace
 
 std::string memory_plan(const ClusterConfig& cluster, const NodeConfig& node,
-                        std::uint32_t workers) {
+                        std::uint32_t threads) {
   std::string text = links_memory_plan(cluster);
   switch (node.kind) {
     case NodeKind::kAcceptor:
@@ -449,14 +468,14 @@ std::string memory_plan(const ClusterConfig& cluster, const NodeConfig& node,
       if (cluster.durability == Durability::kDisk) text += log_memory_plan(cluster, node);
       return text;
     case NodeKind::kReplica:
-      text += replica_memory_plan(cluster, node, workers);
+      text += replica_memory_plan(cluster, node, threads);
       for (const ServiceConfig& service : cluster.services) {
         text += std::to_string(std::uint64_t{service.memory_mb} << 20) + " bytes: segments of '" +
                 service.name + "', touched as it fills\n";
       }
       return text;
     case NodeKind::kProxy:
-      return text + std::to_string(client_options(cluster, node.id).buffer_bytes) +
+      return text + std::to_string(threads * client_options(cluster, node.id).buffer_bytes) +
              " bytes: batches in flight, touched as they are sent\n";
   }
   return text;

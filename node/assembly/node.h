@@ -48,6 +48,8 @@ struct NodeSetup {
   std::string restore = {};
   /// An acceptor has one for each replica of its process, and such a replica has its own.
   std::vector<consensus::GroupFeed*> feeds = {};
+  /// A proxy has one further thread for each of these.
+  std::vector<dataplane::Transport*> thread_transports = {};
 };
 
 /// The stages of one node, without threads.
@@ -102,9 +104,10 @@ statemachine::ClientOptions client_options(const ClusterConfig& cluster, consens
 statemachine::ClientOptions client_options(const ClusterConfig& cluster,
                                            const ProcessConfig& process);
 
-/// Memory of a node by pools and tables, each with its reason. `workers`: of a replica.
+/// Memory of a node by pools and tables, each with its reason. `threads` are the workers of a
+/// replica, or the threads of a proxy.
 std::string memory_plan(const ClusterConfig& cluster, const NodeConfig& node,
-                        std::uint32_t workers = 1);
+                        std::uint32_t threads = 1);
 
 /// Stages on threads, one thread a CPU.
 class Cores {

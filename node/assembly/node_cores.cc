@@ -7,6 +7,7 @@
 #include "dataplane/idle_backoff.h"
 #include "dataplane/threads.h"
 #include "node/assembly/node.h"
+#include "node/assembly/proxy_threads.h"
 
 namespace annulus::tools {
 
@@ -16,7 +17,8 @@ namespace {
 
 /// Relative work of a stage: what executes and what speaks to clients outweighs what orders.
 std::uint32_t weight(const std::string& stage) {
-  return dataplane::role_of(stage) == "worker" || stage == "client" || stage == "proxy" ? 3 : 2;
+  const std::string role = dataplane::role_of(stage);
+  return role == "worker" || role == "client" || role == "proxy" ? 3 : 2;
 }
 
 Result<dataplane::CorePlan> plan_stages(const ProcessConfig& process,
@@ -38,8 +40,17 @@ Result<dataplane::CorePlan> plan_stages(const ProcessConfig& process,
 }
 
 /// The names of the stages that make_node() gives the node, in polling order.
-std::vector<std::string> stage_names(const ProcessConfig& process, const NodeConfig& node) {
-  if (node.kind != NodeKind::kReplica) return {to_string(node.kind)};
+std::vector<std::string> stage_names(const ProcessConfig& process,
+                                     const std::vector<NodeConfig>& nodes, const NodeConfig& node,
+                                     const dataplane::Host& host) {
+  if (node.kind == NodeKind::kAcceptor) return {"acceptor"};
+  if (node.kind == NodeKind::kProxy) {
+    std::vector<std::string> threads = {"proxy"};
+    while (threads.size() < proxy_threads_of(process, nodes, node, host)) {
+      threads.push_back("proxy" + std::to_string(threads.size() + 1));
+    }
+    return threads;
+  }
   std::vector<std::string> names = {"learner", "worker"};
   for (std::uint32_t i = 2; i <= workers_of(process, node); ++i) {
     names.push_back("worker" + std::to_string(i));
@@ -214,7 +225,7 @@ Result<std::unique_ptr<Cores>> Cores::plan_nodes(const std::vector<NodeConfig>& 
                                                  const dataplane::Host& host) {
   std::vector<dataplane::Placement> placements;
   for (const NodeConfig& node : nodes) {
-    for (const std::string& stage : stage_names(process, node)) {
+    for (const std::string& stage : stage_names(process, nodes, node, host)) {
       placements.push_back({node.name, stage, weight(stage)});
     }
   }

@@ -381,6 +381,7 @@ class Loader {
     reader.choice("speculate_writes", speculate_writes_names(), writes);
     out.speculate_writes = speculate_writes_names()[writes];
     reader.number("batch_commands", 1, statemachine::kCommandsPerBatchMax, out.batch_commands);
+    reader.number("proxy_threads", 1, kProxyThreadsMax, out.proxy_threads);
     reader.boolean("verify_state", out.verify_state);
     reader.boolean("compress", out.compress);
     std::size_t reads = 0;

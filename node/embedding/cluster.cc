@@ -206,8 +206,15 @@ Status Cluster::add_proxy(const dataplane::Endpoint& listen, const std::string& 
   node.password_file = password_file;
   node.tls = tls;
   dataplane::LocalTransport& transport = next_client().transport;
-  auto made =
-      make_node({.cluster = config(), .ring = ring(), .node = node, .transport = transport}, {});
+  NodeSetup setup{.cluster = config(), .ring = ring(), .node = node, .transport = transport};
+  for (std::uint32_t thread = 1; thread < impl_->process.proxy_threads; ++thread) {
+    if (impl_->clients == impl_->clients_max) {
+      return Error{"each of the " + std::to_string(impl_->process.proxy_threads) +
+                   " proxy_threads counts as a client of the cluster; raise clients_max"};
+    }
+    setup.thread_transports.push_back(&next_client().transport);
+  }
+  auto made = make_node(setup, {});
   if (!made) return made.error();
   return impl_->add_node(std::move(made).value());
 }

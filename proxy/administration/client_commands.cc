@@ -7,6 +7,8 @@
 #include <optional>
 #include <vector>
 
+#include "proxy/administration/thread_pause.h"
+
 namespace annulus::proxy {
 namespace {
 
@@ -58,8 +60,7 @@ std::string client_line(const SharedState& shared, const Connection& connection,
 }
 
 /// CLIENT LIST [TYPE type | ID id ...]
-void list_clients(const SharedState& shared, std::span<const Connection> connections,
-                  redis::Arguments arguments, Nanos now, RespWriter& writer) {
+void list_clients(ThreadState& state, redis::Arguments arguments, Nanos now, RespWriter& writer) {
   const bool all = arguments.size() == 2;
   const bool of_type = arguments.size() == 4 && equals_ignoring_case(arguments[2], "TYPE");
   const bool by_id = arguments.size() > 3 && equals_ignoring_case(arguments[2], "ID");
@@ -70,18 +71,22 @@ void list_clients(const SharedState& shared, std::span<const Connection> connect
   for (std::size_t i = 0; i < ids.size(); ++i) {
     if (!parse_integer(arguments[i + 3], ids[i])) return writer.error("ERR Invalid client ID");
   }
-  std::string text;
+  const ThreadPause pause(state, now);
   std::map<std::uint64_t, const Connection*> unlisted;
-  for (const Connection& connection : connections) {
-    if (connection.open() && by_id) unlisted.emplace(connection.id, &connection);
-    if (!connection.open() || by_id) continue;
-    if (of_type && !has_type(connection, arguments[3])) continue;
-    text += client_line(shared, connection, now);
+  for (const ThreadState* thread : pause.threads()) {
+    for (const Connection& connection : thread->connections->all()) {
+      if (!connection.open() || (of_type && !has_type(connection, arguments[3]))) continue;
+      unlisted.emplace(connection.id, &connection);
+    }
+  }
+  std::string text;
+  for (auto each = unlisted.begin(); !by_id && each != unlisted.end(); ++each) {
+    text += client_line(state.shared, *each->second, now);
   }
   // Each is listed once, so that repeated ids cannot make the text grow without a bound.
   for (const std::int64_t id : ids) {
     if (const auto found = unlisted.extract(static_cast<std::uint64_t>(id))) {
-      text += client_line(shared, *found.mapped(), now);
+      text += client_line(state.shared, *found.mapped(), now);
     }
   }
   writer.verbatim(text);
@@ -125,6 +130,24 @@ struct KillFilter {
   std::string_view type;  // empty matches any
 };
 
+std::int64_t kill_matching(ConnectionTable& connections, const KillFilter& filter,
+                           const Connection& caller) {
+  std::int64_t killed = 0;
+  for (Connection& connection : connections.all()) {
+    if (!filter.matches(connection, caller)) continue;
+    ++killed;
+    // A blocking command's attempt in flight may take an element, which its client must get.
+    const bool may_take_element =
+        connection.waiter != 0 && !connection.closing && !connection.write_blocked;
+    if (&connection == &caller || may_take_element) {
+      connections.close_after_replies(connection, ProxyCounter::kCloseKilled);
+    } else {
+      connections.abort(connection, ProxyCounter::kCloseKilled);
+    }
+  }
+  return killed;
+}
+
 }  // namespace
 
 /// CLIENT LIST shows a name without quotes, so it must not look like that command's syntax.
@@ -137,9 +160,9 @@ std::string peer_text(const sockaddr_in& peer) {
   return dataplane::to_string({ntohl(peer.sin_addr.s_addr), ntohs(peer.sin_port)});
 }
 
-void execute_client_command(const SharedState& shared, std::span<const Connection> connections,
-                            const CommandInfo& command, redis::Arguments arguments,
-                            Connection& caller, Nanos now, RespWriter& writer) {
+void execute_client_command(ThreadState& state, const CommandInfo& command,
+                            redis::Arguments arguments, Connection& caller, Nanos now,
+                            RespWriter& writer) {
   switch (command.id) {
     case CommandId::kClientId:
       return writer.integer(static_cast<std::int64_t>(caller.id));
@@ -162,9 +185,9 @@ void execute_client_command(const SharedState& shared, std::span<const Connectio
           arguments[3];
       return writer.ok();
     case CommandId::kClientList:
-      return list_clients(shared, connections, arguments, now, writer);
+      return list_clients(state, arguments, now, writer);
     case CommandId::kClientInfo:
-      return writer.verbatim(client_line(shared, caller, now));
+      return writer.verbatim(client_line(state.shared, caller, now));
     default:  // NO-EVICT and NO-TOUCH. Keys are never evicted, but connections are.
       if (!equals_ignoring_case(arguments[2], "ON") && !equals_ignoring_case(arguments[2], "OFF")) {
         return writer.error(redis::kSyntaxError);
@@ -176,36 +199,28 @@ void execute_client_command(const SharedState& shared, std::span<const Connectio
   }
 }
 
-void kill_clients(const SharedState& shared, ConnectionTable& connections,
-                  redis::Arguments arguments, const Connection& caller, RespWriter& writer) {
+void kill_clients(ThreadState& state, redis::Arguments arguments, const Connection& caller,
+                  Nanos now, RespWriter& writer) {
   // The old form has only an address, and answers OK or an error instead of a count.
   const bool is_old_form = arguments.size() == 3;
   KillFilter filter;
   if (is_old_form) filter = {.skips_caller = false, .peer = arguments[2]};
   for (std::size_t i = 2; !is_old_form && i < arguments.size(); i += 2) {
     if (i + 1 == arguments.size()) return writer.error(redis::kSyntaxError);
-    const std::string error = filter.add(arguments[i], arguments[i + 1], shared.listen_address());
+    const std::string error =
+        filter.add(arguments[i], arguments[i + 1], state.shared.listen_address());
     if (!error.empty()) return writer.error(error);
   }
+  const ThreadPause pause(state, now);
   std::int64_t killed = 0;
-  for (Connection& connection : connections.all()) {
-    if (!filter.matches(connection, caller)) continue;
-    ++killed;
-    // A blocking command's attempt in flight may take an element, which its client must get.
-    const bool may_take_element =
-        connection.waiter != 0 && !connection.closing && !connection.write_blocked;
-    if (&connection == &caller || may_take_element) {
-      connections.close_after_replies(connection, ProxyCounter::kCloseKilled);
-    } else {
-      connections.abort(connection, ProxyCounter::kCloseKilled);
-    }
+  for (const ThreadState* thread : pause.threads()) {
+    killed += kill_matching(*thread->connections, filter, caller);
   }
   if (!is_old_form) return writer.integer(killed);
   killed > 0 ? writer.ok() : writer.error("ERR No such client");
 }
 
-void unblock_client(ConnectionTable& connections, BlockedCommands& blocked,
-                    redis::Arguments arguments, RespWriter& writer) {
+void unblock_client(ThreadState& state, redis::Arguments arguments, Nanos now, RespWriter& writer) {
   if (arguments.size() > 4) {
     return writer.error("ERR unknown subcommand or wrong number of arguments for " +
                         in_quotes(arguments[1]) + ". Try CLIENT HELP.");
@@ -216,11 +231,15 @@ void unblock_client(ConnectionTable& connections, BlockedCommands& blocked,
   }
   std::int64_t id = 0;
   if (!parse_integer(arguments[2], id)) return writer.error(redis::kNotInteger);
-  const std::span<Connection> all = connections.all();
-  const auto target = std::ranges::find(all, static_cast<std::uint64_t>(id), &Connection::id);
-  const bool is_blocked = target != all.end() && target->blocked;
-  if (is_blocked) blocked.unblock(*target, with_error);
-  writer.integer(is_blocked ? 1 : 0);
+  const ThreadPause pause(state, now);
+  for (const ThreadState* thread : pause.threads()) {
+    const std::span<Connection> all = thread->connections->all();
+    const auto target = std::ranges::find(all, static_cast<std::uint64_t>(id), &Connection::id);
+    if (target == all.end() || !target->blocked) continue;
+    thread->blocked->unblock(*target, with_error);
+    return writer.integer(1);
+  }
+  writer.integer(0);
 }
 
 }  // namespace annulus::proxy

@@ -16,12 +16,11 @@ bool is_valid_client_name(std::string_view name);
 std::string peer_text(const sockaddr_in& peer);
 
 /// Answers the subcommands that change no other connection, and so may be part of a transaction.
-void execute_client_command(const SharedState& shared, std::span<const Connection> connections,
-                            const CommandInfo& command, redis::Arguments arguments,
-                            Connection& caller, Nanos now, RespWriter& writer);
-void kill_clients(const SharedState& shared, ConnectionTable& connections,
-                  redis::Arguments arguments, const Connection& caller, RespWriter& writer);
-void unblock_client(ConnectionTable& connections, BlockedCommands& blocked,
-                    redis::Arguments arguments, RespWriter& writer);
+void execute_client_command(ThreadState& state, const CommandInfo& command,
+                            redis::Arguments arguments, Connection& caller, Nanos now,
+                            RespWriter& writer);
+void kill_clients(ThreadState& state, redis::Arguments arguments, const Connection& caller,
+                  Nanos now, RespWriter& writer);
+void unblock_client(ThreadState& state, redis::Arguments arguments, Nanos now, RespWriter& writer);
 
 }  // namespace annulus::proxy

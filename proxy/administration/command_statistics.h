@@ -1,4 +1,4 @@
-// The figures of one proxy that INFO reports and CONFIG RESETSTAT resets. The proxy's counters are
+// The figures of one thread that INFO reports and CONFIG RESETSTAT resets. The proxy's counters are
 // metrics that must never fall, so a reset only remembers where they stood.
 #pragma once
 
@@ -42,7 +42,7 @@ class CommandStatistics {
   const ErrorCounts& errors() const { return errors_; }
   /// By how much a counter has grown since the last reset.
   std::uint64_t since_reset(ProxyCounter counter) const;
-  /// Returns how many commands the proxy has taken since it started.
+  /// Returns how many commands the thread has taken since it started.
   std::uint64_t commands() const {
     return counters_[ProxyCounter::kCommandsLocal].get() +
            counters_[ProxyCounter::kCommandsReplicated].get();

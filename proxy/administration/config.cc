@@ -47,7 +47,7 @@ bool asks_for(redis::Arguments arguments, const char* parameter) {
 void config_get(const SharedState& shared, redis::Arguments arguments, const StoreFacts& store,
                 RespWriter& writer) {
   std::vector<Settings::Parameter> parameters = fixed_parameters(shared, store);
-  shared.server.settings().list(parameters);
+  shared.settings.list(parameters);
   std::vector<const Settings::Parameter*> matches;
   for (const auto& parameter : parameters) {
     if (parameter.first == "maxmemory" && !store.status) continue;
@@ -61,7 +61,7 @@ void config_get(const SharedState& shared, redis::Arguments arguments, const Sto
 }
 
 Settings::Change plan_config_set(const SharedState& shared, redis::Arguments arguments) {
-  return shared.server.settings().plan(arguments, fixed_parameters(shared, {}));
+  return shared.settings.plan(arguments, fixed_parameters(shared, {}));
 }
 
 }  // namespace annulus::proxy

@@ -1,4 +1,4 @@
-// Counts the error replies of one proxy by their code, for INFO errorstats. RespWriter feeds it.
+// Counts the error replies of one thread by their code, for INFO errorstats. RespWriter feeds it.
 #pragma once
 
 #include <algorithm>

@@ -6,9 +6,12 @@
 
 #include <algorithm>
 #include <cstdio>
+#include <map>
 #include <string>
 
 #include "proxy/administration/config.h"
+#include "proxy/administration/thread_pause.h"
+#include "proxy/connection/connection_table.h"
 
 namespace annulus::proxy {
 namespace {
@@ -81,47 +84,68 @@ void describe_memory(const StoreFacts& store, Text& text) {
   text.field("used_memory_rss_human", mebibytes(resident));
 }
 
-void describe_server(const SharedState& shared, Nanos now, Text& text) {
-  const Nanos uptime = now - shared.started_at;
+void describe_server(const ThreadState& state, Nanos now, Text& text) {
+  const Nanos uptime = now - state.started_at;
   text.section("Server");
   text.field("redis_version", kRedisVersion);
   text.field("redis_mode", "standalone");
   text.field("annulus_version", ANNULUS_RELEASE);
-  text.field("annulus_mode", shared.is_replicated ? "replicated" : "client-server");
+  text.field("annulus_mode", state.shared.is_replicated ? "replicated" : "client-server");
   if (utsname system{}; uname(&system) == 0) {
     text.field("os", std::string(system.sysname) + " " + system.release + " " + system.machine);
   }
   text.field("arch_bits", 8 * sizeof(void*));
   text.field("multiplexing_api", "epoll");
   text.field("process_id", static_cast<std::uint64_t>(getpid()));
-  text.field("run_id", shared.server.run_id());
-  text.field("tcp_port", shared.port);
-  text.field("server_time_usec", std::to_string(shared.server.unix_time_us()));
+  text.field("run_id", state.shared.run_id);
+  text.field("tcp_port", state.shared.port);
+  text.field("server_time_usec", std::to_string(state.unix_time_us()));
   text.field("uptime_in_seconds", static_cast<std::uint64_t>(uptime / kSecond));
   text.field("uptime_in_days", static_cast<std::uint64_t>(uptime / kSecond / 86'400));
 }
 
 /// Annulus has neither of Redis's files. Clients wait for `loading` to be 0.
-void describe_persistence(const ServerCommands& server, Text& text) {
+void describe_persistence(const SharedState& shared, Text& text) {
   text.section("Persistence");
   text.field("loading", 0);
   text.field("async_loading", 0);
   text.field("rdb_bgsave_in_progress", 0);
-  text.field("rdb_last_save_time", std::to_string(server.started_unix_seconds()));
+  text.field("rdb_last_save_time", std::to_string(shared.started_unix_seconds));
   text.field("rdb_saves", 0);
   text.field("aof_enabled", 0);
   text.field("aof_rewrite_in_progress", 0);
   text.field("aof_rewrite_scheduled", 0);
 }
 
-void describe_stats(const CommandStatistics& statistics, const StoreFacts& store, Nanos now,
-                    Text& text) {
-  const auto count = [&statistics](ProxyCounter which) { return statistics.since_reset(which); };
+void describe_clients(const ThreadPause& pause, const SharedState& shared, Text& text) {
+  std::uint64_t blocked = 0;
+  for (const ThreadState* thread : pause.threads()) {
+    blocked += static_cast<std::uint64_t>(
+        std::ranges::count_if(thread->connections->all(), &Connection::blocked));
+  }
+  text.section("Clients");
+  text.field("connected_clients", total_count(shared, ProxyCounter::kConnectionsOpen));
+  text.field("maxclients", shared.options.clients_max);
+  text.field("blocked_clients", blocked);
+}
+
+void describe_stats(const ThreadPause& pause, const StoreFacts& store, Nanos now, Text& text) {
+  const auto count = [&pause](ProxyCounter which) {
+    std::uint64_t sum = 0;
+    for (const ThreadState* thread : pause.threads()) sum += thread->statistics.since_reset(which);
+    return sum;
+  };
+  std::uint64_t commands_per_second = 0;
+  std::uint64_t errors = 0;
+  for (const ThreadState* thread : pause.threads()) {
+    commands_per_second += thread->statistics.commands_per_second(now);
+    errors += thread->statistics.errors().total();
+  }
   text.section("Stats");
   text.field("total_connections_received", count(ProxyCounter::kConnectionsAccepted));
   text.field("total_commands_processed",
              count(ProxyCounter::kCommandsLocal) + count(ProxyCounter::kCommandsReplicated));
-  text.field("instantaneous_ops_per_sec", statistics.commands_per_second(now));
+  text.field("instantaneous_ops_per_sec", commands_per_second);
   text.field("total_net_input_bytes", count(ProxyCounter::kBytesIn));
   text.field("total_net_output_bytes", count(ProxyCounter::kBytesOut));
   text.field("rejected_connections", count(ProxyCounter::kRefuseClientsMax));
@@ -129,7 +153,7 @@ void describe_stats(const CommandStatistics& statistics, const StoreFacts& store
   text.field("evicted_clients", count(ProxyCounter::kCloseOutputStalled));
   if (store.scripts) text.field("evicted_scripts", store.scripts->evicted);
   text.field("total_forks", 0);
-  text.field("total_error_replies", statistics.errors().total());
+  text.field("total_error_replies", errors);
 }
 
 /// These are the times of the whole process, which may host other nodes, too.
@@ -145,10 +169,17 @@ void describe_cpu(Text& text) {
   text.field("used_cpu_user", seconds(usage.ru_utime));
 }
 
-void describe_commands(const CommandStatistics& statistics, Text& text) {
+void describe_commands(const ThreadPause& pause, Text& text) {
   text.section("Commandstats");
   for (const CommandInfo* command : all_commands()) {
-    const CommandStatistics::Row& row = statistics.row(*command);
+    CommandStatistics::Row row;
+    for (const ThreadState* thread : pause.threads()) {
+      const CommandStatistics::Row& part = thread->statistics.row(*command);
+      row.calls += part.calls;
+      row.waited += part.waited;
+      row.rejected += part.rejected;
+      row.failed += part.failed;
+    }
     if (row.calls == 0 && row.rejected == 0) continue;
     const Nanos waited_us = row.waited / kMicrosecond;
     char mean[32];
@@ -162,10 +193,16 @@ void describe_commands(const CommandStatistics& statistics, Text& text) {
   }
 }
 
-void describe_errors(const ErrorCounts& errors, Text& text) {
+void describe_errors(const ThreadPause& pause, Text& text) {
+  std::map<std::string, std::uint64_t> counts;
+  for (const ThreadState* thread : pause.threads()) {
+    for (const auto& entry : thread->statistics.errors().entries()) {
+      counts[entry.code] += entry.count;
+    }
+  }
   text.section("Errorstats");
-  for (const ErrorCounts::Entry& entry : errors.entries()) {
-    text.field("errorstat_" + entry.code, "count=" + std::to_string(entry.count));
+  for (const auto& [code, count] : counts) {
+    text.field("errorstat_" + code, "count=" + std::to_string(count));
   }
 }
 
@@ -202,22 +239,15 @@ bool reports_memory(const CommandInfo& command, redis::Arguments arguments) {
          (command.id == CommandId::kConfigGet && asks_for(arguments, "maxmemory"));
 }
 
-void write_info(const SharedState& shared, std::span<const Connection> connections,
-                redis::Arguments arguments, const StoreFacts& store, Nanos now,
+void write_info(ThreadState& state, redis::Arguments arguments, const StoreFacts& store, Nanos now,
                 RespWriter& writer) {
-  const CommandStatistics& statistics = shared.server.statistics();
+  const ThreadPause pause(state, now);
   Text text;
-  if (wanted(arguments, "server")) describe_server(shared, now, text);
-  if (wanted(arguments, "clients")) {
-    text.section("Clients");
-    text.field("connected_clients", shared.counters[ProxyCounter::kConnectionsOpen].get());
-    text.field("maxclients", shared.options.clients_max);
-    const auto blocked = std::ranges::count_if(connections, &Connection::blocked);
-    text.field("blocked_clients", static_cast<std::uint64_t>(blocked));
-  }
+  if (wanted(arguments, "server")) describe_server(state, now, text);
+  if (wanted(arguments, "clients")) describe_clients(pause, state.shared, text);
   if (wanted(arguments, "memory")) describe_memory(store, text);
-  if (wanted(arguments, "persistence")) describe_persistence(shared.server, text);
-  if (wanted(arguments, "stats")) describe_stats(statistics, store, now, text);
+  if (wanted(arguments, "persistence")) describe_persistence(state.shared, text);
+  if (wanted(arguments, "stats")) describe_stats(pause, store, now, text);
   if (wanted(arguments, "replication")) {
     text.section("Replication");
     text.field("role", "master");
@@ -225,21 +255,22 @@ void write_info(const SharedState& shared, std::span<const Connection> connectio
     text.field("master_repl_offset", 0);
   }
   if (wanted(arguments, "cpu")) describe_cpu(text);
-  if (wanted(arguments, "commandstats")) describe_commands(statistics, text);
-  if (wanted(arguments, "errorstats")) describe_errors(statistics.errors(), text);
+  if (wanted(arguments, "commandstats")) describe_commands(pause, text);
+  if (wanted(arguments, "errorstats")) describe_errors(pause, text);
   if (wanted(arguments, "cluster")) {
     text.section("Cluster");
     text.field("cluster_enabled", 0);
   }
   if (wanted(arguments, "annulus")) {
     text.section("Annulus");
-    text.field("partitions", shared.partitions);
+    text.field("partitions", state.partitions);
+    text.field("proxy_threads", state.shared.threads.size());
     const auto names = dataplane::Counters<ProxyCounter>::names();
     for (std::size_t i = 0; i < names.size(); ++i) {
-      text.field(names[i], shared.counters.values()[i].get());
+      text.field(names[i], total_count(state.shared, static_cast<ProxyCounter>(i)));
     }
   }
-  if (wanted(arguments, "keyspace")) describe_keyspace(store, shared.expiring_keys, text);
+  if (wanted(arguments, "keyspace")) describe_keyspace(store, state.expiring_keys, text);
   writer.verbatim(text.text());
 }
 

@@ -6,7 +6,7 @@
 #include <span>
 #include <string_view>
 
-#include "proxy/shared_state.h"
+#include "proxy/thread_state.h"
 
 namespace annulus::proxy {
 
@@ -26,7 +26,7 @@ bool reports_keys(const CommandInfo& command, redis::Arguments arguments);
 bool reports_scripts(const CommandInfo& command, redis::Arguments arguments);
 bool reports_memory(const CommandInfo& command, redis::Arguments arguments);
 
-void write_info(const SharedState& shared, std::span<const Connection> connections,
-                redis::Arguments arguments, const StoreFacts& store, Nanos now, RespWriter& writer);
+void write_info(ThreadState& state, redis::Arguments arguments, const StoreFacts& store, Nanos now,
+                RespWriter& writer);
 
 }  // namespace annulus::proxy

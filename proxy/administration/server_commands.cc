@@ -1,19 +1,13 @@
 #include "proxy/administration/server_commands.h"
 
-#include <ctime>
-#include <random>
+#include <algorithm>
+#include <vector>
 
-#include "dataplane/result.h"
+#include "proxy/administration/config.h"
+#include "proxy/administration/thread_pause.h"
 
 namespace annulus::proxy {
 namespace {
-
-std::string random_run_id() {
-  std::random_device random;
-  std::string id(40, '0');
-  for (char& digit : id) digit = "0123456789abcdef"[random() % 16];
-  return id;
-}
 
 /// Answers the commands whose reply depends on no state.
 void answer_constant(std::string_view name, RespWriter& writer) {
@@ -37,56 +31,71 @@ void answer_constant(std::string_view name, RespWriter& writer) {
   }
 }
 
+/// The ids of the slow log are consecutive over all threads, and each thread keeps as many entries
+/// as the whole log may have. The log therefore is the entries from this id on.
+std::int64_t oldest_slow_log_id(const SharedState& shared) {
+  const auto entries_max = static_cast<std::int64_t>(shared.settings.slow_log_entries_max());
+  return std::max(shared.slow_log_id_first, shared.slow_log_id_next - entries_max);
+}
+
+void execute_slow_log(ThreadState& state, std::string_view name, redis::Arguments arguments,
+                      Nanos now, RespWriter& writer) {
+  const ThreadPause pause(state, now);
+  SharedState& shared = state.shared;
+  if (name == "slowlog|len") {
+    writer.integer(shared.slow_log_id_next - oldest_slow_log_id(shared));
+  } else if (name == "slowlog|reset") {
+    shared.slow_log_id_first = shared.slow_log_id_next;
+    writer.ok();
+  } else {
+    std::vector<const SlowLog*> logs;
+    for (const ThreadState* thread : pause.threads()) logs.push_back(&thread->slow_log);
+    SlowLog::get(logs, oldest_slow_log_id(shared), arguments, writer);
+  }
+}
+
+/// The caller wants the present settings to survive a restart. Those of the cluster always do.
+void config_rewrite(const Settings& settings, RespWriter& writer) {
+  const std::string_view changed = settings.first_changed();
+  if (changed.empty()) return writer.ok();
+  writer.error("ERR Rewriting config file: '" + std::string(changed) +
+               "' lasts only until this proxy restarts; set it again after each start");
+}
+
 }  // namespace
 
-ServerCommands::ServerCommands(const dataplane::Counters<ProxyCounter>& counters)
-    : statistics_(counters),
-      started_unix_seconds_(unix_time_us() / 1'000'000),
-      run_id_(random_run_id()) {
-  slow_log_.configure(settings_.slow_log_threshold_us(), settings_.slow_log_entries_max());
-}
-
-std::int64_t ServerCommands::unix_time_us() const {
-  timespec time{};
-  clock_gettime(CLOCK_REALTIME, &time);
-  return time.tv_sec * 1'000'000 + time.tv_nsec / 1'000 - skew_ms_ * 1'000;
-}
-
-void ServerCommands::execute(const CommandInfo& command,
-                             std::span<const std::string_view> arguments, RespWriter& writer) {
+void execute_server_command(ThreadState& state, const CommandInfo& command,
+                            redis::Arguments arguments, Nanos now, RespWriter& writer) {
   const std::string_view name = command.name;
   if (name == "lastsave") {
-    writer.integer(started_unix_seconds_);  // as in a Redis that has never written an RDB file
-  } else if (name == "slowlog|get") {
-    slow_log_.get(arguments, writer);
-  } else if (name == "slowlog|len") {
-    writer.integer(static_cast<std::int64_t>(slow_log_.size()));
-  } else if (name == "slowlog|reset") {
-    slow_log_.clear();
-    writer.ok();
+    // A Redis that has never written an RDB file answers the same.
+    writer.integer(state.shared.started_unix_seconds);
+  } else if (name.starts_with("slowlog|")) {
+    execute_slow_log(state, name, arguments, now, writer);
   } else if (name == "config|resetstat") {
-    statistics_.reset();
+    const ThreadPause pause(state, now);
+    for (ThreadState* thread : pause.threads()) thread->statistics.reset();
     writer.ok();
   } else if (name == "config|rewrite") {
-    config_rewrite(writer);
+    config_rewrite(state.shared.settings, writer);
   } else {
     answer_constant(name, writer);
   }
 }
 
-void ServerCommands::config_set(const Settings::Change& change, RespWriter& writer) {
+void config_set(ThreadState& state, redis::Arguments arguments, Nanos now, RespWriter& writer) {
+  const ThreadPause pause(state, now);
+  SharedState& shared = state.shared;
+  const Settings::Change change = plan_config_set(shared, arguments);
   if (!change.error.empty()) return writer.error(change.error);
-  settings_.apply(change);
-  slow_log_.configure(settings_.slow_log_threshold_us(), settings_.slow_log_entries_max());
+  // A longer slow log must not bring entries back.
+  shared.slow_log_id_first = oldest_slow_log_id(shared);
+  shared.settings.apply(change);
+  for (ThreadState* thread : pause.threads()) {
+    thread->slow_log.configure(shared.settings.slow_log_threshold_us(),
+                               shared.settings.slow_log_entries_max());
+  }
   writer.ok();
-}
-
-/// The caller wants the present settings to survive a restart. Those of the cluster always do.
-void ServerCommands::config_rewrite(RespWriter& writer) const {
-  const std::string_view changed = settings_.first_changed();
-  if (changed.empty()) return writer.ok();
-  writer.error("ERR Rewriting config file: '" + std::string(changed) +
-               "' lasts only until this proxy restarts; set it again after each start");
 }
 
 }  // namespace annulus::proxy

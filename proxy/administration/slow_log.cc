@@ -42,25 +42,21 @@ void SlowLog::configure(std::int64_t threshold_us, std::size_t entries_max) {
   entries_.reserve(entries_max);
 }
 
-void SlowLog::add(const CommandTrace& trace, Nanos waited, const Connection& connection,
-                  std::int64_t unix_seconds) {
+void SlowLog::add(std::int64_t id, const CommandTrace& trace, Nanos waited,
+                  const Connection& connection, std::int64_t unix_seconds) {
   const bool full = entries_.size() == entries_max_;
   Entry& entry = full ? entries_[oldest_] : entries_.emplace_back();
   if (full && ++oldest_ == entries_max_) oldest_ = 0;
   entry.trace = trace;
-  entry.id = id_next_++;
+  entry.id = id;
   entry.unix_seconds = unix_seconds;
   entry.waited = waited;
   entry.peer = connection.peer;
   entry.client_name = connection.name;
 }
 
-void SlowLog::clear() {
-  entries_.clear();
-  oldest_ = 0;
-}
-
-void SlowLog::get(std::span<const std::string_view> arguments, RespWriter& writer) const {
+void SlowLog::get(std::span<const SlowLog* const> logs, std::int64_t id_first,
+                  std::span<const std::string_view> arguments, RespWriter& writer) {
   if (arguments.size() > 3) {
     return writer.error("ERR unknown subcommand or wrong number of arguments for '" +
                         std::string(arguments[1]) + "'. Try SLOWLOG HELP.");
@@ -69,10 +65,18 @@ void SlowLog::get(std::span<const std::string_view> arguments, RespWriter& write
   if (arguments.size() == 3 && (!parse_integer(arguments[2], asked) || asked < -1)) {
     return writer.error("ERR count should be greater than or equal to -1");
   }
-  const std::size_t count = asked < 0 ? size() : std::min(size(), static_cast<std::size_t>(asked));
+  std::vector<const Entry*> entries;
+  for (const SlowLog* log : logs) {
+    for (const Entry& entry : log->entries_) {
+      if (entry.id >= id_first) entries.push_back(&entry);
+    }
+  }
+  const std::size_t count = std::min(entries.size(), static_cast<std::size_t>(asked));  // -1 is all
+  std::ranges::partial_sort(entries, entries.begin() + static_cast<std::ptrdiff_t>(count),
+                            std::greater(), &Entry::id);
   writer.array(count);
   for (std::size_t age = 0; age < count; ++age) {
-    const Entry& entry = entries_[(oldest_ + size() - 1 - age) % size()];
+    const Entry& entry = *entries[age];
     writer.array(6);
     writer.integer(entry.id);
     writer.integer(entry.unix_seconds);

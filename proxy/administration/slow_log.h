@@ -1,4 +1,4 @@
-// The latest commands of one proxy that waited long for the cluster, and SLOWLOG, which shows them.
+// The latest commands of one thread that waited long for the cluster, and SLOWLOG GET.
 #pragma once
 
 #include <cstdint>
@@ -21,13 +21,12 @@ class SlowLog {
   void configure(std::int64_t threshold_us, std::size_t entries_max);
 
   bool wants(Nanos waited) const { return waited >= threshold_; }
-  void add(const CommandTrace& trace, Nanos waited, const Connection& connection,
+  void add(std::int64_t id, const CommandTrace& trace, Nanos waited, const Connection& connection,
            std::int64_t unix_seconds);
 
-  /// Answers SLOWLOG GET.
-  void get(std::span<const std::string_view> arguments, RespWriter& writer) const;
-  std::size_t size() const { return entries_.size(); }
-  void clear();
+  /// Answers SLOWLOG GET with the entries of all `logs` whose ids are at least `id_first`.
+  static void get(std::span<const SlowLog* const> logs, std::int64_t id_first,
+                  std::span<const std::string_view> arguments, RespWriter& writer);
 
  private:
   struct Entry {
@@ -44,7 +43,6 @@ class SlowLog {
   // A ring whose entries are reused, because every command is slow when the proxy is busiest.
   std::vector<Entry> entries_;
   std::size_t oldest_ = 0;
-  std::int64_t id_next_ = 0;
 };
 
 }  // namespace annulus::proxy

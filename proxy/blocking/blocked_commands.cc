@@ -70,14 +70,10 @@ bool ask_for_fewer_entries(std::vector<std::byte>& body) {
 
 }  // namespace
 
-BlockedCommands::BlockedCommands(SharedState& shared, statemachine::PartitionedClient& client,
+BlockedCommands::BlockedCommands(ThreadState& state, statemachine::PartitionedClient& client,
                                  ClockSync& clock, ConnectionTable& connections,
                                  ReplyQueue& replies)
-    : shared_(shared),
-      client_(client),
-      clock_(clock),
-      connections_(connections),
-      replies_(replies) {
+    : state_(state), client_(client), clock_(clock), connections_(connections), replies_(replies) {
   connections.set_close_observer(*this);
 }
 
@@ -95,11 +91,10 @@ std::string_view BlockedCommands::start(Connection& connection, std::uint32_t pl
   if (keys > kBlockingKeysMax) return "ERR too many keys: one command may name at most 65535";
   const std::uint64_t bytes = body.size() + keys * kBytesPerBlockedKey;
   const std::uint64_t charged_bytes = bytes - std::min(bytes, kUnchargedBytes);
-  if (charged_bytes > shared_.long_input_budget) {
+  if (!state_.shared.long_input_budget.take(charged_bytes)) {
     return "ERR command is too large: the proxy's memory for long and blocked commands is used "
            "up; wait for fewer keys at a time, or try again later";
   }
-  shared_.long_input_budget -= charged_bytes;
   connection.parked = true;
   connection.waiter = ++ticket_last_;
   Waiter& waiter = waiters_[ticket_last_];
@@ -110,7 +105,7 @@ std::string_view BlockedCommands::start(Connection& connection, std::uint32_t pl
   waiter.place = place;
   waiter.muted = connection.muted();
   waiter.arrived_at = now;
-  waiter.ends_at = now + shared_.options.deadline;
+  waiter.ends_at = now + state_.options.deadline;
   head_of(waiter.body).flags |= kv::redis::kMayBlock;
   join_lines(waiter);
   if (std::ranges::any_of(waiter.lines,
@@ -299,7 +294,7 @@ void BlockedCommands::set_timer(Waiter& waiter, Nanos at) {
 
 void BlockedCommands::on_timer(Waiter& waiter, Nanos now) {
   if (waiter.state == State::kDeferred) {
-    waiter.ends_at = now + shared_.options.deadline;
+    waiter.ends_at = now + state_.options.deadline;
     return queue(waiter);
   }
   if (now >= waiter.ends_at) return end_unserved(waiter);
@@ -368,7 +363,7 @@ void BlockedCommands::remove(Waiter& waiter) {
     }
   }
   set_timer(waiter, kNever);
-  shared_.long_input_budget += waiter.charged_bytes;
+  state_.shared.long_input_budget.give_back(waiter.charged_bytes);
   waiter.connection->waiter = 0;
   waiter.connection->blocked = false;
   connections_.resume(*waiter.connection);

@@ -32,7 +32,7 @@ class BlockedCommands final : private ConnectionTable::CloseObserver {
 
   /// A command fails if its first attempt cannot be sent within ProxyOptions::deadline. While it
   /// waits, it takes all but a small part of its memory from SharedState::long_input_budget.
-  BlockedCommands(SharedState& shared, statemachine::PartitionedClient& client, ClockSync& clock,
+  BlockedCommands(ThreadState& state, statemachine::PartitionedClient& client, ClockSync& clock,
                   ConnectionTable& connections, ReplyQueue& replies);
 
   static bool may_block(const CommandInfo& command, redis::Arguments arguments) {
@@ -115,12 +115,12 @@ class BlockedCommands final : private ConnectionTable::CloseObserver {
   void end_unserved(Waiter& waiter);
   void remove(Waiter& waiter);
 
-  SharedState& shared_;
+  ThreadState& state_;
   statemachine::PartitionedClient& client_;
   ClockSync& clock_;
   ConnectionTable& connections_;
   ReplyQueue& replies_;
-  DedicatedSessions sessions_{client_, shared_.options.services.kv, kSessions};
+  DedicatedSessions sessions_{client_, state_.options.services.kv, kSessions};
   Ticket ticket_last_ = 0;
   std::unordered_map<Ticket, Waiter> waiters_;
   Lines lines_;

@@ -34,7 +34,7 @@ void ClockSync::tell_time(const statemachine::SessionHandle* session, std::uint3
   Nanos& told_at = told_at_[std::min<std::size_t>(place, told_at_.size() - 1)];
   if (told_at > due_before || !send_time(session, place, stream, now)) return;
   told_at = now;
-  shared_.counters[ProxyCounter::kTimesTold].add();
+  state_.counters[ProxyCounter::kTimesTold].add();
   status_wanted_ |= !in_use || now - status_asked_at_ >= kAskInterval;
 }
 
@@ -48,8 +48,8 @@ bool ClockSync::send_time(const statemachine::SessionHandle* session, std::uint3
   for (std::size_t tried = 0; tried < group.handles.size(); ++tried, group.advance()) {
     std::span<std::byte> body;
     const auto outcome = client_.submit(place, session != nullptr ? *session : group.current(),
-                                        shared_.options.services.kv, 0, body_bytes(request),
-                                        kTimeTag, now, body, shared_.options.deadline, stream);
+                                        state_.options.services.kv, 0, body_bytes(request),
+                                        kTimeTag, now, body, state_.options.deadline, stream);
     const bool is_accepted = outcome == statemachine::SubmitOutcome::kAccepted;
     if (is_accepted) encode(request, body);
     if (is_accepted || session != nullptr) return is_accepted;
@@ -65,20 +65,21 @@ bool ClockSync::submit(const statemachine::kv::KvRequest& request, std::uint64_t
   encode(request, body);
   const std::uint32_t place = request.key.empty() || client_.map() == nullptr
                                   ? statemachine::PartitionMap::kSeveral
-                                  : client_.map()->place(shared_.options.services.kv, body);
+                                  : client_.map()->place(state_.options.services.kv, body);
   return sessions_.submit_own(place, read_only(request.op) ? statemachine::kReadOnly : 0, body, tag,
                               now);
 }
 
 void ClockSync::poll(bool needs_status, Nanos now) {
-  if (shared_.options.services.kv == 0) return;
+  if (state_.options.services.kv == 0) return;
   if (now - skew_checked_at_ >= kAskInterval) {
     skew_checked_at_ = now;
-    const std::int64_t skew_ms = time_.skew_ms();
-    shared_.counters[ProxyCounter::kClockSkewSeconds].set(
-        static_cast<std::uint64_t>(std::abs(skew_ms)) / 1'000);
-    shared_.server.set_skew_ms(skew_ms);
-    status_wanted_ |= skew_ms != 0;
+    state_.skew_ms = time_.skew_ms();
+    if (state_.is_first()) {  // The threads' counters are added up.
+      state_.counters[ProxyCounter::kClockSkewSeconds].set(
+          static_cast<std::uint64_t>(std::abs(state_.skew_ms)) / 1'000);
+    }
+    status_wanted_ |= state_.skew_ms != 0;
   }
   if (status_pending_ || repairing_) return;
   if (!status_wanted_ && time_.known() && status_known_ && !needs_status) return;
@@ -111,7 +112,7 @@ std::optional<statemachine::kv::KvStatus> ClockSync::on_answer(
   repair_undecided_ = completion.tag == kClockTag && time_.cluster_is_wrong();
   if (completion.tag == kClockTag) return std::nullopt;
   status_known_ = true;
-  shared_.expiring_keys = status.expiring;
+  state_.expiring_keys = status.expiring;
   may_have_expiry_ = status.expiring != 0;
   // While no key has an expiry time, a repair does no harm and needs no operator.
   repair_wanted_ =

@@ -15,13 +15,13 @@ namespace annulus::proxy {
 
 class ClockSync {
  public:
-  ClockSync(SharedState& shared, statemachine::PartitionedClient& client, SessionPool& sessions)
-      : shared_(shared), client_(client), sessions_(sessions) {}
+  ClockSync(ThreadState& state, statemachine::PartitionedClient& client, SessionPool& sessions)
+      : state_(state), client_(client), sessions_(sessions) {}
 
   ClusterTime& time() { return time_; }
   /// Commands of the store wait until this is true.
   bool is_settled() const {
-    return (time_.known() && !repair_undecided_ && !repairing_) || shared_.options.services.kv == 0;
+    return (time_.known() && !repair_undecided_ && !repairing_) || state_.options.services.kv == 0;
   }
   /// A command of this thread gives a key an expiry time.
   void note_expiry(Nanos now) { expiry_set_at_ = now; }
@@ -46,7 +46,7 @@ class ClockSync {
                  std::uint32_t stream, Nanos now);
   bool submit(const statemachine::kv::KvRequest& request, std::uint64_t tag, Nanos now);
 
-  SharedState& shared_;
+  ThreadState& state_;
   statemachine::PartitionedClient& client_;
   SessionPool& sessions_;
   ClusterTime time_;

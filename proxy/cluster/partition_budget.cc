@@ -38,7 +38,8 @@ PartitionBudget::Verdict PartitionBudget::judge(std::uint8_t service,
   if (growth == 0) return Verdict::kAdmit;
   // The bound on growth can be far too high, so it does not decide about a refusal.
   const bool fits = used_bytes_ + std::min<std::uint64_t>(growth, body.size()) <= limit_bytes_;
-  if (fits && (admitted_bytes_ == 0 || admitted_bytes_ + growth <= limit_bytes_ / kAdmittedShare)) {
+  const std::uint64_t share_bytes = limit_bytes_ / kAdmittedShare / threads_;
+  if (fits && (admitted_bytes_ == 0 || admitted_bytes_ + growth <= share_bytes)) {
     admitted_bytes_ += growth;
     waiting_since_ = kNever;
     return Verdict::kAdmit;

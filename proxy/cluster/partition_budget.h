@@ -21,7 +21,9 @@ class PartitionBudget {
     kWait,  // for a new status
   };
 
-  explicit PartitionBudget(std::uint8_t kv_service) : kv_service_(kv_service) {}
+  /// Each of the proxy's `threads` has an equal part of what the proxy may admit.
+  PartitionBudget(std::uint8_t kv_service, std::size_t threads)
+      : kv_service_(kv_service), threads_(threads) {}
 
   /// Judges a command of the key-value store, or an atomic group.
   Verdict judge(std::uint8_t service, std::span<const std::byte> body, Nanos now);
@@ -33,6 +35,7 @@ class PartitionBudget {
 
  private:
   const std::uint8_t kv_service_;
+  const std::size_t threads_;
   std::uint64_t used_bytes_ = 0;
   std::uint64_t limit_bytes_ = 0;
   std::uint64_t admitted_bytes_ = 0;  // since the last status

@@ -23,14 +23,14 @@ void SessionPool::refill(Group& group, Nanos now) {
   while (group.handles.size() < group.count) {
     auto opened = client_.open_session(group.window, group.reply_bytes);
     if (!opened) return;
-    shared_.counters[ProxyCounter::kSessionsOpened].add();
+    state_.counters[ProxyCounter::kSessionsOpened].add();
     group.handles.push_back(*opened);
   }
 }
 
 bool SessionPool::submit_own(std::uint32_t place, std::uint8_t flags,
                              std::span<const std::byte> body, std::uint64_t tag, Nanos now) {
-  const ProxyOptions& options = shared_.options;
+  const ProxyOptions& options = state_.options;
   for (const statemachine::SessionHandle session : ordinary_.handles) {
     std::span<std::byte> to;
     const auto outcome = client_.submit(place, session, options.services.kv, flags,

@@ -7,7 +7,7 @@
 #include <string_view>
 #include <vector>
 
-#include "proxy/shared_state.h"
+#include "proxy/thread_state.h"
 #include "statemachine/partitioned_client.h"
 
 namespace annulus::proxy {
@@ -32,8 +32,8 @@ class SessionPool {
     std::uint32_t next = 0;  // the one to try first
   };
 
-  SessionPool(SharedState& shared, statemachine::PartitionedClient& client)
-      : shared_(shared), client_(client) {}
+  SessionPool(ThreadState& state, statemachine::PartitionedClient& client)
+      : state_(state), client_(client) {}
 
   void maintain(Nanos now);
   Group& group(bool is_long) { return is_long ? long_ : ordinary_; }
@@ -52,9 +52,9 @@ class SessionPool {
  private:
   void refill(Group& group, Nanos now);
 
-  SharedState& shared_;
+  ThreadState& state_;
   statemachine::PartitionedClient& client_;
-  Group ordinary_{shared_.options.sessions, shared_.options.session_window, 64};
+  Group ordinary_{state_.options.sessions, state_.options.session_window, 64};
   Group long_{.count = kLongSessions, .window = 16, .reply_bytes = 16'384};
   bool is_cluster_silent_ = false;
 };

@@ -7,11 +7,11 @@
 
 namespace annulus::proxy {
 
-Submitter::Submitter(SharedState& shared, statemachine::PartitionedClient& client,
+Submitter::Submitter(ThreadState& state, statemachine::PartitionedClient& client,
                      SessionPool& sessions, ClockSync& clock, ReplyMemory& memory,
                      ReplyQueue& replies, PublishThrottle& publishers,
                      std::uint32_t whole_bytes_max)
-    : shared_(shared),
+    : state_(state),
       client_(client),
       sessions_(sessions),
       clock_(clock),
@@ -36,12 +36,12 @@ Submitter::Outcome Submitter::submit(Connection& connection, const Command& comm
   const std::uint32_t place = place_of(command);
   if (place == statemachine::PartitionMap::kNowhere) return Outcome::kUnroutable;
   const std::uint8_t service = command.service();
-  if (service == shared_.options.services.kv || service == statemachine::kSystemService) {
+  if (service == state_.options.services.kv || service == statemachine::kSystemService) {
     // A stale read does not wait for the cluster's clock to be synchronized.
     const bool stale = flags == statemachine::kStaleRead;
     if (!stale && !clock_.is_settled()) return wait_or_time_out(connection, false);
     clock_.tell_time(connection.pending != 0 ? &connection.session : nullptr, place,
-                     stale ? shared_.options.clients_max : connection.index, now);
+                     stale ? state_.options.clients_max : connection.index, now);
   }
   const bool in_pieces = is_long(command.body_bytes());
   const bool several = place == statemachine::PartitionMap::kSeveral;
@@ -54,7 +54,7 @@ Submitter::Outcome Submitter::submit(Connection& connection, const Command& comm
   }
   const PublishLoad load = command.publish_load();
   if (load.bytes != 0 && !publishers_.admit(connection, place, now)) {
-    shared_.counters[ProxyCounter::kPausedPublishers].add();
+    state_.counters[ProxyCounter::kPausedPublishers].add();
     return Outcome::kWait;
   }
   if (several) {
@@ -69,7 +69,7 @@ Submitter::Outcome Submitter::submit(Connection& connection, const Command& comm
   if (load.bytes != 0) publishers_.on_submitted(replies_.free_slot(), place, load);
   replies_.add_slot(connection, shape,
                     ReplyMemory::reply_units(connection, command.reply_bytes_likely()));
-  shared_.counters[ProxyCounter::kCommandsReplicated].add();
+  state_.counters[ProxyCounter::kCommandsReplicated].add();
   connection.several = several;
   connection.refuse_next = false;
   // The next commands, in other sessions, would overtake the pieces.
@@ -93,7 +93,7 @@ inline Submitter::Outcome Submitter::submit_to_session(Connection& connection, s
     if (!has_session) connection.session = group.current();
     const SubmitOutcome outcome =
         client_.submit(place, connection.session, service, flags, bytes, slot, now, body,
-                       shared_.options.deadline, connection.index);
+                       state_.options.deadline, connection.index);
     if (outcome == SubmitOutcome::kAccepted) return Outcome::kSent;
     if (outcome == SubmitOutcome::kTooLarge) return Outcome::kTooLarge;
     if (has_session || outcome == SubmitOutcome::kBusy) break;
@@ -109,12 +109,13 @@ Submitter::Outcome Submitter::wait_or_time_out(Connection& connection, bool is_l
   if (!connection.refuse_next && !sessions_.is_cluster_silent()) return Outcome::kWait;
   connection.refuse_next = false;
   if (!is_long) sessions_.set_cluster_silent(true);
-  shared_.counters[ProxyCounter::kNotAcceptedInTime].add();
+  state_.counters[ProxyCounter::kNotAcceptedInTime].add();
   return Outcome::kTimedOut;
 }
 
 bool Submitter::submit_request(Connection& connection, Nanos now) {
-  const bool stale = connection.stale_reads && request_.flags() == statemachine::kReadOnly;
+  const bool stale = connection.stale_reads && !connection.has_moved &&
+                     request_.flags() == statemachine::kReadOnly;
   const Outcome outcome =
       submit(connection, request_, stale ? statemachine::kStaleRead : request_.flags(),
              request_.shape(), now);
@@ -153,7 +154,7 @@ Gate Submitter::prepare_to_park(Connection& connection, Nanos now) {
   if (level != Gate::kOpen) return level;
   if (clock_.is_settled()) {
     connection.refuse_next = false;
-    shared_.counters[ProxyCounter::kCommandsReplicated].add();
+    state_.counters[ProxyCounter::kCommandsReplicated].add();
     return Gate::kOpen;
   }
   if (wait_or_time_out(connection, false) == Outcome::kWait) return Gate::kWait;
@@ -163,7 +164,7 @@ Gate Submitter::prepare_to_park(Connection& connection, Nanos now) {
 
 /// An error makes the open transaction fail, because its client counts on all or nothing.
 Gate Submitter::ask_level(Connection& connection, redis::LevelUse use, Nanos now) {
-  if (shared_.options.services.kv != 0 && !level_.is_known_below(now)) {
+  if (state_.options.services.kv != 0 && !level_.is_known_below(now)) {
     if (wait_or_time_out(connection, false) == Outcome::kWait) return Gate::kWait;
     // INFO answers without a cluster, too.
     if (connection.last_command->id == CommandId::kInfo) return Gate::kOpen;

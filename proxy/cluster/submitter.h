@@ -27,7 +27,7 @@ class Submitter {
   enum class Outcome : std::uint8_t { kSent, kWait, kUnroutable, kNoSpace, kTooLarge, kTimedOut };
 
   /// A body of more than `whole_bytes_max` goes to the cluster in pieces.
-  Submitter(SharedState& shared, statemachine::PartitionedClient& client, SessionPool& sessions,
+  Submitter(ThreadState& state, statemachine::PartitionedClient& client, SessionPool& sessions,
             ClockSync& clock, ReplyMemory& memory, ReplyQueue& replies, PublishThrottle& publishers,
             std::uint32_t whole_bytes_max);
 
@@ -71,7 +71,7 @@ class Submitter {
   Outcome wait_or_time_out(Connection& connection, bool is_long);
   Gate ask_level(Connection& connection, redis::LevelUse use, Nanos now);
 
-  SharedState& shared_;
+  ThreadState& state_;
   statemachine::PartitionedClient& client_;
   SessionPool& sessions_;
   ClockSync& clock_;
@@ -80,8 +80,8 @@ class Submitter {
   PublishThrottle& publishers_;
   const std::uint32_t whole_bytes_max_;
   ClusterLevel level_;
-  PartitionBudget budget_{shared_.options.services.kv};
-  Request request_{shared_.options.services, clock_.time()};
+  PartitionBudget budget_{state_.options.services.kv, state_.shared.threads.size()};
+  Request request_{state_.options.services, clock_.time()};
   std::vector<std::byte> placed_;  // the body whose place was found last
 };
 

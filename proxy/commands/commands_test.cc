@@ -283,14 +283,15 @@ TEST(Reply, StatusesBecomeRedisReplies) {
 TEST(Wait, CountsTheAcceptorsOfAMajorityButOne) {
   ChunkPool pool(64);
   SharedState shared{};
-  LocalCommands local(shared, {});
+  ThreadState state(shared);
+  LocalCommands local(state);
   Connection connection;
   const std::vector<std::string_view> words = {"WAIT", "2", "0"};
   const char* const wanted[] = {":0\r\n", ":0\r\n", ":1\r\n", ":1\r\n", ":2\r\n", ":2\r\n"};
   for (std::uint32_t acceptors = 0; acceptors < std::size(wanted); ++acceptors) {
     ByteChain chain;
     RespWriter writer(chain, pool, false);
-    shared.acceptors = acceptors;
+    state.acceptors = acceptors;
     local.execute(*find_command("wait"), words, connection, 0, writer);
     EXPECT_EQ(text_of(chain), wanted[acceptors]) << acceptors;
   }

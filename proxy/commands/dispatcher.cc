@@ -14,6 +14,8 @@ namespace annulus::proxy {
 namespace {
 
 constexpr std::uint32_t kCommandsPerRun = 256;
+/// A connection stays on the first thread for this many writes of replies after a blocking command.
+constexpr std::uint16_t kFlushesAfterBlocking = 256;
 static_assert(kArgumentBytesMax == 16'842'752 && kCommandBytesMax == 33'554'432 &&
               kArgumentsMax == 1'048'576);
 constexpr std::string_view kCommandTooLarge =
@@ -36,10 +38,10 @@ std::string unknown_command_error(redis::Arguments arguments) {
 
 }  // namespace
 
-Dispatcher::Dispatcher(SharedState& shared, ConnectionTable& connections, ReplyMemory& memory,
+Dispatcher::Dispatcher(ThreadState& state, ConnectionTable& connections, ReplyMemory& memory,
                        ReplyQueue& replies, ClockSync& clock, Submitter& submitter,
                        BlockedCommands& blocked, Subscribers& subscribers)
-    : shared_(shared),
+    : state_(state),
       connections_(connections),
       memory_(memory),
       replies_(replies),
@@ -71,7 +73,7 @@ Progress Dispatcher::run(Connection& connection, std::string_view& input, Nanos 
         connections_.close_after_replies(connection, ProxyCounter::kCloseProtocolError);
         break;
       case ParseOutcome::kTooLarge:
-        shared_.counters[ProxyCounter::kOversizedSkipped].add();
+        state_.counters[ProxyCounter::kOversizedSkipped].add();
         replies_.reject(connection, kCommandTooLarge);
         break;
       case ParseOutcome::kCommand:
@@ -119,13 +121,13 @@ bool Dispatcher::check_and_execute(Connection& connection, Nanos now) {
   const CommandInfo* const command = look_up(connection);
   if (command == nullptr) return true;
   connection.last_command = command;
-  CommandStatistics& statistics = shared_.server.statistics();
+  CommandStatistics& statistics = state_.statistics;
   if (!command->accepts(arguments_.size())) {
     statistics.count_rejected(*command);
     reject_arity(connection, *command);
     return true;
   }
-  if (!shared_.options.password.empty() && !connection.logged_in && !command->has(redis::kNoAuth)) {
+  if (!state_.options.password.empty() && !connection.logged_in && !command->has(redis::kNoAuth)) {
     statistics.count_rejected(*command);
     replies_.reject(connection, "NOAUTH Authentication required.");
     return true;
@@ -142,7 +144,7 @@ bool Dispatcher::check_and_execute(Connection& connection, Nanos now) {
   } else {
     CommandTrace trace;
     trace.begin(*command, arguments_.all(), now);
-    shared_.server.record(trace, &connection, statistics.errors().total() > errors, now);
+    state_.record(trace, &connection, statistics.errors().total() > errors, now);
   }
   return true;
 }
@@ -152,7 +154,7 @@ bool Dispatcher::execute(Connection& connection, const CommandInfo& command, Nan
     return transactions_.control(connection, command, arguments_.all(), now);
   }
   if (command.id == CommandId::kConfigSet) {
-    const std::size_t argument = plan_config_set(shared_, arguments_.all()).cluster_argument;
+    const std::size_t argument = plan_config_set(state_.shared, arguments_.all()).cluster_argument;
     if (argument != 0) return set_cluster_parameter(connection, command, argument, now);
   }
   if (command.id == CommandId::kReset) return reset(connection);
@@ -184,8 +186,9 @@ bool Dispatcher::execute_replicated(Connection& connection, const CommandInfo& c
   // BlockedCommands can repeat a command before later ones run, but serves no client that has left.
   const bool may_be_repeated =
       redis::may_deliver_too_much(command, arguments) && !connection.hung_up && !connection.ended;
-  if (may_be_repeated || BlockedCommands::may_block(command, arguments))
-    return start_blocking(connection, now);
+  const bool may_block = BlockedCommands::may_block(command, arguments);
+  if (may_block && moves_to_block(connection)) return false;
+  if (may_be_repeated || may_block) return start_blocking(connection, now);
   const bool reads = (request.flags() & statemachine::kReadOnly) != 0;
   if (!reads && connection.defer_write(&command, arguments)) return false;
   if (!submitter_.submit_request(connection, now)) return false;
@@ -211,9 +214,9 @@ bool Dispatcher::execute_local(Connection& connection, const CommandInfo& comman
   }
   replies_.answer(connection, [&](RespWriter& writer) {
     if (command.id == CommandId::kClientKill) {
-      kill_clients(shared_, connections_, arguments, connection, writer);
+      kill_clients(state_, arguments, connection, now, writer);
     } else if (command.id == CommandId::kClientUnblock) {
-      unblock_client(connections_, blocked_, arguments, writer);
+      unblock_client(state_, arguments, now, writer);
     } else {
       local_.execute(command, arguments, connection, now, writer);
     }
@@ -234,6 +237,18 @@ bool Dispatcher::set_cluster_parameter(Connection& connection, const CommandInfo
     return true;
   }
   return !connection.defer_write(&command, all) && submitter_.submit_request(connection, now);
+}
+
+/// Clients are woken in their order only if they wait on the same thread. Returns true if the
+/// connection must first move there, which it does once its replies are sent.
+bool Dispatcher::moves_to_block(Connection& connection) {
+  if (state_.shared.threads.size() == 1) return false;
+  const bool moves = !state_.is_first() && connection.can_move();
+  connection.flushes_until_move = state_.is_first() ? kFlushesAfterBlocking : moves ? 1 : 0;
+  if (!moves) return false;
+  connection.settling = true;
+  if (connection.pending == 0) connections_.dirty().push(connection);
+  return true;
 }
 
 /// The request is prepared.

@@ -23,7 +23,7 @@ enum class Progress : std::uint8_t {
 
 class Dispatcher {
  public:
-  Dispatcher(SharedState& shared, ConnectionTable& connections, ReplyMemory& memory,
+  Dispatcher(ThreadState& state, ConnectionTable& connections, ReplyMemory& memory,
              ReplyQueue& replies, ClockSync& clock, Submitter& submitter, BlockedCommands& blocked,
              Subscribers& subscribers);
 
@@ -46,12 +46,13 @@ class Dispatcher {
   bool change_subscriptions(Connection& connection, const CommandInfo& command, Nanos now);
   bool reset(Connection& connection);
 
+  bool moves_to_block(Connection& connection);
   const CommandInfo* look_up(Connection& connection);
   void reject_arity(Connection& connection, const CommandInfo& command);
   bool answer_in_subscriber_mode(Connection& connection, const CommandInfo& command);
   void choose_replies(Connection& connection, std::string_view mode);
 
-  SharedState& shared_;
+  ThreadState& state_;
   ConnectionTable& connections_;
   ReplyMemory& memory_;
   ReplyQueue& replies_;
@@ -60,8 +61,8 @@ class Dispatcher {
   BlockedCommands& blocked_;
   Subscribers& subscribers_;
   Arguments arguments_;  // of the present command
-  LocalCommands local_{shared_, connections_.all()};
-  TransactionCommands transactions_{shared_, memory_, replies_, clock_, submitter_, local_};
+  LocalCommands local_{state_};
+  TransactionCommands transactions_{state_, memory_, replies_, clock_, submitter_, local_};
 };
 
 }  // namespace annulus::proxy

@@ -2,6 +2,7 @@
 
 #include "proxy/administration/client_commands.h"
 #include "proxy/administration/config.h"
+#include "proxy/administration/server_commands.h"
 #include "statemachine/services/kv/redis/databases.h"
 
 namespace annulus::proxy {
@@ -36,7 +37,7 @@ redis::LevelUse LocalCommands::level_use(const CommandInfo& command, redis::Argu
 
 /// There is one user. Without a password, it logs in with any.
 bool LocalCommands::accepts_login(std::string_view user, std::string_view password) const {
-  const std::string& wanted = shared_.options.password;
+  const std::string& wanted = state_.options.password;
   if (user != "default") return false;
   if (wanted.empty()) return true;
   // The comparison takes equally long wherever the first difference is.
@@ -51,7 +52,7 @@ void LocalCommands::auth(redis::Arguments arguments, Connection& connection,
                          RespWriter& writer) const {
   const bool named = arguments.size() == 3;
   if (arguments.size() > 3) return writer.error(redis::kSyntaxError);
-  if (!named && shared_.options.password.empty()) {
+  if (!named && state_.options.password.empty()) {
     return writer.error(
         "ERR AUTH <password> called without any password configured for the default user. Are you "
         "sure your configuration is correct?");
@@ -74,7 +75,7 @@ void LocalCommands::wait(redis::Arguments arguments, RespWriter& writer) const {
   } else if (number < 0) {
     writer.error("ERR timeout is negative");
   } else {
-    writer.integer(shared_.is_replicated ? shared_.acceptors / 2 : 0);
+    writer.integer(state_.shared.is_replicated ? state_.acceptors / 2 : 0);
   }
 }
 
@@ -101,15 +102,15 @@ void LocalCommands::execute(const CommandInfo& command, redis::Arguments argumen
     case CommandId::kSelect:
       return select(arguments[1], connection, writer);
     case CommandId::kInfo:
-      return write_info(shared_, connections_, arguments, store, now, writer);
+      return write_info(state_, arguments, store, now, writer);
     case CommandId::kHelp:
       return command_help(command.name.substr(0, command.name.find('|')), writer);
     case CommandId::kConfigGet:
-      return config_get(shared_, arguments, store, writer);
+      return config_get(state_.shared, arguments, store, writer);
     case CommandId::kConfigSet:
-      return shared_.server.config_set(plan_config_set(shared_, arguments), writer);
+      return config_set(state_, arguments, now, writer);
     case CommandId::kServer:
-      return shared_.server.execute(command, arguments, writer);
+      return execute_server_command(state_, command, arguments, now, writer);
     case CommandId::kCommand:
     case CommandId::kCommandCount:
     case CommandId::kCommandDocs:
@@ -118,8 +119,7 @@ void LocalCommands::execute(const CommandInfo& command, redis::Arguments argumen
     case CommandId::kCommandList:
       return command_introspection(command, arguments, writer);
     default:
-      return execute_client_command(shared_, connections_, command, arguments, connection, now,
-                                    writer);
+      return execute_client_command(state_, command, arguments, connection, now, writer);
   }
 }
 
@@ -148,7 +148,7 @@ void LocalCommands::hello(redis::Arguments arguments, Connection& connection,
       return writer.error("ERR Syntax error in HELLO option " + in_quotes(arguments[i]));
     }
   }
-  if (!shared_.options.password.empty() && !connection.logged_in) {
+  if (!state_.options.password.empty() && !connection.logged_in) {
     return writer.error(
         "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO "
         "<proto> AUTH <user> <pass> option can be used to authenticate the client and select the "

@@ -12,8 +12,7 @@ namespace annulus::proxy {
 
 class LocalCommands {
  public:
-  LocalCommands(SharedState& shared, std::span<const Connection> connections)
-      : shared_(shared), connections_(connections) {}
+  explicit LocalCommands(ThreadState& state) : state_(state) {}
 
   /// Answers a command whose name and arity were checked, unless the Dispatcher does that itself.
   void execute(const CommandInfo& command, redis::Arguments arguments, Connection& connection,
@@ -27,8 +26,7 @@ class LocalCommands {
   void wait(redis::Arguments arguments, RespWriter& writer) const;
   void hello(redis::Arguments arguments, Connection& connection, RespWriter& writer) const;
 
-  SharedState& shared_;
-  std::span<const Connection> connections_;
+  ThreadState& state_;
 };
 
 /// Answers COMMAND and its subcommands from the command table.

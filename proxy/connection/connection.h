@@ -37,6 +37,12 @@ struct Connection {
   bool takes_commands() const { return open() && !closing; }
   bool muted() const { return reply_off || reply_skip; }
   bool subscribes() const { return (subscriptions[0] | subscriptions[1] | subscriptions[2]) != 0; }
+  /// Returns whether another thread could take it over once its replies are sent. Subscriptions,
+  /// transactions and what stale reads have seen are tied to this thread.
+  bool can_move() const {
+    return !subscribes() && !transaction.open() && watched.empty() && !stale_reads &&
+           !input.is_long() && !write_blocked && !hung_up && !ended;
+  }
 
   // These two return the number of bytes. If the socket has failed, they set `close_reason` and
   // return nothing.
@@ -83,7 +89,9 @@ struct Connection {
   bool blocked = false;  // Its blocking command has found nothing.
   bool logged_in = false;
   bool resp3 = false;
-  bool stale_reads = false;  // READONLY
+  bool stale_reads = false;              // READONLY
+  bool has_moved = false;                // from another thread, whose client knows what it has seen
+  std::uint16_t flushes_until_move = 0;  // 0 if it stays; see ProxyThread::move_if_due()
   std::uint8_t database = 0;
   std::uint8_t queued_database = 0;  // after the SELECTs that the open transaction has queued
   ProxyCounter close_reason = ProxyCounter::kCloseByClient;

@@ -1,7 +1,8 @@
 #include "proxy/connection/connection_table.h"
 
-#include <netinet/tcp.h>
 #include <sys/epoll.h>
+#include <sys/eventfd.h>
+#include <unistd.h>
 
 #include <array>
 #include <cerrno>
@@ -11,13 +12,10 @@ namespace annulus::proxy {
 namespace {
 
 // An event has a connection's index in its lower half, and part of its id in the upper half, which
-// tells it from an earlier connection. These two values are not those of connections.
+// tells it from an earlier connection. These three values are not those of connections.
 constexpr std::uint32_t kListenerEvent = kNone;
 constexpr std::uint32_t kWakeEvent = kNone - 1;
-
-void set_option(int descriptor, int level, int option, int value) {
-  setsockopt(descriptor, level, option, &value, sizeof(value));
-}
+constexpr std::uint32_t kMailboxEvent = kNone - 2;
 
 }  // namespace
 
@@ -26,28 +24,27 @@ Error system_error(const std::string& what, const std::string& fix) {
 }
 
 ConnectionTable::~ConnectionTable() {
+  for (Arrival& arrival : mailbox_) arrival.connection.close_socket();
   if (!input_blocks_.empty()) munmap(input_blocks_.data(), input_blocks_.size());
 }
 
 Status ConnectionTable::open() {
   // A page of a connection's block is touched only when a command arrives in pieces.
-  const std::size_t bytes = connections_.size() * InputBuffer::kBlockBytes;
+  const std::size_t bytes = std::size_t{state_.options.clients_max} * InputBuffer::kBlockBytes;
   void* const blocks = mmap(nullptr, bytes, PROT_READ | PROT_WRITE,
                             MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
   if (blocks == MAP_FAILED) {
-    return system_error(
-        "cannot reserve input memory for " + std::to_string(connections_.size()) + " connections",
-        "lift the limit on address space (ulimit -v unlimited), or allow "
-        "overcommit (sysctl -w vm.overcommit_memory=1)");
+    return system_error("cannot reserve input memory for " +
+                            std::to_string(state_.options.clients_max) + " connections",
+                        "lift the limit on address space (ulimit -v unlimited), or allow "
+                        "overcommit (sysctl -w vm.overcommit_memory=1)");
   }
   input_blocks_ = {static_cast<char*>(blocks), bytes};
-  for (std::uint32_t i = shared_.options.clients_max; i-- > 0;) {
-    connections_[i].index = i;
-    connections_[i].input = InputBuffer(&input_blocks_[std::size_t{i} * InputBuffer::kBlockBytes]);
-    free_.push_back(&connections_[i]);
-  }
   epoll_ = dataplane::Descriptor(epoll_create1(EPOLL_CLOEXEC));
-  if (epoll_.get() >= 0) return {};
+  wake_event_ = dataplane::Descriptor(eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK));
+  // Each write is an edge, so the event is never read.
+  epoll_event event{EPOLLIN | EPOLLET, {.u64 = kMailboxEvent}};
+  if (epoll_ctl(epoll_.get(), EPOLL_CTL_ADD, wake_event_.get(), &event) == 0) return {};
   return system_error("cannot create a socket", "raise the limit of open files");
 }
 
@@ -60,14 +57,15 @@ void ConnectionTable::unwatch(int descriptor) {
   epoll_ctl(epoll_.get(), EPOLL_CTL_DEL, descriptor, nullptr);
 }
 
-ConnectionTable::Events ConnectionTable::poll_events() {
+ConnectionTable::Events ConnectionTable::poll_events(Nanos now) {
   std::array<epoll_event, 256> events;
   const int count = epoll_wait(epoll_.get(), events.data(), events.size(), 0);
   Events found{.count = static_cast<std::uint32_t>(std::max(count, 0))};
   for (const epoll_event& event : std::span(events).first(found.count)) {
     const auto index = static_cast<std::uint32_t>(event.data.u64);
     found.can_accept |= index == kListenerEvent;
-    if (index >= kWakeEvent) continue;
+    if (index == kMailboxEvent) admit_arrivals(now);
+    if (index >= kMailboxEvent) continue;
     Connection& connection = connections_[index];
     if (static_cast<std::uint32_t>(connection.id) != event.data.u64 >> 32) continue;
     const bool hung_up = (event.events & (EPOLLRDHUP | EPOLLHUP | EPOLLERR)) != 0;
@@ -88,34 +86,92 @@ ConnectionTable::Events ConnectionTable::poll_events() {
   return found;
 }
 
-Connection& ConnectionTable::admit(int descriptor, Nanos now) {
+ConnectionTable& ConnectionTable::least_loaded() {
+  const std::vector<ThreadState*>& threads = state_.shared.threads;
+  const auto load = [&](std::size_t i) { return threads[i]->connections->load_.load(); };
+  std::size_t best = chosen_next_;
+  for (std::size_t step = 1; step < threads.size(); ++step) {
+    const std::size_t other = (chosen_next_ + step) % threads.size();
+    if (load(other) < load(best)) best = other;
+  }
+  chosen_next_ = (best + 1) % threads.size();
+  return *threads[best]->connections;
+}
+
+void ConnectionTable::hand_over(Arrival arrival, ConnectionTable& target, Nanos now) {
+  ++target.load_;
+  &target == this ? admit(std::move(arrival), now) : target.post(std::move(arrival));
+}
+
+void ConnectionTable::move(Connection& connection, ConnectionTable& target) {
+  unwatch(connection.descriptor);
+  std::string input(connection.input.stored());
+  connection.input.release(state_.shared.long_input_budget);
+  connection.has_moved = true;
+  Connection& place = connections_[connection.index];
+  Arrival arrival{std::move(connection), std::move(input)};
+  vacate(place);
+  state_.counters[ProxyCounter::kConnectionsMoved].add();
+  ++target.load_;
+  target.post(std::move(arrival));
+}
+
+void ConnectionTable::post(Arrival arrival) {
+  {
+    const std::lock_guard lock(mailbox_mutex_);
+    mailbox_.push_back(std::move(arrival));
+  }
+  wake();
+}
+
+void ConnectionTable::wake() { eventfd_write(wake_event_.get(), 1); }
+
+void ConnectionTable::admit_arrivals(Nanos now) {
+  std::vector<Arrival> arrivals;
+  {
+    const std::lock_guard lock(mailbox_mutex_);
+    arrivals.swap(mailbox_);
+  }
+  for (Arrival& arrival : arrivals) admit(std::move(arrival), now);
+}
+
+void ConnectionTable::admit(Arrival arrival, Nanos now) {
+  if (free_.empty()) {
+    CHECK(connections_.size() < state_.options.clients_max);
+    const auto index = static_cast<std::uint32_t>(connections_.size());
+    connections_.push_back(
+        {.index = index,
+         .input = InputBuffer(&input_blocks_[std::size_t{index} * InputBuffer::kBlockBytes])});
+    free_.push_back(&connections_.back());
+  }
   Connection& connection = *free_.back();
   free_.pop_back();
-  connection.descriptor = descriptor;
-  connection.id = ++shared_.connection_id_last;
-  connection.opened_at = connection.active_at = connection.waiting_since = now;
-  socklen_t length = sizeof(connection.peer);
-  getpeername(descriptor, reinterpret_cast<sockaddr*>(&connection.peer), &length);
-  set_option(descriptor, IPPROTO_TCP, TCP_NODELAY, 1);
-  // Keep-alive probes free the connection of a client that has vanished.
-  set_option(descriptor, SOL_SOCKET, SO_KEEPALIVE, 1);
-  set_option(descriptor, IPPROTO_TCP, TCP_KEEPIDLE, 60);
-  set_option(descriptor, IPPROTO_TCP, TCP_KEEPINTVL, 20);
-  set_option(descriptor, IPPROTO_TCP, TCP_KEEPCNT, 3);
-  shared_.counters[ProxyCounter::kConnectionsAccepted].add();
-  shared_.counters[ProxyCounter::kConnectionsOpen].add();
+  arrival.connection.index = connection.index;
+  arrival.connection.queued = connection.queued;
+  arrival.connection.input = std::move(connection.input);
+  connection = std::move(arrival.connection);
+  connection.input.keep(arrival.input);
+  connection.waiting_since = now;
+  state_.counters[ProxyCounter::kConnectionsOpen].add();
+  // No event announces what has been read already, here or inside the TLS stream.
+  if (connection.readable || !arrival.input.empty()) ready_.push(connection);
   epoll_event event{EPOLLIN | EPOLLOUT | EPOLLRDHUP | EPOLLET,
                     {.u64 = connection.id << 32 | connection.index}};
-  if (epoll_ctl(epoll_.get(), EPOLL_CTL_ADD, descriptor, &event) != 0) {
+  if (epoll_ctl(epoll_.get(), EPOLL_CTL_ADD, connection.descriptor, &event) != 0) {
     abort(connection, ProxyCounter::kCloseReset);
   }
-  return connection;
 }
 
 void ConnectionTable::release(Connection& connection) {
-  shared_.counters[connection.close_reason].add();
-  dataplane::Counter& open = shared_.counters[ProxyCounter::kConnectionsOpen];
+  state_.counters[connection.close_reason].add();
+  vacate(connection);
+  state_.shared.connection_budget.give_back(1);
+}
+
+void ConnectionTable::vacate(Connection& connection) {
+  dataplane::Counter& open = state_.counters[ProxyCounter::kConnectionsOpen];
   open.set(open.get() - 1);
+  --load_;
   connection = {.index = connection.index,
                 .queued = connection.queued,
                 .input = InputBuffer(connection.input.block())};

@@ -1,15 +1,19 @@
 // The connections of one thread, their epoll set, and the queues of those that have work. Events
 // are edge-triggered, so a connection costs no system call when it pauses or resumes. No call but
-// release() frees a connection, which the thread does at the end of its turn.
+// release() and move() frees a connection, which the thread does at the end of its turn. Other
+// threads hand connections over through a mailbox.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
+#include <mutex>
 #include <span>
+#include <string>
 #include <vector>
 
 #include "dataplane/udp/udp_socket.h"
 #include "proxy/connection/connection_queue.h"
-#include "proxy/shared_state.h"
+#include "proxy/thread_state.h"
 
 namespace annulus::proxy {
 
@@ -31,7 +35,15 @@ class ConnectionTable {
     bool can_accept = false;
   };
 
-  explicit ConnectionTable(SharedState& shared) : shared_(shared) {}
+  /// A connection that belongs to no table. It has a socket, an id and no input buffer.
+  struct Arrival {
+    Connection connection;
+    std::string input = {};
+  };
+
+  explicit ConnectionTable(ThreadState& state) : state_(state) {
+    connections_.reserve(state.options.clients_max);
+  }
   ~ConnectionTable();
   Status open();
   void set_close_observer(CloseObserver& observer) { observer_ = &observer; }
@@ -40,14 +52,23 @@ class ConnectionTable {
   /// Makes input on another descriptor wake the thread. That of a listener sets Events::can_accept.
   void watch(int descriptor, bool is_listener = false);
   void unwatch(int descriptor);
-  Events poll_events();
+  Events poll_events(Nanos now);
 
+  /// Returns every connection that has been used. A connection never changes its address.
   std::span<Connection> all() { return connections_; }
-  std::size_t free_count() const { return free_.size(); }
-  /// There must be a free connection.
-  Connection& admit(int descriptor, Nanos now);
+  /// Returns the table of this proxy with the fewest connections. Equal ones take turns.
+  ConnectionTable& least_loaded();
+  /// Gives a connection to `target`, which may be this table. It has its part of
+  /// SharedState::connection_budget already.
+  void hand_over(Arrival arrival, ConnectionTable& target, Nanos now);
+  /// Gives another table a connection that can_move(), and has nothing pending or unsent.
+  void move(Connection& connection, ConnectionTable& target);
+  /// Admits the connections that other threads have handed over.
+  void admit_arrivals(Nanos now);
   /// Frees a connection whose socket is closed and whose memory is given back.
   void release(Connection& connection);
+  /// Ends the sleep of the table's thread. Any thread may call it.
+  void wake();
 
   /// These connections have input to look at.
   auto& ready() { return ready_; }
@@ -65,14 +86,26 @@ class ConnectionTable {
   void abort(Connection& connection, ProxyCounter reason);
 
  private:
-  SharedState& shared_;
-  std::vector<Connection> connections_{shared_.options.clients_max};
+  void post(Arrival arrival);
+  void admit(Arrival arrival, Nanos now);
+  void vacate(Connection& connection);
+
+  ThreadState& state_;
+  std::vector<Connection> connections_;
   std::vector<Connection*> free_;
-  ConnectionQueue<&QueueFlags::ready> ready_{shared_.options.clients_max};
-  ConnectionQueue<&QueueFlags::dirty> dirty_{shared_.options.clients_max};
+  ConnectionQueue<&QueueFlags::ready> ready_{state_.options.clients_max};
+  ConnectionQueue<&QueueFlags::dirty> dirty_{state_.options.clients_max};
   dataplane::Descriptor epoll_;
   std::span<char> input_blocks_;
   CloseObserver* observer_ = nullptr;
+  std::size_t chosen_next_ = 0;  // the thread at which least_loaded() begins
+
+  // Other threads use these.
+  alignas(64) std::mutex mailbox_mutex_;
+  std::vector<Arrival> mailbox_;
+  dataplane::Descriptor wake_event_;
+  /// It counts the mailbox too. least_loaded() reads it, and it publishes nothing.
+  std::atomic<std::uint32_t> load_{0};
 };
 
 }  // namespace annulus::proxy

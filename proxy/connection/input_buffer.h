@@ -13,6 +13,7 @@
 #include <string_view>
 
 #include "proxy/resp/resp_parser.h"
+#include "proxy/shared_budget.h"
 
 namespace annulus::proxy {
 
@@ -51,23 +52,25 @@ class InputBuffer {
 
   /// Doubles a full buffer. `budget` is what all connections may still take. Returns false, with
   /// nothing changed, if there is no memory.
-  bool grow(std::uint64_t& budget) {
+  bool grow(SharedBudget& budget) {
     const std::uint32_t wanted = std::min(2 * size_, kInputBytesMax);
-    if (wanted <= long_bytes_ || wanted - long_bytes_ > budget) return false;
+    if (wanted <= long_bytes_ || !budget.take(wanted - long_bytes_)) return false;
     if (!is_long()) {
       void* const mapped = mmap(nullptr, kInputBytesMax, PROT_READ | PROT_WRITE,
                                 MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
-      if (mapped == MAP_FAILED) return false;
+      if (mapped == MAP_FAILED) {
+        budget.give_back(wanted);
+        return false;
+      }
       data_ = static_cast<char*>(std::memcpy(mapped, block_, size_));
       long_memory_.reset(data_);
     }
-    budget -= wanted - long_bytes_;
     long_bytes_ = wanted;
     return true;
   }
   /// Drops the input, and gives all touched memory back to the system.
-  void release(std::uint64_t& budget) {
-    budget += long_bytes_;
+  void release(SharedBudget& budget) {
+    budget.give_back(long_bytes_);
     madvise(block_, kBlockBytes, MADV_DONTNEED);
     *this = InputBuffer(block_);
   }

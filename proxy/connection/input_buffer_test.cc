@@ -40,15 +40,15 @@ TEST_F(InputBufferTest, KeepsTheRestWhenAnotherConnectionUsesTheSharedBuffer) {
 TEST_F(InputBufferTest, GrowsOnlyWithinTheBudgetAndGivesItBack) {
   const std::string piece(InputBuffer::kReadBytes, 'p');
   while (!input_.is_full()) ASSERT_GT(receive(piece), 0u);
-  std::uint64_t budget = 2 * InputBuffer::kBlockBytes - 1;
+  SharedBudget budget(2 * InputBuffer::kBlockBytes - 1);
   EXPECT_FALSE(input_.grow(budget));
-  ++budget;
+  budget.give_back(1);
   ASSERT_TRUE(input_.grow(budget));
-  EXPECT_EQ(budget, 0u);
+  EXPECT_EQ(budget.left(), 0u);
   receive("end");
   EXPECT_TRUE(input_.stored() == std::string(InputBuffer::kBlockBytes, 'p') + "end");
   input_.release(budget);
-  EXPECT_EQ(budget, 2 * InputBuffer::kBlockBytes);
+  EXPECT_EQ(budget.left(), 2 * InputBuffer::kBlockBytes);
   EXPECT_FALSE(input_.is_long());
 }
 

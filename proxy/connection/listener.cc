@@ -1,6 +1,7 @@
 #include "proxy/connection/listener.h"
 
 #include <arpa/inet.h>
+#include <netinet/tcp.h>
 #include <unistd.h>
 
 #include <cerrno>
@@ -16,12 +17,16 @@ constexpr Nanos kAcceptPause = 100 * kMillisecond;
 constexpr std::uint32_t kHandshakesOverLimit = 8;
 constexpr std::string_view kClientsMaxReply = "-ERR max number of clients reached\r\n";
 
+void set_option(int descriptor, int level, int option, int value) {
+  setsockopt(descriptor, level, option, &value, sizeof(value));
+}
+
 }  // namespace
 
 Status Listener::open() {
-  const ProxyOptions& options = shared_.options;
+  const ProxyOptions& options = state_.options;
   if (options.tls != TlsFiles{}) {
-    auto handshakes = TlsHandshakes::create(options.tls, shared_.counters);
+    auto handshakes = TlsHandshakes::create(options.tls, state_.counters);
     if (!handshakes) return handshakes.error();
     handshakes_ = std::move(handshakes).value();
   }
@@ -34,9 +39,8 @@ Status Listener::open() {
   if (descriptor < 0)
     return system_error("cannot create a socket", "raise the limit of open files");
   socket_ = dataplane::Descriptor(descriptor);
-  const int one = 1;
-  setsockopt(descriptor, SOL_SOCKET, SO_REUSEADDR, &one, sizeof(one));
-  if (options.share_port) setsockopt(descriptor, SOL_SOCKET, SO_REUSEPORT, &one, sizeof(one));
+  set_option(descriptor, SOL_SOCKET, SO_REUSEADDR, 1);
+  if (options.share_port) set_option(descriptor, SOL_SOCKET, SO_REUSEPORT, 1);
   socklen_t length = sizeof(address);
   if (bind(descriptor, reinterpret_cast<sockaddr*>(&address), length) != 0 ||
       listen(descriptor, 1'024) != 0) {
@@ -44,25 +48,26 @@ Status Listener::open() {
                         "choose another port, or stop the program that holds it");
   }
   getsockname(descriptor, reinterpret_cast<sockaddr*>(&address), &length);
-  shared_.port = ntohs(address.sin_port);
+  state_.shared.port = ntohs(address.sin_port);
   return {};
 }
 
-void Listener::attach(ConnectionTable& connections) {
-  connections.watch(socket_.get(), true);
-  if (handshakes_ != nullptr) connections.watch(handshakes_->wait_descriptor());
+void Listener::attach() {
+  state_.connections->watch(socket_.get(), true);
+  if (handshakes_ != nullptr) state_.connections->watch(handshakes_->wait_descriptor());
 }
 
-void Listener::poll(ConnectionTable& connections, bool can_accept, Nanos now) {
+void Listener::poll(bool can_accept, Nanos now) {
   if (now >= accept_again_at_) {
     accept_again_at_ = kNever;
-    connections.watch(socket_.get(), true);
+    state_.connections->watch(socket_.get(), true);
   }
-  if (can_accept) accept_some(connections, now);
-  if (handshakes_ != nullptr) continue_handshakes(connections, now);
+  if (can_accept) accept_some(now);
+  if (handshakes_ != nullptr) continue_handshakes(now);
 }
 
-void Listener::accept_some(ConnectionTable& connections, Nanos now) {
+void Listener::accept_some(Nanos now) {
+  SharedBudget& budget = state_.shared.connection_budget;
   const bool uses_tls = handshakes_ != nullptr;
   // While handshakes queue up, new clients wait in the kernel, where their time does not run yet.
   const std::uint32_t accepts = uses_tls && handshakes_->busy() ? 1 : kAcceptsPerTurn;
@@ -72,17 +77,17 @@ void Listener::accept_some(ConnectionTable& connections, Nanos now) {
       if (errno == EAGAIN || errno == EWOULDBLOCK) return;
       if (errno == EINTR || errno == ECONNABORTED) continue;
       // Descriptors or kernel memory have run out. The socket stays readable, so it is ignored.
-      shared_.counters[ProxyCounter::kRefuseNoDescriptor].add();
-      connections.unwatch(socket_.get());
+      state_.counters[ProxyCounter::kRefuseNoDescriptor].add();
+      state_.connections->unwatch(socket_.get());
       accept_again_at_ = now + kAcceptPause;
       return;
     }
-    if (uses_tls && handshakes_->size() < connections.free_count() + kHandshakesOverLimit) {
+    if (uses_tls && handshakes_->size() < budget.left() + kHandshakesOverLimit) {
       handshakes_->add(descriptor, now);
-    } else if (!uses_tls && connections.free_count() > 0) {
-      connections.admit(descriptor, now);
+    } else if (!uses_tls && budget.take(1)) {
+      admit(descriptor, nullptr, now);
     } else {
-      shared_.counters[ProxyCounter::kRefuseClientsMax].add();
+      state_.counters[ProxyCounter::kRefuseClientsMax].add();
       if (!uses_tls)
         send(descriptor, kClientsMaxReply.data(), kClientsMaxReply.size(), MSG_NOSIGNAL);
       close(descriptor);
@@ -90,20 +95,39 @@ void Listener::accept_some(ConnectionTable& connections, Nanos now) {
   }
 }
 
-void Listener::continue_handshakes(ConnectionTable& connections, Nanos now) {
+void Listener::continue_handshakes(Nanos now) {
   for (TlsHandshakes::Established& established : handshakes_->poll(now)) {
-    if (connections.free_count() == 0) {
-      shared_.counters[ProxyCounter::kRefuseClientsMax].add();
+    if (!state_.shared.connection_budget.take(1)) {
+      state_.counters[ProxyCounter::kRefuseClientsMax].add();
       established.stream->finish(kClientsMaxReply);
       close_after_refusal(established.descriptor);
       continue;
     }
-    Connection& connection = connections.admit(established.descriptor, now);
-    connection.tls = std::move(established.stream);
-    // The first commands may have been read together with the end of the handshake.
-    connection.readable = true;
-    connections.ready().push(connection);
+    admit(established.descriptor, std::move(established.stream), now);
   }
+}
+
+void Listener::admit(int descriptor, std::unique_ptr<TlsStream> tls, Nanos now) {
+  // The first commands may have been read together with the end of the handshake.
+  const bool readable = tls != nullptr;
+  Connection connection{.descriptor = descriptor,
+                        .id = ++connection_id_last_,
+                        .tls = std::move(tls),
+                        .readable = readable,
+                        .input = InputBuffer(),
+                        .opened_at = now,
+                        .active_at = now};
+  socklen_t length = sizeof(connection.peer);
+  getpeername(descriptor, reinterpret_cast<sockaddr*>(&connection.peer), &length);
+  set_option(descriptor, IPPROTO_TCP, TCP_NODELAY, 1);
+  // Keep-alive probes free the connection of a client that has vanished.
+  set_option(descriptor, SOL_SOCKET, SO_KEEPALIVE, 1);
+  set_option(descriptor, IPPROTO_TCP, TCP_KEEPIDLE, 60);
+  set_option(descriptor, IPPROTO_TCP, TCP_KEEPINTVL, 20);
+  set_option(descriptor, IPPROTO_TCP, TCP_KEEPCNT, 3);
+  state_.counters[ProxyCounter::kConnectionsAccepted].add();
+  ConnectionTable& own = *state_.connections;
+  own.hand_over({std::move(connection)}, own.least_loaded(), now);
 }
 
 }  // namespace annulus::proxy

@@ -1,5 +1,6 @@
-// The proxy's listening socket. It accepts clients into the ConnectionTable of the thread that
-// polls it, on a TLS port after their handshakes, and refuses them when the table is full.
+// The proxy's listening socket, which the first thread polls. It gives each client to the thread
+// with the fewest connections, on a TLS port after its handshake, or refuses it if the proxy is
+// full.
 #pragma once
 
 #include <memory>
@@ -11,13 +12,13 @@ namespace annulus::proxy {
 
 class Listener {
  public:
-  explicit Listener(SharedState& shared) : shared_(shared) {}
+  explicit Listener(ThreadState& state) : state_(state) {}
 
   /// Loads the TLS files, listens, and sets SharedState::port.
   Status open();
-  /// Makes new clients and their handshakes wake the thread of `connections`.
-  void attach(ConnectionTable& connections);
-  void poll(ConnectionTable& connections, bool can_accept, Nanos now);
+  /// Makes new clients and their handshakes wake the thread.
+  void attach();
+  void poll(bool can_accept, Nanos now);
   Nanos deadline() const {
     return std::min(accept_again_at_, handshakes_ != nullptr ? handshakes_->deadline() : kNever);
   }
@@ -26,13 +27,15 @@ class Listener {
   }
 
  private:
-  void accept_some(ConnectionTable& connections, Nanos now);
-  void continue_handshakes(ConnectionTable& connections, Nanos now);
+  void accept_some(Nanos now);
+  void continue_handshakes(Nanos now);
+  void admit(int descriptor, std::unique_ptr<TlsStream> tls, Nanos now);
 
-  SharedState& shared_;
+  ThreadState& state_;
   dataplane::Descriptor socket_;
   std::unique_ptr<TlsHandshakes> handshakes_;  // null without TLS
   Nanos accept_again_at_ = kNever;
+  std::uint64_t connection_id_last_ = 0;
 };
 
 }  // namespace annulus::proxy

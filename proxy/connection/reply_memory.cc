@@ -16,6 +16,8 @@ constexpr std::uint32_t kLongReplyGuess = 16;
 constexpr std::uint32_t kSparePart = 8;
 /// Paused connections resume when this part of all memory has become free.
 constexpr std::uint32_t kResumePart = 32;
+/// A thread reports its use in steps of this part of the memory, so that it rarely has to.
+constexpr std::uint32_t kReportedPart = 256;
 
 }  // namespace
 
@@ -27,9 +29,19 @@ std::uint64_t ReplyMemory::unread_bytes_max() const {
   return std::max(free > half ? free - half : 0, std::min(kOrdinaryRoom, free / kOrdinaryPart));
 }
 
+void ReplyMemory::share_usage() {
+  if (state_.shared.threads.size() == 1) return;
+  std::atomic<std::uint32_t>& all = state_.shared.reply_chunks_used;
+  const std::uint32_t step = std::max(chunks_.count() / kReportedPart, 1U);
+  const std::uint32_t used = (chunks_.count() - chunks_.available()) / step * step;
+  if (used != reported_chunks_) all += used - reported_chunks_;  // A decrease wraps around.
+  reported_chunks_ = used;
+  used_by_others_ = all.load(std::memory_order_relaxed) - used;
+}
+
 bool ReplyMemory::is_short() const {
   const std::uint32_t half = chunks_.count() / 2;
-  return chunks_.available() < half + half / kSparePart;
+  return free_chunks() < half + half / kSparePart;
 }
 
 bool ReplyMemory::admits_command(Connection& connection) {
@@ -44,8 +56,8 @@ bool ReplyMemory::admits_command(Connection& connection) {
   const bool room = connection.out.bytes() + expected <= unread_bytes_max();
   if ((few && room) || (pending == 0 && connection.out.empty())) return true;
   if (!room && connection.write_blocked) {
-    shared_.counters[ProxyCounter::kPausedOutput].add();
-    if (!connection.queued.paused) paused_free_ = std::min(paused_free_, chunks_.available());
+    state_.counters[ProxyCounter::kPausedOutput].add();
+    if (!connection.queued.paused) paused_free_ = std::min(paused_free_, free_chunks());
     paused_.push(connection);
   }
   return false;
@@ -60,7 +72,7 @@ bool ReplyMemory::fits_long_reply(const Connection& connection, std::uint64_t by
 
 bool ReplyMemory::is_too_slow(const Connection& connection, std::size_t message_bytes) const {
   // Copies of a long message must leave memory for the replies of other clients.
-  if (chunks_.available() / 2 < message_bytes / Chunk::kBytes) return true;
+  if (free_chunks() / 2 < message_bytes / Chunk::kBytes) return true;
   const bool is_pressed = connection.write_blocked && is_short();
   return connection.out.bytes() > kSubscriberOutputBytesMax / (is_pressed ? 32 : 1);
 }
@@ -92,7 +104,7 @@ void ReplyMemory::note_stall(Connection& connection, Nanos now) {
 
 Nanos ReplyMemory::deadline() const {
   if (stalled_.empty() || !is_short()) return kNever;
-  return stalls_[stalled_.front().index].since + shared_.options.output_stall;
+  return stalls_[stalled_.front().index].since + state_.options.output_stall;
 }
 
 /// While memory is short, this closes a client that has read nothing for long. It closes only one
@@ -103,7 +115,7 @@ void ReplyMemory::close_stalled(Nanos now) {
     const Stall stall = stalls_[connection.index];
     const bool blocked = connection.open() && connection.write_blocked;
     const bool same = blocked && connection.id == stall.id;
-    if (same && now - stall.since < shared_.options.output_stall) return;
+    if (same && now - stall.since < state_.options.output_stall) return;
     stalled_.pop();
     if (same && !connection.keep_unread && connection.bytes_delivered() == stall.bytes_delivered) {
       return connections_.abort(connection, ProxyCounter::kCloseOutputStalled);
@@ -114,7 +126,7 @@ void ReplyMemory::close_stalled(Nanos now) {
 
 void ReplyMemory::resume_paused() {
   if (paused_.empty()) return;
-  const std::uint32_t free = chunks_.available();
+  const std::uint32_t free = free_chunks();
   if (free < paused_free_ + chunks_.count() / kResumePart) {
     paused_free_ = std::min(paused_free_, free);
     return;

@@ -1,6 +1,7 @@
 // The memory for the replies of one thread's connections: how much each may hold, and who is closed
 // when it runs short. Clients may send everything before they read, so nobody is closed only for
 // being slow. A connection whose replies fill its share is not read any further, as in TCP.
+// The limit is that of the whole proxy: what other threads use counts as taken, a turn late.
 #pragma once
 
 #include <algorithm>
@@ -17,8 +18,8 @@ constexpr std::uint64_t kSubscriberOutputBytesMax = std::uint64_t{32} << 20U;
 
 class ReplyMemory {
  public:
-  ReplyMemory(SharedState& shared, ConnectionTable& connections)
-      : shared_(shared), connections_(connections) {}
+  ReplyMemory(ThreadState& state, ConnectionTable& connections)
+      : state_(state), connections_(connections) {}
 
   ChunkPool& chunks() { return chunks_; }
   bool is_short() const;
@@ -42,6 +43,7 @@ class ReplyMemory {
   void note_stall(Connection& connection, Nanos now);
 
   void poll(Nanos now) {
+    share_usage();
     close_stalled(now);
     resume_paused();
   }
@@ -54,18 +56,24 @@ class ReplyMemory {
     std::uint64_t bytes_delivered;
   };
 
-  std::uint64_t free_bytes() const { return std::uint64_t{chunks_.available()} * Chunk::kBytes; }
+  std::uint32_t free_chunks() const {
+    return std::max(chunks_.available(), used_by_others_) - used_by_others_;
+  }
+  std::uint64_t free_bytes() const { return std::uint64_t{free_chunks()} * Chunk::kBytes; }
+  void share_usage();
   std::uint64_t unread_bytes_max() const;
   void close_stalled(Nanos now);
   void resume_paused();
 
-  SharedState& shared_;
+  ThreadState& state_;
   ConnectionTable& connections_;
-  ChunkPool chunks_{shared_.options.output_chunks};
+  ChunkPool chunks_{state_.options.output_chunks};
+  std::uint32_t reported_chunks_ = 0;  // its part of SharedState::reply_chunks_used
+  std::uint32_t used_by_others_ = 0;
   std::uint32_t longest_value_ = kOrdinaryValueBytes;  // that was ever sent or received, roughly
-  ConnectionQueue<&QueueFlags::stalled> stalled_{shared_.options.clients_max};
-  std::vector<Stall> stalls_{shared_.options.clients_max};  // by Connection::index
-  ConnectionQueue<&QueueFlags::paused> paused_{shared_.options.clients_max};
+  ConnectionQueue<&QueueFlags::stalled> stalled_{state_.options.clients_max};
+  std::vector<Stall> stalls_{state_.options.clients_max};  // by Connection::index
+  ConnectionQueue<&QueueFlags::paused> paused_{state_.options.clients_max};
   std::uint32_t paused_free_ = 0;  // the fewest free chunks since connections were last resumed
 };
 

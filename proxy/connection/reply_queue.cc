@@ -7,9 +7,9 @@
 namespace annulus::proxy {
 
 /// There is a slot for every command in flight, and as many for replies that are held back.
-ReplyQueue::ReplyQueue(SharedState& shared, ConnectionTable& connections, ChunkPool& chunks,
+ReplyQueue::ReplyQueue(ThreadState& state, ConnectionTable& connections, ChunkPool& chunks,
                        std::uint32_t in_flight_max)
-    : shared_(shared), connections_(connections), chunks_(chunks), slots_(2 * in_flight_max) {
+    : state_(state), connections_(connections), chunks_(chunks), slots_(2 * in_flight_max) {
   for (std::uint32_t i = 0; i < slots_.size(); ++i) release(i);
 }
 
@@ -87,12 +87,12 @@ void ReplyQueue::record(const statemachine::Completion& completion, const Connec
   CommandTrace& trace = traces_[completion.tag];
   if (trace.command == nullptr) return;
   if (completion.status == CommandStatus::kNoSpace) {
-    shared_.server.statistics().count_rejected(*trace.command);
+    state_.statistics.count_rejected(*trace.command);
   } else {
     // An error among the replies of a transaction is not an error of EXEC.
     const bool failed = wrote_error && (slots_[completion.tag].shape != ReplyShape::kTransaction ||
                                         completion.status != CommandStatus::kOk);
-    shared_.server.record(trace, connection, failed, now);
+    state_.record(trace, connection, failed, now);
   }
   trace.command = nullptr;
 }
@@ -112,7 +112,7 @@ void ReplyQueue::deliver(Connection& connection, std::uint32_t index, const Resp
     }
     connections_.dirty().push(connection);
   } else {
-    shared_.counters[ProxyCounter::kRepliesOutOfOrder].add();
+    state_.counters[ProxyCounter::kRepliesOutOfOrder].add();
     hold_back(slots_[index]);
   }
   if (!muted) check_output(connection, writer);

@@ -29,7 +29,7 @@ static_assert(sizeof(Slot) <= 64);
 
 class ReplyQueue {
  public:
-  ReplyQueue(SharedState& shared, ConnectionTable& connections, ChunkPool& chunks,
+  ReplyQueue(ThreadState& state, ConnectionTable& connections, ChunkPool& chunks,
              std::uint32_t in_flight_max);
 
   std::size_t slot_count() const { return slots_.size(); }
@@ -46,7 +46,7 @@ class ReplyQueue {
   /// Answers a command without the cluster. If others are pending, there must be a free slot.
   template <typename Write>
   void answer(Connection& connection, const Write& write) {
-    shared_.counters[ProxyCounter::kCommandsLocal].add();
+    state_.counters[ProxyCounter::kCommandsLocal].add();
     const bool is_direct = connection.pending == 0 && !connection.muted();
     RespWriter writer = writer_for(is_direct ? connection.out : scratch_, connection.resp3);
     write(writer);
@@ -83,7 +83,7 @@ class ReplyQueue {
 
  private:
   RespWriter writer_for(ByteChain& chain, bool resp3) {
-    return {chain, chunks_, resp3, &shared_.server.statistics().errors()};
+    return {chain, chunks_, resp3, &state_.statistics.errors()};
   }
   void end_answer(Connection& connection, const RespWriter& writer);
   void record(const statemachine::Completion& completion, const Connection* connection,
@@ -94,7 +94,7 @@ class ReplyQueue {
   void release(std::uint32_t index);
   void check_output(Connection& connection, const RespWriter& writer);
 
-  SharedState& shared_;
+  ThreadState& state_;
   ConnectionTable& connections_;
   ChunkPool& chunks_;
   std::vector<Slot> slots_;

@@ -18,17 +18,25 @@ class ReplyQueueTest : public testing::Test {
     replies_.complete({.tag = tag}, 0,
                       [&](Connection&, Slot&, RespWriter& writer) { writer.simple(reply); });
   }
+  Connection& admit() {
+    CHECK(connections_.open().ok());
+    connections_.hand_over({{.descriptor = socket_.get(), .input = InputBuffer()}}, connections_,
+                           0);
+    return connections_.all()[0];
+  }
   std::string output() const {
     std::string text(connection_.out.bytes(), '\0');
     connection_.out.copy_to(text.data());
     return text;
   }
 
+  dataplane::Descriptor socket_{socket(AF_INET, SOCK_STREAM, 0)};
   SharedState shared_{.options = {.clients_max = 1}};
-  ConnectionTable connections_{shared_};
+  ThreadState state_{shared_};
+  ConnectionTable connections_{state_};
   ChunkPool chunks_{64};
-  ReplyQueue replies_{shared_, connections_, chunks_, 2};
-  Connection& connection_ = connections_.all()[0];
+  ReplyQueue replies_{state_, connections_, chunks_, 2};
+  Connection& connection_ = admit();
 };
 
 TEST_F(ReplyQueueTest, HoldsShortAndLongRepliesBackUntilEarlierOnesAreThere) {

@@ -6,8 +6,8 @@
 namespace annulus::proxy {
 namespace {
 
-/// The window is this part of a hub's log. The rest is for the windows of other proxies, for long
-/// messages, and for scripts that publish more than they were charged.
+/// The windows of a proxy's threads together are this part of a hub's log. The rest is for other
+/// proxies, for long messages, and for scripts that publish more than they were charged.
 constexpr std::uint64_t kWindowsPerLog = 16;
 /// A hub without members stores nothing, so the window only matters if one joins.
 constexpr std::uint64_t kWindowsWithoutMembers = 8;
@@ -23,21 +23,22 @@ constexpr std::uint64_t kWindowBytesMin = 16'384;
 
 }  // namespace
 
-PublishThrottle::PublishThrottle(const SharedState& shared,
+PublishThrottle::PublishThrottle(const ThreadState& state,
                                  const statemachine::PartitionedClient& client, ClusterTime& time,
                                  SessionPool& sessions, std::size_t slots)
     : time_(time),
       sessions_(sessions),
-      deadline_(shared.options.deadline),
+      deadline_(state.options.deadline),
+      threads_(state.shared.threads.size()),
       window_bytes_(kWindowBytesMin),
       charges_(slots) {
-  for (const HubAddress& address : find_hubs(client, shared.options.services.kv)) {
+  for (const HubAddress& address : find_hubs(client, state.options.services.kv)) {
     hubs_.push_back({.address = address});
   }
 }
 
 void PublishThrottle::set_store_limit(std::uint64_t bytes) {
-  window_bytes_ = std::max(hub_log_bytes_max(bytes) / kWindowsPerLog, kWindowBytesMin);
+  window_bytes_ = std::max(hub_log_bytes_max(bytes) / kWindowsPerLog / threads_, kWindowBytesMin);
 }
 
 /// A transaction for several partitions has its PUBLISH commands in the first one.

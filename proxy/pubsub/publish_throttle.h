@@ -1,7 +1,7 @@
 // Makes publishers wait while a proxy with subscribers is behind, so that a burst does not overflow
-// the log of a pub/sub hub. The throttle asks each hub for its backlog, and adds what this proxy
+// the log of a pub/sub hub. The throttle asks each hub for its backlog, and adds what this thread
 // has sent since. It works before commands are sent, because a replica can neither delay nor repeat
-// a script or a transaction. The proxy's core owns it.
+// a script or a transaction. Each thread has its own.
 #pragma once
 
 #include <cstdint>
@@ -19,7 +19,7 @@ class PublishThrottle {
   /// The tags of its own commands have this bit.
   static constexpr std::uint64_t kTagBit = std::uint64_t{1} << 61U;
 
-  PublishThrottle(const SharedState& shared, const statemachine::PartitionedClient& client,
+  PublishThrottle(const ThreadState& state, const statemachine::PartitionedClient& client,
                   ClusterTime& time, SessionPool& sessions, std::size_t slots);
 
   void set_store_limit(std::uint64_t bytes);
@@ -75,6 +75,7 @@ class PublishThrottle {
   SessionPool& sessions_;
   /// A hub that has not answered for this long delays nobody, so that commands fail in time.
   const Nanos deadline_;
+  const std::size_t threads_;
   std::uint64_t window_bytes_ = 0;
   std::vector<Hub> hubs_;
   std::vector<Charge> charges_;  // by slot

@@ -26,13 +26,14 @@ bool is_sending(const Connection& connection) {
 
 }  // namespace
 
-Subscribers::Subscribers(const SharedState& shared, statemachine::PartitionedClient& client,
+Subscribers::Subscribers(const ThreadState& state, statemachine::PartitionedClient& client,
                          ClusterTime& time, ConnectionTable& connections, const ReplyMemory& memory,
                          ReplyQueue& replies)
-    : connections_(connections),
+    : budget_(state.shared.subscription_budget),
+      connections_(connections),
       memory_(memory),
       replies_(replies),
-      hub_client_(client, shared.options.services.kv, shared.options.clients_max, time, *this) {}
+      hub_client_(client, state.options.services.kv, state.options.clients_max, time, *this) {}
 
 std::string Subscribers::subscribe(Connection& connection, ChannelKind kind,
                                    std::span<const std::string_view> names, Nanos now) {
@@ -42,7 +43,7 @@ std::string Subscribers::subscribe(Connection& connection, ChannelKind kind,
     return "ERR channel or pattern is too long: " + std::to_string(name.size()) +
            " bytes, at most " + std::to_string(kChannelBytesMax);
   }
-  if (subscriptions_ + names.size() > kSubscriptionsMax) {
+  if (!budget_.take(names.size())) {
     return "ERR too many subscriptions: the clients of one proxy may have " +
            std::to_string(kSubscriptionsMax) + "; use patterns, or more proxies";
   }
@@ -52,10 +53,10 @@ std::string Subscribers::subscribe(Connection& connection, ChannelKind kind,
     if (client.names[index_of(kind)].emplace(name).second) {
       ++channels_[index_of(kind)][change.names.emplace_back(name)].clients;
       ++connection.subscriptions[index_of(kind)];
-      ++subscriptions_;
     }
     add_reply(change, &name);
   }
+  budget_.give_back(names.size() - change.names.size());
   begin(std::move(change), now);
   return {};
 }
@@ -69,7 +70,7 @@ void Subscribers::unsubscribe(Connection& connection, ChannelKind kind,
       name = change.names.emplace_back(std::move(own.extract(found).value()));
       --channels_[index_of(kind)].find(name)->second.clients;
       --connection.subscriptions[index_of(kind)];
-      --subscriptions_;
+      budget_.give_back(1);
     }
     add_reply(change, &name);
   };
@@ -146,7 +147,7 @@ void Subscribers::forget(Connection& connection) {
   for (std::size_t i = 0; i < channels_.size(); ++i) {
     for (const std::string& name : client->second.names[i]) {
       --channels_[i].at(name).clients;
-      --subscriptions_;
+      budget_.give_back(1);
       stop_receiving(connection, static_cast<ChannelKind>(i), name);
       lowered_.emplace(static_cast<ChannelKind>(i), name);
     }

@@ -1,4 +1,4 @@
-// The proxy's pub/sub clients: who subscribes to what, the replies to (UN)SUBSCRIBE, and the
+// One thread's pub/sub clients: who subscribes to what, the replies to (UN)SUBSCRIBE, and the
 // delivery of messages. A change is answered once the cluster has it and all earlier messages are
 // delivered. A subscriber that would miss a message is disconnected.
 #pragma once
@@ -21,10 +21,7 @@ namespace annulus::proxy {
 
 class Subscribers final : private HubClient::Sink {
  public:
-  /// The clients of one proxy may have this many subscriptions in total.
-  static constexpr std::size_t kSubscriptionsMax = 1'000'000;
-
-  Subscribers(const SharedState& shared, statemachine::PartitionedClient& client, ClusterTime& time,
+  Subscribers(const ThreadState& state, statemachine::PartitionedClient& client, ClusterTime& time,
               ConnectionTable& connections, const ReplyMemory& memory, ReplyQueue& replies);
 
   // These two need a connection without pending commands, which they may park.
@@ -75,6 +72,7 @@ class Subscribers final : private HubClient::Sink {
   void on_refused(HubClient::Ticket ticket) override;
   void on_lost() override;
 
+  SharedBudget& budget_;  // of subscriptions
   ConnectionTable& connections_;
   const ReplyMemory& memory_;
   ReplyQueue& replies_;
@@ -87,7 +85,6 @@ class Subscribers final : private HubClient::Sink {
   /// The proxy reads no further messages until these connections have been sent this many bytes in
   /// total, or take no more. Otherwise it could fill their output faster than it writes.
   std::map<const Connection*, std::uint64_t> sending_;
-  std::size_t subscriptions_ = 0;
   std::string message_;  // while it is delivered
 };
 

@@ -1,6 +1,6 @@
 // The connections of a TLS port from accept() until their handshakes end. A handshake costs as
 // much as hundreds of commands, so each turn of the proxy does only a few steps of them, and a
-// connection that takes too long is closed. Used by the proxy's core only.
+// connection that takes too long is closed. Only the proxy's first thread uses it.
 #pragma once
 
 #include <cstdint>

@@ -1,6 +1,6 @@
 // The server's side of one TLS connection, over a non-blocking socket that it does not own. Every
 // call does a bounded amount of work, never raises SIGPIPE, and leaves the thread's OpenSSL error
-// queue empty. Used by the proxy's core only.
+// queue empty. One thread uses it at a time.
 #pragma once
 
 #include <cstddef>

@@ -168,7 +168,7 @@ bool TransactionCommands::exec(Connection& connection, Nanos now) {
   Transaction& transaction = connection.transaction;
   const bool reads = (transaction.flags() & statemachine::kReadOnly) != 0;
   if (!reads && connection.defer_write(nullptr, {})) return false;
-  if (!connection.watched.move_to(transaction, chunks_, shared_.options.services.kv)) {
+  if (!connection.watched.move_to(transaction, chunks_, state_.options.services.kv)) {
     transaction.clear(chunks_);
     replies_.answer(connection, [](RespWriter& writer) { writer.null_array(); });
     return true;
@@ -193,7 +193,7 @@ bool TransactionCommands::exec(Connection& connection, Nanos now) {
   // HELLO and CLIENT SETNAME take effect when the cluster has answered, so later commands wait.
   if (any_local) connection.settling = true;
   if (reads) connection.note_read(nullptr, {});
-  shared_.counters[ProxyCounter::kTransactions].add();
+  state_.counters[ProxyCounter::kTransactions].add();
   return true;
 }
 

@@ -14,9 +14,9 @@ namespace annulus::proxy {
 
 class TransactionCommands {
  public:
-  TransactionCommands(SharedState& shared, ReplyMemory& memory, ReplyQueue& replies,
+  TransactionCommands(ThreadState& state, ReplyMemory& memory, ReplyQueue& replies,
                       ClockSync& clock, Submitter& submitter, LocalCommands& local)
-      : shared_(shared),
+      : state_(state),
         memory_(memory),
         replies_(replies),
         clock_(clock),
@@ -47,7 +47,7 @@ class TransactionCommands {
   }
   bool add_local(Transaction& transaction, const CommandInfo& command, redis::Arguments arguments);
 
-  SharedState& shared_;
+  ThreadState& state_;
   ReplyMemory& memory_;
   ReplyQueue& replies_;
   ClockSync& clock_;

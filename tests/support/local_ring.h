@@ -1,5 +1,5 @@
 // The stages of a ring over the in-process switch, for tests and benchmarks that poll them by hand:
-// three acceptors, two learners if wanted, and one more address for whoever proposes.
+// three acceptors, two learners if wanted, and an address for each that proposes.
 #pragma once
 
 #include <memory>
@@ -27,9 +27,9 @@ class LocalRing {
   /// Makes the acceptors; the first is to coordinate.
   explicit LocalRing(const dataplane::LocalOptions& options = {},
                      consensus::Dissemination dissemination = consensus::Dissemination::kMulticast,
-                     consensus::AcceptorNodeOptions acceptor = {})
+                     consensus::AcceptorNodeOptions acceptor = {}, std::uint32_t proposers = 1)
       : configuration(make_configuration(dissemination)),
-        fabric(endpoints(), options),
+        fabric(endpoints(proposers), options),
         fragment(consensus::fragment_bytes(fabric.transport(0).frame_bytes_max())) {
     for (std::uint32_t i = 0; i < kProposer; ++i) {
       CHECK(fabric.transport(i).join(configuration.group).ok());
@@ -78,9 +78,9 @@ class LocalRing {
   std::vector<std::unique_ptr<consensus::LearnerNode>> learners;
 
  private:
-  static std::vector<consensus::Endpoint> endpoints() {
+  static std::vector<consensus::Endpoint> endpoints(std::uint32_t proposers) {
     std::vector<consensus::Endpoint> all;
-    for (std::uint32_t i = 0; i <= kProposer; ++i) all.push_back(endpoint(i));
+    for (std::uint32_t i = 0; i < kProposer + proposers; ++i) all.push_back(endpoint(i));
     return all;
   }
   static consensus::Configuration make_configuration(consensus::Dissemination dissemination) {

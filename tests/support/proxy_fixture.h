@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include <cerrno>
+#include <cstdlib>
 #include <memory>
 #include <string>
 #include <vector>
@@ -23,6 +24,7 @@ namespace annulus::proxy {
 using support::LocalRing;
 
 constexpr std::uint32_t kReplicas = LocalRing::kLearners;
+constexpr std::uint32_t kThreadsMax = 3;
 
 inline std::string encode(const std::vector<std::string>& command) {
   std::string text = "*" + std::to_string(command.size()) + "\r\n";
@@ -127,10 +129,12 @@ class ProxyTest : public testing::Test {
   }
 
   void start() {
-    statemachine::ClientOptions client;
-    client.cluster = LocalRing::kCluster;
-    auto proxy = Proxy::create(options_, client, ring_.configuration,
-                               ring_.fabric.transport(LocalRing::kProposer));
+    std::vector<ThreadClient> clients;
+    for (std::uint32_t i = 0; i < threads_; ++i) {
+      clients.push_back(
+          {{.cluster = LocalRing::kCluster}, &ring_.fabric.transport(LocalRing::kProposer + i)});
+    }
+    auto proxy = Proxy::create(options_, clients, ring_.configuration);
     ASSERT_TRUE(proxy.ok()) << proxy.error().message;
     proxy_ = std::move(proxy).value();
   }
@@ -140,7 +144,7 @@ class ProxyTest : public testing::Test {
       for (auto& acceptor : ring_.acceptors) acceptor->poll(now_, 64);
       for (auto& replica : replicas_) replica->poll(now_);
     }
-    proxy_->poll(now_, 64);
+    for (const auto& thread : proxy_->threads()) thread->poll(now_, 64);
   }
   /// Turns, with `sockets` sending and reading, until the condition holds.
   template <typename Condition>
@@ -166,11 +170,18 @@ class ProxyTest : public testing::Test {
   void expect_answer(Socket& socket, const std::string& bytes, const std::string& wanted) {
     EXPECT_EQ(ask(socket, bytes, wanted.size()), wanted);
   }
-  std::uint64_t count(ProxyCounter which) const { return proxy_->counters()[which].get(); }
+  std::uint64_t count(ProxyCounter which) const { return proxy_->count(which); }
+  std::uint32_t outstanding() const {
+    std::uint32_t sum = 0;
+    for (const auto& thread : proxy_->threads()) sum += thread->client().outstanding();
+    return sum;
+  }
 
   Nanos now_ = kSecond;
   bool alive_ = true;
-  LocalRing ring_;
+  /// meson.build runs the tests a second time with several threads, which are polled in turn.
+  std::uint32_t threads_ = std::getenv("ANNULUS_TEST_PROXY_THREADS") != nullptr ? kThreadsMax : 1;
+  LocalRing ring_{{}, consensus::Dissemination::kMulticast, {}, kThreadsMax};
   std::vector<std::unique_ptr<Replica>> replicas_;
   ProxyOptions options_;
   std::unique_ptr<Proxy> proxy_;

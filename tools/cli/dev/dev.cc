@@ -95,6 +95,8 @@ Status run_embedded(const Arguments& arguments, const StopSignals& signals) {
   options.directory = arguments.directory;
   options.process.runtime = arguments.runtime;
   options.process.idle = arguments.idle;
+  options.process.proxy_threads = arguments.proxy_threads;
+  options.clients_max = std::max(options.clients_max, arguments.proxy_threads);
   options.replicas = arguments.replicas == 0 ? kDevReplicas : arguments.replicas;
   options.partitions = std::max(arguments.partitions, 1u);
   if (!arguments.workers.empty()) options.process.cores["worker"] = arguments.workers;
@@ -310,6 +312,9 @@ void add_redis_options(CLI::App& dev, Arguments& arguments, CLI::Option* process
                  "With 3 and --processes, every server also has a proxy, on --port and the next "
                  "two ports")
       ->check(CLI::Range(1u, kDevServers));
+  dev.add_option("--proxy-threads", arguments.proxy_threads,
+                 "Threads of each proxy, which share its clients")
+      ->check(CLI::Range(1u, kProxyThreadsMax));
 }
 
 void add_process_options(CLI::App& dev, Arguments& arguments) {

@@ -52,6 +52,7 @@ struct ProcessClusterOptions {
   /// For each partition; 0: as it was, or kDevReplicas. With kDevServers of them, every server
   /// also has a proxy.
   std::uint32_t replicas = 0;
+  std::uint32_t proxy_threads = 0;  // 0: as it was
 };
 
 /// The addresses of a native client that is none of the nodes, on the hub's next port.

@@ -9,6 +9,7 @@
 #include "dataplane/dpdk/frame_memory.h"
 #include "dataplane/udp/udp_socket.h"
 #include "node/assembly/log_file.h"
+#include "node/assembly/proxy_threads.h"
 #include "node/assembly/server.h"
 #include "node/assembly/transports.h"
 #include "tools/cli/config/config_here.h"
@@ -159,7 +160,8 @@ HugepageNeeds hugepage_needs(const Machine& machine, const tools::Config& config
     const PciPort port = port_of(config.cluster, server, servers);
     if (in_use_by_owner(machine, port)) continue;
     std::uint64_t& counted = counted_mib[port_name(server)];
-    const std::uint64_t mib = std::max(counted, port_memory_mib(config.cluster, server));
+    const std::uint64_t mib =
+        std::max(counted, port_memory_mib(config.cluster, with_proxy_threads(config, server)));
     needs[numa_node_of(machine, port)] += mib - std::exchange(counted, mib);
   }
   return needs;

@@ -111,6 +111,8 @@ Result<bool> find_place(NodeContext& context) {
 
 Result<std::unique_ptr<Node>> make_from(NodeContext& context, Services& services) {
   const ProcessConfig& process = context.config.process;
+  std::vector<dataplane::Transport*> thread_transports;
+  for (const auto& each : context.thread_transports) thread_transports.push_back(each.get());
   return make_node({.cluster = context.config.cluster,
                     .ring = context.ring,
                     .node = context.node,
@@ -122,7 +124,8 @@ Result<std::unique_ptr<Node>> make_from(NodeContext& context, Services& services
                     .handshake = &context.handshake,
                     .initial_members_unknown = context.initial_members_unknown,
                     .restore = context.flags.restore,
-                    .feeds = context.feeds},
+                    .feeds = context.feeds,
+                    .thread_transports = thread_transports},
                    [&] { return std::move(services); });
 }
 

@@ -36,6 +36,7 @@ struct NodeContext {
   const Config& config;
   NodeConfig node;  // a replica that joins gets its id when it is admitted
   std::unique_ptr<dataplane::Transport> transport;
+  std::vector<std::unique_ptr<dataplane::Transport>> thread_transports;  // see NodeSetup
   StartFlags flags;  // `bootstrap` is cleared if the cluster turns out to exist
   std::vector<consensus::GroupFeed*> feeds;  // see NodeSetup
   consensus::Configuration ring;

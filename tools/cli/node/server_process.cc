@@ -7,6 +7,7 @@
 
 #include "consensus/wire/group_feed.h"
 #include "dataplane/dpdk/dpdk.h"
+#include "node/assembly/proxy_threads.h"
 #include "node/assembly/transports.h"
 #include "tools/cli/backup/frame_tunnel.h"
 #include "tools/cli/cluster/survey_relay.h"
@@ -78,10 +79,11 @@ class ServerProcess {
   const Config& config_;
   const Server& server_;
   const StartFlags flags_;
+  const Server with_threads_ = with_proxy_threads(config_, server_);
   // Made before the transports: DPDK starts threads, which must inherit the signal mask.
   const StopSignals signals_;
   dataplane::Registry registry_;
-  Transports transports_;  // by node, until it is started
+  Transports transports_;  // by node of `with_threads_`, until it is started
   std::unique_ptr<SurveyRelay> relay_;
   std::unique_ptr<TunnelServer> tunnel_;
   // By replica. They may hold frames of the DPDK port, which the two members above keep open.
@@ -105,12 +107,13 @@ Status ServerProcess::open_network() {
     tools = {relay_endpoint(config_.cluster, server_, relay.port - 1), relay};
     CHECK(tools.size() == kServerToolEndpoints && "the doctor counts hugepages by this number");
   }
-  auto opened = open_transports(config_.cluster, server_, tools);
+  if (Status fit = expect_threads_fit_port(config_, with_threads_); !fit) return fit;
+  auto opened = open_transports(config_.cluster, with_threads_, tools);
   if (!opened) return opened.error();
   transports_ = std::move(opened).value();
   if (!over_dpdk()) return {};
   relay_ = std::make_unique<SurveyRelay>(config_.cluster, std::move(transports_.back()));
-  tunnel_ = std::make_unique<TunnelServer>(std::move(transports_[server_.nodes.size()]));
+  tunnel_ = std::make_unique<TunnelServer>(std::move(transports_[with_threads_.nodes.size()]));
   return dataplane::serve_registry_on_telemetry(registry_);
 }
 
@@ -165,6 +168,11 @@ void ServerProcess::start_nodes(NodeKind kind) {
     auto context = std::make_unique<NodeContext>(config_, node, std::move(transports_[i]),
                                                  flags_for(config_.cluster, server_, node, flags_));
     context->feeds = feeds_of(node);
+    for (std::size_t further = server_.nodes.size(); further < with_threads_.nodes.size();
+         ++further) {
+      if (with_threads_.nodes[further].name != node.name) continue;
+      context->thread_transports.push_back(std::move(transports_[further]));
+    }
     runners_.push_back(std::make_unique<NodeRunner>(
         std::move(context), SharedByNodes{*cores_, registry_, *telemetry_, guard_}));
   }

@@ -1,0 +1,71 @@
+// What the parts of one proxy thread have in common: its counters, its share of the statistics and
+// what it has heard from the cluster. Other threads use it only under a ThreadPause, except for the
+// counters and ConnectionTable's functions for any thread.
+#pragma once
+
+#include <cstdint>
+#include <ctime>
+#include <mutex>
+
+#include "proxy/administration/command_statistics.h"
+#include "proxy/administration/slow_log.h"
+#include "proxy/counters.h"
+#include "proxy/shared_state.h"
+
+namespace annulus::proxy {
+
+class BlockedCommands;
+class ConnectionTable;
+
+struct ThreadState {
+  /// Adds itself to the threads of `proxy`.
+  explicit ThreadState(SharedState& proxy) : shared(proxy) {
+    slow_log.configure(shared.settings.slow_log_threshold_us(),
+                       shared.settings.slow_log_entries_max());
+    shared.threads.push_back(this);
+  }
+
+  /// The first thread accepts clients, and blocking commands wait on it.
+  bool is_first() const { return shared.threads.front() == this; }
+  /// Returns the calendar time by which keys expire.
+  std::int64_t unix_time_us() const {
+    timespec time{};
+    clock_gettime(CLOCK_REALTIME, &time);
+    return time.tv_sec * 1'000'000 + time.tv_nsec / 1'000 - skew_ms * 1'000;
+  }
+  /// Records the command of `trace` as answered. `connection` is null if its client has left.
+  void record(const CommandTrace& trace, const Connection* connection, bool failed, Nanos now) {
+    const Nanos waited = now - trace.began_at;
+    statistics.count_call(*trace.command, waited, failed);
+    if (slow_log.wants(waited) && connection != nullptr) {
+      slow_log.add(shared.slow_log_id_next++, trace, waited, *connection,
+                   unix_time_us() / 1'000'000);
+    }
+  }
+
+  dataplane::Counters<ProxyCounter> counters;
+  SharedState& shared;
+  const ProxyOptions options = shared.options;  // a copy, which saves each command a load
+  std::mutex turn_mutex;                        // The thread holds it during each of its turns.
+  ConnectionTable* connections = nullptr;
+  BlockedCommands* blocked = nullptr;
+
+  Nanos started_at = kNever;
+  CommandStatistics statistics{counters};
+  SlowLog slow_log;
+
+  // The thread has last heard these figures from the cluster.
+  std::uint32_t partitions = 1;
+  std::uint32_t acceptors = 0;  // 0 while it is not known
+  std::uint64_t expiring_keys = 0;
+  std::int64_t skew_ms = 0;  // by which this machine's calendar clock is ahead; see ClusterTime
+};
+
+/// Returns the sum of a counter over all threads. Any thread may call it.
+inline std::uint64_t total_count(const SharedState& shared, ProxyCounter counter) {
+  std::uint64_t sum = 0;
+  for (const ThreadState* thread : shared.threads) sum += thread->counters[counter].get();
+  return sum;
+}
+
+}  // namespace annulus::proxy
