@@ -168,10 +168,9 @@ struct ProcessConfig {
   std::string speculate_writes = "auto";
   /// The most commands that a proxy or client puts into one batch.
   std::uint32_t batch_commands = 256;
-  /// The threads of each proxy. With 0 it has one for each CPU that `cores` names for it, or else
-  /// as many as suit the machine. In an embedded Cluster 0 means one, and each thread counts as one
-  /// of its clients.
-  std::uint32_t proxy_threads = 0;
+  /// The threads of each proxy. Each needs memory and a UDP port, so the number is never chosen
+  /// automatically. In an embedded Cluster each counts as one of its clients.
+  std::uint32_t proxy_threads = 1;
 };
 
 /// The values of ProcessConfig::recovery and ProcessConfig::speculate_writes.

@@ -7,7 +7,6 @@
 #include "dataplane/idle_backoff.h"
 #include "dataplane/threads.h"
 #include "node/assembly/node.h"
-#include "node/assembly/proxy_threads.h"
 
 namespace annulus::tools {
 
@@ -40,13 +39,11 @@ Result<dataplane::CorePlan> plan_stages(const ProcessConfig& process,
 }
 
 /// The names of the stages that make_node() gives the node, in polling order.
-std::vector<std::string> stage_names(const ProcessConfig& process,
-                                     const std::vector<NodeConfig>& nodes, const NodeConfig& node,
-                                     const dataplane::Host& host) {
+std::vector<std::string> stage_names(const ProcessConfig& process, const NodeConfig& node) {
   if (node.kind == NodeKind::kAcceptor) return {"acceptor"};
   if (node.kind == NodeKind::kProxy) {
     std::vector<std::string> threads = {"proxy"};
-    while (threads.size() < proxy_threads_of(process, nodes, node, host)) {
+    while (threads.size() < process.proxy_threads) {
       threads.push_back("proxy" + std::to_string(threads.size() + 1));
     }
     return threads;
@@ -225,7 +222,7 @@ Result<std::unique_ptr<Cores>> Cores::plan_nodes(const std::vector<NodeConfig>& 
                                                  const dataplane::Host& host) {
   std::vector<dataplane::Placement> placements;
   for (const NodeConfig& node : nodes) {
-    for (const std::string& stage : stage_names(process, nodes, node, host)) {
+    for (const std::string& stage : stage_names(process, node)) {
       placements.push_back({node.name, stage, weight(stage)});
     }
   }

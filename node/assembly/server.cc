@@ -4,6 +4,8 @@
 #include <set>
 
 #include "dataplane/dpdk/dpdk.h"
+#include "node/assembly/proxy_threads.h"
+#include "node/assembly/transports.h"
 
 namespace annulus::tools {
 namespace {
@@ -42,6 +44,14 @@ Status expect_one_port(const Config& config, const Server& server) {
     return Error{config.path + ": '" + server.name + "' has " +
                  std::to_string(server.nodes.size()) + " nodes, but at most " +
                  std::to_string(kNodesMax) + " can share a port; move some to another server"};
+  }
+  constexpr std::size_t kThreadsMax = dataplane::kDpdkRolesMax - kServerToolEndpoints;
+  const std::size_t threads = with_proxy_threads(config, server).nodes.size();
+  if (threads > server.nodes.size() && threads > kThreadsMax) {
+    return Error{config.path + ": '" + server.name + "' has " + std::to_string(threads) +
+                 " acceptors, replicas and proxy threads, but at most " +
+                 std::to_string(kThreadsMax) +
+                 " can share a port; lower 'proxy_threads' in [process]"};
   }
   const NodeConfig& first = server.nodes.front();
   for (const NodeConfig& node : server.nodes) {

@@ -3,6 +3,8 @@
 #include <gtest/gtest.h>
 
 #include "dataplane/dpdk/dpdk.h"
+#include "node/assembly/node.h"
+#include "node/assembly/proxy_threads.h"
 #include "node/assembly/transports.h"
 
 namespace annulus::tools {
@@ -92,6 +94,58 @@ TEST(Server, CountsAsOneProcessOfItsMachine) {
   EXPECT_EQ(host_of(config.cluster, find_server(config, "second").value()).processes, 1u);
   EXPECT_EQ(host_of(config.cluster, find_server(config, "proxy1,acceptor1").value()).processes, 1u);
   EXPECT_EQ(host_of(config.cluster, find_server(config, "proxy1").value()).processes, 2u);
+}
+
+Config with_threads(int threads) {
+  const std::string process = "[process]\nproxy_threads = " + std::to_string(threads);
+  return parse_config(kTwoServers + process, "c.toml").value();
+}
+
+std::vector<std::uint16_t> ports_of(const Config& config, const std::string& name) {
+  std::vector<std::uint16_t> ports;
+  const Server server = with_proxy_threads(config, find_server(config, name).value());
+  for (const NodeConfig& node : server.nodes) ports.push_back(node.address.port);
+  return ports;
+}
+
+std::string proxy_cores(const Config& config) {
+  dataplane::Host host;
+  for (std::uint32_t cpu = 0; cpu < 32; ++cpu) host.cpus.push_back(cpu);
+  host.online = host.cpus;
+  return core_plan_text(config.process, *config.cluster.find("proxy1"), host).value();
+}
+
+/// Further threads need hugepages and open ports, which an upgraded server may not have.
+TEST(Server, AProxyHasOneThreadUnlessMoreAreAskedFor) {
+  Config config = two_servers();
+  EXPECT_EQ(proxy_cores(config).find("proxy2"), std::string::npos);
+  config.process.cores["proxy"] = "2-5";
+  EXPECT_EQ(ports_of(config, "server1"), (std::vector<std::uint16_t>{4000, 4002}));
+  EXPECT_EQ(proxy_cores(config), "cpu 2   spin  proxy1.proxy\n");
+  EXPECT_EQ(to_toml(config).find("proxy_threads"), std::string::npos);
+}
+
+TEST(Server, ProxyThreadsTakeTheNextPortsAndTheNamedCpus) {
+  Config config = with_threads(3);
+  EXPECT_EQ(parse_config(to_toml(config), "c.toml").value().process.proxy_threads, 3u);
+  config.process.cores["proxy"] = "2-3";
+  EXPECT_EQ(ports_of(config, "server1"), (std::vector<std::uint16_t>{4000, 4002, 4003, 4004}));
+  EXPECT_EQ(proxy_cores(config),
+            "cpu 2   spin  proxy1.proxy proxy1.proxy3\ncpu 3   spin  proxy1.proxy2\n");
+}
+
+TEST(Server, ProxiesOfOneAddressShareItsPortsAndItsDevice) {
+  Config config = with_threads(3);
+  NodeConfig third = *config.cluster.find("proxy1");
+  third.name = "proxy3";
+  third.address.port = 4'098;
+  config.cluster.nodes.push_back(third);
+  // 4100 is the port of the multicast group.
+  EXPECT_EQ(ports_of(config, "proxy1"), (std::vector<std::uint16_t>{4002, 4099, 4102}));
+  EXPECT_EQ(ports_of(config, "proxy3"), (std::vector<std::uint16_t>{4098, 4101, 4103}));
+  config.process.proxy_threads = 7;
+  EXPECT_TRUE(find_server(config, "proxy1,proxy3").ok());
+  EXPECT_SAYS(find_server(config, "server1,proxy3").error().message, "lower 'proxy_threads'");
 }
 
 TEST(Server, WrongNamesAreRefused) {

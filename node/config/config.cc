@@ -175,7 +175,7 @@ class Writer {
          << process.speculate_writes << "\"\nbatch_commands = " << process.batch_commands
          << "\nverify_state = " << process.verify_state << "\ncompress = " << process.compress
          << "\nreads = \"" << process.reads << "\"\n";
-    if (process.proxy_threads != 0) out_ << "proxy_threads = " << process.proxy_threads << "\n";
+    if (process.proxy_threads != 1) out_ << "proxy_threads = " << process.proxy_threads << "\n";
     if (!process.runtime.empty()) out_ << "runtime = " << std::quoted(process.runtime) << "\n";
     if (process.metrics.port != 0) {
       out_ << "metrics = \"" << to_string(process.metrics) << "\"\n";

@@ -95,7 +95,7 @@ Status run_embedded(const Arguments& arguments, const StopSignals& signals) {
   options.directory = arguments.directory;
   options.process.runtime = arguments.runtime;
   options.process.idle = arguments.idle;
-  options.process.proxy_threads = arguments.proxy_threads;
+  options.process.proxy_threads = std::max(arguments.proxy_threads, 1u);
   options.clients_max = std::max(options.clients_max, arguments.proxy_threads);
   options.replicas = arguments.replicas == 0 ? kDevReplicas : arguments.replicas;
   options.partitions = std::max(arguments.partitions, 1u);

@@ -107,7 +107,6 @@ Status ServerProcess::open_network() {
     tools = {relay_endpoint(config_.cluster, server_, relay.port - 1), relay};
     CHECK(tools.size() == kServerToolEndpoints && "the doctor counts hugepages by this number");
   }
-  if (Status fit = expect_threads_fit_port(config_, with_threads_); !fit) return fit;
   auto opened = open_transports(config_.cluster, with_threads_, tools);
   if (!opened) return opened.error();
   transports_ = std::move(opened).value();
