@@ -108,6 +108,7 @@ void ProxyThread::maintain(Nanos now) {
   maintained_at_ = now;
   state_.statistics.sample(now);
   sessions_.maintain(now);
+  follow_store_limit();
   SharedState& shared = state_.shared;
   for (std::size_t i = 0; state_.is_first() && i < shared.totals.values().size(); ++i) {
     const auto counter = static_cast<ProxyCounter>(i);
@@ -271,6 +272,8 @@ bool ProxyThread::move_if_due(Connection& connection) {
 }
 
 void ProxyThread::destroy(Connection& connection) {
+  // The client may connect again as soon as it sees the close, and the first thread must have room.
+  state_.shared.connection_budget.give_back(1);
   connection.close_socket();
   if (connection.waiter != 0) blocked_.forget(connection);
   subscribers_.forget(connection);
@@ -309,9 +312,17 @@ void ProxyThread::complete_own(const Completion& completion, Nanos now) {
   if (tag == ClusterLevel::kTag) return submitter_.on_level_answer(completion.status, now);
   if (const auto status = clock_.on_answer(completion, now)) {
     submitter_.partition_budget().learn(*status, clock_.status_asked_at());
-    subscribers_.hub_client().set_store_limit(status->limit_bytes);
-    publishers_.set_store_limit(status->limit_bytes);
+    state_.shared.store_limit_bytes = status->limit_bytes;
+    follow_store_limit();
   }
+}
+
+/// A thread that has only subscribers asks for no status, so it relies on the other threads.
+void ProxyThread::follow_store_limit() {
+  const std::uint64_t bytes = state_.shared.store_limit_bytes;
+  if (bytes == 0) return;
+  subscribers_.hub_client().set_store_limit(bytes);
+  publishers_.set_store_limit(bytes);
 }
 
 /// A long reply stays with the cluster until it is the next one for its connection, and fits.

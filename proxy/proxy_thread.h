@@ -42,6 +42,7 @@ class ProxyThread final : public dataplane::Stage, private statemachine::Complet
 
   dataplane::PollResult turn(Nanos now, std::uint32_t budget);
   void maintain(Nanos now);
+  void follow_store_limit();
   Nanos next_deadline(Nanos now, Nanos client_deadline) const;
   WaitQueue& wait_queue_of(const Connection& connection) {
     return connection.wants_long ? waiting_long_ : waiting_;

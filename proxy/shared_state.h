@@ -69,6 +69,9 @@ struct SharedState {
   alignas(64) SharedBudget connection_budget{options.clients_max};
   SharedBudget long_input_budget{options.long_input_bytes};
   SharedBudget subscription_budget{kSubscriptionsMax};
+  /// The store's limit as any thread has last heard it, or 0. ProxyThread::complete_own() stores it
+  /// and follow_store_limit() loads it. It publishes nothing.
+  std::atomic<std::uint64_t> store_limit_bytes{0};
   /// ThreadState::record() increments it, and SLOWLOG reads it under a ThreadPause.
   std::atomic<std::int64_t> slow_log_id_next{0};
 

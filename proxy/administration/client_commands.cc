@@ -75,7 +75,7 @@ void list_clients(ThreadState& state, redis::Arguments arguments, Nanos now, Res
   std::map<std::uint64_t, const Connection*> unlisted;
   for (const ThreadState* thread : pause.threads()) {
     for (const Connection& connection : thread->connections->all()) {
-      if (!connection.open() || (of_type && !has_type(connection, arguments[3]))) continue;
+      if (!connection.is_listed() || (of_type && !has_type(connection, arguments[3]))) continue;
       unlisted.emplace(connection.id, &connection);
     }
   }

@@ -118,13 +118,16 @@ void describe_persistence(const SharedState& shared, Text& text) {
 }
 
 void describe_clients(const ThreadPause& pause, const SharedState& shared, Text& text) {
+  std::uint64_t connected = 0;
   std::uint64_t blocked = 0;
   for (const ThreadState* thread : pause.threads()) {
-    blocked += static_cast<std::uint64_t>(
-        std::ranges::count_if(thread->connections->all(), &Connection::blocked));
+    for (const Connection& connection : thread->connections->all()) {
+      connected += connection.is_listed() ? 1 : 0;
+      blocked += connection.blocked ? 1 : 0;
+    }
   }
   text.section("Clients");
-  text.field("connected_clients", total_count(shared, ProxyCounter::kConnectionsOpen));
+  text.field("connected_clients", connected);
   text.field("maxclients", shared.options.clients_max);
   text.field("blocked_clients", blocked);
 }

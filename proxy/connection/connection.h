@@ -35,6 +35,8 @@ struct QueueFlags {
 struct Connection {
   bool open() const { return descriptor >= 0; }
   bool takes_commands() const { return open() && !closing; }
+  /// A killed client is gone for CLIENT LIST and INFO at once, although its thread closes it later.
+  bool is_listed() const { return open() && close_reason != ProxyCounter::kCloseKilled; }
   bool muted() const { return reply_off || reply_skip; }
   bool subscribes() const { return (subscriptions[0] | subscriptions[1] | subscriptions[2]) != 0; }
   /// Returns whether another thread could take it over once its replies are sent. Subscriptions,

@@ -165,7 +165,6 @@ void ConnectionTable::admit(Arrival arrival, Nanos now) {
 void ConnectionTable::release(Connection& connection) {
   state_.counters[connection.close_reason].add();
   vacate(connection);
-  state_.shared.connection_budget.give_back(1);
 }
 
 void ConnectionTable::vacate(Connection& connection) {

@@ -65,7 +65,7 @@ class ConnectionTable {
   void move(Connection& connection, ConnectionTable& target);
   /// Admits the connections that other threads have handed over.
   void admit_arrivals(Nanos now);
-  /// Frees a connection whose socket is closed and whose memory is given back.
+  /// Frees a connection whose socket is closed, and whose memory and budget are given back.
   void release(Connection& connection);
   /// Ends the sleep of the table's thread. Any thread may call it.
   void wake();
