@@ -74,6 +74,7 @@ unit_tests += {
       'resp/resp_parser_test.cc',
     ), [proxy]],
   'proxy_administration': [files('administration/administration_test.cc'), [proxy], [], release],
+  'proxy_threads': [files('threads_test.cc'), [proxy]],
   'proxy_waiting': [files('blocking_and_pubsub_test.cc'), [proxy]],
   'tls': [files('tls/tls_test.cc'), [proxy], [libssl, libcrypto]],
 }

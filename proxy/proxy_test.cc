@@ -26,6 +26,9 @@ TEST_F(ProxyTest, WithoutAClusterSaysSoInTimeAndRecovers) {
   start();
   alive_ = false;
   Socket socket(proxy_->port());
+  // Each thread finds out by itself that the cluster is silent, so `other` must be on the same.
+  std::deque<Socket> on_other_threads;
+  while (on_other_threads.size() + 1 < threads_) on_other_threads.emplace_back(proxy_->port());
   Socket other(proxy_->port());
   socket.queue(encode({"SET", "k", "v"}));
   const Nanos before = now_;

@@ -9,21 +9,29 @@ test('docs', python, args: [files('docs.py'), annulus], depends: [annulus_bench,
 
 # Unit tests stand beside the code, whose folders name them.
 # `embedded` wants the machine for itself, as its clusters are to answer soon.
-on_threads = ['dataplane', 'embedded', 'feed', 'owners', 'parallel']  # also under ThreadSanitizer
+# These also run under ThreadSanitizer.
+on_threads = ['dataplane', 'embedded', 'feed', 'owners', 'parallel', 'proxy_threads']
+# These run a second time against a proxy with several threads; see support/proxy_fixture.h.
+with_proxy = ['proxy', 'proxy_administration', 'proxy_waiting', 'tls']
 # Not under AddressSanitizer: what parses and prints for people takes longest to compile.
 for_people = ['bench', 'chaos', 'node', 'tools']
 foreach name, parts : unit_tests
   if gtest.found() and parts[0].length() > 0
-    test(name, executable(name + '_test', parts[0], link_with: parts[1],
-                          dependencies: [gtest, parts.get(2, [])],
-                          kwargs: here + {
-                            'override_options': together + ['unity_size=12',
-                              'optimization=0'],  # of the tests themselves
-                            'cpp_args': parts.get(3, [])}),
+    program = executable(name + '_test', parts[0], link_with: parts[1],
+                         dependencies: [gtest, parts.get(2, [])],
+                         kwargs: here + {
+                           'override_options': together + ['unity_size=12',
+                             'optimization=0'],  # of the tests themselves
+                           'cpp_args': parts.get(3, [])})
+    test(name, program,
          # `pauses` counts the calls of memcpy(), which AddressSanitizer replaces by its own.
          suite: ['unit'] + (name in for_people + ['pauses'] ? [] : ['asan']) +
                 (name in on_threads ? ['tsan'] : []),
          protocol: 'gtest', is_parallel: name != 'embedded', timeout: 300)
+    if name in with_proxy
+      test(name + '_several_threads', program, env: {'ANNULUS_TEST_PROXY_THREADS': 'several'},
+           suite: ['threads', 'tsan'], protocol: 'gtest', timeout: 300)
+    endif
   endif
 endforeach
 
@@ -54,10 +62,17 @@ foreach name : ['redis_connections', 'redis_differential']
   test(name, python, args: [files('proxy' / name + '.py'), annulus, 'dev', '--port', '{port}'],
        suite: 'cluster', is_parallel: name != 'redis_connections', timeout: 300, env: python_env)
 endforeach
-test('redis_differential_partitions', python,
-     args: [files('proxy/redis_differential.py'), annulus, 'dev', '--port', '{port}',
-            '--partitions', '4'],
-     suite: 'cluster', timeout: 300, env: python_env)
+foreach name, options : {
+  'partitions': ['--partitions', '4'],
+  'threads': ['--proxy-threads', '3'],
+} + (dpdk.found() ? {
+  'threads_memif': ['--proxy-threads', '3', '--processes', '--transport', 'memif', '--dir',
+                    '{directory}'],
+} : {})
+  test('redis_differential_' + name, python,
+       args: [files('proxy/redis_differential.py'), annulus, 'dev', '--port', '{port}'] + options,
+       suite: 'cluster', timeout: 300, env: python_env)
+endforeach
 foreach name, options : {'': [], '_workers': ['--workers', '0-1'], '_partitions': ['--partitions', '4']}
   test('redis_families' + name, python,
        args: [files('proxy/redis_families.py'), '--', annulus, 'dev', '--port', '{port}'] + options,
@@ -91,6 +106,9 @@ foreach name : ['bullmq', 'bullmq_full_store', 'celery', 'rq', 'sidekiq', 'socke
        args: [files('apps/libraries.py'), annulus, name], suite: 'cluster', timeout: 400,
        env: python_env)
 endforeach
+test('application_bullmq_threads', python,
+     args: [files('apps/libraries.py'), annulus, 'bullmq', '--proxy-threads', '3'],
+     suite: 'cluster', timeout: 400, env: python_env)
 test('application_job_failures', python, args: [files('apps/job_failures.py'), annulus],
      suite: 'cluster', is_parallel: false, timeout: 900, env: python_env)
 

@@ -58,6 +58,7 @@ TIERS = {
     "quick": QUICK,
     "default": [
         *QUICK, "release/lint", "release/docs", "release/redis_families", "release/redis_large",
+        "release/suite:threads",
         # One test each of failover, chaos, restart from disk, old data and DPDK.
         "release/failover_udp", "release/chaos_memif", "release/durable", "release/released_log",
         "release/servers_memif", "release/sim_throughput",

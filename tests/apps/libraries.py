@@ -3,7 +3,9 @@
 docs/redis/applications.md. Each library has a program next to this file that uses it and checks the
 results.
 
-usage: libraries.py ANNULUS|--redis-server LIBRARY     one of LIBRARIES below
+usage: libraries.py ANNULUS|--redis-server LIBRARY [OPTION...]
+
+LIBRARY is one of LIBRARIES below, and the options are passed to the server.
 """
 
 import os
@@ -121,13 +123,14 @@ LIBRARIES = {
 
 
 def main():
-    if len(sys.argv) != 3 or sys.argv[2] not in LIBRARIES:
+    if len(sys.argv) < 3 or sys.argv[2] not in LIBRARIES:
         sys.exit(__doc__)
-    annulus, name = sys.argv[1:]
+    annulus, name, *options = sys.argv[1:]
     with ExitStack() as stack:
         directory = stack.enter_context(tempfile.TemporaryDirectory(prefix="annulus-libraries-"))
         server = (RedisServer(directory) if annulus == "--redis-server" else
                   Cluster(annulus, directory))
+        server.options += options
         if name.endswith("_full_store"):
             server.options += ["--memory-mb", "2"]
         check, *workers = LIBRARIES[name](directory, server.port)

@@ -41,6 +41,7 @@ foreach name, command : {
   'own_namespace': [files('processes/own_namespace.py'), annulus],
   'publishers': [files('clients/publishers.py'), annulus],
   'publishers_partitions': [files('clients/publishers.py'), annulus, 'partitions'],
+  'publishers_threads': [files('clients/publishers.py'), annulus, 'threads'],
   'reads': [files('clients/reads.py'), annulus],
   'reference_udp': [files('processes/reference_cluster.py'), annulus, 'udp'],
   'server_traffic_udp': [files('processes/server_traffic.py'), annulus, 'udp'],
@@ -63,6 +64,7 @@ foreach name, command : {
   'upgrade_memory': [files('operations/upgrade.py'), two_releases, 'memory'],
   'waiting_clients': [files('clients/waiting_clients.py'), annulus],
   'waiting_clients_partitions': [files('clients/waiting_clients.py'), annulus, 'partitions'],
+  'waiting_clients_threads': [files('clients/waiting_clients.py'), annulus, 'threads'],
   'workers': [files('clients/workers.py'), annulus],
 } + (dpdk.found() ? {
   'dev_idle_memif': [files('processes/dev_idle.py'), annulus, '--processes', '--transport',

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """The longest messages and bursts cross from one proxy to another, which is then frozen.
 
-usage: publishers.py ANNULUS [partitions]
+usage: publishers.py ANNULUS [partitions|threads]
 """
 
 import os
@@ -80,7 +80,7 @@ def bursts_spare_other_subscribers(cluster):
 
 def main():
     # On a busy machine, 16 MiB can take longer than the usual deadline.
-    cluster = TwoProxies(os.path.abspath(sys.argv[1]), 2 if sys.argv[2:] else 1, mtu=60_000,
+    cluster = TwoProxies(os.path.abspath(sys.argv[1]), *sys.argv[2:], mtu=60_000,
                          deadline_ms=100_000)
     return perform(cluster, start, longest_messages_arrive, bursts_spare_other_subscribers)
 

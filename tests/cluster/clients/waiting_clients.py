@@ -2,9 +2,10 @@
 """Blocking pops and pub/sub over two proxies, while the coordinator and then a replica are killed.
 Every element is taken exactly once, and every subscriber gets every message once and in order.
 
-The cluster has a secret. With `partitions` it has two of them, and otherwise two workers.
+The cluster has a secret. With `partitions` it has two of them, and otherwise two workers. With
+`threads` each proxy has three threads.
 
-usage: waiting_clients.py ANNULUS [partitions]
+usage: waiting_clients.py ANNULUS [partitions|threads]
 """
 
 import os
@@ -23,8 +24,10 @@ QUEUES = [f"queue{number}" for number in range(6)]
 
 
 class TwoProxies(ConfiguredNodes):
-    def __init__(self, annulus, partitions, mtu=1500, deadline_ms=5000):
-        super().__init__(annulus, ACCEPTORS, process={"idle": "sleep"}, secret_file="secret",
+    def __init__(self, annulus, variant=None, mtu=1500, deadline_ms=5000):
+        partitions = 2 if variant == "partitions" else 1
+        process = {"idle": "sleep", "proxy_threads": 3 if variant == "threads" else None}
+        super().__init__(annulus, ACCEPTORS, process=process, secret_file="secret",
                          partitions=partitions, mtu=mtu)
         for number in range(2 * partitions):
             self.config.add_node(f"replica{number + 1}",
@@ -170,7 +173,7 @@ def failovers_lose_nothing(cluster):
 
 
 def main():
-    cluster = TwoProxies(os.path.abspath(sys.argv[1]), 2 if sys.argv[2:] else 1)
+    cluster = TwoProxies(os.path.abspath(sys.argv[1]), *sys.argv[2:])
     return perform(cluster, start, hints_cross_proxies, failovers_lose_nothing)
 
 
