@@ -103,6 +103,8 @@ struct NodeConfig {
   // Proxies only: how long a command may wait for its reply.
   std::uint32_t command_deadline_ms = 5'000;
   TlsOptions tls = {};  // proxies only
+  // Replicas only: a checkpoint follows at most so many MiB of commands, which a restart replays.
+  std::uint32_t replay_mb = 64;
 };
 
 /// Nodes that run in one process and, with the dpdk transport, share one port.

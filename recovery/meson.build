@@ -66,6 +66,7 @@ unit_tests += {
   'store': [files(
       'loader/load_plan_test.cc',
       'loader/loader_test.cc',
+      'store/cheaper_writes_test.cc',
       'store/space_map_test.cc',
       'store/store_test.cc',
     ), [recovery]],

@@ -210,7 +210,7 @@ std::string recovery_memory_plan(const RecoveryOptions& options) {
          line(options.transfer.waiting_bytes,
               "commands that wait for their key classes, or a quarter of the state if that is "
               "more") +
-         line((statemachine::kCutsUnderWayMax + 1) * 2 * store.cut_bytes_most +
+         line((statemachine::kCutsUnderWayMax + 1) * store.replay_bytes +
                   store.image_bytes_under_way,
               "tails and images on their way to the disk, taken as they grow");
 }

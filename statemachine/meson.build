@@ -218,6 +218,7 @@ statemachine_sources = {
     'execution/parallelizers/sequential_parallelizer.cc',
     'execution/worker/service_caller.cc',
     'execution/speculation/speculation.cc',
+    'execution/checkpointing/tail_review.cc',
     'execution/checkpointing/tail_writer.cc',
     'execution/parallelizers/task_source.cc',
     'execution/worker/worker.cc',

@@ -211,7 +211,7 @@ class ReplicaHost final : public Node {
                    "ServiceMaker::versions, which the acceptors go by"};
     }
     auto host = std::make_unique<ReplicaHost>(setup, std::move(services), recorded);
-    recovery::RecoveryOptions options = recovery_options(setup.cluster);
+    recovery::RecoveryOptions options = recovery_options(setup.cluster, setup.node);
     options.mode = setup.process.recovery;
     options.transfer.chunk_bytes = consensus::fragment_bytes(setup.transport.frame_bytes_max());
     options.transfer.epoch = host->epoch_ >> 16U;
@@ -454,7 +454,7 @@ std::string replica_memory_plan(const ClusterConfig& cluster, const NodeConfig& 
                                 std::uint32_t workers) {
   return LearnerNode::memory_plan(learner_options(cluster, node)) +
          Engine::memory_plan(engine_options(cluster, node, workers)) +
-         recovery::recovery_memory_plan(recovery_options(cluster));
+         recovery::recovery_memory_plan(recovery_options(cluster, node));
 }
 
 }  // namespace

@@ -35,9 +35,10 @@ EngineOptions engine_options(const ClusterConfig& cluster, const NodeConfig& nod
   return options;
 }
 
-recovery::RecoveryOptions recovery_options(const ClusterConfig& cluster) {
+recovery::RecoveryOptions recovery_options(const ClusterConfig& cluster, const NodeConfig& node) {
   recovery::RecoveryOptions options;
   options.store.partitions = cluster.partitions;
+  options.store.replay_bytes = std::uint64_t{node.replay_mb} << 20U;
   options.transfer.value_bytes_max = cluster.limits.value_bytes;
   options.transfer.log_bytes = std::max(options.transfer.log_bytes,
                                         16 * recovery::ValueLog::cost(cluster.limits.value_bytes));

@@ -18,6 +18,6 @@ statemachine::Speculate what_to_speculate(const NodeSetup& setup);
 statemachine::EngineOptions engine_options(const ClusterConfig& cluster, const NodeConfig& node,
                                            std::uint32_t workers);
 
-recovery::RecoveryOptions recovery_options(const ClusterConfig& cluster);
+recovery::RecoveryOptions recovery_options(const ClusterConfig& cluster, const NodeConfig& node);
 
 }  // namespace annulus::tools

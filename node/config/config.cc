@@ -145,6 +145,9 @@ class Writer {
     if (!node.directory.empty()) {
       out_ << "directory = " << std::quoted(node.directory) << "\n";
       if (node.kind == NodeKind::kAcceptor) out_ << "log_mb = " << node.log_mb << "\n";
+      // The default is left out, so that a release without this key can read the file.
+      if (node.replay_mb != NodeConfig{}.replay_mb)
+        out_ << "replay_mb = " << node.replay_mb << "\n";
     }
   }
 

@@ -301,9 +301,10 @@ class Loader {
     const bool log = node.kind == NodeKind::kAcceptor;
     reader.text("directory", node.directory);
     if (log) reader.number("log_mb", 1, 1u << 20, node.log_mb);
+    if (!log) reader.number("replay_mb", 1, 1'024, node.replay_mb);
     if (disk && log)
       reader.require("directory", quoted("/var/lib/annulus/" + node.name, '"').c_str());
-    for (const char* key : {"directory", "log_mb"}) {
+    for (const char* key : {"directory", log ? "log_mb" : "replay_mb"}) {
       if (!disk && reader.has(key)) {
         reader.note(key, quoted(key) + " has no meaning without durability = \"disk\"; remove it");
       }

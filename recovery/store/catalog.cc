@@ -27,6 +27,12 @@ void StoredUnit::set_summary(const std::optional<statemachine::ClassSummary>& su
   record.hash_high = static_cast<std::uint64_t>(summary->hash.sum >> 64U);
 }
 
+std::uint64_t bytes_of(const std::vector<Extent>& extents) {
+  std::uint64_t bytes = 0;
+  for (const Extent& extent : extents) bytes += extent.bytes;
+  return bytes;
+}
+
 void Catalog::add(std::uint32_t unit, const Extent& extent) {
   ++extents;
   if (extent.kind == ExtentKind::kDependencies) return dependencies.push_back(extent);
@@ -68,6 +74,16 @@ std::vector<Extent> Catalog::all_extents() const {
     all.insert(all.end(), unit.pieces.begin(), unit.pieces.end());
   }
   return all;
+}
+
+/// A weight leaves out free space and cached answers, and a whole service has none. So a unit
+/// counts with at least its last image.
+std::uint64_t Catalog::live_bytes() const {
+  std::uint64_t bytes = 0;
+  for (const StoredUnit& unit : units) {
+    bytes += std::max(unit.record.weight.get(), bytes_of(unit.image));
+  }
+  return bytes;
 }
 
 statemachine::RootToLoad Catalog::to_load(bool uses_dependency_log) const {

@@ -22,6 +22,8 @@ struct StoredUnit {
   void set_summary(const std::optional<statemachine::ClassSummary>& summary);
 };
 
+std::uint64_t bytes_of(const std::vector<Extent>& extents);
+
 struct Catalog {
   explicit Catalog(std::uint32_t unit_count) : units(unit_count) {}
 
@@ -32,6 +34,8 @@ struct Catalog {
   /// Takes out the dependencies of cuts that have no pieces left.
   void remove_unused_dependencies(std::vector<Extent>& removed);
   std::vector<Extent> all_extents() const;
+  /// Estimates what new images of all units would take.
+  std::uint64_t live_bytes() const;
   /// What the engine needs to know of it.
   statemachine::RootToLoad to_load(bool uses_dependency_log) const;
 

@@ -11,12 +11,14 @@ namespace {
 using consensus::Instance;
 
 constexpr Nanos kReportAgain = kSecond;
-/// A tail then has about so many pieces when its image is rewritten.
-constexpr std::uint64_t kCutsPerRewrite = 128;
+/// The cuts of a very large state grow with it, so that a tail has only some hundred pieces.
+constexpr std::uint64_t kLiveBytesPerCutByte = 128;
 /// Each root has the whole session directory, which is to stay a small part of what is written.
 constexpr std::uint64_t kCutBytesPerDirectoryByte = 8;
-/// The open cut may grow to so many times its size while the store is busy with earlier ones.
-constexpr std::uint64_t kOverdueFactor = 8;
+/// While the store is busy with earlier cuts, the open one may exceed its size by the smaller of
+/// these.
+constexpr std::uint64_t kOverdueFactor = 7;
+constexpr std::uint64_t kOverdueBytesMax = 64U << 20U;
 /// Records count their instances from the cut before in 32 bits.
 constexpr std::uint64_t kInstancesPerCutMax = 1U << 30U;
 
@@ -78,7 +80,9 @@ void Checkpointer::on_hold(const consensus::Hold& wanted) {
     report_at_ = 0;
     return;
   }
-  want_root(Instance{wanted.below - 1});
+  // The acceptors repeat their request while its root is being written.
+  const Instance instance{wanted.below - 1};
+  if (!store_->is_committing(instance)) want_root(instance);
   reports_next_root_ = true;
 }
 
@@ -87,17 +91,31 @@ std::uint64_t Checkpointer::bytes_since_cut() const {
                   link_.recorded_bytes.load(std::memory_order_relaxed) - recorded_bytes_at_cut_);
 }
 
+/// The size of a cut whose tails are written however long it waits.
+std::uint64_t Checkpointer::tail_cut_bytes() const {
+  return std::max(
+      std::min(std::max(store_->live_bytes() / kLiveBytesPerCutByte, options_.cut_bytes_least),
+               options_.replay_bytes),
+      store_->catalog().directory.size() * kCutBytesPerDirectoryByte);
+}
+
+/// Waiting pays if the images of all classes are smaller than the tails of the longest cut.
 std::uint64_t Checkpointer::cut_bytes() const {
-  const Catalog& catalog = store_->catalog();
-  return std::max(std::clamp(catalog.image_bytes / kCutsPerRewrite, options_.cut_bytes_least,
-                             options_.cut_bytes_most),
-                  catalog.directory.size() * kCutBytesPerDirectoryByte);
+  const bool is_state_small = store_->live_bytes() < options_.replay_bytes;
+  return std::max(tail_cut_bytes(), is_state_small ? options_.replay_bytes : 0);
+}
+
+/// A whole service always writes its tail, because its image takes a pause and may fail.
+bool Checkpointer::is_cut_full() const {
+  return bytes_since_cut() >= cut_bytes() ||
+         link_.whole_service_bytes.load(std::memory_order_relaxed) - whole_service_bytes_at_cut_ >=
+             tail_cut_bytes();
 }
 
 bool Checkpointer::keeps_up() const {
   return !store_ ||
          cuts_delivered_.size() + store_->cuts_waiting() < statemachine::kCutsUnderWayMax ||
-         bytes_since_cut() < kOverdueFactor * cut_bytes();
+         bytes_since_cut() < cut_bytes() + std::min(kOverdueFactor * cut_bytes(), kOverdueBytesMax);
 }
 
 bool Checkpointer::cut_if_due(Instance position) {
@@ -111,16 +129,18 @@ bool Checkpointer::cut_if_due(Instance position) {
     store_->demand_root(*wanted_);
     wanted_.reset();
   }
-  const bool is_due = !records || awaits_exact_cut_ || bytes_since_cut() >= cut_bytes() ||
+  const bool is_due = !records || awaits_exact_cut_ || is_cut_full() ||
                       position - cut_position_ >= kInstancesPerCutMax ||
                       (under_way == 0 && store_->needs_cut(position));
   if (!is_due) return false;
+  if (records && cuts_delivered_.empty()) store_->prepare_cut();
   has_due_cut_ = !setting_.deliveries.push({consensus::DeliveryKind::kCut, position});
   if (has_due_cut_) return true;
   awaits_exact_cut_ = false;
   cuts_delivered_.push_back(order_bytes_);
   order_bytes_at_cut_ = order_bytes_;
   recorded_bytes_at_cut_ = link_.recorded_bytes.load(std::memory_order_relaxed);
+  whole_service_bytes_at_cut_ = link_.whole_service_bytes.load(std::memory_order_relaxed);
   cut_position_ = position;
   engine_records_ = records;
   return true;

@@ -3,9 +3,10 @@
 // state. The core of the network stage owns it.
 //
 // Rules:
-// - What is reported is on disk, whole: acceptors trim their logs by it
-// (consensus/acceptor/log_retention.h). A newer
-//   root is reported only when they ask, so that the logs stay of use to replicas that lag.
+// - The acceptors' logs hold the recent commands, so a cut waits until a log needs room or a
+//   restart would replay too much. It comes earlier only where waiting would not save any writes.
+// - What is reported is on disk, whole, because acceptors trim their logs by it. A newer root is
+//   reported only when they ask, so that the logs stay of use to replicas that lag.
 // - A state that came from another replica is written at once, and so is a damaged one.
 // - The report is repeated, because acceptors restart and messages are lost.
 #pragma once
@@ -70,7 +71,9 @@ class Checkpointer {
   static constexpr std::uint32_t kBytesPerValue = 256;
 
   std::uint64_t bytes_since_cut() const;
+  std::uint64_t tail_cut_bytes() const;
   std::uint64_t cut_bytes() const;
+  bool is_cut_full() const;
   void report(Nanos now, consensus::Effects& effects);
 
   const consensus::ReplicaRecovery::Setting setting_;
@@ -85,6 +88,7 @@ class Checkpointer {
   // As of the last cut that was delivered.
   std::uint64_t order_bytes_at_cut_ = 0;
   std::uint64_t recorded_bytes_at_cut_ = 0;
+  std::uint64_t whole_service_bytes_at_cut_ = 0;
   consensus::Instance cut_position_{};
   std::deque<std::uint64_t> cuts_delivered_;  // their order bytes, until the engine returns them
   bool engine_records_ = false;

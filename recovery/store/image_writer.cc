@@ -10,14 +10,20 @@ using statemachine::ImageCopy;
 
 /// Cuts with few writes make many small pieces, each of which a start has to list and read.
 constexpr std::uint64_t kExtentsMax = 1U << 18U;
-/// These units get their images first. The others follow in the order of their oldest pieces.
+/// These units get their images first. The others follow in turn.
 constexpr std::uint64_t kGapRank = 0;
 constexpr std::uint64_t kAskedForRank = 1;
 
-std::uint64_t bytes_of(const std::vector<Extent>& extents) {
-  std::uint64_t bytes = 0;
-  for (const Extent& extent : extents) bytes += extent.bytes;
-  return bytes;
+/// The bytes of a tail earn this percentage in bytes of images that free space. That spreads the
+/// work, and bounds what a large state writes. It suffices for kStoredPercentMax, at which a unit
+/// has a tail of three times its image when its turn comes.
+constexpr std::uint64_t kImagePercentOfTails = 40;
+
+std::uint32_t unit_with_oldest_piece(const Catalog& catalog) {
+  const auto oldest = std::ranges::min_element(catalog.units, {}, [](const StoredUnit& unit) {
+    return unit.pieces.empty() ? ~std::uint64_t{0} : unit.pieces.front().cut.get();
+  });
+  return static_cast<std::uint32_t>(oldest - catalog.units.begin());
 }
 
 }  // namespace
@@ -31,7 +37,8 @@ ImageWriter::ImageWriter(statemachine::StorageLink& link, const Catalog& catalog
       space_(space),
       options_(options),
       counters_(counters),
-      units_(link.units.count()) {}
+      units_(link.units.count()),
+      next_in_turn_(unit_with_oldest_piece(catalog)) {}
 
 void ImageWriter::mark_gap(std::uint32_t unit, std::uint64_t cut) {
   gaps_ += units_[unit].gap_at == 0 ? 1 : 0;
@@ -62,12 +69,19 @@ void ImageWriter::end_closing() {
   schedule_at_ = 0;
 }
 
+void ImageWriter::allow_closing() {
+  if (gaps_ != 0 || closing_cut_ != 0) return;
+  awaits_closing_cut_ = true;
+  link_.closes_gaps.store(true, std::memory_order_relaxed);
+}
+
 void ImageWriter::on_cut(const statemachine::Cut& cut, std::uint64_t number,
                          std::uint64_t tail_bytes) {
   if (cut.closes_gaps) {
     end_closing();
     awaits_closing_cut_ = false;
-    closing_cut_ = number;
+    closing_cut_ = gaps_ != 0 ? number : 0;
+    closing_instance_ = cut.through;
   }
   for (const std::uint32_t unit : cut.images) {
     // The engine begins an owed image even if the unit's last one is not in a root yet.
@@ -79,8 +93,8 @@ void ImageWriter::on_cut(const statemachine::Cut& cut, std::uint64_t number,
     units_[unit].state = State::kBegun;
     copying_.push_back({unit, number, cut.through});
   }
-  const auto earned = static_cast<std::int64_t>(tail_bytes);
-  credit_ = std::min(credit_, static_cast<std::int64_t>(options_.cut_bytes_most)) + earned;
+  const auto earned = static_cast<std::int64_t>(tail_bytes * kImagePercentOfTails / 100);
+  credit_ = std::min(credit_, static_cast<std::int64_t>(options_.cut_bytes_least)) + earned;
   schedule_at_ = 0;
 }
 
@@ -123,10 +137,11 @@ void ImageWriter::schedule(Nanos now) {
   drop_obsolete();
   schedule_at_ = kNever;
   if (awaits_closing_cut_ || closing_cut_ != 0) return;
-  const bool are_tails_long =
-      catalog_.piece_bytes > catalog_.image_bytes / 2 + options_.cut_bytes_least;
+  // The space also counts replaced extents that share a write with some that are still needed.
+  const bool is_file_large = space_.used_bytes() - space_.retired_bytes() >
+                             live_bytes_ * kStoredPercentMax / 100 + options_.cut_bytes_least;
   const auto is_rewrite_due = [&] {
-    return (are_tails_long && credit_ > 0) || catalog_.extents > kExtentsMax;
+    return (is_file_large && credit_ > 0) || catalog_.extents > kExtentsMax;
   };
   const auto is_asked_for = [this](const Unit& unit) {
     return unit.rewrite_at != 0 && !defers_rewrites_;
@@ -146,7 +161,8 @@ void ImageWriter::schedule(Nanos now) {
     } else if (unit.gap_at != 0 || is_asked_for(unit)) {
       candidates.emplace_back(unit.gap_at != 0 ? kGapRank : kAskedForRank, number);
     } else {
-      candidates.emplace_back(kAskedForRank + pieces.front().cut, number);
+      const std::uint64_t turn = (units_.size() + number - next_in_turn_) % units_.size();
+      candidates.emplace_back(kAskedForRank + 1 + turn, number);
     }
   }
   // A unit that is still being copied could not get another image at the closing cut.
@@ -159,6 +175,7 @@ void ImageWriter::schedule(Nanos now) {
     if (rank == kGapRank && !has_room) return;
     if (!is_due || !has_room) break;
     want(number);
+    if (rank > kAskedForRank) next_in_turn_ = number + 1;
   }
   awaits_closing_cut_ = is_any_owed;
   if (is_any_owed) link_.closes_gaps.store(true, std::memory_order_relaxed);
@@ -167,6 +184,12 @@ void ImageWriter::schedule(Nanos now) {
 void ImageWriter::poll(Nanos now, bool may_write) {
   if (may_write && !copying_.empty()) write_pack(now);
   if (now >= schedule_at_) schedule(now);
+  // New gaps could keep a root that is already late from ever being complete. They could also cost
+  // a backup, which is among the readers, the root at its marker.
+  const bool prefers = !defers_rewrites_ && (gaps_ == 0 || closing_cut_ != 0);
+  if (link_.prefers_smaller_images.load(std::memory_order_relaxed) != prefers) {
+    link_.prefers_smaller_images.store(prefers, std::memory_order_relaxed);
+  }
 }
 
 /// Small images share a pack. Each has at most one extent in it.

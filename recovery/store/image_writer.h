@@ -1,8 +1,8 @@
-// Decides which units get a new image, and writes those. A unit needs one if its tail has a gap.
-// Otherwise each byte of a tail earns a byte of images, which go to the units with the oldest
-// pieces. So a replica writes at most twice what it records, whatever the size of its state.
-// Under a load that leaves new gaps at every cut, images of different cuts never add up to a root.
-// So those that the engine owes all begin at one *closing cut*, and the next root is as of that.
+// Decides which units get a new image, and writes those. A unit needs one if its tail has a gap,
+// which the engine also leaves when the image is smaller. Under a load that leaves gaps at every
+// cut, images of different cuts never add up to a root. So those that the engine owes all begin at
+// one *closing cut*, and the next root is as of that. Other images only free space: while the file
+// holds too much beyond the live bytes, they go to the units in turn.
 #pragma once
 
 #include <cstdint>
@@ -15,6 +15,9 @@
 #include "statemachine/storage/storage_link.h"
 
 namespace annulus::recovery {
+
+/// Images are rewritten while the space in use exceeds this percentage of the live bytes.
+constexpr std::uint64_t kStoredPercentMax = 250;
 
 class ImageWriter {
  public:
@@ -34,8 +37,11 @@ class ImageWriter {
   void mark_gap(std::uint32_t unit, std::uint64_t cut);
   /// The unit's piece of this cut lacks records.
   void mark_incomplete(std::uint32_t unit, std::uint64_t cut);
-  bool has_gaps() const { return gaps_ != 0; }
-  /// The unit is to get an image of this cut or a later one, whatever the tails have earned.
+  /// Whether a gap needs a cut that follows `instance`.
+  bool has_gaps_after(consensus::Instance instance) const {
+    return gaps_ != 0 && (closing_cut_ == 0 || closing_instance_ > instance);
+  }
+  /// The unit is to get an image of this cut or a later one, however short its tail is.
   void rewrite(std::uint32_t unit, std::uint64_t cut);
   bool is_rewriting() const { return rewrites_ != 0; }
   /// While this is set, rewrite() begins no images.
@@ -46,7 +52,11 @@ class ImageWriter {
     return units_[unit].gap_at != 0 && units_[unit].state != State::kBegun;
   }
   void set_weight(std::uint32_t unit, std::uint64_t weight) { units_[unit].weight = weight; }
+  void set_live_bytes(std::uint64_t bytes) { live_bytes_ = bytes; }
+  std::uint64_t live_bytes() const { return live_bytes_; }
 
+  /// Lets the engine's next cut close the gaps that it leaves, unless earlier gaps are still open.
+  void allow_closing();
   /// Takes the images that begin at a cut, whose pieces have `tail_bytes`.
   void on_cut(const statemachine::Cut& cut, std::uint64_t number, std::uint64_t tail_bytes);
   /// Ends the images of a cut that is not stored.
@@ -101,10 +111,15 @@ class ImageWriter {
   bool defers_rewrites_ = false;
   bool awaits_closing_cut_ = false;
   std::uint64_t closing_cut_ = 0;  // 0 if there is none
+  consensus::Instance closing_instance_{};
+  std::uint64_t live_bytes_ = 0;
   std::deque<Image> copying_;
   std::vector<Image> copied_;
   std::uint64_t bytes_under_way_ = 0;
   std::int64_t credit_ = 0;
+  /// Neighbouring units share their writes, and the space of a write is free only when all of them
+  /// have new images. So the turns follow the units' numbers.
+  std::uint32_t next_in_turn_;
   Nanos schedule_at_ = 0;
 };
 

@@ -10,8 +10,7 @@ std::uint64_t whole_service_bytes(const Catalog& catalog, const statemachine::Un
   std::uint64_t bytes = 0;
   for (std::uint32_t number = 0; number < catalog.units.size(); ++number) {
     if (!units.is_whole_service(number)) continue;
-    for (const Extent& extent : catalog.units[number].image) bytes += extent.bytes;
-    for (const Extent& extent : catalog.units[number].pieces) bytes += extent.bytes;
+    bytes += bytes_of(catalog.units[number].image) + bytes_of(catalog.units[number].pieces);
   }
   return bytes;
 }
@@ -19,6 +18,15 @@ std::uint64_t whole_service_bytes(const Catalog& catalog, const statemachine::Un
 /// What the file holds of the services that are stored by key class.
 std::uint64_t class_bytes(const Catalog& catalog, const statemachine::UnitTable& units) {
   return catalog.image_bytes + catalog.piece_bytes - whole_service_bytes(catalog, units);
+}
+
+/// The key classes must once have had about this much memory, since their tails are bounded.
+std::uint64_t former_class_memory(const Catalog& catalog, const statemachine::UnitTable& units) {
+  std::uint64_t image_bytes = 0;
+  for (std::uint32_t number = 0; number < catalog.units.size(); ++number) {
+    if (!units.is_whole_service(number)) image_bytes += bytes_of(catalog.units[number].image);
+  }
+  return std::max(image_bytes, class_bytes(catalog, units) * 100 / kStoredPercentMax);
 }
 
 }  // namespace
@@ -29,7 +37,7 @@ Shrinker::Shrinker(Store& store, const statemachine::StorageLink& link, const St
       options_(options),
       opened_revision_(store.head().prefix.revision),
       file_bytes_(store.disk().disk().length()),
-      memory_bytes_peak_(class_bytes(store.catalog(), link.units)) {}
+      memory_bytes_peak_(former_class_memory(store.catalog(), link.units)) {}
 
 Nanos Shrinker::poll(Nanos now) {
   const SpaceMap& space = store_.space();
@@ -53,9 +61,11 @@ void Shrinker::check(Nanos now) {
   const std::uint64_t revision = store_.head().prefix.revision;
   if (revision < awaited_revision_) return store_.demand_root();
   // A whole service needs room for its next image. If that room were given back, each of its
-  // images would be followed by another one, and the replica pauses for each.
+  // images would be followed by another one, and the replica pauses for each. Key classes may
+  // get new images at every cut, and the previous root keeps the old ones.
   const std::uint64_t needed =
-      live_bytes_peak_ + whole_service_bytes(store_.catalog(), link_.units);
+      live_bytes_peak_ + std::max(whole_service_bytes(store_.catalog(), link_.units),
+                                  std::min(store_.catalog().image_bytes, options_.replay_bytes));
   if (file_bytes_ <= 2 * needed + options_.spare_file_bytes) {
     move_at_ = now;
     move_pause_ = kCheckInterval;

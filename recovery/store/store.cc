@@ -47,6 +47,7 @@ void Store::begin_state(const Catalog& root, std::uint64_t loads) {
   drop_uncommitted();
   loads_ = loads;
   demanded_.reset();
+  images_.set_live_bytes(root.live_bytes());
   for (std::uint32_t unit = 0; unit < root.units.size(); ++unit) {
     const StoredUnit& stored = root.units[unit];
     if (const auto summary = stored.summary()) loaded_summaries_.emplace_back(unit, *summary);
@@ -96,13 +97,16 @@ void Store::take(std::unique_ptr<Cut> cut, std::uint64_t order_bytes) {
   std::uint64_t bytes = 0;
   for (std::uint32_t unit = 0; unit < cut->pieces.size(); ++unit) {
     const statemachine::TailPiece& piece = cut->pieces[unit];
-    if (piece.is_incomplete) images_.mark_incomplete(unit, last_cut_);
+    if (piece.is_incomplete) {
+      images_.mark_incomplete(unit, last_cut_);
+      counters_.file[StoreCounter::kTailsSkipped].add();
+    }
     if (!cut->is_recorded) images_.mark_gap(unit, last_cut_);
     if (piece.summary) {
       written.summaries.emplace_back(unit, *piece.summary);
       images_.set_weight(unit, piece.summary->weight);
     }
-    if (piece.empty() || images_.needs_no_piece(unit)) continue;
+    if (piece.empty() || piece.is_incomplete || images_.needs_no_piece(unit)) continue;
     const statemachine::ClassId id = link_.units.name(unit);
     name.unit = raw(id);
     piece.for_each_block([&](std::span<const std::byte> block) {
@@ -174,7 +178,8 @@ bool Store::poll(Nanos now, const std::optional<consensus::OrderMark>& mark) {
 
 /// Begins a root at the newest durable cut, if every unit can be rebuilt as of that.
 void Store::commit(const consensus::OrderMark& mark, Nanos now) {
-  if (root_stop_ && (written_.front().through > *root_stop_ || images_.has_gaps())) {
+  if (root_stop_ &&
+      (written_.front().through > *root_stop_ || images_.has_gaps_after(*root_stop_))) {
     root_stop_.reset();
   }
   const auto end = std::ranges::find_if(written_, [this](const WrittenCut& cut) {
@@ -216,6 +221,7 @@ void Store::commit(const consensus::OrderMark& mark, Nanos now) {
   catalog_.through = last.through;
   catalog_.order_bytes = last.order_bytes;
   catalog_.directory = std::move(last.directory);
+  images_.set_live_bytes(catalog_.live_bytes());
   roots_.begin(catalog_, last.number, std::move(added), mark);
   written_.erase(written_.begin(), end);
   if (demanded_ && *demanded_ <= catalog_.through) demanded_.reset();

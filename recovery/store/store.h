@@ -40,6 +40,8 @@ class Store {
   const SpaceMap& space() const { return space_; }
   /// Everything that it lists can be read. It is ahead of head() while a root is being written.
   const Catalog& catalog() const { return catalog_; }
+  /// Catalog::live_bytes() of the state that the engine has, as of its last root.
+  std::uint64_t live_bytes() const { return images_.live_bytes(); }
   const RootHead& head() const { return roots_.head(); }
   bool has_root() const { return head().index.bytes != 0; }
   consensus::Instance held() const { return consensus::Instance{head().prefix.instance.get()}; }
@@ -57,8 +59,8 @@ class Store {
     demanded_ = std::max(instance, demanded_.value_or(instance));
   }
   /// Keeps the next roots from going beyond `instance`, at which a cut is to follow, so that one is
-  /// exactly as of it. Returns false if that is asked for another instance already. A unit that has
-  /// a gap by then ends the attempt, because its image needs a later cut.
+  /// exactly as of it. Returns false if that is asked for another instance already. A unit whose
+  /// image needs a later cut ends the attempt.
   bool stop_root_at(consensus::Instance instance);
   /// Demands a root whose parts are all written anew.
   void renew_root();
@@ -68,8 +70,14 @@ class Store {
   std::uint64_t next_revision() const {
     return head().prefix.revision + (roots_.is_writing() ? 2 : 1);
   }
+  /// Whether a root as of `instance` or later is being written.
+  bool is_committing(consensus::Instance instance) const {
+    return roots_.is_writing() && catalog_.through >= instance;
+  }
   /// How many cuts it has been given and has not written yet.
   std::size_t cuts_waiting() const { return cuts_.size(); }
+  /// Call this before asking for a cut, if take() has had all earlier ones.
+  void prepare_cut() { images_.allow_closing(); }
   void take(std::unique_ptr<statemachine::Cut> cut, std::uint64_t order_bytes);
 
   /// Peers read the roots from this revision on. Returns false if too much is kept for them.

@@ -11,10 +11,11 @@
 namespace annulus::recovery {
 
 struct StoreOptions {
-  /// A cut follows so many ordered bytes, growing with the state from the first to the second. A
-  /// restart replays that much before it answers, and reads one piece of a class for each cut.
-  std::uint64_t cut_bytes_least = 4U << 20U;
-  std::uint64_t cut_bytes_most = 16U << 20U;
+  /// A cut is due after so many ordered bytes, because a restart replays them before it answers.
+  std::uint64_t replay_bytes = 64U << 20U;
+  /// Where the tails have to be written anyway, waiting saves nothing. A cut then follows so many
+  /// bytes, or more for a very large state.
+  std::uint64_t cut_bytes_least = 16U << 20U;
   /// The size of a write, in whole blocks: two segments of the key-value store with their heads.
   std::uint32_t pack_bytes = 516U << 10U;
   /// More images are begun only while those under way have less than this. It bounds the memory for
@@ -43,7 +44,8 @@ enum class StoreCounter : std::uint8_t {
   kImageBytes,  // in the newest root
   kImagesWritten,
   kBytesScrubbed,
-  kDamageFound,  // extents
+  kDamageFound,   // extents
+  kTailsSkipped,  // pieces that were not written, because their units got images instead
   kCount,
 };
 
@@ -67,9 +69,10 @@ struct StoreCounters {
 
 template <>
 struct annulus::dataplane::CounterNames<annulus::recovery::StoreCounter> {
-  static constexpr std::array<const char*, 10> names = {
-      "segments_written", "segments_unchanged", "bytes_written",  "write_ns",       "room_used",
-      "tail_bytes",       "image_bytes",        "images_written", "bytes_scrubbed", "damage_found"};
+  static constexpr std::array<const char*, 11> names = {
+      "segments_written", "segments_unchanged", "bytes_written", "write_ns",
+      "room_used",        "tail_bytes",         "image_bytes",   "images_written",
+      "bytes_scrubbed",   "damage_found",       "tails_skipped"};
 };
 template <>
 struct annulus::dataplane::CounterNames<annulus::recovery::CheckpointCounter> {

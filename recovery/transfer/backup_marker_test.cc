@@ -23,7 +23,7 @@ class BackupMarkerTest : public testing::TestWithParam<bool> {
   static constexpr std::uint64_t kBackupEpoch = 1;  // that of all frames of support::Frames
 
   BackupMarkerTest() {
-    const RecoveryOptions options{.store = {.cut_bytes_least = kCutBytes}};
+    const RecoveryOptions options{.store = {.replay_bytes = kCutBytes}};
     std::optional<OpenedFile> file;
     if (GetParam()) {
       auto disk = std::make_unique<support::MemoryDisk>(std::make_shared<support::Platter>(2'048));

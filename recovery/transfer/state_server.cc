@@ -138,7 +138,7 @@ Nanos StateServer::keep_leases(Nanos now) {
     expires_at = std::min(expires_at, lease.used_at + duration);
     ++each;
   }
-  // The store replaces about twice what is ordered. So this suffices unless more than twice the
+  // The store replaces at most twice what is ordered. So this suffices unless more than twice the
   // stored state is ordered during the transfer.
   const Catalog& catalog = store->catalog();
   const std::uint64_t bytes_max =

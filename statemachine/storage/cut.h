@@ -30,11 +30,11 @@ class alignas(64) TailPiece {
     for (const Block& block : earlier_) visit(block.bytes());
     visit(last_.bytes());
   }
-  std::byte* append(std::size_t bytes) {
-    if (bytes > last_.capacity - last_.used) [[unlikely]] {
-      grow(2 * (last_.capacity + bytes));
+  std::byte* append(std::size_t count) {
+    if (count > last_.capacity - last_.used) [[unlikely]] {
+      grow(2 * (last_.capacity + count));
     }
-    return last_.memory.get() + std::exchange(last_.used, last_.used + bytes);
+    return last_.memory.get() + std::exchange(last_.used, last_.used + count);
   }
   /// Keeps the largest block for the next cut, unless most of it was idle.
   void clear() {
@@ -43,11 +43,16 @@ class alignas(64) TailPiece {
     last_.used = 0;
     earlier_.clear();
     summary.reset();
+    bytes = review_at = 0;
     is_incomplete = has_owed_image = false;
   }
 
   /// As of the cut. The owner of a key class sets it if the class has changed or is copied.
   std::optional<ClassSummary> summary;
+  /// The size of all records, including those that were left out in favour of an image.
+  std::uint64_t bytes = 0;
+  /// When `bytes` passes this, the owner checks whether an image would be smaller.
+  std::uint64_t review_at = 0;
   /// The unit has changed in a way that the records do not tell, so it needs a new image.
   bool is_incomplete = false;
   /// The cut closes gaps, and the unit's owner has begun an image for that.
@@ -80,6 +85,12 @@ class alignas(64) TailPiece {
 
   Block last_;
   std::vector<Block> earlier_;
+};
+
+/// What a key class was like at its last cut. Whoever may touch the class owns it.
+struct LastSeal {
+  std::uint64_t weight = 0;
+  bool was_image_smaller = false;  // than the piece of its tail
 };
 
 struct Cut {

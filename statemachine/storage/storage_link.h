@@ -92,6 +92,7 @@ class StorageLink {
       : services(its_services),
         units(its_services),
         images(units.count()),
+        last_seals(units.count()),
         load_rings(workers),
         requests(2 * units.count()) {}
 
@@ -109,11 +110,17 @@ class StorageLink {
   std::atomic<bool> records{false};
   /// The store sets it, and the engine takes it for the next cut; see Cut::closes_gaps.
   std::atomic<bool> closes_gaps{false};
-  /// The bytes that workers have recorded so far, a little late.
+  /// Whether a key class may give up its tail for an image that is smaller. The store sets it.
+  std::atomic<bool> prefers_smaller_images{false};
+  /// The bytes that workers have recorded so far, a little late. Commands that were left out in
+  /// favour of an image count too, since a restart would replay them.
   std::atomic<std::uint64_t> recorded_bytes{0};
+  /// The part of `recorded_bytes` that does not belong to key classes.
+  std::atomic<std::uint64_t> whole_service_bytes{0};
   /// Nonzero while any image may protect segments.
   std::atomic<std::uint32_t> images_begun{0};
-  std::vector<ImageCopy> images;  // by unit
+  std::vector<ImageCopy> images;     // by unit
+  std::vector<LastSeal> last_seals;  // by unit; only the engine uses them
   dataplane::SpscRing<std::unique_ptr<Cut>> sealed_cuts{2 * kCutsUnderWayMax};
   dataplane::SpscRing<std::unique_ptr<Cut>> spare_cuts{kCutsUnderWayMax};
 

@@ -149,7 +149,7 @@ class FirstReadTest : public testing::TestWithParam<FirstReadCase> {
   void start(const std::string& mode) {
     TestbedOptions options{.clients = 1, .replicas = 1, .log_blocks = 8'192, .has_btree = true};
     options.recovery.mode = mode;
-    options.recovery.store.cut_bytes_least = options.recovery.store.cut_bytes_most = 256U << 10U;
+    options.recovery.store.cut_bytes_least = options.recovery.store.replay_bytes = 256U << 10U;
     options.recovery.store.tell = [](const std::string& text) { ADD_FAILURE() << text; };
     bed_.emplace(options);
     bed_->replace_client(0, [this](const auto& client, const auto& ring, auto& transport) {

@@ -67,6 +67,7 @@ class StoredReplica : public statemachine::Replica {
 
   /// Gives the store a cut behind all that has been executed.
   void cut(std::uint64_t instance) {
+    store->prepare_cut();
     CHECK(deliveries.push({consensus::DeliveryKind::kCut, consensus::Instance{instance}}));
     std::unique_ptr<statemachine::Cut> sealed;
     while (!storage().sealed_cuts.pop(sealed)) turn();

@@ -170,9 +170,9 @@ Status run_steady(const CheckpointOptions& options, std::uint32_t state_mb, Repo
   result.extra["payload_bytes"] = payload;
   result.extra["measured_s"] = static_cast<double>(counted.time) / 1e9;
   result.extra["back_pressure_s"] = *held_s;
-  result.targets = {{"each replica writes, and at most 2.5 times the payload",
-                     "once to a tail and once to an image: 2",
-                     spread_of(ratios).least > 0 && spread_of(ratios).most <= 2.5},
+  result.targets = {{"each replica writes, and at most 1.6 times the payload",
+                     "once to a tail, and a third of that to images: 1.33",
+                     spread_of(ratios).least > 0 && spread_of(ratios).most <= 1.6},
                     {"no back-pressure from trimming",
                      "ICDCS'17, Table I: the log must hold 1.8 times the state", *held_s == 0}};
   return report.add(result);

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "dataplane/defect.h"
+#include "statemachine/execution/checkpointing/tail_review.h"
 #include "statemachine/storage/records.h"
 
 namespace annulus::statemachine {
@@ -64,12 +65,16 @@ void seal_unit(ExecutionContext& context, Cut& cut, std::uint32_t unit) {
   const UnitTable& units = context.storage.units;
   if (units.is_whole_service(unit)) return;
   TailPiece& piece = cut.pieces[unit];
+  if (unit != kSystemUnit) {
+    const ClassId id = units.name(unit);
+    if (piece.bytes != 0 || !cut.is_recorded) {
+      piece.summary = units.storage(service_of(id))->summarize(key_class_of(id), nullptr);
+    }
+    review_sealed_tail(context, cut, unit);
+  }
   piece.has_owed_image = cut.closes_gaps && accept_owed_image(context.storage, unit);
   if (piece.has_owed_image || std::ranges::binary_search(cut.images, unit)) {
     begin_class_image(context, unit, piece);
-  } else if (unit != kSystemUnit && (!piece.empty() || !cut.is_recorded)) {
-    const ClassId id = units.name(unit);
-    piece.summary = units.storage(service_of(id))->summarize(key_class_of(id), nullptr);
   }
 }
 

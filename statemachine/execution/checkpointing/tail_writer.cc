@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "dataplane/defect.h"
+#include "statemachine/execution/checkpointing/tail_review.h"
 
 namespace annulus::statemachine {
 namespace {
@@ -17,13 +18,15 @@ constexpr std::uint64_t kFreeShareOfAllowance = 32'768;
 }  // namespace
 
 TailWriter::TailWriter(ExecutionContext& context, std::uint32_t worker)
-    : link_(context.storage),
+    : context_(context),
+      link_(context.storage),
       router_(context.make_router()),
       allowance_bytes_(context.options.cut_allowance_bytes),
       free_bytes_(allowance_bytes_ / kFreeShareOfAllowance),
       worker_(worker) {}
 
-inline std::byte* TailWriter::reserve(TailPiece& piece, RecordKind kind, ClassId id,
+/// Returns null if the record is to be left out.
+inline std::byte* TailWriter::reserve(std::uint32_t unit, RecordKind kind, ClassId id,
                                       std::size_t bytes) {
   const Recipient& batch = descriptor_->recipient;
   const RecordHead head{.bytes = static_cast<std::uint32_t>(bytes),
@@ -35,22 +38,33 @@ inline std::byte* TailWriter::reserve(TailPiece& piece, RecordKind kind, ClassId
   unreported_bytes_ += head.size();
   if (unreported_bytes_ >= kBytesPerReport) [[unlikely]] {
     link_.recorded_bytes.fetch_add(std::exchange(unreported_bytes_, 0), std::memory_order_relaxed);
+    link_.whole_service_bytes.fetch_add(std::exchange(unreported_whole_service_bytes_, 0),
+                                        std::memory_order_relaxed);
   }
-  return begin_record(piece.append(head.size()), head);
+  TailPiece& piece = cut_->pieces[unit];
+  piece.bytes += head.size();
+  if (piece.bytes > piece.review_at) [[unlikely]] {
+    review_open_tail(context_, piece, unit);
+  }
+  return piece.is_incomplete ? nullptr : begin_record(piece.append(head.size()), head);
 }
 
 /// A worker appends before any other one can depend on its write, so the lock puts the records of a
 /// whole service into an order in which they can be replayed.
 inline void TailWriter::append(RecordKind kind, ClassId id, std::span<const std::byte> head,
                                std::span<const std::byte> body) {
-  TailPiece& piece = cut_->pieces[link_.units.unit_of(id)];
+  const std::uint32_t unit = link_.units.unit_of(id);
+  TailPiece& piece = cut_->pieces[unit];
   const bool is_shared = link_.units.storage(service_of(id)) == nullptr;
   while (is_shared && piece.lock.exchange(true, std::memory_order_acquire)) {
   }
-  std::byte* const place = reserve(piece, kind, id, head.size() + body.size());
-  std::memcpy(place, head.data(), head.size());
-  if (!body.empty()) std::memcpy(place + head.size(), body.data(), body.size());
-  if (is_shared) piece.lock.store(false, std::memory_order_release);
+  if (std::byte* const place = reserve(unit, kind, id, head.size() + body.size())) {
+    std::memcpy(place, head.data(), head.size());
+    if (!body.empty()) std::memcpy(place + head.size(), body.data(), body.size());
+  }
+  if (!is_shared) return;
+  piece.lock.store(false, std::memory_order_release);
+  unreported_whole_service_bytes_ += sizeof(RecordHead) + head.size() + body.size();
 }
 
 /// Returns false if the record is to be left out. Once a class owes an image, its records are of no
@@ -128,7 +142,8 @@ bool TailWriter::charge_effect(std::uint32_t key_class, std::size_t bytes) {
 std::span<std::byte> TailWriter::add(std::uint32_t key_class, std::uint32_t bytes) {
   if (!charge_effect(key_class, bytes)) return {};
   const ClassId id = class_id(effects_.service, key_class);
-  return {reserve(cut_->pieces[link_.units.unit_of(id)], RecordKind::kEffect, id, bytes), bytes};
+  std::byte* const place = reserve(link_.units.unit_of(id), RecordKind::kEffect, id, bytes);
+  return {place, place != nullptr ? bytes : 0};
 }
 
 bool TailWriter::add_write(std::uint32_t key_class, std::span<const std::byte> body) {

@@ -1,7 +1,7 @@
 // Appends what one worker has executed to the tails of the units that it changed. A tail must be
 // enough to rebuild its unit alone, so a write that spans key classes is recorded as its effects.
-// Those can be far larger than the write, so beyond the cut's allowance the class gets a new image
-// instead. The caller must be the one that may touch those classes. The worker's core owns it.
+// A class gets a new image instead if that is smaller (tail_review.h), or if effects exceed the
+// cut's allowance. The caller must be allowed to touch the classes. The worker's core owns it.
 #pragma once
 
 #include <cstdint>
@@ -44,8 +44,9 @@ class TailWriter final : private EffectSink {
   bool is_refused(std::uint8_t service, CommandStatus status) const;
   void append(RecordKind kind, ClassId id, std::span<const std::byte> head,
               std::span<const std::byte> body);
-  std::byte* reserve(TailPiece& piece, RecordKind kind, ClassId id, std::size_t bytes);
+  std::byte* reserve(std::uint32_t unit, RecordKind kind, ClassId id, std::size_t bytes);
 
+  ExecutionContext& context_;
   StorageLink& link_;
   const Router router_;
   const std::uint64_t allowance_bytes_;
@@ -61,6 +62,7 @@ class TailWriter final : private EffectSink {
     std::uint64_t bytes = 0;      // of the consecutive effects on that class
   } effects_;
   std::size_t unreported_bytes_ = 0;
+  std::size_t unreported_whole_service_bytes_ = 0;
 };
 
 }  // namespace annulus::statemachine

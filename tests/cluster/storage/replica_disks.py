@@ -150,10 +150,11 @@ def lone_replica_goes_back(annulus, port):
     """Its newest cut is damaged, and the logs have been trimmed, but not that far."""
     with workspace() as directory:
         def start_alone():
-            return start(annulus, directory, port, "--replicas", "1", log_mb=384)
+            return start(annulus, directory, port, "--replicas", "1", log_mb=576)
 
         dev, path = start_alone(), f"{directory}/replica1/replica.state"
-        for written in range(4):
+        # Cuts follow 64 and 128 MiB. Between them the log is a fifth full, and is trimmed.
+        for written in range(5):
             write_all(port, written)
         dev.kill_all()
         log = subprocess.run([annulus, "inspect", "log", f"{directory}/acceptor1", "--json"],
@@ -163,7 +164,7 @@ def lone_replica_goes_back(annulus, port):
                      key=lambda extent: (extent.cut, extent.bytes))
         flip(path, newest.offset + 8 + newest.bytes // 2)
         dev = start_alone()
-        read_all(port, 3)
+        read_all(port, 4)
         assert "is damaged" in kill_and_read(dev)
         assert inspect(annulus, path)[1]["checkpoints"][0]["state"] == "whole"
 

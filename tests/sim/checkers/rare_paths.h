@@ -98,6 +98,7 @@ constexpr RarePath kRarePaths[] = {
     {"node started again with what its disk holds", "order.restarts"},
     {"root offered to another replica", "state_source.offered"},
     {"image of a key class written", "checkpoint_file.images_written"},
+    {"tail given up for an image", "checkpoint_file.tails_skipped"},
     {"key class loaded from a replica's own disk", "loader.bytes_from_disk"},
     {"key class loaded first, for a command that waits", "loader.units_requested"},
     {"state of another replica installed", "state_receiver.installed"},

@@ -18,7 +18,8 @@ std::string EnginePlan::describe() const {
   static constexpr const char* kSpeculates[] = {"", " speculating reads", " speculating"};
   return std::to_string(workers) + " " + execution + "/" + std::to_string(batches_in_flight) +
          kSpeculates[static_cast<std::size_t>(speculate)] + ", " + recovery + " with cuts of " +
-         std::to_string(cut_bytes >> 10U) + " KiB";
+         std::to_string(cut_bytes >> 10U) + " to " +
+         std::to_string(replay_cuts * cut_bytes >> 10U) + " KiB";
 }
 
 PartitionMask ClusterPlan::first_held(std::size_t learner) const {
@@ -133,6 +134,7 @@ void draw_recovery(Rng rng, ClusterPlan& plan) {
   for (EnginePlan& engine : plan.engines) {
     if (rng.chance(250'000)) engine.cut_allowance_bytes = pick(rng, {0U, 256U});
   }
+  for (EnginePlan& engine : plan.engines) engine.replay_cuts = pick(rng, {1U, 1U, 4U, 16U});
 }
 
 /// One seed in three has disks, and two in three of those with Redis commands.

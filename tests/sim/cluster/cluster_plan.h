@@ -41,6 +41,7 @@ struct EnginePlan {
   std::uint32_t batches_in_flight = 8;
   std::string recovery = "ranges";
   std::uint64_t cut_bytes = 64U << 10U;
+  std::uint64_t replay_cuts = 1;  // A small state waits for so many times cut_bytes.
   std::uint64_t cut_allowance_bytes = 32U << 20U;
   std::uint64_t install_bytes_per_turn = 64U << 10U;
   std::string describe() const;

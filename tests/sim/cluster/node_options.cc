@@ -101,7 +101,8 @@ recovery::RecoveryOptions recovery_options(const ClusterPlan& plan, std::uint32_
   store_failure = &failure;
   const EnginePlan& engine = plan.engines[learner];
   recovery::RecoveryOptions options{.mode = engine.recovery};
-  options.store.cut_bytes_least = options.store.cut_bytes_most = engine.cut_bytes;
+  options.store.cut_bytes_least = engine.cut_bytes;
+  options.store.replay_bytes = engine.replay_cuts * engine.cut_bytes;
   options.store.pack_bytes = 64U << 10U;
   options.store.retry_after = 5 * kMillisecond;
   options.store.scrub_every = 200 * kMillisecond;

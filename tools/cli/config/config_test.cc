@@ -330,6 +330,27 @@ TEST(ConfigTest, DirectoriesOfADiskClusterAreKept) {
   EXPECT_EQ(fingerprint(again->cluster), fingerprint(config->cluster));
 }
 
+TEST(ConfigTest, ReplicasMayDifferInHowMuchTheyReplay) {
+  const auto with_replay = [](const std::string& mebibytes) {
+    std::string text = with("id = 0x1234", "id = 1\ndurability = \"disk\"");
+    for (std::size_t at = 0; (at = text.find("[[acceptors]]\n", at)) != std::string::npos;) {
+      at = text.find('\n', at) + 1;
+      text.insert(at, "directory = \"/a" + std::to_string(at) + "\"\n");
+    }
+    return text.insert(text.find("id = 11\n"),
+                       "directory = \"/r\"\nreplay_mb = " + mebibytes + "\n");
+  };
+  const Config usual = parse_config(with_replay("64"), "c.toml").value();
+  EXPECT_EQ(to_toml(usual).find("replay_mb"), std::string::npos);
+  const Config shorter = parse_config(with_replay("8"), "c.toml").value();
+  EXPECT_NE(to_toml(shorter).find("replay_mb = 8\n"), std::string::npos);
+  EXPECT_EQ(fingerprint(shorter.cluster), fingerprint(usual.cluster));
+  for (const char* wrong : {"0", "1025"}) {
+    EXPECT_NE(error_of(with_replay(wrong)).find("'replay_mb'"), std::string::npos) << wrong;
+  }
+  expect_error(with("id = 11\n", "id = 11\nreplay_mb = 8\n"), "c.toml:", "durability");
+}
+
 TEST(ConfigTest, OnlyNodesThatEverythingWakesMaySleep) {
   ClusterConfig cluster = parse_config(kThree, "c.toml").value().cluster;
   for (const NodeConfig& node : cluster.nodes) EXPECT_TRUE(host_of(cluster, node).wakes);

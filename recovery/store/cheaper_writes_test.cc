@@ -1,0 +1,239 @@
+// A replica cuts only when that is of use, and writes a tail or an image, whichever is smaller.
+#include <gtest/gtest.h>
+
+#include <random>
+
+#include "recovery/store/checkpointer.h"
+#include "tests/support/frames.h"
+#include "tests/support/store_fixture.h"
+
+namespace annulus::recovery {
+namespace {
+
+class CheaperWritesTest : public StoreFixture {
+ protected:
+  static constexpr std::size_t kValueBytes = 1'000;
+
+  CheaperWritesTest() {
+    replica_->options.cut_bytes_least = 64U << 10U;
+    write_root();
+  }
+  /// Calls `key_of` for the key of each write.
+  template <typename KeyOf>
+  void write_values(int count, KeyOf&& key_of) {
+    for (int first = 0; first < count; first += 25) {
+      std::vector<TestCommand> commands;
+      for (int i = first; i < std::min(count, first + 25); ++i) {
+        commands.push_back(put(key_of(), std::string(kValueBytes, 'a' + instance_ % 26)));
+      }
+      decide(commands);
+    }
+  }
+  void overwrite(const std::string& key, int count) {
+    write_values(count, [&] { return key; });
+  }
+  void write_root() { ASSERT_TRUE(replica_->write_root(instance_)) << store_messages(); }
+  const StoredUnit& stored(const std::string& key) const {
+    return replica_->store->catalog().units[unit_of_key(key)];
+  }
+  std::uint64_t count(StoreCounter counter) const { return replica_->counters.file[counter].get(); }
+  std::uint64_t cuts() const {
+    return replica_->counters.checkpoint[CheckpointCounter::kParts].get();
+  }
+};
+INSTANTIATE_TEST_SUITE_P(
+    All, CheaperWritesTest,
+    testing::Values(StoreSetup{.has_default_sizes = true},
+                    StoreSetup{.workers = 3, .has_default_sizes = true},
+                    StoreSetup{.workers = 3, .execution = "graph", .has_default_sizes = true}),
+    testing::PrintToStringParamName());
+
+TEST_P(CheaperWritesTest, OverwrittenKeyGetsAnImageAtTheSameCutAtWhichAnotherGetsATail) {
+  const std::uint64_t written = count(StoreCounter::kBytesWritten);
+  const std::uint64_t cuts_before = cuts();
+  overwrite("hot", 1'000);
+  overwrite("cold", 1);
+  write_root();
+  EXPECT_EQ(cuts(), cuts_before + 1);
+  EXPECT_LT(count(StoreCounter::kBytesWritten) - written, 100 * kValueBytes);
+  EXPECT_EQ(count(StoreCounter::kTailsSkipped), 1U);
+  EXPECT_TRUE(stored("hot").pieces.empty());
+  EXPECT_TRUE(stored("cold").image.empty());
+  expect_same_state_after_restart();
+}
+
+TEST_P(CheaperWritesTest, ClassBuildsNoTailAfterItsImageWasSmallerAndResumesWhenItIsQuiet) {
+  overwrite("hot", 100);
+  write_root();
+  overwrite("hot", 1);
+  replica_->store->prepare_cut();
+  ASSERT_TRUE(
+      replica_->deliveries.push({consensus::DeliveryKind::kCut, consensus::Instance{instance_}}));
+  std::unique_ptr<statemachine::Cut> cut;
+  while (!replica_->storage().sealed_cuts.pop(cut)) replica_->turn();
+  EXPECT_TRUE(cut->pieces[unit_of_key("hot")].empty());
+  replica_->store->take(std::move(cut), 0);
+  write_root();
+  overwrite("hot", 1);
+  write_root();
+  EXPECT_EQ(stored("hot").pieces.size(), 1U);
+  expect_same_state_after_restart();
+}
+
+TEST_P(CheaperWritesTest, ImageLeavesOutAnswersThatNoClientNeeds) {
+  const statemachine::Bytes pop =
+      statemachine::kv_body(statemachine::kv::KvOp::kReadAndRemove, "queue");
+  for (int i = 0; i < 20; ++i) decide({put("queue", std::string(20'000, 'v')), write(pop)});
+  overwrite("queue", 500);
+  const TestCommand last = write(pop);
+  const statemachine::Answer answer = replica_->answer(decide({last}));
+  ASSERT_EQ(answer.bytes.size(), kValueBytes);
+  write_root();
+  EXPECT_TRUE(stored("queue").pieces.empty());
+  EXPECT_LT(bytes_of(stored("queue").image), 100'000U) << "The old answers have 400 KB.";
+  expect_same_state_after_restart();
+  EXPECT_EQ(replica_->answer(decide({last})), answer);
+}
+
+TEST_P(CheaperWritesTest, RootFollowsWhenAClassIsEmptiedBeforeItsImageIsCopied) {
+  overwrite("hot", 100);
+  replica_->cut(instance_);
+  decide({write(statemachine::kv_body(statemachine::kv::KvOp::kClear, "")), put("hot", "new")});
+  write_root();
+  EXPECT_EQ(replica_->counters.checkpoint[CheckpointCounter::kGivenUp].get(), 1U);
+  expect_same_state_after_restart();
+}
+
+/// A backup needs the root at its marker, which must not depend on an image of a later cut.
+TEST_P(CheaperWritesTest, TailsAreKeptWhileTheStoreHasReaders) {
+  Store& store = *replica_->store;
+  store.keep_from(store.head().prefix.revision, 0);
+  store.poll(replica_->now, consensus::OrderMark{});
+  overwrite("hot", 100);
+  replica_->cut(instance_);
+  write_root();
+  EXPECT_GT(bytes_of(stored("hot").pieces), 100 * kValueBytes);
+}
+
+TEST_P(CheaperWritesTest, StateThatOnlyGrowsIsWrittenOnce) {
+  const std::uint64_t images = count(StoreCounter::kImagesWritten);
+  int keys = 0;
+  for (int round = 0; round < 6; ++round) {
+    write_values(500, [&] { return "key" + std::to_string(keys++); });
+    write_root();
+  }
+  EXPECT_EQ(count(StoreCounter::kImagesWritten), images);
+  expect_same_state_after_restart();
+}
+
+TEST_P(CheaperWritesTest, UniformOverwritesWriteLittleMoreThanTheirTailsWhichStayBounded) {
+  constexpr int kKeys = 3'000;
+  constexpr int kWritesPerCut = 750;
+  constexpr int kCuts = 24;
+  std::mt19937 random(1);
+  const auto write_cuts = [&] {
+    for (int round = 0; round < kCuts; ++round) {
+      write_values(kWritesPerCut, [&] { return "key" + std::to_string(random() % kKeys); });
+      write_root();
+    }
+  };
+  write_cuts();
+  const std::uint64_t written = count(StoreCounter::kBytesWritten);
+  write_cuts();
+  EXPECT_LT(count(StoreCounter::kBytesWritten) - written,
+            kCuts * kWritesPerCut * kValueBytes * 16 / 10);
+  EXPECT_LT(count(StoreCounter::kTailBytes), 2 * kKeys * kValueBytes);
+  expect_same_state_after_restart();
+}
+
+/// Every third class has a younger tail than its neighbours, with which it shares its writes.
+TEST_P(CheaperWritesTest, ClassesGetImagesInTheOrderInWhichTheyLieInTheFile) {
+  std::vector<std::string> keys;
+  for (int i = 0; i < 2'000; ++i) keys.push_back("key" + std::to_string(i));
+  const auto write_all = [&] {
+    std::size_t next = 0;
+    write_values(2'000, [&] { return keys[next++]; });
+  };
+  write_all();
+  for (const std::string& key : keys) {
+    if (unit_of_key(key) % 3 == 0) replica_->store->rewrite(unit_of_key(key));
+  }
+  write_root();
+  const std::uint64_t first_cuts = cuts();
+  const auto is_rewritten = [&](const std::string& key) {
+    return stored(key).record.image_cut > first_cuts;
+  };
+  while (std::ranges::none_of(keys, is_rewritten)) {
+    ASSERT_LT(cuts(), 20U);
+    write_all();
+    write_root();
+  }
+  std::ranges::sort(keys, {}, [&](const std::string& key) { return unit_of_key(key); });
+  EXPECT_FALSE(is_rewritten(keys.back()));
+  EXPECT_TRUE(std::ranges::is_partitioned(keys, is_rewritten));
+}
+
+class CutSizeTest : public testing::Test {
+ protected:
+  static constexpr std::uint32_t kCutBytesLeast = 100'000;
+  static constexpr std::uint32_t kReplayBytes = 1'000'000;
+
+  ~CutSizeTest() override { replica_.poll(); }
+  /// The stored state has the given size.
+  void start(std::uint64_t live_bytes) {
+    const StoreOptions options{.replay_bytes = kReplayBytes, .cut_bytes_least = kCutBytesLeast};
+    auto disk = std::make_unique<support::MemoryDisk>(std::make_shared<support::Platter>(2'048));
+    OpenedFile file = open_state_file(std::move(disk), {}, options, replica_.engine()).value();
+    file.catalog.units[1].record.weight = live_bytes;
+    const consensus::ReplicaRecovery::Setting setting{
+        members_, 0, learner_, check_, replica_.exchange, replica_.deliveries, pool_};
+    checkpointer_.emplace(setting, replica_.storage(), std::move(file), options);
+  }
+  bool is_cut_due_after(std::uint32_t bytes) {
+    checkpointer_->on_delivered(bytes);
+    return checkpointer_->cut_if_due(consensus::Instance{++instance_});
+  }
+
+  statemachine::Replica replica_{0};
+  const consensus::Configuration members_ = support::configuration(3);
+  dataplane::BufferPool pool_{16, support::kValueBytesMax};
+  consensus::Learner learner_{members_, 0, {}, pool_};
+  consensus::HistoryCheck check_{members_, learner_.history(),
+                                 consensus::HistoryCheck::Role::kReplica};
+  std::optional<Checkpointer> checkpointer_;
+  std::uint64_t instance_ = 0;
+};
+
+TEST_F(CutSizeTest, SmallStateWaitsUntilARestartWouldReplayTooMuch) {
+  start(kReplayBytes / 2);
+  EXPECT_FALSE(is_cut_due_after(kReplayBytes - 1'000));
+  EXPECT_TRUE(is_cut_due_after(1'000));
+}
+
+TEST_F(CutSizeTest, SmallStateIsCutWhenALogNeedsRoom) {
+  start(0);
+  EXPECT_FALSE(is_cut_due_after(1'000));
+  checkpointer_->on_hold({2, 20});
+  EXPECT_TRUE(is_cut_due_after(0));
+}
+
+TEST_F(CutSizeTest, LargeStateDoesNotWait) {
+  start(kReplayBytes);
+  EXPECT_FALSE(is_cut_due_after(kCutBytesLeast - 1'000));
+  EXPECT_TRUE(is_cut_due_after(1'000));
+}
+
+TEST_F(CutSizeTest, WholeServiceDoesNotWait) {
+  start(0);
+  replica_.storage().whole_service_bytes = kCutBytesLeast;
+  EXPECT_TRUE(is_cut_due_after(0));
+}
+
+TEST_F(CutSizeTest, HugeStateReplaysNoMoreThanTheSetting) {
+  start(std::uint64_t{1'000} * kReplayBytes);
+  EXPECT_FALSE(is_cut_due_after(kReplayBytes - 1'000));
+  EXPECT_TRUE(is_cut_due_after(1'000));
+}
+
+}  // namespace
+}  // namespace annulus::recovery
