@@ -13,7 +13,23 @@ namespace {
 std::int64_t audit_cost(const KvEntry& entry) {
   const std::int64_t tree = tree_weight(entry.tree());
   const bool is_walked = std::cmp_less_equal(tree, kAuditedTreeWeightMax);
-  return 100 + (entry.key_bytes() + entry.value_bytes()) / 2 + (is_walked ? 2 * tree : 0);
+  return 130 + (entry.key_bytes() + entry.value_bytes()) / 2 + (is_walked ? 2 * tree : 0);
+}
+
+/// Returns the end of the positions of `segment`, at or above `from`, that the budget pays for. Keys
+/// are hashed, so their cost is spread evenly. It takes at least one position.
+std::uint64_t take_positions(const KvSegment& segment, std::uint64_t from, std::int64_t& budget) {
+  const std::uint64_t begin = std::max<std::uint64_t>(from, segment.first_position);
+  const std::uint64_t width = std::uint64_t{segment.last_position} + 1 - begin;
+  std::int64_t cost = 0;
+  segment.for_each([&](const KvEntry& entry, std::uint16_t) {
+    if (entry.position >= begin) cost += audit_cost(entry);
+  });
+  const std::int64_t paid = std::min(cost, std::max<std::int64_t>(budget, 0));
+  budget -= paid;
+  if (paid == cost) return begin + width;
+  const double share = static_cast<double>(paid) / static_cast<double>(cost);
+  return begin + std::max<std::uint64_t>(1, static_cast<std::uint64_t>(share * static_cast<double>(width)));
 }
 
 /// An entry whose tree does not match is left out, so that the hashes differ.
@@ -61,12 +77,13 @@ std::optional<ContentHash> KvAudit::step(const KvTable& table, std::uint32_t key
     const KvSegment& segment = table.index().at(*place);
     // Segments that share one position are audited in one step.
     if (budget <= 0 && segment.first_position >= progress_.next_position) return std::nullopt;
+    const std::uint64_t end = take_positions(segment, from, budget);
     segment.for_each([&](const KvEntry& entry, std::uint16_t) {
-      budget -= audit_cost(entry);
-      if (entry.position < from) return;
+      if (entry.position < from || entry.position >= end) return;
       add_recomputed_hash(table, entry, trees, kAuditedTreeWeightMax, progress_.sum);
     });
-    progress_.next_position = std::uint64_t{segment.last_position} + 1;
+    progress_.next_position = end;
+    if (end <= segment.last_position) return std::nullopt;
   }
   audited_ = nullptr;
   ContentHash hash = hash_beside_entries(table, key_class);

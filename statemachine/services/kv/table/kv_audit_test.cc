@@ -33,9 +33,9 @@ class KvAuditTest : public testing::Test {
     const std::string key = key_of(number);
     table_.remove(owner_, probe_of(key), bytes(key));
   }
-  /// Audits one segment.
+  /// Audits about 260 values of 500 bytes, which is most of a segment.
   std::optional<ContentHash> step() {
-    std::int64_t budget = 1;
+    std::int64_t budget = 100'000;
     return table_.audit(key_class_, budget);
   }
   ContentHash finish() {
@@ -51,11 +51,17 @@ class KvAuditTest : public testing::Test {
   std::mt19937 random_{1};
 };
 
-TEST_F(KvAuditTest, TakesAStepForEachSegment) {
-  const std::size_t segments = table_.directory().places(key_class_).size();
-  ASSERT_GT(segments, 8U);
-  for (std::size_t i = 1; i < segments; ++i) ASSERT_FALSE(step());
-  EXPECT_EQ(step(), maintained());
+TEST_F(KvAuditTest, TakesStepsInProportionToTheBytes) {
+  for (int i = 0; i < 10; ++i) ASSERT_FALSE(step());
+  EXPECT_EQ(finish(), maintained());
+}
+
+TEST_F(KvAuditTest, StopsWithinASegmentOfLongValues) {
+  table_.clear(owner_, {});
+  for (std::uint32_t i = 0; i < 100; ++i) put(i, 2 * kPieceBytes);
+  ASSERT_EQ(table_.directory().places(key_class_).size(), 1U);
+  for (int i = 0; i < 20; ++i) ASSERT_FALSE(step());
+  EXPECT_EQ(finish(), maintained());
 }
 
 TEST_F(KvAuditTest, FollowsWritesSplitsAndMergesBetweenItsSteps) {
