@@ -121,7 +121,7 @@ std::string AcceptorNode::memory_plan(const AcceptorNodeOptions& options) {
 
 dataplane::PollResult AcceptorNode::poll(Nanos now, std::uint32_t budget) {
   std::uint32_t work = 0;
-  port_.feed(feeds_replicas(now) ? options_.feeds : std::span<GroupFeed* const>());
+  port_.feed(feeds_replicas() ? options_.feeds : std::span<GroupFeed* const>());
   if (failed() || (log_ != nullptr && !poll_log(now))) {
     Port::release(port_.receive(now));
     return port_.finish_turn(now, {});
@@ -175,9 +175,9 @@ dataplane::PollResult AcceptorNode::poll(Nanos now, std::uint32_t budget) {
 }
 
 /// The coordinator repairs only what a member misses. In a ring, each replica is a hop of its own.
-bool AcceptorNode::feeds_replicas(Nanos now) const {
+bool AcceptorNode::feeds_replicas() const {
   return member() && !failed() && configuration_.versions.level() >= kGroupFeedLevel &&
-         configuration_.dissemination != Dissemination::kRing && now >= feeds_from_;
+         configuration_.dissemination != Dissemination::kRing;
 }
 
 /// An acceptor with a lasting backlog would delay its replicas. A coordinator that nobody answers
@@ -185,7 +185,10 @@ bool AcceptorNode::feeds_replicas(Nanos now) const {
 void AcceptorNode::note_lag(bool is_lagging, Nanos now) {
   constexpr Nanos kLagMax = 50 * kMillisecond;
   lagging_since_ = is_lagging ? std::min(lagging_since_, now) : kNever;
-  if (is_lagging && now - lagging_since_ > kLagMax) feeds_from_ = now + GroupFeed::kPause;
+  const bool is_lasting = is_lagging && now - lagging_since_ > kLagMax;
+  for (GroupFeed* const feed : options_.feeds) {
+    if (feed->is_lagging() != is_lasting) feed->set_lagging(is_lasting);
+  }
 }
 
 /// Gives to the log what is to be kept, and sends the rest.

@@ -110,7 +110,7 @@ class AcceptorNode final : public dataplane::Stage {
   bool is_upkeep(const Received& in) const;
   void run_timers(bool heard, Nanos now);
   Nanos deadline() const;
-  bool feeds_replicas(Nanos now) const;
+  bool feeds_replicas() const;
   void note_lag(bool is_lagging, Nanos now);
   void drain(Nanos now);
   bool poll_log(Nanos now);
@@ -155,7 +155,6 @@ class AcceptorNode final : public dataplane::Stage {
   Port port_;
   Backlog backlog_;
   Nanos lagging_since_ = kNever;
-  Nanos feeds_from_ = 0;
   Acceptor acceptor_;
   Coordinator coordinator_;
   Election election_;

@@ -141,7 +141,8 @@ std::uint32_t LearnerNode::take_from_feed(Nanos now) {
     handle(*in, now);
     options_.feed->pop();
   }
-  if (feed_watch_.update(learner_.counters()[LearnerCounter::kValuesRepaired].get(), now)) {
+  const std::uint64_t repaired = learner_.counters()[LearnerCounter::kValuesRepaired].get();
+  if (feed_watch_.update(options_.feed->is_lagging(), repaired, now)) {
     port_.transport().mute_groups(is_fed());
     learner_.set_fed(is_fed());
   }

@@ -17,19 +17,30 @@ class FeedWatch {
   /// this much more.
   static constexpr Nanos kSlack = 10 * kMillisecond;
 
+  /// The replica receives for itself for this long after its acceptor has fallen behind.
+  static constexpr Nanos kLongPause = kSecond;
+  /// It does so for this long after the feed was overdue, because the next frames are stale, and
+  /// after each value that it has pulled while it was catching up.
+  static constexpr Nanos kShortPause = 20 * kMillisecond;
+
   void on_frame(const Received& in, Nanos now) {
     const Nanos announced = in.type == MessageType::kDecision
                                 ? message<Decision>(in.frame).within_us * kMicrosecond
                                 : kBusySilence;
+    if (announced == 0) return;  // It is another acceptor's answer to a pull.
     last_frame_at_ = now;
     overdue_at_ = now + 2 * announced + kSlack;
   }
 
   /// `values_repaired` counts the values that the replica has had to pull. Returns whether
   /// is_fed() has changed.
-  bool update(std::uint64_t values_repaired, Nanos now) {
+  bool update(bool is_lagging, std::uint64_t values_repaired, Nanos now) {
     const bool has_pulled = std::exchange(values_repaired_, values_repaired) != values_repaired;
-    if (is_fed_ && has_pulled) paused_until_ = now + GroupFeed::kPause;
+    if (is_lagging || (is_fed_ && has_pulled)) {
+      paused_until_ = now + kLongPause;
+    } else if (has_pulled || (is_fed_ && now >= overdue_at_)) {
+      paused_until_ = std::max(paused_until_, now + kShortPause);
+    }
     const bool is_fed = now < overdue_at_ && now >= paused_until_;
     return std::exchange(is_fed_, is_fed) != is_fed;
   }

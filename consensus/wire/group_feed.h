@@ -28,8 +28,6 @@ class GroupFeed {
  public:
   /// Each frame that waits may keep one of the acceptor's buffers.
   static constexpr std::uint32_t kCapacity = 2'048;
-  /// After an acceptor has fallen behind, its replicas receive for themselves for this long.
-  static constexpr Nanos kPause = kSecond;
 
   static bool carries(MessageType type) {
     return type == MessageType::kPhase2A || type == MessageType::kDecision;
@@ -38,6 +36,11 @@ class GroupFeed {
   /// The acceptor's core calls this with a valid frame of a type that is carried. It never waits.
   void push(const Endpoint& from, MessageType type, const dataplane::FrameHeader& header,
             const Slice& payload);
+
+  /// The acceptor's core advises the replica not to rely on the feed, which goes on meanwhile.
+  void set_lagging(bool is_lagging) { is_lagging_.store(is_lagging, std::memory_order_relaxed); }
+
+  bool is_lagging() const { return is_lagging_.load(std::memory_order_relaxed); }
 
   // The replica's core calls the following.
 
@@ -62,7 +65,8 @@ class GroupFeed {
   };
 
   dataplane::SpscRing<Entry> ring_{kCapacity};
-  std::atomic<bool> is_open_{false};  // A hint for push(); it publishes no data.
+  std::atomic<bool> is_open_{false};     // A hint for push(); it publishes no data.
+  std::atomic<bool> is_lagging_{false};  // It publishes no data either.
   alignas(64) dataplane::Counters<FeedCounter> counters_;  // Written by the acceptor's core.
   alignas(64) Received front_;                             // Written by the replica's core.
 };

@@ -94,7 +94,7 @@ TEST_F(GroupFeedTest, AReplicaReceivesByItselfWhileItsAcceptorIsSilent) {
   EXPECT_GE(order(10), 10U);
 
   stopped_[2] = false;
-  run(2 * GroupFeed::kPause / (200 * kMicrosecond), 200 * kMicrosecond);
+  run(2 * FeedWatch::kLongPause / (200 * kMicrosecond), 200 * kMicrosecond);
   EXPECT_EQ(order(10), 0U);
   EXPECT_EQ(delivered_[0], up_to(submitted_));
 }
@@ -118,6 +118,15 @@ TEST_F(GroupFeedTest, AFeedKeepsNothingWithoutAReplica) {
   order(10);
   EXPECT_EQ(delivered_[1], up_to(submitted_));
   EXPECT_TRUE(feed_.is_empty());
+}
+
+TEST_F(GroupFeedTest, AReplicaLeavesALaggingFeedWithoutMissingAValue) {
+  start_with_feed(1);
+  feed_.set_lagging(true);
+  ring_->learners[0]->poll(now_, 64);
+  EXPECT_FALSE(ring_->learners[0]->is_fed());
+  EXPECT_GE(order(50), 50U);
+  EXPECT_EQ(delivered_[0], up_to(submitted_));
 }
 
 }  // namespace

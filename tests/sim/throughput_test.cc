@@ -228,7 +228,7 @@ TEST(Trouble, DeadSpareThatFedAReplica) {
 }
 
 // It may have been replaced, and its own heartbeats must not keep its replica from hearing that.
-TEST(Trouble, IdleCoordinatorThatIsCutOffStopsFeeding) {
+TEST(Trouble, ReplicaLeavesTheFeedOfACoordinatorThatIsCutOff) {
   Testbed bed({.has_feeds = true});
   const auto count_fed = [&] {
     return std::ranges::count_if(bed.replicas(),
