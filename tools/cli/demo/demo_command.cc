@@ -1,14 +1,11 @@
 // `annulus demo`: an embedded cluster under real client traffic, and a table of what it did.
-#include <sys/syscall.h>
-#include <unistd.h>
-
 #include <CLI/CLI.hpp>
-#include <cerrno>
 #include <cstdio>
 #include <nlohmann/json.hpp>
 
 #include "dataplane/dpdk/dpdk.h"
 #include "node/cluster.h"
+#include "recovery/uring_disk.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/demo/pipelined_load.h"
 #include "tools/cli/demo/redis_link.h"
@@ -51,9 +48,10 @@ std::string worker_cpus() {
   return dataplane::to_cpu_list(std::move(cpus));
 }
 
-/// Containers often forbid it. The arguments are invalid, so no ring is created.
-bool allows_io_uring() {
-  return syscall(SYS_io_uring_setup, 0, nullptr) < 0 && errno != EPERM && errno != ENOSYS;
+/// Containers often forbid io_uring, and some file systems lack direct transfers.
+bool can_hold_logs(const std::string& directory) {
+  auto disk = recovery::UringDisk::create(directory + "/probe", recovery::kBlockBytes);
+  return disk && disk.value()->attach({});
 }
 
 class Demo {
@@ -166,7 +164,7 @@ class Demo {
     const ScratchDirectory directory;
     if (directory.path().empty()) return Error{"cannot create a directory in $TMPDIR or /tmp"};
     ProcessClusterOptions options{.directory = directory.path(), .memif = true};
-    options.disk = allows_io_uring();
+    options.disk = can_hold_logs(directory.path());
     options.secret = true;
     options.replicas = kDevServers;
     options.log_mb = options.disk ? kReferenceLogMb : 0;
@@ -174,7 +172,7 @@ class Demo {
     if (!started) return Error{"the reference cluster: " + started.error().message};
     LocalServers& servers = *started.value();
     const char* const what = options.disk ? "Redis on 3 servers: DPDK, a secret, logs on disk"
-                                          : "Redis on 3 servers: DPDK, no disks (no io_uring)";
+                                          : "Redis on 3 servers: DPDK, no usable disk";
     if (Status done = pipelined(what, servers.redis_ports(), kReferenceConnections); !done) {
       return done;
     }

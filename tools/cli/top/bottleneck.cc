@@ -24,6 +24,10 @@ std::string advice_for(const StageLoad& busiest, std::span<const StageLoad> stag
     return has_idle_peer ? "Its other threads have less to do, so use more connections."
                          : "Raise proxy_threads in [process], or use more proxies.";
   }
+  if (busiest.stage == "worker" && has_idle_peer) {
+    return "The first worker also sequences all batches, so raise batch_commands or look for hot "
+           "keys.";
+  }
   if (role == "worker") {
     return has_idle_peer ? "Its other workers have less to do, so a few keys have most of the load."
                          : "Name more CPUs for worker in [cores].";

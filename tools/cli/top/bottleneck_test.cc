@@ -44,6 +44,8 @@ TEST(Bottleneck, AddsUpTheStagesOfOneThread) {
 TEST(Bottleneck, DoesNotAdviseMoreThreadsWhileSomeAreIdle) {
   std::vector<StageLoad> stages = server_limited_by("worker");
   stages.push_back({"server1", "replica1", "worker2", 5, 0.1});
+  EXPECT_TRUE(advises(stages, "also sequences"));
+  std::swap(stages[2].busy, stages.back().busy);
   EXPECT_TRUE(advises(stages, "a few keys"));
 }
 

@@ -16,8 +16,8 @@ std::int64_t audit_cost(const KvEntry& entry) {
   return 130 + (entry.key_bytes() + entry.value_bytes()) / 2 + (is_walked ? 2 * tree : 0);
 }
 
-/// Returns the end of the positions of `segment`, at or above `from`, that the budget pays for. Keys
-/// are hashed, so their cost is spread evenly. It takes at least one position.
+/// Returns the end of the positions of `segment`, at or above `from`, that the budget pays for.
+/// Keys are hashed, so their cost is spread evenly. It takes at least one position.
 std::uint64_t take_positions(const KvSegment& segment, std::uint64_t from, std::int64_t& budget) {
   const std::uint64_t begin = std::max<std::uint64_t>(from, segment.first_position);
   const std::uint64_t width = std::uint64_t{segment.last_position} + 1 - begin;
@@ -29,7 +29,8 @@ std::uint64_t take_positions(const KvSegment& segment, std::uint64_t from, std::
   budget -= paid;
   if (paid == cost) return begin + width;
   const double share = static_cast<double>(paid) / static_cast<double>(cost);
-  return begin + std::max<std::uint64_t>(1, static_cast<std::uint64_t>(share * static_cast<double>(width)));
+  return begin +
+         std::max<std::uint64_t>(1, static_cast<std::uint64_t>(share * static_cast<double>(width)));
 }
 
 /// An entry whose tree does not match is left out, so that the hashes differ.
