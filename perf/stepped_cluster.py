@@ -294,6 +294,7 @@ def scratch_parent() -> Path | None:
 
 def count_cluster(program: Path, library: Path, case: ClusterCase) -> dict[str, dict[str, Profile]]:
     """Returns the instructions of `case.commands` SETs, by server and stage."""
+    counts = {}
     with ExitStack() as stack:
         home = Path(stack.enter_context(
             tempfile.TemporaryDirectory(prefix="annulus-instructions-", dir=scratch_parent())))
@@ -304,10 +305,9 @@ def count_cluster(program: Path, library: Path, case: ClusterCase) -> dict[str, 
         cluster.run((workload.updates(i, (case.commands + i) // CONNECTIONS) for i in each),
                     counting=True)
         cluster.run(map(workload.checks, each))
-        counts = {}
         for server in cluster.servers:
             server.finish()
         for server in cluster.servers:
             with (home / server.name).open() as lines:
                 counts[server.name] = sum_without_empty_polls(read_polls(lines))
-        return counts
+    return counts

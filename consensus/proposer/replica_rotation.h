@@ -26,10 +26,11 @@ class ReplicaRotation {
   /// Replaces the replicas, which are indexes of the learners of `configuration`.
   void assign(std::vector<std::uint16_t> replicas, const Configuration& configuration) {
     replicas_ = std::move(replicas);
-    const auto remote = std::ranges::stable_partition(replicas_, [&](std::uint16_t replica) {
-      return configuration.learners[replica].endpoint.address == address_;
-    });
-    local_count_ = replicas_.size() - remote.size();
+    const auto remote =
+        std::stable_partition(replicas_.begin(), replicas_.end(), [&](std::uint16_t replica) {
+          return configuration.learners[replica].endpoint.address == address_;
+        });
+    local_count_ = static_cast<std::size_t>(remote - replicas_.begin());
     local_turn_ = remote_turn_ = 0;
   }
 
