@@ -210,7 +210,7 @@ Status Cluster::add_proxy(const dataplane::Endpoint& listen, const std::string& 
   for (std::uint32_t thread = 1; thread < impl_->process.proxy_threads; ++thread) {
     if (impl_->clients == impl_->clients_max) {
       return Error{"each of the " + std::to_string(impl_->process.proxy_threads) +
-                   " proxy_threads counts as a client of the cluster; raise clients_max"};
+                   " proxy_threads counts as a client; raise ClusterOptions::clients_max"};
     }
     setup.thread_transports.push_back(&next_client().transport);
   }

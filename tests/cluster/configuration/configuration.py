@@ -115,7 +115,7 @@ def check(annulus, file):
 def processors_are_named(annulus, directory):
     """As for a server that has more of them than this machine: all are its first here."""
     cores = re.search(r"^```toml\n(\[cores\]\n.*?)^```$",
-                      (DOCS / "operating/machines.md").read_text(), re.M | re.S)[1]
+                      (DOCS / "operating/sizing.md").read_text(), re.M | re.S)[1]
     file = directory / "cores.toml"
     file.write_text((DOCS / "examples/servers-dpdk.toml").read_text() +
                     re.sub(r'"[\d,-]+"', '"0"', cores))
