@@ -12,18 +12,20 @@ import re
 import socket
 import struct
 import sys
+from collections import defaultdict
 from contextlib import contextmanager, suppress
 
 from harness import ROOT
 from harness.namespaces import DEVICES, in_namespace
 from harness.nodes import perform
 from harness.redis_clients import RedisClients, expect, require_clients
-from harness.telemetry import ask
+from harness.telemetry import ask, counter, snapshots
 from harness.waiting import eventually
 from secret_cluster import (SERVERS, SecretCluster, backup_needs_the_secret,
                             key_is_rotated_under_load, servers_start)
 
 VICTIM = "server3"
+VICTIM_NODES = {4000: "acceptor3", 4001: "replica3", 4002: "proxy3"}  # by UDP port
 HEADERS = 14 + 20 + 8  # Ethernet, IPv4 and UDP
 ENVELOPE, KEY_AT, NUMBER_AT, TYPE_AT = 56, 30, 32, 5  # See dataplane/auth/envelope.h.
 CHALLENGE = 0xfc
@@ -72,16 +74,25 @@ class Network(SecretCluster):
         return tap
 
     def refuses(self, packets, *causes):
-        """Each receiver of each packet counts it under one of the causes."""
+        """The receiver of each packet counts it under one of the causes. The acceptor receives the
+        multicast for its server."""
         assert packets
+        by_node = defaultdict(list)
+        for packet in packets:
+            port = struct.unpack(">H", packet[36:38])[0]
+            by_node["acceptor3" if packet[0] & 1 else VICTIM_NODES[port]].append(packet)
         with self.tap() as tap:
-            for first in range(0, len(packets), 32):
-                wanted = self.count(VICTIM, *causes)
-                for packet in packets[first:first + 32]:
-                    tap.send(packet)
-                    wanted += 2 if packet[0] & 1 else 1  # The acceptor and the replica.
-                eventually(f"{causes} reach {wanted}",
-                           lambda: self.count(VICTIM, *causes) >= wanted)
+            for node, addressed in by_node.items():
+                def refused():
+                    snapshot = snapshots(self.annulus, self.directory, node)[node]
+                    return sum(counter(snapshot, "auth", cause) for cause in causes)
+
+                for first in range(0, len(addressed), 32):
+                    burst = addressed[first:first + 32]
+                    wanted = refused() + len(burst)
+                    for packet in burst:
+                        tap.send(packet)
+                    eventually(f"{causes} of {node} reach {wanted}", lambda: refused() >= wanted)
 
     def state(self):
         members = ask(self.directory, "acceptor1", "/members")
