@@ -215,7 +215,12 @@ void slow_down_spare(Testbed& bed) {
 TEST(Trouble, SlowSpare) { expect_throughput_despite("spare ten times slower", slow_down_spare); }
 
 TEST(Trouble, SlowSpareThatFeedsAReplica) {
-  expect_throughput_despite("feeding spare ten times slower", slow_down_spare, {.has_feeds = true});
+  const auto slow_down = [](Testbed& bed) {
+    slow_down_spare(bed);
+    bed.run_for(3 * kWarmUp);  // The learner window hides a late replica at first.
+    EXPECT_FALSE(bed.learner(Testbed::kLastReplica).is_fed());
+  };
+  expect_throughput_despite("feeding spare ten times slower", slow_down, {.has_feeds = true});
 }
 
 TEST(Trouble, DeadSpareThatFedAReplica) {
