@@ -98,8 +98,8 @@ class Learner {
   /// to every acceptor, for whoever coordinates is not to take it for one that can give it.
   void set_lacks_state(bool lacks);
 
-  /// Whether the acceptor of its server receives for it. Every acceptor is told of a change at
-  /// once, because any of them may become the coordinator.
+  /// Records whether the local acceptor passes the group's frames to this learner. The learner
+  /// reports a change to all acceptors, because any of them may become the coordinator.
   void set_fed(bool is_fed);
 
   /// Every instance below was delivered or passed over.
