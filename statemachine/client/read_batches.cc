@@ -133,7 +133,16 @@ bool ReadBatches::ask_stale_again(Nanos now) {
     stop_awaiting(Reader::place_bit(batch.sequence));
     any |= reader_.send_again(batch.sequence, batch.from, stale_served_, now, context_.effects);
   }
+  if (any && !reader_.hopeful(now)) ask_for_members(now);
   return any;
+}
+
+/// Other replicas may have taken over from those that this client knows. Stale reads reach no
+/// acceptor, so nothing else would tell it.
+void ReadBatches::ask_for_members(Nanos now) {
+  const auto& acceptors = context_.configuration.acceptors;
+  context_.reserve_effects(now);
+  news_.ask(acceptors[++acceptor_asked_ % acceptors.size()].endpoint, now, context_.effects);
 }
 
 void ReadBatches::end(PendingBatch& batch, Nanos now) {

@@ -8,6 +8,7 @@
 #include <cstdint>
 #include <vector>
 
+#include "consensus/membership/membership.h"
 #include "consensus/proposer/reader.h"
 #include "statemachine/client/batch_builder.h"
 
@@ -66,6 +67,7 @@ class ReadBatches {
   Stream& stream_at(std::uint32_t index) { return streams_[index < streams_.size() ? index : 0]; }
   void send(Nanos now);
   bool ask_stale_again(Nanos now);
+  void ask_for_members(Nanos now);
   consensus::Instance seen_by(const PendingBatch& batch);
 
   ClientContext& context_;
@@ -73,6 +75,8 @@ class ReadBatches {
   consensus::Reader reader_;
   std::vector<PendingBatch> batches_;
   std::vector<Stream> streams_;
+  consensus::ConfigurationNews news_;
+  std::size_t acceptor_asked_ = 0;
   std::uint16_t replica_ = consensus::Reader::kNobody;  // The batch being filled must go there.
   std::uint64_t awaited_ = 0;  // These batches must be answered before the next proposal.
   bool stale_served_ = false;  // The replicas are known to answer reads that may be stale.
