@@ -14,9 +14,8 @@ namespace {
 /// So often the kernel is asked where nobody was noticed: what it counted in between is then known
 /// to be of this gap.
 constexpr Nanos kRefresh = 10 * kMillisecond;
-/// A thread that rests waits 0.6 % of the time for its core if that is free when it wakes, and 43 %
-/// beside a busy neighbour.
-constexpr Nanos kCrowdedShare = 10;  // one in so many
+/// A gap counts at most this much, so that a single long one decides nothing.
+constexpr Nanos kGapCountedMax = 3 * kMillisecond;
 
 }  // namespace
 
@@ -39,14 +38,13 @@ std::optional<Nanos> RunDelay::read() const {
 }
 
 void ContentionDetector::sample(Nanos now, Nanos gap, std::optional<Nanos> waited) {
-  bool others = gap >= kGapMin;
-  if (waited) {
-    const Nanos lately = *waited - std::exchange(waited_, *waited);
-    others = (others && lately >= gap / 2) ||
-             (contended_ && lately >= (now - sampled_at_) / kCrowdedShare);
-  }
-  sampled_at_ = now;
-  if (others) {
+  // Where the kernel counts, it has to confirm that others had the core during the gap.
+  const bool confirmed = !waited || *waited - std::exchange(waited_, *waited) >= gap / 2;
+  const Nanos lost = gap >= kGapMin && confirmed ? gap : 0;
+  const Nanos between_gaps = std::max<Nanos>(now - std::exchange(sampled_at_, now) - lost, 0);
+  lost_ = std::max<Nanos>(lost_ - between_gaps / 2, 0) + std::min(lost, kGapCountedMax);
+  if (lost_ >= kLostMax) {
+    lost_ = 0;
     const bool again = period_ != 0 && now < until_ + period_;
     period_ = again ? std::min(2 * period_, kPeriodMax) : kPeriodMin;
     until_ = now + period_;

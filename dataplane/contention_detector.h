@@ -28,6 +28,10 @@ class ContentionDetector {
  public:
   /// Shorter gaps are left to those who take turns by yielding.
   static constexpr Nanos kGapMin = kMillisecond;
+  /// A neighbour that never yields causes one gap after another. Loops that yield to each other
+  /// cause one now and then, and answer sooner if all of them go on polling. So the core counts as
+  /// contended only once this much time was lost in gaps that follow each other closely.
+  static constexpr Nanos kLostMax = 8 * kMillisecond;
   /// How long others are reckoned with when they were noticed; twice as long, up to the maximum, if
   /// they had been not long before.
   static constexpr Nanos kPeriodMin = 50 * kMillisecond;
@@ -46,6 +50,7 @@ class ContentionDetector {
   Nanos sample_at_ = 0;
   Nanos sampled_at_ = 0;
   Nanos waited_ = 0;
+  Nanos lost_ = 0;  // in recent gaps; the time between gaps reduces it
 };
 
 }  // namespace annulus::dataplane

@@ -13,19 +13,22 @@ constexpr Nanos kMilli = kMillisecond;
 
 TEST(ContentionDetector, TellsOthersFromAHostThatStoodStill) {
   ContentionDetector watch;
-  watch.sample(kSecond, 0, 500 * kMilli);
+  Nanos now = kSecond;
+  Nanos waited = 500 * kMilli;
+  watch.sample(now, 0, waited);
   EXPECT_FALSE(watch.contended());  // waited long ago
-  watch.sample(kSecond + 5 * kMilli, 4 * kMilli, 500 * kMilli + 20 * kMicrosecond);
+  for (int i = 0; i < 10; ++i) watch.sample(now += 4 * kMilli, 4 * kMilli, waited += 20'000);
   EXPECT_FALSE(watch.contended());  // the host: the thread had its core
-  watch.sample(kSecond + 10 * kMilli, 4 * kMilli, 504 * kMilli);
+  for (int i = 0; i < 3; ++i) watch.sample(now += 4 * kMilli, 4 * kMilli, waited += 4 * kMilli);
   EXPECT_TRUE(watch.contended());
 }
 
-TEST(ContentionDetector, TakesAGapForOthersWhereTheKernelDoesNotCount) {
+TEST(ContentionDetector, TakesGapsForOthersWhereTheKernelDoesNotCount) {
   ContentionDetector watch;
-  watch.sample(kSecond, ContentionDetector::kGapMin - 1, {});
+  Nanos now = kSecond;
+  for (int i = 0; i < 20; ++i) watch.sample(now += kMilli, ContentionDetector::kGapMin - 1, {});
   EXPECT_FALSE(watch.contended());
-  watch.sample(kSecond, ContentionDetector::kGapMin, {});
+  for (int i = 0; i < 8; ++i) watch.sample(now += kMilli, ContentionDetector::kGapMin, {});
   EXPECT_TRUE(watch.contended());
 }
 
@@ -59,35 +62,58 @@ struct Scene {
     ASSERT_TRUE(watch.wants_sample(now, length));
     watch.sample(now, length, waited);
   }
+  /// A neighbour keeps the core for its whole share whenever it gets it. Returns the gaps so
+  /// caused.
+  int meet_busy_neighbour() {
+    int gaps = 0;
+    for (; !watch.contended() && gaps < 100; ++gaps) {
+      gap(4 * kMilli);
+      live(50 * kMicrosecond, 0);
+    }
+    return gaps;
+  }
 };
 
-TEST(ContentionDetector, ReckonsWithOthersAsLongAsTheyMakeItWaitAndNotMuchLonger) {
+TEST(ContentionDetector, NoticesABusyNeighbourSoonAndForgetsIt) {
   for (std::uint32_t seed = 1; seed <= 50; ++seed) {
     Scene scene;
     scene.random.seed(seed);
     scene.live(kSecond, 2);
     EXPECT_FALSE(scene.watch.contended());
-    scene.gap(4 * kMilli);
-    for (int i = 0; i < 20; ++i) {
-      scene.live(100 * kMilli, 40);  // resting, and late whenever it wakes
-      ASSERT_TRUE(scene.watch.contended()) << "seed " << seed;
+    int gaps = 0;
+    for (const Nanos end = scene.now + 10 * kSecond; scene.now < end;) {
+      gaps += scene.meet_busy_neighbour();
+      scene.live(kMilli, 40);  // resting, and late whenever it wakes
     }
+    EXPECT_LE(gaps, 45) << "seed " << seed;  // They take less than 2 % of the time.
     scene.live(2 * ContentionDetector::kPeriodMax, 2);
     EXPECT_FALSE(scene.watch.contended()) << "seed " << seed;
+  }
+}
+
+/// Several servers on a laptop wait for their cores most of the time, but seldom for long.
+TEST(ContentionDetector, GoesOnPollingBesideLoopsThatYield) {
+  Scene scene;
+  scene.meet_busy_neighbour();
+  scene.live(ContentionDetector::kPeriodMin + kMilli, 80);
+  for (int i = 0; i < 100; ++i) {
+    scene.gap(i % 10 == 0 ? 30 * kMilli : 2 * kMilli);
+    ASSERT_FALSE(scene.watch.contended()) << i;
+    scene.live(10 * kMilli, 80);
   }
 }
 
 TEST(ContentionDetector, ReturnsLessOftenTheMoreOftenOthersAreStillThere) {
   Scene scene;
   for (const Nanos expected : {50, 100, 200, 400, 800, 1'000, 1'000}) {
-    scene.gap(4 * kMilli);
+    scene.meet_busy_neighbour();
     const Nanos begun = scene.now;
     while (scene.watch.contended()) scene.live(kMilli, 0);
     EXPECT_NEAR(static_cast<double>(scene.now - begun), static_cast<double>(expected * kMilli),
                 static_cast<double>(2 * kMilli));
   }
   scene.live(2 * ContentionDetector::kPeriodMax, 0);  // long alone
-  scene.gap(4 * kMilli);
+  scene.meet_busy_neighbour();
   scene.live(ContentionDetector::kPeriodMin + kMilli, 0);
   EXPECT_FALSE(scene.watch.contended());
 }
