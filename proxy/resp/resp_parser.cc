@@ -17,22 +17,45 @@ std::size_t line_end(std::string_view input, std::size_t from) {
   return at != std::string_view::npos && at + 1 < input.size() ? at : kNoEnd;
 }
 
-/// Decodes what nearly every line is, a plain count of one to seven digits from `from`; `end` is
-/// then where its '\r' stands. Otherwise false: line_end() and parse_integer() have the last word.
-bool short_count(std::string_view input, std::size_t from, std::size_t& end, std::int64_t& value) {
-  const std::size_t last = std::min(input.size(), from + 8);
-  std::uint32_t sum = 0;
-  std::size_t at = from;
-  for (; at < last; ++at) {
-    const std::uint32_t digit = static_cast<std::uint8_t>(input[at]) - std::uint32_t{'0'};
-    if (digit > 9) break;
-    sum = sum * 10 + digit;
+/// The line "*<count>" or "$<count>" that short_count() reads has at most so many bytes.
+constexpr std::size_t kShortLineBytes = 10;
+
+/// Decodes what nearly every line is: its mark, and a plain count of one to seven digits. Returns
+/// where the next line begins. Otherwise it returns null, and line_end() and parse_integer()
+/// decide. It reads only below `end`.
+inline const char* short_count(const char* line, const char* end, char mark, std::uint32_t& count) {
+  if (end - line < 4 || line[0] != mark) return nullptr;
+  const char* const last = std::min(end, line + kShortLineBytes) - 2;
+  const auto digit_at = [](const char* at) { return static_cast<std::uint8_t>(*at) - 48U; };
+  const char* at = line + 1;
+  count = digit_at(at++);
+  if (count > 9) return nullptr;
+  for (; *at != '\r'; ++at) {
+    if (at == last || digit_at(at) > 9 || count == 0) return nullptr;
+    count = count * 10 + digit_at(at);
   }
-  if (at == from || at + 1 >= input.size() || input[at] != '\r') return false;
-  if (input[from] == '0' && at > from + 1) return false;
-  end = at;
-  value = sum;
-  return true;
+  return at + 2;
+}
+
+/// Takes the usual command, which is an array that has arrived whole and has only short counts.
+/// Returns its size, or 0 if it is any other input.
+std::size_t parse_whole_array(std::string_view input, std::vector<std::string_view>& arguments) {
+  static_assert(9'999'999 < kArgumentBytesMax);
+  const char* const end = input.data() + std::min<std::size_t>(input.size(), kCommandBytesMax);
+  std::uint32_t count = 0;
+  const char* at = short_count(input.data(), end, '*', count);
+  if (at == nullptr || count > kArgumentsMax) return 0;
+  for (; count != 0; --count) {
+    std::uint32_t bytes = 0;
+    at = short_count(at, end, '$', bytes);
+    if (at == nullptr || static_cast<std::size_t>(end - at) < bytes + 2) {
+      arguments.clear();
+      return 0;
+    }
+    arguments.emplace_back(at, bytes);
+    at += bytes + 2;
+  }
+  return static_cast<std::size_t>(at - input.data());
 }
 
 bool is_space(char c) { return c == ' ' || (c >= '\t' && c <= '\r'); }
@@ -113,10 +136,16 @@ ParseOutcome RespParser::incomplete(std::size_t position, std::size_t needed) {
   return ParseOutcome::kIncomplete;
 }
 
-ParseOutcome RespParser::next(std::string_view input, Arguments& arguments, std::size_t& consumed) {
-  consumed = 0;
+[[gnu::flatten]] ParseOutcome RespParser::next(std::string_view input, Arguments& arguments,
+                                               std::size_t& consumed) {
   needed_ = 0;
   arguments.items_.clear();
+  consumed = skipping_ || walked_ != 0 ? 0 : parse_whole_array(input, arguments.items_);
+  return consumed != 0 ? ParseOutcome::kCommand : parse_general(input, arguments, consumed);
+}
+
+ParseOutcome RespParser::parse_general(std::string_view input, Arguments& arguments,
+                                       std::size_t& consumed) {
   if (skipping_) return skip(input, std::exchange(walked_, 0), consumed);
   if (input.empty()) return incomplete(0, 1);
   if (input[0] != '*') return inline_command(input, arguments, consumed);
@@ -133,17 +162,14 @@ ParseOutcome RespParser::next(std::string_view input, Arguments& arguments, std:
 
 // The line "*<count>". Leaves walked_ after it and the count in arguments_left_.
 ParseOutcome RespParser::first_line(std::string_view input, std::size_t& consumed) {
-  std::size_t end = 0;
+  const std::size_t end = line_end(input, 1);
+  if (end == kNoEnd) {
+    if (input.size() > kLineBytesMax) return broken("Protocol error: too big mbulk count string");
+    return incomplete(0, input.size() + 1);
+  }
   std::int64_t count = 0;
-  if (!short_count(input, 1, end, count)) {
-    end = line_end(input, 1);
-    if (end == kNoEnd) {
-      if (input.size() > kLineBytesMax) return broken("Protocol error: too big mbulk count string");
-      return incomplete(0, input.size() + 1);
-    }
-    if (!parse_integer(input.substr(1, end - 1), count) || count > INT_MAX) {
-      return broken("Protocol error: invalid multibulk length");
-    }
+  if (!parse_integer(input.substr(1, end - 1), count) || count > INT_MAX) {
+    return broken("Protocol error: invalid multibulk length");
   }
   walked_ = static_cast<std::uint32_t>(end + 2);
   arguments_left_ = count <= 0 ? 0 : static_cast<std::uint32_t>(count);
@@ -158,12 +184,14 @@ ParseOutcome RespParser::first_line(std::string_view input, std::size_t& consume
 // The line "$<length>" at `at`: where its argument begins, and how long it is.
 ParseOutcome RespParser::bulk_line(std::string_view input, std::size_t at, std::size_t& begin,
                                    std::int64_t& bytes) {
-  std::size_t end = 0;
-  if (at < input.size() && input[at] == '$' && short_count(input, at + 1, end, bytes)) {
-    begin = end + 2;
+  std::uint32_t count = 0;
+  if (const char* const next =
+          short_count(input.data() + at, input.data() + input.size(), '$', count)) {
+    begin = static_cast<std::size_t>(next - input.data());
+    bytes = count;
     return ParseOutcome::kCommand;
   }
-  end = at < input.size() ? line_end(input, at) : kNoEnd;
+  const std::size_t end = at < input.size() ? line_end(input, at) : kNoEnd;
   if (end == kNoEnd) {
     if (input.size() - at <= kLineBytesMax) return ParseOutcome::kIncomplete;
     return broken("Protocol error: too big bulk count string");

@@ -78,6 +78,8 @@ class RespParser {
   }
 
  private:
+  [[gnu::noinline]] ParseOutcome parse_general(std::string_view input, Arguments& arguments,
+                                               std::size_t& consumed);
   ParseOutcome inline_command(std::string_view input, Arguments& arguments, std::size_t& consumed);
   ParseOutcome walk(std::string_view input, Arguments* arguments, std::size_t& consumed);
   ParseOutcome first_line(std::string_view input, std::size_t& consumed);
