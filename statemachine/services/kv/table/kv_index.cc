@@ -58,8 +58,7 @@ bool follows(const KvSegment& before, const KvSegment& segment) {
 }
 }  // namespace
 
-KvSegment::Slot KvIndex::find_slot(Probe& probe, Bytes key) const {
-  if (probe.segment == nullptr) return {};
+KvSegment::Slot KvIndex::find_slot_fully(Probe& probe, Bytes key) const {
   const KvSegment::Slot slot = probe.segment->find(probe.home, tag_of(probe.hash), key);
   if (slot || probe.index == 0) return slot;
   // Segments with the same start share the keys of that one position.

@@ -51,7 +51,18 @@ class KvIndex {
     return locate(std::uint64_t{key_class} << 56 | std::uint64_t{position} << 24);
   }
   /// Moves `probe` to where the key is, if it is anywhere.
-  KvSegment::Slot find_slot(Probe& probe, Bytes key) const;
+  KvSegment::Slot find_slot(Probe& probe, Bytes key) const {
+    if (probe.segment == nullptr) return {};
+    // A key that exists is nearly always the first one in its home bucket that has its tag.
+    KvBucket& bucket = probe.segment->buckets()[probe.home];
+    if (const std::uint32_t mask = bucket.match(tag_of(probe.hash)); mask != 0) {
+      const KvSegment::Slot first{&bucket, static_cast<std::uint32_t>(std::countr_zero(mask))};
+      if (probe.segment->entry(first)->has_key(key)) [[likely]] {
+        return first;
+      }
+    }
+    return find_slot_fully(probe, key);
+  }
 
   /// Prefetching takes two steps: first the bucket, and once that is in the cache, the entry's
   /// first line, or for a write as many lines as `entry_bytes` has.
@@ -83,6 +94,7 @@ class KvIndex {
   bool append(SegmentId id);
 
  private:
+  [[gnu::noinline]] KvSegment::Slot find_slot_fully(Probe& probe, Bytes key) const;
   Probe probe_of(std::uint64_t hash, Place place, std::uint32_t index) const {
     if (place == kNoPlace) return {hash, nullptr, 0, 0};
     return {hash, &at(place),

@@ -20,11 +20,10 @@ void remove_hash(KvAudit& audit, KvClass& key_class, const KvEntry& entry) {
   key_class.hash.remove(entry.hash);
   audit.on_removed(key_class, entry);
 }
-}  // namespace
 
 /// Writes what follows the key of an entry, and its hash. The pieces are written already.
-void KvTable::write_value(KvClass& key_class, KvEntry& entry, std::uint16_t shape, Bytes tail,
-                          Extension extension, PieceRef first_piece) {
+void write_value(KvAudit& audit, KvPieces& pieces, KvClass& key_class, KvEntry& entry,
+                 std::uint16_t shape, Bytes tail, Extension extension, PieceRef first_piece) {
   entry.tail_bytes = static_cast<std::uint16_t>(tail.size());
   entry.shape = shape;
   if (tail.size() == 8) {
@@ -36,19 +35,26 @@ void KvTable::write_value(KvClass& key_class, KvEntry& entry, std::uint16_t shap
   std::uint64_t pieces_hash = 0;
   if (first_piece != kNoPiece) {
     entry.set_first_piece(first_piece);
-    entry.set_pieces(pieces_.count(first_piece));
-    pieces_hash = pieces_.hash(first_piece);
+    entry.set_pieces(pieces.count(first_piece));
+    pieces_hash = pieces.hash(first_piece);
   }
   entry.hash = entry.computed_hash(pieces_hash);
-  add_hash(audit_, key_class, entry);
+  add_hash(audit, key_class, entry);
 }
 
-bool KvTable::store(Owner& owner, Probe probe, Bytes key, Bytes value, Expiry expiry,
-                    std::uint32_t pieces_kept) {
+[[gnu::noinline]] void record_stored(const KvTable& table, KvJournal& journal, std::uint64_t hash,
+                                     Bytes key) {
+  const KvEntry* const entry = table.find_even_expired(table.locate(hash), key);
+  journal.put(class_of(hash), *entry, table.value_of(entry));
+}
+
+}  // namespace
+
+[[gnu::flatten]] bool KvTable::store(Owner& owner, Probe probe, Bytes key, Bytes value,
+                                     Expiry expiry, std::uint32_t pieces_kept) {
   if (!write_entry(owner, probe, key, value, expiry, pieces_kept)) return false;
   if (owner.journal != nullptr) [[unlikely]] {
-    const KvEntry* const entry = find_even_expired(locate(probe.hash), key);
-    owner.journal->put(class_of(probe.hash), *entry, value_of(entry));
+    record_stored(*this, *owner.journal, probe.hash, key);
   }
   return true;
 }
@@ -106,23 +112,34 @@ inline bool KvTable::account(Owner& owner, std::uint64_t hash, const KvEntry* pr
 
 bool KvTable::write_entry(Owner& owner, Probe probe, Bytes key, Bytes value, Extension extension,
                           std::uint32_t pieces_kept) {
+  const KvSegment::Slot slot = index_.find_slot(probe, key);
+  KvEntry* const present = slot ? probe.segment->entry(slot) : nullptr;
+  count_work(key.size() + value.size() + std::size_t{pieces_kept} * 128);
+  const std::size_t value_bytes = std::size_t{pieces_kept} * kPieceBytes + value.size();
+  const std::uint16_t shape = KvEntry::shape_of(key.size(), value_bytes, extension);
+  const bool keeps_size = present != nullptr && present->shape == shape &&
+                          present->tail_bytes == value.size() && present->pieces() == pieces_kept &&
+                          (extension | present->extension()) <= kExpiryMax;
+  if (!keeps_size) return resize_entry(owner, probe, slot, key, value, extension, pieces_kept);
+  KvClass& key_class = index_.directory().state(class_of(probe.hash));
+  segments_.before_write(probe.segment);
+  watches_.note_change(probe.hash);
+  remove_hash(audit_, key_class, *present);
+  write_value(audit_, pieces_, key_class, *present, shape, value, extension,
+              present->first_piece());
+  probe.segment->note_expiry(extension);
+  return true;
+}
+
+/// Does what write_entry() does for a new key, or one whose weight or pieces may change.
+bool KvTable::resize_entry(Owner& owner, Probe probe, KvSegment::Slot slot, Bytes key, Bytes value,
+                           Extension extension, std::uint32_t pieces_kept) {
   const Expiry expiry = extension & kExpiryMax;
   const std::uint32_t class_index = class_of(probe.hash);
   KvClass& key_class = index_.directory().state(class_index);
-  KvSegment::Slot slot = index_.find_slot(probe, key);
   KvEntry* const present = slot ? probe.segment->entry(slot) : nullptr;
   const std::size_t value_bytes = std::size_t{pieces_kept} * kPieceBytes + value.size();
-  count_work(key.size() + value.size() + std::size_t{pieces_kept} * 128);
   const std::uint16_t shape = KvEntry::shape_of(key.size(), value_bytes, extension);
-  if (present != nullptr && present->shape == shape && present->tail_bytes == value.size() &&
-      present->pieces() == pieces_kept && (extension | present->extension()) <= kExpiryMax) {
-    segments_.before_write(probe.segment);
-    watches_.note_change(probe.hash);
-    remove_hash(audit_, key_class, *present);  // the same length, and all pieces are kept
-    write_value(key_class, *present, shape, value, extension, present->first_piece());
-    if (expiry != kNoExpiry) probe.segment->note_expiry(expiry);
-    return true;
-  }
   const std::uint32_t extension_bytes = extension == 0 ? 0 : KvEntry::kExtensionBytes;
   std::int64_t weight = entry_weight(key.size(), value_bytes + extension_bytes);
   if (extension > kExpiryMax) weight += tree_weight(tree_in(value.data()));
@@ -143,7 +160,7 @@ bool KvTable::write_entry(Owner& owner, Probe probe, Bytes key, Bytes value, Ext
   if (old_size.index == size.index) {
     segments_.before_write(probe.segment);
     remove_hash(audit_, key_class, *present);
-    write_value(key_class, *present, shape, tail, extension, first_piece);
+    write_value(audit_, pieces_, key_class, *present, shape, tail, extension, first_piece);
     if (expiry != kNoExpiry) probe.segment->note_expiry(expiry);
     return true;
   }
@@ -152,7 +169,7 @@ bool KvTable::write_entry(Owner& owner, Probe probe, Bytes key, Bytes value, Ext
   KvEntry& entry = *segment.entry(offset);
   entry.position = position_of(probe.hash);
   std::memcpy(entry.key(), key.data(), key.size());
-  write_value(key_class, entry, shape, tail, extension, first_piece);
+  write_value(audit_, pieces_, key_class, entry, shape, tail, extension, first_piece);
   segment.note_expiry(expiry);
   if (!slot) {
     segment.insert(offset, position_of(probe.hash), tag_of(probe.hash));

@@ -126,12 +126,12 @@ class KvTable {
   const KvWatches& watches() const { return watches_; }
 
  private:
-  void write_value(KvClass& key_class, KvEntry& entry, std::uint16_t shape, Bytes tail,
-                   Extension extension, PieceRef first_piece);
   bool account(Owner& owner, std::uint64_t hash, const KvEntry* present, std::int64_t weight,
                Extension extension);
   bool write_entry(Owner& owner, Probe probe, Bytes key, Bytes value, Extension extension,
                    std::uint32_t pieces_kept);
+  [[gnu::noinline]] bool resize_entry(Owner& owner, Probe probe, KvSegment::Slot slot, Bytes key,
+                                      Bytes value, Extension extension, std::uint32_t pieces_kept);
   bool erase(Owner& owner, Probe probe, Bytes key, bool keeps_tree);
   void empty_class(Owner& owner, std::uint32_t key_class);
   void remove_entries(Owner& owner, std::uint32_t key_class, SpaceMask kept);
