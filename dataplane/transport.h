@@ -22,6 +22,14 @@ struct Endpoint {
   auto operator<=>(const Endpoint&) const = default;
   bool multicast() const { return (address >> 28) == 0xe; }
 };
+/// For lists of one or two, on which the unrolled loop of std::find() takes several times as long.
+inline bool has_endpoint(std::span<const Endpoint> endpoints, const Endpoint& wanted) {
+  // NOLINTNEXTLINE(readability-use-anyofallof)
+  for (const Endpoint& each : endpoints) {
+    if (each == wanted) return true;
+  }
+  return false;
+}
 inline constexpr std::uint32_t kLoopback = 0x7f000001;
 /// "10.0.0.1:4000"
 std::string to_string(const Endpoint& endpoint);
@@ -52,6 +60,8 @@ struct RxFrame {
   Endpoint from;
   Slice head;
   Slice payload;
+  /// `payload` is the buffer of its sender in this process, and has no hash.
+  bool is_by_reference = false;
 };
 
 /// What a transport counts. Drops are named by cause.
@@ -128,6 +138,9 @@ class Transport {
 
   /// How many full frames may wait to be received before the device or the kernel drops any.
   virtual std::uint32_t receive_queue_frames() const { return 1'024; }
+
+  /// Whether every received frame has had a cryptographic tag verified, which covers all its bytes.
+  virtual bool authenticates() const { return false; }
 
   /// The state of the link to a peer, or to the group that set_group() named.
   virtual LinkState link_state(const Endpoint& /*peer*/) const { return {}; }

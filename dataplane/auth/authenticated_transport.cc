@@ -27,7 +27,8 @@ AuthenticatedTransport::AuthenticatedTransport(std::unique_ptr<Transport> device
   ready_.reserve(2 * auth::Admission::kWaitingMax + auth::Refusals::kSourcesMax);
 }
 
-std::uint32_t AuthenticatedTransport::receive(Nanos now, std::span<RxFrame> frames) {
+[[gnu::flatten]] std::uint32_t AuthenticatedTransport::receive(Nanos now,
+                                                               std::span<RxFrame> frames) {
   keys_.refresh();
   admission_.begin_turn(now);
   std::uint32_t count = take_ready(frames);
@@ -64,7 +65,7 @@ bool AuthenticatedTransport::open(RxFrame& datagram, Nanos now) {
     return false;
   }
   const Endpoint to = envelope->to();
-  if (to != endpoint_ && std::ranges::count(groups_, to) == 0 && !DEFECT(kDestinationIgnored)) {
+  if (to != endpoint_ && !has_endpoint(groups_, to) && !DEFECT(kDestinationIgnored)) {
     return drop(AuthCounter::kDropMisdirected);
   }
   // unwrap() may free the envelope.

@@ -40,6 +40,7 @@ class AuthenticatedTransport final : public Transport {
   std::uint32_t receive(Nanos now, std::span<RxFrame> frames) override;
   void transmit(Nanos now, std::span<TxFrame> frames) override;
   Nanos flush(Nanos now) override;
+  bool authenticates() const override { return true; }
   Status join(const Endpoint& group) override;
   void mute_groups(bool muted) override { device_->mute_groups(muted); }
 

@@ -83,7 +83,7 @@ PacketFault parse_udp(std::span<const std::byte> datagram, const PacketFilter& f
   const auto groups = std::span{filter.groups}.first(filter.group_count);
   const bool own =
       to.address == filter.own.address && (filter.own.port == 0 || to.port == filter.own.port);
-  if (!own && std::find(groups.begin(), groups.end(), to) == groups.end()) {
+  if (!own && !has_endpoint(groups, to)) {
     return PacketFault::kForeignPort;
   }
   datagram = datagram.first(udp->bytes);

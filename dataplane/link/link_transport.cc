@@ -32,15 +32,17 @@ LinkTransport::LinkTransport(std::unique_ptr<Transport> device, const LinkOption
 }
 
 /// Returns whether the device's queue is empty now.
-bool LinkTransport::receive_burst(Nanos now) {
+[[gnu::flatten]] bool LinkTransport::receive_burst(Nanos now) {
   const std::uint32_t count = device_.receive(now, burst_);
   counters_[TransportCounter::kRxFrames].add(count);
+  const bool is_authentic = count != 0 && device_.authenticates();
   for (RxFrame& datagram : std::span(burst_).first(count)) {
     const std::span<const std::byte> head = datagram.head.bytes();
     links::ParsedPacket packet;
     if (!links::is_link_packet(head)) {
       received_.push_back(datagram);
-    } else if (parse_link_packet(head, datagram.head.size() + datagram.payload.size(), packet)) {
+    } else if (parse_link_packet(head, datagram.head.size() + datagram.payload.size(), packet,
+                                 is_authentic)) {
       links_.on_packet(packet, datagram, now, now - drained_at_);
     } else {
       link_counters_[LinkCounter::kDropMalformed].add();

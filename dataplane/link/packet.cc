@@ -54,7 +54,7 @@ bool is_link_packet(std::span<const std::byte> datagram) {
 }
 
 bool parse_link_packet(std::span<const std::byte> head, std::uint32_t total_bytes,
-                       ParsedPacket& packet) {
+                       ParsedPacket& packet, bool is_authentic) {
   packet = {};
   std::uint32_t offset = 0;
   packet.header = take<PacketHeader>(head, offset);
@@ -69,7 +69,7 @@ bool parse_link_packet(std::span<const std::byte> head, std::uint32_t total_byte
   if (packet.has(kAcksUnicast) && !take_ack(head, offset, packet.unicast_ack)) return false;
   if (packet.has(kAcksGroup) && !take_ack(head, offset, packet.group_ack)) return false;
   packet.body_offset = offset;
-  return packet.header->checksum == headers_checksum(head.first(offset)) &&
+  return (is_authentic || packet.header->checksum == headers_checksum(head.first(offset))) &&
          data_is_consistent(packet, total_bytes - offset);
 }
 

@@ -101,9 +101,10 @@ struct ParsedPacket {
 bool is_link_packet(std::span<const std::byte> datagram);
 
 /// Validates a datagram for which is_link_packet() holds. `head` contains at least everything
-/// before the body; `total_bytes` is the size of the whole datagram.
+/// before the body; `total_bytes` is the size of the whole datagram. The checksum of one that
+/// `is_authentic` is not verified, because its tag has covered the same bytes.
 bool parse_link_packet(std::span<const std::byte> head, std::uint32_t total_bytes,
-                       ParsedPacket& packet);
+                       ParsedPacket& packet, bool is_authentic = false);
 
 /// Computes the checksum of `headers`, which are everything before the body.
 void seal_link_packet(std::span<std::byte> headers);

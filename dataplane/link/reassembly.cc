@@ -11,7 +11,8 @@ Reassembly::Outcome Reassembly::add(const ParsedPacket& packet, std::span<const 
   const SegmentHeader& segment = *packet.segment;
   const std::uint64_t first = packet.data->sequence - segment.first_distance;
   if (first < abandoned_below_) return Outcome::kTaken;
-  auto partial = std::ranges::find(partials_, first, &Partial::first_sequence);
+  auto partial = partials_.begin();
+  while (partial != partials_.end() && partial->first_sequence != first) ++partial;
   if (partial == partials_.end()) {
     Slice buffer = partials_.size() < kSequenceSpan ? pool.allocate() : Slice{};
     if (!buffer) return Outcome::kNoBuffer;
@@ -22,6 +23,7 @@ Reassembly::Outcome Reassembly::add(const ParsedPacket& packet, std::span<const 
   const auto bytes = static_cast<std::uint32_t>(head.size() + payload.size());
   if (segment.frame_bytes == partial->frame.size()) {
     std::byte* const place = partial->frame.mutable_data() + segment.offset;
+    // The ranges::copy of GCC 12 would be a loop here, and not memmove().
     std::copy(payload.begin(), payload.end(), std::copy(head.begin(), head.end(), place));
   }
   partial->bytes_missing -= std::min(bytes, partial->bytes_missing);

@@ -69,6 +69,10 @@ void LinkReceiver::on_data(const ParsedPacket& packet, const RxFrame& datagram, 
     context.counters[LinkCounter::kDropNoBuffer].add();
     return;
   }
+  if (sequence == received_below_ && sequence == seen_below_) [[likely]] {
+    received_below_ = seen_below_ = sequence + 1;
+    return;
+  }
   flip(sequence);
   seen_below_ = std::max(seen_below_, sequence + 1);
   advance_to(received_below_);

@@ -61,27 +61,37 @@ void LinkSender::push(TxFrame& frame, Nanos now) {
 }
 
 bool LinkSender::send(std::uint32_t budget, Nanos now) {
-  while (control_waiting() != 0 && sequences_free() != 0) send_next(Lane::kControl, now);
-  // Without multicast each receiver gets a packet of its own, and the device has to queue them all.
-  // A group is empty if its only replica is fed.
-  const auto members = static_cast<std::uint32_t>(receivers_.members().size());
-  const std::uint32_t copies = multicast_ ? 1 : std::max(members, 1U);
+  while (control_waiting() != 0 && sequences_free() != 0) {
+    send_next(Lane::kControl, ack_policy(Lane::kControl), now);
+  }
   bool more = false;
   do {
     release_acknowledged();
     more = send_repairs(budget, now);
     for (Member& member : receivers_.members()) member.blocks = false;
-    while (!more && queue_.has_data()) {
-      const Lane lane = queue_.parcels(Lane::kNormal) != 0 ? Lane::kNormal : Lane::kBulk;
-      if (!may_send(lane == Lane::kBulk)) break;
-      more = budget == 0;
-      if (more) break;
-      budget -= std::min(budget, copies);
-      send_next(lane, now);
+    for (const Lane lane : {Lane::kNormal, Lane::kBulk}) {
+      if (more || queue_.parcels(lane) == 0) continue;
+      more = send_lane(lane, budget, now);
+      if (queue_.parcels(lane) != 0) break;
     }
   } while (inbound_ == nullptr && receivers_.note_blocking(now));
   release_acknowledged();  // With no active receiver, nothing has to be kept.
   return more;
+}
+
+/// Returns true if only the budget stopped it.
+[[gnu::flatten]] bool LinkSender::send_lane(Lane lane, std::uint32_t& budget, Nanos now) {
+  // Without multicast each receiver gets a packet of its own, and the device has to queue them all.
+  // A group is empty if its only replica is fed.
+  const auto members = static_cast<std::uint32_t>(receivers_.members().size());
+  const std::uint32_t copies = multicast_ ? 1 : std::max(members, 1U);
+  const AckPolicy policy = ack_policy(lane);
+  while (queue_.parcels(lane) != 0 && may_send(lane == Lane::kBulk)) {
+    if (budget == 0) return true;
+    budget -= std::min(budget, copies);
+    send_next(lane, policy, now);
+  }
+  return false;
 }
 
 /// Returns true if the budget ran out first.
@@ -112,24 +122,28 @@ bool LinkSender::may_send(bool bulk) {
   return open;
 }
 
-void LinkSender::send_next(Lane lane, Nanos now) {
+LinkSender::AckPolicy LinkSender::ack_policy(Lane lane) const {
+  AckPolicy policy{2 * kMillisecond, UINT32_MAX};
+  for (const Member& member : receivers_.members()) {
+    if (!member.active) continue;
+    policy = {std::min(policy.within, member.recipient.round_trip().ack_within()),
+              std::min(policy.after_bytes, member.recipient.bytes_per_ack(lane == Lane::kBulk))};
+  }
+  return policy;
+}
+
+void LinkSender::send_next(Lane lane, const AckPolicy& policy, Nanos now) {
   const std::uint64_t sequence = next_++;
   Sent& sent = at(sequence);
   sent.piece = queue_.pop(lane, sequence);
 
-  DataPacket packet{sent.piece, sequence, base_, 2 * kMillisecond, 0};
-  std::uint32_t ask_after = UINT32_MAX;
-  for (const Member& member : receivers_.members()) {
-    if (!member.active) continue;
-    packet.ack_within = std::min(packet.ack_within, member.recipient.round_trip().ack_within());
-    ask_after = std::min(ask_after, member.recipient.bytes_per_ack(lane == Lane::kBulk));
-  }
+  DataPacket packet{sent.piece, sequence, base_, policy.within, 0};
   if (inbound_ == nullptr) packet.flags |= kToGroup;
   if (queue_.has_data()) packet.flags |= kMoreWaiting;
   bytes_since_asked_ += window_cost(sent.piece.bytes);
   // The end of a long burst is acknowledged at once, so that a lost tail is noticed soon.
   const bool ack_now =
-      bytes_since_asked_ >= ask_after || (sent.piece.is_segment() && !queue_.has_data());
+      bytes_since_asked_ >= policy.after_bytes || (sent.piece.is_segment() && !queue_.has_data());
   if (ack_now) {
     packet.flags |= kAckNow;
     bytes_since_asked_ = 0;
@@ -153,7 +167,8 @@ void LinkSender::resend(Member& member, std::uint64_t sequence, bool is_probe, N
   member.recipient.on_resent(sequence, context_.writer.send_data(to, packet, inbound_, now), now);
 }
 
-void LinkSender::on_ack(const Endpoint& from, const Ack& ack, Nanos now, Nanos unpolled) {
+[[gnu::noinline]] void LinkSender::on_ack(const Endpoint& from, const Ack& ack, Nanos now,
+                                          Nanos unpolled) {
   Member* const member = receivers_.find(from);
   const bool ours = ack.header->incarnation == context_.writer.incarnation() &&
                     ack.header->newest_number < context_.writer.next_number();

@@ -53,6 +53,12 @@ class LinkSender {
     std::uint64_t number;  // The packet number of its first transmission, or of its last copy.
   };
 
+  /// When the receivers are asked to acknowledge.
+  struct AckPolicy {
+    Nanos within;
+    std::uint32_t after_bytes;
+  };
+
   Sent& at(std::uint64_t sequence) { return sent_[sequence % kSequenceSpan]; }
   std::uint32_t sequences_free() const {
     return kSequenceSpan - static_cast<std::uint32_t>(next_ - base_);
@@ -60,7 +66,9 @@ class LinkSender {
   std::uint32_t control_waiting() const { return queue_.parcels(Lane::kControl); }
   bool send_repairs(std::uint32_t& budget, Nanos now);
   bool may_send(bool bulk);
-  void send_next(Lane lane, Nanos now);
+  bool send_lane(Lane lane, std::uint32_t& budget, Nanos now);
+  AckPolicy ack_policy(Lane lane) const;
+  void send_next(Lane lane, const AckPolicy& policy, Nanos now);
   void resend(Member& member, std::uint64_t sequence, bool is_probe, Nanos now);
   void release_acknowledged();
   void release_below(std::uint64_t sequence);
