@@ -12,7 +12,12 @@ namespace {
 
 constexpr std::size_t kLineBytes = 64;
 constexpr std::size_t kPageBytes = 4'096;
+constexpr std::uint32_t kPageAlignedFrom = 16 * 1'024;
 static_assert(sizeof(Buffer) <= kLineBytes);
+
+std::size_t round_up(std::size_t bytes, std::size_t unit) {
+  return (bytes + unit - 1) / unit * unit;
+}
 
 /// What slices still reach when the pool itself is gone: the first lines of its memory.
 struct Shared {
@@ -48,8 +53,16 @@ Slice copy_to_heap(std::span<const std::byte> bytes) {
 }
 
 BufferPool::BufferPool(std::uint32_t count, std::uint32_t capacity)
-    : count_(count), capacity_((capacity + 63) & ~63u), stride_(kLineBytes + capacity_) {
-  const std::size_t bytes = sizeof(Shared) + count_ * stride_;
+    : count_(count), capacity_(static_cast<std::uint32_t>(round_up(capacity, kLineBytes))) {
+  if (capacity_ >= kPageAlignedFrom) {
+    stride_ = round_up(capacity_, kPageBytes);
+    control_stride_ = kLineBytes;
+    data_at_ = round_up(sizeof(Shared) + count_ * kLineBytes, kPageBytes);
+  } else {
+    stride_ = control_stride_ = kLineBytes + capacity_;
+    data_at_ = sizeof(Shared) + kLineBytes;
+  }
+  const std::size_t bytes = data_at_ + count_ * stride_;
   std::byte* const memory = map_memory(bytes);
   // Blocks are large and mostly used in part. Huge pages would cost memory for all of it, and stop
   // the data path for as long as the kernel clears one: 0.2 to 7 ms.
@@ -77,8 +90,9 @@ void BufferPool::touch(std::uint32_t count, std::uint64_t bytes) {
   // Written, so that each page is the pool's own; from the far end, so that what is handed out
   // first is what was touched last.
   for (std::uint32_t i = count; i-- != 0;) {
-    const std::size_t begin = sizeof(Shared) + i * stride_;
-    const std::size_t end = begin + std::clamp<std::size_t>(bytes / count, 1, stride_);
+    *static_cast<volatile std::byte*>(memory_ + sizeof(Shared) + i * control_stride_) = {};
+    const std::size_t begin = data_at_ + i * stride_;
+    const std::size_t end = begin + std::clamp<std::size_t>(bytes / count, 1, capacity_);
     for (std::size_t at = (end - 1) / kPageBytes * kPageBytes; at != 0; at -= kPageBytes) {
       *static_cast<volatile std::byte*>(memory_ + at) = std::byte{0};
       if (at <= begin) break;
@@ -91,10 +105,9 @@ Buffer* BufferPool::refill() {
   Shared& shared = shared_of(memory_);
   free_ = shared.returned.exchange(nullptr, std::memory_order_acquire);
   if (free_ != nullptr || fresh_ == count_) return free_;
-  std::byte* place = memory_ + sizeof(Shared) + fresh_++ * stride_;
-  free_ = new (place) Buffer;
+  free_ = new (memory_ + sizeof(Shared) + fresh_ * control_stride_) Buffer;
   free_->capacity = capacity_;
-  free_->data = place + kLineBytes;
+  free_->data = memory_ + data_at_ + fresh_++ * stride_;
   free_->release = &BufferPool::release;
   free_->owner = &shared;
   return free_;

@@ -110,7 +110,8 @@ Slice copy_to_heap(std::span<const std::byte> bytes);
 /// The pool must outlive every slice of it.
 class BufferPool {
  public:
-  /// `count` buffers of `capacity` bytes each. Memory is touched on first use only.
+  /// `count` buffers of `capacity` bytes each. Memory is touched on first use only. Buffers of
+  /// 16 KiB and more begin at a page, so that a disk can write from them directly.
   BufferPool(std::uint32_t count, std::uint32_t capacity);
   BufferPool(const BufferPool&) = delete;
   BufferPool& operator=(const BufferPool&) = delete;
@@ -142,9 +143,12 @@ class BufferPool {
 
   std::uint32_t count_;
   std::uint32_t capacity_;
-  // A buffer's control block lies in the cache line before its bytes: they travel between cores
-  // together, and the odd stride keeps buffers of 2^n bytes from sharing cache sets.
+  // A small buffer's control block lies in the cache line before its bytes: they travel between
+  // cores together, and the odd stride keeps buffers of 2^n bytes from sharing cache sets. The
+  // control blocks of page-aligned buffers lie together, in front of the first buffer.
   std::size_t stride_;
+  std::size_t control_stride_;
+  std::size_t data_at_;  // of the first buffer in `memory_`
   std::byte* memory_;
   std::uint32_t fresh_ = 0;  // buffers from here on were never handed out; owning core only
   Buffer* free_ = nullptr;   // owning core only

@@ -71,6 +71,21 @@ TEST(BufferPool, TouchesTheBeginningOfEachBufferIfThatIsAllThereIsMemoryFor) {
   }
 }
 
+TEST(BufferPool, LargeBuffersBeginAtPagesAndDoNotOverlap) {
+  constexpr std::uint32_t kBytes = 20'000;
+  BufferPool pool(100, kBytes);
+  std::vector<Slice> held;
+  while (Slice buffer = pool.allocate()) {
+    EXPECT_EQ(reinterpret_cast<std::uintptr_t>(buffer.data()) % 4'096, 0U);
+    std::memset(buffer.mutable_data(), static_cast<int>(held.size()), buffer.size());
+    held.push_back(std::move(buffer));
+  }
+  ASSERT_EQ(held.size(), 100U);
+  for (std::size_t i = 0; i < held.size(); ++i) {
+    EXPECT_EQ(std::ranges::count(held[i].bytes(), static_cast<std::byte>(i)), pool.capacity());
+  }
+}
+
 TEST(BufferPool, HandsOutEachBufferOnceAndThenNone) {
   BufferPool pool(3, 100);
   EXPECT_EQ(pool.capacity(), 128u);

@@ -2,6 +2,8 @@
 // What lies in the blocks, and what is made of damaged ones, is for those who use it. One core.
 #pragma once
 
+#include <sys/uio.h>
+
 #include <cstddef>
 #include <cstdint>
 #include <cstdlib>
@@ -38,6 +40,9 @@ struct Transfer {
   std::uint64_t offset = 0;
   std::byte* data = nullptr;
   std::uint32_t bytes = 0;
+  /// If there are any, a write takes its bytes from these instead of from `data`. Each consists of
+  /// whole, aligned blocks in any memory. The list stays valid until the write is done.
+  std::span<const iovec> parts = {};
 };
 struct TransferDone {
   std::uint32_t token = 0;

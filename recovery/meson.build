@@ -22,6 +22,7 @@ recovery_sources = {
   'log': files(
     'log/acceptor_log.cc',
     'log/log_reader.cc',
+    'log/log_extent.cc',
     'log/log_format.cc',
     'log/log_rest.cc',
     'log/log_ring.cc',
@@ -80,6 +81,7 @@ unit_tests += {
       'import/old_sessions_test.cc',
       'log/log_crash_test.cc',
       'log/log_damage_test.cc',
+      'log/log_extent_test.cc',
       'log/log_rest_test.cc',
       'log/node_log_test.cc',
       'log/shared_sync_test.cc',

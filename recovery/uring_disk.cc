@@ -154,7 +154,10 @@ class FileDisk final : public Disk {
   void start(const Transfer& transfer) override {
     if (transfer.write && length_) grow_ahead(transfer.offset + transfer.bytes);
     io_uring_sqe* entry = next_entry();
-    if (transfer.write && registered_) {
+    if (!transfer.parts.empty()) {
+      io_uring_prep_writev(entry, 0, transfer.parts.data(),
+                           static_cast<unsigned>(transfer.parts.size()), transfer.offset);
+    } else if (transfer.write && registered_) {
       io_uring_prep_write_fixed(entry, 0, transfer.data, transfer.bytes, transfer.offset, 0);
     } else if (transfer.write) {
       io_uring_prep_write(entry, 0, transfer.data, transfer.bytes, transfer.offset);
@@ -262,9 +265,12 @@ class FileDisk final : public Disk {
   std::int64_t transfer_now(const Transfer& transfer) {
     warn_of_thread_limit();
     const auto offset = static_cast<off_t>(transfer.offset);
+    const iovec whole{transfer.data, transfer.bytes};
+    const auto parts = transfer.parts.empty() ? std::span(&whole, 1) : transfer.parts;
+    const auto count = static_cast<int>(parts.size());
     const ssize_t moved =
-        TEMP_FAILURE_RETRY(transfer.write ? pwrite(file_, transfer.data, transfer.bytes, offset)
-                                          : pread(file_, transfer.data, transfer.bytes, offset));
+        TEMP_FAILURE_RETRY(transfer.write ? pwritev(file_, parts.data(), count, offset)
+                                          : preadv(file_, parts.data(), count, offset));
     return moved < 0 ? -errno : moved;
   }
   std::int64_t sync_now() {

@@ -139,11 +139,12 @@ Status AcceptorLog::begin_epoch(std::uint64_t copy_first) {
   seal_superblock();
   for (const std::uint64_t copy : {copy_first, 1 - copy_first}) {
     const std::uint64_t at = kSuperblockAt[copy];
-    seal_block({memory_, kBlockBytes}, BlockKind::kSuperblock, identity_, copy, epoch());
+    seal_superblock_copy(copy);
     if (Status written = disk_->write(at * kBlockBytes, {memory_, kBlockBytes}); !written) {
       return written;
     }
   }
+  writes_extents_ = superblock_.header.version == kExtentFormat;
   return disk_->attach({memory_, memory_bytes_});
 }
 
@@ -182,6 +183,10 @@ Status AcceptorLog::take_shape() {
 /// Into memory: what the next superblock says.
 void AcceptorLog::seal_superblock() {
   superblock_.revision = superblock_.revision + 1;
+  if (superblock_.header.version != kExtentFormat) {
+    const bool has_level = consensus::versions_in(configuration_).level() >= kExtentLevel;
+    superblock_.header.version = has_level ? kExtentFormat : kBlockFormat;
+  }
   superblock_.covered = superblock_covers_;
   superblock_.chosen_below = raw(chosen_below_);
   superblock_.accepted_below = raw(accepted_below_);
@@ -199,7 +204,12 @@ void AcceptorLog::seal_superblock() {
   std::copy(configuration_.begin(), configuration_.end(),
             memory_ + sizeof superblock_ + sizeof begin);
   store_mark(mark_, {memory_, kBlockBytes});
-  seal_block({memory_, kBlockBytes}, BlockKind::kSuperblock, identity_, 0, epoch());
+  seal_superblock_copy(0);
+}
+
+void AcceptorLog::seal_superblock_copy(std::uint64_t copy) {
+  seal_block({memory_, kBlockBytes}, BlockKind::kSuperblock, identity_, copy, epoch(),
+             superblock_.header.version);
 }
 
 /// Continues the scan of what the start left out, and reports the damage found there.
@@ -270,40 +280,77 @@ bool AcceptorLog::start_group(Nanos now) {
   }
   const std::uint64_t room = std::min(covered_ + kUncoveredMax, end_block()) - next_block_;
   const std::uint64_t bytes = std::min<std::uint64_t>(group_bytes_, room * kBlockBytes);
-  std::byte* memory = group_memory(groups_tail_ % options_.depth);
-  GroupWriter writer({memory, bytes}, next_block_, accepted_below_, mark_);
-  Group& group = groups_[groups_tail_ % options_.depth];
-  group = {.block = next_block_, .begun = now};
-  while (waiting_head_ != waiting_tail_) {
-    Keep& keep = waiting_[waiting_head_ & (waiting_.size() - 1)];
-    RecordPlace place;
-    if (!writer.add(keep, place)) break;
-    if (keep.instance >= trimmed_below_) index_.set(keep.instance, place);
-    if (group.first_number == 0) group.first_number = keep.number;
-    group.last_number = keep.number;
-    group.chosen_below = keep.chosen_below;
-    counters_[LogCounter::kAccepts].add();
-    counters_[LogCounter::kValueBytes].add(keep.value.bytes);
-    waiting_cost_ -= consensus::log_cost(keep.value.bytes);
-    keep.bytes.reset();
-    ++waiting_head_;
-  }
-  if (writer.empty()) return false;  // until the superblock covers more
-  accepted_below_ = writer.accepted_below();
-  group_records_.record(writer.records());
-  group.blocks = writer.finish(identity_, epoch(), durable_block_);
-  for (std::uint32_t i = 0; i < group.blocks; ++i) reach_.note(group.block + i, accepted_below_);
+  const auto index = static_cast<std::uint32_t>(groups_tail_ % options_.depth);
+  const std::span<std::byte> memory{group_memory(index), bytes};
+  Group& group = groups_[index];
+  group = {.block = next_block_, .first_number = first_waiting().number, .begun = now};
+  const bool is_built = (writes_extents_ && build_extent(memory, group, group_parts_[index])) ||
+                        build_blocks(memory, group);
+  if (!is_built) return false;  // until the superblock covers more
+  group_records_.record(group.records);
+  reach_.note(group.block, group.blocks, accepted_below_);
   next_block_ += group.blocks;
   counters_[LogCounter::kGroups].add();
   counters_[LogCounter::kBlocks].add(group.blocks);
   ring_.start({.write = true,
-               .token = static_cast<std::uint32_t>(groups_tail_ % options_.depth),
-               .data = memory,
-               .bytes = group.blocks * kBlockBytes},
+               .token = index,
+               .data = memory.data(),
+               .bytes = group.blocks * kBlockBytes,
+               .parts = group_parts_[index].parts()},
               group.block);
   ++groups_tail_;
   last_write_ = now;
   return true;
+}
+
+/// Returns false if the first waiting accept does not go into an extent.
+bool AcceptorLog::build_extent(std::span<std::byte> memory, Group& group, LogExtentParts& parts) {
+  const auto blocks_max = std::min<std::uint64_t>(memory.size() / kBlockBytes, kExtentBlocksMax);
+  LogExtentWriter writer({.memory = memory.first(blocks_max * kBlockBytes),
+                          .accepts = waiting_tail_ - waiting_head_,
+                          .gathers = ring_.shape().in_a_row(next_block_, blocks_max) == blocks_max},
+                         {next_block_, accepted_below_, mark_}, parts);
+  while (waiting_head_ != waiting_tail_ && writer.add(first_waiting())) {
+    move_first_waiting_to(group);
+  }
+  if (writer.empty()) return false;
+  accepted_below_ = writer.accepted_below();
+  group.blocks = writer.finish(identity_, epoch(), durable_block_);
+  RecordPlace place{group.block, sizeof(LogBlock), group.blocks};
+  for (const LogExtentRecord& each : extent_records(memory)) {
+    const Instance instance{each.record.instance.get()};
+    if (each.record.kind == kAcceptRecord && instance >= trimmed_below_) {
+      index_.set(instance, place);
+    }
+    place.offset += sizeof each;
+    counters_[LogCounter::kGatheredBytes].add(each.gathered_bytes);
+  }
+  return true;
+}
+
+/// Returns false if there is no room for the first waiting accept.
+bool AcceptorLog::build_blocks(std::span<std::byte> memory, Group& group) {
+  GroupWriter writer(memory, {next_block_, accepted_below_, mark_});
+  RecordPlace place;
+  while (waiting_head_ != waiting_tail_ && writer.add(first_waiting(), place)) {
+    if (first_waiting().instance >= trimmed_below_) index_.set(first_waiting().instance, place);
+    move_first_waiting_to(group);
+  }
+  if (writer.empty()) return false;
+  accepted_below_ = writer.accepted_below();
+  group.blocks = writer.finish(identity_, epoch(), durable_block_);
+  return true;
+}
+
+void AcceptorLog::move_first_waiting_to(Group& group) {
+  Keep& keep = first_waiting();
+  ++group.records;
+  group.chosen_below = keep.chosen_below;
+  counters_[LogCounter::kAccepts].add();
+  counters_[LogCounter::kValueBytes].add(keep.value.bytes);
+  waiting_cost_ -= consensus::log_cost(keep.value.bytes);
+  keep.bytes.reset();
+  ++waiting_head_;
 }
 
 void AcceptorLog::start_superblock(Nanos now) {
@@ -332,10 +379,11 @@ void AcceptorLog::write_superblock(std::uint32_t copy) {
 /// The second copy only once the first is durable: one of the two is whole at any time.
 void AcceptorLog::superblock_done() {
   if (--superblock_copies_left_ == 1) {
-    seal_block({memory_, kBlockBytes}, BlockKind::kSuperblock, identity_, 1, epoch());
+    seal_superblock_copy(1);
     return write_superblock(1);
   }
   covered_ = superblock_covers_;
+  writes_extents_ = superblock_.header.version == kExtentFormat;
   if (superblock_.revision >= skip_revision_) skip_revision_ = 0;
   if (superblock_begin_ != begin_durable_) counters_[LogCounter::kTrims].add();
   begin_durable_ = superblock_begin_;
@@ -346,6 +394,7 @@ void AcceptorLog::superblock_done() {
 void AcceptorLog::group_done(std::uint32_t index, Nanos now) {
   Group& group = groups_[index];
   group.done = true;
+  group_parts_[index].release();
   if (DEFECT(kLaterWriteVouches)) {
     for (std::uint64_t i = groups_head_; i % options_.depth != index; ++i) {
       groups_[i % options_.depth].done = true;
@@ -507,4 +556,4 @@ std::string AcceptorLog::memory_plan(const AcceptorLogOptions& options, std::uin
 COUNTER_NAMES(recovery::LogCounter, "accepts", "value_bytes", "promises", "groups", "blocks",
               "superblocks", "depth_reached", "buffers_unlocked", "values_read", "disk_reads",
               "reads_refused", "reads_damaged", "damaged_blocks", "missing_instances", "trims",
-              "trimmed_below", "blocks_read_later");
+              "trimmed_below", "blocks_read_later", "gathered_bytes");

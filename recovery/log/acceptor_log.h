@@ -19,6 +19,7 @@
 
 #include "consensus/acceptor/log.h"
 #include "dataplane/counters.h"
+#include "recovery/log/log_extent.h"
 #include "recovery/log/log_reader.h"
 #include "recovery/log/log_scan.h"
 
@@ -80,7 +81,7 @@ class AcceptorLog final : public consensus::AcceptorLog {
     std::uint64_t block = 0;
     std::uint32_t blocks = 0;
     std::uint64_t first_number = 0;
-    std::uint64_t last_number = 0;
+    std::uint32_t records = 0;
     Instance chosen_below{};
     Nanos begun = 0;
     bool done = false;
@@ -91,7 +92,12 @@ class AcceptorLog final : public consensus::AcceptorLog {
   Status begin_epoch(std::uint64_t copy_first);
   Status take_shape();
   void seal_superblock();
+  void seal_superblock_copy(std::uint64_t copy);
   bool start_group(Nanos now);
+  bool build_extent(std::span<std::byte> memory, Group& group, LogExtentParts& parts);
+  bool build_blocks(std::span<std::byte> memory, Group& group);
+  consensus::Keep& first_waiting() { return waiting_[waiting_head_ & (waiting_.size() - 1)]; }
+  void move_first_waiting_to(Group& group);
   void start_superblock(Nanos now);
   void write_superblock(std::uint32_t copy);
   void superblock_done();
@@ -132,6 +138,8 @@ class AcceptorLog final : public consensus::AcceptorLog {
   std::uint64_t waiting_tail_ = 0;
   std::uint64_t waiting_cost_ = 0;
   std::array<Group, kDepthMax> groups_;
+  std::array<LogExtentParts, kDepthMax> group_parts_;
+  bool writes_extents_ = false;    // Both superblocks on the disk have kExtentFormat.
   std::uint64_t groups_head_ = 0;  // oldest under way
   std::uint64_t groups_tail_ = 0;
   std::uint64_t next_block_ = 0;

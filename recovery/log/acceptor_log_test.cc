@@ -7,7 +7,10 @@ namespace {
 
 using support::LogTest;
 
-TEST_F(LogTest, EpochIsDurableAndRisesWithEveryStart) {
+using LogFormatsTest = support::InBothFormats<LogTest>;
+INSTANTIATE_TEST_SUITE_P(Levels, LogFormatsTest, support::kLevelsOfBothFormats);
+
+TEST_P(LogFormatsTest, EpochIsDurableAndRisesWithEveryStart) {
   format(64);
   for (std::uint64_t epoch = 1; epoch <= 3; ++epoch) {
     ASSERT_EQ(open(), "");
@@ -15,7 +18,7 @@ TEST_F(LogTest, EpochIsDurableAndRisesWithEveryStart) {
   }
 }
 
-TEST_F(LogTest, WhatWasKeptIsReadBackInTheNextEpoch) {
+TEST_P(LogFormatsTest, WhatWasKeptIsReadBackInTheNextEpoch) {
   format(256);
   ASSERT_EQ(open(), "");
   promise(50);
@@ -39,7 +42,7 @@ TEST_F(LogTest, WhatWasKeptIsReadBackInTheNextEpoch) {
   EXPECT_EQ(read(5), 0u);
 }
 
-TEST_F(LogTest, OrderMarkIsAsDurableAsTheAcceptsAndPromisesAfterIt) {
+TEST_P(LogFormatsTest, OrderMarkIsAsDurableAsTheAcceptsAndPromisesAfterIt) {
   format(256);
   ASSERT_EQ(open(), "");
   const consensus::OrderMark first{Instance{2}, consensus::OrderHash{0x1'00000005}};
@@ -59,7 +62,7 @@ TEST_F(LogTest, OrderMarkIsAsDurableAsTheAcceptsAndPromisesAfterIt) {
   EXPECT_EQ(log_->recovered().mark, second);
 }
 
-TEST_F(LogTest, OfTheChosenOnesTheLastComeBack) {
+TEST_P(LogFormatsTest, OfTheChosenOnesTheLastComeBack) {
   format(2'048);
   ASSERT_EQ(open(), "");
   constexpr std::uint64_t kLast = consensus::kUndecidedMax + 100;
@@ -71,7 +74,7 @@ TEST_F(LogTest, OfTheChosenOnesTheLastComeBack) {
   EXPECT_EQ(log_->recovered().accepted.back().instance, Instance{kLast});
 }
 
-TEST_F(LogTest, LastAcceptOfAnInstanceCounts) {
+TEST_P(LogFormatsTest, LastAcceptOfAnInstanceCounts) {
   format(256);
   ASSERT_EQ(open(), "");
   accept(7, 50, 1, 100);
@@ -83,7 +86,7 @@ TEST_F(LogTest, LastAcceptOfAnInstanceCounts) {
   ASSERT_EQ(log_->recovered().accepted.size(), 1u);
 }
 
-TEST_F(LogTest, NoAcceptVouchesForWhatWasSkipped) {
+TEST_P(LogFormatsTest, NoAcceptVouchesForWhatWasSkipped) {
   for (int turns = 0; turns < 8; ++turns) {  // until the power fails
     format(256);
     ASSERT_EQ(open(), "");
@@ -100,7 +103,7 @@ TEST_F(LogTest, NoAcceptVouchesForWhatWasSkipped) {
   }
 }
 
-TEST_F(LogTest, NothingIsDurableBeforeItsWriteIsDone) {
+TEST_P(LogFormatsTest, NothingIsDurableBeforeItsWriteIsDone) {
   format(256);
   ASSERT_EQ(open(), "");
   disk_->hold = true;
@@ -116,7 +119,7 @@ TEST_F(LogTest, NothingIsDurableBeforeItsWriteIsDone) {
   EXPECT_EQ(poll().durable, 2u);
 }
 
-TEST_F(LogTest, PromiseIsDurableOnlyInBothCopiesAndHoldsBackWhatFollows) {
+TEST_P(LogFormatsTest, PromiseIsDurableOnlyInBothCopiesAndHoldsBackWhatFollows) {
   format(256);
   ASSERT_EQ(open(), "");
   accept(1, 50, 1, 100);
@@ -154,7 +157,7 @@ TEST_F(LogTest, AcceptsThatWaitAreWrittenAsOneGroup) {
   EXPECT_EQ(log_->counters()[LogCounter::kGroups].get(), 3u);
 }
 
-TEST_F(LogTest, FailedWriteStopsTheLogForGood) {
+TEST_P(LogFormatsTest, FailedWriteStopsTheLogForGood) {
   for (const std::int64_t result : {std::int64_t{-EIO}, std::int64_t{512}}) {
     format(256);
     ASSERT_EQ(open(), "");
@@ -171,7 +174,7 @@ TEST_F(LogTest, FailedWriteStopsTheLogForGood) {
   }
 }
 
-TEST_F(LogTest, SpaceRunsOutBeforeTheLogDoes) {
+TEST_P(LogFormatsTest, SpaceRunsOutBeforeTheLogDoes) {
   format(40);
   ASSERT_EQ(open(), "");
   std::uint64_t i = 0;
@@ -193,7 +196,7 @@ TEST_F(LogTest, SpaceRunsOutBeforeTheLogDoes) {
   EXPECT_EQ(log_->recovered().accepted.size(), i);
 }
 
-TEST_F(LogTest, LogWaitsForTheSuperblockToCover) {
+TEST_P(LogFormatsTest, LogWaitsForTheSuperblockToCover) {
   format(12'288);
   ASSERT_EQ(open(), "");
   for (std::uint64_t i = 1; i <= 700; ++i) {
@@ -209,7 +212,7 @@ TEST_F(LogTest, LogWaitsForTheSuperblockToCover) {
   EXPECT_EQ(read(700), 50u);
 }
 
-TEST_F(LogTest, ReadsOfNeighboursCostOneTransfer) {
+TEST_P(LogFormatsTest, ReadsOfNeighboursCostOneTransfer) {
   format(256);
   ASSERT_EQ(open(), "");
   for (std::uint64_t i = 1; i <= 200; ++i) accept(i, 50, i, 100);
@@ -218,7 +221,7 @@ TEST_F(LogTest, ReadsOfNeighboursCostOneTransfer) {
   EXPECT_EQ(log_->counters()[LogCounter::kDiskReads].get(), 1u);
 }
 
-TEST_F(LogTest, ReadsOfMoreStretchesThanFitAllEnd) {
+TEST_P(LogFormatsTest, ReadsOfMoreStretchesThanFitAllEnd) {
   format(2'048);
   ASSERT_EQ(open(), "");
   constexpr std::uint64_t kInstances = 100;
@@ -241,7 +244,7 @@ TEST_F(LogTest, ReadsOfMoreStretchesThanFitAllEnd) {
   EXPECT_LE(log_->counters()[LogCounter::kDiskReads].get(), 2 * kInstances / 4 + 2);
 }
 
-TEST_F(LogTest, WhatIsGivenUpMakesRoom) {
+TEST_P(LogFormatsTest, WhatIsGivenUpMakesRoom) {
   format(256);
   ASSERT_EQ(open(), "");
   const std::uint64_t space = poll().space;
@@ -262,7 +265,7 @@ TEST_F(LogTest, WhatIsGivenUpMakesRoom) {
 }
 
 /// Once it has gone round, what lies at the start of the file follows what lies at its end.
-TEST_F(LogTest, GrowsWhereverItIsInItsFile) {
+TEST_P(LogFormatsTest, GrowsWhereverItIsInItsFile) {
   for (const std::uint64_t last : {300u, 520u, 555u, 640u}) {
     format(256);
     ASSERT_EQ(open(), "");

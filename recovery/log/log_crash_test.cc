@@ -109,7 +109,10 @@ class LogCrashTest : public LogTest {
   std::uint64_t durable_ = 0;
 };
 
-TEST_F(LogCrashTest, AnySubsetOfTheWritesUnderWayIsSurvived) {
+using LogCrashFormatsTest = support::InBothFormats<LogCrashTest>;
+INSTANTIATE_TEST_SUITE_P(Levels, LogCrashFormatsTest, support::kLevelsOfBothFormats);
+
+TEST_P(LogCrashFormatsTest, AnySubsetOfTheWritesUnderWayIsSurvived) {
   for (std::uint64_t seed = 1; seed <= 60; ++seed) {
     SCOPED_TRACE("seed " + std::to_string(seed));
     std::mt19937_64 random(seed);
@@ -139,7 +142,7 @@ TEST_F(LogCrashTest, AnySubsetOfTheWritesUnderWayIsSurvived) {
 }
 
 /// T22: what was given up is written over only once a superblock says that the log begins later.
-TEST_F(LogCrashTest, ALogThatGoesRoundLosesNothingThatIsKept) {
+TEST_P(LogCrashFormatsTest, ALogThatGoesRoundLosesNothingThatIsKept) {
   std::uint64_t rounds = 0;
   for (std::uint64_t seed = 1; seed <= 40; ++seed) {
     SCOPED_TRACE("seed " + std::to_string(seed));
@@ -178,7 +181,7 @@ TEST_F(LogCrashTest, ALogThatGoesRoundLosesNothingThatIsKept) {
   EXPECT_GT(rounds, 40u);
 }
 
-TEST_F(LogCrashTest, NothingIsKnownChosenWhoseRecordIsNotDurable) {
+TEST_P(LogCrashFormatsTest, NothingIsKnownChosenWhoseRecordIsNotDurable) {
   format(4'096);
   ASSERT_EQ(open(), "");
   disk_->hold = true;
@@ -218,7 +221,7 @@ TEST_F(LogCrashTest, TornGroupTellsNothingOfWhatItLost) {
   EXPECT_TRUE(log_->recovered().missing.empty());
 }
 
-TEST_F(LogCrashTest, AStartWritesTheOnlyWholeSuperblockLast) {
+TEST_P(LogCrashFormatsTest, AStartWritesTheOnlyWholeSuperblockLast) {
   for (const std::uint64_t torn : kSuperblockAt) {
     format(256);
     ASSERT_EQ(open(), "");
@@ -233,7 +236,7 @@ TEST_F(LogCrashTest, AStartWritesTheOnlyWholeSuperblockLast) {
 }
 
 /// Every prefix of the blocks written, in order, the last one whole or torn at any sector.
-TEST_F(LogCrashTest, EveryPrefixOfTheWritesIsSurvived) {
+TEST_P(LogCrashFormatsTest, EveryPrefixOfTheWritesIsSurvived) {
   format(128);
   ASSERT_EQ(open(), "");
   const auto begun = platter_->bytes;

@@ -26,7 +26,10 @@ class LogDamageTest : public LogTest {
   }
 };
 
-TEST_F(LogDamageTest, ChosenInstancesOfADamagedBlockAreMissingAndNothingElse) {
+using LogDamageFormatsTest = support::InBothFormats<LogDamageTest>;
+INSTANTIATE_TEST_SUITE_P(Levels, LogDamageFormatsTest, support::kLevelsOfBothFormats);
+
+TEST_P(LogDamageFormatsTest, ChosenInstancesOfADamagedBlockAreMissingAndNothingElse) {
   format(256);
   ASSERT_EQ(open(), "");
   write(1, 50);
@@ -44,7 +47,7 @@ TEST_F(LogDamageTest, ChosenInstancesOfADamagedBlockAreMissingAndNothingElse) {
   EXPECT_TRUE(log_->recovered().unknown.empty());
 }
 
-TEST_F(LogDamageTest, MendedInstanceIsWholeAfterTheNextStart) {
+TEST_P(LogDamageFormatsTest, MendedInstanceIsWholeAfterTheNextStart) {
   format(256);
   ASSERT_EQ(open(), "");
   write(1, 50);
@@ -58,7 +61,7 @@ TEST_F(LogDamageTest, MendedInstanceIsWholeAfterTheNextStart) {
   EXPECT_EQ(read(10), 50u);
 }
 
-TEST_F(LogDamageTest, UndecidedInstancesOfADamagedBlockAreUnknownNotEmpty) {
+TEST_P(LogDamageFormatsTest, UndecidedInstancesOfADamagedBlockAreUnknownNotEmpty) {
   format(256);
   ASSERT_EQ(open(), "");
   write(1, 50, 40);  // from 11 on nothing is known chosen
@@ -75,7 +78,7 @@ TEST_F(LogDamageTest, UndecidedInstancesOfADamagedBlockAreUnknownNotEmpty) {
   EXPECT_FALSE(listed[29]);
 }
 
-TEST_F(LogDamageTest, AcceptThatDamageMayHaveReplacedIsNotTrusted) {
+TEST_P(LogDamageFormatsTest, AcceptThatDamageMayHaveReplacedIsNotTrusted) {
   format(256);
   ASSERT_EQ(open(), "");
   write(1, 20);
@@ -90,7 +93,7 @@ TEST_F(LogDamageTest, AcceptThatDamageMayHaveReplacedIsNotTrusted) {
   EXPECT_EQ(read(20), 0u);
 }
 
-TEST_F(LogDamageTest, AcceptThatWasKnownChosenBeforeTheDamageIsKept) {
+TEST_P(LogDamageFormatsTest, AcceptThatWasKnownChosenBeforeTheDamageIsKept) {
   format(256);
   ASSERT_EQ(open(), "");
   write(1, 20);               // all below 18 is known chosen
@@ -106,7 +109,7 @@ TEST_F(LogDamageTest, AcceptThatWasKnownChosenBeforeTheDamageIsKept) {
   EXPECT_FALSE(log_->recovered().unknown.contains(Instance{17}));
 }
 
-TEST_F(LogDamageTest, DamagedTailThatWasCoveredIsNotTakenForTorn) {
+TEST_P(LogDamageFormatsTest, DamagedTailThatWasCoveredIsNotTakenForTorn) {
   format(256);
   ASSERT_EQ(open(), "");
   write(1, 50);
@@ -121,7 +124,7 @@ TEST_F(LogDamageTest, DamagedTailThatWasCoveredIsNotTakenForTorn) {
   EXPECT_EQ(log_->recovered().accepted[0].instance, Instance{50});
 }
 
-TEST_F(LogDamageTest, TornTailIsCutAndWrittenOver) {
+TEST_P(LogDamageFormatsTest, TornTailIsCutAndWrittenOver) {
   format(256);
   ASSERT_EQ(open(), "");
   write(1, 50);
@@ -140,7 +143,7 @@ TEST_F(LogDamageTest, TornTailIsCutAndWrittenOver) {
   EXPECT_EQ(read(51), 60u);
 }
 
-TEST_F(LogDamageTest, LeftoversOfAnEarlierEpochAreStale) {
+TEST_P(LogDamageFormatsTest, LeftoversOfAnEarlierEpochAreStale) {
   format(256);
   ASSERT_EQ(open(), "");
   write(1, 10);
@@ -183,7 +186,7 @@ TEST_F(LogDamageTest, MisdirectedForeignAndLostWritesAreSeen) {
   EXPECT_EQ(missing(), (std::vector<std::uint64_t>{7, 8, 9, 10, 17, 18, 19, 20, 27, 28, 29, 30}));
 }
 
-TEST_F(LogDamageTest, BlockThatRotsWhileTheLogIsOpenIsFoundByTheReader) {
+TEST_P(LogDamageFormatsTest, BlockThatRotsWhileTheLogIsOpenIsFoundByTheReader) {
   format(256);
   ASSERT_EQ(open(), "");
   write(1, 50);
@@ -192,7 +195,7 @@ TEST_F(LogDamageTest, BlockThatRotsWhileTheLogIsOpenIsFoundByTheReader) {
   EXPECT_EQ(log_->counters()[LogCounter::kReadsDamaged].get(), 1u);
 }
 
-TEST_F(LogDamageTest, EitherSuperblockIsEnoughAndIsRestored) {
+TEST_P(LogDamageFormatsTest, EitherSuperblockIsEnoughAndIsRestored) {
   for (const std::uint64_t copy : {0, 1}) {
     format(256);
     ASSERT_EQ(open(), "");
@@ -207,7 +210,7 @@ TEST_F(LogDamageTest, EitherSuperblockIsEnoughAndIsRestored) {
   }
 }
 
-TEST_F(LogDamageTest, LostPromiseIsBeyondRepairAndSaysWhatToDo) {
+TEST_P(LogDamageFormatsTest, LostPromiseIsBeyondRepairAndSaysWhatToDo) {
   format(256);
   ASSERT_EQ(open(), "");
   promise(60);
@@ -226,7 +229,7 @@ TEST_F(LogDamageTest, LogOfOtherAcceptorsOrAnotherMembershipIsRefused) {
   }
 }
 
-TEST_F(LogDamageTest, WholeLogOfSomebodyElseIsSaidToBeWhole) {
+TEST_P(LogDamageFormatsTest, WholeLogOfSomebodyElseIsSaidToBeWhole) {
   format(256);
   struct Case {
     LogIdentity reads;
@@ -245,7 +248,7 @@ TEST_F(LogDamageTest, WholeLogOfSomebodyElseIsSaidToBeWhole) {
   }
 }
 
-TEST_F(LogDamageTest, LogOfAnotherFormatIsLeftToTheReleaseThatWroteIt) {
+TEST_P(LogDamageFormatsTest, LogOfAnotherFormatIsLeftToTheReleaseThatWroteIt) {
   format(256);
   for (const std::uint64_t at : kSuperblockAt) {
     auto& header = *reinterpret_cast<BlockHeader*>(platter_->block(at));

@@ -5,12 +5,32 @@
 
 #include "dataplane/defect.h"
 #include "dataplane/hash.h"
+#include "recovery/log/log_extent.h"
 
 namespace annulus::recovery {
 namespace {
 
+bool begins_extent(const LogBlock& block) {
+  return block.header.version == kExtentFormat &&
+         block.header.kind == static_cast<std::uint8_t>(BlockKind::kLog);
+}
+
 std::uint64_t block_checksum(std::span<const std::byte> block) {
+  const auto& head = *reinterpret_cast<const LogBlock*>(block.data());
+  if (begins_extent(head)) {
+    block = block.first(std::clamp<std::size_t>(head.used, sizeof head, kBlockBytes));
+  }
   return dataplane::hash_bytes(block.subspan(sizeof(BlockHeader::checksum)));
+}
+
+bool read_extent_record(std::span<const std::byte> extent, std::uint32_t offset, LogRecord& record,
+                        std::span<std::byte> into) {
+  const std::size_t index = (offset - sizeof(LogBlock)) / sizeof(LogExtentRecord);
+  const std::span<const LogExtentRecord> records = extent_records(extent);
+  if (index >= records.size()) return false;
+  record = records[index].record;
+  return record.kind == kAcceptRecord && (into.empty() || into.size() >= record.value.bytes) &&
+         read_extent_value(extent, records[index], into);
 }
 
 }  // namespace
@@ -42,11 +62,11 @@ BlockState check_block(std::span<const std::byte> block, BlockKind kind,
 }
 
 void seal_block(std::span<std::byte> block, BlockKind kind, const LogIdentity& identity,
-                std::uint64_t position, std::uint64_t epoch) {
+                std::uint64_t position, std::uint64_t epoch, std::uint8_t format) {
   auto& header = *reinterpret_cast<BlockHeader*>(block.data());
   header = {};
   header.magic = kLogMagic;
-  header.version = kLogVersion;
+  header.version = format;
   header.kind = static_cast<std::uint8_t>(kind);
   header.cluster = identity.cluster;
   header.node = raw(identity.node);
@@ -81,13 +101,21 @@ consensus::OrderMark better_mark(const consensus::OrderMark& a, const consensus:
   return a.hash != consensus::kNoOrderHash && a.hash < b.hash ? a : b;
 }
 
-GroupWriter::GroupWriter(std::span<std::byte> memory, std::uint64_t position,
-                         Instance accepted_below, const consensus::OrderMark& mark)
-    : memory_(memory), position_(position), accepted_below_(accepted_below) {
-  if (mark.hash == consensus::kNoOrderHash || memory.size() < kBlockBytes) return;
+LogRecord accept_record(const consensus::Keep& keep) {
+  return {kAcceptRecord, raw(keep.instance), raw(keep.ballot), raw(keep.chosen_below),
+          to_wire(keep.value)};
+}
+
+LogRecord mark_record(const consensus::OrderMark& mark) {
+  return {kMarkRecord, raw(mark.below), raw(mark.hash), 0ULL, {}};
+}
+
+GroupWriter::GroupWriter(std::span<std::byte> memory, const GroupStart& start)
+    : memory_(memory), position_(start.position), accepted_below_(start.accepted_below) {
+  if (start.mark.hash == consensus::kNoOrderHash || memory.size() < kBlockBytes) return;
   open_block();
   block(0).begins = static_cast<std::uint16_t>(offset_);
-  const LogRecord record{kMarkRecord, raw(mark.below), raw(mark.hash), 0ULL, {}};
+  const LogRecord record = mark_record(start.mark);
   std::memcpy(&memory[offset_], &record, sizeof record);
   offset_ += sizeof record;
 }
@@ -111,8 +139,7 @@ bool GroupWriter::add(const consensus::Keep& keep, RecordPlace& place) {
   if (fresh) open_block();
   LogBlock& begun = block(first);
   if (begun.begins == 0) begun.begins = static_cast<std::uint16_t>(offset);
-  const LogRecord record{kAcceptRecord, raw(keep.instance), raw(keep.ballot),
-                         raw(keep.chosen_below), to_wire(keep.value)};
+  const LogRecord record = accept_record(keep);
   std::memcpy(reinterpret_cast<std::byte*>(&begun) + offset, &record, sizeof record);
   offset_ = offset + static_cast<std::uint32_t>(sizeof record);
   block(first).used = static_cast<std::uint16_t>(offset_);
@@ -153,6 +180,7 @@ bool read_record(std::span<const std::byte> blocks, std::uint32_t offset, LogRec
   if (offset + sizeof(LogRecord) > kBlockBytes) return false;
   const auto& head = *reinterpret_cast<const LogBlock*>(blocks.data());
   if (offset + sizeof(LogRecord) > head.used || head.used > kBlockBytes) return false;
+  if (begins_extent(head)) return read_extent_record(blocks, offset, record, into);
   std::memcpy(&record, blocks.data() + offset, sizeof record);
   if (record.kind != kAcceptRecord) return false;
   std::uint32_t left = record.value.bytes;

@@ -1,7 +1,9 @@
 // How an acceptor's log lies on disk: two copies of a superblock, then log blocks. Each block
 // carries who wrote it, where and when under one checksum, so that torn, stale, misdirected and
 // corrupt blocks are told apart. Records (accepts) run through the blocks of one group, which is
-// what was written at once; a group begins with a new block.
+// what was written at once; a group begins with a new block. From feature level 3 on, a group is
+// normally an extent instead (log_extent.h), of which only the first block has such a header. Both
+// kinds of group may occur in one log.
 #pragma once
 
 #include <cstddef>
@@ -23,8 +25,11 @@ using consensus::Instance;
 constexpr std::uint32_t kLogMagic = 0x474f4c41;  // "ALOG"
 /// Logs of format 1 were never trimmed, those before 3 have no compressed batches, those before 4
 /// have no running hash of the order, and those before 5 have no indexed batches. All are read, and
-/// go on as format 5.
-constexpr std::uint8_t kLogVersion = 5;
+/// go on as format 5. The superblocks say 6 before the first extent is written, so that a release
+/// which cannot read extents refuses the log instead of cutting it.
+constexpr std::uint8_t kBlockFormat = 5;
+constexpr std::uint8_t kExtentFormat = 6;
+constexpr std::uint8_t kLogVersion = kExtentFormat;
 /// Where the copies of the superblock lie; log blocks begin at kLogBlocksAt.
 constexpr std::uint64_t kSuperblockAt[] = {0, 8};
 
@@ -39,7 +44,7 @@ struct LogIdentity {
 };
 
 struct BlockHeader {
-  u64le checksum;  // XXH3 of the rest of the block
+  u64le checksum;  // XXH3 of the rest of the block; in an extent, of its used bytes
   u32le magic;
   std::uint8_t version;
   std::uint8_t kind;
@@ -120,7 +125,7 @@ struct LogBlock {
   u64le accepted_below;  // one past the highest instance of all records up to the group's last
   u16le begins;          // offset of the first record that begins in this block; 0: none does
   u16le used;            // bytes of the block, headers included
-  u32le reserved;
+  u32le extent_blocks;   // the length of an extent; 0 before format 6
 };
 
 /// Followed by `value.bytes` bytes, which go on after the header of the group's next blocks. Its
@@ -136,6 +141,8 @@ constexpr std::uint32_t kAcceptRecord = 1;
 /// A group begins with one. Its `instance` and `ballot` hold an OrderMark, which is at least as far
 /// on as any `chosen_below` of the group; the other fields are zero.
 constexpr std::uint32_t kMarkRecord = 2;
+LogRecord accept_record(const consensus::Keep& keep);
+LogRecord mark_record(const consensus::OrderMark& mark);
 constexpr std::uint32_t kBlockPayload = kBlockBytes - sizeof(LogBlock);
 static_assert(sizeof(BlockHeader) == 48 && sizeof(LogBlock) == 88 && sizeof(LogRecord) == 68);
 
@@ -160,7 +167,7 @@ BlockState check_block(std::span<const std::byte> block, BlockKind kind,
                        const LogIdentity& identity, std::uint64_t position);
 /// Fills the block's header.
 void seal_block(std::span<std::byte> block, BlockKind kind, const LogIdentity& identity,
-                std::uint64_t position, std::uint64_t epoch);
+                std::uint64_t position, std::uint64_t epoch, std::uint8_t format = kBlockFormat);
 
 /// Where a record lies: its first block, offset there, and number of blocks. 0 is nowhere.
 struct RecordPlace {
@@ -176,16 +183,21 @@ struct RecordPlace {
   }
 };
 
-/// Writes records into the blocks of one group.
+/// The state of a log where a group begins.
+struct GroupStart {
+  std::uint64_t position = 0;
+  Instance accepted_below{};
+  consensus::OrderMark mark;
+};
+
+/// Writes records into the blocks of one group of format 5.
 class GroupWriter {
  public:
   /// `memory` is what the group may fill.
-  GroupWriter(std::span<std::byte> memory, std::uint64_t position, Instance accepted_below,
-              const consensus::OrderMark& mark);
+  GroupWriter(std::span<std::byte> memory, const GroupStart& start);
   /// False, with nothing written, if the group has no room left for it.
   bool add(const consensus::Keep& keep, RecordPlace& place);
   bool empty() const { return records_ == 0; }
-  std::uint32_t records() const { return records_; }
   Instance accepted_below() const { return accepted_below_; }
   /// Seals the blocks; returns how many there are.
   std::uint32_t finish(const LogIdentity& identity, std::uint64_t epoch,
@@ -207,7 +219,8 @@ class GroupWriter {
 };
 
 /// The record at `offset` of the first of these valid blocks of one group; its value's bytes go to
-/// `into` if that is not empty. False if it is none, or goes on past the blocks.
+/// `into` if that is not empty. Returns false if there is no record, if it goes on past the blocks,
+/// or if a value of an extent has the wrong hash. Of an extent, only the header need be valid.
 bool read_record(std::span<const std::byte> blocks, std::uint32_t offset, LogRecord& record,
                  std::span<std::byte> into);
 

@@ -148,8 +148,9 @@ bool LogReader::decode(const LogRead& wanted, const Stretch& stretch, const Reco
                        LogValue& value) {
   const auto index = static_cast<std::uint64_t>(&stretch - stretches_.data());
   const std::byte* blocks = stretch_memory(index) + (place.block - stretch.block) * kBlockBytes;
+  const bool is_extent = reinterpret_cast<const BlockHeader*>(blocks)->version == kExtentFormat;
   bool whole = true;
-  for (std::uint32_t i = 0; i < place.blocks; ++i) {
+  for (std::uint32_t i = 0; i < (is_extent ? 1 : place.blocks); ++i) {
     whole = whole && check_block({blocks + std::size_t{i} * kBlockBytes, kBlockBytes},
                                  BlockKind::kLog, identity_, place.block + i) == BlockState::kValid;
   }
@@ -157,19 +158,20 @@ bool LogReader::decode(const LogRead& wanted, const Stretch& stretch, const Reco
   LogRecord record;
   whole = whole && read_record(span, place.offset, record, {}) &&
           record.instance == raw(wanted.instance) && record.value.bytes <= values_.capacity();
+  dataplane::Slice bytes;
+  if (whole && record.value.bytes != 0) {
+    bytes = values_.allocate();
+    if (!bytes) return false;
+    bytes.truncate(record.value.bytes);
+    whole = read_record(span, place.offset, record, {bytes.mutable_data(), bytes.size()});
+  }
   value = {.wanted = wanted};
   if (!whole) {
     counters_[LogCounter::kReadsDamaged].add();
     index_.lose(wanted.instance, place.block);
     return true;
   }
-  if (record.value.bytes != 0) {
-    dataplane::Slice bytes = values_.allocate();
-    if (!bytes) return false;
-    bytes.truncate(record.value.bytes);
-    CHECK(read_record(span, place.offset, record, {bytes.mutable_data(), bytes.size()}));
-    value.bytes = std::move(bytes);
-  }
+  value.bytes = std::move(bytes);
   value.ballot = consensus::Ballot{record.ballot.get()};
   value.value = from_wire(record.value);
   counters_[LogCounter::kValuesRead].add();

@@ -31,6 +31,7 @@ enum class LogCounter : std::uint8_t {
   kTrims,             // superblocks that gave up a part of the log
   kTrimmedBelow,      // the first instance kept
   kBlocksReadLater,   // that the start left out
+  kGatheredBytes,     // that the disk took from the buffers of values, without a copy
   kCount,
 };
 

@@ -80,7 +80,10 @@ class LogRestTest : public LogTest {
   static inline std::string told_;
 };
 
-TEST_F(LogRestTest, StartReadsLittleAndEveryValueIsThere) {
+using LogRestFormatsTest = support::InBothFormats<LogRestTest>;
+INSTANTIATE_TEST_SUITE_P(Levels, LogRestFormatsTest, support::kLevelsOfBothFormats);
+
+TEST_P(LogRestFormatsTest, StartReadsLittleAndEveryValueIsThere) {
   fill(3'000);
   const auto end = scan(ScanExtent::kEnd);
   EXPECT_LT(end->tail - end->read_from, end->tail / 8);
@@ -92,7 +95,7 @@ TEST_F(LogRestTest, StartReadsLittleAndEveryValueIsThere) {
   EXPECT_EQ(told_, "");
 }
 
-TEST_F(LogRestTest, ALongOneIsNotReadOnWhileAPromiseIsWritten) {
+TEST_P(LogRestFormatsTest, ALongOneIsNotReadOnWhileAPromiseIsWritten) {
   fill(7'000);
   ASSERT_EQ(open_end(), "");
   disk_->hold = true;
@@ -104,7 +107,7 @@ TEST_F(LogRestTest, ALongOneIsNotReadOnWhileAPromiseIsWritten) {
   EXPECT_EQ(read_all(7'001).size(), 7'000u);
 }
 
-TEST_F(LogRestTest, ALongOneIsReadAheadOnlyForWhoReadsInOrder) {
+TEST_P(LogRestFormatsTest, ALongOneIsReadAheadOnlyForWhoReadsInOrder) {
   fill(7'000);
   const auto disk_reads = [&] { return log_->counters()[LogCounter::kDiskReads].get(); };
   for (const std::uint64_t i : {100, 150, 200}) EXPECT_EQ(read(i), 50u);
@@ -114,7 +117,7 @@ TEST_F(LogRestTest, ALongOneIsReadAheadOnlyForWhoReadsInOrder) {
 }
 
 /// It had more undecided at once, and more blocks past what the superblock covers.
-TEST_F(LogRestTest, OfALogThatAnEarlierReleaseHadLastMoreIsRead) {
+TEST_P(LogRestFormatsTest, OfALogThatAnEarlierReleaseHadLastMoreIsRead) {
   fill(3'000);
   const auto now = scan(ScanExtent::kEnd);
   for (const std::uint64_t copy : {0, 1}) {  // which counted the epochs, and left the rest
@@ -128,7 +131,7 @@ TEST_F(LogRestTest, OfALogThatAnEarlierReleaseHadLastMoreIsRead) {
   EXPECT_EQ(then->recovered.accepted.front().instance, Instance{2'998 - consensus::kUndecidedMax});
 }
 
-TEST_F(LogRestTest, DamageThatIsFoundLaterIsToldOf) {
+TEST_P(LogRestFormatsTest, DamageThatIsFoundLaterIsToldOf) {
   fill(3'000);
   corrupt(499);
   const auto whole = scan(ScanExtent::kWhole);
@@ -144,13 +147,15 @@ TEST_F(LogRestTest, DamageThatIsFoundLaterIsToldOf) {
     lost.insert(value.wanted.instance);
   }
   EXPECT_TRUE(std::ranges::equal(lost, whole->recovered.missing));
-  EXPECT_NE(told_.find("log blocks 499 to 499 are damaged (corrupt)"), std::string::npos) << told_;
+  const std::string blocks = level_ < kExtentLevel ? "499 to 499" : "494 to 506";
+  EXPECT_NE(told_.find("log blocks " + blocks + " are damaged (corrupt)"), std::string::npos)
+      << told_;
   EXPECT_NE(told_.find(std::to_string(missing) + " decided instances"), std::string::npos);
   EXPECT_EQ(log_->counters()[LogCounter::kMissingInstances].get(), missing);
 }
 
 /// Phase 1 would take the others for never accepted.
-TEST_F(LogRestTest, AllThatIsNotKnownChosenComesBackThoughTheLastRecordIsCut) {
+TEST_P(LogRestFormatsTest, AllThatIsNotKnownChosenComesBackThoughTheLastRecordIsCut) {
   fill(1'100);
   for (std::uint64_t i = 1'102; i <= 1'600; ++i) accept(i, 50, 1'101, 3'000);
   accept(1'101, 50, 1'101, 3'000);  // came late, and with it all of these are known chosen
@@ -170,7 +175,7 @@ TEST_F(LogRestTest, AllThatIsNotKnownChosenComesBackThoughTheLastRecordIsCut) {
 }
 
 /// The acceptor goes on from before what it lost, and has to tell Phase 1 of all that follows.
-TEST_F(LogRestTest, AllThatFollowsWhatWasLostLatelyComesBack) {
+TEST_P(LogRestFormatsTest, AllThatFollowsWhatWasLostLatelyComesBack) {
   fill(1'100);
   for (std::uint64_t i = 1'101; i <= 1'400; ++i) {  // in a few blocks, all read at a start
     accept(i, 50, i, 100);
@@ -187,7 +192,7 @@ TEST_F(LogRestTest, AllThatFollowsWhatWasLostLatelyComesBack) {
   }
 }
 
-TEST_F(LogRestTest, RoomIsMadeOnceWhatWasGivenUpWasRead) {
+TEST_P(LogRestFormatsTest, RoomIsMadeOnceWhatWasGivenUpWasRead) {
   fill(3'000);
   const std::uint64_t full = poll().full;
   ASSERT_EQ(open_end(), "");
@@ -202,7 +207,7 @@ TEST_F(LogRestTest, RoomIsMadeOnceWhatWasGivenUpWasRead) {
 }
 
 /// A full log gets no further instance, and so no further trim.
-TEST_F(LogRestTest, RoomIsMadeOfWhatWasGivenUpBeforeTheStart) {
+TEST_P(LogRestFormatsTest, RoomIsMadeOfWhatWasGivenUpBeforeTheStart) {
   fill(7'000);
   const std::uint64_t space = poll().space;
   ASSERT_EQ(open_end(), "");
@@ -218,7 +223,7 @@ TEST_F(LogRestTest, RoomIsMadeOfWhatWasGivenUpBeforeTheStart) {
   EXPECT_EQ(read(6'900), 50u);
 }
 
-TEST_F(LogRestTest, RoomIsMadeOfWhatWasGivenUpWhileItWasWritten) {
+TEST_P(LogRestFormatsTest, RoomIsMadeOfWhatWasGivenUpWhileItWasWritten) {
   format(256);
   ASSERT_EQ(open_end(), "");
   for (std::uint64_t i = 1; i <= 60; ++i) accept(i, 50, i, 10'000);
@@ -229,7 +234,7 @@ TEST_F(LogRestTest, RoomIsMadeOfWhatWasGivenUpWhileItWasWritten) {
 
 /// Instances rise, some are accepted again, with another value as long as they are not chosen;
 /// several lives; then anything rots.
-TEST_F(LogRestTest, FindsWhatReadingTheWholeLogFinds) {
+TEST_P(LogRestFormatsTest, FindsWhatReadingTheWholeLogFinds) {
   std::uint64_t later = 0;
   for (std::uint64_t seed = 1; seed <= 15; ++seed) {
     SCOPED_TRACE("seed " + std::to_string(seed));

@@ -20,6 +20,7 @@ void LogRing::start(Transfer transfer, std::uint64_t position) {
   transfer.bytes = static_cast<std::uint32_t>(first);
   disk_.start(transfer);
   if (first == bytes) return;
+  CHECK(transfer.parts.empty());
   transfer.offset = kLogBlocksAt * kBlockBytes;
   transfer.data += first;
   transfer.bytes = bytes - static_cast<std::uint32_t>(first);

@@ -45,7 +45,8 @@ class LogRing {
 
   /// At start only, as Disk::read().
   Status read(std::uint64_t position, std::span<std::byte> into);
-  /// A transfer's position instead of its offset; tokens below kTokens.
+  /// A transfer's position instead of its offset; tokens below kTokens. One that is gathered from
+  /// parts must not go past the ring's end.
   void start(Transfer transfer, std::uint64_t position);
   /// Given what the disk says of a part: the whole, once all parts are done.
   std::optional<TransferDone> done(const TransferDone& part);
@@ -67,26 +68,34 @@ class LogReach {
   explicit LogReach(std::uint64_t blocks)
       : stretch_(std::clamp<std::uint64_t>(blocks / 16, 1, 256)), reach_(blocks / stretch_ + 3) {}
 
-  void note(std::uint64_t position, consensus::Instance accepted_below) {
-    consensus::Instance& reach = of(position);
-    reach = std::max(reach, accepted_below);
+  /// Notes blocks that can only be read together, so that the log never begins among them.
+  void note(std::uint64_t position, std::uint64_t blocks, consensus::Instance accepted_below) {
+    const std::uint64_t end = position + blocks;
+    for (; position < end; position = next(position)) {
+      Stretch& stretch = of(position);
+      stretch = {std::max(stretch.accepted_below, accepted_below), std::max(stretch.end, end)};
+    }
   }
   /// The first position from `first` on that instances from `from` on may need; at most `below`.
   std::uint64_t needed(std::uint64_t first, std::uint64_t below, consensus::Instance from) {
-    for (std::uint64_t end = next(first); end <= below && of(first) <= from; end = next(first)) {
+    while (true) {
+      const std::uint64_t end = std::max(next(first), of(first).end);
+      if (end > below || of(first).accepted_below > from) return first;
       first = end;
     }
-    return first;
   }
 
  private:
+  struct Stretch {
+    consensus::Instance accepted_below{};
+    std::uint64_t end = 0;  // of the last group that has blocks in it
+  };
+
   std::uint64_t next(std::uint64_t position) const { return (position / stretch_ + 1) * stretch_; }
-  consensus::Instance& of(std::uint64_t position) {
-    return reach_[position / stretch_ % reach_.size()];
-  }
+  Stretch& of(std::uint64_t position) { return reach_[position / stretch_ % reach_.size()]; }
 
   std::uint64_t stretch_;
-  std::vector<consensus::Instance> reach_;  // a ring, too: instances only grow
+  std::vector<Stretch> reach_;  // a ring, too: instances and positions only grow
 };
 
 }  // namespace annulus::recovery

@@ -15,6 +15,7 @@ constexpr std::uint64_t kChunkBlocks = 256;
 constexpr std::uint64_t kUncoveredOnce = 8'192;
 /// Log blocks: at least as many as a write has.
 constexpr std::uint64_t kProbeEvery = 64;
+static_assert(kExtentBlocksMax <= kProbeEvery);
 
 Error beyond_repair(const Disk& disk, const std::string& what) {
   return Error{disk.name() + ": " + what +
@@ -100,7 +101,7 @@ class Scanner {
     };
     if (Status read = for_each_block(ring_, scan_.read_from, scan_.tail, take); !read) return read;
     walk.end(scan_.tail);
-    // find_end() went by the last block's word, though no record of its group may be whole.
+    // find_end() relied on a header near the tail, although no record of its group may be whole.
     chosen_ = std::max({chosen_, walk.chosen(), walk.chosen_before()});
     judge();
     return load_accepted();
@@ -180,12 +181,27 @@ class Scanner {
         std::min<std::uint64_t>(scan_.begin.block + best.blocks, covered + most);
     std::vector<bool> whole(limit - covered);
     std::uint64_t durable = covered;
+    LogExtentAssembler extent;
+    const auto note_extent = [&] {
+      if (extent.is_open() || !extent.is_intact()) return;
+      std::fill_n(whole.begin() + static_cast<std::ptrdiff_t>(extent.header().group - covered),
+                  extent.blocks(), true);
+    };
     const auto note = [&](std::uint64_t p, std::span<const std::byte> block) {
+      if (extent.is_open() && extent.add(block)) {
+        note_extent();
+        return true;
+      }
       if (walk.judge(p, block) != BlockState::kValid) return true;
-      whole[p - covered] = true;
       const auto& head = *reinterpret_cast<const LogBlock*>(block.data());
       durable = std::max<std::uint64_t>(durable, std::min<std::uint64_t>(head.durable_below, p));
       scan_.accepted_below = std::max(scan_.accepted_below, Instance{head.accepted_below.get()});
+      if (head.header.version == kExtentFormat) {
+        extent.begin(block);
+        note_extent();
+      } else {
+        whole[p - covered] = true;
+      }
       return true;
     };
     if (Status read = for_each_block(ring_, covered, limit, note); !read) return read;
@@ -194,13 +210,18 @@ class Scanner {
     return {};
   }
 
-  /// What a block says of itself and of those before it; nothing if it is not whole.
-  Result<std::optional<LogBlock>> head_of(std::uint64_t position) {
-    if (Status read = ring_.read(position, {probe_.get(), kBlockBytes}); !read) return read.error();
-    const std::span<const std::byte> block{probe_.get(), kBlockBytes};
+  /// The first valid header among kProbeEvery blocks. Only an extent's first block has one.
+  Result<std::optional<LogBlock>> head_from(std::uint64_t position) {
     const LogWalk walk(identity_, scan_.superblock, first_, scan_.index, scan_.reach, scan_);
-    if (walk.judge(position, block) != BlockState::kValid) return std::optional<LogBlock>();
-    return std::optional(*reinterpret_cast<const LogBlock*>(block.data()));
+    std::optional<LogBlock> head;
+    const auto look = [&](std::uint64_t p, std::span<const std::byte> block) {
+      if (walk.judge(p, block) != BlockState::kValid) return true;
+      head = *reinterpret_cast<const LogBlock*>(block.data());
+      return false;
+    };
+    const std::uint64_t below = std::min(position + kProbeEvery, scan_.tail);
+    if (Status read = for_each_block(ring_, position, below, look); !read) return read.error();
+    return head;
   }
 
   /// Where the end begins of which an acceptor must know all: behind a block by which no instance
@@ -209,7 +230,7 @@ class Scanner {
   Status find_end() {
     const std::uint64_t begin = scan_.begin.block;
     if (scan_.tail < begin + 3 * kProbeEvery) return {};
-    auto last = head_of(scan_.tail - 1);
+    auto last = head_from(scan_.tail - kProbeEvery);
     if (!last) return last.error();
     Instance decided{scan_.superblock.chosen_below.get()};
     if (*last) decided = std::max(decided, Instance{(*last)->chosen_first.get()});
@@ -220,21 +241,21 @@ class Scanner {
     std::optional<LogBlock> found;
     while (high - low > 1) {
       const std::uint64_t middle = (low + high) / 2;
-      const auto head = head_of(begin + middle * kProbeEvery);
+      const auto head = head_from(begin + middle * kProbeEvery);
       if (!head) return head.error();
       const bool before = *head && Instance{(*head)->accepted_below.get()} <= needed;
       (before ? low : high) = middle;
       if (before) found = *head;
     }
     if (low < 2) return {};
-    const auto earlier = head_of(begin + (low - 1) * kProbeEvery);
+    const auto earlier = head_from(found->header.position + 1 - 2 * kProbeEvery);
     if (!earlier) return earlier.error();
     if (!*earlier || (*earlier)->header.epoch > found->header.epoch ||
         (*earlier)->accepted_below > found->accepted_below) {
       return {};
     }
-    scan_.read_from = begin + (low - 1) * kProbeEvery;
-    scan_.known_from_block = begin + low * kProbeEvery;
+    scan_.read_from = (*earlier)->header.position;
+    scan_.known_from_block = found->header.position;
     scan_.known_from = std::max(first_, Instance{found->accepted_below.get()});
     return {};
   }
@@ -297,7 +318,7 @@ class Scanner {
     LogRecord record;
     if (!read_record(blocks, place.offset, record, {})) return {};
     bytes.resize(record.value.bytes);
-    CHECK(read_record(blocks, place.offset, record, bytes));
+    if (!read_record(blocks, place.offset, record, bytes)) bytes.clear();
     return {};
   }
 
@@ -308,7 +329,6 @@ class Scanner {
   Instance first_ = consensus::kFirstInstance;  // that the log keeps
   Instance chosen_{};                           // the highest chosen_below known
   std::uint64_t undecided_max_ = 0;
-  const Aligned probe_ = aligned(kBlockBytes);
 };
 
 Error too_short(const Disk& disk) {

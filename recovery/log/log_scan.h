@@ -6,7 +6,7 @@
 // lost. At or above, nothing that depends on it was ever said, and the log is cut there. Blocks
 // past the cut are forgotten: their writes were under way together with the one that is missing.
 //
-// What was in a damaged block cannot be read, but it can be bounded, for each block says what was
+// What was in a damaged block cannot be read, but it can be bounded, for each header says what was
 // chosen and how far accepts reached when it was written: the one before the damage what could not
 // change any more, the one after it the highest instance that the damage can have held. Of the
 // instances between, a record from before the damage may have been replaced in it. Those that are

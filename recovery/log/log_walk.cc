@@ -17,17 +17,22 @@ BlockState LogWalk::judge(std::uint64_t position, std::span<const std::byte> blo
       head.begins > head.used) {
     return BlockState::kCorrupt;  // no block of ours, whatever its checksum
   }
-  return state;
+  if (head.header.version != kExtentFormat) return state;
+  const bool is_plausible = head.group == position && head.extent_blocks != 0 &&
+                            head.extent_blocks <= RecordPlace::kBlocksMax;
+  return is_plausible ? state : BlockState::kCorrupt;
 }
 
 void LogWalk::take(std::uint64_t position, std::span<const std::byte> block) {
+  if (extent_.is_open()) {
+    const bool belongs = extent_.add(block);
+    if (!extent_.is_open()) end_extent();
+    if (belongs) return;
+  }
   const BlockState state = judge(position, block);
-  ++found_.blocks[static_cast<std::size_t>(state)];
   if (state != BlockState::kValid) {
-    open_left_ = 0;
-    if (!damaged_) found_.damage.push_back({position, position, state, chosen_before_, {}});
-    damaged_ = true;
-    return;
+    ++found_.blocks[static_cast<std::size_t>(state)];
+    return note_damage(position, state);
   }
   const auto& head = *reinterpret_cast<const LogBlock*>(block.data());
   const Instance accepted_below{head.accepted_below.get()};
@@ -35,11 +40,54 @@ void LogWalk::take(std::uint64_t position, std::span<const std::byte> block) {
   epoch_ = head.header.epoch;
   chosen_before_ = std::max(chosen_before_, Instance{head.chosen_first.get()});
   found_.accepted_below = std::max(found_.accepted_below, accepted_below);
-  reach_.note(position, accepted_below);
+  if (head.header.version == kExtentFormat) {
+    if (std::exchange(open_left_, 0) != 0) ++found_.cut_records;
+    extent_.begin(block);
+    if (!extent_.is_open()) end_extent();
+    return;
+  }
+  ++found_.blocks[static_cast<std::size_t>(state)];
+  reach_.note(position, 1, accepted_below);
   records(position, block, head);
 }
 
+void LogWalk::note_damage(std::uint64_t position, BlockState state) {
+  open_left_ = 0;
+  if (!damaged_) found_.damage.push_back({position, position, state, chosen_before_, {}});
+  damaged_ = true;
+}
+
+void LogWalk::end_extent() {
+  const std::uint64_t position = extent_.header().group;
+  const BlockState state = extent_.is_intact() ? BlockState::kValid : BlockState::kCorrupt;
+  found_.blocks[static_cast<std::size_t>(state)] += extent_.blocks();
+  if (state != BlockState::kValid) return note_damage(position, state);
+  reach_.note(position, extent_.blocks(), Instance{extent_.header().accepted_below.get()});
+  open_place_ = {position, sizeof(LogBlock), extent_.blocks()};
+  for (const LogExtentRecord& each : extent_.records()) {
+    open_ = each.record;
+    if (open_.kind == kMarkRecord) note_mark(open_);
+    if (is_indexable(open_)) note_record();
+    open_place_.offset += sizeof each;
+  }
+}
+
+bool LogWalk::is_indexable(const LogRecord& record) const {
+  const Instance instance{record.instance.get()};
+  return record.kind == kAcceptRecord && record.value.bytes <= (1U << 30U) &&
+         record.instance != 0 && (instance < first_ || index_.fits(instance));
+}
+
+void LogWalk::note_mark(const LogRecord& record) {
+  const consensus::OrderHash hash{record.ballot.get()};
+  found_.mark = better_mark(found_.mark, {Instance{record.instance.get()}, hash});
+}
+
 void LogWalk::end(std::uint64_t position) {
+  if (extent_.is_open()) {
+    end_extent();
+    extent_ = {};
+  }
   end_damage(position, found_.accepted_below);
   if (open_left_ != 0) ++found_.cut_records;
   open_left_ = 0;
@@ -58,7 +106,7 @@ void LogWalk::end_damage(std::uint64_t position, Instance accepted_below) {
   DamagedBlocks& lost = found_.damage.back();
   lost.below = position;
   lost.accepted_below = accepted_below;
-  for (std::uint64_t p = lost.from; p < position; ++p) reach_.note(p, accepted_below);
+  for (std::uint64_t p = lost.from; p < position; ++p) reach_.note(p, 1, accepted_below);
   for (Instance i = std::max(first_, lost.chosen_before); i < accepted_below && index_.fits(i);
        ++i) {
     if (index_.last_block(i) <= lost.from) index_.lose(i, lost.from);
@@ -80,14 +128,11 @@ void LogWalk::records(std::uint64_t position, std::span<const std::byte> block,
   while (offset != 0 && offset + sizeof(LogRecord) <= head.used) {
     std::memcpy(&open_, block.data() + offset, sizeof open_);
     if (open_.kind == kMarkRecord) {
-      const consensus::OrderHash hash{open_.ballot.get()};
-      found_.mark = better_mark(found_.mark, {Instance{open_.instance.get()}, hash});
+      note_mark(open_);
       offset += sizeof(LogRecord);
       continue;
     }
-    if (open_.kind != kAcceptRecord || open_.value.bytes > (1u << 30)) break;
-    const Instance instance{open_.instance.get()};
-    if (open_.instance == 0 || (instance >= first_ && !index_.fits(instance))) break;
+    if (!is_indexable(open_)) break;
     open_group_ = head.group;
     open_place_ = {position, offset, 0};
     open_left_ = open_.value.bytes;

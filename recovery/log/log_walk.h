@@ -7,6 +7,7 @@
 #include <cstdint>
 #include <vector>
 
+#include "recovery/log/log_extent.h"
 #include "recovery/log/log_format.h"
 #include "recovery/log/log_index.h"
 
@@ -56,18 +57,23 @@ class LogWalk {
   /// Instances below are not asked for any more.
   void trim(Instance below) { first_ = std::max(first_, below); }
 
-  /// A record or a damaged stretch goes on past the last block taken.
-  bool open() const { return open_left_ != 0 || damaged_; }
+  /// A record, an extent or a damaged stretch goes on past the last block taken.
+  bool open() const { return open_left_ != 0 || extent_.is_open() || damaged_; }
   /// The highest that a whole record knew chosen.
   Instance chosen() const { return chosen_; }
   /// Known chosen, with the value held, by the last block taken: no later record has another one.
   Instance chosen_before() const { return chosen_before_; }
   /// With `next` to be taken: how far the LogReach is noted.
   std::uint64_t noted_below(std::uint64_t next) const {
+    if (extent_.is_open()) return extent_.header().group;
     return damaged_ ? found_.damage.back().from : next;
   }
 
  private:
+  void note_damage(std::uint64_t position, BlockState state);
+  void end_extent();
+  bool is_indexable(const LogRecord& record) const;
+  void note_mark(const LogRecord& record);
   void end_damage(std::uint64_t position, Instance accepted_below);
   void records(std::uint64_t position, std::span<const std::byte> block, const LogBlock& head);
   std::uint32_t take_part(const LogBlock& head, std::uint32_t offset);
@@ -87,6 +93,7 @@ class LogWalk {
   std::uint64_t open_group_ = 0;
   RecordPlace open_place_;
   std::uint32_t open_left_ = 0;
+  LogExtentAssembler extent_;
 };
 
 }  // namespace annulus::recovery

@@ -1,6 +1,7 @@
 // The reader of an acceptor's log, over files that were changed at will: bytes, and blocks whose
 // checksum was then made right. Whatever it makes of them, it reads nothing past their ends, and
 // what it recovers is what an acceptor can start from.
+#include <algorithm>
 #include <cstring>
 
 #include "dataplane/hash.h"
@@ -17,11 +18,24 @@ namespace {
 constexpr LogIdentity kIdentity{77, consensus::NodeId{3}, 5};
 constexpr std::uint64_t kBlocks = 40;
 
-/// A log with small and large records, some of them accepted twice.
-std::vector<std::byte> make_log() {
+std::vector<std::byte> configuration_at(std::uint16_t level) {
+  consensus::Configuration members;
+  members.acceptors = {{kIdentity.node, {dataplane::kLoopback, 4'000}}};
+  members.learners = {{consensus::NodeId{4}, {dataplane::kLoopback, 4'001}}};
+  members.epoch = 2;
+  members.versions = consensus::Versions::at_level(level);
+  std::vector<std::byte> bytes(consensus::kConfigurationBytesMax);
+  bytes.resize(encode(members, bytes));
+  return bytes;
+}
+
+/// A log with small and large records, some of them accepted twice. The feature level decides its
+/// format.
+std::vector<std::byte> make_log(std::uint16_t level) {
   auto platter = std::make_shared<Platter>(kLogBlocksAt + kBlocks);
   auto disk = std::make_unique<MemoryDisk>(platter);
-  CHECK(AcceptorLog::format(*disk, kIdentity).ok());
+  CHECK(AcceptorLog::format(*disk, kIdentity, 0, consensus::kFirstInstance, configuration_at(level))
+            .ok());
   auto log = AcceptorLog::open(std::move(disk), kIdentity, {});
   CHECK(log.ok());
   dataplane::BufferPool pool(64, 65'536);
@@ -33,6 +47,8 @@ std::vector<std::byte> make_log() {
                          .chosen_below = Instance{1 + i / 2},
                          .value = {{}, 0, consensus::kAllPartitions, bytes},
                          .bytes = pool.allocate()};
+    keep.bytes.truncate(bytes);
+    keep.value.content_hash = dataplane::hash_bytes(keep.bytes.bytes());
     (*log)->append({&keep, 1});
     if (i % 3 == 0) (*log)->poll(static_cast<Nanos>(i) * kMillisecond);
   }
@@ -50,9 +66,9 @@ struct Edit {
 }  // namespace
 
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
-  static const std::vector<std::byte> original = make_log();
+  static const std::vector<std::byte> originals[] = {make_log(1), make_log(kExtentLevel)};
   auto platter = std::make_shared<Platter>(kLogBlocksAt + kBlocks);
-  platter->bytes = original;
+  platter->bytes = originals[size % 2];
   for (; size >= sizeof(Edit); data += sizeof(Edit), size -= sizeof(Edit)) {
     Edit edit;
     std::memcpy(&edit, data, sizeof edit);
@@ -61,8 +77,12 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
     std::memcpy(block + edit.offset % (kBlockBytes - sizeof edit.bytes), edit.bytes,
                 sizeof edit.bytes);
     if ((edit.flags & 1) != 0) {
-      reinterpret_cast<BlockHeader*>(block)->checksum =
-          dataplane::hash_bytes({block + 8, kBlockBytes - 8});
+      auto& head = *reinterpret_cast<LogBlock*>(block);
+      const bool is_extent = head.header.version == kExtentFormat &&
+                             head.header.kind == static_cast<std::uint8_t>(BlockKind::kLog);
+      const std::size_t covered =
+          is_extent ? std::clamp<std::size_t>(head.used, sizeof head, kBlockBytes) : kBlockBytes;
+      head.header.checksum = dataplane::hash_bytes({block + 8, covered - 8});
     }
   }
   auto log = AcceptorLog::open(std::make_unique<MemoryDisk>(platter), kIdentity, {});

@@ -22,20 +22,34 @@ class LogTest : public testing::Test {
  protected:
   static constexpr LogIdentity kIdentity{77, NodeId{3}, 5};
   static constexpr std::uint32_t kValueMax = 65'536;
+  static constexpr std::uint32_t kFrameHeadBytes = 168;  // in front of a received value
 
+  /// The encoded configuration of a cluster at a feature level.
+  static std::vector<std::byte> configuration_at(std::uint16_t level) {
+    consensus::Configuration members;
+    members.epoch = 2;
+    members.acceptors = {{kIdentity.node, {dataplane::kLoopback, 4'000}}};
+    members.learners = {{NodeId{4}, {dataplane::kLoopback, 4'001}}};
+    members.versions = consensus::Versions::at_level(level);
+    std::vector<std::byte> bytes(consensus::kConfigurationBytesMax);
+    bytes.resize(encode(members, bytes));
+    return bytes;
+  }
   void format(std::uint64_t blocks) {
     platter_ = std::make_shared<Platter>(kLogBlocksAt + blocks);
     MemoryDisk disk(platter_);
-    ASSERT_TRUE(AcceptorLog::format(disk, kIdentity).ok());
+    const auto configuration = level_ == 1 ? std::vector<std::byte>() : configuration_at(level_);
+    ASSERT_TRUE(
+        AcceptorLog::format(disk, kIdentity, 0, consensus::kFirstInstance, configuration).ok());
   }
   /// Opens what is on the platter; the error, if that fails.
   std::string open(std::uint32_t depth = 4) {
     log_.reset();
     auto disk = std::make_unique<MemoryDisk>(platter_);
     disk_ = disk.get();
-    auto opened =
-        AcceptorLog::open(std::move(disk), kIdentity,
-                          {.value_bytes_max = kValueMax, .keeps_max = 2'048, .depth = depth});
+    auto opened = AcceptorLog::open(
+        std::move(disk), kIdentity,
+        {.value_bytes_max = value_bytes_max_, .keeps_max = 2'048, .depth = depth});
     if (!opened) return opened.error().message;
     log_ = std::move(opened).value();
     number_ = 0;
@@ -61,13 +75,18 @@ class LogTest : public testing::Test {
   }
   void accept(std::uint64_t instance, std::uint64_t ballot, std::uint64_t chosen_below,
               std::uint32_t bytes) {
-    const auto made = content(instance, ballot, bytes);
+    accept(instance, ballot, chosen_below, content(instance, ballot, bytes), kFrameHeadBytes);
+  }
+  /// The value lies `offset` bytes into its buffer.
+  void accept(std::uint64_t instance, std::uint64_t ballot, std::uint64_t chosen_below,
+              std::span<const std::byte> made, std::uint32_t offset) {
     Keep keep{++number_, Instance{instance}, Ballot{ballot}, Instance{chosen_below}, value_of(made),
               {}};
-    if (bytes != 0) {
-      keep.bytes = pool_.allocate();
-      std::memcpy(keep.bytes.mutable_data(), made.data(), bytes);
-      keep.bytes.truncate(bytes);
+    if (made.size() > kValueMax) {
+      keep.bytes = dataplane::copy_to_heap(made);
+    } else if (!made.empty()) {
+      keep.bytes = pool_.allocate().part(offset, static_cast<std::uint32_t>(made.size()));
+      std::ranges::copy(made, keep.bytes.mutable_data());
     }
     log_->append({&keep, 1});
   }
@@ -101,14 +120,27 @@ class LogTest : public testing::Test {
     return 0;
   }
   std::byte* log_block(std::uint64_t position) { return platter_->block(kLogBlocksAt + position); }
-  void corrupt(std::uint64_t position) { log_block(position)[1'000] ^= std::byte{1}; }
+  /// By default it hits the first record of a block that has a header.
+  void corrupt(std::uint64_t position, std::size_t at = 100) {
+    log_block(position)[at] ^= std::byte{1};
+  }
 
   std::shared_ptr<Platter> platter_;
   MemoryDisk* disk_ = nullptr;
   std::unique_ptr<AcceptorLog> log_;
-  dataplane::BufferPool pool_{4'096, kValueMax};
+  std::uint32_t value_bytes_max_ = kValueMax;
+  dataplane::BufferPool pool_{4'096, kValueMax + kBlockBytes};
+  std::uint16_t level_ = 1;  // of the log that format() makes
   std::uint64_t number_ = 0;
   Nanos now_ = kSecond;
 };
+
+/// Runs the tests of `Fixture` on a log of blocks, and on one of extents.
+template <typename Fixture>
+class InBothFormats : public Fixture, public testing::WithParamInterface<std::uint16_t> {
+ protected:
+  InBothFormats() { this->level_ = GetParam(); }
+};
+inline const auto kLevelsOfBothFormats = testing::Values(std::uint16_t{1}, kExtentLevel);
 
 }  // namespace annulus::support

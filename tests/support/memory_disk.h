@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "recovery/disk.h"
+#include "tests/support/written_bytes.h"
 
 namespace annulus::support {
 
@@ -64,8 +65,7 @@ class MemoryDisk final : public recovery::Disk {
       return;
     }
     platter_->length = std::max(platter_->length, transfer.offset + transfer.bytes);
-    writes_.push_back(
-        {transfer.offset, {transfer.data, transfer.data + transfer.bytes}, transfer.token});
+    writes_.push_back({transfer.offset, written_bytes(transfer), transfer.token});
     if (!hold) complete(writes_.size() - 1);
   }
   void submit() override { submits_needed -= submits_needed != 0 ? 1 : 0; }

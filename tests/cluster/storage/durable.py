@@ -160,7 +160,8 @@ def damage_is_mended(cluster, annulus, directory, port, written):
     code, found = inspect(annulus, log)
     assert code == 0 and found["intact"], found
     with open(log, "r+b") as file:
-        file.seek((16 + found["blocks_used"] // 3) * 4096 + 1000)
+        # A block's first record lies here. The rest of it may be padding, which holds no data.
+        file.seek((16 + found["blocks_used"] // 3) * 4096 + 100)
         file.write(b"rotten")
     code, found = inspect(annulus, log)
     assert code == 1 and not found["intact"] and found["missing"], found

@@ -5,6 +5,7 @@
 #include <cstring>
 
 #include "recovery/log/log_format.h"
+#include "tests/support/written_bytes.h"
 
 namespace annulus::sim {
 
@@ -136,7 +137,7 @@ void SimDisk::start(const Transfer& transfer) {
   Nanos takes = rng.between(quality.latency_min, quality.latency_max);
   if (rng.chance(quality.slow_ppm)) takes *= rng.between(2, 100);
   Pending begun{transfer, {}, world_.now() + takes};
-  if (transfer.write) begun.data.assign(transfer.data, transfer.data + transfer.bytes);
+  if (transfer.write) begun.data = support::written_bytes(transfer);
   pending_.push_back(std::move(begun));
   if (transfer.write && platter_->on_write) {
     platter_->on_write(*this, transfer, WriteMoment::kSubmitted);
@@ -174,7 +175,7 @@ std::int64_t SimDisk::finish(const Pending& pending) {
     }
     return transfer.bytes;
   }
-  if (std::memcmp(transfer.data, pending.data.data(), transfer.bytes) != 0) {
+  if (support::written_bytes(transfer) != pending.data) {
     failure_.set("disk: memory was changed while it was being written");
   }
   if (platter_->fail_after != 0 && --platter_->fail_after == 0) {
