@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "recovery/loader/recoverer.h"
+#include "recovery/store/storage_stage.h"
 #include "recovery/transfer/backup_marker.h"
 #include "recovery/transfer/state_server.h"
 
@@ -45,14 +46,17 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
         buffer_(recoverer_.buffer()) {}
 
   bool has_room() override {
-    return buffer_.is_bypassed() ? engine_has_room() : buffer_.has_room();
+    return buffer_.is_bypassed() ? engine_has_room(try_store()) : buffer_.has_room();
   }
 
   void take(Delivery&& delivery) override {
-    buffer_.is_bypassed() ? deliver(std::move(delivery)) : buffer_.keep(delivery);
+    if (!buffer_.is_bypassed()) return buffer_.keep(delivery);
+    const bool is_marker = delivery.value.mask == kBackupMask;
+    deliver(std::move(delivery), is_marker ? StoreLock(storage_.mutex()) : try_store());
   }
 
   bool on_message(const consensus::Received& in, Nanos now, consensus::Effects& effects) override {
+    const StoreLock lock(storage_.mutex());
     if (in.type == MessageType::kHold) {
       checkpointer_.on_hold(consensus::message<consensus::Hold>(in.frame));
       return true;
@@ -82,24 +86,34 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
   }
 
   Nanos tick(Nanos now, consensus::Effects& effects, bool heard) override {
+    const StoreLock lock = try_store();
+    if (!lock) return now;
     Nanos deadline = recoverer_.tick(now, effects, heard);
     if (checkpointer_.store() == nullptr) server_.forget();
-    for (Delivery delivery; !buffer_.is_bypassed() && engine_has_room() &&
+    for (Delivery delivery; !buffer_.is_bypassed() && engine_has_room(lock) &&
                             setting_.deliveries.size() < kReplayedAhead &&
                             buffer_.next(delivery);) {
-      deliver(std::move(delivery));
+      deliver(std::move(delivery), lock);
     }
     if (!buffer_.is_bypassed() && recoverer_.is_whole()) deadline = now;
     deadline = std::min(deadline, server_.tick(now, effects));
-    deadline = std::min(
-        deadline,
-        checkpointer_.tick(now, recoverer_.is_whole() && !setting_.learner.behind_log(), effects));
+    checkpointer_.prepare_store_turn(recoverer_.is_whole() && !setting_.learner.behind_log());
+    if (!options_.has_storage_stage) {
+      checkpointer_.run_store(now);
+    } else if (checkpointer_.is_store_turn_due(now)) {
+      storage_.grant_turn();
+    }
+    deadline = std::min(deadline, checkpointer_.tick(now, effects));
     if (can_cut()) store_merge();
     if (buffer_.is_bypassed() && can_cut()) {
       position_ = setting_.learner.delivered_below() - 1;
       if (checkpointer_.cut_if_due(position_)) deadline = now;
     }
     return deadline;
+  }
+
+  dataplane::Stage* storage_stage() override {
+    return options_.has_storage_stage ? &storage_ : nullptr;
   }
 
   Standing standing() const override {
@@ -126,6 +140,9 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
   }
 
  private:
+  using StoreLock = std::unique_lock<std::mutex>;
+
+  StoreLock try_store() { return {storage_.mutex(), std::try_to_lock}; }
   bool on_backup_message(const consensus::Received& in, Nanos now, consensus::Effects& effects) {
     if (in.type == MessageType::kStatePull) server_.on_pull(in, now, effects);
     if (in.type == MessageType::kStateAsk && setting_.check.may_copy_state()) {
@@ -152,31 +169,34 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
   }
   bool can_cut() const { return recoverer_.is_whole() && !is_importing(); }
   /// A cut that is due goes first, since under load the ring has no room at the end of a turn.
-  bool engine_has_room() {
-    if (checkpointer_.has_due_cut() || checkpointer_.awaits_exact_cut()) {
+  bool engine_has_room(const StoreLock& lock) {
+    if (lock && (checkpointer_.has_due_cut() || checkpointer_.awaits_exact_cut())) {
       if (can_cut()) {
         checkpointer_.cut_if_due(position_);
       } else {
         checkpointer_.give_up_exact_cut();
       }
     }
-    return setting_.deliveries.room() > 0 && recoverer_.has_room() && checkpointer_.keeps_up() &&
+    const bool keeps_up = lock ? checkpointer_.keeps_up() : !checkpointer_.is_cut_overdue();
+    return setting_.deliveries.room() > 0 && recoverer_.has_room() && keeps_up &&
            !checkpointer_.awaits_exact_cut();
   }
-  void deliver(Delivery&& delivery) {
+  /// The lock is held at least for the marker of a backup.
+  void deliver(Delivery&& delivery, const StoreLock& lock) {
     position_ = delivery.instance;
     checkpointer_.on_delivered(delivery.bytes.size());
     if (delivery.value.mask == kBackupMask && can_cut()) [[unlikely]] {
       server_.on_marker(delivery.value.id, position_);
     }
     CHECK(setting_.deliveries.push(std::move(delivery)));
-    if (can_cut()) checkpointer_.cut_if_due(position_);
+    if (lock && can_cut()) checkpointer_.cut_if_due(position_);
   }
 
   const Setting setting_;
   statemachine::StorageLink& link_;
   const RecoveryOptions options_;
   Checkpointer checkpointer_;
+  StorageStage storage_{checkpointer_};
   Recoverer recoverer_;
   StateServer server_;
   OrderBuffer& buffer_;

@@ -16,6 +16,8 @@ struct RecoveryOptions {
   std::string mode = "ranges";  // the name of one of the kRecoveryModes
   StoreOptions store = {};
   TransferOptions transfer = {};
+  /// Otherwise the learner writes the checkpoints during its own turns.
+  bool has_storage_stage = false;
 };
 
 /// Without a file the replica has no disk, and may begin with a `restored` state. The link outlives

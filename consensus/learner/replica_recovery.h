@@ -10,6 +10,7 @@
 #include "consensus/learner/learner.h"
 #include "consensus/verification/history_check.h"
 #include "consensus/verification/state_exchange.h"
+#include "dataplane/stage.h"
 
 namespace annulus::consensus {
 
@@ -47,6 +48,8 @@ class ReplicaRecovery {
   /// has arrived was read. Returns when to be called again.
   virtual Nanos tick(Nanos now, Effects& effects, bool heard) = 0;
 
+  /// A further stage that has to be polled, by any core, or null.
+  virtual dataplane::Stage* storage_stage() { return nullptr; }
   virtual Standing standing() const = 0;
   /// Why the replica cannot go on, if it cannot.
   virtual const std::optional<std::string>& failure() const = 0;

@@ -112,10 +112,14 @@ bool Checkpointer::is_cut_full() const {
              tail_cut_bytes();
 }
 
-bool Checkpointer::keeps_up() const {
-  return !store_ ||
-         cuts_delivered_.size() + store_->cuts_waiting() < statemachine::kCutsUnderWayMax ||
-         bytes_since_cut() < cut_bytes() + std::min(kOverdueFactor * cut_bytes(), kOverdueBytesMax);
+bool Checkpointer::keeps_up() {
+  if (!store_) {
+    overdue_bytes_ = UINT64_MAX;
+    return true;
+  }
+  overdue_bytes_ = cut_bytes() + std::min(kOverdueFactor * cut_bytes(), kOverdueBytesMax);
+  return cuts_delivered_.size() + store_->cuts_waiting() < statemachine::kCutsUnderWayMax ||
+         !is_cut_overdue();
 }
 
 bool Checkpointer::cut_if_due(Instance position) {
@@ -146,7 +150,7 @@ bool Checkpointer::cut_if_due(Instance position) {
   return true;
 }
 
-Nanos Checkpointer::tick(Nanos now, bool is_verified, consensus::Effects& effects) {
+void Checkpointer::prepare_store_turn(bool is_verified) {
   for (std::unique_ptr<statemachine::Cut> cut;
        !cuts_delivered_.empty() && link_.sealed_cuts.pop(cut); cuts_delivered_.pop_front()) {
     if (store_) {
@@ -159,14 +163,36 @@ Nanos Checkpointer::tick(Nanos now, bool is_verified, consensus::Effects& effect
     }
     for (const std::uint32_t unit : cut->images) link_.end_image(unit);
   }
-  const Nanos cuts_at = cuts_delivered_.empty() ? kNever : now;
-  if (!store_) return cuts_at;
   // A replica of another history must keep the root that it came with.
   const consensus::HistoryCheck& check = setting_.check;
-  const bool is_committed = store_->poll(
-      now, check.may_copy_state() ? std::optional(check.history().mark()) : std::nullopt);
+  turn_.mark = check.may_copy_state() ? std::optional(check.history().mark()) : std::nullopt;
+  turn_.is_verified = is_verified;
+}
+
+/// The store also has work that no deadline announces, such as images that have become due.
+bool Checkpointer::is_store_turn_due(Nanos now) const {
+  return store_ &&
+         now >= std::min({turn_.ran_at + kMillisecond, turn_.upkeep_at, store_->deadline(now)});
+}
+
+dataplane::PollResult Checkpointer::run_store(Nanos now) {
+  if (!store_) return {};
+  const std::uint64_t transfers = store_->disk().transfers_begun();
+  turn_.ran_at = now;
+  turn_.has_committed |= store_->poll(now, turn_.mark);
+  turn_.upkeep_at = kNever;
+  if (has_disk() && turn_.is_verified) {
+    turn_.upkeep_at = std::min({scrubber_->poll(now), shrinker_->poll(now)});
+  }
+  return {static_cast<std::uint32_t>(store_->disk().transfers_begun() - transfers),
+          std::min(turn_.upkeep_at, store_->deadline(now))};
+}
+
+Nanos Checkpointer::tick(Nanos now, consensus::Effects& effects) {
+  const Nanos cuts_at = cuts_delivered_.empty() ? kNever : now;
+  if (!store_) return cuts_at;
   if (!has_disk()) return std::min(cuts_at, store_->deadline(now));
-  if (is_committed) {
+  if (std::exchange(turn_.has_committed, false)) {
     const bool pays = owes_root() && store_->head().prefix.revision >= paid_by_root_;
     if (pays) paid_by_root_ = 0;
     if (std::exchange(reports_next_root_, false) || pays) {
@@ -174,12 +200,11 @@ Nanos Checkpointer::tick(Nanos now, bool is_verified, consensus::Effects& effect
       report_at_ = now;
     }
   }
-  counters_.checkpoint[CheckpointCounter::kOwed].set(owes_root() && is_verified ? 1 : 0);
-  const bool may_report = is_verified && check.plausible();
+  counters_.checkpoint[CheckpointCounter::kOwed].set(owes_root() && turn_.is_verified ? 1 : 0);
+  const bool may_report = turn_.is_verified && setting_.check.plausible();
   if (may_report && now >= report_at_) report(now, effects);
-  return std::min({cuts_at, may_report ? report_at_ : kNever,
-                   is_verified ? scrubber_->poll(now) : kNever,
-                   is_verified ? shrinker_->poll(now) : kNever, store_->deadline(now)});
+  return std::min(
+      {cuts_at, may_report ? report_at_ : kNever, turn_.upkeep_at, store_->deadline(now)});
 }
 
 /// While a root is owed, the one on disk may be damaged, so nothing is claimed.

@@ -1,6 +1,7 @@
 // Decides when the engine makes a cut, gives the cuts to the store, and reports to the acceptors
 // what is on disk. A replica without a disk has a store in memory, and only while a peer wants its
-// state. The core of the network stage owns it.
+// state. The learner calls it with the lock of storage_stage.h held, unless a method says
+// otherwise.
 //
 // Rules:
 // - The acceptors' logs hold the recent commands, so a cut waits until a log needs room or a
@@ -47,11 +48,13 @@ class Checkpointer {
   }
   void on_hold(const consensus::Hold& wanted);
 
-  /// Counts a value that goes to the engine.
+  /// Counts a value that goes to the engine. This and the getters of plain members need no lock.
   void on_delivered(std::uint32_t bytes) { order_bytes_ += bytes + kBytesPerValue; }
   std::uint64_t order_bytes() const { return order_bytes_; }
   /// False while the disk is so far behind that the tails would take too much memory.
-  bool keeps_up() const;
+  bool keeps_up();
+  /// Approximates keeps_up() without the lock, from the limit that keeps_up() last computed.
+  bool is_cut_overdue() const { return bytes_since_cut() >= overdue_bytes_; }
   /// Delivers a cut if one is due. All up to `position` is with the engine, whose state is whole.
   /// Returns true if one was due.
   bool cut_if_due(consensus::Instance position);
@@ -62,8 +65,14 @@ class Checkpointer {
   bool awaits_exact_cut() const { return awaits_exact_cut_; }
   void give_up_exact_cut() { awaits_exact_cut_ = false; }
 
-  /// Nothing is reported unless the stored state `is_verified`. Returns when to be called again.
-  Nanos tick(Nanos now, bool is_verified, consensus::Effects& effects);
+  /// Gives the engine's cuts to the store. Nothing is scrubbed or reported unless the stored state
+  /// `is_verified`.
+  void prepare_store_turn(bool is_verified);
+  bool is_store_turn_due(Nanos now) const;
+  /// Does a bounded part of the store's copying, hashing and I/O. The storage stage may call it.
+  dataplane::PollResult run_store(Nanos now);
+  /// Reports what the store has made durable. Returns when to be called again.
+  Nanos tick(Nanos now, consensus::Effects& effects);
   StoreCounters& counters() { return counters_; }
 
  private:
@@ -99,6 +108,16 @@ class Checkpointer {
   consensus::Instance reported_{};
   bool reports_next_root_ = false;
   Nanos report_at_ = 0;
+  std::uint64_t overdue_bytes_ = UINT64_MAX;
+
+  /// What the learner and the store's turns tell each other.
+  struct StoreTurn {
+    std::optional<consensus::OrderMark> mark;
+    bool is_verified = false;
+    bool has_committed = false;
+    Nanos ran_at = 0;
+    Nanos upkeep_at = kNever;  // for the scrubber and the shrinker
+  } turn_;
 };
 
 }  // namespace annulus::recovery

@@ -24,6 +24,13 @@ std::span<std::byte> Pack::room() {
   return io_->data().subspan(std::min<std::size_t>(used_ + sizeof(Extent::hash), capacity_));
 }
 
+void Pack::adopt(const Extent& extent, std::shared_ptr<std::byte> memory, std::size_t bytes) {
+  CHECK(empty());
+  capacity_ = static_cast<std::uint32_t>(sizeof extent.hash + bytes);
+  io_ = std::make_shared<Io>(std::move(memory), capacity_);
+  add(extent, bytes);
+}
+
 void Pack::add(Extent extent, std::size_t bytes) {
   const std::span<std::byte> content = room().first(bytes);
   extent.offset = used_;

@@ -20,6 +20,9 @@ class Pack {
   explicit Pack(std::uint32_t bytes) : capacity_(bytes) {}
 
   bool empty() const { return extents_.empty(); }
+  /// Makes `bytes` bytes of aligned `memory` the only extent of an empty pack, without a copy. The
+  /// memory starts with 8 bytes for their hash, and goes on to the end of their last block.
+  void adopt(const Extent& extent, std::shared_ptr<std::byte> memory, std::size_t bytes);
   /// Where the bytes of the next extent go. Its size is a multiple of 8, and may be 0.
   std::span<std::byte> room();
   /// The first `bytes` of room() become an extent with the name and kind of `extent`.

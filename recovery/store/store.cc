@@ -14,6 +14,11 @@ using statemachine::Cut;
 /// The acceptors' logs may be on the same disk. Images leave some of these to the tails.
 constexpr std::size_t kWritesMax = 16;
 constexpr std::size_t kImageWritesMax = 12;
+/// A block of a tail with fewer bytes is copied into a pack, where it needs no write of its own and
+/// no padding.
+constexpr std::size_t kInPlaceBytesMin = 48U << 10U;
+static_assert(statemachine::TailBlock::kPrefixBytes == sizeof(Extent::hash) &&
+              statemachine::TailBlock::kPageBytes == kBlockBytes);
 
 std::vector<Extent> extents_in_use(const Catalog& catalog, const FoundRoot& root) {
   std::vector<Extent> used = catalog.all_extents();
@@ -109,19 +114,22 @@ void Store::take(std::unique_ptr<Cut> cut, std::uint64_t order_bytes) {
     if (piece.empty() || piece.is_incomplete || images_.needs_no_piece(unit)) continue;
     const statemachine::ClassId id = link_.units.name(unit);
     name.unit = raw(id);
-    piece.for_each_block([&](std::span<const std::byte> block) {
-      taken.unwritten.emplace_back(name, block);
-      bytes += block.size();
+    piece.for_each_block([&](const statemachine::TailBlock& block) {
+      const std::span<const std::byte> records = block.records();
+      const bool is_in_place = !block.is_small() && records.size() >= kInPlaceBytesMin &&
+                               records.size() < options_.pack_bytes;
+      taken.unwritten.push_back({name, records, is_in_place ? &block : nullptr});
+      bytes += records.size();
       if (options_.writes_dependencies && link_.units.storage(service_of(id)) != nullptr) {
-        statemachine::DependencyLog::describe(*link_.services[service_of(id)], id, block, marks);
+        statemachine::DependencyLog::describe(*link_.services[service_of(id)], id, records, marks);
       }
     });
   }
   if (options_.writes_dependencies && bytes != 0) {
     const std::span<const std::byte> marked = std::as_bytes(std::span{marks});
     taken.dependencies.assign(marked.begin(), marked.end());
-    taken.unwritten.emplace_back(Extent{.cut = last_cut_, .kind = ExtentKind::kDependencies},
-                                 taken.dependencies);
+    taken.unwritten.push_back(
+        {Extent{.cut = last_cut_, .kind = ExtentKind::kDependencies}, taken.dependencies});
   }
   images_.on_cut(*cut, last_cut_, bytes);
   taken.cut = std::move(cut);
@@ -137,7 +145,12 @@ void Store::write_pieces() {
   TakenCut& taken = cuts_.front();
   Pack pack(options_.pack_bytes);
   for (; !taken.unwritten.empty(); taken.unwritten.pop_front()) {
-    auto& [name, bytes] = taken.unwritten.front();
+    auto& [name, bytes, block] = taken.unwritten.front();
+    if (block != nullptr) {
+      if (!pack.empty()) break;
+      pack.adopt(name, block->memory(), bytes.size());
+      continue;
+    }
     bytes = pack.add(name, bytes);
     if (!bytes.empty()) break;
   }

@@ -99,10 +99,15 @@ class Store {
     std::vector<std::pair<std::uint32_t, statemachine::ClassSummary>> summaries;
     std::uint64_t writes_awaited = 0;
   };
+  struct UnwrittenBytes {
+    Extent name;
+    std::span<const std::byte> bytes;
+    const statemachine::TailBlock* block = nullptr;  // if it is written from where it is
+  };
   struct TakenCut {
     std::unique_ptr<statemachine::Cut> cut;
     WrittenCut written;
-    std::deque<std::pair<Extent, std::span<const std::byte>>> unwritten;
+    std::deque<UnwrittenBytes> unwritten;
     std::vector<std::byte> dependencies;
   };
 

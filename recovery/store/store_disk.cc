@@ -69,6 +69,7 @@ void StoreDisk::start(std::shared_ptr<Io> io) {
     io->state = Io::State::kFailed;
     return;
   }
+  ++transfers_begun_;
   waiting_.push_back(std::move(io));
 }
 

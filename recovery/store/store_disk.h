@@ -25,6 +25,9 @@ struct Io {
   /// Has memory for all blocks that the bytes lie in.
   Io(std::uint64_t its_offset, std::uint64_t its_bytes)
       : offset(its_offset), bytes(its_bytes), memory(aligned(block_bytes())) {}
+  /// Writes from aligned memory that is long enough for all blocks that the bytes lie in.
+  Io(std::shared_ptr<std::byte> its_memory, std::uint64_t its_bytes)
+      : offset(0), bytes(its_bytes), memory(std::move(its_memory)) {}
   explicit Io(const Extent& extent) : Io(extent.offset, extent.end() - extent.offset) {}
 
   std::uint64_t block_bytes() const {
@@ -36,7 +39,7 @@ struct Io {
 
   std::uint64_t offset;
   std::uint64_t bytes;
-  Aligned memory;
+  std::shared_ptr<std::byte> memory;
   bool is_write = false;
   State state = State::kPending;
   int error = 0;  // an errno, or 0 if only a part was transferred
@@ -62,9 +65,11 @@ class StoreDisk final : public ExtentSource {
   /// Begins transfers, and notes those that are done.
   void poll();
   bool is_busy() const { return running_count_ != 0 || !waiting_.empty(); }
+  std::uint64_t transfers_begun() const { return transfers_begun_; }
 
  private:
   std::unique_ptr<Disk> disk_;
+  std::uint64_t transfers_begun_ = 0;
   std::array<std::shared_ptr<Io>, Disk::kTransfersMax> running_;  // by token
   std::uint32_t running_count_ = 0;
   std::deque<std::shared_ptr<Io>> waiting_;

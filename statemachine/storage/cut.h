@@ -16,6 +16,7 @@
 
 #include "consensus/types.h"
 #include "statemachine/class_storage.h"
+#include "statemachine/storage/tail_block.h"
 
 namespace annulus::statemachine {
 
@@ -23,24 +24,21 @@ namespace annulus::statemachine {
 /// a whole service at a time, so they take `lock` for such a unit.
 class alignas(64) TailPiece {
  public:
-  bool empty() const { return last_.used == 0; }
-  /// Calls `visit` for each stretch of whole records, in their order.
+  bool empty() const { return last_.empty(); }
+  /// Calls `visit` for each block, in the order of the records.
   template <typename Visit>
   void for_each_block(Visit&& visit) const {
-    for (const Block& block : earlier_) visit(block.bytes());
-    visit(last_.bytes());
+    for (const TailBlock& block : earlier_) visit(block);
+    visit(last_);
   }
   std::byte* append(std::size_t count) {
-    if (count > last_.capacity - last_.used) [[unlikely]] {
-      grow(2 * (last_.capacity + count));
+    if (count > last_.room()) [[unlikely]] {
+      grow(count);
     }
-    return last_.memory.get() + std::exchange(last_.used, last_.used + count);
+    return last_.append(count);
   }
-  /// Keeps the largest block for the next cut, unless most of it was idle.
   void clear() {
-    const bool is_oversized = last_.capacity > kBytesAlwaysKept && last_.capacity > 8 * last_.used;
-    if (is_oversized && earlier_.empty()) last_ = {};
-    last_.used = 0;
+    last_.clear(!earlier_.empty());
     earlier_.clear();
     summary.reset();
     bytes = review_at = 0;
@@ -60,31 +58,19 @@ class alignas(64) TailPiece {
   std::atomic<bool> lock{false};
 
  private:
-  static constexpr std::size_t kBytesAlwaysKept = 16U << 10U;
-  /// Records that take more bytes than this stay where they are when the piece grows.
-  static constexpr std::size_t kBytesMovedMax = 256U << 10U;
-
-  struct Block {
-    std::unique_ptr<std::byte[]> memory;
-    std::size_t used = 0;
-    std::size_t capacity = 0;
-
-    std::span<const std::byte> bytes() const { return {memory.get(), used}; }
-  };
-
-  void grow(std::size_t capacity) {
-    Block larger{std::make_unique_for_overwrite<std::byte[]>(capacity), 0, capacity};
-    if (last_.used > kBytesMovedMax) {
+  [[gnu::noinline]] void grow(std::size_t count) {
+    TailBlock next = last_.successor(count);
+    if (last_.is_small()) {
+      const std::span<const std::byte> records = last_.records();
+      std::copy(records.begin(), records.end(), next.append(records.size()));
+    } else if (!last_.empty()) {
       earlier_.push_back(std::move(last_));
-    } else if (last_.used != 0) {
-      std::memcpy(larger.memory.get(), last_.memory.get(), last_.used);
-      larger.used = last_.used;
     }
-    last_ = std::move(larger);
+    last_ = std::move(next);
   }
 
-  Block last_;
-  std::vector<Block> earlier_;
+  TailBlock last_;
+  std::vector<TailBlock> earlier_;
 };
 
 /// What a key class was like at its last cut. Whoever may touch the class owns it.

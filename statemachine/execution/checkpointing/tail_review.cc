@@ -9,6 +9,8 @@ namespace {
 constexpr std::uint64_t kNoFurtherReview = std::numeric_limits<std::uint64_t>::max();
 /// An image has to save this much, because its size is known only roughly before it is copied.
 constexpr std::uint64_t kImageMarginBytes = 1'024;
+/// A tail may be larger by this share, because the image would be copied on top of it.
+constexpr std::uint64_t kImageMarginShare = 16;
 constexpr std::uint64_t kBytesPerTrimLeast = 16U << 10U;
 
 /// This walks the table of all segments, so callers first compare with the class's weight.
@@ -19,7 +21,7 @@ std::uint64_t image_bytes_of(ExecutionContext& context, std::uint32_t unit) {
   for (const SegmentId segment : segments.segments_of(key_class_of(id))) {
     bytes += segments.bytes(segment).size();
   }
-  return bytes;
+  return bytes + bytes / kImageMarginShare;
 }
 
 void replace_with_image(TailPiece& piece, ImageCopy& image) {

@@ -9,8 +9,6 @@
 namespace annulus::statemachine {
 namespace {
 
-/// All workers add to one counter, so each does that only after so many bytes.
-constexpr std::size_t kBytesPerReport = 64U << 10U;
 /// A record may exceed its command by this share of the allowance for free, which is 1 KiB by
 /// default. So a class does not need an image for a tick of its clock or for a short answer.
 constexpr std::uint64_t kFreeShareOfAllowance = 32'768;
@@ -89,7 +87,7 @@ inline bool TailWriter::is_refused(std::uint8_t service, CommandStatus status) c
           !DEFECT(kRefusedWriteReplayed));
 }
 
-bool TailWriter::add_command(ClassId home, const Command& command, CommandStatus status) {
+bool TailWriter::record_command(ClassId home, const Command& command, CommandStatus status) {
   if (is_refused(service_of(home), status)) [[unlikely]] {
     add_changes(service_of(home), command, status, nullptr);
     return false;

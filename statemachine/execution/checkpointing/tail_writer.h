@@ -26,7 +26,20 @@ class TailWriter final : private EffectSink {
 
   /// Records a write that touches only `home`. Returns false if it was refused, in which case its
   /// answer is still to be recorded.
-  bool add_command(ClassId home, const Command& command, CommandStatus status);
+  bool add_command(ClassId home, const Command& command, CommandStatus status) {
+    // A class that gets an image instead only has the size of its records counted.
+    TailPiece& piece = cut_->pieces[link_.units.unit_of(home)];
+    const std::size_t bytes =
+        sizeof(RecordHead) + sizeof(CommandHeader) + (command.body.size() + 7) / 8 * 8;
+    const bool is_only_counted = status == CommandStatus::kOk &&
+                                 link_.units.storage(service_of(home)) != nullptr &&
+                                 piece.is_incomplete && piece.bytes + bytes <= piece.review_at &&
+                                 unreported_bytes_ + bytes < kBytesPerReport;
+    if (!is_only_counted) return record_command(home, command, status);
+    piece.bytes += bytes;
+    unreported_bytes_ += bytes;
+    return true;
+  }
   void add_answer(ClassId home, const CachedAnswer& answer, const std::byte* reply);
   /// Records the changes of any write, but not its answer. `part` is null unless the write was
   /// executed for some classes only.
@@ -34,6 +47,10 @@ class TailWriter final : private EffectSink {
                    const KeyClasses* part);
 
  private:
+  /// All workers add to one counter, so each does that only after so many bytes.
+  static constexpr std::size_t kBytesPerReport = 64U << 10U;
+
+  bool record_command(ClassId home, const Command& command, CommandStatus status);
   std::span<std::byte> add(std::uint32_t key_class, std::uint32_t bytes) override;
   bool copy_instead(std::uint32_t key_class) override;
   bool add_write(std::uint32_t key_class, std::span<const std::byte> body) override;

@@ -1,0 +1,70 @@
+// Memory for the records of a tail. A large block is laid out as the store writes it, so that the
+// disk can take the records from where a worker has put them. Only the thread that holds its
+// TailPiece uses it.
+#pragma once
+
+#include <algorithm>
+#include <cstddef>
+#include <cstdlib>
+#include <memory>
+#include <span>
+#include <utility>
+
+#include "dataplane/result.h"
+
+namespace annulus::statemachine {
+
+class TailBlock {
+ public:
+  /// The store puts its checksum in front of the records.
+  static constexpr std::size_t kPrefixBytes = 8;
+  /// A block that is not small consists of whole, aligned pages of this size.
+  static constexpr std::size_t kPageBytes = 4'096;
+
+  bool empty() const { return used_ == 0; }
+  std::size_t room() const { return capacity_ - used_; }
+  /// Whether its records move to its successor. They stay in a block that is not small.
+  bool is_small() const { return capacity_ < kSmallBytesMax; }
+  std::span<const std::byte> records() const {
+    return {memory_ == nullptr ? nullptr : memory_.get() + kPrefixBytes, used_};
+  }
+  /// Begins with the prefix. Nothing is appended to the block while someone else holds this.
+  const std::shared_ptr<std::byte>& memory() const { return memory_; }
+
+  /// There must be room.
+  std::byte* append(std::size_t count) {
+    return memory_.get() + kPrefixBytes + std::exchange(used_, used_ + count);
+  }
+  /// Returns the block that follows this one, which lacks room for `count` more bytes.
+  TailBlock successor(std::size_t count) const {
+    const std::size_t needed = kPrefixBytes + count + (is_small() ? used_ : 0);
+    const bool stays_small = !starts_large_ && is_small() && 2 * needed < kSmallBytesMax;
+    const std::size_t alignment = stays_small ? alignof(std::max_align_t) : kPageBytes;
+    const std::size_t wanted = stays_small ? 2 * needed : std::max(needed, kLargeBytes);
+    const std::size_t bytes = (wanted + alignment - 1) / alignment * alignment;
+    TailBlock next;
+    next.memory_.reset(static_cast<std::byte*>(std::aligned_alloc(alignment, bytes)), std::free);
+    CHECK(next.memory_ != nullptr);
+    next.capacity_ = bytes - kPrefixBytes;
+    return next;
+  }
+  /// A small block keeps its memory for the next cut. The disk may still be reading a large one.
+  void clear(bool had_predecessors) {
+    starts_large_ = had_predecessors || used_ >= kSmallBytesMax;
+    used_ = 0;
+    if (is_small()) return;
+    memory_.reset();
+    capacity_ = 0;
+  }
+
+ private:
+  static constexpr std::size_t kSmallBytesMax = 32U << 10U;
+  static constexpr std::size_t kLargeBytes = 256U << 10U;
+
+  std::shared_ptr<std::byte> memory_;
+  std::size_t used_ = 0;
+  std::size_t capacity_ = 0;   // without the prefix
+  bool starts_large_ = false;  // The last cut needed a large block, so the next begins with one.
+};
+
+}  // namespace annulus::statemachine
