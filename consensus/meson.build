@@ -25,6 +25,7 @@ consensus_sources = {
     'proposer/hint_listener.cc',
     'learner/hint_sender.cc',
     'learner/learner.cc',
+    'learner/local_replies.cc',
     'learner/offered_replies.cc',
     'proposer/proposer.cc',
     'learner/read_index.cc',

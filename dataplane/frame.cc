@@ -30,7 +30,7 @@ const char* to_string(FrameFault fault) {
 }
 
 FrameFault open_frame(const Slice& head, const Slice& payload, const FrameFilter& filter,
-                      Frame& frame) {
+                      Frame& frame, bool has_payload_hash) {
   if (head.size() < sizeof(FrameHeader)) return FrameFault::kTruncated;
   const auto* header = reinterpret_cast<const FrameHeader*>(head.data());
   if (header->magic != kFrameMagic) return FrameFault::kBadMagic;
@@ -63,8 +63,8 @@ FrameFault open_frame(const Slice& head, const Slice& payload, const FrameFilter
   } else {
     return FrameFault::kTruncated;
   }
-  if (payload_bytes != 0 && hash_bytes(frame.payload.bytes()) != header->payload_hash &&
-      !DEFECT(kChecksumIgnored)) {
+  if (payload_bytes != 0 && has_payload_hash &&
+      hash_bytes(frame.payload.bytes()) != header->payload_hash && !DEFECT(kChecksumIgnored)) {
     return FrameFault::kBadPayloadHash;
   }
   return FrameFault::kNone;

@@ -89,7 +89,7 @@ struct FrameFilter {
 /// into one block, the payload as well; otherwise `payload` holds it. On success `frame` refers to
 /// both. Reads nothing past the slices' ends whatever their content.
 FrameFault open_frame(const Slice& head, const Slice& payload, const FrameFilter& filter,
-                      Frame& frame);
+                      Frame& frame, bool has_payload_hash = true);
 
 /// Fills everything of `header` but type and message: identity, lengths, hashes, checksum.
 /// `header` is followed in memory by `message_bytes` of message.

@@ -14,6 +14,8 @@
 
 namespace annulus::consensus {
 
+class LocalReplies;
+
 enum class DeliveryKind : std::uint8_t {
   kDecided,  // the next value of the order that concerns this replica (no-ops are not delivered)
   kQuery,    // a client asks for replies it has not got: no write is executed for it
@@ -57,7 +59,10 @@ struct ReplyFrame {
 /// consumes from all of them.
 class ReplyRings {
  public:
-  explicit ReplyRings(std::uint32_t capacity, std::uint32_t workers = 1) : hints_(workers) {
+  /// `local` may be null, and outlives the rings.
+  explicit ReplyRings(std::uint32_t capacity, std::uint32_t workers = 1,
+                      LocalReplies* local = nullptr)
+      : hints_(workers), local_(local) {
     for (std::uint32_t i = 0; i < workers; ++i) {
       rings_.push_back(std::make_unique<dataplane::SpscRing<ReplyFrame>>(capacity));
     }
@@ -65,6 +70,7 @@ class ReplyRings {
 
   dataplane::SpscRing<ReplyFrame>& ring(std::uint32_t worker) { return *rings_.at(worker); }
   HintBoard& hints() { return hints_; }
+  LocalReplies* local() const { return local_; }
 
   /// Consumer only: the next frame to send, or null. It stays valid until pop().
   ReplyFrame* front() {
@@ -101,6 +107,7 @@ class ReplyRings {
   void advance() { current_ = current_ + 1 == rings_.size() ? 0 : current_ + 1; }
 
   HintBoard hints_;
+  LocalReplies* const local_;
   std::vector<std::unique_ptr<dataplane::SpscRing<ReplyFrame>>> rings_;
   std::size_t current_ = 0;
 };

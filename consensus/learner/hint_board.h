@@ -38,6 +38,19 @@ class HintBoard {
     ring.push(ring.room() > 1 ? topic : std::uint64_t{kEveryTopic});
   }
 
+  /// Call this before raising a topic for the batch at `position`, which counts from 0.
+  void note_batch(std::uint64_t position) {
+    std::uint64_t below = raised_below_.load(std::memory_order_relaxed);
+    while (below <= position &&
+           !raised_below_.compare_exchange_weak(below, position + 1, std::memory_order_relaxed)) {
+    }
+  }
+  /// Whether hints may have been raised for that batch. A reply that depends on another worker's
+  /// part sees that worker's hints, because the part is published after them.
+  bool may_have_hints(std::uint64_t position) const {
+    return position < raised_below_.load(std::memory_order_relaxed);
+  }
+
   // These are for the network stage.
   void set_wanted(const TopicFilter& filter) {
     std::uint64_t any = 0;
@@ -58,6 +71,7 @@ class HintBoard {
   alignas(64) std::atomic<bool> has_listeners_{false};
   std::vector<std::unique_ptr<dataplane::SpscRing<std::uint64_t>>> raised_;
   std::array<std::atomic<std::uint64_t>, TopicFilter::kWords> wanted_{};
+  alignas(64) std::atomic<std::uint64_t> raised_below_{0};  // a position; written by the workers
 };
 
 }  // namespace annulus::consensus

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "consensus/coordinator/support_poll.h"
+#include "consensus/learner/local_replies.h"
 
 namespace annulus::consensus {
 namespace {
@@ -52,6 +53,7 @@ LearnerNode::LearnerNode(const LearnerNodeOptions& options, const Configuration&
 }
 
 LearnerNode::~LearnerNode() {
+  allow_local_replies(false);
   if (options_.feed == nullptr) return;
   options_.feed->close();
   // Another node may follow on this transport.
@@ -69,6 +71,9 @@ void LearnerNode::add_counters(dataplane::Registry& registry, const std::string&
   registry.add(node, "hints", hints_.counters());
   if (options_.durable) registry.add(node, "history", history_check_.counters());
   registry.add(node, "comparison", comparison_.counters());
+  if (storage_stage() != nullptr) {
+    registry.add(node, "stage.storage", storage_stage()->stage_counters());
+  }
   if (recovery_ != nullptr) recovery_->add_counters(registry, node);
   if (options_.feed != nullptr) registry.add(node, "feed", options_.feed->counters());
   registry.add(node, "port", port_.counters());
@@ -96,8 +101,9 @@ dataplane::PollResult LearnerNode::poll(Nanos now, std::uint32_t budget) {
           rings_.state != nullptr ? rings_.state->unsupported() : nullptr) {
     expect_support(*lacked);
   }
-  if (removed() || refused() || diverged())
-    return port_.finish_turn(now, {poll_stopped(now), kNever});
+  const bool has_stopped = removed() || refused() || diverged();
+  allow_local_replies(!has_stopped && history_check_.confirmed());
+  if (has_stopped) return port_.finish_turn(now, {poll_stopped(now), kNever});
   std::uint32_t work = send_replies(now, budget);
   send_proposals(now);
   bool drained = false;
@@ -346,6 +352,12 @@ Nanos LearnerNode::serve_reads(Nanos now) {
 }
 
 // --- From the workers
+
+void LearnerNode::allow_local_replies(bool is_allowed) {
+  LocalReplies* const local = rings_.replies.local();
+  if (local == nullptr) return;
+  is_allowed ? local->open(options_.identity.node, configuration_.epoch) : local->close();
+}
 
 std::uint32_t LearnerNode::send_replies(Nanos now, std::uint32_t budget) {
   std::uint32_t sent = 0;

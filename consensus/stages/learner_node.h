@@ -62,6 +62,8 @@ class LearnerNode final : public dataplane::Stage {
   const char* name() const override { return "learner"; }
   int wait_descriptor() const override { return port_.transport().wait_descriptor(); }
 
+  /// The stage that writes its checkpoints, or null if it does that itself.
+  dataplane::Stage* storage_stage() { return recovery_ ? recovery_->storage_stage() : nullptr; }
   /// Whether the acceptor of its process receives from the group for it.
   bool is_fed() const { return feed_watch_.is_fed(); }
   const Learner& learner() const { return learner_; }
@@ -88,6 +90,7 @@ class LearnerNode final : public dataplane::Stage {
   void on_reply_pull(const Received& in, Nanos now);
   void take_notice(ReplyFrame& notice, Nanos now);
   Nanos serve_reads(Nanos now);
+  void allow_local_replies(bool is_allowed);
   std::uint32_t send_replies(Nanos now, std::uint32_t budget);
   void send_hints(Nanos now);
   void send_proposals(Nanos now);

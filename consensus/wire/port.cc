@@ -80,7 +80,8 @@ std::span<Received> Port::receive(Nanos now) {
   for (std::uint32_t i = 0; i < count; ++i) {
     dataplane::RxFrame& rx = rx_[i];
     Received& out = received_[valid];
-    const FrameFault fault = open_frame(rx.head, rx.payload, filter, out.frame);
+    const bool has_hash = !std::exchange(rx.is_by_reference, false);
+    const FrameFault fault = open_frame(rx.head, rx.payload, filter, out.frame, has_hash);
     if (fault != FrameFault::kNone) {
       counters_[static_cast<PortCounter>(static_cast<int>(fault) - 1)].add();
       if (handshake != nullptr) handshake->on_refused(rx, fault, *this, now);

@@ -3,9 +3,9 @@
 #include "dataplane/counter_names.h"
 
 COUNTER_NAMES(statemachine::WorkerCounter, "executed", "runs", "reads_skipped", "atomic_groups",
-              "malformed_commands", "reply_streams", "reply_frames", "reply_ring_full",
-              "reply_drop_no_buffer", "replies_offered", "answers_dropped", "early",
-              "answered_early", "rolled_back", "values", "commands", "routed", "meetings",
+              "malformed_commands", "reply_streams", "reply_frames", "local_reply_streams",
+              "reply_ring_full", "reply_drop_no_buffer", "replies_offered", "answers_dropped",
+              "early", "answered_early", "rolled_back", "values", "commands", "routed", "meetings",
               "divided", "repeated", "too_early", "refused_stale", "refused_beyond_window",
               "refused_no_session", "drop_malformed_value", "packed", "refused_packed",
               "sessions_opened", "sessions_refused", "sessions_closed", "sessions_expired",

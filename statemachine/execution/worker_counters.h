@@ -16,6 +16,7 @@ enum class WorkerCounter : std::uint8_t {
   kMalformedCommands,  // unknown service or command, a read that writes, or a wrong index entry
   kReplyStreams,
   kReplyFrames,
+  kLocalReplyStreams,  // given straight to a client of the same process
   kReplyRingFull,      // turns that ended because the ring for replies was full
   kReplyDropNoBuffer,  // replies that their client has to ask for again
   kRepliesOffered,     // long replies, which their clients fetch

@@ -18,7 +18,7 @@ Executor::Executor(ExecutionContext& context, std::uint32_t worker, consensus::R
     : context_(context),
       counters_(counters),
       caller_(context, worker, replies.hints(), counters),
-      writer_(context.options.replies, replies.ring(worker), counters) {}
+      writer_(context.options.replies, replies, worker, counters) {}
 
 void Executor::select(const Descriptor& descriptor, ServiceCaller::Mode mode) {
   DCHECK(queued_ == 0);
@@ -27,14 +27,14 @@ void Executor::select(const Descriptor& descriptor, ServiceCaller::Mode mode) {
   caller_.set_mode(mode);
   caller_.tails().select(descriptor);
   caller_.trace().set_instance(descriptor.recipient.instance);
-  caller_.hints().begin(replying_);
+  caller_.hints().begin(replying_, descriptor.position);
 }
 
 /// The recipient is read only now, because that of a proposed batch changes when it is decided.
 ReplyWriter& Executor::writer() {
   if (writer_position_ != descriptor_->position) {
     writer_position_ = descriptor_->position;
-    writer_.begin(descriptor_->recipient);
+    writer_.begin(descriptor_->recipient, descriptor_->position);
   }
   return writer_;
 }

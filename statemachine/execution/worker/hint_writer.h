@@ -15,7 +15,8 @@ class HintWriter final : public HintSink {
   HintWriter(consensus::HintBoard& board, std::uint32_t worker) : board_(board), worker_(worker) {}
 
   /// Begins the commands of a batch.
-  void begin(bool replying) {
+  void begin(bool replying, std::uint64_t position) {
+    position_ = position;
     is_active_ = replying && board_.has_listeners();
     has_last_ = false;
   }
@@ -31,6 +32,7 @@ class HintWriter final : public HintSink {
     if (has_last_ && topic == last_) return;
     has_last_ = true;
     last_ = topic;
+    board_.note_batch(position_);
     board_.raise(worker_, topic);
   }
 
@@ -40,6 +42,7 @@ class HintWriter final : public HintSink {
   bool is_active_ = false;
   bool has_last_ = false;
   std::uint64_t last_ = 0;
+  std::uint64_t position_ = 0;
   std::vector<std::uint64_t>* held_ = nullptr;
 };
 

@@ -23,10 +23,10 @@ Topics take_raised(consensus::HintBoard& board) {
 TEST(HintWriterTest, OnlyWantedTopicsArePassedOnAndHeldOnesWait) {
   consensus::HintBoard board(1);
   HintWriter writer(board, 0);
-  writer.begin(true);
+  writer.begin(true, 0);
   EXPECT_EQ(writer.sink(), nullptr);
   want_topic(board, 5);
-  writer.begin(true);
+  writer.begin(true, 0);
   Topics held;
   writer.hold_in(&held);
   writer.sink()->raise(5);

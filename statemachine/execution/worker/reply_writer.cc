@@ -4,6 +4,7 @@
 #include <cstring>
 #include <utility>
 
+#include "consensus/learner/local_replies.h"
 #include "consensus/wire/long_reply_messages.h"
 #include "dataplane/hash.h"
 
@@ -57,11 +58,13 @@ dataplane::Slice counted(const dataplane::Slice& reply,
 
 }  // namespace
 
-ReplyWriter::ReplyWriter(const ReplyWriterOptions& options,
-                         dataplane::SpscRing<consensus::ReplyFrame>& out, WorkerCounters& counters)
+ReplyWriter::ReplyWriter(const ReplyWriterOptions& options, consensus::ReplyRings& rings,
+                         std::uint32_t worker, WorkerCounters& counters)
     : replica_(options.replica),
       fragment_bytes_(consensus::fragment_bytes(options.frame_bytes_max)),
-      out_(out),
+      rings_(rings),
+      worker_(worker),
+      out_(rings.ring(worker)),
       counters_(counters),
       arena_(options.blocks, options.block_bytes),
       offered_bytes_max_(options.offered_bytes_max) {
@@ -70,8 +73,9 @@ ReplyWriter::ReplyWriter(const ReplyWriterOptions& options,
   pending_.reserve(kStreamsPendingMax);
 }
 
-void ReplyWriter::begin(const Recipient& recipient) {
+void ReplyWriter::begin(const Recipient& recipient, std::uint64_t position) {
   end_stream();
+  position_ = position;
   recipient_ = recipient;
   stream_number_ = 0;
 }
@@ -163,28 +167,46 @@ void ReplyWriter::queue(dataplane::Slice stream) {
   const std::uint32_t place = pending_first_ + pending_count_++;
   CHECK(place < kStreamsPendingMax);
   Pending& pending = place < pending_.size() ? pending_[place] : pending_.emplace_back();
-  const std::uint64_t hash =
-      stream.size() <= fragment_bytes_ ? 0 : dataplane::hash_bytes(stream.bytes());
   consensus::Reply& message = pending.frame.message;
   message.value = consensus::to_wire(recipient_.value);
-  message.content_hash = hash ^ raw(recipient_.instance);
+  message.content_hash = raw(recipient_.instance);
   message.replica = static_cast<std::uint16_t>(recipient_.partitions << 8U | replica_);
   message.stream = stream_number_++;
   message.bytes = stream.size();
   pending.frame.to = recipient_.to;
   pending.frame.stale = recipient_.stale ? recipient_.instance : consensus::Instance{};
   pending.frame.payload = std::move(stream);
+  pending.position = position_;
   pending.next_fragment = 0;
+  pending.ticket = 0;
   counters_[WorkerCounter::kReplyStreams].add();
 }
 
 bool ReplyWriter::push_pending() {
   for (; pending_count_ > 0; ++pending_first_, --pending_count_) {
-    if (push_fragments(pending_[pending_first_])) continue;
+    Pending& pending = pending_[pending_first_];
+    if (push_to_local_client(pending) || push_fragments(pending)) continue;
     counters_[WorkerCounter::kReplyRingFull].add();
     return false;
   }
   pending_first_ = 0;
+  return true;
+}
+
+/// The learner must have an offered reply before the client asks for it, and must send hints ahead
+/// of the replies of their batch. So such streams go through the learner.
+bool ReplyWriter::push_to_local_client(Pending& pending) {
+  if (rings_.local() == nullptr || pending.ticket != 0 || pending.next_fragment != 0 ||
+      rings_.hints().may_have_hints(pending.position)) {
+    return false;
+  }
+  consensus::LocalReplies::Ring* const ring = rings_.local()->ring_for(pending.frame, worker_);
+  if (ring == nullptr) return false;
+  consensus::Reply& message = pending.frame.message;
+  message.fragment = consensus::to_wire(consensus::Fragment{0, 1, message.bytes});
+  ring->push(std::move(pending.frame));
+  counters_[WorkerCounter::kReplyFrames].add();
+  counters_[WorkerCounter::kLocalReplyStreams].add();
   return true;
 }
 
@@ -202,6 +224,10 @@ bool ReplyWriter::push_fragments(Pending& pending) {
   const std::uint32_t count = consensus::cut(bytes, fragment_bytes_, 0).count;
   for (; pending.next_fragment < count; ++pending.next_fragment) {
     if (out_.full()) return false;
+    if (pending.next_fragment == 0 && count > 1) {
+      u64le& hash = pending.frame.message.content_hash;
+      hash = hash ^ dataplane::hash_bytes(pending.frame.payload.bytes());
+    }
     const consensus::Fragment fragment =
         consensus::cut(bytes, fragment_bytes_, pending.next_fragment);
     const std::uint32_t offset = fragment.offset();

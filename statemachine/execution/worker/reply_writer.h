@@ -1,5 +1,5 @@
-// Collects one worker's replies into streams, cuts these into frames, and hands them to the network
-// stage. The worker's core owns it.
+// Collects one worker's replies into streams. It gives these to a client of its own process, or
+// cuts them into frames for the learner to send. The worker's core owns it.
 #pragma once
 
 #include <atomic>
@@ -29,11 +29,12 @@ struct ReplyWriterOptions {
 /// A reply for which there is no memory is dropped and counted. Its client asks for it again.
 class ReplyWriter {
  public:
-  ReplyWriter(const ReplyWriterOptions& options, dataplane::SpscRing<consensus::ReplyFrame>& out,
+  ReplyWriter(const ReplyWriterOptions& options, consensus::ReplyRings& rings, std::uint32_t worker,
               WorkerCounters& counters);
 
-  /// Ends the open stream. The replies that are added from now on go to `recipient`.
-  void begin(const Recipient& recipient);
+  /// Ends the open stream. The replies that are added from now on go to `recipient`, and
+  /// belong to the descriptor at `position`.
+  void begin(const Recipient& recipient, std::uint64_t position);
   /// `partitions` is not 0 for a cached answer that was given for other partitions. A reply above
   /// kReplyBytesMax is copied and offered.
   void add(std::uint32_t command, CommandStatus status, std::span<const std::byte> reply,
@@ -58,6 +59,7 @@ class ReplyWriter {
  private:
   struct Pending {
     consensus::ReplyFrame frame;  // Its payload is the whole stream.
+    std::uint64_t position = 0;
     std::uint32_t next_fragment = 0;
     dataplane::Slice offered;  // by the stream; it goes to the network stage first
     std::uint64_t ticket = 0;
@@ -67,10 +69,13 @@ class ReplyWriter {
   bool may_offer(std::size_t bytes) const;
   void queue(dataplane::Slice stream);
   bool push_pending();
+  bool push_to_local_client(Pending& pending);
   bool push_fragments(Pending& pending);
 
   const std::uint16_t replica_;
   const std::uint32_t fragment_bytes_;
+  consensus::ReplyRings& rings_;
+  const std::uint32_t worker_;
   dataplane::SpscRing<consensus::ReplyFrame>& out_;
   WorkerCounters& counters_;
   BlockArena arena_;
@@ -82,6 +87,7 @@ class ReplyWriter {
   std::uint32_t pending_first_ = 0;
   std::uint32_t pending_count_ = 0;
   Recipient recipient_;
+  std::uint64_t position_ = 0;
   std::uint32_t written_ = 0;  // bytes of the open stream
   std::uint16_t stream_number_ = 0;
 };

@@ -1,75 +1,115 @@
-// The way of replies from several workers to the network stage.
+// The two ways that a worker's replies take: to a client of its own process, or to the learner.
 #include "statemachine/execution/worker/reply_writer.h"
 
 #include <gtest/gtest.h>
 
-#include <string>
-#include <vector>
+#include "consensus/learner/local_replies.h"
+#include "consensus/wire/port.h"
+#include "statemachine/client/reply_assembly.h"
+#include "tests/support/queue_device.h"
 
 namespace annulus::statemachine {
 namespace {
 
-class ReplyRingsTest : public testing::Test {
+using consensus::Endpoint;
+
+class ReplyWriterTest : public testing::Test {
  protected:
-  static constexpr std::size_t kThreeFrames = 3'000;
+  static constexpr Endpoint kReplica{1, 1};
+  static constexpr Endpoint kLocal{1, 2};
+  static constexpr Endpoint kRemote{2, 2};
+  static constexpr consensus::Instance kInstance{9};
 
-  ~ReplyRingsTest() override { take_all(); }
+  ReplyWriterTest() { local_.open(consensus::NodeId{4}, 3); }
 
-  /// Returns false if not all of its frames fit the ring.
-  bool reply(std::uint32_t worker, std::uint64_t value, std::size_t bytes = 8) {
-    ReplyWriter& writer = writers_[worker];
-    writer.begin({.value = {consensus::NodeId{1}, 1, value}});
-    writer.add(0, CommandStatus::kOk, std::vector<std::byte>(bytes));
-    writer.end_stream();
-    return writer.flush();
-  }
-  /// The value of each frame, as a digit.
-  std::string take_all() {
-    std::string values;
-    for (; rings_.front() != nullptr; rings_.pop()) {
-      values += std::to_string(rings_.front()->message.value.sequence);
-    }
-    return values;
+  void reply(const Endpoint& to, std::size_t bytes = 8, bool is_stale = false) {
+    writer_.begin({.to = to, .instance = kInstance, .stale = is_stale}, position_++);
+    writer_.add(0, CommandStatus::kOk, std::vector<std::byte>(bytes, std::byte{7}));
+    writer_.end_stream();
+    ASSERT_TRUE(writer_.flush());
   }
 
+  consensus::LocalReplies local_{
+      {.cluster = 5, .replica = kReplica, .workers = 2, .clients = {kLocal}}};
+  consensus::ReplyRings rings_{1'024, 2, &local_};
   WorkerCounters counters_;
-  consensus::ReplyRings rings_{8, 3};
-  std::array<ReplyWriter, 3> writers_{ReplyWriter({}, rings_.ring(0), counters_),
-                                      ReplyWriter({}, rings_.ring(1), counters_),
-                                      ReplyWriter({}, rings_.ring(2), counters_)};
+  ReplyWriter writer_{{}, rings_, 1, counters_};
+  std::uint64_t position_ = 0;
+  support::DatagramQueue wire_;
+  const std::unique_ptr<dataplane::Transport> transport_ =
+      local_.add_to(std::make_unique<support::QueueDevice>(kLocal, wire_, wire_));
+  const consensus::Configuration configuration_{};
+  consensus::Port client_{*transport_, {.cluster = 5}, configuration_, 65'536};
 };
 
-TEST_F(ReplyRingsTest, WorkersTakeTurnsByWholeStreams) {
-  reply(0, 1, kThreeFrames);
-  reply(0, 2);
-  reply(2, 3, kThreeFrames);
-  reply(2, 4);
-  EXPECT_EQ(rings_.size(), 8u);
-  EXPECT_EQ(take_all(), "11133324");
+TEST_F(ReplyWriterTest, ALocalClientGetsAWholeStreamAsOneFrameOfTheReplica) {
+  reply(kLocal, 100'000);
+  reply(kLocal, 8, true);
+  EXPECT_EQ(rings_.size(), 0U);
+  const std::span<consensus::Received> frames = client_.receive(0);
+  ASSERT_EQ(frames.size(), 2U);
+  EXPECT_EQ(frames[0].from, kReplica);
+  EXPECT_EQ(frames[0].sender(), consensus::NodeId{4});
+  EXPECT_EQ(frames[0].frame.header->config_epoch, 3U);
+  EXPECT_EQ(frames[0].frame.payload.size(), sizeof(ReplyEntry) + 100'000);
+  EXPECT_EQ(executed_for(consensus::message<consensus::Reply>(frames[0].frame),
+                         frames[0].frame.payload.bytes()),
+            kInstance);
+  EXPECT_EQ(frames[1].type, consensus::MessageType::kStaleReply);
+  EXPECT_EQ(consensus::message<consensus::StaleReply>(frames[1].frame).instance, raw(kInstance));
 }
 
-TEST_F(ReplyRingsTest, StreamThatIsLongerThanTheRingDoesNotHoldOthersUp) {
-  EXPECT_FALSE(reply(0, 1, 4 * kThreeFrames));
-  reply(1, 2);
-  EXPECT_EQ(take_all(), "111111112");
-  EXPECT_TRUE(writers_[0].flush());
-  EXPECT_FALSE(take_all().empty());
+TEST_F(ReplyWriterTest, AStalledClientKeepsFewLongReplies) {
+  for (int i = 0; i < 6; ++i) reply(kLocal, 1'000'000);
+  EXPECT_EQ(counters_[WorkerCounter::kLocalReplyStreams].get(), 5U);
+  EXPECT_NE(rings_.size(), 0U);
 }
 
-TEST_F(ReplyRingsTest, OfferTellsAClientThatCannotFetchThatItsCommandWasExecuted) {
-  reply(0, 1, kReplyBytesMax + 1);
-  ASSERT_EQ(rings_.size(), 2u);
-  EXPECT_EQ(rings_.front()->kind, consensus::ReplyFrame::Kind::kOffered);
-  rings_.pop();
-  const auto& entry = *reinterpret_cast<const ReplyEntry*>(rings_.front()->payload.data());
-  EXPECT_EQ(static_cast<CommandStatus>(entry.status), CommandStatus::kReplyDropped);
+TEST_F(ReplyWriterTest, TheLearnerSendsToOtherClients) {
+  reply(kRemote);
+  EXPECT_EQ(rings_.size(), 1U);
+  EXPECT_TRUE(client_.receive(0).empty());
 }
 
-TEST_F(ReplyRingsTest, OldestFramesOfFullRingsAreDropped) {
-  for (std::uint64_t value = 1; value <= 8; ++value) reply(0, value);
-  reply(1, 9);
-  EXPECT_EQ(rings_.drop_older_half(), 4u);
-  EXPECT_EQ(take_all(), "59678");
+TEST_F(ReplyWriterTest, AReplicaThatMustNotAnswerDoesNotAnswerLocally) {
+  reply(kLocal);
+  local_.close();
+  reply(kLocal);
+  EXPECT_EQ(rings_.size(), 1U);
+  EXPECT_TRUE(client_.receive(0).empty());
+}
+
+TEST_F(ReplyWriterTest, AReplyDoesNotOvertakeTheHintsOfItsBatch) {
+  rings_.hints().note_batch(position_);
+  reply(kLocal);
+  EXPECT_EQ(rings_.size(), 1U);
+  reply(kLocal);
+  EXPECT_EQ(rings_.size(), 1U);
+}
+
+TEST_F(ReplyWriterTest, AnOfferFollowsItsReplyThroughTheLearner) {
+  reply(kLocal, kReplyBytesMax + 1);
+  EXPECT_EQ(rings_.size(), 2U);
+  reply(kLocal);
+  EXPECT_EQ(client_.receive(0).size(), 1U);
+}
+
+TEST_F(ReplyWriterTest, AStalledClientGetsTheRestThroughTheLearner) {
+  for (int i = 0; i < 1'000; ++i) reply(kLocal);
+  std::size_t received = 0;
+  while (const std::size_t count = client_.receive(0).size()) received += count;
+  EXPECT_LT(received, 500U);
+  EXPECT_EQ(received + rings_.size(), 1'000U);
+}
+
+TEST_F(ReplyWriterTest, AFrameFromTheNetworkStillNeedsItsHash) {
+  reply(kLocal);
+  const consensus::Received& first = client_.receive(0).front();
+  std::vector<std::byte> bytes(first.head.bytes().begin(), first.head.bytes().end());
+  bytes.insert(bytes.end(), first.frame.payload.bytes().begin(), first.frame.payload.bytes().end());
+  wire_.push_back({kReplica, kLocal, bytes});
+  EXPECT_TRUE(client_.receive(0).empty());
+  EXPECT_EQ(client_.counters()[consensus::PortCounter::kDropBadPayloadHash].get(), 1U);
 }
 
 }  // namespace

@@ -39,11 +39,12 @@ def replicas_receive_no_values(annulus, dev):
 
 def replies_stay_on_their_server(annulus, dev, proxy):
     def look():
-        replies = counted_during_writes(annulus, dev, proxy, "node", "replies_sent")
+        replies = counted_during_writes(annulus, dev, proxy, "worker", "reply_streams")
+        by_learners = counted_during_writes(annulus, dev, proxy, "node", "replies_sent")
         print(f"for proxy{proxy + 1} the replicas sent {replies} replies", flush=True)
         # The other proxies are idle, but they too send a few commands of their own.
-        return replies[proxy] >= 0.95 * sum(replies) > 0
-    eventually("the proxy's own replica answers", look, 60)
+        return replies[proxy] >= 0.95 * sum(replies) > 20 * sum(by_learners)
+    eventually("the workers of the proxy's own replica answer", look, 60)
 
 
 def replica_outlives_its_acceptor(annulus, dev):
