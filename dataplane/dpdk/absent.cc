@@ -18,7 +18,8 @@ Error absent() {
 std::uint32_t eal_memory_mib(std::uint64_t) { return 0; }
 MemoryPlan plan_dpdk_memory(const DpdkConfig&, std::uint32_t) { return {}; }
 Result<std::vector<std::unique_ptr<Transport>>> open_dpdk_transports(const DpdkConfig&,
-                                                                     std::span<const Endpoint>) {
+                                                                     std::span<const Endpoint>,
+                                                                     std::shared_ptr<Stage>*) {
   return absent();
 }
 bool built_with_dpdk() { return false; }

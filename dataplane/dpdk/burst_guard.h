@@ -15,8 +15,9 @@ namespace annulus::dataplane {
 class BurstGuard {
  public:
   static constexpr std::size_t kPortsMax = 32;
-  /// The receive queue of a port is number 0; its transmit queues follow.
-  static constexpr std::size_t kQueuesMax = 17;
+  /// The receive queues of a port are numbered from 0, and its transmit queues follow.
+  static constexpr std::uint16_t kFirstTransmitQueue = 16;
+  static constexpr std::size_t kQueuesMax = std::size_t{2} * kFirstTransmitQueue;
 
   explicit BurstGuard(std::uint16_t port, std::uint16_t queue = 0)
       : turn_(turns_[port * kQueuesMax + queue].count),

@@ -10,6 +10,7 @@
 
 #include "dataplane/counters.h"
 #include "dataplane/result.h"
+#include "dataplane/stage.h"
 #include "dataplane/transport.h"
 
 namespace annulus::dataplane {
@@ -60,6 +61,11 @@ struct DpdkConfig {
   /// How long to wait for the link at start before that is an error; 0 starts without one.
   /// The driver of Intel's 10GBASE-T ports (ixgbe) allows 9 s for negotiation.
   std::uint32_t link_wait_ms = 15'000;
+  /// The first `rx_queues` roles get a receive queue of their own, if the device can steer frames
+  /// by their UDP port. The others share these. The first role's also gets the groups' frames.
+  std::uint32_t rx_queues = 1;
+  /// The port has one receive queue, which a stage of its own reads for all roles.
+  bool has_receiver_stage = false;
 };
 
 /// How many roles may share one port.
@@ -94,9 +100,10 @@ MemoryPlan plan_dpdk_memory(const DpdkConfig& config, std::uint32_t roles = 1);
 /// The endpoints have one IP address and different UDP ports. Each transport may be polled by a
 /// different thread, often, rarely or never, and may be destroyed while the others are in use.
 /// The last of them must outlive every slice that any of them handed out. The counters of the port
-/// as a whole are registered with the first.
+/// as a whole are registered with the first. `receiver` gets the stage that `config` may ask for.
 Result<std::vector<std::unique_ptr<Transport>>> open_dpdk_transports(
-    const DpdkConfig& config, std::span<const Endpoint> endpoints);
+    const DpdkConfig& config, std::span<const Endpoint> endpoints,
+    std::shared_ptr<Stage>* receiver = nullptr);
 
 /// Opens a port that serves only `config.endpoint`.
 inline Result<std::unique_ptr<Transport>> open_dpdk_transport(const DpdkConfig& config) {

@@ -10,7 +10,7 @@
 namespace annulus::dataplane {
 namespace {
 
-static_assert(kDpdkRolesMax < BurstGuard::kQueuesMax);
+static_assert(kDpdkRolesMax <= BurstGuard::kFirstTransmitQueue);
 
 Status check_config(const DpdkConfig& config) {
   if (Status status = check_device_name(config.device); !status) return status;
@@ -57,20 +57,26 @@ Status check_endpoints(const std::string& device, std::span<const Endpoint> endp
 /// Starts DPDK and finds the device. One log covers both, because the EAL probes PCI devices while
 /// it starts and reports their failures only there.
 Result<std::unique_ptr<EthernetDevice>> probe_device(const DpdkConfig& config,
-                                                     std::uint32_t roles) {
+                                                     std::span<const Endpoint> endpoints) {
   const EalLog said;
+  const auto roles = static_cast<std::uint32_t>(endpoints.size());
+  std::vector<std::uint16_t> udp_ports;
+  for (const Endpoint& endpoint : endpoints) udp_ports.push_back(endpoint.port);
   EalConfig eal = config.eal;
   if (is_pci_device(config.device)) eal.pci_devices.insert(eal.pci_devices.begin(), config.device);
   const std::uint32_t memory_mib = eal.memory_mib != 0
                                        ? eal.memory_mib
                                        : eal_memory_mib(plan_dpdk_memory(config, roles).bytes());
   if (Status status = start_eal(eal, memory_mib); !status) return status.error();
-  return EthernetDevice::probe({.device = device_to_open(config),
-                                .mtu = config.mtu,
-                                .rx_queue_frames = config.rx_queue_frames,
-                                .tx_queue_frames = config.tx_queue_frames,
-                                .tx_queues_wanted = roles,
-                                .link_wait_ms = config.link_wait_ms});
+  return EthernetDevice::probe(
+      {.device = device_to_open(config),
+       .mtu = config.mtu,
+       .rx_queue_frames = config.rx_queue_frames,
+       .tx_queue_frames = config.tx_queue_frames,
+       .tx_queues_wanted = roles,
+       .link_wait_ms = config.link_wait_ms,
+       .rx_queues_wanted = config.has_receiver_stage ? 1 : std::min(config.rx_queues, roles),
+       .udp_ports = udp_ports});
 }
 
 /// Adds the amount to set, if the pools failed because the configured memory is too small.
@@ -114,7 +120,7 @@ Result<std::shared_ptr<DpdkPort>> DpdkPort::open(DpdkConfig config,
   if (Status status = check_endpoints(config.device, endpoints); !status) return status.error();
   config.endpoint = endpoints.front();
   const auto roles = static_cast<std::uint32_t>(endpoints.size());
-  auto device = probe_device(config, roles);
+  auto device = probe_device(config, endpoints);
   if (!device) return device.error();
   auto pools = create_pools(config, roles, device.value()->numa_node());
   if (!pools) return with_memory_needed(pools.error(), config, roles);
@@ -125,6 +131,7 @@ Result<std::shared_ptr<DpdkPort>> DpdkPort::open(DpdkConfig config,
   std::shared_ptr<DpdkPort> port(
       new DpdkPort(config, endpoints, std::move(pools).value(), std::move(device).value()));
   if (Status status = port->monitor_.start(); !status) return status.error();
+  port->distributors_.resize(port->device_->rx_queues());  // It may have started with fewer.
   // memif offers its peer no buffers before the first poll; what arrives that early is lost, as
   // anything sent to a host that is not up yet.
   std::array<rte_mbuf*, kBurstFrames> early;
@@ -153,10 +160,15 @@ DpdkPort::DpdkPort(const DpdkConfig& config, std::span<const Endpoint> endpoints
       frame_bytes_max_(config.mtu - kIpUdpHeaderBytes),
       role_queue_frames_(queue_share(config, device_->rx_descriptors(),
                                      static_cast<std::uint32_t>(endpoints.size()))),
+      inbox_frames_(inbox_frames(config, static_cast<std::uint32_t>(endpoints.size()))),
       inboxes_(make_inboxes(config, endpoints)),
       monitor_(*device_),
       stack_(mac_, config.endpoint.address, config.mtu),
-      distributor_(*device_, monitor_, pools_.rx.get(), stack_, inboxes_, mac_) {
+      has_receiver_stage_(config.has_receiver_stage) {
+  for (std::uint16_t queue = 0; queue < device_->rx_queues(); ++queue) {
+    distributors_.push_back(std::make_unique<PacketDistributor>(
+        *device_, queue, monitor_, pools_.rx.get(), stack_, inboxes_, mac_));
+  }
   const auto roles = static_cast<std::uint32_t>(endpoints.size());
   // Enough for a full ring to each other role and for all that the roles hold. This is ordinary
   // memory, and only the buffers that get used are ever touched.
@@ -174,7 +186,7 @@ Status DpdkPort::join(std::uint32_t role, const Endpoint& group) {
                  "239.77.0.1:4100"};
   }
   if (inboxes_[role]->accepts(group)) return {};
-  if (!distributor_.admit(group)) {
+  if (!std::ranges::all_of(distributors_, [&](const auto& each) { return each->admit(group); })) {
     return Error{"group " + to_string(group) + ": a port joins at most " +
                  std::to_string(kGroupsMax) + " multicast groups"};
   }
@@ -185,7 +197,11 @@ Status DpdkPort::join(std::uint32_t role, const Endpoint& group) {
 }
 
 void DpdkPort::register_counters(Registry& registry, const std::string& node) const {
-  distributor_.register_counters(registry, node);
+  for (std::size_t queue = 0; queue < distributors_.size(); ++queue) {
+    const std::string label = queue == 0 ? node : node + ".queue" + std::to_string(queue + 1);
+    distributors_[queue]->register_counters(registry, label);
+  }
+  if (has_receiver_stage_) registry.add(node + ".receiver", "transport", receiver_counters_);
   registry.add(node, "net_stack", stack_.counters());
   registry.add(node, "device", monitor_.counters());
 }

@@ -24,7 +24,12 @@ class DpdkPort {
   EthernetDevice& device() { return *device_; }
   const DeviceMonitor& monitor() const { return monitor_; }
   SharedNetStack& stack() { return stack_; }
-  PacketDistributor& distributor() { return distributor_; }
+  PacketDistributor& distributor(std::uint16_t queue) { return *distributors_[queue]; }
+  /// The receive queue that a role polls in every turn, or null if a ReceiverStage does that.
+  PacketDistributor* distributor_of(std::uint32_t role) {
+    return has_receiver_stage_ ? nullptr : distributors_[role % distributors_.size()].get();
+  }
+  Counters<TransportCounter>& receiver_counters() { return receiver_counters_; }
   const RoleInboxes& inboxes() const { return inboxes_; }
   MbufPool& tx_pool() { return pools_.tx; }
   /// Buffers for the frames that `role` sends to other roles of the port, if there are others.
@@ -32,7 +37,13 @@ class DpdkPort {
   const MacAddress& mac() const { return mac_; }
   std::uint32_t frame_bytes_max() const { return frame_bytes_max_; }
   /// One role's share of the frames that may wait to be received.
-  std::uint32_t role_queue_frames() const { return role_queue_frames_; }
+  std::uint32_t role_queue_frames(std::uint32_t role) const {
+    const std::uint16_t queues = device_->rx_queues();
+    if (queues == 1 || role >= queues) return role_queue_frames_;
+    // Other roles move the frames to its inbox if it does not poll for a while.
+    return std::min<std::uint32_t>(device_->rx_descriptors(static_cast<std::uint16_t>(role)),
+                                   inbox_frames_);
+  }
 
  private:
   struct Pools {
@@ -50,10 +61,13 @@ class DpdkPort {
   const MacAddress mac_;
   const std::uint32_t frame_bytes_max_;
   const std::uint32_t role_queue_frames_;
+  const std::uint32_t inbox_frames_;
   const RoleInboxes inboxes_;
   DeviceMonitor monitor_;
   SharedNetStack stack_;
-  PacketDistributor distributor_;
+  std::vector<std::unique_ptr<PacketDistributor>> distributors_;  // by receive queue
+  const bool has_receiver_stage_;
+  Counters<TransportCounter> receiver_counters_;
 };
 
 }  // namespace annulus::dataplane

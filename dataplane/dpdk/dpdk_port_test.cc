@@ -21,10 +21,12 @@ class SharedPortTest : public testing::Test {
   static constexpr Endpoint kAll{0xef4d0001, 4100};
 
   /// Opens both ports and lets them learn each other's hardware address.
-  void open(unsigned tx_queues = 1) {
+  void open(unsigned tx_queues = 1, bool has_receiver_stage = false) {
     start_test_eal();
     const auto [first, second] = joined_ports(tx_queues);
-    auto shared = open_dpdk_transports(test_config(first, {}), kRoles);
+    DpdkConfig config = test_config(first, {});
+    config.has_receiver_stage = has_receiver_stage;
+    auto shared = open_dpdk_transports(config, kRoles, &receiver);
     ASSERT_TRUE(shared) << shared.error().message;
     auto alone = open_dpdk_transport(test_config(second, kRemote));
     ASSERT_TRUE(alone) << alone.error().message;
@@ -34,6 +36,7 @@ class SharedPortTest : public testing::Test {
     roles[0]->register_counters(registry, "server");
     send(*roles[0], kRemote, 0);
     poll(*remote);
+    if (receiver != nullptr) receiver->poll(0, 1);
     poll(*roles[0]);
     poll(*remote);
   }
@@ -41,9 +44,9 @@ class SharedPortTest : public testing::Test {
     TxFrame frame{.to = to, .head = std::as_bytes(std::span{&number, 1})};
     from.transmit(0, {&frame, 1});
   }
-  static std::vector<RxFrame> poll(Transport& transport, std::size_t most = 64) {
+  static std::vector<RxFrame> poll(Transport& transport, std::size_t most = 64, Nanos now = 0) {
     std::vector<RxFrame> frames(most);
-    frames.resize(transport.receive(0, frames));
+    frames.resize(transport.receive(now, frames));
     return frames;
   }
   static std::uint32_t number_of(const RxFrame& frame) {
@@ -68,6 +71,7 @@ class SharedPortTest : public testing::Test {
   }
   static void exchange_with_all(Transport& self, const std::vector<Endpoint>& peers);
 
+  std::shared_ptr<Stage> receiver;
   std::vector<std::unique_ptr<Transport>> roles;
   std::unique_ptr<Transport> remote;
   std::uint16_t port_id = 0;
@@ -88,6 +92,20 @@ TEST_F(SharedPortTest, FramesReachTheRoleOfTheirUdpPortInOrderWhoeverPolls) {
   }
   EXPECT_TRUE(poll(*roles[2]).empty());
   EXPECT_EQ(counted("rx_drop_foreign_port"), 1u);
+}
+
+TEST_F(SharedPortTest, RolesLeaveTheQueueToAReceiverStageForAsLongAsThatPolls) {
+  open(1, true);
+  for (std::uint32_t i = 0; i < 40; ++i) send(*remote, kRoles[i % 2], i);
+  EXPECT_TRUE(poll(*roles[0]).empty());
+  EXPECT_EQ(receiver->poll(0, 1).work, 40U);
+  EXPECT_EQ(poll(*roles[0]).size(), 20U);
+  EXPECT_EQ(poll(*roles[1]).size(), 20U);
+
+  send(*remote, kRoles[0], 0);
+  send(*remote, kRoles[1], 0);
+  EXPECT_EQ(poll(*roles[0], 64, kMillisecond).size(), 1U);
+  EXPECT_EQ(poll(*roles[1]).size(), 1U);
 }
 
 TEST_F(SharedPortTest, OneArpExchangeServesAllRoles) {

@@ -3,6 +3,7 @@
 #include <cstring>
 
 #include "dataplane/dpdk/frame_memory.h"
+#include "dataplane/dpdk/receiver_stage.h"
 
 namespace annulus::dataplane {
 namespace {
@@ -21,9 +22,11 @@ void copy_body(const TxFrame& frame, std::byte* to) {
 }  // namespace
 
 Result<std::vector<std::unique_ptr<Transport>>> open_dpdk_transports(
-    const DpdkConfig& config, std::span<const Endpoint> endpoints) {
+    const DpdkConfig& config, std::span<const Endpoint> endpoints,
+    std::shared_ptr<Stage>* receiver) {
   auto port = DpdkPort::open(config, endpoints);
   if (!port) return port.error();
+  if (config.has_receiver_stage) *receiver = std::make_shared<ReceiverStage>(port.value());
   std::vector<std::unique_ptr<Transport>> transports;
   for (std::uint32_t role = 0; role < endpoints.size(); ++role) {
     transports.push_back(std::make_unique<DpdkTransport>(port.value(), role));
@@ -51,7 +54,7 @@ std::uint32_t DpdkTransport::receive(Nanos now, std::span<RxFrame> frames) {
   std::uint32_t source = first_source_;
   for (std::uint32_t i = 0; i < roles_; ++i) {
     const auto room = frames.subspan(count);
-    count += source == role_ ? port_->distributor().receive(now, {inbox_, *this, counters_}, room)
+    count += source == role_ ? receive_from_device(now, room)
                              : RoleInbox::take(inbox_.from_role(source), room);
     if (++source == roles_) source = 0;
   }
@@ -65,7 +68,28 @@ std::uint32_t DpdkTransport::receive(Nanos now, std::span<RxFrame> frames) {
   return count;
 }
 
-void DpdkTransport::transmit(Nanos now, std::span<TxFrame> frames) {
+/// A queue is also read by others while its own reader does not poll, because it may hold their
+/// frames, and the first one drives the net stack.
+std::uint32_t DpdkTransport::receive_from_device(Nanos now, std::span<RxFrame> frames) {
+  constexpr Nanos kNeglectedAfter = 200 * kMicrosecond;
+  if (frames.empty()) return 0;
+  const PacketDistributor::Poller poller{inbox_, *this, counters_};
+  PacketDistributor* const own = port_->distributor_of(role_);
+  if (now >= check_others_at_) {
+    check_others_at_ = now + kNeglectedAfter;
+    for (std::uint16_t queue = 0; queue < port_->device().rx_queues(); ++queue) {
+      PacketDistributor& other = port_->distributor(queue);
+      if (&other == own || now - other.polled_at() <= kNeglectedAfter) continue;
+      other.receive(now, poller, {});
+      check_others_at_ = now;  // Its reader may have ended, so it is read in every turn.
+    }
+  }
+  if (own == nullptr) return RoleInbox::take(inbox_.from_device(), frames);
+  own->note_poll(now);
+  return own->receive(now, poller, frames);
+}
+
+[[gnu::flatten]] void DpdkTransport::transmit(Nanos now, std::span<TxFrame> frames) {
   register_dpdk_thread();
   std::uint32_t routed = 0;
   for (TxFrame& frame : frames) {
@@ -163,10 +187,8 @@ void DpdkTransport::complete_checksums(rte_mbuf* mbuf, UdpHeaders& headers) cons
 }
 
 void DpdkTransport::send_packet(std::span<const std::byte> packet) {
-  rte_mbuf* mbuf = port_->tx_pool().allocate();
+  rte_mbuf* mbuf = port_->tx_pool().copy(packet);
   if (mbuf == nullptr) return counters_[TransportCounter::kTxDropNoBuffer].add();
-  std::memcpy(rte_pktmbuf_append(mbuf, static_cast<std::uint16_t>(packet.size())), packet.data(),
-              packet.size());
   enqueue(mbuf, {});  // The net stack counts its own packets.
 }
 
@@ -175,7 +197,7 @@ void DpdkTransport::enqueue(rte_mbuf* mbuf, TransmitQueue::Amount amount) {
   if (!queue_.push(mbuf, amount)) counters_[TransportCounter::kTxDropFull].add();
 }
 
-void DpdkTransport::drain() {
+[[gnu::noinline]] void DpdkTransport::drain() {
   if (queue_.empty()) return;
   const TransmitQueue::Amount sent = queue_.drain();
   counters_[TransportCounter::kTxFrames].add(sent.frames);

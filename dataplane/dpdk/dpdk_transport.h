@@ -19,7 +19,7 @@ class DpdkTransport final : public Transport, private PacketSink {
   void transmit(Nanos now, std::span<TxFrame> frames) override;
   Nanos flush(Nanos now) override;
   bool transmit_queue_full() const override { return !queue_.empty(); }
-  std::uint32_t receive_queue_frames() const override { return port_->role_queue_frames(); }
+  std::uint32_t receive_queue_frames() const override { return port_->role_queue_frames(role_); }
   Status join(const Endpoint& group) override { return port_->join(role_, group); }
   void mute_groups(bool muted) override { inbox_.mute_groups(muted); }
   Endpoint endpoint() const override { return inbox_.endpoint(); }
@@ -27,6 +27,7 @@ class DpdkTransport final : public Transport, private PacketSink {
   void register_counters(Registry& registry, const std::string& node) const override;
 
  private:
+  std::uint32_t receive_from_device(Nanos now, std::span<RxFrame> frames);
   void route(Nanos now, TxFrame& frame);
   bool send_to_siblings(const TxFrame& frame);
   void send_to_device(const TxFrame& frame, const MacAddress& to);
@@ -41,6 +42,7 @@ class DpdkTransport final : public Transport, private PacketSink {
   RoleInbox& inbox_;
   TransmitQueue queue_;
   std::uint32_t first_source_ = 0;  // Rotates, so that no busy source starves the others.
+  Nanos check_others_at_ = 0;
   RouteCache routes_;
 };
 

@@ -9,6 +9,7 @@
 #include <bit>
 #include <chrono>
 #include <csignal>
+#include <cstdio>
 #include <cstring>
 #include <string_view>
 #include <thread>
@@ -16,6 +17,7 @@
 
 #include "dataplane/dpdk/eal.h"
 #include "dataplane/dpdk/host_checks.h"
+#include "dataplane/dpdk/port_steering.h"
 
 namespace annulus::dataplane {
 namespace {
@@ -36,17 +38,28 @@ std::uint32_t mtu_max(const rte_eth_dev_info& info) {
   return std::min<std::uint32_t>(info.max_mtu, info.max_rx_pktlen - kOverheadBytes);
 }
 
-/// How many transmit queues to set up beside the one receive queue. Other drivers than these pair
-/// their queues (virtio, memif, tap, af_xdp, netvsc), and would deliver frames to receive queues
-/// that nobody polls.
-std::uint16_t tx_queues_for(const rte_eth_dev_info& info, std::uint32_t wanted) {
+std::uint16_t rx_queues_for(const rte_eth_dev_info& info, std::uint32_t wanted) {
+  if (!can_steer(info.hash_key_size, info.reta_size) ||
+      (info.flow_type_rss_offloads & RTE_ETH_RSS_NONFRAG_IPV4_UDP) == 0) {
+    return 1;
+  }
+  std::uint32_t queues = std::min<std::uint32_t>({wanted, info.max_rx_queues, info.max_tx_queues});
+  // ESXi wants a power of two.
+  if (std::string_view(info.driver_name) == "net_vmxnet3") queues = std::bit_floor(queues);
+  return static_cast<std::uint16_t>(std::max(queues, 1U));
+}
+
+/// Other drivers than these pair their queues (virtio, memif, tap, af_xdp, netvsc). With more
+/// transmit queues, they would deliver frames to receive queues that nobody polls.
+std::uint16_t tx_queues_for(const rte_eth_dev_info& info, std::uint32_t wanted,
+                            std::uint16_t rx_queues) {
   constexpr std::array kIndependent = {
       "mlx5_",   "net_bnxt",  "net_e1000_igb", "net_ena",  "net_i40e", "net_iavf", "net_ice",
       "net_igc", "net_ixgbe", "net_mlx4",      "net_null", "net_ring", "net_sfc",  "net_vmxnet3"};
   const std::string_view driver = info.driver_name;
   const bool independent = std::any_of(kIndependent.begin(), kIndependent.end(),
                                        [&](const char* name) { return driver.starts_with(name); });
-  if (!independent) return 1;
+  if (!independent) return rx_queues;
   if (driver == "net_vmxnet3") wanted = std::bit_ceil(wanted);  // ESXi wants a power of two.
   return static_cast<std::uint16_t>(
       std::max(std::min<std::uint32_t>(wanted, info.max_tx_queues), 1u));
@@ -225,9 +238,17 @@ Status EthernetDevice::configure(rte_mempool* rx_pool) {
   if (int r = rte_eth_dev_adjust_nb_rx_tx_desc(id_, &rx_descriptors_, &tx_descriptors_); r != 0) {
     return step_error(config_, "sizing its queues", r, said);
   }
-  tx_queues_ = tx_queues_for(info, config_.tx_queues_wanted);
+  rx_queues_ = rx_queues_for(info, config_.rx_queues_wanted);
+  tx_queues_ = tx_queues_for(info, config_.tx_queues_wanted, rx_queues_);
+  if (rx_queues_ > 1) {
+    tx_queues_without_steering_ = tx_queues_for(info, config_.tx_queues_wanted, 1);
+    steering_entries_ = info.reta_size;
+    steering_key_ = steering_key(info.hash_key_size, steering_entries_);
+  }
+  // A virtual function may grant fewer queues than it reports, or refuse the key.
   Status status = set_up_queues();
-  if (!status && tx_queues_ > 1) {  // A virtual function may grant fewer queues than it reports.
+  if (!status && rx_queues_ > 1) status = set_up_single_rx_queue();
+  if (!status && tx_queues_ > 1) {
     tx_queues_ = 1;
     status = set_up_queues();
   }
@@ -246,7 +267,13 @@ Status EthernetDevice::set_up_queues() {
   conf.rxmode.offloads = rx_offloads_;
   conf.txmode.offloads = tx_offloads_;
   if (!understates_mtu(driver_.c_str())) conf.rxmode.mtu = config_.mtu;
-  if (int r = rte_eth_dev_configure(id_, 1, tx_queues_, &conf); r != 0) {
+  if (rx_queues_ > 1) {
+    conf.rxmode.mq_mode = RTE_ETH_MQ_RX_RSS;
+    conf.rx_adv_conf.rss_conf.rss_key = steering_key_.data();
+    conf.rx_adv_conf.rss_conf.rss_key_len = static_cast<std::uint8_t>(steering_key_.size());
+    conf.rx_adv_conf.rss_conf.rss_hf = RTE_ETH_RSS_NONFRAG_IPV4_UDP;
+  }
+  if (int r = rte_eth_dev_configure(id_, rx_queues_, tx_queues_, &conf); r != 0) {
     return step_error(config_, "configuring it", r, said);
   }
   // Unlike other drivers, ena does not pass the configured MTU on to its device.
@@ -257,8 +284,10 @@ Status EthernetDevice::set_up_queues() {
   }
   // The descriptors go where the frames are, which is the port's NUMA node if that had memory.
   const auto node = static_cast<unsigned>(std::max(rx_pool_->mz->socket_id, 0));
-  if (int r = rte_eth_rx_queue_setup(id_, 0, rx_descriptors_, node, nullptr, rx_pool_); r != 0) {
-    return step_error(config_, "setting up its receive queue", r, said);
+  for (std::uint16_t queue = 0; queue < rx_queues_; ++queue) {
+    const int r =
+        rte_eth_rx_queue_setup(id_, queue, rx_descriptors(queue), node, nullptr, rx_pool_);
+    if (r != 0) return step_error(config_, "setting up its receive queue", r, said);
   }
   for (std::uint16_t queue = 0; queue < tx_queues_; ++queue) {
     if (int r = rte_eth_tx_queue_setup(id_, queue, tx_descriptors_, node, nullptr); r != 0) {
@@ -268,6 +297,40 @@ Status EthernetDevice::set_up_queues() {
   return {};
 }
 
+Status EthernetDevice::set_up_single_rx_queue() {
+  rx_queues_ = 1;
+  tx_queues_ = tx_queues_without_steering_;
+  return set_up_queues();
+}
+
+/// The further queues take their frames from what the memory plan has for the roles' inboxes.
+std::uint16_t EthernetDevice::rx_descriptors(std::uint16_t queue) const {
+  if (queue == 0) return rx_descriptors_;
+  constexpr std::uint32_t kLeast = 128;
+  const std::uint32_t share = std::bit_floor(rx_descriptors_ / (rx_queues_ - 1U));
+  return static_cast<std::uint16_t>(
+      std::min<std::uint32_t>(std::max(share, kLeast), rx_descriptors_));
+}
+
+/// Several drivers take the table only once they run. Without it the roles still get their frames,
+/// because they hand each other what they find in their own queues.
+void EthernetDevice::steer_ports() {
+  if (rx_queues_ == 1) return;
+  const auto table = steering_table(config_.udp_ports, rx_queues_, steering_entries_);
+  std::vector<rte_eth_rss_reta_entry64> groups((table.size() - 1) / RTE_ETH_RETA_GROUP_SIZE + 1);
+  for (std::size_t i = 0; i < table.size(); ++i) {
+    rte_eth_rss_reta_entry64& group = groups[i / RTE_ETH_RETA_GROUP_SIZE];
+    group.mask |= std::uint64_t{1} << i % RTE_ETH_RETA_GROUP_SIZE;
+    group.reta[i % RTE_ETH_RETA_GROUP_SIZE] = table[i];
+  }
+  if (const int r = rte_eth_dev_rss_reta_update(id_, groups.data(), steering_entries_); r != 0) {
+    std::fprintf(stderr,
+                 "warning: device '%s': it does not steer frames to its receive queues (%s), so "
+                 "they cost more; set rx_queues = 1\n",
+                 config_.device.c_str(), reason(r).c_str());
+  }
+}
+
 Status EthernetDevice::start() {
   constexpr std::chrono::milliseconds kStep{5};
   const auto deadline =
@@ -275,7 +338,11 @@ Status EthernetDevice::start() {
   const EalLog said;
   for (;; std::this_thread::sleep_for(kStep)) {
     const ControlLock control;
-    const int result = running_ ? 0 : try_start();
+    const bool was_running = running_;
+    const int result = was_running ? 0 : try_start();
+    if (result == 0 && !was_running) steer_ports();
+    // Some drivers program the steering only now, and may refuse it.
+    if (result != 0 && rx_queues_ > 1 && set_up_single_rx_queue()) continue;
     // A memif client starts only once its peer listens; for all others, one failure is final.
     if (result != 0 && !memif_client_) return step_error(config_, "starting it", result, said);
     if (result == 0 && (config_.link_wait_ms == 0 || link_up())) return {};
@@ -367,11 +434,13 @@ std::optional<EthernetDevice::Statistics> EthernetDevice::statistics() const {
   if (const int r = rte_eth_stats_get(id_, &stats); r != 0 && r != -ENOTSUP) return std::nullopt;
   Statistics all{
       .drops = {.no_buffer = stats.imissed + stats.rx_nombuf, .tx_errors = stats.oerrors},
-      .activity = {.rx_polls = rx_use_.bursts.get(),
-                   .rx_frames = rx_use_.frames.get(),
-                   .arrived = stats.ipackets + stats.imissed,
+      .activity = {.arrived = stats.ipackets + stats.imissed,
                    .sent = stats.opackets,
                    .no_buffer = stats.rx_nombuf}};
+  for (const QueueUse& queue : rx_use_) {
+    all.activity.rx_polls += queue.bursts.get();
+    all.activity.rx_frames += queue.frames.get();
+  }
   for (const QueueUse& queue : tx_use_) {
     all.activity.tx_offers += queue.bursts.get();
     all.activity.tx_frames += queue.frames.get();

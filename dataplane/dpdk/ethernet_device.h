@@ -30,6 +30,9 @@ struct DeviceConfig {
   std::uint32_t tx_queue_frames = 1024;
   std::uint32_t tx_queues_wanted = 1;
   std::uint32_t link_wait_ms = 0;
+  /// If the device can, it has so many receive queues, and steers `udp_ports` to them in turn.
+  std::uint32_t rx_queues_wanted = 1;
+  std::vector<std::uint16_t> udp_ports = {};
 };
 
 class EthernetDevice {
@@ -52,17 +55,18 @@ class EthernetDevice {
   /// Lets frames to a multicast address in, by the finest filter that the device has.
   Status admit_multicast(const MacAddress& group);
 
-  BurstGuard claim_receive_queue() const { return BurstGuard(id_); }
-  /// Returns nothing if the claim failed or the device is being restarted.
-  std::uint16_t receive(const BurstGuard& claim, std::span<rte_mbuf*> burst) {
+  BurstGuard claim_receive_queue(std::uint16_t queue = 0) const { return BurstGuard(id_, queue); }
+  /// Returns nothing if the claim of that queue failed or the device is being restarted.
+  std::uint16_t receive(const BurstGuard& claim, std::span<rte_mbuf*> burst,
+                        std::uint16_t queue = 0) {
     if (!claim || !running_) return 0;
-    return rx_use_.count(
-        rte_eth_rx_burst(id_, 0, burst.data(), static_cast<std::uint16_t>(burst.size())));
+    return rx_use_[queue].count(
+        rte_eth_rx_burst(id_, queue, burst.data(), static_cast<std::uint16_t>(burst.size())));
   }
   /// Sends what the queue takes and returns how many; the rest stays the caller's. Takes nothing
   /// while another thread uses the queue or the device is being restarted.
   std::uint16_t transmit(std::uint16_t queue, std::span<rte_mbuf*> burst) {
-    const BurstGuard claim(id_, queue + 1);
+    const BurstGuard claim(id_, BurstGuard::kFirstTransmitQueue + queue);
     if (!claim || !running_) return 0;
     auto count = static_cast<std::uint16_t>(burst.size());
     if (driver_prepares_ && count != 0) {
@@ -81,7 +85,10 @@ class EthernetDevice {
   int numa_node() const { return rte_eth_dev_socket_id(id_); }
   const MacAddress& mac() const { return mac_; }
   std::uint16_t tx_queues() const { return tx_queues_; }
-  std::uint16_t rx_descriptors() const { return rx_descriptors_; }
+  std::uint16_t rx_queues() const { return rx_queues_; }
+  /// The first queue, which gets the group's frames and all that are not steered, is the longest.
+  std::uint16_t rx_descriptors(std::uint16_t queue = 0) const;
+  std::uint64_t frames_received(std::uint16_t queue) const { return rx_use_[queue].frames.get(); }
   bool rx_verifies_ip() const { return (rx_offloads_ & RTE_ETH_RX_OFFLOAD_IPV4_CKSUM) != 0; }
   bool rx_verifies_udp() const { return (rx_offloads_ & RTE_ETH_RX_OFFLOAD_UDP_CKSUM) != 0; }
   bool tx_completes_checksums() const { return (tx_offloads_ & kTxChecksums) != 0; }
@@ -104,7 +111,10 @@ class EthernetDevice {
   /// Returns the driver's latest report. It returns kSucceeded once, and kNone after that.
   Recovery take_recovery();
   /// Restores what a driver's own recovery may have lost.
-  Status restore_filters() { return groups_.empty() ? Status{} : set_multicast_filter(); }
+  Status restore_filters() {
+    steer_ports();
+    return groups_.empty() ? Status{} : set_multicast_filter();
+  }
   /// Resets the device and restores its queues, address and multicast filter.
   Status reset();
   /// Frames that the device could not receive for want of memory, and could not send.
@@ -143,7 +153,9 @@ class EthernetDevice {
   explicit EthernetDevice(DeviceConfig config) : config_(std::move(config)) {}
   Status find();
   Status set_up_queues();
+  Status set_up_single_rx_queue();
   Status set_multicast_filter();
+  void steer_ports();
   int try_start();
   void stop();
   void tear_down(const std::function<void()>& step) const;
@@ -158,6 +170,10 @@ class EthernetDevice {
   bool probed_here_ = false;
   bool memif_client_ = false;
   std::uint16_t tx_queues_ = 1;
+  std::uint16_t tx_queues_without_steering_ = 1;
+  std::uint16_t rx_queues_ = 1;
+  std::uint16_t steering_entries_ = 0;
+  std::vector<std::uint8_t> steering_key_;  // DPDK keeps a pointer to it.
   std::uint16_t rx_descriptors_ = 0;
   std::uint16_t tx_descriptors_ = 0;
   std::uint64_t rx_offloads_ = 0;
@@ -167,8 +183,8 @@ class EthernetDevice {
   std::string driver_;
   rte_mempool* rx_pool_ = nullptr;
   std::vector<MacAddress> groups_;
-  QueueUse rx_use_;
-  std::array<QueueUse, BurstGuard::kQueuesMax> tx_use_;
+  std::array<QueueUse, BurstGuard::kFirstTransmitQueue> rx_use_;
+  std::array<QueueUse, BurstGuard::kFirstTransmitQueue> tx_use_;
 };
 
 }  // namespace annulus::dataplane

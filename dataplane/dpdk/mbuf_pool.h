@@ -6,6 +6,8 @@
 #include <rte_mempool.h>
 
 #include <cstdint>
+#include <cstring>
+#include <span>
 #include <string>
 
 #include "dataplane/buffer.h"
@@ -35,6 +37,14 @@ class MbufPool {
   ~MbufPool();
 
   rte_mbuf* allocate() { return rte_pktmbuf_alloc(pool_); }
+  /// Returns an mbuf that holds `packet`, or null.
+  rte_mbuf* copy(std::span<const std::byte> packet) {
+    rte_mbuf* const mbuf = allocate();
+    if (mbuf == nullptr) return nullptr;
+    const auto bytes = static_cast<std::uint16_t>(packet.size());
+    std::memcpy(rte_pktmbuf_append(mbuf, bytes), packet.data(), bytes);
+    return mbuf;
+  }
   rte_mempool* get() { return pool_; }
   /// What one mbuf takes, everything included. Without hugepages none crosses a page that it could
   /// lie in whole, and larger ones take whole pages.

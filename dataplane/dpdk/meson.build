@@ -43,6 +43,7 @@ unit_tests += {
       'host_checks_test.cc',
       'net_stack_test.cc',
       'packet_test.cc',
+      'port_steering_test.cc',
     ), [dataplane_dpdk]],
 }
 if dpdk.found() and alone

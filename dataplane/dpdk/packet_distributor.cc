@@ -11,29 +11,32 @@
 
 namespace annulus::dataplane {
 
-PacketDistributor::PacketDistributor(EthernetDevice& device, const DeviceMonitor& monitor,
-                                     rte_mempool* rx_pool, SharedNetStack& stack,
-                                     const RoleInboxes& inboxes, const MacAddress& mac)
+PacketDistributor::PacketDistributor(EthernetDevice& device, std::uint16_t queue,
+                                     const DeviceMonitor& monitor, rte_mempool* rx_pool,
+                                     SharedNetStack& stack, const RoleInboxes& inboxes,
+                                     const MacAddress& mac)
     : device_(device),
+      queue_(queue),
       monitor_(monitor),
       rx_pool_(rx_pool),
       stack_(stack),
       inboxes_(inboxes),
       filter_{.mac = mac, .own = {inboxes.front()->endpoint().address, 0}} {}
 
-std::uint32_t PacketDistributor::receive(Nanos now, const Poller& poller,
-                                         std::span<RxFrame> frames) {
-  const BurstGuard claim = device_.claim_receive_queue();
-  // With the claim held, nobody adds to the inbox, so what it holds is older than what follows.
+[[gnu::flatten]] std::uint32_t PacketDistributor::receive(Nanos now, const Poller& poller,
+                                                          std::span<RxFrame> frames) {
+  const BurstGuard claim = device_.claim_receive_queue(queue_);
+  // With the claim held, the inbox gets no frames of this queue, so those in it are the older ones.
   std::uint32_t count = RoleInbox::take(poller.inbox.from_device(), frames);
   if (!claim) return count;
-  if (now >= timers_at_) run_timers(now, poller);
+  if (queue_ == 0 && now >= timers_at_) run_timers(now, poller);
   // Always a whole burst: the vector paths of many drivers return nothing for a smaller request.
   std::array<rte_mbuf*, kBurstFrames> burst;
   // Frames for other roles leave `frames` empty, and the poller must get back to its own work.
   constexpr std::uint32_t kBurstsMax = 8;
-  for (std::uint32_t bursts = 0; bursts < kBurstsMax && count < frames.size(); ++bursts) {
-    const auto received = std::span{burst}.first(device_.receive(claim, burst));
+  for (std::uint32_t bursts = 0; bursts < kBurstsMax && (frames.empty() || count < frames.size());
+       ++bursts) {
+    const auto received = std::span{burst}.first(device_.receive(claim, burst, queue_));
     for (rte_mbuf* mbuf : received) rte_prefetch0(rte_pktmbuf_mtod(mbuf, void*));
     for (rte_mbuf* mbuf : received) {
       if (distribute(now, poller, mbuf, count < frames.size() ? &frames[count] : nullptr)) ++count;
@@ -43,7 +46,7 @@ std::uint32_t PacketDistributor::receive(Nanos now, const Poller& poller,
   return count;
 }
 
-void PacketDistributor::run_timers(Nanos now, const Poller& poller) {
+[[gnu::noinline]] void PacketDistributor::run_timers(Nanos now, const Poller& poller) {
   constexpr Nanos kTimersEvery = 10 * kMillisecond;
   timers_at_ = now + kTimersEvery;
   const std::uint64_t recoveries = monitor_.counters()[DeviceCounter::kLinkRecoveries].get();
@@ -96,7 +99,9 @@ bool PacketDistributor::deliver(const Poller& poller, const Packet& packet, Slic
     } else {
       std::swap(frame.head, body);
     }
-    if (!inbox->from_device().push(std::move(frame))) {
+    const bool is_added = device_.rx_queues() == 1 ? inbox->from_device().push(std::move(frame))
+                                                   : inbox->push_from_any_queue(std::move(frame));
+    if (!is_added) {
       counters_[PortCounter::kRxDropInboxFull].add();
     } else if (!polling) {
       counters_[PortCounter::kRxHandedOver].add();
@@ -117,7 +122,7 @@ void PacketDistributor::count_fault(const Poller& poller, PacketFault fault) {
   poller.counters[kind].add();
 }
 
-rte_mbuf* PacketDistributor::in_one_piece(const Poller& poller, rte_mbuf* mbuf) {
+[[gnu::noinline]] rte_mbuf* PacketDistributor::in_one_piece(const Poller& poller, rte_mbuf* mbuf) {
   rte_mbuf* whole = rte_pktmbuf_alloc(rx_pool_);
   const std::uint32_t bytes = rte_pktmbuf_pkt_len(mbuf);
   if (whole == nullptr || bytes > rte_pktmbuf_tailroom(whole)) {
@@ -149,11 +154,11 @@ DeviceVerified PacketDistributor::verified(const rte_mbuf& mbuf) const {
 
 bool PacketDistributor::admit(const Endpoint& group) {
   for (;; sched_yield()) {
-    const BurstGuard claim = device_.claim_receive_queue();
+    const BurstGuard claim = device_.claim_receive_queue(queue_);
     if (!claim) continue;
     const auto admitted = std::span{filter_.groups}.first(filter_.group_count);
     if (std::find(admitted.begin(), admitted.end(), group) != admitted.end()) return true;
-    if (admitted.size() == kGroupsMax || !stack_.join(group.address)) return false;
+    if (admitted.size() == kGroupsMax || (queue_ == 0 && !stack_.join(group.address))) return false;
     filter_.groups[filter_.group_count++] = group;
     return true;
   }
@@ -162,6 +167,7 @@ bool PacketDistributor::admit(const Endpoint& group) {
 void PacketDistributor::register_counters(Registry& registry, const std::string& node) const {
   registry.add(node, "packet", faults_);
   registry.add(node, "shared_port", counters_);
+  registry.add({node, "receive_queue", "frames", [this] { return frames_read(); }});
 }
 
 }  // namespace annulus::dataplane

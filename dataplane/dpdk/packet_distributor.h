@@ -1,8 +1,9 @@
-// The receive side of a port. Whichever role polls and finds the device's receive queue free reads
-// it for all roles: it keeps its own frames, puts the others into their inboxes, and gives ARP,
-// ICMP and IGMP to the net stack. The claim on that queue guards everything in this class.
+// One receive queue of a port. Whoever polls it and finds it free reads it for all roles: it keeps
+// its own frames, puts the others into their inboxes, and gives ARP, ICMP and IGMP to the net
+// stack. The claim on the queue guards everything in this class.
 #pragma once
 
+#include <atomic>
 #include <span>
 
 #include "dataplane/dpdk/device_monitor.h"
@@ -27,11 +28,19 @@ class PacketDistributor {
     Counters<TransportCounter>& counters;
   };
 
-  PacketDistributor(EthernetDevice& device, const DeviceMonitor& monitor, rte_mempool* rx_pool,
-                    SharedNetStack& stack, const RoleInboxes& inboxes, const MacAddress& mac);
+  PacketDistributor(EthernetDevice& device, std::uint16_t queue, const DeviceMonitor& monitor,
+                    rte_mempool* rx_pool, SharedNetStack& stack, const RoleInboxes& inboxes,
+                    const MacAddress& mac);
 
   /// Fills `frames` with the poller's frames from the device, in order, and returns how many.
+  /// With no room at all in `frames`, it still reads the queue, and puts everything into inboxes.
   std::uint32_t receive(Nanos now, const Poller& poller, std::span<RxFrame> frames);
+
+  /// The stages whose own queue this is call this whenever they poll it.
+  void note_poll(Nanos now) { polled_at_.store(now, std::memory_order_relaxed); }
+  /// Any thread: when that was, and how many frames the queue has given.
+  Nanos polled_at() const { return polled_at_.load(std::memory_order_relaxed); }
+  std::uint64_t frames_read() const { return device_.frames_received(queue_); }
 
   /// Admits a group's frames to the port. Returns false if the port has kGroupsMax groups already.
   /// Waits for the receive queue, so it is for start-up.
@@ -50,6 +59,7 @@ class PacketDistributor {
   Counters<PacketFault> faults_;
   Counters<PortCounter> counters_;
   EthernetDevice& device_;
+  const std::uint16_t queue_;
   const DeviceMonitor& monitor_;
   rte_mempool* const rx_pool_;
   SharedNetStack& stack_;
@@ -58,6 +68,7 @@ class PacketDistributor {
   Nanos timers_at_ = INT64_MIN;
   EthernetDevice::Drops drops_counted_;
   std::uint64_t recoveries_announced_ = 0;
+  std::atomic<Nanos> polled_at_{0};  // It publishes no data.
 };
 
 }  // namespace annulus::dataplane

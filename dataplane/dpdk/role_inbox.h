@@ -7,6 +7,7 @@
 #include <array>
 #include <atomic>
 #include <memory>
+#include <mutex>
 #include <span>
 #include <vector>
 
@@ -30,15 +31,19 @@ class RoleInbox {
 
   /// Whether frames sent to `to` are for this role. Any thread may ask.
   bool accepts(const Endpoint& to) const {
-    if (closed_.load(std::memory_order_relaxed)) return false;
-    if (!to.multicast()) return to == endpoint_;
-    if (muted_.load(std::memory_order_relaxed)) return false;
-    const auto groups = std::span{groups_}.first(group_count_.load(std::memory_order_acquire));
-    return std::find(groups.begin(), groups.end(), to) != groups.end();
+    if (!to.multicast()) return to == endpoint_ && !closed_.load(std::memory_order_relaxed);
+    const std::uint32_t groups = group_count_.load(std::memory_order_acquire);
+    return groups != 0 && !muted_.load(std::memory_order_relaxed) &&
+           has_endpoint({groups_.data(), groups}, to) && !closed_.load(std::memory_order_relaxed);
   }
 
-  /// The producer is whichever thread has claimed the device's receive queue.
+  /// The producer is whichever thread has claimed the device's only receive queue.
   Ring& from_device() { return *rings_[role_]; }
+  /// Adds to that ring where several queues are read at a time.
+  bool push_from_any_queue(RxFrame&& frame) {
+    const std::lock_guard lock(producers_);
+    return from_device().push(std::move(frame));
+  }
   /// The producer is the thread of `sender`, which is another role.
   Ring& from_role(std::uint32_t sender) { return *rings_[sender]; }
 
@@ -77,6 +82,7 @@ class RoleInbox {
   std::atomic<bool> muted_{false};   // Also a hint for producers that publishes no data.
   std::atomic<std::uint32_t> group_count_{0};
   std::array<Endpoint, kGroupsMax> groups_{};
+  std::mutex producers_;
   std::vector<std::unique_ptr<Ring>> rings_;  // By sender; the role's own is the device's.
 };
 

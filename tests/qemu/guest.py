@@ -1,4 +1,4 @@
-"""A fresh Debian 12 in QEMU, with an IOMMU and three network cards on one hub.
+"""A fresh Debian 12 in QEMU, with an IOMMU and three network cards on one bridge.
 
 The guest runs under software emulation, so the test needs no support for virtualization. Its clock
 counts executed instructions: a busy host makes the guest slow, but makes none of its timers expire.
@@ -15,8 +15,10 @@ from harness.fresh_machine import MEMORY, leave_network
 TOOLS = ("mke2fs", "qemu-system-x86_64")
 # Card k (from 1) is at PCI address 0000:0k:00.0, alone in its IOMMU group.
 CARDS = {"e1000e": "e1000e",
-         "virtio": "virtio-net-pci,disable-legacy=on,iommu_platform=on",
+         "virtio": "virtio-net-pci,disable-legacy=on,iommu_platform=on,mq=on,rss=on,vectors=10",
          "vmxnet3": "vmxnet3"}
+# Of these cards, QEMU lets only virtio have several queues with receive-side scaling.
+QUEUES = {"e1000e": 1, "virtio": 4, "vmxnet3": 1}
 # The guest's address on a fourth card, which stays with the kernel and leads to this program only.
 CLIENT_ADDRESS = "10.0.2.15"
 # The cloud kernel has NVMe and ext4 built in, so it needs no initial RAM disk.
@@ -71,6 +73,16 @@ def make_disk(machine):
     shutil.rmtree(machine.root)
 
 
+def make_bridge():
+    """Joins a tap device for each card, in the test's own network."""
+    commands = ["link add cables type bridge mcast_snooping 0", "link set cables up"]
+    for name, queues in QUEUES.items():
+        commands += [f"tuntap add {name} mode tap" + (" multi_queue" if queues > 1 else ""),
+                     f"link set {name} master cables up"]
+    for words in commands:
+        subprocess.run(["ip", *words.split()], check=True)
+
+
 def hardware(forwarded_ports):
     """QEMU's arguments for the devices."""
     arguments = ["-device", "intel-iommu,intremap=on,aw-bits=48",
@@ -79,7 +91,8 @@ def hardware(forwarded_ports):
     for k, (name, model) in enumerate(CARDS.items(), 1):
         arguments += [
             "-device", f"pcie-root-port,id=slot{k},chassis={k},addr={k}.0",
-            "-netdev", f"hubport,id=cable{k},hubid=0",
+            "-netdev", f"tap,id=cable{k},ifname={name},queues={QUEUES[name]},script=no,"
+                       "downscript=no,vhost=off",
             "-device", f"{model},id={name},bus=slot{k},netdev=cable{k},romfile=,"
                        f"mac=52:54:00:00:00:0{k}"]
     forwards = "".join(f",hostfwd=tcp:127.0.0.1:{port}-{CLIENT_ADDRESS}:{port}"
@@ -92,9 +105,11 @@ class Guest:
     """Boots a FreshMachine. QEMU ends with the test's process namespace."""
 
     def __init__(self, machine, forwarded_ports):
+        self.unplugged = None
         install_kernel(machine)
         make_disk(machine)
         leave_network()
+        make_bridge()
         agent, agent_end = socket.socketpair()
         monitor, monitor_end = socket.socketpair()
         with agent_end, monitor_end:
@@ -149,4 +164,11 @@ class Guest:
 
     def set_link(self, card, up):
         """Plugs in or pulls the cable of one of CARDS."""
+        self.unplugged = None if up else card
         self.ask_monitor("set_link", name=card, up=up)
+
+    def resume_receiving(self):
+        """QEMU stops reading a queue of the tap when the virtio queue that RSS chose for a frame is
+        full, and does not notice when that has room again. Setting the link's state resumes it."""
+        if self.unplugged != "virtio":
+            self.ask_monitor("set_link", name="virtio", up=True)

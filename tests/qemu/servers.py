@@ -16,7 +16,7 @@ import sys
 import time
 from pathlib import Path
 
-from guest import CARDS, CLIENT_ADDRESS, TOOLS, Guest
+from guest import CARDS, CLIENT_ADDRESS, QUEUES, TOOLS, Guest
 from harness import ROOT
 from harness.fresh_machine import FreshMachine, isolate, skip
 from harness.page import Page
@@ -75,6 +75,7 @@ class Servers:
         text = self.guest.run(f"cat {CONFIG}")
         devices, listens = iter(SERVERS), iter(PORTS.values())
         text = re.sub(pci_address(1), lambda _: pci_address(next(devices)), text)
+        text = re.sub("^device = ", "rx_queues = 3\ndevice = ", text, flags=re.M)
         text = re.sub("127.0.0.1:6379", lambda _: f"{CLIENT_ADDRESS}:{next(listens)}", text)
         self.guest.run(f"cat >{CONFIG} <<'END'\n{text}\n[process]\nidle = \"sleep\"\nEND")
 
@@ -97,6 +98,7 @@ class Servers:
 
     def wait_until_healthy(self):
         def healthy():
+            self.guest.resume_receiving()
             time.sleep(2)  # Asking takes the guest's only CPU from the servers.
             return self.guest.attempt(f"annulus cluster status --check --config {CONFIG}")[0] == 0
         eventually("the cluster is healthy", healthy, PATIENCE_SECONDS)
@@ -104,9 +106,12 @@ class Servers:
     def wait_for_writes(self, servers):
         """Until each of these servers has acknowledged five more."""
         wanted = {k: len(self.writers[k - 1].acknowledged) + 5 for k in servers}
-        eventually(f"servers {servers} acknowledge writes", lambda: all(
-            len(self.writers[k - 1].acknowledged) >= count for k, count in wanted.items()),
-            PATIENCE_SECONDS)
+
+        def acknowledged():
+            time.sleep(0.2)
+            self.guest.resume_receiving()
+            return all(len(self.writers[k - 1].acknowledged) >= n for k, n in wanted.items())
+        eventually(f"servers {servers} acknowledge writes", acknowledged, PATIENCE_SECONDS)
 
     def expect_recovery(self, k):
         self.wait_for_writes(SERVERS)
@@ -159,6 +164,19 @@ def serve_long_value(through, read_through):
     assert redis_cli(PORTS[read_through], "GET", "long") == value
 
 
+def expect_queues(servers):
+    """The virtio card steers the frames of each of its server's nodes to a queue of its own."""
+    snapshots = json.loads(servers.guest.run("annulus top --json"))
+    for k, card in zip(SERVERS, CARDS):
+        def of_port(kind, stage):
+            return [each for snapshot in snapshots for each in snapshot[kind]
+                    if each["stage"] == stage and each["node"].split(".")[0] == f"acceptor{k}"]
+        frames = [gauge["value"] for gauge in of_port("gauges", "receive_queue")]
+        handed = sum(each["values"]["rx_handed_over"] for each in of_port("groups", "shared_port"))
+        say(f"{card}: its queues gave {frames} frames, and {handed} were handed to another node")
+        assert len(frames) == min(QUEUES[card], 3) and min(frames) > 0, frames
+
+
 def kill(servers, k):
     restarts = int(servers.unit(k, "NRestarts"))
     servers.guest.run(f"kill -9 {servers.unit(k, 'MainPID')}")
@@ -205,6 +223,7 @@ def run(servers, page):
     say("three servers serve redis-cli")
     servers.writers = [Writer(port) for port in PORTS.values()]
     servers.wait_for_writes(SERVERS)
+    expect_queues(servers)
     for k, card in zip(SERVERS, CARDS):
         kill(servers, k)
         say(f"server{k} on {card} is back after kill -9")
