@@ -186,7 +186,9 @@ Host this_host(const std::string& device) {
       device.empty() ? host.cpus : read_cpu_list(device + "/local_cpulist");
   std::vector<std::tuple<std::uint32_t, bool, bool, std::uint32_t>> order;
   for (const std::uint32_t cpu : host.cpus) {
-    order.emplace_back(sibling_rank(cpu), !contains(near, cpu), cpu == host.online.front(), cpu);
+    const std::uint32_t rank = sibling_rank(cpu);
+    order.emplace_back(rank, !contains(near, cpu), cpu == host.online.front(), cpu);
+    if (rank == 0 && (near.empty() || contains(near, cpu))) ++host.best_cpus;
   }
   std::sort(order.begin(), order.end());
   for (std::size_t i = 0; i < order.size(); ++i) host.cpus[i] = std::get<3>(order[i]);

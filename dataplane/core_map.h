@@ -26,8 +26,9 @@ struct Host {
   std::vector<std::uint32_t> isolated;  // kept from the scheduler (isolcpus)
   std::uint32_t processes = 1;          // nodes of the cluster that run here, each a process
   std::uint32_t process = 0;            // which of them this is
-  bool wakes = false;  // all that nodes wait for wakes them; the same for all of them
-  double quota = 0;    // CPUs' worth of time that this process is granted; 0: no limit
+  bool wakes = false;           // all that nodes wait for wakes them; the same for all of them
+  double quota = 0;             // CPUs' worth of time that this process is granted; 0: no limit
+  std::uint32_t best_cpus = 0;  // how many of `cpus` are near the device, and share no core
 };
 /// Reads affinity mask, topology and the control groups' quota. The best CPUs are those on the NUMA
 /// node of `device`, which is a directory in sysfs, apart from the lowest CPU, which serves most

@@ -20,6 +20,7 @@ dataplane_sources = {
     'contention_detector.cc',
     'idle_backoff.cc',
     'mapping.cc',
+    'page_toucher.cc',
     'result.cc',
     'stage.cc',
   ),
@@ -44,12 +45,14 @@ dataplane_sources = {
     'hash.cc',
     'local/local_transport.cc',
     'transport.cc',
+    'transport_stage.cc',
     'udp/udp_socket.cc',
     'udp/udp_transport.cc',
   ),
 }
 # This file is compiled with exceptions, because it catches those of std::thread.
-dataplane_parts = [static_library('threads', 'threads.cc', kwargs: here)]
+thread_starter = static_library('threads', 'threads.cc', kwargs: here)
+dataplane_parts = [thread_starter]
 foreach name, sources : dataplane_sources
   dataplane_parts += static_library(name, sources, kwargs: library)
 endforeach
@@ -85,6 +88,7 @@ unit_tests += {
       'local/local_transport_test.cc',
       'result_test.cc',
       'spsc_ring_test.cc',
+      'transport_stage_test.cc',
       'transport_test.cc',
       'udp/udp_transport_test.cc',
       'wire_int_test.cc',

@@ -71,6 +71,7 @@ struct DpdkOptions {
   std::optional<std::uint32_t> link_wait_ms = {};
   std::optional<std::uint32_t> rx_queue_frames = {};
   std::optional<std::uint32_t> tx_queue_frames = {};
+  std::optional<std::uint32_t> rx_queues = {};
   bool operator==(const DpdkOptions&) const = default;
 };
 
@@ -141,7 +142,9 @@ struct ClusterConfig {
 };
 
 /// The keys of [cores] are these stages of all nodes, or one node's: "replica1.worker".
-constexpr const char* kCoreRoles[] = {"acceptor", "learner", "worker", "proxy", "client"};
+/// The last three exist only where they are named.
+constexpr const char* kCoreRoles[] = {"acceptor", "learner", "worker",    "proxy",
+                                      "client",   "storage", "transport", "receiver"};
 
 /// A DPDK port serves this many beside an acceptor and a replica.
 constexpr std::uint32_t kProxyThreadsMax = 12;
@@ -173,6 +176,8 @@ struct ProcessConfig {
   /// The threads of each proxy. Each needs memory and a UDP port, so the number is never chosen
   /// automatically. In an embedded Cluster each counts as one of its clients.
   std::uint32_t proxy_threads = 1;
+  /// The workers of a replica for which `cores` names no CPUs. No file sets this.
+  std::uint32_t automatic_workers = 1;
 };
 
 /// The values of ProcessConfig::recovery and ProcessConfig::speculate_writes.

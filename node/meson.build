@@ -32,6 +32,7 @@ remote = static_library('remote', files(
     'config/program_name.cc',
     'embedding/remote_cluster.cc',
     'config/secret_file.cc',
+    'assembly/automatic_layout.cc',
     'assembly/proxy_threads.cc',
     'assembly/server.cc',
     'config/server_tables.cc',
@@ -67,6 +68,7 @@ unit_tests += {
       'assembly/member_addresses_test.cc',
       'embedding/remote_cluster_test.cc',
       'config/secret_file_test.cc',
+      'assembly/automatic_layout_test.cc',
       'assembly/server_test.cc',
     ), [remote]],
 }

@@ -12,6 +12,7 @@
 #include "dataplane/local/local_transport.h"
 #include "dataplane/random_epoch.h"
 #include "dataplane/spsc_ring.h"
+#include "node/assembly/automatic_layout.h"
 #include "node/assembly/log_file.h"
 #include "node/assembly/member_addresses.h"
 #include "node/assembly/node_checkpoint.h"
@@ -213,6 +214,7 @@ class ReplicaHost final : public Node {
     auto host = std::make_unique<ReplicaHost>(setup, std::move(services), recorded);
     recovery::RecoveryOptions options = recovery_options(setup.cluster, setup.node);
     options.mode = setup.process.recovery;
+    options.has_storage_stage = has_stage(setup.process, setup.node.name, "storage");
     options.transfer.chunk_bytes = consensus::fragment_bytes(setup.transport.frame_bytes_max());
     options.transfer.epoch = host->epoch_ >> 16U;
     auto file =
@@ -229,13 +231,15 @@ class ReplicaHost final : public Node {
       : Node(setup.node.name),
         services_(std::move(services)),
         deliveries_(delivery_ring_capacity(setup.cluster.limits)),
-        replies_(kReplyRing, setup.workers),
+        replies_(kReplyRing, setup.workers, setup.local_replies),
         proposals_(kProposalRing),
         epoch_(start_epoch()),
         engine_(options_for_engine(setup, recorded), borrowed(),
                 Engine::Rings{deliveries_, replies_, proposals_, &state_}) {}
   std::vector<Stage*> stages() override {
-    std::vector<Stage*> stages{&*learner_, &engine_};
+    std::vector<Stage*> stages{&*learner_};
+    if (Stage* const storage = learner_->storage_stage()) stages.push_back(storage);
+    stages.push_back(&engine_);
     for (Stage* worker : engine_.other_workers()) stages.push_back(worker);
     return stages;
   }

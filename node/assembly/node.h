@@ -8,11 +8,13 @@
 #include <thread>
 #include <vector>
 
+#include "consensus/learner/local_replies.h"
 #include "consensus/ring.h"
 #include "consensus/stages/acceptor_node.h"
 #include "dataplane/core_loop.h"
 #include "dataplane/core_map.h"
 #include "dataplane/counters.h"
+#include "dataplane/page_toucher.h"
 #include "dataplane/stage.h"
 #include "dataplane/transport.h"
 #include "node/config.h"
@@ -50,6 +52,8 @@ struct NodeSetup {
   std::vector<consensus::GroupFeed*> feeds = {};
   /// A proxy has one further thread for each of these.
   std::vector<dataplane::Transport*> thread_transports = {};
+  /// Replicas: the reply rings from their workers to the proxies of their process, or null.
+  consensus::LocalReplies* local_replies = nullptr;
 };
 
 /// The stages of one node, without threads.
@@ -123,9 +127,12 @@ class Cores {
                                              const ProcessConfig& process,
                                              const dataplane::Host& host);
   /// Places the stages that these nodes will have. Each node is attached once it has been made.
+  /// The stages of their transports are polled from the start. They are taken from
+  /// `transport_stages`, by their names and those of their nodes.
   static Result<std::unique_ptr<Cores>> plan_nodes(const std::vector<NodeConfig>& nodes,
                                                    const ProcessConfig& process,
-                                                   const dataplane::Host& host);
+                                                   const dataplane::Host& host,
+                                                   const std::vector<Entry>& transport_stages = {});
   Cores(const Cores&) = delete;
   Cores& operator=(const Cores&) = delete;
   ~Cores();
@@ -155,6 +162,7 @@ class Cores {
 
   dataplane::TscClock clock_;
   std::vector<std::unique_ptr<Core>> cores_;
+  std::optional<dataplane::PageToucher> page_toucher_;  // while the cores run
   std::string text_;
   /// Set with idle backoff: the directory that the cluster's processes share, or "" in a single
   /// process.

@@ -6,6 +6,7 @@
 
 #include "dataplane/idle_backoff.h"
 #include "dataplane/threads.h"
+#include "node/assembly/automatic_layout.h"
 #include "node/assembly/node.h"
 
 namespace annulus::tools {
@@ -49,8 +50,22 @@ std::vector<std::string> stage_names(const ProcessConfig& process, const NodeCon
     return threads;
   }
   std::vector<std::string> names = {"learner", "worker"};
+  if (has_stage(process, node.name, "storage")) names.insert(names.begin() + 1, "storage");
   for (std::uint32_t i = 2; i <= workers_of(process, node); ++i) {
     names.push_back("worker" + std::to_string(i));
+  }
+  return names;
+}
+
+/// The stages that open_transports() makes for the node. The first node runs the port's receiver.
+std::vector<std::string> transport_stage_names(const ProcessConfig& process, const NodeConfig& node,
+                                               bool is_first) {
+  std::vector<std::string> names;
+  if (is_first && !node.device.empty() && has_stage(process, node.name, "receiver")) {
+    names.emplace_back("receiver");
+  }
+  if (node.kind == NodeKind::kAcceptor && has_stage(process, node.name, "transport")) {
+    names.emplace_back("transport");
   }
   return names;
 }
@@ -77,7 +92,7 @@ std::uint32_t workers_of(const ProcessConfig& process, const NodeConfig& node) {
     return std::clamp<std::uint32_t>(static_cast<std::uint32_t>(cpus->size()), 1,
                                      statemachine::kWorkersMax);
   }
-  return 1;
+  return process.automatic_workers;
 }
 
 std::vector<Cores::Entry> Cores::entries(const std::vector<std::unique_ptr<Node>>& nodes) {
@@ -96,6 +111,7 @@ class Cores::Core {
   struct Slot {
     dataplane::Placement placement;
     Stage* stage;
+    bool outlives_node = false;
   };
 
   Core(const dataplane::CorePlan::Core& planned, std::vector<Slot> slots, dataplane::Clock& clock)
@@ -110,8 +126,11 @@ class Cores::Core {
     registry.add(name(), "core", loop_.counters());
     registry.add(name(), "stall_ns", loop_.stalls());
     for (const Slot& slot : slots_) {
-      registry.add({slot.placement.node, "stage." + slot.placement.stage, "cpu",
-                    [cpu = cpu_] { return std::uint64_t{cpu}; }});
+      const std::string group = "stage." + slot.placement.stage;
+      registry.add(
+          {slot.placement.node, group, "cpu", [cpu = cpu_] { return std::uint64_t{cpu}; }});
+      if (slot.outlives_node)
+        registry.add(slot.placement.node, group, slot.stage->stage_counters());
     }
   }
 
@@ -120,7 +139,7 @@ class Cores::Core {
     std::unique_lock lock(mutex_);
     std::size_t assigned = 0;
     for (Slot& slot : slots_) {
-      if (slot.placement.node != node) continue;
+      if (slot.placement.node != node || slot.outlives_node) continue;
       const auto found = std::ranges::find(stages, slot.placement.stage, &Stage::name);
       slot.stage = found == stages.end() ? nullptr : *found;
       assigned += slot.stage != nullptr ? 1 : 0;
@@ -200,7 +219,12 @@ Result<std::unique_ptr<Cores>> Cores::place(const std::vector<dataplane::Placeme
   if (process.idle == "doze") cores->activity_directory_ = "";
   for (const dataplane::CorePlan::Core& planned : plan.value().cores) {
     std::vector<Core::Slot> slots;
-    for (const std::uint32_t i : planned.placements) slots.push_back({placements[i], stages[i]});
+    for (const std::uint32_t i : planned.placements) {
+      const std::string& name = placements[i].stage;
+      const bool is_transport_stage =
+          stages[i] != nullptr && (name == "transport" || name == "receiver");
+      slots.push_back({placements[i], stages[i], is_transport_stage});
+    }
     cores->cores_.push_back(std::make_unique<Core>(planned, std::move(slots), cores->clock_));
   }
   return cores;
@@ -219,14 +243,24 @@ Result<std::unique_ptr<Cores>> Cores::plan(std::vector<Entry> entries, const Pro
 
 Result<std::unique_ptr<Cores>> Cores::plan_nodes(const std::vector<NodeConfig>& nodes,
                                                  const ProcessConfig& process,
-                                                 const dataplane::Host& host) {
+                                                 const dataplane::Host& host,
+                                                 const std::vector<Entry>& transport_stages) {
   std::vector<dataplane::Placement> placements;
+  std::vector<Stage*> stages;
   for (const NodeConfig& node : nodes) {
+    for (const std::string& stage : transport_stage_names(process, node, &node == nodes.data())) {
+      const auto found = std::ranges::find_if(transport_stages, [&](const Entry& each) {
+        return each.node == node.name && each.stage->name() == stage;
+      });
+      placements.push_back({node.name, stage, weight(stage)});
+      stages.push_back(found == transport_stages.end() ? nullptr : found->stage);
+    }
     for (const std::string& stage : stage_names(process, node)) {
       placements.push_back({node.name, stage, weight(stage)});
+      stages.push_back(nullptr);
     }
   }
-  auto cores = place(placements, std::vector<Stage*>(placements.size()), process, host);
+  auto cores = place(placements, stages, process, host);
   if (cores && process.idle == "doze") cores.value()->activity_directory_ = process.runtime;
   return cores;
 }
@@ -247,12 +281,14 @@ Status Cores::start() {
       return started;
     }
   }
+  page_toucher_.emplace();
   return {};
 }
 
 void Cores::stop() {
   for (const auto& core : cores_) core->request_stop();
   for (const auto& core : cores_) core->join();
+  page_toucher_.reset();
 }
 
 void Cores::attach(Node& node) {

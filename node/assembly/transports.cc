@@ -8,7 +8,9 @@
 #include "dataplane/dpdk/dpdk.h"
 #include "dataplane/link/link_transport.h"
 #include "dataplane/random_epoch.h"
+#include "dataplane/transport_stage.h"
 #include "dataplane/udp/udp_transport.h"
+#include "node/assembly/automatic_layout.h"
 #include "node/config/secret_file.h"
 
 namespace annulus::tools {
@@ -75,7 +77,8 @@ Result<Transports> open_sockets(const ClusterConfig& cluster,
 
 /// `endpoints` are those of `nodes`, followed by those of tools. They share one pool.
 Result<Transports> open_port(const ClusterConfig& cluster, const std::vector<NodeConfig>& nodes,
-                             const std::vector<dataplane::Endpoint>& endpoints) {
+                             const std::vector<dataplane::Endpoint>& endpoints,
+                             TransportStages* stages) {
   const NodeConfig& first = nodes.front();
   const DpdkOptions options = effective_dpdk_options(first);
   const ServerConfig* const server = cluster.server_of(first.name);
@@ -91,7 +94,13 @@ Result<Transports> open_port(const ClusterConfig& cluster, const std::vector<Nod
   config.tx_queue_frames = *options.tx_queue_frames;
   config.rx_frames_held = static_cast<std::uint32_t>(endpoints.size() - nodes.size()) * kToolFrames;
   for (const NodeConfig& node : nodes) config.rx_frames_held += frames_held(cluster, node);
-  return dataplane::open_dpdk_transports(config, endpoints);
+  config.rx_queues = options.rx_queues.value_or(1);
+  config.has_receiver_stage =
+      stages != nullptr && has_stage(stages->process, first.name, "receiver");
+  std::shared_ptr<dataplane::Stage> receiver;
+  Result<Transports> opened = dataplane::open_dpdk_transports(config, endpoints, &receiver);
+  if (receiver != nullptr) stages->opened.push_back({first.name, receiver});
+  return opened;
 }
 
 /// Puts the authentication of the cluster's secret, if it has one, on top of a device.
@@ -125,11 +134,13 @@ DpdkOptions effective_dpdk_options(const NodeConfig& node) {
           .memory_mib = given.memory_mib.value_or(defaults.eal.memory_mib),
           .link_wait_ms = given.link_wait_ms.value_or(defaults.link_wait_ms),
           .rx_queue_frames = given.rx_queue_frames.value_or(defaults.rx_queue_frames),
-          .tx_queue_frames = given.tx_queue_frames.value_or(defaults.tx_queue_frames)};
+          .tx_queue_frames = given.tx_queue_frames.value_or(defaults.tx_queue_frames),
+          .rx_queues = given.rx_queues};
 }
 
 Result<Transports> open_transports(const ClusterConfig& cluster, const Server& server,
-                                   std::span<const dataplane::Endpoint> tools) {
+                                   std::span<const dataplane::Endpoint> tools,
+                                   TransportStages* stages) {
   if (cluster.transport == TransportKind::kLocal) {
     return Error{"transport 'local' connects only nodes in the same process; to run " +
                  server.name +
@@ -145,7 +156,7 @@ Result<Transports> open_transports(const ClusterConfig& cluster, const Server& s
   frames.resize(endpoints.size(), kToolFrames);
   Result<Transports> opened = cluster.transport == TransportKind::kUdp
                                   ? open_sockets(cluster, endpoints, frames)
-                                  : open_port(cluster, server.nodes, endpoints);
+                                  : open_port(cluster, server.nodes, endpoints, stages);
   if (!opened) return opened;
   for (std::size_t i = 0; i < endpoints.size(); ++i) {
     TransportResult device = protect(cluster, std::move(opened.value()[i]), frames[i]);
@@ -157,7 +168,18 @@ Result<Transports> open_transports(const ClusterConfig& cluster, const Server& s
     if (Status joined = opened.value()[i]->join(cluster.group); !joined) return joined.error();
   }
   for (std::size_t i = 0; i < server.nodes.size(); ++i) {
-    opened.value()[i] = with_links(std::move(opened.value()[i]), frames[i]);
+    const NodeConfig& node = server.nodes[i];
+    std::unique_ptr<dataplane::Transport> device = std::move(opened.value()[i]);
+    if (stages != nullptr && node.kind == NodeKind::kAcceptor &&
+        has_stage(stages->process, node.name, "transport")) {
+      const auto stage = std::make_shared<dataplane::TransportStage>(std::move(device));
+      stages->opened.push_back({node.name, stage});
+      // The acceptor frees the frames that the stage receives, for which DPDK gives it a cache.
+      const bool is_dpdk = cluster.transport == TransportKind::kDpdk;
+      device = dataplane::TransportStage::make_front(
+          stage, is_dpdk ? dataplane::register_dpdk_thread : nullptr);
+    }
+    opened.value()[i] = with_links(std::move(device), frames[i]);
   }
   return opened;
 }

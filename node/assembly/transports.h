@@ -8,6 +8,7 @@
 
 #include "dataplane/core_map.h"
 #include "dataplane/result.h"
+#include "dataplane/stage.h"
 #include "dataplane/transport.h"
 #include "node/assembly/server.h"
 #include "node/config.h"
@@ -16,13 +17,25 @@ namespace annulus::tools {
 
 using Transports = std::vector<std::unique_ptr<dataplane::Transport>>;
 
+/// The stages that [cores] asks for between the nodes of a server and their device.
+struct TransportStages {
+  struct Entry {
+    std::string node;
+    std::shared_ptr<dataplane::Stage> stage;
+  };
+  const ProcessConfig& process;
+  /// open_transports() adds to these, and the caller has to poll them.
+  std::vector<Entry> opened = {};
+};
+
 /// One transport for each node of the server, followed by one for each of `tools`, which are
 /// endpoints with the server's IP address that exchange a few frames only. The nodes' transports
 /// have links; a tool makes its own while it needs them. With `udp` each has a socket; with `dpdk`
 /// they share one port. Acceptors and replicas join the multicast group. `local` is for embedded
 /// clusters, whose switch makes the transports (cluster.h).
 Result<Transports> open_transports(const ClusterConfig& cluster, const Server& server,
-                                   std::span<const dataplane::Endpoint> tools = {});
+                                   std::span<const dataplane::Endpoint> tools = {},
+                                   TransportStages* stages = nullptr);
 
 /// The transport of a node or client that is alone in its process, or over `udp`.
 Result<std::unique_ptr<dataplane::Transport>> open_transport(const ClusterConfig& cluster,

@@ -346,6 +346,26 @@ class Loader {
     return roles;
   }
 
+  /// Returns why a key of [cores] names an optional stage that cannot exist, or "".
+  std::string why_no_stage(const std::string& key) const {
+    const ClusterConfig& cluster = config_.cluster;
+    const std::size_t dot = key.rfind('.');
+    const std::string role = key.substr(dot + 1);
+    if (role == "receiver" && cluster.transport != TransportKind::kDpdk) {
+      return "it needs transport = \"dpdk\"";
+    }
+    if (dot == std::string::npos) return "";
+    const NodeConfig& node = *cluster.find(key.substr(0, dot));
+    if (role == "transport" && node.kind != NodeKind::kAcceptor) return "only acceptors have it";
+    if (role == "storage" && node.kind != NodeKind::kReplica) return "only replicas have it";
+    const ServerConfig* const server = cluster.server_of(node.name);
+    if (role != "receiver" || server == nullptr) return "";
+    const NodeConfig& first = *std::ranges::find_if(cluster.nodes, [&](const NodeConfig& each) {
+      return cluster.server_of(each.name) == server;
+    });
+    return &first == &node ? "" : "only the server's first node has it, " + quoted(first.name);
+  }
+
   void process() {
     ProcessConfig& out = config_.process;
     TomlReader cores(mistakes_, root_.table("cores"), "[cores]");
@@ -355,6 +375,9 @@ class Loader {
       cores.text(role.c_str(), list);
       if (list.empty()) continue;
       out.cores[role] = list;
+      if (const std::string why = why_no_stage(role); !why.empty()) {
+        cores.note(role.c_str(), quoted(role) + " in [cores]: there is no such stage; " + why);
+      }
       if (list == "auto") continue;
       const Result<std::vector<std::uint32_t>> parsed = dataplane::parse_cpu_list(list);
       if (!parsed) {

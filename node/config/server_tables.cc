@@ -7,9 +7,9 @@
 namespace annulus::tools {
 namespace {
 
-constexpr const char* kPortKeys[] = {"device",         "eal",          "hugepages",
-                                     "memory_mib",     "link_wait_ms", "rx_queue_frames",
-                                     "tx_queue_frames"};
+constexpr const char* kPortKeys[] = {
+    "device",       "eal",       "hugepages",       "memory_mib",
+    "link_wait_ms", "rx_queues", "rx_queue_frames", "tx_queue_frames"};
 constexpr const char* kNodeTables[] = {"[[acceptors]]", "[[replicas]]", "[[proxies]]"};
 constexpr const char* kDeviceExample =
     "\"0000:01:00.0\" or \"net_memif0,role=client,socket=/run/a1.sock\"";
@@ -165,6 +165,7 @@ void read_port_keys(TomlReader& reader, const ClusterConfig& cluster, NodeConfig
   reader.boolean("hugepages", hugepages);
   if (reader.has("hugepages")) node.dpdk.hugepages = hugepages;
   read_optional(reader, "memory_mib", 0, 1u << 20, node.dpdk.memory_mib);
+  read_optional(reader, "rx_queues", 1, 16, node.dpdk.rx_queues);
   read_optional(reader, "link_wait_ms", 0, 600'000, node.dpdk.link_wait_ms);
   read_optional(reader, "rx_queue_frames", 64, 32'768, node.dpdk.rx_queue_frames);
   read_optional(reader, "tx_queue_frames", 64, 32'768, node.dpdk.tx_queue_frames);

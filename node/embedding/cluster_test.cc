@@ -94,6 +94,42 @@ TEST(EmbeddedCluster, StartsAgainWithWhatItHadOnDisk) {
   std::filesystem::remove_all(options.directory);
 }
 
+/// The values are several times what the logs hold, so a restart needs the checkpoints.
+TEST(EmbeddedCluster, AStorageStageWritesTheCheckpoints) {
+  ClusterOptions options = on_every_cpu();
+  options.process.cores["learner"] = std::to_string(dataplane::this_host().cpus.front());
+  options.process.cores["storage"] = std::to_string(dataplane::this_host().cpus.back());
+  options.durability = Durability::kDisk;
+  options.directory = "cluster-logs-XXXXXX";
+  ASSERT_NE(mkdtemp(options.directory.data()), nullptr);
+  options.log_mb = 16;
+  constexpr int kKeys = 1'000;
+  for (const kv::KvOp op : {kv::KvOp::kPut, kv::KvOp::kRead}) {
+    auto made = Cluster::create(options);
+    ASSERT_TRUE(made) << made.error().message;
+    statemachine::BlockingClient& client = made.value()->make_blocking_client();
+    ASSERT_TRUE(made.value()->start().ok());
+    for (int i = 0; i < kKeys; ++i) {
+      const std::string key = std::to_string(i);
+      const std::vector<std::byte> value(40'000, static_cast<std::byte>(i));
+      kv::KvRequest request{.op = op, .key = std::as_bytes(std::span(key))};
+      if (op == kv::KvOp::kPut) request.value = value;
+      std::vector<std::byte> body(kv::body_bytes(request));
+      kv::encode(request, body);
+      const auto reply = client.call(1, 0, body);
+      ASSERT_TRUE(reply && reply->status == CommandStatus::kOk) << i;
+      ASSERT_TRUE(op == kv::KvOp::kPut || std::ranges::equal(reply->bytes, value)) << i;
+    }
+    const auto groups = made.value()->registry().groups();
+    const auto stage =
+        std::ranges::find(groups, "stage.storage", &dataplane::Registry::Group::stage);
+    ASSERT_NE(stage, groups.end());
+    const auto useful = static_cast<std::size_t>(dataplane::StageCounter::kUsefulTurns);
+    EXPECT_TRUE(op == kv::KvOp::kRead || stage->values[useful].get() != 0);
+  }
+  std::filesystem::remove_all(options.directory);
+}
+
 /// Both replicas have the same state, as each recomputes it.
 void expect_equal_states(Cluster& cluster) {
   const auto hashes = cluster.state_hashes();

@@ -2,16 +2,32 @@
 
 #include <sys/mman.h>
 
+#include <algorithm>
 #include <cstring>
 #include <string>
 
 #include "dataplane/mapping.h"
+#include "dataplane/page_toucher.h"
 
 namespace annulus::statemachine {
 
 namespace {
-constexpr std::size_t kHugePageBytes = std::size_t{2} << 20;
+
+constexpr std::size_t kHugePageBytes = dataplane::PageToucher::kBytes;
+/// How far ahead of the segments in use the memory is touched. A smaller store gets no such help,
+/// so that it stays small.
+constexpr std::size_t kTouchedAheadBytes = 4 * kHugePageBytes;
+
+/// Asks for one huge page for each that begins in [from, to) of `memory`.
+void touch_ahead(std::span<std::byte> memory, std::size_t from, std::size_t to) {
+  from = std::max(from + kHugePageBytes - 1, kTouchedAheadBytes) / kHugePageBytes * kHugePageBytes;
+  for (; from < to && from + kTouchedAheadBytes + kHugePageBytes <= memory.size();
+       from += kHugePageBytes) {
+    dataplane::PageToucher::request(&memory[from + kTouchedAheadBytes]);
+  }
 }
+
+}  // namespace
 
 SegmentStore::SegmentStore(std::uint8_t service, std::uint32_t segment_bytes,
                            std::uint32_t count_max)
@@ -58,6 +74,8 @@ std::optional<SegmentId> SegmentStore::take() {
       if (next == live_.size()) return std::nullopt;
     } while (!next_.compare_exchange_weak(next, next + 1, std::memory_order_relaxed));
     id = next;
+    const std::size_t from = std::size_t{next} * segment_bytes_;
+    touch_ahead({base_, live_.size() * segment_bytes_}, from, from + segment_bytes_);
   }
   live_[*id] = 1;
   count_.fetch_add(1, std::memory_order_relaxed);

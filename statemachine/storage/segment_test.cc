@@ -1,10 +1,14 @@
 #include "statemachine/segment.h"
 
 #include <gtest/gtest.h>
+#include <sys/mman.h>
 
 #include <algorithm>
+#include <chrono>
 #include <thread>
 #include <vector>
+
+#include "dataplane/page_toucher.h"
 
 namespace annulus::statemachine {
 namespace {
@@ -19,6 +23,26 @@ TEST(SegmentStore, GivesEveryIdOnceUntilItIsFull) {
   EXPECT_EQ(store.count(), 2u);
   EXPECT_EQ(store.create(7), SegmentId{1});
   EXPECT_EQ(store.create(7), std::nullopt);
+}
+
+TEST(SegmentStore, HasTheMemoryOfItsNextSegmentsTouchedByAnotherThread) {
+  constexpr std::uint32_t kSegmentBytes = 64 << 10;
+  constexpr std::size_t kMiB = 1 << 20;
+  const dataplane::PageToucher toucher;
+  SegmentStore store(1, kSegmentBytes, 1'024);
+  std::byte* const base = store.at(*store.create(0));
+  if (madvise(base, 4'096, MADV_POPULATE_WRITE) != 0) GTEST_SKIP() << "it needs Linux 5.14";
+  const auto is_resident = [base](std::size_t offset) {
+    unsigned char flags = 0;
+    return mincore(base + offset, 4'096, &flags) == 0 && (flags & 1U) != 0;
+  };
+  while (std::size_t{store.count()} * kSegmentBytes < 20 * kMiB) ASSERT_TRUE(store.create(0));
+  for (int waits = 0; waits < 30'000 && !is_resident(28 * kMiB - 4'096); ++waits) {
+    std::this_thread::sleep_for(std::chrono::milliseconds(1));
+  }
+  EXPECT_TRUE(is_resident(20 * kMiB));
+  EXPECT_TRUE(is_resident(28 * kMiB - 4'096));
+  EXPECT_FALSE(is_resident(28 * kMiB));
 }
 
 TEST(SegmentStore, SegmentsThatAreUsedAgainAreZero) {

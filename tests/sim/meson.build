@@ -8,7 +8,7 @@ compiled_once = ['redis_dump', 'redis_geo', 'redis_hashes', 'redis_hyperloglog',
                  'redis_sorted_sets', 'redis_streams']
 simulation_parts = []
 if not sanitized
-  simulation_parts += lua_core
+  simulation_parts += [lua_core, thread_starter]
   foreach name, sources : dataplane_sources + consensus_sources + statemachine_sources + recovery_sources
     if name not in compiled_once
       part = simulated + {'cpp_args': simulated['cpp_args'] + part_args.get(name, [])}

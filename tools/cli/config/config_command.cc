@@ -4,6 +4,7 @@
 #include <cstdio>
 #include <nlohmann/json.hpp>
 
+#include "node/assembly/automatic_layout.h"
 #include "node/assembly/node.h"
 #include "node/assembly/transports.h"
 #include "node/config.h"
@@ -99,14 +100,14 @@ int show(const Arguments& arguments) {
   }
   std::printf("%s", to_toml(narrowed(*config, servers)).c_str());
   for (const Server& server : servers) {
-    const auto cores =
-        Cores::plan_nodes(server.nodes, config->process, host_of(config->cluster, server));
+    const dataplane::Host host = host_of(config->cluster, server);
+    const ProcessConfig process = with_automatic_layout(*config, server, host);
+    const auto cores = Cores::plan_nodes(server.nodes, process, host);
     if (!cores) return exit_status(Error{arguments.file + ": " + cores.error().message});
     std::printf("\n# %s: cores\n%s", server.name.c_str(), commented(cores.value()->text()).c_str());
     for (const NodeConfig& node : server.nodes) {
-      const std::uint32_t threads = node.kind == NodeKind::kProxy
-                                        ? config->process.proxy_threads
-                                        : workers_of(config->process, node);
+      const std::uint32_t threads =
+          node.kind == NodeKind::kProxy ? config->process.proxy_threads : workers_of(process, node);
       const std::string memory = memory_plan(config->cluster, node, threads);
       std::printf("# %s: memory\n%s", node.name.c_str(), commented(memory).c_str());
     }

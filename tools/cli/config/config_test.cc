@@ -178,6 +178,11 @@ TEST(ConfigMistakes, WrongKeyNamesTheNearest) {
                "c.toml:29: ", "did you mean 'limits'?");
   expect_error(std::string(kThree) + "[cores]\nwroker = \"0\"\n",
                "c.toml:30: ", "did you mean 'worker'?");
+  for (const auto& [key, why] : {std::pair{"receiver", "needs transport = \"dpdk\""},
+                                 {"\"r1.transport\"", "only acceptors"},
+                                 {"\"a1.storage\"", "only replicas"}}) {
+    expect_error(std::string(kThree) + "[cores]\n" + key + " = \"0\"\n", "c.toml:30: ", why);
+  }
 }
 
 TEST(ConfigMistakes, KeyNearToNothingListsTheKnown) {

@@ -125,7 +125,8 @@ Result<std::unique_ptr<Node>> make_from(NodeContext& context, Services& services
                     .initial_members_unknown = context.initial_members_unknown,
                     .restore = context.flags.restore,
                     .feeds = context.feeds,
-                    .thread_transports = thread_transports},
+                    .thread_transports = thread_transports,
+                    .local_replies = context.local_replies},
                    [&] { return std::move(services); });
 }
 

@@ -38,7 +38,8 @@ struct NodeContext {
   std::unique_ptr<dataplane::Transport> transport;
   std::vector<std::unique_ptr<dataplane::Transport>> thread_transports;  // see NodeSetup
   StartFlags flags;  // `bootstrap` is cleared if the cluster turns out to exist
-  std::vector<consensus::GroupFeed*> feeds;  // see NodeSetup
+  std::vector<consensus::GroupFeed*> feeds;          // see NodeSetup
+  consensus::LocalReplies* local_replies = nullptr;  // see NodeSetup
   consensus::Configuration ring;
   bool initial_members_unknown = false;  // see NodeSetup
   consensus::VersionHandshake handshake;

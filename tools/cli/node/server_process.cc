@@ -7,6 +7,7 @@
 
 #include "consensus/wire/group_feed.h"
 #include "dataplane/dpdk/dpdk.h"
+#include "node/assembly/automatic_layout.h"
 #include "node/assembly/proxy_threads.h"
 #include "node/assembly/transports.h"
 #include "tools/cli/backup/frame_tunnel.h"
@@ -69,6 +70,7 @@ class ServerProcess {
  private:
   bool over_dpdk() const { return config_.cluster.transport == TransportKind::kDpdk; }
   Status open_network();
+  void connect_workers_to_proxies();
   std::vector<consensus::GroupFeed*> feeds_of(const NodeConfig& node);
   void start_nodes(NodeKind kind);
   void step();
@@ -83,6 +85,9 @@ class ServerProcess {
   // Made before the transports: DPDK starts threads, which must inherit the signal mask.
   const StopSignals signals_;
   dataplane::Registry registry_;
+  // The next two members are used by the transports.
+  TransportStages transport_stages_{config_.process};
+  std::map<std::string, consensus::LocalReplies> local_replies_;  // by replica
   Transports transports_;  // by node of `with_threads_`, until it is started
   std::unique_ptr<SurveyRelay> relay_;
   std::unique_ptr<TunnelServer> tunnel_;
@@ -107,13 +112,34 @@ Status ServerProcess::open_network() {
     tools = {relay_endpoint(config_.cluster, server_, relay.port - 1), relay};
     CHECK(tools.size() == kServerToolEndpoints && "the doctor counts hugepages by this number");
   }
-  auto opened = open_transports(config_.cluster, with_threads_, tools);
+  auto opened = open_transports(config_.cluster, with_threads_, tools, &transport_stages_);
   if (!opened) return opened.error();
   transports_ = std::move(opened).value();
   if (!over_dpdk()) return {};
+  connect_workers_to_proxies();
   relay_ = std::make_unique<SurveyRelay>(config_.cluster, std::move(transports_.back()));
   tunnel_ = std::make_unique<TunnelServer>(std::move(transports_[with_threads_.nodes.size()]));
   return dataplane::serve_registry_on_telemetry(registry_);
+}
+
+/// Over kernel UDP a proxy may sleep until its socket has input, which a ring would not give it.
+void ServerProcess::connect_workers_to_proxies() {
+  const std::vector<NodeConfig>& nodes = with_threads_.nodes;
+  std::vector<dataplane::Endpoint> proxies;
+  for (const NodeConfig& node : nodes) {
+    if (node.kind == NodeKind::kProxy) proxies.push_back(node.address);
+  }
+  for (const NodeConfig& replica : server_.nodes) {
+    if (replica.kind != NodeKind::kReplica || proxies.empty()) continue;
+    const consensus::LocalReplies::Options options{config_.cluster.id, replica.address,
+                                                   workers_of(config_.process, replica), proxies};
+    consensus::LocalReplies& replies =
+        local_replies_.try_emplace(replica.name, options).first->second;
+    for (std::size_t i = 0; i < nodes.size(); ++i) {
+      if (nodes[i].kind == NodeKind::kProxy)
+        transports_[i] = replies.add_to(std::move(transports_[i]));
+    }
+  }
 }
 
 Status ServerProcess::open() {
@@ -122,7 +148,10 @@ Status ServerProcess::open() {
   guard_ = std::move(guard).value();
   if (Status opened = open_network(); !opened) return opened;
   const ProcessConfig& process = config_.process;
-  auto cores = Cores::plan_nodes(server_.nodes, process, host_of(config_.cluster, server_));
+  std::vector<Cores::Entry> running;
+  for (const auto& [node, stage] : transport_stages_.opened) running.push_back({node, stage.get()});
+  auto cores =
+      Cores::plan_nodes(server_.nodes, process, host_of(config_.cluster, server_), running);
   if (!cores) return Error{config_.path + ": " + cores.error().message};
   cores_ = std::move(cores).value();
   cores_->add_counters(registry_);
@@ -167,6 +196,7 @@ void ServerProcess::start_nodes(NodeKind kind) {
     auto context = std::make_unique<NodeContext>(config_, node, std::move(transports_[i]),
                                                  flags_for(config_.cluster, server_, node, flags_));
     context->feeds = feeds_of(node);
+    if (local_replies_.contains(node.name)) context->local_replies = &local_replies_.at(node.name);
     for (std::size_t further = server_.nodes.size(); further < with_threads_.nodes.size();
          ++further) {
       if (with_threads_.nodes[further].name != node.name) continue;
@@ -273,7 +303,9 @@ int run_server(const Config& config, const Server& server, StartFlags flags) {
   await_predecessor(config, server);
   const Result<dataplane::Descriptor> claim = claim_device(config, server);
   if (!claim) return exit_status(claim.error());
-  ServerProcess process(config, server, std::move(flags));
+  Config laid_out = config;
+  laid_out.process = with_automatic_layout(config, server, host_of(config.cluster, server));
+  ServerProcess process(laid_out, server, std::move(flags));
   if (const Status opened = process.open(); !opened) return exit_status(opened.error());
   return process.run();
 }

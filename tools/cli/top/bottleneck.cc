@@ -32,6 +32,17 @@ std::string advice_for(const StageLoad& busiest, std::span<const StageLoad> stag
     return has_idle_peer ? "Its other workers have less to do, so a few keys have most of the load."
                          : "Name more CPUs for worker in [cores].";
   }
+  const auto lacks = [&](const char* other_role) {
+    return std::ranges::none_of(stages, [&](const StageLoad& other) {
+      return other.node == busiest.node && other.stage == other_role;
+    });
+  };
+  if (role == "acceptor" && lacks("transport")) {
+    return "Name a CPU for transport in [cores], which takes over its cipher and its packets.";
+  }
+  if (role == "learner" && lacks("storage")) {
+    return "If it writes checkpoints, name a CPU for storage in [cores], which takes them over.";
+  }
   if (role == "client") return "Spread the load over more clients.";
   return "It has one thread. A larger mtu or batch_commands makes each command cheaper for it.";
 }

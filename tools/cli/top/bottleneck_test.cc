@@ -24,7 +24,11 @@ TEST(Bottleneck, NamesTheSaturatedStageAndItsSetting) {
             "The limit is replica1.worker, which is busy 95 % on CPU 3.");
   EXPECT_TRUE(advises(server_limited_by("worker"), "worker in [cores]"));
   EXPECT_TRUE(advises(server_limited_by("proxy"), "proxy_threads"));
-  EXPECT_TRUE(advises(server_limited_by("acceptor"), "mtu"));
+  EXPECT_TRUE(advises(server_limited_by("learner"), "storage in [cores]"));
+  std::vector<StageLoad> stages = server_limited_by("acceptor");
+  EXPECT_TRUE(advises(stages, "transport in [cores]"));
+  stages.push_back({"server1", "acceptor1", "transport", 7});
+  EXPECT_TRUE(advises(stages, "mtu"));
 }
 
 TEST(Bottleneck, GivesNoAdviceWhileEveryCpuHasTimeLeft) {

@@ -1,0 +1,56 @@
+// Runs a transport on a core of its own, so that its cipher and its driver take no time from the
+// role that uses it. The role gets another Transport, which only exchanges frames with this stage.
+#pragma once
+
+#include <array>
+#include <atomic>
+#include <cstdint>
+#include <memory>
+#include <vector>
+
+#include "dataplane/spsc_ring.h"
+#include "dataplane/stage.h"
+#include "dataplane/transport.h"
+
+namespace annulus::dataplane {
+
+class TransportStage final : public Stage {
+ public:
+  /// `device` carries single packets, and has joined its groups.
+  explicit TransportStage(std::unique_ptr<Transport> device);
+
+  /// Returns the transport for the role, which shares the ownership of the stage. Call it once.
+  /// The role's thread calls `before_receive`, if there is one, before it gets any frames.
+  static std::unique_ptr<Transport> make_front(std::shared_ptr<TransportStage> stage,
+                                               void (*before_receive)() = nullptr);
+
+  PollResult poll(Nanos now, std::uint32_t budget) override;
+  const char* name() const override { return "transport"; }
+
+ private:
+  class Front;
+  static constexpr std::uint32_t kBurstFrames = 32;
+  static constexpr std::uint32_t kBursts = 64;
+  static constexpr std::uint32_t kReceivedMax = 256;
+
+  /// Frames to send, with copies of their heads.
+  struct Burst {
+    std::uint32_t count = 0;
+    std::array<TxFrame, kBurstFrames> frames;
+    std::array<std::byte, 8'192> heads;
+  };
+
+  std::uint32_t send(Nanos now, std::uint32_t budget);
+  std::uint32_t receive(Nanos now, std::uint32_t budget);
+  void close(Nanos now);
+
+  std::unique_ptr<Transport> device_;  // It is null once the role has ended.
+  std::atomic<bool> has_role_{true};
+  std::vector<Burst> bursts_{kBursts};
+  SpscRing<Burst*> filled_{kBursts};   // from the role
+  SpscRing<Burst*> emptied_{kBursts};  // to the role
+  SpscRing<RxFrame> received_{kReceivedMax};
+  std::array<RxFrame, kBurstFrames> arriving_;
+};
+
+}  // namespace annulus::dataplane
