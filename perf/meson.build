@@ -86,7 +86,7 @@ if compiler.has_header('valgrind/callgrind.h') and dpdk.found()
   stepped_cores = shared_module('stepped_cores', 'stepped_cores.cc', kwargs: library)
   test('instructions_cluster', python, depends: [annulus, stepped_cores], suite: 'perf',
        timeout: 900, args: [files('instructions.py'), '--build', meson.project_build_root(),
-                            '--case', 'cluster', '--smoke'])
+                            '--case', 'cluster', '--case', 'cluster-8', '--smoke'])
 endif
 test('collection_growth',
      executable('collection_growth', 'collection_growth.cc', link_with: statemachine, kwargs: here),

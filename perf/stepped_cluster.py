@@ -48,6 +48,9 @@ class ClusterCase:
 def write_config(home: Path, case: ClusterCase, ports: list[int]) -> Path:
     """Writes the cluster of `annulus dev --replicas 3 --secret`, in keys that old releases know."""
     cpus = f"0-{case.threads - 1}"
+    # A server with many cores has the optional stages too.
+    further = ', storage = "0", transport = "0", receiver = "0"' if case.threads > 1 else ""
+    threads = f", proxy_threads = {case.threads}" if case.threads > 1 else ""
     text = f"""
         cluster.id = 1
         cluster.transport = "dpdk"
@@ -55,8 +58,8 @@ def write_config(home: Path, case: ClusterCase, ports: list[int]) -> Path:
         cluster.group = "239.192.0.1:4100"
         cluster.mtu = 1500
         cluster.secret_file = "{home}/cluster.key"
-        cores = {{worker = "{cpus}", proxy = "{cpus}"}}
-        process = {{runtime = "{home}"}}
+        cores = {{worker = "{cpus}", proxy = "{cpus}"{further}}}
+        process = {{runtime = "{home}"{threads}}}
         [[services]]
         name = "kv"
         """

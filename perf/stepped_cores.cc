@@ -133,6 +133,16 @@ class SteppedStage final : public Stage {
 void (*const volatile call_original)(OrigFn, void*) = [](OrigFn function, void* argument) {
   CALL_FN_v_W(function, argument);
 };
+void (*const volatile call_original_with)(OrigFn, void*, const void*) =
+    [](OrigFn function, void* first, const void* second) { CALL_FN_v_WW(function, first, second); };
+
+/// Reports the script's number of CPUs, so that the cores are planned alike on every machine.
+dataplane::Host* with_cpus_of_script(dataplane::Host* host) {
+  host->online.resize(std::strtoul(required_variable("STEPPED_CORES_CPUS"), nullptr, 10));
+  std::iota(host->online.begin(), host->online.end(), 0);
+  host->cpus = host->online;
+  return host;
+}
 
 }  // namespace
 
@@ -151,16 +161,21 @@ extern "C" void I_WRAP_SONAME_FNNAME_ZU(NONE, _ZN7annulus9dataplane8CoreLoop3run
   stages.swap(others);
 }
 
-/// Reports the script's number of CPUs, so that the cores are planned alike on every machine.
+extern "C" dataplane::Host* I_WRAP_SONAME_FNNAME_ZZ(NONE, ZuZZN7annulus9dataplane9thisZuhostERKZa)(
+    dataplane::Host* host, const std::string* device) {
+  OrigFn this_host;
+  VALGRIND_GET_ORIG_FN(this_host);
+  call_original_with(this_host, host, device);
+  return with_cpus_of_script(host);
+}
+
+/// In earlier releases the function has no parameter.
 extern "C" dataplane::Host* I_WRAP_SONAME_FNNAME_ZU(NONE, _ZN7annulus9dataplane9this_hostEv)(
     dataplane::Host* host) {
   OrigFn this_host;
   VALGRIND_GET_ORIG_FN(this_host);
   call_original(this_host, host);
-  host->online.resize(std::strtoul(required_variable("STEPPED_CORES_CPUS"), nullptr, 10));
-  std::iota(host->online.begin(), host->online.end(), 0);
-  host->cpus = host->online;
-  return host;
+  return with_cpus_of_script(host);
 }
 
 /// The reported CPUs need not exist, so no thread is bound to one.
