@@ -285,6 +285,7 @@ class ReplicaHost final : public Node {
     options.starts = partition_starts(setup.cluster, services_);
     options.execution = setup.process.execution;
     options.speculate = what_to_speculate(setup);
+    options.speculates_by_trial = setup.process.speculate_writes != "on";
     if (setup.process.verify_state) options.audit_period = statemachine::kAuditPeriod;
     options.epoch = epoch_;
     options.support = support_of(setup);

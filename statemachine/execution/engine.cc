@@ -76,8 +76,9 @@ Engine::Engine(const EngineOptions& options, const std::vector<Service*>& servic
                     ? nullptr
                     : std::make_unique<Division>(context_, rings.state->partitions())),
       system_(context_, limits_, division_.get(), idle_.proposal(), counters_),
-      publisher_(context_, *parallelizer_, mode_.has_owners, counters_),
-      sequencer_(context_, publisher_, system_,
+      trial_(options.speculates_by_trial && options.speculate != Speculate::kNothing),
+      publisher_(context_, *parallelizer_, mode_.has_owners, trial_, counters_),
+      sequencer_(context_, publisher_, system_, trial_,
                  mode_.has_owners ? options.speculate : Speculate::kNothing, counters_),
       upgrades_(context_, sequencer_, rings.state, counters_),
       checks_(context_, sequencer_, publisher_, rings.state, counters_),
@@ -154,6 +155,7 @@ void Engine::imported(consensus::Instance instance, std::unique_ptr<Importer> im
 
 dataplane::PollResult Engine::poll(Nanos now, std::uint32_t budget) {
   checks_.on_turn(now);
+  trial_.on_turn(now);
   std::uint32_t work = 0;
   if (sequencer_.is_loading()) [[unlikely]] {
     work = builder_.poll();

@@ -18,6 +18,7 @@
 #include "statemachine/execution/engine_options.h"
 #include "statemachine/execution/sequencer/state_checks.h"
 #include "statemachine/execution/sequencer/upgrades.h"
+#include "statemachine/execution/speculation/speculation_trial.h"
 #include "statemachine/execution/worker/executor.h"
 #include "statemachine/sessions/idle_sessions.h"
 #include "statemachine/storage/state_parts.h"
@@ -105,6 +106,7 @@ class Engine final : public dataplane::Stage {
   ReplicatedLimits limits_;
   std::unique_ptr<Division> division_;  // null if the state is not divided
   SystemCommands system_;
+  SpeculationTrial trial_;
   Publisher publisher_;
   Sequencer sequencer_;
   Upgrades upgrades_;

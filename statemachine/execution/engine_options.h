@@ -48,6 +48,8 @@ struct EngineOptions {
   std::uint32_t workers = 1;
   std::string execution = "ranges";  // the name of one of the execution_modes()
   Speculate speculate = Speculate::kNothing;
+  /// Whether a SpeculationTrial turns speculation off while it lengthens the response time.
+  bool speculates_by_trial = false;
   /// How many batches the fastest worker may be ahead of the slowest. A power of two, at least 2.
   /// Each of them holds on to its delivery's buffer.
   std::uint32_t batches_in_flight = 256;

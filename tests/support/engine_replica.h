@@ -29,6 +29,7 @@ struct ReplicaOptions {
   std::uint32_t workers = 1;
   std::string execution = "ranges";
   Speculate speculate = Speculate::kNothing;
+  bool speculates_by_trial = false;
   std::uint64_t limit_bytes = 64U << 20U;  // of the key-value service
   std::uint32_t partitions = 1;
   std::uint32_t session_segments = 256;  // of 256 KiB each
@@ -83,6 +84,7 @@ class Replica {
     options.workers = wanted.workers;
     options.execution = wanted.execution;
     options.speculate = wanted.speculate;
+    options.speculates_by_trial = wanted.speculates_by_trial;
     options.batches_in_flight = wanted.batches_in_flight;
     options.batches_per_balance = wanted.batches_per_balance;
     options.cut_allowance_bytes = wanted.cut_allowance_bytes;

@@ -5,17 +5,19 @@
 
 #include "dataplane/defect.h"
 #include "statemachine/execution/checkpointing/waiting_commands.h"
+#include "statemachine/execution/speculation/speculation_trial.h"
 
 namespace annulus::statemachine {
 
 using consensus::Instance;
 
 Publisher::Publisher(ExecutionContext& context, const Parallelizer& parallelizer,
-                     bool moves_classes, WorkerCounters& counters)
+                     bool moves_classes, SpeculationTrial& trial, WorkerCounters& counters)
     : context_(context),
       ring_(context.ring),
       parallelizer_(parallelizer),
       moves_classes_(moves_classes && context.options.workers > 1),
+      trial_(trial),
       counters_(counters) {}
 
 void Publisher::publish() {
@@ -113,6 +115,7 @@ std::uint32_t Publisher::retire(Nanos now) {
     if (descriptor.ends_value) {
       executed_ns_.record(
           static_cast<std::uint64_t>(std::max<Nanos>(now - descriptor.received, 0)));
+      trial_.on_executed(descriptor.recipient.instance, descriptor.received);
     }
     if (descriptor.ends_value || descriptor.seals != nullptr) {
       set_executed(descriptor.recipient.instance);

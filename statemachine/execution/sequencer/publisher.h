@@ -14,13 +14,14 @@
 
 namespace annulus::statemachine {
 
+class SpeculationTrial;
 class WaitingCommands;
 
 class Publisher {
  public:
   /// `moves_classes` says whether workers own classes.
   Publisher(ExecutionContext& context, const Parallelizer& parallelizer, bool moves_classes,
-            WorkerCounters& counters);
+            SpeculationTrial& trial, WorkerCounters& counters);
 
   /// Tries to publish a descriptor that had to wait. Returns true if another one may be filled.
   bool is_ready() {
@@ -76,6 +77,7 @@ class Publisher {
   DescriptorRing& ring_;
   const Parallelizer& parallelizer_;
   const bool moves_classes_;
+  SpeculationTrial& trial_;
   WorkerCounters& counters_;
   MemoryBudget budget_;
   std::vector<Recipient> finished_queries_;

@@ -42,7 +42,7 @@ bool has_answers(const Descriptor& descriptor) {
 }  // namespace
 
 Sequencer::Sequencer(ExecutionContext& context, Publisher& publisher, SystemCommands& system,
-                     Speculate speculate, WorkerCounters& counters)
+                     const SpeculationTrial& trial, Speculate speculate, WorkerCounters& counters)
     : context_(context),
       sessions_(context.state.sessions),
       publisher_(publisher),
@@ -52,7 +52,7 @@ Sequencer::Sequencer(ExecutionContext& context, Publisher& publisher, SystemComm
       placer_(context, counters),
       classifier_(context, placer_, system, counters),
       // Half of the ring stays free, since a decision is only taken while there is room.
-      proposed_(speculate, std::min(kUndecidedBatchesMax, context.ring.capacity() / 2)),
+      proposed_(speculate, trial, std::min(kUndecidedBatchesMax, context.ring.capacity() / 2)),
       recent_(context.options.recent_values) {}
 
 bool Sequencer::resume() {

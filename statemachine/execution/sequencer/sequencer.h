@@ -20,7 +20,7 @@ class Sequencer {
  public:
   /// All arguments outlive it.
   Sequencer(ExecutionContext& context, Publisher& publisher, SystemCommands& system,
-            Speculate speculate, WorkerCounters& counters);
+            const SpeculationTrial& trial, Speculate speculate, WorkerCounters& counters);
 
   /// Goes on with a value that had to wait. Returns true if another delivery may be taken.
   bool resume();

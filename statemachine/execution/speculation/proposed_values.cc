@@ -23,8 +23,10 @@ std::uint32_t commands_in(const consensus::Delivery& delivery) {
 
 }  // namespace
 
-ProposedValues::ProposedValues(Speculate speculate, std::uint32_t published_max)
+ProposedValues::ProposedValues(Speculate speculate, const SpeculationTrial& trial,
+                               std::uint32_t published_max)
     : speculate_(speculate),
+      trial_(trial),
       published_max_(published_max),
       credit_(kCreditMax),
       values_since_reads_(kValuesWithoutReadsMax) {

@@ -8,13 +8,14 @@
 
 #include "consensus/learner/delivery.h"
 #include "statemachine/execution/engine_options.h"
+#include "statemachine/execution/speculation/speculation_trial.h"
 
 namespace annulus::statemachine {
 
 class ProposedValues {
  public:
-  /// At most `published_max` of them are given to the workers at a time.
-  ProposedValues(Speculate speculate, std::uint32_t published_max);
+  /// At most `published_max` of them are given to the workers at a time. `trial` outlives it.
+  ProposedValues(Speculate speculate, const SpeculationTrial& trial, std::uint32_t published_max);
 
   /// For the network stage: whether it should tell of proposed values. Only a hint.
   const std::atomic<bool>& wanted() const { return wanted_; }
@@ -23,7 +24,7 @@ class ProposedValues {
   /// The next one to publish, or null. Tell the outcome by one of the three calls below.
   const consensus::Delivery* next() const {
     const bool may = !is_blocked_ && published_ < published_max_ && published_ < values_.size();
-    return may ? &values_[published_] : nullptr;
+    return may && trial_.allows(values_[published_].instance) ? &values_[published_] : nullptr;
   }
   void on_published() { ++published_; }
   /// It does not concern this replica.
@@ -51,6 +52,7 @@ class ProposedValues {
   void update_wanted();
 
   const Speculate speculate_;
+  const SpeculationTrial& trial_;
   const std::uint32_t published_max_;
   std::deque<consensus::Delivery> values_;
   std::uint32_t published_ = 0;

@@ -220,6 +220,68 @@ TEST(SpeculationOfReads, LeavesBatchesWithWritesAlone) {
   EXPECT_EQ(propose_and_decide({session, 1, kv_body(kv::KvOp::kPut, "k", "v")}), 1u);
 }
 
+/// Returns how many reads are speculated in the second cycle of a trial. Every value arrives at the
+/// time 0, and the turn after its execution begins at `with` or `without`.
+std::uint64_t speculated_in_second_cycle(Nanos with, Nanos without) {
+  Replica replica(0, {.speculate = Speculate::kEverything, .speculates_by_trial = true});
+  replica.push(plain_batch({{0, 1, open_body(8, 8, true), kSystemService}}, 1), value_id(1), 1);
+  replica.poll();
+  const std::uint64_t session = replica.sessions().records()[0].id;
+  const TestCommand get{session, 1, kv_body(kv::KvOp::kRead, "k"), kKv, kReadOnly};
+  constexpr std::uint64_t kCycle = SpeculationTrial::kCycleInstances;
+  std::uint64_t speculated = 0;
+  for (std::uint64_t value = 2; value < 2 * kCycle; ++value) {
+    const Bytes bytes = with_index(plain_batch({get}, value));
+    const std::uint64_t before = replica.count(WorkerCounter::kEarly);
+    replica.push(bytes, value_id(value), value, DeliveryKind::kProposed);
+    replica.poll();
+    const bool is_speculated = replica.count(WorkerCounter::kEarly) != before;
+    speculated += is_speculated && value >= kCycle ? 1 : 0;
+    replica.push(bytes, value_id(value), value);
+    replica.turn();
+    replica.poll(is_speculated ? with : without);
+  }
+  return speculated;
+}
+
+TEST(SpeculationByTrial, GoesOnOnlyWhereItShortensTheResponseTime) {
+  constexpr std::uint64_t kWindow = SpeculationTrial::kWindowInstances;
+  EXPECT_EQ(speculated_in_second_cycle(80, 100), SpeculationTrial::kCycleInstances - kWindow);
+  EXPECT_EQ(speculated_in_second_cycle(120, 100), kWindow);
+}
+
+class SpeculationOfPipelinedWrites : public EngineFixture {
+ protected:
+  SpeculationOfPipelinedWrites()
+      : EngineFixture({.speculate = Speculate::kEverything, .speculates_by_trial = true}, true) {}
+
+  std::vector<TestCommand> write_of(std::uint64_t instance) const {
+    TestCommand command = increment(instance - 1, "n");
+    command.acked_below = instance <= 32 ? 1 : instance - 32;
+    return {command};
+  }
+};
+
+TEST_F(SpeculationOfPipelinedWrites, TrialLeavesOutExactlyItsWindowAndCancelsNothing) {
+  constexpr std::uint64_t kInFlight = 12;
+  constexpr std::uint64_t kWindow = SpeculationTrial::kWindowInstances;
+  std::uint64_t proposed = instance_;
+  while (instance_ < 4 * kWindow) {
+    while (proposed < instance_ + kInFlight) {
+      ++proposed;
+      first_.push(batch(write_of(proposed), proposed), value_id(proposed), proposed,
+                  DeliveryKind::kProposed);
+    }
+    first_.poll();
+    const std::uint64_t before = first_.count(WorkerCounter::kAnsweredEarly);
+    decide(write_of(instance_ + 1));
+    EXPECT_EQ(first_.count(WorkerCounter::kAnsweredEarly) != before, instance_ / kWindow != 1)
+        << "instance " << instance_;
+  }
+  EXPECT_EQ(first_.count(WorkerCounter::kRolledBack), 0u);
+  expect_same_state();
+}
+
 /// Many keys share one counter of changes, so a version depends on all of them.
 TEST(VersionFootprint, CoversAllKeysThatShareItsCounter) {
   const Service& service = *test_routing()->by_id[kKv];
