@@ -64,6 +64,7 @@ foreach name, sources : {
     'experiments/restart_under_load.cc',
   ),
   'workers': files(
+    'confidence.cc',
     'experiments/execution.cc',
     'experiments/execution_run.cc',
     'experiments/execution_scheduling.cc',
@@ -87,6 +88,7 @@ copy_counter = shared_module('copy_counter', 'harness/copy_counter.cc',
 unit_tests += {
   'bench': [files(
       'cluster/capacity_model_test.cc',
+      'confidence_test.cc',
       'harness/child_test.cc',
       'load/key_chooser_test.cc',
       'harness/udp_loss_test.cc',

@@ -10,6 +10,7 @@
 
 #include <array>
 #include "dataplane/dpdk/dpdk.h"
+#include "perf/bench/confidence.h"
 #include "perf/bench/experiment.h"
 #include "perf/bench/experiments/workload.h"
 #include "perf/bench/harness/forked.h"
@@ -83,11 +84,11 @@ struct SpeculationOptions {
                           .load = {.keys = 200'000},
                           .log_mb = 512,
                           .seconds = 0.4,
-                          .warmup = 0.1,
+                          .warmup = 0.2,
                           .deadline = 30 * kSecond};
   std::vector<std::string> parts = {"memory", "disk", "hub"};
   std::uint32_t delay_us = 50;
-  std::uint32_t rounds = 5;
+  std::uint32_t rounds = 9;
   std::shared_ptr<std::vector<Panel>> panels = std::make_shared<std::vector<Panel>>();
 };
 
@@ -117,15 +118,17 @@ struct SpeculationVariant {
   std::vector<SpeculationRun> rounds = {};
 };
 
-/// The variant with speculation directly follows the one that it is compared with. Reads by index,
-/// which are never speculated, and an unreplicated server are shown only in memory.
+/// The variants with speculation are compared with the first one. Reads by index, which are never
+/// speculated, and an unreplicated server are shown only in memory.
 std::vector<SpeculationVariant> speculation_variants(WorkloadOptions workload, bool is_in_memory) {
   workload.speculation = false;
   workload.speculate_writes = "off";
-  std::vector<SpeculationVariant> variants{{"ordered", workload},
-                                           {"ordered, with speculation", workload}};
-  variants.back().workload.speculation = true;
-  variants.back().workload.speculate_writes = "on";
+  std::vector<SpeculationVariant> variants{{"ordered", workload}};
+  for (const char* setting : {"on", "auto"}) {
+    variants.push_back({std::string("ordered, speculation ") + setting, workload});
+    variants.back().workload.speculation = true;
+    variants.back().workload.speculate_writes = setting;
+  }
   if (!is_in_memory) return variants;
   if (workload.load.mix.scan != 0) {
     variants.push_back({"by index", workload});
@@ -173,6 +176,12 @@ void compare_speculation(const SpeculationVariant& with, const SpeculationVarian
     cuts.push_back(100 * (1 - its.latency.p50_us / base.latency.p50_us));
     throughputs.push_back(its.per_second / base.per_second);
   }
+  const Interval cut_interval = median_interval(cuts);
+  const Interval throughput_interval = median_interval(throughputs);
+  result.extra["response_time_cut_percent_low"] = cut_interval.low;
+  result.extra["response_time_cut_percent_high"] = cut_interval.high;
+  result.extra["throughput_to_without_low"] = throughput_interval.low;
+  result.extra["throughput_to_without_high"] = throughput_interval.high;
   const Spread cut = spread_of(std::move(cuts));
   const Spread throughput = spread_of(std::move(throughputs));
   note(result, "response_time_cut_percent", cut);
@@ -186,8 +195,8 @@ void compare_speculation(const SpeculationVariant& with, const SpeculationVarian
                        cut.median >= kCutWantedPercent}};
   }
   std::printf(" %5.0f %6.1f (%4.0f, %3.0f) %5.2f (%4.2f, %4.2f) %s",
-              result.extra["speculated_percent"], cut.median, cut.least, cut.most,
-              throughput.median, throughput.least, throughput.most,
+              result.extra["speculated_percent"], cut.median, cut_interval.low, cut_interval.high,
+              throughput.median, throughput_interval.low, throughput_interval.high,
               result.targets[0].met ? "met" : "SHORT");
 }
 
@@ -197,13 +206,12 @@ Status report_speculation(const SpeculationOptions& options, const SpeculationLo
   std::printf("\n%s\n%5s %-26s %8s %10s %5s %18s %18s %s\n", label.c_str(), "OUT", "", "P50 US",
               "COMMANDS/S", "EARLY", "CUT %", "THROUGHPUT", "TARGET");
   for (std::size_t load = 0; load < loads.size(); ++load) {
-    for (std::size_t at = 0; at < variants.size(); ++at) {
-      const SpeculationVariant& variant = variants[at];
+    for (const SpeculationVariant& variant : variants) {
       Result result = speculation_result(variant, load, loads[load]);
       std::printf("%5u %-26s %8.1f %10.0f", loads[load], variant.name.c_str(),
                   result.latency.p50_us, result.per_second);
       if (variant.workload.speculation)
-        compare_speculation(variant, variants[at - 1], load, result);
+        compare_speculation(variant, variants.front(), load, result);
       std::printf("\n");
       if (Status recorded = report.record(result); !recorded) return recorded;
       if (load == kFullLoad) continue;
@@ -254,9 +262,9 @@ Status run_speculation_parts(const SpeculationOptions& options, Report& report) 
       "CUT %%       by how much speculation shortens the median response time\n"
       "THROUGHPUT  with speculation, relative to that without\n"
       "TARGET      a cut of 16.2 %% as in DSN'11; under full load, 0.99 of the throughput\n"
-      "rounds      %u; figures are medians, with the least and the most in parentheses\n"
+      "rounds      %u; figures are medians, with their %s in parentheses\n"
       "verified    every reply, and the replicas' states at the end of each run\n",
-      options.rounds);
+      options.rounds, options.rounds >= kConfidentRoundsMin ? "95 % confidence interval" : "range");
   for (const std::string& part : options.parts) {
     if (part == "hub" && !dataplane::built_with_dpdk()) {
       std::printf("\nskipped the hub: this program was built without DPDK\n");
@@ -296,7 +304,7 @@ Experiment speculation_experiment() {
       {"speculation",
        "Compare response time and throughput with and without speculation, for ranges, B-tree "
        "inserts and SETs: in memory, with logs on disk, and over DPDK with a delay",
-       "7 min", [options](CLI::App& app) { add_speculation_options(app, *options); },
+       "15 min", [options](CLI::App& app) { add_speculation_options(app, *options); },
        [options](Report& report) { return run_speculation_parts(*options, report); }},
       options->panels);
 }
