@@ -1,6 +1,7 @@
 #include "dataplane/dpdk/dpdk_port.h"
 
 #include <algorithm>
+#include <cstdio>
 
 #include "dataplane/dpdk/eal.h"
 #include "dataplane/dpdk/frame_memory.h"
@@ -132,6 +133,11 @@ Result<std::shared_ptr<DpdkPort>> DpdkPort::open(DpdkConfig config,
       new DpdkPort(config, endpoints, std::move(pools).value(), std::move(device).value()));
   if (Status status = port->monitor_.start(); !status) return status.error();
   port->distributors_.resize(port->device_->rx_queues());  // It may have started with fewer.
+  // Some drivers add queues when XDP is attached, so this cannot be checked earlier. It is only a
+  // warning, because the operator may have steered all frames to the first queue.
+  if (const Status status = check_af_xdp_queues("/sys", config.device); !status) {
+    std::fprintf(stderr, "warning: %s\n", status.error().message.c_str());
+  }
   // memif offers its peer no buffers before the first poll; what arrives that early is lost, as
   // anything sent to a host that is not up yet.
   std::array<rte_mbuf*, kBurstFrames> early;

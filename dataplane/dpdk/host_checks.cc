@@ -240,6 +240,19 @@ Status check_interface(const std::string& interface, std::uint32_t mtu) {
   return {};
 }
 
+Status check_af_xdp_queues(const std::string& sys, const std::string& device) {
+  if (!device_name(device).starts_with("net_af_xdp")) return {};
+  if (!device_argument(device, "start_queue").empty()) return {};
+  const std::string interface = device_argument(device, "iface");
+  std::error_code failure;
+  const std::string second_queue = sys + "/class/net/" + interface + "/queues/rx-1";
+  if (!std::filesystem::exists(second_queue, failure)) return {};
+  return Error{"interface '" + interface +
+               "': it has several receive queues, and af_xdp loses the frames of all but the "
+               "first; run 'ethtool -L " +
+               interface + " combined 1' before the start, or use net_af_packet"};
+}
+
 Status check_frame_room(const std::string& device, std::uint32_t mtu) {
   const std::string name = device_name(device);
   if (name.starts_with("net_af_xdp") && mtu > kAfXdpMtuMax) {

@@ -47,6 +47,10 @@ Status check_hugepages(const std::string& sys, std::uint64_t mib);
 /// carries less than `mtu`.
 Status check_interface(const std::string& interface, std::uint32_t mtu);
 
+/// Fails if an af_xdp device would miss frames, because its interface has several receive queues
+/// and the device string does not choose one. `sys` is /sys.
+Status check_af_xdp_queues(const std::string& sys, const std::string& device);
+
 /// Refuses device arguments that cannot carry `mtu`; DPDK would drop the long frames silently.
 Status check_frame_room(const std::string& device, std::uint32_t mtu);
 

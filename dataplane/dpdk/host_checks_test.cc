@@ -184,5 +184,15 @@ TEST_F(HostChecks, FramesThatDoNotFitTheDevice) {
   EXPECT_TRUE(check_frame_room("net_memif0,role=server", 9000).ok());
 }
 
+TEST_F(HostChecks, AfXdpReadsOnlyOneReceiveQueue) {
+  fs::create_directories(sys_ / "class/net/eth1/queues/rx-0");
+  EXPECT_TRUE(check_af_xdp_queues(sys_, "net_af_xdp0,iface=eth1").ok());
+  fs::create_directories(sys_ / "class/net/eth1/queues/rx-1");
+  expect_error(check_af_xdp_queues(sys_, "net_af_xdp0,iface=eth1"),
+               {"several receive queues", "ethtool -L eth1 combined 1"});
+  EXPECT_TRUE(check_af_xdp_queues(sys_, "net_af_xdp0,iface=eth1,start_queue=1").ok());
+  EXPECT_TRUE(check_af_xdp_queues(sys_, "net_af_packet0,iface=eth1").ok());
+}
+
 }  // namespace
 }  // namespace annulus::dataplane

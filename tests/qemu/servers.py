@@ -2,7 +2,7 @@
 """Three servers on DPDK's drivers for e1000e, virtio and vmxnet3, in one QEMU guest. They are
 installed from the Debian package and started by systemd, by the commands of
 docs/operating/machines.md. While clients write through all three, each server is killed, and each
-loses its link; then they move to uio, AF_XDP and AF_PACKET. No acknowledged write may be lost.
+loses its link; then they move to uio, AF_PACKET and AF_XDP. No acknowledged write may be lost.
 
 usage: servers.py BUILD_DIRECTORY | PACKAGE.deb
 """
@@ -216,6 +216,18 @@ def move_to_kernel(servers, k, kernel_driver, device):
         sed -i s/{pci_address(k)}/{device},iface=$card/ {CONFIG}""")
 
 
+def expect_af_xdp_warning(servers):
+    """The kernel's virtio driver turns a second queue on when XDP is attached."""
+    warning = "af_xdp loses the frames"
+    assert warning not in servers.journal(3)
+    servers.guest.run(f"""systemctl stop annulus-dpdk@server3 annulus-dpdk@server2
+        sed -i s/net_af_packet0/net_af_xdp0/ {CONFIG}
+        systemctl start --no-block annulus-dpdk@server2""")
+    eventually("the server warns of its interface's queues",
+               lambda: time.sleep(2) or warning in servers.journal(2), PATIENCE_SECONDS)
+    say("AF_XDP warns of a card with several queues")
+
+
 def run(servers, page):
     start_as_documented(servers, page)
     for k in SERVERS:
@@ -231,8 +243,8 @@ def run(servers, page):
         pull_cable(servers, k, card)
         say(f"server{k} on {card} is back after its link was down")
     moves = {"uio": move_to_uio,
-             "AF_XDP": lambda *server: move_to_kernel(*server, "virtio-pci", "net_af_xdp0"),
-             "AF_PACKET": lambda *server: move_to_kernel(*server, "vmxnet3", "net_af_packet0")}
+             "AF_PACKET": lambda *server: move_to_kernel(*server, "virtio-pci", "net_af_packet0"),
+             "AF_XDP": lambda *server: move_to_kernel(*server, "vmxnet3", "net_af_xdp0")}
     for k, (name, move) in zip(SERVERS, moves.items()):
         servers.guest.run(f"systemctl stop annulus-dpdk@server{k}")
         move(servers, k)
@@ -244,6 +256,7 @@ def run(servers, page):
         for port in PORTS.values():
             writer.check(port)
         say(f"{writer.key}: {len(writer.acknowledged)} of {writer.sent} acknowledged, none lost")
+    expect_af_xdp_warning(servers)
 
 
 def main():
