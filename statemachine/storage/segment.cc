@@ -101,10 +101,17 @@ void SegmentStore::set_class(SegmentId id, std::uint32_t key_class) {
 }
 
 std::vector<SegmentId> SegmentStore::segments_of(std::uint32_t key_class) const {
+  // One turn of a worker calls this for every class if a cut gives all of them an image.
+  constexpr std::size_t kSegmentsExpected = 8;
   std::vector<SegmentId> ids;
-  for (std::uint32_t id = 0, end = id_end(); id < end; ++id) {
-    if (class_tags_[id].load(std::memory_order_relaxed) == key_class + 1) {
-      ids.push_back(SegmentId{id});
+  ids.reserve(kSegmentsExpected);
+  const std::atomic<std::uint32_t>* const tags = &class_tags_[0];
+  const std::uint32_t end = id_end();
+  const std::uint32_t tag = key_class + 1;
+#pragma GCC unroll 8
+  for (std::size_t id = 0; id < end; ++id) {
+    if (tags[id].load(std::memory_order_relaxed) == tag) [[unlikely]] {
+      ids.push_back(static_cast<SegmentId>(id));
     }
   }
   return ids;
