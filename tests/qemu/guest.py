@@ -1,4 +1,4 @@
-"""A fresh Debian 12 in QEMU, with an IOMMU and three network cards on one bridge.
+"""A fresh Debian 12 in QEMU, with an IOMMU and four network cards on one bridge.
 
 The guest runs under software emulation, so the test needs no support for virtualization. Its clock
 counts executed instructions: a busy host makes the guest slow, but makes none of its timers expire.
@@ -16,10 +16,12 @@ TOOLS = ("mke2fs", "qemu-system-x86_64")
 # Card k (from 1) is at PCI address 0000:0k:00.0, alone in its IOMMU group.
 CARDS = {"e1000e": "e1000e",
          "virtio": "virtio-net-pci,disable-legacy=on,iommu_platform=on,mq=on,rss=on,vectors=10",
-         "vmxnet3": "vmxnet3"}
+         "vmxnet3": "vmxnet3",
+         # AF_XDP needs a card with one queue whose driver supports XDP.
+         "spare": "virtio-net-pci,disable-legacy=on,iommu_platform=on"}
 # Of these cards, QEMU lets only virtio have several queues with receive-side scaling.
-QUEUES = {"e1000e": 1, "virtio": 4, "vmxnet3": 1}
-# The guest's address on a fourth card, which stays with the kernel and leads to this program only.
+QUEUES = {"e1000e": 1, "virtio": 4, "vmxnet3": 1, "spare": 1}
+# The guest's address on a further card, which stays with the kernel and leads to this program only.
 CLIENT_ADDRESS = "10.0.2.15"
 # The cloud kernel has NVMe and ext4 built in, so it needs no initial RAM disk.
 KERNEL = "linux-image-cloud-amd64"
@@ -89,10 +91,11 @@ def hardware(forwarded_ports):
                  "-drive", f"file={MEMORY}/disk,format=raw,if=none,id=disk",
                  "-device", "nvme,drive=disk,serial=1,addr=10.0"]
     for k, (name, model) in enumerate(CARDS.items(), 1):
+        # Without vnet_hdr, a frame leaves its card with complete checksums, as it does on a cable.
         arguments += [
             "-device", f"pcie-root-port,id=slot{k},chassis={k},addr={k}.0",
             "-netdev", f"tap,id=cable{k},ifname={name},queues={QUEUES[name]},script=no,"
-                       "downscript=no,vhost=off",
+                       "downscript=no,vhost=off,vnet_hdr=off",
             "-device", f"{model},id={name},bus=slot{k},netdev=cable{k},romfile=,"
                        f"mac=52:54:00:00:00:0{k}"]
     forwards = "".join(f",hostfwd=tcp:127.0.0.1:{port}-{CLIENT_ADDRESS}:{port}"

@@ -209,11 +209,20 @@ def move_to_uio(servers, k):
     assert not servers.bad_findings(f"server{k}")
 
 
-def move_to_kernel(servers, k, kernel_driver, device):
-    servers.bind(k, kernel_driver)
-    servers.guest.run(f"""card=$(ls $(find /sys/bus/pci/devices/{pci_address(k)}/ -name net))
-        ip link set $card up
+def use_kernel_interface(servers, k, card, device):
+    """Has server k use the kernel's interface of the card with that number."""
+    servers.guest.run(f"""card=$(ls $(find /sys/bus/pci/devices/{pci_address(card)}/ -name net))
+        ip link set $card address 52:54:00:00:00:0{k} up
         sed -i s/{pci_address(k)}/{device},iface=$card/ {CONFIG}""")
+
+
+def move_to_af_packet(servers, k):
+    servers.bind(k, "virtio-pci")
+    use_kernel_interface(servers, k, k, "net_af_packet0")
+
+
+def move_to_af_xdp(servers, k):
+    use_kernel_interface(servers, k, list(CARDS).index("spare") + 1, "net_af_xdp0")
 
 
 def expect_af_xdp_warning(servers):
@@ -242,9 +251,7 @@ def run(servers, page):
     for k, card in zip(SERVERS, CARDS):
         pull_cable(servers, k, card)
         say(f"server{k} on {card} is back after its link was down")
-    moves = {"uio": move_to_uio,
-             "AF_PACKET": lambda *server: move_to_kernel(*server, "virtio-pci", "net_af_packet0"),
-             "AF_XDP": lambda *server: move_to_kernel(*server, "vmxnet3", "net_af_xdp0")}
+    moves = {"uio": move_to_uio, "AF_PACKET": move_to_af_packet, "AF_XDP": move_to_af_xdp}
     for k, (name, move) in zip(SERVERS, moves.items()):
         servers.guest.run(f"systemctl stop annulus-dpdk@server{k}")
         move(servers, k)
