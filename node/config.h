@@ -169,7 +169,7 @@ struct ProcessConfig {
   /// Replicas verify their state in the background and compare its hash with each other.
   bool verify_state = true;
   /// Whether `speculation` includes writes: "on", "off", or "auto", which is on where ordering
-  /// waits for a disk.
+  /// waits for a disk. Except with "on", a replica suspends speculation while that is faster.
   std::string speculate_writes = "auto";
   /// The most commands that a proxy or client puts into one batch.
   std::uint32_t batch_commands = 256;

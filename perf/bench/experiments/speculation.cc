@@ -304,7 +304,7 @@ Experiment speculation_experiment() {
       {"speculation",
        "Compare response time and throughput with and without speculation, for ranges, B-tree "
        "inserts and SETs: in memory, with logs on disk, and over DPDK with a delay",
-       "15 min", [options](CLI::App& app) { add_speculation_options(app, *options); },
+       "25 min", [options](CLI::App& app) { add_speculation_options(app, *options); },
        [options](Report& report) { return run_speculation_parts(*options, report); }},
       options->panels);
 }
