@@ -281,9 +281,17 @@ void Recoverer::find_stuck_units(Nanos now) {
   if (peers_.empty() || now - blocked_since_ > kStuckMax) go_back(unit);
 }
 
-/// An earlier state of its own will do if the acceptors' logs continue from it.
+/// An earlier state of its own will do if the acceptors' logs continue from it. That also holds if
+/// it was fetching a later one, whose source is gone.
 void Recoverer::go_back(std::uint32_t unit) {
-  if (!checkpointer_.has_disk() || (origin_ != &own_ && origin_ != &previous_)) return;
+  if (!checkpointer_.has_disk() || origin_ == &nothing_) return;
+  const bool is_own_intact = own_.damaged.empty() && own_.unusable.empty();
+  if (origin_ != &own_ && origin_ != &previous_ && is_own_intact) {
+    const bool has_root = checkpointer_.store()->has_root() && own_.catalog != nullptr;
+    if (has_root && own_.catalog->through >= least_root()) return choose(own_);
+    if (least_root() == Instance{}) choose(nothing_);
+    return;
+  }
   if (previous_.reader == nullptr) {
     previous_root_ = read_previous_root(*checkpointer_.store(), link_.units);
     previous_ = {own_.reader, previous_root_ ? &*previous_root_ : nullptr, false, own_.name,
