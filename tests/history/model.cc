@@ -302,13 +302,15 @@ Outcome Model::move(Bytes body) {
   const std::string value = source->second;
   const std::uint64_t end = end_of(keys[0]);
   const bool moves = kv_op(body) == KvOp::kMove;
+  WatchModel watches_before = watches_;
   if (moves) remove(source);
   if (store(keys[1], value, end)) return {};
   if (moves) {
-    // The source comes back even if the store was over its limit.
+    // The source comes back even if the store was over its limit, and counts as unchanged.
     const std::uint64_t limit = std::exchange(limits_.kv, Limits{}.kv);
     store(keys[0], value, end);
     limits_.kv = limit;
+    watches_ = std::move(watches_before);
   }
   return {CommandStatus::kNoSpace, ""};
 }
