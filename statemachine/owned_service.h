@@ -80,10 +80,13 @@ class OwnedService : public Service {
   virtual void merge(const Command& /*command*/, std::span<const PartAnswer> /*parts*/,
                      Replies& /*replies*/) const {}
 
-  // For speculation: a worker may execute a command before it is decided, and take it back.
+  // A worker may execute a command before it is decided, and take it back. The parts of an atomic
+  // group with make_all_or_nothing() are taken back in the same way if its reply is too large.
   /// Called by `owner` just before it executes a command that writes. Appends to `inverse` a
-  /// command that restores what `command` may change, and returns true. Returns false, with nothing
-  /// appended, if there is no inverse; the command then waits for its decision.
+  /// command that restores what `command` may change, and returns true. It may go on appending
+  /// while it executes that command. Returns false, with nothing appended, if there is no inverse;
+  /// the command then waits for its decision. For a service with a class_storage(), the result and
+  /// the size of the inverse must follow from the command and the state.
   virtual bool make_inverse(std::uint32_t /*owner*/, const Command& /*command*/,
                             std::vector<std::byte>& /*inverse*/) {
     return false;
@@ -92,6 +95,9 @@ class OwnedService : public Service {
   /// reverse order of their commands. It cannot be refused, and afterwards the hashes, room() and
   /// all later replies are as if the command had never been executed.
   virtual void apply_inverse(std::uint32_t /*owner*/, std::span<const std::byte> /*inverse*/) {}
+  /// Is called in place of apply_inverse() when the command stays, so that the service can free
+  /// what it has kept for the inverse.
+  virtual void release_inverse(std::uint32_t /*owner*/, std::span<const std::byte> /*inverse*/) {}
 
   // For clusters whose state is divided among replicas (partition_map.h).
   /// From now on its state has keys of these classes only. A command is executed for these, if

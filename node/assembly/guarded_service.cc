@@ -359,6 +359,9 @@ class GuardedOwned final : public Guarded<statemachine::OwnedService> {
   void apply_inverse(std::uint32_t owner, std::span<const std::byte> inverse) override {
     service_->owned()->apply_inverse(owner, inverse);
   }
+  void release_inverse(std::uint32_t owner, std::span<const std::byte> inverse) override {
+    service_->owned()->release_inverse(owner, inverse);
+  }
   bool hold(const statemachine::KeyClasses& classes) override {
     return service_->owned()->hold(classes);
   }

@@ -65,9 +65,9 @@ std::string_view error_text(CommandStatus status) {
                     statemachine::kv::kValueBytesMaxAtLevel1 == 1'048'576 &&
                     statemachine::kBodyBytesMaxAtLevel1 == 16'777'216 &&
                     statemachine::kReplyBytesMax == 1'052'672);
-      return "ERR key, value or reply is too large: a key has at most 1024 bytes, a value "
-             "16777216, a reply 67112960; at feature level 1 a value has 1048576, a reply 1052672, "
-             "and a command or transaction 16777216";
+      return "ERR key, value or reply is too large, so nothing was changed: a key has at most 1024 "
+             "bytes, a value 16777216, a reply 67112960; at feature level 1 a value has 1048576, a "
+             "reply 1052672, and a command or transaction 16777216";
     case CommandStatus::kNoSpace:
       return "OOM command not allowed when used memory > 'maxmemory'. Delete keys, or raise the "
              "limit: memory_mb in [[services]], or CONFIG SET maxmemory";

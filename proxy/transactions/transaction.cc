@@ -227,7 +227,7 @@ void render_transaction(std::span<const char> flat, CommandStatus status,
                         std::span<const std::byte> reply, LocalExecutor& local,
                         RespWriter& writer) {
   if (status == CommandStatus::kRefused) return writer.null_array();
-  if (status == CommandStatus::kNoSpace) {
+  if (status == CommandStatus::kNoSpace || status == CommandStatus::kTooLarge) {
     return writer.error("EXECABORT Transaction discarded because of: " +
                         std::string(error_text(status)));
   }

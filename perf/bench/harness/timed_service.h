@@ -48,6 +48,9 @@ class TimedService final : public statemachine::OwnedService {
     const Timer timer(spent_[owner]);
     service_.apply_inverse(owner, inverse);
   }
+  void release_inverse(std::uint32_t owner, std::span<const std::byte> inverse) override {
+    service_.release_inverse(owner, inverse);
+  }
   void set_owners(std::uint32_t owners) override {
     service_.set_owners(owners);
     spent_.resize(owners);

@@ -1,7 +1,9 @@
 #include "statemachine/execution/checkpointing/tail_writer.h"
 
 #include <cstring>
+#include <numeric>
 #include <utility>
+#include <vector>
 
 #include "dataplane/defect.h"
 #include "statemachine/execution/checkpointing/tail_review.h"
@@ -127,6 +129,19 @@ void TailWriter::add_effects(std::uint8_t service, const Command& command, Comma
                              const KeyClasses& classes) {
   effects_ = {.service = service, .command_bytes = command.body.size()};
   link_.units.storage(service)->record_effects(worker_, command, status, classes, *this);
+}
+
+void TailWriter::retract(const AtomicCommand& write) {
+  effects_ = {.service = write.service};
+  const Route route = router_.route(write);
+  // Other workers may be using the classes of the route that the write does not list.
+  std::vector<std::uint32_t> classes;
+  if (route.first_class == route.last_class ||
+      !router_.owned(write.service)->list_classes({nullptr, write.body}, classes)) {
+    classes.resize(route.last_class - route.first_class + 1);
+    std::iota(classes.begin(), classes.end(), route.first_class);
+  }
+  for (const std::uint32_t key_class : classes) copy_instead(key_class);
 }
 
 /// Returns false if the effect is to be left out.

@@ -45,6 +45,8 @@ class TailWriter final : private EffectSink {
   /// executed for some classes only.
   void add_changes(std::uint8_t service, const Command& command, CommandStatus status,
                    const KeyClasses* part);
+  /// The changes of a recorded write were taken back, so its classes get images instead.
+  void retract(const AtomicCommand& write);
 
  private:
   /// All workers add to one counter, so each does that only after so many bytes.

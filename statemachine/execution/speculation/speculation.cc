@@ -21,10 +21,10 @@ bool Speculation::execute(std::uint64_t position, const Task& task) {
   const Command command = shared != nullptr ? shared->command : task.command();
   const CommandHeader& header = *command.header;
   Batch& batch = batch_at(position);
-  if (batch.answer_bytes.size() + batch.inverse_bytes.size() > kHeldBytesMax) return false;
-  // The last answer of a batch may have any length, so only one batch may exceed the limit.
+  if (batch.held_bytes() > kHeldBytesMax) return false;
+  // The last answer or inverse of a batch may be long, so only one batch may exceed the limit.
   for (std::uint64_t earlier = first_; batch.answers.empty() && earlier + 1 < end_; ++earlier) {
-    if (at(earlier).answer_bytes.size() > kHeldBytesMax) return false;
+    if (at(earlier).held_bytes() > kHeldBytesMax) return false;
   }
   // The effects of a shared write would have to be recorded at once, before they are decided.
   const bool would_record = shared != nullptr && executor_.caller().tails().is_recording();
@@ -60,20 +60,15 @@ Speculation::Batch& Speculation::batch_at(std::uint64_t position) {
   batch.position = position;
   batch.answers.clear();
   batch.answer_bytes.clear();
-  batch.inverses.clear();
-  batch.inverse_bytes.clear();
   batch.hints.clear();
   return batch;
 }
 
-/// An atomic group has no inverse, since that of a part depends on the parts before it.
+/// An atomic group records its parts in the tails one by one, so it waits for its decision.
 bool Speculation::keep_inverse(Batch& batch, std::uint8_t service, const Command& command) {
   OwnedService* const owned =
       service == kSystemService ? nullptr : context_.executing[service]->owned();
-  const std::size_t begin = batch.inverse_bytes.size();
-  if (owned == nullptr || !owned->make_inverse(worker_, command, batch.inverse_bytes)) return false;
-  batch.inverses.push_back({owned, begin, batch.inverse_bytes.size()});
-  return true;
+  return owned != nullptr && batch.inverses.add(*owned, worker_, command);
 }
 
 bool Speculation::settle() {
@@ -89,15 +84,18 @@ bool Speculation::settle() {
     case Descriptor::State::kCancelled:
       // The sequencer cancels all undecided batches together.
       while (!empty()) {
-        roll_back(at(--end_));
-        release_long_answers(at(end_).answer_bytes);
+        Batch& batch = at(--end_);
+        executor_.counters()[WorkerCounter::kRolledBack].add(batch.inverses.count());
+        batch.inverses.apply();
+        release_long_answers(batch.answer_bytes);
       }
       break;
   }
   return true;
 }
 
-void Speculation::commit(const Batch& batch) {
+void Speculation::commit(Batch& batch) {
+  batch.inverses.release();
   for (const std::uint64_t topic : batch.hints) executor_.caller().hints().raise(topic);
   const std::byte* bytes = batch.answer_bytes.data();
   for (const HeldAnswer& answer : batch.answers) {
@@ -106,17 +104,6 @@ void Speculation::commit(const Batch& batch) {
     bytes += answer.bytes;
   }
   executor_.counters()[WorkerCounter::kAnsweredEarly].add(batch.answers.size());
-}
-
-void Speculation::roll_back(const Batch& batch) {
-  const std::size_t count = batch.inverses.size();
-  for (std::size_t left = count; left > (DEFECT(kInverseMissed) ? 1U : 0U); --left) {
-    const Inverse& inverse = batch.inverses[DEFECT(kInversesMisordered) ? count - left : left - 1];
-    const std::span<const std::byte> all = batch.inverse_bytes;
-    inverse.service->apply_inverse(worker_,
-                                   all.subspan(inverse.begin, inverse.end - inverse.begin));
-  }
-  executor_.counters()[WorkerCounter::kRolledBack].add(count);
 }
 
 }  // namespace annulus::statemachine

@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "statemachine/execution/worker/executor.h"
+#include "statemachine/execution/worker/inverses.h"
 
 namespace annulus::statemachine {
 
@@ -43,26 +44,21 @@ class Speculation {
     CommandStatus status{};
     std::uint32_t bytes = 0;
   };
-  struct Inverse {
-    OwnedService* service = nullptr;
-    std::size_t begin = 0;
-    std::size_t end = 0;
-  };
   struct Batch {
     std::uint64_t position = 0;
     std::vector<HeldAnswer> answers;
     std::vector<std::byte> answer_bytes;
-    std::vector<Inverse> inverses;
-    std::vector<std::byte> inverse_bytes;
+    Inverses inverses;
     std::vector<std::uint64_t> hints;
+
+    std::size_t held_bytes() const { return answer_bytes.size() + inverses.bytes(); }
   };
 
   Batch& at(std::uint64_t number) { return batches_[number % kUndecidedBatchesMax]; }
   const Batch& at(std::uint64_t number) const { return batches_[number % kUndecidedBatchesMax]; }
   Batch& batch_at(std::uint64_t position);
   bool keep_inverse(Batch& batch, std::uint8_t service, const Command& command);
-  void commit(const Batch& batch);
-  void roll_back(const Batch& batch);
+  void commit(Batch& batch);
 
   ExecutionContext& context_;
   Executor& executor_;

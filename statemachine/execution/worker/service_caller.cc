@@ -2,6 +2,8 @@
 
 #include <algorithm>
 #include <cstring>
+#include <optional>
+#include <utility>
 
 #include "statemachine/conditional_group.h"
 #include "statemachine/execution/memory_limit.h"
@@ -11,6 +13,21 @@ namespace {
 
 /// Replies below this size leave their memory as it is.
 constexpr std::size_t kReplyBytesWorthRenewing = 1U << 20U;
+/// A group whose inverses grow beyond this can no longer be taken back.
+constexpr std::size_t kGroupInverseBytesMax = 256U << 20U;
+
+/// Replicas that hold different partitions see different replies, and would not agree on taking
+/// back a group that spans them. Their borders move, so only one key class is certain not to.
+bool is_in_one_partition(const ExecutionContext& context, std::span<const AtomicCommand> parts) {
+  if (context.options.partitions == 1) return true;
+  std::optional<ClassId> common;
+  return std::ranges::all_of(parts, [&](const AtomicCommand& part) {
+    const OwnedService* const owned = context.services[part.service]->owned();
+    const KeyClasses needed = owned != nullptr ? owned->needs({nullptr, part.body}) : KeyClasses{};
+    const ClassId id = class_id(part.service, needed.first);
+    return needed.first == needed.last && std::exchange(common, id).value_or(id) == id;
+  });
+}
 
 }  // namespace
 
@@ -69,11 +86,8 @@ const Replies& ServiceCaller::execute(std::uint8_t service, std::span<const Comm
   begin_replies(service);
   long_replies_.expect(commands);
   Service& callee = *context_.executing[service];
-  const bool is_alone =
-      mode_ == Mode::kExclusive ||
-      (mode_ == Mode::kLoading && context_.storage.units.storage(service) == nullptr);
   trace_.begin_call(callee, commands);
-  if (OwnedService* const owned = is_alone ? nullptr : callee.owned()) {
+  if (OwnedService* const owned = is_alone(service) ? nullptr : callee.owned()) {
     owned->execute_owned(worker_, commands, replies_);
   } else {
     callee.execute(commands, replies_);
@@ -146,30 +160,64 @@ Outcome ServiceCaller::execute_group(std::span<const std::byte> body, bool read_
   if (mode_ == Mode::kExclusive && all_or_nothing(head) && !read_only && !has_room_for(*parts)) {
     return {CommandStatus::kNoSpace, {}};
   }
+  const Outcome outcome = execute_parts(*parts, head, read_only);
+  group_inverses_.release();
+  return outcome;
+}
+
+Outcome ServiceCaller::execute_parts(std::span<const AtomicCommand> parts, const AtomicHead& head,
+                                     bool read_only) {
   std::uint32_t used = 0;
   bool drops_long = false;
   // Effects are read from the state, so they are recorded before the next part changes it.
   const bool records = !read_only && tails_.is_recording();
   bool is_condition = conditional(head);
-  for (std::span<const AtomicCommand> rest = *parts; !rest.empty(); is_condition = false) {
-    const std::size_t most =
-        std::min<std::size_t>(is_condition || records ? 1 : kCommandsMax, rest.size());
+  bool is_undoable = all_or_nothing(head) && !read_only && versions().level() >= kWholeReplyLevel &&
+                     is_in_one_partition(context_, parts);
+  for (std::span<const AtomicCommand> rest = parts; !rest.empty(); is_condition = false) {
+    const bool is_single = is_condition || records || is_undoable;
+    const bool writes = (records || is_undoable) && !router_.only_reads(rest[0]);
+    if (is_undoable && writes && !keep_inverse(rest[0])) {
+      is_undoable = false;
+      group_inverses_.release();
+    }
+    const std::size_t most = std::min<std::size_t>(is_single ? 1 : kCommandsMax, rest.size());
     std::size_t count = 0;
     for (; count < most && rest[count].service == rest[0].service; ++count) {
       group_commands_[count] = {nullptr, rest[count].body};
     }
     execute(rest[0].service, {group_commands_.data(), count});
-    if (records && !router_.only_reads(rest[0])) {
+    if (records && writes) {
       tails_.add_changes(rest[0].service, group_commands_[0], entries_[0].status, nullptr);
     }
     if (is_condition && entries_[0].status != CommandStatus::kOk) {
       return {CommandStatus::kRefused, {}};
     }
-    append_to_group(rest.size(), used, drops_long);
+    const bool is_complete = append_to_group(rest.size(), used, drops_long);
     has_long_group_ |= used > dataplane::Mapping::kGrain;
     rest = rest.subspan(count);
+    if (is_undoable && !is_complete) {
+      take_back(parts.first(parts.size() - rest.size()));
+      return {CommandStatus::kTooLarge, {}};
+    }
   }
   return {CommandStatus::kOk, {group_reply_.data(), used}};
+}
+
+/// The tail of a service that is not stored by class could not forget the write.
+bool ServiceCaller::keep_inverse(const AtomicCommand& part) {
+  OwnedService* const owned = context_.executing[part.service]->owned();
+  return owned != nullptr && owned->class_storage() != nullptr &&
+         group_inverses_.bytes() <= kGroupInverseBytesMax &&
+         group_inverses_.add(*owned, is_alone(part.service) ? 0 : worker_, {nullptr, part.body});
+}
+
+void ServiceCaller::take_back(std::span<const AtomicCommand> parts) {
+  group_inverses_.apply();
+  if (!tails_.is_recording()) return;
+  for (const AtomicCommand& part : parts) {
+    if (!router_.only_reads(part)) tails_.retract(part);
+  }
 }
 
 bool ServiceCaller::has_room_for(std::span<const AtomicCommand> group) const {
@@ -181,14 +229,17 @@ bool ServiceCaller::has_room_for(std::span<const AtomicCommand> group) const {
 
 /// Appends the last replies to the group's. One that would leave no room for the entries of all
 /// `parts_left`, which include these, becomes kReplyDropped. After a long one, all later long ones
-/// do, because whether these were kept depends on how the parts were grouped into calls.
-void ServiceCaller::append_to_group(std::size_t parts_left, std::uint32_t& used, bool& drops_long) {
+/// do, because whether these were kept depends on how the parts were grouped into calls. Returns
+/// false if a reply is missing because of its size.
+bool ServiceCaller::append_to_group(std::size_t parts_left, std::uint32_t& used, bool& drops_long) {
+  bool is_complete = true;
   for (const Replies::Entry& part : replies_.entries()) {
     const std::size_t room = replies_.reply_bytes_max() - used - parts_left-- * sizeof(ReplyEntry);
     const bool is_long = replies_.is_long(part);
     const bool fits = padded(part.bytes) <= room && !(is_long && drops_long);
     drops_long |= is_long && !fits;
     const CommandStatus status = fits ? part.status : CommandStatus::kReplyDropped;
+    is_complete &= fits && status != CommandStatus::kTooLarge;
     const ReplyEntry entry{0, static_cast<std::uint8_t>(status), 0, fits ? part.bytes : 0};
     std::byte* const place = group_reply_.data() + used;
     std::memcpy(place, &entry, sizeof entry);
@@ -197,6 +248,7 @@ void ServiceCaller::append_to_group(std::size_t parts_left, std::uint32_t& used,
     std::memset(group_reply_.data() + used - 8, 0, 8);
     std::memcpy(place + sizeof entry, replies_.bytes(part).data(), part.bytes);
   }
+  return is_complete;
 }
 
 }  // namespace annulus::statemachine

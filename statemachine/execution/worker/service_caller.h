@@ -11,6 +11,7 @@
 #include "statemachine/execution/execution_context.h"
 #include "statemachine/execution/worker/call_trace.h"
 #include "statemachine/execution/worker/hint_writer.h"
+#include "statemachine/execution/worker/inverses.h"
 #include "statemachine/execution/worker/long_reply_keeper.h"
 #include "statemachine/execution/worker/reply_memory.h"
 #include "statemachine/execution/worker_counters.h"
@@ -76,7 +77,15 @@ class ServiceCaller {
   Outcome only_reply() const;
   Outcome execute_group(std::span<const std::byte> body, bool read_only);
   bool has_room_for(std::span<const AtomicCommand> group) const;
-  void append_to_group(std::size_t parts_left, std::uint32_t& used, bool& drops_long);
+  Outcome execute_parts(std::span<const AtomicCommand> parts, const AtomicHead& head,
+                        bool read_only);
+  bool keep_inverse(const AtomicCommand& part);
+  void take_back(std::span<const AtomicCommand> parts);
+  bool append_to_group(std::size_t parts_left, std::uint32_t& used, bool& drops_long);
+  bool is_alone(std::uint8_t service) const {
+    return mode_ == Mode::kExclusive ||
+           (mode_ == Mode::kLoading && context_.storage.units.storage(service) == nullptr);
+  }
 
   const ExecutionContext& context_;
   const std::uint32_t worker_;
@@ -95,6 +104,7 @@ class ServiceCaller {
   dataplane::Mapping group_reply_;
   bool has_long_group_ = false;  // has touched more of group_reply_ than is kept
   std::array<Command, kCommandsMax> group_commands_;
+  Inverses group_inverses_;
 };
 
 }  // namespace annulus::statemachine
