@@ -119,7 +119,8 @@ enum class Defect : std::uint8_t {
   kMovedElementStays,     // LMOVE leaves the element in its source
   kErasureNotJournaled,   // the tail lacks what a command of several classes took from a collection
   kPageNotProtected,      // a page of a collection changes while an image of its class is written
-  kCollectionNotUndone,   // a rollback takes a key that held a collection for an absent one
+  kCollectionNotUndone,   // a rollback takes back only the last change of a collection's items
+  kRemovalNotUndone,      // a rollback does not bring back a string that was removed
   kCount,
 };
 
@@ -233,6 +234,7 @@ constexpr std::array<const char*, static_cast<std::size_t>(Defect::kCount)> kDef
     "erasure-not-journaled",
     "page-not-protected",
     "collection-not-undone",
+    "removal-not-undone",
 };
 
 #ifdef ANNULUS_SIMULATION

@@ -1,6 +1,6 @@
 // Counts the instructions of commands on keys of a thousand to ten million elements, by single
 // steps, and fails if they grow faster than the logarithm of the size. It also counts those of
-// deleting the key, which frees as much of it as each later tick does.
+// deleting the key, which frees as much of it as each later tick does, and of renaming it.
 //
 // usage: collection_growth [ELEMENTS]
 #include <sys/ptrace.h>
@@ -24,6 +24,9 @@ constexpr std::uint64_t kSmallest = 1'000;
 constexpr std::uint64_t kSamples = 4;
 /// Freeing two segments of leaves looks at each of their items once.
 constexpr std::uint64_t kDeleteInstructionsMax = 1'000'000;
+/// The pages of a tree get new numbers in their new key class, but its items are not read.
+constexpr std::uint64_t kRenamedElements = 100'000;
+constexpr std::uint64_t kRenameInstructionsMax = 5 * kRenamedElements;
 constexpr int kSkipped = 77;
 
 /// Runs `action` in a copy of this process. An instruction that repeats itself counts once.
@@ -87,11 +90,17 @@ Counts count_commands(LocalStore& store, std::string_view type, std::uint64_t si
 bool grows_logarithmically(std::string_view type, std::uint64_t largest) {
   LocalStore store;
   std::vector<std::pair<std::uint64_t, Counts>> sizes;
+  bool is_good = true;
   for (std::uint64_t size = kSmallest, filled = 0; size <= largest; size *= 100) {
     while (filled < size) store.run(add_element(type, "k", ++filled));
     sizes.emplace_back(size, count_commands(store, type, size));
+    if (size != kRenamedElements) continue;
+    const std::uint64_t renaming = *count_instructions([&] {
+      store.run({"RENAME", "k", "other"});
+    });
+    std::printf("RENAME of a %s of %lu elements: %lu\n", std::string(type).c_str(), size, renaming);
+    is_good &= renaming <= kRenameInstructionsMax;
   }
-  bool is_good = true;
   for (const auto& [command, least] : sizes[0].second) {
     std::printf("%-10s", command.c_str());
     for (const auto& [size, counts] : sizes) {

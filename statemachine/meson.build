@@ -39,7 +39,6 @@ statemachine_sources = {
     'services/kv/table/kv_expiry.cc',
     'services/kv/kv_growth.cc',
     'services/kv/table/kv_index.cc',
-    'services/kv/kv_inverse.cc',
     'services/kv/kv_journal.cc',
     'services/kv/kv_on_demand.cc',
     'services/kv/kv_parts.cc',
@@ -51,6 +50,8 @@ statemachine_sources = {
     'services/kv/table/kv_table.cc',
     'services/kv/table/kv_watch_table.cc',
     'services/kv/table/kv_watches.cc',
+    'services/kv/undo/savepoint.cc',
+    'services/kv/undo/undo_log.cc',
   ),
   'kv_collections': files(
     'services/kv/collections/class_trees.cc',
@@ -61,6 +62,7 @@ statemachine_sources = {
     'services/kv/collections/page_tree.cc',
     'services/kv/collections/table_trees.cc',
     'services/kv/collections/tree_check.cc',
+    'services/kv/collections/tree_move.cc',
     'services/kv/collections/tree_pages.cc',
   ),
   'redis': files(
@@ -387,6 +389,7 @@ unit_tests += {
       'services/kv/redis/strings/strings_test.cc',
     ), [statemachine]],
   'scripts': [files(
+      'services/kv/redis/lua/ended_scripts_test.cc',
       'services/kv/redis/lua/function_commands_test.cc',
       'services/kv/redis/lua/interpreter_test.cc',
       'services/kv/redis/lua/libraries/rounded_math_test.cc',

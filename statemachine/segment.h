@@ -109,6 +109,8 @@ class SegmentStore {
 
   /// A new zeroed segment with its header filled, or nothing when the store is full.
   std::optional<SegmentId> create(std::uint32_t key_class);
+  /// Moves a segment to another key class. The caller owns both classes.
+  void reassign(SegmentId id, std::uint32_t key_class);
   /// Gives a segment back. Its id may be used again.
   void destroy(SegmentId id);
   /// Whether `bytes` may be installed here: magic, version, service and lengths. What lies behind

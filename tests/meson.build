@@ -102,7 +102,8 @@ foreach name : ['django', 'node', 'php']
        args: [files('apps/applications.py'), annulus, name], suite: 'cluster', timeout: 120,
        env: python_env)
 endforeach
-foreach name : ['bullmq', 'bullmq_full_store', 'celery', 'rq', 'sidekiq', 'socketio', 'rate_limiter']
+foreach name : ['bullmq', 'bullmq_drain', 'bullmq_full_store', 'celery', 'rq', 'sidekiq', 'socketio',
+                'rate_limiter']
   test('application_' + name, python,
        args: [files('apps/libraries.py'), annulus, name], suite: 'cluster', timeout: 400,
        env: python_env)

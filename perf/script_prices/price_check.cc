@@ -18,6 +18,8 @@ using statemachine::kv::redis::lua::kInstructionWork;
 
 /// A loop with this charge is long enough for what happens only once not to matter.
 constexpr std::uint64_t kChargeMin = 5'000;
+/// Below the default, a script earns nothing for the keys that it removes.
+constexpr std::uint64_t kBudget = Budgets{}.instructions - 1;
 
 }  // namespace
 
@@ -42,6 +44,7 @@ PriceCheck::PriceCheck(std::filesystem::path dumps, std::string filter)
 std::string PriceCheck::load(LocalStore& store, const std::string& setup, const std::string& body) {
   const std::string script =
       "local pcall, result = pcall " + setup + "\nfor i = 1, KEYS[1] + 0 do " + body + " end";
+  store.run({"SCRIPT", "BUDGET", "INSTRUCTIONS", std::to_string(kBudget)});
   return store.run({"SCRIPT", "LOAD", script}).substr(std::string_view("$40\r\n").size(), 40);
 }
 
@@ -53,8 +56,8 @@ Run PriceCheck::run(LocalStore& store, const std::string& digest, std::uint64_t 
   CALLGRIND_ZERO_STATS;
   std::string reply = store.try_body(body).bytes;
   CALLGRIND_DUMP_STATS;
-  const std::int64_t spent = static_cast<std::int64_t>(Budgets{}.instructions * kInstructionWork) -
-                             statemachine::kv::work_left;
+  const std::int64_t spent =
+      static_cast<std::int64_t>(kBudget * kInstructionWork) - statemachine::kv::work_left;
   return {{take_instruction_count(), static_cast<std::uint64_t>(spent) / kInstructionWork},
           std::move(reply)};
 }

@@ -95,6 +95,12 @@ std::optional<SegmentId> SegmentStore::create(std::uint32_t key_class) {
   return id;
 }
 
+void SegmentStore::reassign(SegmentId id, std::uint32_t key_class) {
+  before_change(id);
+  header(id).key_class = key_class;
+  set_class(id, key_class);
+}
+
 void SegmentStore::set_class(SegmentId id, std::uint32_t key_class) {
   classes_[static_cast<std::uint32_t>(id)] = key_class;
   class_tags_[static_cast<std::uint32_t>(id)].store(key_class + 1, std::memory_order_relaxed);

@@ -113,6 +113,7 @@ def sidekiq(directory, port):
 
 LIBRARIES = {
     "bullmq": node_library("bullmq_application.mjs", "const connection ="),
+    "bullmq_drain": node_library("bullmq_drain.mjs", "const connection ="),
     "bullmq_full_store": node_library("bullmq_full_store.mjs", "const connection ="),
     "celery": celery,
     "rq": rq,
@@ -142,6 +143,7 @@ def main():
         assert program.process.wait(240) == 0, f"{name} failed"
         # A program that awaits what can no longer happen may end without an error.
         assert "all checks passed" in program.log.read_text(), f"{name} ended early"
+        print(program.log.read_text(), end="")
         print(f"{name} works")
 
 

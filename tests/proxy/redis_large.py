@@ -78,13 +78,24 @@ def transactions_have_long_commands_and_replies(connection, _):
 
 
 @check
-def a_transaction_says_which_commands_were_executed_without_room_for_their_replies(connection, _):
-    ask(connection, ["RPUSH", "queue", VALUE[:MIB], "next"], b":2\r\n")
-    connection.send(encode("MULTI") + encode("GET", "one") * 4 + encode("LPOP", "queue") +
-                    encode("LLEN", "queue") + encode("EXEC"))
+def a_transaction_without_room_for_its_replies_is_refused_whole(connection, _):
+    ask(connection, ["RPUSH", "{one}queue", "first", VALUE[:MIB], "next"], b":3\r\n")
+    connection.send(encode("MULTI") + encode("GET", "one") * 4 +
+                    encode("LPOP", "{one}queue") * 2 + encode("LLEN", "{one}queue") +
+                    encode("EXEC"))
+    receive(connection, b"+OK\r\n" + b"+QUEUED\r\n" * 7)
+    assert connection.reply().startswith(b"-EXECABORT")
+    ask(connection, ["LLEN", "{one}queue"], b":3\r\n")
+
+
+@check
+def a_transaction_that_only_reads_says_which_replies_had_no_room(connection, _):
+    connection.send(encode("MULTI") + encode("GET", "one") * 4 +
+                    encode("LINDEX", "{one}queue", 1) + encode("LLEN", "{one}queue") +
+                    encode("EXEC"))
     receive(connection, b"+OK\r\n" + b"+QUEUED\r\n" * 6 + b"*6\r\n" + bulk(VALUES[0]) * 4)
     assert connection.reply().startswith(b"-ERR executed, but its reply is no longer held")
-    assert connection.reply() == b":1\r\n"
+    assert connection.reply() == b":3\r\n"
 
 
 @check

@@ -98,6 +98,7 @@ if gtest.found() and not sanitized
 endif
 
 unit_tests += {
+  'undo': [files('undo_test.cc'), [simulation], [], sim_args],
   'stored_upgrade': [files('stored_upgrade_test.cc'), [simulation], [], sim_args],
   'sim': [files(
       'cluster/cluster_test.cc',

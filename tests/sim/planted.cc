@@ -138,6 +138,7 @@ constexpr Found kRecorded[] = {
     {Defect::kErasureNotJournaled, 40},
     {Defect::kPageNotProtected, 56},
     {Defect::kCollectionNotUndone, 19},
+    {Defect::kRemovalNotUndone, 71},
 };
 
 void print(Defect defect, std::uint64_t seed, const std::string& how) {
@@ -261,6 +262,7 @@ bool may_show(Defect defect, std::uint64_t seed) {
     case Defect::kInversesMisordered:
       return speculates_writes(plan);
     case Defect::kCollectionNotUndone:
+    case Defect::kRemovalNotUndone:
       return speculates_writes(plan) && plan.has_redis;
     case Defect::kMovedElementStays:
       return plan.has_redis && !plan.redis_fills_store();

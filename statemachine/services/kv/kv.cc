@@ -32,7 +32,6 @@ bool for_each_key(const KvTable& table, const KvCommand& command, Visit&& visit)
 
 // The two functions for bodies that are not plain are out of line to keep their callers short.
 [[gnu::noinline]] Route decoded_route(const KvTable& table, Bytes body) {
-  if (redis::is_redis_body(body)) return redis::route_of(table, body);
   KvCommand command;
   if (decode(body, command) != CommandStatus::kOk) return {};
   Route route{kKeyClasses - 1, 0, growth_of(command)};
@@ -68,6 +67,25 @@ bool for_each_key(const KvTable& table, const KvCommand& command, Visit&& visit)
   });
 }
 
+/// Whether the inverse of a command could be too large to keep in memory.
+bool may_remove_too_much(const KvTable& table, Bytes body) {
+  constexpr std::int64_t kInverseWeightMax = std::int64_t{256} << 20U;
+  if (!redis::is_redis_body(body) ||
+      std::int64_t{table.segments().count()} * kSegmentBytes <= kInverseWeightMax / 2) {
+    return false;
+  }
+  const redis::ParsedBody parsed(body);
+  if (!parsed.valid() || !parsed.command().has(redis::kRemovesRanges)) return false;
+  std::int64_t weight = 0;
+  redis::for_each_key(parsed.command(), parsed.arguments(), [&](const redis::Key& key) {
+    const StoredKey stored(redis::space_for(key, parsed.head().database), key.name);
+    const KvEntry* const entry =
+        table.find(table.locate(table.place_hash(stored.bytes())), stored.bytes());
+    if (entry != nullptr) weight = std::max(weight, entry_weight(*entry));
+  });
+  return weight > kInverseWeightMax;
+}
+
 }  // namespace
 
 KvService::KvService(const KvOptions& options)
@@ -92,6 +110,8 @@ void KvService::route(std::span<const Command> commands, std::span<Route> routes
       route->growth = shape.stores ? entry_weight(key.size(), plain.value_bytes() + shape.growth)
                                    : shape.growth;
       route->first_class = route->last_class = class_of(table_.place_hash(key));
+    } else if (redis::is_redis_body(command.body)) {
+      *route = redis::route_of(table_, command.body);
     } else {
       *route = decoded_route(table_, command.body);
     }
@@ -107,15 +127,20 @@ bool KvService::list_classes(const Command& command, std::vector<std::uint32_t>&
                       [&classes](std::uint64_t hash) { classes.push_back(class_of(hash)); });
 }
 
-bool KvService::make_inverse(std::uint32_t /*owner*/, const Command& command,
+/// The undo log does not cover clocks and watch tables, and it would make kClear copy every key.
+/// Removed trees that it retains are not part of the weight, so they must fit into the headroom.
+bool KvService::make_inverse(std::uint32_t owner, const Command& command,
                              std::vector<std::byte>& inverse) {
-  KvCommand decoded;
-  if (const PlainCommand plain(command.body); plain.valid()) {
-    decoded.key = plain.key();
-  } else if (decode(command.body, decoded) != CommandStatus::kOk || decoded.key.empty()) {
+  const auto op = static_cast<KvOp>(command.body.empty() ? std::byte{0} : command.body[0]);
+  UndoLog& log = owners_[owner]->undo_log();
+  if (op == KvOp::kTime || op == KvOp::kSetOffset || op == KvOp::kWatchKeys || op == KvOp::kClear ||
+      may_remove_too_much(table_, command.body) ||
+      (log.retained_weight() != 0 &&
+       table_.limit() + log.retained_weight() > with_headroom(table_.limit()))) {
     return false;
   }
-  return save_key(table_, decoded.key, table_.place_hash(decoded.key), inverse);
+  log.start(inverse);
+  return true;
 }
 
 void KvService::set_owners(std::uint32_t owners) {

@@ -49,7 +49,10 @@ class KvService final : public OwnedService, public OnDemandState, public Memory
   bool make_inverse(std::uint32_t owner, const Command& command,
                     std::vector<std::byte>& inverse) override;
   void apply_inverse(std::uint32_t owner, std::span<const std::byte> inverse) override {
-    owners_[owner]->apply_inverse(inverse);
+    owners_[owner]->undo_log().roll_back(inverse);
+  }
+  void release_inverse(std::uint32_t owner, std::span<const std::byte> inverse) override {
+    owners_[owner]->undo_log().release(inverse);
   }
   bool hold(const KeyClasses& classes) override;
   KeyClasses needs(const Command& command) const override;

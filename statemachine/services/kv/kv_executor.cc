@@ -11,6 +11,7 @@
 #include "statemachine/services/kv/kv_executor_items.h"
 #include "statemachine/services/kv/kv_plain_command.h"
 #include "statemachine/services/kv/redis/numbers.h"
+#include "statemachine/services/kv/redis/routing.h"
 
 namespace annulus::statemachine::kv {
 
@@ -88,16 +89,29 @@ std::uint32_t growth_of(const KvCommand& command, std::uint32_t value_bytes_max)
   }
 }
 
-inline void KvExecutor::stage(Bytes body, bool holds_all_classes, Staged& staged) const {
-  staged.is_redis = false;
+void KvExecutor::stage_redis(Bytes body, Staged& staged) {
+  redis::ParsedBody& parsed = parsed_[static_cast<std::size_t>(&staged - staged_.data())];
+  parsed.parse(body);
+  staged.redis = &parsed;
+  staged.status = CommandStatus::kMalformed;  // as a native command
+  staged.single_key = parsed.valid() && parsed.has_one_key();
+  if (!staged.single_key) return;
+  staged.command.key = as_bytes(parsed.arguments()[1]);
+  staged.command.value = {};
+  staged.probe.hash = redis::hash_of_key(table_, parsed.head().database, parsed.arguments()[1]);
+  staged.single_key = held_.has(class_of(staged.probe.hash));
+}
+
+inline void KvExecutor::stage(Bytes body, bool holds_all_classes, Staged& staged) {
+  staged.redis = nullptr;
   if (const PlainCommand plain(body); plain.valid()) [[likely]] {
     plain.decode(staged.command);
     staged.status = CommandStatus::kOk;
     staged.single_key = true;
+  } else if (redis::is_redis_body(body)) {
+    return stage_redis(body, staged);
   } else {
-    staged.is_redis = redis::is_redis_body(body);
-    staged.status =
-        decode(body, staged.command, value_bytes_max_);  // kMalformed for a Redis command
+    staged.status = decode(body, staged.command, value_bytes_max_);
     if (!holds_all_classes && staged.status == CommandStatus::kOk && !holds_all(staged.command)) {
       staged.status = CommandStatus::kOtherPartition;
     }
@@ -115,6 +129,7 @@ void KvExecutor::execute(std::span<const Command> commands, Replies& replies,
   const std::int64_t headroom_max =
       weight_max == KvTable::kNoLimit ? weight_max : with_headroom(weight_max);
   value_bytes_max_ = value_bytes_max_at(replies.feature_level());
+  owner_.feature_level = replies.feature_level();
   const bool whole = held_.has({0, kKeyClasses - 1});
   // A script's commands come here with replies of their own.
   HintSink* const outer_hints = owner_.hints;
@@ -137,14 +152,19 @@ void KvExecutor::execute(std::span<const Command> commands, Replies& replies,
     const std::uint64_t version = owner_.version;
     for (std::size_t i = 0; i < size; ++i) {
       Staged& staged = staged_[i];
-      if (staged.status != CommandStatus::kOk) {
-        staged.is_redis ? redis_.execute(commands[begin + i].body, held_, weight_max, replies)
-                        : replies.done(staged.status);
-        continue;
-      }
       // Segments have split or merged since: what was found for the rest may have moved.
       if (version != owner_.version && staged.single_key) {
         staged.probe = table_.locate(staged.probe.hash);
+      }
+      if (staged.status != CommandStatus::kOk) {
+        if (staged.redis == nullptr) {
+          replies.done(staged.status);
+          continue;
+        }
+        redis_.execute(*staged.redis, staged.single_key ? &staged.probe : nullptr, held_,
+                       weight_max, replies);
+        staged.redis->trim();
+        continue;
       }
       owner_.weight_max = staged.command.uses_headroom ? headroom_max : weight_max;
       if (staged.command.op == KvOp::kPut && staged.command.flags == 0) {
@@ -157,6 +177,7 @@ void KvExecutor::execute(std::span<const Command> commands, Replies& replies,
     }
   }
   owner_.hints = outer_hints;
+  undo_.stop();
   long_scratch_.reset();
 }
 
@@ -384,7 +405,7 @@ CommandStatus KvExecutor::overwrite(const KvTable::Probe& probe, Bytes key, std:
   if (!table_.store(owner_, probe, key, rest, expiry_of(entry), pieces_kept)) {
     return CommandStatus::kNoSpace;
   }
-  if (!in_pieces.empty()) table_.patch_pieces(probe.hash, key, offset, in_pieces);
+  if (!in_pieces.empty()) table_.patch_pieces(owner_, probe.hash, key, offset, in_pieces);
   return CommandStatus::kOk;
 }
 

@@ -12,10 +12,10 @@
 
 #include "statemachine/owned_service.h"
 #include "statemachine/services/kv/kv_command.h"
-#include "statemachine/services/kv/kv_inverse.h"
 #include "statemachine/services/kv/redis/executor.h"
 #include "statemachine/services/kv/table/kv_expiry.h"
 #include "statemachine/services/kv/table/kv_table.h"
+#include "statemachine/services/kv/undo/undo_log.h"
 
 namespace annulus::statemachine::kv {
 
@@ -72,7 +72,8 @@ class alignas(64) KvExecutor {
   /// its keys and the memory limit.
   void execute_nested(const KvCommand& command, Replies& replies);
 
-  void apply_inverse(Bytes inverse) { restore_key(table_, owner_, inverse); }
+  /// If it has been started, the next execute() stops it.
+  UndoLog& undo_log() { return undo_; }
 
   /// See OwnedService::hold().
   void hold(const KeyClasses& classes) { held_ = classes_ = classes; }
@@ -94,12 +95,13 @@ class alignas(64) KvExecutor {
   struct Staged {
     KvCommand command;
     CommandStatus status{};
-    bool single_key = false;  // the command is valid and has one key, so `probe` is used
-    bool is_redis = false;
+    bool single_key = false;             // the command is valid and has one key, so `probe` is used
+    redis::ParsedBody* redis = nullptr;  // If it is set, `command` has only the key.
     KvTable::Probe probe;
   };
 
-  void stage(Bytes body, bool holds_all_classes, Staged& staged) const;
+  void stage(Bytes body, bool holds_all_classes, Staged& staged);
+  void stage_redis(Bytes body, Staged& staged);
   void run(const KvCommand& command, const KvTable::Probe& probe, Replies& replies);
   void put(const KvCommand& command, const KvTable::Probe& probe, Replies& replies);
   void read(const KvCommand& command, const KvTable::Probe& probe, Replies& replies);
@@ -167,11 +169,13 @@ class alignas(64) KvExecutor {
   const MachineClock clock_;               // may be null
   const CommandHeader* header_ = nullptr;  // of the command being executed; may be null
   KvTable::Owner owner_;
-  redis::Executor redis_{table_, owner_, *this};
+  UndoLog undo_{table_, owner_};
+  redis::Executor redis_{table_, owner_, undo_, *this};
   KeyClasses held_;
   KeyClasses classes_;              // of the items that are there
   std::optional<KeyClasses> part_;  // the worker's classes, during execute_part()
   std::array<Staged, kStaged> staged_;
+  std::array<redis::ParsedBody, kStaged> parsed_;
   std::uint32_t value_bytes_max_ = kValueBytesMax;  // at the level of the present commands
   std::array<std::byte, kValueBytesMaxAtLevel1> short_scratch_;  // touched as far as it is used
   std::unique_ptr<std::byte[]> long_scratch_;

@@ -135,7 +135,7 @@ bool group_fits(const KvTable& table, std::int64_t weight, const KeyClasses& hel
     const redis::ParsedBody parsed(part.body);
     if (!parsed.valid()) continue;
     // What a command with unbounded growth needs shows only when it runs.
-    const std::uint32_t growth = redis::growth_of(parsed.command(), parsed.arguments());
+    const std::uint32_t growth = parsed.growth();
     if (growth == 0 || growth == redis::kUnboundedGrowth) continue;
     redis_sum += growth;
     uses_headroom &= parsed.command().may_use_headroom(feature_level);

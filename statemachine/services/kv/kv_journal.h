@@ -23,7 +23,18 @@ class KvJournal {
   /// The one kind of those other effects that a journal has too.
   static constexpr std::uint8_t kSetCountsKind = 9;
 
+  struct Mark {
+    std::size_t records = 0;
+    std::size_t bytes = 0;
+  };
+
   void clear();
+  Mark mark() const { return {records_.size(), bytes_.size()}; }
+  /// Forgets the records since `mark`, whose changes were taken back.
+  void rewind(const Mark& mark) {
+    records_.resize(mark.records);
+    bytes_.resize(mark.bytes);
+  }
 
   /// A string was stored, and `entry` has it now.
   void put(std::uint32_t key_class, const KvEntry& entry, const KvValue& value);

@@ -3,7 +3,9 @@
 // behind a mark that names its space.
 #pragma once
 
+#include <array>
 #include <cstdint>
+#include <memory>
 #include <span>
 #include <string>
 #include <string_view>
@@ -59,25 +61,32 @@ inline std::size_t stored_key_bytes(std::uint8_t space, std::string_view name) {
 }
 
 /// A key as the table has it. It may refer to the name, which must outlive it.
-class StoredKey {
+class StoredKey {  // NOLINT(cppcoreguidelines-pro-type-member-init): only what was written is read
  public:
-  StoredKey(std::uint8_t space, std::string_view name) : name_(name) {
+  StoredKey(std::uint8_t space, std::string_view name) : text_(name) {
     if (needs_mark(space, name)) add_mark(space);
   }
+  StoredKey(const StoredKey&) = delete;
+  StoredKey& operator=(const StoredKey&) = delete;
 
-  std::string_view text() const { return marked_.empty() ? name_ : marked_; }
-  Bytes bytes() const { return as_bytes(text()); }
+  std::string_view text() const { return text_; }
+  Bytes bytes() const { return as_bytes(text_); }
 
  private:
   /// It is out of line so that the constructor is short enough to be inlined.
   [[gnu::noinline]] void add_mark(std::uint8_t space) {
-    marked_ = std::string(kMarkedPrefixBytes + name_.size(), static_cast<char>(space));
-    kSpaceMark.copy(marked_.data(), kSpaceMark.size());
-    name_.copy(marked_.data() + kMarkedPrefixBytes, name_.size());
+    const std::size_t size = kMarkedPrefixBytes + text_.size();
+    if (size > short_.size()) long_ = std::make_unique_for_overwrite<char[]>(size);
+    char* const marked = long_ != nullptr ? long_.get() : short_.data();
+    kSpaceMark.copy(marked, kSpaceMark.size());
+    marked[kSpaceMark.size()] = static_cast<char>(space);
+    text_.copy(marked + kMarkedPrefixBytes, text_.size());
+    text_ = {marked, size};
   }
 
-  std::string_view name_;
-  std::string marked_;
+  std::string_view text_;
+  std::array<char, 104> short_;
+  std::unique_ptr<char[]> long_;
 };
 
 }  // namespace annulus::statemachine::kv

@@ -218,11 +218,11 @@ TEST(KvInverse, RestoresAnEntryThatHasExpiredButWasNotSweptOut) {
   EXPECT_EQ(harness.run(service, count), before);
 }
 
-TEST(KvInverse, IsDeclinedForLongValuesAndForSeveralOrNoKeys) {
+TEST(KvInverse, IsDeclinedForClocksWatchesAndFlushes) {
   KvService service(kRoomy);
-  ServiceHarness().run(service, put_body("long", std::string(kInverseValueBytesMax + 1, 'v')));
-  for (const std::string& body : {put_body("long", "v"), items_body(KvOp::kPutMany, {"k", "v"}),
-                                  body_of({.op = KvOp::kTime}), std::string("no command")}) {
+  for (const std::string& body :
+       {body_of({.op = KvOp::kTime}), body_of({.op = KvOp::kSetOffset}),
+        items_body(KvOp::kWatchKeys, {"k"}), body_of({.op = KvOp::kClear})}) {
     std::vector<std::byte> inverse;
     EXPECT_FALSE(service.make_inverse(0, {nullptr, bytes(body)}, inverse));
     EXPECT_TRUE(inverse.empty());

@@ -29,10 +29,12 @@ void Collection::open(KvTable& table, KvTable::Owner& owner, std::string_view ke
                       std::uint64_t hash, KvType type, const KvEntry* entry) {
   table_ = &table;
   owner_ = &owner;
-  key_ = key;
+  if (key_ != key) key_ = key;
   hash_ = hash;
   type_ = type;
   expiry_ = entry == nullptr ? kNoExpiry : entry->expiry();
+  stored_expiry_ = expiry_;
+  has_entry_ = entry != nullptr;
   is_changed_ = false;
   tree_.reset();
   if (long_items_read_ != 0) {
@@ -59,6 +61,12 @@ bool Collection::commit() {
     splices_.clear();
     if (splices_.capacity() > kSegmentBytes) splices_.shrink_to_fit();
   }
+  if (owner_->undo != nullptr) {
+    const auto expiry = has_entry_ ? std::optional(stored_expiry_) : std::nullopt;
+    owner_->undo->before_commit(hash_, as_bytes(key_), type_, expiry, inverse_splices_);
+  }
+  stored_expiry_ = expiry_;
+  has_entry_ = !empty();
   count_work(kChangeWork);
   const bool had_pages = tree_.has_value();
   if (had_pages && weight() <= kPackedWeightMax) pack();
@@ -118,13 +126,22 @@ void Collection::note(std::uint64_t rank, std::uint64_t erased, const Item* inse
   count_descent(size());
   if (inserted != nullptr) count_bytes(inserted->key.size() + inserted->value.size());
   if (owner_->journal != nullptr) KvJournal::add_splice(splices_, rank, erased, inserted);
+  if (owner_->undo != nullptr) save_for_undo(rank, erased, inserted != nullptr);
+}
+
+void Collection::save_for_undo(std::uint64_t rank, std::uint64_t erased, bool inserts) {
+  if (erased == 0) return inverse_splices_.before_insert(rank);
+  std::string scratch;
+  if (inserts) return inverse_splices_.before_replace(rank, peek(rank, scratch));
+  for (std::uint64_t i = 0; i < erased; ++i) {
+    inverse_splices_.before_erase(rank, peek(rank + i, scratch));
+  }
 }
 
 Item Collection::at(std::uint64_t rank) const {
   ++owner_->item_accesses;
   CHECK(rank < size());
-  const Item item = tree_ ? tree_->at(rank, long_items_[long_items_read_ % long_items_.size()])
-                          : decode_item(packed()[static_cast<std::uint32_t>(rank)]);
+  const Item item = peek(rank, long_items_[long_items_read_ % long_items_.size()]);
   count_work(kItemWork);
   count_bytes(item.key.size() + item.value.size());
   if (!tree_) return item;
@@ -182,8 +199,9 @@ Position Collection::search(std::string_view key) const {
   count_work(kItemWork);
   count_descent(size(), key.size());
   if (tree_) return tree_->search(key);
-  return packed().search(
-      [key](std::string_view encoded) { return decode_item(encoded).key.compare(key); });
+  return packed().search(leading_word_of(key), [key](std::string_view encoded) {
+    return decode_item(encoded).key.compare(key);
+  });
 }
 
 std::optional<std::string_view> Collection::find(std::string_view key) const {
@@ -206,6 +224,25 @@ bool Collection::remove(std::string_view key) {
   const Position position = search(key);
   if (position.found) erase(position.rank);
   return position.found;
+}
+
+/// Either way it counts the four accesses of remove() and put(), as feature level 2 charges them.
+void Collection::rekey(std::string_view old_key, std::string_view new_key) {
+  const Position position = search(old_key);
+  const std::uint64_t rank = position.rank;
+  const bool moves_up = new_key > old_key;
+  bool stays = position.found && (moves_up ? rank + 1 == size() : rank == 0);
+  if (position.found && !stays) {
+    std::string scratch;
+    const std::string_view neighbour = peek(moves_up ? rank + 1 : rank - 1, scratch).key;
+    stays = moves_up ? new_key < neighbour : new_key > neighbour;
+  }
+  if (stays) {
+    owner_->item_accesses += 2;
+    return replace(rank, {new_key, {}});
+  }
+  if (position.found) erase(rank);
+  put(new_key, {});
 }
 
 }  // namespace annulus::statemachine::kv

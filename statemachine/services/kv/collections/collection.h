@@ -12,6 +12,7 @@
 
 #include "statemachine/services/kv/collections/page_tree.h"
 #include "statemachine/services/kv/table/kv_table.h"
+#include "statemachine/services/kv/undo/undo_log.h"
 
 namespace annulus::statemachine::kv {
 
@@ -21,7 +22,7 @@ namespace annulus::statemachine::kv {
 class Collection {
  public:
   /// Starts on a key that is absent or has this type. `entry` is null if it is absent. With a
-  /// journal in `owner`, commit() records the changes.
+  /// journal or an undo log in `owner`, commit() records the changes.
   void open(KvTable& table, KvTable::Owner& owner, std::string_view key, std::uint64_t hash,
             KvType type, const KvEntry* entry);
   /// Writes the changes to the table, whatever the memory limit is. A key that
@@ -30,6 +31,7 @@ class Collection {
 
   std::string_view stored_key() const { return key_; }
   std::uint64_t key_hash() const { return hash_; }
+  std::uint16_t feature_level() const { return owner_->feature_level; }
   KvType type() const { return type_; }
   Expiry expiry() const { return expiry_; }
   void set_expiry(Expiry expiry);
@@ -59,6 +61,8 @@ class Collection {
   bool put(std::string_view key, std::string_view value);
   /// Returns true if the key was there.
   bool remove(std::string_view key);
+  /// Gives an item without a value another key, which no item has.
+  void rekey(std::string_view old_key, std::string_view new_key);
 
  private:
   RunView packed() const { return RunView(&value_[sizeof(u32le)]); }
@@ -67,6 +71,11 @@ class Collection {
   void unpack();
   void pack();
   void note(std::uint64_t rank, std::uint64_t erased, const Item* inserted);
+  void save_for_undo(std::uint64_t rank, std::uint64_t erased, bool inserts);
+  Item peek(std::uint64_t rank, std::string& scratch) const {
+    return tree_ ? tree_->at(rank, scratch)
+                 : decode_item(packed()[static_cast<std::uint32_t>(rank)]);
+  }
 
   KvTable* table_ = nullptr;
   KvTable::Owner* owner_ = nullptr;
@@ -74,9 +83,12 @@ class Collection {
   std::uint64_t hash_ = 0;
   KvType type_{};
   Expiry expiry_ = kNoExpiry;
+  Expiry stored_expiry_ = kNoExpiry;  // of the key's entry
+  bool has_entry_ = false;
   bool is_changed_ = false;
   std::optional<PageTree> tree_;
   std::string splices_;  // for the journal
+  UndoLog::Splices inverse_splices_;
   mutable std::array<std::string, 5> long_items_;
   mutable std::size_t long_items_read_ = 0;
   /// A copy of the entry's value while the collection is packed, because entries move. It gets its

@@ -1,8 +1,26 @@
 #include "statemachine/services/kv/collections/item_run.h"
 
 #include <algorithm>
+#include <bit>
 
 namespace annulus::statemachine::kv {
+namespace {
+
+/// Adds `step` to the numbers from `at` on, in as many whole vectors as fit before `end`.
+template <typename Vector>
+char* add_to_vectors(char* at, const char* end, std::uint16_t step) {
+  static_assert(std::endian::native == std::endian::little);
+  for (auto left = static_cast<std::size_t>(end - at) / sizeof(Vector); left != 0; --left) {
+    Vector numbers;
+    std::memcpy(&numbers, at, sizeof(numbers));
+    numbers += step;
+    std::memcpy(at, &numbers, sizeof(numbers));
+    at += sizeof(numbers);
+  }
+  return at;
+}
+
+}  // namespace
 
 void encode_item(const Item& item, char* to) {
   if (item.key.size() >= 0x80) *to++ = static_cast<char>(0x80U | item.key.size() >> 8U);
@@ -36,11 +54,12 @@ bool RunView::sound(std::string_view bytes, bool allows_stubs) {
 
 /// `by` may have wrapped around, to subtract.
 void RunEditor::shift_ends(std::uint32_t first, std::size_t by) {
-  u16le* const ends = numbers() + 1;
+  using Sixteen = std::uint16_t __attribute__((vector_size(32)));
+  using Four = std::uint16_t __attribute__((vector_size(8)));
   const auto step = static_cast<std::uint16_t>(by);
-  for (std::size_t i = first, end = count(); i < end; ++i) {
-    ends[i] = static_cast<std::uint16_t>(ends[i] + step);
-  }
+  const char* const end = memory_ + head_bytes();
+  char* const at = add_to_vectors<Sixteen>(memory_ + sizeof(u16le) * (1 + first), end, step);
+  add_to_vectors<std::uint16_t>(add_to_vectors<Four>(at, end, step), end, step);
 }
 
 char* RunEditor::insert(std::uint32_t index, std::size_t bytes) {

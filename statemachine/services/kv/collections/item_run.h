@@ -10,6 +10,7 @@
 #include <array>
 #include <cstddef>
 #include <cstdint>
+#include <cstring>
 #include <string_view>
 
 #include "dataplane/wire_int.h"
@@ -69,6 +70,22 @@ struct Position {
   bool found = false;
 };
 
+/// The first eight bytes of a key, padded with zeros, as a number. If those of two keys differ, the
+/// keys compare in the same way. That decides nearly all comparisons of a search.
+inline std::uint64_t leading_word(const char* eight_bytes) {
+  u64le word;
+  std::memcpy(&word, eight_bytes, sizeof(word));
+  return __builtin_bswap64(word.get());
+}
+inline std::uint64_t leading_word_of(std::string_view key) {
+  if (key.size() >= sizeof(u64le)) return leading_word(key.data());
+  std::uint64_t word = 0;
+  for (std::size_t i = 0; i < key.size(); ++i) {
+    word |= std::uint64_t{static_cast<std::uint8_t>(key[i])} << (56 - 8 * i);
+  }
+  return word;
+}
+
 /// Reads a run. It refers to the memory, at any alignment.
 class RunView {
  public:
@@ -81,15 +98,24 @@ class RunView {
     return {memory_ + head_bytes() + begin_of(index), begin_of(index + 1) - begin_of(index)};
   }
 
-  /// Finds the first item for which `compare(encoded)` is not below zero.
+  /// Finds the first item whose key is not below the one with this leading word. Where the word
+  /// does not decide, `compare(encoded)` compares the item's key with that key.
   template <typename Compare>
-  Position search(const Compare& compare) const {
-    std::uint32_t low = 0;
-    for (std::uint32_t high = count(); low < high;) {
-      const std::uint32_t middle = (low + high) / 2;
-      const int order = compare((*this)[middle]);
-      if (order == 0) return {middle, true};
-      if (order < 0) {
+  Position search(std::uint64_t word, const Compare& compare) const {
+    const char* const items = memory_ + head_bytes();
+    std::size_t low = 0;
+    for (std::size_t high = count(); low < high;) {
+      const std::size_t middle = (low + high) / 2;
+      const char* const item = items + begin_of(middle);
+      const bool has_word = static_cast<std::int8_t>(*item) >= std::int8_t{sizeof(word)};
+      const std::uint64_t its_word = has_word ? leading_word(item + 1) : word;
+      bool is_below = its_word < word;
+      if (its_word == word) [[unlikely]] {
+        const int order = compare((*this)[static_cast<std::uint32_t>(middle)]);
+        if (order == 0) return {middle, true};
+        is_below = order < 0;
+      }
+      if (is_below) {
         low = middle + 1;
       } else {
         high = middle;
@@ -104,9 +130,7 @@ class RunView {
  protected:
   const u16le* numbers() const { return reinterpret_cast<const u16le*>(memory_); }
   std::size_t head_bytes() const { return sizeof(u16le) * (1 + count()); }
-  std::size_t begin_of(std::uint32_t index) const {
-    return index == 0 ? 0 : numbers()[index].get();
-  }
+  std::size_t begin_of(std::size_t index) const { return index == 0 ? 0 : numbers()[index].get(); }
 
  private:
   const char* memory_;

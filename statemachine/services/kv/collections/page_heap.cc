@@ -117,12 +117,54 @@ void PageHeap::evacuate_emptiest() {
   const SegmentId id = *emptiest;
   segments_.erase(emptiest);
   total_live_bytes_ -= live_bytes_of(id);
-  for_each_live_page(store_, id, [this](const Page& old) {
-    Page& page = place(old.bytes);
-    std::memcpy(&page, &old, old.bytes);
-    pages_.relocate(page.number, page);
-  });
+  for_each_live_page(store_, id, [this](const Page& page) { move_out(page); });
   store_.destroy(id);
+}
+
+/// The page lies in a segment that no longer counts as part of this heap.
+void PageHeap::move_out(const Page& page) {
+  Page& copy = place(page.bytes);
+  std::memcpy(&copy, &page, page.bytes);
+  pages_.relocate(copy.number, copy);
+}
+
+void PageHeap::hand_over(std::span<PageNumber> numbers, PageHeap& target) {
+  std::vector<Page*> leaving(numbers.size());
+  std::vector<std::uint32_t> leaving_bytes(store_.id_end());
+  for (std::size_t i = 0; i < numbers.size(); ++i) {
+    leaving[i] = &write(numbers[i]);
+    leaving_bytes[static_cast<std::uint32_t>(segment_of(leaving[i]))] += leaving[i]->bytes;
+    pages_.remove(numbers[i]);
+  }
+  const auto first_given = std::stable_partition(segments_.begin(), segments_.end(), [&](auto id) {
+    return 2 * leaving_bytes[static_cast<std::uint32_t>(id)] <= live_bytes_of(id);
+  });
+  const std::vector<SegmentId> given(first_given, segments_.end());
+  segments_.erase(first_given, segments_.end());
+  for (const SegmentId id : given) {
+    const std::uint32_t bytes = leaving_bytes[static_cast<std::uint32_t>(id)];
+    total_live_bytes_ -= live_bytes_of(id);
+    if (std::exchange(live_bytes_of(id), bytes) != bytes) {
+      for_each_live_page(store_, id, [this](Page& page) {
+        if (!pages_.contains(page.number)) return;
+        move_out(page);
+        page.number = kNoPage;
+      });
+    }
+    store_.reassign(id, target.key_class_);
+    target.total_live_bytes_ += bytes;
+    target.freed_bytes_ += kPageAreaBytes - bytes;
+  }
+  target.segments_.insert(target.segments_.begin(), given.begin(), given.end());
+  for (std::size_t i = 0; i < numbers.size(); ++i) {
+    Page* page = leaving[i];
+    if (store_.key_class(segment_of(page)) == key_class_) {
+      page = static_cast<Page*>(std::memcpy(&target.place(page->bytes), page, page->bytes));
+      release(*leaving[i]);
+    }
+    numbers[i] = page->number = target.pages_.add(*page);
+  }
+  tidy();
 }
 
 void PageHeap::clear() {

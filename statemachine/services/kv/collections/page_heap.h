@@ -52,7 +52,7 @@ class alignas(64) PageHeap {
            std::uint32_t key_class)
       : store_(segments), live_bytes_(live_bytes), key_class_(key_class) {}
 
-  /// The content of the new page is arbitrary. Only resize() and tidy() move pages.
+  /// The content of the new page is arbitrary. Only resize(), hand_over() and tidy() move pages.
   Page& allocate(PageKind kind, std::size_t content_bytes);
   void free(PageNumber number);
   /// Moves a page to a larger place.
@@ -73,6 +73,11 @@ class alignas(64) PageHeap {
     return store_.is_protected(segment_of(&pages_[number]));
   }
 
+  /// Gives pages to the heap of another class, and replaces `numbers` by those that they have
+  /// there. A segment goes with them if they fill more of it than the other pages do, so it copies
+  /// at most as much as the other pages of this class hold.
+  void hand_over(std::span<PageNumber> numbers, PageHeap& target);
+
   /// Keeps three quarters of the memory in use. Its work is in proportion to what has been freed.
   void tidy();
 
@@ -91,6 +96,7 @@ class alignas(64) PageHeap {
   void release(Page& page);
   bool is_wasteful() const;
   void evacuate_emptiest();
+  void move_out(const Page& page);
 
   KvSegmentStore& store_;
   SegmentTable<std::uint32_t>& live_bytes_;

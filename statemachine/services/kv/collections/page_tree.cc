@@ -10,6 +10,8 @@ namespace {
 /// average, and one that has just split or merged is far from doing the opposite.
 constexpr std::size_t kMergedLeafBytesMax = kNodeBytes / 4 * 3;
 constexpr std::uint32_t kMergedChildrenMax = Branch::kChildrenMax / 4 * 3;
+/// A leaf tries to merge each time that it has shrunk below a multiple of this.
+constexpr std::size_t kMergeStepBytes = 128;
 
 std::string_view first_item_under(const PageHeap& heap, PageNumber number) {
   const Page* page = &heap.read(number);
@@ -17,34 +19,43 @@ std::string_view first_item_under(const PageHeap& heap, PageNumber number) {
   return run_of(*page)[0];
 }
 
-/// Compares as memcmp() does. Nearly all comparisons of a search end within the first eight bytes,
-/// and a call would cost more than they do.
-int compare_bytes(std::string_view left, std::string_view right) {
-  std::array<std::uint64_t, 2> words{};
-  if (std::min(left.size(), right.size()) < sizeof(words[0])) return left.compare(right);
-  std::memcpy(words.data(), left.data(), sizeof(words[0]));
-  std::memcpy(&words[1], right.data(), sizeof(words[1]));
-  if (words[0] == words[1]) return left.compare(right);
-  return __builtin_bswap64(words[0]) < __builtin_bswap64(words[1]) ? -1 : 1;
+/// For a child whose first key has the same leading word as `key`.
+[[gnu::noinline]] bool begins_above(const PageHeap& heap, const Branch& branch, std::size_t slot,
+                                    std::string_view key) {
+  const int order =
+      std::memcmp(branch.prefixes[slot].data(), prefix_of(key).data(), sizeof(KeyPrefix));
+  if (order != 0) return order > 0;
+  return compare_key(heap, first_item_under(heap, branch.children[slot]), key) > 0;
 }
-
-std::string_view text_of(const KeyPrefix& prefix) { return {prefix.data(), prefix.size()}; }
 
 /// The last child whose first key is not above `key`, or else the first child.
 std::uint32_t child_for(const PageHeap& heap, const Branch& branch, std::string_view key,
-                        const KeyPrefix& prefix) {
-  std::uint32_t low = 0;
-  for (std::uint32_t high = branch.size - 1; low < high;) {
-    const std::uint32_t middle = (low + high + 1) / 2;
-    int order = compare_bytes(text_of(branch.prefixes[middle]), text_of(prefix));
-    if (order == 0) order = compare_key(heap, first_item_under(heap, branch.children[middle]), key);
-    if (order <= 0) {
-      low = middle;
+                        std::uint64_t word) {
+  std::size_t low = 1;
+  for (std::size_t high = branch.size; low < high;) {
+    const std::size_t middle = (low + high) / 2;
+    const std::uint64_t its_word = leading_word(branch.prefixes[middle].data());
+    if (its_word == word ? begins_above(heap, branch, middle, key) : its_word > word) {
+      high = middle;
     } else {
-      high = middle - 1;
+      low = middle + 1;
     }
   }
-  return low;
+  return static_cast<std::uint32_t>(low - 1);
+}
+
+/// The number of items under the children from `first` to before `end`.
+std::uint64_t count_between(const Branch& branch, std::size_t first, std::size_t end) {
+  using Four = std::uint64_t __attribute__((vector_size(32)));
+  Four sums{};
+  for (; first + 4 <= end; first += 4) {
+    Four counts;
+    std::memcpy(&counts, &branch.counts[first], sizeof(counts));
+    sums += counts;
+  }
+  std::uint64_t sum = sums[0] + sums[1] + sums[2] + sums[3];
+  for (; first < end; ++first) sum += branch.counts[first];
+  return sum;
 }
 
 Page& new_branch(PageHeap& heap) {
@@ -63,67 +74,51 @@ Page& new_leaf(PageHeap& heap, std::size_t bytes) {
 
 Position PageTree::search(std::string_view key) const {
   if (head_.root == kNoPage) return {};
-  const KeyPrefix prefix = prefix_of(key);
+  const std::uint64_t word = leading_word_of(key);
   std::uint64_t first = 0;
+  std::uint32_t depth = 0;
   const Page* page = &heap_->read(head_.root);
   while (page->kind == PageKind::kBranch) {
     const Branch& branch = branch_of(*page);
-    const std::uint32_t slot = child_for(*heap_, branch, key, prefix);
+    const std::uint32_t slot = child_for(*heap_, branch, key, word);
+    path_.steps[depth++] = {page->number, slot};
     page = &heap_->read(branch.children[slot]);
-    if (slot <= branch.size / 2) {
-      for (std::uint32_t i = 0; i < slot; ++i) first += branch.counts[i];
-    } else {
-      first += branch.total;
-      for (std::size_t i = slot; i < branch.size; ++i) first -= branch.counts[i];
-    }
+    first += slot <= branch.size / 2 ? count_between(branch, 0, slot)
+                                     : branch.total - count_between(branch, slot, branch.size);
   }
   const RunView run = run_of(*page);
-  last_read_ = {page->number, first, run.count()};
-  const Position within = run.search([&](std::string_view encoded) {
-    return is_stub(encoded) ? compare_key(*heap_, encoded, key)
-                            : compare_bytes(decode_item(encoded).key, key);
-  });
+  path_.depth = depth;
+  path_.leaf = page->number;
+  path_.first = first;
+  path_.count = run.count();
+  const Position within =
+      run.search(word, [&](std::string_view encoded) { return compare_key(*heap_, encoded, key); });
   return {first + within.rank, within.found};
 }
 
-/// `rank` may be the number of items, which leads behind the last one.
-PageTree::Path PageTree::descend(std::uint64_t rank) const {
-  Path path;
+/// `rank` may be the number of items, which leads to the last leaf.
+void PageTree::descend(std::uint64_t rank) const {
+  std::uint64_t rest = rank;
+  std::uint32_t depth = 0;
   const Page* page = &heap_->read(head_.root);
   while (page->kind == PageKind::kBranch) {
     const Branch& branch = branch_of(*page);
-    std::uint32_t slot = 0;
-    if (rank < branch.total / 2) {
-      while (rank >= branch.counts[slot]) rank -= branch.counts[slot++];
+    std::size_t slot = 0;
+    if (rest < branch.total / 2) {
+      while (rest >= branch.counts[slot]) rest -= branch.counts[slot++];
     } else {
       slot = branch.size - 1;
       std::uint64_t first = branch.total - branch.counts[slot];
-      while (first > rank) first -= branch.counts[--slot];
-      rank -= first;
+      while (first > rest) first -= branch.counts[--slot];
+      rest -= first;
     }
-    path.steps[path.depth++] = {page->number, slot};
+    path_.steps[depth++] = {page->number, static_cast<std::uint32_t>(slot)};
     page = &heap_->read(branch.children[slot]);
   }
-  path.leaf = page->number;
-  path.index = static_cast<std::uint32_t>(rank);
-  return path;
-}
-
-std::string_view PageTree::encoded_at(std::uint64_t rank) const {
-  DCHECK(rank < head_.count);
-  if (rank - last_read_.first >= last_read_.count) {
-    const Path path = descend(rank);
-    last_read_ = {path.leaf, rank - path.index, run_of(heap_->read(path.leaf)).count()};
-  }
-  return run_of(heap_->read(last_read_.leaf))[static_cast<std::uint32_t>(rank - last_read_.first)];
-}
-
-std::string_view PageTree::key_at(std::uint64_t rank, std::size_t bytes_max,
-                                  std::string& scratch) const {
-  const std::string_view encoded = encoded_at(rank);
-  if (!is_stub(encoded)) return decode_item(encoded).key.substr(0, bytes_max);
-  const ItemStub& stub = stub_of(encoded);
-  return read_chain(*heap_, stub, std::min<std::size_t>(stub.key_bytes, bytes_max), scratch);
+  path_.depth = depth;
+  path_.leaf = page->number;
+  path_.first = rank - rest;
+  path_.count = run_of(*page).count();
 }
 
 std::uint64_t PageTree::hash_before(std::uint64_t rank) const {
@@ -160,12 +155,13 @@ void PageTree::insert(std::uint64_t rank, const Item& item) {
   head_.hash = head_.hash + hash_term(before, hash);
 
   if (head_.root == kNoPage) head_.root = new_leaf(*heap_, sizeof(u16le) + 2 * bytes).number;
-  Path path = descend(rank);
+  if (path_.count == 0 || rank - path_.first > path_.count) descend(rank);
+  auto index = static_cast<std::uint32_t>(rank - path_.first);
   const std::size_t added_bytes = sizeof(u16le) + bytes;
-  const bool fits = run_of(heap_->read(path.leaf)).bytes() + added_bytes <= kNodeBytes;
-  const PageNumber sibling = fits ? kNoPage : split_leaf(path, rank, added_bytes);
-  char* const place = edit_leaf(path.leaf, run_of(heap_->read(path.leaf)).bytes() + added_bytes)
-                          .insert(path.index, bytes);
+  const std::size_t run_bytes = run_of(heap_->read(path_.leaf)).bytes() + added_bytes;
+  const PageNumber sibling =
+      run_bytes <= kNodeBytes ? kNoPage : split_leaf(rank, index, added_bytes);
+  char* const place = edit_leaf(path_.leaf, std::min(run_bytes, kNodeBytes)).insert(index, bytes);
   if (is_long) {
     std::memcpy(place, &stub, sizeof(stub));
   } else {
@@ -173,32 +169,33 @@ void PageTree::insert(std::uint64_t rank, const Item& item) {
   }
   head_.count = head_.count + 1;
   head_.weight = head_.weight + item_weight(item);
-  update_after_growth(path, sibling);
+  const bool keeps_prefix = index != 0 || is_sequence_;
+  sibling == kNoPage&& keeps_prefix ? add_to_counts(1) : update_after_growth(sibling);
 }
 
-/// Returns the new right leaf, and moves `path` to the side that is to take the new item.
-PageNumber PageTree::split_leaf(Path& path, std::uint64_t rank, std::size_t added_bytes) {
-  RunEditor left = edit_leaf(path.leaf, 0);
+/// Returns the new right leaf, and moves the path and `index` to the side that is to take the new
+/// item.
+PageNumber PageTree::split_leaf(std::uint64_t rank, std::uint32_t& index, std::size_t added_bytes) {
+  RunEditor left = edit_leaf(path_.leaf, 0);
   // At an end of the tree the full leaf stays whole, so that queues and logs fill their pages.
-  std::uint32_t cut = path.index;
+  std::uint32_t cut = index;
   bool goes_right = rank != 0;
   if (rank != 0 && rank != head_.count) {
     const std::size_t half = (left.bytes() + added_bytes) / 2;
     std::uint32_t taken = 0;  // of the items including the new one
     for (std::size_t kept = 0; kept < half; ++taken) {
-      kept += taken == path.index
-                  ? added_bytes
-                  : sizeof(u16le) + left[taken - (taken > path.index ? 1 : 0)].size();
+      kept += taken == index ? added_bytes
+                             : sizeof(u16le) + left[taken - (taken > index ? 1 : 0)].size();
     }
-    goes_right = path.index >= taken;
+    goes_right = index >= taken;
     cut = goes_right ? taken : taken - 1;
   }
   Page& right = new_leaf(*heap_, kNodeBytes);
   RunEditor(right.content()).append(left, cut);
   left.erase(cut, left.count() - cut);
   if (goes_right) {
-    path.leaf = right.number;
-    path.index -= cut;
+    path_.leaf = right.number;
+    index -= cut;
   }
   return right.number;
 }
@@ -229,16 +226,26 @@ PageNumber PageTree::add_child(PageNumber parent, std::uint32_t slot, PageNumber
   return sibling;
 }
 
+/// For a change of the path's leaf that leaves its first key. `items` may have wrapped around.
+void PageTree::add_to_counts(std::uint64_t items) {
+  path_.count += items;
+  for (std::uint32_t level = 0; level < path_.depth; ++level) {
+    Branch& branch = branch_of(heap_->write(path_.steps[level].branch));
+    branch.counts[path_.steps[level].slot] += items;
+    branch.total += items;
+  }
+}
+
 /// `sibling` is the new right neighbour of the path's leaf, if that has split.
-void PageTree::update_after_growth(const Path& path, PageNumber sibling) {
-  last_read_ = {};
-  for (std::uint32_t level = path.depth; level > 0; --level) {
-    const Step& step = path.steps[level - 1];
+void PageTree::update_after_growth(PageNumber sibling) {
+  path_.count = 0;
+  for (std::uint32_t level = path_.depth; level > 0; --level) {
+    const Step& step = path_.steps[level - 1];
     describe(branch_of(heap_->write(step.branch)), step.slot);
     if (sibling != kNoPage) sibling = add_child(step.branch, step.slot + 1, sibling);
   }
   if (sibling == kNoPage) return;
-  CHECK(path.depth < kTreeDepthMax);
+  CHECK(path_.depth < kTreeDepthMax);
   const PageNumber root = new_branch(*heap_).number;
   add_child(root, 0, head_.root);
   add_child(root, 1, sibling);
@@ -246,11 +253,10 @@ void PageTree::update_after_growth(const Path& path, PageNumber sibling) {
 }
 
 void PageTree::replace(std::uint64_t rank, const Item& item) {
-  const Path path = descend(rank);
-  const RunView run = run_of(heap_->read(path.leaf));
-  const std::string_view old = run[path.index];
+  const std::string_view old = encoded_at(rank);
   const std::size_t bytes = encoded_bytes(item.key.size(), item.value.size());
-  const std::size_t run_bytes = run.bytes() - old.size() + bytes;
+  const std::size_t old_bytes = run_of(heap_->read(path_.leaf)).bytes();
+  const std::size_t run_bytes = old_bytes - old.size() + bytes;
   if (is_stub(old) || bytes > kLeafItemBytesMax || run_bytes > kNodeBytes) {
     insert(rank, item);
     return erase(rank + 1, 1);
@@ -261,39 +267,52 @@ void PageTree::replace(std::uint64_t rank, const Item& item) {
   relink(rank + 1, old_hash, hash);
   head_.hash = head_.hash - hash_term(before, old_hash) + hash_term(before, hash);
   head_.weight = head_.weight - old.size() + bytes;
-  const bool shrinks = bytes < old.size();
-  const bool keeps_key = decode_item(old).key == item.key;
-  encode_item(item, edit_leaf(path.leaf, run_bytes).resize(path.index, bytes));
-  if (shrinks || !keeps_key) update_after_shrinking(path);
+  const std::uint32_t index = seek(rank);
+  encode_item(item, edit_leaf(path_.leaf, run_bytes).resize(index, bytes));
+  update_after_change(index, 0, old_bytes);
 }
 
 void PageTree::erase(std::uint64_t first, std::uint64_t count) {
   const std::uint64_t before = hash_before(first);
   while (count > 0) {
-    const Path path = descend(first);
-    RunEditor run = edit_leaf(path.leaf, 0);
+    const std::uint32_t index = seek(first);
+    RunEditor run = edit_leaf(path_.leaf, 0);
     const auto erased =
-        static_cast<std::uint32_t>(std::min<std::uint64_t>(count, run.count() - path.index));
+        static_cast<std::uint32_t>(std::min<std::uint64_t>(count, run.count() - index));
     std::uint64_t last = before;
-    for (std::uint32_t i = path.index; i < path.index + erased; ++i) {
-      const std::uint64_t hash = hash_of_encoded(run[i]);
+    for (std::uint32_t i = index; i < index + erased; ++i) {
+      const std::string_view encoded = run[i];
+      const std::uint64_t hash = hash_of_encoded(encoded);
       head_.hash = head_.hash - hash_term(last, hash);
-      head_.weight = head_.weight - weight_of_encoded(run[i]);
-      if (is_stub(run[i])) free_chain(*heap_, stub_of(run[i]));
+      head_.weight = head_.weight - weight_of_encoded(encoded);
+      if (is_stub(encoded)) free_chain(*heap_, stub_of(encoded));
       last = hash;
     }
     relink(first + erased, last, before);
-    run.erase(path.index, erased);
+    seek(first);  // The next item may lie in another leaf.
+    const std::size_t old_bytes = run.bytes();
+    run.erase(index, erased);
     head_.count = head_.count - erased;
     count -= erased;
-    update_after_shrinking(path);
+    update_after_change(index, erased, old_bytes);
   }
 }
 
-void PageTree::update_after_shrinking(const Path& path) {
-  last_read_ = {};
-  for (std::uint32_t level = path.depth; level > 0; --level) {
-    const auto [number, slot] = path.steps[level - 1];
+/// Items of the path's leaf, which had `old_bytes`, were erased or replaced at `index`.
+void PageTree::update_after_change(std::uint32_t index, std::uint32_t erased,
+                                   std::size_t old_bytes) {
+  const std::size_t bytes = run_of(heap_->read(path_.leaf)).bytes();
+  if (erased == path_.count || (index == 0 && !is_sequence_) ||
+      bytes / kMergeStepBytes < old_bytes / kMergeStepBytes) {
+    return update_after_shrinking();
+  }
+  if (erased != 0) add_to_counts(-std::uint64_t{erased});
+}
+
+void PageTree::update_after_shrinking() {
+  path_.count = 0;
+  for (std::uint32_t level = path_.depth; level > 0; --level) {
+    const auto [number, slot] = path_.steps[level - 1];
     Branch& branch = branch_of(heap_->write(number));
     if (count_under(heap_->read(branch.children[slot])) == 0) {
       heap_->free(branch.children[slot]);

@@ -7,6 +7,24 @@
 #include "statemachine/services/kv/redis/command_table.h"
 
 namespace annulus::statemachine::kv::redis {
+namespace {
+
+std::uint32_t growth_of_body(std::size_t bytes) {
+  return static_cast<std::uint32_t>(
+      std::min<std::uint64_t>(ordinary_growth(bytes), kUnboundedGrowth - 1));
+}
+
+/// Takes one argument off the front of `rest`. Returns false if none is there.
+bool take_argument(Bytes& rest, std::string_view& argument) {
+  if (rest.size() < sizeof(u32le)) return false;
+  const std::size_t end = sizeof(u32le) + reinterpret_cast<const u32le*>(rest.data())->get();
+  if (rest.size() < end) return false;
+  argument = as_text(rest.first(end).subspan(sizeof(u32le)));
+  rest = rest.subspan(end);
+  return true;
+}
+
+}  // namespace
 
 std::size_t body_bytes(Arguments arguments) {
   std::size_t bytes = sizeof(BodyHead);
@@ -29,17 +47,20 @@ std::uint32_t growth_of(const CommandInfo& command, Arguments arguments) {
   return command.has(kDenyOom) ? growth_by_size(arguments) : 0;
 }
 
-std::uint32_t growth_by_size(Arguments arguments) {
-  return static_cast<std::uint32_t>(
-      std::min<std::uint64_t>(ordinary_growth(body_bytes(arguments)), kUnboundedGrowth - 1));
+std::uint32_t growth_by_size(Arguments arguments) { return growth_of_body(body_bytes(arguments)); }
+
+std::uint32_t ParsedBody::growth() const {
+  const bool is_by_size = command_->execute != nullptr && command_->growth == nullptr;
+  if (!is_by_size) return growth_of(*command_, arguments_);
+  return command_->has(kDenyOom) ? growth_of_body(body_.size()) : 0;
 }
 
-ParsedBody::ParsedBody(Bytes body) {
-  if (body.size() < sizeof(BodyHead)) return;
-  head_ = reinterpret_cast<const BodyHead*>(body.data());
-  if (head_->op != kRedisOp || (head_->flags & ~(kResp3 | kMayBlock | kHasWaited)) != 0 ||
-      head_->database >= kDatabases || head_->zero != 0 || head_->time > kTimeMax ||
-      !split(body.subspan(sizeof(BodyHead)))) {
+void ParsedBody::parse(Bytes body) {
+  body_ = body;
+  command_ = nullptr;
+  if (body.size() < sizeof(BodyHead) || head().op != kRedisOp ||
+      (head().flags & ~(kResp3 | kMayBlock | kHasWaited)) != 0 || head().database >= kDatabases ||
+      head().zero != 0 || head().time > kTimeMax || !split(body.subspan(sizeof(BodyHead)))) {
     return;
   }
   const CommandInfo* const command = find_command(arguments_);
@@ -48,22 +69,22 @@ ParsedBody::ParsedBody(Bytes body) {
   }
 }
 
-bool ParsedBody::split(Bytes rest) {
-  std::size_t count = 0;
-  for (; !rest.empty(); ++count) {
-    if (rest.size() < sizeof(u32le)) return false;
-    const std::uint32_t bytes = *reinterpret_cast<const u32le*>(rest.data());
-    if (rest.size() - sizeof(u32le) < bytes) return false;
-    const std::string_view argument = as_text(rest.subspan(sizeof(u32le), bytes));
-    rest = rest.subspan(sizeof(u32le) + bytes);
-    if (count < few_.size()) {
-      few_[count] = argument;
-      continue;
-    }
-    if (many_.empty()) many_.assign(few_.begin(), few_.end());
-    many_.push_back(argument);
+inline bool ParsedBody::split(Bytes rest) {
+  for (std::string_view& argument : few_) {
+    if (!take_argument(rest, argument)) return false;
+    if (!rest.empty()) continue;
+    arguments_ = {few_.data(), &argument + 1};
+    return true;
   }
-  arguments_ = many_.empty() ? Arguments(few_.data(), count) : Arguments(many_);
+  return split_many(rest);
+}
+
+[[gnu::noinline]] bool ParsedBody::split_many(Bytes rest) {
+  many_.assign(few_.begin(), few_.end());
+  while (!rest.empty()) {
+    if (!take_argument(rest, many_.emplace_back())) return false;
+  }
+  arguments_ = many_;
   return true;
 }
 

@@ -49,24 +49,45 @@ std::uint32_t growth_by_size(Arguments arguments);
 /// Reads a body from anyone. It refers to the body.
 class ParsedBody {
  public:
-  explicit ParsedBody(Bytes body);
+  ParsedBody() {}  // NOLINT(modernize-use-equals-default): the union has no default
+  explicit ParsedBody(Bytes body) { parse(body); }
   ParsedBody(const ParsedBody&) = delete;
   ParsedBody& operator=(const ParsedBody&) = delete;
 
+  void parse(Bytes body);
+  /// Gives back the memory of very many arguments. It is no longer valid.
+  void trim() {
+    if (many_.capacity() > kRetainedArguments) many_ = std::vector<std::string_view>();
+  }
   /// Whether it is a command that replicas execute, with the right number of arguments. Only then
-  /// may the other methods be called.
+  /// may the following methods be called.
   bool valid() const { return command_ != nullptr; }
-  const BodyHead& head() const { return *head_; }
+  const BodyHead& head() const { return *reinterpret_cast<const BodyHead*>(body_.data()); }
   const CommandInfo& command() const { return *command_; }
   Arguments arguments() const { return arguments_; }
+  /// Gives what growth_of() gives.
+  std::uint32_t growth() const;
+  /// Whether the command touches the key in argument 1 and no other, as nearly all do.
+  bool has_one_key() const {
+    const CommandInfo& row = *command_;
+    return row.keys.first == 1 && (row.keys.last == 1 || arguments_.size() == 2) &&
+           arguments_.size() > 1 && row.find_keys == nullptr && row.needs_any_key == nullptr &&
+           !row.has(kAnyKey) && row.keys.last >= -1;
+  }
 
  private:
-  bool split(Bytes rest);
+  static constexpr std::size_t kRetainedArguments = 1'024;
 
-  const BodyHead* head_ = nullptr;
+  bool split(Bytes rest);
+  bool split_many(Bytes rest);
+
+  Bytes body_;
   const CommandInfo* command_ = nullptr;
   Arguments arguments_;
-  std::array<std::string_view, 12> few_;
+  /// The union saves clearing them for every command.
+  union {
+    std::array<std::string_view, 12> few_;
+  };
   std::vector<std::string_view> many_;
 };
 

@@ -23,7 +23,7 @@ struct BlockedHead {
 
 class Call {
  public:
-  enum class Outcome : std::uint8_t { kReplied, kNoSpace, kBlocked };
+  enum class Outcome : std::uint8_t { kReplied, kNoSpace, kBlocked, kBeyondLimits };
 
   Call(Executor& executor, const CommandInfo& command, Arguments arguments, Output& reply,
        bool may_block);
@@ -43,6 +43,11 @@ class Call {
 
   void error(std::string_view text) { reply_.error(text); }
   void arity_error();
+  /// For an error that Redis would not give, and that a script therefore does not expect.
+  void limit_error(std::string_view text) {
+    outcome_ = Outcome::kBeyondLimits;
+    error(text);
+  }
 
   // Each of these replies with an error if it returns false or null.
   bool integer(std::size_t index, std::int64_t& value, std::string_view error = kNotInteger);

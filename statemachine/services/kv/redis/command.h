@@ -42,6 +42,8 @@ enum Trait : std::uint32_t {
   /// Consumers need it to work off a backlog. From kConsumerHeadroomLevel on it may use the
   /// headroom, although it has kDenyOom as in Redis.
   kForConsumers = 1U << 8U,
+  /// It can remove any number of items without returning them, and its inverse has them all.
+  kRemovesRanges = 1U << 9U,
   /// Only proxies send it. To clients it is unknown.
   kInternal = 1U << 15U,
   kNotInMulti = 1U << 16U,

@@ -44,52 +44,24 @@ constexpr std::array kFamilies = {
 };
 // clang-format on
 
-/// The first 16 bytes of a name in lower case.
-struct NameKey {
-  std::uint64_t low = 0;
-  std::uint64_t high = 0;
-  bool operator==(const NameKey&) const = default;
-};
-
-constexpr std::uint64_t fold_case(std::uint64_t word) {
-  constexpr std::uint64_t kOnes = 0x0101010101010101ull;
-  // Bit 7 of each byte: the byte is at least 'A', and is more than 'Z' (bytes over 127 are
-  // neither).
-  const std::uint64_t low_bits = word & (0x7f * kOnes);
-  const std::uint64_t from_a = low_bits + (0x80 - 'A') * kOnes;
-  const std::uint64_t past_z = low_bits + (0x7f - 'Z') * kOnes;
-  const std::uint64_t upper = (from_a & ~past_z & ~word) & (0x80 * kOnes);
-  return word | (upper >> 2);
-}
-
-/// `bytes` (at most 8) at `text` as a word, without reading beyond them.
-std::uint64_t load_word(const char* text, std::size_t bytes) {
-  std::uint64_t word = 0;
-  if (bytes == 8) {
-    std::memcpy(&word, text, 8);
-  } else if (bytes >= 4) {
-    std::uint32_t first = 0, last = 0;
-    std::memcpy(&first, text, 4);
-    std::memcpy(&last, text + bytes - 4, 4);
-    word = first | (std::uint64_t{last} << ((bytes - 4) * 8));
-  } else {
-    for (std::size_t i = 0; i < bytes; ++i) {
-      word |= std::uint64_t{static_cast<std::uint8_t>(text[i])} << (i * 8);
-    }
-  }
-  return word;
-}
-
-NameKey name_key_of(std::string_view name) {
-  if (name.size() <= 8) return {fold_case(load_word(name.data(), name.size())), 0};
-  return {fold_case(load_word(name.data(), 8)),
-          fold_case(load_word(name.data() + 8, std::min<std::size_t>(name.size() - 8, 8)))};
+/// The first and the last bytes of a name, which are all of it up to kWholeNameBytes. Setting bit 5
+/// of each makes letters lower case, and lets a few other characters look alike.
+constexpr std::size_t kWholeNameBytes = 8;
+inline std::uint64_t name_key_of(std::string_view name) {
+  const auto ends = [name](auto part) {
+    std::array<decltype(part), 2> both{};
+    std::memcpy(both.data(), name.data(), sizeof(part));
+    std::memcpy(&both[1], name.data() + name.size() - sizeof(part), sizeof(part));
+    return both[0] | std::uint64_t{both[1]} << 32U | 0x2020202020202020U;
+  };
+  if (name.size() >= sizeof(std::uint32_t)) return ends(std::uint32_t{});
+  return name.size() >= sizeof(std::uint16_t) ? ends(std::uint16_t{}) : 0;
 }
 
 /// Open addressing, at most a quarter full, so that nearly every search ends at its first slot.
 class CommandTable {
  public:
-  CommandTable() {
+  [[gnu::noinline]] CommandTable() {
     for (const auto family : kFamilies) {
       for (const CommandInfo& command : family()) add(command);
     }
@@ -98,32 +70,48 @@ class CommandTable {
 
   std::span<const CommandInfo* const> all() const { return commands_; }
 
-  const CommandInfo* find(std::string_view name) const { return slots_[slot_of(name)].command; }
+  const CommandInfo* find(std::string_view name) const {
+    const std::uint64_t key = name_key_of(name);
+    const Slot& first = slots_[home_of(key)];
+    if (first.key == key && first.exact_bytes == name.size()) [[likely]] {
+      return first.command;
+    }
+    return slots_[slot_of(name)].command;
+  }
 
  private:
   static constexpr std::size_t kSlotBits = 11;
   static constexpr std::size_t kSlots = std::size_t{1} << kSlotBits;
 
   struct Slot {
-    NameKey key;
+    std::uint64_t key = 0;
+    /// The length of the name, if that and the key match no other text.
+    std::size_t exact_bytes = SIZE_MAX;
     const CommandInfo* command = nullptr;
   };
+
+  static std::size_t home_of(std::uint64_t key) {
+    return key * 0x9e3779b97f4a7c15 >> (64 - kSlotBits);
+  }
 
   void add(const CommandInfo& command) {
     if (!command.has(kInternal)) commands_.push_back(&command);
     if (command.is_subcommand()) return;
-    CHECK(find(command.name) == nullptr);
-    slots_[slot_of(command.name)] = {name_key_of(command.name), &command};
+    const std::string_view name = command.name;
+    CHECK(find(name) == nullptr);
+    const bool is_exact = name.size() <= kWholeNameBytes &&
+                          std::ranges::all_of(name, [](char c) { return c >= 'a' && c <= 'z'; });
+    slots_[slot_of(name)] = {name_key_of(name), is_exact ? name.size() : SIZE_MAX, &command};
   }
 
   /// The slot that has the name, or else the empty one where it belongs.
-  std::size_t slot_of(std::string_view name) const {
-    const NameKey key = name_key_of(name);
-    std::size_t at = (key.low + key.high * 31) * 0x9e3779b97f4a7c15 >> (64 - kSlotBits);
+  [[gnu::noinline]] std::size_t slot_of(std::string_view name) const {
+    const std::uint64_t key = name_key_of(name);
+    std::size_t at = home_of(key);
     for (; slots_[at].command != nullptr; at = (at + 1) % kSlots) {
-      const std::string_view known = slots_[at].command->name;
-      if (slots_[at].key == key && known.size() == name.size() &&
-          (name.size() <= sizeof(key) || equals_ignoring_case(known, name))) {
+      const Slot& slot = slots_[at];
+      if (slot.key == key &&
+          (slot.exact_bytes == name.size() || equals_ignoring_case(slot.command->name, name))) {
         break;
       }
     }
@@ -145,7 +133,8 @@ std::span<const CommandInfo* const> all_commands() { return command_table().all(
 
 const CommandInfo* find_command(std::string_view name) { return command_table().find(name); }
 
-const CommandInfo* find_subcommand(const CommandInfo& container, std::string_view name) {
+[[gnu::noinline]] const CommandInfo* find_subcommand(const CommandInfo& container,
+                                                     std::string_view name) {
   const std::size_t prefix = container.name.size();
   for (const CommandInfo* command : all_commands()) {
     if (command->name.size() == prefix + 1 + name.size() && command->name[prefix] == '|' &&

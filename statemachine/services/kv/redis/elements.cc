@@ -13,7 +13,8 @@ std::uint32_t element_hash(std::string_view element) {
 }
 
 void append_element_hash(std::string& key, std::uint32_t hash) {
-  for (int shift = 24; shift >= 0; shift -= 8) key.push_back(static_cast<char>(hash >> shift));
+  key.resize(key.size() + kElementHashBytes);
+  write_element_hash(&key[key.size() - kElementHashBytes], hash);
 }
 
 std::uint32_t element_hash_in(std::string_view key, std::size_t prefix_bytes) {
@@ -50,9 +51,7 @@ bool ElementScan::matches(std::string_view element) const {
 }
 
 std::string_view ElementKey::of(std::string_view element) {
-  key_.resize(prefix_bytes_);
-  append_element_hash(key_, element_hash(element));
-  return key_.append(element);
+  return key_.finish(write_element_hash(key_.head(), element_hash(element)), element);
 }
 
 void scan_elements(Call& call, KvType type, std::string_view prefix,

@@ -8,25 +8,33 @@
 
 namespace annulus::statemachine::kv::redis {
 
-void Executor::execute(Bytes body, const KeyClasses& held, std::int64_t weight_max,
-                       Replies& replies) {
+void Executor::execute(const ParsedBody& parsed, const KvTable::Probe* probe,
+                       const KeyClasses& held, std::int64_t weight_max, Replies& replies) {
   journal_.clear();
-  const ParsedBody parsed(body);
   if (!parsed.valid() || replies.feature_level() < kRedisLevel) {
     return replies.done(CommandStatus::kMalformed);
   }
-  if (!begin(parsed, held)) return replies.done(CommandStatus::kOtherPartition);
-  const std::uint32_t growth = growth_of(parsed.command(), parsed.arguments());
-  feature_level_ = replies.feature_level();
+  const BodyHead& head = parsed.head();
+  if (probe != nullptr) [[likely]] {
+    const std::uint32_t key_class = class_of(probe->hash);
+    keys_.begin(ClassSet().set(key_class), key_class, head.database, head.time);
+    keys_.expect(parsed.arguments()[1], *probe);
+    owns_partition_ = false;
+  } else if (!begin(parsed, held)) {
+    return replies.done(CommandStatus::kOtherPartition);
+  }
+  has_waited_ = (head.flags & kHasWaited) != 0;
+  random_ = head.time * 0x100000001b3 + head.seed;
+  const std::uint32_t growth = parsed.growth();
   native_.begin(replies);
   weight_max_ = weight_max;
   declared_weight_max_ = owner_.weight + growth;
   occupied_before_ = owner_.occupied();
   const std::span<std::byte> room = replies.reserve(replies.reply_bytes_max());
-  const std::uint8_t flags = parsed.head().flags;
+  const std::uint8_t flags = head.flags;
   Output reply({reinterpret_cast<char*>(room.data()), room.size()}, (flags & kResp3) != 0);
   Call call(*this, parsed.command(), parsed.arguments(), reply, (flags & kMayBlock) != 0);
-  run(call, growth);
+  if (accepts_keys(call)) run(call, growth);
   owner_.journal = nullptr;
   DCHECK(owner_.weight <= declared_weight_max_);
   if (call.outcome() == Call::Outcome::kNoSpace) return replies.done(CommandStatus::kNoSpace);
@@ -45,9 +53,11 @@ bool Executor::begin(const ParsedBody& parsed, const KeyClasses& held) {
     classes.set(key_class);
     range = {std::min(range.first, key_class), std::max(range.last, key_class)};
   };
-  for_each_key_hash(table_, parsed, [&](std::uint64_t hash) { add(class_of(hash)); });
-  if (classes.none() && !command.has(kAllPartitions)) add(0);
   const bool has_any_key = command.may_touch_any_key(parsed.arguments());
+  if (!has_any_key || !held.has({0, kKeyClasses - 1})) {
+    for_each_key_hash(table_, parsed, [&](std::uint64_t hash) { add(class_of(hash)); });
+  }
+  if (classes.none() && !command.has(kAllPartitions)) add(0);
   if (has_any_key && held.first < kKeyClasses && held.first <= held.last) {
     const std::uint32_t last = std::min(held.last, kKeyClasses - 1);
     add(held.first);
@@ -58,21 +68,31 @@ bool Executor::begin(const ParsedBody& parsed, const KeyClasses& held) {
   const BodyHead& head = parsed.head();
   keys_.begin(classes, range.first, head.database, head.time);
   owns_partition_ = has_any_key;
-  has_waited_ = (head.flags & kHasWaited) != 0;
-  random_ = head.time * 0x100000001b3 + head.seed;
   if (command.has(kWrites) && (has_any_key || range.first != range.last)) {
     owner_.journal = &journal_;
   }
   return true;
 }
 
-void Executor::run(Call& call, std::uint32_t growth) {
-  count_work(3'000 + 300 * call.size());
+/// Replies with an error if it returns false.
+bool Executor::accepts_keys(Call& call) {
+  const auto is_short = [](std::string_view argument) {
+    return argument.size() + kMarkedPrefixBytes <= kKeyBytesMax;
+  };
+  return std::all_of(call.arguments().begin(), call.arguments().end(), is_short) ||
+         accepts_long_keys(call);
+}
+
+[[gnu::noinline]] bool Executor::accepts_long_keys(Call& call) {
   std::string error;
   for_each_key(call.command(), call.arguments(), [&](const Key& key) {
     if (keys_.is_too_long(key)) error = long_key_error(space_for(key, keys_.database()), key.name);
   });
-  if (!error.empty()) return call.error(error);
+  if (!error.empty()) call.limit_error(error);
+  return error.empty();
+}
+
+void Executor::run(Call& call, std::uint32_t growth) {
   if (growth != 0 && growth != kUnboundedGrowth && !call.reserve(growth)) return;
   call.command().execute != nullptr ? call.command().execute(call) : native_.run(call);
   keys_.commit();
@@ -88,27 +108,34 @@ void Executor::reclaim_what_was_added() {
   owner_.discarded -= table_.trees().reclaim(is_alone ? ~ClassSet() : keys_.classes(), added);
 }
 
-void Executor::execute_nested(const CommandInfo& command, Arguments arguments, Output& reply) {
+Call::Outcome Executor::execute_nested(const CommandInfo& command, Arguments arguments,
+                                       Output& reply) {
+  count_work(3'000 + 300 * arguments.size());
   bool is_outside = command.has(kAnyKey) && !owns_partition_;
   for_each_key(command, arguments, [&](const Key& key) {
     // Every partition has a pub/sub hub, which stands in for the one that the row names.
     if (owns_partition_ && command.group == "pubsub") return;
     is_outside |= !keys_.is_too_long(key) && !keys_.may_access(key);
   });
-  if (is_outside) return reply.error("ERR Script attempted to access a non local key");
   Call call(*this, command, arguments, reply, false);
-  run(call, growth_of(command, arguments));
+  if (is_outside) {
+    call.error("ERR Script attempted to access a non local key");
+  } else if (accepts_keys(call)) {
+    run(call, growth_of(command, arguments));
+  }
+  return call.outcome();
 }
 
 /// Without a limit the engine has made sure that the declared growth fits, so the result is the
 /// same as with one.
 bool Executor::has_room(const CommandInfo& command, std::uint64_t bytes) {
   if (bytes > kUnboundedGrowth) return false;
-  const std::int64_t wanted = owner_.weight + static_cast<std::int64_t>(bytes);
+  const std::int64_t wanted =
+      owner_.weight + savepoint_.retained_weight() + static_cast<std::int64_t>(bytes);
   if (wanted > declared_weight_max_) return false;
   if (weight_max_ == KvTable::kNoLimit ||
       wanted <=
-          (command.may_use_headroom(feature_level_) ? with_headroom(weight_max_) : weight_max_)) {
+          (command.may_use_headroom(feature_level()) ? with_headroom(weight_max_) : weight_max_)) {
     return true;
   }
   ++owner_.refusals;

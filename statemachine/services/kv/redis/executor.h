@@ -11,38 +11,48 @@
 #include "statemachine/services/kv/redis/keyspace.h"
 #include "statemachine/services/kv/redis/lua/lazy_interpreter.h"
 #include "statemachine/services/kv/redis/native_runner.h"
+#include "statemachine/services/kv/undo/savepoint.h"
 
 namespace annulus::statemachine::kv::redis {
 
 class Executor {
  public:
   /// `native` executes the translated commands of the same owner.
-  Executor(KvTable& table, KvTable::Owner& owner, KvExecutor& native)
-      : table_(table), owner_(owner), keys_(table, owner), native_(native) {}
+  Executor(KvTable& table, KvTable::Owner& owner, UndoLog& undo, KvExecutor& native)
+      : table_(table),
+        owner_(owner),
+        keys_(table, owner),
+        native_(native),
+        savepoint_(owner, undo) {}
 
-  /// `held` are the classes of this replica. The owner's weight stays within `weight_max`, or
-  /// within its headroom for commands that may use that.
-  void execute(Bytes body, const KeyClasses& held, std::int64_t weight_max, Replies& replies);
+  /// `probe` is null, or locates the key of a command that has_one_key() in a held class. `held`
+  /// are the classes of this replica. The owner's weight stays within `weight_max`, or within its
+  /// headroom for commands that may use that.
+  void execute(const ParsedBody& parsed, const KvTable::Probe* probe, const KeyClasses& held,
+               std::int64_t weight_max, Replies& replies);
   /// What the last command changed, if its route spans several classes.
   const KvJournal& journal() const { return journal_; }
 
   /// Executes a command within the one that is being executed, as scripts do. It
   /// runs_on_replicas(), and its number of arguments fits its arity. If it names a key that the
   /// outer command may not touch, or does not fit into that one's growth, the reply is an error.
-  void execute_nested(const CommandInfo& command, Arguments arguments, Output& reply);
+  Call::Outcome execute_nested(const CommandInfo& command, Arguments arguments, Output& reply);
+  Savepoint& savepoint() { return savepoint_; }
 
-  lua::Interpreter& interpreter() { return interpreter_.get(feature_level_); }
+  lua::Interpreter& interpreter() { return interpreter_.get(feature_level()); }
 
   // These are for Call.
   Keyspace& keys() { return keys_; }
   /// The level at the instance of the command that is being executed.
-  std::uint16_t feature_level() const { return feature_level_; }
+  std::uint16_t feature_level() const { return keys_.feature_level(); }
   bool has_waited() const { return has_waited_; }
   bool has_room(const CommandInfo& command, std::uint64_t bytes);
   std::uint64_t next_random();
 
  private:
   bool begin(const ParsedBody& parsed, const KeyClasses& held);
+  bool accepts_keys(Call& call);
+  bool accepts_long_keys(Call& call);
   void run(Call& call, std::uint32_t growth);
   void reclaim_what_was_added();
 
@@ -51,10 +61,10 @@ class Executor {
   Keyspace keys_;
   NativeRunner native_;
   KvJournal journal_;
+  Savepoint savepoint_;
   lua::LazyInterpreter interpreter_;
   bool owns_partition_ = false;  // The outer command has kAnyKey.
   bool has_waited_ = false;
-  std::uint16_t feature_level_ = 0;
   std::int64_t weight_max_ = 0;
   std::int64_t declared_weight_max_ = 0;  // by the growth in the command's route
   std::int64_t occupied_before_ = 0;      // by the owner, when the outer command began

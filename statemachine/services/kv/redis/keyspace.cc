@@ -17,6 +17,7 @@ constexpr std::size_t kFewCollections = 8;
 
 void Keyspace::begin(const ClassSet& classes, std::uint32_t home, std::uint8_t database,
                      std::uint64_t sender_time) {
+  expected_ = {.space = Key::kSelectedDatabase};
   classes_ = classes;
   home_ = home;
   database_ = database;
@@ -39,6 +40,7 @@ bool Keyspace::is_too_long(const Key& key) const {
 
 bool Keyspace::may_access(const Key& key) const {
   if (is_too_long(key)) return false;
+  if (classes_.all()) return true;
   const StoredKey stored(space_for(key, database_), key.name);
   return classes_.test(class_of(table_.place_hash(stored.bytes())));
 }
@@ -50,16 +52,23 @@ std::uint64_t Keyspace::calendar_time() const {
   return static_cast<std::uint64_t>(std::max<std::int64_t>(time, 0));
 }
 
-Keyspace::Located Keyspace::locate(const Key& key) const {
-  count_work(300 + key.name.size());
-  Located located{StoredKey(space_for(key, database_), key.name), 0};
-  located.hash = table_.place_hash(located.key.bytes());
-  CHECK(located.key.text().size() <= kKeyBytesMax && classes_.test(class_of(located.hash)));
-  return located;
+Keyspace::Located::Located(const Keyspace& keys, const Key& named)
+    : key(space_for(named, keys.database_), named.name), hash(keys.expected_.probe.hash) {
+  count_work(300 + named.name.size());
+  const Expected& expected = keys.expected_;
+  if (named.name.data() != expected.name.data() || named.name.size() != expected.name.size() ||
+      space_for(named, keys.database_) != expected.space) {
+    hash = keys.table_.place_hash(key.bytes());
+  }
+  CHECK(key.text().size() <= kKeyBytesMax && keys.classes_.test(class_of(hash)));
 }
 
 const KvEntry* Keyspace::entry_of(const Located& located) const {
-  return table_.find(table_.locate(located.hash), located.key.bytes());
+  const bool is_expected = expected_.probe.segment != nullptr &&
+                           located.hash == expected_.probe.hash &&
+                           owner_.version == expected_.version;
+  return table_.find(is_expected ? expected_.probe : table_.locate(located.hash),
+                     located.key.bytes());
 }
 
 Collection* Keyspace::find_open(const Located& located) const {
@@ -154,7 +163,7 @@ void Keyspace::set_string(const Key& key, std::string_view value, Expiry expiry)
 void Keyspace::amend_string(const Key& key, std::uint32_t offset, std::string_view bytes) {
   const Located located = locate(key);
   const Bytes stored_key = located.key.bytes();
-  table_.patch_pieces(located.hash, stored_key, offset, as_bytes(bytes));
+  table_.patch_pieces(owner_, located.hash, stored_key, offset, as_bytes(bytes));
   if (owner_.journal == nullptr) return;
   const KvRequest request{
       .op = KvOp::kWriteRange, .key = stored_key, .value = as_bytes(bytes), .first = offset};

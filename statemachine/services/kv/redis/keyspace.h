@@ -26,9 +26,14 @@ class Keyspace {
   /// Starts a command that owns `classes`, of which `home` is the first.
   void begin(const ClassSet& classes, std::uint32_t home, std::uint8_t database,
              std::uint64_t sender_time);
+  /// Saves hashing and locating the key in this argument again, until the next begin().
+  void expect(std::string_view name, const KvTable::Probe& probe) {
+    expected_ = {name, database_, probe, owner_.version};
+  }
   /// Writes the changes of all open collections, and closes them.
   void commit();
 
+  std::uint16_t feature_level() const { return owner_.feature_level; }
   std::uint8_t database() const { return database_; }
   void select(std::uint8_t database) { database_ = database; }
   bool is_too_long(const Key& key) const;
@@ -73,11 +78,20 @@ class Keyspace {
 
  private:
   struct Located {
+    Located(const Keyspace& keys, const Key& named);
+
     StoredKey key;
     std::uint64_t hash;
   };
 
-  Located locate(const Key& key) const;
+  struct Expected {
+    std::string_view name;
+    std::uint8_t space = 0;
+    KvTable::Probe probe;
+    std::uint64_t version = 0;  // of the owner, for which the probe holds
+  };
+
+  Located locate(const Key& key) const { return {*this, key}; }
   const KvEntry* entry_of(const Located& located) const;
   Collection* find_open(const Located& located) const;
   void reopen(Collection& collection, KvType type);
@@ -89,6 +103,7 @@ class Keyspace {
   std::uint32_t home_ = 0;
   std::uint8_t database_ = 0;
   std::uint64_t sender_time_ = 0;
+  Expected expected_;
   std::vector<std::unique_ptr<Collection>> collections_;  // The first `open_count_` are open.
   std::size_t open_count_ = 0;
   /// By key hash, those that are open beyond the first few. It is never iterated.

@@ -23,6 +23,23 @@ bool edits_in_place(KvOp op) {
          op == KvOp::kExpire || op == KvOp::kReadAndExpire;
 }
 
+/// It leaves the request's body in `body` if the command refers to that, or a journal may need it.
+KvCommand command_of(const KvRequest& request, std::vector<std::byte>& body) {
+  KvCommand command{.op = request.op,
+                    .flags = static_cast<std::uint8_t>(request.flags & ~kUsesHeadroom),
+                    .uses_headroom = (request.flags & kUsesHeadroom) != 0,
+                    .key = request.key,
+                    .value = request.value,
+                    .first = request.first,
+                    .last = request.last};
+  body.clear();
+  if (!request.key.empty() && !edits_in_place(request.op)) return command;
+  body.resize(kv::body_bytes(request));
+  kv::encode(request, body);
+  CHECK(decode(body, command) == CommandStatus::kOk);
+  return command;
+}
+
 /// Whether a SET needs no more room than the key has. Workers renew their locks in that way, which
 /// they must be able to do in a full store.
 bool fits_in_place(Call& call, const KvCommand& command, std::uint32_t weight) {
@@ -65,8 +82,9 @@ NativeRunner::~NativeRunner() = default;
 void NativeRunner::run(Call& call) {
   // A script can pass one long string many times, and the size of a request has only 32 bits.
   if (redis::body_bytes(call.arguments()) > kBodyBytesMax) {
-    return call.error("ERR command is too large: its arguments may have " +
-                      std::to_string(kBodyBytesMax) + " bytes together; name fewer keys at a time");
+    return call.limit_error("ERR command is too large: its arguments may have " +
+                            std::to_string(kBodyBytesMax) +
+                            " bytes together; name fewer keys at a time");
   }
   const std::uint32_t answer_bytes_max = outer_->reply_bytes_max();
   if (workspace_ == nullptr || workspace_->answer_bytes < padded(answer_bytes_max)) {
@@ -76,12 +94,10 @@ void NativeRunner::run(Call& call) {
   translation.set_database(call.keys().database());
   translation.set_seed(call.random(UINT64_MAX));
   const std::string_view error = translation.translate(call.command(), call.arguments());
-  if (!error.empty()) return call.error(error);
+  if (!error.empty())
+    return translation.is_beyond_limits() ? call.limit_error(error) : call.error(error);
   std::vector<std::byte>& body = workspace_->body;
-  body.resize(kv::body_bytes(translation.request));
-  kv::encode(translation.request, body);
-  KvCommand command;
-  CHECK(decode(body, command) == CommandStatus::kOk);
+  const KvCommand command = command_of(translation.request, body);
   const std::uint32_t growth = kv::growth_of(command);
   if (growth != 0 && !fits_in_place(call, command, growth) && !call.reserve(growth)) return;
 
@@ -102,9 +118,9 @@ void NativeRunner::run(Call& call) {
     call.error(kWrongTypeError);
   } else if (!write_native_reply(translation.shape, status, replies.bytes(entry[0]),
                                  call.reply())) {
-    call.error("ERR value or reply is too large: a value has at most " +
-               std::to_string(kValueBytesMax) + " bytes, and a reply " +
-               std::to_string(answer_bytes_max));
+    call.limit_error("ERR value or reply is too large: a value has at most " +
+                     std::to_string(kValueBytesMax) + " bytes, and a reply " +
+                     std::to_string(answer_bytes_max));
   }
   if (status == CommandStatus::kTooLarge || body.size() + entry[0].bytes > kWorkspaceBytesKept) {
     workspace_.reset();

@@ -1,5 +1,6 @@
 #include "statemachine/services/kv/redis/numbers.h"
 
+#include <algorithm>
 #include <cerrno>
 #include <charconv>
 #include <clocale>
@@ -39,6 +40,10 @@ bool parse_real(std::string_view text, Real (*convert)(const char*, char**, loca
 
 bool parse_integer(std::string_view text, std::int64_t& value) {
   constexpr std::size_t kTextBytesMax = 20;  // A longer text need not be read to its end.
+  if (text.size() == 1 && text[0] >= '0' && text[0] <= '9') {
+    value = text[0] - '0';
+    return true;
+  }
   const std::string_view digits = text.substr(text.starts_with('-') ? 1 : 0);
   if (digits.empty() || text.size() > kTextBytesMax || (digits[0] == '0' && text.size() > 1))
     return false;
@@ -47,7 +52,15 @@ bool parse_integer(std::string_view text, std::int64_t& value) {
 }
 
 bool parse_double(std::string_view text, double& value) {
-  if (std::int64_t integer = 0; parse_integer(text, integer)) {
+  constexpr std::size_t kDigitsMax = 18;  // So many fit into an integer.
+  std::int64_t integer = 0;
+  std::size_t digits = 0;
+  for (; digits < std::min(text.size(), kDigitsMax); ++digits) {
+    const unsigned digit = static_cast<std::uint8_t>(text[digits]) - unsigned{'0'};
+    if (digit > 9) break;
+    integer = 10 * integer + digit;
+  }
+  if ((digits != 0 && digits == text.size()) || parse_integer(text, integer)) {
     value = static_cast<double>(integer);
     return true;
   }

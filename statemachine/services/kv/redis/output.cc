@@ -33,7 +33,11 @@ void Output::line(char type, std::string_view text) {
 }
 
 // It is not inline, because hundreds of commands call it.
-void Output::header(char type, std::int64_t value) { RespEncoder::header(type, value); }
+void Output::header(char type, std::int64_t value) {
+  if (memory_.size() - used_ < kHeaderBytesMax) return RespEncoder::header(type, value);
+  char* const to = memory_.data() + used_;
+  take(static_cast<std::size_t>(put_header(to, type, value) - to));
+}
 
 std::span<char> Output::bulk_of(std::size_t bytes) {
   header('$', static_cast<std::int64_t>(bytes));

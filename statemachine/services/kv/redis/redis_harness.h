@@ -133,7 +133,9 @@ class RedisHarness final : private SenderClock {
       effects.push_back({key_class, std::string(as_text(body)), true});
       return true;
     }
+    bool copy_instead(std::uint32_t /*key_class*/) override { return needs_image = true; }
     std::vector<Effect> effects;
+    bool needs_image = false;
   };
 
   std::int64_t now_ms() override { return static_cast<std::int64_t>(head_.time.get()); }
@@ -176,6 +178,10 @@ class RedisHarness final : private SenderClock {
     }
     EffectLog log;
     service_.class_storage()->record_effects(0, {nullptr, as_bytes(body)}, answer.status, {}, log);
+    if (log.needs_image) {
+      EXPECT_TRUE(harness_.run(replayed_, body) == answer);
+      return;
+    }
     for (const auto& [key_class, effect, is_write] : log.effects) {
       effect_bytes_ += effect.size();
       EXPECT_TRUE(is_write

@@ -36,9 +36,14 @@ lua::ScriptUsage sum_of_script_usage(std::span<const PartAnswer> parts) {
 Route route_of(const KvTable& table, Bytes body) {
   const ParsedBody parsed(body);
   if (!parsed.valid()) return {};
+  if (parsed.has_one_key()) [[likely]] {
+    const std::uint32_t key_class =
+        class_of(hash_of_key(table, parsed.head().database, parsed.arguments()[1]));
+    return {key_class, key_class, parsed.growth()};
+  }
   const KeyClasses classes =
       may_touch_any_key(parsed) ? kAllClasses : classes_of_keys(table, parsed);
-  return {classes.first, classes.last, growth_of(parsed.command(), parsed.arguments())};
+  return {classes.first, classes.last, parsed.growth()};
 }
 
 void add_footprint(const KvTable& table, Bytes body, Footprint& footprint) {

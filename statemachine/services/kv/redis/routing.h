@@ -15,11 +15,18 @@ inline std::uint8_t space_for(const Key& key, std::uint8_t database) {
   return key.space == Key::kSelectedDatabase ? database : key.space;
 }
 
+inline std::uint64_t hash_of_key(const KvTable& table, std::uint8_t space, std::string_view name) {
+  if (!needs_mark(space, name)) [[likely]] {
+    return table.place_hash(as_bytes(name));
+  }
+  return table.place_hash(StoredKey(space, name).bytes());
+}
+
 /// Calls `visit(hash)` for each key that a valid command names.
 template <typename Visit>
 void for_each_key_hash(const KvTable& table, const ParsedBody& parsed, const Visit& visit) {
   for_each_key(parsed.command(), parsed.arguments(), [&](const Key& key) {
-    visit(table.place_hash(StoredKey(space_for(key, parsed.head().database), key.name).bytes()));
+    visit(hash_of_key(table, space_for(key, parsed.head().database), key.name));
   });
 }
 

@@ -4,6 +4,7 @@
 
 #include "statemachine/services/kv/kv_journal.h"
 #include "statemachine/services/kv/kv_topics.h"
+#include "statemachine/services/kv/undo/undo_log.h"
 #include "statemachine/services/kv/work_meter.h"
 
 namespace annulus::statemachine::kv {
@@ -42,6 +43,12 @@ void write_value(KvAudit& audit, KvPieces& pieces, KvClass& key_class, KvEntry& 
   add_hash(audit, key_class, entry);
 }
 
+void discard_tree(TableTrees& trees, KvTable::Owner& owner, std::uint32_t key_class,
+                  const TreeHead& tree) {
+  if (owner.undo != nullptr) return owner.undo->retain(key_class, tree);
+  if (!owner.is_undoing) owner.discarded += trees[key_class].discard(tree);
+}
+
 [[gnu::noinline]] void record_stored(const KvTable& table, KvJournal& journal, std::uint64_t hash,
                                      Bytes key) {
   const KvEntry* const entry = table.find_even_expired(table.locate(hash), key);
@@ -52,6 +59,7 @@ void write_value(KvAudit& audit, KvPieces& pieces, KvClass& key_class, KvEntry& 
 
 [[gnu::flatten]] bool KvTable::store(Owner& owner, Probe probe, Bytes key, Bytes value,
                                      Expiry expiry, std::uint32_t pieces_kept) {
+  if (owner.undo != nullptr) owner.undo->before_store(probe, key, value, pieces_kept);
   if (!write_entry(owner, probe, key, value, expiry, pieces_kept)) return false;
   if (owner.journal != nullptr) [[unlikely]] {
     record_stored(*this, *owner.journal, probe.hash, key);
@@ -59,11 +67,13 @@ void write_value(KvAudit& audit, KvPieces& pieces, KvClass& key_class, KvEntry& 
   return true;
 }
 
-void KvTable::patch_pieces(std::uint64_t hash, Bytes key, std::size_t offset, Bytes bytes) {
+void KvTable::patch_pieces(Owner& owner, std::uint64_t hash, Bytes key, std::size_t offset,
+                           Bytes bytes) {
   Probe probe = locate(hash);
   const KvSegment::Slot slot = index_.find_slot(probe, key);
   KvEntry& entry = *probe.segment->entry(slot);
   CHECK(offset + bytes.size() <= std::size_t{entry.pieces()} * kPieceBytes);
+  if (owner.undo != nullptr) owner.undo->before_patch(entry, offset, bytes.size());
   pieces_.patch(entry.first_piece(), offset, bytes);
   count_work(std::uint64_t{entry.pieces()} * 128);
   segments_.before_write(probe.segment);
@@ -76,11 +86,33 @@ void KvTable::patch_pieces(std::uint64_t hash, Bytes key, std::size_t offset, By
 void KvTable::store_collection(Owner& owner, std::uint64_t hash, Bytes key, KvType type,
                                Bytes value, Expiry expiry) {
   owner.weight_max = kNoLimit;
+  const Probe probe = locate(hash);
   if (value.empty()) {
-    erase(owner, locate(hash), key, true);
-  } else {
-    write_entry(owner, locate(hash), key, value, extension_of(type, expiry), 0);
+    erase(owner, probe, key, true);
+    return;
   }
+  const Extension extension = extension_of(type, expiry);
+  Probe found = probe;
+  const KvSegment::Slot slot = index_.find_slot(found, key);
+  KvEntry* const present = slot ? found.segment->entry(slot) : nullptr;
+  const std::uint32_t class_index = class_of(hash);
+  count_work(key.size() + value.size());
+  if (present == nullptr || present->extension() != extension ||
+      present->tail_bytes != value.size() || clocks_.has_expired(*present, class_index)) {
+    resize_entry(owner, found, slot, key, value, extension, 0);
+    return;
+  }
+  // This is every change of a tree, whose head keeps its size.
+  const std::int64_t growth =
+      tree_weight(tree_in(value.data())) - tree_weight(tree_in(present->tail()));
+  owner.weight += growth;
+  index_.directory().weight(class_index) += growth;
+  watches_.note_change(hash);
+  raise_hint(owner, hash);
+  segments_.before_write(found.segment);
+  KvClass& key_class = index_.directory().state(class_index);
+  remove_hash(audit_, key_class, *present);
+  write_value(audit_, pieces_, key_class, *present, present->shape, value, extension, kNoPiece);
 }
 
 /// Counts the change from `present`, which may be null, to an entry of `weight`. Returns false,
@@ -105,7 +137,7 @@ inline bool KvTable::account(Owner& owner, std::uint64_t hash, const KvEntry* pr
   // A collection has taken over the key's tree, unless it could not see it.
   if (present->tree() != nullptr &&
       (extension <= kExpiryMax || clocks_.has_expired(*present, class_index))) {
-    owner.discarded += trees_[class_index].discard(*present->tree());
+    discard_tree(trees_, owner, class_index, *present->tree());
   }
   return true;
 }
@@ -174,6 +206,7 @@ bool KvTable::resize_entry(Owner& owner, Probe probe, KvSegment::Slot slot, Byte
   if (!slot) {
     segment.insert(offset, position_of(probe.hash), tag_of(probe.hash));
     ++key_class.entries;
+    ++owner.keys;
     return true;
   }
   remove_hash(audit_, key_class, *segment.entry(slot));
@@ -184,8 +217,11 @@ bool KvTable::resize_entry(Owner& owner, Probe probe, KvSegment::Slot slot, Byte
 }
 
 bool KvTable::remove(Owner& owner, Probe probe, Bytes key) {
-  if (owner.journal != nullptr && find_even_expired(probe, key) != nullptr) [[unlikely]] {
-    owner.journal->remove(class_of(probe.hash), key);
+  if (owner.journal != nullptr || owner.undo != nullptr) {
+    const KvEntry* const entry = find_even_expired(probe, key);
+    if (entry == nullptr) return false;
+    if (owner.journal != nullptr) owner.journal->remove(class_of(probe.hash), key);
+    if (owner.undo != nullptr) owner.undo->before_remove(probe.hash, *entry);
   }
   return erase(owner, probe, key, false);
 }
@@ -213,11 +249,11 @@ void KvTable::remove_slot(Owner& owner, KvSegment& segment, const KvSegment::Slo
   owner.weight -= entry_weight(entry);
   index_.directory().weight(class_index) -= entry_weight(entry);
   --key_class.entries;
+  --owner.keys;
   index_.directory().count_in_space(class_index, entry.key_span(), entry.expires(), -1);
   key_class.expiring -= entry.expires() ? 1 : 0;
-  if (entry.tree() != nullptr && !keeps_tree) {
-    owner.discarded += trees_[class_index].discard(*entry.tree());
-  }
+  if (entry.tree() != nullptr && !keeps_tree)
+    discard_tree(trees_, owner, class_index, *entry.tree());
   PieceRef first_piece = entry.first_piece();
   count_work(300 + std::uint64_t{entry.pieces()} * 128);
   if (first_piece != kNoPiece) {
@@ -231,7 +267,8 @@ void KvTable::clear(Owner& owner, const KeyClasses& classes, SpaceMask kept) {
   ++owner.version;
   const std::int64_t weight = directory().total_weight(classes);
   count_work(static_cast<std::uint64_t>(weight) / 32);  // for freeing the segments
-  if (classes.has({0, kKeyClasses - 1}) && directory().count(classes, kept) == 0) {
+  const bool is_final = owner.undo == nullptr;
+  if (is_final && classes.has({0, kKeyClasses - 1}) && directory().count(classes, kept) == 0) {
     owner.weight -= weight;
     index_.directory().clear();  // it also shortens its searches
   }
@@ -240,12 +277,14 @@ void KvTable::clear(Owner& owner, const KeyClasses& classes, SpaceMask kept) {
     const std::uint64_t entries = index_.directory().state(c).entries;
     count_work(entries == 0 ? 1'000 : kSegmentWalkWork + 32 * entries);
     const SpaceMask used = directory().used_spaces(c);
-    if ((used & kept) == 0) {
+    if (is_final && (used & kept) == 0) {
       empty_class(owner, c);
     } else if ((used & ~kept) != 0) {
       remove_entries(owner, c, kept);
     }
-    if (clocks_[c].watched_until != 0) clocks_.restart_shared_counts(c);
+    if (clocks_[c].watched_until == 0) continue;
+    if (!is_final) owner.undo->before_counts_restart(c);
+    clocks_.restart_shared_counts(c);
   }
   clocks_.store(classes);
 }
@@ -267,6 +306,7 @@ void KvTable::remove_entries(Owner& owner, std::uint32_t key_class, SpaceMask ke
     KvSegment& segment = index_.at(directory().places(key_class)[i]);
     segment.for_each_slot([&](const KvSegment::Slot& slot, const KvEntry& entry) {
       if ((kept & mask_of_space(space_of(as_text(entry.key_span())))) != 0) return;
+      if (owner.undo != nullptr) owner.undo->before_remove(place_hash(entry.key_span()), entry);
       remove_slot(owner, segment, slot);
     });
     index_.merge_with_next(owner, key_class, i);

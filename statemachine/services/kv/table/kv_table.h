@@ -25,6 +25,7 @@
 namespace annulus::statemachine::kv {
 
 class KvJournal;
+class UndoLog;
 
 class KvTable {
  public:
@@ -53,6 +54,10 @@ class KvTable {
     std::uint64_t refusals = 0;          // by store(), ever
     std::uint64_t item_accesses = 0;     // in collections and scans, for Level2CommandPrice
     KvJournal* journal = nullptr;        // If it is set, store() and remove() record what they do.
+    UndoLog* undo = nullptr;             // If it is set, every change records its inverse.
+    bool is_undoing = false;             // The undo log accounts for trees, so none is discarded.
+    std::uint16_t feature_level = 1;     // of the commands that are being executed
+    std::int64_t keys = 0;               // It counts single entries that were added or removed.
     HintSink* hints = nullptr;           // If it is set, it hears of changes; see kv_topics.h.
 
     /// Live and discarded weight together. Only its change during a command has a meaning.
@@ -84,14 +89,14 @@ class KvTable {
              std::uint32_t pieces_kept = 0);
   /// Overwrites bytes that lie in the pieces of a key's value. It completes a store() of that key,
   /// so it counts no change of its own. It ignores the journal.
-  void patch_pieces(std::uint64_t hash, Bytes key, std::size_t offset, Bytes bytes);
-  /// For Collection, which has taken over the tree that the key had. It ignores the limit and the
-  /// journal. An empty value removes the key.
+  void patch_pieces(Owner& owner, std::uint64_t hash, Bytes key, std::size_t offset, Bytes bytes);
+  /// For Collection, which has taken over the tree that the key had. It ignores the limit, the
+  /// journal and the undo log. An empty value removes the key.
   void store_collection(Owner& owner, std::uint64_t hash, Bytes key, KvType type, Bytes value,
                         Expiry expiry);
   /// Returns false if the key was absent or had expired.
   bool remove(Owner& owner, Probe probe, Bytes key);
-  /// Removes the entry in a slot. It leaves the journal, watches and merging to the caller.
+  /// Removes the entry in a slot. It leaves both logs, watches and merging to the caller.
   void remove_slot(Owner& owner, KvSegment& segment, const KvSegment::Slot& slot,
                    bool keeps_tree = false);
   /// Removes the entries of `classes` that are not in the spaces `kept`. Clocks and watch tables

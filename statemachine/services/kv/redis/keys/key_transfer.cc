@@ -2,6 +2,7 @@
 
 #include <string>
 
+#include "statemachine/services/kv/collections/tree_move.h"
 #include "statemachine/services/kv/redis/routing.h"
 
 namespace annulus::statemachine::kv::redis {
@@ -14,25 +15,25 @@ StoredKey stored_key_of(const Keyspace& keys, const Key& key) {
   return {space_for(key, keys.database()), key.name};
 }
 
-/// Gives the tree of `from` to the absent key `to`. Returns false if that cannot be done: pages
-/// belong to their class, and a journal has no record for it.
+/// Moving a tree costs an image of the target's class if the command has a journal. A lighter tree
+/// then moves item by item. That counts more changes of the keys, so it stays the way of level 2.
+constexpr std::uint64_t kJournaledWeightMax = std::uint64_t{64} << 10U;
+constexpr std::uint16_t kTreeMoveLevel = 3;
+
+/// Gives the tree of `from` to the absent key `to`. Returns false if its items have to be moved.
 bool hand_over_tree(Keyspace& keys, const Key& from, const Key& to) {
-  const KvEntry& entry = *find_entry(keys, from);
+  const TreeHead* const tree = find_entry(keys, from)->tree();
+  if (tree == nullptr) return false;
   KvTable& table = keys.table();
   const StoredKey source = stored_key_of(keys, from);
   const StoredKey target = stored_key_of(keys, to);
-  const std::uint64_t source_hash = table.place_hash(source.bytes());
-  const std::uint64_t target_hash = table.place_hash(target.bytes());
-  if (entry.tree() == nullptr || keys.owner().journal != nullptr ||
-      class_of(source_hash) != class_of(target_hash)) {
+  const bool is_free =
+      keys.owner().journal == nullptr &&
+      class_of(table.place_hash(source.bytes())) == class_of(table.place_hash(target.bytes()));
+  if (!is_free && (keys.feature_level() < kTreeMoveLevel || tree->weight <= kJournaledWeightMax)) {
     return false;
   }
-  const TreeHead head = *entry.tree();
-  const KvType type = entry.type();
-  const Expiry expiry = entry.expiry();
-  table.store_collection(keys.owner(), source_hash, source.bytes(), type, {}, kNoExpiry);
-  table.store_collection(keys.owner(), target_hash, target.bytes(), type,
-                         std::as_bytes(std::span{&head, 1}), expiry);
+  move_tree(table, keys.owner(), source.bytes(), target.bytes());
   return true;
 }
 

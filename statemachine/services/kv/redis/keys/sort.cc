@@ -234,9 +234,9 @@ class Sorter {
   void write_rows() {
     Output& reply = call_.reply();
     reply.array(rows_.size() * options_.gets.size());
-    std::optional<std::string> value;
     for (const Row& row : rows_) {
       for (const SortPattern& pattern : options_.gets) {
+        std::optional<std::string> value;
         if (reply.overflowed() || !look_up(pattern, row, value)) return;
         value ? reply.bulk(*value) : reply.null();
       }
@@ -248,9 +248,9 @@ class Sorter {
     std::string values;
     std::vector<std::uint32_t> value_sizes;
     std::uint64_t weight = Call::kNewKeyGrowth;
-    std::optional<std::string> value;
     for (const Row& row : rows_) {
       for (const SortPattern& pattern : options_.gets) {
+        std::optional<std::string> value;
         if (!look_up(pattern, row, value)) return;
         if (!value) value.emplace();
         // Patterns can multiply the data, so the copy must stop as soon as it does not fit.

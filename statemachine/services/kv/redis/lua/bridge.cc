@@ -7,6 +7,7 @@
 #include "statemachine/services/kv/redis/command_table.h"
 #include "statemachine/services/kv/redis/executor.h"
 #include "statemachine/services/kv/redis/lua/level2_command_price.h"
+#include "statemachine/services/kv/work_meter.h"
 
 namespace annulus::statemachine::kv::redis::lua {
 namespace {
@@ -23,30 +24,70 @@ bool asks_to_block(Arguments arguments) {
 
 }  // namespace
 
-Bridge::Bridge(Call& script, Arguments keys, const Permissions& permissions, std::span<char> memory)
-    : script_(script), permissions_(permissions), memory_(memory) {
+Bridge::Bridge(Call& script, Arguments keys, const Permissions& permissions, const Budgets& budgets,
+               std::span<char> memory)
+    : script_(script),
+      permissions_(permissions),
+      budgets_(budgets),
+      is_level2_(script.executor().feature_level() < kMeteredLevel),
+      memory_(memory) {
+  constexpr std::size_t kUsualArguments = 8;
+  arguments_.reserve(kUsualArguments);
+  if (!is_level2_) script.executor().savepoint().begin();
   if (!permissions.has_declared_keys) return;
   sorted_keys_.assign(keys.begin(), keys.end());
   std::sort(sorted_keys_.begin(), sorted_keys_.end());
 }
 
+Bridge::~Bridge() {
+  if (!is_level2_) script_.executor().savepoint().end();
+}
+
+bool Bridge::roll_back() {
+  if (!is_level2_) script_.executor().savepoint().roll_back();
+  return !is_level2_;
+}
+
 Bridge::Executed Bridge::execute() {
   Output reply(memory_, resp3_);
-  const bool is_level2 = script_.executor().feature_level() < kMeteredLevel;
   const CommandInfo* const command = find_command(arguments_);
   if (const std::string_view error = refusal(command); !error.empty()) {
     reply.error(error);
     return {reply.written(), Level2CommandPrice::kBase};
   }
+  if (!is_level2_ && command->has(kAnyKey) && command->name.starts_with("flush") &&
+      script_.keys().table().directory().total_weight({}) >
+          kRemovedBudgetsMax * static_cast<std::int64_t>(budgets_.memory_bytes)) {
+    return {.ending = Ending::kOutOfMemory};  // It would copy every key before that is checked.
+  }
   std::optional<Level2CommandPrice> level2_price;
-  if (is_level2) level2_price.emplace(script_.keys(), *command, arguments_);
-  run(*command, reply);
-  const std::uint64_t price = is_level2 ? level2_price->total(reply.written().size()) : 0;
+  if (is_level2_) level2_price.emplace(script_.keys(), *command, arguments_);
+  const bool had_written = has_written_;
+  const bool meets_limit = run(*command, reply) != Call::Outcome::kReplied || reply.overflowed();
+  const std::uint64_t price = is_level2_ ? level2_price->total(reply.written().size()) : 0;
   if (reply.overflowed()) {
     reply.clear();
     reply.error("ERR the reply of a command that a script calls may have at most 64 MiB");
   }
-  return {reply.written(), price};
+  const std::string_view text = reply.written();
+  if (is_level2_) return {text, price};
+  if (!meets_limit || !had_written) return {text, 0, settle_budgets()};
+  limit_error_ = text.substr(1, text.find_last_not_of(".\r\n"));
+  return {text, 0, Ending::kBeyondLimits};
+}
+
+/// Pays the script for the keys that it has removed, and checks the size of its undo records.
+Ending Bridge::settle_budgets() {
+  const Savepoint& savepoint = script_.executor().savepoint();
+  const std::int64_t unpaid_keys = savepoint.keys_removed() - keys_paid_for_;
+  if (unpaid_keys > 0 && budgets_.instructions >= Budgets{}.instructions) {
+    keys_paid_for_ += unpaid_keys;
+    work_left += unpaid_keys * std::int64_t{kInstructionsPerRemovedKey * kInstructionWork};
+  }
+  const auto budget = static_cast<std::int64_t>(budgets_.memory_bytes);
+  const bool fits = savepoint.record_bytes() <=
+                    budget + std::clamp(savepoint.freed_weight(), {}, kRemovedBudgetsMax * budget);
+  return fits ? Ending::kFinished : Ending::kOutOfMemory;
 }
 
 /// Returns nothing if the script may call the command.
@@ -82,15 +123,16 @@ bool Bridge::stays_within_keys(const CommandInfo& command) const {
   return stays;
 }
 
-void Bridge::run(const CommandInfo& command, Output& reply) {
+Call::Outcome Bridge::run(const CommandInfo& command, Output& reply) {
+  Call::Outcome outcome{};
   if (command.has(kDenyOom) && (has_written_ || permissions_.may_exceed_limit)) {
-    // Nothing takes back the earlier writes, so the script may use the headroom to finish.
+    // Redis lets a script that has written finish in a full store, so it may use the headroom.
     CommandInfo lenient = command;
     lenient.traits &= ~kDenyOom;
     if (lenient.growth == nullptr) lenient.growth = growth_by_size;
-    script_.executor().execute_nested(lenient, arguments_, reply);
+    outcome = script_.executor().execute_nested(lenient, arguments_, reply);
   } else {
-    script_.executor().execute_nested(command, arguments_, reply);
+    outcome = script_.executor().execute_nested(command, arguments_, reply);
   }
   has_written_ |= command.has(kWrites) && !reply.written().starts_with('-');
   if (!script_.command().has(kAnyKey) && reply.written().starts_with("-OOM")) {
@@ -99,6 +141,7 @@ void Bridge::run(const CommandInfo& command, Output& reply) {
         "ERR a script with the flag declared-keys may add at most 64 KiB and four times the size "
         "of its text and arguments; remove the flag");
   }
+  return outcome;
 }
 
 }  // namespace annulus::statemachine::kv::redis::lua

@@ -1,5 +1,6 @@
-// Executes the commands that one run of a script calls: it checks what the script may do.
-// It never calls Lua, so Lua's errors never pass through it or through a command.
+// Executes the commands that one run of a script calls: it checks what the script may do, and
+// keeps a savepoint for its writes. It never calls Lua, so Lua's errors never pass through it or
+// through a command.
 #pragma once
 
 #include <cstdint>
@@ -25,12 +26,23 @@ class Bridge {
   static constexpr std::size_t kCommandReplyBytesMax = 64U << 20U;
 
   struct Executed {
-    std::string_view reply;  // RESP, valid until the next command
-    std::uint64_t price;     // in instructions, beyond what the work meter has counted
+    std::string_view reply;             // RESP, valid until the next command
+    std::uint64_t price = 0;            // in instructions, beyond what the work meter has counted
+    Ending ending = Ending::kFinished;  // Any other ends the script.
   };
 
   /// `memory` is for the reply of one command.
-  Bridge(Call& script, Arguments keys, const Permissions& permissions, std::span<char> memory);
+  Bridge(Call& script, Arguments keys, const Permissions& permissions, const Budgets& budgets,
+         std::span<char> memory);
+  Bridge(const Bridge&) = delete;
+  Bridge& operator=(const Bridge&) = delete;
+  /// The script's writes become final.
+  ~Bridge();
+
+  /// Takes back the script's writes. Returns false at feature level 2, where they stay.
+  bool roll_back();
+  /// The error of the command that has ended the script with Ending::kBeyondLimits.
+  std::string_view limit_error() const { return limit_error_; }
 
   /// The caller fills these before execute().
   std::vector<std::string_view>& arguments() { return arguments_; }
@@ -44,15 +56,20 @@ class Bridge {
  private:
   std::string_view refusal(const CommandInfo* command) const;
   bool stays_within_keys(const CommandInfo& command) const;
-  void run(const CommandInfo& command, Output& reply);
+  Call::Outcome run(const CommandInfo& command, Output& reply);
+  Ending settle_budgets();
 
   Call& script_;
   Permissions permissions_;
+  Budgets budgets_;
+  const bool is_level2_;
   std::span<char> memory_;
   std::vector<std::string_view> sorted_keys_;  // only if the script has declared them
   std::vector<std::string_view> arguments_;
   bool resp3_ = false;
   bool has_written_ = false;
+  std::int64_t keys_paid_for_ = 0;
+  std::string_view limit_error_;
 };
 
 }  // namespace annulus::statemachine::kv::redis::lua

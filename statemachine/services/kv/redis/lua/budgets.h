@@ -11,15 +11,31 @@ namespace annulus::statemachine::kv::redis::lua {
 /// From this feature level on, scripts pay for what the work meter counts (work_meter.h).
 constexpr std::uint16_t kMeteredLevel = 3;
 enum class Pricing : std::uint8_t { kLevel2, kMetered };
+/// From kMeteredLevel on, a script that does not finish leaves no change.
+enum class Ending : std::uint8_t {
+  kFinished,
+  kOutOfInstructions,
+  kOutOfMemory,
+  kBeyondLimits,  // After a write, a command has met a full store or a limit that Redis lacks.
+};
 /// So much work counts as one instruction.
 constexpr std::uint64_t kInstructionWork = 100;
 
 struct Budgets {
   /// Instructions of the Lua machine. The work of libraries and commands is converted to these.
   std::uint64_t instructions = 100'000'000;
-  /// All that the script allocates, since nothing is collected while it runs.
+  /// What the script allocates, less the garbage that is collected; see Machine::collect_garbage().
+  /// The records that can take back its writes have a budget of the same size.
   std::uint64_t memory_bytes = 256U << 20U;
 };
+
+/// A script earns this for each key by which it has shrunk the store, unless its budget is below
+/// the default. So it can empty a queue of any length, while a loop that gets nowhere ends as
+/// quickly.
+constexpr std::uint64_t kInstructionsPerRemovedKey = 2'000;
+
+/// The records may exceed the memory budget by what the script has removed, up to so many budgets.
+constexpr std::int64_t kRemovedBudgetsMax = 4;
 
 constexpr Budgets kSmallestBudgets{10'000, 1U << 20U};
 constexpr Budgets kLargestBudgets{10'000'000'000, 1U << 30U};

@@ -3,6 +3,7 @@
 #include <sys/mman.h>
 
 #include <algorithm>
+#include <bit>
 #include <cstring>
 
 #include "dataplane/result.h"
@@ -22,6 +23,23 @@ constexpr std::size_t round_up(std::size_t bytes, std::size_t unit) {
   return (bytes + unit - 1) / unit * unit;
 }
 
+constexpr std::size_t kSmallBytesMax = 512;
+constexpr std::size_t kSmallClasses = kSmallBytesMax / alignof(double);
+
+/// The smallest size class that holds `bytes`.
+std::size_t size_class_for(std::size_t bytes) {
+  if (bytes <= kSmallBytesMax) return (bytes - 1) / alignof(double);
+  const auto doublings = static_cast<std::size_t>(std::bit_width((bytes - 1) / kSmallBytesMax)) - 1;
+  const std::size_t quarters = (bytes - 1) / (kSmallBytesMax / 4 << doublings);
+  return kSmallClasses + 4 * doublings + quarters - 4;
+}
+
+std::size_t bytes_of_class(std::size_t size_class) {
+  if (size_class < kSmallClasses) return (size_class + 1) * alignof(double);
+  const std::size_t large = size_class - kSmallClasses;
+  return (5 + large % 4) * (kSmallBytesMax / 4) << large / 4;
+}
+
 }  // namespace
 
 Heap::Heap() {
@@ -36,19 +54,58 @@ Heap::Heap() {
 
 Heap::~Heap() { munmap(base_, kHeapBytes); }
 
-void Heap::set_allowance(std::size_t bytes) { used_max_ = std::min(used_ + bytes, kHeapBytes); }
+void Heap::set_allowance(std::size_t bytes) {
+  used_max_ = std::min(used_ + bytes, kHeapBytes);
+  image_bytes_ = used_;
+  allocated_ = reused_from_ = 0;
+}
+
+/// Ends the used part with a block at `offset`. Returns null if that exceeds the allowance.
+inline void* Heap::take(std::size_t offset, std::size_t bytes) {
+  if (offset + bytes > used_max_) return nullptr;
+  used_ = offset + bytes;
+  if (used_ > committed_) commit(used_);
+  return base_ + offset;
+}
 
 void* Heap::grow(void* block, std::size_t old_bytes, std::size_t new_bytes) {
+  if (new_bytes > used_max_) return nullptr;
+  allocated_ += new_bytes;
+  if (reused_from_ != 0) return grow_with_reuse(block, old_bytes, new_bytes);
   const bool is_last =
       block != nullptr && offset_of(block) + round_up(old_bytes, alignof(double)) == used_;
-  const std::size_t offset = is_last ? offset_of(block) : used_;
-  if (new_bytes > used_max_ || offset + round_up(new_bytes, alignof(double)) > used_max_) {
-    return nullptr;
-  }
-  used_ = offset + round_up(new_bytes, alignof(double));
-  if (used_ > committed_) commit(used_);
-  if (block != nullptr && !is_last) std::memcpy(base_ + offset, block, old_bytes);
-  return base_ + offset;
+  void* const grown =
+      take(is_last ? offset_of(block) : used_, round_up(new_bytes, alignof(double)));
+  if (grown != nullptr && block != nullptr && !is_last) std::memcpy(grown, block, old_bytes);
+  return grown;
+}
+
+void Heap::begin_reuse() {
+  if (reused_from_ != 0) return;
+  reused_from_ = used_;
+  free_blocks_ = {};
+}
+
+void* Heap::grow_with_reuse(void* block, std::size_t old_bytes, std::size_t new_bytes) {
+  const std::size_t size_class = size_class_for(new_bytes);
+  std::uint32_t& first_free = free_blocks_[size_class];
+  void* const grown =
+      first_free != 0 ? base_ + first_free : take(used_, bytes_of_class(size_class));
+  if (first_free != 0) std::memcpy(&first_free, grown, sizeof(first_free));
+  if (grown == nullptr || block == nullptr) return grown;
+  std::memcpy(grown, block, old_bytes);
+  keep_for_reuse(block, old_bytes);
+  return grown;
+}
+
+/// A table in the place of a block of the image could be taken for one of the sandbox's own.
+void Heap::keep_for_reuse(void* block, std::size_t bytes) {
+  if (block == nullptr || bytes == 0 || offset_of(block) < image_bytes_) return;
+  std::size_t size_class = size_class_for(bytes);
+  const bool fills_class = offset_of(block) >= reused_from_ || size_class < kSmallClasses;
+  if (!fills_class && bytes != bytes_of_class(size_class)) --size_class;
+  std::memcpy(block, &free_blocks_[size_class], sizeof(std::uint32_t));
+  free_blocks_[size_class] = offset_of(block);
 }
 
 void Heap::restore(std::string_view image) {

@@ -1,8 +1,10 @@
-// The memory of one Lua state. Blocks are taken in sequence and never reused, so the used part is
-// an image of the whole state, and copying an image back undoes everything that has happened since.
-// The low 32 bits of an address, which are what Lua hashes, are the block's offset.
+// The memory of one Lua state. Blocks are taken in sequence, so the used part is an image of the
+// whole state, and copying an image back undoes everything that has happened since. Freed blocks
+// are reused only by a script that has grown large. The low 32 bits of an address, which are what
+// Lua hashes, are the block's offset.
 #pragma once
 
+#include <array>
 #include <cstddef>
 #include <cstdint>
 #include <string_view>
@@ -17,11 +19,20 @@ class Heap {
   Heap& operator=(const Heap&) = delete;
   ~Heap();
 
-  /// Allows `bytes` more than are in use now.
+  /// Begins a run, which may use `bytes` more than are in use now.
   void set_allowance(std::size_t bytes);
   /// Allocates a block if `block` is null, and otherwise enlarges it. Returns null if that exceeds
   /// the allowance.
   void* grow(void* block, std::size_t old_bytes, std::size_t new_bytes);
+  void free(void* block, std::size_t bytes) {
+    if (reused_from_ != 0) [[unlikely]] {
+      keep_for_reuse(block, bytes);
+    }
+  }
+  /// For the rest of the run, blocks that it has allocated and freed are used again.
+  void begin_reuse();
+  /// The sum over all calls of grow() in this run.
+  std::size_t allocated_bytes() const { return allocated_; }
 
   std::string_view image() const { return {base_, used_}; }
   /// `image` is a copy of an earlier image() of this heap.
@@ -34,12 +45,24 @@ class Heap {
   }
 
  private:
+  /// There is one for each multiple of 8 up to 512, and then four for each power of two.
+  static constexpr std::size_t kSizeClasses = 64 + 4 * 23;
+
   void commit(std::size_t bytes);
+  void* grow_with_reuse(void* block, std::size_t old_bytes, std::size_t new_bytes);
+  void* take(std::size_t offset, std::size_t bytes);
+  void keep_for_reuse(void* block, std::size_t bytes);
 
   char* base_ = nullptr;
   std::size_t used_ = 0;
   std::size_t used_max_ = 0;
   std::size_t committed_ = 0;
+  std::size_t image_bytes_ = 0;  // when the run began
+  std::size_t allocated_ = 0;
+  /// Blocks from this offset on have the size of their class. It is 0 unless blocks are reused.
+  std::size_t reused_from_ = 0;
+  /// The offset of the first free block of each class, which holds that of the next one, or 0.
+  std::array<std::uint32_t, kSizeClasses> free_blocks_{};
 };
 
 }  // namespace annulus::statemachine::kv::redis::lua

@@ -74,13 +74,15 @@ void push_array(lua_State* state, Arguments elements) {
   }
 }
 
-std::string budget_error(Ending ending, const Invocation& invocation, std::string_view name) {
+std::string budget_error(Ending ending, const Invocation& invocation, std::string_view name,
+                         bool is_undone) {
   const Budgets& budgets = invocation.budgets;
   const bool is_memory = ending == Ending::kOutOfMemory;
   return "ERR script " + std::string(name) + " has exceeded its budget of " +
          std::to_string(is_memory ? budgets.memory_bytes : budgets.instructions) +
          (is_memory ? " allocated bytes" : " instructions") +
-         ", and what it has written stays; split its work, or " +
+         (is_undone ? ", so its writes were undone" : ", and what it has written stays") +
+         "; split its work, or " +
          (invocation.permissions.has_declared_keys ? "remove the flag declared-keys and " : "") +
          "raise the budget with SCRIPT BUDGET";
 }
@@ -234,7 +236,7 @@ std::string Interpreter::register_functions(Library& library) {
 template <typename Prepare>
 void Interpreter::run_image(std::string_view image, std::string_view name,
                             const Invocation& invocation, Call& call, const Prepare& prepare) {
-  Bridge bridge(call, invocation.keys, invocation.permissions,
+  Bridge bridge(call, invocation.keys, invocation.permissions, invocation.budgets,
                 {command_reply_.get(), Bridge::kCommandReplyBytesMax});
   Output& reply = call.reply();
   machine_.set_bridge(&bridge);
@@ -249,11 +251,18 @@ void Interpreter::run_image(std::string_view image, std::string_view name,
   machine_.set_bridge(nullptr);
   machine_.heap().trim();
   if (ending == Ending::kFinished && !reply.overflowed()) return;
-  // The status for a reply that is too large would tell the client that nothing has changed.
+  const bool is_undone = bridge.roll_back();
+  // The reply stays too large, and its status tells the client that nothing has changed.
+  if (ending == Ending::kFinished && is_undone) return;
   reply.clear();
-  reply.error(ending != Ending::kFinished
-                  ? budget_error(ending, invocation, name)
-                  : "ERR the script has run, but its reply is too large; let it return less");
+  if (ending == Ending::kFinished) {
+    reply.error("ERR the script has run, but its reply is too large; let it return less");
+  } else if (ending == Ending::kBeyondLimits) {
+    reply.error(std::string(bridge.limit_error()) + "; that has ended script " + std::string(name) +
+                ", so its writes were undone");
+  } else {
+    reply.error(budget_error(ending, invocation, name, is_undone));
+  }
 }
 
 void Interpreter::run(const Script& script, const Invocation& invocation, Call& call) {

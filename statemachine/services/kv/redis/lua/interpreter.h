@@ -49,7 +49,7 @@ class Interpreter {
   const Script* compile(std::string_view text, Output& reply);
   const Library* compile_library(std::string_view text, Output& reply);
 
-  // These write the reply of `call`. An error or an exceeded budget leaves earlier writes in place.
+  // These write the reply of `call`. The script's own error leaves its writes in place.
   void run(const Script& script, const Invocation& invocation, Call& call);
   void run(const Library& library, const Function& function, const Invocation& invocation,
            Call& call);

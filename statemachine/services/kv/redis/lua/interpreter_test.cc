@@ -127,16 +127,16 @@ TEST(Interpreter, FeatureLevel3KeepsItsPricesInsideTablesAndStrings) {
   std::string powers_of_two;  // With these keys, the search for the length of a table overflows.
   for (int i = 0; i < 32; ++i) powers_of_two += "[2^" + std::to_string(i) + "] = 1, ";
   const std::vector<Loop> loops = {
-      {"for i = 1, 99 do t[i] = i end for i = 1, 99 do t[i] = nil end", "next(t)", 37'034},
-      {"for i = 1, 99 do t[-i] = i end for i = 1, 99 do t[-i] = nil end", "next(t)", 57'644},
-      {"for i = 1, 5 do t[i + 0.5] = i end", "for _ in pairs(t) do end", 78'229},
-      {"", "t[-i] = i local _ = t[-i - 1]", 17'514},
-      {"", "t[i + 0.5] = i local _ = t[i + 0.25]", 16'030},
-      {"", "t['k' .. i] = i local _ = t['j' .. i]", 97'115},
-      {"t = {1, 2, 3, 4, 5, 6, 7, nil}", "local _ = #t + #t + #t + #t", 18'667},
-      {"t = {[1] = 1, [2] = 2, [3] = 3, [4] = 4, [5] = 5}", "local _ = #t + #t", 18'345},
-      {"t = {" + powers_of_two + "}", "local _ = #t", 36'469},
-      {"local s = ('x'):rep(300)", "local _ = s:sub(2)", 72'769},
+      {"for i = 1, 99 do t[i] = i end for i = 1, 99 do t[i] = nil end", "next(t)", 36'970},
+      {"for i = 1, 99 do t[-i] = i end for i = 1, 99 do t[-i] = nil end", "next(t)", 57'579},
+      {"for i = 1, 5 do t[i + 0.5] = i end", "for _ in pairs(t) do end", 78'165},
+      {"", "t[-i] = i local _ = t[-i - 1]", 17'450},
+      {"", "t[i + 0.5] = i local _ = t[i + 0.25]", 15'966},
+      {"", "t['k' .. i] = i local _ = t['j' .. i]", 97'015},
+      {"t = {1, 2, 3, 4, 5, 6, 7, nil}", "local _ = #t + #t + #t + #t", 18'602},
+      {"t = {[1] = 1, [2] = 2, [3] = 3, [4] = 4, [5] = 5}", "local _ = #t + #t", 18'280},
+      {"t = {" + powers_of_two + "}", "local _ = #t", 36'405},
+      {"local s = ('x'):rep(300)", "local _ = s:sub(2)", 72'705},
   };
   ScriptHarness redis;
   redis->set_feature_level(3);
@@ -154,7 +154,7 @@ TEST(Interpreter, AScriptCanRenewALockInAFullStoreFromFeatureLevel3On) {
   ScriptHarness redis(1U << 20U);
   const std::string lock = "return redis.call('SET', 'lock', ARGV[1], 'PX', 30000)";
   EXPECT_EQ(redis.eval(lock, {}, {"token"}), "OK");
-  EXPECT_CONTAINS(redis.eval("for i = 1, 1e5 do redis.call('SET', i, 1) end"), "-OOM");
+  EXPECT_EQ(redis.eval("for i = 1, 3e4 do redis.call('SET', i, 1) end"), "nil");
   EXPECT_EQ(redis.eval(lock, {}, {"token"}), "OK");
   EXPECT_CONTAINS(redis.eval(lock, {}, {std::string(100, 't')}), "-OOM");
   redis->set_feature_level(2);

@@ -1,8 +1,25 @@
 #include "statemachine/services/kv/redis/lua/machine.h"
 
+#include <algorithm>
+
 #include "dataplane/result.h"
 
 namespace annulus::statemachine::kv::redis::lua {
+namespace {
+
+/// How much a script may allocate between two collections. The blocks that a collection frees serve
+/// only their own size class, so a short interval keeps the heap small.
+std::size_t collection_interval(std::size_t budget_bytes, std::size_t live_bytes) {
+  return std::clamp(live_bytes / 2, budget_bytes / 64, budget_bytes / 8);
+}
+
+std::size_t bytes_in_use(lua_State* state) {
+  return std::size_t{1'024} * static_cast<std::size_t>(lua_gc(state, LUA_GCCOUNT, 0));
+}
+
+constexpr std::uint64_t kCollectionWorkPerByte = 4;
+
+}  // namespace
 
 Machine::Machine(Pricing pricing)
     : pricing_(pricing), c_locale_(newlocale(LC_ALL_MASK, "C", nullptr)) {
@@ -25,7 +42,9 @@ Ending Machine::run_erased(const Budgets& budgets, const void* work,
                            void (*call)(const void*, lua_State*)) {
   constexpr std::size_t kRetainedScratchBytes = 1U << 20U;
   heap_.set_allowance(budgets.memory_bytes);
-  scratch_bytes_max_ = budgets.memory_bytes;
+  memory_bytes_max_ = budgets.memory_bytes;
+  collect_at_ =
+      pricing_ == Pricing::kMetered ? collection_interval(memory_bytes_max_, 0) : SIZE_MAX;
   ending_ = Ending::kFinished;
   running_ = this;
   if (pricing_ == Pricing::kMetered) {
@@ -53,9 +72,24 @@ void Machine::abandon(Ending ending) {
   std::longjmp(exit_, 1);  // NOLINT(cert-err52-cpp)
 }
 
+/// Libraries hold strings that are not on the stack while they call back into the script.
+void Machine::collect(lua_State* state) {
+  if (state != state_ || nested_c_calls(state) != 1) return;
+  spend(kCollectionWorkPerByte * bytes_in_use(state));
+  heap_.begin_reuse();
+  lua_gc(state, LUA_GCCOLLECT, 0);
+  lua_gc(state, LUA_GCSTOP, 0);
+  collect_at_ =
+      heap_.allocated_bytes() + collection_interval(memory_bytes_max_, bytes_in_use(state));
+}
+
 void* Machine::allocate(void* machine, void* block, std::size_t old_bytes, std::size_t new_bytes) {
-  if (new_bytes <= old_bytes) return new_bytes == 0 ? nullptr : block;
   Machine& self = *static_cast<Machine*>(machine);
+  if (new_bytes == 0) {
+    self.heap_.free(block, old_bytes);
+    return nullptr;
+  }
+  if (new_bytes <= old_bytes) return block;
   const bool is_level2 = self.pricing_ == Pricing::kLevel2;
   if (is_level2) self.charge(self.level2_prices_.settle());
   void* const grown = self.heap_.grow(block, old_bytes, new_bytes);

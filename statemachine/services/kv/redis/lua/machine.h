@@ -1,7 +1,8 @@
-// A Lua state in a Heap of its own, with the meter of its budgets. Its collector never runs. Work
-// that exceeds a budget is abandoned by a jump out of Lua, past every pcall, and the state is then
-// unusable until an image is restored. Lua's own errors are jumps too, so no function that Lua
-// calls may hold an object with a destructor while it calls Lua or charge().
+// A Lua state in a Heap of its own, with the meter of its budgets. Its collector runs only in
+// collect_garbage(). Work that exceeds a budget is abandoned by a jump out of Lua, past every
+// pcall, and the state is then unusable until an image is restored. Lua's own errors are jumps too,
+// so no function that Lua calls may hold an object with a destructor while it calls Lua or
+// charge().
 #pragma once
 
 #include <clocale>
@@ -19,8 +20,6 @@ namespace annulus::statemachine::kv::redis::lua {
 
 class Bridge;
 struct FunctionRegistry;
-
-enum class Ending : std::uint8_t { kFinished, kOutOfInstructions, kOutOfMemory };
 
 /// Prices, and the order and sizes of all allocations, decide where a budget ends a script and in
 /// which order `pairs` visits keys that are tables. Changing them needs a new feature level.
@@ -68,9 +67,17 @@ class Machine {
     if (instructions > level2_instructions_left_) abandon(Ending::kOutOfInstructions);
     level2_instructions_left_ -= instructions;
   }
+  /// Collects garbage if enough has been allocated, and if no C function is running but the caller.
+  /// All values that the caller still needs must be on its stack.
+  void collect_garbage(lua_State* state) {
+    if (heap_.allocated_bytes() >= collect_at_) [[unlikely]] {
+      collect(state);
+    }
+  }
+  [[noreturn]] void abandon(Ending ending);
   /// The memory of all TextBuilders, for one that is going to use `bytes` of it.
   std::string& scratch(std::size_t bytes) {
-    if (bytes > scratch_bytes_max_) abandon(Ending::kOutOfMemory);
+    if (bytes > memory_bytes_max_) abandon(Ending::kOutOfMemory);
     return scratch_;
   }
 
@@ -81,7 +88,7 @@ class Machine {
   Ending run_erased(const Budgets& budgets, const void* work,
                     void (*call)(const void*, lua_State*));
   void call_abandonably(const void* work, void (*call)(const void*, lua_State*));
-  [[noreturn]] void abandon(Ending ending);
+  void collect(lua_State* state);
 
   [[gnu::tls_model("initial-exec")]] static inline thread_local constinit Machine* running_ =
       nullptr;
@@ -96,7 +103,8 @@ class Machine {
   std::size_t sealed_bytes_ = 0;
   std::uint64_t level2_instructions_left_ = 0;
   std::string scratch_;
-  std::size_t scratch_bytes_max_ = 0;
+  std::size_t memory_bytes_max_ = 0;
+  std::size_t collect_at_ = 0;
   Ending ending_ = Ending::kFinished;
   std::jmp_buf exit_{};
 };

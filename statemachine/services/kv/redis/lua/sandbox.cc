@@ -180,6 +180,13 @@ void hide_string_metatable(lua_State* state, int globals) {
 }  // namespace
 
 void open_sandbox(lua_State* state) {
+  if (Machine::running().pricing() == Pricing::kMetered) {
+    // Every run would copy the garbage that tables leave when they grow, and would rebuild a full
+    // table of globals for KEYS and ARGV.
+    resize_string_table(state, 512);
+    lua_createtable(state, 0, 64);
+    lua_replace(state, LUA_GLOBALSINDEX);
+  }
   push_base_library(state);
   const int globals = lua_gettop(state);
   for (const auto& [name, push] :

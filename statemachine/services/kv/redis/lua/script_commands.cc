@@ -73,7 +73,7 @@ void evalsha(Call& call) {
   lua::Digest digest;
   if (call[1].size() != digest.digits.size()) return call.error(kNoScript);
   std::ranges::transform(call[1], digest.digits.begin(), [](char digit) {
-    return digit >= 'A' && digit <= 'F' ? static_cast<char>(digit - 'A' + 'a') : digit;
+    return static_cast<char>(digit + (static_cast<std::uint8_t>(digit - 'A') < 6 ? 'a' - 'A' : 0));
   });
   lua::Invocation invocation;
   if (!lua::split_arguments(call, invocation, kNotInteger)) return;
@@ -188,7 +188,8 @@ constexpr auto kScriptCommands = std::to_array<CommandInfo>({
     {"evalsha_ro", -3, kReads | kAnyScript, kNoKeys, evalsha, "7.0.0", "scripting",
      "Run a stored script that only reads", nullptr, lua::script_keys},
     // With kDenyOom, no command in the script can meet the memory limit, which a replay lacks.
-    {"eval_keys", -3, kWrites | kDenyOom | kNotInScripts, kNoKeys, eval, "7.0.0", "scripting",
+    {"eval_keys", -3, kWrites | kDenyOom | kNotInScripts | kRemovesRanges, kNoKeys, eval, "7.0.0",
+     "scripting",
      "Run a Lua script that touches only its keys", declared_script_growth, lua::script_keys},
     {"eval_keys_ro", -3, kReads | kNotInScripts, kNoKeys, eval, "7.0.0", "scripting",
      "Run a Lua script that only reads its keys", nullptr, lua::script_keys},

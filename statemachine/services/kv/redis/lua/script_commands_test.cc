@@ -135,8 +135,7 @@ TEST(Scripts, InAFullStoreOneCanDeleteAndOneThatHasWrittenCanFinish) {
   ScriptHarness redis(1U << 20U);
   const std::string value(100, 'v');
   const std::string set = "return redis.call('SET', KEYS[1], ARGV[1])";
-  EXPECT_CONTAINS(redis.eval("for i = 1, 1e5 do redis.call('SET', i, ARGV[1]) end", {}, {value}),
-                  "-OOM");
+  EXPECT_EQ(redis.eval("for i = 1, 8000 do redis.call('SET', i, ARGV[1]) end", {}, {value}), "nil");
   EXPECT_CONTAINS(redis.eval(set, {"new"}, {value}), "-OOM command not allowed");
   EXPECT_CONTAINS(redis.eval("#!lua\nreturn 1"), "-OOM allow-oom flag is not set");
   EXPECT_EQ(redis.eval("return redis.call('DEL', 1, 2, 3, 4)"), ":4");
@@ -144,8 +143,9 @@ TEST(Scripts, InAFullStoreOneCanDeleteAndOneThatHasWrittenCanFinish) {
   EXPECT_EQ(redis.eval("#!lua flags=allow-oom\n" + set, {"newer"}, {value}), "OK");
 }
 
-TEST(Scripts, AReplyThatDoesNotFitSaysThatTheScriptHasRun) {
+TEST(Scripts, AtLevel2AReplyThatDoesNotFitSaysThatTheScriptHasRun) {
   ScriptHarness redis(256U << 20U, 1'000U);
+  redis->set_feature_level(2);
   EXPECT_CONTAINS(redis.eval("redis.call('SET', 'k', 1) return string.rep('x', 1e3)"), "has run");
 }
 

@@ -192,6 +192,7 @@ void ScriptStore::add_evictable(std::string_view digest, std::string_view text) 
 }
 
 void ScriptStore::note_use(std::string_view digest) {
+  if (!keys_.type_of(internal_key(first_held_name(keys_, "script-uses")))) return;
   ScriptUses(keys_).use(digest);
   keys_.commit();
 }

@@ -59,15 +59,16 @@ std::uint32_t publish_growth(Arguments arguments) {
 template <ChannelKind kKind>
 void publish(Call& call) {
   if (call[1].size() > kChannelBytesMax) {
-    return call.error("ERR channel is too long: " + std::to_string(call[1].size()) +
-                      " bytes, at most " + std::to_string(kChannelBytesMax));
+    return call.limit_error("ERR channel is too long: " + std::to_string(call[1].size()) +
+                            " bytes, at most " + std::to_string(kChannelBytesMax));
   }
   const std::size_t bytes_max = has_level_3(call) ? kValueBytesMax : kMessageBytesMaxAtLevel2;
   if (call[2].size() > bytes_max) {
-    return call.error("ERR message is too large: " + std::to_string(call[2].size()) +
-                      " bytes, at most " + std::to_string(bytes_max) +
-                      (has_level_3(call) ? "; publish it in several parts"
-                                         : "; store it in a key, and publish the key's name"));
+    return call.limit_error("ERR message is too large: " + std::to_string(call[2].size()) +
+                            " bytes, at most " + std::to_string(bytes_max) +
+                            (has_level_3(call)
+                                 ? "; publish it in several parts"
+                                 : "; store it in a key, and publish the key's name"));
   }
   if (call[2].size() > kMessageBytesMaxAtLevel2 &&
       !call.reserve(message_growth(call.arguments()))) {

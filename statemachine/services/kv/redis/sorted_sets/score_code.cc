@@ -33,10 +33,11 @@ class MagnitudeBytes {
 
 }  // namespace
 
-void append_score_code(std::string& to, double score) {
+char* write_score_code(char* to, double score) {
   const std::uint64_t inversion = score < 0 ? 0xff : 0;
   const auto append = [&](std::uint64_t byte) {
-    to.push_back(static_cast<char>(byte ^ inversion));
+    *to++ = static_cast<char>(byte ^ inversion);
+    return to;
   };
   if (score == 0) return append(kZeroTag);
   const auto bits = std::bit_cast<std::uint64_t>(std::abs(score));
@@ -45,7 +46,7 @@ void append_score_code(std::string& to, double score) {
   append(static_cast<std::uint64_t>(tag));
   if (tag == kTinyTag || tag == kHugeTag) {
     for (int shift = 56; shift >= 0; shift -= 8) append(bits >> shift);
-    return;
+    return to;
   }
   std::uint64_t rest = bits << (64 - kMantissaBits);
   do {
@@ -53,6 +54,7 @@ void append_score_code(std::string& to, double score) {
     rest <<= 7U;
     append(group << 1U | (rest != 0 ? 1 : 0));
   } while (rest != 0);
+  return to;
 }
 
 std::size_t score_code_bytes(std::string_view text) {

@@ -4,7 +4,6 @@
 #pragma once
 
 #include <cstddef>
-#include <string>
 #include <string_view>
 
 namespace annulus::statemachine::kv::redis {
@@ -17,8 +16,8 @@ constexpr std::size_t kScoreCodeBytesMax = 9;
 //   0x82 to 0xf9  the exponent; the mantissa follows without its trailing zeros, seven bits in each
 //                 byte, whose lowest bit is set if another byte follows
 
-/// `score` is not NaN. Both zeros have the same code.
-void append_score_code(std::string& to, double score);
+/// `score` is not NaN. Both zeros have the same code. Returns its end.
+char* write_score_code(char* to, double score);
 /// Reads the code that `text` begins with, and removes it from there.
 double take_score_code(std::string_view& text);
 /// The size of the code that `text` begins with.

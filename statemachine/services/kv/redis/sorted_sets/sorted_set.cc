@@ -1,6 +1,7 @@
 #include "statemachine/services/kv/redis/sorted_sets/sorted_set.h"
 
 #include <algorithm>
+#include <bit>
 #include <cmath>
 
 #include "statemachine/services/kv/redis/elements.h"
@@ -13,6 +14,7 @@ constexpr std::string_view kIndexMark = "\xff";
 constexpr std::size_t kEntryHeadBytes = kIndexMark.size() + kElementHashBytes;
 constexpr std::string_view kMinusZeroValue = "-";
 
+constexpr std::uint16_t kExactIndexLevel = 3;
 constexpr std::uint64_t kUnindexedRanksMax = 128;
 constexpr std::uint64_t kMembersPerBorderStep = 4;
 /// The most bytes of its member that a short locator has.
@@ -25,18 +27,28 @@ std::uint64_t index_border(std::uint64_t size) {
   return kUnindexedRanksMax - std::min(steps, kUnindexedRanksMax);
 }
 
-std::string entry_head(std::uint32_t hash) {
-  std::string head(kIndexMark);
-  append_element_hash(head, hash);
-  return head;
+/// From this size on, every member has an entry.
+constexpr std::uint64_t kFullyIndexedSize = kUnindexedRanksMax * (1 + kMembersPerBorderStep);
+
+std::string_view entry_of(std::uint32_t hash, std::string_view locator, ItemKey& key) {
+  *key.head() = kIndexMark[0];
+  return key.finish(write_element_hash(key.head() + kIndexMark.size(), hash), locator);
 }
 
-std::string member_key(double score, std::string_view member) {
-  std::string key;
-  key.reserve(kScoreCodeBytesMax + member.size());
-  append_score_code(key, score);
-  key.append(member);
-  return key;
+std::string_view member_key(double score, std::string_view member, ItemKey& key) {
+  static_assert(kScoreCodeBytesMax <= ItemKey::kHeadBytesMax);
+  return key.finish(write_score_code(key.head(), score), member);
+}
+
+std::size_t common_prefix_bytes(std::string_view one, std::string_view other) {
+  const std::size_t most = std::min(one.size(), other.size());
+  std::size_t at = 0;
+  for (; at + sizeof(std::uint64_t) <= most; at += sizeof(std::uint64_t)) {
+    const std::uint64_t difference = leading_word(&one[at]) ^ leading_word(&other[at]);
+    if (difference != 0) return at + static_cast<std::size_t>(std::countl_zero(difference)) / 8;
+  }
+  while (at < most && one[at] == other[at]) ++at;
+  return at;
 }
 
 constexpr std::uint64_t entry_weight_max(std::size_t member_bytes) {
@@ -65,14 +77,16 @@ std::optional<std::uint64_t> SortedSet::rank_of(std::string_view member) const {
 
 std::optional<std::uint64_t> SortedSet::search_index(std::string_view member) const {
   if (items_->size() == size_) return std::nullopt;
-  const std::string head = entry_head(element_hash(member));
+  ItemKey head_key;
+  ItemKey key;
+  const std::string_view head = entry_of(element_hash(member), {}, head_key);
   for (std::uint64_t i = items_->lower_bound(head); i < items_->size(); ++i) {
     std::string_view entry = items_->at(i).key;
     if (!entry.starts_with(head)) break;
     entry.remove_prefix(head.size());
     const double score = take_score_code(entry);
     if (!member.starts_with(entry)) continue;
-    const Position position = items_->search(member_key(score, member));
+    const Position position = items_->search(member_key(score, member, key));
     if (position.found) return position.rank;
   }
   return std::nullopt;
@@ -85,26 +99,49 @@ std::optional<double> SortedSet::score_of(std::string_view member) const {
 }
 
 std::uint64_t SortedSet::lower_bound(double score, std::string_view member) const {
-  return items_->lower_bound(member_key(score, member));
+  ItemKey key;
+  return items_->lower_bound(member_key(score, member, key));
 }
 
 std::uint64_t SortedSet::upper_bound(double score) const {
   return score == HUGE_VAL ? size_ : lower_bound(std::nextafter(score, HUGE_VAL));
 }
 
-void SortedSet::insert(std::string_view member, double score) {
-  const std::string key = member_key(score, member);
+/// `old_entry` is empty, or the key of the entry that the member has left behind.
+void SortedSet::add_member(std::string_view member, double score, std::string_view old_entry) {
+  ItemKey room;
+  const std::string_view key = member_key(score, member, room);
   const std::uint64_t rank = items_->lower_bound(key);
   std::uint64_t border = index_border(size_);
   // The locator of the next member changes only if that has the same score.
-  const bool affects_next = has_code(rank, std::string_view(key).substr(0, score_code_bytes(key)));
-  const std::string next_entry = affects_next ? entry_key(rank, rank >= border) : "";
+  const bool affects_next = has_code(rank, key.substr(0, key.size() - member.size()));
+  ItemKey old_of_next;
+  ItemKey new_of_next;
+  if (affects_next) entry_key(rank, rank >= border, old_of_next);
   items_->insert(rank, {key, score == 0 && std::signbit(score) ? kMinusZeroValue : ""});
   ++size_;
   if (rank <= border) ++border;
-  replace_entry({}, entry_key(rank, rank >= border));
-  if (affects_next) replace_entry(next_entry, entry_key(rank + 1, rank + 1 >= border));
+  const std::string_view entry = entry_key(rank, rank >= border, room);
+  // If the two members have the same hash, the new one may get the entry that the next one had.
+  // Level 2 then loses that entry, and its logs must give the same state.
+  const bool is_first = items_->feature_level() < kExactIndexLevel;
+  if (is_first) replace_entry(old_entry, entry);
+  if (affects_next) {
+    replace_entry(old_of_next.text(), entry_key(rank + 1, rank + 1 >= border, new_of_next));
+  }
+  if (!is_first) replace_entry(old_entry, entry);
   move_index_border(border);
+}
+
+/// Entries are in the order of their members' hashes, so the member's entry changes in its place.
+void SortedSet::rescore(std::uint64_t rank, std::string_view member, double score) {
+  ItemKey old_entry;
+  if (size_ <= kFullyIndexedSize || items_->feature_level() < kExactIndexLevel) {
+    erase(rank);
+  } else {
+    remove_members(rank, 1, &old_entry);
+  }
+  add_member(member, score, old_entry.text());
 }
 
 bool SortedSet::put(std::string_view member, double score) {
@@ -116,22 +153,36 @@ bool SortedSet::put(std::string_view member, double score) {
 
 void SortedSet::erase(std::uint64_t first, std::uint64_t count) {
   if (count == 0) return;
-  if (count == size_) {
-    size_ = 0;
-    return items_->erase(0, items_->size());
-  }
+  if (count != size_) return remove_members(first, count, nullptr);
+  size_ = 0;
+  items_->erase(0, items_->size());
+}
+
+/// With `kept_entry`, the last member's entry stays in the index, and this gets its key,
+/// unless the next member needs the same entry.
+void SortedSet::remove_members(std::uint64_t first, std::uint64_t count, ItemKey* kept_entry) {
   const std::uint64_t end = first + count;
   std::uint64_t border = index_border(size_);
   const std::string_view last = items_->at(end - 1).key;
   const bool affects_next = has_code(end, last.substr(0, score_code_bytes(last)));
-  const std::string next_entry = affects_next ? entry_key(end, end >= border) : "";
-  for (std::uint64_t rank = first; rank < end; ++rank) {
-    replace_entry(entry_key(rank, rank >= border), {});
+  ItemKey old_of_next;
+  if (affects_next) entry_key(end, end >= border, old_of_next);
+  ItemKey room;
+  for (std::uint64_t rank = first; rank + 1 < end; ++rank) {
+    replace_entry(entry_key(rank, rank >= border, room), {});
   }
+  ItemKey of_last;
+  entry_key(end - 1, end - 1 >= border, kept_entry != nullptr ? *kept_entry : of_last);
   items_->erase(first, count);
   size_ -= count;
   border -= std::min(end, border) - std::min(first, border);
-  if (affects_next) replace_entry(next_entry, entry_key(first, first >= border));
+  const std::string_view new_of_next = affects_next ? entry_key(first, first >= border, room) : "";
+  replace_entry(of_last.text(), {});
+  if (kept_entry != nullptr && kept_entry->text() == new_of_next) {
+    replace_entry(new_of_next, {});
+    kept_entry->finish(kept_entry->head(), {});
+  }
+  replace_entry(old_of_next.text(), new_of_next);
   move_index_border(border);
 }
 
@@ -139,38 +190,44 @@ bool SortedSet::has_code(std::uint64_t rank, std::string_view code) const {
   return rank < size_ && items_->key_at(rank, code.size()) == code;
 }
 
-/// The key of the index entry that belongs to a member. It is empty if the member has none.
-std::string SortedSet::entry_key(std::uint64_t rank, bool is_rank_indexed) const {
+/// Builds the key of the index entry that belongs to a member. It is empty if the member has none.
+std::string_view SortedSet::entry_key(std::uint64_t rank, bool is_rank_indexed,
+                                      ItemKey& entry) const {
   const std::string_view key = items_->key_at(rank);
   const std::string_view previous = rank == 0 ? "" : items_->key_at(rank - 1, key.size());
   const std::size_t code_bytes = score_code_bytes(key);
-  const auto common_bytes = static_cast<std::size_t>(
-      std::mismatch(key.begin(), key.end(), previous.begin(), previous.end()).first - key.begin());
-  const std::size_t locator_bytes = std::max(code_bytes, common_bytes + 1);
+  const std::size_t locator_bytes = std::max(code_bytes, common_prefix_bytes(key, previous) + 1);
   if (!is_rank_indexed && locator_bytes - code_bytes <= kShortLocatorBytesMax) return {};
-  std::string entry = entry_head(element_hash(key.substr(code_bytes)));
-  entry.append(key.substr(0, locator_bytes));
-  return entry;
+  return entry_of(element_hash(key.substr(code_bytes)), key.substr(0, locator_bytes), entry);
 }
 
-void SortedSet::replace_entry(const std::string& old_key, const std::string& new_key) {
+void SortedSet::replace_entry(std::string_view old_key, std::string_view new_key) {
   if (old_key == new_key) return;
-  if (!old_key.empty()) items_->remove(old_key);
-  if (!new_key.empty()) items_->put(new_key, {});
+  if (old_key.empty()) {
+    items_->put(new_key, {});
+  } else if (new_key.empty()) {
+    items_->remove(old_key);
+  } else {
+    items_->rekey(old_key, new_key);
+  }
 }
 
 /// Moves the border from where a change has left it to where the size demands it.
 void SortedSet::move_index_border(std::uint64_t border) {
   const std::uint64_t wanted = index_border(size_);
   for (std::uint64_t rank = std::min(border, wanted); rank < std::max(border, wanted); ++rank) {
-    replace_entry(entry_key(rank, rank >= border), entry_key(rank, rank >= wanted));
+    ItemKey old_key;
+    ItemKey new_key;
+    replace_entry(entry_key(rank, rank >= border, old_key),
+                  entry_key(rank, rank >= wanted, new_key));
   }
 }
 
 bool SortedSet::is_fully_indexed() const { return index_border(size_) == 0; }
 
 std::uint64_t SortedSet::first_position_from(std::uint32_t hash) const {
-  return items_->lower_bound(entry_head(hash)) - size_;
+  ItemKey key;
+  return items_->lower_bound(entry_of(hash, {}, key)) - size_;
 }
 
 std::uint32_t SortedSet::hash_at(std::uint64_t position) const {

@@ -9,6 +9,7 @@
 #include <string_view>
 
 #include "statemachine/services/kv/collections/collection.h"
+#include "statemachine/services/kv/redis/item_key.h"
 
 namespace annulus::statemachine::kv::redis {
 
@@ -45,7 +46,9 @@ class SortedSet {
   std::uint64_t upper_bound(double score) const;
 
   /// `member` is not in the set, and `score` is not NaN.
-  void insert(std::string_view member, double score);
+  void insert(std::string_view member, double score) { add_member(member, score, {}); }
+  /// Gives the member at `rank` another score.
+  void rescore(std::uint64_t rank, std::string_view member, double score);
   /// Inserts a member or changes its score. Returns true if it is new.
   bool put(std::string_view member, double score);
   void erase(std::uint64_t first, std::uint64_t count = 1);
@@ -67,8 +70,10 @@ class SortedSet {
  private:
   std::optional<std::uint64_t> search_index(std::string_view member) const;
   bool has_code(std::uint64_t rank, std::string_view code) const;
-  std::string entry_key(std::uint64_t rank, bool is_rank_indexed) const;
-  void replace_entry(const std::string& old_key, const std::string& new_key);
+  std::string_view entry_key(std::uint64_t rank, bool is_rank_indexed, ItemKey& entry) const;
+  void add_member(std::string_view member, double score, std::string_view old_entry);
+  void remove_members(std::uint64_t first, std::uint64_t count, ItemKey* kept_entry);
+  void replace_entry(std::string_view old_key, std::string_view new_key);
   void move_index_border(std::uint64_t border);
 
   Collection* items_;

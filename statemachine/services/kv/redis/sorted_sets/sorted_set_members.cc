@@ -67,10 +67,11 @@ ZaddOutcome add_scored_member(SortedSet& set, const ZaddOptions& options, std::s
       return ZaddOutcome::kSkipped;
     }
     if (score == old) return ZaddOutcome::kUnchanged;
-    set.erase(*rank);
+    set.rescore(*rank, member, score);
+    return ZaddOutcome::kChanged;
   }
   set.insert(member, score);
-  return rank ? ZaddOutcome::kChanged : ZaddOutcome::kAdded;
+  return ZaddOutcome::kAdded;
 }
 
 void add_scored_members(Call& call, const ZaddOptions& options) {

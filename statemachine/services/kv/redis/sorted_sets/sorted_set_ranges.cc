@@ -239,12 +239,12 @@ constexpr auto kSortedSetRangeCommands = std::to_array<CommandInfo>({
      "Count the members in a range of scores"},
     {"zlexcount", 4, kReads | kFast, kFirstKey, zlexcount, "2.8.9", "sorted-set",
      "Count the members between two strings"},
-    {"zremrangebyrank", 4, kWrites, kFirstKey, zremrangebyrank, "2.0.0", "sorted-set",
-     "Remove the members in a range of ranks"},
-    {"zremrangebyscore", 4, kWrites, kFirstKey, zremrangebyscore, "1.2.0", "sorted-set",
-     "Remove the members in a range of scores"},
-    {"zremrangebylex", 4, kWrites, kFirstKey, zremrangebylex, "2.8.9", "sorted-set",
-     "Remove the members between two strings"},
+    {"zremrangebyrank", 4, kWrites | kRemovesRanges, kFirstKey, zremrangebyrank, "2.0.0",
+     "sorted-set", "Remove the members in a range of ranks"},
+    {"zremrangebyscore", 4, kWrites | kRemovesRanges, kFirstKey, zremrangebyscore, "1.2.0",
+     "sorted-set", "Remove the members in a range of scores"},
+    {"zremrangebylex", 4, kWrites | kRemovesRanges, kFirstKey, zremrangebylex, "2.8.9",
+     "sorted-set", "Remove the members between two strings"},
 });
 // clang-format on
 

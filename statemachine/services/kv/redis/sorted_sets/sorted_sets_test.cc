@@ -14,6 +14,27 @@
 namespace annulus::statemachine::kv::redis {
 namespace {
 
+/// Two members that begin with "b" and have the same hash, in their order.
+std::pair<std::string, std::string> members_with_one_hash() {
+  std::unordered_map<std::uint32_t, std::string> seen;
+  for (int i = 0;; ++i) {
+    const std::string member = "b" + std::to_string(i);
+    const auto [at, is_new] = seen.emplace(element_hash(member), member);
+    if (!is_new) return std::minmax(at->second, member);
+  }
+}
+
+TEST(SortedSets, NeighboursWithOneHashTakeOverEachOthersIndexEntry) {
+  const auto [lower, higher] = members_with_one_hash();
+  RedisHarness redis;
+  for (int i = 0; i < 700; ++i) redis("ZADD z 1 a" + std::to_string(i));
+  redis("ZADD z 1 " + higher + " 1 " + lower);
+  EXPECT_EQ(redis("ZMSCORE z " + lower + " " + higher), "[1 1]");
+  redis("ZADD z 2 " + lower);
+  EXPECT_EQ(redis("ZMSCORE z " + lower + " " + higher), "[2 1]");
+  EXPECT_EQ(redis("ZCARD z"), ":702");
+}
+
 TEST(ScoreCodes, KeepTheValueAndTheOrder) {
   std::set<double> scores{0, HUGE_VAL, -HUGE_VAL};
   std::mt19937_64 random(1);
@@ -26,8 +47,8 @@ TEST(ScoreCodes, KeepTheValueAndTheOrder) {
   }
   std::string previous;
   for (const double score : scores) {
-    std::string code;
-    append_score_code(code, score);
+    std::array<char, 2 * kScoreCodeBytesMax> room{};
+    std::string code(room.data(), write_score_code(room.data(), score));
     ASSERT_LE(code.size(), kScoreCodeBytesMax);
     ASSERT_TRUE(previous.empty() || previous + "\xff" < code) << score;
     previous = code;

@@ -240,9 +240,9 @@ void xsetid(Call& call) {
 
 // clang-format off
 constexpr auto kStreamCommands = std::to_array<CommandInfo>({
-    {"xadd", -5, kWrites | kDenyOom | kFast, kFirstKey, xadd, "5.0.0", "stream",
+    {"xadd", -5, kWrites | kDenyOom | kFast | kRemovesRanges, kFirstKey, xadd, "5.0.0", "stream",
      "Append an entry to a stream, and return its id", new_stream_growth},
-    {"xtrim", -4, kWrites, kFirstKey, xtrim, "5.0.0", "stream",
+    {"xtrim", -4, kWrites | kRemovesRanges, kFirstKey, xtrim, "5.0.0", "stream",
      "Remove the oldest entries of a stream"},
     {"xlen", 2, kReads | kFast, kFirstKey, xlen, "5.0.0", "stream",
      "Count the entries of a stream"},

@@ -218,9 +218,9 @@ void bitfield(Call& call) {
     return call.error(kWrongTypeError);
   }
   if (program.written_end > kValueBytesMax) {
-    return call.error("ERR value is too large: " + std::to_string(program.written_end) +
-                      " bytes, at most " + std::to_string(kValueBytesMax) +
-                      "; keep it in several keys");
+    return call.limit_error("ERR value is too large: " + std::to_string(program.written_end) +
+                            " bytes, at most " + std::to_string(kValueBytesMax) +
+                            "; keep it in several keys");
   }
   EditedBits bits(call.keys().string(call[1]), program);
   call.reply().array(program.operations.size());

@@ -14,5 +14,10 @@ inline namespace core {
 #include <lauxlib.h>
 #include <lua.h>
 #include <lualib.h>
+
+/// How many calls of Lua functions from C are under way.
+int nested_c_calls(const lua_State* state);
+/// Gives the table of strings so many buckets, which is a power of two.
+void resize_string_table(lua_State* state, int buckets);
 }  // namespace core
 }  // namespace annulus::statemachine::kv::redis::lua

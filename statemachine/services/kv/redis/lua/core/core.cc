@@ -130,5 +130,8 @@ double multiply_numbers(double a, double b) { return std::isnan(a) ? a * a : a *
 #include <lvm.c>
 #include <lzio.c>
 
+int nested_c_calls(const lua_State* state) { return state->nCcalls; }
+void resize_string_table(lua_State* state, int buckets) { luaS_resize(state, buckets); }
+
 }  // namespace core
 }  // namespace annulus::statemachine::kv::redis::lua

@@ -1,5 +1,5 @@
 // The libraries that scripts can call, and what their functions share. See machine.h for the rules
-// that those functions follow. A string that Lua has returned stays valid until the script ends.
+// that those functions follow. A string that Lua has returned stays valid until they return.
 #pragma once
 
 #include <cstdint>

@@ -50,11 +50,13 @@ std::string_view collect_arguments(lua_State* state, Bridge& bridge) {
 template <bool kRaisesErrors>
 int redis_call(lua_State* state) {
   Bridge& bridge = bridge_of(state);
+  Machine::running().collect_garbage(state);
   if (const std::string_view error = collect_arguments(state, bridge); !error.empty()) {
     push_error(state, error);
     return kRaisesErrors ? lua_error(state) : 1;
   }
   Bridge::Executed executed = bridge.execute();
+  if (executed.ending != Ending::kFinished) Machine::running().abandon(executed.ending);
   charge(executed.price);
   const bool has_failed = executed.reply.starts_with('-');
   lua_settop(state, 0);

@@ -1,0 +1,173 @@
+// Writes that are taken back leave nothing, in memory or in a checkpoint. These tests live beside
+// the simulator because they draw its Redis commands and plant its defects.
+#include <gtest/gtest.h>
+
+#include <string>
+#include <vector>
+
+#include "dataplane/defect.h"
+#include "statemachine/conditional_group.h"
+#include "statemachine/services/kv/redis/lua/sha1.h"
+#include "tests/sim/workloads/redis_commands.h"
+#include "tests/support/redis_body.h"
+#include "tests/support/store_fixture.h"
+
+namespace annulus::recovery {
+namespace {
+
+using statemachine::Answer;
+using statemachine::CommandStatus;
+using Words = std::vector<std::string>;
+
+/// Repeats the commands in ARGV, each behind its number of words, until a budget ends it.
+constexpr const char* kEndlessScript =
+    "while true do local at = 1 while ARGV[at] do local last = at + ARGV[at] "
+    "redis.pcall(unpack(ARGV, at + 1, last)) at = last + 1 end end";
+constexpr const char* kFillScript =
+    "for i = 1, ARGV[1] do redis.call('rpush', KEYS[1], i .. ('-'):rep(i % 9 == 0 and 2000 or 9)) "
+    "end";
+
+statemachine::Bytes body_of_words(const Words& words) {
+  return statemachine::redis_body({words.begin(), words.end()});
+}
+
+class UndoTest : public StoreFixture {
+ protected:
+  struct Content {
+    std::uint64_t hash = 0;
+    std::uint64_t used_bytes = 0;
+    bool operator==(const Content&) const = default;
+  };
+
+  UndoTest() { order_upgrade(consensus::Versions::at_level(consensus::kNewestLevel)); }
+  ~UndoTest() override { planted_defect = Defect::kNone; }
+
+  Answer run_body(statemachine::Bytes body, std::uint8_t service = statemachine::kKv) {
+    return replica_->answer(decide({write(std::move(body), service)}));
+  }
+  std::string run(const Words& words) { return run_body(body_of_words(words)).bytes; }
+  Answer run_transaction(const statemachine::GroupParts& parts) {
+    statemachine::Bytes body = statemachine::atomic_body(parts);
+    statemachine::make_all_or_nothing(*reinterpret_cast<statemachine::AtomicHead*>(body.data()));
+    return run_body(std::move(body), statemachine::kSystemService);
+  }
+  Content content() {
+    return {statemachine::content_of(replica_->services), replica_->kv().used_bytes()};
+  }
+  void expect_checkpoint_to_load() {
+    const Content before = content();
+    ASSERT_TRUE(replica_->write_root(instance_)) << store_messages();
+    expect_same_state_after_restart();
+    EXPECT_TRUE(content() == before);
+  }
+
+  Words draw() {
+    const std::string key = generator_.key_of_any_type();
+    switch (rng_.below(40)) {
+      case 0:
+        return {"setrange", "bitmap", std::to_string(rng_.below(120'000)), key};
+      case 1:
+        return {"rename", rng_.coin() ? "large" : key, rng_.coin() ? "large" : "larger"};
+      case 2:
+        return {"pexpire", key, "1"};
+      default:
+        return rng_.below(3) == 0 ? generator_.draw_unmodelled() : generator_.draw();
+    }
+  }
+  /// Changes the state for good. Some keys are watched, and some have expired without being swept.
+  void prepare_round(std::int64_t round) {
+    using statemachine::kv::KvOp;
+    for (int i = 0; i < 25; ++i) run(draw());
+    if (round % 4 == 0) run({"eval", kFillScript, "1", "large", "400"});
+    run_body(statemachine::to_bytes(statemachine::kv::body_of(
+        {.op = KvOp::kTime, .flags = statemachine::kv::kWatch, .first = 20 * round})));
+    run_body(statemachine::to_bytes(statemachine::kv::items_body(
+        KvOp::kWatchKeys, {generator_.key_of_any_type(), "large", "bitmap"})));
+    for (int i = 0; i < 5; ++i) run({"pexpire", generator_.key_of_any_type(), "20"});
+  }
+
+  /// Returns the first round in which an ended script has left a change, or 0.
+  int first_faulty_round(int rounds) {
+    generator_.set_scope({.writer = "w"});
+    run({"script", "load", kEndlessScript});
+    const std::string digest(statemachine::kv::redis::lua::sha1(kEndlessScript).text());
+    for (int round = 1; round <= rounds; ++round) {
+      run({"script", "budget", "instructions", "100000000"});
+      prepare_round(round);
+      run({"script", "budget", "instructions", std::to_string(10'000 + rng_.below(40'000))});
+      Words script{"evalsha", digest, "0"};
+      for (std::uint64_t left = 1 + rng_.below(40); left > 0; --left) {
+        const Words words = rng_.below(200) == 0 ? Words{"flushall"} : draw();
+        script.push_back(std::to_string(words.size()));
+        script.insert(script.end(), words.begin(), words.end());
+      }
+      // The images of this cut are still being copied while the script runs.
+      if (round % 3 == 0) replica_->store->demand_root(consensus::Instance{instance_});
+      replica_->store_step(instance_);
+      const Content before = content();
+      EXPECT_NE(run(script).find("so its writes were undone"), std::string::npos) << round;
+      if (content() != before) return round;
+      if (round % 10 == 0) expect_checkpoint_to_load();
+    }
+    return 0;
+  }
+
+  sim::Rng rng_{GetParam().workers};
+  sim::RedisCommands generator_{rng_.fork(), 'a', 2'000};
+};
+
+INSTANTIATE_TEST_SUITE_P(All, UndoTest,
+                         testing::Values(StoreSetup{.workers = 1, .has_default_sizes = true},
+                                         StoreSetup{.workers = 3, .has_default_sizes = true}),
+                         testing::PrintToStringParamName());
+
+TEST_P(UndoTest, AScriptThatIsEndedAtAnyPointLeavesTheStateAsItWas) {
+  EXPECT_EQ(first_faulty_round(60), 0);
+}
+
+TEST_P(UndoTest, TheCheckFindsARollbackThatLosesARemovedKey) {
+  planted_defect = Defect::kRemovalNotUndone;
+  EXPECT_NE(first_faulty_round(60), 0);
+}
+
+TEST_P(UndoTest, ATransactionWhoseReplyIsTooLargeIsRefusedWhole) {
+  using statemachine::kKv;
+  run({"eval", kFillScript, "1", "list", "400"});
+  run({"set", "counter", "1"});
+  ASSERT_TRUE(replica_->write_root(instance_));
+  const Content before = content();
+  const statemachine::GroupParts writes = {
+      {kKv, body_of_words({"incr", "counter"})},
+      {kKv, body_of_words({"rename", "list", "other"})},
+      {statemachine::kBtree, statemachine::to_bytes(statemachine::btree::insert_body(7, "seven"))},
+      {kKv, body_of_words({"del", "other"})}};
+  // First one reply is too large, and then the sum of two.
+  for (const std::size_t replies : {1, 2}) {
+    const std::string script = "return ('x'):rep(" + std::to_string(70'000'000 / replies) + ")";
+    statemachine::GroupParts parts = writes;
+    parts.insert(parts.end(), replies, {kKv, body_of_words({"eval_ro", script, "0"})});
+    EXPECT_EQ(run_transaction(parts).status, CommandStatus::kTooLarge);
+    EXPECT_TRUE(content() == before);
+    expect_checkpoint_to_load();
+  }
+  EXPECT_EQ(run_transaction(writes).status, CommandStatus::kOk);
+  EXPECT_LT(content().used_bytes, before.used_bytes);
+  expect_checkpoint_to_load();
+}
+
+TEST_P(UndoTest, ALargeCollectionThatChangesItsClassIsInTheNextCheckpoint) {
+  const std::string neighbour = statemachine::key_in_class(statemachine::key_class_of_key("list"));
+  for (int i = 0; i < 12; ++i) {
+    run({"eval", kFillScript, "1", "list", std::to_string(i < 6 ? 1'000 : 50)});
+    run({"eval", kFillScript, "1", neighbour, "200"});
+  }
+  const std::string elements = run({"lrange", "list", "1", "2000"});
+  ASSERT_TRUE(replica_->write_root(instance_));
+  EXPECT_EQ(run({"rename", "list", "second"}), "+OK\r\n");
+  run({"lpop", "second"});
+  expect_checkpoint_to_load();
+  EXPECT_TRUE(run({"lrange", "second", "0", "1999"}) == elements);
+}
+
+}  // namespace
+}  // namespace annulus::recovery
