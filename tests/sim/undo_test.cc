@@ -57,7 +57,7 @@ class UndoTest : public StoreFixture {
   void expect_checkpoint_to_load() {
     const Content before = content();
     ASSERT_TRUE(replica_->write_root(instance_)) << store_messages();
-    expect_same_state_after_restart();
+    ASSERT_NO_FATAL_FAILURE(expect_same_state_after_restart());
     EXPECT_TRUE(content() == before);
   }
 
@@ -108,6 +108,7 @@ class UndoTest : public StoreFixture {
       EXPECT_NE(run(script).find("so its writes were undone"), std::string::npos) << round;
       if (content() != before) return round;
       if (round % 10 == 0) expect_checkpoint_to_load();
+      if (HasFatalFailure()) return round;
     }
     return 0;
   }
@@ -148,7 +149,7 @@ TEST_P(UndoTest, ATransactionWhoseReplyIsTooLargeIsRefusedWhole) {
     parts.insert(parts.end(), replies, {kKv, body_of_words({"eval_ro", script, "0"})});
     EXPECT_EQ(run_transaction(parts).status, CommandStatus::kTooLarge);
     EXPECT_TRUE(content() == before);
-    expect_checkpoint_to_load();
+    ASSERT_NO_FATAL_FAILURE(expect_checkpoint_to_load());
   }
   EXPECT_EQ(run_transaction(writes).status, CommandStatus::kOk);
   EXPECT_LT(content().used_bytes, before.used_bytes);
@@ -165,7 +166,7 @@ TEST_P(UndoTest, ALargeCollectionThatChangesItsClassIsInTheNextCheckpoint) {
   ASSERT_TRUE(replica_->write_root(instance_));
   EXPECT_EQ(run({"rename", "list", "second"}), "+OK\r\n");
   run({"lpop", "second"});
-  expect_checkpoint_to_load();
+  ASSERT_NO_FATAL_FAILURE(expect_checkpoint_to_load());
   EXPECT_TRUE(run({"lrange", "second", "0", "1999"}) == elements);
 }
 
