@@ -20,7 +20,9 @@ constexpr std::uint64_t kBytesVerifiedPerTurn = 1U << 20U;
 /// A client's next command soon follows its last answer, and its first one the replay of the order.
 constexpr Nanos kNextRequestWithin = 20 * kMillisecond;
 /// Later in a load the loader waits for no request, so a load takes at most this much longer.
-constexpr Nanos kExpectingMax = 100 * kMillisecond;
+/// After a power cut the acceptors need a part of this time to read their logs, often from the same
+/// disk. Every answer waits for those reads, which would queue behind the background's.
+constexpr Nanos kExpectingMax = 500 * kMillisecond;
 /// Stands for the dependency log, which is loaded like a unit.
 constexpr std::uint32_t kDependencyJob = ~0U;
 

@@ -92,7 +92,7 @@ TEST_P(DemandTest, BackgroundWaitsForTheOrderButNotForLong) {
     }
   };
   const std::uint32_t units = replica_->loader.units_left();
-  run_until(90 * kMillisecond);
+  run_until(450 * kMillisecond);
   EXPECT_GE(replica_->loader.units_left(), units - 1);  // The system unit never waits.
   run_until(5 * kSecond);
   EXPECT_TRUE(replica_->loader.is_complete());
