@@ -18,14 +18,18 @@ inline Bytes hash_tag(Bytes key) {
   return close == key.end() || close == open + 1 ? key : Bytes(open + 1, close);
 }
 
-/// The hash by which a key has its place. `by_tag`: its key class follows from the tag alone.
-inline std::uint64_t place_hash(Bytes key, bool by_tag) {
+/// It is out of line so that a cluster without partitions pays nothing for it.
+[[gnu::noinline]] inline std::uint64_t hash_with_class_of_tag(Bytes key) {
   constexpr std::uint64_t kClassBits = std::uint64_t{0xff} << 56;
   const std::uint64_t hash = dataplane::hash_bytes(key);
-  if (!by_tag) return hash;
   const Bytes tag = hash_tag(key);
   if (tag.size() == key.size()) return hash;
   return (dataplane::hash_bytes(tag) & kClassBits) | (hash & ~kClassBits);
+}
+
+/// The hash by which a key has its place. `by_tag`: its key class follows from the tag alone.
+inline std::uint64_t place_hash(Bytes key, bool by_tag) {
+  return by_tag ? hash_with_class_of_tag(key) : dataplane::hash_bytes(key);
 }
 
 }  // namespace annulus::statemachine::kv

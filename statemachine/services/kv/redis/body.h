@@ -63,6 +63,7 @@ class ParsedBody {
   /// may the following methods be called.
   bool valid() const { return command_ != nullptr; }
   const BodyHead& head() const { return *reinterpret_cast<const BodyHead*>(body_.data()); }
+  std::size_t bytes() const { return body_.size(); }
   const CommandInfo& command() const { return *command_; }
   Arguments arguments() const { return arguments_; }
   /// Gives what growth_of() gives.

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <array>
+#include <atomic>
 #include <cstring>
 #include <vector>
 
@@ -70,13 +71,12 @@ class CommandTable {
 
   std::span<const CommandInfo* const> all() const { return commands_; }
 
-  const CommandInfo* find(std::string_view name) const {
+  const CommandInfo* find(std::string_view name) const { return slots_[slot_of(name)].command; }
+  /// Finds nearly all short names without a call, and returns null for the others.
+  const CommandInfo* find_quickly(std::string_view name) const {
     const std::uint64_t key = name_key_of(name);
     const Slot& first = slots_[home_of(key)];
-    if (first.key == key && first.exact_bytes == name.size()) [[likely]] {
-      return first.command;
-    }
-    return slots_[slot_of(name)].command;
+    return first.key == key && first.exact_bytes == name.size() ? first.command : nullptr;
   }
 
  private:
@@ -122,16 +122,40 @@ class CommandTable {
   std::array<Slot, kSlots> slots_{};
 };
 
+/// It is set once the table is built, so that a lookup needs no guard.
+constinit std::atomic<const CommandTable*> built_table{nullptr};
+
 const CommandTable& command_table() {
   static const CommandTable kTable;
+  if (built_table.load(std::memory_order_relaxed) == nullptr) {
+    built_table.store(&kTable, std::memory_order_release);
+  }
   return kTable;
+}
+
+inline const CommandInfo* find_quickly(std::string_view name) {
+  const CommandTable* const table = built_table.load(std::memory_order_acquire);
+  return table == nullptr ? nullptr : table->find_quickly(name);
+}
+
+[[gnu::noinline]] const CommandInfo* find_any_name(std::string_view name) {
+  return command_table().find(name);
+}
+
+[[gnu::noinline]] const CommandInfo* find_any_command(Arguments arguments) {
+  const CommandInfo* const command = arguments.empty() ? nullptr : find_any_name(arguments[0]);
+  if (command == nullptr || !command->is_container() || arguments.size() < 2) return command;
+  return find_subcommand(*command, arguments[1]);
 }
 
 }  // namespace
 
 std::span<const CommandInfo* const> all_commands() { return command_table().all(); }
 
-const CommandInfo* find_command(std::string_view name) { return command_table().find(name); }
+const CommandInfo* find_command(std::string_view name) {
+  const CommandInfo* const command = find_quickly(name);
+  return command != nullptr ? command : find_any_name(name);
+}
 
 [[gnu::noinline]] const CommandInfo* find_subcommand(const CommandInfo& container,
                                                      std::string_view name) {
@@ -147,9 +171,8 @@ const CommandInfo* find_command(std::string_view name) { return command_table().
 }
 
 const CommandInfo* find_command(Arguments arguments) {
-  const CommandInfo* const command = arguments.empty() ? nullptr : find_command(arguments[0]);
-  if (command == nullptr || !command->is_container() || arguments.size() < 2) return command;
-  return find_subcommand(*command, arguments[1]);
+  const CommandInfo* const command = arguments.empty() ? nullptr : find_quickly(arguments[0]);
+  return command != nullptr && !command->is_container() ? command : find_any_command(arguments);
 }
 
 }  // namespace annulus::statemachine::kv::redis

@@ -8,6 +8,8 @@
 
 namespace annulus::statemachine::kv::redis {
 
+static_assert(sizeof(BodyHead) >= kMarkedPrefixBytes, "a short body has no key that is too long");
+
 void Executor::execute(const ParsedBody& parsed, const KvTable::Probe* probe,
                        const KeyClasses& held, std::int64_t weight_max, Replies& replies) {
   journal_.clear();
@@ -34,7 +36,7 @@ void Executor::execute(const ParsedBody& parsed, const KvTable::Probe* probe,
   const std::uint8_t flags = head.flags;
   Output reply({reinterpret_cast<char*>(room.data()), room.size()}, (flags & kResp3) != 0);
   Call call(*this, parsed.command(), parsed.arguments(), reply, (flags & kMayBlock) != 0);
-  if (accepts_keys(call)) run(call, growth);
+  if (parsed.bytes() <= kKeyBytesMax || accepts_keys(call)) run(call, growth);
   owner_.journal = nullptr;
   DCHECK(owner_.weight <= declared_weight_max_);
   if (call.outcome() == Call::Outcome::kNoSpace) return replies.done(CommandStatus::kNoSpace);

@@ -14,7 +14,7 @@ bool may_touch_any_key(const ParsedBody& parsed) {
   return parsed.command().may_touch_any_key(parsed.arguments());
 }
 
-KeyClasses classes_of_keys(const KvTable& table, const ParsedBody& parsed) {
+[[gnu::noinline]] KeyClasses classes_of_keys(const KvTable& table, const ParsedBody& parsed) {
   KeyClasses classes{kKeyClasses, 0};
   for_each_key_hash(table, parsed, [&classes](std::uint64_t hash) {
     classes = {std::min(classes.first, class_of(hash)), std::max(classes.last, class_of(hash))};
@@ -32,6 +32,11 @@ lua::ScriptUsage sum_of_script_usage(std::span<const PartAnswer> parts) {
 }
 
 }  // namespace
+
+[[gnu::noinline]] std::uint64_t hash_of_marked_key(const KvTable& table, std::uint8_t space,
+                                                   std::string_view name) {
+  return table.place_hash(StoredKey(space, name).bytes());
+}
 
 Route route_of(const KvTable& table, Bytes body) {
   const ParsedBody parsed(body);

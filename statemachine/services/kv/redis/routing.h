@@ -15,11 +15,13 @@ inline std::uint8_t space_for(const Key& key, std::uint8_t database) {
   return key.space == Key::kSelectedDatabase ? database : key.space;
 }
 
+std::uint64_t hash_of_marked_key(const KvTable& table, std::uint8_t space, std::string_view name);
+
 inline std::uint64_t hash_of_key(const KvTable& table, std::uint8_t space, std::string_view name) {
   if (!needs_mark(space, name)) [[likely]] {
     return table.place_hash(as_bytes(name));
   }
-  return table.place_hash(StoredKey(space, name).bytes());
+  return hash_of_marked_key(table, space, name);
 }
 
 /// Calls `visit(hash)` for each key that a valid command names.
