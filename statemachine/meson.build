@@ -64,6 +64,9 @@ statemachine_sources = {
     'services/kv/collections/tree_check.cc',
     'services/kv/collections/tree_move.cc',
     'services/kv/collections/tree_pages.cc',
+    # A sorted set makes many short calls of its collection, which can be inlined within one part.
+    'services/kv/redis/sorted_sets/score_code.cc',
+    'services/kv/redis/sorted_sets/sorted_set.cc',
   ),
   'redis': files(
     'services/kv/redis/body.cc',
@@ -127,8 +130,6 @@ statemachine_sources = {
     'services/kv/redis/hyperloglog/hyperloglog_commands.cc',
   ),
   'redis_sorted_sets': files(
-    'services/kv/redis/sorted_sets/score_code.cc',
-    'services/kv/redis/sorted_sets/sorted_set.cc',
     'services/kv/redis/sorted_sets/sorted_set_algebra.cc',
     'services/kv/redis/sorted_sets/sorted_set_calls.cc',
     'services/kv/redis/sorted_sets/sorted_set_members.cc',

@@ -45,7 +45,8 @@ void Collection::open(KvTable& table, KvTable::Owner& owner, std::string_view ke
   if (entry == nullptr) {
     std::memset(value_.data(), 0, kEmptyPackedBytes);
   } else if (const TreeHead* const head = entry->tree()) {
-    tree_.emplace(table.trees()[class_of(hash)].heap(), *head, type == KvType::kList);
+    tree_.emplace(table.trees()[class_of(hash)].heap(), *head, type == KvType::kList,
+                  owner.feature_level);
   } else {
     make_room(entry->tail_bytes);
     count_work(entry->tail_bytes / 4U);
@@ -53,7 +54,7 @@ void Collection::open(KvTable& table, KvTable::Owner& owner, std::string_view ke
   }
 }
 
-bool Collection::commit() {
+bool Collection::commit(const KvTable::Probe& probe) {
   if (!is_changed_) return false;
   is_changed_ = false;
   if (owner_->journal != nullptr) {
@@ -76,7 +77,7 @@ bool Collection::commit() {
   } else if (!empty()) {
     value = std::as_bytes(std::span{value_}).first(sizeof(u32le) + packed().bytes());
   }
-  table_->store_collection(*owner_, hash_, as_bytes(key_), type_, value, expiry_);
+  table_->store_collection(*owner_, probe, as_bytes(key_), type_, value, expiry_);
   if (had_pages) table_->trees()[class_of(hash_)].heap().tidy();
   // The table frees the tree of a key that has expired, so further changes begin from nothing.
   if (expiry_ != kNoExpiry && expiry_ <= table_->clocks()[class_of(hash_)].now) {
@@ -99,14 +100,15 @@ RunEditor Collection::edit_packed() {
   return RunEditor(&value_[sizeof(u32le)]);
 }
 
-void Collection::unpack() {
-  tree_.emplace(table_->trees()[class_of(hash_)].heap(), TreeHead{}, type_ == KvType::kList);
+[[gnu::noinline]] void Collection::unpack() {
+  tree_.emplace(table_->trees()[class_of(hash_)].heap(), TreeHead{}, type_ == KvType::kList,
+                feature_level());
   const RunView run = packed();
   count_work(kChangeWork * run.count());
   for (std::uint32_t i = 0; i < run.count(); ++i) tree_->insert(i, decode_item(run[i]));
 }
 
-void Collection::pack() {
+[[gnu::noinline]] void Collection::pack() {
   std::memset(value_.data(), 0, kEmptyPackedBytes);
   std::string scratch;
   const auto count = static_cast<std::uint32_t>(size());
@@ -119,7 +121,7 @@ void Collection::pack() {
   tree_.reset();
 }
 
-void Collection::note(std::uint64_t rank, std::uint64_t erased, const Item* inserted) {
+inline void Collection::note(std::uint64_t rank, std::uint64_t erased, const Item* inserted) {
   is_changed_ = true;
   ++owner_->item_accesses;
   count_work(kChangeWork + kItemWork * erased / 2);
@@ -129,7 +131,8 @@ void Collection::note(std::uint64_t rank, std::uint64_t erased, const Item* inse
   if (owner_->undo != nullptr) save_for_undo(rank, erased, inserted != nullptr);
 }
 
-void Collection::save_for_undo(std::uint64_t rank, std::uint64_t erased, bool inserts) {
+[[gnu::noinline]] void Collection::save_for_undo(std::uint64_t rank, std::uint64_t erased,
+                                                 bool inserts) {
   if (erased == 0) return inverse_splices_.before_insert(rank);
   std::string scratch;
   if (inserts) return inverse_splices_.before_replace(rank, peek(rank, scratch));
@@ -138,7 +141,7 @@ void Collection::save_for_undo(std::uint64_t rank, std::uint64_t erased, bool in
   }
 }
 
-Item Collection::at(std::uint64_t rank) const {
+[[gnu::noinline]] Item Collection::at(std::uint64_t rank) const {
   ++owner_->item_accesses;
   CHECK(rank < size());
   const Item item = peek(rank, long_items_[long_items_read_ % long_items_.size()]);
@@ -152,6 +155,17 @@ Item Collection::at(std::uint64_t rank) const {
 
 std::string_view Collection::key_at(std::uint64_t rank, std::size_t bytes_max) const {
   CHECK(rank < size());
+  const std::optional<std::string_view> whole = tree_ ? tree_->short_key_at(rank) : std::nullopt;
+  if (!whole) return read_key(rank, bytes_max);
+  const std::string_view key = whole->substr(0, bytes_max);
+  ++owner_->item_accesses;
+  count_work(kItemWork);
+  count_bytes(key.size());
+  return key;
+}
+
+[[gnu::noinline]] std::string_view Collection::read_key(std::uint64_t rank,
+                                                        std::size_t bytes_max) const {
   if (!tree_) return at(rank).key.substr(0, bytes_max);
   const std::string_view key =
       tree_->key_at(rank, bytes_max, long_items_[long_items_read_ % long_items_.size()]);
@@ -194,6 +208,17 @@ void Collection::erase(std::uint64_t first, std::uint64_t count) {
   count_work(weight_before - weight());
 }
 
+Position Collection::search_unsorted(std::string_view key) const {
+  const RunView run = packed();
+  count_work(kItemWork + (40 + key.size() / 16) * run.count());
+  for (std::uint32_t i = 0; i < run.count(); ++i) {
+    const std::string_view its_key = decode_item(run[i]).key;
+    if (its_key.size() == key.size() && its_key.starts_with(key[0]) && its_key == key)
+      return {i, true};
+  }
+  return {run.count(), false};
+}
+
 Position Collection::search(std::string_view key) const {
   ++owner_->item_accesses;
   count_work(kItemWork);
@@ -210,7 +235,7 @@ std::optional<std::string_view> Collection::find(std::string_view key) const {
   return at(position.rank).value;
 }
 
-bool Collection::put(std::string_view key, std::string_view value) {
+[[gnu::noinline]] bool Collection::put(std::string_view key, std::string_view value) {
   const Position position = search(key);
   if (position.found) {
     replace(position.rank, {key, value});
@@ -224,25 +249,6 @@ bool Collection::remove(std::string_view key) {
   const Position position = search(key);
   if (position.found) erase(position.rank);
   return position.found;
-}
-
-/// Either way it counts the four accesses of remove() and put(), as feature level 2 charges them.
-void Collection::rekey(std::string_view old_key, std::string_view new_key) {
-  const Position position = search(old_key);
-  const std::uint64_t rank = position.rank;
-  const bool moves_up = new_key > old_key;
-  bool stays = position.found && (moves_up ? rank + 1 == size() : rank == 0);
-  if (position.found && !stays) {
-    std::string scratch;
-    const std::string_view neighbour = peek(moves_up ? rank + 1 : rank - 1, scratch).key;
-    stays = moves_up ? new_key < neighbour : new_key > neighbour;
-  }
-  if (stays) {
-    owner_->item_accesses += 2;
-    return replace(rank, {new_key, {}});
-  }
-  if (position.found) erase(rank);
-  put(new_key, {});
 }
 
 }  // namespace annulus::statemachine::kv

@@ -1,6 +1,7 @@
 // The content of one key that is not a string, while a command works on it: a sequence of items,
 // each a key and a value of any bytes. A list uses ranks and empty keys. Every other type keeps its
-// items sorted by key, and builds its keys so that memcmp() gives the order that it needs.
+// items sorted by key, except for a small hash, and builds its keys so that memcmp() gives the
+// order that it needs.
 #pragma once
 
 #include <array>
@@ -27,7 +28,9 @@ class Collection {
             KvType type, const KvEntry* entry);
   /// Writes the changes to the table, whatever the memory limit is. A key that
   /// has no items left is removed. Returns false if nothing was changed.
-  bool commit();
+  bool commit() { return is_changed_ && commit(table_->locate(hash_)); }
+  /// `probe` locates the key, and is not stale.
+  bool commit(const KvTable::Probe& probe);
 
   std::string_view stored_key() const { return key_; }
   std::uint64_t key_hash() const { return hash_; }
@@ -52,6 +55,9 @@ class Collection {
   void replace(std::uint64_t rank, const Item& item);
   void erase(std::uint64_t first, std::uint64_t count = 1);
 
+  /// For a packed collection in any order. An absent key has the rank behind all items.
+  Position search_unsorted(std::string_view key) const;
+
   // These are for sorted items.
   Position search(std::string_view key) const;
   /// The rank of the first item whose key is not below `key`.
@@ -61,12 +67,11 @@ class Collection {
   bool put(std::string_view key, std::string_view value);
   /// Returns true if the key was there.
   bool remove(std::string_view key);
-  /// Gives an item without a value another key, which no item has.
-  void rekey(std::string_view old_key, std::string_view new_key);
 
  private:
   RunView packed() const { return RunView(&value_[sizeof(u32le)]); }
   RunEditor edit_packed();
+  std::string_view read_key(std::uint64_t rank, std::size_t bytes_max) const;
   void make_room(std::size_t bytes);
   void unpack();
   void pack();

@@ -19,6 +19,8 @@ constexpr std::string_view kCollectionKey = "collection";
 
 /// A table with one key that tests work on.
 struct OneKeyTable {
+  OneKeyTable() { owner.feature_level = kSlidingRunLevel; }
+
   Collection& open(KvType type) {
     const KvEntry* const entry = table.find(table.locate(hash), as_bytes(kCollectionKey));
     collection.open(table, owner, kCollectionKey, hash, type, entry);
@@ -63,6 +65,9 @@ std::string random_text(std::mt19937_64& random) {
   return text + std::to_string(random() % 1'000).substr(random() % 2);
 }
 
+/// A replay may change leaves without knowing the level at which they were written.
+std::uint16_t level_of_step(int step) { return step / 700 % 3 == 0 ? 1 : kSlidingRunLevel; }
+
 TEST(Collection, ReadsTheBeginningOfAKeyInEveryRepresentation) {
   for (const std::size_t bytes : {10, 1'500, 40'000}) {
     auto keys = std::make_unique<OneKeyTable>();
@@ -89,6 +94,7 @@ TEST(Collection, KeepsSortedItemsLikeAMap) {
   auto keys = std::make_unique<OneKeyTable>();
   std::map<std::string, std::string> model;
   for (int step = 0; step < 40'000; ++step) {
+    keys->owner.feature_level = level_of_step(step);
     Collection& collection = keys->open(KvType::kHash);
     std::string key = random_text(random);
     const auto next = model.lower_bound(key);
@@ -122,6 +128,7 @@ TEST(Collection, KeepsItemsByRankLikeAVector) {
   OneKeyTable keys;
   std::vector<std::string> model;
   for (int step = 0; step < 30'000; ++step) {
+    keys.owner.feature_level = level_of_step(step);
     Collection& list = keys.open(KvType::kList);
     const std::array<std::size_t, 3> ranks = {0, model.size(), random() % (model.size() + 1)};
     const std::size_t rank = ranks[random() % 3];
@@ -145,6 +152,63 @@ TEST(Collection, KeepsItemsByRankLikeAVector) {
     for (std::size_t i = model.size(); i > 0; --i) ASSERT_EQ(list.at(i - 1).value, model[i - 1]);
     ASSERT_TRUE(keys.hashes_agree());
   }
+}
+
+TEST(Collection, PushingAndPoppingAtEitherEndMovesNoOtherItem) {
+  for (const std::size_t bytes : {16, 1'000}) {
+    for (const bool at_front : {false, true}) {
+      OneKeyTable keys;
+      Collection& list = keys.open(KvType::kList);
+      const auto push = [&] {
+        list.insert(at_front ? 0 : list.size(), {{}, std::string(bytes, 'v')});
+      };
+      const auto place_of = [&](std::uint64_t distance) {
+        return list.at(at_front ? distance : list.size() - 1 - distance).value.data();
+      };
+      while (list.weight() < 2 * kNodeBytes) push();  // The first leaf moves while it grows.
+      for (int i = 0; i < 500; ++i) {
+        const char* const outermost = place_of(0);
+        push();
+        ASSERT_EQ(static_cast<const void*>(place_of(1)), outermost) << bytes << " " << at_front;
+      }
+      for (int i = 0; i < 500; ++i) {
+        const char* const next = place_of(1);
+        list.erase(at_front ? 0 : list.size() - 1);
+        ASSERT_EQ(static_cast<const void*>(place_of(0)), next) << bytes << " " << at_front;
+      }
+      list.commit();
+    }
+  }
+}
+
+TEST(Collection, LeavesKeepTheFormatOfEarlierReleasesUntilTheLevelIsRaised) {
+  OneKeyTable keys;
+  keys.owner.feature_level = kSlidingRunLevel - 1;
+  Collection& list = keys.open(KvType::kList);
+  for (int i = 0; i < 300; ++i)
+    list.insert(i % 3 == 0 ? list.size() / 2 : 0, {{}, std::string(100, 'v')});
+  list.erase(0, 7);
+  list.commit();
+  const PageHeap& heap = keys.table.trees()[class_of(keys.hash)].heap();
+  int leaves = 0;
+  for (PageNumber number = 0; number < heap.end(); ++number) {
+    if (!heap.exists(number) || heap.read(number).kind != PageKind::kLeaf) continue;
+    EXPECT_EQ(heap.read(number).run_offset, 0U);
+    ++leaves;
+  }
+  EXPECT_GT(leaves, 5);
+}
+
+TEST(Collection, ALeafWhoseRunBeginsOutsideItIsRefused) {
+  OneKeyTable keys;
+  keys.fill(KvType::kHash, 30);
+  const KvEntry* const entry =
+      keys.table.find(keys.table.locate(keys.hash), as_bytes(kCollectionKey));
+  Page& leaf = keys.table.trees()[class_of(keys.hash)].heap().write(entry->tree()->root);
+  ASSERT_EQ(leaf.kind, PageKind::kLeaf);
+  ASSERT_TRUE(OneKeyTable().load(keys).ok());
+  leaf.run_offset = 1U << 31U;
+  EXPECT_FALSE(OneKeyTable().load(keys).ok());
 }
 
 TEST(Collection, HashAndWeightDependOnTheContentAlone) {

@@ -6,18 +6,30 @@
 namespace annulus::statemachine::kv {
 namespace {
 
-/// Adds `step` to the numbers from `at` on, in as many whole vectors as fit before `end`.
+/// Adds `step` to the numbers from `at` to `end`. Returns false if they do not fill one vector.
 template <typename Vector>
-char* add_to_vectors(char* at, const char* end, std::uint16_t step) {
+bool add_by_vectors(char* at, char* end, std::uint16_t step) {
   static_assert(std::endian::native == std::endian::little);
-  for (auto left = static_cast<std::size_t>(end - at) / sizeof(Vector); left != 0; --left) {
+  if (static_cast<std::size_t>(end - at) < sizeof(Vector)) return false;
+  // The last vector may overlap the one before, so it is read first.
+  char* const last = end - sizeof(Vector);
+  Vector last_numbers;
+  std::memcpy(&last_numbers, last, sizeof(Vector));
+  for (; at < last; at += sizeof(Vector)) {
     Vector numbers;
-    std::memcpy(&numbers, at, sizeof(numbers));
+    std::memcpy(&numbers, at, sizeof(Vector));
     numbers += step;
-    std::memcpy(at, &numbers, sizeof(numbers));
-    at += sizeof(numbers);
+    std::memcpy(at, &numbers, sizeof(Vector));
   }
-  return at;
+  last_numbers += step;
+  std::memcpy(last, &last_numbers, sizeof(Vector));
+  return true;
+}
+
+constexpr std::ptrdiff_t kEndBytes = sizeof(u16le);
+
+void move_by(std::ptrdiff_t by, char* begin, const char* end) {
+  if (by != 0) std::memmove(begin + by, begin, static_cast<std::size_t>(end - begin));
 }
 
 }  // namespace
@@ -57,47 +69,91 @@ void RunEditor::shift_ends(std::uint32_t first, std::size_t by) {
   using Sixteen = std::uint16_t __attribute__((vector_size(32)));
   using Four = std::uint16_t __attribute__((vector_size(8)));
   const auto step = static_cast<std::uint16_t>(by);
-  const char* const end = memory_ + head_bytes();
-  char* const at = add_to_vectors<Sixteen>(memory_ + sizeof(u16le) * (1 + first), end, step);
-  add_to_vectors<std::uint16_t>(add_to_vectors<Four>(at, end, step), end, step);
+  char* const at = memory_ + sizeof(u16le) * (1 + first);
+  char* const end = memory_ + head_bytes();
+  if (add_by_vectors<Sixteen>(at, end, step) || add_by_vectors<Four>(at, end, step)) return;
+  add_by_vectors<std::uint16_t>(at, end, step);
+}
+
+void RunEditor::note_slide(std::ptrdiff_t by) {
+  if (by == 0) return;
+  *offset_ += static_cast<std::uint32_t>(by);
+  memory_ += by;
+  view(memory_);
+}
+
+void RunEditor::slide_to_front() {
+  if (offset_ == nullptr) return;
+  const std::ptrdiff_t by = -std::ptrdiff_t{*offset_};
+  move_by(by, memory_, memory_ + bytes());
+  note_slide(by);
+}
+
+/// Keeps the items on the longer side in place if there is room for that. Otherwise the free space
+/// goes where the next insertions will probably need it.
+std::ptrdiff_t RunEditor::slide_for_insert(std::uint32_t index, std::size_t bytes) const {
+  if (offset_ == nullptr) return 0;
+  const std::ptrdiff_t offset = *offset_;
+  const auto added = static_cast<std::ptrdiff_t>(bytes) + kEndBytes;
+  const auto left = static_cast<std::ptrdiff_t>(capacity_ - this->bytes()) - added;
+  const std::ptrdiff_t by = 2 * index <= count() ? -added : -kEndBytes;
+  if (offset + by >= 0 && offset + by <= left) return by;
+  if (index == count()) return left / added * kEndBytes - offset;
+  return (index == 0 ? left : left / 2) - offset;
 }
 
 char* RunEditor::insert(std::uint32_t index, std::size_t bytes) {
+  const std::ptrdiff_t by = slide_for_insert(index, bytes);
   const std::size_t begin = begin_of(index);
-  char* const place = memory_ + head_bytes() + begin;
   char* const end_field = memory_ + sizeof(u16le) * (1 + index);
-  std::memmove(place + sizeof(u16le) + bytes, place, begin_of(count()) - begin);
-  std::memmove(end_field + sizeof(u16le), end_field, static_cast<std::size_t>(place - end_field));
+  char* const place = memory_ + head_bytes() + begin;
+  const char* const end = memory_ + this->bytes();
+  // Parts that move down go first, and those that move up go from the back.
+  if (by < 0) move_by(by, memory_, end_field);
+  if (by < -kEndBytes) move_by(by + kEndBytes, end_field, place);
+  if (place != end) move_by(by + kEndBytes + static_cast<std::ptrdiff_t>(bytes), place, end);
+  if (by > -kEndBytes) move_by(by + kEndBytes, end_field, place);
+  if (by > 0) move_by(by, memory_, end_field);
+  note_slide(by);
   numbers()[0] = static_cast<std::uint16_t>(count() + 1);
   numbers()[1 + index] = static_cast<std::uint16_t>(begin);
   shift_ends(index, bytes);
-  return place + sizeof(u16le);
+  return place + by + kEndBytes;
 }
 
 char* RunEditor::resize(std::uint32_t index, std::size_t bytes) {
-  char* const place = memory_ + head_bytes() + begin_of(index);
   const std::size_t before = (*this)[index].size();
-  if (bytes == before) return place;
-  std::memmove(place + bytes, place + before, begin_of(count()) - begin_of(index + 1));
-  shift_ends(index, bytes - before);
-  return place;
+  if (bytes != before) {
+    if (offset_ != nullptr && *offset_ + this->bytes() + bytes - before > capacity_) {
+      slide_to_front();
+    }
+    move_by(static_cast<std::ptrdiff_t>(bytes - before),
+            memory_ + head_bytes() + begin_of(index + 1), memory_ + this->bytes());
+    shift_ends(index, bytes - before);
+  }
+  return memory_ + head_bytes() + begin_of(index);
 }
 
 void RunEditor::erase(std::uint32_t first, std::uint32_t erased) {
   const std::size_t begin = begin_of(first);
   const std::size_t end = begin_of(first + erased);
-  const std::size_t rest_bytes = begin_of(count()) - end;
-  const std::size_t field_bytes = sizeof(u16le) * erased;
+  const std::ptrdiff_t field_bytes = kEndBytes * erased;
+  const auto item_bytes = static_cast<std::ptrdiff_t>(end - begin);
   char* const items = memory_ + head_bytes();
   char* const end_field = memory_ + sizeof(u16le) * (1 + first);
-  std::memmove(end_field, end_field + field_bytes,
-               static_cast<std::size_t>(items + begin - end_field) - field_bytes);
-  std::memmove(items + begin - field_bytes, items + end, rest_bytes);
+  const char* const run_end = memory_ + bytes();
+  const bool moves_front = 2 * first + erased < count();
+  const std::ptrdiff_t by = offset_ == nullptr ? 0 : field_bytes + (moves_front ? item_bytes : 0);
+  move_by(by - field_bytes, end_field + field_bytes, items + begin);
+  move_by(by, memory_, end_field);
+  move_by(by - field_bytes - item_bytes, items + end, run_end);
+  note_slide(by);
   numbers()[0] = static_cast<std::uint16_t>(count() - erased);
   shift_ends(first, begin - end);
 }
 
 void RunEditor::append(const RunView& other, std::uint32_t first) {
+  slide_to_front();
   const std::uint32_t before = count();
   const std::uint32_t added = other.count() - first;
   std::size_t end = begin_of(before);

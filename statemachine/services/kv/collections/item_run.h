@@ -11,6 +11,8 @@
 #include <cstddef>
 #include <cstdint>
 #include <cstring>
+#include <optional>
+#include <span>
 #include <string_view>
 
 #include "dataplane/wire_int.h"
@@ -98,36 +100,48 @@ class RunView {
     return {memory_ + head_bytes() + begin_of(index), begin_of(index + 1) - begin_of(index)};
   }
 
+  /// The key of an item, unless it has 128 bytes or more or the item is a stub.
+  std::optional<std::string_view> short_key(std::size_t index) const {
+    const char* const item = memory_ + head_bytes() + begin_of(index);
+    const auto bytes = static_cast<std::uint8_t>(*item);
+    if (bytes >= 0x80) return std::nullopt;
+    return std::string_view(item + 1, bytes);
+  }
+
   /// Finds the first item whose key is not below the one with this leading word. Where the word
   /// does not decide, `compare(encoded)` compares the item's key with that key.
   template <typename Compare>
   Position search(std::uint64_t word, const Compare& compare) const {
     const char* const items = memory_ + head_bytes();
+    const auto order_at = [&](std::size_t index) {
+      return compare((*this)[static_cast<std::uint32_t>(index)]);
+    };
+    // The first item has no stored beginning, so the loop leaves it out.
     std::size_t low = 0;
-    for (std::size_t high = count(); low < high;) {
-      const std::size_t middle = (low + high) / 2;
-      const char* const item = items + begin_of(middle);
+    for (std::size_t left = count(); left > 1;) {
+      const std::size_t half = left / 2;
+      const std::size_t middle = low + half;
+      const char* const item = items + numbers()[middle].get();
       const bool has_word = static_cast<std::int8_t>(*item) >= std::int8_t{sizeof(word)};
-      const std::uint64_t its_word = has_word ? leading_word(item + 1) : word;
-      bool is_below = its_word < word;
-      if (its_word == word) [[unlikely]] {
-        const int order = compare((*this)[static_cast<std::uint32_t>(middle)]);
-        if (order == 0) return {middle, true};
-        is_below = order < 0;
+      left -= half;
+      if (has_word && leading_word(item + 1) != word) [[likely]] {
+        low = leading_word(item + 1) < word ? middle : low;
+        continue;
       }
-      if (is_below) {
-        low = middle + 1;
-      } else {
-        high = middle;
-      }
+      const int order = order_at(middle);
+      if (order == 0) return {middle, true};
+      if (order < 0) low = middle;
     }
-    return {low, false};
+    if (low != 0) return {low + 1, false};
+    const int order = count() == 0 ? 1 : order_at(0);
+    return {order < 0 ? 1U : 0U, order == 0};
   }
 
   /// Whether foreign bytes begin with a run that lies within them.
   static bool sound(std::string_view bytes, bool allows_stubs);
 
  protected:
+  void view(const char* memory) { memory_ = memory; }
   const u16le* numbers() const { return reinterpret_cast<const u16le*>(memory_); }
   std::size_t head_bytes() const { return sizeof(u16le) * (1 + count()); }
   std::size_t begin_of(std::size_t index) const { return index == 0 ? 0 : numbers()[index].get(); }
@@ -139,7 +153,12 @@ class RunView {
 /// Changes a run. The caller makes sure that the memory has room.
 class RunEditor : public RunView {
  public:
+  /// The run stays at the beginning of `memory`.
   explicit RunEditor(char* memory) : RunView(memory), memory_(memory) {}
+  /// The run begins at `offset` in `room`, and may slide within it. A change then moves only the
+  /// items on its shorter side, and so none at either end.
+  RunEditor(std::span<char> room, std::uint32_t& offset)
+      : RunView(&room[offset]), memory_(&room[offset]), offset_(&offset), capacity_(room.size()) {}
 
   void clear() { numbers()[0] = 0; }
   /// Returns where the `bytes` of the new item go.
@@ -153,8 +172,13 @@ class RunEditor : public RunView {
  private:
   u16le* numbers() { return reinterpret_cast<u16le*>(memory_); }
   void shift_ends(std::uint32_t first, std::size_t by);
+  std::ptrdiff_t slide_for_insert(std::uint32_t index, std::size_t bytes) const;
+  void note_slide(std::ptrdiff_t by);
+  void slide_to_front();
 
   char* memory_;
+  std::uint32_t* offset_ = nullptr;
+  std::size_t capacity_ = 0;
 };
 
 }  // namespace annulus::statemachine::kv

@@ -22,7 +22,10 @@ struct alignas(16) Page {
   PageNumber number;    // kNoPage: the page has been freed
   std::uint32_t bytes;  // including this head
   PageKind kind;
-  PageNumber next;  // of a chain
+  union {
+    PageNumber next;           // of a chain
+    std::uint32_t run_offset;  // of a leaf, in its content; see kSlidingRunLevel
+  };
 
   char* content() { return reinterpret_cast<char*>(this + 1); }
   const char* content() const { return reinterpret_cast<const char*>(this + 1); }

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <cstring>
+#include <utility>
 
 namespace annulus::statemachine::kv {
 namespace {
@@ -20,42 +21,60 @@ std::string_view first_item_under(const PageHeap& heap, PageNumber number) {
 }
 
 /// For a child whose first key has the same leading word as `key`.
-[[gnu::noinline]] bool begins_above(const PageHeap& heap, const Branch& branch, std::size_t slot,
-                                    std::string_view key) {
+bool begins_above(const PageHeap& heap, const Branch& branch, std::size_t slot,
+                  std::string_view key) {
   const int order =
       std::memcmp(branch.prefixes[slot].data(), prefix_of(key).data(), sizeof(KeyPrefix));
   if (order != 0) return order > 0;
   return compare_key(heap, first_item_under(heap, branch.children[slot]), key) > 0;
 }
 
+/// Does what child_for() does, if the last candidate has the same leading word as `key`.
+[[gnu::noinline]] std::uint32_t child_among_similar(const PageHeap& heap, const Branch& branch,
+                                                    std::size_t last, std::string_view key,
+                                                    std::uint64_t word) {
+  std::size_t low = 0;
+  for (std::size_t high = last + 1; high - low > 1;) {
+    const std::size_t middle = (low + high) / 2;
+    const bool is_above = leading_word(branch.prefixes[middle].data()) == word &&
+                          begins_above(heap, branch, middle, key);
+    (is_above ? high : low) = middle;
+  }
+  return static_cast<std::uint32_t>(low);
+}
+
 /// The last child whose first key is not above `key`, or else the first child.
 std::uint32_t child_for(const PageHeap& heap, const Branch& branch, std::string_view key,
                         std::uint64_t word) {
-  std::size_t low = 1;
-  for (std::size_t high = branch.size; low < high;) {
-    const std::size_t middle = (low + high) / 2;
-    const std::uint64_t its_word = leading_word(branch.prefixes[middle].data());
-    if (its_word == word ? begins_above(heap, branch, middle, key) : its_word > word) {
-      high = middle;
-    } else {
-      low = middle + 1;
-    }
+  std::size_t slot = 0;
+  for (std::size_t left = branch.size; left > 1;) {
+    const std::size_t half = left / 2;
+    slot = leading_word(branch.prefixes[slot + half].data()) <= word ? slot + half : slot;
+    left -= half;
   }
-  return static_cast<std::uint32_t>(low - 1);
+  if (leading_word(branch.prefixes[slot].data()) == word) [[unlikely]] {
+    return child_among_similar(heap, branch, slot, key, word);
+  }
+  return static_cast<std::uint32_t>(slot);
 }
 
 /// The number of items under the children from `first` to before `end`.
 std::uint64_t count_between(const Branch& branch, std::size_t first, std::size_t end) {
   using Four = std::uint64_t __attribute__((vector_size(32)));
+  std::uint64_t sum = 0;
+  if (((end - first) & 1U) != 0) sum += branch.counts[--end];
+  if (((end - first) & 2U) != 0) {
+    end -= 2;
+    sum += branch.counts[end] + branch.counts[end + 1];
+  }
+  if (first == end) return sum;
   Four sums{};
-  for (; first + 4 <= end; first += 4) {
+  for (; first != end; first += 4) {
     Four counts;
     std::memcpy(&counts, &branch.counts[first], sizeof(counts));
     sums += counts;
   }
-  std::uint64_t sum = sums[0] + sums[1] + sums[2] + sums[3];
-  for (; first < end; ++first) sum += branch.counts[first];
-  return sum;
+  return sum + sums[0] + sums[1] + sums[2] + sums[3];
 }
 
 Page& new_branch(PageHeap& heap) {
@@ -72,7 +91,7 @@ Page& new_leaf(PageHeap& heap, std::size_t bytes) {
 
 }  // namespace
 
-Position PageTree::search(std::string_view key) const {
+[[gnu::noinline]] Position PageTree::search(std::string_view key) const {
   if (head_.root == kNoPage) return {};
   const std::uint64_t word = leading_word_of(key);
   std::uint64_t first = 0;
@@ -91,13 +110,15 @@ Position PageTree::search(std::string_view key) const {
   path_.leaf = page->number;
   path_.first = first;
   path_.count = run.count();
-  const Position within =
-      run.search(word, [&](std::string_view encoded) { return compare_key(*heap_, encoded, key); });
+  const Position within = run.search(word, [&](std::string_view encoded) {
+    return is_stub(encoded) ? compare_key(*heap_, encoded, key)
+                            : decode_item(encoded).key.compare(key);
+  });
   return {first + within.rank, within.found};
 }
 
 /// `rank` may be the number of items, which leads to the last leaf.
-void PageTree::descend(std::uint64_t rank) const {
+[[gnu::noinline]] void PageTree::descend(std::uint64_t rank) const {
   std::uint64_t rest = rank;
   std::uint32_t depth = 0;
   const Page* page = &heap_->read(head_.root);
@@ -141,10 +162,11 @@ RunEditor PageTree::edit_leaf(PageNumber leaf, std::size_t bytes) {
   Page* page = &heap_->write(leaf);
   if (page->capacity() < bytes)
     page = &heap_->resize(leaf, std::min(bytes / 4 * 5 + 64, kNodeBytes));
-  return RunEditor(page->content());
+  if (!may_slide_ && page->run_offset == 0) return RunEditor(page->content());
+  return {{page->content(), page->capacity()}, page->run_offset};
 }
 
-void PageTree::insert(std::uint64_t rank, const Item& item) {
+[[gnu::noinline, gnu::flatten]] void PageTree::insert(std::uint64_t rank, const Item& item) {
   const std::size_t whole_bytes = encoded_bytes(item.key.size(), item.value.size());
   const bool is_long = whole_bytes > kLeafItemBytesMax;
   const ItemStub stub = is_long ? write_chain(*heap_, item) : ItemStub{};
@@ -159,8 +181,10 @@ void PageTree::insert(std::uint64_t rank, const Item& item) {
   auto index = static_cast<std::uint32_t>(rank - path_.first);
   const std::size_t added_bytes = sizeof(u16le) + bytes;
   const std::size_t run_bytes = run_of(heap_->read(path_.leaf)).bytes() + added_bytes;
-  const PageNumber sibling =
-      run_bytes <= kNodeBytes ? kNoPage : split_leaf(rank, index, added_bytes);
+  PageNumber sibling = kNoPage;
+  if (run_bytes > kNodeBytes) {
+    sibling = rank == 0 ? add_first_leaf() : split_leaf(rank, index, added_bytes);
+  }
   char* const place = edit_leaf(path_.leaf, std::min(run_bytes, kNodeBytes)).insert(index, bytes);
   if (is_long) {
     std::memcpy(place, &stub, sizeof(stub));
@@ -173,14 +197,30 @@ void PageTree::insert(std::uint64_t rank, const Item& item) {
   sibling == kNoPage&& keeps_prefix ? add_to_counts(1) : update_after_growth(sibling);
 }
 
+/// Puts an empty leaf in the place of the first one, and returns that as its right neighbour.
+[[gnu::noinline]] PageNumber PageTree::add_first_leaf() {
+  Page& leaf = new_leaf(*heap_, kNodeBytes);
+  if (may_slide_) {
+    leaf.run_offset = kNodeBytes - sizeof(u16le);
+    RunEditor(leaf.content() + leaf.run_offset).clear();
+  }
+  if (path_.depth == 0) {
+    head_.root = leaf.number;
+  } else {
+    branch_of(heap_->write(path_.steps[path_.depth - 1].branch)).children[0] = leaf.number;
+  }
+  return std::exchange(path_.leaf, leaf.number);
+}
+
 /// Returns the new right leaf, and moves the path and `index` to the side that is to take the new
 /// item.
-PageNumber PageTree::split_leaf(std::uint64_t rank, std::uint32_t& index, std::size_t added_bytes) {
+[[gnu::noinline]] PageNumber PageTree::split_leaf(std::uint64_t rank, std::uint32_t& index,
+                                                  std::size_t added_bytes) {
   RunEditor left = edit_leaf(path_.leaf, 0);
-  // At an end of the tree the full leaf stays whole, so that queues and logs fill their pages.
+  // At the end of the tree the full leaf stays whole, so that queues and logs fill their pages.
   std::uint32_t cut = index;
-  bool goes_right = rank != 0;
-  if (rank != 0 && rank != head_.count) {
+  bool goes_right = true;
+  if (rank != head_.count) {
     const std::size_t half = (left.bytes() + added_bytes) / 2;
     std::uint32_t taken = 0;  // of the items including the new one
     for (std::size_t kept = 0; kept < half; ++taken) {
@@ -221,7 +261,7 @@ PageNumber PageTree::add_child(PageNumber parent, std::uint32_t slot, PageNumber
       branch = &branch_of(right);
     }
   }
-  branch->insert(slot, child);
+  branch->insert(slot, child, !is_sequence_);
   describe(*branch, slot);
   return sibling;
 }
@@ -237,7 +277,7 @@ void PageTree::add_to_counts(std::uint64_t items) {
 }
 
 /// `sibling` is the new right neighbour of the path's leaf, if that has split.
-void PageTree::update_after_growth(PageNumber sibling) {
+[[gnu::noinline]] void PageTree::update_after_growth(PageNumber sibling) {
   path_.count = 0;
   for (std::uint32_t level = path_.depth; level > 0; --level) {
     const Step& step = path_.steps[level - 1];
@@ -252,27 +292,28 @@ void PageTree::update_after_growth(PageNumber sibling) {
   head_.root = root;
 }
 
-void PageTree::replace(std::uint64_t rank, const Item& item) {
-  const std::string_view old = encoded_at(rank);
+[[gnu::noinline, gnu::flatten]] void PageTree::replace(std::uint64_t rank, const Item& item) {
+  const std::uint64_t before = hash_before(rank);
+  const std::uint32_t index = seek(rank);
+  const RunView run = run_of(heap_->read(path_.leaf));
+  const std::string_view old = run[index];
   const std::size_t bytes = encoded_bytes(item.key.size(), item.value.size());
-  const std::size_t old_bytes = run_of(heap_->read(path_.leaf)).bytes();
+  const std::size_t old_bytes = run.bytes();
   const std::size_t run_bytes = old_bytes - old.size() + bytes;
   if (is_stub(old) || bytes > kLeafItemBytesMax || run_bytes > kNodeBytes) {
     insert(rank, item);
     return erase(rank + 1, 1);
   }
-  const std::uint64_t before = hash_before(rank);
-  const std::uint64_t old_hash = hash_of_encoded(old);
+  const std::uint64_t old_hash = hash_of_item(decode_item(old));
   const std::uint64_t hash = hash_of_item(item);
-  relink(rank + 1, old_hash, hash);
   head_.hash = head_.hash - hash_term(before, old_hash) + hash_term(before, hash);
   head_.weight = head_.weight - old.size() + bytes;
-  const std::uint32_t index = seek(rank);
   encode_item(item, edit_leaf(path_.leaf, run_bytes).resize(index, bytes));
-  update_after_change(index, 0, old_bytes);
+  if (index == 0 || run_bytes < old_bytes) update_after_change(index, 0, old_bytes);
+  relink(rank + 1, old_hash, hash);
 }
 
-void PageTree::erase(std::uint64_t first, std::uint64_t count) {
+[[gnu::noinline, gnu::flatten]] void PageTree::erase(std::uint64_t first, std::uint64_t count) {
   const std::uint64_t before = hash_before(first);
   while (count > 0) {
     const std::uint32_t index = seek(first);
@@ -303,20 +344,20 @@ void PageTree::update_after_change(std::uint32_t index, std::uint32_t erased,
                                    std::size_t old_bytes) {
   const std::size_t bytes = run_of(heap_->read(path_.leaf)).bytes();
   if (erased == path_.count || (index == 0 && !is_sequence_) ||
-      bytes / kMergeStepBytes < old_bytes / kMergeStepBytes) {
+      (bytes < kMergedLeafBytesMax && bytes / kMergeStepBytes < old_bytes / kMergeStepBytes)) {
     return update_after_shrinking();
   }
   if (erased != 0) add_to_counts(-std::uint64_t{erased});
 }
 
-void PageTree::update_after_shrinking() {
+[[gnu::noinline]] void PageTree::update_after_shrinking() {
   path_.count = 0;
   for (std::uint32_t level = path_.depth; level > 0; --level) {
     const auto [number, slot] = path_.steps[level - 1];
     Branch& branch = branch_of(heap_->write(number));
     if (count_under(heap_->read(branch.children[slot])) == 0) {
       heap_->free(branch.children[slot]);
-      branch.erase(slot);
+      branch.erase(slot, !is_sequence_);
       continue;
     }
     describe(branch, slot);
@@ -346,7 +387,7 @@ bool PageTree::merge_children(Branch& parent, std::uint32_t left) {
     branch_of(heap_->write(first.number)).take(branch_of(heap_->write(second.number)), 0);
   }
   heap_->free(second.number);
-  parent.erase(left + 1);
+  parent.erase(left + 1, !is_sequence_);
   describe(parent, left);
   return true;
 }

@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <array>
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -16,9 +17,12 @@ namespace annulus::statemachine::kv {
 
 class PageTree {
  public:
-  /// With `is_sequence`, the hash covers the order of the items, which no keys imply.
-  PageTree(PageHeap& heap, const TreeHead& head, bool is_sequence)
-      : heap_(&heap), head_(head), is_sequence_(is_sequence) {}
+  /// With `is_sequence`, the items have no keys, and the hash covers their order.
+  PageTree(PageHeap& heap, const TreeHead& head, bool is_sequence, std::uint16_t feature_level)
+      : heap_(&heap),
+        head_(head),
+        is_sequence_(is_sequence),
+        may_slide_(feature_level >= kSlidingRunLevel) {}
 
   /// Its root is kNoPage while the tree is empty.
   const TreeHead& head() const { return head_; }
@@ -33,6 +37,12 @@ class PageTree {
     if (!is_stub(encoded)) return decode_item(encoded).key.substr(0, bytes_max);
     const ItemStub& stub = stub_of(encoded);
     return read_chain(*heap_, stub, std::min<std::size_t>(stub.key_bytes, bytes_max), scratch);
+  }
+
+  /// See RunView::short_key().
+  std::optional<std::string_view> short_key_at(std::uint64_t rank) const {
+    const std::uint32_t index = seek(rank);
+    return run_of(heap_->read(path_.leaf)).short_key(index);
   }
 
   /// The item must not lie in this tree.
@@ -70,6 +80,7 @@ class PageTree {
   void relink(std::uint64_t rank, std::uint64_t old_before, std::uint64_t new_before);
 
   RunEditor edit_leaf(PageNumber leaf, std::size_t bytes);
+  PageNumber add_first_leaf();
   PageNumber split_leaf(std::uint64_t rank, std::uint32_t& index, std::size_t added_bytes);
   void describe(Branch& branch, std::uint32_t slot) const;
   PageNumber add_child(PageNumber parent, std::uint32_t slot, PageNumber child);
@@ -82,6 +93,7 @@ class PageTree {
   PageHeap* heap_;
   TreeHead head_;
   bool is_sequence_;
+  bool may_slide_;
   mutable Path path_;
 };
 

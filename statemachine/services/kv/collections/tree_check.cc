@@ -44,8 +44,9 @@ bool TreeCheck::check_node(PageNumber number, std::uint32_t depth) {
 }
 
 bool TreeCheck::check_leaf(const Page& page, std::uint32_t depth) {
-  if (leaf_depth_.value_or(depth) != depth ||
-      !RunView::sound({page.content(), page.capacity()}, true)) {
+  if (leaf_depth_.value_or(depth) != depth || page.run_offset > page.capacity() ||
+      !RunView::sound({page.content() + page.run_offset, page.capacity() - page.run_offset},
+                      true)) {
     return false;
   }
   leaf_depth_ = depth;

@@ -92,7 +92,7 @@ void move_tree(KvTable& table, KvTable::Owner& owner, Bytes from, Bytes to) {
     owner.journal->remove(class_of(from_hash), from);
     owner.journal->copy_class(class_of(to_hash));
   }
-  table.store_collection(owner, from_hash, from, type, {}, kNoExpiry);
+  table.store_collection(owner, table.locate(from_hash), from, type, {}, kNoExpiry);
   if (class_of(from_hash) != class_of(to_hash)) {
     count_work(head.weight.get());
     PageHeap& source = table.trees()[class_of(from_hash)].heap();
@@ -103,7 +103,7 @@ void move_tree(KvTable& table, KvTable::Owner& owner, Bytes from, Bytes to) {
     target.tidy();
     head.root = outline.pages()[0];
   }
-  table.store_collection(owner, to_hash, to, type, object_bytes(head), expiry);
+  table.store_collection(owner, table.locate(to_hash), to, type, object_bytes(head), expiry);
 }
 
 }  // namespace annulus::statemachine::kv

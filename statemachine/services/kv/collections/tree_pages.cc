@@ -25,26 +25,27 @@ KeyPrefix prefix_of(std::string_view key) {
   return prefix;
 }
 
-void Branch::insert(std::uint32_t slot, PageNumber child) {
+void Branch::insert(std::uint32_t slot, PageNumber child, bool has_keys) {
   const auto open = [&](auto& all) {
     std::copy_backward(all.begin() + slot, all.begin() + size, all.begin() + size + 1);
   };
   open(counts);
   open(children);
-  open(prefixes);
+  prefixes[size] = {};
+  if (has_keys) open(prefixes);
   counts[slot] = 0;
   children[slot] = child;
   ++size;
 }
 
-void Branch::erase(std::uint32_t slot) {
+void Branch::erase(std::uint32_t slot, bool has_keys) {
   const auto close = [&](auto& all) {
     std::copy(all.begin() + slot + 1, all.begin() + size, all.begin() + slot);
   };
   total -= counts[slot];
   close(counts);
   close(children);
-  close(prefixes);
+  if (has_keys) close(prefixes);
   --size;
 }
 
@@ -90,7 +91,7 @@ std::uint64_t hash_in_sequence(std::uint64_t before, std::uint64_t hash) {
   return dataplane::hash_bytes(std::as_bytes(std::span{&wire, 1}), before);
 }
 
-ItemStub write_chain(PageHeap& heap, const Item& item) {
+[[gnu::noinline]] ItemStub write_chain(PageHeap& heap, const Item& item) {
   ItemStub stub{.key_bytes = static_cast<std::uint32_t>(item.key.size()),
                 .value_bytes = static_cast<std::uint32_t>(item.value.size()),
                 .hash = hash_of_item(item)};
@@ -112,7 +113,7 @@ ItemStub write_chain(PageHeap& heap, const Item& item) {
   return stub;
 }
 
-void free_chain(PageHeap& heap, const ItemStub& stub) {
+[[gnu::noinline]] void free_chain(PageHeap& heap, const ItemStub& stub) {
   for (PageNumber number = stub.first_page; number != kNoPage;) {
     heap.free(std::exchange(number, heap.read(number).next));
   }
@@ -139,7 +140,8 @@ Item read_item(const PageHeap& heap, std::string_view encoded, std::string& scra
   return {all.substr(0, stub.key_bytes), all.substr(stub.key_bytes)};
 }
 
-int compare_key(const PageHeap& heap, std::string_view encoded, std::string_view key) {
+[[gnu::noinline]] int compare_key(const PageHeap& heap, std::string_view encoded,
+                                  std::string_view key) {
   const std::string_view known = known_key(encoded);
   if (!is_stub(encoded) || known.size() == stub_of(encoded).key_bytes || !key.starts_with(known)) {
     return known.compare(key);

@@ -13,6 +13,10 @@
 
 namespace annulus::statemachine::kv {
 
+/// Below this feature level every run begins at the front of its leaf, where release 0.3 expects
+/// it.
+constexpr std::uint16_t kSlidingRunLevel = 3;
+
 /// A longer item goes into a chain, so that a leaf has room for at least three.
 constexpr std::size_t kLeafItemBytesMax = 1'300;
 static_assert(sizeof(u16le) + 3 * (sizeof(u16le) + kLeafItemBytesMax) <= kNodeBytes);
@@ -33,9 +37,9 @@ struct Branch {
   std::array<PageNumber, kChildrenMax> children;
   std::array<KeyPrefix, kChildrenMax> prefixes;
 
-  /// The new child has no items until it is described.
-  void insert(std::uint32_t slot, PageNumber child);
-  void erase(std::uint32_t slot);
+  /// The new child has no items until it is described. Without keys, all prefixes are zero.
+  void insert(std::uint32_t slot, PageNumber child, bool has_keys);
+  void erase(std::uint32_t slot, bool has_keys);
   /// Moves the children of `other` from `first` on to the end of this branch.
   void take(Branch& other, std::uint32_t first);
 };
@@ -45,7 +49,7 @@ inline const Branch& branch_of(const Page& page) {
   return *reinterpret_cast<const Branch*>(page.content());
 }
 inline Branch& branch_of(Page& page) { return *reinterpret_cast<Branch*>(page.content()); }
-inline RunView run_of(const Page& page) { return RunView(page.content()); }
+inline RunView run_of(const Page& page) { return RunView(page.content() + page.run_offset); }
 
 /// The number of items in or under a leaf or a branch, and the prefix of the first one's key.
 std::uint64_t count_under(const Page& page);

@@ -25,7 +25,10 @@ void Keyspace::begin(const ClassSet& classes, std::uint32_t home, std::uint8_t d
 }
 
 void Keyspace::commit() {
-  for (std::size_t i = 0; i < open_count_; ++i) collections_[i]->commit();
+  for (std::size_t i = 0; i < open_count_; ++i) {
+    Collection& open = *collections_[i];
+    is_expected(open.key_hash()) ? open.commit(expected_.probe) : open.commit();
+  }
   if (open_count_ > kFewCollections) {
     collections_.resize(kFewCollections);
     // Assigning {} would keep the buckets, and each later command would clear them all again.
@@ -64,10 +67,7 @@ Keyspace::Located::Located(const Keyspace& keys, const Key& named)
 }
 
 const KvEntry* Keyspace::entry_of(const Located& located) const {
-  const bool is_expected = expected_.probe.segment != nullptr &&
-                           located.hash == expected_.probe.hash &&
-                           owner_.version == expected_.version;
-  return table_.find(is_expected ? expected_.probe : table_.locate(located.hash),
+  return table_.find(is_expected(located.hash) ? expected_.probe : table_.locate(located.hash),
                      located.key.bytes());
 }
 

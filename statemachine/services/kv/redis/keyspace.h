@@ -92,6 +92,11 @@ class Keyspace {
   };
 
   Located locate(const Key& key) const { return {*this, key}; }
+  /// Whether the probe of the expected key still holds, and is for this hash.
+  bool is_expected(std::uint64_t hash) const {
+    return expected_.probe.segment != nullptr && hash == expected_.probe.hash &&
+           owner_.version == expected_.version;
+  }
   const KvEntry* entry_of(const Located& located) const;
   Collection* find_open(const Located& located) const;
   void reopen(Collection& collection, KvType type);

@@ -7,6 +7,7 @@
 #include <cmath>
 #include <cstdlib>
 #include <limits>
+#include "dataplane/wire_int.h"
 
 #include "statemachine/services/kv/work_meter.h"
 
@@ -36,6 +37,18 @@ bool parse_real(std::string_view text, Real (*convert)(const char*, char**, loca
   return end == terminated.c_str() + terminated.size() && !is_out_of_range && !std::isnan(value);
 }
 
+/// Scores are often times, which have more digits than this. It adds up neighbours within one word.
+bool take_eight_digits(std::string_view text, std::int64_t& value) {
+  constexpr std::uint64_t kEachByte = 0x0101010101010101;
+  if (text.size() < sizeof(u64le)) return false;
+  std::uint64_t word = reinterpret_cast<const u64le*>(text.data())->get() ^ '0' * kEachByte;
+  if (((word | (word + 6 * kEachByte)) & 0xf0 * kEachByte) != 0) return false;
+  word = (10 * word + (word >> 8U)) & 0x00ff00ff00ff00ff;
+  word = (100 * word + (word >> 16U)) & 0x0000ffff0000ffff;
+  value = static_cast<std::int64_t>((10'000 * word + (word >> 32U)) & 0xffffffff);
+  return true;
+}
+
 }  // namespace
 
 bool parse_integer(std::string_view text, std::int64_t& value) {
@@ -54,7 +67,7 @@ bool parse_integer(std::string_view text, std::int64_t& value) {
 bool parse_double(std::string_view text, double& value) {
   constexpr std::size_t kDigitsMax = 18;  // So many fit into an integer.
   std::int64_t integer = 0;
-  std::size_t digits = 0;
+  std::size_t digits = take_eight_digits(text, integer) ? 8 : 0;
   for (; digits < std::min(text.size(), kDigitsMax); ++digits) {
     const unsigned digit = static_cast<std::uint8_t>(text[digits]) - unsigned{'0'};
     if (digit > 9) break;

@@ -109,6 +109,12 @@ class RedisHarness final : private SenderClock {
     return answer;
   }
 
+  static std::vector<ContentHash> hashes_of(const KvService& service) {
+    std::vector<ContentHash> hashes(kKeyClasses);
+    service.hashes(hashes);
+    return hashes;
+  }
+
   /// Sets the ordered clock, by which keys expire.
   void set_time(std::uint64_t milliseconds) {
     head_.time = milliseconds;
@@ -160,12 +166,6 @@ class RedisHarness final : private SenderClock {
       return answer;
     }
     return {CommandStatus::kOk, std::string(reply.written())};
-  }
-
-  static std::vector<ContentHash> hashes_of(const KvService& service) {
-    std::vector<ContentHash> hashes(kKeyClasses);
-    service.hashes(hashes);
-    return hashes;
   }
 
   void replay(const std::string& body, const Route& route, const Answer& answer) {

@@ -83,10 +83,10 @@ void KvTable::patch_pieces(Owner& owner, std::uint64_t hash, Bytes key, std::siz
   add_hash(audit_, key_class, entry);
 }
 
-void KvTable::store_collection(Owner& owner, std::uint64_t hash, Bytes key, KvType type,
+void KvTable::store_collection(Owner& owner, const Probe& probe, Bytes key, KvType type,
                                Bytes value, Expiry expiry) {
   owner.weight_max = kNoLimit;
-  const Probe probe = locate(hash);
+  const std::uint64_t hash = probe.hash;
   if (value.empty()) {
     erase(owner, probe, key, true);
     return;

@@ -262,7 +262,8 @@ void UndoLog::restore_entry(const Record& record, std::uint64_t hash) {
   const auto type = static_cast<KvType>(record.extension >> kTypeShift);
   const Expiry expiry = record.extension & kExpiryMax;
   if (type != KvType::kString) {
-    return table_.store_collection(owner_, hash, record.key, type, record.payload, expiry);
+    return table_.store_collection(owner_, table_.locate(hash), record.key, type, record.payload,
+                                   expiry);
   }
   const KvTable::Probe probe = table_.locate(hash);
   const std::uint32_t pieces_kept = record.same_front / kPieceBytes;

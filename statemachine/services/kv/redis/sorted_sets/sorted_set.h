@@ -33,12 +33,28 @@ struct ScoredMember {
 /// valid until the next call, and must not be passed back to the same set.
 class SortedSet {
  public:
+  /// Where a member is. It is valid until the set changes.
+  struct Place {
+    std::uint64_t rank = 0;
+    /// The item in the index that has led to it, if any. That can be the entry of another member
+    /// with the same hash and score, which has a shorter locator.
+    std::uint64_t entry = 0;
+    std::size_t locator_bytes = 0;
+    std::uint32_t hash = 0;
+    mutable std::optional<double> score;  // It is kept once it has been read.
+  };
+
   explicit SortedSet(Collection& items);
 
-  std::uint64_t size() const { return size_; }
-  bool empty() const { return size_ == 0; }
+  std::uint64_t size() const {
+    if (!size_) size_ = count_members();
+    return *size_;
+  }
+  bool empty() const { return size() == 0; }
   ScoredMember at(std::uint64_t rank) const;
+  std::optional<Place> find(std::string_view member) const;
   std::optional<std::uint64_t> rank_of(std::string_view member) const;
+  double score_at(const Place& place) const;
   std::optional<double> score_of(std::string_view member) const;
   /// How many members come before this one, whether or not it is in the set.
   std::uint64_t lower_bound(double score, std::string_view member = {}) const;
@@ -46,9 +62,9 @@ class SortedSet {
   std::uint64_t upper_bound(double score) const;
 
   /// `member` is not in the set, and `score` is not NaN.
-  void insert(std::string_view member, double score) { add_member(member, score, {}); }
-  /// Gives the member at `rank` another score.
-  void rescore(std::uint64_t rank, std::string_view member, double score);
+  void insert(std::string_view member, double score);
+  /// Returns false if the member has that score already.
+  bool rescore(const Place& place, std::string_view member, double score);
   /// Inserts a member or changes its score. Returns true if it is new.
   bool put(std::string_view member, double score);
   void erase(std::uint64_t first, std::uint64_t count = 1);
@@ -68,16 +84,22 @@ class SortedSet {
   static std::uint64_t index_growth_max(std::uint64_t members);
 
  private:
-  std::optional<std::uint64_t> search_index(std::string_view member) const;
+  struct NextEntry;
+
+  std::uint64_t count_members() const;
+  bool is_large() const;
+  std::optional<Place> search_index(std::string_view member) const;
   bool has_code(std::uint64_t rank, std::string_view code) const;
   std::string_view entry_key(std::uint64_t rank, bool is_rank_indexed, ItemKey& entry) const;
-  void add_member(std::string_view member, double score, std::string_view old_entry);
-  void remove_members(std::uint64_t first, std::uint64_t count, ItemKey* kept_entry);
+  std::size_t compare_with_neighbours(std::string_view key, std::uint64_t rank,
+                                      std::uint64_t next_rank, NextEntry& next) const;
+  void rewrite_entry(std::uint64_t rank, std::string_view key, bool moves_up);
+  void rewrite_entry(std::string_view old_key, std::string_view new_key);
   void replace_entry(std::string_view old_key, std::string_view new_key);
   void move_index_border(std::uint64_t border);
 
   Collection* items_;
-  std::uint64_t size_;
+  mutable std::optional<std::uint64_t> size_;  // It takes a search, which many commands can save.
 };
 
 }  // namespace annulus::statemachine::kv::redis

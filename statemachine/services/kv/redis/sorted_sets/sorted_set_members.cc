@@ -20,15 +20,16 @@ struct ZaddOptions {
   std::size_t first_score = 2;
 
   explicit ZaddOptions(Arguments arguments) {
-    for (; first_score < arguments.size(); ++first_score) {
+    for (; first_score < arguments.size() && may_be_option(arguments[first_score]); ++first_score) {
       bool* const option = find(arguments[first_score]);
       if (option == nullptr) break;
       *option = true;
     }
   }
 
-  bool* find(std::string_view word) {
-    if (word.empty() || word[0] <= '9') return nullptr;
+  static bool may_be_option(std::string_view word) { return !word.empty() && word[0] > '9'; }
+
+  [[gnu::noinline]] bool* find(std::string_view word) {
     if (equals_ignoring_case(word, "nx")) return &only_new;
     if (equals_ignoring_case(word, "xx")) return &only_existing;
     if (equals_ignoring_case(word, "gt")) return &only_greater;
@@ -57,21 +58,19 @@ enum class ZaddOutcome : std::uint8_t { kSkipped, kUnchanged, kChanged, kAdded, 
 /// After an increment, `score` is the sum.
 ZaddOutcome add_scored_member(SortedSet& set, const ZaddOptions& options, std::string_view member,
                               double& score) {
-  const std::optional<std::uint64_t> rank = set.rank_of(member);
-  if (rank ? options.only_new : options.only_existing) return ZaddOutcome::kSkipped;
-  if (rank) {
-    const double old = set.at(*rank).score;
-    if (options.increments) score += old;
-    if (std::isnan(score)) return ZaddOutcome::kNotANumber;
-    if ((options.only_greater && score <= old) || (options.only_less && score >= old)) {
-      return ZaddOutcome::kSkipped;
-    }
-    if (score == old) return ZaddOutcome::kUnchanged;
-    set.rescore(*rank, member, score);
-    return ZaddOutcome::kChanged;
+  const std::optional<SortedSet::Place> place = set.find(member);
+  if (place ? options.only_new : options.only_existing) return ZaddOutcome::kSkipped;
+  if (!place) {
+    set.insert(member, score);
+    return ZaddOutcome::kAdded;
   }
-  set.insert(member, score);
-  return ZaddOutcome::kAdded;
+  if (options.increments) score += set.score_at(*place);
+  if (std::isnan(score)) return ZaddOutcome::kNotANumber;
+  if ((options.only_greater && score <= set.score_at(*place)) ||
+      (options.only_less && score >= set.score_at(*place))) {
+    return ZaddOutcome::kSkipped;
+  }
+  return set.rescore(*place, member, score) ? ZaddOutcome::kChanged : ZaddOutcome::kUnchanged;
 }
 
 void add_scored_members(Call& call, const ZaddOptions& options) {

@@ -301,6 +301,49 @@ TEST(SortedSets, TheIndexDependsOnTheContentAloneAtEverySize) {
   }
 }
 
+TEST(SortedSets, NewScoresInALargeSetGiveTheItemsOfASetThatWasBuiltWithThem) {
+  const auto [lower, higher] = members_with_one_hash();
+  std::vector<std::string> moving = {lower, higher, "", "b", lower + "0", lower.substr(0, 3)};
+  for (const char last : {'x', 'y'}) moving.push_back(std::string(20'000, 'b') + last);
+  std::map<std::string, int> scores;
+  for (int i = 0; i < 700; ++i) scores["a" + std::to_string(i)] = i % 200;
+  for (const std::string& member : moving) scores[member] = 0;
+  const auto add_all = [&scores](RedisHarness& redis) {
+    std::vector<std::string> words = {"ZADD", "z"};
+    for (const auto& [member, score] : scores)
+      words.insert(words.end(), {std::to_string(score), member});
+    redis.run(words);
+  };
+  RedisHarness redis;
+  add_all(redis);
+  std::mt19937 random(1);
+  for (int step = 1; step <= 3'000; ++step) {
+    const std::string member =
+        step % 4 == 0 ? "a" + std::to_string(random() % 700) : moving[random() % moving.size()];
+    const int score = std::array{-1, 0, 1, 199, 200}[random() % 5];
+    const bool changes = std::exchange(scores[member], score) != score;
+    ASSERT_EQ(redis.run({"ZADD", "z", "CH", std::to_string(score), member}), changes ? ":1" : ":0");
+    if (step % 100 != 0) continue;
+    RedisHarness fresh;
+    add_all(fresh);
+    ASSERT_TRUE(RedisHarness::hashes_of(redis.service()) ==
+                RedisHarness::hashes_of(fresh.service()))
+        << "after step " << step;
+  }
+}
+
+TEST(SortedSets, EveryDigitOfALongScoreIsChecked) {
+  RedisHarness redis;
+  redis("ZADD z 1798765432109 a 99999999 b 12345678.5 c");
+  EXPECT_EQ(redis("ZMSCORE z a b c"), "[1798765432109 99999999 12345678.5]");
+  for (std::size_t at = 1; at < 9; ++at) {
+    for (const char wrong : {'/', ':', '?', '\x10', '\xb5', '\xca'}) {
+      EXPECT_EQ(redis.run({"ZADD", "z", std::string("1234567890").replace(at, 1, 1, wrong), "d"}),
+                "-ERR value is not a valid float");
+    }
+  }
+}
+
 TEST(SortedSets, AnEqualScoreIsNeitherGreaterNorLess) {
   RedisHarness redis;
   EXPECT_EQ(redis("ZADD z 5 m"), ":1");
