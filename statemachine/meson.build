@@ -101,6 +101,7 @@ statemachine_sources = {
   'redis_proxy_rows': files('services/kv/redis/proxy_rows.cc'),
   'redis_hashes': files(
     'services/kv/redis/elements.cc',
+    'services/kv/redis/hashes/fields.cc',
     'services/kv/redis/hashes/hashes.cc',
   ),
   'redis_dump': files(

@@ -5,6 +5,7 @@
 
 #include "dataplane/hash.h"
 #include "statemachine/services/kv/kv_glob.h"
+#include "statemachine/services/kv/redis/hashes/fields.h"
 
 namespace annulus::statemachine::kv::redis {
 
@@ -65,7 +66,8 @@ void scan_elements(Call& call, KvType type, std::string_view prefix,
   // As in Redis, a small collection is returned at once.
   const std::uint64_t most =
       collection->is_packed() ? collection->size() : static_cast<std::uint64_t>(scan.count);
-  const std::uint64_t first = collection->lower_bound(start);
+  const bool is_unsorted = type == KvType::kHash && Fields::is_unsorted(*collection);
+  const std::uint64_t first = is_unsorted ? 0 : collection->lower_bound(start);
   std::uint64_t end = first;
   std::uint64_t next = 0;
   for (std::uint32_t last_hash = 0; end < collection->size(); ++end) {

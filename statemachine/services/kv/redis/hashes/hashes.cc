@@ -1,10 +1,11 @@
-// The commands for hashes. A field is an item whose key is the field's ElementKey.
+// The commands for hashes.
 #include <array>
 #include <cmath>
 #include <string>
 
 #include "statemachine/services/kv/redis/elements.h"
 #include "statemachine/services/kv/redis/families.h"
+#include "statemachine/services/kv/redis/hashes/fields.h"
 
 namespace annulus::statemachine::kv::redis {
 namespace {
@@ -17,10 +18,10 @@ std::optional<std::uint64_t> set_fields(Call& call) {
   }
   Collection* const hash = call.open(1, KvType::kHash);
   if (hash == nullptr) return std::nullopt;
-  ElementKey key;
+  Fields fields(*hash);
   std::uint64_t added = 0;
   for (std::size_t i = 2; i < call.size(); i += 2) {
-    added += hash->put(key.of(call[i]), call[i + 1]) ? 1 : 0;
+    added += fields.put(call[i], call[i + 1]) ? 1 : 0;
   }
   return added;
 }
@@ -36,27 +37,23 @@ void hmset(Call& call) {
 void hsetnx(Call& call) {
   Collection* const hash = call.open(1, KvType::kHash);
   if (hash == nullptr) return;
-  ElementKey key;
-  const std::string_view field = key.of(call[2]);
-  const Position position = hash->search(field);
-  if (!position.found) hash->insert(position.rank, {field, call[3]});
-  call.reply().integer(position.found ? 0 : 1);
+  call.reply().integer(Fields(*hash).add(call[2], call[3]) ? 1 : 0);
 }
 
-void write_fields(Call& call, const Collection& hash) {
-  ElementKey key;
+void write_fields(Call& call, Collection& hash) {
+  Fields fields(hash);
   for (std::size_t i = 2; i < call.size() && !call.reply().overflowed(); ++i) {
-    const std::optional<std::string_view> value = hash.find(key.of(call[i]));
+    const std::optional<std::string_view> value = fields.find(call[i]);
     value ? call.reply().bulk(*value) : call.reply().null();
   }
 }
 
 void hget(Call& call) {
-  if (const Collection* const hash = call.open(1, KvType::kHash)) write_fields(call, *hash);
+  if (Collection* const hash = call.open(1, KvType::kHash)) write_fields(call, *hash);
 }
 
 void hmget(Call& call) {
-  const Collection* const hash = call.open(1, KvType::kHash);
+  Collection* const hash = call.open(1, KvType::kHash);
   if (hash == nullptr) return;
   call.reply().array(call.size() - 2);
   write_fields(call, *hash);
@@ -65,9 +62,9 @@ void hmget(Call& call) {
 void hdel(Call& call) {
   Collection* const hash = call.open(1, KvType::kHash);
   if (hash == nullptr) return;
-  ElementKey key;
+  Fields fields(*hash);
   std::uint64_t removed = 0;
-  for (std::size_t i = 2; i < call.size(); ++i) removed += hash->remove(key.of(call[i])) ? 1 : 0;
+  for (std::size_t i = 2; i < call.size(); ++i) removed += fields.remove(call[i]) ? 1 : 0;
   call.reply().count(removed);
 }
 
@@ -76,15 +73,15 @@ void hlen(Call& call) {
 }
 
 void hstrlen(Call& call) {
-  const Collection* const hash = call.open(1, KvType::kHash);
+  Collection* const hash = call.open(1, KvType::kHash);
   if (hash == nullptr) return;
-  call.reply().count(hash->find(ElementKey().of(call[2])).value_or("").size());
+  call.reply().count(Fields(*hash).find(call[2]).value_or("").size());
 }
 
 void hexists(Call& call) {
-  const Collection* const hash = call.open(1, KvType::kHash);
+  Collection* const hash = call.open(1, KvType::kHash);
   if (hash == nullptr) return;
-  call.reply().integer(hash->search(ElementKey().of(call[2])).found ? 1 : 0);
+  call.reply().integer(Fields(*hash).contains(call[2]) ? 1 : 0);
 }
 
 /// A value that the reply leaves out is not read, because the reply limit would not bound that.
@@ -113,16 +110,15 @@ void hincrby(Call& call) {
   if (!call.integer(3, summand)) return;
   Collection* const hash = call.open(1, KvType::kHash);
   if (hash == nullptr) return;
-  ElementKey key;
-  const std::string_view field = key.of(call[2]);
+  Fields fields(*hash);
   std::int64_t sum = 0;
-  if (!parse_integer(hash->find(field).value_or("0"), sum)) {
+  if (!parse_integer(fields.find(call[2]).value_or("0"), sum)) {
     return call.error("ERR hash value is not an integer");
   }
   if (__builtin_add_overflow(sum, summand, &sum)) {
     return call.error("ERR increment or decrement would overflow");
   }
-  hash->put(field, NumberText(sum).view());
+  fields.put(call[2], NumberText(sum).view());
   call.reply().integer(sum);
 }
 
@@ -132,17 +128,16 @@ void hincrbyfloat(Call& call) {
   if (std::isinf(summand)) return call.error("ERR value is NaN or Infinity");
   Collection* const hash = call.open(1, KvType::kHash);
   if (hash == nullptr) return;
-  ElementKey key;
-  const std::string_view field = key.of(call[2]);
+  Fields fields(*hash);
   long double sum = 0;
-  if (!parse_long_double(hash->find(field).value_or("0"), sum)) {
+  if (!parse_long_double(fields.find(call[2]).value_or("0"), sum)) {
     return call.error("ERR hash value is not a float");
   }
   sum += summand;
   if (!std::isfinite(sum)) return call.error("ERR increment would produce NaN or Infinity");
   const std::string text = format_long_double(sum);
   call.reply().bulk(text);
-  if (!call.reply().overflowed()) hash->put(field, text);
+  if (!call.reply().overflowed()) fields.put(call[2], text);
 }
 
 /// A short number with an exponent can give a sum of nearly 5,000 digits.

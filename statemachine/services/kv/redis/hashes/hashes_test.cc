@@ -19,6 +19,67 @@ TEST(Hashes, StoreReadAndRemoveFields) {
   EXPECT_EQ(redis.service().used_bytes(), 0U);
 }
 
+TEST(Hashes, ASmallOneKeepsTheOrderOfInsertion) {
+  RedisHarness redis;
+  redis("HSET h one 1 two 2 three 3");
+  redis("HINCRBY h four 4");
+  redis("HSETNX h five 5");
+  redis("HSET h two zwei");
+  redis("HDEL h one");
+  redis("HINCRBYFLOAT h one 1");
+  const std::string all = "[two zwei three 3 four 4 five 5 one 1]";
+  EXPECT_EQ(redis("HGETALL h"), all);
+  EXPECT_EQ(redis("HSCAN h 4000000000 COUNT 1"), "[0 " + all + "]");
+  redis("COPY h copy");
+  EXPECT_EQ(redis("HGETALL copy"), all);
+  EXPECT_EQ(redis.run({"RESTORE", "restored", "0", redis("DUMP h")}), "OK");
+  EXPECT_EQ(redis("HGETALL restored"), all);
+  redis("RPUSH l h");
+  for (const std::string field : {"three", "four", "five", "one"}) {
+    EXPECT_EQ(redis("SORT l BY nosort GET *->" + field), "[" + redis("HGET h " + field) + "]");
+  }
+}
+
+TEST(Hashes, AllFieldsAreFoundWhileAHashGrowsAndShrinks) {
+  for (const bool grows_by_value : {false, true}) {
+    RedisHarness redis;
+    const int fields = grows_by_value ? 50 : 300;
+    const auto expect_fields = [&](int count) {
+      for (int i = 0; i < count; ++i)
+        ASSERT_EQ(redis("HEXISTS h f" + std::to_string(i)), ":1") << i;
+    };
+    for (int i = 0; i < fields; ++i) redis("HSET h f" + std::to_string(i) + " v");
+    if (grows_by_value) redis("HSET h f7 " + std::string(3'000, 'v'));
+    expect_fields(fields);
+    redis("HSET h f7 v");
+    for (int i = 20; i < fields; ++i) redis("HDEL h f" + std::to_string(i));
+    expect_fields(20);
+    redis("HSET h last v");
+    EXPECT_TRUE(redis("HKEYS h").ends_with(" last]"));
+  }
+}
+
+TEST(Hashes, AnEndedScriptRestoresTheOrderOfAHashThatItMadeLarge) {
+  RedisHarness redis;
+  redis("HSET h one 1 two 2 three 3 four 4");
+  redis("SCRIPT BUDGET instructions 100000");
+  const std::string script = "for i = 1, 1e9 do redis.call('HSET', KEYS[1], i, 'value') end";
+  EXPECT_PRED_FORMAT2(testing::IsSubstring, "undone", redis.run({"EVAL", script, "1", "h"}));
+  EXPECT_EQ(redis("HKEYS h"), "[one two three four]");
+}
+
+TEST(Hashes, Level2SortsTheFieldsAndLevel3AddsBehindThem) {
+  RedisHarness redis;
+  redis.set_feature_level(2);
+  redis("HSET h one 1 two 2 three 3");
+  redis("HSET reversed three 3 two 2 one 1");
+  const std::string sorted = redis("HKEYS h");
+  EXPECT_EQ(redis("HKEYS reversed"), sorted);
+  redis.set_feature_level(3);
+  EXPECT_EQ(redis("HSET h two 2 four 4"), ":1");
+  EXPECT_EQ(redis("HKEYS h"), sorted.substr(0, sorted.size() - 1) + " four]");
+}
+
 TEST(Hashes, AddToNumbers) {
   RedisHarness redis;
   EXPECT_EQ(redis("HINCRBY h n 9223372036854775807"), ":9223372036854775807");

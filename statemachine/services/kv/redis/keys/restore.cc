@@ -9,6 +9,7 @@
 #include "statemachine/services/kv/redis/elements.h"
 #include "statemachine/services/kv/redis/executor.h"
 #include "statemachine/services/kv/redis/families.h"
+#include "statemachine/services/kv/redis/hashes/fields.h"
 #include "statemachine/services/kv/redis/rdb/value_reader.h"
 #include "statemachine/services/kv/redis/sorted_sets/sorted_set.h"
 #include "statemachine/services/kv/redis/streams/stream_group.h"
@@ -124,7 +125,7 @@ class ValueStorer final : public rdb::ValueSink {
   }
 
   Status on_field(std::string_view field, std::string_view value) override {
-    items_->put(element_key_.of(field), value);
+    Fields(*items_).put(field, value);
     return {};
   }
 

@@ -10,6 +10,7 @@
 
 #include "statemachine/services/kv/redis/elements.h"
 #include "statemachine/services/kv/redis/families.h"
+#include "statemachine/services/kv/redis/hashes/fields.h"
 #include "statemachine/services/kv/redis/sorted_sets/sorted_set.h"
 #include "statemachine/services/kv/work_meter.h"
 
@@ -49,7 +50,7 @@ class SortPattern {
       stored.copy(0, std::as_writable_bytes(std::span{value.emplace(stored.size(), '\0')}));
       return true;
     }
-    value = keys.open(key, KvType::kHash)->find(ElementKey().of(field_));
+    value = Fields(*keys.open(key, KvType::kHash)).find(field_);
     keys.commit();  // Each open hash takes memory.
     return true;
   }
