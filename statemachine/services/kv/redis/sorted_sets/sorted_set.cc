@@ -175,7 +175,7 @@ std::uint64_t SortedSet::upper_bound(double score) const {
 }
 
 /// In a large set the entries stay where they are, because they are in the order of their members'
-/// hashes. Members with one hash may have equal entries until all have been rewritten.
+/// hashes. A member may get the entry that the next one had, so that one is rewritten first.
 [[gnu::flatten]] bool SortedSet::rescore(const Place& place, std::string_view member,
                                          double score) {
   const auto erase_and_insert = [&] {
@@ -199,10 +199,10 @@ std::uint64_t SortedSet::upper_bound(double score) const {
   NextEntry displaced;
   const std::size_t locator_bytes = compare_with_neighbours(key, rank, rank, displaced);
   items_->insert(rank, {key, value_for(score)});
+  rewrite_entry(displaced.without.text(), displaced.with.text());
   ItemKey entry;
   rewrite_entry(place.entry, entry_of(place.hash, key.substr(0, locator_bytes), entry), order > 0);
   rewrite_entry(left_behind.with.text(), left_behind.without.text());
-  rewrite_entry(displaced.without.text(), displaced.with.text());
   return true;
 }
 
@@ -235,12 +235,12 @@ void SortedSet::rewrite_entry(std::uint64_t rank, std::string_view key, bool mov
   items_->insert(items_->lower_bound(key), {key, {}});
 }
 
-/// One key is a beginning of the other.
+/// One key is a beginning of the other, so the entries with other scores keep their ranks. Level 2
+/// may have lost the entry.
 void SortedSet::rewrite_entry(std::string_view old_key, std::string_view new_key) {
   if (old_key.empty()) return;
   const Position position = items_->search(old_key);
-  if (position.found) return rewrite_entry(position.rank, new_key, new_key.size() > old_key.size());
-  items_->put(new_key, {});  // Level 2 has lost the entry.
+  if (position.found) rewrite_entry(position.rank, new_key, new_key.size() > old_key.size());
 }
 
 bool SortedSet::put(std::string_view member, double score) {

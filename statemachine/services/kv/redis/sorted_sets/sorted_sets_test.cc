@@ -10,6 +10,7 @@
 #include "statemachine/services/kv/redis/elements.h"
 #include "statemachine/services/kv/redis/redis_harness.h"
 #include "statemachine/services/kv/redis/sorted_sets/score_code.h"
+#include "statemachine/services/kv/work_meter.h"
 
 namespace annulus::statemachine::kv::redis {
 namespace {
@@ -330,6 +331,28 @@ TEST(SortedSets, NewScoresInALargeSetGiveTheItemsOfASetThatWasBuiltWithThem) {
                 RedisHarness::hashes_of(fresh.service()))
         << "after step " << step;
   }
+}
+
+// The order of insertion decides where leaves begin, which also differs between replicas.
+TEST(SortedSets, TheWorkOfANewScoreDoesNotDependOnThePages) {
+  const auto [lower, higher] = members_with_one_hash();
+  std::vector<std::pair<int, std::string>> members = {{5'000, higher}, {6'000, lower}};
+  for (int i = 0; i < 1'000; ++i) members.emplace_back(i, "a" + std::to_string(i));
+  std::mt19937 random(1);
+  std::set<std::int64_t> charges;
+  for (int layout = 0; layout < 12; ++layout) {
+    std::ranges::shuffle(members, random);
+    std::vector<std::string> words = {"ZADD", "z"};
+    for (const auto& [score, member] : members)
+      words.insert(words.end(), {std::to_string(score), member});
+    RedisHarness redis;
+    redis.run(words);
+    work_left = 0;
+    redis("ZADD z 5000 " + lower);
+    redis("ZADD z 6000 " + lower);
+    charges.insert(work_left);
+  }
+  EXPECT_EQ(charges.size(), 1U);
 }
 
 TEST(SortedSets, EveryDigitOfALongScoreIsChecked) {
