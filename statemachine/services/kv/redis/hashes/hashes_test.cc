@@ -1,6 +1,7 @@
 #include <set>
 
 #include "statemachine/services/kv/kv_bodies.h"
+#include "statemachine/services/kv/redis/elements.h"
 #include "statemachine/services/kv/redis/redis_harness.h"
 
 namespace annulus::statemachine::kv::redis {
@@ -78,6 +79,20 @@ TEST(Hashes, Level2SortsTheFieldsAndLevel3AddsBehindThem) {
   redis.set_feature_level(3);
   EXPECT_EQ(redis("HSET h two 2 four 4"), ":1");
   EXPECT_EQ(redis("HKEYS h"), sorted.substr(0, sorted.size() - 1) + " four]");
+}
+
+TEST(Hashes, APieceOfASmallOneHasTheFieldsFromItsCursorOn) {
+  RedisHarness redis;
+  std::vector<std::string> fields;
+  for (int i = 10; i < 40; ++i)
+    redis("HSET h " + fields.emplace_back("field" + std::to_string(i)) + " v");
+  for (const std::string& first : fields) {
+    const std::string piece = redis("DUMP.PIECE h " + std::to_string(element_hash(first)));
+    for (const std::string& field : fields) {
+      ASSERT_EQ(piece.find(field) != std::string::npos, element_hash(field) >= element_hash(first))
+          << field << " from " << first;
+    }
+  }
 }
 
 TEST(Hashes, AddToNumbers) {

@@ -8,6 +8,7 @@
 
 #include "statemachine/services/kv/redis/elements.h"
 #include "statemachine/services/kv/redis/families.h"
+#include "statemachine/services/kv/redis/hashes/fields.h"
 #include "statemachine/services/kv/redis/rdb/value_writer.h"
 #include "statemachine/services/kv/redis/sorted_sets/sorted_set.h"
 #include "statemachine/services/kv/redis/streams/stream_group.h"
@@ -75,8 +76,12 @@ class KeyDumper {
   void write_set_or_hash(const Collection& items, std::uint32_t from) {
     std::string start;
     append_element_hash(start, from);
-    for (std::uint64_t rank = items.lower_bound(start); rank < items.size(); ++rank) {
+    // Such a hash is far shorter than a piece.
+    const bool is_unsorted = type_ == KvType::kHash && Fields::is_unsorted(items);
+    for (std::uint64_t rank = is_unsorted ? 0 : items.lower_bound(start); rank < items.size();
+         ++rank) {
       const Item item = items.at(rank);
+      if (item.key < start) continue;
       if (stops_before(element_hash_in(item.key, 0))) return;
       type_ == KvType::kSet ? writer_.add_element(element_in(item.key))
                             : writer_.add_field(element_in(item.key), item.value);
