@@ -339,7 +339,8 @@ Status Rig::come_to_rest(double seconds) const {
   const std::uint64_t failed = load_.counters()[LoadCounter::kFailed].get();
   if (wrong + failed == 0) return {};
   return Error{std::to_string(wrong) + " replies were wrong and " + std::to_string(failed) +
-               " commands failed: the run is void"};
+               " commands failed, with " + (options_.load.stale_reads ? "stale" : options_.reads) +
+               " reads: the run is void"};
 }
 
 Result Rig::result_of(const Mix& mix, const Reading& counted) const {
@@ -399,7 +400,10 @@ Status Rig::load() {
   if (!after) return after.error();
   load_.set_phase(Load::Phase::kIdle);
   inserts_ = result_of({.update = 0, .insert = 100}, after->since(before.value()));
-  return {};
+  if (!options_.load.stale_reads || !cluster_) return {};
+  // A stale read may miss a key until every replica has executed its insert, which this waits for.
+  const auto hashes = cluster_->state_hashes(60 * kSecond);
+  return hashes ? Status{} : hashes.error();
 }
 
 annulus::Result<Reading> Rig::run_and_count() {
