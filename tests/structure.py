@@ -9,8 +9,6 @@ from pathlib import PurePath
 METHODS_MAX = 40
 FOLDER_FILES_MAX = 50
 REASON = "one class because"
-# The engine for string commands. No other class may join this list.
-SPREAD_CLASSES = {"annulus::statemachine::kv::KvExecutor", "annulus::statemachine::kv::KvService"}
 
 NAMESPACE = re.compile(r"^namespace ([\w:]+) \{", re.M)
 DEFINITION = re.compile(
@@ -29,7 +27,7 @@ def spread_classes(sources: dict[str, str]) -> Iterator[str]:
                 scope = NAMESPACE.findall(text, 0, definition.start())[-1:]
                 files["::".join([*scope, definition[1].removesuffix("::")])].add(name)
     for title, names in sorted(files.items()):
-        if len(names) > 1 and title not in SPREAD_CLASSES:
+        if len(names) > 1:
             yield (f"{', '.join(sorted(names))}: each defines methods of {title}; a class has one "
                    "source file, so split the class by responsibility")
 

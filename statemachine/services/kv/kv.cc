@@ -3,7 +3,8 @@
 #include <algorithm>
 
 #include "statemachine/services/kv/kv_growth.h"
-#include "statemachine/services/kv/kv_plain_command.h"
+#include "statemachine/services/kv/native/operation_table.h"
+#include "statemachine/services/kv/redis/keys/tag_placement.h"
 #include "statemachine/services/kv/redis/routing.h"
 #include "statemachine/services/kv/table/kv_rebuild.h"
 
@@ -94,7 +95,7 @@ KvService::KvService(const KvOptions& options)
 }
 
 void KvService::footprint(std::span<const std::byte> body, Footprint& footprint) const {
-  const PlainCommand plain(body);
+  const native::PlainCommand plain(body);
   if (!plain.valid()) return add_decoded_footprint(table_, body, footprint);
   const bool writes = plain.shape().writes;
   const std::uint64_t hash = table_.place_hash(plain.key());
@@ -104,8 +105,8 @@ void KvService::footprint(std::span<const std::byte> body, Footprint& footprint)
 void KvService::route(std::span<const Command> commands, std::span<Route> routes) const {
   Route* route = routes.data();
   for (const Command& command : commands) {
-    if (const PlainCommand plain(command.body); plain.valid()) [[likely]] {
-      const PlainShape& shape = plain.shape();
+    if (const native::PlainCommand plain(command.body); plain.valid()) [[likely]] {
+      const native::PlainShape& shape = plain.shape();
       const Bytes key = plain.key();
       route->growth = shape.stores ? entry_weight(key.size(), plain.value_bytes() + shape.growth)
                                    : shape.growth;
@@ -127,14 +128,13 @@ bool KvService::list_classes(const Command& command, std::vector<std::uint32_t>&
                       [&classes](std::uint64_t hash) { classes.push_back(class_of(hash)); });
 }
 
-/// The undo log does not cover clocks and watch tables, and it would make kClear copy every key.
-/// Removed trees that it retains are not part of the weight, so they must fit into the headroom.
+/// Removed trees that the undo log retains are not part of the weight, so they must fit into the
+/// headroom.
 bool KvService::make_inverse(std::uint32_t owner, const Command& command,
                              std::vector<std::byte>& inverse) {
   const auto op = static_cast<KvOp>(command.body.empty() ? std::byte{0} : command.body[0]);
   UndoLog& log = owners_[owner]->undo_log();
-  if (op == KvOp::kTime || op == KvOp::kSetOffset || op == KvOp::kWatchKeys || op == KvOp::kClear ||
-      may_remove_too_much(table_, command.body) ||
+  if (native::info_of(op).has(native::kNoInverse) || may_remove_too_much(table_, command.body) ||
       (log.retained_weight() != 0 &&
        table_.limit() + log.retained_weight() > with_headroom(table_.limit()))) {
     return false;
@@ -203,6 +203,130 @@ SegmentChanges KvService::changes() const {
 void KvService::set_weight(std::int64_t weight) {
   for (const auto& owner : owners_) owner->set_weight(0);
   owners_[0]->set_weight(weight);
+}
+
+bool KvService::divides(const Command& command) const {
+  if (command.body.size() < sizeof(KvHead)) return false;
+  const auto& head = *reinterpret_cast<const KvHead*>(command.body.data());
+  return native::kOperations[head.op].divides(head.flags);
+}
+
+/// Unlike other services it may have a state at the first call, which is then converted.
+bool KvService::hold(const KeyClasses& classes) {
+  if (!table_.is_placed_by_tag()) redis::place_keys_by_tag(table_, owners_[0]->owner());
+  held_ = classes;
+  table_.clocks().set_main_class(std::min(classes.first, kKeyClasses - 1));
+  if (classes.first != 0) forget({0, classes.first - 1});
+  if (classes.last < kKeyClasses) forget({classes.last + 1, kKeyClasses});
+  for (const auto& owner : owners_) owner->hold(classes);
+  return true;
+}
+
+/// A scan goes through the key classes in order, from where it was.
+KeyClasses KvService::needs(const Command& command) const {
+  if (redis::is_redis_body(command.body)) return redis::needed_classes(table_, command.body);
+  KvCommand decoded;
+  if (decode(command.body, decoded) != CommandStatus::kOk) return {0, 0};
+  if (decoded.op == KvOp::kScan && !of_all_keys(decoded)) {
+    return {class_of_scan(decoded), kKeyClasses - 1};
+  }
+  return OwnedService::needs(command);
+}
+
+bool KvService::spreads(const Command& command) const {
+  if (redis::is_redis_body(command.body)) return redis::spreads(command.body);
+  KvCommand decoded;
+  if (decode(command.body, decoded) != CommandStatus::kOk) return false;
+  return divides(command) || (!has_items(decoded.op) && decoded.key.empty());
+}
+
+void KvService::execute_part(std::uint32_t owner, const Command& command, const KeyClasses& classes,
+                             Replies& replies) {
+  owners_[owner]->execute_part(command, classes, replies);
+}
+
+void KvService::merge(const Command& command, std::span<const PartAnswer> parts,
+                      Replies& replies) const {
+  for (const PartAnswer& part : parts) {
+    if (part.status != CommandStatus::kOk) return replies.done(part.status);
+  }
+  if (redis::is_redis_body(command.body)) return redis::merge(command.body, parts, replies);
+  KvCommand decoded;
+  CHECK(decode(command.body, decoded) == CommandStatus::kOk);
+  const auto merge_parts = native::info_of(decoded.op).merge;
+  if (merge_parts == nullptr) return replies.done(CommandStatus::kMalformed);
+  merge_parts({table_, held_, decoded, parts, replies});
+}
+
+std::uint64_t KvService::refusals() const {
+  std::uint64_t sum = 0;
+  for (const auto& owner : owners_) sum += owner->refusals();
+  return sum;
+}
+
+// The importer of earlier releases' checkpoints needs the following methods. Those checkpoints hold
+// each key class as of another instance, so commands are executed again for some classes only.
+
+void KvService::begin_on_demand(std::uint64_t weight) {
+  if (static_cast<std::int64_t>(weight) > with_headroom(table_.reserved())) {
+    exit_for_lack_of_memory(name(), reserved_bytes(), weight);
+  }
+  set_weight(static_cast<std::int64_t>(weight));
+}
+
+void KvService::execute_again(std::span<const Command> commands, const KeyClasses& classes,
+                              Replies& replies) {
+  const std::int64_t weight = total_weight();
+  owners_[0]->execute_for(commands, classes, replies);
+  set_weight(weight);
+}
+
+Status KvService::on_class_installed(std::uint32_t key_class, std::span<const SegmentId> segments) {
+  std::int64_t weight = 0;  // is counted already
+  return adopt_class(table_, key_class, segments, weight);
+}
+
+Status KvService::on_class_fetched(std::uint32_t key_class, std::span<const SegmentId> segments) {
+  std::int64_t weight = total_weight();
+  Status status = adopt_class(table_, key_class, segments, weight);
+  set_weight(weight);
+  return status;
+}
+
+bool KvService::moves_on(const Command& command) const {
+  if (command.body.size() < sizeof(KvHead)) return false;
+  const auto& head = *reinterpret_cast<const KvHead*>(command.body.data());
+  return static_cast<KvOp>(head.op) == KvOp::kTime && (head.flags & kWatch) == 0;
+}
+
+void KvService::tidy(const KeyClasses& classes, bool again) {
+  const std::int64_t weight = total_weight();
+  owners_[0]->tidy(classes);
+  if (again) set_weight(weight);
+}
+
+bool KvService::classes_of(const Command& command, std::vector<std::uint32_t>& classes) const {
+  KvCommand decoded;
+  if (decode(command.body, decoded) != CommandStatus::kOk) return true;
+  switch (decoded.op) {
+    case KvOp::kStatus:
+    case KvOp::kCountExpiring:
+      return true;
+    case KvOp::kTime:
+    case KvOp::kSetOffset:
+    case KvOp::kCount:
+    case KvOp::kClear:
+    case KvOp::kScan:
+    case KvOp::kVersions:
+    case KvOp::kUnchanged:
+      return false;
+    default:
+      break;
+  }
+  for_each_key(table_, decoded, [&](std::uint64_t hash) {
+    if (held_.has(class_of(hash))) classes.push_back(class_of(hash));
+  });
+  return true;
 }
 
 }  // namespace annulus::statemachine::kv

@@ -1,5 +1,5 @@
 // The key-value service. Commands and replies: kv_codec.h. State: kv_table.h. What each command
-// does: kv_executor.h.
+// does: native/ and redis/.
 #pragma once
 
 #include <algorithm>

@@ -1,7 +1,6 @@
 // Replies of the key-value service, as its executor writes them.
 #pragma once
 
-#include <algorithm>
 #include <cstdint>
 #include <cstring>
 #include <span>
@@ -40,16 +39,6 @@ inline void answer_integer(Replies& replies, std::uint64_t value) {
 inline void answer_refusal(Replies& replies, KvRefusal why) {
   const auto byte = static_cast<std::byte>(why);
   answer(replies, CommandStatus::kRefused, {&byte, 1});
-}
-
-/// Cuts the closed range of positions, counted from the end where negative, to those of a value.
-/// False if none is left.
-inline bool cut(std::int64_t size, std::int64_t& first, std::int64_t& last) {
-  if (first < 0 && last < 0 && first > last) return false;
-  if (first < 0) first = std::max<std::int64_t>(first + size, 0);
-  if (last < 0) last = std::max<std::int64_t>(last + size, 0);
-  last = std::min(last, size - 1);
-  return size != 0 && first <= last;
 }
 
 /// Answers with one of the structs of kv_codec.h.

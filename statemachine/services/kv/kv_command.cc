@@ -1,6 +1,6 @@
 #include "statemachine/services/kv/kv_command.h"
 
-#include "statemachine/services/kv/collections/collection_head.h"
+#include "statemachine/services/kv/native/operation_table.h"
 
 namespace annulus::statemachine::kv {
 
@@ -85,9 +85,9 @@ bool has_valid_scope(const KvCommand& command) {
 CommandStatus decode(Bytes body, KvCommand& command, std::uint32_t value_bytes_max) {
   if (body.size() < sizeof(KvHead)) return CommandStatus::kMalformed;
   const auto& head = *reinterpret_cast<const KvHead*>(body.data());
-  const Shape shape = shape_of(head.op);
+  const native::OperationInfo& info = native::kOperations[head.op];
   const auto both = [&head](int flags) { return (head.flags & flags) == flags; };
-  if (!shape.known || head.wide > 1 || (head.flags & ~(shape.flags | kUsesHeadroom)) != 0 ||
+  if (!info.is_known() || head.wide > 1 || (head.flags & ~(info.flags | kUsesHeadroom)) != 0 ||
       both(kNotExists | kExists) || both(kLater | kSooner)) {
     return CommandStatus::kMalformed;
   }
@@ -108,8 +108,9 @@ CommandStatus decode(Bytes body, KvCommand& command, std::uint32_t value_bytes_m
   }
   const std::uint32_t arguments = argument_count(command.op);
   if (rest.size() != arguments * 8 + key_bytes + value_bytes + expected_bytes ||
-      (key_bytes != 0) != shape.key || (value_bytes != 0 && !shape.value) ||
-      (expected_bytes != 0 && !compares(command.op) && !takes_scope(command.op))) {
+      (key_bytes != 0) != has_key(command.op) ||
+      (value_bytes != 0 && !info.has(native::kHasValue)) ||
+      (expected_bytes != 0 && !info.has(native::kHasExpected) && !info.has(native::kHasScope))) {
     return CommandStatus::kMalformed;
   }
   if (arguments >= 1) command.first = read_integer(rest.data());
@@ -118,10 +119,10 @@ CommandStatus decode(Bytes body, KvCommand& command, std::uint32_t value_bytes_m
   command.key = rest.first(key_bytes);
   command.value = rest.subspan(key_bytes, value_bytes);
   command.expected = rest.subspan(key_bytes + value_bytes);
-  if (takes_scope(command.op) && !has_valid_scope(command)) return CommandStatus::kMalformed;
-  const bool offset = command.op == KvOp::kWriteRange || command.op == KvOp::kWriteBit ||
-                      command.op == KvOp::kReadBit || command.op == KvOp::kScan;
-  if (offset && command.first < 0) return CommandStatus::kMalformed;
+  if ((info.has(native::kHasScope) && !has_valid_scope(command)) ||
+      (info.has(native::kHasOffset) && command.first < 0)) {
+    return CommandStatus::kMalformed;
+  }
   if (command.op == KvOp::kTime && (command.first < 0 || command.first > kTimeMax)) {
     return CommandStatus::kMalformed;
   }
@@ -134,6 +135,13 @@ CommandStatus decode(Bytes body, KvCommand& command, std::uint32_t value_bytes_m
     return CommandStatus::kTooLarge;
   }
   return CommandStatus::kOk;
+}
+
+std::uint32_t growth_of(const KvCommand& command, std::uint32_t value_bytes_max) {
+  const native::OperationInfo& info = native::info_of(command.op);
+  if (info.growth != nullptr) return info.growth(command, value_bytes_max);
+  if (!info.has(native::kStores)) return info.growth_bytes;
+  return entry_weight(command.key.size(), command.value.size() + info.growth_bytes);
 }
 
 }  // namespace annulus::statemachine::kv

@@ -1,86 +1,17 @@
 // Reads the body of a key-value command, from anyone: the other side of kv_codec.h.
 #pragma once
 
+#include <algorithm>
 #include <array>
 #include <cstdint>
 
 #include "statemachine/kv/kv_codec.h"
 #include "statemachine/services/kv/kv_key_space.h"
+#include "statemachine/services/kv/table/kv_segment.h"
 
 namespace annulus::statemachine::kv {
 
 constexpr std::size_t kIntegerBytesMax = 20;  // of a signed 64-bit integer in decimal
-
-/// Which parts of a body an op has.
-struct Shape {
-  bool known;
-  bool key;
-  bool value;
-  std::uint8_t flags;  // allowed
-};
-
-constexpr Shape shape_of(std::uint8_t op) {
-  switch (static_cast<KvOp>(op)) {
-    case KvOp::kPut:
-      return {true, true, true, kNotExists | kExists | kReturnOld};
-    case KvOp::kPutTimed:
-      return {true, true, true, kNotExists | kExists | kReturnOld | kAbsolute | kKeepExpiry};
-    case KvOp::kExpire:
-      return {true, true, false, kNotExists | kExists | kAbsolute | kLater | kSooner};
-    case KvOp::kReadAndExpire:
-      return {true, true, false, kAbsolute};
-    case KvOp::kPutMany:
-      return {true, false, false, kNotExists};
-    case KvOp::kMove:
-    case KvOp::kCopy:
-      return {true, false, false, kNotExists};
-    case KvOp::kScan:
-      return {true, false, true, kAround};
-    case KvOp::kCountBits:
-      return {true, true, false, kBits};
-    case KvOp::kCompareAndExpire:
-      return {true, true, false, kProlong};
-    case KvOp::kIncrement:
-      return {true, true, false, kExists};
-    case KvOp::kCompareAndSet:
-      return {true, true, true, kForever};
-    case KvOp::kAppend:
-    case KvOp::kWriteRange:
-    case KvOp::kAddDecimal:
-      return {true, true, true, 0};
-    case KvOp::kRead:
-    case KvOp::kRemove:
-    case KvOp::kReadAndRemove:
-    case KvOp::kReadRange:
-    case KvOp::kLength:
-    case KvOp::kExpiry:
-    case KvOp::kWriteBit:
-    case KvOp::kReadBit:
-    case KvOp::kReadClock:
-    case KvOp::kCompareAndRemove:
-      return {true, true, false, 0};
-    case KvOp::kTime:
-      return {true, false, false, kWatch};
-    case KvOp::kExist:
-    case KvOp::kReadMany:
-    case KvOp::kRemoveMany:
-    case KvOp::kCount:
-    case KvOp::kCountExpiring:
-    case KvOp::kStatus:
-    case KvOp::kSetOffset:
-    case KvOp::kClear:
-    case KvOp::kVersions:
-    case KvOp::kUnchanged:
-    case KvOp::kWatchKeys:
-      return {true, false, false, 0};
-  }
-  return {};
-}
-
-constexpr bool compares(KvOp op) {
-  return op == KvOp::kCompareAndSet || op == KvOp::kCompareAndRemove ||
-         op == KvOp::kCompareAndExpire;
-}
 
 /// Which keys kCount, kClear and kScan are about. From feature level 2 on they may have this in
 /// `expected`. Without it they are about database 0, as is kCountExpiring.
@@ -91,9 +22,6 @@ struct KvScope {
   std::uint8_t type = kEvery;  // a KvType, for kScan only
   bool operator==(const KvScope&) const = default;
 };
-constexpr bool takes_scope(KvOp op) {
-  return op == KvOp::kCount || op == KvOp::kClear || op == KvOp::kScan;
-}
 
 /// The reply of kCount for every database.
 struct KvDatabaseCounts {
@@ -128,18 +56,13 @@ inline KvScope scope_of(const KvCommand& command) {
           std::to_integer<std::uint8_t>(command.expected[1])};
 }
 
-/// A command with several keys is what commands with one each would be.
-inline bool keys_apart(KvOp op, std::uint8_t flags) {
-  switch (op) {
-    case KvOp::kExist:
-    case KvOp::kReadMany:
-    case KvOp::kRemoveMany:
-      return true;
-    case KvOp::kPutMany:
-      return (flags & kNotExists) == 0;
-    default:
-      return false;
-  }
+/// By how much a command lets the state weigh more at most, whatever that holds.
+std::uint32_t growth_of(const KvCommand& command, std::uint32_t value_bytes_max = kValueBytesMax);
+
+/// The key class at which a scan begins.
+inline std::uint32_t class_of_scan(const KvCommand& scan) {
+  return static_cast<std::uint32_t>(
+      std::min<std::uint64_t>(static_cast<std::uint64_t>(scan.first) >> 32, kKeyClasses - 1));
 }
 
 /// A scan that does not end where one of several replicas has no more keys.

@@ -4,8 +4,9 @@
 #include <map>
 #include <string_view>
 
+#include "statemachine/services/kv/kv_command.h"
 #include "statemachine/services/kv/kv_decimal.h"
-#include "statemachine/services/kv/kv_executor.h"
+#include "statemachine/services/kv/redis/body.h"
 
 namespace annulus::statemachine::kv {
 namespace {

@@ -11,7 +11,7 @@
 #include "statemachine/owned_harness.h"
 #include "statemachine/services/kv/kv.h"
 #include "statemachine/services/kv/kv_command_stream.h"
-#include "statemachine/services/kv/kv_plain_command.h"
+#include "statemachine/services/kv/native/operation_table.h"
 
 namespace annulus::statemachine::kv {
 namespace {
@@ -265,7 +265,7 @@ TEST(KvPlainCommand, AgreesWithTheFullDecoder) {
     std::string body = stream.next();
     if (i % 2 == 0) body[random() % sizeof(KvHead)] ^= static_cast<char>(1 << random() % 8);
     if (i % 16 == 1) body.resize(random() % 40);
-    const PlainCommand plain(bytes(body));
+    const native::PlainCommand plain(bytes(body));
     if (!plain.valid()) continue;
     ++plain_count;
     KvCommand fast;

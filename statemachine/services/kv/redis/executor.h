@@ -6,6 +6,7 @@
 
 #include "statemachine/owned_service.h"
 #include "statemachine/services/kv/kv_journal.h"
+#include "statemachine/services/kv/native/operation.h"
 #include "statemachine/services/kv/redis/body.h"
 #include "statemachine/services/kv/redis/call.h"
 #include "statemachine/services/kv/redis/keyspace.h"
@@ -17,13 +18,12 @@ namespace annulus::statemachine::kv::redis {
 
 class Executor {
  public:
-  /// `native` executes the translated commands of the same owner.
-  Executor(KvTable& table, KvTable::Owner& owner, UndoLog& undo, KvExecutor& native)
-      : table_(table),
-        owner_(owner),
-        keys_(table, owner),
-        native_(native),
-        savepoint_(owner, undo) {}
+  Executor(native::Context& context, UndoLog& undo)
+      : table_(context.table),
+        owner_(context.owner),
+        keys_(table_, owner_),
+        native_(context),
+        savepoint_(owner_, undo) {}
 
   /// `probe` is null, or locates the key of a command that has_one_key() in a held class. `held`
   /// are the classes of this replica. The owner's weight stays within `weight_max`, or within its

@@ -5,7 +5,7 @@
 #include <utility>
 #include <vector>
 
-#include "statemachine/services/kv/kv_executor.h"
+#include "statemachine/services/kv/native/operation_table.h"
 #include "statemachine/services/kv/redis/body.h"
 #include "statemachine/services/kv/redis/call.h"
 #include "statemachine/services/kv/redis/executor.h"
@@ -52,6 +52,17 @@ bool fits_in_place(Call& call, const KvCommand& command, std::uint32_t weight) {
   return entry != nullptr && entry_weight(*entry) >= weight;
 }
 
+/// The outer command has checked the keys and the memory limit.
+void execute_nested(native::Context& context, const KvCommand& command, Replies& replies) {
+  const std::optional<KeyClasses> outer_part = std::exchange(context.part, context.classes);
+  const KvTable& table = context.table;
+  const KvTable::Probe probe =
+      command.key.empty() ? KvTable::Probe{} : table.locate(table.place_hash(command.key));
+  context.owner.weight_max = KvTable::kNoLimit;
+  native::execute(context, command, probe, nullptr, replies);
+  context.part = outer_part;
+}
+
 }  // namespace
 
 class NativeRunner::Workspace final : public SenderClock {
@@ -76,7 +87,7 @@ class NativeRunner::Workspace final : public SenderClock {
   const Keyspace& keys_;
 };
 
-NativeRunner::NativeRunner(KvExecutor& executor) : executor_(executor) {}
+NativeRunner::NativeRunner(native::Context& context) : context_(context) {}
 NativeRunner::~NativeRunner() = default;
 
 void NativeRunner::run(Call& call) {
@@ -104,10 +115,10 @@ void NativeRunner::run(Call& call) {
   std::array<Replies::Entry, 1> entry{};
   Replies replies({workspace_->answer.get(), workspace_->answer_bytes}, entry, answer_bytes_max);
   replies.set_versions(outer_->feature_level(), outer_->version());
-  KvTable::Owner& owner = executor_.owner();
+  KvTable::Owner& owner = context_.owner;
   KvJournal* const journal =
       edits_in_place(command.op) ? std::exchange(owner.journal, nullptr) : nullptr;
-  executor_.execute_nested(command, replies);
+  execute_nested(context_, command, replies);
   const CommandStatus status = entry[0].status;
   if (journal != nullptr) {
     owner.journal = journal;

@@ -1,18 +1,12 @@
-// Executes a translated command (translation.h) on a replica, as scripts need it. The request that
-// a proxy would send goes to the owner's KvExecutor, so both ways have one implementation.
+// Executes a translated command (translation.h) on a replica, as scripts need it. It executes the
+// native operation that a proxy would send, so both ways have one implementation.
 #pragma once
 
 #include <cstddef>
 #include <cstdint>
 #include <memory>
 
-namespace annulus::statemachine {
-class Replies;
-}
-
-namespace annulus::statemachine::kv {
-class KvExecutor;
-}
+#include "statemachine/services/kv/native/operation.h"
 
 namespace annulus::statemachine::kv::redis {
 
@@ -20,7 +14,7 @@ class Call;
 
 class NativeRunner {
  public:
-  explicit NativeRunner(KvExecutor& executor);
+  explicit NativeRunner(native::Context& context);
   ~NativeRunner();
 
   /// The following calls are part of the command that is answered in `outer`.
@@ -31,7 +25,7 @@ class NativeRunner {
  private:
   class Workspace;
 
-  KvExecutor& executor_;
+  native::Context& context_;
   const Replies* outer_ = nullptr;
   std::unique_ptr<Workspace> workspace_;  // It is made when it is first needed.
 };

@@ -1,7 +1,7 @@
-// All entries of the key-value service. Calls are by key hash; kv_executor.h decides what a command
-// does. The table writes and removes entries, and keeps its parts in step: KvIndex finds entries,
-// KvClocks says which have expired, and KvWatches counts their changes. kv_audit.h, kv_expiry.h,
-// kv_scan.h and kv_rebuild.h work on a whole table.
+// All entries of the key-value service. Calls are by key hash, and the callers decide what a
+// command does. The table writes and removes entries, and keeps its parts in step: KvIndex finds
+// entries, KvClocks says which have expired, and KvWatches counts their changes. kv_audit.h,
+// kv_expiry.h, kv_scan.h and kv_rebuild.h work on a whole table.
 //
 // An entry holds only the end of a long value (kv_pieces.h), or the head of a large collection. An
 // expired entry is absent for commands, but counts and weighs until it is overwritten or swept.
