@@ -39,6 +39,7 @@ statemachine_sources = {
     'services/kv/native/operation_table.cc',
     'services/kv/native/strings.cc',
     'services/kv/table/kv_expiry.cc',
+    'services/kv/table/kv_garbage.cc',
     'services/kv/kv_growth.cc',
     'services/kv/table/kv_index.cc',
     'services/kv/kv_journal.cc',
@@ -362,6 +363,7 @@ unit_tests += {
       'services/kv/kv_random_test.cc',
       'services/kv/kv_test.cc',
       'services/kv/table/kv_audit_test.cc',
+      'services/kv/table/kv_garbage_test.cc',
       'services/kv/table/kv_index_test.cc',
     ), [statemachine]],
   'owners': [files(

@@ -75,7 +75,7 @@ struct SegmentHeader {
   std::uint8_t reserved;
   u32le key_class;       // same on all replicas; a class has one or more segments
   u32le used_bytes;      // what must be copied: the rest is free space at the end
-  std::uint8_t pad[48];  // zeros
+  std::uint8_t pad[48];  // zeros, unless the service uses them
 };
 static_assert(sizeof(SegmentHeader) == 64);
 constexpr std::uint32_t kSegmentMagic = 0x47455341;  // "ASEG"

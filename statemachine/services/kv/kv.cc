@@ -159,10 +159,10 @@ void KvService::execute(std::span<const Command> commands, Replies& replies) {
   const std::uint64_t before = owners_[0]->refusals();
   const std::int64_t occupied_before = owners_[0]->owner().occupied();
   owners_[0]->execute(commands, replies, local_limit());
-  if (table_.trees().garbage_weight() != 0) [[unlikely]] {
+  if (garbage_weight(table_) != 0) [[unlikely]] {
     const std::int64_t added = owners_[0]->owner().occupied() - occupied_before;
-    table_.trees().reclaim(~ClassSet(), std::max<std::int64_t>(added, 0) +
-                                            kReclaimedPerCommand * std::ssize(commands));
+    reclaim_garbage(table_, owners_[0]->owner(), ~ClassSet(),
+                    std::max<std::int64_t>(added, 0) + kReclaimedPerCommand * std::ssize(commands));
   }
   if (table_.limit() > table_.reserved() && owners_[0]->refusals() != before) {
     exit_for_lack_of_memory(name(), reserved_bytes(), static_cast<std::uint64_t>(table_.limit()));

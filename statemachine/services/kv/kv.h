@@ -13,6 +13,7 @@
 #include "statemachine/owned_service.h"
 #include "statemachine/services/kv/kv_executor.h"
 #include "statemachine/services/kv/table/kv_class_storage.h"
+#include "statemachine/services/kv/table/kv_garbage.h"
 #include "statemachine/services/kv/table/kv_table.h"
 
 namespace annulus::statemachine::kv {
@@ -61,7 +62,7 @@ class KvService final : public OwnedService, public OnDemandState, public Memory
     return static_cast<std::uint64_t>(std::max<std::int64_t>(local_limit() - total_weight(), 0));
   }
   std::uint64_t unfreed_bytes() const override {
-    return static_cast<std::uint64_t>(table_.trees().garbage_weight());
+    return static_cast<std::uint64_t>(garbage_weight(table_));
   }
   ClassStorage* class_storage() override { return &class_storage_; }
   SegmentChanges changes() const;

@@ -46,6 +46,11 @@ class ClassTrees {
   /// No key has this tree any more. It frees one step of the tree at once, and returns the weight
   /// of the rest. Pages of other trees may move.
   std::int64_t discard(const TreeHead& head);
+  /// No key has this tree any more. No page is freed or moved now.
+  void discard_later(const TreeHead& head) {
+    garbage_.push_back(head.root);
+    set_garbage_weight(garbage_weight_ + static_cast<std::int64_t>(head.weight.get()));
+  }
   /// Frees pages of discarded trees, and takes them off the budget. Pages of other trees may move.
   void collect(FreeingBudget& budget) {
     if (garbage_weight_ != 0 && !budget.is_spent()) free_garbage(0, garbage_weight_, budget);

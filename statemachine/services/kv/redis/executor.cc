@@ -4,6 +4,7 @@
 #include <string>
 
 #include "statemachine/services/kv/redis/routing.h"
+#include "statemachine/services/kv/table/kv_garbage.h"
 #include "statemachine/services/kv/work_meter.h"
 
 namespace annulus::statemachine::kv::redis {
@@ -98,7 +99,7 @@ void Executor::run(Call& call, std::uint32_t growth) {
   if (growth != 0 && growth != kUnboundedGrowth && !call.reserve(growth)) return;
   call.command().execute != nullptr ? call.command().execute(call) : native_.run(call);
   keys_.commit();
-  if (table_.trees().garbage_weight() != 0) reclaim_what_was_added();
+  if (garbage_weight(table_) != 0) reclaim_what_was_added();
 }
 
 /// Frees garbage for what the outer command has added so far, so that a script that keeps writing
@@ -107,7 +108,8 @@ void Executor::reclaim_what_was_added() {
   const std::int64_t added = owner_.occupied() - occupied_before_;
   if (added <= 0) return;
   const bool is_alone = weight_max_ != KvTable::kNoLimit;
-  owner_.discarded -= table_.trees().reclaim(is_alone ? ~ClassSet() : keys_.classes(), added);
+  owner_.discarded -=
+      reclaim_garbage(table_, owner_, is_alone ? ~ClassSet() : keys_.classes(), added);
 }
 
 Call::Outcome Executor::execute_nested(const CommandInfo& command, Arguments arguments,
@@ -123,6 +125,8 @@ Call::Outcome Executor::execute_nested(const CommandInfo& command, Arguments arg
   if (is_outside) {
     call.error("ERR Script attempted to access a non local key");
   } else if (accepts_keys(call)) {
+    // A script cannot be charged for walking over flushed entries, so it may do that only once.
+    if (command.has(kAnyKey)) free_all_flushed(table_, owner_, keys_.classes());
     run(call, growth_of(command, arguments));
   }
   return call.outcome();

@@ -23,7 +23,8 @@ std::uint64_t take_positions(const KvSegment& segment, std::uint64_t from, std::
   const std::uint64_t width = std::uint64_t{segment.last_position} + 1 - begin;
   std::int64_t cost = 0;
   segment.for_each([&](const KvEntry& entry, std::uint16_t) {
-    if (entry.position >= begin) cost += audit_cost(entry);
+    constexpr std::int64_t kSkipCost = 50;
+    if (entry.position >= begin) cost += segment.is_flushed(entry) ? kSkipCost : audit_cost(entry);
   });
   const std::int64_t paid = std::min(cost, std::max<std::int64_t>(budget, 0));
   budget -= paid;
@@ -57,7 +58,7 @@ ContentHash recompute_class_hash(const KvTable& table, std::uint32_t key_class,
   for (const SegmentId id : table.segments().segments_of(key_class)) {
     const KvSegment& segment = table.segments().get(id);
     if (segment.kind != KvSegmentKind::kEntries) continue;
-    segment.for_each([&](const KvEntry& entry, std::uint16_t) {
+    segment.for_each_live([&](const KvEntry& entry) {
       add_recomputed_hash(table, entry, trees, tree_weight_max, hash);
     });
   }
@@ -79,17 +80,24 @@ std::optional<ContentHash> KvAudit::step(const KvTable& table, std::uint32_t key
     // Segments that share one position are audited in one step.
     if (budget <= 0 && segment.first_position >= progress_.next_position) return std::nullopt;
     const std::uint64_t end = take_positions(segment, from, budget);
-    segment.for_each([&](const KvEntry& entry, std::uint16_t) {
+    segment.for_each_live([&](const KvEntry& entry) {
       if (entry.position < from || entry.position >= end) return;
-      add_recomputed_hash(table, entry, trees, kAuditedTreeWeightMax, progress_.sum);
+      add_recomputed_hash(table, entry, trees, kAuditedTreeWeightMax, progress_.sum_for(entry));
     });
     progress_.next_position = end;
     if (end <= segment.last_position) return std::nullopt;
   }
   audited_ = nullptr;
   ContentHash hash = hash_beside_entries(table, key_class);
-  hash += progress_.sum;
+  for (const ContentHash& sum : progress_.sums) hash += sum;
   return hash;
+}
+
+void KvAudit::on_flushed(const KvClass& key_class, SpaceMask kept) {
+  if (&key_class != audited_) return;
+  for (std::uint8_t space = 0; space < kKeySpaces; ++space) {
+    if ((kept & mask_of_space(space)) == 0) progress_.sums[space] = {};
+  }
 }
 
 }  // namespace annulus::statemachine::kv

@@ -3,6 +3,7 @@
 // Steps run while no worker executes, and only the owner of the audited class reports changes.
 #pragma once
 
+#include <array>
 #include <cstdint>
 #include <optional>
 
@@ -28,23 +29,27 @@ class KvAudit {
 
   void on_added(const KvClass& key_class, const KvEntry& entry) {
     if (has_passed(key_class, entry)) [[unlikely]] {
-      progress_.sum.add(entry.hash);
+      progress_.sum_for(entry).add(entry.hash);
     }
   }
   void on_removed(const KvClass& key_class, const KvEntry& entry) {
     if (has_passed(key_class, entry)) [[unlikely]] {
-      progress_.sum.remove(entry.hash);
+      progress_.sum_for(entry).remove(entry.hash);
     }
   }
   /// The class has lost all of its entries, and may get others that are not reported.
   void on_emptied(const KvClass& key_class) {
     if (&key_class == audited_) progress_ = {};
   }
+  /// The class has lost the entries of all spaces but `kept`.
+  void on_flushed(const KvClass& key_class, SpaceMask kept);
 
  private:
   struct alignas(64) Progress {
     std::uint64_t next_position = 0;
-    ContentHash sum;  // of the entries below `next_position`
+    std::array<ContentHash, kKeySpaces> sums;  // of the entries below `next_position`
+
+    ContentHash& sum_for(const KvEntry& entry) { return sums[space_of(as_text(entry.key_span()))]; }
   };
 
   bool has_passed(const KvClass& key_class, const KvEntry& entry) const {

@@ -1,6 +1,7 @@
 #include "statemachine/services/kv/table/kv_class_storage.h"
 #include "statemachine/services/kv/kv_key_space.h"
 #include "statemachine/services/kv/table/kv_expiry.h"
+#include "statemachine/services/kv/table/kv_garbage.h"
 #include "statemachine/services/kv/table/kv_rebuild.h"
 
 #include <algorithm>
@@ -305,8 +306,13 @@ bool KvClassStorage::apply_effect(std::uint32_t owner, std::uint32_t key_class,
 }
 
 bool KvClassStorage::free_some(std::uint32_t key_class) {
-  if (table_.trees()[key_class].garbage_weight() == 0) return false;
-  table_.trees().collect({key_class, key_class});
+  if (table_.trees()[key_class].garbage_weight() == 0 &&
+      !table_.directory().has_flushed(key_class)) {
+    return false;
+  }
+  // This has no owner to count for. No command is under way that could hold a probe of the class.
+  KvTable::Owner nobody;
+  collect_garbage(table_, nobody, {key_class, key_class});
   return true;
 }
 

@@ -21,13 +21,13 @@ std::size_t row_bytes(std::uint32_t steps) { return 64 + (std::size_t{8} << step
 constexpr std::uint64_t kCountWork = 64;
 
 /// `all` is the count of all spaces together.
-std::uint32_t sum_in_spaces(std::uint32_t all, const std::array<std::uint32_t, kKeySpaces>& counts,
-                            SpaceMask spaces) {
+std::uint32_t sum_in_spaces(std::uint32_t all, const std::array<KvSpaceTotals, kKeySpaces>& totals,
+                            std::uint32_t KvSpaceTotals::*count, SpaceMask spaces) {
   if (spaces == kAllSpaces) return all;
   std::uint32_t sum = 0;
   for (std::uint8_t space = 1; space < kKeySpaces; ++space) {
-    all -= counts[space];
-    if ((spaces & mask_of_space(space)) != 0) sum += counts[space];
+    all -= totals[space].*count;
+    if ((spaces & mask_of_space(space)) != 0) sum += totals[space].*count;
   }
   return sum + ((spaces & mask_of_space(0)) != 0 ? all : 0);
 }
@@ -108,11 +108,54 @@ std::int64_t KvDirectory::total_weight(const KeyClasses& classes) const {
   return sum;
 }
 
+[[gnu::noinline]] void KvDirectory::count_if_marked(std::uint32_t key_class, const KvEntry& entry,
+                                                    int sign) {
+  const std::uint8_t space = space_of(as_text(entry.key_span()));
+  if (space == 0) return;
+  KvSpaceTotals& totals = weights_[key_class].spaces[space];
+  sign > 0 ? totals.hash.add(entry.hash) : totals.hash.remove(entry.hash);
+  totals.weight += sign * entry_weight(entry);
+  totals.entries += static_cast<std::uint32_t>(sign);
+  if (entry.expires()) totals.expiring += static_cast<std::uint32_t>(sign);
+}
+
+std::int64_t KvDirectory::take_off_spaces(std::uint32_t key_class, SpaceMask kept,
+                                          const ContentHash& beside_entries) {
+  KvClass& all = state(key_class);
+  Weight& weight = weights_[key_class];
+  const std::int64_t before = weight.bytes;
+  const auto add = [&](const KvSpaceTotals& totals, int sign) {
+    all.hash.sum += static_cast<Uint128>(sign) * totals.hash.sum;
+    weight.bytes += sign * totals.weight;
+    all.entries += static_cast<std::uint32_t>(sign) * totals.entries;
+    all.expiring += static_cast<std::uint32_t>(sign) * totals.expiring;
+  };
+  // Space 0 has no totals of its own, so without it the others are added up anew.
+  const bool keeps_space_0 = (kept & mask_of_space(0)) != 0;
+  if (!keeps_space_0) {
+    all.hash = beside_entries;
+    weight.bytes = all.entries = all.expiring = 0;
+  }
+  for (std::uint8_t space = 1; space < kKeySpaces; ++space) {
+    const bool is_kept = (kept & mask_of_space(space)) != 0;
+    if (is_kept != keeps_space_0) add(weight.spaces[space], is_kept ? 1 : -1);
+    if (!is_kept) weight.spaces[space] = {};
+  }
+  return before - weight.bytes;
+}
+
+void KvDirectory::add_flushed_weight(std::uint32_t key_class, std::int64_t weight) {
+  if (weight == 0) return;
+  flushed_weight_.fetch_add(weight, std::memory_order_relaxed);
+  const bool has_any = (weights_[key_class].flushed_bytes += weight) != 0;
+  if (has_flushed_[key_class] != has_any) has_flushed_[key_class] = has_any;
+}
+
 std::uint64_t KvDirectory::count(const KeyClasses& classes, SpaceMask spaces) const {
   std::uint64_t sum = 0;
   for (std::uint32_t c = classes.first; c < kKeyClasses && c <= classes.last; ++c) {
     count_work(kCountWork);
-    sum += sum_in_spaces(state(c).entries, weights_[c].spaces.entries, spaces);
+    sum += sum_in_spaces(state(c).entries, weights_[c].spaces, &KvSpaceTotals::entries, spaces);
   }
   return sum;
 }
@@ -121,7 +164,7 @@ std::uint64_t KvDirectory::count_expiring(const KeyClasses& classes, SpaceMask s
   std::uint64_t sum = 0;
   for (std::uint32_t c = classes.first; c < kKeyClasses && c <= classes.last; ++c) {
     count_work(kCountWork);
-    sum += sum_in_spaces(state(c).expiring, weights_[c].spaces.expiring, spaces);
+    sum += sum_in_spaces(state(c).expiring, weights_[c].spaces, &KvSpaceTotals::expiring, spaces);
   }
   return sum;
 }
@@ -129,7 +172,7 @@ std::uint64_t KvDirectory::count_expiring(const KeyClasses& classes, SpaceMask s
 SpaceMask KvDirectory::used_spaces(std::uint32_t key_class) const {
   SpaceMask used = count({key_class, key_class}, mask_of_space(0)) != 0 ? mask_of_space(0) : 0;
   for (std::uint8_t space = 1; space < kKeySpaces; ++space) {
-    if (weights_[key_class].spaces.entries[space] != 0) used |= mask_of_space(space);
+    if (weights_[key_class].spaces[space].entries != 0) used |= mask_of_space(space);
   }
   return used;
 }
@@ -139,6 +182,7 @@ void KvDirectory::clear(std::uint32_t key_class) {
   std::fill_n(rows_[key_class]->places(), state(key_class).places, kNoPlace);
   rows_[key_class] = near_row(key_class);
   state(key_class) = {};
+  add_flushed_weight(key_class, -weights_[key_class].flushed_bytes);
   weights_[key_class] = {};
 }
 

@@ -51,11 +51,12 @@ struct KvClass {
   bool operator==(const KvClass&) const = default;
 };
 
-/// How many entries a key class has in each key space, and how many of them have an expiry time.
-/// Space 0 is not counted here, because it has the rest of what KvClass counts.
-struct KvSpaceCounts {
-  std::array<std::uint32_t, kKeySpaces> entries{};
-  std::array<std::uint32_t, kKeySpaces> expiring{};
+/// What the entries of one key space add to a key class.
+struct KvSpaceTotals {
+  ContentHash hash;
+  std::int64_t weight = 0;
+  std::uint32_t entries = 0;
+  std::uint32_t expiring = 0;
 };
 
 class KvDirectory {
@@ -87,15 +88,25 @@ class KvDirectory {
   /// What the entries of a class weigh.
   std::int64_t& weight(std::uint32_t key_class) { return weights_[key_class].bytes; }
   std::int64_t total_weight(const KeyClasses& classes) const;
-  /// Adds `change` to the counts of a key's space.
-  void count_in_space(std::uint32_t key_class, Bytes key, bool expires, int change) {
-    const std::uint8_t space = space_of(as_text(key));
-    if (space == 0) [[likely]]
-      return;
-    KvSpaceCounts& counts = weights_[key_class].spaces;
-    counts.entries[space] += static_cast<std::uint32_t>(change);
-    if (expires) counts.expiring[space] += static_cast<std::uint32_t>(change);
+  /// Adds an entry to the totals of its key space, or with a `sign` of -1 takes it off.
+  void count_in_space(std::uint32_t key_class, const KvEntry& entry, int sign) {
+    if (*entry.key() == static_cast<std::byte>(kSpaceMark[0])) [[unlikely]] {
+      count_if_marked(key_class, entry, sign);
+    }
   }
+  /// Takes all spaces but `kept` off the totals of a class, and returns what they weighed.
+  /// `beside_entries` is the part of the class's hash that belongs to no entry.
+  std::int64_t take_off_spaces(std::uint32_t key_class, SpaceMask kept,
+                               const ContentHash& beside_entries);
+
+  /// The weight of the flushed entries that are not freed yet, plus 1 for each segment that has
+  /// FlushMarks. The sum is exact for the caller's classes, and may be stale for others.
+  std::int64_t flushed_weight() const { return flushed_weight_.load(std::memory_order_relaxed); }
+  bool has_flushed(std::uint32_t key_class) const { return has_flushed_[key_class]; }
+  /// The index of the segment at which the freeing of flushed entries goes on.
+  std::uint32_t& flush_cursor(std::uint32_t key_class) { return weights_[key_class].flush_cursor; }
+  void add_flushed_weight(std::uint32_t key_class, std::int64_t weight);
+
   /// Counts entries, including expired ones that were not swept yet.
   std::uint64_t count(const KeyClasses& classes = {}, SpaceMask spaces = kAllSpaces) const;
   /// Counts the entries that have an expiry time.
@@ -124,6 +135,7 @@ class KvDirectory {
     }
     return found;
   }
+  void count_if_marked(std::uint32_t key_class, const KvEntry& entry, int sign);
   Place find_far(std::uint64_t hash, std::uint32_t& index) const;
   Row* near_row(std::uint32_t key_class) const {
     return reinterpret_cast<Row*>(near_begin_ + key_class * near_bytes_);
@@ -143,12 +155,19 @@ class KvDirectory {
   // Not in the rows, whose first cache line is for what every command needs.
   struct alignas(64) Weight {
     std::int64_t bytes = 0;
-    KvSpaceCounts spaces;
+    std::int64_t flushed_bytes = 0;
+    std::uint32_t flush_cursor = 0;
+    /// Space 0 is not counted here, because it has the rest of the class's totals.
+    std::array<KvSpaceTotals, kKeySpaces> spaces;
   };
   std::array<Weight, kKeyClasses> weights_;
+  // Every lookup reads this, so it is written only when it changes.
+  std::array<bool, kKeyClasses> has_flushed_{};
   // No class in a near row has or had 2^steps segments. Only grows, and rarely: every owner may
   // read it. Relaxed: who takes over a class has seen all that was done with it.
   std::atomic<std::uint32_t> steps_{0};
+  // All owners add to it. It guards no other memory, so it needs no ordering.
+  alignas(64) std::atomic<std::int64_t> flushed_weight_{0};
 };
 
 }  // namespace annulus::statemachine::kv

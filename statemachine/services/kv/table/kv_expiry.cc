@@ -1,5 +1,7 @@
 #include "statemachine/services/kv/table/kv_expiry.h"
 
+#include "statemachine/services/kv/table/kv_garbage.h"
+
 namespace annulus::statemachine::kv {
 
 namespace {
@@ -19,7 +21,8 @@ bool sweep_segment(KvTable& table, KvTable::Owner& owner, KvSegment& segment, st
   table.segments().before_write(&segment);
   segment.expiry_first = kNoExpiry;
   segment.for_each_slot([&](const KvSegment::Slot& slot, const KvEntry& entry) {
-    if (entry.expired(now) && entry.position >= first && entry.position <= last) {
+    if (entry.expired(now) && entry.position >= first && entry.position <= last &&
+        !segment.is_flushed(entry)) {
       table.remove_slot(owner, segment, slot);
     } else {
       segment.note_expiry(entry.expiry());
@@ -46,7 +49,7 @@ void sweep_range(KvTable& table, KvTable::Owner& owner, std::uint32_t key_class,
 }  // namespace
 
 void sweep_expired(KvTable& table, KvTable::Owner& owner, const KeyClasses& classes) {
-  table.trees().collect(classes);
+  collect_garbage(table, owner, classes);
   for (std::uint32_t c = classes.first; c < kKeyClasses && c <= classes.last; ++c) {
     const KvClass& key_class = table.directory().state(c);
     if (key_class.expiring == 0) continue;

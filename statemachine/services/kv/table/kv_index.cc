@@ -84,7 +84,10 @@ SlabOffset KvIndex::allocate(Edits& edits, Probe& probe, KvSegment::Slot& slot, 
       KvSegment& segment = *probe.segment;
       segments_.before_write(&segment);
       SlabOffset offset = 0;
-      if ((slot || !segment.index_full()) && !splits_early(segment, edits)) {
+      const bool has_slot = slot || !segment.index_full();
+      if (has_slot && segment.has_flush_marks()) [[unlikely]] {
+        offset = segment.allocate_beside_flushed(key, size);
+      } else if (has_slot && !splits_early(segment, edits)) {
         offset = segment.heap.allocate(segment.base(), size);
       }
       if (offset != 0) {
@@ -92,6 +95,7 @@ SlabOffset KvIndex::allocate(Edits& edits, Probe& probe, KvSegment::Slot& slot, 
         segment.common.used_bytes = segment.heap.top * kGranuleBytes;
         return offset;
       }
+      if (segment.has_flush_marks()) return 0;
       const bool is_full = segment.load() + size.granules > kSegmentGranules / 4 * 3;
       is_full ? split(key_class, probe.index) : compact(key_class, probe.index, size);
       ++(is_full ? edits.changes.split : edits.changes.compacted);
@@ -180,6 +184,7 @@ bool KvIndex::merge(std::uint32_t key_class, std::uint32_t index) {
   const SegmentId left = id_of(all[index]);
   const SegmentId right = id_of(all[index + 1]);
   if (at(left).load() + at(right).load() > kSegmentGranules / 2) return false;
+  if (at(left).has_flush_marks() || at(right).has_flush_marks()) return false;
   const std::uint32_t average = average_bytes(at(left).heap.live + at(right).heap.live,
                                               at(left).entry_count + at(right).entry_count);
   const SegmentId merged =

@@ -6,6 +6,7 @@
 // when no other has split for a while; neighbours that together fill less than half of one
 // merge. So segments are at least a quarter full on average, and a limit on what all entries may
 // weigh (which depends on the content alone, and is the same on every replica) bounds the segments.
+// Flushed entries count as weight for that until they are freed; see kv_garbage.h.
 #pragma once
 
 #include <bit>
@@ -52,6 +53,14 @@ class KvIndex {
   }
   /// Moves `probe` to where the key is, if it is anywhere.
   KvSegment::Slot find_slot(Probe& probe, Bytes key) const {
+    const KvSegment::Slot slot = find_even_flushed(probe, key);
+    if (directory_.has_flushed(class_of(probe.hash))) [[unlikely]] {
+      if (slot && probe.segment->is_flushed(*probe.segment->entry(slot))) return {};
+    }
+    return slot;
+  }
+  /// A key has at most one entry, flushed or not.
+  KvSegment::Slot find_even_flushed(Probe& probe, Bytes key) const {
     if (probe.segment == nullptr) return {};
     // A key that exists is nearly always the first one in its home bucket that has its tag.
     KvBucket& bucket = probe.segment->buckets()[probe.home];
@@ -84,11 +93,13 @@ class KvIndex {
   }
 
   /// Returns a block for the entry of a key, whose present slot, if any, is `slot`. It creates,
-  /// compacts or splits a segment if it must, and updates `probe` and `slot`.
+  /// compacts or splits a segment if it must, and updates `probe` and `slot`. A segment with
+  /// FlushMarks is left as it is, and the result is then 0 if it has no room.
   SlabOffset allocate(Edits& edits, Probe& probe, KvSegment::Slot& slot, Bytes key, SlabSize size);
   /// Merges the segment of `probe`, which has shrunk, with a neighbour if they are empty enough.
   void merge_around(Edits& edits, const Probe& probe);
-  /// Merges segment `index` of a class with the next one if they fill half a segment at most.
+  /// Merges segment `index` of a class with the next one if they fill half a segment at most, and
+  /// neither has FlushMarks.
   bool merge_with_next(Edits& edits, std::uint32_t key_class, std::uint32_t index);
   /// Makes an installed segment the last of its class. Returns false if its range does not follow.
   bool append(SegmentId id);

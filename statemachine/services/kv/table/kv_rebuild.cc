@@ -26,15 +26,16 @@ Status adopt_entries(KvTable& table, std::uint32_t key_class, std::vector<Segmen
                    " overlap or leave a gap: some are missing or of another replica"};
     }
     KvClass& state = directory.state(key_class);
-    state.entries += segments.get(id).entry_count;
+    state.entries += sum.entries;
     state.expiring += sum.expiring;
     state.hash += sum.hash;
     directory.weight(key_class) += sum.weight;
+    directory.add_flushed_weight(key_class, sum.flushed_weight);
     weight += sum.weight;
     if (sum.pieces > 0) of_long_values.push_back(id);
     if (sum.trees == 0 && !sum.has_other_spaces) continue;
     segments.get(id).for_each([&](const KvEntry& entry, std::uint16_t) {
-      directory.count_in_space(key_class, entry.key_span(), entry.expires(), 1);
+      if (!segments.get(id).is_flushed(entry)) directory.count_in_space(key_class, entry, 1);
       if (entry.tree() != nullptr) trees.push_back({*entry.tree(), entry.type() == KvType::kList});
     });
   }

@@ -16,13 +16,13 @@ std::uint64_t scan_entries(const KvTable& table, std::uint64_t from, std::size_t
   if (probe.segment == nullptr) return class_first + (std::uint64_t{1} << 32);
   const std::span<const Place> place = table.directory().places(class_index);
   const std::uint64_t last = probe.segment->last_position;
-  const auto keep = [&](const KvEntry& entry, std::uint16_t) {
+  const auto keep = [&](const KvEntry& entry) {
     if (entry.position >= first && !table.clocks().has_expired(entry, class_index))
       entries.push_back(&entry);
   };
   // Segments with the same start share the keys of that one position.
   for (std::uint32_t i = probe.index;; --i) {
-    table.index().at(place[i]).for_each(keep);
+    table.index().at(place[i]).for_each_live(keep);
     if (i == 0 || start_of(place[i - 1]) != start_of(place[i])) break;
   }
   // Names decide between equal positions, because the order within segments differs among replicas.

@@ -2,9 +2,9 @@
 
 #include <algorithm>
 #include <bit>
+#include <utility>
 
 #include "statemachine/services/kv/collections/item_run.h"
-#include "statemachine/services/kv/kv_key_space.h"
 #include "statemachine/services/kv/kv_tag.h"
 
 namespace annulus::statemachine::kv {
@@ -32,6 +32,12 @@ bool has_sound_extension(const KvEntry& entry) {
   const std::string_view run = as_text(entry.tail_span().subspan(sizeof(u32le)));
   return run.size() <= sizeof(u16le) + kPackedWeightMax && RunView::sound(run, false) &&
          RunView(run.data()).bytes() == run.size() && RunView(run.data()).count() != 0;
+}
+
+bool has_sound_flush_marks(const KvSegment& segment) {
+  const FlushMarks& marks = segment.flush_marks();
+  const SlabOffset highest = std::ranges::max(marks.top);
+  return highest <= segment.heap.top && marks.is_set == (highest != 0 ? 1 : 0);
 }
 }  // namespace
 
@@ -61,6 +67,15 @@ KvSegment::Slot KvSegment::find(std::uint32_t home, std::uint16_t tag, Bytes key
     bucket = &buckets()[home + distance + 1 < bucket_count ? home + distance + 1
                                                            : home + distance + 1 - bucket_count];
   }
+}
+
+SlabOffset KvSegment::allocate_beside_flushed(Bytes key, SlabSize size) {
+  SlabOffset& first_free = heap.free[size.index];
+  if (first_free >= flush_marks().top[space_of(as_text(key))]) return heap.allocate(base(), size);
+  const SlabOffset skipped = std::exchange(first_free, 0);
+  const SlabOffset offset = heap.allocate(base(), size);
+  first_free = skipped;
+  return offset;
 }
 
 void KvSegment::insert(SlabOffset offset, std::uint32_t position, std::uint16_t tag) {
@@ -111,7 +126,7 @@ bool KvSegment::sound(bool by_tag) const {
       bucket_count > (common.used_bytes - sizeof(KvSegment)) / 64 ||
       heap.begin != kHeaderGranules + bucket_count * kBucketGranules ||
       common.used_bytes != std::uint64_t{heap.top} * kGranuleBytes ||
-      !check.start(heap, kSegmentGranules)) {
+      !has_sound_flush_marks(*this) || !check.start(heap, kSegmentGranules)) {
     return false;
   }
   std::vector<std::uint32_t> displaced(bucket_count, 0);

@@ -4,6 +4,7 @@
 //   | KvSegment header | buckets, one cache line each | heap of entries, 16-byte granules |
 #pragma once
 
+#include <array>
 #include <cstddef>
 #include <cstdint>
 
@@ -12,6 +13,7 @@
 #endif
 
 #include "statemachine/segment.h"
+#include "statemachine/services/kv/kv_key_space.h"
 #include "statemachine/services/kv/table/kv_entry.h"
 #include "statemachine/storage/slab.h"
 
@@ -69,6 +71,16 @@ enum class KvSegmentKind : std::uint32_t {
   kPages = 5,
 };
 
+constexpr std::uint16_t kLazyFlushLevel = 3;
+/// Says which entries of a segment were flushed and are not freed yet (kv_garbage.h). It lies in
+/// the padding of the common header, and is all zeros below kLazyFlushLevel.
+struct FlushMarks {
+  std::uint16_t is_set;
+  /// For each key space, the top of the heap when that space was last flushed.
+  std::array<SlabOffset, kKeySpaces> top;
+};
+static_assert(sizeof(FlushMarks) <= sizeof(SegmentHeader::pad));
+
 /// First bytes of a segment of entries, and what can be done with it.
 struct alignas(64) KvSegment {
   SegmentHeader common;
@@ -113,6 +125,17 @@ struct alignas(64) KvSegment {
 
   Slot find(std::uint32_t home, std::uint16_t tag, Bytes key);
 
+  FlushMarks& flush_marks() { return *reinterpret_cast<FlushMarks*>(common.pad); }
+  const FlushMarks& flush_marks() const { return *reinterpret_cast<const FlushMarks*>(common.pad); }
+  bool has_flush_marks() const { return flush_marks().is_set != 0; }
+  /// The entry lies in this segment.
+  bool is_flushed(const KvEntry& entry) const {
+    const auto offset = (reinterpret_cast<const std::byte*>(&entry) - base()) / kGranuleBytes;
+    return has_flush_marks() && offset < flush_marks().top[space_of(as_text(entry.key_span()))];
+  }
+  /// Returns a block in which an entry with this key does not count as flushed, or 0.
+  SlabOffset allocate_beside_flushed(Bytes key, SlabSize size);
+
   /// Whether one more entry, or one of another size, finds room as things are.
   bool index_full() const { return entry_count >= bucket_count * 12; }
 
@@ -142,6 +165,14 @@ struct alignas(64) KvSegment {
         if (bucket.tag[i] != 0) visit(Slot{&bucket, i}, *entry(bucket.offset[i]));
       }
     }
+  }
+
+  /// Calls `visit(entry)` for every entry that was not flushed.
+  template <typename Visit>
+  void for_each_live(Visit&& visit) const {
+    for_each([&](const KvEntry& entry, std::uint16_t) {
+      if (!is_flushed(entry)) visit(entry);
+    });
   }
 
   /// Calls `visit(entry, tag)` for every entry.

@@ -40,13 +40,20 @@ Status KvSegmentStore::check(SegmentId id, bool by_tag) {
   if (count() == count_max()) return too_little_memory();
   Summary& sum = summary(id).emplace(Summary{});
   if (get(id).kind != KvSegmentKind::kEntries) return {};
-  get(id).for_each([&sum](const KvEntry& entry, std::uint16_t) {
-    sum.hash.add(entry.hash);
-    sum.weight += entry_weight(entry);
+  const KvSegment& segment = get(id);
+  sum.flushed_weight = segment.has_flush_marks() ? 1 : 0;
+  segment.for_each([&](const KvEntry& entry, std::uint16_t) {
     sum.pieces += entry.pieces();
-    sum.expiring += entry.expires() ? 1 : 0;
     sum.has_other_spaces |= space_of(as_text(entry.key_span())) != 0;
     sum.trees += entry.tree() != nullptr ? 1 : 0;
+    if (segment.is_flushed(entry)) {
+      sum.flushed_weight += entry_weight(entry);
+      return;
+    }
+    sum.hash.add(entry.hash);
+    sum.weight += entry_weight(entry);
+    ++sum.entries;
+    sum.expiring += entry.expires() ? 1 : 0;
   });
   return {};
 }

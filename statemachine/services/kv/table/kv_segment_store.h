@@ -16,8 +16,11 @@ class KvSegmentStore : public SegmentStore {
   struct Summary {
     ContentHash hash;
     std::int64_t weight = 0;
-    std::uint32_t pieces = 0;  // of its long values
+    std::int64_t flushed_weight = 0;  // see KvDirectory::flushed_weight()
+    std::uint32_t entries = 0;
     std::uint32_t expiring = 0;
+    // Flushed entries count here, too.
+    std::uint32_t pieces = 0;  // of its long values
     std::uint32_t trees = 0;
     bool has_other_spaces = false;  // than space 0
   };

@@ -1,9 +1,11 @@
 #include "statemachine/services/kv/table/kv_table.h"
 
 #include <cstring>
+#include <utility>
 
 #include "statemachine/services/kv/kv_journal.h"
 #include "statemachine/services/kv/kv_topics.h"
+#include "statemachine/services/kv/table/kv_garbage.h"
 #include "statemachine/services/kv/undo/undo_log.h"
 #include "statemachine/services/kv/work_meter.h"
 
@@ -13,18 +15,35 @@ namespace {
 void raise_hint(const KvTable::Owner& owner, std::uint64_t hash) {
   if (owner.hints != nullptr) owner.hints->raise(topic_of_hash(hash));
 }
-void add_hash(KvAudit& audit, KvClass& key_class, const KvEntry& entry) {
-  key_class.hash.add(entry.hash);
-  audit.on_added(key_class, entry);
-}
-void remove_hash(KvAudit& audit, KvClass& key_class, const KvEntry& entry) {
-  key_class.hash.remove(entry.hash);
-  audit.on_removed(key_class, entry);
-}
+
+/// The sums over the entries of one key class that every change of an entry has to update.
+struct ClassSums {
+  ClassSums(KvDirectory& its_directory, KvAudit& its_audit, std::uint32_t its_class)
+      : directory(its_directory),
+        audit(its_audit),
+        state(directory.state(its_class)),
+        key_class(its_class) {}
+
+  void add(const KvEntry& entry) const {
+    state.hash.add(entry.hash);
+    audit.on_added(state, entry);
+    directory.count_in_space(key_class, entry, 1);
+  }
+  void remove(const KvEntry& entry) const {
+    state.hash.remove(entry.hash);
+    audit.on_removed(state, entry);
+    directory.count_in_space(key_class, entry, -1);
+  }
+
+  KvDirectory& directory;
+  KvAudit& audit;
+  KvClass& state;
+  std::uint32_t key_class;
+};
 
 /// Writes what follows the key of an entry, and its hash. The pieces are written already.
-void write_value(KvAudit& audit, KvPieces& pieces, KvClass& key_class, KvEntry& entry,
-                 std::uint16_t shape, Bytes tail, Extension extension, PieceRef first_piece) {
+void write_value(const ClassSums& sums, KvPieces& pieces, KvEntry& entry, std::uint16_t shape,
+                 Bytes tail, Extension extension, PieceRef first_piece) {
   entry.tail_bytes = static_cast<std::uint16_t>(tail.size());
   entry.shape = shape;
   if (tail.size() == 8) {
@@ -40,7 +59,7 @@ void write_value(KvAudit& audit, KvPieces& pieces, KvClass& key_class, KvEntry& 
     pieces_hash = pieces.hash(first_piece);
   }
   entry.hash = entry.computed_hash(pieces_hash);
-  add_hash(audit, key_class, entry);
+  sums.add(entry);
 }
 
 void discard_tree(TableTrees& trees, KvTable::Owner& owner, std::uint32_t key_class,
@@ -77,10 +96,10 @@ void KvTable::patch_pieces(Owner& owner, std::uint64_t hash, Bytes key, std::siz
   pieces_.patch(entry.first_piece(), offset, bytes);
   count_work(std::uint64_t{entry.pieces()} * 128);
   segments_.before_write(probe.segment);
-  KvClass& key_class = index_.directory().state(class_of(hash));
-  remove_hash(audit_, key_class, entry);
+  const ClassSums sums(index_.directory(), audit_, class_of(hash));
+  sums.remove(entry);
   entry.hash = entry.computed_hash(pieces_.hash(entry.first_piece()));
-  add_hash(audit_, key_class, entry);
+  sums.add(entry);
 }
 
 void KvTable::store_collection(Owner& owner, const Probe& probe, Bytes key, KvType type,
@@ -110,9 +129,9 @@ void KvTable::store_collection(Owner& owner, const Probe& probe, Bytes key, KvTy
   watches_.note_change(hash);
   raise_hint(owner, hash);
   segments_.before_write(found.segment);
-  KvClass& key_class = index_.directory().state(class_index);
-  remove_hash(audit_, key_class, *present);
-  write_value(audit_, pieces_, key_class, *present, present->shape, value, extension, kNoPiece);
+  const ClassSums sums(index_.directory(), audit_, class_index);
+  sums.remove(*present);
+  write_value(sums, pieces_, *present, present->shape, value, extension, kNoPiece);
 }
 
 /// Counts the change from `present`, which may be null, to an entry of `weight`. Returns false,
@@ -153,12 +172,11 @@ bool KvTable::write_entry(Owner& owner, Probe probe, Bytes key, Bytes value, Ext
                           present->tail_bytes == value.size() && present->pieces() == pieces_kept &&
                           (extension | present->extension()) <= kExpiryMax;
   if (!keeps_size) return resize_entry(owner, probe, slot, key, value, extension, pieces_kept);
-  KvClass& key_class = index_.directory().state(class_of(probe.hash));
+  const ClassSums sums(index_.directory(), audit_, class_of(probe.hash));
   segments_.before_write(probe.segment);
   watches_.note_change(probe.hash);
-  remove_hash(audit_, key_class, *present);
-  write_value(audit_, pieces_, key_class, *present, shape, value, extension,
-              present->first_piece());
+  sums.remove(*present);
+  write_value(sums, pieces_, *present, shape, value, extension, present->first_piece());
   probe.segment->note_expiry(extension);
   return true;
 }
@@ -168,7 +186,8 @@ bool KvTable::resize_entry(Owner& owner, Probe probe, KvSegment::Slot slot, Byte
                            Extension extension, std::uint32_t pieces_kept) {
   const Expiry expiry = extension & kExpiryMax;
   const std::uint32_t class_index = class_of(probe.hash);
-  KvClass& key_class = index_.directory().state(class_index);
+  const ClassSums sums(index_.directory(), audit_, class_index);
+  KvClass& key_class = sums.state;
   KvEntry* const present = slot ? probe.segment->entry(slot) : nullptr;
   const std::size_t value_bytes = std::size_t{pieces_kept} * kPieceBytes + value.size();
   const std::uint16_t shape = KvEntry::shape_of(key.size(), value_bytes, extension);
@@ -176,9 +195,7 @@ bool KvTable::resize_entry(Owner& owner, Probe probe, KvSegment::Slot slot, Byte
   std::int64_t weight = entry_weight(key.size(), value_bytes + extension_bytes);
   if (extension > kExpiryMax) weight += tree_weight(tree_in(value.data()));
   if (!account(owner, probe.hash, present, weight, extension)) return false;
-  if (present != nullptr)
-    index_.directory().count_in_space(class_index, key, present->expires(), -1);
-  index_.directory().count_in_space(class_index, key, expiry != kNoExpiry, 1);
+  if (!slot && directory().has_flushed(class_index)) free_flushed_key(*this, probe, key);
   const SlabSize size = entry_size(entry_bytes(key.size(), value_bytes, extension_bytes));
   const SlabSize old_size = present == nullptr ? SlabSize{} : entry_size(*present);
   PieceRef first_piece = present == nullptr ? kNoPiece : present->first_piece();
@@ -191,28 +208,33 @@ bool KvTable::resize_entry(Owner& owner, Probe probe, KvSegment::Slot slot, Byte
   const Bytes tail = value.last(tail_bytes_of(value_bytes));
   if (old_size.index == size.index) {
     segments_.before_write(probe.segment);
-    remove_hash(audit_, key_class, *present);
-    write_value(audit_, pieces_, key_class, *present, shape, tail, extension, first_piece);
+    sums.remove(*present);
+    write_value(sums, pieces_, *present, shape, tail, extension, first_piece);
     if (expiry != kNoExpiry) probe.segment->note_expiry(expiry);
     return true;
   }
-  const SlabOffset offset = index_.allocate(owner, probe, slot, key, size);
+  SlabOffset offset = 0;
+  bool has_shrunk = size.granules < old_size.granules;
+  while ((offset = index_.allocate(owner, probe, slot, key, size)) == 0) {
+    free_flushed_entries(*this, *probe.segment);
+    has_shrunk = true;
+  }
   KvSegment& segment = *probe.segment;
   KvEntry& entry = *segment.entry(offset);
   entry.position = position_of(probe.hash);
   std::memcpy(entry.key(), key.data(), key.size());
-  write_value(audit_, pieces_, key_class, entry, shape, tail, extension, first_piece);
+  write_value(sums, pieces_, entry, shape, tail, extension, first_piece);
   segment.note_expiry(expiry);
   if (!slot) {
     segment.insert(offset, position_of(probe.hash), tag_of(probe.hash));
     ++key_class.entries;
     ++owner.keys;
-    return true;
+  } else {
+    sums.remove(*segment.entry(slot));
+    segment.heap.release(segment.base(), slot.bucket->offset[slot.index], old_size);
+    slot.bucket->offset[slot.index] = offset;
   }
-  remove_hash(audit_, key_class, *segment.entry(slot));
-  segment.heap.release(segment.base(), slot.bucket->offset[slot.index], old_size);
-  slot.bucket->offset[slot.index] = offset;
-  if (size.granules < old_size.granules) index_.merge_around(owner, probe);
+  if (has_shrunk) index_.merge_around(owner, probe);
   return true;
 }
 
@@ -242,15 +264,15 @@ bool KvTable::erase(Owner& owner, Probe probe, Bytes key, bool keeps_tree) {
 void KvTable::remove_slot(Owner& owner, KvSegment& segment, const KvSegment::Slot& slot,
                           bool keeps_tree) {
   const std::uint32_t class_index = segment.common.key_class;
-  KvClass& key_class = index_.directory().state(class_index);
+  const ClassSums sums(index_.directory(), audit_, class_index);
+  KvClass& key_class = sums.state;
   segments_.before_write(&segment);
   const KvEntry& entry = *segment.entry(slot);
-  remove_hash(audit_, key_class, entry);
+  sums.remove(entry);
   owner.weight -= entry_weight(entry);
   index_.directory().weight(class_index) -= entry_weight(entry);
   --key_class.entries;
   --owner.keys;
-  index_.directory().count_in_space(class_index, entry.key_span(), entry.expires(), -1);
   key_class.expiring -= entry.expires() ? 1 : 0;
   if (entry.tree() != nullptr && !keeps_tree)
     discard_tree(trees_, owner, class_index, *entry.tree());
@@ -280,7 +302,8 @@ void KvTable::clear(Owner& owner, const KeyClasses& classes, SpaceMask kept) {
     if (is_final && (used & kept) == 0) {
       empty_class(owner, c);
     } else if ((used & ~kept) != 0) {
-      remove_entries(owner, c, kept);
+      const bool is_lazy = is_final && owner.feature_level >= kLazyFlushLevel;
+      is_lazy ? flush_entries(owner, c, kept) : remove_entries(owner, c, kept);
     }
     if (clocks_[c].watched_until == 0) continue;
     if (!is_final) owner.undo->before_counts_restart(c);
@@ -301,11 +324,33 @@ void KvTable::empty_class(Owner& owner, std::uint32_t key_class) {
   }
 }
 
+void KvTable::flush_entries(Owner& owner, std::uint32_t key_class, SpaceMask kept) {
+  KvDirectory& directory = index_.directory();
+  const std::int64_t weight =
+      directory.take_off_spaces(key_class, kept, watches_.computed_hash(key_class));
+  owner.weight -= weight;
+  owner.discarded += weight;
+  audit_.on_flushed(directory.state(key_class), kept);
+  std::int64_t newly_marked = 0;
+  for (const Place place : directory.places(key_class)) {
+    KvSegment& segment = index_.at(place);
+    segments_.before_write(&segment);
+    FlushMarks& marks = segment.flush_marks();
+    newly_marked += 1 - std::exchange(marks.is_set, 1);
+    for (std::uint8_t space = 0; space < kKeySpaces; ++space) {
+      if ((kept & mask_of_space(space)) != 0) continue;
+      marks.top[space] = static_cast<SlabOffset>(segment.heap.top);
+    }
+  }
+  directory.add_flushed_weight(key_class, weight + newly_marked);
+}
+
 void KvTable::remove_entries(Owner& owner, std::uint32_t key_class, SpaceMask kept) {
   for (auto i = static_cast<std::uint32_t>(directory().places(key_class).size()); i-- > 0;) {
     KvSegment& segment = index_.at(directory().places(key_class)[i]);
     segment.for_each_slot([&](const KvSegment::Slot& slot, const KvEntry& entry) {
       if ((kept & mask_of_space(space_of(as_text(entry.key_span())))) != 0) return;
+      if (segment.is_flushed(entry)) return;
       if (owner.undo != nullptr) owner.undo->before_remove(place_hash(entry.key_span()), entry);
       remove_slot(owner, segment, slot);
     });

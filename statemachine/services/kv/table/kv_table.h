@@ -1,13 +1,13 @@
 // All entries of the key-value service. Calls are by key hash, and the callers decide what a
 // command does. The table writes and removes entries, and keeps its parts in step: KvIndex finds
 // entries, KvClocks says which have expired, and KvWatches counts their changes. kv_audit.h,
-// kv_expiry.h, kv_scan.h and kv_rebuild.h work on a whole table.
+// kv_expiry.h, kv_garbage.h, kv_scan.h and kv_rebuild.h work on a whole table.
 //
 // An entry holds only the end of a long value (kv_pieces.h), or the head of a large collection. An
 // expired entry is absent for commands, but counts and weighs until it is overwritten or swept.
 //
-// Several workers may use the table at a time, each for key classes of its own: no cache line that
-// one of them writes is touched by another.
+// Several workers may use the table at a time, each for key classes of its own: apart from rare
+// changes of flags and totals, no cache line that one of them writes is touched by another.
 #pragma once
 
 #include <cstdint>
@@ -50,6 +50,8 @@ class KvTable {
     std::int64_t weight = 0;
     /// The weight that its commands have turned into garbage, less what they have reclaimed.
     std::int64_t discarded = 0;
+    std::int64_t freed_ahead = 0;        // flushed weight that later writes need not free
+    std::uint32_t flush_cursor = 0;      // the class in which the freeing of that goes on
     std::int64_t weight_max = kNoLimit;  // store() lets it grow no further
     std::uint64_t refusals = 0;          // by store(), ever
     std::uint64_t item_accesses = 0;     // in collections and scans, for Level2CommandPrice
@@ -100,7 +102,8 @@ class KvTable {
   void remove_slot(Owner& owner, KvSegment& segment, const KvSegment::Slot& slot,
                    bool keeps_tree = false);
   /// Removes the entries of `classes` that are not in the spaces `kept`. Clocks and watch tables
-  /// stay. It looks at single entries only in classes that have some of both kinds.
+  /// stay. It looks at single entries only for an undo log, or below kLazyFlushLevel. Otherwise a
+  /// class that keeps some entries frees the others later.
   void clear(Owner& owner, const KeyClasses& classes, SpaceMask kept = 0);
   /// Removes the entries and watch tables of some classes, while nobody else uses the table.
   /// Returns what the entries weighed.
@@ -139,6 +142,7 @@ class KvTable {
                                       Bytes value, Extension extension, std::uint32_t pieces_kept);
   bool erase(Owner& owner, Probe probe, Bytes key, bool keeps_tree);
   void empty_class(Owner& owner, std::uint32_t key_class);
+  void flush_entries(Owner& owner, std::uint32_t key_class, SpaceMask kept);
   void remove_entries(Owner& owner, std::uint32_t key_class, SpaceMask kept);
 
   bool by_tag_ = false;

@@ -6,6 +6,7 @@
 #include "statemachine/services/kv/redis/keys/key_transfer.h"
 #include "statemachine/services/kv/redis/lua/function_store.h"
 #include "statemachine/services/kv/redis/lua/script_store.h"
+#include "statemachine/services/kv/table/kv_garbage.h"
 
 namespace annulus::statemachine::kv::redis {
 namespace {
@@ -49,6 +50,8 @@ void move_to_class_of_tag(KvTable& table, KvTable::Owner& owner, const std::stri
 }  // namespace
 
 void place_keys_by_tag(KvTable& table, KvTable::Owner& owner) {
+  // Flushed entries must not stay in the wrong class either.
+  free_all_flushed(table, owner, ~ClassSet());
   if (table.directory().count() == 0) return table.place_by_tag();
   owner.weight_max = KvTable::kNoLimit;
   Keyspace keys(table, owner);
