@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Counts the instructions of every turn of a worker while new keys are inserted, using callgrind.
 
-It fails if a turn takes more than two million. The section "Growth" of
-docs/operating/performance.md describes the method.
+It fails if a turn takes more than two million, or with --after, more than five million. The section
+"Growth" of docs/operating/performance.md describes the method.
 """
 
 import argparse
@@ -21,6 +21,7 @@ from callgrind_polls import ENVIRONMENT
 
 ROOT = Path(__file__).resolve().parent.parent
 TURN_INSTRUCTIONS_MAX = 2_000_000
+TURN_INSTRUCTIONS_MAX_AFTER_COMMAND = 5_000_000
 SKIPPED = 77
 CALLGRIND = ["valgrind", "--quiet", "--tool=callgrind", "--instr-atstart=no",
              "--collect-atstart=no", "--combine-dumps=yes", "--dump-line=no"]
@@ -62,7 +63,7 @@ def count_functions(turn: Turn, names: dict[str, str]) -> Counter[str]:
     return counts
 
 
-def report(lines: Iterable[str], shown: int) -> int:
+def report(lines: Iterable[str], shown: int, limit: int) -> int:
     """Prints the distribution and the longest turns. Returns the instructions of the longest."""
     names: dict[str, str] = {}
     lengths: list[int] = []
@@ -70,9 +71,9 @@ def report(lines: Iterable[str], shown: int) -> int:
     for turn in read_turns(lines, names):
         lengths.append(turn.instructions)
         (heapq.heappush if len(longest) < shown else heapq.heappushpop)(longest, turn)
-    too_long = sum(length > TURN_INSTRUCTIONS_MAX for length in lengths)
+    too_long = sum(length > limit for length in lengths)
     print(f"{len(lengths):,} turns took {sum(lengths):,} instructions; "
-          f"{too_long} took more than {TURN_INSTRUCTIONS_MAX:,}")
+          f"{too_long} took more than {limit:,}")
     for turn in sorted(longest, reverse=True):
         print(f"\n{turn.instructions:11,} instructions at {turn.keys:,} keys")
         for function, instructions in count_functions(turn, names).most_common(4):
@@ -86,6 +87,9 @@ def parse_arguments() -> argparse.Namespace:
                         help="the program to run (default: build/perf/turn_driver)")
     parser.add_argument("--keys", type=int, default=10_000_000,
                         help="how many keys of 8 bytes are inserted (default: 10000000)")
+    parser.add_argument("--after", choices=["flushdb", "swapdb", "rename"],
+                        help="first run this command on as many keys, beside another database, or "
+                             "on a sorted set with as many members")
     parser.add_argument("--value-bytes", type=int, default=8,
                         help="the size of each value (default: 8, which fits most in a segment)")
     parser.add_argument("--workers", type=int, default=1, help="of the replica (default: 1)")
@@ -107,13 +111,14 @@ def main() -> int:
         numbers = [arguments.keys, arguments.value_bytes, arguments.workers, arguments.log_mb]
         run = subprocess.run(
             [*CALLGRIND, f"--callgrind-out-file={output}", arguments.driver, directory,
-             *map(str, numbers)],
+             *map(str, numbers), arguments.after or "insert"],
             env={**os.environ, **ENVIRONMENT})
         if run.returncode != 0:
             print(f"error: {arguments.driver} failed ({run.returncode})", file=sys.stderr)
             return 1
+        limit = TURN_INSTRUCTIONS_MAX_AFTER_COMMAND if arguments.after else TURN_INSTRUCTIONS_MAX
         with output.open() as lines:
-            return 0 if report(lines, max(arguments.show, 1)) <= TURN_INSTRUCTIONS_MAX else 1
+            return 0 if report(lines, max(arguments.show, 1), limit) <= limit else 1
 
 
 if __name__ == "__main__":

@@ -1,6 +1,7 @@
 // The program that perf/longest_turn.py runs under callgrind. It inserts new keys into a cluster
-// with logs and checkpoints on disk, and makes callgrind write one dump for each turn of a worker.
-// One thread polls all stages in simulated time. It exits with 0 only if every reply was right.
+// with logs and checkpoints on disk, perhaps runs one command on all of them, and makes callgrind
+// write one dump for each turn of a worker. One thread polls all stages in simulated time. It exits
+// with 0 only if every reply was right.
 #include <valgrind/callgrind.h>
 
 #include <chrono>
@@ -14,6 +15,7 @@
 #include "node/assembly/node.h"
 #include "node/embedding/cluster_layout.h"
 #include "statemachine/kv/kv_codec.h"
+#include "statemachine/services/kv/redis/body.h"
 
 namespace annulus::perf {
 namespace {
@@ -38,6 +40,7 @@ struct Arguments {
   std::uint32_t value_bytes = 0;
   std::uint32_t workers = 0;
   std::uint32_t log_mb = 0;
+  std::string command;  // "insert", "flushdb", "swapdb" or "rename"
 };
 
 tools::ClusterConfig cluster_config(const Arguments& arguments) {
@@ -59,14 +62,34 @@ class GrowingCluster final : public statemachine::CompletionSink {
   ~GrowingCluster() { network_.clear(); }
 
   Status start();
-  Status insert_keys();
+  /// The store must then have all keys that were inserted since the last FLUSHDB or SWAPDB.
+  Status insert_keys(std::uint64_t count);
+  /// Sends a Redis command for each number below `count`, which follows the words twice.
+  Status add_numbered(std::vector<std::string_view> words, std::uint8_t database,
+                      std::uint64_t count);
+  Status run_command(const std::vector<std::string_view>& words, std::uint8_t database);
+  /// Sends FLUSHDB as a proxy does.
+  Status flush_database() {
+    submit({.op = kv::KvOp::kClear});
+    return await_answers();
+  }
+  void expect_no_keys() { inserted_ = 0; }
   /// Prints the counters that show what the workers did besides inserting.
   void print_counters() const;
 
   void on_completions(std::span<const statemachine::Completion> completions, Nanos now) override;
 
  private:
-  void submit(const kv::KvRequest& request);
+  std::span<std::byte> submit(std::size_t bytes, bool is_read);
+  void submit(const kv::KvRequest& request) {
+    kv::encode(request, submit(kv::body_bytes(request), kv::read_only(request.op)));
+  }
+  void submit(const std::vector<std::string_view>& words, std::uint8_t database) {
+    kv::redis::encode({.database = database}, words, submit(kv::redis::body_bytes(words), false));
+  }
+  Status await_answers() {
+    return run_until([this] { return answered_ == submitted_; });
+  }
   template <typename Condition>
   Status run_until(const Condition& is_done);
   bool run_round();
@@ -126,20 +149,20 @@ Status GrowingCluster::start() {
 }
 
 /// Each wave begins with a tick of the store's clock, as a proxy sends them.
-Status GrowingCluster::insert_keys() {
-  const auto is_answered = [this] { return answered_ == submitted_; };
+Status GrowingCluster::insert_keys(std::uint64_t count) {
+  const std::uint64_t end = inserted_ + count;
   const std::vector<std::byte> value(arguments_.value_bytes, std::byte{'v'});
-  while (inserted_ < arguments_.keys) {
+  while (inserted_ < end) {
     submit({.op = kv::KvOp::kTime, .first = now_ / kMillisecond});
-    for (std::uint32_t i = 1; i < kWaveCommands && inserted_ < arguments_.keys; ++i, ++inserted_) {
+    for (std::uint32_t i = 1; i < kWaveCommands && inserted_ < end; ++i, ++inserted_) {
       submit(
           {.op = kv::KvOp::kPut, .key = std::as_bytes(std::span{&inserted_, 1}), .value = value});
     }
-    if (Status answered = run_until(is_answered); !answered) return answered;
+    if (Status answered = await_answers(); !answered) return answered;
     now_ += kWaveCommands * kTimePerCommand;
   }
   submit({.op = kv::KvOp::kCount});
-  if (Status answered = run_until(is_answered); !answered) return answered;
+  if (Status answered = await_answers(); !answered) return answered;
   const u64le expected = inserted_;
   if (last_reply_ != std::string_view(reinterpret_cast<const char*>(&expected), sizeof expected)) {
     return Error{"the store does not have as many keys as were inserted"};
@@ -147,15 +170,35 @@ Status GrowingCluster::insert_keys() {
   return {};
 }
 
-void GrowingCluster::submit(const kv::KvRequest& request) {
+Status GrowingCluster::add_numbered(std::vector<std::string_view> words, std::uint8_t database,
+                                    std::uint64_t count) {
+  words.resize(words.size() + 2);
+  for (std::uint64_t i = 0; i < count; ++i) {
+    const std::string number = std::to_string(i);
+    words.end()[-2] = words.back() = number;
+    submit(words, database);
+    if (i % (kWaveCommands / 4) != 0) continue;
+    if (Status answered = await_answers(); !answered) return answered;
+  }
+  return await_answers();
+}
+
+Status GrowingCluster::run_command(const std::vector<std::string_view>& words,
+                                   std::uint8_t database) {
+  submit(words, database);
+  if (Status answered = await_answers(); !answered) return answered;
+  if (last_reply_ == "+OK\r\n") return {};
+  return Error{std::string(words[0]) + " was answered " + last_reply_};
+}
+
+std::span<std::byte> GrowingCluster::submit(std::size_t bytes, bool is_read) {
   std::span<std::byte> body;
-  const auto outcome =
-      client_->submit(sessions_[submitted_ % kSessions], kKvService,
-                      kv::read_only(request.op) ? statemachine::kReadOnly : 0,
-                      static_cast<std::uint32_t>(kv::body_bytes(request)), submitted_, now_, body);
+  const auto outcome = client_->submit(sessions_[submitted_ % kSessions], kKvService,
+                                       is_read ? statemachine::kReadOnly : 0,
+                                       static_cast<std::uint32_t>(bytes), submitted_, now_, body);
   CHECK(outcome == statemachine::SubmitOutcome::kAccepted && "a wave fits the client's windows");
-  kv::encode(request, body);
   ++submitted_;
+  return body;
 }
 
 void GrowingCluster::on_completions(std::span<const statemachine::Completion> completions, Nanos) {
@@ -212,29 +255,51 @@ void GrowingCluster::print_counters() const {
   }
 }
 
+/// Builds what the command works on, before instructions are counted.
+Status prepare(GrowingCluster& cluster, const Arguments& arguments) {
+  constexpr std::uint64_t kOtherKeys = 10'000;
+  if (arguments.command == "insert") return {};
+  if (arguments.command == "rename")
+    return cluster.add_numbered({"ZADD", "old"}, 2, arguments.keys);
+  const Status added = cluster.add_numbered({"SET"}, 2, kOtherKeys);
+  return added ? cluster.insert_keys(arguments.keys) : added;
+}
+
+/// Inserts follow the command, so that the work that it has left for later is counted too.
+Status run_counted(GrowingCluster& cluster, const Arguments& arguments) {
+  Status status;
+  if (arguments.command == "rename") status = cluster.run_command({"RENAME", "old", "new"}, 2);
+  if (arguments.command == "swapdb") status = cluster.run_command({"SWAPDB", "0", "1"}, 0);
+  if (arguments.command == "flushdb") status = cluster.flush_database();
+  cluster.expect_no_keys();
+  return status ? cluster.insert_keys(arguments.keys) : status;
+}
+
 Status run_driver(const Arguments& arguments) {
   GrowingCluster cluster(arguments);
-  if (Status started = cluster.start(); !started) return started;
+  Status status = cluster.start();
+  if (status) status = prepare(cluster, arguments);
+  if (!status) return status;
   CALLGRIND_START_INSTRUMENTATION;
-  Status inserted = cluster.insert_keys();
+  status = run_counted(cluster, arguments);
   CALLGRIND_STOP_INSTRUMENTATION;
   cluster.print_counters();
-  return inserted;
+  return status;
 }
 
 }  // namespace
 }  // namespace annulus::perf
 
 int main(int argc, char** argv) {
-  if (argc != 6) {
-    std::fputs("usage: turn_driver DIRECTORY KEYS VALUE_BYTES WORKERS LOG_MB\n", stderr);
+  if (argc != 7) {
+    std::fputs("usage: turn_driver DIRECTORY KEYS VALUE_BYTES WORKERS LOG_MB COMMAND\n", stderr);
     return 2;
   }
   const auto number = [&](int index) {
     return static_cast<std::uint32_t>(std::strtoul(argv[index], nullptr, 10));
   };
   const annulus::Status status =
-      annulus::perf::run_driver({argv[1], number(2), number(3), number(4), number(5)});
+      annulus::perf::run_driver({argv[1], number(2), number(3), number(4), number(5), argv[6]});
   if (!status) std::fprintf(stderr, "error: %s\n", status.error().message.c_str());
   return status ? 0 : 1;
 }
