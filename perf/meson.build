@@ -30,10 +30,13 @@ if find_program('redis-server', required: get_option('tests')).found()
   experiments += {'redis': ['--rounds', '1', '--run-seconds', '0.02'],
                   'cluster': ['--rounds', '1', '--keys', '2000', '--log-mb', '64', '--seconds', '0.1',
                               '--warmup', '0.02', '--plot', 'cluster.png'],
+                  'types': ['--rounds', '1', '--pipelines', '40', '--keys', '100'],
                   'elements': ['--elements', '2000'],
                   'recovery': ['--rounds', '1', '--state-mb', '20', '--log-mb', '128',
                                '--old-batches', '200', '--dependent', '5']}
 endif
+test('bench_jobs', python, args: [files('../tests/apps/bench_jobs.py'), annulus],
+     depends: annulus_bench, suite: 'perf', timeout: 450, env: python_env)
 # An experiment waits 300 s for a silent server, and needs time after that to say which one it was.
 foreach name, arguments : experiments
   test('bench_' + name, annulus, args: ['bench', name] + arguments, depends: annulus_bench,
@@ -81,6 +84,11 @@ if compiler.has_header('valgrind/callgrind.h')
   # Every key class splits its first segment within these keys.
   test('longest_turn', python, suite: 'perf', timeout: 600,
        args: [files('longest_turn.py'), '--driver', turn_driver, '--keys', '2000000'])
+  foreach command : ['flushdb', 'rename']
+    test('longest_turn_' + command, python, suite: 'perf', timeout: 900,
+         args: [files('longest_turn.py'), '--driver', turn_driver, '--keys', '1000000',
+                '--after', command])
+  endforeach
 endif
 if compiler.has_header('valgrind/callgrind.h') and dpdk.found()
   stepped_cores = shared_module('stepped_cores', 'stepped_cores.cc', kwargs: library)

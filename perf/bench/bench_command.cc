@@ -42,7 +42,7 @@ std::vector<Experiment> every_experiment() {
           recovery_experiment(), checkpoint_experiment(), compression_experiment(),
           reads_experiment(),    partitions_experiment(), speculation_experiment(),
           network_experiment(),  upgrade_experiment(),    backup_experiment(),
-          security_experiment(), cluster_experiment()};
+          security_experiment(), cluster_experiment(),    types_experiment()};
 }
 
 void add_all(CLI::App& bench, int& status) {
@@ -97,6 +97,7 @@ void add_bench_command(CLI::App& app, int& status) {
   std::vector<Experiment> experiments = every_experiment();
   experiments.push_back(memory_experiment(std::make_shared<std::uint32_t>(kMemoryMinutes)));
   experiments.push_back(endurance_experiment());
+  experiments.push_back(jobs_experiment());
   experiments.push_back(workload_experiment());
   for (const Experiment& each : experiments) add_experiment(*bench, each, status);
   add_all(*bench, status);

@@ -37,6 +37,8 @@ Experiment latency_experiment();
 Experiment btree_experiment();
 Experiment redis_experiment();
 Experiment cluster_experiment();
+Experiment types_experiment();
+Experiment jobs_experiment();
 Experiment elements_experiment();
 Experiment ycsb_experiment();
 Experiment failover_experiment();

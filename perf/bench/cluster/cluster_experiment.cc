@@ -19,7 +19,7 @@ struct ClusterBenchOptions {
   std::string transport = dataplane::built_with_dpdk() ? "memif" : "udp";
   std::uint32_t log_mb = tools::kDevLogMb;
   std::string directory;
-  std::string server;
+  std::string server = RedisServers::default_program();
   bool replicated_redis = true;
 };
 
@@ -34,10 +34,7 @@ constexpr std::array<ComparedSystem, 4> kComparedSystems = {
 
 class ClusterComparison {
  public:
-  explicit ClusterComparison(ClusterBenchOptions options) : options_(std::move(options)) {
-    if (!options_.server.empty()) return;
-    options_.server = require_program("valkey-server", "") ? "valkey-server" : "redis-server";
-  }
+  explicit ClusterComparison(ClusterBenchOptions options) : options_(std::move(options)) {}
 
   annulus::Result<std::vector<SystemFigures>> run() const {
     const auto redis = RedisServers::name_and_version(options_.server);
@@ -102,11 +99,13 @@ class ClusterComparison {
     }
     // A key with the largest value takes less than 2 KiB.
     const std::uint32_t memory_mb = tools::ServiceConfig{}.memory_mb + options_.round.keys / 512;
-    return ReferenceCluster::start({.directory = scratch.path(),
-                                    .memif = options_.transport == "memif",
-                                    .log_mb = options_.log_mb,
-                                    .memory_mb = memory_mb},
-                                   signals_);
+    auto cluster = ReferenceCluster::start({.directory = scratch.path(),
+                                            .memif = options_.transport == "memif",
+                                            .log_mb = options_.log_mb,
+                                            .memory_mb = memory_mb},
+                                           signals_);
+    if (!cluster) return cluster.error();
+    return std::unique_ptr<MeasuredSystem>(std::move(cluster).value());
   }
 
   Status measure(const ComparedSystem& system, SystemFigures& figures) const {

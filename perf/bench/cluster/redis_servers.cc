@@ -28,17 +28,21 @@ annulus::Result<std::string> RedisServers::name_and_version(const std::string& p
 
 annulus::Result<std::unique_ptr<MeasuredSystem>> RedisServers::start(const std::string& program,
                                                                      std::uint32_t replicas,
-                                                                     const std::string& directory) {
+                                                                     const std::string& directory,
+                                                                     bool is_durable) {
+  if (directory.empty()) return Error{"cannot create a directory for the servers; check $TMPDIR"};
   auto servers = std::make_unique<RedisServers>();
   for (std::uint32_t i = 0; i <= replicas; ++i) {
-    const Status started = servers->start_server(program, directory + "/" + std::to_string(i));
+    const Status started =
+        servers->start_server(program, directory + "/" + std::to_string(i), is_durable);
     if (!started) return started.error();
   }
   if (Status following = servers->wait_for_replicas(); !following) return following.error();
   return std::unique_ptr<MeasuredSystem>(std::move(servers));
 }
 
-Status RedisServers::start_server(const std::string& program, const std::string& directory) {
+Status RedisServers::start_server(const std::string& program, const std::string& directory,
+                                  bool is_durable) {
   std::error_code ignored;  // The server then reports the missing directory.
   std::filesystem::create_directory(directory, ignored);
   ports_.push_back(tools::free_tcp_port());
@@ -50,7 +54,7 @@ Status RedisServers::start_server(const std::string& program, const std::string&
   set("--bind", "127.0.0.1");
   set("--dir", directory);
   set("--save", "");
-  set("--appendonly", "yes");
+  set("--appendonly", is_durable ? "yes" : "no");
   set("--appendfsync", "always");
   set("--repl-diskless-sync-delay", "0");
   // With the default limit, a replica that falls behind is dropped and no longer costs anything.

@@ -1,5 +1,5 @@
-// A redis-server or valkey-server and its replicas as a MeasuredSystem. Each of them syncs its
-// append-only file after every write.
+// A redis-server or valkey-server and its replicas as a MeasuredSystem. Each of them either syncs
+// its append-only file after every write, or stores nothing.
 #pragma once
 
 #include <memory>
@@ -11,12 +11,17 @@ namespace annulus::bench {
 
 class RedisServers final : public MeasuredSystem {
  public:
+  /// It is valkey-server if that is installed, and redis-server otherwise.
+  static std::string default_program() {
+    return require_program("valkey-server", "") ? "valkey-server" : "redis-server";
+  }
   /// Returns what the program calls itself, such as "Valkey 9.1.0".
   static annulus::Result<std::string> name_and_version(const std::string& program);
   /// Returns when the replicas follow the primary. The servers' files go into `directory`.
   static annulus::Result<std::unique_ptr<MeasuredSystem>> start(const std::string& program,
                                                                 std::uint32_t replicas,
-                                                                const std::string& directory);
+                                                                const std::string& directory,
+                                                                bool is_durable = true);
 
   std::vector<std::uint16_t> ports() const override { return {ports_.front()}; }
   std::vector<pid_t> pids() const override;
@@ -24,7 +29,7 @@ class RedisServers final : public MeasuredSystem {
   Status verify(RedisLoad& load) const override;
 
  private:
-  Status start_server(const std::string& program, const std::string& directory);
+  Status start_server(const std::string& program, const std::string& directory, bool is_durable);
   annulus::Result<std::vector<std::string>> call_primary(
       const std::vector<std::vector<std::string>>& commands) const;
   Status wait_for_replicas() const;

@@ -26,7 +26,7 @@ void add_stage_times(const CounterValues& values, ServerWork& work) {
 
 }  // namespace
 
-annulus::Result<std::unique_ptr<MeasuredSystem>> ReferenceCluster::start(
+annulus::Result<std::unique_ptr<ReferenceCluster>> ReferenceCluster::start(
     tools::ProcessClusterOptions options, const tools::StopSignals& signals) {
   options.disk = true;
   options.secret = true;
@@ -34,7 +34,7 @@ annulus::Result<std::unique_ptr<MeasuredSystem>> ReferenceCluster::start(
   options.replicas = tools::kDevServers;
   auto servers = tools::LocalServers::start(options, signals);
   if (!servers) return servers.error();
-  return std::unique_ptr<MeasuredSystem>(new ReferenceCluster(std::move(servers).value()));
+  return std::make_unique<ReferenceCluster>(std::move(servers).value());
 }
 
 std::vector<pid_t> ReferenceCluster::pids() const {
@@ -81,7 +81,11 @@ Status ReferenceCluster::add_hub_traffic(std::vector<ServerWork>& work) const {
 
 Status ReferenceCluster::verify(RedisLoad& load) const {
   if (const auto read = load.read_all(); !read) return read.error();
-  const auto agree = servers_->replicas_agree();
+  return expect_agreement(*servers_);
+}
+
+Status ReferenceCluster::expect_agreement(const tools::LocalServers& servers) {
+  const auto agree = servers.replicas_agree();
   if (!agree) return agree.error();
   if (agree.value()) return {};
   return Error{"the replicas differ: these figures are void, and this is a bug"};

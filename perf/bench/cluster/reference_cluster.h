@@ -14,10 +14,14 @@ class ReferenceCluster final : public MeasuredSystem {
   static constexpr std::uint32_t kMtu = 1'500;
 
   /// `options` names the directory, the transport and the sizes. Returns when the cluster serves.
-  static annulus::Result<std::unique_ptr<MeasuredSystem>> start(
+  static annulus::Result<std::unique_ptr<ReferenceCluster>> start(
       tools::ProcessClusterOptions options, const tools::StopSignals& signals);
   explicit ReferenceCluster(std::unique_ptr<tools::LocalServers> servers)
       : servers_(std::move(servers)) {}
+
+  /// Fails unless all replicas have the same state.
+  static Status expect_agreement(const tools::LocalServers& servers);
+  const tools::LocalServers& servers() const { return *servers_; }
 
   std::vector<std::uint16_t> ports() const override { return servers_->redis_ports(); }
   std::vector<pid_t> pids() const override;

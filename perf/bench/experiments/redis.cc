@@ -7,12 +7,12 @@
 #include <functional>
 #include <map>
 #include <memory>
-#include <sstream>
 #include <string>
 #include <vector>
 
 #include "perf/bench/experiment.h"
 #include "perf/bench/harness/child.h"
+#include "perf/bench/harness/redis_benchmark.h"
 #include "tools/cli/demo/redis_link.h"
 
 namespace annulus::bench {
@@ -46,13 +46,7 @@ struct Setting {
   bool all_tests = false;  // of redis-benchmark, instead of SET and GET
 };
 
-/// One line of redis-benchmark.
-struct RedisFigures {
-  double per_second = 0;
-  double p50_us = 0;
-  double p99_us = 0;
-};
-using Tests = std::map<std::string, RedisFigures>;  // by name, such as "SET"
+using Tests = RedisTests;
 
 struct Contestant {
   std::string name;
@@ -61,48 +55,17 @@ struct Contestant {
   std::vector<Setting> settings;
 };
 
-/// "SET","32154.34","1.075","0.216","0.831","1.423","5.447","35.263": rate, then average, least,
-/// p50, p95, p99 and longest latency in milliseconds.
-annulus::Result<Tests> parse_csv(const std::string& text) {
-  Tests tests;
-  std::istringstream lines(text);
-  for (std::string line; std::getline(lines, line);) {
-    std::erase(line, '"');
-    std::istringstream cells(line);
-    std::vector<std::string> row;
-    for (std::string cell; std::getline(cells, cell, ',');) row.push_back(cell);
-    if (row.size() != 8 || row[0] == "test") continue;
-    // The list that the LRANGE tests read is filled by a second LPUSH test.
-    row[0] = row[0].substr(0, row[0].find(' '));
-    if (tests.contains(row[0])) continue;
-    const auto number = [&](std::size_t i) { return std::strtod(row[i].c_str(), nullptr); };
-    tests[row[0]] = {number(1), number(4) * 1e3, number(6) * 1e3};
-  }
-  if (tests["SET"].per_second > 0 && tests["GET"].per_second > 0) return tests;
-  return Error{"redis-benchmark printed no figures for SET and GET: " + text};
-}
-
 annulus::Result<Tests> run_benchmark(const std::string& port, const Setting& setting) {
-  std::vector<std::string> command{"redis-benchmark",
-                                   "-h",
-                                   "127.0.0.1",
-                                   "-p",
-                                   port,
-                                   "-c",
-                                   "50",
-                                   "-P",
-                                   std::to_string(setting.pipeline),
-                                   "-d",
-                                   std::to_string(setting.value_bytes),
-                                   "-n",
-                                   std::to_string(setting.requests),
-                                   "--csv"};
-  if (!setting.all_tests) command.insert(command.end(), {"-t", "set,get"});
-  Child benchmark(std::move(command));
-  auto output =
-      benchmark.finish(setting.all_tests ? kAllTestsPatienceSeconds : kServerPatienceSeconds);
-  if (!output) return output.error();
-  return parse_csv(output.value());
+  std::vector<std::string> options{"-P", std::to_string(setting.pipeline),
+                                   "-d", std::to_string(setting.value_bytes),
+                                   "-n", std::to_string(setting.requests)};
+  if (!setting.all_tests) options.insert(options.end(), {"-t", "set,get"});
+  auto tests =
+      run_redis_benchmark(port, std::move(options),
+                          setting.all_tests ? kAllTestsPatienceSeconds : kServerPatienceSeconds);
+  if (!tests || (tests.value()["SET"].per_second > 0 && tests.value()["GET"].per_second > 0))
+    return tests;
+  return Error{"redis-benchmark printed no figures for SET and GET"};
 }
 
 /// redis-benchmark counts replies and gives up at an error; this says that what it wrote is there.
