@@ -55,7 +55,8 @@ class Collection {
   void replace(std::uint64_t rank, const Item& item);
   void erase(std::uint64_t first, std::uint64_t count = 1);
 
-  /// For a packed collection in any order. An absent key has the rank behind all items.
+  /// For a packed collection in any order. The key is not empty. An absent one has the rank behind
+  /// all items.
   Position search_unsorted(std::string_view key) const;
 
   // These are for sorted items.

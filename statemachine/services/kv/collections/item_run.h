@@ -156,7 +156,7 @@ class RunEditor : public RunView {
   /// The run stays at the beginning of `memory`.
   explicit RunEditor(char* memory) : RunView(memory), memory_(memory) {}
   /// The run begins at `offset` in `room`, and may slide within it. A change then moves only the
-  /// items on its shorter side, and so none at either end.
+  /// items on its shorter side, unless that side has no room left.
   RunEditor(std::span<char> room, std::uint32_t& offset)
       : RunView(&room[offset]), memory_(&room[offset]), offset_(&offset), capacity_(room.size()) {}
 
