@@ -399,6 +399,7 @@ unit_tests += {
       'services/kv/redis/lua/libraries/rounded_math_test.cc',
       'services/kv/redis/lua/script_commands_test.cc',
     ), [statemachine], [dependency('lua5.1', required: get_option('tests'), disabler: true)]],
+  'lua_machine': [files('services/kv/redis/lua/machine_test.cc'), [statemachine], [], lua_headers],
   'redis_dump': [files(
       'services/kv/redis/rdb/reader_test.cc',
       'services/kv/redis/keys/restore_test.cc',

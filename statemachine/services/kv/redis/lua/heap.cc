@@ -114,12 +114,19 @@ void Heap::restore(std::string_view image) {
   image.copy(base_, used_);
 }
 
-void Heap::trim() {
-  if (committed_ <= kRetainedBytes) return;
+void Heap::restore(std::string_view image, std::span<const std::string_view> parts) {
+  used_ = image.size();
+  for (const std::string_view part : parts)
+    part.copy(base_ + (part.data() - image.data()), part.size());
+}
+
+bool Heap::trim() {
+  if (committed_ <= kRetainedBytes) return false;
   CHECK(mmap(base_ + kRetainedBytes, committed_ - kRetainedBytes, PROT_NONE,
              kReservation | MAP_FIXED, -1, 0) != MAP_FAILED);
   committed_ = kRetainedBytes;
   used_ = 0;
+  return true;
 }
 
 /// A replica that lacks the memory must stop, because the others go on with the script.

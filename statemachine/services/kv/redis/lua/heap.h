@@ -7,6 +7,7 @@
 #include <array>
 #include <cstddef>
 #include <cstdint>
+#include <span>
 #include <string_view>
 
 namespace annulus::statemachine::kv::redis::lua {
@@ -37,8 +38,11 @@ class Heap {
   std::string_view image() const { return {base_, used_}; }
   /// `image` is a copy of an earlier image() of this heap.
   void restore(std::string_view image);
-  /// Returns the memory of a large script to the system. The content is lost.
-  void trim();
+  /// Restores only `parts`, which lie in `image`. The rest of the heap is known to match it.
+  void restore(std::string_view image, std::span<const std::string_view> parts);
+  /// Returns the memory of a large script to the system. Returns true if it has, and
+  /// the content is then lost.
+  bool trim();
 
   static std::uint32_t offset_of(const void* block) {
     return static_cast<std::uint32_t>(reinterpret_cast<std::uintptr_t>(block));

@@ -65,6 +65,13 @@ void write_error(lua_State* state, std::string_view name, Output& reply) {
   reply.error(text_at(state, -1));
 }
 
+/// Otherwise every run of a script with many names would rehash them all.
+void leave_room_for_strings(lua_State* state) {
+  constexpr int kStringsOfRun = 192;
+  const int buckets = count_string_buckets(state);
+  if (count_strings(state) + kStringsOfRun > buckets) resize_string_table(state, 2 * buckets);
+}
+
 void push_array(lua_State* state, Arguments elements) {
   lua_createtable(state, static_cast<int>(elements.size()), 0);
   int index = 0;
@@ -102,11 +109,11 @@ Interpreter::Interpreter(Pricing pricing)
     CHECK(lua_gettop(state) == kHandlerSlot);
   });
   CHECK(ending == Ending::kFinished);
-  sandbox_image_ = machine_.heap().image();
+  sandbox_image_ = machine_.save();
 }
 
-const Script* Interpreter::compile(std::string_view text, Output& reply) {
-  const std::uint64_t hash = dataplane::hash_bytes(as_bytes(text));
+const Script* Interpreter::compile(std::string_view text, Output& reply, std::string_view digest) {
+  const std::uint64_t hash = dataplane::hash_bytes(as_bytes(digest.empty() ? text : digest));
   if (const auto found = scripts_.find(hash);
       found != scripts_.end() && found->second.text == text) {
     return &found->second;
@@ -125,7 +132,7 @@ const Script* Interpreter::compile(std::string_view text, Output& reply) {
     reply.error(error);
     return nullptr;
   }
-  make_room(script.text.size() + script.image.size());
+  make_room(script.text.size() + script.image.memory.size());
   return &(scripts_[hash] = std::move(script));
 }
 
@@ -151,7 +158,7 @@ const Library* Interpreter::compile_library(std::string_view text, Output& reply
     reply.error(error);
     return nullptr;
   }
-  std::size_t bytes = library.text.size() + library.image.size();
+  std::size_t bytes = library.text.size() + library.image.memory.size();
   for (const auto& [name, function] : library.functions.by_name) {
     bytes += sizeof(function) + 2 * name.size() + function.description.value_or("").size();
   }
@@ -170,11 +177,11 @@ void Interpreter::make_room(std::size_t bytes) {
 
 /// The compiler leaves much garbage, which every run would copy. So the image is made by loading
 /// the compiler's output into a fresh state.
-std::string Interpreter::build_image(std::string_view source, const char* chunk_name,
-                                     std::string_view error_prefix, std::string& error) {
+Image Interpreter::build_image(std::string_view source, const char* chunk_name,
+                               std::string_view error_prefix, std::string& error) {
   std::string bytecode;
   const char* message = nullptr;
-  machine_.heap().restore(sandbox_image_);
+  machine_.restore(sandbox_image_);
   Ending ending = machine_.run({}, [&](lua_State* state) {
     const auto append = [](lua_State* /*state*/, const void* bytes, std::size_t size, void* to) {
       static_cast<std::string*>(to)->append(static_cast<const char*>(bytes), size);
@@ -187,16 +194,19 @@ std::string Interpreter::build_image(std::string_view source, const char* chunk_
     }
   });
   if (ending == Ending::kFinished && message == nullptr) {
-    machine_.heap().restore(sandbox_image_);
+    machine_.restore(sandbox_image_);
     ending = machine_.run({}, [&](lua_State* state) {
-      if (luaL_loadbuffer(state, bytecode.data(), bytecode.size(), chunk_name) == 0) return;
-      message = lua_tostring(state, -1);
+      if (luaL_loadbuffer(state, bytecode.data(), bytecode.size(), chunk_name) != 0) {
+        message = lua_tostring(state, -1);
+      } else if (machine_.pricing() == Pricing::kMetered) {
+        leave_room_for_strings(state);
+      }
     });
   }
   if (ending != Ending::kFinished) message = "it is too complex; split it";
   if (message != nullptr) error.append(error_prefix).append(message);
-  std::string image(error.empty() ? machine_.heap().image() : "");
-  machine_.heap().trim();
+  Image image = error.empty() ? machine_.save() : Image();
+  machine_.trim();
   return image;
 }
 
@@ -206,7 +216,7 @@ std::string Interpreter::register_functions(Library& library) {
   constexpr std::size_t kMessageBytesMax = 1'024;
   const char* message = nullptr;
   machine_.set_registry(&library.functions);
-  machine_.heap().restore(library.image);
+  machine_.restore(library.image);
   Budgets budgets = kLibraryBudgets;
   // The same code is charged more than at level 2, whose libraries must still load.
   if (machine_.pricing() == Pricing::kMetered) budgets.instructions = Budgets{}.instructions;
@@ -227,20 +237,20 @@ std::string Interpreter::register_functions(Library& library) {
   } else if (library.functions.by_name.empty()) {
     error = "ERR No functions registered";
   } else {
-    library.image = machine_.heap().image();
+    library.image = machine_.save();
   }
-  machine_.heap().trim();
+  machine_.trim();
   return error;
 }
 
 template <typename Prepare>
-void Interpreter::run_image(std::string_view image, std::string_view name,
-                            const Invocation& invocation, Call& call, const Prepare& prepare) {
+void Interpreter::run_image(const Image& image, std::string_view name, const Invocation& invocation,
+                            Call& call, const Prepare& prepare) {
   Bridge bridge(call, invocation.keys, invocation.permissions, invocation.budgets,
                 {command_reply_.get(), Bridge::kCommandReplyBytesMax});
   Output& reply = call.reply();
   machine_.set_bridge(&bridge);
-  machine_.heap().restore(image);
+  machine_.restore(image);
   const Ending ending = machine_.run(invocation.budgets, [&](lua_State* state) {
     prepare(state);
     if (lua_pcall(state, lua_gettop(state) - kScriptSlot, 1, kHandlerSlot) != 0) {
@@ -249,7 +259,7 @@ void Interpreter::run_image(std::string_view image, std::string_view name,
     write_reply(state, bridge.resp3(), reply);
   });
   machine_.set_bridge(nullptr);
-  machine_.heap().trim();
+  machine_.trim();
   if (ending == Ending::kFinished && !reply.overflowed()) return;
   const bool is_undone = bridge.roll_back();
   // The reply stays too large, and its status tells the client that nothing has changed.

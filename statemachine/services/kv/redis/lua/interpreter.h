@@ -23,7 +23,7 @@ struct Script {
   std::string text;
   Digest digest;
   Shebang shebang;
-  std::string image;
+  Image image;
 };
 
 struct Library {
@@ -31,7 +31,7 @@ struct Library {
   std::string name;
   FunctionRegistry functions;
   /// The state after the top-level code has run.
-  std::string image;
+  Image image;
 };
 
 struct Invocation {
@@ -46,7 +46,8 @@ class Interpreter {
   explicit Interpreter(Pricing pricing);
 
   // The result is valid until one of these is called again. If it is null, an error was written.
-  const Script* compile(std::string_view text, Output& reply);
+  /// If the caller has the digest of the text, that saves hashing it.
+  const Script* compile(std::string_view text, Output& reply, std::string_view digest = {});
   const Library* compile_library(std::string_view text, Output& reply);
 
   // These write the reply of `call`. The script's own error leaves its writes in place.
@@ -55,18 +56,18 @@ class Interpreter {
            Call& call);
 
  private:
-  std::string build_image(std::string_view source, const char* chunk_name,
-                          std::string_view error_prefix, std::string& error);
+  Image build_image(std::string_view source, const char* chunk_name, std::string_view error_prefix,
+                    std::string& error);
   std::string register_functions(Library& library);
   void make_room(std::size_t bytes);
   /// `prepare(state)` leaves a function and its arguments above the error handler.
   template <typename Prepare>
-  void run_image(std::string_view image, std::string_view name, const Invocation& invocation,
+  void run_image(const Image& image, std::string_view name, const Invocation& invocation,
                  Call& call, const Prepare& prepare);
 
   Machine machine_;
-  std::string sandbox_image_;
-  /// By the hash of the text. They are never iterated.
+  Image sandbox_image_;
+  /// By the hash of the text or of its digest. They are never iterated.
   std::unordered_map<std::uint64_t, Script> scripts_;
   std::unordered_map<std::uint64_t, Library> libraries_;
   std::size_t compiled_bytes_ = 0;

@@ -38,6 +38,39 @@ Machine::Machine(Pricing pricing)
 /// The state owns nothing outside its heap, so it need not be closed.
 Machine::~Machine() { freelocale(c_locale_); }
 
+Image Machine::save() {
+  constexpr std::size_t kSkippedBytesMin = 512;  // Copying less costs no more than another call.
+  const std::string_view state = heap_.image();
+  Image image;
+  image.memory.assign(state.begin(), state.end());
+  image.string_buckets = count_string_buckets(state_);
+  image.number = ++images_saved_;
+  std::vector<std::string_view> blocks = list_constant_blocks(state_);
+  std::ranges::sort(blocks, {}, [](std::string_view block) { return block.data(); });
+  std::size_t copied_from = 0;
+  for (auto block = blocks.begin(); block != blocks.end();) {
+    const std::size_t begin = Heap::offset_of(block->data());
+    std::size_t end = begin;
+    // Only padding fits between two blocks that are this close.
+    for (; block != blocks.end() && Heap::offset_of(block->data()) < end + alignof(double);
+         ++block) {
+      end = Heap::offset_of(block->data()) + block->size();
+    }
+    if (end - begin < kSkippedBytesMin) continue;
+    image.changing.push_back(image.bytes().substr(copied_from, begin - copied_from));
+    copied_from = end;
+  }
+  image.changing.push_back(image.bytes().substr(copied_from));
+  return image;
+}
+
+void Machine::restore(const Image& image) {
+  const bool is_intact =
+      intact_image_ == image.number && count_string_buckets(state_) == image.string_buckets;
+  is_intact ? heap_.restore(image.bytes(), image.changing) : heap_.restore(image.bytes());
+  intact_image_ = image.number;
+}
+
 Ending Machine::run_erased(const Budgets& budgets, const void* work,
                            void (*call)(const void*, lua_State*)) {
   constexpr std::size_t kRetainedScratchBytes = 1U << 20U;
@@ -76,6 +109,7 @@ void Machine::abandon(Ending ending) {
 void Machine::collect(lua_State* state) {
   if (state != state_ || nested_c_calls(state) != 1) return;
   spend(kCollectionWorkPerByte * bytes_in_use(state));
+  intact_image_ = 0;
   heap_.begin_reuse();
   lua_gc(state, LUA_GCCOLLECT, 0);
   lua_gc(state, LUA_GCSTOP, 0);

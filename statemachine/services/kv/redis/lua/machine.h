@@ -9,6 +9,7 @@
 #include <csetjmp>
 #include <cstdint>
 #include <string>
+#include <vector>
 
 #include "statemachine/services/kv/redis/lua/budgets.h"
 #include "statemachine/services/kv/redis/lua/core/api.h"
@@ -20,6 +21,20 @@ namespace annulus::statemachine::kv::redis::lua {
 
 class Bridge;
 struct FunctionRegistry;
+
+/// A whole Lua state, from which runs begin.
+struct Image {
+  Image() = default;
+  Image(Image&&) = default;  // A copy would point into the original.
+  Image& operator=(Image&&) = default;
+  std::string_view bytes() const { return {memory.data(), memory.size()}; }
+
+  std::vector<char> memory;
+  /// The parts of `memory` that an ordinary run may change.
+  std::vector<std::string_view> changing;
+  int string_buckets = 0;
+  std::uint64_t number = 0;  // No other image of the machine has the same.
+};
 
 /// Prices, and the order and sizes of all allocations, decide where a budget ends a script and in
 /// which order `pairs` visits keys that are tables. Changing them needs a new feature level.
@@ -41,7 +56,13 @@ class Machine {
       (*static_cast<const Work*>(erased))(state);
     });
   }
-  Heap& heap() { return heap_; }
+  Image save();
+  /// If the last run began from the same image, this copies only what that run may have changed.
+  void restore(const Image& image);
+  /// Returns the memory of a large script to the system. The next call must be restore().
+  void trim() {
+    if (heap_.trim()) intact_image_ = 0;
+  }
 
   /// The tables that exist now are those that scripts must not change.
   void seal() { sealed_bytes_ = heap_.image().size(); }
@@ -101,6 +122,9 @@ class Machine {
   Bridge* bridge_ = nullptr;
   FunctionRegistry* registry_ = nullptr;
   std::size_t sealed_bytes_ = 0;
+  std::uint64_t images_saved_ = 0;
+  std::uint64_t intact_image_ =
+      0;  // The heap has its constant parts, unless strings were rehashed.
   std::uint64_t level2_instructions_left_ = 0;
   std::string scratch_;
   std::size_t memory_bytes_max_ = 0;

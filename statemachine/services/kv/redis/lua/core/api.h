@@ -9,6 +9,9 @@
 #include <stddef.h>
 #include <stdio.h>
 
+#include <string_view>
+#include <vector>
+
 namespace annulus::statemachine::kv::redis::lua {
 inline namespace core {
 #include <lauxlib.h>
@@ -19,5 +22,10 @@ inline namespace core {
 int nested_c_calls(const lua_State* state);
 /// Gives the table of strings so many buckets, which is a power of two.
 void resize_string_table(lua_State* state, int buckets);
+int count_strings(const lua_State* state);
+int count_string_buckets(const lua_State* state);
+/// Lists the memory of all strings and compiled functions. Lua writes to it only when it collects
+/// garbage or resizes the table of strings.
+std::vector<std::string_view> list_constant_blocks(const lua_State* state);
 }  // namespace core
 }  // namespace annulus::statemachine::kv::redis::lua

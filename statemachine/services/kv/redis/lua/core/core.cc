@@ -132,6 +132,35 @@ double multiply_numbers(double a, double b) { return std::isnan(a) ? a * a : a *
 
 int nested_c_calls(const lua_State* state) { return state->nCcalls; }
 void resize_string_table(lua_State* state, int buckets) { luaS_resize(state, buckets); }
+int count_strings(const lua_State* state) { return static_cast<int>(G(state)->strt.nuse); }
+int count_string_buckets(const lua_State* state) { return G(state)->strt.size; }
+
+std::vector<std::string_view> list_constant_blocks(const lua_State* state) {
+  std::vector<std::string_view> blocks;
+  const auto add = [&blocks](const auto* first, int count) {
+    if (count == 0) return;
+    blocks.emplace_back(reinterpret_cast<const char*>(first),
+                        static_cast<std::size_t>(count) * sizeof(*first));
+  };
+  const stringtable& strings = G(state)->strt;
+  for (int bucket = 0; bucket < strings.size; ++bucket) {
+    for (const GCObject* each = strings.hash[bucket]; each != nullptr; each = each->gch.next) {
+      add(reinterpret_cast<const char*>(each), static_cast<int>(sizestring(&each->ts.tsv)));
+    }
+  }
+  for (const GCObject* each = G(state)->rootgc; each != nullptr; each = each->gch.next) {
+    if (each->gch.tt != LUA_TPROTO) continue;
+    const Proto& function = each->p;
+    add(&function, 1);
+    add(function.code, function.sizecode);
+    add(function.k, function.sizek);
+    add(function.p, function.sizep);
+    add(function.lineinfo, function.sizelineinfo);
+    add(function.locvars, function.sizelocvars);
+    add(function.upvalues, function.sizeupvalues);
+  }
+  return blocks;
+}
 
 }  // namespace core
 }  // namespace annulus::statemachine::kv::redis::lua
