@@ -1,6 +1,7 @@
 #include "statemachine/services/kv/table/kv_garbage.h"
 
 #include <algorithm>
+#include <utility>
 
 namespace annulus::statemachine::kv {
 namespace {
@@ -62,6 +63,26 @@ void free_flushed(KvTable& table, KvTable::Owner& owner, const ClassSet& classes
 }
 
 }  // namespace
+
+void flush_entries(KvTable& table, KvTable::Owner& owner, std::uint32_t key_class, SpaceMask kept) {
+  KvDirectory& directory = table.index().directory();
+  const std::int64_t weight =
+      directory.take_off_spaces(key_class, kept, table.watches().computed_hash(key_class));
+  owner.weight -= weight;
+  owner.discarded += weight;
+  std::int64_t newly_marked = 0;
+  for (const Place place : directory.places(key_class)) {
+    KvSegment& segment = table.index().at(place);
+    table.segments().before_write(&segment);
+    FlushMarks& marks = segment.flush_marks();
+    newly_marked += 1 - std::exchange(marks.is_set, 1);
+    for (std::uint8_t space = 0; space < kKeySpaces; ++space) {
+      if ((kept & mask_of_space(space)) != 0) continue;
+      marks.top[space] = static_cast<SlabOffset>(segment.heap.top);
+    }
+  }
+  directory.add_flushed_weight(key_class, weight + newly_marked);
+}
 
 void collect_garbage(KvTable& table, KvTable::Owner& owner, const KeyClasses& classes) {
   table.trees().collect(classes);

@@ -19,6 +19,9 @@ inline std::int64_t garbage_weight(const KvTable& table) {
   return table.trees().garbage_weight() + table.directory().flushed_weight();
 }
 
+/// For KvTable::clear(): turns the entries of a class that are not in `kept` into garbage.
+void flush_entries(KvTable& table, KvTable::Owner& owner, std::uint32_t key_class, SpaceMask kept);
+
 /// Frees one short step of the garbage in all of `classes` together.
 void collect_garbage(KvTable& table, KvTable::Owner& owner, const KeyClasses& classes);
 /// Frees garbage in `classes` for a write that added `weight`. Returns how much is paid for.

@@ -1,7 +1,6 @@
 #include "statemachine/services/kv/table/kv_table.h"
 
 #include <cstring>
-#include <utility>
 
 #include "statemachine/services/kv/kv_journal.h"
 #include "statemachine/services/kv/kv_topics.h"
@@ -301,9 +300,11 @@ void KvTable::clear(Owner& owner, const KeyClasses& classes, SpaceMask kept) {
     const SpaceMask used = directory().used_spaces(c);
     if (is_final && (used & kept) == 0) {
       empty_class(owner, c);
+    } else if ((used & ~kept) != 0 && is_final && owner.feature_level >= kLazyFlushLevel) {
+      flush_entries(*this, owner, c, kept);
+      audit_.on_flushed(directory().state(c), kept);
     } else if ((used & ~kept) != 0) {
-      const bool is_lazy = is_final && owner.feature_level >= kLazyFlushLevel;
-      is_lazy ? flush_entries(owner, c, kept) : remove_entries(owner, c, kept);
+      remove_entries(owner, c, kept);
     }
     if (clocks_[c].watched_until == 0) continue;
     if (!is_final) owner.undo->before_counts_restart(c);
@@ -322,27 +323,6 @@ void KvTable::empty_class(Owner& owner, std::uint32_t key_class) {
       segments_.destroy(id);
     }
   }
-}
-
-void KvTable::flush_entries(Owner& owner, std::uint32_t key_class, SpaceMask kept) {
-  KvDirectory& directory = index_.directory();
-  const std::int64_t weight =
-      directory.take_off_spaces(key_class, kept, watches_.computed_hash(key_class));
-  owner.weight -= weight;
-  owner.discarded += weight;
-  audit_.on_flushed(directory.state(key_class), kept);
-  std::int64_t newly_marked = 0;
-  for (const Place place : directory.places(key_class)) {
-    KvSegment& segment = index_.at(place);
-    segments_.before_write(&segment);
-    FlushMarks& marks = segment.flush_marks();
-    newly_marked += 1 - std::exchange(marks.is_set, 1);
-    for (std::uint8_t space = 0; space < kKeySpaces; ++space) {
-      if ((kept & mask_of_space(space)) != 0) continue;
-      marks.top[space] = static_cast<SlabOffset>(segment.heap.top);
-    }
-  }
-  directory.add_flushed_weight(key_class, weight + newly_marked);
 }
 
 void KvTable::remove_entries(Owner& owner, std::uint32_t key_class, SpaceMask kept) {

@@ -142,7 +142,6 @@ class KvTable {
                                       Bytes value, Extension extension, std::uint32_t pieces_kept);
   bool erase(Owner& owner, Probe probe, Bytes key, bool keeps_tree);
   void empty_class(Owner& owner, std::uint32_t key_class);
-  void flush_entries(Owner& owner, std::uint32_t key_class, SpaceMask kept);
   void remove_entries(Owner& owner, std::uint32_t key_class, SpaceMask kept);
 
   bool by_tag_ = false;

@@ -140,7 +140,7 @@ std::vector<std::string_view> list_constant_blocks(const lua_State* state) {
   const auto add = [&blocks](const auto* first, int count) {
     if (count == 0) return;
     blocks.emplace_back(reinterpret_cast<const char*>(first),
-                        static_cast<std::size_t>(count) * sizeof(*first));
+                        reinterpret_cast<const char*>(first + count));
   };
   const stringtable& strings = G(state)->strt;
   for (int bucket = 0; bucket < strings.size; ++bucket) {
